@@ -7,6 +7,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Config is the decoded local configuration of one member: its file (or directory, or variable), overridden by the
@@ -64,12 +65,14 @@ type REST struct {
 	KeyFilePassword   Secret
 	// Ciphers is a list in OpenSSL's form; empty: the runtime's.
 	Ciphers string
-	// VerifyClient is "none", "optional" or "required". CAFile is the authority for client certificates.
+	// VerifyClient says which requests need a client certificate signed by CAFile: "none", "optional" (requests that change
+	// something) or "required" (all).
 	VerifyClient, CAFile string
-	// Allowlist holds addresses, networks and names; AllowMembers adds the members' hosts.
+	// Allowlist limits the requests that change something to these addresses, networks and names. AllowMembers adds the
+	// members' hosts. A name that can't be resolved when the settings are applied is retried at each request.
 	Allowlist    []string
 	AllowMembers bool
-	// Headers are added to responses. SecureHeaders are added only over TLS.
+	// Headers are added to responses. SecureHeaders are added only over TLS, and override Headers of the same name.
 	Headers, SecureHeaders []Header
 	// ServerTokens is "original", "minimal" or "productonly".
 	ServerTokens string
@@ -124,9 +127,9 @@ type Bootstrap struct {
 	// has none.
 	DCS json.RawMessage
 	// Method replaces initdb, unless its Name is empty.
-	Method Method
+	Method pgmgr.Method
 	// InitDB are the allowed options, in order.
-	InitDB []Option
+	InitDB []pgmgr.Option
 	PgHBA  []string
 	// PostBootstrap is a command line, split like a shell does, to be run with one more argument.
 	PostBootstrap string

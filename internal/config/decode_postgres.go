@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 func decodePostgres(t *yamltree.Node) Postgres {
@@ -71,10 +72,10 @@ func decodePostgres(t *yamltree.Node) Postgres {
 	return p
 }
 
-func decodeRole(t *yamltree.Node, role string) RoleSettings {
+func decodeRole(t *yamltree.Node, role string) pgmgr.Own {
 	m := newParameterMerge("postgresql.parameters_"+role, 0)
 	m.add(t.Get("parameters_"+role), false)
-	s := RoleSettings{Parameters: m.file, PgHBA: linesOf(t.Get("pg_hba_" + role)), PgIdent: linesOf(t.Get("pg_ident_" + role))}
+	s := pgmgr.Own{Parameters: m.file, PgHBA: linesOf(t.Get("pg_hba_" + role)), PgIdent: linesOf(t.Get("pg_ident_" + role))}
 	maps.Copy(s.Parameters, m.recovery)
 	return s
 }

@@ -6,28 +6,9 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/script"
 )
-
-// Method is a custom way to fill a data directory. It is a section under bootstrap or postgresql that another key
-// names.
-type Method struct {
-	Name string
-	// Command is a command line, which is split as a shell does. It may be empty. Args are the section's other keys, as
-	// arguments in the file's order.
-	Command string
-	Args    []string
-	// NoParams leaves out the standard arguments.
-	NoParams bool
-	// KeepData keeps the data directory's content.
-	KeepData bool
-	// NoLeader is set if the method needs no member to copy from.
-	NoLeader bool
-	// RecoveryConf holds the recovery settings of a restored cluster. With KeepRecoveryConf, those that the command has
-	// written are used.
-	RecoveryConf     map[string]string
-	KeepRecoveryConf bool
-}
 
 // NewUser is a role that a new cluster begins with.
 type NewUser struct {
@@ -47,13 +28,16 @@ const (
 	reservedCopy      = " no_params keep_data no_leader no_master "
 )
 
+// A custom method is a section under bootstrap or postgresql that another key names. The section's other keys become
+// the arguments of its command, in the file's order.
+
 // decodeBootstrapMethod returns the zero Method if initdb creates the cluster.
-func decodeBootstrapMethod(bootstrap *yamltree.Node) Method {
+func decodeBootstrapMethod(bootstrap *yamltree.Node) pgmgr.Method {
 	name := str(bootstrap.Get("method"), builtinBootstrap)
 	if isWord(name, builtinBootstrap, "", "off", "none", "false") {
-		return Method{}
+		return pgmgr.Method{}
 	}
-	m, t := Method{Name: name}, bootstrap.Get(name)
+	m, t := pgmgr.Method{Name: name}, bootstrap.Get(name)
 	if t == nil || t.Kind != yamltree.Map {
 		return m
 	}
@@ -70,15 +54,15 @@ func isWord(s string, words ...string) bool {
 }
 
 // decodeCopyMethods reads create_replica_methods. It leaves out a method that has no section.
-func decodeCopyMethods(pg *yamltree.Node) []Method {
-	var out []Method
+func decodeCopyMethods(pg *yamltree.Node) []pgmgr.Method {
+	var out []pgmgr.Method
 	for _, name := range stringsOf(pg.Get("create_replica_methods")) {
 		t := pg.Get(name)
 		switch {
 		case name == builtinCopy:
-			out = append(out, Method{Name: name})
+			out = append(out, pgmgr.Method{Name: name})
 		case t != nil && t.Kind == yamltree.Map && len(t.Keys) > 0:
-			m := Method{
+			m := pgmgr.Method{
 				Name: name, Command: str(t.Get("command"), name),
 				NoParams: boolean(t.Get("no_params"), false), KeepData: boolean(t.Get("keep_data"), false),
 			}
@@ -92,7 +76,7 @@ func decodeCopyMethods(pg *yamltree.Node) []Method {
 		}
 	}
 	if len(out) == 0 {
-		out = []Method{{Name: builtinCopy}}
+		out = []pgmgr.Method{{Name: builtinCopy}}
 	}
 	return out
 }

@@ -4,19 +4,12 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 )
-
-// Option is an option of one of PostgreSQL's tools.
-type Option struct {
-	Name string // without dashes
-	// Value is meant only when HasValue is set; a flag has none.
-	Value    string
-	HasValue bool
-}
 
 // readOptions accepts two forms: a list of flags and one-key mappings, or one mapping, whose empty and false values are
 // left out. It accepts numbers, which Patroni requires to be quoted. It removes one pair of quotes inside a value.
-func readOptions(t *yamltree.Node) (options []Option, ok bool) {
+func readOptions(t *yamltree.Node) (options []pgmgr.Option, ok bool) {
 	switch {
 	case t.IsNull():
 		return nil, true
@@ -29,21 +22,21 @@ func readOptions(t *yamltree.Node) (options []Option, ok bool) {
 				continue
 			}
 			if e.Value.Kind == yamltree.Bool {
-				options = append(options, Option{Name: e.Key})
+				options = append(options, pgmgr.Option{Name: e.Key})
 				continue
 			}
-			options = append(options, Option{Name: e.Key, Value: unquote(e.Value.Text), HasValue: true})
+			options = append(options, pgmgr.Option{Name: e.Key, Value: unquote(e.Value.Text)})
 		}
 		return options, true
 	case t.Kind == yamltree.List:
 		for _, item := range t.List {
 			switch {
 			case item.IsScalar() && item.Kind != yamltree.Bool:
-				name, value, has := strings.Cut(strings.TrimPrefix(item.Text, "--"), "=")
-				options = append(options, Option{Name: name, Value: value, HasValue: has})
+				name, value, _ := strings.Cut(strings.TrimPrefix(item.Text, "--"), "=")
+				options = append(options, pgmgr.Option{Name: name, Value: value})
 			case item.Kind == yamltree.Map && len(item.Keys) == 1 && item.Keys[0].Value.IsScalar():
 				e := item.Keys[0]
-				options = append(options, Option{Name: e.Key, Value: unquote(e.Value.Text), HasValue: true})
+				options = append(options, pgmgr.Option{Name: e.Key, Value: unquote(e.Value.Text)})
 			default:
 				return nil, false
 			}
@@ -63,7 +56,7 @@ const (
 )
 
 // splitOptions separates the allowed options from the refused names.
-func splitOptions(all []Option, refused string) (allowed []Option, bad []string) {
+func splitOptions(all []pgmgr.Option, refused string) (allowed []pgmgr.Option, bad []string) {
 	for _, o := range all {
 		if strings.Contains(refused, " "+o.Name+" ") {
 			bad = append(bad, o.Name)

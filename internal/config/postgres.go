@@ -1,6 +1,10 @@
 package config
 
-import "time"
+import (
+	"time"
+
+	"github.com/pgregent/regent/pgmgr"
+)
 
 // Postgres is the postgresql section, local or with /config merged into it.
 type Postgres struct {
@@ -44,25 +48,19 @@ type Postgres struct {
 	RemoveDataDirectoryOnDiverged      bool
 	PgCtlTimeout                       time.Duration
 	// CreateReplicaMethods are tried in this order; there is at least one. The one called basebackup is built in.
-	CreateReplicaMethods []Method
+	CreateReplicaMethods []pgmgr.Method
 	// Basebackup are the allowed options, in order.
-	Basebackup []Option
+	Basebackup []pgmgr.Option
 	// RewindOptions are pg_rewind's options, without those that the agent sets itself.
-	RewindOptions []Option
+	RewindOptions []pgmgr.Option
 	// KrbSrvName is the service's name in Kerberos tickets, for all roles.
 	KrbSrvName string
 	// Primary, Replica and StandbyLeader apply only in that role.
-	Primary, Replica, StandbyLeader RoleSettings
+	Primary, Replica, StandbyLeader pgmgr.Own
 	// Callbacks maps on_start, on_stop, on_restart, on_reload, on_role_change to a
 	// command line.
 	Callbacks              map[string]string
 	PrePromote, BeforeStop string
-}
-
-// RoleSettings are parameters that are merged over the common ones, and files that replace the common ones.
-type RoleSettings struct {
-	Parameters     map[string]string
-	PgHBA, PgIdent []string
 }
 
 // Credentials of one of the roles. All but the first two are libpq's parameters.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Standby is the section standby_cluster, as it applies to one member.
@@ -20,7 +21,7 @@ type Standby struct {
 	// Recovery are settings of PostgreSQL for all members.
 	Recovery map[string]string
 	// Methods make the first copy; there is at least one.
-	Methods []Method
+	Methods []pgmgr.Method
 }
 
 func standbyKeys() []key {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config/yamltree"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Support says what a build of the agent has.
@@ -360,7 +361,7 @@ func (v *validator) options() {
 		{"postgresql.rewind", refusedRewind, Warning},
 	} {
 		all, _ := readOptions(v.root.At(o.path))
-		if slices.ContainsFunc(all, func(o Option) bool { return o.Name == "compress" && !strings.HasPrefix(o.Value, "server") }) {
+		if slices.ContainsFunc(all, func(o pgmgr.Option) bool { return o.Name == "compress" && !strings.HasPrefix(o.Value, "server") }) {
 			v.add(Warning, o.path, "has a compress that is left out: what is sent can be compressed, not the data directory",
 				"write compress: server-gzip, which takes PostgreSQL 15")
 		}

@@ -105,11 +105,8 @@ func (d *daemon) keeperGuards(ctx context.Context) bool {
 
 // withAdvice adds advice for the operator to DNS and permission errors. denied is the advice for a permission error.
 func withAdvice(err error, denied string) error {
-	var dns *net.DNSError
 	switch {
-	case err == nil:
-		return nil
-	case errors.As(err, &dns):
+	case errors.As(err, new(*net.DNSError)):
 		return fmt.Errorf("%w: correct the name, or make it known to the resolver (/etc/hosts, DNS)", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: %s", err, denied)

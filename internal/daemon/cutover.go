@@ -152,7 +152,7 @@ func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan
 func (d *daemon) serveSuspendedAPI(ctx context.Context) {
 	server, err := api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat,
-		Agent: suspendedAgent{d}, Store: d.store, Peers: d.peers.Client, Settings: api.SettingsOf(d.local.REST), Log: d.log,
+		Agent: suspendedAgent{d}, Store: d.store, Peers: d.peers.Client, Settings: d.local.REST, Log: d.log,
 		Journal: d.journal, Book: chronicle.Open(d.journal.Dir()), Progress: d.cutover.Progress, Closed: d.closedToClients,
 		Secrets: d.logs.Secrets(),
 	})

@@ -364,7 +364,7 @@ func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Book) (*api.Server, error) {
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat,
-		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: api.SettingsOf(d.local.REST), Log: d.log,
+		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: d.local.REST, Log: d.log,
 		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, AskRemote: d.pg.AskRemote,
 		Ask: func(ctx context.Context, id string, ev events.Event) (bool, string, error) {
 			ans, err := a.Ask(ctx, id, ev)
@@ -398,10 +398,7 @@ func (d *daemon) close(keep bool) error {
 		}
 	}
 	if d.keeper != nil {
-		if err := d.endKeeper(ctx, keep); err != nil {
-			errs = append(errs, err)
-		}
-		errs = append(errs, d.keeper.Close())
+		errs = append(errs, d.endKeeper(ctx, keep), d.keeper.Close())
 	}
 	if d.lock != nil {
 		errs = append(errs, d.lock.Release())

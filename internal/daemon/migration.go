@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/daemon/agent"
@@ -145,10 +146,7 @@ func (m *migration) leave(ctx context.Context, d *daemon, a *agent.Agent) {
 		if err == nil {
 			break
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(leaveRetry):
-		}
+		routines.Pause(ctx, leaveRetry)
 	}
 	if err := m.left.Close(); err != nil {
 		d.log.Warn("the old store could not be closed", "err", err)

@@ -9,7 +9,6 @@ import (
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/daemon/agent"
-	"github.com/pgregent/regent/internal/daemon/api"
 )
 
 // reload rereads the file. If the file is unusable, the current settings stay, and the log and the error say why.
@@ -64,7 +63,7 @@ func (d *daemon) reconnect(next *config.Config) error {
 	if err := stores.Reload(d.store, next); err != nil {
 		return err
 	}
-	if err := d.server.Reload(api.SettingsOf(next.REST)); err != nil {
+	if err := d.server.Reload(next.REST); err != nil {
 		return errors.Join(err, stores.Reload(d.store, d.local))
 	}
 	d.peers.clientCert.Store(clientCert)

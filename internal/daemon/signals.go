@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
 
@@ -29,7 +30,7 @@ func (d *daemon) handleSignals(ctx context.Context, a *agent.Agent, asked os.Sig
 			_ = d.reload(a) // reload logs its error
 			asked = nil
 		case syscall.SIGUSR2:
-			queueUpgrade(d.upgrade)
+			routines.Notify(d.upgrade)
 			asked = nil
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/logging"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // twinCheck refuses to start if another agent with the same name is running. Each of the two would mistake the other's
@@ -51,7 +52,7 @@ func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked 
 		case sig := <-signals:
 			switch sig {
 			case syscall.SIGUSR2:
-				queueUpgrade(t.upgrade)
+				routines.Notify(t.upgrade)
 				continue
 			case syscall.SIGHUP:
 				continue // the file has just been read
@@ -72,11 +73,7 @@ func (t *twinCheck) readAndCheck(ctx context.Context) error {
 			t.done = true
 			return t.check(ctx, dcs.Decode(v))
 		}
-		retry := time.NewTimer(twinRetry)
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
-			retry.Stop()
+		if !routines.Pause(ctx, twinRetry) {
 			return nil
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/api"
 )
@@ -124,14 +125,6 @@ func upgradeBlocker(s *fsm.State) string {
 	return ""
 }
 
-// queueUpgrade queues a request, unless one is already waiting.
-func queueUpgrade(upgrade chan<- struct{}) {
-	select {
-	case upgrade <- struct{}{}:
-	default:
-	}
-}
-
 // upgrades handles upgrade requests. When the new binary has passed its check, it ends the agent's loop by calling
 // stop.
 func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.CancelCauseFunc) {
@@ -177,7 +170,7 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		if why := upgradeBlocker(a.Snapshot()); why != "" {
 			return api.Installed{}, fmt.Errorf("%w: %s", api.ErrNotNow, why)
 		}
-		queueUpgrade(d.upgrade)
+		routines.Notify(d.upgrade)
 		return api.Installed{Version: next}, nil
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
@@ -64,11 +65,7 @@ func awaitService(ctx context.Context, pid int, address string) error {
 		if gone := syscall.Kill(pid, 0); errors.Is(gone, syscall.ESRCH) {
 			return errors.New("upgrade: the new binary has exited: look at its log, and start the agent before its lease ends")
 		}
-		retry := time.NewTimer(20 * time.Millisecond)
-		select {
-		case <-retry.C:
-		case <-ctx.Done():
-			retry.Stop()
+		if !routines.Pause(ctx, 20*time.Millisecond) {
 			return fmt.Errorf("upgrade: the new binary (pid %d) has not started serving: look at its log: %w", pid, err)
 		}
 	}

@@ -86,11 +86,6 @@ func Open(stderr io.Writer, o Options) *Log {
 	return l
 }
 
-// New is Open for a log that is never reloaded.
-func New(stderr io.Writer, min slog.Level, asJSON bool) *slog.Logger {
-	return Open(stderr, Options{Level: levelName(min), JSON: asJSON}).Logger
-}
-
 // Reload applies new options, also to existing loggers. It always reopens the file, as tools like logrotate expect.
 func (l *Log) Reload(o Options) {
 	next := newForm(o)

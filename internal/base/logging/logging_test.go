@@ -12,7 +12,7 @@ import (
 
 func TestLineIsPatronisWithFieldsBehind(t *testing.T) {
 	var b bytes.Buffer
-	log := logging.New(&b, slog.LevelInfo, false)
+	log := logging.Open(&b, logging.Options{})
 	log.With("node", "pg01").WithGroup("raft").Info("no action. I am (pg01), the leader with the lock",
 		"seq", 7, "err", errors.New("two words"), slog.Group("pg", "lsn", "0/1"), "empty", "")
 	log.Debug("unseen")
@@ -26,7 +26,7 @@ func TestLineIsPatronisWithFieldsBehind(t *testing.T) {
 func TestLevels(t *testing.T) {
 	for level, lines := range map[string]int{"DEBUG": 4, "info": 3, "WARNING": 2, "ERROR": 1, "CRITICAL": 1, "nonsense": 3} {
 		var b bytes.Buffer
-		log := logging.New(&b, logging.Level(level), false)
+		log := logging.Open(&b, logging.Options{Level: level})
 		log.Debug("d")
 		log.Info("i")
 		log.Warn("w")
@@ -39,7 +39,7 @@ func TestLevels(t *testing.T) {
 
 func TestJSON(t *testing.T) {
 	var b bytes.Buffer
-	logging.New(&b, slog.LevelInfo, true).Info("hello", "seq", 1)
+	logging.Open(&b, logging.Options{JSON: true}).Info("hello", "seq", 1)
 	if !bytes.Contains(b.Bytes(), []byte(`"msg":"hello","seq":1`)) {
 		t.Errorf("not JSON: %s", b.String())
 	}

@@ -123,15 +123,12 @@ func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
 	p := s.Postgres
 	cfg := pgmgr.Config{
 		BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir, RunDir: c.Regent.RunDir,
-		ConfigDir: p.ConfigDir, ConfigBaseName: p.ConfigBaseName,
-		Scope: c.Scope, Port: c.Postgres.Port, Parameters: p.Parameters, RecoveryConf: p.RecoveryConf, Primary: pgmgr.Own(p.Primary),
-		Superuser: pgmgr.Credentials{Username: cmp.Or(p.Superuser.Username, ownerOf(p.DataDir))}, Bootstrap: pgmgr.Method(c.Bootstrap.Method),
+		ConfigDir: p.ConfigDir, ConfigBaseName: p.ConfigBaseName, Copies: p.CreateReplicaMethods,
+		Scope: c.Scope, Port: c.Postgres.Port, Parameters: p.Parameters, RecoveryConf: p.RecoveryConf, Primary: p.Primary,
+		Superuser: pgmgr.Credentials{Username: cmp.Or(p.Superuser.Username, ownerOf(p.DataDir))}, Bootstrap: c.Bootstrap.Method,
 	}
 	for _, param := range s.CommandLine {
 		cfg.Parameters[param.Key] = param.Value
-	}
-	for _, method := range p.CreateReplicaMethods {
-		cfg.Copies = append(cfg.Copies, pgmgr.Method(method))
 	}
 	return cfg, nil
 }

@@ -168,8 +168,7 @@ func New(o Options) *Agent {
 	a.health = &storeHealth{mail: a.mail, log: o.Log}
 	a.journal.j, a.journal.boot, a.journal.log = o.Journal, mono.BootID(), o.Log
 	o.Snapshots.state = &a.state
-	ch := make(chan struct{})
-	a.changed.Store(&ch)
+	a.changed.Store(new(make(chan struct{})))
 	// Don't publish the previous run's state: its leases are no longer valid (S10).
 	a.published.Store(&fsm.State{
 		Schema: fsm.StateSchema, Self: o.Name, Scope: o.Scope, Version: o.Version, Settings: o.Resume.Settings, Phase: fsm.Init,
@@ -218,8 +217,7 @@ func (a *Agent) promotes() bool {
 
 // publish makes the loop's state visible.
 func (a *Agent) publish() {
-	s := a.state
-	a.published.Store(&s)
+	a.published.Store(new(a.state))
 	next := make(chan struct{})
 	close(*a.changed.Swap(&next))
 }

@@ -49,10 +49,7 @@ func (a *Agent) watchArchive(ctx context.Context) {
 			a.observe.kick()
 		}
 		if turn.mine(s, time.Now()) && queued > 0 && configured(s) {
-			select {
-			case due <- struct{}{}:
-			default:
-			}
+			routines.Notify(due)
 		}
 	}
 }

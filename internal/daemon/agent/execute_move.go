@@ -31,11 +31,8 @@ func (a *Agent) executeTarget(ctx context.Context, o fsm.Ordered) {
 			r.Held, err = settled(ctx, target, act.Epoch)
 		case fsm.GrantTarget:
 			var l dcs.Lease
-			var id events.LeaseID
-			if id, err = newLeaseID(); err == nil {
-				l, err = target.Grant(ctx, id, act.TTL)
-				r.Lease, r.TTL = l.ID, l.TTL
-			}
+			l, err = target.Grant(ctx, newLeaseID(), act.TTL)
+			r.Lease, r.TTL = l.ID, l.TTL
 		case fsm.RenewTarget:
 			var l dcs.Lease
 			l, err = target.Renew(ctx, act.Lease)
@@ -113,18 +110,13 @@ func (a *Agent) moveTransaction(action fsm.Action) (dcs.Txn, error) {
 	m := *v.Move
 	at := events.Revision(0)
 	var further []dcs.Guard
-	mine := func(lease events.LeaseID) dcs.Guard {
-		g := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
-		g.Lease = lease
-		return g
-	}
 	next := &m
 	switch act := action.(type) {
 	case fsm.ClaimMove:
-		at, m.By, m.Run, further = act.Config, a.opt.Name, s.Run, []dcs.Guard{mine(act.Lease)}
+		at, m.By, m.Run, further = act.Config, a.opt.Name, s.Run, []dcs.Guard{a.mine(act.Lease, 0)}
 	case fsm.SwitchStore:
 		at, m.Phase = act.Config, events.MoveTarget
-		further = []dcs.Guard{mine(act.Lease), versionGuard(dcs.KeySync, act.Sync)}
+		further = []dcs.Guard{a.mine(act.Lease, 0), versionGuard(dcs.KeySync, act.Sync)}
 	case fsm.WithdrawMove:
 		at, next, further = act.Config, nil, []dcs.Guard{{Key: dcs.KeyLeader, Absent: true}}
 	case fsm.SettleMove:

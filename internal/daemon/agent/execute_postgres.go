@@ -164,6 +164,5 @@ func (a *Agent) startPrimary(ctx context.Context, act fsm.StartPrimary, r *event
 	if r.Position, err = pg.MustReach(ctx, act.Reach); err != nil {
 		return err
 	}
-	g := grantOf(a.Snapshot().Freshest(act.Fence))
-	return pg.Start(ctx, pgmgr.StartOptions{Grant: &g, Timeout: forever})
+	return pg.Start(ctx, pgmgr.StartOptions{Grant: new(grantOf(a.Snapshot().Freshest(act.Fence))), Timeout: forever})
 }

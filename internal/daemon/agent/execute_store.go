@@ -189,23 +189,16 @@ func (a *Agent) admit(ctx context.Context, v events.ClusterView) bool {
 
 func (a *Agent) grantLease(ctx context.Context, o fsm.Ordered, act fsm.GrantLease) {
 	sent := mono.Now()
-	id, err := newLeaseID()
-	if err != nil {
-		a.finished(o, events.Unavailable, err, events.Result{})
-		return
-	}
-	l, err := a.opt.Store.Grant(ctx, id, act.TTL)
+	l, err := a.opt.Store.Grant(ctx, newLeaseID(), act.TTL)
 	a.health.note(err)
 	a.finished(o, dcs.ClassOf(err), err, events.Result{Lease: l.ID, TTL: l.TTL, SentAt: sent})
 }
 
 // newLeaseID returns a random lease id.
-func newLeaseID() (events.LeaseID, error) {
+func newLeaseID() events.LeaseID {
 	var unique [8]byte
-	if _, err := rand.Read(unique[:]); err != nil {
-		return "", fmt.Errorf("generate a lease id: %w", err)
-	}
-	return events.LeaseID(hex.EncodeToString(unique[:])), nil
+	_, _ = rand.Read(unique[:]) // it never fails
+	return events.LeaseID(hex.EncodeToString(unique[:]))
 }
 
 // renewLease makes one attempt to renew the lease. It reads the clock before it sends the request (S6, S7).
@@ -363,13 +356,11 @@ func (a *Agent) release(act fsm.ReleaseLeader) dcs.Txn {
 // syncWrite returns the transaction that writes the sync key. This member must hold the leader key, and the sync key
 // must be unchanged since it was read (S14).
 func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
-	mine := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
-	mine.Lease = act.Lease
 	w := dcs.Write{Key: dcs.KeySync, Delete: true}
 	if !act.Delete {
 		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
 	}
-	t := dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
+	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0), versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
 	if act.Term.Term != 0 {
 		t = dcs.BeginTerm(t, act.Term.Term, act.Term.Version)
 	}

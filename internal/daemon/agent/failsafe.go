@@ -116,8 +116,6 @@ func (a *Agent) giveDurably(ctx context.Context, act fsm.Respond) {
 // failsafeWrite returns the transaction that writes the failsafe key. This member must hold the leader key, and the
 // failsafe key must be unchanged since it was read.
 func (a *Agent) failsafeWrite(act fsm.WriteFailsafe) dcs.Txn {
-	mine := dcs.ValueIs(dcs.KeyLeader, string(a.opt.Name))
-	mine.Lease = act.Lease
 	w := dcs.Write{Key: dcs.KeyFailsafe, Delete: true}
 	if len(act.Members) > 0 {
 		urls := map[events.NodeName]string{}
@@ -126,5 +124,5 @@ func (a *Agent) failsafeWrite(act fsm.WriteFailsafe) dcs.Txn {
 		}
 		w = dcs.Put(dcs.KeyFailsafe, dcs.EncodeFailsafe(urls))
 	}
-	return dcs.Txn{Guards: []dcs.Guard{mine, versionGuard(dcs.KeyFailsafe, act.Version)}, Writes: []dcs.Write{w}}
+	return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0), versionGuard(dcs.KeyFailsafe, act.Version)}, Writes: []dcs.Write{w}}
 }

@@ -8,8 +8,6 @@ import (
 	"net"
 	"os"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // Holder is another process's connection to the agent that holds the lock on a data directory.
@@ -30,20 +28,14 @@ func FindHolder(ctx context.Context, dataDir string) (*Holder, error) {
 		return nil, fmt.Errorf("find the agent of %s: none runs on this host: %w", real, err)
 	}
 	c := conn.(*net.UnixConn)
-	raw, err := c.SyscallConn()
+	pid, err := peerPID(c)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("find the agent of %s: %w", real, err), c.Close())
 	}
-	var cred *unix.Ucred
-	var credErr error
-	err = raw.Control(func(fd uintptr) { cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err = errors.Join(err, credErr); err != nil {
-		return nil, errors.Join(fmt.Errorf("find the agent of %s: %w", real, err), c.Close())
-	}
-	if cred.Pid <= 0 {
+	if pid <= 0 {
 		return nil, errors.Join(fmt.Errorf("find the agent of %s: it runs in another container", real), c.Close())
 	}
-	return &Holder{PID: int(cred.Pid), conn: c}, nil
+	return &Holder{PID: pid, conn: c}, nil
 }
 
 // Wait returns the text that the agent sends with Tell, or "" once the agent has released the data directory. It fails

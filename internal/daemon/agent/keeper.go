@@ -191,8 +191,7 @@ func (k *Keeper) Start(ctx context.Context, r keeper.StartRequest) (keeper.Statu
 		return keeper.Status{}, err
 	}
 	if r.Grant != nil {
-		g := k.backed(*r.Grant)
-		r.Grant = &g
+		r.Grant = new(k.backed(*r.Grant))
 		defer k.sendStopCallback(ctx, c)
 	}
 	return c.Start(ctx, r)

@@ -55,7 +55,12 @@ func listenerOf(ctx context.Context, runDir string) (int, error) {
 		return 0, err
 	}
 	defer func() { _ = conn.Close() }() // nothing was written
-	raw, err := conn.(*net.UnixConn).SyscallConn()
+	return peerPID(conn.(*net.UnixConn))
+}
+
+// peerPID returns the pid of the process that listens at the other end.
+func peerPID(conn *net.UnixConn) (int, error) {
+	raw, err := conn.SyscallConn()
 	if err != nil {
 		return 0, err
 	}

@@ -65,21 +65,9 @@ func (a *Agent) waitForKeeper(ctx context.Context, d time.Duration) {
 		routines.Pause(ctx, d)
 		return
 	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	for {
-		changed := a.Changed()
-		if a.keeperMayBeArmed() {
-			return
-		}
-		select {
-		case <-changed:
-		case <-t.C:
-			return
-		case <-ctx.Done():
-			return
-		}
-	}
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	_ = a.Wait(ctx, func(*fsm.State) bool { return a.keeperMayBeArmed() }) // or d has passed
 }
 
 func (a *Agent) keeperTTL() time.Duration {
@@ -98,11 +86,7 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 			}
 			a.log.Error("no keeper, so PostgreSQL can't be started", "err", err)
 			a.mail.put(events.KeeperLost{Why: err.Error()})
-			routines.Pause(ctx, pause)
-			pause = min(2*pause, time.Second)
-			continue
-		}
-		if a.serveKeeper(ctx, c) {
+		} else if a.serveKeeper(ctx, c) {
 			pause = 10 * time.Millisecond
 			continue
 		}
@@ -114,11 +98,8 @@ func (a *Agent) watchKeeper(ctx context.Context) {
 // connectKeeper connects to the keeper, or starts one. It first kills a keeper that hangs and is needed: that one would
 // never fence, and it keeps any other keeper out of the run directory.
 func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
-	timesOut := func(ctx context.Context) bool {
-		_, err := keeper.Peek(ctx, a.opt.Keeper.launch.RunDir)
-		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
-	}
-	if a.unanswered(ctx, min(a.keeperTimeout(), keeperAtMost), timesOut) {
+	peek := func(ctx context.Context) (keeper.Status, error) { return keeper.Peek(ctx, a.opt.Keeper.launch.RunDir) }
+	if a.unanswered(ctx, min(a.keeperTimeout(), keeperAtMost), peek) {
 		if a.Snapshot().KeeperNeed() == fsm.KeeperNotNeeded {
 			if _, err := os.Stat(filepath.Join(a.opt.Keeper.launch.DataDir, "postmaster.pid")); err == nil {
 				return nil, errors.New("the keeper does not answer; PostgreSQL is left running")
@@ -138,10 +119,11 @@ func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
 
 // unanswered reports whether two requests in a row time out. The first may time out only because the whole host was
 // suspended.
-func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, timesOut func(context.Context) bool) bool {
+func (a *Agent) unanswered(ctx context.Context, timeout time.Duration, ask func(context.Context) (keeper.Status, error)) bool {
 	for _, d := range []time.Duration{timeout, timeout / 2} {
 		try, cancel := context.WithTimeout(ctx, d)
-		quiet := timesOut(try)
+		_, err := ask(try)
+		quiet := err != nil && errors.Is(try.Err(), context.DeadlineExceeded)
 		cancel()
 		if !quiet || ctx.Err() != nil {
 			return false
@@ -243,16 +225,12 @@ func keeperFound(st keeper.Status) events.KeeperFound {
 // renewals are not enough of a check, because they stop exactly when fencing is needed (S4). Each renewal does count as
 // a ping, so pings are only sent in the gaps.
 func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
-	timesOut := func(ctx context.Context) bool {
-		_, err := c.Status(ctx)
-		return err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded)
-	}
 	for ctx.Err() == nil && c.Err() == nil {
 		if left := a.keeperPingInterval() - c.Silence(); left > 0 {
 			a.waitForKeeper(ctx, left)
 			continue
 		}
-		if a.unanswered(ctx, a.keeperTimeout(), timesOut) && !a.outwaitKeeper(ctx, c) {
+		if a.unanswered(ctx, a.keeperTimeout(), c.Status) && !a.outwaitKeeper(ctx, c) {
 			a.killHungKeeper(ctx)
 			_ = c.Close() // serveKeeper sees the end of the events
 			return

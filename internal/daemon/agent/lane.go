@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // lane runs the PostgreSQL operations one after another. It waits for a cancelled operation to return before it starts
@@ -40,10 +41,7 @@ func (l *lane) enqueue(op operation) {
 		l.abort()
 	}
 	l.mu.Unlock()
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
+	routines.Notify(l.wake)
 }
 
 // cancel cancels a running operation, or removes a waiting one. The state machine no longer expects its outcome.
@@ -54,12 +52,7 @@ func (l *lane) cancel(id events.ActionID) {
 		l.abort()
 		return
 	}
-	for i, op := range l.queue {
-		if op.id == id {
-			l.queue = append(l.queue[:i:i], l.queue[i+1:]...)
-			return
-		}
-	}
+	l.queue = slices.DeleteFunc(l.queue, func(op operation) bool { return op.id == id })
 }
 
 func (l *lane) run(ctx context.Context) {

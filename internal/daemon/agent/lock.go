@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"syscall"
+
+	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // Lock marks this process as the agent of a data directory.
@@ -35,28 +35,11 @@ func LockDataDir(dir, name string) (*Lock, error) {
 
 // lockName is the socket's name, and the path that it stands for.
 func lockName(dir string) (socket, real string, err error) {
-	if real, err = realPath(dir); err != nil {
-		return "", "", fmt.Errorf("lock data directory %s: %w", dir, err)
+	if real, err = keeper.Resolve(dir); err != nil {
+		return "", "", fmt.Errorf("lock data directory %s: %w", dir, errors.Unwrap(err)) // err names the directory too
 	}
 	sum := sha256.Sum256([]byte(real))
 	return "@regent-agent-" + hex.EncodeToString(sum[:12]), real, nil
-}
-
-// realPath resolves symbolic links in the part of the path that exists. The directory itself may be created later.
-func realPath(dir string) (string, error) {
-	abs, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
-	}
-	real, err := filepath.EvalSymlinks(abs)
-	if errors.Is(err, os.ErrNotExist) && filepath.Dir(abs) != abs {
-		parent, err := realPath(filepath.Dir(abs))
-		if err != nil {
-			return "", err
-		}
-		return filepath.Join(parent, filepath.Base(abs)), nil
-	}
-	return real, err
 }
 
 // Release frees the data directory.

@@ -83,16 +83,12 @@ func (a *Agent) loop(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the settings: %w", err)
 	}
-	run, err := newLeaseID()
-	if err != nil {
-		return fmt.Errorf("begin a run: %w", err)
-	}
 	cache := a.readCache(ctx)
 	a.readServerConf(ctx, pg)
 	a.due = mono.Now()
 	a.step(ctx, events.AgentStarted{
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,
-		Run: string(run), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
+		Run: string(newLeaseID()), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
 	})
 	a.noticeConfig(ctx, &a.state, events.ClusterView{})
 	var beat <-chan time.Time

@@ -2,10 +2,12 @@ package agent
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // maxRequests limits the operators' requests that may be queued. Other events need no limit, because there are few
@@ -30,7 +32,7 @@ func (m *mailbox) put(ev events.Event) {
 	m.stamp()
 	m.add(ev)
 	m.mu.Unlock()
-	m.signal()
+	routines.Notify(m.wake)
 }
 
 // request adds an operator's request, unless too many wait already.
@@ -44,17 +46,14 @@ func (m *mailbox) request(ev events.Event) error {
 	m.stamp()
 	m.waiting = append(m.waiting, ev)
 	m.mu.Unlock()
-	m.signal()
+	routines.Notify(m.wake)
 	return nil
 }
 
 func (m *mailbox) add(ev events.Event) {
-	for i, old := range m.waiting {
-		if replaces(ev, old) {
-			// The newer observation goes to the end of the queue, because the events behind the older one happened before it.
-			m.waiting = append(append(m.waiting[:i:i], m.waiting[i+1:]...), ev)
-			return
-		}
+	if i := slices.IndexFunc(m.waiting, func(old events.Event) bool { return replaces(ev, old) }); i >= 0 {
+		// The newer observation goes to the end of the queue, because the events behind the older one happened before it.
+		m.waiting = slices.Delete(m.waiting, i, i+1)
 	}
 	m.waiting = append(m.waiting, ev)
 }
@@ -88,13 +87,6 @@ func (m *mailbox) arrived() events.Instant {
 		return mono.Now()
 	}
 	return m.oldest
-}
-
-func (m *mailbox) signal() {
-	select {
-	case m.wake <- struct{}{}:
-	default:
-	}
 }
 
 // take empties the mailbox.

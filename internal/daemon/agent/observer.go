@@ -3,10 +3,12 @@ package agent
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -43,10 +45,7 @@ func newObserver(
 
 // kick requests a probe. It never blocks.
 func (o *observer) kick() {
-	select {
-	case o.asked <- struct{}{}:
-	default:
-	}
+	routines.Notify(o.asked)
 }
 
 func (o *observer) run(ctx context.Context) {
@@ -128,17 +127,8 @@ func (o *observer) edges(st events.PostgresState) {
 		if s.SyncState != "sync" && s.SyncState != "quorum" {
 			continue
 		}
-		if !connected(st.Standbys, s.Name) {
+		if !slices.ContainsFunc(st.Standbys, func(now events.StandbyState) bool { return now.Name == s.Name }) {
 			o.mail.put(events.SyncLost{Standby: s.Name, Mode: s.SyncState})
 		}
 	}
-}
-
-func connected(list []events.StandbyState, name events.NodeName) bool {
-	for _, s := range list {
-		if s.Name == name {
-			return true
-		}
-	}
-	return false
 }

@@ -83,18 +83,15 @@ func removed(buf []byte) bool {
 func (a *Agent) probeUntilPrimary(ctx context.Context) {
 	for range 20 {
 		a.observe.kick()
-		t := time.NewTimer(25 * time.Millisecond)
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return
 		case st := <-a.observe.probed:
-			t.Stop()
 			if !st.Running || !st.InRecovery {
 				return
 			}
 			routines.Pause(ctx, 10*time.Millisecond)
-		case <-t.C:
+		case <-time.After(25 * time.Millisecond):
 		}
 	}
 }

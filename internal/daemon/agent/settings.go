@@ -59,7 +59,7 @@ func TranslatePreread(
 		BootstrapConfig: string(shared),
 		Callbacks:       slices.Sorted(maps.Keys(pg.Postgres.Callbacks)),
 		Restores: slices.ContainsFunc(pg.Postgres.CreateReplicaMethods,
-			func(m config.Method) bool { return m.NoLeader && m.Command != "" }),
+			func(m pgmgr.Method) bool { return m.NoLeader && m.Command != "" }),
 	}
 	server := postgresConfig(local, d, pg)
 	server.StallTimeout = max(10*timings.TTL, 20*time.Second)
@@ -86,9 +86,7 @@ func serverURL(at config.Address, c *config.Config) string {
 func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) pgmgr.Config {
 	p := s.Postgres
 	params := make(map[string]string, len(p.Parameters)+len(s.CommandLine))
-	for k, v := range p.Parameters {
-		params[k] = v
-	}
+	maps.Copy(params, p.Parameters)
 	for _, c := range s.CommandLine {
 		if c.Key != "listen_addresses" && c.Key != "port" && c.Key != "cluster_name" {
 			params[c.Key] = c.Value
@@ -104,18 +102,15 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		ListenAddresses: local.Postgres.ListenAddresses, Port: local.Postgres.Port,
 		UseUnixSocket: p.UseUnixSocket, UseUnixSocketRepl: p.UseUnixSocketRepl, Database: p.Database,
 		Superuser: credentials(p.Superuser), Replication: credentials(p.Replication),
-		Primary: pgmgr.Own(p.Primary), Replica: pgmgr.Own(p.Replica),
+		Primary: p.Primary, Replica: p.Replica,
 		Parameters: params, PgHBA: p.PgHBA, PgIdent: p.PgIdent, BootstrapHBA: local.Bootstrap.PgHBA,
 		CustomConf: p.CustomConf, RecoveryConf: p.RecoveryConf,
-		InitDB: options(local.Bootstrap.InitDB), Basebackup: options(p.Basebackup), RewindOptions: options(p.RewindOptions), PgPassFile: p.PgPass,
+		InitDB: local.Bootstrap.InitDB, Basebackup: p.Basebackup, RewindOptions: p.RewindOptions, PgPassFile: p.PgPass,
 		Sync: d.SynchronousMode != "off", SyncStrict: d.SynchronousModeStrict,
 		ArchiveKeep: d.ArchiveKeepSize,
 		UseSlots:    d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
-		Bootstrap: pgmgr.Method(local.Bootstrap.Method), PostBootstrap: local.Bootstrap.PostBootstrap,
-		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop,
-	}
-	for _, method := range p.CreateReplicaMethods {
-		out.Copies = append(out.Copies, pgmgr.Method(method))
+		Bootstrap: local.Bootstrap.Method, PostBootstrap: local.Bootstrap.PostBootstrap,
+		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop, Copies: p.CreateReplicaMethods,
 	}
 	for _, u := range local.Bootstrap.Users {
 		out.Users = append(out.Users, pgmgr.User{Login: pgmgr.Credentials{Username: u.Name, Password: u.Password.Reveal()}, Options: u.Options})
@@ -152,12 +147,4 @@ func credentials(c config.Credentials) pgmgr.Credentials {
 		SSLRootCert: c.SSLRootCert, SSLCRL: c.SSLCRL, SSLCRLDir: c.SSLCRLDir,
 		GSSEncMode: c.GSSEncMode, ChannelBinding: c.ChannelBinding, SSLNegotiation: c.SSLNegotiation,
 	}
-}
-
-func options(in []config.Option) []pgmgr.Option {
-	out := make([]pgmgr.Option, len(in))
-	for i, o := range in {
-		out[i] = pgmgr.Option{Name: o.Name, Value: o.Value}
-	}
-	return out
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // A refusal counts as an answer, and each change is reported once.
@@ -220,9 +221,9 @@ func TestPanicOfAPartIsTheEndOfTheAgent(t *testing.T) {
 
 // An agent that was itself suspended must not blame the keeper.
 func TestSilenceIsAskedTwice(t *testing.T) {
-	never := func(ctx context.Context) bool {
+	never := func(ctx context.Context) (keeper.Status, error) {
 		<-ctx.Done()
-		return true
+		return keeper.Status{}, ctx.Err()
 	}
 	synctest.Test(t, func(t *testing.T) {
 		a := &Agent{}
@@ -231,11 +232,11 @@ func TestSilenceIsAskedTwice(t *testing.T) {
 			t.Errorf("silence was found out after %s", time.Since(began))
 		}
 		asked := 0
-		once := func(ctx context.Context) bool {
+		once := func(ctx context.Context) (keeper.Status, error) {
 			if asked++; asked == 1 {
 				return never(ctx)
 			}
-			return false
+			return keeper.Status{}, nil
 		}
 		if a.unanswered(t.Context(), time.Second, once) || asked != 2 {
 			t.Errorf("one late answer counts as silence (asked %d times)", asked)

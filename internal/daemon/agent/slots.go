@@ -145,11 +145,8 @@ func forceFeedback(server *pgmgr.Config) {
 	const feedback = "hot_standby_feedback"
 	without := func(all map[string]string) map[string]string {
 		rest := map[string]string{}
-		for name, value := range all {
-			if !strings.EqualFold(name, feedback) {
-				rest[name] = value
-			}
-		}
+		maps.Copy(rest, all)
+		maps.DeleteFunc(rest, func(name, _ string) bool { return strings.EqualFold(name, feedback) })
 		return rest
 	}
 	server.Parameters, server.Replica.Parameters = without(server.Parameters), without(server.Replica.Parameters)

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -65,11 +66,7 @@ func (a *Agent) watchStalls(ctx context.Context) {
 		if now := w.tick(ctx, s); now != s.Stall {
 			a.tellStall(now)
 		}
-		pause := s.Settings.StallTimeout / ticksToFail
-		if pause == 0 {
-			pause = time.Second // until it is switched on
-		}
-		routines.Pause(ctx, pause)
+		routines.Pause(ctx, cmp.Or(s.Settings.StallTimeout/ticksToFail, time.Second)) // a second until it is switched on
 	}
 }
 

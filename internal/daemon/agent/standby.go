@@ -14,10 +14,7 @@ func translateStandby(s config.Settings, set *events.Settings, server *pgmgr.Con
 	if c := s.Standby; c != nil {
 		set.Standby = &events.StandbyCluster{Remote: c.Remote}
 		set.Sync, set.SyncStrict, server.Sync, server.SyncStrict = false, false, false, false
-		server.Standby = &pgmgr.StandbyCluster{Remote: c.Remote, Slot: c.Slot, Leader: pgmgr.Own(s.Postgres.StandbyLeader)}
-		for _, method := range c.Methods {
-			server.Standby.Copies = append(server.Standby.Copies, pgmgr.Method(method))
-		}
+		server.Standby = &pgmgr.StandbyCluster{Remote: c.Remote, Slot: c.Slot, Leader: s.Postgres.StandbyLeader, Copies: c.Methods}
 		recovery := map[string]string{}
 		maps.Copy(recovery, server.RecoveryConf)
 		maps.Copy(recovery, c.Recovery)

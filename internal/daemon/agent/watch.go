@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -87,10 +88,7 @@ func (c *configWatch) keepStatus(b []byte) {
 // changed reports whether the view has a new configuration, or the first Patroni member has joined, or the last one has
 // left. Patroni members restrict the timings (S7).
 func (c *configWatch) changed(v events.ClusterView) bool {
-	patroni := false
-	for _, m := range v.Members {
-		patroni = patroni || m.Regent == ""
-	}
+	patroni := slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Regent == "" })
 	changed := !c.known || c.version != v.Config.Stored() || c.patroni != patroni
 	c.known, c.version, c.patroni = true, v.Config.Stored(), patroni
 	return changed
@@ -132,7 +130,7 @@ func (a *Agent) noticeConfig(ctx context.Context, s *fsm.State, v events.Cluster
 // Reload reapplies the local configuration together with the current dynamic one. It returns at once.
 func (a *Agent) Reload() {
 	a.reload.Store(true)
-	a.mail.signal()
+	routines.Notify(a.mail.wake)
 }
 
 // applyConfig passes a configuration to the state machine, or reports that it is unusable. Only the loop may call it.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -207,7 +206,7 @@ func (n *node) settings([]byte, bool) (events.Settings, pgmgr.Config, error) {
 // start runs the agent; a former one must have ended.
 func (n *node) start() {
 	n.t.Helper()
-	log := logging.New(n.logs, slog.LevelDebug, false).With("node", string(n.name))
+	log := logging.Open(n.logs, logging.Options{Level: "DEBUG"}).With("node", string(n.name))
 	k := agent.NewKeeper(keeper.LaunchConfig{
 		Binary: pgtest.Binary(n.t, "regent-keeper"), RunDir: n.run, DataDir: n.data, LogFile: filepath.Join(n.run, "keeper.log"),
 	}, log)

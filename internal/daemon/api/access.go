@@ -21,41 +21,6 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// Settings are the parts of the restapi section that a reload can change.
-type Settings struct {
-	// Listen is host:port; the host may be a name, an address, * or empty.
-	Listen string
-	// Auth protects the requests that change something, if its Username is set.
-	Auth config.BasicAuth
-	// CertFile turns TLS on. KeyFile is empty if the key is in the same file. KeyPassword decrypts an encrypted key.
-	CertFile, KeyFile string
-	KeyPassword       config.Secret
-	// Ciphers limits the TLS 1.2 cipher suites, in OpenSSL's syntax. Empty means Go's defaults.
-	Ciphers string
-	// VerifyClient says which requests need a client certificate signed by CAFile: "none" (or empty), "optional" (requests
-	// that change something) or "required" (all).
-	VerifyClient, CAFile string
-	// Allowlist limits the requests that change something to these hosts, addresses and networks. AllowMembers adds the
-	// hosts of the members' API addresses. Names are resolved when the settings are applied. A name that can't be resolved
-	// then is retried at each request.
-	Allowlist    []string
-	AllowMembers bool
-	// Headers are added to every response that has headers. Over TLS, SecureHeaders are added too, and override Headers of
-	// the same name.
-	Headers, SecureHeaders []config.Header
-	// ServerTokens controls the Server header: "productonly" hides the version.
-	ServerTokens string
-}
-
-// SettingsOf extracts the settings from the member's file.
-func SettingsOf(c config.REST) Settings {
-	return Settings{
-		Listen: c.Listen.String(), Auth: c.Auth, CertFile: c.CertFile, KeyFile: c.KeyFile, KeyPassword: c.KeyFilePassword,
-		Ciphers: c.Ciphers, VerifyClient: c.VerifyClient, CAFile: c.CAFile, Allowlist: c.Allowlist, AllowMembers: c.AllowMembers,
-		Headers: c.Headers, SecureHeaders: c.SecureHeaders, ServerTokens: c.ServerTokens,
-	}
-}
-
 // resolveWithin bounds the resolution of a name in the allow list.
 const resolveWithin = 2 * time.Second
 
@@ -77,7 +42,7 @@ type access struct {
 	nameOnly   bool // the Server header omits the version
 }
 
-func newAccess(set Settings) (*access, error) {
+func newAccess(set config.REST) (*access, error) {
 	a := &access{
 		members: set.AllowMembers, listed: len(set.Allowlist) > 0,
 		headers: set.Headers, nameOnly: set.ServerTokens == "productonly",
@@ -102,11 +67,11 @@ func newAccess(set Settings) (*access, error) {
 func credentials(encoded string) [sha256.Size]byte { return sha256.Sum256([]byte(encoded)) }
 
 // readTLS reads the certificate files.
-func (a *access) readTLS(set Settings) error {
+func (a *access) readTLS(set config.REST) error {
 	if set.CertFile == "" {
 		return nil
 	}
-	cert, err := tlsconf.Pair(set.CertFile, set.KeyFile, set.KeyPassword.Reveal())
+	cert, err := tlsconf.Pair(set.CertFile, set.KeyFile, set.KeyFilePassword.Reveal())
 	if err != nil {
 		return err
 	}

@@ -331,7 +331,7 @@ func TestClientCertificates(t *testing.T) {
 func TestBadTLSSettingsAreErrorsAtStart(t *testing.T) {
 	a := tlstest.New(t)
 	a.Issue("server", time.Hour)
-	for name, set := range map[string]Settings{
+	for name, set := range map[string]config.REST{
 		"no file":      {CertFile: a.Path("nosuch")},
 		"no key":       {CertFile: a.Path("server"), KeyFile: a.Path("ca.pem")},
 		"no authority": {CertFile: a.Path("server"), VerifyClient: "required"},
@@ -339,7 +339,7 @@ func TestBadTLSSettingsAreErrorsAtStart(t *testing.T) {
 		"no cipher":    {CertFile: a.Path("server"), Ciphers: "DHE-RSA-AES256-SHA"},
 	} {
 		w := newWorld(t)
-		set.Listen = "127.0.0.1:0"
+		set.Listen = config.Address{Host: "127.0.0.1"}
 		w.opt.Settings = set
 		if s, err := New(w.opt); err == nil {
 			s.Close()
@@ -369,14 +369,15 @@ restapi:
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Settings{
-		Listen: "[::1]:8008", Auth: config.BasicAuth{Username: "admin", Password: config.NewSecret("p")},
-		CertFile: "c", KeyFile: "k", KeyPassword: config.NewSecret("kp"), CAFile: "a", Ciphers: "HIGH", VerifyClient: "required",
+	at := config.Address{Host: "::1", Port: 8008}
+	want := config.REST{
+		Listen: at, ConnectAddress: at, Auth: config.BasicAuth{Username: "admin", Password: config.NewSecret("p")},
+		CertFile: "c", KeyFile: "k", KeyFilePassword: config.NewSecret("kp"), CAFile: "a", Ciphers: "HIGH", VerifyClient: "required",
 		Allowlist: []string{"10.0.0.1", "db1"}, AllowMembers: true,
 		Headers: []config.Header{{Name: "X-A", Value: "1"}}, SecureHeaders: []config.Header{{Name: "X-B", Value: "b"}},
 		ServerTokens: "productonly",
 	}
-	if got := SettingsOf(c.REST); !reflect.DeepEqual(got, want) {
+	if got := c.REST; !reflect.DeepEqual(got, want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}
 }

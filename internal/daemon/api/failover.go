@@ -135,10 +135,7 @@ func readRequest(body fields, action string) (failoverRequest, bool) {
 		ok = ok && isText
 		return value
 	}
-	w.leader, w.candidate = events.NodeName(text("leader")), events.NodeName(text("candidate"))
-	if alias := text("member"); w.candidate == "" {
-		w.candidate = events.NodeName(alias)
-	}
+	w.leader, w.candidate = events.NodeName(text("leader")), events.NodeName(cmp.Or(text("candidate"), text("member")))
 	if w.candidate == "" { // Patroni ignores the site otherwise
 		w.site = events.Site(text("site"))
 	}

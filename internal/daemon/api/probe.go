@@ -137,10 +137,7 @@ func (l *prober) ask() *probeResult {
 	}
 	mine := l.next
 	l.mu.Unlock()
-	select {
-	case l.asked <- struct{}{}:
-	default:
-	}
+	routines.Notify(l.asked)
 	return mine
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/metrics"
 	"github.com/pgregent/regent/internal/daemon/pooler"
 	"github.com/pgregent/regent/internal/explain/chronicle"
@@ -101,7 +102,7 @@ type Options struct {
 	Peers *http.Client
 	// MaxConnections is how many clients are served at once; 0 means 512.
 	MaxConnections int
-	Settings       Settings
+	Settings       config.REST
 	Log            *slog.Logger
 }
 
@@ -185,7 +186,7 @@ func New(o Options) (*Server, error) {
 	return s, nil
 }
 
-func (s *Server) prepare(set Settings) (*serving, error) {
+func (s *Server) prepare(set config.REST) (*serving, error) {
 	access, err := newAccess(set)
 	if err != nil {
 		return nil, fmt.Errorf("rest api: %w", err)
@@ -194,7 +195,7 @@ func (s *Server) prepare(set Settings) (*serving, error) {
 		s.log.Warn("cannot resolve names in restapi.allowlist; retrying at each request that changes something",
 			"names", strings.Join(access.unresolved, ", "))
 	}
-	return &serving{listen: set.Listen, access: access}, nil
+	return &serving{listen: set.Listen.String(), access: access}, nil
 }
 
 func listen(addr string) (net.Listener, error) {
@@ -224,7 +225,7 @@ func (s *Server) Close() error { return s.serving.Load().listener.Close() }
 
 // Reload applies new settings. Credentials and certificates apply to the next connection, and a new address applies at
 // once. Certificate files are reread each time. After an error nothing has changed.
-func (s *Server) Reload(set Settings) error {
+func (s *Server) Reload(set config.REST) error {
 	next, err := s.prepare(set)
 	if err != nil {
 		return err

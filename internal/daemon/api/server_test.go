@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config"
 )
 
 // Every client gets a complete answer, and they share the probes of PostgreSQL.
@@ -246,12 +247,12 @@ func TestBrokenHandlerCostsItsClientOnly(t *testing.T) {
 func TestAddressInUseIsAnErrorAtStart(t *testing.T) {
 	w := newWorld(t)
 	w.run()
-	w.opt.Settings.Listen = w.server.Addr().String()
+	w.opt.Settings.Listen.Port = w.server.Addr().(*net.TCPAddr).Port
 	_, err := New(w.opt)
-	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), "another program listens on "+w.opt.Settings.Listen) {
+	if !errors.Is(err, syscall.EADDRINUSE) || !strings.Contains(err.Error(), "another program listens on "+w.server.Addr().String()) {
 		t.Errorf("error %v", err)
 	}
-	for _, bad := range []string{"", "localhost", "localhost:none"} {
+	for _, bad := range []config.Address{{}, {Host: "localhost", Port: 1 << 16}} {
 		w.opt.Settings.Listen = bad
 		if _, err := New(w.opt); err == nil {
 			t.Errorf("%q: no error", bad)
@@ -261,7 +262,7 @@ func TestAddressInUseIsAnErrorAtStart(t *testing.T) {
 
 func TestStarListensEverywhere(t *testing.T) {
 	w := newWorld(t)
-	w.opt.Settings.Listen = "*:0"
+	w.opt.Settings.Listen = config.Address{Host: "*"}
 	w.run()
 	_, port, err := net.SplitHostPort(w.server.Addr().String())
 	if err != nil {
@@ -287,7 +288,7 @@ func TestReloadMovesTheListener(t *testing.T) {
 		t.Fatal(err)
 	}
 	set := w.opt.Settings
-	set.Listen = other.Addr().String()
+	set.Listen.Port = other.Addr().(*net.TCPAddr).Port
 	if err := w.server.Reload(set); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("reload to an address in use: %v", err)
 	}
@@ -300,7 +301,7 @@ func TestReloadMovesTheListener(t *testing.T) {
 	if err := w.server.Reload(set); err != nil {
 		t.Fatal(err)
 	}
-	if status, _ := w.send("GET", "/primary", ""); status != "200 OK" || w.server.Addr().String() != set.Listen {
+	if status, _ := w.send("GET", "/primary", ""); status != "200 OK" || w.server.Addr().String() != set.Listen.String() {
 		t.Errorf("status %q at %s", status, w.server.Addr())
 	}
 	if conn, err := net.Dial("tcp", old); err == nil {
@@ -459,24 +460,24 @@ func TestStringsAreASCII(t *testing.T) {
 func TestReloadWidensTheAddressOnItsOwnPort(t *testing.T) {
 	w := newWorld(t)
 	w.run()
-	port := strconv.Itoa(w.server.Addr().(*net.TCPAddr).Port)
-	for _, host := range []string{"127.0.0.1:", "0.0.0.0:", "127.0.0.1:"} {
-		w.opt.Settings.Listen = host + port
+	port := w.server.Addr().(*net.TCPAddr).Port
+	for _, host := range []string{"127.0.0.1", "0.0.0.0", "127.0.0.1"} {
+		w.opt.Settings.Listen = config.Address{Host: host, Port: port}
 		if err := w.server.Reload(w.opt.Settings); err != nil {
-			t.Fatalf("listen on %s%s: %v", host, port, err)
+			t.Fatalf("listen on %s:%d: %v", host, port, err)
 		}
 		if status, _ := w.send("GET", "/primary", ""); status != "200 OK" || w.server.Addr().(*net.TCPAddr).
-			IP.IsLoopback() != (host == "127.0.0.1:") {
-			t.Errorf("on %s%s: %s at %s", host, port, status, w.server.Addr())
+			IP.IsLoopback() != (host == "127.0.0.1") {
+			t.Errorf("on %s:%d: %s at %s", host, port, status, w.server.Addr())
 		}
 	}
 	// If another program has the new address, the server listens on the old one again.
-	other, err := net.Listen("tcp", "127.0.0.2:"+port)
+	other, err := net.Listen("tcp", "127.0.0.2:"+strconv.Itoa(port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	w.opt.Settings.Listen = "127.0.0.2:" + port
+	w.opt.Settings.Listen.Host = "127.0.0.2"
 	if err := w.server.Reload(w.opt.Settings); !errors.Is(err, syscall.EADDRINUSE) {
 		t.Errorf("reload to an address in use: %v", err)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/config"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -134,7 +135,7 @@ func newWorld(t *testing.T) *world {
 		},
 		Reload:   func() error { w.reloads <- struct{}{}; return w.unreadable },
 		Peers:    &http.Client{Transport: w},
-		Settings: Settings{Listen: "127.0.0.1:0"},
+		Settings: config.REST{Listen: config.Address{Host: "127.0.0.1"}},
 		Log:      slog.New(slog.NewTextHandler(io.Discard, nil)),
 	}
 	w.agent.state = leaderState()

@@ -10,7 +10,6 @@ type distribution struct {
 	bounds []time.Duration // upper, ascending; +Inf is implied
 	counts []uint64        // one more than bounds
 	sum    time.Duration
-	count  uint64
 }
 
 func newDistribution(bounds []time.Duration) *distribution {
@@ -21,7 +20,6 @@ func (d *distribution) add(v time.Duration) {
 	i, _ := slices.BinarySearch(d.bounds, v)
 	d.counts[i]++
 	d.sum += v
-	d.count++
 }
 
 // write prints the samples of one member of a family; the head has been written.
@@ -36,5 +34,5 @@ func (d *distribution) write(p *Page, name string, labels ...Label) {
 		p.Sample(name+"_bucket", Whole(below), append(labels[:len(labels):len(labels)], Label{"le", bound})...)
 	}
 	p.Sample(name+"_sum", Seconds(d.sum), labels...)
-	p.Sample(name+"_count", Whole(d.count), labels...)
+	p.Sample(name+"_count", Whole(below), labels...)
 }

@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -143,11 +144,7 @@ func (c *Checker) suspend() {
 	r := c.Latest()
 	r.Findings = slices.DeleteFunc(slices.Clone(r.Findings), func(f health.Finding) bool { return f.Code == health.NotChecked })
 	c.latest.Store(&r)
-	for key := range c.since {
-		if key.kind == pgmgr.FlawUnchecked {
-			delete(c.since, key)
-		}
-	}
+	maps.DeleteFunc(c.since, func(key flawKey, _ time.Time) bool { return key.kind == pgmgr.FlawUnchecked })
 }
 
 // check runs one check, and returns the time until the next.
