@@ -217,6 +217,7 @@ store_servers() {
 			scripts/postgres-server.sh "$version" >/dev/null || true
 		done
 		scripts/qemu-program.sh >/dev/null || code=1 # for the binaries for arm64
+		scripts/kubernetes-server.sh >/dev/null || code=1
 	fi
 	wait "$builder" || code=1
 	builder=

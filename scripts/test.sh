@@ -30,6 +30,9 @@ export GOFLAGS CGO_ENABLED=0
 # The compiler is faster with fewer garbage collections. Tests of agents and servers run without this setting: see
 # tests.
 export GOGC=400
+# No test may find a Kubernetes API server that it did not start.
+unset KUBERNETES_SERVICE_HOST KUBERNETES_SERVICE_PORT
+export KUBECONFIG=/dev/null
 
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
