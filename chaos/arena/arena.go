@@ -105,7 +105,7 @@ func (a *Arena) onThisHost(ctx context.Context, o Options) (err error) {
 		if err != nil {
 			return err
 		}
-		set.StoreOf = a.Stores.SectionOf
+		set.StoreOf, set.Kubernetes = a.Stores.SectionOf, a.Stores.Kubernetes
 	}
 	if o.Volumes {
 		set.Disks = func(node string, d sandbox.Disk) string {

@@ -80,7 +80,7 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.StoreOf = s.Stores.SectionOf
+		c.StoreOf, c.Kubernetes = s.Stores.SectionOf, s.Stores.Kubernetes
 	}
 	if o.Names {
 		c.Domain, c.StoreOf = Domain, s.byName(c.StoreOf)

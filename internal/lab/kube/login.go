@@ -13,6 +13,8 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
+	"strings"
 	"time"
 )
 
@@ -53,6 +55,18 @@ func (s *Server) certify() error {
 // WriteKubeconfig writes a kubeconfig for the server, or a TCP proxy of it, at addr. The token goes to path+".token".
 func (s *Server) WriteKubeconfig(path, addr, token string) error {
 	return errors.Join(replace(path+".token", token), replace(path, s.kubeconfig(addr, "tokenFile", path+".token")))
+}
+
+// WriteInlineKubeconfig writes a kubeconfig that contains the token. Patroni reads no token file outside a pod.
+func (s *Server) WriteInlineKubeconfig(path, token string) error {
+	return replace(path, s.kubeconfig(s.opt.Addr, "token", token))
+}
+
+// Environment returns env with that kubeconfig as the only way to find an API server.
+func Environment(env []string, kubeconfig string) []string {
+	return append(slices.DeleteFunc(slices.Clone(env), func(kv string) bool {
+		return strings.HasPrefix(kv, "KUBERNETES_SERVICE_") || strings.HasPrefix(kv, "KUBECONFIG=")
+	}), "KUBECONFIG="+kubeconfig)
 }
 
 func (s *Server) kubeconfig(addr, login, value string) string {

@@ -70,7 +70,12 @@ func (s *Server) Pod(ctx context.Context, namespace, name string, labels map[str
 	if err != nil {
 		return err
 	}
-	_, err = s.Admin(ctx, http.MethodPatch, Path(namespace, "pods", name)+"/status", fmt.Sprintf(`{"status": {"phase": "Running",
+	return s.SetRunning(ctx, namespace, name, ip)
+}
+
+// SetRunning reports, as a kubelet would, that a pod is running and ready at that IP address.
+func (s *Server) SetRunning(ctx context.Context, namespace, name, ip string) error {
+	_, err := s.Admin(ctx, http.MethodPatch, Path(namespace, "pods", name)+"/status", fmt.Sprintf(`{"status": {"phase": "Running",
 		"podIP": %[1]q, "podIPs": [{"ip": %[1]q}], "conditions": [{"type": "Ready", "status": "True"}]}}`, ip))
 	return err
 }

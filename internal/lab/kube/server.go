@@ -66,8 +66,7 @@ func (s *Server) file(name string) string { return filepath.Join(s.opt.Dir, name
 // Addr is where the API server listens.
 func (s *Server) Addr() string { return s.opt.Addr }
 
-// Start starts the API server unless it is running. It does not wait for an answer; Await does.
-func (s *Server) Start() error {
+func (s *Server) start() error {
 	host, port, err := net.SplitHostPort(s.opt.Addr)
 	if err != nil {
 		return fmt.Errorf("start the API server: %w", err)
@@ -86,8 +85,11 @@ func (s *Server) launch(process *procs.Server, program string, args ...string) e
 	return process.Start(cmd, s.opt.Launch)
 }
 
-// Await returns when the API server is ready.
-func (s *Server) Await(ctx context.Context) error {
+// Run starts the API server unless it is running, and returns when it is ready.
+func (s *Server) Run(ctx context.Context) error {
+	if err := s.start(); err != nil {
+		return err
+	}
 	return await(ctx, &s.API, "the API server", func() error {
 		_, err := s.Admin(ctx, http.MethodGet, "/readyz", "")
 		return err
@@ -154,7 +156,11 @@ func HasStatus(err error, code int) bool {
 
 // Send is Admin with the rights of a token.
 func (s *Server) Send(ctx context.Context, token, method, path, body string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "https://"+s.opt.Addr+path, strings.NewReader(body))
+	return s.send(ctx, token, method, path, strings.NewReader(body))
+}
+
+func (s *Server) send(ctx context.Context, token, method, path string, body io.Reader) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "https://"+s.opt.Addr+path, body)
 	if err != nil {
 		return nil, err
 	}

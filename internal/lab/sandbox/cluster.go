@@ -38,6 +38,8 @@ type Options struct {
 	Store string
 	// StoreOf, when set, is Store for each node, by its number from 0.
 	StoreOf func(node int) string
+	// Kubernetes, when set, is the store, whatever Store and StoreOf say.
+	Kubernetes *Kubernetes
 	// Hosts, if set, returns the host of a node or witness by its name. Otherwise all run on this host.
 	Hosts func(name string) (Machine, error)
 	// Disks, if set, returns the directory of a node's separate disk, or "" for the default location.
@@ -168,6 +170,11 @@ func (c *Cluster) lay() error {
 		}
 		if err := os.WriteFile(n.ConfigFile(), []byte(n.configuration(n.store, "")), 0o600); err != nil {
 			return fmt.Errorf("make node %s: %w", n.name, err)
+		}
+	}
+	if k := c.opt.Kubernetes; k != nil {
+		if err := k.admit(c.closing, c); err != nil {
+			return err
 		}
 	}
 	return c.certify()

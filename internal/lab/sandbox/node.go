@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/lab/kube"
 )
 
 // Node is one member: a directory, three ports, and what runs there.
@@ -135,7 +137,7 @@ func (n *Node) start() error {
 	defer func() { _ = log.Close() }() // the agent has its own descriptor
 	cmd := n.command()
 	cmd.Dir = n.dir
-	cmd.Env = slices.Concat(agentEnvironment(), n.c.opt.Env, n.env)
+	cmd.Env = slices.Concat(kube.Environment(agentEnvironment(), n.c.kubeconfig(n.dir, n.program)), n.c.opt.Env, n.env)
 	cmd.Stdout, cmd.Stderr = log, log
 	// The agent gets its own session, so that Ctrl-C at the terminal reaches only the process that runs the sandbox.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

@@ -29,10 +29,28 @@ type StoreOptions struct {
 // Stores are the servers of one etcd or Consul cluster, s1, s2 and so on. Close ends them.
 type Stores struct {
 	Members []*StoreServer
+	// Kubernetes is nil for other stores. If it is set, Members are its etcd, and a cluster needs it in its Options.
+	Kubernetes *Kubernetes
 }
 
 // StartStores runs the servers and returns when all of them know a leader.
-func StartStores(ctx context.Context, o StoreOptions) (_ *Stores, err error) {
+func StartStores(ctx context.Context, o StoreOptions) (*Stores, error) {
+	if !o.Kind.OnKubernetes() {
+		return startServers(ctx, o)
+	}
+	etcd := o
+	etcd.Kind = Etcd3Store
+	s, err := startServers(ctx, etcd)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.startKubernetes(ctx, o); err != nil {
+		return nil, fmt.Errorf("start Kubernetes: %w", errors.Join(err, s.Close()))
+	}
+	return s, nil
+}
+
+func startServers(ctx context.Context, o StoreOptions) (_ *Stores, err error) {
 	s := &Stores{}
 	defer func() {
 		if err != nil {
@@ -297,6 +315,9 @@ func (s *StoreServer) send(ctx context.Context, method, path, payload string) (s
 // Close ends all servers.
 func (s *Stores) Close() error {
 	var errs []error
+	if s.Kubernetes != nil {
+		errs = append(errs, s.Kubernetes.Close())
+	}
 	for _, m := range s.Members {
 		errs = append(errs, m.Close())
 	}

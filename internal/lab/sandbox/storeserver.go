@@ -29,10 +29,11 @@ const (
 // StoreKinds lists them, the default first.
 func StoreKinds() []StoreKind { return []StoreKind{RaftStore, Etcd3Store, ConsulStore} }
 
-// Program returns the name of the store's server binary, or "" for the embedded store.
+// Program returns the name of the store's server binary, or "" for the embedded store. For Kubernetes it is the
+// etcd behind the API server.
 func (k StoreKind) Program() string {
 	switch k {
-	case Etcd3Store:
+	case Etcd3Store, ConfigMapsStore, EndpointsStore:
 		return "etcd"
 	case ConsulStore:
 		return "consul"
@@ -46,6 +47,8 @@ func (k StoreKind) Timings() (ttl, loopWait, retryTimeout time.Duration) {
 	switch k {
 	case Etcd3Store:
 		return 3 * time.Second, time.Second, time.Second
+	case ConfigMapsStore, EndpointsStore:
+		return 10 * time.Second, time.Second, 3 * time.Second
 	case ConsulStore: // Consul expires no session in less than 20 s
 		return 20 * time.Second, time.Second, 3 * time.Second
 	default:

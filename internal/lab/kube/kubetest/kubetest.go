@@ -95,12 +95,9 @@ func (s *Server) Kill() {
 
 // Run starts the API server again, and returns when it is ready.
 func (s *Server) Run() error {
-	if err := s.api.Start(); err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.api.Await(ctx)
+	return s.api.Run(ctx)
 }
 
 // Controllers starts the controller manager, and returns when it works. It runs until stop or the end of the test.
