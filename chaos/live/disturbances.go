@@ -18,7 +18,7 @@ func (s *Script) NeedsVolumes() bool { return slices.Contains(s.needs(), Volumes
 func (s *Script) playableBy(p sandbox.Program, k sandbox.StoreKind) bool {
 	keeper := func(step Step) bool { return slices.Contains(step.args, string(sandbox.Keeper)) }
 	ours := k == sandbox.RaftStore || !s.common() || slices.ContainsFunc(s.Steps, keeper)
-	return slices.Contains(s.Stores, k) && (p != sandbox.Patroni || !ours)
+	return s.appliesTo(k) && (p != sandbox.Patroni || !ours)
 }
 
 // byEachAgent repeats the pairs for each of the chosen programs that can play them.

@@ -28,7 +28,7 @@ func progressForms() []string {
 		"all members stream", "the cluster is whole", "writes are acknowledged", "NODE serves reads", "timeline is the one it was",
 		"server of NODE is the one it was", "server of NODE is another one", "the store names NODE", "the store doesn't name NODE",
 		"there is a synchronous standby", "health reports CODE", "health reports CODE on NODE", "list says TEXT",
-		"WAL crosses between sites in COUNT streams", "raft is led from outside the site of NODE", nothingHappened,
+		"WAL crosses between sites in COUNT streams", "raft is led from outside the site of NODE", nothingHappened, routesTo,
 	}
 }
 

@@ -104,7 +104,7 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 		askConditions(t, "testdata/conditions-sites", header+"layouts 1+1+1\n", asked)
 	})
 	for _, v := range Verbs() {
-		if v.holds != nil && len(asked[v.Form]) != 2 {
+		if v.holds != nil && v.Form != routesTo && len(asked[v.Form]) != 2 { // package hosts tests that one
 			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
 		}
 	}

@@ -174,7 +174,7 @@ func (p *parser) stores(words []string) []sandbox.StoreKind {
 	for _, w := range words {
 		kind := sandbox.StoreKind(w)
 		switch {
-		case !slices.Contains(sandbox.StoreKinds(), kind):
+		case !slices.Contains(allStores(), kind):
 			p.wrong("%q is no store; there are %v", w, sandbox.StoreKinds())
 		case slices.Contains(out, kind):
 			p.wrong("%s is named twice", w)

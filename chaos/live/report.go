@@ -102,7 +102,7 @@ func (r Report) Text(w io.Writer) {
 
 // stores returns the stores that have a result.
 func (r Report) stores() []sandbox.StoreKind {
-	return slices.DeleteFunc(sandbox.StoreKinds(), func(k sandbox.StoreKind) bool {
+	return slices.DeleteFunc(allStores(), func(k sandbox.StoreKind) bool {
 		return !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Store == k })
 	})
 }
@@ -125,7 +125,7 @@ func (r Report) Markdown(w io.Writer) error {
 	if r.Sites {
 		return r.markdownSites(w)
 	}
-	scripts, err := r.Pace.scripts()
+	scripts, err := Options{Pace: r.Pace, Stores: r.stores()}.scripts()
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ const seePerformance = "see Performance"
 func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Script == s.Name && x.Store == k })
 	switch {
-	case !slices.Contains(s.Stores, k):
+	case !s.appliesTo(k):
 		return "does not apply"
 	case i < 0 || r.Results[i].Outcome == NotRun:
 		return "**not run**"

@@ -246,7 +246,7 @@ func (r *run) play(ctx context.Context) {
 		end()
 		r.work.Wait()
 		for _, undo := range r.undo {
-			_ = undo() // files that were only read
+			_ = undo() // nothing that the verdict depends on
 		}
 	}()
 	r.watchStreaming()

@@ -137,7 +137,7 @@ func parseSpan(text string) (Span, error) {
 	return s, nil
 }
 
-//go:embed scenarios/*.txt sites/*.txt disturbances/*.txt
+//go:embed scenarios/*.txt sites/*.txt disturbances/*.txt kubernetes/*.txt
 var files embed.FS
 
 // ReadScript reads a script that isn't one of the suite.

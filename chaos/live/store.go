@@ -23,6 +23,9 @@ type storeFaults interface {
 
 // storeFaults returns the implementation for this run's store.
 func (r *run) storeFaults() storeFaults {
+	if r.lab.key.store.OnKubernetes() {
+		return apiServer{servers{r}}
+	}
 	if r.lab.Stores != nil {
 		return servers{r}
 	}

@@ -117,9 +117,9 @@ func (o Options) plan(scripts []*Script) []pair {
 		out = o.byEachAgent(out)
 	}
 	order := func(p pair) int { // the most common kind of cluster comes first
-		at := 16 * slices.Index(sandbox.StoreKinds(), p.key.store)
+		at := 16 * slices.Index(allStores(), p.key.store)
 		if p.key.program == sandbox.Patroni {
-			at += 16 * len(sandbox.StoreKinds())
+			at += 16 * len(allStores())
 		}
 		if p.key.fencing != "keeper" {
 			at++
@@ -144,7 +144,7 @@ func (o Options) chosen(scripts []*Script) []pair {
 		if o.Row != "" && !slices.Contains(rows, s.Row) && !slices.Contains(rows, s.Name) || o.Fencing != "" && o.Fencing != s.Fencing {
 			continue
 		}
-		stores := s.Stores
+		stores := o.storesOf(s)
 		if o.Rotate && (i+o.Rotation)%Turns != 0 {
 			continue // another rotation has it
 		}
@@ -229,6 +229,10 @@ func (o Options) scripts() ([]*Script, error) {
 	scripts, err := o.Pace.scripts()
 	if o.Row != "" && o.Pace != Beside {
 		scripts = slices.Concat(scripts, sites, disturbances)
+	}
+	if err == nil && o.Pace != Modes && slices.ContainsFunc(o.Stores, sandbox.StoreKind.OnKubernetes) {
+		more, err := kubernetesScripts()
+		return slices.Concat(scripts, more), err
 	}
 	return scripts, err
 }

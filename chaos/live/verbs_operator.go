@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/chaos/live/internal/reworded"
+	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -220,6 +222,6 @@ func (l *lab) regent(ctx context.Context, n *sandbox.Node, args ...string) (stri
 // command builds a regent command that uses a node's configuration file.
 func (l *lab) command(ctx context.Context, n *sandbox.Node, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(l.o.Bin, "regent"), append([]string{args[0], "-c", n.ConfigFile()}, args[1:]...)...)
-	cmd.Dir = l.Cluster.Dir()
+	cmd.Dir, cmd.Env = l.Cluster.Dir(), kube.Environment(os.Environ(), l.Cluster.Kubeconfig())
 	return cmd
 }

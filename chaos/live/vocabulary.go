@@ -67,8 +67,29 @@ func Vocabulary(w io.Writer) error {
 	for _, s := range scripts {
 		reporting.Printf(w, "| [%s](../../chaos/live/disturbances/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
 	}
+	if scripts, err = kubernetesScripts(); err != nil {
+		return err
+	}
+	reporting.Printf(w, "\n%s", strings.ReplaceAll(vocabularyKubernetes, "´", "`"))
+	for _, s := range scripts {
+		reporting.Printf(w, "| [%s](../../chaos/live/kubernetes/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
+	}
 	return nil
 }
+
+// vocabularyKubernetes introduces the scripts for Kubernetes, and begins their table.
+const vocabularyKubernetes = `## The scripts for Kubernetes
+
+The stores ´kubernetes´ (ConfigMaps) and ´kubernetes-endpoints´ are used only if ´--store´ names them. Run ´scripts/kubernetes-server.sh´
+once to get the binaries. A real API server runs on the store's host, and ´stop the store´ freezes it. No kubelet runs. Each member has
+a pod object, and a token that is bound to it, with the rights that Crunchy's operator grants.
+
+Both stores play the scripts for ´etcd3´ that need neither several servers nor names: ´regent-chaos row 9 --store kubernetes´. They
+also play those in ´chaos/live/kubernetes´: ´regent-chaos row api-restarted --store kubernetes-endpoints´.
+
+| Script | Scenario |
+|---|---|
+`
 
 // vocabularyDisturbances introduces the disturbances, and begins their table.
 const vocabularyDisturbances = `## The disturbances

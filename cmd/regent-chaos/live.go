@@ -202,6 +202,10 @@ func (f *liveFlags) kinds() ([]sandbox.StoreKind, error) {
 	}
 	var out []sandbox.StoreKind
 	for _, name := range f.stores {
+		if k := sandbox.StoreKind(name); k.OnKubernetes() {
+			out = append(out, k)
+			continue
+		}
 		k, err := storeChoice{store: name}.kind()
 		if err != nil {
 			return nil, err
