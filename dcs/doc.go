@@ -6,6 +6,6 @@
 // guards that state what it has read. A key that is attached to a lease, such as the leader key, is deleted when the lease
 // ends. After [ErrUnknown] a write may have happened, so read the key before you try again.
 //
-// The package is pure. The backends are its subpackages embedded, etcd3 and consul, and mem for tests. Every sentence of
-// the Store contract has a test in dcs/dcstest, which runs against every backend.
+// The package is pure. The backends are its subpackages embedded, etcd3, consul and kubernetes, and mem for tests. Every
+// sentence of the Store contract has a test in dcs/dcstest, which runs against every backend.
 package dcs

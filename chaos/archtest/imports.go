@@ -28,7 +28,7 @@ type arrow struct {
 var pure = []string{
 	"events", "fsm", "fsm/choice", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover",
-	"internal/health", "internal/base/pyjson",
+	"dcs/kubernetes/internal/layout", "internal/health", "internal/base/pyjson",
 }
 
 // testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.
@@ -184,6 +184,10 @@ func arrows() []arrow {
 		{
 			who: []string{"..."}, except: []string{"fsm"}, never: []string{"github.com/looplab/fsm"},
 			reason: "looplab is arbiter and drawing of the one machine in fsm, with its traps fenced in there (ADR 0003)",
+		},
+		{
+			who: []string{"..."}, except: []string{"dcs/kubernetes/internal/api"}, never: []string{"k8s.io/..."},
+			reason: "client-go only logs in; each further package of it costs every agent memory (ADR 0042)",
 		},
 		{
 			who: []string{"..."}, except: []string{"dcs/embedded/..."},

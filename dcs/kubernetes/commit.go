@@ -1,0 +1,170 @@
+package kubernetes
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	mrand "math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
+	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+)
+
+// Commit implements dcs.Store.
+func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
+	if err := t.Validate(); err != nil {
+		return 0, err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	pods, err := s.podsFor(ctx, t)
+	if err != nil {
+		return 0, err
+	}
+	whole := slices.ContainsFunc(keysOf(t), layout.Elsewhere)
+	writes := slices.DeleteFunc(slices.Clone(t.Writes), func(w dcs.Write) bool { return isMember(w.Key) })
+	state, err := s.update(ctx, whole, func(c *layout.Change) (bool, error) {
+		if err := c.Check(t, pods); err != nil || len(writes) == 0 {
+			return false, err
+		}
+		for _, w := range writes {
+			c.Write(w)
+		}
+		if whole && c.Pending() {
+			return true, s.rehearse(ctx, c.Due())
+		}
+		return true, nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	revision := state.Object(layout.Leader).Version
+	if whole && state.Pending() {
+		err = s.finish(ctx, revision)
+	}
+	begun := len(writes) > 0
+	for _, w := range t.Writes {
+		if err == nil && isMember(w.Key) {
+			err = s.publish(ctx, state, pods, w)
+			begun = begun || err == nil
+		}
+	}
+	if err != nil && begun {
+		return 0, fmt.Errorf("complete a transaction: %w: %v", dcs.ErrUnknown, err)
+	}
+	return revision, err
+}
+
+func keysOf(t dcs.Txn) (keys []string) {
+	for _, g := range t.Guards {
+		keys = append(keys, g.Key)
+	}
+	for _, w := range t.Writes {
+		keys = append(keys, w.Key)
+	}
+	return keys
+}
+
+// update reads, lets edit decide, and swaps the leader object. It starts over if another client was faster. It returns the
+// state of the leader object after the swap, or what it has read if edit returns false. With whole, edit sees no open note.
+func (s *Store) update(ctx context.Context, whole bool, edit func(*layout.Change) (bool, error)) (state *layout.State, err error) {
+	nonce := newNonce()
+	err = s.contend(ctx, func() (err error) {
+		if state, err = s.read(ctx, whole); err != nil {
+			return err
+		}
+		if state.Nonce == nonce { // a proxy has repeated the swap, and passed on the second answer
+			return fmt.Errorf("write %s: %w: it was stored, but reported as a conflict", s.cluster.Name(layout.Leader), dcs.ErrUnknown)
+		}
+		if whole {
+			if state, err = s.settle(ctx, state); err != nil {
+				return err
+			}
+		}
+		c := state.Change(nonce, time.Now())
+		if changed, err := edit(c); err != nil || !changed {
+			return err
+		}
+		state, err = s.swap(ctx, c)
+		return err
+	})
+	return state, err
+}
+
+func (s *Store) swap(ctx context.Context, c *layout.Change) (*layout.State, error) {
+	o, err := s.write(ctx, c.Patch())
+	if err != nil {
+		return nil, err
+	}
+	s.objects.expect(o.Version)
+	state, err := s.decode(layout.List{Revision: o.Version, Items: map[string]layout.Object{o.Name: o}}, false, 0)
+	if err != nil {
+		return nil, fmt.Errorf("write %s: %w: %v", o.Name, dcs.ErrUnknown, err)
+	}
+	return state, nil
+}
+
+// contend repeats an attempt while it ends in a conflict. The pause is random and at most as long as the attempt, so that
+// two clients don't collide again.
+func (s *Store) contend(ctx context.Context, attempt func() error) error {
+	for {
+		began := s.now()
+		err := attempt()
+		pause := mrand.N(min(s.now().Sub(began), 50*time.Millisecond) + time.Millisecond)
+		if !errors.Is(err, api.ErrConflict) || !routines.Pause(ctx, pause) {
+			return err
+		}
+	}
+}
+
+// rehearse asks whether the API server would accept the writes of a note. A note that it rejects, for its size, a quota
+// or a missing right, would block every view.
+func (s *Store) rehearse(ctx context.Context, patches []layout.Patch) error {
+	for _, p := range patches {
+		p.DryRun = true
+		if _, err := s.write(ctx, p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish returns once the note of that revision is closed.
+func (s *Store) finish(ctx context.Context, revision events.Revision) error {
+	state, err := s.settled(ctx)
+	if err == nil && state.Overtaken >= revision {
+		return errors.New("another program has written the same key")
+	}
+	return err
+}
+
+// settled returns a current state without an open note. No other state is shown to a caller. Otherwise a leader could
+// stop waiting for a standby that Patroni still finds in the sync key (S30).
+func (s *Store) settled(ctx context.Context) (*layout.State, error) {
+	return s.update(ctx, true, func(*layout.Change) (bool, error) { return false, nil })
+}
+
+// settle carries out open notes. Every step is a swap, so it does no harm if it arrives late or twice.
+func (s *Store) settle(ctx context.Context, state *layout.State) (_ *layout.State, err error) {
+	for err == nil && state.Pending() {
+		if due := state.Due(); len(due) > 0 {
+			_, err = s.write(ctx, due[0])
+		} else {
+			c := state.Change(newNonce(), time.Now())
+			c.CloseNote()
+			_, err = s.swap(ctx, c)
+		}
+		if err == nil {
+			state, err = s.read(ctx, true)
+		}
+	}
+	return state, harmless(err)
+}
+
+func newNonce() string { return rand.Text()[:13] }
