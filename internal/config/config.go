@@ -29,11 +29,12 @@ type Config struct {
 	Ctl  Ctl
 	// Store is the section whose store is used; empty when the file names none. Stores
 	// lists all that are given.
-	Store  string
-	Stores []string
-	Raft   Raft
-	Etcd3  Etcd3
-	Consul Consul
+	Store      string
+	Stores     []string
+	Raft       Raft
+	Etcd3      Etcd3
+	Consul     Consul
+	Kubernetes Kubernetes
 
 	Bootstrap Bootstrap
 	// Postgres is the local section only. Effective merges it with /config.

@@ -193,7 +193,7 @@ type TimingRule struct {
 	// Patroni is set if a member runs Patroni. Its minimum values, and its rule loop_wait + 2·retry_timeout ≤ ttl, then
 	// apply to all members (safety rule S7).
 	Patroni bool
-	// Store is the section's name: raft, etcd3 or consul. It determines the minimum ttl.
+	// Store is the section's name: raft, etcd3, consul or kubernetes. It determines the minimum ttl.
 	Store string
 }
 
@@ -237,6 +237,8 @@ func ttlFloor(store string) (floor, advised time.Duration, why string) {
 	switch store {
 	case "consul":
 		return 20 * time.Second, 20 * time.Second, "Consul's sessions last 10 s at least, and twice that in effect"
+	case "kubernetes":
+		return 2 * time.Second, 10 * time.Second, "the primary stops when the API server is slow for a moment"
 	case "etcd3", "etcd":
 		return 2 * time.Second, 5 * time.Second, "the primary stops when etcd changes its leader"
 	default:

@@ -104,7 +104,7 @@ func environmentValue(row key, text string, at yamltree.Pos) (*yamltree.Node, bo
 		}
 		return environmentYAML(text, at)
 	case tFree, tFormat:
-		if strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") {
+		if strings.HasPrefix(text, "{") || strings.HasPrefix(text, "[") || row.typ == tFree && strings.HasPrefix(text, "- ") {
 			return environmentYAML(text, at)
 		}
 	}

@@ -48,8 +48,6 @@ func storeKeys() []key {
 			"service_check_interval service_check_tls_server_name", "Consul."},
 		{"zookeeper", "hosts use_ssl cacert cert key key_password verify set_acls auth_data exhibitor", "ZooKeeper."},
 		{"exhibitor", "hosts port poll_interval", "ZooKeeper through Exhibitor."},
-		{"kubernetes", "labels namespace context scope_label role_label leader_label_value follower_label_value standby_leader_label_value " +
-			"tmp_role_label bootstrap_labels use_endpoints pod_ip ports cacert bypass_api_service retriable_http_codes", "The Kubernetes API."},
 	} {
 		rows = append(rows, key{path: s.name, typ: tSection, restart: true, doc: s.doc})
 		for _, k := range strings.Fields(s.keys) {
@@ -63,7 +61,7 @@ func storeKeys() []key {
 			rows = append(rows, row)
 		}
 	}
-	return rows
+	return append(rows, kubernetesKeys()...)
 }
 
 func storeKeyDefaults() map[string]string {
@@ -78,11 +76,11 @@ func storeKeyType(name string) typ {
 	switch name {
 	case "password", "token", "key_password":
 		return tSecret
-	case "use_proxies", "verify", "use_ssl", "register_service", "use_endpoints", "bypass_api_service":
+	case "use_proxies", "verify", "use_ssl", "register_service":
 		return tBool
-	case "hosts", "checks", "service_tags", "retriable_http_codes":
+	case "hosts", "checks", "service_tags":
 		return tStrings
-	case "labels", "bootstrap_labels", "set_acls", "auth_data", "ports", "exhibitor":
+	case "set_acls", "auth_data", "exhibitor":
 		return tFree
 	case "port", "poll_interval":
 		return tInt

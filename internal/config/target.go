@@ -38,6 +38,11 @@ func (v *validator) target(s Support) {
 		v.add(Error, targetPath, "must hold the section of exactly one store that is built in", "for example `etcd3: {hosts: [...]}`")
 		return
 	}
+	if v.c.Store == "kubernetes" || c.Store == "kubernetes" {
+		v.add(Error, targetPath, "can't be used from or to Kubernetes, because the Service follows the primary only on that store",
+			"move the data with a standby cluster")
+		return
+	}
 	inner := validator{c: c, root: c.root}
 	inner.store(s)
 	for _, p := range inner.problems {

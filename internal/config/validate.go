@@ -240,7 +240,7 @@ func (v *validator) store(s Support) {
 	if v.c.Store == "" {
 		var sections, variables []string
 		for _, name := range s.Stores {
-			where := map[string]string{"raft": "SELF_ADDR", "consul": "HOST"}[name]
+			where := map[string]string{"raft": "SELF_ADDR", "consul": "HOST", "kubernetes": "LABELS"}[name]
 			sections = append(sections, "`"+name+":`")
 			variables = append(variables, envPrefix+strings.ToUpper(name)+"_"+cmp.Or(where, "HOSTS"))
 		}
@@ -262,6 +262,8 @@ func (v *validator) store(s Support) {
 		v.etcd3()
 	case "consul":
 		v.consul()
+	case "kubernetes":
+		v.kubernetes()
 	}
 }
 
@@ -272,7 +274,7 @@ func wayFrom(store string) string {
 	case "etcd":
 		return ". This section is etcd's old API; a server from 3.4 on also serves `etcd3:`, but keeps what the cluster has stored apart, " +
 			"so don't only rename the section: " + way
-	case "zookeeper", "exhibitor", "kubernetes":
+	case "zookeeper", "exhibitor":
 		return ". " + way
 	}
 	return ""

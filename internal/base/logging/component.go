@@ -17,6 +17,7 @@ func components() [][2]string {
 		{"dcs/embedded.", "patroni.dcs.raft"},
 		{"dcs/etcd3.", "patroni.dcs.etcd3"},
 		{"dcs/consul.", "patroni.dcs.consul"},
+		{"dcs/kubernetes.", "patroni.dcs.kubernetes"},
 	}
 }
 

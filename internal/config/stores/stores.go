@@ -15,7 +15,7 @@ import (
 )
 
 // Names are the sections of the stores that this build has.
-func Names() []string { return []string{"consul", "etcd3", "raft"} }
+func Names() []string { return []string{"consul", "etcd3", "kubernetes", "raft"} }
 
 // Support tells config.Validate what this build has.
 func Support() config.Support { return config.Support{Stores: Names()} }
@@ -30,6 +30,8 @@ func Open(ctx context.Context, c *config.Config, log *slog.Logger) (dcs.Store, e
 			return nil, err
 		}
 		return s, nil
+	case "kubernetes":
+		return openKubernetes(c.Kubernetes, c.Scope, string(c.Name), log)
 	default:
 		return Dial(ctx, c, dcs.BasePath(c.Namespace, c.Scope), log)
 	}
@@ -55,6 +57,8 @@ func Dial(ctx context.Context, c *config.Config, base string, log *slog.Logger) 
 			return nil, err
 		}
 		return s, nil
+	case "kubernetes":
+		return openKubernetes(c.Kubernetes, base, "", log)
 	default:
 		return nil, fmt.Errorf("open the store `%s`: %w: it isn't built in", c.Store, dcs.ErrBroken)
 	}
@@ -125,6 +129,8 @@ func Same(now, next *config.Config) bool {
 		a, b := now.Consul, next.Consul
 		a.Token = b.Token
 		return reflect.DeepEqual(a, b)
+	case "kubernetes":
+		return reflect.DeepEqual(now.Kubernetes, next.Kubernetes)
 	default:
 		return true
 	}

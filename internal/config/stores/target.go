@@ -33,6 +33,8 @@ func Describe(c *config.Config) string {
 		where = strings.Join(ends, ",")
 	case "consul":
 		where = cmp.Or(c.Consul.URL, c.Consul.Host)
+	case "kubernetes":
+		where = c.Kubernetes.Namespace
 	}
 	return strings.TrimSpace(c.Store + " " + where)
 }
