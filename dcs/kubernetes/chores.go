@@ -47,9 +47,9 @@ func (s *Store) chores() (all []chore) {
 	if s.cfg.Pod == "" {
 		return all
 	}
-	if state.Unrecorded {
-		all = append(all, chore{"lock " + string(state.LockLease()), courtesy, func(ctx context.Context) error {
-			_, err := s.update(ctx, false, func(c *layout.Change) (bool, error) { return c.Unrecorded, nil })
+	if state.Drifts() {
+		all = append(all, chore{"versions", courtesy, func(ctx context.Context) error {
+			_, err := s.update(ctx, false, func(c *layout.Change) (bool, error) { return c.Drifts(), nil })
 			return err
 		}})
 	}
@@ -82,18 +82,19 @@ func (s *Store) expire(ctx context.Context, id events.LeaseID, pulse string) err
 	return err
 }
 
-// doChores runs until the store is closed.
+// doChores runs until the store is closed. Chores run side by side, so that one that hangs delays no failover.
 func (s *Store) doChores() {
 	var (
-		due    map[string]events.Instant // on the clock of contact
-		warned string
+		due          map[string]events.Instant // on the clock of contact
+		busy, warned sync.Map
 	)
 	run := func(do func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(s.life, choreTimeout)
 		defer cancel()
-		if err := do(ctx); errors.Is(err, api.ErrForbidden) && err.Error() != warned {
-			warned = err.Error()
-			s.cfg.Log.Warn("can't maintain the cluster's objects", "err", err)
+		if err := do(ctx); errors.Is(err, api.ErrForbidden) {
+			if _, before := warned.LoadOrStore(err.Error(), true); !before {
+				s.cfg.Log.Warn("can't maintain the cluster's objects", "err", err)
+			}
 		}
 	}
 	for s.life.Err() == nil {
@@ -112,12 +113,13 @@ func (s *Store) doChores() {
 				at = now.Add(c.after)
 			}
 			if at <= now {
-				run(c.do)
+				if _, running := busy.LoadOrStore(c.id, true); !running {
+					s.group.Start(func() { run(c.do); busy.Delete(c.id) })
+				}
 				at = now.Add(choreRetry)
 			}
 			due[c.id], wake = at, min(wake, at)
 		}
-		now, _ = s.contact.clock(s.now)
 		select {
 		case <-changed:
 		case <-time.After(wake.Sub(now)):

@@ -24,6 +24,9 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	pods, err := s.podsFor(ctx, t)
+	if err == nil && acquires(t) {
+		_, err = s.admit(ctx)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -32,6 +35,11 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 	state, err := s.update(ctx, whole, func(c *layout.Change) (bool, error) {
 		if err := c.Check(t, pods); err != nil || len(writes) == 0 {
 			return false, err
+		}
+		if id := c.LockLease(); id != "" && slices.ContainsFunc(t.Guards, func(g dcs.Guard) bool { return g.Lease == id }) {
+			if l := c.Leases[id]; l.UID != "" && l.UID == s.Instance(events.NodeName(s.cfg.Pod)) {
+				c.Extend(id, l.TTL, l.Owner) // in place of the renewal that this swap may defeat
+			}
 		}
 		for _, w := range writes {
 			c.Write(w)
@@ -59,6 +67,11 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 		return 0, fmt.Errorf("complete a transaction: %w: %v", dcs.ErrUnknown, err)
 	}
 	return revision, err
+}
+
+func acquires(t dcs.Txn) bool {
+	return slices.Contains(t.Guards, dcs.Guard{Key: dcs.KeyLeader, Absent: true}) &&
+		slices.ContainsFunc(t.Writes, func(w dcs.Write) bool { return w.Key == dcs.KeyLeader && !w.Delete })
 }
 
 func keysOf(t dcs.Txn) (keys []string) {
@@ -97,7 +110,14 @@ func (s *Store) update(ctx context.Context, whole bool, edit func(*layout.Change
 	return state, err
 }
 
+// besidePatroni is the least time between a write of the leader object and Regent's next, while a Patroni leads. It
+// demotes itself if a renewal and its one immediate retry both meet a conflict.
+const besidePatroni = 400 * time.Millisecond
+
 func (s *Store) swap(ctx context.Context, c *layout.Change) (*layout.State, error) {
+	if c.PatroniLeads() && !routines.Pause(ctx, besidePatroni) { // a write during the pause defeats this swap
+		return nil, fmt.Errorf("write %s: %w: %w", s.cluster.Name(layout.Leader), dcs.ErrUnavailable, ctx.Err())
+	}
 	o, err := s.write(ctx, c.Patch())
 	if err != nil {
 		return nil, err

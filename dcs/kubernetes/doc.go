@@ -13,7 +13,8 @@
 // The contract of dcs.Store holds, with these limits:
 //
 //   - A member's key is written after the rest of its transaction, and doesn't change the revision. Its version is its pod's.
-//   - A lease that carries only a member's key may end in spite of a renewal that was sent after its TTL was over.
+//   - A lease that carries only a member's key may end in spite of a renewal that arrives after its TTL was over.
+//   - A leader's commit under a guard on its lease also extends that lease.
 //   - Leases end only while a client runs that has called Watch or Grant.
 //   - Patroni writes the other objects without the leader object. Such a write between a transaction's list and its swaps
 //     counts as the later one. If it changed the same key, Commit returns ErrUnknown.

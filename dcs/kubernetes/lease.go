@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"sync"
 	"time"
 
@@ -22,10 +23,7 @@ func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration)
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	s.start()
-	owner, err := s.self(ctx)
-	if err == nil {
-		err = s.checkRival(ctx)
-	}
+	owner, err := s.admit(ctx)
 	if err != nil {
 		return dcs.Lease{}, err
 	}
@@ -51,8 +49,8 @@ func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration)
 
 // Renew implements dcs.Store. It never waits for an open note.
 //
-// A member without the lock renews on its pod. A Patroni that leads demotes itself after two conflicts in a row on the
-// leader object, so that object must be written rarely.
+// A member without the lock renews on its pod, out of the leader's way. If that fails, perhaps for an admission webhook
+// that is down, the next attempt goes to the ledger.
 func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
@@ -60,7 +58,7 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 	if err != nil {
 		return dcs.Lease{}, err
 	}
-	var onPod bool
+	onPod, first, podFails := false, "", s.podFails.Swap(false)
 	state, err := s.update(ctx, false, func(c *layout.Change) (bool, error) {
 		l, exists := c.Leases[id]
 		if !exists {
@@ -69,17 +67,20 @@ func (s *Store) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error)
 		if err := checkNamesake(self, l); err != nil {
 			return false, err
 		}
-		own := self.Pod != "" && l.Pod == self.Pod
-		if own {
+		onPod = !podFails && self.Pod != "" && !c.Anchored(id) && reflect.DeepEqual(l.Owner, self)
+		// A swap that has extended the lease since this call's first read will do. On a slow server a second one takes too long.
+		if first = cmp.Or(first, l.Beat); onPod || l.Beat != first && !l.Foreign {
+			return false, nil
+		}
+		if l.Pod == self.Pod {
 			l.Owner = self
 		}
-		if onPod = own && !c.Anchored(id); !onPod {
-			c.Extend(id, l.TTL, l.Owner)
-		}
-		return !onPod, nil
+		c.Extend(id, l.TTL, l.Owner)
+		return true, nil
 	})
 	if err == nil && onPod {
 		err = s.writePod(ctx, layout.Beat(self, id, newNonce()))
+		s.podFails.Store(err != nil)
 	}
 	if err != nil {
 		return dcs.Lease{}, err
@@ -108,6 +109,15 @@ func (s *Store) Revoke(ctx context.Context, id events.LeaseID) error {
 		_ = s.tidy(ctx, l.Pod)
 	}
 	return err
+}
+
+// admit returns this member's pod, if it may get a lease or the leader lock.
+func (s *Store) admit(ctx context.Context) (layout.Owner, error) {
+	owner, err := s.self(ctx)
+	if err == nil {
+		err = s.checkRival(ctx)
+	}
+	return owner, err
 }
 
 // checkNamesake keeps a member away from the lease of another pod with its name. After a forced deletion that pod may
@@ -150,6 +160,6 @@ func (s *Store) checkRival(ctx context.Context) error {
 	if sent.Sub(r.since) >= state.LockTTL() {
 		return nil
 	}
-	return fmt.Errorf("grant a lease: %w: %s holds the leader lock in %s %s; all members need the same kubernetes.use_endpoints",
-		dcs.ErrUnavailable, state.Holder(), other.Resource(), name)
+	return fmt.Errorf("%w: %s holds the leader lock in %s %s; all members need the same kubernetes.use_endpoints, "+
+		"and a lock that is left over must be deleted", dcs.ErrUnavailable, state.Holder(), other.Resource(), name)
 }

@@ -24,33 +24,45 @@ func isMember(key string) bool {
 	return ok
 }
 
-// self returns this member's pod, as it was first read. With errSuperseded it returns that pod too.
-func (s *Store) self(ctx context.Context) (layout.Owner, error) {
+// self returns the pod that first had this member's name, with its current address. That changes when its node reboots.
+// With errSuperseded it returns that pod too.
+func (s *Store) self(ctx context.Context) (owner layout.Owner, err error) {
 	if s.cfg.Pod == "" {
-		return layout.Owner{}, nil
+		return owner, nil
 	}
-	if s.owner.Load() == nil {
-		pods, err := s.list(ctx, s.pods, "")
-		pod, exists := pods.Items[s.cfg.Pod]
-		owner := layout.Owner{Pod: pod.Name, UID: pod.UID}
-		switch {
-		case err != nil:
-			return owner, err
-		case !exists:
-			return owner, s.noPod(s.cfg.Pod)
-		case s.cfg.UseEndpoints && s.cfg.PodIP == "" && pod.Status.PodIP == "":
-			return owner, fmt.Errorf("%w: pod %s has no address yet, and kubernetes.pod_ip is not set", dcs.ErrUnavailable, pod.Name)
-		case s.cfg.UseEndpoints:
-			owner.Subsets = s.cfg.subsets(pod)
-		}
-		s.owner.CompareAndSwap(nil, &owner)
-	}
-	owner := *s.owner.Load()
 	pods, _ := s.pods.get()
-	if pod, exists := pods.Items[owner.Pod]; exists && pod.UID != owner.UID {
-		return owner, fmt.Errorf("%w: %w", dcs.ErrBroken, errSuperseded)
+	if s.pod.Load() == nil {
+		if pods, err = s.list(ctx, s.pods, ""); err != nil {
+			return owner, err
+		}
 	}
-	return owner, nil
+	pod, exists := pods.Items[s.cfg.Pod]
+	switch known := s.pod.Load(); {
+	case exists && known != nil && pod.UID != known.UID:
+		err = fmt.Errorf("%w: %w", dcs.ErrBroken, errSuperseded)
+	case exists && (!s.cfg.UseEndpoints || s.cfg.PodIP != "" || pod.Status.PodIP != ""):
+		s.pod.CompareAndSwap(known, &pod)
+	case known != nil:
+	case exists:
+		return owner, fmt.Errorf("%w: pod %s has no address yet, and kubernetes.pod_ip is not set", dcs.ErrUnavailable, pod.Name)
+	default:
+		return owner, s.noPod(s.cfg.Pod)
+	}
+	own := s.pod.Load()
+	if owner = (layout.Owner{Pod: own.Name, UID: own.UID}); s.cfg.UseEndpoints {
+		owner.Subsets = s.cfg.subsets(*own)
+	}
+	return owner, err
+}
+
+// Instance returns the UID of a member's pod as far as it is known, without a request. For this member it is that of the
+// pod in which it runs, even if another has its name by now.
+func (s *Store) Instance(member events.NodeName) string {
+	if own := s.pod.Load(); own != nil && own.Name == string(member) {
+		return own.UID
+	}
+	pods, _ := s.pods.get()
+	return pods.Items[string(member)].UID
 }
 
 func (s *Store) noPod(name string) error {
@@ -77,7 +89,11 @@ func (s *Store) publish(ctx context.Context, state *layout.State, pods layout.Li
 	name, _ := dcs.MemberName(w.Key)
 	switch pod, exists := pods.Items[string(name)]; {
 	case exists:
-		return s.writePod(ctx, state.Publish(pod, w, s.cfg.roles()))
+		err := s.writePod(ctx, state.Publish(pod, w, s.cfg.roles()))
+		if err == nil && pod.Name == s.cfg.Pod {
+			s.published.Store(&w)
+		}
+		return err
 	case w.Delete:
 		return nil
 	}
@@ -92,10 +108,17 @@ func (s *Store) writePod(ctx context.Context, p layout.Patch) error {
 	return err
 }
 
-// untidy returns the swap that removes an ended member's key from a pod, or corrects its labels.
+// untidy returns the swap that removes an ended member's key from a pod, or corrects its labels. It also puts back this
+// member's key, which a late write under a former lease can replace.
 func (s *Store) untidy(state *layout.State, pod layout.Object) (layout.Patch, bool) {
-	owner := s.owner.Load()
-	return state.Tidy(pod, owner != nil && owner.UID == pod.UID, s.cfg.roles())
+	self := s.pod.Load()
+	own := self != nil && self.UID == pod.UID
+	if w := s.published.Load(); own && w != nil && state.Leases[w.Lease].TTL != 0 {
+		if _, listed := state.Member(pod); !listed {
+			return state.Publish(pod, *w, s.cfg.roles()), true
+		}
+	}
+	return state.Tidy(pod, own, s.cfg.roles())
 }
 
 // tidy reads a pod and then the lock, so that an old lock never takes the label from a new leader.

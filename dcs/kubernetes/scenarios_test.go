@@ -209,6 +209,7 @@ func (w *world) namesake() {
 	w.await("the lock expires", func() bool { _ = w.renew(old, "n1"); return !w.cluster(next).Leader.Locked() })
 	w.equal("it lasted its ttl", time.Since(renewed) >= ttl, true)
 	w.fails(w.renew(old, "n1"), errSuperseded)
+	w.equal("the two pods are told apart", old.Instance("n1") != next.Instance("n1"), true)
 }
 
 func (w *world) lostObjects() {

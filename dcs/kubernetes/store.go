@@ -35,9 +35,11 @@ type Store struct {
 	changes       signal
 	contact       contact
 	lineage       lineage
-	// owner is this member's pod, once it was read.
-	owner atomic.Pointer[layout.Owner]
-	rival rival
+	rival         rival
+	// pod is this member's, once it was read, and published is its last key. podFails is set if a renewal on it has failed.
+	pod       atomic.Pointer[layout.Object]
+	published atomic.Pointer[dcs.Write]
+	podFails  atomic.Bool
 
 	life       context.Context
 	end        context.CancelFunc

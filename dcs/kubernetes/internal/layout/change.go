@@ -102,7 +102,7 @@ func (c *Change) show(key string, annotations map[string]string) {
 	if c.Note == nil {
 		c.Note = &note{Nonce: c.Nonce, Writes: map[string]due{}}
 	}
-	c.Note.Writes[key] = due{Before: hash(p.pick(c.Object(p.home).Annotations)), After: annotations}
+	c.Note.Writes[key] = due{Before: p.before(c.Object(p.home)), After: annotations}
 }
 
 // Extend grants or renews a lease.

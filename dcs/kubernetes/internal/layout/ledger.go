@@ -40,6 +40,8 @@ type ledger struct {
 	Note *note                    `json:"note,omitempty"`
 	// Overtaken is the revision of the last note that lost to another program's write.
 	Overtaken events.Revision `json:"overtaken,omitempty"`
+	// floating is set if a key has the leader object's version for lack of a stored one.
+	floating bool
 }
 
 // An entry describes a key. For one of Patroni's keys it counts only while the annotations have its Hash.
@@ -91,6 +93,7 @@ func readLedger(o Object) (ledger, error) {
 	copied := l.UID != "" && l.UID != o.UID
 	fill := func(r events.Revision) events.Revision {
 		if r == 0 || copied {
+			l.floating = true
 			return o.Version
 		}
 		return r

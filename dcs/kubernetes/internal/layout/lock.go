@@ -27,6 +27,12 @@ func (s *State) Holder() string { return s.Object(Leader).Annotations[lockHolder
 // LockLease returns the lease of the leader lock.
 func (s *State) LockLease() events.LeaseID { return s.Keys[dcs.KeyLeader].Lease }
 
+// PatroniLeads reports whether the lock is held, and not by a Regent.
+func (s *State) PatroniLeads() bool { return s.Leases[s.LockLease()].Foreign }
+
+// Drifts reports whether a Patroni's renewals give the lock or other keys new versions. Any write of the ledger ends that.
+func (s *State) Drifts() bool { return s.floating && s.PatroniLeads() && !s.Pending() }
+
 // LockTTL returns the ttl of the current or last lock, or else Patroni's default.
 func (s *State) LockTTL() time.Duration {
 	seconds, _ := strconv.ParseUint(s.Object(Leader).Annotations[lockTTL], 10, 31)
@@ -51,7 +57,8 @@ func (s *State) readLock() {
 	s.Leases[id] = Lease{
 		TTL: s.LockTTL(), Beat: hash(a[lockRenewed], a[lockTTL], a[lockTransitions]), Foreign: true, Owner: Owner{Pod: s.Holder()},
 	}
-	if s.Unrecorded = e.Hash != tenure; s.Unrecorded {
+	if e.Hash != tenure {
+		s.floating = true
 		s.Keys[dcs.KeyLeader] = entry{Created: o.Version, Version: o.Version, Lease: id, Hash: tenure}
 	}
 }

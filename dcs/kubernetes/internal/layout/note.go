@@ -3,6 +3,7 @@ package layout
 import (
 	"slices"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 )
 
@@ -18,6 +19,9 @@ type due struct {
 	Before string            `json:"before"`
 	After  map[string]string `json:"after,omitempty"`
 }
+
+// before includes the last note's nonce, so that a closed note can't run again when old annotations are written back.
+func (p place) before(o Object) string { return hash(p.pick(o.Annotations), o.Annotations[commitName]) }
 
 // keepName keeps a starting controller manager from deleting Endpoints that have no Service. It also keeps their addresses
 // from reaching kube-proxy, so the leader object must not have it.
@@ -42,7 +46,7 @@ func (s *State) Due() (patches []Patch) {
 		patch, needed := Swap(s.cluster.Name(h), o), o.Annotations[commitName] != s.Note.Nonce
 		for key, w := range s.Note.Writes {
 			if p := places[key]; p.home == h {
-				needed = needed && hash(p.pick(o.Annotations)) == w.Before
+				needed = needed && p.before(o) == w.Before
 				p.replace(patch.Annotations, w.After)
 			}
 		}
@@ -65,6 +69,9 @@ func (c *Change) CloseNote() {
 		} else {
 			c.Overtaken = c.Note.Version
 		}
+	}
+	if _, claims := c.Note.Writes[dcs.KeyInitialize]; claims && c.Overtaken == c.Note.Version {
+		delete(c.Keys, dcs.KeyBootstrap) // Patroni's claim has the same empty value, and must not pass for this one (S17)
 	}
 	c.Note = nil
 }

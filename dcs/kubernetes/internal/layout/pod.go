@@ -22,12 +22,15 @@ type mark struct {
 	UID string `json:"uid"`
 }
 
-// member returns the key on a pod. It has the pod's version, which doesn't compare with those of other keys.
-func (s *State) member(pod Object) (dcs.KV, bool) {
+// hashStatus includes the resource, because a member with the other one has its lease in another ledger.
+func (s *State) hashStatus(status string) string { return hash(s.cluster.Resource(), status) }
+
+// Member returns the key on a pod. It has the pod's version, which doesn't compare with those of other keys.
+func (s *State) Member(pod Object) (dcs.KV, bool) {
 	status, ok := pod.Annotations[statusName]
 	kv := dcs.KV{Key: dcs.KeyMembers + pod.Name, Value: []byte(status), Created: pod.Version, Version: pod.Version}
 	var m mark
-	if json.Unmarshal([]byte(pod.Annotations[memberName]), &m) != nil || m.Hash != hash(status) || m.Lease == "" {
+	if json.Unmarshal([]byte(pod.Annotations[memberName]), &m) != nil || m.Hash != s.hashStatus(status) || m.Lease == "" {
 		return kv, ok
 	}
 	kv.Lease = m.Lease
@@ -60,7 +63,7 @@ func (s *State) Publish(pod Object, w dcs.Write, r Roles) Patch {
 		return p
 	}
 	status := strings.ToValidUTF8(string(w.Value), "?")
-	m, _ := json.Marshal(mark{Lease: w.Lease, Hash: hash(status), Since: s.Object(Leader).Version, UID: pod.UID}) // it always encodes
+	m, _ := json.Marshal(mark{Lease: w.Lease, Hash: s.hashStatus(status), Since: s.Object(Leader).Version, UID: pod.UID})
 	p.Annotations, p.Labels = Edits{statusName: &status, memberName: new(string(m))}, s.labels(pod.Name, status, r)
 	return p
 }
@@ -69,7 +72,7 @@ func (s *State) Publish(pod Object, w dcs.Write, r Roles) Patch {
 // the State.
 func (s *State) Tidy(pod Object, own bool, r Roles) (Patch, bool) {
 	p := Swap(pod.Name, pod)
-	switch kv, alive := s.member(pod); {
+	switch kv, alive := s.Member(pod); {
 	case kv.Lease != "" && !alive:
 		return s.Publish(pod, dcs.Write{Delete: true}, r), true
 	case kv.Lease != "" && own:

@@ -14,9 +14,6 @@ type State struct {
 	ledger
 	cluster Cluster
 	list    List
-	// Unrecorded is set while a Patroni holds a lock that the ledger doesn't know. Each renewal of that lock looks like
-	// a new version, until the ledger is written.
-	Unrecorded bool
 }
 
 // Read decodes a list. If whole is false, the list need have only the leader object, and the keys that are Elsewhere must
@@ -59,6 +56,8 @@ func (s *State) readHome(h Home) {
 			delete(s.Keys, key)
 		case e.Hash != digest:
 			s.Keys[key] = entry{Created: cmp.Or(e.Created, o.Version), Version: o.Version, Hash: digest}
+		case h == Sync && s.Holder() != "" && !s.PatroniLeads():
+			// Only a leader writes that key. A new version would end votes on which a takeover in transit relies (S31).
 		case touched && p.recurs:
 			e.Version = o.Version
 			s.Keys[key] = e
@@ -77,7 +76,7 @@ func (s *State) readHome(h Home) {
 // Get returns a key. pods is needed only for the key of a member.
 func (s *State) Get(key string, pods List) (dcs.KV, bool) {
 	if name, ok := dcs.MemberName(key); ok {
-		return s.member(pods.Items[string(name)])
+		return s.Member(pods.Items[string(name)])
 	}
 	e, ok := s.Keys[key]
 	kv := dcs.KV{Key: key, Lease: e.Lease, Created: e.Created, Version: e.Version}
@@ -104,7 +103,7 @@ func (s *State) View(pods List) dcs.View {
 		v.KVs = append(v.KVs, kv)
 	}
 	for _, pod := range pods.Items {
-		if kv, ok := s.member(pod); ok {
+		if kv, ok := s.Member(pod); ok {
 			v.KVs = append(v.KVs, kv)
 		}
 	}
@@ -120,7 +119,7 @@ func (s *State) Attached(id events.LeaseID, pods List) (keys []string) {
 		}
 	}
 	for _, pod := range pods.Items {
-		if kv, ok := s.member(pod); ok && kv.Lease == id {
+		if kv, ok := s.Member(pod); ok && kv.Lease == id {
 			keys = append(keys, kv.Key)
 		}
 	}
