@@ -1,6 +1,10 @@
 package dcs
 
-import "context"
+import (
+	"context"
+
+	"github.com/pgregent/regent/events"
+)
 
 // Server is one of the servers that make up a store.
 type Server struct {
@@ -19,4 +23,13 @@ type Server struct {
 // Surveyor is a store that can list its servers. The list is only for operators, and no decision depends on it.
 type Surveyor interface {
 	Servers(ctx context.Context) ([]Server, error)
+}
+
+// InstanceOf returns what tells a member from an earlier or later one of the same name, such as the UID of its pod
+// (safety rule S63). It is empty if the store doesn't know that.
+func InstanceOf(s Store, member events.NodeName) string {
+	if knows, ok := s.(interface{ Instance(events.NodeName) string }); ok {
+		return knows.Instance(member)
+	}
+	return ""
 }

@@ -79,7 +79,7 @@ func (w *world) patroniLeads() {
 	w.addPod("n1")
 	w.annotate("pods", "n1", "status", `{"state":"running"}`)
 	var last time.Time
-	both := func() { last = time.Now(); w.patroniRenews("n1"); w.must(w.renew(s, "n2")) }
+	both := func() { last = time.Now(); w.patroniRenews("n1"); w.must(w.renew(s, "n2")); w.wait(time.Second) }
 	ledger := func() string { return w.object(layout.Leader).Annotations["regent-ledger"] }
 	written := ledger()
 	w.await("the lock is recorded", func() bool { both(); return ledger() != written })

@@ -32,11 +32,13 @@ type FailsafeDetails struct {
 	Scope  string          `json:"scope"`
 	Member events.NodeName `json:"member"`
 	TTLms  int64           `json:"ttl_ms"`
+	// Instance is the sender's, if the store has such: see dcs.InstanceOf.
+	Instance string `json:"instance,omitempty"`
 }
 
 // askFailsafe asks all members in parallel, once each (S12). Retries are up to the state machine.
 func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFailsafe) {
-	slots := positionsByName(act.Slots)
+	slots, instance := positionsByName(act.Slots), dcs.InstanceOf(a.opt.Store, a.opt.Name)
 	var asked sync.WaitGroup
 	for _, m := range act.Members {
 		asked.Go(func() {
@@ -45,7 +47,7 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 			ev := events.FailsafeAnswered{ID: o.ID, Member: m.Name}
 			position, err := a.postFailsafe(ctx, m.APIURL, FailsafeRequest{
 				Name: a.opt.Name, ConnURL: act.ConnURL, APIURL: act.APIURL, Slots: slots,
-				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds()},
+				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds(), Instance: instance},
 			})
 			if ev.Accepted, ev.Position = err == nil, position; err != nil {
 				ev.Why = err.Error()

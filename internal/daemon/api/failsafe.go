@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 )
 
@@ -40,9 +41,10 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 		Name   events.NodeName `json:"name"`
 		Slots  json.RawMessage `json:"slots"`
 		Regent *struct {
-			Scope  string          `json:"scope"`
-			Member events.NodeName `json:"member"`
-			TTLms  int64           `json:"ttl_ms"`
+			Scope    string          `json:"scope"`
+			Member   events.NodeName `json:"member"`
+			TTLms    int64           `json:"ttl_ms"`
+			Instance string          `json:"instance"`
 		} `json:"regent"`
 	}
 	if refusal := r.decode(&asked); refusal != nil {
@@ -62,6 +64,9 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 		}
 		if d.TTLms <= 0 || d.TTLms > longestPromise.Milliseconds() {
 			return badRequest("ttl_ms must be more than 0, and at most " + longestPromise.String())
+		}
+		if now := dcs.InstanceOf(s.opt.Store, asked.Name); d.Instance != "" && now != "" && now != d.Instance {
+			return inText(http.StatusConflict, string(asked.Name)+" has been replaced by another member of that name")
 		}
 		ev.TTL = time.Duration(d.TTLms) * time.Millisecond
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 )
@@ -158,4 +159,23 @@ func TestHealthChecksHoldInFailsafeMode(t *testing.T) {
 			})
 		})
 	}
+}
+
+// withPods is a store on which each member's pod has the UID "new-" and its name.
+type withPods struct{ dcs.Store }
+
+func (withPods) Instance(member events.NodeName) string { return "new-" + string(member) }
+
+func TestAReplacedPodGetsNoPromise(t *testing.T) {
+	bubble(t, func(w *world) {
+		w.agent.change(func(s *fsm.State) { s.Settings.Failsafe = true })
+		w.ask = func(context.Context, events.Event) (bool, string, error) { return true, "Accepted", nil }
+		w.server.opt.Store = withPods{w.client}
+		for instance, want := range map[string]int{"new-pg01": 200, "": 200, "old-pg01": 409} {
+			body := strings.Replace(byRegent, "5000", `5000,"instance":"`+instance+`"`, 1)
+			if out := w.do(w.t.Context(), "POST", "/failsafe", body); out.code != want {
+				t.Errorf("%q: %d %s, want %d", instance, out.code, out.body, want)
+			}
+		}
+	})
 }

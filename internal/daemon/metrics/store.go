@@ -68,3 +68,6 @@ func (s *metered) Revoke(ctx context.Context, id events.LeaseID) error {
 	s.count("revoke", began, err)
 	return err
 }
+
+// Instance lets dcs.InstanceOf reach the store.
+func (s *metered) Instance(member events.NodeName) string { return dcs.InstanceOf(s.Store, member) }
