@@ -150,7 +150,9 @@ func TestPatronisClaimIsNotTakenForOurs(t *testing.T) {
 	simulated(false)(t, func(w *world) {
 		s := w.open("")
 		beforeWrite(s, func() {
-			_, err := s.write(w.Context(), layout.Patch{Name: "demo-config", Labels: layout.Edits{}, Annotations: layout.Edits{"initialize": new("")}})
+			claim := layout.Swap(w.Name(layout.Config), layout.Object{})
+			claim.Annotations["initialize"] = new("")
+			_, err := s.write(w.Context(), claim)
 			w.must(err)
 		})
 		_, err := s.Commit(w.Context(), dcs.ClaimInitialize("n1"))
