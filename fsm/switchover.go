@@ -152,7 +152,14 @@ func (s *State) wouldLoseSlots(n events.NodeName) string {
 		return ""
 	}
 	m, _ := s.view().Member(n)
-	return succession.LostSlots(s.SlotReports(), m)
+	originals := s.SlotReports()
+	if !s.pg().Ready { // which slots it has is unknown, so each one counts that the member reports on
+		originals = slices.Clone(m.Slots)
+		for i := range originals {
+			originals[i].Lacks = ""
+		}
+	}
+	return succession.LostSlots(originals, m)
 }
 
 // requestWord is Patroni's word for the request.
