@@ -2,10 +2,17 @@ package kubernetes
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -85,19 +92,53 @@ func env(t *testing.T, k *kubetest.Server, resource string) dcstest.Env {
 	}
 	var f faults
 	for range 3 {
-		p, err := dcstest.NewProxy(k.Addr())
-		if err != nil {
+		p := newProxy(t, k, k.Token(t, resource, ""))
+		c := config(p.wire.Addr(), "conformance")
+		text := "clusters: [{name: c, cluster: {server: 'http://" + p.wire.Addr() + "'}}]\ncontexts: [{name: kind-kind, context: {cluster: c}}]"
+		if err := os.WriteFile(c.Kubeconfig, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = p.Close() })
-		f, e.Stores = append(f, p), append(e.Stores, open(t, config(p.Addr(), "conformance")))
+		f, e.Stores = append(f, p), append(e.Stores, open(t, c))
 	}
 	e.Faults = f
 	return e
 }
 
+// A proxy logs in for its client. While it is deaf it drops the answers to writes. It passes those to reads, or no write
+// would be sent.
+type proxy struct {
+	wire *dcstest.Proxy
+	deaf atomic.Bool
+}
+
+func newProxy(t *testing.T, k *kubetest.Server, token string) *proxy {
+	w, p, roots := &world{T: t}, &proxy{}, x509.NewCertPool()
+	authority, err := os.ReadFile(k.CAFile())
+	w.must(err)
+	roots.AppendCertsFromPEM(authority)
+	back := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 16}
+	front := httptest.NewServer(&httputil.ReverseProxy{
+		Transport: back,
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "https", k.Addr()
+			r.Out.Header.Set("Authorization", "Bearer "+token)
+		},
+		ModifyResponse: func(r *http.Response) error {
+			if p.deaf.Load() && r.Request.Method != http.MethodGet {
+				return errors.New("lost")
+			}
+			return nil
+		},
+		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
+	})
+	p.wire, err = dcstest.NewProxy(front.Listener.Addr().String())
+	w.must(err)
+	t.Cleanup(func() { _ = p.wire.Close(); front.Close(); back.CloseIdleConnections() })
+	return p
+}
+
 // faults has a proxy for each client.
-type faults []*dcstest.Proxy
+type faults []*proxy
 
 func (faults) Servers() int                        { return 1 }
 func (faults) Leader(context.Context) (int, error) { return 0, nil }
@@ -113,9 +154,9 @@ func (faults) Lacks(k dcstest.Kind) string {
 }
 
 func (f faults) Inflict(k dcstest.Kind, target int) (func() error, error) {
-	set := f[target].Cut
+	set := f[target].wire.Cut
 	if k == dcstest.LoseReplies {
-		set = f[target].LoseReplies
+		set = f[target].deaf.Store
 	}
 	set(true)
 	return func() error { set(false); return nil }, nil
