@@ -94,7 +94,7 @@ func TestAScriptGoesOnAfterAMissedDeadline(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if r := report.Results[0]; r.Outcome != Broken || r.severity != want || !strings.Contains(r.Why[0], "not within 1ms") {
+			if r := report.Results[0]; r.Outcome != Broken || r.severity != want || !strings.Contains(strings.Join(r.Why, "\n"), "not within 1ms") {
 				t.Errorf("%s with severity %d, want %d: %q", r.Outcome, r.severity, want, r.Why)
 			}
 		})

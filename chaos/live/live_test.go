@@ -103,6 +103,9 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 	t.Run("with sites", func(t *testing.T) {
 		askConditions(t, "testdata/conditions-sites", header+"layouts 1+1+1\n", asked)
 	})
+	t.Run("with a witness", func(t *testing.T) {
+		askConditions(t, "testdata/conditions-witness", header+"layouts 2+2+witness\n", asked)
+	})
 	for _, v := range Verbs() {
 		if v.holds != nil && v.Form != routesTo && len(asked[v.Form]) != 2 { // package hosts tests that one
 			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
