@@ -134,8 +134,9 @@ func TestASynchronousDebianServerIsAdopted(t *testing.T) {
 			n.must("pg2", "test $(ps -o etimes= -p $(systemctl show -P MainPID regent)) -gt 40", "")
 		}
 	}
-	n.answers("pg1", "SELECT application_name, sync_state FROM pg_stat_replication WHERE replay_lsn IS NOT NULL", "pg2|sync")
-	n.answers("pg1", "INSERT INTO orders VALUES ('back')", "")
+	// The page's last step has caused a switchover.
+	n.answers("pg2", "SELECT application_name, sync_state FROM pg_stat_replication WHERE replay_lsn IS NOT NULL", "pg1|sync")
+	n.answers("pg2", "INSERT INTO orders VALUES ('back')", "")
 }
 
 // The package is purged on a simulated host, whose changes to the files are its own.
