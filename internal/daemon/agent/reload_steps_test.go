@@ -445,14 +445,18 @@ func (w *pair) replicas() []step {
 		login[name] = "/none/" + name
 	}
 	login["sslmode"], login["gssencmode"], login["channel_binding"], login["sslnegotiation"] = "disable", "disable", "disable", "postgres"
-	pass := filepath.Join(w.dir, "pass")
+	pass, history := filepath.Join(w.dir, "pass"), filepath.Join(q.data, "pg_wal", "00000009.history")
+	if err := os.WriteFile(history, []byte("1\t9/0\tnever reached\n"), 0o600); err != nil {
+		w.t.Fatal(err)
+	}
 	return []step{
-		// Only a standby that has received nothing since its start is asked for its timeline that way.
+		// Only a standby that has a newer history file, and has received nothing since its start, is asked for its timeline that way.
 		{map[string]any{"postgresql.parameters.log_connections": "on", "postgresql.use_unix_socket_repl": true,
 			"tags": map[string]any{"nostream": true}}, func() string {
 			return both(q.has("show log_connections", "on"), q.has("show primary_conninfo", ""), q.answers("/restart", "", http.StatusOK))
 		}},
 		{map[string]any{"tags": nil}, func() string {
+			_ = os.Remove(history) // an earlier try may have done that
 			return contains(filepath.Join(q.dir, "r", "postgresql.log"), "connection received: host=[local]")
 		}},
 		{map[string]any{"postgresql.authentication.replication": login, "postgresql.krbsrvname": "ours", "postgresql.pgpass": pass},
