@@ -3,22 +3,39 @@
 # downloads them once from conda-forge into a directory outside the clone, which needs micromamba. All other output
 # goes to standard error.
 #
-# Set REGENT_KUBERNETES to a directory to use your own binaries.
+# With the argument "clients", it does the same for helm and kubectl.
+#
+# Set REGENT_KUBERNETES, or REGENT_KUBERNETES_CLIENTS, to a directory to use your own binaries.
 #
 # Any user may run it. Root downloads to /var/cache/regent, because tests with PostgreSQL run as another user, who
 # can't read root's home. Other users download to $XDG_CACHE_HOME/regent or ~/.cache/regent.
 set -euo pipefail
 
-readonly version=1.34.3 # also in internal/lab/kube/programs.go
+readonly version=1.34.3 helm=4.2.0 # also in internal/lab/kube/programs.go
 
 say() { printf 'kubernetes-server: %s\n' "$*" >&2; }
 
-# found prints a directory if it has both binaries.
-found() { [[ -x "$1/kube-apiserver" && -x "$1/kube-controller-manager" ]] && printf '%s\n' "$1"; }
+case ${1:-} in
+'')
+	name=kubernetes-$version chosen=REGENT_KUBERNETES
+	programs=(kube-apiserver kube-controller-manager) packages=("kubernetes-server=$version") probe=--version
+	;;
+clients)
+	name=helm-$helm-kubectl-$version chosen=REGENT_KUBERNETES_CLIENTS
+	programs=(helm kubectl) packages=("kubernetes-helm=$helm" "kubernetes-client=$version") probe=version
+	;;
+*)
+	say 'usage: scripts/kubernetes-server.sh [clients]'
+	exit 2
+	;;
+esac
 
-if [[ -n "${REGENT_KUBERNETES:-}" ]]; then
-	if found "$REGENT_KUBERNETES"; then exit; fi
-	say "REGENT_KUBERNETES=$REGENT_KUBERNETES lacks kube-apiserver or kube-controller-manager"
+# found prints a directory if it has both binaries.
+found() { [[ -x "$1/${programs[0]}" && -x "$1/${programs[1]}" ]] && printf '%s\n' "$1"; }
+
+if [[ -n "${!chosen:-}" ]]; then
+	if found "${!chosen}"; then exit; fi
+	say "$chosen=${!chosen} lacks ${programs[0]} or ${programs[1]}"
 	exit 1
 fi
 
@@ -27,12 +44,12 @@ if ((EUID == 0)); then
 else
 	cache=${XDG_CACHE_HOME:-$HOME/.cache}/regent
 fi
-readonly root=$cache/kubernetes-$version
+readonly root=$cache/$name
 
 if found "$root"; then exit; fi
 if ! command -v micromamba >/dev/null; then
-	say "micromamba is needed to download Kubernetes $version, and is not in PATH"
-	say "install it, or set REGENT_KUBERNETES to a directory with kube-apiserver and kube-controller-manager"
+	say "micromamba is needed to download ${packages[*]}, and is not in PATH"
+	say "install it, or set $chosen to a directory with ${programs[0]} and ${programs[1]}"
 	exit 1
 fi
 mkdir -p "$cache"
@@ -45,12 +62,12 @@ trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
-say "getting Kubernetes $version from conda-forge into $root"
-micromamba create -y -q -p "$work/all" --no-deps --override-channels -c conda-forge "kubernetes-server=$version" >&2
+say "getting ${packages[*]} from conda-forge into $root"
+micromamba create -y -q -p "$work/all" --no-deps --override-channels -c conda-forge "${packages[@]}" >&2
 mkdir "$work/bin"
-mv "$work"/all/bin/kube-{apiserver,controller-manager} "$work/bin"
+mv "$work/all/bin/${programs[0]}" "$work/all/bin/${programs[1]}" "$work/bin"
 chmod -R a+rX "$work/bin"
-"$work/bin/kube-apiserver" --version >&2
+"$work/bin/${programs[0]}" "$probe" >&2
 rm -rf "$root"
 mv "$work/bin" "$root"
 found "$root"

@@ -218,6 +218,7 @@ store_servers() {
 		done
 		scripts/qemu-program.sh >/dev/null || code=1 # for the binaries for arm64
 		scripts/kubernetes-server.sh >/dev/null || code=1
+		scripts/kubernetes-server.sh clients >/dev/null || code=1
 	fi
 	wait "$builder" || code=1
 	builder=

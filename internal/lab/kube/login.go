@@ -24,6 +24,9 @@ const Context = "test"
 // CAFile returns the path of the server's self-signed certificate. It is also valid for 127.0.0.1, for proxies.
 func (s *Server) CAFile() string { return s.file("ca.pem") }
 
+// AdminKubeconfig returns the path of a kubeconfig with all rights.
+func (s *Server) AdminKubeconfig() string { return s.file("admin") }
+
 // keyFile holds the key of the certificate, which also signs the tokens.
 func (s *Server) keyFile() string { return s.file("key.pem") }
 

@@ -82,11 +82,16 @@ func (s *Server) SetRunning(ctx context.Context, namespace, name, ip string) err
 
 // Token returns a new token of the namespace's Account. Unless pod is "", it is valid only while that pod exists.
 func (s *Server) Token(ctx context.Context, namespace, pod string) (string, error) {
+	return s.TokenOf(ctx, namespace, Account, pod)
+}
+
+// TokenOf is Token for any service account.
+func (s *Server) TokenOf(ctx context.Context, namespace, account, pod string) (string, error) {
 	bound := "null"
 	if pod != "" {
 		bound = fmt.Sprintf(`{"apiVersion": "v1", "kind": "Pod", "name": %q}`, pod)
 	}
-	said, err := s.Admin(ctx, http.MethodPost, Path(namespace, "serviceaccounts", Account)+"/token",
+	said, err := s.Admin(ctx, http.MethodPost, Path(namespace, "serviceaccounts", account)+"/token",
 		`{"spec": {"expirationSeconds": 604800, "boundObjectRef": `+bound+`}}`)
 	if err != nil {
 		return "", err

@@ -1,4 +1,4 @@
-// Package kubetest gives a test its own Kubernetes API server, on the loopback address.
+// Package kubetest gives a test its own Kubernetes API server, on the loopback address or in a network namespace.
 package kubetest
 
 import (
@@ -43,8 +43,15 @@ func Programs(tb testing.TB) string {
 // Start returns a ready server, which ends with the test. It skips as Programs does.
 func Start(tb testing.TB) *Server {
 	tb.Helper()
+	return StartOn(tb, freeAddr(tb), nil)
+}
+
+// StartOn is Start in the network namespace in which launch starts processes. The server listens on addr.
+func StartOn(tb testing.TB, addr string, launch func(*exec.Cmd) error) *Server {
+	tb.Helper()
 	programs, dir := Programs(tb), tb.TempDir()
-	api, err := kube.New(kube.Options{Programs: programs, Dir: filepath.Join(dir, "kube"), Etcd: startEtcd(tb, dir), Addr: freeAddr(tb)})
+	etcd := startEtcd(tb, dir, launch)
+	api, err := kube.New(kube.Options{Programs: programs, Dir: filepath.Join(dir, "kube"), Etcd: etcd, Addr: addr, Launch: launch})
 	must(tb, err)
 	tb.Cleanup(func() { must(tb, api.Close()) })
 	s := &Server{api: api, owner: tb}
@@ -53,14 +60,14 @@ func Start(tb testing.TB) *Server {
 }
 
 // startEtcd returns the URL of a new etcd. The API server waits until that answers.
-func startEtcd(tb testing.TB, dir string) string {
+func startEtcd(tb testing.TB, dir string, launch func(*exec.Cmd) error) string {
 	tb.Helper()
 	client, peer := "http://"+freeAddr(tb), "http://"+freeAddr(tb)
 	cmd := exec.Command(etcdtest.Binary(tb, etcdtest.V36), "--unsafe-no-fsync", "--initial-cluster=default="+peer,
 		"--listen-client-urls="+client, "--advertise-client-urls="+client, "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer)
 	cmd.Dir, cmd.Env = dir, []string{"KUBECONFIG=" + os.DevNull}
 	etcd := &procs.Server{Log: filepath.Join(dir, "etcd.log")}
-	must(tb, etcd.Start(cmd, nil))
+	must(tb, etcd.Start(cmd, launch))
 	tb.Cleanup(func() { must(tb, etcd.Kill()) })
 	return client
 }
@@ -79,6 +86,9 @@ func must(tb testing.TB, err error) {
 		tb.Fatal(err)
 	}
 }
+
+// API returns the server with the methods that return their errors.
+func (s *Server) API() *kube.Server { return s.api }
 
 // Addr is where the API server listens.
 func (s *Server) Addr() string { return s.api.Addr() }
