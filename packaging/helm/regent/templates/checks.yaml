@@ -1,0 +1,47 @@
+{{- /* This file creates nothing. It refuses what values.schema.json can't express. */}}
+{{- $name := .Release.Name }}
+{{- $namespace := .Release.Namespace }}
+
+{{- if not .Values.image }}
+  {{- fail "image is required: build one from packaging/Containerfile, push it to your registry, and pass --set image=NAME:TAG" }}
+{{- end }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+  {{- fail "the release's name must begin with a letter, and have at most 52 lower-case letters, digits and dashes" }}
+{{- end }}
+{{- if regexMatch "-(config|sync|failover)$" $name }}
+  {{- fail "the release's name must not end in -config, -sync or -failover: Endpoints with such names hold another cluster's state" }}
+{{- end }}
+
+{{- range $key := list "scope" "name" "kubernetes" "raft" "etcd" "etcd3" "consul"
+  "restapi.listen" "restapi.connect_address" "restapi.authentication" "restapi.auth" "restapi.certfile"
+  "postgresql.listen" "postgresql.connect_address" "postgresql.data_dir" "postgresql.use_unix_socket" "postgresql.authentication" }}
+  {{- $path := splitList "." $key }}
+  {{- $section := ternary (get $.Values.config (first $path) | default dict) $.Values.config (contains "." $key) }}
+  {{- if hasKey $section (last $path) }}
+    {{- fail (printf "config.%s can't be set: the chart sets the names, addresses, data directory, logins and the DCS" $key) }}
+  {{- end }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
+  {{- if gt (sub .spec.replicas $.Values.members) 1 }}
+    {{- fail (printf "lower members by one at a time, first to %d: the primary and its synchronous standby must not leave together" (sub .spec.replicas 1)) }}
+  {{- end }}
+  {{- $wanted := include "regent.fixed" $ | fromJson }}
+  {{- range $key, $old := dig "metadata" "annotations" "regent/fixed-values" "{}" . | fromJson }}
+    {{- if ne $old (get $wanted $key) }}
+      {{- $why := ternary "old and new pods would each elect a primary" "edit the volume claims instead" (eq $key "useEndpoints") }}
+      {{- fail (printf "%s must stay %s in this release: %s" $key (toJson $old) $why) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* The cluster's state outlives `helm uninstall`. */}}
+{{- range $kind, $endpoints := dict "ConfigMap" false "Endpoints" true }}
+  {{- if lookup "v1" $kind $namespace (print $name "-config") | dig "metadata" "annotations" "initialize" "" }}
+    {{- if not (include "regent.hasVolumes" $) }}
+      {{- fail (printf "the cluster %s has no volumes left, and new members would wait for its data forever; to start an empty cluster, uninstall the release and run: kubectl delete -n %s %s -l cluster-name=%s" $name $namespace (lower $kind) $name) }}
+    {{- else if ne $endpoints $.Values.useEndpoints }}
+      {{- fail (printf "useEndpoints must stay %t: the cluster's state is in %s %s-config" $endpoints $kind $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
