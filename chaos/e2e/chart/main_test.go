@@ -1,0 +1,223 @@
+package chart
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
+	"github.com/pgregent/regent/internal/lab/kube"
+	"github.com/pgregent/regent/internal/lab/kube/kubetest"
+	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+const (
+	chart   = "packaging/helm/regent"
+	timeout = 3 * time.Minute
+)
+
+// sources are copied next to the binaries, because PostgreSQL's user may be unable to read the clone.
+var sources = []string{
+	chart + "/Chart.yaml", chart + "/values.yaml", chart + "/values.schema.json", chart + "/templates",
+	"packaging/Containerfile", "docs/kubernetes.md",
+}
+
+func TestMain(m *testing.M) {
+	if err := kubelet.Init(); err != nil {
+		panic(err)
+	}
+	if !testset.All() {
+		os.Exit(m.Run()) // every test skips itself
+	}
+	clone, err := filepath.Abs("../../..")
+	if err != nil {
+		panic(err)
+	}
+	build := []string{"./cmd/regent", "./cmd/regent-keeper"}
+	for _, path := range sources {
+		build = append(build, filepath.Join(clone, path))
+	}
+	if etcd, err := etcdtest.Find(etcdtest.V36); err == nil {
+		build = append(build, etcd)
+	}
+	pgtest.MainIn(m, hosts.Run, build...)
+}
+
+// cluster is a Kubernetes cluster with one node, and a shell with helm and kubectl. The release is always named shop.
+type cluster struct {
+	*testing.T
+	dir    string
+	env    []string
+	net    *hosts.Net
+	server *kubetest.Server
+	node   *kubelet.Kubelet
+}
+
+// offline returns only the shell, in a directory with the sources. It inherits no environment.
+func offline(t *testing.T) *cluster {
+	t.Helper()
+	testset.OnlyAll(t)
+	kubetest.Programs(t)
+	clients, err := kube.FindClients()
+	if err == nil {
+		err = hosts.Refused()
+	}
+	if err != nil {
+		pgtest.Need(t, err.Error())
+	}
+	c := &cluster{T: t, dir: t.TempDir()}
+	c.env = []string{"PATH=" + clients + ":/usr/bin:/bin", "HOME=" + c.dir, "KUBECONFIG=" + os.DevNull, "IMAGE=regent:test"}
+	for _, path := range sources {
+		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
+	}
+	return c
+}
+
+// start returns an empty cluster, which admits only pods that meet the Pod Security Standard "restricted".
+func start(t *testing.T) *cluster {
+	t.Helper()
+	c := offline(t)
+	if _, err := os.Stat("/usr/lib/postgresql/15/bin/postgres"); err != nil {
+		pgtest.Need(t, "the image has Debian's PostgreSQL 15: "+err.Error())
+	}
+	var err error
+	c.net, err = hosts.NewNet()
+	c.must(err)
+	t.Cleanup(func() { c.must(c.net.Close()) })
+	host, err := c.net.Host("api")
+	c.must(err)
+	c.server = kubetest.StartOn(t, host.Addr()+":6443", host.Start)
+	c.server.Controllers(t)
+	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
+	c.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
+
+	uid, err := strconv.Atoi(c.sh("sed -n 's/^ARG POSTGRES_UID=//p' packaging/Containerfile"))
+	c.must(err)
+	dir, programs := t.TempDir(), filepath.Dir(pgtest.Binary(t, "regent"))
+	c.node = kubelet.New(kubelet.Options{API: c.server.API(), Net: c.net, Dir: dir, Programs: programs, PostgresUID: uid})
+	t.Cleanup(func() {
+		testset.KeepIfFailed(t, dir)
+		if logs, _ := filepath.Glob(dir + "/*.log"); t.Failed() {
+			for _, log := range logs {
+				t.Logf("%s:\n%s", filepath.Base(log), procs.Tail(log, 60))
+			}
+		}
+	})
+	c.background(c.node.Run)
+	return c
+}
+
+// background runs a function until stop or the end of the test.
+func (c *cluster) background(run func(context.Context) error) (stop func()) {
+	ctx, cancel := context.WithCancel(c.Context())
+	var work sync.WaitGroup
+	work.Go(func() {
+		if err := run(ctx); err != nil && ctx.Err() == nil {
+			c.Error(err)
+		}
+	})
+	stop = func() { cancel(); work.Wait() }
+	c.Cleanup(stop)
+	return stop
+}
+
+func (c *cluster) must(err error) {
+	c.Helper()
+	if err != nil {
+		c.Fatal(err)
+	}
+}
+
+func (c *cluster) try(script string) (string, error) {
+	ctx, cancel := context.WithTimeout(c.Context(), timeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", script)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = c.dir, c.env, time.Second
+	out, err := cmd.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+// sh runs a script that must succeed, and returns its output.
+func (c *cluster) sh(script string) string {
+	c.Helper()
+	out, err := c.try(script)
+	if err != nil {
+		c.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return out
+}
+
+// refuses runs a script that must fail with a message that matches the pattern.
+func (c *cluster) refuses(script, pattern string) {
+	c.Helper()
+	if out, err := c.try(script); err == nil || !regexp.MustCompile(pattern).MatchString(out) {
+		c.Fatalf("%s: want a failure with %q, got %v\n%s", script, pattern, err, out)
+	}
+}
+
+// in runs a script in a pod. It must succeed.
+func (c *cluster) in(p *kubelet.Pod, script string) string {
+	c.Helper()
+	out, err := p.Exec(c.Context(), "bash", "-euc", script)
+	if err != nil {
+		c.Fatalf("%s in %s: %v\n%s", script, p.Name, err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+func (c *cluster) await(what string, until func() bool) {
+	c.Helper()
+	ctx, cancel := context.WithTimeout(c.Context(), timeout)
+	defer cancel()
+	for !until() {
+		if procs.Pause(ctx, 200*time.Millisecond) != nil {
+			pods, _ := c.try("kubectl get pods,endpointslices -o wide -L role")
+			c.Fatalf("waited in vain: %s\n%s", what, pods)
+		}
+	}
+}
+
+// addresses returns the addresses and ports to which kube-proxy would send a Service's clients.
+func (c *cluster) addresses(ctx context.Context, service string) (found []string) {
+	said, err := c.server.API().Admin(ctx, http.MethodGet,
+		"/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name="+service, "")
+	var list struct {
+		Items []struct {
+			Ports []struct {
+				Name string
+				Port int
+			}
+			Endpoints []struct {
+				Addresses  []string
+				Conditions struct{ Ready bool }
+			}
+		}
+	}
+	if err != nil || json.Unmarshal(said, &list) != nil {
+		return nil
+	}
+	for _, slice := range list.Items {
+		for _, port := range slice.Ports {
+			for _, e := range slice.Endpoints {
+				if port.Name == "postgresql" && e.Conditions.Ready {
+					found = append(found, fmt.Sprintf("%s:%d", e.Addresses[0], port.Port))
+				}
+			}
+		}
+	}
+	return found
+}
