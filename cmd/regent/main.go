@@ -21,8 +21,8 @@ var version = buildinfo.Version(linkedVersion)
 func main() {
 	name, args := filepath.Base(os.Args[0]), os.Args[1:]
 	if isDaemon(name, args) {
-		if os.Getpid() == 1 {
-			os.Exit(daemon.AsProcessOne(os.Stdout))
+		if parent := daemon.ParentFor(withCommand(name, args)); parent != nil {
+			os.Exit(parent.Run(os.Stdout))
 		}
 		daemon.LazyTimers()
 	}
@@ -32,16 +32,21 @@ func main() {
 // run carries out one invocation. If the binary is called patroni, it runs the agent. If it is called patronictl, it is
 // the command-line tool, and uses that name in its output.
 func run(ctx context.Context, env session.Env, name string, args []string) int {
-	switch name {
-	case "patroni":
-		args = append([]string{"agent"}, args...)
-	case "patronictl":
+	if name == "patronictl" {
 		env.Program = name
 	}
 	app := session.New(env)
 	root := ctl.Root(app)
 	root.AddCommand(commands(app, name)...)
-	return ctl.Execute(ctx, app, root, args)
+	return ctl.Execute(ctx, app, root, withCommand(name, args))
+}
+
+// withCommand adds the command that the binary's name implies.
+func withCommand(name string, args []string) []string {
+	if name == "patroni" {
+		return append([]string{"agent"}, args...)
+	}
+	return args
 }
 
 // isDaemon reports whether the invocation starts an agent or a witness, which are long-lived and nearly always idle.

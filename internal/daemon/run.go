@@ -52,6 +52,9 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 	defer time.AfterFunc(startupDuration, func() { releaseStartupMemory(logs.Logger) }).Stop()
 	signals := make(chan os.Signal, 8)
 	defer signal.Stop(signals)
+	if _, end := fromParent(); end {
+		signals <- syscall.SIGTERM
+	}
 	var r result
 	for {
 		signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGUSR2)

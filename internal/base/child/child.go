@@ -51,7 +51,11 @@ func (f *Forwarding) Stop() {
 // Run runs the command and returns its exit code. Meanwhile it forwards signals to it and reaps all children. what
 // names the command in errors.
 func Run(cmd *exec.Cmd, what string, others ...os.Signal) (int, error) {
-	f := Forward(others...)
+	return Forward(others...).Run(cmd, what)
+}
+
+// Run is the function Run with the signals that f has collected. It stops f.
+func (f *Forwarding) Run(cmd *exec.Cmd, what string) (int, error) {
 	defer f.Stop()
 	if err := cmd.Start(); err != nil {
 		return 1, fmt.Errorf("start %s: %w", what, err)
