@@ -1,6 +1,7 @@
 package dcs
 
 import (
+	"cmp"
 	"encoding/json"
 	"sort"
 	"strings"
@@ -31,7 +32,9 @@ func Decode(v View) events.ClusterView {
 			out.Term = decodeTerm(kv)
 		default:
 			if name, ok := MemberName(kv.Key); ok {
-				out.Members = append(out.Members, decodeMember(name, kv))
+				m, host := decodeMember(name, kv), v.Hosts[name]
+				m.Barred, m.Grace = cmp.Or(m.Barred, host.Ending), host.Grace
+				out.Members = append(out.Members, m)
 			}
 		}
 	}

@@ -112,6 +112,14 @@ type KV struct {
 	Version events.Revision // when it last changed
 }
 
+// Host is what a store knows about the place where a member runs.
+type Host struct {
+	// Ending says why the member is about to be shut down, or is empty. No leader hands over to such a member.
+	Ending string
+	// Grace is the time between the request to shut down and the kill.
+	Grace time.Duration
+}
+
 // View is the whole cluster at one revision. KVs are sorted by key.
 type View struct {
 	Revision events.Revision
@@ -124,6 +132,8 @@ type View struct {
 	// At is when Age was measured, on this host's clock. A caller that keeps a View must add the time since then. At is
 	// zero if the store does not read the clock.
 	At events.Instant
+	// Hosts is set only by a store that also runs the members.
+	Hosts map[events.NodeName]Host `json:",omitempty"`
 }
 
 // Get returns the key's entry.

@@ -121,6 +121,8 @@ type Member struct {
 	Orphan NodeName `json:"orphan,omitempty"`
 	// Barred is why the member's host keeps it from leading, or empty.
 	Barred string `json:"barred,omitempty"`
+	// Grace is how long after a request to shut down its host kills the member, or 0 if the store knows of no such limit.
+	Grace time.Duration `json:"grace,omitempty"`
 	// Unfenced is why the member's primary runs without a fence deadline (WaivedPause,
 	// WaivedFencingOff); empty: it has one, or needs none.
 	Unfenced string `json:"unfenced,omitempty"`

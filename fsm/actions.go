@@ -282,6 +282,8 @@ type Stop struct {
 	// Limit, unless it is 0, ends a fast shutdown even if it makes progress.
 	Patience time.Duration `json:"patience"`
 	Limit    time.Duration `json:"limit,omitempty"`
+	// Within is like Limit, but includes the steps before the fast shutdown. It comes from the host's grace period.
+	Within time.Duration `json:"within,omitempty"`
 }
 
 // Promote arms the keeper, and then ends recovery (S3). In synchronous mode it first sets synchronous_standby_names to

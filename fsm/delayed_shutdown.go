@@ -47,6 +47,8 @@ func (s *State) delaysShutdown() (bool, string) {
 		return false, "the others have left for an upgrade or restore"
 	case len(s.Peers()) == 0:
 		return false, "there is no other member"
+	case s.mustStopServing():
+		return false, graceHalfOver
 	case s.Now >= s.stayEnd():
 		return false, "no replica came back within stop_wait"
 	case s.InFlight(ProbePeers{}) || s.Race.Probe.Zero():

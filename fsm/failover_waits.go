@@ -97,7 +97,7 @@ func (s *State) patroniMayRace() bool {
 func (s *State) waitDeadlines() []SetTimer {
 	d := []SetTimer{{"remote", s.Relay.JudgeAt}, {"relay", s.Relay.RetryAt}}
 	if s.Phase == Leading && s.Shutdown != "" {
-		d = append(d, SetTimer{"stay", s.stayEnd()})
+		d = append(d, SetTimer{"stay", s.stayEnd()}, SetTimer{"grace", s.graceAt(graceServing)})
 	}
 	if s.pg().Replaying {
 		d = append(d, SetTimer{"replay", s.replayTimeout()})

@@ -76,6 +76,8 @@ func (s *State) Preparing() (bool, string) {
 	switch lag := s.replayLag(successor); {
 	case !due:
 		return false, "no stop of the primary is due"
+	case s.mustStopServing():
+		return false, graceHalfOver
 	case s.Stall.Cause == events.StallVolume && !s.Stall.Failed:
 		return true, "a clean shutdown is not possible while " + s.Stall.Why
 	case s.pg().Data.RedoLSN == 0 || s.Stall.Failed:

@@ -258,6 +258,8 @@ func member(spec string, a args) events.Member {
 			m.Pause = true
 		case "move":
 			m.Move = val
+		case "grace":
+			m.Grace = time.Duration(n) * time.Second
 		case "barred":
 			m.Barred = "there is no /dev/watchdog"
 		case "unfit":

@@ -218,6 +218,9 @@ func (e *env) describe(action Action) string {
 		if a.Prepared {
 			text += " prepared"
 		}
+		if a.Within != 0 {
+			text += " within=" + a.Within.String()
+		}
 		if a.Limit != 0 {
 			text += " limit=" + a.Limit.String()
 		}

@@ -8,10 +8,10 @@ import (
 
 // stop is the action that stops a primary. A planned one begins with a checkpoint.
 func (s *State) stop(mode string, planned bool) Stop {
-	return Stop{
+	return s.withinGrace(Stop{
 		Mode: mode, Checkpoint: planned, Prepared: planned && s.checkpointed(),
 		Patience: s.stopTimeout(planned), Limit: s.Settings.PrimaryStopTimeout,
-	}
+	})
 }
 
 // stopTimeout returns how long a step of a primary's stop may go without progress. A clean shutdown is worth waiting
@@ -78,7 +78,7 @@ func (e *effects) afterStop(end, checkpoint events.LSN) {
 	case !e.holds(), d.Keep && e.Phase == Demoting:
 		d.Stage = demoteDone
 	case end != 0 && d.HandOff:
-		d.Stage, d.Until = demoteAsk, e.Now.Add(e.Settings.StopWait)
+		d.Stage, d.Until = demoteAsk, e.askUntil()
 	case end != 0 && d.Offer:
 		d.Stage, d.Until = demoteAsk, e.Now.Add(min(e.Settings.StopWait, offerWait))
 	case d.Planned:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // The monitoring session is frozen, because the stop must not depend on it.
@@ -43,5 +44,21 @@ func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 	a.must("stop", a.Stop(ctx, o))
 	if state := a.observe().Data.ControlState; state != pgdata.StateShutDown {
 		t.Errorf("the shutdown was not clean: %s", state)
+	}
+}
+
+// The checkpointer is frozen and LastCall hangs. Every other timeout is an hour.
+func TestNoStepKeepsAStopFromItsDeadline(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	a.insert(1)
+	checkpointer := pgproc.OfKind(pgproc.OfServer(a.config().DataDir), pgproc.KindCheckpointer)[0]
+	a.must("freeze the checkpointer", syscall.Kill(checkpointer.PID, syscall.SIGSTOP))
+	a.must("stop", a.Stop(a.ctx(), StopOptions{
+		Checkpoint: true, CheckpointTimeout: time.Hour, ImmediateAfter: time.Hour, KillAfter: time.Hour,
+		LastCall: func(ctx context.Context) { <-ctx.Done() }, Deadline: time.Now().Add(time.Second),
+	}))
+	if end, _, err := a.CrashedLSN(a.ctx()); err != nil || end == 0 {
+		t.Errorf("the end of the WAL is %v: %v", end, err)
 	}
 }

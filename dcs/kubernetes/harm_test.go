@@ -181,3 +181,23 @@ func TestAMembersKeyIsPutBack(t *testing.T) {
 		w.await("the key is back", func() bool { return fmt.Sprint(w.cluster(s).Members) == before })
 	})
 }
+
+func TestAWatchShowsThatAPodIsTerminatingAndItsGracePeriod(t *testing.T) {
+	simulated(false)(t, func(w *world) {
+		views, err := w.join("n1", "replica", forever).Watch(w.Context())
+		w.must(err)
+		for _, c := range []struct {
+			deletion *int64
+			want     string
+		}{{nil, "30s "}, {new(int64(10)), "10s its pod is terminating"}, {new(int64(0)), "2s its pod is terminating"}} {
+			pod, m := w.get("pods", "n1"), w.server.(*model)
+			pod.Spec.Grace, pod.DeletionGrace = 30, c.deletion
+			m.mu.Lock()
+			m.record(change{resource: "pods", Object: pod})
+			m.mu.Unlock()
+			w.wait(time.Second)
+			member, _ := dcs.Decode(<-views).Member("n1")
+			w.equal("the grace period and the bar", fmt.Sprint(member.Grace, " ", member.Barred), c.want)
+		}
+	})
+}

@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 )
 
-// The sample has a leader, its pod, and an open note for the sync key. It is never written anew.
+// The sample has a leader, its pod, and an open note for the sync key. It is never written again.
 func TestLedgerFormat1Opens(t *testing.T) {
 	simulated(true)(t, func(w *world) {
 		var sample map[string][]layout.Meta

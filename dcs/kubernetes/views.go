@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/pgregent/regent/dcs"
@@ -81,7 +82,7 @@ func (s *Store) deliver(ctx context.Context, out chan<- dcs.View) {
 	)
 	for ctx.Err() == nil {
 		changed := s.changes.next()
-		if v, ok := s.localView(); ok && (v.Revision != latest.Revision || !slices.EqualFunc(v.KVs, latest.KVs, sameContent)) {
+		if v, ok := s.localView(); ok && !sameView(v, latest) {
 			latest, to = v, out
 		}
 		for waits := true; waits && ctx.Err() == nil; {
@@ -94,6 +95,10 @@ func (s *Store) deliver(ctx context.Context, out chan<- dcs.View) {
 			}
 		}
 	}
+}
+
+func sameView(a, b dcs.View) bool {
+	return a.Revision == b.Revision && slices.EqualFunc(a.KVs, b.KVs, sameContent) && maps.Equal(a.Hosts, b.Hosts)
 }
 
 // sameContent ignores versions, because a member's changes with each renewal.

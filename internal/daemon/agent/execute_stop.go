@@ -17,6 +17,10 @@ const tellProgressEvery = 2 * time.Second
 // is written, before the last processes have exited.
 func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *events.Result) error {
 	opt := a.stopOptions(id, act)
+	scriptTimeout := a.Snapshot().Settings.StopWait
+	if act.Within > 0 {
+		opt.Deadline, scriptTimeout = time.Now().Add(act.Within), min(scriptTimeout, act.Within/2)
+	}
 	known := a.Snapshot().Postgres
 	before, fast := known.State, opt.Mode == keeper.StopFast
 	primary := fast && before.Ready && !before.InRecovery
@@ -30,7 +34,7 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 		}
 	}
 	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // all other stops are urgent
-		a.opt.Postgres.BeforeStop(ctx, a.Snapshot().Settings.StopWait)
+		a.opt.Postgres.BeforeStop(ctx, scriptTimeout)
 	}
 	if err := a.opt.Postgres.Stop(ctx, opt); err != nil {
 		return err

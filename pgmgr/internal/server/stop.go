@@ -40,6 +40,9 @@ type StopOptions struct {
 	ImmediateAfter, KillAfter time.Duration
 	// Limit escalates a fast stop after that long, even if it makes progress. 0 means never.
 	Limit time.Duration
+	// Deadline, unless zero, is when a fast stop is escalated at the latest. The checkpoint, LastCall, and walsenders
+	// that block the stop each get half of the time that is left.
+	Deadline time.Time
 	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's control file says "shut down". No
 	// client session is left then and none can begin, although the last processes may still archive or wait for a standby
 	// (S15). It gets what ShutdownLSN returns. After it returns, Stop keeps waiting and escalating.
@@ -84,6 +87,11 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		s.standbys, s.resumable = m.beforePlannedStop(ctx, o)
 	}
+	if !o.Deadline.IsZero() {
+		left := max(time.Until(o.Deadline), time.Second)
+		s.o.Limit, s.o.ImmediateAfter = min(cmp.Or(o.Limit, left), left), min(cmp.Or(o.ImmediateAfter, left), left/2)
+		s.o.KillAfter = min(cmp.Or(o.KillAfter, left), time.Second) // the postmaster itself would wait 5 s for a stuck process
+	}
 	for {
 		if err := m.Keeper.Stop(ctx, s.mode); err != nil {
 			return fail.FromKeeper(op, err)
@@ -98,7 +106,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 			return fail.FromKeeper(op, err)
 		}
 		next := keeper.StopKill
-		if s.mode == keeper.StopFast && o.ImmediateAfter > 0 {
+		if s.mode == keeper.StopFast && s.o.ImmediateAfter > 0 {
 			next = keeper.StopImmediate
 		}
 		m.Log.Warn("the server doesn't stop in time", "mode", string(s.mode), "after", time.Since(s.began).Round(time.Millisecond),
@@ -111,7 +119,9 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 // It returns the results of findSenders.
 func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys, resumable []int) {
 	if !o.Prepared {
-		if err := m.PrepareStop(ctx, o.CheckpointTimeout, o.OnProgress); err != nil {
+		preparing, cancel := o.halfOfRest(ctx)
+		defer cancel()
+		if err := m.PrepareStop(preparing, o.CheckpointTimeout, o.OnProgress); err != nil {
 			m.Log.Warn("the checkpoint before the stop failed", "err", err)
 		}
 	}
@@ -123,11 +133,21 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standby
 			}
 		}
 	}
+	ctx, cancel := o.halfOfRest(ctx)
+	defer cancel()
 	standbys, resumable = m.findSenders(ctx, o.Resumable)
 	if o.LastCall != nil {
 		o.LastCall(ctx)
 	}
 	return standbys, resumable
+}
+
+// halfOfRest ends a context halfway to the Deadline, if there is one.
+func (o StopOptions) halfOfRest(ctx context.Context) (context.Context, context.CancelFunc) {
+	if o.Deadline.IsZero() {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, time.Until(o.Deadline)/2)
 }
 
 // dismissArchiver makes the archiver finish its file and begin no other. An immediate stop would kill

@@ -59,7 +59,7 @@ func (c *Change) Write(w dcs.Write) {
 		return
 	}
 	if l := c.Leases[w.Lease]; l.Pod != "" && !c.Anchored(w.Lease) {
-		l.Beat = c.Nonce // the renewals on the pod stop counting, so the ttl starts anew
+		l.Beat = c.Nonce // the renewals on the pod stop counting, so the ttl starts again
 		c.Leases[w.Lease] = l
 	}
 	e := entry{Created: old.Created, Lease: w.Lease}

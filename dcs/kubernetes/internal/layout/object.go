@@ -16,6 +16,7 @@ type Object struct {
 	Spec    struct {
 		Hostname string `json:"hostname"`
 		NodeName string `json:"nodeName"`
+		Grace    int64  `json:"terminationGracePeriodSeconds"`
 	} `json:"spec"`
 	Status struct {
 		PodIP string `json:"podIP"`
@@ -29,6 +30,8 @@ type Meta struct {
 	Version     events.Revision   `json:"resourceVersion,string"`
 	Labels      map[string]string `json:"labels"`
 	Annotations map[string]string `json:"annotations"`
+	// DeletionGrace is set once the object is being deleted. It overrides the grace period of a pod's Spec.
+	DeletionGrace *int64 `json:"deletionGracePeriodSeconds"`
 }
 
 // List is a consistent snapshot of one resource's objects, by name. It is never changed.

@@ -3,6 +3,7 @@ package layout
 import (
 	"encoding/json"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
@@ -36,6 +37,16 @@ func (s *State) Member(pod Object) (dcs.KV, bool) {
 	kv.Lease = m.Lease
 	_, alive := s.Leases[m.Lease]
 	return kv, m.UID == pod.UID && (alive || s.Revision() < m.Since)
+}
+
+func host(pod Object) (h dcs.Host) {
+	seconds := pod.Spec.Grace
+	if pod.DeletionGrace != nil {
+		h.Ending, seconds = "its pod is terminating", *pod.DeletionGrace
+	}
+	const least, most = 2, 1 << 30 // the kubelet's minimum, and no overflow
+	h.Grace = time.Duration(min(max(seconds, least), most)) * time.Second
+	return h
 }
 
 // Beat returns the patch that renews a lease that isn't Anchored.

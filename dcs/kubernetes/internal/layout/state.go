@@ -97,14 +97,14 @@ func (s *State) Get(key string, pods List) (dcs.KV, bool) {
 
 // View returns all keys.
 func (s *State) View(pods List) dcs.View {
-	v := dcs.View{Revision: s.Revision()}
+	v := dcs.View{Revision: s.Revision(), Hosts: map[events.NodeName]dcs.Host{}}
 	for key := range s.Keys {
 		kv, _ := s.Get(key, pods)
 		v.KVs = append(v.KVs, kv)
 	}
 	for _, pod := range pods.Items {
 		if kv, ok := s.Member(pod); ok {
-			v.KVs = append(v.KVs, kv)
+			v.KVs, v.Hosts[events.NodeName(pod.Name)] = append(v.KVs, kv), host(pod)
 		}
 	}
 	slices.SortFunc(v.KVs, func(a, b dcs.KV) int { return strings.Compare(a.Key, b.Key) })
