@@ -208,7 +208,7 @@ bench-why: ## what an answer of `regent why` takes among a million events, besid
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 
 .PHONY: compare
-compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul), into bin/compare-STORE.md
+compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul, kubernetes), into bin/compare-STORE.md
 	@scripts/setup.sh servers
 	@$(call have,regent-chaos); \
 	case '$(STORE)' in consul) server=$$(scripts/consul-server.sh);; *) server=$$(scripts/etcd-server.sh);; esac; \

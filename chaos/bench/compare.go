@@ -65,7 +65,7 @@ type Comparison struct {
 }
 
 // Traffic holds each contestant's requests per second to the store while the cluster is idle, by kind of request.
-// It also has the milliseconds of CPU time that the members use in a second.
+// It also has the milliseconds of CPU time that the members use in a second. On Kubernetes, requests are counted per loop_wait.
 type Traffic map[string][]float64
 
 // faults returns the faults for every contestant. Lost rows and two primaries are counted and do not end the
@@ -81,6 +81,16 @@ func (o CompareOptions) faults() []outageLine {
 			{name: "SIGKILL of the primary's node", goal: "≤ 0.8 s", steps: away("kill node of primary", "start agent of primary")},
 			{name: "freeze of the primary's node", goal: soon, steps: away("freeze node of primary", "thaw node of primary")},
 			{name: "the primary's cable is pulled", goal: soon, steps: away("cut primary from everything", "heal primary")},
+		}
+	}
+	if o.Store.OnKubernetes() {
+		// The pause lets the members publish their state after the last trial. Patroni leaves the role label on a dead primary's
+		// pod, so only the kubelet takes that out of the Service.
+		const timed, moved = counted + "wait 3s; start timing the Service; ", "; finish timing the Service"
+		return []outageLine{
+			{name: "switchover, from the command until the Service has moved", goal: "≤ 1 s", steps: timed + switchover + moved},
+			{name: "pod killed in synchronous mode, until the Service has moved", goal: "≤ 2 s",
+				steps: inSync + timed + "kill node of primary; mark the pod of primary as not ready" + moved + "; start agent of primary"},
 		}
 	}
 	const frozen = counted + "freeze node of primary; wait ttl+10s; thaw node of primary; wait for primary is not primary within 2ttl"
@@ -176,9 +186,12 @@ func (o CompareOptions) play(ctx context.Context, contestant int, all []outageLi
 // idleCPU is the kind of Traffic that is not a request.
 const idleCPU = "ms of CPU of agent, keeper and PostgreSQL"
 
-// idle counts the requests that etcd serves while nothing happens, and the members' CPU time. Consul doesn't count requests.
+// perLoop ends the kinds of Traffic that are not counted per second.
+const perLoop = " in each loop_wait"
+
+// idle counts the requests that the store serves while nothing happens, and the members' CPU time. Consul doesn't count requests.
 func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffic) (err error) {
-	if o.Store != sandbox.Etcd3Store || o.Takeover || !o.wanted("idle") {
+	if o.Store != sandbox.Etcd3Store && !o.Store.OnKubernetes() || o.Takeover || !o.wanted("idle") {
 		return nil
 	}
 	c := o.Contestants[contestant]
@@ -192,12 +205,16 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 	if err := powerOn(ctx, a.Cluster); err != nil {
 		return err
 	}
+	requests, calm, window := a.Stores.Members[0].Requests, calmAfter, idleFor
+	if o.Store.OnKubernetes() {
+		requests, calm, window = a.Stores.Kubernetes.Requests, 4*c.LoopWait, 10*c.LoopWait
+	}
 	var counts [2]map[string]float64
-	for i, wait := range []time.Duration{calmAfter, idleFor} {
+	for i, wait := range []time.Duration{calm, window} {
 		if err := sandbox.Pause(ctx, wait); err != nil {
 			return err
 		}
-		if counts[i], err = a.Stores.Members[0].Requests(ctx); err != nil {
+		if counts[i], err = requests(ctx); err != nil {
 			return err
 		}
 		for _, n := range a.Cluster.Nodes() {
@@ -205,10 +222,14 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 		}
 	}
 	for kind, count := range counts[1] {
+		rate := (count - counts[0][kind]) / window.Seconds()
+		if o.Store.OnKubernetes() && kind != idleCPU {
+			kind, rate = kind+perLoop, rate*c.LoopWait.Seconds()
+		}
 		if len(traffic[kind]) == 0 {
 			traffic[kind] = make([]float64, len(o.Contestants))
 		}
-		traffic[kind][contestant] = round2((count - counts[0][kind]) / idleFor.Seconds())
+		traffic[kind][contestant] = round2(rate)
 	}
 	return nil
 }
@@ -272,7 +293,11 @@ func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, t
 	}
 	slices.Sort(kinds)
 	for _, kind := range kinds {
-		reporting.Printf(w, "| idle: %s a second, three members | | |", kind)
+		unit := " a second"
+		if strings.HasSuffix(kind, perLoop) {
+			unit = ""
+		}
+		reporting.Printf(w, "| idle: %s%s, three members | | |", kind, unit)
 		for _, v := range traffic[kind] {
 			reporting.Printf(w, " %.2f |", v)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
 func TestComparisonTable(t *testing.T) {
@@ -43,6 +44,7 @@ func TestComparedFaultsAreNamed(t *testing.T) {
 
 func TestEveryFaultIsAScript(t *testing.T) {
 	all := slices.Concat(outageLines(time.Second), defaultTTLLines(), CompareOptions{}.faults(), CompareOptions{Takeover: true}.faults())
+	all = append(all, CompareOptions{Store: sandbox.ConfigMapsStore}.faults()...)
 	for _, row := range speedRows(time.Minute) {
 		all = append(all, outageLine{name: row.name, steps: row.steps})
 	}

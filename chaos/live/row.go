@@ -50,7 +50,8 @@ type Result struct {
 	Happened []string `json:"happened,omitempty"`
 
 	// Outage is the longest time between two acknowledged inserts. Two is the time with two primaries. Streaming is the
-	// time until all members streamed and kept streaming. They are valid only if the row ran.
+	// time until all members streamed and kept streaming. They are valid only if the row ran. If the script times a
+	// Service of Kubernetes, Outage is that time instead, and Streaming counts from the same moment.
 	Outage    time.Duration `json:"outage"`
 	Lost      int           `json:"lost"`
 	Failed    int           `json:"failed_writes"`
@@ -154,6 +155,9 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	v := judge.Judge(e)
 	l.rememberLostRows(v)
 	result.take(v, e)
+	if t := &r.service; t.took > 0 {
+		result.Outage, result.Streaming = t.took, max(0, r.from+result.Streaming-t.began)
+	}
 	result.OutageBegan = l.load.Origin.Add(v.Outage.From)
 	if !v.OK() && !v.Inconclusive() {
 		result.severity = severityOf(e, r.severities)

@@ -68,6 +68,7 @@ type run struct {
 	held              *held          // nil before `hold sessions`
 	happened          []string       // what `nothing has happened` found last
 	lasting           []func() error // what `end the disturbance` calls
+	service           serviceTimer
 
 	over  context.Context // ends with the script
 	work  sync.WaitGroup

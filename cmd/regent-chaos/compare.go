@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,19 +26,27 @@ type compareFlags struct {
 	runs                  int
 	takeover              bool
 	patroni, only, report string
+	agent                 string
 }
 
+const sharedStores = "etcd3, consul, kubernetes or kubernetes-endpoints"
+
 func compareCommand() *cobra.Command {
-	var f compareFlags
+	f := compareFlags{storeChoice: storeChoice{kubernetes: true}}
 	cmd := &cobra.Command{
 		Use: "compare", Short: "Compare Patroni and Regent under the same faults, on the same store", Args: cobra.NoArgs,
 		Long: "Inject the same faults into three members of Patroni and three of Regent, on one etcd or Consul server, with the same\n" +
 			"writer and checks. Both use the shortest timings that Patroni allows. On etcd, Regent also runs with its own shortest.\n" +
 			"The table shows the median (and longest) outage, the most rows lost, the longest time with two primaries, and the\n" +
-			"time until all members streamed again.",
+			"time until all members streamed again.\n\n" +
+			"On Kubernetes, both use the default timings. The table shows the time from a switchover or a killed pod until the\n" +
+			"Service names only a writable primary, and the requests of an idle cluster. --server names the API server's etcd.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := f.speed.prepare(f.only, f.runs, &f.place); err != nil {
 				return err
+			}
+			if !slices.Contains([]sandbox.Program{"", sandbox.Regent, sandbox.Patroni}, sandbox.Program(f.agent)) {
+				return fmt.Errorf("--agent %s: the agents are regent and patroni", f.agent)
 			}
 			if f.takeover {
 				f.inside = hosts.Enter
@@ -50,7 +59,7 @@ func compareCommand() *cobra.Command {
 				return err
 			}
 			if f.also == nil {
-				return fmt.Errorf("--store %s: Patroni and Regent share %s and %s", f.store, sandbox.Etcd3Store, sandbox.ConsulStore)
+				return fmt.Errorf("--store %s: Patroni and Regent can share %s", f.store, sharedStores)
 			}
 			outputs, err := f.speed.report(f.report, "Regent and Patroni on "+f.store).outputs()
 			if err != nil {
@@ -65,12 +74,14 @@ func compareCommand() *cobra.Command {
 		"instead compare a dead, a frozen and a partitioned primary in synchronous mode, with ttl 30 and loop_wait 10")
 	cmd.Flags().IntVar(&f.runs, "runs", 3, "number of trials for each fault")
 	cmd.Flags().StringVar(&f.only, "only", "", "only the faults whose name contains this")
-	cmd.Flags().StringVar(&f.store, "store", string(sandbox.Etcd3Store), "etcd3 or consul")
+	cmd.Flags().StringVar(&f.store, "store", string(sandbox.Etcd3Store), sharedStores)
+	cmd.Flags().StringVar(&f.agent, "agent", "", "measure only regent or only patroni")
 	cmd.Flags().StringVar(&f.server, "server", "", "path of the store server's `binary` (default: etcd or consul in PATH)")
 	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `executable`")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	f.speed.add(cmd)
 	cmd.MarkFlagsMutuallyExclusive("profile", "takeover")
+	cmd.MarkFlagsMutuallyExclusive("profile", "agent")
 	return cmd
 }
 
@@ -89,12 +100,17 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) error {
 		Options: bench.Options{Options: set, Runs: f.runs, Only: f.only}, Store: kind, Takeover: f.takeover,
 	}
 	var table bytes.Buffer
-	chaos.Printf(&table, "%s The store is one server of %s. Trials for each fault: %d", thisMachine(ctx, b), kind.Program(), f.runs)
-	if !f.takeover && f.runs < 3 {
+	server := kind.Program()
+	if kind.OnKubernetes() {
+		server = f.store
+	}
+	chaos.Printf(&table, "%s The store is one server of %s. Trials for each fault: %d", thisMachine(ctx, b), server, f.runs)
+	if !f.takeover && !kind.OnKubernetes() && f.runs < 3 {
 		table.WriteString(", and 3 for the faults that have a figure for bare PostgreSQL")
 	}
 	table.WriteString(".\n\n")
 	o.Contestants = f.contestants(kind, strings.Replace(programVersion(ctx, patroni), "patroni", "Patroni", 1))
+	o.Contestants = slices.DeleteFunc(o.Contestants, func(c bench.Contestant) bool { return f.agent != "" && string(c.Program) != f.agent })
 	rows, traffic, err := bench.Compare(ctx, o)
 	bench.ComparisonTable(&table, o.Contestants, rows, traffic)
 	chaos.Printf(os.Stdout, "\n%s", &table)
@@ -105,9 +121,9 @@ func (f *compareFlags) compare(ctx context.Context, b *sandbox.Base) error {
 }
 
 // contestants returns Regent and Patroni with the shortest timings that Patroni allows. On etcd it adds Regent with its
-// own shortest timings. Takeovers are compared at the default timings.
+// own shortest timings. Takeovers, and all faults on Kubernetes, are compared at the default timings.
 func (f *compareFlags) contestants(kind sandbox.StoreKind, patroni string) []bench.Contestant {
-	if f.takeover {
+	if f.takeover || kind.OnKubernetes() {
 		const ttl, rest = 30 * time.Second, 10 * time.Second
 		return []bench.Contestant{
 			{Name: "Regent", Program: sandbox.Regent, TTL: ttl, LoopWait: rest, RetryTimeout: rest},

@@ -70,7 +70,8 @@ func liveCommand() *cobra.Command {
 		},
 	}
 	liveFlagsOf(cmd, &f)
-	cmd.Flags().StringSliceVar(&f.stores, "store", nil, "only on these: raft, etcd3, consul")
+	cmd.Flags().StringSliceVar(&f.stores, "store", nil,
+		"only on these: raft, etcd3, consul, kubernetes, kubernetes-endpoints (default: the first three)")
 	cmd.Flags().BoolVar(&f.ci, "ci", false, "run every sixth row, each on one store; successive rotations cover all rows and stores")
 	cmd.Flags().StringVar(&f.row, "row", "", "only these rows, by number or script name, with commas between them")
 	cmd.Flags().BoolVar(&f.slow, "slow", false, "with ttl 30, loop_wait 10 and retry_timeout 10 on every store")
@@ -112,7 +113,7 @@ func rowCommand() *cobra.Command {
 		},
 	}
 	liveFlagsOf(cmd, &f)
-	cmd.Flags().StringVar(&store, "store", string(sandbox.RaftStore), "raft, etcd3 or consul")
+	cmd.Flags().StringVar(&store, "store", string(sandbox.RaftStore), "raft, etcd3, consul, kubernetes or kubernetes-endpoints")
 	cmd.Flags().StringVar(&f.fencing, "fencing", "", "only the scripts with this fencing: keeper or off")
 	return cmd
 }
@@ -202,11 +203,7 @@ func (f *liveFlags) kinds() ([]sandbox.StoreKind, error) {
 	}
 	var out []sandbox.StoreKind
 	for _, name := range f.stores {
-		if k := sandbox.StoreKind(name); k.OnKubernetes() {
-			out = append(out, k)
-			continue
-		}
-		k, err := storeChoice{store: name}.kind()
+		k, err := storeChoice{store: name, kubernetes: true}.kind()
 		if err != nil {
 			return nil, err
 		}

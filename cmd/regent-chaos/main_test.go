@@ -10,11 +10,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestMain(m *testing.M) {
-	pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper", "./cmd/regent-chaos")
+	build := []string{"./cmd/regent", "./cmd/regent-keeper", "./cmd/regent-chaos"}
+	if path, err := etcdtest.Find(etcdtest.V36); err == nil { // PostgreSQL's user needs a copy that it may read
+		build = append(build, path)
+	}
+	pgtest.Main(m, build...)
 }
 
 func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {

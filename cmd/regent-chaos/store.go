@@ -9,13 +9,19 @@ import (
 )
 
 // storeChoice is where a command's agents keep their state: --store and --server.
-type storeChoice struct{ store, server string }
+type storeChoice struct {
+	store, server string
+	kubernetes    bool // the command also runs on Kubernetes
+}
 
 // kind returns the chosen store, or an error that lists the valid ones.
 func (c storeChoice) kind() (sandbox.StoreKind, error) {
-	kind := sandbox.StoreKind(c.store)
-	if !slices.Contains(sandbox.StoreKinds(), kind) {
-		return "", fmt.Errorf("--store %s: the stores are %v", c.store, sandbox.StoreKinds())
+	kind, all := sandbox.StoreKind(c.store), sandbox.StoreKinds()
+	if c.kubernetes {
+		all = append(all, sandbox.KubernetesKinds()...)
+	}
+	if !slices.Contains(all, kind) {
+		return "", fmt.Errorf("--store %s: the stores are %v", c.store, all)
 	}
 	return kind, nil
 }

@@ -83,13 +83,7 @@ func (k *Kubernetes) admit(ctx context.Context, c *Cluster) error {
 			return err
 		}
 	}
-	if k.endpoints {
-		service := fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"ports": [{"name": "postgresql", "port": 5432}]}}`, c.opt.Scope)
-		if _, err := k.Admin(ctx, http.MethodPost, kube.Path(Namespace, "services", ""), service); err != nil {
-			return err
-		}
-	}
-	return k.logAllIn(ctx)
+	return errors.Join(k.createService(ctx), k.logAllIn(ctx))
 }
 
 func (k *Kubernetes) section(n *Node) string {
@@ -121,7 +115,8 @@ func (n *Node) podIP() string {
 }
 
 func (k *Kubernetes) createPod(ctx context.Context, n *Node) error {
-	return k.Pod(ctx, Namespace, n.name, map[string]string{"application": "sandbox", "cluster-name": k.c.opt.Scope}, n.podIP())
+	labels := map[string]string{"application": "sandbox", "cluster-name": k.c.opt.Scope}
+	return errors.Join(k.Pod(ctx, Namespace, n.name, labels, n.podIP()), k.schedule(ctx, n.name))
 }
 
 // logAllIn gives each node, and the operator's commands, a new token.
