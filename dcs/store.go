@@ -13,7 +13,7 @@ import (
 //
 // Every method obeys its context's deadline and returns within it, give or take
 // scheduling. Every error wraps exactly one of the four classes below. A Store is
-// safe for concurrent use. It never renews a lease by itself: a hung agent must
+// safe for concurrent use. It never renews a lease in the background: a hung agent must
 // lose its lease (architecture, section 4).
 type Store interface {
 	// View returns the whole cluster. With Linearizable it reflects every write

@@ -34,7 +34,7 @@ const (
 func (h *announcer) run(ctx context.Context) {
 	var done uint64
 	for {
-		changed := h.store.replica.changed.wait()
+		changed := h.store.replica.changed.Next()
 		if at := h.store.replica.newest(); at.index > done && h.store.current() != nil {
 			done = at.index
 			for _, server := range h.store.configuration().Servers {

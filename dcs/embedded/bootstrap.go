@@ -37,7 +37,7 @@ const (
 func (s *Store) findCluster(ctx context.Context) {
 	every := helloEvery
 	for {
-		leaderChanged := s.leaderChanged.wait()
+		leaderChanged := s.leaderChanged.Next()
 		if s.participating() {
 			break
 		}

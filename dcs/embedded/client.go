@@ -50,7 +50,7 @@ type Client struct {
 	share time.Duration // the least time that a node gets
 	// at is the index of the address that answered last.
 	at   atomic.Uint32
-	news *signal // never notified, because nodes push nothing to a client
+	news routines.Signal // never notified, because nodes push nothing to a client
 
 	life    context.Context
 	end     context.CancelFunc
@@ -89,7 +89,7 @@ func newClient(cfg ClientConfig) *Client {
 	if cfg.tlsHolder == nil {
 		cfg.tlsHolder = newTLSHolder(cfg.TLS)
 	}
-	c := &Client{addrs: cfg.Addrs, now: cfg.now, share: max(shareMin, cfg.share), news: newSignal()}
+	c := &Client{addrs: cfg.Addrs, now: cfg.now, share: max(shareMin, cfg.share)}
 	c.proposer = c.propose
 	c.life, c.end = context.WithCancel(context.Background())
 	c.peers = newPeers(c.life, cfg.network, cfg.tlsHolder, cfg.Cluster)
@@ -168,7 +168,7 @@ func (c *Client) try(ctx context.Context, cmd kv.Command) (result kv.Result, fat
 }
 
 func (c *Client) propose(ctx context.Context, cmd kv.Command) (kv.Result, error) {
-	return classed(cmd)(retry(ctx, c.life, cmd, c.news, c.try))
+	return classed(cmd)(retry(ctx, c.life, cmd, &c.news, c.try))
 }
 
 // View implements dcs.Store.

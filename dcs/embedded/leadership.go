@@ -45,13 +45,13 @@ func (s *Store) current() *leadership {
 
 // follow reads raft's notices without delay, because raft waits for it.
 func (o *leadershipTracker) follow(ctx context.Context) {
-	resited := o.store.sites.changed.wait()
+	resited := o.store.sites.changed.Next()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-resited:
-			resited = o.store.sites.changed.wait()
+			resited = o.store.sites.changed.Next()
 			o.store.pace(o.store.raft.State() == raft.Leader)
 		case leader := <-o.notices:
 			o.store.tenure.Add(1)
@@ -60,7 +60,7 @@ func (o *leadershipTracker) follow(ctx context.Context) {
 			}
 			o.store.pace(leader)
 			routines.Notify(o.news)
-			o.store.leaderChanged.notify()
+			o.store.leaderChanged.Raise()
 		}
 	}
 }
@@ -88,7 +88,7 @@ func (s *Store) pace(leader bool) {
 func (o *leadershipTracker) run(ctx context.Context) {
 	s := o.store
 	for ctx.Err() == nil {
-		deadlines := s.replica.deadlines.wait()
+		deadlines := s.replica.deadlines.Next()
 		if s.raft.State() == raft.Leader && s.current() == nil {
 			if !o.take(ctx) {
 				routines.Pause(ctx, 20*time.Millisecond)
@@ -123,7 +123,7 @@ func (o *leadershipTracker) take(ctx context.Context) bool {
 	applied = cmp.Or(applied, origin) // it is 0 if no entry was ever applied
 	s.leadership.Store(&leadership{term: term, origin: origin, between: origin.Sub(applied), tenure: tenure})
 	s.log.Info("this node leads the embedded store", "term", term)
-	s.leaderChanged.notify()
+	s.leaderChanged.Raise()
 	// A first entry moves the state machine into this term, and expires the leases that ended meanwhile.
 	o.tick(ctx)
 	return true

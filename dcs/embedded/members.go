@@ -312,7 +312,7 @@ func (s *Store) configure(ctx context.Context, start func() raft.Future) error {
 	err := s.wait(ctx, start)
 	switch {
 	case err == nil:
-		s.health.notify()
+		s.health.Raise()
 		return nil
 	case certainlyNot(err):
 		return fmt.Errorf("%w: %w", dcs.ErrUnavailable, err)

@@ -70,7 +70,7 @@ func (s *Store) membership(ctx context.Context) {
 // and learns from a partner that it is not in the configuration.
 func (s *Store) stay(ctx context.Context) {
 	for ctx.Err() == nil {
-		leaderChanged := s.leaderChanged.wait()
+		leaderChanged := s.leaderChanged.Next()
 		if !s.named() {
 			s.leave(false)
 			return

@@ -54,9 +54,9 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener) (*Store, error) {
 	s := &Store{
 		cfg: cfg, log: cfg.Logger, quiet: quiet, raftDir: raftDir, replica: newReplica(cfg.now),
-		leaderChanged: newSignal(), health: newSignal(), unanswered: newSignal(), leaderWaits: map[uint64]leaderWait{},
+		leaderWaits: map[uint64]leaderWait{},
 	}
-	s.sites.own, s.sites.changed = cfg.Site, newSignal()
+	s.sites.own = cfg.Site
 	s.life, s.end = context.WithCancel(context.Background())
 	s.enter(false)
 	s.tlsHolder = newTLSHolder(cfg.TLS)
@@ -186,7 +186,7 @@ func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 		case o := <-from:
 			if leader, ok := o.Data.(raft.LeaderObservation); ok {
 				s.leaderIs(leader.LeaderID)
-				s.leaderChanged.notify()
+				s.leaderChanged.Raise()
 				if leader.LeaderID != "" && leader.LeaderID != told && leader.LeaderID != s.raftDir.id {
 					told = leader.LeaderID
 					s.log.Info("the embedded store has a leader", "node", nameOf(leader.LeaderID), "addr", string(leader.LeaderAddr))
@@ -194,9 +194,9 @@ func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 				continue
 			}
 			if _, failed := o.Data.(raft.FailedHeartbeatObservation); !failed {
-				s.health.notify()
+				s.health.Raise()
 			} else if s.site() != "" {
-				s.unanswered.notify()
+				s.unanswered.Raise()
 			}
 		}
 	}

@@ -32,8 +32,8 @@ const (
 func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
-		changed, leaderChanged, health, turned := s.replica.changed.wait(), s.leaderChanged.wait(), s.health.wait(), s.disk.speed.turned.wait()
-		resited, unanswered := s.sites.changed.wait(), s.unanswered.wait()
+		changed, leaderChanged, health, turned := s.replica.changed.Next(), s.leaderChanged.Next(), s.health.Next(), s.disk.speed.turned.Next()
+		resited, unanswered := s.sites.changed.Next(), s.unanswered.Next()
 		var again <-chan time.Time
 		silent := s.silent()
 		from := s.misplaced(silent)

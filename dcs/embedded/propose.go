@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded/kv"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // fate is what is known about a proposal that got no result.
@@ -81,7 +82,7 @@ func queueTime(ctx context.Context) time.Duration {
 // passed on once isn't passed on again.
 func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv.Result, fate, error) {
 	if relay && s.participating() {
-		return retry(ctx, s.life, c, s.leaderChanged, s.try)
+		return retry(ctx, s.life, c, &s.leaderChanged, s.try)
 	}
 	return s.applyHere(ctx, c)
 }
@@ -89,7 +90,7 @@ func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv
 // propose executes a command on whichever node leads. It retries within ctx while that is safe: always after a try that
 // certainly had no effect, and after an unclear one only if the command is idempotent.
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
-	return classed(c)(retry(ctx, s.life, c, s.leaderChanged, s.try))
+	return classed(c)(retry(ctx, s.life, c, &s.leaderChanged, s.try))
 }
 
 // try makes one attempt: here, on the leader, or through any other node if this one is outside the cluster.
@@ -143,7 +144,7 @@ const (
 
 // retry repeats try until it succeeds, the command may not be repeated, or ctx or life ends. Between tries it waits for
 // news, with a growing timeout.
-func retry(ctx, life context.Context, c kv.Command, news *signal,
+func retry(ctx, life context.Context, c kv.Command, news *routines.Signal,
 	try func(context.Context, kv.Command) (kv.Result, fate, error),
 ) (kv.Result, fate, error) {
 	ctx, cancel := context.WithCancel(ctx)
@@ -152,7 +153,7 @@ func retry(ctx, life context.Context, c kv.Command, news *signal,
 	known := never
 	last := ctx.Err()
 	for backoff := retryFirst; ctx.Err() == nil; backoff = min(2*backoff, retryMax) {
-		changed := news.wait()
+		changed := news.Next()
 		result, fate, err := try(ctx, c)
 		if err == nil {
 			return result, never, nil

@@ -12,13 +12,14 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded/kv"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // replica is this node's copy of the replicated state machine. It implements raft.FSM.
 type replica struct {
 	// changed signals that the content has changed. deadlines signals that the next lease to expire may have changed.
-	changed   *signal
-	deadlines *signal
+	changed   routines.Signal
+	deadlines routines.Signal
 
 	now func() events.Instant
 	// queued is told what was applied.
@@ -36,7 +37,7 @@ type replica struct {
 }
 
 func newReplica(now func() events.Instant) *replica {
-	return &replica{changed: newSignal(), deadlines: newSignal(), now: now, machine: kv.New()}
+	return &replica{now: now, machine: kv.New()}
 }
 
 // Apply implements raft.FSM. Its answer is a kv.Result.
@@ -50,11 +51,11 @@ func (r *replica) Apply(entry *raft.Log) any {
 	term2, next2, any2 := r.machine.NextDeadline()
 	r.mu.Unlock()
 	if changed {
-		r.changed.notify()
+		r.changed.Raise()
 	}
 	// Signal only an earlier deadline. For a later one, the waiter checks again when the old one passes.
 	if any2 && (!any || term2 != term || next2 < next) {
-		r.deadlines.notify()
+		r.deadlines.Raise()
 	}
 	return result
 }
@@ -134,8 +135,8 @@ func (r *replica) Restore(from io.ReadCloser) error {
 	if err != nil {
 		return fmt.Errorf("restore snapshot: %w", err)
 	}
-	r.changed.notify()
-	r.deadlines.notify()
+	r.changed.Raise()
+	r.deadlines.Raise()
 	return nil
 }
 

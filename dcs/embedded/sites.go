@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // Sites are in neither the log nor the snapshots, so versions that know nothing of them can be in the same cluster. Each
@@ -21,7 +22,7 @@ const (
 
 // siteMemory holds this node's site, and the last known site of each server, by id.
 type siteMemory struct {
-	changed *signal // signals a change of this node's own site
+	changed routines.Signal // signals a change of this node's own site
 
 	mu    sync.Mutex // guards the rest
 	own   events.Site
@@ -37,7 +38,7 @@ func (s *Store) SetSite(site events.Site) {
 	m.own = site
 	m.mu.Unlock()
 	if changed {
-		m.changed.notify()
+		m.changed.Raise()
 	}
 }
 
@@ -104,7 +105,7 @@ func completeSites(members []Member) {
 // learnSites asks the other servers for their sites until ctx ends. A node without a site never asks.
 func (s *Store) learnSites(ctx context.Context) {
 	for {
-		own, leaderChanged, health := s.sites.changed.wait(), s.leaderChanged.wait(), s.health.wait()
+		own, leaderChanged, health := s.sites.changed.Next(), s.leaderChanged.Next(), s.health.Next()
 		var again <-chan time.Time
 		if s.site() != "" {
 			pause := askSitesLater

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // The leader writes every entry to its own disk before it sends it, so a slow disk on the leader delays all renewals. A
@@ -25,7 +26,7 @@ type speed struct {
 	// slow is the median write time from which a disk counts as slow. stall is the duration from which a running write
 	// counts as stalled.
 	slow, stall time.Duration
-	turned      *signal // signals that the disk has become slow, or fast again
+	turned      routines.Signal // signals that the disk has become slow, or fast again
 
 	mu    sync.Mutex     // guards the rest
 	began events.Instant // the start of the running write; 0 if there is none
@@ -35,7 +36,7 @@ type speed struct {
 // newSpeed derives the thresholds from the leader lease. Half of it is slow, because a renewal needs the other half for
 // the network and the followers. All of it is a stall, because a leader may not be out of contact for longer.
 func newSpeed(t Timings, now func() events.Instant) *speed {
-	return &speed{now: now, slow: t.LeaderLease / 2, stall: t.LeaderLease, turned: newSignal()}
+	return &speed{now: now, slow: t.LeaderLease / 2, stall: t.LeaderLease}
 }
 
 func (s *speed) begin() {
@@ -57,7 +58,7 @@ func (s *speed) end() (took time.Duration) {
 	after := s.usualLocked() >= s.slow
 	s.mu.Unlock()
 	if before != after {
-		s.turned.notify()
+		s.turned.Raise()
 	}
 	return took
 }

@@ -200,7 +200,7 @@ func TestADiskIsJudgedByItsRecentWrites(t *testing.T) {
 			s.end()
 		}
 	}
-	turned := s.turned.wait()
+	turned := s.turned.Next()
 	write(1000, 1000, 1000, 1000)
 	if s.usual() != 0 {
 		t.Errorf("judged after four writes: %d", s.usual())

@@ -59,9 +59,9 @@ type Store struct {
 	quorumAt atomic.Int64
 	// leaderChanged signals that leadership may have changed, here or elsewhere. health signals that another voter came
 	// back, or that the voters changed. unanswered signals that a heartbeat of this leader failed, if it has a site.
-	leaderChanged *signal
-	health        *signal
-	unanswered    *signal
+	leaderChanged routines.Signal
+	health        routines.Signal
+	unanswered    routines.Signal
 
 	watchLeader  sync.Mutex // guards the two below
 	leaderWaits  map[uint64]leaderWait

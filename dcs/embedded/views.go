@@ -109,7 +109,7 @@ func (s *Store) feedLocal(ctx context.Context, from events.Revision, out chan<- 
 	sent := from
 	first, known := true, false
 	for {
-		changed := s.replica.changed.wait()
+		changed := s.replica.changed.Next()
 		v := s.localView()
 		send := out
 		if v.Revision < from || (!first && v.Revision == sent && (known || v.Age < 0)) {

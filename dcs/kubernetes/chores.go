@@ -98,7 +98,7 @@ func (s *Store) doChores() {
 		}
 	}
 	for s.life.Err() == nil {
-		changed, chores := s.changes.next(), s.chores()
+		changed, chores := s.changes.Next(), s.chores()
 		now, down := s.contact.clock(s.now) // after the mirrors were read, so that no TTL starts early
 		if down {
 			run(func(ctx context.Context) error { _, err := s.read(ctx, false); return err })

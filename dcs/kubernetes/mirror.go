@@ -24,7 +24,7 @@ const (
 // A mirror is the newest known list of a resource. Its watch and every whole list feed it.
 type mirror struct {
 	of      api.Selection
-	changes *signal
+	changes *routines.Signal
 
 	mu   sync.Mutex // guards the rest
 	list layout.List
@@ -48,7 +48,7 @@ func (m *mirror) load(list layout.List, sent events.Instant) {
 	m.current = max(m.current, sent)
 	if list.Revision > m.list.Revision {
 		m.list = list
-		m.changes.raise()
+		m.changes.Raise()
 	}
 }
 
@@ -62,7 +62,7 @@ func (m *mirror) apply(o layout.Object, gone bool) {
 	if m.list.Items[o.Name] = o; gone {
 		delete(m.list.Items, o.Name)
 	}
-	m.changes.raise()
+	m.changes.Raise()
 }
 
 // expect restarts the watch unless it shows this version within maxLag.
@@ -110,28 +110,4 @@ func (s *Store) listAndWatch(m *mirror) error {
 	m.watched, m.restart = list.Revision, restart
 	m.mu.Unlock()
 	return s.server.Watch(watching, m.of, list.Revision, m.apply)
-}
-
-// A signal wakes everyone who waits for the next change.
-type signal struct {
-	mu sync.Mutex
-	ch chan struct{}
-}
-
-func (s *signal) next() <-chan struct{} {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ch == nil {
-		s.ch = make(chan struct{})
-	}
-	return s.ch
-}
-
-func (s *signal) raise() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ch != nil {
-		close(s.ch)
-		s.ch = nil
-	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // model is an API server in memory. The scenarios also run on a real one, which checks the model.
@@ -18,7 +19,7 @@ type model struct {
 	// log has every change. The one at index i has revision i+2.
 	log     []change
 	objects map[[2]string]layout.Object // by resource and name
-	changes signal
+	changes routines.Signal
 }
 
 type change struct {
@@ -43,7 +44,7 @@ func (m *model) record(c change) layout.Object {
 	if m.objects[key] = c.Object; c.gone {
 		delete(m.objects, key)
 	}
-	m.changes.raise()
+	m.changes.Raise()
 	return c.Object
 }
 
@@ -71,7 +72,7 @@ func (m *model) List(ctx context.Context, s api.Selection) (layout.List, error) 
 func (m *model) Watch(ctx context.Context, s api.Selection, after events.Revision, changed func(layout.Object, bool)) error {
 	for {
 		m.mu.Lock()
-		next, fresh := m.changes.next(), m.log[after-1:]
+		next, fresh := m.changes.Next(), m.log[after-1:]
 		m.mu.Unlock()
 		for _, c := range fresh {
 			if after = c.Version; c.in(s) {

@@ -32,7 +32,7 @@ type Store struct {
 	now     func() events.Instant
 
 	objects, pods *mirror
-	changes       signal
+	changes       routines.Signal
 	contact       contact
 	lineage       lineage
 	rival         rival
@@ -111,7 +111,7 @@ func (s *Store) list(ctx context.Context, m *mirror, name string) (layout.List, 
 	of.Name = name
 	list, err := s.server.List(ctx, of)
 	if !errors.Is(err, context.Canceled) && s.contact.note(sent, s.now(), err == nil) {
-		s.changes.raise()
+		s.changes.Raise()
 	}
 	if err == nil && name == "" {
 		m.load(list, sent)

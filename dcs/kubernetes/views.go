@@ -81,7 +81,7 @@ func (s *Store) deliver(ctx context.Context, out chan<- dcs.View) {
 		to     chan<- dcs.View // nil once latest is sent
 	)
 	for ctx.Err() == nil {
-		changed := s.changes.next()
+		changed := s.changes.Next()
 		if v, ok := s.localView(); ok && !sameView(v, latest) {
 			latest, to = v, out
 		}

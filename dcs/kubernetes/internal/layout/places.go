@@ -51,6 +51,7 @@ type place struct {
 	raw []string
 	// recurs is set if a former value often returns, as after a pause and a resume. An unchanged value then doesn't
 	// show that the key wasn't written, so every other program's write of the object counts as a write of the key.
+	// readHome exempts the sync key under a Regent leader.
 	recurs bool
 }
 
