@@ -105,7 +105,11 @@ func (v *validator) kubernetes() {
 	checker := func(form, what, hint string) func(path, text string) {
 		valid := regexp.MustCompile("^(" + form + ")?$")
 		return func(path, text string) {
-			if !valid.MatchString(text) {
+			switch {
+			case valid.MatchString(text):
+			case str(v.root.At(path), "") == text: // the report quotes the setting's value
+				v.add(Error, path, "is not accepted by Kubernetes as "+what, hint)
+			default:
 				v.add(Error, path, "has "+strconv.Quote(text)+", which Kubernetes doesn't accept as "+what, hint)
 			}
 		}
