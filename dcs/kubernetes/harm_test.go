@@ -53,17 +53,29 @@ func TestAPatroniThatLeadsHasTimeForItsRetry(t *testing.T) {
 	})
 }
 
-func TestAMemberOfTheOtherResourceNeitherLeadsNorRemovesMembers(t *testing.T) {
-	simulated(false)(t, func(w *world) {
-		n1 := w.join("n1", "replica", forever)
-		w.Endpoints = true
-		n2 := w.join("n2", "replica", forever)
-		w.commit(n1, lock("n1"))
-		before := w.get("pods", "n1").Version
-		_, err := n2.Commit(w.Context(), dcs.Txn{Guards: []dcs.Guard{{Key: dcs.KeyLeader, Absent: true}}, Writes: []dcs.Write{lock("n2")}})
-		w.fails(err, dcs.ErrUnavailable)
-		w.wait(ttl)
-		w.equal("the other member's pod", w.get("pods", "n1").Version, before)
+func TestMembersOfBothResourcesThatJoinAtOnceNeitherLeadNorRemoveEachOther(t *testing.T) {
+	simulated(true)(t, func(w *world) {
+		w.addPod("n2")
+		var n1 *Store
+		n2 := w.open("n2")
+		w.Endpoints = false
+		beforeWrite(n2, func() { n1 = w.join("n1", "replica", ttl) })
+		_, err := n2.Grant(w.Context(), "n2", ttl)
+		w.must(err)
+		acquire := func(s *Store) error {
+			w.must(w.renew(s, events.LeaseID(s.cfg.Pod)))
+			_, err := s.Commit(w.Context(), dcs.Txn{Guards: []dcs.Guard{{Key: dcs.KeyLeader, Absent: true}}, Writes: []dcs.Write{lock(s.cfg.Pod)}})
+			return err
+		}
+		w.during(3*ttl, func() {
+			w.fails(acquire(n1), dcs.ErrUnavailable)
+			w.fails(acquire(n2), dcs.ErrUnavailable)
+			before := w.get("pods", "n1").Version
+			w.wait(2 * courtesy)
+			w.equal("the other member's pod", w.get("pods", "n1").Version, before)
+		})
+		w.must(n2.Close())
+		w.await("the survivor leads", func() bool { return acquire(n1) == nil })
 	})
 }
 

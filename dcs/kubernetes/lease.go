@@ -6,11 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
-	"sync"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 )
@@ -128,38 +126,4 @@ func checkNamesake(self layout.Owner, l layout.Lease) error {
 			dcs.ErrUnavailable, l.Pod)
 	}
 	return nil
-}
-
-// rival is the last sighting of a lock in the resource that this member doesn't use.
-type rival struct {
-	mu    sync.Mutex
-	pulse string
-	since events.Instant
-}
-
-// checkRival fails while members with the opposite use_endpoints hold a lock. Both groups would elect a primary.
-func (s *Store) checkRival(ctx context.Context) error {
-	other := layout.Cluster{Scope: s.cluster.Scope, Endpoints: !s.cluster.Endpoints}
-	name, sent := other.Name(layout.Leader), s.now()
-	list, err := s.server.List(ctx, api.Selection{Resource: other.Resource(), Labels: s.cfg.Labels, Name: name})
-	if errors.Is(err, api.ErrForbidden) {
-		return nil // then no member with this service account can hold it
-	} else if err != nil {
-		return err
-	}
-	state, err := other.Read(list, false)
-	if err != nil || state.Holder() == "" {
-		return err
-	}
-	r := &s.rival
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if pulse := state.Holder() + state.Pulse(state.LockLease(), layout.List{}); pulse != r.pulse {
-		r.pulse, r.since = pulse, s.now()
-	}
-	if sent.Sub(r.since) >= state.LockTTL() {
-		return nil
-	}
-	return fmt.Errorf("%w: %s holds the leader lock in %s %s; all members need the same kubernetes.use_endpoints, "+
-		"and a lock that is left over must be deleted", dcs.ErrUnavailable, state.Holder(), other.Resource(), name)
 }
