@@ -77,6 +77,7 @@ images commit --quiet "$base" base
 images build --isolation chroot --network host --build-arg BASE=localhost/base \
 	--tag regent --file packaging/Containerfile "$FOLDER/context" 2>&1
 member=$(images from localhost/regent)
+images run --isolation chroot "$member" -- id postgres | grep '^uid=999(postgres) gid=999(' # as the Helm chart expects
 images run --isolation chroot --network host --user postgres "$member" -- regent demo --exit`, "FOLDER="+t.TempDir(), "DEB="+deb)
 	if !strings.Contains(said, demoEnds) {
 		t.Error(said)
