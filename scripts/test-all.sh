@@ -20,7 +20,7 @@ Runs the parts that have no result on this very tree: failed ones, then those th
                      COMMIT+HASH had uncommitted changes, and COMMIT+edited changed while the part ran.'
 
 # These packages take so long that each of their tests is a part.
-readonly SPLIT='^chaos/(live|e2e/(archive|cli|cutover|interop|manual|synchronous))$'
+readonly SPLIT='^chaos/(live|e2e/(archive|chart|cli|cutover|interop|manual|synchronous))$'
 readonly LOGS=bin/test-all
 
 export REGENT_TEST_ALL=yes CI=1
