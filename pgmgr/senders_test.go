@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// The monitoring session is frozen, because the stop must not depend on it.
+// The monitoring session is frozen, because the stop must not depend on it. The consumer reads nothing, so its socket is full.
 func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
@@ -27,9 +27,9 @@ func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 	defer session.HangUp(consumer)
 	consumer.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION SLOT cdc LOGICAL 0/0"})
 	a.must("start to consume", consumer.Frontend().Flush()) // it never confirms
-	a.insert(1)
-	a.eventually("the slot is in use", func() error {
-		if a.sql("SELECT active FROM pg_replication_slots") != "t" {
+	a.sql("SELECT count(pg_logical_emit_message(true, 'p', repeat('x', 1000000))) FROM generate_series(1, 12)")
+	a.eventually("its walsender can't send", func() error {
+		if a.sql("SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event ILIKE 'WalSenderWriteData'") != "t" {
 			return errors.New("not yet")
 		}
 		return nil

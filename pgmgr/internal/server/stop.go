@@ -255,6 +255,7 @@ func allKilled(dataDir string) bool {
 func (s *shutdown) stalls() bool {
 	all := pgproc.OfServer(s.dir)
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
+	s.insist(senders)
 	if s.work.Note(s.workers(all)) {
 		s.m.Gauge.Show("shutdown", s.work.Written)
 		if s.o.OnProgress != nil {

@@ -85,3 +85,13 @@ func (s *shutdown) endSenders(senders []pgproc.Process) bool {
 	}
 	return len(s.ended) > before
 }
+
+// insist repeats the signal to walsenders that were terminated. One whose socket is full blocks while it sends the message
+// about its end, and only a second signal makes it give that up.
+func (s *shutdown) insist(senders []pgproc.Process) {
+	for _, p := range senders {
+		if slices.Contains(s.ended, p.PID) {
+			p.Terminate()
+		}
+	}
+}
