@@ -114,6 +114,8 @@ type KV struct {
 
 // Host is what a store knows about the place where a member runs.
 type Host struct {
+	// Machine names the node of the member's pod, or is empty.
+	Machine string
 	// Ending says why the member is about to be shut down, or is empty. No leader hands over to such a member.
 	Ending string
 	// Grace is the time between the request to shut down and the kill.

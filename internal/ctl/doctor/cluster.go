@@ -95,6 +95,8 @@ func (e *exam) storeHealth() string {
 	const faster = "give the store faster disks or a faster network, or raise ttl"
 	switch {
 	case e.StoreErr != nil && e.adopt(e.shown("", health.StoreUnreachable), Critical):
+	case e.StoreErr != nil && e.onKubernetes():
+		e.say(Critical, "the store can't be read: %v", e.StoreErr).then("check the API server and the service account (docs/kubernetes.md)")
 	case e.StoreErr != nil:
 		e.say(Critical, "the store can't be read: %v",
 			e.StoreErr).then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
@@ -104,6 +106,8 @@ func (e *exam) storeHealth() string {
 		e.say(Critical, "a read takes %s, and a renewal of the lease times out after %s", took, try).then(faster)
 	case e.latency > try/4:
 		e.say(Warning, "a read takes %s, and a renewal of the lease times out after %s", took, try).then(faster)
+	case e.onKubernetes():
+		e.say(OK, "a read takes %s; the servers behind the Kubernetes API are not checked", took)
 	default:
 		e.say(OK, "a read takes %s; %d of its %d voters are known to work", took,
 			count(e.servers, func(s dcs.Server) bool { return s.Voter && s.Down+s.Unasked == "" }), e.voters())

@@ -252,6 +252,11 @@ var troubles = []struct {
 		w.change.Reports = map[events.NodeName]cutover.Report{"pg2": {Kept: []string{"/d.kept-original"}}}
 	}},
 	{"layout", Note, "any one of 3 hosts, not of 10.0.0.1 (pg1) and 10.0.0.2 (pg2) together", func(fixture) {}},
+	{"layout", Warning, "the loss of node-1 (pg1, pg2, pg3): no member is left", func(w fixture) {
+		node := dcs.Host{Machine: "node-1"}
+		w.Config.Store, w.servers, w.hosts = "kubernetes", nil, map[events.NodeName]dcs.Host{"pg1": node, "pg2": node, "pg3": node}
+	}},
+	{"layout", Note, "you survive the loss of any one of 3 hosts", func(w fixture) { w.Config.Store, w.servers = "kubernetes", nil }},
 	{"layout", Warning, "10.0.0.2 (pg2): the store is left with 1 of 3", func(w fixture) { w.servers[2].Down = "silent" }},
 	{"layout", Warning, "(pg1): no member is left", func(w fixture) {
 		w.view.Members[1].Tags.NoFailover, w.view.Members[2].State = true, "stopped"

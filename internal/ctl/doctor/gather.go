@@ -46,6 +46,7 @@ type facts struct {
 	now time.Time
 	// view and latency are valid only if StoreErr is nil.
 	view       events.ClusterView
+	hosts      map[events.NodeName]dcs.Host
 	change     cutover.Change
 	latency    time.Duration
 	servers    []dcs.Server
@@ -91,6 +92,9 @@ type agentReport struct {
 
 func (f *facts) isMember() bool { return f.Config.Postgres.DataDir != "" }
 
+// onKubernetes reports whether the members are pods. The store's voters are hidden behind the API server then.
+func (f *facts) onKubernetes() bool { return f.Config.Store == "kubernetes" }
+
 func gather(ctx context.Context, p Patient) *facts {
 	f := &facts{Patient: p, now: time.Now()}
 	var work sync.WaitGroup
@@ -100,7 +104,7 @@ func gather(ctx context.Context, p Patient) *facts {
 			defer cancel()
 			f.servers, f.serversErr = s.Servers(ctx)
 		})
-	} else {
+	} else if !f.onKubernetes() {
 		f.serversErr = errors.New("the store doesn't tell")
 	}
 	if s, ok := p.Store.(interface {
@@ -144,7 +148,7 @@ func (f *facts) readStore(ctx context.Context) error {
 		}
 		took, f.view = append(took, time.Since(began)), dcs.Decode(v)
 		record, _ := agents.Read(v) // the agents report an unreadable record
-		f.change = record.Change
+		f.change, f.hosts = record.Change, v.Hosts
 	}
 	slices.Sort(took)
 	f.latency = took[len(took)/2]

@@ -135,6 +135,8 @@ func (e *exam) watchdog() string {
 		why = e.host.watchdog.Problem
 	}
 	switch {
+	case e.onKubernetes() && why != "" && w.Mode != "required":
+		e.say(Note, "this pod has none: %s", price).then("see the limits in docs/kubernetes.md")
 	case w.Mode == "off":
 		e.say(Note, "it is off: %s", price).then("set watchdog.mode to automatic")
 	case e.told(e.Config.Name, health.WatchdogBroken):

@@ -23,7 +23,7 @@ func (f *facts) parts() (out []part) {
 		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil })
 		works := m.State == "running" && m.Barred == "" && !f.told(m.Name, health.NotStreaming, health.Lagging, health.MemberNotReady)
 		if at, ok := m.Upstream(); ok && !silent && works {
-			out = append(out, part{string(m.Name), at.Host, &m})
+			out = append(out, part{string(m.Name), cmp.Or(f.hosts[m.Name].Machine, at.Host), &m})
 		}
 	}
 	for _, s := range f.servers {
@@ -92,7 +92,7 @@ func (f *facts) without(all []machine, lost ...int) (why, advice string) {
 	switch {
 	case !stays && !slices.ContainsFunc(left, able):
 		return "no member is left that may take over", "have a streaming member without the tag nofailover on another host"
-	case votes <= f.voters()/2 && !(f.shared.FailsafeMode && len(left) == len(f.view.Members)):
+	case !f.onKubernetes() && votes <= f.voters()/2 && !(f.shared.FailsafeMode && len(left) == len(f.view.Members)):
 		return fmt.Sprintf("the store is left with %d of %d voters, and the primary stops", votes, f.voters()),
 			fmt.Sprintf("have %d working voters, each on its own host (docs/stores.md)", 2*len(lost)+1)
 	case !stays && sync && (count(left, named) <= key.Quorum || count(left, func(m events.Member) bool { return able(m) && named(m) }) == 0):
@@ -124,12 +124,12 @@ func (f *facts) synchronous() bool {
 }
 
 // layout simulates the loss of each host, and of each pair of hosts, in the cluster's current state. Hosts are told
-// apart by their addresses.
+// apart by their addresses, or by the nodes of their pods.
 func (e *exam) layout() string {
 	switch {
 	case !e.clusterKnown():
 		return ""
-	case e.voters() == 0 || !slices.ContainsFunc(e.parts(), func(p part) bool {
+	case e.voters() == 0 && !e.onKubernetes() || !slices.ContainsFunc(e.parts(), func(p part) bool {
 		return p.member != nil && p.member.Name == e.view.Leader.Name
 	}):
 		e.say(Warning, "not checked: it needs a running leader, and the list of the store's voters").then("see the checks members and store")

@@ -39,8 +39,8 @@ func (s *State) Member(pod Object) (dcs.KV, bool) {
 	return kv, m.UID == pod.UID && (alive || s.Revision() < m.Since)
 }
 
-func host(pod Object) (h dcs.Host) {
-	seconds := pod.Spec.Grace
+func host(pod Object) dcs.Host {
+	h, seconds := dcs.Host{Machine: pod.Spec.NodeName}, pod.Spec.Grace
 	if pod.DeletionGrace != nil {
 		h.Ending, seconds = "its pod is terminating", *pod.DeletionGrace
 	}
