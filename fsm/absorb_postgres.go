@@ -274,6 +274,10 @@ func (e *effects) calledStore(ev events.ActionFinished) {
 		}
 		e.Store.Tended = max(e.Store.Tended, rev)
 	}
+	// The member key has its own pause. Its write can fail alone, and must not delay that of the leader lock.
+	if ev.Action == (PublishMember{}).Kind() {
+		return
+	}
 	if kindTraits(ev.Action).store != noStore && (ev.Class == events.Unavailable || ev.Class == events.Unknown) {
 		e.Store.RetryAt = e.Now.Add(e.Settings.LoopWait / 4)
 	}
