@@ -4,6 +4,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
@@ -35,6 +36,11 @@ func TestAKilledAgentOrContainerIsRestarted(t *testing.T) {
 	r.step("the primary's container is killed", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		c.must(primary.Process.Kill())
 		c.await("the container is restarted", func() bool { return primary.State().Starts > 1 })
+	})
+	r.step("the primary's pod hangs and is force-deleted", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
+		c.must(primary.Process.Signal(syscall.SIGSTOP)) // so it passes no SIGTERM on
+		c.sh("kubectl delete pod --force --wait=false " + primary.Name)
+		c.await("the pod is killed", func() bool { return primary.State().Killed && primary.State().Ended })
 	})
 }
 
