@@ -287,7 +287,8 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	service := systemd.NewService(notifier, d.log)
 	meter, book := metrics.New(d.version, d.journal), chronicle.Open(d.journal.Dir())
 	twin := &twinCheck{
-		name: d.local.Name, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client, upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
+		name: d.local.Name, scope: d.local.Scope, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client,
+		upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
 	}
 	d.hub = pooler.NewHub(d.log)
 	a := agent.New(agent.Options{

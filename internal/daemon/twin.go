@@ -2,10 +2,13 @@ package daemon
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
+	"path"
 	"syscall"
 	"time"
 
@@ -19,6 +22,7 @@ import (
 // lease for its own earlier one, and lead with it (S10).
 type twinCheck struct {
 	name  events.NodeName
+	scope string
 	mine  string // where this agent's REST API is reached
 	store dcs.Store
 	peers *http.Client
@@ -99,7 +103,7 @@ func (t *twinCheck) check(ctx context.Context, v events.ClusterView) error {
 }
 
 // probe sends a request to the address in the member key. If nothing answers, the key is from this agent's own earlier
-// run.
+// run. So it is if another member has that address by now, as happens to pods.
 func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	m, ok := v.Member(t.name)
 	if !ok || m.APIURL == "" {
@@ -115,7 +119,13 @@ func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	if err != nil {
 		return nil
 	}
-	_ = resp.Body.Close() // any answer is enough
+	defer func() { _ = resp.Body.Close() }()
+	var answer struct{ Patroni struct{ Name, Scope string } }
+	_ = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&answer) // an answer without these may be a twin's
+	differs := func(theirs, own string) bool { return theirs != "" && path.Base(theirs) != path.Base(own) }
+	if differs(answer.Patroni.Name, string(t.name)) || differs(answer.Patroni.Scope, t.scope) {
+		return nil
+	}
 	found := fmt.Sprintf("Can't start; there is already a node named '%s' running", t.name)
 	t.log.Log(ctx, logging.LevelCritical, found) // in Patroni's words
 	return fmt.Errorf("start the agent: %s (it answers at %s): give this member another name, or stop the other agent", found, m.APIURL)
