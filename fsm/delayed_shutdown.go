@@ -72,7 +72,10 @@ const justLeft = 2 * time.Second
 
 // returning reports whether a member that could take over answers, although it doesn't stream yet.
 func (s *State) returning() bool {
-	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Answered && p.MayLead() && p.Yields == "" })
+	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool {
+		barred := slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == p.Name && m.Barred != "" })
+		return p.Answered && p.MayLead() && p.Yields == "" && !barred
+	})
 }
 
 func (s *State) stayEnd() events.Instant { return s.ShutdownAt.Add(s.Settings.StopWait) }

@@ -27,3 +27,34 @@ func TestWhichStopsTheGracePeriodChanges(t *testing.T) {
 		}
 	}
 }
+
+func TestAStopIsCutShortOnlyForAMemberThatMayLead(t *testing.T) {
+	start := func() *effects {
+		e := leasedPrimary()
+		e.Store.View.Members = []events.Member{{Name: e.Self, State: "running", Grace: time.Minute}, {Name: "b", State: "running"}}
+		e.Shutdown, e.ShutdownAt = "SIGTERM", e.Now
+		return e
+	}
+	leasedCases[bool]{
+		"it lags":           {func(s *State) { s.Store.View.Status.Optime = 1 << 40 }, true},
+		"it is stopped":     {func(s *State) { s.Store.View.Members[1].State = "stopped" }, false},
+		"it is terminating": {func(s *State) { s.Store.View.Members[1].Barred = "terminating" }, false},
+		"it has nofailover": {func(s *State) { s.Store.View.Members[1].Tags.NoFailover = true }, false},
+	}.check(t, start, func(e *effects) bool { return e.withinGrace(Stop{Checkpoint: true}).Within != 0 })
+}
+
+func TestALeaderDoesNotStayForAMemberThatIsTerminating(t *testing.T) {
+	terminating := []events.Member{{Name: "b", APIURL: "http://b", Barred: "terminating"}}
+	start := func() *effects {
+		e := leasedPrimary()
+		e.Race.Peers = []events.Peer{{Name: "b", Answered: true, Tags: events.Tags{FailoverPriority: 1}}}
+		return e
+	}
+	leasedCases[bool]{
+		"it is starting":    {func(*State) {}, true},
+		"it is terminating": {func(s *State) { s.Store.View.Members = terminating }, false},
+		"it was, and has left": {func(s *State) {
+			s.Store.View.Members, s.Memory.Members = nil, terminating
+		}, false},
+	}.check(t, start, func(e *effects) bool { return e.returning() })
+}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -41,7 +42,10 @@ func (s *State) withinGrace(stop Stop) Stop {
 		return stop
 	}
 	stop.Prepared = stop.Prepared || s.mustStopServing()
-	if len(s.handoverTargets()) > 0 {
+	// Lag doesn't count here, because it shrinks once the clients are gone.
+	if slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+		return m.Name != s.Self && m.State == "running" && m.Barred == "" && !m.Tags.NoFailover
+	}) {
 		stop.Within = max(at.Sub(s.Now), time.Second)
 	}
 	return stop

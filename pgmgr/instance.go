@@ -70,6 +70,11 @@ func (m *Manager) CrashedLSN(ctx context.Context) (end, idle events.LSN, err err
 	return m.instance.CrashedLSN(ctx)
 }
 
+// CommittedLSN returns how much of a crashed primary's WAL a standby needs to have every commit. end is from CrashedLSN.
+func (m *Manager) CommittedLSN(ctx context.Context, end events.LSN) (events.LSN, error) {
+	return m.instance.CommittedLSN(ctx, end)
+}
+
 // Reconfigure replaces the configuration.
 func (m *Manager) Reconfigure(cfg Config) error { return m.instance.Reconfigure(spec.Config(cfg)) }
 

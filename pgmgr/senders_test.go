@@ -9,7 +9,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -60,5 +62,34 @@ func TestNoStepKeepsAStopFromItsDeadline(t *testing.T) {
 	}))
 	if end, _, err := a.CrashedLSN(a.ctx()); err != nil || end == 0 {
 		t.Errorf("the end of the WAL is %v: %v", end, err)
+	}
+}
+
+func TestASuccessorNeedsTheWALUpToTheLastCommit(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("autovacuum", "off")
+	a.param("wal_buffers", "64kB")
+	a.param("max_prepared_transactions", "2")
+	for _, last := range []string{"COMMIT", "PREPARE TRANSACTION 'p'", "COMMIT; SELECT pg_switch_wal()"} {
+		a.startPrimary().sql("CREATE TABLE IF NOT EXISTS bulk (n int)")
+		position := func() events.LSN {
+			at, err := events.ParseLSN(a.sql("SELECT pg_current_wal_insert_lsn()"))
+			a.must("read the position", err)
+			return at
+		}
+		before := position()
+		a.sql("BEGIN; INSERT INTO bulk VALUES (1); " + last)
+		after := position()
+		for range 2 { // the second pushes the first one's abort record into the file
+			a.sql("BEGIN; INSERT INTO bulk SELECT generate_series(1, 5000); ROLLBACK")
+		}
+		a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate}))
+		end, _, err := a.CrashedLSN(a.ctx())
+		a.must("find the end", err)
+		// A record of the background writer, or a segment's header, may follow the commit.
+		if got, err := a.CommittedLSN(a.ctx(), end); err != nil || got <= before || got > after || after-got > 128 || end <= after {
+			t.Errorf("%s: got %s (%v); the transaction is from %s to %s, and the WAL ends at %s", last, got, err, before, after, end)
+		}
 	}
 }

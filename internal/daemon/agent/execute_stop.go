@@ -50,6 +50,15 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 		return nil
 	}
 	r.EndLSN, r.CheckpointLSN = end, idle
+	if act.Within == 0 {
+		return nil
+	}
+	// This member may never return, so nobody should wait for WAL that has no commit (S34).
+	if end, err = a.opt.Postgres.CommittedLSN(ctx, end); err != nil {
+		a.log.Warn("the last commit is not known, so a successor needs all of the WAL", "err", err)
+		return nil
+	}
+	r.EndLSN, r.CheckpointLSN = end, min(idle, end)
 	return nil
 }
 
