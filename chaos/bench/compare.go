@@ -207,7 +207,11 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 	}
 	requests, calm, window := a.Stores.Members[0].Requests, calmAfter, idleFor
 	if o.Store.OnKubernetes() {
-		requests, calm, window = a.Stores.Kubernetes.Requests, 4*c.LoopWait, 10*c.LoopWait
+		requests, calm, window = a.Stores.Kubernetes.Requests, 4*c.LoopWait, 6*c.LoopWait
+		// Autovacuum analyzes a new cluster's catalogs for minutes, and each time the members publish their WAL positions.
+		if err := a.Cluster.Nodes()[0].PatchConfig(ctx, `{"postgresql":{"parameters":{"autovacuum":"off"}}}`); err != nil {
+			return err
+		}
 	}
 	var counts [2]map[string]float64
 	for i, wait := range []time.Duration{calm, window} {
