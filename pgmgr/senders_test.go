@@ -81,6 +81,7 @@ func TestASuccessorNeedsTheWALUpToTheLastCommit(t *testing.T) {
 		before := position()
 		a.sql("BEGIN; INSERT INTO bulk VALUES (1); " + last)
 		after := position()
+		a.sql("BEGIN; INSERT INTO bulk VALUES (2); ROLLBACK; SELECT pg_switch_wal()")
 		for range 2 { // the second pushes the first one's abort record into the file
 			a.sql("BEGIN; INSERT INTO bulk SELECT generate_series(1, 5000); ROLLBACK")
 		}
@@ -91,5 +92,30 @@ func TestASuccessorNeedsTheWALUpToTheLastCommit(t *testing.T) {
 		if got, err := a.CommittedLSN(a.ctx(), end); err != nil || got <= before || got > after || after-got > 128 || end <= after {
 			t.Errorf("%s: got %s (%v); the transaction is from %s to %s, and the WAL ends at %s", last, got, err, before, after, end)
 		}
+	}
+}
+
+func TestTheLastCommitIsFoundBeforeTheFirstCheckpointOfATimeline(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("autovacuum", "off")
+	a.param("wal_buffers", "64kB")
+	a.startPrimary().sql("CREATE TABLE bulk AS SELECT generate_series(1, 150000) AS n")
+	a.sql("SELECT pg_switch_wal()")
+	a.kill()
+	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	a.sql("SELECT pg_promote()") // its checkpoint is spread over many seconds
+	a.sql("INSERT INTO bulk VALUES (1)")
+	after, err := events.ParseLSN(a.sql("SELECT pg_current_wal_insert_lsn()"))
+	a.must("read the position", err)
+	a.sql("BEGIN; INSERT INTO bulk SELECT generate_series(1, 5000); ROLLBACK")
+	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate}))
+	if c, err := a.instance.Control(a.ctx()); err != nil || c.CheckpointTL != 1 {
+		t.Fatalf("the last checkpoint is on timeline %d: %v", c.CheckpointTL, err)
+	}
+	end, _, err := a.CrashedLSN(a.ctx())
+	a.must("find the end", err)
+	if got, err := a.CommittedLSN(a.ctx(), end); err != nil || got > after || after-got > 64 {
+		t.Errorf("got %s (%v); the commit ends at %s, and the WAL at %s", got, err, after, end)
 	}
 }

@@ -18,7 +18,8 @@ var settles = regexp.MustCompile(`desc: (COMMIT|PREPARE|ABORT_PREPARED)`)
 // CommittedLSN returns how much of a crashed primary's WAL a standby needs to have every commit. end is from CrashedLSN.
 //
 // A large transaction writes WAL without flushing it, and walsenders send only what is flushed. So no standby may ever get
-// that tail. It lies within the last segment, because PostgreSQL flushes each full one.
+// that tail. A full segment is flushed, but the walsenders may not have been woken for it yet. So the last two segments are
+// searched, and all before them counts as needed.
 func (in *Instance) CommittedLSN(ctx context.Context, end events.LSN) (events.LSN, error) {
 	const op = "find the last commit in the WAL"
 	c, err := in.Control(ctx)
@@ -30,15 +31,19 @@ func (in *Instance) CommittedLSN(ctx context.Context, end events.LSN) (events.LS
 	}
 	size := events.LSN(c.WALSegmentSize)
 	segment := (end - 1) / size * size
-	from := max(c.CheckpointLSN, segment-size) // a commit may begin in the segment before
+	from := max(c.CheckpointLSN, segment-size)
 	names, err := WALFrom(in.Config(), c, from)
 	if err != nil {
 		return 0, fail.OrUnavailable(op, err)
 	}
-	first, last := c.WALFile(c.CheckpointTL, from), c.WALFile(c.CheckpointTL, segment)
-	if slices.ContainsFunc(names, func(name string) bool { return name[:8] > last[:8] }) {
-		return end, nil // it has had no checkpoint since its promotion
+	timeline := c.CheckpointTL // an older one until the first checkpoint after a promotion
+	for _, name := range names {
+		timeline = max(timeline, pgdata.ParseTimelineHex(name[:8]))
 	}
+	if !slices.Contains(names, c.WALFile(timeline, from)) {
+		from = segment // the timeline begins there
+	}
+	first, last := c.WALFile(timeline, from), c.WALFile(timeline, segment)
 	var out strings.Builder
 	if _, err := in.Run(ctx, Tool{Name: "pg_waldump", Log: &out, Args: []string{
 		"--path=" + filepath.Join(in.Config().DataDir, "pg_wal"), "--rmgr=Transaction",
@@ -46,12 +51,12 @@ func (in *Instance) CommittedLSN(ctx context.Context, end events.LSN) (events.LS
 	}}); err != nil {
 		return 0, fail.OrUnavailable(op, err)
 	}
-	flushed := max(segment, c.CheckpointLSN)
 	for _, line := range slices.Backward(strings.Split(out.String(), "\n")) {
 		if settles.MatchString(line) {
 			r, err := parseWALRecord(line, c)
-			return max(flushed, r.End), err
+			return r.End, err
 		}
 	}
-	return flushed, nil
+	r, err := in.WALRecordAt(ctx, c, timeline, from) // the record before it may be a commit
+	return r.Start, err
 }
