@@ -74,7 +74,7 @@ trap 'images rm --all >/dev/null; images rmi --all --force >/dev/null' EXIT
 base=$(images from scratch)
 images copy --quiet "$base" "$FOLDER/base" /
 images commit --quiet "$base" base
-images build --isolation chroot --network host --build-arg BASE=localhost/base \
+images build --isolation chroot --network host --build-arg BASE=localhost/base --build-arg POSTGRES_UID=999 \
 	--tag regent --file packaging/Containerfile "$FOLDER/context" 2>&1
 member=$(images from localhost/regent)
 images run --isolation chroot "$member" -- id postgres | grep '^uid=999(postgres) gid=999(' # as the Helm chart expects

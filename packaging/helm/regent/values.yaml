@@ -1,4 +1,4 @@
-# Required: the image that you built from packaging/Containerfile, with its tag.
+# Required: the image that you built from packaging/Containerfile with --build-arg POSTGRES_UID=999, and its tag.
 image: ""
 imagePullSecrets: []
 
@@ -38,7 +38,7 @@ config:
 # The time for a switchover and a clean shutdown, after which a pod is killed.
 terminationGracePeriodSeconds: 120
 
-# 999 is the image's user postgres.
+# The user must be the image's postgres.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 999
