@@ -105,7 +105,7 @@ func start(t *testing.T) *cluster {
 	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
 	c.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
 
-	uid, err := strconv.Atoi(c.sh("sed -n 's/^ARG POSTGRES_UID=//p' packaging/Containerfile"))
+	uid, err := strconv.Atoi(c.sh("grep -oP '(?<=POSTGRES_UID=)[0-9]+' " + chart + "/values.yaml"))
 	c.must(err)
 	dir, programs := t.TempDir(), filepath.Dir(pgtest.Binary(t, "regent"))
 	c.node = kubelet.New(kubelet.Options{API: c.server.API(), Net: c.net, Dir: dir, Programs: programs, PostgresUID: uid})
