@@ -45,7 +45,8 @@ func globalKeys() []key {
 		{path: "watchdog.device", typ: tPath, def: "/dev/watchdog", doc: "The device; PostgreSQL's user must be able to write to it."},
 		{
 			path: "watchdog.safety_margin", typ: tInt, def: "5",
-			limits: between(-1, maxSeconds), doc: "Seconds between the device's timeout and ttl; -1 is half of ttl.",
+			limits: between(-1, maxSeconds), doc: "Seconds between the device's timeout and ttl; -1 is half of ttl. " +
+				"The timeout is shortened while the lease ends sooner, and a margin always leaves 5 s or half of ttl.",
 		},
 		{
 			path: "watchdog.driver", typ: tEnum, def: "default", enum: []string{"default", "testing"},

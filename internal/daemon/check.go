@@ -41,9 +41,9 @@ func CheckStart(ctx context.Context, path string) error {
 	case err == nil && forUpgrade:
 		return d.checkStored(ctx)
 	case err != nil || !runs:
-		return err
+		return errors.Join(err, checkWatchdog(d.local))
 	}
-	return d.checkServer(ctx)
+	return errors.Join(d.checkServer(ctx), checkWatchdog(d.local))
 }
 
 // checkServer reports whether the agent could manage the running PostgreSQL.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
@@ -30,8 +31,7 @@ func (d *daemon) checkStored(ctx context.Context) error {
 	}
 	if err != nil {
 		d.log.Warn("cannot read the dynamic configuration from the store; checking patroni.dynamic.json instead", "err", err)
-		stored, _ = os.ReadFile(filepath.Join(d.local.Postgres.DataDir, "patroni.dynamic.json")) // an upgrade may be what repairs the store
-		stored, _ = dcs.CompactJSON(stored)                                                      // an agent ignores a damaged file too
+		stored = cachedDynamic(d.local) // an upgrade may be what repairs the store
 	}
 	if len(stored) == 0 {
 		return nil
@@ -44,6 +44,13 @@ func (d *daemon) checkStored(ctx context.Context) error {
 		return fmt.Errorf("this binary can't apply the cluster's dynamic configuration: %w", err)
 	}
 	return nil
+}
+
+// cachedDynamic returns the member's copy of the dynamic configuration, or nil. An agent ignores a damaged file too.
+func cachedDynamic(local *config.Config) []byte {
+	cached, _ := os.ReadFile(filepath.Join(local.Postgres.DataDir, "patroni.dynamic.json"))
+	cached, _ = dcs.CompactJSON(cached)
+	return cached
 }
 
 // surrogate matches the beginning of JSON's escapes for characters such as emojis. YAML refuses them.

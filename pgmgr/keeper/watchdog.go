@@ -43,29 +43,26 @@ type Watchdog struct {
 	Mode   WatchdogMode   `json:"mode"`
 	Device string         `json:"device"`
 	Driver WatchdogDriver `json:"driver,omitempty"`
-	// Timeout is in whole seconds, and shorter than the local lease duration. See WatchdogTimeout.
+	// Timeout is in whole seconds, see WatchdogTimeout. The keeper shortens it while the deadline is nearer than that.
 	Timeout time.Duration `json:"timeout"`
 }
 
 // WatchdogTimeout applies Patroni's rule: ttl minus the margin, or half of ttl if the margin is negative, in whole
-// seconds. No device supports less than a second, and the keeper reports that as a problem.
+// seconds. A margin leaves at least 5 s or half of ttl, whichever is less, so that a busy host is not rebooted. No device
+// supports less than a second, and the keeper reports that as a problem.
 func WatchdogTimeout(ttl, margin time.Duration) time.Duration {
 	if margin < 0 {
 		return (ttl / 2).Truncate(time.Second)
 	}
-	return (ttl - margin).Truncate(time.Second)
+	return max(ttl-margin, min(ttl/2, 5*time.Second)).Truncate(time.Second)
 }
 
 // Unusable returns why the keeper would refuse a grant with that ttl because of the watchdog, or nil if no reason is
 // known. It does not open the device, because that would start it.
 func (w Watchdog) Unusable(ttl time.Duration) error {
 	switch info, err := os.Stat(w.Device); {
-	case w.Timeout < time.Second:
-		return fmt.Errorf(
-			"a timeout of %s is too short for a watchdog device: raise ttl or lower safety_margin (-1 is half of ttl)", w.Timeout)
-	case w.Timeout >= events.Belief(ttl):
-		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", w.Timeout,
-			events.Belief(ttl))
+	case w.Timeout < time.Second || events.Belief(ttl) <= time.Second:
+		return fmt.Errorf("a ttl of %s is too short for a watchdog device: raise it to at least 2 s", ttl)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("there is no %s", w.Device)
 	case err != nil:

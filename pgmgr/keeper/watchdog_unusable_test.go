@@ -30,7 +30,7 @@ func TestWatchdogIsJudgedWithoutOpeningIt(t *testing.T) {
 		{"nothing", keeper.Watchdog{Device: filepath.Join(dir, "none"), Timeout: 25 * time.Second}, "there is no "},
 		{"a file", keeper.Watchdog{Device: file, Timeout: 25 * time.Second}, "is not a device"},
 		{"too short", keeper.Watchdog{Device: "/dev/null"}, "too short for a watchdog device"},
-		{"longer than the lease", keeper.Watchdog{Device: "/dev/null", Timeout: ttl}, "would outlast the lease"},
+		{"longer than the lease", keeper.Watchdog{Device: "/dev/null", Timeout: ttl}, ""},
 		{"not ours", keeper.Watchdog{Device: closed, Driver: keeper.DriverTesting, Timeout: 25 * time.Second}, "can't be written"},
 	} {
 		if strings.HasPrefix(tt.want, "can't") && os.Getuid() == 0 {

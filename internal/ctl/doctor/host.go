@@ -121,7 +121,7 @@ func (e *exam) programs() string {
 
 // watchdog checks the device without opening it, because opening would start it.
 func (e *exam) watchdog() string {
-	const advice = "load its driver (modprobe softdog), give the device to PostgreSQL's user, and fit watchdog.safety_margin to ttl"
+	const advice = "load its driver (modprobe softdog), and give the device to PostgreSQL's user"
 	const price = "nothing stops a primary here whose agent and keeper both hang"
 	w, why := e.Config.Watchdog, ""
 	device := keeper.Watchdog{

@@ -161,7 +161,9 @@ func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
 	}
 	now := mono.Now()
 	f.lastScanEmpty, f.clear = true, due == watching
-	g.watchdog.NoClients()
+	if !remain.any() {
+		g.watchdog.NoClients()
+	}
 	switch {
 	case due == askedFast:
 		f.stage = askedImmediate

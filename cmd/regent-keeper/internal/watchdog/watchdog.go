@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -22,6 +23,9 @@ import (
 // sent only while t+timeout is not after the deadline: a frozen host then reboots before another member may promote.
 // The last possible keepalive is sent too, so that a working keeper can fence before the reboot. Once no client backend
 // is left, keepalives continue past the deadline, so that the shutdown can finish.
+//
+// The timeout that a grant asks for is an upper limit. The device gets a shorter one while the deadline is nearer than
+// that: late in a lease, after a slow renewal, or on a store that grants less than the ttl.
 type Watchdog struct {
 	log      *slog.Logger
 	open     func(keeper.Watchdog) (watchdogDevice, error)
@@ -39,11 +43,16 @@ type Watchdog struct {
 	changed    chan struct{}   // closed and replaced whenever outcome is set
 
 	// Owned by Run.
-	device watchdogDevice
-	opened keeper.Watchdog
-	actual time.Duration
-	petted events.Instant
+	device   watchdogDevice
+	opened   keeper.Watchdog
+	asked    time.Duration // the limit from which actual resulted; 0 until the device backs opened
+	actual   time.Duration
+	shortest time.Duration // the device has shown that it supports no timeout below this
+	petted   events.Instant
 }
+
+// early is how long before its last possible moment a keepalive is sent.
+const early = 20 * time.Millisecond
 
 // New returns a watchdog that is off. unproven reports whether a server of an earlier keeper may still be running.
 func New(log *slog.Logger, runDir string, unproven func() bool) *Watchdog {
@@ -190,33 +199,72 @@ func (d *Watchdog) step() time.Duration {
 			d.device, d.opened = nil, keeper.Watchdog{}
 		}
 	}
-	if d.device == nil || d.opened != want {
+	if d.device == nil || d.opened != want || d.asked == 0 {
 		err := d.activate(want, until, now)
 		if err != nil && d.device != nil {
 			if stopErr := d.turnOff(); stopErr != nil {
 				err = fmt.Errorf("%w; also, it can't be turned off: %w", err, stopErr)
+				d.petNow(now)
 			}
 		}
 		if err != nil {
 			d.report(want, keeper.WatchdogState{Problem: err.Error()})
 			return 0 // the next grant tries again
 		}
-		d.report(want, keeper.WatchdogState{Active: true, Timeout: d.actual})
 		now = d.clock() // the driver call may have been slow
 	}
-	return d.keepAlive(now, until, calm)
+	next := d.keepAlive(now, until, calm)
+	d.report(want, keeper.WatchdogState{Active: true, Timeout: d.actual})
+	return next
 }
 
 // keepAlive sends a keepalive if one is allowed, and returns the delay until the next one.
 func (d *Watchdog) keepAlive(now, until events.Instant, calm bool) time.Duration {
-	const early = 20 * time.Millisecond // so that the last one isn't missed
+	limit, left := fitting(d.opened, until.Sub(now)), until.Sub(now)
+	if calm {
+		limit, left = d.opened.Timeout, math.MaxInt64
+	}
+	reboot := d.petted.Add(d.actual)
+	lastSent := until.Add(-early) <= reboot && reboot <= until
+	retime := (limit > d.asked || d.actual > left && !lastSent) && limit >= max(d.shortest, time.Second)
+	if retime {
+		if err := d.setTimeout(limit, left); err != nil {
+			d.log.Warn("the watchdog's timeout cannot follow the lease", "err", err)
+		}
+		now = d.clock()
+	}
 	last := until.Add(-d.actual)
-	switch {
-	case now <= last, calm && now.Sub(d.petted) > d.actual/4:
+	if now <= last || calm && (retime || now.Sub(d.petted) > d.actual/4) {
 		d.petNow(now)
 	}
 	next := min(d.actual/4, last.Add(-early).Sub(now))
 	return max(next, 0)
+}
+
+// fitting returns the longest timeout that w allows and that ends within left. Devices count whole seconds.
+func fitting(w keeper.Watchdog, left time.Duration) time.Duration {
+	return min(w.Timeout, (left - early).Truncate(time.Second))
+}
+
+// setTimeout asks for a timeout of limit, and then for shorter ones until the result ends within left. A device refuses
+// what is above its maximum, and may round up. Each request that it accepts counts as a keepalive.
+func (d *Watchdog) setTimeout(limit, left time.Duration) (err error) {
+	d.asked = limit
+	for ask := limit; ask >= time.Second; ask = (ask * 3 / 4).Truncate(time.Second) {
+		now := d.clock()
+		var actual time.Duration
+		if actual, err = d.device.setTimeout(ask); err != nil {
+			continue
+		}
+		if d.actual, d.petted = actual, now; actual <= left {
+			return nil
+		}
+		err = fmt.Errorf("the shortest timeout of %s is %s, which would outlast the lease: raise ttl", d.opened.Device, actual)
+	}
+	if d.actual > left {
+		d.shortest = limit + time.Second
+	}
+	return err
 }
 
 // activate opens the device if it isn't open and sets its timeout. After an error it
@@ -225,14 +273,9 @@ func (d *Watchdog) activate(want keeper.Watchdog, until, now events.Instant) err
 	if _, err := os.Stat(want.Device); d.device == nil && errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("open the device: %w", err)
 	}
-	if want.Timeout < time.Second {
-		return fmt.Errorf("a timeout of %s is too short for a watchdog device: raise ttl or lower safety_margin (-1 is half of ttl)",
-			want.Timeout)
-	}
-	if now.Add(want.Timeout) > until {
-		// Opening the device counts as a keepalive.
-		return fmt.Errorf("a timeout of %s would outlast the lease, which ends in %s: a larger safety_margin is needed", want.Timeout,
-			until.Sub(now))
+	limit := fitting(want, until.Sub(now))
+	if limit < time.Second {
+		return errors.New("the lease is too short for a watchdog device, which needs at least a second: raise ttl")
 	}
 	if d.device == nil {
 		// Write the note first: a keeper that is killed after the open leaves the device running.
@@ -246,16 +289,12 @@ func (d *Watchdog) activate(want keeper.Watchdog, until, now events.Instant) err
 		}
 		d.device = device
 	}
-	d.opened, d.petted = want, now
-	actual, err := d.device.setTimeout(want.Timeout)
-	if err == nil && now.Add(actual) > until {
-		err = fmt.Errorf("the shortest timeout of %s is %s, which would outlast the lease", want.Device, actual)
-	}
-	if err != nil {
+	d.opened, d.actual, d.shortest = want, limit, 0
+	if err := d.setTimeout(limit, until.Sub(now)); err != nil {
+		d.asked = 0
 		return err
 	}
-	d.actual = actual
-	d.log.Info("watchdog activated", "device", want.Device, "timeout", actual)
+	d.log.Info("watchdog activated", "device", want.Device, "timeout", d.actual)
 	return nil
 }
 

@@ -135,7 +135,8 @@ func TestSignsOfLifeEndBeforeTheDeadline(t *testing.T) {
 	// The next grant changes that.
 	k.Watch(k.request(5*time.Second), 40*second)
 	k.step(26 * second)
-	k.want("1", true)
+	k.step(35 * second)
+	k.want("11", true)
 	// A fence that sees no client lets the shutdown continue past the deadline, one scan at a time.
 	k.step(38 * second)
 	k.want("", true)
@@ -166,8 +167,7 @@ func TestWatchdogThatDoesNotFit(t *testing.T) {
 		change        func(*watchdogRig)
 		written       string
 	}{
-		{"shorter than a second", "safety_margin", 0, func(*watchdogRig) {}, ""},
-		{"longer than the lease", "would outlast the lease", 29 * time.Second, func(*watchdogRig) {}, ""},
+		{"shorter than a second", "raise ttl", 0, func(*watchdogRig) {}, ""},
 		{"the device takes longer", "is 40s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.least = 40 }, "V"},
 		{"a timeout that can't be set", "is 1m0s, which would outlast", 5 * time.Second, func(k *watchdogRig) { k.kernel.options = 0 }, "V"},
 		{"no device", "no such file", 5 * time.Second, func(k *watchdogRig) { k.path += "-gone" }, ""},
@@ -294,7 +294,7 @@ func TestWatchdogSettingsMayChange(t *testing.T) {
 	k.path = first
 	k.want("V", true)
 	// One that doesn't fit any more is switched off.
-	k.Watch(k.request(time.Minute), 50*second)
+	k.Watch(k.request(0), 50*second)
 	k.step(5 * second)
 	k.want("", false)
 	k.Watch(keeper.Watchdog{}, 60*second)

@@ -1,0 +1,118 @@
+package watchdog
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// countdown is a device that knows when it would reboot the host.
+type countdown struct {
+	now            *events.Instant
+	longest, grain time.Duration // it refuses a longer timeout, and rounds up to a multiple of grain
+	timeout        time.Duration
+	reboot         events.Instant
+}
+
+func (c *countdown) setTimeout(want time.Duration) (time.Duration, error) {
+	if want > c.longest {
+		return 0, unix.EINVAL
+	}
+	c.timeout = (want + c.grain - 1).Truncate(c.grain)
+	return c.timeout, c.pet()
+}
+
+func (c *countdown) pet() error     { c.reboot = c.now.Add(c.timeout); return nil }
+func (c *countdown) stop() error    { c.reboot = 0; return nil }
+func (c *countdown) abandon() error { return nil }
+
+func (k *watchdogRig) use(c countdown) *countdown {
+	c.now = &k.now
+	k.open = func(keeper.Watchdog) (watchdogDevice, error) { return &c, nil }
+	return &c
+}
+
+// Grants arrive at once or late in their lease, and then no more. The device is active from the first one on. It never
+// reboots the host after the deadline, nor before the keeper has had its turn to fence.
+func TestAWorkingDeviceFitsEveryLease(t *testing.T) {
+	const s = time.Second
+	k := newWatchdogRig(t)
+	for _, store := range [][2]time.Duration{{5 * s, 5 * s}, {10 * s, 10 * s}, {30 * s, 30 * s}, {30 * s, 15 * s}, {120 * s, 60 * s}} {
+		ttl, lease := store[0], store[1]
+		for _, margin := range []time.Duration{-s, 0, s, 5 * s, 1000 * s} {
+			for _, age := range []time.Duration{0, lease / 5, lease / 2} {
+				for _, device := range []countdown{{longest: time.Hour, grain: s}, {longest: 16 * s, grain: 2 * s}} {
+					if err := k.lead(k.use(device), k.request(keeper.WatchdogTimeout(ttl, margin)), lease, age); err != nil {
+						t.Errorf("ttl %s, lease %s, margin %s, grants of age %s, grain %s: %v", ttl, lease, margin, age, device.grain, err)
+					}
+					k.Release()
+					k.step(k.now)
+				}
+			}
+		}
+	}
+}
+
+// lead plays ten grants, and the time until the last stage of the fence.
+func (k *watchdogRig) lead(c *countdown, w keeper.Watchdog, lease, age time.Duration) error {
+	for grant := range 10 {
+		until, end := k.now.Add(events.Belief(lease)-age), k.now.Add(lease/4)
+		if grant == 9 {
+			end = until.Add(-events.StopBudget(lease) / 8)
+		}
+		k.Watch(w, until)
+		for k.now < end {
+			if next := k.step(k.now); next > 0 {
+				k.now = min(end, k.now.Add(next))
+			} else {
+				k.now = end
+			}
+			if err := k.Refusal(w); err != nil {
+				return err
+			}
+			if c.reboot > until || c.reboot <= k.now {
+				return fmt.Errorf("grant %d: the host reboots %s after the deadline", grant, c.reboot.Sub(until))
+			}
+		}
+	}
+	return nil
+}
+
+func TestTheTimeoutFollowsTheDeadline(t *testing.T) {
+	k := newWatchdogRig(t)
+	c, w := k.use(countdown{longest: time.Hour, grain: time.Second}), k.request(25*time.Second)
+	reboots := func(what string, now, want events.Instant) {
+		t.Helper()
+		if k.step(now); c.reboot != want {
+			t.Errorf("%s: the host reboots at %s, want %s", what, time.Duration(c.reboot), time.Duration(want))
+		}
+	}
+	k.Watch(w, 30*second)
+	reboots("at first", second, 26*second)
+	reboots("the last keepalive was missed", 5*second+second/2, 29*second+second/2)
+	k.Watch(w, 40*second)
+	reboots("a renewal restores the timeout", 11*second, 36*second)
+	k.Watch(w, 15*second+second/2)
+	reboots("a shorter lease", 12*second, 15*second)
+	k.NoClients()
+	reboots("a shutdown without clients", 14*second, 39*second)
+}
+
+// A restart may release the device and ask for it again before the watchdog's goroutine runs.
+func TestAQuickRestartFindsTheDeviceActive(t *testing.T) {
+	k := newWatchdogRig(t)
+	w := k.request(5 * time.Second)
+	k.Watch(w, 30*second)
+	k.step(second)
+	k.Release()
+	k.Watch(w, 30*second)
+	k.step(2 * second)
+	if err := k.Await(w, 0); err != nil {
+		t.Error(err)
+	}
+}
