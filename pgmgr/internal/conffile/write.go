@@ -183,18 +183,6 @@ func RenderConf(c spec.Config, params map[string]string, version int, role spec.
 	return b.String()
 }
 
-// writePassFile writes the password file of primary_conninfo.
-func writePassFile(c spec.Config, up events.Upstream) error {
-	if c.Replication.Password == "" {
-		return nil
-	}
-	var content []byte
-	for _, one := range up.Each() {
-		content = append(content, spec.PassLines(one, c.Replication)...)
-	}
-	return disk.WritePrivate(c.PassFile(), content)
-}
-
 // CleanAutoConf removes the recovery settings from postgresql.auto.conf. PostgreSQL reads that file last, so ALTER
 // SYSTEM SET primary_conninfo would otherwise override the agent. It also removes synchronous_standby_names while the
 // agent manages that setting.

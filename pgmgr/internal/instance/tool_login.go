@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -34,9 +35,13 @@ func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstre
 	if err != nil {
 		return l, err
 	}
-	passFile := ""
-	if who.Password != "" {
-		if passFile, err = l.write(cfg.RunDir, "pgpass."+verb, spec.PassLines(up, who)); err != nil {
+	passFile, database := "", cfg.AgentDatabase()
+	if verb == VerbClone {
+		database = spec.ReplicationDatabase
+	}
+	if lines := cfg.PassLinesFor(up, who, database); lines != "" {
+		theirs, _ := pgpass.Read() // a script may log in as other roles too
+		if passFile, err = l.write(cfg.RunDir, "pgpass."+verb, lines+string(theirs)); err != nil {
 			return l, err
 		}
 		l.Env = append(l.Env, "PGPASSFILE="+passFile)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/dial"
+	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -86,8 +87,8 @@ func reachedAt(c spec.Config, runs spec.Listening) string {
 	}
 }
 
-// Connect opens the session. It is not affected by libpq's environment variables and service files, nor by the settings
-// of the server, the database or the role.
+// Connect opens the session. Apart from a missing password, nothing comes from libpq's environment variables and files, nor
+// from the settings of the server, the database or the role.
 func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
 	attempt, cancel := context.WithTimeout(ctx, ConnectTimeout)
 	defer cancel()
@@ -97,11 +98,12 @@ func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	conn, err := s.LogIn(attempt, cfg)
 	if s.Superuser && fail.SQLCode(err) == fail.CodeNotAllowed {
+		s.As.Password = cfg.Password
 		s.Superuser = false // the role is not a real superuser, and may not set the preload libraries
 		return s.Connect(ctx)
 	}
 	if err != nil {
-		return nil, &unconnected{err}
+		return nil, &unconnected{withPasswordHint(err, cfg)}
 	}
 	// A server whose version wasn't known may have more parameters to pin.
 	pinned, reported := len(s.own()), conn.ParameterStatus("server_version")
@@ -139,13 +141,10 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 		mode = "require"
 	}
 	info := pgconf.Conninfo{{Name: "sslcert"}, {Name: "sslkey"}, {Name: "sslrootcert"}}.Add("host", s.Host).
-		Add("port", strconv.Itoa(s.Port)).Add("user", s.As.Username).Add("password", s.As.Password).Add("dbname", s.Database).
+		Add("port", strconv.Itoa(s.Port)).Add("user", s.As.Username).Add("passfile", os.DevNull).Add("dbname", s.Database).
 		Add("sslmode", mode)
 	if !strings.HasPrefix(s.Host, "/") { // a socket has no TLS
 		info = info.Add("channel_binding", s.As.ChannelBinding)
-	}
-	if s.As.Password == "" {
-		info = append(info, pgconf.Setting{Name: "passfile", Value: os.DevNull})
 	}
 	info, parsed, err := despiteEnvironment(info)
 	if err != nil {
@@ -154,14 +153,13 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	defer parsed()
 	cfg, err := pgconn.ParseConfig(info.String())
 	if err != nil {
-		// The parser's message may quote the string, and the string has the password.
 		return nil, errors.New("the credentials can't be used: check sslmode and channel_binding")
 	}
 	if err := secure(s.As, cfg); err != nil {
 		return nil, fmt.Errorf("the credentials' TLS files can't be used: %w", err)
 	}
 	// Overwrite these, because the environment may have added to them.
-	cfg.RuntimeParams, cfg.ValidateConnect = s.own(), nil
+	cfg.RuntimeParams, cfg.ValidateConnect, cfg.Password = s.own(), nil, s.password()
 	cfg.LookupFunc = dial.Lookup
 	cfg.RuntimeParams["application_name"] = s.App
 	if s.Replication {
@@ -169,6 +167,28 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	}
 	maps.Copy(cfg.RuntimeParams, s.Params)
 	return cfg, nil
+}
+
+func (s Target) password() string {
+	if s.Replication {
+		return s.As.FindPassword(s.Host, s.Port, spec.ReplicationDatabase, false)
+	}
+	return s.As.FindPassword(s.Host, s.Port, s.Database, s.Superuser)
+}
+
+// withPasswordHint says where a password was looked for, if the server wanted one and none was found.
+func withPasswordHint(err error, cfg *pgconn.Config) error {
+	said, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || said.Code != fail.CodeInvalidPassword || cfg.Password != "" {
+		return err
+	}
+	why := fmt.Sprintf("no line of %s matches %s:%d", pgpass.Path(), cfg.Host, cfg.Port)
+	if _, ignored := pgpass.Read(); ignored != nil {
+		why = ignored.Error()
+	}
+	hinted := *said
+	hinted.Message += " (the configuration has no password, and " + why + ")"
+	return &hinted
 }
 
 // secure replaces the TLS configuration of each attempt that has one.

@@ -65,7 +65,7 @@ const streamTimeout = 10 * time.Second
 // the walsender's timeout, unless the configuration sets one.
 func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	passFile := ""
-	if c.Replication.Password != "" {
+	if c.WritesPassFile() {
 		passFile = c.PassFile()
 	}
 	silence := strconv.FormatInt(streamTimeout.Milliseconds(), 10)
