@@ -63,6 +63,9 @@ func (m *Manager) keepOriginalConf(cfg spec.Config) error {
 		}
 		if found {
 			m.Log.Info("copying the original configuration", "from", from, "to", base)
+			if cfg.InDataDir(cfg.ConfPath("")) {
+				b = portable(b)
+			}
 			_, err := instance.UpdateFile(cfg, base, b)
 			return errors.Join(err, takeIncluded(cfg, b, filepath.Dir(from)))
 		}
@@ -121,6 +124,9 @@ func copyIfThere(c spec.Config, from, to string) error {
 	b, err := os.ReadFile(from)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
+	}
+	if from == c.BaseConf() {
+		b = portable(b)
 	}
 	if err == nil {
 		_, err = instance.UpdateFile(c, to, b)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -161,6 +160,8 @@ func (m *Manager) generateConf(
 	if held.On {
 		delete(params, spec.GUCSyncNames)
 	}
+	m.dropLocations(cfg)
+	m.addLocations(cfg, params)
 	return RenderConf(cfg, params, version, role, up) + held.lines(), nil
 }
 
@@ -169,14 +170,7 @@ func RenderConf(c spec.Config, params map[string]string, version int, role spec.
 	var b strings.Builder
 	b.WriteString(Header)
 	fmt.Fprintf(&b, "include %s\n\n", pgconf.Quote(cmp.Or(c.CustomConf, filepath.Base(c.BaseConf()))))
-	for _, name := range slices.Sorted(maps.Keys(params)) {
-		if name != "hba_file" && name != "ident_file" {
-			fmt.Fprintf(&b, "%s = %s\n", name, pgconf.Quote(params[name]))
-		}
-	}
-	fmt.Fprintf(&b, "data_directory = %s\n", pgconf.Quote(c.DataDir)) // the included file may name another
-	fmt.Fprintf(&b, "hba_file = %s\n", pgconf.Quote(cmp.Or(params["hba_file"], c.ConfPath(spec.HBAConf))))
-	fmt.Fprintf(&b, "ident_file = %s\n", pgconf.Quote(cmp.Or(params["ident_file"], c.ConfPath(spec.IdentConf))))
+	b.WriteString(pgconf.Format(params))
 	b.WriteString(archive.IncludeSpool(c))
 	b.WriteString(recoverySection)
 	b.WriteString(pgconf.Format(c.Recovery(version, role, up)))

@@ -56,7 +56,7 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 	if err := carryFiles(t.member, draft.Config()); err != nil {
 		return t, fmt.Errorf("copy the configuration: %w", err)
 	}
-	// The copy of the generated file names the member's data directory. Nothing may be started with it.
+	// The copy of the generated file may name the member's data directory. Nothing may be started with it.
 	_, err = conffile.CleanAutoConf(draft.Config(), conffile.HeldNames{})
 	if err := errors.Join(err, disk.WritePrivate(draft.Config().DataPath("postgresql.conf"), nil)); err != nil {
 		return t, err
@@ -82,11 +82,9 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 		params[r.setting] = path
 	}
 	cfg := t.member
-	if cfg.CustomConf = cmp.Or(cfg.CustomConf, cfg.BaseConf()); !filepath.IsAbs(cfg.CustomConf) {
-		cfg.CustomConf = cfg.ConfPath(cfg.CustomConf)
-	}
-	cfg.CustomConf, cfg.DataDir = t.moved(cfg.CustomConf), draft.Config().DataDir
-	fixed := map[string]string{} // as on the command line, where they win over ALTER SYSTEM
+	cfg.CustomConf, cfg.DataDir = t.moved(cfg.IncludedConf()), draft.Config().DataDir
+	params["data_directory"] = cfg.DataDir // the included file may name the member's
+	fixed := map[string]string{}           // as on the command line, where they win over ALTER SYSTEM
 	for _, name := range pgconf.ClusterWideNames() {
 		if params[name] != "" {
 			fixed[name] = params[name]

@@ -144,11 +144,7 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 		return nil, err
 	}
 	maps.DeleteFunc(params, func(name, _ string) bool { return rejected[name] != "" })
-	base := cmp.Or(cfg.CustomConf, cfg.BaseConf())
-	if !filepath.IsAbs(base) {
-		base = cfg.ConfPath(base)
-	}
-	conf := "include " + pgconf.Quote(base) + "\n" + pgconf.Format(params) +
+	conf := "include " + pgconf.Quote(cfg.IncludedConf()) + "\n" + pgconf.Format(params) +
 		"include_if_exists " + pgconf.Quote(cfg.DataPath(spec.AutoConf)) + "\n" +
 		pgconf.Format(map[string]string{
 			"data_directory": next.Config().DataDir, "hba_file": draftHBA(next.Config()), "ident_file": next.Config().DataPath(spec.IdentConf),
