@@ -9,9 +9,9 @@ import (
 // Data is replaced only on evidence about the data, never for lack of progress alone (S45).
 
 // cannotStream reports that following has failed several times, and that the cause is known to be in the data: the leader has
-// removed its WAL, or pg_rewind has changed it and it has replayed nothing since. Any other standby keeps trying.
+// removed its WAL. Any other standby keeps trying.
 func (s *State) cannotStream() bool {
-	return s.Rejoin.Stalls > maxStalls && (s.Rejoin.Gone || s.Rejoin.Rewound)
+	return s.Rejoin.Stalls > maxStalls && s.Rejoin.Gone
 }
 
 // needsClone reports whether a reinitialization is the only way left to rejoin, and is allowed.
@@ -31,10 +31,8 @@ func (s *State) needsClone() (bool, string) {
 		return false, "this member has been reinitialized once, and doing it again would not help: " + orNone(r.Why)
 	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
 		return false, "other ways to rejoin have not been tried yet"
-	case s.cannotStream() && r.Gone:
-		text = walGone
 	case s.cannotStream():
-		text = fmt.Sprintf("the standby did not stream in %d attempts after pg_rewind", r.Stalls)
+		text = walGone
 	case r.Starts > maxStarts && r.Rewound:
 		text = fmt.Sprintf("PostgreSQL did not come up in %d starts after pg_rewind: %s", r.Starts, r.Why)
 	default:

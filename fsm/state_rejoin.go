@@ -11,11 +11,12 @@ import (
 // RejoinWork is the progress of getting back onto the leader's timeline history: by following, then by pg_rewind, then
 // by a new copy. It survives a restart of the agent (S21), so that no step is retried for ever.
 type RejoinWork struct {
-	Stage   RejoinStage        `json:"stage,omitempty"`
-	Leader  events.NodeName    `json:"leader,omitempty"` // the leader to rejoin
-	Since   events.Instant     `json:"since,omitempty"`  // its LeaderSince when the comparison began
-	Source  events.NodeName    `json:"source,omitempty"` // of the copy
-	Verdict *events.Divergence `json:"verdict,omitempty"`
+	Stage     RejoinStage        `json:"stage,omitempty"`
+	Leader    events.NodeName    `json:"leader,omitempty"` // the leader to rejoin
+	Since     events.Instant     `json:"since,omitempty"`  // its LeaderSince when the comparison began
+	Source    events.NodeName    `json:"source,omitempty"` // of the copy
+	Verdict   *events.Divergence `json:"verdict,omitempty"`
+	VerdictAt events.Instant     `json:"verdict_at,omitempty"`
 	// The counters below count the attempts of each step since the leader has been on this Timeline.
 	Timeline  events.Timeline `json:"timeline,omitempty"`
 	Rewinds   int             `json:"rewinds,omitempty"`
@@ -50,11 +51,11 @@ func (r *RejoinWork) askReinit(fromLeader bool) {
 	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Why: "an operator asked for a reinitialization"}
 }
 
-// agentRestarted keeps the counts of attempts (S21). It forgets the evidence, since the data may have been replaced
-// meanwhile.
+// agentRestarted keeps the counts of attempts (S21). It forgets the evidence, including failed rewinds, since the data may
+// have been replaced meanwhile.
 func (r *RejoinWork) agentRestarted() {
 	r.endStage()
-	r.Unanswered, r.JudgeAfter, r.Rewound = 0, 0, false
+	r.Unanswered, r.JudgeAfter, r.Rewinds, r.Rewound = 0, 0, 0, false
 }
 
 // enter begins a stage that counts as no attempt; empty: none is under way.
@@ -98,19 +99,24 @@ func (r *RejoinWork) comparisonFailed(now events.Instant, loopWait time.Duration
 
 func (r *RejoinWork) compareAfter(at events.Instant) { r.JudgeAfter = at }
 
-func (r *RejoinWork) setVerdict(d *events.Divergence) { r.Verdict, r.Gone = d, d != nil && d.Gone }
+func (r *RejoinWork) setVerdict(now events.Instant, d *events.Divergence) {
+	r.Verdict, r.VerdictAt, r.Gone = d, now, d != nil && d.Gone
+}
 
 func (r *RejoinWork) dropVerdict() { r.Verdict = nil }
 
-func (r *RejoinWork) beginRewind() { r.Stage, r.Rewinds = rejoinRewind, r.Rewinds+1 }
+// allowRewind grants one more rewind, if they are used up.
+func (r *RejoinWork) allowRewind() { r.Rewinds = min(r.Rewinds, maxRewinds-1) }
 
 // rewound forgets the starts and stalls, which were those of the data before the rewind.
-func (r *RejoinWork) rewound() { r.Starts, r.Stalls, r.Rewound = 0, 0, true }
+func (r *RejoinWork) rewound() { r.Rewinds, r.Starts, r.Stalls, r.Rewound = r.Rewinds+1, 0, 0, true }
 
-// rewindFailed puts the next attempt off. A rewind that has left the data directory as it was doesn't count.
+// rewindFailed puts the next attempt off. It counts only if the data was the cause (S45).
 func (r *RejoinWork) rewindFailed(now events.Instant, ev events.ActionFinished) {
-	if ev.Result.Backlog || ev.Class == events.Unavailable && r.PutOff < maxPutOff {
-		r.Rewinds, r.PutOff = max(r.Rewinds-1, 0), r.PutOff+1
+	if ev.Class == events.Refused && !ev.Result.Obstacle {
+		r.Rewinds++
+	} else {
+		r.PutOff++
 	}
 	r.NotBefore = now.Add(backoff(r.Rewinds + r.PutOff))
 }
@@ -138,6 +144,9 @@ func (r *RejoinWork) beginStart(via events.NodeName) {
 func (r *RejoinWork) beginStartAlone() { r.Stage, r.Starts = rejoinStartAlone, r.Starts+1 }
 
 func (r *RejoinWork) started() { r.Stage, r.Starts = "", 0 }
+
+// excuseStart keeps a failed start from being the one that condemns the data.
+func (r *RejoinWork) excuseStart() { r.Starts = min(r.Starts, maxStarts) }
 
 // startPutOff takes back a start that had to wait for the archive's backlog.
 func (r *RejoinWork) startPutOff(now events.Instant) {

@@ -16,9 +16,10 @@ const (
 	maxStarts  = 8
 	maxRewinds = 2
 	maxStalls  = 3
-	// maxPutOff is how many rewinds don't count if they could not begin, for example because the source was unreachable.
-	maxPutOff = 8
 )
+
+// stuckRetry is how often a member that waits for an operator checks whether the cause has gone.
+const stuckRetry = time.Minute
 
 const walGone = "the WAL that this replica needs is gone from the primary"
 
@@ -169,6 +170,14 @@ func rejoiningRules() []rule {
 	}}
 	rules = append(append(rules, pausedRunningRule()), rejoinStepRules()...)
 	return append(rules, rule{
+		id: "retry", only: func(s *State) bool { return s.Now.Sub(s.Rejoin.VerdictAt) >= stuckRetry },
+		when: always("checking whether this member can rejoin by now"),
+		do: func(e *effects) {
+			e.Rejoin.allowRewind()
+			e.compareHistory()
+		},
+		status: rejoinStatus,
+	}, rule{
 		id: "stuck", when: func(s *State) (bool, string) {
 			_, text := s.needsClone()
 			return true, "this member can't rejoin without an operator: " + text
@@ -285,7 +294,7 @@ func rejoinStepRules() []rule {
 				return true, "the local history has diverged: " + s.Rejoin.Verdict.Why
 			},
 			do: func(e *effects) {
-				e.Rejoin.beginRewind()
+				e.Rejoin.enter(rejoinRewind)
 				e.operate(Rewind{Upstream: e.rewindSource()})
 			},
 			status: rewindStatus,
@@ -333,7 +342,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Judge{}.Kind():
 		if done {
 			e.Rejoin.comparisonAnswered()
-			e.Rejoin.setVerdict(e.adjustVerdict(ev.Result.Divergence))
+			e.Rejoin.setVerdict(e.Now, e.adjustVerdict(ev.Result.Divergence))
 			switch e.verdict() {
 			case events.VerdictWait:
 				if !e.awaitsCheckpoint() {
@@ -379,6 +388,9 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 // backlog prevented doesn't count, since a new copy would not help.
 func (e *effects) startFailed(result events.Result) {
 	e.Rejoin.holdUntil(e.Now.Add(backoff(e.Rejoin.Starts)))
+	if result.Obstacle {
+		e.Rejoin.excuseStart()
+	}
 	switch {
 	case result.Backlog:
 		e.Rejoin.startPutOff(e.Now)

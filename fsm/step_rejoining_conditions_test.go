@@ -152,9 +152,13 @@ func TestDataIsReplacedOnlyAfterAllTriesAndOnlyOnce(t *testing.T) {
 		"a rewind was only tried":          {func(s *State) { s.Rejoin.Rewinds, s.Rejoin.Stalls, s.Rejoin.Starts = 1, 1000, 1000 }, false},
 		"it never streams":                 {func(s *State) { s.Rejoin.Stalls = 1000 }, false},
 		"it never starts":                  {func(s *State) { s.Rejoin.Starts = 1000 }, false},
-		"rewound, and it never streams":    {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Stalls = true, maxStalls+1 }, true},
-		"rewound, and a start is left":     {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts }, false},
-		"rewound, and no start is left":    {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts+1 }, true},
+		"rewound, and it never streams":    {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Stalls = true, maxStalls+1 }, false},
+		"rewound, and its port is taken": {func(s *State) {
+			s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts+1
+			trioOutcome(StartStandby{}, events.Unavailable, events.Result{Obstacle: true})(s)
+		}, false},
+		"rewound, and a start is left":  {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts }, false},
+		"rewound, and no start is left": {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts = true, maxStarts+1 }, true},
 		"a copy does not start either": {func(s *State) { s.Rejoin.Rewound, s.Rejoin.Starts, s.Rejoin.Copied = true, maxStarts+1, true },
 			false},
 	}.check(t, trioWith(trioRejoining), trioYes((*State).needsClone))
@@ -207,10 +211,12 @@ func TestWhichFailedRewindsCount(t *testing.T) {
 		return func(s *State) { s.Rejoin.PutOff = putOff; trioOutcome(Rewind{}, class, result)(s) }
 	}
 	trioCases[int]{
-		"pg_rewind failed":              {after(0, events.Refused, events.Result{}), 1},
-		"the source was away":           {after(maxPutOff-1, events.Unavailable, events.Result{}), 0},
-		"it was away too often":         {after(maxPutOff, events.Unavailable, events.Result{}), 1},
-		"unarchived WAL, however often": {after(maxPutOff, events.Unavailable, events.Result{Backlog: true}), 0},
+		"the data is the cause":             {after(0, events.Refused, events.Result{}), 2},
+		"it ran":                            {after(0, events.Done, events.Result{}), 2},
+		"an obstacle, however often":        {after(1000, events.Refused, events.Result{Obstacle: true}), 1},
+		"the source is away, however often": {after(1000, events.Unavailable, events.Result{}), 1},
+		"it was interrupted":                {after(0, events.Unknown, events.Result{}), 1},
+		"the agent restarted":               {func(s *State) { s.Rejoin.agentRestarted() }, 0},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Rewinds = 1 }), func(s *State) int { return s.Rejoin.Rewinds })
 }
 
@@ -226,7 +232,6 @@ func TestTheStatusTellsOfFailedComparisonsUnlessSomethingElseIsDone(t *testing.T
 func TestWhatIsSaidOfAStandbyThatCannotStream(t *testing.T) {
 	trioCases[string]{
 		"its WAL is gone": {func(s *State) { s.Rejoin.Gone = true }, walGone},
-		"it was rewound":  {func(s *State) { s.Rejoin.Rewound = true }, "the standby did not stream in 4 attempts after pg_rewind"},
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Rejoin.Stalls, s.Settings.RemoveDataDir = maxStalls+1, true }),
 		func(s *State) string {
 			_, why := s.needsClone()

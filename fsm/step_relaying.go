@@ -231,10 +231,10 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 		e.comparedWithRemote(ev)
 		return
 	case Rewind{}.Kind():
-		// Whatever pg_rewind says, the histories are compared again (S23). A rewind that failed because the remote was
-		// unreachable isn't counted.
+		// Whatever pg_rewind says, the histories are compared again (S23). A rewind that failed for a cause outside
+		// the data isn't counted.
 		w.Verdict, w.Why, w.JudgeAt = "", ev.Why, 0
-		if done || ev.Class == events.Refused {
+		if done || ev.Class == events.Refused && !ev.Result.Obstacle {
 			w.Rewinds++
 		}
 	}

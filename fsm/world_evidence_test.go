@@ -40,6 +40,8 @@ type removals struct {
 	// forked is set if, when the operation was ordered, the data had WAL that the history of its source or of the leader
 	// lacked.
 	forked bool
+	// rewindBlocked makes a rewind fail for a cause outside the data.
+	rewindBlocked bool
 	// rewindFails makes pg_rewind refuse. nextRewind and nextCopy are the harm that the next rewind and copy leave.
 	rewindFails          bool
 	nextRewind, nextCopy harm
@@ -74,6 +76,9 @@ func (n *node) learn(o Ordered) (events.Class, events.Result) {
 	case Judge:
 		return n.compare(a.Upstream)
 	case Rewind:
+		if n.rewindBlocked {
+			return events.Refused, events.Result{Obstacle: true}
+		}
 		return n.rewind(p.reaches(&a.Upstream)), events.Result{}
 	case Clone:
 		up := p.reaches(&a.From)
@@ -197,7 +202,7 @@ func (n *node) checkReplacement(up *server) {
 		n.removes(rowHalfRewound)
 	case n.forked && (!n.set.UsePgRewind || n.rewindsTried >= 2):
 		n.removes(rowDiverged)
-	case p.rewound && p.lsn == p.rewoundTo && (p.noStart || p.noStream):
+	case p.rewound && p.lsn == p.rewoundTo && p.noStart:
 		n.removes(rowRewound)
 	case leader != nil && p.lsn < leader.pg.oldest:
 		n.removes(rowTooOld)

@@ -80,9 +80,24 @@ var removalStories = []struct {
 	{"rewound data does not start", nil, func(w *world) *node {
 		return w.diverged(func(n *node) { n.nextRewind.noStart = true })
 	}, []removal{rowRewind, rowRewound}},
-	{"rewound data does not stream", nil, func(w *world) *node {
-		return w.diverged(func(n *node) { n.nextRewind.noStream = true })
-	}, []removal{rowRewind, rowRewound}},
+	{"rewound data gets no stream for a while", nil, func(w *world) *node {
+		n := w.diverged(func(n *node) { n.nextRewind.noStream = true })
+		w.run(allTries, nil)
+		n.pg.noStream = false
+		return n
+	}, []removal{rowRewind}},
+	{"something keeps pg_rewind from running for a while", nil, func(w *world) *node {
+		n := w.diverged(func(n *node) { n.rewindBlocked = true })
+		w.run(allTries, nil)
+		n.rewindBlocked = false
+		return n
+	}, []removal{rowRewind}},
+	{"pg_rewind fails until an operator brings its WAL back", args{"keep_data": ""}, func(w *world) *node {
+		n := w.diverged(func(n *node) { n.rewindFails = true })
+		w.run(allTries, nil)
+		n.rewindFails = false
+		return n
+	}, []removal{rowRewind}},
 	{"the WAL is gone", nil, func(w *world) *node { return w.leftBehind(w.byRole()[1]) }, []removal{rowTooOld}},
 	{"a reinit breaks off", args{"keep_data": ""}, func(w *world) *node {
 		n := w.byRole()[1]

@@ -13,6 +13,9 @@ var (
 	ErrWALGone = rejoin.ErrWALGone
 )
 
+// ErrUnusable marks a failure of Rewind or StartFollowing whose cause is known to be in the data.
+var ErrUnusable = rejoin.ErrUnusable
+
 // AcknowledgeGivenUp stops the reporting of the last discarded WAL, also for later agents.
 func (m *Manager) AcknowledgeGivenUp() error { return m.rejoin.AcknowledgeGivenUp() }
 

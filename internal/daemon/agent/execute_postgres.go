@@ -29,6 +29,10 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 		err = a.perform(pgmgr.RecordChoices(ctx, &r), o, &r)
 	}
 	r.Backlog, r.Stalled, r.Gone = errors.Is(err, pgmgr.ErrBacklog), errors.Is(err, pgmgr.ErrNoWAL), errors.Is(err, pgmgr.ErrWALGone)
+	switch o.Action.(type) {
+	case fsm.Rewind, fsm.StartStandby:
+		r.Obstacle = err != nil && !errors.Is(err, pgmgr.ErrUnusable)
+	}
 	if ctx.Err() == nil || err == nil {
 		probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()

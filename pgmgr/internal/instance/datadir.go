@@ -74,7 +74,7 @@ func (in *Instance) IsDataDirEmpty() (bool, error) {
 // RemoveDataDir empties the data directory, but keeps the directory itself. It also empties a separate WAL directory
 // that an option names, and the tablespaces that are known to belong to this data directory.
 //
-// It refuses while a process runs in the directory, or if the directory holds no PostgreSQL cluster. The control file
+// It refuses while a server runs in the directory, or if the directory holds no PostgreSQL cluster. The control file
 // is removed first, so an interrupted removal leaves nothing startable. Calling again completes it.
 func (in *Instance) RemoveDataDir(ctx context.Context) error {
 	const op = "remove data directory"
@@ -99,7 +99,7 @@ func LooksLikeCluster(dir string) bool {
 	return disk.Exists(filepath.Join(dir, "PG_VERSION")) || disk.Exists(filepath.Join(dir, "global", "pg_control"))
 }
 
-// MustBeDown refuses if any process of the data directory is left, whether or not the keeper knows it. It kills tools
+// MustBeDown refuses if any process of a server is left, whether or not the keeper knows it. It kills tools
 // left over from a killed agent.
 func (in *Instance) MustBeDown(ctx context.Context, op string) error {
 	st, err := in.Keeper.Status(ctx)
@@ -113,12 +113,12 @@ func (in *Instance) MustBeDown(ctx context.Context, op string) error {
 		return fmt.Errorf("%s: %w", op, err)
 	}
 	return in.WithoutCommands(ctx, func() error {
-		pids := pgproc.WorkingIn(in.Config().DataDir)
-		for _, pid := range pids {
+		for _, pid := range pgproc.WorkingIn(in.Config().DataDir) {
 			killLeftByCommand(pid)
 		}
+		pids := ServerPIDs(in.Config().DataDir)
 		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {
-			return fail.Refused(op, fmt.Errorf("processes unknown to the keeper are running in the data directory: %v", pids))
+			return fail.Refused(op, fmt.Errorf("PostgreSQL processes unknown to the keeper are running in the data directory: %v", pids))
 		}
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 
@@ -23,6 +24,11 @@ func AuxiliaryPID(c spec.Config, kind string) int {
 		return p.PID
 	}
 	return 0
+}
+
+// ServerPIDs lists PostgreSQL's processes in a data directory. Others that work there, such as an operator's shell, are left out.
+func ServerPIDs(dataDir string) []int {
+	return slices.DeleteFunc(pgproc.WorkingIn(dataDir), func(pid int) bool { return !serves(pid, disk.RealPath(dataDir)) })
 }
 
 // SignalProcess signals the server's process of that kind, if it runs.

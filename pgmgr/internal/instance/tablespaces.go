@@ -133,7 +133,7 @@ func (in *Instance) emptyTablespaces(ctx context.Context, locations []string) er
 func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
 	locations, err := upstreamTablespaces(ctx, cfg, up)
 	if err != nil {
-		in.Log.Warn("cannot query the upstream's tablespaces; checking those of the local data directory instead", "err", err)
+		in.Log.Info("cannot query the upstream's tablespaces; checking those of the local data directory instead", "err", err)
 		locations = TablespacesOf(cfg.DataDir)
 	}
 	if len(locations) == 0 {

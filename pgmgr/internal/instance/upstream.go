@@ -3,13 +3,11 @@ package instance
 import (
 	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -146,14 +144,17 @@ func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstre
 
 // WALRemoved reports whether the upstream says that it no longer has the segment that begins at from.
 func (in *Instance) WALRemoved(ctx context.Context, upstream events.Upstream, from events.LSN, tl events.Timeline) bool {
-	ctx, cancel := context.WithTimeout(ctx, session.GoneTimeout)
-	defer cancel()
 	cfg := in.Config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
 	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
 	if err != nil {
 		return false
 	}
 	defer session.HangUp(conn)
+	if id, err := session.IdentifySystem(ctx, conn); err != nil || from >= id.LSN {
+		return false // the request would wait for WAL that is not written yet
+	}
 	if err := session.AskWAL(conn, from, tl); err != nil {
 		return false
 	}
@@ -199,7 +200,7 @@ func (in *Instance) TimelineCollision(
 }
 
 // SameWAL compares a record, with what is before it on its page, with the upstream's
-// WAL of that timeline. there is false when the upstream has no such segment.
+// WAL of that timeline. there is false when the upstream does not have that WAL. It needs only the replication login.
 func (in *Instance) SameWAL(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream,
 ) (same, there bool, err error) {
@@ -211,23 +212,16 @@ func (in *Instance) SameWAL(
 	if err := pgdata.ReadAt(filepath.Join(cfg.DataDir, "pg_wal", name), ours, int64(from)); err != nil {
 		return false, false, err
 	}
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if fail.RefusesAgent(err) && cfg.RewindCredentials().Password == "" {
-		// The superuser has no password, so it can log in only locally, as the operating system's user.
-		if conn, err = session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx); err == nil {
-			defer session.HangUp(conn)
-			theirs, there, err := session.StreamWAL(ctx, conn, r.Start-r.Start%size+from, len(ours), tl)
-			return there && bytes.Equal(theirs, ours), there, err
-		}
-	}
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
 	if err != nil {
-		return false, false, fmt.Errorf("connect to %s: %w", upstream.Name, err)
+		return false, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
 	}
 	defer session.HangUp(conn)
-	theirs, err := session.Row(ctx, conn, "SELECT pg_catalog.encode(pg_catalog.pg_read_binary_file('pg_wal/"+name+"', "+
-		strconv.Itoa(int(from))+", "+strconv.Itoa(int(length))+", true), 'hex')")
+	theirs, there, err := session.StreamWAL(ctx, conn, r.Start-r.Start%size+from, len(ours), tl)
 	if err != nil {
 		return false, false, fmt.Errorf("read WAL of %s: %w", upstream.Name, err)
 	}
-	return strings.EqualFold(theirs[0], hex.EncodeToString(ours)), theirs[0] != "", nil
+	return there && bytes.Equal(theirs, ours), there, nil
 }

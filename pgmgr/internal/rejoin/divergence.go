@@ -27,6 +27,8 @@ type localPosition struct {
 	// writable is true if the server runs or last ran as a primary, so it wrote the end of its WAL itself.
 	writable bool
 	running  bool
+	// answered is true if lsn comes from the running server. It is then the end of the WAL.
+	answered bool
 	// newerHistories are the history files in pg_wal of timelines newer than the local one.
 	newerHistories map[events.Timeline]pgdata.Lineage
 }
@@ -257,16 +259,38 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	if err != nil {
 		return p, fail.FromKeeper(op, err)
 	}
-	answered := false
 	if ks.Alive {
 		p.running = true
-		answered = m.askPosition(ctx, &p) == nil
+		p.answered = m.askPosition(ctx, &p) == nil
 	}
-	if !answered {
+	if !p.answered {
 		p.fromControl(m.Config())
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
-	return p, fail.Broken(op, err)
+	if err != nil || !p.answered || p.writable {
+		return p, fail.Broken(op, err)
+	}
+	return p, m.findTimeline(ctx, &p)
+}
+
+// findTimeline corrects the timeline of a running standby. PostgreSQL reports the position without it. The control file
+// learns of a new timeline only at a restartpoint, a walreceiver may not run, and pg_hba may refuse a local replication
+// login. But a standby has WAL of a newer timeline only if it has switched to it.
+func (m *Manager) findTimeline(ctx context.Context, p *localPosition) error {
+	for _, tl := range slices.Sorted(maps.Keys(p.newerHistories)) {
+		history := p.newerHistories[tl]
+		fork, descends := history.ForkOf(p.timeline)
+		if !descends || max(p.control.CheckpointLSN, p.control.MinRecoveryLSN) > fork || history[len(history)-1].LSN >= p.lsn {
+			continue
+		}
+		if _, err := m.WALRecordAt(ctx, p.control, tl, history[len(history)-1].LSN); err == nil {
+			p.timeline = tl
+		} else if !errors.Is(err, instance.ErrNoRecord) {
+			return err
+		}
+	}
+	maps.DeleteFunc(p.newerHistories, func(tl events.Timeline, _ pgdata.Lineage) bool { return tl <= p.timeline })
+	return nil
 }
 
 // fromControl fills in what the control file says of a server that is down. A base backup or a finished rewind is followed
@@ -350,8 +374,8 @@ func (m *Manager) upstreamCheckpoint(ctx context.Context, upstream events.Upstre
 func (m *Manager) walGone(ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream) bool {
 	size := events.LSN(max(local.control.WALSegmentSize, 1))
 	from := local.lsn - local.lsn%size
-	if !local.running || local.writable || local.lsn == 0 || from == up.LSN-up.LSN%size {
-		return false // a stopped server's end of WAL is unknown, and the current segment is never removed
+	if !local.answered || local.writable || local.lsn == 0 || from == up.LSN-up.LSN%size {
+		return false // only the server knows its end of WAL, and the current segment is never removed
 	}
 	return m.WALRemoved(ctx, upstream, from, local.timeline)
 }

@@ -20,4 +20,6 @@ type Manager struct {
 
 	// diverged is the last known WAL that a rewind or reinitialization discarded, or nil.
 	diverged atomic.Pointer[events.GivenUp]
+	// lacking belongs to Rewind, of which only one runs at a time.
+	lacking lackedSegment
 }

@@ -120,6 +120,9 @@ func (m *Manager) StartFollowing(ctx context.Context, o server.StartOptions) err
 	}
 	w := walWait{Manager: m, upstream: *o.Upstream, since: time.Now()}
 	stall, err := watched(ctx, w.stalled, func(ctx context.Context) error { return m.Server.Start(ctx, o) })
+	if stall == nil && err != nil {
+		return blameData(err, err.Error(), cannotRecover)
+	}
 	if stall == nil {
 		return err
 	}

@@ -31,7 +31,7 @@ const nothingToDo = "no rewind required"
 // its newest timeline. In the latter case pg_rewind before PostgreSQL 16 would see no divergence (S23). A dry run
 // always comes before the real one.
 //
-//   - ErrRefused: pg_rewind cannot work here, or an earlier run was interrupted. Clone instead.
+//   - ErrRefused: something prevents the rewind. With ErrUnusable that is the data itself, so clone instead.
 //   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
 //   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
@@ -54,7 +54,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	case events.VerdictWait:
 		return fail.Unavailable(op, errors.New(d.Why))
 	case events.VerdictClone:
-		return fail.Refused(op, errors.New(d.Why))
+		return fail.Refused(op, unusable{errors.New(d.Why)})
 	}
 	m.Log.Info("rewinding", "upstream", string(upstream.Name), "reason", d.Why)
 	if err := m.Archive.SaveBacklogFor(ctx, &upstream); err != nil {
@@ -76,19 +76,16 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	if err != nil {
 		return err
 	}
-	dry := rewind
-	dry.Args = append([]string{"--dry-run"}, rewind.Args...)
-	dry.Writes, dry.Reports = false, "trial run of the rewind" // it fetches as much as the real one
-	out, err := m.RunCopy(ctx, dry, upstream)
+	out, err := m.dryRun(ctx, rewind, upstream)
 	if err == nil && strings.Contains(out, nothingToDo) && m.unreplayedBeyond(ctx, d.ForkLSN) {
 		if err := m.RecoverAlone(ctx); err != nil {
 			return err
 		}
-		out, err = m.RunCopy(ctx, dry, upstream)
+		out, err = m.dryRun(ctx, rewind, upstream)
 	}
 	switch {
 	case err != nil:
-		return m.rewindFailure(ctx, op, upstream, err)
+		return err
 	case strings.Contains(out, nothingToDo):
 		return m.dropStaleHistories(ctx, upstream)
 	}
@@ -122,6 +119,9 @@ func (m *Manager) unreplayedBeyond(ctx context.Context, fork events.LSN) bool {
 	return err == nil
 }
 
+// restoreOption has pg_rewind run restore_command.
+const restoreOption = "--restore-target-wal"
+
 // rewindTool is the command without --dry-run.
 func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (instance.Tool, error) {
 	cfg := m.Config().OfRole(spec.RoleReplica)
@@ -132,16 +132,14 @@ func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (ins
 	args := []string{"--target-pgdata=" + cfg.DataDir, "--source-server=" + login.Conninfo, "--progress"}
 	if version >= 130000 {
 		args = append(args, "--no-ensure-shutdown")
-		// pg_rewind asks postgres for restore_command. Before PostgreSQL 14 it cannot be pointed to a configuration file
-		// elsewhere.
-		if ownFile := cfg.ConfFile() != cfg.DataPath("postgresql.conf"); cfg.Recovery(version, spec.RoleReplica, nil)["restore_command"] != "" {
-			if !ownFile || version >= 140000 {
-				args = append(args, "--restore-target-wal")
-			}
-			if ownFile && version >= 140000 {
-				args = append(args, "--config-file="+cfg.ConfFile())
-			}
-		}
+	}
+	// pg_rewind asks postgres for restore_command. Before PostgreSQL 15 it cannot be pointed to another configuration file.
+	switch {
+	case spec.ReadConfTree(cfg.ConfFile(), cfg.DataPath(spec.AutoConf)).Setting("restore_command") == "":
+	case version >= 150000:
+		args = append(args, restoreOption, "--config-file="+cfg.ConfFile())
+	case version >= 130000 && cfg.ConfFile() == cfg.DataPath("postgresql.conf"):
+		args = append(args, restoreOption)
 	}
 	for _, o := range cfg.RewindOptions {
 		args = append(args, o.Arg())
@@ -159,17 +157,22 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 	if err != nil {
 		return fail.Unavailable(op, err)
 	}
+	before, marked := m.Marked()
 	if err := m.Mark(instance.VerbRewind); err != nil {
 		return err
 	}
 	rewind.Reports = op
-	_, err = m.RunCopy(ctx, rewind, upstream)
+	out, err := m.RunCopy(ctx, rewind, upstream)
 	m.ForgetControl()
 	switch {
+	case err != nil && endedBeforeChanges(out) && marked:
+		return fail.Unavailable(op, errors.Join(err, m.WriteMarker(before)))
+	case err != nil && endedBeforeChanges(out):
+		return fail.Unavailable(op, errors.Join(err, m.Unmark()))
 	case err != nil && ctx.Err() != nil:
 		return fail.Unknown(op, err)
 	case err != nil:
-		return fail.Refused(op, fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err))
+		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
 	}
 	for name, content := range kept {
 		if err := disk.WritePrivate(name, content); err != nil {
@@ -180,6 +183,12 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 		return fail.Unknown(op, err)
 	}
 	return m.Unmark()
+}
+
+// endedBeforeChanges reports whether the output of pg_rewind is complete, and shows that it was still reading. With
+// --progress, it announces the amount to copy before its first change.
+func endedBeforeChanges(out string) bool {
+	return len(out) < instance.OutputKept/2 && strings.HasPrefix(out, "pg_rewind: ") && !strings.Contains(out, "need to copy")
 }
 
 // rewound removes the marker of a recovery once the directory can follow.
@@ -207,17 +216,6 @@ func (m *Manager) readConfigFiles() (map[string][]byte, error) {
 	return kept, nil
 }
 
-// rewindFailure classifies a failed dry run. If the upstream is healthy, a retry is useless.
-func (m *Manager) rewindFailure(ctx context.Context, op string, upstream events.Upstream, err error) error {
-	if ctx.Err() != nil || fail.HasClass(err) {
-		return fail.OrUnavailable(op, err)
-	}
-	if _, alive := m.IdentifyUpstream(ctx, m.Config(), upstream); alive != nil {
-		return fail.Unavailable(op, err)
-	}
-	return fail.Refused(op, err)
-}
-
 // dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
 // be history files of timelines without any changes, from a promotion that died before its first record. Those files
 // are renamed, and the directory can then follow. With any other cause pg_rewind is wrong, and the call is refused.
@@ -238,7 +236,7 @@ func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstre
 		return fail.OrUnavailable(op, err)
 	}
 	if why != "" {
-		return fail.Refused(op, fmt.Errorf("pg_rewind finds nothing to do, but %s", why))
+		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind finds nothing to do, but %s", why)})
 	}
 	for tl, l := range newerHistories {
 		if _, ok := up.Lineage.ForkOf(tl); (ok || tl == up.Timeline) && pgdata.SameSwitches(l, up.Lineage.Before(tl)) {
@@ -326,13 +324,13 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 			cancel(fmt.Errorf("postgres had not locked its data directory after %s", server.LockWithin))
 		}
 	}).Stop()
-	_, err = m.Run(run, instance.Tool{Name: "postgres", Args: append(args, "template1"), Stdin: strings.NewReader(""), Writes: true})
+	out, err := m.Run(run, instance.Tool{Name: "postgres", Args: append(args, "template1"), Stdin: strings.NewReader(""), Writes: true})
 	m.ForgetControl()
 	if err != nil {
 		if run.Err() != nil {
 			return fail.Unavailable(op, fmt.Errorf("%w (%w)", err, context.Cause(run)))
 		}
-		return fail.OrClassed(fail.ErrRefused, op, err)
+		return fail.OrClassed(fail.ErrRefused, op, blameData(err, out, cannotRecover))
 	}
 	return nil
 }

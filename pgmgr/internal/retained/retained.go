@@ -18,7 +18,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // A retained directory holds a generation of data that is not in use. Exported names call it a shelf. It is next to the
@@ -228,7 +227,7 @@ func (m *Manager) ClearShelves() error {
 // RemoveRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the
 // unfinished result of an upgrade, which alone has files in external directories that are not its own.
 func (f fileOps) RemoveRetained(c spec.Config, draft bool) error {
-	if pids := pgproc.WorkingIn(c.DataDir); len(pids) > 0 {
+	if pids := instance.ServerPIDs(c.DataDir); len(pids) > 0 {
 		return fmt.Errorf("processes are running in %s: %v", c.DataDir, pids)
 	}
 	name := strings.TrimSuffix(c.DataDir, spec.RemovedEnd)

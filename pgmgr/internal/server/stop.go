@@ -246,7 +246,7 @@ func (s *shutdown) overdue() bool {
 
 // allKilled reports whether processes of the data directory are left, and all of them have been killed.
 func allKilled(dataDir string) bool {
-	left := pgproc.WorkingIn(dataDir)
+	left := instance.ServerPIDs(dataDir)
 	return len(left) > 0 && !slices.ContainsFunc(left, func(pid int) bool { return !pgproc.Process{PID: pid}.Killed() })
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -97,9 +96,6 @@ func IdentifySystem(ctx context.Context, conn *pgconn.PgConn) (Identity, error) 
 	return Identity{SystemID: events.SystemID(r[0]), Timeline: events.Timeline(tl), LSN: lsn}, nil
 }
 
-// GoneTimeout limits a request for WAL. A healthy server answers at once.
-const GoneTimeout = 2 * time.Second
-
 // AskWAL asks for WAL as a walreceiver does, without a slot.
 func AskWAL(conn *pgconn.PgConn, from events.LSN, tl events.Timeline) error {
 	conn.Frontend().SendQuery(&pgproto3.Query{String: fmt.Sprintf("START_REPLICATION PHYSICAL %s TIMELINE %d", from, tl)})
@@ -109,13 +105,16 @@ func AskWAL(conn *pgconn.PgConn, from events.LSN, tl events.Timeline) error {
 // streamedHead is the size of the header before the WAL in a stream message: its kind, two positions and the time.
 const streamedHead = 25
 
-// StreamWAL reads length bytes of WAL from the upstream as a walreceiver does. It is for members that have only
-// replication access there. there is false if the upstream does not have that WAL.
+// StreamWAL reads length bytes of WAL from the upstream as a walreceiver does. It returns fewer if the timeline
+// has no more. there is false if the upstream says that it does not have that WAL. A timeout is an error.
 func StreamWAL(
 	ctx context.Context, conn *pgconn.PgConn, from events.LSN, length int, tl events.Timeline,
 ) (wal []byte, there bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, GoneTimeout)
-	defer cancel()
+	id, err := IdentifySystem(ctx, conn)
+	if err != nil || id.LSN <= from {
+		return nil, false, err
+	}
+	length = int(min(events.LSN(length), id.LSN-from)) // the stream would wait for the rest
 	if err := AskWAL(conn, from, tl); err != nil {
 		return nil, false, err
 	}
@@ -126,8 +125,9 @@ func StreamWAL(
 				err = pgconn.ErrorResponseToPgError(e)
 			}
 		}
-		if ctx.Err() != nil || fail.SQLCode(err) != "" {
-			return nil, false, nil // the upstream's WAL ends earlier, or that part was removed
+		const notInHistory = "XX000" // PostgreSQL has no code of its own for a position outside the timeline
+		if code := fail.SQLCode(err); code == fail.CodeUndefinedFile || code == notInHistory {
+			return nil, false, nil
 		}
 		if err != nil {
 			return nil, false, err

@@ -247,7 +247,7 @@ func (c Config) StartLimit() time.Duration {
 	return c.StartTimeout
 }
 
-// RewindCredentials returns the role that reads from the upstream for pg_rewind and for the divergence check.
+// RewindCredentials returns the role that reads from the upstream for pg_rewind. Following must work without it.
 func (c Config) RewindCredentials() Credentials {
 	if c.Rewind.Username == "" {
 		return c.Superuser

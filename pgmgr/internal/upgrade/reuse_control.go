@@ -15,7 +15,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // describeControl runs pg_controldata on a control file that is in no data directory.
@@ -113,7 +112,7 @@ func (m *Manager) lastChange(
 
 // check says why a standby's old data may differ from what the primary has upgraded.
 func (old OldState) check(kept spec.Config) error {
-	if pids := pgproc.WorkingIn(kept.DataDir); len(pids) > 0 {
+	if pids := instance.ServerPIDs(kept.DataDir); len(pids) > 0 {
 		return fmt.Errorf("processes are running in %s: %v", kept.DataDir, pids)
 	}
 	f, err := pgdata.ReadControlFile(kept.DataPath(spec.LiveControl), kept.DataVersion())

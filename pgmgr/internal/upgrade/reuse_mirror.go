@@ -27,7 +27,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // A mirror is a private copy of a standby's relation files. The new data is built from it, so the old data stays
@@ -125,7 +124,7 @@ func (m *Manager) DropMirror(generation string) error {
 
 // mirrorFiles makes one pass. suffix is that of from's external directories.
 func mirrorFiles(ctx context.Context, from spec.Config, suffix string, to spec.Config, generation string, g *instance.Gauge) (err error) {
-	p := &mirroring{from: from, to: to, runs: len(pgproc.WorkingIn(from.DataDir)) > 0}
+	p := &mirroring{from: from, to: to, runs: len(instance.ServerPIDs(from.DataDir)) > 0}
 	if err := errors.Join(os.MkdirAll(to.DataPath("base"), 0o700), os.MkdirAll(to.DataPath("pg_tblspc"), 0o700)); err != nil {
 		return err
 	}

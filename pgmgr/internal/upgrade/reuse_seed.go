@@ -23,7 +23,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // The seed is the upgraded data as it was before its first start, without the content of the files that pg_upgrade has
@@ -220,7 +219,7 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 		return false, err
 	}
 	old, next := wherever(cfg, from), wherever(cfg, to)
-	if pids := pgproc.WorkingIn(next.DataDir); len(pids) > 0 {
+	if pids := instance.ServerPIDs(next.DataDir); len(pids) > 0 {
 		return false, fail.Refused(op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
 	}
 	if _, err := os.Stat(old.DataPath(spec.DisabledControl)); errors.Is(err, fs.ErrNotExist) {

@@ -1,0 +1,39 @@
+package rejoin
+
+import (
+	"errors"
+	"regexp"
+)
+
+// ErrUnusable marks a failed rewind or start whose cause is known to be in the data. Only such a failure may lead to a
+// reinitialization (S45). Any other, including one with an unknown message, is an obstacle that may pass.
+var ErrUnusable = errors.New("the data cannot be used")
+
+// unusable adds ErrUnusable to an error without changing its text.
+type unusable struct{ error }
+
+func (u unusable) Unwrap() []error { return []error{u.error, ErrUnusable} }
+
+var (
+	// cannotRewind matches pg_rewind's reasons for which it will never work on this data.
+	cannotRewind = regexp.MustCompile(`could not (find previous WAL record|read WAL record|restore file|find common ancestor)|` +
+		`needs to use either data checksums|full_page_writes"? must be enabled|unexpected (control file|page modification)|` +
+		`in history file|pg_wal/\w+\.history" for reading: No such file|WAL record modifies a relation|` +
+		`is of different type|" (in source )?is not a (directory|symbolic link|regular file)`)
+	// cannotRecover matches the server's reasons for which recovery will never end. A PANIC is one, unless the host is the cause.
+	cannotRecover = regexp.MustCompile(`PANIC: |WAL redo at|could not (locate|find) .*checkpoint record|WAL ends before|` +
+		`invalid (page in block|data in file)|is not a child of this server|does not contain minimum recovery point|` +
+		`inconsistent with control file|could not access status of transaction|WAL was generated with`)
+	// hostTrouble matches causes outside the data. They can accompany any of the messages above.
+	hostTrouble = regexp.MustCompile(`No space left|quota exceeded|File too large|Read-only file system|Permission denied|not permitted|` +
+		`Input/output error|Stale file handle|Too many open files|out of (shared )?memory|Cannot allocate memory|` +
+		`insufficient parameter settings|is a lower setting|resource manager with ID|directory "[^"]*" does not exist`)
+)
+
+// blameData adds ErrUnusable to err if the output shows one of the reasons, and no trouble with the host.
+func blameData(err error, output string, reasons *regexp.Regexp) error {
+	if reasons.MatchString(output) && !hostTrouble.MatchString(output) {
+		return unusable{err}
+	}
+	return err
+}

@@ -1,0 +1,75 @@
+package pgmgr
+
+import (
+	"errors"
+	"os/exec"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// wantObstacle fails unless the rewind fails, and leaves nothing that would have the data replaced.
+func (n *node) wantObstacle(what string, of *node) {
+	n.t.Helper()
+	if err := n.Rewind(n.ctx(), of.upstream()); err == nil || errors.Is(err, ErrUnusable) {
+		n.t.Fatalf("%s: got %v, want a failure that doesn't blame the data", what, err)
+	}
+	n.wantVerdict(of, events.VerdictRewind)
+}
+
+func TestObstaclesToARewindAreNotBlamedOnTheData(t *testing.T) {
+	t.Parallel()
+	a, b := crashedWithExtraWAL(t)
+	shell := exec.CommandContext(t.Context(), "sleep", "1000")
+	shell.Dir = a.config().DataDir
+	a.must("leave a shell in the data directory", shell.Start())
+	t.Cleanup(func() { _ = shell.Wait() })
+
+	a.wrapped("postgres", `[ "$1" = --single ] || exec $REAL "$@"; echo 'PANIC:  could not write to file: No space left on device'; exit 1`)
+	a.wantObstacle("a full disk", b)
+	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) exec $REAL "$@";; esac; exec $REAL "$@" --source-server="host=$PWD/none"`)
+	a.wantObstacle("the source restarts after the dry run", b)
+	a.unwrapped()
+	b.sql("CREATE ROLE rewinder LOGIN")
+	a.with(func(c *spec.Config) { c.Rewind.Username = "rewinder" })
+	a.wantObstacle("missing grants", b)
+	b.sql("ALTER ROLE rewinder SUPERUSER")
+	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
+	a.rejoin(b)
+}
+
+func TestFollowingNeedsOnlyTheReplicationLogin(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := emptyNode(t, "b")
+	for _, n := range []*node{a, b} {
+		n.with(func(c *spec.Config) { c.UsePgRewind, c.Superuser.Password = false, "secret" })
+		n.rules("local all all trust", "host replication all 127.0.0.1/32 trust")
+	}
+	a.must("configure", first(a.Configure(a.ctx())))
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	b.rejoin(a)
+	for range 2 {
+		a.stop()
+		b.promote()
+		a.wantVerdict(b, events.VerdictFollow)
+		a.rejoin(b)
+		a, b = b, a
+	}
+	// After a reboot, neither the control file, a walreceiver nor a local replication login tells the new timeline.
+	b.kill()
+	b.must("start alone", b.Start(b.ctx(), StartOptions{Standby: true}))
+	b.eventually("replays the new timeline", func() error {
+		if got, err := b.trySQL("SELECT count(*) FROM t"); got != "3" {
+			return errors.Join(err, errors.New(got))
+		}
+		return nil
+	})
+	if c, err := b.Control(b.ctx()); err != nil || c.Timeline() != 2 {
+		t.Fatalf("the scene isn't set: %+v, %v", c, err)
+	}
+	if d := b.wantVerdict(a, events.VerdictFollow); d.LocalTimeline != 3 {
+		t.Errorf("divergence %+v", d)
+	}
+}

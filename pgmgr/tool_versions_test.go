@@ -1,0 +1,82 @@
+package pgmgr
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// The options of the tools depend on the version, the layout and the archive. Their messages depend on the version.
+func TestEveryVersionsToolsCloneAndRewind(t *testing.T) {
+	testset.OnlyAll(t)
+	for major := 12; major <= 19; major++ {
+		for _, layout := range []string{"plain", "apart"} {
+			t.Run(fmt.Sprint(major, "/", layout), func(t *testing.T) { cloneAndRewind(t, major, layout == "apart") })
+		}
+	}
+}
+
+func cloneAndRewind(t *testing.T, major int, apart bool) {
+	bin, archived := pgtest.BinDirOf(t, major), pgtest.SocketDir(t)
+	member := func(name string) *node {
+		return nodeOn(t, name, pgtest.EmptyDataDir(t), func(c *spec.Config) {
+			c.BinDir, c.Superuser.Password = bin, "secret"
+			c.InitDB = []Option{{Name: "wal-segsize", Value: "1"}}
+			c.Basebackup = []Option{{Name: "waldir", Value: c.RunDir + "/wal"}, {Name: "compress", Value: "server-gzip:1"}}
+			c.RecoveryConf = map[string]string{"restore_command": "cp " + archived + "/%f %p"}
+			if apart {
+				c.ConfigDir = c.RunDir + "/etc"
+			}
+		})
+	}
+	a, b := member("a"), member("b")
+	a.must("bootstrap", a.Bootstrap(a.ctx()))
+	a.startPrimary()
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	b.rejoin(a)
+	a.insert(40000)
+	diverge(t, a, b)
+	a.insert(80000)
+	a.kill()
+	b.promote()
+	b.checkpointed()
+	a.must("recover", a.RecoverAlone(a.ctx()))
+
+	away := pgtest.SocketDir(t)
+	control, err := a.Control(a.ctx())
+	a.must("read the control file", err)
+	segments, err := instance.WALFrom(a.config(), control, 0)
+	a.must("list the WAL", err)
+	for _, name := range segments[:len(segments)-2] {
+		a.must("remove WAL", errors.Join(disk.CopyFile(a.config().WALPath(name), away+"/"+name), os.Remove(a.config().WALPath(name))))
+	}
+	began := time.Now()
+	a.with(func(c *spec.Config) { c.StallTimeout = 2 * time.Second })
+	a.eventually("WAL that stays missing is blamed on the data", func() error {
+		if err := a.Rewind(a.ctx(), b.upstream()); !errors.Is(err, ErrUnusable) {
+			return errors.Join(err, errors.New("not yet"))
+		}
+		return nil
+	})
+	if took := time.Since(began); took < a.config().StallTimeout {
+		t.Errorf("the archive was given up after %s", took)
+	}
+	a.with(func(c *spec.Config) { c.StallTimeout = 0 })
+	a.must("bring the archive back", os.CopyFS(archived, os.DirFS(away)))
+	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
+	if !strings.Contains(a.logs.String(), "need to copy") {
+		t.Error("pg_rewind no longer announces its first change, so a failure halfway would pass for a harmless one")
+	}
+	a.rejoin(b)
+	a.wantVerdict(b, events.VerdictFollow)
+}
