@@ -88,6 +88,9 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if t.Name == "postgres" && slices.Contains(t.Args, "-C") {
+		t.Args = append(slices.Clone(t.Args), "--lc_messages=C") // the files that it reads would win over the environment
+	}
 	cfg := in.Config()
 	out := &Tail{Max: OutputKept}
 	cmd := exec.CommandContext(ctx, cfg.Tool(t.Name), withoutWorkers(t.Name, session.SingleUserArgs(cfg, t.Args))...)

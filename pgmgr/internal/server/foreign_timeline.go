@@ -2,13 +2,13 @@ package server
 
 import (
 	"context"
+	"maps"
 	"os"
-	"regexp"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -21,9 +21,6 @@ import (
 
 // archiveProbeTimeout limits the request to the archive.
 const archiveProbeTimeout = 5 * time.Second
-
-var notAChild = regexp.MustCompile(
-	`requested timeline (\d+) (is not a child of this server's history|does not contain minimum recovery point)`)
 
 // pinnedSQL selects whether the running server was started pinned. It then needs a restart to follow another timeline.
 const pinnedSQL = `(SELECT source = 'command line' FROM pg_catalog.pg_settings WHERE name = 'recovery_target_timeline')`
@@ -88,15 +85,29 @@ func (m *Manager) warnForeignTimeline(otherTimeline, pin events.Timeline) {
 		"file", pgdata.HistoryFile(otherTimeline), "starting_on_timeline", uint32(pin))
 }
 
-// timelineToPin returns the timeline to pin the standby to after a start that failed with this error, or 0 if pinning
-// does not help.
-func (m *Manager) timelineToPin(ctx context.Context, o StartOptions, failure error) events.Timeline {
-	found := notAChild.FindStringSubmatch(failure.Error())
-	if found == nil || !o.Standby || !m.PollsSlowly() {
+// refusedTimeline returns the latest timeline if it forked before the position that this data has reached, or else 0.
+// PostgreSQL leaves its history file in pg_wal when it refuses to start. Its message may be translated, or in another log.
+func (m *Manager) refusedTimeline() events.Timeline {
+	control := m.KnownControl()
+	newer, err := pgdata.NewerHistories(m.Config().DataDir, control.Timeline())
+	if err != nil || len(newer) == 0 {
+		return 0
+	}
+	latest := slices.Max(slices.Collect(maps.Keys(newer)))
+	if fork, descends := newer[latest].ForkOf(control.Timeline()); descends && fork > control.CheckpointLSN && fork >= control.MinRecoveryLSN {
+		return 0
+	}
+	return latest
+}
+
+// timelineToPin returns the timeline to pin the standby to after a failed start, or 0 if pinning does not help.
+func (m *Manager) timelineToPin(ctx context.Context, o StartOptions) events.Timeline {
+	refused := m.refusedTimeline()
+	if refused == 0 || !o.Standby || !m.PollsSlowly() {
 		return 0
 	}
 	f := events.PinFacts{
-		Refused: events.Timeline(spec.Atoi(found[1])), Local: m.KnownControl().Timeline(),
+		Refused: refused, Local: m.KnownControl().Timeline(),
 		Follows: o.Upstream != nil, Upstream: m.upstreamTimeline(ctx, o.Upstream),
 	}
 	pin := instance.ChoosePin(ctx, f)

@@ -83,7 +83,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 		return m.startRunning(ctx, ks, o)
 	}
 	if err = m.launch(ctx, o, m.PinBeforeStart(ctx, o)); errors.Is(err, fail.ErrUnavailable) {
-		if pin := m.timelineToPin(ctx, o, err); pin != 0 {
+		if pin := m.timelineToPin(ctx, o); pin != 0 {
 			return m.launch(ctx, o, pin)
 		}
 	}

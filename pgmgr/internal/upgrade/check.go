@@ -268,7 +268,7 @@ func (m *Manager) askPgUpgrade(ctx context.Context, next *instance.Instance, o e
 	defer login.Forget()
 	args := []string{"--check", "--old-port=" + strconv.Itoa(at.Port), "--new-port=" + strconv.Itoa(at.Port%65535+1)}
 	err = m.pgUpgrade(ctx, next, o, instance.Tool{Args: args, Env: login.Env})
-	if err != nil && (at.SocketDir == "" || strings.Contains(err.Error(), "pg_hba.conf entry")) {
+	if err != nil && (at.SocketDir == "" || strings.Contains(err.Error(), spec.HBAConf)) {
 		return fmt.Errorf("%w: the check needs a Unix socket, and a `local` line in pg_hba that lets %s into all databases",
 			err, cfg.Superuser.Username)
 	}
