@@ -184,7 +184,7 @@ func bootstrapKeys() []key {
 			"An existing cluster does not need it. See [backup and restore](../restore.md#create-a-cluster-from-a-backup)."},
 		{
 			path: "bootstrap.initdb", typ: tOptions, fatal: true,
-			doc: "Options of initdb. Not allowed: `pgdata nosync no-sync pwfile sync-only username version`.",
+			doc: "Options of initdb. These are ignored, with a warning: `pgdata nosync no-sync pwfile sync-only username version`.",
 		},
 		{
 			path: "bootstrap.pg_hba",

@@ -46,7 +46,7 @@ func readOptions(t *yamltree.Node) (options []pgmgr.Option, ok bool) {
 	return nil, false
 }
 
-// These options are refused, because the agent must control where a tool reads and writes.
+// These options are ignored, because the agent must control where a tool reads and writes.
 const (
 	refusedInitDB = " pgdata nosync no-sync pwfile sync-only username version help "
 	refusedRewind = " target-pgdata source-pgdata source-server write-recovery-conf dry-run restore-target-wal config-file " +

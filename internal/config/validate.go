@@ -355,12 +355,8 @@ func (v *validator) timings() {
 }
 
 func (v *validator) options() {
-	for _, o := range []struct {
-		path, refused string
-		sev           Severity
-	}{
-		{"bootstrap.initdb", refusedInitDB, Error}, {"postgresql.basebackup", refusedBasebackup, Warning},
-		{"postgresql.rewind", refusedRewind, Warning},
+	for _, o := range []struct{ path, refused string }{
+		{"bootstrap.initdb", refusedInitDB}, {"postgresql.basebackup", refusedBasebackup}, {"postgresql.rewind", refusedRewind},
 	} {
 		all, _ := readOptions(v.root.At(o.path))
 		if slices.ContainsFunc(all, func(o pgmgr.Option) bool { return o.Name == "compress" && !strings.HasPrefix(o.Value, "server") }) {
@@ -368,7 +364,7 @@ func (v *validator) options() {
 				"write compress: server-gzip, which takes PostgreSQL 15")
 		}
 		if _, bad := splitOptions(all, o.refused); len(bad) > 0 {
-			v.add(o.sev, o.path, "holds options that the agent sets itself: "+strings.Join(bad, ", "), "remove them")
+			v.add(Warning, o.path, "holds options that the agent ignores: "+strings.Join(bad, ", "), "remove them")
 		}
 	}
 }
