@@ -72,4 +72,7 @@ func TestFollowingNeedsOnlyTheReplicationLogin(t *testing.T) {
 	if d := b.wantVerdict(a, events.VerdictFollow); d.LocalTimeline != 3 {
 		t.Errorf("divergence %+v", d)
 	}
+	if tl := b.observe().Timeline; tl != 3 {
+		t.Errorf("observed on timeline %d", tl)
+	}
 }

@@ -91,7 +91,16 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 
 // Fill copies the data, and then removes the notes that were kept in case of an interruption.
 func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
-	if err := m.copyByAnyMethod(ctx, cfg, c); err != nil {
+	if c.replace {
+		if err := m.SaveOwnFiles(false); err != nil {
+			m.Log.Warn("cannot keep all of this member's certificates and keys", "err", err)
+		}
+	}
+	err := m.copyByAnyMethod(ctx, cfg, c)
+	if _, marked := m.Marked(); err == nil || !marked && instance.LooksLikeCluster(cfg.DataDir) {
+		m.RestoreOwnFiles()
+	}
+	if err != nil {
 		return err
 	}
 	if err := disk.Remove(instance.WALLinkPath(cfg)); err != nil {

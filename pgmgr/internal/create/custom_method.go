@@ -16,7 +16,7 @@ import (
 // stillEvery is how often the log reports that a method is still running, with its latest output.
 const stillEvery = 5 * time.Minute
 
-// runMethod runs the command to completion, however long that takes, and then kills what it has left running.
+// runMethod runs the command to completion, however long that takes, kills what it has left running, and syncs its files.
 func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env []string) error {
 	lock, err := m.LockMethod(ctx)
 	if err != nil {
@@ -38,6 +38,9 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 	if err != nil {
 		m.Log.Warn("the method failed", "method", method.Name, "err", err, "said", said)
 		return fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
+	}
+	if err := m.SyncVolumes(); err != nil { // or a power failure would leave incomplete data without a marker
+		return fmt.Errorf("method %s: %w", method.Name, err)
 	}
 	m.Log.Info("the method has finished", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said",
 		instance.LastLines(said, 1))

@@ -58,6 +58,20 @@ func (in *Instance) Volumes() (volumes []Volume) {
 	return volumes
 }
 
+// SyncVolumes makes all files of the data directory, its WAL and its tablespaces durable.
+func (in *Instance) SyncVolumes() error {
+	for _, v := range in.Volumes() {
+		dir, err := os.Open(v.Dir)
+		if err == nil {
+			err = errors.Join(unix.Syncfs(int(dir.Fd())), dir.Close())
+		}
+		if err != nil {
+			return fmt.Errorf("sync %s: %w", v.Dir, err)
+		}
+	}
+	return nil
+}
+
 // CompletedWrites returns a value that changes whenever the volume's device completes a write of any process. It never
 // blocks. It is empty if the kernel does not count the writes.
 func (v Volume) CompletedWrites() string { return completedWrites(v.device) }

@@ -169,6 +169,9 @@ func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monito
 	}
 	id, err := m.IdentifyLocal(ctx, cfg)
 	if err != nil {
+		id.Timeline, err = m.TimelineAt(ctx, tl, events.LSN(max(r.Received, r.Replayed)))
+	}
+	if err != nil {
 		m.Log.Debug("the standby's replayed timeline is taken from the control file", "err", err)
 		return tl
 	}

@@ -265,32 +265,13 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	}
 	if !p.answered {
 		p.fromControl(m.Config())
+	} else if !p.writable {
+		if p.timeline, err = m.TimelineAt(ctx, p.timeline, p.lsn); err != nil {
+			return p, err
+		}
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
-	if err != nil || !p.answered || p.writable {
-		return p, fail.Broken(op, err)
-	}
-	return p, m.findTimeline(ctx, &p)
-}
-
-// findTimeline corrects the timeline of a running standby. PostgreSQL reports the position without it. The control file
-// learns of a new timeline only at a restartpoint, a walreceiver may not run, and pg_hba may refuse a local replication
-// login. But a standby has WAL of a newer timeline only if it has switched to it.
-func (m *Manager) findTimeline(ctx context.Context, p *localPosition) error {
-	for _, tl := range slices.Sorted(maps.Keys(p.newerHistories)) {
-		history := p.newerHistories[tl]
-		fork, descends := history.ForkOf(p.timeline)
-		if !descends || max(p.control.CheckpointLSN, p.control.MinRecoveryLSN) > fork || history[len(history)-1].LSN >= p.lsn {
-			continue
-		}
-		if _, err := m.WALRecordAt(ctx, p.control, tl, history[len(history)-1].LSN); err == nil {
-			p.timeline = tl
-		} else if !errors.Is(err, instance.ErrNoRecord) {
-			return err
-		}
-	}
-	maps.DeleteFunc(p.newerHistories, func(tl events.Timeline, _ pgdata.Lineage) bool { return tl <= p.timeline })
-	return nil
+	return p, fail.Broken(op, err)
 }
 
 // fromControl fills in what the control file says of a server that is down. A base backup or a finished rewind is followed

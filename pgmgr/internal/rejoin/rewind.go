@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -149,39 +148,37 @@ func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (ins
 	return instance.Tool{Name: "pg_rewind", Args: args, Env: env, Writes: true}, nil
 }
 
-// rewindForReal runs pg_rewind under the marker. pg_rewind copies the source's configuration files too, so this
-// member's are restored afterwards.
+// rewindForReal runs pg_rewind under the marker, and keeps this member's own files.
 func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstream events.Upstream) error {
 	const op = "rewind"
-	kept, err := m.readConfigFiles()
-	if err != nil {
-		return fail.Unavailable(op, err)
-	}
 	before, marked := m.Marked()
-	if err := m.Mark(instance.VerbRewind); err != nil {
-		return err
+	err := errors.Join(m.SaveOwnFiles(true), m.UnprotectOwnFiles())
+	if err == nil {
+		err = m.Mark(instance.VerbRewind)
+	}
+	if err != nil {
+		m.RestoreOwnFiles()
+		return fail.Unavailable(op, err)
 	}
 	rewind.Reports = op
 	out, err := m.RunCopy(ctx, rewind, upstream)
 	m.ForgetControl()
 	switch {
 	case err != nil && endedBeforeChanges(out) && marked:
+		m.RestoreOwnFiles()
 		return fail.Unavailable(op, errors.Join(err, m.WriteMarker(before)))
 	case err != nil && endedBeforeChanges(out):
+		m.RestoreOwnFiles()
 		return fail.Unavailable(op, errors.Join(err, m.Unmark()))
 	case err != nil && ctx.Err() != nil:
 		return fail.Unknown(op, err)
 	case err != nil:
 		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
 	}
-	for name, content := range kept {
-		if err := disk.WritePrivate(name, content); err != nil {
-			return fail.Unknown(op, err)
-		}
-	}
 	if err := archive.DisownBacklog(m.Config()); err != nil {
 		return fail.Unknown(op, err)
 	}
+	m.RestoreOwnFiles()
 	return m.Unmark()
 }
 
@@ -197,23 +194,6 @@ func (m *Manager) rewound() error {
 		return m.Unmark()
 	}
 	return nil
-}
-
-// readConfigFiles reads this member's own configuration files, and returns them by path.
-func (m *Manager) readConfigFiles() (map[string][]byte, error) {
-	kept := map[string][]byte{}
-	cfg := m.Config()
-	for _, path := range []string{cfg.BaseConf(), cfg.ConfPath(spec.HBAConf), cfg.ConfPath(spec.IdentConf)} {
-		b, err := os.ReadFile(path)
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		kept[path] = b
-	}
-	return kept, nil
 }
 
 // dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may

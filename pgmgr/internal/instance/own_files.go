@@ -1,0 +1,148 @@
+package instance
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// pg_rewind and pg_basebackup replace all files in the data directory with the source's. That includes the certificate,
+// which names a host, and the log, which tells why this member failed. Such files wait in the run directory meanwhile.
+
+func ownFilesDir(c spec.Config) string { return filepath.Join(c.RunDir, "own-files") }
+
+// SaveOwnFiles saves the certificates, keys and logs of a stopped server, and with conf its configuration files too. It saves
+// all that it can, even after an error. It does nothing after an interrupted operation, which may have replaced them.
+func (in *Instance) SaveOwnFiles(conf bool) (err error) {
+	c := in.Config()
+	if k, marked := in.Marked(); marked && k.Verb != VerbRecover {
+		return nil
+	}
+	tree := spec.ReadConfTree(c.ConfFile(), c.DataPath(spec.AutoConf))
+	paths := []string{"server.crt", "server.key"}
+	for _, name := range []string{"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "krb_server_keyfile"} {
+		paths = append(paths, strings.TrimPrefix(tree.Setting(name), "FILE:"))
+	}
+	for _, who := range []spec.Credentials{c.Superuser, c.Replication, c.Rewind} {
+		paths = append(paths, who.SSLCert, who.SSLKey, who.SSLRootCert, who.SSLCRL, who.SSLCRLDir)
+	}
+	if conf {
+		paths = append(paths, c.BaseConf(), c.ConfPath(spec.HBAConf), c.ConfPath(spec.IdentConf), tree.Setting("hba_file"),
+			tree.Setting("ident_file"))
+		paths = append(paths, slices.DeleteFunc(tree.Files, func(path string) bool { return path == c.ConfFile() })...)
+	}
+	for _, path := range paths {
+		err = errors.Join(err, saveOwn(c, path, copyOwn)) // the tool may need them
+	}
+	if err := saveOwn(c, cmp.Or(tree.Setting("log_directory"), "log"), moveOwn); err != nil {
+		in.Log.Warn("cannot keep all of PostgreSQL's log files", "err", err)
+	}
+	return err
+}
+
+// RestoreOwnFiles puts back what SaveOwnFiles has saved. A failure is only logged, because it must not cost the data.
+func (in *Instance) RestoreOwnFiles() {
+	c := in.Config()
+	err := transferTree(ownFilesDir(c), c.Home(), moveOwn)
+	if err == nil {
+		err = os.RemoveAll(ownFilesDir(c))
+	}
+	if err != nil {
+		in.Log.Error("cannot put this member's own files back; move them into the data directory", "from", ownFilesDir(c), "err", err)
+	}
+}
+
+// saveOwn saves a file or directory, if it is in the data directory and holds none of the data.
+func saveOwn(c spec.Config, path string, transfer func(from, to string) error) error {
+	path = filepath.Clean(pgconf.RelativeTo(c.DataDir, path))
+	path = filepath.Join(disk.RealPath(filepath.Dir(path)), filepath.Base(path)) // a link is saved as a link
+	name, inside := strings.CutPrefix(path, c.Home()+"/")
+	if top, _, _ := strings.Cut(name, "/"); !inside || slices.Contains(serverDirs, top) {
+		return nil
+	}
+	return transferTree(path, filepath.Join(ownFilesDir(c), name), transfer)
+}
+
+// transferTree transfers each file and link below from, durably. from need not exist.
+func transferTree(from, to string, transfer func(from, to string) error) error {
+	if _, err := os.Lstat(from); errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	dirs := map[string]bool{}
+	var failed error
+	err := filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
+		if err != nil || !e.Type().IsRegular() && e.Type() != fs.ModeSymlink || strings.HasSuffix(path, partialEnd) {
+			return err
+		}
+		target := to + strings.TrimPrefix(path, from)
+		dirs[filepath.Dir(target)], dirs[filepath.Dir(filepath.Dir(target))] = true, true
+		if err := os.MkdirAll(filepath.Dir(target), 0o700); err != nil {
+			return err
+		}
+		if info, err := os.Lstat(target); err == nil && info.IsDir() {
+			_ = os.RemoveAll(target) // the source's logs, where this member has a link; a failure shows below
+		}
+		failed = cmp.Or(failed, transfer(path, target)) // a large log must not hold up a key
+		return nil
+	})
+	for dir := range dirs {
+		_ = atomicfile.SyncDir(dir) // the data directory's parent may be unreadable
+	}
+	return errors.Join(err, failed)
+}
+
+func moveOwn(from, to string) error {
+	if os.Rename(from, to) == nil {
+		return nil
+	}
+	if err := copyOwn(from, to); err != nil {
+		return err
+	}
+	return os.Remove(from)
+}
+
+// partialEnd marks a copy that is being written.
+const partialEnd = ".regent-partial"
+
+// copyOwn copies a file or link atomically. The copy is writable. It is private if the original is another user's, because
+// PostgreSQL accepts a key that the group can read only from root.
+func copyOwn(from, to string) error {
+	partial := to + partialEnd
+	defer func() { _ = os.Remove(partial) }()
+	target, err := os.Readlink(from)
+	if _ = os.Remove(partial); err == nil {
+		err = os.Symlink(target, partial)
+	} else if err = disk.Room(filepath.Dir(to), disk.Size(from)); err == nil {
+		err = disk.CopyFile(from, partial)
+		if st := (unix.Stat_t{}); err == nil && unix.Stat(from, &st) == nil && int(st.Uid) == os.Geteuid() {
+			err = os.Chmod(partial, os.FileMode(st.Mode).Perm()|0o600)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(partial, to)
+}
+
+// UnprotectOwnFiles replaces the saved files that are read-only, as keys often are, with writable copies. pg_rewind
+// would fail halfway at such a file.
+func (in *Instance) UnprotectOwnFiles() error {
+	c := in.Config()
+	return transferTree(ownFilesDir(c), c.Home(), func(saved, path string) error {
+		if errors.Is(unix.Access(path, unix.W_OK), os.ErrPermission) {
+			return copyOwn(saved, path)
+		}
+		return nil
+	})
+}
