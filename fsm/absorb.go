@@ -150,6 +150,9 @@ func absorbStart(s *State, ev events.AgentStarted) {
 
 func absorbCluster(e *effects, ev events.ClusterObserved) {
 	v := ev.View
+	if ev.Read != 0 {
+		e.heedRemoval(v)
+	}
 	e.confirmPause(v, ev.Read)
 	if older := e.Store.Known && v.Revision < e.Store.View.Revision; older || v.Revision < e.Store.Floor {
 		// A watch never goes back. A read that was sent before the newer view arrived was merely overtaken. A read that was
@@ -160,7 +163,6 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 		}
 		e.Store.Floor = 0
 	}
-	e.Memory.heedRemoval(v)
 	e.noteWrites(e.view(), v)
 	v = e.recalled(v)
 	old := e.leader()

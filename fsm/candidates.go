@@ -96,11 +96,19 @@ func (s *State) race() *succession.Race {
 		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
 		Lasted: s.streamedToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
-		Last: succession.LastCluster{
-			Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed,
-		},
-		Forgotten: s.behind(), Arrived: s.StoreEpoch(), Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
+		Last: s.lastCluster(), Forgotten: s.behind(), Arrived: s.StoreEpoch(),
+		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
 	}
+}
+
+// lastCluster returns what a race may use of the memory. If the data has a new system identifier, as after pg_upgrade,
+// the former members can't have more of its WAL. They are asked, but not waited for.
+func (s *State) lastCluster() succession.LastCluster {
+	m := &s.Memory
+	if m.System.Valid() && s.pg().Data.SystemID.Valid() && !s.remembersData() && s.view().Initialize.Version == 0 {
+		return succession.LastCluster{Departed: slices.Concat(m.Members, m.Departed)}
+	}
+	return succession.LastCluster{Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed}
 }
 
 // handover returns what this leader knows of its successors, with these standbys connected.

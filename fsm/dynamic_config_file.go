@@ -16,7 +16,8 @@ type Cache struct {
 	File events.CacheFile `json:"file,omitzero"`
 	// Restored is set if that file came with a backup, perhaps of another cluster. It doesn't count then (S29).
 	Restored bool `json:"restored,omitempty"`
-	// Deleted is set if somebody deleted the file while the agent was stopped, until the store has been read.
+	// Deleted is set if somebody deleted the file or replaced the data while the agent was stopped, until the store has
+	// been read.
 	Deleted bool `json:"deleted,omitempty"`
 	// Config is the file's content. It counts until the store has shown a configuration under a leader.
 	Config json.RawMessage `json:"config,omitempty"`
@@ -31,27 +32,47 @@ func (m *Memory) readCache(found *events.ConfigCache) {
 	if known.System != file.System {
 		m.Cache.Config = nil
 	}
-	// A clone, a rewind or an upgrade brings another member's file, or none. A release that never wrote the file leaves
-	// Patroni's, or none.
-	sameData := known.Sum != "" && known.System == file.System && known.Data == file.Data
+	// No file is known after the agent's own clone or rewind, nor after a release that never wrote one.
+	sameCluster := known.Sum != "" && known.System == file.System
+	sameData := sameCluster && known.Data == file.Data
 	remembered := m.System == file.System && m.Config != nil
 	switch {
 	case m.Cache.Restored:
 	case sameData && known.Sum != file.Sum: // it was edited or deleted, or Patroni has run here since
 		m.Config, m.Kind, m.Cache.Deleted = found.Config, "", file.Sum == ""
 		m.takeCache(found.Config)
+	case sameCluster && !sameData && remembered: // an operator has restored a backup, and recovered it
+		m.Cache.Deleted, m.Cache.Config = true, found.Config
 	case !remembered && found.Config != nil:
 		m.takeCache(found.Config)
 	}
 }
 
-// heedRemoval forgets the cluster if both its keys and the file were deleted. That is how runbooks start over, and no
-// loss of the store.
-func (m *Memory) heedRemoval(v events.ClusterView) {
-	if m.Cache.Deleted && v.Initialize.Version == 0 {
+// startsOver reports whether the cluster's keys were deleted as well as the file or the data. That is how runbooks start
+// over, and no loss of the store. Another member may have begun the new cluster already, with a lower term (S64).
+func (s *State) startsOver(v events.ClusterView) bool {
+	begun := s.Memory.aheadOf(v) && v.Leader.Locked() && v.Leader.Name != s.Self
+	return s.Memory.Cache.Deleted && (v.Initialize.Version == 0 || begun)
+}
+
+// heedRemoval forgets the cluster then. It needs a linearizable view, because the embedded store's first one may be
+// empty or stale.
+func (s *State) heedRemoval(v events.ClusterView) {
+	switch m := &s.Memory; {
+	case s.startsOver(v):
 		*m = Memory{Cache: m.Cache}
+		m.takeCache(m.Cache.Config)
+	case m.Cache.Deleted && m.Config != nil: // the cluster goes on, so a backup's file doesn't count
+		m.Cache.Config = nil
 	}
-	m.Cache.Deleted = false
+	s.Memory.Cache.Deleted = false
+}
+
+// noteOwnCopy keeps the next run from taking this agent's clone or rewind for an operator's restore.
+func (s *State) noteOwnCopy() {
+	if s.doing(Clone{}) || s.doing(Rewind{}) {
+		s.Memory.Cache.File.Sum = ""
+	}
 }
 
 func (m *Memory) noteCached(d events.DataDir) {

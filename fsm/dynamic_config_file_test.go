@@ -36,13 +36,18 @@ func startedWithCache(changes ...cacheCase) *State {
 
 func cacheChanged(_ *State, e *events.AgentStarted)   { e.Cache.File.Sum = "another" }
 func cacheMissing(_ *State, e *events.AgentStarted)   { e.Cache.File.Sum, e.Cache.Config = "", nil }
+func cacheRecovered(_ *State, e *events.AgentStarted) { e.Cache.File.Data = "" }
 func cacheNoJournal(s *State, _ *events.AgentStarted) { *s = State{} }
 
 func TestWhichConfigurationCountsInAnEmptyStore(t *testing.T) {
 	released := func(s *State, _ *events.AgentStarted) { s.Memory.Cache = Cache{} }
 	newScope := func(_ *State, e *events.AgentStarted) { e.Scope = "new" }
 	unread := func(_ *State, e *events.AgentStarted) { e.Cache = nil }
-	copied := func(_ *State, e *events.AgentStarted) { e.Cache.File.Data = "copy" }
+	copied := func(s *State, e *events.AgentStarted) {
+		trioDoing(Rewind{})(s)
+		*s, _ = New().Step(*s, events.Entry{Event: events.Tick{}})
+		e.Cache.File.Data = "copy"
+	}
 	foreign := func(_ *State, e *events.AgentStarted) { e.Cache.File.System = otherSystemID }
 	restored := func(_ *State, e *events.AgentStarted) { e.Cache.Restored = true }
 	absent := func(s *State, _ *events.AgentStarted) { s.Memory.Cache.File.Sum = "" }
@@ -68,6 +73,8 @@ func TestWhichConfigurationCountsInAnEmptyStore(t *testing.T) {
 		"it was deleted, and the scope is new":         {[]cacheCase{cacheMissing, newScope}, ""},
 		"it was kept, and the scope is new":            {[]cacheCase{newScope}, inCache},
 		"it was deleted, and put back":                 {[]cacheCase{again(cacheMissing)}, inCache},
+		"a backup was recovered by hand":               {[]cacheCase{cacheRecovered, cacheChanged}, inCache},
+		"the same, and its file was deleted":           {[]cacheCase{cacheRecovered, cacheMissing}, ""},
 		"it is damaged":                                {[]cacheCase{unread}, inJournal},
 		"an older release never wrote it":              {[]cacheCase{released, cacheMissing}, inJournal},
 		"an older release left Patroni's":              {[]cacheCase{released}, inJournal},
@@ -76,7 +83,7 @@ func TestWhichConfigurationCountsInAnEmptyStore(t *testing.T) {
 		"a copy or a rewind brought none":              {[]cacheCase{copied, cacheMissing}, inJournal},
 		"the data is another cluster's, with its file": {[]cacheCase{foreign, cacheChanged}, inCache},
 		"it came with a restored backup":               {[]cacheCase{cacheNoJournal, restored}, ""},
-		"the same, after the recovery":                 {[]cacheCase{again(cacheNoJournal, restored), copied}, ""},
+		"the same, after the recovery":                 {[]cacheCase{again(cacheNoJournal, restored), cacheRecovered}, ""},
 	} {
 		if got := startedWithCache(c.changes...).Recall(events.ClusterView{}); string(got) != c.want {
 			t.Errorf("%s: %q counts, want %q", name, got, c.want)
@@ -85,20 +92,32 @@ func TestWhichConfigurationCountsInAnEmptyStore(t *testing.T) {
 }
 
 func TestAClusterWhoseKeysAndFileWereDeletedIsForgotten(t *testing.T) {
-	knows := func(s *State, _ *events.AgentStarted) { s.Memory.Members = []events.Member{raceMember("a")} }
-	keys := events.ClusterView{Initialize: events.Initialize{Version: 1, SystemID: testSystemID}}
+	knows := func(s *State, _ *events.AgentStarted) {
+		s.Memory.Term, s.Memory.Members = 7, []events.Member{raceMember("a")}
+	}
+	older := events.ClusterView{Initialize: events.Initialize{Version: 1, SystemID: testSystemID}}
+	keys, begun := older, older
+	keys.Term.Number, begun.Leader = 7, events.Leader{Name: "a", Version: 2}
 	for name, c := range map[string]struct {
 		change    cacheCase
 		views     []events.ClusterView
 		forgotten bool
 	}{
-		"both were deleted":       {cacheMissing, []events.ClusterView{{}}, true},
-		"the file was edited":     {cacheChanged, []events.ClusterView{{}}, false},
-		"the keys are lost later": {cacheMissing, []events.ClusterView{keys, {}}, false},
+		"both were deleted":                                  {cacheMissing, []events.ClusterView{{}}, true},
+		"the file was edited":                                {cacheChanged, []events.ClusterView{{}}, false},
+		"the data was restored, and the keys deleted":        {cacheRecovered, []events.ClusterView{{}}, true},
+		"the same, and another member leads already":         {cacheRecovered, []events.ClusterView{begun}, true},
+		"the data was restored, and the keys are lost later": {cacheRecovered, []events.ClusterView{keys, {}}, false},
+		"the store is a backup":                              {cacheMissing, []events.ClusterView{older}, false},
+		"the keys are lost later":                            {cacheMissing, []events.ClusterView{keys, {}}, false},
 	} {
 		s := *startedWithCache(knows, c.change)
+		s, _ = New().Step(s, events.Entry{Event: events.ClusterObserved{}}) // the embedded store's own copy, before it has caught up
 		for _, v := range c.views {
-			s, _ = New().Step(s, events.Entry{Event: events.ClusterObserved{View: v}})
+			s, _ = New().Step(s, events.Entry{Event: events.ClusterObserved{View: v, Read: 1}})
+		}
+		if !c.forgotten && s.Memory.Cache.File.Data == "" && string(s.Recall(s.view())) != inJournal {
+			t.Errorf("%s: the backup's configuration counts", name)
 		}
 		if s.behind() == c.forgotten || len(s.Peers()) == 0 != c.forgotten {
 			t.Errorf("%s: the store counts as behind: %t, and its peers are %v", name, s.behind(), s.Peers())

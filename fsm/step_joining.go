@@ -119,6 +119,8 @@ func claimable(s *State) (bool, string) {
 		return false, "a leader exists"
 	case v.Initialize.Version != 0:
 		return false, "the cluster exists, or is being created"
+	case s.memberWithData() != "":
+		return false, "the DCS has no cluster, but " + string(s.memberWithData()) + " has data; to create an empty cluster, stop its agent"
 	case len(s.Memory.Members) > 0 && s.freeFor() < s.situation().ComebackWait():
 		return false, "the DCS has no cluster, but this member remembers one: a member with its data may lead first"
 	case !s.Settings.MayBootstrap:
@@ -134,6 +136,16 @@ func claimable(s *State) (bool, string) {
 	default:
 		return true, "no cluster exists in the DCS, and there is no data here"
 	}
+}
+
+// memberWithData returns another member whose key shows a data directory that is not empty, or "".
+func (s *State) memberWithData() events.NodeName {
+	for _, m := range s.view().Members {
+		if m.Name != s.Self && m.Role != "" && m.Role != "uninitialized" {
+			return m.Name
+		}
+	}
+	return ""
 }
 
 // deadClaim reports whether the initialize key is an empty claim whose writer is gone for good (S17).

@@ -119,7 +119,7 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	}
 	m := &s.Memory
 	deleted := v.Config.Version == 0 && v.Leader.Name == s.Self // until it is written back
-	if !s.remembersData() || v.Config.Broken != 0 || !m.outdates(v) && !deleted || bytes.Equal(m.Config, v.Config.Raw) {
+	if !s.remembersData() || s.startsOver(v) || v.Config.Broken != 0 || !m.outdates(v) && !deleted || bytes.Equal(m.Config, v.Config.Raw) {
 		return nil
 	}
 	return m.Config
@@ -137,7 +137,7 @@ func (s *State) recalled(v events.ClusterView) events.ClusterView {
 	if ahead && v.Initialize.Version != 0 || predatesMark(v) {
 		v.Failover = events.FailoverRequest{Version: v.Failover.Version}
 	}
-	return v
+	return s.withoutFormerData(v)
 }
 
 // predatesMark reports whether the store is marked as behind, and its failover key was written before that.

@@ -14,6 +14,20 @@ func (s *State) foreign() bool {
 	return mine.Valid() && theirs.Valid() && mine != theirs
 }
 
+// withoutFormerData returns the view without what it records of the members' former data, if an operator has deleted the
+// initialize key to begin with other data, as after pg_upgrade. The names in the sync key still bind, because the data
+// may have been made from a member that lacked commits (S64).
+func (s *State) withoutFormerData(v events.ClusterView) events.ClusterView {
+	if v.Initialize.Version != 0 || !s.pg().Data.SystemID.Valid() || s.remembersData() {
+		return v
+	}
+	v.Sync.Data, v.Status.SyncData, v.History.Lines = nil, nil, nil
+	if v.Term.Version != 0 { // otherwise the store was emptied, and the last leader has published its final LSN since
+		v.Status.Final = nil
+	}
+	return v
+}
+
 // withinCluster returns a peer's answer without what it says of another cluster's data, whose positions and terms
 // compare with nothing here. A running primary still counts.
 func (s *State) withinCluster(p events.Peer) events.Peer {
@@ -78,14 +92,17 @@ func displacedRule() rule {
 	}
 }
 
-// overtakenRule ends a bootstrap before its server has run, if a member with data has written its cluster back. What
-// the bootstrap has left is replaced by a copy.
+// overtakenRule ends a bootstrap before its server has run, if a member with data has registered or has written its
+// cluster back. What the bootstrap has left is replaced by a copy.
 func overtakenRule() rule {
 	return rule{
 		id: "overtaken", trigger: ClusterFound,
 		when: func(s *State) (bool, string) {
 			i := s.view().Initialize
 			unstarted := (s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire) && empty(s) && !s.pg().Running
+			if n := s.memberWithData(); unstarted && n != "" && !i.SystemID.Valid() && s.unlocked() {
+				return true, string(n) + " has registered, and has data"
+			}
 			return reasonFor(unstarted && i.SystemID.Valid() && i.Version > s.Boots.Claim,
 				"the DCS had lost the cluster "+string(i.SystemID)+", and a member with its data has written it back",
 				"no other cluster has replaced the claim")

@@ -41,7 +41,7 @@ func Table() []Edge {
 		{BootstrapFailed, []Phase{Bootstrapping}, Stopping,
 			"Creating the cluster failed; the claim is withdrawn and the agent ends with the reason."},
 		{ClusterFound, []Phase{Bootstrapping}, Joining,
-			"The DCS had only lost the cluster, and a member with its data has written it back."},
+			"The DCS had only lost the cluster, and a member with data has registered or written it back."},
 		{Cloned, []Phase{Cloning}, Starting,
 			"The copy is complete."},
 		{CloneFailed, []Phase{Cloning}, Joining,

@@ -17,6 +17,7 @@ func upkeep(e *effects) {
 	if e.Phase == Stopped {
 		return
 	}
+	e.noteOwnCopy()
 	e.keepMemory()
 	e.keepTerm()
 	if e.Now >= e.NextTick {
