@@ -124,6 +124,10 @@ func rejoiningRules() []rule {
 		do:     func(e *effects) { e.rereadLock() },
 		status: says("starting as a secondary"),
 	}, resumeRule(), seedRule(), {
+		id: "restore", trigger: CloneNeeded, only: empty, when: (*State).restorable,
+		do:     func(e *effects) { e.beginRestore() },
+		status: cloneStatus,
+	}, {
 		id: "start-alone", trigger: StandbyStartNeeded,
 		when: func(s *State) (bool, string) {
 			switch {
@@ -346,7 +350,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 			switch e.verdict() {
 			case events.VerdictWait:
 				if !e.awaitsCheckpoint() {
-					e.Rejoin.holdUntil(e.Now.Add(200 * time.Millisecond))
+					e.Rejoin.holdUntil(e.Now.Add(e.pollPause(200*time.Millisecond, e.Since)))
 					e.Rejoin.explain(e.Rejoin.Verdict.Why)
 				}
 			case events.VerdictFollow:
@@ -376,7 +380,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 		}
 	case Follow{}.Kind():
 		if !done && e.Phase == Following {
-			e.Rejoin.holdUntil(e.Now.Add(backoff(1)))
+			e.Rejoin.holdUntil(e.Now.Add(e.pollPause(backoff(1), max(e.Since, e.Store.LeaderSince))))
 			if ev.Result.Divergence != nil {
 				e.Postgres.Wrote, e.Postgres.Judged = true, 0
 			}
@@ -406,6 +410,11 @@ func (e *effects) startFailed(result events.Result) {
 // backoff grows with the number of failures, up to a minute.
 func backoff(failures int) time.Duration {
 	return min(500*time.Millisecond<<min(max(failures-1, 0), 7), time.Minute)
+}
+
+// pollPause is the pause between attempts that each cost a login. It grows with the length of the wait, up to loop_wait.
+func (s *State) pollPause(least time.Duration, since events.Instant) time.Duration {
+	return max(least, min(s.Now.Sub(since)/20, s.Settings.LoopWait))
 }
 
 // sameLeadership reports whether the last comparison was with the current leader, since it last took the leader lock.

@@ -200,9 +200,10 @@ func TestAComparisonWithoutAVerdictIsRepeated(t *testing.T) {
 func TestOnlyAFailedChangeOfUpstreamDelaysTheNext(t *testing.T) {
 	failed := trioOutcome(Follow{}, events.Unavailable, events.Result{})
 	trioCases[time.Duration]{
-		"it failed":           {failed, 500 * time.Millisecond},
-		"it succeeded":        {trioOutcome(Follow{}, events.Done, events.Result{}), 0},
-		"it failed in a race": {func(s *State) { trioRacing(s); failed(s) }, 0},
+		"it failed":                     {func(s *State) { s.Store.LeaderSince = s.Now; failed(s) }, 500 * time.Millisecond},
+		"it still fails after a minute": {failed, 3 * time.Second},
+		"it succeeded":                  {trioOutcome(Follow{}, events.Done, events.Result{}), 0},
+		"it failed in a race":           {func(s *State) { trioRacing(s); failed(s) }, 0},
 	}.check(t, trioReplica, func(s *State) time.Duration { return max(s.Rejoin.NotBefore.Sub(s.Now), 0) })
 }
 
@@ -305,4 +306,13 @@ func TestWALThatOnlyACascadingReplicaLacksCondemnsNoData(t *testing.T) {
 		"it was started alone":        {fails(events.Result{Stalled: true}, cascades, trioVoted), 1},
 		"it failed for another cause": {fails(events.Result{}, cascades), 0},
 	}.check(t, trioWith(trioRejoining, trioStopped), func(s *State) int { return s.Rejoin.Stalls })
+}
+
+func TestALongWaitIsPolledLessOften(t *testing.T) {
+	for waited, want := range map[time.Duration]time.Duration{0: time.Second, time.Minute: 3 * time.Second, time.Hour: 10 * time.Second} {
+		s := &State{Now: events.Instant(waited), Settings: events.Settings{LoopWait: 10 * time.Second}}
+		if got := s.pollPause(time.Second, 0); got != want {
+			t.Errorf("after %s the pause is %s, want %s", waited, got, want)
+		}
+	}
 }

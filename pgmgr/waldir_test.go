@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,6 +39,8 @@ func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.must("write a history file", os.WriteFile(filepath.Join(wal, pgdata.HistoryFile(2)), nil, 0o600))
 	b.must("set it aside", server.SetAsideHistory(cfg, 2))
+	b.must("leave what a former primary's agent leaves",
+		errors.Join(os.Mkdir(wal+"/unarchived", 0o700), os.WriteFile(wal+"/xlogtemp.K7Q", nil, 0o600)))
 	b.must("clone again", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
 	b.emptyByHand()
 	photos := filepath.Join(wal, "photos.tar")

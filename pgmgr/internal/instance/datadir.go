@@ -163,9 +163,9 @@ func (in *Instance) ForgetControl() {
 }
 
 // walName matches what PostgreSQL puts into its WAL directory, also when it is killed, and
-// the history files that SetAsideHistory renames.
+// the agent's own: renamed history files, temporary files, and the directory of WAL that it has to archive.
 const walName = `^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history(\.tmp|\.set-aside-\d+)?|` +
-	`archive_status|summaries|xlogtemp\.\d+|RECOVERYXLOG|RECOVERYHISTORY)$`
+	`archive_status|summaries|unarchived|xlogtemp\.\w+|RECOVERYXLOG|RECOVERYHISTORY)$`
 
 // wipeWAL empties the directory that pg_wal links to, if the options of initdb or pg_basebackup name it. Any other
 // target is left alone: in a data directory that was copied by hand, the link points to the original's WAL.
