@@ -76,3 +76,29 @@ func TestFollowingNeedsOnlyTheReplicationLogin(t *testing.T) {
 		t.Errorf("observed on timeline %d", tl)
 	}
 }
+
+func TestAStandbysRetriesCanBeSlowedAndResumed(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.must("start", a.Start(a.ctx(), StartOptions{Standby: true}))
+	for _, slow := range []bool{true, true, false} {
+		a.must("set the pace", a.SlowRetries(slow))
+		if got := a.settingIn(a.config().DataDir, spec.GUCRetryInterval); (got == "5000") != slow {
+			t.Errorf("slow: %t, and the interval is %s ms", slow, got)
+		}
+	}
+}
+
+func TestAColdCopyFollowsAfterASwitchover(t *testing.T) {
+	t.Parallel()
+	a, cold, used := newNode(t, "a").startPrimary(), newNode(t, "cold"), newNode(t, "used").startPrimary()
+	used.insert(1)
+	used.stop()
+	a.insert(10000)
+	a.stop()
+	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	a.promote()
+	used.wantVerdict(a.checkpointed(), events.VerdictRewind)
+	cold.wantVerdict(a, events.VerdictFollow)
+	cold.rejoin(a)
+}

@@ -84,6 +84,9 @@ func (m *Manager) CatchUp(ctx context.Context) { m.server.CatchUp(ctx) }
 // PollsSlowly reports whether a standby waits PostgreSQL's default wal_retrieve_retry_interval before it retries its upstream.
 func (m *Manager) PollsSlowly() bool { return m.server.PollsSlowly() }
 
+// SlowRetries suspends the agent's short wal_retrieve_retry_interval on a running standby, or resumes it.
+func (m *Manager) SlowRetries(slow bool) error { return m.conffile.SlowRetries(slow) }
+
 // RetryUpstream has a standby that waits for wal_retrieve_retry_interval try its archive and its upstream now.
 func (m *Manager) RetryUpstream() { m.server.RetryUpstream() }
 

@@ -183,9 +183,22 @@ func (a *Agent) finishArchiving(ctx context.Context) {
 // firstRetry is how soon a standby first retries after its upstream has changed. Each later pause is 50% longer.
 const firstRetry = 100 * time.Millisecond
 
-// hurryStandby compensates for the long wal_retrieve_retry_interval of a standby that has a restore_command. For a
-// short time after streaming ends or the leader changes, it wakes the standby to retry its upstream. After that it
-// stops, so that the archive isn't polled constantly.
+// slowAfter is how long a standby retries its upstream at the agent's short interval. Each retry is a login, and adds lines to
+// both servers' logs.
+const slowAfter = 30 * time.Second
+
+// slowRetries has the interval changed between two operations, because those write the same file.
+func (a *Agent) slowRetries(slow bool) {
+	a.lane.enqueue(operation{yields: true, run: func(context.Context) {
+		if err := a.opt.Postgres.SlowRetries(slow); err != nil {
+			a.log.Warn("cannot change how often the standby retries its upstream", "err", err)
+		}
+	}})
+}
+
+// hurryStandby paces a standby that gets no stream. It has PostgreSQL's long wal_retrieve_retry_interval after slowAfter,
+// or always if it has a restore_command. To make up for that, it is woken for a short time after streaming ends or the
+// leader changes.
 func (a *Agent) hurryStandby(ctx context.Context) {
 	type situation struct {
 		seeks                 bool
@@ -195,6 +208,9 @@ func (a *Agent) hurryStandby(ctx context.Context) {
 	}
 	var last situation
 	var wait time.Duration
+	var slowed bool
+	lasting := time.NewTicker(slowAfter)
+	defer lasting.Stop()
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -207,7 +223,11 @@ func (a *Agent) hurryStandby(ctx context.Context) {
 			(!s.Postgres.Lasts || p.Upstream != now.upstream || p.Timeline < leader.Timeline)
 		if now != last {
 			last, wait = now, firstRetry
-			if timer.Stop(); now.seeks && a.opt.Postgres.PollsSlowly() {
+			if lasting.Reset(slowAfter); slowed && !now.seeks {
+				slowed = false
+				a.slowRetries(false)
+			}
+			if timer.Stop(); now.seeks && (slowed || a.opt.Postgres.PollsSlowly()) {
 				timer.Reset(wait)
 			}
 		}
@@ -215,6 +235,11 @@ func (a *Agent) hurryStandby(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-changed:
+		case <-lasting.C:
+			if now.seeks && s.Op == nil { // repeated, because a reload undoes it
+				slowed = true
+				a.slowRetries(true)
+			}
 		case <-timer.C:
 			a.opt.Postgres.RetryUpstream()
 			if wait += wait / 2; wait < 3*time.Second {

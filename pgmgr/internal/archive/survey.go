@@ -98,7 +98,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	// While an operation holds the lock to save the backlog, the files are still counted.
 	stuck := m.ArchiveReport().Failing
 	if m.archive.mu.TryLock() {
-		if peers.Ready {
+		if peers.Ready && m.Hidden() == nil {
 			err = m.surveyServer(ctx, cfg, peers)
 		} else {
 			m.archive.watch.failing = ""

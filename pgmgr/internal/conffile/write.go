@@ -52,6 +52,9 @@ func (m *Manager) WriteFiles(
 	ctx context.Context, role spec.Role, upstream *events.Upstream, held HeldNames, signal bool,
 ) (changed bool, err error) {
 	const op = "write configuration"
+	if err := m.Hidden(); err != nil {
+		return false, fail.Refused(op, err)
+	}
 	given, _ := m.Counts()
 	all := m.ConfigFor(upstream)
 	cfg := all.OfRole(role)
@@ -159,6 +162,9 @@ func (m *Manager) generateConf(
 	delete(params, ApplyDelay) // it belongs to the recovery section
 	if held.On {
 		delete(params, spec.GUCSyncNames)
+	}
+	if role == spec.RolePrimary && ownRetryInterval(cfg) {
+		delete(params, spec.GUCRetryInterval) // a failing subscription would log in at its publisher ten times a second
 	}
 	m.dropLocations(cfg)
 	m.addLocations(cfg, params)

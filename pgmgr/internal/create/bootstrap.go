@@ -114,7 +114,9 @@ func (m *Manager) mayFill(op string, replace bool) (empty bool, err error) {
 // fails or is interrupted, the marker stays and the next call wipes. Files that pg_basebackup or initdb did not write
 // are kept, because they may be the cause of the failure.
 func (m *Manager) discard(ctx context.Context, op string, cause error) error {
-	if k, _ := m.Marked(); k.Unread != "" || k.Foreign && (k.Verb == instance.VerbClone || k.Verb == instance.VerbBootstrap) {
+	if k, marked := m.Marked(); !marked {
+		m.Log.Warn("the data directory is left as it is, because the marker is gone; a volume may have been mounted over both")
+	} else if k.Unread != "" || k.Foreign && (k.Verb == instance.VerbClone || k.Verb == instance.VerbBootstrap) {
 		m.Log.Warn("the data directory is left as it is after a failure", "reason", k.Describe())
 	} else if ctx.Err() == nil {
 		if err := m.Wipe(ctx, op); err != nil {

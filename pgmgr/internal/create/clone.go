@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -136,7 +138,7 @@ func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Ups
 	if err != nil {
 		return err
 	}
-	args := []string{"--pgdata=" + cfg.DataDir, "-X", "stream", "--no-password", "--dbname=" + login.Conninfo}
+	args := []string{"-X", "stream", "--no-password", "--dbname=" + login.Conninfo}
 	if !slices.ContainsFunc(cfg.Basebackup, func(o spec.Option) bool { return o.Name == "checkpoint" }) {
 		args = append(args, "--checkpoint=fast")
 	}
@@ -164,8 +166,31 @@ func (m *Manager) basebackup(ctx context.Context, cfg spec.Config, up events.Ups
 	if !slices.Contains(args, "--no-estimate-size") {
 		args = append(args, "--progress")
 	}
-	_, err = m.Rejoin.RunCopy(ctx, instance.Tool{Name: "pg_basebackup", Args: args, Env: login.Env, Writes: true, Reports: "clone"}, up)
-	return err
+	return m.copyInPlace(ctx, instance.Tool{Name: "pg_basebackup", Args: args, Env: login.Env, Writes: true, Reports: "clone"}, up)
+}
+
+// copyInPlace runs pg_basebackup in the data directory, and gives it no path to it. It would otherwise overwrite a volume
+// that is mounted there during the copy, and empty it after a failure.
+func (m *Manager) copyInPlace(ctx context.Context, t instance.Tool, up events.Upstream) error {
+	t.Dir, t.Args = m.Config().DataDir, append(t.Args, "--pgdata=.")
+	existed := disk.Exists(t.Dir)
+	if err := errors.Join(os.MkdirAll(filepath.Dir(filepath.Clean(t.Dir)), 0o750), os.MkdirAll(t.Dir, 0o700)); err != nil {
+		return err
+	}
+	before, err := os.Stat(t.Dir)
+	if err != nil {
+		return err
+	}
+	if _, err := m.Rejoin.RunCopy(ctx, t, up); err != nil {
+		return err
+	}
+	if after, err := os.Stat(t.Dir); err != nil || !os.SameFile(before, after) {
+		return fmt.Errorf("%s was mounted over or replaced during the copy", t.Dir)
+	}
+	if base, err := os.Stat(filepath.Join(t.Dir, "base")); err == nil && !existed {
+		return os.Chmod(t.Dir, base.Mode().Perm()&0o750) // the source may allow group access
+	}
+	return nil
 }
 
 // Seed fills an empty data directory from the remote, with the standby cluster's methods. If the remote has no address

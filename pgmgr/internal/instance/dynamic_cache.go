@@ -110,7 +110,7 @@ func (in *Instance) WriteCache(data events.DataID, text []byte) error {
 	if err != nil {
 		return fail.Unavailable(op, err)
 	}
-	if _, marked := in.Marked(); marked || id == "" || id != data {
+	if _, marked := in.Marked(); marked || id == "" || id != data || in.Hidden() != nil {
 		return fail.Refused(op, errors.New("the data is being replaced"))
 	}
 	dir, err := os.Stat(cfg.DataDir)

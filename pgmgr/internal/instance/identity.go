@@ -40,12 +40,13 @@ func IdentityPath(c spec.Config) string { return filepath.Join(c.DataDir, "pg_wa
 // that has not been recovered yet has none.
 func (in *Instance) Identify(d events.DataDir, pid int) events.DataID {
 	cfg, known := in.Config(), &in.served
+	in.observedPID.Store(int64(pid))
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	if pid == 0 || pid != known.pid {
 		known.pid, known.id = pid, ""
 	}
-	if d.Content != events.DataCluster || d.Restored && pid == 0 {
+	if d.Content != events.DataCluster || d.Restored && pid == 0 || hiddenFrom(cfg, pid) {
 		return known.id
 	}
 	id, err := ReadIdentity(cfg)

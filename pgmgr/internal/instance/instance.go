@@ -58,6 +58,8 @@ type Instance struct {
 	// methodRunning is true while a custom method runs. Any server in the data directory then belongs to that method.
 	methodRunning atomic.Bool
 	standbyLeader atomic.Bool
+	// observedPID is the postmaster of the last observation, or 0.
+	observedPID atomic.Int64
 	// keeperSlow is set while the keeper doesn't answer in time.
 	keeperSlow atomic.Bool
 

@@ -44,6 +44,9 @@ func (in *Instance) isPushing() bool {
 
 // EnterDataDir returns the lock under which commands may run in the data directory. The caller closes it.
 func (in *Instance) EnterDataDir(cfg spec.Config) (*os.File, error) {
+	if err := in.Hidden(); err != nil {
+		return nil, errors.Join(ErrNoDataDir, err)
+	}
 	lock, err := os.OpenFile(filepath.Join(cfg.RunDir, commandLock), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,7 @@ type Tool struct {
 	Args  []string
 	Env   []string // added to its environment
 	Stdin io.Reader
+	Dir   string // its working directory, if that is not the run directory
 	// Writes is true if the tool changes the data directory. Such tools hold the work lock, so one that a killed agent
 	// left running is found and killed before the next one starts.
 	Writes bool
@@ -94,7 +96,7 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	cfg := in.Config()
 	out := &Tail{Max: OutputKept}
 	cmd := exec.CommandContext(ctx, cfg.Tool(t.Name), withoutWorkers(t.Name, session.SingleUserArgs(cfg, t.Args))...)
-	cmd.Dir = cfg.RunDir
+	cmd.Dir = cmp.Or(t.Dir, cfg.RunDir)
 	cmd.Env = t.environment(options)
 	cmd.Stdin, cmd.Stdout = t.Stdin, io.Writer(out)
 	if t.Log != nil {

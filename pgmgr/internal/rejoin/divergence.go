@@ -146,7 +146,7 @@ func (m *Manager) divergence(
 	}
 	if why == "" && local.timeline < up.Timeline {
 		fork, _ := up.Lineage.ForkOf(local.timeline)
-		beyond, err := m.reachesBeyond(ctx, local, fork)
+		beyond, err := m.reachesBeyond(ctx, local, fork, upstream)
 		if err != nil {
 			return "", err
 		}
@@ -191,7 +191,7 @@ func lineageConflict(cfg spec.Config, local localPosition, up instance.UpstreamP
 // reachesBeyond describes the local WAL beyond the fork, or returns "" if there is none. The control file gives only a
 // lower bound. The pg_wal of a standby or a crashed primary may hold more, which the next start would replay. A valid
 // record at the fork proves that it does.
-func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork events.LSN) (string, error) {
+func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork events.LSN, upstream events.Upstream) (string, error) {
 	if local.lsn > fork {
 		return fmt.Sprintf("this member is at %s", local.lsn), nil
 	}
@@ -206,12 +206,15 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 		return "", nil
 	}
 	// A primary that shut down cleanly has all the WAL that any member received on its timeline. So the fork must be
-	// exactly at its end.
+	// exactly at its end, unless this is a cold copy of a primary that went on.
 	end, _, err := m.ShutdownLSN(ctx)
 	if err != nil {
 		return "", err
 	}
-	if end != fork {
+	if end < fork {
+		return m.compareSameTimeline(ctx, local, upstream)
+	}
+	if end > fork {
 		return fmt.Sprintf("the local timeline ended at %s", end), nil
 	}
 	return "", nil
@@ -249,6 +252,9 @@ func (m *Manager) remedy(
 // localPosition reads the local position from the server if it answers, and otherwise from the files.
 func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 	const op = "find the local position"
+	if err := m.Hidden(); err != nil {
+		return localPosition{}, fail.Unavailable(op, err)
+	}
 	m.SetOwnLabelAside()
 	c, err := m.Control(ctx)
 	if err != nil {

@@ -69,7 +69,7 @@ func (m *Manager) RunCopy(ctx context.Context, t instance.Tool, source events.Up
 	cfg := m.Config()
 	last, since := "", time.Now()
 	_, err = watched(ctx, func(ctx context.Context) error {
-		now, busy := toolActivity(cfg, t.Name)
+		now, busy := toolActivity(cfg, t)
 		if busy || now != last {
 			last, since = now, time.Now()
 		}
@@ -98,10 +98,10 @@ func (m *Manager) answers(ctx context.Context, up events.Upstream) bool {
 // toolActivity returns a value that changes when the running tool reads, writes or computes. busy is true if the tool
 // waits for the local disk or for a child, or if its state is unknown. Its children's activity does not count, because
 // WAL keeps streaming while a copy is stalled.
-func toolActivity(c spec.Config, name string) (activity string, busy bool) {
-	for _, pid := range pgproc.WorkingIn(c.RunDir) {
+func toolActivity(c spec.Config, t instance.Tool) (activity string, busy bool) {
+	for _, pid := range pgproc.WorkingIn(cmp.Or(t.Dir, c.RunDir)) {
 		st := pgproc.StatOf(pid)
-		if st.Parent != os.Getpid() || !strings.Contains(pgproc.TitleOf(pid), filepath.Base(c.Tool(name))) {
+		if st.Parent != os.Getpid() || !strings.Contains(pgproc.TitleOf(pid), filepath.Base(c.Tool(t.Name))) {
 			continue
 		}
 		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))

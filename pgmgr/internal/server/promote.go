@@ -53,6 +53,9 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	if !ks.Alive || ks.PID == 0 {
 		return 0, fail.Refused(op, errors.New("no server is running"))
 	}
+	if err := m.Hidden(); err != nil {
+		return 0, fail.Refused(op, err)
+	}
 	if names != nil {
 		if err := m.holdBefore(ctx, op, *names); err != nil {
 			return 0, err

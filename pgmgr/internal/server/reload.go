@@ -46,6 +46,9 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 // write, so that file proves the role. It is never written here, because the server may be removing it at this moment.
 func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 	cfg, role, conninfo := m.Config(), spec.RolePrimary, ""
+	if err := m.Hidden(); err != nil {
+		return false, fail.Refused("find the role", err)
+	}
 	standby, err := m.Recovers(ctx)
 	if err != nil {
 		return false, err

@@ -12,15 +12,18 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
+// GUCRetryInterval is the pause between the logins of a standby or a subscription that gets no stream.
+const GUCRetryInterval = "wal_retrieve_retry_interval"
+
 // retryInterval is the default for wal_retrieve_retry_interval. With PostgreSQL's five seconds a standby is slow to
 // notice that its upstream is back. Each retry also runs restore_command, so PostgreSQL's default stays if one is
-// configured. See RetryUpstream in package server.
+// configured. See RetryUpstream in package server, and SlowRetries in package conffile.
 const retryInterval = "100ms"
 
 // ServerParameters are the parameters with their defaults and corrections, as
 // written to postgresql.conf. warnings name what was corrected.
 func (c Config) ServerParameters(version int) (params map[string]string, warnings []string) {
-	params = map[string]string{"wal_retrieve_retry_interval": retryInterval}
+	params = map[string]string{GUCRetryInterval: retryInterval}
 	if c.StandbyRestoreCommand() != "" {
 		clear(params)
 	}

@@ -1,0 +1,64 @@
+package pgmgr
+
+import (
+	"os"
+	"os/exec"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// swapIn puts another directory in the place of the data directory, as a mount does, until undo is called.
+func (n *node) swapIn(volume string) (undo func()) {
+	swap := func() {
+		n.must("swap", unix.Renameat2(unix.AT_FDCWD, volume, unix.AT_FDCWD, n.config().DataDir, unix.RENAME_EXCHANGE))
+	}
+	swap()
+	return swap
+}
+
+// listing describes all files of the data directory.
+func (n *node) listing() string {
+	out, err := exec.Command("find", n.config().DataDir, "-printf", "%P %s %T@\n").Output()
+	n.must("list", err)
+	return string(out)
+}
+
+func TestAServerOnHiddenDataIsNotPromoted(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	id := b.observe().Data.ID
+	undo := b.swapIn(pgtest.DataDir(t))
+	before := b.listing()
+	b.wantClass("promote", first(b.Promote(b.ctx(), *longGrant(), nil)), ErrRefused)
+	b.wantClass("configure", first(b.Configure(b.ctx())), ErrRefused)
+	b.wantClass("judge", first(b.Judge(b.ctx(), a.upstream())), ErrUnavailable)
+	b.wantIdentity("while it is hidden", id)
+	if b.listing() != before {
+		t.Error("the other directory was changed")
+	}
+	undo()
+	b.promote()
+}
+
+func TestAVolumeThatIsMountedDuringACopyIsLeftAlone(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b, volume := emptyNode(t, "b"), pgtest.DataDir(t)
+	b.slowClone()
+	done := make(chan error, 1)
+	go func() { done <- b.Clone(b.ctx(), a.upstream(), CloneOptions{}) }()
+	b.eventually("the copy has begun", func() error { return first(os.Stat(b.config().DataPath(spec.BackupLabel))) })
+	b.swapIn(volume)
+	b.must("hide the run directory too", os.Remove(b.instance.MarkerPath()))
+	before := b.listing()
+	a.kill()
+	b.wantClass("clone", <-done, ErrUnavailable)
+	if b.listing() != before {
+		t.Error("the volume was changed")
+	}
+}

@@ -1,0 +1,41 @@
+package conffile
+
+import (
+	"os"
+	"strings"
+	"syscall"
+
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// ownRetryInterval reports whether the short wal_retrieve_retry_interval is the agent's choice, and not the operator's.
+func ownRetryInterval(c spec.Config) bool {
+	_, set := spec.ParameterIn(c.Parameters, spec.GUCRetryInterval)
+	return !set
+}
+
+// SlowRetries suspends the agent's short wal_retrieve_retry_interval on a running standby, or resumes it. It changes no
+// other setting. Any later write of the configuration resumes it too.
+func (m *Manager) SlowRetries(slow bool) error {
+	const op = "change " + spec.GUCRetryInterval
+	cfg := m.Config().OfRole(spec.RoleReplica)
+	if !ownRetryInterval(cfg) || m.ForeignPostmaster() == 0 || m.Hidden() != nil {
+		return nil
+	}
+	conf, err := os.ReadFile(cfg.ConfFile())
+	if err != nil || !IsGenerated(conf) {
+		return fail.Unavailable(op, err)
+	}
+	from, to := "\n# while there is no stream: "+spec.GUCRetryInterval, "\n"+spec.GUCRetryInterval
+	if slow {
+		from, to = to, from
+	}
+	changed, err := instance.UpdateFile(cfg, cfg.ConfFile(), []byte(strings.Replace(string(conf), from, to, 1)))
+	if changed {
+		instance.SignalProcess(cfg, pgproc.KindStartup, syscall.SIGHUP)
+	}
+	return fail.Unavailable(op, err)
+}
