@@ -8,6 +8,8 @@ import (
 	"net"
 	"os"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Holder is another process's connection to the agent that holds the lock on a data directory.
@@ -61,22 +63,34 @@ func (h *Holder) Close() error { return h.conn.Close() }
 // Waiting accepts and returns the connections of the processes that wait in Holder.Wait. A process that signals the
 // agent connects first, so its connection is pending when the signal arrives.
 func (l *Lock) Waiting() (all []net.Conn) {
-	if err := l.l.SetDeadline(time.Now().Add(5 * time.Millisecond)); err != nil {
-		return nil
-	}
-	for {
+	for l.pending() && l.l.SetDeadline(time.Now().Add(tellWithin)) == nil {
 		conn, err := l.l.Accept()
 		if err != nil {
-			return all // no more
+			break
 		}
 		all = append(all, conn)
 	}
+	return all
+}
+
+// tellWithin limits calls that should not block at all. On a slow host a short deadline would pass before the call.
+const tellWithin = 5 * time.Second
+
+// pending reports whether a connection waits to be accepted.
+func (l *Lock) pending() (waits bool) {
+	if raw, err := l.l.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { // it fails only once the listener is closed
+			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+			waits = n > 0
+		})
+	}
+	return waits
 }
 
 // Tell sends the text to the waiting processes, and closes their connections.
 func Tell(waiting []net.Conn, text string) {
 	for _, conn := range waiting {
-		_ = conn.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
+		_ = conn.SetWriteDeadline(time.Now().Add(tellWithin))
 		_, _ = io.WriteString(conn, text) // the process may have exited
 		_ = conn.Close()
 	}

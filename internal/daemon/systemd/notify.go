@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // Notifier sends the service manager's notifications. The zero value sends none.
@@ -19,9 +21,6 @@ type Notifier struct {
 	// Watchdog is the longest time that the service manager allows between keepalives. Zero means that it expects none.
 	Watchdog time.Duration
 }
-
-// sendWithin is the timeout if the socket's queue is full. It is short because the caller is the agent's loop.
-const sendWithin = 5 * time.Millisecond
 
 // New reads NOTIFY_SOCKET, WATCHDOG_USEC and WATCHDOG_PID from the environment. A socket
 // whose name begins with @ is in the abstract namespace.
@@ -70,16 +69,14 @@ func (n *Notifier) Send(assignments ...string) error {
 	for i, a := range assignments {
 		lines[i] = oneLine(a)
 	}
-	conn, err := net.DialUnix("unixgram", nil, n.addr)
+	// The caller is the agent's loop, which must not wait for a full queue. A deadline could expire before the attempt.
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return fmt.Errorf("notify the service manager: %w", err)
 	}
-	defer func() { _ = conn.Close() }()
-	if err := conn.SetWriteDeadline(time.Now().Add(sendWithin)); err != nil {
-		return fmt.Errorf("notify the service manager: %w", err)
-	}
-	if _, err := conn.Write([]byte(strings.Join(lines, "\n") + "\n")); err != nil {
-		return fmt.Errorf("notify the service manager: %w", err)
+	defer func() { _ = unix.Close(fd) }()
+	if err := unix.Sendto(fd, []byte(strings.Join(lines, "\n")+"\n"), 0, &unix.SockaddrUnix{Name: n.addr.Name}); err != nil {
+		return fmt.Errorf("notify the service manager at %s: %w", n.addr.Name, err)
 	}
 	return nil
 }
