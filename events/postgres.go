@@ -26,6 +26,9 @@ type PostgresState struct {
 	// Refused is set if it isn't Ready because it refuses the agent, for example for a wrong password. It may be serving
 	// all other clients.
 	Refused bool `json:"refused,omitempty"`
+	// LoginFails is why the agent can open no new session, although the server is Ready on the one that it has. Most
+	// operations need a new one.
+	LoginFails string `json:"login_fails,omitempty"`
 	// Blocked is set, together with Refused, if a lock or a fault of the agent's database holds up the agent, and the server
 	// works.
 	Blocked bool `json:"blocked,omitempty"`

@@ -77,6 +77,8 @@ func (s *State) scheduledRestart() (due, drop bool, text string) {
 		return false, true, "postgres version mismatch: not older than " + r.Version
 	case r.Pending && !p.PendingRestart:
 		return false, true, "pending restart flag is not set"
+	case p.LoginFails != "":
+		return false, true, "the agent could not log in after the restart: " + p.LoginFails
 	default:
 		return true, false, "the restart scheduled for " + r.At + " is due"
 	}

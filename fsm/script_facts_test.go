@@ -46,6 +46,7 @@ func (a args) ignored() (out []events.SlotMatch) {
 // postgres is what the sensor sees: empty, broken, stopped, silent, primary or standby.
 func (e *env) postgres(d *datadriven.TestData, what string, a args) events.PostgresState {
 	p := events.PostgresState{ServerVersion: 150000, StartedAt: a["started"], PendingRestart: a.has("pending")}
+	p.LoginFails = a["login_fails"]
 	if a.has("no_watchdog") {
 		p.Watchdog = "there is no /dev/watchdog"
 	}

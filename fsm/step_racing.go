@@ -76,7 +76,7 @@ func racingRules() []rule {
 				case s.busy() && s.Race.Kept:
 					return true, "following the former primary again, which is still running"
 				case s.busy() && s.Race.Source != "":
-					return true, "streaming from " + string(s.Race.Source) + " the WAL that this member lacks"
+					return true, "connecting to " + string(s.Race.Source) + " for the WAL that this member lacks"
 				case s.busy():
 					return true, "detaching from the old upstream before voting"
 				case s.InFlight(ProbePeers{}):

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -74,7 +75,7 @@ func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
 		tc.as.Username, tc.as.SSLRootCert = cmp.Or(tc.as.Username, "postgres"), cmp.Or(tc.as.SSLRootCert, in("root.crt"))
 		s := session.Target{Host: cmp.Or(tc.host, "localhost"), Port: a.config().Port, Database: cmp.Or(tc.database, "postgres"), As: tc.as}
 		conn, err := s.Connect(a.ctx())
-		if session.HangUp(conn); (err == nil) != tc.want {
+		if session.HangUp(conn); (err == nil) != tc.want || fail.WrongLogin(err) == tc.want {
 			t.Errorf("%s: %v", name, err)
 		}
 		if version < 140000 {
@@ -85,5 +86,20 @@ func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
 		if (err == nil) != tc.want {
 			t.Errorf("%s: psql: %v: %s", name, err, out)
 		}
+	}
+	a.logsInByItsOwnName(in("root.crt"))
+}
+
+// logsInByItsOwnName checks that the agent and its tools verify their own server, whose certificate lacks the address 127.0.0.1.
+func (n *node) logsInByItsOwnName(authority string) {
+	cfg := n.config()
+	cfg.LocalHost, cfg.Superuser.SSLMode, cfg.Superuser.SSLRootCert = "127.0.0.1", "verify-full", authority
+	n.must("reconfigure", n.Reconfigure(Config(cfg)))
+	n.sql("SELECT 1")
+	login, err := n.instance.ToolLogin(n.ctx(), "test", n.upstream(), cfg.Superuser)
+	n.must("prepare a tool's login", err)
+	defer login.Forget()
+	if out, err := exec.CommandContext(n.ctx(), cfg.BinaryPath("psql"), "-Xwc", "", login.Conninfo).CombinedOutput(); err != nil {
+		n.t.Errorf("psql: %v: %s", err, out)
 	}
 }

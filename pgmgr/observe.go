@@ -19,6 +19,9 @@ type Standstill = observe.Standstill
 // Serves reports whether the server shows a sign of work that doesn't depend on the agent's database.
 func (m *Manager) Serves(ctx context.Context) bool { return m.observe.Serves(ctx) }
 
+// TryLogin logs in as an operation would. It returns why the login is wrong, or "" if it is not known to be.
+func (m *Manager) TryLogin(ctx context.Context) string { return m.observe.TryLogin(ctx) }
+
 // Observe checks the data directory and the keeper.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return m.observe.Observe(ctx)

@@ -322,8 +322,8 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 		cfg := a.config()
 		cfg.Superuser.Username = c.user
 		a.must("reconfigure", a.Reconfigure(Config(cfg)))
-		if st := a.observe(); !st.Ready {
-			t.Errorf("as %s: %s", c.user, st.Why)
+		if st := a.observe(); !st.Ready || (st.LoginFails == "") != (c.user == c.want) {
+			t.Errorf("as %s: %s%s", c.user, st.Why, st.LoginFails)
 		}
 		cfg.Superuser.Username = "boss"
 		a.must("reconfigure", a.Reconfigure(Config(cfg))) // for this question
@@ -332,7 +332,7 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 			t.Errorf("as %s: the session is that of %q", c.user, got)
 		}
 	}
-	if !strings.Contains(a.logs.String(), "newly configured login") {
+	if !strings.Contains(a.logs.String(), "can't log in to PostgreSQL any more") {
 		t.Error("the log doesn't say that a login was refused")
 	}
 }

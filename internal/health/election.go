@@ -138,6 +138,8 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 	switch may, why := c.MayRace(); {
 	case may && blocked:
 		return "can't run its pre_promote script"
+	case r.Trouble.Code == AgentLoginRefused:
+		return "has an agent that can't log in"
 	case may:
 		return ""
 	case r.Unreachable != "":

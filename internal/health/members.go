@@ -108,7 +108,7 @@ func (r Report) streamRemedy() string {
 var troubleTitles = map[Code]string{
 	DataUnusable: "The data of %s can't follow the leader.", PostgresStalled: "PostgreSQL on %s can't work.",
 	OutOfConnections:  "%s has no connection left.",
-	AgentLoginRefused: "PostgreSQL on %s refuses its agent.", OperationFailing: "An operation keeps failing on %s.",
+	AgentLoginRefused: "The agent of %s can't log in to PostgreSQL.", OperationFailing: "An operation keeps failing on %s.",
 	AgentBlocked: "PostgreSQL on %s holds up its agent.", NotStreaming: "%s doesn't stream.",
 	ReplayPaused: "Replay is paused on %s.", ReplayBlocked: "Replay waits for a query on %s.",
 	ReplayDelayed:  "Replay waits for its delay on %s.",

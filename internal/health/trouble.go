@@ -76,15 +76,15 @@ func memberTrouble(s *fsm.State) Trouble {
 		return Trouble{AgentBlocked, s.Stall.Why, endTheLock}
 	case s.Stall.Cause == events.StallFull, strings.HasPrefix(pg.Why, "out of connections"):
 		return Trouble{OutOfConnections, "max_connections is used up", "End idle sessions, or raise max_connections. This causes no failover."}
+	case pg.Refused || pg.LoginFails != "":
+		return Trouble{AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
+			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self)}
 	case s.Phase == fsm.Promoting && s.Now.Sub(s.Since) > s.Settings.TTL:
 		return Trouble{PromotionSlow, fmt.Sprintf("it began %s ago", s.Now.Sub(s.Since).Round(time.Second)),
 			"PostgreSQL first replays its WAL, and all that restore_command can fetch. If its position in `regent list` stands still, " +
 				"look for a restore_command or pre_promote script that hangs."}
 	case pg.Advancing:
 		return Trouble{}
-	case pg.Refused:
-		return Trouble{AgentLoginRefused, pg.Why,
-			fmt.Sprintf("Make postgresql.authentication.superuser and pg_hba fit each other, then `regent reload %s %s`.", s.Scope, s.Self)}
 	case rule == "unresponsive" || pg.Hung:
 		return Trouble{PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory."}
 	case rule == "pause-after-failure" || rule == "again":

@@ -201,6 +201,7 @@ var memberFields = []field{
 			"`ready`: there is no primary to fence; `stopping`: the keeper is stopping it; `lost`: there is no keeper; " +
 			"`paused`: maintenance mode; `off`"},
 	{"regent.poolers.*", "object", "each connected PgBouncer: `ok`, or its problem"},
+	{"regent.login_fails", "string", "why the agent can open no new session on its own server"},
 	{"regent.watchdog", "string", "why the required watchdog doesn't work"},
 	{"regent.journal_degraded", "string", "why the journal can't be written"},
 	{"regent.store_unreachable_since", "integer", "when the DCS became unreachable, in seconds since 1970"},

@@ -24,8 +24,9 @@ type Libpq struct {
 }
 
 // Config returns a client configuration that accepts the servers that libpq accepts. Unlike libpq, it falls back to the
-// system's authorities if a verifying mode has no root certificate at all.
-func (l Libpq) Config(host string) (*tls.Config, error) {
+// system's authorities if a verifying mode has no root certificate at all. The certificate may also be for one of
+// the host's aliases.
+func (l Libpq) Config(host string, aliases ...string) (*tls.Config, error) {
 	home, _ := os.UserHomeDir()
 	standard := func(name string) string { return filepath.Join(cmp.Or(home, os.DevNull), ".postgresql", name) }
 	cfg := &tls.Config{InsecureSkipVerify: true} // VerifyConnection does that
@@ -42,7 +43,7 @@ func (l Libpq) Config(host string) (*tls.Config, error) {
 	}
 	var t trust
 	if l.Mode == "verify-full" || l.RootCert == "system" {
-		t.host = host
+		t.hosts = append([]string{host}, aliases...)
 	}
 	switch roots, err := os.ReadFile(cmp.Or(l.RootCert, standard("root.crt"))); {
 	case l.RootCert == "system":
@@ -68,15 +69,15 @@ func MatchNamesLikeLibpq(cfg *tls.Config) {
 	if cfg == nil || cfg.InsecureSkipVerify {
 		return
 	}
-	t := trust{host: cfg.ServerName, roots: cfg.RootCAs}
+	t := trust{hosts: []string{cfg.ServerName}, roots: cfg.RootCAs}
 	cfg.InsecureSkipVerify = true
 	cfg.VerifyConnection = func(s tls.ConnectionState) error { return t.verify(s.PeerCertificates) }
 }
 
 // trust is what a server's certificate is checked against.
 type trust struct {
-	// host is empty if any name will do.
-	host string
+	// hosts is empty if any name will do.
+	hosts []string
 	// authorities, or else roots, or else the system's authorities are trusted.
 	authorities []*x509.Certificate
 	roots       *x509.CertPool
@@ -149,8 +150,8 @@ func (t trust) verify(presented []*x509.Certificate) error {
 			return err
 		}
 	}
-	if t.host != "" && !isFor(presented[0], t.host) {
-		return fmt.Errorf("the server's certificate (%s) does not match the host name %q", presented[0].Subject, t.host)
+	if len(t.hosts) > 0 && NameFor(presented[0], t.hosts) == "" {
+		return fmt.Errorf("the server's certificate (%s) does not match the host name %q", presented[0].Subject, t.hosts[0])
 	}
 	return nil
 }
@@ -178,6 +179,16 @@ func (t trust) checkRevocation(cert, issuer *x509.Certificate) error {
 		return fmt.Errorf("sslcrl and sslcrldir have no current revocation list of %s", issuer.Subject)
 	}
 	return nil
+}
+
+// NameFor returns the first of the hosts that libpq would accept the certificate for, or "".
+func NameFor(cert *x509.Certificate, hosts []string) string {
+	for _, host := range hosts {
+		if isFor(cert, host) {
+			return host
+		}
+	}
+	return ""
 }
 
 // isFor matches a host as libpq does. The Common Name counts unless there is an alternative name of the host's kind, and

@@ -243,7 +243,7 @@ var troubles = []struct {
 	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
 	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
 	{"watchdog", Critical, "this member can't lead", func(w fixture) {
-		w.Config.Watchdog.Mode, w.Config.Watchdog.SafetyMargin = "required", 0
+		w.Config.Watchdog.Mode, w.Config.Watchdog.Device = "required", w.dir+"/none"
 	}},
 	{"watchdog", Critical, "pg2 can't lead", func(w fixture) { w.members[1].agent.WatchdogFailed = true }},
 	{"fencing", Critical, "off on pg2", func(w fixture) { w.members[1].agent.Regent.Fencing = "off" }},

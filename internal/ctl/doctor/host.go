@@ -151,5 +151,5 @@ func (e *exam) watchdog() string {
 				cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
 		}
 	}
-	return w.Device + " can be used, with a timeout of " + device.Timeout.String()
+	return w.Device + " can be used, with a timeout of at most " + device.Timeout.String()
 }

@@ -61,7 +61,7 @@ func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err e
 	pg, who := f.postgres, f.postgres.Superuser
 	cfg := pgmgr.Config{
 		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database,
-		Parameters: pg.Parameters,
+		Parameters: pg.Parameters, ConnectHost: pg.ConnectAddress.Host,
 		Superuser: pgmgr.Credentials{
 			Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
 			SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLPassword: who.SSLPassword.Reveal(), SSLRootCert: who.SSLRootCert,

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
@@ -115,8 +116,8 @@ type Agent struct {
 	answers   answers
 	callbacks callbacks
 	exit      *fsm.Exit
-	ledLast   bool   // this member was the leader when the agent was told to shut down
-	said      string // last status logged
+	ledLast   bool       // this member was the leader when the agent was told to shut down
+	said      statusLine // last status logged
 	primaries primaryTracker
 	config    configWatch
 	reload    atomic.Bool // the local configuration changed
@@ -125,6 +126,8 @@ type Agent struct {
 	fatal     chan error    // the first panic of a goroutine, or the error from Admit
 	admission sync.Once     // runs Options.Admit on the first linearizable view
 	ended     chan struct{} // closed when the loop has ended
+
+	configureTimeout routines.Timeout
 }
 
 // SnapshotSource gives the journal the state before the event that is being appended. It is a separate type because the

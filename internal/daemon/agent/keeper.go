@@ -11,14 +11,16 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // Keeper is a connection to the keeper that survives the keeper's death: a new keeper is then started (S4). It
 // implements pgmgr.Postmaster.
 type Keeper struct {
-	launch keeper.LaunchConfig
-	log    *slog.Logger
+	launch        keeper.LaunchConfig
+	log           *slog.Logger
+	launchTimeout routines.Timeout
 
 	mu               sync.Mutex
 	client           *keeper.Client

@@ -112,7 +112,7 @@ func (a *Agent) connectKeeper(ctx context.Context) (*keeper.Client, error) {
 	}
 	// Don't cancel a start once it has begun. An agent that shuts down meanwhile would leave a keeper behind that it
 	// doesn't know about.
-	launch, cancel := context.WithTimeout(context.WithoutCancel(ctx), keeperLaunch)
+	launch, cancel := a.opt.Keeper.launchTimeout.Begin(context.WithoutCancel(ctx), keeperLaunch)
 	defer cancel()
 	return a.opt.Keeper.connect(launch)
 }

@@ -205,19 +205,27 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 	}
 }
 
+// statusLine is what must change before the log repeats a status at its usual level.
+type statusLine struct {
+	text      string
+	streaming bool
+}
+
 // logDecision logs a transition with its reason, and the status line when that changes. It uses the same text as the
 // journal.
 func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 	for _, v := range fsm.Violations(before, a.state, d) {
 		a.log.Error("invariant violated, please report", "seq", d.Seq, "err", v)
 	}
+	// A standby's status line is the same with and without a stream, so the last line logged could claim one that has ended.
+	line := statusLine{d.Status, a.state.Postgres.State.Streaming}
 	switch {
 	case d.Fired():
 		a.log.Log(context.Background(), severity(d), d.Status, "phase", string(d.To), "trigger", string(d.Trigger), "reason", d.Reason.Text,
 			"seq", d.Seq)
-	case d.Event == events.KindTick || d.Status != a.said:
+	case d.Event == events.KindTick || line != a.said:
 		ctx, level := context.Background(), severity(d)
-		if d.Status == a.said {
+		if line == a.said {
 			ctx = logging.Repeated(ctx)
 			if a.state.Settings.LoopWait < 5*time.Second {
 				level = slog.LevelDebug // with a short loop_wait, the repeated line would flood the log
@@ -225,7 +233,7 @@ func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 		}
 		a.log.Log(ctx, level, d.Status, "phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq)
 	}
-	a.said = d.Status
+	a.said = line
 	a.tellSlots(&before)
 	a.tellImpostors(&before)
 }

@@ -99,7 +99,7 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir, RunDir: local.Regent.RunDir,
 		ConfigDir: p.ConfigDir, ConfigBaseName: p.ConfigBaseName,
 		Scope: local.Scope, Name: string(local.Name),
-		ListenAddresses: local.Postgres.ListenAddresses, Port: local.Postgres.Port,
+		ListenAddresses: local.Postgres.ListenAddresses, Port: local.Postgres.Port, ConnectHost: local.Postgres.ConnectAddress.Host,
 		UseUnixSocket: p.UseUnixSocket, UseUnixSocketRepl: p.UseUnixSocketRepl, Database: p.Database,
 		Superuser: credentials(p.Superuser), Replication: credentials(p.Replication),
 		Primary: p.Primary, Replica: p.Replica,

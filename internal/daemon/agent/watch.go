@@ -258,7 +258,7 @@ const configureLimit = 5 * time.Second
 
 // configure applies the configuration to the running server, between operations.
 func (a *Agent) configure(ctx context.Context, o fsm.Ordered) {
-	ctx, cancel := context.WithTimeout(ctx, configureLimit)
+	ctx, cancel := a.configureTimeout.Begin(ctx, configureLimit)
 	defer cancel()
 	act, _ := o.Action.(fsm.Configure)
 	a.opt.Postgres.SetStandbyLeader(act.StandbyLeader)

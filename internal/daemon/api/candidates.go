@@ -61,10 +61,16 @@ func (s *Server) flaw(ctx context.Context, m events.Member) string {
 		WAL      json.RawMessage `json:"wal"` // newer than xlog
 		Watchdog json.RawMessage `json:"watchdog_failed"`
 		Tags     json.RawMessage `json:"tags"`
+		Regent   struct {
+			LoginFails string `json:"login_fails"`
+		} `json:"regent"`
 	}
 	if err := json.Unmarshal(body, &doc); err != nil {
 		s.log.Info("a candidate's answer can't be read", "member", string(m.Name), "err", err)
 		return "gives an answer that can't be read"
+	}
+	if doc.Regent.LoginFails != "" {
+		return "has an agent that can't log in: " + doc.Regent.LoginFails
 	}
 	return succession.Answer{
 		HasPosition: doc.XLog != nil || doc.WAL != nil, NoFailover: dcs.DecodeTags(doc.Tags).NoFailover, WatchdogFailed: dcs.Flag(doc.Watchdog),

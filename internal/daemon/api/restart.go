@@ -57,12 +57,20 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	case c.state.Op != nil || c.state.Phase == fsm.Restarting:
 		return failed(underWay(&c.state) + " already in progress")
 	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
+	case !c.live && c.state.Postgres.State.Refused:
+		return failed("the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". To restart it anyway, restart the agent")
 	case !c.live:
 		return failed("postgres is still starting")
 	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
 		// The state machine would keep the request until it can act on it. That may be long after the operator was told that
 		// nothing happened.
 		return failed("restart failed")
+	}
+	if c.live && s.opt.TryLogin != nil {
+		if why := s.opt.TryLogin(ctx); why != "" {
+			return failed("restart refused, because the agent could not log in afterwards: " + why +
+				". Correct that and reload. To restart anyway, restart the agent")
+		}
 	}
 	limit := max(c.state.Settings.PrimaryStartTimeout, time.Minute) + 2*time.Minute
 	if w.timeout > 0 {

@@ -90,6 +90,8 @@ type Options struct {
 	Standstill func(pid int) pgmgr.Standstill
 	// Serves is pgmgr's Manager.Serves. It may be nil.
 	Serves func(context.Context) bool
+	// TryLogin is pgmgr's Manager.TryLogin. It may be nil.
+	TryLogin func(context.Context) string
 	// Quiet returns the quiet stretch that isn't in the journal yet, and the time of its last event. It may be nil.
 	Quiet func() (under fsm.Stretch, last time.Time)
 	// Meter adds Regent's own metrics to Patroni's; nil leaves them out.

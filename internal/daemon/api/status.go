@@ -146,6 +146,7 @@ func (s *Server) describeSelf(c *condition) object {
 		o.integer("store_unreachable_since", s.wall().Add(since.Sub(c.now)).Unix())
 	}
 	o.textIfAny("watchdog", st.Postgres.State.Watchdog)
+	o.textIfAny("login_fails", st.Postgres.State.LoginFails)
 	o.textIfAny("journal_degraded", st.Journal)
 	return o
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -123,9 +124,30 @@ func SQLCode(err error) string {
 // RefusesAgent reports whether the server rejected the agent's connection for a reason that does not mean the server is
 // faulty. That includes "too many connections": a full server still serves its clients, and they would fill a new
 // primary too.
-func RefusesAgent(err error) bool {
-	return slices.Contains([]string{CodeInvalidPassword, CodeInvalidAuth, CodeNoSuchDatabase, CodeNotAllowed, CodeTooManyConnections},
-		SQLCode(err))
+func RefusesAgent(err error) bool { return WrongLogin(err) || SQLCode(err) == CodeTooManyConnections }
+
+// ErrCredentials means that the settings or TLS files of a login are unusable.
+var ErrCredentials = errors.New("the credentials can't be used")
+
+// These match the errors of pgconn and crypto/tls for a login that the client gives up. Most have no type.
+var (
+	tlsMismatch    = regexp.MustCompile(`server refused TLS|tls: |x509: |certificate|revocation list`)
+	methodMismatch = regexp.MustCompile(`channel.binding|GSS`)
+)
+
+// WrongLogin reports whether a login fails until its settings, or those of the server, are corrected.
+func WrongLogin(err error) bool {
+	if code := SQLCode(err); code != "" {
+		return slices.Contains([]string{CodeInvalidPassword, CodeInvalidAuth, CodeNoSuchDatabase, CodeNotAllowed}, code)
+	}
+	failed, ok := errors.AsType[*pgconn.ConnectError](err)
+	if !ok || Hangs(err) || IsConnLost(err) {
+		return errors.Is(err, ErrCredentials)
+	}
+	text := failed.Unwrap().Error()
+	plain := func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil }
+	needsTLS := failed.Config.TLSConfig != nil && !slices.ContainsFunc(failed.Config.Fallbacks, plain)
+	return methodMismatch.MatchString(text) || needsTLS && tlsMismatch.MatchString(text)
 }
 
 // Hangs reports whether the server gave no answer, or said that it is starting or shutting down.
@@ -136,6 +158,9 @@ func Hangs(err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err)
 }
 
+// driverWords are the parts of pgconn's errors that tell an operator nothing.
+var driverWords = regexp.MustCompile("failed to connect to `.*?`: |failed to write startup message: write failed: ")
+
 // WhyNotReady turns a failed local connection or query into the text of events.PostgresState.Why.
 func WhyNotReady(err error) string {
 	var pe *pgconn.PgError
@@ -144,8 +169,10 @@ func WhyNotReady(err error) string {
 		return strings.TrimPrefix(pe.Message, "the database system is ")
 	case errors.As(err, &pe) && pe.Code == CodeTooManyConnections:
 		return "out of connections: " + pe.Message
-	case errors.As(err, &pe) && (pe.Code == CodeInvalidPassword || pe.Code == CodeInvalidAuth):
+	case errors.As(err, &pe) && (pe.Code == CodeInvalidPassword || pe.Code == CodeInvalidAuth || pe.Code == CodeNoSuchDatabase):
 		return "the superuser's connection is refused: " + pe.Message
+	case SQLCode(err) == "" && WrongLogin(err):
+		return "the superuser's connection fails: " + driverWords.ReplaceAllString(err.Error(), "")
 	case errors.As(err, &pe):
 		return "the monitoring query failed: " + pe.Message + " (" + pe.Code + ")"
 	case errors.Is(err, context.DeadlineExceeded), pgconn.Timeout(err):

@@ -10,6 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -39,6 +40,12 @@ func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstre
 	if verb == VerbClone {
 		database = spec.ReplicationDatabase
 	}
+	address := ""
+	if here := session.Local(cfg, session.AppOperation); up.Host == here.Host && up.Port == here.Port && who == cfg.Superuser {
+		if name, at := here.Certified(ctx); name != "" {
+			who.Password, up.Host, address = who.FindPassword(up.Host, up.Port, database, true), name, at
+		}
+	}
 	if lines := cfg.PassLinesFor(up, who, database); lines != "" {
 		theirs, _ := pgpass.Read() // a script may log in as other roles too
 		if passFile, err = l.write(cfg.RunDir, "pgpass."+verb, lines+string(theirs)); err != nil {
@@ -47,7 +54,7 @@ func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstre
 		l.Env = append(l.Env, "PGPASSFILE="+passFile)
 	}
 	// Omit the member's name, so that a base backup's WAL stream is not mistaken for the member's walreceiver.
-	info := who.ToolConninfo(up.Host, up.Port, cfg.AgentDatabase(), "", passFile, version)
+	info := who.ToolConninfo(up.Host, up.Port, cfg.AgentDatabase(), "", passFile, version).Add("hostaddr", address)
 	if i := slices.IndexFunc(info, func(s pgconf.Setting) bool { return s.Name == "sslpassword" }); i >= 0 {
 		// libpq accepts a key's password only in a connection string or a service file. The file's value is literal up to the
 		// end of the line, but trailing blanks are lost.

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
@@ -45,12 +46,17 @@ type RemoteServer struct {
 func (in *Instance) AskRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
 	each := remote.Each()
 	found, errs := make([]RemoteServer, len(each)), make([]error, len(each))
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	var asked sync.WaitGroup
 	for i, at := range each {
 		asked.Go(func() {
 			var up UpstreamPosition
 			if up, errs[i] = in.UpstreamPosition(ctx, at); errs[i] == nil {
 				found[i] = RemoteServer{At: at, System: up.SystemID, Primary: !up.Recovering, Timeline: up.Timeline, Position: up.LSN}
+			}
+			if found[i].Primary {
+				time.AfterFunc(session.ConnectTimeout, cancel) // the timeout of a frozen server grows
 			}
 		})
 	}

@@ -9,11 +9,13 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -24,34 +26,30 @@ const (
 	// statementTimeout is the server's limit for the monitoring query.
 	statementTimeout = 2 * time.Second
 	monitorStatement = "regent_monitor"
+	codeCanceled     = "57014"
 )
 
 // Monitor holds the one connection that observations use, with the monitoring query prepared.
 type Monitor struct {
-	// mu is held for the whole round trip, so observations queue up.
-	mu   sync.Mutex
-	Conn *pgconn.PgConn
-	by   login // the login that opened conn, or a newer one that was refused
+	// turn guards the session, so observations queue up.
+	turn                         turn
+	prepareTimeout, queryTimeout routines.Timeout
+	Conn                         *pgconn.PgConn
+	by                           login // the login that opened conn, or a newer one that was refused
 	// loadTime is the last configuration load whose pending restarts are known. pg_settings is the expensive part of the
 	// query, and changes only with a load.
 	loadTime string
-	pending  spec.Changes
+
+	failed atomic.Pointer[failedLogin]
+
+	mu      sync.Mutex // guards what follows
+	pending spec.Changes
 	// reads are the configuration files that the server was started with, by the names of their settings.
 	reads map[string]string
 	// timeline is the highest that the standby is known to have received or replayed since its start. It is current only
 	// while replay stays at timelineAt, because WAL from pg_wal or the archive may lead to a later timeline.
 	timeline   events.Timeline
 	timelineAt ReplayPlace
-}
-
-// login holds the configured settings with which the agent connects.
-type login struct {
-	as             spec.Credentials
-	host, database string
-}
-
-func loginOf(c spec.Config) login {
-	return login{as: c.Superuser, host: c.LocalAddress(), database: c.AgentDatabase()}
 }
 
 // monitorSQL returns the statement that yields everything an observation needs in one row. Its parameter is the time of
@@ -233,9 +231,12 @@ func (l *lsnText) UnmarshalJSON(b []byte) error {
 // Ask performs the round trip, connecting first if need be. A kept connection
 // that turns out to be dead (the server was restarted) is replaced once.
 func (mo *Monitor) Ask(ctx context.Context, cfg spec.Config) (Row, error) {
-	mo.mu.Lock()
-	defer mo.mu.Unlock()
+	return inTurn(ctx, &mo.turn, func(ctx context.Context) (Row, error) { return mo.ask(ctx, cfg) })
+}
+
+func (mo *Monitor) ask(ctx context.Context, cfg spec.Config) (Row, error) {
 	if mo.Conn != nil {
+		mo.renew(ctx, cfg)
 		row, err := mo.query(ctx)
 		if err == nil || !fail.IsConnLost(err) {
 			return row, err
@@ -249,23 +250,6 @@ func (mo *Monitor) Ask(ctx context.Context, cfg spec.Config) (Row, error) {
 	return mo.query(ctx)
 }
 
-// Renew replaces the session if the configured login has changed. If the new login fails, the old session stays,
-// because the error is in a setting and not in the server.
-func (mo *Monitor) Renew(ctx context.Context, cfg spec.Config) error {
-	mo.mu.Lock()
-	defer mo.mu.Unlock()
-	now, former := loginOf(cfg), mo.Conn
-	if former == nil || mo.by == now {
-		return nil
-	}
-	mo.by = now // the new login is tried only once
-	if err := mo.connect(ctx, cfg); err != nil {
-		return err
-	}
-	session.HangUp(former)
-	return nil
-}
-
 // connect opens the session and prepares the query. The session has a fixed search_path, a generic plan and a statement
 // timeout.
 func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
@@ -275,12 +259,17 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 		"search_path":       "pg_catalog", "plan_cache_mode": "force_generic_plan", "jit": "off", "datestyle": "ISO",
 	}
 	conn, err := session.ConnectLocal(ctx, cfg, s)
+	mo.NoteLogin(err)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	ctx, cancel := mo.prepareTimeout.Begin(ctx, session.AnswerTimeout+statementTimeout+time.Second)
 	defer cancel()
-	if _, err := conn.Prepare(ctx, monitorStatement, monitorSQL(), nil); err != nil {
+	_, err = conn.Prepare(ctx, monitorStatement, monitorSQL(), nil)
+	for end, _ := ctx.Deadline(); fail.SQLCode(err) == codeCanceled && time.Until(end) > session.AnswerTimeout; {
+		_, err = conn.Prepare(ctx, monitorStatement, monitorSQL(), nil) // it is faster each time, because the session's caches fill
+	}
+	if err != nil {
 		session.HangUp(conn)
 		return err
 	}
@@ -290,7 +279,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 
 // query runs the prepared statement. Any failure other than an SQL error drops the connection.
 func (mo *Monitor) query(ctx context.Context) (Row, error) {
-	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	ctx, cancel := mo.queryTimeout.Begin(ctx, session.AnswerTimeout)
 	defer cancel()
 	r, err := mo.read(ctx)
 	if fail.SQLCode(err) == fail.CodeWrongState { // recovery has ended in the middle of the query
@@ -308,6 +297,8 @@ func (mo *Monitor) query(ctx context.Context) (Row, error) {
 		return Row{}, err
 	}
 	if r.PendingRestart != nil {
+		mo.mu.Lock()
+		defer mo.mu.Unlock()
 		mo.loadTime, mo.pending, mo.reads = r.LoadedAt, pending, r.Reads
 	}
 	return r, nil
@@ -357,8 +348,7 @@ func (mo *Monitor) PendingChanges() (pending spec.Changes, reads map[string]stri
 
 // Close ends the session.
 func (mo *Monitor) Close(context.Context) {
-	mo.mu.Lock()
-	defer mo.mu.Unlock()
+	defer mo.turn.seize()()
 	session.HangUp(mo.Conn)
 	mo.Conn = nil
 }
@@ -427,8 +417,11 @@ const BlockerWords = `pg_catalog.format('pid %s (user %s, application "%s")', a.
 // ReplayBlocker describes the oldest session that replay is waiting for. It returns "" if there is none, or if the
 // query fails.
 func (mo *Monitor) ReplayBlocker(ctx context.Context) string {
-	mo.mu.Lock()
-	defer mo.mu.Unlock()
+	blocker, _ := inTurn(ctx, &mo.turn, func(ctx context.Context) (string, error) { return mo.replayBlocker(ctx), nil })
+	return blocker
+}
+
+func (mo *Monitor) replayBlocker(ctx context.Context) string {
 	if mo.Conn == nil {
 		return ""
 	}

@@ -24,4 +24,6 @@ type Manager struct {
 	replayEnd   replayEnd
 	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
 	usedUp, noTLS atomic.Bool
+	// loginFailed is set once a failing login has been logged.
+	loginFailed atomic.Bool
 }

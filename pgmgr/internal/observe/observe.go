@@ -72,16 +72,15 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		return
 	}
 	cfg := m.Config()
-	if err := m.Monitor.Renew(ctx, cfg); err != nil {
-		m.Log.Error("PostgreSQL rejects the agent's newly configured login; the agent keeps using its existing connection",
-			"err", err)
-	}
 	r, err := m.Monitor.Ask(ctx, cfg)
 	if err != nil {
 		m.observeFailure(ctx, st, err)
 		return
 	}
-	st.Ready = true
+	st.Ready, st.LoginFails = true, m.Monitor.LoginFails()
+	if fails := st.LoginFails != ""; m.loginFailed.Swap(fails) != fails && fails {
+		m.Log.Error("the agent can't log in to PostgreSQL any more; it keeps using its existing connection", "err", st.LoginFails)
+	}
 	st.InRecovery = r.Recovering
 	st.Archive.On = r.ArchiveMode != "off"
 	defer func() { m.Archive.NoteObservation(*st, r.ArchiveMode) }()

@@ -42,6 +42,7 @@ func (m *Manager) ProbeSession(ctx context.Context) Admission {
 	}
 	cfg, err := s.PgConfig()
 	if err != nil {
+		m.Monitor.NoteLogin(err)
 		return Admission{}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -72,11 +73,23 @@ func (m *Manager) ProbeSession(ctx context.Context) Admission {
 	}
 }
 
+// TryLogin logs in as an operation would. It returns why the login is wrong, or "" if it is not known to be.
+func (m *Manager) TryLogin(ctx context.Context) string {
+	conn, err := m.Connect(ctx)
+	session.HangUp(conn)
+	m.Monitor.NoteLogin(err)
+	return m.Monitor.LoginFails()
+}
+
 const noAnswer = "a login gets no answer"
 
 func (m *Manager) admission(ctx context.Context, s session.Target, cfg *pgconn.Config) Admission {
 	conn, err := s.LogIn(ctx, cfg)
+	if fail.WrongLogin(err) {
+		m.TryLogin(ctx) // this probe lacks the fallbacks of a real login
+	}
 	if err == nil {
+		m.Monitor.NoteLogin(nil)
 		session.HangUp(conn)
 		return Admission{Full: m.usedUp.Load()} // a query on a new session would cost more than the login
 	}

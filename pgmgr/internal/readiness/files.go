@@ -24,7 +24,7 @@ import (
 )
 
 // readyStep limits one query to the local server.
-const readyStep = 5 * time.Second
+const readyStep = 30 * time.Second
 
 // serverFiles is the current content of the server's configuration files, as the running server parses it. Its next
 // start would use that.

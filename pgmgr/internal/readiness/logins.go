@@ -22,10 +22,11 @@ import (
 // another member's server or, if at is nil, at this host's, and the session is read-only.
 func Inspect(ctx context.Context, cfg spec.Config, at *events.Upstream, query string) (string, error) {
 	s := session.Local(cfg, session.AppOperation)
-	s.Params = map[string]string{"default_transaction_read_only": "on", "search_path": "pg_catalog"}
 	if at != nil {
-		s.Host, s.Port, s.Version = at.Host, at.Port, 0
+		s = session.UpstreamSession(cfg, *at, cfg.Superuser, false)
+		s.Version = 0
 	}
+	s.Params = map[string]string{"default_transaction_read_only": "on", "search_path": "pg_catalog"}
 	conn, err := s.Connect(ctx)
 	if err != nil {
 		return "", err
@@ -126,14 +127,12 @@ func (c *loginCheck) logIn(ctx context.Context, servers []events.Upstream, key s
 	}
 }
 
-// failed counts a login as wrong only if the server has rejected it. A server that is starting, or does not listen
-// there yet, has not.
+// failed counts a login as wrong only if the server or the client has rejected it. A server that is starting, or does not
+// listen there yet, leaves that open.
 func (c *loginCheck) failed(err error) {
-	switch code := fail.SQLCode(err); {
-	case code == fail.CodeInvalidPassword, code == fail.CodeNotAllowed, code == fail.CodeNoSuchDatabase, code == fail.CodeInvalidAuth &&
-		!c.managed:
+	if fail.WrongLogin(err) && !(c.managed && fail.SQLCode(err) == fail.CodeInvalidAuth) {
 		c.wrong = append(c.wrong, err)
-	default:
+	} else {
 		c.doubts = append(c.doubts, err)
 	}
 }

@@ -150,6 +150,9 @@ func (c *readyCheck) login(ctx context.Context, p Peer, purpose, key string, who
 	case code == fail.CodeInvalidAuth, code == fail.CodeNotAllowed, code == fail.CodeNoSuchDatabase:
 		remedy = fmt.Sprintf("Check postgresql.authentication.%s in the file of %s, the privileges of role %s, and pg_hba on %s",
 			key, self, who.Username, p.Name)
+	case fail.WrongLogin(err):
+		remedy = fmt.Sprintf("Check the TLS settings of postgresql.authentication.%s in the file of %s, and the certificate of %s",
+			key, self, p.Name)
 	default:
 		c.found(FlawUnchecked, "login "+string(p.Name),
 			fmt.Sprintf("%s could not try its %s login on %s, which reports that it is running: %v", self, purpose, p.Name, err),

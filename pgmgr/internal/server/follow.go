@@ -48,8 +48,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 	}
 	restart := false
 	whole := ctx
-	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
-	defer cancel()
+	ctx, cancel := m.followTimeout.Begin(ctx, reloadTimeout)
 	err = m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
 		r, err := session.Row(ctx, conn, `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
 			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
@@ -80,6 +79,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		}
 		return await(ctx, conn, want["primary_conninfo"])
 	})
+	cancel()
 	if err == nil && restart {
 		return m.RestartFollowing(whole, upstream)
 	}

@@ -2,6 +2,7 @@
 package server
 
 import (
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -16,4 +17,6 @@ type Manager struct {
 	Conf    *conffile.Manager
 	Monitor *monitor.Monitor
 	Slots   *slots.Manager
+
+	followTimeout, loadTimeout, proofTimeout, releaseTimeout routines.Timeout
 }

@@ -107,13 +107,22 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 
 // holdBefore sets the standbys that commits will wait for, while the server is still a standby.
 func (m *Manager) holdBefore(ctx context.Context, op string, names events.SyncNames) error {
-	return m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
-		recovering, err := session.IsRecovering(ctx, conn)
-		if err != nil || !recovering {
+	const tries = 4 // a promotion is not repeated, so this is a slow server's only chance to get longer timeouts
+	for try := 1; ; try++ {
+		err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+			recovering, err := session.IsRecovering(ctx, conn)
+			if err != nil || !recovering {
+				return err
+			}
+			return m.holdNames(ctx, conn, names)
+		})
+		if try == tries || ctx.Err() != nil || !fail.Hangs(err) {
 			return err
 		}
-		return m.holdNames(ctx, conn, names)
-	})
+		if _, silent := m.Monitor.Ask(ctx, m.Config()); silent != nil {
+			return err
+		}
+	}
 }
 
 // sortTimelines removes the segments of half-received timelines. It reads the control file only if there may be one,

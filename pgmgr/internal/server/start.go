@@ -268,10 +268,10 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 		if err == nil {
 			return nil
 		}
-		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow {
+		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow || fail.WrongLogin(err) && m.ForeignPostmaster() != 0 {
 			return nil // it is up, even if it rejects the agent or is full
 		}
-		if errors.Is(err, fail.ErrBroken) {
+		if errors.Is(err, fail.ErrBroken) && !fail.WrongLogin(err) {
 			return fmt.Errorf("%s: %w", op, err)
 		}
 		if last == nil || !errors.Is(err, context.DeadlineExceeded) {

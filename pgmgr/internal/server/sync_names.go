@@ -67,7 +67,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		at, err = events.ParseLSN(r[0])
 		return err
 	})
-	if fail.SQLCode(err) == fail.CodeTooManyConnections {
+	if fail.RefusesAgent(err) {
 		err = errors.Join(err, m.pushNames(ctx, want))
 	}
 	return at, err
@@ -96,7 +96,7 @@ func (m *Manager) suspendSyncStandbys(ctx context.Context, next events.SyncNames
 }
 
 // pushNames writes the setting and signals a reload, without a session. Commits that wait for a lost standby keep their
-// connections, and could use up the connection that is needed to release them.
+// connections, and could use up the connection that is needed to release them. A wrong login must not leave them waiting either.
 func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
 	if m.IsStandbyDir() {
 		return nil
@@ -113,7 +113,7 @@ func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role spec.
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, syncLoad)
+	ctx, cancel := m.loadTimeout.Begin(ctx, syncLoad)
 	defer cancel()
 	for first := true; ; first = false {
 		loaded, what, err := namesLoaded(ctx, conn, want)
@@ -170,7 +170,7 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 	}
 	defer session.HangUp(probe)
 	pid := strconv.Itoa(int(probe.PID()))
-	ctx, cancel := context.WithTimeout(ctx, syncProof)
+	ctx, cancel := m.proofTimeout.Begin(ctx, syncProof)
 	defer cancel()
 	enough, ended := make(chan struct{}), make(chan error, 1)
 	go func() { ended <- commitUntil(ctx, probe, enough) }()
@@ -200,7 +200,7 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 // release terminates the probe's session, which would block while the standby is down. A cancel is not enough: it ends
 // the wait of only one commit, and the session goes on to the next one of its batch.
 func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) error {
-	ctx, cancel := context.WithTimeout(ctx, session.CloseTimeout)
+	ctx, cancel := m.releaseTimeout.Begin(ctx, session.CloseTimeout)
 	defer cancel()
 	_, err := session.Row(ctx, conn, `SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity
 		WHERE pid = $1::pg_catalog.int4 AND application_name = $2`, pid, session.AppOperation)

@@ -5,6 +5,7 @@ package session
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,6 +23,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/dial"
 	"github.com/pgregent/regent/internal/base/pgpass"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -30,7 +32,8 @@ import (
 )
 
 const (
-	// ConnectTimeout bounds a connection attempt, login included. With TLS that is six round trips.
+	// ConnectTimeout bounds a first connection attempt, login included. With TLS that is six round trips. A server that
+	// accepts the connection and is slow gets more time with each attempt.
 	ConnectTimeout = 3 * time.Second
 	// AnswerTimeout is the agent's limit for a quick query. A server that is frozen or swapping does not enforce its own.
 	AnswerTimeout = 2500 * time.Millisecond
@@ -55,6 +58,8 @@ type Target struct {
 	Replication         bool
 	// local is true for this host's server.
 	local bool
+	// aliases are other names of Host, for which the server's certificate may be.
+	aliases []string
 	// Version is the server's major version, or 0 if it is unknown. Superuser is true if As is the configured superuser.
 	Version   int
 	Superuser bool
@@ -70,7 +75,36 @@ func Local(c spec.Config, app string) Target {
 	}
 	return Target{
 		Host: host, Port: port, Database: c.AgentDatabase(), App: app, As: c.Superuser, Version: c.DataVersion(), Superuser: true, local: true,
+		aliases: ownNames(c),
 	}
+}
+
+// ownNames returns the names of this host. Its certificate is seldom for the loopback address, at which the agent connects.
+func ownNames(c spec.Config) []string {
+	host, _ := os.Hostname()
+	return slices.DeleteFunc([]string{c.ConnectHost, host, "localhost"}, func(name string) bool { return name == "" })
+}
+
+// Certified returns the name and address with which libpq passes verify-full on this server. Both are empty if Host will do,
+// or if the server can't be asked.
+func (s Target) Certified(ctx context.Context) (name, address string) {
+	if s.As.SSLMode != "verify-full" {
+		return "", ""
+	}
+	conn, err := s.Connect(ctx)
+	if err != nil {
+		return "", ""
+	}
+	defer HangUp(conn)
+	secured, ok := conn.Conn().(*tls.Conn)
+	if !ok {
+		return "", ""
+	}
+	if name = tlsconf.NameFor(secured.ConnectionState().PeerCertificates[0], append([]string{s.Host}, s.aliases...)); name == s.Host {
+		return "", ""
+	}
+	address, _, _ = net.SplitHostPort(secured.RemoteAddr().String())
+	return name, address
 }
 
 // reachedAt returns the host for local connections to a server that listens as runs says, even if the configuration has
@@ -87,16 +121,20 @@ func reachedAt(c spec.Config, runs spec.Listening) string {
 	}
 }
 
+// loginTimeouts has a routines.Timeout for each kind of login to each server.
+var loginTimeouts sync.Map
+
 // Connect opens the session. Apart from a missing password, nothing comes from libpq's environment variables and files, nor
 // from the settings of the server, the database or the role.
 func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
-	attempt, cancel := context.WithTimeout(ctx, ConnectTimeout)
-	defer cancel()
 	cfg, err := s.PgConfig()
 	if err != nil {
 		return nil, fail.Broken("connection settings", err)
 	}
+	timeout, _ := loginTimeouts.LoadOrStore(fmt.Sprintln(s.Host, s.Port, s.Database, s.App, s.As.Username), new(routines.Timeout))
+	attempt, done := timeout.(*routines.Timeout).Begin(ctx, ConnectTimeout)
 	conn, err := s.LogIn(attempt, cfg)
+	done()
 	if s.Superuser && fail.SQLCode(err) == fail.CodeNotAllowed {
 		s.As.Password = cfg.Password
 		s.Superuser = false // the role is not a real superuser, and may not set the preload libraries
@@ -153,14 +191,14 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	defer parsed()
 	cfg, err := pgconn.ParseConfig(info.String())
 	if err != nil {
-		return nil, errors.New("the credentials can't be used: check sslmode and channel_binding")
+		return nil, fmt.Errorf("%w: check sslmode and channel_binding", fail.ErrCredentials)
 	}
-	if err := secure(s.As, cfg); err != nil {
-		return nil, fmt.Errorf("the credentials' TLS files can't be used: %w", err)
+	if err := s.secure(cfg); err != nil {
+		return nil, fmt.Errorf("%w: %w", fail.ErrCredentials, err)
 	}
 	// Overwrite these, because the environment may have added to them.
 	cfg.RuntimeParams, cfg.ValidateConnect, cfg.Password = s.own(), nil, s.password()
-	cfg.LookupFunc = dial.Lookup
+	cfg.LookupFunc, cfg.DialFunc = dial.Lookup, (&net.Dialer{Timeout: ConnectTimeout}).DialContext // the kernel answers on a slow host too
 	cfg.RuntimeParams["application_name"] = s.App
 	if s.Replication {
 		cfg.RuntimeParams["replication"] = "true"
@@ -192,16 +230,17 @@ func withPasswordHint(err error, cfg *pgconn.Config) error {
 }
 
 // secure replaces the TLS configuration of each attempt that has one.
-func secure(c spec.Credentials, cfg *pgconn.Config) (err error) {
+func (s Target) secure(cfg *pgconn.Config) (err error) {
+	c := s.As
 	files := tlsconf.Libpq{
 		Mode: c.SSLMode, Cert: c.SSLCert, Key: c.SSLKey, Password: c.SSLPassword, RootCert: c.SSLRootCert, CRL: c.SSLCRL, CRLDir: c.SSLCRLDir,
 	}
 	if cfg.TLSConfig != nil {
-		cfg.TLSConfig, err = files.Config(cfg.Host)
+		cfg.TLSConfig, err = files.Config(cfg.Host, s.aliases...)
 	}
 	for _, next := range cfg.Fallbacks {
 		if next.TLSConfig != nil && err == nil {
-			next.TLSConfig, err = files.Config(next.Host)
+			next.TLSConfig, err = files.Config(next.Host, s.aliases...)
 		}
 	}
 	return err
@@ -252,7 +291,6 @@ func (s Target) LogIn(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, 
 	case <-ctx.Done():
 		return nil, fmt.Errorf("earlier logins have no answer yet: %w", ctx.Err())
 	}
-	cfg.DialFunc = (&net.Dialer{Timeout: ConnectTimeout}).DialContext
 	var conn *pgconn.PgConn
 	answered := make(chan error)
 	go func() {

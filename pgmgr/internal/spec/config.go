@@ -48,6 +48,8 @@ type Config struct {
 	UseUnixSocketRepl bool
 	// LocalHost overrides where local connections go: a host or a socket directory.
 	LocalHost string
+	// ConnectHost is the name or address at which others reach this server. It may be empty.
+	ConnectHost string
 	// Database is where the agent connects; empty: "postgres".
 	Database string
 

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"net/http"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// A certificate for the host's name does for the agent's login on the loopback address. If that login fails while the agent's
+// old session still works, every tool says so, and nothing planned gives that session up.
+func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
+	testset.OnlyAll(t)
+	dir := pgtest.SocketDir(t)
+	script := exec.Command("sh", "-ec", `for f in ours other; do
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$(uname -n) -keyout $f.key -out $f.crt; done`)
+	script.Dir = dir
+	if out, err := script.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	o := unhurried(2)
+	o.Witnesses, o.Parameters = 1, []string{"ssl: 'on'", "ssl_cert_file: " + dir + "/ours.crt", "ssl_key_file: " + dir + "/ours.key"}
+	l := startWith(t, o)
+	primary, standby := l.primary, l.replica()
+	amend := func(n *sandbox.Node, old, now string) {
+		l.must(n.AmendConfig(old, now))
+		l.regent("", "reload", "demo", n.Name(), "--force")
+	}
+	for _, n := range l.c.Nodes() {
+		amend(n, "superuser: {", "superuser: {sslmode: verify-full, sslrootcert: "+dir+"/ours.crt, ")
+	}
+	l.must(primary.RestartPostgres(l.ctx))
+	l.whole()
+
+	const cause = "unknown authority"
+	for _, n := range []*sandbox.Node{standby, primary} {
+		amend(n, "ours.crt, ", "other.crt, ")
+		l.comesToSay("The agent of "+n.Name()+" can't log in", "list")
+		if out, err := exec.Command(pgtest.Binary(t, "regent"), "agent", "--check", n.ConfigFile()).CombinedOutput(); err == nil ||
+			!strings.Contains(string(out), cause) {
+			t.Errorf("the check: %v: %s", err, out)
+		}
+		if err := n.RestartPostgres(l.ctx); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Fatalf("the restart: %v", err)
+		}
+	}
+	l.says(1, "can't log in", "switchover", "--candidate", standby.Name(), "--force")
+	l.must(primary.KillPostmaster())
+	l.comesToSay("CRITICAL [agent-login-refused] The agent of "+primary.Name()+" can't log in", "list")
+	for _, n := range l.c.Nodes() {
+		amend(n, "other.crt, ", "ours.crt, ")
+	}
+	l.await("the primary is healthy", func() bool { return l.health(primary, "/primary") == http.StatusOK })
+	l.await("the restart has ended", func() bool { return own(l.member(primary), "phase") == "leading" })
+	l.await("no login fails", func() bool { return !strings.Contains(l.regent("", "list"), "log in") })
+}
+
+// Each login takes longer than any of the agent's first timeouts.
+func TestAMemberWithSlowLoginsLeadsAndFollows(t *testing.T) {
+	testset.OnlyAll(t)
+	synchronous := unhurried(2)
+	synchronous.Witnesses, synchronous.Sync = 1, true
+	t.Run("asynchronous", func(t *testing.T) { startWith(t, unhurried(3)).withSlowLogins() })
+	t.Run("synchronous", func(t *testing.T) { startWith(t, synchronous).withSlowLogins() })
+}
+
+func (l *live) withSlowLogins() {
+	first, slow := l.primary, l.replica()
+	l.execute(slow, "ALTER SYSTEM SET pre_auth_delay = 3") // twice for each login, because the server has no TLS
+	l.execute(slow, "SELECT pg_reload_conf()")
+	leads := func(leader *sandbox.Node) {
+		for _, n := range l.c.Nodes() {
+			l.patiently(n.Name()+" has its role", func() bool {
+				doc, ahead := l.member(n), l.member(leader)
+				return ahead["role"] == "primary" && own(ahead, "phase") == "leading" &&
+					(n == leader || doc["replication_state"] == "streaming" && doc["timeline"] == ahead["timeline"])
+			})
+			l.patiently(n.Name()+" is synchronous", func() bool {
+				return !l.c.Synchronous() || n == leader || l.health(n, "/sync") == http.StatusOK
+			})
+		}
+	}
+	leads(first)
+	l.regent("Successfully", "switchover", "--candidate", slow.Name(), "--force")
+	leads(slow)
+	l.regent("Successfully", "switchover", "--candidate", first.Name(), "--force")
+	leads(first)
+}

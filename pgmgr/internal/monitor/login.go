@@ -1,0 +1,64 @@
+package monitor
+
+import (
+	"context"
+	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// The monitoring session outlives a change of a password, a certificate or pg_hba.conf. This file tracks whether it could be
+// opened again.
+
+// loginRetry is the pause after a failed login, which costs a line in the server's log.
+const loginRetry = 10 * time.Second
+
+// login holds the configured settings with which the agent connects.
+type login struct {
+	as             spec.Credentials
+	host, database string
+}
+
+func loginOf(c spec.Config) login {
+	return login{as: c.Superuser, host: c.LocalAddress(), database: c.AgentDatabase()}
+}
+
+type failedLogin struct {
+	why string
+	at  time.Time
+}
+
+// NoteLogin records the result of a login of the superuser on this host.
+func (mo *Monitor) NoteLogin(err error) {
+	switch why := mo.LoginFails(); {
+	case err == nil:
+		mo.failed.Store(nil)
+	case fail.WrongLogin(err):
+		mo.failed.Store(&failedLogin{fail.WhyNotReady(session.OneLine(err)), time.Now()})
+	case why != "": // this attempt proves nothing
+		mo.failed.Store(&failedLogin{why, time.Now()})
+	}
+}
+
+// LoginFails returns why the login is known to be wrong, or "".
+func (mo *Monitor) LoginFails() string {
+	if failed := mo.failed.Load(); failed != nil {
+		return failed.why
+	}
+	return ""
+}
+
+// renew replaces the session if the configured login has changed. If the new login fails, the old session stays,
+// because the error is in a setting and not in the server. The login is then tried again until it works.
+func (mo *Monitor) renew(ctx context.Context, cfg spec.Config) {
+	now, former, failed := loginOf(cfg), mo.Conn, mo.failed.Load()
+	if mo.by == now && (failed == nil || time.Since(failed.at) < loginRetry) {
+		return
+	}
+	mo.by = now
+	if mo.connect(ctx, cfg) == nil {
+		session.HangUp(former)
+	}
+}
