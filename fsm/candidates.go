@@ -24,7 +24,7 @@ func (s *State) situation() succession.Situation {
 // is about to lead.
 func (s *State) candidate() *succession.Candidate {
 	c := &succession.Candidate{
-		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.Unfit.Until, FailedWhy: s.Unfit.Why,
+		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.unfitUntil(), FailedWhy: s.Unfit.Why,
 		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.backsOff(),
 		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replaying(),
 		Seeded: s.seeded(), Ending: s.Shutdown != "", Holds: s.holds(), Armed: s.Keeper.Armed && s.primaryUp(),
@@ -95,7 +95,7 @@ func (s *State) race() *succession.Race {
 		Situation: s.situation(), Peers: s.Race.Peers, AskedUnder: s.Race.Sync, Awaited: s.Race.Awaited,
 		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
-		Lasted: s.streamedToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
+		Lasted: s.streamedToEnd() || s.ledToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
 		Last: s.lastCluster(), Forgotten: s.behind(), Arrived: s.StoreEpoch(),
 		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
 	}

@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/pgregent/regent/events"
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+)
 
 // A member whose promotion fails may have the most WAL. It would win every race and fail again, while the others wait
 // for it. So it publishes the failure in its member key, and stays out of races for a while. If it has no more WAL than
@@ -11,6 +15,7 @@ import "github.com/pgregent/regent/events"
 type Unfit struct {
 	Count int            `json:"count,omitempty"` // since the last one that succeeded
 	Until events.Instant `json:"until,omitempty"` // no race before
+	Retry events.Instant `json:"retry,omitempty"` // replaces Until while no other member could go first
 	Why   string         `json:"why,omitempty"`
 }
 
@@ -24,7 +29,22 @@ func (e *effects) promotionFailed() {
 	if len(e.handover(nil).Candidates()) == 0 {
 		wait = backoff(e.Unfit.Count)
 	}
-	e.Unfit.Until = e.Now.Add(wait)
+	e.Unfit.Until, e.Unfit.Retry = e.Now.Add(wait), e.Now.Add(backoff(e.Unfit.Count))
+}
+
+// unfitUntil returns until when this member stays out of races. It doesn't stand back for members that have gone, or
+// have failed too. The exception is one with less WAL, after several failures here: that member gets its turn only when
+// the leader lock has stayed free for ComebackWait.
+func (s *State) unfitUntil() events.Instant {
+	mayGoFirst := func(m events.Member) bool {
+		able := !m.Tags.NoFailover && m.Barred == "" && !s.situation().Outsider(m.Name)
+		behind := m.XLogLocation != 0 && m.XLogLocation < s.position()
+		return m.Name != s.Self && able && (m.Unfit == "" || behind && s.Unfit.Count >= reviveTries)
+	}
+	if slices.ContainsFunc(s.view().Members, mayGoFirst) {
+		return s.Unfit.Until
+	}
+	return min(s.Unfit.Until, s.Unfit.Retry)
 }
 
 func (u *Unfit) reset() { *u = Unfit{} }

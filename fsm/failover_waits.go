@@ -22,6 +22,21 @@ func (s *State) streamedToEnd() bool {
 	return end != 0 && end >= m.Since && s.Store.HeardAt <= end.Add(late)
 }
 
+// ledToEnd reports whether this member's server was the last primary that the store knows of, as after a hand-over
+// whose candidate failed. A successor publishes its timeline and position as soon as it is promoted.
+func (s *State) ledToEnd() bool {
+	v, led := s.view(), s.Postgres.Led
+	unsurpassed := v.History.Timeline() <= led && max(v.Status.Optime, s.Memory.Position) <= s.position()
+	return led != 0 && s.pg().Timeline == led && unsurpassed && !s.behind() && !s.standby()
+}
+
+// noteFailingStarts tells a race to wait no longer for a server that doesn't start than for a host that doesn't answer.
+func (s *State) noteFailingStarts() {
+	if s.Rejoin.Starts >= reviveTries && !s.unseen() && !s.pg().Running && s.freeFor() >= s.situation().ComebackWait() {
+		s.Yields = "its PostgreSQL doesn't start"
+	}
+}
+
 // replaying reports whether this member can't say yet how far its own WAL goes. Only a promotion ends a replay that is
 // stuck, so the member waits only while replay advances.
 func (s *State) replaying() bool {

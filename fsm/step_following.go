@@ -57,7 +57,7 @@ func followingRules() []rule {
 			do:     func(e *effects) { e.beginRace() },
 			status: says("the leader lock is free, comparing with the other members"),
 		},
-		voteRule(),
+		voteRule(), deadClaimRule(func(s *State) bool { return s.unlocked() && len(s.Gone) > 0 }),
 		unresponsiveRule(),
 		rule{
 			id: "following", when: func(s *State) (bool, string) {

@@ -95,13 +95,14 @@ func joiningEmptyRules() []rule {
 			},
 			status: says("trying to bootstrap a new cluster"),
 		},
-		{
-			id: "clear-dead-claim", when: deadClaim,
-			do: func(e *effects) { e.once(ClearInitialize{Version: e.view().Initialize.Version}) },
-		},
+		deadClaimRule(nil),
 		{
 			id: "waiting-for-primary", when: func(s *State) (bool, string) {
-				return reasonFor(empty(s), "no data here, and no primary to copy from yet", "there is data here")
+				text := "no data here, and no primary to copy from yet"
+				if _, why := claimable(s); s.view().Initialize.Version == 0 && s.unlocked() && s.Lease.ID != "" {
+					text += "; not creating a cluster: " + why
+				}
+				return reasonFor(empty(s), text, "there is data here")
 			},
 			status: says("waiting for leader to bootstrap"),
 		},
@@ -146,6 +147,13 @@ func (s *State) memberWithData() events.NodeName {
 		}
 	}
 	return ""
+}
+
+func deadClaimRule(only func(*State) bool) rule {
+	return rule{
+		id: "clear-dead-claim", only: only, when: deadClaim,
+		do: func(e *effects) { e.once(ClearInitialize{Version: e.view().Initialize.Version}) },
+	}
 }
 
 // deadClaim reports whether the initialize key is an empty claim whose writer is gone for good (S17).

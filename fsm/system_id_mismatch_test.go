@@ -52,3 +52,13 @@ func TestUpgradedDataLeadsOnceTheInitializeKeyIsDeleted(t *testing.T) {
 		return may && !defers
 	})
 }
+
+func TestAMemberWithDataClearsTheClaimOfADeadMember(t *testing.T) {
+	trioCases[bool]{
+		"it has just gone":    {trioAsIs, false},
+		"two ttl have passed": {func(s *State) { s.Now = s.Now.Add(2 * trioTTL) }, true},
+	}.check(t, trioWith(trioNoCluster, func(s *State) {
+		s.Store.View.Initialize = events.Initialize{Version: 4, By: "a"}
+		s.noteGone()
+	}), trioApplies("clear-dead-claim"))
+}

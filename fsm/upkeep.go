@@ -34,6 +34,7 @@ func upkeep(e *effects) {
 	e.keepSyncLeave()
 	e.keepTakeover()
 	e.keepPositionFresh()
+	e.noteFailingStarts()
 	e.keepContact()
 	e.keepCalls()
 	e.keepPreparing()
@@ -291,7 +292,7 @@ func (s *State) deadlines() []SetTimer {
 		{"leave", s.leaveAt()},
 		{"resume", s.resumedEnd()}, {"anew", s.rereadDeadline()},
 		{"disarm", s.Keeper.DisarmAfter},
-		{"unfit", s.Unfit.Until},
+		{"unfit", s.Unfit.Until}, {"unfit", s.Unfit.Retry},
 		{"sync", s.Sync.Again},
 		{"configure", s.Configuration.Again},
 		{"leave_sync", s.Sync.LeaveUntil},

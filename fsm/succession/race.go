@@ -28,7 +28,7 @@ type Race struct {
 	// GainedAt is when WAL last came from such a member.
 	GainedAt events.Instant
 
-	// Lasted is set if the local server streamed until the last leader's end.
+	// Lasted is set if the local server streamed until the last leader's end, or was the last primary.
 	Lasted bool
 	// Wrote is set if it may have WAL that no leader has written.
 	Wrote bool

@@ -57,7 +57,7 @@ func (r *Race) WaitsForSilence() bool {
 // TimeoutFor is how long the peer is waited for, counted from when the leader lock became free, and why (S26).
 func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	f := r.View.Status.Final
-	known := r.known(p.Name)
+	known, yields := r.known(p.Name), p.Yields != "" || r.unfit(p.Name) && !p.Reachable && r.Lasted
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
@@ -77,9 +77,9 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return r.RecoveryWait(), "doesn't answer but still has its key in the DCS, and may have WAL that this member lacks"
 	case !p.Reachable && !p.Answered:
 		return r.ComebackWait(), "doesn't answer, and may have WAL that this member lacks"
-	case !r.Behind(p) && (p.Yields != "" || r.Lasted && !p.AtLeast):
+	case !r.Behind(p) && (yields || r.Lasted && !p.AtLeast):
 		return 0, ""
-	case r.Behind(p) && (p.Yields != "" || r.Lasted):
+	case r.Behind(p) && (yields || r.Lasted):
 		return r.ComebackWait(), fmt.Sprintf("has WAL up to %s on timeline %d, and its PostgreSQL is not up", p.Position, p.Timeline)
 	case r.Lasted && !r.ranUntilTheEnd(p.Name):
 		return 0, ""
