@@ -41,7 +41,6 @@ func TestWhatIsStoredIsReadAndChangedWhateverItsSize(t *testing.T) {
 		cause                  string
 	}{
 		{keys, 1000, 1200, 1400, "more than 1000 keys"},
-		{items, 49_997, 60_000, 61_000, "more than 50000 values"},
 		{nested, 199, 300, 301, "more than 200 levels"},
 		{text, 2<<20 - 36, 3 << 20, 4 << 20, "more than 2 MB"},
 	} {

@@ -23,13 +23,14 @@ func Meaningless(before, after json.RawMessage) error {
 		return nil // Introduced reports that
 	}
 	var found Problems
+	was, now := readShared(before), readShared(after)
+	harmless := crossSiteIsSwitch(now) && decodeDynamic(was).CrossSite == ""
 	for _, p := range Introduced(before, after) {
-		if p.kind == wrongKind || p.kind == replaced {
+		if (p.kind == wrongKind || p.kind == replaced) && !(harmless && p.Path == "synchronous_cross_site") {
 			p.Hint, _, _ = strings.Cut(p.Hint, "; until then") // no default is used, because nothing is written
 			found = append(found, p)
 		}
 	}
-	was, now := readShared(before), readShared(after)
 	for _, path := range []string{"ttl", "loop_wait", "retry_timeout"} {
 		v := now.Get(path)
 		old, had := readSeconds(was.Get(path))

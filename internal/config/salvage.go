@@ -121,6 +121,9 @@ func KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept 
 
 // malformed returns the paths of the values that KeepFormerValues replaces.
 func malformed(t *yamltree.Node) (wrong [][]string) {
+	if crossSiteIsSwitch(t) {
+		wrong = append(wrong, []string{"synchronous_cross_site"})
+	}
 	for _, path := range []string{"synchronous_mode_strict", "synchronous_node_count", "postgresql.parameters"} {
 		row, _ := dynamicIndex.row(path)
 		row.limits = nil

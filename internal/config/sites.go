@@ -41,13 +41,20 @@ func (r reader) crossSite() events.CrossSite {
 	return ""
 }
 
+// crossSiteIsSwitch reports whether synchronous_cross_site is a boolean. Releases without sites ran with that, and it names no
+// policy that could be lost. So it gets a warning, and a former policy stays in effect.
+func crossSiteIsSwitch(t *yamltree.Node) bool {
+	_, is := readBool(t.At("synchronous_cross_site"))
+	return is
+}
+
 // checkCrossSite refuses a misspelled synchronous_cross_site in synchronous mode, where the default would drop the requested
 // protection. Otherwise the setting has no effect, and the table's warning is enough.
 func checkCrossSite(t *yamltree.Node, prefix string) []Problem {
 	const path = "synchronous_cross_site"
 	row, _ := dynamicIndex.row(path)
 	value := t.At(path)
-	if value.IsNull() || decodeDynamic(t).SynchronousMode == "off" {
+	if value.IsNull() || crossSiteIsSwitch(t) || decodeDynamic(t).SynchronousMode == "off" {
 		return nil
 	}
 	if _, ok := readEnum(row, value); ok {

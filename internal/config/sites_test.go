@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -63,7 +64,7 @@ func TestAMisspelledCrossSiteNeverMeansAny(t *testing.T) {
 			t.Errorf("%s is read as %q: %v", value, d.CrossSite, problems)
 		}
 	}
-	for _, value := range []string{`"remote-only"`, `"remote_only "`, `""`, `true`, `1`, `["remote_only"]`, `{}`} {
+	for _, value := range []string{`"remote-only"`, `"remote_only "`, `""`, `7`, `["remote_only"]`, `{}`} {
 		for mode, fatal := range map[string]bool{"off": false, "on": true, "quorum": true} {
 			raw := []byte(`{"synchronous_mode":"` + mode + `","synchronous_cross_site":` + value + `}`)
 			if _, problems := ParseDynamic(raw); len(problems) == 0 || (Errors(problems) != nil) != fatal {
@@ -72,6 +73,23 @@ func TestAMisspelledCrossSiteNeverMeansAny(t *testing.T) {
 			if err := Meaningless([]byte(`{}`), raw); err == nil || !strings.Contains(err.Error(), "prefer_remote, remote_only") {
 				t.Errorf("a change to %s: %v", raw, err)
 			}
+		}
+	}
+}
+
+func TestCrossSiteAsABooleanIsAWarning(t *testing.T) {
+	policy := json.RawMessage(`{"synchronous_mode":true,"synchronous_cross_site":"remote_only"}`)
+	for _, value := range []string{`true`, `false`, `"on"`, `1`} {
+		raw := []byte(`{"synchronous_mode":true,"synchronous_cross_site":` + value + `}`)
+		if d, problems := ParseDynamic(raw); d.CrossSite != "" || len(problems) != 1 || problems[0].Severity != Warning {
+			t.Errorf("%s is read as %q: %v", value, d.CrossSite, problems)
+		}
+		if err := Meaningless([]byte(`{}`), raw); err != nil {
+			t.Errorf("a change to %s: %v", value, err)
+		}
+		kept, _ := KeepFormerValues(raw, func() json.RawMessage { return policy })
+		if string(kept) != string(policy) || Meaningless(policy, raw) == nil {
+			t.Errorf("%s replaces a policy: %s", value, kept)
 		}
 	}
 }

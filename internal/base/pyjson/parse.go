@@ -31,8 +31,6 @@ func (TrailingError) Error() string { return "text after the value" }
 // Size is how large a JSON text is.
 type Size struct {
 	Bytes int
-	// Values counts scalars, lists and objects. Keys are not values.
-	Values int
 	// Keys is the most that one object has. A repeated key counts each time.
 	Keys int
 	// Depth is the most lists and objects that one value is inside.
@@ -55,7 +53,6 @@ func Measure(data []byte) Size {
 			continue
 		}
 		if due {
-			size.Values++
 			size.Depth = max(size.Depth, len(keys))
 		}
 		due = c == ',' || c == '[' || c == '{'

@@ -33,8 +33,8 @@ func TestWhatExceedsTheLimitsIsRefused(t *testing.T) {
 
 func TestATextIsMeasuredWithoutBeingRead(t *testing.T) {
 	for text, want := range map[string]Size{
-		` `: {}, `1`: {Values: 1}, `[ ]`: {Values: 1}, `[1, [2, 3], {}]`: {Values: 6, Depth: 2}, `"[,:\"{"`: {Values: 1},
-		`{"a": {"b": 1}, "c:": "\\", "d": []}`: {Values: 5, Keys: 3, Depth: 2}, `]]:"\`: {},
+		` `: {}, `1`: {}, `[ ]`: {}, `[1, [2, 3], {}]`: {Depth: 2}, `"[,:\"{"`: {},
+		`{"a": {"b": 1}, "c:": "\\", "d": []}`: {Keys: 3, Depth: 2}, `]]:"\`: {},
 	} {
 		if want.Bytes = len(text); Measure([]byte(text)) != want {
 			t.Errorf("%s: %+v, want %+v", text, Measure([]byte(text)), want)

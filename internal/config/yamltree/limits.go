@@ -25,9 +25,8 @@ var ErrTooLarge = fmt.Errorf("it is larger than %d MB, which no configuration is
 // The limits of JSON that is written to the store, or sent to an agent. What is in the store already is read whatever
 // its size: an earlier release or Patroni may have written it, and a cluster runs with it.
 const (
-	maxNewBytes  = 2 << 20
-	maxNewValues = 50_000
-	maxNewDepth  = 200
+	maxNewBytes = 2 << 20
+	maxNewDepth = 200
 	// MaxNewKeys is for one mapping.
 	MaxNewKeys = 1_000
 )
@@ -42,8 +41,6 @@ func CheckSize(text, stored []byte) error {
 		return fmt.Errorf("more than %d levels of nesting", maxNewDepth)
 	case exceeds(now.Keys, was.Keys, MaxNewKeys, 100):
 		return fmt.Errorf("a mapping has more than %d keys", MaxNewKeys)
-	case exceeds(now.Values, was.Values, maxNewValues, 100):
-		return fmt.Errorf("more than %d values", maxNewValues)
 	case exceeds(now.Bytes, was.Bytes, maxNewBytes, 64<<10):
 		return fmt.Errorf("more than %d MB", maxNewBytes>>20)
 	}

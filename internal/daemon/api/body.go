@@ -9,20 +9,9 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// maxOrder limits the bodies other than a configuration, because their texts reach the agent's loop, log and journal. The
-// largest real one is a leader's request in failsafe mode, which lists its slots.
-const maxOrder = 128 << 10
-
-func (r *request) readOrder(optional bool) ([]byte, *reply) {
-	if r.length > maxOrder && r.length <= maxBody {
-		return nil, badRequest(fmt.Sprintf("The body is too large: more than %d kB", maxOrder>>10))
-	}
-	return r.read(optional)
-}
-
 // mapping reads the body as a JSON mapping.
 func (r *request) mapping(optional bool) (fields, []byte, *reply) {
-	body, refusal := r.readOrder(optional)
+	body, refusal := r.read(optional)
 	if refusal != nil {
 		return nil, nil, refusal
 	}
@@ -64,7 +53,7 @@ func mappingOf(body []byte, optional bool, stored []byte) (fields, []byte, *repl
 
 // decode reads the body into a struct.
 func (r *request) decode(into any) *reply {
-	body, refusal := r.readOrder(false)
+	body, refusal := r.read(false)
 	if refusal != nil {
 		return refusal
 	}

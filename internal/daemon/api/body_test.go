@@ -31,9 +31,6 @@ func TestABadBodyIsRefusedWithItsCause(t *testing.T) {
 		{"PATCH /config", "<b>", "invalid character '&lt;'"},
 		{"PATCH /config", "{" + many.String() + `"z":1}`, "more than 1000 keys"},
 		{"PUT /config", `{"a":` + strings.Repeat("[", 300) + strings.Repeat("]", 300) + "}", "more than 200 levels"},
-		{"PATCH /config", `{"a":[` + strings.Repeat("1,", 300_000) + "1]}", "more than 50000 values"},
-		{"POST /switchover", `{"leader":"` + strings.Repeat("x", 300_000) + `"}`, "more than 128 kB"},
-		{"POST /failsafe", `{"a":[` + strings.Repeat("1,", 300_000) + "1]}", "more than 128 kB"},
 		{"PUT /config", "[1]", "must be a JSON object"},
 		{"POST /restart", "role=primary", "line 1, column 1"},
 		{"POST /switchover", `{"leader":7}`, "must be strings"},
@@ -45,6 +42,19 @@ func TestABadBodyIsRefusedWithItsCause(t *testing.T) {
 		status, page := w.send(method, path, c.body)
 		if status != "400 Bad Request" || !strings.Contains(page, "<p>Message: Bad Request.</p>") || !strings.Contains(page, c.cause) {
 			t.Errorf("%s %.40q: %s\n%s", c.request, c.body, status, page)
+		}
+	}
+}
+
+func TestEveryBodyMayHaveOneMegabyte(t *testing.T) {
+	w := newWorld(t)
+	w.run()
+	for _, filler := range []string{`"` + strings.Repeat("x", maxBody-100) + `"`, "[" + strings.Repeat("1,", 60_000) + "1]"} {
+		for path, fields := range map[string]string{"/switchover": `"leader":"other"`, "/remove-member": `"name":7`} {
+			status, page := w.send("POST", path, "{"+fields+"}")
+			if got, said := w.send("POST", path, `{"note":`+filler+","+fields+"}"); got != status || said != page {
+				t.Errorf("%s with %.10s: %s\n%s", path, filler, got, said)
+			}
 		}
 	}
 }

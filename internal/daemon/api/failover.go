@@ -49,6 +49,8 @@ func (s *Server) failover(ctx context.Context, r *request) *reply {
 	return s.changeLeader(ctx, r, "failover")
 }
 
+const wrongTypes = "leader, candidate, member, site and scheduled_at must be strings, and drop_slots true or false"
+
 // changeLeader checks a request, passes it to the state machine, and waits for the outcome.
 func (s *Server) changeLeader(ctx context.Context, r *request, action string) *reply {
 	body, _, refusal := r.mapping(false)
@@ -57,7 +59,7 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	}
 	w, ok := readRequest(body, action)
 	if !ok {
-		return badRequest("leader, candidate, member, site and scheduled_at must be strings, and drop_slots true or false")
+		return badRequest(wrongTypes)
 	}
 	w.by = clientOf(r)
 	raw, refusal := s.read(ctx)
@@ -67,6 +69,9 @@ func (s *Server) changeLeader(ctx context.Context, r *request, action string) *r
 	v := dcs.Decode(raw)
 	if text := migratedAway(v); text != "" {
 		return inText(http.StatusServiceUnavailable, text)
+	}
+	if !w.readSite(body, v) {
+		return badRequest(wrongTypes)
 	}
 	log := s.log
 	if w.site != "" {
@@ -136,9 +141,6 @@ func readRequest(body fields, action string) (failoverRequest, bool) {
 		return value
 	}
 	w.leader, w.candidate = events.NodeName(text("leader")), events.NodeName(cmp.Or(text("candidate"), text("member")))
-	if w.candidate == "" { // Patroni ignores the site otherwise
-		w.site = events.Site(text("site"))
-	}
 	w.scheduled = text("scheduled_at")
 	for _, f := range body {
 		if f.key == "drop_slots" {

@@ -7,6 +7,17 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
+// readSite adds the body's site to the request, and reports whether that is valid. As in Patroni, a candidate overrides it.
+// A cluster without sites ignores it like any unknown field.
+func (w *failoverRequest) readSite(body fields, v events.ClusterView) bool {
+	if w.candidate != "" || !slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Site != "" }) {
+		return true
+	}
+	site, ok := body.text("site")
+	w.site = events.Site(site)
+	return ok
+}
+
 // checkLeaderHasSite refuses a request for a site, also a scheduled one, unless the leader publishes its own site. Patroni
 // and older agents would ignore the site, and switch over to any member. The results are those of checkPossible.
 func (w failoverRequest) checkLeaderHasSite(v events.ClusterView) (text, why string) {

@@ -48,6 +48,22 @@ func TestASwitchoverToASiteSaysWhereItEnded(t *testing.T) {
 	}
 }
 
+func TestAClusterWithoutSitesIgnoresTheSiteOfASwitchover(t *testing.T) {
+	for _, site := range []string{`"west"`, `7`} {
+		twoSites(t, func(w *world) {
+			w.put(memberIn("pg00", ""), memberIn("pg01", ""), memberIn("pg02", ""))
+			answer := make(chan *reply, 1)
+			go func() { answer <- w.do(w.t.Context(), "POST", "/switchover", `{"leader":"pg00","site":`+site+"}") }()
+			synctest.Wait()
+			if got := w.stored("failover"); got != `{"leader":"pg00"}` {
+				w.t.Errorf("stored as %s", got)
+			}
+			w.put("leader pg01")
+			wantReply(w.t, <-answer, 200, `Successfully switched over to "pg01"`)
+		})
+	}
+}
+
 func TestASwitchoverToASiteThatCannotWorkIsNotWritten(t *testing.T) {
 	const (
 		toWest   = `{"leader":"pg00","site":"west"}`
