@@ -88,3 +88,25 @@ func TestTheKeysOf567c756AreRead(t *testing.T) {
 		}
 	}
 }
+
+func TestTheKeysOfD22623aAreRead(t *testing.T) {
+	dir := recorded.SiteMember(t)
+	if _, err := Recover(filepath.Join(dir, "raft"), recorded.SiteName, recorded.SiteAddr); err != nil {
+		t.Fatal(err)
+	}
+	v, err := openStored(t, dir, recorded.SiteName, recorded.SiteAddr).View(t.Context(), dcs.Linearizable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := dcs.Decode(v)
+	n1, _ := c.Member("n1")
+	for what, read := range map[string]bool{
+		"cluster": c.Initialize.SystemID == recorded.SiteSystem && c.Leader.Name == "n2" && c.History.Timeline() == 3,
+		"sites":   n1.Site == "east" && c.Status.CurrentSite == "west",
+		"term":    c.Term.Number == 12,
+	} {
+		if !read {
+			t.Errorf("%s: %+v", what, c)
+		}
+	}
+}

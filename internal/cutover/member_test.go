@@ -203,6 +203,18 @@ func TestTheRecordOf567c756OpensWhole(t *testing.T) {
 	}
 }
 
+func TestTheRecordOfD22623aOpensWhole(t *testing.T) {
+	from := Postgres{RunDir: filepath.Join(recorded.SiteMember(t), "run")}
+	n, err := from.ReadNote()
+	must(t, err)
+	was, err := os.ReadFile(filepath.Join(from.RunDir, noteName))
+	must(t, err)
+	recorded.Whole(t, was, n)
+	if c := n.Record.Change; c.Reports[recorded.SiteName].Format != cutover.HistoryFormat || c.Phase != cutover.Serving {
+		t.Errorf("%+v", c)
+	}
+}
+
 func TestPaceTellsPercentRateAndTimeLeft(t *testing.T) {
 	var p pace
 	p.measure(pgmgr.Headway{Step: "copying"}, time.Unix(0, 0))

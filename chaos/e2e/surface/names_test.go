@@ -8,11 +8,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
 // latest is the release that wins where two releases conflict.
-const latest = "testdata/567c756"
+const latest = "testdata/d22623a"
 
 // A program that imports any package of a release still compiles. The exceptions are in conflicts.txt.
 func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
@@ -30,10 +31,10 @@ func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
 	}
 	conflicts, unused := conflicts(t), conflicts(t)
 	for _, release := range releases(t) {
-		inLatest := breaks(release, latest)
+		inLatest := sync.OnceValue(func() []string { return breaks(release, latest) }) // most releases need no such comparison
 		for _, change := range breaks(release, today) {
 			name, _, _ := strings.Cut(change, ": ")
-			if delete(unused, name); !conflicts[name] || !slices.Contains(inLatest, change) {
+			if delete(unused, name); !conflicts[name] || !slices.Contains(inLatest(), change) {
 				t.Errorf("since %s: %s", filepath.Base(release), change)
 			}
 		}

@@ -49,7 +49,15 @@ func TestAFormerReleasesJournalOpens(t *testing.T) {
 }
 
 func TestTheJournalsOf567c756OpenWhole(t *testing.T) {
-	dir := filepath.Join(recorded.Member(t), "run/journal")
+	journalsOpenWhole(t, recorded.Member(t), "pg1", recorded.System)
+}
+
+func TestTheJournalsOfD22623aOpenWhole(t *testing.T) {
+	journalsOpenWhole(t, recorded.SiteMember(t), "n2", recorded.SiteSystem)
+}
+
+func journalsOpenWhole(t *testing.T, member string, leader events.NodeName, system events.SystemID) {
+	dir := filepath.Join(member, "run/journal")
 	kinds := map[events.Kind]bool{}
 	for e, err := range journal.Read(dir) {
 		if err != nil {
@@ -77,7 +85,7 @@ func TestTheJournalsOf567c756OpenWhole(t *testing.T) {
 		}
 	}
 	if err != nil || len(steps) < 10 {
-		t.Errorf("%d steps of the upgrade: %v", len(steps), err)
+		t.Errorf("%d steps of the upgrade or restore: %v", len(steps), err)
 	}
 
 	j, found, err := journal.Open(dir, journal.Options{})
@@ -88,7 +96,7 @@ func TestTheJournalsOf567c756OpenWhole(t *testing.T) {
 	stop()
 	defer func() { _ = j.Run(ctx) }()
 	state, err := Resume(found)
-	if m := state.Memory; !errors.Is(err, ErrOtherRules) || m.Leader != "pg1" || m.System != recorded.System || len(m.Members) != 2 {
+	if m := state.Memory; !errors.Is(err, ErrOtherRules) || m.Leader != leader || m.System != system || len(m.Members) != 2 {
 		t.Errorf("%v; remembered is %+v", err, m)
 	}
 }

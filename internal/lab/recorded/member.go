@@ -29,8 +29,32 @@ const (
 // pg1. The first of three queued WAL segments is left out for its size.
 func Member(tb testing.TB) string {
 	tb.Helper()
+	return unpackBytes(tb, member)
+}
+
+//go:embed testdata/member-d22623a.tar.gz
+var siteMember []byte
+
+// Name, Addr and System of SiteMember.
+const (
+	SiteName   = "n1"
+	SiteAddr   = "127.0.0.1:63383"
+	SiteSystem = "7725638268151180651"
+)
+
+// SiteMember is Member for an agent of d22623a. It also has the history files and pg_wal/unarchived.
+//
+// The member is in the site east, and n2 and n3 are in west, with synchronous_cross_site: prefer_remote. As the primary it
+// went through `restore --before-xid`. Then the archive failed, it switched over to west, and its host was killed.
+func SiteMember(tb testing.TB) string {
+	tb.Helper()
+	return unpackBytes(tb, siteMember)
+}
+
+func unpackBytes(tb testing.TB, content []byte) string {
+	tb.Helper()
 	archive := filepath.Join(tb.TempDir(), "member.tar.gz")
-	if err := os.WriteFile(archive, member, 0o600); err != nil {
+	if err := os.WriteFile(archive, content, 0o600); err != nil {
 		tb.Fatal(err)
 	}
 	return Unpack(tb, archive)

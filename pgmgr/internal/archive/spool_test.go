@@ -80,22 +80,32 @@ func TestOnlyTheSurvivingHistoryIsNamed(t *testing.T) {
 }
 
 func TestTheFilesOf567c756OpenWhole(t *testing.T) {
-	dir := recorded.Member(t)
-	c := spec.Config{Name: recorded.Name, DataDir: filepath.Join(dir, "data"), RunDir: filepath.Join(dir, "run")}
-	if id, err := instance.ReadIdentity(c); id != "6SQL3IH4UKP7SZDY" || err != nil {
+	filesOpenWhole(t, recorded.Member(t), recorded.Name, recorded.System, "6SQL3IH4UKP7SZDY",
+		"00000001000000000000001B", "00000001000000000000001C")
+}
+
+// Its queue is in pg_wal/unarchived.
+func TestTheFilesOfD22623aOpenWhole(t *testing.T) {
+	filesOpenWhole(t, recorded.SiteMember(t), recorded.SiteName, recorded.SiteSystem, "2BTAKQAZSKLH5WU2",
+		"000000020000000000000012", "000000020000000000000013")
+}
+
+func filesOpenWhole(t *testing.T, dir, name string, system events.SystemID, data events.DataID, want ...string) {
+	c := spec.Config{Name: name, DataDir: filepath.Join(dir, "data"), RunDir: filepath.Join(dir, "run")}
+	if id, err := instance.ReadIdentity(c); id != data || err != nil {
 		t.Errorf("the data's identity is %q: %v", id, err)
 	}
 	var l ledger
 	stored, err := os.ReadFile(SpoolPath(c, spoolLedger))
-	if err != nil || readSpooled(c, spoolLedger, &l) != nil || l.Cluster != recorded.System+c.Stamp() {
+	if err != nil || readSpooled(c, spoolLedger, &l) != nil || l.Cluster != string(system)+c.Stamp() {
 		t.Fatalf("the record of the archive is %+v: %v", l, err)
 	}
 	recorded.Whole(t, stored, l)
 	queued, err := QueuedFiles(c)
-	if want := []string{"00000001000000000000001B", "00000001000000000000001C"}; err != nil || !slices.Equal(queued, want) {
+	if err != nil || !slices.Equal(queued, want) {
 		t.Fatalf("queued for the archive: %v, %v", queued, err)
 	}
-	if _, err := os.Stat(QueuedPath(c, queued[0])); err != nil || spooledFor(c, recorded.System) != nil {
-		t.Errorf("the queued WAL would not be archived: %v, %v", err, spooledFor(c, recorded.System))
+	if _, err := os.Stat(QueuedPath(c, queued[0])); err != nil || spooledFor(c, system) != nil {
+		t.Errorf("the queued WAL would not be archived: %v, %v", err, spooledFor(c, system))
 	}
 }
