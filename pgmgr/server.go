@@ -73,6 +73,11 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 	return m.server.TimelineHistory(tl)
 }
 
+// HoldBefore is the part of Promote that applies the names. It needs no grant, which could expire meanwhile on a slow host.
+func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
+	return m.server.HoldBefore(ctx, names)
+}
+
 // Promote makes a standby the primary, and returns its new timeline once it accepts writes.
 func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events.SyncNames) (events.Timeline, error) {
 	return m.server.Promote(ctx, grant, names)

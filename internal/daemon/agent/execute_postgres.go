@@ -28,6 +28,9 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	if err == nil {
 		err = a.perform(pgmgr.RecordChoices(ctx, &r), o, &r)
 	}
+	if phase := a.Snapshot().Phase; err != nil && ctx.Err() == nil && (phase == fsm.Promoting || phase == fsm.Restarting) {
+		a.log.Warn("an operation on PostgreSQL has failed", "operation", o.Action.Kind(), "err", err) // other phases give it as their reason
+	}
 	r.Backlog, r.Stalled, r.Gone = errors.Is(err, pgmgr.ErrBacklog), errors.Is(err, pgmgr.ErrNoWAL), errors.Is(err, pgmgr.ErrWALGone)
 	switch o.Action.(type) {
 	case fsm.Rewind, fsm.StartStandby:
@@ -78,18 +81,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	case fsm.Stop:
 		return a.stop(ctx, o.ID, act, r)
 	case fsm.Promote:
-		if err := stillGranted(act.Fence); err != nil {
-			return err
-		}
-		if err := pg.MayPromote(ctx, a.Snapshot().Settings.TTL); err != nil {
-			return err
-		}
-		if err := pg.ReserveTimelines(act.Taken); err != nil {
-			a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
-		}
-		tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), act.Sync)
-		r.Timeline = tl
-		return err
+		return a.promote(ctx, act, r)
 	case fsm.SetSyncNames:
 		at, err := pg.SetSyncNames(ctx, act.Sync)
 		r.Position = at
@@ -107,6 +99,28 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	default:
 		return fmt.Errorf("operate on PostgreSQL: %w: no executor for %s", pgmgr.ErrBroken, o.Action.Kind())
 	}
+}
+
+// promote takes its grant last, because the steps before may outlast a lease.
+func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) error {
+	pg := a.opt.Postgres
+	if err := stillGranted(act.Fence); err != nil {
+		return err
+	}
+	if err := pg.MayPromote(ctx, a.Snapshot().Settings.TTL); err != nil {
+		return err
+	}
+	if err := pg.ReserveTimelines(act.Taken); err != nil {
+		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
+	}
+	if act.Sync != nil {
+		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
+			return err
+		}
+	}
+	tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), nil)
+	r.Timeline = tl
+	return err
 }
 
 // historyTimeout is the timeout for reading a new upstream's timeline history. An upstream that doesn't answer is

@@ -57,7 +57,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		return 0, fail.Refused(op, err)
 	}
 	if names != nil {
-		if err := m.holdBefore(ctx, op, *names); err != nil {
+		if err := m.HoldBefore(ctx, *names); err != nil {
 			return 0, err
 		}
 	}
@@ -105,11 +105,11 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 	}
 }
 
-// holdBefore sets the standbys that commits will wait for, while the server is still a standby.
-func (m *Manager) holdBefore(ctx context.Context, op string, names events.SyncNames) error {
+// HoldBefore sets the standbys that commits will wait for, while the server is still a standby.
+func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
 	const tries = 4 // a promotion is not repeated, so this is a slow server's only chance to get longer timeouts
 	for try := 1; ; try++ {
-		err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		err := m.WithLocal(ctx, "promote", func(conn *pgconn.PgConn) error {
 			recovering, err := session.IsRecovering(ctx, conn)
 			if err != nil || !recovering {
 				return err
