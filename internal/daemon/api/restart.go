@@ -79,8 +79,9 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: w.timeout})
-	for try := 1; err == nil && !ok && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
-		// A short operation has started meanwhile, and the state machine refuses what it can't do at once.
+	for try := 1; err == nil && !ok && strings.Contains(text, "can't be restarted") && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
+		// A short operation has started meanwhile, and the state machine refuses what it can't do at once. A restart that was
+		// carried out is never repeated.
 		s.awaitCalm(calm)
 		again := id + "-" + strconv.Itoa(try)
 		ok, text, err = s.opt.Ask(ctx, again, events.RestartRequested{ID: again, Timeout: w.timeout})

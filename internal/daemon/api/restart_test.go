@@ -45,6 +45,20 @@ func TestARestartThatWouldLockTheAgentOutIsRefused(t *testing.T) {
 	})
 }
 
+func TestAFailedRestartIsNotRepeated(t *testing.T) {
+	bubble(t, func(w *world) {
+		asked := 0
+		w.ask = func(context.Context, events.Event) (bool, string, error) {
+			asked++
+			w.agent.change(func(s *fsm.State) { s.Phase, s.Op = fsm.Starting, &fsm.Flight{Kind: fsm.StartStandby{}.Kind()} })
+			return false, "restart failed", nil
+		}
+		if wantReply(w.t, w.do(w.t.Context(), "POST", "/restart", ""), 503, "restart failed"); asked != 1 {
+			w.t.Errorf("restarted %d times", asked)
+		}
+	})
+}
+
 func TestRestartIsChecked(t *testing.T) {
 	const version = "PostgreSQL role should be either primary, standby_leader, or replica"
 	for _, c := range []struct {
