@@ -120,13 +120,16 @@ func (v *validator) programs(searchPath string) {
 		folders, where = []string{pg.BinDir}, "in it"
 	}
 	var missing []string
-	for _, program := range []string{"postgres", "initdb", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind", "pg_isready"} {
+	severity := Warning // a member can run without pg_ctl and pg_rewind
+	for _, program := range []string{"postgres", "initdb", "pg_ctl", "pg_controldata", "pg_basebackup", "pg_rewind"} {
 		name := program
 		if other, ok := pg.BinName[program]; ok {
 			name = other
 		}
 		if path := executableIn(folders, name); path == "" {
-			missing = append(missing, name)
+			if missing = append(missing, name); program != "pg_ctl" && program != "pg_rewind" {
+				severity = Error
+			}
 		} else if real, err := filepath.EvalSymlinks(path); program == "postgres" &&
 			err == nil && !keeper.IsServer(path) && !keeper.IsServer(real) {
 			v.add(Error, "postgresql.bin_name.postgres", "is not a name by which the keeper can recognize the server's processes",
@@ -134,7 +137,7 @@ func (v *validator) programs(searchPath string) {
 		}
 	}
 	if len(missing) > 0 {
-		v.add(Error, "postgresql.bin_dir", "lacks "+strings.Join(missing, ", ")+": not found "+where,
+		v.add(severity, "postgresql.bin_dir", "lacks "+strings.Join(missing, ", ")+": not found "+where,
 			"install PostgreSQL's server package, or set bin_dir to its binaries")
 	}
 }

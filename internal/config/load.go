@@ -63,7 +63,7 @@ func (c *Config) anchored() (*Config, error) {
 	root, problems := c.root.Clone(), c.problems
 	for _, path := range []string{
 		"postgresql.data_dir", "postgresql.bin_dir", "postgresql.pgpass", "regent.run_dir", "regent.journal.dir",
-		"raft.data_dir", targetPath + ".raft.data_dir",
+		"postgresql.config_dir", "raft.data_dir", targetPath + ".raft.data_dir",
 	} {
 		t := root.At(path)
 		if !t.IsScalar() || t.Text == "" || filepath.IsAbs(t.Text) {

@@ -380,8 +380,7 @@ func (v *validator) logins() {
 	switch who := v.c.Postgres.Superuser; {
 	case who.Username != "":
 	case who.Password.Reveal() != "":
-		v.add(Error, key+".username", "is not defined, and there is a password",
-			"give username too, or remove the password to log in as the system's user")
+		v.add(Warning, key+".username", "is not defined, so the password is used for the name of the system's user", "give username too")
 	case !v.c.Postgres.UseUnixSocket && who.SSLCert == "":
 		v.add(Notice, key, "has no username: the agent logs in over TCP by the name of the system's user alone, which few pg_hba allow",
 			"set postgresql.use_unix_socket to true, or give username and password")
