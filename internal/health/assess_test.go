@@ -286,6 +286,8 @@ func TestASwitchoverIsPlannedInTheLeadersOrder(t *testing.T) {
 		{"c", func(w trio) { find(w.c, PromotionBlocked) }, "refused: c can't run its pre_promote"},
 		{"c", func(w trio) { w.synchronous("b") }, "refused: the candidate is not a synchronous standby"},
 		{"b", func(w trio) { w.b.Streaming = false }, "refused: b doesn't stream"},
+		{"b", func(w trio) { w.b.Trouble.Code = AgentLoginRefused }, "refused: b has an agent that can't log in"},
+		{"", func(trio) {}, "Unlogged tables, if there are any, would be emptied"},
 		{"x", func(trio) {}, "refused: there is no such member"},
 		{"", func(w trio) { lose(w.a) }, "refused: The leader a doesn't answer"},
 	} {

@@ -52,6 +52,9 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	plan = append(plan,
 		fmt.Sprintf("Expected outage: the clean shutdown of %s, the replay of %s of WAL on %s, and its promotion. No commit would be lost.",
 			a.Leader, events.Size(a.behind(next)+unreplayed(next)), candidate))
+	if !a.Rules.Standby {
+		plan = append(plan, "Unlogged tables, if there are any, would be emptied: standbys don't have their rows.")
+	}
 	if l.Key.Outage > 0 {
 		plan = append(plan,
 			fmt.Sprintf("The last change of primary, planned or not, stopped writes for %s.", l.Key.Outage.Round(10*time.Millisecond)))
@@ -81,6 +84,8 @@ func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName,
 			passed[name] = "doesn't answer"
 		case !r.Streaming && !r.Partial && !r.Key.Tags.NoStream:
 			passed[name] = "doesn't stream"
+		case r.Trouble.Code == AgentLoginRefused:
+			passed[name] = "has an agent that can't log in"
 		case blocked:
 			passed[name] = "can't run its pre_promote script"
 		case lost != "" && !dropSlots:

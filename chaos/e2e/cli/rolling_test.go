@@ -46,7 +46,7 @@ func TestRollingRestartStopsAndIsResumed(t *testing.T) {
 	broken := filepath.Join(l.replicas()[1].DataDir(), "postgresql.auto.conf")
 	l.must(os.WriteFile(broken, []byte("shared_preload_libraries = 'missing'\n"), 0o600))
 	l.reads("restart demo --rolling --pending --force", false, `
-Plan: restart $A; restart $B; switch over from $L, which restarts it
+Plan: restart $A; restart $B; switch over from $L, which restarts it and empties unlogged tables
 Restarting $A
 $A is healthy again after … s
 Restarting $B
@@ -54,7 +54,7 @@ Stopped. To continue: regent restart demo --resume
 Error: $B did not confirm its restart (503, restart failed): see its log`)
 	l.must(os.WriteFile(broken, nil, 0o600))
 	l.reads("restart demo --resume --force", true, `
-Plan: switch over from $L, which restarts it
+Plan: switch over from $L, which restarts it and empties unlogged tables
 Switching over from $L
 Successfully switched over to …
 $L is healthy again after … s

@@ -34,7 +34,7 @@ func demoteClusterCommand(a *session.App) *cobra.Command {
 	t := &conversion{verb: "demote", noun: "demotion", body: map[string]any{}}
 	cmd := conversionCommand(a, t, "Demote cluster to a standby cluster",
 		"Turn this cluster into a standby cluster. The primary shuts down cleanly, and restarts as the standby leader,\n"+
-			"which follows the remote primary.")
+			"which follows the remote primary. Unlogged tables are emptied.")
 	f := cmd.Flags()
 	f.BoolVar(&t.dropSlots, "drop-slots", false, "drop the logical slots, which a standby cluster cannot have; their consumers miss changes")
 	given := map[string]*string{

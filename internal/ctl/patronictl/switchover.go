@@ -36,7 +36,8 @@ func switchoverCommand(a *session.App) *cobra.Command {
 		Use:   "switchover [OPTIONS] [CLUSTER_NAME]",
 		Short: "Switchover to a replica",
 		Long: "Make a standby the primary while the present primary is running. No acknowledged commit is lost, but clients\n" +
-			"are disconnected. The command asks for any value that the options do not give, and for confirmation.",
+			"are disconnected, and unlogged tables are emptied. The command asks for any value that the options do not give,\n" +
+			"and for confirmation.",
 		Args: m.checkArgs,
 		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			if m.dryRun {

@@ -142,7 +142,7 @@ func (r *roll) announce(now round, left []session.Member) error {
 			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. "+
 				"Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
 		}
-		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it")
+		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it and empties unlogged tables")
 	}
 	if len(steps) > 0 {
 		r.App.Println("Plan: " + strings.Join(steps, "; "))
