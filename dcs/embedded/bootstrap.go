@@ -45,6 +45,7 @@ func (s *Store) findCluster(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		s.missing.Store(found.missing)
 		switch {
 		case found.cluster != nil:
 			s.meet(*found.cluster)

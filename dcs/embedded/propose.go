@@ -90,7 +90,11 @@ func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv
 // propose executes a command on whichever node leads. It retries within ctx while that is safe: always after a try that
 // certainly had no effect, and after an unclear one only if the command is idempotent.
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
-	return classed(c)(retry(ctx, s.life, c, &s.leaderChanged, s.try))
+	result, outcome, err := retry(ctx, s.life, c, &s.leaderChanged, s.try)
+	if missing, _ := s.missing.Load().(string); err != nil && missing != "" && !s.participating() {
+		err = fmt.Errorf("a new store needs all its members (%s): %w", missing, err) // package health knows these words
+	}
+	return classed(c)(result, outcome, err)
 }
 
 // try makes one attempt: here, on the leader, or through any other node if this one is outside the cluster.

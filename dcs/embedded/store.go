@@ -25,6 +25,7 @@ type Store struct {
 	cfg       Config
 	log       *slog.Logger
 	quiet     *throttle
+	missing   atomic.Value // a string: what keeps this node from creating the cluster
 	raftDir   *raftDir
 	replica   *replica
 	transport *transport

@@ -9,9 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/systemd"
@@ -41,9 +43,25 @@ func CheckStart(ctx context.Context, path string) error {
 	case err == nil && forUpgrade:
 		return d.checkStored(ctx)
 	case err != nil || !runs:
-		return errors.Join(err, checkWatchdog(d.local))
+		return errors.Join(err, checkLoginFiles(d.local.Postgres), checkWatchdog(d.local))
 	}
 	return errors.Join(d.checkServer(ctx), checkWatchdog(d.local))
+}
+
+// checkLoginFiles is what can be known of the agent's own login while no server runs.
+func checkLoginFiles(pg config.Postgres) error {
+	who := pg.Superuser
+	cloned := func(file string) bool { return strings.HasPrefix(file, pg.DataDir+"/") }
+	if pg.UseUnixSocket || who.SSLMode == "disable" || slices.ContainsFunc([]string{who.SSLCert, who.SSLKey, who.SSLRootCert}, cloned) {
+		return nil
+	}
+	files := tlsconf.Libpq{
+		Mode: who.SSLMode, Cert: who.SSLCert, Key: who.SSLKey, Password: who.SSLPassword.Reveal(), RootCert: who.SSLRootCert,
+	}
+	if _, err := files.Config(pg.LocalHost); err != nil {
+		return fmt.Errorf("the agent could not log in (postgresql.authentication.superuser): %w", err)
+	}
+	return nil
 }
 
 // checkServer reports whether the agent could manage the running PostgreSQL.

@@ -154,6 +154,8 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 		return "can't reach the store"
 	case r.Unusable != "":
 		return "can't apply the configuration"
+	case r.Key.Barred != "" && r.Trouble.Code == PostgresStalled:
+		return "has a PostgreSQL that can't work"
 	case r.Key.Barred != "":
 		return "needs a watchdog, which doesn't work"
 	case race.Outsider(r.Member):

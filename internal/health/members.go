@@ -18,13 +18,6 @@ const (
 	archiveLate = 5 * time.Minute
 )
 
-func waitRemedy(r Report) string {
-	if r.Partial {
-		return "Look at its log."
-	}
-	return fmt.Sprintf("Wait: it continues by itself. `regent why --member %s` shows its progress.", r.Member)
-}
-
 // checkMember adds a member's problems that checkWrites and checkStore have not reported.
 func (a *assessor) checkMember(r Report) {
 	if r.Unreachable != "" {

@@ -26,6 +26,8 @@ type Report struct {
 	Reason string `json:"reason"`
 	// Trouble is a problem that the member knows about, and that may not resolve itself.
 	Trouble Trouble `json:"trouble,omitzero"`
+	// Standstill is the advice if the member has long made no progress towards a role.
+	Standstill string `json:"standstill,omitempty"`
 	// Unusable is why it can't apply the configuration.
 	Unusable string `json:"unusable,omitempty"`
 	// Rejected are the configured parameters that PostgreSQL doesn't get.
@@ -136,6 +138,7 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	if r.Applied = new(events.Revision); s.Configuration.Done == s.Configuration.Ready {
 		r.Applied = &set.ConfigVersion
 	}
+	r.Standstill = Standstill(s)
 	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom

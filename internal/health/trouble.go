@@ -39,6 +39,8 @@ func clusterTrouble(s *fsm.State) Trouble {
 	switch free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause; {
 	case s.Phase == fsm.Stopped:
 		return Trouble{MemberNotReady, "", "Start the agent."}
+	case s.Store.DownSince != 0 && awaitsFounders(s.Store.Why):
+		return Trouble{StoreUnreachable, s.Store.Why, startFounders}
 	case s.Store.DownSince != 0:
 		return Trouble{StoreUnreachable, "the store doesn't answer: " + s.Store.Why,
 			"Bring back a majority of the store's servers, or the network to them. Without it a primary stops when its lease ends, " +

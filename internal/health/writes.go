@@ -42,12 +42,15 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 		a.Writable = Unknown
 	}
 	r, known := a.troubled(OrphanedPrimary, StoreUnreachable, NoPrimary)
+	standing := a.members(func(r Report) bool { return r.Standstill != "" })
 	misconfigured := a.members(func(r Report) bool { return r.Unusable != "" })
 	switch {
 	case r.Trouble.Code == OrphanedPrimary:
 		a.Writable = Unknown
 		a.add(OrphanedPrimary, Critical, "", "A primary runs without the leader lock, and nobody takes over while it does.", r.Trouble.Cause,
 			r.Trouble.Remedy)
+	case awaitsFounders(r.Trouble.Cause + a.StoreError):
+		a.add(StoreUnreachable, Critical, "", "The embedded store waits for its members.", cmp.Or(r.Trouble.Cause, a.StoreError), startFounders)
 	case a.StoreError != "" && len(primaries) == 0:
 		a.add(StoreUnreachable, Critical, "", "The store doesn't answer, and no primary is known.", a.StoreError, restoreStore)
 	case a.Rules.Paused:
@@ -58,6 +61,9 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 			repairConfig)
 	case known:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", r.Trouble.Cause, r.Trouble.Remedy)
+	case len(standing) > 0 && len(standing) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
+		first := a.report(standing[0])
+		a.add(NoPrimary, Critical, "", "Nobody leads.", fmt.Sprintf("%s: %s", first.Member, first.Reason), first.Standstill)
 	default:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "", waitForElection)
 	}

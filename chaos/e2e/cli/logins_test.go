@@ -59,6 +59,24 @@ func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
 	l.await("no login fails", func() bool { return !strings.Contains(l.regent("", "list"), "log in") })
 }
 
+// The agent can't log in, and must still apply the pg_hba that lets it in again.
+func TestAPeerRuleThatLocksTheAgentOutCanBeCorrected(t *testing.T) {
+	testset.OnlyAll(t)
+	o := unhurried(1)
+	o.Postgres = "use_unix_socket: true"
+	l := startWith(t, o)
+	local := func(method string) {
+		l.must(l.primary.PatchConfig(l.ctx, `{"postgresql":{"pg_hba":["local all all `+method+`","host all all all md5"]}}`))
+	}
+	local("peer map=nobody")
+	l.comesToSay("WARNING [agent-login-refused]…Peer authentication failed", "list")
+	l.says(1, "restart refused", "restart", "demo", "--force")
+	l.must(l.primary.KillPostmaster())
+	l.comesToSay("CRITICAL [agent-login-refused]", "list")
+	local("md5")
+	l.await("the primary is healthy", func() bool { return l.health(l.primary, "/primary") == http.StatusOK })
+}
+
 // Each login takes longer than any of the agent's first timeouts.
 func TestAMemberWithSlowLoginsLeadsAndFollows(t *testing.T) {
 	testset.OnlyAll(t)

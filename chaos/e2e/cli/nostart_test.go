@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -112,4 +113,13 @@ func TestAStepThatKeepsFailingIsReportedAndGoesOnOnceFixed(t *testing.T) {
 	l.must(os.Chmod(home, 0o700))
 	l.dialogue("", 0, "is restored", "restore", "--resume")
 	l.allAnswer(sumOfRows, "1")
+}
+
+func TestANewStoreSaysThatAMajorityIsNotEnough(t *testing.T) {
+	testset.OnlyAll(t)
+	l := prepare(t, unhurried(3))
+	for _, l.primary = range l.c.Nodes()[:2] {
+		l.must(l.primary.PowerOn())
+	}
+	l.comesToSay("a new store needs all its members…Start every member and witness", "list")
 }

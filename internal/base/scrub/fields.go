@@ -24,7 +24,7 @@ const (
 func contentOf(field string) content {
 	switch field {
 	case "why", "what", "do", "text", "reason", "fact", "note", "notes", "problem", "problems", "failing", "unusable", "unfit", "barred",
-		"stranded", "status", "error", "unsure", "hole", "failure", "not_reused":
+		"stranded", "status", "error", "unsure", "hole", "failure", "not_reused", "login_fails", "standstill":
 		return prose
 	case "tags":
 		return verbatim

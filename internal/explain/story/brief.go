@@ -43,7 +43,7 @@ func BriefOf(s *fsm.State) Brief {
 	case s.Settings.Pause:
 		b.Do = "Run `regent resume` when the work is done."
 	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
-		b.Do = "Wait: it continues by itself."
+		b.Do = cmp.Or(health.Standstill(s), "Wait: it continues by itself.")
 	case s.Postgres.State.Data.GivenUp != nil:
 		b.Do = "Nothing urgent. It discarded diverged WAL when it rejoined: `regent list` says where the copy is."
 	case s.Postgres.State.PendingRestart:

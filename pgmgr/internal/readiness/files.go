@@ -236,7 +236,7 @@ func (c *readyCheck) libraries(ctx context.Context, s *serverFiles) {
 		ctx, cancel := context.WithTimeout(ctx, readyStep)
 		defer cancel()
 		all, err := c.m.LibrariesIn(ctx, database, sql, where)
-		if err != nil && fail.SQLCode(err) != fail.CodeNoSuchDatabase { // else it was dropped meanwhile
+		if err != nil && !fail.WrongLogin(err) { // else it was dropped meanwhile, or pg_hba keeps the superuser out on purpose
 			c.unchecked("the libraries that its databases use", err)
 		}
 		check(all)
