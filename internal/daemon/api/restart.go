@@ -79,7 +79,8 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: w.timeout})
-	for try := 1; err == nil && !ok && strings.Contains(text, "can't be restarted") && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
+	refused := func() bool { return strings.Contains(text, "can't be restarted") }
+	for try := 1; err == nil && !ok && refused() && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
 		// A short operation has started meanwhile, and the state machine refuses what it can't do at once. A restart that was
 		// carried out is never repeated.
 		s.awaitCalm(calm)

@@ -31,7 +31,7 @@ func BriefOf(s *fsm.State) Brief {
 	}
 	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: withUpstreamName(s, Plain(s.Last.Reason.Text))}
 	if t := health.TroubleOf(s); t.Code != "" {
-		if t.Code == health.OutOfConnections { // the last decision has nothing to do with it
+		if t.Code == health.OutOfConnections || t.Code == health.AgentLoginRefused { // the last decision has nothing to do with it
 			b.Why = t.Cause
 		} else if t.Cause != "" && !strings.Contains(b.Why, t.Cause) {
 			b.Why = t.Cause + "; " + b.Why

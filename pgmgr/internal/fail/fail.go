@@ -145,9 +145,14 @@ func WrongLogin(err error) bool {
 		return errors.Is(err, ErrCredentials)
 	}
 	text := failed.Unwrap().Error()
+	return methodMismatch.MatchString(text) || NeedsTLS(err) && tlsMismatch.MatchString(text)
+}
+
+// NeedsTLS reports whether err is of a connection that could not go on without TLS.
+func NeedsTLS(err error) bool {
+	failed, ok := errors.AsType[*pgconn.ConnectError](err)
 	plain := func(f *pgconn.FallbackConfig) bool { return f.TLSConfig == nil }
-	needsTLS := failed.Config.TLSConfig != nil && !slices.ContainsFunc(failed.Config.Fallbacks, plain)
-	return methodMismatch.MatchString(text) || needsTLS && tlsMismatch.MatchString(text)
+	return ok && failed.Config.TLSConfig != nil && !slices.ContainsFunc(failed.Config.Fallbacks, plain)
 }
 
 // Hangs reports whether the server gave no answer, or said that it is starting or shutting down.

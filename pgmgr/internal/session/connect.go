@@ -166,6 +166,10 @@ func (u *unconnected) Error() string {
 			parts = append(parts, line)
 		}
 	}
+	// With sslmode=prefer, a server without TLS is no part of the failure.
+	if noTLS := func(line string) bool { return strings.HasSuffix(line, "server refused TLS connection") }; !fail.NeedsTLS(u.err) {
+		parts = slices.DeleteFunc(parts, noTLS)
+	}
 	return strings.Join(parts, " ")
 }
 
