@@ -460,6 +460,8 @@ type Result struct {
 	Postgres   *PostgresState `json:"postgres,omitempty"` // observed when the action ended
 	// Backlog is set if the operation did not begin, because unarchived WAL could be neither saved nor archived.
 	Backlog bool `json:"backlog,omitempty"`
+	// Method is the replica method that has made a copy.
+	Method string `json:"method,omitempty"`
 	// Obstacle is set if a rewind or a standby's start failed, and nothing shows that the data is the cause (S45).
 	Obstacle bool `json:"obstacle,omitempty"`
 	// Stalled is set if a standby was stopped because it got no WAL to become consistent. Gone is set if its upstream has

@@ -100,6 +100,8 @@ type PostgresState struct {
 	Archive Archiving `json:"archive,omitzero"`
 	// ClientBackends counts the client sessions, without the agent's own.
 	ClientBackends int `json:"client_backends,omitempty"`
+	// Hidden is set, to an explanation, if the server's directory was mounted over or replaced. Data then describes the other one.
+	Hidden string `json:"hidden,omitempty"`
 	// Watchdog is why the kernel's watchdog doesn't work although watchdog.mode requires it. The keeper would then refuse
 	// to make this server the primary. It is empty if no such problem is known.
 	Watchdog string `json:"watchdog,omitempty"`

@@ -20,8 +20,11 @@ func (s *State) Member() events.Member {
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
 		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(),
 		Tags:     s.routed(s.syncTags()),
-		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, Unfit: s.Unfit.published(),
+		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Hidden, p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, Unfit: s.Unfit.published(),
 		ScheduledRestart: s.ScheduledRestart(),
+	}
+	if p.Hidden != "" {
+		m.Tags = ineligibleTags(m.Tags) // so that no member of any release waits for it in a race
 	}
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()

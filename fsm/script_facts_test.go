@@ -50,6 +50,9 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 	if a.has("no_watchdog") {
 		p.Watchdog = "there is no /dev/watchdog"
 	}
+	if a.has("hidden") {
+		p.Hidden = "the data directory was mounted over"
+	}
 	p.Data = events.DataDir{Content: events.DataCluster, SystemID: testSystemID, CanRewind: !a.has("norewind")}
 	if a.has("sysid") {
 		p.Data.SystemID = events.SystemID(a["sysid"])

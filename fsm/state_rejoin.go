@@ -15,6 +15,7 @@ type RejoinWork struct {
 	Leader    events.NodeName    `json:"leader,omitempty"` // the leader to rejoin
 	Since     events.Instant     `json:"since,omitempty"`  // its LeaderSince when the comparison began
 	Source    events.NodeName    `json:"source,omitempty"` // of the copy
+	Method    string             `json:"method,omitempty"` // that has made the copy
 	Verdict   *events.Divergence `json:"verdict,omitempty"`
 	VerdictAt events.Instant     `json:"verdict_at,omitempty"`
 	// The counters below count the attempts of each step since the leader has been on this Timeline.
@@ -130,8 +131,8 @@ func (r *RejoinWork) beginClone(leader, source events.NodeName) {
 }
 
 // cloned forgets what was known of the former data.
-func (r *RejoinWork) cloned() {
-	r.Stage, r.Why, r.Reinit = rejoinCloned, "", false
+func (r *RejoinWork) cloned(method string) {
+	r.Stage, r.Why, r.Reinit, r.Method = rejoinCloned, "", false, method
 	r.Copied, r.Gone, r.Rewound, r.Via = true, false, false, ""
 }
 

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -50,13 +51,15 @@ func cloningRules() []rule {
 		{
 			id: "cloned", trigger: Cloned,
 			when: func(s *State) (bool, string) {
-				return s.Rejoin.Stage == rejoinCloned, "copy: " + orNone(s.Rejoin.Why)
+				return reasonFor(s.Rejoin.Stage == rejoinCloned, "the copy is complete", "the copy is not complete")
 			},
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinStart)
 				e.operate(StartStandby{Upstream: e.firstUpstream()})
 			},
-			status: says("replica has been created using basebackup"),
+			status: func(s *State) string {
+				return "replica has been created using " + cmp.Or(s.Rejoin.Method, "basebackup")
+			},
 		},
 		{
 			id: "failed", trigger: CloneFailed,

@@ -14,7 +14,7 @@ const waitLimit = 2 * time.Second
 
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(),
-		rogueRule(), adoptRule(), postgresLostRule(), outgrownRule(), relayRule(),
+		rogueRule(), adoptRule(), postgresLostRule(), hiddenRule(), outgrownRule(), relayRule(),
 		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {

@@ -52,7 +52,7 @@ func rejoiningRules() []rule {
 			}
 		},
 		status: rejoinStatus,
-	}, pausedStoppedRule(), {
+	}, hiddenRule(), pausedStoppedRule(), {
 		id: "release-without-server", when: func(s *State) (bool, string) {
 			switch {
 			case !s.holds():
@@ -370,7 +370,7 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	case Clone{}.Kind():
 		e.Rejoin.enter(rejoinClone)
 		if done {
-			e.Rejoin.cloned()
+			e.Rejoin.cloned(ev.Result.Method)
 			e.Postgres.Wrote = false
 		}
 	case StartStandby{}.Kind():

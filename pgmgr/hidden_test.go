@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"testing"
@@ -8,11 +9,12 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// swapIn puts another directory in the place of the data directory, as a mount does, until undo is called.
-func (n *node) swapIn(volume string) (undo func()) {
+// swapIn puts another directory in the place of the data directory, as a mount does. Each call of again swaps them once more.
+func (n *node) swapIn(volume string) (again func()) {
 	swap := func() {
 		n.must("swap", unix.Renameat2(unix.AT_FDCWD, volume, unix.AT_FDCWD, n.config().DataDir, unix.RENAME_EXCHANGE))
 	}
@@ -32,16 +34,19 @@ func TestAServerOnHiddenDataIsNotPromoted(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
 	id := b.observe().Data.ID
-	undo := b.swapIn(pgtest.DataDir(t))
+	swap := b.swapIn(pgtest.DataDir(t))
 	before := b.listing()
 	b.wantClass("promote", first(b.Promote(b.ctx(), *longGrant(), nil)), ErrRefused)
 	b.wantClass("configure", first(b.Configure(b.ctx())), ErrRefused)
 	b.wantClass("judge", first(b.Judge(b.ctx(), a.upstream())), ErrUnavailable)
 	b.wantIdentity("while it is hidden", id)
+	if b.observe().Hidden == "" {
+		t.Error("it is not reported")
+	}
 	if b.listing() != before {
 		t.Error("the other directory was changed")
 	}
-	undo()
+	swap()
 	b.promote()
 }
 
@@ -61,4 +66,21 @@ func TestAVolumeThatIsMountedDuringACopyIsLeftAlone(t *testing.T) {
 	if b.listing() != before {
 		t.Error("the volume was changed")
 	}
+}
+
+func TestDataWhoseControlFileAHiddenServerHasWrittenIsNotStarted(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	swap := b.swapIn(pgtest.DataDir(t))
+	before := b.listing()
+	if b.stop(); b.listing() != before {
+		t.Fatal("the agent's stop has changed the other directory")
+	}
+	swap()
+	b.rejoin(a)
+	swap()
+	b.must("shut down by hand", errors.Join(b.k.Stop(b.ctx(), keeper.StopFast), b.k.WaitDown(b.ctx())))
+	up := a.upstream()
+	b.wantClass("start", b.Start(b.ctx(), StartOptions{Standby: true, Upstream: &up}), ErrRefused)
 }

@@ -309,12 +309,13 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 	t.Parallel()
 	p := newNode(t, "p").startPrimary()
 	r := replicaOf(t, "r", p)
-	r.stop()
+	r.kill()
 	data := r.config().DataDir
 	r.with(func(c *spec.Config) {
 		c.Copies = []Method{{
 			Name: "delta", Command: shellScript(t,
-				"test -s "+data+"/global/pg_control; echo x >>"+data+"/tries; test $(wc -l <"+data+"/tries) = 2"), KeepData: true,
+				"test ! -e "+data+"/postmaster.pid || exit 38; "+
+					"test -s "+data+"/global/pg_control; echo x >>"+data+"/tries; test $(wc -l <"+data+"/tries) = 2"), KeepData: true,
 		}}
 	})
 	r.wantClass("clone over a cluster", r.Clone(r.ctx(), p.upstream(), CloneOptions{}), ErrRefused)
@@ -322,7 +323,11 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 	if st := r.observe(); st.Data.Content != events.DataEmpty {
 		t.Errorf("after a failure the data directory counts as %+v", st.Data)
 	}
-	r.must("the second try", r.Clone(r.ctx(), p.upstream(), CloneOptions{}))
+	var result events.Result
+	r.must("the second try", r.Clone(RecordChoices(r.ctx(), &result), p.upstream(), CloneOptions{}))
+	if result.Method != "delta" {
+		t.Errorf("the copy is ascribed to %q", result.Method)
+	}
 	r.startReplica(p).awaitStreaming(p)
 	r.stop()
 	r.with(func(c *spec.Config) {

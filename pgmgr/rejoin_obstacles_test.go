@@ -2,7 +2,9 @@ package pgmgr
 
 import (
 	"errors"
+	"fmt"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -101,4 +103,18 @@ func TestAColdCopyFollowsAfterASwitchover(t *testing.T) {
 	used.wantVerdict(a.checkpointed(), events.VerdictRewind)
 	cold.wantVerdict(a, events.VerdictFollow)
 	cold.rejoin(a)
+}
+
+func TestAFailedStartTellsWhetherTheDataIsTheCause(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("logging_collector", "on")
+	a.rules("local all all nonsense")
+	start := StartOptions{Standby: true, Upstream: &events.Upstream{Name: "b", Host: a.config().RunDir, Port: 1}}
+	if err := a.StartFollowing(a.ctx(), start); errors.Is(err, ErrUnusable) || !strings.Contains(fmt.Sprint(err), "nonsense") {
+		t.Errorf("with a mistyped rule: %v", err)
+	}
+	a.rules("local all all trust")
+	writeAll(t, a.config().DataDir, map[string]string{spec.BackupLabel: "damaged"})
+	a.wantClass("start damaged data", a.StartFollowing(a.ctx(), start), ErrUnusable)
 }

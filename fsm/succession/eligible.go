@@ -171,6 +171,8 @@ func (s Situation) StandsAside(unusable string) string {
 		return "it can't apply the dynamic configuration: " + unusable
 	case s.Settings.Tags.NoFailover && !s.Resumes:
 		return "tagged nofailover"
+	case s.Postgres.Hidden != "":
+		return s.Postgres.Hidden
 	case s.Postgres.Watchdog != "":
 		return "the watchdog is required and doesn't work: " + s.Postgres.Watchdog
 	default:

@@ -76,6 +76,7 @@ func TestTheEdgesOfTheBars(t *testing.T) {
 		"its data seeds the cluster": {func(c *Candidate) { c.View.Initialize.SystemID, c.Seeded = "", true }, ""},
 		"there is no initialize key": {func(c *Candidate) { c.View.Initialize = events.Initialize{} }, ""},
 		"an unusable configuration":  {func(c *Candidate) { c.Unusable, c.Settings.Tags.NoFailover = "why", true }, "configuration: why"},
+		"hidden data":                {func(c *Candidate) { c.Postgres.Hidden = "mounted over" }, "mounted over"},
 		"a broken watchdog":          {func(c *Candidate) { c.Postgres.Watchdog = "why" }, "doesn't work: why"},
 		"it is in the sync key":      {func(c *Candidate) { c.synchronous("b") }, ""},
 		"the same with other data": {

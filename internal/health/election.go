@@ -144,6 +144,8 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 		return ""
 	case r.Unreachable != "":
 		return "doesn't answer"
+	case r.Trouble.Code == DataHidden:
+		return "runs on hidden data"
 	case r.Key.Tags.NoFailover:
 		return "is tagged nofailover"
 	case !r.Answers:

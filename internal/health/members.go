@@ -104,6 +104,7 @@ var troubleTitles = map[Code]string{
 	AgentLoginRefused: "The agent of %s can't log in to PostgreSQL.", OperationFailing: "An operation keeps failing on %s.",
 	AgentBlocked: "PostgreSQL on %s holds up its agent.", NotStreaming: "%s doesn't stream.",
 	ReplayPaused: "Replay is paused on %s.", ReplayBlocked: "Replay waits for a query on %s.",
+	DataHidden:     "PostgreSQL on %s doesn't run on the data in its data_dir.",
 	ReplayDelayed:  "Replay waits for its delay on %s.",
 	PromotionSlow:  "The promotion of %s has not finished.",
 	WatchdogBroken: "The watchdog of %s doesn't work.", JournalFailing: "%s can't write its journal.",

@@ -89,6 +89,7 @@ const (
 	MemberNotReady    Code = "member-not-ready"
 	DataUnusable      Code = "data-unusable"
 	DiskFull          Code = "disk-full"
+	DataHidden        Code = "data-hidden"
 	DiskReadOnly      Code = "disk-read-only"
 	PostgresStalled   Code = "postgres-stalled"
 	OutOfConnections  Code = "out-of-connections"

@@ -64,6 +64,10 @@ func memberTrouble(s *fsm.State) Trouble {
 	pg, me := s.Postgres.State, s.Member()
 	reinit := fmt.Sprintf("`regent reinit %s %s`", s.Scope, s.Self)
 	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
+	case pg.Hidden != "" && s.Phase == fsm.Leading:
+		return Trouble{DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that: the visible data is older."}
+	case pg.Hidden != "":
+		return Trouble{DataHidden, pg.Hidden, "Restart its agent, which then starts PostgreSQL on the visible data. Or undo the mount or move."}
 	case rule == "stuck" || rule == "data-broken":
 		return Trouble{DataUnusable, "", "Save what you need of its data, then have it reinitialized: " + reinit + "."}
 	case s.Stall.Cause == events.StallVolume:

@@ -204,10 +204,14 @@ func (c *condition) inSync() bool {
 
 // tags are the member's tags as published.
 func (c *condition) tags() json.RawMessage {
-	if len(c.state.Settings.Tags.Raw) == 0 {
+	tags := c.state.Settings.Tags
+	if c.state.Postgres.State.Hidden != "" {
+		tags = c.state.Member().Tags // with nofailover
+	}
+	if len(tags.Raw) == 0 {
 		return nil
 	}
-	return dcs.PublishedTags(c.state.Settings.Tags.Raw)
+	return dcs.PublishedTags(tags.Raw)
 }
 
 // lastSeen is when the store last answered; 0 if never.

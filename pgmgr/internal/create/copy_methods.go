@@ -72,6 +72,7 @@ func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Metho
 	}
 	switch {
 	case err == nil:
+		instance.NoteMethod(ctx, method.Name)
 		return nil
 	case method.KeepData:
 		return fail.OrUnavailable(op, err)
@@ -95,10 +96,10 @@ func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) e
 		if err := m.Mark(verb, c.tablespaces...); err != nil {
 			return err
 		}
-		if err := disk.Remove(m.Config().DataPath(instance.PostmasterOpts)); err != nil {
-			return fail.Unavailable(op, err) // without this file the data counts as the method's own; see instance/leftover.go
-		}
-		return nil
+		// Without the first file the data counts as the method's own; see instance/leftover.go. pgBackRest takes the second, which a
+		// crash leaves, for a running server.
+		cfg := m.Config()
+		return fail.Unavailable(op, errors.Join(disk.Remove(cfg.DataPath(instance.PostmasterOpts)), disk.Remove(cfg.DataPath("postmaster.pid"))))
 	}
 	if !empty {
 		if err := m.RemoveDataDir(ctx); err != nil {

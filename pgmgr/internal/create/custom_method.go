@@ -36,7 +36,7 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 		err = left
 	}
 	if err != nil {
-		m.Log.Warn("the method failed", "method", method.Name, "err", err, "said", said)
+		m.Log.Warn("the method failed", "method", method.Name, "err", withComplaint(err, said), "said", said)
 		return fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
 	}
 	if err := m.SyncVolumes(); err != nil { // or a power failure would leave incomplete data without a marker

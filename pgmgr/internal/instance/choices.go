@@ -25,6 +25,13 @@ func choicesOf(ctx context.Context) *events.Choices {
 	return r.Choices
 }
 
+// NoteMethod records which replica method has succeeded.
+func NoteMethod(ctx context.Context, name string) {
+	if r, recorded := ctx.Value(choicesKey{}).(*events.Result); recorded {
+		r.Method = name
+	}
+}
+
 // ChoosePin asks choice.TimelineToPin, and records the answer.
 func ChoosePin(ctx context.Context, f events.PinFacts) events.Timeline {
 	pin, c := choice.TimelineToPin(f), choicesOf(ctx)

@@ -162,13 +162,18 @@ func WALFrom(c spec.Config, control pgdata.Control, from events.LSN) ([]string, 
 		if !pgdata.SegmentName.MatchString(e.Name()) || begins+size <= from {
 			continue
 		}
-		page := make([]byte, 16) // magic, flags, timeline, address
-		if pgdata.ReadAt(filepath.Join(dir, e.Name()), page, 0) == nil && binary.NativeEndian.Uint64(page[8:]) == uint64(begins) {
+		if holdsWALAt(filepath.Join(dir, e.Name()), begins) {
 			names = append(names, e.Name())
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int { return strings.Compare(a[8:]+a[:8], b[8:]+b[:8]) })
 	return names, nil
+}
+
+// holdsWALAt reports whether a segment's first page has that address.
+func holdsWALAt(path string, begins events.LSN) bool {
+	page := make([]byte, 16) // magic, flags, timeline, address
+	return pgdata.ReadAt(path, page, 0) == nil && binary.NativeEndian.Uint64(page[8:]) == uint64(begins)
 }
 
 // WALEnd returns where this host's WAL ends, if that is after a position. It returns zero if the end cannot be

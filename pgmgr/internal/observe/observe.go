@@ -48,6 +48,9 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 		st.Data.Restored = false
 	}
 	st.Data.ID = m.Identify(st.Data, st.PID)
+	if err := m.Hidden(); err != nil {
+		st.Hidden = err.Error()
+	}
 	if file := m.Cached.Load(); file != nil && file.Data == st.Data.ID && st.Data.Content == events.DataCluster {
 		st.Data.CacheSum = file.Sum
 	}

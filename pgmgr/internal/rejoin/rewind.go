@@ -237,6 +237,9 @@ func (m *Manager) recoverForRewind(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := instance.MustOwnControl(m.Config(), c); err != nil {
+		return fail.Refused("rewind", err)
+	}
 	if c.Clean() && !c.StoppedInCrashRecovery() && c.CheckpointTL >= c.Timeline() {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -20,6 +21,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -105,12 +107,12 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 	if pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}
-	logged := disk.Size(req.LogFile)
+	said := watchLogs(m.Config())
 	if _, err := m.Keeper.Start(ctx, req); err != nil {
 		return fail.FromKeeper(op, err)
 	}
 	m.Log.Info("started PostgreSQL; its log is in this file, unless logging_collector is on", "file", req.LogFile)
-	return m.awaitReady(ctx, op, req.LogFile, logged)
+	return m.awaitReady(ctx, op, said)
 }
 
 // startRunning is Start when a server is there already.
@@ -122,7 +124,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	if err := m.permit(ctx, o); err != nil {
 		return fail.FromKeeper(op, err)
 	}
-	if err := m.awaitReady(ctx, op, "", 0); err != nil {
+	if err := m.awaitReady(ctx, op, watchLogs(m.Config())); err != nil {
 		return err
 	}
 	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
@@ -171,6 +173,8 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		if err := m.mayStartAsPrimary(control, o); err != nil {
 			return none, err
 		}
+	} else if err := instance.MustOwnControl(cfg, control); err != nil {
+		return none, fail.Refused(op, err)
 	} else {
 		m.dropReserved(control)
 		m.dropHalfReceived(ctx, control)
@@ -243,7 +247,7 @@ func (m *Manager) mayStartAsPrimary(c pgdata.Control, o StartOptions) error {
 // awaitReady waits until the server accepts connections or exits, or until ctx ends. It kills a server that hangs
 // before it has locked its data directory. It applies configuration changes meanwhile, because the start may be waiting
 // for one.
-func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int64) error {
+func (m *Manager) awaitReady(ctx context.Context, op string, said func() string) error {
 	waiting, stop := context.WithCancel(ctx)
 	down := make(chan error, 1)
 	go func() { down <- m.Keeper.WaitDown(waiting) }()
@@ -284,7 +288,7 @@ func (m *Manager) awaitReady(ctx context.Context, op, logFile string, logged int
 				return fail.FromKeeper(op, err)
 			}
 			if err == nil {
-				return fail.Unavailable(op, fmt.Errorf("the server exited while starting: %s", LogSince(logFile, logged)))
+				return fail.Unavailable(op, fmt.Errorf("the server exited while starting: %s", said()))
 			}
 			return m.notReady(ctx, op, last)
 		case <-ctx.Done():
@@ -348,6 +352,27 @@ func (m *Manager) notReady(ctx context.Context, op string, last error) error {
 		why = fail.WhyNotReady(last)
 	}
 	return fail.Unknown(op, fmt.Errorf("it is running but doesn't accept connections (%s): %w", why, context.Cause(ctx)))
+}
+
+// watchLogs returns a function that reads the end of what the server logs from now on. Most reasons for a failed start
+// come after logging_collector has taken over.
+func watchLogs(c spec.Config) func() string {
+	collected := func() string {
+		files, _ := os.ReadFile(c.DataPath("current_logfiles")) // a format and a path on each line; absent without a collector
+		line, _, _ := strings.Cut(string(files), "\n")
+		if _, path, found := strings.Cut(line, " "); found {
+			return pgconf.RelativeTo(c.DataDir, path)
+		}
+		return c.LogFile()
+	}
+	before := map[string]int64{c.LogFile(): disk.Size(c.LogFile()), collected(): disk.Size(collected())}
+	return func() string {
+		path := collected()
+		if disk.Size(path) <= before[path] {
+			path = c.LogFile()
+		}
+		return LogSince(path, before[path])
+	}
 }
 
 // LogSince is the end of what was logged after the file had the given size.

@@ -12,8 +12,10 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -82,6 +84,12 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	}
 	if !ks.Alive {
 		return nil
+	}
+	if m.Hidden() != nil {
+		o.OnShutDown = nil // the visible control file says nothing about this server
+		if disk.Exists(fmt.Sprintf("/proc/%d/cwd/%s", ks.PID, spec.StandbySignal)) && o.Mode != keeper.StopKill {
+			o.Mode, o.Checkpoint = keeper.StopImmediate, false // a clean shutdown would overwrite that file
+		}
 	}
 	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
