@@ -46,8 +46,14 @@ fi
 readonly root=$cache/postgres-$version
 readonly finished=$root/finished # says where the programs are, once they run
 
+# Tests archive this version's WAL, and the host's pgBackRest may be too old for it.
+backup=()
+if ((version == 18)); then backup=(pgbackrest); fi
+
 # found prints the directory that an earlier run has downloaded.
-found() { [[ -s "$finished" ]] && is_it "$(<"$finished")" && cat "$finished"; }
+found() {
+	[[ -s "$finished" ]] && is_it "$(<"$finished")" && [[ ! -d "$root/usr" || -x "$(<"$finished")/${backup[0]:-postgres}" ]] && cat "$finished"
+}
 if found; then exit; fi
 mkdir -p "$cache"
 exec 9>"$root.lock"
@@ -84,7 +90,7 @@ apt() {
 # uses, and the languages are left out.
 needed() {
 	apt apt-cache depends --recurse --no-{recommends,suggests,conflicts,breaks,replaces,enhances} "$@" |
-		grep -xE "(postgresql-(client-)?$version|patchelf|lib[a-z0-9+.-]+)" | grep -vE 'llvm|perl|python' | sort -u
+		grep -xE "(postgresql-(client-)?$version|patchelf|pgbackrest|lib[a-z0-9+.-]+)" | grep -vE 'llvm|perl|python' | sort -u
 }
 
 # from_debian unpacks Debian's packages. They may need newer libraries than this host has, including the C library, so
@@ -104,13 +110,14 @@ from_debian() {
 		printf 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] %s %s main\n' "${mirror% }" "$suite"
 	done >"$work/sources"
 	apt apt-get -qq update >&2 || return 1
-	mapfile -t packages < <(needed "postgresql-$version" "postgresql-client-$version" patchelf)
+	mapfile -t packages < <(needed "postgresql-$version" "postgresql-client-$version" patchelf "${backup[@]}")
 	(cd "$work/packages" && apt apt-get -qq download "${packages[@]}" >&2) || return 1
 	for program in "$work/packages"/*.deb; do dpkg-deb -x "$program" "$root" || return 1; done
 
 	loader=$(find "$root" -type f \( -name 'ld-linux-*.so.*' -o -name 'ld-2.*.so' \) -print -quit)
 	libraries=$(printf '%s:' "$root"/lib/*-linux-gnu "$root"/usr/lib/*-linux-gnu)$root/usr/lib/postgresql/$version/lib
 	bin=$root/usr/lib/postgresql/$version/bin
+	for program in "${backup[@]}"; do mv "$root/usr/bin/$program" "$bin/" || return 1; done
 	rm -f "${bin%/bin}/lib/llvmjit.so" # without it PostgreSQL does without JIT; without LLVM queries would fail
 	for program in "$bin"/*; do
 		[[ "$(head -c 4 "$program" | tail -c 3)" == ELF ]] || continue

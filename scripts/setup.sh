@@ -99,14 +99,14 @@ install_packages() {
 	run_logged apt-get "${options[@]}" --no-install-recommends install "$@"
 }
 
-# document_locale generates the locale that a configuration in the tests uses. This is optional: where the script
-# can't install it, the tests substitute another locale.
-document_locale() {
-	if has_locale zh_CN; then return; fi
-	if ! command -v localedef >/dev/null || ! [[ -e /usr/share/i18n/locales/zh_CN ]]; then
+# add_locale generates a locale that configurations in the tests use. The gate substitutes another one where the script
+# can't install it.
+add_locale() {
+	if has_locale "$1"; then return; fi
+	if ! command -v localedef >/dev/null || ! [[ -e /usr/share/i18n/locales/$1 ]]; then
 		install_packages locales
 	fi
-	run_logged localedef -i zh_CN -f UTF-8 zh_CN.UTF-8
+	run_logged localedef -i "$1" -f UTF-8 "$1.UTF-8"
 }
 
 # In a pipe with `grep -q`, which ends at the first match, etcd would sometimes fail at its next line.
@@ -212,7 +212,7 @@ store_servers() {
 		scripts/postgres-server.sh "$version" >/dev/null || code=1
 	done
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
-		for version in 13 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
+		for version in 13 14 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
 		for version in 12 19; do # scripts/versions.sh says what becomes of one that can't be had
 			scripts/postgres-server.sh "$version" >/dev/null || true
 		done
@@ -256,7 +256,7 @@ main() {
 			exit 1
 		fi
 	fi
-	if [[ -n "$may_install" ]]; then document_locale; fi
+	if [[ -n "$may_install" ]]; then add_locale zh_CN && add_locale de_DE; fi
 	if [[ ${1:-} == servers ]]; then store_servers "$may_install"; fi
 	echo "setup: complete; PostgreSQL in $(postgres_folder)"
 }

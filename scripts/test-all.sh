@@ -20,7 +20,7 @@ Runs the parts that have no result on this very tree: failed ones, then those th
                      COMMIT+HASH had uncommitted changes, and COMMIT+edited changed while the part ran.'
 
 # These packages take so long that each of their tests is a part.
-readonly SPLIT='^chaos/(live|e2e/(archive|chart|cli|cutover|interop|manual|synchronous))$'
+readonly SPLIT='^chaos/(live|e2e/(archive|chart|cli|cutover|interop|manual|runbooks|setups|synchronous))$'
 readonly LOGS=bin/test-all
 
 export REGENT_TEST_ALL=yes CI=1
@@ -59,9 +59,12 @@ parts() {
 			continue
 		fi
 		sed -nE 's/^func ((Test|Fuzz|Example)\w*)\(.*/\1/p' "$package"/*_test.go | while read -r name; do
-			[[ $name == TestMain || $name == TestEveryVersion ]] ||
+			[[ $name == TestMain || $name == TestEveryVersion || $name == TestAListedSetup ]] ||
 				echo "$package/$name live REGENT_TEST_PACKAGE=./$package REGENT_TEST_NAME=$name"
 		done
+		if [[ $package == chaos/e2e/setups ]]; then
+			sed -nE "s|^([0-9]+) .*|$package/\1 live REGENT_TEST_PACKAGE=./$package REGENT_TEST_NAME=TestAListedSetup/\1|p" "$package/testdata/setups.txt"
+		fi
 	done
 	for name in 12 13 14 15 16 17 18 19; do echo "versions/$name versions REGENT_TEST_VERSION=$name"; done
 }

@@ -28,6 +28,8 @@ type Options struct {
 	Servers int
 	// Disks are put on small file systems of their own. That needs hosts.
 	Disks []sandbox.Disk
+	// Room is added to the size of each of them, in bytes.
+	Room int64
 	// Volumes puts each data directory on a file system that can hang. volume.Serve must run in the parent of Dir.
 	Volumes bool
 	// Names makes the members know each other and the store by name. That needs hosts.
@@ -78,9 +80,9 @@ func (a *Arena) onHosts(ctx context.Context, o Options) (err error) {
 	if o.Volumes {
 		return errors.New("volumes cannot be mounted on hosts")
 	}
-	var room int64
+	room := o.Room
 	if o.Profile != nil {
-		room = 2*o.Profile.Bytes() + 256<<20 // the data and its WAL have to fit on a small disk
+		room += 2*o.Profile.Bytes() + 256<<20 // the data and its WAL have to fit on a small disk
 	}
 	a.Site, err = hosts.Raise(ctx, hosts.Options{
 		Dir: o.Dir, Cluster: o.Cluster, Store: o.Store, Program: o.Server, Members: o.Servers, Disks: o.Disks, Room: room,

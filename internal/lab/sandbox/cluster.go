@@ -48,6 +48,8 @@ type Options struct {
 	Domain string
 	// TLS makes the REST APIs serve HTTPS.
 	TLS bool
+	// Setup says how the configuration differs from the friendliest one.
+	Setup
 	// Postgres is additional YAML for the postgresql section of each node's file, such as callbacks.
 	Postgres string
 	// Parameters are additional PostgreSQL parameters for the dynamic configuration, one line of YAML each.
@@ -82,6 +84,7 @@ func (o Options) withDefaults() Options {
 	if o.TTL == 0 {
 		o.TTL, o.LoopWait, o.RetryTimeout = 2*time.Second, time.Second, time.Second
 	}
+	o.TLS = o.TLS || o.ClientCertificates
 	if o.RestartAfter == 0 {
 		o.RestartAfter = time.Second
 	}
@@ -97,7 +100,7 @@ type Cluster struct {
 	ports  ports
 
 	witnesses []*Witness
-	authority *authority // nil without TLS
+	authority *authority // nil if nothing uses TLS
 
 	crashedCommand atomic.Pointer[string] // see Printed
 
@@ -168,7 +171,7 @@ func (c *Cluster) lay() error {
 		if err := errors.Join(os.Mkdir(n.dir, 0o700), os.Mkdir(filepath.Join(n.dir, "run"), 0o700)); err != nil {
 			return fmt.Errorf("make node %s: %w", n.name, err)
 		}
-		if err := os.WriteFile(n.ConfigFile(), []byte(n.configuration(n.store, "")), 0o600); err != nil {
+		if err := errors.Join(n.NameStores(n.store, ""), n.laySetup()); err != nil {
 			return fmt.Errorf("make node %s: %w", n.name, err)
 		}
 	}
@@ -214,14 +217,14 @@ func (c *Cluster) DSN() string {
 	return c.dsn(strings.Join(hosts, ",")) + "&target_session_attrs=read-write"
 }
 
-// Password is that of the superuser, postgres.
+// Password is that of every role that has one.
 func (c *Cluster) Password() string { return c.secret }
 
 // DSNAt returns a connection string for a proxy at addr (host:port) in front of the members.
 func (c *Cluster) DSNAt(addr string) string { return c.dsn(addr) }
 
 func (c *Cluster) dsn(hosts string) string {
-	return fmt.Sprintf("postgres://postgres:%s@%s/postgres?sslmode=disable&connect_timeout=2", c.secret, hosts)
+	return fmt.Sprintf("postgres://%s:%s@%s/postgres?sslmode=disable&connect_timeout=2", c.opt.Logins.client(), c.secret, hosts)
 }
 
 // PortNames maps each node's PostgreSQL port to its name.
@@ -237,7 +240,7 @@ func (c *Cluster) PortNames() map[int]string {
 func (c *Cluster) PowerOn() error {
 	var errs []error
 	for _, w := range c.witnesses {
-		errs = append(errs, w.powerOn())
+		errs = append(errs, w.PowerOn())
 	}
 	for _, n := range c.nodes {
 		errs = append(errs, n.PowerOn())

@@ -19,62 +19,84 @@ func (n *Node) configuration(store, target string) string {
 	if target != "" {
 		target = "  dcs_target:\n    " + strings.ReplaceAll(strings.TrimSpace(target), "\n", "\n    ") + "\n"
 	}
-	return fmt.Sprintf(`scope: %[1]s
-name: %[2]s
-%[23]s
+	return fmt.Sprintf(`scope: %s
+name: %s
+%s
 restapi:
-  listen: %[3]s
-  connect_address: %[24]s
-%[26]s
-%[4]s
+  listen: %s
+  connect_address: %s
+%s
+%s
 
-bootstrap:
-  dcs:
-    ttl: %[7]s
-    loop_wait: %[8]s
-    retry_timeout: %[9]s
+%s%s
+%s
+regent:
+  run_dir: %s
+  journal:
+    dir: %s
+%s`,
+		o.Scope, n.name, o.siteSetting(n.name), n.listensAt(n.restPort), n.knownAs(n.restPort), n.tlsSettings(), strings.TrimSpace(store),
+		n.watchdogSection(), n.bootstrapSection(), n.postgresSection(), n.RunDir(), n.JournalDir(), target)
+}
+
+func (n *Node) bootstrapSection() string {
+	o := n.c.opt
+	return fmt.Sprintf(`bootstrap:
+%s  dcs:
+    ttl: %s
+    loop_wait: %s
+    retry_timeout: %s
     maximum_lag_on_failover: 1048576
-%[13]s    postgresql:
-      use_pg_rewind: true
-      use_slots: true
-      remove_data_directory_on_rewind_failure: true
-      remove_data_directory_on_diverged_timelines: true
+%s    postgresql:
+      use_pg_rewind: %t
+      use_slots: %t
+      remove_data_directory_on_rewind_failure: %[8]t
+      remove_data_directory_on_diverged_timelines: %[8]t
       parameters:
-        shared_buffers: %[21]dMB
+        shared_buffers: %dMB
         max_wal_size: 256MB  # recycled WAL is kept up to this, and a rewind copies all of it
         dynamic_shared_memory_type: mmap  # a killed server leaves nothing in /dev/shm
         log_line_prefix: '%%m [%%p] '
-%[22]s  initdb:
+%s  initdb:
   - encoding: UTF8
   - locale: C
   - data-checksums
-%[18]s
-postgresql:
-  listen: %[10]s
-  connect_address: %[25]s
-  data_dir: %[16]s
-  bin_dir: %[11]s
-  pg_hba:
-  - local all all scram-sha-256
-  - host all all %[15]s scram-sha-256
-  - host replication all %[15]s scram-sha-256
-  authentication:
-    superuser: {username: postgres, password: "%[6]s"}
-    replication: {username: replicator, password: "%[6]s"}
-  parameters:
-    unix_socket_directories: %[5]s/run
-%[12]s%[19]s%[20]s
-regent:
-  run_dir: %[5]s/run
-  journal:
-    dir: %[17]s
-%[14]s`,
-		o.Scope, n.name, at(n.machine, n.restPort), strings.TrimSpace(store), n.dir, n.c.secret,
-		seconds(o.TTL), seconds(o.LoopWait), seconds(o.RetryTimeout), at(n.machine, n.port), o.PGBin, n.patroniSettings(),
-		o.syncSetting()+o.sharedSetting(), target,
-		n.machine.Clients(), n.DataDir(), n.JournalDir(), n.walSetting(), n.copySetting(), o.postgresSettings(),
-		cmp.Or(o.SharedBuffers, 32), o.parameters(), o.siteSetting(n.name), n.knownAs(n.restPort), n.knownAs(n.port), n.tlsSettings())
+%s`,
+		n.bootstrapScripts(), seconds(o.TTL), seconds(o.LoopWait), seconds(o.RetryTimeout), o.syncSetting()+o.sharedSetting(),
+		o.Rejoin.rewinds(), !o.NoSlots, o.Rejoin.removes(), cmp.Or(o.SharedBuffers, 32), o.parameters(), n.walSetting())
 }
+
+func (n *Node) postgresSection() string {
+	o := n.c.opt
+	return fmt.Sprintf(`postgresql:
+  listen: %s
+  connect_address: %s
+  data_dir: %s
+  bin_dir: %s
+%s  parameters:
+    unix_socket_directories: %s
+%s`,
+		n.listensAt(n.port), n.knownAs(n.port), n.DataDir(), o.PGBin, n.layoutSetting()+n.loginSettings(), n.RunDir(),
+		n.sslParameters()+n.patroniSettings()+n.copySetting()+indented(2, o.Postgres))
+}
+
+// indented returns the lines of a text, moved to the right, or nothing if it has none.
+func indented(by int, text string) (lines string) {
+	for line := range strings.Lines(strings.TrimSpace(text)) {
+		lines += strings.Repeat(" ", by) + strings.TrimSuffix(line, "\n") + "\n"
+	}
+	return lines
+}
+
+func (n *Node) listensAt(port int) string {
+	if n.listensEverywhere() {
+		return fmt.Sprintf("0.0.0.0:%d", port)
+	}
+	return at(n.machine, port)
+}
+
+// listensEverywhere is never true on the real host, whose other interfaces a sandbox must not use.
+func (n *Node) listensEverywhere() bool { return n.c.opt.ListenEverywhere && n.machine != here{} }
 
 // knownAs returns the address at which the other members reach a port of the node.
 func (n *Node) knownAs(port int) string {
@@ -107,19 +129,12 @@ func (o Options) parameters() (lines string) {
 	return lines
 }
 
-func (o Options) postgresSettings() string {
-	if o.Postgres == "" {
-		return ""
-	}
-	return "  " + strings.ReplaceAll(strings.TrimSpace(o.Postgres), "\n", "\n  ") + "\n"
-}
-
 // walSetting returns the initdb options that put the WAL on its own disk, with segments small enough for it.
 // copySetting does the same for a base backup.
 func (n *Node) walSetting() string {
 	switch {
 	case n.walDir != "":
-		return "  - wal-segsize: 1\n  - waldir: " + n.walDir + "\n"
+		return "  - wal-segsize: '1'\n  - waldir: " + n.walDir + "\n"
 	case n.c.opt.SmallSegments:
 		return "  - wal-segsize: '1'\n" // Patroni takes only a string
 	default:

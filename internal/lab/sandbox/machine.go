@@ -26,6 +26,16 @@ func (here) Start(cmd *exec.Cmd) error { return cmd.Start() }
 // at formats a port of a host as host:port.
 func at(m Machine, port int) string { return net.JoinHostPort(m.Addr(), strconv.Itoa(port)) }
 
+// ownAddress returns the address from which this process reaches a host. It sends no packet.
+func ownAddress(m Machine) string {
+	conn, err := net.Dial("udp", at(m, lowestPort))
+	if err != nil {
+		return m.Clients()
+	}
+	defer conn.Close()
+	return conn.LocalAddr().(*net.UDPAddr).IP.String()
+}
+
 // Machine returns the host that the node runs on.
 func (n *Node) Machine() Machine { return n.machine }
 

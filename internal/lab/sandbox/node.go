@@ -1,10 +1,12 @@
 package sandbox
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -30,6 +32,8 @@ type Node struct {
 	dataDir, walDir, journalDir, raftDir string
 	// line is the idle connection for the next Look. It is nil if there is none or it is in use.
 	line atomic.Pointer[line]
+	// watchdog is idle unless the set-up has one.
+	watchdog watchdog
 
 	mu sync.Mutex // guards what follows
 	// program is what the next start of the agent runs.
@@ -86,6 +90,9 @@ func (n *Node) LogFile() string { return filepath.Join(n.dir, "agent.log") }
 // DataDir returns PostgreSQL's data directory.
 func (n *Node) DataDir() string { return n.dataDir }
 
+// WALDir is where pg_wal links to, or "" if the WAL is in the data directory.
+func (n *Node) WALDir() string { return n.walDir }
+
 // RunDir holds the keeper's socket.
 func (n *Node) RunDir() string { return filepath.Join(n.dir, "run") }
 
@@ -137,7 +144,7 @@ func (n *Node) start() error {
 	defer func() { _ = log.Close() }() // the agent has its own descriptor
 	cmd := n.command()
 	cmd.Dir = n.dir
-	cmd.Env = slices.Concat(kube.Environment(agentEnvironment(), n.c.kubeconfig(n.dir, n.program)), n.c.opt.Env, n.env)
+	cmd.Env = n.environment()
 	cmd.Stdout, cmd.Stderr = log, log
 	// The agent gets its own session, so that Ctrl-C at the terminal reaches only the process that runs the sandbox.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
@@ -147,6 +154,25 @@ func (n *Node) start() error {
 	n.agent, n.ended = cmd.Process, make(chan struct{})
 	n.runs++
 	return nil
+}
+
+// environment returns the variables of the node's processes. The caller holds mu.
+func (n *Node) environment() []string {
+	return slices.Concat(kube.Environment(agentEnvironment(), n.c.kubeconfig(n.dir, n.program)), n.homeVariable(), n.c.opt.Env, n.env)
+}
+
+// Run runs a program on the node's host, with the agent's environment and that of cmd, and returns all that it printed.
+func (n *Node) Run(cmd *exec.Cmd) (string, error) {
+	n.mu.Lock()
+	cmd.Env = append(n.environment(), cmd.Env...)
+	n.mu.Unlock()
+	var out bytes.Buffer
+	cmd.Dir, cmd.Stdout, cmd.Stderr = n.dir, &out, &out
+	err := n.machine.Start(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	return n.c.Printed(out.Bytes()), err
 }
 
 // SetEnv gives the node's agent more environment variables, as NAME=value, from its next start on.
@@ -280,6 +306,7 @@ func (n *Node) KillNode() error {
 	if err := killAll(ctx, n.processes); err != nil {
 		return fmt.Errorf("kill node %s: %w", n.name, err)
 	}
+	n.watchdog.powerOff()
 	if !running {
 		return nil
 	}

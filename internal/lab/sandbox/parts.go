@@ -53,8 +53,8 @@ func (n *Node) Find(part Part) []int {
 	return pids
 }
 
-// ofAClient matches the process title of a backend of the superuser.
-var ofAClient = regexp.MustCompile(` postgres postgres [0-9a-f.:]+\([0-9]+\)`)
+// ofAClient matches the process title of a backend of a superuser.
+var ofAClient = regexp.MustCompile(` (postgres|dba) postgres [0-9a-f.:]+\([0-9]+\)`)
 
 // is reports whether the process is that part, by its title or its binary.
 func (p process) is(part Part) bool {

@@ -38,6 +38,11 @@ func (n *Node) Status(ctx context.Context) (Status, error) {
 	return s, nil
 }
 
+// Get returns the status code and the body of a route of the node's REST API.
+func (n *Node) Get(ctx context.Context, path string) (code int, body []byte, err error) {
+	return n.request(ctx, http.MethodGet, path, "")
+}
+
 // Published returns each member's state in the store, as the node's agent reports it at GET /cluster. Agents publish
 // their state with some delay.
 func (n *Node) Published(ctx context.Context) (map[string]string, error) {

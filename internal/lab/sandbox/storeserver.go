@@ -103,9 +103,12 @@ type StoreServer struct {
 	program  string
 	machine  Machine
 	reserved ports
-	port     [3]int         // for clients, for its peers, and Consul's for servers
+	port     [3]int         // for clients, for its peers, and Consul's for servers or etcd's with TLS
 	all      []*StoreServer // of its cluster, itself included
 	process  procs.Server
+	// tlsFlags and login are empty unless Secure was called.
+	tlsFlags []string
+	login    string
 }
 
 // storeTimeout bounds the wait for a server's first answer.
@@ -148,7 +151,7 @@ func (s *StoreServer) lay() error {
 
 // Start starts the server with the data of its previous run. It does not wait for the server to answer; Await does.
 func (s *StoreServer) Start() error {
-	cmd := exec.Command(s.program, s.arguments()...)
+	cmd := exec.Command(s.program, append(s.arguments(), s.tlsFlags...)...)
 	cmd.Dir = s.dir
 	if err := s.process.Start(cmd, s.machine.Start); err != nil {
 		return fmt.Errorf("start server %s: %w", s.name, err)
@@ -236,7 +239,12 @@ func get(ctx context.Context, url string) (string, error) {
 }
 
 // Section is the section of a configuration that names the server.
-func (s *StoreServer) Section() string { return fmt.Sprintf("%s:\n  host: %s\n", s.kind, s.Addr()) }
+func (s *StoreServer) Section() string {
+	if s.login != "" {
+		return fmt.Sprintf("%s:\n  host: %s\n%s", s.kind, at(s.machine, s.port[2]), s.login)
+	}
+	return fmt.Sprintf("%s:\n  host: %s\n", s.kind, s.Addr())
+}
 
 // Addr is where it serves clients.
 func (s *StoreServer) Addr() string { return at(s.machine, s.port[0]) }

@@ -21,28 +21,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// authority signs the certificates of a cluster's REST APIs.
+// authority signs the certificates of a cluster or a store.
 type authority struct {
 	certificate *x509.Certificate
 	key         *ecdsa.PrivateKey
 }
 
-// certify creates the authority and each node's certificate, if the cluster has TLS.
-func (c *Cluster) certify() error {
-	if !c.opt.TLS {
-		return nil
-	}
-	c.authority = &authority{}
-	own, key, err := c.authority.sign(&x509.Certificate{
+// newAuthority creates an authority, and writes its certificate to the file.
+func newAuthority(file string) (*authority, error) {
+	own, key, err := new(authority).sign(&x509.Certificate{
 		Subject: pkix.Name{CommonName: "sandbox"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	})
 	if err != nil {
+		return nil, err
+	}
+	return &authority{own, key}, os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Raw}), 0o600)
+}
+
+// certify creates the authority and the certificates of the nodes and roles, if anything uses TLS.
+func (c *Cluster) certify() (err error) {
+	if !c.opt.TLS && c.opt.Logins != CertificateLogins {
+		return nil
+	}
+	if c.authority, err = newAuthority(c.authorityFile()); err != nil {
 		return err
 	}
-	c.authority = &authority{own, key}
-	err = os.WriteFile(c.authorityFile(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Raw}), 0o600)
 	for _, n := range c.nodes {
 		_, failed := n.issue()
+		err = errors.Join(err, failed)
+	}
+	for _, r := range c.opt.roles() {
+		_, failed := c.authority.issue(c.certificateOf(r), &x509.Certificate{Subject: pkix.Name{CommonName: r.name}})
 		err = errors.Join(err, failed)
 	}
 	return err
@@ -78,7 +87,15 @@ func (n *Node) issue() (*x509.Certificate, error) {
 	if n.c.opt.Domain != "" {
 		template.DNSNames = []string{n.name + "." + n.c.opt.Domain}
 	}
-	made, key, err := n.c.authority.sign(template)
+	if n.listensEverywhere() {
+		template.DNSNames = append(template.DNSNames, "localhost") // where Patroni then looks for its own server
+	}
+	return n.c.authority.issue(n.certificateFile(), template)
+}
+
+// issue replaces the file by a new certificate and its key.
+func (a *authority) issue(file string, template *x509.Certificate) (*x509.Certificate, error) {
+	made, key, err := a.sign(template)
 	if err != nil {
 		return nil, err
 	}
@@ -88,14 +105,27 @@ func (n *Node) issue() (*x509.Certificate, error) {
 	}
 	text := append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: made.Raw}),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})...)
-	next := n.certificateFile() + ".new"
-	return made, errors.Join(os.WriteFile(next, text, 0o600), os.Rename(next, n.certificateFile()))
+	next := file + ".new"
+	return made, errors.Join(os.WriteFile(next, text, 0o600), os.Rename(next, file))
 }
 
 // tlsSettings returns the end of the restapi section and a ctl section, or nothing without TLS.
 func (n *Node) tlsSettings() string {
 	if !n.c.opt.TLS {
 		return ""
+	}
+	if n.c.opt.ClientCertificates {
+		return fmt.Sprintf(`  certfile: %[1]s
+  keyfile: %[1]s
+  cafile: %[2]s
+  verify_client: required
+  allowlist: [%[3]s]
+  allowlist_include_members: true
+ctl:
+  cacert: %[2]s
+  certfile: %[1]s
+  keyfile: %[1]s
+`, n.certificateFile(), n.c.authorityFile(), ownAddress(n.machine))
 	}
 	return fmt.Sprintf("  certfile: %[1]s\n  keyfile: %[1]s\nctl:\n  cacert: %[2]s\n", n.certificateFile(), n.c.authorityFile())
 }
@@ -106,6 +136,10 @@ func (c *Cluster) Client() *http.Client {
 	if c.authority != nil {
 		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool()}
 		transport.TLSClientConfig.RootCAs.AddCert(c.authority.certificate)
+		transport.TLSClientConfig.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			pair, err := tls.LoadX509KeyPair(c.nodes[0].certificateFile(), c.nodes[0].certificateFile())
+			return &pair, err
+		}
 	}
 	return &http.Client{Transport: transport}
 }

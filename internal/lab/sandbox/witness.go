@@ -51,7 +51,8 @@ func (w *Witness) lay() error {
 	return nil
 }
 
-func (w *Witness) powerOn() error {
+// PowerOn starts the witness, unless it has been started before.
+func (w *Witness) PowerOn() error {
 	if w.process != nil {
 		return nil
 	}
