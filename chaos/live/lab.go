@@ -89,7 +89,7 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 // newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
 	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
-	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.calm}
+	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.calm, Setup: o.setup}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
 	l.spread(&set)
 	if key.program == sandbox.Patroni {

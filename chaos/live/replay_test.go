@@ -19,6 +19,9 @@ func replayAll(t *testing.T, o Options, want int) {
 	o.grace, o.untimed = time.Minute, !testset.Timed()
 	if !testset.All() && !testset.Stress() { // a busy host can let the shortest leases expire
 		o.TTL, o.LoopWait, o.RetryTimeout = Modes.Timings(o.Stores[0])
+		if o.Profile == nil { // whose tools log in as postgres
+			o.setup = gateSetups[o.Stores[0]]
+		}
 	}
 	all, err := o.scripts()
 	pairs := o.plan(inEachLayout(all))

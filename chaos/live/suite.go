@@ -74,6 +74,8 @@ type Options struct {
 	untimed bool
 	// lossless gives the links between sites delay and jitter, but no packet loss.
 	lossless bool
+	// setup is that of every cluster.
+	setup sandbox.Setup
 }
 
 // Report holds the results of all rows.

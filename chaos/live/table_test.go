@@ -22,6 +22,16 @@ var gateRows = map[sandbox.StoreKind][]string{
 	sandbox.ConsulStore: {"09-primary-without-store"},
 }
 
+// gateSetups make the gate's clusters as strict as those of users. The other tiers keep the set-up for which the table's
+// limits on outages hold, and whose leases are too short for a watchdog.
+var gateSetups = map[sandbox.StoreKind]sandbox.Setup{
+	sandbox.Etcd3Store: {
+		Logins: sandbox.PeerLogins, Rejoin: sandbox.RewindAsOwnRole, Watchdog: true, ClientCertificates: true, ListenEverywhere: true,
+	},
+	sandbox.RaftStore:   {Logins: sandbox.CertificateLogins, Debian: true, ListenEverywhere: true},
+	sandbox.ConsulStore: {Logins: sandbox.PasswordFileLogins, Watchdog: true},
+}
+
 func TestTheFailureTableOnRaft(t *testing.T)   { replayOn(t, sandbox.RaftStore) }
 func TestTheFailureTableOnEtcd(t *testing.T)   { replayOn(t, sandbox.Etcd3Store) }
 func TestTheFailureTableOnConsul(t *testing.T) { replayOn(t, sandbox.ConsulStore) }

@@ -18,7 +18,11 @@ const sumOfRows = "SELECT sum(id) FROM t"
 
 // backedUp is a cluster that archives, with a backup of its table t. Its method hangs for as long as dir has a file "hold".
 func backedUp(t *testing.T, store sandbox.StoreKind) (l *live, dir string) {
-	o := roomy(sandbox.Options{})
+	return backedUpWith(t, store, sandbox.Setup{})
+}
+
+func backedUpWith(t *testing.T, store sandbox.StoreKind, setup sandbox.Setup) (l *live, dir string) {
+	o := roomy(sandbox.Options{Setup: setup, SmallSegments: true})
 	dir = pgtest.SocketDir(t)
 	if store != sandbox.RaftStore {
 		program, err := sandbox.FindStore(store, "")
@@ -40,7 +44,6 @@ for a; do case $a in --datadir=*) cp -a %[1]s/backup/. "${a#*=}" || exit;; esac;
 if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
 `, dir), 0o700))
 	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - wal-segsize: 1\n"))
 		l.must(n.AmendConfig("        shared_buffers:", fmt.Sprintf(
 			"        archive_mode: 'on'\n        archive_command: 'cp %%p %[1]s/%%f.new && mv %[1]s/%%f.new %[1]s/%%f'\n        shared_buffers:",
 			dir)))
@@ -63,7 +66,7 @@ func (l *live) backUp(dir string) {
 }
 
 func TestRestoreToAMomentAndBack(t *testing.T) {
-	l, _ := backedUp(t, sandbox.RaftStore)
+	l, _ := backedUpWith(t, sandbox.RaftStore, sandbox.Setup{Logins: sandbox.CertificateLogins, Debian: true})
 	l.onPrimary("INSERT INTO t VALUES (10)")
 	moment := l.sql(l.primary, "clock_timestamp()")
 	l.onPrimary("INSERT INTO t VALUES (100)", "SELECT pg_create_restore_point('it''s here')", "INSERT INTO t VALUES (1000)")

@@ -69,7 +69,7 @@ func (l *live) gauge(n *sandbox.Node, name string) {
 func TestTwoClustersChangeRoles(t *testing.T) {
 	testcluster.Parallel(t)
 	o := unhurried(2)
-	o.Sync = true
+	o.Sync, o.Setup = true, sandbox.Setup{Logins: sandbox.PeerLogins, Rejoin: sandbox.RejoinByHand, Watchdog: true}
 	a := startWith(t, o)
 	b := a.followedBy(o, "")
 	if out, err := b.typed(b.primary, "", "promote-cluster", "--force"); err == nil || !strings.Contains(out, "is still a primary") {

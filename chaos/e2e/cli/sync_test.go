@@ -33,7 +33,7 @@ func (l *live) health(n *sandbox.Node, path string) int {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := l.c.Client().Do(req)
 	if err != nil {
 		return 0
 	}

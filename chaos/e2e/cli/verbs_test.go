@@ -106,7 +106,7 @@ func (l *live) member(n *sandbox.Node) map[string]any {
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	resp, err := http.DefaultClient.Do(req)
+	resp, err := l.c.Client().Do(req)
 	if err != nil {
 		return nil
 	}

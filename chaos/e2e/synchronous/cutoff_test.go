@@ -91,7 +91,10 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 }
 
 func TestAReplacedPrimaryStopsServing(t *testing.T) {
-	t.Run("both ways", func(t *testing.T) { replaces(t, hosts.Options{}, hosts.Both) })
+	t.Run("both ways", func(t *testing.T) {
+		strict := sandbox.Setup{Logins: sandbox.PasswordFileLogins, Rejoin: sandbox.RewindAsOwnRole, Debian: true, Watchdog: true}
+		replaces(t, hosts.Options{Cluster: sandbox.Options{Setup: strict}}, hosts.Both)
+	})
 	for _, way := range []hosts.Way{hosts.Out, hosts.In} {
 		t.Run("only "+string(way), func(t *testing.T) {
 			testset.OnlyAll(t)
