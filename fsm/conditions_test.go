@@ -235,10 +235,13 @@ func TestALeaderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
 		change  func(*State)
 		givesUp bool
 	}{
-		"it replays":          {func(*State) {}, false},
-		"it stands still":     {func(s *State) { s.Now = s.Now.Add(s.hungTimeout()) }, true},
-		"it is at its end":    {func(s *State) { s.Postgres.State.Replaying = false }, true},
-		"it has other data":   {func(s *State) { s.Postgres.State.Data.ID = "restored" }, true},
+		"it replays":        {func(*State) {}, false},
+		"it stands still":   {func(s *State) { s.Now = s.Now.Add(s.hungTimeout()) }, true},
+		"it is at its end":  {func(s *State) { s.Postgres.State.Replaying = false }, true},
+		"it has other data": {func(s *State) { s.Postgres.State.Data.ID = "restored" }, true},
+		"its record is newer than the observation": {func(s *State) {
+			s.Phase, s.Postgres.State.Replaying, s.Store.At = Following, false, s.Postgres.At+1
+		}, false},
 		"it has just started": {func(s *State) { s.Now = s.Now.Add(time.Hour); s.Postgres.UpAt = s.Now }, false},
 	} {
 		s := election()

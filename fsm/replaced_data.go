@@ -35,7 +35,8 @@ func replacedRule() rule {
 				return true, s.Revive.Why
 			}
 			replaced, why := s.mustNotServe()
-			return reasonFor(replaced && !s.unseen() && !s.replaysToRecord(), why, "the data directory is not known to be replaced")
+			open := s.unseen() || s.positionPredatesRecord() || s.replaysToRecord()
+			return reasonFor(replaced && !open, why, "the data directory is not known to be replaced")
 		},
 		do: func(e *effects) { e.beginDemotion(DemoteWork{Why: "the data directory was replaced", Mode: "kill"}) },
 	}
@@ -48,13 +49,17 @@ func (s *State) replaysToRecord() bool {
 	return s.pg().Replaying && s.pg().Data.ID == s.situation().Recorded(s.Self).ID && still < s.hungTimeout()
 }
 
-// keepPositionFresh observes the standby again if a successor may be needed, and it seems to be behind its record. The record
-// may only be newer than the last observation, and the next one is up to a loop_wait away.
+// positionPredatesRecord reports whether the standby seems to be behind its record, which may only be newer than the
+// last observation.
+func (s *State) positionPredatesRecord() bool {
+	replaced, _ := s.situation().Replaced()
+	return replaced && s.Phase == Following && s.Postgres.At < s.Store.At
+}
+
+// keepPositionFresh observes such a standby again if it may have to lead. The next regular observation is up to a
+// loop_wait away.
 func (e *effects) keepPositionFresh() {
-	if e.Phase != Following || e.Postgres.At >= e.Store.At || e.Misses() == "" && !e.unlocked() {
-		return
-	}
-	if replaced, _ := e.situation().Replaced(); replaced {
+	if (e.Misses() != "" || !e.otherLeads()) && e.positionPredatesRecord() {
 		e.order(ObservePostgres{})
 	}
 }

@@ -30,6 +30,7 @@ func TestWhenAStandbyThatSeemsBehindItsRecordIsObservedAgain(t *testing.T) {
 		"the leader is unreachable":      {trioLeaderSilent, false},
 		"and the record is newer":        {func(s *State) { trioLeaderSilent(s); behind(s) }, true},
 		"there is no leader":             {func(s *State) { trioNoLeader(s); behind(s) }, true},
+		"it was handed the leader lock":  {func(s *State) { s.Store.View.Leader.Name = s.Self; behind(s) }, true},
 		"the leader is well":             {behind, false},
 		"it has been observed since":     {func(s *State) { trioNoLeader(s); behind(s); s.Postgres.At = s.Store.At }, false},
 		"it has reached a newer record":  {func(s *State) { trioNoLeader(s); s.Store.At = s.Postgres.At + 1 }, false},
