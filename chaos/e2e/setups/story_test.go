@@ -211,9 +211,6 @@ func (s *story) loseHost() {
 	if s.alone() {
 		s.must(dead.KillNode())
 		s.must(dead.PowerOn())
-		if s.setup["failsafe"] == "on" {
-			s.allowed.outage = s.ttl()
-		}
 		return
 	}
 	s.allowed = allowance{outage: s.ttl(), newPrimary: true, lostRows: s.setup["mode"] == "async"}
@@ -306,7 +303,8 @@ func (s *story) stopAndStart() {
 	stopping, cancel := context.WithTimeout(s.ctx, patience)
 	defer cancel()
 	s.must(s.StopAll(stopping))
-	s.allowed = allowance{outage: time.Since(began), newPrimary: true}
+	// From an archive the standbys get all that the primary has, so any member may lead.
+	s.allowed = allowance{outage: time.Since(began), newPrimary: s.setup["archive"] != "none"}
 	s.must(s.primary.PowerOn())
 	s.must(s.PowerOn())
 }
