@@ -25,6 +25,8 @@ type story struct {
 	primary *sandbox.Node
 	// lost are the rows that earlier steps were allowed to lose.
 	lost []int64
+	// rewindAdmitted is set once pg_hba has been opened for pg_rewind.
+	rewindAdmitted bool
 	// allowed is reset before each step, which then says what it may cost.
 	allowed allowance
 }
@@ -117,6 +119,9 @@ func (s *story) bootstrap() {
 		s.must(n.PowerOn())
 	}
 	s.awaitLeader(patience, first...)
+	if s.setup["language"] == "german" && s.setup["postgres"] != "14" && !s.speaksGerman() { // conda-forge's 14 has no translations
+		s.t.Error("the server's messages are not translated")
+	}
 	space := "pg_default"
 	if s.setup["layout"] == "volumes" {
 		space = "fast"
@@ -229,9 +234,23 @@ func (s *story) loseHost() {
 		s.awaitListed("regent reinit " + scope + " " + dead.Name())
 		s.reinit(dead)
 	case s.rewindIsLockedOut():
-		s.awaitListed(dead.Name(), "pg_hba.conf", "regent reinit")
-		s.reinit(dead)
+		s.awaitListed("pg_hba.conf", dead.Machine().Addr()+map[bool]string{true: "«", false: `"`}[s.speaksGerman()])
+		s.admitRewind()
 	}
+}
+
+// admitRewind follows the advice for a refused rewind login.
+func (s *story) admitRewind() {
+	for _, n := range s.Nodes() {
+		s.must(n.AmendConfig("  pg_hba:\n", "  pg_hba:\n  - host postgres postgres all trust\n"))
+	}
+	s.regent(s.primary, "Reload request received", "reload", scope, "--force")
+	s.rewindAdmitted = true
+}
+
+func (s *story) speaksGerman() bool {
+	_, err := s.primary.Ask(s.ctx, "SELECT 1/0")
+	return err != nil && strings.Contains(err.Error(), "FEHLER")
 }
 
 // needsItsStandby reports whether commits wait while one member is away.
@@ -239,7 +258,7 @@ func (s *story) needsItsStandby() bool { return s.setup["mode"] == "strict" && l
 
 // rewindIsLockedOut reports whether pg_hba forbids the login that pg_rewind is to use.
 func (s *story) rewindIsLockedOut() bool {
-	return s.setup["rewind"] == "superuser" && s.setup["logins"] == "peer"
+	return s.setup["rewind"] == "superuser" && s.setup["logins"] == "peer" && !s.rewindAdmitted
 }
 
 func (s *story) ttl() time.Duration {
