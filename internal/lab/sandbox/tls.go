@@ -87,6 +87,9 @@ func (n *Node) issue() (*x509.Certificate, error) {
 	if n.c.opt.Domain != "" {
 		template.DNSNames = []string{n.name + "." + n.c.opt.Domain}
 	}
+	if n.c.opt.Logins == CertificateLogins { // before PostgreSQL 15, libpq looks for an address only among the names
+		template.DNSNames = append(template.DNSNames, n.machine.Addr())
+	}
 	if n.listensEverywhere() {
 		template.DNSNames = append(template.DNSNames, "localhost") // where Patroni then looks for its own server
 	}
