@@ -206,6 +206,18 @@ func TestARestoreNamesTheSegmentThatIsMissingAtAFork(t *testing.T) {
 	}
 }
 
+func TestAMethodThatCreatesAClusterRestoresNothing(t *testing.T) {
+	t.Parallel()
+	n := emptyNode(t, "n").with(func(cfg *spec.Config) {
+		cfg.Bootstrap = Method{Name: "new", Command: "env " + cfg.BinDir + "/initdb --no-sync -U postgres " + cfg.DataDir, NoParams: true}
+		cfg.RecoveryConf = map[string]string{"restore_command": "false"}
+	})
+	_, err := n.RestoreBackup(n.ctx(), "new", events.RestoreOptions{}, &Gauge{})
+	if !strings.Contains(fmt.Sprint(err), "method new has created a new cluster") {
+		t.Errorf("the restore ends with %v", err)
+	}
+}
+
 func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 	t.Parallel()
 	s := newShop(t, "link-all=y\narchive-async=y\ndelta=y")
@@ -293,6 +305,7 @@ func TestARestoreBesideProductionRefusesWhatCouldHarmIt(t *testing.T) {
 		{"/data/copy", Method{}, "overlaps"}, {"/alias/copy", Method{}, "overlaps"}, {"", Method{}, "overlaps"},
 		{"/data.kept-x", Method{}, "retained"}, {"/full", Method{}, "must be an empty directory"}, {"/a b", Method{}, "quoting"},
 		{"/copy", Method{}, "no method is configured"},
+		{"/copy", Method{Command: "/usr/share/patroni/pg_createcluster_patroni"}, "no method is configured"},
 		{"/copy", Method{Command: "true", NoParams: true}, "no_params"},
 		{"/copy", Method{Command: "true --to=" + dir + "/alias"}, "names production's data directory"},
 		{"/copy", Method{Command: "true"}, "has tablespaces"},

@@ -41,6 +41,9 @@ func (m *Manager) recoverBackup(
 	g *instance.Gauge, settings ...string,
 ) (r recoveryResult, err error) {
 	began, _, taken, err := m.checkpointOf(ctx, cfg.DataDir)
+	if err == nil {
+		err = plan.mustBeBackup(began.SystemID, o)
+	}
 	if err != nil {
 		return r, err
 	}

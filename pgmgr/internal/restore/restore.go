@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -23,40 +21,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
-	"github.com/pgregent/regent/pgmgr/script"
 )
-
-// restoreMethod finds the method that restores a backup: the bootstrap method, or else a replica method that needs no
-// member to copy from.
-func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) {
-	methods := []spec.Method{c.Bootstrap}
-	for _, m := range c.Copies {
-		if !m.NoParams {
-			m.Args = append(slices.Clone(m.Args), "--role=replica", "--connstring=")
-		}
-		if m.KeepRecoveryConf = true; m.NoLeader || m.NoParams {
-			methods = append(methods, m)
-		}
-	}
-	i := slices.IndexFunc(methods, func(m spec.Method) bool { return m.Command != "" && (o.Method == "" || m.Name == o.Method) })
-	if i < 0 {
-		return spec.Method{}, fmt.Errorf("no %s is configured that restores a backup: set bootstrap.method, or one of create_replica_methods "+
-			"with no_leader or no_params, and reload", strings.TrimSpace("method "+o.Method))
-	}
-	m := methods[i]
-	m.Args = slices.Concat(m.Args, o.Args)
-	words, err := script.Split(m.Command)
-	if err != nil || len(words) == 0 {
-		return m, errors.Join(fmt.Errorf("the command of method %s can't be parsed", m.Name), err)
-	}
-	if line, ok := AsBackRest(m); ok {
-		m = line.aimed(o).into(m)
-	}
-	if _, err := exec.LookPath(words[0]); err != nil {
-		return m, fmt.Errorf("method %s: %w", m.Name, err)
-	}
-	return m, nil
-}
 
 // RestorePlan describes how a member restores. The backup, and the fields that depend on it, are known only if the
 // backup tool can be queried.
@@ -72,6 +37,8 @@ type RestorePlan struct {
 	own    ownData
 	// live is set if the archive keeps growing during the recovery.
 	live bool
+	// at is when the plan was made.
+	at time.Time
 }
 
 // PlanRestore chooses the method and the backup. had lists the external directories of this member's data.
@@ -80,7 +47,7 @@ func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had 
 	if plan.method, err = restoreMethod(cfg, o); err != nil {
 		return plan, err
 	}
-	plan.own = m.ReadOwn(ctx, o)
+	plan.own, plan.at = m.ReadOwn(ctx, o), time.Now()
 	line, ok := AsBackRest(plan.method)
 	if !ok {
 		return plan, nil
