@@ -65,7 +65,7 @@ func memberTrouble(s *fsm.State) Trouble {
 	reinit := fmt.Sprintf("`regent reinit %s %s`", s.Scope, s.Self)
 	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
 	case pg.Hidden != "" && s.Phase == fsm.Leading:
-		return Trouble{DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that: the visible data is older."}
+		return Trouble{DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that."}
 	case pg.Hidden != "":
 		return Trouble{DataHidden, pg.Hidden, "Restart its agent, which then starts PostgreSQL on the visible data. Or undo the mount or move."}
 	case rule == "stuck" || rule == "data-broken":
@@ -99,7 +99,8 @@ func memberTrouble(s *fsm.State) Trouble {
 		return Trouble{OperationFailing, cmp.Or(s.Revive.Why, "PostgreSQL has crashed, and has failed to start again"), fixAndWait}
 	case rule == "judge-later" && !pg.Running:
 		return Trouble{MemberNotReady, "",
-			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login."}
+			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login. " +
+				"If only pg_rewind's login is refused, " + reinit + " works without it."}
 	case me.Stranded != "" && s.Phase == fsm.Relaying:
 		return Trouble{NotStreaming, me.Stranded,
 			"Check the cluster that this one follows, and the network to it. Only if the WAL is gone there: " + reinit + "."}

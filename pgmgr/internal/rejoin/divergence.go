@@ -238,7 +238,7 @@ func (m *Manager) remedy(
 	}
 	tl, err := m.upstreamCheckpoint(ctx, upstream)
 	if err != nil {
-		return d, fail.Unavailable("check for divergence", err)
+		return d, fail.Unavailable("this member has diverged ("+d.Why+"), and pg_rewind's login fails", err)
 	}
 	if tl != up.Timeline && (!up.Recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
 		d.Verdict, d.Why = events.VerdictWait, d.Why+

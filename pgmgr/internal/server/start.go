@@ -209,10 +209,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 			return none, err
 		}
 	}
-	adj, err := os.ReadFile(instance.OomFile)
-	if err != nil {
-		adj = nil // not available on this system, so adjust nothing
-	}
+	adj, _ := os.ReadFile(instance.OomFile) // if this system has none, nothing is adjusted
 	req := keeper.StartRequest{Args: args, Env: instance.ServerEnv(string(adj)), LogFile: cfg.LogFile(), Grant: o.Grant}
 	req.Args[0] = cfg.BinaryPath("postgres")
 	if real, err := filepath.EvalSymlinks(req.Args[0]); err == nil && !keeper.IsServer(req.Args[0]) {
