@@ -138,7 +138,7 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 	switch may, why := c.MayRace(); {
 	case may && blocked:
 		return "can't run its pre_promote script"
-	case r.Trouble.Code == AgentLoginRefused:
+	case r.Trouble.Code == AgentLoginRefused && !r.Answers:
 		return "has an agent that can't log in"
 	case may:
 		return ""

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -65,16 +67,49 @@ func TestAPeerRuleThatLocksTheAgentOutCanBeCorrected(t *testing.T) {
 	o := unhurried(1)
 	o.Postgres = "use_unix_socket: true"
 	l := startWith(t, o)
-	local := func(method string) {
-		l.must(l.primary.PatchConfig(l.ctx, `{"postgresql":{"pg_hba":["local all all `+method+`","host all all all md5"]}}`))
+	local := func(old, method string) {
+		l.must(l.primary.AmendConfig("local all all "+old, "local all all "+method))
+		l.regent("", "reload", "demo", "--force")
 	}
-	local("peer map=nobody")
+	l.await("it leads", func() bool { return own(l.member(l.primary), "phase") == "leading" })
+	local("scram-sha-256", "peer map=nobody")
 	l.comesToSay("WARNING [agent-login-refused]…Peer authentication failed", "list")
 	l.says(1, "restart refused", "restart", "demo", "--force")
 	l.must(l.primary.KillPostmaster())
 	l.comesToSay("CRITICAL [agent-login-refused]", "list")
-	local("md5")
+	local("peer map=nobody", "md5")
 	l.await("the primary is healthy", func() bool { return l.health(l.primary, "/primary") == http.StatusOK })
+}
+
+func TestAFailoverWorksAfterThePasswordWasChangedBehindTheAgents(t *testing.T) {
+	testset.OnlyAll(t)
+	for name, sync := range map[string]bool{"asynchronous": false, "synchronous": true} {
+		t.Run(name, func(t *testing.T) {
+			o := unhurried(3)
+			o.Sync = sync
+			l := startWith(t, o)
+			if sync {
+				l.synchronous()
+			}
+			l.onPrimary("CREATE ROLE app SUPERUSER LOGIN PASSWORD '"+l.c.Password()+"'", "ALTER ROLE postgres PASSWORD 'rotated'")
+			left := l.replicas()
+			for _, n := range left {
+				l.await(n.Name()+" notices", func() bool { return own(l.member(n), "login_fails") != nil })
+			}
+			l.primary.PowerOff()
+			l.must(l.primary.KillNode())
+			for _, n := range left {
+				l.await(n.Name()+" is on the next timeline", func() bool {
+					doc := l.member(n)
+					return doc["timeline"] == 2.0 && (own(doc, "phase") == "leading" || doc["replication_state"] == "streaming")
+				})
+			}
+			conn, err := pgconn.Connect(l.ctx, strings.Replace(l.c.DSN(), "//postgres:", "//app:", 1))
+			l.must(err)
+			defer func() { _ = conn.Close(l.ctx) }()
+			l.must(conn.Exec(l.ctx, "CREATE TABLE t ()").Close())
+		})
+	}
 }
 
 // Each login takes longer than any of the agent's first timeouts.

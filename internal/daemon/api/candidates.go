@@ -19,15 +19,16 @@ import (
 // probeWithin is how long a candidate may take to answer.
 const probeWithin = 2 * time.Second
 
-// noneGood asks all members in parallel. It returns why none of them can take over, or "" if one can.
-func (s *Server) noneGood(ctx context.Context, members []events.Member) string {
+// noneGood asks all members in parallel. It returns why none of them can take over, or "" if one can. A planned change
+// asks more of them than a failover.
+func (s *Server) noneGood(ctx context.Context, members []events.Member, planned bool) string {
 	ctx, cancel := context.WithTimeout(ctx, probeWithin)
 	defer cancel()
 	flaws := make([]string, len(members))
 	var asked sync.WaitGroup
 	for i, m := range members {
 		asked.Go(func() {
-			if flaw := s.flaw(ctx, m); flaw != "" {
+			if flaw := s.flaw(ctx, m, planned); flaw != "" {
 				flaws[i] = string(m.Name) + " " + flaw
 			} else {
 				cancel() // one is enough
@@ -42,7 +43,7 @@ func (s *Server) noneGood(ctx context.Context, members []events.Member) string {
 }
 
 // flaw asks one member for what keeps it from taking over.
-func (s *Server) flaw(ctx context.Context, m events.Member) string {
+func (s *Server) flaw(ctx context.Context, m events.Member, planned bool) string {
 	var body []byte
 	if m.Name == s.opt.Name {
 		c := s.look(ctx)
@@ -69,7 +70,7 @@ func (s *Server) flaw(ctx context.Context, m events.Member) string {
 		s.log.Info("a candidate's answer can't be read", "member", string(m.Name), "err", err)
 		return "gives an answer that can't be read"
 	}
-	if doc.Regent.LoginFails != "" {
+	if planned && doc.Regent.LoginFails != "" {
 		return "has an agent that can't log in: " + doc.Regent.LoginFails
 	}
 	return succession.Answer{

@@ -27,10 +27,10 @@ func TestACandidateIsLoggedAsSilentOnlyAfterTheTimeout(t *testing.T) {
 		w.peers["near"] = `{"xlog":{}}`
 		s := w.build()
 		near, far := events.Member{Name: "near", APIURL: "http://near/patroni"}, events.Member{Name: "far", APIURL: "http://far/patroni"}
-		if why := s.noneGood(w.t.Context(), []events.Member{near, far}); why != "" || strings.Contains(log.String(), "member=far") {
+		if why := s.noneGood(w.t.Context(), []events.Member{near, far}, true); why != "" || strings.Contains(log.String(), "member=far") {
 			w.t.Errorf("another candidate answered first: refused with %q, logged %q", why, &log)
 		}
-		if why := s.noneGood(w.t.Context(), []events.Member{far}); why == "" || !strings.Contains(log.String(), "member=far") {
+		if why := s.noneGood(w.t.Context(), []events.Member{far}, true); why == "" || !strings.Contains(log.String(), "member=far") {
 			w.t.Errorf("no candidate answered: refused with %q, logged %q", why, &log)
 		}
 	})

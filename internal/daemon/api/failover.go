@@ -215,7 +215,7 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 	case succession.LeadsAlready: // the leader reports that itself
 		return "", ""
 	}
-	if why := s.noneGood(ctx, able); why != "" {
+	if why := s.noneGood(ctx, able, w.action == "switchover"); why != "" {
 		return w.action + " is not possible: no good candidates have been found", why
 	}
 	return "", ""

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -60,5 +62,19 @@ func (mo *Monitor) renew(ctx context.Context, cfg spec.Config) {
 	mo.by = now
 	if mo.connect(ctx, cfg) == nil {
 		session.HangUp(former)
+	}
+}
+
+// Lend calls use with the session, if there is one. Observations wait meanwhile, so use must be brief.
+func (mo *Monitor) Lend(ctx context.Context, use func(*pgconn.PgConn)) {
+	if mo.turn.wait(ctx, func() {}) != nil {
+		return
+	}
+	defer mo.turn.release()
+	if mo.Conn == nil {
+		return
+	}
+	if use(mo.Conn); mo.Conn.IsClosed() {
+		mo.Conn = nil
 	}
 }

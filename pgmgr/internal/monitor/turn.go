@@ -28,6 +28,16 @@ func (t *turn) take(cancel func()) (busy <-chan struct{}, hurry func()) {
 	return nil, nil
 }
 
+// wait takes the turn when it is free.
+func (t *turn) wait(ctx context.Context, cancel func()) error {
+	for busy, _ := t.take(cancel); busy != nil; busy, _ = t.take(cancel) {
+		if err := await(ctx, busy); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (t *turn) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -51,10 +61,8 @@ func (t *turn) seize() (release func()) {
 // inTurn runs call, which must limit its own time. The result of a call that is late is dropped, because it is stale.
 func inTurn[T any](ctx context.Context, t *turn, call func(context.Context) (T, error)) (none T, _ error) {
 	own, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	for busy, _ := t.take(cancel); busy != nil; busy, _ = t.take(cancel) {
-		if err := await(ctx, busy); err != nil {
-			return none, err
-		}
+	if err := t.wait(ctx, cancel); err != nil {
+		return none, err
 	}
 	var result T
 	var failure error

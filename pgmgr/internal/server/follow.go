@@ -49,7 +49,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 	restart := false
 	whole := ctx
 	ctx, cancel := m.followTimeout.Begin(ctx, reloadTimeout)
-	err = m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+	err = m.withAnySession(ctx, op, func(conn *pgconn.PgConn) error {
 		r, err := session.Row(ctx, conn, `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
 			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
 			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, `+pinnedSQL, m.Conf.OthersSince())

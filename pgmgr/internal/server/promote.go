@@ -25,6 +25,8 @@ const (
 	promotePoll, replayPoll = 2 * time.Millisecond, 20 * time.Millisecond
 	// connectPause is the delay before retrying a server that accepted no connection.
 	connectPause = 10 * time.Millisecond
+	// refusedPause is the same for a wrong login, which the server logs each time.
+	refusedPause = 250 * time.Millisecond
 	// firstWake is how long recovery may take before the startup process is woken. The interval then doubles, up to
 	// lastWake.
 	firstWake = 5 * time.Millisecond
@@ -96,7 +98,14 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 			tl, err = m.AwaitPromotion(ctx, conn)
 			return err
 		})
-		if err == nil || connected || routines.Wait(ctx, connectPause) != nil {
+		pause := connectPause
+		if !connected && fail.WrongLogin(err) {
+			if tl = m.seenPromoted(ctx); tl != 0 {
+				return tl, nil
+			}
+			pause = refusedPause
+		}
+		if err == nil || connected || routines.Wait(ctx, pause) != nil {
 			return tl, err
 		}
 		if ks, alive := m.Keeper.Status(ctx); alive != nil || !ks.Alive {
@@ -109,7 +118,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
 	const tries = 4 // a promotion is not repeated, so this is a slow server's only chance to get longer timeouts
 	for try := 1; ; try++ {
-		err := m.WithLocal(ctx, "promote", func(conn *pgconn.PgConn) error {
+		err := m.withAnySession(ctx, "promote", func(conn *pgconn.PgConn) error {
 			recovering, err := session.IsRecovering(ctx, conn)
 			if err != nil || !recovering {
 				return err

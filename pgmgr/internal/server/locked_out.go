@@ -1,0 +1,36 @@
+package server
+
+import (
+	"context"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// A changed password or an expired certificate locks all agents out at once. A failover must still work, so its steps fall
+// back on the monitoring session.
+
+// withAnySession is WithLocal with that fallback. f must be brief.
+func (m *Manager) withAnySession(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
+	connected := false
+	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+		connected = true
+		return f(conn)
+	})
+	if !connected && fail.WrongLogin(err) {
+		m.Monitor.Lend(ctx, func(conn *pgconn.PgConn) { err = fail.OrClassed(fail.ErrUnknown, op, f(conn)) })
+	}
+	return err
+}
+
+// seenPromoted returns the timeline if the monitoring session shows that recovery has ended, and otherwise 0.
+func (m *Manager) seenPromoted(ctx context.Context) events.Timeline {
+	r, err := m.Monitor.Ask(ctx, m.Config())
+	if err != nil || r.Recovering {
+		return 0
+	}
+	return pgdata.ParseTimelineHex(r.TimelineHex)
+}
