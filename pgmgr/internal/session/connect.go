@@ -100,7 +100,10 @@ func (s Target) Certified(ctx context.Context) (name, address string) {
 	if !ok {
 		return "", ""
 	}
-	if name = tlsconf.NameFor(secured.ConnectionState().PeerCertificates[0], append([]string{s.Host}, s.aliases...)); name == s.Host {
+	all := append([]string{s.Host}, s.aliases...)
+	names := slices.DeleteFunc(slices.Clone(all), func(host string) bool { return net.ParseIP(host) != nil })
+	// Names come first, because libpq before 15 ignores a certificate's IP addresses.
+	if name = tlsconf.NameFor(secured.ConnectionState().PeerCertificates[0], append(names, all...)); name == s.Host {
 		return "", ""
 	}
 	address, _, _ = net.SplitHostPort(secured.RemoteAddr().String())
