@@ -37,6 +37,8 @@ func consumerTrouble(s *fsm.State) Trouble {
 func clusterTrouble(s *fsm.State) Trouble {
 	const force = "If it is gone for good, `regent failover --candidate NAME` promotes NAME, and loses the transactions that NAME lacks."
 	switch free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause; {
+	case s.Phase == fsm.Stopping && s.Boots.Why != "":
+		return Trouble{NoPrimary, "the bootstrap has failed: " + s.Boots.Why, "Fix that. The agent exits, and its next start tries again."}
 	case s.Phase == fsm.Stopped:
 		return Trouble{MemberNotReady, "", "Start the agent."}
 	case s.Store.DownSince != 0 && awaitsFounders(s.Store.Why):

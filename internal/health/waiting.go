@@ -32,12 +32,17 @@ func Standstill(s *fsm.State) string {
 	return advice + fmt.Sprintf("Check what it waits for: `regent why --member %s`.", s.Self)
 }
 
+// waitForBootstrap can't tell a first attempt from a later one, because an agent exits after each failure.
+const waitForBootstrap = "The cluster is being created. If that keeps starting over, look for `Failed to bootstrap` in the agents' logs."
+
 func waitRemedy(r Report) string {
 	switch {
 	case r.Partial:
 		return "Look at its log."
 	case r.Standstill != "":
 		return r.Standstill
+	case r.Phase == fsm.Bootstrapping:
+		return waitForBootstrap
 	}
 	return fmt.Sprintf("Wait: it continues by itself. `regent why --member %s` shows its progress.", r.Member)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
@@ -64,6 +65,8 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	case len(standing) > 0 && len(standing) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
 		first := a.report(standing[0])
 		a.add(NoPrimary, Critical, "", "Nobody leads.", fmt.Sprintf("%s: %s", first.Member, first.Reason), first.Standstill)
+	case len(a.members(func(r Report) bool { return r.Phase == fsm.Bootstrapping })) > 0:
+		a.add(NoPrimary, Critical, "", "Nobody leads.", "", waitForBootstrap)
 	default:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "", waitForElection)
 	}

@@ -191,7 +191,8 @@ func (c *condition) seeCluster(known *modes) {
 // It is false during a bootstrap: the member takes the lock before its server exists, and clients must not be sent
 // there until the roles are created. It is also false for a leader that is cut off, which may already have a successor.
 func (c *condition) leads() bool {
-	return c.state.Leads(c.now) && c.state.Phase != fsm.Bootstrapping && !c.state.CutOff(c.now)
+	unfinished := c.state.Phase == fsm.Bootstrapping || c.state.Phase == fsm.Stopping && c.state.Boots.Why != ""
+	return c.state.Leads(c.now) && !unfinished && !c.state.CutOff(c.now)
 }
 
 // unlocked reports whether no member is known to hold the leader lock.

@@ -72,20 +72,26 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 				". Correct that and reload. To restart anyway, restart the agent")
 		}
 	}
-	limit := max(c.state.Settings.PrimaryStartTimeout, time.Minute) + 2*time.Minute
-	if w.timeout > 0 {
-		limit = w.timeout + time.Minute // for the stop before it
+	return s.restartNow(ctx, calm, id, w.timeout, c.state.Settings.PrimaryStartTimeout)
+}
+
+// restartNow passes a checked request to the state machine, and waits for the outcome.
+func (s *Server) restartNow(ctx, calm context.Context, id string, timeout, startTimeout time.Duration) *reply {
+	failed := func(text string) *reply { return inText(http.StatusServiceUnavailable, text) }
+	limit := max(startTimeout, time.Minute) + 2*time.Minute
+	if timeout > 0 {
+		limit = timeout + time.Minute // for the stop before it
 	}
 	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
-	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: w.timeout})
+	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: timeout})
 	refused := func() bool { return strings.Contains(text, "can't be restarted") }
 	for try := 1; err == nil && !ok && refused() && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
 		// A short operation has started meanwhile, and the state machine refuses what it can't do at once. A restart that was
 		// carried out is never repeated.
 		s.awaitCalm(calm)
 		again := id + "-" + strconv.Itoa(try)
-		ok, text, err = s.opt.Ask(ctx, again, events.RestartRequested{ID: again, Timeout: w.timeout})
+		ok, text, err = s.opt.Ask(ctx, again, events.RestartRequested{ID: again, Timeout: timeout})
 	}
 	switch {
 	case err != nil && ctx.Err() == nil:
