@@ -4,10 +4,12 @@ import (
 	"os"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 func TestAMembersOwnFilesSurviveARewindAndAReinitialization(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := crashedWithExtraWAL(t)
 	own := []string{"server.key", "tls/host.crt", "log/Monday.log", "log/a.log"}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
@@ -21,6 +22,7 @@ func (n *node) wantObstacle(what string, of *node) {
 }
 
 func TestObstaclesToARewindAreNotBlamedOnTheData(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := crashedWithExtraWAL(t)
 	shell := exec.CommandContext(t.Context(), "sleep", "1000")
@@ -117,4 +119,14 @@ func TestAFailedStartTellsWhetherTheDataIsTheCause(t *testing.T) {
 	a.rules("local all all trust")
 	writeAll(t, a.config().DataDir, map[string]string{spec.BackupLabel: "damaged"})
 	a.wantClass("start damaged data", a.StartFollowing(a.ctx(), start), ErrUnusable)
+}
+
+func TestARefusedRewindLoginIsNamedAndHoldsUpNoReinitialization(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, b := crashedWithExtraWAL(t)
+	a.with(func(c *spec.Config) { c.Rewind.Username = "nobody" })
+	a.wantSaid(fmt.Sprint(first(a.Judge(a.ctx(), b.upstream()))), "pg_rewind's login fails")
+	a.must("reinitialize", a.Clone(a.ctx(), b.upstream(), CloneOptions{Replace: true}))
+	a.rejoin(b)
 }

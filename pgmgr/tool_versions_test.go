@@ -80,3 +80,27 @@ func cloneAndRewind(t *testing.T, major int, apart bool) {
 	a.rejoin(b)
 	a.wantVerdict(b, events.VerdictFollow)
 }
+
+func TestEveryVersionsToolsUpgradeToTheNext(t *testing.T) {
+	testset.OnlyAll(t)
+	for major := 12; major < 19; major++ {
+		t.Run(fmt.Sprint(major), func(t *testing.T) {
+			n := nodeOn(t, "a", pgtest.EmptyDataDir(t), func(c *spec.Config) {
+				c.BinDir, c.InitDB = pgtest.BinDirOf(t, major), []Option{{Name: "wal-segsize", Value: "1"}}
+			})
+			n.must("bootstrap", n.Bootstrap(n.ctx()))
+			if n.startPrimary(); major > 12 { // no upgrade ends at 12
+				n.must("analyze", n.Analyze(n.ctx(), &Gauge{}))
+			}
+			o := events.UpgradeOptions{BinDir: pgtest.BinDirOf(t, major+1), Transfer: events.TransferCopy}
+			f := n.CheckUpgrade(t.Context(), "new", o, true)
+			if o.InitDB = f.InitDB; len(f.Problems) > 0 {
+				t.Fatal(f.Problems)
+			}
+			n.stop()
+			n.must("upgrade", first(n.Upgrade(t.Context(), "new", o, &Gauge{})))
+			n.wantSelfContained(n.config().RetainedDir("new"))
+			n.must("scrap", n.ScrapUpgrade(n.ctx(), "new"))
+		})
+	}
+}
