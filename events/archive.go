@@ -13,6 +13,8 @@ type Archiving struct {
 	// On is set if archive_mode is on or always, and the member's agent keeps track of the archive.
 	On    bool     `json:"on,omitempty"`
 	Known Archived `json:"known,omitzero"`
+	// Of says whose WAL Known is. It begins with the system identifier. Earlier releases publish none.
+	Of string `json:"of,omitempty"`
 	// Waiting counts the files that this member has yet to archive. The oldest was written at Since, in seconds since 1970.
 	Waiting int   `json:"waiting,omitempty"`
 	Since   int64 `json:"since,omitempty"`

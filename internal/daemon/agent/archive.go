@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -106,6 +107,7 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 		case m.Name == s.Self:
 		case leads && m.IsPrimary() && m.State == "running" && !m.Archive.On:
 			peers.Untracked = true
+		case m.Archive.Of != "" && !strings.HasPrefix(m.Archive.Of, string(p.Data.SystemID)): // from before a pg_upgrade
 		case leads || m.Archive.Known.Timeline < p.Timeline || m.ReplicationState == "streaming":
 			// For any other member, the same timeline number may stand for a different history.
 			peers.Known = append(peers.Known, m.Archive.Known)

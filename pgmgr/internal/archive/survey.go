@@ -113,7 +113,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	if mode == "off" {
 		ready = nil
 	}
-	r := events.Archiving{Known: l.Known, Waiting: len(names) + len(ready), Gap: g.Segments}
+	r := events.Archiving{Known: l.Known, Of: l.Cluster, Waiting: len(names) + len(ready), Gap: g.Segments}
 	if r.Waiting == 0 {
 		m.archive.failure.Store(nil)
 	} else {
