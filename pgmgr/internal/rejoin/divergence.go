@@ -188,6 +188,9 @@ func lineageConflict(cfg spec.Config, local localPosition, up instance.UpstreamP
 	return ""
 }
 
+// checkpointRecordBytes is the length of a checkpoint's WAL record, with its padding.
+const checkpointRecordBytes = 120
+
 // reachesBeyond describes the local WAL beyond the fork, or returns "" if there is none. The control file gives only a
 // lower bound. The pg_wal of a standby or a crashed primary may hold more, which the next start would replay. A valid
 // record at the fork proves that it does.
@@ -208,6 +211,9 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 	// A primary that shut down cleanly has all the WAL that any member received on its timeline. So the fork must be
 	// exactly at its end, unless this is a cold copy of a primary that went on.
 	end, _, err := m.ShutdownLSN(ctx)
+	if errors.Is(err, instance.ErrNoRecord) { // copied without pg_wal, as after pg_upgrade: it will stream its checkpoint
+		end, err = local.control.RecordEnd(local.control.CheckpointLSN, checkpointRecordBytes), nil
+	}
 	if err != nil {
 		return "", err
 	}
