@@ -361,7 +361,7 @@ func absorbRequest(e *effects) {
 		}
 		r = Request{ID: ev.ID, Kind: "restart", Timeout: ev.Timeout, At: e.Now}
 		if e.Startable() {
-			r.Kind = "start"
+			r.Kind, r.Primary = "start", e.lastPrimary()
 		}
 	case events.RestartWithdrawn:
 		e.absorbSchedule()

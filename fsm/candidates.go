@@ -16,7 +16,7 @@ func (s *State) situation() succession.Situation {
 	return succession.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Position: s.position(),
 		Request: s.request(), Sync: s.syncActive(), SyncData: s.syncKey().Data, StandbyCluster: s.standby(),
-		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(),
+		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(), Restarted: s.restartsPrimary(),
 	}
 }
 
@@ -97,7 +97,7 @@ func (s *State) race() *succession.Race {
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
 		Lasted: s.streamedToEnd() || s.ledToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
 		Last: s.lastCluster(), Forgotten: s.behind(), Arrived: s.StoreEpoch(),
-		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed,
+		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed, FromBackup: s.Pause.Origin == originBackup,
 	}
 }
 

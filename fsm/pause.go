@@ -42,7 +42,8 @@ type Pause struct {
 // The values of Pause.Origin.
 const (
 	originOwn     = "own"
-	originUnnamed = "stray" // a standby whose files don't name its upstream
+	originUnnamed = "stray"  // a standby whose files don't name its upstream
+	originBackup  = "backup" // it had recovery.signal, which the start as a standby removes
 )
 
 // noteLeft detects that a member without a fence deadline has lost the leader key. Its agent may have died before
@@ -87,9 +88,11 @@ func (e *effects) suspectUpstream() {
 		other, ok := m.Upstream()
 		return ok && other.Addr() == up.Addr()
 	})
-	if d := e.pg().Data; e.Pause.Origin == "" && d.Content != events.DataEmpty {
+	if d := e.pg().Data; d.Recovering {
+		e.Pause.Origin = originBackup
+	} else if e.Pause.Origin == "" && d.Content != events.DataEmpty {
 		e.Pause.Origin = originOwn
-		if d.Standby && !d.Recovering && !d.WasPrimary() && !ok {
+		if d.Standby && !d.WasPrimary() && !ok {
 			e.Pause.Origin = originUnnamed
 		}
 	}

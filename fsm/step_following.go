@@ -290,6 +290,7 @@ func (s *State) replayHeld() string {
 // keeps its primary running without a lease (S11).
 func (s *State) resumedEnd() events.Instant {
 	paused := slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Pause && m.Name != s.Self })
+	paused = paused && !s.Settings.Pause                           // while the mode is on, no member has its end to hear of
 	if s.Store.ResumedAt != 0 && (paused || s.Pause.Left != nil) { // the agent that left may be about to take charge again
 		return s.Store.ResumedAt.Add(s.Settings.TTL)
 	}

@@ -262,10 +262,22 @@ func pausedStoppedRule() rule {
 }
 
 // Startable reports whether maintenance mode keeps PostgreSQL down, so that an operator's restart starts it. It is
-// started as a standby, since the operator has not asked this member to lead.
+// started as a standby. Only the last leader's primary then races for the leader lock.
 func (s *State) Startable() bool {
 	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.busy()
 	return s.Settings.Pause && rests && s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
+}
+
+// lastPrimary reports whether the stopped data is a primary's, and no other member is known to have led since.
+func (s *State) lastPrimary() bool {
+	d, v := s.pg().Data, s.view()
+	_, timeline := d.End()
+	return d.WasPrimary() && !d.Standby && s.Memory.Leader == s.Self && v.History.Timeline() <= timeline && !s.behind()
+}
+
+// restartsPrimary reports whether an operator waits for the start of that data.
+func (s *State) restartsPrimary() bool {
+	return s.Memory.Leader == s.Self && slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Primary })
 }
 
 // settleStart answers an operator's start when PostgreSQL is up, or will not be in time.
@@ -274,8 +286,10 @@ func (e *effects) settleStart(r Request) {
 	if limit <= 0 {
 		limit = max(e.Settings.PrimaryStartTimeout, time.Minute)
 	}
+	// A former primary that doesn't win the leader lock soon stays a standby.
+	races := e.restartsPrimary() && e.standbyUp() && (e.holds() || e.phaseAge() < e.situation().ComebackWait())
 	switch {
-	case e.pg().Ready && !e.busy() && (e.Phase == Following || e.Phase == Leading):
+	case e.pg().Ready && !e.busy() && !races && (e.Phase == Following || e.Phase == Racing || e.Phase == Leading):
 		e.settle(r.ID, true, "restarted successfully")
 	case e.Phase == Stopping || e.Phase == Stopped || e.Now >= r.At.Add(limit):
 		e.settle(r.ID, false, "postgres is still starting")

@@ -38,8 +38,12 @@ func TestUpgradedDataLeadsOnceTheInitializeKeyIsDeleted(t *testing.T) {
 		v.Status.Final = &events.FinalPosition{LSN: 90, Timeline: 2, Planned: true, Holders: []events.NodeName{"a"}}
 	}
 	trioCases[bool]{
-		"in synchronous mode":                 {trioAsIs, true},
-		"in asynchronous mode":                {func(s *State) { s.Settings.Sync = false }, true},
+		"in synchronous mode":  {trioAsIs, true},
+		"in asynchronous mode": {func(s *State) { s.Settings.Sync = false }, true},
+		"the emptied standby is up": {func(s *State) {
+			trioRegistered("a", "uninitialized")(s)
+			s.Settings.Sync, s.Race.Peers[0] = false, events.Peer{Name: "a", Answered: true, NoData: true}
+		}, true},
 		"with a new journal":                  {func(s *State) { s.Memory = Memory{} }, true},
 		"the sync key names another":          {func(s *State) { s.Store.View.Sync.Leader = "a" }, false},
 		"the old primary still runs":          {func(s *State) { s.Race.Peers[0].Reachable, s.Race.Peers[0].Primary = true, true }, false},
@@ -61,4 +65,17 @@ func TestAMemberWithDataClearsTheClaimOfADeadMember(t *testing.T) {
 		s.Store.View.Initialize = events.Initialize{Version: 4, By: "a"}
 		s.noteGone()
 	}), trioApplies("clear-dead-claim"))
+}
+
+func TestOnlyAStandbysDataWaitsForItsUpstreamInAnEmptyStore(t *testing.T) {
+	trioCases[bool]{
+		"a standby's":       {trioAsIs, true},
+		"a primary's":       {func(s *State) { s.Postgres.Wrote = true }, false},
+		"a restored backup": {func(s *State) { s.Postgres.State.Data.Recovering = true }, false},
+	}.check(t, trioWith(trioNoCluster), func(s *State) bool {
+		(&effects{State: s}).suspectUpstream()
+		s.Postgres.State.Data.Recovering = false
+		waits, _ := s.race().Unproven(events.Peer{Name: "a:5432"})
+		return waits
+	})
 }

@@ -65,7 +65,7 @@ var bars = []row[bar]{
 		return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
 	}}},
 	{"maintenance mode", "S11 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-		return c.Settings.Pause && c.Request.Candidate != c.Self, "maintenance mode is on"
+		return c.Settings.Pause && c.Request.Candidate != c.Self && !c.Restarted, "maintenance mode is on"
 	}}},
 	{"failed promotion", "S54 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 		return c.Now < c.FailedUntil && c.Request.Candidate != c.Self,

@@ -46,6 +46,8 @@ type Race struct {
 	Orphan *events.Member
 	// UnnamedUpstream is set if the data is a standby's, and its files don't say of which server.
 	UnnamedUpstream bool
+	// FromBackup is set if an operator has set the data up to end its recovery, and no member has led since.
+	FromBackup bool
 }
 
 // LastCluster is what a member remembers of the last time that the cluster had a leader.

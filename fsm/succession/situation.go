@@ -26,6 +26,8 @@ type Situation struct {
 	StandbyCluster bool
 	// Resumes is set for the last leader if it may lead again although it can't apply the dynamic configuration (S54).
 	Resumes bool
+	// Restarted is set while an operator waits for the start of the last leader's stopped primary in maintenance mode (S11).
+	Restarted bool
 }
 
 // row is one line of a table. Its check reports whether the row applies, and if so the reason, for the journal and the operator.

@@ -98,7 +98,7 @@ func (r *Race) TooFewAnswer() (bool, string) {
 // reached. That may be the primary of a cluster which another store knows. A primary's data follows nobody, nor does a backup that
 // is being recovered.
 func (r *Race) Unproven(p events.Peer) (bool, string) {
-	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.Wrote || r.Postgres.Data.Recovering || r.knowsCluster() {
+	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.Wrote || r.FromBackup || r.knowsCluster() {
 		return false, ""
 	}
 	return true, fmt.Sprintf("the DCS has no cluster, and the data here is a standby of %s, which may be a primary (its answer: %s); "+

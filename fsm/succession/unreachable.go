@@ -61,7 +61,9 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
-	case p.NoData && (!known || r.Lasted):
+	case r.Restarted && !r.Behind(p): // in maintenance mode a stopped peer stays so
+		return 0, ""
+	case p.NoData && (!known || r.Lasted || !r.Last.Known && r.View.Initialize.Version == 0):
 		return 0, ""
 	case p.NoData:
 		return r.ComebackWait(), "has no data of this cluster, perhaps because its volume is not mounted yet"
