@@ -229,3 +229,27 @@ func TestATimerIsSetForEachWaitAndNoOther(t *testing.T) {
 		return names
 	})
 }
+
+func TestWhenASynchronousStandbyLetsTheLastLeaderGoFirst(t *testing.T) {
+	startsAt := func(at events.LSN) func(*State) {
+		return func(s *State) { s.Race.Peers[0].AtLeast, s.Race.Peers[0].Position = true, at }
+	}
+	trioCases[bool]{
+		"it was shut down with more WAL":     {trioAsIs, true},
+		"it has no more":                     {func(s *State) { s.Race.Peers[0].Position = 100 }, false},
+		"its agent has only just started":    {startsAt(0), true},
+		"it reads its shutdown checkpoint":   {startsAt(100), true},
+		"it recovers from a crash":           {startsAt(60), false},
+		"it doesn't answer":                  {func(s *State) { s.Race.Peers[0] = events.Peer{Name: "a"} }, false},
+		"it is stopping":                     {func(s *State) { s.Race.Peers[0].State = "stopping" }, false},
+		"it may not lead":                    {func(s *State) { s.Race.Peers[0].Barred = true }, false},
+		"it has not led within a ttl":        {func(s *State) { s.Memory.Free = s.Now.Add(-trioTTL) }, false},
+		"the standby streamed until the end": {func(s *State) { s.Postgres.State.Received = 100 }, false},
+		"an operator asks for the standby":   {func(s *State) { raceRequest(s, "", "b") }, false},
+	}.check(t, trioWith(trioRacing, trioRestarted, func(s *State) {
+		s.Settings.Sync, s.Store.View.Sync = true, events.Sync{Version: 9, Leader: "a", Standbys: []events.NodeName{"b"}}
+	}, trioAnswer(events.Peer{Name: "a", Answered: true, Timeline: 1, Position: 220})), func(s *State) bool {
+		defers, _ := s.race().MustDefer()
+		return defers
+	})
+}

@@ -348,7 +348,7 @@ func TestWhoseWALKeepsAMemberFromLeading(t *testing.T) {
 	raceDefers(t, raceSync, raceCases{
 		"a synchronous standby is ahead": {func(_ *State, c *events.Peer) { c.Position++ }, true},
 		"the same, with restored data":   {func(_ *State, c *events.Peer) { c.Position, c.DataID = 101, "restored" }, false},
-		"the former leader is ahead":     {func(_ *State, c *events.Peer) { *c = raceStandby("a", 101) }, false},
+		"the former leader is ahead":     {func(s *State, c *events.Peer) { s.Postgres.StreamEnd = s.Now; *c = raceStandby("a", 101) }, false},
 		"a member outside the sync key":  {func(_ *State, c *events.Peer) { *c = raceStandby("d", 101) }, false},
 		"the same, running as a primary": {func(_ *State, c *events.Peer) { *c = raceStandby("d", 101); c.Primary = true }, true},
 	})

@@ -115,6 +115,7 @@ var betterPeer = []peerRow{
 		fetch, why := r.FetchesFirst(p)
 		return fetch && r.Chosen() && r.Sync, why
 	}},
+	{"the last leader returns", "S57", (*Race).leaderReturns},
 	// The peer can't lead, or its additional WAL was never acknowledged.
 	{"doesn't count", "S12 S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {
 		return !p.Primary && (r.excluded(p.Name) || r.PeerReplaced(p) || r.FormerLeader(p) || r.Outvoted(p)), noObjection

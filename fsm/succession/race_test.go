@@ -99,6 +99,7 @@ func TestEachRowAboutAPeer(t *testing.T) {
 		{"requested", []raceChange{switchedToC}, "an operator asked for c"},
 	}}, {betterPeer, []rowCase[[]raceChange]{
 		{"fetch before a synchronous failover", []raceChange{onlyCInSync, chosen, ahead}, "c has WAL up to"},
+		{"the last leader returns", []raceChange{cLedB, ahead}, "c was the last leader"},
 		{"doesn't count", []raceChange{onlyBInSync, ahead}, ""},
 		{"awaited", []raceChange{silent}, "waiting for it until"},
 		{"upstream may be a primary", []raceChange{silent, noCluster, upstream}, "a standby of c"},
@@ -192,4 +193,8 @@ func TestHowLongAPeerThatIsAheadIsWaitedFor(t *testing.T) {
 	} {
 		checkVerdict(t, name, changed(c.changes...), c.want)
 	}
+}
+
+func cLedB(r *Race, _ *events.Peer) {
+	r.Sync, r.Settings.Sync, r.View.Sync = true, true, events.Sync{Version: 1, Leader: "c", Standbys: []events.NodeName{"b"}}
 }

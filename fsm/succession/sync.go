@@ -68,6 +68,18 @@ func (s Situation) FormerLeader(p events.Peer) bool {
 	return s.Sync && quorum.Same(k.Leader, p.Name) && quorum.Has(k.Standbys, s.Self) && s.Behind(p)
 }
 
+// leaderReturns reports whether the peer is the last leader, and is being started with WAL that this standby lacks, as
+// after a stop of the whole cluster. No commit would be lost without it, but it would have to be rewound. A standby that
+// saw that leader end doesn't wait.
+func (r *Race) leaderReturns(p events.Peer) (bool, string) {
+	last := r.Sync && quorum.Same(r.View.Sync.Leader, p.Name) && !r.PeerReplaced(p)
+	able := p.Answered && !p.Primary && !p.NoData && p.MayLead() && p.Yields == "" && p.State != "stopping" && !r.unfit(p.Name)
+	// While it starts, it reports no position, and then where its shutdown checkpoint begins.
+	ahead := r.Behind(p) || p.AtLeast && (p.Position == 0 || r.hasAll(p))
+	waits := r.Unlocked && !r.Lasted && !r.Request.Pending() && r.FreeFor < r.ComebackWait()
+	return last && able && ahead && waits, string(p.Name) + " was the last leader, and goes first so that it needs no rewind"
+}
+
 // Elected reports whether this member has all that was acknowledged, by the sync key and the peers' answers.
 func (r *Race) Elected() bool {
 	k := r.View.Sync

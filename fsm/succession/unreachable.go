@@ -57,7 +57,7 @@ func (r *Race) WaitsForSilence() bool {
 // TimeoutFor is how long the peer is waited for, counted from when the leader lock became free, and why (S26).
 func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	f := r.View.Status.Final
-	known, yields := r.known(p.Name), p.Yields != "" || r.unfit(p.Name) && !p.Reachable && r.Lasted
+	known, yields := r.known(p.Name), r.yields(p)
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
@@ -94,6 +94,11 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
+}
+
+// yields reports that the peer's server is not about to come back: it says so, or it is down after a failed promotion.
+func (r *Race) yields(p events.Peer) bool {
+	return p.Yields != "" || r.unfit(p.Name) && !p.Reachable && r.Lasted
 }
 
 // ranUntilTheEnd reports whether the member was the last leader, or published that its server was running under that
