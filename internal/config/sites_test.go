@@ -1,10 +1,10 @@
 package config
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
-	"encoding/json"
 	"strings"
 	"testing"
 
