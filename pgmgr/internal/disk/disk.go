@@ -77,13 +77,22 @@ func IsEmpty(dir string) (bool, error) {
 	return false, err
 }
 
+// Free returns how many bytes can still be written to the directory's volume.
+func Free(dir string) (int64, error) {
+	var fs unix.Statfs_t
+	if err := unix.Statfs(dir, &fs); err != nil {
+		return 0, fmt.Errorf("check the free space: %w", err)
+	}
+	return int64(fs.Bavail) * fs.Bsize, nil
+}
+
 // Room fails if a copy would take more than half of the free space, because the rejoin needs space too.
 func Room(copyDir string, bytes int64) error {
-	var fs unix.Statfs_t
-	if err := unix.Statfs(copyDir, &fs); err != nil {
-		return fmt.Errorf("check the free space: %w", err)
+	free, err := Free(copyDir)
+	if err != nil {
+		return err
 	}
-	if free := int64(fs.Bavail) * fs.Bsize; 2*bytes > free {
+	if 2*bytes > free {
 		return fmt.Errorf("only %d MB are free, and the copy would take %d MB", free>>20, bytes>>20)
 	}
 	return nil

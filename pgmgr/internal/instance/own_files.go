@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -45,10 +46,43 @@ func (in *Instance) SaveOwnFiles(conf bool) (err error) {
 	for _, path := range paths {
 		err = errors.Join(err, saveOwn(c, path, copyOwn)) // the tool may need them
 	}
-	if err := saveOwn(c, cmp.Or(tree.Setting("log_directory"), "log"), moveOwn); err != nil {
+	if err := saveLogs(c, cmp.Or(tree.Setting("log_directory"), "log"), roomForLogs(c)); err != nil {
 		in.Log.Warn("cannot keep all of PostgreSQL's log files", "err", err)
 	}
 	return err
+}
+
+// roomForLogs returns how many bytes of logs may be kept. They must fill neither the run directory's volume, which has the
+// journal and is often the system's, nor that of the data, which also gets the source's logs.
+func roomForLogs(c spec.Config) int64 {
+	run, _ := disk.Free(c.RunDir) // 0 if unknown
+	data, _ := disk.Free(c.DataDir)
+	return min(run, data) / 4
+}
+
+// saveLogs moves the newest files of the log directory that fit into room.
+func saveLogs(c spec.Config, dir string, room int64) error {
+	logs := map[string]fs.FileInfo{}
+	unlisted := saveOwn(c, dir, func(path, _ string) error {
+		info, err := os.Lstat(path)
+		if err == nil {
+			logs[path] = info
+		}
+		return err
+	})
+	for _, path := range slices.SortedFunc(maps.Keys(logs), func(a, b string) int { return logs[b].ModTime().Compare(logs[a].ModTime()) }) {
+		if size := logs[path].Size(); size <= room {
+			room -= size
+		} else {
+			delete(logs, path)
+		}
+	}
+	return cmp.Or(unlisted, saveOwn(c, dir, func(from, to string) error {
+		if logs[from] == nil {
+			return errors.New("they would take too much of the free space")
+		}
+		return moveOwn(from, to)
+	}))
 }
 
 // RestoreOwnFiles puts back what SaveOwnFiles has saved. A failure is only logged, because it must not cost the data.
