@@ -62,3 +62,17 @@ func TestTheDynamicConfigurationIsWrittenOnlyIntoWholeData(t *testing.T) {
 		t.Errorf("of the damaged file %q is kept: %v", kept, err)
 	}
 }
+
+// A member that took such data for a restored backup would forget its cluster if the DCS is empty too.
+func TestDataWhoseWALVolumeIsMissingIsNotTakenForOtherData(t *testing.T) {
+	t.Parallel()
+	n := emptyNode(t, "a")
+	writeAll(t, n.config().DataDir, map[string]string{"global/pg_control": "12345678", instance.CacheName: `{"ttl": 30}`})
+	n.must("link", os.Symlink(t.TempDir(), n.config().DataPath("pg_wal")))
+	_, err := n.ReadCache()
+	n.wantClass("read without the volume", err, ErrUnavailable)
+	writeAll(t, n.config().DataDir, map[string]string{"pg_wal/archive_status/regent.id": "same a\n"})
+	if found, err := n.ReadCache(); err != nil || found.File.Data != "same" {
+		t.Errorf("with the volume: %+v, %v", found, err)
+	}
+}

@@ -44,6 +44,10 @@ func (in *Instance) ReadCache() (*events.ConfigCache, error) {
 		File:     events.CacheFile{System: events.SystemID(strconv.FormatUint(binary.NativeEndian.Uint64(system), 10)), Data: id},
 		Restored: disk.Exists(cfg.DataPath(spec.BackupLabel)),
 	}
+	// Without its WAL the data has no identity, and would pass for a backup that an operator has restored (S64).
+	if wal, err := os.Readlink(cfg.DataPath("pg_wal")); err == nil && !found.Restored && !disk.Exists(cfg.WALPath("archive_status")) {
+		return nil, fail.Unavailable("identify the data", fmt.Errorf("%s has no WAL: its volume may not be mounted", wal))
+	}
 	text, err := readCacheFile(cfg.DataPath(CacheName))
 	if errors.Is(err, os.ErrNotExist) {
 		return found, nil
