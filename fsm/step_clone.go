@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -58,7 +57,10 @@ func cloningRules() []rule {
 				e.operate(StartStandby{Upstream: e.firstUpstream()})
 			},
 			status: func(s *State) string {
-				return "replica has been created using " + cmp.Or(s.Rejoin.Method, "basebackup")
+				if s.Rejoin.Method == "" { // in the journal of an earlier release
+					return "replica has been created using basebackup"
+				}
+				return "replica has been created using " + s.Rejoin.Method
 			},
 		},
 		{
