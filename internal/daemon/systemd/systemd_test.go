@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -123,7 +124,7 @@ func TestFullSocketDoesNotHoldUpTheLoop(t *testing.T) {
 	for i := 0; ; i++ {
 		began := time.Now()
 		if err := n.Send("WATCHDOG=1"); err != nil {
-			if !errors.Is(err, os.ErrDeadlineExceeded) || i == 0 {
+			if !errors.Is(err, syscall.EAGAIN) || i == 0 {
 				t.Errorf("after %d datagrams: %v", i, err)
 			}
 			return
