@@ -40,9 +40,6 @@ type cluster struct {
 
 // layOut starts the store and prepares the hosts. No agent runs yet.
 func layOut(t *testing.T, s setup) *cluster {
-	if err := hosts.Refused(); err != nil {
-		pgtest.Need(t, err.Error())
-	}
 	major, err := strconv.Atoi(s["postgres"])
 	if err != nil {
 		major = newest
@@ -50,6 +47,9 @@ func layOut(t *testing.T, s setup) *cluster {
 	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
 	t.Cleanup(cancel)
 	c := &cluster{t: t, ctx: ctx, setup: s, dir: pgtest.SocketDir(t), pgBin: pgtest.BinDirOf(t, major)}
+	if err := hosts.Refused(); err != nil {
+		pgtest.Need(t, err.Error())
+	}
 	o := arena.Options{Dir: filepath.Join(c.dir, "a"), Cluster: c.options(), Store: sandbox.StoreKind(s["store"])}
 	if server := o.Store.Program(); server != "" {
 		o.Server = pgtest.Binary(t, server)
