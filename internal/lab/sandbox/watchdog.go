@@ -29,8 +29,8 @@ type watchdog struct {
 func (n *Node) watchdogDevice() string { return filepath.Join(n.dir, "watchdog") }
 
 func (n *Node) watchdogSection() string {
-	if !n.c.opt.Watchdog {
-		return ""
+	if !n.c.opt.Watchdog { // a device that is missing, because the real one would reset this host when a node is killed
+		return "watchdog:\n  device: " + n.watchdogDevice() + "\n\n"
 	}
 	return "watchdog:\n  mode: required\n  driver: testing\n  device: " + n.watchdogDevice() + "\n\n"
 }
