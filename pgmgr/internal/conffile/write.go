@@ -105,6 +105,7 @@ func (m *Manager) WriteFiles(
 		changed = changed || wrote
 	}
 	if signal {
+		m.warnOfDroppedTarget(cfg)
 		if err := DropRecoverySignal(cfg); err != nil {
 			return changed, err
 		}
@@ -205,6 +206,27 @@ func CleanAutoConf(c spec.Config, held HeldNames) (changed bool, err error) {
 		return false, nil
 	}
 	return instance.UpdateFile(c, path, []byte(kept.String()))
+}
+
+func (m *Manager) warnOfDroppedTarget(cfg spec.Config) {
+	if target := unfinishedRecovery(cfg); target != "" {
+		m.Log.Warn("a point-in-time recovery was not ended by a promotion; as a standby, this server can replay WAL beyond its target",
+			"target", target)
+	}
+}
+
+// unfinishedRecovery returns the target that a backup tool has set for a recovery which has not ended, or "".
+func unfinishedRecovery(c spec.Config) string {
+	if !disk.Exists(c.DataPath(spec.RecoverySignal)) {
+		return ""
+	}
+	auto, _ := disk.ReadIfThere(c.DataPath(spec.AutoConf)) // CleanAutoConf reports the error
+	for _, name := range pgconf.RecoveryTargets() {
+		if value, _ := pgconf.LastSetting(string(auto), name); value != "" {
+			return name + " = " + value
+		}
+	}
+	return ""
 }
 
 // DropRecoverySignal removes the recovery.signal that comes with a restored backup. If standby.signal exists too,

@@ -1,12 +1,30 @@
 package conffile
 
 import (
+	"os"
 	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
+
+func TestOnlyARecoveryWithATargetAndItsSignalIsUnfinished(t *testing.T) {
+	t.Parallel()
+	cfg := spec.Config{DataDir: t.TempDir()}
+	for _, step := range []struct{ file, content, want string }{
+		{spec.AutoConf, "recovery_target_name = 'before'\n", ""},
+		{spec.RecoverySignal, "", "recovery_target_name = before"},
+		{spec.AutoConf, "recovery_target_name = ''\nrecovery_target_timeline = 'latest'\n", ""},
+	} {
+		if err := os.WriteFile(cfg.DataPath(step.file), []byte(step.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := unfinishedRecovery(cfg); got != step.want {
+			t.Errorf("after %s got %q: %q, want %q", step.file, step.content, got, step.want)
+		}
+	}
+}
 
 func TestGeneratedConf(t *testing.T) {
 	t.Parallel()
