@@ -6,6 +6,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"os"
 	"path"
 	"slices"
@@ -20,6 +21,12 @@ type target struct {
 	skip string
 	// expected has, for some mutants, the package and the name of a test that should kill them.
 	expected map[string]string
+	// only has the files whose mutants are tried; empty: all.
+	only []string
+}
+
+func (t target) chosen(m mutant) bool {
+	return (t.expected == nil || t.expected[m.name] != "") && (len(t.only) == 0 || slices.Contains(t.only, m.file))
 }
 
 // mutant is one change. Its name has no line number, so it outlives changes elsewhere in the file.
@@ -92,34 +99,40 @@ func (m mutantValue[T]) or(set T) T {
 	return set
 }
 
+func mutantZero[T any](n int, v T) (zero T) { return mutantUnset(n, zero).or(v) }
+
 func mutantSame(a, b any) bool { return (a == nil || reflect.ValueOf(a).Comparable()) && a == b }
 `
 
-// instrument returns all mutants, numbered from 1, and the files that have them, by the paths that they replace or add. If some
-// are expected, only those are put into the files.
+// instrument returns all mutants, numbered from 1, and the files that have them, by the paths that they replace or add. Only the
+// chosen ones are put into the files.
 func (t target) instrument() (all []mutant, overlay map[string]string, err error) {
 	overlay = map[string]string{}
 	names := map[string]string{} // of the packages, by directory
-	types := map[string]ast.Expr{}
+	named, set := map[string]ast.Expr{}, token.NewFileSet()
 	var files []*rewriter
 	for _, file := range t.files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			return nil, nil, err
 		}
-		r := &rewriter{file: file, text: string(text), set: token.NewFileSet(), types: types, seen: map[string]int{}, only: t.expected}
+		r := &rewriter{file: file, text: string(text), set: set, types: named, seen: map[string]int{}, chosen: t.chosen}
 		if r.tree, err = parser.ParseFile(r.set, file, text, parser.SkipObjectResolution); err != nil {
 			return nil, nil, err
 		}
 		for n := range ast.Preorder(r.tree) {
 			if spec, ok := n.(*ast.TypeSpec); ok {
-				types[path.Join(path.Dir(file), spec.Name.Name)] = spec.Type
+				named[path.Join(path.Dir(file), spec.Name.Name)] = spec.Type
 			}
 		}
 		files = append(files, r)
 	}
+	info, err := typesOf(set, files)
+	if err != nil {
+		return nil, nil, err
+	}
 	for _, r := range files {
-		r.mutants = all
+		r.mutants, r.info = all, info
 		for _, d := range r.tree.Decls {
 			r.declaration(d)
 		}
@@ -143,8 +156,9 @@ type rewriter struct {
 	edits                []edit
 	// types has the definitions of the named types, by directory and name.
 	types map[string]ast.Expr
-	// only has the names of the mutants that are put into the file; nil: all are.
-	only map[string]string
+	info  *types.Info
+	// chosen says which mutants are put into the file.
+	chosen func(mutant) bool
 }
 
 // edit replaces length bytes at an offset. Edits at the same offset are made by their rank.
@@ -178,6 +192,7 @@ func (r *rewriter) visit(n ast.Node, parents []ast.Node) bool {
 	case *ast.KeyValueExpr:
 		r.field(n, parents)
 	case ast.Expr:
+		r.argument(n, parents)
 		r.expression(n, parents)
 	}
 	return true
@@ -334,7 +349,7 @@ func (r *rewriter) add(n ast.Node, change, function, before, after string) bool 
 	}
 	m := mutant{number: len(r.mutants) + 1, name: name, file: r.file, line: r.set.Position(n.Pos()).Line}
 	r.mutants = append(r.mutants, m)
-	if r.only != nil && r.only[name] == "" {
+	if !r.chosen(m) {
 		return false
 	}
 	r.edits = append(r.edits,

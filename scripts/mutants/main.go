@@ -7,12 +7,13 @@
 //	drop     an operand of && or || is left out
 //	shift    < becomes <=, and so on
 //	omit     an assignment, or a named field of a struct literal, is left out
+//	zero     an argument of a call is replaced by its zero value, unless it only goes into a message
 //
 // All mutants are compiled into one test binary, through Go's -overlay, and an environment variable chooses one. A
 // mutant is tried only with the tests in which it changes a value, the quickest first. Results are kept in bin/mutants
 // for as long as the test binaries stay the same, so an interrupted run continues where it ended.
 //
-// usage, in the module's directory: go run ./scripts/mutants [-sample] [-list] [-j N] [FILE…]
+// usage, in the module's directory: go run ./scripts/mutants [-sample] [-quick] [-list] [-j N] [FILE…]
 package main
 
 import (
@@ -23,6 +24,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -47,6 +49,9 @@ var deciding = []string{
 // describing are the files of those packages that only describe decisions.
 var describing = []string{"fsm/graph.go", "fsm/report.go"}
 
+// simulations are the files with the tests that -quick leaves out.
+var simulations = []string{"fsm/world*_test.go", "fsm/simulation_test.go", "fsm/walk_test.go", "internal/cutover/world*_test.go"}
+
 func project() target {
 	// The simulated upgrades and restores test fsm/cutover too.
 	return target{files: sources(deciding, describing), packages: append(slices.Clone(deciding), "internal/cutover"), skip: unused}
@@ -61,6 +66,23 @@ func sources(packages, except []string) (files []string) {
 	return slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") || slices.Contains(except, f) })
 }
 
+// skipTestsIn leaves out the tests in the files that match the patterns.
+func (t *target) skipTestsIn(patterns []string) error {
+	for _, pattern := range patterns {
+		files, _ := filepath.Glob(pattern) // the pattern is valid
+		for _, file := range files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				return err
+			}
+			for _, name := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllSubmatch(text, -1) {
+				t.skip += fmt.Sprintf("|^%s$", name[1])
+			}
+		}
+	}
+	return nil
+}
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx)
@@ -73,16 +95,23 @@ func main() {
 
 func run(ctx context.Context) error {
 	sample := flag.Bool("sample", false, "try only the fixed sample")
+	quick := flag.Bool("quick", false, "leave out the simulations, all of which a survivor would run")
 	list := flag.Bool("list", false, "print the mutants, and try none")
 	jobs := flag.Int("j", runtime.NumCPU(), "how many tests run at once")
 	flag.Parse()
 	t := project()
-	for _, file := range flag.Args() {
+	t.only = flag.Args()
+	for _, file := range t.only {
 		if !slices.Contains(t.files, file) {
 			return fmt.Errorf("%s is not among the files that are mutated: %s", file, strings.Join(t.files, " "))
 		}
 	}
 	var err error
+	if *quick {
+		if err := t.skipTestsIn(simulations); err != nil {
+			return err
+		}
+	}
 	if *sample {
 		if t.expected, err = readList(samples); err != nil {
 			return err
@@ -96,9 +125,7 @@ func run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	chosen := slices.DeleteFunc(slices.Clone(all), func(m mutant) bool {
-		return *sample && t.expected[m.name] == "" || flag.NArg() > 0 && !slices.Contains(flag.Args(), m.file)
-	})
+	chosen := slices.DeleteFunc(slices.Clone(all), func(m mutant) bool { return !t.chosen(m) })
 	if len(chosen) == 0 {
 		return errors.New("there is no mutant to try")
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -168,6 +169,51 @@ func TestVote(t *testing.T) {
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+const fence = `package fence
+
+import (
+	"fmt"
+	"time"
+)
+
+const margin = 2
+
+func arm(d, budget time.Duration, why string) time.Duration { return d }
+
+func fence(d time.Duration, names []string) time.Duration {
+	arm(0, 0, fmt.Sprintf("%d members", max(len(names), 1)))
+	return arm(min(d, margin), time.Duration(len(names)), "the lease of "+min(names[0], names[1]))
+}
+`
+
+func TestArgumentsAreZeroedExceptInMessages(t *testing.T) {
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "fence/fence.go": fence, "fence/fence_test.go": `package fence
+
+import "testing"
+
+func TestFence(t *testing.T) {
+	if fence(3, []string{"a", "b"}) != 2 {
+		t.Fail()
+	}
+}
+`, "fence/world_test.go": "package fence\n\nimport \"testing\"\n\nfunc TestLeftOut(t *testing.T) { t.Fail() }\n"})
+	example := target{files: sources([]string{"fence"}, nil), packages: []string{"fence"}, skip: "^$"}
+	all, overlay, err := example.instrument()
+	if err := errors.Join(err, example.skipTestsIn([]string{"fence/world*"})); err != nil {
+		t.Fatal(err)
+	}
+	killers, err := example.try(t.Context(), "out", overlay, all, 2)
+	var got []string
+	for _, m := range all {
+		_, what, _ := strings.Cut(m.name, ": zero ")
+		got = append(got, what+map[bool]string{true: ": survives"}[killers[m.name] == ""])
+	}
+	want := []string{"min(d, margin) in arm", "d in min", "margin in min", "time.Duration(len(names)) in arm: survives"}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
 }
 

@@ -70,14 +70,14 @@ func build(ctx context.Context, dir string, overlay map[string]string, packages 
 	return s, nil
 }
 
-// command runs one test, with one more environment variable.
-func (s suite) command(ctx context.Context, t test, variable string, flags ...string) *exec.Cmd {
-	parts := strings.Split(t.Name, "/")
-	for i, part := range parts {
-		parts[i] = "^" + regexp.QuoteMeta(part) + "$"
+// command runs tests of one package, with one more environment variable.
+func (s suite) command(ctx context.Context, tests []test, variable string, flags ...string) *exec.Cmd {
+	var names []string
+	for _, t := range tests {
+		names = append(names, "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name), "/", "$/^")+"$")
 	}
-	cmd := exec.CommandContext(ctx, s.program(t.Package), append(flags, "-test.short", "-test.run", strings.Join(parts, "/"))...)
-	cmd.Dir, cmd.Env = t.Package, append(os.Environ(), variable, "GOMAXPROCS=1")
+	cmd := exec.CommandContext(ctx, s.program(tests[0].Package), append(flags, "-test.short", "-test.run", strings.Join(names, "|"))...)
+	cmd.Dir, cmd.Env = tests[0].Package, append(os.Environ(), variable, "GOMAXPROCS=1")
 	return cmd
 }
 
@@ -109,7 +109,7 @@ func (s suite) trace(ctx context.Context, t *test) error {
 		return err
 	}
 	defer func() { _ = errors.Join(log.Close(), os.Remove(log.Name())) }()
-	cmd := s.command(ctx, *t, "MUTANTS_REACHED="+log.Name())
+	cmd := s.command(ctx, []test{*t}, "MUTANTS_REACHED="+log.Name())
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s fails by itself, without a mutant: %w\n%s", t.Name, err, out)
 	}
@@ -122,14 +122,18 @@ func (s suite) trace(ctx context.Context, t *test) error {
 	return err
 }
 
-// kills reports whether the test fails with the mutant. One that does not end has failed.
-func (s suite) kills(ctx context.Context, t test, m mutant) (bool, error) {
-	limit := time.Minute + 30*t.Took
-	err := s.command(ctx, t, fmt.Sprint("MUTANT=", m.number), "-test.timeout", limit.String()).Run()
-	if exit, failed := errors.AsType[*exec.ExitError](err); failed && exit.Exited() {
-		return true, nil
+// firstToFail returns the name of a test that fails with the mutant, or "". One that does not end has failed.
+func (s suite) firstToFail(ctx context.Context, tests []test, m mutant) (string, error) {
+	limit := time.Minute
+	for _, t := range tests {
+		limit += 30 * t.Took
 	}
-	return false, err
+	out, err := s.command(ctx, tests, fmt.Sprint("MUTANT=", m.number), "-test.failfast", "-test.timeout", limit.String()).Output()
+	if exit, failed := errors.AsType[*exec.ExitError](err); !failed || !exit.Exited() {
+		return "", err
+	}
+	named := slices.IndexFunc(tests, func(t test) bool { return strings.Contains(string(out), "--- FAIL: "+t.Name+" ") })
+	return tests[max(named, 0)].Name, nil // a crash names no test
 }
 
 func writeJSON(path string, v any) error {

@@ -15,9 +15,9 @@ import (
 
 // progress is what is kept between runs.
 type progress struct {
-	// Hash identifies the test binaries for which Tests and Killers are valid.
-	Hash  string
-	Tests []test
+	// Hash identifies the test binaries for which Tests and Killers are valid, and Skip the tests that were left out.
+	Hash, Skip string
+	Tests      []test
 	// Killers has the test that failed for each mutant that was tried, or nothing for one that survived.
 	Killers map[string]string
 	// Hints are the killers of all runs so far. They are tried first.
@@ -40,8 +40,8 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &p) != nil {
 		return nil, fmt.Errorf("%s can't be read: remove it to start over", file)
 	}
-	if p.Hash != s.hash {
-		p.Hash, p.Killers = s.hash, map[string]string{}
+	if p.Hash != s.hash || p.Skip != t.skip {
+		p.Hash, p.Skip, p.Killers = s.hash, t.skip, map[string]string{}
 		if p.Tests, err = s.tests(ctx, t, jobs); err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (s suite) asExpected(ctx context.Context, expected map[string]string, mutan
 		if t.Package, t.Name, ok = strings.Cut(expected[m.name], " "); !ok {
 			return nil, false
 		}
-		if killed, _ := s.kills(ctx, t, m); !killed || s.trace(ctx, &t) != nil { // the full search reports errors
+		if by, _ := s.firstToFail(ctx, []test{t}, m); by == "" || s.trace(ctx, &t) != nil { // the full search reports errors
 			fmt.Printf("trying all tests, because %s names %s, which no longer kills:\n%s\n", samples, t.Name, m.name)
 			return nil, false
 		}
@@ -99,9 +99,19 @@ func (s suite) killer(ctx context.Context, tests []test, m mutant, hint string) 
 	if i := slices.IndexFunc(tests, func(t test) bool { return t.Name == hint }); i > 0 {
 		tests = slices.Concat(tests[i:i+1], tests[:i], tests[i+1:])
 	}
-	for _, t := range tests {
-		if killed, err := s.kills(ctx, t, m); killed || err != nil {
-			return t.Name, err
+	// Most tests take less time than the start of a process, so ever more of them share one.
+	for size := 1; len(tests) > 0; size = min(4*size, 256) {
+		var batch []test
+		first := tests[0]
+		tests = slices.DeleteFunc(tests, func(t test) bool {
+			joins := len(batch) < size && t.Package == first.Package && t.Took <= 4*first.Took
+			if joins {
+				batch = append(batch, t)
+			}
+			return joins
+		})
+		if by, err := s.firstToFail(ctx, batch, m); by != "" || err != nil {
+			return by, err
 		}
 	}
 	return "", nil
