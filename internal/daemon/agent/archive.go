@@ -101,11 +101,13 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 	p, v := s.Postgres.State, s.Store.View
 	peers := pgmgr.ArchivePeers{Ready: p.Ready && configured(s), Sound: s.Phase == fsm.Relaying ||
 		s.Phase == fsm.Following && s.Postgres.Lasts}
+	peers.Untracked = s.Phase == fsm.Relaying
 	for _, m := range v.Members {
 		leads := m.Name == v.Leader.Name
 		switch {
 		case m.Name == s.Self:
-		case leads && m.IsPrimary() && m.State == "running" && !m.Archive.On:
+		case leads && m.IsPrimary() && m.State == "running" && !m.Archive.On,
+			leads && m.Role == events.RoleStandbyLeader && m.Archive.Known.Timeline == 0:
 			peers.Untracked = true
 		case m.Archive.Of != "" && !strings.HasPrefix(m.Archive.Of, string(p.Data.SystemID)): // from before a pg_upgrade
 		case leads || m.Archive.Known.Timeline < p.Timeline || m.ReplicationState == "streaming":

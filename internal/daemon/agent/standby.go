@@ -15,6 +15,7 @@ func translateStandby(s config.Settings, set *events.Settings, server *pgmgr.Con
 		set.Standby = &events.StandbyCluster{Remote: c.Remote}
 		set.Sync, set.SyncStrict, server.Sync, server.SyncStrict = false, false, false, false
 		server.Standby = &pgmgr.StandbyCluster{Remote: c.Remote, Slot: c.Slot, Leader: s.Postgres.StandbyLeader, Copies: c.Methods}
+		server.Standby.OwnRestoreCommand = server.StandbyRestoreCommand()
 		recovery := map[string]string{}
 		maps.Copy(recovery, server.RecoveryConf)
 		maps.Copy(recovery, c.Recovery)

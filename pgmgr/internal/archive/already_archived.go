@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -27,16 +28,22 @@ import (
 // archive keeps the file.
 var noOverwriteTest = regexp.MustCompile(`(?:^|[;&|]\s*)(?:test|\[) +! +-[fe] +["']?([\w./+@:,=-]*%f[\w.]*)["']? `)
 
+// testedPath returns where the archive keeps a file, or "" if archive_command doesn't show that.
+func testedPath(c spec.Config, command, name string) string {
+	found := noOverwriteTest.FindStringSubmatch(command)
+	if found == nil {
+		return ""
+	}
+	return pgconf.RelativeTo(c.DataDir, expandWAL(found[1], name, ""))
+}
+
 // archivedAlready reports whether the archive has an identical file. It checks the path that archive_command tests, and
 // then asks restore_command.
 func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path string) bool {
 	name := filepath.Base(path)
 	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // if it is unknown, restore_command is still tried
 	if found := noOverwriteTest.FindStringSubmatch(command); found != nil {
-		there := expandWAL(found[1], name, "")
-		if !filepath.IsAbs(there) {
-			there = cfg.DataPath(there)
-		}
+		there := testedPath(cfg, command, name)
 		copies := regexp.MustCompile(`&& +cp +["']?%p["']? +["']?` + regexp.QuoteMeta(found[1]) + `["']?\s*(&&|$)`).MatchString(command)
 		if copies && completeCopy(path, there) {
 			m.Log.Warn("completed a file in the archive whose copy had been interrupted", "file", there)

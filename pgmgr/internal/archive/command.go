@@ -76,11 +76,24 @@ func expandWAL(command, name, path string) string {
 // plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.
 var plainPath = regexp.MustCompile(`^[\w./+@:,=-]+$`)
 
-// FetchArchived fetches a file with restore_command. The caller removes it. It fetches nothing in a standby cluster,
-// where the command reads another cluster's archive. A member without data runs the command in the spool.
+// ownRestoreCommand returns the command that reads the archive to which this cluster writes. The one under
+// standby_cluster may read another.
+func ownRestoreCommand(c spec.Config) string {
+	if c.Standby != nil {
+		return c.Standby.OwnRestoreCommand
+	}
+	return c.StandbyRestoreCommand()
+}
+
+// FetchArchived fetches a file from this cluster's archive. The caller removes it.
 func (m *Manager) FetchArchived(ctx context.Context, cfg spec.Config, name string) (path string, ok bool) {
-	w := walCommand{line: cfg.StandbyRestoreCommand(), name: name}
-	if w.line == "" || cfg.Standby != nil {
+	return m.FetchWith(ctx, cfg, ownRestoreCommand(cfg), name)
+}
+
+// FetchWith is FetchArchived with a given restore_command. A member without data runs it in the spool.
+func (m *Manager) FetchWith(ctx context.Context, cfg spec.Config, command, name string) (path string, ok bool) {
+	w := walCommand{line: command, name: name}
+	if w.line == "" {
 		return "", false
 	}
 	if !strings.Contains(w.line, "--spool-path") {

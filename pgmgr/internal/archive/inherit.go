@@ -85,14 +85,18 @@ func (m *Manager) KeepThroughPromotion() (marked []string) {
 		return nil
 	}
 	h, err := HistoryOf(cfg, seen.timeline, m.KnownControl())
-	if h.Lineage = instance.Straightened(h.Lineage); err != nil || h.within(l.Known).Timeline == 0 {
+	if h.Lineage = instance.Straightened(h.Lineage); err != nil {
+		return nil
+	}
+	owed := (&survey{Manager: m, cfg: cfg, history: h, ledger: l, at: seen.flushed}).owed()
+	if owed.Timeline == 0 {
 		return nil
 	}
 	end := h.Floor(seen.flushed)
 	for disk.Exists(statusPath(cfg, h.Segment(end), statusDone)) {
 		end += h.Size
 	}
-	for at, safe := h.within(l.Known).To, h.Floor(keptAnyway(cfg)); at+safe < end; at += h.Size {
+	for at, safe := owed.To, h.Floor(keptAnyway(cfg)); at+safe < end; at += h.Size {
 		name := h.Segment(at)
 		if pgdata.ParseTimelineHex(name[:8]) != l.Led && !disk.Exists(SpoolPath(cfg, SpoolReceived, name)) && QueuedPath(cfg, name) == "" {
 			if os.Rename(statusPath(cfg, name, statusDone), statusPath(cfg, name, statusReady)) == nil { // else it is reported as a gap

@@ -47,6 +47,8 @@ type ledger struct {
 	// upgrade.
 	Cluster string          `json:"cluster"`
 	Known   events.Archived `json:"known,omitzero"`
+	// Untracked is true if, since this member last led, it has received WAL of a primary that doesn't publish what it archives.
+	Untracked bool `json:"untracked,omitempty"`
 	// Led is the last timeline that this member wrote. Earlier WAL that was not known to be archived has been queued.
 	Led events.Timeline `json:"led,omitempty"`
 	// Saved is true once the WAL of that timeline that PostgreSQL had not archived has been queued too.
@@ -275,11 +277,15 @@ func (h WALHistory) Begins() events.LSN {
 // Segment returns the file from which a recovery reads that position. A segment with a fork belongs to the newer
 // timeline.
 func (h WALHistory) Segment(at events.LSN) string {
-	tl := h.Timeline
+	return pgdata.Control{WALSegmentSize: int(h.Size)}.WALFile(h.timelineAt(at), at)
+}
+
+// timelineAt returns the timeline in the name of Segment.
+func (h WALHistory) timelineAt(at events.LSN) events.Timeline {
 	if i := slices.IndexFunc(h.Lineage, func(l events.HistoryLine) bool { return at < h.Floor(l.LSN) }); i >= 0 {
-		tl = h.Lineage[i].Timeline
+		return h.Lineage[i].Timeline
 	}
-	return pgdata.Control{WALSegmentSize: int(h.Size)}.WALFile(tl, at)
+	return h.Timeline
 }
 
 // Start is where a segment begins; ok is false for other files.

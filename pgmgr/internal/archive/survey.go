@@ -25,8 +25,8 @@ type ArchivePeers struct {
 	Sound bool
 	// Known is what the other members know to be archived.
 	Known []events.Archived
-	// Untracked is true if the primary does not publish what it has archived, because it runs Patroni or an earlier
-	// release.
+	// Untracked is true if this member's leader does not publish what is archived, because it runs Patroni or an earlier
+	// release, or if this member is the standby leader. It then asks the archive itself.
 	Untracked bool
 }
 
@@ -40,6 +40,9 @@ type archiveWatch struct {
 	explained time.Time
 	// gapAt is when to ask the archive for a gap again.
 	gapAt time.Time
+	// askAt is when a standby asks the archive again, askPause after an answer that brought nothing new.
+	askAt    time.Time
+	askPause time.Duration
 	// full is set once it was logged that this standby has no room to keep more segments.
 	full bool
 }
@@ -184,10 +187,6 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 			return err
 		}
 	}
-	if s.cfg.Standby != nil || peers.Untracked { // the upstream does not publish what it archives
-		l.Known = events.Archived{}
-		return s.dropReceived(^events.LSN(0))
-	}
 	if fork, ended := s.history.Lineage.ForkOf(l.Led); ended && l.Saved {
 		if err := s.advance(s.history.Floor(fork), l.Led); err != nil {
 			return err
@@ -197,9 +196,14 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 		return err
 	}
 	known := s.history.within(l.Known)
-	switch {
+	switch untracked := s.cfg.Standby != nil || peers.Untracked; {
 	case always:
+		if untracked {
+			l.Known = events.Archived{} // nothing would extend it
+		}
 		return s.dropReceived(^events.LSN(0))
+	case untracked:
+		return s.keepUntracked(ctx, peers.Untracked)
 	case known.Timeline == 0:
 		return nil // after a start the standby may not have reached that timeline yet
 	}
@@ -254,7 +258,7 @@ func (s *survey) learn(others []events.Archived) error {
 			s.ledger.Known = other // only with an empty queue, since queued files may still close the gap
 		}
 		for _, name := range queued {
-			if s.history.covers(other, name) {
+			if s.history.covers(other, name) && s.cfg.Standby == nil { // there the range may be that of the remote's archive
 				err = errors.Join(err, dequeue(s.cfg, name))
 			}
 		}
@@ -304,15 +308,20 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 	}
 	l, h := &s.ledger, s.history
 	l.Last = ""
-	switch known := h.within(l.Known); {
+	switch known := s.owed(); {
 	case known.Timeline == 0:
 		l.Known = s.firstKnown(ready)
 	case l.Led != h.Timeline && !always:
+		if h.within(l.Known).Timeline == 0 {
+			s.Log.Warn("the archive is not known to have any earlier WAL; this member archives what it has, but take a new base backup",
+				"from", h.Segment(known.To))
+			l.Known = known
+		}
 		if err := s.inherit(ctx, known); err != nil {
 			return fmt.Errorf("queue the WAL that the former primary may not have archived: %w", err)
 		}
 	}
-	l.Led, l.Saved = h.Timeline, false
+	l.Led, l.Saved, l.Untracked = h.Timeline, false, false
 	return errors.Join(s.dropReceived(^events.LSN(0)), s.advance(h.Floor(s.at), h.Timeline), s.unblock(ctx, ready))
 }
 

@@ -346,4 +346,6 @@ type StandbyCluster struct {
 	Leader Own
 	// Copies are the methods for the cluster's first copy. Config.Copies create the others.
 	Copies []Method
+	// OwnRestoreCommand is the restore_command that the member has without the section standby_cluster.
+	OwnRestoreCommand string
 }

@@ -1,0 +1,65 @@
+package pgmgr
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// The remote dies with a backlog, of which restartpoints have removed most from the standby leader's pg_wal.
+func TestAPromotedStandbyClusterArchivesWhatTheRemoteDidNot(t *testing.T) {
+	testset.OnlyAll(t)
+	for name, tc := range map[string]struct{ asks, noRoom bool }{
+		"it can ask the archive": {asks: true}, "it can't": {}, "it may keep nothing": {asks: true, noRoom: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := withBacklog(t, standIn(t), 4)
+			b, names := c.b, slices.Sorted(maps.Keys(c.segments))
+			b.must("forget what the primary has published", os.RemoveAll(archive.SpoolPath(b.config(), "state.json")))
+			c.a.shell("cd pg_wal; for f in 0*; do cp $f " + c.dir + "; [ $f != " + names[0] + " ] || break; done")
+			b.with(func(cfg *spec.Config) {
+				cfg.Standby, cfg.ArchiveKeep = &spec.StandbyCluster{}, 1<<30
+				if tc.asks {
+					cfg.RecoveryConf = map[string]string{"restore_command": c.fetch(b)}
+				}
+			})
+			relay := func() {
+				b.observe()
+				_, err := b.SurveyArchive(b.ctx(), ArchivePeers{Ready: true, Sound: true, Untracked: true})
+				b.must("survey the archive", err)
+			}
+			relay()
+			if tc.noRoom {
+				b.with(func(cfg *spec.Config) { cfg.ArchiveKeep = 0 })
+			}
+			for disk.Exists(b.config().WALPath(names[1])) {
+				c.a.sql("BEGIN; INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal()")
+				c.a.checkpointed().insert(1)
+				b.awaitReplayed(c.a)
+				relay()
+				b.checkpointed()
+			}
+			if kept := disk.Exists(archive.SpoolPath(b.config(), archive.SpoolReceived, names[0])); kept == tc.asks {
+				t.Errorf("the archived segment is kept: %t", kept)
+			}
+			c.a.kill()
+			b.with(func(cfg *spec.Config) { cfg.Standby = nil })
+			b.promote()
+			if gap := b.surveyed().Gap; tc.noRoom && !strings.HasPrefix(gap, names[1]) || !tc.noRoom && gap != "" {
+				t.Fatalf("the archive ends with %s, and the gap is %q", filepath.Join(c.dir, names[0]), gap)
+			}
+			if !tc.noRoom {
+				c.archivesAll(b)
+			}
+		})
+	}
+}
