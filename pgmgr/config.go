@@ -60,6 +60,9 @@ func (c Config) DiffersByRole() bool { return spec.Config(c).DiffersByRole() }
 // ReadsArchive reports whether a standby has a restore_command.
 func (c Config) ReadsArchive() bool { return spec.Config(c).ReadsArchive() }
 
+// StandbyRestoreCommand returns the restore_command that a standby uses, or "".
+func (c Config) StandbyRestoreCommand() string { return spec.Config(c).StandbyRestoreCommand() }
+
 // WrittenForStandbyCluster reports whether the existing configuration files were written for a standby cluster.
 func (c Config) WrittenForStandbyCluster() bool { return spec.Config(c).WrittenForStandbyCluster() }
 
