@@ -39,12 +39,6 @@ func (d *distance) cutLink(a, b string) {
 	d.cut[pair(a, b)] = true
 }
 
-func (d *distance) healLinks() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	clear(d.cut)
-}
-
 func (d *distance) isCut(link [2]string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -67,7 +67,7 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 	})
 	layer := &streamLayer{
 		network: cfg.network, tlsHolder: s.tlsHolder, addr: raft.ServerAddress(cfg.SelfAddr), log: quiet, ctx: s.life,
-		ready: make(chan net.Conn), conns: connSet{open: map[net.Conn]struct{}{}},
+		ready: make(chan net.Conn), heard: s.noticeSilence(), conns: connSet{open: map[net.Conn]struct{}{}},
 	}
 	s.listener = &listener{
 		inner: inner, tlsHolder: s.tlsHolder, log: quiet, raft: layer, conns: connSet{open: map[net.Conn]struct{}{}},
@@ -158,6 +158,7 @@ func (s *Store) start() {
 	s.run.Go(func() { s.leadershipTracker.run(s.life) })
 	s.run.Go(func() { (&announcer{store: s, busy: map[raft.ServerID]bool{}}).run(s.life) })
 	s.run.Go(func() { s.place(s.life) })
+	s.run.Go(func() { s.keepDetour(s.life) })
 	s.run.Go(func() { s.learnSites(s.life) })
 	s.run.Go(func() { s.membership(s.life) })
 	s.run.Go(func() {
@@ -168,7 +169,7 @@ func (s *Store) start() {
 
 func wanted(o *raft.Observation) bool {
 	switch o.Data.(type) {
-	case raft.LeaderObservation, raft.FailedHeartbeatObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
+	case raft.LeaderObservation, raft.ResumedHeartbeatObservation, raft.PeerObservation:
 		return true
 	default:
 		return false
@@ -193,11 +194,7 @@ func (s *Store) observe(ctx context.Context, from <-chan raft.Observation) {
 				}
 				continue
 			}
-			if _, failed := o.Data.(raft.FailedHeartbeatObservation); !failed {
-				s.health.Raise()
-			} else if s.site() != "" {
-				s.unanswered.Raise()
-			}
+			s.health.Raise()
 		}
 	}
 }

@@ -40,14 +40,6 @@ func (p *pacing) accepted(id raft.ServerID, term uint64, sent time.Time) {
 	}
 }
 
-// heardSince reports whether the voter has accepted a request of the term that was sent after that time.
-func (p *pacing) heardSince(id raft.ServerID, term uint64, since time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	h := p.heard[id]
-	return h.term == term && h.at.After(since)
-}
-
 // left is how much longer the voter needs no heartbeat of the term.
 func (p *pacing) left(id raft.ServerID, term uint64, now time.Time) time.Duration {
 	p.mu.Lock()

@@ -16,7 +16,7 @@ import (
 //
 // Leadership also moves off a node with a slow disk (speed.go), to one whose disk is at least twice as fast. That may
 // be the lock holder's node if there is no other. placement_sites.go has the moves between sites, and
-// placement_links.go those after a link has failed.
+// placement_links.go says which moves a failed link rules out.
 
 const (
 	// closeLog is how far a healthy voter's log may be behind, in entries.
@@ -33,11 +33,10 @@ func (s *Store) place(ctx context.Context) {
 	m := moves{pause: s.cfg.Timings.TransferPause, settle: s.cfg.Timings.TransferPause / 5}
 	for {
 		changed, leaderChanged, health, turned := s.replica.changed.Next(), s.leaderChanged.Next(), s.health.Next(), s.disk.speed.turned.Next()
-		resited, unanswered := s.sites.changed.Next(), s.unanswered.Next()
+		resited := s.sites.changed.Next()
 		var again <-chan time.Time
-		silent := s.silent()
-		from := s.misplaced(silent)
-		m.review(from, silent, s.cfg.Timings.TransferPause)
+		from := s.misplaced()
+		m.review(from, s.cfg.Timings.TransferPause)
 		if wait := m.wait(from != "", s.cfg.now()); wait == 0 {
 			if s.moveAway(ctx, from) {
 				m.moved()
@@ -55,7 +54,6 @@ func (s *Store) place(ctx context.Context) {
 		case <-leaderChanged:
 		case <-turned:
 		case <-resited:
-		case <-unanswered:
 		case <-health:
 			m.pause = s.cfg.Timings.TransferPause
 		case <-again:
@@ -70,22 +68,18 @@ type moves struct {
 	since  events.Instant // when the misplacement was noticed; 0 if there is none
 	tried  events.Instant // when the last try began
 	vain   bool           // the last try moved nothing
-	// from and silent are what review was last told.
-	from   string
-	silent []string
+	from   string         // what review was last told
 }
 
-// review resets the backoff if there is a new reason to move. Tries for a mere improvement, or for a server that turned
-// out to be dead, must not delay a move that matters.
-func (m *moves) review(from string, silent []string, pause time.Duration) {
-	more := slices.ContainsFunc(silent, func(name string) bool { return !slices.Contains(m.silent, name) })
-	if more || from != m.from && (m.from == standbysSite || m.from == cutOffNode) {
+// review resets the backoff if there is a new reason to move. Tries for a mere improvement must not delay a move that matters.
+func (m *moves) review(from string, pause time.Duration) {
+	if from != m.from && m.from == standbysSite {
 		m.pause, m.since = pause, 0
 		if m.vain {
 			m.tried = 0
 		}
 	}
-	m.from, m.silent = from, silent
+	m.from = from
 }
 
 // wait is how long to wait before the next try: 0 for now, negative for no try. A try
@@ -119,12 +113,11 @@ const (
 	lockHoldersNode = "the lock holder's node"
 	lockHoldersSite = "a node in the lock holder's site"
 	standbysSite    = "a node in a standby's site"
-	cutOffNode      = "a node that does not reach all servers"
 )
 
 // misplaced returns which of those kinds this node is, if it leads raft and there are other voters. Otherwise it
 // returns "".
-func (s *Store) misplaced(silent []string) string {
+func (s *Store) misplaced() string {
 	if s.current() == nil || s.disk.speed.stalledFor() > 0 || len(s.otherVoters()) == 0 {
 		return ""
 	}
@@ -134,11 +127,7 @@ func (s *Store) misplaced(silent []string) string {
 	case s.replica.lockHolder() == s.cfg.Name:
 		return lockHoldersNode
 	}
-	from := s.layout().misplaced(s.cfg.Name, s.site(), s.otherVoters())
-	if from == "" && len(silent) > 0 {
-		return cutOffNode
-	}
-	return from
+	return s.layout().misplaced(s.cfg.Name, s.site(), s.otherVoters())
 }
 
 func (s *Store) otherVoters() []raft.Server {
@@ -159,16 +148,13 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 			"dir", s.cfg.DataDir, "write", s.disk.speed.usual().Round(time.Millisecond))
 	}
 	voters := s.otherVoters()
-	answers, better := s.askReach(ctx, voters)
-	target, ok := s.layout().fittestAnywhere(voters, better, s.healthyAndFast())
-	if ok {
-		from = cutOffNode
-	} else if from != cutOffNode {
-		target, ok = s.healthiest(from, voters, answers)
+	target, ok := s.healthiest(from, voters, s.askReach(ctx, voters))
+	if !ok && from == slowNode { // a detour costs less than a slow disk
+		target, ok = s.healthiest(from, voters, s.askStatus(ctx, voters, false))
 	}
 	if !ok {
 		switch from {
-		case standbysSite, cutOffNode: // no other node would do better
+		case standbysSite: // no other node would do better
 		case lockHoldersSite:
 			s.quiet.info("the raft leader stays on "+from+": no voter in another site is healthy, fast enough and as well connected", "")
 		default:
@@ -250,7 +236,11 @@ func (s *Store) healthyAndFast() health {
 // each of them first checks which servers it reaches.
 func (s *Store) askStatus(ctx context.Context, voters []raft.Server, probe bool) []*Status {
 	answers := make([]*Status, len(voters))
-	ctx, cancel := context.WithTimeout(ctx, s.allow(askVoter, siteDetour))
+	limit := s.allow(askVoter, siteDetour)
+	if probe {
+		limit = 2 * reachLimit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var wg sync.WaitGroup
 	for i, voter := range voters {

@@ -78,19 +78,23 @@ func queueTime(ctx context.Context) time.Duration {
 	return time.Second
 }
 
-// serveProposal carries out a proposal that came from another node. One that was
-// passed on once isn't passed on again.
-func (s *Store) serveProposal(ctx context.Context, c kv.Command, relay bool) (kv.Result, fate, error) {
-	if relay && s.participating() {
+// serveProposal carries out a proposal that came from another node. It takes at most one detour, and is passed to a leader
+// at most once.
+func (s *Store) serveProposal(ctx context.Context, req request) (kv.Result, fate, error) {
+	switch c := *req.Command; {
+	case !req.Relay || !s.participating():
+		return s.applyHere(ctx, c)
+	case req.Detour:
 		return retry(ctx, s.life, c, &s.leaderChanged, s.try)
+	default:
+		return retry(ctx, s.life, c, &s.leaderChanged, s.tryAnyWay)
 	}
-	return s.applyHere(ctx, c)
 }
 
 // propose executes a command on whichever node leads. It retries within ctx while that is safe: always after a try that
 // certainly had no effect, and after an unclear one only if the command is idempotent.
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
-	result, outcome, err := retry(ctx, s.life, c, &s.leaderChanged, s.try)
+	result, outcome, err := retry(ctx, s.life, c, &s.leaderChanged, s.tryAnyWay)
 	if missing, _ := s.missing.Load().(string); err != nil && missing != "" && !s.participating() {
 		err = fmt.Errorf("a new store needs all its members (%s): %w", missing, err) // package health knows these words
 	}
@@ -110,11 +114,16 @@ func (s *Store) try(ctx context.Context, c kv.Command) (kv.Result, fate, error) 
 	if addr == "" || id == s.raftDir.id {
 		return kv.Result{}, never, errNoLeader
 	}
-	// Stop waiting for this leader's answer once raft follows another one.
+	// Stop waiting for this leader's answer once raft follows another one, or a detour is found.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer s.onNewLeader(id, cancel)()
-	return callPropose(ctx, s.peers, string(addr), request{Verb: verbPropose, Command: &c})
+	defer time.AfterFunc(s.answerTime(), s.unanswered.Raise).Stop()
+	result, outcome, err := callPropose(ctx, s.peers, string(addr), request{Verb: verbPropose, Command: &c})
+	if err != nil {
+		s.unanswered.Raise()
+	}
+	return result, outcome, err
 }
 
 // callPropose sends a proposal to a node and sorts out its answer.
@@ -229,7 +238,7 @@ type leaderWait struct {
 	f  func()
 }
 
-// leaderIs is called when raft's leader changes.
+// leaderIs is called when raft's leader changes, or when the server of a detour stands in for it.
 func (s *Store) leaderIs(id raft.ServerID) {
 	s.watchLeader.Lock()
 	defer s.watchLeader.Unlock()

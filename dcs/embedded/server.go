@@ -122,7 +122,7 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 		if req.Command == nil {
 			return response{}, fmt.Errorf("propose: %w: no command", dcs.ErrBroken)
 		}
-		result, fate, err := s.serveProposal(ctx, *req.Command, req.Relay)
+		result, fate, err := s.serveProposal(ctx, req)
 		switch {
 		case err == nil:
 			return response{Result: &result}, nil

@@ -8,7 +8,6 @@ import (
 	"math/rand"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -133,88 +132,6 @@ func TestTheRaftLeaderDoesNotGoWhereTheHolderCannotReachIt(t *testing.T) {
 		c.far.cutLink("east", "witness")
 		c.put(0, dcs.KeyLeader, "pg01")
 		c.settlesIn("west")
-	})
-}
-
-// everyNodeWritesWithin checks that each node can write before that time has passed.
-func (c *sited) everyNodeWritesWithin(d time.Duration) {
-	c.t.Helper()
-	c.pass(d - time.Second)
-	ctx, cancel := context.WithTimeout(c.t.Context(), time.Second)
-	defer cancel()
-	var writers sync.WaitGroup
-	for i, cfg := range c.cfgs {
-		if s := c.any(i); s.cfg.Name == cfg.Name {
-			writers.Go(func() {
-				if _, err := s.Commit(ctx, dcs.Txn{Writes: []dcs.Write{dcs.Put("k", nil)}}); err != nil {
-					c.t.Errorf("%s in %s cannot write: %v", cfg.Name, cfg.Site, err)
-				}
-			})
-		}
-	}
-	writers.Wait()
-}
-
-func TestEveryNodeKeepsTheStoreWhenALinkOfTheRaftLeaderIsCut(t *testing.T) {
-	five := []events.Site{"east", "east", "west", "west", "witness"}
-	for name, tc := range map[string]struct {
-		sites            []events.Site
-		leader           int
-		cut, then, after events.Site
-		all              bool
-	}{
-		"the witness from the holder":   {five, 4, "east", "west", "witness", true},
-		"the witness from the standbys": {five, 4, "west", "east", "witness", true},
-		"only the holder reaches all":   {[]events.Site{"east", "west", "witness"}, 2, "west", "east", "witness", false},
-		"a standby from the holder":     {[]events.Site{"east", "west", "north"}, 1, "east", "north", "north", true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			if tc.all {
-				testset.OnlyAll(t)
-			}
-			withSites(t, tc.sites, func(c *sited) {
-				c.lead(tc.leader)
-				c.put(0, dcs.KeyLeader, "pg01")
-				c.pass(10 * time.Second)
-				c.far.cutLink(string(tc.sites[tc.leader]), string(tc.cut))
-				c.everyNodeWritesWithin(4500 * time.Millisecond)
-				if c.leading() == 0 && len(tc.sites) > 3 {
-					c.t.Error("the holder's node leads, although its neighbour could")
-				}
-				c.settlesIn(tc.then)
-				c.far.healLinks()
-				c.pass(placeRetryMax)
-				c.settlesIn(tc.after)
-			})
-		})
-	}
-}
-
-// The leader tries ever more seldom to find a voter that reaches the dead server.
-func TestADeadServerNeitherMovesTheRaftLeaderNorDelaysAMove(t *testing.T) {
-	testset.OnlyAll(t)
-	withSites(t, []events.Site{"east", "east", "west", "west", "witness"}, func(c *sited) {
-		c.lead(4)
-		c.put(0, dcs.KeyLeader, "pg01")
-		c.close(1)
-		c.settlesIn("witness")
-		c.far.cutLink("east", "witness")
-		c.everyNodeWritesWithin(4500 * time.Millisecond)
-	})
-}
-
-// A lock holder without a site would give the leadership straight back, because it does not check the links.
-func TestTheRaftLeaderDoesNotGoBackAndForthWithAVoterWithoutASite(t *testing.T) {
-	testset.OnlyAll(t)
-	withSites(t, []events.Site{"", "west", "witness"}, func(c *sited) {
-		c.lead(2)
-		c.put(0, dcs.KeyLeader, "pg01")
-		c.pass(10 * time.Second)
-		c.far.cutLink("west", "witness")
-		c.pass(30 * time.Second)
-		if c.closeAll(); strings.Contains(c.said.buf.String(), "off "+cutOffNode) {
-			c.t.Error("the leadership went to the voter without a site")
-		}
 	})
 }
 

@@ -71,7 +71,7 @@ func (s *Store) status() Status {
 	out := Status{
 		ID: string(s.raftDir.id), Name: string(s.cfg.Name), Addr: s.cfg.SelfAddr, Role: RoleOutside,
 		LeaderID: string(id), LeaderAddr: string(addr), Term: s.raft.CurrentTerm(),
-		Applied: s.raft.AppliedIndex(), Servers: s.servers(), Age: s.localView().Age, Site: s.site(),
+		Applied: s.raft.AppliedIndex(), Servers: s.servers(), Age: s.ownView().Age, Site: s.site(),
 	}
 	if id != "" {
 		out.LeaderName = nameOf(id)

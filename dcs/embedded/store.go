@@ -37,6 +37,9 @@ type Store struct {
 	sites     siteMemory
 	// outside is the client through which this node uses the store while it is not part of the cluster.
 	outside *Client
+	// detour is nil unless this node uses the store through another server (detour.go).
+	detour   atomic.Pointer[detour]
+	borrowed borrowedView
 
 	// life ends when the store is closed.
 	life context.Context
@@ -59,7 +62,7 @@ type Store struct {
 	// quorumAt is an events.Instant; see noteQuorum.
 	quorumAt atomic.Int64
 	// leaderChanged signals that leadership may have changed, here or elsewhere. health signals that another voter came
-	// back, or that the voters changed. unanswered signals that a heartbeat of this leader failed, if it has a site.
+	// back, or that the voters changed. unanswered signals that the leader is silent, or that a call to it is late or has failed.
 	leaderChanged routines.Signal
 	health        routines.Signal
 	unanswered    routines.Signal

@@ -24,6 +24,8 @@ type streamLayer struct {
 	log       *throttle
 	ctx       context.Context // ends when the store is closed, and cancels dials
 	ready     chan net.Conn
+	// heard is called whenever something arrives.
+	heard func()
 
 	conns connSet
 }
@@ -97,6 +99,14 @@ func (l *streamLayer) Close() error {
 type trackedConn struct {
 	net.Conn
 	layer *streamLayer
+}
+
+func (c *trackedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.layer.heard()
+	}
+	return n, err
 }
 
 func (c *trackedConn) Close() error {

@@ -34,8 +34,11 @@ func viewOf(r kv.Result, asked, now events.Instant) dcs.View {
 	return dcs.View{Revision: r.Revision, KVs: r.Content, Age: now.Sub(asked), At: now}
 }
 
-// localView returns this node's copy, with the time since it was last known to be up to date.
-func (s *Store) localView() dcs.View {
+// localView returns the newest view that this node has.
+func (s *Store) localView() dcs.View { return s.borrowed.or(s.ownView()) }
+
+// ownView returns this node's copy, with the time since it was last known to be up to date.
+func (s *Store) ownView() dcs.View {
 	// Take the age first, so that the content can only be newer than the age says.
 	now := s.cfg.now()
 	since, ok := s.knownSince()

@@ -48,6 +48,8 @@ type request struct {
 	// Promise, in a hello, is the newest term and entry in the caller's directory.
 	Promise *promise `json:"promise,omitempty"`
 	Relay   bool     `json:"relay,omitempty"`
+	// Detour marks a proposal that has taken one, and must not take another.
+	Detour bool `json:"detour,omitempty"`
 	// Probe, in a request for the status, has the node call all servers before it answers. See Status.Reaches.
 	Probe bool `json:"probe,omitempty"`
 }

@@ -23,11 +23,7 @@ const (
 )
 
 // StoreChecker finds servers of the store that are down while a majority still works. Normal requests to the store
-// don't reveal that. Without sites only the leader checks, so the store is asked once per cluster. A standby with a site checks
-// too, because the leader can't see a failed link between two other sites.
-//
-// Any other standby only lists the voters of the embedded store, and seldom. So they are known right after a failover, and
-// under a leader of an older release.
+// don't reveal that. Every member checks, because the leader can't see a failed link between two other hosts.
 type StoreChecker struct {
 	store    dcs.Surveyor
 	snapshot func() *fsm.State
@@ -95,14 +91,9 @@ func (c *StoreChecker) membersChanged() bool {
 
 // check runs one check, and returns the time until the next.
 func (c *StoreChecker) check(ctx context.Context) time.Duration {
-	s := c.snapshot()
-	works := s != nil && s.Store.DownSince == 0
-	checks := works && (s.Phase == fsm.Leading || s.Phase == fsm.Relaying || s.Settings.Site != "")
-	if !checks {
+	if s := c.snapshot(); s == nil || s.Store.DownSince != 0 {
 		c.suspects = nil
 		c.latest.Store(new([]health.StoreServer))
-	}
-	if _, embedded := c.store.(siteTeller); !checks && !(works && embedded) {
 		c.voters.Store(new([]health.StoreVoter))
 		return idlePoll
 	}
@@ -112,12 +103,7 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if err != nil {
 		return serversEvery // keep the previous findings
 	}
-	if c.noteVoters(servers); !checks {
-		if s.Phase != fsm.Following { // it may be about to lead
-			return serversEvery
-		}
-		return every
-	}
+	c.noteVoters(servers)
 	var suspects []string
 	var down []health.StoreServer
 	for _, s := range servers {

@@ -40,25 +40,24 @@ func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
 		{"it is back", func() { store.down, store.err = "", nil }, 0},
 		{"it fails once more", func() { store.down = "refused" }, 0},
 		{"and stays down", func() {}, 1},
-		{"another member leads", func() { state.Phase, store.asked = fsm.Following, 0 }, 0},
+		{"the whole store is down", func() { state.Store.DownSince, store.asked = 1, 0 }, 0},
 	} {
 		step.change()
 		c.check(t.Context())
 		if got := c.Down(); len(got) != step.down {
 			t.Errorf("%s: down are %v", step.name, got)
 		}
-		if got := c.Voters(); (len(got) > 0) != (state.Phase == fsm.Leading) {
+		if got := c.Voters(); (len(got) > 0) != (state.Store.DownSince == 0) {
 			t.Errorf("%s: the reported voters are %v", step.name, got)
 		}
 	}
 	if store.asked != 0 {
-		t.Error("a standby has asked the store")
+		t.Error("a store that is down was asked")
 	}
 }
 
-func TestAStandbyWithASiteChecksTheServersToo(t *testing.T) {
+func TestAStandbyChecksTheServersToo(t *testing.T) {
 	state := &fsm.State{Phase: fsm.Following}
-	state.Settings.Site = "west"
 	c := NewStoreChecker(&surveyed{down: "timeout"}, func() *fsm.State { return state })
 	for want := range 2 {
 		if c.check(t.Context()); len(c.Down()) != want {
@@ -91,10 +90,6 @@ func TestTheLeaderReportsTheVotersOfAWorkingStore(t *testing.T) {
 		c := NewStoreChecker(tc.store, func() *fsm.State { return state })
 		if c.check(t.Context()); !slices.Equal(c.Voters(), tc.want) {
 			t.Errorf("%s: %v", tc.name, c.Voters())
-		}
-		state.Phase = fsm.Following
-		if c.check(t.Context()); (len(c.Voters()) > 0) != tc.want[0].Embedded {
-			t.Errorf("%s: a standby reports %v", tc.name, c.Voters())
 		}
 	}
 }
