@@ -121,7 +121,7 @@ func CopyMove(from, target View, epoch string) (Txn, error) {
 
 // CopyRest returns the transaction that copies the rest: the sync key, the last known position and the slots to keep.
 // It removes any failover request that is left from an earlier use of the target. It applies only while the target's
-// config has the version copied. A copy is complete only after both transactions.
+// config has the version copied. CopyTerm completes the copy.
 func CopyRest(from View, copied events.Revision) Txn {
 	t := Txn{
 		Guards: []Guard{{Key: KeyConfig, Version: copied}},
@@ -132,6 +132,21 @@ func CopyRest(from View, copied events.Revision) Txn {
 	}
 	if kv, ok := from.Get(KeyStatus); ok {
 		t.Writes = append(t.Writes, Put(KeyStatus, kv.Value))
+	}
+	return t
+}
+
+// CopyTerm is CopyRest for the term and the failsafe key. The target begins a new term, so that no member that has missed
+// the migration remembers a later one, and takes the target for a restored backup.
+func CopyTerm(from View, copied events.Revision) Txn {
+	term := Decode(from).Term
+	term.Number++
+	t := Txn{
+		Guards: []Guard{{Key: KeyConfig, Version: copied}},
+		Writes: []Write{Put(KeyTerm, EncodeTerm(term)), {Key: KeyFailsafe, Delete: true}},
+	}
+	if kv, ok := from.Get(KeyFailsafe); ok {
+		t.Writes[1] = Put(KeyFailsafe, kv.Value)
 	}
 	return t
 }

@@ -474,6 +474,8 @@ type Result struct {
 	Keeper *KeeperMarks `json:"keeper,omitempty"`
 	// Choices are only for the journal. The state machine does not read them.
 	Choices *Choices `json:"choices,omitempty"`
+	// Arrival is set if the target of a DCS migration is settled.
+	Arrival *Arrival `json:"arrival,omitempty"`
 }
 
 // KeeperMarks are the latest revisions that a keeper has seen. It refuses older ones.

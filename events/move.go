@@ -32,3 +32,18 @@ const (
 
 // Is reports whether there is a move in that phase.
 func (m *StoreMove) Is(p MovePhase) bool { return m != nil && m.Phase == p }
+
+// Destination describes the store that the cluster leaves this one for. It is empty if the move has led here, or there is none.
+func (m *StoreMove) Destination() string {
+	if m.Is(MoveBoth) || m.Is(MoveTarget) {
+		return m.To
+	}
+	return ""
+}
+
+// Arrival is what a store says if a DCS migration has led to it.
+type Arrival struct {
+	Epoch  string   `json:"epoch"`
+	System SystemID `json:"system"`
+	Term   uint64   `json:"term"`
+}

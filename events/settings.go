@@ -44,6 +44,8 @@ type Settings struct {
 	// IgnoreSlots are never dropped.
 	IgnoreSlots []SlotMatch `json:"ignore_slots,omitempty"`
 	Pause       bool        `json:"pause,omitempty"`
+	// HasTarget is set if regent.dcs_target names another store than the one in use.
+	HasTarget bool `json:"has_target,omitempty"`
 	// FencingOff is set if the keeper does not stop a primary whose agent is gone.
 	FencingOff bool `json:"fencing_off,omitempty"`
 	// ConfigVersion is the version of the config key that these were made from; 0:

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgregent/regent/events"
@@ -114,6 +115,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		Keeper: Keeper{Base: ev.KeeperBase},
 	}
 	s.Postgres.Wrote = old.Postgres.Wrote // stays set until the histories have been compared
+	s.Memory.Epoch = cmp.Or(s.Memory.Epoch, ev.Arrived)
 	if old.Move.Epoch != ev.Arrived {
 		s.Move.Epoch = old.Move.Epoch
 	}

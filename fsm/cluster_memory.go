@@ -30,6 +30,8 @@ type Memory struct {
 	Status   events.Revision `json:"status,omitempty"`
 	// Term is that of Config and Sync. A store with an earlier one has been emptied or restored (S29).
 	Term uint64 `json:"term,omitempty"`
+	// Epoch is the last DCS migration that is known to have led to the cluster's store.
+	Epoch string `json:"epoch,omitempty"`
 	// Newest, Returned and Older occur only in the journals of releases that had no terms. They are dropped at a start.
 	Newest   events.Revision `json:"newest,omitempty"`
 	Returned events.Revision `json:"returned,omitempty"`
@@ -55,6 +57,9 @@ func (s *State) remember(v events.ClusterView) {
 	m := &s.Memory
 	if v.Initialize.By == s.Self { // a new cluster may begin with a copy of the former one
 		m.System, m.Term = "", 0
+	}
+	if m.predates(v) {
+		m.changeStore(v.Move.Epoch)
 	}
 	switch {
 	case v.Leader.Locked():
@@ -95,6 +100,9 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 	if !v.Term.Behind || m.System != v.Initialize.SystemID { // otherwise the leader has yet to rewrite the sync key
 		m.System, m.Sync, m.Term = v.Initialize.SystemID, v.Sync, v.Term.Number
 	}
+	if v.Move.Is(events.MoveSettled) {
+		m.Epoch = v.Move.Epoch
+	}
 	if v.Config.Version != 0 {
 		m.keepUsable(s.Configuration.Unusable == "")
 		m.Config, m.Cache.Config = v.Config.Raw, nil
@@ -128,12 +136,17 @@ func departed(known, there []events.Member) []events.Member {
 func (m Memory) begun(sameBoot, sameStore bool) Memory {
 	m.Newest, m.Returned, m.Older = 0, 0, 0
 	if !sameStore {
-		m.Term, m.Version, m.Status, m.Sync.Version = 0, 0, 0, 0
+		m.changeStore("")
 	}
 	if !sameBoot {
 		m.Since, m.Free, m.FreeWall, m.Status, m.LeftAt = 0, 0, 0, 0, 0
 	}
 	return m
+}
+
+// changeStore forgets what counts only within one store.
+func (m *Memory) changeStore(epoch string) {
+	m.Epoch, m.Term, m.Version, m.Status, m.Sync.Version = epoch, 0, 0, 0, 0
 }
 
 // Peers returns the members that a race asks: those in the store, and those that this member only remembers.

@@ -39,24 +39,36 @@ func (e *effects) keepMove() {
 	t := e.view().Move
 	switch {
 	case e.Move.Changed:
-	case !e.Store.Known:
-		// A previous run was migrating. If the old store stays unreachable, the target may show that the migration has ended.
-		if e.Move.Switched {
-			e.changeStore()
-		} else if e.Move.Epoch != "" && e.Store.DownSince != 0 && e.Now >= e.Move.RetryAt {
-			e.once(OpenTarget{Epoch: e.Move.Epoch})
-		}
+	case e.Move.Missed, e.Move.Switched && !e.Store.Known:
+		e.changeStore()
 	case t.Is(events.MoveTarget):
 		e.Move.Epoch, e.Move.Switched = t.Epoch, true
 		e.leaveStore()
 	case t.Is(events.MoveBoth):
 		e.keepBoth()
-	default:
+	case e.mayHaveMissedMove():
+		if e.Now >= e.Move.RetryAt {
+			e.once(OpenTarget{Epoch: e.Move.Epoch})
+		}
+	case e.Store.Known:
 		if t.Is(events.MoveIncoming) && t.Epoch == e.Arrived {
 			e.once(SettleMove{Config: e.view().Config.Stored()})
 		}
 		e.Move = MoveWork{}
 	}
+}
+
+// mayHaveMissedMove reports whether the store may be silent because the cluster has left it. Only the target can tell.
+func (s *State) mayHaveMissedMove() bool {
+	return s.Store.DownSince != 0 && !s.holds() && (s.Settings.HasTarget || s.Move.Epoch != "" && !s.Store.Known)
+}
+
+// missedMove reports whether the cluster has arrived in the target since this member last saw it. A target that the
+// cluster has left is no longer settled, unless it was abandoned by hand or restored from a backup.
+func (s *State) missedMove(a *events.Arrival) bool {
+	m := &s.Memory
+	return a != nil && s.mayHaveMissedMove() && (!m.System.Valid() || a.System == m.System) &&
+		(m.neverMigrated() || a.Epoch != m.Epoch && a.Term >= m.Term)
 }
 
 // keepBoth does what the phase "both" asks of this member.
@@ -140,6 +152,8 @@ func (e *effects) changeStore() {
 
 func (e *effects) outcomeMigration(ev events.ActionFinished) {
 	switch reread, freed := e.Move.Finish(e.migration(), ev); {
+	case e.missedMove(ev.Result.Arrival):
+		e.Move.Epoch, e.Move.Missed = ev.Result.Arrival.Epoch, true
 	case reread:
 		e.refresh()
 	case freed:
@@ -150,10 +164,19 @@ func (e *effects) outcomeMigration(ev events.ActionFinished) {
 // These are the actions of a DCS migration (ADR 0024). Those with "Target" in their name call the new store. The others
 // call the store that this run uses.
 
-// OpenTarget opens the target if need be, and reads it linearizably. Result.Held says whether the migration of that
-// epoch is settled there.
+// OpenTarget opens the target if need be, and reads it linearizably. Epoch is empty if this member knows of no migration.
 type OpenTarget struct {
 	Epoch string `json:"epoch"`
+}
+
+// Result returns the result for that view of the target. Held says whether the migration of Epoch is settled there.
+func (o OpenTarget) Result(v events.ClusterView) events.Result {
+	if !v.Move.Is(events.MoveSettled) {
+		return events.Result{}
+	}
+	return events.Result{
+		Held: v.Move.Epoch == o.Epoch, Arrival: &events.Arrival{Epoch: v.Move.Epoch, System: v.Initialize.SystemID, Term: v.Term.Number},
+	}
 }
 
 // ClaimMove makes this run responsible for the migration. The config key must be unchanged, and the leader key this

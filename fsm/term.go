@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/pgregent/regent/events"
+import (
+	"encoding/json"
+
+	"github.com/pgregent/regent/events"
+)
 
 // A store may lose its keys, or be restored from a backup. Its revision doesn't show that, because a restore may lower,
 // keep or raise it. So the cluster counts its own terms in a key, and members remember the latest (S29). This file
@@ -29,9 +33,9 @@ func (s *State) Term() uint64 {
 }
 
 // StoreEpoch identifies the store whose terms this member counts, by the DCS migration that led there. A member that has
-// joined since reads it from the store.
+// joined since, or was down then, reads it from the store.
 func (s *State) StoreEpoch() string {
-	if m := s.view().Move; s.Arrived == "" && m.Is(events.MoveSettled) {
+	if m := s.view().Move; m.Is(events.MoveSettled) && (s.Arrived == "" || m.Epoch == s.Memory.Epoch) {
 		return m.Epoch
 	}
 	return s.Arrived
@@ -41,7 +45,25 @@ func (s *State) StoreEpoch() string {
 // counts as none.
 func (m *Memory) aheadOf(v events.ClusterView) bool {
 	theirs := v.Initialize.SystemID
-	return m.System.Valid() && (!theirs.Valid() || theirs == m.System && v.Term.Number < m.Term)
+	return m.System.Valid() && (!theirs.Valid() || theirs == m.System && v.Term.Number < m.Term && !m.predates(v))
+}
+
+// predates reports whether all that is remembered is from before the DCS migration that led to this store. Terms don't
+// always show that, because earlier releases began them anew in the target.
+func (m *Memory) predates(v events.ClusterView) bool {
+	return v.Move.Is(events.MoveSettled) && v.Initialize.SystemID == m.System && m.neverMigrated()
+}
+
+// neverMigrated reports whether no migration is known to have ended. Earlier releases remembered one only as part of Config.
+func (m *Memory) neverMigrated() bool {
+	if m.Epoch != "" {
+		return false
+	}
+	var config struct {
+		Regent struct{ Move *events.StoreMove }
+	}
+	_ = json.Unmarshal(m.Config, &config) // an unreadable one names no migration
+	return !config.Regent.Move.Is(events.MoveSettled)
 }
 
 // ahead reports whether this member knows more of its cluster than the store does.

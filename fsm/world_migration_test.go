@@ -48,8 +48,7 @@ func (n *node) executeMove(o Ordered, sent events.Instant, way time.Duration) bo
 	switch a := o.Action.(type) {
 	case OpenTarget:
 		v, err := n.other.View(ctx, dcs.Linearizable)
-		m := dcs.Decode(v).Move
-		r.Held = m.Is(events.MoveSettled) && m.Epoch == a.Epoch
+		r = a.Result(dcs.Decode(v))
 		end(err)
 	case GrantTarget:
 		l, err := n.other.Grant(ctx, events.LeaseID(fmt.Sprintf("%s-t%d", n.name, n.w.pick(1e9))), a.TTL)
@@ -101,7 +100,8 @@ func (n *node) copyTarget(ctx context.Context, a CopyTarget) (events.Revision, e
 	if _, err := n.other.Commit(ctx, dcs.CopyRest(from, rev)); err != nil {
 		return 0, err
 	}
-	return rev, nil
+	_, err = n.other.Commit(ctx, dcs.CopyTerm(from, rev))
+	return rev, err
 }
 
 // markMove is the transaction of the actions that change what the config key says.
@@ -157,7 +157,7 @@ func (w *world) deciding() int {
 }
 
 // command is the operator's command: it writes the tombstone, unless one stands.
-func (w *world) command() {
+func (w *world) command(without ...*node) {
 	i := w.deciding()
 	if i < 0 {
 		return
@@ -171,7 +171,9 @@ func (w *world) command() {
 	w.moves++
 	m := events.StoreMove{Epoch: fmt.Sprint("e", w.moves), Phase: events.MoveBoth, To: "the other one"}
 	for _, n := range w.nodes {
-		m.Members = append(m.Members, n.name)
+		if !slices.Contains(without, n) {
+			m.Members = append(m.Members, n.name)
+		}
 	}
 	if _, err := operator.Commit(context.Background(), dcs.MarkMove(v.Config, &m)); err != nil && !errors.Is(err, dcs.ErrRefused) {
 		w.fail("write the tombstone: %v", err)

@@ -243,10 +243,13 @@ func (d *daemon) reopenStore(ctx context.Context) (dcs.Store, error) {
 // settings is called by the agent whenever the dynamic configuration has changed.
 func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.Config, error) {
 	d.mu.Lock()
-	local := d.local
+	local, file := d.local, d.file
 	d.mu.Unlock()
 	set, pgc, problems, err := agent.TranslatePreread(&d.preread, local, dynamic, patroni)
 	d.warn(problems)
+	if target, ok := file.Target(); ok {
+		set.HasTarget = stores.Describe(target) != stores.Describe(local)
+	}
 	if err == nil {
 		cutover.Adjust(d.cutover.Note(), &pgc)
 		d.keeper.Back(watchdogOf(local.Watchdog, set.TTL), set.TTL)

@@ -93,12 +93,8 @@ func (d *daemon) describeTarget(ctx context.Context, key string) api.TargetRepor
 
 // migrate prepares the run on the target.
 func (d *daemon) migrate(s *fsm.State) (*migration, error) {
-	to := ""
-	if t := s.Store.View.Move; t != nil {
-		to = t.To
-	}
 	// A member that learns of the migration late has not opened the target yet.
-	if _, err := d.openTarget(to); err != nil {
+	if _, err := d.openTarget(s.Store.View.Move.Destination()); err != nil {
 		return nil, fmt.Errorf("%w: the cluster has been moved to another store (docs/stores.md): %w", agent.ErrExit, err)
 	}
 	d.targeting.Lock()

@@ -60,7 +60,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 		return func(*sandbox.Node) string { return s.Section() }
 	}
 	legs := []leg{
-		{name: "raft to etcd3", from: raft, to: at(etcd)},
+		{name: "raft to etcd3", from: raft, to: at(etcd), late: testset.Extra(t, "a member returns when the old store has closed")},
 		{name: "etcd3 to consul in synchronous mode, the agent of the primary killed", from: at(etcd), to: at(consul), kill: true, sync: true},
 		{name: "consul to raft", from: at(consul), to: raft, late: true},
 	}
@@ -232,13 +232,14 @@ func replica(c *sandbox.Cluster, primary *sandbox.Node) *sandbox.Node {
 	return nodes[0]
 }
 
-// awayFrom returns functions that cleanly stop a replica and start it again. A note in the old store redirects it to
-// the new one.
+// awayFrom returns functions that cleanly stop a replica and start it again. Its file still names the old store,
+// and the new one as the target.
 func awayFrom(c *sandbox.Cluster, primary *sandbox.Node) (away, back func(context.Context) error) {
 	n := replica(c, primary)
 	away = func(ctx context.Context) error { return n.StopAgent(ctx) }
 	back = func(ctx context.Context) error {
-		if err := n.PowerOn(); err != nil {
+		before, err := os.ReadFile(n.LogFile())
+		if err := errors.Join(err, n.PowerOn()); err != nil {
 			return err
 		}
 		for {
@@ -246,9 +247,9 @@ func awayFrom(c *sandbox.Cluster, primary *sandbox.Node) (away, back func(contex
 			if err != nil {
 				return err
 			}
-			// Once for each move: this one is the third. Its PostgreSQL is down then, and the ports are looked at.
-			if moves := strings.Split(string(log), "the agent switches to it"); len(moves) > 3 && strings.Contains(moves[3], "agent started") {
-				if strings.Contains(moves[3], "configuration refused") {
+			// Its PostgreSQL is down then, and the ports are looked at.
+			if _, since, _ := strings.Cut(string(log[len(before):]), "the agent switches to it"); strings.Contains(since, "agent started") {
+				if strings.Contains(since, "configuration refused") {
 					return fmt.Errorf("%s ended on its way", n.Name())
 				}
 				return nil

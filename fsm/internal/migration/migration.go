@@ -61,6 +61,8 @@ type Work struct {
 	// Switched is set once the target is authoritative. Changed is set once ChangeStore has been ordered.
 	Switched bool `json:"switched,omitempty"`
 	Changed  bool `json:"changed,omitempty"`
+	// Missed is set if the target has shown a migration that ended while this member was away.
+	Missed bool `json:"missed,omitempty"`
 	// RetryAt delays the next attempt after a failure, and Why is the cause.
 	RetryAt events.Instant `json:"retry_at,omitempty"`
 	Why     string         `json:"why,omitempty"`

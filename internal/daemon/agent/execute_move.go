@@ -28,7 +28,9 @@ func (a *Agent) executeTarget(ctx context.Context, o fsm.Ordered) {
 	if err == nil {
 		switch act := o.Action.(type) {
 		case fsm.OpenTarget:
-			r.Held, err = settled(ctx, target, act.Epoch)
+			var v dcs.View
+			v, err = target.View(ctx, dcs.Linearizable)
+			r = act.Result(dcs.Decode(v))
 		case fsm.GrantTarget:
 			var l dcs.Lease
 			l, err = target.Grant(ctx, newLeaseID(), act.TTL)
@@ -57,21 +59,7 @@ func (a *Agent) target() (dcs.Store, error) {
 	if a.opt.Target == nil {
 		return nil, fmt.Errorf("open the target: %w: %w", dcs.ErrBroken, errNoTarget)
 	}
-	to := ""
-	if m := a.Snapshot().Store.View.Move; m != nil {
-		to = m.To
-	}
-	return a.opt.Target(to)
-}
-
-// settled reports whether the target store records this migration as complete.
-func settled(ctx context.Context, target dcs.Store, epoch string) (bool, error) {
-	v, err := target.View(ctx, dcs.Linearizable)
-	if err != nil {
-		return false, err
-	}
-	m := dcs.Decode(v).Move
-	return m.Is(events.MoveSettled) && m.Epoch == epoch, nil
+	return a.opt.Target(a.Snapshot().Store.View.Move.Destination())
 }
 
 func (a *Agent) copyTarget(ctx context.Context, target dcs.Store, act fsm.CopyTarget) (events.Revision, error) {
@@ -97,7 +85,8 @@ func (a *Agent) copyTarget(ctx context.Context, target dcs.Store, act fsm.CopyTa
 	if _, err := target.Commit(ctx, dcs.CopyRest(from, rev)); err != nil {
 		return 0, err
 	}
-	return rev, nil
+	_, err = target.Commit(ctx, dcs.CopyTerm(from, rev))
+	return rev, err
 }
 
 // moveTransaction builds the transaction for an action that changes the migration marker in the config key.

@@ -183,6 +183,24 @@ func TestTheSynchronousStandbyComesAlong(t *testing.T) {
 	}
 }
 
+func TestTheTermAndTheFailsafeKeyReplaceThoseOfAnEarlierStay(t *testing.T) {
+	for failsafe, members := range map[string][]events.NodeName{"": nil, `{"pg01":"http://pg01"}`: {"pg01"}} {
+		w := newTwoStores(t)
+		w.commit(0, dcs.BeginTerm(dcs.Txn{}, 7, 0))
+		if failsafe != "" {
+			w.commit(0, dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailsafe, []byte(failsafe))}})
+		}
+		w.commit(1, dcs.BeginTerm(dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailsafe, []byte(`{"gone":"http://gone"}`))}}, 2, 0))
+		w.begin()
+		if _, err := w.agent("pg01").copyTarget(t.Context(), w.store[1], fsm.CopyTarget{Config: w.view(0).Config.Stored()}); err != nil {
+			t.Fatal(err)
+		}
+		if v := w.view(1); v.Term.Number != 8 || len(v.Failsafe.Members) != len(members) || v.Failsafe.Has("gone") {
+			t.Errorf("the copy has %+v and %+v", v.Term, v.Failsafe)
+		}
+	}
+}
+
 func TestACopyReplacesNoOtherCluster(t *testing.T) {
 	for name, put := range map[string][]dcs.Write{
 		"another cluster": {dcs.Put(dcs.KeyInitialize, []byte("7000000000000000002"))},
