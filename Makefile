@@ -159,6 +159,7 @@ chaos-disturbances: build ## what must cause no failover, by Regent and by Patro
 	@scripts/setup.sh servers
 	@disturb=(bin/regent-chaos disturb --agent regent,patroni --server etcd3="$$(scripts/etcd-server.sh)" \
 		--server consul="$$(scripts/consul-server.sh)" --json bin/disturbances.json); code=0; rm -f bin/disturbances.json; \
+	"$${disturb[@]}" --links --report 'docs/reference/disturbances.md#links' $(ARGS) || code=1; \
 	"$${disturb[@]}" --volumes || code=1; \
 	"$${disturb[@]}" --add-to bin/disturbances.json --report 'docs/reference/disturbances.md#table' $(ARGS) && exit "$$code"
 chaos-modes: build ## each mode of replication under each fault, on etcd, into bin/failures-modes.md

@@ -102,7 +102,11 @@ func (f *forwarder) read() {
 		if err != nil {
 			continue
 		}
-		if f.quality.Rand.Float64() < f.quality.Loss || f.quality.NoNew && opens(buffer[:n]) {
+		data := buffer[:n]
+		if f.quality.Reject {
+			data = reset(data)
+		}
+		if data == nil || f.quality.Rand.Float64() < f.quality.Loss || f.quality.NoNew && opens(data) {
 			f.lost.Add(1)
 			continue
 		}
@@ -115,7 +119,7 @@ func (f *forwarder) read() {
 		}
 		last = due
 		select {
-		case f.queue <- frame{due, append([]byte(nil), buffer[:n]...)}:
+		case f.queue <- frame{due, append([]byte(nil), data...)}:
 		default: // the queue is full
 			f.lost.Add(1)
 		}

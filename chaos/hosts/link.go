@@ -25,6 +25,8 @@ type Quality struct {
 	Loss float64
 	// NoNew drops the packets that open TCP connections, as a full table of a firewall does.
 	NoNew bool
+	// Reject lets nothing through, and answers each TCP packet with a reset, as some firewalls do.
+	Reject bool
 	// Rand decides the losses and the jitter. A fixed seed makes them repeatable.
 	Rand *rand.Rand
 }

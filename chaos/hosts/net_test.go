@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -286,4 +287,21 @@ func TestASlowLinkDelaysAndLoses(t *testing.T) {
 		t.Error(err)
 	}
 	heard(t, "healed", c)
+}
+
+func TestARejectingLinkResetsAndRefusesConnections(t *testing.T) {
+	n := newNet(t, "a", "b")
+	h := hostsOf(t, n, "a", "b")
+	addr := echo(t, h[1])
+	open := dial(t, h[0], addr)
+	l, err := n.Slow(Quality{Reject: true}, Flow{From: "a", To: "b"}, Flow{From: "b", To: "a"})
+	must(t, err)
+	if _, err := ask(open, 10*time.Second); !errors.Is(err, syscall.ECONNRESET) {
+		t.Fatalf("an open connection: %v", err)
+	}
+	if _, err := h[0].DialContext(t.Context(), "tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("a new connection: %v", err)
+	}
+	must(t, l.Heal())
+	heard(t, "healed", dial(t, h[0], addr))
 }

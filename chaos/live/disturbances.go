@@ -13,6 +13,9 @@ import (
 // NeedsVolumes reports whether the script hangs a volume. That needs root, and excludes simulated hosts.
 func (s *Script) NeedsVolumes() bool { return slices.Contains(s.needs(), Volumes) }
 
+// BreaksALink reports whether the script belongs in the table of broken links.
+func (s *Script) BreaksALink() bool { return s.English.Where == "link" }
+
 // playableBy reports whether a program can play the disturbance on that store. Patroni has no keeper, and cannot use
 // the embedded store.
 func (s *Script) playableBy(p sandbox.Program, k sandbox.StoreKind) bool {
@@ -55,14 +58,28 @@ func (r Report) find(script string, p sandbox.Program, k sandbox.StoreKind) (Res
 // Disturbances writes the Markdown table of the disturbances. Regent and Patroni are compared on each script's first
 // store.
 func (r Report) Disturbances(w io.Writer, patroni string) error {
+	return r.calmTable(w, patroni, false)
+}
+
+// BrokenLinks is Disturbances for the scripts that break a link. Its cells also have the longest pause of commits.
+func (r Report) BrokenLinks(w io.Writer, patroni string) error { return r.calmTable(w, patroni, true) }
+
+func (r Report) calmTable(w io.Writer, patroni string, links bool) error {
 	scripts, err := Disturbances()
 	if err != nil {
 		return err
 	}
 	reporting.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
 	for _, s := range scripts {
+		if s.BreaksALink() != links {
+			continue
+		}
+		first := s.Stores[0]
+		if links {
+			first = besideStore
+		}
 		reporting.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
-			r.calmCell(s, sandbox.Regent, s.Stores[0]), r.calmCell(s, sandbox.Patroni, s.Stores[0]),
+			r.calmCell(s, sandbox.Regent, first), r.calmCell(s, sandbox.Patroni, first),
 			r.calmCell(s, sandbox.Regent, sandbox.RaftStore))
 	}
 	return nil
@@ -75,7 +92,13 @@ func (r Report) calmCell(s *Script, p sandbox.Program, k sandbox.StoreKind) stri
 		return "does not apply"
 	case !played || x.Outcome == NotRun || x.Undone:
 		return "**not run**"
+	case s.BreaksALink():
+		return fmt.Sprintf("%s; %.1f s", consequences(s, x), x.Outage.Seconds())
 	}
+	return consequences(s, x)
+}
+
+func consequences(s *Script, x Result) string {
 	what := slices.Clone(x.Happened)
 	if x.Lost > 0 {
 		what = append(what, fmt.Sprintf("rows lost: %d", x.Lost))

@@ -17,13 +17,29 @@ func TestTheDisturbancesOnEtcd(t *testing.T)   { disturbOn(t, sandbox.Etcd3Store
 func TestTheDisturbancesOnRaft(t *testing.T)   { testset.OnlyAll(t); disturbOn(t, sandbox.RaftStore) }
 func TestTheDisturbancesOnConsul(t *testing.T) { testset.OnlyAll(t); disturbOn(t, sandbox.ConsulStore) }
 
-// disturbOn plays a store's disturbances, except those of package volumetest.
+func TestTheBrokenLinksOnEtcd(t *testing.T) { breakLinksOn(t, sandbox.Etcd3Store) }
+func TestTheBrokenLinksOnRaft(t *testing.T) { breakLinksOn(t, sandbox.RaftStore) }
+
+func breakLinksOn(t *testing.T, k sandbox.StoreKind) {
+	t.Helper()
+	testset.OnlyAll(t)
+	playDisturbances(t, k, (*Script).BreaksALink)
+}
+
+// disturbOn plays a store's other disturbances, except those of package volumetest.
 func disturbOn(t *testing.T, k sandbox.StoreKind) {
+	t.Helper()
+	playDisturbances(t, k, func(s *Script) bool {
+		return !s.BreaksALink() && !s.NeedsVolumes() && (slices.Contains(gateDisturbances, s.Name) || testset.Extra(t, s.Name))
+	})
+}
+
+func playDisturbances(t *testing.T, k sandbox.StoreKind, chosen func(*Script) bool) {
 	t.Helper()
 	o := testOptions(t)
 	var names []string
 	for _, s := range disturbances(t) {
-		if slices.Contains(s.Stores, k) && !s.NeedsVolumes() && (slices.Contains(gateDisturbances, s.Name) || testset.Extra(t, s.Name)) {
+		if slices.Contains(s.Stores, k) && chosen(s) {
 			names = append(names, s.Name)
 		}
 	}
@@ -46,7 +62,10 @@ func TestEveryDisturbanceChecksThatNothingHappens(t *testing.T) {
 		if ttl, _, _ := (Options{TTL: time.Second}).timingsOf(key); !key.calm || ttl != 30*time.Second {
 			t.Errorf("%s is no disturbance with the default timings", s.Name)
 		}
-		allows := slices.ContainsFunc(s.Steps, func(step Step) bool { return step.Kind == Allow && step.verb.Form != demanded })
+		allows := slices.ContainsFunc(s.Steps, func(step Step) bool {
+			forLinks := step.verb.Form == otherStandbys || step.verb.Form == rightfulFailover
+			return step.Kind == Allow && step.verb.Form != demanded && !(forLinks && s.BreaksALink())
+		})
 		if s.Steps[0].verb.Form != "hold sessions" || allows {
 			t.Errorf("%s holds no sessions at its start, or allows something", s.Name)
 		}
@@ -111,5 +130,17 @@ func TestTheTableOfDisturbances(t *testing.T) {
 		if !strings.Contains(table.String(), want) {
 			t.Errorf("no %q in\n%s", want, &table)
 		}
+	}
+}
+
+func TestTheTableOfBrokenLinksHasThePauseOfCommits(t *testing.T) {
+	r := Report{Results: []Result{
+		{Script: "link-2-async-witness", Program: sandbox.Regent, Store: sandbox.RaftStore, Outcome: Kept, Outage: time.Second},
+	}}
+	var table strings.Builder
+	err := r.BrokenLinks(&table, "Patroni")
+	got, want := table.String(), "| does not apply | does not apply | nothing; 1.0 s |\n"
+	if err != nil || !strings.Contains(got, want) || strings.Contains(got, "blackout") {
+		t.Errorf("%v\n%s", err, got)
 	}
 }

@@ -29,8 +29,8 @@ type labKey struct {
 	program    sandbox.Program
 	layout     Layout
 	names, tls bool
-	// calm is for disturbances. Such a cluster has Patroni's default timings, and is synchronous from its start.
-	calm bool
+	// calm is for disturbances. Such a cluster has Patroni's default timings. With sync, it is synchronous from its start.
+	calm, sync bool
 }
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.
@@ -89,8 +89,11 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 // newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
 	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
-	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.calm, Setup: o.setup}
+	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.sync, Setup: o.setup}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
+	if key.store == sandbox.RaftStore && key.members%2 == 0 {
+		set.Witnesses = 1
+	}
 	l.spread(&set)
 	if key.program == sandbox.Patroni {
 		set.Patroni = o.Patroni

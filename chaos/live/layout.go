@@ -75,9 +75,6 @@ func (l *lab) spread(set *sandbox.Options) {
 		return
 	}
 	set.Sites, set.SmallSegments = l.sites, true // a rewind copies whole segments over the link
-	if l.sites["w1"] != "" {
-		set.Witnesses = 1
-	}
 }
 
 // separate puts the distance between the sites, once. Until then the members are cloned and loaded at full speed.

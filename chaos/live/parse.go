@@ -106,8 +106,8 @@ func (p *parser) header(word string) func(string) {
 		}
 	case "members":
 		return func(v string) {
-			if v != "3" && v != "5" {
-				p.wrong("members are 3 or 5, not %q", v)
+			if v != "2" && v != "3" && v != "5" {
+				p.wrong("members are 2, 3 or 5, not %q", v)
 				return
 			}
 			p.s.Members = count(v)

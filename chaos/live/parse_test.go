@@ -60,7 +60,7 @@ func TestWhatIsWrongIsNamedWithItsLine(t *testing.T) {
 		{header + "layouts 1+1+1\nmembers 5\n" + good, `x.txt:11: the header has both "members" and "layouts"`},
 		{header + "do kill the site of primary\n" + good, `x.txt:6: this step needs sites; the header can say "layouts 1+1+1"`},
 		{header + "goal soon\n" + good, `x.txt:6: the goal is a length of time such as 2s, not "soon"`},
-		{header + "members 4\n" + good, `x.txt:6: members are 3 or 5, not "4"`},
+		{header + "members 4\n" + good, `x.txt:6: members are 2, 3 or 5, not "4"`},
 		{header + "do kill agent of\n" + good, `x.txt:6: "do kill agent of" is no step; the nearest is: do kill PART of NODE`},
 		{header + "do kill agent of primary now\n" + good,
 			`x.txt:6: "do kill agent of primary now" is no step; the nearest is: do kill PART of NODE`},

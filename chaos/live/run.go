@@ -50,6 +50,7 @@ type run struct {
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
 	mayHappen         bool
+	mayChangeStandbys bool
 	primaryEnded      bool // a step stopped or crashed the primary's PostgreSQL
 	frozen            map[string]func()
 	freezes           []history.Freeze
@@ -153,7 +154,7 @@ func (r *run) settle(ctx context.Context) error {
 
 // settings returns those of the script that its cluster does not have from the start.
 func (r *run) settings() []string {
-	return slices.DeleteFunc(slices.Clone(r.script.Settings), func(s string) bool { return r.lab.key.calm && s == synchronous })
+	return slices.DeleteFunc(slices.Clone(r.script.Settings), func(s string) bool { return r.lab.key.sync && s == synchronous })
 }
 
 // nameMembers waits for the synchronous standbys that the settings ask for, and gives the members their names.
@@ -310,7 +311,8 @@ func (r *run) step(ctx context.Context, s Step) (err error) {
 		return nil
 	case s.verb.bound != nil:
 		b, err := r.resolve(s)
-		if !r.lab.o.untimed || !aboutSpeed(b) {
+		onlyMeasured := r.lab.key.program == sandbox.Patroni && r.script.BreaksALink()
+		if !r.lab.o.untimed && !onlyMeasured || !aboutSpeed(b) {
 			r.bounds = append(r.bounds, b)
 		}
 		return err

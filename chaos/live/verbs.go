@@ -129,7 +129,8 @@ func argument(word string) *Argument {
 // Verbs lists all verbs of the language.
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
-		productionVerbs(), siteVerbs(), disturbanceVerbs(), calmVerbs(), healthVerbs(), kubernetesVerbs(), serviceVerbs(), figureVerbs())
+		productionVerbs(), siteVerbs(), disturbanceVerbs(), linkVerbs(), calmVerbs(), healthVerbs(), kubernetesVerbs(),
+		serviceVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

@@ -20,6 +20,10 @@ const (
 	nothingHappened = "nothing has happened"
 	// demanded is the form that excuses Regent in one.
 	demanded = "consequences because TEXT"
+	// otherStandbys is the form for a disturbance that takes the synchronous standby away for long.
+	otherStandbys = "other synchronous standbys"
+	// rightfulFailover is the form for one that ends with the death of the primary.
+	rightfulFailover = "a failover"
 	// synchronous is the setting that the cluster of a disturbance has from its start.
 	synchronous = "synchronous_mode=true"
 	// sessionTimeout limits a query in a held session. It is long, because the timeout ends that session.
@@ -49,6 +53,10 @@ func calmVerbs() []Verb {
 				"`synchronous_standby_names`."},
 		{Kinds: []Kind{Allow}, Form: demanded, Ours: true, allow: func(r *run) { r.mayHappen = true },
 			Doc: "A guarantee makes Regent act in this disturbance. `nothing has happened` only records what did, and the table gives the reason."},
+		{Kinds: []Kind{Allow}, Form: rightfulFailover, allow: func(r *run) { r.mayHappen = true },
+			Doc: "The primary dies, so `nothing has happened` only records what did, also for Patroni."},
+		{Kinds: []Kind{Allow}, Form: otherStandbys, allow: func(r *run) { r.mayChangeStandbys = true },
+			Doc: "`nothing has happened` ignores `synchronous_standby_names`."},
 	}
 }
 
@@ -142,7 +150,7 @@ func nothingHasHappened(_ context.Context, r *run, _ []string) error {
 			note(failedOver, "%s is primary", name)
 		}
 	}
-	if now := h.changed.Load(); now != nil {
+	if now := h.changed.Load(); now != nil && !r.mayChangeStandbys {
 		note(standbysChanged, "synchronous_standby_names went from '%s' to '%s'", h.standbys, *now)
 	}
 	if details != nil && !r.mayHappen {

@@ -128,7 +128,8 @@ func (s *Script) labOn(k sandbox.StoreKind) labKey {
 	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks(), layout: s.layout()}
 	key.volumes = slices.Contains(s.needs(), Volumes)
 	key.names, key.tls = slices.Contains(s.needs(), Names), s.TLS || slices.Contains(s.needs(), TLS)
-	key.calm = s.disturbs() && slices.Contains(s.Settings, synchronous)
+	key.sync = s.disturbs() && slices.Contains(s.Settings, synchronous)
+	key.calm = key.sync || s.disturbs() && s.BreaksALink()
 	switch {
 	case k == sandbox.RaftStore:
 	case slices.Contains(s.needs(), Servers), key.layout != "":

@@ -95,8 +95,8 @@ also play those in ´chaos/live/kubernetes´: ´regent-chaos row api-restarted -
 const vocabularyDisturbances = `## The disturbances
 
 These are in ´chaos/live/disturbances´, and their results are in [Disturbances](../reference/disturbances.md). Each begins with
-´do hold sessions´, and ends with ´expect nothing has happened´. Such a script with ´synchronous_mode=true´ always runs with Patroni's
-default timings. It is never repeated because the watcher was slow, since a promotion would show at its end.
+´do hold sessions´, and ends with ´expect nothing has happened´. Such a script with ´synchronous_mode=true´ or ´where link´ always runs
+with Patroni's default timings. It is never repeated because the watcher was slow, since a promotion would show at its end.
 
 ´regent-chaos disturb´ plays them, and ´regent-chaos row blackout-4s --store etcd3´ plays one.
 
@@ -160,8 +160,9 @@ them. ´regent-chaos row FILE.txt´ runs your own script, or the ´gust.txt´ th
 table, put its script into the directory and rebuild ´regent-chaos´.
 
 * The header needs ´row´, ´where´, ´scenario´, ´action´ and ´asserts´. It may have the Chinese cells ´故障位置´, ´场景´ and ´动作´,
-  ´fencing off´, ´members 5´, ´settings NAME=VALUE…´ (applied before the first step), and ´stores raft etcd3 consul´
+  ´fencing off´, ´members 2´ or ´5´, ´settings NAME=VALUE…´ (applied before the first step), and ´stores raft etcd3 consul´
   (default: all). ´setup names tls servers´, or some of these words, gives the hosts names, the REST APIs TLS, and the store three servers.
+  Two members get a witness if the store is the embedded one.
   ´outage WORDS´ replaces the outage in the failure table, for a script that decides itself how long writes stop.
 * Sentences get reworded, so match stable codes where you can. ´health reports CODE´ takes [the code of a problem](../health.md).
   ´journal of NODE says TEXT´ also finds the names of events, rules, triggers and actions, such as ´DCSRestored´, ´rogue_primary´ or

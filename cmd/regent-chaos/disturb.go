@@ -21,6 +21,7 @@ type disturbFlags struct {
 	liveFlags
 	agents  []string
 	volumes bool
+	links   bool
 }
 
 func disturbCommand() *cobra.Command {
@@ -42,6 +43,7 @@ func disturbCommand() *cobra.Command {
 	cmd.Flags().StringSliceVar(&f.agents, "agent", []string{"regent"}, "who plays the rows: regent, patroni")
 	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `executable`")
 	cmd.Flags().BoolVar(&f.volumes, "volumes", false, "instead run the rows that freeze a volume, which needs root")
+	cmd.Flags().BoolVar(&f.links, "links", false, "instead run and report the rows that break single links")
 	cmd.Flags().StringVar(&f.again, "add-to", "", "also report the other rows of the run whose --json wrote this `file`")
 	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	return cmd
@@ -70,7 +72,9 @@ func (f *disturbFlags) check() error {
 func (f *disturbFlags) disturb(ctx context.Context, b *sandbox.Base, kinds []sandbox.StoreKind, named map[string]string) error {
 	o := f.options(b, kinds, named)
 	o.Disturbances, o.Pace = true, live.Slow
-	o.Only = func(s *live.Script, _ sandbox.StoreKind) bool { return s.NeedsVolumes() == f.volumes }
+	o.Only = func(s *live.Script, _ sandbox.StoreKind) bool {
+		return s.NeedsVolumes() == f.volumes && (f.row != "" || s.BreaksALink() == f.links)
+	}
 	for _, agent := range f.agents {
 		o.Agents = append(o.Agents, sandbox.Program(agent))
 	}
@@ -90,6 +94,10 @@ func (f *disturbFlags) disturb(ctx context.Context, b *sandbox.Base, kinds []san
 	if slices.ContainsFunc(all.Results, func(x live.Result) bool { return x.Program == sandbox.Patroni }) {
 		patroni = strings.Replace(programVersion(ctx, f.patroni), "patroni", "Patroni", 1)
 	}
-	written := writeReport(b, all, func(w io.Writer) error { return all.Disturbances(w, patroni) })
+	table := all.Disturbances
+	if f.links {
+		table = all.BrokenLinks
+	}
+	written := writeReport(b, all, func(w io.Writer) error { return table(w, patroni) })
 	return verdict(ctx, report, errors.Join(err, written))
 }
