@@ -17,7 +17,7 @@ type WatchdogMode string
 
 // The modes; the zero value is off.
 const (
-	// WatchdogAutomatic uses the device if there is one that works.
+	// WatchdogAutomatic uses the device if there is one that works, and the timeout is not Risky.
 	WatchdogAutomatic WatchdogMode = "automatic"
 	// WatchdogRequired refuses to start, promote or extend without one.
 	WatchdogRequired WatchdogMode = "required"
@@ -57,7 +57,24 @@ func WatchdogTimeout(ttl, margin time.Duration) time.Duration {
 	return max(ttl-margin, min(ttl/2, 5*time.Second)).Truncate(time.Second)
 }
 
-// Unusable returns why the keeper would refuse a grant with that ttl because of the watchdog, or nil if no reason is
+// shortestAutomatic is the shortest timeout that is armed unless the device is required.
+const shortestAutomatic = 5 * time.Second
+
+// Risky returns why the mode automatic leaves the device off when that much of the lease is left, or nil. It is the
+// default, so nobody has agreed to a reboot after a shorter stall than the configured timeout.
+func (w Watchdog) Risky(left time.Duration) error {
+	switch {
+	case w.Mode != WatchdogAutomatic:
+		return nil
+	case w.Timeout < shortestAutomatic:
+		return fmt.Errorf("a timeout of %s could reboot a busy host: raise ttl, or set watchdog.mode to required", w.Timeout)
+	case w.Timeout > left:
+		return fmt.Errorf("a timeout of %s would outlast the lease: raise safety_margin, or set watchdog.mode to required", w.Timeout)
+	}
+	return nil
+}
+
+// Unusable returns why the keeper would not use the device for a grant with that ttl, or nil if no reason is
 // known. It does not open the device, because that would start it.
 func (w Watchdog) Unusable(ttl time.Duration) error {
 	switch info, err := os.Stat(w.Device); {
@@ -73,7 +90,7 @@ func (w Watchdog) Unusable(ttl time.Duration) error {
 	if err := unix.Access(w.Device, unix.W_OK); err != nil {
 		return fmt.Errorf("%s can't be written by PostgreSQL's user: %w", w.Device, err)
 	}
-	return nil
+	return w.Risky(events.Belief(ttl))
 }
 
 // WatchdogState is the state of the watchdog that a grant asked for.

@@ -125,7 +125,8 @@ func (e *exam) watchdog() string {
 	const price = "nothing stops a primary here whose agent and keeper both hang"
 	w, why := e.Config.Watchdog, ""
 	device := keeper.Watchdog{
-		Device: w.Device, Driver: keeper.WatchdogDriver(w.Driver), Timeout: keeper.WatchdogTimeout(e.timings.TTL, w.SafetyMargin),
+		Mode: keeper.WatchdogMode(w.Mode), Device: w.Device, Driver: keeper.WatchdogDriver(w.Driver),
+		Timeout: keeper.WatchdogTimeout(e.timings.TTL, w.SafetyMargin),
 	}
 	if err := device.Unusable(e.timings.TTL); err != nil {
 		why = err.Error()

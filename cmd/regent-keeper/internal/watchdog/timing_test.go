@@ -103,6 +103,32 @@ func TestTheTimeoutFollowsTheDeadline(t *testing.T) {
 	reboots("a shutdown without clients", 14*second, 39*second)
 }
 
+func TestTheAutomaticModeNeverRebootsSoonerThanItsTimeout(t *testing.T) {
+	const s = time.Second
+	for name, c := range map[string]struct{ timeout, left, longest, want time.Duration }{
+		"the defaults":    {25 * s, 29 * s, time.Hour, 25 * s},
+		"a ttl of 10 s":   {5 * s, 9 * s, time.Hour, 5 * s},
+		"a shorter ttl":   {4 * s, 8 * s, time.Hour, 0},
+		"late in a lease": {25 * s, 2 * s, time.Hour, 0},
+		"Consul":          {25 * s, 14 * s, time.Hour, 0},
+		"a small device":  {25 * s, 29 * s, 2 * s, 0},
+	} {
+		k := newWatchdogRig(t)
+		device, w := k.use(countdown{longest: c.longest, grain: s}), k.request(c.timeout)
+		w.Mode = keeper.WatchdogAutomatic
+		k.Watch(w, second.Add(c.left))
+		if k.step(second); k.State().Timeout != c.want || (device.reboot == 0) != (c.want == 0) {
+			t.Errorf("%s: %+v, want a timeout of %s", name, k.State(), c.want)
+		}
+		for now := second; now < second.Add(c.left); now = now.Add(s * 7 / 10) { // a starved keeper misses its last keepalive
+			before := device.reboot
+			if k.step(now); device.reboot < before || device.reboot > second.Add(c.left) {
+				t.Errorf("%s: the reboot moved from %s to %s", name, time.Duration(before), time.Duration(device.reboot))
+			}
+		}
+	}
+}
+
 // A restart may release the device and ask for it again before the watchdog's goroutine runs.
 func TestAQuickRestartFindsTheDeviceActive(t *testing.T) {
 	k := newWatchdogRig(t)

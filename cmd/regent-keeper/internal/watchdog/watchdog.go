@@ -25,7 +25,8 @@ import (
 // is left, keepalives continue past the deadline, so that the shutdown can finish.
 //
 // The timeout that a grant asks for is an upper limit. The device gets a shorter one while the deadline is nearer than
-// that: late in a lease, after a slow renewal, or on a store that grants less than the ttl.
+// that: late in a lease, after a slow renewal, or on a store that grants less than the ttl. A shorter timeout lets
+// a shorter stall reboot the host, so in the mode automatic it is used only to postpone a reboot.
 type Watchdog struct {
 	log      *slog.Logger
 	open     func(keeper.Watchdog) (watchdogDevice, error)
@@ -227,6 +228,9 @@ func (d *Watchdog) keepAlive(now, until events.Instant, calm bool) time.Duration
 	reboot := d.petted.Add(d.actual)
 	lastSent := until.Add(-early) <= reboot && reboot <= until
 	retime := (limit > d.asked || d.actual > left && !lastSent) && limit >= max(d.shortest, time.Second)
+	if d.opened.Mode == keeper.WatchdogAutomatic && now.Add(limit) < reboot {
+		retime = false
+	}
 	if retime {
 		if err := d.setTimeout(limit, left); err != nil {
 			d.log.Warn("the watchdog's timeout cannot follow the lease", "err", err)
@@ -254,6 +258,9 @@ func (d *Watchdog) setTimeout(limit, left time.Duration) (err error) {
 		now := d.clock()
 		var actual time.Duration
 		if actual, err = d.device.setTimeout(ask); err != nil {
+			if d.opened.Mode == keeper.WatchdogAutomatic {
+				return err
+			}
 			continue
 		}
 		if d.actual, d.petted = actual, now; actual <= left {
@@ -272,6 +279,9 @@ func (d *Watchdog) setTimeout(limit, left time.Duration) (err error) {
 func (d *Watchdog) activate(want keeper.Watchdog, until, now events.Instant) error {
 	if _, err := os.Stat(want.Device); d.device == nil && errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("open the device: %w", err)
+	}
+	if err := want.Risky(until.Sub(now) - early); err != nil {
+		return err
 	}
 	limit := fitting(want, until.Sub(now))
 	if limit < time.Second {
