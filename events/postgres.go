@@ -117,7 +117,8 @@ type DataDir struct {
 	ID DataID `json:"id,omitempty"`
 	// CacheSum is the hash of the patroni.dynamic.json that this run of the agent last wrote into this data; empty: it wrote none.
 	CacheSum string `json:"cache_sum,omitempty"`
-	// Standby is set if standby.signal or recovery.signal exists.
+	// Standby is set if standby.signal or recovery.signal exists. The file that the keeper leaves after a primary doesn't
+	// count until a server has run with it.
 	Standby bool `json:"standby,omitempty"`
 	// Recovering is set if the server is to recover a restored backup, and then end recovery by itself.
 	Recovering bool `json:"recovering,omitempty"`

@@ -372,4 +372,7 @@ type Respond struct {
 type Exit struct {
 	Code int    `json:"code"`
 	Text string `json:"text,omitempty"`
+	// Last is set if the primary was the last member to be shut down. Its data is then left without standby.signal, as
+	// pg_upgrade needs it (S65).
+	Last bool `json:"last,omitempty"`
 }

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -46,7 +47,7 @@ func stoppingRules() []rule {
 				}
 				return true, "PostgreSQL is down, and this member no longer holds the leader lock"
 			},
-			do: func(e *effects) { e.order(Exit{Code: e.Demote.Exit, Text: e.Demote.ExitText}) },
+			do: func(e *effects) { e.order(Exit{Code: e.Demote.Exit, Text: e.Demote.ExitText, Last: e.stopsLast()}) },
 			status: func(s *State) string {
 				if s.Demote.Leave {
 					return "Leader key is not deleted and Postgresql is not stopped due paused state"
@@ -55,6 +56,12 @@ func stoppingRules() []rule {
 			},
 		},
 	)
+}
+
+// stopsLast reports whether this member has shut its primary down by plan, and no other member is there to succeed it.
+func (s *State) stopsLast() bool {
+	stays := func(m events.Member) bool { return m.Name != s.Self && m.State != "stopping" && m.State != "stopped" }
+	return s.Demote.Planned && !s.otherLeads() && !slices.ContainsFunc(s.view().Members, stays)
 }
 
 func stoppedRules() []rule {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -50,6 +51,11 @@ func (a *Agent) Run(whole context.Context) error {
 	stop()
 	a.work.Wait()
 	sensors.Wait()
+	if a.exit != nil && a.exit.Last {
+		if err := formerprimary.Unmark(a.opt.DataDir); err != nil {
+			a.log.Warn("cannot remove standby.signal; delete it before you run pg_upgrade", "err", err)
+		}
+	}
 	if a.exit != nil {
 		a.finishArchiving(whole)
 	}

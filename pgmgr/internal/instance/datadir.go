@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -59,10 +60,20 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	return d
 }
 
-// IsStandbyDir reports whether the next start would be into recovery.
+// IsStandbyDir reports whether the data is meant to be started into recovery.
 func (in *Instance) IsStandbyDir() bool {
-	dir := in.Config().DataDir
-	return disk.Exists(filepath.Join(dir, spec.StandbySignal)) || disk.Exists(filepath.Join(dir, spec.RecoverySignal))
+	return in.HasStandbySignal() || disk.Exists(in.Config().DataPath(spec.RecoverySignal))
+}
+
+// HasStandbySignal reports whether standby.signal exists. The one that the keeper leaves after a primary (S65) counts only
+// once a server has run as a standby because of it.
+func (in *Instance) HasStandbySignal() bool {
+	cfg := in.Config()
+	if !formerprimary.Marked(cfg.DataDir) {
+		return disk.Exists(cfg.DataPath(spec.StandbySignal))
+	}
+	c, err := in.Control(context.Background())
+	return err != nil || c.WasStandby()
 }
 
 // IsDataDirEmpty reports whether the data directory is absent or has no entry.

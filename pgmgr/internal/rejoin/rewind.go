@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -281,6 +282,9 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 		if err := m.Mark(instance.VerbRecover); err != nil {
 			return err
 		}
+	}
+	if formerprimary.Marked(cfg.DataDir) { // single-user mode refuses the file, and the rewind may fail
+		defer func() { _ = formerprimary.Mark(cfg.DataDir) }()
 	}
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
 		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {

@@ -75,7 +75,7 @@ func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 // nothing: if it existed together with standby.signal, it survives a promotion.
 func (m *Manager) Recovers(ctx context.Context) (bool, error) {
 	switch cfg := m.Config(); {
-	case disk.Exists(cfg.DataPath(spec.StandbySignal)):
+	case m.HasStandbySignal():
 		return true, nil
 	case !disk.Exists(cfg.DataPath(spec.RecoverySignal)):
 		return false, nil

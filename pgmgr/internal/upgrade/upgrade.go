@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -170,7 +171,11 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 		return err
 	case control.WasStandby() || m.IsStandbyDir():
 		return fail.Refused(op, errors.New("this member is no longer the primary"))
-	case control.Clean() && spec.PIDFile(cfg.DataDir) == 0:
+	}
+	if err := formerprimary.Unmark(cfg.DataDir); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if control.Clean() && spec.PIDFile(cfg.DataDir) == 0 {
 		return nil
 	}
 	if err := m.ClearStalePID(); err != nil {

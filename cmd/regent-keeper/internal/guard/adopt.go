@@ -45,6 +45,9 @@ func (g *guard) adopt(pid int) error {
 	if done, err := g.alreadyMine(pid); done || err != nil {
 		return err
 	}
+	if err := g.signalFile.beforeServer(g.dataDir); err != nil {
+		return refuse("open data directory: %v", err)
+	}
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return refuse("open a pidfd for process %d: %v", pid, err)

@@ -44,8 +44,10 @@ type guard struct {
 	kick     chan struct{}      // wakes the killer
 	reaped   chan struct{}      // a child ended; wakes the killer while it works
 	scans    sync.WaitGroup     // title scans that may outlive the fence step that asked
-	reads    sync.WaitGroup     // reads for which the killer stopped waiting
+	reads    sync.WaitGroup     // reads and writes for which the killer stopped waiting
 	lock     *os.File           // on the data directory; owned by the slow commands
+
+	signalFile signalFile
 
 	// mu guards what follows. Nothing that can block is done while it is held, so
 	// that the fence never waits for a command, a disk or a log (S3).

@@ -105,6 +105,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 		return true
 	}
 	if ph == ending && len(left) == 0 && g.provenDown(own) {
+		g.markFormerPrimary()
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.serverDown()

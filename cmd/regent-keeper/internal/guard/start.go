@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
+	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
@@ -58,6 +59,9 @@ func (g *guard) start(r keeper.StartRequest) error {
 	if err := g.checkStart(r); err != nil {
 		return err
 	}
+	if err := g.signalFile.beforeServer(g.dataDir); err != nil {
+		return refuse("open data directory: %v", err)
+	}
 	logFile, err := os.OpenFile(r.LogFile, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		return refuse("open PostgreSQL's log: %v", err)
@@ -72,7 +76,10 @@ func (g *guard) start(r keeper.StartRequest) error {
 		return err
 	}
 	if r.Grant != nil {
-		if err := g.watchdog.Await(r.Grant.Watchdog, fenceBegin(*r.Grant)); err != nil {
+		if err = g.watchdog.Await(r.Grant.Watchdog, fenceBegin(*r.Grant)); err == nil {
+			err = formerprimary.Unmark(g.dataDir)
+		}
+		if err != nil {
 			return g.finishStart(r, spawnReply{err: err})
 		}
 	}

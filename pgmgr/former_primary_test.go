@@ -1,0 +1,27 @@
+package pgmgr
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/internal/base/formerprimary"
+)
+
+func TestTheKeepersStandbySignalLeavesTheDataAPrimarys(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "a").startPrimary()
+	guarded := func(after string) {
+		t.Helper()
+		if d, marked := n.observe().Data, formerprimary.Marked(n.config().DataDir); d.Standby || d.Problem != "" || !marked {
+			t.Fatalf("after %s: marked: %t, %+v", after, marked, d)
+		}
+	}
+	n.kill()
+	guarded("a crash")
+	n.must("recover", n.rejoin.RecoverAlone(n.ctx()))
+	guarded("the recovery before a rewind")
+	n.must("write a standby's files", func() error { _, err := n.WriteConfig(n.ctx(), RoleReplica, nil); return err }())
+	n.must("unmark", formerprimary.Unmark(n.config().DataDir))
+	if !n.observe().Data.Standby {
+		t.Error("the standby.signal of a standby was taken for the keeper's")
+	}
+}
