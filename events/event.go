@@ -149,6 +149,8 @@ type LeaseLost struct {
 	Cause LossCause `json:"cause"`
 	Lease LeaseID   `json:"lease,omitempty"`
 	By    NodeName  `json:"by,omitempty"` // the new leader, with LossTaken
+	// Version is that of the leader key which By has seen replaced. LossTaken ends no other leadership.
+	Version Revision `json:"version,omitempty"`
 }
 
 // ---- PostgreSQL on this host ----

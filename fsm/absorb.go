@@ -96,6 +96,7 @@ func absorbPeer(e *effects, ev events.PeerObserved) {
 		e.Race.addAnswer(ev.Peer)
 	}
 	e.absorbLockAnswer(ev)
+	e.absorbResumeAnswer(ev)
 }
 
 // absorbStart begins a run of the agent. It keeps from the previous run only what prevents retry loops (S21). The lease
@@ -256,8 +257,7 @@ func absorbLease(e *effects) {
 		case events.LossRefused:
 			absorbLeaseGone(e, ev.Lease)
 		case events.LossTaken:
-			e.lose(ev.Cause)
-			e.once(RefreshView{})
+			e.absorbDeposed(ev)
 		case events.LossExpired:
 			// The rules see the expiry by the clock. The event is only for the journal.
 		}

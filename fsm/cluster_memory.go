@@ -21,6 +21,9 @@ type Memory struct {
 	Leader  events.NodeName `json:"leader,omitempty"`
 	Version events.Revision `json:"version,omitempty"`
 	Since   events.Instant  `json:"since,omitempty"`
+	// Lease is the one that its key was attached to. Deposed are the leaders before it that may not know of their end.
+	Lease   events.LeaseID `json:"lease,omitempty"`
+	Deposed []Deposed      `json:"deposed,omitempty"`
 	// Position is the last WAL position that it published.
 	Position events.LSN `json:"position,omitempty"`
 	// Free is since when the leader key has been seen free, or 0 while it is held. FreeWall is the same by the wall clock.
@@ -78,6 +81,8 @@ func (s *State) remember(v events.ClusterView) {
 
 func (s *State) rememberLeadership(v events.ClusterView) {
 	m := &s.Memory
+	m.noteDeposed(v, s.Now)
+	m.Lease = v.Leader.Lease
 	if v.Leader.Name != m.Leader || v.Leader.Version != m.Version {
 		m.Leader, m.Version, m.Since, m.Position = v.Leader.Name, v.Leader.Version, s.Now, 0
 	}
@@ -139,7 +144,7 @@ func (m Memory) begun(sameBoot, sameStore bool) Memory {
 		m.changeStore("")
 	}
 	if !sameBoot {
-		m.Since, m.Free, m.FreeWall, m.Status, m.LeftAt = 0, 0, 0, 0, 0
+		m.Since, m.Free, m.FreeWall, m.Status, m.LeftAt, m.Deposed = 0, 0, 0, 0, 0, nil
 	}
 	return m
 }

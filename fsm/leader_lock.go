@@ -153,6 +153,8 @@ func mustHold(applies func(s *State) bool) []rule {
 					return false, "this member holds the leader lock"
 				case s.Holder.Lost == "":
 					return true, "this member does not hold the leader lock"
+				case s.Holder.Lost == events.LossTaken && !s.otherLeads():
+					return true, "another member says that it has taken the leader lock"
 				case s.Holder.Lost == events.LossTaken:
 					return true, "another member holds the leader lock: " + string(s.leader().Name)
 				default:

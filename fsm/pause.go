@@ -27,6 +27,10 @@ type Pause struct {
 	Kept events.Revision `json:"kept,omitempty"`
 	// Denied is set if settings that are older than Kept say that the mode is off.
 	Denied bool `json:"denied,omitempty"`
+	// Until is set while the mode is off in the store, and this member stays in it: it is when that ends at the latest.
+	// Probe is the last question to the leader meanwhile.
+	Until events.Instant  `json:"until,omitempty"`
+	Probe events.ActionID `json:"probe,omitzero"`
 	// Left is the last published key of a former leader whose PostgreSQL may still be a primary, whatever became of its
 	// agent. That member lost the leader key in maintenance mode, or afterwards but before it had published that its
 	// deadline is back. If this run began with a free leader key, Left is the last known leader, because the mode may have
@@ -137,7 +141,7 @@ func (s *State) Unfenced() string {
 func (e *effects) adjust(set events.Settings) {
 	was, before := e.unfenced(), e.Settings
 	e.Pause.Denied = !set.Pause && set.ConfigVersion < e.Pause.Kept && e.Store.Read == 0
-	if e.Pause.Denied {
+	if e.Pause.Denied || e.delaysResume(set.Pause) {
 		set.Pause = true
 	} else if !set.Pause {
 		e.Pause.Kept = 0
@@ -195,7 +199,7 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 		set.Pause = false
 		e.adjust(set)
 	}
-	if e.Settings.Pause && v.Config.Version != 0 {
+	if e.Settings.Pause && v.Config.Version != 0 && e.Pause.Until == 0 {
 		e.Pause.Revision = v.Config.Version
 	}
 }

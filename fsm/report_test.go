@@ -67,7 +67,7 @@ func samples(s *State) []events.Event {
 		events.DCSUnavailable{Why: "no answer"}, events.DCSRestored{}, events.DCSReplaced{Why: "no answer"},
 		events.LeaseLost{Cause: events.LossExpired, Lease: s.Lease.ID},
 		events.LeaseLost{Cause: events.LossRefused, Lease: s.Lease.ID},
-		events.LeaseLost{Cause: events.LossTaken, Lease: s.Lease.ID, By: "pg09"},
+		events.LeaseLost{Cause: events.LossTaken, Lease: s.Lease.ID, By: "pg09", Version: s.keyVersion()},
 		events.PostgresUp{PID: 4242}, events.PostgresDown{PID: s.Postgres.State.PID, Signal: 9},
 		events.PrimaryStartTimeout{}, events.FenceBegun{Why: "deadline"}, events.KeeperLost{Why: "killed"},
 		events.KeeperFound{}, events.KeeperFound{PID: 4242, Armed: true, Deadline: s.Now + 1},

@@ -42,6 +42,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	}
 	absorb(e)
 	e.useLock()
+	e.reviewResume()
 	e.reviewInherited()
 	e.reviewVote()
 	e.hear((*takeover.Situation).Review)

@@ -27,6 +27,9 @@ func pausedLeadingRules() []rule {
 					return true, "maintenance mode is on: PostgreSQL stays a primary, although the lease is not confirmed"
 				default:
 					_, text := s.mayTakeKey()
+					if s.Pause.Until != 0 {
+						return true, "maintenance mode ends here when this primary has the leader lock; " + text
+					}
 					return true, "maintenance mode is on: PostgreSQL stays a primary without the leader lock; " + text
 				}
 			},

@@ -290,7 +290,7 @@ func (s *State) deadlines() []SetTimer {
 		{"hand_off", s.Demote.Until},
 		{"stop", s.Demote.RetryAt},
 		{"leave", s.leaveAt()},
-		{"resume", s.resumedEnd()}, {"anew", s.rereadDeadline()},
+		{"resume", s.resumedEnd()}, {"resume", s.Pause.Until}, {"anew", s.rereadDeadline()},
 		{"disarm", s.Keeper.DisarmAfter},
 		{"unfit", s.Unfit.Until}, {"unfit", s.Unfit.Retry},
 		{"sync", s.Sync.Again},

@@ -138,6 +138,9 @@ func (n *node) take(ev events.Event) {
 		entry := events.Entry{Seq: n.s.Seq + 1, At: n.w.now, Wall: int64(n.w.now), Event: ev}
 		next, d := n.m.Step(n.s, entry)
 		n.s = next
+		if before.Pause.Until != 0 && n.pg.rogue != 0 {
+			n.pg.rogue = n.w.now // its time is counted from the delayed end of maintenance mode
+		}
 		if n.w.without == rulePromise && n.s.Vote.Stage == takeover.Assumed {
 			n.s.Vote = Vote{}
 		}

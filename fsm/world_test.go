@@ -153,6 +153,7 @@ func (w *world) tick() {
 	for _, n := range w.nodes {
 		n.see()
 		n.listen()
+		n.tell()
 	}
 	w.after(worldTick, w.tick)
 }

@@ -51,6 +51,13 @@ var bars = []row[bar]{
 	{"lock that may be from a backup", "S29", bar{Wait, foundLocksOnly, func(c *Candidate) (bool, string) {
 		return c.Unchecked, "asking the other members whether one of them has led since"
 	}}},
+	{"promoted by hand", "S11", bar{Release, spared{
+		Racing | Creating:          "it takes a lock that is free",
+		Named | Adopting | Keeping: "the cluster's own primary has not failed, and the other one is stopped",
+	}, func(c *Candidate) (bool, string) {
+		n := c.PromotedByHand()
+		return n != "" && !c.Holds, string(n) + " was promoted in maintenance mode, and waits for the leader lock"
+	}}},
 	{"another cluster", "S54", bar{Refuse, spared{
 		Creating: "it writes the initialize key itself",
 		Keeping:  "under the leader's running primary it is the initialize key that is wrong",
@@ -178,6 +185,16 @@ func (s Situation) StandsAside(unusable string) string {
 	default:
 		return ""
 	}
+}
+
+// PromotedByHand returns another member that is in maintenance mode, and a primary on a timeline after the last leader's, or "".
+func (s Situation) PromotedByHand() events.NodeName {
+	for _, m := range s.View.Members {
+		if m.Name != s.Self && m.Pause && m.IsPrimary() && m.Timeline > max(s.View.History.Timeline(), 1) {
+			return m.Name
+		}
+	}
+	return ""
 }
 
 // MoveBars returns why a DCS migration keeps all members from taking the leader lock, or "" if none does.

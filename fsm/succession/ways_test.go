@@ -39,6 +39,9 @@ func TestWhichWaysEachObstacleStops(t *testing.T) {
 	locked := func(c *Candidate) { c.View.Leader.Name = "b" }
 	armed := func(c *Candidate) { c.Armed = true }
 	paused := func(c *Candidate) { c.Settings.Pause = true }
+	promoted := func(c *Candidate) {
+		c.View.Members = []events.Member{{Name: "c", Role: "primary", Pause: true, Timeline: 2}}
+	}
 	type changes []func(*Candidate)
 	for name, c := range map[string]struct {
 		changes changes
@@ -48,6 +51,10 @@ func TestWhichWaysEachObstacleStops(t *testing.T) {
 		"nothing":                     {nil, Admit, 0},
 		"a lock from a backup":        {changes{func(c *Candidate) { c.Outdated = "why" }}, Release, Named | Restarting},
 		"a lock that may be":          {changes{func(c *Candidate) { c.Unchecked = true }}, Wait, Named | Restarting},
+		"a member promoted by hand":   {changes{promoted}, Release, Restarting},
+		"that member, under its lock": {changes{promoted, holds}, Admit, 0},
+		"that member, resumed":        {changes{promoted, func(c *Candidate) { c.View.Members[0].Pause = false }}, Admit, 0},
+		"a former primary, paused":    {changes{promoted, func(c *Candidate) { c.View.Members[0].Timeline = 1 }}, Admit, 0},
 		"nofailover":                  {changes{func(c *Candidate) { c.Settings.Tags.NoFailover = true }}, Refuse, Racing},
 		"replaced data":               {changes{replaced}, Refuse, everyWay &^ Creating},
 		"the same, chosen":            {changes{replaced, func(c *Candidate) { c.failover("b") }}, Admit, 0},

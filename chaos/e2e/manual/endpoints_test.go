@@ -114,6 +114,13 @@ var endpoints = []endpoint{
 		does:    "With this, a primary that has lost the DCS asks this member not to take the leader lock. Only agents use it.",
 		body:    []field{{"name", "string", "the primary"}, {"conn_url", "string", "its PostgreSQL"}, {"api_url", "string", "its REST API"}},
 		answers: []answer{{200, "promised"}, {500, "refused"}, {502, "failsafe mode is off"}}},
+	{route: "POST deposed",
+		does: "With this, the leader tells a former leader that it was replaced. That member stops its primary if it still relies on " +
+			"exactly this leader lock, and otherwise reads the DCS. Only agents use it.",
+		body: []field{
+			{"name", "string", "the leader"}, {"lease", "string", "the lease of the replaced lock"}, {"version", "integer", "its version"},
+		},
+		answers: []answer{{202, "noted"}, {400, "a field is missing"}}},
 	{route: "GET pulse", does: "Heartbeats for other agents, four lines of JSON a second. `name` is this member. " +
 		"`misses` names a leader that it cannot reach. `leads` is the version of the leader key, if this member holds it.",
 		answers: []answer{{200, "the stream"}, {503, "too many clients"}}},

@@ -1,7 +1,9 @@
 package patronictl
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -73,8 +75,13 @@ func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, 
 			s.App.Printf("Failed: %s cluster management status code=%d, (%s)\n", word, r.Status, r.Text)
 			s.App.NoteFailure()
 			return nil
-		case wait:
-			return awaitMaintenance(ctx, s, c, on, word, done)
+		}
+		limit := c.LoopWait()
+		if !on {
+			limit += warnOfPromoted(s, c)
+		}
+		if wait {
+			return awaitMaintenance(ctx, s, c, on, limit, word, done)
 		}
 		s.App.Println("Success: cluster management is " + done)
 		return nil
@@ -82,10 +89,23 @@ func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, 
 	return session.Fail("Can not find accessible cluster member")
 }
 
+// warnOfPromoted says what becomes of a primary without the leader lock. It returns how long that can delay the end of the mode.
+func warnOfPromoted(s *session.Session, c session.Cluster) (delay time.Duration) {
+	for _, m := range c.All {
+		if m.IsPrimary() && m.State == "running" && m.Regent != "" && m.Name != c.Leader.Name {
+			ttl, _ := c.Dynamic.Get("ttl").Uint64()
+			delay = 2 * time.Duration(cmp.Or(ttl, 30)) * time.Second
+			s.App.Env.Log.Warn(fmt.Sprintf("%s is a primary without the leader lock. It is stopped if the leader's primary is running, "+
+				"or if it does not get the lock within %.0f seconds. Check with `regent list`", m.Name, delay.Seconds()))
+		}
+	}
+	return delay
+}
+
 // awaitMaintenance waits until every member has published the new mode.
-func awaitMaintenance(ctx context.Context, s *session.Session, before session.Cluster, on bool, word, done string) error {
+func awaitMaintenance(ctx context.Context, s *session.Session, before session.Cluster, on bool, limit time.Duration, word, done string) error {
 	s.App.Println("'" + word + "' request sent, waiting until it is recognized by all nodes")
-	timeout := before.LoopWait() + time.Second
+	timeout := limit + time.Second
 	for waited := time.Duration(0); ; waited += 100 * time.Millisecond {
 		c, err := s.View(ctx)
 		if err != nil {
@@ -102,7 +122,7 @@ func awaitMaintenance(ctx context.Context, s *session.Session, before session.Cl
 			return nil
 		}
 		if waited >= timeout {
-			seconds := strconv.FormatFloat(before.LoopWait().Seconds(), 'f', -1, 64)
+			seconds := strconv.FormatFloat(limit.Seconds(), 'f', -1, 64)
 			s.App.Printf("%s members didn't recognized %s state after %s seconds\n", strings.Join(open, ", "), word, seconds)
 			s.App.NoteFailure()
 			return nil

@@ -1,13 +1,10 @@
 package agent
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"sync"
 	"time"
@@ -62,35 +59,15 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 // postFailsafe sends the request to one member, and returns that member's WAL position if it gives one. Any answer but
 // "Accepted" is an error.
 func (a *Agent) postFailsafe(ctx context.Context, apiURL string, body FailsafeRequest) (events.LSN, error) {
-	to, err := url.Parse(apiURL)
-	if err != nil || to.Host == "" {
-		return 0, fmt.Errorf("its address %q is invalid", apiURL)
-	}
-	raw, err := json.Marshal(body)
+	resp, err := a.post(ctx, apiURL, "/failsafe", body)
 	if err != nil {
-		return 0, fmt.Errorf("encode the request: %w", err)
-	}
-	to.Path, to.RawQuery = "/failsafe", ""
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), bytes.NewReader(raw))
-	if err != nil {
-		return 0, fmt.Errorf("ask %s: %w", to.Host, err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header["Idempotency-Key"] = nil // not sent; net/http then repeats the request if the kept connection has been closed
-	if a.opt.Credentials != nil {
-		if name, password := a.opt.Credentials(); name != "" {
-			req.SetBasicAuth(name, password)
-		}
-	}
-	resp, err := a.opt.Peers.Do(req)
-	if err != nil {
-		return 0, fmt.Errorf("ask %s: %w", to.Host, err)
+		return 0, err
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 200))
 	switch {
 	case err != nil:
-		return 0, fmt.Errorf("read the answer of %s: %w", to.Host, err)
+		return 0, fmt.Errorf("read the answer of %s: %w", resp.Request.URL.Host, err)
 	case resp.StatusCode == http.StatusBadGateway:
 		return 0, fmt.Errorf("its failsafe mode is off (%s)", resp.Status)
 	case resp.StatusCode != http.StatusOK || string(text) != "Accepted":

@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"sync"
 	"time"
 
@@ -137,6 +139,35 @@ func (a *Agent) get(ctx context.Context, url string, into any) error {
 		return fmt.Errorf("read the answer of %s: %w", url, err)
 	}
 	return nil
+}
+
+// post sends a request that may be repeated to another member, with the credentials of the REST API.
+func (a *Agent) post(ctx context.Context, apiURL, path string, body any) (*http.Response, error) {
+	to, err := url.Parse(apiURL)
+	if err != nil || to.Host == "" {
+		return nil, fmt.Errorf("its address %q is invalid", apiURL)
+	}
+	raw, err := json.Marshal(body)
+	if err != nil {
+		return nil, fmt.Errorf("encode the request: %w", err)
+	}
+	to.Path, to.RawQuery = path, ""
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), bytes.NewReader(raw))
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", to.Host, err)
+	}
+	req.Header.Set("Content-Type", "application/json")
+	req.Header["Idempotency-Key"] = nil // not sent; net/http then repeats the request if the kept connection has been closed
+	if a.opt.Credentials != nil {
+		if name, password := a.opt.Credentials(); name != "" {
+			req.SetBasicAuth(name, password)
+		}
+	}
+	resp, err := a.opt.Peers.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("ask %s: %w", to.Host, err)
+	}
+	return resp, nil
 }
 
 // probePeers asks all members in parallel. An unreachable host costs the timeout, and a refused connection costs no

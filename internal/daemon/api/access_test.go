@@ -29,7 +29,7 @@ func basic(s string) string {
 func unsafeRequests() []string {
 	return []string{
 		"PATCH /config", "PUT /config", "POST /switchover", "POST /failover", "DELETE /switchover",
-		"POST /restart", "DELETE /restart", "POST /reload", "POST /failsafe",
+		"POST /restart", "DELETE /restart", "POST /reload", "POST /failsafe", "POST /deposed",
 	}
 }
 

@@ -34,6 +34,7 @@ func TestABadBodyIsRefusedWithItsCause(t *testing.T) {
 		{"PUT /config", "[1]", "must be a JSON object"},
 		{"POST /restart", "role=primary", "line 1, column 1"},
 		{"POST /switchover", `{"leader":7}`, "must be strings"},
+		{"POST /deposed", `{"name":"pg01","lease":"L1"}`, "needs a name, a lease and a version"},
 		{"POST /failsafe", `{"name":`, "line 1, column 9: unexpected end"},
 		{"POST /remove-member", `{"name":7}`, "name can't be this JSON number"},
 		{"POST /remove-member", `{}`, "needs a name"},

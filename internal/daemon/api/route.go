@@ -26,6 +26,7 @@ var changing = map[string]handler{
 	"POST pooler":       (*Server).pooler,
 	"POST reinitialize": (*Server).reinitialize,
 	"POST failsafe":     (*Server).acceptFailsafe,
+	"POST deposed":      (*Server).deposed,
 	"POST sigterm":      (*Server).sigterm,
 	"POST citus":        (*Server).citus,
 	"POST mpp":          (*Server).citus,

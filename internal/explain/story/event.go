@@ -99,11 +99,10 @@ func storeSentence(e events.Event) string {
 	case events.RenewalFailed:
 		return fmt.Sprintf("renewal got no answer (%s): %s", e.Class, e.Why)
 	case events.LeaseLost:
-		s := "lease lost: " + string(e.Cause)
 		if e.By != "" {
-			s += " by " + string(e.By)
+			return fmt.Sprintf("%s says that version %d of the leader lock was replaced", e.By, e.Version)
 		}
-		return s
+		return "lease lost: " + string(e.Cause)
 	case events.PeerObserved:
 		return peerSentence(e.Peer)
 	default:

@@ -1,0 +1,94 @@
+package runbooks
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// onRegent plays steps that give Patroni two primaries, or none.
+func onRegent(t *testing.T, steps func(*cluster)) {
+	if *patroni != "" {
+		t.Skip("Patroni does not promise this")
+	}
+	onUsedCluster(t, steps)
+}
+
+func (c *cluster) awaitFailover() {
+	c.t.Helper()
+	c.primary, c.standby = c.standby, c.primary
+	c.awaitPrimary()
+}
+
+func TestAFormerPrimaryThatIsStartedByHandIsAStandby(t *testing.T) {
+	onRegent(t, func(c *cluster) {
+		for _, end := range []func(*sandbox.Node) error{
+			(*sandbox.Node).KillAgent,
+			func(n *sandbox.Node) error { return errors.Join(n.KillAgent(), n.KillPostmaster()) },
+			func(n *sandbox.Node) error { return n.StopAgent(c.ctx) },
+		} {
+			c.primary.PowerOff()
+			c.must(end(c.primary))
+			c.awaitFailover()
+			c.startByHand(c.standby, "")
+			if c.sql(c.standby, "SELECT pg_is_in_recovery()") != "t" {
+				c.t.Fatal("there are two primaries")
+			}
+			c.startStandby()
+		}
+		c.stopAgents()
+		c.startByHand(c.primary, "")
+		c.awaitAnswer(c.primary, "SELECT pg_is_in_recovery()", "f") // it was the last to stop
+		c.stopByHand(c.primary)
+		c.startPrimary()
+		c.startStandby()
+	})
+}
+
+func TestResumeRightAfterAPromotionByHand(t *testing.T) {
+	onRegent(t, func(c *cluster) {
+		const started = "SELECT pg_postmaster_start_time()::text"
+		c.ctl("pause", "--wait", c.scope)
+		c.primary.PowerOff()
+		c.must(c.primary.KillNode())
+		c.pg("pg_ctl", "promote", "-D", c.standby.DataDir())
+		before := c.sql(c.standby, started)
+		c.t.Log(c.ctl("resume", "--wait", c.scope))
+		if c.awaitFailover(); c.sql(c.primary, started) != before {
+			c.t.Fatal("the only primary was stopped")
+		}
+		c.startStandby()
+	})
+}
+
+// A test can't stop a clock. But to the frozen leader it is the same if its keys go while its lease still has minutes.
+func TestAResumedPrimaryIsToldOfItsSuccessor(t *testing.T) {
+	onRegent(t, func(c *cluster) {
+		c.must(c.primary.PatchConfig(c.ctx, `{"ttl": 300, "regent": {"takeover_after": 0}}`))
+		c.switchOver() // to a lease of that ttl
+		frozen, err := c.primary.Freeze(sandbox.Whole)
+		c.must(err)
+		defer frozen.Thaw()
+		c.etcd.Kill(0) // or the news would wait in the socket of its watch
+		c.must(c.etcd.Run(0))
+		_, err = c.etcd.Leader(c.ctx)
+		c.must(err)
+		c.deleteKeys("members/" + c.primary.Name())
+		c.deleteKeys("leader")
+		c.awaitFailover()
+		c.etcd.Kill(0)
+		frozen.Thaw()
+		thawed := time.Now()
+		c.await("the former primary stops", func(ctx context.Context) error {
+			if answer, _ := c.standby.Ask(ctx, "SELECT pg_is_in_recovery()"); answer == "f" {
+				return errors.New("it is still a primary")
+			}
+			return nil
+		})
+		c.t.Log("it stopped within", time.Since(thawed))
+		c.must(c.etcd.Run(0))
+	})
+}

@@ -1,0 +1,57 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// The clock of a paused virtual machine stands still, so its primary resumes with a lease that looks valid. The leader
+// therefore keeps telling former leaders that they were replaced (S66).
+
+// Deposed is a leadership that another member's has followed, and whose member may not know that.
+type Deposed struct {
+	Leader events.Leader  `json:"leader"`
+	APIURL string         `json:"api_url"`
+	At     events.Instant `json:"at"`
+}
+
+// tellDeposedFor limits the calls to a host that may be gone for good.
+const tellDeposedFor = 24 * time.Hour
+
+// noteDeposed takes a view with a leader, before that is remembered. Every member does, because any may lead later.
+func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
+	all := slices.Clone(m.Deposed)
+	if m.Version != 0 && v.Leader.Version > m.Version { // a stale copy or a backup of the store deposes nobody
+		for _, x := range slices.Concat(m.Members, m.Departed) {
+			if x.Name == m.Leader && x.Regent != "" {
+				all = append(all, Deposed{events.Leader{Name: m.Leader, Lease: m.Lease, Version: m.Version}, x.APIURL, now})
+			}
+		}
+	}
+	m.Deposed = nil
+	for _, d := range all {
+		x, registered := v.Member(d.Leader.Name)
+		if knows := d.Leader.Name == v.Leader.Name || registered && !x.IsPrimary(); !knows && now < d.At.Add(tellDeposedFor) {
+			m.Deposed = append(m.Deposed, d)
+		}
+	}
+}
+
+// Tells returns the former leaders that this member has to tell.
+func (s *State) Tells() []Deposed {
+	if !s.mayActAsLeader() {
+		return nil
+	}
+	return s.Memory.Deposed
+}
+
+// absorbDeposed ends the leadership that another leader has named. The message may be late, so for any other the store decides.
+func (e *effects) absorbDeposed(ev events.LeaseLost) {
+	if e.holds() && ev.Lease == e.leader().Lease && ev.Version == e.keyVersion() {
+		e.forgetRenewal() // its answer may be from before the pause
+		e.lose(events.LossTaken)
+	}
+	e.refresh()
+}
