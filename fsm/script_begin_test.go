@@ -1,7 +1,10 @@
 package fsm
 
 import (
+	"encoding/json"
+	"os"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/cockroachdb/datadriven"
@@ -57,4 +60,16 @@ func (e *env) quietly(do func()) {
 	e.quiet = true
 	do()
 	e.quiet = false
+}
+
+// fingerprint shows whether a state has changed. That takes most of a script's time, which a run of all mutants can't spare.
+func fingerprint(t *testing.T, s State) string {
+	if os.Getenv("MUTANT") != "" {
+		return ""
+	}
+	text, err := json.Marshal(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

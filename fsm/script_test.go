@@ -125,13 +125,9 @@ func (e *env) step(ev events.Event) {
 	e.fed = ev
 	for {
 		e.seq++
-		before := e.s
-		was, err := json.Marshal(before)
-		if err != nil {
-			e.t.Fatal(err)
-		}
+		before, was := e.s, fingerprint(e.t, e.s)
 		s, d := e.m.Step(e.s, events.Entry{Seq: e.seq, At: e.now, Wall: int64(e.now), Event: ev})
-		if is, err := json.Marshal(before); err != nil || string(is) != string(was) {
+		if fingerprint(e.t, before) != was {
 			e.t.Fatalf("step %d changed the state it was given", e.seq)
 		}
 		for _, v := range Violations(before, s, d) {

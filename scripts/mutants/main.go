@@ -75,7 +75,7 @@ func (t *target) skipTestsIn(patterns []string) error {
 			if err != nil {
 				return err
 			}
-			for _, name := range regexp.MustCompile(`(?m)^func (Test\w+)`).FindAllSubmatch(text, -1) {
+			for _, name := range regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)`).FindAllSubmatch(text, -1) {
 				t.skip += fmt.Sprintf("|^%s$", name[1])
 			}
 		}

@@ -77,7 +77,7 @@ func (s suite) command(ctx context.Context, tests []test, variable string, flags
 		names = append(names, "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name), "/", "$/^")+"$")
 	}
 	cmd := exec.CommandContext(ctx, s.program(tests[0].Package), append(flags, "-test.short", "-test.run", strings.Join(names, "|"))...)
-	cmd.Dir, cmd.Env = tests[0].Package, append(os.Environ(), variable, "GOMAXPROCS=1")
+	cmd.Dir, cmd.Env = tests[0].Package, append(os.Environ(), "MUTANT=0", variable, "GOMAXPROCS=1")
 	return cmd
 }
 
@@ -86,7 +86,7 @@ func (s suite) tests(ctx context.Context, t target, jobs int) ([]test, error) {
 	var all []test
 	for _, pkg := range t.packages {
 		cmd := exec.CommandContext(ctx, s.program(pkg), "-test.short", "-test.v", "-test.skip", t.skip)
-		cmd.Dir = pkg
+		cmd.Dir, cmd.Env = pkg, append(os.Environ(), "MUTANT=0")
 		out, err := cmd.CombinedOutput()
 		if err != nil {
 			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w", pkg, err)
