@@ -17,7 +17,7 @@ func TestTheKeepersStandbySignalLeavesTheDataAPrimarys(t *testing.T) {
 	}
 	n.kill()
 	guarded("a crash")
-	n.must("recover", n.rejoin.RecoverAlone(n.ctx()))
+	n.must("recover", n.Manager.rejoin.RecoverAlone(n.ctx()))
 	guarded("the recovery before a rewind")
 	n.must("write a standby's files", func() error { _, err := n.WriteConfig(n.ctx(), RoleReplica, nil); return err }())
 	n.must("unmark", formerprimary.Unmark(n.config().DataDir))

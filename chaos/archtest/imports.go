@@ -98,7 +98,7 @@ func arrows() []arrow {
 			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest", "pgmgr/programs"},
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
-				"internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
+				"internal/base/formerprimary", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},
@@ -136,6 +136,7 @@ func arrows() []arrow {
 			who: []string{"cmd/regent-keeper/..."}, linked: true,
 			may: []string{
 				"std", "golang.org/x/sys/...", "events", "internal/base/buildinfo", "internal/base/mono", "pgmgr/keeper", "cmd/regent-keeper/...",
+				"internal/base/atomicfile", "internal/base/formerprimary",
 			},
 			never:  []string{"std:net/http/...", "std:crypto/tls", "std:database/sql/...", "std:testing/..."},
 			reason: "the keeper outlives agents and holds the fence alone: little logic, no network, no store, a few MB (ADR 0009)",

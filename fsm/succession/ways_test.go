@@ -52,7 +52,7 @@ func TestWhichWaysEachObstacleStops(t *testing.T) {
 		"a lock from a backup":        {changes{func(c *Candidate) { c.Outdated = "why" }}, Release, Named | Restarting},
 		"a lock that may be":          {changes{func(c *Candidate) { c.Unchecked = true }}, Wait, Named | Restarting},
 		"a member promoted by hand":   {changes{promoted}, Release, Restarting},
-		"that member, under its lock": {changes{promoted, holds}, Admit, 0},
+		"that one, under its lock":    {changes{promoted, holds}, Admit, 0},
 		"that member, resumed":        {changes{promoted, func(c *Candidate) { c.View.Members[0].Pause = false }}, Admit, 0},
 		"a former primary, paused":    {changes{promoted, func(c *Candidate) { c.View.Members[0].Timeline = 1 }}, Admit, 0},
 		"nofailover":                  {changes{func(c *Candidate) { c.Settings.Tags.NoFailover = true }}, Refuse, Racing},

@@ -67,7 +67,7 @@ func TestResumeRightAfterAPromotionByHand(t *testing.T) {
 // A test can't stop a clock. But to the frozen leader it is the same if its keys go while its lease still has minutes.
 func TestAResumedPrimaryIsToldOfItsSuccessor(t *testing.T) {
 	onRegent(t, func(c *cluster) {
-		c.must(c.primary.PatchConfig(c.ctx, `{"ttl": 300, "regent": {"takeover_after": 0}}`))
+		c.must(c.primary.PatchConfig(c.ctx, `{"ttl": 300, "regent": {"takeover_after": 200}}`))
 		c.switchOver() // to a lease of that ttl
 		frozen, err := c.primary.Freeze(sandbox.Whole)
 		c.must(err)

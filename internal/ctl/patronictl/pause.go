@@ -103,7 +103,9 @@ func warnOfPromoted(s *session.Session, c session.Cluster) (delay time.Duration)
 }
 
 // awaitMaintenance waits until every member has published the new mode.
-func awaitMaintenance(ctx context.Context, s *session.Session, before session.Cluster, on bool, limit time.Duration, word, done string) error {
+func awaitMaintenance(
+	ctx context.Context, s *session.Session, before session.Cluster, on bool, limit time.Duration, word, done string,
+) error {
 	s.App.Println("'" + word + "' request sent, waiting until it is recognized by all nodes")
 	timeout := limit + time.Second
 	for waited := time.Duration(0); ; waited += 100 * time.Millisecond {
