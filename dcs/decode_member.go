@@ -39,7 +39,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 			m.Archive = events.Archiving{}
 		}
 		m.DataID, m.Impostors = events.DataID(doc.Get(fieldDataID).Str()), doc.Get(fieldImpostors).Str()
-		m.Stranded = doc.Get(fieldStranded).Str()
+		m.Stranded, m.Relay = doc.Get(fieldStranded).Str(), events.Relay(doc.Get(fieldRelay).Str())
 		m.StandbyCluster = doc.Get(fieldCluster).Str() == "standby"
 		m.Unfit, m.Unfenced = doc.Get(fieldUnfit).Str(), doc.Get(fieldUnfenced).Str()
 	}

@@ -70,6 +70,8 @@ type MemberData struct {
 	Archive events.Archiving
 	// Stranded is why a replica doesn't stream, when waiting doesn't help.
 	Stranded string
+	// Relay is how far a standby leader has got with following its remote.
+	Relay events.Relay
 	// StandbyCluster is true if the member regards the cluster as a standby cluster.
 	StandbyCluster bool
 	// Move is the epoch of the DCS migration whose target the member has reached.
@@ -136,6 +138,7 @@ func EncodeMember(m MemberData) []byte {
 		withRaw(v, fieldArchive, raw)
 	}
 	v.SetText(fieldStranded, m.Stranded)
+	v.SetText(fieldRelay, string(m.Relay))
 	if m.StandbyCluster {
 		v.SetText(fieldCluster, "standby")
 	}
@@ -166,6 +169,7 @@ const (
 	fieldArchive    = "regent_archive"
 	fieldOutage     = "regent_outage"
 	fieldStranded   = "regent_stranded"
+	fieldRelay      = "regent_relay"
 	fieldCluster    = "regent_cluster"
 )
 

@@ -22,10 +22,12 @@ type Archiving struct {
 	Failing string `json:"failing,omitempty"`
 	// Gap names segments that are not known to be archived, and that this member doesn't have.
 	Gap string `json:"gap,omitempty"`
+	// Last is the timeline on which this member was demoted with its cluster, until it has archived its shutdown checkpoint.
+	Last Timeline `json:"last,omitempty"`
 }
 
 // News reports whether a has to be published before the next loop_wait. Standbys keep a copy of the WAL that they don't
 // know to be archived, so under heavy writes they need frequent updates.
 func (a Archiving) News(published Archiving) bool {
-	return a.Known.Timeline != published.Known.Timeline || a.Known.To >= published.Known.To+32<<20
+	return a.Known.Timeline != published.Known.Timeline || a.Known.To >= published.Known.To+32<<20 || a.Last != published.Last
 }

@@ -146,6 +146,8 @@ type Member struct {
 	Archive Archiving `json:"archive,omitzero"`
 	// Stranded is why a replica doesn't stream, if waiting won't help. It is empty otherwise.
 	Stranded string `json:"stranded,omitempty"`
+	// Relay is published by a standby leader.
+	Relay Relay `json:"relay,omitempty"`
 	// StandbyCluster is set if the member knows this as a standby cluster. If the store loses the config key, members that
 	// missed the demotion learn of it here.
 	StandbyCluster bool `json:"standby_cluster,omitempty"`

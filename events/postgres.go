@@ -225,6 +225,8 @@ type Divergence struct {
 	LocalLSN         LSN      `json:"local_lsn,omitempty"`
 	UpstreamTimeline Timeline `json:"upstream_timeline,omitempty"`
 	ForkLSN          LSN      `json:"fork_lsn,omitempty"`
+	// UpstreamRecovering is set if the upstream is a standby.
+	UpstreamRecovering bool `json:"upstream_recovering,omitempty"`
 	// Gone is set if the upstream has removed the WAL that is needed next. Only an archive may still have it.
 	Gone bool `json:"gone,omitempty"`
 	// Unreplayed is set if a delayed replica has received the WAL beyond the fork, but not replayed it. Its rewind only

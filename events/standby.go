@@ -14,6 +14,37 @@ type StandbyCluster struct {
 	Remote Upstream `json:"remote"`
 }
 
+// RemoteServer is the answer of one of the servers that a standby cluster follows. The fields after Position are filled in
+// only before a promotion.
+type RemoteServer struct {
+	At       Upstream
+	System   SystemID
+	Primary  bool
+	Timeline Timeline
+	Position LSN
+	// Indirect is set if standby_cluster does not name it, but another server is pointed at it.
+	Indirect bool
+	// Refuses is why a server that is running could not be checked.
+	Refuses string
+	// Forked says why the standby leader can never receive some of its WAL.
+	Forked string
+	// StreamsFrom is the address of the server that sends it WAL. Demoted is set if it is a member of a standby cluster.
+	StreamsFrom string
+	Demoted     bool
+	// Later is its position a moment later. It is taken only if the server does not say where it streams from.
+	Later LSN
+}
+
+// Relay is how far a standby leader has got with following its remote. It is empty if nothing is known to be in the way.
+type Relay string
+
+const (
+	// RelayPending means that the comparison with the remote, or a rewind, is still to come.
+	RelayPending Relay = "pending"
+	// RelayImpossible means that the standby leader's data can't follow the remote. Member.Stranded says why.
+	RelayImpossible Relay = "impossible"
+)
+
 // RemoteName stands for the remote where a member's name would.
 const RemoteName NodeName = "the remote"
 

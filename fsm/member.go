@@ -43,7 +43,7 @@ func (s *State) Member() events.Member {
 			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, (p.ReplayDelayed || p.ApplyDelay > 0 && s.replayHeld() != "") && !p.Streaming
 		}
 	}
-	m.Stranded, m.StandbyCluster = s.relayTrouble(), s.Memory.Kind == kindStandby
+	m.Stranded, m.Relay, m.StandbyCluster = s.relayTrouble(), s.relayProgress(), s.Memory.Kind == kindStandby
 	if s.stranded() {
 		m.Stranded = walGone
 	}
@@ -67,19 +67,21 @@ func (s *State) connURL() string {
 	return strings.Replace(url, fmt.Sprintf(":%d/", set), fmt.Sprintf(":%d/", runs), 1)
 }
 
+const stateCopying = "creating replica"
+
 // PostgresState is the state word that Patroni's interfaces use.
 func (s *State) PostgresState() string {
 	p := s.pg()
 	switch {
 	case s.Phase == Bootstrapping && !p.Running:
 		return "initializing new cluster"
-	case s.Phase == Cloning || s.Phase == Rejoining && s.Rejoin.Reinit:
-		return "creating replica"
+	case s.Phase == Cloning || s.Phase == Rejoining && s.Rejoin.Reinit || s.Phase == Relaying && s.Relay.Reinit:
+		return stateCopying
 	case s.Phase == Restarting && !p.Ready:
 		return "restarting"
 	case s.doing(Stop{}):
 		return "stopping"
-	case p.Running && (p.Ready || p.Blocked && s.Phase == Leading):
+	case p.Running && (p.Ready || p.Blocked && s.Phase == Leading) && s.awaitsArchive() == "":
 		return "running"
 	case p.Running || s.doing(StartStandby{}) || s.doing(StartPrimary{}):
 		return "starting"
@@ -96,7 +98,7 @@ func (s *State) Role() string {
 	switch {
 	case s.Postgres.Known && p.Data.Content == events.DataEmpty:
 		return "uninitialized"
-	case s.Phase == Demoting || (s.Phase == Stopping && s.Demote.HandOff):
+	case s.Phase == Demoting || (s.Phase == Stopping && s.Demote.HandOff) || s.awaitsArchive() != "":
 		return "demoted"
 	case p.Running && p.Ready && !p.InRecovery:
 		return "primary"
@@ -121,6 +123,9 @@ func (s *State) absorbOutage(ev events.OutageMeasured) {
 func (s *State) ReinitSource(ev events.ReinitRequested) *events.Upstream {
 	if s.refuseReinit(ev.Force) != "" {
 		return nil
+	}
+	if s.Phase == Relaying {
+		return s.remote()
 	}
 	asked := *s
 	asked.Rejoin.askReinit(ev.FromLeader)

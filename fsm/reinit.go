@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -17,15 +18,23 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if e.Op != nil {
 		e.abandon()
 	}
-	e.Rejoin.askReinit(ev.FromLeader)
+	if e.Phase == Relaying {
+		e.Relay.Reinit, e.Relay.RetryAt, e.Relay.Starts, e.Relay.Failed = true, 0, 0, ""
+	} else {
+		e.Rejoin.askReinit(ev.FromLeader)
+	}
 	e.order(Respond{ID: ev.ID, OK: true, Text: "reinitialize started"})
 }
 
 func (s *State) refuseReinit(force bool) string {
-	switch {
-	case s.holds() || s.leader().Name == s.Self:
+	switch relays := s.Phase == Relaying; {
+	case relays && s.remote() == nil:
+		return "I am the standby leader, and standby_cluster has no host to copy from"
+	case relays && s.Settings.Pause:
+		return "I am the standby leader, can not reinitialize in maintenance mode"
+	case !relays && (s.holds() || s.leader().Name == s.Self):
 		return "I am the leader, can not reinitialize"
-	case !s.otherLeads():
+	case !relays && !s.otherLeads():
 		return "Cluster has no leader, can not reinitialize"
 	case s.Phase == Restarting:
 		return "restart already in progress"
@@ -33,7 +42,7 @@ func (s *State) refuseReinit(force bool) string {
 		return fmt.Sprintf("PostgreSQL can't be reinitialized while the member is %s", s.Phase)
 	case force:
 		return ""
-	case s.Rejoin.Reinit || s.Phase == Cloning:
+	case s.Rejoin.Reinit || s.Phase == Cloning || s.Phase == Relaying && s.Relay.Reinit:
 		return "reinitialize already in progress"
 	case s.doing(Rewind{}):
 		return "pg_rewind already in progress"
@@ -46,7 +55,7 @@ func (s *State) refuseReinit(force bool) string {
 
 func reinitable(p Phase) bool {
 	switch p {
-	case Joining, Cloning, Starting, Following, Rejoining:
+	case Joining, Cloning, Starting, Following, Rejoining, Relaying:
 		return true
 	default:
 		return false
@@ -82,5 +91,50 @@ func reinitWaitingRule() rule {
 			return true, "an operator asked for a reinitialization: " + text
 		},
 		status: says("reinitialize in progress"),
+	}
+}
+
+// reinitLeaderRule copies the remote to a standby leader. It keeps the leader lock meanwhile, since the other members
+// usually have the same unwanted data. The request ends with the leadership.
+func reinitLeaderRule() rule {
+	return rule{
+		id: "reinitialize", only: func(s *State) bool { return s.Relay.Reinit },
+		when: func(s *State) (bool, string) {
+			if s.Relay.Failed != "" {
+				return true, "the reinitialization is retried after a failed attempt: " + s.Relay.Failed
+			}
+			return true, "an operator asked for a reinitialization"
+		},
+		do: func(e *effects) {
+			switch {
+			case e.remote() == nil:
+				e.Relay.Reinit = false
+			case e.Now < e.Relay.RetryAt:
+			case e.pg().Running:
+				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+			default:
+				e.operate(Clone{From: *e.remote(), Replace: true})
+			}
+		},
+		status: relayStatus,
+	}
+}
+
+// awaitLeadersCopyRule detaches a replica while its standby leader gets a new copy. That may have another timeline under the
+// same number, whose WAL would overwrite the local one. So the histories are compared afterwards.
+func awaitLeadersCopyRule() rule {
+	return rule{
+		id: "leader-reinitializes", only: func(s *State) bool {
+			m, _ := s.view().Member(s.leader().Name)
+			return m.State == stateCopying && m.StandbyCluster
+		},
+		when: always("the standby leader is being reinitialized"),
+		do: func(e *effects) {
+			e.Postgres.Wrote, e.Postgres.Judged = true, 0
+			if e.pg().ConfiguredUpstream != "" && e.Now >= e.Rejoin.NotBefore {
+				e.operate(Follow{})
+			}
+		},
+		status: secondaryStatus,
 	}
 }

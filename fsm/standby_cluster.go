@@ -121,7 +121,7 @@ func (s *State) toldRole() string {
 // stopped.
 func (s *State) ReplicationState() string {
 	switch p := s.pg(); {
-	case !p.InRecovery || p.Outgrown != "":
+	case !p.InRecovery || p.Outgrown != "" || s.awaitsArchive() != "":
 		return ""
 	case p.Streaming:
 		return "streaming"

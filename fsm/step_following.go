@@ -120,6 +120,7 @@ func upstreamRules() []rule {
 			},
 			status: secondaryStatus,
 		},
+		awaitLeadersCopyRule(),
 		{
 			id: "promoted-meanwhile", only: func(s *State) bool {
 				return s.Postgres.Wrote && s.Postgres.Judged == 0 && !s.Settings.Pause && !s.ReadOnly()

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -16,6 +17,12 @@ type RelayWork struct {
 	// Sound is set if the stream has not broken since a comparison found nothing wrong. A stream alone proves nothing,
 	// because after a fork the walreceiver keeps reconnecting.
 	Sound bool `json:"sound,omitempty"`
+	// Diverged is set from a comparison that found WAL here which the remote lacks, until one finds none. Foreign is set if
+	// the data can't be compared with the remote's at all.
+	Diverged bool `json:"diverged,omitempty"`
+	Foreign  bool `json:"foreign,omitempty"`
+	// Reinit is set while an operator's request for a new copy of the remote is carried out.
+	Reinit bool `json:"reinit,omitempty"`
 	// Gone is set if the remote has removed the WAL that is needed next.
 	Gone bool `json:"gone,omitempty"`
 	// Judgements counts the comparisons since the stream was Sound. Rewinds counts those that ran or were refused against
@@ -62,10 +69,10 @@ func relayingRules() []rule {
 				"no operation on PostgreSQL is under way")
 		},
 		status: relayStatus,
-	}, switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), restartRule()}
+	}, reinitLeaderRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), outgrownRule(), dropScheduleRule(), restartRule()}
 	return append(append(rules, remoteRules()...), rule{
 		id: "relaying", when: func(s *State) (bool, string) {
-			switch trouble := s.relayTrouble(); {
+			switch trouble := cmp.Or(s.relayTrouble(), s.awaitsArchive()); {
 			case trouble != "":
 				return true, trouble
 			case s.pg().Streaming:
@@ -81,7 +88,7 @@ func relayingRules() []rule {
 }
 
 // remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not.
-// Its data is never replaced by a new copy, because it may be the last one left.
+// Only an operator has its data replaced by a new copy, because it may be the last one left.
 func remoteRules() []rule {
 	free := func(s *State) bool { return !s.busy() && s.Now >= s.Relay.RetryAt }
 	return []rule{{
@@ -185,51 +192,16 @@ func (s *State) cannotRelay() (bool, string) {
 	}
 }
 
-// relayTrouble says what keeps the standby leader from following; empty: nothing that is known.
-func (s *State) relayTrouble() string {
-	switch v, w := s.remoteVerdict(), s.Relay; {
-	case s.Phase != Relaying:
-		return ""
-	case s.kindUnknown():
-		return s.readOnly()
-	case !s.pg().Running && w.Failed != "":
-		return "PostgreSQL is down: " + w.Failed
-	case s.relaySource() == nil || s.relayRewinds():
-		return ""
-	case v == events.VerdictRewind || v == events.VerdictClone:
-		return "the local history has diverged from the remote's, and can't be rewound now: " + w.Why
-	case s.Postgres.Lasts:
-		return ""
-	case v == events.VerdictFollow && w.Gone && !s.Settings.Archive:
-		return "the WAL that this cluster needs is gone from the remote"
-	case v != events.VerdictFollow && w.Why != "" && !s.pg().Streaming:
-		return "the remote can't be followed now: " + w.Why
-	default:
-		return ""
-	}
-}
-
-func relayStatus(s *State) string {
-	switch trouble := s.relayTrouble(); {
-	case s.relayRewinds():
-		return "running pg_rewind from the remote"
-	case trouble != "":
-		return trouble
-	case !s.pg().Ready:
-		return unresponsiveStatus("starting as a standby leader because i had the session lock")(s)
-	case s.Store.DownSince != 0:
-		return "DCS is not accessible"
-	default:
-		return leaderStatus(s)
-	}
-}
-
 func (e *effects) outcomeRelay(ev events.ActionFinished) {
 	w, done := &e.Relay, ev.Class == events.Done
 	switch ev.Action {
 	case Judge{}.Kind():
 		e.comparedWithRemote(ev)
 		return
+	case Clone{}.Kind():
+		if w.Judgements++; done {
+			e.Relay, e.Postgres.Wrote = RelayWork{}, false
+		}
 	case Rewind{}.Kind():
 		// Whatever pg_rewind says, the histories are compared again (S23). A rewind that failed for a cause outside
 		// the data isn't counted.
@@ -249,6 +221,9 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	w, d := &e.Relay, ev.Result.Divergence
 	w.Judgements++
 	w.JudgeAt = e.Now.Add(min(backoff(w.Judgements), max(e.Settings.LoopWait, waitLimit)))
+	if w.Foreign = ev.Class == events.Refused; d != nil {
+		w.Diverged = d.Verdict != events.VerdictFollow
+	}
 	if ev.Class != events.Done || d == nil {
 		w.Verdict, w.Why = "", ev.Why
 		return
@@ -257,6 +232,10 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 		w.Timeline, w.Rewinds = d.UpstreamTimeline, 0
 	}
 	w.Verdict, w.Why, w.Gone = d.Verdict, d.Why, d.Gone
+	if w.Diverged && d.UpstreamRecovering && (e.Postgres.Wrote || e.pg().Data.WasPrimary()) {
+		// In a planned swap, it is the other cluster that has diverged, and this one has the acknowledged commits.
+		w.Verdict, w.Why = events.VerdictClone, d.Why+"; a former primary is rewound only to a primary, and the remote is a standby"
+	}
 	if d.Verdict == events.VerdictFollow {
 		e.Postgres.Wrote = false
 		if w.Sound = e.pg().Streaming && e.pg().Upstream == w.Of && !d.Gone; w.Sound {

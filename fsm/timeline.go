@@ -28,7 +28,10 @@ func (s *State) LastTimeline() events.Timeline {
 // outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
 func (s *State) outlivedPin() bool {
 	leader, _ := s.view().Member(s.leader().Name)
-	p, up := s.pg(), s.upstream()
-	return p.PinnedTo != 0 && s.standbyUp() && !s.Settings.Pause && leader.IsPrimary() && leader.Timeline > p.PinnedTo && up != nil &&
+	p, up, serves, timeline := s.pg(), s.upstream(), s.serves(leader), leader.Timeline
+	if s.Phase == Relaying {
+		up, serves, timeline = s.relaySource(), s.remoteVerdict() == events.VerdictFollow, s.Relay.Timeline
+	}
+	return p.PinnedTo != 0 && s.standbyUp() && !s.Settings.Pause && serves && timeline > p.PinnedTo && up != nil &&
 		up.Addr() == p.ConfiguredUpstream
 }

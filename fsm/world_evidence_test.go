@@ -109,10 +109,10 @@ func (n *node) compare(with events.Upstream) (events.Class, events.Result) {
 	}
 	d, seen := events.Divergence{Verdict: events.VerdictRewind, Why: "forked off"}, p.observe()
 	if with.Recovering {
-		d.LocalTimeline, d.UpstreamTimeline = seen.CheckpointTimeline, up.branch.number
+		d.LocalTimeline, d.UpstreamTimeline, d.UpstreamRecovering = seen.CheckpointTimeline, up.branch.number, up.recovery
 	}
 	switch {
-	case p.halfRewound:
+	case p.halfRewound, p.falseFork(up):
 		d.Verdict = events.VerdictClone
 	case up.recovery && !with.Recovering:
 		d.Verdict = events.VerdictWait
@@ -200,7 +200,7 @@ func (n *node) checkReplacement(up *server) {
 		n.w.fail("%s replaces data that has not diverged yet", n.name)
 	case p.halfRewound:
 		n.removes(rowHalfRewound)
-	case n.forked && (!n.set.UsePgRewind || n.rewindsTried >= 2):
+	case n.forked && (!n.set.UsePgRewind || n.rewindsTried >= 2 || p.falseFork(up)):
 		n.removes(rowDiverged)
 	case p.rewound && p.lsn == p.rewoundTo && p.noStart:
 		n.removes(rowRewound)

@@ -18,6 +18,8 @@ type farSide struct {
 	on, inFile bool
 	// guarded is set while no member may accept a write. The operator knows that, but the state machines may not.
 	guarded bool
+	// rivals is set if both sides may lead at once, and so use the same timeline numbers.
+	rivals bool
 }
 
 // servers are all that can be streamed from.
@@ -51,8 +53,8 @@ func (n *node) takeKind(config []byte) {
 	}
 }
 
-// standbyWorld is a standby cluster that follows: made as one, or demoted while the remote takes its place.
-func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
+// farWorld is a new world with a remote. If it is to be demoted later, it begins as a cluster of its own.
+func farWorld(t testing.TB, seed, members int, demoted bool) *world {
 	w := newWorld(t, uint64(seed), members, args{})
 	far := &farSide{node: &node{w: w, index: members, name: events.RemoteName}, on: !demoted, inFile: !demoted, guarded: !demoted}
 	far.pg = &server{node: far.node, system: testSystemID, branch: &branch{number: 1}, lsn: 100, running: !demoted, ready: true}
@@ -70,7 +72,13 @@ func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
 		w.after(worldTick, write)
 	}
 	write()
-	if demoted {
+	return w
+}
+
+// standbyWorld is a standby cluster that follows: made as one, or demoted while the remote takes its place.
+func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
+	w := farWorld(t, seed, members, demoted)
+	if far := w.far; demoted {
 		w.expect("a cluster of its own", w.healthy)
 		if w.synchronous(seed%4 == 1); w.syncOn && members > 1 {
 			w.expect("a synchronous standby", w.inSync)

@@ -282,7 +282,7 @@ func TestPromotedBehindOurBackAndStartedAgainIsRewound(t *testing.T) {
 	b.rejoin(a)
 }
 
-func TestSameTimelineNumberOfAnotherPromotionIsRewound(t *testing.T) {
+func TestSameTimelineNumberOfAnotherPromotionNeedsAClone(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
@@ -292,7 +292,7 @@ func TestSameTimelineNumberOfAnotherPromotionIsRewound(t *testing.T) {
 	a.stop()
 	c.promote()
 	c.checkpointed()
-	d := b.wantVerdict(c, events.VerdictRewind)
+	d := b.wantVerdict(c, events.VerdictClone)
 	if d.LocalTimeline != 2 || d.UpstreamTimeline != 2 {
 		t.Errorf("divergence %+v", d)
 	}
@@ -341,7 +341,7 @@ func TestTimelinesOfOneNumberThatBeganAtOnePlaceAreToldApart(t *testing.T) {
 	}
 	a.insert(1000)
 	a.checkpointed()
-	d := b.wantVerdict(a, events.VerdictRewind)
+	d := b.wantVerdict(a, events.VerdictClone)
 	if d.LocalTimeline != d.UpstreamTimeline || d.LocalLSN >= a.observe().Position {
 		t.Errorf("divergence %+v: only the WAL's content was to tell", d)
 	}
@@ -426,8 +426,8 @@ func TestTwoPrimariesOnOneTimelineAreToldApartByTheirWAL(t *testing.T) {
 	b.stop()
 	a.insert(1000)
 	d := b.judge(a)
-	if d.Verdict != events.VerdictRewind {
-		t.Fatalf("verdict %+v, want rewind", d)
+	if d.Verdict != events.VerdictClone {
+		t.Fatalf("verdict %+v, want clone", d)
 	}
 	b.wantClass("rewind", b.Rewind(b.ctx(), a.upstream()), ErrRefused)
 }

@@ -48,3 +48,8 @@ func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
 func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream events.Upstream) (string, error) {
 	return m.rejoin.Namesake(ctx, tl, upstream)
 }
+
+// ExamineRemote is AskRemote with all facts that bear on a promotion of this standby cluster (S58).
+func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
+	return m.rejoin.ExamineRemote(ctx, remote)
+}

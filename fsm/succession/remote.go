@@ -2,18 +2,13 @@ package succession
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 )
 
 // RemoteServer is the answer of one of the servers that a standby cluster follows.
-type RemoteServer struct {
-	At       events.Upstream
-	System   events.SystemID
-	Primary  bool
-	Timeline events.Timeline
-	Position events.LSN
-}
+type RemoteServer = events.RemoteServer
 
 // RemoteEnd is how far the remote's WAL goes, and the address of the server that has it all.
 type RemoteEnd struct {
@@ -24,17 +19,38 @@ type RemoteEnd struct {
 // CheckRemote returns why a standby cluster may not be promoted (S58), or else the WAL that its leader must have first.
 // A server that did not answer is no objection, since a standby cluster exists for the day when the remote is gone.
 func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end RemoteEnd, objection string) {
+	var newest events.Timeline // a server on an older one has missed a failover of the remote, and its further WAL is abandoned
+	var ours []RemoteServer
 	for _, one := range servers {
 		switch {
 		case one.System != leader.Data.SystemID:
+			continue
 		case one.Primary:
 			return RemoteEnd{}, one.At.Addr() + " is still a primary: demote its cluster first"
-		case one.Position > end.LSN && one.Timeline >= leader.Timeline:
+		case !one.Indirect:
+			newest = max(newest, one.Timeline)
+		}
+		if ours = append(ours, one); one.Position > end.LSN && one.Timeline >= leader.Timeline && one.Forked == "" {
 			end = RemoteEnd{one.Position, one.At.Addr()}
+		}
+	}
+	for _, one := range servers {
+		answered := slices.ContainsFunc(ours, func(other RemoteServer) bool { return other.At.Addr() == one.StreamsFrom })
+		switch at := one.At.Addr(); {
+		case one.Forked != "" && !one.Indirect && one.Timeline == newest:
+			return RemoteEnd{}, at + " has WAL that this cluster can't receive (" + one.Forked + "): reinitialize this cluster first"
+		case one.StreamsFrom != "" && !answered && !one.Demoted: // a demoted one may know this cluster by another address
+			return RemoteEnd{}, at + " streams from " + one.StreamsFrom + ", which can't be checked and may be a primary" + ifGone
+		case one.Later > max(one.Position, end.LSN):
+			return RemoteEnd{}, at + " is a standby that still gets new WAL: demote the cluster of its primary first"
+		case one.Refuses != "" && !one.Indirect && (one.System != "" || len(ours) == 0):
+			return RemoteEnd{}, at + " is running, and can't be checked (" + one.Refuses + ")" + ifGone
 		}
 	}
 	return end, ""
 }
+
+const ifGone = ": if you are sure that the remote accepts no writes, give --ignore-remote"
 
 // Missing says what the standby leader lacks of that WAL; empty: nothing.
 func (e RemoteEnd) Missing(leader events.PostgresState) string {

@@ -369,7 +369,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat,
 		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: d.local.REST, Log: d.log,
-		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, AskRemote: d.pg.AskRemote,
+		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, AskRemote: d.pg.AskRemote, ExamineRemote: d.pg.ExamineRemote,
 		Ask: func(ctx context.Context, id string, ev events.Event) (bool, string, error) {
 			ans, err := a.Ask(ctx, id, ev)
 			return ans.OK, ans.Text, err

@@ -103,9 +103,11 @@ func memberTrouble(s *fsm.State) Trouble {
 		return Trouble{MemberNotReady, "",
 			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login. " +
 				"If only pg_rewind's login is refused, " + reinit + " works without it."}
+	case me.Relay == events.RelayImpossible:
+		return Trouble{NotStreaming, me.Stranded, "Check that standby_cluster names the right primary. Then save what you need of this " +
+			"cluster's data, and have it replaced: " + reinit + ", and after that the other members."}
 	case me.Stranded != "" && s.Phase == fsm.Relaying:
-		return Trouble{NotStreaming, me.Stranded,
-			"Check the cluster that this one follows, and the network to it. Only if the WAL is gone there: " + reinit + "."}
+		return Trouble{NotStreaming, me.Stranded, "Check the cluster that this one follows, and the network to it."}
 	case me.Stranded != "":
 		return Trouble{NotStreaming, me.Stranded, "Bring back what it needs, or have it reinitialized: " + reinit + "."}
 	case s.Phase == fsm.Leading && pg.SyncNames != "" && len(pg.Standbys) == 0:

@@ -213,8 +213,6 @@ func TestClustersChangeRolesByTheArchiveAlone(t *testing.T) {
 	a.touch("closed.servers")
 	a.write(3)
 	a.mustRegent("demote-cluster", "--restore-command", a.restoreCommand(), "--force")
-	end := a.sql(a.primary, "SELECT checkpoint_lsn FROM pg_control_checkpoint()")
-	b.answers(b.primary, "SELECT pg_last_wal_replay_lsn() > '"+end+"'", "t")
 	b.mustRegent("promote-cluster", "--force")
 	b.rows = a.rows
 	b.write(2)

@@ -45,9 +45,7 @@ func archived(t *testing.T, with tool, restores bool, o sandbox.Options) *archiv
 	t.Helper()
 	a := &archive{tool: with, dir: pgtest.SocketDir(t)}
 	if restores {
-		o.Postgres = fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %s/tape, no_leader: true}\n"+
-			"recovery_conf: {restore_command: '%s'}",
-			a.dir, a.restoreCommand())
+		o.Postgres = a.restoreSettings()
 	}
 	setting := map[tool]string{
 		plainCopy: fmt.Sprintf("archive_command: '%[1]s/gate && test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir),
@@ -67,6 +65,11 @@ func archived(t *testing.T, with tool, restores bool, o sandbox.Options) *archiv
 				"[global:archive-push]\narchive-async=y\n[demo]\npg1-path=%s\n", a.dir, own, n.DataDir()), 0o600))
 	}
 	return a
+}
+
+func (a *archive) restoreSettings() string {
+	return fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %s/tape, no_leader: true}\n"+
+		"recovery_conf: {restore_command: '%s'}", a.dir, a.restoreCommand())
 }
 
 func (a *archive) backRest() string {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -28,7 +29,10 @@ func atLeastCluster(cmd *cobra.Command, args []string) error {
 // chooseMembers shows the members, and returns the selected ones. It prompts for one only if acting on all would be
 // dangerous.
 func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, sel selection) ([]session.Member, error) {
-	able := session.Those(c.All, func(m session.Member) bool { return sel.role == "" || hasRole(c, m, sel.role) })
+	able := session.Those(c.All, func(m session.Member) bool {
+		named := m.Role == events.RoleStandbyLeader && m.Regent != "" && slices.Contains(sel.names, string(m.Name))
+		return sel.role == "" || hasRole(c, m, sel.role) || named && sel.action == "reinitialize"
+	})
 	if len(sel.names) == 0 && len(able) == 0 {
 		return nil, session.Fail("%s cluster doesn't have any members", s.Name)
 	}

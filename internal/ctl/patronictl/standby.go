@@ -151,13 +151,21 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 			return fmt.Errorf("the %s has begun, and can't be watched: %w", t.noun, err)
 		}
 		m, _ := c.Find(c.Leader.Name)
-		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader || !t.demotes() && m.IsPrimary()) {
+		if t.demotes() && m.State == "running" && m.Relay == events.RelayImpossible {
+			return session.Fail("%[1]s cluster accepts no writes any more, but does not follow the remote: %[2]s\n"+
+				"It still serves reads. If the remote has the right data, save what you need, and run `regent reinit %[1]s %[3]s`. "+
+				"Then reinitialize the other members.", s.Name, m.Stranded, m.Name)
+		}
+		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader && m.Relay == "" || !t.demotes() && m.IsPrimary()) {
 			s.App.Printf("%s cluster is successfully %sd\n%s", s.Name, t.verb, memberTable(s, c, listOptions{}))
 			return nil
 		}
 		now := "cluster is unlocked"
 		if c.Leader.Locked() {
 			now = "leader role: " + m.Role + ", leader state: " + m.State
+		}
+		if m.Archive.Last != 0 && m.Archive.Failing != "" {
+			now += ", " + m.Archive.Failing
 		}
 		switch {
 		case s.App.AsPatronictl() && waited%time.Second == 0:

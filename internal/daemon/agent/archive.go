@@ -99,7 +99,7 @@ func configured(s *fsm.State) bool { return s.Phase != fsm.Init && s.Settings.Co
 
 func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 	p, v := s.Postgres.State, s.Store.View
-	peers := pgmgr.ArchivePeers{Ready: p.Ready && configured(s), Sound: s.Phase == fsm.Relaying ||
+	peers := pgmgr.ArchivePeers{Ready: p.Ready && configured(s), Sound: s.RelaysSoundly() ||
 		s.Phase == fsm.Following && s.Postgres.Lasts}
 	peers.Untracked = s.Phase == fsm.Relaying
 	for _, m := range v.Members {

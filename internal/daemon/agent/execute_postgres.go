@@ -63,6 +63,9 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 				return fmt.Errorf("copy a member: %w: %w", pgmgr.ErrRefused, err)
 			}
 		}
+		if act.From.Remote && act.Replace {
+			return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: true})
+		}
 		if act.From.Remote {
 			return pg.Seed(ctx, act.From, act.Cluster)
 		}
@@ -73,7 +76,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	case fsm.StartStandby:
 		s := a.Snapshot()
 		return pg.StartFollowing(ctx, pgmgr.StartOptions{
-			Standby: true, Upstream: act.Upstream, Timeout: forever,
+			Standby: true, Upstream: act.Upstream, Timeout: forever, Diverged: s.Relay.Diverged && act.Upstream == nil,
 			Timeline: s.LastTimeline(), Position: max(s.Store.View.Status.Optime, s.Memory.Position),
 		})
 	case fsm.StartPrimary:
@@ -90,7 +93,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		return a.follow(ctx, act, r)
 	case fsm.Judge:
 		d, err := pg.Judge(ctx, act.Upstream)
-		if err == nil {
+		if err == nil || d.Why != "" { // a divergence may be certain although its remedy is not
 			r.Divergence = &d
 		}
 		return err

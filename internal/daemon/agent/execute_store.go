@@ -409,7 +409,7 @@ func memberData(m events.Member) dcs.MemberData {
 		Unfenced: m.Unfenced,
 		DataID:   m.DataID, Impostors: m.Impostors, Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
 		RestartDue: m.RestartDue,
-		Move:       m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, StandbyCluster: m.StandbyCluster,
+		Move:       m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
 		StuckSlots: m.StuckSlots,
 		Barred:     m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}

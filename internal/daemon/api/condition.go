@@ -163,6 +163,8 @@ func (c *condition) liveRole() string {
 	switch {
 	case !c.state.Postgres.State.InRecovery:
 		return "primary"
+	case c.role == "demoted" && c.state.Phase == fsm.Relaying: // its last WAL is not archived yet
+		return c.role
 	case c.mode.standby && c.leads():
 		return "standby_leader"
 	default:

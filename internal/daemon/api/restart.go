@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"net/http"
 	"slices"
 	"strconv"
@@ -244,8 +245,14 @@ func (s *Server) proveCopyLogin(ctx context.Context, ev events.ReinitRequested) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyLoginWithin)
 	defer cancel()
-	if answered, err := s.opt.AskRemote(ctx, *source); len(answered) == 0 {
+	answered, err := s.opt.AskRemote(ctx, *source)
+	if len(answered) == 0 {
 		return err
+	}
+	if source.Remote && !slices.ContainsFunc(answered, func(one events.RemoteServer) bool {
+		return one.System == st.Postgres.State.Data.SystemID && (one.Primary || source.More == "")
+	}) {
+		return errors.New("no host of the remote is a primary with this cluster's system identifier")
 	}
 	return nil
 }

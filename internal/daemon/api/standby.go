@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/succession"
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
@@ -107,7 +106,7 @@ func (s *Server) tryPromotion(ctx context.Context, r *request) (answer *reply, o
 	}
 	text := "promotion started"
 	switch c := s.agent.Snapshot().Settings.Standby; {
-	case c == nil || c.Remote.Host == "":
+	case c == nil:
 	case asked.IgnoreRemote:
 		overridden = "the remote was not checked (--ignore-remote)"
 	default:
@@ -150,12 +149,11 @@ func (s *Server) turn(ctx context.Context, patch []byte, text string) *reply {
 
 // askRemote finds what speaks against a promotion: the remote takes writes, or has WAL that doesn't arrive in time.
 func (s *Server) askRemote(ctx context.Context, remote events.Upstream) (objection string, unreachable error) {
-	answers, unreachable := s.opt.AskRemote(ctx, remote)
-	servers := make([]succession.RemoteServer, len(answers))
-	for i, one := range answers {
-		servers[i] = succession.RemoteServer(one)
+	var servers []events.RemoteServer
+	if remote.Host != "" {
+		servers, unreachable = s.opt.ExamineRemote(ctx, remote)
 	}
-	end, objection := succession.CheckRemote(servers, s.agent.Snapshot().Postgres.State)
+	end, objection := s.agent.Snapshot().CheckRemote(servers)
 	if objection != "" {
 		return objection, nil
 	}

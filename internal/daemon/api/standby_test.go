@@ -31,7 +31,7 @@ func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
 		post("/demote-cluster", `{"host":"far"}`, 202, "demotion started")
 
 		far := pgmgr.RemoteServer{At: events.Upstream{Host: "far", Port: 5432}, Primary: true, Position: 9}
-		w.server.opt.AskRemote = func(context.Context, events.Upstream) ([]pgmgr.RemoteServer, error) {
+		w.server.opt.ExamineRemote = func(context.Context, events.Upstream) ([]pgmgr.RemoteServer, error) {
 			return []pgmgr.RemoteServer{far}, nil
 		}
 		w.agent.change(func(s *fsm.State) {

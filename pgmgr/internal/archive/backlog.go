@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,7 +93,21 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg spec.Config, survivor *e
 		return err
 	}
 	if survivor != nil {
-		if names, err = m.surviving(ctx, cfg, c, *survivor, names, &l); err != nil {
+		var unchecked []string // a demoted primary queues its WAL also if the remote doesn't answer
+		if survivor.Remote {
+			if unchecked, err = QueuedFiles(cfg); err != nil {
+				return err
+			}
+		}
+		if names, err = m.surviving(ctx, cfg, c, *survivor, append(names, unchecked...), &l); err != nil {
+			return err
+		}
+		for _, name := range unchecked {
+			if !slices.Contains(names, name) {
+				err = errors.Join(err, dequeue(cfg, name))
+			}
+		}
+		if err != nil {
 			return err
 		}
 	}
@@ -183,6 +198,9 @@ func (m *Manager) surviving(
 			return up.SystemID != c.SystemID || tl >= up.Timeline || ancestor && !shared[tl]
 		}
 		at, _ := theirs.Start(name[:24])
+		if tl == up.Timeline && up.Recovering && survivor.Remote { // the roles are being swapped, and the timeline has not ended yet
+			fork, ancestor = up.LSN, true
+		}
 		return !ancestor || !shared[tl] || at >= theirs.Floor(fork)
 	}), nil
 }
@@ -244,6 +262,16 @@ func (m *Manager) HoldLastSegment(ctx context.Context) error {
 		return err
 	}
 	return writeSpooled(cfg, spoolLedger, l)
+}
+
+// unarchivedLast returns the timeline of the segment that HoldLastSegment has kept, until that is archived.
+func unarchivedLast(c spec.Config) events.Timeline {
+	var l ledger
+	if c.Standby == nil || readSpooled(c, spoolLedger, &l) != nil ||
+		l.Last == "" && (l.LastQueued == "" || QueuedPath(c, l.LastQueued) == "") {
+		return 0
+	}
+	return pgdata.ParseTimelineHex(cmp.Or(l.Last, l.LastQueued)[:8])
 }
 
 // finalArchiveTimeout is how long archiving one file may take when the agent shuts down.

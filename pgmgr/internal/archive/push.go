@@ -25,6 +25,9 @@ const archiveTimeout = 10 * time.Minute
 
 // ArchiveQueued archives the queued files, oldest first, and returns how many it archived. A file that fails does
 // not hold up the others. After three failures the archive is assumed to be down.
+//
+// A standby cluster stops at the first failure. Its last segment must arrive last. And if a file is refused because the
+// remote has a timeline of the same number, the later ones would take names that the remote is going to need.
 func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (archived int, err error) {
 	cfg := m.Config()
 	names, ready, err := waitingFiles(cfg)
@@ -52,7 +55,9 @@ func (m *Manager) ArchiveQueued(ctx context.Context, cluster events.SystemID) (a
 			archived++
 		} else if errors.Is(err, instance.ErrNoDataDir) || interrupted() {
 			return archived, fmt.Errorf("archive %s: %w", name, instance.ErrNoDataDir) // no failure of the archive
-		} else if failures = append(failures, err); len(failures) == 3 || ctx.Err() != nil {
+		} else if failures = append(failures, err); cfg.Standby != nil {
+			break
+		} else if len(failures) == 3 || ctx.Err() != nil {
 			m.archive.resume.Store(&name)
 			break
 		}

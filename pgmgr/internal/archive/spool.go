@@ -59,6 +59,8 @@ type ledger struct {
 	// its WAL ends. The segment is kept in SpoolReceived.
 	Last string     `json:"last,omitempty"`
 	End  events.LSN `json:"end,omitempty"`
+	// LastQueued is that segment's name once it has moved to the queue.
+	LastQueued string `json:"last_queued,omitempty"`
 }
 
 // archiving is the Manager's state for the archive.

@@ -21,7 +21,8 @@ import (
 type ArchivePeers struct {
 	// Ready is true if the local server answered the last probe.
 	Ready bool
-	// Sound is true if this standby streams or leads a standby cluster, so that its WAL is part of the cluster's history.
+	// Sound is true if this standby streams, or leads a standby cluster and is not known to have diverged. Its WAL is then
+	// part of the cluster's history.
 	Sound bool
 	// Known is what the other members know to be archived.
 	Known []events.Archived
@@ -68,7 +69,11 @@ type survey struct {
 }
 
 // ArchiveReport returns the last survey's result, which the next observation will include.
-func (m *Manager) ArchiveReport() events.Archiving { return Deref(m.archive.report.Load()) }
+func (m *Manager) ArchiveReport() events.Archiving {
+	r := Deref(m.archive.report.Load())
+	r.Last = unarchivedLast(m.Config()) // not from a survey, which may come after the first observation of the standby
+	return r
+}
 
 // archiveInput is what a survey needs from an observation. The survey does not use the monitor's connection, so it
 // never delays the observer.
@@ -235,7 +240,7 @@ func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 		SpoolPath(s.cfg, SpoolQueue, l.Last)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
-	l.Last = ""
+	l.Last, l.LastQueued = "", l.Last
 	return atomicfile.SyncDir(SpoolPath(s.cfg, SpoolQueue))
 }
 
@@ -307,7 +312,7 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 		return err
 	}
 	l, h := &s.ledger, s.history
-	l.Last = ""
+	l.Last, l.LastQueued = "", ""
 	switch known := s.owed(); {
 	case known.Timeline == 0:
 		l.Known = s.firstKnown(ready)

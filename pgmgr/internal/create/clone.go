@@ -42,6 +42,12 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if err != nil {
 		return err
 	}
+	if upstream, err = m.OneOf(ctx, upstream); err != nil {
+		return err
+	}
+	if upstream.Remote && cfg.Standby != nil {
+		cfg.Copies = cfg.Standby.Copies
+	}
 	k, marked := m.Marked()
 	id, err := m.IdentifyUpstream(ctx, cfg, upstream)
 	if err != nil {
@@ -114,7 +120,7 @@ func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
 // KeepBeforeClone saves this directory's diverged WAL. If the comparison with the primary is inconclusive, nothing is
 // saved.
 func (m *Manager) KeepBeforeClone(ctx context.Context, primary *events.Upstream) {
-	d, _, _, err := m.Rejoin.Compare(ctx, *primary)
+	d, err := m.Rejoin.Compare(ctx, *primary)
 	if err == nil && d.Verdict != "" {
 		err = errors.New(d.Why)
 	}

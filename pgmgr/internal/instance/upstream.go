@@ -33,13 +33,7 @@ func (in *Instance) ConfigFor(up *events.Upstream) spec.Config {
 }
 
 // RemoteServer is one of the remote's servers, as it answered.
-type RemoteServer struct {
-	At       events.Upstream
-	System   events.SystemID
-	Primary  bool
-	Timeline events.Timeline
-	Position events.LSN
-}
+type RemoteServer = events.RemoteServer
 
 // AskRemote queries all of the remote's servers concurrently, and returns those that answered. The error describes the
 // others.
@@ -218,16 +212,24 @@ func (in *Instance) SameWAL(
 	if err := pgdata.ReadAt(filepath.Join(cfg.DataDir, "pg_wal", name), ours, int64(from)); err != nil {
 		return false, false, err
 	}
+	theirs, there, err := in.UpstreamWAL(ctx, upstream, tl, r.Start-r.Start%size+from, len(ours))
+	return there && bytes.Equal(theirs, ours), there, err
+}
+
+// UpstreamWAL reads up to length bytes of the upstream's WAL. there is false if it does not have that WAL.
+func (in *Instance) UpstreamWAL(
+	ctx context.Context, upstream events.Upstream, tl events.Timeline, from events.LSN, length int,
+) (wal []byte, there bool, err error) {
+	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
 	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
 	if err != nil {
-		return false, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+		return nil, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
 	}
 	defer session.HangUp(conn)
-	theirs, there, err := session.StreamWAL(ctx, conn, r.Start-r.Start%size+from, len(ours), tl)
-	if err != nil {
-		return false, false, fmt.Errorf("read WAL of %s: %w", upstream.Name, err)
+	if wal, there, err = session.StreamWAL(ctx, conn, from, length, tl); err != nil {
+		return nil, false, fmt.Errorf("read WAL of %s: %w", upstream.Name, err)
 	}
-	return there && bytes.Equal(theirs, ours), there, nil
+	return wal, there, nil
 }

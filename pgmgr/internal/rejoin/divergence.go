@@ -29,7 +29,9 @@ type localPosition struct {
 	running  bool
 	// answered is true if lsn comes from the running server. It is then the end of the WAL.
 	answered bool
-	// newerHistories are the history files in pg_wal of timelines newer than the local one.
+	// pin is the timeline that the running server is pinned to (S38), or 0.
+	pin events.Timeline
+	// newerHistories are the history files in pg_wal of the timelines after the local one that recovery could go on to.
 	newerHistories map[events.Timeline]pgdata.Lineage
 }
 
@@ -56,73 +58,76 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 	if err != nil {
 		return events.Divergence{}, err
 	}
-	d, local, up, err := m.Compare(ctx, upstream)
-	if err != nil || d.Verdict != "" {
-		return d, err
+	c, err := m.compare(ctx, upstream)
+	if err != nil || c.Verdict != "" {
+		return c.Divergence, err
 	}
-	if d.Why == "" {
-		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, local, up, upstream)
+	if d := c.Divergence; d.Why == "" {
+		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, c.local, c.up, upstream)
 		return d, nil
 	}
-	return m.remedy(ctx, d, local, up, upstream)
+	return m.remedy(ctx, c, upstream)
+}
+
+// comparison is a Divergence with the facts behind it.
+type comparison struct {
+	events.Divergence
+	local localPosition
+	up    instance.UpstreamPosition
+	fork  fork
+	// hidden is true if the histories differ before the fork that the history files show.
+	hidden bool
 }
 
 // Compare finds out why the histories differ, and where they fork. Why is empty if the local history is part of the
 // upstream's. The verdict is left open, unless the upstream is a standby that cannot be compared with yet.
-func (m *Manager) Compare(
-	ctx context.Context, upstream events.Upstream,
-) (events.Divergence, localPosition, instance.UpstreamPosition, error) {
+func (m *Manager) Compare(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
+	c, err := m.compare(ctx, upstream)
+	return c.Divergence, err
+}
+
+func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (comparison, error) {
 	const op = "check for divergence"
 	local, err := m.localPosition(ctx)
 	if err != nil {
-		return events.Divergence{}, local, instance.UpstreamPosition{}, err
+		return comparison{}, err
 	}
 	up, err := m.UpstreamPosition(ctx, upstream)
 	if err != nil {
-		return events.Divergence{}, local, up, fail.Unavailable(op, err)
+		return comparison{}, fail.Unavailable(op, err)
 	}
 	if local.control.SystemID != up.SystemID {
-		return events.Divergence{}, local, up, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s",
+		return comparison{}, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s",
 			local.control.SystemID, up.SystemID, upstream.Name))
 	}
-	d := events.Divergence{LocalTimeline: local.timeline, LocalLSN: local.lsn, UpstreamTimeline: up.Timeline}
-	if upstream.Recovering && trails(m.Config(), up, local) {
-		d.Verdict, d.Why = events.VerdictFollow,
-			fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
-		return d, local, up, nil
-	}
+	c := comparison{local: local, up: up, fork: forkOf(m.Config(), local, up)}
+	c.LocalTimeline, c.LocalLSN, c.UpstreamTimeline, c.UpstreamRecovering = local.timeline, local.lsn, up.Timeline, up.Recovering
 	if up.Recovering && !upstream.Recovering {
-		d.Verdict, d.Why = events.VerdictWait, fmt.Sprintf("%s is still in recovery", upstream.Name)
-		return d, local, up, nil
+		c.Verdict, c.Why = events.VerdictWait, fmt.Sprintf("%s is still in recovery", upstream.Name)
+		return c, nil
 	}
-	if fork, ok := up.Lineage.ForkOf(local.timeline); ok {
-		d.ForkLSN = fork
-	}
-	if d.Why, err = m.divergence(ctx, local, up, upstream); err != nil {
-		return d, local, up, fail.OrUnavailable(op, err)
-	}
-	if d.Why != "" && d.ForkLSN == 0 {
-		d.ForkLSN = forkPoint(m.Config(), local, up)
-	}
-	return d, local, up, nil
-}
-
-// forkPoint returns where the local history and the upstream's fork, according to the history files, when the local
-// timeline is not an ancestor. The files say nothing about two primaries on one timeline. In that case it returns the
-// end of the shorter history.
-func forkPoint(c spec.Config, local localPosition, up instance.UpstreamPosition) events.LSN {
-	own, _, err := pgdata.ReadLineage(c.DataDir, local.timeline)
-	if err != nil {
-		return min(local.lsn, up.LSN)
-	}
-	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
-	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
-	for i := range min(len(ours), len(theirs)) {
-		if ours[i].Timeline != theirs[i].Timeline || ours[i].LSN != theirs[i].LSN {
-			return min(ours[i].LSN, theirs[i].LSN)
+	behind := trails(m.Config(), up, local)
+	if !behind {
+		c.ForkLSN, _ = up.Lineage.ForkOf(local.timeline)
+		if c.Why, err = m.divergence(ctx, local, up, upstream); err != nil {
+			return c, fail.OrUnavailable(op, err)
 		}
 	}
-	return min(local.lsn, up.LSN)
+	if c.Why != "" && (c.ForkLSN == 0 || c.fork.timeline != local.timeline) {
+		c.ForkLSN = c.fork.at
+	}
+	if c.Why != "" || upstream.Recovering { // within a cluster, the history key keeps most numbers from being used twice
+		switch why, from, err := m.falseFork(ctx, c, upstream); {
+		case err != nil:
+			return c, fail.OrUnavailable(op, err)
+		case why != "":
+			c.Why, c.ForkLSN, c.hidden = why, from, true
+		case behind:
+			c.Verdict, c.Why = events.VerdictFollow,
+				fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
+		}
+	}
+	return c, nil
 }
 
 func followWhy(d events.Divergence) string {
@@ -155,7 +160,10 @@ func (m *Manager) divergence(
 		}
 	}
 	if why == "" && local.timeline == up.Timeline {
-		if local.lsn > up.LSN {
+		// pg_rewind records its source's insert position. After a WAL switch, that is beyond a header that is not written yet.
+		header := !local.answered && !local.writable && local.lsn == up.LSN+events.LSN(pgdata.WALLongHeader) &&
+			up.LSN%events.LSN(max(local.control.WALSegmentSize, 1)) == 0
+		if local.lsn > up.LSN && !header {
 			return fmt.Sprintf("this member has WAL up to %s on timeline %d, and %s only up to %s",
 				local.lsn, local.timeline, upstream.Name, up.LSN), nil
 		}
@@ -227,11 +235,12 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 }
 
 // remedy chooses how to repair a divergence.
-func (m *Manager) remedy(
-	ctx context.Context, d events.Divergence, local localPosition, up instance.UpstreamPosition, upstream events.Upstream,
-) (events.Divergence, error) {
-	cfg := m.Config()
+func (m *Manager) remedy(ctx context.Context, c comparison, upstream events.Upstream) (events.Divergence, error) {
+	cfg, d, local, up := m.Config(), c.Divergence, c.local, c.up
 	switch {
+	case c.hidden, local.timeline == up.Timeline && c.fork.timeline != up.Timeline:
+		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind can't tell two timelines of one number apart"
+		return d, nil
 	case onlyUnreplayed(cfg, local, up):
 		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; this delayed replica has replayed none of that"
 		return d, nil
@@ -283,6 +292,7 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 		}
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
+	maps.DeleteFunc(p.newerHistories, func(tl events.Timeline, _ pgdata.Lineage) bool { return p.pin != 0 && tl > p.pin })
 	return p, fail.Broken(op, err)
 }
 
@@ -306,7 +316,8 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn() END,
 			CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END,
 			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),
-			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0)`)
+			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0),
+			pg_catalog.current_setting('recovery_target_timeline')`)
 		if err != nil {
 			return fmt.Errorf("query the position: %w", err)
 		}
@@ -314,7 +325,7 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		if p.writable = r[0] != ""; p.writable {
 			at, p.timeline = r[0], max(p.timeline, pgdata.ParseTimelineHex(r[1]))
 		} else {
-			p.timeline = max(p.timeline, events.Timeline(spec.Atoi(r[3])))
+			p.timeline, p.pin = max(p.timeline, events.Timeline(spec.Atoi(r[3]))), events.Timeline(spec.Atoi(r[4]))
 			if id, err := m.IdentifyLocal(ctx, cfg); err == nil {
 				p.timeline = max(p.timeline, id.Timeline)
 			}

@@ -70,20 +70,23 @@ type lackedSegment struct {
 	since time.Time
 }
 
+// mayArrive reports whether the archive may yet deliver a segment. restore_command fails in the same way for a file that
+// the archive lacks, and for an archive that is unreachable.
+func (m *Manager) mayArrive(name string) bool {
+	if m.lacking.name != name {
+		m.lacking = lackedSegment{name, time.Now()}
+	}
+	return m.Config().StandbyRestoreCommand() != "" && time.Since(m.lacking.since) < m.Config().StallLimit()
+}
+
 // dryRunFailure gives the error its class.
 func (m *Manager) dryRunFailure(ctx context.Context, upstream events.Upstream, out string, err error) error {
 	const op = "rewind"
 	if ctx.Err() != nil || fail.HasClass(err) || !m.answers(ctx, upstream) {
 		return fail.OrUnavailable(op, err)
 	}
-	// restore_command fails in the same way for a file that the archive lacks, and for an archive that is unreachable.
-	if cfg, missing := m.Config(), missingSegment.FindStringSubmatch(out); missing != nil && cfg.StandbyRestoreCommand() != "" {
-		if m.lacking.name != missing[1] {
-			m.lacking = lackedSegment{missing[1], time.Now()}
-		}
-		if time.Since(m.lacking.since) < cfg.StallLimit() {
-			return fail.Unavailable(op, fmt.Errorf("restore_command does not deliver %s: %w", missing[1], err))
-		}
+	if missing := missingSegment.FindStringSubmatch(out); missing != nil && m.mayArrive(missing[1]) {
+		return fail.Unavailable(op, fmt.Errorf("restore_command does not deliver %s: %w", missing[1], err))
 	}
 	return fail.Refused(op, blameData(err, out, cannotRewind))
 }

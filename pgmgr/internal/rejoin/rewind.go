@@ -64,6 +64,9 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		m.KeepDiverged(ctx, d)
 		return fail.OrUnavailable(op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
 	}
+	if err := m.mustHaveFork(ctx, upstream); err != nil {
+		return err
+	}
 	if err := m.recoverForRewind(ctx); err != nil {
 		return err
 	}
@@ -77,7 +80,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return err
 	}
 	out, err := m.dryRun(ctx, rewind, upstream)
-	if err == nil && strings.Contains(out, nothingToDo) && m.unreplayedBeyond(ctx, d.ForkLSN) {
+	if err == nil && strings.Contains(out, nothingToDo) && d.LocalTimeline != d.UpstreamTimeline && m.unreplayedBeyond(ctx, d.ForkLSN) {
 		if err := m.RecoverAlone(ctx); err != nil {
 			return err
 		}

@@ -27,16 +27,12 @@ const pinnedSQL = `(SELECT source = 'command line' FROM pg_catalog.pg_settings W
 
 // PinBeforeStart returns the timeline that the rules pin the standby to, or 0.
 func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Timeline {
-	cfg := m.Config()
-	if !o.Standby || o.Timeline == 0 || cfg.StandbyRestoreCommand() == "" || cfg.Standby != nil {
+	if !o.Standby || m.Config().StandbyRestoreCommand() == "" {
 		return 0
 	}
-	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
-	files, _ := os.ReadDir(cfg.DataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
-	for _, file := range files {
-		if len(file.Name()) == 24 {
-			f.Local = max(f.Local, pgdata.ParseTimelineHex(file.Name()[:8]))
-		}
+	f := m.knownTimelines(ctx, o)
+	if f.Cluster == 0 {
+		return 0
 	}
 	for last := max(f.Cluster, f.Local); ; last = f.Upstream {
 		if m.probeArchive(ctx, last, &f); f.Archived || f.TimedOut {
@@ -56,11 +52,30 @@ func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 	return pin
 }
 
+// knownTimelines returns the facts that need no archive. A standby cluster has no timelines of its own, and only the upstream
+// knows the last one. Its segments prove nothing either: they may be those of a timeline from before a rewind.
+func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.PinFacts {
+	cfg := m.Config()
+	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
+	if cfg.Standby != nil {
+		control, _ := m.Control(ctx) // the start reports what is wrong
+		f.Cluster, f.Local = m.upstreamTimeline(ctx, o.Upstream), control.Timeline()
+		return f
+	}
+	files, _ := os.ReadDir(cfg.DataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
+	for _, file := range files {
+		if len(file.Name()) == 24 {
+			f.Local = max(f.Local, pgdata.ParseTimelineHex(file.Name()[:8]))
+		}
+	}
+	return f
+}
+
 // probeArchive records what the archive says about the timeline after last.
 func (m *Manager) probeArchive(ctx context.Context, last events.Timeline, f *events.PinFacts) {
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
-	path, there := m.Archive.FetchArchived(ctx, m.Config(), pgdata.HistoryFile(last+1))
+	path, there := m.Archive.FetchWith(ctx, m.Config(), m.Config().StandbyRestoreCommand(), pgdata.HistoryFile(last+1))
 	defer func() { _ = os.Remove(path) }()
 	f.Archived, f.TimedOut, f.Fork = there, ctx.Err() != nil, nil
 	history, _ := os.ReadFile(path)
@@ -72,8 +87,11 @@ func (m *Manager) probeArchive(ctx context.Context, last events.Timeline, f *eve
 
 // upstreamTimeline returns 0 if there is no upstream, or if it does not answer.
 func (m *Manager) upstreamTimeline(ctx context.Context, upstream *events.Upstream) events.Timeline {
-	if upstream != nil {
-		if up, err := m.IdentifyUpstream(ctx, m.Config(), *upstream); err == nil {
+	if upstream == nil {
+		return 0
+	}
+	if one, err := m.OneOf(ctx, *upstream); err == nil {
+		if up, err := m.IdentifyUpstream(ctx, m.Config(), one); err == nil {
 			return up.Timeline
 		}
 	}
@@ -109,6 +127,9 @@ func (m *Manager) timelineToPin(ctx context.Context, o StartOptions) events.Time
 	f := events.PinFacts{
 		Refused: refused, Local: m.KnownControl().Timeline(),
 		Follows: o.Upstream != nil, Upstream: m.upstreamTimeline(ctx, o.Upstream),
+	}
+	if m.Config().Standby != nil && f.Upstream == 0 {
+		f.Follows = false // it has to serve reads, and may have to be promoted, while the remote is down
 	}
 	pin := instance.ChoosePin(ctx, f)
 	if pin != 0 {

@@ -50,6 +50,8 @@ type StartOptions struct {
 	Grant *keeper.Grant
 	// Timeout limits the wait until the server accepts connections. 0 means Config.StartTimeout.
 	Timeout time.Duration
+	// Diverged is true for a standby leader that is known to have diverged from the remote.
+	Diverged bool
 }
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections. If
@@ -84,6 +86,10 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
 	}
+	if m.mustShunArchive(ctx, o) {
+		m.Log.Warn("this data has diverged from the remote's, and starts without restore_command")
+		return m.launch(ctx, o, m.KnownControl().Timeline(), "--restore_command=")
+	}
 	if err = m.launch(ctx, o, m.PinBeforeStart(ctx, o)); errors.Is(err, fail.ErrUnavailable) {
 		if pin := m.timelineToPin(ctx, o); pin != 0 {
 			return m.launch(ctx, o, pin)
@@ -93,7 +99,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 }
 
 // launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
-func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline) error {
+func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline, args ...string) error {
 	const op = "start PostgreSQL"
 	m.RepairMode()
 	m.SetOwnLabelAside()
@@ -104,7 +110,7 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 	if err := instance.DropIdentityOfBackup(m.Config()); err != nil {
 		return fail.Unavailable(op, err)
 	}
-	if pin != 0 {
+	if req.Args = append(req.Args, args...); pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}
 	said := watchLogs(m.Config())

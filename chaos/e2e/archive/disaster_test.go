@@ -1,0 +1,115 @@
+package archive
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// Two sites share an archive. The first dies while that lags, returns by itself, is demoted, and gets its role back. If its
+// primary changes meanwhile, it takes the second site's timeline number. With a restore_command it archives a later one.
+func TestADisasterDrill(t *testing.T) {
+	testset.OnlyAll(t)
+	for name, c := range map[string]struct{ restores, switches bool }{
+		"the old timeline": {}, "a later timeline": {true, true}, "the same number": {switches: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := archived(t, plainCopy, c.restores, sandbox.Options{Nodes: 2})
+			a.start()
+			b := a.secondSite()
+			a.close(a.Nodes()...)
+			backlog := a.write(3)
+			b.mustRegent("switchover", "--leader", b.primary.Name(), "--candidate", b.standbys()[0].Name(), "--force")
+			b.follows(a)
+			for _, n := range a.Nodes() {
+				n.PowerOff()
+				a.must(n.KillNode())
+			}
+			a.lacksAll(backlog...)
+			b.mustRegent("promote-cluster", "--force")
+			b.whole()
+			b.gets(backlog...)
+			b.isRestorable()
+
+			a.open(a.Nodes()...)
+			a.must(a.PowerOn())
+			if a.whole(); c.switches {
+				a.switchover(a.standbys()[0])
+				a.whole()
+			}
+			if written := a.write(6); c.restores {
+				a.gets(written...)
+			}
+			b.isRestorable()
+
+			host, port := b.AsRemote()
+			out, err := a.regent("demote-cluster", "--host", host, "--port", port, "--restore-command", a.restoreCommand(), "--force")
+			stuck := c.switches && !c.restores
+			if (err != nil) != stuck || stuck && !strings.Contains(out, "regent reinit demo "+a.primary.Name()) {
+				t.Fatalf("demote-cluster: %v\n%s", err, out)
+			}
+			if stuck {
+				a.haveAll(a.primary)
+				a.mustRegent("reinit", "demo", a.primary.Name(), "--force", "--wait")
+				a.mustRegent("reinit", "demo", a.standbys()[0].Name(), "--force", "--wait")
+			}
+			b.write(6)
+			b.isRestorable()
+			a.follows(b)
+
+			host, port = a.AsRemote()
+			b.mustRegent("demote-cluster", "--host", host, "--port", port, "--force")
+			a.mustRegent("promote-cluster", "--force")
+			a.whole()
+			a.settles()
+			b.follows(a)
+			b.restoreHasAll()
+		})
+	}
+}
+
+// secondSite starts a standby cluster for which the archive is never closed.
+func (a *archive) secondSite() *archive {
+	host, port := a.AsRemote()
+	b := &archive{tool: a.tool, dir: a.dir, cluster: prepare(a.t, sandbox.Options{
+		Nodes: 2, Scope: "far", Twin: a.Cluster, Postgres: a.restoreSettings(),
+		Shared: fmt.Sprintf("standby_cluster: {host: %q, port: %q}", host, port),
+	}, "archive_mode: 'on'", fmt.Sprintf("archive_command: 'test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir))}
+	b.must(b.PowerOn())
+	b.follows(a)
+	return b
+}
+
+// follows waits until all members stream, and have exactly the remote's rows.
+func (a *archive) follows(remote *archive) {
+	a.t.Helper()
+	a.rows = remote.rows
+	a.haveAll(a.Nodes()...)
+	leader, err := sandbox.AwaitStandbyLeader(a.ctx, a.Nodes()...)
+	a.must(err)
+	a.primary = leader
+}
+
+func (a *archive) isRestorable() {
+	a.t.Helper()
+	a.gets(a.write(1)...)
+	a.restoreHasAll()
+}
+
+// restoreHasAll restores the first backup beside the cluster, and counts its rows.
+func (a *archive) restoreHasAll() {
+	a.t.Helper()
+	dir, bin := pgtest.SocketDir(a.t)+"/copy", pgtest.BinDir(a.t)
+	defer func() { _ = exec.Command(bin+"/pg_ctl", "stop", "-m", "immediate", "-D", dir+"/data").Run() }()
+	a.mustRegent("restore", "--into", dir, "--port", "5433")
+	out, err := exec.CommandContext(a.ctx, bin+"/psql", "-XAt", "-h", dir+"/run", "-p", "5433", "-U", "postgres",
+		"-c", "SELECT count(*) FROM t").CombinedOutput()
+	if strings.TrimSpace(string(out)) != fmt.Sprint(a.rows) {
+		a.t.Fatalf("of %d rows the restore has %s (%v)", a.rows, out, err)
+	}
+}

@@ -1,0 +1,124 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
+)
+
+// This file has what a standby leader tells operators, scripts and the rest of the agent about following its remote.
+
+// cannotFollow says why the standby leader's data will not follow the remote without an operator; empty: it may.
+func (s *State) cannotFollow() string {
+	switch v, w := s.remoteVerdict(), s.Relay; {
+	case s.standby() && s.remote() == nil && s.pg().PinnedTo != 0:
+		return fmt.Sprintf("the archive's latest timeline has diverged from the local timeline %d", s.pg().PinnedTo)
+	case !s.relayCompared() || s.relayRewinds():
+		return ""
+	case v == events.VerdictRewind || v == events.VerdictClone:
+		return "the local history has diverged from the remote's, and can't be rewound now: " + w.Why
+	case w.Foreign:
+		return "the remote can't be followed now: " + w.Why
+	case v == events.VerdictFollow && w.Gone && !s.Settings.Archive && !s.Postgres.Lasts:
+		return "the WAL that this cluster needs is gone from the remote"
+	default:
+		return ""
+	}
+}
+
+// relayCompared reports whether a comparison with the current remote has ended, with or without a verdict.
+func (s *State) relayCompared() bool {
+	up := s.relaySource()
+	return up != nil && up.Addr() == s.Relay.Of && (s.Relay.Verdict != "" || s.Relay.Judgements > 0)
+}
+
+// RelaysSoundly reports whether this member is the standby leader, and may archive the WAL that it wrote as a primary (S41).
+func (s *State) RelaysSoundly() bool {
+	return s.Phase == Relaying && s.standby() && (s.relaySource() == nil || s.relayCompared() && !s.Relay.Diverged)
+}
+
+func (s *State) relayProgress() events.Relay {
+	switch {
+	case !s.standbyLeader() || !s.ReadOnly():
+		return ""
+	case s.Phase == Relaying && !s.Relay.Reinit && s.cannotFollow() != "":
+		return events.RelayImpossible
+	case !s.RelaysSoundly():
+		return events.RelayPending
+	default:
+		return ""
+	}
+}
+
+// awaitsArchive says why the demotion of a cluster that shares only an archive with the other one is not complete. The
+// other cluster is promoted when this one shows a standby leader, and would lack the last commits.
+func (s *State) awaitsArchive() string {
+	if !s.standbyLeader() || !s.standby() || s.remote() != nil {
+		return ""
+	}
+	p := s.pg()
+	name, a := s.Self, p.Archive
+	for _, m := range s.view().Members {
+		if m.Name != s.Self && m.Archive.Last > a.Last {
+			name, a = m.Name, m.Archive
+		}
+	}
+	switch _, timeline := p.Data.End(); {
+	case !p.Ready && p.Data.WasPrimary():
+		return "the former primary is starting as a standby"
+	case a.Last == 0 || a.Last < max(timeline, p.Timeline): // the other cluster has been promoted with all WAL
+		return ""
+	default:
+		return fmt.Sprintf("the demotion ends when %s has archived its last WAL: %s", name, cmp.Or(a.Failing, "archiving is under way"))
+	}
+}
+
+// relayTrouble says what keeps the standby leader from following; empty: nothing that is known.
+func (s *State) relayTrouble() string {
+	switch w := s.Relay; {
+	case s.Phase != Relaying:
+		return ""
+	case s.kindUnknown():
+		return s.readOnly()
+	case !s.pg().Running && w.Failed != "":
+		return "PostgreSQL is down: " + w.Failed
+	case w.Reinit || s.relayRewinds():
+		return ""
+	case s.cannotFollow() != "":
+		return s.cannotFollow()
+	case s.relaySource() != nil && s.remoteVerdict() != events.VerdictFollow && w.Why != "" && !s.pg().Streaming && !s.Postgres.Lasts:
+		return "the remote can't be followed now: " + w.Why
+	default:
+		return ""
+	}
+}
+
+func relayStatus(s *State) string {
+	switch trouble := cmp.Or(s.relayTrouble(), s.awaitsArchive()); {
+	case s.Relay.Reinit:
+		return "reinitialize in progress"
+	case s.relayRewinds():
+		return "running pg_rewind from the remote"
+	case trouble != "":
+		return trouble
+	case !s.pg().Ready:
+		return unresponsiveStatus("starting as a standby leader because i had the session lock")(s)
+	case s.Store.DownSince != 0:
+		return "DCS is not accessible"
+	default:
+		return leaderStatus(s)
+	}
+}
+
+// CheckRemote is succession.CheckRemote, with what the standby leader has found out before the remote fell silent.
+func (s *State) CheckRemote(servers []events.RemoteServer) (succession.RemoteEnd, string) {
+	switch {
+	case s.Relay.Reinit:
+		return succession.RemoteEnd{}, "the standby leader is being reinitialized"
+	case len(servers) == 0 && (s.relayCompared() && s.Relay.Diverged || s.cannotFollow() != ""):
+		return succession.RemoteEnd{}, "this cluster could not follow the remote, and lacks its later commits: --ignore-remote accepts their loss"
+	}
+	return succession.CheckRemote(servers, s.Postgres.State)
+}

@@ -1,0 +1,58 @@
+package fsm
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/events"
+)
+
+// relayingState is that of a standby leader that streams.
+func relayingState(t *testing.T) State { return standbyWorld(t, 1, 1, true).nodes[0].s }
+
+func TestTheRoleIsPublishedOnceTheLastSegmentIsArchived(t *testing.T) {
+	relaying := relayingState(t)
+	for name, c := range map[string]struct {
+		change    func(*State, *events.PostgresState)
+		published bool
+	}{
+		"it waits":                {func(*State, *events.PostgresState) {}, false},
+		"it is archived":          {func(_ *State, p *events.PostgresState) { p.Archive.Last = 0 }, true},
+		"the remote has a host":   {func(s *State, _ *events.PostgresState) { s.Settings.Standby = remoteAt("far") }, true},
+		"the remote has moved on": {func(_ *State, p *events.PostgresState) { p.Timeline++ }, true},
+		"the start is to come": {func(_ *State, p *events.PostgresState) {
+			p.Ready, p.Streaming, p.Archive.Last, p.Data.ControlState = false, false, 0, "shut down"
+		}, false},
+		"another member has it": {func(s *State, p *events.PostgresState) {
+			s.Store.View.Members, p.Archive = []events.Member{{Name: "former", Archive: p.Archive}}, events.Archiving{}
+		}, false},
+	} {
+		s := relaying
+		p := &s.Postgres.State
+		s.Settings.Standby, s.Settings.Archive, p.Archive.Last, p.Streaming = remoteAt(""), true, p.Timeline, false
+		c.change(&s, p)
+		m := s.Member()
+		if (m.Role == events.RoleStandbyLeader) != c.published || (m.State == "running") != c.published ||
+			(m.ReplicationState != "") != c.published {
+			t.Errorf("%s: %s, %s, %s", name, m.Role, m.State, m.ReplicationState)
+		}
+	}
+}
+
+func TestAKnownLossOutlastsTheRemote(t *testing.T) {
+	s := relayingState(t)
+	s.Relay.Verdict, s.Relay.Judgements = "", 1
+	for _, s.Relay.Diverged = range []bool{false, true} {
+		if _, objection := s.CheckRemote(nil); (objection != "") != s.Relay.Diverged {
+			t.Errorf("diverged: %t, objection: %q", s.Relay.Diverged, objection)
+		}
+	}
+}
+
+func TestAPinnedStandbyLeaderRestartsForTheRemotesNextTimeline(t *testing.T) {
+	s := relayingState(t)
+	for pin, want := range map[events.Timeline]bool{s.Relay.Timeline: false, s.Relay.Timeline - 1: true} {
+		if s.Postgres.State.PinnedTo = pin; s.outlivedPin() != want {
+			t.Errorf("pinned to %d: %t", pin, !want)
+		}
+	}
+}

@@ -1,0 +1,118 @@
+package pgmgr
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// namesakes returns two primaries that have begun timeline 2 at one position, and have written several segments since.
+func namesakes(t *testing.T) (a, b *node, first string) {
+	t.Helper()
+	a = newNode(t, "a").startPrimary()
+	b = replicaOf(t, "b", a)
+	a.stop()
+	b.detach()
+	a.startsAlone()
+	for i, n := range []*node{a, b} {
+		n.promote()
+		first = n.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+		n.insert(100 + 1000*i)
+		n.checkpointed().insert(10)
+	}
+	return a, b, first
+}
+
+func (n *node) startsAlone() {
+	n.t.Helper()
+	n.must("start as a standby", n.Start(n.ctx(), StartOptions{Standby: true}))
+}
+
+func TestNoRewindBeginsAtAFalseFork(t *testing.T) {
+	testset.OnlyAll(t)
+	for _, name := range []string{"this side went on", "the other side went on", "this side went on, and the first record is gone"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b, first := namesakes(t)
+			next := b
+			if strings.HasPrefix(name, "this") {
+				next = a
+			}
+			next.stop()
+			next.startsAlone()
+			next.promote()
+			next.checkpointed()
+			if a.stop(); strings.HasSuffix(name, "gone") {
+				a.must("recycle", os.Remove(a.config().WALPath(first)))
+			}
+			history, err := a.TimelineHistory(2)
+			a.must("read the history", err)
+			if d := a.wantVerdict(b, events.VerdictClone); d.ForkLSN != history[0].LSN {
+				t.Errorf("the true fork is %s: %+v", history[0].LSN, d)
+			}
+			a.wantClass("rewind", a.Rewind(a.ctx(), b.upstream()), ErrUnusable)
+			a.startsAlone()
+			a.must("count", wants(a.sql("SELECT count(*) FROM t"), "110"))
+		})
+	}
+}
+
+func TestNoRewindBeginsWithoutTheWALAtTheFork(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	diverge(t, a, b)
+	a.stop()
+	b.promote()
+	first := b.sql("SELECT pg_walfile_name(pg_switch_wal() - 1)")
+	b.checkpointed().must("recycle", os.Remove(b.config().WALPath(first)))
+	a.wantClass("rewind", a.Rewind(a.ctx(), b.upstream()), ErrUnusable)
+	a.startsAlone()
+}
+
+func TestTheRemotesArchiveOverwritesNoLocalWAL(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, b, _ := namesakes(t)
+	a.stop()
+	a.with(func(c *spec.Config) {
+		c.Standby, c.RecoveryConf = &spec.StandbyCluster{}, map[string]string{"restore_command": "cp " + b.config().WALPath("%f") + " %p"}
+	})
+	a.startsAlone()
+	a.must("count", wants(a.sql("SELECT count(*) FROM t"), "110"))
+}
+
+func (n *node) wantObjection(remote *node, want string) {
+	n.t.Helper()
+	st := n.observe()
+	servers, err := n.ExamineRemote(n.ctx(), remote.upstream())
+	if _, got := succession.CheckRemote(servers, st); !strings.Contains(got, want) || want == "" && got != "" {
+		n.t.Errorf("got %q, want %q: %+v, %v", got, want, servers, err)
+	}
+}
+
+func TestTheRemoteIsExaminedBeforeAPromotion(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	named, leader := replicaOf(t, "named", a), replicaOf(t, "leader", a)
+	leader.wantObjection(named, a.upstream().Addr()+" is still a primary")
+	a.stop()
+	leader.wantObjection(named, "")
+
+	leader.promote()
+	leader.insert(1000)
+	leader.stop()
+	leader.startsAlone()
+	leader.wantObjection(named, "")
+	a.startPrimary().insert(1)
+	a.stop()
+	a.startsAlone()
+	leader.wantObjection(a, "has WAL that this cluster can't receive")
+}

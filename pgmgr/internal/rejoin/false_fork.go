@@ -1,0 +1,126 @@
+package rejoin
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// Two servers that are promoted at one position, without knowing of each other, write the same history file for different
+// timelines. pg_rewind believes those files. It undoes only what came after the fork that they show, reports success, and
+// leaves corrupt data. So the WAL before that fork is compared too (S23).
+
+// fork is where the local history and an upstream's part, according to their history files. If one is a prefix of the
+// other, it is the end of the shorter one.
+type fork struct {
+	at events.LSN
+	// timeline is the last one that both seem to have.
+	timeline     events.Timeline
+	ours, theirs archive.WALHistory
+}
+
+func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fork {
+	own, known, _ := pgdata.ReadLineage(c.DataDir, local.timeline)
+	if !known {
+		own = up.Lineage.Before(local.timeline)
+	}
+	size := events.LSN(max(local.control.WALSegmentSize, 1))
+	f := fork{
+		ours:   archive.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: size},
+		theirs: archive.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: size},
+	}
+	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
+	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
+	for i := 0; i < min(len(ours), len(theirs)) && ours[i].Timeline == theirs[i].Timeline; i++ {
+		if f.at, f.timeline = min(ours[i].LSN, theirs[i].LSN), ours[i].Timeline; ours[i].LSN != theirs[i].LSN {
+			break
+		}
+	}
+	return f
+}
+
+// falseFork returns why the WAL before the fork is not the same on both sides, and from where on it may differ. why is
+// empty if the WAL that is left shows no difference.
+func (m *Manager) falseFork(ctx context.Context, c comparison, upstream events.Upstream) (why string, from events.LSN, err error) {
+	for i, line := range c.up.Lineage.Before(c.fork.timeline) {
+		tl := c.up.Timeline
+		if from = line.LSN; i+1 < len(c.up.Lineage) {
+			tl = c.up.Lineage[i+1].Timeline
+		}
+		if from >= c.fork.at && tl < c.local.timeline {
+			continue // nothing of that timeline is part of both histories
+		}
+		if why, err = m.TimelineCollision(ctx, c.local.control, tl, c.up, upstream); why != "" || err != nil {
+			return why, from, err
+		}
+	}
+	if differs, err := m.lastPageDiffers(ctx, c, upstream); !differs {
+		return "", 0, err
+	}
+	return fmt.Sprintf("the local timeline %d differs from %s's timeline of that number: their WAL before %s is not the same",
+		c.fork.timeline, upstream.Name, c.fork.at), from, nil
+}
+
+// lastPageDiffers compares the page before the fork. The first record of a timeline is soon recycled, whereas a rewound
+// server needs this WAL, from the upstream or from the archive.
+func (m *Manager) lastPageDiffers(ctx context.Context, c comparison, upstream events.Upstream) (bool, error) {
+	cfg, f := m.Config(), c.fork
+	if f.at == 0 {
+		return false, nil
+	}
+	page := f.at - 1 - (f.at-1)%events.LSN(max(c.local.control.WALBlockSize, 1))
+	read := func(path string) []byte {
+		wal := make([]byte, f.at-page)
+		if len(wal) < 16 || pgdata.ReadAt(path, wal, int64(page%f.ours.Size)) != nil || binary.NativeEndian.Uint64(wal[8:]) != uint64(page) {
+			return nil
+		}
+		return bytes.TrimRight(wal, "\x00") // the control file of a copy can be ahead of its WAL
+	}
+	ours, name := read(cfg.WALPath(f.ours.Segment(page))), f.theirs.Segment(page)
+	if ours == nil {
+		return false, nil
+	}
+	theirs, there, err := m.UpstreamWAL(ctx, upstream, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
+	if err == nil && !there && c.Why != "" {
+		path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+		if fetched {
+			theirs = read(path)
+		}
+		_ = os.Remove(path) // there may be none
+	}
+	both := min(len(ours), len(theirs))
+	return !bytes.Equal(ours[:both], theirs[:both]), err
+}
+
+// mustHaveFork fails if neither the upstream nor the archive has the upstream's WAL at the fork. Nothing then shows that
+// the fork is the true one, and the rewound data could not start.
+func (m *Manager) mustHaveFork(ctx context.Context, upstream events.Upstream) error {
+	c, err := m.compare(ctx, upstream)
+	if err != nil {
+		return err
+	}
+	cfg, at := m.Config(), c.fork.theirs.Floor(max(c.ForkLSN, c.fork.at))
+	name := c.fork.theirs.Segment(at)
+	if !m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) {
+		return nil
+	}
+	path, archived := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+	if _ = os.Remove(path); archived {
+		return nil
+	}
+	err = fmt.Errorf("%s has removed %s, which the data would need after pg_rewind", upstream.Name, name)
+	if m.mayArrive(name) {
+		return fail.Unavailable("rewind", fmt.Errorf("%w, and restore_command does not deliver it", err))
+	}
+	return fail.Refused("rewind", unusable{err})
+}

@@ -1,0 +1,123 @@
+package rejoin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// watchFor is how long a standby whose source can't be read is watched for new WAL.
+const watchFor = time.Second
+
+// ExamineRemote is AskRemote with all facts that bear on a promotion of this standby cluster (S58). It also asks the
+// servers that the remote's standbys are pointed at, and so on. The error describes what could not be found out.
+func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]instance.RemoteServer, error) {
+	var (
+		mu      sync.Mutex
+		all     []instance.RemoteServer
+		unknown []error
+		asked   = map[string]bool{}
+	)
+	for next, indirect := remote.Each(), false; len(next) > 0; indirect = true {
+		var round sync.WaitGroup
+		var sources []events.Upstream
+		for _, at := range next {
+			if asked[at.Addr()] {
+				continue
+			}
+			asked[at.Addr()], at.Name = true, events.NodeName(at.Addr())
+			round.Go(func() {
+				one := instance.RemoteServer{At: at, Indirect: indirect}
+				more, err := m.examine(ctx, &one)
+				mu.Lock()
+				defer mu.Unlock()
+				if unknown, sources = append(unknown, err), append(sources, more...); one.System != "" || one.Refuses != "" {
+					all = append(all, one)
+				}
+			})
+		}
+		round.Wait()
+		next = sources
+	}
+	slices.SortFunc(all, func(a, b instance.RemoteServer) int { return cmp.Compare(a.At.Name, b.At.Name) })
+	if err := errors.Join(unknown...); err != nil {
+		return all, fail.Unavailable("ask the remote", session.OneLine(err))
+	}
+	return all, nil
+}
+
+// examine fills in what one server says, and returns the servers that it is pointed at.
+func (m *Manager) examine(ctx context.Context, one *instance.RemoteServer) ([]events.Upstream, error) {
+	up, err := m.UpstreamPosition(ctx, one.At)
+	if err != nil {
+		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow {
+			one.Refuses = session.OneLine(err).Error()
+		}
+		return nil, err
+	}
+	one.System, one.Primary, one.Timeline, one.Position = up.SystemID, !up.Recovering, up.Timeline, up.LSN
+	if one.Primary || one.System != m.KnownControl().SystemID {
+		return nil, nil
+	}
+	if one.Forked, err = m.beyondReach(ctx, up, one.At); err != nil {
+		one.Refuses = session.OneLine(err).Error()
+		return nil, err
+	}
+	sources, err := m.askSource(ctx, one)
+	if err != nil && !one.Indirect && routines.Pause(ctx, watchFor) {
+		if later, silent := m.IdentifyUpstream(ctx, m.Config(), one.At); silent == nil {
+			one.Later = later.LSN
+		}
+	}
+	return sources, err
+}
+
+// beyondReach says which of a server's WAL this member can never receive, because the histories have diverged.
+func (m *Manager) beyondReach(ctx context.Context, up instance.UpstreamPosition, at events.Upstream) (string, error) {
+	local, err := m.localPosition(ctx)
+	if err != nil {
+		return "", err
+	}
+	c := comparison{local: local, up: up, fork: forkOf(m.Config(), local, up)}
+	if c.fork.at < min(local.lsn, up.LSN) {
+		return fmt.Sprintf("the histories fork at %s", c.fork.at), nil
+	}
+	why, _, err := m.falseFork(ctx, c, at)
+	return why, err
+}
+
+// askSource finds out where a standby gets its WAL. PostgreSQL shows that to the superuser, but not to the replication user.
+func (m *Manager) askSource(ctx context.Context, one *instance.RemoteServer) ([]events.Upstream, error) {
+	cfg := m.Config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	var r []string
+	conn, err := session.UpstreamSession(cfg, one.At, cfg.Superuser, false).Connect(ctx)
+	if err == nil {
+		defer session.HangUp(conn)
+		r, err = session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), max(sender_host), max(sender_port),
+			pg_catalog.current_setting('regent.standby_cluster', true) FROM pg_catalog.pg_stat_wal_receiver WHERE status = 'streaming'`)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s is a standby, and its primary is unknown: %w", one.At.Addr(), err)
+	}
+	var sources []events.Upstream
+	if one.Demoted = r[3] == "on"; r[1] != "" {
+		sources = []events.Upstream{{Host: r[1], Port: spec.Atoi(r[2])}}
+		one.StreamsFrom = sources[0].Addr()
+	} else if configured := spec.UpstreamOf(r[0]); configured != nil {
+		sources = configured.Each()
+	}
+	return sources, nil
+}

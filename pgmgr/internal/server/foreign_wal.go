@@ -1,0 +1,54 @@
+package server
+
+import (
+	"bytes"
+	"context"
+	"os"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// After both clusters have led, the remote's archive can have other WAL under the names of the local files. PostgreSQL
+// prefers the archive to pg_wal, and overwrites the local file. The data would then never start again. So such a standby
+// starts without restore_command. It is pinned too, so that it is restarted when it gets an upstream (S38).
+
+// mustShunArchive reports whether a member of a standby cluster has to start without restore_command.
+func (m *Manager) mustShunArchive(ctx context.Context, o StartOptions) bool {
+	cfg := m.Config()
+	if !o.Standby || cfg.Standby == nil || cfg.StandbyRestoreCommand() == "" || disk.Exists(cfg.DataPath(spec.BackupLabel)) {
+		return false
+	}
+	c, err := m.Control(ctx)
+	if err != nil || o.Diverged { // the archive may get the remote's files at any time
+		return err == nil
+	}
+	own, _, _ := pgdata.ReadLineage(cfg.DataDir, c.CheckpointTL) // PostgreSQL reports an unreadable one
+	if len(own) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
+	defer cancel()
+	differs := func(name string, compare func(path string) bool) bool {
+		path, there := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+		defer func() { _ = os.Remove(path) }()
+		return there && compare(path)
+	}
+	// The first record holds the time of the promotion, and the checkpoint is what the start needs.
+	recordDiffers := func(at events.LSN) bool {
+		r, err := m.WALRecordAt(ctx, c, c.CheckpointTL, at)
+		name, size := c.WALFile(c.CheckpointTL, r.Start), events.LSN(c.WALSegmentSize)
+		return err == nil && differs(name, func(path string) bool {
+			length, offset := min(r.End-r.Start, size-r.Start%size), int64(r.Start%size)
+			ours, theirs := make([]byte, length), make([]byte, length)
+			return pgdata.ReadAt(cfg.WALPath(name), ours, offset) == nil && pgdata.ReadAt(path, theirs, offset) == nil && !bytes.Equal(ours, theirs)
+		})
+	}
+	return differs(pgdata.HistoryFile(c.CheckpointTL), func(path string) bool {
+		content, _ := os.ReadFile(path)
+		theirs, _ := pgdata.ParseHistory(string(content)) // one that can't be read shows nothing
+		return len(theirs) > 0 && !pgdata.SameSwitches(own, theirs)
+	}) || recordDiffers(own[len(own)-1].LSN) || recordDiffers(c.CheckpointLSN)
+}
