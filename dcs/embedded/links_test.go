@@ -119,6 +119,7 @@ func everyDamage(nodes int) (all []damages) {
 }
 
 func TestThePrimaryKeepsItsLeaseWithoutALinkToTheRaftLeader(t *testing.T) {
+	slow(t)
 	linkCase{usualTimings, 2, make([]events.Site, 3), 1, breaking(3, 1, dropping), 40 * time.Second}.play(t)
 }
 
@@ -179,6 +180,7 @@ func TestEveryBrokenLinkOfUpToThreeVoters(t *testing.T) {
 
 // Without sites the standbys are alike, so one of them leads raft. With sites, the witness does.
 func TestEverySetOfBrokenLinksOfFiveVoters(t *testing.T) {
+	testset.OnlyAll(t)
 	timings := leaseTimings{10 * time.Second, 2 * time.Second, 3 * time.Second}
 	for set := uint(1); set < 1<<10; set++ {
 		broken := breaking(5, set, dropping)
