@@ -47,6 +47,8 @@ type MemberData struct {
 	DataID events.DataID
 	// Impostors lists the members whose name another client uses to stream from this one.
 	Impostors string
+	// Doubts is the version of the sync key that an unreachable leader is asked to replace.
+	Doubts events.Revision
 	// Unfit says why the member's last promotion failed. Unfenced says why its primary runs without a fencing deadline.
 	Unfit, Unfenced string
 	// Barred says why the state of the member's host keeps it from leading.
@@ -118,6 +120,9 @@ func EncodeMember(m MemberData) []byte {
 	v.SetFlag(fieldTakeover, m.Takeover)
 	v.SetText(fieldDataID, string(m.DataID))
 	v.SetText(fieldImpostors, m.Impostors)
+	if m.Doubts != 0 {
+		v.Set(fieldDoubts, pyjson.Uint(uint64(m.Doubts)))
+	}
 	v.SetText(fieldUnfit, m.Unfit)
 	v.SetText(fieldUnfenced, m.Unfenced)
 	v.SetText(fieldBarred, m.Barred)
@@ -156,6 +161,7 @@ const (
 	fieldTakeover   = "regent_takeover"
 	fieldDataID     = "regent_data_id"
 	fieldImpostors  = "regent_impostors"
+	fieldDoubts     = "regent_doubts"
 	fieldUnfit      = "regent_unfit"
 	fieldUnfenced   = "regent_unfenced"
 	fieldBarred     = "regent_barred"

@@ -251,6 +251,8 @@ type PulseChanged struct {
 	Pulse  Pulse    `json:"pulse"`
 	// Misses is the leader that, by that member's heartbeats, it can't reach.
 	Misses NodeName `json:"misses,omitempty"`
+	// Refused is set if they also say that the leader refuses its connections.
+	Refused bool `json:"refused,omitempty"`
 	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
 	Leads Revision `json:"leads,omitempty"`
 }

@@ -55,7 +55,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Race.gainedWAL(s.Now)
 	}
 	s.noticeLingering()
-	s.hear(func(t *takeover.Situation) { t.NoteFlow(was, seenAt) })
+	s.hear(func(t *takeover.Situation) { t.NoteFlow(was, seenAt); t.NoteStalls(was) })
 	s.noteImpostors()
 	switch { // any other failure of the probe proves neither
 	case !p.Running || p.Ready || p.Refused:
@@ -86,6 +86,7 @@ func (s *State) observe(p events.PostgresState) {
 	switch same := was.Running && was.PID == p.PID; {
 	case !p.Running || !same && !p.Streaming:
 		s.Postgres.StreamEnd = 0
+	case s.streamSilent(was):
 	case p.Streaming, was.Streaming: // it streamed at some time since the last observation
 		s.Postgres.StreamEnd = s.Now
 	}
@@ -104,6 +105,13 @@ func (s *State) observe(p events.PostgresState) {
 			s.Rejoin.succeeded()
 		}
 	}
+}
+
+// streamSilent reports whether the leader has published WAL that hasn't come for a loop_wait. PostgreSQL goes on calling a
+// connection over a broken link a stream, until wal_receiver_timeout.
+func (s *State) streamSilent(was events.PostgresState) bool {
+	stands := s.Postgres.StreamEnd != 0 && s.pg().Received == was.Received && s.Now.Sub(s.Postgres.ReplayedAt) >= s.Settings.LoopWait
+	return stands && s.position() < s.Memory.Position
 }
 
 // checkStream finds out whether the stream is a real one, or only a walreceiver that connects and is refused.
@@ -259,7 +267,11 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 
 // outcomePublish has the member key and the status key written again after a failure.
 func (e *effects) outcomePublish(ev events.ActionFinished) {
-	if ev.Class != events.Done {
+	switch {
+	case ev.Class == events.Done:
+	case e.takeover().Doubts() != 0: // a takeover waits for the member key
+		e.Publish.failed(e.Now.Add(raceRetry))
+	default:
 		e.Publish.failed(e.Now.Add(e.Settings.LoopWait))
 	}
 }

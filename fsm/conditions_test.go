@@ -196,6 +196,8 @@ func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
 			events.SyncData{ID: "B", LSN: 80}, events.SyncData{ID: "C", LSN: 80}},
 		"a standby with other data stays as it was named": {func(s *State) { s.Store.View.Members[1].DataID = "restored" },
 			events.SyncData{ID: "B", LSN: 90}, events.SyncData{ID: "C", LSN: 80}},
+		"all that an impostor may have confirmed": {func(s *State) { s.Store.View.Members[1].ReplicationState = "" },
+			events.SyncData{ID: "B", LSN: 90}, events.SyncData{ID: "C", LSN: 100}},
 		"one that had no record gets one": {func(s *State) { s.Store.View.Sync.Data = nil }, events.SyncData{ID: "B", LSN: 90},
 			events.SyncData{ID: "C", LSN: 90}},
 		"a standby whose replay lags": {func(s *State) {
@@ -207,7 +209,7 @@ func TestWhatThePrimaryRecordsOfTheData(t *testing.T) {
 		}, events.SyncData{ID: "B", LSN: 60}, events.SyncData{ID: "C", LSN: 80}},
 	} {
 		s := election()
-		s.Store.View.Members[1].DataID, s.Store.View.Members[1].Timeline = "C", 1
+		s.Store.View.Members[1].DataID, s.Store.View.Members[1].Timeline, s.Store.View.Members[1].ReplicationState = "C", 1, "streaming"
 		s.Postgres.State = events.PostgresState{Running: true, Ready: true, Timeline: 1, Position: 100, Data: events.DataDir{ID: "B"},
 			Standbys: []events.StandbyState{{Name: "c", State: "streaming", Flushed: 100, Replayed: 90}}}
 		c.change(s)

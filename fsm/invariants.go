@@ -141,7 +141,8 @@ func syncViolations(before, after *State, action Action) (out []string) {
 		}
 	case SetSyncNames:
 		next := quorum.OfNames(a.Sync)
-		if key := quorum.OfKey(after.syncKey()); !next.Implies(key) {
+		blocks := a.Sync.Text() == events.SyncHolder // no commit is acknowledged then
+		if key := quorum.OfKey(after.syncKey()); !next.Implies(key) && !blocks {
 			bad("commits are not to wait for %s any more, which the sync key names", key)
 		}
 		if waits := quorum.OfNames(events.ReadSyncNames(after.pg().SyncNames)); !after.settled() && !next.Implies(waits) {

@@ -85,7 +85,7 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 		case n == s.Self:
 			d = s.ownData()
 		case s.primaryUp() && (d.ID == "" || d.ID == m.DataID):
-			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n))
+			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n), s.quorum().ConfirmedAs(m))
 		case s.primaryUp() && !s.registered(n): // it must have all commits that were confirmed under its name
 			d.LSN = max(d.LSN, s.reachedBy(n))
 		}

@@ -6,11 +6,13 @@ import (
 )
 
 // impersonated returns the members under whose name another program streams from this primary. A member whose server
-// doesn't answer its agent, or waits for a restart, may be streaming without publishing that.
+// doesn't answer its agent, or waits for a restart, may be streaming without publishing that. The connection of a lost standby
+// may be one that it has given up.
 func (s *State) impersonated() (out []events.NodeName) {
 	for _, m := range s.view().Members {
 		unsure := (m.State == "starting" || m.PendingRestart) && len(quorum.Streams(s.pg().Standbys, m.Name)) < 2
-		if s.primaryUp() && m.Name != s.Self && !unsure && quorum.Impersonated(s.pg().Standbys, m) {
+		if s.primaryUp() && m.Name != s.Self && !unsure && quorum.Impersonated(s.pg().Standbys, m) &&
+			!quorum.Has(s.takeover().LostStandbys(), m.Name) {
 			out = append(out, m.Name)
 		}
 	}

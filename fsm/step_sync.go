@@ -28,8 +28,6 @@ func (s *State) nextSyncStep() quorum.Step {
 		return quorum.Step{Why: "the DCS doesn't answer"}
 	case s.Settings.Sync && s.awaitsArrival():
 		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this DCS"}
-	case s.Settings.Sync && s.takeover().StreamsMayReturn():
-		return quorum.Step{Why: "the network has just returned, and the synchronous standbys are about to connect again"}
 	case s.Settings.Sync:
 		step := q.Next()
 		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}

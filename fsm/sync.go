@@ -175,6 +175,7 @@ func (s *State) quorum() *quorum.Situation {
 		// A Patroni's vote is no promise (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
+		Failed: s.Sync.Why != "",
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

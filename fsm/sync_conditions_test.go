@@ -240,7 +240,7 @@ func TestInStrictModeOnlyALaterObservationShowsAnImpostor(t *testing.T) {
 	}
 	trioCases[string]{
 		"observed before the key was read": {func(s *State) { s.Postgres.At = s.Store.At - 1 }, "nothing"},
-		"observed since":                   {func(s *State) { s.Postgres.At = s.Store.At }, "write []"},
+		"observed since":                   {func(s *State) { s.Postgres.At = s.Store.At }, "wait for [" + events.SyncHolder + "]"},
 	}.check(t, trioWith(trioSyncPrimary, stopped), trioSyncStep)
 }
 

@@ -36,6 +36,8 @@ func (RevokeDeposed) traits() traits { return traits{laneFree, leaderOnly, noSto
 // TakeoverWork has the heartbeats of the other members, and what is left to do after a takeover.
 type TakeoverWork struct {
 	Heard []Heard `json:"heard,omitempty"`
+	// Stalls are the standbys of this primary that confirm nothing.
+	Stalls []takeover.Stall `json:"stalls,omitempty"`
 	// Checked is when PostgreSQL was last observed for a flow of WAL to or from an unreachable member.
 	Checked events.Instant `json:"checked,omitempty"`
 	// Waits is set if even the first commits after a start wait for standbys, in the local server's version.
@@ -51,7 +53,7 @@ func (s *State) takeover() *takeover.Situation {
 	return &takeover.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Heard: s.Takeover.Heard,
 		Sync: s.syncKey(), Behind: s.behind(), StoreDown: s.Store.DownSince != 0, Contact: s.storeContact(),
-		Holds: s.Holder.Revision, Leading: s.Phase == Leading, PrimaryUp: s.primaryUp(), SiteUpstream: s.SiteUpstream,
+		Holds: s.Holder.Revision, Leading: s.Phase == Leading, PrimaryUp: s.primaryUp(), SiteUpstream: s.SiteUpstream, Stalls: s.Takeover.Stalls,
 	}
 }
 
@@ -60,7 +62,7 @@ func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease
 func (s *State) hear(change func(*takeover.Situation)) {
 	at := s.takeover()
 	change(at)
-	s.Takeover.Heard = at.Heard
+	s.Takeover.Heard, s.Takeover.Stalls = at.Heard, at.Stalls
 }
 
 func (s *State) absorbHeartbeat(ev events.PulseChanged) {
@@ -81,6 +83,9 @@ func (s *State) Hears(n events.NodeName) Heard { return takeover.Hears(s.Takeove
 
 // Misses returns the leader if it is unreachable and its WAL has stopped too, and "" otherwise.
 func (s *State) Misses() events.NodeName { return s.takeover().Misses() }
+
+// Refused reports whether the leader refuses this member's connections, as a killed one does.
+func (s *State) Refused() bool { return s.Hears(s.leader().Name).Last.Pulse == events.PulseGone }
 
 // CutOff reports whether this leader may have been replaced at that time, so that clients should connect elsewhere (S37).
 func (s *State) CutOff(now events.Instant) bool {
@@ -198,6 +203,16 @@ func (e *effects) keepContact() {
 	}
 }
 
+// keepAnswering shows a standby that this leader is alive (S70). That can't wait for PostgreSQL, nor for the pause after a
+// failed call: the link that the standby has lost may have led to one of the store's servers too.
+func (e *effects) keepAnswering() {
+	if due := e.takeover().AnswerDue(e.Sync.TriedAt); due != 0 && e.Now >= due && e.mayActAsLeader() {
+		k := e.syncKey()
+		e.Store.RetryAt = 0
+		e.writeSync(WriteSync{Standbys: k.Standbys, Quorum: k.Quorum, Data: k.Data})
+	}
+}
+
 func (s *State) takeoverDeadlines() []SetTimer {
 	at := s.takeover()
 	d := []SetTimer{
@@ -206,7 +221,7 @@ func (s *State) takeoverDeadlines() []SetTimer {
 	for _, due := range at.Due() {
 		d = append(d, SetTimer{"takeover", due})
 	}
-	d = append(d, SetTimer{"contact", at.ContactDue()})
+	d = append(d, SetTimer{"contact", at.ContactDue()}, SetTimer{"answer", at.AnswerDue(s.Sync.TriedAt)})
 	for _, due := range at.CutOffDue() {
 		d = append(d, SetTimer{"cut_off", due})
 	}

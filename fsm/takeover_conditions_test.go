@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
-// takeoverDue is raceQuorum while a still has the leader key. Neither b nor c has heard of it for exactly takeover_after.
+// takeoverDue is raceQuorum while a still has the leader key. Neither b nor c has heard of it for exactly takeover_after,
+// and b's question in the store is unanswered.
 func takeoverDue() *State {
 	s := raceQuorum()
 	s.Settings.TakeoverAfter, s.Memory.Free = 3*time.Second, 0
@@ -20,6 +22,7 @@ func takeoverDue() *State {
 		{Last: events.PulseChanged{Member: "a", Pulse: events.PulseSilent}, Since: s.Now.Add(-s.Settings.TakeoverAfter), Once: true},
 		{Last: events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"}, Once: true},
 	}
+	s.Takeover.Heard[0].Doubt = takeover.Doubt{Sync: v.Sync.Version, Open: true, Posted: s.Now.Add(-1500 * time.Millisecond)}
 	return s
 }
 
@@ -113,7 +116,8 @@ func TestWhatBarsEveryTakeover(t *testing.T) {
 func TestAStandbyThatHearsNobodyWaitsLonger(t *testing.T) {
 	alone := func() *State {
 		s := takeoverDue()
-		s.Takeover.Heard[1].Last.Pulse, s.Now = events.PulseSilent, s.Takeover.Heard[0].Since.Add(5*time.Second)
+		s.Takeover.Heard[1].Last = events.PulseChanged{Member: "c", Pulse: events.PulseSilent}
+		s.Now = s.Takeover.Heard[0].Since.Add(5 * time.Second)
 		return s
 	}
 	raceCases{

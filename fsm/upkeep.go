@@ -33,6 +33,7 @@ func upkeep(e *effects) {
 	e.refuseRestarts()
 	e.keepSyncLeave()
 	e.keepTakeover()
+	e.keepAnswering()
 	e.keepPositionFresh()
 	e.noteFailingStarts()
 	e.keepContact()

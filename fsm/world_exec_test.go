@@ -178,7 +178,8 @@ func (n *node) stop(a Stop) events.Result {
 func (n *node) execute(o Ordered) {
 	sent := n.w.now
 	way := n.w.between(500*time.Microsecond, 10*time.Millisecond)
-	n.later(way, func() {
+	var arrive func()
+	arrive = func() {
 		switch a := o.Action.(type) {
 		case ProbePeers:
 			n.probe(o, a)
@@ -197,7 +198,7 @@ func (n *node) execute(o Ordered) {
 		case Checkpoint, SyncSlots, Configure, Call:
 			n.finished(o, events.Done, events.Result{})
 		default:
-			if n.executeMove(o, sent, way) {
+			if n.executeMove(o, sent, way) || n.awaitsStore(o, sent, arrive) {
 				return
 			}
 			ev := n.call(o, sent)
@@ -208,7 +209,8 @@ func (n *node) execute(o Ordered) {
 				}
 			})
 		}
-	})
+	}
+	n.later(way, arrive)
 }
 
 // health sends DCSUnavailable or DCSRestored, by the outcomes of calls.
@@ -335,7 +337,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
-			StandbyCluster: m.StandbyCluster, DataID: m.DataID, Site: m.Site,
+			StandbyCluster: m.StandbyCluster, DataID: m.DataID, Doubts: m.Doubts, Site: m.Site,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:

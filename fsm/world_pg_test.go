@@ -75,7 +75,7 @@ func (p *server) outgrown() bool { return p.recovery && p.connections < p.asked 
 func (p *server) close() events.LSN {
 	p.lsn++
 	for _, other := range p.node.w.nodes {
-		if q := other.pg; q.streaming && q.upstream != nil && q.upstream.Name == p.node.name && (!p.node.w.large || p.node.w.now >= q.slow) {
+		if q := other.pg; q.streamsFrom(p) && !q.hangs() && (!p.node.w.large || p.node.w.now >= q.slow) {
 			q.branch, q.lsn = p.branch, p.lsn
 		}
 	}
@@ -122,7 +122,7 @@ func (p *server) flow() {
 	if p.running && p.ready && w.pick(300) == 0 {
 		p.vouched = p.lsn // a checkpoint
 	}
-	if !p.running || !p.ready || !p.recovery || p.node.frozen || p.replaying() {
+	if p.hangs() || !p.running || !p.ready || !p.recovery || p.node.frozen || p.replaying() {
 		return
 	}
 	was := p.streaming
@@ -293,8 +293,8 @@ func (p *server) observe() events.PostgresState {
 		st.CheckpointTimeline = p.branch.parent.number
 	}
 	for _, n := range p.node.w.nodes {
-		if n.pg.streamsFrom(p) {
-			state := events.StandbyState{Name: n.name, State: "streaming", Flushed: n.pg.lsn, Replayed: n.pg.lsn, SyncState: "async"}
+		if at, listed := p.confirmedBy(n.pg); listed {
+			state := events.StandbyState{Name: n.name, State: "streaming", Flushed: at, Replayed: at, SyncState: "async"}
 			if quorum.Has(p.names.Names, n.name) {
 				state.SyncState = "sync"
 			}

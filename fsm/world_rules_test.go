@@ -122,6 +122,8 @@ func copiedAnewMeanwhile(w *world, old *node) {
 }
 
 func voterForgets(w *world, old *node) {
+	w.setOffline(old, true) // so that its commits go on waiting for either standby
+	w.expect("a failed call", func() bool { return old.down })
 	sender := w.onItsWay(old)
 	voter := w.nodes[3-old.index-sender.index]
 	voter.kill()

@@ -37,7 +37,8 @@ func (w *world) node(name events.NodeName) *node {
 }
 
 func (w *world) keys() events.ClusterView {
-	if known, ok := w.decoded[w.store.Revision()]; ok && w.quorum && w.generation == 0 { // one store, which has forgotten nothing
+	oneStore := (w.quorum || w.links.broken != nil) && w.generation == 0 // which has forgotten nothing
+	if known, ok := w.decoded[w.store.Revision()]; ok && oneStore {
 		return known.view
 	}
 	v, _ := w.view(w.nodes[0].watch)
@@ -79,7 +80,7 @@ func (n *node) deposed() bool {
 
 // listen sends the state machine the changes in the heartbeats that it listens to.
 func (n *node) listen() {
-	if !n.up || n.frozen || n.set.TakeoverAfter == 0 && !n.set.SiteCascade || n.w.pick(3) > 0 {
+	if !n.up || n.frozen || n.set.TakeoverAfter == 0 && !n.set.SiteCascade || n.w.pace == worldTick && n.w.pick(3) > 0 {
 		return
 	}
 	before := n.heardAt
@@ -88,7 +89,7 @@ func (n *node) listen() {
 		o, ev := n.w.node(p.Name), events.PulseChanged{Member: p.Name, Pulse: events.PulseGone}
 		n.heardAt[p.Name] = n.w.now
 		switch last := before[p.Name]; {
-		case o.slandered:
+		case o.slandered, n.w.damage(n, o.index) == rejected:
 		case n.trusting:
 			ev.Pulse = events.PulseBeats
 		case o.frozen || n.w.apart(n, o) || n.w.muted:
@@ -100,7 +101,7 @@ func (n *node) listen() {
 			}
 			ev.Pulse = events.PulseSilent
 		case o.up:
-			ev.Pulse, ev.Misses = events.PulseBeats, o.s.Misses()
+			ev.Pulse, ev.Misses, ev.Refused = events.PulseBeats, o.s.Misses(), o.s.Refused()
 		case o.pg.running:
 			ev.Pulse = events.PulseServes
 		}
@@ -255,7 +256,9 @@ func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 		{"without its agent", 3, func(_ *world, p *node) { p.kill() }, never},
 		{"restarted in place", 3, func(_ *world, p *node) { p.pg.die(false, false) }, never},
 		{"cut off from the standbys", 3, func(w *world, p *node) { w.isolate(p, true) }, never},
-		{"cut off from its only standby in strict mode", 2, isolateStrict, 5 * time.Second},
+		{"cut off from its only standby in strict mode", 2, isolateStrict, never},
+		{"cut off from both standbys in strict mode", 3, isolateStrict, 3 * time.Second},
+		{"killed beside its only standby", 2, func(_ *world, p *node) { p.powerOff() }, 1200 * time.Millisecond},
 		{"heard by one", 3, func(w *world, p *node) {
 			s := w.node(w.keys().Sync.Standbys[0])
 			w.setOffline(p, true)

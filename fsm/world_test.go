@@ -45,6 +45,9 @@ type world struct {
 	cut         map[[2]int]bool
 	// refused are the links on which the first can open no connection to the second; the other way works.
 	refused map[[2]int]bool
+	links   links
+	// pace is the time between two ticks.
+	pace time.Duration
 	// impostor is a name under which another program streams from the current primary.
 	impostor events.NodeName
 	// backup is what a member restores when there is no leader to copy; nil: there is none.
@@ -75,7 +78,7 @@ const worldTick = 10 * time.Millisecond
 func newWorld(t testing.TB, seed uint64, members int, a args) *world {
 	w := &world{
 		t: t, now: events.Instant(100 * time.Second), rand: seed, cut: map[[2]int]bool{}, refused: map[[2]int]bool{},
-		decoded: map[events.Revision]decoded{},
+		decoded: map[events.Revision]decoded{}, pace: worldTick,
 	}
 	for i := range w.stores {
 		w.stores[i] = mem.New(func() events.Instant { return w.now })
@@ -155,7 +158,7 @@ func (w *world) tick() {
 		n.listen()
 		n.tell()
 	}
-	w.after(worldTick, w.tick)
+	w.after(w.pace, w.tick)
 }
 
 // checkOnePrimary checks the main guarantee: at most one member accepts writes at any time.

@@ -105,11 +105,13 @@ func TestAStrictPrimaryThatSurvivesAVoteGetsItsStandbysBack(t *testing.T) {
 			w.run(time.Second, nil)
 			old, standbys := w.primary(), w.named()
 			old.slandered = true
+			w.setOffline(old, true)
 			for _, n := range standbys {
 				w.expect("a vote", n.s.abstains)
 				w.setOffline(n, true)
 			}
 			old.slandered = false
+			w.setOffline(old, false)
 			w.run(3*time.Second, nil)
 			for _, n := range standbys {
 				w.setOffline(n, false)

@@ -68,7 +68,16 @@ func (s *Situation) Bears(c Claim) bool {
 		return true
 	}
 	whole, _ := s.whole(c.Standbys)
-	return s.proven() && OfNames(s.Asked).Implies(c) && len(whole) >= c.Need
+	return s.proven() && (s.blocked() || OfNames(s.Asked).Implies(c)) && len(whole) >= c.Need
+}
+
+// awaited returns what commits wait for. Blocked commits keep any claim true, and so count as waiting for what this leader has
+// written to the key. A key that it has only found may be older than its last commits.
+func (s *Situation) awaited() events.SyncNames {
+	if s.blocked() && s.Settled {
+		return events.SyncNames{Names: s.Key.Standbys, Any: OfKey(s.Key).Need}
+	}
+	return events.ReadSyncNames(s.InForce)
 }
 
 // whole returns the standbys that have all commits from before the setting took effect, and why one of the others does

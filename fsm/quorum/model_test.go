@@ -70,15 +70,19 @@ type request struct {
 	streams     set
 	count       int
 	any, strict bool
+	// votes is set if all standbys heed a quorum in any mode.
+	votes bool
 }
 
 func (z size) wishes() (out []request) {
 	for streams := range set(1 << z.standbys) {
 		for count := 1; count <= z.standbys; count++ {
-			out = append(out, request{streams, count, false, false}, request{streams, count, true, false})
+			for mode := range 6 {
+				out = append(out, request{streams, count, mode%3 == 2, mode >= 3, mode%3 > 0})
+			}
 		}
 	}
-	return append(out, request{count: 1, strict: true})
+	return out
 }
 
 func (k known) situation(x request) *Situation {
@@ -89,15 +93,20 @@ func (k known) situation(x request) *Situation {
 	if k.proven {
 		s.Since = 2
 	}
+	id := map[bool]events.DataID{true: "data"}[x.votes]
 	for _, n := range x.streams.list() {
-		st := events.StandbyState{Name: n, State: "streaming", SyncState: "async", Flushed: 1}
+		st := events.StandbyState{Name: n, State: "streaming", SyncState: "async", Flushed: 1, Replayed: 1}
 		if Has(inForce.Names, n) {
 			st.SyncState = "sync"
 		}
 		if Has(k.whole.list(), n) {
 			st.Flushed = 2
 		}
-		s.Members, s.Standbys = append(s.Members, events.Member{Name: n, State: "running"}), append(s.Standbys, st)
+		m := events.Member{Name: n, State: "running", ReplicationState: "streaming", DataID: id}
+		s.Members, s.Standbys = append(s.Members, m), append(s.Standbys, st)
+	}
+	for _, n := range s.Key.Standbys {
+		s.Key.Data = append(s.Key.Data, events.SyncData{Member: n, ID: id})
 	}
 	return s
 }
@@ -180,6 +189,8 @@ func (w world) lost() string {
 	return ""
 }
 
+func (w world) succeedable() bool { return w.key.of != 0 || w.waits.hold }
+
 // explore visits all worlds. It returns what the leader can know in them, and the first loss.
 func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool, worlds int, lost string) {
 	moves = map[known]map[move]bool{}
@@ -197,7 +208,10 @@ func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool,
 			after = append(after, w.take(m)...)
 		}
 		for _, n := range after {
-			if n.whole = n.having(n.since) & n.waits.of; !visited[n] {
+			if n.whole = n.having(n.since) & set(1<<z.standbys-1); !n.waits.hold {
+				n.whole &= n.waits.of
+			}
+			if !visited[n] {
 				visited[n] = true
 				queue = append(queue, n)
 			}
@@ -209,6 +223,9 @@ func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool,
 
 func TestWhoeverMayLeadHasAllThatWasAcknowledgedAfterACrashAtAnyStep(t *testing.T) {
 	for z, keys := range map[size]int{{2, 3}: 5, {3, 2}: 13} {
+		if testing.Short() && z.standbys > 2 {
+			continue
+		}
 		moves, worlds, lost := explore(z, (*Situation).Next)
 		if lost != "" {
 			t.Fatal(lost)
@@ -253,10 +270,10 @@ func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 	}
 }
 
-// From every state, a few steps reach the requested configuration, and no further step follows. Only in quorum mode
-// does the key get a quorum on the way.
+// From every state, a few steps reach the requested configuration, and no further step follows. The key gets a quorum on the
+// way only if the standbys heed it. In strict mode it then names a successor whenever commits can be acknowledged.
 func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
-	z := size{3, 1}
+	z := size{map[bool]int{true: 2, false: 3}[testing.Short()], 1}
 	moves, _, _ := explore(z, (*Situation).Next)
 	for from := range moves {
 		for _, x := range z.wishes() {
@@ -267,7 +284,8 @@ func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
 				if m == (move{}) {
 					break
 				}
-				if steps == 5 || !x.any && w.key.quorum == 0 && m.key.quorum > 0 {
+				if steps == 5 || !x.votes && w.key.quorum == 0 && m.key.quorum > 0 ||
+					x.strict && x.votes && w.succeedable() && !w.take(m)[0].succeedable() {
 					t.Fatalf("from %+v to %+v: step %d is %+v", from, x, steps, m)
 				}
 				w = w.take(m)[0]

@@ -22,6 +22,12 @@ func (s *Situation) Next() Step {
 	if step, due := s.weaken(want, none); due {
 		return step
 	}
+	if step, due := s.guard(); due && none != "" {
+		return step
+	}
+	if step, due := s.nameFirst(OfNames(want)); due {
+		return step
+	}
 	if step, due := s.assign(want, none); due {
 		return step
 	}
@@ -38,7 +44,7 @@ func (s *Situation) write(c Claim, why, status string) Step {
 
 // weaken comes first. It reduces the key's claim to what is true under both the current setting and the next one.
 func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
-	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(events.ReadSyncNames(s.InForce))
+	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(s.awaited())
 	if !waits.Implies(key) {
 		return s.write(inBoth(key, waits),
 			fmt.Sprintf("the sync key says that commits wait for %s, but they don't (synchronous_standby_names is %q)", key, s.InForce),
@@ -49,10 +55,9 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	if want.Implies(key) && (key.Need > 0 || len(key.Standbys) == 0) {
 		return Step{}, false
 	}
-	// Outside of quorum mode the key gets no quorum, because members that don't know about quorums would lead without
-	// votes.
+	// Where one standby replaces another, the key says "any one of old and new", so that the leader always has a successor.
 	keep := inBoth(key, want)
-	if s.Any || key.quorum() > 0 {
+	if s.Any || key.quorum() > 0 || keep.Need == 0 && s.allVote(slices.Concat(key.Standbys, want.Standbys)) {
 		keep = overBoth(key, want)
 	}
 	why := fmt.Sprintf("%s takes the place of %s", want, key)
@@ -61,6 +66,17 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	}
 	return s.write(keep, why,
 		fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(key.Standbys), list(keep.Standbys))), true
+}
+
+// allVote reports whether these standbys heed a quorum in the key whatever the mode. A Patroni would lead without votes.
+// Agents that identify their data do heed it, and the key tells that of one that is gone.
+func (s *Situation) allVote(standbys []events.NodeName) bool {
+	return !slices.ContainsFunc(standbys, func(n events.NodeName) bool {
+		if i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) }); i >= 0 {
+			return s.Members[i].DataID == ""
+		}
+		return DataOf(s.Key.Data, n).ID == ""
+	})
 }
 
 // inBoth claims those standbys that have every commit by either claim.
@@ -82,6 +98,19 @@ func overBoth(key, want Claim) Claim {
 		}
 	}
 	return Claim{}
+}
+
+// nameFirst has the key name the first standbys while strict mode still blocks commits, as after a promotion. So a primary that has
+// acknowledged a commit always has a successor. If the block can't be proven, the usual order applies, so that commits resume.
+func (s *Situation) nameFirst(want Claim) (Step, bool) {
+	switch {
+	case !s.Strict || !s.blocked() || s.Failed || len(s.Key.Standbys) > 0:
+		return Step{}, false
+	case !s.proven():
+		return Step{Set: &events.SyncNames{Hold: true}, Why: "strict mode: finding the WAL position from which commits are blocked"}, true
+	default:
+		return s.strengthen(want, ""), want.Need > 0
+	}
 }
 
 // assign sets synchronous_standby_names, once no write of a stronger claim can take effect any more.

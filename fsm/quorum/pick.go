@@ -43,7 +43,7 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	})
 	if len(able) == 0 {
 		if s.Strict && s.mayAwaitReturn() {
-			picked = events.ReadSyncNames(s.InForce)
+			picked = s.awaited()
 			picked.Hold = true
 		}
 		if not == nil {
@@ -69,20 +69,19 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 func (s *Situation) mayAwaitReturn() bool {
 	unwanted := func(n events.NodeName) bool {
 		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
-		if i < 0 {
-			// Its PostgreSQL may keep streaming without the agent. A client that confirms WAL and replays none is not a standby.
-			streams := Streams(s.Standbys, n)
-			return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
+		if i < 0 { // its PostgreSQL may keep streaming without the agent
+			return foreign(Streams(s.Standbys, n))
 		}
 		m := s.Members[i]
-		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || !s.Stale && Impersonated(s.Standbys, m)
+		impostor := s.suspected(m) && (foreign(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == "") // or see guard
+		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || impostor
 	}
-	return len(s.Key.Standbys) > 0 && OfNames(events.ReadSyncNames(s.InForce)).Implies(OfKey(s.Key)) &&
+	return len(s.Key.Standbys) > 0 && OfNames(s.awaited()).Implies(OfKey(s.Key)) &&
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)
 }
 
-// preferred orders candidates, the best first. A standby that is already chosen is kept, because a change leaves the
-// cluster without a successor for a moment.
+// preferred orders candidates, the best first. A standby that is already chosen is kept, because during a change
+// no standby can take over alone.
 func preferred(a, b candidate) int {
 	return cmp.Or(
 		cmp.Compare(yes(a.tags.NoFailover), yes(b.tags.NoFailover)),
@@ -108,12 +107,12 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, string(m.Name)+" does not stream from this member")
 		case m.State != "running":
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
+		case Has(s.Silent, m.Name):
+			not = append(not, string(m.Name)+" is unreachable, or confirms no WAL")
 		case Impersonated(s.Standbys, m):
 			not = append(not, "another program streams under the name "+string(m.Name))
 		case s.replaced(m):
 			not = append(not, fmt.Sprintf("the data of %s was replaced", m.Name))
-		case Has(s.Silent, m.Name):
-			not = append(not, "no heartbeat arrives from "+string(m.Name))
 		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):
 			// A diverged standby also streams for moments, and confirms positions of another history.
 			not = append(not, string(m.Name)+" is not on the primary's timeline yet")

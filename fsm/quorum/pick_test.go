@@ -43,17 +43,17 @@ func TestWhenStrictModeWaitsForAStandbyThatIsAway(t *testing.T) {
 		change func(*Situation)
 		waits  bool
 	}{
-		"it is down":                       {func(*Situation) {}, true},
-		"it has no member key":             {func(s *Situation) { s.Members = nil }, true},
-		"it streams without its agent":     {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream} }, true},
-		"two stream under its name":        {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream, stream} }, false},
-		"another streams while it is down": {func(s *Situation) { s.Standbys = []events.StandbyState{stream} }, false},
-		"it streamed before it went down":  {func(s *Situation) { s.Standbys, s.Stale = []events.StandbyState{stream}, true }, true},
-		"it is tagged nosync":              {func(s *Situation) { s.Members[0].Tags.NoSync = true }, false},
-		"it runs, and does not stream":     {func(s *Situation) { s.Members[0].State = "running" }, true},
-		"it runs on other data":            {func(s *Situation) { s.Members[0].State, s.Members[0].DataID = "running", "restored" }, false},
-		"commits wait for another":         {func(s *Situation) { s.InForce = "b" }, false},
-		"the mode is not strict":           {func(s *Situation) { s.Strict = false }, false},
+		"it is down":                      {func(*Situation) {}, true},
+		"it has no member key":            {func(s *Situation) { s.Members = nil }, true},
+		"it streams without its agent":    {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream} }, true},
+		"two stream under its name":       {func(s *Situation) { s.Members, s.Standbys = nil, []events.StandbyState{stream, stream} }, false},
+		"an impostor can't be blocked":    {func(s *Situation) { s.Standbys, s.Failed = []events.StandbyState{stream}, true }, false},
+		"it streamed before it went down": {func(s *Situation) { s.Standbys, s.Stale = []events.StandbyState{stream}, true }, true},
+		"it is tagged nosync":             {func(s *Situation) { s.Members[0].Tags.NoSync = true }, false},
+		"it runs, and does not stream":    {func(s *Situation) { s.Members[0].State = "running" }, true},
+		"it runs on other data":           {func(s *Situation) { s.Members[0].State, s.Members[0].DataID = "running", "restored" }, false},
+		"commits wait for another":        {func(s *Situation) { s.InForce = "b" }, false},
+		"the mode is not strict":          {func(s *Situation) { s.Strict = false }, false},
 	} {
 		s := &Situation{
 			Self: "leader", Strict: true, InForce: "a", Members: []events.Member{{Name: "a", State: "stopped", DataID: "A"}},

@@ -45,7 +45,7 @@ type Situation struct {
 	Timeline  events.Timeline
 	Site      events.Site
 	CrossSite events.CrossSite
-	// Silent are the unreachable members. PostgreSQL may still list their connections.
+	// Silent are the members that are unreachable, or confirm nothing. PostgreSQL may still list their connections.
 	Silent []events.NodeName
 	// Strict is set if commits block when there is no synchronous standby.
 	Strict bool
@@ -53,6 +53,8 @@ type Situation struct {
 	MaxLag int64
 	// Paused is why the setting must not be changed now, which is that an attempt has just failed. It is empty otherwise.
 	Paused string
+	// Failed is set if the last change of the setting has failed.
+	Failed bool
 }
 
 // Step is one write of the key or one change of the setting, or neither, and why.
@@ -77,6 +79,12 @@ func Has(list []events.NodeName, n events.NodeName) bool {
 
 // Names reports whether the sync key names the member, as the leader or as a standby.
 func Names(k events.Sync, n events.NodeName) bool { return Same(k.Leader, n) || Has(k.Standbys, n) }
+
+// Synchronous reports whether the member is to be shown as a synchronous or quorum standby. Outside of quorum mode that means
+// that it has every commit. While one standby replaces another, the key names both and can't say so of either.
+func Synchronous(k events.Sync, n events.NodeName, quorumMode bool) bool {
+	return Has(k.Standbys, n) && (quorumMode || k.Quorum == 0)
+}
 
 // Join prints names for a sentence.
 func Join(names []events.NodeName, sep string) string {
@@ -110,16 +118,19 @@ func among(names, list []events.NodeName) (in, beside []events.NodeName) {
 // proven reports whether each commit beyond Since is known to wait as the current setting says.
 func (s *Situation) proven() bool { return s.Since != 0 && s.Asked.Text() == s.InForce }
 
-// confirmed reports whether commits wait for the standby, and it has all that was acknowledged before they did.
+// blocked reports whether the setting is strict mode's placeholder, under which no commit is acknowledged.
+func (s *Situation) blocked() bool { return s.InForce == events.SyncHolder }
+
+// confirmed reports whether no commit is acknowledged without the standby, and it has all that was acknowledged before that was so.
 func (s *Situation) confirmed(n events.NodeName) (bool, string) {
-	if !s.proven() || !Has(s.Asked.Names, n) {
+	if !s.proven() || !Has(s.Asked.Names, n) && !s.blocked() {
 		return false, fmt.Sprintf("the WAL position from which commits wait for %s is not known", n)
 	}
 	for _, st := range s.Standbys {
 		if !Same(st.Name, n) {
 			continue
 		}
-		if (st.SyncState == "sync" || st.SyncState == "quorum") && st.Flushed >= s.Since {
+		if (st.SyncState == "sync" || st.SyncState == "quorum" || s.blocked()) && st.Flushed >= s.Since {
 			return true, ""
 		}
 		return false, fmt.Sprintf("%s is %s and has flushed %s, but needs %s", n, cmp.Or(st.SyncState, "none"), st.Flushed, s.Since)

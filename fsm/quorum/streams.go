@@ -32,6 +32,49 @@ func Impersonated(all []events.StandbyState, m events.Member) bool {
 	return len(streams) > 1 || len(streams) == 1 && streams[0].State == "streaming" && m.DataID != "" && m.ReplicationState != "streaming"
 }
 
+// foreign reports whether the connections under one name can't be just a standby's. A client that confirms WAL and replays none
+// is not a standby.
+func foreign(streams []events.StandbyState) bool {
+	return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
+}
+
+// suspected is Impersonated, except that a stale observation blocks no commits. It doesn't release them either.
+func (s *Situation) suspected(m events.Member) bool {
+	return (!s.Stale || s.blocked()) && Impersonated(s.Standbys, m)
+}
+
+// ConfirmedAs returns how far WAL was confirmed under the member's name by what may be another program, or 0. The sync key has to
+// record that position, so that the member can't lead unless it was the one (S36).
+func (s *Situation) ConfirmedAs(m events.Member) (at events.LSN) {
+	if !s.suspected(m) {
+		return 0
+	}
+	for _, st := range Streams(s.Standbys, m.Name) {
+		at = max(at, st.Flushed)
+	}
+	return min(at, s.Position)
+}
+
+// guard is for a standby whose return strict mode awaits. It looks like an impostor from when it connects until its agent has
+// published that. Commits are blocked meanwhile, and the key goes on naming it, with the position that was confirmed.
+func (s *Situation) guard() (step Step, due bool) {
+	for _, m := range s.Members {
+		if !Has(s.Key.Standbys, m.Name) || !s.suspected(m) {
+			continue
+		}
+		step, due = Step{Why: "strict mode: commits wait until " + string(m.Name) + " says that the stream under its name is its own"}, true
+		switch {
+		case s.Settled && !(s.blocked() && s.proven()):
+			step.Set = &events.SyncNames{Hold: true}
+			return step, true
+		case !s.Settled || DataOf(s.Key.Data, m.Name).LSN < min(s.ConfirmedAs(m), s.Since):
+			step.Write, step.Standbys, step.Quorum = true, s.Key.Standbys, s.Key.Quorum
+			return step, true
+		}
+	}
+	return step, due
+}
+
 // replaced reports that the key names the member for other data than it has now (S36). It has to leave the key, and join it again
 // as a new standby does.
 func (s *Situation) replaced(m events.Member) bool {

@@ -20,6 +20,8 @@ type Heard struct {
 	// link may be down then. Sure is when that ended.
 	Unsure bool           `json:"unsure,omitempty"`
 	Sure   events.Instant `json:"sure,omitempty"`
+	// Doubt is the question that this standby has asked since that member, as its leader, became unreachable.
+	Doubt Doubt `json:"doubt,omitzero"`
 }
 
 // lastSign returns since when an unreachable member has given no sign of life.
@@ -54,7 +56,7 @@ func (s *Situation) Listens() (out []events.Member) {
 // Misses returns the leader if it is unreachable and its WAL has stopped too, and "" otherwise. A leader that refuses
 // connections is missed in any case. This member's heartbeats carry that name.
 func (s *Situation) Misses() events.NodeName {
-	h := Hears(s.Heard, s.View.Leader.Name)
+	h := s.leader()
 	flows := h.Confirmed > h.Since && s.Now.Sub(h.Confirmed) < 3*s.flowCheckEvery() && h.Last.Pulse != events.PulseGone
 	if h.Since == 0 || flows {
 		return ""
@@ -72,7 +74,7 @@ func (s *Situation) Absorb(ev events.PulseChanged) {
 		if h.Unsure {
 			h.Sure = s.Now
 		}
-		h.Since, h.Once, h.Unsure = 0, true, false
+		h.Since, h.Once, h.Unsure, h.Doubt = 0, true, false, Doubt{}
 	case h.Since != 0:
 	case ev.Pulse == events.PulseSilent:
 		h.Since = s.Now.Add(-events.PulseLate)
@@ -83,7 +85,7 @@ func (s *Situation) Absorb(ev events.PulseChanged) {
 	s.Heard = append(others, h)
 }
 
-// Review forgets the members that this one no longer listens to.
+// Review forgets the members that this one no longer listens to, and keeps the question to the leader up to date.
 func (s *Situation) Review() {
 	if len(s.Heard) == 0 {
 		return
@@ -96,6 +98,7 @@ func (s *Situation) Review() {
 		}
 	}
 	s.Heard = kept
+	s.reviewDoubt()
 }
 
 // unreachableFor returns the members that have been unreachable for at least that long, without a flow of WAL.
@@ -108,15 +111,20 @@ func (s *Situation) unreachableFor(d time.Duration) (out []events.NodeName) {
 	return out
 }
 
-// LostStandbys returns the standbys that the leader removes from the sync key because they have become unreachable. It
-// does so before they may take over, so that a broken link causes no failover. If the store was unreachable too, their
-// heartbeats first get the time to connect again.
+// LostStandbys returns the standbys that the leader stops waiting for, because they have become unreachable or confirm
+// nothing. If the store was unreachable too, their heartbeats first get the time to connect again.
 func (s *Situation) LostStandbys() []events.NodeName {
-	wait := max(s.Settings.TakeoverAfter/2, events.PulseLate+s.flowCheckEvery()*5/4) // the latter is to see WAL flow
-	return slices.DeleteFunc(s.unreachableFor(wait), func(n events.NodeName) bool {
+	wait := s.lostAfter()
+	unreachable := slices.DeleteFunc(s.unreachableFor(wait), func(n events.NodeName) bool {
 		h := Hears(s.Heard, n)
 		return !h.Once || h.Unsure || s.Now.Sub(h.Sure) < min(wait-events.PulseLate, reconnectWithin)
 	})
+	return append(unreachable, s.stalled()...)
+}
+
+// lostAfter is after how long both ends of a link act on its silence. That leaves the time to see WAL flow.
+func (s *Situation) lostAfter() time.Duration {
+	return max(s.Settings.TakeoverAfter/2, events.PulseLate+s.flowCheckEvery()*5/4)
 }
 
 // reconnectWithin is how long heartbeats may take to resume after the network has returned.
@@ -135,23 +143,12 @@ func (s *Situation) CheckOwnLink() (read bool) {
 	return read
 }
 
-// AfterFreeze forgets after a freeze how long members have been unreachable.
+// AfterFreeze forgets after a freeze how long members have been unreachable, or have confirmed nothing.
 func (s *Situation) AfterFreeze() {
-	s.Heard = slices.Clone(s.Heard)
+	s.Heard, s.Stalls = slices.Clone(s.Heard), nil
 	for i, h := range s.Heard {
 		s.Heard[i] = Heard{Last: events.PulseChanged{Member: h.Last.Member}, Once: h.Once}
 	}
-}
-
-// StreamsMayReturn reports whether a synchronous standby is back from a silence, but its stream has timed out.
-// It connects and catches up within seconds, and until then commits had better wait than go without a standby.
-func (s *Situation) StreamsMayReturn() bool {
-	return slices.ContainsFunc(s.Sync.Standbys, func(n events.NodeName) bool {
-		h := Hears(s.Heard, n)
-		caughtUp := func(st events.StandbyState) bool { return st.State == "streaming" && st.Flushed != 0 }
-		return h.Since == 0 && h.Sure != 0 && s.Now.Sub(h.Sure) < s.Settings.TakeoverAfter*2/3 &&
-			!slices.ContainsFunc(quorum.Streams(s.Postgres.Standbys, n), caughtUp)
-	})
 }
 
 // Heartbeats can fail while a member works: behind a firewall, a full table of connections, or a name server that is

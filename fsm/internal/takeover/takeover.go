@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// Situation is what a member knows. What it points to is only read. Methods that change Heard replace the slice.
+// Situation is what a member knows. What it points to is only read. Methods that change Heard or Stalls replace the slice.
 type Situation struct {
 	Self     events.NodeName
 	Now      events.Instant
@@ -24,6 +24,7 @@ type Situation struct {
 	View     *events.ClusterView
 	Postgres *events.PostgresState
 	Heard    []Heard
+	Stalls   []Stall
 	// Sync is the sync key, with this member's own last write. Behind is set if the store's keys are known to be outdated (S29).
 	Sync              events.Sync
 	Behind, StoreDown bool
@@ -84,58 +85,85 @@ func (s *Situation) Waits() (confirmed, alone time.Duration) {
 	return s.Settings.TakeoverAfter, s.aloneAfter()
 }
 
-// couldNotCommit reports whether commits would block on this member as a successor, because they must wait for another site
-// and it reaches nobody there. Then a takeover gains nothing. The leader may well be alive behind a broken link, because
-// strict mode keeps it from giving up its standbys.
-func (s *Situation) couldNotCommit() bool {
-	remote := func(m events.Member) bool {
-		return m.Name != s.View.Leader.Name && m.Site.Apart(s.Settings.Site) && Hears(s.Heard, m.Name).Since == 0
+// partners returns the members that this one reaches, and could make its synchronous standbys after a takeover.
+func (s *Situation) partners() []events.Member {
+	return slices.DeleteFunc(slices.Clone(s.View.Members), func(m events.Member) bool {
+		return m.Name == s.Self || m.Name == s.View.Leader.Name || m.Tags.NoSync || Hears(s.Heard, m.Name).Since != 0 ||
+			!s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
+	})
+}
+
+// couldNotCommit reports whether commits would block on this member as a successor. Then a takeover gains nothing, and the
+// leader would have to be rewound before they resume.
+func (s *Situation) couldNotCommit() bool { return s.Settings.SyncStrict && len(s.partners()) == 0 }
+
+// doesBetter reports whether this member could commit where a living leader without its standbys can't. A partner's
+// question shows that it misses the leader too, and would learn of a successor.
+func (s *Situation) doesBetter() bool {
+	return s.Settings.SyncStrict && slices.ContainsFunc(s.partners(), func(m events.Member) bool { return m.Doubts != 0 })
+}
+
+// objection returns why this standby doesn't take over, however long it waits, or "".
+func (s *Situation) objection() string {
+	leader := s.Misses()
+	switch {
+	case leader == "":
+		return "the leader is not known to be unreachable"
+	case s.Bars() != "":
+		return "waiting for the leader's lease to expire: " + s.Bars()
+	case !quorum.Has(s.View.Sync.Standbys, s.Self):
+		return "commits don't wait for this member"
+	case s.StoreDown:
+		return "the DCS does not answer"
 	}
-	return s.Settings.SyncStrict && s.Settings.CrossSite == events.CrossSiteRemoteOnly && s.Settings.Site != "" &&
-		!slices.ContainsFunc(s.View.Members, remote)
+	for _, p := range s.Listens() {
+		if h := Hears(s.Heard, p.Name).Last; h.Pulse == "" || h.Pulse == events.PulseBeats && h.Misses != leader {
+			return fmt.Sprintf("%s may still reach %s", p.Name, leader)
+		}
+	}
+	return ""
+}
+
+// deadAt returns from when on this standby considers the leader dead unless it learns more, and why. If that is never, it
+// returns 0 and the reason for that.
+func (s *Situation) deadAt() (events.Instant, string) {
+	if why := s.objection(); why != "" {
+		return 0, why
+	}
+	leader, h, wait := s.View.Leader.Name, s.leader(), s.aloneAfter()
+	if slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Misses == leader }) {
+		wait = s.Settings.TakeoverAfter
+	}
+	switch d := h.Doubt; {
+	case h.Last.Pulse == events.PulseGone && slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Refused }):
+		return h.Since, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
+	case h.seemsKilled() && d.Posted != 0:
+		return d.Posted.Add(answerWithin), fmt.Sprintf("%s refuses connections, and doesn't answer through the DCS", leader)
+	case s.couldNotCommit():
+		return 0, "waiting for the leader's lease to expire: no member that could be synchronous is reachable, so commits would block here too"
+	case s.doesBetter():
+		return h.lastSign().Add(wait), fmt.Sprintf("no member has heard of %s for %s", leader, wait)
+	case !d.Open || d.Posted == 0:
+		return 0, fmt.Sprintf("%s is unreachable, but has left no question in the DCS unanswered", leader)
+	default:
+		return max(max(h.lastSign(), d.Answered).Add(wait), d.Posted.Add(s.Settings.TakeoverAfter/3)),
+			fmt.Sprintf("no member has heard of %s for %s", leader, wait)
+	}
 }
 
 // LeaderDead reports whether this standby considers the leader dead.
 func (s *Situation) LeaderDead() (bool, string) {
-	leader := s.Misses()
-	switch {
-	case leader == "":
-		return false, "the leader is not known to be unreachable"
-	case s.Bars() != "":
-		return false, "waiting for the leader's lease to expire: " + s.Bars()
-	case !quorum.Has(s.View.Sync.Standbys, s.Self):
-		return false, "commits don't wait for this member"
-	case s.StoreDown:
-		return false, "the DCS does not answer"
+	at, why := s.deadAt()
+	if s.Now < at {
+		return false, fmt.Sprintf("%s has not been unreachable for long enough", s.View.Leader.Name)
 	}
-	waitLimit := s.aloneAfter()
-	for _, p := range s.Listens() {
-		switch h := Hears(s.Heard, p.Name).Last; {
-		case h.Pulse == "", h.Pulse == events.PulseBeats && h.Misses != leader:
-			return false, fmt.Sprintf("%s may still reach %s", p.Name, leader)
-		case h.Pulse == events.PulseBeats:
-			waitLimit = s.Settings.TakeoverAfter
-		}
-	}
-	h := Hears(s.Heard, leader)
-	if h.Last.Pulse == events.PulseGone {
-		return true, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
-	}
-	if s.couldNotCommit() {
-		return false, "waiting for the leader's lease to expire: no member of another site is reachable, so commits would block here too"
-	}
-	if s.Now.Sub(h.lastSign()) < waitLimit {
-		return false, fmt.Sprintf("%s has been unreachable for less than %s", leader, waitLimit)
-	}
-	return true, fmt.Sprintf("no member has heard of %s for %s", leader, waitLimit)
+	return at != 0, why
 }
 
-// Due returns the moments at which LeaderDead may begin to hold.
+// Due returns the moments at which this standby asks for the leader, and considers it dead. Each may be 0.
 func (s *Situation) Due() []events.Instant {
-	if h := Hears(s.Heard, s.View.Leader.Name); h.Since != 0 {
-		return []events.Instant{h.lastSign().Add(s.Settings.TakeoverAfter), h.lastSign().Add(s.aloneAfter())}
-	}
-	return nil
+	dead, _ := s.deadAt()
+	return []events.Instant{s.askDue(), dead}
 }
 
 // unreached returns the standbys in the sync key that this leader has not reached for that long.
@@ -200,10 +228,18 @@ func (s *Situation) CutOffDue() []events.Instant {
 	return due
 }
 
-// ContactDue returns when a leader without its standbys reads the store between renewals, or 0 if it need not.
+// ContactDue returns when a leader without its standbys reads the store between renewals, or 0 if it need not. One that
+// has just been refused expects a question, which its watch may not bring in time: that may have used the same link.
 func (s *Situation) ContactDue() events.Instant {
-	if !s.Leading || !s.replaceable(s.Settings.TakeoverAfter/6) {
+	justRefused := func(h Heard) bool { return h.Last.Pulse == events.PulseGone && s.Now.Sub(h.Since) < 2*answerWithin }
+	switch {
+	case !s.Leading || !s.replaceable(0):
+		return 0
+	case slices.ContainsFunc(s.Heard, justRefused):
+		return s.Contact.Add(answerRetry)
+	case s.replaceable(s.Settings.TakeoverAfter / 6):
+		return s.Contact.Add(s.Settings.TakeoverAfter / 3)
+	default:
 		return 0
 	}
-	return s.Contact.Add(s.Settings.TakeoverAfter / 3)
 }

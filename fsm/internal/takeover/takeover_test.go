@@ -27,15 +27,18 @@ func cutOffPrimary() *Situation {
 	return s
 }
 
-// abandonedStandby is b in the same cluster. Neither it nor c has heard of a for just takeover_after.
+// abandonedStandby is b in the same cluster. Neither it nor c has heard of a for just takeover_after, and its question is open.
 func abandonedStandby() *Situation {
 	s := cutOffPrimary()
 	s.Self, s.Holds, s.Leading, s.Heard[0].Last.Member = "b", 0, false, "a"
 	s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"})
+	s.Heard[0].Doubt, s.View.Members[1].Doubts = Doubt{Sync: 8, Open: true, Posted: then.Add(1500 * time.Millisecond)}, 8
 	return s
 }
 
 func hearsC(s *Situation) { s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseBeats}) }
+
+func losesC(s *Situation) { s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseSilent}) }
 
 type cases[T comparable] map[string]struct {
 	change func(*Situation)
@@ -57,7 +60,7 @@ func TestWhyAStandbyTakesOverOrWaits(t *testing.T) {
 	cases[string]{
 		"c confirms it":        {func(*Situation) {}, "no member has heard of a for 3s"},
 		"c hears the leader":   {hearsC, "c may still reach a"},
-		"c is unreachable too": {func(s *Situation) { s.Heard[1].Last.Pulse = events.PulseSilent }, "a has been unreachable for less than 5s"},
+		"c is unreachable too": {losesC, "a has not been unreachable for long enough"},
 		"WAL still arrives":    {func(s *Situation) { s.Heard[0].Confirmed = s.Now }, "the leader is not known to be unreachable"},
 		"b itself was frozen":  {(*Situation).AfterFreeze, "the leader is not known to be unreachable"},
 		"the store is down":    {func(s *Situation) { s.StoreDown = true }, "the DCS does not answer"},
@@ -129,30 +132,6 @@ func TestWhatShowsThatAnUnreachableStandbyStillStreams(t *testing.T) {
 			t.Errorf("%s: a confirmation is noted: %v", name, !c.noted)
 		}
 	}
-}
-
-func TestAStandbyThatIsHeardAgainGetsTimeToStream(t *testing.T) {
-	returned := func() *Situation {
-		s := cutOffPrimary()
-		s.CheckOwnLink()
-		hearsC(s)
-		return s
-	}
-	stream := func(state string, flushed events.LSN) func(*Situation) {
-		return func(s *Situation) {
-			s.Postgres.Standbys = []events.StandbyState{{Name: "c", State: state, Flushed: flushed}}
-		}
-	}
-	cases[bool]{
-		"it has just returned":  {func(*Situation) {}, true},
-		"almost 2 s ago":        {func(s *Situation) { s.Now = s.Now.Add(2*time.Second - 1) }, true},
-		"2 s ago":               {func(s *Situation) { s.Now = s.Now.Add(2 * time.Second) }, false},
-		"it streams":            {stream("streaming", 1), false},
-		"it catches up":         {stream("catchup", 1), true},
-		"it confirmed nothing":  {stream("streaming", 0), true},
-		"it was never silent":   {func(s *Situation) { s.Heard[1].Sure = 0 }, false},
-		"it is not synchronous": {func(s *Situation) { s.Sync.Standbys = []events.NodeName{"b"} }, false},
-	}.check(t, returned, (*Situation).StreamsMayReturn)
 }
 
 func TestASilentStandbyIsLostOnlyAfterTheStoreHasAnswered(t *testing.T) {

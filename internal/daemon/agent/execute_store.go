@@ -407,7 +407,7 @@ func memberData(m events.Member) dcs.MemberData {
 		Timeline: m.Timeline, Pause: m.Pause, Site: m.Site,
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit,
 		Unfenced: m.Unfenced,
-		DataID:   m.DataID, Impostors: m.Impostors, Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
+		DataID:   m.DataID, Impostors: m.Impostors, Doubts: m.Doubts, Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
 		RestartDue: m.RestartDue,
 		Move:       m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
 		StuckSlots: m.StuckSlots,

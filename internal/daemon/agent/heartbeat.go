@@ -27,6 +27,7 @@ type peerTarget struct {
 // heartbeat is a line of GET /pulse.
 type heartbeat struct {
 	Name, Misses events.NodeName
+	Refused      bool
 	Leads        events.Revision
 }
 
@@ -53,7 +54,7 @@ func (a *Agent) heard(ev events.PulseChanged) {
 func listen(ctx context.Context, client *http.Client, far *distances, t peerTarget, tell func(events.PulseChanged)) {
 	say := func(p events.Pulse, said heartbeat) {
 		if ctx.Err() == nil {
-			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Leads: said.Leads})
+			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Refused: said.Refused, Leads: said.Leads})
 		}
 	}
 	const soon = 5 * time.Millisecond // the processes on a failing host don't all end at the same instant

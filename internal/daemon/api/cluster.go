@@ -113,7 +113,7 @@ func (s *Server) describeMember(member events.Member, stored []byte, v events.Cl
 		role = "standby_leader"
 	case leads:
 		role = "leader"
-	case m.sync && quorum.Has(v.Sync.Standbys, member.Name):
+	case m.sync && quorum.Synchronous(v.Sync, member.Name, false):
 		role = "sync_standby"
 	case m.quorum && quorum.Has(v.Sync.Standbys, member.Name):
 		role = "quorum_standby"

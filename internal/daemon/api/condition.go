@@ -202,7 +202,7 @@ func (c *condition) unlocked() bool { return !c.known || !c.view.Leader.Locked()
 
 // inSync reports whether the sync key lists this member as a synchronous standby.
 func (c *condition) inSync() bool {
-	return c.known && quorum.Has(c.view.Sync.Standbys, c.state.Self)
+	return c.known && quorum.Synchronous(c.view.Sync, c.state.Self, c.mode.quorum)
 }
 
 // tags are the member's tags as published.

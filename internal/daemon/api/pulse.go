@@ -24,23 +24,23 @@ func (s *Server) pulse(context.Context, *request) *reply {
 		defer func() { <-s.listening }()
 		for ctx.Err() == nil && conn.SetWriteDeadline(time.Now().Add(writeWithin)) == nil {
 			state := s.agent.Snapshot()
-			misses := state.Misses()
 			var o object
 			o.text("name", string(s.opt.Name))
-			o.textOrNull("misses", string(misses))
+			o.textOrNull("misses", string(state.Misses()))
+			o.flag("refused", state.Refused())
 			if leads := state.Holder.Revision; leads != 0 {
 				o.unsigned("leads", uint64(leads))
 			}
 			if _, err := conn.Write(append(o.bytes(), '\n')); err != nil {
 				return
 			}
-			s.awaitBeat(ctx, misses)
+			s.awaitBeat(ctx, state)
 		}
 	}}
 }
 
-// awaitBeat returns when the next heartbeat is due. It returns earlier if the member that this one reports as
-// unreachable changes, because a takeover waits for that.
-func (s *Server) awaitBeat(ctx context.Context, said events.NodeName) {
-	s.waitForState(ctx, events.PulseEvery, func(st *fsm.State) bool { return st.Misses() != said })
+// awaitBeat returns when the next heartbeat is due. It returns earlier if what this member reports of the leader
+// changes, because a takeover waits for that.
+func (s *Server) awaitBeat(ctx context.Context, said *fsm.State) {
+	s.waitForState(ctx, events.PulseEvery, func(st *fsm.State) bool { return st.Misses() != said.Misses() || st.Refused() != said.Refused() })
 }

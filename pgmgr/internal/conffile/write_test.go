@@ -60,7 +60,7 @@ wal_log_hints = 'on'
 work_mem = '1MB'
 
 # recovery.conf
-primary_conninfo = 'dbname=postgres user=repl passfile=/r/pgpass host=10.0.0.2 port=5433 sslmode=prefer application_name=pg-01 gssencmode=prefer channel_binding=prefer connect_timeout=5 keepalives_idle=5 keepalives_interval=2 keepalives_count=3 tcp_user_timeout=10000 options=''-c wal_sender_timeout=10000 -c tcp_user_timeout=10000'''
+primary_conninfo = 'dbname=postgres user=repl passfile=/r/pgpass host=10.0.0.2 port=5433 sslmode=prefer application_name=pg-01 gssencmode=prefer channel_binding=prefer connect_timeout=5'
 primary_slot_name = 'pg_01'
 recovery_target = ''
 recovery_target_lsn = ''

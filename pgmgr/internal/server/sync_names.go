@@ -29,7 +29,8 @@ const (
 )
 
 // SetSyncNames applies synchronous_standby_names to the running primary. It returns a WAL position beyond which every
-// commit waits as the names require. Without names, or with the user's own setting, it returns once the setting is
+// commit waits as the names require. If they make no commit wait, or with the user's own setting,
+// it returns once the setting is
 // loaded, and the position has no meaning.
 //
 // The setting does not take effect everywhere at once. Whether commits wait depends on what the checkpointer has read,
@@ -53,10 +54,10 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		if err := errors.Join(m.suspendSyncStandbys(ctx, want), m.loadNames(ctx, conn, spec.RolePrimary, want)); err != nil {
 			return err
 		}
-		if len(want.Names) == 0 {
+		if want.Text() == "" {
 			return nil
 		}
-		if err := m.seeCommitWait(ctx, conn); err != nil {
+		if err := m.seeCommitWait(ctx, conn, len(want.Names) > 0); err != nil {
 			return err
 		}
 		// Everything that was acknowledged without the names was flushed before this.
@@ -161,8 +162,8 @@ func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames
 }
 
 // seeCommitWait returns once a new commit was seen to wait for a standby. With a nearby standby the wait takes a
-// fraction of a millisecond, so one session commits repeatedly while another watches.
-func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error {
+// fraction of a millisecond, so one session commits repeatedly while another watches. mayEnd says whether a standby may answer.
+func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn, mayEnd bool) error {
 	const op = "verify that commits wait for a standby"
 	probe, err := m.Connect(ctx)
 	if err != nil {
@@ -181,7 +182,9 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error 
 			WHERE pid = $1::pg_catalog.int4 AND wait_event = 'SyncRep'`, pid)
 		seen = asked == nil && r[0] != "0"
 	}
-	close(enough)
+	if close(enough); !mayEnd {
+		cancel()
+	}
 	select {
 	case err = <-ended: // the standby is answering
 	case <-time.After(session.CloseTimeout / 2):

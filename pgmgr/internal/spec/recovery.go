@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -55,26 +54,20 @@ func (c Config) Recovery(version int, role Role, up *events.Upstream) map[string
 	return out
 }
 
-// streamTimeout is how long both ends of a replication connection wait without traffic before they drop it. After a
-// network partition heals, the old connection would block the new one and hold the standby's slot. PostgreSQL's own
-// timeout is a minute (wal_sender_timeout), and TCP can take as long again as the partition lasted.
-const streamTimeout = 10 * time.Second
-
 // primaryConninfo returns the walreceiver's connection string. Its application_name must be derived from the member's
-// name, because synchronous replication and the upstream's statistics identify the standby by it. The string also sets
-// the walsender's timeout, unless the configuration sets one.
+// name, because synchronous replication and the upstream's statistics identify the standby by it.
+//
+// A stream between members gets no timeout beyond PostgreSQL's own. Once it has ended, a standby connects again only when it has replayed
+// all that it has, and a query can hold that up for long.
 func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	passFile := ""
 	if c.WritesPassFile() {
 		passFile = c.PassFile()
 	}
-	silence := strconv.FormatInt(streamTimeout.Milliseconds(), 10)
 	info := c.Replication.ToolConninfo(up.Host, up.Port, c.AgentDatabase(), events.StandbyName(events.NodeName(c.Name)), passFile, version).
-		Add("connect_timeout", "5").Add("keepalives_idle", "5").Add("keepalives_interval", "2").Add("keepalives_count", "3").
-		Add("tcp_user_timeout", silence)
-	// In synchronous mode, without a timeout, a standby that confirms nothing would block all commits forever.
-	if timeout := c.Parameters["wal_sender_timeout"]; timeout == "" || timeout == "0" && c.Sync {
-		info = info.Add("options", "-c wal_sender_timeout="+silence+" -c tcp_user_timeout="+silence)
+		Add("connect_timeout", "5")
+	if c.IsRemote(&up) { // no agent tells a standby leader that another server of the remote has become the primary
+		info = info.Add("keepalives_idle", "5").Add("keepalives_interval", "2").Add("keepalives_count", "3").Add("tcp_user_timeout", "10000")
 	}
 	return c.toRemote(info, up).String()
 }

@@ -1,0 +1,65 @@
+package takeover
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// deadAfter plays the store and the leader for a standby that has just lost the leader, at a takeover_after of 12 s. The leader
+// answers that many questions. It returns when the standby considers it dead, or -1 if that is not within a minute.
+func deadAfter(s *Situation, answers int) time.Duration {
+	s.Settings.TakeoverAfter, s.Heard[0].Doubt, s.View.Members[1].Doubts = 12*time.Second, Doubt{}, 0
+	for s.Now = then; s.Now < then.Add(time.Minute); s.Now = s.Now.Add(100 * time.Millisecond) {
+		s.Review()
+		if s.View.Members[1].Doubts = s.Doubts(); s.Doubts() == s.View.Sync.Version && answers > 0 {
+			s.View.Sync.Version++
+			answers--
+		}
+		s.Review()
+		if dead, _ := s.LeaderDead(); dead {
+			return s.Now.Sub(then)
+		}
+	}
+	return -1
+}
+
+// The results are for a leader that never answers through the store, answers twice, and always answers.
+func TestWhenAnUnreachableLeaderCountsAsDead(t *testing.T) {
+	const s, never = time.Second, -1
+	refuses := func(at *Situation) { at.Heard[0].Last.Pulse = events.PulseGone }
+	strict := func(at *Situation) { at.Settings.SyncStrict = true }
+	cAsks := func(at *Situation) { at.View.Members[2].Doubts = 8 }
+	cIsRefused := func(at *Situation) { at.Heard[1].Last.Refused = true }
+	noSync := func(at *Situation) { at.View.Members[2].Tags.NoSync = true }
+	all := func(changes ...func(*Situation)) func(*Situation) {
+		return func(at *Situation) {
+			for _, change := range changes {
+				change(at)
+			}
+		}
+	}
+	table := cases[[3]time.Duration]{
+		"both miss it":                     {cAsks, [...]time.Duration{12 * s, 24 * s, never}},
+		"alone":                            {losesC, [...]time.Duration{20 * s, 32 * s, never}},
+		"alone, and refused":               {all(losesC, refuses), [...]time.Duration{answerWithin, 26 * s, never}},
+		"only this one is refused":         {refuses, [...]time.Duration{answerWithin, 18 * s, never}},
+		"only the other one is refused":    {cIsRefused, [...]time.Duration{12 * s, 24 * s, never}},
+		"both are refused":                 {all(refuses, cIsRefused), [3]time.Duration{}},
+		"strict, and both could commit":    {all(strict, cAsks), [...]time.Duration{12 * s, 12 * s, 12 * s}},
+		"strict, and c has lost the store": {strict, [...]time.Duration{12 * s, 24 * s, never}},
+		"strict, and c is tagged nosync":   {all(strict, cAsks, noSync), [...]time.Duration{never, never, never}},
+		"strict and alone":                 {all(strict, losesC), [...]time.Duration{never, never, never}},
+		"strict and alone, and refused":    {all(strict, losesC, refuses), [...]time.Duration{answerWithin, never, never}},
+	}
+	for name, c := range table {
+		for i, answers := range []int{0, 2, 1000} {
+			at := abandonedStandby()
+			c.change(at)
+			if got := deadAfter(at, answers); got != c.want[i] {
+				t.Errorf("%s, with %d answers: after %s, want %s", name, answers, got, c.want[i])
+			}
+		}
+	}
+}
