@@ -50,6 +50,7 @@ func TestWhenAnUnreachableLeaderCountsAsDead(t *testing.T) {
 		"strict, and both could commit":    {all(strict, cAsks), [...]time.Duration{12 * s, 12 * s, 12 * s}},
 		"strict, and c has lost the store": {strict, [...]time.Duration{12 * s, 24 * s, never}},
 		"strict, and c is tagged nosync":   {all(strict, cAsks, noSync), [...]time.Duration{never, never, never}},
+		"the same, and both are refused":   {all(strict, noSync, refuses, cIsRefused), [...]time.Duration{answerWithin, never, never}},
 		"strict and alone":                 {all(strict, losesC), [...]time.Duration{never, never, never}},
 		"strict and alone, and refused":    {all(strict, losesC, refuses), [...]time.Duration{answerWithin, never, never}},
 	}

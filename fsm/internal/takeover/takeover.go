@@ -134,8 +134,9 @@ func (s *Situation) deadAt() (events.Instant, string) {
 	if slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Misses == leader }) {
 		wait = s.Settings.TakeoverAfter
 	}
+	refusesTwo := h.Last.Pulse == events.PulseGone && slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Refused })
 	switch d := h.Doubt; {
-	case h.Last.Pulse == events.PulseGone && slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Refused }):
+	case refusesTwo && !s.couldNotCommit():
 		return h.Since, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
 	case h.seemsKilled() && d.Posted != 0:
 		return d.Posted.Add(answerWithin), fmt.Sprintf("%s refuses connections, and doesn't answer through the DCS", leader)
