@@ -120,9 +120,13 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	case no == succession.Unnamed:
 		return false, strings.ToUpper(word[:1]) + word[1:] + " is possible only to a specific candidate in a paused state", ""
 	case no == succession.NotSynchronous:
-		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s",
-			word, f.Candidate, quorum.Join(v.Sync.Standbys, ",")), ""
-	case no == succession.NobodyInSite, no == succession.NobodySynchronousInSite:
+		m, _ := v.Member(f.Candidate)
+		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s%s",
+			word, f.Candidate, quorum.Join(v.Sync.Standbys, ","), quorum.HowToChoose(s.Settings.CrossSite, s.Settings.Site, m.Site)), ""
+	case no == succession.NobodySynchronousInSite:
+		return false, fmt.Sprintf("%s to the site %s: %s%s",
+			word, f.Site, no, quorum.HowToChoose(s.Settings.CrossSite, s.Settings.Site, f.Site)), ""
+	case no == succession.NobodyInSite:
 		return false, fmt.Sprintf("%s to the site %s: %s", word, f.Site, no), ""
 	}
 	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return !s.requested(n) })

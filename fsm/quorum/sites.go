@@ -55,6 +55,21 @@ func (s *Situation) orderBySite(able []candidate) {
 	})
 }
 
+// HowToChoose tells an operator what makes a streaming member of that site synchronous, as the end of a sentence. It is empty for
+// a primary without a site.
+func HowToChoose(by events.CrossSite, primary, site events.Site) string {
+	const tag = "give the candidate the highest sync_priority"
+	s := Situation{CrossSite: by, Site: primary}
+	switch {
+	case primary == "":
+		return ""
+	case !by.Allows(primary, site) || s.secondChoice(site) || by == events.CrossSiteBalanced && !primary.Apart(site):
+		return fmt.Sprintf("; change synchronous_cross_site from %s to any until after the switchover, and %s", by, tag)
+	default:
+		return "; " + tag
+	}
+}
+
 // WouldPick reports whether the leader would make the member synchronous if it streamed directly from the primary. A standby asks
 // this, so it goes by the members' keys and not by the primary's connections. While the sync key is short of standbys, every
 // member that is allowed counts as needed, because the leader may know reasons against the others.

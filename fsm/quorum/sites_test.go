@@ -254,3 +254,31 @@ func TestWhetherACascadingStandbyWouldBePicked(t *testing.T) {
 		}
 	}
 }
+
+// The advice works, and changes synchronous_cross_site only where the tag alone doesn't.
+func TestHowAMemberOfAnySiteBecomesSynchronous(t *testing.T) {
+	sites := []events.Site{"east", "east", "west", "west", "north", ""}
+	picked := func(by events.CrossSite, candidate int) bool {
+		s := Situation{Self: "p", Site: "east", CrossSite: by}
+		for i, site := range sites {
+			name := events.NodeName(rune('a' + i))
+			s.Members = append(s.Members, events.Member{Name: name, Site: site, State: "running"})
+			s.Standbys = append(s.Standbys, events.StandbyState{Name: name, State: "streaming", Flushed: 1})
+		}
+		s.Members[candidate].Tags.SyncPriority = 9
+		names, _ := s.Pick()
+		return Has(names.Names, s.Members[candidate].Name)
+	}
+	for _, by := range []events.CrossSite{events.CrossSiteAny, events.CrossSiteRemoteOnly, events.CrossSiteLocalOnly,
+		events.CrossSitePreferRemote, events.CrossSitePreferLocal, events.CrossSiteBalanced} {
+		for i, site := range sites {
+			advice := HowToChoose(by, "east", site)
+			if !strings.Contains(advice, "sync_priority") || strings.Contains(advice, " to any ") == picked(by, i) || !picked(events.CrossSiteAny, i) {
+				t.Errorf("%s, for a member in %q: %s", by, site, advice)
+			}
+		}
+	}
+	if advice := HowToChoose(events.CrossSitePreferLocal, "", "west"); advice != "" {
+		t.Errorf("for a primary without a site: %s", advice)
+	}
+}

@@ -194,11 +194,15 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.ClusterView) (text, why string) {
 	able, no := succession.Judge(v, succession.Rules{Sync: modeOf(v.Config.Raw).sync},
 		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate, Site: w.site})
+	notSynchronous := func(site events.Site) string {
+		return "commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody") +
+			quorum.HowToChoose(s.agent.Snapshot().Settings.CrossSite, siteOf(v.Leader.Name, v), site)
+	}
 	switch no {
 	case succession.WrongLeader:
 		return wrongLeader(v)
 	case succession.NotSynchronous:
-		return "candidate name does not match with sync_standby", "commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody")
+		return "candidate name does not match with sync_standby", notSynchronous(siteOf(w.candidate, v))
 	case succession.UnknownCandidate:
 		return "candidate does not exists", ""
 	case succession.NobodySynchronous:
@@ -208,8 +212,7 @@ func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.
 	case succession.NobodyInSite:
 		return fmt.Sprintf("%s is not possible: site %q does not have members except leader", w.action, w.site), sitesOf(v)
 	case succession.NobodySynchronousInSite:
-		return fmt.Sprintf("%s is not possible: can not find sync_standby in site %q", w.action, w.site),
-			"commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody")
+		return fmt.Sprintf("%s is not possible: can not find sync_standby in site %q", w.action, w.site), notSynchronous(w.site)
 	case succession.LeaderWithoutSite:
 		return w.checkLeaderHasSite(v)
 	case succession.LeadsAlready: // the leader reports that itself
