@@ -122,7 +122,8 @@ var endpoints = []endpoint{
 		},
 		answers: []answer{{202, "noted"}, {400, "a field is missing"}}},
 	{route: "GET pulse", does: "Heartbeats for other agents, four lines of JSON a second. `name` is this member. " +
-		"`misses` names a leader that it cannot reach. `leads` is the version of the leader key, if this member holds it.",
+		"`misses` names a leader that it cannot reach, and `refused` says that " +
+		"this leader refuses its connections. `leads` is the version of the leader key, if this member holds it.",
 		answers: []answer{{200, "the stream"}, {503, "too many clients"}}},
 	{route: "POST demote-cluster", does: "Make this a standby cluster.", body: []field{{"…", "object", "the section `standby_cluster`"}},
 		query: []field{{"drop_slots", "string", "`true` drops the logical slots"}},

@@ -35,7 +35,8 @@ func restoreCommand(a *session.App) *cobra.Command {
 			"The dynamic configuration is kept. If a member is down and its slot is still retained, check_timeline is\n" +
 			"turned on, so that a Patroni or an older Regent is not promoted with the old data.\n\n" +
 			"The backup is fetched by bootstrap.method, or else by the first of create_replica_methods that has no_leader\n" +
-			"or no_params. A recovery target that the method sets is ignored. The method must fetch a backup from before\n" +
+			"or no_params. A bootstrap.method whose program has createcluster or initdb in its name is skipped.\n" +
+			"A recovery target that the method sets is ignored. The method must fetch a backup from before\n" +
 			"the target. With pgBackRest, a backup that suits the timeline, and a time or an LSN, is chosen before\n" +
 			"anything stops. In other cases, select one with --arg.\n\n" + intoHelp + "\n\n" + changingHelp,
 		Example: "  regent restore --to-time '2026-12-24 10:00:00+01:00'\n" +

@@ -59,7 +59,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 		return failed(underWay(&c.state) + " already in progress")
 	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
 	case !c.live && c.state.Postgres.State.Refused:
-		return failed("the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". To restart it anyway, restart the agent")
+		return failed("the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". " + restartAnyway)
 	case !c.live:
 		return failed("postgres is still starting")
 	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
@@ -70,11 +70,13 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	if c.live && s.opt.TryLogin != nil {
 		if why := s.opt.TryLogin(ctx); why != "" {
 			return failed("restart refused, because the agent could not log in afterwards: " + why +
-				". Correct that and reload. To restart anyway, restart the agent")
+				". Correct that and reload. " + restartAnyway)
 		}
 	}
 	return s.restartNow(ctx, calm, id, w.timeout, c.state.Settings.PrimaryStartTimeout)
 }
+
+const restartAnyway = "To restart it anyway, restart the agent; on the primary that causes a switchover"
 
 // restartNow passes a checked request to the state machine, and waits for the outcome.
 func (s *Server) restartNow(ctx, calm context.Context, id string, timeout, startTimeout time.Duration) *reply {

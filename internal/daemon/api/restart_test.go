@@ -41,7 +41,7 @@ func TestARestartThatWouldLockTheAgentOutIsRefused(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.server.opt.TryLogin = func(context.Context) string { return "wrong password" }
 		wantReply(w.t, w.do(w.t.Context(), "POST", "/restart", ""), 503, "restart refused, because the agent could not log in afterwards: "+
-			"wrong password. Correct that and reload. To restart anyway, restart the agent")
+			"wrong password. Correct that and reload. "+restartAnyway)
 	})
 }
 
