@@ -198,7 +198,11 @@ section_unit() {
 	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
 	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
-section_pure() { tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"; }
+section_pure() {
+	tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"
+	# The section race plays only a sample of these.
+	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run BrokenLink ./dcs/embedded; fi
+}
 
 # alone runs tests that are sensitive to timing. With -p 1, go test neither compiles nor runs another package meanwhile.
 alone() { tests "$(skips)" -p 1 -count=1 -timeout "$TIMEOUT" "$@"; }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/bits"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"testing"
@@ -191,9 +192,15 @@ func TestEverySetOfBrokenLinksOfFiveVoters(t *testing.T) {
 	}
 }
 
-// sample plays every case in `make test-all`, and otherwise a fixed few.
+// raced is set under the race detector, with which all cases would take an hour.
+var raced = func() bool {
+	build, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
+}()
+
+// sample plays every case in the part "pure" of `make test-all`, and otherwise a fixed few.
 func (c linkCase) sample(t *testing.T) {
-	if testset.All() || !testing.Short() && crc32.ChecksumIEEE([]byte(c.String()))%401 == 0 {
+	if !testing.Short() && (testset.All() && !raced || crc32.ChecksumIEEE([]byte(c.String()))%401 == 0) {
 		t.Run(c.String(), c.play)
 	}
 }
