@@ -293,3 +293,38 @@ func TestWhichTimersFailsafeModeNeeds(t *testing.T) {
 		"without one, for when it may take over": {free, "failsafe_off unproven"},
 	}.check(t, failsafeReplica, timers)
 }
+
+func TestNoPromiseIsGivenToANamesake(t *testing.T) {
+	e := failsafeReplica()
+	if e.Store.DownSince = e.Now; e.refusesPromise("a") != "" || e.refusesPromise("b") == "" {
+		t.Errorf("to a: %q; to b: %q", e.refusesPromise("a"), e.refusesPromise("b"))
+	}
+}
+
+func TestAShortLeaseLeavesMembersTimeToAnswer(t *testing.T) {
+	e := failsafePrimary()
+	e.Settings.TTL, e.Now = time.Second, e.Lease.Half()
+	if asked := raceOrders[AskFailsafe](e.State, (*effects).keepFailsafe); len(asked) != 1 || asked[0].Timeout != probeTimeout {
+		t.Errorf("%+v", asked)
+	}
+}
+
+func TestAMemberInAWriteWithoutAnAnswerIsAsked(t *testing.T) {
+	e := failsafePrimary()
+	e.Store.View.Failsafe = failsafeNaming("a")
+	e.keepFailsafeKey()
+	e.Flight, e.Store.RetryAt = nil, e.Now+1
+	e.keepFailsafeKey()
+	if asked, _ := e.Failsafe.Begin(e.failsafe()); failsafeNames(asked) != "b" {
+		t.Errorf("it asks %v", asked)
+	}
+}
+
+func TestAMemberWakesForTheRaceWhenItsPromiseEnds(t *testing.T) {
+	e := failsafeReplica()
+	e.Store.View.Leader = events.Leader{}
+	e.Failsafe.Give("a", e.Now, time.Second)
+	if d := e.failsafeDeadlines(); !slices.Contains(d, SetTimer{"promise", e.Now.Add(time.Second)}) {
+		t.Errorf("%v", d)
+	}
+}

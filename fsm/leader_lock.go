@@ -47,8 +47,6 @@ func (s *State) lose(cause events.LossCause) {
 // reset records that this member has released the leader key itself.
 func (h *Holder) reset() { *h = Holder{} }
 
-func (h *Holder) notBefore(since events.Instant) { h.Since = max(since, h.Since) }
-
 func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
 
 // reconcileLeadership updates Holder from the last view and the last renewal. A leader key that names this member makes

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -55,4 +56,27 @@ func TestWhichAnswerOutdatesALeaderKey(t *testing.T) {
 			t.Errorf("%s: %+v", name, s.Check)
 		}
 	}
+}
+
+func TestAfterAMigrationTheTermsOfTheNewStoreCount(t *testing.T) {
+	s := lockFinder()
+	s.Arrived, s.Check.Probe = "e", events.ActionID{Seq: 7}
+	s.absorbLockAnswer(events.PeerObserved{ID: s.Check.Probe, Peer: events.Peer{Name: "c", Term: 6, Arrived: "e"}})
+	if s.Check.Later != "c" {
+		t.Errorf("%+v", s.Check)
+	}
+}
+
+func TestWhatAMemberThatTheLockNamesWaitsFor(t *testing.T) {
+	const lease, others = "confirming its lease", "asking the other members whether one of them has led since"
+	leasedCases[string]{
+		"it had lost that key":    {func(*State) {}, others},
+		"the renewal comes first": {func(s *State) { s.Lease.Leads, s.Postgres.Known = false, false }, lease},
+		"a migration bars only a race": {func(s *State) {
+			s.Check, s.Settings.Sync, s.Store.View.Move = LockCheck{}, false, &events.StoreMove{Phase: events.MoveBoth}
+		}, lease},
+	}.check(t, func() *effects { return &effects{State: lockFinder()} }, func(e *effects) string {
+		_, why := e.lockUnconfirmed()
+		return strings.TrimPrefix(why, "the leader lock names this member; ")
+	})
 }

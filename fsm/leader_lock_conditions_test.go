@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -264,5 +265,48 @@ func TestAPrimaryIsStoppedImmediatelyFromItsDeadlineOn(t *testing.T) {
 	}.check(t, leasedPrimary, func(e *effects) string {
 		after, _ := leasedStep(e)
 		return after.Demote.Mode
+	})
+}
+
+func TestWhatGuardsTheAcquisitionOfTheLeaderKey(t *testing.T) {
+	start := func() *effects {
+		e := leasedPrimary()
+		e.Store.View.Leader, e.Store.View.Config.Version, e.Settings.ConfigVersion, e.Store.View.Status.Optime = events.Leader{}, 5, 4, 100
+		return e
+	}
+	syncKey := func(s *State) { s.Store.View.Sync.Leader = "a" }
+	leasedCases[AcquireLeader]{
+		"the config key as it was read":       {func(*State) {}, AcquireLeader{Lease: "L", Config: 5}},
+		"the same in synchronous mode":        {func(s *State) { syncKey(s); s.Settings.Sync = true }, AcquireLeader{Lease: "L", Config: 5}},
+		"the settings that ignore a sync key": {syncKey, AcquireLeader{Lease: "L", Config: 4}},
+		"a final LSN is removed with it": {func(s *State) { s.Store.View.Status.Final = &events.FinalPosition{} },
+			AcquireLeader{Lease: "L", Config: 5, Optime: 100}},
+		"none after a migration": {func(s *State) { s.Store.View.Move = &events.StoreMove{Phase: events.MoveTarget} }, AcquireLeader{}},
+	}.check(t, start, func(e *effects) AcquireLeader {
+		return cmp.Or(raceOrders[AcquireLeader](e.State, (*effects).acquire)...)
+	})
+}
+
+func TestASecondConfirmationBeginsNoNewLeadership(t *testing.T) {
+	e := leasedPrimary()
+	want := Holder{Revision: 7, Since: e.Holder.Since, Outage: time.Second}
+	e.Holder.noteOutage(time.Second)
+	if e.gain(7); e.Holder != want {
+		t.Errorf("%+v", e.Holder)
+	}
+}
+
+func TestWhyALeaderWithoutItsLeaseStops(t *testing.T) {
+	type said struct{ reason, status string }
+	const noStore = "demoted self because DCS is not accessible and I was a leader"
+	leasedCases[said]{
+		"the deadline is near": {func(s *State) { s.Now = s.fenceAt() }, said{"no renewal was confirmed for 26.1s", noStore}},
+		"a release may arrive": {func(s *State) { s.Store.Given = 7 },
+			said{"the leader lock was being released in maintenance mode, and may be lost at any time", noStore}},
+		"its successor has called": {func(s *State) { s.lose(events.LossTaken) },
+			said{"another member says that it has taken the leader lock", "demoting self because I do not have the lock and I was a leader"}},
+	}.check(t, leasedPrimary, func(e *effects) said {
+		_, d := New().Step(*e.State, events.Entry{Event: events.Reconsider{}})
+		return said{d.Reason.Text, d.Status}
 	})
 }

@@ -17,6 +17,7 @@ func leasedByTheRunBefore() *effects {
 func TestWhichVersionOfTheLeaderKeyGuardsARequest(t *testing.T) {
 	leasedCases[events.Revision]{
 		"its own write, if the view is older": {func(s *State) { s.Store.View.Revision, s.Store.View.Leader.Version = 6, 2 }, 7},
+		"its own, if the key was deleted":     {func(s *State) { s.Store.View.Leader = events.Leader{} }, 7},
 		"the view's, if that is newer":        {func(s *State) { s.Store.View.Leader.Version = 9 }, 9},
 		"the view's, if that shows its write": {func(s *State) { s.Store.View.Revision = 7; s.lose(events.LossExpired) }, 7},
 	}.check(t, leasedPrimary, (*effects).keyVersion)
@@ -87,5 +88,24 @@ func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 	}.check(t, start, func(e *effects) result {
 		e.keepKey()
 		return result{leasedOrders(e), e.Store.Given}
+	})
+}
+
+func TestAKeyThatMovesToANewLeaseIsNotRewrittenToo(t *testing.T) {
+	e := leasedByTheRunBefore()
+	e.Store.Given = 7
+	if e.keepKey(); leasedOrders(e) != "" {
+		t.Error(leasedOrders(e))
+	}
+}
+
+func TestASeizedKeyIsNotReleasedWhileTheOldLeaseMayLast(t *testing.T) {
+	leasedCases[string]{
+		"just after the takeover": {func(s *State) { s.Holder.Since = s.Now }, ""},
+		"a ttl later":             {func(s *State) { s.Holder.Since = s.Now.Add(-leasedTTL) }, "release-leader"},
+	}.check(t, leasedPrimary, func(e *effects) string {
+		e.Takeover.Sent = &SeizeLeader{}
+		e.releaseKey(0, nil)
+		return leasedOrders(e)
 	})
 }

@@ -20,9 +20,6 @@ func (s *State) leaseDeadline() events.Instant {
 	if s.holds() {
 		end = max(end, s.Failsafe.Until)
 	}
-	if end == 0 {
-		return 0
-	}
 	return s.Move.Limit(s.Now, end)
 }
 

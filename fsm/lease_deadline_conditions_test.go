@@ -11,8 +11,9 @@ import (
 func TestAWaitingOperationGetsLaterDeadlinesOfItsOwnLeadershipOnly(t *testing.T) {
 	ordered := leasedPrimary().fence()
 	leasedCases[events.Instant]{
-		"the same leadership": {func(*State) {}, ordered.Deadline.Add(time.Second)},
-		"a later leadership":  {func(s *State) { s.gain(12) }, ordered.Deadline},
+		"the same leadership":    {func(*State) {}, ordered.Deadline.Add(time.Second)},
+		"a later leadership":     {func(s *State) { s.gain(12) }, ordered.Deadline},
+		"a ttl that was lowered": {func(s *State) { s.Lease.Trust = time.Second }, ordered.Deadline},
 	}.check(t, leasedPrimary, func(e *effects) events.Instant {
 		e.Now, e.Lease.Sent = leasedAt.Add(time.Second), leasedAt.Add(time.Second)
 		return e.Freshest(ordered).Deadline
@@ -56,6 +57,50 @@ func TestWhichRefusalOfTheKeeperMeansThatTheStoreWasReplaced(t *testing.T) {
 		c.change(e.State)
 		if got := e.rebaseKeeper(&c.keeper); got != c.replaced || (e.Keeper.Base != 0) != c.replaced {
 			t.Errorf("%s: replaced: %v; revisions count from %d", name, got, e.Keeper.Base)
+		}
+	}
+}
+
+func TestWhenALeaderTakesClientsAndMayWaitForThem(t *testing.T) {
+	type may struct{ serve, wait bool }
+	leasedCases[may]{
+		"a primary":                  {func(*State) {}, may{true, true}},
+		"a standby leader":           {func(s *State) { s.Phase, s.Postgres.State.InRecovery = Relaying, true }, may{true, true}},
+		"a primary in its place":     {func(s *State) { s.Phase = Relaying }, may{false, true}},
+		"a standby in a primary's":   {func(s *State) { s.Postgres.State.InRecovery = true }, may{false, true}},
+		"a stop was ordered":         {func(s *State) { (&effects{State: s}).operate(Stop{}) }, may{false, true}},
+		"the stop budget has begun":  {func(s *State) { s.Now = s.fenceAt() }, may{true, false}},
+		"the keeper fences":          {func(s *State) { s.Keeper.Fencing = true }, may{true, false}},
+		"the deadline has come":      {func(s *State) { s.Now = s.leaseDeadline() }, may{}},
+		"the lock is lost":           {func(s *State) { s.lose(events.LossTaken) }, may{}},
+		"PostgreSQL does not answer": {func(s *State) { s.Postgres.State.Ready = false }, may{}},
+		"PostgreSQL is down":         {func(s *State) { s.Postgres.State.Running = false }, may{}},
+	}.check(t, leasedPrimary, func(e *effects) may { return may{e.Serves(e.Now), e.AtLeisure(e.Now)} })
+}
+
+func TestWhatTheKeeperIsGranted(t *testing.T) {
+	until := func(d time.Duration) Fence {
+		return Fence{Revision: 7, Deadline: leasedAt.Add(d), Budget: 3 * time.Second}
+	}
+	target := func(age time.Duration) func(*State) {
+		return func(s *State) {
+			s.Move.Lease, s.Move.Leads, s.Move.TTL, s.Move.Sent = "T", true, leasedTTL, s.Now.Add(-age)
+		}
+	}
+	whole := events.Belief(leasedTTL)
+	leasedCases[Fence]{
+		"the lease":                         {func(*State) {}, until(whole)},
+		"promises without a lease":          {func(s *State) { s.Lease, s.Failsafe.Until = Lease{}, s.Now.Add(time.Minute) }, until(time.Minute)},
+		"the lease in a migration's target": {target(time.Second), until(whole - time.Second)},
+		"not one that is being abandoned":   {target(whole), until(whole)},
+	}.check(t, leasedPrimary, (*effects).fence)
+}
+
+func TestOnlyARefusedDeadlineHasPostgreSQLObserved(t *testing.T) {
+	for class, observes := range map[events.Class]bool{events.Done: false, events.Unknown: false, events.Refused: true} {
+		e := leasedPrimary()
+		if e.outcomeFence(events.ActionFinished{Class: class}); (len(e.out) > 0) != observes {
+			t.Errorf("%s: %q", class, leasedOrders(e))
 		}
 	}
 }

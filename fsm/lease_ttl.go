@@ -63,9 +63,7 @@ func (e *effects) adoptNext(rev events.Revision) {
 	e.Lease.AdoptNext(rev != 0)
 	e.forgetRenewal() // its answer would bring the old lease back
 	if rev != 0 {
-		since := e.Holder.Since
 		e.gain(rev)
-		e.Holder.notBefore(since)
 		e.extendFence()
 	}
 	e.Publish.reset()

@@ -65,6 +65,9 @@ func TestWhenTheLeaderKeyIsMovedToTheNewLease(t *testing.T) {
 		"the keeper's deadline is later":         {func(s *State) { asLong(s); s.Lease.Next.Sent-- }, giveUp},
 		"less than half of the new one is over":  {func(s *State) { halfOver(s); s.Lease.Next.Sent++ }, move},
 		"half of the new one is over":            {halfOver, giveUp},
+		"the same, while a try is under way":     {func(s *State) { halfOver(s); leasedInFlight(HandOver{})(s) }, ""},
+		"not while the key is being acquired":    {leasedInFlight(AcquireLeader{}), ""},
+		"not while it is being seized":           {leasedInFlight(SeizeLeader{}), ""},
 		"the same, after a try that failed":      {func(s *State) { halfOver(s); tried(s) }, giveUp},
 		"the same, after a try that may arrive":  {func(s *State) { halfOver(s); tried(s); s.Lease.Doubt = s.Store.Read - 1 }, rewrite},
 		"no read was sent after a lost answer":   {func(s *State) { tried(s); s.Lease.Doubt = s.Store.Read }, read},
@@ -95,4 +98,31 @@ func TestWhenAViewPutsTheNewLeaseInPlace(t *testing.T) {
 		}
 		return held{e.Lease.ID, e.Holder.Revision}
 	})
+}
+
+func TestWhatFollowsAMoveThatDidNotSucceed(t *testing.T) {
+	type next struct {
+		orders        string
+		moving, doubt bool
+	}
+	for name, c := range map[string]struct {
+		class  events.Class
+		change func(*Lease)
+		want   next
+	}{
+		"it was refused":                     {events.Refused, func(*Lease) {}, next{"revoke-lease", false, false}},
+		"it was refused after a lost answer": {events.Refused, func(l *Lease) { l.Doubt = 1 }, next{"refresh-view", true, true}},
+		"it was not sent":                    {events.Unavailable, func(*Lease) {}, next{"refresh-view", true, false}},
+		"its answer was lost":                {events.Unknown, func(*Lease) {}, next{"refresh-view", true, true}},
+		"a view has shown its success":       {events.Unknown, func(l *Lease) { l.AdoptNext(true) }, next{}},
+	} {
+		e := leasedTwice()
+		e.moveLease()
+		e.out = nil
+		c.change(&e.Lease)
+		e.outcomeMove(events.ActionFinished{Class: c.class})
+		if got := (next{leasedOrders(e), e.Lease.Moving, e.Lease.Doubt != 0}); got != c.want {
+			t.Errorf("%s: %+v", name, got)
+		}
+	}
 }

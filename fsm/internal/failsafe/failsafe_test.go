@@ -1,6 +1,7 @@
 package failsafe
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -119,5 +120,60 @@ func TestWhichPromisesBindAfterARestart(t *testing.T) {
 		if f.Promise.Until != c.until || f.Unproven != (c.unprovenSince != 0) || f.Unproven && f.Started != c.unprovenSince {
 			t.Errorf("%s: %+v", name, f)
 		}
+	}
+}
+
+func TestALaterRoundShortensNoPromise(t *testing.T) {
+	f := Work{Since: at, Until: at.Add(ttl), Why: "b did not answer", Round: Round{Sent: at + 1, TTL: ttl / 2}}
+	if f.Accept(at + 2); f.Since != at || f.Until != at.Add(ttl) || f.Why != "" {
+		t.Errorf("%+v", f)
+	}
+}
+
+func TestANewLeadershipInheritsNoRound(t *testing.T) {
+	old := events.ActionID{Seq: 1}
+	f := Work{Since: at, Until: at, GoneSince: at, Why: "b did not answer", Round: Round{ID: old}}
+	if f.Reset(12); !reflect.DeepEqual(f, Work{From: 12}) {
+		t.Errorf("%+v", f)
+	}
+	f.Round.ID = events.ActionID{Seq: 2}
+	if f.EndRound(old); f.Round.ID.Zero() {
+		t.Error("the end of the old round has ended the new one")
+	}
+}
+
+func TestARestartEndsNoWait(t *testing.T) {
+	for sameBoot, landing := range map[bool]events.Instant{true: at + 5, false: 0} {
+		f := Work{Landing: at + 5}.Begun(at, sameBoot, true)
+		if f.Landing != landing || f.OffSince != at {
+			t.Errorf("in the same boot (%t): %+v", sameBoot, f)
+		}
+		if f.TurnedOff(at + 1); f.OffSince != at+1 {
+			t.Error("the wait does not begin again when the mode is turned off")
+		}
+	}
+}
+
+func TestWritesStayInDoubtUntilTheKeyHasAnotherVersion(t *testing.T) {
+	f, s := leader()
+	f.Writes(members("abd"), 8)
+	other := *f
+	f.Writes(members("ae"), 8)
+	other.Writes(members("x"), 8) // states share no memory
+	f.Writes(nil, 8)
+	if f.NextKey(s, false); names(f.Doubt) != "abde" || !f.Deleted {
+		t.Errorf("under the same version: %+v", f)
+	}
+	s.View.Failsafe.Version++
+	if f.NextKey(s, false); !reflect.DeepEqual(*f, Work{From: 7}) {
+		t.Errorf("under another version: %+v", f)
+	}
+}
+
+func TestAnotherLeaderDoesNotRewriteTheSameMembers(t *testing.T) {
+	f, s := leader()
+	s.Self, s.Settings.APIURL = "c", "http://c"
+	if want, write := f.NextKey(s, false); write {
+		t.Errorf("it writes %s", names(want))
 	}
 }

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -130,5 +131,57 @@ func TestTheLastRevisionOfTheFormerStoreIsOldButNotAbsent(t *testing.T) {
 	k := Keeper{Base: 1000}
 	if got := k.FromKeeper(1000); got != 1 {
 		t.Errorf("it is revision %d here", got)
+	}
+}
+
+func TestALeaseIsTrustedForTheShorterOfTheAskedAndTheGrantedTTL(t *testing.T) {
+	for got, trusted := range map[time.Duration]time.Duration{ttl / 2: ttl / 2, 2 * ttl: ttl} {
+		want := Lease{ID: "L", TTL: got, Trust: trusted, Asked: ttl, Sent: now, Tried: now}
+		if l := new(Lease).Granted(events.Result{Lease: "L", TTL: got, SentAt: now}, ttl); !reflect.DeepEqual(l, want) {
+			t.Errorf("granted for %s: %+v", got, l)
+		}
+		l := Lease{ID: "L", Asked: ttl, Tried: now, Failures: 3}
+		if l.Renewed(events.LeaseRenewed{TTL: got, SentAt: now}, ttl); !reflect.DeepEqual(l, want) {
+			t.Errorf("renewed for %s: %+v", got, l)
+		}
+	}
+}
+
+func TestWhichLeasesTheNextRunMayAdopt(t *testing.T) {
+	type ids = []events.LeaseID
+	for name, c := range map[string]struct {
+		lease Lease
+		want  ids
+	}{
+		"those of the run before":  {Lease{Former: ids{"F"}}, ids{"F"}},
+		"its own in their place":   {Lease{Former: ids{"F"}, ID: "L"}, ids{"L"}},
+		"both, during a change":    {Lease{ID: "L", Next: &Lease{ID: "N"}}, ids{"L", "N"}},
+		"none that may be revoked": {Lease{ID: "L", Revoked: "L"}, nil},
+	} {
+		if got := c.lease.All(); !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
+func TestNothingOfAMoveOutlivesIt(t *testing.T) {
+	adopted := Lease{ID: "L", Void: "V", Next: &Lease{ID: "N"}, Moving: true, From: 7, Doubt: now}
+	dropped := adopted
+	if adopted.AdoptNext(true); !reflect.DeepEqual(adopted, Lease{ID: "N", Void: "V", Leads: true}) {
+		t.Errorf("adopted: %+v", adopted)
+	}
+	if dropped.DropNext(now); !reflect.DeepEqual(dropped, Lease{ID: "L", Void: "V", GrantAfter: now}) {
+		t.Errorf("dropped: %+v", dropped)
+	}
+}
+
+func TestADeadlineIsSentOnceAndAgainAfterARebase(t *testing.T) {
+	k := Keeper{Armed: true, Why: "refused"}
+	if first, second := k.Extend(7, now), k.Extend(7, now); !first || second {
+		t.Errorf("sent at first: %t, and again: %t", first, second)
+	}
+	k.Rebase(7, 3, events.KeeperMarks{Leader: 400, Config: 500})
+	if want := (Keeper{Armed: true, Base: 500, Revision: 7, Earlier: now}); k != want {
+		t.Errorf("got %+v, want %+v", k, want)
 	}
 }
