@@ -32,7 +32,12 @@ var tours = []string{
 	"install standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
+	twoSites + "standby-drill",
+	twoSites + "standby-drill#prepare standby-drill#lose-the-first-site standby-drill#the-first-site-returns " +
+		"standby-drill#demote-the-first-site standby-drill#swap-the-roles-back",
 }
+
+const twoSites = "install backup#set-up backup#back-up backup#new-members-from-the-backup standby-cluster#create-a-standby-cluster "
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.
 const fixedTours = 3
