@@ -36,7 +36,8 @@ func (s *State) relayCompared() bool {
 
 // RelaysSoundly reports whether this member is the standby leader, and may archive the WAL that it wrote as a primary (S41).
 func (s *State) RelaysSoundly() bool {
-	return s.Phase == Relaying && s.standby() && (s.relaySource() == nil || s.relayCompared() && !s.Relay.Diverged)
+	return s.Phase == Relaying && s.standby() &&
+		(s.relaySource() == nil && s.cannotFollow() == "" || s.relayCompared() && !s.Relay.Diverged)
 }
 
 func (s *State) relayProgress() events.Relay {

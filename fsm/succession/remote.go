@@ -38,7 +38,8 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 		answered := slices.ContainsFunc(ours, func(other RemoteServer) bool { return other.At.Addr() == one.StreamsFrom })
 		switch at := one.At.Addr(); {
 		case one.Forked != "" && !one.Indirect && one.Timeline == newest:
-			return RemoteEnd{}, at + " has WAL that this cluster can't receive (" + one.Forked + "): reinitialize this cluster first"
+			return RemoteEnd{}, at + " has WAL that this cluster can't receive (" + one.Forked + "): " +
+				"if the remote has the right data, reinitialize this cluster; if this one has, give --ignore-remote"
 		case one.StreamsFrom != "" && !answered && !one.Demoted: // a demoted one may know this cluster by another address
 			return RemoteEnd{}, at + " streams from " + one.StreamsFrom + ", which can't be checked and may be a primary" + ifGone
 		case one.Later > max(one.Position, end.LSN):

@@ -63,7 +63,7 @@ func TestADisasterDrill(t *testing.T) {
 			a.follows(b)
 
 			host, port = a.AsRemote()
-			b.mustRegent("demote-cluster", "--host", host, "--port", port, "--force")
+			b.mustRegent("demote-cluster", "--host", host, "--port", port, "--force", "--timeout", "60")
 			a.mustRegent("promote-cluster", "--force")
 			a.whole()
 			a.settles()
@@ -112,4 +112,21 @@ func (a *archive) restoreHasAll() {
 	if strings.TrimSpace(string(out)) != fmt.Sprint(a.rows) {
 		a.t.Fatalf("of %d rows the restore has %s (%v)", a.rows, out, err)
 	}
+}
+
+// The first site goes on after the second was promoted. Without a host it can't be rewound.
+func TestADemotionToAnArchiveThatHasDivergedFails(t *testing.T) {
+	testset.OnlyAll(t)
+	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
+	a.start()
+	b := a.secondSite()
+	b.mustRegent("promote-cluster", "--force", "--ignore-remote")
+	b.gets(b.write(6)...)
+	a.write(2)
+	out, err := a.regent("demote-cluster", "--restore-command", a.restoreCommand(), "--force", "--timeout", "60")
+	if err == nil || !strings.Contains(out, "has diverged") {
+		t.Fatalf("demote-cluster: %v\n%s", err, out)
+	}
+	a.haveAll(a.primary)
+	b.isRestorable()
 }

@@ -151,7 +151,7 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 			return fmt.Errorf("the %s has begun, and can't be watched: %w", t.noun, err)
 		}
 		m, _ := c.Find(c.Leader.Name)
-		if t.demotes() && m.State == "running" && m.Relay == events.RelayImpossible {
+		if t.demotes() && m.Timeline != 0 && m.Relay == events.RelayImpossible { // with a timeline, PostgreSQL answers
 			return session.Fail("%[1]s cluster accepts no writes any more, but does not follow the remote: %[2]s\n"+
 				"It still serves reads. If the remote has the right data, save what you need, and run `regent reinit %[1]s %[3]s`. "+
 				"Then reinitialize the other members.", s.Name, m.Stranded, m.Name)

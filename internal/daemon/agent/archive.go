@@ -123,11 +123,14 @@ type archiveTurn struct {
 	timeline events.Timeline
 	waiting  int
 	from     time.Time
+	// relayed is set if this leadership began in a standby cluster. The former primary is then not a member.
+	relayed bool
 }
 
 func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
 	p := s.Postgres.State
-	if s.Store.View.Leader.Name != s.Self || s.Phase == fsm.Relaying {
+	leads := s.Store.View.Leader.Name == s.Self
+	if t.relayed = leads && (t.relayed || s.Phase == fsm.Relaying); !leads || t.relayed {
 		return true
 	}
 	waiting := 0

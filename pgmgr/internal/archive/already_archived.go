@@ -57,6 +57,10 @@ func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path str
 	return ok && sameWALFile(path, fetched)
 }
 
+// ReservedMark begins a history file that only keeps a timeline's number from being used again. Any other under that name
+// serves as well.
+const ReservedMark = "# begun by another member, as the store says\n"
+
 // sameWALFile compares a file with its copy in the archive. For a partial segment any copy will do. Recovery never
 // reads one, and two members that were promoted within the same segment have different ones.
 func sameWALFile(path, archived string) bool {
@@ -68,7 +72,7 @@ func sameWALFile(path, archived string) bool {
 		theirs, _ := os.ReadFile(archived)
 		a, _ := pgdata.ParseHistory(string(ours))
 		b, _ := pgdata.ParseHistory(string(theirs))
-		return len(a) > 0 && pgdata.SameSwitches(a, b)
+		return len(b) > 0 && (pgdata.SameSwitches(a, b) || bytes.HasPrefix(ours, []byte(ReservedMark)))
 	}
 	ours, err := digestOf(path, -1)
 	theirs, unread := digestOf(archived, -1)

@@ -29,8 +29,6 @@ type localPosition struct {
 	running  bool
 	// answered is true if lsn comes from the running server. It is then the end of the WAL.
 	answered bool
-	// pin is the timeline that the running server is pinned to (S38), or 0.
-	pin events.Timeline
 	// newerHistories are the history files in pg_wal of the timelines after the local one that recovery could go on to.
 	newerHistories map[events.Timeline]pgdata.Lineage
 }
@@ -292,7 +290,13 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 		}
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
-	maps.DeleteFunc(p.newerHistories, func(tl events.Timeline, _ pgdata.Lineage) bool { return p.pin != 0 && tl > p.pin })
+	if cfg := m.Config(); cfg.Standby != nil && cfg.StandbyRestoreCommand() != "" {
+		// Such a file comes back from the archive whenever it is removed. A start pins the server instead (S38).
+		maps.DeleteFunc(p.newerHistories, func(_ events.Timeline, l pgdata.Lineage) bool {
+			fork, descends := l.ForkOf(p.timeline)
+			return len(l) > 0 && (!descends || fork < p.lsn)
+		})
+	}
 	return p, fail.Broken(op, err)
 }
 
@@ -316,8 +320,7 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn() END,
 			CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END,
 			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),
-			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0),
-			pg_catalog.current_setting('recovery_target_timeline')`)
+			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0)`)
 		if err != nil {
 			return fmt.Errorf("query the position: %w", err)
 		}
@@ -325,7 +328,7 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		if p.writable = r[0] != ""; p.writable {
 			at, p.timeline = r[0], max(p.timeline, pgdata.ParseTimelineHex(r[1]))
 		} else {
-			p.timeline, p.pin = max(p.timeline, events.Timeline(spec.Atoi(r[3]))), events.Timeline(spec.Atoi(r[4]))
+			p.timeline = max(p.timeline, events.Timeline(spec.Atoi(r[3])))
 			if id, err := m.IdentifyLocal(ctx, cfg); err == nil {
 				p.timeline = max(p.timeline, id.Timeline)
 			}

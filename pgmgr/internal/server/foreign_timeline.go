@@ -31,7 +31,10 @@ func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 		return 0
 	}
 	f := m.knownTimelines(ctx, o)
-	if f.Cluster == 0 {
+	switch {
+	case f.Cluster == 0 && m.Config().Standby != nil:
+		return m.pinWithoutUpstream(ctx)
+	case f.Cluster == 0:
 		return 0
 	}
 	for last := max(f.Cluster, f.Local); ; last = f.Upstream {
@@ -59,7 +62,9 @@ func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.Pin
 	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
 	if cfg.Standby != nil {
 		control, _ := m.Control(ctx) // the start reports what is wrong
-		f.Cluster, f.Local = m.upstreamTimeline(ctx, o.Upstream), control.Timeline()
+		if f.Cluster, f.Local = 0, control.Timeline(); cfg.Standby.Remote.Host != "" { // else the upstream knows only the archive too
+			f.Cluster = m.upstreamTimeline(ctx, o.Upstream)
+		}
 		return f
 	}
 	files, _ := os.ReadDir(cfg.DataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
@@ -71,15 +76,50 @@ func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.Pin
 	return f
 }
 
+// pinWithoutUpstream keeps a member of a standby cluster from an archived timeline that its data can't follow. PostgreSQL
+// does not always refuse that one: it may wait for ever for its checkpoint, under that timeline's name.
+func (m *Manager) pinWithoutUpstream(ctx context.Context) events.Timeline {
+	probe, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
+	defer cancel()
+	control := m.KnownControl()
+	f := events.PinFacts{Local: control.Timeline()}
+	for tl := f.Local + 1; ; tl++ {
+		switch lineage, there := m.archivedLineage(probe, tl); {
+		case !there || len(lineage) == 0:
+			pin := instance.ChoosePin(ctx, f)
+			if pin != 0 {
+				m.warnForeignTimeline(f.Refused, pin)
+			}
+			return pin
+		case canFollow(control, lineage):
+			f.Local, f.Refused = tl, 0
+		default:
+			f.Refused = tl
+		}
+	}
+}
+
+// canFollow reports whether a timeline's history has all WAL that the data has replayed.
+func canFollow(c pgdata.Control, l pgdata.Lineage) bool {
+	fork, descends := l.ForkOf(c.Timeline())
+	return descends && fork > c.CheckpointLSN && fork >= c.MinRecoveryLSN
+}
+
+// archivedLineage reads a history file with the standby's restore_command. One that can't be parsed is empty.
+func (m *Manager) archivedLineage(ctx context.Context, tl events.Timeline) (l pgdata.Lineage, there bool) {
+	path, there := m.Archive.FetchWith(ctx, m.Config(), m.Config().StandbyRestoreCommand(), pgdata.HistoryFile(tl))
+	defer func() { _ = os.Remove(path) }()
+	history, _ := os.ReadFile(path)
+	l, _ = pgdata.ParseHistory(string(history))
+	return l, there
+}
+
 // probeArchive records what the archive says about the timeline after last.
 func (m *Manager) probeArchive(ctx context.Context, last events.Timeline, f *events.PinFacts) {
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
-	path, there := m.Archive.FetchWith(ctx, m.Config(), m.Config().StandbyRestoreCommand(), pgdata.HistoryFile(last+1))
-	defer func() { _ = os.Remove(path) }()
+	lineage, there := m.archivedLineage(ctx, last+1)
 	f.Archived, f.TimedOut, f.Fork = there, ctx.Err() != nil, nil
-	history, _ := os.ReadFile(path)
-	lineage, _ := pgdata.ParseHistory(string(history)) // one that can't be read has no fork
 	if fork, found := lineage.ForkOf(last); found {
 		f.Fork = &fork
 	}
@@ -112,7 +152,7 @@ func (m *Manager) refusedTimeline() events.Timeline {
 		return 0
 	}
 	latest := slices.Max(slices.Collect(maps.Keys(newer)))
-	if fork, descends := newer[latest].ForkOf(control.Timeline()); descends && fork > control.CheckpointLSN && fork >= control.MinRecoveryLSN {
+	if canFollow(control, newer[latest]) {
 		return 0
 	}
 	return latest

@@ -31,24 +31,24 @@ func (m *Manager) mustShunArchive(ctx context.Context, o StartOptions) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
-	differs := func(name string, compare func(path string) bool) bool {
-		path, there := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
-		defer func() { _ = os.Remove(path) }()
-		return there && compare(path)
+	if theirs, _ := m.archivedLineage(ctx, c.CheckpointTL); len(theirs) > 0 && !pgdata.SameSwitches(own, theirs) {
+		return true
 	}
 	// The first record holds the time of the promotion, and the checkpoint is what the start needs.
-	recordDiffers := func(at events.LSN) bool {
-		r, err := m.WALRecordAt(ctx, c, c.CheckpointTL, at)
-		name, size := c.WALFile(c.CheckpointTL, r.Start), events.LSN(c.WALSegmentSize)
-		return err == nil && differs(name, func(path string) bool {
-			length, offset := min(r.End-r.Start, size-r.Start%size), int64(r.Start%size)
-			ours, theirs := make([]byte, length), make([]byte, length)
-			return pgdata.ReadAt(cfg.WALPath(name), ours, offset) == nil && pgdata.ReadAt(path, theirs, offset) == nil && !bytes.Equal(ours, theirs)
-		})
+	return m.archiveDiffers(ctx, c, own[len(own)-1].LSN) || m.archiveDiffers(ctx, c, c.CheckpointLSN)
+}
+
+// archiveDiffers reports whether the archive has another record at that position of the local timeline.
+func (m *Manager) archiveDiffers(ctx context.Context, c pgdata.Control, at events.LSN) bool {
+	r, err := m.WALRecordAt(ctx, c, c.CheckpointTL, at)
+	if err != nil {
+		return false
 	}
-	return differs(pgdata.HistoryFile(c.CheckpointTL), func(path string) bool {
-		content, _ := os.ReadFile(path)
-		theirs, _ := pgdata.ParseHistory(string(content)) // one that can't be read shows nothing
-		return len(theirs) > 0 && !pgdata.SameSwitches(own, theirs)
-	}) || recordDiffers(own[len(own)-1].LSN) || recordDiffers(c.CheckpointLSN)
+	cfg, name, size := m.Config(), c.WALFile(c.CheckpointTL, r.Start), events.LSN(c.WALSegmentSize)
+	path, there := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+	defer func() { _ = os.Remove(path) }()
+	length, offset := min(r.End-r.Start, size-r.Start%size), int64(r.Start%size)
+	ours, theirs := make([]byte, length), make([]byte, length)
+	return there && pgdata.ReadAt(cfg.WALPath(name), ours, offset) == nil && pgdata.ReadAt(path, theirs, offset) == nil &&
+		!bytes.HasPrefix(ours, bytes.TrimRight(theirs, "\x00")) // a tool may return a segment that it is still receiving
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -56,7 +57,7 @@ func SetAsideHistory(c spec.Config, tl events.Timeline) error {
 
 // reservedMark is the first line of such a file, and PostgreSQL ignores it. A start as a standby removes the file,
 // because it would send recovery after a timeline that no member has.
-const reservedMark = "# begun by another member, as the store says\n"
+const reservedMark = archive.ReservedMark
 
 // ReserveTimelines keeps the next promotion from reusing the number of a timeline that was begun elsewhere. lines is
 // the cluster's history, starting with the server's own timeline.
