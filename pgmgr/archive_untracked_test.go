@@ -3,7 +3,6 @@ package pgmgr
 import (
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -17,18 +16,24 @@ import (
 // The remote dies with a backlog, of which restartpoints have removed most from the standby leader's pg_wal.
 func TestAPromotedStandbyClusterArchivesWhatTheRemoteDidNot(t *testing.T) {
 	testset.OnlyAll(t)
-	for name, tc := range map[string]struct{ asks, noRoom bool }{
+	for name, tc := range map[string]struct{ asks, noRoom, own bool }{
 		"it can ask the archive": {asks: true}, "it can't": {}, "it may keep nothing": {asks: true, noRoom: true},
+		"its own archive is empty": {own: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := withBacklog(t, standIn(t), 4)
 			b, names := c.b, slices.Sorted(maps.Keys(c.segments))
 			b.must("forget what the primary has published", os.RemoveAll(archive.SpoolPath(b.config(), "state.json")))
-			c.a.shell("cd pg_wal; for f in 0*; do cp $f " + c.dir + "; [ $f != " + names[0] + " ] || break; done")
+			if !tc.own {
+				c.a.shell("cd pg_wal; for f in 0*; do cp $f " + c.dir + "; [ $f != " + names[0] + " ] || break; done")
+			}
 			b.with(func(cfg *spec.Config) {
 				cfg.Standby, cfg.ArchiveKeep = &spec.StandbyCluster{}, 1<<30
-				if tc.asks {
+				if tc.own { // and the remote's has everything
+					cfg.Standby.OwnRestoreCommand = c.fetch(b)
+					cfg.RecoveryConf = map[string]string{"restore_command": "cp " + c.a.config().WALPath("%f") + " %p"}
+				} else if tc.asks {
 					cfg.RecoveryConf = map[string]string{"restore_command": c.fetch(b)}
 				}
 			})
@@ -55,7 +60,7 @@ func TestAPromotedStandbyClusterArchivesWhatTheRemoteDidNot(t *testing.T) {
 			b.with(func(cfg *spec.Config) { cfg.Standby = nil })
 			b.promote()
 			if gap := b.surveyed().Gap; tc.noRoom && !strings.HasPrefix(gap, names[1]) || !tc.noRoom && gap != "" {
-				t.Fatalf("the archive ends with %s, and the gap is %q", filepath.Join(c.dir, names[0]), gap)
+				t.Fatalf("the archive ends with %s, and the gap is %q", names[0], gap)
 			}
 			if !tc.noRoom {
 				c.archivesAll(b)

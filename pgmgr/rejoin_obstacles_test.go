@@ -102,7 +102,7 @@ func TestAColdCopyFollowsAfterASwitchover(t *testing.T) {
 	a.stop()
 	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
 	a.promote()
-	used.wantVerdict(a.checkpointed(), events.VerdictRewind)
+	used.wantVerdict(a.checkpointed(), events.VerdictClone)
 	cold.wantVerdict(a, events.VerdictFollow)
 	cold.rejoin(a)
 }

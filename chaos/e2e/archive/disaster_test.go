@@ -21,7 +21,7 @@ func TestADisasterDrill(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			a := archived(t, plainCopy, c.restores, sandbox.Options{Nodes: 2})
 			a.start()
-			b := a.secondSite()
+			b := a.secondSite("on")
 			a.close(a.Nodes()...)
 			backlog := a.write(3)
 			b.mustRegent("switchover", "--leader", b.primary.Name(), "--candidate", b.standbys()[0].Name(), "--force")
@@ -74,12 +74,12 @@ func TestADisasterDrill(t *testing.T) {
 }
 
 // secondSite starts a standby cluster for which the archive is never closed.
-func (a *archive) secondSite() *archive {
+func (a *archive) secondSite(mode string) *archive {
 	host, port := a.AsRemote()
 	b := &archive{tool: a.tool, dir: a.dir, cluster: prepare(a.t, sandbox.Options{
 		Nodes: 2, Scope: "far", Twin: a.Cluster, Postgres: a.restoreSettings(),
 		Shared: fmt.Sprintf("standby_cluster: {host: %q, port: %q}", host, port),
-	}, "archive_mode: 'on'", fmt.Sprintf("archive_command: 'test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir))}
+	}, "archive_mode: '"+mode+"'", fmt.Sprintf("archive_command: 'test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir))}
 	b.must(b.PowerOn())
 	b.follows(a)
 	return b
@@ -119,7 +119,7 @@ func TestADemotionToAnArchiveThatHasDivergedFails(t *testing.T) {
 	testset.OnlyAll(t)
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
 	a.start()
-	b := a.secondSite()
+	b := a.secondSite("on")
 	b.mustRegent("promote-cluster", "--force", "--ignore-remote")
 	b.gets(b.write(6)...)
 	a.write(2)
@@ -129,4 +129,25 @@ func TestADemotionToAnArchiveThatHasDivergedFails(t *testing.T) {
 	}
 	a.haveAll(a.primary)
 	b.isRestorable()
+}
+
+func TestAPromotionThroughTheConfigurationLeavesNoGap(t *testing.T) {
+	testset.OnlyAll(t)
+	for _, mode := range []string{"on", "always"} {
+		t.Run(mode, func(t *testing.T) {
+			a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
+			a.start()
+			b := a.secondSite(mode)
+			a.close(a.primary)
+			backlog := a.write(3)
+			b.follows(a)
+			a.primary.PowerOff()
+			a.must(a.primary.KillNode())
+			b.must(b.primary.PatchConfig(b.ctx, `{"standby_cluster": null}`))
+			b.whole()
+			b.gets(backlog...)
+			b.settles()
+			b.restoreHasAll()
+		})
+	}
 }

@@ -152,9 +152,13 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 		}
 		m, _ := c.Find(c.Leader.Name)
 		if t.demotes() && m.Timeline != 0 && m.Relay == events.RelayImpossible { // with a timeline, PostgreSQL answers
+			first := ""
+			if t.body["host"] == nil {
+				first = "set standby_cluster.host with `regent edit-config`, "
+			}
 			return session.Fail("%[1]s cluster accepts no writes any more, but does not follow the remote: %[2]s\n"+
-				"It still serves reads. If the remote has the right data, save what you need, and run `regent reinit %[1]s %[3]s`. "+
-				"Then reinitialize the other members.", s.Name, m.Stranded, m.Name)
+				"It still serves reads. If the remote has the right data, save what you need, %[4]sand run `regent reinit %[1]s %[3]s`. "+
+				"Then reinitialize the other members.", s.Name, m.Stranded, m.Name, first)
 		}
 		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader && m.Relay == "" || !t.demotes() && m.IsPrimary()) {
 			s.App.Printf("%s cluster is successfully %sd\n%s", s.Name, t.verb, memberTable(s, c, listOptions{}))

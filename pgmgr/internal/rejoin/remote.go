@@ -29,6 +29,8 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 		unknown []error
 		asked   = map[string]bool{}
 	)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	for next, indirect := remote.Each(), false; len(next) > 0; indirect = true {
 		var round sync.WaitGroup
 		var sources []events.Upstream
@@ -40,6 +42,9 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 			round.Go(func() {
 				one := instance.RemoteServer{At: at, Indirect: indirect}
 				more, err := m.examine(ctx, &one)
+				if one.Primary && one.System == m.KnownControl().SystemID {
+					cancel() // that settles it, and a frozen server would take long
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				if unknown, sources = append(unknown, err), append(sources, more...); one.System != "" || one.Refuses != "" {
