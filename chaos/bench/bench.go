@@ -149,18 +149,30 @@ func defaultTTLLines() []outageLine {
 	}
 }
 
+// takeoverLines are measured with the default timings too, so that no lease ends.
+func takeoverLines() []outageLine {
+	const killed = "settings synchronous_mode=true; wait 2s; kill node of primary; " + writes + "; wait 1s; start agent of primary"
+	return []outageLine{
+		{"node SIGKILL in synchronous mode, three members", "≤ 500 ms", 500 * time.Millisecond, "", killed},
+		{"node SIGKILL in synchronous mode, two and a witness", "≤ 2 s", 2 * time.Second, "", "members 2; " + killed},
+	}
+}
+
 // Run measures every line on the embedded store. Broken guarantees are in the lines; the error says that a line
 // could not be measured.
 func Run(ctx context.Context, o Options) ([]Line, error) {
 	if err := judge.SelfTest(); err != nil {
 		return nil, fmt.Errorf("the judge fails its self-test: %w", err)
 	}
-	slow := o
-	slow.TTL, slow.LoopWait, slow.RetryTimeout, slow.Runs = 30*time.Second, 10*time.Second, 10*time.Second, 2
+	byDefault := o
+	byDefault.TTL, byDefault.LoopWait, byDefault.RetryTimeout = 30*time.Second, 10*time.Second, 10*time.Second
+	slow := byDefault
+	slow.Runs = 2
 	parts := []func(context.Context) ([]Line, error){
 		o.benchFloor, o.benchStart, o.benchIdle, o.benchWitness,
 		func(ctx context.Context) ([]Line, error) { return o.outages(ctx, outageLines(o.TTL)) },
 		func(ctx context.Context) ([]Line, error) { return slow.outages(ctx, defaultTTLLines()) },
+		func(ctx context.Context) ([]Line, error) { return byDefault.outages(ctx, takeoverLines()) },
 	}
 	var out []Line
 	for _, part := range parts {

@@ -25,13 +25,13 @@ func Parse(name, text string) (*Script, error) {
 	return p.s, errors.Join(p.errs...)
 }
 
-// Compose makes a script for three members from steps that are separated by "; ". A step without a kind is a `do`, and one may be
-// `settings NAME=VALUE`, `layouts LAYOUT` or `setup WORD…`. The script needs no expectation, since every script is checked for lost
-// rows and two primaries.
+// Compose makes a script from steps that are separated by "; ". A step without a kind is a `do`, and one may be
+// `settings NAME=VALUE`, `members N` (3 by default), `layouts LAYOUT` or `setup WORD…`. The script needs no expectation, since
+// every script is checked for lost rows and two primaries.
 func Compose(name, steps string) (*Script, error) {
 	p := newParser(name)
 	p.s.Row, p.s.English.Scenario = name, name
-	notDo := []Kind{WaitFor, Expect, Allow, "settings", "layouts", "setup"}
+	notDo := []Kind{WaitFor, Expect, Allow, "settings", "members", "layouts", "setup"}
 	for step := range strings.SplitSeq(steps, "; ") {
 		p.line++
 		if !slices.ContainsFunc(notDo, func(k Kind) bool { return strings.HasPrefix(step, string(k)+" ") }) {
