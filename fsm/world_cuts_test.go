@@ -231,6 +231,13 @@ func (c *cutPlay) run(d time.Duration, until func() bool) bool {
 	})
 }
 
+// healed reports whether WAL flows from the primary itself to all others, and the sync key is as the mode asks.
+func (c *cutPlay) healed() bool {
+	w := c.w
+	detours := func(n *node) bool { return n.pg.recovery && !n.pg.streamsFrom(w.primary().pg) }
+	return w.healthy() && len(w.links.hung) == 0 && !slices.ContainsFunc(w.nodes, detours) && (c.count == 0 || w.inSync())
+}
+
 // play checks the case, and reports whether a member was promoted in it.
 func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 	w := c.begin(t)
@@ -242,7 +249,7 @@ func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 	const aftermath = 5 * time.Second // a lease may yet end
 	p.run(mended.Add(aftermath).Sub(w.now), nil)
 	resumed := p.run(resumesWithin-aftermath, w.commitsAfterNow())
-	if p.run(resumesWithin, func() bool { return w.healthy() && len(w.links.hung) == 0 && (c.count == 0 || w.inSync()) }); w.primary() == nil {
+	if p.run(resumesWithin, p.healed); w.primary() == nil {
 		w.fail("there is no primary")
 	}
 	primary, left := w.primary(), 0

@@ -302,7 +302,9 @@ func (p *server) observe() events.PostgresState {
 		}
 	}
 	if name := p.node.w.impostor; name != "" {
-		st.Standbys = append(st.Standbys, events.StandbyState{Name: name, State: "streaming", Flushed: p.lsn, SyncState: "potential"})
+		st.Standbys = append(st.Standbys, events.StandbyState{
+			Name: name, State: "streaming", Flushed: p.lsn, Replayed: p.node.w.impostorReplayed, SyncState: "potential",
+		})
 	}
 	st.SyncNames, st.SyncHeld = p.names.Text(), !p.names.Own
 	return st

@@ -50,6 +50,8 @@ type world struct {
 	pace time.Duration
 	// impostor is a name under which another program streams from the current primary.
 	impostor events.NodeName
+	// impostorReplayed is how far it has replayed, if it is a standby too.
+	impostorReplayed events.LSN
 	// backup is what a member restores when there is no leader to copy; nil: there is none.
 	backup *server
 	// safe are the last acknowledged writes of each timeline. In synchronous mode every promoted server must have them.

@@ -140,6 +140,28 @@ func TestANameThatSomethingElseStreamsUnderIsNotWaitedFor(t *testing.T) {
 	}
 }
 
+// A copy of the absent standby connects under its name, and confirms commits until the leader notices. The sync key still names the member.
+func TestInStrictModeAMemberDoesNotLeadOnWhatItsCopyHasConfirmed(t *testing.T) {
+	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
+	w.strict = true
+	w.maintenance(false)
+	w.run(time.Second, nil)
+	old, standby := w.primary(), w.named()[0]
+	w.isolate(standby, true)
+	w.run(time.Second, nil)
+	w.impostor, w.impostorReplayed = standby.name, standby.pg.lsn
+	if w.run(500*time.Millisecond, nil); old.pg.acked <= standby.pg.lsn || len(w.named()) != 1 || w.run(time.Second, w.commitsAfterNow()) {
+		w.fail("the copy has confirmed nothing, or goes on confirming, or the member has left the sync key")
+	}
+	if old.powerOff(); w.successor(old, 20*time.Second) != nil {
+		w.fail("the standby takes over")
+	}
+	w.impostor = ""
+	old.start()
+	w.peace()
+	w.keepsAll()
+}
+
 func TestCommitsWaitForAStandbyAllThroughAMove(t *testing.T) {
 	for seed := range 6 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
