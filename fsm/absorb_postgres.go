@@ -83,13 +83,7 @@ func (s *State) observe(p events.PostgresState) {
 	if p.Running && (!was.Running || was.PID != p.PID) {
 		s.Postgres.UpAt = s.Now
 	}
-	switch same := was.Running && was.PID == p.PID; {
-	case !p.Running || !same && !p.Streaming:
-		s.Postgres.StreamEnd = 0
-	case s.streamSilent(was):
-	case p.Streaming, was.Streaming: // it streamed at some time since the last observation
-		s.Postgres.StreamEnd = s.Now
-	}
+	s.noteStreamEnd(was)
 	s.Memory.noteCached(p.Data)
 	s.noteReplay(was)
 	s.checkStream(was)
@@ -104,6 +98,17 @@ func (s *State) observe(p events.PostgresState) {
 		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // a reinit may be waiting for sync release
 			s.Rejoin.succeeded()
 		}
+	}
+}
+
+func (s *State) noteStreamEnd(was events.PostgresState) {
+	p := s.pg()
+	switch same := was.Running && was.PID == p.PID; {
+	case !p.Running || !same && !p.Streaming:
+		s.Postgres.StreamEnd = 0
+	case s.streamSilent(was):
+	case p.Streaming, was.Streaming: // it streamed at some time since the last observation
+		s.Postgres.StreamEnd = s.Now
 	}
 }
 

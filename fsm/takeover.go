@@ -203,7 +203,7 @@ func (e *effects) keepContact() {
 	}
 }
 
-// keepAnswering shows a standby that this leader is alive (S70). That can't wait for PostgreSQL, nor for the pause after a
+// keepAnswering shows a standby that this leader is alive (S67). That can't wait for PostgreSQL, nor for the pause after a
 // failed call: the link that the standby has lost may have led to one of the store's servers too.
 func (e *effects) keepAnswering() {
 	if due := e.takeover().AnswerDue(e.Sync.TriedAt); due != 0 && e.Now >= due && e.mayActAsLeader() {

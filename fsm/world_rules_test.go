@@ -140,6 +140,7 @@ func votedOutAlive(w *world, old *node) {
 	w.setOffline(old, true)
 	old.slandered = true
 	w.run(5*time.Second, func() bool { return len(w.seized) > 0 })
+	w.muted = true              // nobody tells the old primary of its successor
 	for _, n := range w.nodes { // the other voter doesn't learn whom to follow
 		w.setOffline(n, n.s.Takeover.Sent == nil)
 	}

@@ -273,7 +273,8 @@ func TestHowAMemberOfAnySiteBecomesSynchronous(t *testing.T) {
 		events.CrossSitePreferRemote, events.CrossSitePreferLocal, events.CrossSiteBalanced} {
 		for i, site := range sites {
 			advice := HowToChoose(by, "east", site)
-			if !strings.Contains(advice, "sync_priority") || strings.Contains(advice, " to any ") == picked(by, i) || !picked(events.CrossSiteAny, i) {
+			if !strings.Contains(advice, "sync_priority") || strings.Contains(advice, " to any ") == picked(by, i) ||
+				!picked(events.CrossSiteAny, i) {
 				t.Errorf("%s, for a member in %q: %s", by, site, advice)
 			}
 		}

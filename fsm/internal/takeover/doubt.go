@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// A standby that can't reach the leader may be the broken one, or only their link is. So it asks through the store (S70): its
+// A standby that can't reach the leader may be the broken one, or only their link is. So it asks through the store (S67): its
 // member key names the current version of the sync key, and a leader that is alive answers by writing a new one. A takeover is
 // guarded by that version, so even a late answer defeats one that is under way.
 

@@ -24,7 +24,11 @@ func TestHeartbeatsSayWhoLeadsAndWhoIsMissed(t *testing.T) {
 	await(`{"name": "pg00", "misses": null, "leads": 7}`)
 	w.agent.change(func(s *fsm.State) {
 		s.Store.View.Leader.Name, s.Holder = "pg01", fsm.Holder{}
-		s.Takeover.Heard = []fsm.Heard{{Last: events.PulseChanged{Member: "pg01", Pulse: events.PulseGone}, Since: 1}}
+		s.Takeover.Heard = []fsm.Heard{{Last: events.PulseChanged{Member: "pg01", Pulse: events.PulseSilent}, Since: 1}}
 	})
 	await(`{"name": "pg00", "misses": "pg01"}`)
+	w.agent.change(func(s *fsm.State) {
+		s.Takeover.Heard = []fsm.Heard{{Last: events.PulseChanged{Member: "pg01", Pulse: events.PulseGone}, Since: 1}}
+	})
+	await(`{"name": "pg00", "misses": "pg01", "refused": true}`)
 }
