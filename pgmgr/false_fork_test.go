@@ -116,3 +116,21 @@ func TestTheRemoteIsExaminedBeforeAPromotion(t *testing.T) {
 	a.startsAlone()
 	leader.wantObjection(a, "has WAL that this cluster can't receive")
 }
+
+func TestAnIdlePrimaryIsNoticedWithoutTheSuperuser(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	a.sql("CREATE USER weak PASSWORD 'weak'")
+	named, leader := replicaOf(t, "named", a), replicaOf(t, "leader", a)
+	leader.observe() // its connection outlasts the change of the login
+	leader.with(func(c *spec.Config) {
+		c.Superuser.Username, c.Rewind = "nobody", Credentials{Username: "weak", Password: "weak"}
+	})
+	leader.wantObjection(named, "has not shut down")
+	a.stop()
+	leader.wantObjection(named, "")
+	a.startsAlone() // as after a demotion by Patroni
+	named.eventually("it streams", func() error { return wants(named.sql("SELECT count(*) FROM pg_stat_wal_receiver"), "1") })
+	leader.wantObjection(named, "")
+}

@@ -3,6 +3,7 @@ package rejoin
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // watchFor is how long a standby whose source can't be read is watched for new WAL.
@@ -80,7 +82,11 @@ func (m *Manager) examine(ctx context.Context, one *instance.RemoteServer) ([]ev
 		return nil, err
 	}
 	sources, err := m.askSource(ctx, one)
-	if err != nil && !one.Indirect && routines.Pause(ctx, watchFor) {
+	switch {
+	case err == nil || one.Indirect:
+	case m.followsRunningServer(ctx, *one):
+		one.Refuses = "it streams from a server that has not shut down, and the superuser can't log in to find that server"
+	case routines.Pause(ctx, watchFor):
 		if later, silent := m.IdentifyUpstream(ctx, m.Config(), one.At); silent == nil {
 			one.Later = later.LSN
 		}
@@ -125,4 +131,47 @@ func (m *Manager) askSource(ctx context.Context, one *instance.RemoteServer) ([]
 		sources = configured.Each()
 	}
 	return sources, nil
+}
+
+// followsRunningServer notices an idle primary without the superuser: any role sees that a standby streams, though not from
+// where. The members of a demoted cluster stream too. Under Patroni, only the end of their WAL shows the demotion.
+func (m *Manager) followsRunningServer(ctx context.Context, one instance.RemoteServer) bool {
+	cfg, control := m.Config(), m.KnownControl()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	streams := func(who spec.Credentials) bool {
+		conn, err := session.UpstreamSession(cfg, one.At, who, false).Connect(ctx)
+		if err != nil {
+			return false
+		}
+		defer session.HangUp(conn)
+		r, err := session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_wal_receiver
+			WHERE pg_catalog.current_setting('regent.standby_cluster', true) IS DISTINCT FROM 'on'`)
+		return err == nil && r[0] != "0"
+	}
+	if !streams(cfg.RewindCredentials()) && !streams(cfg.Replication) {
+		return false
+	}
+	const tail = 192 // holds a checkpoint record and a page's header
+	wal, _, err := m.UpstreamWAL(ctx, one.At, one.Timeline, one.Position-tail, tail)
+	return err == nil && len(wal) == tail && !endsInShutdown(wal, one.Position, control)
+}
+
+// endsInShutdown reports whether the last record is a shutdown checkpoint. wal ends at end, and is shorter than a page.
+func endsInShutdown(wal []byte, end events.LSN, c pgdata.Control) bool {
+	if onPage := int(end % events.LSN(max(c.WALBlockSize, 1))); onPage <= len(wal) {
+		header := pgdata.WALShortHeader
+		if int(end%events.LSN(max(c.WALSegmentSize, 1))) == onPage {
+			header = pgdata.WALLongHeader
+		}
+		page := len(wal) - onPage
+		wal = slices.Concat(wal[:page], wal[page+min(header, onPage):])
+	}
+	const shortest, info, rmgr = 104, 16, 17 // the record's length depends on the version; the others are offsets in XLogRecord
+	for size := shortest; size <= len(wal); size += 8 {
+		if r := wal[len(wal)-size:]; (binary.NativeEndian.Uint32(r)+7)&^7 == uint32(size) && r[info] == 0 && r[rmgr] == 0 {
+			return true
+		}
+	}
+	return false
 }
