@@ -162,6 +162,10 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 		}
 		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader && m.Relay == "" || !t.demotes() && m.IsPrimary()) {
 			s.App.Printf("%s cluster is successfully %sd\n%s", s.Name, t.verb, memberTable(s, c, listOptions{}))
+			if !t.demotes() && m.Archive.On { // no wait for the archive, which may have been lost with the remote
+				s.App.Env.Log.Warn("A restore can lack commits until " + string(m.Name) + " has archived the WAL that the remote had not, " +
+					"and its current segment. Check with `regent doctor`, and take a base backup")
+			}
 			return nil
 		}
 		now := "cluster is unlocked"
