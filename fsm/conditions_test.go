@@ -244,7 +244,8 @@ func TestALeaderWaitsForItsReplayOnlyWhileThatAdvances(t *testing.T) {
 		"its record is newer than the observation": {func(s *State) {
 			s.Phase, s.Postgres.State.Replaying, s.Store.At = Following, false, s.Postgres.At+1
 		}, false},
-		"it has just started": {func(s *State) { s.Now = s.Now.Add(time.Hour); s.Postgres.UpAt = s.Now }, false},
+		"it has just started":         {func(s *State) { s.Now = s.Now.Add(time.Hour); s.Postgres.UpAt = s.Now }, false},
+		"it has replayed for an hour": {func(s *State) { s.Now = s.Now.Add(time.Hour); s.Postgres.ReplayedAt = s.Now }, false},
 	} {
 		s := election()
 		s.Postgres.State.Replaying, s.Postgres.State.Replayed = true, 79

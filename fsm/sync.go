@@ -107,7 +107,7 @@ func (s *State) beforePromotion() *events.SyncNames {
 }
 
 func (e *effects) writeSync(w WriteSync) {
-	if e.InFlight(WriteSync{}) || e.InFlight(WriteTerm{}) {
+	if e.InFlight(WriteTerm{}) {
 		return
 	}
 	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID

@@ -132,7 +132,7 @@ func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
 	a.Sync.Version, a.Sync.Data = v.Sync.Version, e.syncData(a.Sync)
-	if e.once(a); e.InFlight(a) {
+	if e.once(a) {
 		e.Takeover.Sent = &a
 	}
 }

@@ -227,3 +227,51 @@ func leaderIsDead(s *State) bool {
 	dead, _ := s.takeover().LeaderDead()
 	return dead
 }
+
+func TestWhereAStandbyListens(t *testing.T) {
+	s := takeoverDue()
+	s.SiteUpstream, s.Store.View.Members[1].Takeover = "c", false
+	var want []PeerAddr
+	for _, m := range s.view().Members {
+		up, _ := m.Upstream()
+		want = append(want, PeerAddr{Name: m.Name, APIURL: m.APIURL, Postgres: &up})
+	}
+	if got := s.Listens(); !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v", got)
+	}
+}
+
+func TestAStandbySaysWhetherTheLeaderRefusesIt(t *testing.T) {
+	for refuses, want := range map[events.NodeName]bool{"a": true, "c": false} {
+		s := takeoverDue()
+		if s.absorbHeartbeat(events.PulseChanged{Member: refuses, Pulse: events.PulseGone}); s.Refused() != want {
+			t.Errorf("when %s does: %t", refuses, !want)
+		}
+	}
+}
+
+func TestOnlyAMemberThatMayLeadBeginsATakeover(t *testing.T) {
+	s := takeoverDue()
+	if begins, why := leaderDeadRule().when(s); !begins {
+		t.Error(why)
+	}
+	s.Settings.Tags.NoFailover = true
+	if begins, why := leaderDeadRule().when(s); begins || why != "tagged nofailover" {
+		t.Error(why)
+	}
+}
+
+func TestWhatTheOutcomeOfATakeoverLeaves(t *testing.T) {
+	type left struct {
+		leader  events.NodeName
+		mayLand bool
+	}
+	for class, want := range map[events.Class]left{events.Done: {"b", false}, events.Refused: {"a", false}, events.Unknown: {"a", true}} {
+		e := &effects{State: takeoverDue()}
+		e.seize()
+		e.outcomeSeize(events.ActionFinished{Class: class, Result: events.Result{Revision: 12}})
+		if got := (left{e.syncKey().Leader, e.Failsafe.Landing != 0}); got != want {
+			t.Errorf("%s: %+v", class, got)
+		}
+	}
+}

@@ -1,6 +1,8 @@
 package fsm
 
 import (
+	"reflect"
+	"slices"
 	"testing"
 	"time"
 
@@ -77,4 +79,77 @@ func TestAPrimaryStopsWhenItHearsOfASuccessor(t *testing.T) {
 		}
 		return why
 	})
+}
+
+func TestAPrimaryThatIsCutOffStopsAndKeepsTheLeaderKey(t *testing.T) {
+	e := cutOffPrimary()
+	if e.CutOff(e.Now - 1) {
+		t.Error("it was cut off a moment earlier")
+	}
+	trioCarryOut(e.State, "cut-off")
+	if d := e.Demote; d.Mode != "fast" || !d.Keep || !d.CutOff || d.Why == "" || e.Holder.Lost != events.LossExpired {
+		t.Errorf("%+v, %+v", d, e.Holder)
+	}
+	if got := trioStatus("cut-off")(e.State); got != "demoted self because DCS is not accessible and I was a leader" {
+		t.Error(got)
+	}
+}
+
+// doubtedPrimary is cutOffPrimary after a renewal. b waits for its answer, and b's connection is still listed.
+func doubtedPrimary() *effects {
+	e := cutOffPrimary()
+	e.Lease.Sent, e.Sync.TriedAt, e.Takeover.Checked, e.Store.View.Members[1].Doubts = e.Now, e.Now, e.Now, 8
+	e.Postgres.State.Position, e.Postgres.State.Standbys = 100, []events.StandbyState{{Name: "b", Flushed: 90}}
+	return e
+}
+
+func TestALeaderAnswersWithTheSyncKeyAsItIs(t *testing.T) {
+	due := func(s *State) { s.Now = s.Now.Add(200 * time.Millisecond) }
+	leasedCases[bool]{
+		"it has just tried":           {func(*State) {}, false},
+		"a moment later":              {due, true},
+		"also after a failed call":    {func(s *State) { due(s); s.Store.RetryAt = s.Now + 1 }, true},
+		"not at the end of its lease": {func(s *State) { s.Now = s.fenceAt() }, false},
+	}.check(t, doubtedPrimary, func(e *effects) bool {
+		e.Store.View.Sync.Data = []events.SyncData{{Member: "a", ID: "A", LSN: 80}}
+		e.keepAnswering()
+		e.Sync.Writing.Version = 8
+		return reflect.DeepEqual(e.Sync.Writing, e.syncKey())
+	})
+}
+
+func TestWhatALeaderWithoutItsStandbysLooksAt(t *testing.T) {
+	type looks struct {
+		orders string
+		unsure bool
+	}
+	leasedCases[looks]{
+		"it has just looked":       {func(*State) {}, looks{}},
+		"the stream is due":        {func(s *State) { s.Now = s.Now.Add(375 * time.Millisecond) }, looks{ObservePostgres{}.Kind(), false}},
+		"its own link may be down": {func(s *State) { cutOffHearsC(s); s.Lease.Sent = leasedAt }, looks{"refresh-view", true}},
+	}.check(t, doubtedPrimary, func(e *effects) looks {
+		e.keepContact()
+		e.keepContact() // orders nothing twice
+		return looks{leasedOrders(e), e.Hears("b").Unsure}
+	})
+}
+
+func TestWhenALeaderWithoutItsStandbysWakes(t *testing.T) {
+	e := doubtedPrimary()
+	for name, ms := range map[string]time.Duration{"answer": 200, "flow": 375, "contact": 1000, "cut_off": 3000} {
+		if d := e.takeoverDeadlines(); !slices.Contains(d, SetTimer{name, e.Now.Add(ms * time.Millisecond)}) {
+			t.Errorf("no %s in %d ms: %v", name, ms, d)
+		}
+	}
+}
+
+// Neither has ever been reached. c has all WAL, and b confirms no more.
+func TestAnObservationShowsWhichStreamsWork(t *testing.T) {
+	e := doubtedPrimary()
+	e.Takeover.Heard[0].Once, e.Takeover.Heard[1].Once = false, false
+	e.Postgres.State.Standbys = append(e.pg().Standbys, events.StandbyState{Name: "c", Flushed: 100})
+	e.entry.Event = events.PostgresObserved{State: e.Postgres.State, Began: e.Now}
+	if absorb(e); len(e.Takeover.Stalls) != 1 || e.Hears("b").Confirmed != 0 || e.Hears("c").Confirmed != e.Now {
+		t.Errorf("%+v", e.Takeover)
+	}
 }

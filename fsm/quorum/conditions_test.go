@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -176,5 +177,69 @@ func TestAConnectionThatIsStillCatchingUpIsNoImpostor(t *testing.T) {
 		if got := Impersonated([]events.StandbyState{{Name: "a", State: state}}, m); got != want {
 			t.Errorf("a connection in the state %s is taken for something else: %v", state, got)
 		}
+	}
+}
+
+func TestEveryMemberThatIsNotChosenHasItsReason(t *testing.T) {
+	for why, change := range map[string]func(*Situation){
+		"b is unreachable":           func(s *Situation) { s.Silent = names[1:2] },
+		"streams under the name b":   func(s *Situation) { s.Standbys = append(s.Standbys, s.Standbys[1]) },
+		"the data of b was replaced": func(s *Situation) { s.Key.Data = []events.SyncData{{Member: "b", ID: "former"}} },
+		"b is not on the primary's":  func(s *Situation) { s.Members[1].Timeline = 1 },
+		"b is 20 bytes behind":       func(s *Situation) { s.MaxLag, s.Standbys[1].Flushed = 10, 80 },
+		"contains a comma":           func(s *Situation) { s.Members[1].Name = "b,c" },
+	} {
+		s := waitingFor("")
+		s.Members[0].State, s.Members = "stopped", s.Members[:2]
+		change(s)
+		if _, got := s.Pick(); !strings.HasPrefix(got, "a is stopped, ") || !strings.Contains(got, why) {
+			t.Errorf("got %q, want %q in it", got, why)
+		}
+	}
+}
+
+func TestWhichOfTwoStandbysIsPreferred(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Situation)
+		order  int
+	}{
+		"the first by name":             {func(*Situation) {}, -1},
+		"the one that may lead":         {func(s *Situation) { s.Members[0].Tags.NoFailover = true }, 1},
+		"the one in the setting":        {func(s *Situation) { s.InForce = "b" }, 1},
+		"the one that PostgreSQL chose": {func(s *Situation) { s.Standbys[1].SyncState = "sync" }, 1},
+	} {
+		s := waitingFor("")
+		c.change(s)
+		if able, _ := s.candidates(); preferred(able[0], able[1]) != c.order || preferred(able[1], able[0]) != -c.order {
+			t.Errorf("not %s", name)
+		}
+	}
+}
+
+func TestWhatSeveralConnectionsUnderOneNameConfirm(t *testing.T) {
+	for state, want := range map[string]events.LSN{"streaming": 100, "backup": 0} {
+		s := waitingFor("a")
+		s.Standbys = append(s.Standbys, events.StandbyState{Name: "a", State: state, Flushed: 50})
+		if got := s.ConfirmedAs(s.Members[0]); got != want {
+			t.Errorf("with a second one in the state %s: %s", state, got)
+		}
+	}
+}
+
+// c is stopped, on the former timeline. Commits wait for a.
+func TestAStandbyAsksWhetherItWouldBeChosenOnceItStreams(t *testing.T) {
+	for count, want := range map[int]bool{1: false, 2: true} {
+		s := waitingFor("a")
+		s.Key.Standbys, s.Count, s.MaxLag = names[:1], count, 10
+		if got := s.WouldPick(events.Member{Name: "c", State: "stopped", Timeline: 1, DataID: "data"}); got != want {
+			t.Errorf("with a count of %d: %t", count, got)
+		}
+	}
+}
+
+func TestStrictModeBlocksUnderAKeyThatClaimsNothing(t *testing.T) {
+	s := &Situation{Strict: true, Key: events.Sync{Standbys: names[:1], Quorum: 1}}
+	if picked, _ := s.Pick(); picked.Text() != events.SyncHolder {
+		t.Errorf("commits wait for %q", picked.Text())
 	}
 }

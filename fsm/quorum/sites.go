@@ -74,11 +74,11 @@ func HowToChoose(by events.CrossSite, primary, site events.Site) string {
 // this, so it goes by the members' keys and not by the primary's connections. While the sync key is short of standbys, every
 // member that is allowed counts as needed, because the leader may know reasons against the others.
 func (s Situation) WouldPick(me events.Member) bool {
-	me.State, me.ReplicationState, me.Timeline, me.Tags.ReplicateFrom = "running", "streaming", s.Timeline, ""
+	me.State, me.ReplicationState, me.Timeline = "running", "streaming", s.Timeline
 	others := slices.DeleteFunc(slices.Clone(s.Members), func(m events.Member) bool {
 		return Same(m.Name, me.Name) || m.Tags.ReplicateFrom != "" || len(s.Key.Standbys) < max(s.Count, 1)
 	})
-	s.Members, s.Standbys, s.MaxLag, s.Strict = append(others, me), nil, 0, false
+	s.Members, s.Standbys, s.MaxLag = append(others, me), nil, 0
 	for _, m := range s.Members {
 		s.Standbys = append(s.Standbys, events.StandbyState{Name: m.Name, State: "streaming", Flushed: 1})
 	}

@@ -64,3 +64,50 @@ func TestWhenAnUnreachableLeaderCountsAsDead(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichQuestionALeaderAnswers(t *testing.T) {
+	cases[events.Instant]{
+		"that of a synchronous standby": {func(*Situation) {}, then.Add(answerRetry)},
+		"not one that it has answered":  {func(s *Situation) { s.Sync.Version++ }, 0},
+		"not that of another member":    {func(s *Situation) { s.Sync.Standbys = s.Sync.Standbys[1:] }, 0},
+		"none while it demotes":         {func(s *Situation) { s.Leading = false }, 0},
+		"none if nobody can take over":  {func(s *Situation) { s.Settings.Pause = true }, 0},
+	}.check(t, cutOffPrimary, func(s *Situation) events.Instant {
+		s.View.Members[1].Doubts = 8
+		return s.AnswerDue(then)
+	})
+}
+
+func TestAQuestionIsRepeatedOnlyIfItsAnswerDecides(t *testing.T) {
+	type asks struct{ first, again bool }
+	cases[asks]{
+		"it decides":                    {func(*Situation) {}, asks{true, true}},
+		"c hears the leader":            {hearsC, asks{true, false}},
+		"commits would block here":      {func(s *Situation) { losesC(s); s.Settings.SyncStrict = true }, asks{true, false}},
+		"they block only on the leader": {func(s *Situation) { s.Settings.SyncStrict, s.View.Members[2].Doubts = true, 8 }, asks{true, false}},
+		"the leader is reachable":       {func(s *Situation) { s.Heard[0].Since = 0 }, asks{}},
+		"nobody can take over":          {func(s *Situation) { s.Settings.Pause = true }, asks{}},
+	}.check(t, abandonedStandby, func(s *Situation) asks {
+		s.Heard[0].Doubt = Doubt{}
+		first := s.askDue() != 0
+		s.Heard[0].Doubt.Answered = s.Now
+		return asks{first, s.askDue() != 0}
+	})
+}
+
+func TestTheTimeToAnswerCountsFromWhenTheStoreHasTheQuestion(t *testing.T) {
+	unposted := func(s *Situation) { s.View.Members[1].Doubts = 0 }
+	cases[events.Instant]{
+		"it has had it for long": {func(*Situation) {}, then.Add(3 * time.Second)},
+		"it is back from an outage": {func(s *Situation) { s.StoreDown = true; s.Review(); s.StoreDown = false },
+			then.Add(4 * time.Second)},
+		"it does not have it":              {unposted, 0},
+		"the same, and the leader refuses": {func(s *Situation) { unposted(s); s.Heard[0].Last.Pulse = events.PulseGone }, 0},
+		"it was answered":                  {func(s *Situation) { s.View.Sync.Version++ }, 0},
+		"the next one is on its way":       {func(s *Situation) { s.Heard[0].Doubt.Open = false }, 0},
+	}.check(t, abandonedStandby, func(s *Situation) events.Instant {
+		s.Review()
+		at, _ := s.deadAt()
+		return at
+	})
+}

@@ -173,7 +173,7 @@ func (s *Situation) streamAt(p events.PostgresState, n events.NodeName) events.L
 func (s *Situation) NoteFlow(before events.PostgresState, at events.Instant) {
 	for i, h := range s.Heard {
 		was, is := s.streamAt(before, h.Last.Member), s.streamAt(*s.Postgres, h.Last.Member)
-		if h.Since == 0 || is == 0 {
+		if h.Since == 0 {
 			continue
 		}
 		if was != 0 && is > was && at >= h.Since.Add(events.PulseLate/2) || !h.Once && s.PrimaryUp && is >= s.Postgres.Position {

@@ -64,6 +64,8 @@ func TestWhyAStandbyTakesOverOrWaits(t *testing.T) {
 		"WAL still arrives":    {func(s *Situation) { s.Heard[0].Confirmed = s.Now }, "the leader is not known to be unreachable"},
 		"b itself was frozen":  {(*Situation).AfterFreeze, "the leader is not known to be unreachable"},
 		"the store is down":    {func(s *Situation) { s.StoreDown = true }, "the DCS does not answer"},
+		"there is no sync key": {func(s *Situation) { s.View.Sync = events.Sync{} },
+			"waiting for the leader's lease to expire: synchronous mode is off"},
 	}.check(t, abandonedStandby, func(s *Situation) string {
 		_, why := s.LeaderDead()
 		return why
@@ -177,4 +179,35 @@ func TestAPrimaryWakesWhenItsLastStandbyHasBeenUnreachableForLongEnough(t *testi
 		}
 		return last
 	})
+}
+
+func TestHowLongAStandbyExpectsToWait(t *testing.T) {
+	cases[[2]time.Duration]{
+		"in the sync key":     {func(*Situation) {}, [2]time.Duration{3 * time.Second, 5 * time.Second}},
+		"outside of it":       {func(s *Situation) { s.View.Sync.Standbys = nil }, [2]time.Duration{}},
+		"in maintenance mode": {func(s *Situation) { s.Settings.Pause = true }, [2]time.Duration{}},
+	}.check(t, abandonedStandby, func(s *Situation) (waits [2]time.Duration) {
+		waits[0], waits[1] = s.Waits()
+		return waits
+	})
+}
+
+func TestAPrimaryWaitsAsLongAsItsOnlyStandbyWould(t *testing.T) {
+	s := cutOffPrimary()
+	s.Sync.Quorum, s.Heard, s.Contact = 0, s.Heard[:1], then.Add(time.Second)
+	if due := s.CutOffDue(); !s.AtRisk() || !slices.Equal(due, []events.Instant{then.Add(6 * time.Second), then.Add(5 * time.Second)}) {
+		t.Errorf("at risk: %t, due: %v", s.AtRisk(), due)
+	}
+}
+
+func TestALeaderThatWasJustRefusedLooksForAQuestion(t *testing.T) {
+	refused := func(ago time.Duration) func(*Situation) {
+		return func(s *Situation) { s.Heard[0].Last.Pulse, s.Now = events.PulseGone, then.Add(ago) }
+	}
+	cases[events.Instant]{
+		"while an answer may be in time":    {refused(2*answerWithin - 1), then.Add(answerRetry)},
+		"afterwards":                        {refused(2 * answerWithin), then.Add(time.Second)},
+		"b alone could not take over":       {func(s *Situation) { refused(0)(s); hearsC(s) }, 0},
+		"both have only just fallen silent": {func(s *Situation) { s.Now = then }, 0},
+	}.check(t, cutOffPrimary, (*Situation).ContactDue)
 }
