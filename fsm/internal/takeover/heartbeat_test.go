@@ -120,11 +120,11 @@ func TestALeaderReadsTheStoreBeforeItGivesAStandbyUp(t *testing.T) {
 	}
 	cases[does]{
 		"the store stays silent":           {func(s *Situation) { s.CheckOwnLink(); s.Now = s.Now.Add(time.Minute) }, does{read: true}},
+		"the same, with b as the only one": {func(s *Situation) { s.Heard = s.Heard[:1] }, does{read: true}},
 		"it has answered":                  {after(1400 * time.Millisecond), does{giveUp: true}},
 		"no flow of WAL could be seen yet": {after(1300 * time.Millisecond), does{}},
 		"b was never reached":              {func(s *Situation) { s.Contact, s.Heard[0].Once = s.Now, false }, does{}},
-	}.check(t, cutOffPrimary, func(s *Situation) does {
-		hearsC(s)
+	}.check(t, func() *Situation { s := cutOffPrimary(); hearsC(s); return s }, func(s *Situation) does {
 		return does{s.CheckOwnLink(), len(s.LostStandbys()) > 0}
 	})
 }
