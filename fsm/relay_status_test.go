@@ -56,3 +56,19 @@ func TestAPinnedStandbyLeaderRestartsForTheRemotesNextTimeline(t *testing.T) {
 		}
 	}
 }
+
+// Neither cluster accepts writes then, so demote-cluster must not wait for a rewind that no login would bring about.
+func TestASwapWithADivergedClusterFailsAlsoWithoutALoginForRewinds(t *testing.T) {
+	relaying := relayingState(t)
+	for standby, want := range map[bool]events.Relay{true: events.RelayImpossible, false: events.RelayPending} {
+		s := relaying
+		s.Postgres.Wrote = true
+		e := effects{State: &s}
+		e.comparedWithRemote(events.ActionFinished{
+			Class: events.Unavailable, Result: events.Result{Divergence: &events.Divergence{Why: "a fork", UpstreamRecovering: standby}},
+		})
+		if got := e.relayProgress(); got != want {
+			t.Errorf("the remote is a standby: %t; got %q", standby, got)
+		}
+	}
+}

@@ -224,6 +224,11 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	if w.Foreign = ev.Class == events.Refused; d != nil {
 		w.Diverged = d.Verdict != events.VerdictFollow
 	}
+	if d != nil && w.Diverged && d.UpstreamRecovering && (e.Postgres.Wrote || e.pg().Data.WasPrimary()) {
+		// In a planned swap, it is the other cluster that has diverged, and this one has the acknowledged commits.
+		w.Verdict, w.Why = events.VerdictClone, d.Why+"; a former primary is rewound only to a primary, and the remote is a standby"
+		return
+	}
 	if ev.Class != events.Done || d == nil {
 		w.Verdict, w.Why = "", ev.Why
 		return
@@ -232,10 +237,6 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 		w.Timeline, w.Rewinds = d.UpstreamTimeline, 0
 	}
 	w.Verdict, w.Why, w.Gone = d.Verdict, d.Why, d.Gone
-	if w.Diverged && d.UpstreamRecovering && (e.Postgres.Wrote || e.pg().Data.WasPrimary()) {
-		// In a planned swap, it is the other cluster that has diverged, and this one has the acknowledged commits.
-		w.Verdict, w.Why = events.VerdictClone, d.Why+"; a former primary is rewound only to a primary, and the remote is a standby"
-	}
 	if d.Verdict == events.VerdictFollow {
 		e.Postgres.Wrote = false
 		if w.Sound = e.pg().Streaming && e.pg().Upstream == w.Of && !d.Gone; w.Sound {

@@ -174,6 +174,8 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 		}
 		if m.Archive.Last != 0 && m.Archive.Failing != "" {
 			now += ", " + m.Archive.Failing
+		} else if t.demotes() && m.Stranded != "" {
+			now += ", " + m.Stranded
 		}
 		switch {
 		case s.App.AsPatronictl() && waited%time.Second == 0:
