@@ -134,3 +134,15 @@ func TestAnIdlePrimaryIsNoticedWithoutTheSuperuser(t *testing.T) {
 	named.eventually("it streams", func() error { return wants(named.sql("SELECT count(*) FROM pg_stat_wal_receiver"), "1") })
 	leader.wantObjection(named, "")
 }
+
+func TestARecordWithALongDescriptionAtTheForkIsRead(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	b.awaitReplayed(a)
+	b.promote()
+	a.sql("SELECT pg_logical_emit_message(true, 'outbox', repeat('x', 100000))")
+	a.kill()
+	a.wantVerdict(b.checkpointed(), events.VerdictRewind)
+}

@@ -99,8 +99,11 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	cmd.Dir = cmp.Or(t.Dir, cfg.RunDir)
 	cmd.Env = t.environment(options)
 	cmd.Stdin, cmd.Stdout = t.Stdin, io.Writer(out)
+	if t.Name == "pg_waldump" {
+		cmd.Stdout = &shortLines{to: out}
+	}
 	if t.Log != nil {
-		cmd.Stdout = io.MultiWriter(out, t.Log)
+		cmd.Stdout = io.MultiWriter(cmd.Stdout, t.Log)
 	}
 	if t.Reports != "" {
 		defer in.Gauge.Begin(t.Reports)()

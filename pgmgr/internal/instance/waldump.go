@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -96,6 +97,27 @@ func (in *Instance) WALRecordAt(ctx context.Context, c pgdata.Control, tl events
 func emptySegment(out, segment string) bool {
 	return strings.Contains(out, `"`+segment+`"`) &&
 		(strings.Contains(out, "WAL segment size must be a power of two") || strings.Contains(out, "invalid WAL segment size"))
+}
+
+// shortLines keeps the start of each line. The description of one record, such as a logical message or a commit with many
+// subtransactions, can be longer than all the output that is kept.
+type shortLines struct {
+	to     *Tail
+	column int
+}
+
+func (s *shortLines) Write(p []byte) (int, error) {
+	const longest = 1024
+	var kept []byte
+	for line := range bytes.Lines(p) {
+		text, ends := bytes.CutSuffix(line, []byte("\n"))
+		text = text[:min(len(text), longest-s.column)]
+		if kept, s.column = append(kept, text...), s.column+len(text); ends {
+			kept, s.column = append(kept, '\n'), 0
+		}
+	}
+	_, err := s.to.Write(kept)
+	return len(p), err
 }
 
 // parseWALRecord reads a line like
