@@ -118,6 +118,7 @@ func everyKind() []Action {
 		Checkpoint{},
 		PrepareStop{},
 		UnblockReplay{},
+		EndStream{},
 		SyncSlots{},
 		ExtendFence{},
 		Disarm{},

@@ -144,12 +144,20 @@ func (s *State) Successors() ([]events.NodeName, map[events.NodeName]string) {
 	return s.handover(standbys).Candidates(), excluded
 }
 
+// HandsOverTo returns the member that is to succeed this stopping primary, or "".
+func (s *State) HandsOverTo() events.NodeName {
+	if !s.Demote.HandOff {
+		return ""
+	}
+	return cmp.Or(s.Demote.To, cmp.Or(s.handover(s.Demote.Standbys).Candidates()...))
+}
+
 // ResumableSlots returns the logical slots whose consumers can continue on the successor of a primary that hands over.
 func (s *State) ResumableSlots() (names []string) {
 	if !s.Demote.HandOff {
 		return nil
 	}
-	successor, _ := s.view().Member(cmp.Or(s.Demote.To, cmp.Or(s.handover(s.Demote.Standbys).Candidates()...)))
+	successor, _ := s.view().Member(s.HandsOverTo())
 	for _, slot := range s.pg().Slots {
 		why, known := succession.Lacks(successor, events.SlotReport{Name: slot.Name, TwoPhase: slot.TwoPhase})
 		if slot.Type == "logical" && known && why == "" {

@@ -36,8 +36,10 @@ func (RevokeDeposed) traits() traits { return traits{laneFree, leaderOnly, noSto
 // TakeoverWork has the heartbeats of the other members, and what is left to do after a takeover.
 type TakeoverWork struct {
 	Heard []Heard `json:"heard,omitempty"`
-	// Stalls are the standbys of this primary that confirm nothing.
+	// Stalls are the replication connections of this primary that confirm nothing.
 	Stalls []takeover.Stall `json:"stalls,omitempty"`
+	// EndAgain delays the next attempt to end one that was abandoned.
+	EndAgain events.Instant `json:"end_again,omitempty"`
 	// Checked is when PostgreSQL was last observed for a flow of WAL to or from an unreachable member.
 	Checked events.Instant `json:"checked,omitempty"`
 	// Waits is set if even the first commits after a start wait for standbys, in the local server's version.
@@ -47,6 +49,8 @@ type TakeoverWork struct {
 	// Again delays the next attempt to revoke that lease.
 	Again events.Instant `json:"again,omitempty"`
 }
+
+func (w *TakeoverWork) endAgainAt(at events.Instant) { w.EndAgain = at }
 
 // takeover returns what package takeover needs to know. The result is invalid once the state changes.
 func (s *State) takeover() *takeover.Situation {

@@ -50,6 +50,7 @@ func upkeep(e *effects) {
 	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
 		e.keepCluster()
 		e.keepFailsafeKey()
+		e.endAbandonedStream()
 		e.keepSlots()
 	}
 	if e.Phase == Following && e.otherLeads() && e.standbyUp() {

@@ -335,3 +335,16 @@ func allCutCases() (out []cutCase) {
 	}
 	return out
 }
+
+// TCP would tell the primary of the restart only 22 s after the link is back.
+func TestAStandbyThatWasRestartedBehindABrokenLinkGetsItsSlot(t *testing.T) {
+	for _, mode := range []cutMode{{name: "async"}, {name: "strict", count: 1, strict: true}} {
+		c := cutCase{members: 2, cutMode: mode, links: []cutLink{{to: 1, how: dropped}}, length: 29 * time.Second}
+		w := c.begin(t)
+		p := &cutPlay{cutCase: c, w: w, first: w.primary()}
+		w.after(3*time.Second, func() { w.byRole()[1].pg.die(false, false) })
+		if p.run(c.length, nil); !p.run(15*time.Second, p.healed) || !p.run(2*time.Second, w.commitsAfterNow()) {
+			w.fail("%s: the standby is kept out", mode.name)
+		}
+	}
+}

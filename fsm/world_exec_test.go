@@ -195,6 +195,8 @@ func (n *node) execute(o Ordered) {
 			n.prepareStop(o)
 		case RestoreInitialize:
 			n.restoreInitialize(o, a)
+		case EndStream:
+			n.endStream(o, a)
 		case Checkpoint, SyncSlots, Configure, Call:
 			n.finished(o, events.Done, events.Result{})
 		default:

@@ -133,3 +133,14 @@ func (p *server) confirmedBy(standby *server) (events.LSN, bool) {
 	}
 	return standby.lsn, standby.streamsFrom(p)
 }
+
+func (n *node) endStream(o Ordered, a EndStream) {
+	standby := n.w.node(a.Name).pg
+	if h := n.w.links.hung[standby]; h != nil && h.from == n.pg && h.flushed == a.Flushed {
+		if standby.streamsFrom(n.pg) {
+			n.w.fail("%s ends a stream that %s still waits for", n.name, a.Name)
+		}
+		delete(n.w.links.hung, standby)
+	}
+	n.finished(o, events.Done, events.Result{})
+}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgregent/regent/events"
@@ -47,6 +48,37 @@ func TestAStopDoesNotWaitForAConsumerWhoseSlotTheSuccessorHas(t *testing.T) {
 	if state := a.observe().Data.ControlState; state != pgdata.StateShutDown {
 		t.Errorf("the shutdown was not clean: %s", state)
 	}
+}
+
+// stuckStandby streams under that name, and reads nothing.
+func (n *node) stuckStandby(name string) *pgconn.PgConn {
+	s := session.Local(n.config(), name)
+	s.Host, s.Params = "127.0.0.1", map[string]string{"replication": "true"}
+	conn, err := s.Connect(n.ctx())
+	n.must("log in", err)
+	n.t.Cleanup(func() { session.HangUp(conn) })
+	conn.Frontend().Send(&pgproto3.Query{String: "START_REPLICATION " + n.sql("SELECT pg_current_wal_flush_lsn()")})
+	n.must("start to stream", conn.Frontend().Flush())
+	_, err = conn.ReceiveMessage(n.ctx())
+	n.must("wait for the stream", err)
+	return conn
+}
+
+// Neither standby reads, but only the bystander's socket is full.
+func TestTheShutdownCheckpointDoesNotWaitForADeadBystander(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	a.stuckStandby("bystander")
+	a.sql("SELECT count(pg_logical_emit_message(true, 'p', repeat('x', 1000000))) FROM generate_series(1, 12)")
+	successor := a.stuckStandby("successor")
+	ctx, cancel := context.WithTimeout(a.ctx(), 25*time.Second) // shorter than wal_sender_timeout
+	defer cancel()
+	o := StopOptions{Checkpoint: true, Prepared: true, ImmediateAfter: time.Hour, Successor: "successor"}
+	o.OnShutDown = func(_, _ events.LSN) {
+		a.must("find the successor's walsender", syscall.Kill(int(successor.PID()), 0))
+		session.HangUp(successor)
+	}
+	a.must("stop", a.Stop(ctx, o))
 }
 
 // The checkpointer is frozen and LastCall hangs. Every other timeout is an hour.

@@ -56,6 +56,11 @@ func (m *Manager) Configure(ctx context.Context) (changed bool, err error) {
 	return m.server.Configure(ctx)
 }
 
+// EndStream terminates the physical walsender under a member's name, if it has confirmed just that position.
+func (m *Manager) EndStream(ctx context.Context, name events.NodeName, flushed events.LSN) error {
+	return m.server.EndStream(ctx, name, flushed)
+}
+
 // UnblockReplay terminates the sessions on a standby that replay waits for at this moment, if there are any.
 func (m *Manager) UnblockReplay(ctx context.Context) error { return m.server.UnblockReplay(ctx) }
 

@@ -70,7 +70,7 @@ func (s *Situation) mayAwaitReturn() bool {
 	unwanted := func(n events.NodeName) bool {
 		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
 		if i < 0 { // its PostgreSQL may keep streaming without the agent
-			return foreign(Streams(s.Standbys, n))
+			return len(Streams(s.Standbys, n)) > 1 || foreign(Streams(s.Standbys, n))
 		}
 		m := s.Members[i]
 		impostor := s.suspected(m) && (foreign(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == "") // or see guard

@@ -6,10 +6,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Streams are the replication connections under a member's name. PostgreSQL counts each of them as that standby.
+// Streams are the replication connections under a member's name. PostgreSQL counts each of them as that standby. One that has not
+// begun to stream is left out: it confirms nothing, and may be an attempt that fails because an older connection has the slot.
 func Streams(all []events.StandbyState, n events.NodeName) (out []events.StandbyState) {
 	for _, st := range all {
-		if Same(st.Name, n) {
+		if Same(st.Name, n) && st.State != "startup" {
 			out = append(out, st)
 		}
 	}
@@ -32,10 +33,9 @@ func Impersonated(all []events.StandbyState, m events.Member) bool {
 	return len(streams) > 1 || len(streams) == 1 && streams[0].State == "streaming" && m.DataID != "" && m.ReplicationState != "streaming"
 }
 
-// foreign reports whether the connections under one name can't be just a standby's. A client that confirms WAL and replays none
-// is not a standby.
+// foreign reports whether one of the connections is no standby's, because it confirms WAL and replays none.
 func foreign(streams []events.StandbyState) bool {
-	return len(streams) > 1 || len(streams) == 1 && streams[0].Flushed != 0 && streams[0].Replayed == 0
+	return slices.ContainsFunc(streams, func(st events.StandbyState) bool { return st.Flushed != 0 && st.Replayed == 0 })
 }
 
 // suspected is Impersonated, except that a stale observation blocks no commits. It doesn't release them either.
@@ -56,7 +56,8 @@ func (s *Situation) ConfirmedAs(m events.Member) (at events.LSN) {
 }
 
 // guard is for a standby whose return strict mode awaits. It looks like an impostor from when it connects until its agent has
-// published that. Commits are blocked meanwhile, and the key goes on naming it, with the position that was confirmed.
+// published that, and while the primary still lists a connection that it has given up. Commits are blocked meanwhile, and the key
+// goes on naming it, with the position that was confirmed.
 func (s *Situation) guard() (step Step, due bool) {
 	for _, m := range s.Members {
 		if !Has(s.Key.Standbys, m.Name) || !s.suspected(m) {

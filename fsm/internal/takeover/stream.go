@@ -9,7 +9,7 @@ import (
 )
 
 // PostgreSQL lists a replication connection that carries nothing until wal_sender_timeout. The leader stops relying on it sooner,
-// but doesn't end it: a standby whose replay is held up would not connect again until replay has caught up.
+// but ends it only if the standby has given it up. One whose replay is held up would not connect again until replay has caught up.
 
 const (
 	// stallLimit is for how long, at least, commits wait for a standby that confirms nothing while its agent is reachable.
@@ -18,27 +18,42 @@ const (
 	stallNoticed = time.Second
 )
 
-// Stall is a standby that lacks WAL of the primary, and has confirmed none since then.
+// Stall is a connection under a member's name that lacks WAL of the primary, and has confirmed none beyond Flushed since then.
 type Stall struct {
-	Name  events.NodeName `json:"name"`
-	Since events.Instant  `json:"since"`
+	Name    events.NodeName `json:"name"`
+	Flushed events.LSN      `json:"flushed,omitempty"`
+	Since   events.Instant  `json:"since"`
 }
 
 // NoteStalls compares the latest observation with the one before, and updates Stalls.
 func (s *Situation) NoteStalls(before events.PostgresState) {
 	var stalls []Stall
 	for _, m := range s.View.Members {
-		was, is := quorum.Streams(before.Standbys, m.Name), quorum.Streams(s.Postgres.Standbys, m.Name)
-		if !s.Settings.Sync || len(was) != 1 || len(is) != 1 || is[0].Flushed != was[0].Flushed || is[0].Flushed >= before.Position {
-			continue
+		for _, is := range quorum.Streams(s.Postgres.Standbys, m.Name) {
+			same := func(was events.StandbyState) bool { return was.Flushed == is.Flushed }
+			if is.Replayed == 0 || is.Flushed >= before.Position || !slices.ContainsFunc(quorum.Streams(before.Standbys, m.Name), same) {
+				continue
+			}
+			stall := Stall{Name: m.Name, Flushed: is.Flushed, Since: s.Now}
+			if i := slices.IndexFunc(s.Stalls, func(st Stall) bool { return st.Name == m.Name && st.Flushed == is.Flushed }); i >= 0 {
+				stall = s.Stalls[i]
+			}
+			stalls = append(stalls, stall)
 		}
-		stall := Stall{Name: m.Name, Since: s.Now}
-		if i := slices.IndexFunc(s.Stalls, func(st Stall) bool { return st.Name == m.Name }); i >= 0 {
-			stall = s.Stalls[i]
-		}
-		stalls = append(stalls, stall)
 	}
 	s.Stalls = stalls
+}
+
+// Abandoned returns a stalled connection that is not its member's any more, as after a restart behind a broken link. It keeps
+// the member from its slot. A member whose server is starting can't say whether it streams.
+func (s *Situation) Abandoned() (Stall, bool) {
+	for _, st := range s.Stalls {
+		m, _ := s.View.Member(st.Name)
+		if s.Now.Sub(st.Since) >= stallNoticed && m.State != "starting" && quorum.Impersonated(s.Postgres.Standbys, m) {
+			return st, true
+		}
+	}
+	return Stall{}, false
 }
 
 // stalled returns the standbys whose connections are of no use now. After the leader's own link was down, one that commits

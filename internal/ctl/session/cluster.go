@@ -93,7 +93,9 @@ func (c Cluster) Synchronous() bool {
 }
 
 // InSync reports whether commits wait for the member. Names are compared case-insensitively.
-func (c Cluster) InSync(name events.NodeName) bool { return quorum.Synchronous(c.Sync, name, c.quorumMode()) }
+func (c Cluster) InSync(name events.NodeName) bool {
+	return quorum.Synchronous(c.Sync, name, c.quorumMode())
+}
 
 // Role returns the role for the table. It comes from the leader and sync keys, not from the member's own key.
 func (c Cluster) Role(m Member) string {

@@ -27,7 +27,7 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 	// A promotion may have finished since the last probe, or may finish before the server gets the stop signal.
 	promoted := fast && before.Ready && before.InRecovery && known.Promoted
 	if primary {
-		opt.Resumable = a.Snapshot().ResumableSlots()
+		opt.Successor, opt.Resumable = a.Snapshot().HandsOverTo(), a.Snapshot().ResumableSlots()
 		opt.OnShutDown = func(end, idle events.LSN) {
 			r.EndLSN, r.CheckpointLSN = end, idle
 			a.mail.put(events.CleanShutdown{ID: id, End: end, Checkpoint: idle})

@@ -104,6 +104,9 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 	case fsm.UnblockReplay:
 		err := a.opt.Postgres.UnblockReplay(ctx)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+	case fsm.EndStream:
+		err := a.opt.Postgres.EndStream(ctx, act.Name, act.Flushed)
+		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.SyncSlots:
 		a.syncSlots(ctx, o, act)
 	case fsm.OpenTarget, fsm.GrantTarget, fsm.RenewTarget, fsm.CopyTarget, fsm.AcquireTarget:

@@ -61,7 +61,7 @@ func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.Pin
 	cfg := m.Config()
 	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
 	if cfg.Standby != nil {
-		control, _ := m.Control(ctx) // the start reports what is wrong
+		control, _ := m.Control(ctx)                                                   // the start reports what is wrong
 		if f.Cluster, f.Local = 0, control.Timeline(); cfg.Standby.Remote.Host != "" { // else the upstream knows only the archive too
 			f.Cluster = m.upstreamTimeline(ctx, o.Upstream)
 		}

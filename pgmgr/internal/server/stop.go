@@ -34,6 +34,8 @@ type StopOptions struct {
 	// Resumable are logical slots that the successor has too. A planned stop waits only briefly for their consumers, which
 	// get the rest from the successor.
 	Resumable []string
+	// Successor is the standby that needs all WAL. If it is connected, a planned stop waits only briefly for others that accept none.
+	Successor events.NodeName
 	// LastCall is called after that checkpoint, right before clients lose the server.
 	LastCall func(context.Context)
 	// ImmediateAfter escalates to an immediate stop when the fast one has made no progress for that long. Walsenders that
@@ -93,7 +95,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	}
 	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
-		s.standbys, s.resumable = m.beforePlannedStop(ctx, o)
+		s.knownSenders = m.beforePlannedStop(ctx, o)
 	}
 	if !o.Deadline.IsZero() {
 		left := max(time.Until(o.Deadline), time.Second)
@@ -124,8 +126,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 }
 
 // beforePlannedStop does what can be done while the server still accepts clients. No failure in it prevents the stop.
-// It returns the results of findSenders.
-func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standbys, resumable []int) {
+func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSenders {
 	if !o.Prepared {
 		preparing, cancel := o.halfOfRest(ctx)
 		defer cancel()
@@ -143,11 +144,11 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) (standby
 	}
 	ctx, cancel := o.halfOfRest(ctx)
 	defer cancel()
-	standbys, resumable = m.findSenders(ctx, o.Resumable)
+	known := m.findSenders(ctx, o)
 	if o.LastCall != nil {
 		o.LastCall(ctx)
 	}
-	return standbys, resumable
+	return known
 }
 
 // halfOfRest ends a context halfway to the Deadline, if there is one.
@@ -179,9 +180,9 @@ type shutdown struct {
 	work  *instance.Activity
 	// checkpointed is when the shutdown checkpoint was seen, or zero.
 	checkpointed time.Time
-	// standbys are walsenders that are known to be physical, resumable those of StopOptions.Resumable, and ended those that
-	// have been terminated.
-	standbys, resumable, ended []int
+	knownSenders
+	// ended are the walsenders that have been terminated.
+	ended []int
 }
 
 // await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
@@ -278,9 +279,7 @@ func (s *shutdown) stalls() bool {
 			s.endSenders(senders)
 		}
 	} else if time.Since(s.began) >= restartGrace {
-		s.endSenders(slices.DeleteFunc(slices.Clone(senders), func(p pgproc.Process) bool {
-			return s.physical(p) || !s.o.Restart && !slices.Contains(s.resumable, p.PID)
-		}))
+		s.endSenders(slices.DeleteFunc(slices.Clone(senders), func(p pgproc.Process) bool { return !s.dispensable(p) }))
 	}
 	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)
 	if timeout == 0 || s.work.StalledFor() < timeout {
