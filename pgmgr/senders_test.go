@@ -65,11 +65,17 @@ func (n *node) stuckStandby(name string) *pgconn.PgConn {
 }
 
 // Neither standby reads, but only the bystander's socket is full.
-func TestTheShutdownCheckpointDoesNotWaitForADeadBystander(t *testing.T) {
+func TestAStopDoesNotWaitForADeadBystander(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.stuckStandby("bystander")
 	a.sql("SELECT count(pg_logical_emit_message(true, 'p', repeat('x', 1000000))) FROM generate_series(1, 12)")
+	a.eventually("its walsender can't send", func() error {
+		if a.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event ILIKE 'WalSenderMain'") != "1" {
+			return errors.New("not yet")
+		}
+		return nil
+	})
 	successor := a.stuckStandby("successor")
 	ctx, cancel := context.WithTimeout(a.ctx(), 25*time.Second) // shorter than wal_sender_timeout
 	defer cancel()

@@ -278,7 +278,8 @@ func (s *shutdown) stalls() bool {
 		if s.o.Restart && (since >= archiverGrace || min(since, s.work.StalledFor()) >= restartGrace) {
 			s.endSenders(senders)
 		}
-	} else if time.Since(s.began) >= restartGrace {
+	}
+	if time.Since(s.began) >= restartGrace {
 		s.endSenders(slices.DeleteFunc(slices.Clone(senders), func(p pgproc.Process) bool { return !s.dispensable(p) }))
 	}
 	timeout := cmp.Or(s.o.ImmediateAfter, s.o.KillAfter)

@@ -77,10 +77,10 @@ func (s *shutdown) streamsFreely(p pgproc.Process) bool {
 	return s.physical(p) && state != "T" && state != "t" && !p.HasUnsent()
 }
 
-// dispensable reports whether the shutdown checkpoint should not wait for a walsender, because its client gets the rest from the
+// dispensable reports whether the shutdown should not wait for a walsender, because its client gets the rest from the
 // next primary. A standby's is left alone unless it holds the stop up.
 func (s *shutdown) dispensable(p pgproc.Process) bool {
-	if !s.physical(p) {
+	if !s.physical(p) && s.checkpointed.IsZero() {
 		return s.o.Restart || slices.Contains(s.resumable, p.PID)
 	}
 	bystander := s.o.Restart || len(s.successor) > 0 && !slices.Contains(s.successor, p.PID)
