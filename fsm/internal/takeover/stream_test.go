@@ -13,7 +13,7 @@ func flushed(b, c events.LSN) []events.StandbyState {
 	return []events.StandbyState{{Name: "b", State: "streaming", Flushed: b, Replayed: 1}, {Name: "c", Flushed: c, Replayed: 1}}
 }
 
-// At the last observation the primary was at 100, and b and c had flushed 80 and 90. Only b was stalled then.
+// At the last observation the primary was at 100, and b and c had flushed 80 and 90. Only b was stalled then. Two more observations follow.
 func TestSinceWhenAStandbyIsStalled(t *testing.T) {
 	var before events.PostgresState
 	start := func() *Situation {
@@ -23,13 +23,15 @@ func TestSinceWhenAStandbyIsStalled(t *testing.T) {
 		return s
 	}
 	cases[string]{
-		"neither has moved":      {func(*Situation) {}, "b:3s c:0s "},
-		"b has flushed more":     {func(s *Situation) { s.Postgres.Standbys[0].Flushed++ }, "c:0s "},
-		"c had nothing to flush": {func(*Situation) { before.Position = 90 }, "b:3s "},
-		"c is no standby":        {func(s *Situation) { s.Postgres.Standbys[1].Replayed = 0 }, "b:3s "},
-		"c is at b's position":   {func(s *Situation) { before.Standbys, s.Postgres.Standbys = flushed(80, 80), flushed(80, 80) }, "b:3s c:0s "},
-		"both have b's name":     {func(s *Situation) { before.Standbys[1].Name, s.Postgres.Standbys[1].Name = "b", "b" }, "b:3s b:0s "},
+		"neither has moved":      {func(*Situation) {}, "b:4s c:1s "},
+		"b has flushed more":     {func(s *Situation) { s.Postgres.Standbys[0].Flushed++ }, "c:1s "},
+		"c had nothing to flush": {func(*Situation) { before.Position = 90 }, "b:4s "},
+		"c is no standby":        {func(s *Situation) { s.Postgres.Standbys[1].Replayed = 0 }, "b:4s "},
+		"c is at b's position":   {func(s *Situation) { before.Standbys, s.Postgres.Standbys = flushed(80, 80), flushed(80, 80) }, "b:4s c:1s "},
+		"both have b's name":     {func(s *Situation) { before.Standbys[1].Name, s.Postgres.Standbys[1].Name = "b", "b" }, "b:4s b:1s "},
 	}.check(t, start, func(s *Situation) (out string) {
+		s.NoteStalls(before)
+		s.Now = s.Now.Add(time.Second)
 		s.NoteStalls(before)
 		for _, st := range s.Stalls {
 			out += fmt.Sprintf("%s:%s ", st.Name, s.Now.Sub(st.Since))
