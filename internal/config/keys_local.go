@@ -40,14 +40,14 @@ func globalKeys() []key {
 		{
 			path: "watchdog.mode", typ: tEnum, def: "automatic", enum: []string{
 				"off", "false", "disable", "disabled", "automatic", "auto", "required", "require",
-			}, doc: "`automatic` uses the device if it works, and its timeout is at least 5 s and ends within the lease. " +
+			}, doc: "`automatic` uses the device if it works, and its timeout ends within the lease. " +
 				"With `required`, a member without a working device is never promoted.",
 		},
 		{path: "watchdog.device", typ: tPath, def: "/dev/watchdog", doc: "The device; PostgreSQL's user must be able to write to it."},
 		{
 			path: "watchdog.safety_margin", typ: tInt, def: "5",
 			limits: between(-1, maxSeconds), doc: "Seconds between the device's timeout and ttl; -1 is half of ttl. " +
-				"`required` shortens the timeout while the lease ends sooner, as on Consul. A margin always leaves 5 s or half of ttl.",
+				"`required` shortens the timeout while the lease ends sooner, as on Consul. A margin leaves it 5 s or half of ttl.",
 		},
 		{
 			path: "watchdog.driver", typ: tEnum, def: "default", enum: []string{"default", "testing"},

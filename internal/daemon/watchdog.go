@@ -16,7 +16,7 @@ func watchdogOf(w config.Watchdog, ttl time.Duration) keeper.Watchdog {
 	}
 	return keeper.Watchdog{
 		Mode: keeper.WatchdogMode(w.Mode), Device: w.Device, Driver: keeper.WatchdogDriver(w.Driver),
-		Timeout: keeper.WatchdogTimeout(ttl, w.SafetyMargin),
+		Timeout: keeper.WatchdogMode(w.Mode).Timeout(ttl, w.SafetyMargin),
 	}
 }
 

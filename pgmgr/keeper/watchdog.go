@@ -48,17 +48,22 @@ type Watchdog struct {
 }
 
 // WatchdogTimeout applies Patroni's rule: ttl minus the margin, or half of ttl if the margin is negative, in whole
-// seconds. A margin leaves at least 5 s or half of ttl, whichever is less, so that a busy host is not rebooted. No device
-// supports less than a second, and the keeper reports that as a problem.
+// seconds. No device supports less than a second, and the keeper reports that as a problem.
 func WatchdogTimeout(ttl, margin time.Duration) time.Duration {
 	if margin < 0 {
 		return (ttl / 2).Truncate(time.Second)
 	}
-	return max(ttl-margin, min(ttl/2, 5*time.Second)).Truncate(time.Second)
+	return (ttl - margin).Truncate(time.Second)
 }
 
-// shortestAutomatic is the shortest timeout that is armed unless the device is required.
-const shortestAutomatic = 5 * time.Second
+// Timeout is WatchdogTimeout, except that a required device has to work at any ttl. A margin leaves it at least 5 s or half of ttl,
+// whichever is less.
+func (m WatchdogMode) Timeout(ttl, margin time.Duration) time.Duration {
+	if m != WatchdogRequired {
+		return WatchdogTimeout(ttl, margin)
+	}
+	return max(WatchdogTimeout(ttl, margin), min(ttl/2, 5*time.Second).Truncate(time.Second))
+}
 
 // Risky returns why the mode automatic leaves the device off when that much of the lease is left, or nil. It is the
 // default, so nobody has agreed to a reboot after a shorter stall than the configured timeout.
@@ -66,8 +71,8 @@ func (w Watchdog) Risky(left time.Duration) error {
 	switch {
 	case w.Mode != WatchdogAutomatic:
 		return nil
-	case w.Timeout < shortestAutomatic:
-		return fmt.Errorf("a timeout of %s could reboot a busy host: raise ttl, or set watchdog.mode to required", w.Timeout)
+	case w.Timeout < time.Second:
+		return errors.New("safety_margin leaves no timeout: raise ttl, or set watchdog.mode to required")
 	case w.Timeout > left:
 		return fmt.Errorf("a timeout of %s would outlast the lease: raise safety_margin, or set watchdog.mode to required", w.Timeout)
 	}
@@ -78,7 +83,7 @@ func (w Watchdog) Risky(left time.Duration) error {
 // known. It does not open the device, because that would start it.
 func (w Watchdog) Unusable(ttl time.Duration) error {
 	switch info, err := os.Stat(w.Device); {
-	case w.Timeout < time.Second || events.Belief(ttl) <= time.Second:
+	case w.Timeout < time.Second && w.Mode != WatchdogAutomatic || events.Belief(ttl) <= time.Second:
 		return fmt.Errorf("a ttl of %s is too short for a watchdog device: raise it to at least 2 s", ttl)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("there is no %s", w.Device)

@@ -126,7 +126,7 @@ func (e *exam) watchdog() string {
 	w, why := e.Config.Watchdog, ""
 	device := keeper.Watchdog{
 		Mode: keeper.WatchdogMode(w.Mode), Device: w.Device, Driver: keeper.WatchdogDriver(w.Driver),
-		Timeout: keeper.WatchdogTimeout(e.timings.TTL, w.SafetyMargin),
+		Timeout: keeper.WatchdogMode(w.Mode).Timeout(e.timings.TTL, w.SafetyMargin),
 	}
 	if err := device.Unusable(e.timings.TTL); err != nil {
 		why = err.Error()

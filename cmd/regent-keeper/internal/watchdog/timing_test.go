@@ -47,7 +47,7 @@ func TestAWorkingDeviceFitsEveryLease(t *testing.T) {
 		for _, margin := range []time.Duration{-s, 0, s, 5 * s, 1000 * s} {
 			for _, age := range []time.Duration{0, lease / 5, lease / 2} {
 				for _, device := range []countdown{{longest: time.Hour, grain: s}, {longest: 16 * s, grain: 2 * s}} {
-					if err := k.lead(k.use(device), k.request(keeper.WatchdogTimeout(ttl, margin)), lease, age); err != nil {
+					if err := k.lead(k.use(device), k.request(keeper.WatchdogRequired.Timeout(ttl, margin)), lease, age); err != nil {
 						t.Errorf("ttl %s, lease %s, margin %s, grants of age %s, grain %s: %v", ttl, lease, margin, age, device.grain, err)
 					}
 					k.Release()
@@ -108,7 +108,8 @@ func TestTheAutomaticModeNeverRebootsSoonerThanItsTimeout(t *testing.T) {
 	for name, c := range map[string]struct{ timeout, left, longest, want time.Duration }{
 		"the defaults":    {25 * s, 29 * s, time.Hour, 25 * s},
 		"a ttl of 10 s":   {5 * s, 9 * s, time.Hour, 5 * s},
-		"a shorter ttl":   {4 * s, 8 * s, time.Hour, 0},
+		"a ttl of 9 s":    {4 * s, 8 * s, time.Hour, 4 * s},
+		"a ttl of 5 s":    {keeper.WatchdogAutomatic.Timeout(5*s, 5*s), 4 * s, time.Hour, 0},
 		"late in a lease": {25 * s, 2 * s, time.Hour, 0},
 		"Consul":          {25 * s, 14 * s, time.Hour, 0},
 		"a small device":  {25 * s, 29 * s, 2 * s, 0},
