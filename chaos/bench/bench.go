@@ -151,10 +151,12 @@ func defaultTTLLines() []outageLine {
 
 // takeoverLines are measured with the default timings too, so that no lease ends.
 func takeoverLines() []outageLine {
-	const killed = "settings synchronous_mode=true; wait 2s; kill node of primary; " + writes + "; wait 1s; start agent of primary"
+	const sync = "settings synchronous_mode=true"
+	const killed = "; wait 2s; kill node of primary; " + writes + "; wait 1s; start agent of primary"
 	return []outageLine{
-		{"node SIGKILL in synchronous mode, three members", "≤ 500 ms", 500 * time.Millisecond, "", killed},
-		{"node SIGKILL in synchronous mode, two and a witness", "≤ 2 s", 2 * time.Second, "", "members 2; " + killed},
+		{"node SIGKILL in synchronous mode, three members", "≤ 500 ms", 500 * time.Millisecond, "", sync + killed},
+		{"node SIGKILL in synchronous mode, strict", "≤ 500 ms", 500 * time.Millisecond, "", sync + " synchronous_mode_strict=true" + killed},
+		{"node SIGKILL in synchronous mode, two and a witness", "≤ 2 s", 2 * time.Second, "", "members 2; " + sync + killed},
 	}
 }
 
