@@ -21,7 +21,8 @@ const endStreamEvery = time.Second
 // endAbandonedStream frees a standby's slot, so that it can connect as soon as its link is back.
 func (e *effects) endAbandonedStream() {
 	st, found := e.takeover().Abandoned()
-	if found && !e.Settings.Pause && e.Now >= e.Takeover.EndAgain && e.once(EndStream{Name: st.Name, Flushed: st.Flushed}) {
+	if found && !e.Settings.Pause && e.Now >= e.Takeover.EndAgain {
+		e.once(EndStream{Name: st.Name, Flushed: st.Flushed})
 		e.Takeover.endAgainAt(e.Now.Add(endStreamEvery))
 	}
 }

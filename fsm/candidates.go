@@ -95,6 +95,7 @@ func (s *State) race() *succession.Race {
 		Situation: s.situation(), Peers: s.Race.Peers, AskedUnder: s.Race.Sync, Awaited: s.Race.Awaited,
 		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
+		Since:  s.Since,
 		Lasted: s.streamedToEnd() || s.ledToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
 		Last: s.lastCluster(), Forgotten: s.behind(), Arrived: s.StoreEpoch(),
 		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed, FromBackup: s.Pause.Origin == originBackup,

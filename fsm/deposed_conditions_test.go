@@ -33,3 +33,17 @@ func TestWhichFormerLeadersAreTold(t *testing.T) {
 		return names
 	})
 }
+
+func TestOnlyAMemberThatHoldsTheNamedKeyIsDeposed(t *testing.T) {
+	leasedCases[bool]{
+		"it holds that key":      {func(*State) {}, true},
+		"it has given it up too": {func(s *State) { s.Holder = Holder{} }, false},
+	}.check(t, cutOffPrimary, func(e *effects) bool {
+		e.order(RenewLease{Lease: e.Lease.ID})
+		e.absorbDeposed(events.LeaseLost{Cause: events.LossTaken, Lease: e.leader().Lease, Version: e.keyVersion()})
+		if forgot := !e.InFlight(RenewLease{}); forgot != (e.Holder.Lost == events.LossTaken) {
+			t.Errorf("the renewal is forgotten: %v, and the lock is lost by %q", forgot, e.Holder.Lost)
+		}
+		return e.Holder.Lost == events.LossTaken
+	})
+}

@@ -262,7 +262,8 @@ func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 			w.fail("%s does not stream again", n.name)
 		}
 	}
-	if blocked := c.strict && left == c.members-1; !blocked && (!resumed || !p.run(time.Second, w.commitsAfterNow())) {
+	blocked := c.strict && left == c.members-1 && c.damage(0, theStore) != "" // otherwise the failover has made things worse
+	if !blocked && (!resumed || !p.run(time.Second, w.commitsAfterNow())) {
 		w.fail("commits don't resume within %s", resumesWithin)
 	}
 	w.checkWrites(primary.pg)

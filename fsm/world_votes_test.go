@@ -81,6 +81,27 @@ func TestAnOperatorsCandidateCatchesUpFirst(t *testing.T) {
 	w.expect("the candidate", behind.pg.writable)
 }
 
+func TestInStrictModeASuccessorLeavesNoStandbyAhead(t *testing.T) {
+	for _, streams := range []bool{true, false} {
+		w := syncWorld(t, 1, 3, modes{count: 1}, "30s", 3*time.Second)
+		w.strict = true
+		w.maintenance(false)
+		w.run(time.Second, nil)
+		old, next := w.primary(), w.named()[0]
+		ahead := w.nodes[3-old.index-next.index]
+		next.pg.slow = w.now.Add(200 * time.Millisecond)
+		w.run(150*time.Millisecond, nil)
+		old.powerOff()
+		next.pg.noStream = !streams
+		if w.successor(old, map[bool]time.Duration{true: time.Second, false: 4 * time.Second}[streams]) != next {
+			w.fail("no takeover in time")
+		}
+		if ahead.pg.forkedFrom(next.pg) == streams {
+			w.fail("the other standby has diverged: %v", streams)
+		}
+	}
+}
+
 // In strict mode nothing is acknowledged without the standby, so it may lead when it returns.
 func TestStrictModeKeepsItsLastStandby(t *testing.T) {
 	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)

@@ -2,6 +2,7 @@ package succession
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -11,10 +12,21 @@ import (
 
 // CanFetch reports whether the peer has WAL that this member lacks and can get from it. Both are standbys on one timeline, so the
 // peer's WAL goes on where this member's ends.
-func (r *Race) CanFetch(p events.Peer) bool {
+func (r *Race) CanFetch(p events.Peer) bool { return r.continues(p) && !r.Complete() }
+
+func (r *Race) continues(p events.Peer) bool {
 	_, known := r.upstream(p.Name)
-	return known && p.Reachable && !p.Primary && !p.AtLeast && p.Position > r.Position && p.Timeline == r.Postgres.Timeline &&
-		!r.Wrote && !r.Complete()
+	return known && p.Reachable && !p.Primary && !p.AtLeast && p.Position > r.Position && p.Timeline == r.Postgres.Timeline && !r.Wrote
+}
+
+// levelWithin is for how long from the beginning of its race a member tries to spare a peer the rewind.
+const levelWithin = 3 * time.Second
+
+// levelsWith reports whether this member first fetches WAL that nobody needs, because an asynchronous standby has it. That one would
+// have diverged otherwise, and in strict mode commits would block until it is rewound.
+func (r *Race) levelsWith(p events.Peer) (bool, string) {
+	return r.Settings.SyncStrict && r.Since != 0 && r.Now.Sub(r.Since) < levelWithin && r.Outsider(p.Name) && r.continues(p) && r.Complete(),
+		fmt.Sprintf("%s has WAL up to %s, which this member fetches first, so that it can follow without a rewind", p.Name, p.Position)
 }
 
 func (r *Race) upstream(n events.NodeName) (events.Upstream, bool) {
@@ -47,7 +59,7 @@ func (r *Race) Source() (events.NodeName, events.Upstream) {
 	var from events.Peer
 	for _, p := range r.Peers {
 		idle := r.PassedOver(p) || r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()/4
-		if idle && r.CanFetch(p) && p.Position > from.Position {
+		if levels, _ := r.levelsWith(p); (levels || idle && r.CanFetch(p)) && p.Position > from.Position {
 			from = p
 		}
 	}

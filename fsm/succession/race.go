@@ -27,6 +27,8 @@ type Race struct {
 	BehindSince events.Instant
 	// GainedAt is when WAL last came from such a member.
 	GainedAt events.Instant
+	// Since is when this member began to race, or 0 in a forecast.
+	Since events.Instant
 
 	// Lasted is set if the local server streamed until the last leader's end, or was the last primary.
 	Lasted bool
@@ -115,6 +117,7 @@ var betterPeer = []peerRow{
 		fetch, why := r.FetchesFirst(p)
 		return fetch && r.Chosen() && r.Sync, why
 	}},
+	{"spare a rewind in strict mode", "S28", (*Race).levelsWith},
 	{"the last leader returns", "S57", (*Race).leaderReturns},
 	// The peer can't lead, or its additional WAL was never acknowledged.
 	{"doesn't count", "S12 S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {

@@ -88,6 +88,7 @@ func TestEachRowAboutTheMemberItself(t *testing.T) {
 // Where a row lets b go on, its case is one in which a later row would not.
 func TestEachRowAboutAPeer(t *testing.T) {
 	waited := func(r *Race, _ *events.Peer) { r.BehindSince = now.Add(-ttl) }
+	strict := func(r *Race, _ *events.Peer) { r.Settings.SyncStrict, r.Since = true, now }
 	cLags := func(r *Race, c *events.Peer) { c.Position, r.View.Status.Optime = 99, 1100 }
 	upstream := func(r *Race, _ *events.Peer) { r.Orphan, r.Lasted = new(key("c")), true }
 	for _, of := range []struct {
@@ -99,6 +100,7 @@ func TestEachRowAboutAPeer(t *testing.T) {
 		{"requested", []raceChange{switchedToC}, "an operator asked for c"},
 	}}, {betterPeer, []rowCase[[]raceChange]{
 		{"fetch before a synchronous failover", []raceChange{onlyCInSync, chosen, ahead}, "c has WAL up to"},
+		{"spare a rewind in strict mode", []raceChange{onlyBInSync, ahead, strict}, "follow without a rewind"},
 		{"the last leader returns", []raceChange{cLedB, ahead}, "c was the last leader"},
 		{"doesn't count", []raceChange{onlyBInSync, ahead}, ""},
 		{"awaited", []raceChange{silent}, "waiting for it until"},
