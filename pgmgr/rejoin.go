@@ -50,6 +50,6 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 }
 
 // ExamineRemote is AskRemote with all facts that bear on a promotion of this standby cluster (S58).
-func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]RemoteServer, error) {
+func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]events.RemoteServer, error) {
 	return m.rejoin.ExamineRemote(ctx, remote)
 }

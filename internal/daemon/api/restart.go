@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -251,7 +252,7 @@ func (s *Server) proveCopyLogin(ctx context.Context, ev events.ReinitRequested) 
 	if len(answered) == 0 {
 		return err
 	}
-	if source.Remote && !slices.ContainsFunc(answered, func(one events.RemoteServer) bool {
+	if source.Remote && !slices.ContainsFunc(answered, func(one pgmgr.RemoteServer) bool {
 		return one.System == st.Postgres.State.Data.SystemID && (one.Primary || source.More == "")
 	}) {
 		return errors.New("no host of the remote is a primary with this cluster's system identifier")

@@ -62,7 +62,7 @@ type Options struct {
 	// AskRemote queries the servers that a standby cluster follows. The error names those that didn't answer.
 	AskRemote func(ctx context.Context, remote events.Upstream) ([]pgmgr.RemoteServer, error)
 	// ExamineRemote is AskRemote with all facts that bear on a promotion.
-	ExamineRemote func(ctx context.Context, remote events.Upstream) ([]pgmgr.RemoteServer, error)
+	ExamineRemote func(ctx context.Context, remote events.Upstream) ([]events.RemoteServer, error)
 	// CheckConfig rejects a change of the dynamic configuration that this release can't honor. Its error is meant for the
 	// operator. current is empty if there is no configuration yet. If CheckConfig is nil, everything is accepted, as in
 	// Patroni.

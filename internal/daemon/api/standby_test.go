@@ -8,7 +8,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/pgmgr"
 )
 
 func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
@@ -30,9 +29,9 @@ func TestAPromotionWaitsUntilTheRemoteHasNoMore(t *testing.T) {
 		post("/demote-cluster", `{"primary_slot_name":"a"}`, 400, "At least host, port or restore_command should be specified")
 		post("/demote-cluster", `{"host":"far"}`, 202, "demotion started")
 
-		far := pgmgr.RemoteServer{At: events.Upstream{Host: "far", Port: 5432}, Primary: true, Position: 9}
-		w.server.opt.ExamineRemote = func(context.Context, events.Upstream) ([]pgmgr.RemoteServer, error) {
-			return []pgmgr.RemoteServer{far}, nil
+		far := events.RemoteServer{At: events.Upstream{Host: "far", Port: 5432}, Primary: true, Position: 9}
+		w.server.opt.ExamineRemote = func(context.Context, events.Upstream) ([]events.RemoteServer, error) {
+			return []events.RemoteServer{far}, nil
 		}
 		w.agent.change(func(s *fsm.State) {
 			w.agent.server = events.PostgresState{Running: true, Ready: true, InRecovery: true, Received: 8}

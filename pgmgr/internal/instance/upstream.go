@@ -33,7 +33,7 @@ func (in *Instance) ConfigFor(up *events.Upstream) spec.Config {
 }
 
 // RemoteServer is one of the remote's servers, as it answered.
-type RemoteServer = events.RemoteServer
+type RemoteServer events.RemoteServer
 
 // AskRemote queries all of the remote's servers concurrently, and returns those that answered. The error describes the
 // others.

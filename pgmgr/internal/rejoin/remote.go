@@ -24,10 +24,10 @@ const watchFor = time.Second
 
 // ExamineRemote is AskRemote with all facts that bear on a promotion of this standby cluster (S58). It also asks the
 // servers that the remote's standbys are pointed at, and so on. The error describes what could not be found out.
-func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]instance.RemoteServer, error) {
+func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]events.RemoteServer, error) {
 	var (
 		mu      sync.Mutex
-		all     []instance.RemoteServer
+		all     []events.RemoteServer
 		unknown []error
 		asked   = map[string]bool{}
 	)
@@ -42,7 +42,7 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 			}
 			asked[at.Addr()], at.Name = true, events.NodeName(at.Addr())
 			round.Go(func() {
-				one := instance.RemoteServer{At: at, Indirect: indirect}
+				one := events.RemoteServer{At: at, Indirect: indirect}
 				more, err := m.examine(ctx, &one)
 				if one.Primary && one.System == m.KnownControl().SystemID {
 					cancel() // that settles it, and a frozen server would take long
@@ -57,7 +57,7 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 		round.Wait()
 		next = sources
 	}
-	slices.SortFunc(all, func(a, b instance.RemoteServer) int { return cmp.Compare(a.At.Name, b.At.Name) })
+	slices.SortFunc(all, func(a, b events.RemoteServer) int { return cmp.Compare(a.At.Name, b.At.Name) })
 	if err := errors.Join(unknown...); err != nil {
 		return all, fail.Unavailable("ask the remote", session.OneLine(err))
 	}
@@ -65,7 +65,7 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 }
 
 // examine fills in what one server says, and returns the servers that it is pointed at.
-func (m *Manager) examine(ctx context.Context, one *instance.RemoteServer) ([]events.Upstream, error) {
+func (m *Manager) examine(ctx context.Context, one *events.RemoteServer) ([]events.Upstream, error) {
 	up, err := m.UpstreamPosition(ctx, one.At)
 	if err != nil {
 		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow {
@@ -109,7 +109,7 @@ func (m *Manager) beyondReach(ctx context.Context, up instance.UpstreamPosition,
 }
 
 // askSource finds out where a standby gets its WAL. PostgreSQL shows that to the superuser, but not to the replication user.
-func (m *Manager) askSource(ctx context.Context, one *instance.RemoteServer) ([]events.Upstream, error) {
+func (m *Manager) askSource(ctx context.Context, one *events.RemoteServer) ([]events.Upstream, error) {
 	cfg := m.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
@@ -135,7 +135,7 @@ func (m *Manager) askSource(ctx context.Context, one *instance.RemoteServer) ([]
 
 // followsRunningServer notices an idle primary without the superuser: any role sees that a standby streams, though not from
 // where. The members of a demoted cluster stream too. Under Patroni, only the end of their WAL shows the demotion.
-func (m *Manager) followsRunningServer(ctx context.Context, one instance.RemoteServer) bool {
+func (m *Manager) followsRunningServer(ctx context.Context, one events.RemoteServer) bool {
 	cfg, control := m.Config(), m.KnownControl()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
