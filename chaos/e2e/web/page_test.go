@@ -65,6 +65,9 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" became unreachable", old.Name()+` \| is creating the cluster`)
 
 	// Write WAL that only the dead primary has.
+	if err := os.RemoveAll(filepath.Join(old.DataDir(), "standby.signal")); err != nil {
+		t.Fatal(err)
+	}
 	alone := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", old.DataDir(), "-c", "wal_keep_size=1GB", "postgres")
 	alone.Stdin = strings.NewReader("CREATE TABLE lost ()\n")
 	must(t, alone.Run())

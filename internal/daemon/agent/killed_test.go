@@ -177,6 +177,9 @@ func anyKilledAt(t *testing.T, victims []*process, sign string) {
 // hand.
 func writeAlone(t *testing.T, p *process) {
 	t.Helper()
+	if err := os.Remove(filepath.Join(p.data, "standby.signal")); err != nil { // the keeper has left it
+		t.Fatal(err)
+	}
 	cmd := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", p.data, "-c", "fsync=off", "postgres")
 	cmd.Dir = "/"
 	cmd.Stdin = strings.NewReader("insert into r select -g from generate_series(1, 1000) g\n")
