@@ -22,6 +22,11 @@ var headStarts = []row[func(*Race, events.Peer) int]{
 	{"replay not blocked", "S57", func(r *Race, p events.Peer) int {
 		return compareFlags(r.Postgres.ReplayBlockedBy != "", p.ReplayBlocked)
 	}},
+	// With primary_start_timeout 0 a crash is to cause a failover, even if recovery ends before the race does.
+	{"not the crashed leader", "S57", func(r *Race, p events.Peer) int {
+		failsOver := r.Settings.PrimaryStartTimeout == 0
+		return compareFlags(failsOver && r.Self == r.Last.Leader, failsOver && p.Name == r.Last.Leader)
+	}},
 	{"name", "S57", func(r *Race, p events.Peer) int { return cmp.Compare(r.Self, p.Name) }},
 }
 

@@ -29,6 +29,9 @@ func TestEachHeadStartCountsAboveThoseBelowIt(t *testing.T) {
 		{row: "replay not blocked", change: func(r *Race, c *events.Peer, wins bool) {
 			r.Postgres.ReplayBlockedBy, c.ReplayBlocked = pick(wins, "a query", ""), !wins
 		}},
+		{row: "not the crashed leader", change: func(r *Race, c *events.Peer, wins bool) {
+			r.Settings.PrimaryStartTimeout, r.Last.Leader = 0, pick(wins, r.Self, c.Name)
+		}},
 		{row: "name", change: func(_ *Race, c *events.Peer, wins bool) { c.Name = pick[events.NodeName](wins, "a", "c") }},
 	}
 	checkRows(t, headStarts, cases)
