@@ -171,4 +171,5 @@ type Regent struct {
 	Compat string
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
+	Backup    Backup
 }

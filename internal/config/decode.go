@@ -157,6 +157,7 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 		Compat:         table.word("compat"),
 		JournalMaxSize: table.number("journal.max_size"),
 		PgBouncer:      decodePgBouncer(root, func(_, _, _ string) {}),
+		Backup:         decodeBackup(root),
 	}
 	if r.RunDir == "" && dataDir != "" {
 		r.RunDir = dataDir + ".regent"

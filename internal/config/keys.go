@@ -186,6 +186,7 @@ func (x *keyIndex) children(parent string) []string {
 // The two tables. They are built once and never changed.
 var (
 	localIndex = newKeyIndex(globalKeys(), logKeys(), restKeys(), ctlKeys(), bootstrapKeys(),
-		postgresqlKeys(), localPostgresqlKeys(), authenticationKeys(), storeKeys(), tagKeys(), regentKeys(), pgbouncerKeys(), targetKeys())
+		postgresqlKeys(), localPostgresqlKeys(), authenticationKeys(), storeKeys(), tagKeys(), regentKeys(), backupKeys(), pgbouncerKeys(),
+		targetKeys())
 	dynamicIndex = newKeyIndex(dynamicKeys(), postgresqlKeys())
 )

@@ -11,6 +11,8 @@ import (
 const examples = `
 agent /etc/regent/patroni.yml
 agent --check /etc/regent/patroni.yml  # would it start?
+backup
+backup --record backup-host.yml  # after a backup that another host has made
 config explain work_mem
 config generate --sample patroni.yml
 config generate --dsn "host=10.0.0.11 user=postgres" patroni.yml  # from a server that runs

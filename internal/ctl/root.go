@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/internal/ctl/backup"
 	"github.com/pgregent/regent/internal/ctl/configfile"
 	"github.com/pgregent/regent/internal/ctl/cutover"
 	"github.com/pgregent/regent/internal/ctl/inspect"
@@ -29,7 +30,7 @@ func Root(a *session.App) *cobra.Command {
 	root.SetUsageTemplate(usageTemplate)
 	a.TargetFlags(root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
-	root.AddCommand(configfile.Command(a), docsCommand(a))
+	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a))
 	addPatronictlOptions(a, root)
 	return root
 }

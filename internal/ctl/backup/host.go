@@ -1,0 +1,142 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// askWithin limits the question to PostgreSQL.
+const askWithin = 30 * time.Second
+
+// server is what this host's PostgreSQL says of itself. A standby leaves LSN and WAL empty.
+type server struct {
+	Standby bool
+	System  events.SystemID
+	LSN     events.LSN
+	// WAL is the name of the current WAL file.
+	WAL string
+}
+
+const serverQuery = `SELECT json_build_object('standby', pg_is_in_recovery(), 'system', system_identifier::text,
+ 'lsn', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0' END,
+ 'wal', CASE WHEN NOT pg_is_in_recovery() THEN pg_walfile_name(pg_current_wal_lsn()) END) FROM pg_control_system()`
+
+func (s server) timeline() events.Timeline {
+	n, _ := strconv.ParseUint(s.WAL[:min(len(s.WAL), 8)], 16, 32) // 0 is unknown
+	return events.Timeline(n)
+}
+
+// dynamic returns the dynamic configuration from its copy in the data directory, or else the file's first one.
+func (j *job) dynamic() []byte {
+	if raw, err := os.ReadFile(filepath.Join(j.config.Postgres.DataDir, "patroni.dynamic.json")); err == nil && json.Valid(raw) {
+		return raw
+	}
+	return j.config.Bootstrap.DCS
+}
+
+// askServer logs in as the agent does.
+func (j *job) askServer(ctx context.Context) (s server, err error) {
+	d, _ := config.ParseDynamic(j.dynamic()) // invalid values get their defaults, as in the agent
+	set, _ := config.Effective(j.config, d, 0)
+	pg, who := set.Postgres, set.Postgres.Superuser
+	cfg := pgmgr.Config{
+		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database,
+		Parameters: pg.Parameters, ConnectHost: pg.ConnectAddress.Host,
+		Superuser: pgmgr.Credentials{
+			Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode, SSLCert: who.SSLCert, SSLKey: who.SSLKey,
+			SSLPassword: who.SSLPassword.Reveal(), SSLRootCert: who.SSLRootCert, SSLCRL: who.SSLCRL, SSLCRLDir: who.SSLCRLDir,
+			GSSEncMode: who.GSSEncMode, ChannelBinding: who.ChannelBinding, SSLNegotiation: who.SSLNegotiation, Krb: pg.KrbSrvName,
+		},
+	}
+	if !pg.UseUnixSocket {
+		cfg.LocalHost = pg.LocalHost
+	}
+	if me, err := user.Current(); err == nil && who.Username == "" {
+		cfg.Superuser.Username = me.Username
+	}
+	ctx, cancel := context.WithTimeout(ctx, askWithin)
+	defer cancel()
+	text, err := pgmgr.Inspect(ctx, cfg, nil, serverQuery)
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &s)
+	}
+	return s, err
+}
+
+// becomeOwner makes a process of root one of the data directory's owner, or of postgres before there is data. Files of
+// root in the repository would make the next backup fail, and WAL archiving too.
+func becomeOwner(dataDir string) error {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	u, err := user.Lookup("postgres")
+	if info, missing := os.Stat(dataDir); missing == nil {
+		if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 {
+			u, err = user.LookupId(strconv.Itoa(int(st.Uid)))
+		}
+	}
+	if err == nil {
+		err = become(u)
+	}
+	if err != nil {
+		return session.Fail("No backup was made: run this as the owner of %s, because root can't change to that user: %v", dataDir, err)
+	}
+	return nil
+}
+
+func become(u *user.User) error {
+	groups, err := u.GroupIds()
+	if err != nil {
+		return err
+	}
+	var ids []int
+	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
+		id, err := strconv.Atoi(text)
+		if err != nil {
+			return err
+		}
+		ids = append(ids, id)
+	}
+	if err := errors.Join(syscall.Setgroups(ids[1:]), syscall.Setgid(ids[1])); err != nil {
+		return err
+	}
+	return errors.Join(syscall.Setuid(ids[0]), os.Setenv("HOME", u.HomeDir), os.Setenv("USER", u.Username), os.Setenv("LOGNAME", u.Username))
+}
+
+// lock waits for any other `regent backup` of this member.
+func (j *job) lock(ctx context.Context) (unlock func(), err error) {
+	f, err := os.OpenFile(filepath.Join(j.config.Regent.RunDir, "backup.lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("%w: run this as the owner of the data directory, on a host whose agent has been started", err)
+	}
+	unlock = func() { _ = f.Close() } // nothing was written
+	for first := true; ; first = false {
+		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+		if errors.Is(err, syscall.EWOULDBLOCK) {
+			if first {
+				j.app.Println("Waiting for another backup on this host to end.")
+			}
+			if err = session.Wait(ctx, j.poll); err == nil {
+				continue
+			}
+		}
+		if err != nil {
+			unlock()
+			return nil, fmt.Errorf("lock %s: %w", f.Name(), err)
+		}
+		return unlock, nil
+	}
+}

@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/internal/base/scrub"
+)
+
+const (
+	// endWithin is how long the tool may take to end after a signal, and how long its children may keep its output open.
+	endWithin = 10 * time.Second
+	// keptOutput is how many of the output's last bytes are searched for the cause. longestCause is in characters.
+	keptOutput   = 16 << 10
+	longestCause = 400
+)
+
+// runTool runs the command. Its error has the cause from the command's output.
+func (j *job) runTool(ctx context.Context) error {
+	var last tail
+	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", j.config.Regent.Backup.Command)
+	cmd.Dir = "/" // the user may have no access to the caller's directory
+	cmd.Stdout, cmd.Stderr = last.copying(j.app.Env.Out), last.copying(j.app.Env.Err)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	cmd.WaitDelay = endWithin
+	err := cmd.Run()
+	switch cause := last.cause(); {
+	case err == nil, errors.Is(err, exec.ErrWaitDelay):
+		return nil
+	case ctx.Err() != nil:
+		return errors.New("it was interrupted")
+	case cause == "":
+		return fmt.Errorf("regent.backup.command: %w", err)
+	default:
+		return fmt.Errorf("regent.backup.command: %w: %s", err, cause)
+	}
+}
+
+// tail keeps the end of a command's output.
+type tail struct {
+	mu   sync.Mutex
+	text []byte
+	cut  bool // text may begin in the middle of a line
+}
+
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// copying returns a writer that also writes to w.
+func (t *tail) copying(w io.Writer) io.Writer {
+	return writerFunc(func(p []byte) (int, error) {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		_, _ = w.Write(p) // a full log must not end the backup
+		if t.text = append(t.text, p...); len(t.text) > keptOutput {
+			t.text, t.cut = t.text[len(t.text)-keptOutput:], true
+		}
+		return len(p), nil
+	})
+}
+
+// cause returns the output from its last line that has the word ERROR or FATAL on, or else its last line.
+func (t *tail) cause() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	lines := strings.Split(strings.TrimSpace(string(t.text)), "\n")
+	if t.cut {
+		lines = lines[1:] // the rest of a secret can't be recognized
+	}
+	for i, line := range slices.Backward(lines) {
+		if strings.Contains(line, "ERROR") || strings.Contains(line, "FATAL") {
+			return strings.Join(lines[i:], "\n")
+		}
+	}
+	return strings.Join(lines[max(len(lines)-1, 0):], "")
+}
+
+// scrubbed hides the secrets of the file, the dynamic configuration and the environment in a message.
+func (j *job) scrubbed(text string) string {
+	var s scrub.Scrubber
+	j.config.Teach(&s)
+	s.Study(j.dynamic())
+	s.StudyEnvironment(j.app.Env.Environ)
+	return s.Text(text)
+}
+
+// shorten makes a message one printable line that fits into the store and a table.
+func shorten(text string) string {
+	words := strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f && r <= 0x9f })
+	line := []rune(strings.Join(words, " "))
+	if len(line) > longestCause {
+		return string(line[:longestCause]) + "…"
+	}
+	return string(line)
+}

@@ -1,0 +1,59 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// BackupRecord has the last good backup and the last failed one. The store and each member keep a copy.
+type BackupRecord struct {
+	Good   BackupRun `json:"good,omitzero"`
+	Failed BackupRun `json:"failed,omitzero"`
+}
+
+// BackupRun is one attempt to make a backup.
+type BackupRun struct {
+	// Ended is by the clock of Member's host. Member is empty for a host that is no member.
+	Ended  time.Time       `json:"ended"`
+	Member events.NodeName `json:"member,omitempty"`
+	// System identifies the data. Timeline and LSN are where the primary was before the backup began, or 0 if unknown.
+	System   events.SystemID `json:"system_id,omitempty"`
+	Timeline events.Timeline `json:"timeline,omitempty"`
+	LSN      events.LSN      `json:"lsn,omitempty"`
+	// Cause is why it failed, without secrets.
+	Cause string `json:"cause,omitempty"`
+}
+
+// clockSlack is how far in the future a run may be dated. One beyond that would hide all later runs, and every alarm.
+const clockSlack = time.Hour
+
+// Merge returns the later of each run. The order of merges doesn't matter, so the copies need no coordination.
+func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
+	later := func(runs ...BackupRun) (last BackupRun) {
+		for _, run := range runs {
+			if run.Ended.After(last.Ended) && run.Ended.Sub(now) < clockSlack {
+				last = run
+			}
+		}
+		return last
+	}
+	return BackupRecord{Good: later(r.Good, other.Good), Failed: later(r.Failed, other.Failed)}
+}
+
+// Of reports whether the run was for the cluster's present data. That is not so after a major upgrade, or after a
+// restore to a point before the run.
+func (r BackupRun) Of(view events.ClusterView) bool {
+	system := view.Initialize.SystemID
+	if r.Ended.IsZero() || r.System.Valid() && system.Valid() && r.System != system {
+		return false
+	}
+	lines := view.History.Lines
+	if i := slices.IndexFunc(lines, func(l events.HistoryLine) bool { return l.Timeline == r.Timeline }); i >= 0 {
+		return lines[i].LSN >= r.LSN
+	}
+	// The history skips the run's timeline after a restore to an earlier one. Its beginning may have been cut off.
+	leader, _ := view.Member(view.Leader.Name)
+	return len(lines) == 0 || lines[0].Timeline > r.Timeline || leader.Timeline <= r.Timeline
+}
