@@ -23,12 +23,13 @@ SEEDS ?= 100
 # The tests of the simulator that take seeds.
 SIMULATIONS := ^Test(TheClusterSurvives.*|MovesSurvive|NothingAcknowledgedIsLost.*|AStandbyCluster.*|APromotedClusterStaysOne|PlannedChangesOfALargeDatabaseLoseNothing|TheForecastIsWhatHappens|AnyStoryIsHandled)$$
 
-BASE := 0.1.0-dev
-COMMIT := $(shell git rev-parse --short=10 HEAD 2>/dev/null || true)
-VERSION ?= $(BASE)$(if $(COMMIT),+$(COMMIT))
+# The version of the binaries and the packages.
+ifeq ($(VERSION),)
+override VERSION := $(shell scripts/version.sh)
+endif
 
-# What the linker strips isn't compiled first. The agent and the keeper take main.linkedVersion, regent-chaos main.version.
-GOBUILD := CGO_ENABLED=0 go build -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags '-s -w -X main.version=$(VERSION) -X main.linkedVersion=$(VERSION)'
+# What the linker strips isn't compiled first.
+GOBUILD := CGO_ENABLED=0 go build -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags '-s -w -X main.linkedVersion=$(VERSION)'
 STATICCHECK := go tool -modfile=internal/tools/go.mod staticcheck
 # Only the commands that exist.
 COMMANDS := $(patsubst cmd/%/main.go,%,$(wildcard cmd/*/main.go))

@@ -2,7 +2,7 @@
 # Builds a deb and an rpm with the two binaries, their units, the manual page, completions and examples.
 # packaging/nfpm.yaml lists the contents.
 #
-# usage: [GOARCH=arm64] scripts/packages.sh VERSION FOLDER
+# usage: [GOARCH=arm64] scripts/packages.sh VERSION FOLDER    (scripts/version.sh prints this tree's VERSION)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -16,12 +16,15 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/base/buildinfo"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// version is set by the linker.
-var version = "dev"
+// linkedVersion is set by the linker, or empty.
+var linkedVersion string
+
+var version = buildinfo.Version(linkedVersion)
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)

@@ -43,12 +43,12 @@ func TestGoInstall(t *testing.T) {
 	}
 	said := here(t, `git clone --quiet --bare . "$FOLDER/regent.git"
 commit=$(git rev-parse HEAD)
+version=$(scripts/version.sh | cut -d+ -f1)+$(TZ=UTC git log -1 --date=format-local:%Y%m%d%H%M%S --format=%cd)
 cd /
 export HOME="$FOLDER" GOBIN="$FOLDER/bin" GOFLAGS="-modcacherw -trimpath" GOPRIVATE=github.com/pgregent/regent
 git config --global url."file://$FOLDER/regent.git".insteadOf https://github.com/pgregent/regent
 go install "github.com/pgregent/regent/cmd/regent@$commit" "github.com/pgregent/regent/cmd/regent-keeper@$commit"
-module=$(go version -m "$GOBIN/regent" | awk '$1 == "mod" { print $3 }')
-diff <(echo "regent version ${module#v}") <("$GOBIN/regent" version)
+diff <(echo "regent version $version.${commit:0:10}") <("$GOBIN/regent" version)
 chmod -R a+rX "$FOLDER"
 cd /tmp && "$GOBIN/regent" demo --exit`, "FOLDER="+folder, "GOMODCACHE="+strings.TrimSpace(here(t, "go env GOMODCACHE")),
 		"GOCACHE="+strings.TrimSpace(here(t, "go env GOCACHE")))

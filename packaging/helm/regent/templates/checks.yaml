@@ -3,7 +3,7 @@
 {{- $namespace := .Release.Namespace }}
 
 {{- if not .Values.image }}
-  {{- fail "image is required: build one from packaging/Containerfile with --build-arg POSTGRES_UID=999, push it to your registry, and pass --set image=NAME:TAG" }}
+  {{- fail (print "image is required: build one from packaging/Containerfile with --build-arg POSTGRES_UID=999, push it to your registry, and pass --set image=NAME:" .Chart.AppVersion) }}
 {{- end }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
   {{- fail "the release's name must begin with a letter, and have at most 52 lower-case letters, digits and dashes" }}
