@@ -111,7 +111,9 @@ func upgradeCommand(app *session.App) *cobra.Command {
 			"prints the reason. Run it as the agent's user, or as root.\n\n" +
 			"With --rolling you can upgrade all members from any host. All binaries are checked first. Then the agents are\n" +
 			"upgraded one at a time, the leader's last. The command stops at the first member that does not become healthy\n" +
-			"again. After that, or after Ctrl-C, run it again to continue. Restart witnesses by hand.",
+			"again. After that, or after Ctrl-C, run it again to continue. Restart witnesses by hand.\n\n" +
+			"Both forms also apply the settings that need a restart of the agent. With --rolling, an agent that has neither a\n" +
+			"new binary nor such a setting is left alone.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return daemon.RequestUpgrade(cmd.Context(), configPath(cmd, args), cmd.OutOrStdout())

@@ -20,7 +20,8 @@ func globalKeys() []key {
 		},
 		{
 			path: "site", typ: tString, env: "SITE",
-			doc: "The zone or data centre of this member or witness. Hosts that may fail together have the same [site](../sites.md).",
+			doc: "The zone or data centre of this member or witness. Hosts that may fail together have the same [site](../sites.md). " +
+				"With the embedded store, setting or removing it needs a restart of the agent.",
 		},
 		{
 			path: "namespace", typ: tString, def: "/service", env: "NAMESPACE",

@@ -27,7 +27,8 @@ func Reference() string {
 	b.WriteString("## The file of a member\n\n")
 	writeTable(&b, localIndex, "")
 	b.WriteString("\n" +
-		"A key marked ↻ needs a restart of the agent. All others take effect on a reload (SIGHUP or `POST /reload`).\n")
+		"A key marked ↻ needs [a restart of the agent](../operate.md#settings-that-need-a-restart-of-the-agent).\n" +
+		"All others take effect on a reload (SIGHUP or `POST /reload`).\n")
 	b.WriteString("\n## Shared by all members: `/config`\n\n")
 	b.WriteString(
 		"Keys under `postgresql` can be set here too, except for addresses, paths and credentials. A member's own value overrides them.\n\n")

@@ -35,7 +35,8 @@ var errSuspended = errors.New("the cluster's data is being replaced")
 // cutoverReturn is what the run before a major upgrade or a restore hands to the run after it.
 type cutoverReturn struct {
 	cutover.Return
-	store dcs.Store
+	store   dcs.Store
+	started *config.Config // the store was opened with it
 }
 
 // activeConfig returns the file's configuration, with the DCS that the cluster uses now and the PostgreSQL binaries for
@@ -110,7 +111,7 @@ func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) res
 		attending.Wait()
 		switch {
 		case err == nil:
-			next := &cutoverReturn{Return: back, store: d.store}
+			next := &cutoverReturn{Return: back, store: d.store, started: d.started}
 			d.store = nil // the next run owns it
 			return result{ending: dataReplaced, next: handover{cutoverDone: next}}
 		case errors.Is(err, dcs.ErrReplaced):

@@ -51,6 +51,7 @@ type daemon struct {
 	keeperBin string
 
 	preread config.Preread
+	started *config.Config // what local was when the store was opened
 
 	reloading sync.Mutex // held through a reload: signals and the REST API ask for one
 	checking  sync.Mutex // the same for the check of a new binary
@@ -122,6 +123,9 @@ func (d *daemon) configure() error {
 	}
 	if d.local, err = d.activeConfig(local); err != nil {
 		return err
+	}
+	if d.started = d.local; d.cutoverDone != nil {
+		d.started = d.cutoverDone.started
 	}
 	if d.logs == nil {
 		o := local.Log
@@ -382,7 +386,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Standstill: pgmgr.StandstillOf, Serves: d.pg.Serves,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
-		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin,
+		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

@@ -3,6 +3,7 @@ package daemon
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
@@ -11,23 +12,18 @@ import (
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
 
+// restartAdvice says how to apply the settings that are read only at the start.
+const restartAdvice = "run `regent upgrade --rolling`, which leaves PostgreSQL running"
+
 // reload rereads the file. If the file is unusable, the current settings stay, and the log and the error say why.
 func (d *daemon) reload(a *agent.Agent) error {
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
-	local, err := config.Load(d.path, d.environ)
+	file, local, err := d.load()
 	if err == nil {
-		d.learnSecrets(local)
-		var problems []config.Problem
-		local, problems, err = validate(local, clusterExists)
-		d.warn(problems)
-	}
-	file := local
-	if err == nil {
-		local, err = d.activeConfig(file)
-	}
-	if err == nil {
-		err = sameMember(d.local, local)
+		if err = sameMember(d.local, local); err != nil && appliesInPlace(d.started, local) == nil {
+			err = fmt.Errorf("%w: %s", err, restartAdvice)
+		}
 	}
 	if err == nil {
 		err = d.reconnect(local)
@@ -45,6 +41,21 @@ func (d *daemon) reload(a *agent.Agent) error {
 	d.logChanges(changes)
 	a.Reload()
 	return nil
+}
+
+// load reads and validates the file. It returns it as written, and as the active configuration.
+func (d *daemon) load() (file, local *config.Config, err error) {
+	if file, err = config.Load(d.path, d.environ); err != nil {
+		return nil, nil, err
+	}
+	d.learnSecrets(file)
+	file, problems, err := validate(file, clusterExists)
+	d.warn(problems)
+	if err != nil {
+		return nil, nil, err
+	}
+	local, err = d.activeConfig(file)
+	return file, local, err
 }
 
 // learnSecrets adds a file's secrets to those that the log, the journal and the REST API hide. Former ones stay hidden.
@@ -71,17 +82,16 @@ func (d *daemon) reconnect(next *config.Config) error {
 	return nil
 }
 
-// logChanges logs the changed settings, grouped by when they take effect.
+// logChanges logs the changed settings, grouped by when they take effect. Every reload names those that still wait.
 func (d *daemon) logChanges(changes []config.Change) {
-	var now, later, never []string
+	var now, never []string
+	later := d.waitingSinceReload()
 	for _, c := range changes {
 		section, _, _ := strings.Cut(c.Path, ".")
 		switch {
 		case section == "bootstrap":
 			never = append(never, c.Path)
-		case c.NeedsRestart:
-			later = append(later, c.Path)
-		default:
+		case !c.NeedsRestart || !slices.Contains(later, c.Path):
 			now = append(now, c.Path)
 		}
 	}
@@ -92,7 +102,7 @@ func (d *daemon) logChanges(changes []config.Change) {
 		d.log.Info("the configuration was reloaded", "changed", strings.Join(now, ", "))
 	}
 	if len(later) > 0 {
-		d.log.Warn("changed settings wait for a restart of the agent", "settings", strings.Join(later, ", "))
+		d.log.Warn("changed settings wait for a restart of the agent", "settings", strings.Join(later, ", "), "advice", restartAdvice)
 	}
 	if len(never) > 0 {
 		d.log.Warn("changed settings only apply when a cluster is created; change the dynamic configuration with "+
@@ -103,7 +113,18 @@ func (d *daemon) logChanges(changes []config.Change) {
 // sameMember refuses a file that changes the member's identity, directories or store. These are fixed while the agent
 // runs.
 func sameMember(now, next *config.Config) error {
-	var changed []string
+	changed := changedIdentity(now, next)
+	if !stores.Same(now, next) {
+		changed = append(changed, now.Store)
+	}
+	if len(changed) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s changed, which takes a restart of the agent", strings.Join(changed, ", "))
+}
+
+// changedIdentity returns the changed settings that name the member or its directories.
+func changedIdentity(now, next *config.Config) (changed []string) {
 	for _, c := range []struct {
 		key  string
 		same bool
@@ -116,14 +137,10 @@ func sameMember(now, next *config.Config) error {
 		{"postgresql.config_base_name", now.Postgres.ConfigBaseName == next.Postgres.ConfigBaseName},
 		{"regent.run_dir", now.Regent.RunDir == next.Regent.RunDir},
 		{"regent.journal.dir", now.Regent.JournalDir == next.Regent.JournalDir},
-		{now.Store, stores.Same(now, next)},
 	} {
 		if !c.same {
 			changed = append(changed, c.key)
 		}
 	}
-	if len(changed) == 0 {
-		return nil
-	}
-	return fmt.Errorf("%s changed, which takes a restart of the agent", strings.Join(changed, ", "))
+	return changed
 }

@@ -26,7 +26,7 @@ func running(t *testing.T) (d *daemon, a *agent.Agent, log *bytes.Buffer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.local, d.file = local, local
+	d.local, d.file, d.started = local, local, local
 	d.peers = newPeers(local.Ctl, d.log)
 	a = agent.New(agent.Options{Log: d.log, Snapshots: &agent.SnapshotSource{}})
 	if d.server, err = api.New(api.Options{Agent: a, Log: d.log, Settings: local.REST}); err != nil {
@@ -92,7 +92,7 @@ func TestReloadSaysWhatComesOfEachChange(t *testing.T) {
 		"log: {level: DEBUG}\n")
 	for _, want := range []string{
 		"INFO: the configuration was reloaded changed=log.level\n",
-		"WARNING: changed settings wait for a restart of the agent settings=regent.compat\n",
+		"WARNING: changed settings wait for a restart of the agent settings=regent.compat advice=",
 		"`regent edit-config` settings=bootstrap.dcs.ttl\n",
 	} {
 		if !strings.Contains(said, want) {

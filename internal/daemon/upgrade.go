@@ -160,18 +160,24 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		// A running binary can't be written to, so a different binary is always a different file.
 		running, errRunning := os.Stat("/proc/self/exe")
 		installed, errInstalled := os.Stat(d.binary)
+		var found api.Installed
+		var err error
 		if errRunning == nil && errInstalled == nil && os.SameFile(running, installed) {
-			return api.Installed{Version: d.version, Running: true}, nil
+			if found.Settings, err = d.waitingInFile(); err != nil {
+				return api.Installed{}, err
+			}
+			if len(found.Settings) == 0 {
+				return api.Installed{Version: d.version, Running: true}, nil
+			}
 		}
-		next, err := d.checkInstalled(ctx, a)
-		if err != nil || check {
-			return api.Installed{Version: next}, err
+		if found.Version, err = d.checkInstalled(ctx, a); err != nil || check {
+			return found, err
 		}
 		if why := upgradeBlocker(a.Snapshot()); why != "" {
 			return api.Installed{}, fmt.Errorf("%w: %s", api.ErrNotNow, why)
 		}
 		routines.Notify(d.upgrade)
-		return api.Installed{Version: next}, nil
+		return found, nil
 	}
 }
 

@@ -79,6 +79,9 @@ func serveWitness(
 		}
 		log.Reload(next.Log)
 		log.Info("the configuration was reloaded")
+		if slices.Contains(waitingSettings(c, next), "site") { // a witness has refused the others, or doesn't read them
+			log.Warn("changed settings wait for a restart of the witness", "settings", "site")
+		}
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -105,9 +106,35 @@ $B is healthy again after … s
 Upgrading $L
 $L is healthy again after … s
 Success: all agents of cluster demo run their installed binaries`)
-	if out := l.regent("Success", "upgrade", "--rolling"); strings.Count(out, "already") != 3 {
+	if out := l.regent("Nothing to do", "upgrade", "--rolling"); strings.Count(out, "already") != 3 {
 		t.Errorf("once more: %s", out)
 	}
+	if l.whole(); l.primary != leader || l.postmasters() != before {
+		t.Errorf("%s leads, %s did; the postmasters are %v, and were %v", l.primary.Name(), leader.Name(), l.postmasters(), before)
+	}
+}
+
+func TestRollingUpgradeAppliesSettingsThatNeedARestartOfTheAgent(t *testing.T) {
+	testset.OnlyAll(t)
+	l := startWith(t, longLease)
+	before, leader, a, b := l.postmasters(), l.primary, l.replicas()[0], l.replicas()[1]
+	amend := func(n *sandbox.Node, text string) { l.must(n.AmendConfig("\nname:", "\n"+text+"\nname:")) }
+	amend(leader, "site: east")
+	amend(a, "site: west")
+	l.regent("must restart to apply site", "reload", "demo", "--force")
+
+	l.must(b.AmendConfig("scope: demo", "scope: other"))
+	l.reads("upgrade --rolling --force", false, "Error: $B can't be upgraded (422, scope changed, which cannot be applied …")
+	l.must(b.AmendConfig("scope: other", "scope: demo"))
+	l.reads("upgrade --rolling --force", true, `
+$B already runs its installed binary, version …
+Plan: restart the agent of $A to apply site; restart the agent of $L to apply site
+Upgrading $A
+$A is healthy again after … s
+Upgrading $L
+$L is healthy again after … s
+Success: …`)
+	l.regent("Nothing to do", "upgrade", "--rolling")
 	if l.whole(); l.primary != leader || l.postmasters() != before {
 		t.Errorf("%s leads, %s did; the postmasters are %v, and were %v", l.primary.Name(), leader.Name(), l.postmasters(), before)
 	}

@@ -252,6 +252,9 @@ func reload(ctx context.Context, s *session.Session, sel selection) error {
 			s.App.Printf("No changes to apply on member %s\n", m.Name)
 		case http.StatusAccepted:
 			s.App.Printf("Reload request received for member %s and will be processed within %v seconds\n", m.Name, c.LoopWait().Seconds())
+			if _, settings, waits := strings.Cut(r.Text, "; waiting for a restart of the agent: "); waits {
+				s.App.Printf("Warning: the agent of %s must restart to apply %s. Run `regent upgrade --rolling`\n", m.Name, settings)
+			}
 		default:
 			s.Report(r, m.Name, "reload")
 		}

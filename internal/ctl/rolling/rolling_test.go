@@ -127,7 +127,11 @@ func TestARollingChangeThatIsStoppedAnywhereDoesEachStepOnce(t *testing.T) {
 					c.does(ctx, change.begin, 1, map[bool]string{true: "Stopped", false: "After 5m0s, c does not stream"}[interrupted],
 						change.steps[:i+1]...)
 					c.stalled = ""
-					c.does(c.T.Context(), change.resume, 0, "Success", change.steps...)
+					says := "Success"
+					if last == "upgrade a" { // the last step was taken
+						says = "Nothing to do"
+					}
+					c.does(c.T.Context(), change.resume, 0, says, change.steps...)
 				})
 			}
 		}

@@ -36,7 +36,8 @@ func AddUpgrade(a *session.App, cmd *cobra.Command) {
 	}
 }
 
-// upgradeRolling needs no plan, because each agent knows whether it runs the installed binary.
+// upgradeRolling needs no plan, because each agent knows whether it runs the installed binary, and which of its
+// settings need a restart.
 func upgradeRolling(ctx context.Context, s *session.Session, timeout string, force bool) error {
 	r, err := newRoll(s, timeout)
 	if err != nil {
@@ -46,7 +47,11 @@ func upgradeRolling(ctx context.Context, s *session.Session, timeout string, for
 	if err != nil {
 		return session.Fail("%v. Nothing was upgraded", err)
 	}
-	if err := r.confirm(ctx, force || len(left) == 0, "upgrade"); err != nil {
+	if len(left) == 0 {
+		s.App.Printf("Nothing to do: no agent of cluster %s has a new binary, or a setting that needs its restart\n", s.Name)
+		return nil
+	}
+	if err := r.confirm(ctx, force, "upgrade"); err != nil {
 		return err
 	}
 	for i, m := range left {
@@ -80,7 +85,11 @@ func (r *roll) planUpgrade(ctx context.Context) (left []session.Member, err erro
 		case http.StatusOK:
 			r.App.Printf("%s already runs its installed binary, version %s\n", m.Name, reply.Text)
 		case http.StatusAccepted:
-			left, steps = append(left, m), append(steps, "upgrade "+string(m.Name)+" from "+session.Printable(m.Regent)+" to "+reply.Text)
+			step := "upgrade " + string(m.Name) + " from " + session.Printable(m.Regent) + " to " + reply.Text
+			if _, settings, sameBinary := strings.Cut(reply.Text, ", to apply "); sameBinary {
+				step = "restart the agent of " + string(m.Name) + " to apply " + settings
+			}
+			left, steps = append(left, m), append(steps, step)
 		case http.StatusNotImplemented:
 			return nil, session.Fail("The agent of %s is too old to be upgraded from here: run `regent upgrade CONFIG` on its host", m.Name)
 		default:

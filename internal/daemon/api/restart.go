@@ -24,7 +24,13 @@ func (s *Server) reload(context.Context, *request) *reply {
 	if err := s.opt.Reload(); err != nil {
 		return inText(http.StatusUnprocessableEntity, "the configuration in effect stays: "+err.Error())
 	}
-	return inText(http.StatusAccepted, "reload scheduled")
+	text := "reload scheduled"
+	if s.opt.Waiting != nil {
+		if waiting := s.opt.Waiting(); len(waiting) > 0 {
+			text += "; waiting for a restart of the agent: " + strings.Join(waiting, ", ")
+		}
+	}
+	return inText(http.StatusAccepted, text)
 }
 
 // restart answers POST /restart once PostgreSQL is up again, or the restart has failed. A scheduled restart is answered

@@ -56,6 +56,8 @@ type Options struct {
 	// Reload rereads the member's configuration, as SIGHUP does. After an error nothing has changed. It may be called
 	// concurrently, and it may call Server.Reload.
 	Reload func() error
+	// Waiting returns the reloaded settings that need a restart of the agent. It may be nil.
+	Waiting func() []string
 	// Target describes the target of a DCS migration according to this member's file. key is the key for the digest. If
 	// Target is nil, migrations are not possible.
 	Target func(ctx context.Context, key string) TargetReport

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strings"
 )
 
 // ErrNotNow is wrapped by Options.Upgrade when the member is temporarily busy.
@@ -13,8 +14,10 @@ var ErrNotNow = errors.New("not now")
 // Installed describes the binary at the path that the agent was started from.
 type Installed struct {
 	Version string
-	// Running is set if the agent already runs that binary.
+	// Running is set if the agent already runs that binary, and needs no restart.
 	Running bool
+	// Settings are what the agent re-executes itself for, if it already runs that binary.
+	Settings []string
 }
 
 // upgrade answers POST /upgrade. A client can repeat it until it gets 200. The client cannot choose which binary is
@@ -39,6 +42,8 @@ func (s *Server) upgrade(ctx context.Context, r *request) *reply {
 		return inText(http.StatusUnprocessableEntity, err.Error())
 	case found.Running:
 		return inText(http.StatusOK, found.Version)
+	case len(found.Settings) > 0:
+		return inText(http.StatusAccepted, found.Version+", to apply "+strings.Join(found.Settings, ", "))
 	}
 	return inText(http.StatusAccepted, found.Version)
 }
