@@ -263,10 +263,17 @@ func raceStatus(s *State) string {
 	switch {
 	case s.Race.Waits, lacks && s.Race.Verdict != "" && !slices.ContainsFunc(s.Race.Peers, s.situation().Behind):
 		return "not promoting yet: " + s.Race.Verdict
-	case s.Race.Verdict != "":
-		return "following a different leader because i am not the healthiest node"
+	case s.Race.Verdict == "":
+		return "comparing with the other members"
 	}
-	return "comparing with the other members"
+	from, _ := s.race().Source()
+	if defers, _ := s.race().MustDefer(); !defers { // the WAL has arrived since the verdict
+		from = s.Race.Source
+	}
+	if from != "" {
+		return "fetching WAL from " + string(from) + ", which is ahead"
+	}
+	return "following a different leader because i am not the healthiest node"
 }
 
 // catchUp streams from a member that is ahead and doesn't take the leader lock (S28).
