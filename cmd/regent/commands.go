@@ -70,7 +70,7 @@ const pgbouncerHelp = "Make the PgBouncer on this host follow the primary. This 
 	"it within a second.\n\n" +
 	"A failover does not wait for PgBouncer. The pools are pointed to the new primary afterwards. If connections\n" +
 	"still hang on the former primary a second later, the clients of that database are disconnected.\n\n" +
-	"If the leader runs Patroni or an older Regent, the pools follow it without a pause. GET /patroni on a member\n" +
+	"If the leader runs Patroni or a Regent before 0.2.0, the pools follow it without a pause. GET /patroni on a member\n" +
 	"shows the state of the pools."
 
 func pgbouncerCommand() *cobra.Command {

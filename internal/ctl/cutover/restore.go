@@ -33,7 +33,7 @@ func restoreCommand(a *session.App) *cobra.Command {
 			"A time means what the cluster held at that time, even if it has been restored since. The timeline is chosen\n" +
 			"by the cluster's history, and named before anything stops.\n\n" +
 			"The dynamic configuration is kept. If a member is down and its slot is still retained, check_timeline is\n" +
-			"turned on, so that a Patroni or an older Regent is not promoted with the old data.\n\n" +
+			"turned on, so that Patroni or a Regent before 0.2.0 is not promoted with the old data.\n\n" +
 			"The backup is fetched by bootstrap.method, or else by the first of create_replica_methods that has no_leader\n" +
 			"or no_params. A bootstrap.method whose program has createcluster or initdb in its name is skipped.\n" +
 			"A recovery target that the method sets is ignored. The method must fetch a backup from before\n" +
