@@ -40,8 +40,8 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		}
 		m.DataID, m.Impostors = events.DataID(doc.Get(fieldDataID).Str()), doc.Get(fieldImpostors).Str()
 		m.Stranded, m.Relay = doc.Get(fieldStranded).Str(), events.Relay(doc.Get(fieldRelay).Str())
-		if version, ok := doc.Get(fieldDoubts).Integer(); ok && version > 0 {
-			m.Doubts = events.Revision(version)
+		if version, ok := doc.Get(fieldLeaderCheck).Integer(); ok && version > 0 {
+			m.LeaderCheck = events.Revision(version)
 		}
 		m.StandbyCluster = doc.Get(fieldCluster).Str() == "standby"
 		m.Unfit, m.Unfenced = doc.Get(fieldUnfit).Str(), doc.Get(fieldUnfenced).Str()

@@ -47,8 +47,8 @@ type MemberData struct {
 	DataID events.DataID
 	// Impostors lists the members whose name another client uses to stream from this one.
 	Impostors string
-	// Doubts is the version of the sync key that an unreachable leader is asked to replace.
-	Doubts events.Revision
+	// LeaderCheck is the version of the sync key that an unreachable leader is asked to replace.
+	LeaderCheck events.Revision
 	// Unfit says why the member's last promotion failed. Unfenced says why its primary runs without a fencing deadline.
 	Unfit, Unfenced string
 	// Barred says why the state of the member's host keeps it from leading.
@@ -120,8 +120,8 @@ func EncodeMember(m MemberData) []byte {
 	v.SetFlag(fieldTakeover, m.Takeover)
 	v.SetText(fieldDataID, string(m.DataID))
 	v.SetText(fieldImpostors, m.Impostors)
-	if m.Doubts != 0 {
-		v.Set(fieldDoubts, pyjson.Uint(uint64(m.Doubts)))
+	if m.LeaderCheck != 0 {
+		v.Set(fieldLeaderCheck, pyjson.Uint(uint64(m.LeaderCheck)))
 	}
 	v.SetText(fieldUnfit, m.Unfit)
 	v.SetText(fieldUnfenced, m.Unfenced)
@@ -156,27 +156,27 @@ func EncodeMember(m MemberData) []byte {
 
 // These are Regent's own fields of a member.
 const (
-	fieldRegent     = "regent"
-	fieldHandOff    = "regent_lease"
-	fieldTakeover   = "regent_takeover"
-	fieldDataID     = "regent_data_id"
-	fieldImpostors  = "regent_impostors"
-	fieldDoubts     = "regent_doubts"
-	fieldUnfit      = "regent_unfit"
-	fieldUnfenced   = "regent_unfenced"
-	fieldBarred     = "regent_barred"
-	fieldOrphan     = "regent_orphan"
-	fieldGivenUp    = "regent_given_up"
-	fieldStuckSlots = "regent_stuck_slots"
-	fieldSlots      = "regent_slots"
-	fieldApplyDelay = "regent_apply_delay"
-	fieldRestartDue = "regent_restart_due"
-	fieldAwaits     = "regent_awaits_delay"
-	fieldArchive    = "regent_archive"
-	fieldOutage     = "regent_outage"
-	fieldStranded   = "regent_stranded"
-	fieldRelay      = "regent_relay"
-	fieldCluster    = "regent_cluster"
+	fieldRegent      = "regent"
+	fieldHandOff     = "regent_lease"
+	fieldTakeover    = "regent_takeover"
+	fieldDataID      = "regent_data_id"
+	fieldImpostors   = "regent_impostors"
+	fieldLeaderCheck = "regent_leader_check"
+	fieldUnfit       = "regent_unfit"
+	fieldUnfenced    = "regent_unfenced"
+	fieldBarred      = "regent_barred"
+	fieldOrphan      = "regent_orphan"
+	fieldGivenUp     = "regent_given_up"
+	fieldStuckSlots  = "regent_stuck_slots"
+	fieldSlots       = "regent_slots"
+	fieldApplyDelay  = "regent_apply_delay"
+	fieldRestartDue  = "regent_restart_due"
+	fieldAwaits      = "regent_awaits_delay"
+	fieldArchive     = "regent_archive"
+	fieldOutage      = "regent_outage"
+	fieldStranded    = "regent_stranded"
+	fieldRelay       = "regent_relay"
+	fieldCluster     = "regent_cluster"
 )
 
 // withList writes a list of records that hold only strings and numbers, unless it is empty.

@@ -113,9 +113,9 @@ type Member struct {
 	DataID DataID `json:"data_id,omitempty"`
 	// Impostors are the members under whose name something else streams from this primary, separated by commas.
 	Impostors string `json:"impostors,omitempty"`
-	// Doubts is set while this standby can't reach the leader. It is a version of the sync key, which the leader replaces to show
+	// LeaderCheck is set while this standby can't reach the leader. It is a version of the sync key, which the leader replaces to show
 	// that it is alive.
-	Doubts Revision `json:"doubts,omitempty"`
+	LeaderCheck Revision `json:"leader_check,omitempty"`
 	// Unfit says why the member's last promotion failed; empty: it did not. Others
 	// need not wait for it in a race.
 	Unfit string `json:"unfit,omitempty"`

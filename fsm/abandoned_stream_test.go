@@ -10,7 +10,7 @@ import (
 
 func TestWhenAnAbandonedStreamIsEnded(t *testing.T) {
 	abandoned := func() *effects {
-		e := doubtedPrimary()
+		e := questionedPrimary()
 		e.Store.View.Members[1].DataID, e.Postgres.State.Standbys[0].State = "B", "streaming"
 		e.Takeover.Stalls = []takeover.Stall{{Name: "b", Flushed: 90, Since: e.Now.Add(-time.Minute)}}
 		return e

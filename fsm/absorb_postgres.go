@@ -274,7 +274,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 func (e *effects) outcomePublish(ev events.ActionFinished) {
 	switch {
 	case ev.Class == events.Done:
-	case e.takeover().Doubts() != 0: // a takeover waits for the member key
+	case e.takeover().LeaderCheck() != 0: // a takeover waits for the member key
 		e.Publish.failed(e.Now.Add(raceRetry))
 	default:
 		e.Publish.failed(e.Now.Add(e.Settings.LoopWait))

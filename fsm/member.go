@@ -29,7 +29,7 @@ func (s *State) Member() events.Member {
 	if g := p.Data.GivenUp; g != nil {
 		m.GivenUp = g.String()
 	}
-	m.Takeover, m.Doubts, m.Archive = s.takesPart(), s.takeover().Doubts(), p.Archive
+	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
 	m.DataID, m.Impostors = p.Data.ID, s.impostors()
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	m.RestartDue = s.RestartDue()

@@ -22,7 +22,7 @@ func takeoverDue() *State {
 		{Last: events.PulseChanged{Member: "a", Pulse: events.PulseSilent}, Since: s.Now.Add(-s.Settings.TakeoverAfter), Once: true},
 		{Last: events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"}, Once: true},
 	}
-	s.Takeover.Heard[0].Doubt = takeover.Doubt{Sync: v.Sync.Version, Open: true, Posted: s.Now.Add(-1500 * time.Millisecond)}
+	s.Takeover.Heard[0].Question = takeover.Question{Sync: v.Sync.Version, Open: true, Posted: s.Now.Add(-1500 * time.Millisecond)}
 	return s
 }
 

@@ -95,10 +95,10 @@ func TestAPrimaryThatIsCutOffStopsAndKeepsTheLeaderKey(t *testing.T) {
 	}
 }
 
-// doubtedPrimary is cutOffPrimary after a renewal. b waits for its answer, and b's connection is still listed.
-func doubtedPrimary() *effects {
+// questionedPrimary is cutOffPrimary after a renewal. b waits for its answer, and b's connection is still listed.
+func questionedPrimary() *effects {
 	e := cutOffPrimary()
-	e.Lease.Sent, e.Sync.TriedAt, e.Takeover.Checked, e.Store.View.Members[1].Doubts = e.Now, e.Now, e.Now, 8
+	e.Lease.Sent, e.Sync.TriedAt, e.Takeover.Checked, e.Store.View.Members[1].LeaderCheck = e.Now, e.Now, e.Now, 8
 	e.Postgres.State.Position, e.Postgres.State.Standbys = 100, []events.StandbyState{{Name: "b", Flushed: 90}}
 	return e
 }
@@ -110,7 +110,7 @@ func TestALeaderAnswersWithTheSyncKeyAsItIs(t *testing.T) {
 		"a moment later":              {due, true},
 		"also after a failed call":    {func(s *State) { due(s); s.Store.RetryAt = s.Now + 1 }, true},
 		"not at the end of its lease": {func(s *State) { s.Now = s.fenceAt() }, false},
-	}.check(t, doubtedPrimary, func(e *effects) bool {
+	}.check(t, questionedPrimary, func(e *effects) bool {
 		e.Store.View.Sync.Data = []events.SyncData{{Member: "a", ID: "A", LSN: 80}}
 		e.keepAnswering()
 		e.Sync.Writing.Version = 8
@@ -127,7 +127,7 @@ func TestWhatALeaderWithoutItsStandbysLooksAt(t *testing.T) {
 		"it has just looked":       {func(*State) {}, looks{}},
 		"the stream is due":        {func(s *State) { s.Now = s.Now.Add(375 * time.Millisecond) }, looks{ObservePostgres{}.Kind(), false}},
 		"its own link may be down": {func(s *State) { cutOffHearsC(s); s.Lease.Sent = leasedAt }, looks{"refresh-view", true}},
-	}.check(t, doubtedPrimary, func(e *effects) looks {
+	}.check(t, questionedPrimary, func(e *effects) looks {
 		e.keepContact()
 		e.keepContact() // orders nothing twice
 		return looks{leasedOrders(e), e.Hears("b").Unsure}
@@ -135,7 +135,7 @@ func TestWhatALeaderWithoutItsStandbysLooksAt(t *testing.T) {
 }
 
 func TestWhenALeaderWithoutItsStandbysWakes(t *testing.T) {
-	e := doubtedPrimary()
+	e := questionedPrimary()
 	for name, ms := range map[string]time.Duration{"answer": 200, "flow": 375, "contact": 1000, "cut_off": 3000} {
 		if d := e.takeoverDeadlines(); !slices.Contains(d, SetTimer{name, e.Now.Add(ms * time.Millisecond)}) {
 			t.Errorf("no %s in %d ms: %v", name, ms, d)
@@ -145,7 +145,7 @@ func TestWhenALeaderWithoutItsStandbysWakes(t *testing.T) {
 
 // Neither has ever been reached. c has all WAL, and b confirms no more.
 func TestAnObservationShowsWhichStreamsWork(t *testing.T) {
-	e := doubtedPrimary()
+	e := questionedPrimary()
 	e.Takeover.Heard[0].Once, e.Takeover.Heard[1].Once = false, false
 	e.Postgres.State.Standbys = append(e.pg().Standbys, events.StandbyState{Name: "c", Flushed: 100, Replayed: 1})
 	e.Postgres.State.Standbys[0].Replayed = 1

@@ -49,7 +49,7 @@ func (m *Memory) aheadOf(v events.ClusterView) bool {
 }
 
 // predates reports whether all that is remembered is from before the DCS migration that led to this store. Terms don't
-// always show that, because earlier releases began them anew in the target.
+// always show that, because earlier releases started counting them again in the target.
 func (m *Memory) predates(v events.ClusterView) bool {
 	return v.Move.Is(events.MoveSettled) && v.Initialize.SystemID == m.System && m.neverMigrated()
 }

@@ -150,7 +150,7 @@ func (c cutCase) begin(t *testing.T) *world {
 		}
 	}
 	w.expect("a healthy cluster", w.healthy)
-	w.modes, w.strict, w.reigning = modes{count: c.count, quorum: c.quorum}, c.strict, w.primary().pg.branch
+	w.modes, w.strict, w.lastPromoted = modes{count: c.count, quorum: c.quorum}, c.strict, w.primary().pg.branch
 	if c.count > 0 {
 		w.synchronous(true)
 		w.expect("synchronous standbys", w.inSync)
@@ -171,7 +171,7 @@ func (c cutCase) begin(t *testing.T) *world {
 			}
 		})
 	}
-	w.after(c.length, w.mendLinks)
+	w.after(c.length, w.restoreLinks)
 	return w
 }
 
@@ -241,13 +241,13 @@ func (c *cutPlay) healed() bool {
 // play checks the case, and reports whether a member was promoted in it.
 func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 	w := c.begin(t)
-	p, mended, timeline := &cutPlay{cutCase: c, w: w, first: w.primary()}, w.now.Add(c.length), w.reigning
+	p, restored, timeline := &cutPlay{cutCase: c, w: w, first: w.primary()}, w.now.Add(c.length), w.lastPromoted
 	p.run(2*time.Second, nil)
 	if c.mustStay() && c.couldCommit(0) && c.length > goesOnWithin && !p.run(goesOnWithin-2*time.Second, w.commitsAfterNow()) {
 		w.fail("commits still wait for a lost standby after %s", goesOnWithin)
 	}
 	const aftermath = 5 * time.Second // a lease may yet end
-	p.run(mended.Add(aftermath).Sub(w.now), nil)
+	p.run(restored.Add(aftermath).Sub(w.now), nil)
 	resumed := p.run(resumesWithin-aftermath, w.commitsAfterNow())
 	if p.run(resumesWithin, p.healed); w.primary() == nil {
 		w.fail("there is no primary")
@@ -267,7 +267,7 @@ func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 		w.fail("commits don't resume within %s", resumesWithin)
 	}
 	w.checkWrites(primary.pg)
-	return w.reigning != timeline, append(p.turns, mended.Add(-time.Second))
+	return w.lastPromoted != timeline, append(p.turns, restored.Add(-time.Second))
 }
 
 // killAt plays the case again, and has the primary's host die silently at that moment. The other links come back then.
@@ -279,7 +279,7 @@ func (c cutCase) killAt(t *testing.T, at events.Instant) {
 		return
 	}
 	p.powerOff()
-	w.mendLinks()
+	w.restoreLinks()
 	if w.isolate(p, true); w.successor(p, succeededWithin) == nil {
 		w.fail("%s has died, and no standby takes over", p.name)
 	}

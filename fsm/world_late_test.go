@@ -49,14 +49,14 @@ func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 			w.run(time.Second, nil)
 			old := w.primary()
 			other := w.nodes[1-old.index]
-			mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: c.held})
+			endFault := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: c.held})
 			races := w.store.Inject(mem.Fault{Client: string(other.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
 			old.take(events.SwitchoverRequested{ID: "s", From: old.name})
 			w.expect("a lost answer", func() bool { return old.s.Demote.Stage == demoteVerify })
 			w.write(dcs.Write{Key: dcs.KeyFailover, Delete: true})
 			if c.restart {
 				old.kill()
-				mended()
+				endFault()
 				old.start()
 			}
 			w.expect("the old leader", func() bool { return w.healthy() && w.primary() == old })
@@ -79,12 +79,12 @@ func TestAJournalThatLacksItsEndCostsNoKey(t *testing.T) {
 	w.run(time.Second, nil)
 	old := w.primary()
 	journal := old.s
-	mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: -1})
+	endFault := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: -1})
 	old.take(events.SwitchoverRequested{ID: "s", From: old.name})
 	w.expect("a lost answer", func() bool { return old.s.Demote.Stage == demoteVerify })
 	w.write(dcs.Write{Key: dcs.KeyFailover, Delete: true})
 	old.kill()
-	mended()
+	endFault()
 	old.s = journal
 	old.start()
 	w.expect("the old leader", func() bool { return w.healthy() && w.primary() == old })
@@ -184,7 +184,7 @@ func TestAMoveToAnotherLeaseThatArrivesLate(t *testing.T) {
 			w.expect("a cluster", w.healthy)
 			old := w.primary()
 			journal := old.s
-			mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: -1})
+			endFault := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Delay, Times: -1})
 			w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpRevoke, Kind: mem.Delay, Times: -1})
 			old.set.TTL = 11 * time.Second
 			old.take(events.ConfigChanged{Settings: old.set})
@@ -193,7 +193,7 @@ func TestAMoveToAnotherLeaseThatArrivesLate(t *testing.T) {
 			}
 			if c.restart {
 				old.kill()
-				mended()
+				endFault()
 				if old.set.TTL = 10 * time.Second; c.forgets {
 					old.s = journal
 				}
@@ -219,7 +219,7 @@ func TestAFailedRetakeStopsNoPrimaryBeforeItsDeadline(t *testing.T) {
 	old := w.primary()
 	version := w.keys().Leader.Version
 	old.kill()
-	mended := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
+	endFault := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
 	old.start()
 	w.expect("a lease", old.s.holds)
 	unread := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpView, Kind: mem.Refuse, Times: -1})
@@ -227,7 +227,7 @@ func TestAFailedRetakeStopsNoPrimaryBeforeItsDeadline(t *testing.T) {
 	if !old.pg.ready || old.s.Phase != Joining {
 		w.fail("%s is %s, and its server ready: %v", old.name, old.s.Phase, old.pg.ready)
 	}
-	mended()
+	endFault()
 	unread()
 	w.expect("the adoption", func() bool { return old.s.Phase == Leading || !old.pg.ready })
 	if !old.pg.ready || w.keys().Leader.Version == version {

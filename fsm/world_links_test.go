@@ -64,8 +64,8 @@ func (w *world) breakLink(from *node, to int, how damage) {
 	}
 }
 
-// mendLinks brings all links back. Watches and streams that have ended connect again at their next attempt.
-func (w *world) mendLinks() {
+// restoreLinks brings all links back. Watches and streams that have ended connect again at their next attempt.
+func (w *world) restoreLinks() {
 	w.note("the links are back")
 	w.store.ClearFaults()
 	for _, n := range w.nodes {

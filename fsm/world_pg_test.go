@@ -180,7 +180,7 @@ func (p *server) point(to *events.Upstream) {
 // arm gives a running server a deadline. A rogue primary counts as its agent's from then on.
 func (p *server) arm(f Fence) {
 	if p.armed, p.waived = f, nil; p.rogue != 0 {
-		p.rogue, p.node.w.reigning = 0, p.branch
+		p.rogue, p.node.w.lastPromoted = 0, p.branch
 		p.node.w.checkPromotion(p)
 	}
 }
@@ -234,7 +234,7 @@ func (p *server) promote(taken ...events.HistoryLine) {
 	p.promoted = p.node.w.now
 	p.acked = 0
 	if p.armed.Revision != 0 {
-		p.node.w.reigning = p.branch
+		p.node.w.lastPromoted = p.branch
 	}
 }
 

@@ -74,7 +74,7 @@ func (p *server) tell(upTo events.LSN) {
 		return
 	}
 	ack := written{by: p.node.name, branch: p.branch, lsn: p.acked}
-	if successor := (server{branch: w.reigning, lsn: math.MaxUint64}); p.node.deposed() && w.reigning != nil && !successor.has(ack) {
+	if successor := (server{branch: w.lastPromoted, lsn: math.MaxUint64}); p.node.deposed() && w.lastPromoted != nil && !successor.has(ack) {
 		w.fail("%s was deposed, and acknowledges what its successor lacks", ack.by)
 	}
 	if w.syncOn && w.keys().Sync.Leader != "" {

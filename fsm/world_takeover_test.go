@@ -74,7 +74,7 @@ func (n *node) configureModes(raw json.RawMessage) {
 // deposed reports whether its server is a primary under a leadership that has been taken over.
 func (n *node) deposed() bool {
 	return slices.ContainsFunc(n.w.seized, func(l events.Leader) bool {
-		return l.Name == n.name && n.pg.branch != n.w.reigning && n.pg.armed.Revision != 0 && n.pg.armed.Revision <= n.base+l.Version
+		return l.Name == n.name && n.pg.branch != n.w.lastPromoted && n.pg.armed.Revision != 0 && n.pg.armed.Revision <= n.base+l.Version
 	})
 }
 
@@ -145,7 +145,7 @@ func syncWorld(t testing.TB, seed, members int, m modes, ttl string, after time.
 		n.set.TakeoverAfter = after
 	}
 	w.run(30*time.Second, w.healthy)
-	w.modes, w.reigning = m, w.primary().pg.branch
+	w.modes, w.lastPromoted = m, w.primary().pg.branch
 	if w.synchronous(true); !w.run(20*time.Second, w.inSync) {
 		w.fail("the sync key is not as the mode asks")
 	}

@@ -131,7 +131,7 @@ func TestAMemberOfAFormerClusterBlocksNoFailover(t *testing.T) {
 	r[2].s.Memory.Term += 100
 	r[0].rebuild()
 	r[1].rebuild()
-	w.safe, w.syncOn, w.reigning = nil, false, nil
+	w.safe, w.syncOn, w.lastPromoted = nil, false, nil
 	w.run(3*time.Second, nil)
 	w.store.Forget()
 	r[0].start()

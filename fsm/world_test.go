@@ -55,9 +55,9 @@ type world struct {
 	// backup is what a member restores when there is no leader to copy; nil: there is none.
 	backup *server
 	// safe are the last acknowledged writes of each timeline. In synchronous mode every promoted server must have them.
-	// reigning is the timeline of the last promotion.
-	safe     []written
-	reigning *branch
+	// lastPromoted is the timeline of the last promotion.
+	safe         []written
+	lastPromoted *branch
 	modes
 	syncOn  bool
 	strict  bool

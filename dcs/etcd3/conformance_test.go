@@ -177,7 +177,7 @@ func (f *etcdFaults) each(client int, do func(*dcstest.Proxy)) {
 
 // isolate cuts a server off from the others, and from those clients that know more servers.
 func (f *etcdFaults) isolate(server int) (heal func() error) {
-	mend := f.cluster.Isolate(server)
+	reconnect := f.cluster.Isolate(server)
 	var cut []*dcstest.Proxy
 	for _, proxies := range f.clients {
 		if len(proxies) > 1 {
@@ -188,7 +188,7 @@ func (f *etcdFaults) isolate(server int) (heal func() error) {
 		p.Cut(true)
 	}
 	return func() error {
-		mend()
+		reconnect()
 		for _, p := range cut {
 			p.Cut(false)
 		}

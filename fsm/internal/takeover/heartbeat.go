@@ -20,8 +20,8 @@ type Heard struct {
 	// link may be down then. Sure is when that ended.
 	Unsure bool           `json:"unsure,omitempty"`
 	Sure   events.Instant `json:"sure,omitempty"`
-	// Doubt is the question that this standby has asked since that member, as its leader, became unreachable.
-	Doubt Doubt `json:"doubt,omitzero"`
+	// Question is the question that this standby has asked since that member, as its leader, became unreachable.
+	Question Question `json:"question,omitzero"`
 }
 
 // lastSign returns since when an unreachable member has given no sign of life.
@@ -74,7 +74,7 @@ func (s *Situation) Absorb(ev events.PulseChanged) {
 		if h.Unsure {
 			h.Sure = s.Now
 		}
-		h.Since, h.Once, h.Unsure, h.Doubt = 0, true, false, Doubt{}
+		h.Since, h.Once, h.Unsure, h.Question = 0, true, false, Question{}
 	case h.Since != 0:
 	case ev.Pulse == events.PulseSilent:
 		h.Since = s.Now.Add(-events.PulseLate)
@@ -98,7 +98,7 @@ func (s *Situation) Review() {
 		}
 	}
 	s.Heard = kept
-	s.reviewDoubt()
+	s.reviewQuestion()
 }
 
 // unreachableFor returns the members that have been unreachable for at least that long, without a flow of WAL.

@@ -43,7 +43,7 @@ func TestWhatAChangeOfHeartbeatsLeaves(t *testing.T) {
 		"silence has lasted when it is reported": {Heard{}, events.PulseSilent, Heard{Since: now.Add(-events.PulseLate)}},
 		"a refusal is new":                       {Heard{}, events.PulseGone, Heard{Since: now}},
 		"a refusal after silence is not":         {Heard{Since: then}, events.PulseGone, Heard{Since: then}},
-		"a return ends the question":             {Heard{Since: then, Doubt: Doubt{Open: true}}, events.PulseBeats, Heard{Once: true}},
+		"a return ends the question":             {Heard{Since: then, Question: Question{Open: true}}, events.PulseBeats, Heard{Once: true}},
 		"and shows that the own link works":      {Heard{Since: then, Unsure: true}, events.PulseBeats, Heard{Once: true, Sure: now}},
 	} {
 		s := Situation{Now: now, Heard: []Heard{c.before}}
@@ -64,7 +64,7 @@ func TestAFreezeLeavesOnlyWhoWasEverReached(t *testing.T) {
 func TestAnEarlierStateKeepsWhatItHasHeard(t *testing.T) {
 	for name, change := range map[string]func(*Situation){
 		"a freeze":      (*Situation).AfterFreeze,
-		"an answer":     func(s *Situation) { s.View.Sync.Version++; s.reviewDoubt() },
+		"an answer":     func(s *Situation) { s.View.Sync.Version++; s.reviewQuestion() },
 		"the own link":  func(s *Situation) { s.Leading = true; s.CheckOwnLink() },
 		"a flow of WAL": func(s *Situation) { s.NoteFlow(events.PostgresState{Streaming: true, Received: 1}, s.Now) },
 	} {

@@ -18,8 +18,8 @@ const answerWithin = 1400 * time.Millisecond
 // answerRetry is the pause before an answer that failed is sent again.
 const answerRetry = 200 * time.Millisecond
 
-// Doubt is a standby's question to an unreachable leader.
-type Doubt struct {
+// Question is a standby's question to an unreachable leader.
+type Question struct {
 	// Sync is the version of the sync key that the last question named. Open is set until that version is replaced.
 	Sync events.Revision `json:"sync,omitempty"`
 	Open bool            `json:"open,omitempty"`
@@ -30,30 +30,32 @@ type Doubt struct {
 
 func (s *Situation) leader() Heard { return Hears(s.Heard, s.View.Leader.Name) }
 
-// Doubts returns the question for this member's key, or 0.
-func (s *Situation) Doubts() events.Revision { return s.leader().Doubt.Sync }
+// LeaderCheck returns the question for this member's key, or 0.
+func (s *Situation) LeaderCheck() events.Revision { return s.leader().Question.Sync }
 
 // seemsKilled reports whether the leader refuses connections, and has given no sign of life since.
-func (h Heard) seemsKilled() bool { return h.Last.Pulse == events.PulseGone && h.Doubt.Answered == 0 }
+func (h Heard) seemsKilled() bool {
+	return h.Last.Pulse == events.PulseGone && h.Question.Answered == 0
+}
 
 // askDue returns when to ask next, or 0. Every standby asks once, which shows the others that it could follow a successor.
 // The question is repeated only while the lack of an answer would decide.
 func (s *Situation) askDue() events.Instant {
 	switch h := s.leader(); {
-	case s.Misses() == "" || s.Bars() != "" || h.Doubt.Open:
+	case s.Misses() == "" || s.Bars() != "" || h.Question.Open:
 		return 0
 	case h.seemsKilled():
 		return h.Since
-	case h.Doubt.Answered != 0 && (s.objection() != "" || s.couldNotCommit() || s.doesBetter()):
+	case h.Question.Answered != 0 && (s.objection() != "" || s.couldNotCommit() || s.doesBetter()):
 		return 0
 	default:
-		return max(h.lastSign(), h.Doubt.Answered).Add(s.lostAfter())
+		return max(h.lastSign(), h.Question.Answered).Add(s.lostAfter())
 	}
 }
 
-// reviewDoubt takes note of the store's keys, and asks when that is due.
-func (s *Situation) reviewDoubt() {
-	d := s.leader().Doubt
+// reviewQuestion takes note of the store's keys, and asks when that is due.
+func (s *Situation) reviewQuestion() {
+	d := s.leader().Question
 	me, _ := s.View.Member(s.Self)
 	switch due := s.askDue(); {
 	case due != 0 && s.Now >= due:
@@ -62,24 +64,26 @@ func (s *Situation) reviewDoubt() {
 		return
 	case d.Sync != s.View.Sync.Version:
 		d.Open, d.Answered = false, s.Now
-	case me.Doubts != d.Sync || s.StoreDown: // the leader may have had no chance to answer
+	case me.LeaderCheck != d.Sync || s.StoreDown: // the leader may have had no chance to answer
 		d.Posted = 0
 	case d.Posted == 0:
 		d.Posted = s.Now
 	}
 	s.Heard = slices.Clone(s.Heard)
-	s.Heard[slices.Index(s.Heard, s.leader())].Doubt = d
+	s.Heard[slices.Index(s.Heard, s.leader())].Question = d
 }
 
-// Doubted reports whether a standby that could take over waits for this leader's answer.
-func (s *Situation) Doubted() bool {
-	asks := func(m events.Member) bool { return m.Doubts == s.Sync.Version && quorum.Has(s.Sync.Standbys, m.Name) }
+// Questioned reports whether a standby that could take over waits for this leader's answer.
+func (s *Situation) Questioned() bool {
+	asks := func(m events.Member) bool {
+		return m.LeaderCheck == s.Sync.Version && quorum.Has(s.Sync.Standbys, m.Name)
+	}
 	return s.Leading && slices.ContainsFunc(s.View.Members, asks) && s.Bars() == ""
 }
 
 // AnswerDue returns when this leader has to write the sync key, which it last tried at that time, or 0.
 func (s *Situation) AnswerDue(tried events.Instant) events.Instant {
-	if !s.Doubted() {
+	if !s.Questioned() {
 		return 0
 	}
 	return tried.Add(answerRetry)

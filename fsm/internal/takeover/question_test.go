@@ -10,10 +10,10 @@ import (
 // deadAfter plays the store and the leader for a standby that has just lost the leader, at a takeover_after of 12 s. The leader
 // answers that many questions. It returns when the standby considers it dead, or -1 if that is not within a minute.
 func deadAfter(s *Situation, answers int) time.Duration {
-	s.Settings.TakeoverAfter, s.Heard[0].Doubt, s.View.Members[1].Doubts = 12*time.Second, Doubt{}, 0
+	s.Settings.TakeoverAfter, s.Heard[0].Question, s.View.Members[1].LeaderCheck = 12*time.Second, Question{}, 0
 	for s.Now = then; s.Now < then.Add(time.Minute); s.Now = s.Now.Add(100 * time.Millisecond) {
 		s.Review()
-		if s.View.Members[1].Doubts = s.Doubts(); s.Doubts() == s.View.Sync.Version && answers > 0 {
+		if s.View.Members[1].LeaderCheck = s.LeaderCheck(); s.LeaderCheck() == s.View.Sync.Version && answers > 0 {
 			s.View.Sync.Version++
 			answers--
 		}
@@ -30,7 +30,7 @@ func TestWhenAnUnreachableLeaderCountsAsDead(t *testing.T) {
 	const s, never = time.Second, -1
 	refuses := func(at *Situation) { at.Heard[0].Last.Pulse = events.PulseGone }
 	strict := func(at *Situation) { at.Settings.SyncStrict = true }
-	cAsks := func(at *Situation) { at.View.Members[2].Doubts = 8 }
+	cAsks := func(at *Situation) { at.View.Members[2].LeaderCheck = 8 }
 	cIsRefused := func(at *Situation) { at.Heard[1].Last.Refused = true }
 	noSync := func(at *Situation) { at.View.Members[2].Tags.NoSync = true }
 	all := func(changes ...func(*Situation)) func(*Situation) {
@@ -73,7 +73,7 @@ func TestWhichQuestionALeaderAnswers(t *testing.T) {
 		"none while it demotes":         {func(s *Situation) { s.Leading = false }, 0},
 		"none if nobody can take over":  {func(s *Situation) { s.Settings.Pause = true }, 0},
 	}.check(t, cutOffPrimary, func(s *Situation) events.Instant {
-		s.View.Members[1].Doubts = 8
+		s.View.Members[1].LeaderCheck = 8
 		return s.AnswerDue(then)
 	})
 }
@@ -81,22 +81,24 @@ func TestWhichQuestionALeaderAnswers(t *testing.T) {
 func TestAQuestionIsRepeatedOnlyIfItsAnswerDecides(t *testing.T) {
 	type asks struct{ first, again bool }
 	cases[asks]{
-		"it decides":                    {func(*Situation) {}, asks{true, true}},
-		"c hears the leader":            {hearsC, asks{true, false}},
-		"commits would block here":      {func(s *Situation) { losesC(s); s.Settings.SyncStrict = true }, asks{true, false}},
-		"they block only on the leader": {func(s *Situation) { s.Settings.SyncStrict, s.View.Members[2].Doubts = true, 8 }, asks{true, false}},
-		"the leader is reachable":       {func(s *Situation) { s.Heard[0].Since = 0 }, asks{}},
-		"nobody can take over":          {func(s *Situation) { s.Settings.Pause = true }, asks{}},
+		"it decides":               {func(*Situation) {}, asks{true, true}},
+		"c hears the leader":       {hearsC, asks{true, false}},
+		"commits would block here": {func(s *Situation) { losesC(s); s.Settings.SyncStrict = true }, asks{true, false}},
+		"they block only on the leader": {
+			func(s *Situation) { s.Settings.SyncStrict, s.View.Members[2].LeaderCheck = true, 8 }, asks{true, false},
+		},
+		"the leader is reachable": {func(s *Situation) { s.Heard[0].Since = 0 }, asks{}},
+		"nobody can take over":    {func(s *Situation) { s.Settings.Pause = true }, asks{}},
 	}.check(t, abandonedStandby, func(s *Situation) asks {
-		s.Heard[0].Doubt = Doubt{}
+		s.Heard[0].Question = Question{}
 		first := s.askDue() != 0
-		s.Heard[0].Doubt.Answered = s.Now
+		s.Heard[0].Question.Answered = s.Now
 		return asks{first, s.askDue() != 0}
 	})
 }
 
 func TestTheTimeToAnswerCountsFromWhenTheStoreHasTheQuestion(t *testing.T) {
-	unposted := func(s *Situation) { s.View.Members[1].Doubts = 0 }
+	unposted := func(s *Situation) { s.View.Members[1].LeaderCheck = 0 }
 	cases[events.Instant]{
 		"it has had it for long": {func(*Situation) {}, then.Add(3 * time.Second)},
 		"it is back from an outage": {func(s *Situation) { s.StoreDown = true; s.Review(); s.StoreDown = false },
@@ -104,7 +106,7 @@ func TestTheTimeToAnswerCountsFromWhenTheStoreHasTheQuestion(t *testing.T) {
 		"it does not have it":              {unposted, 0},
 		"the same, and the leader refuses": {func(s *Situation) { unposted(s); s.Heard[0].Last.Pulse = events.PulseGone }, 0},
 		"it was answered":                  {func(s *Situation) { s.View.Sync.Version++ }, 0},
-		"the next one is on its way":       {func(s *Situation) { s.Heard[0].Doubt.Open = false }, 0},
+		"the next one is on its way":       {func(s *Situation) { s.Heard[0].Question.Open = false }, 0},
 	}.check(t, abandonedStandby, func(s *Situation) events.Instant {
 		s.Review()
 		at, _ := s.deadAt()

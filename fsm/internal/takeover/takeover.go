@@ -100,7 +100,7 @@ func (s *Situation) couldNotCommit() bool { return s.Settings.SyncStrict && len(
 // doesBetter reports whether this member could commit where a living leader without its standbys can't. A partner's
 // question shows that it misses the leader too, and would learn of a successor.
 func (s *Situation) doesBetter() bool {
-	return s.Settings.SyncStrict && slices.ContainsFunc(s.partners(), func(m events.Member) bool { return m.Doubts != 0 })
+	return s.Settings.SyncStrict && slices.ContainsFunc(s.partners(), func(m events.Member) bool { return m.LeaderCheck != 0 })
 }
 
 // objection returns why this standby doesn't take over, however long it waits, or "".
@@ -135,7 +135,7 @@ func (s *Situation) deadAt() (events.Instant, string) {
 		wait = s.Settings.TakeoverAfter
 	}
 	refusesTwo := h.Last.Pulse == events.PulseGone && slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Refused })
-	switch d := h.Doubt; {
+	switch d := h.Question; {
 	case refusesTwo && !s.couldNotCommit():
 		return h.Since, fmt.Sprintf("%s's agent and its PostgreSQL refuse connections", leader)
 	case h.seemsKilled() && d.Posted != 0:

@@ -32,7 +32,7 @@ func abandonedStandby() *Situation {
 	s := cutOffPrimary()
 	s.Self, s.Holds, s.Leading, s.Heard[0].Last.Member = "b", 0, false, "a"
 	s.Absorb(events.PulseChanged{Member: "c", Pulse: events.PulseBeats, Misses: "a"})
-	s.Heard[0].Doubt, s.View.Members[1].Doubts = Doubt{Sync: 8, Open: true, Posted: then.Add(1500 * time.Millisecond)}, 8
+	s.Heard[0].Question, s.View.Members[1].LeaderCheck = Question{Sync: 8, Open: true, Posted: then.Add(1500 * time.Millisecond)}, 8
 	return s
 }
 
