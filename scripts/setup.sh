@@ -219,6 +219,7 @@ store_servers() {
 		scripts/qemu-program.sh >/dev/null || code=1 # for the binaries for arm64
 		scripts/kubernetes-server.sh >/dev/null || code=1
 		scripts/kubernetes-server.sh clients >/dev/null || code=1
+		scripts/s3-server.sh >/dev/null || code=1
 	fi
 	wait "$builder" || code=1
 	builder=
