@@ -3,6 +3,7 @@ package consul
 import (
 	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"sync/atomic"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
 // Store is a client of one Consul agent, for one cluster. It implements dcs.Store and is
@@ -57,7 +59,8 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.transport = newTransport(secure)
+	host, _, _ := net.SplitHostPort(address) // endpoint has joined them
+	s.transport = newTransport(tlsconf.TrustingFile(secure, cfg.CACert, host))
 	s.client, err = api.NewClient(&api.Config{
 		Address: address, Scheme: scheme,
 		HttpClient: &http.Client{Transport: observed{s.transport}},

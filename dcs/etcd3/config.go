@@ -30,6 +30,8 @@ type Config struct {
 	Prefix string
 	// TLS for https endpoints; nil trusts the system's authorities.
 	TLS *tls.Config
+	// CAFile, if set, is where the authorities of TLS came from. It is read again for each connection.
+	CAFile string
 	// Username and Password are for an etcd that requires a login.
 	Username, Password string
 	// Logger may be nil, and then nothing is logged.

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net/url"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/dial"
+	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
 // endpoint is one etcd server. Each has its own client, so that an unresponsive server does not delay requests to the
@@ -62,7 +64,10 @@ const (
 // window is the size of HTTP/2's flow control windows. Unless it is fixed, gRPC follows each answer with a ping to estimate it.
 const window = 4 << 20
 
-func newEndpoint(raw string, secured *tls.Config) (*endpoint, error) {
+func newEndpoint(raw string, secured *tls.Config, caFile string) (*endpoint, error) {
+	if u, err := url.Parse(raw); err == nil && u.Hostname() != "" {
+		secured = tlsconf.TrustingFile(secured, caFile, u.Hostname())
+	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{raw}, TLS: secured, Logger: zap.NewNop(),
 		DialKeepAliveTime: probeEvery, DialKeepAliveTimeout: probeMax,

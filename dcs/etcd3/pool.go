@@ -12,7 +12,8 @@ import (
 
 // pool holds the servers, and knows which to ask first. It is never empty while the store is open.
 type pool struct {
-	tls *tls.Config
+	tls    *tls.Config
+	caFile string
 
 	mu   sync.Mutex // guards the rest, and the endpoints' times
 	ends []*endpoint
@@ -36,7 +37,7 @@ func (p *pool) set(urls []string) error {
 			next = append(next, p.ends[i])
 			continue
 		}
-		e, err := newEndpoint(u, p.tls)
+		e, err := newEndpoint(u, p.tls, p.caFile)
 		if err != nil {
 			errs = append(errs, err)
 			continue

@@ -65,7 +65,7 @@ func (s *Store) survey(ctx context.Context, m *pb.Member) dcs.Server {
 }
 
 func (s *Store) statusAt(ctx context.Context, url string) (*pb.StatusResponse, error) {
-	e, err := newEndpoint(url, s.cfg.TLS)
+	e, err := newEndpoint(url, s.cfg.TLS, s.cfg.CAFile)
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,10 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open etcd: %w", err)
 	}
-	s := &Store{cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS}, trouble: make(chan struct{}, 1), slow: make(chan struct{}, 1)}
+	s := &Store{
+		cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS, caFile: cfg.CAFile},
+		trouble: make(chan struct{}, 1), slow: make(chan struct{}, 1),
+	}
 	s.mirror.changed = make(chan struct{})
 	s.life, s.end = context.WithCancel(context.Background())
 	s.Login(cfg.Username, cfg.Password)

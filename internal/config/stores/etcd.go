@@ -19,7 +19,7 @@ func etcdConfig(ctx context.Context, e config.Etcd3, prefix string, log *slog.Lo
 		return etcd3.Config{}, fmt.Errorf("open etcd: %w: %w", dcs.ErrBroken, err)
 	}
 	cfg := etcd3.Config{
-		Endpoints: e.Endpoints, Fixed: e.Fixed, Proxied: e.Fixed, Prefix: prefix, TLS: secured,
+		Endpoints: e.Endpoints, Fixed: e.Fixed, Proxied: e.Fixed, Prefix: prefix, TLS: secured, CAFile: e.CACert,
 		Username: e.Username, Password: e.Password.Reveal(), Logger: log,
 	}
 	if e.SRV != "" {
