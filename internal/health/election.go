@@ -142,6 +142,8 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 		return "has an agent that can't log in"
 	case may:
 		return ""
+	case r.TLS != nil:
+		return "can't be asked because of a TLS error"
 	case r.Unreachable != "":
 		return "doesn't answer"
 	case r.Trouble.Code == DataHidden:

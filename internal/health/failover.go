@@ -16,8 +16,9 @@ type Failover struct {
 	// Successor is the most likely new primary, or "" if no member is known to be able to take over. The members compare
 	// their positions again in a real failover.
 	Successor events.NodeName `json:"successor,omitempty"`
-	// Obstacle is why there is none.
+	// Obstacle is why there is none. Unknown is set if there may be one among the members that a TLS error hides.
 	Obstacle string `json:"obstacle,omitempty"`
+	Unknown  bool   `json:"unknown,omitempty"`
 	// Seconds is how long a dead host can go unnoticed, plus the successor's wait for other members. An election in the store,
 	// the replay of ReplayBytes and the promotion come on top.
 	Seconds     float64 `json:"seconds,omitempty"`
@@ -36,6 +37,9 @@ type Failover struct {
 
 // String says it in sentences.
 func (f Failover) String() string {
+	if f.Unknown {
+		return "It is not known who would take over: " + f.Obstacle + "."
+	}
 	if f.Successor == "" {
 		return "Nobody would take over: " + f.Obstacle + "."
 	}
@@ -73,6 +77,8 @@ func (a *assessor) checkFailover() {
 		f.Obstacle = "maintenance mode is on"
 		a.add(MaintenanceMode, Warning, "", "Maintenance mode is on: nothing fails over, and no primary is fenced.", "",
 			"Run `regent resume` when the work is done.")
+	case e.winner.Member == "" && a.hiddenStandbys() != "":
+		f.Unknown, f.Obstacle = true, "a TLS error keeps "+a.hiddenStandbys()+" from being asked"
 	case e.winner.Member == "" && len(e.obstacles) == 0:
 		f.Obstacle, remedy = "the cluster has no standby", "Add a member."
 	case e.winner.Member == "":

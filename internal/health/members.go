@@ -21,7 +21,9 @@ const (
 // checkMember adds a member's problems that checkWrites and checkStore have not reported.
 func (a *assessor) checkMember(r Report) {
 	if r.Unreachable != "" {
-		if r.Member != a.Leader {
+		if r.TLS != nil {
+			a.checkTLS(r, Warning)
+		} else if r.Member != a.Leader {
 			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, fmt.Sprintf(
 				"Start its agent, or repair the network to it: it rejoins by itself. If it is gone for good: `regent remove --member %s`.", r.Member))
 		}
@@ -75,7 +77,7 @@ func (a *assessor) checkTrouble(r Report) bool {
 			return false
 		}
 	case NotStreaming:
-		if r.Key.Stranded == "" && a.leader.Unreachable != "" { // an effect of the leader's problem
+		if r.Key.Stranded == "" && a.leader.down() { // an effect of the leader's problem
 			return true
 		}
 		if strings.HasPrefix(t.Cause, "streaming from") { // its last decision is older than its report

@@ -86,6 +86,7 @@ const (
 // The codes of one member.
 const (
 	MemberUnreachable Code = "member-unreachable"
+	TLSFailed         Code = "tls-failed"
 	MemberNotReady    Code = "member-not-ready"
 	DataUnusable      Code = "data-unusable"
 	DiskFull          Code = "disk-full"

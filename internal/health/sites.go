@@ -53,7 +53,7 @@ func (a *assessor) checkSites() {
 	if len(sites) > 0 || cross != "" && a.Rules.Synchronous {
 		a.checkMissingSites()
 	}
-	if len(sites) == 0 || !a.leader.settled() || a.has(Suspended, "") {
+	if len(sites) == 0 || !a.leader.settled() || a.has(Suspended, "") || a.hiddenStandbys() != "" {
 		return
 	}
 	for _, site := range sites {

@@ -20,6 +20,8 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	switch {
 	case l.Partial:
 		return nil, errors.New("the leader runs Patroni or an older Regent, which doesn't say whom it would choose")
+	case l.TLS != nil:
+		return nil, fmt.Errorf("the leader %s can't be asked from here (%s)", l.Member, l.Unreachable)
 	case !l.settled() || a.has(Suspended, ""):
 		return nil, errors.New(a.Problems[0].Finding())
 	}
@@ -80,6 +82,8 @@ func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName,
 		lost := succession.LostSlots(a.leader.Key.Slots, r.Key)
 		_, blocked := r.finding(PromotionBlocked)
 		switch {
+		case r.TLS != nil:
+			passed[name] = "can't be asked from here (" + r.Unreachable + ")"
 		case !r.Answers:
 			passed[name] = "doesn't answer"
 		case !r.Streaming && !r.Partial && !r.Key.Tags.NoStream:

@@ -59,7 +59,7 @@ func (a *assessor) foundDown(name string) bool {
 
 // isDown is foundDown. That takes some seconds, so a voter also counts if it is the agent of a member that doesn't answer.
 func (a *assessor) isDown(v StoreVoter) bool {
-	return a.foundDown(v.Name) || v.Embedded && a.report(events.NodeName(v.Name)).Unreachable != ""
+	return a.foundDown(v.Name) || v.Embedded && a.report(events.NodeName(v.Name)).down()
 }
 
 // misses reports whether one voter is known not to reach another. The members on its host speak for a server of etcd.

@@ -27,6 +27,9 @@ func (a *assessor) checkWrites() {
 			fmt.Sprintf("`regent %s --resume` shows its progress, and `--revert` undoes it.", a.Change.Kind))
 	case a.Leader == "":
 		a.checkLeaderless(primaries)
+	case a.leader.TLS != nil:
+		a.Writable = Unknown
+		a.checkTLS(a.leader, Critical)
 	case a.leader.Unreachable != "":
 		a.checkUnreachableLeader()
 	case !a.leader.settled() || !a.leader.Primary && !a.Rules.Standby:
@@ -125,8 +128,8 @@ func (a *assessor) checkCommits() {
 	l := a.leader
 	standby := func(name events.NodeName) Report {
 		i := slices.IndexFunc(a.Reports, func(r Report) bool { return quorum.Same(events.NodeName(events.StandbyName(r.Member)), name) })
-		if i < 0 {
-			return Report{Answers: true} // not a member, so only the primary's report is available
+		if i < 0 || a.Reports[i].TLS != nil {
+			return Report{Answers: true} // only the primary's report is available
 		}
 		return a.Reports[i]
 	}
@@ -213,7 +216,7 @@ func (a *assessor) checkStoreServers() {
 	for _, r := range append([]Report{a.leader}, a.Reports...) {
 		for _, s := range r.StoreDown {
 			switch {
-			case seen[s.Name] || a.report(events.NodeName(s.Name)).Unreachable != "":
+			case seen[s.Name] || a.report(events.NodeName(s.Name)).down():
 			case a.foundDown(s.Name):
 				a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s doesn't work.", s.Name, s.Addr), s.Why,
 					"Repair or replace it: if the store loses its majority, the primary stops.")

@@ -24,12 +24,12 @@ func New(c config.Ctl) (*http.Client, error) {
 		return nil, err
 	}
 	return &http.Client{
-		Transport: &http.Transport{
+		Transport: Transport{Transport: &http.Transport{
 			TLSClientConfig:     secure,
 			DialContext:         dial.With(net.Dialer{Timeout: ConnectTimeout}),
 			TLSHandshakeTimeout: ConnectTimeout,
 			DisableKeepAlives:   true, // only a new connection shows whether a request was sent
-		},
+		}},
 		// A member doesn't redirect; a server that does is not a member.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}, nil

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -31,13 +33,15 @@ func (e *exam) membership() string {
 	for _, m := range e.members {
 		_, listed := e.view.Member(m.Name)
 		keyless := !listed && e.StoreErr == nil
-		if missing := e.shown(m.Name, health.MemberUnreachable, health.LeaderUnreachable); missing != nil {
+		if missing := e.shown(m.Name, health.MemberUnreachable, health.LeaderUnreachable, health.TLSFailed); missing != nil {
 			if m.agentErr != nil || keyless {
 				e.adopt(missing, Critical)
 			}
 			continue
 		}
-		if m.agentErr != nil {
+		if failure, is := errors.AsType[*restclient.TLSError](m.agentErr); is {
+			e.say(Critical, "a TLS error keeps the agent of %s from being asked: %s", m.Name, failure.Cause).then("%s", failure.Remedy)
+		} else if m.agentErr != nil {
 			e.say(Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
 				then("`systemctl status regent` there; members need each other's REST API to choose a leader")
 		} else if keyless {
@@ -74,7 +78,7 @@ func (e *exam) membership() string {
 func (e *exam) poolers() string {
 	i := slices.IndexFunc(e.members, func(m *member) bool { return m.Name == e.view.Leader.Name && m.agentErr == nil })
 	if i < 0 {
-		e.say(Note, "not checked: no leader answers").then("see the check members")
+		e.say(Note, "not checked: no leader can be asked").then("see the check members")
 		return ""
 	}
 	all := e.members[i].agent.Regent.Poolers

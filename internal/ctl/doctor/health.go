@@ -15,7 +15,7 @@ import (
 // topics says under which check a problem of the assessment is shown, unless that is health.
 var topics = map[health.Code]string{
 	health.NoPrimary: "members", health.LeaderUnreachable: "members", health.MemberUnreachable: "members", health.Suspended: "members",
-	health.MemberNotReady: "members", health.NotStreaming: "members", health.Lagging: "members",
+	health.MemberNotReady: "members", health.NotStreaming: "members", health.Lagging: "members", health.TLSFailed: "members",
 	health.RestartPending: "parameters", health.ParameterRejected: "parameters", health.WouldNotStart: "parameters",
 	health.SlotLostChanges: "slots", health.SlotWouldBeLost: "slots", health.SlotUnread: "slots", health.SlotRetainsWAL: "slots",
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -70,11 +71,14 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 		}
 		return a.With(ctx, "", func(s *session.Session) error { return explainMember(ctx, s, o, when) })
 	}
+	var hidden *restclient.TLSError
 	if !o.given() {
-		if answer, ok := a.AskOwn(ctx, o.past(when)); ok {
+		answer, err := a.AskOwn(ctx, o.past(when))
+		if err == nil {
 			printAnswer(a, answer, o, when)
 			return nil
 		}
+		hidden, _ = errors.AsType[*restclient.TLSError](err)
 	}
 	path, err := o.dir()
 	if err != nil {
@@ -94,6 +98,12 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 			What: "The agent doesn't answer. What follows is the end of its journal.",
 			Why:  "it doesn't run, or hangs, or can't be reached at restapi.connect_address",
 			Do:   "Start it: a primary without its agent is stopped when its lease ends. `regent list` says who leads.",
+		}
+		if hidden != nil {
+			answer.Brief = story.Brief{
+				What: "A TLS error keeps the agent from being asked. What follows is the end of its journal.",
+				Why:  hidden.Cause, Do: "To fix it, " + hidden.Remedy + ".",
+			}
 		}
 	}
 	printAnswer(a, answer, o, when)

@@ -38,7 +38,7 @@ func tellHealthWithoutStore(ctx context.Context, a *session.App, scope string, o
 	}
 	// Don't print a healthy verdict. It doesn't explain why this command failed, and the command may have been pointed to
 	// another store.
-	if answer, ok := a.AskOwn(ctx, nil); ok && answer.Health != nil && answer.Health.Severity >= health.Warning {
+	if answer, err := a.AskOwn(ctx, nil); err == nil && answer.Health != nil && answer.Health.Severity >= health.Warning {
 		a.Errorf(" As %s sees it:\n", c.Name)
 		printHealth(a, *answer.Health, nil)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -280,7 +281,7 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 	case errors.Is(err, session.ErrUnreachable):
 		s.App.Env.Log.Warn("The REST API of " + whom(to) + " can't be reached: " + err.Error())
 		s.App.Env.Log.Warn("Failing over to DCS")
-		if to.Name == c.Leader.Name {
+		if to.Name == c.Leader.Name && !errors.As(err, new(*restclient.TLSError)) {
 			s.App.Env.Log.Warn("If " + string(to.Name) + " is dead, its lease has to end first, within ttl; end-lease ends it at once")
 		}
 		return true, writeRequest(ctx, s, c, m)

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,17 +42,20 @@ func (c Cluster) With(reports []health.Report) health.Cluster {
 	return out
 }
 
-// AskOwn asks the agent of the configuration file, which also knows what isn't in its journal yet. It returns false if
+// AskOwn asks the agent of the configuration file, which also knows what isn't in its journal yet. It fails if
 // that agent isn't running or has no such API. The caller can then read the journal.
-func (a *App) AskOwn(ctx context.Context, at *time.Time) (story.Answer, bool) {
+func (a *App) AskOwn(ctx context.Context, at *time.Time) (story.Answer, error) {
 	c, err := a.Load()
 	if err != nil || c.REST.ConnectAddress.String() == "" {
-		return story.Answer{}, false
+		return story.Answer{}, cmp.Or(err, errors.New("the file has no restapi.connect_address"))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // it may wait for other members, and for a postmaster that hangs
 	defer cancel()
 	answer, err := a.AskMember(ctx, c, c.REST.URL(), at)
-	return answer, err == nil && answer.Member == c.Name // another member may have the address
+	if err == nil && answer.Member != c.Name {
+		err = fmt.Errorf("%s answers at the address of %s", answer.Member, c.Name)
+	}
+	return answer, err
 }
 
 // AskMember asks one member's REST API to explain its decision at a time; nil means now.

@@ -19,6 +19,11 @@ import (
 // ErrUnreachable means that the request was never sent, so nothing has happened.
 var ErrUnreachable = errors.New("member unreachable")
 
+// unsent is an ErrUnreachable that doesn't call the member unreachable.
+type unsent struct{ error }
+
+func (u unsent) Unwrap() []error { return []error{ErrUnreachable, u.error} }
+
 // maxReply is the most bytes of a reply that are read.
 const maxReply = 1 << 20
 
@@ -65,6 +70,8 @@ func (r *restCaller) Call(ctx context.Context, method, target string, body []byt
 	}
 	resp, err := r.client.Do(req)
 	switch {
+	case errors.As(err, new(*restclient.TLSError)): // the member may refuse a client certificate after the connection is made
+		return 0, nil, unsent{err}
 	case err != nil && !connected:
 		return 0, nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	case err != nil:

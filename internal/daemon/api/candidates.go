@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // probeWithin is how long a candidate may take to answer.
@@ -51,6 +53,9 @@ func (s *Server) flaw(ctx context.Context, m events.Member, planned bool) string
 	} else {
 		var err error
 		if body, err = s.fetch(ctx, m.APIURL); err != nil {
+			if failure, is := errors.AsType[*restclient.TLSError](err); is {
+				return fmt.Sprintf("can't be asked by %s (%v)", s.opt.Name, failure)
+			}
 			if !errors.Is(ctx.Err(), context.Canceled) { // otherwise its answer was no longer needed
 				s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
 			}

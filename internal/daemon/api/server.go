@@ -361,6 +361,7 @@ func (s *Server) serve(ctx context.Context, c *connection) {
 	conn, err := access.secure(ctx, c.conn)
 	if err != nil {
 		s.log.Debug("a client of the rest api failed the TLS handshake", "client", c.conn.RemoteAddr().String(), "err", err)
+		s.refuseHandshake(c.conn, access, err)
 		return
 	}
 	for in := requestsOf(conn); ; {

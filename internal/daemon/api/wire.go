@@ -112,6 +112,9 @@ func (q *requests) next() (*request, error) {
 	noted, limited := &q.noted, &q.limited
 	limited.N = maxHead
 	q.count++
+	if q.beginsHandshake() {
+		return nil, errHandshake
+	}
 	in, err := http.ReadRequest(q.buffered)
 	switch {
 	case err != nil && limited.N <= 0:

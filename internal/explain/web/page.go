@@ -68,6 +68,10 @@ func (p page) Cards() (cards []card) {
 		c := card{Member: m, Present: a.Present, Why: a.Silent, Title: "replica", Class: "replica"}
 		c.Name, c.State = a.Member, cmp.Or(m.ReplicationState, m.State)
 		switch leads := a.Member == p.View.Leader.Name; {
+		case a.Present == nil && slices.ContainsFunc(p.Health.Problems, func(found health.Problem) bool {
+			return found.Code == health.TLSFailed && found.Member == a.Member
+		}):
+			c.Title, c.Class = "TLS error", "moving"
 		case a.Present == nil && (!there || a.Silent != chronicle.ErrNone.Error()):
 			c.Title, c.Class, c.Member = "no answer", "outage", events.Member{Name: a.Member}
 		case a.Present != nil && classOf(a.Present.Phase) == "moving":

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -55,6 +56,9 @@ func Ask(ctx context.Context, client *http.Client, members []events.Member) []he
 			var err error
 			if reports[i], err = ask(ctx, client, m); err != nil {
 				reports[i] = health.Report{Member: m.Name, Unreachable: chronicle.Silence(err)}
+				if failure, is := errors.AsType[*restclient.TLSError](err); is {
+					reports[i].TLS = &health.TLSFailure{Cause: failure.Cause, Remedy: failure.Remedy}
+				}
 			}
 		})
 	}
