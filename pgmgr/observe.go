@@ -80,6 +80,14 @@ func (m *Manager) CheckReady(ctx context.Context, peers []Peer) []Flaw {
 	return m.readiness.CheckReady(ctx, peers)
 }
 
+// ServedTLS is the TLS of the running server.
+type ServedTLS = readiness.ServedTLS
+
+// ServedTLS asks the running server for the certificates that it shows to clients.
+func (m *Manager) ServedTLS(ctx context.Context) (ServedTLS, error) {
+	return m.readiness.ServedTLS(ctx)
+}
+
 // FilesStamp changes when one of the main configuration files does, by ALTER SYSTEM for example.
 func (m *Manager) FilesStamp() string { return m.readiness.FilesStamp() }
 

@@ -29,6 +29,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/systemd"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/replay"
+	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
@@ -80,6 +81,7 @@ type daemon struct {
 	pools   sidecars
 	ready   *readiness.Checker
 	servers *readiness.StoreChecker
+	certs   readiness.Certificates
 
 	newcomer atomic.Bool // this member did not exist before this start
 }
@@ -161,6 +163,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 	if err := makeRunDir(c.Regent.RunDir); err != nil {
 		return err
 	}
+	d.certs.Loading(c)()
 	d.peers = newPeers(c.Ctl, d.log)
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {
@@ -315,6 +318,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		return a, nil
 	}
 	d.ready, d.servers = readiness.New(d.pg, a.Snapshot, d.log), readiness.NewStoreChecker(d.store, a.Snapshot)
+	d.certs.Served, d.certs.Witnesses = d.pg.ServedTLS, func() []health.StoreVoter { return d.witnesses(a.Snapshot()) }
 	server, err := d.listen(a, meter, book)
 	if err != nil {
 		return a, err
@@ -387,6 +391,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
+		Certificates: d.certs.InUse,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

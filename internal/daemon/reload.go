@@ -67,6 +67,7 @@ func (d *daemon) learnSecrets(local *config.Config) {
 // reconnect applies new settings to the store, the REST API and the client for other members. It changes all of them or
 // none, because this member must not publish an address where it doesn't answer.
 func (d *daemon) reconnect(next *config.Config) error {
+	loaded := d.certs.Loading(next)
 	clientCert, err := restclient.Certificate(next.Ctl)
 	if err != nil {
 		return err
@@ -79,6 +80,7 @@ func (d *daemon) reconnect(next *config.Config) error {
 	}
 	d.peers.clientCert.Store(clientCert)
 	d.peers.CloseIdleConnections() // they were opened with the former certificate
+	loaded()
 	return nil
 }
 

@@ -81,6 +81,7 @@ func assess(c Cluster) *assessor {
 	a.checkConsumers()
 	a.checkSites()
 	a.checkFailover()
+	a.checkCertificates()
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {
 		a.Severity = a.Problems[0].Severity

@@ -118,6 +118,12 @@ const (
 	RestartPending    Code = "restart-pending"
 )
 
+// The codes of certificates.
+const (
+	CertificateExpiring Code = "certificate-expiring"
+	CertificateExpired  Code = "certificate-expired"
+)
+
 // The codes of a readiness check.
 const (
 	// LoginRefused means that a login between members, needed after a failover, would fail.

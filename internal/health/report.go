@@ -79,6 +79,8 @@ type Report struct {
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.
 	ArchiveWait time.Duration `json:"archive_wait,omitempty"`
 	Disks       []Disk        `json:"disks,omitempty"`
+	// Certificates is zero if the member uses none, or runs an older Regent.
+	Certificates Certificates `json:"certificates,omitzero"`
 	// StoreHeard is how long ago the store last answered it, or 0 if that is not known.
 	StoreHeard time.Duration `json:"store_heard,omitempty"`
 	// StoreDown are the servers that don't work as seen from this member. It is set by the leader, and by members with a site.

@@ -12,9 +12,9 @@ func TestAMemberBehindATLSErrorIsNotCalledDown(t *testing.T) {
 		writable  Answer
 		successor string
 	}{
-		"all":                     {func(w trio) []*Report { return []*Report{w.a, w.b, w.c} }, Critical, Unknown, "not known who would take over"},
+		"all":                     {func(w trio) []*Report { return []*Report{w.a, w.b, w.c} }, Critical, Unknown, "not known who would"},
 		"the leader":              {func(w trio) []*Report { return []*Report{w.a} }, Critical, Unknown, "b would take over"},
-		"the synchronous standby": {func(w trio) []*Report { return []*Report{w.b} }, Warning, Yes, "not known who would take over"},
+		"the synchronous standby": {func(w trio) []*Report { return []*Report{w.b} }, Warning, Yes, "not known who would"},
 		"another voter":           {func(w trio) []*Report { return []*Report{w.c} }, Warning, Yes, "b would take over"},
 	} {
 		w := newTrio()

@@ -33,6 +33,12 @@ groups:
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.scope }} has the problem {{ $labels.code }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentmembernotready
+      - alert: RegentCertificateExpires
+        expr: max by (scope, member, code, severity) (regent_cluster_problem{severity!="note", code=~"certificate-expiring|certificate-expired"})
+        for: 5m
+        annotations:
+          summary: "A certificate on {{ $labels.member }} of {{ $labels.scope }} expires soon, or has expired"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentcertificateexpires
       - alert: RegentTwoPrimaries
         expr: sum by (scope) ((patroni_primary or patroni_master) * patroni_postgres_running) > 1
         for: 1m
@@ -160,7 +166,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

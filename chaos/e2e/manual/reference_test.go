@@ -253,6 +253,7 @@ func TestReferenceOfMetrics(t *testing.T) {
 	metrics.New("0", nil).
 		Write(page, &fsm.State{Postgres: fsm.Postgres{State: events.PostgresState{Ready: true, Slots: []events.SlotState{{RestartLSN: 1}}}}}, 0)
 	metrics.WriteHealth(page, health.Assessment{})
+	metrics.WriteCertificates(page, health.Certificates{})
 	var b strings.Builder
 	b.WriteString("# Metrics\n\nGenerated from an agent's output; `make generate` rewrites it. The metrics are at `GET /metrics`, " +
 		"with the labels `scope` and `name`. " +

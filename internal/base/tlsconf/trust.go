@@ -3,6 +3,8 @@ package tlsconf
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
+	"os"
 )
 
 // TrustingFile returns a copy of a client's configuration for one host, which reads the authorities from the file for
@@ -28,4 +30,17 @@ func TrustingFile(cfg *tls.Config, file, host string) *tls.Config {
 		return nil
 	}
 	return out
+}
+
+// Certificates reads all certificates of a file, in their order. The file may also hold a key.
+func Certificates(file string) ([]*x509.Certificate, error) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	all := certificatesIn(content)
+	if len(all) == 0 {
+		return nil, errors.New("it holds no certificate")
+	}
+	return all, nil
 }

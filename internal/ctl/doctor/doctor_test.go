@@ -112,6 +112,8 @@ postgresql: {listen: '10.0.0.1:5432', data_dir: /data, authentication: {replicat
 
 func withSlot(s slot) func(fixture) { return func(w fixture) { w.server().Slots = []slot{s} } }
 
+const day = 24 * time.Hour
+
 func validFor(from, to time.Duration) func(fixture) {
 	return func(w fixture) {
 		public, key, err := ed25519.GenerateKey(nil)
@@ -235,12 +237,17 @@ var troubles = []struct {
 	{"clock", Warning, "ahead of", clockOff(time.Hour)},
 	{"clock", Warning, "behind", clockOff(-time.Hour)},
 	{"clock", OK, "within", clockOff(0)},
-	{"tls", Warning, "rest.crt ends at", validFor(-300*day, 20*day)},
-	{"tls", Critical, "rest.crt ends at", validFor(-300*day, 2*day)},
-	{"tls", Critical, "rest.crt ended at", validFor(-300*day, -day)},
+	{"tls", Warning, "on pg1 expires at", validFor(-300*day, 20*day)},
+	{"tls", Critical, "on pg1 expires at", validFor(-300*day, 2*day)},
+	{"tls", Critical, "rest.crt)", validFor(-300*day, -day)},
 	{"tls", Critical, "not valid before", validFor(day, 300*day)},
+	{"tls", Critical, "Cause: it is used for ssl_cert_file", func(w fixture) {
+		w.reports[2].Certificates = health.Certificates{Now: w.now, All: []health.Certificate{
+			{Settings: []string{"ssl_cert_file"}, NotBefore: w.now.Add(-300 * day), NotAfter: w.now.Add(2 * day)},
+		}}
+	}},
 	{"tls", OK, "the first certificate ends", validFor(-day, day)},
-	{"tls", Critical, "agent of pg2 serves ended", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
+	{"tls", Critical, "on pg2 expired at", func(w fixture) { clockOff(0)(w); w.now = w.now.AddDate(200, 0, 0) }},
 	{"watchdog", Note, "there is no", func(w fixture) { w.Config.Watchdog.Device += "9" }},
 	{"watchdog", Critical, "this member can't lead", func(w fixture) {
 		w.Config.Watchdog.Mode, w.Config.Watchdog.Device = "required", w.dir+"/none"

@@ -20,6 +20,7 @@ var topics = map[health.Code]string{
 	health.SlotLostChanges: "slots", health.SlotWouldBeLost: "slots", health.SlotUnread: "slots", health.SlotRetainsWAL: "slots",
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",
 	health.StoreUnreachable: "store", health.StoreDegraded: "store",
+	health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
 	health.WatchdogBroken: "watchdog", health.MaintenanceMode: "fencing", health.FencingOff: "fencing",
 	health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",
 }
@@ -29,6 +30,7 @@ var silenced = []health.Code{
 	health.StoreUnreachable, health.MaintenanceMode, health.Suspended, health.FencingOff, health.WatchdogBroken, health.MemberUnreachable,
 	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
+	health.CertificateExpiring, health.CertificateExpired,
 }
 
 // graver are the problems that have a higher level here than in the assessment. The exit code for them is promised.

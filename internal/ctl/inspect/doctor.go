@@ -36,7 +36,7 @@ const doctorHelp = "Check this host and its cluster for problems that would matt
 	"* archiving: whether it is off, fails, or doesn't keep up\n" +
 	"* store: the latency of a read, against what the ttl allows; each of the store's servers\n" +
 	"* clock: the members' clocks against this host's; whether a time service runs\n" +
-	"* tls: certificates of this host and of all agents that expire in 30 days (critical: 7; less for short-lived ones)\n" +
+	"* tls: certificates of this host and of all members that expire in 30 days (critical: 7; less for short-lived ones)\n" +
 	"* watchdog: whether the device is usable, without opening it\n" +
 	"* fencing: what would stop a primary whose lease ends\n" +
 	"* disks: nearly full (under 15 % free; critical: 5 %), read-only or in memory; data retained by an upgrade or restore\n" +

@@ -46,6 +46,7 @@ func (s *Server) encoded(v any) *reply {
 // ownReport returns this member's report. Secrets are removed, so an assessment built from such reports has none
 // either.
 func (s *Server) ownReport(ctx context.Context) health.Report {
+	certificates := s.opt.Certificates() // first, because it may wait, and the WAL positions must be fresh
 	c := s.look(ctx)
 	r, b := scrub.Messages(s.opt.Secrets, health.ReportOf(&c.state, c.live)), scrub.Messages(s.opt.Secrets, s.brief(&c.state))
 	r.Member, r.Doing, r.Reason, r.Leads, r.Failsafe = s.opt.Name, b.What, b.Why, c.leads(), c.state.FailsafeActive(c.now)
@@ -57,6 +58,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	if at := max(c.state.Store.Read, c.state.Lease.Sent); at != 0 {
 		r.StoreHeard = c.now.Sub(at)
 	}
+	r.Certificates = certificates
 	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()

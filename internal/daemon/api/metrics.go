@@ -28,6 +28,7 @@ func (s *Server) metrics(ctx context.Context, _ *request) *reply {
 	if s.opt.Meter != nil {
 		s.opt.Meter.Write(p, &c.state, c.now)
 		metrics.WriteHealth(p, s.assess(ctx))
+		metrics.WriteCertificates(p, s.opt.Certificates())
 	}
 	return &reply{code: 200, kind: metrics.ContentType, body: p.Bytes()}
 }

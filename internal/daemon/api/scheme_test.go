@@ -48,7 +48,8 @@ func TestAClientLearnsTheCauseOfATLSError(t *testing.T) {
 			if err == nil {
 				_ = resp.Body.Close()
 			}
-			if e, is := errors.AsType[*restclient.TLSError](err); !is || !strings.Contains(e.Cause, c.cause) || !strings.Contains(e.Remedy, c.remedy) {
+			e, is := errors.AsType[*restclient.TLSError](err)
+			if !is || !strings.Contains(e.Cause, c.cause) || !strings.Contains(e.Remedy, c.remedy) {
 				t.Fatalf("%v\nwant %q and %q", err, c.cause, c.remedy)
 			}
 		}

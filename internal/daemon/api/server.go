@@ -86,6 +86,8 @@ type Options struct {
 	Readiness func() health.Readiness
 	// Disks measures the file systems that PostgreSQL writes to. It may be nil.
 	Disks func() []health.Disk
+	// Certificates returns the certificates in use. It may be nil.
+	Certificates func() health.Certificates
 	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
 	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.
@@ -162,6 +164,9 @@ func New(o Options) (*Server, error) {
 	}
 	if o.Closed == nil {
 		o.Closed = func() (story.Brief, bool) { return story.Brief{}, false }
+	}
+	if o.Certificates == nil {
+		o.Certificates = func() health.Certificates { return health.Certificates{} }
 	}
 	if o.Progress == nil {
 		o.Progress = func() *pgmgr.Progress { return nil }

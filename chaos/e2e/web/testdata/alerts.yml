@@ -162,6 +162,13 @@ tests:
       - {expr: *firing, eval_time: 10m, exp_samples: [{labels: '{alertname="RegentMemberNotReady"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="certificate-expiring",severity="note",member="b"}', values: 1x9 stale}
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="certificate-expiring",severity="warning",member="b"}', values: _x10 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 14m}
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentCertificateExpires"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="disk-full",severity="warning",member="b"}', values: 1x40}
     promql_expr_test:
       - {expr: *firing, eval_time: 4m}
