@@ -10,7 +10,7 @@ import (
 )
 
 // barmanParts are the parts of the manual that these tests follow.
-const barmanParts = "backup#barman backup#restore-from-barman backup#barman-after-a-restore"
+const barmanParts = "backup#barman backup#alarms-for-barman backup#restore-from-barman backup#barman-after-a-restore"
 
 const (
 	onPrimary = `psql "$(regent dsn) user=postgres password=change-me-3 dbname=postgres" -v ON_ERROR_STOP=1 -qAt`
@@ -92,6 +92,8 @@ systemctl start barman`)
 
 func TestAClusterIsRestoredFromBarman(t *testing.T) {
 	n := withBarman(t)
+	n.play("backup#alarms-for-barman")
+	n.must("pg1", "regent doctor | grep '^ok *backups.*last good backup'", "")
 	n.play("backup#restore-from-barman")
 	_, standbys := n.roles()
 	n.say("pg1", "regent reinit shop "+standbys[0]+" --force --wait")

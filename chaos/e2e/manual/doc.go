@@ -7,6 +7,8 @@
 //	```sh on pg1 pg2       run as root on each of these hosts, one after the other
 //	```sh on pg1 until     the same, repeated until it succeeds and prints what the next block shows
 //	```yaml at pg1:/path   a file to write; several places may be named
+//	```yaml into pg1 pg2   settings to merge into the member's file on these hosts; a list that begins with … is extended
+//	```yaml into pg1 without raft a.b   the same, after removing these keys
 //	```text                the previous command's output; … matches anything, numbers and widths may differ
 //
 // Readers don't see these words, so the prose must name the host and the path too. HTML comments do what the prose
@@ -15,9 +17,10 @@
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again install on pg3 -->        run that page's three steps for all members on this one; "install 2": the first two
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
+//	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd and "postgres 19"
 //
-// A YAML block without a place is a fragment of a member's file. The tests check it with `regent config validate`.
+// A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.
 //
 // The commands of kubernetes.md name no host. Package chaos/e2e/chart runs them.
 //

@@ -14,7 +14,7 @@ func withAlteredArchive(t *testing.T) *network {
 	n.play("install")
 	n.play("backup#set-up")
 	n.roles()
-	n.sql("ALTER SYSTEM SET archive_command = 'pgbackrest --stanza=shop archive-push %p'", "")
+	n.sql("ALTER SYSTEM SET archive_command = 'pgbackrest --config=/etc/regent/pgbackrest.conf --stanza=shop archive-push %p'", "")
 	n.play("backup#back-up")
 	n.play("backup#new-members-from-the-backup")
 	n.roles()

@@ -19,7 +19,7 @@ var (
 // should take about a minute.
 var tours = []string{
 	"install connect monitor operate#replace-a-dead-host",
-	"install backup#set-up backup#back-up backup#new-members-from-the-backup restore",
+	"install backup#set-up backup#back-up backup#new-members-from-the-backup backup#make-and-list-backups restore",
 	"install operate",
 	"stores#install-etcd stores#create-a-cluster-on-etcd",
 	"install upgrade",

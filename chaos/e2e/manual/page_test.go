@@ -19,8 +19,11 @@ type block struct {
 	on   []string // machines that a script is for
 	at   []string // MACHINE:PATH of a file
 	till bool
-	text string
-	says string // the expected output of a script
+	// into is set if the text is merged into the member's file on those machines, after the keys in without are removed.
+	into    bool
+	without []string
+	text    string
+	says    string // the expected output of a script
 	// do is what a comment asks for: see the package's documentation.
 	do   string
 	args []string
@@ -124,6 +127,13 @@ func parseFence(t *testing.T, page string, line int, info string) *block {
 	for i, w := range rest {
 		switch {
 		case i == 0 && (w == "on" || w == "at"):
+		case i == 0 && w == "into" && b.lang == "yaml":
+			b.into = true
+		case b.into && w == "without":
+			b.without = rest[i+1:]
+			return b
+		case b.into:
+			b.on = append(b.on, w)
 		case len(rest) > 0 && rest[0] == "on" && w == "until":
 			b.till = true
 		case len(rest) > 0 && rest[0] == "on":

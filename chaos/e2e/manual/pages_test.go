@@ -53,7 +53,7 @@ func TestTheChinesePageIsFollowedByTheOthers(t *testing.T) {
 	}
 }
 
-// YAML fragments without a place are valid in a member's file.
+// YAML fragments are valid in a member's file.
 func TestShownSettingsAreValid(t *testing.T) {
 	pages := manualPages(t)
 	var member string
@@ -76,9 +76,13 @@ func TestShownSettingsAreValid(t *testing.T) {
 				continue
 			}
 			shown++
-			text := member + b.text
-			if regexp.MustCompile(`(?m)^(raft|etcd3|consul):`).MatchString(b.text) {
-				text = regexp.MustCompile(`(?ms)^raft:.*?\n\n`).ReplaceAllString(member, "") + b.text
+			b.without = nil // it may name what an earlier block has added
+			if regexp.MustCompile(`(?m)^(etcd3|consul):`).MatchString(b.text) {
+				b.without = []string{"raft"}
+			}
+			text, err := merged(member, b)
+			if err != nil {
+				t.Fatalf("%s: %v", b, err)
 			}
 			file := filepath.Join(folder, "patroni.yml")
 			if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

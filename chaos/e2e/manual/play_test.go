@@ -196,6 +196,8 @@ func (n *network) follow(b block) error {
 			}
 		}
 		return nil
+	case "merge":
+		return n.run(block{into: true, on: strings.Fields(on), text: what})
 	case "catch-up":
 		return n.repeat(slices.DeleteFunc(slices.Clone(n.done), func(step block) bool {
 			return len(step.on) != 3 || !slices.ContainsFunc(strings.Fields(what), step.in)
@@ -250,6 +252,9 @@ func (n *network) run(b block) error {
 // try runs a script, and retries for a minute if the block allows that. The last try is not interrupted, so that its
 // output shows what is wrong.
 func (n *network) try(m *machines.Machine, b block) (string, error) {
+	if b.into {
+		return n.edit(m, b)
+	}
 	ctx, cancel := context.WithTimeout(n.ctx, 3*time.Minute)
 	defer cancel()
 	tick := time.NewTicker(500 * time.Millisecond)
@@ -275,7 +280,7 @@ func (b block) judge(said string, err error) error {
 // explain returns the latest log lines of the machine's agent.
 func (n *network) explain(m *machines.Machine) string {
 	said, err := m.Run(context.WithoutCancel(n.ctx), "journalctl --no-pager -n 40 -o cat -u regent -u patroni -u etcd -u consul -u "+
-		"backup-shop; tail -n 20 /var/lib/postgresql/*/*.regent/postgresql.log 2>/dev/null || true")
+		"backup-shop -u regent-backup; tail -n 20 /var/lib/postgresql/*/*.regent/postgresql.log 2>/dev/null || true")
 	return fmt.Sprintf("the agent of %s: %v\n%s", m.Name, err, said)
 }
 

@@ -130,6 +130,20 @@ func (in *Instance) WriteCache(data events.DataID, text []byte) error {
 	return fail.Unavailable(op, err)
 }
 
+// KeepRestoredCache copies the file of a restored backup to the run directory, before the agent replaces it with the
+// cluster's present configuration. If the backup has none, an earlier copy is removed.
+func KeepRestoredCache(c spec.Config) error {
+	kept := filepath.Join(c.RunDir, "restored.dynamic.json")
+	text, err := readCacheFile(c.DataPath(CacheName))
+	if err == nil {
+		return disk.WritePrivate(kept, text)
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		err = nil
+	}
+	return errors.Join(err, os.RemoveAll(kept))
+}
+
 // keepDamagedCache copies a file that cannot be parsed to the run directory, because it may be an operator's edit. It
 // fails for an unreadable file, which is then not replaced.
 func keepDamagedCache(c spec.Config) error {

@@ -106,6 +106,9 @@ func (m *Manager) RestoreBackup(
 	if err != nil {
 		return made, err
 	}
+	if err := instance.KeepRestoredCache(cfg); err != nil {
+		m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
+	}
 	if err := conffile.ForgetGenerated(cfg); err != nil {
 		return made, err
 	}
