@@ -30,6 +30,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
@@ -81,6 +82,7 @@ type daemon struct {
 	pools   sidecars
 	ready   *readiness.Checker
 	servers *readiness.StoreChecker
+	backups *backups.Tracker
 	certs   readiness.Certificates
 
 	newcomer atomic.Bool // this member did not exist before this start
@@ -164,7 +166,8 @@ func (d *daemon) assemble(ctx context.Context) error {
 		return err
 	}
 	d.certs.Loading(c)()
-	d.peers = newPeers(c.Ctl, d.log)
+	d.peers, d.backups = newPeers(c.Ctl, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
+	d.backups.Expect(c.Regent.Backup.MaxAge)
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {
 		return withAdvice(err,
@@ -252,6 +255,7 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	d.mu.Lock()
 	local, file := d.local, d.file
 	d.mu.Unlock()
+	d.backups.Expect(local.Regent.Backup.MaxAge)
 	set, pgc, problems, err := agent.TranslatePreread(&d.preread, local, dynamic, patroni)
 	d.warn(problems)
 	if target, ok := file.Target(); ok {
@@ -306,7 +310,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Preread: &d.preread,
 		Store:   meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
-		Passes: d.cutover.Passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
+		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
 		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold, Reopen: d.reopenStore,
 	})
 	asked, err := twin.early(ctx, signals)
@@ -332,6 +336,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	parts.Go(func() { d.pg.KeepLogShort(partsCtx) })
 	parts.Go(func() { d.ready.Run(partsCtx) })
 	parts.Go(func() { d.servers.Run(partsCtx) })
+	parts.Go(func() { d.backups.Run(partsCtx) })
 	parts.Go(func() {
 		if err := d.journal.Run(partsCtx); err != nil {
 			d.log.Error("the journal ended", "err", err)
@@ -354,6 +359,12 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	}
 	d.log.Info("agent started", "node", string(d.local.Name), "cluster", d.local.Scope, "version", d.version)
 	return a, a.Run(loopCtx)
+}
+
+// passes gets each view of the store before the state machine does.
+func (d *daemon) passes(v dcs.View) bool {
+	d.backups.Observe(v)
+	return d.cutover.Passes(v)
 }
 
 // listeners are notified of each step of the loop.
@@ -392,6 +403,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
 		Certificates: d.certs.InUse,
+		Backups:      d.backups.Report,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

@@ -50,6 +50,8 @@ type Assessment struct {
 	Failover Failover `json:"failover"`
 	// Sites is empty if the cluster has none, or has no working leader.
 	Sites []SiteLoss `json:"sites,omitempty"`
+	// Backups is nil if no member that answers expects backups, or knows of one.
+	Backups *Backups `json:"backups,omitempty"`
 	// Problems are sorted worst first, with causes before their effects.
 	Problems []Problem `json:"problems"`
 }
@@ -81,6 +83,7 @@ func assess(c Cluster) *assessor {
 	a.checkConsumers()
 	a.checkSites()
 	a.checkFailover()
+	a.checkBackups()
 	a.checkCertificates()
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {
@@ -171,6 +174,8 @@ func (a *assessor) headline() string {
 	switch {
 	case a.Severity < Warning && len(a.Sites) > 1 && fatal >= 0:
 		return fmt.Sprintf("%s. The loss of the site %s would be an outage.", leads, a.Sites[fatal].Site)
+	case a.Severity < Warning && a.has(BackupMissing, ""):
+		return leads + ". The present data has no backup of its own yet."
 	case a.Severity < Warning && a.has(SiteStoreUnknown, ""):
 		return leads + ", and no problem is known."
 	case a.Severity < Warning:

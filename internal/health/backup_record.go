@@ -35,6 +35,7 @@ func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
 		for _, run := range runs {
 			if run.Ended.After(last.Ended) && run.Ended.Sub(now) < clockSlack {
 				last = run
+				last.Ended = last.Ended.UTC() // so that equal records compare equal
 			}
 		}
 		return last
@@ -45,8 +46,7 @@ func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
 // Of reports whether the run was for the cluster's present data. That is not so after a major upgrade, or after a
 // restore to a point before the run.
 func (r BackupRun) Of(view events.ClusterView) bool {
-	system := view.Initialize.SystemID
-	if r.Ended.IsZero() || r.System.Valid() && system.Valid() && r.System != system {
+	if r.Ended.IsZero() || !r.sameSystem(view) {
 		return false
 	}
 	lines := view.History.Lines
@@ -56,4 +56,10 @@ func (r BackupRun) Of(view events.ClusterView) bool {
 	// The history skips the run's timeline after a restore to an earlier one. Its beginning may have been cut off.
 	leader, _ := view.Member(view.Leader.Name)
 	return len(lines) == 0 || lines[0].Timeline > r.Timeline || leader.Timeline <= r.Timeline
+}
+
+// sameSystem is true unless the identifiers are known to differ.
+func (r BackupRun) sameSystem(view events.ClusterView) bool {
+	system := view.Initialize.SystemID
+	return !r.System.Valid() || !system.Valid() || r.System == system
 }

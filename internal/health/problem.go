@@ -71,6 +71,14 @@ const (
 	SlotLostChanges   Code = "slot-lost-changes"
 )
 
+// The codes of a cluster that expects backups.
+const (
+	BackupFailed  Code = "backup-failed"
+	BackupOverdue Code = "backup-overdue"
+	BackupMissing Code = "backup-missing"
+	BackupUnknown Code = "backup-unknown"
+)
+
 // The codes of a cluster with sites.
 const (
 	SiteStoreMajority Code = "site-store-majority"

@@ -74,6 +74,8 @@ type Report struct {
 	Excluded   map[events.NodeName]string `json:"excluded,omitempty"`
 	// TakesOver is zero if this standby would wait for the end of a dead leader's lease.
 	TakesOver Takeover `json:"takes_over,omitzero"`
+	// Backups is nil if the member neither expects backups nor knows of one.
+	Backups *BackupReport `json:"backups,omitempty"`
 	// Missing are the members that it remembers, and that have no key in the store.
 	Missing []Absent `json:"missing,omitempty"`
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.

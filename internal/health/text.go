@@ -54,6 +54,9 @@ func (a Assessment) Lines(show func(Problem) bool) []string {
 			lines = append(lines, p.Lines()...)
 		}
 	}
+	if summary := a.BackupSummary(); summary != "" {
+		lines = append(lines, "Backup: "+summary)
+	}
 	if outlook := a.Outlook(); outlook != "" && !a.TellsOutlook() {
 		lines = append(lines, "If the leader died now: "+outlook)
 	}

@@ -136,6 +136,20 @@ groups:
         annotations:
           summary: "The WAL archive of {{ $labels.scope }} may have a gap"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentarchivegap
+      - alert: RegentBackupFailed
+        expr: max by (scope) (regent_cluster_problem{code=~"backup-failed"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last backup of {{ $labels.scope }} has failed"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentbackupfailed
+      - alert: RegentNoRecentBackup
+        expr: max by (scope) (regent_cluster_problem{severity="warning", code=~"backup-overdue|backup-missing|backup-unknown"})
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }} is not known to have a recent backup"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnorecentbackup
       - alert: RegentSlotLostChanges
         expr: max by (scope) (regent_slot_losses) > 0
         labels: {severity: critical}
@@ -166,7 +180,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

@@ -64,7 +64,10 @@ func TestPackagesKeepWhatIsNotTheirs(t *testing.T) {
 		step("installed beside Patroni", theirs+p.install, names+"\n"+modes, kept+"root:postgres 2750\npostgres:postgres 750\n")
 		step("upgraded", "chown postgres:root /etc/regent /var/lib/regent; chmod 00700 /etc/regent /var/lib/regent\n"+p.upgrade,
 			names+"\n"+modes, kept+"postgres:root 700\npostgres:root 700\n")
-		step("removed beside Patroni", remove, names, kept)
+		const timers = "systemctl is-active regent-backup.timer regent-backup-overdue.timer; ls /etc/systemd/system/*.wants | grep regent; true"
+		step("no timer runs by default", "true", timers, "inactive\ninactive\n")
+		step("one timer starts both", "systemctl enable --now regent-backup.timer\n"+p.upgrade, timers, "active\nactive\nregent-backup.timer\n")
+		step("removed beside Patroni", remove, names+"\n"+timers, kept+"inactive\ninactive\n")
 
 		step("installed alone", empty+p.install, names+"\npatroni --version | cut -c 1-9", ours+"patroni 4\n")
 		step("upgraded alone", p.upgrade, names, ours)

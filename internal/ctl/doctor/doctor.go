@@ -84,6 +84,7 @@ var checks = []check{
 	{"socket", (*exam).socket, true},
 	{"slots", (*exam).slots, false},
 	{"archiving", (*exam).archiving, false},
+	{"backups", (*exam).backups, false},
 	{"store", (*exam).storeHealth, false},
 	{"clock", (*exam).clock, false},
 	{"tls", (*exam).certificates, false},

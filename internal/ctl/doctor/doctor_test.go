@@ -112,6 +112,13 @@ postgresql: {listen: '10.0.0.1:5432', data_dir: /data, authentication: {replicat
 
 func withSlot(s slot) func(fixture) { return func(w fixture) { w.server().Slots = []slot{s} } }
 
+func backedUp(ago time.Duration) func(fixture) {
+	return func(w fixture) {
+		w.reports[1].Backups = &health.BackupReport{MaxAge: 26 * time.Hour, Now: w.now, Current: true}
+		w.reports[1].Backups.Good.Ended = w.now.Add(-ago)
+	}
+}
+
 const day = 24 * time.Hour
 
 func validFor(from, to time.Duration) func(fixture) {
@@ -228,6 +235,10 @@ var troubles = []struct {
 	{"disks", Warning, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
 	{"disks", Critical, "nearly full", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
 	{"disks", Critical, "no free inode", func(w fixture) { w.host.disks[0].files = 1000 }},
+	{"backups", OK, "not watched", func(fixture) {}},
+	{"backups", OK, "the last good backup ended 25 hours ago", backedUp(25 * time.Hour)},
+	{"backups", Warning, "[backup-overdue]", backedUp(27 * time.Hour)},
+	{"backups", Warning, "no agent reports", func(w fixture) { w.Config.Regent.Backup.MaxAge = day }},
 	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
 	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
 	{"store", Critical, "can't be read", func(w fixture) { w.StoreErr = errSilent }},

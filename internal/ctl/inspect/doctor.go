@@ -34,6 +34,7 @@ const doctorHelp = "Check this host and its cluster for problems that would matt
 	"* socket: whether PostgreSQL's socket is inside the data directory\n" +
 	"* slots: those that are lost, retain much WAL, or hold back vacuum\n" +
 	"* archiving: whether it is off, fails, or doesn't keep up\n" +
+	"* backups: the age of the last good one, and whether the last attempt has failed\n" +
 	"* store: the latency of a read, against what the ttl allows; each of the store's servers\n" +
 	"* clock: the members' clocks against this host's; whether a time service runs\n" +
 	"* tls: certificates of this host and of all members that expire in 30 days (critical: 7; less for short-lived ones)\n" +

@@ -63,6 +63,9 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()
 	}
+	if s.opt.Backups != nil {
+		r.Backups = s.opt.Backups(c.state.Store.DownSince == 0 && r.StoreHeard != 0)
+	}
 	if s.opt.StoreDown != nil {
 		r.StoreDown = s.opt.StoreDown()
 		for i, server := range r.StoreDown {

@@ -88,6 +88,8 @@ type Options struct {
 	Disks func() []health.Disk
 	// Certificates returns the certificates in use. It may be nil.
 	Certificates func() health.Certificates
+	// Backups returns what this member knows of backups, or nil. It may be nil.
+	Backups func(storeAnswers bool) *health.BackupReport
 	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
 	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.

@@ -51,6 +51,15 @@ func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
 	}
 }
 
+func TestAHealthyPageShowsTheLastBackup(t *testing.T) {
+	now := time.Now()
+	p := Page{State: &fsm.State{Self: "a"}, Health: health.Assessment{Backups: &health.Backups{Summary: "It is recent."}}}
+	html, err := p.HTML(chronicle.Merge(now.Add(-time.Hour), now, nil))
+	if !strings.Contains(string(html), "<dt>Backup</dt><dd>It is recent.") {
+		t.Errorf("%v\n%s", err, html)
+	}
+}
+
 func TestNamesAndReasonsAreNoMarkupInAReport(t *testing.T) {
 	const odd = `a|b<img src=x>![](x)`
 	now := time.Now()

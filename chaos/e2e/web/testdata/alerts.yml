@@ -150,6 +150,21 @@ tests:
       - {expr: *firing, eval_time: 11m, exp_samples: [{labels: '{alertname="RegentWritesDown"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="backup-failed",severity="warning"}', values: 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentBackupFailed"}', value: 1}]}
+  - interval: 1m
+    input_series: # the note of a new cluster does not count, and a change of the reporting member does not start the wait again
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="backup-missing",severity="note"}', values: 1x39 stale}
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="backup-overdue",severity="warning"}', values: _x40 1x9 stale}
+      - {series: 'regent_cluster_problem{scope="s",instance="b",code="backup-unknown",severity="warning"}', values: _x50 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 39m}
+      - {expr: *firing, eval_time: 69m}
+      - {expr: *firing, eval_time: 70m, exp_samples: [{labels: '{alertname="RegentNoRecentBackup"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_cluster_has_successor{job="j",scope="s",instance="a"}', values: 1x9 0x20}
     promql_expr_test:
       - {expr: *firing, eval_time: 14m}

@@ -1,0 +1,135 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// BackupReport is what a member knows of the cluster's backups.
+type BackupReport struct {
+	BackupRecord
+	// MaxAge is regent.backup.max_age, or 0 if the member expects no backups. Since is when it began to expect them.
+	MaxAge time.Duration `json:"max_age,omitempty"`
+	Since  time.Time     `json:"since,omitzero"`
+	// Now is the member's clock.
+	Now time.Time `json:"now"`
+	// Current is set if the member hears from the store, so that it can't have missed a backup.
+	Current bool `json:"current,omitempty"`
+}
+
+// Backups is the state of a cluster's backups.
+type Backups struct {
+	// Last is when the last good backup ended, or zero if none is recorded. Age is how long ago that was.
+	Last time.Time     `json:"last,omitzero"`
+	Age  time.Duration `json:"age,omitempty"`
+	// MaxAge is 0 if no backups are expected.
+	MaxAge time.Duration `json:"max_age,omitempty"`
+	// Summary says that in sentences.
+	Summary string `json:"summary"`
+}
+
+// BackupSummary is the summary of the backups, unless there is none or a problem has it.
+func (a Assessment) BackupSummary() string {
+	if a.Backups == nil || slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == BackupOverdue }) {
+		return ""
+	}
+	return a.Backups.Summary
+}
+
+const makeBackup = "Run `regent backup` on the primary's host."
+
+// backupReports merges the members' reports. The strictest limit applies, and the leader's clock if it reports.
+func (a *assessor) backupReports() (all BackupReport, found bool) {
+	for _, r := range append([]Report{a.leader}, a.Reports...) {
+		b := r.Backups
+		if b == nil {
+			continue
+		}
+		if !found {
+			all.Now, all.Since, found = b.Now, b.Now, true
+		}
+		all.BackupRecord, all.Current = all.Merge(b.BackupRecord, all.Now), all.Current || b.Current
+		if b.MaxAge > 0 {
+			all.MaxAge = min(cmp.Or(all.MaxAge, b.MaxAge), b.MaxAge)
+			if !b.Since.IsZero() && b.Since.Before(all.Since) {
+				all.Since = b.Since
+			}
+		}
+	}
+	return all, found
+}
+
+func (a *assessor) checkBackups() {
+	b, found := a.backupReports()
+	if !found {
+		return
+	}
+	a.Backups = &Backups{Last: b.Good.Ended, MaxAge: b.MaxAge, Summary: "No backup is recorded."}
+	waited := b.Now.Sub(b.Since)
+	if !b.Good.Ended.IsZero() {
+		waited = max(b.Now.Sub(b.Good.Ended), 0)
+		a.Backups.Age, a.Backups.Summary = waited, fmt.Sprintf("The last good backup ended %s ago%s.", backupSpan(waited), b.Good.where())
+	}
+	if a.Rules.Standby {
+		a.Backups.MaxAge, a.Backups.Summary = 0, "A standby cluster makes no backups."
+	}
+	if a.Backups.MaxAge == 0 {
+		return
+	}
+	if f := b.Failed; f.Ended.After(b.Good.Ended) && f.Of(a.View) {
+		a.add(BackupFailed, Warning, "", fmt.Sprintf("The last backup failed %s ago%s.", backupSpan(b.Now.Sub(f.Ended)), f.where()), f.Cause,
+			"Fix the cause; `journalctl -u 'regent-backup*'` on that host has the tool's output. "+makeBackup)
+	}
+	switch {
+	case waited <= b.MaxAge && b.Good.Of(a.View):
+	case !b.Current:
+		a.add(BackupUnknown, Warning, "", "It is not known whether the cluster has a recent backup.",
+			"no member that answers knows of one, or hears from the store", "Repair the store, or ask your backup tool.")
+	case waited > b.MaxAge:
+		title := a.Backups.Summary
+		if b.Good.Ended.IsZero() {
+			title = fmt.Sprintf("No backup has been made in the %s since backups were set up.", backupSpan(waited))
+		}
+		a.add(BackupOverdue, Warning, "", title, "regent.backup.max_age is "+backupSpan(b.MaxAge),
+			makeBackup+" Check that regent-backup.timer, or your own scheduler, runs on all members.")
+	default:
+		a.backupMissing(b.Good)
+	}
+}
+
+// backupMissing is for data without a backup, while the next one is not overdue yet.
+func (a *assessor) backupMissing(last BackupRun) {
+	switch {
+	case last.Ended.IsZero():
+		a.add(BackupMissing, Note, "", "The cluster has no backup yet.", "", makeBackup)
+	case !last.sameSystem(a.View):
+		a.add(BackupMissing, Warning, "", "The present data has no backup.",
+			"the last backup has another system identifier, as after a major upgrade", makeBackup)
+	default: // the backup that was restored still works, with the archive
+		a.add(BackupMissing, Note, "", "No backup has been made since the restore.",
+			"the last backup is from a part of the history that the cluster has left", makeBackup)
+	}
+}
+
+func (r BackupRun) where() string {
+	if r.Member == "" {
+		return ""
+	}
+	return " on " + string(r.Member)
+}
+
+// backupSpan rounds a duration down to one unit.
+func backupSpan(d time.Duration) string {
+	switch {
+	case d < 2*time.Minute:
+		return fmt.Sprintf("%d s", max(d, 0)/time.Second)
+	case d < 2*time.Hour:
+		return fmt.Sprintf("%d minutes", d/time.Minute)
+	case d < 72*time.Hour:
+		return fmt.Sprintf("%d hours", d/time.Hour)
+	default:
+		return fmt.Sprintf("%d days", d/(24*time.Hour))
+	}
+}

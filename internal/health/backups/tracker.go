@@ -1,0 +1,134 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/health"
+)
+
+// diskWithin is how long a report, or the end of Run, waits for the files. Their disk may hang.
+const diskWithin = 100 * time.Millisecond
+
+// Tracker is the agent's part. It has no timer: it uses the disk only when the key or the settings change, or for a report.
+type Tracker struct {
+	dir  string
+	log  *slog.Logger
+	wake chan struct{}
+
+	mu      sync.Mutex // guards the rest, and is never held for the disk
+	known   content
+	maxAge  time.Duration
+	version events.Revision
+	// heard is set once a view has come, and exists if that view has a cluster.
+	heard, exists bool
+	// synced is closed when the next pass over the files has ended.
+	synced chan struct{}
+}
+
+// NewTracker returns a Tracker for a member's regent.run_dir.
+func NewTracker(runDir string, log *slog.Logger) *Tracker {
+	return &Tracker{dir: runDir, log: log, wake: make(chan struct{}, 1), synced: make(chan struct{})}
+}
+
+// Expect sets regent.backup.max_age, which is 0 without that section. It never blocks.
+func (t *Tracker) Expect(maxAge time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.maxAge != maxAge {
+		t.maxAge = maxAge
+		routines.Notify(t.wake)
+	}
+}
+
+// Observe takes a view of the store. It never blocks.
+func (t *Tracker) Observe(v dcs.View) {
+	kv, _ := v.Get(Key)
+	initialize, _ := v.Get(dcs.KeyInitialize)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if exists := len(initialize.Value) > 0; !t.heard || kv.Version != t.version || exists != t.exists {
+		t.heard, t.version, t.exists = true, kv.Version, exists
+		t.known.BackupRecord = t.known.Merge(Stored(v), time.Now())
+		routines.Notify(t.wake)
+	}
+}
+
+// Report returns nil if this member neither expects backups nor knows of one. storeAnswers says whether its views are current.
+func (t *Tracker) Report(storeAnswers bool) *health.BackupReport {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.maxAge == 0 && t.known.BackupRecord == (health.BackupRecord{}) {
+		return nil
+	}
+	synced := t.synced
+	t.mu.Unlock()
+	routines.Notify(t.wake) // `regent backup` may have reached only its file
+	select {
+	case <-synced:
+	case <-time.After(diskWithin):
+	}
+	t.mu.Lock()
+	return &health.BackupReport{
+		BackupRecord: t.known.BackupRecord, MaxAge: t.maxAge, Since: t.known.Since, Now: time.Now().UTC(), Current: t.heard && storeAnswers,
+	}
+}
+
+// Run keeps the agent's file up to date until ctx ends. It abandons a file operation that hangs, to let the agent end.
+func (t *Tracker) Run(ctx context.Context) {
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for failing := false; ; {
+			err := t.sync()
+			if err != nil && !failing {
+				t.log.Warn("cannot keep this member's record of backups", "err", err)
+			}
+			failing = err != nil
+			select {
+			case <-ctx.Done():
+				return
+			case <-t.wake:
+			}
+		}
+	}()
+	<-ctx.Done()
+	select {
+	case <-done:
+	case <-time.After(10 * diskWithin):
+	}
+}
+
+func (t *Tracker) sync() error {
+	t.mu.Lock()
+	defer close(t.synced)
+	t.synced = make(chan struct{})
+	t.mu.Unlock()
+	made, unread := read(t.dir, madeFile)
+	saved, damaged := read(t.dir, seenFile)
+	now := time.Now().UTC()
+
+	t.mu.Lock()
+	t.known.BackupRecord = saved.Merge(made.BackupRecord, now).Merge(t.known.BackupRecord, now)
+	switch {
+	case t.maxAge == 0:
+		t.known.Since = time.Time{}
+	case !t.known.Since.IsZero():
+	case !saved.Since.IsZero() && saved.Since.Before(now):
+		t.known.Since = saved.Since
+	case t.exists:
+		t.known.Since = now
+	}
+	known := t.known
+	t.mu.Unlock()
+	if known == saved && damaged == nil {
+		return unread
+	}
+	return errors.Join(unread, damaged, write(t.dir, seenFile, known))
+}
