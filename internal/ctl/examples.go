@@ -55,6 +55,7 @@ raft recover -c /etc/regent/patroni.yml
 reinit shop pg3 --wait
 reload shop --force
 remove --member pg3  # its machine is gone
+remove --pooler 'app1 /var/run/postgresql:6432'  # its host is gone
 remove shop  # the whole cluster
 restart shop --pending --force  # where a changed parameter needs it
 restart shop pg2 --scheduled 2030-01-31T03:00

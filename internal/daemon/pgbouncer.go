@@ -168,7 +168,8 @@ func (d *daemon) reloadPools(before, now *config.Config) {
 type sidecars struct {
 	mu      sync.Mutex
 	ended   bool
-	finish  chan struct{}
+	finish  *pooler.Finish
+	admin   []config.Address   // the consoles of those that run
 	cancel  context.CancelFunc // nil: none run
 	running sync.WaitGroup
 }
@@ -180,10 +181,14 @@ func (s *sidecars) begin(o pooler.Options) {
 	if s.ended {
 		return
 	}
-	s.stop(0)
+	var timeout time.Duration
+	if slices.ContainsFunc(s.admin, func(at config.Address) bool { return !slices.Contains(o.Admin, at) }) {
+		timeout = pooler.RetireWithin
+	}
+	s.stop(timeout, func() { s.finish.Replace(o.Admin) })
 	ctx, cancel := context.WithCancel(context.Background())
-	finish := make(chan struct{})
-	s.cancel, s.finish = cancel, finish
+	finish := pooler.NewFinish()
+	s.cancel, s.finish, s.admin = cancel, finish, o.Admin
 	s.running.Go(func() { pooler.Run(ctx, o, finish) })
 }
 
@@ -192,16 +197,16 @@ func (s *sidecars) end(timeout time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = true
-	s.stop(timeout)
+	s.stop(timeout, s.finish.Stop)
 }
 
-func (s *sidecars) stop(timeout time.Duration) {
+func (s *sidecars) stop(timeout time.Duration, ask func()) {
 	if s.cancel == nil {
 		return
 	}
 	defer s.cancel()
 	defer time.AfterFunc(timeout, s.cancel).Stop()
-	close(s.finish)
+	ask()
 	s.running.Wait()
 	s.cancel = nil
 }

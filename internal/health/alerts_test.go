@@ -18,7 +18,7 @@ var ownFacts = map[string][]Code{
 	"RegentPostgresDown": {MemberNotReady}, "RegentJournalDegraded": {JournalFailing}, "RegentStoreSilent": {StoreUnreachable},
 	"RegentNotStreaming": {NotStreaming}, "RegentArchiveFailing": {ArchiveFailing}, "RegentArchiveBacklog": {ArchiveBacklog},
 	"RegentArchiveGap": {ArchiveGap}, "RegentSlotLostChanges": {SlotLostChanges}, "RegentSlotWouldBeLost": {SlotWouldBeLost},
-	"RegentSlotRetainsWAL": {SlotRetainsWAL},
+	"RegentSlotRetainsWAL": {SlotRetainsWAL}, "RegentPoolerLost": {PoolerMissing, PoolerFailing},
 }
 
 func TestEachProblemHasOneAlertWithItsThreshold(t *testing.T) {

@@ -52,6 +52,8 @@ type Assessment struct {
 	Sites []SiteLoss `json:"sites,omitempty"`
 	// Backups is nil if no member that answers expects backups, or knows of one.
 	Backups *Backups `json:"backups,omitempty"`
+	// Poolers are the PgBouncers that Regent manages.
+	Poolers []PoolerState `json:"poolers,omitempty"`
 	// Problems are sorted worst first, with causes before their effects.
 	Problems []Problem `json:"problems"`
 }
@@ -84,6 +86,7 @@ func assess(c Cluster) *assessor {
 	a.checkSites()
 	a.checkFailover()
 	a.checkBackups()
+	a.checkPoolers()
 	a.checkCertificates()
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {

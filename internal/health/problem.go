@@ -126,6 +126,12 @@ const (
 	RestartPending    Code = "restart-pending"
 )
 
+// The codes of PgBouncers that Regent manages.
+const (
+	PoolerMissing Code = "pooler-missing"
+	PoolerFailing Code = "pooler-failing"
+)
+
 // The codes of certificates.
 const (
 	CertificateExpiring Code = "certificate-expiring"

@@ -83,6 +83,8 @@ type Report struct {
 	Disks       []Disk        `json:"disks,omitempty"`
 	// Certificates is zero if the member uses none, or runs an older Regent.
 	Certificates Certificates `json:"certificates,omitzero"`
+	// Poolers is zero for an older Regent.
+	Poolers Poolers `json:"poolers,omitzero"`
 	// StoreHeard is how long ago the store last answered it, or 0 if that is not known.
 	StoreHeard time.Duration `json:"store_heard,omitempty"`
 	// StoreDown are the servers that don't work as seen from this member. It is set by the leader, and by members with a site.

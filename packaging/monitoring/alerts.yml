@@ -33,6 +33,13 @@ groups:
         annotations:
           summary: "{{ $labels.member }} of {{ $labels.scope }} has the problem {{ $labels.code }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentmembernotready
+      - alert: RegentPoolerLost
+        expr: min by (scope, pooler) (regent_cluster_pooler_follows) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "PgBouncer {{ $labels.pooler }} may not follow the primary of {{ $labels.scope }}"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpoolerlost
       - alert: RegentCertificateExpires
         expr: max by (scope, member, code, severity) (regent_cluster_problem{severity!="note", code=~"certificate-expiring|certificate-expired"})
         for: 5m
@@ -180,7 +187,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

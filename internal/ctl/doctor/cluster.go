@@ -74,7 +74,8 @@ func (e *exam) membership() string {
 	return string(e.view.Leader.Name) + " leads, and all others follow"
 }
 
-// poolers checks what the sidecars report to the leader, because the leader is the one that asks them to pause.
+// poolers adds what the sidecars report to the leader, unless the assessment has it. That lacks trouble that has just
+// begun, and what an older leader knows.
 func (e *exam) poolers() string {
 	i := slices.IndexFunc(e.members, func(m *member) bool { return m.Name == e.view.Leader.Name && m.agentErr == nil })
 	if i < 0 {
@@ -83,9 +84,11 @@ func (e *exam) poolers() string {
 	}
 	all := e.members[i].agent.Regent.Poolers
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		if all[name] == "ok" {
+		switch {
+		case slices.Contains(e.verdict.Poolers, health.PoolerState{Name: name}):
+		case all[name] == "ok":
 			e.say(OK, "PgBouncer %s follows the primary", name)
-		} else {
+		default:
 			e.say(Warning, "PgBouncer %s may not follow a change of the primary: %s",
 				name, all[name]).then("see its log, and that of Regent on its host")
 		}

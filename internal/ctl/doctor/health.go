@@ -21,7 +21,7 @@ var topics = map[health.Code]string{
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",
 	health.BackupFailed: "backups", health.BackupOverdue: "backups", health.BackupMissing: "backups", health.BackupUnknown: "backups",
 	health.StoreUnreachable: "store", health.StoreDegraded: "store",
-	health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
+	health.PoolerMissing: "poolers", health.PoolerFailing: "poolers", health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
 	health.WatchdogBroken: "watchdog", health.MaintenanceMode: "fencing", health.FencingOff: "fencing",
 	health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",
 }
@@ -32,7 +32,7 @@ var silenced = []health.Code{
 	health.BackupFailed, health.BackupOverdue, health.BackupMissing, health.BackupUnknown,
 	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
-	health.CertificateExpiring, health.CertificateExpired,
+	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired,
 }
 
 // graver are the problems that have a higher level here than in the assessment. The exit code for them is promised.

@@ -20,7 +20,8 @@ type part struct {
 
 func (f *facts) parts() (out []part) {
 	for _, m := range f.view.Members {
-		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil })
+		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil }) &&
+			!f.told(m.Name, health.TLSFailed)
 		works := m.State == "running" && m.Barred == "" && !f.told(m.Name, health.NotStreaming, health.Lagging, health.MemberNotReady)
 		if at, ok := m.Upstream(); ok && !silent && works {
 			out = append(out, part{string(m.Name), cmp.Or(f.hosts[m.Name].Machine, at.Host), &m})

@@ -13,7 +13,7 @@ import (
 )
 
 func removeCommand(a *session.App) *cobra.Command {
-	format, name, force := "pretty", "", false
+	format, name, pooler, force := "pretty", "", "", false
 	cmd := &cobra.Command{
 		Use:   "remove [OPTIONS] CLUSTER_NAME",
 		Short: "Remove cluster from DCS, or one member from its cluster",
@@ -24,17 +24,24 @@ func removeCommand(a *session.App) *cobra.Command {
 			"With --member, remove one member that is gone for good. This removes its key, its vote in the embedded store,\n" +
 			"and its replication slot on all other members, which releases the retained WAL. You can then leave out\n" +
 			"CLUSTER_NAME. It is refused while that member is the leader, answers or streams, while there is no leader, and\n" +
-			"in maintenance mode. If it is interrupted, run it again.",
+			"in maintenance mode. If it is interrupted, run it again.\n\n" +
+			"With --pooler, stop reporting a PgBouncer as missing that is gone for good. `regent list` shows its name. The\n" +
+			"members expect it again when its sidecar next connects.",
 	}
 	f := cmd.Flags()
 	f.VarP(session.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format of the members: pretty, tsv, json or yaml")
 	f.StringVarP(&name, "member", "m", "", "remove only the member of this `NAME`")
+	f.StringVar(&pooler, "pooler", "", "remove only the missing PgBouncer of this `NAME`")
 	f.BoolVar(&force, "force", false, "with --member: do not ask for confirmation")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.Changed("member") && name == "": // a script's empty variable must not mean the whole cluster
 			return session.Usage(cmd, "Option '--member' requires an argument.")
-		case name != "":
+		case f.Changed("pooler") && pooler == "":
+			return session.Usage(cmd, "Option '--pooler' requires an argument.")
+		case name != "" && pooler != "":
+			return session.Usage(cmd, "Give either '--member' or '--pooler', not both.")
+		case name != "" || pooler != "":
 			return session.AtMostOneArg(cmd, args)
 		case force:
 			return session.Usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is never removed without confirmation.")
@@ -44,6 +51,9 @@ func removeCommand(a *session.App) *cobra.Command {
 		return session.ExactlyOneArg("CLUSTER_NAME")(cmd, args)
 	}
 	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
+		if pooler != "" {
+			return removePooler(ctx, s, pooler)
+		}
 		if name != "" {
 			return store.RemoveMember(ctx, s, events.NodeName(name), force)
 		}

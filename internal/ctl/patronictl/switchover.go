@@ -136,6 +136,7 @@ func completeLeaderChange(ctx context.Context, s *session.Session, c session.Clu
 		err := completeTime(ctx, s, c, m)
 		if err == nil {
 			warnOfSite(s, c, *m)
+			warnOfPoolers(ctx, s, c)
 		}
 		return err
 	}

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"maps"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/daemon/pooler"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // pooler answers POST /pooler by handing the connection to the hub. The connection outlives the API: an agent that
@@ -31,6 +33,41 @@ func (s *Server) pooler(_ context.Context, r *request) *reply {
 			}
 		},
 	}
+}
+
+// removePooler answers POST /remove-pooler.
+func (s *Server) removePooler(_ context.Context, r *request) *reply {
+	var asked struct {
+		Name string `json:"name"`
+	}
+	if refusal := r.decode(&asked); refusal != nil {
+		return refusal
+	}
+	err := pooler.ErrUnknown
+	if s.opt.Poolers != nil {
+		err = s.opt.Poolers.Retire(asked.Name)
+	}
+	switch {
+	case errors.Is(err, pooler.ErrUnknown):
+		return inText(http.StatusNotFound, err.Error())
+	case errors.Is(err, pooler.ErrConnected):
+		return inText(http.StatusConflict, err.Error())
+	case err != nil:
+		return inText(http.StatusServiceUnavailable, err.Error())
+	}
+	s.log.Info("a pooler was removed", "pooler", asked.Name, "client", r.conn.RemoteAddr().String())
+	return inText(http.StatusOK, "the pooler is removed")
+}
+
+// knownPoolers returns the poolers for a report, without secrets.
+func (s *Server) knownPoolers() (all health.Poolers) {
+	if s.opt.Poolers != nil {
+		all = s.opt.Poolers.Known()
+	}
+	for i, p := range all.Known {
+		all.Known[i].Trouble = s.opt.Secrets.Text(p.Trouble)
+	}
+	return all
 }
 
 // spare stops tracking a connection, so that only its handler closes it, even when the server stops.

@@ -12,6 +12,7 @@ func WriteHealth(p *Page, a health.Assessment) {
 		"Value is 1 if a member is known to be ready to take over when the leader fails, 0 otherwise.",
 		Flag(a.Failover.Successor != ""))
 	writeBackups(p, a.Backups)
+	writePoolers(p, a.Poolers)
 	const problem = "regent_cluster_problem"
 	p.Family(Gauge, problem, "Value is 1 for each problem of the cluster, by code, severity and member.")
 	seen := map[[3]Label]bool{}

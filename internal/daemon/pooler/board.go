@@ -54,11 +54,13 @@ type situation struct {
 	leader  *notice // nil if no member claims to serve, or two do on the same timeline
 	hold    string
 	members []string
+	linked  int // how many members answer
 }
 
 func (b *board) read() (s situation, news <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	s.linked = len(b.notices)
 	doubt := false
 	for _, n := range b.notices {
 		if timeline, deposed := b.deposed[n.Name]; n.Serves && (!deposed || timeline != n.Timeline) {
@@ -89,6 +91,13 @@ func (b *board) amend(held, trouble string) {
 		b.report.Held, b.report.Trouble = held, trouble
 		b.amended.ring()
 	}
+}
+
+func (b *board) retire() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.report.Retires = true
+	b.amended.ring()
 }
 
 func (b *board) reported() (report, <-chan struct{}) {

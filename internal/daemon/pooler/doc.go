@@ -5,11 +5,14 @@
 //	          ◀── reports: held                       └──▶ watchdog process, for the time of a pause
 //
 // A sidecar runs beside each PgBouncer and connects to every member. It therefore needs no port and no access to the
-// store, and members need no list of poolers. It pauses the pools when the leader asks. It resumes them when a member
+// store, and members learn the poolers by themselves. It pauses the pools when the leader asks. It resumes them when a member
 // reports that it is the leader and serves, or at a time limit.
 //
 // PgBouncer has no such limit of its own. A note on disk passes a pause on to the next sidecar. If no sidecar starts, a
 // watchdog process (the "guard") resumes the pools.
+//
+// Members remember the sidecars that have connected, so that the assessment can report a missing one. A sidecar that ends
+// after its PgBouncer tells them not to miss it.
 //
 // This package never decides who leads. Only a planned stop waits for it, and only for a limited time.
 package pooler

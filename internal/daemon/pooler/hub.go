@@ -32,16 +32,21 @@ type Hub struct {
 	log   *slog.Logger
 	open  context.Context
 	close context.CancelFunc
+	began time.Time
+
+	path   string // of the roster; empty: it is not saved
+	saving sync.Mutex
 
 	mu       sync.Mutex // guards the rest
 	sidecars map[*report]struct{}
+	roster   map[string]entry
 	hold     string
 	changed  changeSignal
 }
 
 // NewHub returns a hub, which has to be closed.
 func NewHub(log *slog.Logger) *Hub {
-	h := &Hub{log: log, sidecars: map[*report]struct{}{}}
+	h := &Hub{log: log, sidecars: map[*report]struct{}{}, roster: map[string]entry{}, began: time.Now()}
 	h.open, h.close = context.WithCancel(context.Background())
 	return h
 }
@@ -80,7 +85,13 @@ func (h *Hub) Poolers() map[string]string {
 func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 	last := &report{}
 	h.change(func() { h.sidecars[last] = struct{}{} })
-	defer h.change(func() { delete(h.sidecars, last) })
+	defer h.change(func() {
+		delete(h.sidecars, last)
+		if e, known := h.roster[last.Name]; known && h.connected(last.Name) == nil {
+			e.since = time.Now()
+			h.roster[last.Name] = e
+		}
+	})
 	ctx, end := context.WithCancel(h.open)
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // there is nothing left to send
 	var telling sync.WaitGroup
@@ -91,8 +102,18 @@ func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 		h.tell(ctx, conn, m)
 	})
 	err := receive(conn, func(r report) {
-		if r != *last { // this is its only writer
-			h.change(func() { *last = r })
+		if r == *last { // this is its only writer
+			return
+		}
+		ours := r.Name != "" && (r.Scope == "" || r.Scope == m.Snapshot().Scope)
+		h.change(func() {
+			before := *last
+			if *last = r; ours && h.enroll(before, r) {
+				telling.Go(func() { _ = h.save() }) // save logs its error
+			}
+		})
+		if r.Retires {
+			end()
 		}
 	})
 	h.log.Debug("a pooler has disconnected", "pooler", last.Name, "err", err)
@@ -144,6 +165,11 @@ func (h *Hub) Hold(ctx context.Context) {
 	h.change(func() { h.hold = id })
 	defer h.change(func() {
 		h.hold = ""
+		for name, e := range h.roster {
+			if !e.Retired && h.connected(name) == nil {
+				h.log.Warn("a pooler is not connected; its clients may stay on the former primary", "pooler", name)
+			}
+		}
 		for r := range h.sidecars {
 			switch {
 			case r.Held != id:

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"slices"
 	"sync"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // reconnectAfter is short, because an agent that has just started may be asked for a switchover at once.
@@ -20,6 +22,9 @@ const reconnectAfter = 100 * time.Millisecond
 
 // errRejected means that the member answers, but doesn't accept this sidecar's connection.
 var errRejected = errors.New("pools follow it, but are not paused before it stops")
+
+// errUnsupported is the rejection that needs no fix.
+var errUnsupported = fmt.Errorf("it runs Patroni or an older Regent: %w", errRejected)
 
 // keepLinks keeps a link to each member that the settings or another member name.
 func (s *sidecar) keepLinks(ctx context.Context) {
@@ -54,17 +59,27 @@ func (s *sidecar) keepLinks(ctx context.Context) {
 func (s *sidecar) link(ctx context.Context, at string) {
 	defer s.board.lost(at)
 	var warned time.Time
+	said := ""
 	for {
 		again := reconnectAfter
 		err := s.converse(ctx, at)
-		if !errors.Is(err, errRejected) {
-			s.board.lost(at)
-		} else if again = beatEvery; !s.poll(ctx, at) {
+		if r, _ := s.board.reported(); r.Retires || ctx.Err() != nil {
+			return
+		}
+		if !errors.Is(err, errRejected) || !s.poll(ctx, at) {
 			s.board.lost(at)
 		}
-		if ctx.Err() == nil && time.Since(warned) > 10*time.Minute {
-			warned = time.Now()
-			s.Log.Warn("the pooler has no connection to a member", "member", at, "err", err)
+		s.lastFailure.Store(at + ": " + err.Error())
+		level, refusal := slog.LevelWarn, ""
+		if errors.Is(err, errRejected) || errors.As(err, new(*restclient.TLSError)) { // waiting doesn't fix these
+			again, refusal = beatEvery, err.Error()
+			if !errors.Is(err, errUnsupported) {
+				level = slog.LevelError
+			}
+		}
+		if refusal != "" && refusal != said || time.Since(warned) > 10*time.Minute {
+			warned, said = time.Now(), refusal
+			s.Log.Log(ctx, level, "the pooler has no connection to a member", "member", at, "err", err)
 		}
 		if !routines.Pause(ctx, again) {
 			return
@@ -129,7 +144,7 @@ func (s *sidecar) call(ctx context.Context, at string) (io.ReadWriteCloser, erro
 	why := "it answers " + resp.Status
 	switch resp.StatusCode {
 	case http.StatusNotImplemented:
-		why = "it runs Patroni or an older Regent"
+		return nil, errUnsupported
 	case http.StatusUnauthorized:
 		why += " (see ctl.authentication)"
 	case http.StatusForbidden:

@@ -42,6 +42,10 @@ type report struct {
 	// Held is the last hold that the sidecar has finished handling.
 	Held    string `json:"held,omitempty"`
 	Trouble string `json:"trouble,omitempty"`
+	// Scope is empty for an older sidecar.
+	Scope string `json:"scope,omitempty"`
+	// Retires is set if the sidecar ends and is not to be missed. The member answers by hanging up.
+	Retires bool `json:"retires,omitempty"`
 }
 
 // receive passes each line to take, until the connection ends, times out, or delivers an invalid line. It closes the

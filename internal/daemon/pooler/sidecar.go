@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -32,9 +33,9 @@ type Options struct {
 	Log   *slog.Logger
 }
 
-// Run runs one sidecar for each admin console. When finish is closed, they end as soon as nothing is paused. When ctx
+// Run runs one sidecar for each admin console. When finish asks, they end as soon as nothing is paused. When ctx
 // ends, they end at once, and leave a pause to the next sidecar or to the watchdog.
-func Run(ctx context.Context, o Options, finish <-chan struct{}) {
+func Run(ctx context.Context, o Options, finish *Finish) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for _, at := range o.Admin {
@@ -43,7 +44,9 @@ func Run(ctx context.Context, o Options, finish <-chan struct{}) {
 		running.Go(func() { s.keepLinks(ctx) })
 		running.Go(func() {
 			defer end()
-			s.run(ctx, finish)
+			if s.run(ctx, finish.asked); ctx.Err() == nil {
+				s.retireIfMeant(ctx, finish, at)
+			}
 		})
 	}
 }
@@ -51,7 +54,9 @@ func Run(ctx context.Context, o Options, finish <-chan struct{}) {
 // sidecar manages one PgBouncer process. Only run uses the fields after board.
 type sidecar struct {
 	Options
-	board *board
+	// lastFailure is the text of the latest error of a link.
+	lastFailure atomic.Value
+	board       *board
 
 	console  console
 	notePath string
@@ -62,15 +67,16 @@ type sidecar struct {
 	loaded   string          // the file content that PgBouncer is known to have loaded
 	sweepAt  events.Instant  // when to look for connections to the former leader; 0 if there was none
 	trouble  string
+	alarmAt  time.Time // when to log that no member answers; zero while one does
 }
 
 func newSidecar(o Options, at config.Address) *sidecar {
 	l := login{Host: at.Host, Port: at.Port, Username: o.Username, Password: o.Password.Reveal()}
-	host, _ := os.Hostname() // only used for display
+	host, _ := os.Hostname() // without it the console alone is the name
 	o.Log = o.Log.With("pooler", l.String())
 	return &sidecar{
 		Options: o, console: console{login: l},
-		board:    newBoard(report{Name: host + " " + l.String(), Drain: o.DrainTimeout, Trouble: "starting"}),
+		board:    newBoard(report{Name: host + " " + l.String(), Scope: o.Scope, Drain: o.DrainTimeout, Trouble: "starting"}),
 		notePath: fmt.Sprintf("%s.paused-%08x", o.File, crc32.ChecksumIEEE([]byte(l.String()))),
 	}
 }
@@ -85,6 +91,7 @@ func (s *sidecar) run(ctx context.Context, finish <-chan struct{}) {
 			return
 		}
 		s.publishStatus(err)
+		s.logIsolation(now)
 		again := beatEvery
 		if s.paused != nil || finishing {
 			again = guardPollEvery
@@ -152,6 +159,19 @@ func (s *sidecar) publishStatus(err error) {
 		trouble = "no primary is known yet"
 	}
 	s.board.amend(s.held, trouble)
+}
+
+// logIsolation logs an error every minute while no member answers.
+func (s *sidecar) logIsolation(now situation) {
+	switch {
+	case now.linked > 0:
+		s.alarmAt = time.Time{}
+	case s.alarmAt.IsZero():
+		s.alarmAt = time.Now().Add(idleTimeout)
+	case time.Now().After(s.alarmAt):
+		s.alarmAt = time.Now().Add(time.Minute)
+		s.Log.Error("no member can be reached; PgBouncer will not follow a switchover or failover", "err", s.lastFailure.Load())
+	}
 }
 
 // point makes PgBouncer open its new connections to the leader. all is false if there are other PgBouncer processes

@@ -184,6 +184,13 @@ tests:
       - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="RegentCertificateExpires"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_cluster_pooler_follows{scope="s",instance="a",pooler="p"}', values: 1x9 0x20}
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="pooler-missing",severity="warning"}', values: _x10 1x20}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 11m}
+      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentPoolerLost"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_cluster_problem{job="j",scope="s",instance="a",code="disk-full",severity="warning",member="b"}', values: 1x40}
     promql_expr_test:
       - {expr: *firing, eval_time: 4m}

@@ -1,0 +1,72 @@
+package pooler
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/internal/config"
+)
+
+// RetireWithin is how long a sidecar waits for the members to note its retirement.
+const RetireWithin = time.Second
+
+// Finish asks sidecars to end, and says whether others take their place.
+type Finish struct {
+	asked    chan struct{}
+	replaced bool
+	next     []config.Address
+}
+
+// NewFinish returns a Finish for one call of Run. Call either Stop or Replace on it, once.
+func NewFinish() *Finish { return &Finish{asked: make(chan struct{})} }
+
+// Stop is for the end of the process. The sidecars of PgBouncers that have stopped retire. Any other PgBouncer still serves
+// clients and no longer follows the primary, so the members have to miss its sidecar.
+func (f *Finish) Stop() { close(f.asked) }
+
+// Replace is for new settings, which have these consoles. The sidecars of the other consoles retire.
+func (f *Finish) Replace(next []config.Address) {
+	f.replaced, f.next = true, next
+	close(f.asked)
+}
+
+// retireIfMeant tells the members not to miss this sidecar, if its PgBouncer is out of use.
+func (s *sidecar) retireIfMeant(ctx context.Context, f *Finish, at config.Address) {
+	ctx, cancel := context.WithTimeout(ctx, RetireWithin)
+	defer cancel()
+	switch {
+	case ctx.Err() != nil, f.replaced && slices.Contains(f.next, at):
+		return
+	case !f.replaced && !s.console.login.closed(ctx):
+		s.Log.Warn("PgBouncer still runs, and no longer follows the primary; the members report this sidecar as missing until it is back")
+		return
+	}
+	s.Log.Info("the pooler retires, and tells the members that it is connected to")
+	s.board.retire()
+	for now, news := s.board.read(); now.linked > 0 && ctx.Err() == nil; now, news = s.board.read() {
+		select { // a member hangs up when it has noted the retirement
+		case <-news:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// closed reports whether nothing listens at the console's address.
+func (l login) closed(ctx context.Context) bool {
+	network, address := "tcp", net.JoinHostPort(l.Host, fmt.Sprint(l.Port))
+	if strings.HasPrefix(l.Host, "/") {
+		network, address = "unix", fmt.Sprintf("%s/.s.PGSQL.%d", l.Host, l.Port)
+	}
+	conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
+	if err == nil {
+		_ = conn.Close() // nothing was sent
+	}
+	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
+}
