@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"testing"
 	"time"
 
 	"github.com/pgregent/regent/dcs/mem"
@@ -143,4 +144,22 @@ func (n *node) endStream(o Ordered, a EndStream) {
 		delete(n.w.links.hung, standby)
 	}
 	n.finished(o, events.Done, events.Result{})
+}
+
+// The standby has connected again, and can't publish that. The world fails if the primary ends that stream.
+func TestAStreamSurvivesAShortStallWhileItsMemberKeyIsStale(t *testing.T) {
+	w := cutCase{members: 2, cutMode: cutMode{count: 1, strict: true}, length: time.Minute}.begin(t)
+	p, s := w.primary(), w.named()[0]
+	restore := func() { clear(w.links.broken); clear(w.refused) }
+	w.breakLink(s, p.index, rejected)
+	w.expect("a key without a stream", func() bool { m, _ := w.keys().Member(s.name); return m.ReplicationState == "" })
+	w.setOffline(s, true)
+	restore()
+	w.expect("the stream", func() bool { return s.pg.streamsFrom(p.pg) })
+	w.run(time.Second, nil)
+	w.breakLink(s, p.index, dropped)
+	w.after(5*time.Second, restore)
+	if w.run(8*time.Second, nil); !s.pg.streamsFrom(p.pg) || len(w.links.hung) > 0 {
+		w.fail("the stream has not resumed")
+	}
 }

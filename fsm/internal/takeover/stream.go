@@ -13,6 +13,7 @@ import (
 
 const (
 	// stallLimit is for how long, at least, commits wait for a standby that confirms nothing while its agent is reachable.
+	// No connection is ended sooner.
 	stallLimit = 10 * time.Second
 	// stallNoticed is after how long such a standby is no longer made synchronous.
 	stallNoticed = time.Second
@@ -45,11 +46,12 @@ func (s *Situation) NoteStalls(before events.PostgresState) {
 }
 
 // Abandoned returns a stalled connection that is not its member's any more, as after a restart behind a broken link. It keeps
-// the member from its slot. A member whose server is starting can't say whether it streams.
+// the member from its slot. A member whose server is starting can't say whether it streams. The member's key may be outdated,
+// so a stall that a working stream can have is not enough.
 func (s *Situation) Abandoned() (Stall, bool) {
 	for _, st := range s.Stalls {
 		m, _ := s.View.Member(st.Name)
-		if s.Now.Sub(st.Since) >= stallNoticed && m.State != "starting" && quorum.Impersonated(s.Postgres.Standbys, m) {
+		if s.Now.Sub(st.Since) >= stallLimit && m.State != "starting" && quorum.Impersonated(s.Postgres.Standbys, m) {
 			return st, true
 		}
 	}

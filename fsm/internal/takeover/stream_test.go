@@ -60,11 +60,11 @@ func TestWhenAStalledStandbyIsLost(t *testing.T) {
 	}.check(t, start, func(s *Situation) string { return quorum.Join(s.LostStandbys(), ",") })
 }
 
-// The connection under b's name has confirmed nothing for a second, and b publishes that it doesn't stream.
+// The connection under b's name has confirmed nothing for stallLimit, and b publishes that it doesn't stream.
 func TestWhichConnectionIsAbandoned(t *testing.T) {
 	start := func() *Situation {
 		s := cutOffPrimary()
-		s.Now, s.Stalls, s.Postgres.Standbys, s.View.Members[1].DataID = then.Add(stallNoticed), []Stall{{"b", 80, then}}, flushed(80, 90), "B"
+		s.Now, s.Stalls, s.Postgres.Standbys, s.View.Members[1].DataID = then.Add(stallLimit), []Stall{{"b", 80, then}}, flushed(80, 90), "B"
 		return s
 	}
 	streams := func(beside string) func(*Situation) {
