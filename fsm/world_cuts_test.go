@@ -349,3 +349,26 @@ func TestAStandbyThatWasRestartedBehindABrokenLinkGetsItsSlot(t *testing.T) {
 		}
 	}
 }
+
+// The link is rejected, so the standby asks through the store (S67). The primary has every disadvantage: it still lists
+// the stream, and so has no other reason to write the sync key, and its watch brings nothing.
+func TestADistantPrimaryAnswersInTime(t *testing.T) {
+	t.Parallel()
+	const ms = time.Millisecond
+	for _, calls := range [][2]time.Duration{{600 * ms, 0}, {800 * ms, 400 * ms}, {2400 * ms, 2400 * ms}} {
+		for _, strict := range []bool{false, true} {
+			w := cutCase{members: 2, cutMode: cutMode{name: fmt.Sprint(calls, strict), count: 1, strict: strict}, length: time.Minute}.begin(t)
+			p, s := w.primary(), w.named()[0]
+			p.distance, s.distance = calls[0], calls[1]
+			w.run(5*time.Second, nil)
+			w.breakLink(p, s.index, rejected)
+			w.run(w.between(0, 400*ms), nil)
+			w.links.hung[s.pg] = &hungStream{from: p.pg, pid: p.pg.pid, to: s.pg.upstream, flushed: s.pg.lsn, since: w.now}
+			w.breakLink(s, p.index, rejected)
+			p.deaf, s.deaf = w.now.Add(time.Minute), 0
+			if w.successor(p, 12*time.Second) != nil || !p.pg.writable() {
+				w.fail("%s is replaced when its calls to the store take %s, and the standby's %s", p.name, calls[0], calls[1])
+			}
+		}
+	}
+}

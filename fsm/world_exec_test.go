@@ -178,6 +178,9 @@ func (n *node) stop(a Stop) events.Result {
 func (n *node) execute(o Ordered) {
 	sent := n.w.now
 	way := n.w.between(500*time.Microsecond, 10*time.Millisecond)
+	if Stored(o.Action) {
+		way += n.distance / 2
+	}
 	var arrive func()
 	arrive = func() {
 		switch a := o.Action.(type) {

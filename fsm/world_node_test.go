@@ -45,6 +45,7 @@ type node struct {
 	missed   []func()
 	offline  bool
 	deaf     events.Instant // its watch brings nothing until then
+	distance time.Duration  // how much longer each call to the store takes
 	seen     events.Revision
 	lane     []Ordered
 	busy     bool
@@ -123,7 +124,7 @@ func (n *node) see() {
 	v, ok := n.w.view(n.watch)
 	if ok && v.Revision > n.seen {
 		n.seen = v.Revision
-		n.later(n.w.between(time.Millisecond, 20*time.Millisecond), func() { n.take(events.ClusterObserved{View: v}) })
+		n.later(n.distance/2+n.w.between(time.Millisecond, 20*time.Millisecond), func() { n.take(events.ClusterObserved{View: v}) })
 	}
 }
 
