@@ -145,3 +145,16 @@ func TestABlackoutCostsNoSynchronousStandby(t *testing.T) {
 		})
 	}
 }
+
+// With two members in strict mode, the standby waits for the lease of a silent primary, but not of one that refuses it. The
+// primary hears nothing in both cases, so it has to stop in both.
+func TestAPrimaryCannotTellWhetherItsOnlyStrictStandbyWaits(t *testing.T) {
+	for how, replaced := range map[damage]bool{dropped: false, rejected: true} {
+		cut := []cutLink{{to: theStore, how: dropped}, {to: 1, how: dropped, oneWay: true}, {from: 1, how: how, oneWay: true}}
+		w := cutCase{members: 2, cutMode: cutMode{count: 1, strict: true}, links: cut, length: time.Minute}.begin(t)
+		p, s := w.primary(), w.named()[0]
+		if w.run(18*time.Second, nil); p.pg.writable() || s.pg.writable() != replaced {
+			w.fail("%s: the old primary serves: %t, and the standby: %t", how, p.pg.writable(), s.pg.writable())
+		}
+	}
+}
