@@ -12,6 +12,7 @@ const examples = `
 agent /etc/regent/patroni.yml
 agent --check /etc/regent/patroni.yml  # would it start?
 backup
+backup --if-overdue  # from your own scheduler, every hour
 backup --record backup-host.yml  # after a backup that another host has made
 config explain work_mem
 config generate --sample patroni.yml

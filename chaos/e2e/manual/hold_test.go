@@ -43,6 +43,15 @@ func TestARevertedHoldLeavesNothingInTheArchive(t *testing.T) {
 	n.archiveHas("200")
 }
 
+func TestBackupsWaitForTheEndOfAHold(t *testing.T) {
+	n := withAlteredArchive(t)
+	leader, _ := n.roles()
+	n.must(leader, "! systemctl start regent-backup && journalctl -u regent-backup | grep 'being upgraded or restored'", "")
+	n.say("pg1", "regent restore --open")
+	n.must(leader, "systemctl start regent-backup && journalctl -u regent-backup | grep 'The backup of shop is done'", "")
+	n.must(leader, "systemctl start regent-backup-overdue && journalctl -u regent-backup-overdue | grep 'No backup is needed'", "")
+}
+
 func TestTheWALOfAHoldIsArchivedAfterASwitchover(t *testing.T) {
 	n := withAlteredArchive(t)
 	n.roles()

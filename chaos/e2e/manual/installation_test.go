@@ -64,7 +64,7 @@ func TestPackagesKeepWhatIsNotTheirs(t *testing.T) {
 		step("installed beside Patroni", theirs+p.install, names+"\n"+modes, kept+"root:postgres 2750\npostgres:postgres 750\n")
 		step("upgraded", "chown postgres:root /etc/regent /var/lib/regent; chmod 00700 /etc/regent /var/lib/regent\n"+p.upgrade,
 			names+"\n"+modes, kept+"postgres:root 700\npostgres:root 700\n")
-		const timers = "systemctl is-active regent-backup.timer regent-backup-overdue.timer; ls /etc/systemd/system/*.wants | grep regent; true"
+		const timers = "systemctl is-active regent-backup{,-overdue}.timer || true; ls /etc/systemd/system/*.wants | grep regent || true"
 		step("no timer runs by default", "true", timers, "inactive\ninactive\n")
 		step("one timer starts both", "systemctl enable --now regent-backup.timer\n"+p.upgrade, timers, "active\nactive\nregent-backup.timer\n")
 		step("removed beside Patroni", remove, names+"\n"+timers, kept+"inactive\ninactive\n")

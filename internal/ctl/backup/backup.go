@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"os/signal"
 	"syscall"
 	"time"
@@ -41,7 +42,11 @@ func Command(a *session.App) *cobra.Command {
 			if len(args) == 1 {
 				a.Target.File = args[0]
 			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
+			signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
+			if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
+				signals = append(signals, syscall.SIGHUP)
+			}
+			ctx, stop := signal.NotifyContext(cmd.Context(), signals...)
 			defer stop()
 			if record {
 				return j.recordOther(ctx)
@@ -52,7 +57,7 @@ func Command(a *session.App) *cobra.Command {
 	a.FileFlag(cmd)
 	f := cmd.Flags()
 	f.BoolVar(&j.first, "first", false, "wait until the cluster runs, however long that takes; then make a backup only if it has none")
-	f.BoolVar(&j.overdue, "if-overdue", false, "make a backup only if there is none within regent.backup.max_age")
+	f.BoolVar(&j.overdue, "if-overdue", false, "make a backup only if the present data has none within regent.backup.max_age")
 	f.BoolVar(&record, "record", false, "only record that a good backup was made just now")
 	return cmd
 }

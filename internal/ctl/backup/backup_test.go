@@ -248,6 +248,7 @@ func TestABackupIsRecordedAfterThePrimaryHasChangedAndTheStoreHasFailed(t *testi
 	r := m.begin().await("begun")
 	m.tool("pg_ctl", "stop", "-m", "immediate")
 	m.Set("leader pg01")
+	m.Write("{ an edit is under way")
 	m.Store.Inject(mem.Fault{Key: backups.Key, Kind: mem.Lose})
 	m.Store.Inject(mem.Fault{Key: backups.Key, Kind: mem.LoseReply})
 	m.WriteAs("go", "")

@@ -13,9 +13,29 @@ import (
 // interruptedWithin replaces recordWithin after a signal, because a service manager is waiting then.
 const interruptedWithin = 5 * time.Second
 
-// view reads the cluster. Each use opens the store again, since a DCS migration may happen during a backup.
+// withStore reads the file and opens the store again for each use, since a DCS migration may happen during a backup. If
+// the file can't be read any more, as when only root may, its former content applies.
+func (j *job) withStore(ctx context.Context, work func(*session.Session) error) error {
+	c, err := j.app.Load()
+	if err != nil {
+		if c = j.config; c == nil {
+			return err
+		}
+	}
+	at, err := j.app.StoreAddress(c, c.Scope)
+	if err != nil {
+		return err
+	}
+	s := &session.Session{App: j.app, Config: c, Name: c.Scope}
+	if s.Store, err = at.Open(ctx, j.app.Env.Open); err != nil {
+		return err
+	}
+	defer s.Close()
+	return work(s)
+}
+
 func (j *job) view(ctx context.Context) (c session.Cluster, err error) {
-	err = j.app.With(ctx, "", func(s *session.Session) (err error) {
+	err = j.withStore(ctx, func(s *session.Session) (err error) {
 		c, err = s.View(ctx)
 		return err
 	})
@@ -47,7 +67,7 @@ func (j *job) publish(ctx context.Context, r health.BackupRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
 	for {
-		err := j.app.With(ctx, "", func(s *session.Session) error {
+		err := j.withStore(ctx, func(s *session.Session) error {
 			c, err := s.View(ctx)
 			if err != nil {
 				return err
