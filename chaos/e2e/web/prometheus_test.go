@@ -44,7 +44,9 @@ func dashboardHasData(t *testing.T, prometheus string) {
 	must(t, json.Unmarshal([]byte(read(t, monitoring+"dashboard.json")), &dashboard))
 	queries := regexp.MustCompile(`(patroni|regent)_\w+`).
 		FindAllString(strings.ReplaceAll(read(t, monitoring+"alerts.yml"), "patroni_master", ""), -1)
-	queries = slices.DeleteFunc(queries, func(name string) bool { return name == "regent_cluster_problem" }) // it may have no sample now
+	queries = slices.DeleteFunc(queries, func(name string) bool { // these have no sample without a problem, or a pooler
+		return name == "regent_cluster_problem" || name == "regent_cluster_pooler_follows"
+	})
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
 			queries = append(queries, strings.NewReplacer("$scope", "demo", "$__rate_interval", "1m", "$__interval", "1s").Replace(target.Expr))
