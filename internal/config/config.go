@@ -169,6 +169,8 @@ type Regent struct {
 	JournalMaxSize int64
 	// Compat is "3.0.4" or "4.1": the version of Patroni whose role names are published.
 	Compat string
+	// VerifyMembers makes the agent verify the certificates of the other members' REST APIs.
+	VerifyMembers bool
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
 	Backup    Backup

@@ -155,6 +155,7 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 		Fencing:        Fencing(table.word("fencing")),
 		RunDir:         str(t.Get("run_dir"), ""),
 		Compat:         table.word("compat"),
+		VerifyMembers:  table.boolean("verify_members"),
 		JournalMaxSize: table.number("journal.max_size"),
 		PgBouncer:      decodePgBouncer(root, func(_, _, _ string) {}),
 		Backup:         decodeBackup(root),

@@ -222,6 +222,9 @@ func regentKeys() []key {
 		{path: "regent.fencing", typ: tEnum, def: "keeper", enum: []string{"keeper", "off"},
 			doc: "`keeper` stops the primary before its lease ends, even if the agent is dead. With `off`, two primaries are possible, " +
 				"as with Patroni without a watchdog."},
+		{path: "regent.verify_members", typ: tBool, def: "false",
+			doc: "The agent verifies the certificates of the other members' REST APIs with `ctl.cacert`, as commands do. " +
+				"It cannot ask a member whose certificate is not accepted, which can hold up a failover."},
 		{path: "regent.run_dir", typ: tPath, def: "DATA_DIR.regent", restart: true, doc: "Directory for the keeper's socket, locks, " +
 			"the journal and `postgresql.log`. That log has PostgreSQL's output unless `logging_collector` is on, and takes at most 128 MB. " +
 			"The directory must not be inside the data directory."},

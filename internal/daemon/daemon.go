@@ -166,7 +166,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 		return err
 	}
 	d.certs.Loading(c)()
-	d.peers, d.backups = newPeers(c.Ctl, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
+	d.peers, d.backups = newPeers(c, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
 	d.backups.Expect(c.Regent.Backup.MaxAge)
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {

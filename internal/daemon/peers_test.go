@@ -4,6 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
+	"errors"
 	"io"
 	"log"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/tlsconf"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // issue writes a certificate and its key into one file.
@@ -82,5 +84,39 @@ func TestMembersAreShownTheCertificateOfTheLastGoodReload(t *testing.T) {
 	}
 	if text := said.String(); !strings.Contains(text, "the current one stays") || !strings.Contains(text, path) {
 		t.Errorf("the log doesn't name the broken certificate: %s", text)
+	}
+}
+
+func TestMembersAreVerifiedOnlyIfTheFileSaysSo(t *testing.T) {
+	member := httptest.NewUnstartedServer(http.NotFoundHandler())
+	member.Config.ErrorLog = log.New(io.Discard, "", 0) // refused handshakes
+	member.StartTLS()
+	defer member.Close()
+	right, wrong := filepath.Join(t.TempDir(), "right.crt"), filepath.Join(t.TempDir(), "wrong.crt")
+	write(t, right, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: member.Certificate().Raw})))
+	issue(t, wrong, "another authority")
+	d, _, _ := running(t)
+	defer d.peers.CloseIdleConnections()
+	for _, step := range []struct {
+		ca, url         string
+		verify, answers bool
+	}{
+		{wrong, member.URL, false, true},
+		{wrong, member.URL, true, false}, // the open connection is not used either
+		{right, member.URL, true, true},
+		{right, strings.Replace(member.URL, "127.0.0.1", "localhost", 1), true, false},
+	} {
+		next := *d.local
+		next.Ctl.CACert, next.Regent.VerifyMembers = step.ca, step.verify
+		if err := d.reconnect(&next); err != nil {
+			t.Fatal(err)
+		}
+		resp, err := d.peers.Get(step.url)
+		if err == nil {
+			resp.Body.Close()
+		}
+		if answers := err == nil; answers != step.answers || !answers && !errors.As(err, new(*restclient.TLSError)) {
+			t.Errorf("%+v: %v", step, err)
+		}
 	}
 }

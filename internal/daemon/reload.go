@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/daemon/agent"
 )
@@ -68,7 +67,7 @@ func (d *daemon) learnSecrets(local *config.Config) {
 // none, because this member must not publish an address where it doesn't answer.
 func (d *daemon) reconnect(next *config.Config) error {
 	loaded := d.certs.Loading(next)
-	clientCert, err := restclient.Certificate(next.Ctl)
+	secure, err := peerTLS(next)
 	if err != nil {
 		return err
 	}
@@ -78,8 +77,7 @@ func (d *daemon) reconnect(next *config.Config) error {
 	if err := d.server.Reload(next.REST); err != nil {
 		return errors.Join(err, stores.Reload(d.store, d.local))
 	}
-	d.peers.clientCert.Store(clientCert)
-	d.peers.CloseIdleConnections() // they were opened with the former certificate
+	d.peers.use(secure)
 	loaded()
 	return nil
 }
