@@ -37,6 +37,11 @@ flush shop pg2 restart --force
 fsm graph -f dot
 fsm table
 history -f json
+init shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24 --backups /srv/backup
+init shop pg4=10.0.0.14  # add a host
+init shop --renew
+join pg1.tar
+join --restore pg1.tar  # after all hosts were lost
 journal replay
 journal show -n 20
 journal show --since 03:00 --until 03:30

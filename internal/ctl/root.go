@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/inspect"
 	"github.com/pgregent/regent/internal/ctl/patronictl"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup"
 	"github.com/pgregent/regent/internal/ctl/store"
 )
 
@@ -31,6 +32,7 @@ func Root(a *session.App) *cobra.Command {
 	a.TargetFlags(root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
 	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a))
+	root.AddCommand(setup.Commands(a)...)
 	addPatronictlOptions(a, root)
 	return root
 }

@@ -40,6 +40,15 @@ func Pair(cert, key, password string) (tls.Certificate, error) {
 	return pair, nil
 }
 
+// PairOf is Pair for the contents of the files.
+func PairOf(chain, key []byte, password string) (tls.Certificate, error) {
+	key, err := opened(key, password)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(chain, key)
+}
+
 // opened returns the decrypted key. An unencrypted key is returned unchanged.
 func opened(content []byte, password string) ([]byte, error) {
 	for rest := content; ; {

@@ -1,0 +1,160 @@
+// Package bundle reads and writes the archives that `regent init` makes for `regent join`.
+//
+// An archive is a plain tar file with host.yml, some certificates and keys, and SHA256SUMS. The names inside it only
+// select fields of a Bundle. They never become paths on the host.
+package bundle
+
+import (
+	"archive/tar"
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// The files that an archive may have.
+const (
+	CA        = "ca.crt"
+	Cert      = "server.crt"
+	Key       = "server.key"
+	S3CA      = "s3-ca.crt"
+	StoreCA   = "dcs-ca.crt"
+	StoreCert = "dcs.crt"
+	StoreKey  = "dcs.key"
+)
+
+const (
+	manifest  = "host.yml"
+	checksums = "SHA256SUMS"
+	format    = 1
+	// MaxSize is far above what any archive needs.
+	MaxSize = 4 << 20
+)
+
+// Bundle is all that one host needs to know.
+type Bundle struct {
+	// For is a host's name, or spec.Clients.
+	For string `yaml:"for"`
+	// Made is when the content last changed. It keeps an outdated archive from undoing a newer one.
+	Made    time.Time    `yaml:"made"`
+	Cluster spec.Cluster `yaml:"cluster"`
+	Secrets spec.Secrets `yaml:"secrets"`
+	// Files are PEM texts, by the names above.
+	Files map[string][]byte `yaml:"-"`
+}
+
+type versioned struct {
+	Format int `yaml:"format"`
+	Bundle `yaml:",inline"`
+}
+
+// Host is the host that the archive is for. It is zero for spec.Clients.
+func (b Bundle) Host() spec.Host {
+	h, _ := b.Cluster.Host(b.For)
+	return h
+}
+
+// IsMember reports whether the archive's host runs PostgreSQL.
+func (b Bundle) IsMember() bool { return b.For != spec.Clients && !b.Host().Witness }
+
+// Archive encodes the bundle. Equal bundles give equal bytes.
+func (b Bundle) Archive() []byte {
+	files := map[string][]byte{manifest: spec.Encode("# Written by `regent init`, for `regent join`. Do not edit.\n", versioned{format, b})}
+	maps.Copy(files, b.Files)
+	files[checksums] = sums(files)
+	var out bytes.Buffer
+	w := tar.NewWriter(&out)
+	var errs []error
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		errs = append(errs, w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(files[name])), ModTime: b.Made}))
+		_, err := w.Write(files[name])
+		errs = append(errs, err)
+	}
+	if err := errors.Join(append(errs, w.Close())...); err != nil {
+		panic(err) // the names are short constants, and the writer is a buffer
+	}
+	return out.Bytes()
+}
+
+func sums(files map[string][]byte) (text []byte) {
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		if name != checksums {
+			text = fmt.Appendf(text, "%x  %s\n", sha256.Sum256(files[name]), name)
+		}
+	}
+	return text
+}
+
+// Read decodes and checks an archive. Its errors continue a sentence that begins with the archive's path.
+func Read(archive []byte) (Bundle, error) {
+	files, err := unpack(archive)
+	switch {
+	case files[manifest] == nil && files[checksums] == nil:
+		return Bundle{}, errors.New("is not an archive of `regent init`")
+	case err != nil:
+		return Bundle{}, fmt.Errorf("is damaged (%w): copy it again", err)
+	case files[manifest] == nil || !bytes.Equal(files[checksums], sums(files)):
+		return Bundle{}, errors.New("is damaged or was edited, because its checksums do not match: copy it again")
+	}
+	var head struct{ Format int }
+	if yaml.Unmarshal(files[manifest], &head) == nil && head.Format > format {
+		return Bundle{}, errors.New("was made by a later release of Regent: upgrade this host's package")
+	}
+	var v versioned
+	if err := spec.Decode(files[manifest], &v); err != nil {
+		return Bundle{}, fmt.Errorf("is not understood, perhaps because a later release of Regent made it: %w", err)
+	}
+	delete(files, manifest)
+	delete(files, checksums)
+	v.Files = files
+	if err := v.check(); err != nil {
+		return Bundle{}, fmt.Errorf("is invalid: %w", err)
+	}
+	return v.Bundle, nil
+}
+
+func unpack(archive []byte) (map[string][]byte, error) {
+	files := map[string][]byte{}
+	for r := tar.NewReader(bytes.NewReader(archive)); ; {
+		header, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return files, nil
+		}
+		if err != nil {
+			return files, err
+		}
+		if header.Typeflag != tar.TypeReg || header.Size > MaxSize || files[header.Name] != nil {
+			return files, fmt.Errorf("its entry %q is not a small, regular file of its own", header.Name)
+		}
+		if files[header.Name], err = io.ReadAll(r); err != nil {
+			return files, err
+		}
+	}
+}
+
+func (b Bundle) check() error {
+	if _, known := b.Cluster.Host(b.For); !known && b.For != spec.Clients {
+		return fmt.Errorf("the cluster has no host %q", b.For)
+	}
+	for name := range b.Files {
+		if !slices.Contains([]string{CA, Cert, Key, S3CA, StoreCA, StoreCert, StoreKey}, name) {
+			return fmt.Errorf("it has the unknown file %q", name)
+		}
+	}
+	switch {
+	case b.Files[CA] == nil || b.IsMember() && (b.Files[Cert] == nil || b.Files[Key] == nil):
+		return errors.New("a certificate or key is missing")
+	case b.IsMember():
+		return errors.Join(b.Cluster.Check(), b.Secrets.Check(b.Cluster))
+	default:
+		return b.Cluster.Check()
+	}
+}

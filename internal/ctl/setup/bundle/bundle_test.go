@@ -1,0 +1,53 @@
+package bundle
+
+import (
+	"bytes"
+	"os"
+	"strings"
+	"testing"
+)
+
+func sample(t *testing.T) (Bundle, []byte) {
+	t.Helper()
+	text, err := os.ReadFile("../testdata/0.5.0/pg1.tar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	b, err := Read(text)
+	if err != nil || b.For != "pg1" || !b.IsMember() || len(b.Files) != 3 {
+		t.Fatalf("%+v: %v", b, err)
+	}
+	return b, text
+}
+
+// Damage to the padding of a tar file is harmless. All other damage must be noticed.
+func TestADamagedArchiveIsNeverReadAsAnother(t *testing.T) {
+	b, text := sample(t)
+	want := b.Archive()
+	for i := 0; i < len(text); i += 3 {
+		flipped := bytes.Clone(text)
+		flipped[i] ^= 1
+		for _, damaged := range [][]byte{flipped, text[:i]} {
+			if got, err := Read(damaged); err == nil && !bytes.Equal(got.Archive(), want) {
+				t.Fatalf("damage at byte %d is not noticed", i)
+			}
+		}
+	}
+}
+
+func TestAnArchiveWithRightChecksumsIsStillChecked(t *testing.T) {
+	for cause, change := range map[string]func(*Bundle){
+		"unknown file":      func(b *Bundle) { b.Files["../../etc/passwd"] = []byte("x") },
+		"key is missing":    func(b *Bundle) { delete(b.Files, Key) },
+		"has no host":       func(b *Bundle) { b.For = "pg9" },
+		"is invalid":        func(b *Bundle) { b.Cluster.Name = "../x" },
+		"control character": func(b *Bundle) { b.Secrets.S3Key = "x\ncmd=y" },
+		"later release":     func(b *Bundle) { b.Files[manifest] = []byte("format: 2\n") },
+	} {
+		b, _ := sample(t)
+		change(&b)
+		if _, err := Read(b.Archive()); err == nil || !strings.Contains(err.Error(), cause) {
+			t.Errorf("want %q: %v", cause, err)
+		}
+	}
+}

@@ -1,0 +1,21 @@
+// Package setup has the commands init and join, which take a cluster from bare hosts to production. Files are made in
+// one place and carried to the hosts, so there is no new port or protocol.
+//
+//	spec        the description of a cluster, and its checks
+//	authority   certificates
+//	bundle      the archive for one host
+//	plan        the work of init: the cluster's directory, and the archives
+//	render      the files of one host
+//	install     the work of join: checks, files, units, progress
+package setup
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+)
+
+// Commands returns init and join.
+func Commands(a *session.App) []*cobra.Command {
+	return []*cobra.Command{initCommand(a), joinCommand(a)}
+}

@@ -1,0 +1,145 @@
+package setup
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+const initHelp = "Plan a cluster, and write one archive for each of its hosts into a private directory. Copy each archive to its\n" +
+	"host, and run `regent join` there. This command contacts no host, and needs neither root nor PostgreSQL.\n\n" +
+	"Each HOST is NAME=ADDRESS, or NAME=ADDRESS@SITE. The cluster gets generated passwords, its own certificate\n" +
+	"authority, verified TLS, synchronous replication in quorum mode, and a database and user for the application.\n\n" +
+	"Keep the directory. Run the command again to add a host, change an option, or renew the certificates. It keeps\n" +
+	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n\n" +
+	"Logins are read from variables, and then kept in secrets.yml: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3,\n" +
+	"PATRONI_ETCD3_USERNAME and PATRONI_ETCD3_PASSWORD for etcd, and PATRONI_CONSUL_TOKEN for Consul.\n" +
+	"REGENT_CA_PASSWORD opens an encrypted --ca-key, and is not kept."
+
+// initOptions are the options of init.
+type initOptions struct {
+	plan.Request
+	witnesses []string
+	// given has the values of the options that change the description, and setters copy those that were given.
+	given   spec.Cluster
+	setters map[string]func(*spec.Cluster)
+	files   map[string]*string
+}
+
+func initCommand(a *session.App) *cobra.Command {
+	o := &initOptions{given: spec.New("", ""), setters: map[string]func(*spec.Cluster){}}
+	cmd := &cobra.Command{
+		Use:   "init [OPTIONS] CLUSTER_NAME [HOST]...",
+		Short: "Plan a cluster with TLS and backups, add a host, or renew the certificates",
+		Long:  initHelp,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return session.Usage(cmd, "Missing argument 'CLUSTER_NAME'.")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := o.complete(a, cmd, args); err != nil {
+				return err
+			}
+			result, err := plan.Apply(o.Request)
+			if err != nil {
+				return err
+			}
+			report(a, o.Dir, result)
+			return nil
+		},
+	}
+	o.describing(cmd.Flags())
+	o.others(cmd.Flags())
+	return cmd
+}
+
+// describing adds the options that are fields of the description.
+func (o *initOptions) describing(f *pflag.FlagSet) {
+	type c = spec.Cluster
+	option(o, f.StringSliceVar, "clients", func(c *c) *[]string { return &c.Clients },
+		"the `NETWORKS` from which applications may connect, such as 10.0.0.0/24")
+	option(o, f.StringVar, "backups", func(c *c) *string { return &c.Backups.To },
+		"`WHERE` pgBackRest keeps backups and WAL: a directory that all members have mounted, or s3://BUCKET/PATH")
+	option(o, f.StringVar, "s3-endpoint", func(c *c) *string { return &c.Backups.Endpoint },
+		"the object store's `HOST[:PORT]`, if not Amazon's")
+	option(o, f.StringVar, "s3-region", func(c *c) *string { return &c.Backups.Region }, "the bucket's `REGION`")
+	option(o, f.StringVar, "database", func(c *c) *string { return &c.Creation.Database },
+		"the `NAME` of the application's database (default: the cluster's)")
+	option(o, f.StringVar, "user", func(c *c) *string { return &c.Creation.User }, "the `NAME` of its owner (default: the cluster's)")
+	option(o, f.StringVar, "locale", func(c *c) *string { return &c.Creation.Locale }, "the databases' `LOCALE`")
+	option(o, f.BoolVar, "async", func(c *c) *bool { return &c.Creation.Async },
+		"replicate asynchronously: commits are faster, and a failover can lose the last ones")
+	option(o, f.StringSliceVar, "name", func(c *c) *[]string { return &c.Names },
+		"further `NAMES` or addresses for every member's certificate, such as a load balancer's or a virtual IP")
+	option(o, f.IntVar, "certificate-days", func(c *c) *int { return &c.CertificateDays }, "for how many `DAYS` a new certificate is valid")
+	option(o, f.IntVar, "postgres", func(c *c) *int { return &c.Postgres }, "the major `VERSION` of PostgreSQL, if hosts have several")
+	option(o, f.IntVar, "port", func(c *c) *int { return &c.Ports.Postgres }, "PostgreSQL's `PORT`")
+	option(o, f.IntVar, "rest-port", func(c *c) *int { return &c.Ports.REST }, "the REST API's `PORT`")
+	option(o, f.IntVar, "raft-port", func(c *c) *int { return &c.Ports.Raft }, "the embedded store's `PORT`")
+	option(o, f.StringSliceVar, "etcd", func(c *c) *[]string { return &c.Etcd }, "use the etcd at these `URLS`, such as https://10.0.0.5:2379")
+	option(o, f.StringVar, "consul", func(c *c) *string { return &c.Consul },
+		"use the Consul agent at this `URL`, such as http://127.0.0.1:8500")
+}
+
+func option[T any](o *initOptions, define func(*T, string, T, string), name string, field func(*spec.Cluster) *T, help string) {
+	define(field(&o.given), name, *field(&o.given), help)
+	o.setters[name] = func(c *spec.Cluster) { *field(c) = *field(&o.given) }
+}
+
+func (o *initOptions) others(f *pflag.FlagSet) {
+	f.StringVar(&o.Dir, "dir", "", "the cluster's `DIRECTORY` (default: its name)")
+	f.StringSliceVar(&o.witnesses, "witness", nil, "a `HOST` that votes in the embedded store, and runs no PostgreSQL")
+	f.StringSliceVar(&o.Remove, "remove", nil, "forget the host of this `NAME`, after `regent remove --member`")
+	f.BoolVar(&o.Renew, "renew", false, "give all members new certificates")
+	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")
+	f.StringVar(&o.CAKey, "ca-key", "", "the `FILE` with that authority's key, which is not copied")
+	o.files = map[string]*string{
+		bundle.S3CA:      f.String("s3-ca", "", "the `FILE` with the authority of the object store's certificate, if that is private"),
+		bundle.StoreCA:   f.String("dcs-ca", "", "the `FILE` with the authority of etcd's or Consul's certificate"),
+		bundle.StoreCert: f.String("dcs-cert", "", "the `FILE` with a client certificate for etcd or Consul"),
+		bundle.StoreKey:  f.String("dcs-key", "", "the `FILE` with its key"),
+	}
+}
+
+// complete turns the arguments, options and variables into the request.
+func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string) error {
+	o.Name, o.Dir, o.Now = args[0], cmp.Or(o.Dir, args[0]), a.Env.Now()
+	if _, err := plan.ParseHost(o.Name); err == nil {
+		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
+	}
+	members := args[1:]
+	for i, text := range slices.Concat(members, o.witnesses) {
+		h, err := plan.ParseHost(text)
+		if err != nil {
+			return session.Usage(cmd, "%v", err)
+		}
+		h.Witness = i >= len(members)
+		o.Hosts = append(o.Hosts, h)
+	}
+	o.Options = func(c *spec.Cluster) {
+		cmd.Flags().Visit(func(f *pflag.Flag) {
+			if set := o.setters[f.Name]; set != nil {
+				set(c)
+			}
+		})
+	}
+	o.Files = map[string]string{}
+	for name, path := range o.files {
+		o.Files[name] = *path
+	}
+	o.CAPassword = a.Variable("REGENT_CA_PASSWORD")
+	o.Logins = spec.Secrets{
+		S3KeyID: a.Variable("AWS_ACCESS_KEY_ID"), S3Key: a.Variable("AWS_SECRET_ACCESS_KEY"), ConsulToken: a.Variable("PATRONI_CONSUL_TOKEN"),
+		EtcdUser: a.Variable("PATRONI_ETCD3_USERNAME"), EtcdPassword: a.Variable("PATRONI_ETCD3_PASSWORD"),
+	}
+	return nil
+}

@@ -1,0 +1,169 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+)
+
+// systemPath is the PATH of systemd's services. Checks must find what the agent will find, not what root's shell does.
+const systemPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// account is the user postgres.
+type account struct {
+	syscall.Credential
+	home string
+}
+
+func lookUpPostgres() (*account, error) {
+	u, err := user.Lookup("postgres")
+	if err != nil {
+		return nil, errors.New("this host has no user postgres: install Regent's package")
+	}
+	number := func(id string) uint32 {
+		n, _ := strconv.ParseUint(id, 10, 32) // a number on Linux
+		return uint32(n)
+	}
+	a := &account{Credential: syscall.Credential{Uid: number(u.Uid), Gid: number(u.Gid)}, home: u.HomeDir}
+	groups, _ := u.GroupIds() // on an error the primary group has to do
+	for _, id := range groups {
+		a.Groups = append(a.Groups, number(id))
+	}
+	return a, nil
+}
+
+// run runs a program as a service would, as root if the account is nil. It returns the standard output. An error has
+// what the program said.
+func run(ctx context.Context, as *account, program string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, "/usr/bin/env", append([]string{program}, args...)...)
+	cmd.Dir, cmd.Env, cmd.WaitDelay = "/", []string{"PATH=" + systemPath}, time.Second
+	if as != nil {
+		cmd.Env = append(cmd.Env, "HOME="+as.home, "USER=postgres")
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &as.Credential}
+	}
+	out, err := cmd.Output()
+	if exit, failed := errors.AsType[*exec.ExitError](err); failed && ctx.Err() == nil {
+		if said := strings.TrimSpace(string(exit.Stderr) + string(out)); said != "" {
+			return string(out), errors.New(said)
+		}
+	}
+	if err != nil {
+		return string(out), fmt.Errorf("run %s: %w", program, err)
+	}
+	return string(out), nil
+}
+
+func systemctl(ctx context.Context, args ...string) error {
+	_, err := run(ctx, nil, "systemctl", args...)
+	return err
+}
+
+// unitProperty is empty if systemd can't be asked.
+func unitProperty(ctx context.Context, unit, name string) string {
+	out, _ := run(ctx, nil, "systemctl", "show", "--value", "--property", name, unit) // callers wait for a value, or refuse
+	return strings.TrimSpace(out)
+}
+
+// tree is a host's file system, or the copy of some files for a trial.
+type tree struct {
+	root     string
+	postgres *account
+}
+
+func (t tree) path(name string) string { return filepath.Join(t.root, name) }
+
+// owner returns the user and group of a file. -1 keeps those of the process.
+func (t tree) owner(access render.Access) (uid, gid int) {
+	switch access {
+	case render.PostgresGroup:
+		return -1, int(t.postgres.Gid)
+	case render.PostgresOnly:
+		return int(t.postgres.Uid), int(t.postgres.Gid)
+	default:
+		return -1, -1
+	}
+}
+
+// write replaces a file at once. An existing file keeps its owner and mode, which are the administrator's to change.
+func (t tree) write(f render.File) error {
+	path, mode := t.path(f.Path), f.Access.Mode()
+	uid, gid := t.owner(f.Access)
+	var old syscall.Stat_t
+	if syscall.Stat(path, &old) == nil {
+		uid, gid, mode = int(old.Uid), int(old.Gid), fs.FileMode(old.Mode).Perm()
+	}
+	draft := draftOf(path)
+	err := t.makeDir(filepath.Dir(f.Path))
+	if err == nil {
+		err = atomicfile.WriteVia(draft, ".tmp", f.Text, 0o600)
+	}
+	if err == nil {
+		err = settle(draft, path, uid, gid, mode)
+	}
+	if err != nil {
+		return fmt.Errorf("write %s: %w", f.Path, err)
+	}
+	return nil
+}
+
+// makeDir creates a directory and its parents, whatever the umask. Existing ones stay as they are.
+func (t tree) makeDir(dir string) error {
+	if _, err := os.Stat(t.path(dir)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := t.makeDir(filepath.Dir(dir)); err != nil {
+		return err
+	}
+	uid, gid, mode := -1, -1, fs.FileMode(0o755)
+	switch {
+	case t.postgres == nil:
+	case dir == render.ConfigDir || dir == render.TLSDir:
+		gid, mode = int(t.postgres.Gid), 0o750
+	case dir == filepath.Dir(render.RaftDir):
+		uid, gid, mode = int(t.postgres.Uid), int(t.postgres.Gid), 0o750
+	}
+	draft := draftOf(t.path(dir))
+	if err := os.MkdirAll(draft, 0o700); err != nil {
+		return err
+	}
+	return settle(draft, t.path(dir), uid, gid, mode)
+}
+
+// draftOf is always the same name, so that the next run replaces what a killed one has left.
+func draftOf(path string) string {
+	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".join")
+}
+
+// settle gives a file or directory its name only when it has its owner and mode.
+func settle(draft, path string, uid, gid int, mode fs.FileMode) error {
+	if err := errors.Join(os.Chown(draft, uid, gid), os.Chmod(draft, mode)); err != nil {
+		return err
+	}
+	if err := os.Rename(draft, path); err != nil {
+		return err
+	}
+	return atomicfile.SyncDir(filepath.Dir(path))
+}
+
+// hasEntries reports whether a directory exists and is not empty. One that can't be read counts as not empty.
+func hasEntries(dir string) bool {
+	entries, err := os.ReadDir(dir)
+	return len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}

@@ -1,0 +1,127 @@
+package install
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kballard/go-shellquote"
+
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// checkIdentity refuses an archive that is for another host or cluster, or older than the installed one.
+func (j *join) checkIdentity(ctx context.Context) error {
+	if j.For != spec.Clients {
+		if err := j.checkAddress(ctx); err != nil {
+			return err
+		}
+	}
+	was := j.before
+	switch {
+	case was == nil:
+		return j.checkUnused()
+	case was.Cluster.ID != j.Cluster.ID && j.For == spec.Clients:
+		return fmt.Errorf("this host has the files of another cluster that is also called %s. If that one is gone, delete %s",
+			j.Cluster.Name, render.ClientDir(j.Cluster.Name))
+	case was.Cluster.ID != j.Cluster.ID:
+		return fmt.Errorf("this host has joined the cluster %s as %s, and %s is from another directory of `regent init`%s",
+			was.Cluster.Name, was.For, j.archive, j.howToStartOver())
+	case was.For != j.For || was.Facts.DataDir == "" == j.IsMember():
+		return fmt.Errorf("this host has joined as %s, and cannot change its name, or between member and witness%s", was.For, j.howToStartOver())
+	case j.Made.Before(was.Made):
+		return fmt.Errorf("%s is from %s, and older than the installed archive from %s: copy the current one",
+			j.archive, j.Made.Format(time.RFC3339), was.Made.Format(time.RFC3339))
+	}
+	return nil
+}
+
+// checkChange refuses what a reload can't apply to a host of a running cluster. It doesn't object to a file that it
+// would not write, so an archive can follow a change that was made by hand.
+func (j *join) checkChange() error {
+	if !j.hasData() && (j.before == nil || !j.before.Voted) {
+		return nil
+	}
+	was, now, name := j.before.Cluster, j.Cluster, j.For
+	writes := j.verdictOn(j.configFile()) == due
+	before, _ := was.Host(name)
+	after, _ := now.Host(name)
+	switch {
+	case writes && before.Address != after.Address:
+		return fmt.Errorf("%s has joined with the address %s. To move it, add a host with the new address, and remove this one",
+			name, before.Address)
+	case writes && was.Ports != now.Ports:
+		return fmt.Errorf("the ports cannot be changed once the cluster exists: run `regent init %s --port %d --rest-port %d --raft-port %d`",
+			now.Name, was.Ports.Postgres, was.Ports.REST, was.Ports.Raft)
+	case writes && was.Store() != now.Store():
+		return fmt.Errorf("the cluster uses the DCS %s, and the archive names %s. That could give two primaries. "+
+			"Give `regent init` the former DCS again, and migrate with `regent dcs move`", was.Store(), now.Store())
+	case was.Backups.To != "" && was.Backups.To != now.Backups.To && (writes || j.verdictOn(render.PgBackRestFile(now.Name)) == due):
+		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap: "+
+			"run `regent init %s --backups %s`",
+			was.Backups.To, now.Name, shellquote.Join(was.Backups.To))
+	}
+	return nil
+}
+
+// howToStartOver gives no advice for a host whose cluster may be in use.
+func (j *join) howToStartOver() string {
+	if j.hasData() || j.before.Voted {
+		return ""
+	}
+	paths := slices.DeleteFunc(slices.Sorted(maps.Keys(j.record.Files)), func(path string) bool {
+		return strings.HasPrefix(path, render.ClientDir("")) && !strings.HasPrefix(path, render.ClientDir(j.before.Cluster.Name)+"/")
+	})
+	return ".\nIt has no database. If that cluster was never created, start over with:\n  systemctl disable --now regent regent-witness\n" +
+		"  rm -rf " + shellquote.Join(append(paths, render.RaftDir, recordFile)...)
+}
+
+// checkUnused refuses a host on which somebody has set up a member or witness by hand.
+func (j *join) checkUnused() error {
+	for _, path := range []string{render.MemberFile, render.WitnessFile} {
+		if j.For != spec.Clients && exists(path) {
+			return fmt.Errorf("%s exists, so this host belongs to a cluster that `regent join` has not set up", path)
+		}
+	}
+	if j.For != spec.Clients && hasEntries(render.RaftDir) {
+		return fmt.Errorf("%s has the store of an earlier cluster. If that is gone for good, move the directory away", render.RaftDir)
+	}
+	return nil
+}
+
+func (j *join) checkAddress(ctx context.Context) error {
+	networks, err := net.InterfaceAddrs()
+	if err != nil {
+		return fmt.Errorf("list this host's addresses: %w", err)
+	}
+	var own []string
+	for _, n := range networks {
+		if network, ok := n.(*net.IPNet); ok && network.IP.IsGlobalUnicast() {
+			own = append(own, network.IP.String())
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	found, err := net.DefaultResolver.LookupIP(ctx, "ip", j.Host().Address)
+	if err != nil {
+		return fmt.Errorf("resolve the address of %s: %w", j.For, err)
+	}
+	if slices.ContainsFunc(found, func(ip net.IP) bool { return slices.Contains(own, ip.String()) }) {
+		return nil
+	}
+	at, advice := j.Host().Address, "Use this host's own archive, or give `regent init` the right address"
+	if net.ParseIP(at) == nil {
+		at += " (" + found[0].String() + " here)"
+	}
+	for _, h := range j.Cluster.Hosts {
+		if slices.Contains(own, h.Address) {
+			advice = "Use " + h.Name + ".tar here"
+		}
+	}
+	return fmt.Errorf("%s is for %s at %s, but this host has %s. %s", j.archive, j.For, at, strings.Join(own, ", "), advice)
+}

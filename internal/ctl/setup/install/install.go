@@ -1,0 +1,243 @@
+// Package install does the work of `regent join`. It has three stages:
+//
+//  1. Checks, which change nothing: identity.go, facts.go, peers.go, backups.go and trial.go.
+//  2. The files, each replaced at once, and only if nobody has edited it: record.go.
+//  3. The units, and the wait for the member: start.go and progress.go.
+//
+// Each stage starts from what is on the host, so a run that was killed can simply be repeated.
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// Options are those of the command.
+type Options struct {
+	Check, Restore  bool
+	DataDir, BinDir string
+}
+
+// join is one run.
+type join struct {
+	Options
+	bundle.Bundle
+	app     *session.App
+	archive string
+	host    tree
+	record  *record
+	// before is what an earlier run has installed for this archive's host, or nil.
+	before *joined
+	facts  render.Facts
+	steps  []step
+	// repository is what the checks have found in it. It is zero if they didn't look.
+	repository repository
+}
+
+// Join sets up this host from an archive.
+func Join(ctx context.Context, a *session.App, archive string, o Options) error {
+	b, err := readArchive(archive)
+	if err != nil {
+		return err
+	}
+	if os.Geteuid() != 0 {
+		return errors.New("run `regent join` as root: it writes below /etc, and starts services")
+	}
+	lock, err := lockHost()
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	j := &join{Options: o, Bundle: b, app: a, archive: archive, host: tree{root: "/"}}
+	if err := j.check(ctx); err != nil {
+		return fmt.Errorf("%w\nNothing was changed", err)
+	}
+	if o.Check {
+		j.list("Would write")
+		a.Println("This host passes the checks.")
+		return nil
+	}
+	if err := j.install(ctx); err != nil {
+		return err
+	}
+	if b.For == spec.Clients {
+		dir := render.ClientDir(b.Cluster.Name)
+		a.Printf("The application's connection string is in %s/uri. It has the password, so only root can read it.\n"+
+			"Prometheus's configuration is %s/prometheus.yml.\n", dir, dir)
+		return nil
+	}
+	return j.start(ctx)
+}
+
+func readArchive(path string) (bundle.Bundle, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return bundle.Bundle{}, fmt.Errorf("read the archive: %w", err)
+	}
+	defer file.Close()
+	text, err := io.ReadAll(io.LimitReader(file, bundle.MaxSize))
+	if err != nil {
+		return bundle.Bundle{}, fmt.Errorf("read the archive: %w", err)
+	}
+	b, err := bundle.Read(text)
+	if err != nil {
+		return b, fmt.Errorf("%s %w", path, err)
+	}
+	return b, nil
+}
+
+// lockHost keeps two runs apart. The lock ends with the process.
+func lockHost() (io.Closer, error) {
+	file, err := os.OpenFile(trialDir+".lock", os.O_CREATE|os.O_RDONLY, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock this host: %w", err)
+	}
+	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		return nil, errors.Join(errors.New("another `regent join` is running on this host"), file.Close())
+	}
+	return file, nil
+}
+
+// check runs all checks, and decides on the facts and the steps.
+func (j *join) check(ctx context.Context) (err error) {
+	if !j.IsMember() && (j.Restore || j.DataDir+j.BinDir != "") {
+		return errors.New("--restore, --data-dir and --bin-dir are only for a member's archive")
+	}
+	if j.record, err = readRecord(j.host); err != nil {
+		return err
+	}
+	if j.For != spec.Clients || exists(render.ClientDir(j.Cluster.Name)) { // a client leaves by deleting its files
+		j.before = j.record.of(j.Bundle)
+	}
+	if err := j.checkIdentity(ctx); err != nil {
+		return err
+	}
+	if j.host.postgres, err = lookUpPostgres(); j.For == spec.Clients {
+		return j.plan() // its files are root's
+	} else if err != nil {
+		return err
+	}
+	if unitProperty(ctx, j.unit(), "LoadState") != "loaded" {
+		return fmt.Errorf("systemd is not running, or its unit %s is missing or masked: install Regent's package", j.unit())
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(trialDir)) }()
+	if j.IsMember() {
+		return j.checkMember(ctx)
+	}
+	if _, err := j.askPeers(ctx); err != nil {
+		return err
+	}
+	return errors.Join(j.plan(), j.checkWitness(ctx))
+}
+
+func (j *join) checkMember(ctx context.Context) error {
+	if _, err := authority.Verify(j.Files[bundle.CA], j.Files[bundle.Cert], j.Files[bundle.Key], j.app.Env.Now()); err != nil {
+		return fmt.Errorf("the certificate in %s is not valid here: %w\nCorrect this host's clock, or run `regent init %s --renew`",
+			j.archive, err, j.Cluster.Name)
+	}
+	// The repository is read before the peers are asked. So if a new cluster has begun to use it, they will say so.
+	if err := j.readRepository(ctx); err != nil {
+		return err
+	}
+	peers, err := j.askPeers(ctx)
+	if err != nil {
+		return err
+	}
+	if err := j.checkRepository(peers); err != nil {
+		return err
+	}
+	if err := j.findFacts(ctx, peers); err != nil {
+		return err
+	}
+	if err := j.plan(); err != nil {
+		return err
+	}
+	return j.tryAgent(ctx)
+}
+
+func (j *join) plan() error {
+	files, err := render.Files(j.Bundle, j.facts, "/")
+	if err == nil {
+		j.steps, err = j.record.compare(j.host, files)
+	}
+	if err != nil {
+		return err
+	}
+	return j.checkChange()
+}
+
+func (j *join) install(ctx context.Context) error {
+	if err := j.markShare(ctx); err != nil {
+		return err
+	}
+	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts, Voted: j.before != nil && j.before.Voted && j.Host().Voter}
+	j.record.set(now)
+	if j.For != spec.Clients {
+		if err := j.host.makeDir(filepath.Dir(render.RaftDir)); err != nil {
+			return err
+		}
+	}
+	if err := j.record.apply(j.host, j.steps); err != nil {
+		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
+	}
+	j.list("Wrote")
+	return nil
+}
+
+// list prints what becomes of the files that are not current.
+func (j *join) list(verb string) {
+	if j.IsMember() && j.before == nil {
+		j.app.Printf("PostgreSQL is in %s, and its data goes into %s.\n", j.facts.BinDir, j.facts.DataDir)
+	}
+	for _, s := range j.steps {
+		switch {
+		case s.verdict == due:
+			j.app.Printf("%s %s\n", verb, s.Path)
+		case s.verdict == conflicting || s.verdict == edited && exists(s.Path+newSuffix):
+			j.app.Errorf("Warning: %[1]s was changed by hand, so the archive's changes are NOT applied to it. Merge them from %[1]s%[2]s, "+
+				"delete that file, and repeat the command.\n", s.Path, newSuffix)
+		case s.verdict == edited:
+			j.app.Printf("Keeping your changes in %s\n", s.Path)
+		}
+	}
+}
+
+// verdictOn is current for a path that the host doesn't get.
+func (j *join) verdictOn(path string) verdict {
+	for _, s := range j.steps {
+		if s.Path == path {
+			return s.verdict
+		}
+	}
+	return current
+}
+
+func (j *join) unit() string {
+	if j.IsMember() {
+		return "regent.service"
+	}
+	return "regent-witness.service"
+}
+
+func (j *join) configFile() string {
+	if j.IsMember() {
+		return render.MemberFile
+	}
+	return render.WitnessFile
+}
+
+// hasData reports whether an earlier run's member has a database.
+func (j *join) hasData() bool {
+	return j.before != nil && j.before.Facts.DataDir != "" && hasEntries(j.before.Facts.DataDir)
+}

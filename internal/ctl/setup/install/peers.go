@@ -1,0 +1,78 @@
+package install
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/health/survey"
+)
+
+const askTimeout = 3 * time.Second
+
+// peers is what the other members have said.
+type peers struct {
+	// answering have an agent that runs.
+	answering []spec.Host
+	// created is set if one of them has a database. version is the major version of one that runs, or 0.
+	created bool
+	version int
+}
+
+type peerAnswer struct {
+	System  string `json:"database_system_identifier"`
+	Version int    `json:"server_version"`
+	err     error
+}
+
+// askPeers refuses if another cluster runs at a member's address, because the archive is then from the wrong directory.
+// A member with data asks nobody: it must get its new certificate whatever state the others are in.
+func (j *join) askPeers(ctx context.Context) (found peers, err error) {
+	if j.hasData() || j.before != nil && j.before.Voted {
+		return found, nil
+	}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	members := j.Cluster.Members()
+	answers := make([]peerAnswer, len(members))
+	var asking sync.WaitGroup
+	for i, h := range members {
+		asking.Go(func() {
+			body, err := survey.Get(ctx, client, "https://"+h.At(j.Cluster.Ports.REST), "/patroni", "")
+			if answers[i].err = err; err == nil {
+				answers[i].err = json.Unmarshal(body, &answers[i])
+			}
+		})
+	}
+	asking.Wait()
+	for i, a := range answers {
+		h := members[i]
+		switch {
+		case h.Name == j.For:
+		case errors.As(a.err, new(x509.UnknownAuthorityError)) || errors.Is(a.err, http.ErrSchemeMismatch):
+			return found, fmt.Errorf("another cluster answers at %s, the address of %s: it has no certificate from this archive's authority. "+
+				"All hosts need archives from the same directory of `regent init`", h.At(j.Cluster.Ports.REST), h.Name)
+		case errors.As(a.err, new(*tls.CertificateVerificationError)):
+			return found, fmt.Errorf("the certificate of %s is not accepted: %w", h.Name, a.err)
+		case a.err == nil:
+			found.answering, found.created = append(found.answering, h), found.created || a.System != ""
+			found.version = max(found.version, a.Version/10000)
+		}
+	}
+	return found, nil
+}
+
+func (j *join) trust() *tls.Config {
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM(j.Files[bundle.CA])
+	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
+}

@@ -1,0 +1,196 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/embedded"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/health"
+)
+
+const (
+	pollEvery = 300 * time.Millisecond
+	// troubleWait is how long a problem may last before join reports it. Work that makes progress has no time limit.
+	troubleWait = 45 * time.Second
+)
+
+// watch is a wait for the host's role.
+type watch struct {
+	*join
+	config *config.Config
+	store  dcs.Store
+	// pid is the unit's process when the wait began.
+	pid string
+	// said and replayed are from the member's previous report.
+	said     string
+	replayed events.LSN
+}
+
+// await waits until the member leads or streams, and has its vote. It returns false if other voters have yet to join.
+func (j *join) await(ctx context.Context, c *config.Config) (ready bool, err error) {
+	w := &watch{join: j, config: c, pid: unitProperty(ctx, j.unit(), "MainPID")}
+	defer func() {
+		if w.store != nil {
+			err = errors.Join(err, w.store.Close())
+		}
+	}()
+	for fine := time.Now(); ; {
+		if unitProperty(ctx, j.unit(), "MainPID") != w.pid && ctx.Err() == nil {
+			return false, j.withLog(ctx, fmt.Errorf("%s has ended", j.unit()))
+		}
+		view, trouble := w.view(ctx)
+		if trouble != nil && w.lacksVoters(ctx) {
+			return false, nil
+		}
+		if trouble == nil {
+			ready, trouble = w.look(ctx, view)
+		}
+		switch {
+		case ready:
+			return true, w.finish(ctx)
+		case trouble == nil:
+			fine = time.Now()
+		case time.Since(fine) > troubleWait:
+			return false, j.withLog(ctx, trouble)
+		}
+		if err := session.Wait(ctx, pollEvery); err != nil {
+			j.app.Errorf("\nThe agent goes on. To watch it again, repeat the command.\n")
+			return false, err
+		}
+	}
+}
+
+func (w *watch) view(ctx context.Context) (events.ClusterView, error) {
+	if w.store == nil { // a witness that has just been started may not listen yet
+		store, err := w.app.OpenConfig(ctx, w.config, w.config.Scope)
+		if err != nil {
+			return events.ClusterView{}, err
+		}
+		w.store = store
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	v, err := w.store.View(ctx, dcs.Linearizable)
+	if err != nil {
+		return events.ClusterView{}, fmt.Errorf("read the DCS: %w", err)
+	}
+	return dcs.Decode(v), nil
+}
+
+// lacksVoters names the voters that can't be reached, if this host runs and the store has never worked for it.
+func (w *watch) lacksVoters(ctx context.Context) bool {
+	listens := func(h spec.Host) bool {
+		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		defer cancel()
+		return w.app.Env.Connect(ctx, h.At(w.Cluster.Ports.Raft)) == nil
+	}
+	if w.record.Host.Voted || w.hasData() || len(w.Cluster.Voters()) == 0 || !listens(w.Host()) {
+		return false
+	}
+	missing := slices.DeleteFunc(w.Cluster.Voters(), listens)
+	if len(missing) > 0 && ctx.Err() == nil {
+		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there. If you have, open the port %d between the hosts.\n",
+			w.For, spec.Names(missing), w.Cluster.Ports.Raft)
+	}
+	return len(missing) > 0 && ctx.Err() == nil
+}
+
+// look prints what the member is doing. trouble is set unless it is ready, or on its way.
+func (w *watch) look(ctx context.Context, view events.ClusterView) (ready bool, trouble error) {
+	if !w.IsMember() {
+		return true, nil
+	}
+	reports := w.app.Survey(ctx, w.config, []events.Member{{Name: w.config.Name, APIURL: w.config.REST.URL()}})
+	if len(reports) == 0 {
+		return false, errors.New("the agent cannot be asked")
+	}
+	r := reports[0]
+	if r.Unreachable != "" {
+		return false, fmt.Errorf("the agent does not answer: %s", r.Unreachable)
+	}
+	if r.Answers && (r.Phase == fsm.Leading || r.Phase == fsm.Relaying || r.Phase == fsm.Following && (r.Streaming || r.Key.Tags.NoStream)) {
+		return true, nil
+	}
+	if r.Doing != w.said {
+		w.said = r.Doing
+		w.app.Println(session.Printable(r.Doing))
+	}
+	trouble, w.replayed = troubleOf(r, view, w.replayed), r.Replayed
+	return false, trouble
+}
+
+// troubleOf lets a member wait for another one that creates or restores the cluster, however long that takes.
+func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) error {
+	switch {
+	case r.Trouble.Code != "":
+		return fmt.Errorf("%s %s. %s", r.Doing, strings.TrimSuffix(cmp.Or(r.Trouble.Cause, r.Reason), "."), r.Trouble.Remedy)
+	case view.Initialize.Version != 0 && view.Initialize.SystemID == "":
+		return nil
+	case r.Standstill != "" || r.Phase == fsm.Following && !r.Streaming && r.Replayed == replayed:
+		return fmt.Errorf("%s %s", r.Doing, cmp.Or(r.Standstill, "It receives no WAL: `regent why` gives the reason."))
+	}
+	return nil
+}
+
+// finish gives a voter its vote, and prints the result.
+func (w *watch) finish(ctx context.Context) error {
+	if err := w.vote(ctx); err != nil {
+		return err
+	}
+	view, err := w.view(ctx)
+	switch {
+	case !w.IsMember():
+		w.app.Printf("%s is a witness of the cluster %s.\n", w.For, w.Cluster.Name)
+	case err != nil:
+		w.app.Printf("%s runs in the cluster %s.\n", w.For, w.Cluster.Name)
+	case string(view.Leader.Name) == w.For:
+		w.app.Printf("%s is the leader of the cluster %s.\n", w.For, w.Cluster.Name)
+	default:
+		w.app.Printf("%s is a streaming standby of the cluster %s.\n", w.For, w.Cluster.Name)
+	}
+	absent := slices.DeleteFunc(w.Cluster.Members(), func(h spec.Host) bool {
+		_, there := view.Member(events.NodeName(h.Name))
+		return there
+	})
+	if err == nil && len(absent) > 0 {
+		w.app.Printf("Not in the cluster now: %s. Run `regent join` there.\n", spec.Names(absent))
+	}
+	return nil
+}
+
+// vote adds a voter that has joined after the store was created. For the others the call changes nothing.
+func (w *watch) vote(ctx context.Context) error {
+	store, embeddedStore := w.store.(interface {
+		AddMember(ctx context.Context, addr string, voter bool) (embedded.Server, error)
+	})
+	if !embeddedStore || !w.Host().Voter || w.record.Host.Voted {
+		return nil
+	}
+	for begun := time.Now(); ; {
+		call, cancel := context.WithTimeout(ctx, troubleWait)
+		_, err := store.AddMember(call, w.config.Raft.SelfAddr.String(), true)
+		cancel()
+		switch {
+		case err == nil:
+			w.record.Host.Voted = true
+			return w.record.save(w.host)
+		case errors.Is(err, dcs.ErrRefused) || time.Since(begun) > troubleWait:
+			return fmt.Errorf("%s runs, but has no vote in the embedded store: %w\n"+
+				"If it replaces a lost host of that name, run `regent raft member remove %[1]s` on a member, and repeat the command", w.For, err)
+		}
+		if err := session.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+}

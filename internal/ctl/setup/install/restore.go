@@ -1,0 +1,82 @@
+package install
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the user
+// may have told pgBackRest to store files in another form.
+func (j *join) readDynamic(ctx context.Context, include string) {
+	file := path.Join("backup", j.Cluster.Name, j.repository.latest, "pg_data/patroni.dynamic.json.gz")
+	packed, err := j.pgbackrest(ctx, include, "repo-get", file)
+	if err == nil {
+		j.repository.dynamic, err = unpackDynamic(packed)
+	}
+	if err != nil {
+		j.app.Errorf("Warning: the backup's dynamic configuration cannot be read (%v). After the restore, run "+
+			"`regent edit-config --replace DATA_DIR.regent/restored.dynamic.json` on the leader's host.\n", err)
+	}
+}
+
+// unpackDynamic leaves out maintenance mode and a DCS migration, which were states of the lost cluster.
+func unpackDynamic(packed string) (string, error) {
+	text, err := gzip.NewReader(strings.NewReader(packed))
+	if err != nil {
+		return "", err
+	}
+	var dynamic map[string]any
+	decoder := json.NewDecoder(text)
+	decoder.UseNumber()
+	if err := decoder.Decode(&dynamic); err != nil || len(dynamic) == 0 {
+		return "", errors.Join(errors.New("it has no settings"), err)
+	}
+	delete(dynamic, "pause")
+	if own, has := dynamic["regent"].(map[string]any); has {
+		delete(own, "move")
+	}
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("    ", "  ")
+	err = encoder.Encode(dynamic)
+	return strings.TrimSpace(out.String()), err
+}
+
+// checkRestored compares the end of the recovery with the archive. PostgreSQL takes a missing segment for the end.
+func (j *join) checkRestored() error {
+	const segmentSize = 16 << 20 // initdb's default, which init keeps
+	start, err := pgdata.SegmentStart(j.facts.LastWAL, segmentSize)
+	if err != nil {
+		return fmt.Errorf("find the end of the archive: %w", err)
+	}
+	archived, _ := strconv.ParseUint(j.facts.LastWAL[:8], 16, 32) // SegmentStart has checked it
+	histories, err := pgdata.NewerHistories(j.facts.DataDir, events.Timeline(archived))
+	if err != nil || len(histories) == 0 { // without any, the restored cluster was already archiving when this host joined
+		return err
+	}
+	lineage := histories[slices.Min(slices.Collect(maps.Keys(histories)))]
+	lineage = slices.DeleteFunc(lineage, func(l events.HistoryLine) bool { return uint64(l.Timeline) > archived })
+	if len(lineage) == 0 {
+		return errors.New("find the end of the recovery: the timeline has no history")
+	}
+	end := lineage[len(lineage)-1]
+	if uint64(end.LSN) < start {
+		return fmt.Errorf("the recovery ended at %s on timeline %d, but the archive goes on to the segment %s. "+
+			"The archive has a gap, and the cluster %s runs WITHOUT the writes after it", end.LSN, end.Timeline, j.facts.LastWAL, j.Cluster.Name)
+	}
+	j.app.Printf("The cluster was restored up to the end of its WAL archive, at %s.\n", end.LSN)
+	return nil
+}

@@ -1,0 +1,92 @@
+package install
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+)
+
+// reloadWait is how long the agent and PostgreSQL may take to read their files again.
+const reloadWait = time.Minute
+
+// awaitCertificate waits until the REST API and PostgreSQL serve the archive's certificate, because a reload reports
+// no failure. Files that were edited may name another one.
+func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
+	const file = render.TLSDir + "/" + bundle.Cert
+	if j.verdictOn(file) >= edited || c.REST.CertFile != file || c.Postgres.Parameters["ssl_cert_file"] != file {
+		j.app.Errorf("Warning: this member's certificates were set up by hand, so the archive's certificate may not be in use.\n")
+		return nil
+	}
+	chain, err := authority.Certificates(j.Files[bundle.Cert])
+	if err != nil {
+		return err
+	}
+	for begun := time.Now(); ; {
+		err := j.serves(ctx, "the REST API", c.REST.Listen.Port, false)
+		// A server that is stopped reads the file when it starts.
+		if server := j.serves(ctx, "PostgreSQL", c.Postgres.Port, true); err == nil && !errors.Is(server, syscall.ECONNREFUSED) {
+			err = server
+		}
+		switch {
+		case err == nil:
+			j.app.Printf("The certificate of %s is in use, and valid until %s.\n", j.For, chain[0].NotAfter.Format(time.DateOnly))
+			return nil
+		case time.Since(begun) > reloadWait:
+			return j.withLog(ctx, err)
+		}
+		if err := session.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+}
+
+func (j *join) serves(ctx context.Context, what string, port int, postgres bool) error {
+	served, err := j.handshake(ctx, port, postgres)
+	if err != nil {
+		return fmt.Errorf("ask %s for its certificate: %w", what, err)
+	}
+	if own, _ := authority.Certificates(j.Files[bundle.Cert]); !own[0].Equal(served.PeerCertificates[0]) { // the caller has parsed it
+		return fmt.Errorf("%s does not serve %s/%s, but a certificate that ends on %s", what, render.TLSDir, bundle.Cert,
+			served.PeerCertificates[0].NotAfter.Format(time.DateOnly))
+	}
+	return nil
+}
+
+func (j *join) handshake(ctx context.Context, port int, postgres bool) (state tls.ConnectionState, err error) {
+	dialer := net.Dialer{Timeout: askTimeout}
+	conn, err := dialer.DialContext(ctx, "tcp", j.Host().At(port))
+	if err != nil {
+		return state, err
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(askTimeout)); err != nil {
+		return state, err
+	}
+	if postgres {
+		const sslRequest = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
+		answer := []byte{0}
+		if _, err = io.WriteString(conn, sslRequest); err == nil {
+			_, err = io.ReadFull(conn, answer)
+		}
+		if err != nil || answer[0] != 'S' {
+			return state, errors.Join(errors.New("it offers no TLS"), err)
+		}
+	}
+	config := j.trust()
+	config.ServerName = j.Host().Address
+	secure := tls.Client(conn, config)
+	defer secure.Close() // otherwise PostgreSQL logs a broken connection
+	err = secure.HandshakeContext(ctx)
+	return secure.ConnectionState(), err
+}

@@ -1,0 +1,36 @@
+package setup
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
+)
+
+const joinHelp = "Set up this host from its archive of `regent init`. Run it as root.\n\n" +
+	"On a member, the command finds PostgreSQL, sizes its memory settings, and checks the host and the backups'\n" +
+	"repository. If a check fails, nothing is changed. It then installs the files, starts the agent and the backup\n" +
+	"timer, and waits until the member leads or streams. If voters have yet to join, it names them and returns.\n\n" +
+	"With clients.tar, it installs the authority's certificate, the application's connection string and Prometheus's\n" +
+	"configuration into /etc/regent-clients/CLUSTER.\n\n" +
+	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes by a reload.\n" +
+	"It never overwrites data, or a file that you have edited."
+
+func joinCommand(a *session.App) *cobra.Command {
+	var o install.Options
+	cmd := &cobra.Command{
+		Use:   "join [OPTIONS] ARCHIVE",
+		Short: "Set up this host from its archive, and start its member",
+		Long:  joinHelp,
+		Args:  session.ExactlyOneArg("ARCHIVE"),
+		RunE:  a.Run(func(ctx context.Context, args []string) error { return install.Join(ctx, a, args[0], o) }),
+	}
+	f := cmd.Flags()
+	f.BoolVar(&o.Check, "check", false, "only run the checks, and list the files that would be written")
+	f.BoolVar(&o.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
+	f.StringVar(&o.DataDir, "data-dir", "", "the data `DIRECTORY` (default: VERSION/CLUSTER in the home of the user postgres)")
+	f.StringVar(&o.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries, if they are not where packages put them")
+	return cmd
+}

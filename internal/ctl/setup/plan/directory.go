@@ -1,0 +1,161 @@
+package plan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"reflect"
+	"syscall"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// directory is a cluster's directory, with the changes that commit will write.
+type directory struct {
+	path string
+	// exists is set if it describes a cluster already. It is locked then.
+	exists  bool
+	lock    *os.File
+	changes []change
+}
+
+// change replaces a file. Without a text, it removes the file.
+type change struct {
+	name string
+	text []byte
+}
+
+func openDirectory(path string) (*directory, error) {
+	d := &directory{path: path}
+	entries, err := os.ReadDir(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0:
+		return d, nil
+	case err != nil:
+		return nil, fmt.Errorf("read the cluster's directory: %w", err)
+	}
+	if _, err := os.Stat(d.file(clusterFile)); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s has other files, and no %s: give another --dir", path, clusterFile)
+	}
+	if d.lock, err = os.Open(path); err != nil {
+		return nil, fmt.Errorf("lock the cluster's directory: %w", err)
+	}
+	if errors.Is(syscall.Flock(int(d.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) { // a share may have no locks
+		d.close()
+		return nil, fmt.Errorf("another `regent init` is working in %s", path)
+	}
+	d.exists = true
+	return d, nil
+}
+
+func (d *directory) close() {
+	if d.lock != nil {
+		_ = d.lock.Close() // it was only locked
+	}
+}
+
+func (d *directory) file(name string) string { return filepath.Join(d.path, name) }
+
+// read returns nil for a file that doesn't exist.
+func (d *directory) read(name string) ([]byte, error) {
+	for _, c := range d.changes {
+		if c.name == name {
+			return c.text, nil
+		}
+	}
+	text, err := os.ReadFile(d.file(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	return text, err
+}
+
+// need is read for a file that can't be made again, because the hosts depend on it.
+func (d *directory) need(name string) ([]byte, error) {
+	text, err := d.read(name)
+	if err == nil && text == nil {
+		err = fmt.Errorf("%s is missing, and a new one would not fit the hosts: restore it from your copy of the directory", d.file(name))
+	}
+	return text, err
+}
+
+func (d *directory) decode(name string, into any) error {
+	text, err := d.need(name)
+	if err != nil {
+		return err
+	}
+	if err := spec.Decode(text, into); err != nil {
+		return fmt.Errorf("%s: %w", d.file(name), err)
+	}
+	return nil
+}
+
+func (d *directory) write(name string, text []byte) {
+	if old, _ := d.read(name); !bytes.Equal(old, text) { // commit reports a file that can't be used
+		d.changes = append(d.changes, change{name, text})
+	}
+}
+
+// put writes a value as YAML. A file that has this value stays, with the user's comments.
+func (d *directory) put(name, comment string, value any) {
+	old := reflect.New(reflect.TypeOf(value))
+	if d.decode(name, old.Interface()) != nil || !bytes.Equal(spec.Encode("", old.Interface()), spec.Encode("", value)) {
+		d.write(name, spec.Encode(comment, value))
+	}
+}
+
+func (d *directory) remove(names ...string) {
+	for _, name := range names {
+		d.changes = append(d.changes, change{name: name})
+	}
+}
+
+// commit writes the changes in their order, so an archive never has a secret that the directory lacks. A new directory
+// appears at once and whole.
+func (d *directory) commit() error {
+	if d.exists {
+		return d.writeInto(d.path)
+	}
+	path, err := filepath.Abs(d.path)
+	if err != nil {
+		return fmt.Errorf("create the cluster's directory: %w", err)
+	}
+	if _, err := os.Stat(path); err == nil { // an empty directory may be a mount point, or a shell's own
+		return errors.Join(os.Chmod(path, 0o700), d.writeInto(path))
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return fmt.Errorf("create the cluster's directory: %w", err)
+	}
+	draft, err := os.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".")
+	if err != nil {
+		return fmt.Errorf("create the cluster's directory: %w", err)
+	}
+	if err = d.writeInto(draft); err == nil {
+		err = os.Rename(draft, path)
+	}
+	if err != nil {
+		return errors.Join(err, os.RemoveAll(draft))
+	}
+	return atomicfile.SyncDir(filepath.Dir(path))
+}
+
+func (d *directory) writeInto(dir string) error {
+	if err := os.MkdirAll(filepath.Join(dir, certificatesDir), 0o700); err != nil {
+		return err
+	}
+	for _, c := range d.changes {
+		path := filepath.Join(dir, c.name)
+		if c.text != nil {
+			if err := atomicfile.Write(path, c.text, 0o600); err != nil {
+				return err
+			}
+		} else if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}

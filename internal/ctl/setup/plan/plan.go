@@ -1,0 +1,232 @@
+// Package plan does the work of `regent init`: it keeps a cluster's private directory, and makes the hosts' archives
+// from it. It contacts no host.
+//
+//	cluster.yml      the description
+//	secrets.yml      the passwords
+//	ca.crt, ca.key   the certificate authority; the key goes into no archive
+//	certificates/    each member's key and certificate, and those of the DCS and the object store
+//	NAME.tar         one archive for each host, and clients.tar
+//
+// Everything is checked and made in memory before the first file is written.
+package plan
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+const (
+	clusterFile = "cluster.yml"
+	secretsFile = "secrets.yml"
+
+	clusterComment = "# The description of a cluster. To change it, run `regent init` again with new hosts or options, or after\n" +
+		"# you have edited this file. Then run `regent join` with each archive that has changed.\n"
+	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' archives, and never changes one.\n"
+)
+
+// Request is one call of `regent init`. Whatever it doesn't name stays as it is.
+type Request struct {
+	Name, Dir string
+	// Hosts are added, or replace those of the same name.
+	Hosts  []spec.Host
+	Remove []string
+	// Options applies the options that were given.
+	Options func(*spec.Cluster)
+	// Logins are for the object store and the DCS. They are used only where the cluster needs one and has none yet.
+	Logins spec.Secrets
+	// Files are paths of certificates and keys, by their names in an archive.
+	Files map[string]string
+	// CACert and CAKey are the files of the user's own authority. CAPassword opens that key.
+	CACert, CAKey, CAPassword string
+	Renew                     bool
+	Now                       time.Time
+}
+
+// Result says what a request has done.
+type Result struct {
+	Cluster spec.Cluster
+	// Before is nil for a new cluster.
+	Before *spec.Cluster
+	// Changed names the archives that have to be joined: those of hosts, and perhaps spec.Clients. It leaves out an
+	// archive that gives its host the same files as before, as after the addition of another member.
+	Changed []string
+	// Expires is when the first member's certificate ends.
+	Expires time.Time
+	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
+	OtherLogins bool
+}
+
+// Apply carries out a request. If the request is wrong, nothing is written. If Apply is interrupted, the same request
+// completes the work.
+func Apply(r Request) (Result, error) {
+	if err := spec.CheckName("the cluster's name", r.Name); err != nil {
+		return Result{}, err
+	}
+	dir, err := openDirectory(r.Dir)
+	if err != nil {
+		return Result{}, err
+	}
+	defer dir.close()
+	var out Result
+	secrets, err := describe(dir, r, &out)
+	if err != nil {
+		return Result{}, err
+	}
+	dir.put(secretsFile, secretsComment, secrets)
+	certs, err := newCertifier(dir, r, &out.Cluster)
+	if err != nil {
+		return Result{}, err
+	}
+	dir.put(clusterFile, clusterComment, out.Cluster)
+	for _, h := range append(slices.Clone(out.Cluster.Hosts), spec.Host{Name: spec.Clients}) {
+		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster}
+		b.Cluster.AuthorityKey = ""
+		b.Secrets = secretsFor(b, secrets)
+		if b.Files, err = certs.filesFor(b); err != nil {
+			return Result{}, err
+		}
+		if pack(dir, b, r.Now) {
+			out.Changed = append(out.Changed, h.Name)
+		}
+	}
+	for _, name := range r.Remove {
+		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
+	}
+	out.Expires = certs.expires
+	return out, dir.commit()
+}
+
+// describe sets the description that results from the request, and returns its secrets.
+func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
+	c := spec.New(r.Name, rand.Text())
+	s := spec.Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
+	if dir.exists {
+		c, s = spec.Cluster{}, spec.Secrets{}
+		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s)); err != nil {
+			return s, err
+		}
+		if c.Name != r.Name {
+			return s, fmt.Errorf("%s describes the cluster %s: give %s another --dir", r.Dir, c.Name, r.Name)
+		}
+		out.Before = new(c)
+	} else if len(r.Hosts) == 0 || r.Renew {
+		return s, fmt.Errorf("%s has no cluster yet. For a new one, name its hosts as NAME=ADDRESS. "+
+			"For an existing one, give its directory with --dir", r.Dir)
+	}
+	if err := changeHosts(&c, r); err != nil {
+		return s, err
+	}
+	r.Options(&c)
+	if err := c.Check(); err != nil {
+		return s, err
+	}
+	if err := c.ChooseVoters(); err != nil {
+		return s, err
+	}
+	out.Cluster, out.OtherLogins = c, fillLogins(&s, r.Logins, c)
+	return s, s.Check(c)
+}
+
+func changeHosts(c *spec.Cluster, r Request) error {
+	c.Hosts = slices.Clone(c.Hosts)
+	for _, name := range r.Remove {
+		if _, known := c.Host(name); !known {
+			return fmt.Errorf("--remove %s: the cluster has only %s", name, spec.Names(c.Hosts))
+		}
+		c.Hosts = slices.DeleteFunc(c.Hosts, func(h spec.Host) bool { return h.Name == name })
+	}
+	for n, h := range r.Hosts {
+		named := func(other spec.Host) bool { return other.Name == h.Name }
+		switch i := slices.IndexFunc(c.Hosts, named); {
+		case slices.ContainsFunc(r.Hosts[:n], named) || slices.Contains(r.Remove, h.Name):
+			return fmt.Errorf("the host %s is named twice", h.Name)
+		case i < 0:
+			c.Hosts = append(c.Hosts, h)
+		default:
+			if h.Voter = c.Hosts[i].Voter; h.Site == "" {
+				h.Site = c.Hosts[i].Site
+			}
+			c.Hosts[i] = h
+		}
+	}
+	return nil
+}
+
+// fillLogins keeps stored logins, because the shell of a later call may well have somebody's personal ones.
+func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ bool) {
+	_, _, s3 := c.Backups.S3()
+	for _, login := range []struct {
+		stored *string
+		given  string
+		used   bool
+	}{
+		{&s.S3KeyID, given.S3KeyID, s3}, {&s.S3Key, given.S3Key, s3},
+		{&s.EtcdUser, given.EtcdUser, len(c.Etcd) > 0}, {&s.EtcdPassword, given.EtcdPassword, len(c.Etcd) > 0},
+		{&s.ConsulToken, given.ConsulToken, c.Consul != ""},
+	} {
+		switch {
+		case !login.used || login.given == "":
+		case *login.stored == "":
+			*login.stored = login.given
+		case *login.stored != login.given:
+			differ = true
+		}
+	}
+	return differ
+}
+
+func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
+	switch {
+	case b.IsMember():
+		return all
+	case b.For == spec.Clients:
+		return spec.Secrets{Application: all.Application}
+	default:
+		return spec.Secrets{Raft: all.Raft}
+	}
+}
+
+// pack makes a host's archive, unless the existing one has the same content. A new one is always later than the old.
+// It reports whether the host has to join again.
+func pack(dir *directory, b bundle.Bundle, now time.Time) bool {
+	name := b.For + ".tar"
+	text, _ := dir.read(name) // a missing or damaged archive is made again
+	old, err := bundle.Read(text)
+	if b.Made = old.Made; err == nil && bytes.Equal(b.Archive(), text) {
+		return false
+	}
+	if b.Made = now.UTC().Truncate(time.Second); !b.Made.After(old.Made) {
+		b.Made = old.Made.Add(time.Second)
+	}
+	dir.write(name, b.Archive())
+	return err != nil || !sameFiles(old, b)
+}
+
+func sameFiles(a, b bundle.Bundle) bool {
+	x, errX := render.Files(a, render.Facts{}, "/")
+	y, errY := render.Files(b, render.Facts{}, "/")
+	return errX == nil && errY == nil && reflect.DeepEqual(x, y)
+}
+
+// ParseHost reads NAME=ADDRESS or NAME=ADDRESS@SITE.
+func ParseHost(text string) (spec.Host, error) {
+	name, rest, _ := strings.Cut(text, "=")
+	address, site, sited := strings.Cut(rest, "@")
+	if inner, ok := strings.CutPrefix(address, "["); ok && strings.HasSuffix(inner, "]") {
+		address = strings.TrimSuffix(inner, "]")
+	}
+	if name == "" || address == "" || sited && site == "" {
+		return spec.Host{}, fmt.Errorf("%q is not a host: write NAME=ADDRESS, such as pg1=10.0.0.11, or NAME=ADDRESS@SITE", text)
+	}
+	return spec.Host{Name: name, Address: address, Site: site}, nil
+}

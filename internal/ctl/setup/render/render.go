@@ -1,0 +1,158 @@
+// Package render turns a host's archive into the files of that host: patroni.yml, pgBackRest's and Prometheus's
+// configuration, and the certificates. It only returns texts. Every value is quoted for the file that it goes into.
+package render
+
+import (
+	"bytes"
+	"embed"
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"text/template"
+
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+//go:embed *.tmpl
+var templates embed.FS
+
+// The places on a host.
+const (
+	ConfigDir   = "/etc/regent"
+	MemberFile  = ConfigDir + "/patroni.yml"
+	WitnessFile = ConfigDir + "/witness.yml"
+	TLSDir      = ConfigDir + "/tls"
+	RaftDir     = "/var/lib/regent/raft"
+	// PgBackRestDir is read by pgBackRest without any option, so its commands work as its manual shows them.
+	PgBackRestDir = "/etc/pgbackrest/conf.d"
+
+	createDatabase = ConfigDir + "/create-database.sql"
+)
+
+// PgBackRestFile has a cluster's stanza.
+func PgBackRestFile(cluster string) string { return PgBackRestDir + "/" + cluster + ".conf" }
+
+// ClientDir has what clients and Prometheus need. Unlike ConfigDir, every user can read it.
+func ClientDir(cluster string) string { return "/etc/regent-clients/" + cluster }
+
+// Facts are what only a member's host knows.
+type Facts struct {
+	BinDir    string `yaml:"bin_dir"`
+	DataDir   string `yaml:"data_dir"`
+	SocketDir string `yaml:"socket_dir"`
+	MemoryMB  int    `yaml:"memory_mb"`
+	CPUs      int    `yaml:"cpus"`
+	// Restore is set if the cluster is to be created from its backups.
+	Restore bool `yaml:"restore,omitempty"`
+	// Dynamic is the dynamic configuration of those backups, as JSON that is valid YAML too. It may be empty.
+	Dynamic string `yaml:"dynamic,omitempty"`
+	// LastWAL is the last segment that was in the archive before the restore.
+	LastWAL string `yaml:"last_wal,omitempty"`
+}
+
+// Access says who may read a file.
+type Access int
+
+// The kinds of access.
+const (
+	Everybody Access = iota
+	RootOnly
+	// PostgresGroup is for root's files that the agent reads.
+	PostgresGroup
+	// PostgresOnly is for private keys, which libpq refuses if a group can read them.
+	PostgresOnly
+)
+
+// Mode is the permissions of a file with this access.
+func (a Access) Mode() fs.FileMode { return []fs.FileMode{0o644, 0o600, 0o640, 0o600}[a] }
+
+// File is a file of a host.
+type File struct {
+	Path   string
+	Text   []byte
+	Access Access
+}
+
+// Files returns all files of the archive's host. They refer to each other below root, which is "/" except for a trial.
+func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
+	v := view{Bundle: b, Facts: facts, Host: b.Host(), RaftDir: RaftDir, root: root}
+	all, err := template.New("").Funcs(template.FuncMap{
+		"quote": strconv.Quote, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
+		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
+	}).ParseFS(templates, "*.tmpl")
+	if err != nil {
+		return nil, fmt.Errorf("read the templates: %w", err)
+	}
+	var files []File
+	add := func(path, name string, access Access) {
+		var text bytes.Buffer
+		if failure := all.ExecuteTemplate(&text, name+".tmpl", v); failure != nil {
+			err = fmt.Errorf("make %s: %w", path, failure)
+		}
+		files = append(files, File{path, text.Bytes(), access})
+	}
+	if v.Host.Witness {
+		add(WitnessFile, "witness.yml", PostgresGroup)
+		return files, err
+	}
+	files = append(files, File{v.ClientFile(bundle.CA), b.Files[bundle.CA], Everybody})
+	if !b.IsMember() {
+		files = append(files, File{v.ClientFile("uri"), []byte(URI(b.Cluster, b.Secrets.Application) + "\n"), RootOnly})
+		add(v.ClientFile("targets.yml"), "targets.yml", Everybody)
+		add(v.ClientFile("prometheus.yml"), "prometheus.yml", Everybody)
+		return files, err
+	}
+	files = append(files, certificates(b)...)
+	if b.Cluster.Backups.To != "" {
+		add(PgBackRestFile(b.Cluster.Name), "pgbackrest.conf", PostgresGroup)
+	}
+	if !facts.Restore {
+		add(createDatabase, "create-database.sql", PostgresGroup)
+	}
+	files = append(files, mounts("regent.service", facts.DataDir))
+	if share := b.Cluster.Backups.Path(); share != "" {
+		files = append(files, mounts("regent-backup.service", share))
+	}
+	add(MemberFile, "patroni.yml", PostgresGroup) // last, so that all that it names exists when it does
+	return files, err
+}
+
+func certificates(b bundle.Bundle) (files []File) {
+	for _, name := range slices.Sorted(maps.Keys(b.Files)) {
+		access := PostgresGroup
+		if strings.HasSuffix(name, ".key") {
+			access = PostgresOnly
+		}
+		files = append(files, File{filepath.Join(TLSDir, name), b.Files[name], access})
+	}
+	return files
+}
+
+// mounts makes a unit wait for the volume of a directory.
+func mounts(unit, dir string) File {
+	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir)
+	text := "# Written by `regent join`.\n[Unit]\nRequiresMountsFor=\"" + quoted + "\"\n"
+	return File{"/etc/systemd/system/" + unit + ".d/join.conf", []byte(text), Everybody}
+}
+
+// URI is the application's connection string for libpq. It finds the primary among all members. password may be empty.
+func URI(c spec.Cluster, password string) string {
+	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") } // libpq doesn't decode +
+	login := escape(c.Creation.User)
+	if password != "" {
+		login += ":" + escape(password)
+	}
+	var hosts []string
+	for _, h := range c.Members() {
+		hosts = append(hosts, h.At(c.Ports.Postgres))
+	}
+	return fmt.Sprintf("postgresql://%s@%s/%s?sslmode=verify-full&sslrootcert=%s/%s&target_session_attrs=read-write&connect_timeout=3",
+		login, strings.Join(hosts, ","), escape(c.Creation.Database), ClientDir(c.Name), bundle.CA)
+}

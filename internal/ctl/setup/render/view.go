@@ -1,0 +1,113 @@
+package render
+
+import (
+	"cmp"
+	"net"
+	"net/netip"
+	"path/filepath"
+
+	"github.com/kballard/go-shellquote"
+
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// view is what the templates see.
+type view struct {
+	bundle.Bundle
+	Facts
+	Host    spec.Host
+	RaftDir string
+	root    string
+}
+
+func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
+
+func (v view) ClientFile(name string) string { return filepath.Join(ClientDir(v.Cluster.Name), name) }
+
+// Listen includes IPv6 only if it may be needed, because PostgreSQL warns at each start on a host without it.
+func (v view) Listen() string {
+	if ip, err := netip.ParseAddr(v.Host.Address); err != nil || !ip.Is4() {
+		return "*"
+	}
+	for _, network := range v.Networks() {
+		if !network.Addr().Is4() {
+			return "*"
+		}
+	}
+	return "0.0.0.0"
+}
+
+func (v view) Networks() (all []netip.Prefix) {
+	for _, text := range v.Cluster.Clients {
+		network, _ := spec.Network(text) // the description has been checked
+		all = append(all, network)
+	}
+	return all
+}
+
+// The shares of the host's memory, in MB. The first is the starting value that PostgreSQL's manual recommends.
+func (v view) SharedBuffers() int     { return max(v.MemoryMB/4, 32) }
+func (v view) EffectiveCache() int    { return max(v.MemoryMB*3/4, 64) }
+func (v view) MaintenanceMemory() int { return min(max(v.MemoryMB/16, 16), 1024) }
+
+// BackupProcesses leaves most processors to PostgreSQL.
+func (v view) BackupProcesses() int { return min(max(v.CPUs/4, 1), 16) }
+
+func (v view) CreateDatabase() string {
+	return shellquote.Join(filepath.Join(v.BinDir, "psql"), "--no-psqlrc", "--file", filepath.Join(v.root, createDatabase))
+}
+
+func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.Name }
+
+// BackupCommand looks for the share's marker first. Otherwise stanza-create would start a repository on the local disk
+// if the share is not mounted, and the backup would succeed.
+func (v view) BackupCommand() string {
+	command := v.PgBackRest() + " stanza-create && " + v.PgBackRest() + " backup --type=full"
+	if marker := ShareMarker(v.Cluster); marker != "" {
+		return shellquote.Join("ls", marker) + " >/dev/null && " + command
+	}
+	return command
+}
+
+// ShareMarker is the file by which hosts recognize the share with the backups. It is empty if there is no share.
+func ShareMarker(c spec.Cluster) string {
+	if c.Backups.Path() == "" {
+		return ""
+	}
+	return filepath.Join(c.Backups.Path(), c.Name+".share")
+}
+
+type bucket struct{ Bucket, Dir, Host, Port, CAFile string }
+
+// S3 is nil for a share.
+func (v view) S3() *bucket {
+	name, dir, ok := v.Cluster.Backups.S3()
+	if !ok {
+		return nil
+	}
+	b := &bucket{Bucket: name, Dir: dir, Host: "s3." + v.Cluster.Backups.Region + ".amazonaws.com", Port: "443"}
+	if endpoint := v.Cluster.Backups.Endpoint; endpoint != "" {
+		u := spec.Server(endpoint, "https")
+		b.Host, b.Port = u.Hostname(), cmp.Or(u.Port(), b.Port)
+	}
+	if v.Files[bundle.S3CA] != nil {
+		b.CAFile = v.tlsFile(bundle.S3CA)
+	}
+	return b
+}
+
+func (v view) EtcdProtocol() string { return spec.Server(v.Cluster.Etcd[0], "http").Scheme }
+
+func (v view) EtcdHosts() (all []string) {
+	for _, server := range v.Cluster.Etcd {
+		u := spec.Server(server, "http")
+		all = append(all, net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")))
+	}
+	return all
+}
+
+func (v view) ConsulURL() string {
+	u := spec.Server(v.Cluster.Consul, "http")
+	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "8500"))
+}

@@ -1,0 +1,180 @@
+// Package spec describes a cluster as `regent init` plans it and `regent join` installs it. It reads no file and asks
+// no host. The agent never sees a description: it gets an ordinary patroni.yml.
+package spec
+
+import (
+	"net"
+	"net/url"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// The roles that the agents use.
+const (
+	Superuser   = "postgres"
+	Replication = "replicator"
+)
+
+// Clients names the archive for applications' and monitoring hosts. No host can have this name.
+const Clients = "clients"
+
+// Cluster is the description of a cluster. It has no secrets.
+type Cluster struct {
+	Name string `yaml:"name"`
+	// ID tells apart clusters of the same name.
+	ID    string `yaml:"id"`
+	Hosts []Host `yaml:"hosts"`
+	// Clients are the networks from which applications may connect.
+	Clients []string `yaml:"clients,omitempty,flow"`
+	// Names are further names or addresses in every member's certificate, such as a load balancer's.
+	Names []string `yaml:"names,omitempty,flow"`
+	Ports Ports    `yaml:"ports,flow"`
+	// Postgres is the major version. With 0, each host uses the one that it has.
+	Postgres int `yaml:"postgres,omitempty"`
+
+	Creation Creation `yaml:"creation"`
+	Backups  Backups  `yaml:"backups,omitempty"`
+	// Etcd and Consul are URLs. Without either, the cluster uses the embedded store.
+	Etcd   []string `yaml:"etcd,omitempty,flow"`
+	Consul string   `yaml:"consul,omitempty"`
+
+	CertificateDays int `yaml:"certificate_days"`
+	// AuthorityKey is the path of the key of the user's own certificate authority.
+	AuthorityKey string `yaml:"authority_key,omitempty"`
+}
+
+// Host is a member or a witness.
+type Host struct {
+	Name    string `yaml:"name"`
+	Address string `yaml:"address"`
+	Site    string `yaml:"site,omitempty"`
+	Witness bool   `yaml:"witness,omitempty"`
+	// Voter is set for the voters of the embedded store.
+	Voter bool `yaml:"voter,omitempty"`
+}
+
+// Ports are the same on all hosts.
+type Ports struct {
+	Postgres int `yaml:"postgres"`
+	REST     int `yaml:"rest"`
+	Raft     int `yaml:"raft"`
+}
+
+// Creation has the choices that take effect only when the cluster is created.
+type Creation struct {
+	Database string `yaml:"database"`
+	User     string `yaml:"user"`
+	Locale   string `yaml:"locale"`
+	Async    bool   `yaml:"async,omitempty"`
+}
+
+// Backups says where pgBackRest's repository is.
+type Backups struct {
+	// To is an absolute path or s3://BUCKET/PATH. If it is empty, the cluster has no backups.
+	To       string `yaml:"to,omitempty"`
+	Endpoint string `yaml:"s3_endpoint,omitempty"`
+	Region   string `yaml:"s3_region,omitempty"`
+}
+
+// Secrets are the cluster's passwords and keys. An archive has only those that its host needs.
+type Secrets struct {
+	Application string `yaml:"application,omitempty"`
+	Superuser   string `yaml:"superuser,omitempty"`
+	Replication string `yaml:"replication,omitempty"`
+	REST        string `yaml:"rest,omitempty"`
+	Raft        string `yaml:"raft,omitempty"`
+
+	S3KeyID      string `yaml:"s3_key_id,omitempty"`
+	S3Key        string `yaml:"s3_key,omitempty"`
+	EtcdUser     string `yaml:"etcd_user,omitempty"`
+	EtcdPassword string `yaml:"etcd_password,omitempty"`
+	ConsulToken  string `yaml:"consul_token,omitempty"`
+}
+
+// New returns a description with the defaults, and no hosts.
+func New(name, id string) Cluster {
+	return Cluster{
+		Name: name, ID: id, Ports: Ports{Postgres: 5432, REST: 8008, Raft: 2222}, CertificateDays: 730,
+		Creation: Creation{Database: name, User: name, Locale: "C.UTF-8"},
+	}
+}
+
+// Store is the name of the DCS's section in a member's file.
+func (c Cluster) Store() string {
+	switch {
+	case len(c.Etcd) > 0:
+		return "etcd3"
+	case c.Consul != "":
+		return "consul"
+	default:
+		return "raft"
+	}
+}
+
+// Host finds a host by its name.
+func (c Cluster) Host(name string) (Host, bool) {
+	i := slices.IndexFunc(c.Hosts, func(h Host) bool { return h.Name == name })
+	if i < 0 {
+		return Host{}, false
+	}
+	return c.Hosts[i], true
+}
+
+// Members are the hosts that run PostgreSQL.
+func (c Cluster) Members() []Host { return c.those(func(h Host) bool { return !h.Witness }) }
+
+// Voters are the hosts that vote in the embedded store, if the cluster uses that.
+func (c Cluster) Voters() []Host {
+	return c.those(func(h Host) bool { return h.Voter && c.Store() == "raft" })
+}
+
+func (c Cluster) those(keep func(Host) bool) []Host {
+	return slices.DeleteFunc(slices.Clone(c.Hosts), func(h Host) bool { return !keep(h) })
+}
+
+// AcrossSites reports whether the members are in more than one site.
+func (c Cluster) AcrossSites() bool {
+	members := c.Members()
+	return slices.ContainsFunc(members, func(h Host) bool { return !strings.EqualFold(h.Site, members[0].Site) })
+}
+
+// At is the host's address with a port.
+func (h Host) At(port int) string { return net.JoinHostPort(h.Address, strconv.Itoa(port)) }
+
+// Names lists the names of some hosts for a message.
+func Names(hosts []Host) string {
+	var names []string
+	for _, h := range hosts {
+		names = append(names, h.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// S3 splits the location of a repository in an object store.
+func (b Backups) S3() (bucket, dir string, ok bool) {
+	rest, ok := strings.CutPrefix(b.To, "s3://")
+	bucket, dir, _ = strings.Cut(rest, "/")
+	return bucket, path.Clean("/" + dir), ok
+}
+
+// Path is the directory of a repository on a network share, or else empty.
+func (b Backups) Path() string {
+	if !path.IsAbs(b.To) {
+		return ""
+	}
+	return path.Clean(b.To)
+}
+
+// Server splits a URL that Check has accepted. A missing scheme is the given one.
+func Server(address, scheme string) *url.URL {
+	if !strings.Contains(address, "://") {
+		address = scheme + "://" + address
+	}
+	u, err := url.Parse(address)
+	if err != nil {
+		return &url.URL{}
+	}
+	return u
+}
