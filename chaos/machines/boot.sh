@@ -7,6 +7,8 @@ set -e
 system=$1 folder=$2 name=$3 address=$4
 shift 4
 
+first=yes
+if [ -d "$folder/changes" ]; then first=; fi
 mkdir -p "$folder/changes" "$folder/work" "$folder/root"
 mount -t overlay overlay -o "lowerdir=$system,upperdir=$folder/changes,workdir=$folder/work" "$folder/root"
 cd "$folder/root"
@@ -38,11 +40,13 @@ done
 
 # A machine on which packages are installed and nothing is set up yet: no service that this one may
 # have enabled, and no cluster that Debian has made.
-rm -f etc/systemd/system/*.wants/*.service
-for unit in haproxy etcd patroni pgbouncer consul; do rm -f "etc/systemd/system/$unit.service"; done
-rm -rf etc/postgresql/*/main var/lib/postgresql/*/main var/lib/etcd etc/machine-id usr/sbin/policy-rc.d
-rm -f var/lib/man-db/auto-update # an index of all manual pages takes longer than the rest of an installation
-: >etc/machine-id
+if [ -n "$first" ]; then
+	rm -f etc/systemd/system/*.wants/*.service
+	for unit in haproxy etcd patroni pgbouncer consul; do rm -f "etc/systemd/system/$unit.service"; done
+	rm -rf etc/postgresql/*/main var/lib/postgresql/*/main var/lib/etcd etc/machine-id usr/sbin/policy-rc.d
+	rm -f var/lib/man-db/auto-update # an index of all manual pages takes longer than the rest of an installation
+	: >etc/machine-id
+fi
 echo "$name" >etc/hostname
 hostname "$name"
 printf '127.0.0.1 localhost\n%s %s\n' "$address" "$name" >etc/hosts

@@ -41,6 +41,7 @@ type Machine struct {
 	Name, Address string
 	first         int // the PID of its systemd, as seen from this host
 	cable, group  string
+	folder        string // its files
 	held          *process
 }
 
@@ -104,10 +105,19 @@ func New(ctx context.Context, dir, system string, hidden ...string) (*Site, erro
 
 // Add boots a machine with an address of 10.0.0.0/24, and waits until its services are up.
 func (s *Site) Add(ctx context.Context, name, address string) (*Machine, error) {
-	id := strconv.Itoa(len(s.own)) // a new machine with an old name starts with fresh files
+	return s.boot(ctx, name, address, filepath.Join(s.dir, strconv.Itoa(len(s.own)))) // also an old name gets fresh files
+}
+
+// PowerOn boots a machine again that was unplugged, with the files that it had. The result takes its place.
+func (s *Site) PowerOn(ctx context.Context, m *Machine) (*Machine, error) {
+	return s.boot(ctx, m.Name, m.Address, m.folder)
+}
+
+func (s *Site) boot(ctx context.Context, name, address, folder string) (*Machine, error) {
+	id := strconv.Itoa(len(s.own))
 	m := &Machine{Name: name, Address: address, cable: "to" + id, group: filepath.Join(s.groups, "regent-"+strconv.Itoa(os.Getpid())+"-"+id)}
 	script := filepath.Join(s.dir, "boot.sh")
-	folder := filepath.Join(s.dir, id)
+	m.folder = folder
 	if err := os.WriteFile(script, []byte(boot), 0o600); err != nil {
 		return nil, fmt.Errorf("boot %s: %w", name, err)
 	}

@@ -34,7 +34,7 @@ func (l *live) recipe(words string) string {
 	l.t.Helper()
 	for _, block := range regexp.MustCompile("(?s)```.*?\n(.*?)```|`(.*?)`").FindAllStringSubmatch(l.read("../../../docs/connect.md"), -1) {
 		if code := block[1] + block[2]; strings.Contains(code, words) {
-			return strings.ReplaceAll(code, "/etc/regent/tls/ca.crt", l.authority())
+			return strings.ReplaceAll(code, "/etc/regent-clients/shop/ca.crt", l.authority())
 		}
 	}
 	l.t.Fatalf("connect.md has no code with %q", words)
@@ -130,12 +130,12 @@ func startWithTLS(t *testing.T) *live {
 	return l
 }
 
-// haproxy starts HAProxy with the manual's file and its words for TLS. The result's port leads to the primary.
+// haproxy starts HAProxy with the manual's file. The result's port leads to the primary.
 func (l *live) haproxy() *bouncer {
 	h := &bouncer{live: l, dir: l.t.TempDir(), port: pgtest.FreePort(l.t), password: l.c.Password()}
 	cfg := strings.NewReplacer(
 		"*:5000", fmt.Sprint("127.0.0.1:", h.port), "*:5001", fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.t)),
-		"check port 8008", "check "+l.recipe("check-ssl"),
+		"check port 8008", "check",
 	).Replace(l.recipe("listen writes"))
 	for i, n := range l.c.Nodes() {
 		postgres, rest, _ := n.Ports()
@@ -154,7 +154,9 @@ func (b *bouncer) sidecarFile() string {
 	for i, n := range b.c.Nodes() {
 		changes = append(changes, fmt.Sprintf("https://10.0.0.1%d:8008", i+1), n.RESTURL())
 	}
-	return strings.NewReplacer(changes...).Replace(b.recipe("members: [https://"))
+	_, file, _ := strings.Cut(b.recipe("members: [https://"), "<<EOF\n")
+	file, _, _ = strings.Cut(file, "EOF\n")
+	return strings.NewReplacer(changes...).Replace(file)
 }
 
 // attendWith stops the sidecar in order, and starts one with this file.
@@ -182,7 +184,7 @@ func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
 	h, b := l.haproxy(), l.newBouncer()
 	slay(b.process)
 	b.write("pgbouncer.ini", l.read(filepath.Join(b.dir, "pgbouncer.ini"))+
-		l.recipe("server_tls_sslmode")+"\n"+l.recipe("server_tls_ca_file")+"\n")
+		strings.Join(regexp.MustCompile(`(?m)^server_tls_.*\n`).FindAllString(l.recipe("server_tls_sslmode"), -1), ""))
 	b.start()
 	good := b.sidecarFile()
 	b.attendWith(good)

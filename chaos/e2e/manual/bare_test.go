@@ -1,7 +1,10 @@
 package manual
 
 import (
+	"cmp"
 	"flag"
+	"os"
+	"path/filepath"
 	"testing"
 )
 
@@ -16,14 +19,34 @@ func system(t *testing.T) string {
 	if *bare == "" {
 		return "/"
 	}
+	return makeBare(t, *bare)
+}
+
+// bareSystem is a bare system, which is kept beside the servers that the tests download.
+func bareSystem(t *testing.T) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return makeBare(t, cmp.Or(*bare, filepath.Join(cache, "regent", "bare-bookworm")))
+}
+
+func makeBare(t *testing.T, dir string) string {
+	t.Helper()
 	here(t, `test ! -e "$BARE/etc/apt/sources.list.d/own.list" || exit 0
-mkdir "$BARE"
-unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,apt-utils bookworm "$BARE"
-cp -r /etc/apt "$BARE/etc/" # where packages are had from here
-chroot "$BARE" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
+mkdir -p "$(dirname "$BARE")"
+draft=$(mktemp -d "$BARE.XXXXXX")
+trap 'rm -rf "$draft"' EXIT
+chmod 755 "$draft"
+unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,apt-utils bookworm "$draft"
+cp -r /etc/apt "$draft/etc/" # where packages are had from here
+chroot "$draft" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
 apt-get update
-apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages procps postgresql haproxy pgbouncer pgbackrest barman prometheus curl iproute2 iputils-arping
+apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages procps postgresql postgresql-client haproxy pgbouncer pgbackrest \
+	barman prometheus curl iproute2 iputils-arping
 apt-ftparchive packages . >Packages
-echo "deb [trusted=yes] file:/srv/packages ./" >/etc/apt/sources.list.d/own.list'`, "BARE="+*bare)
-	return *bare
+echo "deb [trusted=yes] file:/srv/packages ./" >/etc/apt/sources.list.d/own.list'
+mv -T "$draft" "$BARE"`, "BARE="+dir)
+	return dir
 }

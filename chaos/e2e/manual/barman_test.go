@@ -20,7 +20,7 @@ const (
 func withBarman(t *testing.T) *network {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install")
+	n.play(byHand)
 	n.play("backup#barman")
 	return n
 }

@@ -15,7 +15,9 @@
 // tells readers to do:
 //
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
-//	<!-- again install on pg3 -->        run that page's three steps for all members on this one; "install 2": the first two
+//	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
+//	<!-- carry pg3 app -->               copy the archives of `regent init` from admin to these hosts
+//	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd and "postgres 19"

@@ -11,10 +11,10 @@ import (
 func withAlteredArchive(t *testing.T) *network {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install")
+	n.play(byHand)
 	n.play("backup#set-up")
 	n.roles()
-	n.sql("ALTER SYSTEM SET archive_command = 'pgbackrest --config=/etc/regent/pgbackrest.conf --stanza=shop archive-push %p'", "")
+	n.sql("ALTER SYSTEM SET archive_command = 'pgbackrest --stanza=shop archive-push %p'", "")
 	n.play("backup#back-up")
 	n.play("backup#new-members-from-the-backup")
 	n.roles()

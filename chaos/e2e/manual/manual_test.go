@@ -18,26 +18,33 @@ var (
 // tours lists the documentation tests, each a sequence of pages and parts of pages. Each starts with fresh hosts and
 // should take about a minute.
 var tours = []string{
-	"install connect monitor operate#replace-a-dead-host",
-	"install backup#set-up backup#back-up backup#new-members-from-the-backup backup#make-and-list-backups restore",
-	"install operate",
+	"install connect hosts#replace-a-dead-host hosts#change-a-password",
+	"install backup#make-and-list-backups restore",
+	byHand + "operate",
 	"stores#install-etcd stores#create-a-cluster-on-etcd",
 	"install upgrade",
 	"stores#install-consul stores#create-a-cluster-on-consul",
-	"install disaster",
-	"install stores#install-etcd stores#migrate-to-another-dcs",
+	byHand + "disaster",
+	byHand + "stores#install-etcd stores#migrate-to-another-dcs",
 	"stores#two-hosts-and-a-witness",
 	"install synchronous slots",
-	"install standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters",
-	"install standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
+	byHand + "standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters",
+	byHand + "standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
-	"install security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
+	byHand + "security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
+	withBackups + "monitor operate#replace-a-dead-host backup#make-and-list-backups",
+	"by-hand backup#make-and-list-backups restore#verify-the-backup",
 	twoSites + "standby-drill",
 	twoSites + "standby-drill#prepare standby-drill#lose-the-first-site standby-drill#the-first-site-returns " +
 		"standby-drill#demote-the-first-site standby-drill#swap-the-roles-back",
 }
 
-const twoSites = "install backup#set-up backup#back-up backup#new-members-from-the-backup standby-cluster#create-a-standby-cluster "
+const (
+	// byHand is a cluster with the smallest file: without TLS or backups.
+	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
+	withBackups = byHand + "backup#set-up backup#back-up backup#new-members-from-the-backup "
+	twoSites    = withBackups + "standby-cluster#create-a-standby-cluster "
+)
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.
 const fixedTours = 3
@@ -63,9 +70,7 @@ func TestTheManualIsFollowed(t *testing.T) {
 				testset.OnlyAll(t)
 			}
 			n := newNetwork(t)
-			for _, name := range strings.Fields(tour) {
-				n.play(name)
-			}
+			n.play(tour)
 		})
 	}
 }

@@ -12,7 +12,7 @@ import (
 
 // Some test runs every instruction of every page, and no mere example looks like an instruction.
 func TestEverythingIsFollowed(t *testing.T) {
-	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts)
+	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts + " " + productionParts)
 	for _, place := range followed {
 		blocksIn(t, place) // detects a renamed heading even if its tour does not run
 	}
@@ -23,8 +23,12 @@ func TestEverythingIsFollowed(t *testing.T) {
 	for name, page := range manualPages(t) {
 		for _, b := range page {
 			if name == readme {
-				for _, line := range strings.Split(strings.TrimSpace(b.text), "\n") { // make's targets, which make test builds or runs
+				for _, line := range strings.Split(strings.TrimSpace(b.text), "\n") { // the installation's, or make's targets
 					words := strings.Fields(line)
+					command, _, _ := strings.Cut(line, "   #")
+					if slices.ContainsFunc(blocksIn(t, "install"), func(other block) bool { return other.text == command+"\n" }) {
+						continue
+					}
 					if words[0] != "make" || !strings.Contains(string(makefile), "\n"+words[1]+":") {
 						t.Errorf("%s: %s", b, line)
 					}
@@ -57,7 +61,7 @@ func TestTheChinesePageIsFollowedByTheOthers(t *testing.T) {
 func TestShownSettingsAreValid(t *testing.T) {
 	pages := manualPages(t)
 	var member string
-	for _, b := range pages["install"] {
+	for _, b := range pages["by-hand"] {
 		if _, file, ok := strings.Cut(b.text, "<<EOF\n"); ok && member == "" {
 			member = strings.NewReplacer("EOF\n", "", "$(hostname)", "pg1", "$address", "10.0.0.11").Replace(file)
 		}

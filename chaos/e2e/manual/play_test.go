@@ -31,9 +31,16 @@ type network struct {
 // addresses are those that the manual uses.
 var addresses = map[string]string{
 	"pg1": "10.0.0.11", "pg2": "10.0.0.12", "pg3": "10.0.0.13", "pg4": "10.0.0.14", "app": "10.0.0.20", "backup": "10.0.0.30",
+	"admin": "10.0.0.40",
 }
 
 func newNetwork(t *testing.T) *network {
+	t.Helper()
+	return newNetworkOn(t, system)
+}
+
+// newNetworkOn takes the function that provides the machines' installation.
+func newNetworkOn(t *testing.T, system func(*testing.T) string) *network {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("takes minutes: machines are left out of -short")
@@ -131,8 +138,15 @@ func packages(t *testing.T, format string) string {
 	return files[0]
 }
 
-// play does what a page, or a part of it, asks for, in its order.
-func (n *network) play(place string) {
+// play follows pages, or parts of them, in their order.
+func (n *network) play(places string) {
+	n.Helper()
+	for place := range strings.FieldsSeq(places) {
+		n.playOne(place)
+	}
+}
+
+func (n *network) playOne(place string) {
 	n.Helper()
 	page := blocksIn(n.T, place)
 	for i := 0; i < len(page); i++ {
@@ -198,14 +212,21 @@ func (n *network) follow(b block) error {
 		return nil
 	case "merge":
 		return n.run(block{into: true, on: strings.Fields(on), text: what})
+	case "carry":
+		return n.carry(b.args)
+	case "copy":
+		file, from, _ := strings.Cut(what, " from ")
+		return n.copy(from, file, on, file)
 	case "catch-up":
 		return n.repeat(slices.DeleteFunc(slices.Clone(n.done), func(step block) bool {
 			return len(step.on) != 3 || !slices.ContainsFunc(strings.Fields(what), step.in)
 		}), on)
 	case "unplug":
 		for _, name := range b.args {
-			if err := n.machine(name).Unplug(); err != nil {
-				return err
+			if m := n.all[name]; m != nil {
+				if err := m.Unplug(); err != nil {
+					return err
+				}
 			}
 			delete(n.all, name)
 		}
@@ -239,6 +260,11 @@ func (n *network) repeat(steps []block, on string) error {
 
 func (n *network) run(b block) error {
 	n.Helper()
+	if admin := n.all["admin"]; admin != nil && strings.Contains(b.text, "change-me-1") { // as the page tells its readers to
+		if password, err := admin.Run(n.ctx, "sed -n 's/^rest: //p' shop/secrets.yml"); err == nil {
+			b.text = strings.ReplaceAll(b.text, "change-me-1", strings.TrimSpace(password))
+		}
+	}
 	for _, name := range b.on {
 		m := n.machine(name)
 		said, err := n.try(m, b)

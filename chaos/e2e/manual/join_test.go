@@ -1,0 +1,202 @@
+package manual
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/internal/lab/testset"
+)
+
+const planThree = "regent init shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24 "
+
+// withPackages returns hosts on which the installation's first step is done.
+func withPackages(t *testing.T) *network {
+	t.Helper()
+	long(t)
+	testset.OnlyAll(t)
+	n := newNetwork(t)
+	n.play("install#1-packages")
+	return n
+}
+
+// plan runs a script on admin, and carries archives to some hosts.
+func (n *network) plan(script string, hosts ...string) {
+	n.Helper()
+	n.say("admin", script)
+	if err := n.carry(hosts); err != nil {
+		n.Fatal(err)
+	}
+}
+
+// expect runs a script whose output must have some texts.
+func (n *network) expect(host, script string, texts ...string) {
+	n.Helper()
+	said := n.say(host, script)
+	n.Logf("%s on %s:\n%s", script, host, said)
+	for _, text := range texts {
+		if !strings.Contains(said, text) {
+			n.Fatalf("%s on %s does not say %q", script, host, text)
+		}
+	}
+}
+
+// refused runs a command that must fail with a cause, and must change nothing.
+func (n *network) refused(host, command, cause string) {
+	n.Helper()
+	const state = `find /etc/regent* /etc/pgbackrest* /etc/systemd/system /var/lib/regent /var/lib/postgresql /srv -maxdepth 2 \
+  -not -path '*/raft/*' -not -path '/srv/backup/*/*' -not -path '/srv/backup/archive' -not -path '/srv/backup/backup' \
+  \( -type f -printf '%p %m %u %T@\n' -o -printf '%p %m %u\n' \) | sort; ls -d /run/regent-join 2>&1; systemctl show -p MainPID regent`
+	before := n.say(host, "set +e\n"+state)
+	n.expect(host, "if "+command+"; then exit 1; fi", cause)
+	if after := n.say(host, "set +e\n"+state); after != before {
+		n.Fatalf("%s has changed\n%s\nto\n%s", command, before, after)
+	}
+}
+
+func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
+	n := withPackages(t)
+	const join = "regent join pg?.tar"
+	n.plan(planThree+"--backups /srv/backup", "pg1", "pg2", "pg3")
+	n.say("admin", "cp shop/pg1.tar /srv/backup/first.tar; "+planThree+"--dir other; cp other/pg1.tar /srv/backup/other1.tar; "+
+		"cp other/pg2.tar /srv/backup/other2.tar")
+	n.refused("pg2", "regent join /srv/backup/first.tar", "Use pg2.tar here")
+	n.refused("pg1", "head -c 3000 pg1.tar > cut; regent join cut", "is damaged")
+	n.refused("pg1", "regent join /etc/passwd", "is not an archive")
+	n.refused("pg1", "cp pg1.tar /tmp/a; chmod 644 /tmp/a; runuser -u postgres -- regent join /tmp/a", "as root")
+	n.refused("pg1", join+" --restore", "has no backup")
+	n.refused("pg1", join+" --bin-dir /usr/bin", "cannot run PostgreSQL")
+	n.refused("pg1", join+" --data-dir /usr", "is not empty")
+	n.refused("pg1", join+" --data-dir /opt/data", "can't be made")
+	n.say("pg1", "systemd-run --unit taken systemd-socket-activate --accept --listen 8008 true")
+	n.await("pg1", ": </dev/tcp/127.0.0.1/8008")
+	n.refused("pg1", join, "another program listens")
+	n.say("pg1", "systemctl stop taken; pg_createcluster 15 main")
+	n.refused("pg1", join, "Debian's cluster 15/main")
+	n.say("pg1", "echo disabled > /etc/postgresql/15/main/start.conf")
+	n.refused("pg1", "! "+join+" --check", "passes the checks")
+
+	// Each kill comes a little later, until one run gets to its end.
+	const killed = `for ((ms = 20; ms < 60000; ms += ms / 4)); do timeout -s KILL ${ms}e-3 ` + join + ` && exit; test $? = 137; done; exit 1`
+	n.expect("pg1", killed, "waits for pg2, pg3")
+	n.refused("pg1", "regent join /srv/backup/other1.tar", "another directory")
+	n.refused("pg2", "regent join /srv/backup/other2.tar", "another cluster answers")
+	n.say("pg2", "mount -t tmpfs local /srv/backup")
+	n.refused("pg2", join, "Mount the same share")
+	n.expect("pg2", "umount /srv/backup; "+killed, "waits for pg3")
+	n.expect("pg3", killed, "of the cluster shop")
+	n.await("pg1", "test $(regent list | grep -c streaming) = 2; runuser -u postgres -- pgbackrest --stanza=shop info | grep 'status: ok'")
+
+	n.say("pg1", "echo '# mine' >> /etc/regent/patroni.yml")
+	n.plan("regent init shop --renew", "pg1")
+	n.expect("pg1", join+"; tail -n 1 /etc/regent/patroni.yml", "Wrote /etc/regent/tls/server.crt", "Keeping your changes", "# mine")
+	n.refused("pg1", "regent join /srv/backup/first.tar", "older than the installed")
+	n.refused("pg1", join+" --restore", "use `regent restore`")
+	n.plan("regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "pg1", "pg2")
+	n.expect("pg1", join+"; grep 10.9.0.0 /etc/regent/patroni.yml.new; tail -n 1 /etc/regent/patroni.yml", "NOT applied", "# mine")
+	n.say("pg2", join)
+	n.await("pg2", "grep 10.9.0.0 /var/lib/postgresql/15/shop/pg_hba.conf")
+	for change, cause := range map[string]string{
+		"--port 5433": "ports cannot", "--etcd 10.0.0.11": "two primaries", "--backups /tmp": "a gap",
+	} {
+		n.plan("cp -a shop kept; regent init shop "+change, "pg2")
+		n.refused("pg2", join, cause)
+		n.say("admin", "rm -r shop; mv kept shop")
+	}
+
+	// The backups outlive all hosts, but one of their WAL segments does not.
+	n.say("pg2", `for i in 1 2 3; do regent query -c "CREATE TABLE t$i (); SELECT pg_switch_wal()"; done`)
+	n.say(n.leader("pg2"), "runuser -u postgres -- pgbackrest --stanza=shop check")
+	if err := n.follow(block{do: "unplug", args: []string{"pg1", "pg2", "pg3"}}); err != nil {
+		t.Fatal(err)
+	}
+	n.play("install#1-packages")
+	n.plan(`rm "$(ls /srv/backup/archive/shop/*/*/*.gz | tail -n 2 | head -n 1)"`, "pg1", "pg2", "pg3")
+	n.refused("pg1", join, "add --restore")
+	n.say("pg1", join+" --restore")
+	n.say("pg2", join+" --restore")
+	for _, name := range []string{"pg3", "pg1"} { // also when the command is repeated
+		n.expect(name, "if "+join+" --restore; then exit 1; fi", "The archive has a gap")
+	}
+}
+
+// The names would be a boolean, a number and SQL if they were not quoted.
+func TestJoinWithS3AWitnessSitesAndAnOwnAuthority(t *testing.T) {
+	n := withPackages(t)
+	s3 := s3server.StartOn(t, n.machine("backup"))
+	n.say("admin", "cat > s3.crt <<END\n"+s3.Authority+"END\n"+`
+openssl req -x509 -days 900 -newkey rsa:2048 -noenc -subj /CN=root -keyout root.key -out root.crt
+openssl req -x509 -days 100 -newkey rsa:2048 -passout pass:open -subj /CN=issuer -CA root.crt -CAkey root.key -keyout ca.key -out ca.crt
+cat root.crt >> ca.crt`)
+	plan := func(secret, bucket string) string {
+		return fmt.Sprintf(`rm -rf shop; export AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s REGENT_CA_PASSWORD=open
+regent init no --dir shop 0123=10.0.0.11@1 on=10.0.0.12@2 --witness null=10.0.0.13@3 --clients 10.0.0.20 --port 6000 --rest-port 6001 \
+  --backups 's3://%s/a b' --s3-endpoint %s --s3-region %s --s3-ca s3.crt --ca-cert ca.crt --ca-key ca.key \
+  --user "o'Neil; \"x\" :y \\" --database 'база select'
+cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar shop/pg3.tar`, s3server.Key, secret, bucket, s3.Host, s3server.Region)
+	}
+	const join = "regent join pg?.tar"
+	n.plan(plan("wrong", s3server.Bucket), "pg1")
+	n.refused("pg1", join, "403")
+	n.plan(plan(s3server.Secret, "missing"), "pg1")
+	n.refused("pg1", join, "404")
+	n.plan(plan(s3server.Secret, s3server.Bucket), "pg1", "pg2", "pg3", "app")
+	n.expect("pg3", join, "waits for 0123, on")
+	n.expect("pg1", "install -d -o postgres '/opt/my 100%'; "+join+" --data-dir '/opt/my 100%/data'", "waits for on")
+	n.expect("pg2", join, "The first backup is in s3://")
+	n.expect("pg3", join, "null is a witness")
+	n.expectNoComplaint("pg1", "pg2")
+	const client = `psql -At "$(cat /etc/regent-clients/no/uri)" `
+	n.expect("app", "regent join clients.tar; "+client+"-c 'CREATE TABLE t AS SELECT current_user, current_database()' -c 'TABLE t'",
+		`o'Neil; "x" :y \|база select`)
+	n.expect("app", "! psql -w 'host=10.0.0.11 port=6000 user=postgres sslmode=require'", "valid client certificate")
+	n.expect("app", "! psql -w 'host=10.0.0.11 port=6000 user=anybody sslmode=disable'", "no pg_hba.conf entry")
+	n.expect("backup", "! psql -w 'host=10.0.0.11 port=6000 user=anybody sslmode=require'", "no pg_hba.conf entry")
+
+	n.say("pg1", "regent switchover --force")
+	n.await("pg1", "regent list | grep streaming")
+	for _, name := range []string{"pg1", "pg2"} {
+		n.say(name, "systemctl start regent-backup")
+	}
+	n.expect("pg1", "runuser -u postgres -- pgbackrest --stanza=no info | grep -c 'full backup:'", "2\n")
+	n.expect("pg1", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify", "The backup is verified")
+	if err := n.follow(block{do: "unplug", args: []string{"pg1", "pg2", "pg3"}}); err != nil {
+		t.Fatal(err)
+	}
+	n.play("install#1-packages")
+	n.plan("", "pg1", "pg2", "pg3")
+	n.say("pg3", join)
+	n.say("pg1", join+" --restore")
+	n.expect("pg2", join+" --restore", "restored up to the end")
+	n.await("app", client+"-c 'INSERT INTO t TABLE t'")
+}
+
+func TestJoinOnEtcdAndConsul(t *testing.T) {
+	for store, option := range map[string]string{"etcd": "--etcd 10.0.0.11,10.0.0.12,10.0.0.13", "consul": "--consul 127.0.0.1"} {
+		t.Run(store, func(t *testing.T) {
+			n := withPackages(t)
+			n.play("stores#install-" + store)
+			n.plan(planThree+"--backups /srv/backup "+option, "pg1", "pg2", "pg3")
+			n.expect("pg1", "regent join pg1.tar", "pg1 is the leader", "Not in the cluster now: pg2, pg3", "The first backup is in")
+			n.expect("pg2", "regent join pg2.tar", "streaming standby")
+			n.expect("pg3", "regent join pg3.tar", "streaming standby")
+			n.expectNoComplaint("pg1")
+		})
+	}
+}
+
+// One asynchronous member without backups grows into the usual cluster.
+func TestAClusterGrowsByInitAndJoin(t *testing.T) {
+	n := withPackages(t)
+	n.plan("regent init shop pg1=10.0.0.11 --async", "pg1")
+	n.expect("pg1", "regent join pg1.tar", "pg1 is the leader")
+	n.plan(planThree+"--backups /srv/backup", "pg1", "pg2", "pg3")
+	n.expect("pg1", "regent join pg1.tar", "only after a restart")
+	n.say("pg2", "regent join pg2.tar")
+	n.say("pg3", "regent join pg3.tar")
+	n.expect("pg1", "regent raft member list", "3 of 3 voters")
+	n.say("pg1", "regent restart shop --rolling --force")
+	n.say(n.leader("pg1"), "systemctl start regent-backup")
+	n.await("pg1", "regent doctor --skip disks")
+}
