@@ -100,6 +100,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 	}
 	s.App.Println("Configuration changed")
 	if c.Dynamic.Get("postgresql").JSON() != next.Get("postgresql").JSON() {
+		warnOfOverrides(s, c.Dynamic, next, raw)
 		warnOfRejections(ctx, s, c)
 	}
 	return nil
