@@ -261,13 +261,13 @@ func TestBadInputChangesNothingAndNamesTheCause(t *testing.T) {
 
 func TestADamagedDirectoryIsNeverFilledWithNewSecrets(t *testing.T) {
 	for cause, damage := range map[string]func(*admin){
-		"secrets.yml is missing":       func(a *admin) { os.Remove(a.dir + "/secrets.yml") },
-		"ca.crt is missing":            func(a *admin) { os.Remove(a.dir + "/ca.crt") },
-		"ca.key is missing":            func(a *admin) { os.Remove(a.dir + "/ca.key") },
-		"no cluster.yml":               func(a *admin) { os.Remove(a.dir + "/cluster.yml") },
-		"secret raft is missing":       func(a *admin) { a.edit("secrets.yml", "raft: ", "raft: #") },
-		"field adress not found":       func(a *admin) { a.edit("cluster.yml", "address:", "adress:") },
-		"describes the cluster office": func(a *admin) { a.edit("cluster.yml", "name: shop", "name: office") },
+		"secrets.yml is missing": func(a *admin) { os.Remove(a.dir + "/secrets.yml") },
+		"ca.crt is missing":      func(a *admin) { os.Remove(a.dir + "/ca.crt") },
+		"ca.key is missing":      func(a *admin) { os.Remove(a.dir + "/ca.key") },
+		"no cluster.yml":         func(a *admin) { os.Remove(a.dir + "/cluster.yml") },
+		"secret raft is missing": func(a *admin) { a.edit("secrets.yml", "raft: ", "raft: #") },
+		"field adress not found": func(a *admin) { a.edit("cluster.yml", "address:", "adress:") },
+		`has the name "office"`:  func(a *admin) { a.edit("cluster.yml", "name: shop", "name: office") },
 	} {
 		a := newAdmin(t)
 		a.init(three)

@@ -15,8 +15,8 @@ const joinHelp = "Set up this host from its archive of `regent init`. Run it as 
 	"timer, and waits until the member leads or streams. If voters have yet to join, it names them and returns.\n\n" +
 	"With clients.tar, it installs the authority's certificate, the application's connection string and Prometheus's\n" +
 	"configuration into /etc/regent-clients/CLUSTER.\n\n" +
-	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes by a reload.\n" +
-	"It never overwrites data, or a file that you have edited."
+	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes while\n" +
+	"PostgreSQL keeps running. It never overwrites data, or a file that you have edited."
 
 func joinCommand(a *session.App) *cobra.Command {
 	var o install.Options

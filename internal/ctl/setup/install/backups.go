@@ -139,8 +139,8 @@ func parseInfo(text []byte) (r repository, err error) {
 
 // checkRepository keeps an empty cluster from being created beside the backups of a lost one, and each host from having
 // a repository of its own.
-func (j *join) checkRepository(p peers) error {
-	r, to := j.repository, j.Cluster.Backups.To
+func (j *join) checkRepository() error {
+	p, r, to := j.peers, j.repository, j.Cluster.Backups.To
 	restoring := j.Restore || j.before != nil && j.before.Facts.Restore
 	switch {
 	case to == "" || j.hasData():

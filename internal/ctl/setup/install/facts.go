@@ -21,7 +21,7 @@ import (
 )
 
 // findFacts measures the host at its first join. Later runs keep those facts, so that they change no file by surprise.
-func (j *join) findFacts(ctx context.Context, peers peers) error {
+func (j *join) findFacts(ctx context.Context) error {
 	for _, dir := range []*string{&j.DataDir, &j.BinDir} {
 		if *dir == "" {
 			continue
@@ -42,7 +42,7 @@ func (j *join) findFacts(ctx context.Context, peers peers) error {
 	if j.Restore {
 		j.facts.Dynamic, j.facts.LastWAL = j.repository.dynamic, j.repository.lastWAL
 	}
-	need, why := j.neededVersion(peers)
+	need, why := j.neededVersion()
 	dir, major, err := j.findPostgres(ctx, need, why)
 	if err != nil {
 		return err
@@ -84,10 +84,10 @@ func (j *join) verdictOnMemberFile() verdict {
 }
 
 // neededVersion is the major version that this member must have, or 0. why continues "…, but".
-func (j *join) neededVersion(peers peers) (major int, why string) {
+func (j *join) neededVersion() (major int, why string) {
 	switch {
-	case peers.version != 0:
-		return peers.version, "the cluster runs"
+	case j.peers.version != 0:
+		return j.peers.version, "the cluster runs"
 	case j.facts.Restore:
 		return j.repository.version, "the latest backup is of"
 	default:

@@ -43,6 +43,7 @@ type join struct {
 	steps  []step
 	// repository is what the checks have found in it. It is zero if they didn't look.
 	repository repository
+	peers      peers
 }
 
 // Join sets up this host from an archive.
@@ -150,14 +151,14 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.readRepository(ctx); err != nil {
 		return err
 	}
-	peers, err := j.askPeers(ctx)
-	if err != nil {
+	var err error
+	if j.peers, err = j.askPeers(ctx); err != nil {
 		return err
 	}
-	if err := j.checkRepository(peers); err != nil {
+	if err := j.checkRepository(); err != nil {
 		return err
 	}
-	if err := j.findFacts(ctx, peers); err != nil {
+	if err := j.findFacts(ctx); err != nil {
 		return err
 	}
 	if err := j.plan(); err != nil {
@@ -181,7 +182,10 @@ func (j *join) install(ctx context.Context) error {
 	if err := j.markShare(ctx); err != nil {
 		return err
 	}
-	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts, Voted: j.before != nil && j.before.Voted && j.Host().Voter}
+	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts}
+	if j.before != nil {
+		now.Applied, now.Voted = j.before.Applied, j.before.Voted && j.Host().Voter
+	}
 	j.record.set(now)
 	if j.For != spec.Clients {
 		if err := j.host.makeDir(filepath.Dir(render.RaftDir)); err != nil {

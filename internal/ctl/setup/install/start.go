@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
@@ -18,18 +19,8 @@ func (j *join) start(ctx context.Context) error {
 	if err := systemctl(ctx, "enable", j.unit()); err != nil {
 		return fmt.Errorf("enable %s: %w", j.unit(), err)
 	}
-	// A reload is repeated even if no file has changed, because an earlier run may have been killed before it. Some
-	// settings need a restart, which is harmless without PostgreSQL.
-	verbs := []string{"start", "reload"}
-	if j.verdictOn(j.configFile()) == due && !hadData {
-		verbs = []string{"restart"}
-	} else if !j.IsMember() && !j.running(ctx) {
-		verbs = []string{"start"} // a signal would end a witness that has only just started
-	}
-	for _, verb := range verbs {
-		if err := systemctl(ctx, verb, j.unit()); err != nil {
-			return j.withLog(ctx, fmt.Errorf("%s %s: %w", verb, j.unit(), err))
-		}
+	if err := j.applyFiles(ctx, hadData); err != nil {
+		return j.withLog(ctx, err)
 	}
 	backups := j.IsMember() && j.Cluster.Backups.To != ""
 	if backups {
@@ -55,12 +46,39 @@ func (j *join) start(ctx context.Context) error {
 			"and then `systemctl start regent-backup` on the primary's host.\n", j.Cluster.Name)
 	case j.Restore || j.facts.Restore && !hadData:
 		return j.checkRestored()
-	case backups && !hadData && j.repository.backups == 0:
+	case backups && !hadData && !j.peers.created: // an older cluster may be large, or may not archive yet
 		return j.awaitFirstBackup(ctx)
 	case hadData && j.verdictOn(render.MemberFile) == due:
 		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
 	}
 	return nil
+}
+
+// applyFiles makes the unit run with the files. A reload is enough for certificates. But an agent refuses a whole reload
+// if a setting needs its restart, and systemd doesn't tell. So a changed configuration gets that restart.
+func (j *join) applyFiles(ctx context.Context, hadData bool) error {
+	text, err := os.ReadFile(j.configFile())
+	if err != nil {
+		return err
+	}
+	changed, running := checksum(text) != j.record.Host.Applied, j.running(ctx)
+	switch {
+	case changed && !hadData:
+		err = systemctl(ctx, "restart", j.unit())
+	case !running:
+		err = systemctl(ctx, "start", j.unit())
+	case changed:
+		_, err = run(ctx, nil, "regent", "upgrade", j.configFile()) // PostgreSQL keeps running
+	}
+	// Also a new agent is reloaded, because it may have found a running server. A signal would end a new witness.
+	if err == nil && (hadData || running && !changed) {
+		err = systemctl(ctx, "reload", j.unit())
+	}
+	if err != nil {
+		return fmt.Errorf("apply %s: %w", j.configFile(), err)
+	}
+	j.record.Host.Applied = checksum(text)
+	return j.record.save(j.host)
 }
 
 // withLog adds the unit's latest output to an error.

@@ -116,7 +116,7 @@ func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 			return s, err
 		}
 		if c.Name != r.Name {
-			return s, fmt.Errorf("%s describes the cluster %s: give %s another --dir", r.Dir, c.Name, r.Name)
+			return s, fmt.Errorf("%s has the name %q: give the cluster %s another --dir", dir.file(clusterFile), c.Name, r.Name)
 		}
 		out.Before = new(c)
 	} else if len(r.Hosts) == 0 || r.Renew {
