@@ -24,6 +24,8 @@ type PgBouncer struct {
 	// Members are the REST APIs to contact first, as scheme://host:port.
 	Members                    []string
 	DrainTimeout, PauseTimeout time.Duration
+	// Ephemeral is set if the members are not to miss the sidecar after a clean stop.
+	Ephemeral bool
 }
 
 // PooledDatabase is a line of PgBouncer's section [databases], without host and port.
@@ -60,6 +62,8 @@ func pgbouncerKeys() []key {
 			path: "regent.pgbouncer.pause_timeout", typ: tSeconds, fatal: true, def: "30",
 			limits: between(0.2, 3600), doc: "After this long pools are resumed, whether or not there is a primary.",
 		},
+		{path: "regent.pgbouncer.ephemeral", typ: tBool, def: "false", doc: "For hosts or containers that come and go: after a clean " +
+			"stop, the members [don't report the sidecar as missing](../connect.md#retire-a-pgbouncer)."},
 	}
 }
 
@@ -78,6 +82,7 @@ func decodePgBouncer(root *yamltree.Node, wrong func(key, message, hint string))
 	r := reader{localIndex, t, pgbouncerSection}
 	p.Username, p.Password, p.File = r.text("username"), secret(t.Get("password")), r.text("file")
 	p.DrainTimeout, p.PauseTimeout = r.seconds("drain_timeout"), r.seconds("pause_timeout")
+	p.Ephemeral = r.boolean("ephemeral")
 	if !filepath.IsAbs(p.File) {
 		wrong("file", "is not an absolute path", "name the file that pgbouncer.ini includes, for example /var/lib/regent/databases.ini")
 	}

@@ -222,12 +222,22 @@ func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
 	l.isWell()
 	slay(b.process)
 	l.comesToSay("[pooler-failing] …reach PgBouncer's admin console", "list")
+
+	t.Log("its host is shut down, and boots with a mistake in the sidecar's file")
+	b.stopSidecar()
+	b.start()
+	b.attendWith(strings.ReplaceAll(good, "https://", ""))
+	l.comesToSay(missing, "list")
+
+	t.Log("an ephemeral one is not missed after a clean stop")
+	b.attendWith(good + "    ephemeral: true\n")
+	b.known("ok")
+	l.isWell()
 	b.stopSidecar()
 	l.serves(l.primary, "/report", `"retired":true`)
 	l.isWell()
 
 	t.Log("it is killed, and removed by hand")
-	b.start()
 	b.attendWith(good)
 	b.known("ok")
 	host, _ := os.Hostname() // as the sidecar does

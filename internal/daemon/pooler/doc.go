@@ -11,8 +11,8 @@
 // PgBouncer has no such limit of its own. A note on disk passes a pause on to the next sidecar. If no sidecar starts, a
 // watchdog process (the "guard") resumes the pools.
 //
-// Members remember the sidecars that have connected, so that the assessment can report a missing one. A sidecar that ends
-// after its PgBouncer tells them not to miss it.
+// Members remember the sidecars that have connected, so that the assessment can report a missing one. An ephemeral sidecar
+// tells them not to miss it when it ends.
 //
 // This package never decides who leads. Only a planned stop waits for it, and only for a limited time.
 package pooler

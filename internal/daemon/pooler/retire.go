@@ -2,13 +2,7 @@ package pooler
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
-	"net"
 	"slices"
-	"strings"
-	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/internal/config"
@@ -27,8 +21,8 @@ type Finish struct {
 // NewFinish returns a Finish for one call of Run. Call either Stop or Replace on it, once.
 func NewFinish() *Finish { return &Finish{asked: make(chan struct{})} }
 
-// Stop is for the end of the process. The sidecars of PgBouncers that have stopped retire. Any other PgBouncer still serves
-// clients and no longer follows the primary, so the members have to miss its sidecar.
+// Stop is for the end of the process. Only ephemeral sidecars retire. The members have to miss any other, even if its
+// PgBouncer has stopped too: that may start again, with a sidecar that can't reach them.
 func (f *Finish) Stop() { close(f.asked) }
 
 // Replace is for new settings, which have these consoles. The sidecars of the other consoles retire.
@@ -44,8 +38,8 @@ func (s *sidecar) retireIfMeant(ctx context.Context, f *Finish, at config.Addres
 	switch {
 	case ctx.Err() != nil, f.replaced && slices.Contains(f.next, at):
 		return
-	case !f.replaced && !s.console.login.closed(ctx):
-		s.Log.Warn("PgBouncer still runs, and no longer follows the primary; the members report this sidecar as missing until it is back")
+	case !f.replaced && !s.Ephemeral:
+		s.Log.Info("the members report this sidecar as missing until it is back, or is removed with `regent remove --pooler`")
 		return
 	}
 	s.Log.Info("the pooler retires, and tells the members that it is connected to")
@@ -56,17 +50,4 @@ func (s *sidecar) retireIfMeant(ctx context.Context, f *Finish, at config.Addres
 		case <-ctx.Done():
 		}
 	}
-}
-
-// closed reports whether nothing listens at the console's address.
-func (l login) closed(ctx context.Context) bool {
-	network, address := "tcp", net.JoinHostPort(l.Host, fmt.Sprint(l.Port))
-	if strings.HasPrefix(l.Host, "/") {
-		network, address = "unix", fmt.Sprintf("%s/.s.PGSQL.%d", l.Host, l.Port)
-	}
-	conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
-	if err == nil {
-		_ = conn.Close() // nothing was sent
-	}
-	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 }
