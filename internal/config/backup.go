@@ -9,7 +9,7 @@ import (
 
 // Backup is the section regent.backup. Without that section it is zero.
 type Backup struct {
-	// Command is for /bin/sh. It is empty if another host makes the backups.
+	// Command is for a shell. It is empty if another host makes the backups.
 	Command string
 	// MaxAge is how old the last good backup may be.
 	MaxAge time.Duration
@@ -22,7 +22,7 @@ func backupKeys() []key {
 		{path: backupSection, typ: tSection, doc: "[Backups](../backup.md). With this section, a failed or missing backup is a problem " +
 			"of the cluster. It is read only from the member's own file."},
 		{path: "regent.backup.command", typ: tString, doc: "What [`regent backup`](cli.md#regent-backup) runs on the primary's host, " +
-			"with `/bin/sh -c`, as PostgreSQL's user. Exit code 0 means that the backup is good."},
+			"as PostgreSQL's user, in a shell with `-e -o pipefail`. Exit code 0 means that the backup is good."},
 		{path: "regent.backup.max_age", typ: tSeconds, def: "26h", limits: between(1, 366*24*3600),
 			doc: "The longest acceptable time since the end of the last good backup, such as `26h` or `8d`."},
 	}

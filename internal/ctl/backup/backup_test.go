@@ -164,7 +164,7 @@ func TestAStandbyDoesNothingWhateverTheStoreSays(t *testing.T) {
 }
 
 func TestAFailureIsRecordedWithoutSecretsBesideTheLastGoodBackup(t *testing.T) {
-	m := newMember(t, `yes filler | head -9999; printf 'ERROR: no login with hush-4711\n\033 at %01000d\n' 7; exit 39`).start()
+	m := newMember(t, `seq -f filler%g 9999; printf 'ERROR: no login with hush-4711\n\033 at %01000d\n' 7; exit 39`).start()
 	m.storeGood(time.Hour, "")
 	m.begin().ends(1, "The backup has failed: regent.backup.command: exit status 39: ERROR: no login", 1)
 	got := m.stored()
@@ -172,6 +172,14 @@ func TestAFailureIsRecordedWithoutSecretsBesideTheLastGoodBackup(t *testing.T) {
 	if got.Good.Ended.IsZero() || !strings.Contains(cause, "no login") || strings.Contains(cause, "hush") || len(cause) > 500 ||
 		strings.ContainsAny(cause, "\n\033") {
 		t.Errorf("recorded: %+v", got)
+	}
+}
+
+func TestALaterCommandDoesNotHideAFailure(t *testing.T) {
+	m := newMember(t, "true").start()
+	for i, command := range []string{"(exit 82)\necho done", "(exit 82) | tee log"} {
+		m.configure(command)
+		m.begin().ends(1, "exit status 82", i+1)
 	}
 }
 

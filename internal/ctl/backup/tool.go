@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -26,7 +27,7 @@ const (
 // runTool runs the command. Its error has the cause from the command's output.
 func (j *job) runTool(ctx context.Context) error {
 	var last tail
-	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", j.config.Regent.Backup.Command)
+	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
 	cmd.Dir = "/" // the user may have no access to the caller's directory
 	cmd.Stdout, cmd.Stderr = last.copying(j.app.Env.Out), last.copying(j.app.Env.Err)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
@@ -43,6 +44,16 @@ func (j *job) runTool(ctx context.Context) error {
 	default:
 		return fmt.Errorf("regent.backup.command: %w: %s", err, cause)
 	}
+}
+
+// strictShell makes a command fail with any of its lines, or any part of a pipeline. Otherwise a last `echo` or `| tee`
+// would turn a failed backup into a good one. Debian 12's /bin/sh has no pipefail; that of Alpine, which lacks bash, has.
+func strictShell(ctx context.Context, command string) *exec.Cmd {
+	args := []string{"-e", "-o", "pipefail", "-c", command}
+	if _, err := os.Stat("/bin/bash"); err != nil {
+		return exec.CommandContext(ctx, "/bin/sh", args...)
+	}
+	return exec.CommandContext(ctx, "/bin/bash", append([]string{"--posix"}, args...)...) // which reads no startup file
 }
 
 // tail keeps the end of a command's output.
