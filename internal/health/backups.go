@@ -71,6 +71,9 @@ func (a *assessor) checkBackups() {
 	if !b.Good.Ended.IsZero() {
 		waited = max(b.Now.Sub(b.Good.Ended), 0)
 		a.Backups.Age, a.Backups.Summary = waited, fmt.Sprintf("The last good backup ended %s ago%s.", backupSpan(waited), b.Good.where())
+		if !b.Good.Of(a.View) {
+			a.Backups.Summary += " It is not of the present data."
+		}
 	}
 	if a.Rules.Standby {
 		a.Backups.MaxAge, a.Backups.Summary = 0, "A standby cluster makes no backups."
@@ -88,13 +91,13 @@ func (a *assessor) checkBackups() {
 		a.add(BackupUnknown, Warning, "", "It is not known whether the cluster has a recent backup.",
 			"no member that answers knows of one, or hears from the store", "Repair the store, or ask your backup tool.")
 	case waited > b.MaxAge:
-		title := a.Backups.Summary
+		title := "A backup is overdue. " + a.Backups.Summary
 		if b.Good.Ended.IsZero() {
 			title = fmt.Sprintf("No backup has been made in the %s since backups were set up.", backupSpan(waited))
 		}
 		a.add(BackupOverdue, Warning, "", title, "regent.backup.max_age is "+backupSpan(b.MaxAge),
 			makeBackup+" Check that regent-backup.timer, or your own scheduler, runs on all members.")
-	default:
+	case !a.Change.Held(): // no backup can be made before the cluster is opened
 		a.backupMissing(b.Good)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/cutover"
 )
 
 const thisSystem, otherSystem = "7000000000000000001", "7000000000000000002"
@@ -38,7 +39,8 @@ var backupCases = []struct {
 	{"its maker is lost", func(w trio) { lose(w.b) }, "", "20 hours ago on b"},
 	{"the leader runs Patroni", func(w trio) { w.a.Backups, w.a.Partial = nil, true }, "", "20 hours ago"},
 	{"at the limit", func(w trio) { w.c.Backups.Good = ranAgo(26) }, "", "26 hours ago"},
-	{"too old", func(w trio) { w.c.Backups.Good = ranAgo(27) }, "warning backup-overdue", "max_age is 26 hours"},
+	{"too old", func(w trio) { w.c.Backups.Good = ranAgo(27) }, "warning backup-overdue",
+		"A backup is overdue. The last good backup ended 27 hours ago on b. Cause: regent.backup.max_age is 26 hours"},
 	{"the strictest limit", func(w trio) { w.b.Backups.MaxAge = time.Hour }, "warning backup-overdue", "max_age is 60 minutes"},
 	{"never one", func(w trio) { w.c.Backups.Good = BackupRun{} }, "warning backup-overdue", "in the 4 days since"},
 	{"a new member gives no new grace", func(w trio) { w.c.Backups.Good, w.a.Backups.Since = BackupRun{}, hoursAgo(1) },
@@ -58,6 +60,9 @@ var backupCases = []struct {
 		"warning backup-unknown", "not known"},
 	{"a major upgrade", func(w trio) { w.View.Initialize.SystemID, w.a.Backups.Failed = otherSystem, ranAgo(3) },
 		"warning backup-missing", "another system identifier"},
+	{"a held upgrade", func(w trio) {
+		w.View.Initialize.SystemID, w.Change.Hold, w.Change.Phase = otherSystem, true, cutover.Serving
+	}, "", "It is not of the present data."},
 	{"a failover", func(w trio) { w.history(4, 1, 100, 2, 200, 3, 300) }, "", ""},
 	{"a shortened history", func(w trio) { w.history(6, 5, 500) }, "", ""},
 	{"the same timeline", func(w trio) { w.history(3, 1, 100, 2, 200) }, "", ""},
