@@ -160,15 +160,16 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		// A running binary can't be written to, so a different binary is always a different file.
 		running, errRunning := os.Stat("/proc/self/exe")
 		installed, errInstalled := os.Stat(d.binary)
+		same := errRunning == nil && errInstalled == nil && os.SameFile(running, installed)
 		var found api.Installed
-		var err error
-		if errRunning == nil && errInstalled == nil && os.SameFile(running, installed) {
-			if found.Settings, err = d.waitingInFile(); err != nil {
-				return api.Installed{}, err
-			}
-			if len(found.Settings) == 0 {
-				return api.Installed{Version: d.version, Running: true}, nil
-			}
+		settings, err := d.waitingInFile()
+		switch {
+		case errors.Is(err, errNotInPlace), same && err != nil: // a new binary may understand a file that this one doesn't
+			return found, err
+		case same && len(settings) == 0:
+			return api.Installed{Version: d.version, Running: true}, nil
+		case same:
+			found.Settings = settings
 		}
 		if found.Version, err = d.checkInstalled(ctx, a); err != nil || check {
 			return found, err

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -27,8 +28,11 @@ func waitingSettings(started, next *config.Config) (paths []string) {
 
 // stateLocations are the settings of a store that say who this member is there, or where the cluster's state is.
 var stateLocations = []string{
-	"raft.self_addr", "raft.data_dir", "kubernetes.namespace", "kubernetes.labels", "kubernetes.scope_label", "kubernetes.use_endpoints",
+	"raft.self_addr", "raft.data_dir", "consul.dc",
+	"kubernetes.namespace", "kubernetes.labels", "kubernetes.scope_label", "kubernetes.use_endpoints",
 }
+
+var errNotInPlace = errors.New("cannot be applied while PostgreSQL runs")
 
 // appliesInPlace refuses changes that agents must not apply one by one while PostgreSQL keeps running. After those, the agent
 // would not find its server, its lease or the other voters.
@@ -49,8 +53,8 @@ func appliesInPlace(started, next *config.Config) error {
 	if len(changed) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%s changed, which cannot be applied while PostgreSQL runs: stop the agent and start it again, or undo the change",
-		strings.Join(changed, ", "))
+	return fmt.Errorf("%s changed, which %w: stop the agent and start it again, or undo the change",
+		strings.Join(changed, ", "), errNotInPlace)
 }
 
 func usesTLS(r config.Raft) bool {

@@ -1,9 +1,13 @@
 package daemon
 
 import (
+	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pgregent/regent/internal/config"
 )
 
 // edit replaces text in the daemon's file.
@@ -37,6 +41,34 @@ func TestTheAgentKnowsWhatARestartWouldApply(t *testing.T) {
 			err == nil && strings.Join(waits, " ") != c.waits {
 			t.Errorf("%q: %q, %v", c.updated, waits, err)
 		}
+	}
+}
+
+func TestANewBinaryIsNoWayAroundARefusal(t *testing.T) {
+	d, a, _ := running(t)
+	d.binary = filepath.Join(t.TempDir(), "regent")
+	edit(t, d, "/srv/raft", "/srv/other")
+	if _, err := d.upgradeAsked(a)(t.Context(), true); !errors.Is(err, errNotInPlace) {
+		t.Errorf("another directory: %v", err)
+	}
+	edit(t, d, "regent: {", "regent: [")
+	if _, err := d.upgradeAsked(a)(t.Context(), true); err == nil || !strings.Contains(err.Error(), d.binary) {
+		t.Errorf("the new binary is not asked about a file that this one can't read: %v", err)
+	}
+}
+
+func TestAnotherDatacenterOfConsulIsAnotherStore(t *testing.T) {
+	in := func(dc string) *config.Config {
+		path := filepath.Join(t.TempDir(), "patroni.yml")
+		write(t, path, "consul: {host: 127.0.0.1, dc: "+dc+"}\n")
+		c, err := config.Load(path, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	if err := appliesInPlace(in("east"), in("west")); !errors.Is(err, errNotInPlace) {
+		t.Error(err)
 	}
 }
 
