@@ -21,7 +21,8 @@ func TestARenewedFileCountsOnlyOnceItIsLoaded(t *testing.T) {
 	a.Issue("rest", time.Minute)
 	served := pgmgr.ServedTLS{Chain: []*x509.Certificate{next.Certificate}, CAFile: a.Path("ca.pem"), Loaded: time.Now().Add(-time.Second)}
 	c := &Certificates{Served: func(context.Context) (pgmgr.ServedTLS, error) { return served, nil }, Witnesses: noWitnesses}
-	cfg := &config.Config{REST: config.REST{CertFile: a.Path("rest")}}
+	cfg := &config.Config{REST: config.REST{CertFile: a.Path("rest")}, Ctl: config.Ctl{CACert: a.Path("ca.pem")}}
+	cfg.Regent.VerifyMembers = true
 	of := func(setting string) health.Certificate {
 		t.Helper()
 		all, _ := c.find(slices.Clone(c.configured), config.Raft{})
@@ -41,6 +42,9 @@ func TestARenewedFileCountsOnlyOnceItIsLoaded(t *testing.T) {
 	}
 	if got := of("ssl_ca_file"); !got.Renewed || got.Subject != "authority" {
 		t.Errorf("before PostgreSQL's reload: %+v", got)
+	}
+	if got := of("ctl.cacert"); !got.Renewed || got.Subject != "authority" {
+		t.Errorf("the authority that the agent verifies members with: %+v", got)
 	}
 	c.Loading(cfg)()
 	served.Loaded = time.Now().Add(time.Second)

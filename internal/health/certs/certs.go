@@ -32,7 +32,7 @@ func Configured(c *config.Config) []Use {
 		{Setting: "restapi.certfile", Path: c.REST.CertFile, Cached: true},
 		{Setting: "restapi.cafile", Path: c.REST.CAFile, Trusted: true, Cached: true},
 		{Setting: "ctl.certfile", Path: c.Ctl.CertFile, Cached: true},
-		{Setting: "ctl.cacert", Path: c.Ctl.CACert, Trusted: true},
+		{Setting: "ctl.cacert", Path: c.Ctl.CACert, Trusted: true, Cached: c.Regent.VerifyMembers},
 		{Setting: "regent.raft.certfile", Path: c.Raft.CertFile},
 		{Setting: "regent.raft.cafile", Path: c.Raft.CAFile, Trusted: true},
 		{Setting: "etcd3.cert", Path: c.Etcd3.Cert},
