@@ -34,6 +34,7 @@ var tours = []string{
 	byHand + "security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
 	withBackups + "monitor operate#replace-a-dead-host backup#make-and-list-backups",
 	"by-hand backup#make-and-list-backups restore#verify-the-backup",
+	"by-hand#1-packages by-hand#certificates by-hand#the-file by-hand#3-start by-hand#the-first-backup backup#make-and-list-backups",
 	twoSites + "standby-drill",
 	twoSites + "standby-drill#prepare standby-drill#lose-the-first-site standby-drill#the-first-site-returns " +
 		"standby-drill#demote-the-first-site standby-drill#swap-the-roles-back",
