@@ -11,7 +11,9 @@ import (
 type CloneOptions = create.CloneOptions
 
 // Bootstrap creates a new cluster in the empty data directory.
-func (m *Manager) Bootstrap(ctx context.Context) error { return m.create.Bootstrap(ctx) }
+func (m *Manager) Bootstrap(ctx context.Context) error {
+	return m.create.Bootstrap(ctx, m.restore.PassOverDiscarded)
+}
 
 // Clone fills the data directory with a base backup of upstream, or by the configured replica methods.
 func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {

@@ -272,6 +272,30 @@ func TestAReplicaIsMadeByTheFirstMethodThatWorks(t *testing.T) {
 	}
 }
 
+func TestABackupFromDiscardedWALIsNoReplica(t *testing.T) {
+	t.Parallel()
+	p, _, early := archived(t)
+	next := emptyNode(t, "next")
+	next.must("clone", next.Clone(next.ctx(), p.upstream(), CloneOptions{}))
+	next.startReplica(p).awaitStreaming(p)
+	next.promote()
+	p.insert(5)
+	late := pgtest.EmptyDataDir(t)
+	p.tool("pg_basebackup", "--pgdata="+late, "--checkpoint=fast", "--no-sync", "-X", "none",
+		"--host="+p.config().RunDir, fmt.Sprintf("--port=%d", p.config().Port), "--username=postgres")
+	r := emptyNode(t, "r")
+	r.with(func(c *spec.Config) {
+		c.Copies = []Method{
+			{Name: "late", Command: shellScript(t, "cp -a "+late+"/. "+c.DataDir)},
+			{Name: "early", Command: shellScript(t, "cp -a "+early+"/. "+c.DataDir)},
+		}
+	})
+	r.must("clone", r.Clone(r.ctx(), next.upstream(), CloneOptions{}))
+	if log := r.logs.String(); strings.Count(log, "not in the history of next") != 1 || !strings.Contains(log, "next=early") {
+		t.Errorf("only the later backup is to be refused:\n%s", log)
+	}
+}
+
 // While there is no leader, only a method with no_leader creates a replica, and the data must be of the right cluster.
 func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	t.Parallel()

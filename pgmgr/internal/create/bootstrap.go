@@ -28,8 +28,8 @@ import (
 //
 // A directory left by an interrupted bootstrap or clone is re-created. Bootstrap returns ErrRefused if the directory
 // holds anything else, or if a server runs. Each successful call creates a cluster with a new system identifier, so the
-// caller must ensure that no other member bootstraps.
-func (m *Manager) Bootstrap(ctx context.Context) error {
+// caller must ensure that no other member bootstraps. adjust gets a custom method, and returns the one to run.
+func (m *Manager) Bootstrap(ctx context.Context, adjust func(context.Context, spec.Method) spec.Method) error {
 	const op = "bootstrap"
 	cfg := m.Config()
 	verb, byMethod := instance.VerbBootstrap, cfg.Bootstrap.Name != ""
@@ -49,6 +49,7 @@ func (m *Manager) Bootstrap(ctx context.Context) error {
 	var recovery map[string]string
 	var err error
 	if byMethod {
+		cfg.Bootstrap = adjust(ctx, cfg.Bootstrap)
 		recovery, err = m.FillByMethod(ctx, cfg)
 	} else {
 		err = m.Initdb(ctx, cfg)

@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // Copying holds the inputs for a method that creates a replica.
@@ -68,6 +69,8 @@ func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Metho
 		if unread != nil || c.systemID != "" && control.SystemID != c.systemID {
 			err = fail.Unavailable("check the copy", errors.Join(unread,
 				fmt.Errorf("system identifier is %q, and the cluster's is %s", control.SystemID, c.systemID)))
+		} else if method.Command != "" {
+			err = fail.Unavailable("check the copy", m.mustBeInHistory(ctx, cfg, control, c.Upstream))
 		}
 	}
 	switch {
@@ -79,6 +82,23 @@ func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Metho
 	default:
 		return m.discard(ctx, op, err)
 	}
+}
+
+// mustBeInHistory refuses a backup whose WAL the cluster has discarded, as by a point-in-time recovery. It could neither
+// start nor be rewound. If the upstream doesn't say, the start will show it.
+func (m *Manager) mustBeInHistory(ctx context.Context, cfg spec.Config, control pgdata.Control, upstream events.Upstream) error {
+	if upstream.Name == "" || !disk.Exists(cfg.DataPath(spec.BackupLabel)) {
+		return nil
+	}
+	up, err := m.UpstreamPosition(ctx, upstream)
+	if err != nil || control.CheckpointTL >= up.Timeline {
+		return nil
+	}
+	if fork, ancestor := up.Lineage.ForkOf(control.CheckpointTL); !ancestor || fork <= control.CheckpointLSN {
+		return fmt.Errorf("the backup is at %s on timeline %d, which is not in the history of %s: make a new backup",
+			control.CheckpointLSN, control.CheckpointTL, upstream.Name)
+	}
+	return nil
 }
 
 // makeRoom sets the marker, and empties the directory unless the method has keep_data.
