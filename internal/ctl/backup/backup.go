@@ -69,6 +69,8 @@ type job struct {
 	// poll is the pause between tries. recordWithin is how long the store may take to accept the result.
 	poll, recordWithin time.Duration
 	config             *config.Config
+	// neverBefore is set if the store and this host know of no good backup with this system identifier.
+	neverBefore bool
 }
 
 func (j *job) run(ctx context.Context) error {
@@ -166,12 +168,13 @@ func (j *job) clusterRuns(ctx context.Context) error {
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
 // record, because a backup too many does no harm.
 func (j *job) needless(ctx context.Context) (bool, error) {
-	c, _ := j.view(ctx)
+	c, unread := j.view(ctx)
 	if c.Record.Change.Halts() || c.Record.Change.Held() { // it may yet be reverted, and its WAL is not archived
 		return true, session.Fail("No backup was made: the cluster is being upgraded or restored, and is not open yet")
 	}
 	now := time.Now()
 	last := backups.Stored(c.Stored).Merge(backups.OnHost(j.config.Regent.RunDir), now).Good
+	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
 	if age := max(now.Sub(last.Ended), 0); last.Of(c.ClusterView) && (j.first || j.overdue && age <= j.config.Regent.Backup.MaxAge) {
 		j.app.Printf("No backup is needed. The last one ended %s ago.\n", age.Round(time.Second))
 		return true, nil

@@ -153,6 +153,16 @@ func TestThePrimaryRecordsItsBackup(t *testing.T) {
 	m.begin().ends(0, "is done", 2)
 }
 
+func TestTheCommandIsToldOnlyOfTheClustersFirstBackup(t *testing.T) {
+	const tells = `echo "first: [$REGENT_FIRST_BACKUP]"`
+	t.Setenv("REGENT_FIRST_BACKUP", "inherited")
+	m := newMember(t, tells+"; false").start()
+	m.begin().ends(1, "first: [yes]", 1)
+	m.configure(tells)
+	m.storeGood(time.Hour, `,"member":"pg01"`)
+	m.begin().ends(0, "first: []", 2)
+}
+
 func TestAStandbyDoesNothingWhateverTheStoreSays(t *testing.T) {
 	m := newMember(t, "true").startAsStandby()
 	m.begin().ends(0, "pg00 is a standby", 0)

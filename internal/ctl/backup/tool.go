@@ -28,6 +28,7 @@ const (
 func (j *job) runTool(ctx context.Context) error {
 	var last tail
 	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
+	cmd.Env = append(os.Environ(), "REGENT_FIRST_BACKUP="+map[bool]string{true: "yes"}[j.neverBefore])
 	cmd.Dir = "/" // the user may have no access to the caller's directory
 	cmd.Stdout, cmd.Stderr = last.copying(j.app.Env.Out), last.copying(j.app.Env.Err)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
