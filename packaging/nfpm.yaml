@@ -24,6 +24,7 @@ contents:
   - {src: docs/examples/regent-witness.service, dst: /usr/lib/systemd/system/regent-witness.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup.service, dst: /usr/lib/systemd/system/regent-backup.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup.timer, dst: /usr/lib/systemd/system/regent-backup.timer, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-backup-first.service, dst: /usr/lib/systemd/system/regent-backup-first.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup-overdue.service, dst: /usr/lib/systemd/system/regent-backup-overdue.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup-overdue.timer, dst: /usr/lib/systemd/system/regent-backup-overdue.timer, file_info: {mode: 0644}}
   - {src: docs/examples, dst: /usr/share/doc/regent/examples, type: tree}

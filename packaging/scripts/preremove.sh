@@ -25,7 +25,7 @@ release_name() {
 case $1 in
 remove | 0)
 	if [ -d /run/systemd/system ]; then
-		systemctl --quiet disable --now regent-backup.timer
+		systemctl --quiet disable --now regent-backup.timer regent-backup-first.service
 		systemctl --quiet stop regent-backup-overdue.timer regent-backup.service regent-backup-overdue.service
 		# A primary hands over to a replica before its PostgreSQL ends.
 		systemctl --quiet disable --now regent.service regent-witness.service regent-pgbouncer.service

@@ -3,6 +3,7 @@ package manual
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/pgregent/regent/chaos/internal/s3server"
@@ -55,6 +56,80 @@ func (n *network) refused(host, command, cause string) {
 	}
 }
 
+// replaceAll puts new hosts with the packages in the members' places.
+func (n *network) replaceAll() {
+	n.Helper()
+	if err := n.follow(block{do: "unplug", args: []string{"pg1", "pg2", "pg3"}}); err != nil {
+		n.Fatal(err)
+	}
+	n.play("install#1-packages")
+}
+
+func (n *network) powerCycle(name string) {
+	n.Helper()
+	err := n.machine(name).Unplug()
+	if err == nil {
+		n.all[name], err = n.site.PowerOn(n.ctx, n.all[name])
+	}
+	if err != nil {
+		n.Fatal(err)
+	}
+}
+
+// atOnce runs a script on all members at the same time, and returns what each has said, and how many have failed.
+func (n *network) atOnce(script string) (said string, failed int) {
+	var all sync.WaitGroup
+	var mu sync.Mutex
+	for _, name := range []string{"pg1", "pg2", "pg3"} {
+		m := n.machine(name)
+		all.Go(func() {
+			out, err := m.Run(n.ctx, script)
+			mu.Lock()
+			defer mu.Unlock()
+			if said += out; err != nil {
+				failed++
+			}
+		})
+	}
+	all.Wait()
+	return said, failed
+}
+
+func TestJoinsAtOnceNoticeADirectoryThatIsNotShared(t *testing.T) {
+	n := withPackages(t)
+	n.plan(planThree+"--backups /srv/local", "pg1", "pg2", "pg3")
+	if said, failed := n.atOnce("install -d -o postgres /srv/local; regent join pg?.tar"); failed != 2 ||
+		strings.Count(said, "the same share") != 2 {
+		t.Fatalf("%d have failed:\n%s", failed, said)
+	}
+	n.say("pg1", "regent switchover --force")
+	n.expect(n.leader("pg1"), "! regent backup; regent list", "backup-failed")
+}
+
+func TestABackupThatARestoreHasDiscardedIsPassedOver(t *testing.T) {
+	n := withPackages(t)
+	n.plan(planThree+"--backups /srv/backup", "pg1", "pg2", "pg3")
+	if said, failed := n.atOnce("regent join pg?.tar"); failed != 0 {
+		t.Fatal(said)
+	}
+	n.say(n.leader("pg1"), `regent query -c 'CREATE TABLE kept ()'; regent query -c "SELECT pg_create_restore_point('good')"
+first=$(runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full backup: //p')
+regent query -c 'DROP TABLE kept'; regent backup
+regent restore --to-name good --arg=--set=$first --force; regent restore --finish --force
+regent query -c 'CREATE TABLE later ()'; runuser -u postgres -- pgbackrest --stanza=shop check`)
+	n.play("hosts#add-a-host")
+	n.expect("pg4", "journalctl -u regent", "not in the history")
+	if err := n.machine("pg4").Unplug(); err != nil {
+		t.Fatal(err)
+	}
+	n.replaceAll()
+	n.plan("", "pg1", "pg2", "pg3")
+	if said, failed := n.atOnce("regent join --restore pg?.tar"); failed != 0 || !strings.Contains(said, "restored up to the end") {
+		t.Fatal(said)
+	}
+	n.say("pg1", "regent query -c 'TABLE kept; TABLE later'")
+}
+
 func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n := withPackages(t)
 	const join = "regent join pg?.tar"
@@ -84,7 +159,12 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n.refused("pg2", "regent join /srv/backup/other2.tar", "another cluster answers")
 	n.say("pg2", "mount -t tmpfs local /srv/backup")
 	n.refused("pg2", join, "Mount the same share")
-	n.expect("pg2", "umount /srv/backup; "+killed, "waits for pg3")
+	n.say("pg2", "umount /srv/backup; chown root /srv/backup/shop.share")
+	n.refused("pg2", join, "the same user ID")
+	n.expect("pg2", "chown postgres /srv/backup/shop.share; "+killed, "waits for pg3")
+	for _, name := range []string{"pg1", "pg2"} { // the first backup must not depend on anything that a reboot ends
+		n.powerCycle(name)
+	}
 	n.expect("pg3", killed, "of the cluster shop")
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2; runuser -u postgres -- pgbackrest --stanza=shop info | grep 'status: ok'")
 
@@ -105,13 +185,12 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 		n.say("admin", "rm -r shop; mv kept shop")
 	}
 
+	n.expect("pg3", "systemctl stop regent; rm -r /var/lib/postgresql/15/shop; "+join, "streaming standby") // as after a new disk
+
 	// The backups outlive all hosts, but one of their WAL segments does not.
 	n.say("pg2", `for i in 1 2 3; do regent query -c "CREATE TABLE t$i (); SELECT pg_switch_wal()"; done`)
 	n.say(n.leader("pg2"), "runuser -u postgres -- pgbackrest --stanza=shop check")
-	if err := n.follow(block{do: "unplug", args: []string{"pg1", "pg2", "pg3"}}); err != nil {
-		t.Fatal(err)
-	}
-	n.play("install#1-packages")
+	n.replaceAll()
 	n.plan(`rm "$(ls /srv/backup/archive/shop/*/*/*.gz | tail -n 2 | head -n 1)"`, "pg1", "pg2", "pg3")
 	n.refused("pg1", join, "add --restore")
 	n.say("pg1", join+" --restore")
@@ -161,11 +240,9 @@ cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar sho
 	}
 	n.expect("pg1", "runuser -u postgres -- pgbackrest --stanza=no info | grep -c 'full backup:'", "2\n")
 	n.expect("pg1", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify", "The backup is verified")
-	if err := n.follow(block{do: "unplug", args: []string{"pg1", "pg2", "pg3"}}); err != nil {
-		t.Fatal(err)
-	}
-	n.play("install#1-packages")
+	n.replaceAll()
 	n.plan("", "pg1", "pg2", "pg3")
+	n.refused("pg1", join+" --restore", "join it before the members")
 	n.say("pg3", join)
 	n.say("pg1", join+" --restore")
 	n.expect("pg2", join+" --restore", "restored up to the end")
@@ -197,6 +274,12 @@ func TestAClusterGrowsByInitAndJoin(t *testing.T) {
 	n.say("pg3", "regent join pg3.tar")
 	n.expect("pg1", "regent raft member list", "3 of 3 voters")
 	n.say("pg1", "regent restart shop --rolling --force")
-	n.say(n.leader("pg1"), "systemctl start regent-backup")
+	n.say(n.leader("pg1"), "regent backup")
 	n.await("pg1", "regent doctor --skip disks")
+
+	standby := map[bool]string{true: "pg2", false: "pg3"}[n.leader("pg1") == "pg3"]
+	n.expect(standby, "regent raft member remove "+standby+"; regent join pg?.tar", "removed the vote")
+	n.expect(standby, "systemctl stop regent; rm -r /var/lib/regent/raft; regent join pg?.tar; regent raft member list", "3 of 3 voters")
+	n.expect(standby, `regent pause --wait
+runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl stop -D /var/lib/postgresql/15/shop; regent join pg?.tar`, "regent resume")
 }

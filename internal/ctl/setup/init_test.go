@@ -136,7 +136,7 @@ func TestEachLayoutGivesAFileWithoutRemarks(t *testing.T) {
 	for line, want := range map[string][]string{
 		three:                            {`"synchronous_mode":"quorum"`, "shared_buffers: 4000MB", "!archive_mode", "!cross_site", "!failsafe"},
 		three + "--async":                {"!synchronous_mode"},
-		three + "--backups /srv/backup/": {"archive_timeout", "ls /srv/backup/shop.share >/dev/null &&", "repo1-path=/srv/backup\n"},
+		three + "--backups /srv/backup/": {"archive_timeout", "REGENT_FIRST_BACKUP", "repo1-path=/srv/backup\n"},
 		three + "--backups s3://my.bucket --s3-region eu-west-1": {"repo1-path=/\n", "endpoint=s3.eu-west-1.amazonaws.com\n", "secret=a#b=c\n"},
 		three + "--clients 10.1.0.0/16,fd00::7":                  {"all all 10.1.0.0/16 scram", "all all fd00::7/128 scram", `listen: "*:5432"`},
 		three + "--consul 127.0.0.1":                             {`url: "http://127.0.0.1:8500"`, `"failsafe_mode":true`, "!raft"},

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,8 +12,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/backups"
 )
 
 // repository is what pgBackRest has for the cluster's name.
@@ -57,7 +61,12 @@ func (j *join) readRepository(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s must be a directory that the user postgres can write to, on a share that all members have mounted", share)
 		}
-		marked = slices.Contains(strings.Split(names, "\n"), filepath.Base(render.ShareMarker(j.Cluster)))
+		marker := render.ShareMarker(j.Cluster)
+		if marked = slices.Contains(strings.Split(names, "\n"), filepath.Base(marker)); marked {
+			if _, err := run(ctx, j.host.postgres, "test", "-w", marker); err != nil {
+				return fmt.Errorf("the user postgres cannot write %s, which another member has made: give it the same user ID on all members", marker)
+			}
+		}
 	} else if _, err := j.pgbackrest(ctx, include, "repo-ls"); err != nil { // info takes a missing bucket for an empty one
 		cause, _, _ := strings.Cut(err.Error(), "*** Path/Query") // all headers follow
 		return fmt.Errorf("pgBackRest cannot read %s: %s\nCheck the bucket, the options --s3-… of `regent init`, and the key in its secrets.yml",
@@ -167,26 +176,22 @@ func (j *join) markShare(ctx context.Context) error {
 	if marker == "" || !j.IsMember() || j.repository.marked || j.hasData() && !j.addsBackups() {
 		return nil
 	}
-	const text = "By this file, the members of a Regent cluster know that their share is mounted. Without it they make no backup."
+	const text = "By this file, `regent join` recognizes the share that the other members use."
 	if _, err := run(ctx, j.host.postgres, "sh", "-c", `echo "$1" >"$0"`, marker, text); err != nil {
 		return fmt.Errorf("write %s: %w", marker, err)
 	}
 	return nil
 }
 
-// startBackups enables the timer. The first backup waits in a unit of its own, because this host may become the primary
-// long after join has returned.
-func (j *join) startBackups(ctx context.Context, first bool) error {
-	if err := systemctl(ctx, "enable", "--now", "regent-backup.timer"); err != nil {
-		return fmt.Errorf("enable the nightly backup: %w", err)
+// startBackups enables the timer, and the unit for the first backup. That one starts now, unless WAL isn't archived yet.
+func (j *join) startBackups(ctx context.Context, archives bool) error {
+	const first = "regent-backup-first.service"
+	err := errors.Join(systemctl(ctx, "enable", "--now", "regent-backup.timer"), systemctl(ctx, "enable", first))
+	if err == nil && archives {
+		err = systemctl(ctx, "start", first)
 	}
-	const unit = "regent-first-backup.service"
-	if !first || unitProperty(ctx, unit, "ActiveState") == "active" {
-		return nil
-	}
-	if _, err := run(ctx, nil, "systemd-run", "--collect", "--unit", unit, "--description", "First backup of the cluster "+j.Cluster.Name,
-		"--uid", "postgres", "--gid", "postgres", "regent", "backup", "--first", render.MemberFile); err != nil {
-		return fmt.Errorf("start the first backup: %w", err)
+	if err != nil {
+		return fmt.Errorf("enable the backups: %w", err)
 	}
 	return nil
 }
@@ -194,20 +199,53 @@ func (j *join) startBackups(ctx context.Context, first bool) error {
 // firstBackupWait is ample for a new cluster, which is empty.
 const firstBackupWait = 2 * time.Minute
 
-func (j *join) awaitFirstBackup(ctx context.Context) error {
-	j.app.Println("Waiting for the first backup.")
-	for begun := time.Now(); ; {
-		r, err := j.askRepository(ctx)
+// seeBackups checks that this host sees the backups that the cluster has recorded. The checks before the start can't, if
+// all hosts join at once. With wait, it waits for the first backup.
+func (w *watch) seeBackups(ctx context.Context, wait bool) error {
+	if wait {
+		w.app.Println("Waiting for the first backup.")
+	}
+	record := w.backupRecord(ctx)
+	for begun := time.Now(); wait && record.Good.Ended.IsZero(); record = w.backupRecord(ctx) {
+		if !record.Failed.Ended.IsZero() || time.Since(begun) > firstBackupWait {
+			return fmt.Errorf("the member runs, but the cluster has no backup: %s\nOn the primary's host, see `journalctl -u 'regent-backup*'`, "+
+				"and run `regent backup`", cmp.Or(session.Printable(record.Failed.Cause), "none has ended within "+firstBackupWait.String()))
+		}
+		if err := session.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+	if record.Good.Ended.IsZero() {
+		return nil
+	}
+	for begun := time.Now(); ; { // NFS may remember for a minute that a file was missing
+		ask, cancel := context.WithTimeout(ctx, time.Minute)
+		r, err := w.askRepository(ask)
+		cancel()
 		switch {
-		case err == nil && r.backups > 0:
-			j.app.Printf("The first backup is in %s.\n", j.Cluster.Backups.To)
+		case err != nil:
+			return fmt.Errorf("the member runs, but %w", err)
+		case r.backups > 0 && wait:
+			w.app.Printf("The first backup is in %s.\n", w.Cluster.Backups.To)
 			return nil
-		case time.Since(begun) > firstBackupWait:
-			return errors.Join(err, fmt.Errorf("the member runs, but the cluster has no backup after %s. "+
-				"On the primary's host, see `journalctl -u regent-first-backup`, and run `systemctl start regent-backup`", firstBackupWait))
+		case r.backups > 0:
+			return nil
+		case time.Since(begun) > shareWait:
+			return fmt.Errorf("the member runs, but %s lacks the backup that %s has made. All members must have the same share mounted there. "+
+				"Until they do, WAL and backups are lost with that host", w.Cluster.Backups.To, record.Good.Member)
 		}
 		if err := session.Wait(ctx, time.Second); err != nil {
 			return err
 		}
 	}
+}
+
+const shareWait = 65 * time.Second
+
+// backupRecord is zero if the store can't be read.
+func (w *watch) backupRecord(ctx context.Context) health.BackupRecord {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	v, _ := w.store.View(ctx, dcs.Linearizable)
+	return backups.Stored(v)
 }

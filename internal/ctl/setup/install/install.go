@@ -158,6 +158,9 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.checkRepository(); err != nil {
 		return err
 	}
+	if err := j.checkWitnessesFirst(ctx); err != nil {
+		return err
+	}
 	if err := j.findFacts(ctx); err != nil {
 		return err
 	}
@@ -184,7 +187,7 @@ func (j *join) install(ctx context.Context) error {
 	}
 	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts}
 	if j.before != nil {
-		now.Applied, now.Voted = j.before.Applied, j.before.Voted && j.Host().Voter
+		now.Applied, now.Voted = j.before.Applied, j.before.Voted && j.Host().Voter && hasEntries(render.RaftDir)
 	}
 	j.record.set(now)
 	if j.For != spec.Clients {

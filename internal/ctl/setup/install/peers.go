@@ -36,7 +36,7 @@ type peerAnswer struct {
 // askPeers refuses if another cluster runs at a member's address, because the archive is then from the wrong directory.
 // A member with data asks nobody: it must get its new certificate whatever state the others are in.
 func (j *join) askPeers(ctx context.Context) (found peers, err error) {
-	if j.hasData() || j.before != nil && j.before.Voted {
+	if j.hasData() || !j.IsMember() && j.before != nil && j.before.Voted {
 		return found, nil
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
@@ -69,6 +69,13 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		}
 	}
 	return found, nil
+}
+
+// listens reports whether the port of a host's embedded store accepts a connection.
+func (j *join) listens(ctx context.Context, h spec.Host) bool {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return j.app.Env.Connect(ctx, h.At(j.Cluster.Ports.Raft)) == nil
 }
 
 func (j *join) trust() *tls.Config {

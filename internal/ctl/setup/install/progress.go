@@ -37,14 +37,16 @@ type watch struct {
 	replayed events.LSN
 }
 
-// await waits until the member leads or streams, and has its vote. It returns false if other voters have yet to join.
-func (j *join) await(ctx context.Context, c *config.Config) (ready bool, err error) {
-	w := &watch{join: j, config: c, pid: unitProperty(ctx, j.unit(), "MainPID")}
-	defer func() {
-		if w.store != nil {
-			err = errors.Join(err, w.store.Close())
-		}
-	}()
+func (w *watch) close() {
+	if w.store != nil {
+		_ = w.store.Close() // all calls have ended
+	}
+}
+
+// await waits until the member leads or streams, and has its vote. It returns false if other voters have yet to join, or
+// if maintenance mode keeps the agent from getting there.
+func (w *watch) await(ctx context.Context) (ready bool, err error) {
+	j := w.join
 	for fine := time.Now(); ; {
 		if unitProperty(ctx, j.unit(), "MainPID") != w.pid && ctx.Err() == nil {
 			return false, j.withLog(ctx, fmt.Errorf("%s has ended", j.unit()))
@@ -59,6 +61,9 @@ func (j *join) await(ctx context.Context, c *config.Config) (ready bool, err err
 		switch {
 		case ready:
 			return true, w.finish(ctx)
+		case errors.Is(trouble, errPaused):
+			j.app.Errorf("Warning: %s neither leads nor streams, and %v.\n", j.For, trouble)
+			return false, nil
 		case trouble == nil:
 			fine = time.Now()
 		case time.Since(fine) > troubleWait:
@@ -90,15 +95,10 @@ func (w *watch) view(ctx context.Context) (events.ClusterView, error) {
 
 // lacksVoters names the voters that can't be reached, if this host runs and the store has never worked for it.
 func (w *watch) lacksVoters(ctx context.Context) bool {
-	listens := func(h spec.Host) bool {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
-		defer cancel()
-		return w.app.Env.Connect(ctx, h.At(w.Cluster.Ports.Raft)) == nil
-	}
-	if w.record.Host.Voted || w.hasData() || len(w.Cluster.Voters()) == 0 || !listens(w.Host()) {
+	if w.record.Host.Voted || w.hasData() || len(w.Cluster.Voters()) == 0 || !w.listens(ctx, w.Host()) {
 		return false
 	}
-	missing := slices.DeleteFunc(w.Cluster.Voters(), listens)
+	missing := slices.DeleteFunc(w.Cluster.Voters(), func(h spec.Host) bool { return w.listens(ctx, h) })
 	if len(missing) > 0 && ctx.Err() == nil {
 		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there. If you have, open the port %d between the hosts.\n",
 			w.For, spec.Names(missing), w.Cluster.Ports.Raft)
@@ -130,9 +130,13 @@ func (w *watch) look(ctx context.Context, view events.ClusterView) (ready bool, 
 	return false, trouble
 }
 
+var errPaused = errors.New("in maintenance mode the agent does not start PostgreSQL: run `regent resume`")
+
 // troubleOf lets a member wait for another one that creates or restores the cluster, however long that takes.
 func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) error {
 	switch {
+	case r.Rules.Paused && !r.Answers && r.Phase != fsm.Cloning:
+		return errPaused
 	case r.Trouble.Code != "":
 		return fmt.Errorf("%s %s. %s", r.Doing, strings.TrimSuffix(cmp.Or(r.Trouble.Cause, r.Reason), "."), r.Trouble.Remedy)
 	case view.Initialize.Version != 0 && view.Initialize.SystemID == "":
@@ -163,7 +167,7 @@ func (w *watch) finish(ctx context.Context) error {
 		_, there := view.Member(events.NodeName(h.Name))
 		return there
 	})
-	if err == nil && len(absent) > 0 {
+	if err == nil && len(absent) > 0 && w.IsMember() { // a witness is ready before the members have registered
 		w.app.Printf("Not in the cluster now: %s. Run `regent join` there.\n", spec.Names(absent))
 	}
 	return nil
@@ -173,13 +177,25 @@ func (w *watch) finish(ctx context.Context) error {
 func (w *watch) vote(ctx context.Context) error {
 	store, embeddedStore := w.store.(interface {
 		AddMember(ctx context.Context, addr string, voter bool) (embedded.Server, error)
+		Members(ctx context.Context) ([]embedded.Member, error)
 	})
-	if !embeddedStore || !w.Host().Voter || w.record.Host.Voted {
+	if !embeddedStore || !w.Host().Voter {
+		return nil
+	}
+	self := w.config.Raft.SelfAddr.String()
+	if w.record.Host.Voted {
+		call, cancel := context.WithTimeout(ctx, session.ViewTimeout)
+		defer cancel()
+		all, err := store.Members(call)
+		if err == nil && !slices.ContainsFunc(all, func(m embedded.Member) bool { return m.Voter && m.Addr == self }) {
+			w.app.Errorf("Warning: somebody has removed the vote of %s. To give it back, stop %s, delete %s, and repeat the command.\n",
+				w.For, w.unit(), w.config.Raft.DataDir)
+		}
 		return nil
 	}
 	for begun := time.Now(); ; {
 		call, cancel := context.WithTimeout(ctx, troubleWait)
-		_, err := store.AddMember(call, w.config.Raft.SelfAddr.String(), true)
+		_, err := store.AddMember(call, self, true)
 		cancel()
 		switch {
 		case err == nil:

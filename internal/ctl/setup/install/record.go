@@ -39,7 +39,8 @@ type joined struct {
 	Facts   render.Facts `yaml:"facts,omitempty"`
 	// Applied is the checksum of the configuration file with which the unit was last known to run.
 	Applied string `yaml:"applied,omitempty"`
-	// Voted is set when the host has been seen as a voter. If somebody removes that vote later, join respects it.
+	// Voted is set when the host has been seen as a voter. If somebody removes that vote later, join respects it while
+	// the host keeps its raft directory.
 	Voted bool `yaml:"voted,omitempty"`
 }
 

@@ -55,6 +55,16 @@ func unpackDynamic(packed string) (string, error) {
 	return strings.TrimSpace(out.String()), err
 }
 
+// checkWitnessesFirst makes sure that a member is the last to join, because only a member can check the restore.
+func (j *join) checkWitnessesFirst(ctx context.Context) error {
+	for _, h := range j.Cluster.Voters() {
+		if j.Restore && !j.hasData() && !j.peers.created && h.Witness && !j.listens(ctx, h) {
+			return fmt.Errorf("the witness %s does not answer at %s: in a restore, join it before the members", h.Name, h.At(j.Cluster.Ports.Raft))
+		}
+	}
+	return nil
+}
+
 // checkRestored compares the end of the recovery with the archive. PostgreSQL takes a missing segment for the end.
 func (j *join) checkRestored() error {
 	const segmentSize = 16 << 20 // initdb's default, which init keeps

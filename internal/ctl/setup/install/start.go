@@ -22,8 +22,8 @@ func (j *join) start(ctx context.Context) error {
 	if err := j.applyFiles(ctx, hadData); err != nil {
 		return j.withLog(ctx, err)
 	}
-	backups := j.IsMember() && j.Cluster.Backups.To != ""
-	if backups {
+	withBackups := j.IsMember() && j.Cluster.Backups.To != ""
+	if withBackups {
 		if err := j.startBackups(ctx, !addsBackups); err != nil {
 			return err
 		}
@@ -37,19 +37,22 @@ func (j *join) start(ctx context.Context) error {
 			return err
 		}
 	}
-	ready, err := j.await(ctx, c)
-	switch {
-	case err != nil || !ready:
+	w := &watch{join: j, config: c, pid: unitProperty(ctx, j.unit(), "MainPID")}
+	defer w.close()
+	if ready, err := w.await(ctx); err != nil || !ready {
 		return err
+	}
+	if hadData && j.verdictOn(render.MemberFile) == due {
+		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
+	}
+	switch {
 	case addsBackups:
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
-			"and then `systemctl start regent-backup` on the primary's host.\n", j.Cluster.Name)
+			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
 	case j.Restore || j.facts.Restore && !hadData:
 		return j.checkRestored()
-	case backups && !hadData && !j.peers.created: // an older cluster may be large, or may not archive yet
-		return j.awaitFirstBackup(ctx)
-	case hadData && j.verdictOn(render.MemberFile) == due:
-		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
+	case withBackups && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
+		return w.seeBackups(ctx, !hadData && !j.peers.created) // an older cluster may be large, or may not archive yet
 	}
 	return nil
 }

@@ -88,7 +88,7 @@ func Apply(r Request) (Result, error) {
 		return Result{}, err
 	}
 	dir.put(clusterFile, clusterComment, out.Cluster)
-	for _, h := range append(slices.Clone(out.Cluster.Hosts), spec.Host{Name: spec.Clients}) {
+	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
 		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster}
 		b.Cluster.AuthorityKey = ""
 		b.Secrets = secretsFor(b, secrets)

@@ -118,7 +118,7 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	}
 	files = append(files, mounts("regent.service", facts.DataDir))
 	if share := b.Cluster.Backups.Path(); share != "" {
-		files = append(files, mounts("regent-backup.service", share))
+		files = append(files, mounts("regent-backup.service", share), mounts("regent-backup-.service", share))
 	}
 	add(MemberFile, "patroni.yml", PostgresGroup) // last, so that all that it names exists when it does
 	return files, err
@@ -135,7 +135,7 @@ func certificates(b bundle.Bundle) (files []File) {
 	return files
 }
 
-// mounts makes a unit wait for the volume of a directory.
+// mounts makes a unit wait for the volume of a directory. A name that ends in a dash stands for all that begin with it.
 func mounts(unit, dir string) File {
 	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir)
 	text := "# Written by `regent join`.\n[Unit]\nRequiresMountsFor=\"" + quoted + "\"\n"

@@ -60,17 +60,12 @@ func (v view) CreateDatabase() string {
 
 func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.Name }
 
-// BackupCommand looks for the share's marker first. Otherwise stanza-create would start a repository on the local disk
-// if the share is not mounted, and the backup would succeed.
+// BackupCommand creates the stanza only once. Later it would start a second repository on a host that lacks the share.
 func (v view) BackupCommand() string {
-	command := v.PgBackRest() + " stanza-create && " + v.PgBackRest() + " backup --type=full"
-	if marker := ShareMarker(v.Cluster); marker != "" {
-		return shellquote.Join("ls", marker) + " >/dev/null && " + command
-	}
-	return command
+	return `if [ "$REGENT_FIRST_BACKUP" ]; then ` + v.PgBackRest() + " stanza-create; fi; " + v.PgBackRest() + " backup --type=full"
 }
 
-// ShareMarker is the file by which hosts recognize the share with the backups. It is empty if there is no share.
+// ShareMarker is the file by which hosts recognize the share before it has a backup. It is empty if there is no share.
 func ShareMarker(c spec.Cluster) string {
 	if c.Backups.Path() == "" {
 		return ""

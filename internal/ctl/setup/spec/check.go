@@ -204,7 +204,7 @@ func (c Cluster) checkStore() error {
 	if len(c.Etcd) > 0 && c.Consul != "" {
 		return errors.New("give either --etcd or --consul")
 	}
-	if witnesses := c.those(func(h Host) bool { return h.Witness }); c.Store() != "raft" && len(witnesses) > 0 {
+	if witnesses := c.Witnesses(); c.Store() != "raft" && len(witnesses) > 0 {
 		return fmt.Errorf("a witness votes only in the embedded store: leave out %s", Names(witnesses))
 	}
 	if c.Consul != "" {

@@ -125,6 +125,9 @@ func (c Cluster) Host(name string) (Host, bool) {
 // Members are the hosts that run PostgreSQL.
 func (c Cluster) Members() []Host { return c.those(func(h Host) bool { return !h.Witness }) }
 
+// Witnesses are the other hosts.
+func (c Cluster) Witnesses() []Host { return c.those(func(h Host) bool { return h.Witness }) }
+
 // Voters are the hosts that vote in the embedded store, if the cluster uses that.
 func (c Cluster) Voters() []Host {
 	return c.those(func(h Host) bool { return h.Voter && c.Store() == "raft" })
