@@ -283,3 +283,29 @@ func TestAClusterGrowsByInitAndJoin(t *testing.T) {
 	n.expect(standby, `regent pause --wait
 runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl stop -D /var/lib/postgresql/15/shop; regent join pg?.tar`, "regent resume")
 }
+
+func TestAVoterIsMovedToAnotherAddressAndRemoved(t *testing.T) {
+	n := withPackages(t)
+	n.plan(planThree, "pg1", "pg2", "pg3")
+	if said, failed := n.atOnce("regent join pg?.tar"); failed != 0 {
+		t.Fatal(said)
+	}
+	n.play("hosts#add-a-host")
+	if err := n.machine("pg3").Unplug(); err != nil {
+		t.Fatal(err)
+	}
+	n.await("pg1", "regent remove --member pg3 --force")
+	n.plan("regent init shop pg3=10.0.0.20; cp shop/pg3.tar shop/clients.tar", "app", "pg1", "pg2", "pg4")
+	n.expect("app", "apt-get install -y postgresql; regent join clients.tar; regent raft member list", "3 of 3 voters", "10.0.0.20:2222")
+	for _, name := range []string{"pg1", "pg2", "pg4"} {
+		n.say(name, "regent join pg?.tar")
+	}
+
+	n.say("app", "systemctl disable --now regent")
+	n.await("pg1", "regent remove --member pg3 --force")
+	n.plan("regent init shop --remove pg3 --renew", "pg1", "pg2", "pg4")
+	for _, name := range []string{"pg4", "pg1", "pg2"} {
+		n.expect(name, "regent join pg?.tar", "is in use")
+	}
+	n.expect("pg1", "regent raft member list", "3 of 3 voters", "10.0.0.14:2222")
+}
