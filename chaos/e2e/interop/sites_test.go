@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// The previous release finds the settings of sites in its file and in the store, and ignores them. They take effect as
+// The last release without sites finds their settings in its file and in the store, and ignores them. They take effect as
 // the members are upgraded, and the members can be downgraded again.
 func TestSitesTakeEffectDuringARollingUpgrade(t *testing.T) {
 	testset.OnlyAll(t)
@@ -23,7 +23,7 @@ func TestSitesTakeEffectDuringARollingUpgrade(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	r := &rolling{t: t, ctx: ctx, Cluster: Start(t, Options{
-		Store: "raft", Members: []sandbox.Program{sandbox.Former, sandbox.Former, sandbox.Former},
+		Store: "raft", Release: "567c756", Members: []sandbox.Program{sandbox.Former, sandbox.Former, sandbox.Former},
 		Sites: map[string]string{"n1": "east", "n2": "west", "n3": "north"},
 		TTL:   5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second,
 	})}
