@@ -107,6 +107,21 @@ func TestAColdCopyFollowsAfterASwitchover(t *testing.T) {
 	cold.rejoin(a)
 }
 
+// pg_rewind records its source's insert position, and an open transaction's WAL is not flushed that far.
+func TestARewoundMemberIsNotAheadOfUnflushedWAL(t *testing.T) {
+	t.Parallel()
+	a, b := crashedWithExtraWAL(t)
+	conn, err := b.session()
+	b.must("connect", err)
+	defer conn.Close(b.ctx())
+	_, err = conn.Exec(b.ctx(), "BEGIN; CREATE TABLE unflushed (id int)").ReadAll()
+	b.must("write without a commit", err)
+	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
+	a.wantVerdict(b, events.VerdictFollow)
+	b.insert(1) // it flushes the WAL that the start needs
+	a.rejoin(b)
+}
+
 func TestAFailedStartTellsWhetherTheDataIsTheCause(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")

@@ -161,7 +161,7 @@ func (m *Manager) divergence(
 		// pg_rewind records its source's insert position. After a WAL switch, that is beyond a header that is not written yet.
 		header := !local.answered && !local.writable && local.lsn == up.LSN+events.LSN(pgdata.WALLongHeader) &&
 			up.LSN%events.LSN(max(local.control.WALSegmentSize, 1)) == 0
-		if local.lsn > up.LSN && !header {
+		if local.lsn > up.LSN && !header && !m.awaitsFlush(ctx, local, upstream) {
 			return fmt.Sprintf("this member has WAL up to %s on timeline %d, and %s only up to %s",
 				local.lsn, local.timeline, upstream.Name, up.LSN), nil
 		}
@@ -170,6 +170,28 @@ func (m *Manager) divergence(
 		}
 	}
 	return why, nil
+}
+
+// awaitsFlush reports whether a rewound directory's position is in WAL that the upstream has written, and not flushed yet.
+// If the upstream can't be asked, it is not.
+func (m *Manager) awaitsFlush(ctx context.Context, local localPosition, upstream events.Upstream) bool {
+	cfg := m.Config()
+	if local.answered || local.writable || !disk.Exists(cfg.DataPath(spec.BackupLabel)) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
+	if err != nil {
+		return false
+	}
+	defer session.HangUp(conn)
+	r, err := session.Row(ctx, conn, "SELECT pg_catalog.pg_current_wal_insert_lsn()") // it fails on a standby
+	if err != nil {
+		return false
+	}
+	inserted, err := events.ParseLSN(r[0])
+	return err == nil && local.lsn <= inserted
 }
 
 // lineageConflict compares timelines. The local one must be the upstream's or one of its ancestors, and have the same
