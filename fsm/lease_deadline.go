@@ -92,11 +92,18 @@ func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 }
 
 // Serves reports whether clients should connect to this member at that time: it leads, its server is up in the leader's
-// role, and no stop has been ordered.
+// role, and no stop has been ordered. In maintenance mode a primary outlives its lease and its agent, so there it is enough
+// that the member last saw its own name in the leader key, or has not reached the store.
 func (s *State) Serves(now events.Instant) bool {
+	if s.Settings.Pause && s.primaryUp() && (s.leader().Name == s.Self || !s.Store.Known && s.Store.DownSince != 0) {
+		return !s.doing(Stop{})
+	}
 	up := s.Phase == Leading && s.primaryUp() || s.Phase == Relaying && s.standbyUp()
 	return up && s.Leads(now) && !s.doing(Stop{})
 }
+
+// ServesReads reports whether this member's server is up as a standby, and no stop has been ordered.
+func (s *State) ServesReads() bool { return s.standbyUp() && !s.doing(Stop{}) }
 
 // AtLeisure reports whether a stop of the leader's server may wait for its clients at that time. That is so while the
 // server works and does not have to be fenced (S2).

@@ -103,6 +103,32 @@ func pgbouncerCommand() *cobra.Command {
 	return cmd
 }
 
+const routerHelp = "Give the applications on this host one address for writes, and one for reads. This runs in the foreground.\n" +
+	"CONFIG needs scope and the section regent.router, and ctl.cacert if the members have a private authority. It\n" +
+	"needs no password.\n\n" +
+	"While there is no primary, new connections wait. When another member has become the primary, the sessions on the\n" +
+	"former one are closed. If only an agent is unreachable, all sessions stay. TLS and logins pass through, so\n" +
+	"PostgreSQL sees the address of this host.\n\n" +
+	"SIGHUP reloads CONFIG and keeps all sessions. SIGTERM and SIGINT end them."
+
+func routerCommand() *cobra.Command {
+	check := false
+	cmd := &cobra.Command{
+		Use:   "router CONFIG",
+		Short: "Forward the connections of applications to the primary and the standbys",
+		Long:  routerHelp,
+		Args:  cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if check {
+				return daemon.CheckRouter(args[0], cmd.OutOrStdout())
+			}
+			return daemon.RunRouter(cmd.Context(), args[0], version)
+		},
+	}
+	cmd.Flags().BoolVar(&check, "check", false, "only check CONFIG, and print the resulting settings")
+	return cmd
+}
+
 func upgradeCommand(app *session.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "upgrade [OPTIONS] CONFIG",

@@ -16,7 +16,7 @@ import (
 // commands returns the commands that regent has in addition to those of package ctl. name is the name by which the
 // binary was called. Under the name patroni, --version prints Patroni's version.
 func commands(app *session.App, name string) []*cobra.Command {
-	return []*cobra.Command{agentCommand(app, name), witnessCommand(), pgbouncerCommand(), upgradeCommand(app), demoCommand()}
+	return []*cobra.Command{agentCommand(app, name), witnessCommand(), pgbouncerCommand(), routerCommand(), upgradeCommand(app), demoCommand()}
 }
 
 func environment() session.Env { return ctl.ProcessEnv(version, os.Stdin, os.Stdout, os.Stderr) }

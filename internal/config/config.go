@@ -173,5 +173,7 @@ type Regent struct {
 	VerifyMembers bool
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
-	Backup    Backup
+	// Router is read only by `regent router`.
+	Router Router
+	Backup Backup
 }

@@ -157,6 +157,7 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 		Compat:         table.word("compat"),
 		VerifyMembers:  table.boolean("verify_members"),
 		JournalMaxSize: table.number("journal.max_size"),
+		Router:         decodeRouter(root, func(_, _, _ string) {}),
 		PgBouncer:      decodePgBouncer(root, func(_, _, _ string) {}),
 		Backup:         decodeBackup(root),
 	}

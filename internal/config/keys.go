@@ -187,6 +187,7 @@ func (x *keyIndex) children(parent string) []string {
 var (
 	localIndex = newKeyIndex(globalKeys(), logKeys(), restKeys(), ctlKeys(), bootstrapKeys(),
 		postgresqlKeys(), localPostgresqlKeys(), authenticationKeys(), storeKeys(), tagKeys(), regentKeys(), backupKeys(), pgbouncerKeys(),
+		routerKeys(),
 		targetKeys())
 	dynamicIndex = newKeyIndex(dynamicKeys(), postgresqlKeys())
 )

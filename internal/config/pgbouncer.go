@@ -103,16 +103,21 @@ func decodePgBouncer(root *yamltree.Node, wrong func(key, message, hint string))
 			p.Admin = append(p.Admin, at)
 		}
 	}
-	for _, text := range stringsOf(t.Get("members")) {
+	p.Members = decodeMembers(t, wrong)
+	p.Databases = decodePooled(stringsOf(t.Get("databases")), func(message, hint string) { wrong("databases", message, hint) })
+	return p
+}
+
+func decodeMembers(section *yamltree.Node, wrong func(key, message, hint string)) (all []string) {
+	for _, text := range stringsOf(section.Get("members")) {
 		if at, ok := readMemberURL(text); ok {
-			p.Members = append(p.Members, at)
+			all = append(all, at)
 		} else {
 			wrong("members", "has an entry that is not the address of a REST API",
 				"write 10.0.0.11:8008 or https://pg1:8008; credentials belong in ctl.authentication")
 		}
 	}
-	p.Databases = decodePooled(stringsOf(t.Get("databases")), func(message, hint string) { wrong("databases", message, hint) })
-	return p
+	return all
 }
 
 func readMemberURL(text string) (string, bool) {
@@ -153,10 +158,11 @@ func decodePooled(lines []string, wrong func(message, hint string)) (all []Poole
 	return all
 }
 
-func (v *validator) pgbouncer() {
-	decodePgBouncer(v.root, func(key, message, hint string) {
-		p := v.problem(Error, yamltree.JoinPath(pgbouncerSection, key), message, hint)
+// wrongIn returns a function that reports an invalid key of a section.
+func (v *validator) wrongIn(section string) func(key, message, hint string) {
+	return func(key, message, hint string) {
+		p := v.problem(Error, yamltree.JoinPath(section, key), message, hint)
 		p.Value = "" // the invalid value may contain a password
 		v.append(p)
-	})
+	}
 }

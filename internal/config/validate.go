@@ -57,7 +57,8 @@ func Validate(c *Config, s Support) []Problem {
 	v.log()
 	v.security()
 	v.exposure()
-	v.pgbouncer()
+	decodePgBouncer(v.root, v.wrongIn(pgbouncerSection))
+	decodeRouter(v.root, v.wrongIn(routerSection))
 	for i := range v.problems {
 		v.problems[i].Path = c.root.AsWritten(v.problems[i].Path)
 	}

@@ -66,6 +66,7 @@ remove shop  # the whole cluster
 restart shop --pending --force  # where a changed parameter needs it
 restart shop pg2 --scheduled 2030-01-31T03:00
 resume --wait
+router /etc/regent-clients/shop/router.yml
 show-config
 slots
 slots --acknowledge orders  # its consumer was loaded afresh

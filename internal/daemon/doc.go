@@ -1,5 +1,5 @@
-// Package daemon runs the long-lived processes of the regent binary: the agent (RunAgent), the witness (RunWitness) and
-// the PgBouncer sidecar (RunPooler).
+// Package daemon runs the long-lived processes of the regent binary: the agent (RunAgent), the witness (RunWitness),
+// the PgBouncer sidecar (RunPooler) and the router (RunRouter).
 //
 // For the agent it loads the configuration, opens the journal, the DCS and the keeper's socket, wires the parts in its
 // subpackages together, and handles signals. One process may assemble the agent several times: after a DCS migration, a

@@ -18,28 +18,13 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/config/restclient"
-	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/pooler"
 )
 
-// poolerFile is the sidecar's configuration. It needs no settings for PostgreSQL or the store.
-type poolerFile struct {
-	*config.Config
-	client   *http.Client
-	warnings []string
-}
-
-func loadPooler(path string) (f poolerFile, err error) {
-	if f.Config, err = config.Load(path, os.Environ()); err != nil {
-		return f, err
-	}
-	problems := slices.DeleteFunc(config.Validate(f.Config, stores.Support()), func(p config.Problem) bool {
-		section, _, _ := strings.Cut(p.Path, ".")
-		return !slices.Contains([]string{"scope", "ctl", "log"}, section) && !strings.HasPrefix(p.Path, "regent.pgbouncer")
-	})
-	switch err := config.Errors(problems); {
+func loadPooler(path string) (clientFile, error) {
+	f, err := loadClientFile(path, "regent.pgbouncer")
+	switch {
 	case err != nil:
 		return f, err
 	case f.Regent.PgBouncer.File == "":
@@ -48,12 +33,10 @@ func loadPooler(path string) (f poolerFile, err error) {
 		return f, fmt.Errorf("%s: regent.pgbouncer.members is not defined: "+
 			"name the members' REST APIs, for example [10.0.0.11:8008, 10.0.0.12:8008]", path)
 	}
-	f.warnings = config.StartLines(problems)
-	f.client, err = restclient.New(f.Ctl)
-	return f, err
+	return f, nil
 }
 
-func (f poolerFile) describe() string {
+func (f clientFile) describePooler() string {
 	p := f.Regent.PgBouncer
 	lines := append(slices.Clone(f.warnings), fmt.Sprintf("Cluster %s is reached at %s.", f.Scope, strings.Join(p.Members, ", ")))
 	for _, at := range p.Admin {
@@ -72,7 +55,7 @@ func CheckPooler(path string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprint(out, f.describe())
+	_, err = fmt.Fprint(out, f.describePooler())
 	return err
 }
 
@@ -106,7 +89,7 @@ func RunPooler(ctx context.Context, path, version string) error {
 	defer logs.Close()
 	var pools sidecars
 	defer pools.end(pooler.SeeThrough)
-	take := func(f poolerFile) {
+	take := func(f clientFile) {
 		for _, line := range f.warnings {
 			logs.Warn(line)
 		}

@@ -35,7 +35,7 @@ func TestAPoolersFileIsUnderstoodOrRefused(t *testing.T) {
 		if f, err := loadPooler(path); err != nil {
 			said = err.Error()
 		} else {
-			said = f.describe()
+			said = f.describePooler()
 		}
 		if !strings.Contains(said, c.want) || strings.Contains(said, "secret") {
 			t.Errorf("%s: %s\nwant: %s", c.to, said, c.want)

@@ -10,16 +10,18 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Poolers is what a member knows of the PgBouncer sidecars. Each sidecar connects to every member.
+// Poolers is what a member knows of the PgBouncer sidecars and the routers. Each of them connects to every member.
 type Poolers struct {
 	// Listening is how long the agent has accepted their connections.
 	Listening time.Duration `json:"listening"`
 	Known     []Pooler      `json:"known,omitempty"`
+	// Full is set if the agent accepts no more routers.
+	Full bool `json:"full,omitempty"`
 }
 
-// Pooler is a PgBouncer whose sidecar has connected to a member at some time.
+// Pooler is a router, or a PgBouncer whose sidecar has connected to a member at some time.
 type Pooler struct {
-	// Name is the sidecar's host name and PgBouncer's admin console.
+	// Name is the sidecar's host name and PgBouncer's admin console, or RouterPrefix, a host name and an address.
 	Name      string `json:"name"`
 	Connected bool   `json:"connected,omitempty"`
 	// Trouble is what keeps a connected sidecar from managing its PgBouncer.
@@ -36,6 +38,20 @@ type PoolerState struct {
 	Name string `json:"name"`
 	// Follows is set unless a problem says that it may not follow a change of the primary.
 	Follows bool `json:"follows"`
+}
+
+// RouterPrefix begins the name of a router.
+const RouterPrefix = "router on "
+
+// IsRouter reports whether the pooler of that name is a router.
+func IsRouter(name string) bool { return strings.HasPrefix(name, RouterPrefix) }
+
+// PoolerTitle names a pooler at the start of a sentence.
+func PoolerTitle(name string) string {
+	if IsRouter(name) {
+		return "The " + name
+	}
+	return "PgBouncer " + name
 }
 
 // poolerGrace is how long a sidecar may be away or in trouble. A restart of it, of PgBouncer or of an agent takes less.
@@ -79,20 +95,26 @@ func (a *assessor) checkPooler(name string) {
 			if linked = append(linked, r.Member); p.For >= poolerGrace {
 				trouble = p.Trouble
 			}
+		case r.Poolers.Full && IsRouter(name): // it may be polling
 		case p.For >= poolerGrace && (r.Member == a.Leader || listed && !r.Key.Tags.NoFailover):
 			lacking = append(lacking, r.Member)
 		}
 	}
-	mayStay := fmt.Sprintf("PgBouncer %s may not follow a change of the primary.", name)
-	const look = "Its log says why (`journalctl -u regent-pgbouncer` on its host): TLS, ctl.authentication or the network."
+	mayStay := PoolerTitle(name) + " may not follow a change of the primary."
+	process, it, kind := "The sidecar of PgBouncer "+name, "its sidecar", "PgBouncer"
+	look := "Its log says why (`journalctl -u regent-pgbouncer` on its host): TLS, ctl.authentication or the network."
+	if IsRouter(name) {
+		process, it, kind = PoolerTitle(name), "it", "router"
+		look = "Its log says why (`journalctl -u 'regent-router@*'` on its host): TLS or the network."
+	}
 	switch {
 	case len(lacking) > 0 && len(linked) == 0:
-		a.add(PoolerMissing, Warning, "", fmt.Sprintf("The sidecar of PgBouncer %s is missing, so its clients may not reach the primary.", name),
+		a.add(PoolerMissing, Warning, "", process+" is missing, so its clients may not reach the primary.",
 			"it is connected to no member, and may not notice a switchover or failover",
-			fmt.Sprintf("Start it. %s If that PgBouncer is gone for good: `regent remove --pooler '%s'`.", look,
+			fmt.Sprintf("Start it. %s If that %s is gone for good: `regent remove --pooler '%s'`.", look, kind,
 				strings.ReplaceAll(name, "'", `'\''`)))
 	case len(lacking) > 0:
-		a.add(PoolerMissing, Warning, "", mayStay, "its sidecar is not connected to "+join(lacking), look)
+		a.add(PoolerMissing, Warning, "", mayStay, it+" is not connected to "+join(lacking), look)
 	}
 	if trouble != "" && a.leader.settled() { // without a leader, every sidecar lacks a primary
 		a.add(PoolerFailing, Warning, "", mayStay, trouble, "Look at PgBouncer's log, and at that of Regent on its host.")

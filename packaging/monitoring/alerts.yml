@@ -38,7 +38,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "PgBouncer {{ $labels.pooler }} may not follow the primary of {{ $labels.scope }}"
+          summary: "Clients of {{ $labels.pooler }} may not follow the primary of {{ $labels.scope }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpoolerlost
       - alert: RegentCertificateExpires
         expr: max by (scope, member, code, severity) (regent_cluster_problem{severity!="note", code=~"certificate-expiring|certificate-expired"})

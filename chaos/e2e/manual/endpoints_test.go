@@ -96,7 +96,10 @@ var endpoints = []endpoint{
 	{route: "POST pooler",
 		does:    "The connection of `regent pgbouncer`. On it, this member reports whether it serves, and when to pause the pools.",
 		answers: []answer{{101, "lines of JSON follow, both ways"}, {400, "the client is not `regent pgbouncer`"}, {503, "too many poolers"}}},
-	{route: "POST remove-pooler", does: "Stop reporting a PgBouncer as missing. For `regent remove --pooler`.",
+	{route: "GET router",
+		does:    "The connection of `regent router`. On it, this member reports whether it serves, and the router gives its name.",
+		answers: []answer{{101, "lines of JSON follow, both ways"}, {503, "too many routers, or the client is not `regent router`"}}},
+	{route: "POST remove-pooler", does: "Stop reporting a PgBouncer or router as missing. For `regent remove --pooler`.",
 		body: []field{{"name", "string", "the pooler's name, as `regent list` shows it"}},
 		answers: []answer{{200, "done"}, {404, "the member doesn't know it"}, {409, "its sidecar is connected"},
 			{503, "it could not be recorded"}}},
@@ -215,7 +218,7 @@ var memberFields = []field{
 		"`armed`: the keeper stops the primary in time; `adopted`: likewise, for a server that it didn't start; " +
 			"`ready`: there is no primary to fence; `stopping`: the keeper is stopping it; `lost`: there is no keeper; " +
 			"`paused`: maintenance mode; `off`"},
-	{"regent.poolers.*", "object", "each connected PgBouncer: `ok`, or its problem"},
+	{"regent.poolers.*", "object", "each connected PgBouncer and router: `ok`, or its problem"},
 	{"regent.login_fails", "string", "why the agent can open no new session on its own server"},
 	{"regent.watchdog", "string", "why the required watchdog doesn't work"},
 	{"regent.journal_degraded", "string", "why the journal can't be written"},

@@ -18,7 +18,7 @@ var (
 // tours lists the documentation tests, each a sequence of pages and parts of pages. Each starts with fresh hosts and
 // should take about a minute.
 var tours = []string{
-	"install connect hosts#replace-a-dead-host hosts#change-a-password",
+	"install router connect hosts#replace-a-dead-host hosts#change-a-password",
 	"install backup#make-and-list-backups restore",
 	byHand + "operate",
 	"stores#install-etcd stores#create-a-cluster-on-etcd",

@@ -53,8 +53,7 @@ func (n *network) await(host, script string) {
 // acknowledged, and the errors.
 const writer = `cat > writer <<'END'
 for ((id = 1; ; id++)); do
-	psql -q "$(cat /etc/regent-clients/shop/uri)&tcp_user_timeout=5000&keepalives_idle=3&keepalives_interval=1" \
-		-c "INSERT INTO hello VALUES ($id)" 2>>errors && echo $id >> acknowledged
+	psql -q "$(cat /etc/regent-clients/shop/uri)" -c "INSERT INTO hello VALUES ($id)" 2>>errors && echo $id >> acknowledged
 	sleep 0.1
 done
 END
@@ -182,12 +181,14 @@ promtool query instant http://localhost:9090 regent_certificate_expiry_timestamp
 	n.undisturbed(func() {
 		n.play("hosts#add-a-host")
 		n.play("hosts#renew-the-certificates")
-		for _, name := range members {
+		for _, name := range append(members, "app") {
 			if err := n.machine(name).Copy(n.ctx, later, "/tmp/later.deb"); err != nil {
 				t.Fatal(err)
 			}
 			n.say(name, "apt-get install -y /tmp/later.deb")
-			n.await(name, "regent version shop "+name+" | grep '^"+name+".*"+version+"'")
+			if name != "app" { // its router must keep running
+				n.await(name, "regent version shop "+name+" | grep '^"+name+".*"+version+"'")
+			}
 		}
 	})
 	n.await("app", "promtool query instant http://localhost:9090 'count(up == 1) == 4' | grep .")

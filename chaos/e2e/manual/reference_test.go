@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/daemon/api"
 	"github.com/pgregent/regent/internal/daemon/metrics"
+	"github.com/pgregent/regent/internal/daemon/router"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -269,6 +270,11 @@ func TestReferenceOfMetrics(t *testing.T) {
 	}
 	if len(seen) < 30 {
 		t.Errorf("only %d metrics were found", len(seen))
+	}
+	b.WriteString("\n## The router\n\n[`regent router`](../router.md) serves these at `listen_metrics`, with the label `scope`.\n\n" +
+		"| Metric | Type | |\n|---|---|---|\n")
+	for _, m := range help.FindAllStringSubmatch(string(router.DescribeMetrics()), -1) {
+		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", m[1], m[3], m[2])
 	}
 	hold(t, "metrics.md", b.String())
 }

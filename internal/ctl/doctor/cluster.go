@@ -87,13 +87,13 @@ func (e *exam) poolers() string {
 		switch {
 		case slices.Contains(e.verdict.Poolers, health.PoolerState{Name: name}):
 		case all[name] == "ok":
-			e.say(OK, "PgBouncer %s follows the primary", name)
+			e.say(OK, "%s follows the primary", health.PoolerTitle(name))
 		default:
 			e.say(Warning, "PgBouncer %s may not follow a change of the primary: %s",
 				name, all[name]).then("see its log, and that of Regent on its host")
 		}
 	}
-	return "no PgBouncer is known to the leader"
+	return "no PgBouncer or router is known to the leader"
 }
 
 func (e *exam) storeHealth() string {

@@ -28,7 +28,7 @@ func report(a *session.App, dir string, r plan.Result) {
 	case r.Before == nil:
 		a.Printf("\nInstall the packages on each host. Then copy its archive there, and join:\n\n")
 	case slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }):
-		a.Printf("\nCopy these archives to their hosts, and join. That interrupts no connection:\n\n")
+		a.Printf("\nCopy these archives to their hosts, and join, one host after the other. PostgreSQL keeps running:\n\n")
 	default:
 		a.Printf("\nThis has changed nothing for the members.\n")
 	}
@@ -43,10 +43,11 @@ func report(a *session.App, dir string, r plan.Result) {
 		}
 	}
 	if slices.Contains(r.Changed, spec.Clients) {
-		a.Printf("\nOn the hosts of applications and of Prometheus, join with %s. It has only the application's password.\n",
+		a.Printf("\nOn the hosts of applications and of Prometheus, join with %s. It has only the application's password,\n"+
+			"and sets up a router that leads to the primary.\n",
 			filepath.Join(dir, spec.Clients+".tar"))
 	}
-	a.Printf("\nApplications connect with this string. The password is `application` in %s:\n\n  %s\n",
+	a.Printf("\nWithout a router, libpq connects with this string. The password is `application` in %s:\n\n  %s\n",
 		filepath.Join(dir, "secrets.yml"), render.URI(c, ""))
 	for _, text := range warnings(r, dir) {
 		a.Errorf("\nWarning: %s\n", text)

@@ -14,7 +14,7 @@ const joinHelp = "Set up this host from its archive of `regent init`. Run it as 
 	"repository. If a check fails, nothing is changed. It then installs the files, starts the agent and the backup\n" +
 	"timer, and waits until the member leads or streams. If voters have yet to join, it names them and returns.\n\n" +
 	"With clients.tar, it installs the authority's certificate, the application's connection string and Prometheus's\n" +
-	"configuration into /etc/regent-clients/CLUSTER.\n\n" +
+	"configuration into /etc/regent-clients/CLUSTER. It also starts the router, through which that string leads.\n\n" +
 	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes while\n" +
 	"PostgreSQL keeps running. It never overwrites data, or a file that you have edited."
 
@@ -32,5 +32,6 @@ func joinCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
 	f.StringVar(&o.DataDir, "data-dir", "", "the data `DIRECTORY` (default: VERSION/CLUSTER in the home of the user postgres)")
 	f.StringVar(&o.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries, if they are not where packages put them")
+	f.StringVar(&o.Router, "router", "", "the router's `PORT` for writes, or off; the next two are for reads and metrics (at first 5000)")
 	return cmd
 }

@@ -130,8 +130,8 @@ func (c *callback) finish(within time.Duration) {
 	<-c.done
 }
 
-// awaitFormer waits until no callback is running on the former leader, so that a virtual IP is never on two hosts. An
-// unreachable member counts as running none: its lease has expired, and its keeper has stopped what it was running.
+// awaitFormer waits until no callback is running on the former leader, so that a virtual IP has left that host first. An
+// unreachable member counts as running none.
 func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 	if act.After == nil {
 		return

@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"net/http"
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/internal/daemon/link"
 	"github.com/pgregent/regent/internal/daemon/pooler"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -18,18 +20,34 @@ import (
 // shuts down closes the API first, and pauses the pools afterwards.
 func (s *Server) pooler(_ context.Context, r *request) *reply {
 	switch hub := s.opt.Poolers; {
-	case r.header.Get("Upgrade") != pooler.Protocol:
+	case r.header.Get("Upgrade") != link.Protocol:
 		return inText(http.StatusBadRequest, "this is for `regent pgbouncer`")
-	case hub == nil || hub.Full():
+	case hub == nil || hub.Full(false):
 		return inText(http.StatusServiceUnavailable, "no more poolers are accepted")
 	}
+	return s.handOver(s.opt.Poolers.Serve)
+}
+
+// router answers GET /router likewise. It needs no password, because it tells no more than GET /cluster and the health
+// checks do, and no action of the agent depends on it.
+func (s *Server) router(ctx context.Context, r *request) *reply {
+	switch hub := s.opt.Poolers; {
+	case r.header.Get("Upgrade") != link.Protocol:
+		return s.health(ctx, r)
+	case hub == nil || hub.Full(true):
+		return inText(http.StatusServiceUnavailable, "no more routers are accepted")
+	}
+	return s.handOver(s.opt.Poolers.ServeRouter)
+}
+
+func (s *Server) handOver(serve func(io.ReadWriteCloser, pooler.Member)) *reply {
 	return &reply{
 		code: http.StatusSwitchingProtocols, kind: "application/x-ndjson",
-		headers: [][2]string{{"Connection", "Upgrade"}, {"Upgrade", pooler.Protocol}},
+		headers: [][2]string{{"Connection", "Upgrade"}, {"Upgrade", link.Protocol}},
 		stream: func(_ context.Context, conn net.Conn) {
 			if conn.SetDeadline(time.Time{}) == nil {
 				s.conns.spare(conn)
-				s.opt.Poolers.Serve(conn, s.agent)
+				serve(conn, s.agent)
 			}
 		},
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/tlsconf/tlstest"
+	"github.com/pgregent/regent/internal/daemon/link"
 	"github.com/pgregent/regent/internal/daemon/pooler"
 )
 
@@ -31,7 +32,7 @@ func TestAPoolersConnectionOutlastsTheAPI(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {pooler.Protocol}}
+		req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {link.Protocol}}
 		req.SetBasicAuth(basicAuth().Username, password)
 		resp, err := client.Do(req)
 		if err != nil || resp.StatusCode != want {

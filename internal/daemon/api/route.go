@@ -50,6 +50,7 @@ var readOnly = map[string]handler{
 	"GET failsafe":   (*Server).failsafe,
 	"GET metrics":    (*Server).metrics,
 	"GET pulse":      (*Server).pulse,
+	"GET router":     (*Server).router,
 	"GET slots":      (*Server).slots,
 	"GET why":        (*Server).why,
 	"GET chronicle":  (*Server).chronicle,

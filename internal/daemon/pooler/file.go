@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/link"
 )
 
 // heading marks the file as Regent's, so that it may be overwritten.
@@ -19,7 +20,7 @@ const heading = "; Written by Regent, from regent.pgbouncer. Include it below [d
 var hostForm = regexp.MustCompile(`^[\w.:%-]+$`)
 
 // render returns the content of the included file for a leader.
-func render(databases []config.PooledDatabase, to *notice) (string, error) {
+func render(databases []config.PooledDatabase, to *link.Notice) (string, error) {
 	if !hostForm.MatchString(to.Host) || to.Port <= 0 {
 		return "", fmt.Errorf("point the pools to %s: %q, port %d, is not a valid address", to.Name, to.Host, to.Port)
 	}

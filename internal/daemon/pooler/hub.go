@@ -8,15 +8,21 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"regexp"
 	"sync"
 	"time"
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/daemon/link"
+	"github.com/pgregent/regent/internal/health"
 )
 
 const (
-	maxSidecars = 256 // half of the REST API's connections
+	maxSidecars = 256 // with the routers; half of the REST API's connections
+	// maxRouters leaves room for sidecars, which lose more by polling.
+	maxRouters = 192
 	// answerWithin is how long a sidecar may take in addition to its drain time.
 	answerWithin = time.Second
 )
@@ -27,7 +33,7 @@ type Member interface {
 	Changed() <-chan struct{}
 }
 
-// Hub is the agent's side of the protocol. It sends the member's state to the connected sidecars.
+// Hub is the agent's side of the protocol. It sends the member's state to the connected sidecars and routers.
 type Hub struct {
 	log   *slog.Logger
 	open  context.Context
@@ -38,15 +44,15 @@ type Hub struct {
 	saving sync.Mutex
 
 	mu       sync.Mutex // guards the rest
-	sidecars map[*report]struct{}
+	sidecars map[*link.Report]struct{}
 	roster   map[string]entry
 	hold     string
-	changed  changeSignal
+	changed  routines.Signal
 }
 
 // NewHub returns a hub, which has to be closed.
 func NewHub(log *slog.Logger) *Hub {
-	h := &Hub{log: log, sidecars: map[*report]struct{}{}, roster: map[string]entry{}, began: time.Now()}
+	h := &Hub{log: log, sidecars: map[*link.Report]struct{}{}, roster: map[string]entry{}, began: time.Now()}
 	h.open, h.close = context.WithCancel(context.Background())
 	return h
 }
@@ -58,17 +64,17 @@ func (h *Hub) change(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f()
-	h.changed.ring()
+	h.changed.Raise()
 }
 
-// Full reports whether the limit of sidecars has been reached.
-func (h *Hub) Full() bool {
+// Full reports whether there is no room for another sidecar, or router.
+func (h *Hub) Full(router bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.sidecars) >= maxSidecars
+	return len(h.sidecars) >= maxSidecars || router && len(h.sidecars) >= maxRouters
 }
 
-// Poolers returns "ok" or the current problem for each pooler whose sidecar is connected.
+// Poolers returns "ok" or the current problem for each sidecar and router that is connected.
 func (h *Hub) Poolers() map[string]string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -82,8 +88,25 @@ func (h *Hub) Poolers() map[string]string {
 }
 
 // Serve talks to one sidecar until that disconnects or the hub is closed. It closes conn.
-func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
-	last := &report{}
+func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) { h.serve(conn, m, false) }
+
+// ServeRouter is Serve for a router. That has shown no password, so nothing waits for it, and it can only name itself.
+func (h *Hub) ServeRouter(conn io.ReadWriteCloser, m Member) { h.serve(conn, m, true) }
+
+// routerName is a host's name and an address.
+var routerName = regexp.MustCompile(`^[\w.-]{0,64} [\w.:*%\[\]-]{1,128}$`)
+
+// asRouter keeps of a report what a router may say. Its first name stays.
+func asRouter(r, last link.Report) link.Report {
+	if last.Name == "" && routerName.MatchString(r.Name) {
+		last.Name, last.Scope, last.Ephemeral = health.RouterPrefix+r.Name, r.Scope, r.Ephemeral
+	}
+	last.Retires = r.Retires
+	return last
+}
+
+func (h *Hub) serve(conn io.ReadWriteCloser, m Member, router bool) {
+	last := &link.Report{Router: router}
 	h.change(func() { h.sidecars[last] = struct{}{} })
 	defer h.change(func() {
 		delete(h.sidecars, last)
@@ -101,7 +124,10 @@ func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 		defer end()
 		h.tell(ctx, conn, m)
 	})
-	err := receive(conn, func(r report) {
+	err := link.Receive(conn, func(r link.Report) {
+		if router {
+			r = asRouter(r, *last)
+		}
 		if r == *last { // this is its only writer
 			return
 		}
@@ -120,12 +146,12 @@ func (h *Hub) Serve(conn io.ReadWriteCloser, m Member) {
 }
 
 func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
-	beat := time.NewTicker(beatEvery)
+	beat := time.NewTicker(link.BeatEvery)
 	defer beat.Stop()
-	var said *notice
+	var said *link.Notice
 	for {
 		h.mu.Lock()
-		hold, changed := h.hold, h.changed.rung()
+		hold, changed := h.hold, h.changed.Next()
 		h.mu.Unlock()
 		stepped := m.Changed()
 		if n := noticeOf(m.Snapshot(), hold); !reflect.DeepEqual(&n, said) {
@@ -144,16 +170,19 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 	}
 }
 
-func noticeOf(s *fsm.State, hold string) notice {
-	n := notice{Scope: s.Scope, Name: s.Self, Hold: hold}
+func noticeOf(s *fsm.State, hold string) link.Notice {
+	n := link.Notice{Scope: s.Scope, Name: s.Self, Hold: hold}
 	for _, m := range s.Store.View.Members {
 		n.Members = append(n.Members, m.APIURL)
 	}
-	if hold != "" || !s.Serves(mono.Now()) {
+	at, ok := s.Member().Upstream()
+	if n.Host, n.Port = at.Host, at.Port; !ok || hold != "" {
 		return n
 	}
-	if at, ok := s.Member().Upstream(); ok {
-		n.Serves, n.Host, n.Port, n.Timeline = true, at.Host, at.Port, s.Postgres.State.Timeline
+	if n.Serves = s.Serves(mono.Now()); n.Serves {
+		n.Timeline, n.Started = s.Postgres.State.Timeline, s.Postgres.State.StartedAt
+	} else {
+		n.Standby = s.ServesReads()
 	}
 	return n
 }
@@ -172,6 +201,7 @@ func (h *Hub) Hold(ctx context.Context) {
 		}
 		for r := range h.sidecars {
 			switch {
+			case r.Router:
 			case r.Held != id:
 				h.log.Warn("a pooler did not pause in time; its clients may see errors", "pooler", r.Name)
 			case r.Trouble != "":
@@ -201,9 +231,9 @@ func (h *Hub) awaited(id string) (timeout time.Duration, changed <-chan struct{}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for r := range h.sidecars {
-		if r.Held != id {
+		if r.Held != id && !r.Router {
 			timeout = max(timeout, r.Drain+answerWithin)
 		}
 	}
-	return timeout, h.changed.rung()
+	return timeout, h.changed.Next()
 }

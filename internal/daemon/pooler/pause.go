@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/daemon/link"
 )
 
 // sweepAfter is how long connections to a former leader get to end by themselves.
@@ -45,7 +46,7 @@ func (s *sidecar) protectPause(ctx context.Context, n *note) error {
 	if err := n.write(s.notePath); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, idleTimeout)
+	ctx, cancel := context.WithTimeout(ctx, link.IdleTimeout)
 	defer cancel()
 	guard := s.Guard()
 	if err := startGuard(ctx, guard, orders{Login: s.console.login, Path: s.notePath, Note: *n}); err != nil {
@@ -94,7 +95,7 @@ func (s *sidecar) drain(ctx context.Context, names []string) error {
 	defer cancel()
 	watching.Go(func() {
 		defer cancel()
-		for now, news := s.board.read(); now.leader == nil; now, news = s.board.read() {
+		for now, news := s.board.Read(); now.Leader == nil; now, news = s.board.Read() {
 			select {
 			case <-news:
 			case <-ctx.Done():
@@ -141,7 +142,7 @@ func (s *sidecar) forget() error {
 // sweep kills connections that hang on a former leader. If its host is dead, they would fill the pool until TCP times
 // out. PgBouncer can only kill all connections of a database, including its clients', and that leaves the database
 // paused.
-func (s *sidecar) sweep(ctx context.Context, leader *notice) error {
+func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 	if s.sweepAt == 0 || mono.Now() < s.sweepAt {
 		return nil
 	}
@@ -163,7 +164,7 @@ func (s *sidecar) sweep(ctx context.Context, leader *notice) error {
 }
 
 // stuck returns the databases that still have connections from before the last reload.
-func (s *sidecar) stuck(ctx context.Context, leader *notice) (names []string, err error) {
+func (s *sidecar) stuck(ctx context.Context, leader *link.Notice) (names []string, err error) {
 	have, err := s.console.databases(ctx)
 	if err != nil {
 		return nil, err

@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -16,10 +14,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/link"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
 
@@ -30,14 +28,14 @@ func (idleMember) Changed() <-chan struct{} { return nil }
 
 func TestAHoldIsBounded(t *testing.T) {
 	for name, c := range map[string]struct {
-		answer      func(n notice, r *report, conn net.Conn)
+		answer      func(n link.Notice, r *link.Report, conn net.Conn)
 		limit, want time.Duration
 	}{
-		"it pauses":        {func(n notice, r *report, _ net.Conn) { r.Held = n.Hold }, time.Hour, 0},
-		"it dies":          {func(_ notice, _ *report, conn net.Conn) { _ = conn.Close() }, time.Hour, 0},
-		"it never pauses":  {func(notice, *report, net.Conn) {}, time.Hour, time.Minute + answerWithin},
-		"it falls silent":  {func(notice, *report, net.Conn) { <-time.After(time.Hour) }, time.Hour, idleTimeout},
-		"the stop hurries": {func(notice, *report, net.Conn) {}, time.Millisecond, time.Millisecond},
+		"it pauses":        {func(n link.Notice, r *link.Report, _ net.Conn) { r.Held = n.Hold }, time.Hour, 0},
+		"it dies":          {func(_ link.Notice, _ *link.Report, conn net.Conn) { _ = conn.Close() }, time.Hour, 0},
+		"it never pauses":  {func(link.Notice, *link.Report, net.Conn) {}, time.Hour, time.Minute + answerWithin},
+		"it falls silent":  {func(link.Notice, *link.Report, net.Conn) { <-time.After(time.Hour) }, time.Hour, link.IdleTimeout},
+		"the stop hurries": {func(link.Notice, *link.Report, net.Conn) {}, time.Millisecond, time.Millisecond},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			h := NewHub(slog.New(slog.DiscardHandler))
@@ -47,8 +45,8 @@ func TestAHoldIsBounded(t *testing.T) {
 			defer h.Close()
 			running.Go(func() { h.Serve(ours, idleMember{}) })
 			running.Go(func() {
-				r := report{Name: "app", Drain: time.Minute}
-				_ = receive(theirs, func(n notice) {
+				r := link.Report{Name: "app", Drain: time.Minute}
+				_ = link.Receive(theirs, func(n link.Notice) {
 					if n.Hold != "" {
 						c.answer(n, &r, theirs)
 					}
@@ -66,58 +64,6 @@ func TestAHoldIsBounded(t *testing.T) {
 	}
 }
 
-func TestPoolsNeverGoBackToADeposedPrimary(t *testing.T) {
-	b := newBoard(report{})
-	for i, step := range []struct {
-		who      events.NodeName
-		timeline events.Timeline // on which it serves; 0: it doesn't
-		want     events.NodeName
-	}{
-		{"a", 1, "a"}, {"b", 2, "b"}, {"a", 1, "b"},
-		{"b", 0, ""},                // restarts, while a is cut off
-		{"a", 0, ""}, {"a", 1, "a"}, // a restored cluster
-		{"b", 1, ""},
-	} {
-		b.post(string(step.who), notice{Name: step.who, Serves: step.timeline != 0, Timeline: step.timeline})
-		if now, _ := b.read(); (now.leader == nil) != (step.want == "") || now.leader != nil && now.leader.Name != step.want {
-			t.Errorf("step %d: %+v, want %q", i, now.leader, step.want)
-		}
-	}
-}
-
-func TestAMemberThatTakesNoPoolersIsFollowed(t *testing.T) {
-	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		switch r.URL.Path {
-		case "/primary":
-			fmt.Fprint(w, `{"patroni": {"scope": "shop"}}`)
-		case "/cluster":
-			fmt.Fprintf(w, `{"members": [{"name": "a", "role": "leader", "api_url": "http://%s/patroni", "host": "db", "port": 5433}]}`, r.Host)
-		default:
-			w.WriteHeader(http.StatusNotImplemented)
-		}
-	}))
-	defer member.Close()
-	o := Options{Scope: "another", Client: member.Client(), Log: slog.New(slog.DiscardHandler)}
-	if newSidecar(o, config.Address{}).poll(t.Context(), member.URL) {
-		t.Error("a member of another cluster is followed")
-	}
-	o.Scope, o.Members = "shop", []string{member.URL}
-	s := newSidecar(o, config.Address{})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	var running sync.WaitGroup
-	defer running.Wait()
-	defer cancel()
-	_, news := s.board.read()
-	running.Go(func() { s.keepLinks(ctx) })
-	select {
-	case <-news:
-	case <-ctx.Done():
-	}
-	if now, _ := s.board.read(); now.leader == nil || now.leader.Host != "db" || now.leader.Port != 5433 {
-		t.Errorf("the leader: %+v", now.leader)
-	}
-}
-
 func TestAFileOfSomebodyElsesIsLeftAlone(t *testing.T) {
 	const theirs = "[databases]\napp = host=db\n"
 	path := filepath.Join(t.TempDir(), "pgbouncer.ini")
@@ -125,13 +71,13 @@ func TestAFileOfSomebodyElsesIsLeftAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := sidecar{Options: Options{PgBouncer: config.PgBouncer{File: path}}}
-	if Prepare(path) == nil || s.point(t.Context(), &notice{Host: "db", Port: 1}, true) == nil {
+	if Prepare(path) == nil || s.point(t.Context(), &link.Notice{Host: "db", Port: 1}, true) == nil {
 		t.Error("it is taken")
 	}
 	if text, _ := os.ReadFile(path); string(text) != theirs {
 		t.Errorf("it has %q", text)
 	}
-	if text, err := render(nil, &notice{Host: "two words", Port: 1}); err == nil {
+	if text, err := render(nil, &link.Notice{Host: "two words", Port: 1}); err == nil {
 		t.Errorf("for a host that is none: %q", text)
 	}
 }

@@ -43,11 +43,5 @@ func (s *sidecar) retireIfMeant(ctx context.Context, f *Finish, at config.Addres
 		return
 	}
 	s.Log.Info("the pooler retires, and tells the members that it is connected to")
-	s.board.retire()
-	for now, news := s.board.read(); now.linked > 0 && ctx.Err() == nil; now, news = s.board.read() {
-		select { // a member hangs up when it has noted the retirement
-		case <-news:
-		case <-ctx.Done():
-		}
-	}
+	s.board.Retire(ctx)
 }

@@ -22,7 +22,7 @@ func TestASidecarRetiresOnlyIfItsPgBouncerIsOutOfUse(t *testing.T) {
 		f := NewFinish()
 		c.ask(f)
 		s.retireIfMeant(t.Context(), f, at)
-		if r, _ := s.board.reported(); r.Retires != c.retires {
+		if r, _ := s.board.Reported(); r.Retires != c.retires {
 			t.Errorf("%s: it retires: %t", name, r.Retires)
 		}
 	}

@@ -1,6 +1,7 @@
 package pooler
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -11,13 +12,14 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/daemon/link"
 	"github.com/pgregent/regent/internal/health"
 )
 
-// The roster is the hub's memory of the sidecars that have ever connected, so that a missing one is noticed. Each member
-// keeps its own in a file. Nothing waits for a pooler because it is on the roster.
+// The roster is the hub's memory of the sidecars and routers that have ever connected, so that a missing one is noticed.
+// Each member keeps its own in a file. Nothing waits for a pooler because it is on the roster.
 
-// maxRoster limits the roster. Beyond it the oldest entries go, those of retired poolers first.
+// maxRoster limits the roster. Beyond it the oldest entries go, first those of retired poolers, then those of routers.
 const maxRoster = 2 * maxSidecars
 
 // entry is one pooler on the roster.
@@ -63,12 +65,12 @@ func (h *Hub) save() error {
 }
 
 // enroll notes a sidecar's new report, and returns whether the roster has to be saved. The caller holds the lock.
-func (h *Hub) enroll(last, next report) bool {
+func (h *Hub) enroll(last, next link.Report) bool {
 	e, known := h.roster[next.Name]
 	if last.Trouble == "" {
 		e.since = time.Now()
 	}
-	retired := h.connected(next.Name) == nil // its successor may have connected already
+	retired := next.Ephemeral || h.connected(next.Name) == nil // its successor may have connected already
 	// A sidecar whose connections keep breaking must not cause a write each time.
 	changed := !known || e.Retired != retired || last.Name == "" && time.Since(e.At) > time.Minute
 	if changed {
@@ -77,21 +79,25 @@ func (h *Hub) enroll(last, next report) bool {
 	h.roster[next.Name] = e
 	if len(h.roster) > maxRoster {
 		delete(h.roster, slices.MinFunc(slices.Collect(maps.Keys(h.roster)), func(x, y string) int {
-			a, b := h.roster[x], h.roster[y]
-			switch {
-			case a.Retired == b.Retired:
-				return a.At.Compare(b.At)
-			case a.Retired:
-				return -1
-			}
-			return 1
+			return cmp.Or(h.worth(x)-h.worth(y), h.roster[x].At.Compare(h.roster[y].At))
 		}))
 	}
 	return changed
 }
 
+// worth orders the entries of a full roster.
+func (h *Hub) worth(name string) int {
+	switch {
+	case h.roster[name].Retired:
+		return 0
+	case health.IsRouter(name):
+		return 1
+	}
+	return 2
+}
+
 // connected returns the report of a sidecar that is connected and stays, or nil. The caller holds the lock.
-func (h *Hub) connected(name string) *report {
+func (h *Hub) connected(name string) *link.Report {
 	for r := range h.sidecars {
 		if r.Name == name && !r.Retires {
 			return r
@@ -104,11 +110,11 @@ func (h *Hub) connected(name string) *report {
 func (h *Hub) Known() health.Poolers {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all := health.Poolers{Listening: time.Since(h.began)}
+	all := health.Poolers{Listening: time.Since(h.began), Full: len(h.sidecars) >= maxRouters}
 	for name, e := range h.roster {
 		p := health.Pooler{Name: name, Retired: e.Retired, At: e.At, For: min(time.Since(e.since), all.Listening)}
 		if r := h.connected(name); r != nil {
-			if p.Connected, p.Trouble = true, r.Trouble; r.Trouble == "" {
+			if p.Connected, p.Retired, p.Trouble = true, false, r.Trouble; r.Trouble == "" {
 				p.For = 0
 			}
 		}
@@ -121,7 +127,7 @@ func (h *Hub) Known() health.Poolers {
 // These are the refusals of Retire.
 var (
 	ErrUnknown   = errors.New("no pooler of that name is known")
-	ErrConnected = errors.New("its sidecar is connected: stop PgBouncer, and then the sidecar")
+	ErrConnected = errors.New("its sidecar is connected, or the router of that name: stop that first")
 )
 
 // Retire stops expecting a pooler, until its sidecar connects again.

@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/pgregent/regent/internal/daemon/link"
 )
 
 func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
@@ -23,7 +25,7 @@ func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
 			h = NewHub(slog.New(slog.DiscardHandler))
 			h.Remember(path)
 		}
-		connect := func(reports ...report) (hangUp func()) {
+		connect := func(reports ...link.Report) (hangUp func()) {
 			ours, theirs := net.Pipe()
 			running.Go(func() { h.Serve(ours, idleMember{}) })
 			running.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
@@ -44,8 +46,8 @@ func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
 			}
 		}
 		restart()
-		connect(report{Name: "stranger", Scope: "another"})()
-		hangUp := connect(report{Name: "app", Trouble: "starting"}, report{Name: "app", Trouble: "no console"})
+		connect(link.Report{Name: "stranger", Scope: "another"})()
+		hangUp := connect(link.Report{Name: "app", Trouble: "starting"}, link.Report{Name: "app", Trouble: "no console"})
 		<-time.After(time.Second)
 		expect("app connected=true retired=false for=1s")
 		if err := h.Retire("app"); !errors.Is(err, ErrConnected) {
@@ -66,10 +68,10 @@ func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
 		}
 		restart()
 		expect("app connected=false retired=true for=0s")
-		connect(report{Name: "app"})()
+		connect(link.Report{Name: "app"})()
 		restart()
 		expect("app connected=false retired=false for=0s")
-		connect(report{Name: "app"}, report{Name: "app", Retires: true})()
+		connect(link.Report{Name: "app"}, link.Report{Name: "app", Retires: true})()
 		restart()
 		expect("app connected=false retired=true for=0s")
 	})

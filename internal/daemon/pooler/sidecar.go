@@ -13,12 +13,12 @@ import (
 	"slices"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/link"
 )
 
 // Options are the sidecars' dependencies. All fields but Auth are required.
@@ -41,7 +41,10 @@ func Run(ctx context.Context, o Options, finish *Finish) {
 	for _, at := range o.Admin {
 		s := newSidecar(o, at)
 		ctx, end := context.WithCancel(ctx)
-		running.Go(func() { s.keepLinks(ctx) })
+		links := &link.Links{Board: s.board, Log: s.Log, Access: func() link.Access {
+			return link.Access{Members: o.Members, Client: o.Client, Auth: o.Auth}
+		}}
+		running.Go(func() { links.Run(ctx) })
 		running.Go(func() {
 			defer end()
 			if s.run(ctx, finish.asked); ctx.Err() == nil {
@@ -54,9 +57,7 @@ func Run(ctx context.Context, o Options, finish *Finish) {
 // sidecar manages one PgBouncer process. Only run uses the fields after board.
 type sidecar struct {
 	Options
-	// lastFailure is the text of the latest error of a link.
-	lastFailure atomic.Value
-	board       *board
+	board *link.Board
 
 	console  console
 	notePath string
@@ -67,7 +68,6 @@ type sidecar struct {
 	loaded   string          // the file content that PgBouncer is known to have loaded
 	sweepAt  events.Instant  // when to look for connections to the former leader; 0 if there was none
 	trouble  string
-	alarmAt  time.Time // when to log that no member answers; zero while one does
 }
 
 func newSidecar(o Options, at config.Address) *sidecar {
@@ -76,7 +76,7 @@ func newSidecar(o Options, at config.Address) *sidecar {
 	o.Log = o.Log.With("pooler", l.String())
 	return &sidecar{
 		Options: o, console: console{login: l},
-		board:    newBoard(report{Name: host + " " + l.String(), Scope: o.Scope, Drain: o.DrainTimeout, Trouble: "starting"}),
+		board:    link.NewBoard(link.Report{Name: host + " " + l.String(), Scope: o.Scope, Drain: o.DrainTimeout, Trouble: "starting"}),
 		notePath: fmt.Sprintf("%s.paused-%08x", o.File, crc32.ChecksumIEEE([]byte(l.String()))),
 	}
 }
@@ -85,14 +85,13 @@ func (s *sidecar) run(ctx context.Context, finish <-chan struct{}) {
 	defer s.console.close()
 	s.inherit(ctx)
 	for finishing := false; !finishing || s.paused != nil; {
-		now, news := s.board.read()
+		now, news := s.board.Read()
 		err := s.reconcile(ctx, now)
 		if ctx.Err() != nil {
 			return
 		}
 		s.publishStatus(err)
-		s.logIsolation(now)
-		again := beatEvery
+		again := link.BeatEvery
 		if s.paused != nil || finishing {
 			again = guardPollEvery
 		}
@@ -108,22 +107,22 @@ func (s *sidecar) run(ctx context.Context, finish <-chan struct{}) {
 }
 
 // reconcile does what the situation requires. Whatever fails is retried at the next call.
-func (s *sidecar) reconcile(ctx context.Context, now situation) error {
-	asked := now.hold != "" && now.hold != s.held
+func (s *sidecar) reconcile(ctx context.Context, now link.Situation) error {
+	asked := now.Hold != "" && now.Hold != s.held
 	if asked {
-		s.held = now.hold
+		s.held = now.Hold
 	}
 	var err error
 	switch {
-	case now.leader != nil: // then a member that asks for a hold has been deposed
+	case now.Leader != nil: // then a member that asks for a hold has been deposed
 		// Point this process to the leader even if another one can't be reached.
 		missed := s.reachesAll(ctx)
-		if err = s.point(ctx, now.leader, missed == nil); err == nil {
+		if err = s.point(ctx, now.Leader, missed == nil); err == nil {
 			if err = s.resume(ctx); err == nil {
 				if errors.Is(missed, errSharedPort) { // KILL pauses, and RESUME could reach another process
 					return missed
 				}
-				return cmp.Or(s.sweep(ctx, now.leader), missed)
+				return cmp.Or(s.sweep(ctx, now.Leader), missed)
 			}
 		}
 	case asked:
@@ -140,7 +139,7 @@ func (s *sidecar) reconcile(ctx context.Context, now situation) error {
 		}
 		s.Log.Warn("pause_timeout was over before the pools had a primary; clients may see errors")
 	}
-	if err == nil && now.hold != "" && s.trouble != "" {
+	if err == nil && now.Hold != "" && s.trouble != "" {
 		return errors.New(s.trouble) // the leader may not have read it yet
 	}
 	return err
@@ -158,25 +157,12 @@ func (s *sidecar) publishStatus(err error) {
 	if s.trouble = trouble; trouble == "" && s.leader == "" && s.paused == nil {
 		trouble = "no primary is known yet"
 	}
-	s.board.amend(s.held, trouble)
-}
-
-// logIsolation logs an error every minute while no member answers.
-func (s *sidecar) logIsolation(now situation) {
-	switch {
-	case now.linked > 0:
-		s.alarmAt = time.Time{}
-	case s.alarmAt.IsZero():
-		s.alarmAt = time.Now().Add(idleTimeout)
-	case time.Now().After(s.alarmAt):
-		s.alarmAt = time.Now().Add(time.Minute)
-		s.Log.Error("no member can be reached; PgBouncer will not follow a switchover or failover", "err", s.lastFailure.Load())
-	}
+	s.board.Amend(func(r *link.Report) { r.Held, r.Trouble = s.held, trouble })
 }
 
 // point makes PgBouncer open its new connections to the leader. all is false if there are other PgBouncer processes
 // that no sidecar reaches.
-func (s *sidecar) point(ctx context.Context, to *notice, all bool) error {
+func (s *sidecar) point(ctx context.Context, to *link.Notice, all bool) error {
 	want, err := render(s.Databases, to)
 	if err != nil {
 		return err
@@ -208,7 +194,7 @@ func (s *sidecar) point(ctx context.Context, to *notice, all bool) error {
 // reload checks where the pools point afterwards, because the answer to RELOAD is unreliable. Before PgBouncer 1.25 it
 // succeeds even if the files are invalid. Since 1.25 it fails for any mistake, although the lines before the mistake
 // have been applied.
-func (s *sidecar) reload(ctx context.Context, to *notice) error {
+func (s *sidecar) reload(ctx context.Context, to *link.Notice) error {
 	_, failed := s.console.run(ctx, "RELOAD")
 	if failed == nil {
 		return s.verify(ctx, to)
@@ -230,7 +216,7 @@ const probeDatabase = "regent_probe"
 
 // verifyFallback checks where the "*" line points. PgBouncer doesn't show that line, only the databases that it has
 // created from it. RECONNECT creates one.
-func (s *sidecar) verifyFallback(ctx context.Context, to *notice) error {
+func (s *sidecar) verifyFallback(ctx context.Context, to *link.Notice) error {
 	if !slices.Contains(s.names(), everyDatabase) {
 		return nil
 	}
@@ -245,7 +231,7 @@ func (s *sidecar) verifyFallback(ctx context.Context, to *notice) error {
 }
 
 // verify checks that the databases with a line of their own point to the leader.
-func (s *sidecar) verify(ctx context.Context, to *notice) error {
+func (s *sidecar) verify(ctx context.Context, to *link.Notice) error {
 	have, err := s.console.databases(ctx)
 	if err != nil {
 		return err
@@ -259,6 +245,6 @@ func (s *sidecar) verify(ctx context.Context, to *notice) error {
 	return nil
 }
 
-func leadsTo(database map[string]string, to *notice) bool {
+func leadsTo(database map[string]string, to *link.Notice) bool {
 	return database["host"] == to.Host && database["port"] == strconv.Itoa(to.Port)
 }

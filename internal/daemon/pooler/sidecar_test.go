@@ -21,6 +21,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/link"
 )
 
 // bench is a sidecar, its log, and a directory for PgBouncers.
@@ -32,8 +33,8 @@ type bench struct {
 }
 
 var (
-	first  = &notice{Name: "a", Host: "127.0.0.1", Port: 1}
-	second = &notice{Name: "b", Host: "127.0.0.1", Port: 2}
+	first  = &link.Notice{Name: "a", Host: "127.0.0.1", Port: 1}
+	second = &link.Notice{Name: "b", Host: "127.0.0.1", Port: 2}
 )
 
 func newBench(t *testing.T) *bench {
@@ -111,18 +112,18 @@ func (b *bench) pgbouncer(name string) string {
 func TestProcessesOnOnePortAreAllReachedOrReported(t *testing.T) {
 	b := newBench(t)
 	one := b.pgbouncer("one")
-	if err := b.sidecar("app", "127.0.0.1").reconcile(t.Context(), situation{leader: first}); err != nil {
+	if err := b.sidecar("app", "127.0.0.1").reconcile(t.Context(), link.Situation{Leader: first}); err != nil {
 		t.Errorf("a process that has the port to itself: %v", err)
 	}
 	two := b.pgbouncer("two")
 	b.log.Reset()
 	byPort := b.sidecar("app", "127.0.0.1")
-	for _, now := range []situation{{hold: "1"}, {leader: second}} {
+	for _, now := range []link.Situation{{Hold: "1"}, {Leader: second}} {
 		if err := byPort.reconcile(t.Context(), now); !errors.Is(err, errSharedPort) || byPort.paused != nil {
 			t.Errorf("through the shared port: %v, paused: %v", err, byPort.paused)
 		}
 	}
-	if err := b.sidecar("app", one).reconcile(t.Context(), situation{leader: second}); err == nil ||
+	if err := b.sidecar("app", one).reconcile(t.Context(), link.Situation{Leader: second}); err == nil ||
 		!strings.Contains(err.Error(), "2 processes listen") {
 		t.Errorf("with one of two sockets: %v", err)
 	}
@@ -130,7 +131,7 @@ func TestProcessesOnOnePortAreAllReachedOrReported(t *testing.T) {
 		t.Errorf("the log reports success:\n%s", &b.log)
 	}
 	for _, s := range []*sidecar{b.sidecar("app", one, two), b.sidecar("app", two, one)} {
-		b.must(s.reconcile(t.Context(), situation{leader: second}))
+		b.must(s.reconcile(t.Context(), link.Situation{Leader: second}))
 		b.must(s.verify(t.Context(), second))
 	}
 }
@@ -172,21 +173,21 @@ func TestPoolsAreResumedWhenAFailedReloadHasPointedThem(t *testing.T) {
 		b := newBench(t)
 		sockets := b.pgbouncer("one")
 		s := b.sidecar(database, b.failingReloads(sockets))
-		b.must(s.reconcile(t.Context(), situation{leader: first}))
+		b.must(s.reconcile(t.Context(), link.Situation{Leader: first}))
 
 		b.configure(sockets, "", "pool_mod = session\n")
-		b.must(s.reconcile(t.Context(), situation{hold: "1"}))
+		b.must(s.reconcile(t.Context(), link.Situation{Hold: "1"}))
 		if s.paused == nil || s.paused.Until <= mono.Now() {
 			t.Fatalf("%s: paused: %v", database, s.paused)
 		}
 		b.log.Reset()
-		if err := s.reconcile(t.Context(), situation{leader: second}); err != nil || s.paused != nil ||
+		if err := s.reconcile(t.Context(), link.Situation{Leader: second}); err != nil || s.paused != nil ||
 			!strings.Contains(b.log.String(), "level=WARN") {
 			t.Errorf("%s, a typo after the databases: %v, paused: %v\n%s", database, err, s.paused, &b.log)
 		}
 
 		b.configure(sockets, "[pgbouncer]\npool_mod = session\n", "")
-		if err := s.reconcile(t.Context(), situation{leader: first}); err == nil || !strings.Contains(err.Error(), "doesn't lead to a") {
+		if err := s.reconcile(t.Context(), link.Situation{Leader: first}); err == nil || !strings.Contains(err.Error(), "doesn't lead to a") {
 			t.Errorf("%s, a typo before the databases: %v", database, err)
 		}
 	}

@@ -38,8 +38,8 @@ func (j *join) addsBackups() bool {
 	return j.hasData() && j.before.Cluster.Backups.To == "" && j.Cluster.Backups.To != ""
 }
 
-// readRepository checks that the user postgres can use the repository. A member that already uses it is not held up by
-// its outage.
+// readRepository checks that the user postgres can use the repository. A member that already uses it gets its new files
+// during an outage too, although the check of the backups then fails the command.
 func (j *join) readRepository(ctx context.Context) error {
 	switch {
 	case j.Cluster.Backups.To == "" && j.Restore:

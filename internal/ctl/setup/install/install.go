@@ -4,6 +4,8 @@
 //  2. The files, each replaced at once, and only if nobody has edited it: record.go.
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
+// An application's host has its checks and its unit in clients.go.
+//
 // Each stage starts from what is on the host, so a run that was killed can simply be repeated.
 package install
 
@@ -27,6 +29,8 @@ import (
 type Options struct {
 	Check, Restore  bool
 	DataDir, BinDir string
+	// Router is a port, "off", or empty for what the host has.
+	Router string
 }
 
 // join is one run.
@@ -73,10 +77,7 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 		return err
 	}
 	if b.For == spec.Clients {
-		dir := render.ClientDir(b.Cluster.Name)
-		a.Printf("The application's connection string is in %s/uri. It has the password, so only root can read it.\n"+
-			"Prometheus's configuration is %s/prometheus.yml.\n", dir, dir)
-		return nil
+		return j.startClient(ctx)
 	}
 	return j.start(ctx)
 }
@@ -115,6 +116,9 @@ func (j *join) check(ctx context.Context) (err error) {
 	if !j.IsMember() && (j.Restore || j.DataDir+j.BinDir != "") {
 		return errors.New("--restore, --data-dir and --bin-dir are only for a member's archive")
 	}
+	if j.For != spec.Clients && j.Router != "" {
+		return errors.New("--router is only for clients.tar")
+	}
 	if j.record, err = readRecord(j.host); err != nil {
 		return err
 	}
@@ -125,7 +129,7 @@ func (j *join) check(ctx context.Context) (err error) {
 		return err
 	}
 	if j.host.postgres, err = lookUpPostgres(); j.For == spec.Clients {
-		return j.plan() // its files are root's
+		return j.checkClient(ctx) // its files are root's
 	} else if err != nil {
 		return err
 	}
@@ -231,6 +235,9 @@ func (j *join) verdictOn(path string) verdict {
 }
 
 func (j *join) unit() string {
+	if j.For == spec.Clients {
+		return "regent-router@" + j.Cluster.Name + ".service"
+	}
 	if j.IsMember() {
 		return "regent.service"
 	}
@@ -238,6 +245,9 @@ func (j *join) unit() string {
 }
 
 func (j *join) configFile() string {
+	if j.For == spec.Clients {
+		return render.RouterFile(j.Cluster.Name)
+	}
 	if j.IsMember() {
 		return render.MemberFile
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/url"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,7 +15,6 @@ import (
 	"text/template"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
-	"github.com/pgregent/regent/internal/ctl/setup/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -42,7 +40,7 @@ func PgBackRestFile(cluster string) string { return PgBackRestDir + "/" + cluste
 // ClientDir has what clients and Prometheus need. Unlike ConfigDir, every user can read it.
 func ClientDir(cluster string) string { return "/etc/regent-clients/" + cluster }
 
-// Facts are what only a member's host knows.
+// Facts are what only the host knows.
 type Facts struct {
 	BinDir    string `yaml:"bin_dir"`
 	DataDir   string `yaml:"data_dir"`
@@ -55,6 +53,8 @@ type Facts struct {
 	Dynamic string `yaml:"dynamic,omitempty"`
 	// LastWAL is the last segment that was in the archive before the restore.
 	LastWAL string `yaml:"last_wal,omitempty"`
+	// Router is the only fact of an application's host.
+	Router RouterPort `yaml:"router,omitempty"`
 }
 
 // Access says who may read a file.
@@ -104,7 +104,10 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	}
 	files = append(files, File{v.ClientFile(bundle.CA), b.Files[bundle.CA], Everybody})
 	if !b.IsMember() {
-		files = append(files, File{v.ClientFile("uri"), []byte(URI(b.Cluster, b.Secrets.Application) + "\n"), RootOnly})
+		files = append(files, v.uris()...)
+		if facts.Router > 0 {
+			add(RouterFile(b.Cluster.Name), "router.yml", Everybody)
+		}
 		add(v.ClientFile("targets.yml"), "targets.yml", Everybody)
 		add(v.ClientFile("prometheus.yml"), "prometheus.yml", Everybody)
 		return files, err
@@ -140,19 +143,4 @@ func mounts(unit, dir string) File {
 	quoted := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%").Replace(dir)
 	text := "# Written by `regent join`.\n[Unit]\nRequiresMountsFor=\"" + quoted + "\"\n"
 	return File{"/etc/systemd/system/" + unit + ".d/join.conf", []byte(text), Everybody}
-}
-
-// URI is the application's connection string for libpq. It finds the primary among all members. password may be empty.
-func URI(c spec.Cluster, password string) string {
-	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") } // libpq doesn't decode +
-	login := escape(c.Creation.User)
-	if password != "" {
-		login += ":" + escape(password)
-	}
-	var hosts []string
-	for _, h := range c.Members() {
-		hosts = append(hosts, h.At(c.Ports.Postgres))
-	}
-	return fmt.Sprintf("postgresql://%s@%s/%s?sslmode=verify-full&sslrootcert=%s/%s&target_session_attrs=read-write&connect_timeout=3",
-		login, strings.Join(hosts, ","), escape(c.Creation.Database), ClientDir(c.Name), bundle.CA)
 }

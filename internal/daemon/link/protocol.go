@@ -1,4 +1,4 @@
-package pooler
+package link
 
 import (
 	"bufio"
@@ -10,17 +10,18 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// Protocol is what the connection of POST /pooler is upgraded to: lines of JSON, in both directions. Each line has the
-// whole state of its sender, so a new connection needs no history.
+// Protocol is what the connections of POST /pooler and GET /router are upgraded to: lines of JSON, in both directions. Each
+// line has the whole state of its sender, so a new connection needs no history.
 const Protocol = "regent-pooler"
 
+// The times of the protocol.
 const (
-	beatEvery   = time.Second     // both sides resend their state this often
-	idleTimeout = 5 * time.Second // after this long without a line, the other side counts as gone
+	BeatEvery   = time.Second     // both sides resend their state this often
+	IdleTimeout = 5 * time.Second // after this long without a line, the other side counts as gone
 )
 
-// notice is what a member sends to a sidecar.
-type notice struct {
+// Notice is what a member sends to a sidecar or router.
+type Notice struct {
 	Scope string          `json:"scope"`
 	Name  events.NodeName `json:"name"`
 	// Serves is set if the member is the leader, its PostgreSQL is up at Host and Port, and no stop is planned.
@@ -28,14 +29,18 @@ type notice struct {
 	Host     string          `json:"host,omitempty"`
 	Port     int             `json:"port,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
+	// Started tells one run of the serving postmaster from the next. It is empty before 0.5.0.
+	Started string `json:"started,omitempty"`
+	// Standby is set if the member doesn't lead, its PostgreSQL is up in recovery at Host and Port, and no stop is planned.
+	Standby bool `json:"standby,omitempty"`
 	// Hold identifies a planned stop that waits for the pools to be paused.
 	Hold string `json:"hold,omitempty"`
 	// Members are the addresses of all members' REST APIs.
 	Members []string `json:"members,omitempty"`
 }
 
-// report is what a sidecar sends to the members.
-type report struct {
+// Report is what a sidecar or router sends to the members.
+type Report struct {
 	Name string `json:"name"`
 	// Drain is how long the sidecar waits for transactions to end.
 	Drain time.Duration `json:"drain"`
@@ -46,14 +51,18 @@ type report struct {
 	Scope string `json:"scope,omitempty"`
 	// Retires is set if the sidecar ends and is not to be missed. The member answers by hanging up.
 	Retires bool `json:"retires,omitempty"`
+	// Ephemeral is set if a router is not to be missed, however it ends.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+	// Router is not sent, because the route of the connection says it.
+	Router bool `json:"-"`
 }
 
-// receive passes each line to take, until the connection ends, times out, or delivers an invalid line. It closes the
+// Receive passes each line to take, until the connection ends, times out, or delivers an invalid line. It closes the
 // connection, which also ends a hanging write.
-func receive[T any](conn io.ReadCloser, take func(T)) error {
+func Receive[T any](conn io.ReadCloser, take func(T)) error {
 	hangUp := func() { _ = conn.Close() } // there is nothing left to send
 	defer hangUp()
-	silence := time.AfterFunc(idleTimeout, hangUp)
+	silence := time.AfterFunc(IdleTimeout, hangUp)
 	defer silence.Stop()
 	lines := bufio.NewScanner(conn)
 	for lines.Scan() {
@@ -61,28 +70,11 @@ func receive[T any](conn io.ReadCloser, take func(T)) error {
 		if err := json.Unmarshal(lines.Bytes(), &line); err != nil {
 			return fmt.Errorf("read a line: %w", err)
 		}
-		silence.Reset(idleTimeout)
+		silence.Reset(IdleTimeout)
 		take(line)
 	}
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("read a line: %w", err)
 	}
 	return io.EOF
-}
-
-// changeSignal wakes all goroutines that wait for a change. Its owner's lock guards it.
-type changeSignal struct{ next chan struct{} }
-
-func (b *changeSignal) rung() <-chan struct{} {
-	if b.next == nil {
-		b.next = make(chan struct{})
-	}
-	return b.next
-}
-
-func (b *changeSignal) ring() {
-	if b.next != nil {
-		close(b.next)
-		b.next = nil
-	}
 }
