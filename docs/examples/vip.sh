@@ -11,17 +11,20 @@
 # The agent adds the event, the role and the cluster's name. Address and interface are set here, or stand before those:
 # `on_start: /etc/regent/vip.sh 10.0.0.100 eth0`, and so on.
 #
-# It needs `ip`; `arping` (Debian: iputils-arping) tells the neighbours at once where the address is now. Who isn't root needs
-# the capabilities CAP_NET_ADMIN and CAP_NET_RAW, or sudo without a password for both programs.
+# No callback runs if the agent and its keeper are both killed. So have the service manager run `vip.sh check PORT` after the
+# agent's end and before its start. That removes the address unless PostgreSQL listens on that port.
+#
+# It needs `ip` and `ss`; `arping` (Debian: iputils-arping) tells the neighbours at once where the address is now. Other users
+# than root need the capabilities CAP_NET_ADMIN and CAP_NET_RAW, or sudo without a password for both programs.
 address=10.0.0.100
 interface=eth0
 
-if [ $# -eq 5 ]; then
+if [ $# -eq 5 ] || [ "$#/${3:-}" = 4/check ]; then
 	address=$1 interface=$2
 	shift 2
 fi
-if [ $# -ne 3 ]; then
-	echo "usage: ${0##*/} [ADDRESS INTERFACE] EVENT ROLE CLUSTER" >&2
+if [ $# -ne 3 ] && [ "$#/${1:-}" != 2/check ]; then
+	echo "usage: ${0##*/} [ADDRESS INTERFACE] {EVENT ROLE CLUSTER | check PORT}" >&2
 	exit 2
 fi
 PATH=$PATH:/usr/sbin:/sbin
@@ -35,9 +38,14 @@ may() {
 	return 1
 }
 
+if [ "$1" = check ]; then
+	listens=$(ss -Hltn "sport = :$2") || exit
+	if [ -n "$listens" ]; then exit 0; fi
+fi
+
 case $1/$2 in
 on_reload/*) ;;
-on_stop/* | */replica | */demoted | */standby_leader)
+check/* | on_stop/* | */replica | */demoted | */standby_leader)
 	there=$(ip -o address show dev "$interface" to "$address") || exit
 	if [ -n "$there" ]; then
 		may ip address del "$address/32" dev "$interface"
