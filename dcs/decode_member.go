@@ -28,7 +28,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 	m.Regent = doc.Get(fieldRegent).Str()
 	if m.Regent != "" {
 		m.HandOff = events.LeaseID(doc.Get(fieldHandOff).Str())
-		m.Takeover = doc.Get(fieldTakeover).Truthy()
+		m.Takeover, m.TakeoverInFailsafe = doc.Get(fieldTakeover).Truthy(), doc.Get(fieldInFailsafe).Truthy()
 		m.Barred, m.Orphan = doc.Get(fieldBarred).Str(), events.NodeName(doc.Get(fieldOrphan).Str())
 		m.Move, m.GivenUp = doc.Get(fieldMemberMove).Str(), doc.Get(fieldGivenUp).Str()
 		m.StuckSlots, m.Slots = doc.Get(fieldStuckSlots).Str(), listOf[events.SlotReport](doc, fieldSlots)

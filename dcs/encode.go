@@ -43,6 +43,8 @@ type MemberData struct {
 	HandOff events.LeaseID
 	// Takeover is true if the member takes part in takeovers before a lease ends (safety rule S32).
 	Takeover bool
+	// TakeoverInFailsafe is true if it has applied regent.takeover_in_failsafe.
+	TakeoverInFailsafe bool
 	// DataID identifies the member's data directory (safety rule S36).
 	DataID events.DataID
 	// Impostors lists the members whose name another client uses to stream from this one.
@@ -118,6 +120,7 @@ func EncodeMember(m MemberData) []byte {
 	v.SetText(fieldRegent, m.Regent)
 	v.SetText(fieldHandOff, string(m.HandOff))
 	v.SetFlag(fieldTakeover, m.Takeover)
+	v.SetFlag(fieldInFailsafe, m.TakeoverInFailsafe)
 	v.SetText(fieldDataID, string(m.DataID))
 	v.SetText(fieldImpostors, m.Impostors)
 	if m.LeaderCheck != 0 {
@@ -159,6 +162,7 @@ const (
 	fieldRegent      = "regent"
 	fieldHandOff     = "regent_lease"
 	fieldTakeover    = "regent_takeover"
+	fieldInFailsafe  = "regent_takeover_in_failsafe"
 	fieldDataID      = "regent_data_id"
 	fieldImpostors   = "regent_impostors"
 	fieldLeaderCheck = "regent_leader_check"

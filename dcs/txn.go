@@ -93,12 +93,17 @@ func ClaimInitialize(by string) Txn {
 // guards on the config and failsafe keys are needed because, during a DCS migration or in failsafe mode, a leader may
 // keep running without changing the leader and sync keys.
 func Seize(from events.Leader, lease events.LeaseID, sync events.Sync, config events.Revision) Txn {
+	return SeizeInFailsafe(from, lease, sync, config, 0)
+}
+
+// SeizeInFailsafe is Seize for a failsafe key at that version. With 0 the key must be absent.
+func SeizeInFailsafe(from events.Leader, lease events.LeaseID, sync events.Sync, config, failsafe events.Revision) Txn {
 	return Txn{
 		Guards: []Guard{
 			{Key: KeyLeader, Version: from.Version, Lease: from.Lease},
 			{Key: KeySync, Version: sync.Version},
 			{Key: KeyConfig, Version: config, Absent: config == 0},
-			{Key: KeyFailsafe, Absent: true},
+			{Key: KeyFailsafe, Version: failsafe, Absent: failsafe == 0},
 		},
 		Writes: []Write{
 			{Key: KeyLeader, Value: []byte(sync.Leader), Lease: lease},

@@ -109,6 +109,8 @@ type Member struct {
 	ScheduledRestart json.RawMessage `json:"scheduled_restart,omitempty"`
 	// Takeover is set if the member supports takeovers before the end of a lease (S32).
 	Takeover bool `json:"takeover,omitempty"`
+	// TakeoverInFailsafe is set if it has applied regent.takeover_in_failsafe.
+	TakeoverInFailsafe bool `json:"takeover_in_failsafe,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
 	// Impostors are the members under whose name something else streams from this primary, separated by commas.

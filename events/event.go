@@ -311,6 +311,8 @@ type FailsafeAsked struct {
 	TTL time.Duration `json:"ttl,omitempty"`
 	// Slots are those of the primary that asks; nil: it doesn't say. The pointer keeps the event comparable.
 	Slots *SlotPositions `json:"slots,omitempty"`
+	// Timeline is that of a primary which may have been replaced by an early takeover, and otherwise 0.
+	Timeline Timeline `json:"timeline,omitempty"`
 }
 
 // FailsafeAnswered is what a member answered to this primary, or that it didn't.

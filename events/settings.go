@@ -32,6 +32,8 @@ type Settings struct {
 	RaceBackoff time.Duration `json:"race_backoff,omitempty"`
 	// Failsafe lets a primary keep running without the store, as long as all members promise not to lead (S12).
 	Failsafe bool `json:"failsafe,omitempty"`
+	// TakeoverInFailsafe allows early takeovers in failsafe mode too.
+	TakeoverInFailsafe bool `json:"takeover_in_failsafe,omitempty"`
 	// MaximumLagOnSync is how many bytes a standby may be behind the best one, and still be chosen as a synchronous
 	// standby. 0 or less means no limit.
 	MaximumLagOnSync    int64         `json:"maximum_lag_on_sync,omitempty"`

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -25,6 +26,8 @@ type AskFailsafe struct {
 	ConnURL string         `json:"conn_url"`
 	APIURL  string         `json:"api_url"`
 	Slots   []SlotPosition `json:"slots,omitempty"`
+	// Timeline is the primary's, if it may have been replaced by an early takeover.
+	Timeline events.Timeline `json:"timeline,omitempty"`
 }
 
 // WriteFailsafe writes the failsafe key, or deletes it if Members is empty. The leader key must be this member's, and
@@ -80,7 +83,7 @@ func (e *effects) keepFailsafe() {
 	default:
 		ask := AskFailsafe{
 			TTL: e.Settings.TTL, Timeout: min(max(events.Belief(e.Settings.TTL)/8, probeTimeout), 2*time.Second),
-			ConnURL: e.connURL(), APIURL: e.Settings.APIURL, Slots: e.slotSituation().Positions(),
+			ConnURL: e.connURL(), APIURL: e.Settings.APIURL, Slots: e.slotSituation().Positions(), Timeline: e.timelineToCheck(),
 		}
 		for _, m := range members {
 			ask.Members = append(ask.Members, PeerAddr{Name: m.Name, APIURL: m.APIURL})
@@ -147,7 +150,7 @@ func (s *State) unconfirmed() string {
 }
 
 func (e *effects) absorbAsked(ev events.FailsafeAsked) {
-	if why := e.refusesPromise(ev.From); why != "" {
+	if why := cmp.Or(e.refusesPromise(ev.From), e.takeoverBarsPromise(ev)); why != "" {
 		e.order(Respond{ID: ev.ID, Text: why})
 		return
 	}
@@ -201,6 +204,9 @@ func (s *State) failsafeDeadlines() []SetTimer {
 	d := []SetTimer{{"failsafe", s.askAt()}, {"promise", f.Promise.Until}}
 	if s.unlocked() && !s.holds() {
 		d = append(d, SetTimer{"unproven", f.UnprovenEnd(s.Settings.TTL)}, SetTimer{"failsafe_off", f.OffSince.Add(s.Settings.TTL)})
+	}
+	if s.Settings.TakeoverInFailsafe && s.Misses() != "" {
+		d = append(d, SetTimer{"unproven", f.UnprovenEnd(s.Settings.TTL)})
 	}
 	if s.holds() {
 		d = append(d, SetTimer{"promises", f.Until})

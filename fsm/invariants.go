@@ -71,6 +71,10 @@ func Forbids(before, after *State, action Action) []string {
 		if p := after.Failsafe.Promise; after.Now < p.Until && !after.holds() {
 			bad("acquire-leader is ordered although %s has this member's promise", p.To)
 		}
+	case SeizeLeader:
+		if after.Failsafe.Binds(after.Now) {
+			bad("seize-leader is ordered although %s has this member's promise", after.Failsafe.Promise.To)
+		}
 	case HandOver, ReleaseLeader:
 		h, handsOver := action.(HandOver)
 		if handsOver && h.Config != after.view().Config.Stored() {

@@ -30,7 +30,7 @@ func (s *State) Member() events.Member {
 		m.GivenUp = g.String()
 	}
 	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
-	m.DataID, m.Impostors = p.Data.ID, s.impostors()
+	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	m.RestartDue = s.RestartDue()
 	if s.Move.Reached {

@@ -11,14 +11,16 @@ import (
 // Heard is the state of another member's heartbeats.
 type Heard = takeover.Heard
 
-// SeizeLeader takes the leader key from the current leader and rewrites the sync key, in one transaction. Both keys and
-// the config key must be unchanged, and the failsafe key absent.
+// SeizeLeader takes the leader key from the current leader and rewrites the sync key, in one transaction. Both keys,
+// the config key and the failsafe key must be unchanged.
 type SeizeLeader struct {
 	From  events.Leader  `json:"from"`
 	Lease events.LeaseID `json:"lease"`
 	// Sync is the new content of the sync key, with the version that it replaces.
 	Sync   events.Sync     `json:"sync"`
 	Config events.Revision `json:"config"`
+	// Failsafe is the version of the failsafe key, or 0 if it must be absent.
+	Failsafe events.Revision `json:"failsafe,omitempty"`
 }
 
 func (SeizeLeader) Kind() string   { return "seize-leader" }
@@ -106,7 +108,12 @@ func (s *State) takesPart() bool {
 
 // TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms
 // that, and if none can. Both are 0 if it would wait for the end of the lease.
-func (s *State) TakeoverWaits() (confirmed, alone time.Duration) { return s.takeover().Waits() }
+func (s *State) TakeoverWaits() (confirmed, alone time.Duration) {
+	if confirmed, alone = s.takeover().Waits(); confirmed == 0 {
+		return 0, 0
+	}
+	return max(confirmed, s.boundFor()), max(alone, s.boundFor())
+}
 
 // leaderDeadRule begins a race for a leader key that is still held. It first checks everything that could keep this
 // member from leading.
@@ -135,7 +142,7 @@ func (s *State) avoidsLeader() bool { return s.abstains() || s.Misses() != "" &&
 func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
-	a.Sync.Version, a.Sync.Data = v.Sync.Version, e.syncData(a.Sync)
+	a.Sync.Version, a.Sync.Data, a.Failsafe = v.Sync.Version, e.syncData(a.Sync), v.Failsafe.Version
 	if e.once(a) {
 		e.Takeover.Sent = &a
 	}
@@ -168,14 +175,23 @@ func (e *effects) keepTakeover() {
 			e.once(RevokeDeposed{Lease: w.Sent.From.Lease})
 		}
 	case e.holds(), k.Version != w.Sent.Sync.Version && !quorum.Same(k.Leader, e.Self):
-		w.Sent = nil
+		e.forgetTakeover()
 	}
+}
+
+// forgetTakeover ends the work on a takeover. Unless the leader has defeated it, that one gets no promise for another ttl.
+func (s *State) forgetTakeover() {
+	if sent := s.Takeover.Sent; sent != nil && sent.Failsafe != 0 && (s.holds() || !quorum.Same(s.syncKey().Leader, sent.From.Name)) {
+		s.Failsafe.TookOver(sent.From.Name, s.Now.Add(s.Settings.TTL))
+	}
+	s.Takeover.Sent = nil
 }
 
 func (e *effects) outcomeRevokeDeposed(ev events.ActionFinished) {
 	e.Takeover.Again = e.Now.Add(e.Settings.LoopWait / 4)
 	if ev.Class == events.Done {
-		e.Takeover.Sent, e.Takeover.Again = nil, 0
+		e.forgetTakeover()
+		e.Takeover.Again = 0
 	}
 }
 

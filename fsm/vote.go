@@ -50,7 +50,8 @@ func (s *State) reviewVote() {
 func (s *State) voteNeeded() bool {
 	if dead, _ := s.takeover().LeaderDead(); dead {
 		may, _ := s.mayRace()
-		return may || s.voter()
+		promised := s.Settings.Failsafe && s.Failsafe.Binds(s.Now) // a primary without the store could not end the vote
+		return may || s.voter() && !promised
 	}
 	// In these cases a primary may rightly keep running without the leader key, and needs its standbys.
 	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Failsafe.Binds(s.Now) ||

@@ -34,6 +34,7 @@ type cutMode struct {
 	name                            string
 	count                           int // of synchronous standbys
 	quorum, strict, lease, failsafe bool
+	early                           bool // regent.takeover_in_failsafe
 }
 
 var cutModes = []cutMode{
@@ -41,6 +42,9 @@ var cutModes = []cutMode{
 	{name: "sync", count: 1}, {name: "quorum", count: 1, quorum: true}, {name: "sync-lease", count: 1, lease: true},
 	{name: "strict", count: 1, strict: true}, {name: "strict-quorum", count: 1, quorum: true, strict: true},
 	{name: "strict-two", count: 2, strict: true}, {name: "strict-failsafe", count: 1, strict: true, failsafe: true},
+	{name: "sync-failsafe-early", count: 1, failsafe: true, early: true},
+	{name: "quorum-failsafe-early", count: 1, quorum: true, failsafe: true, early: true},
+	{name: "strict-failsafe-early", count: 1, strict: true, failsafe: true, early: true},
 }
 
 // cutLink is one broken link. Its ends are roles: 0 is the primary, and 1 a synchronous standby if there is one.
@@ -129,6 +133,8 @@ func (c cutCase) couldCommit(role int) bool {
 // mustStay reports whether the primary has to serve throughout.
 func (c cutCase) mustStay() bool {
 	switch refusesA, refusesB := c.damage(1, 0) == rejected, c.damage(2, 0) == rejected; {
+	case c.early && !slices.ContainsFunc(c.links, func(l cutLink) bool { return l.to != theStore }): // all members promise
+		return true
 	case c.count > 0 && refusesA && refusesB: // as a killed one does
 		return false
 	case c.damage(0, theStore) != "":
@@ -145,6 +151,7 @@ func (c cutCase) begin(t *testing.T) *world {
 	w.calm, w.pace, w.links = true, 50*time.Millisecond, links{map[[2]int]damage{}, map[*server]*hungStream{}}
 	for _, n := range w.nodes {
 		n.set.RetryTimeout, n.set.MaximumLagOnFailover, n.set.UsePgRewind, n.set.Failsafe = 10*time.Second, 1<<20, c.rewind, c.failsafe
+		n.set.TakeoverInFailsafe = c.early
 		if !c.lease {
 			n.set.TakeoverAfter = n.set.RetryTimeout
 		}
@@ -154,6 +161,9 @@ func (c cutCase) begin(t *testing.T) *world {
 	if c.count > 0 {
 		w.synchronous(true)
 		w.expect("synchronous standbys", w.inSync)
+	}
+	for _, n := range w.nodes {
+		n.s.Failsafe.Unproven = n.s.Failsafe.Unproven && !c.early // as after a ttl, before which no new member takes over
 	}
 	w.run(w.between(time.Second, 11*time.Second), nil) // any moment of the renewals and loops
 	roles := w.byRole()

@@ -342,7 +342,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
-			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site,
+			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site, TakeoverInFailsafe: m.TakeoverInFailsafe,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:

@@ -16,17 +16,17 @@ import (
 func (n *node) askFailsafe(o Ordered, a AskFailsafe) {
 	for i, m := range a.Members {
 		id := fmt.Sprint(n.name, "-", n.run, "-", o.ID.Seq, "-", i)
-		n.w.after(n.w.between(0, 20*time.Millisecond), func() { n.askOne(o, m.Name, id, a.TTL) })
+		n.w.after(n.w.between(0, 20*time.Millisecond), func() { n.askOne(o, m.Name, id, a) })
 	}
 	n.later(a.Timeout, func() { n.finished(o, events.Done, events.Result{}) })
 }
 
-func (n *node) askOne(o Ordered, name events.NodeName, id string, ttl time.Duration) {
+func (n *node) askOne(o Ordered, name events.NodeName, id string, a AskFailsafe) {
 	for _, other := range n.w.nodes {
 		if other.name != name || !other.up || other.frozen || n.w.apart(n, other) {
 			continue
 		}
-		other.take(events.FailsafeAsked{ID: id, From: n.name, TTL: ttl})
+		other.asked(events.FailsafeAsked{ID: id, From: n.name, TTL: a.TTL, Timeline: a.Timeline})
 		said, answered := other.said[id]
 		if !answered || !n.w.calm && n.w.pick(15) == 0 {
 			continue

@@ -117,7 +117,7 @@ func (n *node) seizure(a SeizeLeader) dcs.Txn {
 	if n.w.without == ruleWayBack {
 		a.Sync.Standbys, a.Sync.Quorum = nil, 0
 	}
-	t := dcs.Seize(a.From, a.Lease, a.Sync, a.Config)
+	t := dcs.SeizeInFailsafe(a.From, a.Lease, a.Sync, a.Config, a.Failsafe)
 	t.Guards = slices.DeleteFunc(t.Guards, func(g dcs.Guard) bool { return n.w.without == ruleGuard+brokenRule(g.Key) })
 	return t
 }

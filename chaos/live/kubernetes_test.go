@@ -12,7 +12,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-var endpointsRows = []string{"08-primary-agent-killed", "09-primary-without-store", "12-switchover", "22-node-killed-sync"}
+var endpointsRows = []string{
+	"08-primary-agent-killed", "09-primary-without-store", "12-switchover", "22-node-killed-sync", "27-partition-sync-failsafe",
+}
 
 func TestTheFailureTableOnConfigMaps(t *testing.T) {
 	replayOnKubernetes(t, sandbox.ConfigMapsStore, gateRows[sandbox.Etcd3Store])

@@ -40,7 +40,9 @@ type Dynamic struct {
 	TakeoverAfterSet bool
 
 	FailsafeMode bool
-	Pause        bool
+	// TakeoverInFailsafe is regent.takeover_in_failsafe.
+	TakeoverInFailsafe bool
+	Pause              bool
 
 	// StandbyCluster, Slots and IgnoreSlots are JSON, nil when absent.
 	StandbyCluster, Slots, IgnoreSlots json.RawMessage
@@ -168,6 +170,7 @@ func decodeDynamic(t *yamltree.Node) Dynamic {
 		TakeoverAfter:         r.takeoverAfter(),
 		TakeoverAfterSet:      r.takeoverAfterSet(),
 		FailsafeMode:          r.boolean("failsafe_mode"),
+		TakeoverInFailsafe:    r.boolean("regent.takeover_in_failsafe"),
 		Pause:                 r.boolean("pause"),
 		StandbyCluster:        r.raw("standby_cluster"),
 		Slots:                 r.raw("slots"),

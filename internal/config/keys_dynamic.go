@@ -67,6 +67,9 @@ func dynamicKeys() []key {
 			"how long the primary may be unreachable for all members before it is replaced. If only one other member is left, " +
 			"it waits 5/3 of this. An unreachable standby stops being synchronous after half of it. " +
 			"If this is not set, `retry_timeout` is used where that is longer."},
+		{path: "regent.takeover_in_failsafe", typ: tBool, def: "false",
+			doc: "Allows [early failover in failsafe mode](../synchronous.md#together-with-failsafe-mode). " +
+				"An isolated former primary then accepts connections beside its successor until its lease ends."},
 		{path: "regent.site_cascade", typ: tBool, def: "false", doc: "In each [site](../sites.md) other than the primary's, " +
 			"standbys that are not synchronous stream from one member of their own site. That saves traffic between the sites."},
 		{

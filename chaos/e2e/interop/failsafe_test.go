@@ -2,7 +2,10 @@ package interop
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"net/http"
 	"syscall"
 	"testing"
 	"time"
@@ -77,4 +80,59 @@ func (c *Cluster) goesOnWithoutEtcd(ctx context.Context, primary, other *sandbox
 		c.tb.Errorf("%s (%s) led before, %s leads when etcd is back", primary.Name(), primary.Program(), now.Name())
 	}
 	c.tb.Logf("%s (%s) went on for %v without etcd", primary.Name(), primary.Program(), time.Since(from).Round(time.Second))
+}
+
+// Patroni and earlier releases ignore regent.takeover_in_failsafe. They exchange promises with members that have it, and no
+// early failover is possible until the last of them is upgraded.
+func TestEarlyFailoverInFailsafeModeWaitsForAllMembers(t *testing.T) {
+	for _, program := range []sandbox.Program{sandbox.Former, sandbox.Patroni} {
+		t.Run(fmt.Sprint(program), func(t *testing.T) {
+			testcluster.Parallel(t)
+			if testing.Short() {
+				t.Skip("real clusters are left out of -short")
+			}
+			testset.OnlyAll(t)
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			r := &rolling{Cluster: Start(t, Options{Store: "etcd3", Members: []sandbox.Program{program, sandbox.Regent}}), t: t, ctx: ctx}
+			old, current := r.Nodes()[0], r.Nodes()[1]
+			synchronous := func(standby *sandbox.Node) {
+				_, err := r.AwaitKeys(ctx, all(has("failsafe", `"n1"`, `"n2"`), has("sync", `"sync_standby":"`+standby.Name())))
+				r.must(err)
+			}
+			r.must(old.PowerOn())
+			_, err := r.AwaitKeys(ctx, has("leader", "n1"))
+			r.must(errors.Join(err, current.PowerOn()))
+			r.streaming()
+			r.must(current.PatchConfig(ctx, `{"regent":{"takeover_in_failsafe":true}}`))
+			r.must(old.PatchConfig(ctx, `{"failsafe_mode":true,"synchronous_mode":true}`))
+			synchronous(current)
+			r.load = r.Load(ctx)
+			if r.written(); r.takesOverEarly(current) {
+				t.Error("the standby would take over from a primary that ignores the setting")
+			}
+			_, err = r.Regent(ctx, current, "switchover", "demo", "--candidate", "n2", "--force")
+			r.must(err)
+			synchronous(old)
+			r.goesOnWithoutEtcd(ctx, current, old)
+			for r.replace(old, sandbox.Regent); !r.takesOverEarly(old); {
+				wait(ctx)
+			}
+			if figures, err := r.load.End(ctx); err != nil || figures.Lost != 0 {
+				t.Errorf("%s, %v", figures, err)
+			}
+		})
+	}
+}
+
+// takesOverEarly reports whether the standby says that it would not wait for a dead leader's lease.
+func (r *rolling) takesOverEarly(n *sandbox.Node) bool {
+	r.t.Helper()
+	req, err := http.NewRequestWithContext(r.ctx, http.MethodGet, n.RESTURL()+"/report", nil)
+	r.must(err)
+	resp, err := http.DefaultClient.Do(req)
+	r.must(err)
+	var report map[string]any
+	r.must(errors.Join(json.NewDecoder(resp.Body).Decode(&report), resp.Body.Close()))
+	return report["takes_over"] != nil
 }

@@ -52,6 +52,9 @@ type Work struct {
 	OffSince events.Instant `json:"off_since,omitempty"`
 	// Landing is until when an AcquireLeader with an unknown outcome may still take effect.
 	Landing events.Instant `json:"landing,omitempty"`
+	// Deposed is the leader from which this member last took over. That one may rely on its lease until DeposedUntil.
+	Deposed      events.NodeName `json:"deposed,omitempty"`
+	DeposedUntil events.Instant  `json:"deposed_until,omitempty"`
 }
 
 // Round is one request for promises, sent to all members.
@@ -90,6 +93,16 @@ func (f *Work) TurnedOff(now events.Instant) { f.OffSince = now }
 // MayAcquireUntil records an AcquireLeader with an unknown outcome. This member promises nothing while that may take effect.
 func (f *Work) MayAcquireUntil(at events.Instant) { f.Landing = at }
 
+// TookOver records an early takeover from a leader whose local lease deadline is no later than that.
+func (f *Work) TookOver(from events.NodeName, until events.Instant) {
+	f.Deposed, f.DeposedUntil = from, until
+}
+
+// JustDeposed reports whether this member has taken over from that one, which may not know it yet.
+func (f *Work) JustDeposed(n events.NodeName, now events.Instant) bool {
+	return n == f.Deposed && now < f.DeposedUntil
+}
+
 // UnprovenEnd returns until when a member must not lead if it can't know what it has promised.
 func (f *Work) UnprovenEnd(ttl time.Duration) events.Instant {
 	return f.Started.Add(max(ttl, f.Promise.TTL))
@@ -99,8 +112,9 @@ func (f *Work) UnprovenEnd(ttl time.Duration) events.Instant {
 // knows of no promise. In both cases the longest possible promise binds from now on.
 func (old Work) Begun(now events.Instant, proven, on bool) Work {
 	f := Work{Started: now, OffSince: now, WasOn: on, Promise: old.Promise, Unproven: !proven, Landing: old.Landing}
+	f.TookOver(old.Deposed, old.DeposedUntil)
 	if !proven {
-		f.Promise.Until, f.Landing = 0, 0
+		f.Promise.Until, f.Landing, f.DeposedUntil = 0, 0, 0
 	} else if old.Unproven {
 		// The run before had no proof either, and may not have waited.
 		f.Started, f.Unproven = old.Started, true
@@ -216,6 +230,7 @@ func (f *Work) NextKey(s Situation, writing bool) (want []events.FailsafeMember,
 
 // wanted also reports whether the key names members that have left. Those are dropped only after a ttl: when the store comes
 // back, all member keys are missing for a moment, and a member that is not named may not lead.
+// A leader that this member has deposed is dropped at once, or its silence would stop this one in an outage of the store.
 func (f *Work) wanted(s Situation) (want []events.FailsafeMember, gone bool) {
 	want = []events.FailsafeMember{{Name: s.Self, APIURL: s.Settings.APIURL}}
 	for _, m := range s.View.Members {
@@ -224,7 +239,7 @@ func (f *Work) wanted(s Situation) (want []events.FailsafeMember, gone bool) {
 		}
 	}
 	for _, m := range s.View.Failsafe.Members {
-		if slices.ContainsFunc(want, func(w events.FailsafeMember) bool { return w.Name == m.Name }) {
+		if slices.ContainsFunc(want, func(w events.FailsafeMember) bool { return w.Name == m.Name }) || f.JustDeposed(m.Name, s.Now) {
 			continue
 		}
 		if gone = true; f.GoneSince == 0 || s.Now < f.GoneSince.Add(s.Settings.TTL) {

@@ -177,3 +177,17 @@ func TestAnotherLeaderDoesNotRewriteTheSameMembers(t *testing.T) {
 		t.Errorf("it writes %s", names(want))
 	}
 }
+
+func TestADeposedLeaderLeavesTheKeyWithItsMemberKey(t *testing.T) {
+	f, s := leader()
+	f.TookOver("b", s.Now+1)
+	s.View.Members = nil
+	if want, write := f.NextKey(s, false); !write || len(want) != 2 || want[1].Name != "c" {
+		t.Errorf("the key is to name %s; written: %t", names(want), write)
+	}
+	for _, sameBoot := range []bool{false, true} {
+		if next := f.Begun(s.Now, sameBoot, true); next.JustDeposed("b", s.Now) != sameBoot || next.JustDeposed("b", s.Now+1) {
+			t.Errorf("same boot: %t, and the next run has %+v", sameBoot, next)
+		}
+	}
+}

@@ -56,8 +56,8 @@ func (s *Situation) Bars() string {
 		return "regent.takeover is lease"
 	case s.Settings.Pause:
 		return "maintenance mode is on"
-	case s.Settings.Failsafe || v.Failsafe.Version != 0:
-		return "failsafe mode is on"
+	case s.failsafeBars() != "":
+		return s.failsafeBars()
 	case succession.MoveBars(v.Move) != "":
 		return succession.MoveBars(v.Move)
 	case s.Behind:
@@ -68,6 +68,25 @@ func (s *Situation) Bars() string {
 	for _, m := range v.Members {
 		if !m.Takeover {
 			return string(m.Name) + " does not support early takeovers: its agent or its PostgreSQL is too old, or its fencing is off"
+		}
+	}
+	return ""
+}
+
+// failsafeBars returns why failsafe mode allows no takeover, or "". The leader runs on promises only with that of every member
+// in the failsafe key. So one of those may take over, provided that it never does both (ADR 0044).
+func (s *Situation) failsafeBars() string {
+	switch k := s.View.Failsafe; {
+	case !s.Settings.Failsafe && k.Version == 0:
+		return ""
+	case !s.Settings.TakeoverInFailsafe:
+		return "failsafe mode is on"
+	case !k.Has(s.Self):
+		return "the failsafe key doesn't name this member"
+	}
+	for _, m := range s.View.Members {
+		if !m.TakeoverInFailsafe {
+			return "failsafe mode is on, and " + string(m.Name) + " has not applied regent.takeover_in_failsafe: its agent may be too old"
 		}
 	}
 	return ""
@@ -198,8 +217,14 @@ func (s *Situation) successor() events.NodeName {
 	return ""
 }
 
-// AtRisk reports whether this leader has been replaced, or could be if nothing changes.
-func (s *Situation) AtRisk() bool { return s.replaceable(0) || s.successor() != "" }
+// silenceStops reports whether a silence that long is a reason for this leader to stop. In failsafe mode it never is: the store
+// may be down for all members, and a primary that has stopped can't be promoted again without it.
+func (s *Situation) silenceStops(d time.Duration) bool {
+	return !s.Settings.Failsafe && s.replaceable(d)
+}
+
+// AtRisk reports whether this leader has been replaced, or will have to assume so if nothing changes.
+func (s *Situation) AtRisk() bool { return s.silenceStops(0) || s.successor() != "" }
 
 // CutOff reports whether this leader has heard of a successor, or may have been replaced without knowing. The latter is
 // so if, for as long as a takeover takes, it has reached neither the store nor the standbys that can take over. No
@@ -208,7 +233,7 @@ func (s *Situation) CutOff() (bool, string) {
 	if next := s.successor(); next != "" {
 		return true, "the heartbeats of " + string(next) + " say that it has taken over"
 	}
-	if wait := s.wait(); s.replaceable(wait) && s.Now.Sub(s.Contact) >= wait {
+	if wait := s.wait(); s.silenceStops(wait) && s.Now.Sub(s.Contact) >= wait {
 		return true, fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
 			quorum.Join(s.unreached(0), " nor "), wait)
 	}
@@ -217,7 +242,7 @@ func (s *Situation) CutOff() (bool, string) {
 
 // CutOffDue returns the moments at which CutOff may begin to hold.
 func (s *Situation) CutOffDue() []events.Instant {
-	if !s.Leading || !s.replaceable(0) {
+	if !s.Leading || !s.silenceStops(0) {
 		return nil
 	}
 	due := []events.Instant{s.Contact.Add(s.wait())}

@@ -211,3 +211,33 @@ func TestALeaderThatWasJustRefusedLooksForAQuestion(t *testing.T) {
 		"both have only just fallen silent": {func(s *Situation) { s.Now = then }, 0},
 	}.check(t, cutOffPrimary, (*Situation).ContactDue)
 }
+
+func cutOffInFailsafe() *Situation {
+	s := cutOffPrimary()
+	s.Settings.Failsafe, s.Settings.TakeoverInFailsafe = true, true
+	s.View.Failsafe = events.Failsafe{Version: 4, Members: []events.FailsafeMember{{Name: "a"}}}
+	for i := range s.View.Members {
+		s.View.Members[i].TakeoverInFailsafe = true
+	}
+	return s
+}
+
+func TestWhenFailsafeModeAllowsATakeover(t *testing.T) {
+	cases[bool]{
+		"all have the setting":     {func(*Situation) {}, true},
+		"this member lacks it":     {func(s *Situation) { s.Settings.TakeoverInFailsafe = false }, false},
+		"another lacks it":         {func(s *Situation) { s.View.Members[2].TakeoverInFailsafe = false }, false},
+		"there is no key yet":      {func(s *Situation) { s.View.Failsafe = events.Failsafe{} }, false},
+		"a key is left without it": {func(s *Situation) { s.Self, s.Settings.Failsafe = "b", false }, false},
+	}.check(t, cutOffInFailsafe, func(s *Situation) bool { return s.Bars() == "" })
+}
+
+func TestInFailsafeModeOnlyASuccessorStopsAPrimary(t *testing.T) {
+	cases[[3]bool]{
+		"silence":     {func(*Situation) {}, [3]bool{}},
+		"a successor": {func(s *Situation) { s.Heard[0].Last.Leads = 9 }, [3]bool{true, true, false}},
+	}.check(t, cutOffInFailsafe, func(s *Situation) [3]bool {
+		stops, _ := s.CutOff()
+		return [3]bool{stops, s.AtRisk(), s.CutOffDue() != nil}
+	})
+}

@@ -288,6 +288,11 @@ var troubles = []struct {
 		w.onEtcd("e")
 		w.shared.FailsafeMode, w.addresses = true, map[string][]string{"e": {"10.0.0.3"}, "10.0.0.3": {"10.0.0.3"}}
 	}},
+	{"layout", Note, "turns early failover off", func(w fixture) { w.shared.FailsafeMode, w.shared.TakeoverAfter = true, time.Second }},
+	{"layout", Note, "pg2 has not applied regent.takeover_in_failsafe", func(w fixture) {
+		w.shared.FailsafeMode, w.shared.TakeoverAfter, w.shared.TakeoverInFailsafe = true, time.Second, true
+		w.view.Members[0].TakeoverInFailsafe = true
+	}},
 	{"layout", Warning, "not checked", func(w fixture) { w.StoreErr = errSilent }},
 }
 

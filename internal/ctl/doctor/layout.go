@@ -167,10 +167,33 @@ func (e *exam) layout() string {
 	case len(e.view.Sync.Standbys) == 0 && e.shown("", health.NotSynchronous) == nil:
 		e.say(Warning, "synchronous mode is on, and no standby is synchronous").then("regent why --member %s", e.view.Leader.Name)
 	}
-	if !e.shared.FailsafeMode && e.Config.Store != "raft" {
-		e.say(Note, "you don't survive an outage of the store: the primary stops").then("regent edit-config -s failsafe_mode=true")
-	}
+	e.failsafeMode()
 	return ""
+}
+
+// failsafeMode suggests that mode, and says what it does to early failover.
+func (e *exam) failsafeMode() {
+	const (
+		setting = "-s regent.takeover_in_failsafe=true"
+		price   = "an isolated former primary then accepts connections until its lease ends"
+	)
+	early := e.synchronous() && e.shared.TakeoverAfter != 0
+	lacks := slices.IndexFunc(e.view.Members, func(m events.Member) bool { return !m.TakeoverInFailsafe })
+	switch {
+	case !e.shared.FailsafeMode && e.Config.Store != "raft":
+		advice := "regent edit-config -s failsafe_mode=true"
+		if early && !e.shared.TakeoverInFailsafe {
+			advice += " " + setting + " (the first alone turns early failover off; the second keeps it, but " + price + ")"
+		}
+		e.say(Note, "you don't survive an outage of the store: the primary stops").then("%s", advice)
+	case !e.shared.FailsafeMode || !early:
+	case !e.shared.TakeoverInFailsafe:
+		e.say(Note, "failsafe mode turns early failover off: the death of the primary's host stops writes for up to %s", e.timings.TTL).
+			then("to have both: regent edit-config %s (%s)", setting, price)
+	case lacks >= 0:
+		e.say(Note, "%s has not applied regent.takeover_in_failsafe: the death of the primary's host stops writes for up to %s",
+			e.view.Members[lacks].Name, e.timings.TTL).then("run Regent 0.5.0 or later on all members")
+	}
 }
 
 func (e *exam) pairs(all []machine) {

@@ -140,6 +140,7 @@ func TestEachLayoutGivesAFileWithoutRemarks(t *testing.T) {
 		three + "--backups s3://my.bucket --s3-region eu-west-1": {"repo1-path=/\n", "endpoint=s3.eu-west-1.amazonaws.com\n", "secret=a#b=c\n"},
 		three + "--clients 10.1.0.0/16,fd00::7":                  {"all all 10.1.0.0/16 scram", "all all fd00::7/128 scram", `listen: "*:5432"`},
 		three + "--consul 127.0.0.1":                             {`url: "http://127.0.0.1:8500"`, `"failsafe_mode":true`, "!raft"},
+		three + "--consul 127.0.0.1:8500":                        {`"regent":{"takeover_in_failsafe":true}`},
 		three + "--etcd https://a,https://[fd00::1]:1234 --dcs-ca " + ca.Path("ca.pem") + " --dcs-cert " + ca.Path("client.pem") +
 			" --dcs-key " + ca.Path("client.pem"): {`"a:2379"`, `"[fd00::1]:1234"`, "protocol: https", "tls/dcs.key"},
 		"shop pg1=db1.example.com": {`self_addr: "db1.example.com:2222"`},

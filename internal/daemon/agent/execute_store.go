@@ -275,7 +275,7 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	case fsm.ReleaseLeader:
 		return a.release(act), nil
 	case fsm.SeizeLeader:
-		return dcs.Seize(act.From, act.Lease, act.Sync, act.Config), nil
+		return dcs.SeizeInFailsafe(act.From, act.Lease, act.Sync, act.Config, act.Failsafe), nil
 	case fsm.RetakeLeader:
 		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, act.Version)},
 			Writes: []dcs.Write{{Key: dcs.KeyLeader, Value: []byte(self), Lease: act.Lease}}}, nil
@@ -410,7 +410,7 @@ func memberData(m events.Member) dcs.MemberData {
 		Timeline: m.Timeline, Pause: m.Pause, Site: m.Site,
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit,
 		Unfenced: m.Unfenced,
-		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck,
+		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck, TakeoverInFailsafe: m.TakeoverInFailsafe,
 		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
 		RestartDue: m.RestartDue,
 		Move:       m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,

@@ -31,6 +31,8 @@ type FailsafeDetails struct {
 	TTLms  int64           `json:"ttl_ms"`
 	// Instance is the sender's, if the store has such: see dcs.InstanceOf.
 	Instance string `json:"instance,omitempty"`
+	// Timeline is the sender's, if it may have been replaced by an early takeover.
+	Timeline events.Timeline `json:"timeline,omitempty"`
 }
 
 // askFailsafe asks all members in parallel, once each (S12). Retries are up to the state machine.
@@ -44,7 +46,7 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 			ev := events.FailsafeAnswered{ID: o.ID, Member: m.Name}
 			position, err := a.postFailsafe(ctx, m.APIURL, FailsafeRequest{
 				Name: a.opt.Name, ConnURL: act.ConnURL, APIURL: act.APIURL, Slots: slots,
-				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds(), Instance: instance},
+				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds(), Instance: instance, Timeline: act.Timeline},
 			})
 			if ev.Accepted, ev.Position = err == nil, position; err != nil {
 				ev.Why = err.Error()

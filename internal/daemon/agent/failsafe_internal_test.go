@@ -29,7 +29,8 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 			var q FailsafeRequest
 			name, password, _ := r.BasicAuth()
 			if err != nil || json.Unmarshal(body, &q) != nil || r.Method != http.MethodPost || r.URL.Path != "/failsafe" ||
-				q.Name != "pg01" || q.Slots["pg02"] != 7 || q.Regent.Member != "accepts" || q.Regent.TTLms != 5000 || name+password != "up" {
+				q.Name != "pg01" || q.Slots["pg02"] != 7 || q.Regent.Member != "accepts" || q.Regent.TTLms != 5000 || name+password != "up" ||
+				!strings.Contains(string(body), `"timeline":3`) {
 				w.WriteHeader(http.StatusTeapot)
 			}
 			fmt.Fprint(w, "Accepted")
@@ -45,7 +46,7 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 		Name: "pg01", Scope: "demo", Peers: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 		Credentials: func() (string, string) { return "u", "p" },
 	}}
-	act := fsm.AskFailsafe{TTL: 5 * time.Second, Timeout: time.Second, Slots: []fsm.SlotPosition{{Name: "pg02", LSN: 7}}}
+	act := fsm.AskFailsafe{Timeline: 3, TTL: 5 * time.Second, Timeout: time.Second, Slots: []fsm.SlotPosition{{Name: "pg02", LSN: 7}}}
 	want := map[events.NodeName]bool{"nowhere": false, "nonsense": false}
 	act.Members = []fsm.PeerAddr{{Name: "nowhere", APIURL: "http://127.0.0.1:1/patroni"}, {Name: "nonsense", APIURL: "::"}}
 	for name, reply := range replies {

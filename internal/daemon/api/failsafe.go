@@ -45,6 +45,7 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 			Member   events.NodeName `json:"member"`
 			TTLms    int64           `json:"ttl_ms"`
 			Instance string          `json:"instance"`
+			Timeline events.Timeline `json:"timeline"`
 		} `json:"regent"`
 	}
 	if refusal := r.decode(&asked); refusal != nil {
@@ -68,7 +69,7 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 		if now := dcs.InstanceOf(s.opt.Store, asked.Name); d.Instance != "" && now != "" && now != d.Instance {
 			return inText(http.StatusConflict, string(asked.Name)+" has been replaced by another member of that name")
 		}
-		ev.TTL = time.Duration(d.TTLms) * time.Millisecond
+		ev.TTL, ev.Timeline = time.Duration(d.TTLms)*time.Millisecond, d.Timeline
 	}
 	ctx, cancel := context.WithTimeout(ctx, failsafeTimeout)
 	defer cancel()

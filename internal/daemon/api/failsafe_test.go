@@ -30,9 +30,12 @@ func TestAPrimaryWithoutTheStoreIsAnswered(t *testing.T) {
 		code int
 		want string
 		ttl  time.Duration
+		tl   events.Timeline
 	}{
 		"Patroni asks": {body: byPatroni, ok: true, text: "Accepted", code: 200, want: "Accepted"},
 		"Regent asks":  {body: byRegent, ok: true, text: "Accepted", code: 200, want: "Accepted", ttl: 5 * time.Second},
+		"with its timeline": {body: strings.Replace(byRegent, "5000", `5000,"timeline":3`, 1), text: "no", code: 500,
+			ttl: 5 * time.Second, tl: 3},
 		"its slots are invalid": {body: strings.Replace(byPatroni, "83886080", "-1", 1), ok: true, text: "Accepted", code: 200,
 			want: "Accepted"},
 		"we are a primary":           {body: byPatroni, text: "Running as a leader", code: 500, want: "Running as a leader"},
@@ -64,7 +67,7 @@ func TestAPrimaryWithoutTheStoreIsAnswered(t *testing.T) {
 				switch heard := c.ok || c.text != "" || c.err != nil; {
 				case heard != (asked != nil):
 					t.Errorf("the machine was asked: %+v", asked)
-				case heard && (asked.From != "pg01" || asked.TTL != c.ttl):
+				case heard && (asked.From != "pg01" || asked.TTL != c.ttl || asked.Timeline != c.tl):
 					t.Errorf("the machine was asked %+v", asked)
 				case heard && (c.body == byPatroni) != reflect.DeepEqual(asked.Slots, &events.SlotPositions{{Name: "pg00", LSN: 83886080}}):
 					t.Errorf("the machine was told of the slots %+v", asked.Slots)
