@@ -104,17 +104,26 @@ func LastShutdowns(dataDir string, control Control) (found []events.LSN) {
 
 // ReadWholeHeader is like ReadRecordHeader, but also reads a header that continues on the next page.
 func ReadWholeHeader(dataDir string, control Control, at events.LSN) (RecordHeader, bool) {
-	b := make([]byte, RecordHeaderSize)
-	for i := 0; i < len(b); i += walAlign {
-		part := control.RecordEnd(at, uint64(i+walAlign)) - walAlign
-		file := filepath.Join(dataDir, "pg_wal", control.WALFile(control.CheckpointTL, part))
-		if ReadAt(file, b[i:i+walAlign], int64(part)%int64(control.WALSegmentSize)) != nil {
-			return RecordHeader{}, false
-		}
+	b, ok := readRecord(dataDir, control, at, RecordHeaderSize)
+	if !ok {
+		return RecordHeader{}, false
 	}
 	return RecordHeader{
 		Total: binary.NativeEndian.Uint32(b), prev: events.LSN(binary.NativeEndian.Uint64(b[8:])), info: b[16], manager: b[17],
 	}, true
+}
+
+// readRecord reads the first bytes of a record, across the headers of pages and segments. It suits only short ones.
+func readRecord(dataDir string, control Control, at events.LSN, length int) ([]byte, bool) {
+	b := make([]byte, length)
+	for i := 0; i < length; i += walAlign {
+		part := control.RecordEnd(at, uint64(i+walAlign)) - walAlign
+		file := filepath.Join(dataDir, "pg_wal", control.WALFile(control.CheckpointTL, part))
+		if ReadAt(file, b[i:min(i+walAlign, length)], int64(part)%int64(control.WALSegmentSize)) != nil {
+			return nil, false
+		}
+	}
+	return b, true
 }
 
 // These are the sizes of the WAL page headers, and the alignment of records. The first page of a segment has the long

@@ -152,6 +152,15 @@ func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
 // and the records before it that no client would miss. It returns ErrRefused unless the control file says "shut down".
 func (in *Instance) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err error) {
 	const op = "find the end of WAL"
+	dir := in.Config().DataDir
+	if c, shutDown, known := pgdata.ReadShutdown(dir); known {
+		if !shutDown {
+			return 0, 0, fail.Refused(op, fmt.Errorf("the control file does not say %q", pgdata.StateShutDown))
+		}
+		if end, ok := pgdata.ShutdownEnd(dir, c); ok {
+			return end, pgdata.IdleFrom(dir, c, c.CheckpointLSN), nil
+		}
+	}
 	c, err := in.Control(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -166,7 +175,7 @@ func (in *Instance) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err 
 	if r.Start != c.CheckpointLSN || !r.shutdown {
 		return 0, 0, fail.Broken(op, fmt.Errorf("the record at %s is not a shutdown checkpoint", c.CheckpointLSN))
 	}
-	return r.End, pgdata.IdleFrom(in.Config().DataDir, c, c.CheckpointLSN), nil
+	return r.End, pgdata.IdleFrom(dir, c, c.CheckpointLSN), nil
 }
 
 // WALFrom lists the segments of any timeline that hold WAL at or after a position, oldest first. It skips recycled

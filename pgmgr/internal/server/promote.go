@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -31,6 +32,8 @@ const (
 	// lastWake.
 	firstWake = 5 * time.Millisecond
 	lastWake  = time.Second
+	// shortPromotion is how long a promotion is awaited without a session of its own.
+	shortPromotion = 500 * time.Millisecond
 )
 
 // Promote makes a standby the primary, and returns its new timeline once it accepts writes. The keeper is armed with
@@ -66,8 +69,9 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	// Writers are waiting, so only what safety requires may come before the promotion.
 	recovering := m.IsStandbyDir()
 	var marked []string
+	var before monitor.Row
 	if recovering {
-		if err := m.mayReplay(ctx); err != nil {
+		if before, err = m.mayReplay(ctx); err != nil {
 			return 0, fmt.Errorf("%s: %w", op, err)
 		}
 		m.sortTimelines(ctx)
@@ -81,11 +85,34 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		}
 		return 0, fail.FromKeeper("ask the keeper", err)
 	}
+	if tl := m.promotedSoon(ctx, before); tl != 0 {
+		return tl, nil
+	}
 	tl, err := m.promoted(ctx)
 	if err != nil {
 		return 0, fail.Unknown("wait for the end of recovery", err)
 	}
 	return tl, nil
+}
+
+// promotedSoon wakes the startup process, and waits briefly for a promotion that has no WAL left to replay. It spares the
+// server a login while writers wait. It returns the new timeline, or 0 if recovery has not ended yet.
+func (m *Manager) promotedSoon(ctx context.Context, before monitor.Row) events.Timeline {
+	wake(before.StartupPID)
+	if before.StartupPID == 0 || before.ReplayPaused || before.Received == 0 || before.Replayed < before.Received {
+		return 0
+	}
+	for began, next := time.Now(), firstWake; time.Since(began) < shortPromotion && routines.Wait(ctx, firstWake) == nil; {
+		if !m.IsStandbyDir() {
+			if r, err := m.Monitor.Ask(ctx, m.Config()); err != nil || !r.Recovering {
+				return pgdata.ParseTimelineHex(r.TimelineHex)
+			}
+		} else if time.Since(began) >= next {
+			wake(before.StartupPID)
+			next *= 2
+		}
+	}
+	return 0
 }
 
 // promoted waits until the signaled server has left recovery. If the server accepts no connection yet, it retries as
@@ -230,14 +257,14 @@ func (m *Manager) endPause(ctx context.Context, conn *pgconn.PgConn) {
 }
 
 // mayReplay returns ErrRefused if replay is paused until a restart, because a promotion would then shut the server
-// down. It asks on the monitoring session, and returns nil if it gets no answer.
-func (m *Manager) mayReplay(ctx context.Context) error {
+// down. It asks on the monitoring session, and returns the answer. Getting none is not an error.
+func (m *Manager) mayReplay(ctx context.Context) (monitor.Row, error) {
 	r, err := m.Monitor.Ask(ctx, m.Config())
 	if err != nil {
-		return nil
+		return monitor.Row{}, nil
 	}
 	if low := m.Outgrown(ctx, r.Limits); len(low) > 0 {
-		return fail.Refused("replay the rest of the WAL", errors.New("PostgreSQL has to be restarted first: "+low.Words()))
+		return r, fail.Refused("replay the rest of the WAL", errors.New("PostgreSQL has to be restarted first: "+low.Words()))
 	}
-	return nil
+	return r, nil
 }
