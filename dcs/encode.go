@@ -65,6 +65,8 @@ type MemberData struct {
 	StuckSlots string
 	// RestartDue is true if the standby is about to be restarted to install its copies of logical slots.
 	RestartDue bool
+	// PlannedStop and ArchiveBypass are those of events.Member.
+	PlannedStop, ArchiveBypass string
 	// Slots are the permanent slots, as the member has them.
 	Slots []events.SlotReport
 	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay is true if the member is not streaming because of that delay.
@@ -137,6 +139,8 @@ func EncodeMember(m MemberData) []byte {
 		v.SetText(fieldApplyDelay, m.ApplyDelay.String())
 	}
 	v.SetFlag(fieldRestartDue, m.RestartDue)
+	v.SetText(fieldPlannedStop, m.PlannedStop)
+	v.SetText(fieldBypass, m.ArchiveBypass)
 	v.SetFlag(fieldAwaits, m.AwaitsDelay)
 	if m.Outage > 0 {
 		v.SetText(fieldOutage, m.Outage.String())
@@ -175,6 +179,8 @@ const (
 	fieldSlots       = "regent_slots"
 	fieldApplyDelay  = "regent_apply_delay"
 	fieldRestartDue  = "regent_restart_due"
+	fieldPlannedStop = "regent_planned_stop"
+	fieldBypass      = "regent_archive_bypass"
 	fieldAwaits      = "regent_awaits_delay"
 	fieldArchive     = "regent_archive"
 	fieldOutage      = "regent_outage"

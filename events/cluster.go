@@ -143,6 +143,10 @@ type Member struct {
 	Slots []SlotReport `json:"slots,omitempty"`
 	// RestartDue is set if the standby is about to be restarted for its copies of logical slots.
 	RestartDue bool `json:"restart_due,omitempty"`
+	// PlannedStop identifies the stop that this leader is preparing or carrying out. ArchiveBypass is set by a standby that
+	// can bypass the WAL archive for it. It repeats the PlannedStop when the leader need not wait any longer.
+	PlannedStop   string `json:"planned_stop,omitempty"`
+	ArchiveBypass string `json:"archive_bypass,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay is set if it doesn't stream because it has
 	// yet to replay the WAL that it has.
 	ApplyDelay  time.Duration `json:"apply_delay,omitempty"`

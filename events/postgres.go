@@ -98,6 +98,10 @@ type PostgresState struct {
 	SyncsSlots bool `json:"syncs_slots,omitempty"`
 	// Archive is the state of WAL archiving on this member, whether or not the server runs.
 	Archive Archiving `json:"archive,omitzero"`
+	// CanBypassArchive is set for a standby whose restore_command can be suspended by a reload. BypassesArchive is set
+	// while the configuration files say so.
+	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
+	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
 	// ClientBackends counts the client sessions, without the agent's own.
 	ClientBackends int `json:"client_backends,omitempty"`
 	// Hidden is set, to an explanation, if the server's directory was mounted over or replaced. Data then describes the other one.

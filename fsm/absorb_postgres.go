@@ -250,6 +250,8 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.order(ObservePostgres{})
 	case PrepareStop{}.Kind():
 		e.outcomePrepare(ev)
+	case BypassArchive{}.Kind(), EndBypass{}.Kind():
+		e.outcomeBypass(ev)
 	case AskFailsafe{}.Kind():
 		e.Failsafe.EndRound(ev.ID)
 	case WriteSync{}.Kind():

@@ -118,6 +118,8 @@ func everyKind() []Action {
 		Checkpoint{},
 		PrepareStop{},
 		UnblockReplay{},
+		BypassArchive{},
+		EndBypass{},
 		EndStream{},
 		SyncSlots{},
 		ExtendFence{},

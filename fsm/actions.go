@@ -294,6 +294,8 @@ type Promote struct {
 	// Taken are the timeline switches that other members have made from this member's timeline on. The new timeline gets a
 	// number that none of them uses.
 	Taken []events.HistoryLine `json:"taken,omitempty"`
+	// LastInArchive is the timeline after which BypassArchive has found none. If it is 0, any bypass is ended first (S68).
+	LastInArchive events.Timeline `json:"last_in_archive,omitempty"`
 }
 
 // SetSyncNames puts synchronous_standby_names in effect on the primary. Done means that

@@ -102,7 +102,7 @@ func varies(path []string) bool {
 		"memory.position", "memory.members.*.xlog_location", "memory.members.*.receive_lsn", "memory.members.*.replay_lsn",
 		"lease.sent", "lease.tried", "keeper.sent",
 		"postgres.at", "postgres.look", "postgres.streamed_at", "postgres.lasts", "postgres.stream_end", "postgres.replayed_at",
-		"postgres.held_at",
+		"postgres.held_at", "archive_bypass.until",
 		"postgres.state.position", "postgres.state.received", "postgres.state.replayed", "postgres.state.replayed_at",
 		"postgres.state.replay_delayed",
 		"postgres.state.client_backends", "postgres.state.standbys.*.flushed", "postgres.state.standbys.*.replayed",

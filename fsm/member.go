@@ -33,6 +33,7 @@ func (s *State) Member() events.Member {
 	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	m.RestartDue = s.RestartDue()
+	m.PlannedStop, m.ArchiveBypass = s.announcement(), s.bypassAnswer()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
 	}

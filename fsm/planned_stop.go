@@ -90,6 +90,8 @@ func (s *State) Preparing() (bool, string) {
 		return true, fmt.Sprintf("waiting for %s to replay %s of WAL while PostgreSQL still serves", successor, events.Size(lag))
 	case s.needsCheckpoint():
 		return true, "running a checkpoint while PostgreSQL still serves, to keep the shutdown short"
+	case s.awaitsBypass(successor):
+		return true, fmt.Sprintf("waiting for %s to check the WAL archive while PostgreSQL still serves", s.yetToBypass(successor))
 	default:
 		return false, "the stop is prepared"
 	}

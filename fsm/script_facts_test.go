@@ -46,7 +46,7 @@ func (a args) ignored() (out []events.SlotMatch) {
 // postgres is what the sensor sees: empty, broken, stopped, silent, primary or standby.
 func (e *env) postgres(d *datadriven.TestData, what string, a args) events.PostgresState {
 	p := events.PostgresState{ServerVersion: 150000, StartedAt: a["started"], PendingRestart: a.has("pending")}
-	p.LoginFails = a["login_fails"]
+	p.LoginFails, p.CanBypassArchive, p.BypassesArchive = a["login_fails"], a.has("can_bypass"), a.has("bypasses")
 	if a.has("no_watchdog") {
 		p.Watchdog = "there is no /dev/watchdog"
 	}
@@ -274,6 +274,10 @@ func member(spec string, a args) events.Member {
 			m.Slots = []events.SlotReport{{Name: "cdc", Logical: true, TwoPhase: k == "twophase"}}
 		case "delayed":
 			m.AwaitsDelay, m.ReplayLSN = true, events.LSN(n)
+		case "stop":
+			m.PlannedStop = val
+		case "bypass":
+			m.ArchiveBypass = val
 		case "gave_up":
 			m.GivenUp = val + " bytes of WAL"
 		case "noslot":

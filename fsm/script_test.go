@@ -191,6 +191,9 @@ func (e *env) describe(action Action) string {
 	case GrantLease:
 		return fmt.Sprintf("grant-lease %s", a.TTL)
 	case PublishMember:
+		if m := a.Member; m.PlannedStop+m.ArchiveBypass != "" {
+			return fmt.Sprintf("publish-member %s %s stop=%q bypass=%q", m.Role, m.State, m.PlannedStop, m.ArchiveBypass)
+		}
 		if a.Member.Tags.NoSync {
 			return fmt.Sprintf("publish-member %s %s %s%s", a.Member.Role, a.Member.State, a.Member.Tags.Raw, found(a.Member))
 		}
@@ -205,6 +208,9 @@ func (e *env) describe(action Action) string {
 	case StartPrimary:
 		return fence(a.Fence)
 	case Promote:
+		if a.LastInArchive != 0 {
+			return fmt.Sprintf("%s last_in_archive=%d", fence(a.Fence), a.LastInArchive)
+		}
 		if a.Sync != nil {
 			return fmt.Sprintf("%s names=%q", fence(a.Fence), a.Sync.Text())
 		}

@@ -60,6 +60,7 @@ type State struct {
 	Restart  RestartWork   `json:"restart"`
 	Relay    RelayWork     `json:"relay,omitzero"`
 	Prepare  PrepareWork   `json:"prepare,omitzero"`
+	Bypass   BypassWork    `json:"archive_bypass,omitzero"`
 	// Stall is what keeps the running server from working.
 	Stall  events.StallChanged `json:"stall,omitzero"`
 	Detour Detour              `json:"detour,omitzero"`

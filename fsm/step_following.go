@@ -314,7 +314,7 @@ func (e *effects) promote() {
 	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
-	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken()})
+	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken(), LastInArchive: e.lastInArchive()})
 }
 
 // taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.

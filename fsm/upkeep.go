@@ -39,6 +39,8 @@ func upkeep(e *effects) {
 	e.keepContact()
 	e.keepCalls()
 	e.keepPreparing()
+	e.keepAnnouncing()
+	e.keepBypass()
 	if e.Phase == Stopping && e.Demote.Stage == demoteDone {
 		return
 	}
@@ -231,7 +233,7 @@ func (e *effects) keepCluster() {
 func (e *effects) keepPolling() {
 	p := e.pg()
 	leader, _ := e.view().Member(e.leader().Name)
-	handsOver := e.Prepare.Since != 0 || e.namedSuccessor()
+	handsOver := e.Prepare.Since != 0 || e.namedSuccessor() || e.Bypass.Until != 0
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
 			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
@@ -297,6 +299,7 @@ func (s *State) deadlines() []SetTimer {
 		{"unfit", s.Unfit.Until}, {"unfit", s.Unfit.Retry},
 		{"sync", s.Sync.Again},
 		{"configure", s.Configuration.Again},
+		{"bypass", s.Bypass.Until},
 		{"leave_sync", s.Sync.LeaveUntil},
 		{"move", s.Move.RetryAt},
 		{"target", s.Move.RenewAt()},

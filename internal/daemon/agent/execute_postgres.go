@@ -116,6 +116,9 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	if err := pg.ReserveTimelines(act.Taken); err != nil {
 		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
 	}
+	if err := pg.ReviewBypass(act.LastInArchive); err != nil {
+		return err
+	}
 	if act.Sync != nil {
 		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
 			return err

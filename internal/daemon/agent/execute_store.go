@@ -104,6 +104,11 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 	case fsm.UnblockReplay:
 		err := a.opt.Postgres.UnblockReplay(ctx)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
+	case fsm.BypassArchive:
+		a.bypassArchive(ctx, o, act)
+	case fsm.EndBypass:
+		err := a.opt.Postgres.EndBypass(ctx)
+		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.EndStream:
 		err := a.opt.Postgres.EndStream(ctx, act.Name, act.Flushed)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
@@ -412,8 +417,8 @@ func memberData(m events.Member) dcs.MemberData {
 		Unfenced: m.Unfenced,
 		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck, TakeoverInFailsafe: m.TakeoverInFailsafe,
 		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
-		RestartDue: m.RestartDue,
-		Move:       m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
+		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
+		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
 		StuckSlots: m.StuckSlots,
 		Barred:     m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}

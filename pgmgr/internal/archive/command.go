@@ -92,25 +92,32 @@ func (m *Manager) FetchArchived(ctx context.Context, cfg spec.Config, name strin
 
 // FetchWith is FetchArchived with a given restore_command. A member without data runs it in the spool.
 func (m *Manager) FetchWith(ctx context.Context, cfg spec.Config, command, name string) (path string, ok bool) {
-	w := walCommand{line: command, name: name}
-	if w.line == "" {
+	if command == "" {
 		return "", false
 	}
+	path, err := m.fetch(ctx, cfg, walCommand{line: command, name: name})
+	return path, err == nil && disk.Exists(path)
+}
+
+// fetch runs a restore_command, and returns where it was to put the file.
+func (m *Manager) fetch(ctx context.Context, cfg spec.Config, w walCommand) (path string, err error) {
 	if !strings.Contains(w.line, "--spool-path") {
-		w.env = []string{"PGBACKREST_ARCHIVE_ASYNC=n"} // it would discard what it has prefetched for the server
+		w.env = append(w.env, "PGBACKREST_ARCHIVE_ASYNC=n") // it would discard what it has prefetched for the server
 	}
 	file := tempWALName()
-	var err error
 	if w.lock, err = m.EnterDataDir(cfg); err == nil {
 		defer func() { _ = w.lock.Close() }()
 		w.dir, w.path, path = cfg.DataDir, "pg_wal/"+file, cfg.WALPath(file)
-		return path, w.run(ctx) == nil && disk.Exists(path)
+		return path, w.run(ctx)
 	}
 	w.dir, w.path, path = SpoolPath(cfg), SpoolPath(cfg, file), SpoolPath(cfg, file)
 	if !plainPath.MatchString(path) {
 		w.path = "/proc/self/cwd/" + file
 	}
-	return path, MakeSpool(cfg) == nil && w.run(ctx) == nil && disk.Exists(path)
+	if err := MakeSpool(cfg); err != nil {
+		return path, err
+	}
+	return path, w.run(ctx)
 }
 
 // archiveSetting returns the value that a parameter has when this member is a primary. No server needs to run.

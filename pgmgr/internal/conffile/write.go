@@ -169,7 +169,7 @@ func (m *Manager) generateConf(
 	}
 	m.dropLocations(cfg)
 	m.addLocations(cfg, params)
-	return RenderConf(cfg, params, version, role, up) + held.lines(), nil
+	return RenderConf(cfg, params, version, role, up) + includeBypass(cfg, version) + held.lines(), nil
 }
 
 // RenderConf renders postgresql.conf.

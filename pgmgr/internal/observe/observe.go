@@ -85,6 +85,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		m.Log.Error("the agent can't log in to PostgreSQL any more; it keeps using its existing connection", "err", st.LoginFails)
 	}
 	st.InRecovery = r.Recovering
+	st.CanBypassArchive, st.BypassesArchive = r.Recovering && conffile.CanBypass(cfg, r.Version), conffile.Bypassing(cfg)
 	st.Archive.On = r.ArchiveMode != "off"
 	defer func() { m.Archive.NoteObservation(*st, r.ArchiveMode) }()
 	st.CheckpointTimeline = r.CheckpointTimeline

@@ -18,5 +18,7 @@ type Manager struct {
 	Monitor *monitor.Monitor
 	Slots   *slots.Manager
 
+	bypass bypassState
+
 	followTimeout, loadTimeout, proofTimeout, releaseTimeout routines.Timeout
 }

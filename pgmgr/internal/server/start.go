@@ -101,6 +101,9 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 // launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
 func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline, args ...string) error {
 	const op = "start PostgreSQL"
+	if err := m.clearBypass(); err != nil {
+		return err
+	}
 	m.RepairMode()
 	m.SetOwnLabelAside()
 	req, err := m.prepareStart(ctx, o)

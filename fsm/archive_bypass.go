@@ -1,0 +1,176 @@
+package fsm
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A standby runs restore_command twice when its stream ends, and three more times when it is promoted. In a planned change it
+// gets all WAL by the stream, and only one answer matters: whether the archive has a later timeline. So the leader announces its stop
+// while it still serves. Each standby asks the archive that question, bypasses it, and says so in its member key (S68).
+// Whatever goes wrong, the result is that PostgreSQL asks the archive itself.
+
+// BypassArchive asks the archive for the timeline after Timeline. If that certainly doesn't exist, the standby runs no
+// restore_command until For has passed since the question.
+type BypassArchive struct {
+	Timeline events.Timeline `json:"timeline"`
+	Timeout  time.Duration   `json:"timeout"`
+	For      time.Duration   `json:"for"`
+}
+
+func (BypassArchive) Kind() string   { return "bypass-archive" }
+func (BypassArchive) traits() traits { return traits{laneFree, anyMember, noStore} }
+
+// EndBypass has the standby run restore_command again.
+type EndBypass struct{}
+
+func (EndBypass) Kind() string   { return "end-bypass" }
+func (EndBypass) traits() traits { return traits{laneFree, anyMember, noStore} }
+
+// BypassWork is this member's part in bypassing the archive.
+type BypassWork struct {
+	// Announced is when this leader announced its planned stop, or 0.
+	Announced events.Instant `json:"announced,omitempty"`
+	// Stop is the announcement for which this standby last asked the archive, at Asked and on Timeline. Answered is the last one for
+	// which it has an answer, good or bad.
+	Stop     string          `json:"stop,omitempty"`
+	Answered string          `json:"answered,omitempty"`
+	Asked    events.Instant  `json:"asked,omitempty"`
+	Timeline events.Timeline `json:"timeline,omitempty"`
+	// Until is when the bypass ends, unless the standby is seen streaming before. It is 0 if none is wanted.
+	Until events.Instant `json:"until,omitempty"`
+	// On is set from BypassArchive, whatever its outcome, until EndBypass has succeeded. That is not repeated before Again.
+	On    bool           `json:"on,omitempty"`
+	Again events.Instant `json:"again,omitempty"`
+}
+
+const (
+	// lookupTimeout is how long the archive may take to answer. The question is repeated at that interval while the stop is
+	// prepared, and each answer counts for lookupCounts.
+	lookupTimeout = 5 * time.Second
+	lookupCounts  = 15 * time.Second
+	// answerWait is how long a leader delays its stop for the standbys.
+	answerWait = lookupTimeout + time.Second
+	// bypassLingers is how long a bypass outlasts the stream or the announcement. A standby that has no new stream by then may need
+	// WAL from the archive.
+	bypassLingers = 3 * time.Second
+	// canBypass is what a standby publishes until it has answered an announcement.
+	canBypass = "able"
+)
+
+// announcement identifies this leader's planned stop. It is empty if there is none.
+func (s *State) announcement() string {
+	if s.Bypass.Announced == 0 {
+		return ""
+	}
+	return strconv.FormatInt(int64(s.Bypass.Announced), 10)
+}
+
+// announcedStop returns the announcement of the member that leads, if that is another one.
+func (s *State) announcedStop() string {
+	if !s.otherLeads() {
+		return ""
+	}
+	m, _ := s.view().Member(s.leader().Name)
+	return m.PlannedStop
+}
+
+// mayBypass reports whether this member would act on an announcement.
+func (s *State) mayBypass() bool {
+	return s.pg().CanBypassArchive && s.Phase == Following && s.standbyUp() && !s.avoidsLeader()
+}
+
+// bypassAnswer is for the member key.
+func (s *State) bypassAnswer() string {
+	switch {
+	case !s.mayBypass():
+		return ""
+	case s.Bypass.Answered != "":
+		return s.Bypass.Answered
+	default:
+		return canBypass
+	}
+}
+
+// yetToBypass returns a standby whose calls of the archive would hold up writes, and that has not answered. Besides the
+// successor, that is any standby in synchronous mode, because the first commit may wait for its new stream.
+func (s *State) yetToBypass(successor events.NodeName) events.NodeName {
+	members := s.view().Members
+	i := slices.IndexFunc(members, func(m events.Member) bool {
+		needed := m.Name == successor || s.Settings.Sync && !m.Tags.NoSync && (successor != "" || s.Shutdown == "")
+		return needed && m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement() && !m.Tags.NoStream && s.receivesWAL(m.Name)
+	})
+	if i < 0 {
+		return ""
+	}
+	return members[i].Name
+}
+
+// awaitsBypass reports whether the planned stop still waits for such a standby.
+func (s *State) awaitsBypass(successor events.NodeName) bool {
+	at := s.Bypass.Announced
+	return s.yetToBypass(successor) != "" && s.Store.DownSince == 0 && (at == 0 || s.Now.Sub(at) < answerWait)
+}
+
+// keepAnnouncing announces a planned stop from its preparation until it is over or given up.
+func (e *effects) keepAnnouncing() {
+	stopping := (e.Phase == Demoting || e.Phase == Stopping) && e.Demote.Planned || e.Phase == Restarting
+	switch due, successor := e.plannedStop(); {
+	case !due && !stopping && !e.awaitsSuccessor():
+		e.Bypass.Announced = 0
+	case due && e.Bypass.Announced == 0 && e.yetToBypass(successor) != "":
+		e.Bypass.Announced = e.Now
+	}
+}
+
+// keepBypass begins, renews and ends a standby's bypass. It also ends one that a former run of the agent has left.
+func (e *effects) keepBypass() {
+	w, stop := &e.Bypass, e.announcedStop()
+	if !e.bypassServes() {
+		w.Until = 0
+	}
+	wanted := stop != "" && e.mayBypass() && e.pg().Streaming
+	if wanted && w.Until != 0 {
+		w.Until = e.Now.Add(bypassLingers)
+	}
+	switch {
+	case e.InFlight(BypassArchive{}) || e.InFlight(EndBypass{}):
+	case wanted && (stop != w.Stop || w.Until != 0 && e.Now.Sub(w.Asked) >= lookupTimeout):
+		*w = BypassWork{Stop: stop, Answered: w.Answered, Asked: e.Now, Timeline: e.pg().Timeline, Until: e.Now.Add(bypassLingers), On: true}
+		e.order(BypassArchive{Timeline: w.Timeline, Timeout: lookupTimeout, For: lookupCounts})
+	case w.Until == 0 && (w.On || e.pg().BypassesArchive) && e.Now >= w.Again:
+		e.order(EndBypass{})
+	}
+}
+
+// bypassServes reports whether the planned change is still under way, and has not turned into a failover.
+func (s *State) bypassServes() bool {
+	if s.Phase == Promoting {
+		return s.Bypass.Until != 0
+	}
+	arrived := s.pg().Streaming && s.pg().Timeline != s.Bypass.Timeline
+	return s.Now < s.Bypass.Until && (s.Phase == Following || s.Phase == Rejoining) && !s.unlocked() && !s.avoidsLeader() && !arrived
+}
+
+// lastInArchive returns this standby's timeline if the archive is known to have no later one, and otherwise 0.
+func (s *State) lastInArchive() events.Timeline {
+	if w := s.Bypass; s.Now < w.Until && w.Answered == w.Stop && w.Timeline == s.pg().Timeline {
+		return w.Timeline
+	}
+	return 0
+}
+
+func (e *effects) outcomeBypass(ev events.ActionFinished) {
+	w := &e.Bypass
+	if ev.Action == (EndBypass{}).Kind() {
+		w.On, w.Again = ev.Class != events.Done, e.Now.Add(e.Settings.LoopWait)
+		e.order(ObservePostgres{})
+		return
+	}
+	if w.Answered = w.Stop; ev.Class != events.Done {
+		w.Until = 0
+	}
+}

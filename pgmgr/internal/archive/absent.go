@@ -1,0 +1,48 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// MustLack returns nil if restore_command says that the archive has no such file. It is stricter than PostgreSQL, which takes
+// nearly any failure for that.
+func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name string) error {
+	path, err := m.fetch(ctx, cfg, walCommand{line: command, name: name, env: []string{"LANGUAGE=C"}})
+	defer func() { _ = os.Remove(path) }()
+	var exit *exec.ExitError
+	switch {
+	case err == nil && disk.Exists(path):
+		return fmt.Errorf("the archive has %s", name)
+	case err == nil, errors.As(err, &exit) && meansAbsent(exit.ExitCode(), err.Error(), name):
+		return nil
+	default:
+		return fmt.Errorf("ask the archive for %s: %w", name, err)
+	}
+}
+
+var (
+	saysAbsent = regexp.MustCompile(`(?i)no such file|not found|does not exist|unable to find \S+ in the archive`)
+	saysFailed = regexp.MustCompile(`(?i)error|fatal|fail|refused|denied|timed out|unreachable|unavailable|unable|cannot|can't|could not`)
+)
+
+// meansAbsent tells a missing file from a failing archive, by a restore_command's exit status and output.
+func meansAbsent(status int, output, name string) bool {
+	const walGNotFound, lastOwn = 74, 125 // higher ones come from the shell
+	switch {
+	case status < 1 || status > lastOwn:
+		return false
+	case status == walGNotFound, strings.Contains(output, name) && saysAbsent.MatchString(output):
+		return true
+	default:
+		return status == 1 && !saysFailed.MatchString(output)
+	}
+}
