@@ -219,11 +219,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeStartPrimary(ev)
 		e.outcomeBootstrap(ev)
 	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
-		e.outcomeRejoin(ev)
-		e.Vote.Finish(ev, e.Now.Add(raceRetry))
-		if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {
-			e.callReloaded()
-		}
+		e.outcomeStandby(ev)
 	case SeizeLeader{}.Kind():
 		e.outcomeSeize(ev)
 	case RetakeLeader{}.Kind():
@@ -269,6 +265,15 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.outcomeMigration(ev)
 	case ExtendFence{}.Kind():
 		e.outcomeFence(ev)
+	}
+}
+
+// outcomeStandby handles the operations that make or keep this member a standby.
+func (e *effects) outcomeStandby(ev events.ActionFinished) {
+	e.outcomeRejoin(ev)
+	e.Vote.Finish(ev, e.Now.Add(raceRetry))
+	if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {
+		e.callReloaded()
 	}
 }
 
