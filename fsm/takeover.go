@@ -94,11 +94,12 @@ func (s *State) Misses() events.NodeName { return s.takeover().Misses() }
 func (s *State) Refused() bool { return s.Hears(s.leader().Name).Last.Pulse == events.PulseGone }
 
 // CutOff reports whether this leader may have been replaced at that time, so that clients should connect elsewhere (S37).
+// One that has the promises of all members can't have been.
 func (s *State) CutOff(now events.Instant) bool {
 	at := s.takeover()
 	at.Now = now
 	cutOff, _ := at.CutOff()
-	return cutOff
+	return cutOff && !s.Failsafe.Carries(now, s.Settings.TTL)
 }
 
 // takesPart reports whether this member supports early takeovers. It publishes that in its key.

@@ -115,6 +115,9 @@ func arrivesAfterAPromise(w *world, old *node) {
 func (w *world) blip(p *node) {
 	w.isolate(p, true)
 	w.run(5*time.Second, nil)
+	if p.s.onPromises() && p.s.CutOff(w.now) {
+		w.fail("balancers drop a primary that has all promises")
+	}
 	w.isolate(p, false)
 	if !w.run(5*time.Second, w.commitsAfterNow()) || !p.pg.writable() || len(w.seized) > 0 {
 		w.fail("the primary does not go on")
@@ -239,6 +242,9 @@ func TestWhenALeaderInFailsafeModeIsTakenOverFrom(t *testing.T) {
 			}
 			if c.after != 0 && w.successor(old, time.Second) == nil {
 				w.fail("not taken over in time")
+			}
+			if w.run(events.PulseLate, nil); c.after != 0 && !old.s.CutOff(w.now) {
+				w.fail("balancers still send clients to %s", old.name)
 			}
 		})
 	}

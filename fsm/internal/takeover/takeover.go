@@ -217,14 +217,12 @@ func (s *Situation) successor() events.NodeName {
 	return ""
 }
 
-// silenceStops reports whether a silence that long is a reason for this leader to stop. In failsafe mode it never is: the store
-// may be down for all members, and a primary that has stopped can't be promoted again without it.
-func (s *Situation) silenceStops(d time.Duration) bool {
-	return !s.Settings.Failsafe && s.replaceable(d)
-}
+// silenceStops reports whether this leader stops if the present silence lasts. In failsafe mode it doesn't: the store may be
+// down for all members, and a primary that has stopped can't be promoted again without it.
+func (s *Situation) silenceStops() bool { return !s.Settings.Failsafe && s.replaceable(0) }
 
-// AtRisk reports whether this leader has been replaced, or will have to assume so if nothing changes.
-func (s *Situation) AtRisk() bool { return s.silenceStops(0) || s.successor() != "" }
+// AtRisk reports whether this leader has to stop once it is CutOff.
+func (s *Situation) AtRisk() bool { return s.silenceStops() || s.successor() != "" }
 
 // CutOff reports whether this leader has heard of a successor, or may have been replaced without knowing. The latter is
 // so if, for as long as a takeover takes, it has reached neither the store nor the standbys that can take over. No
@@ -233,7 +231,7 @@ func (s *Situation) CutOff() (bool, string) {
 	if next := s.successor(); next != "" {
 		return true, "the heartbeats of " + string(next) + " say that it has taken over"
 	}
-	if wait := s.wait(); s.silenceStops(wait) && s.Now.Sub(s.Contact) >= wait {
+	if wait := s.wait(); s.replaceable(wait) && s.Now.Sub(s.Contact) >= wait {
 		return true, fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
 			quorum.Join(s.unreached(0), " nor "), wait)
 	}
@@ -242,7 +240,7 @@ func (s *Situation) CutOff() (bool, string) {
 
 // CutOffDue returns the moments at which CutOff may begin to hold.
 func (s *Situation) CutOffDue() []events.Instant {
-	if !s.Leading || !s.silenceStops(0) {
+	if !s.Leading || !s.silenceStops() {
 		return nil
 	}
 	due := []events.Instant{s.Contact.Add(s.wait())}

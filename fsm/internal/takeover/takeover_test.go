@@ -234,10 +234,10 @@ func TestWhenFailsafeModeAllowsATakeover(t *testing.T) {
 
 func TestInFailsafeModeOnlyASuccessorStopsAPrimary(t *testing.T) {
 	cases[[3]bool]{
-		"silence":     {func(*Situation) {}, [3]bool{}},
+		"silence":     {func(*Situation) {}, [3]bool{true, false, false}},
 		"a successor": {func(s *Situation) { s.Heard[0].Last.Leads = 9 }, [3]bool{true, true, false}},
 	}.check(t, cutOffInFailsafe, func(s *Situation) [3]bool {
-		stops, _ := s.CutOff()
-		return [3]bool{stops, s.AtRisk(), s.CutOffDue() != nil}
+		cutOff, _ := s.CutOff()
+		return [3]bool{cutOff, s.AtRisk(), s.CutOffDue() != nil}
 	})
 }
