@@ -31,6 +31,8 @@ type labKey struct {
 	names, tls bool
 	// calm is for disturbances. Such a cluster has Patroni's default timings. With sync, it is synchronous from its start.
 	calm, sync bool
+	// longLease is for early takeovers in failsafe mode. That mode refuses the shortest leases.
+	longLease bool
 }
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.

@@ -32,6 +32,9 @@ func (o Options) timingsOf(key labKey) (ttl, loopWait, retryTimeout time.Duratio
 	if key.calm {
 		return Slow.Timings(key.store)
 	}
+	if key.longLease && o.Pace == Fast {
+		o.Pace = Beside
+	}
 	if key.layout != "" && o.Pace == Fast {
 		o.Pace = Modes
 	}

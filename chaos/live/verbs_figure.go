@@ -129,6 +129,7 @@ func (s *Script) labOn(k sandbox.StoreKind) labKey {
 	key.volumes = slices.Contains(s.needs(), Volumes)
 	key.names, key.tls = slices.Contains(s.needs(), Names), s.TLS || slices.Contains(s.needs(), TLS)
 	key.sync = s.disturbs() && slices.Contains(s.Settings, synchronous)
+	key.longLease = slices.Contains(s.Settings, "regent.takeover_in_failsafe=true")
 	key.calm = key.sync || s.disturbs() && s.BreaksALink()
 	switch {
 	case k == sandbox.RaftStore:
