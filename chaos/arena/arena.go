@@ -34,6 +34,8 @@ type Options struct {
 	Volumes bool
 	// Names makes the members know each other and the store by name. That needs hosts.
 	Names bool
+	// Application and Segment are those of hosts.Options. They need hosts.
+	Application, Segment bool
 	// Profile puts the cluster on the production profile; nil means an empty database.
 	Profile *production.Sizes
 }
@@ -59,7 +61,7 @@ func New(ctx context.Context, o Options) (a *Arena, err error) {
 		a.Profile.Configure(&o.Cluster)
 	}
 	create := a.onThisHost
-	if hosts.Inside() {
+	if hosts.Inside() || o.Application {
 		create = a.onHosts
 	}
 	if err := create(ctx, o); err != nil {
@@ -86,7 +88,7 @@ func (a *Arena) onHosts(ctx context.Context, o Options) (err error) {
 	}
 	a.Site, err = hosts.Raise(ctx, hosts.Options{
 		Dir: o.Dir, Cluster: o.Cluster, Store: o.Store, Program: o.Server, Members: o.Servers, Disks: o.Disks, Room: room,
-		Names: o.Names,
+		Names: o.Names, Application: o.Application, Segment: o.Segment,
 	})
 	if err == nil {
 		a.Cluster, a.Stores = a.Site.Cluster, a.Site.Stores

@@ -36,6 +36,8 @@ type Link struct {
 	net   *Net
 	rules []*netlink.Rule
 	slow  *forwarder // nil: they are cut
+	// unplugged are ports of the common segment, as they were before.
+	unplugged []netlink.Link
 	// lasting marks the distance between two sites, which is no fault.
 	lasting bool
 }
@@ -125,7 +127,10 @@ func (l *Link) heal() error {
 			errs = append(errs, fmt.Errorf("heal %s: %w", r, err))
 		}
 	}
-	l.rules = nil
+	for _, port := range l.unplugged {
+		errs = append(errs, netlink.LinkSetMasterByIndex(port, port.Attrs().MasterIndex))
+	}
+	l.rules, l.unplugged = nil, nil
 	if l.slow != nil {
 		errs = append(errs, l.slow.close())
 		l.slow = nil

@@ -52,13 +52,19 @@ var (
 )
 
 // Cut drops the partition's packets until the link is healed. Connections stay open on both ends,
-// and nothing comes through.
+// and nothing comes through. A host that can send nothing to the application is also unplugged from the common segment.
 func (s *Site) Cut(p Partition) (*Link, error) {
 	flows, err := s.Flows(p)
 	if err != nil {
 		return nil, err
 	}
-	return s.Net.Cut(flows...)
+	l, err := s.Net.Cut(flows...)
+	for _, name := range p.Hosts {
+		if err == nil && slices.Contains(flows, Flow{From: name, To: Application}) {
+			err = l.unplug(s.Host(name))
+		}
+	}
+	return l, err
 }
 
 // Slow delays and loses the partition's packets until the link is healed.

@@ -18,7 +18,7 @@ const (
 
 // Segment also connects all hosts and this process to a shared segment, on which a virtual IP can move between hosts.
 // The hosts' processes keep the capabilities for that. Call it before the first host is created, and for only one
-// network at a time. Cuts do not affect the segment.
+// network at a time. Cuts do not affect the segment, except as Site.Cut says.
 func (n *Net) Segment() error {
 	const name = "segment"
 	bridge := &netlink.Bridge{LinkAttrs: netlink.NewLinkAttrs()}
@@ -49,7 +49,7 @@ func (n *Net) plug(h *Host, there *netlink.Handle) error {
 		return fmt.Errorf("find the common segment: %w", err)
 	}
 	pair := &netlink.Veth{LinkAttrs: netlink.NewLinkAttrs(), PeerName: SegmentDevice, PeerNamespace: netlink.NsFd(h.ns)}
-	pair.Name, pair.MasterIndex = fmt.Sprintf("s%d.%d", n.number, number), bridge.Attrs().Index
+	pair.Name, pair.MasterIndex = h.segmentPort(), bridge.Attrs().Index
 	if err := netlink.LinkAdd(pair); err != nil {
 		return fmt.Errorf("join the common segment: %w", err)
 	}
@@ -59,6 +59,27 @@ func (n *Net) plug(h *Host, there *netlink.Handle) error {
 	}
 	if err != nil {
 		return fmt.Errorf("join the common segment: %w", err)
+	}
+	return nil
+}
+
+// segmentPort names the bridge's end of the host's wire.
+func (h *Host) segmentPort() string { return fmt.Sprintf("s%d.%d", h.net.number, h.addr.As4()[3]) }
+
+// unplug takes a host off the segment, if there is one, until the link is healed. Its interface stays up.
+func (l *Link) unplug(h *Host) error {
+	if l.net.segment == "" {
+		return nil
+	}
+	l.net.mu.Lock()
+	defer l.net.mu.Unlock()
+	port, err := netlink.LinkByName(h.segmentPort())
+	if err == nil && port.Attrs().MasterIndex != 0 {
+		l.unplugged = append(l.unplugged, port)
+		err = netlink.LinkSetNoMaster(port)
+	}
+	if err != nil {
+		return fmt.Errorf("take %s off the common segment: %w", h.name, err)
 	}
 	return nil
 }

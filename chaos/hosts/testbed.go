@@ -31,7 +31,12 @@ type Options struct {
 	Segment bool
 	// Names makes the members know each other and the store's servers by name; see Net.ServeNames.
 	Names bool
+	// Application adds a host of that name, on which nothing runs yet.
+	Application bool
 }
+
+// Application is the name of the host for clients.
+const Application = "app"
 
 // Site is a whole testbed, not one data centre: a cluster and the servers of its store, on the hosts n1, n2, …, s1, s2, …
 // Its methods may be called from several goroutines, Close once.
@@ -101,7 +106,10 @@ func Raise(ctx context.Context, o Options) (_ *Site, err error) {
 			}
 		}
 	}
-	if o.Names { // last, because the hosts don't see later mounts
+	if o.Application {
+		_, err = s.Net.Host(Application)
+	}
+	if o.Names && err == nil { // last, because the hosts don't see later mounts
 		s.NameServers, err = s.Net.ServeNames(s.dir)
 	}
 	return s, err
@@ -130,7 +138,7 @@ func (s *Site) Host(name string) *Host {
 	return s.Net.find(name)
 }
 
-// Names are those of all hosts: the nodes, then the witnesses or the store's servers.
+// Names are those of all hosts: the nodes, then the witnesses or the store's servers, then the application's.
 func (s *Site) Names() []string {
 	var names []string
 	for _, n := range s.Cluster.Nodes() {
@@ -143,6 +151,9 @@ func (s *Site) Names() []string {
 		for _, m := range s.Stores.Members {
 			names = append(names, m.Name())
 		}
+	}
+	if s.Host(Application) != nil {
+		names = append(names, Application)
 	}
 	return names
 }

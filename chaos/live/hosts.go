@@ -19,6 +19,8 @@ func (l *lab) lacks(n Need) error {
 		return fmt.Errorf("it needs small disks of their own: %w", errNoHosts)
 	case n == onKubernetes && !l.key.store.OnKubernetes():
 		return errors.New("it needs --store kubernetes or kubernetes-endpoints")
+	case n == withApplication && l.app == nil:
+		return fmt.Errorf("it needs %s", n)
 	case n == Profile && l.Profile == nil:
 		return errors.New("it needs --profile")
 	}

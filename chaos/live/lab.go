@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/workload"
@@ -41,6 +42,7 @@ type lab struct {
 	key   labKey
 	o     Options
 	load  *arena.Load
+	app   *ways.Application // nil without Options.Ways
 	links map[string][]*hosts.Link
 
 	sites     hosts.Sites // nil without a layout
@@ -90,7 +92,7 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 
 // newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
-	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
+	l = &lab{Arena: &arena.Arena{}, key: key, o: o, links: map[string][]*hosts.Link{}}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.sync, Setup: o.setup}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
 	if key.store == sandbox.RaftStore && key.members%2 == 0 {
@@ -100,9 +102,18 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	if key.program == sandbox.Patroni {
 		set.Patroni = o.Patroni
 	}
+	if o.RestoreDelay > 0 {
+		addSlowArchive(&set, filepath.Join(dir, "archive"), o.RestoreDelay)
+	}
+	if len(o.Ways) > 0 {
+		if l.app, err = ways.New(o.Ways, &set); err != nil {
+			return l, err
+		}
+	}
 	l.Arena, err = arena.New(ctx, arena.Options{
 		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Server: o.Programs[key.store], Servers: key.servers,
 		Disks: key.disks.list(), Volumes: key.volumes, Profile: o.Profile, Names: key.names,
+		Application: l.app != nil, Segment: slices.Contains(o.Ways, ways.VirtualIP),
 	})
 	if err != nil {
 		return l, err
@@ -129,10 +140,22 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l.stop = stop
 	l.clients.Go(func() { l.loaded = l.load.Run(running, l.runLocalWriters) })
-	if l.Profile == nil {
-		return l, nil
+	if l.app != nil {
+		starting, cancel := context.WithTimeout(ctx, settleWithin)
+		defer cancel()
+		err = l.app.Start(starting, l.Site)
+	}
+	if l.Profile == nil || err != nil {
+		return l, err
 	}
 	return l, l.Profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"})
+}
+
+// addSlowArchive archives the WAL into a directory that is as slow to read as an object store.
+func addSlowArchive(set *sandbox.Options, dir string, delay time.Duration) {
+	set.Parameters = append(set.Parameters, "archive_mode: 'on'",
+		fmt.Sprintf("archive_command: 'mkdir -p %[1]s && cp %%p %[1]s/.$$ && mv %[1]s/.$$ %[1]s/%%f'", dir))
+	set.Postgres += fmt.Sprintf("recovery_conf: {restore_command: 'sleep %g; cp %s/%%f %%p'}\n", delay.Seconds(), dir)
 }
 
 // launchFile is a file in the node's run directory. Its content tells the launcher to hang or to fail.
@@ -188,7 +211,7 @@ func (l *lab) close(keep bool) error {
 		l.stop()
 		l.clients.Wait()
 	}
-	return errors.Join(l.loaded, l.Close(keep))
+	return errors.Join(l.loaded, l.app.Close(), l.Close(keep))
 }
 
 // maxBehind is how many bytes a member may lag and still count as streaming. The state alone is not enough: the primary

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/journals"
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/events/journal"
@@ -57,6 +58,8 @@ type Result struct {
 	Failed    int           `json:"failed_writes"`
 	Two       time.Duration `json:"two_primaries"`
 	Streaming time.Duration `json:"streaming_again"`
+	// Clients is what the application saw, if there is one.
+	Clients map[ways.Way]ways.Seen `json:"clients,omitempty"`
 	// OutageBegan is when the last insert before the outage was acknowledged.
 	OutageBegan time.Time `json:"-"`
 	// Acked counts the writer's acknowledged rows, and Failovers the new timelines.
@@ -129,10 +132,12 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	}
 	r := newRun(l, s)
 	if err := r.settle(ctx); err != nil {
+		r.disconnectApplication()
 		result.Why = slices.Concat([]string{fmt.Sprintf("before it began: %v", err)}, l.Cluster.Bugs(), l.lastLogged())
 		return result
 	}
 	r.play(ctx)
+	result.Clients = r.disconnectApplication()
 	if ctx.Err() != nil {
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
 		return result

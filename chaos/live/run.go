@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -70,6 +71,7 @@ type run struct {
 	happened          []string       // what `nothing has happened` found last
 	lasting           []func() error // what `end the disturbance` calls
 	service           serviceTimer
+	clients           *ways.Clients // nil without an application
 
 	over  context.Context // ends with the script
 	work  sync.WaitGroup
@@ -146,7 +148,7 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.lab.load.AwaitSteady(ctx); err != nil {
+	if err := errors.Join(r.connectApplication(ctx), r.lab.load.AwaitSteady(ctx)); err != nil {
 		return err
 	}
 	return r.remember(ctx)

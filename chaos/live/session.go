@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -32,6 +33,14 @@ func (s *Session) Cluster() *sandbox.Cluster {
 		return nil
 	}
 	return s.lab.Cluster
+}
+
+// Application is that of Cluster, or nil.
+func (s *Session) Application() *ways.Application {
+	if s.lab == nil {
+		return nil
+	}
+	return s.lab.app
 }
 
 // Close ends the cluster. Its directory stays if keep or Options.Keep is set.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -51,6 +52,10 @@ type Options struct {
 	// RemoteWriter, if set, puts the writer on the store's host, so that a member that is cut off is cut off from it too. The writer
 	// tries each member for that long.
 	RemoteWriter time.Duration
+	// Ways, if set, adds an application on a host of its own, which connects in these ways. Bin must also hold ways.ManualFiles.
+	Ways []ways.Way
+	// RestoreDelay, if set, adds a WAL archive in which each restore_command takes that long.
+	RestoreDelay time.Duration
 	// Once plays a script only once, also if the host was too busy to watch it.
 	Once bool
 	// KeepSettings leaves a script's settings in the dynamic configuration, for the next script.

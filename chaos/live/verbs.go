@@ -130,7 +130,7 @@ func argument(word string) *Argument {
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
 		productionVerbs(), siteVerbs(), disturbanceVerbs(), linkVerbs(), calmVerbs(), healthVerbs(), kubernetesVerbs(),
-		serviceVerbs(), figureVerbs())
+		serviceVerbs(), applicationVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

@@ -1,0 +1,193 @@
+package ways
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// Application is the proxies and clients on the application's host. It is not safe for concurrent use.
+type Application struct {
+	recipes    map[Way]recipe
+	bin, pgBin string
+
+	cluster *sandbox.Cluster
+	host    *hosts.Host
+	dir     string
+	proxies []*procs.Server
+}
+
+// userTimeout finds the timeout that the manual sets to the default retry_timeout.
+var userTimeout = regexp.MustCompile(`(tcp_user_timeout ?= ?)10000`)
+
+// New reads the recipes from set.Bin, where ManualFiles must be, and adds to set what they ask of the members.
+func New(ways []Way, set *sandbox.Options) (*Application, error) {
+	text, err := os.ReadFile(filepath.Join(set.Bin, pageFile))
+	if err != nil {
+		return nil, fmt.Errorf("read the manual: %w", err)
+	}
+	page := userTimeout.ReplaceAllString(string(text), fmt.Sprint("${1}", set.RetryTimeout.Milliseconds()))
+	a := &Application{recipes: map[Way]recipe{}, bin: set.Bin, pgBin: set.PGBin}
+	for _, w := range ways {
+		if a.recipes[w], err = recipeOf(page, w); err != nil {
+			return nil, err
+		}
+	}
+	if slices.Contains(ways, VirtualIP) {
+		lines, err := a.recipes[VirtualIP].callbacks(filepath.Join(a.bin, vipScript) + " " + hosts.FreeAddr + " " + hosts.SegmentDevice)
+		if err != nil {
+			return nil, err
+		}
+		set.Postgres, set.ListenEverywhere = set.Postgres+strings.TrimLeft(lines, " "), true
+	}
+	return a, nil
+}
+
+// Start waits until all members stream, and starts the proxies. Call Close also after an error.
+func (a *Application) Start(ctx context.Context, site *hosts.Site) error {
+	a.cluster, a.host = site.Cluster, site.Host(hosts.Application)
+	a.dir = filepath.Join(a.cluster.Dir(), hosts.Application)
+	primary, err := a.cluster.AwaitStreaming(ctx)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(os.Mkdir(a.dir, 0o700), a.command(ctx, "psql", "-Xc", "CREATE TABLE orders (id int)", primary.DSN()).Run())
+	for w, r := range a.recipes {
+		if err == nil {
+			err = a.startProxy(ctx, w, r, primary)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("set up the application: %w", err)
+	}
+	return nil
+}
+
+func (a *Application) startProxy(ctx context.Context, w Way, r recipe, primary *sandbox.Node) error {
+	var urls []string
+	for _, n := range a.cluster.Nodes() {
+		urls = append(urls, n.RESTURL())
+	}
+	switch w {
+	case Router:
+		_, err := a.startRouter(routerPort, urls...)
+		return err
+	case HAProxy:
+		text, err := r.haproxy(a.members())
+		if err == nil {
+			_, err = a.serve("haproxy.cfg", text, daemon("haproxy"), "-db", "-f")
+		}
+		return err
+	case PgBouncer:
+		users, asked := primary.Ask(ctx, `SELECT format('"%s" "%s"', rolname, rolpassword) FROM pg_authid WHERE rolname = current_user`)
+		text, err := r.pgbouncer(a.dir)
+		if err = errors.Join(err, asked, a.write("userlist.txt", users+"\n"), a.write("databases.ini", "")); err != nil {
+			return err
+		}
+		if _, err = a.serve("pgbouncer.ini", text, daemon("pgbouncer")); err == nil {
+			text = fmt.Sprintf(sidecarFile, strings.Join(urls, ", "), a.dir, pgbouncerPort)
+			_, err = a.serve("pgbouncer.yml", text, filepath.Join(a.bin, "regent"), "pgbouncer")
+		}
+		return err
+	default:
+		return nil
+	}
+}
+
+// These files have only addresses, as in the manual. All timeouts are the defaults.
+const (
+	sidecarFile = `scope: demo
+regent:
+  pgbouncer: {members: [%s], admin: "%s:%d", file: %[2]s/databases.ini, databases: [postgres]}
+`
+	routerFile = `scope: demo
+regent:
+  router: {members: [%s], listen: "127.0.0.1:%d", listen_reads: "127.0.0.1:%d"}
+`
+)
+
+func (a *Application) startRouter(port int, members ...string) (*procs.Server, error) {
+	text := fmt.Sprintf(routerFile, strings.Join(members, ", "), port, port+1)
+	return a.serve(fmt.Sprintf("router-%d.yml", port), text, filepath.Join(a.bin, "regent"), "router")
+}
+
+// daemon finds a binary that only root may have in PATH.
+func daemon(name string) string {
+	if path, err := exec.LookPath(name); err == nil {
+		return path
+	}
+	return "/usr/sbin/" + name
+}
+
+// serve writes a configuration file, and starts a binary with that file as its last argument.
+func (a *Application) serve(file, text, binary string, args ...string) (*procs.Server, error) {
+	if err := a.write(file, text); err != nil {
+		return nil, err
+	}
+	s := &procs.Server{Log: filepath.Join(a.dir, file+".log")}
+	a.proxies = append(a.proxies, s)
+	cmd := exec.Command(binary, append(args, file)...)
+	cmd.Dir, cmd.Env = a.dir, environment()
+	return s, s.Start(cmd, a.host.Start)
+}
+
+func (a *Application) write(file, text string) error {
+	return os.WriteFile(filepath.Join(a.dir, file), []byte(text), 0o600)
+}
+
+// command prepares one of PostgreSQL's clients.
+func (a *Application) command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, filepath.Join(a.pgBin, name), args...)
+	cmd.Dir, cmd.Env = a.dir, environment()
+	return cmd
+}
+
+// environment keeps the caller's settings away from the clients and proxies.
+func environment() []string {
+	return []string{"LC_ALL=C", "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH")}
+}
+
+func (a *Application) members() (all []member) {
+	for _, n := range a.cluster.Nodes() {
+		postgres, rest, _ := n.Ports()
+		all = append(all, member{n.Machine().Addr(), postgres, rest})
+	}
+	return all
+}
+
+// dsn returns a way's connection string. The members of a sandbox have different ports, so the virtual IP is listed with each.
+func (a *Application) dsn(w Way) string {
+	var addrs, ports []string
+	for _, m := range a.members() {
+		if w == VirtualIP {
+			m.host = hosts.FreeAddr
+		}
+		addrs, ports = append(addrs, m.host), append(ports, strconv.Itoa(m.postgres))
+	}
+	if port := (map[Way]int{Router: routerPort, HAProxy: haproxyPort, PgBouncer: pgbouncerPort})[w]; port != 0 {
+		addrs, ports = []string{"127.0.0.1"}, []string{strconv.Itoa(port)}
+	}
+	return fmt.Sprintf("host=%s port=%s user=postgres password=%s sslmode=disable gssencmode=disable %s",
+		strings.Join(addrs, ","), strings.Join(ports, ","), a.cluster.Password(), a.recipes[w].libpq)
+}
+
+// Close ends the proxies. It does nothing for a nil Application.
+func (a *Application) Close() (err error) {
+	if a != nil {
+		for _, s := range a.proxies {
+			err = errors.Join(err, s.Kill())
+		}
+	}
+	return err
+}
