@@ -194,7 +194,7 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	etcd3) server=(--server "$$(scripts/etcd-server.sh)");; \
 	consul) server=(--server "$$(scripts/consul-server.sh)");; \
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
-figures: build ## Regent, Patroni and bare PostgreSQL, in under 30 minutes, into docs/reference/performance.md and the README (ARGS=--render)
+figures: build ## Regent, Patroni and bare PostgreSQL, in about 30 minutes, into docs/reference/performance.md and the README (ARGS=--render)
 	@scripts/setup.sh servers
 	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, and an idle agent's memory and CPU, beside their goals, into bin/bench.md

@@ -1,5 +1,6 @@
 // Package bench measures how long faults stop writes, and what an idle cluster uses. The faults are scripts of package live.
-// It compares the figures with their goals, with PostgreSQL without an agent (the floor), and with Patroni.
+// Run, Compare, Speed and Figures are tables of cases for one runner.
+// They compare the figures with their goals, with PostgreSQL without an agent (the floor), and with Patroni.
 package bench
 
 import (
@@ -12,8 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/figures"
 	"github.com/pgregent/regent/chaos/internal/reporting"
-	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/internal/trials"
+	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -27,6 +30,15 @@ type Options struct {
 	// Only measures the lines whose names contain it; empty: all.
 	Only string
 }
+
+// Figures are the results that the manual shows.
+type Figures = figures.Results
+
+// FiguresOptions say how Figures are measured.
+type FiguresOptions = figures.Options
+
+// FiguresFiles returns the files of a checkout that must be beside the regent binary, to measure the manual's ways to connect.
+func FiguresFiles(root string) []string { return ways.ManualFiles(root) }
 
 // Line is one goal and what was measured.
 type Line struct {
@@ -52,7 +64,7 @@ type Line struct {
 	// multiple of the floor.
 	Further      string  `json:"further_goal,omitempty"`
 	FurtherLimit float64 `json:"further_limit,omitempty"`
-	// Load is the host's one-minute load average, at the start or at the end of the line, whichever is higher. If it
+	// Load is the host's highest one-minute load average that was sampled for the line. If it
 	// exceeds the number of cores, the figures mostly reflect the host.
 	Load float64 `json:"load_average"`
 }
@@ -97,9 +109,7 @@ func (l Line) Met() bool {
 
 func (l *Line) add(value float64) {
 	l.Values = append(l.Values, value)
-	sorted := slices.Sorted(slices.Values(l.Values))
-	// With an even number of runs, report the worse of the two middle values.
-	l.P50, l.Max = sorted[len(sorted)/2], sorted[len(sorted)-1]
+	l.P50, l.Max = trials.Median(l.Values), slices.Max(l.Values)
 }
 
 // outageLine is a fault with its goal.
@@ -110,18 +120,27 @@ type outageLine struct {
 	steps      string // see live.Compose
 }
 
-// The faults that several benchmarks share.
+// The lines of the floor.
 const (
-	switchover = "switchover from primary to replica"
-	crash      = "crash postgres of primary; " + writes
-	killNode   = "allow lost rows; kill node of primary; wait ttl+2s; start agent of primary"
-	stopAgent  = "stop agent of primary; " + writes + "; start agent of primary"
-	writes     = "wait for writes are acknowledged within 2ttl+120s"
-	// byHand is a switchover of the same servers under the same clients, while the agents use no CPU time.
-	byHand = "pause the cluster; freeze agent of primary; freeze agent of replica; freeze agent of other; " +
-		"switch from primary to replica by hand within 120s; " + writes +
-		"; thaw agent of primary; thaw agent of replica; thaw agent of other; " +
-		"wait for replica answers 200 at /leader within 120s; resume the cluster"
+	floorSwitchover = "floor: switchover of bare PostgreSQL"
+	floorStop       = "floor: clean stop of bare PostgreSQL"
+	floorCrash      = "floor: postmaster SIGKILL of bare PostgreSQL"
+)
+
+// floorLines has the same steps twice, because without an agent a clean stop is a switchover.
+func floorLines() []outageLine {
+	const goal = "(the floor)"
+	return []outageLine{
+		{floorSwitchover, goal, 0, "", trials.FloorSwitchover},
+		{floorStop, goal, 0, "", trials.FloorSwitchover},
+		{floorCrash, goal, 0, "", trials.FloorCrash},
+	}
+}
+
+const (
+	switchover, crash, stopAgent, writes = trials.Switchover, trials.Crash, trials.StopAgent, trials.Writes
+
+	killNode = "allow lost rows; kill node of primary; wait ttl+2s; start agent of primary"
 	// afterLease waits for what happens only when a lease ends.
 	afterLease = "; wait ttl+1s"
 )
@@ -130,7 +149,7 @@ func outageLines(ttl time.Duration) []outageLine {
 	const safe = "0 rows lost, never two writable"
 	return []outageLine{
 		{"switchover", "≤ 300 ms", 300 * time.Millisecond, floorSwitchover, switchover + "; wait 2s"},
-		{"switchover by hand, with frozen agents", "(the same servers)", 0, "", byHand},
+		{"switchover by hand, with frozen agents", "(the same servers)", 0, "", trials.FloorSwitchover},
 		{"postmaster SIGKILL, agent alive, idle database", "≤ 1 s", time.Second, floorCrash, crash + afterLease},
 		{"clean agent stop at the primary", "≤ 500 ms", 500 * time.Millisecond, floorStop,
 			"stop agent of primary; wait ttl+2s; start agent of primary"},
@@ -163,29 +182,21 @@ func takeoverLines() []outageLine {
 // Run measures every line on the embedded store. Broken guarantees are in the lines; the error says that a line
 // could not be measured.
 func Run(ctx context.Context, o Options) ([]Line, error) {
-	if err := judge.SelfTest(); err != nil {
-		return nil, fmt.Errorf("the judge fails its self-test: %w", err)
-	}
 	byDefault := o
 	byDefault.TTL, byDefault.LoopWait, byDefault.RetryTimeout = 30*time.Second, 10*time.Second, 10*time.Second
 	slow := byDefault
 	slow.Runs = 2
-	parts := []func(context.Context) ([]Line, error){
-		o.benchFloor, o.benchStart, o.benchIdle, o.benchWitness,
-		func(ctx context.Context) ([]Line, error) { return o.outages(ctx, outageLines(o.TTL)) },
-		func(ctx context.Context) ([]Line, error) { return slow.outages(ctx, defaultTTLLines()) },
-		func(ctx context.Context) ([]Line, error) { return byDefault.outages(ctx, takeoverLines()) },
-	}
 	var out []Line
-	for _, part := range parts {
+	for _, part := range []func(context.Context) ([]Line, error){o.benchStart, o.benchIdle, o.benchWitness} {
 		lines, err := part(ctx)
-		out = append(out, lines...)
-		if err != nil {
+		if out = append(out, lines...); err != nil {
 			return out, err
 		}
 	}
+	err := trials.Run(ctx, slices.Concat(o.cases(floorLines(), &out), o.cases(outageLines(o.TTL), &out),
+		slow.cases(defaultTTLLines(), &out), byDefault.cases(takeoverLines(), &out)))
 	compare(out)
-	return out, nil
+	return out, err
 }
 
 // say prints the result of one run, with the host's load.
@@ -202,78 +213,53 @@ func (o Options) options(dir string) sandbox.Options {
 	}
 }
 
-// newSession returns a session with the same load as the floor measurement. A trial on a busy host is reported and not
-// repeated.
-func newSession(o live.Options) *live.Session {
-	o.OneWriter, o.Once = true, true
-	return live.NewSession(o)
-}
-
-// trial plays a fault once. An error means that there are no figures.
-func trial(ctx context.Context, s *live.Session, name, steps string, k sandbox.StoreKind, p sandbox.Program) (live.Result, error) {
-	script, err := live.Compose(name, steps)
-	if err != nil {
-		return live.Result{}, err
-	}
-	r := s.Play(ctx, script, k, p)
-	if r.Undone || r.Outcome == live.NotRun && !r.Unwatched {
-		return r, fmt.Errorf("measure %q: %s", name, strings.Join(r.Why, "; "))
-	}
-	return r, nil
-}
-
-// outages measures lines on one cluster, until one of them breaks a guarantee.
-func (o Options) outages(ctx context.Context, all []outageLine) (lines []Line, err error) {
-	s := newSession(o.Options)
-	defer func() { err = errors.Join(err, s.Close(false)) }()
-	for _, l := range all {
+// cases returns the wanted lines as cases on one cluster. Each appends its result to out.
+func (o Options) cases(lines []outageLine, out *[]Line) (cases []trials.Case) {
+	on := &trials.Cluster{Options: o.Options, Store: sandbox.RaftStore, Program: sandbox.Regent}
+	for _, l := range lines {
 		if !o.wanted(l.name) {
 			continue
 		}
-		line, err := o.trials(ctx, s, l)
-		if lines = append(lines, line); err != nil || len(line.Broken) > 0 {
-			return lines, err
-		}
+		cases = append(cases, trials.Case{
+			Name: l.name, On: on, Steps: l.steps, Trials: o.Runs, Planned: l.floor == floorSwitchover || l.floor == floorStop,
+			Done: func(all []trials.Trial) error {
+				line, err := l.result(all)
+				for _, note := range line.Notes {
+					reporting.Printf(o.Out, "%s: %s\n", l.name, note)
+				}
+				*out = append(*out, line)
+				return err
+			},
+		})
 	}
-	return lines, nil
+	return cases
 }
 
-func (o Options) trials(ctx context.Context, s *live.Session, l outageLine) (line Line, err error) {
+func (l outageLine) result(all []trials.Trial) (line Line, err error) {
 	line = Line{Name: l.name, Goal: l.goal, Limit: millis(l.limit), Unit: "ms", FloorLine: l.floor}
-	line.busy()
-	defer line.busy()
 	var redo int64
-	var steps breakdown
-	for i := range o.Runs {
-		r, err := trial(ctx, s, l.name, l.steps, sandbox.RaftStore, sandbox.Regent)
-		if err != nil {
-			return line, err
+	var steps trials.Breakdown
+	for i, t := range all {
+		if err = errors.Join(err, t.Err); t.Err != nil {
+			continue
 		}
-		line.add(millis(r.Outage))
-		line.Lost, redo = line.Lost+r.Lost, max(redo, r.Redo)
-		o.say(l.name, i+1, "outage %s, lost %d, all stream after %s", reporting.Seconds(r.Outage), r.Lost, reporting.Seconds(r.Streaming))
-		if r.Unwatched {
+		line.add(millis(t.Outage))
+		line.Lost, line.Load = line.Lost+t.Lost, max(line.Load, t.Load)
+		redo, steps = max(redo, t.Redo), append(steps, t.Handover)
+		if t.Unwatched {
 			line.Notes = append(line.Notes, fmt.Sprintf("in run %d the host was too busy to watch closely", i+1))
 		}
-		if r.Outcome == live.Broken {
-			line.Broken = r.Why
-			reporting.Printf(o.Out, "%s\nThe cluster's directory is kept: %s\n", strings.Join(r.Why, "\n"), r.Folder)
-			break
-		}
-		if l.floor == floorSwitchover || l.floor == floorStop {
-			if err := steps.add(s.Cluster(), r); err != nil {
-				return line, err
-			}
+		if t.Outcome == live.Broken {
+			line.Broken = append(line.Broken, t.Why...)
 		}
 	}
-	if len(steps) > 0 {
-		line.Notes = append(line.Notes, steps.String())
-		reporting.Printf(o.Out, "%-52s %s\n", l.name, steps)
+	if text := steps.String(); text != "" {
+		line.Notes = append(line.Notes, text)
 	}
 	if l.floor == floorCrash {
 		line.Notes = append(line.Notes, fmt.Sprintf("crash recovery had at most %d kB of WAL to replay", redo/1024))
 	}
-	return line, nil
+	return line, err
 }
 
 func millis(d time.Duration) float64 { return round2(float64(d) / float64(time.Millisecond)) }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/internal/reporting"
-	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -110,44 +110,47 @@ func (o CompareOptions) faults() []outageLine {
 
 // Compare does every fault to every contestant, one after the other, each on clusters of its own.
 func Compare(ctx context.Context, o CompareOptions) ([]Comparison, Traffic, error) {
-	if err := judge.SelfTest(); err != nil {
-		return nil, nil, fmt.Errorf("the judge fails its self-test: %w", err)
-	}
 	all := slices.DeleteFunc(o.faults(), func(l outageLine) bool { return !o.wanted(l.name) })
 	out := make([]Comparison, len(all))
 	for i, b := range all {
 		out[i] = Comparison{Fault: b.name, Goal: b.goal, Cells: make([]Cell, len(o.Contestants))}
 	}
-	if err := o.floors(ctx, all, out); err != nil {
-		return nil, nil, err
-	}
-	traffic := Traffic{}
+	cases, traffic := o.floors(all, out), Traffic{}
 	for i, c := range o.Contestants {
-		err := o.idle(ctx, i, traffic)
-		if err == nil {
-			err = o.play(ctx, i, all, out)
-		}
-		if err != nil {
+		if err := o.idle(ctx, i, traffic); err != nil {
 			return out, traffic, fmt.Errorf("%s: %w", c.Name, err)
 		}
-	}
-	return out, traffic, nil
-}
-
-// floors measures what bare PostgreSQL takes, where the faults have a floor.
-func (o CompareOptions) floors(ctx context.Context, all []outageLine, out []Comparison) error {
-	if !slices.ContainsFunc(all, func(b outageLine) bool { return b.floor != "" }) {
-		return nil
-	}
-	lines, err := Options{Options: o.Options.Options, Runs: max(o.Runs, fastRuns)}.benchFloor(ctx)
-	for _, l := range lines {
-		for i, b := range all {
-			if b.floor == l.Name {
-				out[i].Floor = time.Duration(l.P50 * float64(time.Millisecond))
+		on := &trials.Cluster{Options: o.of(c).Options, Store: o.Store, Program: c.Program}
+		for row, l := range all {
+			runs := o.Runs
+			if l.floor != "" {
+				runs = max(runs, fastRuns)
 			}
+			cases = append(cases, trials.Case{Name: c.Name + ": " + l.name, On: on, Steps: l.steps, Trials: runs, Done: out[row].Cells[i].take})
 		}
 	}
-	return err
+	return out, traffic, trials.Run(ctx, cases)
+}
+
+// floors returns the cases that measure bare PostgreSQL, for the faults that have a floor.
+func (o CompareOptions) floors(all []outageLine, out []Comparison) (cases []trials.Case) {
+	on := &trials.Cluster{Options: o.Options.Options, Store: o.Store, Program: sandbox.Regent}
+	for _, floor := range floorLines() {
+		row := slices.IndexFunc(all, func(l outageLine) bool { return l.floor == floor.name })
+		if row < 0 {
+			continue
+		}
+		cases = append(cases, trials.Case{
+			Name: floor.name, On: on, Steps: floor.steps, Trials: max(o.Runs, fastRuns),
+			Done: func(all []trials.Trial) error {
+				var c Cell
+				err := c.take(all)
+				out[row].Floor = trials.Median(c.Outage)
+				return err
+			},
+		})
+	}
+	return cases
 }
 
 // of returns the options with a contestant's timings.
@@ -157,30 +160,6 @@ func (o CompareOptions) of(c Contestant) Options {
 		o.RemoteWriter = takeoverTimeout
 	}
 	return o.Options
-}
-
-// play does all faults to one contestant.
-func (o CompareOptions) play(ctx context.Context, contestant int, all []outageLine, out []Comparison) (err error) {
-	c := o.Contestants[contestant]
-	s := newSession(o.of(c).Options)
-	defer func() { err = errors.Join(err, s.Close(false)) }()
-	for i, l := range all {
-		runs := o.Runs
-		if l.floor != "" {
-			runs = max(runs, fastRuns)
-		}
-		for range runs {
-			r, err := trial(ctx, s, l.name, l.steps, o.Store, c.Program)
-			if err != nil {
-				return err
-			}
-			out[i].Cells[contestant].add(r)
-			var one Cell
-			one.add(r)
-			reporting.Printf(o.Out, "%-24s %-54s %s\n", c.Name, l.name, strings.Join(slices.Concat(one.lines(), r.Why), "; "))
-		}
-	}
-	return nil
 }
 
 // idleCPU is the kind of Traffic that is not a request.
@@ -238,6 +217,16 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 	return nil
 }
 
+// take adds the trials, and returns why some have no figures.
+func (c *Cell) take(all []trials.Trial) (err error) {
+	for _, t := range all {
+		if err = errors.Join(err, t.Err); t.Err == nil {
+			c.add(t.Result)
+		}
+	}
+	return err
+}
+
 func (c *Cell) add(r live.Result) {
 	c.Outage = append(c.Outage, r.Outage)
 	c.Lost, c.Two, c.Whole = max(c.Lost, r.Lost+r.StaleLost), max(c.Two, r.Two, r.Window), max(c.Whole, r.Streaming)
@@ -255,7 +244,7 @@ func (c Cell) lines() []string {
 	if len(c.Outage) == 0 {
 		return nil
 	}
-	lines := []string{reporting.Seconds(median(c.Outage))}
+	lines := []string{reporting.Seconds(trials.Median(c.Outage))}
 	add := func(wanted bool, line string) {
 		if wanted {
 			lines = append(lines, line)

@@ -43,7 +43,7 @@ func TestComparedFaultsAreNamed(t *testing.T) {
 }
 
 func TestEveryFaultIsAScript(t *testing.T) {
-	all := slices.Concat(outageLines(time.Second), defaultTTLLines(), takeoverLines(),
+	all := slices.Concat(floorLines(), outageLines(time.Second), defaultTTLLines(), takeoverLines(),
 		CompareOptions{}.faults(), CompareOptions{Takeover: true}.faults())
 	all = append(all, CompareOptions{Store: sandbox.ConfigMapsStore}.faults()...)
 	for _, row := range speedRows(time.Minute) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
-	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -48,9 +48,7 @@ type SpeedResult struct {
 
 // Speed measures each row on a cluster of its own. What goes wrong in a row is in its result, and the other rows go on.
 func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
-	if err := judge.SelfTest(); err != nil {
-		return nil, fmt.Errorf("the judge fails its self-test: %w", err)
-	}
+	var cases []trials.Case
 	var results []SpeedResult
 	for _, row := range speedRows(o.Busy) {
 		if !slices.Contains(o.Only, row.name) && (len(o.Only) > 0 || row.faultless) {
@@ -60,68 +58,46 @@ func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
 			if program == sandbox.Patroni && (o.Patroni == "" || row.notPatroni != "") {
 				continue
 			}
-			result, err := o.measure(ctx, row, program)
-			if ctx.Err() != nil {
-				return results, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+			c := trials.Case{
+				Name: row.name + ", " + string(program), On: &trials.Cluster{Options: o.Options, Store: o.Store, Program: program},
+				Steps: row.steps, Trials: o.Runs, Planned: row.planned,
+				Done: func(all []trials.Trial) error {
+					results = append(results, row.result(program, all))
+					return nil
+				},
 			}
-			if err != nil {
-				result.Violations = append(result.Violations, err.Error())
+			if c.On.CleanPages = !row.dirty; row.faultless {
+				c.Trials = 1
 			}
-			for _, text := range result.Violations {
-				reporting.Printf(o.Out, "%-22s %-8s %s\n", row.name, program, text)
-			}
-			results = append(results, result)
+			cases = append(cases, c)
 		}
 	}
-	return results, nil
+	err := trials.Run(ctx, cases)
+	return results, err
 }
 
-// measure makes the trials of one row for one program.
-func (o SpeedOptions) measure(ctx context.Context, row speedRow, program sandbox.Program) (result SpeedResult, err error) {
-	result = SpeedResult{Row: row.name, Program: program}
-	if o.CleanPages = !row.dirty; row.faultless {
-		o.Runs = 1
-	}
-	s := newSession(o.Options)
-	defer func() { err = errors.Join(err, s.Close(false)) }()
-	var steps breakdown
-	for i := range o.Runs {
-		r, err := trial(ctx, s, row.name, row.steps, o.Store, program)
-		if err != nil {
-			return result, err
+func (row speedRow) result(program sandbox.Program, all []trials.Trial) SpeedResult {
+	result := SpeedResult{Row: row.name, Program: program}
+	var steps trials.Breakdown
+	for _, t := range all {
+		if t.Outcome == live.Broken {
+			result.Violations = append(result.Violations, t.Why...)
 		}
-		if r.Outcome == live.Broken {
-			result.Violations = append(result.Violations, r.Why...)
+		if t.Err != nil || t.NotStreaming {
+			result.Violations = append(result.Violations, cmp.Or(t.Err, errors.New("the cluster did not recover")).Error())
+			continue
 		}
-		if r.NotStreaming {
-			return result, errors.New("the cluster did not recover")
-		}
-		stopped := cmp.Or(r.AfterPowerOn, r.Outage)
-		result.Stopped, result.Load = append(result.Stopped, stopped), max(result.Load, reporting.LoadAverage())
-		if r.Recovery > 0 {
-			result.Recovery = append(result.Recovery, r.Recovery)
-		}
-		if row.planned && program == sandbox.Regent {
-			if err := steps.add(s.Cluster(), r); err != nil {
-				return result, err
-			}
-			result.Steps = steps.String()
+		result.Stopped, result.Load = append(result.Stopped, cmp.Or(t.AfterPowerOn, t.Outage)), max(result.Load, t.Load)
+		if t.Recovery > 0 {
+			result.Recovery = append(result.Recovery, t.Recovery)
 		}
 		if row.faultless {
-			result.Failovers = r.Failovers
+			result.Failovers = t.Failovers
 		}
-		reporting.Printf(o.Out, "%-22s %-8s trial %d: writes stopped for %s, %d rows lost, load %.1f · %s\n",
-			row.name, program, i+1, reporting.Seconds(stopped), r.Lost, result.Load, r.Production)
+		steps = append(steps, t.Handover)
 	}
-	return result, nil
-}
-
-// median is the upper middle value; zero if there is none.
-func median(values []time.Duration) time.Duration {
-	if len(values) == 0 {
-		return 0
-	}
-	return slices.Sorted(slices.Values(values))[len(values)/2]
+	result.Steps = steps.String()
+	return result
 }
 
 // cell formats the median, the maximum in parentheses, and any other figure that the goal refers to.
@@ -129,9 +105,9 @@ func (r SpeedResult) cell() string {
 	if len(r.Stopped) == 0 {
 		return "not measured"
 	}
-	text := fmt.Sprintf("%s (%s)", reporting.Seconds(median(r.Stopped)), reporting.Seconds(slices.Max(r.Stopped)))
+	text := fmt.Sprintf("%s (%s)", reporting.Seconds(trials.Median(r.Stopped)), reporting.Seconds(slices.Max(r.Stopped)))
 	if len(r.Recovery) > 0 {
-		text += ", crash recovery " + reporting.Seconds(median(r.Recovery))
+		text += ", crash recovery " + reporting.Seconds(trials.Median(r.Recovery))
 	}
 	if r.Row == BusyRow || r.Row == SitesRow {
 		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, reporting.Seconds(r.Stopped[0]))
@@ -147,7 +123,7 @@ func (r SpeedResult) against(floor *SpeedResult) string {
 	if floor == nil || len(floor.Stopped) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.1f × the floor (goal: %d ×); ", float64(median(r.Stopped))/float64(median(floor.Stopped)), timesFloor)
+	return fmt.Sprintf("%.1f × the floor (goal: %d ×); ", float64(trials.Median(r.Stopped))/float64(trials.Median(floor.Stopped)), timesFloor)
 }
 
 // verdict compares Regent's result with the row's goal. patroni is nil if it wasn't run.
@@ -164,14 +140,14 @@ func (row speedRow) verdict(regent SpeedResult, patroni *SpeedResult) string {
 	}
 	figure := slices.Max(over)
 	if row.byMedian {
-		figure = median(over)
+		figure = trials.Median(over)
 	}
 	switch {
 	case row.limit > 0 && figure > row.limit:
 		return "**no**"
 	case row.beatsPatroni && (patroni == nil || len(patroni.Stopped) == 0):
 		return "yes; not compared with Patroni"
-	case row.beatsPatroni && median(regent.Stopped) >= median(patroni.Stopped):
+	case row.beatsPatroni && trials.Median(regent.Stopped) >= trials.Median(patroni.Stopped):
 		return "**no**"
 	default:
 		return "yes"

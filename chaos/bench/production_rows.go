@@ -3,6 +3,8 @@ package bench
 import (
 	"fmt"
 	"time"
+
+	"github.com/pgregent/regent/chaos/internal/trials"
 )
 
 // speedRow is one speed goal on the production profile.
@@ -45,7 +47,7 @@ func speedRows(busy time.Duration) []speedRow {
 	)
 	return []speedRow{
 		{name: floorRow, what: "the floor: switchover by hand under load, with frozen agents", goal: "no goal",
-			notPatroni: "does not apply", steps: byHand},
+			notPatroni: "does not apply", steps: trials.FloorSwitchover},
 		{name: "switchover", what: "switchover under load", goal: quick, limit: 600 * ms, byMedian: true, planned: true,
 			steps: handOver},
 		{name: "stop", what: "clean stop of the agent under load", goal: quick, limit: 600 * ms, byMedian: true, planned: true,

@@ -128,7 +128,7 @@ func (l *Link) heal() error {
 		}
 	}
 	for _, port := range l.unplugged {
-		errs = append(errs, netlink.LinkSetMasterByIndex(port, port.Attrs().MasterIndex))
+		errs = append(errs, replug(port))
 	}
 	l.rules, l.unplugged = nil, nil
 	if l.slow != nil {

@@ -84,6 +84,10 @@ func (l *Link) unplug(h *Host) error {
 	return nil
 }
 
+func replug(port netlink.Link) error {
+	return netlink.LinkSetMasterByIndex(port, port.Attrs().MasterIndex)
+}
+
 // Has reports whether the host has an address now.
 func (h *Host) Has(addr string) (bool, error) {
 	there, err := netlink.NewHandleAt(netns.NsHandle(h.ns))

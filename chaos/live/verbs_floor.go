@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 )
 
 // switchByHand does only what PostgreSQL needs for a switchover without loss, over sessions that it opens beforehand.
-// It is the benchmark's floor for a cluster with its own load, logins and archive.
+// It is the benchmark's floor.
 func switchByHand(ctx context.Context, r *run, a []string) error {
 	from, to, err := r.two(a[0], a[1])
 	if err != nil {
@@ -55,6 +56,17 @@ func switchByHand(ctx context.Context, r *run, a []string) error {
 		err = sandbox.Pause(ctx, pause)
 	}
 	return err
+}
+
+// startByHand runs the command line in postmaster.opts, as pg_ctl restart does.
+func startByHand(ctx context.Context, r *run, a []string) error {
+	return r.at(a[0], func(n *sandbox.Node) error {
+		const start = `read -r line <"$0/postmaster.opts" && eval "setsid $line >>by-hand.log 2>&1 &"`
+		if said, err := n.Run(exec.CommandContext(ctx, "sh", "-c", start, n.DataDir())); err != nil {
+			return fmt.Errorf("start PostgreSQL on %s: %w: %s", n.Name(), err, said)
+		}
+		return nil
+	})
 }
 
 // awaitShutdownCheckpoint returns where that checkpoint begins. The server may go on archiving long after it.

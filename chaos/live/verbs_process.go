@@ -44,6 +44,8 @@ func processVerbs() []Verb {
 				"stopped."},
 		{Kinds: on, Form: "switch from NODE to NODE by hand", do: switchByHand,
 			Doc: "Shuts the primary down, and promotes the standby as soon as it has all WAL, without the agents. Pause the cluster first."},
+		{Kinds: on, Form: "start postgres of NODE by hand", do: startByHand,
+			Doc: "Starts the server with its last arguments, without the agent, and does not wait. Pause the cluster first."},
 		{Kinds: on, Form: "write COUNT rows at NODE", do: writeAt,
 			Doc: "Inserts rows into the script's own table, over a direct connection to that member."},
 		{Kinds: on, Form: "write rows at NODE until its disk is full", do: writeUntilFull,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,17 +15,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/bench"
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/cmd/regent-chaos/internal/figures"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// The files of the published figures, from the root of a checkout.
-const (
-	resultsFile = "docs/reference/performance.json"
-	tablePage   = "docs/reference/performance.md"
-	shortPage   = "README.md"
-)
+// resultsFile has the published figures, from the root of a checkout.
+const resultsFile = "docs/reference/performance.json"
 
 type figuresFlags struct {
 	place
@@ -32,6 +29,7 @@ type figuresFlags struct {
 	short, long         int
 	hurry               time.Duration
 	patroni, only, root string
+	again               string
 	render              bool
 }
 
@@ -39,7 +37,9 @@ func figuresCommand() *cobra.Command {
 	f := figuresFlags{storeChoice: storeChoice{store: string(sandbox.Etcd3Store)}}
 	cmd := &cobra.Command{
 		Use: "figures", Short: "Measure the manual's table: Regent, Patroni and bare PostgreSQL in one run", Args: cobra.NoArgs,
-		Long: "Measure how long each event stops writes, on an empty and on a busy database. Print the table, and Regent's goals.\n" +
+		Long: "Measure how long each event stops writes, on an empty and on a busy database. Print the tables, and Regent's goals.\n" +
+			"The application's clients follow docs/connect.md, in the checkout of --write or in the working directory.\n" +
+			"Without that page, only the figures at the server are measured.\n" +
 			"The exit code is 1 if a trial failed. The table is written all the same. A missed goal does not change the exit code.",
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context()) },
 	}
@@ -52,6 +52,9 @@ func figuresCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.only, "only", "", "only the cells whose name, such as Regent/busy/stop, contains this; writes no file")
 	cmd.Flags().StringVar(&f.root, "write", "", "write "+resultsFile+" and the manual's tables in the checkout in this `directory`")
 	cmd.Flags().BoolVar(&f.render, "render", false, "measure nothing, and write the tables from the results that the checkout has")
+	cmd.Flags().StringVar(&f.again, "again", "", "like --only, but replace these cells in the results of --write; both take a list: a,b")
+	cmd.Flags().BoolVar(&f.keep, "keep", false, "keep the clusters' directories")
+	cmd.MarkFlagsMutuallyExclusive("only", "again")
 	return cmd
 }
 
@@ -63,21 +66,26 @@ func (f *figuresFlags) run(ctx context.Context) (err error) {
 	case sandbox.Entered():
 		return inBase(f.place, nil, func(b *sandbox.Base) error { return f.measure(ctx, b) })
 	case f.render:
-		return f.renderPages()
+		r, err := f.kept()
+		if err != nil {
+			return err
+		}
+		return f.renderPages(r)
 	}
 	if f.also, err = f.find(); err != nil {
 		return err
 	}
+	if manual := bench.FiguresFiles(f.root); exists(manual[0]) {
+		f.also = append(f.also, manual...)
+	}
 	outputs := map[string]func([]byte) error{}
 	if f.root != "" && f.only == "" {
-		for _, page := range []string{tablePage, shortPage} { // fail now, and not after the run
-			_, missing := os.Stat(f.section(page).file)
-			_, unmarked := f.section(page).with(nil)
+		for _, s := range new(bench.Figures).Sections() { // fail now, and not after the run
+			_, missing := os.Stat(f.section(s.Page, s.Name).file)
+			_, unmarked := f.section(s.Page, s.Name).with(nil)
 			err = errors.Join(err, missing, unmarked)
 		}
-		outputs[filepath.Base(resultsFile)] = func(text []byte) error {
-			return errors.Join(os.WriteFile(filepath.Join(f.root, resultsFile), text, 0o644), f.renderPages())
-		}
+		outputs[filepath.Base(resultsFile)] = f.publish
 	}
 	if err != nil {
 		return fmt.Errorf("--write %s: %w", f.root, err)
@@ -85,27 +93,52 @@ func (f *figuresFlags) run(ctx context.Context) (err error) {
 	return inBase(f.place, outputs, nil)
 }
 
-func (f *figuresFlags) section(page string) report {
-	return report{file: filepath.Join(f.root, page), section: "outages"}
+func exists(file string) bool {
+	_, err := os.Stat(file)
+	return err == nil
 }
 
-// tables returns the table of each page, from the checkout's results.
-func (f *figuresFlags) tables() (map[string][]byte, error) {
-	var r figures.Results
+func (f *figuresFlags) section(page, name string) report {
+	return report{file: filepath.Join(f.root, page), section: name}
+}
+
+// kept returns the checkout's results.
+func (f *figuresFlags) kept() (r bench.Figures, err error) {
 	text, err := os.ReadFile(filepath.Join(f.root, resultsFile))
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the results: %w", err)
+		return r, fmt.Errorf("read the results: %w", err)
 	}
-	return map[string][]byte{tablePage: r.Table(), shortPage: r.Short()}, nil
+	return r, nil
 }
 
-func (f *figuresFlags) renderPages() error {
-	tables, err := f.tables()
-	for page, table := range tables {
-		err = errors.Join(err, f.section(page).write(table))
+func saveFigures(r bench.Figures, file string) error {
+	text, err := json.MarshalIndent(r, "", " ")
+	if err != nil {
+		return fmt.Errorf("encode the results: %w", err)
+	}
+	return os.WriteFile(file, append(text, '\n'), 0o644)
+}
+
+// publish writes a run's results and their tables into the checkout.
+func (f *figuresFlags) publish(text []byte) error {
+	var r bench.Figures
+	err := json.Unmarshal(text, &r)
+	if later := r; err == nil && f.again != "" {
+		r, err = f.kept()
+		r.Replace(later)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(saveFigures(r, filepath.Join(f.root, resultsFile)), f.renderPages(r))
+}
+
+func (f *figuresFlags) renderPages(r bench.Figures) (err error) {
+	for _, s := range r.Sections() {
+		err = errors.Join(err, f.section(s.Page, s.Name).write(s.Text))
 	}
 	return err
 }
@@ -116,17 +149,21 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 		return fmt.Errorf("find Patroni: %w; install it (Debian: apt-get install patroni python3-etcd)", err)
 	}
 	began := time.Now()
-	o := figures.Options{Options: options(b, timings{}, f.place), Short: f.short, Long: f.long, Only: f.only, Hurry: began.Add(f.hurry)}
+	r := bench.Figures{Machine: thisMachine(ctx, b), Patroni: strings.Replace(programVersion(ctx, patroni), "patroni", "Patroni", 1)}
+	o := bench.FiguresOptions{
+		Options: options(b, timings{}, f.place), Short: f.short, Long: f.long, Only: cmp.Or(f.only, f.again), Hurry: began.Add(f.hurry),
+		Manual: exists(filepath.Join(b.Bin, filepath.Base(bench.FiguresFiles("")[0]))),
+		Save:   func() error { return saveFigures(r, filepath.Join(b.Dir, filepath.Base(resultsFile))) },
+	}
 	o.Patroni, o.Programs = patroni, f.binaries(b)
-	r := figures.Results{Machine: thisMachine(ctx, b), Patroni: strings.Replace(programVersion(ctx, patroni), "patroni", "Patroni", 1)}
-	if r.Cells, err = figures.Measure(ctx, o); len(r.Cells) == 0 {
+	if err = r.Measure(ctx, o); len(r.Cells) == 0 {
 		return errors.Join(err, errors.New("no cell was measured"))
 	}
-	chaos.Printf(os.Stdout, "\n%s\n", r.Table())
-	r.Goals(os.Stdout)
+	sections := r.Sections()
+	for _, s := range sections[:len(sections)-1] { // the README's table has nothing new
+		chaos.Printf(os.Stdout, "\n%s", s.Text)
+	}
 	chaos.Printf(os.Stdout, "\nThe run took %s.\n", time.Since(began).Round(time.Second))
-	text, encoded := json.MarshalIndent(r, "", " ")
-	err = errors.Join(err, encoded, os.WriteFile(filepath.Join(b.Dir, filepath.Base(resultsFile)), append(text, '\n'), 0o644))
 	if failed := r.Failed(); len(failed) > 0 {
 		err = errors.Join(err, fmt.Errorf("these cells failed:\n%s", strings.Join(failed, "\n")))
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/internal/lab/procs"
@@ -81,12 +82,12 @@ func (a *Application) startProxy(ctx context.Context, w Way, r recipe, primary *
 	}
 	switch w {
 	case Router:
-		_, err := a.startRouter(routerPort, urls...)
+		_, err := a.serve(a.host.Start, "router.yml", routerFile(urls...), a.regent(), "router")
 		return err
 	case HAProxy:
 		text, err := r.haproxy(a.members())
 		if err == nil {
-			_, err = a.serve("haproxy.cfg", text, daemon("haproxy"), "-db", "-f")
+			_, err = a.serve(a.host.Start, "haproxy.cfg", text, daemon("haproxy"), "-db", "-f")
 		}
 		return err
 	case PgBouncer:
@@ -95,9 +96,9 @@ func (a *Application) startProxy(ctx context.Context, w Way, r recipe, primary *
 		if err = errors.Join(err, asked, a.write("userlist.txt", users+"\n"), a.write("databases.ini", "")); err != nil {
 			return err
 		}
-		if _, err = a.serve("pgbouncer.ini", text, daemon("pgbouncer")); err == nil {
+		if _, err = a.serve(a.host.Start, "pgbouncer.ini", text, daemon("pgbouncer")); err == nil {
 			text = fmt.Sprintf(sidecarFile, strings.Join(urls, ", "), a.dir, pgbouncerPort)
-			_, err = a.serve("pgbouncer.yml", text, filepath.Join(a.bin, "regent"), "pgbouncer")
+			_, err = a.serve(a.host.Start, "pgbouncer.yml", text, a.regent(), "pgbouncer")
 		}
 		return err
 	default:
@@ -105,22 +106,20 @@ func (a *Application) startProxy(ctx context.Context, w Way, r recipe, primary *
 	}
 }
 
-// These files have only addresses, as in the manual. All timeouts are the defaults.
-const (
-	sidecarFile = `scope: demo
+// The files of the sidecar and the router have only addresses, as in the manual. All timeouts are the defaults.
+const sidecarFile = `scope: demo
 regent:
   pgbouncer: {members: [%s], admin: "%s:%d", file: %[2]s/databases.ini, databases: [postgres]}
 `
-	routerFile = `scope: demo
+
+func routerFile(members ...string) string {
+	return fmt.Sprintf(`scope: demo
 regent:
   router: {members: [%s], listen: "127.0.0.1:%d", listen_reads: "127.0.0.1:%d"}
-`
-)
-
-func (a *Application) startRouter(port int, members ...string) (*procs.Server, error) {
-	text := fmt.Sprintf(routerFile, strings.Join(members, ", "), port, port+1)
-	return a.serve(fmt.Sprintf("router-%d.yml", port), text, filepath.Join(a.bin, "regent"), "router")
+`, strings.Join(members, ", "), routerPort, routerPort+1)
 }
+
+func (a *Application) regent() string { return filepath.Join(a.bin, "regent") }
 
 // daemon finds a binary that only root may have in PATH.
 func daemon(name string) string {
@@ -131,7 +130,7 @@ func daemon(name string) string {
 }
 
 // serve writes a configuration file, and starts a binary with that file as its last argument.
-func (a *Application) serve(file, text, binary string, args ...string) (*procs.Server, error) {
+func (a *Application) serve(start func(*exec.Cmd) error, file, text, binary string, args ...string) (*procs.Server, error) {
 	if err := a.write(file, text); err != nil {
 		return nil, err
 	}
@@ -139,7 +138,7 @@ func (a *Application) serve(file, text, binary string, args ...string) (*procs.S
 	a.proxies = append(a.proxies, s)
 	cmd := exec.Command(binary, append(args, file)...)
 	cmd.Dir, cmd.Env = a.dir, environment()
-	return s, s.Start(cmd, a.host.Start)
+	return s, s.Start(cmd, start)
 }
 
 func (a *Application) write(file, text string) error {
@@ -150,6 +149,7 @@ func (a *Application) write(file, text string) error {
 func (a *Application) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, filepath.Join(a.pgBin, name), args...)
 	cmd.Dir, cmd.Env = a.dir, environment()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Linux shares CPU time between sessions, and the watcher uses much of ours
 	return cmd
 }
 

@@ -30,6 +30,11 @@ type Seen struct {
 	Ended  int `json:"sessions_ended"`
 }
 
+// String is for progress reports.
+func (s Seen) String() string {
+	return fmt.Sprintf("(%.2f s, errors: %d)", s.Outage.Seconds(), s.Errors)
+}
+
 // Clients are one writer for each way. They have no timeout except those of the recipe. The methods are safe for concurrent use.
 type Clients struct {
 	app     *Application

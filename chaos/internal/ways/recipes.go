@@ -25,7 +25,7 @@ const (
 )
 
 // All returns every way.
-func All() []Way { return []Way{MultiHost, HAProxy, PgBouncer, VirtualIP} }
+func All() []Way { return []Way{Router, MultiHost, HAProxy, PgBouncer, VirtualIP} }
 
 const pageFile, vipScript = "connect.md", "vip.sh"
 
@@ -50,8 +50,10 @@ var (
 
 // recipeOf finds a way's recipe in the page.
 func recipeOf(page string, w Way) (r recipe, err error) {
+	if w == Router { // it needs no settings in the driver
+		return r, nil
+	}
 	where := map[Way]struct{ heading, block string }{
-		Router:    {"router", ""},
 		MultiHost: {"several hosts", ""},
 		HAProxy:   {"haproxy", "/haproxy.cfg\n"},
 		PgBouncer: {"pgbouncer", "/pgbouncer.ini\n"},

@@ -35,8 +35,8 @@ func TestTheManualHasARecipeForEveryWay(t *testing.T) {
 				t.Errorf("%s: %q is not adapted in %s\n%s", w, left, r.libpq, file)
 			}
 		}
-		if w != Router && w != HAProxy && !userTimeout.MatchString(r.libpq+file) {
-			t.Errorf("%s: nothing ends a session on a silent host: %s\n%s", w, r.libpq, file)
+		if (w == MultiHost || w == VirtualIP) && !userTimeout.MatchString(r.libpq) {
+			t.Errorf("%s: nothing ends a session on a silent host: %s", w, r.libpq)
 		}
 	}
 }

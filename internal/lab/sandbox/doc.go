@@ -19,8 +19,6 @@
 // Everything runs on the loopback interface, unless Options.Hosts gives each node its own Machine. Package hosts
 // provides machines whose network can be partitioned.
 //
-// Bare is a pair of servers without any agent, as a baseline for benchmarks.
-//
 // A node behaves like a host with an init system: its agent is restarted whenever it exits, until the node is powered
 // off. The package injects faults on request. Its callers decide which faults to inject and check the results.
 package sandbox

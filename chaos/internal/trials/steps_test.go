@@ -1,4 +1,4 @@
-package bench
+package trials
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ func TestAnOutageIsSplitAtTheEventsOfTheJournals(t *testing.T) {
 	at := func(ms time.Duration, ev events.Event) events.Entry {
 		return events.Entry{Wall: began.Add(ms * time.Millisecond).UnixNano(), Event: ev}
 	}
-	got := breakdown{splitOutage(began, 300*time.Millisecond, []events.Entry{
+	got := Breakdown{splitOutage(began, 300*time.Millisecond, []events.Entry{
 		at(320, events.ActionFinished{Action: "promote", Class: events.Done}), // reported after the first write
 		at(100, events.CleanShutdown{}),
 		at(110, events.ActionFinished{Action: "ask-position", Class: events.Unavailable}),

@@ -1,4 +1,4 @@
-package bench
+package trials
 
 import (
 	"fmt"
@@ -32,16 +32,19 @@ func finished(a fsm.Action) func(events.Event) bool {
 	}
 }
 
-// breakdown holds the durations of handoverSteps, for each trial.
-type breakdown [][]time.Duration
+// Handover holds the durations of one trial's steps.
+type Handover []time.Duration
 
-// add reads a trial's steps from the journals.
-func (b *breakdown) add(c *sandbox.Cluster, r live.Result) error {
+// Breakdown holds the handovers of several trials.
+type Breakdown []Handover
+
+// readHandover reads a trial's steps from the journals.
+func readHandover(c *sandbox.Cluster, r live.Result) (Handover, error) {
 	var during []events.Entry
 	for _, n := range c.Nodes() {
 		for record, err := range journal.Read(n.JournalDir()) {
 			if err != nil {
-				return fmt.Errorf("read the journal of %s: %w", n.Name(), err)
+				return nil, fmt.Errorf("read the journal of %s: %w", n.Name(), err)
 			}
 			if record.Derived || record.Wall < r.OutageBegan.UnixNano() {
 				continue
@@ -51,8 +54,7 @@ func (b *breakdown) add(c *sandbox.Cluster, r live.Result) error {
 			}
 		}
 	}
-	*b = append(*b, splitOutage(r.OutageBegan, r.Outage, during))
-	return nil
+	return splitOutage(r.OutageBegan, r.Outage, during), nil
 }
 
 // splitOutage divides an outage among handoverSteps. A step whose event comes after the outage, or never, gets the rest.
@@ -70,15 +72,20 @@ func splitOutage(began time.Time, outage time.Duration, during []events.Entry) (
 	return took
 }
 
-// String gives each step's median.
-func (b breakdown) String() string {
+// String gives each step's median, or nothing if no trial has a handover.
+func (b Breakdown) String() string {
 	var parts []string
 	for i, step := range handoverSteps {
 		var all []time.Duration
 		for _, trial := range b {
-			all = append(all, trial[i])
+			if i < len(trial) {
+				all = append(all, trial[i])
+			}
 		}
-		parts = append(parts, fmt.Sprintf("%s %d ms", step.name, median(all).Milliseconds()))
+		if all == nil {
+			return ""
+		}
+		parts = append(parts, fmt.Sprintf("%s %d ms", step.name, Median(all).Milliseconds()))
 	}
 	return "where the time goes: " + strings.Join(parts, ", ")
 }

@@ -1,4 +1,4 @@
-package figures
+package trials
 
 import (
 	"bytes"
@@ -25,9 +25,9 @@ const (
 	transactions = 1000
 )
 
-func (s *series) pgbench(ctx context.Context, dsn string, args ...string) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.PGBin, "pgbench"), append(args, dsn)...)
-	cmd.Dir = s.Dir
+func (r *runner) pgbench(ctx context.Context, dsn string, args ...string) error {
+	cmd := exec.CommandContext(ctx, filepath.Join(r.PGBin, "pgbench"), append(args, dsn)...)
+	cmd.Dir = r.Dir
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "PG") })
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("pgbench: %w: %s", err, bytes.TrimSpace(out))
@@ -36,20 +36,20 @@ func (s *series) pgbench(ctx context.Context, dsn string, args ...string) error 
 }
 
 // fill creates pgbench's tables.
-func (s *series) fill(ctx context.Context) error {
-	return s.pgbench(ctx, s.servers.DSN(), "-i", "-q", "-s", strconv.Itoa(scale))
+func (r *runner) fill(ctx context.Context) error {
+	return r.pgbench(ctx, r.session.Cluster().DSN(), "-i", "-q", "-s", strconv.Itoa(scale))
 }
 
 // prime gives every trial the same start: a checkpoint, and on the busy database a fixed amount of work after it. pgbench then runs
 // until the event ends its sessions. Call stop also after an error.
-func (s *series) prime(ctx context.Context) (stop func(), err error) {
+func (r *runner) prime(ctx context.Context) (stop func(), err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var running sync.WaitGroup
 	stop = func() {
 		cancel(nil)
 		running.Wait()
 	}
-	dsn := s.servers.DSN()
+	dsn := r.session.Cluster().DSN()
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {
 		return stop, fmt.Errorf("connect to the primary: %w", err)
@@ -58,14 +58,14 @@ func (s *series) prime(ctx context.Context) (stop func(), err error) {
 	if _, err := conn.Exec(ctx, "CHECKPOINT"); err != nil {
 		return stop, fmt.Errorf("take a checkpoint: %w", err)
 	}
-	if s.database != busy {
+	if !r.Busy {
 		return stop, sandbox.Pause(ctx, 500*time.Millisecond)
 	}
 	if _, err := conn.Exec(ctx, "TRUNCATE pgbench_history"); err != nil {
 		return stop, fmt.Errorf("empty pgbench's history: %w", err)
 	}
 	running.Go(func() {
-		cancel(s.pgbench(ctx, dsn, "-n", "-M", "prepared", "-c", strconv.Itoa(clients), "-R", strconv.Itoa(rate), "-T", "3600"))
+		cancel(r.pgbench(ctx, dsn, "-n", "-M", "prepared", "-c", strconv.Itoa(clients), "-R", strconv.Itoa(rate), "-T", "3600"))
 	})
 	for done := 0; done < transactions; {
 		if sandbox.Pause(ctx, 50*time.Millisecond) != nil {

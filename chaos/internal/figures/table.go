@@ -1,0 +1,202 @@
+package figures
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/internal/trials"
+	"github.com/pgregent/regent/chaos/internal/ways"
+)
+
+func (c Cell) name() string { return c.Subject + "/" + c.Database + "/" + c.Event }
+
+func (c Cell) failures() (n int) {
+	for _, t := range c.Trials {
+		if t.Failure != "" {
+			n++
+		}
+	}
+	return n
+}
+
+// server stands for the benchmark's own writer, where a way is expected.
+const server ways.Way = "at the server"
+
+// outages returns those that a client saw in the trials that have figures, sorted.
+func (c Cell) outages(w ways.Way) (all []time.Duration) {
+	for _, t := range c.Trials {
+		if w != server {
+			t.Outage = t.Clients[w].Outage
+		}
+		if t.Outage > 0 {
+			all = append(all, t.Outage)
+		}
+	}
+	slices.Sort(all)
+	return all
+}
+
+func (c Cell) median(w ways.Way) time.Duration { return trials.Median(c.outages(w)) }
+
+// worst returns the most errors and ended sessions that a client had in one trial.
+func (c Cell) worst(w ways.Way) (errors, ended int) {
+	for _, t := range c.Trials {
+		errors, ended = max(errors, t.Clients[w].Errors), max(ended, t.Clients[w].Ended)
+	}
+	return errors, ended
+}
+
+// harm describes the worst of all trials.
+func (c Cell) harm() (lines []string) {
+	var worst Trial
+	for _, t := range c.Trials {
+		worst.Lost, worst.Two = max(worst.Lost, t.Lost), max(worst.Two, t.Two)
+	}
+	if worst.Two > 0 {
+		lines = append(lines, "**two primaries for "+reporting.Seconds(worst.Two)+"**")
+	}
+	if worst.Lost > 0 {
+		lines = append(lines, fmt.Sprintf("**rows lost: %d**", worst.Lost))
+	}
+	if n := c.failures(); n > 0 {
+		lines = append(lines, fmt.Sprintf("**failed trials: %d**", n))
+	}
+	return lines
+}
+
+const notMeasured = "**not measured**"
+
+// text is the cell in a table, as one client saw it. The short form leaves out the range and the server's outage.
+func (c Cell) text(w ways.Way, short bool) string {
+	lines := []string{reporting.Seconds(c.median(w))}
+	switch all := c.outages(w); {
+	case len(all) == 0:
+		lines = []string{notMeasured}
+	case len(all) == 1:
+		lines = append(lines, "one trial")
+	case !short:
+		lines = append(lines, fmt.Sprintf("%d trials: %s to %s", len(all), reporting.Seconds(all[0]), reporting.Seconds(all[len(all)-1])))
+	}
+	if short {
+		return strings.Join(append(lines, c.harm()...), ", ")
+	}
+	if w != server && c.median(server) > 0 {
+		lines = append(lines, "at the server: "+reporting.Seconds(c.median(server)))
+	}
+	return strings.Join(append(lines, c.harm()...), "<br>")
+}
+
+// seenBy is the cell in the table of the ways.
+func (c Cell) seenBy(w ways.Way) string {
+	switch errors, ended := c.worst(w); {
+	case c.median(w) == 0:
+		return notMeasured
+	case ended == 0:
+		return reporting.Seconds(c.median(w)) + "<br>session kept"
+	default:
+		return fmt.Sprintf("%s<br>errors: %d", reporting.Seconds(c.median(w)), errors)
+	}
+}
+
+func (r Results) cell(subject, database, event string) Cell {
+	i := slices.IndexFunc(r.Cells, func(c Cell) bool { return c.Event == event && c.Database == database && c.Subject == subject })
+	if i < 0 {
+		return Cell{}
+	}
+	return r.Cells[i]
+}
+
+// Section is a table, and its place in a checkout.
+type Section struct {
+	Page, Name string
+	Text       []byte
+}
+
+// Sections returns all tables. The README's comes last.
+func (r Results) Sections() []Section {
+	const page = "docs/reference/performance.md"
+	return []Section{
+		{page, "run", r.run()}, {page, "ways", r.byWay()}, {page, "outages", r.comparison()}, {page, "goals", r.goalTable()},
+		{"README.md", "outages", r.short()},
+	}
+}
+
+// run says where and when the figures were measured.
+func (r Results) run() []byte {
+	text := fmt.Appendln(nil, r.Machine)
+	for _, c := range r.Cells {
+		if c.Again != nil {
+			text = fmt.Appendf(text, "`%s` is from a later run, on %s with Regent %s.\n", c.name(), c.Again.Date, c.Again.Regent)
+		}
+	}
+	return text
+}
+
+func (r Results) byWay() []byte {
+	var w bytes.Buffer
+	w.WriteString("| Event | At the server |")
+	for _, way := range ways.All() {
+		reporting.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
+	}
+	reporting.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(ways.All())))
+	for _, e := range append(changes(), absences()...) {
+		c := r.cell(regent, empty, e.name)
+		reporting.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
+		for _, way := range ways.All() {
+			reporting.Printf(&w, " %s |", c.seenBy(way))
+		}
+		w.WriteString("\n")
+	}
+	return w.Bytes()
+}
+
+func (r Results) comparison() []byte {
+	var w bytes.Buffer
+	reporting.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
+	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays }) {
+		for _, e := range p.events {
+			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, false) }
+			floor := ""
+			if e.floor != "" {
+				floor = text(bare)
+			}
+			reporting.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
+		}
+	}
+	return w.Bytes()
+}
+
+// short is the comparison of the two agents, without the busy database.
+func (r Results) short() []byte {
+	var w bytes.Buffer
+	reporting.Printf(&w, "| Event | Regent | %s, no watchdog |\n|---|---|---|\n", r.Patroni)
+	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.database == busy }) {
+		for _, e := range p.events {
+			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, true) }
+			reporting.Printf(&w, "| %s | %s | %s |\n", e.title, text(regent), text(patroni))
+		}
+	}
+	return w.Bytes()
+}
+
+// Failed describes the cells that have no trial, or a failed one.
+func (r Results) Failed() (lines []string) {
+	for _, c := range r.Cells {
+		why := ""
+		if len(c.Trials) == 0 {
+			why = "not measured"
+		}
+		for _, t := range c.Trials {
+			why = cmp.Or(why, t.Failure)
+		}
+		if why != "" {
+			lines = append(lines, c.name()+": "+why)
+		}
+	}
+	return lines
+}

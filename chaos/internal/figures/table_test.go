@@ -1,0 +1,93 @@
+package figures
+
+import (
+	"encoding/json"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/internal/ways"
+	"github.com/pgregent/regent/chaos/live"
+)
+
+func TestACellSaysHowManyTrialsItHasAndHidesNoHarm(t *testing.T) {
+	const s = time.Second
+	for _, c := range []struct {
+		trials      []Trial
+		long, short string
+		failed      bool
+	}{
+		{nil, "**not measured**", "**not measured**", true},
+		{[]Trial{{Outage: s}}, "1.00 s<br>one trial", "1.00 s, one trial", false},
+		{[]Trial{{Outage: 9 * s}, {Outage: s}, {Outage: 2 * s}}, "2.00 s<br>3 trials: 1.00 s to 9.00 s", "2.00 s", false},
+		{[]Trial{{Outage: s, Lost: 7}, {Outage: 2 * s, Lost: 3, Two: s}},
+			"2.00 s<br>2 trials: 1.00 s to 2.00 s<br>**two primaries for 1.00 s**<br>**rows lost: 7**",
+			"2.00 s, **two primaries for 1.00 s**, **rows lost: 7**", false},
+		{[]Trial{{Failure: "no cluster"}, {Outage: s}},
+			"1.00 s<br>one trial<br>**failed trials: 1**", "1.00 s, one trial, **failed trials: 1**", true},
+	} {
+		cell := Cell{Trials: c.trials}
+		failed := len(Results{Cells: []Cell{cell}}.Failed()) > 0
+		if cell.text(server, false) != c.long || cell.text(server, true) != c.short || failed != c.failed {
+			t.Errorf("%v: %q and %q, failed: %t", c.trials, cell.text(server, false), cell.text(server, true), failed)
+		}
+	}
+}
+
+func TestEveryEventIsAScript(t *testing.T) {
+	for _, c := range new(Results).cases(Options{Manual: true}) {
+		if _, err := live.Compose(c.Name, c.Steps); err != nil && c.Probe == nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestAGoalIsMetOnlyByTheClientsFiguresOfGoodTrials(t *testing.T) {
+	routed := func(ms time.Duration, errors int) Trial {
+		return Trial{Outage: time.Second, Clients: map[ways.Way]ways.Seen{ways.Router: {Outage: ms * time.Millisecond, Errors: errors}}}
+	}
+	for want, all := range map[string][]Trial{
+		"| +0.10 s, errors: 1 | met |":        {routed(1000, 1), routed(1100, 1), routed(5000, 1)},
+		"| +0.30 s, errors: 1 | **missed** |": {routed(1300, 1)},
+		"| +0.10 s, errors: 2 | **missed** |": {routed(1100, 1), routed(1100, 2), routed(1100, 1)},
+		"| **a trial failed** |":              {routed(1100, 1), {Failure: "a client hangs"}},
+		"|  | **not measured** |":             nil,
+	} {
+		r := Results{Cells: []Cell{{Subject: regent, Database: empty, Event: changes()[0].name, Trials: all}}}
+		if got := r.routerGoals()[0].row(); !strings.Contains(got, want) {
+			t.Errorf("no %q in %s", want, got)
+		}
+	}
+}
+
+func TestACellOfALaterRunReplacesOnlyItsOwnAndIsNamed(t *testing.T) {
+	cell := func(event string, outage time.Duration) Cell {
+		return Cell{Subject: regent, Database: empty, Event: event, Trials: []Trial{{Outage: outage}}}
+	}
+	r := Results{Cells: []Cell{cell(stop, 1), cell(switchover, 2)}}
+	r.Replace(Results{Cells: []Cell{cell(stop, 3)}})
+	if r.cell(regent, empty, stop).median(server) != 3 || r.cell(regent, empty, switchover).median(server) != 2 ||
+		!strings.Contains(string(r.run()), "`Regent/empty/stop` is from a later run") {
+		t.Errorf("%+v\n%s", r.Cells, r.run())
+	}
+}
+
+func TestThePagesShowTheKeptResults(t *testing.T) {
+	read := func(file string) []byte {
+		text, err := os.ReadFile("../../../" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	var r Results
+	if err := json.Unmarshal(read("docs/reference/performance.json"), &r); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range r.Sections() {
+		if !strings.Contains(string(read(s.Page)), string(s.Text)) {
+			t.Errorf("%s lacks this table; run `make figures ARGS=--render`:\n%s", s.Page, s.Text)
+		}
+	}
+}

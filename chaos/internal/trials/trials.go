@@ -1,0 +1,213 @@
+// Package trials is the runner of all benchmarks. A benchmark is a table of cases. Each case is a script of package live, which
+// the runner plays several times on a cluster under a writer and the judge.
+package trials
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// Cluster says what cases run on. Cases that follow each other and point to the same Cluster share its servers, until a trial fails.
+type Cluster struct {
+	// Options name the binaries, the directory and the timings. Out receives a line for each trial.
+	live.Options
+	Store   sandbox.StoreKind
+	Program sandbox.Program
+	// Primed starts each trial with a checkpoint. Busy adds pgbench's load to that. Both need scripts for three plain members.
+	Primed, Busy bool
+}
+
+// Case is one thing to measure.
+type Case struct {
+	Name string
+	On   *Cluster
+	// Steps are the script; see live.Compose. A case with a Probe has none.
+	Steps string
+	// Probe measures something else than an outage, on a healthy cluster.
+	Probe  func(context.Context, *live.Session) (map[string]float64, error)
+	Trials int
+	// Within limits a trial, with the creation of its cluster. Zero leaves that to the steps.
+	Within time.Duration
+	// Hurry, if set, is the time after which the first trial is the last.
+	Hurry time.Time
+	// Planned asks where the time of a handover between Regent's agents went.
+	Planned bool
+	// Done receives the trials. Its error ends the run.
+	Done func([]Trial) error
+}
+
+// Trial is one measurement.
+type Trial struct {
+	live.Result
+	// Err says why there are no figures. A broken guarantee is in the Result instead.
+	Err error
+	// Handover is set for a Planned case, and Values by a Probe.
+	Handover Handover
+	Values   map[string]float64
+	// Load is the host's load average after the trial.
+	Load float64
+}
+
+// Failure says why there are no figures, or which check failed. It is empty for a good trial.
+func (t Trial) Failure() string {
+	switch {
+	case t.Err != nil:
+		return t.Err.Error()
+	case t.Outcome == live.Broken:
+		return strings.Join(t.Why, "; ")
+	default:
+		return ""
+	}
+}
+
+// Median is the upper middle value, or zero if there is none.
+func Median[T cmp.Ordered](values []T) (median T) {
+	if len(values) > 0 {
+		median = slices.Sorted(slices.Values(values))[len(values)/2]
+	}
+	return median
+}
+
+// mostFailures is after how many failed trials a case is given up.
+const mostFailures = 2
+
+// Run measures the cases in order. A trial that fails does not end the run. One on a busy host is reported and not repeated.
+func Run(ctx context.Context, cases []Case) (err error) {
+	if err := judge.SelfTest(); err != nil {
+		return fmt.Errorf("the judge fails its self-test: %w", err)
+	}
+	var r runner
+	defer func() {
+		r.close()
+		err = errors.Join(err, r.unclosed)
+	}()
+	for _, c := range cases {
+		if c.On != r.Cluster {
+			r.close()
+			o := c.On.Options
+			o.OneWriter, o.Once = true, true
+			r.Cluster, r.session = c.On, live.NewSession(o)
+		}
+		all := r.series(ctx, c)
+		if ctx.Err() != nil {
+			return fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		}
+		if err := c.Done(all); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+type runner struct {
+	*Cluster
+	session  *live.Session
+	unclosed error
+}
+
+// close ends the servers. The session creates new ones for the next trial.
+func (r *runner) close() {
+	if r.session != nil {
+		r.unclosed = errors.Join(r.unclosed, r.session.Close(false))
+	}
+}
+
+func (r *runner) series(ctx context.Context, c Case) (all []Trial) {
+	for i, failures := 0, 0; i < c.Trials && failures < mostFailures && ctx.Err() == nil; i++ {
+		began := time.Now()
+		if i > 0 && !c.Hurry.IsZero() && began.After(c.Hurry) {
+			break
+		}
+		// Each trial meets the agents and the health checks at another point of their cycle.
+		t := r.trial(ctx, c, time.Second*time.Duration(i)/time.Duration(c.Trials))
+		t.Load = reporting.LoadAverage()
+		all = append(all, t)
+		if t.Err != nil || t.Outcome == live.Broken && r.Program == sandbox.Regent { // Patroni is not held to Regent's guarantees
+			failures++
+			r.close()
+		}
+		reporting.Printf(r.Out, "%s %-36s trial %d of %d took %.0f s, load %.1f: %s\n",
+			time.Now().Format(time.TimeOnly), c.Name, i+1, c.Trials, time.Since(began).Seconds(), t.Load, t.progress())
+	}
+	return all
+}
+
+func (t Trial) progress() string {
+	var parts []string
+	add := func(wanted bool, format string, args ...any) {
+		if wanted {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	add(t.Outage > 0, "outage %s, %d rows lost", reporting.Seconds(cmp.Or(t.AfterPowerOn, t.Outage)), t.Lost)
+	add(t.Two > 0, "two primaries for %s", reporting.Seconds(t.Two))
+	add(t.Clients != nil, "%v", t.Clients)
+	add(t.Values != nil, "%v", t.Values)
+	add(t.Production != nil, "%s", t.Production)
+	add(t.Failure() != "", "%s", t.Failure())
+	add(t.Folder != "", "the cluster's directory is %s", t.Folder)
+	return strings.Join(parts, "; ")
+}
+
+func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Trial) {
+	if c.Within > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, c.Within)
+		defer cancel()
+	}
+	if r.Primed || c.Probe != nil {
+		if err := r.open(ctx); err != nil {
+			return Trial{Err: fmt.Errorf("create the cluster: %w", err)}
+		}
+		stop, err := r.prime(ctx)
+		defer stop()
+		if err != nil {
+			return Trial{Err: fmt.Errorf("prepare the trial: %w", err)}
+		}
+	}
+	if c.Probe != nil {
+		t.Values, t.Err = c.Probe(ctx, r.session)
+		return t
+	}
+	_ = sandbox.Pause(ctx, delay) // play reports the end of ctx
+	if t = r.play(ctx, c.Name, c.Steps); c.Planned && r.Program == sandbox.Regent && t.Failure() == "" {
+		t.Handover, t.Err = readHandover(r.session.Cluster(), t.Result)
+	}
+	return t
+}
+
+// open creates the servers before the first script, unless they are there.
+func (r *runner) open(ctx context.Context) error {
+	if r.session.Cluster() != nil {
+		return nil
+	}
+	if why := r.play(ctx, "start", "wait 1ms").Failure(); why != "" {
+		return errors.New(why)
+	}
+	if r.Busy {
+		return r.fill(ctx)
+	}
+	return nil
+}
+
+func (r *runner) play(ctx context.Context, name, steps string) Trial {
+	script, err := live.Compose(name, steps)
+	if err != nil {
+		return Trial{Err: err}
+	}
+	result := r.session.Play(ctx, script, r.Store, r.Program)
+	if result.Undone || result.Outcome == live.NotRun && !result.Unwatched {
+		return Trial{Err: fmt.Errorf("measure %q: %s", name, strings.Join(result.Why, "; "))}
+	}
+	return Trial{Result: result}
+}
