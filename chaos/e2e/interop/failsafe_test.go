@@ -94,7 +94,8 @@ func TestEarlyFailoverInFailsafeModeWaitsForAllMembers(t *testing.T) {
 			testset.OnlyAll(t)
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 			defer cancel()
-			r := &rolling{Cluster: Start(t, Options{Store: "etcd3", Members: []sandbox.Program{program, sandbox.Regent}}), t: t, ctx: ctx}
+			o := Options{Store: "etcd3", Release: "d22623a", Members: []sandbox.Program{program, sandbox.Regent}}
+			r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
 			old, current := r.Nodes()[0], r.Nodes()[1]
 			synchronous := func(standby *sandbox.Node) {
 				_, err := r.AwaitKeys(ctx, all(has("failsafe", `"n1"`, `"n2"`), has("sync", `"sync_standby":"`+standby.Name())))
