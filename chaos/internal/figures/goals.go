@@ -76,6 +76,9 @@ func (r Results) routerGoals() (goals []goal) {
 		c := r.cell(regent, empty, e.name)
 		var later []time.Duration
 		for _, t := range c.Trials {
+			for _, seen := range t.Clients { // the server was back when the first client was
+				t.Outage = min(t.Outage, seen.Outage)
+			}
 			later = append(later, t.Clients[ways.Router].Outage-t.Outage)
 		}
 		errors, _ := c.worst(ways.Router)
