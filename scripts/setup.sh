@@ -149,6 +149,8 @@ has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; 
 
 has_shells() { command -v tmux >/dev/null && command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
 
+has_jdbc() { [[ -z "${REGENT_TEST_ALL:-}" ]] || { command -v javac >/dev/null && [[ -e /usr/share/java/postgresql.jar ]]; }; }
+
 # Requirements of the tests only. Each has a check, Debian 12's packages, and a description.
 readonly servers=(
 	'has_etcd34|etcd-server|etcd 3.4 (another one: REGENT_ETCD_34)'
@@ -163,6 +165,7 @@ readonly servers=(
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
 	'has_shells|tmux zsh fish bash-completion|tmux, zsh, fish or bash-completion, in which prompts and completion are tried'
+	'has_jdbc|default-jdk-headless libpostgresql-jdbc-java|Java or no JDBC driver, whose recipe the full set of tests runs'
 	'has_rpm|rpm rpm2cpio cpio|rpm, rpm2cpio or cpio, by which the rpm is installed and looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )

@@ -186,7 +186,7 @@ func rejectionOf(resp *http.Response, router bool) rejection {
 	const notPaused = ": pools follow it, but are not paused before it stops"
 	why := "it answers " + resp.Status
 	switch code := resp.StatusCode; {
-	case router && code == http.StatusServiceUnavailable:
+	case router && (code == http.StatusServiceUnavailable || code == http.StatusNotImplemented):
 		return rejection{why: "it runs Patroni or a Regent before 0.5.0, or accepts no more routers now: it is polled instead"}
 	case router:
 		return rejection{why, true}

@@ -30,14 +30,14 @@ func (p RouterPort) Addresses() (all []string) {
 func RouterFile(cluster string) string { return ClientDir(cluster) + "/router.yml" }
 
 // URI is the application's connection string for libpq. It finds the primary among all members, and gives up on a dead
-// host after the cluster's retry_timeout. password may be empty.
+// host after the retry_timeout that the cluster is created with. password may be empty.
 func URI(c spec.Cluster, password string) string {
 	var hosts []string
 	for _, h := range c.Members() {
 		hosts = append(hosts, h.At(c.Ports.Postgres))
 	}
 	return uriOf(c, password, strings.Join(hosts, ",")) +
-		"&target_session_attrs=read-write&connect_timeout=2&keepalives_idle=1&keepalives_interval=1&tcp_user_timeout=10000"
+		"&target_session_attrs=read-write&connect_timeout=2&keepalives_idle=1&keepalives_interval=1&tcp_user_timeout=5000"
 }
 
 // uriOf has only parameters that other drivers than libpq know too.
