@@ -43,7 +43,8 @@ func TestARouterCanOnlyNameItself(t *testing.T) {
 		for _, p := range h.Known().Known {
 			got += fmt.Sprintf("%s%s %t; ", p.Name, p.Trouble, p.Retired)
 		}
-		if got != "app db:6432 false; router on app db:6432 true; router on dead *:1 false; router on pod [::1]:1 true; router on web :1 false; " {
+		if got != "app db:6432 false; router on app db:6432 true; router on dead *:1 false; "+
+			"router on pod [::1]:1 true; router on web :1 false; " {
 			t.Errorf("the roster, and who is retired: %s", got)
 		}
 		began := time.Now()
