@@ -39,6 +39,9 @@ may() {
 }
 
 if [ "$1" = check ]; then
+	there=$(ip -o address show dev "$interface" to "$address") || exit
+	if [ -z "$there" ]; then exit 0; fi
+	pg_isready -q -t 1 -h "$address" -p "$2" 2>/dev/null || sleep 0.2 # a server that was just killed listens until it has exited
 	listens=$(ss -Hltn "sport = :$2") || exit
 	if [ -n "$listens" ]; then exit 0; fi
 fi
