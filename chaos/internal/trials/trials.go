@@ -25,6 +25,8 @@ type Cluster struct {
 	Program sandbox.Program
 	// Primed starts each trial with a checkpoint. Busy adds pgbench's load to that. Both need scripts for three plain members.
 	Primed, Busy bool
+	// First are steps that new servers go through before their first primed trial.
+	First string
 }
 
 // Case is one thing to measure.
@@ -191,7 +193,7 @@ func (r *runner) open(ctx context.Context) error {
 	if r.session.Cluster() != nil {
 		return nil
 	}
-	if why := r.play(ctx, "start", "wait 1ms").Failure(); why != "" {
+	if why := r.play(ctx, "start", cmp.Or(r.First, "wait 1ms")).Failure(); why != "" {
 		return errors.New(why)
 	}
 	if r.Busy {
