@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -49,6 +50,9 @@ func CheckRouter(path string, out io.Writer) error {
 
 // RunRouter runs the router until SIGTERM or SIGINT. SIGHUP reloads the configuration at path.
 func RunRouter(ctx context.Context, path, version string) error {
+	if os.Getenv("GOMAXPROCS") == "" { // idle threads spin, on the processors that the application needs
+		runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0)/4, 1))
+	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	reload := make(chan os.Signal, 1)

@@ -167,7 +167,7 @@ func (r *Router) accept(ctx context.Context, k kind) {
 		}
 		sessions.Go(func() {
 			defer counted.Add(-1)
-			r.serve(ctx, client, k, counted == &r.spare)
+			r.serve(ctx, asSocket(client), k, counted == &r.spare)
 		})
 	}
 }

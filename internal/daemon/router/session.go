@@ -132,7 +132,7 @@ func (r *Router) attempt(ctx, waiting context.Context, first []byte, k kind, avo
 		n, err = conn.Read(answer)
 	}
 	if inTime() && err == nil && r.routes.confirm(way) {
-		return upstream{conn, answer[:n], way, open}, nil
+		return upstream{asSocket(conn), answer[:n], way, open}, nil
 	}
 	if err == nil || open.Err() != nil {
 		err = errors.New("it does not answer")
