@@ -115,7 +115,7 @@ func (o Options) cluster(p part, subject string) *trials.Cluster {
 	switch {
 	case p.allWays:
 		c.Pace, c.Ways = live.Slow, ways.All()
-		c.First = "wait ttl" // in failsafe mode, an agent takes nothing over so soon after its first start
+		c.First = asAfterInit + "wait ttl" // in failsafe mode, an agent takes nothing over so soon after its first start
 	case p.long:
 		c.RemoteWriter = perHost
 	case p.database == archived:

@@ -23,9 +23,10 @@ type Cluster struct {
 	live.Options
 	Store   sandbox.StoreKind
 	Program sandbox.Program
-	// Primed starts each trial with a checkpoint. Busy adds pgbench's load to that. Both need scripts for three plain members.
+	// Primed starts each trial with a checkpoint. Busy adds pgbench's load to that.
 	Primed, Busy bool
-	// First are steps that new servers go through before their first primed trial.
+	// First are steps that new servers go through before their first primed trial. They must ask for the same kind of cluster
+	// as the cases do, or the session replaces it.
 	First string
 }
 
