@@ -64,12 +64,12 @@ func (n *network) installDrivers() map[string]string {
 	if out, err := exec.CommandContext(n.ctx, "go", "build", "-o", program, program+".go").CombinedOutput(); err != nil {
 		n.Fatalf("%v\n%s", err, out)
 	}
-	if err := n.machine("admin").Copy(n.ctx, program, "/root/client"); err != nil {
+	if err := n.machine("admin").Copy(n.ctx, program, "/tmp/client"); err != nil {
 		n.Fatal(err)
 	}
-	n.say("admin", "chmod +x client; regent join shop/clients.tar")
+	n.say("admin", "chmod +x /tmp/client; regent join shop/clients.tar")
 	const psql = "psql -v ON_ERROR_STOP=1 '%s user=app password=change-me-4'"
-	n.put("admin", "pgx", "./client")
+	n.put("admin", "pgx", "/tmp/client")
 	n.put("admin", "libpq", fmt.Sprintf(psql, strings.Split(blocksIn(n.T, "connect#libpq")[0].text, "'")[1]))
 	n.put("admin", "router", fmt.Sprintf(psql, "host=localhost port=5000"))
 	n.put("admin", "careless", fmt.Sprintf(psql, "host=10.0.0.11,10.0.0.12,10.0.0.13 target_session_attrs=read-write connect_timeout=2"))
