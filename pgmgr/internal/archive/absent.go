@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -18,11 +19,10 @@ import (
 func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name string) error {
 	path, err := m.fetch(ctx, cfg, walCommand{line: command, name: name, env: []string{"LANGUAGE=C"}})
 	defer func() { _ = os.Remove(path) }()
-	var exit *exec.ExitError
 	switch {
 	case err == nil && disk.Exists(path):
 		return fmt.Errorf("the archive has %s", name)
-	case err == nil, errors.As(err, &exit) && meansAbsent(exit.ExitCode(), err.Error(), name):
+	case err == nil, meansAbsent(err, name):
 		return nil
 	default:
 		return fmt.Errorf("ask the archive for %s: %w", name, err)
@@ -32,15 +32,24 @@ func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name s
 var (
 	saysAbsent = regexp.MustCompile(`(?i)no such file|not found|does not exist|unable to find \S+ in the archive`)
 	saysFailed = regexp.MustCompile(`(?i)error|fatal|fail|refused|denied|timed out|unreachable|unavailable|unable|cannot|can't|could not`)
+	// pgBackRest only warns of a repository that it cannot read, as long as another one answers.
+	skipsRepository = regexp.MustCompile(`WARN: repo\d+: `)
 )
 
 // meansAbsent tells a missing file from a failing archive, by a restore_command's exit status and output.
-func meansAbsent(status int, output, name string) bool {
+func meansAbsent(err error, name string) bool {
 	const walGNotFound, lastOwn = 74, 125 // higher ones come from the shell
-	switch {
-	case status < 1 || status > lastOwn:
+	var exit *exec.ExitError
+	if !errors.As(err, &exit) {
 		return false
-	case status == walGNotFound, strings.Contains(output, name) && saysAbsent.MatchString(output):
+	}
+	var failed commandError
+	_ = errors.As(err, &failed) // else it has printed nothing
+	missing := func(line string) bool { return strings.Contains(line, name) && saysAbsent.MatchString(line) }
+	switch status, output := exit.ExitCode(), failed.output; {
+	case status < 1, status > lastOwn, skipsRepository.MatchString(output):
+		return false
+	case status == walGNotFound, slices.ContainsFunc(strings.Split(output, "\n"), missing):
 		return true
 	default:
 		return status == 1 && !saysFailed.MatchString(output)

@@ -55,9 +55,18 @@ func (w walCommand) run(ctx context.Context) error {
 	case len(out.Buf) == 0:
 		return err
 	default:
-		return fmt.Errorf("%w: %.300s", err, toolsError(out.String()))
+		return commandError{err, out.String()}
 	}
 }
+
+// commandError is the failure of a command that has printed something. Its message has only an excerpt of that.
+type commandError struct {
+	cause  error
+	output string
+}
+
+func (e commandError) Error() string { return fmt.Sprintf("%v: %.300s", e.cause, toolsError(e.output)) }
+func (e commandError) Unwrap() error { return e.cause }
 
 // toolsError returns a backup tool's output from its first error on, or else its last lines. Details or a stack trace
 // follow the error.
