@@ -133,6 +133,12 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 	return m.server.SetSyncNames(ctx, want)
 }
 
+// WatchSilentClients keeps clients that never log in from holding up the recovery from a backend's crash, or a shutdown that Stop has not
+// begun. It returns when that postmaster has exited or ctx ends.
+func (m *Manager) WatchSilentClients(ctx context.Context, postmaster int) {
+	m.server.WatchSilentClients(ctx, postmaster)
+}
+
 // BypassArchive asks the archive for the timeline after tl, which is the standby's. If there certainly is none, the standby
 // runs no restore_command until EndBypass, its next start, or until limit has passed since the question.
 func (m *Manager) BypassArchive(ctx context.Context, tl events.Timeline, limit time.Duration) error {

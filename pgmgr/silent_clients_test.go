@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -33,6 +34,40 @@ func (n *node) silentClients() {
 	}
 }
 
+func (n *node) refusesLogins() error {
+	if _, err := n.trySQL("SELECT 1"); fail.SQLCode(err) != fail.CodeCannotConnectNow {
+		return errors.Join(errors.New("not yet"), err)
+	}
+	return nil
+}
+
+// A frozen session keeps the postmaster from recovering until the clients have connected.
+func TestClientsThatNeverLogInHoldUpNoCrashRecovery(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("authentication_timeout", "600")
+	held, err := a.startPrimary().session()
+	a.must("log in", err)
+	defer session.HangUp(held)
+	ctx, cancel := context.WithCancel(a.ctx())
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer cancel()
+	postmaster := a.observe().PID
+	watch.Go(func() { a.WatchSilentClients(ctx, postmaster) })
+
+	a.must("freeze the session", syscall.Kill(int(held.PID()), syscall.SIGSTOP))
+	instance.SignalProcess(a.config(), pgproc.KindCheckpointer, syscall.SIGKILL)
+	a.eventually("the crash is noticed", a.refusesLogins)
+	a.silentClients()
+	a.eventually("the clients have their backends", a.refusesLogins)
+	pgproc.Process{PID: int(held.PID())}.Terminate()
+	a.eventually("the server has recovered", func() error {
+		_, err := a.trySQL("SELECT 1")
+		return err
+	})
+}
+
 // A frozen session holds the shutdown open until the clients have connected. More keep coming until it is over.
 func TestClientsThatNeverLogInHoldUpNoStop(t *testing.T) {
 	t.Parallel()
@@ -45,15 +80,9 @@ func TestClientsThatNeverLogInHoldUpNoStop(t *testing.T) {
 		a.silentClients()
 		a.must("freeze the session", syscall.Kill(int(held.PID()), syscall.SIGSTOP))
 		a.signal(syscall.SIGINT)
-		refuses := func() error {
-			if _, err := a.trySQL("SELECT 1"); fail.SQLCode(err) != fail.CodeCannotConnectNow {
-				return errors.Join(errors.New("not yet"), err)
-			}
-			return nil
-		}
-		a.eventually("the shutdown has begun", refuses)
+		a.eventually("the shutdown has begun", a.refusesLogins)
 		a.silentClients()
-		a.eventually("the clients have their backends", refuses)
+		a.eventually("the clients have their backends", a.refusesLogins)
 		pgproc.Process{PID: int(held.PID())}.Terminate()
 
 		ctx, cancel := context.WithTimeout(a.ctx(), time.Minute)

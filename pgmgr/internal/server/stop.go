@@ -93,7 +93,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 			o.Mode, o.Checkpoint = keeper.StopImmediate, false // a clean shutdown would overwrite that file
 		}
 	}
-	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir, postmaster: ks.PID}
+	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir, silent: silentClients{postmaster: ks.PID}}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		s.knownSenders = m.beforePlannedStop(ctx, o)
 	}
@@ -182,10 +182,8 @@ type shutdown struct {
 	checkpointed time.Time
 	knownSenders
 	// ended are the walsenders that have been terminated.
-	ended []int
-	// untitled are the children of the postmaster that had no title of their own at the last check.
-	postmaster int
-	untitled   []int
+	ended  []int
+	silent silentClients
 }
 
 // await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
@@ -245,7 +243,7 @@ func (s *shutdown) overdue() bool {
 	case keeper.StopFast:
 		return s.stalls() || s.o.Limit > 0 && took >= s.o.Limit
 	case keeper.StopImmediate:
-		s.endSilentClients(pgproc.OfServer(s.dir))
+		s.silent.end(s.m.Log, pgproc.OfServer(s.dir))
 		return s.o.KillAfter > 0 && took >= s.o.KillAfter
 	default:
 		// Twice, because a reading of /proc can miss a process that is forked meanwhile.
@@ -269,7 +267,7 @@ func (s *shutdown) stalls() bool {
 	all := pgproc.OfServer(s.dir)
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
 	s.insist(senders)
-	s.endSilentClients(all)
+	s.silent.end(s.m.Log, all)
 	if s.work.Note(s.workers(all)) {
 		s.m.Gauge.Show("shutdown", s.work.Written)
 		if s.o.OnProgress != nil {
