@@ -24,7 +24,8 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 		return "this member has detached to vote for a successor"
 	case ev.Timeline == 0 || !s.takeoverMayBeRecent():
 		return ""
-	case s.latestTimeline() == 0:
+	case s.latestTimeline() == 0 && (s.Store.Read == 0 || s.leader().Name != ev.From):
+		// Else this run has seen that primary hold the lock, so no forgotten takeover had deposed it.
 		return "this member has no data to show that it has not just taken over"
 	case s.latestTimeline() > ev.Timeline:
 		return fmt.Sprintf("this member is on timeline %d, and %s only on %d", s.latestTimeline(), ev.From, ev.Timeline)

@@ -34,6 +34,12 @@ func TestWhenATakeoverRulesOutAPromise(t *testing.T) {
 	stopped := func(d events.DataDir) func(*State, peer) {
 		return func(s *State, _ peer) { s.Postgres.State, s.Failsafe.OffSince = events.PostgresState{Data: d}, s.Now }
 	}
+	wiped := func(read events.Instant, leader events.NodeName) func(*State, peer) {
+		return func(s *State, p peer) {
+			stopped(events.DataDir{})(s, p)
+			s.Store.Read, s.Store.View.Leader.Name = read, leader
+		}
+	}
 	vote := func(s *State, stage VoteStage, upstream string) {
 		s.Vote.Stage, s.Postgres.State.ConfiguredUpstream = stage, upstream
 	}
@@ -45,7 +51,10 @@ func TestWhenATakeoverRulesOutAPromise(t *testing.T) {
 		"stopped on a's timeline":     {stopped(events.DataDir{CheckpointTimeline: 1}), false},
 		"stopped after a promotion":   {stopped(events.DataDir{CheckpointTimeline: 2}), true},
 		"crashed before a checkpoint": {stopped(events.DataDir{CheckpointTimeline: 1, MinRecoveryTL: 2}), true},
-		"wiped":                       {stopped(events.DataDir{}), true},
+		"wiped":                       {wiped(0, "a"), true},
+		"wiped, and the lock is free": {wiped(1, ""), true},
+		"wiped, and c leads":          {wiped(1, "c"), true},
+		"being cloned from a":         {wiped(1, "a"), false},
 		"a takeover is sent":          {func(s *State, _ peer) { seize(s) }, true},
 		"against another leader":      {func(s *State, _ peer) { s.Store.View.Leader.Name = "c"; seize(s) }, false},
 		"the failsafe key defeats it": {func(s *State, _ peer) { seize(s); s.Takeover.Sent.Failsafe = 0 }, false},
