@@ -95,11 +95,23 @@ func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 // role, and no stop has been ordered. In maintenance mode a primary outlives its lease and its agent, so there it is enough
 // that the member last saw its own name in the leader key, or has not reached the store.
 func (s *State) Serves(now events.Instant) bool {
-	if s.Settings.Pause && s.primaryUp() && (s.leader().Name == s.Self || !s.Store.Known && s.Store.DownSince != 0) {
+	primary, standby := s.primaryUp(), s.standbyUp()
+	if s.failsOnlyAgent() {
+		primary, standby = !s.pg().Data.Standby, s.pg().Data.Standby
+	}
+	if s.Settings.Pause && primary && (s.leader().Name == s.Self || !s.Store.Known && s.Store.DownSince != 0) {
 		return !s.doing(Stop{})
 	}
-	up := s.Phase == Leading && s.primaryUp() || s.Phase == Relaying && s.standbyUp()
+	started := s.refusing() && (s.Phase == Reviving || s.Phase == Restarting) // these phases last until the agent gets in
+	up := (s.Phase == Leading || started) && primary || s.Phase == Relaying && standby
 	return up && s.Leads(now) && !s.doing(Stop{})
+}
+
+// failsOnlyAgent reports whether the probe has failed for a cause that need not concern clients, such as a changed
+// password, a locked catalog or a deleted socket file. No failover follows (S35), so clients have no other server.
+func (s *State) failsOnlyAgent() bool {
+	p := s.pg()
+	return s.refusing() || p.Running && !p.Ready && !p.Hung && !p.Advancing && p.PID != 0 && p.PID == s.Postgres.Served
 }
 
 // ServesReads reports whether this member's server is up as a standby, and no stop has been ordered.

@@ -104,3 +104,23 @@ func TestOnlyARefusedDeadlineHasPostgreSQLObserved(t *testing.T) {
 		}
 	}
 }
+
+func TestALeaderTakesClientsAlthoughItsAgentCannotLogIn(t *testing.T) {
+	lockedOut := func() *effects {
+		e := leasedPrimary()
+		e.Postgres.Served, e.Postgres.State = 7, events.PostgresState{Running: true, PID: 7, Refused: true}
+		return e
+	}
+	leasedCases[bool]{
+		"a primary":                {func(*State) {}, true},
+		"it was restarted":         {func(s *State) { s.Phase, s.Postgres.State.PID = Restarting, 8 }, true},
+		"it was revived":           {func(s *State) { s.Phase, s.Postgres.State.PID = Reviving, 8 }, true},
+		"a standby leader":         {func(s *State) { s.Phase, s.Postgres.State.Data.Standby = Relaying, true }, true},
+		"its socket file is gone":  {func(s *State) { s.Postgres.State.Refused = false }, true},
+		"it does not listen yet":   {func(s *State) { s.Postgres.State.Refused, s.Postgres.State.PID = false, 8 }, false},
+		"it hangs":                 {func(s *State) { s.Postgres.State.Refused, s.Postgres.State.Hung = false, true }, false},
+		"it recovers":              {func(s *State) { s.Postgres.State.Refused, s.Postgres.State.Advancing = false, true }, false},
+		"it is yet to be promoted": {func(s *State) { s.Phase, s.Postgres.State.Data.Standby = Reviving, true }, false},
+		"the lock is lost":         {func(s *State) { s.lose(events.LossTaken) }, false},
+	}.check(t, lockedOut, func(e *effects) bool { return e.Serves(e.Now) })
+}

@@ -43,7 +43,7 @@ func (b *Board) Post(address string, n Notice) {
 	switch c := b.claims[n.Name]; {
 	case !n.Serves:
 		delete(b.claims, n.Name)
-	case c.timeline != n.Timeline || c.started != n.Started:
+	case c.timeline != n.Timeline || n.Started != "" && c.started != n.Started:
 		b.claims[n.Name] = claim{timeline: n.Timeline, started: n.Started}
 	}
 	for name, c := range b.claims {

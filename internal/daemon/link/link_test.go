@@ -29,6 +29,7 @@ func TestClientsNeverGoBackToADeposedPrimary(t *testing.T) {
 	for name, story := range map[string]string{
 		"the successor restarts, and the cluster is restored": "a 1 a, b 2 b, a 1 b, b 0 -, a 0 -, a 1 a, b 1 -",
 		"the two are never heard at once":                     "a 1x a, a ? -, b 2x b, b ? -, a 1x -, b 2x b",
+		"the former one locks its agent out":                  "a 1x a, b 2x b, b ? -, a 1 -, a 1x -",
 		"an upgrade is missed":                                "a 1x a, b 2x b, a ? b, b ? -, a 1y a",
 		"the timeline falls":                                  "a 5x a, a ? -, b 1x b",
 		"a standby cluster changes its leader twice":          "a 1x a, a ? -, b 1x b, b 0 -, a 1x a",
@@ -51,7 +52,7 @@ func TestClientsNeverGoBackToADeposedPrimary(t *testing.T) {
 
 // patroni answers like a member that offers no link.
 type patroni struct {
-	self      atomic.Value // the status of /leader, the state, the role and the scope
+	self      atomic.Value // the status of /leader, the state, the role, the scope, and a Regent's phase
 	storeDown atomic.Bool
 	listings  atomic.Int64
 }
@@ -68,7 +69,8 @@ func (p *patroni) RoundTrip(r *http.Request) (*http.Response, error) {
 		if r.URL.Path != "/leader" || self[0] != "200" {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-		fmt.Fprintf(w, `{"state": %q, "role": %q, "timeline": 1, "patroni": {"scope": %q}}`, self[1], self[2], self[3])
+		fmt.Fprintf(w, `{"state": %q, "role": %q, "timeline": 1, "patroni": {"scope": %q}, "regent": {"phase": %q}}`,
+			self[1], self[2], self[3], strings.Join(self[4:], ""))
 	}
 	return w.Result(), nil
 }
@@ -105,6 +107,11 @@ func TestAMemberThatOffersNoLinkIsPolled(t *testing.T) {
 			}
 			p.storeDown.Store(true)
 			expect("200 running primary shop", time.Minute, "a")
+			expect("200 unknown primary shop", pollEvery, "a") // the agent can't log in
+			expect("200 starting primary shop leading", pollEvery, "a")
+			expect("200 starting primary shop", pollEvery, "-")
+			expect("200 unknown demoted shop", pollEvery, "-")
+			expect("503 unknown primary shop", pollEvery, "-")
 			expect("200 stopping primary shop", pollEvery, "-")
 			expect("503 running primary shop", pollEvery, "-")
 			expect("200 running standby_leader shop", seekEvery, "a")

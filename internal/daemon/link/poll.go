@@ -28,6 +28,8 @@ type poller struct {
 	// listed has the member's name and address, and the other members. It still serves while the store is unreachable.
 	listed Notice
 	listAt time.Time
+	// timeline is the last one that the member has told.
+	timeline events.Timeline
 }
 
 // follow polls for a while. It returns false as soon as the member doesn't answer.
@@ -57,6 +59,7 @@ func (p *poller) poll(ctx context.Context) bool {
 		Timeline    events.Timeline
 		Started     string `json:"postmaster_start_time"`
 		Patroni     struct{ Scope string }
+		Regent      struct{ Phase string }
 	}
 	// Patroni passes this check from the moment at which it has the lock, so the role and the state count too.
 	leads := p.get(ctx, "/leader", &self, IdleTimeout) == http.StatusOK
@@ -64,8 +67,14 @@ func (p *poller) poll(ctx context.Context) bool {
 		return false
 	}
 	n := p.listed
-	n.Timeline, n.Started = self.Timeline, self.Started
-	if n.Host != "" && self.State == "running" {
+	p.timeline = cmp.Or(self.Timeline, p.timeline)
+	n.Timeline, n.Started = p.timeline, self.Started
+	switch {
+	case n.Host == "":
+	case self.State == "unknown", self.State == "starting" && self.Regent.Phase == "leading":
+		// The agent's query has failed, which need not concern clients. The role is the one that it remembers.
+		n.Serves = leads && (self.Role == "primary" || self.Role == "master" || self.Role == events.RoleStandbyLeader)
+	case self.State == "running":
 		n.Serves, n.Standby = leads && self.Role != "replica", !leads && self.Role == "replica"
 	}
 	p.Board.Post(p.at, n)

@@ -180,7 +180,9 @@ func noticeOf(s *fsm.State, hold string) link.Notice {
 		return n
 	}
 	if n.Serves = s.Serves(mono.Now()); n.Serves {
-		n.Timeline, n.Started = s.Postgres.State.Timeline, s.Postgres.State.StartedAt
+		p := s.Postgres.State
+		_, onDisk := p.Data.End() // a server that refuses the agent tells no timeline
+		n.Timeline, n.Started = cmp.Or(p.Timeline, max(s.Postgres.Led, onDisk)), p.StartedAt
 	} else {
 		n.Standby = s.ServesReads()
 	}
