@@ -312,7 +312,8 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store:   meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Hold: d.hub.Hold, Reopen: d.reopenStore,
+		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Reopen: d.reopenStore,
+		Prepare: d.hub.Prepare, Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)
 	if err != nil {

@@ -22,7 +22,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// Options are the agent's dependencies. All fields are required except Hold, Meter, Beat, Passes, Admit, AdmitCopy and
+// Options are the agent's dependencies. All fields are required except Prepare, Hold, Meter, Beat, Passes, Admit, AdmitCopy and
 // Target.
 type Options struct {
 	Name    events.NodeName
@@ -59,6 +59,8 @@ type Options struct {
 	// Hold makes the poolers pause their clients. It returns at the latest when its context ends. It is nil if there are
 	// no poolers.
 	Hold func(context.Context)
+	// Prepare is called when a planned stop begins, and done before Hold and when the stop has ended.
+	Prepare func(context.Context) (done func())
 	// Meter is notified of each step. It may be nil.
 	Meter Meter
 	// Beat is a keepalive. The loop calls it every BeatEvery, unless that is zero.

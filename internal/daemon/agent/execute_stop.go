@@ -33,6 +33,11 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 			a.mail.put(events.CleanShutdown{ID: id, End: end, Checkpoint: idle})
 		}
 	}
+	if act.Checkpoint && a.opt.Prepare != nil {
+		prepared := a.opt.Prepare(ctx)
+		defer prepared()
+		opt.LastCall = func(ctx context.Context) { prepared(); a.holdClients(ctx) }
+	}
 	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // all other stops are urgent
 		a.opt.Postgres.BeforeStop(ctx, scriptTimeout)
 	}

@@ -24,7 +24,7 @@ const (
 type Notice struct {
 	Scope string          `json:"scope"`
 	Name  events.NodeName `json:"name"`
-	// Serves is set if the member is the leader, its PostgreSQL is up at Host and Port, and no stop is planned.
+	// Serves is set if the member is the leader, its PostgreSQL is up at Host and Port, and no stop is imminent.
 	Serves   bool            `json:"serves,omitempty"`
 	Host     string          `json:"host,omitempty"`
 	Port     int             `json:"port,omitempty"`

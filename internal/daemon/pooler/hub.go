@@ -25,6 +25,9 @@ const (
 	maxRouters = 192
 	// answerWithin is how long a sidecar may take in addition to its drain time.
 	answerWithin = time.Second
+	// Clients are let in again if a stop's preparation takes longer than slowAfter. After that, the routers get hearWithin
+	// to learn that it is over.
+	slowAfter, hearWithin = 250 * time.Millisecond, 100 * time.Millisecond
 )
 
 // Member is what the hub reads of its agent.
@@ -47,6 +50,7 @@ type Hub struct {
 	sidecars map[*link.Report]struct{}
 	roster   map[string]entry
 	hold     string
+	delayed  bool // see Prepare
 	changed  routines.Signal
 }
 
@@ -151,10 +155,10 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 	var said *link.Notice
 	for {
 		h.mu.Lock()
-		hold, changed := h.hold, h.changed.Next()
+		hold, delayed, changed := h.hold, h.delayed, h.changed.Next()
 		h.mu.Unlock()
 		stepped := m.Changed()
-		if n := noticeOf(m.Snapshot(), hold); !reflect.DeepEqual(&n, said) {
+		if n := noticeOf(m.Snapshot(), hold, delayed); !reflect.DeepEqual(&n, said) {
 			if said = &n; json.NewEncoder(to).Encode(n) != nil {
 				return
 			}
@@ -170,7 +174,7 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 	}
 }
 
-func noticeOf(s *fsm.State, hold string) link.Notice {
+func noticeOf(s *fsm.State, hold string, delayed bool) link.Notice {
 	n := link.Notice{Scope: s.Scope, Name: s.Self, Hold: hold}
 	for _, m := range s.Store.View.Members {
 		n.Members = append(n.Members, m.APIURL)
@@ -179,7 +183,7 @@ func noticeOf(s *fsm.State, hold string) link.Notice {
 	if n.Host, n.Port = at.Host, at.Port; !ok || hold != "" {
 		return n
 	}
-	if n.Serves = s.Serves(mono.Now()); n.Serves {
+	if n.Serves = s.Serves(mono.Now()) || delayed && s.AtLeisure(mono.Now()); n.Serves {
 		p := s.Postgres.State
 		_, onDisk := p.Data.End() // a server that refuses the agent tells no timeline
 		n.Timeline, n.Started = cmp.Or(p.Timeline, max(s.Postgres.Led, onDisk)), p.StartedAt
@@ -187,6 +191,25 @@ func noticeOf(s *fsm.State, hold string) link.Notice {
 		n.Standby = s.ServesReads()
 	}
 	return n
+}
+
+// Prepare says that a planned stop begins with steps during which the server works, such as before_stop. If they are slow,
+// the leader serves again until done is called. That may be called more than once.
+func (h *Hub) Prepare(ctx context.Context) (done func()) {
+	preparing, end := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		if !routines.Pause(preparing, slowAfter) {
+			return
+		}
+		h.change(func() { h.delayed = true })
+		<-preparing.Done()
+		linked := false
+		if h.change(func() { h.delayed, linked = false, len(h.sidecars) > 0 }); linked {
+			routines.Pause(ctx, hearWithin)
+		}
+	})
+	return func() { end(); watching.Wait() }
 }
 
 // Hold asks the sidecars to pause their pools. It returns when no transaction is left in them, when the sidecars have

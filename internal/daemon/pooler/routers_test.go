@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/daemon/link"
 )
 
@@ -81,5 +82,53 @@ func TestInMaintenanceModeAPrimaryServesWithoutItsLease(t *testing.T) {
 		if c.change(s); s.Serves(2) != c.serves {
 			t.Errorf("%s: it serves: %t", name, !c.serves)
 		}
+	}
+}
+
+type fixedMember struct {
+	idleMember
+	state *fsm.State
+}
+
+func (m fixedMember) Snapshot() *fsm.State { return m.state }
+
+func TestALeaderServesWhileItsStopIsSlowToBegin(t *testing.T) {
+	for name, c := range map[string]struct {
+		takes  time.Duration
+		fenced bool
+		want   string
+	}{
+		"a quick one":       {slowAfter / 2, false, "stops at 125ms"},
+		"a slow one":        {time.Minute, false, "true at 250ms, false at 1m0s, stops at 1m0.1s"},
+		"the keeper fences": {time.Minute, true, "stops at 1m0.1s"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &fsm.State{Self: "a", Phase: fsm.Demoting, Op: &fsm.Flight{Kind: fsm.Stop{}.Kind()}}
+			s.Settings.ConnURL, s.Keeper.Fencing = "postgres://a:5432/postgres", c.fenced
+			s.Postgres.State = events.PostgresState{Running: true, Ready: true}
+			s.Holder.Revision, s.Failsafe.Until = 1, mono.Now().Add(time.Hour)
+			h, began := NewHub(slog.New(slog.DiscardHandler)), time.Now()
+			ours, theirs := net.Pipe()
+			got, serves := "", false
+			var running sync.WaitGroup
+			running.Go(func() { h.ServeRouter(ours, fixedMember{state: s}) })
+			running.Go(func() {
+				_ = link.Receive(theirs, func(n link.Notice) {
+					if n.Serves != serves {
+						got, serves = got+fmt.Sprintf("%t at %s, ", n.Serves, time.Since(began)), n.Serves
+					}
+					_ = json.NewEncoder(theirs).Encode(link.Report{})
+				})
+			})
+			done := h.Prepare(t.Context())
+			<-time.After(c.takes)
+			done()
+			done()
+			h.Close()
+			running.Wait()
+			if got += fmt.Sprint("stops at ", time.Since(began)); got != c.want {
+				t.Errorf("%s: it serves: %s", name, got)
+			}
+		})
 	}
 }
