@@ -134,7 +134,7 @@ func TestEachLayoutGivesAFileWithoutRemarks(t *testing.T) {
 	ca := tlstest.New(t)
 	ca.Issue("client.pem", time.Hour)
 	for line, want := range map[string][]string{
-		three:                            {`"synchronous_mode":"quorum"`, "shared_buffers: 4000MB", "!archive_mode", "!cross_site", "!failsafe"},
+		three:                            {`"synchronous_mode":"quorum"`, "shared_buffers: 4000MB", "!archive_mode", "!cross_site", "!failsafe_mode:"},
 		three + "--async":                {"!synchronous_mode"},
 		three + "--backups /srv/backup/": {"archive_timeout", "REGENT_FIRST_BACKUP", "repo1-path=/srv/backup\n"},
 		three + "--backups s3://my.bucket --s3-region eu-west-1": {"repo1-path=/\n", "endpoint=s3.eu-west-1.amazonaws.com\n", "secret=a#b=c\n"},
