@@ -43,6 +43,7 @@ type peerStatus struct {
 		Term      uint64           `json:"term"`
 		SyncSeen  events.Revision  `json:"sync_seen"`
 		Arrived   string           `json:"arrived"`
+		Lease     string           `json:"lease_digest"`
 		Calling   bool             `json:"calling"` // a callback runs
 	} `json:"regent"`
 }
@@ -56,9 +57,13 @@ type peerWAL struct {
 // ask requests a member's status. A member whose PostgreSQL is down counts as unreachable even if its agent answers.
 // The agent may still report where the WAL ends.
 func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
+	return a.askInto(ctx, addr, &peerStatus{})
+}
+
+// askInto is ask, and also leaves the agent's whole answer in st.
+func (a *Agent) askInto(ctx context.Context, addr fsm.PeerAddr, st *peerStatus) events.Peer {
 	p := events.Peer{Name: addr.Name}
-	var st peerStatus
-	if err := a.askAgent(ctx, addr, &st); err != nil {
+	if err := a.askAgent(ctx, addr, st); err != nil {
 		p.Why = err.Error()
 		return a.askPostgres(ctx, addr, p)
 	}
@@ -194,14 +199,28 @@ var (
 	errOtherTimeline = errors.New("the candidate is on another timeline")
 )
 
+// knowsLease reports whether a hand-over would go to the lease that the member renews. Just after a restart of its agent, its key
+// still has the former run's, under which the lock would lie unused for up to a ttl. Patroni and earlier releases send no digest.
+func (a *Agent) knowsLease(name events.NodeName, digest string) bool {
+	if digest == "" {
+		return true
+	}
+	m, _ := a.Snapshot().Store.View.Member(name)
+	return m.HandOff.Digest() == digest
+}
+
 // askPosition polls the candidate until it has all the WAL, or has made no progress for the timeout.
 func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosition) {
 	var last events.Peer
 	deadline := time.Now().Add(act.Timeout)
 	for {
 		try, done := a.allowing(ctx, min(time.Second, time.Until(deadline)), requestTrips, act.Name)
-		p := a.ask(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL})
+		var st peerStatus
+		p := a.askInto(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL}, &st)
 		done()
+		if p.Reachable && !a.knowsLease(act.Name, st.Regent.Lease) {
+			p.Reachable, p.Why = false, "its member key does not have its current lease yet"
+		}
 		if p.Reachable {
 			if last.Reachable && !p.Primary && p.Position > last.Position && last.Position < act.At {
 				deadline = time.Now().Add(act.Timeout)

@@ -177,3 +177,22 @@ func TestAskPositionWaitsUntilTheCandidateHasEverything(t *testing.T) {
 		t.Errorf("%+v", f)
 	}
 }
+
+func TestAskPositionWaitsForTheLeaseOfARestartedCandidate(t *testing.T) {
+	a := asker(t)
+	var calls atomic.Int32
+	steps := []struct{ own, published events.LeaseID }{{"", "old"}, {"new", "old"}, {"new", "new"}}
+	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
+		step := steps[min(int(calls.Add(1)), len(steps))-1]
+		var s fsm.State
+		s.Store.View.Members = []events.Member{{Name: "pg02", HandOff: step.published}}
+		a.published.Store(&s)
+		fmt.Fprintf(rw, `{"state":"running","xlog":{"received_location":9},"regent":{"lease_digest":%q}}`, step.own.Digest())
+	}))
+	defer srv.Close()
+	act := fsm.AskPosition{Name: "pg02", APIURL: srv.URL, At: 9, Timeout: time.Minute}
+	a.askPosition(t.Context(), fsm.Ordered{ID: events.ActionID{Seq: 1}, Action: act}, act)
+	if got := int(calls.Load()); got != len(steps) {
+		t.Errorf("it asked %d times, want %d", got, len(steps))
+	}
+}

@@ -151,7 +151,7 @@ func (s *Server) describeSelf(c *condition) object {
 	return o
 }
 
-// describeTrust adds what other members need to check the sync key against this one.
+// describeTrust adds what other members need to check the sync key and the member key against this one.
 func describeTrust(o *object, st *fsm.State) {
 	o.textIfAny("data_id", string(st.Postgres.State.Data.ID))
 	if term := st.Term(); term != 0 {
@@ -161,6 +161,7 @@ func describeTrust(o *object, st *fsm.State) {
 		o.unsigned("sync_seen", uint64(seen))
 	}
 	o.textIfAny("arrived", st.StoreEpoch())
+	o.text("lease_digest", st.Lease.ID.Digest())
 }
 
 // scheduledRestart describes the scheduled restart, or returns nil if there is none.
