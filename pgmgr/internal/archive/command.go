@@ -32,6 +32,11 @@ type walCommand struct {
 }
 
 func (w walCommand) run(ctx context.Context) error {
+	// An asynchronous pgBackRest disturbs the server's. A fetch discards what was prefetched. A push can take the lock from under the
+	// server's fetch, which then waits for archive-timeout. The option --spool-path is refused in synchronous mode.
+	if !strings.Contains(w.line, "--spool-path") {
+		w.env = append(w.env, "PGBACKREST_ARCHIVE_ASYNC=n")
+	}
 	mask := os.FileMode(0o077)
 	if dir, err := os.Stat(w.dir); err == nil && dir.Mode()&0o050 != 0 {
 		mask = 0o027
@@ -110,9 +115,6 @@ func (m *Manager) FetchWith(ctx context.Context, cfg spec.Config, command, name 
 
 // fetch runs a restore_command, and returns where it was to put the file.
 func (m *Manager) fetch(ctx context.Context, cfg spec.Config, w walCommand) (path string, err error) {
-	if !strings.Contains(w.line, "--spool-path") {
-		w.env = append(w.env, "PGBACKREST_ARCHIVE_ASYNC=n") // it would discard what it has prefetched for the server
-	}
 	file := tempWALName()
 	if w.lock, err = m.EnterDataDir(cfg); err == nil {
 		defer func() { _ = w.lock.Close() }()

@@ -17,3 +17,11 @@ func TestAToolsErrorIsQuotedFromItsBeginning(t *testing.T) {
 		}
 	}
 }
+
+func TestPgBackRestRunsSynchronouslyWhereItCan(t *testing.T) {
+	for _, line := range []string{`[ "$PGBACKREST_ARCHIVE_ASYNC" = n ]`, `[ -z "$PGBACKREST_ARCHIVE_ASYNC" ] # --spool-path=/x`} {
+		if err := (walCommand{line: line}).run(t.Context()); err != nil {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
