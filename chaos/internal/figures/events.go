@@ -45,7 +45,7 @@ const (
 	writes = "; " + trials.Writes
 	// The cable goes first, so that no connection is closed or refused.
 	hostDies = "cut primary from everything; kill node of primary" + writes + "; wait 500ms; heal primary; start agent of primary"
-	// asAfterInit are the settings that regent init writes.
+	// asAfterInit are the modes that regent init turns on, except that it chooses a quorum.
 	asAfterInit = "settings synchronous_mode=true failsafe_mode=true regent.takeover_in_failsafe=true; "
 )
 

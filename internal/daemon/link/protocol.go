@@ -73,6 +73,9 @@ func Receive[T any](conn io.ReadCloser, take func(T)) error {
 		silence.Reset(IdleTimeout)
 		take(line)
 	}
+	if !silence.Stop() {
+		return fmt.Errorf("it has sent nothing for %s", IdleTimeout)
+	}
 	if err := lines.Err(); err != nil {
 		return fmt.Errorf("read a line: %w", err)
 	}
