@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/base/scrub"
 )
 
 // peerStatus is the answer to GET /patroni, from a Patroni or a Regent member.
@@ -206,7 +207,7 @@ func (a *Agent) knowsLease(name events.NodeName, digest string) bool {
 		return true
 	}
 	m, _ := a.Snapshot().Store.View.Member(name)
-	return m.HandOff.Digest() == digest
+	return scrub.Digest(m.HandOff) == digest
 }
 
 // askPosition polls the candidate until it has all the WAL, or has made no progress for the timeout.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/scrub"
 )
 
 // asker returns an agent with just enough to query peers.
@@ -187,7 +188,7 @@ func TestAskPositionWaitsForTheLeaseOfARestartedCandidate(t *testing.T) {
 		var s fsm.State
 		s.Store.View.Members = []events.Member{{Name: "pg02", HandOff: step.published}}
 		a.published.Store(&s)
-		fmt.Fprintf(rw, `{"state":"running","xlog":{"received_location":9},"regent":{"lease_digest":%q}}`, step.own.Digest())
+		fmt.Fprintf(rw, `{"state":"running","xlog":{"received_location":9},"regent":{"lease_digest":%q}}`, scrub.Digest(step.own))
 	}))
 	defer srv.Close()
 	act := fsm.AskPosition{Name: "pg02", APIURL: srv.URL, At: 9, Timeout: time.Minute}

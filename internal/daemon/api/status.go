@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -161,7 +162,7 @@ func describeTrust(o *object, st *fsm.State) {
 		o.unsigned("sync_seen", uint64(seen))
 	}
 	o.textIfAny("arrived", st.StoreEpoch())
-	o.text("lease_digest", st.Lease.ID.Digest())
+	o.text("lease_digest", scrub.Digest(st.Lease.ID))
 }
 
 // scheduledRestart describes the scheduled restart, or returns nil if there is none.
