@@ -138,7 +138,7 @@ func arrows() []arrow {
 				"std", "golang.org/x/sys/...", "events", "internal/base/buildinfo", "internal/base/mono", "pgmgr/keeper", "cmd/regent-keeper/...",
 				"internal/base/atomicfile", "internal/base/formerprimary",
 			},
-			never:  []string{"std:net/http/...", "std:crypto/...", "std:database/sql/...", "std:testing/..."},
+			never:  []string{"std:net/http/...", "std:crypto/...", "std:regexp", "std:database/sql/...", "std:testing/..."},
 			reason: "the keeper outlives agents and holds the fence alone: little logic, no network, no store, a few MB (ADR 0009)",
 		},
 		{

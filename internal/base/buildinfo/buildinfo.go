@@ -6,7 +6,6 @@
 package buildinfo
 
 import (
-	"regexp"
 	"runtime/debug"
 	"strconv"
 	"strings"
@@ -20,9 +19,6 @@ const Number = "0.5.0"
 const archived = "$Format:%ct %H$"
 
 const timeLayout = "20060102150405"
-
-// pseudoVersion matches the end of the version that Go gives to a commit without a tag.
-var pseudoVersion = regexp.MustCompile(`[-.](\d{14})-([0-9a-f]{12})$`)
 
 // Version returns linked, which the Makefile has the linker set. If that is empty it returns Number with the commit that
 // Go or `git archive` has recorded, or Number alone if neither has.
@@ -49,10 +45,22 @@ func versionOf(linked string, build *debug.BuildInfo, archived string) string {
 	if at, err := time.Parse(time.RFC3339, recorded["vcs.time"]); err == nil { // `go build` in a checkout
 		return withCommit(at.UTC().Format(timeLayout), recorded["vcs.revision"], recorded["vcs.modified"] == "true")
 	}
-	if m := pseudoVersion.FindStringSubmatch(build.Main.Version); m != nil { // `go install`
-		return withCommit(m[1], m[2], false)
+	if at, hash, ok := untagged(build.Main.Version); ok { // `go install`
+		return withCommit(at, hash, false)
 	}
 	return Number
+}
+
+// untagged reads the end of the version that Go gives to a commit without a tag: TIME-HASH. It does without regexp, which the
+// keeper would have to link.
+func untagged(version string) (at, hash string, ok bool) {
+	parts := strings.FieldsFunc(version, func(r rune) bool { return r == '-' || r == '.' })
+	if len(parts) < 3 {
+		return "", "", false
+	}
+	at, hash = parts[len(parts)-2], parts[len(parts)-1]
+	_, err := time.Parse(timeLayout, at)
+	return at, hash, err == nil && len(hash) == 12 && strings.Trim(hash, "0123456789abcdef") == ""
 }
 
 func withCommit(at, hash string, dirty bool) string {

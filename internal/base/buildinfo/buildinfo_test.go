@@ -28,6 +28,7 @@ func TestEveryKindOfBuildHasTheNumber(t *testing.T) {
 		"go build of an archive": {module: "(devel)", archived: "1767323045 " + hash, want: stamped},
 		"go install":             {module: "v0.0.0-20260102030405-0123456789ab", want: stamped},
 		"go install after a tag": {module: "v0.4.1-0.20260102030405-0123456789ab", want: stamped},
+		"go install of an rc":    {module: "v0.4.1-rc.1", want: Number},
 		"go install of a tag":    {module: "v" + Number, want: Number},
 	} {
 		build := &debug.BuildInfo{Main: debug.Module{Version: c.module}, Settings: c.settings}
