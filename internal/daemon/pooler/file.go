@@ -26,9 +26,19 @@ func render(databases []config.PooledDatabase, to *link.Notice) (string, error) 
 	}
 	text := heading
 	for _, d := range databases {
-		text += strings.TrimSpace(fmt.Sprintf("%s = host=%s port=%d %s", d.Name, to.Host, to.Port, d.Options)) + "\n"
+		text += strings.TrimSpace(fmt.Sprintf("%s = %s %s", d.Name, addressOf(to), d.Options)) + "\n"
 	}
 	return text, nil
+}
+
+func addressOf(to *link.Notice) string { return fmt.Sprintf("host=%s port=%d", to.Host, to.Port) }
+
+var addressForm = regexp.MustCompile(`host=\S+ port=\d+`)
+
+// addressIn returns where the included file leads, in the form of addressOf, or "".
+func addressIn(path string) string {
+	text, _ := readOwn(path) // the next attempt to write it reports the error
+	return addressForm.FindString(text)
 }
 
 // Prepare creates the included file if it is missing, because PgBouncer doesn't start without it. It fails if Regent

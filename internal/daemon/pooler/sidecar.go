@@ -38,8 +38,11 @@ type Options struct {
 func Run(ctx context.Context, o Options, finish *Finish) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, at := range o.Admin {
-		s := newSidecar(o, at)
+	var all []*sidecar
+	for _, at := range o.Admin { // each reads the file before any rewrites it
+		all = append(all, newSidecar(o, at))
+	}
+	for i, s := range all {
 		ctx, end := context.WithCancel(ctx)
 		links := &link.Links{Board: s.board, Log: s.Log, Access: func() link.Access {
 			return link.Access{Members: o.Members, Client: o.Client, Auth: o.Auth}
@@ -48,7 +51,7 @@ func Run(ctx context.Context, o Options, finish *Finish) {
 		running.Go(func() {
 			defer end()
 			if s.run(ctx, finish.asked); ctx.Err() == nil {
-				s.retireIfMeant(ctx, finish, at)
+				s.retireIfMeant(ctx, finish, o.Admin[i])
 			}
 		})
 	}
@@ -65,6 +68,7 @@ type sidecar struct {
 	guard    *exec.Cmd // the watchdog of that pause
 	held     string
 	leader   events.NodeName // the member that the pools point to
+	found    string          // the address that an earlier sidecar has left in the file
 	loaded   string          // the file content that PgBouncer is known to have loaded
 	sweepAt  events.Instant  // when to look for connections to the former leader; 0 if there was none
 	trouble  string
@@ -75,7 +79,7 @@ func newSidecar(o Options, at config.Address) *sidecar {
 	host, _ := os.Hostname() // without it the console alone is the name
 	o.Log = o.Log.With("pooler", l.String())
 	return &sidecar{
-		Options: o, console: console{login: l},
+		Options: o, console: console{login: l}, found: addressIn(o.File),
 		board:    link.NewBoard(link.Report{Name: host + " " + l.String(), Scope: o.Scope, Drain: o.DrainTimeout, Trouble: "starting"}),
 		notePath: fmt.Sprintf("%s.paused-%08x", o.File, crc32.ChecksumIEEE([]byte(l.String()))),
 	}
@@ -181,7 +185,8 @@ func (s *sidecar) point(ctx context.Context, to *link.Notice, all bool) error {
 	if err := s.reload(ctx, to); err != nil {
 		return err
 	}
-	if s.leader != "" && s.leader != to.Name {
+	missed := s.leader == "" && s.found != "" && s.found != addressOf(to) // the primary has changed while no sidecar ran
+	if missed || s.leader != "" && s.leader != to.Name {
 		s.sweepAt = mono.Now().Add(sweepAfter)
 	}
 	s.loaded, s.leader = want, to.Name

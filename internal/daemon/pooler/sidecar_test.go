@@ -136,6 +136,33 @@ func TestProcessesOnOnePortAreAllReachedOrReported(t *testing.T) {
 	}
 }
 
+// A reload can mark connections to a healthy primary as outdated too, so only a change of the primary may lead to a sweep.
+func TestAFailoverThatTheSidecarHasMissedIsSwept(t *testing.T) {
+	b := newBench(t)
+	sockets := b.pgbouncer("one")
+	for i, c := range []struct {
+		leader          *link.Notice
+		database, extra string
+		sweeps          bool
+	}{
+		{first, "app", "", false},
+		{first, "app", "pool_size=5", false},
+		{first, everyDatabase, "", false},
+		{second, everyDatabase, "", true},
+		{&link.Notice{Name: "c", Host: "127.0.0.1", Port: 22}, "app", "pool_size=5", true},
+		{second, "app", "", true},
+	} {
+		// The first of the two rewrites the file that they share.
+		for _, s := range []*sidecar{b.sidecar(c.database, sockets), b.sidecar(c.database, sockets)} {
+			s.Databases[0].Options = c.extra
+			b.must(s.reconcile(t.Context(), link.Situation{Leader: c.leader}))
+			if sweeps := s.sweepAt != 0; sweeps != c.sweeps {
+				t.Errorf("start %d: a sweep is due: %t", i+1, sweeps)
+			}
+		}
+	}
+}
+
 // failingReloads stands between sidecar and PgBouncer, and answers RELOAD as 1.25 and later do when the file has an error.
 // It returns the directory of its socket.
 func (b *bench) failingReloads(sockets string) string {
