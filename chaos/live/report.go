@@ -107,6 +107,11 @@ func (r Report) stores() []sandbox.StoreKind {
 	})
 }
 
+// ttlOn returns the ttl in the heading of a store's column, which is that of its first result.
+func (r Report) ttlOn(k sandbox.StoreKind) time.Duration {
+	return r.Results[slices.IndexFunc(r.Results, func(x Result) bool { return x.Store == k })].TTL
+}
+
 // markdownHead describes the host, and begins a table with these columns and one for each store.
 func (r Report) markdownHead(w io.Writer, head string) {
 	reporting.Printf(w, "%s\n", r.Machine)
@@ -114,8 +119,7 @@ func (r Report) markdownHead(w io.Writer, head string) {
 		reporting.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
 	}
 	for _, k := range r.stores() {
-		i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Store == k })
-		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.Results[i].TTL.Seconds())
+		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.ttlOn(k).Seconds())
 	}
 	reporting.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
 }
@@ -173,6 +177,7 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 			lines = append(lines, line)
 		}
 	}
+	add(x.TTL != r.ttlOn(k), fmt.Sprintf("with `ttl` %.0f", x.TTL.Seconds()))
 	add(x.Outcome == Broken, "**failed**")
 	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))

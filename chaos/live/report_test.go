@@ -12,8 +12,9 @@ import (
 func TestTheFailureTableIsEnglishAndCountsNoWaitingOfTheScripts(t *testing.T) {
 	var r Report
 	for _, s := range scripts(t) {
-		r.Results = append(r.Results,
-			Result{Script: s.Name, Store: sandbox.Etcd3Store, Outcome: Kept, Outage: time.Second, Streaming: time.Minute})
+		x := (&lab{key: s.labOn(sandbox.Etcd3Store)}).result(s)
+		x.Outcome, x.Outage, x.Streaming = Kept, time.Second, time.Minute
+		r.Results = append(r.Results, x)
 	}
 	var table strings.Builder
 	if err := r.Markdown(&table); err != nil {
@@ -30,6 +31,7 @@ func TestTheFailureTableIsEnglishAndCountsNoWaitingOfTheScripts(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"12-failover": "until the operator acts", "12-switchover": seePerformance, "12-restart": "1.00 s",
+		"21-node-frozen-sync-failsafe": "1.00 s<br>with `ttl` 20",
 	} {
 		if cells[name] != want {
 			t.Errorf("%s: %q, want %q", name, cells[name], want)
