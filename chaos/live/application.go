@@ -33,6 +33,16 @@ func applicationVerbs() []Verb {
 				}
 				return nil
 			}},
+		{Kinds: []Kind{WaitFor}, Form: "the proxies have moved on", Needs: withApplication,
+			Doc: "The two conditions above hold for the router, HAProxy and PgBouncer.",
+			holds: func(_ context.Context, r *run, _ []string) (err error) {
+				for _, way := range ways.Proxies() {
+					if r.clients.Waiting()[way] {
+						err = errors.Join(err, fmt.Errorf("the long statement through %s still waits", way))
+					}
+				}
+				return errors.Join(err, r.clients.WroteSince(r.lab.load.Origin.Add(r.stepAt), ways.Proxies()...))
+			}},
 		{Kinds: []Kind{Expect}, Form: "the router has ended no session", Needs: withApplication,
 			Doc: "Its writer had no error, and its long statement still runs.",
 			holds: func(_ context.Context, r *run, _ []string) error {

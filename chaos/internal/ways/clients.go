@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -122,12 +123,13 @@ func (c *Clients) session(way Way, sql string, answered func(sent time.Time)) er
 	return fmt.Errorf("%w: %s", err, strings.Join(strings.Fields(said.String()), " "))
 }
 
-// WroteSince returns an error unless each writer has the acknowledgement of an insert that it sent after that time.
-func (c *Clients) WroteSince(since time.Time) (err error) {
+// WroteSince returns an error unless each writer has the acknowledgement of an insert that it sent after that time. If ways are
+// named, only their writers count.
+func (c *Clients) WroteSince(since time.Time, only ...Way) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for way, w := range c.writers {
-		if !w.sent.After(since) {
+		if !w.sent.After(since) && (len(only) == 0 || slices.Contains(only, way)) {
 			err = errors.Join(err, fmt.Errorf("no write by %s, after %d errors", way, w.Errors), w.trouble)
 		}
 	}

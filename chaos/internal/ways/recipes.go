@@ -27,6 +27,9 @@ const (
 // All returns every way.
 func All() []Way { return []Way{Router, MultiHost, HAProxy, PgBouncer, VirtualIP} }
 
+// Proxies returns the ways that learn from the agents who the primary is.
+func Proxies() []Way { return []Way{Router, HAProxy, PgBouncer} }
+
 const pageFile, vipScript = "connect.md", "vip.sh"
 
 // ManualFiles returns the files of a checkout that must be copied beside the regent binary.
