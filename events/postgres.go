@@ -98,8 +98,8 @@ type PostgresState struct {
 	SyncsSlots bool `json:"syncs_slots,omitempty"`
 	// Archive is the state of WAL archiving on this member, whether or not the server runs.
 	Archive Archiving `json:"archive,omitzero"`
-	// CanBypassArchive is set for a standby whose restore_command can be suspended by a reload. BypassesArchive is set
-	// while the configuration files say so.
+	// CanBypassArchive is set if a reload can suspend the restore_command that this member has as a standby, whether or
+	// not the server runs. It is not set for a running primary. BypassesArchive is set while the configuration files say so.
 	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
 	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
 	// ClientBackends counts the client sessions, without the agent's own.

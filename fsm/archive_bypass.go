@@ -69,18 +69,20 @@ func (s *State) announcement() string {
 	return strconv.FormatInt(int64(s.Bypass.Announced), 10)
 }
 
-// announcedStop returns the announcement of the member that leads, if that is another one.
+// announcedStop returns the announcement of the member that leads, if that is another one. A standby that has yet to reach the
+// leader's timeline ignores it, because it would ask the archive for the wrong number.
 func (s *State) announcedStop() string {
-	if !s.otherLeads() {
+	m, _ := s.view().Member(s.leader().Name)
+	if !s.otherLeads() || s.pg().Timeline < m.Timeline {
 		return ""
 	}
-	m, _ := s.view().Member(s.leader().Name)
 	return m.PlannedStop
 }
 
-// mayBypass reports whether this member would act on an announcement.
+// mayBypass reports whether this member will act on an announcement once it follows and streams. That is published ahead, because the
+// leader can see a new stream before the standby's own agent does.
 func (s *State) mayBypass() bool {
-	return s.pg().CanBypassArchive && s.Phase == Following && s.standbyUp() && !s.avoidsLeader()
+	return s.pg().CanBypassArchive && !s.avoidsLeader() && s.Role() == "replica"
 }
 
 // bypassAnswer is for the member key.
@@ -132,7 +134,7 @@ func (e *effects) keepBypass() {
 	if !e.bypassServes() {
 		w.Until = 0
 	}
-	wanted := stop != "" && e.mayBypass() && e.pg().Streaming
+	wanted := stop != "" && e.mayBypass() && e.Phase == Following && e.pg().Streaming
 	if wanted && w.Until != 0 {
 		w.Until = e.Now.Add(bypassLingers)
 	}

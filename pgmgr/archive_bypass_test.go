@@ -26,9 +26,10 @@ func newArchiveReader(t *testing.T) archiveReader {
 	b.put("fault", "")
 	b.param("restore_command", b.command)
 	b.stop()
+	stopped := b.observe()
 	b.startReplica(a).awaitStreaming(a)
-	if st := b.observe(); st.CanBypassArchive != (st.ServerVersion >= 140000) {
-		t.Fatalf("version %d can bypass the archive: %t", st.ServerVersion, st.CanBypassArchive)
+	if st := b.observe(); st.CanBypassArchive != (st.ServerVersion >= 140000) || stopped.CanBypassArchive != st.CanBypassArchive {
+		t.Fatalf("version %d can bypass the archive: %t, and while stopped: %t", st.ServerVersion, st.CanBypassArchive, stopped.CanBypassArchive)
 	} else if !st.CanBypassArchive {
 		t.Skip("restore_command can be reloaded since PostgreSQL 14")
 	}

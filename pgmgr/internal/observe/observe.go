@@ -60,6 +60,9 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	case x != nil:
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}
+	if cfg := m.Config(); !st.Ready || st.InRecovery {
+		st.CanBypassArchive = conffile.CanBypass(cfg, cfg.DataVersion()*10000)
+	}
 	return st, fail.FromKeeper("observe PostgreSQL", err)
 }
 
@@ -84,8 +87,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	if fails := st.LoginFails != ""; m.loginFailed.Swap(fails) != fails && fails {
 		m.Log.Error("the agent can't log in to PostgreSQL any more; it keeps using its existing connection", "err", st.LoginFails)
 	}
-	st.InRecovery = r.Recovering
-	st.CanBypassArchive, st.BypassesArchive = r.Recovering && conffile.CanBypass(cfg, r.Version), conffile.Bypassing(cfg)
+	st.InRecovery, st.BypassesArchive = r.Recovering, conffile.Bypassing(cfg)
 	st.Archive.On = r.ArchiveMode != "off"
 	defer func() { m.Archive.NoteObservation(*st, r.ArchiveMode) }()
 	st.CheckpointTimeline = r.CheckpointTimeline
