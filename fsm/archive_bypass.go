@@ -103,7 +103,8 @@ func (s *State) yetToBypass(successor events.NodeName) events.NodeName {
 	members := s.view().Members
 	i := slices.IndexFunc(members, func(m events.Member) bool {
 		needed := m.Name == successor || s.Settings.Sync && !m.Tags.NoSync && (successor != "" || s.Shutdown == "")
-		return needed && m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement() && !m.Tags.NoStream && s.receivesWAL(m.Name)
+		streams := s.receivesWAL(m.Name) || m.XLogLocation > s.pg().Position // it may have begun since the last observation
+		return needed && m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement() && !m.Tags.NoStream && streams
 	})
 	if i < 0 {
 		return ""
