@@ -62,6 +62,21 @@ func commandOf(t *testing.T, format string) archiveTool {
 	return tool
 }
 
+// The agent's exit waits for this backlog, and there is no server to disturb.
+func TestAStoppedPrimarysBacklogMayBeArchivedAsynchronously(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	c := withBacklog(t, commandOf(t, `test -z "$PGBACKREST_ARCHIVE_ASYNC" && cp %%p %[1]s/`), 2)
+	c.a.stop()
+	c.opens()
+	c.a.must("finish archiving", c.a.FinishArchiving(c.a.ctx(), true))
+	for name := range c.segments {
+		if !disk.Exists(c.dir + "/" + name) {
+			t.Errorf("the archive lacks %s", name)
+		}
+	}
+}
+
 // Asynchronous pgBackRest archives every file that is marked as ready.
 func TestNoToolSeesDivergedWAL(t *testing.T) {
 	testset.OnlyAll(t)

@@ -304,6 +304,8 @@ func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 			return err
 		}
 	}
+	m.archive.finishing.Store(true)
+	defer m.archive.finishing.Store(false)
 	for _, name := range ready {
 		if err := m.push(ctx, cfg, cfg.WALPath(name), finalArchiveTimeout); err != nil {
 			return err

@@ -29,12 +29,14 @@ type walCommand struct {
 	// lock is inherited by the command. It is nil outside the data directory.
 	lock *os.File
 	env  []string
+	// alone is set if no server runs or is about to start.
+	alone bool
 }
 
 func (w walCommand) run(ctx context.Context) error {
 	// An asynchronous pgBackRest disturbs the server's. A fetch discards what was prefetched. A push can take the lock from under the
 	// server's fetch, which then waits for archive-timeout. The option --spool-path is refused in synchronous mode.
-	if !strings.Contains(w.line, "--spool-path") {
+	if !w.alone && !strings.Contains(w.line, "--spool-path") {
 		w.env = append(w.env, "PGBACKREST_ARCHIVE_ASYNC=n")
 	}
 	mask := os.FileMode(0o077)

@@ -160,7 +160,8 @@ func (m *Manager) runArchiveCommand(ctx context.Context, cfg spec.Config, comman
 		return err
 	}
 	defer func() { _ = lock.Close() }()
-	return walCommand{line: command, name: name, path: "pg_wal/" + name, dir: cfg.DataDir, lock: lock}.run(ctx)
+	alone := m.archive.finishing.Load()
+	return walCommand{line: command, name: name, path: "pg_wal/" + name, dir: cfg.DataDir, lock: lock, alone: alone}.run(ctx)
 }
 
 // staged calls archive while the file is in pg_wal and marked as ready, which is where tools look for it.

@@ -70,6 +70,8 @@ type archiving struct {
 	watch archiveWatch
 	// replacing is true during a rewind or a reinitialization.
 	replacing atomic.Bool
+	// finishing is set while the backlog of a stopped primary is archived. A tool may then take many files in parallel.
+	finishing atomic.Bool
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveInput]
