@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -54,12 +55,15 @@ func TestClientsNeverGoBackToADeposedPrimary(t *testing.T) {
 type patroni struct {
 	self      atomic.Value // the status of /leader, the state, the role, the scope, and a Regent's phase
 	storeDown atomic.Bool
+	away      atomic.Bool
 	listings  atomic.Int64
 }
 
 func (p *patroni) RoundTrip(r *http.Request) (*http.Response, error) {
 	w, self := httptest.NewRecorder(), strings.Fields(p.self.Load().(string))
 	switch {
+	case p.away.Load():
+		return nil, syscall.ECONNREFUSED
 	case r.Method == http.MethodPost:
 		w.WriteHeader(http.StatusNotImplemented)
 	case r.URL.Path == "/cluster" && !p.storeDown.Load():
@@ -115,6 +119,12 @@ func TestAMemberThatOffersNoLinkIsPolled(t *testing.T) {
 			expect("200 stopping primary shop", pollEvery, "-")
 			expect("503 running primary shop", pollEvery, "-")
 			expect("200 running standby_leader shop", seekEvery, "a")
+			for range 3 { // the agent is away for a moment, as at the end of a major upgrade or a restore
+				p.away.Store(true)
+				expect("200 running primary shop", pollEvery, "-")
+				p.away.Store(false)
+				expect("200 running primary shop", reconnectAfter, "a")
+			}
 		})
 	}
 }

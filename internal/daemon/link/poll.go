@@ -32,11 +32,13 @@ type poller struct {
 	timeline events.Timeline
 }
 
-// follow polls for a while. It returns false as soon as the member doesn't answer.
+// follow polls for a while, or until the member doesn't answer. It reports whether to ask for a link again at once. That is
+// also so if the member has just stopped answering, because its agent may be back in a moment.
 func (p *poller) follow(ctx context.Context) bool {
-	for until := time.Now().Add(pollFor); time.Now().Before(until); {
+	for until, answered := time.Now().Add(pollFor), false; time.Now().Before(until); answered = true {
 		if !p.poll(ctx) {
-			return false
+			p.Board.Lost(p.at)
+			return answered
 		}
 		for range pollEvery / seekEvery {
 			if r, _ := p.Board.Reported(); r.Retires || !routines.Pause(ctx, seekEvery) {
