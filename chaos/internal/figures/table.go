@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -129,10 +130,15 @@ func (r Results) Sections() []Section {
 // run says where and when the figures were measured.
 func (r Results) run() []byte {
 	text := fmt.Appendln(nil, r.Machine)
+	later := map[string][]string{}
 	for _, c := range r.Cells {
 		if c.Again != nil {
-			text = fmt.Appendf(text, "`%s` is from a later run, on %s with Regent %s.\n", c.name(), c.Again.Date, c.Again.Regent)
+			run := fmt.Sprintf("on %s with Regent %s", c.Again.Date, c.Again.Regent)
+			later[run] = append(later[run], "`"+c.name()+"`")
 		}
+	}
+	for _, run := range slices.Sorted(maps.Keys(later)) {
+		text = fmt.Appendf(text, "\nThese cells are from one later run, %s: %s.\n", run, strings.Join(later[run], ", "))
 	}
 	return text
 }

@@ -71,7 +71,7 @@ func TestACellOfALaterRunReplacesOnlyItsOwnAndIsNamed(t *testing.T) {
 	r := Results{Cells: []Cell{cell(stop, 1), cell(switchover, 2)}}
 	r.Replace(Results{Cells: []Cell{cell(stop, 3)}})
 	if r.cell(regent, empty, stop).median(server) != 3 || r.cell(regent, empty, switchover).median(server) != 2 ||
-		!strings.Contains(string(r.run()), "`Regent/empty/stop` is from a later run") {
+		!strings.Contains(string(r.run()), ": `Regent/empty/stop`.\n") {
 		t.Errorf("%+v\n%s", r.Cells, r.run())
 	}
 }
