@@ -211,6 +211,7 @@ var memberFields = []field{
 	{"regent.reason", "string", "the reason for that decision"},
 	{"regent.belief_left_ms", "integer", "the time until the leader's local lease deadline"},
 	{"regent.stop_budget_ms", "integer", "how long before that deadline PostgreSQL is stopped"},
+	{"regent.lease_digest", "string", "identifies the lease that the agent renews; a leader hands over its lock only to that lease"},
 	{"regent.progress.*", "object", "a long operation's `what`, `done_bytes` and `bytes_per_second`; if the size is known, also " +
 		"`total_bytes`, `percent`, `seconds_left`; `syncing` when all is copied and is being written to disk"},
 	{"regent.restart_due", "boolean", "this standby is about to be restarted for its copies of logical slots"},
