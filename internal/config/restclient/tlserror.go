@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"strings"
 	"time"
 )
@@ -32,9 +33,15 @@ type Transport struct {
 
 // RoundTrip implements http.RoundTripper.
 func (t Transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	resp, err := t.Transport.RoundTrip(req)
+	var conn net.Conn
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
+	resp, err := t.Transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
 	var failure *TLSError
-	switch {
+	switch secured, _ := conn.(*tls.Conn); {
+	case secured != nil && errors.Is(err, net.ErrClosed):
+		// An alert has net/http close the connection, and the write that then fails may be reported first. A read repeats the alert.
+		_, alert := secured.Read(make([]byte, 1))
+		failure = explain(alert)
 	case err != nil:
 		failure = explain(err)
 	case resp.TLS == nil && resp.StatusCode == http.StatusUpgradeRequired:
