@@ -43,6 +43,22 @@ func (s *Session) Application() *ways.Application {
 	return s.lab.app
 }
 
+// Stores are the store's servers of Cluster. They are nil with the embedded store.
+func (s *Session) Stores() *sandbox.Stores {
+	if s.lab == nil {
+		return nil
+	}
+	return s.lab.Stores
+}
+
+// StopClients ends the writer and the watcher, which leaves the cluster idle. No script can be played on it afterwards.
+func (s *Session) StopClients() {
+	if s.lab != nil {
+		s.lab.stop()
+		s.lab.clients.Wait()
+	}
+}
+
 // Close ends the cluster. Its directory stays if keep or Options.Keep is set.
 func (s *Session) Close(keep bool) error {
 	if s.lab == nil {

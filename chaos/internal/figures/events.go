@@ -114,6 +114,8 @@ type part struct {
 	long     bool
 	// allWays is for Regent alone, with the default timings. The other parts have one way, and the timings of live.Beside.
 	allWays bool
+	// overhead has the default timings, no application, and one trial for each event.
+	overhead bool
 }
 
 // parts are in the order in which they run. Those that no goal depends on come last, when the run may have to hurry.
@@ -122,6 +124,7 @@ func parts() []part {
 		{database: empty, events: shortEvents()},
 		{database: archived, events: archiveEvents()},
 		{database: empty, events: append(append(changes(), absences()...), costs()...), allWays: true},
+		{database: empty, events: overheads(), overhead: true},
 		{database: empty, events: longEvents(), long: true},
 		{database: busy, events: shortEvents()},
 	}

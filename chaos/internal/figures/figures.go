@@ -93,8 +93,11 @@ func (r *Results) cases(o Options) (cases []trials.Case) {
 						return o.Save()
 					},
 				}
-				if p.long {
+				switch {
+				case p.long:
 					c.Trials = o.Long
+				case p.overhead:
+					c.Trials, c.Within = 1, overheadWithin
 				}
 				cases = append(cases, c)
 			}
@@ -116,6 +119,8 @@ func (o Options) cluster(p part, subject string) *trials.Cluster {
 	case p.allWays:
 		c.Pace, c.Ways = live.Slow, ways.All()
 		c.First = asAfterInit + "wait ttl" // in failsafe mode, an agent takes nothing over so soon after its first start
+	case p.overhead:
+		c.Pace, c.Ways = live.Slow, nil
 	case p.long:
 		c.RemoteWriter = perHost
 	case p.database == archived:

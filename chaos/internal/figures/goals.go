@@ -99,23 +99,23 @@ func (r Results) routerGoals() (goals []goal) {
 }
 
 // value is the median of a figure that is no outage.
-func (c Cell) value(w ways.Way) float64 {
+func (c Cell) value(name string) float64 {
 	var all []float64
 	for _, t := range c.Trials {
 		if t.Failure == "" {
-			all = append(all, t.Values[string(w)])
+			all = append(all, t.Values[name])
 		}
 	}
 	return trials.Median(all)
 }
 
 func (r Results) costGoals() []goal {
-	rates, idle := r.cell(regent, empty, rate), r.cell(regent, empty, memory)
-	ours, theirs, rss := rates.value(ways.Router), rates.value(ways.HAProxy), idle.value(ways.Router)
+	rates, held := r.cell(regent, empty, rate), r.cell(regent, empty, memory)
+	ours, theirs, rss := rates.value(string(ways.Router)), rates.value(string(ways.HAProxy)), held.value(string(ways.Router))
 	return []goal{
 		{"`pgbench -S` through the router", "0.9 × HAProxy's rate",
 			fmt.Sprintf("%.2f ×: %.0f and %.0f a second", ours/theirs, ours, theirs), ours >= 0.9*theirs, []Cell{rates}},
 		{fmt.Sprintf("The router's memory with %d idle sessions", idleSessions), "150 MiB",
-			fmt.Sprintf("%.0f MiB", rss), rss <= 150, []Cell{idle}},
+			fmt.Sprintf("%.0f MiB", rss), rss <= 150, []Cell{held}},
 	}
 }

@@ -123,7 +123,7 @@ func (r Results) Sections() []Section {
 	const page = "docs/reference/performance.md"
 	return []Section{
 		{page, "run", r.run()}, {page, "ways", r.byWay()}, {page, "outages", r.comparison()}, {page, "goals", r.goalTable()},
-		{"README.md", "outages", r.short()},
+		{page, "overhead", r.overheadTable()}, {"README.md", "outages", r.short()},
 	}
 }
 
@@ -164,7 +164,7 @@ func (r Results) byWay() []byte {
 func (r Results) comparison() []byte {
 	var w bytes.Buffer
 	reporting.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
-	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays }) {
+	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.overhead }) {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, false) }
 			floor := ""
@@ -181,7 +181,7 @@ func (r Results) comparison() []byte {
 func (r Results) short() []byte {
 	var w bytes.Buffer
 	reporting.Printf(&w, "| Event | Regent | %s, no watchdog |\n|---|---|---|\n", r.Patroni)
-	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.database == busy }) {
+	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.overhead || p.database == busy }) {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, true) }
 			reporting.Printf(&w, "| %s | %s | %s |\n", e.title, text(regent), text(patroni))

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // clockTick is the unit of processor times in /proc, which Linux fixes for user space.
@@ -30,7 +32,7 @@ func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error
 		}
 		*of = value / 1024
 	}
-	cpu, err = cpuOf(pid, 2)
+	cpu, err = ownCPU(pid)
 	return rss, anonymous, cpu, err
 }
 
@@ -38,29 +40,33 @@ func ProcessUsage(pid int) (rss, anonymous float64, cpu time.Duration, err error
 // its parent.
 func FamilyCPU(pids []int) (sum time.Duration) {
 	for _, pid := range pids {
-		cpu, _ := cpuOf(pid, 4)
-		sum += cpu
+		own, _ := ownCPU(pid)
+		sum += own + childrenCPU(pid)
 	}
 	return sum
 }
 
-// cpuOf adds up the first n of: user time, system time, and the same two of the children.
-func cpuOf(pid, n int) (cpu time.Duration, err error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
+// ownCPU reads a process's CPU clock, as clock_getcpuclockid(3) names it. The ticks in /proc are too coarse for an idle process.
+func ownCPU(pid int) (time.Duration, error) {
+	const scheduler = 2
+	var t unix.Timespec
+	if err := unix.ClockGettime(^int32(pid)<<3|scheduler, &t); err != nil {
 		return 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
 	}
-	// The name in parentheses may hold anything; the times begin with the 12th field after it.
+	return time.Duration(t.Nano()), nil
+}
+
+// childrenCPU returns the user and system time of the children that have ended, or 0 if the process is gone.
+func childrenCPU(pid int) (cpu time.Duration) {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	// The name in parentheses may hold anything; these times are the 14th and 15th field after it.
 	fields := strings.Fields(string(stat[strings.LastIndexByte(string(stat), ')')+1:]))
-	if len(fields) < 11+n {
-		return 0, fmt.Errorf("look at what process %d uses: /proc has %d fields", pid, len(fields))
+	if len(fields) < 15 {
+		return 0
 	}
-	for _, field := range fields[11 : 11+n] {
-		ticks, err := strconv.ParseInt(field, 10, 64)
-		if err != nil {
-			return 0, fmt.Errorf("look at what process %d uses: %w", pid, err)
-		}
+	for _, field := range fields[13:15] {
+		ticks, _ := strconv.ParseInt(field, 10, 64)
 		cpu += time.Duration(ticks) * clockTick
 	}
-	return cpu, nil
+	return cpu
 }

@@ -273,6 +273,27 @@ func (s *StoreServer) Requests(ctx context.Context) (map[string]float64, error) 
 	return out, nil
 }
 
+// Messages returns how many gRPC messages an etcd server has received, including those on streams and through its JSON gateway.
+func (s *StoreServer) Messages(ctx context.Context) (sum float64, err error) {
+	text, err := get(ctx, "http://"+s.Addr()+"/metrics")
+	if err != nil {
+		return 0, fmt.Errorf("ask etcd for its metrics: %w", err)
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		if strings.HasPrefix(line, "grpc_server_msg_received_total{") {
+			n, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
+			if err != nil {
+				return 0, fmt.Errorf("read etcd's metrics: %s: %w", line, err)
+			}
+			sum += n
+		}
+	}
+	if sum == 0 {
+		return 0, errors.New("etcd's metrics count no gRPC message")
+	}
+	return sum, nil
+}
+
 // Close ends the server and waits for its end. What it wrote stays in its directory.
 func (s *StoreServer) Close() error {
 	return errors.Join(s.Kill(), s.reserved.release())
