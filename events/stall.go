@@ -16,6 +16,8 @@ type StallChanged struct {
 	Why   string     `json:"why,omitempty"`
 	// Failed is set once the stall has lasted for regent.stall_timeout.
 	Failed bool `json:"failed,omitempty"`
+	// Hangs is why the member's health checks fail, long before that. It explains what a load balancer does, and no rule reads it.
+	Hangs string `json:"hangs,omitempty"`
 }
 
 // StallCause is what keeps a running server from working.

@@ -36,6 +36,9 @@ func (m *Manager) Progress() *Progress { return m.observe.Progress() }
 // StandstillOf asks the kernel whether a postmaster is blocked.
 func StandstillOf(pid int) Standstill { return observe.StandstillOf(pid) }
 
+// Standstill is StandstillOf, together with how long that standstill is known to have lasted.
+func (m *Manager) Standstill(pid int) (Standstill, time.Duration) { return m.observe.Standstill(pid) }
+
 // Writes measures the write outage on a server that has just become a primary. last is the time of the last commit that it replayed. first
 // is when its own first write completed, including the wait for synchronous standbys, to within 10 ms or 2%. Writes waits for that until
 // ctx ends, but only if last is after since.

@@ -20,6 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/api"
 	"github.com/pgregent/regent/internal/daemon/systemd"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/pgmgr"
@@ -156,6 +157,7 @@ func (d *daemon) serveSuspendedAPI(ctx context.Context) {
 		Agent: suspendedAgent{d}, Store: d.store, Peers: d.peers.Client, Settings: d.local.REST, Log: d.log,
 		Journal: d.journal, Book: chronicle.Open(d.journal.Dir()), Progress: d.cutover.Progress, Closed: d.closedToClients,
 		Secrets: d.logs.Secrets(),
+		Vitals:  vitals.New(vitals.Options{Server: noServer{d.pg}, Snapshot: suspendedAgent{d}.Snapshot, Now: mono.Now}),
 	})
 	if err == nil {
 		err = server.Run(ctx)
@@ -185,8 +187,11 @@ func (s suspendedAgent) Snapshot() *fsm.State {
 // Changed implements api.Agent. Requests that would wait for it are refused earlier.
 func (suspendedAgent) Changed() <-chan struct{} { return nil }
 
-// Observe implements api.Agent.
-func (suspendedAgent) Observe(context.Context) (events.PostgresState, error) {
+// noServer is what the REST API's probes find meanwhile.
+type noServer struct{ *pgmgr.Manager }
+
+// Observe implements vitals.Server.
+func (noServer) Observe(context.Context) (events.PostgresState, error) {
 	return events.PostgresState{}, errSuspended
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -100,6 +101,7 @@ type Agent struct {
 	lane    *lane
 	journal recorder
 	observe *observer
+	vitals  *vitals.Sensor
 	health  *storeHealth
 	work    sync.WaitGroup // running executors
 
@@ -170,6 +172,7 @@ func New(o Options) *Agent {
 	}
 	a.lane = newLane()
 	a.observe = newObserver(o.Postgres, a.mail, o.Log, a.promotes, a.adoptForeign)
+	a.vitals = vitals.New(vitals.Options{Server: o.Postgres, Snapshot: a.Snapshot, Now: mono.Now, Tell: a.tellStall, Observe: a.observe.kick})
 	a.health = &storeHealth{mail: a.mail, log: o.Log}
 	a.journal.j, a.journal.boot, a.journal.log = o.Journal, mono.BootID(), o.Log
 	o.Snapshots.state = &a.state
@@ -205,11 +208,6 @@ func (a *Agent) Wait(ctx context.Context, until func(*fsm.State) bool) error {
 
 // Submit passes an operator's request or a signal to the state machine.
 func (a *Agent) Submit(ev events.Event) error { return a.mail.request(ev) }
-
-// Observe probes PostgreSQL now. The REST API uses it.
-func (a *Agent) Observe(ctx context.Context) (events.PostgresState, error) {
-	return a.opt.Postgres.Observe(ctx)
-}
 
 // AcknowledgeLostWAL ends the report of the WAL that this member lost when it rejoined, from the next observation on.
 func (a *Agent) AcknowledgeLostWAL() error { return a.opt.Postgres.AcknowledgeGivenUp() }

@@ -157,7 +157,8 @@ func (n *node) serve(rw http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := map[string]any{"state": "stopped", "role": "replica"}
-	if p, err := a.Observe(r.Context()); err == nil && p.Ready {
+	if seen := a.Vitals().Fresh(r.Context()); seen != nil && seen.State.Ready {
+		p := seen.State
 		out["state"], out["timeline"] = "running", p.Timeline
 		if p.InRecovery {
 			out["xlog"] = map[string]any{"received_location": p.Received, "replayed_location": p.Replayed}

@@ -112,25 +112,29 @@ func (s *Server) recall() (c condition) {
 	return c
 }
 
+// probeTimeout is how long a request waits for PostgreSQL. Members that compare WAL positions wait longer than that for
+// each other (S16).
+const probeTimeout = 250 * time.Millisecond
+
 // look returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer within
 // probeTimeout, the condition lacks its details.
 func (s *Server) look(ctx context.Context) condition {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	seen := s.prober.fresh(ctx)
+	seen := s.opt.Vitals.Fresh(ctx)
 	c := s.fromSnapshot() // after the wait, because the lease may have expired meanwhile
-	if seen != nil && seen.began < c.state.Postgres.After && c.word == "running" {
+	if seen != nil && seen.Began < c.state.Postgres.After && c.word == "running" {
 		// An operation has ended meanwhile (leaving the old upstream, for example), and the server is running.
-		seen, c = s.prober.fresh(ctx), s.fromSnapshot()
+		seen, c = s.opt.Vitals.Fresh(ctx), s.fromSnapshot()
 	}
-	if seen == nil || seen.began < c.state.Postgres.After {
+	if seen == nil || seen.Began < c.state.Postgres.After {
 		// There is no answer, or it predates an operation or a crash that the state machine knows about.
 		c.unknownIfRunning()
 		return c
 	}
 	before := c.state.Postgres
-	c.state.Postgres.Known, c.state.Postgres.State = true, seen.state
-	if !seen.state.Ready && seen.state.Running && c.word == "running" && before.State.PID == seen.state.PID {
+	c.state.Postgres.Known, c.state.Postgres.State = true, seen.State
+	if !seen.State.Ready && seen.State.Running && c.word == "running" && before.State.PID == seen.State.PID {
 		c.unknownIfRunning()
 		return c
 	}

@@ -34,12 +34,7 @@ func bubble(t *testing.T, test func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		s := w.build()
-		ctx, cancel := context.WithCancel(t.Context())
-		done := make(chan struct{})
-		go func() { defer close(done); s.prober.run(ctx) }()
 		defer func() {
-			cancel()
-			<-done
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}

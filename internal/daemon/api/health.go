@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -89,9 +90,7 @@ func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool)
 	if _, closed := s.opt.Closed(); closed && k != checkHealth {
 		return s.recall(), false
 	}
-	st := s.agent.Snapshot()
-	if pg := &st.Postgres; k != checkNothing && k != checkLeader &&
-		(st.Stall.Failed || s.postmaster.hangs(ctx, pg.State.PID) || s.prober.hangs(ctx, pg)) {
+	if k != checkNothing && k != checkLeader && s.opt.Vitals.Fails(ctx) {
 		c = s.fromSnapshot()
 		c.unknownIfRunning()
 		return c, false
@@ -180,11 +179,11 @@ func (c *condition) longClosed() bool {
 	p := s.Postgres.State
 	switch s.Phase {
 	case fsm.Promoting, fsm.Reviving, fsm.Restarting:
-		return (!p.Ready || p.InRecovery) && c.now.Sub(s.Since) >= hangsAfter
+		return (!p.Ready || p.InRecovery) && c.now.Sub(s.Since) >= vitals.HangsAfter
 	case fsm.Joining, fsm.Cloning, fsm.Starting, fsm.Following, fsm.Rejoining: // it has the leader key, and can't make use of it
 		return c.role != "primary" || !p.Running
 	default:
-		return p.Advancing && c.now.Sub(s.Postgres.Silent) >= hangsAfter
+		return p.Advancing && c.now.Sub(s.Postgres.Silent) >= vitals.HangsAfter
 	}
 }
 

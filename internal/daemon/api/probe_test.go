@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 )
 
 // One probe serves the requests that arrived before it began. A request that arrives during it gets the next one (S16).
@@ -165,15 +166,15 @@ func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
 				w.t.Errorf("%d looks in two seconds", w.agent.observed)
 			}
 			w.agent.observe = func(context.Context) (events.PostgresState, error) {
-				time.Sleep(hangsAfter - 1)
+				time.Sleep(vitals.HangsAfter - 1)
 				return s.Postgres.State, nil
 			}
-			time.Sleep(answerMaxAge)
-			ask(200, hangsAfter-1)
+			time.Sleep(vitals.AnswerMaxAge)
+			ask(200, vitals.HangsAfter-1)
 
 			release := w.agent.hang()
-			time.Sleep(answerMaxAge)
-			ask(503, hangsAfter)
+			time.Sleep(vitals.AnswerMaxAge)
+			ask(503, vitals.HangsAfter)
 			ask(503, 0)
 			release()
 			synctest.Wait()
@@ -267,10 +268,10 @@ func TestAPrimaryThatServesOthersPassesItsHealthCheck(t *testing.T) {
 	bubble(t, func(w *world) {
 		began := time.Now()
 		w.server.mono = func() events.Instant { return nowMono.Add(time.Since(began)) }
-		w.server.prober.serves = func(context.Context) bool { return true }
+		w.agent.serves = true
 		defer w.agent.hang()()
 		for range 10 {
-			time.Sleep(answerMaxAge) // of the bubble's clock
+			time.Sleep(vitals.AnswerMaxAge) // of the bubble's clock
 			if out := w.do(w.t.Context(), "GET", "/primary", ""); out.code != 200 {
 				w.t.Fatalf("status %d after %s", out.code, time.Since(began))
 			}

@@ -134,9 +134,7 @@ func (w *world) playMember(d *datadriven.TestData) string {
 	w.agent.mu.Unlock()
 	if hang {
 		w.unhang = w.agent.hang()
-		w.server.prober.mu.Lock()
-		w.server.prober.answered = s.Postgres.At // the clock stands still
-		w.server.prober.mu.Unlock()
+		w.server.opt.Vitals = w.vitals() // the clock stands still, so no answer gets old
 	}
 	w.agent.change(func(old *fsm.State) { *old = s })
 	return ""

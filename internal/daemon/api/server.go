@@ -23,6 +23,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/metrics"
 	"github.com/pgregent/regent/internal/daemon/pooler"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/explain/web"
@@ -36,8 +37,6 @@ type Agent interface {
 	Snapshot() *fsm.State
 	// Changed returns a channel that is closed at the next change of the snapshot.
 	Changed() <-chan struct{}
-	// Observe probes PostgreSQL now. It may take seconds if the server hangs.
-	Observe(ctx context.Context) (events.PostgresState, error)
 }
 
 // Options are the API's dependencies.
@@ -48,6 +47,8 @@ type Options struct {
 	// Compat is "3.0.4" to answer like that version of Patroni. Anything else means 4.1.
 	Compat string
 	Agent  Agent
+	// Vitals says whether PostgreSQL works, and observes it for requests.
+	Vitals *vitals.Sensor
 	// Ask passes an operator's request to the state machine and waits for the answer. An error means that the request was
 	// not accepted, or that the answer is unknown.
 	Ask func(ctx context.Context, id string, ev events.Event) (ok bool, text string, err error)
@@ -94,10 +95,6 @@ type Options struct {
 	StoreDown func() []health.StoreServer
 	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.
 	StoreVoters func() []health.StoreVoter
-	// Standstill is pgmgr.StandstillOf. It may be nil.
-	Standstill func(pid int) pgmgr.Standstill
-	// Serves is pgmgr's Manager.Serves. It may be nil.
-	Serves func(context.Context) bool
 	// TryLogin is pgmgr's Manager.TryLogin. It may be nil.
 	TryLogin func(context.Context) string
 	// Quiet returns the quiet stretch that isn't in the journal yet, and the time of its last event. It may be nil.
@@ -127,7 +124,6 @@ type Server struct {
 	mono     func() events.Instant
 	wall     func() time.Time
 	born     events.Instant
-	prober   *prober
 	conns    *connections
 	modes    modes
 	assessed assessments
@@ -145,9 +141,8 @@ type Server struct {
 	watching chan struct{}
 	drawn    drawings
 
-	postmaster postmaster
-	documents  documents
-	load       load
+	documents documents
+	load      load
 }
 
 // serving holds the listener and the access rules of the current settings.
@@ -182,12 +177,9 @@ func New(o Options) (*Server, error) {
 			bodies: make(chan struct{}, largeBodies), promises: make(chan struct{}, largeBodies), readers: make(chan struct{}, storeReaders),
 		},
 	}
-	s.postmaster.ask = o.Standstill
 	if o.Book != nil {
 		o.Book.Hide(o.Secrets)
 	}
-	s.prober = newProber(o.Agent.Observe, func() events.Instant { return s.mono() })
-	s.prober.serves = o.Serves
 	next, err := s.prepare(o.Settings)
 	if err != nil {
 		return nil, err
@@ -300,7 +292,6 @@ func (s *Server) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	var work sync.WaitGroup
-	work.Go(func() { s.prober.run(ctx) })
 	work.Go(func() {
 		<-ctx.Done()
 		s.closeListener()

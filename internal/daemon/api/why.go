@@ -2,10 +2,12 @@ package api
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strconv"
 	"time"
 
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -27,8 +29,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 			return inText(http.StatusBadRequest, "at must be a time like 2026-11-23T03:22:35Z, or seconds since 1970")
 		}
 	} else {
-		s.postmaster.forget()                                          // the cache may predate the standstill
-		s.postmaster.hangs(ctx, s.agent.Snapshot().Postgres.State.PID) // so that brief sees a long standstill
+		s.opt.Vitals.SettleStandstill(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief
 		verdict = s.assess(ctx)
 	}
 	done, refusal := s.turnAtJournal(ctx)
@@ -84,4 +85,20 @@ func readTime(text string) (time.Time, bool) {
 		return time.Unix(n, 0), true
 	}
 	return time.Time{}, false
+}
+
+// brief returns the state machine's summary, unless an upgrade, a restore or a long standstill of the postmaster
+// overrides it.
+func (s *Server) brief(st *fsm.State) story.Brief {
+	if b, closed := s.opt.Closed(); closed {
+		b.Code = health.Suspended
+		return b
+	}
+	b := story.BriefOf(st)
+	if still, long := s.opt.Vitals.Standstill(st.Postgres.State.PID); long {
+		b.What, b.Trouble, b.Code = fmt.Sprintf("PostgreSQL on %s takes no new connections.", st.Self), true, health.PostgresStalled
+		b.Why = fmt.Sprintf("its postmaster, process %d, %s", still.PID, still.Why)
+		b.Do = "Unblock that process, or kill it. Killing it counts as a crash, which the agent handles."
+	}
+	return b
 }

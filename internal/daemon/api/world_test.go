@@ -20,6 +20,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/daemon/vitals"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -31,12 +33,14 @@ func nowWall() time.Time { return time.Date(2026, 11, 22, 23, 0, 0, 0, time.UTC)
 
 // fakeAgent is an agent whose state and PostgreSQL the test decides.
 type fakeAgent struct {
-	mu       sync.Mutex
-	state    fsm.State
-	changed  chan struct{}
-	server   events.PostgresState // what a probe returns
-	observe  func(context.Context) (events.PostgresState, error)
-	observed int
+	mu            sync.Mutex
+	state         fsm.State
+	changed       chan struct{}
+	server        events.PostgresState // what a probe returns
+	observe       func(context.Context) (events.PostgresState, error)
+	observed      int
+	serves        bool // others, whatever a probe finds
+	vitals.Server      // for the periodic probes, which don't run
 }
 
 func newFakeAgent() *fakeAgent {
@@ -66,6 +70,10 @@ func (a *fakeAgent) Observe(ctx context.Context) (events.PostgresState, error) {
 	}
 	return st, nil
 }
+
+func (a *fakeAgent) Serves(context.Context) bool { return a.serves }
+
+func (a *fakeAgent) Standstill(int) (pgmgr.Standstill, time.Duration) { return pgmgr.Standstill{}, 0 }
 
 // hang makes every probe block until the returned function is called, or its context ends.
 func (a *fakeAgent) hang() (release func()) {
@@ -157,9 +165,14 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 }
 
+func (w *world) vitals() *vitals.Sensor {
+	return vitals.New(vitals.Options{Server: w.agent, Snapshot: w.agent.Snapshot, Now: func() events.Instant { return w.server.mono() }})
+}
+
 // build makes the server without running it.
 func (w *world) build() *Server {
 	w.t.Helper()
+	w.opt.Vitals = w.vitals()
 	s, err := New(w.opt)
 	if err != nil {
 		w.t.Fatal(err)

@@ -195,6 +195,8 @@ func postgresSentence(e events.Event) string {
 
 func stallSentence(e events.StallChanged) string {
 	switch {
+	case e.Cause == "" && e.Hangs != "":
+		return "health checks fail: " + e.Hangs
 	case e.Cause == "":
 		return "PostgreSQL is no longer stalled"
 	case e.Failed:

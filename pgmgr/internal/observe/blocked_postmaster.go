@@ -42,19 +42,21 @@ func StandstillOf(pid int) Standstill {
 // existing session still answers.
 const StandstillHangs = 10 * time.Second
 
-// standstills measures how long a standstill lasts across observations.
+// standstills is the one clock for how long a standstill has lasted.
 type standstills struct {
 	Mu    sync.Mutex
 	last  Standstill
 	Since time.Time
 }
 
-func (s *standstills) lasts(now Standstill) time.Duration {
+// Standstill is StandstillOf, together with how long ago any caller first saw that standstill.
+func (m *Manager) Standstill(pid int) (Standstill, time.Duration) {
+	s := &m.Standstills
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
-	if now != s.last || now.Why == "" {
+	if now := StandstillOf(pid); now != s.last || now.Why == "" {
 		s.last, s.Since = now, time.Now()
-		return 0
+		return now, 0
 	}
-	return time.Since(s.Since)
+	return s.last, time.Since(s.Since)
 }

@@ -70,7 +70,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 	var r monitor.Row
 	defer func() { m.usedUp.Store(r.UsedUp); m.noTLS.Store(r.NoTLS) }() // also without an answer, or they would outlast a restart
-	if still := StandstillOf(st.PID); m.Standstills.lasts(still) >= StandstillHangs {
+	if still, lasts := m.Standstill(st.PID); lasts >= StandstillHangs {
 		st.Why, st.Hung = "the postmaster "+still.Why, true
 		return
 	}

@@ -1,4 +1,4 @@
-package agent
+package vitals
 
 import (
 	"context"
@@ -74,7 +74,7 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
-				w := &stallWatch{
+				w := &probes{
 					pg: troubled{pgmgr.Volume{Dir: "/data", HoldsWAL: tc.holdsWAL}, tc.login}, observe: func() {},
 					probe:     func(pgmgr.Volume) error { time.Sleep(tc.probeTakes); return nil },
 					completed: func(pgmgr.Volume) string { return tc.completed() },
@@ -93,8 +93,8 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 					if tc.walGrows {
 						s.Postgres.State.Position++
 					}
-					if ev := w.tick(ctx, s); ev.Failed {
-						failed = ev.Cause
+					if w.tick(ctx, s); w.stall().Failed {
+						failed = w.stall().Cause
 					}
 				}
 				if took := time.Since(began); failed != tc.want || failed != "" && (took < 25*time.Second || took > 30*time.Second) {
