@@ -38,8 +38,7 @@ type Config struct {
 	Logger *slog.Logger
 
 	now func() events.Instant
-	// quiet is how long a watch may be idle before the server is asked for a keepalive. It is also how long the answer may
-	// take.
+	// quiet is how long a server may take to answer a watch's request for a keepalive.
 	quiet time.Duration
 }
 

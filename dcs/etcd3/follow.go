@@ -19,6 +19,9 @@ const (
 	readMax = 3 * time.Second
 	// resumeMin and resumeMax are the pauses before a watch is started over.
 	resumeMin, resumeMax = 20 * time.Millisecond, time.Second
+	// idleQuiets is after how many times Config.quiet an idle watch asks for a keepalive. It is only for a watch that dies
+	// unnoticed: one whose server fails a call, such as the renewal in each loop_wait, moves at once.
+	idleQuiets = 5
 )
 
 func (s *Store) startFollowing() {
@@ -54,7 +57,10 @@ func (s *Store) follow() {
 	}
 }
 
-var errNoKeepalive = errors.New("the server sent no keepalive")
+var (
+	errNoKeepalive = errors.New("the server sent no keepalive")
+	errOvertaken   = errors.New("calls go to another server now")
+)
 
 // stream applies one server's changes after a revision until it ends, and says why it did.
 func (s *Store) stream(after events.Revision) error {
@@ -79,7 +85,11 @@ func (s *Store) stream(after events.Revision) error {
 // watch has come, so the revision in a response header is not used. In servers before 3.4.25 and 3.5.8, a progress
 // notification may arrive before the events that it covers.
 func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher, changes clientv3.WatchChan) error {
-	quiet := time.NewTimer(s.cfg.quiet)
+	idle := idleQuiets * s.cfg.quiet
+	if s.cfg.Proxied {
+		idle = s.cfg.quiet // calls succeed although the proxy has lost its own watch
+	}
+	quiet := time.NewTimer(idle)
 	defer quiet.Stop()
 	asked := false
 	for {
@@ -92,6 +102,11 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 				return err
 			}
 			asked = false
+		case <-s.pool.moved:
+			if s.pool.order()[0] != e {
+				return errOvertaken
+			}
+			continue
 		case <-quiet.C:
 			if asked {
 				return errNoKeepalive
@@ -109,7 +124,9 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 				return fmt.Errorf("%w: %w", errNoKeepalive, err)
 			}
 		}
-		quiet.Reset(s.cfg.quiet)
+		if quiet.Reset(idle); asked {
+			quiet.Reset(s.cfg.quiet)
+		}
 	}
 }
 

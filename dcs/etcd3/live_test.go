@@ -98,6 +98,51 @@ func TestSilentServersAreNotWaitedOut(t *testing.T) {
 	}
 }
 
+// A watch would wait for hours here before it asks for a keepalive.
+func TestTheWatchLeavesAServerThatACallFindsSilent(t *testing.T) {
+	slow(t)
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	leader, err := c.Leader(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	urls, silent := c.URLs(), (leader+1)%3
+	cfg := testConfig("/service/moved/", urls[silent], urls[leader])
+	cfg.quiet = time.Hour
+	s, err := Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	views, err := s.Watch(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	<-views
+	other := open(t, "/service/moved/", urls[leader])
+	seesPut := func(value string) {
+		t.Helper()
+		if err := put(t, other, value); err != nil {
+			t.Fatal(err)
+		}
+		select {
+		case <-views:
+		case <-time.After(8 * time.Second): // before gRPC's own keepalive gives up
+			t.Fatalf("the watch doesn't report value %s", value)
+		}
+	}
+	seesPut("1")
+	if err := c.Signal(silent, syscall.SIGSTOP); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Signal(silent, syscall.SIGCONT) }()
+	if _, err := s.View(t.Context(), dcs.Linearizable); err != nil {
+		t.Fatal(err)
+	}
+	seesPut("2")
+	seesPut("3")
+}
+
 // An idle watch is not restarted, however long nothing changes.
 func TestAnIdleWatchGoesOn(t *testing.T) {
 	slow(t)
@@ -109,7 +154,7 @@ func TestAnIdleWatchGoesOn(t *testing.T) {
 			s, views, said := watched(t, &cfg)
 			defer s.Close()
 			<-views
-			routines.Pause(t.Context(), 6*cfg.quiet)
+			routines.Pause(t.Context(), (idleQuiets+3)*cfg.quiet)
 			if text := said.String(); strings.Contains(text, "restarting the watch") {
 				t.Errorf("the watch didn't last:\n%s", text)
 			}

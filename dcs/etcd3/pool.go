@@ -8,12 +8,15 @@ import (
 	"sync"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // pool holds the servers, and knows which to ask first. It is never empty while the store is open.
 type pool struct {
 	tls    *tls.Config
 	caFile string
+	// moved holds a token when another server has become the first to be asked.
+	moved chan struct{}
 
 	mu   sync.Mutex // guards the rest, and the endpoints' times
 	ends []*endpoint
@@ -82,7 +85,14 @@ func (p *pool) answered(e *endpoint, began, now events.Instant) {
 	defer p.mu.Unlock()
 	e.goodAt = now
 	if p.best == nil || began >= p.preferredAt {
+		p.setBest(e)
+	}
+}
+
+func (p *pool) setBest(e *endpoint) {
+	if p.best != e {
 		p.best = e
+		routines.Notify(p.moved)
 	}
 }
 
@@ -91,7 +101,8 @@ func (p *pool) prefer(e *endpoint, now events.Instant) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if now >= e.avoidUntil && slices.Contains(p.ends, e) {
-		p.best, p.preferredAt, e.goodAt = e, now, now
+		p.setBest(e)
+		p.preferredAt, e.goodAt = now, now
 	}
 }
 

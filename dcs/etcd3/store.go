@@ -34,6 +34,7 @@ type Store struct {
 	// trouble requests a refresh of etcd's member list, and slow a search for a nearer server.
 	trouble, slow chan struct{}
 	hasSite       atomic.Bool
+	surveyed      atomic.Pointer[surveyed]
 
 	// life ends when the store is closed. calls are the goroutines that Close waits for.
 	life  context.Context
@@ -54,7 +55,7 @@ func Open(cfg Config) (*Store, error) {
 		return nil, fmt.Errorf("open etcd: %w", err)
 	}
 	s := &Store{
-		cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS, caFile: cfg.CAFile},
+		cfg: cfg, log: cfg.Logger, pool: &pool{tls: cfg.TLS, caFile: cfg.CAFile, moved: make(chan struct{}, 1)},
 		trouble: make(chan struct{}, 1), slow: make(chan struct{}, 1),
 	}
 	s.mirror.changed = make(chan struct{})
