@@ -3,8 +3,11 @@ package figures
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/live"
@@ -54,7 +57,7 @@ func countRequests(ctx context.Context, s *live.Session) (_ map[string]float64, 
 		if err := sandbox.Pause(ctx, wait); err != nil {
 			return nil, err
 		}
-		if counts[i], err = s.Stores().Members[0].Messages(ctx); err != nil {
+		if counts[i], err = s.Stores().Members[0].Calls(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -66,6 +69,9 @@ func measureIdle(ctx context.Context, s *live.Session) (map[string]float64, erro
 	s.StopClients()
 	leader, err := s.Cluster().AwaitStreaming(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := vacuum(ctx, leader); err != nil {
 		return nil, err
 	}
 	type usage struct{ whole, agent time.Duration }
@@ -97,6 +103,26 @@ func measureIdle(ctx context.Context, s *live.Session) (map[string]float64, erro
 		}
 	}
 	return values, nil
+}
+
+// vacuum does now what autovacuum would spread over the first minutes of a new cluster.
+func vacuum(ctx context.Context, primary *sandbox.Node) error {
+	cfg, err := pgx.ParseConfig(primary.DSN())
+	if err != nil {
+		return fmt.Errorf("vacuum: %w", err)
+	}
+	for _, cfg.Database = range []string{"postgres", "template1"} {
+		conn, err := pgx.ConnectConfig(ctx, cfg)
+		if err != nil {
+			return fmt.Errorf("vacuum %s: %w", cfg.Database, err)
+		}
+		_, analyzed := conn.Exec(ctx, "ANALYZE")
+		_, vacuumed := conn.Exec(ctx, "VACUUM") // also the statistics that ANALYZE has replaced
+		if err := errors.Join(analyzed, vacuumed, conn.Close(ctx)); err != nil {
+			return fmt.Errorf("vacuum %s: %w", cfg.Database, err)
+		}
+	}
+	return nil
 }
 
 // overheadTable compares the two agents, and says whether Regent meets its goals.

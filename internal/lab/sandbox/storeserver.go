@@ -273,14 +273,18 @@ func (s *StoreServer) Requests(ctx context.Context) (map[string]float64, error) 
 	return out, nil
 }
 
-// Messages returns how many gRPC messages an etcd server has received, including those on streams and through its JSON gateway.
-func (s *StoreServer) Messages(ctx context.Context) (sum float64, err error) {
+// Calls returns how many requests an etcd server has received, including those on watches and through its JSON gateway.
+func (s *StoreServer) Calls(ctx context.Context) (sum float64, err error) {
 	text, err := get(ctx, "http://"+s.Addr()+"/metrics")
 	if err != nil {
 		return 0, fmt.Errorf("ask etcd for its metrics: %w", err)
 	}
 	for line := range strings.SplitSeq(text, "\n") {
-		if strings.HasPrefix(line, "grpc_server_msg_received_total{") {
+		counter := "grpc_server_started_total{" // the end of a renewal's stream would count as a message too
+		if strings.Contains(line, `grpc_method="Watch"`) {
+			counter = "grpc_server_msg_received_total{"
+		}
+		if strings.HasPrefix(line, counter) {
 			n, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
 			if err != nil {
 				return 0, fmt.Errorf("read etcd's metrics: %s: %w", line, err)
@@ -289,7 +293,7 @@ func (s *StoreServer) Messages(ctx context.Context) (sum float64, err error) {
 		}
 	}
 	if sum == 0 {
-		return 0, errors.New("etcd's metrics count no gRPC message")
+		return 0, errors.New("etcd's metrics count no request")
 	}
 	return sum, nil
 }
