@@ -29,7 +29,8 @@ type walCommand struct {
 	// lock is inherited by the command. It is nil outside the data directory.
 	lock *os.File
 	env  []string
-	// alone is set if no server runs or is about to start.
+	// alone is set while a stopping agent archives what its stopped server has left. If a stop timeout ends that, an
+	// asynchronous push may outlive the agent.
 	alone bool
 }
 
