@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	surveyEvery = time.Second
+	// surveyEvery applies while WAL waits, and for surveyEagerly after a change of the server. Otherwise surveys follow the common tick.
+	surveyEvery, surveyEagerly = time.Second, time.Minute
 	// A survey reads every waiting file's name. So each adds surveyPerFile to the interval, up to longestSurvey.
 	surveyPerFile, longestSurvey = 3 * time.Millisecond, 20 * time.Second
 	// longestRetry is the longest pause after archiving a file has failed.
@@ -33,7 +34,7 @@ func (a *Agent) watchArchive(ctx context.Context) {
 	pushing.Go(func() { a.guarded(func() { a.archiveQueued(ctx, due) }) })
 	var turn archiveTurn
 	var pace surveyPace
-	for said := ""; ctx.Err() == nil; routines.Pause(ctx, surveyEvery) {
+	for said := ""; ctx.Err() == nil; a.awaitSurvey(ctx, &pace) {
 		s := a.Snapshot()
 		if !pace.due(s, a.opt.Postgres.ArchiveReport().Waiting, time.Now()) {
 			continue
@@ -55,6 +56,17 @@ func (a *Agent) watchArchive(ctx context.Context) {
 	}
 }
 
+// awaitSurvey returns when the next survey may be due.
+func (a *Agent) awaitSurvey(ctx context.Context, pace *surveyPace) {
+	if a.opt.Postgres.ArchiveReport().Waiting > 0 || time.Since(pace.changed) < surveyEagerly || a.Snapshot().Settings.LoopWait < routines.Period {
+		routines.Pause(ctx, surveyEvery)
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, routines.UntilTick(routines.Period))
+	defer cancel()
+	_ = a.Wait(ctx, pace.differs) // the tick ends the wait too
+}
+
 // surveyPace makes surveys rare while the backlog is large, except after a change of the server or its role.
 type surveyPace struct {
 	last, changed time.Time
@@ -63,8 +75,12 @@ type surveyPace struct {
 	phase         fsm.Phase
 }
 
+func (p *surveyPace) differs(s *fsm.State) bool {
+	return s.Postgres.State.PID != p.pid || s.Postgres.State.Timeline != p.timeline || s.Phase != p.phase
+}
+
 func (p *surveyPace) due(s *fsm.State, waiting int, now time.Time) bool {
-	if pg := s.Postgres.State; pg.PID != p.pid || pg.Timeline != p.timeline || s.Phase != p.phase {
+	if pg := s.Postgres.State; p.differs(s) {
 		p.changed, p.pid, p.timeline, p.phase = now, pg.PID, pg.Timeline, s.Phase
 	}
 	if now.Sub(p.changed) > 3*surveyEvery && now.Sub(p.last) < min(time.Duration(waiting)*surveyPerFile, longestSurvey) {

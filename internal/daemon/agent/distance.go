@@ -28,7 +28,7 @@ const (
 	// has not known the server's version.
 	loginTrips = 16
 	// The pause between two measurements doubles from the first to the last.
-	measureFirst, measureLast = time.Second, 10 * time.Second
+	measureFirst, measureLast = routines.Period / 2, 4 * routines.Period
 )
 
 // distances has the last two round trips to each member.
@@ -86,7 +86,7 @@ func (a *Agent) watchDistances(ctx context.Context) {
 		a.distances.expect(t.name)
 		for pause := measureFirst; ctx.Err() == nil; pause = min(2*pause, measureLast) {
 			a.distances.note(t.name, measure(ctx, a.opt.Peers, t))
-			routines.Pause(ctx, pause)
+			routines.Tick(ctx, pause)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // maxListeners limits the clients of GET /pulse, whose connections stay open.
@@ -42,5 +43,7 @@ func (s *Server) pulse(context.Context, *request) *reply {
 // awaitBeat returns when the next heartbeat is due. It returns earlier if what this member reports of the leader
 // changes, because a takeover waits for that.
 func (s *Server) awaitBeat(ctx context.Context, said *fsm.State) {
-	s.waitForState(ctx, events.PulseEvery, func(st *fsm.State) bool { return st.Misses() != said.Misses() || st.Refused() != said.Refused() })
+	s.waitForState(ctx, routines.UntilTick(events.PulseEvery), func(st *fsm.State) bool {
+		return st.Misses() != said.Misses() || st.Refused() != said.Refused()
+	})
 }

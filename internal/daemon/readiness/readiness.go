@@ -23,7 +23,7 @@ const (
 	// settle is how long nothing must have changed before a check, and how long a flaw must last to be reported.
 	settle = 2 * time.Second
 	// idlePoll is how often the checker looks for changes while no check is due soon.
-	idlePoll = 5 * time.Second
+	idlePoll = 2 * routines.Period
 	// every is the time between checks. again applies instead while something is wrong.
 	every = 5 * time.Minute
 	again = 15 * time.Second
@@ -91,7 +91,7 @@ func (c *Checker) loop(ctx context.Context) {
 	var due time.Time
 	for ctx.Err() == nil {
 		s := c.snapshot()
-		wait := idlePoll
+		wait := routines.UntilTick(idlePoll)
 		switch now := c.situation(s); {
 		case now == "":
 			known = ""

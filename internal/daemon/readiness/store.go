@@ -73,8 +73,8 @@ func (c *StoreChecker) noteVoters(servers []dcs.Server) {
 
 // Run checks until ctx ends.
 func (c *StoreChecker) Run(ctx context.Context) {
-	for wait := settle; c.store != nil && routines.Pause(ctx, settle); {
-		if wait -= settle; c.membersChanged() || wait <= 0 {
+	for wait := settle; c.store != nil && routines.Tick(ctx, routines.Period); {
+		if wait -= routines.Period; c.membersChanged() || wait <= 0 {
 			wait = c.check(ctx)
 		}
 	}
