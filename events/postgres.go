@@ -86,6 +86,8 @@ type PostgresState struct {
 	RemoteApply bool `json:"remote_apply,omitempty"`
 	// LocalCommit is set if commits wait for no standby, because synchronous_commit is local or off.
 	LocalCommit bool `json:"local_commit,omitempty"`
+	// Watched is set for an idle primary if another observation follows unasked when it writes WAL, or a walsender ends.
+	Watched bool `json:"watched,omitempty"`
 	// Standbys connected to this server.
 	Standbys       []StandbyState `json:"standbys,omitempty"`
 	Slots          []SlotState    `json:"slots,omitempty"`

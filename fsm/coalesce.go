@@ -104,7 +104,7 @@ func varies(path []string) bool {
 		"postgres.at", "postgres.look", "postgres.streamed_at", "postgres.lasts", "postgres.stream_end", "postgres.replayed_at",
 		"postgres.held_at", "archive_bypass.until",
 		"postgres.state.position", "postgres.state.received", "postgres.state.replayed", "postgres.state.replayed_at",
-		"postgres.state.replay_delayed",
+		"postgres.state.replay_delayed", "postgres.state.watched",
 		"postgres.state.client_backends", "postgres.state.standbys.*.flushed", "postgres.state.standbys.*.replayed",
 		"postgres.state.slots.*.restart_lsn",
 		"postgres.state.data.checkpoint_lsn", "postgres.state.data.redo_lsn", "prepare.before", "prepare.least_lag", "prepare.gained",

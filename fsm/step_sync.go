@@ -88,8 +88,14 @@ func (s *State) syncComesFirst() bool {
 // killed.
 const fastPoll = 250 * time.Millisecond
 
-// syncSeeks reports whether the leader has to poll its standbys at that interval.
-func (s *State) syncSeeks() bool { return s.Settings.Sync && s.Phase == Leading && s.primaryUp() }
+// syncSeeks reports whether the leader has to poll its standbys at that interval. Nothing tells it of a standby that falls behind
+// or stalls, or of a stranger that connects under a member's name. All those matter only to commits, so an idle primary whose
+// standbys are at rest waits for its next write instead.
+func (s *State) syncSeeks() bool {
+	inDoubt := func(h Heard) bool { return h.Since != 0 || h.Unsure }
+	return s.Settings.Sync && s.Phase == Leading && s.primaryUp() &&
+		(!s.pg().Watched || slices.ContainsFunc(s.Takeover.Heard, inDoubt) || !s.quorum().AtRest())
+}
 
 // syncRules change the sync key and synchronous_standby_names. Their order makes sure that every member that may lead
 // has all acknowledged commits.

@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/internal/takeover"
+	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // node is one member of a world: its agent, and its server.
@@ -37,6 +38,7 @@ type node struct {
 	opened   int // the generation of the store that this run opened
 	replaced bool
 	looking  int // the run whose observation is under way
+	idle     idleMark
 	frozen   bool
 	awake    events.Instant // since when its agent has been at work
 	placed   events.Instant // when it last found its role after a start
@@ -259,8 +261,37 @@ func (n *node) look() {
 		if late && st.Ready {
 			st = events.PostgresState{Running: true, PID: st.PID, Why: "unknown", Hung: true, Data: st.Data, ServerVersion: st.ServerVersion}
 		}
+		n.watchIdle(&st)
 		n.take(events.PostgresObserved{State: st, Began: began})
 	})
+}
+
+// idleMark is what the kernel reports changes of: the primary's WAL position, and its walsenders.
+type idleMark struct {
+	position events.LSN
+	senders  []events.StandbyState
+	watched  bool
+}
+
+// watchIdle is pgmgr's ObserveAndWatch.
+func (n *node) watchIdle(st *events.PostgresState) {
+	st.Watched = n.s.Settings.Sync && st.Position != 0 && st.Position == n.idle.position
+	n.idle = idleMark{st.Position, st.Standbys, st.Watched}
+}
+
+// wakeIdle observes a primary that has written WAL or lost a walsender. Nothing reports a new one.
+func (n *node) wakeIdle() {
+	if !n.idle.watched || !n.up || n.frozen {
+		return
+	}
+	st := n.pg.observe()
+	ended := func(was events.StandbyState) bool {
+		return len(quorum.Streams(st.Standbys, was.Name)) < len(quorum.Streams(n.idle.senders, was.Name))
+	}
+	if st.Position != n.idle.position || slices.ContainsFunc(n.idle.senders, ended) {
+		n.idle = idleMark{}
+		n.look()
+	}
 }
 
 // finished reports an outcome.

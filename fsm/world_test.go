@@ -159,6 +159,7 @@ func (w *world) tick() {
 		n.see()
 		n.listen()
 		n.tell()
+		n.wakeIdle()
 	}
 	w.after(w.pace, w.tick)
 }

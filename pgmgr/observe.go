@@ -27,6 +27,15 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return m.observe.Observe(ctx)
 }
 
+// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called when the primary next writes WAL or
+// loses a walsender. With a nil wake nothing is watched.
+func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.PostgresState, error) {
+	return m.observe.ObserveAndWatch(ctx, wake)
+}
+
+// EndWatch frees what ObserveAndWatch holds. Only that method's caller may call it.
+func (m *Manager) EndWatch() { m.observe.EndWatch() }
+
 // ProbeSession opens a new session.
 func (m *Manager) ProbeSession(ctx context.Context) Admission { return m.observe.ProbeSession(ctx) }
 

@@ -364,3 +364,43 @@ func TestAStandbysTimelineFollowsItsReplayWithoutAWalReceiver(t *testing.T) {
 		}
 	}
 }
+
+func TestAnIdlePrimaryReportsItsNextWriteAndTheEndOfAWalsender(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	newNode(t, "b").startReplica(a).awaitStreaming(a)
+	defer a.EndWatch()
+	woken := make(chan struct{}, 100)
+	watched := func(wake func()) bool {
+		st, err := a.ObserveAndWatch(a.ctx(), wake)
+		a.must("observe", err)
+		return st.Watched
+	}
+	wake := func() { woken <- struct{}{} }
+	for _, change := range []string{"CREATE TABLE idle ()", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication"} {
+		a.sql("CHECKPOINT; SELECT pg_switch_wal()") // which also leaves the positions at the start of a segment
+		a.eventually("is watched", func() error {
+			for len(woken) > 0 {
+				<-woken
+			}
+			if !watched(wake) {
+				return errors.New("it is not idle")
+			}
+			return nil
+		})
+		a.sql(change)
+		select {
+		case <-woken:
+		case <-time.After(5 * time.Second): // PostgreSQL's own next write comes later
+			t.Errorf("nothing reports %s", change)
+		}
+		if watched(wake) {
+			t.Errorf("it counts as idle right after %s", change)
+		}
+	}
+	for range 3 {
+		if watched(nil) {
+			t.Error("it is watched for nobody")
+		}
+	}
+}

@@ -171,7 +171,7 @@ func New(o Options) *Agent {
 		fatal:   make(chan error, 1), ended: make(chan struct{}),
 	}
 	a.lane = newLane()
-	a.observe = newObserver(o.Postgres, a.mail, o.Log, a.promotes, a.adoptForeign)
+	a.observe = a.newObserver()
 	a.vitals = vitals.New(vitals.Options{Server: o.Postgres, Snapshot: a.Snapshot, Now: mono.Now, Tell: a.tellStall, Observe: a.observe.kick})
 	a.health = &storeHealth{mail: a.mail, log: o.Log}
 	a.journal.j, a.journal.boot, a.journal.log = o.Journal, mono.BootID(), o.Log

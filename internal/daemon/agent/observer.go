@@ -17,6 +17,8 @@ type observer struct {
 	pg *pgmgr.Manager
 	// commanded reports whether the state machine has ordered the server's promotion.
 	commanded func() bool
+	// synchronous reports whether synchronous mode is on.
+	synchronous func() bool
 	// adopt makes the keeper adopt a server that it doesn't know about (S5).
 	adopt  func(context.Context)
 	mail   *mailbox
@@ -33,12 +35,11 @@ type observer struct {
 
 const unseen = -1
 
-func newObserver(
-	pg *pgmgr.Manager, mail *mailbox, log *slog.Logger, commanded func() bool, adopt func(context.Context),
-) *observer {
+func (a *Agent) newObserver() *observer {
 	return &observer{
-		pg: pg, commanded: commanded, adopt: adopt, mail: mail, log: log,
-		asked: make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
+		pg: a.opt.Postgres, commanded: a.promotes, adopt: a.adoptForeign, mail: a.mail, log: a.log,
+		synchronous: func() bool { return a.Snapshot().Settings.Sync },
+		asked:       make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
 		up: unseen,
 	}
 }
@@ -52,6 +53,7 @@ func (o *observer) run(ctx context.Context) {
 	defer func() {
 		polite, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
+		o.pg.EndWatch()
 		o.pg.Close(polite)
 	}()
 	for {
@@ -67,6 +69,9 @@ func (o *observer) run(ctx context.Context) {
 // observeWithin is the timeout of a probe.
 const observeWithin = 5 * time.Second
 
+// observeAgain is the pause after a failed probe that the state machine wouldn't repeat.
+const observeAgain = 250 * time.Millisecond
+
 // agentWasSuspended reports whether a probe should be discarded and repeated. That is the case if it got no answer and
 // ended long after its timeout, which suggests that the agent itself was suspended. It is never true twice in a row,
 // because a hanging disk looks the same.
@@ -79,8 +84,15 @@ func (o *observer) probe(ctx context.Context) {
 	began := mono.Now()
 	ctx, cancel := context.WithTimeout(ctx, observeWithin)
 	defer cancel()
-	st, err := o.pg.Observe(ctx)
+	var wake func()
+	if o.synchronous() {
+		wake = o.kick
+	}
+	st, err := o.pg.ObserveAndWatch(ctx, wake)
 	if err != nil {
+		if o.last.Watched { // the state machine still relies on the watch, which has ended
+			time.AfterFunc(observeAgain, o.kick)
+		}
 		if ctx.Err() == nil {
 			o.log.Debug("PostgreSQL could not be observed", "err", err)
 		}

@@ -9,7 +9,7 @@ import (
 
 // A server that was already up at the agent's first probe causes no PostgresUp event.
 func TestUpIsToldOnceForEachServerThatWasStarted(t *testing.T) {
-	o := newObserver(nil, newMailbox(), nil, func() bool { return true }, nil)
+	o := &observer{mail: newMailbox(), commanded: func() bool { return true }, up: unseen}
 	up := events.PostgresUp{}.Kind()
 	for i, c := range []struct {
 		pid   int
@@ -35,7 +35,7 @@ func TestUpIsToldOnceForEachServerThatWasStarted(t *testing.T) {
 }
 
 func TestAProbeThatTheAgentSleptThroughIsRepeatedOnce(t *testing.T) {
-	o := newObserver(nil, newMailbox(), nil, nil, nil)
+	o := new(observer)
 	o.last = events.PostgresState{Running: true, Ready: true}
 	silent := events.PostgresState{Running: true}
 	got := []bool{

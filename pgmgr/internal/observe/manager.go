@@ -22,6 +22,7 @@ type Manager struct {
 	Standstills standstills
 	recovery    recoveryWatch
 	replayEnd   replayEnd
+	idle        idleWatch
 	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
 	usedUp, noTLS atomic.Bool
 	// loginFailed is set once a failing login has been logged.

@@ -25,6 +25,11 @@ import (
 // A server in the data directory that the keeper does not know is reported as Running with its PID, and the keeper can
 // adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
+	return m.observe(ctx, new(monitor.Row))
+}
+
+// observe also hands out the server's answer, if there is one.
+func (m *Manager) observe(ctx context.Context, answer *monitor.Row) (events.PostgresState, error) {
 	st := events.PostgresState{Data: m.ObserveData(ctx), Archive: m.Archive.ArchiveReport()}
 	if st.Data.Content == events.DataCluster || st.Data.Problem != "" {
 		st.Data.GivenUp = m.Rejoin.LastDiverged()
@@ -56,7 +61,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	}
 	switch x := ks.LastExit; {
 	case st.Running:
-		m.observeServer(ctx, &st)
+		*answer = m.observeServer(ctx, &st)
 	case x != nil:
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}
@@ -67,21 +72,20 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 }
 
 // observeServer fills in what the server itself says.
-func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
-	var r monitor.Row
+func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (r monitor.Row) {
 	defer func() { m.usedUp.Store(r.UsedUp); m.noTLS.Store(r.NoTLS) }() // also without an answer, or they would outlast a restart
 	if still, lasts := m.Standstill(st.PID); lasts >= StandstillHangs {
 		st.Why, st.Hung = "the postmaster "+still.Why, true
-		return
+		return r
 	}
 	if m.observeRecovery(st) {
-		return
+		return r
 	}
 	cfg := m.Config()
 	r, err := m.Monitor.Ask(ctx, cfg)
 	if err != nil {
 		m.observeFailure(ctx, st, err)
-		return
+		return r
 	}
 	st.Ready, st.LoginFails = true, m.Monitor.LoginFails()
 	if fails := st.LoginFails != ""; m.loginFailed.Swap(fails) != fails && fails {
@@ -113,7 +117,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		st.SyncNames, st.SyncHeld = r.SyncNames, r.SyncHeld == "on"
 		st.RemoteApply = r.SyncCommit == "remote_apply"
 		st.LocalCommit = r.SyncCommit == "local" || r.SyncCommit == "off"
-		return
+		return r
 	}
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = r.ReplayPaused, r.ReplayedAt
@@ -135,6 +139,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) {
 		st.Upstream, st.Streaming = spec.HostPort(r.Receiver.Conninfo), r.Receiver.Status == "streaming"
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
+	return r
 }
 
 // observeFailure says why the monitoring query has failed, and whether the server works for others.

@@ -3,13 +3,11 @@ package server
 import (
 	"context"
 	"log/slog"
-	"os"
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -68,22 +66,10 @@ func (m *Manager) WatchSilentClients(ctx context.Context, postmaster int) {
 	}
 }
 
-// awaitExit waits for a process to exit, without waking up meanwhile.
 func awaitExit(ctx context.Context, pid int) error {
-	fd, err := unix.PidfdOpen(pid, 0)
+	exit, err := instance.ExitOf(pid)
 	if err != nil {
 		return err
 	}
-	_ = unix.SetNonblock(fd, true) // else Read fails
-	f := os.NewFile(uintptr(fd), "pidfd")
-	defer func() { _ = f.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Now()) })()
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return err
-	}
-	return raw.Read(func(fd uintptr) bool {
-		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
-		return n > 0
-	})
+	return exit.Await(ctx)
 }

@@ -1,0 +1,53 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// Event is something that the kernel reports, so that nothing has to wake up and look for it.
+type Event struct{ f *os.File }
+
+// ExitOf returns the exit of a process. It needs Linux 5.3.
+func ExitOf(pid int) (Event, error) {
+	fd, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return Event{}, fmt.Errorf("watch process %d: %w", pid, err)
+	}
+	_ = unix.SetNonblock(fd, true) // else Await fails
+	return Event{os.NewFile(uintptr(fd), "pidfd")}, nil
+}
+
+// WriteIn returns the next write to any file in a directory. The watch ends with it, so further writes cost nothing.
+func WriteIn(dir string) (Event, error) {
+	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+	if err == nil {
+		if _, err = unix.InotifyAddWatch(fd, dir, unix.IN_MODIFY|unix.IN_ONESHOT); err == nil {
+			return Event{os.NewFile(uintptr(fd), "inotify")}, nil
+		}
+		_ = unix.Close(fd)
+	}
+	return Event{}, fmt.Errorf("watch %s: %w", dir, err)
+}
+
+// Await returns nil when the event has happened, or an error when ctx has ended. It must be called exactly once, because it
+// frees the event.
+func (e Event) Await(ctx context.Context) error {
+	defer func() { _ = e.f.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = e.f.SetReadDeadline(time.Now()) })()
+	raw, err := e.f.SyscallConn()
+	if err != nil {
+		return err
+	}
+	return raw.Read(func(fd uintptr) bool {
+		for {
+			if n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0); err != unix.EINTR {
+				return n > 0
+			}
+		}
+	})
+}
