@@ -433,6 +433,10 @@ type ConfigChanged struct {
 	// Fallback is set if the Settings are complete in spite of Unusable. They replace those with which the agent was
 	// started.
 	Fallback bool `json:"fallback,omitempty"`
+	// Source says where the settings in effect come from, unless that is the config key. Kept are those whose values are
+	// malformed there, and stay as they were. Both are for explanations only.
+	Source string   `json:"source,omitempty"`
+	Kept   []string `json:"kept,omitempty"`
 }
 
 // ---- outcomes ----

@@ -16,7 +16,7 @@ type preread struct {
 	raw      json.RawMessage
 	dynamic  Dynamic
 	problems []Problem
-	// sound is set if KeepFormerValues has nothing to replace.
+	// sound is set if keepFormerValues has nothing to replace.
 	sound bool
 }
 
@@ -43,12 +43,4 @@ func (p *Preread) ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 		return r.dynamic, slices.Clone(r.problems)
 	}
 	return ParseDynamic(raw)
-}
-
-// KeepFormerValues is the function of that name, likewise.
-func (p *Preread) KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept json.RawMessage, paths []string) {
-	if r := p.find(raw); r != nil && r.sound {
-		return raw, nil
-	}
-	return KeepFormerValues(raw, former)
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// Running reconstructs the dynamic configuration that a server runs with, as far as its postgresql.conf and the sync key
+// runningWith reconstructs the dynamic configuration that a server runs with, as far as its postgresql.conf and the sync key
 // show it. conf is that file's content, and dir its directory. A file that no agent has generated shows nothing; it is
 // included by the generated one, and so stays in effect anyway.
-func Running(conf, dir string, key events.Sync) json.RawMessage {
+func runningWith(conf, dir string, key events.Sync) json.RawMessage {
 	t := yamltree.NewMap(yamltree.Pos{})
 	set := func(value *yamltree.Node, path ...string) { setPath(t, path, value) }
 	yes := yamltree.NewBool(true, yamltree.Pos{})
@@ -38,7 +38,7 @@ func Running(conf, dir string, key events.Sync) json.RawMessage {
 		case name == "include" && !strings.HasSuffix(text, ".base.conf"):
 			set(value, "postgresql", "custom_conf")
 		case name == "synchronous_standby_names" && synchronous:
-			// Commits that wait for a standby may be meant to block without one.
+			// The file doesn't show whether strict mode is on. If commits wait for a standby, assume the safer.
 			set(yamltree.NewBool(text != "", yamltree.Pos{}), "synchronous_mode_strict")
 		case name == "synchronized_standby_slots" && held:
 			set(yes, "manage_synchronized_standby_slots")
@@ -50,10 +50,10 @@ func Running(conf, dir string, key events.Sync) json.RawMessage {
 	return t.JSON()
 }
 
-// Salvage returns a valid dynamic configuration for a member that remembers none. It is the valid part of raw, with what
-// the server is known to be running with in place of the rest. running is the result of Running. The server keeps its
+// salvage returns a valid dynamic configuration for a member that remembers none. It is the valid part of raw, with what
+// the server is known to be running with in place of the rest. running is the result of runningWith. The server keeps its
 // parameters and its rules for logins, and commits wait for at least as many standbys as they do now.
-func Salvage(raw, running json.RawMessage) json.RawMessage {
+func salvage(raw, running json.RawMessage) json.RawMessage {
 	t, now := normalizeDynamic(readShared(raw)), readShared(running)
 	synchronous := slices.Contains(removeErrors(t), "synchronous_mode") || !now.Get("synchronous_mode").IsNull()
 	if pg := t.Get("postgresql"); pg != nil && now.Get("postgresql") != nil {
@@ -96,10 +96,10 @@ func removeErrors(t *yamltree.Node) (sections []string) {
 	return sections
 }
 
-// KeepFormerValues returns a dynamic configuration in which malformed values that protect data are replaced by their
+// keepFormerValues returns a dynamic configuration in which malformed values that protect data are replaced by their
 // former values, and the paths of those. Such a value is no Error, and its default would silently end the protection.
 // former is called only if there is such a value.
-func KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept json.RawMessage, paths []string) {
+func keepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept json.RawMessage, paths []string) {
 	t := readShared(raw)
 	wrong := malformed(t)
 	if len(wrong) == 0 {
@@ -119,7 +119,7 @@ func KeepFormerValues(raw json.RawMessage, former func() json.RawMessage) (kept 
 	return t.JSON(), paths
 }
 
-// malformed returns the paths of the values that KeepFormerValues replaces.
+// malformed returns the paths of the values that keepFormerValues replaces.
 func malformed(t *yamltree.Node) (wrong [][]string) {
 	if crossSiteIsSwitch(t) {
 		wrong = append(wrong, []string{"synchronous_cross_site"})

@@ -87,7 +87,7 @@ func TestCrossSiteAsABooleanIsAWarning(t *testing.T) {
 		if err := Meaningless([]byte(`{}`), raw); err != nil {
 			t.Errorf("a change to %s: %v", value, err)
 		}
-		kept, _ := KeepFormerValues(raw, func() json.RawMessage { return policy })
+		kept, _ := keepFormerValues(raw, func() json.RawMessage { return policy })
 		if string(kept) != string(policy) || Meaningless(policy, raw) == nil {
 			t.Errorf("%s replaces a policy: %s", value, kept)
 		}

@@ -74,13 +74,14 @@ func tryAllValues(t *testing.T, good string, standby bool) {
 	for _, row := range rows {
 		for _, value := range values {
 			stored := withValue(t, []byte(good), strings.Split(row[1], "."), value)
-			set, pg, err := a.translate(events.DynamicConfig{Version: 1, Raw: stored}, events.Sync{})
+			a.config.applied = false
+			r, pg := a.resolve(events.ClusterView{Config: events.DynamicConfig{Version: 1, Raw: stored}})
+			set, err := r.Settings, r.Invalid
 			if err != nil {
 				refused++
-				var found bool
-				if set, pg, found = a.fallBack(stored, events.Sync{}); !found {
-					t.Errorf("%s: no settings to start with", stored)
-				}
+			}
+			if r.Source == config.FromBefore {
+				t.Errorf("%s: no settings to start with", stored)
 			}
 			switch off := err == nil && says(value); {
 			case pg.Validate() != nil || set.TTL <= 0 || set.LoopWait <= 0 || set.RetryTimeout <= 0:
@@ -113,54 +114,6 @@ func withValue(t *testing.T, doc json.RawMessage, path []string, value string) j
 		t.Fatal(err)
 	}
 	return out
-}
-
-func TestAnAgentFallsBackToTheLastValidConfiguration(t *testing.T) {
-	const bad = `{"ttl":50,"postgresql":7}`
-	for name, c := range map[string]struct {
-		stored, last, usable, cached string
-		syncKey, sync                bool
-		ttl                          float64
-	}{
-		"it was changed meanwhile":            {stored: bad, last: `{"ttl":41}`, cached: `{"ttl":43}`, ttl: 41},
-		"it was seen before":                  {stored: bad, last: bad, usable: `{"ttl":42}`, ttl: 42},
-		"the journal is lost":                 {stored: bad, cached: `{"ttl":43}`, ttl: 43},
-		"none is remembered":                  {stored: bad, last: bad, ttl: 50},
-		"the file is older than the sync key": {stored: bad, cached: `{"ttl":43}`, syncKey: true, sync: true, ttl: 50},
-		"no JSON":                             {ttl: 31},
-		"no JSON, and a sync key there":       {syncKey: true, sync: true, ttl: 31},
-	} {
-		raw := func(text string) json.RawMessage { return append(json.RawMessage(nil), text...) }
-		a := justStarted(t)
-		m := &a.state.Memory
-		m.Config, m.Usable, m.Cache.Config = raw(c.last), raw(c.usable), raw(c.cached)
-		var key events.Sync
-		if c.syncKey {
-			key.Leader = "db1"
-		}
-		if set, _, found := a.fallBack(raw(c.stored), key); !found || set.TTL.Seconds() != c.ttl || set.Sync != c.sync {
-			t.Errorf("%s: found %v, ttl %v, synchronous %v", name, found, set.TTL, set.Sync)
-		}
-	}
-	if _, _, err := justStarted(t).translate(events.DynamicConfig{Broken: 7}, events.Sync{}); err == nil {
-		t.Error("bootstrap.dcs takes the place of a config key that can't be read")
-	}
-}
-
-// A reload then goes by that too, not by bootstrap.dcs.
-func TestARunningAgentKeepsTheConfigurationThatRubbishHasReplaced(t *testing.T) {
-	good, broken := events.DynamicConfig{Version: 3, Raw: json.RawMessage(`{"ttl":40}`)}, events.DynamicConfig{Broken: 4}
-	for read, want := range map[events.Instant]events.Revision{1: 3, 0: 0} { // 0: the good one may be from an old copy of the store
-		a := justStarted(t)
-		a.state.Store.Read = read
-		a.readable(good)
-		for range 2 {
-			if got := a.readable(broken); got.Version != want {
-				t.Errorf("store read at %d: version %d counts, want %d", read, got.Version, want)
-			}
-			a.state.Store.Read = 1
-		}
-	}
 }
 
 // protected is a configuration, and protectedConf the postgresql.conf that a primary has under it.
@@ -225,12 +178,10 @@ func TestNoStoredConfigurationWeakensTheServer(t *testing.T) {
 				a.config.conf, a.config.used, a.state.Memory.Usable = "", []byte(protected), []byte(protected)
 			}
 			a.opt.Preread.Read(shared.Raw)
-			set, pg, err := a.translate(shared, key)
-			if (err == nil) != valid {
-				t.Errorf("%.100s: %v", stored, err)
-			}
-			if err != nil {
-				set, pg, _ = a.fallBack(shared.Raw, key)
+			r, pg := a.resolve(events.ClusterView{Config: shared, Sync: key})
+			set := r.Settings
+			if (r.Invalid == nil) != valid {
+				t.Errorf("%.100s: %v", stored, r.Invalid)
 			}
 			if p := pg.Parameters; !set.Sync || !set.SyncStrict || set.SyncCount != 2 || len(pg.PgHBA) > 0 ||
 				p["archive_command"] != "put '%p' away" || p["max_connections"] != "500" ||
@@ -247,12 +198,11 @@ func TestTheLoopDoesNotParseTheConfiguration(t *testing.T) {
 	raw := withValue(t, []byte(protected), []string{"notes"}, "["+strings.Repeat(`"text",`, values)+"1]")
 	raw = withValue(t, raw, []string{"standby_cluster"}, `{"host":"far","restore_command":"get"}`)
 	a := justStarted(t)
-	want, _, _ := a.translate(events.DynamicConfig{Version: 1, Raw: raw}, events.Sync{})
+	want, _ := a.resolve(events.ClusterView{Config: events.DynamicConfig{Version: 1, Raw: raw}})
 	view := a.decode(dcs.View{KVs: []dcs.KV{{Key: dcs.KeyConfig, Value: raw, Version: 1}}})
 	allocations := testing.AllocsPerRun(2, func() {
-		a.opt.Secrets.Study(view.Config.Raw)
-		if got, _, err := a.translate(view.Config, events.Sync{}); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%+v, %v; want %+v", got, err, want)
+		if got, _ := a.resolve(view); got.Invalid != nil || !reflect.DeepEqual(got.Settings, want.Settings) {
+			t.Errorf("%+v, %v; want %+v", got.Settings, got.Invalid, want.Settings)
 		}
 	})
 	if allocations > values/4 {

@@ -40,10 +40,10 @@ func agentSentence(e events.Event) string {
 		return "asked to end by " + e.By
 	case events.ConfigChanged:
 		if e.Unusable != "" {
-			return "the dynamic configuration can't be applied here: " + e.Unusable
+			return "the dynamic configuration can't be applied here: " + e.Unusable + sourceOf(e)
 		}
 		return fmt.Sprintf("settings changed: ttl %s, loop_wait %s, retry_timeout %s",
-			short(e.Settings.TTL), short(e.Settings.LoopWait), short(e.Settings.RetryTimeout))
+			short(e.Settings.TTL), short(e.Settings.LoopWait), short(e.Settings.RetryTimeout)) + sourceOf(e)
 	case events.PauseChanged:
 		if e.Paused {
 			return "maintenance mode switched on"
@@ -191,6 +191,16 @@ func postgresSentence(e events.Event) string {
 	default:
 		return ""
 	}
+}
+
+func sourceOf(e events.ConfigChanged) (text string) {
+	if e.Source != "" {
+		text = "; using " + e.Source
+	}
+	if len(e.Kept) > 0 {
+		text += "; malformed, and kept as before: " + strings.Join(e.Kept, ", ")
+	}
+	return text
 }
 
 func stallSentence(e events.StallChanged) string {
