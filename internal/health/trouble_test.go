@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +24,31 @@ func TestWorkThatDoesNotEndIsATrouble(t *testing.T) {
 		tc.state.Settings.TTL = 30 * time.Second
 		if got := TroubleOf(&tc.state); got.Code != tc.want {
 			t.Errorf("%s: %+v", name, got)
+		}
+	}
+}
+
+func TestTroublesThatTheStateHasAsText(t *testing.T) {
+	free := fsm.StoreState{Known: true}
+	refused := func(why string) fsm.State {
+		s := fsm.State{Phase: fsm.Following}
+		s.Postgres.State = events.PostgresState{Running: true, Refused: true, Why: why}
+		return s
+	}
+	for _, c := range []struct {
+		state  fsm.State
+		want   Code
+		remedy string
+	}{
+		{refused("out of connections: sorry, too many clients already"), OutOfConnections, "End idle sessions"},
+		{refused("the superuser's connection is refused: wrong password"), AgentLoginRefused, "Make postgresql.authentication"},
+		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "not promoting yet: a vote is missing"}}, NoPrimary, "Start the"},
+		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "comparing with the other members"}}, "", ""},
+		{fsm.State{Store: fsm.StoreState{DownSince: 1, Why: "a new store needs all its members (c)"}}, StoreUnreachable, "Start every member"},
+		{fsm.State{Store: fsm.StoreState{DownSince: 1, Why: "no route to host"}}, StoreUnreachable, "Bring back a majority"},
+	} {
+		if got := TroubleOf(&c.state); got.Code != c.want || !strings.HasPrefix(got.Remedy, c.remedy) {
+			t.Errorf("want %s, %q: %+v", c.want, c.remedy, got)
 		}
 	}
 }
