@@ -239,3 +239,9 @@ type Divergence struct {
 	// removes that WAL, and needs no pg_rewind.
 	Unreplayed bool `json:"unreplayed,omitempty"`
 }
+
+// WhyOutOfConnections begins PostgresState.Why if max_connections keeps the agent out. Journals store it.
+const WhyOutOfConnections = "out of connections"
+
+// OutOfConnections reports whether the server isn't Ready because max_connections is used up.
+func (p PostgresState) OutOfConnections() bool { return strings.HasPrefix(p.Why, WhyOutOfConnections) }

@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -258,11 +259,16 @@ func (e *effects) answerRequest() {
 	e.once(ClearFailover{Version: f.Version})
 }
 
+const notPromotingYet = "not promoting yet: "
+
+// PostponesPromotion reports whether the leader race waits for another member's answer, WAL or vote.
+func (d Decision) PostponesPromotion() bool { return strings.HasPrefix(d.Status, notPromotingYet) }
+
 func raceStatus(s *State) string {
 	lacks, _ := s.race().LacksVotes()
 	switch {
 	case s.Race.Waits, lacks && s.Race.Verdict != "" && !slices.ContainsFunc(s.Race.Peers, s.situation().Behind):
-		return "not promoting yet: " + s.Race.Verdict
+		return notPromotingYet + s.Race.Verdict
 	case s.Race.Verdict == "":
 		return "comparing with the other members"
 	}

@@ -3,6 +3,7 @@ package cutover
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"log/slog"
 	"sync"
 	"time"
@@ -57,7 +58,7 @@ func (j *DiskJournal) Decided(s cutover.Situation, d cutover.Decision) {
 
 // Ended implements Journal.
 func (j *DiskJournal) Ended(step cutover.Step, err error) {
-	o := replay.Outcome{Step: step}
+	o := replay.Outcome{Step: step, Overtaken: errors.Is(err, ErrOvertaken)}
 	if err != nil {
 		o.Error = err.Error()
 	}

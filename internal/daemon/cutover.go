@@ -22,6 +22,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/systemd"
 	"github.com/pgregent/regent/internal/daemon/vitals"
 	"github.com/pgregent/regent/internal/explain/chronicle"
+	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -79,7 +80,7 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 		if d.cutoverDone != nil {
 			d.resume.Lease.ID = d.cutoverDone.Lease
 		}
-		d.journal.StartEpoch("the data was replaced")
+		d.journal.StartEpoch(replay.GapDataReplaced)
 	}
 	if d.cutover.Note().Suspended {
 		over, cancel := context.WithCancel(ctx)

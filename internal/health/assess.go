@@ -156,10 +156,20 @@ func (a *assessor) troubled(codes ...Code) (Report, bool) {
 	return Report{}, false
 }
 
-// add records a problem, unless one with the same code, member and title exists.
+// add records a problem without a subject.
 func (a *assessor) add(code Code, severity Severity, member events.NodeName, title, cause, remedy string) {
-	if !slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == code && p.Member == member && p.Title == title }) {
-		a.Problems = append(a.Problems, Problem{code, severity, member, title, cause, remedy})
+	a.record(Problem{Code: code, Severity: severity, Member: member, Title: title, Cause: cause, Remedy: remedy})
+}
+
+// addAbout records a problem with its subject.
+func (a *assessor) addAbout(subject string, code Code, severity Severity, member events.NodeName, title, cause, remedy string) {
+	a.record(Problem{Code: code, Severity: severity, Member: member, Subject: subject, Title: title, Cause: cause, Remedy: remedy})
+}
+
+// record records a problem, unless one with the same code, member and title exists.
+func (a *assessor) record(p Problem) {
+	if !slices.ContainsFunc(a.Problems, func(q Problem) bool { return q.Code == p.Code && q.Member == p.Member && q.Title == p.Title }) {
+		a.Problems = append(a.Problems, p)
 	}
 }
 

@@ -69,9 +69,9 @@ type verdictCase struct {
 	words     string
 }
 
-var noStore = Trouble{StoreUnreachable, "the store doesn't answer", restoreStore}
+var noStore = trouble(StoreUnreachable, "the store doesn't answer", restoreStore)
 
-var blocked = Trouble{ReplayBlocked, "replay waits for a query", "End it."}
+var blocked = trouble(ReplayBlocked, "replay waits for a query", "End it.")
 
 var verdicts = []verdictCase{
 	{"healthy", func(trio) {}, "", Yes, "c", "a is the primary, and all is well"},
@@ -180,12 +180,12 @@ var verdicts = []verdictCase{
 	}, SlotLostChanges, Yes, "c", "WARNING [slot-lost-changes] The consumer of the slot cdc may have missed changes. Cause: b discarded"},
 	{"a slot was lost", func(w trio) { w.View.Status.SlotLosses = []events.SlotLoss{{Name: "cdc"}} }, SlotLostChanges, Yes, "c", "CRITICAL"},
 	{"a slow store", func(w trio) { w.StoreWaited = 2 * time.Second }, StoreSlow, Yes, "c", "has not answered within 2s"},
-	{"a member rejoins", func(w trio) { w.b.Phase, w.b.Doing = fsm.Rejoining, "b is rejoining; a leads." },
+	{"a member rejoins", func(w trio) { w.b.Phase, w.b.Activity = fsm.Rejoining, "b is rejoining." },
 		MemberNotReady, Yes, "c", "[member-not-ready] b is rejoining.\n"},
-	{"held", func(w trio) { w.a.Trouble = Trouble{Suspended, "on hold", "Open it."} }, Suspended, No, "c", "Open it."},
+	{"held", func(w trio) { w.a.Trouble = trouble(Suspended, "on hold", "Open it.") }, Suspended, No, "c", "Open it."},
 	{"being upgraded", func(w trio) {
 		for _, r := range []*Report{w.a, w.b, w.c} {
-			r.Phase, r.Answers, r.Trouble = events.PhaseAside, false, Trouble{Suspended, "upgrading", "Wait."}
+			r.Phase, r.Answers, r.Trouble = events.PhaseAside, false, trouble(Suspended, "upgrading", "Wait.")
 		}
 	}, Suspended, No, "", "Wait."},
 	{"a dead voter that the leader has not noticed yet", func(w trio) {
@@ -253,7 +253,7 @@ func TestNoPairOfFaultsIsWell(t *testing.T) {
 func TestADeadLeaderIsOneProblem(t *testing.T) {
 	w := newTrio()
 	lose(w.a)
-	w.b.Streaming, w.b.Trouble = false, Trouble{NotStreaming, "", "Wait."}
+	w.b.Streaming, w.b.Trouble = false, trouble(NotStreaming, "", "Wait.")
 	if a := Assess(*w.Cluster); slices.ContainsFunc(a.Problems, func(p Problem) bool { return p.Code == NotStreaming }) {
 		t.Errorf("%+v", a.Problems)
 	}

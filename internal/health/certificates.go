@@ -80,7 +80,8 @@ func (c Certificate) Problem(member events.NodeName, now time.Time) (Problem, bo
 	case life <= 8*day && left > life/20: // Vault's agent renews when a tenth is left
 		p.Severity = Note
 	}
-	p.Title = fmt.Sprintf("The %s %q on %s %s %s.", kind, c.Subject, host, what, when.UTC().Format(time.RFC3339))
+	date := when.UTC().Format(time.RFC3339)
+	p.Subject, p.Title = fmt.Sprintf("%q %s", c.Subject, date), fmt.Sprintf("The %s %q on %s %s %s.", kind, c.Subject, host, what, date)
 	return p, true
 }
 
@@ -88,7 +89,7 @@ func (a *assessor) checkCertificates() {
 	for _, r := range a.Reports {
 		for _, c := range r.Certificates.All {
 			if p, due := c.Problem(r.Member, r.Certificates.Now); due {
-				a.add(p.Code, p.Severity, p.Member, p.Title, p.Cause, p.Remedy)
+				a.record(p)
 			}
 		}
 	}

@@ -30,7 +30,7 @@ const (
 func (a *assessor) checkDisks(r Report) {
 	for _, d := range r.Disks {
 		if p, found := d.Problem(r.Member, r.Member == a.Leader); found {
-			a.add(p.Code, p.Severity, p.Member, p.Title, p.Cause, p.Remedy)
+			a.record(p)
 		}
 	}
 }
@@ -44,15 +44,17 @@ func (d Disk) Problem(member events.NodeName, primary bool) (Problem, bool) {
 	left := fmt.Sprintf("%s of %s are free", events.Size(d.Free), events.Size(d.Size))
 	switch title := fmt.Sprintf("The disk of %s on %s", d.Dir, member); {
 	case d.ReadOnly:
-		return Problem{DiskReadOnly, severity, member, title + " is read-only.", "",
-			"Look for its errors in `dmesg`, repair it, and mount it for writing."}, true
+		return Problem{Code: DiskReadOnly, Severity: severity, Member: member, Title: title + " is read-only.", Cause: "",
+			Remedy: "Look for its errors in `dmesg`, repair it, and mount it for writing."}, true
 	case d.NoInodes:
-		return Problem{DiskFull, severity, member, title + " is full.", "it has no free inode",
-			"Find the many small files with `du --inodes -x`, and remove what you can."}, true
+		return Problem{Code: DiskFull, Severity: severity, Member: member, Title: title + " is full.", Cause: "it has no free inode",
+			Remedy: "Find the many small files with `du --inodes -x`, and remove what you can."}, true
 	case d.Free < noRoom:
-		return Problem{DiskFull, severity, member, title + " is full.", left, makeRoom}, true
+		return Problem{Code: DiskFull, Severity: severity, Member: member, Title: title + " is full.", Cause: left,
+			Remedy: makeRoom}, true
 	case float64(d.Free) < float64(d.Size)*nearlyFull:
-		return Problem{DiskFull, Warning, member, title + " is nearly full.", left, makeRoom}, true
+		return Problem{Code: DiskFull, Severity: Warning, Member: member, Title: title + " is nearly full.", Cause: left,
+			Remedy: makeRoom}, true
 	}
 	return Problem{}, false
 }

@@ -35,6 +35,11 @@ type Failover struct {
 	Unarchived int `json:"unarchived_files,omitempty"`
 }
 
+// SaysAsynchronous reports whether String says that replication is asynchronous.
+func (f Failover) SaysAsynchronous() bool {
+	return !f.Unknown && f.Successor != "" && !f.KeepsCommits && f.LagBytes <= 0
+}
+
 // String says it in sentences.
 func (f Failover) String() string {
 	if f.Unknown {
@@ -51,12 +56,12 @@ func (f Failover) String() string {
 		text += ", but only if the store works"
 	}
 	switch {
+	case f.SaysAsynchronous():
+		text += ". Replication is asynchronous, so the last commits could be lost."
 	case f.KeepsCommits:
 		text += ". No acknowledged commit would be lost."
-	case f.LagBytes > 0:
-		text += ". The last commits could be lost: it lacks " + events.Size(f.LagBytes) + " of WAL now."
 	default:
-		text += ". Replication is asynchronous, so the last commits could be lost."
+		text += ". The last commits could be lost: it lacks " + events.Size(f.LagBytes) + " of WAL now."
 	}
 	if f.LostSlots != "" {
 		text += " These slots would be lost: " + f.LostSlots + "."

@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -80,7 +79,7 @@ func (a *assessor) checkTrouble(r Report) bool {
 		if r.Key.Stranded == "" && a.leader.down() { // an effect of the leader's problem
 			return true
 		}
-		if strings.HasPrefix(t.Cause, "streaming from") { // its last decision is older than its report
+		if t.Kind == JustStopped {
 			t.Cause = ""
 		}
 		if r.Key.Stranded == "" && a.leader.settled() {
@@ -116,7 +115,7 @@ func (r Report) troubleTitle() string {
 	if format, known := troubleTitles[r.Trouble.Code]; known {
 		return fmt.Sprintf(format, r.Member)
 	}
-	return r.doing()
+	return r.activity()
 }
 
 func (a *assessor) checkReplication(r Report) {
@@ -129,7 +128,7 @@ func (a *assessor) checkReplication(r Report) {
 		a.add(MemberNotReady, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't run.", name), "maintenance mode is on",
 			"Start it, or run `regent resume`.")
 	case !r.settled():
-		a.add(MemberNotReady, Warning, name, r.doing(), r.Reason, waitRemedy(r))
+		a.add(MemberNotReady, Warning, name, r.activity(), r.Reason, waitRemedy(r))
 	case r.Primary:
 	case r.ReplayPaused:
 		a.add(ReplayPaused, Warning, name, fmt.Sprintf("Replay is paused on %s.", name),
@@ -226,13 +225,11 @@ func (a *assessor) checkRetainingSlots(r Report) {
 			r.Member != a.Leader && slices.ContainsFunc(a.leader.Retaining, same) {
 			continue
 		}
-		a.add(SlotRetainsWAL, Warning, r.Member, fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, r.Member, events.Size(s.Retains)),
+		a.addAbout(s.Name, SlotRetainsWAL, Warning, r.Member,
+			fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, r.Member, events.Size(s.Retains)),
 			"its consumer is down, or doesn't keep up", "Find what holds up the consumer. max_slot_wal_keep_size limits what a slot retains.")
 	}
 }
-
-// UnreadTitle is the title of the problem SlotUnread.
-func UnreadTitle(slot string) string { return "Nobody reads the slot " + slot + "." }
 
 func (a *assessor) isMembersSlot(slot string) bool {
 	return slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == slot })
@@ -249,7 +246,8 @@ func (a *assessor) checkUnreadSlots(r Report) {
 		if s.Retains > muchRetained || slices.ContainsFunc(r.Disks, func(d Disk) bool { return s.Retains > d.Free }) {
 			severity = Warning
 		}
-		a.add(SlotUnread, severity, r.Member, UnreadTitle(s.Name), fmt.Sprintf("it retains %s of WAL", events.Size(s.Retains)),
+		a.addAbout(s.Name, SlotUnread, severity, r.Member, "Nobody reads the slot "+s.Name+".",
+			fmt.Sprintf("it retains %s of WAL", events.Size(s.Retains)),
 			"Start its consumer, or drop the slot before the disk is full: `regent doctor` says how.")
 	}
 }

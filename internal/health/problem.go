@@ -13,6 +13,8 @@ type Problem struct {
 	Severity Severity `json:"severity"`
 	// Member is empty for a problem of the whole cluster.
 	Member events.NodeName `json:"member,omitempty"`
+	// Subject is the slot, store server or certificate that the problem is about, if its code can apply to several.
+	Subject string `json:"subject,omitempty"`
 	// Title and Remedy are sentences. Cause may be empty.
 	Title  string `json:"title"`
 	Cause  string `json:"cause,omitempty"`

@@ -1,11 +1,11 @@
 package health
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -26,6 +26,8 @@ type Report struct {
 	// Doing is a sentence on what the member is doing. Reason says why.
 	Doing  string `json:"doing"`
 	Reason string `json:"reason"`
+	// Activity is Doing without the remark on who leads. Older agents leave it out.
+	Activity string `json:"activity,omitempty"`
 	// Trouble is a problem that the member knows about, and that may not resolve itself.
 	Trouble Trouble `json:"trouble,omitzero"`
 	// Standstill is the advice if the member has long made no progress towards a role.
@@ -188,13 +190,8 @@ func (r *Report) AddSlot(name string, active bool, retains int64) {
 	}
 }
 
-// doing is Doing without the remark on who leads, which an assessment makes itself.
-func (r Report) doing() string {
-	if what, rest, _ := strings.Cut(r.Doing, "; "); strings.HasSuffix(rest, " leads.") {
-		return what + "."
-	}
-	return r.Doing
-}
+// activity says what the member is doing. It leaves out who leads, which an assessment says itself.
+func (r Report) activity() string { return cmp.Or(r.Activity, r.Doing) }
 
 func synchronous(pg events.PostgresState) []events.StandbyState {
 	return slices.DeleteFunc(slices.Clone(pg.Standbys), func(s events.StandbyState) bool {
@@ -251,7 +248,7 @@ func ReadReport(m events.Member, answer []byte) (Report, error) {
 	}
 	switch r.Member {
 	case m.Name:
-		return r, nil
+		return r.withFieldsFromText(), nil
 	case "":
 		return readHealthCheck(m, answer)
 	default:

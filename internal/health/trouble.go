@@ -16,6 +16,23 @@ type Trouble struct {
 	// Cause is empty where the reason of the member's last decision says it.
 	Cause  string `json:"cause,omitempty"`
 	Remedy string `json:"remedy"`
+	// Kind is set for the cases of a code that an assessment treats differently.
+	Kind TroubleKind `json:"kind,omitempty"`
+}
+
+// TroubleKind names a case of a trouble's code.
+type TroubleKind string
+
+// The kinds.
+const (
+	// AwaitsFounders is a StoreUnreachable of an embedded store that has not been created yet.
+	AwaitsFounders TroubleKind = "awaits-founders"
+	// JustStopped is a NotStreaming whose cause is outdated, because the standby still streamed at its last decision.
+	JustStopped TroubleKind = "just-stopped"
+)
+
+func trouble(code Code, cause, remedy string) Trouble {
+	return Trouble{Code: code, Cause: cause, Remedy: remedy}
 }
 
 // TroubleOf returns the worst problem in a member's state, or the zero value if there is none.
@@ -29,8 +46,8 @@ func consumerTrouble(s *fsm.State) Trouble {
 	if len(losses) == 0 {
 		return Trouble{}
 	}
-	return Trouble{SlotLostChanges, "the " + losses[0].Finding(),
-		losses[0].Remedy() + ", then `regent slots --acknowledge " + losses[0].Name + "`."}
+	return trouble(SlotLostChanges, "the "+losses[0].Finding(),
+		losses[0].Remedy()+", then `regent slots --acknowledge "+losses[0].Name+"`.")
 }
 
 // clusterTrouble is what keeps the cluster from having a primary, and its remedy.
@@ -38,21 +55,21 @@ func clusterTrouble(s *fsm.State) Trouble {
 	const force = "If it is gone for good, `regent failover --candidate NAME` promotes NAME, and loses the transactions that NAME lacks."
 	switch free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause; {
 	case s.Phase == fsm.Stopping && s.Boots.Why != "":
-		return Trouble{NoPrimary, "the bootstrap has failed: " + s.Boots.Why, "Fix that. The agent exits, and its next start tries again."}
+		return trouble(NoPrimary, "the bootstrap has failed: "+s.Boots.Why, "Fix that. The agent exits, and its next start tries again.")
 	case s.Phase == fsm.Stopped:
-		return Trouble{MemberNotReady, "", "Start the agent."}
+		return trouble(MemberNotReady, "", "Start the agent.")
 	case s.Store.DownSince != 0 && awaitsFounders(s.Store.Why):
-		return Trouble{StoreUnreachable, s.Store.Why, startFounders}
+		return Trouble{Code: StoreUnreachable, Kind: AwaitsFounders, Cause: s.Store.Why, Remedy: startFounders}
 	case s.Store.DownSince != 0:
-		return Trouble{StoreUnreachable, "the store doesn't answer: " + s.Store.Why,
-			"Bring back a majority of the store's servers, or the network to them. Without it a primary stops when its lease ends, " +
-				"unless failsafe mode holds it."}
+		return trouble(StoreUnreachable, "the store doesn't answer: "+s.Store.Why,
+			"Bring back a majority of the store's servers, or the network to them. Without it a primary stops when its lease ends, "+
+				"unless failsafe mode holds it.")
 	case s.Race.Orphan != "":
-		return Trouble{OrphanedPrimary, "", fmt.Sprintf("Start the agent of %s, or stop its PostgreSQL.", s.Race.Orphan)}
-	case free && (s.Race.Waits || strings.HasPrefix(s.Last.Status, "not promoting yet")):
-		return Trouble{NoPrimary, s.Race.Verdict, "Start the member that is waited for. " + force}
+		return trouble(OrphanedPrimary, "", fmt.Sprintf("Start the agent of %s, or stop its PostgreSQL.", s.Race.Orphan))
+	case free && (s.Race.Waits || s.Last.PostponesPromotion()):
+		return trouble(NoPrimary, s.Race.Verdict, "Start the member that is waited for. "+force)
 	case free && s.Store.View.Initialize.SystemID != "" && s.Memory.FreeWall != 0 && s.Wall-s.Memory.FreeWall > int64(s.Settings.LoopWait):
-		return Trouble{NoPrimary, s.Race.Verdict, "Start the member that led last. " + force}
+		return trouble(NoPrimary, s.Race.Verdict, "Start the member that led last. "+force)
 	}
 	return Trouble{}
 }
@@ -67,68 +84,68 @@ func memberTrouble(s *fsm.State) Trouble {
 	reinit := fmt.Sprintf("`regent reinit %s %s`", s.Scope, s.Self)
 	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
 	case pg.Hidden != "" && s.Phase == fsm.Leading:
-		return Trouble{DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that."}
+		return trouble(DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that.")
 	case pg.Hidden != "":
-		return Trouble{DataHidden, pg.Hidden, "Restart its agent, which then starts PostgreSQL on the visible data. Or undo the mount or move."}
+		return trouble(DataHidden, pg.Hidden, "Restart its agent, which then starts PostgreSQL on the visible data. Or undo the mount or move.")
 	case rule == "stuck" || rule == "data-broken":
-		return Trouble{DataUnusable, "", "Save what you need of its data, then have it reinitialized: " + reinit + "."}
+		return trouble(DataUnusable, "", "Save what you need of its data, then have it reinitialized: "+reinit+".")
 	case s.Stall.Cause == events.StallVolume:
-		return Trouble{PostgresStalled, s.Stall.Why,
-			"Check that volume and the kernel's log. A primary is replaced after regent.stall_timeout if a replica can take over."}
+		return trouble(PostgresStalled, s.Stall.Why,
+			"Check that volume and the kernel's log. A primary is replaced after regent.stall_timeout if a replica can take over.")
 	case s.Stall.Cause == events.StallSessions:
-		return Trouble{PostgresStalled, s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. " +
-			"A primary is replaced once it has written no WAL for regent.stall_timeout, if a replica can take over."}
+		return trouble(PostgresStalled, s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. "+
+			"A primary is replaced once it has written no WAL for regent.stall_timeout, if a replica can take over.")
 	case pg.Running && pg.Blocked:
-		return Trouble{AgentBlocked, pg.Why, endTheLock}
+		return trouble(AgentBlocked, pg.Why, endTheLock)
 	case s.Stall.Cause == events.StallBlocked:
-		return Trouble{AgentBlocked, s.Stall.Why, endTheLock}
-	case s.Stall.Cause == events.StallFull, strings.HasPrefix(pg.Why, "out of connections"):
-		return Trouble{OutOfConnections, "max_connections is used up", "End idle sessions, or raise max_connections. This causes no failover."}
+		return trouble(AgentBlocked, s.Stall.Why, endTheLock)
+	case s.Stall.Cause == events.StallFull, pg.OutOfConnections():
+		return trouble(OutOfConnections, "max_connections is used up", "End idle sessions, or raise max_connections. This causes no failover.")
 	case pg.Refused || pg.LoginFails != "":
-		return Trouble{AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
-			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self)}
+		return trouble(AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
+			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self))
 	case s.Phase == fsm.Promoting && s.Now.Sub(s.Since) > s.Settings.TTL:
-		return Trouble{PromotionSlow, fmt.Sprintf("it began %s ago", s.Now.Sub(s.Since).Round(time.Second)),
-			"PostgreSQL first replays its WAL, and all that restore_command can fetch. If its position in `regent list` stands still, " +
-				"look for a restore_command or pre_promote script that hangs."}
+		return trouble(PromotionSlow, fmt.Sprintf("it began %s ago", s.Now.Sub(s.Since).Round(time.Second)),
+			"PostgreSQL first replays its WAL, and all that restore_command can fetch. If its position in `regent list` stands still, "+
+				"look for a restore_command or pre_promote script that hangs.")
 	case pg.Advancing:
 		return Trouble{}
 	case rule == "unresponsive" || pg.Hung:
-		return Trouble{PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory."}
+		return trouble(PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory.")
 	case rule == "pause-after-failure" || rule == "again":
-		return Trouble{OperationFailing, "", fixAndWait}
+		return trouble(OperationFailing, "", fixAndWait)
 	case s.Phase == fsm.Reviving && (s.Revive.Why != "" || s.Revive.Tries > 1):
-		return Trouble{OperationFailing, cmp.Or(s.Revive.Why, "PostgreSQL has crashed, and has failed to start again"), fixAndWait}
+		return trouble(OperationFailing, cmp.Or(s.Revive.Why, "PostgreSQL has crashed, and has failed to start again"), fixAndWait)
 	case rule == "judge-later" && !pg.Running:
-		return Trouble{MemberNotReady, "",
-			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login. " +
-				"If only pg_rewind's login is refused, " + reinit + " works without it."}
+		return trouble(MemberNotReady, "",
+			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login. "+
+				"If only pg_rewind's login is refused, "+reinit+" works without it.")
 	case me.Relay == events.RelayImpossible:
-		return Trouble{NotStreaming, me.Stranded, "Check that standby_cluster names the right primary. Then save what you need of this " +
-			"cluster's data, and have it replaced: " + reinit + ", and after that the other members."}
+		return trouble(NotStreaming, me.Stranded, "Check that standby_cluster names the right primary. Then save what you need of this "+
+			"cluster's data, and have it replaced: "+reinit+", and after that the other members.")
 	case me.Stranded != "" && s.Phase == fsm.Relaying:
-		return Trouble{NotStreaming, me.Stranded, "Check the cluster that this one follows, and the network to it."}
+		return trouble(NotStreaming, me.Stranded, "Check the cluster that this one follows, and the network to it.")
 	case me.Stranded != "":
-		return Trouble{NotStreaming, me.Stranded, "Bring back what it needs, or have it reinitialized: " + reinit + "."}
+		return trouble(NotStreaming, me.Stranded, "Bring back what it needs, or have it reinitialized: "+reinit+".")
 	case s.Phase == fsm.Leading && pg.SyncNames != "" && len(pg.Standbys) == 0:
-		return Trouble{CommitsBlocked, "commits wait for a standby, and none is connected",
-			"Bring a standby back, or switch synchronous_mode_strict off."}
+		return trouble(CommitsBlocked, "commits wait for a standby, and none is connected",
+			"Bring a standby back, or switch synchronous_mode_strict off.")
 	case pg.ReplayBlockedBy != "":
-		return Trouble{ReplayBlocked, "replay waits for the query of " + pg.ReplayBlockedBy,
-			"Let the query finish, or end it with pg_terminate_backend. It is terminated if a change of primary needs this member."}
+		return trouble(ReplayBlocked, "replay waits for the query of "+pg.ReplayBlockedBy,
+			"Let the query finish, or end it with pg_terminate_backend. It is terminated if a change of primary needs this member.")
 	case pg.ReplayDelayed && !pg.Streaming:
-		return Trouble{ReplayDelayed, "replay waits for recovery_min_apply_delay",
-			"Nothing. PostgreSQL streams again when it has replayed the WAL that it has."}
+		return trouble(ReplayDelayed, "replay waits for recovery_min_apply_delay",
+			"Nothing. PostgreSQL streams again when it has replayed the WAL that it has.")
 	case pg.ReplayPaused && !pg.Streaming && pg.Outgrown == "":
-		return Trouble{ReplayPaused, "replay is paused, and PostgreSQL asks for no stream meanwhile", "Resume it with pg_wal_replay_resume()."}
+		return trouble(ReplayPaused, "replay is paused, and PostgreSQL asks for no stream meanwhile", "Resume it with pg_wal_replay_resume().")
 	case rule == "judge-later", s.Phase == fsm.Following && pg.Ready && s.Store.View.Leader.Locked() && me.ReplicationState == "" &&
 		!s.Settings.Pause:
-		return Trouble{NotStreaming, "", "If the leader is dead, wait: another one takes over when its lease ends. " +
-			"Else look at the network to it, and at PostgreSQL's log here."}
+		return trouble(NotStreaming, "", "If the leader is dead, wait: another one takes over when its lease ends. "+
+			"Else look at the network to it, and at PostgreSQL's log here.")
 	case me.Barred != "":
-		return Trouble{WatchdogBroken, me.Barred, "Fix the watchdog: until then this member can't become the primary."}
+		return trouble(WatchdogBroken, me.Barred, "Fix the watchdog: until then this member can't become the primary.")
 	case s.Journal != "":
-		return Trouble{JournalFailing, "the journal can't be written: " + s.Journal, "Make room on the journal's disk."}
+		return trouble(JournalFailing, "the journal can't be written: "+s.Journal, "Make room on the journal's disk.")
 	}
 	return Trouble{}
 }

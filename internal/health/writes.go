@@ -53,7 +53,7 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 		a.Writable = Unknown
 		a.add(OrphanedPrimary, Critical, "", "A primary runs without the leader lock, and nobody takes over while it does.", r.Trouble.Cause,
 			r.Trouble.Remedy)
-	case awaitsFounders(r.Trouble.Cause + a.StoreError):
+	case r.Trouble.Kind == AwaitsFounders || awaitsFounders(a.StoreError):
 		a.add(StoreUnreachable, Critical, "", "The embedded store waits for its members.", cmp.Or(r.Trouble.Cause, a.StoreError), startFounders)
 	case a.StoreError != "" && len(primaries) == 0:
 		a.add(StoreUnreachable, Critical, "", "The store doesn't answer, and no primary is known.", a.StoreError, restoreStore)
@@ -119,7 +119,7 @@ func (a *assessor) checkUnsettledLeader() {
 		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("The leader %s has no running primary.", l.Member), "maintenance mode is on",
 			"Start PostgreSQL there, or end maintenance mode: `regent resume`.")
 	default:
-		a.add(NoPrimary, Critical, l.Member, l.doing(), l.Reason, waitRemedy(l))
+		a.add(NoPrimary, Critical, l.Member, l.activity(), l.Reason, waitRemedy(l))
 	}
 }
 
@@ -218,11 +218,12 @@ func (a *assessor) checkStoreServers() {
 			switch {
 			case seen[s.Name] || a.report(events.NodeName(s.Name)).down():
 			case a.foundDown(s.Name):
-				a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s doesn't work.", s.Name, s.Addr), s.Why,
+				a.addAbout(s.Name, StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s doesn't work.", s.Name, s.Addr), s.Why,
 					"Repair or replace it: if the store loses its majority, the primary stops.")
 			default:
 				from := a.members(func(r Report) bool { return StoreVoter{Name: s.Name}.among(r.StoreDown) })
-				a.add(StoreDegraded, Warning, "", fmt.Sprintf("The store's server %s at %s can't be reached from %s.", s.Name, s.Addr, join(from)),
+				a.addAbout(s.Name, StoreDegraded, Warning, "",
+					fmt.Sprintf("The store's server %s at %s can't be reached from %s.", s.Name, s.Addr, join(from)),
 					s.Why, "Check that it runs, and repair the network between them: another failure could cost the store its majority.")
 			}
 			seen[s.Name] = true

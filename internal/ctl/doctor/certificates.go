@@ -39,7 +39,10 @@ func (e *exam) certificates() string {
 				continue
 			}
 			said[p.Title] = true
-			if !e.adopt(e.shownIf(func(shown health.Problem) bool { return shown.Title == p.Title }), c.Urgency(e.now)) {
+			same := func(shown health.Problem) bool {
+				return shown.Code == p.Code && shown.Member == p.Member && shown.Subject == p.Subject
+			}
+			if !e.adopt(e.shownIf(same), c.Urgency(e.now)) {
 				p.Severity = c.Urgency(e.now)
 				e.problem(p)
 			}

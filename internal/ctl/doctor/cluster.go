@@ -131,7 +131,7 @@ func (e *exam) storeHealth() string {
 		switch {
 		case s.Down != "" && slices.ContainsFunc(e.problems, func(p health.Problem) bool {
 			missing := p.Code == health.MemberUnreachable || p.Code == health.LeaderUnreachable
-			return p.Code == health.StoreDegraded && strings.Contains(p.Title, " "+s.Name+" at ") ||
+			return p.Code == health.StoreDegraded && p.Subject == s.Name ||
 				missing && e.Config.Store == "raft" && string(p.Member) == s.Name
 		}):
 		case s.Down != "":

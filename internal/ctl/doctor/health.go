@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"time"
@@ -74,12 +73,14 @@ func (s serverReport) complete(r *health.Report) {
 }
 
 // askVerdict returns the zero value if the agent gives no assessment. The members check reports that.
-func askVerdict(ctx context.Context, client *http.Client, api string) (verdict health.Assessment) {
+func askVerdict(ctx context.Context, client *http.Client, api string) health.Assessment {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if body, err := survey.Get(ctx, client, api, "/assessment", ""); err != nil || json.Unmarshal(body, &verdict) != nil {
+	body, err := survey.Get(ctx, client, api, "/assessment", "")
+	if err != nil {
 		return health.Assessment{}
 	}
+	verdict, _ := health.ReadAssessment(body) // the zero value on an error
 	return verdict
 }
 
@@ -105,7 +106,7 @@ func (e *exam) problem(p health.Problem) {
 	case health.SlotUnread:
 		for _, m := range e.members {
 			for _, s := range m.server.Slots {
-				if m.Name == p.Member && p.Title == health.UnreadTitle(s.Name) {
+				if m.Name == p.Member && p.Subject == s.Name {
 					p.Remedy = e.release(m, s)
 				}
 			}

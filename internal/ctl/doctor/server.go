@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -139,7 +138,7 @@ func (e *exam) retains(m *member, s slot) bool {
 	}
 	// A standby's copy of a slot follows the leader's, so one finding does for all members.
 	told := e.shownIf(func(p health.Problem) bool {
-		return p.Title == health.UnreadTitle(s.Name) || p.Code == health.SlotRetainsWAL && strings.Contains(p.Title, " slot "+s.Name+" on ")
+		return (p.Code == health.SlotUnread || p.Code == health.SlotRetainsWAL) && p.Subject == s.Name
 	})
 	switch {
 	case e.adopt(told, level):

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/health"
@@ -47,9 +48,11 @@ func (s *Server) encoded(v any) *reply {
 // either.
 func (s *Server) ownReport(ctx context.Context) health.Report {
 	certificates := s.opt.Certificates() // first, because it may wait, and the WAL positions must be fresh
+	decided := s.agent.Snapshot()
 	c := s.look(ctx)
 	r, b := scrub.Messages(s.opt.Secrets, health.ReportOf(&c.state, c.live)), scrub.Messages(s.opt.Secrets, s.brief(&c.state))
 	r.Member, r.Doing, r.Reason, r.Leads, r.Failsafe = s.opt.Name, b.What, b.Why, c.leads(), c.state.FailsafeActive(c.now)
+	r.Activity = b.Activity()
 	pg := c.state.Postgres.State
 	r.Unconfirmed = r.Primary && s.staysStuck(ctx, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
 	r.ReplayStands = r.Answers && s.staysStuck(ctx, pg, func(now events.PostgresState) bool {
@@ -76,7 +79,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 		r.StoreVoters = s.opt.StoreVoters()
 	}
 	if b.Code != "" {
-		r.Trouble = health.Trouble{Code: b.Code, Cause: b.Why, Remedy: b.Do}
+		r.Trouble = health.Trouble{Code: b.Code, Kind: troubleKind(b.Code, decided, &c.state), Cause: b.Why, Remedy: b.Do}
 	}
 	if a := c.state.Postgres.State.Archive; a.Waiting > 0 {
 		r.Key.Archive, r.ArchiveWait = scrub.Messages(s.opt.Secrets, a), max(s.wall().Sub(time.Unix(a.Since, 0)), 0)
@@ -89,6 +92,19 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 		}
 	}
 	return r
+}
+
+// troubleKind returns the kind of the trouble with that code. decided is the state of the last decision, and now is that
+// state with a fresh observation of PostgreSQL.
+func troubleKind(code health.Code, decided, now *fsm.State) health.TroubleKind {
+	switch t := health.TroubleOf(now); {
+	case t.Code != code:
+		return ""
+	case code == health.NotStreaming && t.Cause == "" && decided.Postgres.State.Streaming:
+		return health.JustStopped
+	default:
+		return t.Kind
+	}
 }
 
 // rejectedParameters returns those that the agent or PostgreSQL rejects, without secrets.

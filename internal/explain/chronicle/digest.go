@@ -34,9 +34,6 @@ type digest struct {
 	told map[string]bool
 }
 
-// dataReplaced is the reason of the gap that an upgrade or restore leaves in a journal.
-const dataReplaced = "the data was replaced"
-
 func digestOf(p journal.Place) (*digest, error) {
 	d := &digest{told: map[string]bool{}}
 	var before struct { // all that is needed of a snapshot, whatever its schema
@@ -79,7 +76,7 @@ func (d *digest) take(c story.Chapter) {
 		if c.Wall.IsZero() && len(d.spans) > 0 {
 			c.Wall = d.spans[len(d.spans)-1].To
 		}
-		if d.replaced = strings.HasSuffix(c.Note, dataReplaced); !d.replaced { // the steps of the upgrade or restore cover that time
+		if d.replaced = c.DataReplaced; !d.replaced { // the steps of the upgrade or restore cover that time
 			d.add(c, Entry{What: "the journal lacks records", Why: c.Note, Failure: true})
 		}
 		return

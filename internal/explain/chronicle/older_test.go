@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"testing"
+
+	"github.com/pgregent/regent/fsm/cutover"
 )
 
 // outagesOf describes the outages of an account in which the primary serves again after each of these replacements, which
@@ -41,6 +43,25 @@ func TestAccountsOfOlderReleasesAreUnderstoodByTheirText(t *testing.T) {
 	} {
 		if got := outagesOf(t, c.replacements...); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.replacements, got, c.want)
+		}
+	}
+}
+
+func TestRewordingACauseChangesNoOutage(t *testing.T) {
+	for _, change := range []cutover.Change{
+		{Kind: cutover.Restore}, {Kind: cutover.Upgrade}, {Kind: cutover.Upgrade, Back: true},
+		{Kind: cutover.Restore, Back: true, Failure: "no WAL"}, {Kind: cutover.Restore, Back: true, Options: cutover.Options{Hold: true}},
+	} {
+		outages := func(r *Replacement) string {
+			text, _ := json.Marshal(r)
+			return outagesOf(t, string(text[1:len(text)-1]))
+		}
+		r := replacementOf(&change)
+		want := outagesOf(t, fmt.Sprintf(`"cause": %q`, r.Cause))
+		for _, r.Cause = range []string{"other words", "an operator ran regent pg-upgrade --hold, and then --revert"} {
+			if got := outages(r); got != want {
+				t.Errorf("%+v:\ngot  %s\nwant %s", r, got, want)
+			}
 		}
 	}
 }

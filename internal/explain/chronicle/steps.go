@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -18,6 +17,11 @@ type Replacement struct {
 	Cause string `json:"cause"`
 	Loss  string `json:"loss"`
 	Lost  bool   `json:"lost,omitempty"`
+	// Kind says whether it was an upgrade or a restore. Back is set if that was reverted, or failed and went back.
+	// RevertsHold is set with Back if an operator reverted it while applications were kept out.
+	Kind        cutover.Kind `json:"kind,omitempty"`
+	Back        bool         `json:"back,omitempty"`
+	RevertsHold bool         `json:"reverts_hold,omitempty"`
 	// Down is when the primary From was stopped. It is set only on the step in which the next primary, To, is up, or in
 	// which a hold ends.
 	Down time.Time       `json:"down,omitzero"`
@@ -68,29 +72,22 @@ func ran(c *cutover.Change) bool {
 	return !c.Halts() && !c.Down.IsZero() && (!c.Up.IsZero() || c.Served)
 }
 
-// ranCommand begins each cause. The kind of change is read from the cause, which the accounts of all releases have.
-const ranCommand = "an operator ran regent "
-
-func (r *Replacement) reverts() bool {
-	return strings.HasSuffix(r.Cause, "--revert") || strings.Contains(r.Cause, "failed and went back")
-}
-
 // explain makes the upgrade or restore the cause of an outage.
 func (r *Replacement) explain(o *Outage) {
-	o.Cause, o.Loss, o.Lost, o.Change, o.Back = r.Cause, r.Loss, r.Lost, "restore", r.reverts()
-	if strings.HasPrefix(r.Cause, ranCommand+string(cutover.Upgrade)) {
+	o.Cause, o.Loss, o.Lost, o.Change, o.Back = r.Cause, r.Loss, r.Lost, "restore", r.Back
+	if r.Kind == cutover.Upgrade {
 		o.Change = "major upgrade"
 	}
 }
 
 func replacementOf(c *cutover.Change) *Replacement {
 	const kept = ", which is kept in DATA_DIR.kept-* until --finish"
-	r := &Replacement{Cause: ranCommand + string(c.Kind), Loss: "nothing"}
+	r := &Replacement{Kind: c.Kind, Back: c.Back, Cause: "an operator ran regent " + string(c.Kind), Loss: "nothing"}
 	switch {
 	case c.Back && c.Failure != "":
 		r.Cause += ", which failed and went back: " + clip(c.Failure)
 	case c.Back && c.Hold:
-		r.Cause += " --hold, and then --revert"
+		r.Cause, r.RevertsHold = r.Cause+" --hold, and then --revert", true
 	case c.Back:
 		r.Cause += " --revert"
 	case c.Hold:
@@ -151,7 +148,7 @@ func (h History) replacements() (found []Outage) {
 		switch same := r.Down.Equal(down); {
 		case same && (hold == nil || r.Held):
 			continue
-		case hold != nil && (same || o.Back && strings.Contains(o.Cause, "--hold")):
+		case hold != nil && (same || r.RevertsHold):
 			if !o.Back {
 				o.Cause = hold.Cause // after --open the record doesn't show the hold any more
 			}
@@ -160,7 +157,7 @@ func (h History) replacements() (found []Outage) {
 		case hold != nil: // something else followed, so the hold had ended
 			hold.Ended, hold.Held, hold.AtLeast, hold.EndUnknown = heldAt, false, true, true
 			hold.Basis = "from the stop of the primary until the hold began. It is not known when the hold ended"
-		case o.Back && strings.Contains(o.Cause, "--hold"):
+		case r.RevertsHold:
 			o.AtLeast, o.Basis = true, "from the revert until applications were let in again. It is not known when the hold began"
 		}
 		if down, heldAt = r.Down, o.Ended; o.Held {

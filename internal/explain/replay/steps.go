@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events/journal"
@@ -34,7 +35,16 @@ type Step struct {
 type Outcome struct {
 	Step  cutover.Step `json:"step"`
 	Error string       `json:"error,omitempty"`
+	// Overtaken is set if the error is only that a newer record has cancelled the step.
+	Overtaken bool `json:"overtaken,omitempty"`
 }
+
+// olderOvertaken is in the error of an overtaken step in the journals of older releases, which lack the field.
+const olderOvertaken = "the cluster has gone on meanwhile"
+
+// GapDataReplaced is the reason of the gap that an upgrade or restore leaves in the main journal. Journals store it, so
+// it can't be reworded.
+const GapDataReplaced = "the data was replaced"
 
 // Taken is a journaled step with its outcome.
 type Taken struct {
@@ -43,7 +53,9 @@ type Taken struct {
 	Began time.Time
 	// Ended is zero for a wait, and for a step that is under way or was cut short.
 	Ended time.Time
-	Error string
+	// Error and Overtaken are those of the Outcome.
+	Error     string
+	Overtaken bool
 }
 
 // Change returns the change that the step belongs to.
@@ -79,7 +91,7 @@ func Steps(journalDir string) ([]Taken, error) {
 		case e.Kind == KindOutcome && len(all) > 0:
 			var o Outcome
 			if last := &all[len(all)-1]; json.Unmarshal(e.Payload, &o) == nil && o.Step == last.Decision.Step {
-				last.Ended, last.Error = at, o.Error
+				last.Ended, last.Error, last.Overtaken = at, o.Error, o.Overtaken || strings.Contains(o.Error, olderOvertaken)
 			}
 		}
 	}

@@ -21,6 +21,34 @@ type Brief struct {
 	Trouble bool `json:"trouble,omitempty"`
 	// Code names the trouble.
 	Code health.Code `json:"code,omitempty"`
+	// Urgency is set if Do says that nothing needs to be done, or nothing soon.
+	Urgency Urgency `json:"urgency,omitempty"`
+	// whoLeads is the remark on the leader that ends What, if any. It is not sent to other members.
+	whoLeads string
+}
+
+// Urgency says how little a brief without a trouble asks of the operator.
+type Urgency string
+
+// The urgencies.
+const (
+	// NoAction means that nothing needs to be done.
+	NoAction Urgency = "none"
+	// NotUrgent means that something should be done at a convenient time.
+	NotUrgent Urgency = "low"
+)
+
+// NeedsNoAction reports whether Do says that nothing needs to be done.
+func (b Brief) NeedsNoAction() bool {
+	return b.Urgency == NoAction && !b.Trouble || b.Code == health.ReplayDelayed
+}
+
+// Activity is What without the remark on who leads.
+func (b Brief) Activity() string {
+	if what, remarked := strings.CutSuffix(b.What, b.whoLeads+"."); remarked {
+		return what + "."
+	}
+	return b.What
 }
 
 // BriefOf summarizes a state.
@@ -29,7 +57,8 @@ func BriefOf(s *fsm.State) Brief {
 		return Brief{Code: health.Suspended, What: s.Last.Status, Why: s.Last.Reason.Text,
 			Do: "Wait: it continues by itself. Run that command with `--resume` to watch it, or with `--revert` to undo it."}
 	}
-	b := Brief{What: string(s.Self) + " " + doing(s) + ".", Why: withUpstreamName(s, Plain(s.Last.Reason.Text))}
+	activity, whoLeads := doing(s)
+	b := Brief{What: string(s.Self) + " " + activity + whoLeads + ".", Why: withUpstreamName(s, Plain(s.Last.Reason.Text)), whoLeads: whoLeads}
 	if t := health.TroubleOf(s); t.Code != "" {
 		if t.Code == health.OutOfConnections || t.Code == health.AgentLoginRefused { // the last decision has nothing to do with it
 			b.Why = t.Cause
@@ -45,20 +74,23 @@ func BriefOf(s *fsm.State) Brief {
 	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
 		b.Do = cmp.Or(health.Standstill(s), "Wait: it continues by itself.")
 	case s.Postgres.State.Data.GivenUp != nil:
-		b.Do = "Nothing urgent. It discarded diverged WAL when it rejoined: `regent list` says where the copy is."
+		b.Urgency, b.Do = NotUrgent, "Nothing urgent. It discarded diverged WAL when it rejoined: `regent list` says where the copy is."
 	case s.Postgres.State.PendingRestart:
-		b.Do = "Nothing urgent. Changed settings wait for `regent restart " + s.Scope + " --pending`."
+		b.Urgency, b.Do = NotUrgent, "Nothing urgent. Changed settings wait for `regent restart "+s.Scope+" --pending`."
 	default:
-		b.Do = "Nothing."
+		b.Urgency, b.Do = NoAction, "Nothing."
 	}
 	return b
 }
 
-// withUpstreamName adds the upstream member's name to a reason that has only its address.
+// withUpstreamName adds the upstream member's name to the reason of a streaming standby, which has only its address.
 func withUpstreamName(s *fsm.State, reason string) string {
+	if rule := s.Last.Reason.Rule; !s.Postgres.State.Streaming || rule != "following/following" && rule != "relaying/relaying" {
+		return reason
+	}
 	for _, m := range s.Store.View.Members {
 		if up, ok := m.Upstream(); ok && up.Addr() == s.Postgres.State.Upstream {
-			return strings.Replace(reason, "streaming from "+up.Addr(), fmt.Sprintf("streaming from %s (%s)", m.Name, up.Addr()), 1)
+			return strings.Replace(reason, up.Addr(), fmt.Sprintf("%s (%s)", m.Name, up.Addr()), 1)
 		}
 	}
 	return reason
@@ -101,26 +133,27 @@ func Doing(p fsm.Phase) string {
 	return "is " + string(p)
 }
 
-func doing(s *fsm.State) string {
+// doing returns what the member does, and the remark on who leads that follows it, if any.
+func doing(s *fsm.State) (activity, whoLeads string) {
 	words, pg, leader := Doing(s.Phase), s.Postgres.State, s.Store.View.Leader.Name
 	switch {
 	case s.Store.Known && s.Store.DownSince == 0 && leader == "" && s.Phase != fsm.Bootstrapping:
-		return words + "; nobody leads"
+		return words, "; nobody leads"
 	case s.Phase == fsm.Following && !pg.Streaming && (s.Store.DownSince != 0 || leader == s.Self):
-		return words + ", doesn't stream, and doesn't know who leads"
+		return words + ", doesn't stream, and doesn't know who leads", ""
 	case s.Phase == fsm.Following && !pg.Streaming:
-		return fmt.Sprintf("%s, and doesn't stream; %s leads", words, leader)
+		return words + ", and doesn't stream", fmt.Sprintf("; %s leads", leader)
 	case leader != "" && leader != s.Self:
-		return fmt.Sprintf("%s; %s leads", words, leader)
+		return words, fmt.Sprintf("; %s leads", leader)
 	default:
-		return words
+		return words, ""
 	}
 }
 
 // Within keeps a member's brief from saying that nothing needs to be done while the cluster has a problem.
 func (b Brief) Within(a health.Assessment) Brief {
-	if a.Severity >= health.Warning && strings.HasPrefix(b.Do, "Nothing") {
-		b.Do = "See the cluster's problems."
+	if a.Severity >= health.Warning && (b.NeedsNoAction() || b.Urgency == NotUrgent && !b.Trouble) {
+		b.Urgency, b.Do = "", "See the cluster's problems."
 	}
 	return b
 }

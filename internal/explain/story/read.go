@@ -31,8 +31,10 @@ type Chapter struct {
 	Known    bool
 	Decision fsm.Decision
 	State    fsm.State
-	// Note describes a gap in the journal. If it is set, only Wall is set besides.
+	// Note describes a gap in the journal. If it is set, only Wall and DataReplaced are set besides.
 	Note string
+	// DataReplaced is set if an upgrade or restore has left the gap.
+	DataReplaced bool
 	// Quiet is set for a stretch of events that only confirmed the decision. Seq and Wall are then those of the last
 	// event, and Event is nil.
 	Quiet *fsm.Stretch
@@ -209,7 +211,8 @@ func (r *reader) take(rec journal.Record) {
 		if err := json.Unmarshal(rec.Payload, &g); err == nil {
 			note = "a gap: " + g.Reason
 		}
-		r.tell(Chapter{Seq: rec.Seq, Wall: r.wall(rec.Wall), From: r.wall(rec.Wall), Note: note})
+		at := r.wall(rec.Wall)
+		r.tell(Chapter{Seq: rec.Seq, Wall: at, From: at, Note: note, DataReplaced: g.Reason == replay.GapDataReplaced})
 	case rec.Kind == journal.KindSnapshot:
 		r.flush()
 		r.snapshot(rec)

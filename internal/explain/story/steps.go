@@ -4,12 +4,10 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
-	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
@@ -39,9 +37,7 @@ func StepOf(t replay.Taken) Step {
 
 // Failed reports whether a step failed. Being cancelled by a newer record is not a failure: the step may have written
 // that record itself.
-func Failed(t replay.Taken) bool {
-	return t.Error != "" && !strings.Contains(t.Error, agents.ErrOvertaken.Error())
-}
+func Failed(t replay.Taken) bool { return t.Error != "" && !t.Overtaken }
 
 var (
 	logPrefix  = regexp.MustCompile(`\d{4}-\d\d-\d\d [\d:.]+ \S+ \[\d+\] `)

@@ -97,7 +97,7 @@ func (p page) Cards() (cards []card) {
 		if c.Present != nil && (c.Brief.Trouble || c.Class != "primary") {
 			c.Why = c.Brief.Why
 		}
-		if c.Present != nil && !strings.HasPrefix(c.Brief.Do, "Nothing.") {
+		if c.Present != nil && !c.Brief.NeedsNoAction() {
 			c.Do = c.Brief.Do
 		}
 		for _, found := range p.Health.Problems { // the banner has said these
@@ -168,7 +168,7 @@ func (p page) Outlook() string {
 // Commits says which standbys commits wait for, unless the outlook or a problem says that.
 func (p page) Commits() string {
 	switch k := p.View.Sync; {
-	case !p.State.Settings.Sync && strings.Contains(p.Outlook(), "asynchronous"),
+	case !p.State.Settings.Sync && p.Outlook() != "" && p.Health.Failover.SaysAsynchronous(),
 		slices.ContainsFunc(p.Health.Problems, func(found health.Problem) bool { return found.Code == health.NotSynchronous }):
 		return ""
 	case !p.State.Settings.Sync:

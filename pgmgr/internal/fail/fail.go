@@ -173,7 +173,7 @@ func WhyNotReady(err error) string {
 	case errors.As(err, &pe) && pe.Code == CodeCannotConnectNow:
 		return strings.TrimPrefix(pe.Message, "the database system is ")
 	case errors.As(err, &pe) && pe.Code == CodeTooManyConnections:
-		return "out of connections: " + pe.Message
+		return events.WhyOutOfConnections + ": " + pe.Message
 	case errors.As(err, &pe) && (pe.Code == CodeInvalidPassword || pe.Code == CodeInvalidAuth || pe.Code == CodeNoSuchDatabase):
 		return "the superuser's connection is refused: " + pe.Message
 	case SQLCode(err) == "" && WrongLogin(err):
