@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -75,7 +76,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 		if s.Report(r, m.Name, "reinitialize") {
 			return true, nil
 		}
-		if again || !strings.HasSuffix(strings.TrimSpace(r.Text), " already in progress") {
+		if again || !strings.HasSuffix(strings.TrimSpace(r.Text), restclient.ReplyInProgress) {
 			return false, nil
 		}
 		yes, err := s.App.Confirm(ctx, "Do you want to cancel it and reinitialize anyway?")

@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/rolling"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
@@ -154,7 +155,7 @@ func restartEach(
 			s.App.NoteFailure()
 		default:
 			taken := s.Report(r, m.Name, "restart")
-			if left := ms[i+1:]; !taken && strings.Contains(r.Text, "restart failed") && len(left) > 0 {
+			if left := ms[i+1:]; !taken && strings.Contains(r.Text, restclient.ReplyRestartFailed) && len(left) > 0 {
 				// A setting of the dynamic configuration may be the reason, and the leader would not come back either.
 				s.App.Printf("Not restarted: %s, because the PostgreSQL of %s didn't come back: see its log, or name the others alone\n",
 					session.JoinNames(left), m.Name)
@@ -252,7 +253,7 @@ func reload(ctx context.Context, s *session.Session, sel selection) error {
 			s.App.Printf("No changes to apply on member %s\n", m.Name)
 		case http.StatusAccepted:
 			s.App.Printf("Reload request received for member %s and will be processed within %v seconds\n", m.Name, c.LoopWait().Seconds())
-			if _, settings, waits := strings.Cut(r.Text, "; waiting for a restart of the agent: "); waits {
+			if _, settings, waits := strings.Cut(r.Text, restclient.ReplyAwaitsAgentRestart); waits {
 				s.App.Printf("Warning: the agent of %s must restart to apply %s. Run `regent upgrade --rolling`\n", m.Name, settings)
 			}
 		default:

@@ -294,7 +294,7 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 	case status == http.StatusOK || status == http.StatusAccepted:
 		s.App.Println(s.App.Timestamp() + " " + session.Printable(string(reply)))
 		return true, nil
-	case status == http.StatusServiceUnavailable && strings.Contains(string(reply), "unknown"):
+	case status == http.StatusServiceUnavailable && strings.Contains(string(reply), restclient.ReplyStatusUnknown):
 		s.App.Printf("%s result unknown, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
 		return false, nil
 	default:

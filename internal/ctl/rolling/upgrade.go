@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -86,7 +87,7 @@ func (r *roll) planUpgrade(ctx context.Context) (left []session.Member, err erro
 			r.App.Printf("%s already runs its installed binary, version %s\n", m.Name, reply.Text)
 		case http.StatusAccepted:
 			step := "upgrade " + string(m.Name) + " from " + session.Printable(m.Regent) + " to " + reply.Text
-			if _, settings, sameBinary := strings.Cut(reply.Text, ", to apply "); sameBinary {
+			if _, settings, sameBinary := strings.Cut(reply.Text, restclient.ReplyToApply); sameBinary {
 				step = "restart the agent of " + string(m.Name) + " to apply " + settings
 			}
 			left, steps = append(left, m), append(steps, step)

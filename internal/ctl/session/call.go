@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -54,7 +55,7 @@ func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, pat
 func (s *Session) Report(r Reply, name events.NodeName, action string) bool {
 	if r.Status == 0 || r.Status >= http.StatusBadRequest {
 		s.App.Printf("Failed: %s for member %s, status code=%d, (%s)\n", action, name, r.Status, r.Text)
-		if !strings.Contains(r.Text, "conditions are not satisfied") { // an unmet condition is not a failure
+		if !strings.Contains(r.Text, restclient.ReplyConditionsUnmet) { // an unmet condition is not a failure
 			s.App.NoteFailure()
 		}
 		return false

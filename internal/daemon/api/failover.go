@@ -20,6 +20,7 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // failoverRequest is an operator's switchover or failover request.
@@ -279,7 +280,7 @@ func (s *Server) notWritten(w failoverRequest) *reply {
 }
 
 func unknownOutcome(w failoverRequest) *reply {
-	return inText(http.StatusServiceUnavailable, w.title()+" status unknown")
+	return inText(http.StatusServiceUnavailable, w.title()+restclient.ReplyStatusUnknown)
 }
 
 // await watches the state machine's view of the cluster until the request has succeeded or was rejected. It gives up if

@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -27,7 +28,7 @@ func (s *Server) reload(context.Context, *request) *reply {
 	text := "reload scheduled"
 	if s.opt.Waiting != nil {
 		if waiting := s.opt.Waiting(); len(waiting) > 0 {
-			text += "; waiting for a restart of the agent: " + strings.Join(waiting, ", ")
+			text += restclient.ReplyAwaitsAgentRestart + strings.Join(waiting, ", ")
 		}
 	}
 	return inText(http.StatusAccepted, text)
@@ -61,9 +62,9 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	failed := func(text string) *reply { return inText(http.StatusServiceUnavailable, text) }
 	switch {
 	case !w.satisfied:
-		return failed("restart conditions are not satisfied")
+		return failed(restclient.ReplyConditionsUnmet)
 	case c.state.Op != nil || c.state.Phase == fsm.Restarting:
-		return failed(underWay(&c.state) + " already in progress")
+		return failed(underWay(&c.state) + restclient.ReplyInProgress)
 	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
 	case !c.live && c.state.Postgres.State.Refused:
 		return failed("the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". " + restartAnyway)
@@ -72,7 +73,7 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
 		// The state machine would keep the request until it can act on it. That may be long after the operator was told that
 		// nothing happened.
-		return failed("restart failed")
+		return failed(restclient.ReplyRestartFailed)
 	}
 	if c.live && s.opt.TryLogin != nil {
 		if why := s.opt.TryLogin(ctx); why != "" {
@@ -105,7 +106,7 @@ func (s *Server) restartNow(ctx, calm context.Context, id string, timeout, start
 	}
 	switch {
 	case err != nil && ctx.Err() == nil:
-		return failed("restart failed")
+		return failed(restclient.ReplyRestartFailed)
 	case err != nil:
 		return failed("postgres is still starting")
 	case !ok:
@@ -182,7 +183,7 @@ func (s *Server) scheduleRestart(ctx context.Context, id string, at events.Resta
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Schedule: &at})
 	switch {
 	case err != nil:
-		return inText(http.StatusServiceUnavailable, "restart failed")
+		return inText(http.StatusServiceUnavailable, restclient.ReplyRestartFailed)
 	case ok:
 		return inText(http.StatusAccepted, "Restart scheduled")
 	default:

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // ErrNotNow is wrapped by Options.Upgrade when the member is temporarily busy.
@@ -43,7 +45,7 @@ func (s *Server) upgrade(ctx context.Context, r *request) *reply {
 	case found.Running:
 		return inText(http.StatusOK, found.Version)
 	case len(found.Settings) > 0:
-		return inText(http.StatusAccepted, found.Version+", to apply "+strings.Join(found.Settings, ", "))
+		return inText(http.StatusAccepted, found.Version+restclient.ReplyToApply+strings.Join(found.Settings, ", "))
 	}
 	return inText(http.StatusAccepted, found.Version)
 }
