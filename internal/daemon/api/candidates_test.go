@@ -1,37 +1,35 @@
 package api
 
 import (
-	"log/slog"
-	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
-// silentPeers lets every member that the world doesn't know hang.
-type silentPeers struct{ *world }
-
-func (p silentPeers) RoundTrip(r *http.Request) (*http.Response, error) {
-	if _, known := p.peers[r.URL.Host]; known {
-		return p.world.RoundTrip(r)
+func TestACandidateIsCheckedByItsStatus(t *testing.T) {
+	const position = `"state": "running", "xlog": {"replayed_location": 1}`
+	for _, c := range []struct {
+		answer  string
+		planned bool
+		want    string
+	}{
+		{`{` + position + `}`, true, ""},
+		{`{"state": "running", "wal": {"replayed_location": 1}}`, true, ""},
+		{`{"state": "stopped"}`, true, succession.Answer{}.Flaw()},
+		{`{` + position + `, "tags": {"nofailover": "on"}}`, true, succession.Answer{HasPosition: true, NoFailover: true}.Flaw()},
+		{`{` + position + `, "watchdog_failed": 1}`, true, succession.Answer{HasPosition: true, WatchdogFailed: true}.Flaw()},
+		{`{` + position + `, "regent": {"login_fails": "no"}}`, true, "has an agent that can't log in: no"},
+		{`{` + position + `, "regent": {"login_fails": "no"}}`, false, ""},
+		{`<html>`, true, "gives an answer that can't be read"},
+		{"", true, "does not answer at http://h1/patroni"},
+	} {
+		w := newWorld(t)
+		if c.answer != "" {
+			w.peers["h1"] = c.answer
+		}
+		if got := w.build().flaw(t.Context(), events.Member{Name: "pg01", APIURL: "http://h1/patroni"}, c.planned); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.answer, got, c.want)
+		}
 	}
-	<-r.Context().Done()
-	return nil, r.Context().Err()
-}
-
-func TestACandidateIsLoggedAsSilentOnlyAfterTheTimeout(t *testing.T) {
-	bubble(t, func(w *world) {
-		var log strings.Builder
-		w.opt.Log, w.opt.Peers = slog.New(slog.NewTextHandler(&log, nil)), &http.Client{Transport: silentPeers{w}}
-		w.peers["near"] = `{"xlog":{}}`
-		s := w.build()
-		near, far := events.Member{Name: "near", APIURL: "http://near/patroni"}, events.Member{Name: "far", APIURL: "http://far/patroni"}
-		if why := s.noneGood(w.t.Context(), []events.Member{near, far}, true); why != "" || strings.Contains(log.String(), "member=far") {
-			w.t.Errorf("another candidate answered first: refused with %q, logged %q", why, &log)
-		}
-		if why := s.noneGood(w.t.Context(), []events.Member{far}, true); why == "" || !strings.Contains(log.String(), "member=far") {
-			w.t.Errorf("no candidate answered: refused with %q, logged %q", why, &log)
-		}
-	})
 }
