@@ -2,9 +2,7 @@ package daemon
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -16,6 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // twinCheck refuses to start if another agent with the same name is running. Each of the two would mistake the other's
@@ -111,17 +110,10 @@ func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, twinProbe)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, m.APIURL, nil)
-	if err != nil {
-		return nil // not a valid address
-	}
-	resp, err := t.peers.Do(req)
-	if err != nil {
+	answer, _ := restclient.GetStatus(ctx, t.peers, m.APIURL) // an answer that can't be read may be a twin's
+	if !answer.Responded {
 		return nil
 	}
-	defer func() { _ = resp.Body.Close() }()
-	var answer struct{ Patroni struct{ Name, Scope string } }
-	_ = json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&answer) // an answer without these may be a twin's
 	differs := func(theirs, own string) bool { return theirs != "" && path.Base(theirs) != path.Base(own) }
 	if differs(answer.Patroni.Name, string(t.name)) || differs(answer.Patroni.Scope, t.scope) {
 		return nil

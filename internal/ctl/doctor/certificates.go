@@ -20,7 +20,7 @@ func (e *exam) certificates() string {
 		used[r.Member] = r.Certificates.All
 	}
 	for _, m := range e.members {
-		chain := m.agent.certificates
+		chain := m.agent.Certificates
 		if refused, is := errors.AsType[*tls.CertificateVerificationError](m.agentErr); is {
 			chain = refused.UnverifiedCertificates
 		}

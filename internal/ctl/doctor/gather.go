@@ -2,11 +2,7 @@ package doctor
 
 import (
 	"context"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"slices"
@@ -17,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/survey"
@@ -78,16 +75,9 @@ type member struct {
 
 // agentReport is what the answer to GET /patroni shows.
 type agentReport struct {
-	WatchdogFailed bool `json:"watchdog_failed"`
-	Regent         struct {
-		Fencing  string
-		Watchdog string
-		Journal  string `json:"journal_degraded"`
-		Poolers  map[string]string
-	}
+	restclient.Answer
 	// skew is the minimum by which the member's clock is ahead of this host's. It is negative if the clock is behind.
-	skew         time.Duration
-	certificates []*x509.Certificate
+	skew time.Duration
 }
 
 func (f *facts) isMember() bool { return f.Config.Postgres.DataDir != "" }
@@ -194,28 +184,13 @@ func (f *facts) own() serverReport {
 func askAgent(ctx context.Context, client *http.Client, url string) (r agentReport, err error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return r, err
-	}
 	sent := time.Now()
-	resp, err := client.Do(req)
-	if err != nil {
-		return r, err
+	r.Answer, err = restclient.GetStatus(ctx, client, url)
+	// The date was taken between the request and the response, and truncated to seconds. Only a difference beyond that is skew.
+	if !r.Date.IsZero() {
+		r.skew = max(time.Until(r.Date), 0) + min(r.Date.Add(time.Second).Sub(sent), 0)
 	}
-	defer resp.Body.Close()
-	// The Date header was written between the request and the response, and truncated to seconds. Only a difference beyond
-	// that is skew.
-	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
-		r.skew = max(time.Until(date), 0) + min(date.Add(time.Second).Sub(sent), 0)
-	}
-	if resp.TLS != nil {
-		r.certificates = resp.TLS.PeerCertificates
-	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&r); err != nil {
-		return r, fmt.Errorf("read the answer of %s (%s): %w", url, resp.Status, err)
-	}
-	return r, nil
+	return r, err
 }
 
 // resolve looks up host names, so that a host is recognized even if the members and the store name it differently.

@@ -2,7 +2,6 @@ package patronictl
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -100,13 +98,10 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 		}
 		var rest []session.Member
 		for _, m := range open {
-			r := s.Call(ctx, caller, m, http.MethodGet, "patroni", nil, session.ReplyTimeout)
-			doc, err := pyfmt.Parse([]byte(r.Text))
-			state := doc.Get("state").Str()
-			if r.Status == 0 || err != nil || state != "running" {
+			st, _, ok := s.StatusOf(ctx, caller, m, session.ReplyTimeout)
+			if state, why := st.State, st.Regent.Reason; !ok || state != "running" {
 				rest = append(rest, m)
-				showProgress(s.App, m.Name, r.Text, progress)
-				why := doc.Get("regent").Get("reason").Str()
+				showProgress(s.App, m.Name, st.Regent.Progress, progress)
 				failed := state == "stopped" || state == "crashed" || strings.Contains(why, "failed attempt")
 				if failed && told[string(m.Name)] != why {
 					told[string(m.Name)] = why
@@ -114,8 +109,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				}
 				continue
 			}
-			own := doc.Get("regent")
-			if due := own.Get("restart_due").Truthy(); due || own.Get("phase").Str() == "restarting" {
+			if due := st.Regent.RestartDue; due || st.Regent.Phase == "restarting" {
 				rest = append(rest, m)
 				if text := "waiting for the restart that brings its copies of logical slots"; due && told[string(m.Name)] != text {
 					told[string(m.Name)] = text
@@ -132,13 +126,10 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 
 // showProgress prints the progress from a member's status on stderr, because scripts read stdout. told records when
 // that was last done.
-func showProgress(a *session.App, name events.NodeName, document string, told map[events.NodeName]time.Time) {
-	var doc struct {
-		Regent struct{ Progress pgmgr.Progress }
-	}
-	if json.Unmarshal([]byte(document), &doc) != nil || doc.Regent.Progress.Done == 0 || a.Env.Now().Sub(told[name]) < session.ProgressEvery {
+func showProgress(a *session.App, name events.NodeName, p *pgmgr.Progress, told map[events.NodeName]time.Time) {
+	if p == nil || p.Done == 0 || a.Env.Now().Sub(told[name]) < session.ProgressEvery {
 		return
 	}
 	told[name] = a.Env.Now()
-	_, _ = fmt.Fprintf(a.Env.Err, "%s: %s\n", name, doc.Regent.Progress) // there is nowhere else to say it
+	_, _ = fmt.Fprintf(a.Env.Err, "%s: %s\n", name, p) // there is nowhere else to say it
 }

@@ -222,13 +222,13 @@ func askVersion(ctx context.Context, caller session.Caller, m session.Member) (s
 	if err != nil {
 		return "", err
 	}
-	v, err := pyfmt.Parse(reply)
+	st, err := restclient.ParseStatus(reply)
 	if err != nil {
 		return "", err
 	}
-	text := "Patroni " + v.Get("patroni").Get("version").Str()
-	if n, ok := v.Get("server_version").Uint64(); ok {
-		text += " PostgreSQL " + serverVersion(n)
+	text := "Patroni " + st.Patroni.Version
+	if st.ServerVersion > 0 {
+		text += " PostgreSQL " + serverVersion(st.ServerVersion)
 	}
 	if m.Regent != "" {
 		text += " Regent " + m.Regent
@@ -237,7 +237,7 @@ func askVersion(ctx context.Context, caller session.Caller, m session.Member) (s
 }
 
 // serverVersion spells PostgreSQL's number: 150018 is 15.18.
-func serverVersion(n uint64) string {
+func serverVersion(n int) string {
 	if n < 100000 {
 		return fmt.Sprintf("%d.%d.%d", n/10000, n/100%100, n%100)
 	}

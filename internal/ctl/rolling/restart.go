@@ -100,7 +100,7 @@ func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restart
 	}
 	plan.Started = map[events.NodeName]string{}
 	for _, name := range r.names {
-		if v := now.of[name]; (!o.Pending || v.Pending) && (older == 0 || v.Version < older) {
+		if v := now.of[name]; (!o.Pending || v.PendingRestart) && (older == 0 || v.ServerVersion < older) {
 			plan.Started[name] = v.Started
 		}
 	}
@@ -215,7 +215,7 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 		return err
 	}
 	for _, name := range plan.names() {
-		if now.of[name].Pending {
+		if now.of[name].PendingRestart {
 			r.App.Printf("%s still has parameters that wait for a restart\n", name)
 		}
 	}

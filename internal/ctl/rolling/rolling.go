@@ -2,7 +2,6 @@ package rolling
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -51,26 +51,8 @@ func newRoll(s *session.Session, timeout string) (*roll, error) {
 
 // memberStatus is a member's answer to GET /patroni.
 type memberStatus struct {
-	State     string
-	Started   string `json:"postmaster_start_time"`
-	Version   int    `json:"server_version"`
-	Pending   bool   `json:"pending_restart"`
-	Streaming string `json:"replication_state"`
-	XLog      struct {
-		Location events.LSN
-		Received events.LSN `json:"received_location"`
-		Replayed events.LSN `json:"replayed_location"`
-	}
-	Replication []struct {
-		Name  events.NodeName `json:"application_name"`
-		State string
-	}
-	Regent      struct{ Phase, Status string }
+	restclient.Status
 	unreachable string // why there is no answer
-}
-
-func (v memberStatus) position() events.LSN {
-	return max(v.XLog.Location, v.XLog.Received, v.XLog.Replayed)
 }
 
 // round is a view of the cluster, with the answers that all members gave at that time.
@@ -88,9 +70,10 @@ func (r *roll) makeRound(ctx context.Context) (round, error) {
 	var asking sync.WaitGroup
 	for i, m := range c.All {
 		asking.Go(func() {
-			reply := r.Call(ctx, r.caller, m, http.MethodGet, "patroni", nil, session.ViewTimeout)
-			if reply.Status != http.StatusOK || json.Unmarshal([]byte(reply.Text), &answers[i]) != nil {
-				answers[i] = memberStatus{unreachable: reply.String()}
+			if st, reply, ok := r.StatusOf(ctx, r.caller, m, session.ViewTimeout); ok && reply.Status == http.StatusOK {
+				answers[i].Status = st
+			} else {
+				answers[i].unreachable = reply.String()
 			}
 		})
 	}
@@ -116,13 +99,13 @@ func (n round) problem(name events.NodeName, mark events.LSN) string {
 		return "is not running (" + v.State + ")"
 	case !slices.Contains([]string{"", "leading", "relaying", "following"}, v.Regent.Phase):
 		return "is " + v.Regent.Phase + " (" + v.Regent.Status + ")"
-	case leads && (v.Regent.Phase == "following" || v.XLog.Location == 0 && !n.StandbyCluster()):
+	case leads && (v.Regent.Phase == "following" || !v.Writes() && !n.StandbyCluster()):
 		return "has not taken over yet"
 	case leads || m.Tags.NoStream:
 		return ""
 	case !n.streams(name):
 		return "does not stream"
-	case v.position() < mark:
+	case v.Position() < mark:
 		return "has not caught up"
 	}
 	return ""
@@ -138,7 +121,7 @@ func (n round) streams(name events.NodeName) bool {
 			}
 		}
 	}
-	return n.of[name].Streaming == "streaming"
+	return n.of[name].ReplicationState == "streaming"
 }
 
 // awaitHealth returns the first round in which all members are healthy, and have the WAL that the leader had when it
@@ -157,7 +140,7 @@ func (r *roll) awaitHealth(ctx context.Context, waitLimit time.Duration) (now ro
 				return string(name) + " " + what, nil
 			}
 			if mark == 0 {
-				mark = now.of[name].position()
+				mark = now.of[name].Position()
 			}
 		}
 		return "", nil

@@ -2,7 +2,6 @@ package session
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/explain/story"
-	"github.com/pgregent/regent/pgmgr"
 )
 
 // ReplyTimeout is the timeout for a request that a member only has to accept.
@@ -51,6 +49,13 @@ func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, pat
 	return ReplyOf(caller.Call(ctx, method, target, body))
 }
 
+// StatusOf asks one member for its status. ok is false if there is none, and the reply then says why.
+func (s *Session) StatusOf(ctx context.Context, caller Caller, m Member, waitLimit time.Duration) (st restclient.Status, r Reply, ok bool) {
+	r = s.Call(ctx, caller, m, http.MethodGet, "patroni", nil, waitLimit)
+	st, err := restclient.ParseStatus([]byte(r.Text))
+	return st, r, r.Status != 0 && err == nil
+}
+
 // Report prints the result of a request to a member, and reports whether the request was accepted.
 func (s *Session) Report(r Reply, name events.NodeName, action string) bool {
 	if r.Status == 0 || r.Status >= http.StatusBadRequest {
@@ -85,7 +90,7 @@ func (s *Session) PostAndWatch(
 	defer cancel(nil)
 	watching.Go(func() {
 		for to.Regent != "" && Wait(ctx, ProgressEvery) == nil {
-			if line := doingOf(s.Call(ctx, caller, to, http.MethodGet, "patroni", nil, ProgressEvery)); line != "" {
+			if line := doingOf(s.StatusOf(ctx, caller, to, ProgressEvery)); line != "" {
 				silent.Reset(timeout)
 				_, _ = fmt.Fprintf(s.App.Env.Err, "%s: %s\n", to.Name, line) // there is nowhere else to say it
 			}
@@ -95,18 +100,13 @@ func (s *Session) PostAndWatch(
 }
 
 // doingOf returns what a member's status says that it is doing, or "" if it has not answered.
-func doingOf(r Reply) string {
-	var doc struct {
-		Regent struct {
-			Reason   string
-			Progress *pgmgr.Progress
-		}
-	}
-	if r.Status != http.StatusOK || json.Unmarshal([]byte(r.Text), &doc) != nil {
+func doingOf(st restclient.Status, r Reply, ok bool) string {
+	switch {
+	case !ok || r.Status != http.StatusOK:
 		return ""
+	case st.Regent.Progress != nil:
+		return fmt.Sprintf("%s (%s)", story.Plain(st.Regent.Reason), st.Regent.Progress)
+	default:
+		return story.Plain(st.Regent.Reason)
 	}
-	if p := doc.Regent.Progress; p != nil {
-		return fmt.Sprintf("%s (%s)", story.Plain(doc.Regent.Reason), p)
-	}
-	return story.Plain(doc.Regent.Reason)
 }

@@ -13,10 +13,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
@@ -205,11 +205,11 @@ func formerOfMember(ctx context.Context, a *session.App, c config.Ctl, base stri
 	if err != nil {
 		return f, err
 	}
-	member, err := pyfmt.Parse(status)
+	member, err := restclient.ParseStatus(status)
 	if err != nil {
 		return f, session.Fail("%s is neither an etcd with its v2 API nor a Patroni", base)
 	}
-	f.SystemID = events.SystemID(member.Get("database_system_identifier").Text())
+	f.SystemID = member.System
 	if f.Config, err = get("config"); err != nil {
 		return f, err
 	}

@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"time"
@@ -123,17 +122,12 @@ func seatOf(ctx context.Context, s *session.Session, name events.NodeName) (*emb
 // knowsMember asks a member whether it keeps anything for the removed member. It fails if that member would refuse the
 // removal.
 func knowsMember(ctx context.Context, s *session.Session, caller session.Caller, m session.Member, name events.NodeName) (bool, error) {
-	r := s.Call(ctx, caller, m, http.MethodGet, "patroni", nil, session.ReplyTimeout)
-	var doc struct {
-		Replication []struct {
-			Name events.NodeName `json:"application_name"`
-		}
-	}
-	if json.Unmarshal([]byte(r.Text), &doc) != nil {
+	st, r, ok := s.StatusOf(ctx, caller, m, session.ReplyTimeout)
+	if !ok {
 		return false, session.Fail("%s can't be asked (%s). Nothing was changed; if it is gone too, wait until `regent list` lacks it",
 			m.Name, r.Text)
 	}
-	for _, standby := range doc.Replication {
+	for _, standby := range st.Replication {
 		if events.SlotName(standby.Name) == events.SlotName(name) {
 			return false, session.Fail("%s still streams from %s. Stop its PostgreSQL; "+
 				"the connection of a dead host ends within wal_sender_timeout", name, m.Name)

@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/script"
 )
@@ -140,9 +141,8 @@ func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 	defer cancel()
 	calling := false
 	for limit.Err() == nil {
-		var st peerStatus
 		asking, end := a.allowing(limit, askFormer, requestTrips, act.After.Name)
-		err := a.get(asking, act.After.APIURL, &st)
+		st, err := restclient.GetStatus(asking, a.opt.Peers, act.After.APIURL)
 		slow := calling && asking.Err() != nil // it reported a running callback before, and is only slow to answer now
 		end()
 		if calling = slow || err == nil && st.Regent.Calling; !calling {

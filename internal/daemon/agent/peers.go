@@ -6,108 +6,70 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
-
-// peerStatus is the answer to GET /patroni, from a Patroni or a Regent member.
-type peerStatus struct {
-	State          string          `json:"state"`
-	Role           string          `json:"role"`
-	Timeline       events.Timeline `json:"timeline"`
-	System         events.SystemID `json:"database_system_identifier"`
-	XLog           *peerWAL        `json:"xlog"`
-	WAL            *peerWAL        `json:"wal"` // newer than xlog
-	Tags           json.RawMessage `json:"tags"`
-	WatchdogFailed json.RawMessage `json:"watchdog_failed"`
-	// Regent holds the fields that Patroni doesn't send. They include the WAL position of a stopped server, exact or as a
-	// lower bound, and whether a running server has replayed all its WAL.
-	Regent struct {
-		Phase     string           `json:"phase"`
-		DownAt    events.LSN       `json:"down_at"`
-		Timeline  events.Timeline  `json:"down_timeline"`
-		Exact     bool             `json:"down_exact"`
-		Yields    string           `json:"yields"`
-		Replaying bool             `json:"replaying"`
-		Blocked   string           `json:"replay_blocked_by"`
-		Detached  *events.Revision `json:"detached"`
-		DataID    events.DataID    `json:"data_id"`
-		Term      uint64           `json:"term"`
-		SyncSeen  events.Revision  `json:"sync_seen"`
-		Arrived   string           `json:"arrived"`
-		Lease     string           `json:"lease_digest"`
-		Calling   bool             `json:"calling"` // a callback runs
-	} `json:"regent"`
-}
-
-type peerWAL struct {
-	Location *events.LSN `json:"location"`
-	Received events.LSN  `json:"received_location"`
-	Replayed events.LSN  `json:"replayed_location"`
-}
 
 // ask requests a member's status. A member whose PostgreSQL is down counts as unreachable even if its agent answers.
 // The agent may still report where the WAL ends.
 func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
-	return a.askInto(ctx, addr, &peerStatus{})
-}
-
-// askInto is ask, and also leaves the agent's whole answer in st.
-func (a *Agent) askInto(ctx context.Context, addr fsm.PeerAddr, st *peerStatus) events.Peer {
-	p := events.Peer{Name: addr.Name}
-	if err := a.askAgent(ctx, addr, st); err != nil {
-		p.Why = err.Error()
-		return a.askPostgres(ctx, addr, p)
-	}
-	p.Answered, p.RoundTrip = true, a.distances.roundTrip(addr.Name).Truncate(time.Millisecond)
-	p.State, p.Timeline, p.Barred = st.State, st.Timeline, dcs.Flag(st.WatchdogFailed)
-	p.System, p.DataID, p.NoData = st.System, st.Regent.DataID, st.Role == "uninitialized"
-	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
-	p.Tags = dcs.DecodeTags(st.Tags)
-	p.Tags.Raw = nil // no decision reads it
-	if st.XLog == nil {
-		st.XLog = st.WAL
-	}
-	if st.XLog == nil {
-		p.Why = "its PostgreSQL does not answer (" + st.State + ")"
-		p.Position, p.Timeline = st.Regent.DownAt, max(st.Timeline, st.Regent.Timeline)
-		p.AtLeast, p.Yields = !st.Regent.Exact, st.Regent.Yields
-		return a.askPostgres(ctx, addr, p)
-	}
-	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
-	p.Position = max(st.XLog.Received, st.XLog.Replayed)
-	p.Replayed, p.ReplayBlocked = st.XLog.Replayed, st.Regent.Blocked != ""
-	if st.XLog.Location != nil {
-		p.Primary, p.Position = true, *st.XLog.Location
-	}
-	p.Primary = p.Primary || st.Role == "primary" || st.Role == "master"
+	p, _ := a.askWithStatus(ctx, addr)
 	return p
 }
 
+// askWithStatus is ask, and also returns the agent's whole answer.
+func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Peer, restclient.Status) {
+	p := events.Peer{Name: addr.Name}
+	st, err := a.askAgent(ctx, addr)
+	if err != nil {
+		p.Why = err.Error()
+		return a.askPostgres(ctx, addr, p), st
+	}
+	p.Answered, p.RoundTrip = true, a.distances.roundTrip(addr.Name).Truncate(time.Millisecond)
+	p.State, p.Timeline, p.Barred = st.State, st.Timeline, st.WatchdogFailed
+	p.System, p.DataID, p.NoData = st.System, st.Regent.DataID, st.Role == "uninitialized"
+	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
+	p.Tags = st.Tags
+	p.Tags.Raw = nil // no decision reads it
+	if st.WAL == nil {
+		p.Why = "its PostgreSQL does not answer (" + st.State + ")"
+		p.Position, p.Timeline = st.Regent.DownAt, max(st.Timeline, st.Regent.DownTimeline)
+		p.AtLeast, p.Yields = !st.Regent.DownExact, st.Regent.Yields
+		return a.askPostgres(ctx, addr, p), st
+	}
+	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
+	p.Position, p.Replayed, p.ReplayBlocked = st.Position(), st.WAL.Replayed, st.Regent.BlockedBy != ""
+	p.Primary = st.Writes() || st.Role == "primary" || st.Role == "master"
+	return p, st
+}
+
 // askAgent asks a member's agent. It leaves enough time to ask the member's PostgreSQL if the agent hangs.
-func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr, into *peerStatus) error {
+func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Status, error) {
 	if addr.APIURL == "" {
-		return errors.New("the address of its agent is unknown")
+		return restclient.Status{}, errors.New("the address of its agent is unknown")
 	}
 	if end, limited := ctx.Deadline(); limited && addr.Postgres != nil {
 		var done context.CancelFunc
 		ctx, done = context.WithTimeout(ctx, time.Until(end)/3)
 		defer done()
 	}
-	err := a.get(ctx, addr.APIURL, into)
-	if err == nil && into.Regent.Phase == events.PhaseAside { // that answer says nothing about its WAL
-		return errors.New("it is suspended for an upgrade or restore")
+	answer, err := restclient.GetStatus(ctx, a.opt.Peers, addr.APIURL)
+	switch {
+	case errors.As(err, new(restclient.UnreadableError)): // it names the address
+	case err != nil:
+		err = fmt.Errorf("ask %s: %w", addr.APIURL, err)
+	case answer.Regent.Phase == events.PhaseAside: // that answer says nothing about its WAL
+		err = errors.New("it is suspended for an upgrade or restore")
 	}
-	return err
+	return answer.Status, err
 }
 
 // askPostgres asks a member's PostgreSQL directly whether it is a primary, if addr has its address. It is used when the
@@ -125,26 +87,6 @@ func (a *Agent) askPostgres(ctx context.Context, addr fsm.PeerAddr, p events.Pee
 	p.Reachable, p.Primary, p.Position, p.Timeline, p.State = true, true, at, timeline, "running"
 	p.AtLeast = false
 	return p
-}
-
-func (a *Agent) get(ctx context.Context, url string, into any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return fmt.Errorf("ask %s: %w", url, err)
-	}
-	resp, err := a.opt.Peers.Do(req)
-	if err != nil {
-		return fmt.Errorf("ask %s: %w", url, err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err != nil {
-		return fmt.Errorf("ask %s: %w", url, err)
-	}
-	if err := json.Unmarshal(body, into); err != nil {
-		return fmt.Errorf("read the answer of %s: %w", url, err)
-	}
-	return nil
 }
 
 // post sends a request that may be repeated to another member, with the credentials of the REST API.
@@ -216,10 +158,9 @@ func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosit
 	deadline := time.Now().Add(act.Timeout)
 	for {
 		try, done := a.allowing(ctx, min(time.Second, time.Until(deadline)), requestTrips, act.Name)
-		var st peerStatus
-		p := a.askInto(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL}, &st)
+		p, st := a.askWithStatus(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL})
 		done()
-		if p.Reachable && !a.knowsLease(act.Name, st.Regent.Lease) {
+		if p.Reachable && !a.knowsLease(act.Name, st.Regent.LeaseDigest) {
 			p.Reachable, p.Why = false, "its member key does not have its current lease yet"
 		}
 		if p.Reachable {

@@ -2,17 +2,13 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
 	"github.com/pgregent/regent/internal/config/restclient"
@@ -46,52 +42,30 @@ func (s *Server) noneGood(ctx context.Context, members []events.Member, planned 
 
 // flaw asks one member for what keeps it from taking over.
 func (s *Server) flaw(ctx context.Context, m events.Member, planned bool) string {
-	var body []byte
-	if m.Name == s.opt.Name {
-		c := s.look(ctx)
-		body = s.describe(&c)
-	} else {
-		var err error
-		if body, err = s.fetch(ctx, m.APIURL); err != nil {
-			if failure, is := errors.AsType[*restclient.TLSError](err); is {
-				return fmt.Sprintf("can't be asked by %s (%v)", s.opt.Name, failure)
-			}
-			if !errors.Is(ctx.Err(), context.Canceled) { // otherwise its answer was no longer needed
-				s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
-			}
-			return "does not answer at " + m.APIURL
-		}
-	}
-	var doc struct {
-		XLog     json.RawMessage `json:"xlog"`
-		WAL      json.RawMessage `json:"wal"` // newer than xlog
-		Watchdog json.RawMessage `json:"watchdog_failed"`
-		Tags     json.RawMessage `json:"tags"`
-		Regent   struct {
-			LoginFails string `json:"login_fails"`
-		} `json:"regent"`
-	}
-	if err := json.Unmarshal(body, &doc); err != nil {
+	st, err := s.statusOf(ctx, m)
+	switch failure, isTLS := errors.AsType[*restclient.TLSError](err); {
+	case isTLS:
+		return fmt.Sprintf("can't be asked by %s (%v)", s.opt.Name, failure)
+	case errors.As(err, new(restclient.UnreadableError)):
 		s.log.Info("a candidate's answer can't be read", "member", string(m.Name), "err", err)
 		return "gives an answer that can't be read"
+	case err != nil:
+		if !errors.Is(ctx.Err(), context.Canceled) { // otherwise its answer was no longer needed
+			s.log.Info("a candidate does not answer", "member", string(m.Name), "err", err)
+		}
+		return "does not answer at " + m.APIURL
+	case planned && st.Regent.LoginFails != "":
+		return "has an agent that can't log in: " + st.Regent.LoginFails
 	}
-	if planned && doc.Regent.LoginFails != "" {
-		return "has an agent that can't log in: " + doc.Regent.LoginFails
-	}
-	return succession.Answer{
-		HasPosition: doc.XLog != nil || doc.WAL != nil, NoFailover: dcs.DecodeTags(doc.Tags).NoFailover, WatchdogFailed: dcs.Flag(doc.Watchdog),
-	}.Flaw()
+	return succession.Answer{HasPosition: st.WAL != nil, NoFailover: st.Tags.NoFailover, WatchdogFailed: st.WatchdogFailed}.Flaw()
 }
 
-func (s *Server) fetch(ctx context.Context, url string) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, err
+// statusOf returns a member's status. This member's own needs no request.
+func (s *Server) statusOf(ctx context.Context, m events.Member) (restclient.Status, error) {
+	if m.Name == s.opt.Name {
+		c := s.look(ctx)
+		return restclient.ParseStatus(s.describe(&c))
 	}
-	resp, err := s.opt.Peers.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	return io.ReadAll(io.LimitReader(resp.Body, maxBody))
+	answer, err := restclient.GetStatus(ctx, s.opt.Peers, m.APIURL)
+	return answer.Status, err
 }

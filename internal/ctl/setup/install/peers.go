@@ -4,16 +4,15 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
-	"github.com/pgregent/regent/internal/health/survey"
 )
 
 const askTimeout = 3 * time.Second
@@ -28,9 +27,8 @@ type peers struct {
 }
 
 type peerAnswer struct {
-	System  string `json:"database_system_identifier"`
-	Version int    `json:"server_version"`
-	err     error
+	restclient.Answer
+	err error
 }
 
 // askPeers refuses if another cluster runs at a member's address, because the archive is then from the wrong directory.
@@ -47,10 +45,7 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 	var asking sync.WaitGroup
 	for i, h := range members {
 		asking.Go(func() {
-			body, err := survey.Get(ctx, client, "https://"+h.At(j.Cluster.Ports.REST), "/patroni", "")
-			if answers[i].err = err; err == nil {
-				answers[i].err = json.Unmarshal(body, &answers[i])
-			}
+			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+h.At(j.Cluster.Ports.REST)+"/patroni")
 		})
 	}
 	asking.Wait()
@@ -65,7 +60,7 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 			return found, fmt.Errorf("the certificate of %s is not accepted: %w", h.Name, a.err)
 		case a.err == nil:
 			found.answering, found.created = append(found.answering, h), found.created || a.System != ""
-			found.version = max(found.version, a.Version/10000)
+			found.version = max(found.version, a.ServerVersion/10000)
 		}
 	}
 	return found, nil

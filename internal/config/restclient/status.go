@@ -1,0 +1,147 @@
+package restclient
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+// maxStatus is the most bytes of a status that are read.
+const maxStatus = 1 << 20
+
+// Status is a member's answer to GET /patroni, from Patroni or from Regent.
+type Status struct {
+	State          string          `json:"state"`
+	Role           string          `json:"role"`
+	Started        string          `json:"postmaster_start_time"`
+	ServerVersion  int             `json:"server_version"`
+	Timeline       events.Timeline `json:"timeline"`
+	System         events.SystemID `json:"database_system_identifier"`
+	PendingRestart bool            `json:"pending_restart"`
+	// WAL is nil if the member's PostgreSQL does not answer.
+	WAL *WAL `json:"xlog"`
+	// ReplicationState is the member's own, which Patroni reports from 3.0.4 on. Replication are the standbys that it sends WAL to.
+	ReplicationState string `json:"replication_state"`
+	Replication      []struct {
+		Name  events.NodeName `json:"application_name"`
+		State string          `json:"state"`
+	} `json:"replication"`
+	Tags           events.Tags                           `json:"-"`
+	WatchdogFailed bool                                  `json:"-"`
+	Patroni        struct{ Name, Scope, Version string } `json:"patroni"`
+	// Regent is zero for a member that runs Patroni.
+	Regent RegentStatus `json:"regent"`
+}
+
+// WAL has the positions of a running server. Location is set for a primary, and the others for a standby.
+type WAL struct {
+	Location *events.LSN `json:"location"`
+	Received events.LSN  `json:"received_location"`
+	Replayed events.LSN  `json:"replayed_location"`
+}
+
+// RegentStatus holds the fields that Patroni doesn't send. docs/reference/rest.md describes them.
+type RegentStatus struct {
+	Phase        string            `json:"phase"`
+	Status       string            `json:"status"`
+	Reason       string            `json:"reason"`
+	Progress     *pgmgr.Progress   `json:"progress"`
+	DownAt       events.LSN        `json:"down_at"`
+	DownTimeline events.Timeline   `json:"down_timeline"`
+	DownExact    bool              `json:"down_exact"`
+	Yields       string            `json:"yields"`
+	Replaying    bool              `json:"replaying"`
+	BlockedBy    string            `json:"replay_blocked_by"`
+	Detached     *events.Revision  `json:"detached"`
+	DataID       events.DataID     `json:"data_id"`
+	Term         uint64            `json:"term"`
+	SyncSeen     events.Revision   `json:"sync_seen"`
+	Arrived      string            `json:"arrived"`
+	LeaseDigest  string            `json:"lease_digest"`
+	RestartDue   bool              `json:"restart_due"`
+	Calling      bool              `json:"calling"`
+	Fencing      string            `json:"fencing"`
+	Watchdog     string            `json:"watchdog"`
+	LoginFails   string            `json:"login_fails"`
+	Journal      string            `json:"journal_degraded"`
+	Poolers      map[string]string `json:"poolers"`
+}
+
+// Position is what a primary has written, or a standby has received or replayed. It is 0 if PostgreSQL does not answer.
+func (s Status) Position() events.LSN {
+	switch {
+	case s.WAL == nil:
+		return 0
+	case s.Writes():
+		return *s.WAL.Location
+	default:
+		return max(s.WAL.Received, s.WAL.Replayed)
+	}
+}
+
+// Writes reports whether the member's PostgreSQL answers, and is not in recovery.
+func (s Status) Writes() bool { return s.WAL != nil && s.WAL.Location != nil }
+
+// ParseStatus decodes a status. If only some fields have the wrong type, it returns the others with the error.
+func ParseStatus(body []byte) (Status, error) {
+	var doc struct {
+		Status
+		NewerWAL *WAL            `json:"wal"`
+		RawTags  json.RawMessage `json:"tags"`
+		Watchdog json.RawMessage `json:"watchdog_failed"`
+	}
+	err := json.Unmarshal(body, &doc)
+	doc.Tags, doc.WatchdogFailed = dcs.DecodeTags(doc.RawTags), dcs.Flag(doc.Watchdog)
+	if doc.WAL == nil {
+		doc.WAL = doc.NewerWAL
+	}
+	return doc.Status, err
+}
+
+// Answer is a status, and what its HTTP response shows.
+type Answer struct {
+	Status
+	// Responded is set if a server has sent a response, even one that is cut short or is no status.
+	Responded bool
+	// Date is the server's clock in whole seconds, or zero. Certificates are those that it has presented.
+	Date         time.Time
+	Certificates []*x509.Certificate
+}
+
+// UnreadableError means that a whole response has arrived, and that it is no status.
+type UnreadableError struct{ error }
+
+// GetStatus asks for the status at a member's published address. It accepts any status code, because Patroni sends 503
+// with a status if PostgreSQL is down. The caller sets the timeout by ctx.
+func GetStatus(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
+	if err != nil {
+		return Answer{}, err
+	}
+	resp, err := client.Do(req)
+	if err != nil {
+		return Answer{}, err
+	}
+	defer resp.Body.Close()
+	a := Answer{Responded: true}
+	a.Date, _ = http.ParseTime(resp.Header.Get("Date")) // zero if it is missing
+	if resp.TLS != nil {
+		a.Certificates = resp.TLS.PeerCertificates
+	}
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxStatus))
+	if err != nil {
+		return a, err
+	}
+	if a.Status, err = ParseStatus(body); err != nil {
+		return a, UnreadableError{fmt.Errorf("read the answer of %s (%s): %w", apiURL, resp.Status, err)}
+	}
+	return a, nil
+}
