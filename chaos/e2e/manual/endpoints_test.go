@@ -215,6 +215,7 @@ var memberFields = []field{
 	{"regent.progress.*", "object", "a long operation's `what`, `done_bytes` and `bytes_per_second`; if the size is known, also " +
 		"`total_bytes`, `percent`, `seconds_left`; `syncing` when all is copied and is being written to disk"},
 	{"regent.restart_due", "boolean", "this standby is about to be restarted for its copies of logical slots"},
+	{"regent.retrying", "boolean", "a start, rewind or copy of the data has failed, and the agent tries again"},
 	{"regent.fencing", "string",
 		"`armed`: the keeper stops the primary in time; `adopted`: likewise, for a server that it didn't start; " +
 			"`ready`: there is no primary to fence; `stopping`: the keeper is stopping it; `lost`: there is no keeper; " +

@@ -102,7 +102,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 			if state, why := st.State, st.Regent.Reason; !ok || state != "running" {
 				rest = append(rest, m)
 				showProgress(s.App, m.Name, st.Regent.Progress, progress)
-				failed := state == "stopped" || state == "crashed" || strings.Contains(why, "failed attempt")
+				failed := state == "stopped" || state == "crashed" || st.Regent.Retrying
 				if failed && told[string(m.Name)] != why {
 					told[string(m.Name)] = why
 					s.App.Printf("%s is %s, and tries again: %s\n", m.Name, state, why)

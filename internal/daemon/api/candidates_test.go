@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -30,6 +31,21 @@ func TestACandidateIsCheckedByItsStatus(t *testing.T) {
 		}
 		if got := w.build().flaw(t.Context(), events.Member{Name: "pg01", APIURL: "http://h1/patroni"}, c.planned); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.answer, got, c.want)
+		}
+	}
+}
+
+func TestTheStatusShowsARetryWhateverItsReasonSays(t *testing.T) {
+	for _, c := range []struct {
+		rule, failed string
+		want         bool
+	}{
+		{"rejoining/pause-after-failure", "", true}, {"relaying/reinitialize", "no space", true}, {"relaying/reinitialize", "", false},
+	} {
+		w := newWorld(t)
+		w.agent.state.Last.Reason, w.agent.state.Relay.Failed = fsm.Reason{Rule: c.rule, Text: "other words"}, c.failed
+		if st, err := w.build().statusOf(t.Context(), events.Member{Name: w.opt.Name}); err != nil || st.Regent.Retrying != c.want {
+			t.Errorf("%+v: %+v, %v", c, st.Regent, err)
 		}
 	}
 }

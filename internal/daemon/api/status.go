@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -136,6 +137,7 @@ func (s *Server) describeSelf(c *condition) object {
 	}
 	describeTrust(&o, st)
 	o.flag("restart_due", st.RestartDue())
+	o.flag("retrying", retrying(st))
 	o.flag("calling", st.Calling())
 	if p := s.opt.Progress(); p != nil {
 		raw, _ := json.Marshal(p) // it has only strings and numbers
@@ -150,6 +152,12 @@ func (s *Server) describeSelf(c *condition) object {
 	o.textIfAny("login_fails", st.Postgres.State.LoginFails)
 	o.textIfAny("journal_degraded", st.Journal)
 	return o
+}
+
+// retrying reports whether the last decision is to try again to start, rewind or copy the data, after that has failed.
+func retrying(st *fsm.State) bool {
+	rule := st.Last.Reason.Rule
+	return strings.HasSuffix(rule, "/pause-after-failure") || rule == "relaying/reinitialize" && st.Relay.Failed != ""
 }
 
 // describeTrust adds what other members need to check the sync key and the member key against this one.
