@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 )
@@ -20,8 +21,11 @@ type Disk struct {
 const (
 	// noRoom is too little for one WAL file of the usual size.
 	noRoom = 16 << 20
-	// nearlyFull is the fraction of free space below which a disk is reported.
-	nearlyFull = 0.02
+	// An assessment reports a disk with less than the fraction nearlyFull of its space free. For doctor, less than
+	// criticalPercent of the space or the inodes is critical, and less than warningPercent of the space is a warning.
+	nearlyFull      = 0.02
+	criticalPercent = 5
+	warningPercent  = 15
 
 	makeRoom = "Make room, or enlarge it. Never delete files in pg_wal: `regent doctor` shows what keeps them."
 )
@@ -29,14 +33,14 @@ const (
 // checkDisks comes before the other checks, since a full disk is the cause of whatever else fails on that member.
 func (a *assessor) checkDisks(r Report) {
 	for _, d := range r.Disks {
-		if p, found := d.Problem(r.Member, r.Member == a.Leader); found {
+		if p, found := d.problem(r.Member, r.Member == a.Leader); found {
 			a.record(p)
 		}
 	}
 }
 
-// Problem returns what is wrong with a member's disk, if anything. primary says whether the primary writes to it.
-func (d Disk) Problem(member events.NodeName, primary bool) (Problem, bool) {
+// problem returns what is wrong with a member's disk, if anything. primary says whether the primary writes to it.
+func (d Disk) problem(member events.NodeName, primary bool) (Problem, bool) {
 	severity := Warning
 	if primary {
 		severity = Critical
@@ -57,4 +61,51 @@ func (d Disk) Problem(member events.NodeName, primary bool) (Problem, bool) {
 			Remedy: makeRoom}, true
 	}
 	return Problem{}, false
+}
+
+// HostDisk is a file system that doctor has measured on its own host.
+type HostDisk struct {
+	Disk
+	// Holds names the directories on it. Postgres is set if PostgreSQL writes to one of them, and WAL if one is pg_wal.
+	Holds         []string
+	Postgres, WAL bool
+	// Err is why it could not be measured.
+	Err                error
+	Inodes, FreeInodes uint64
+	// Volatile is set if it is in memory.
+	Volatile bool
+}
+
+// Diagnose says how the disk is, at the severity OK if nothing is wrong. s is the member's server, or zero if it did not
+// answer.
+func (d HostDisk) Diagnose(member events.NodeName, s Server) Diagnosis {
+	const room = "make room, or enlarge it; never delete files in pg_wal: see the checks slots and archiving"
+	say := func(severity Severity, state, advice string) Diagnosis {
+		text := fmt.Sprintf("the disk of %s (%s) %s", d.Dir, strings.Join(d.Holds, ", "), state)
+		return Diagnosis{Severity: severity, Text: text, Advice: advice}
+	}
+	left := fmt.Sprintf("%s of %s left", events.Size(d.Free), events.Size(d.Size))
+	d.NoInodes = d.Inodes > 0 && d.FreeInodes == 0
+	switch p, found := d.problem(member, true); {
+	case d.Err != nil:
+		return say(Warning, fmt.Sprintf("can't be looked at: %v", d.Err), "run this as root, or as PostgreSQL's user")
+	case found && d.Size > 0:
+		worst := p.Diagnosis()
+		if worst.Severity = Critical; !d.Postgres { // an assessment's problem would be about another disk
+			worst.Fault = Fault{}
+		}
+		return worst
+	case d.Free < d.Size*criticalPercent/100:
+		return say(Critical, "has only "+left, room)
+	case d.FreeInodes < d.Inodes/(100/criticalPercent):
+		return say(Critical, fmt.Sprintf("has only %d of %d inodes left", d.FreeInodes, d.Inodes), "find the many small files: du --inodes -x")
+	case d.Free < d.Size*warningPercent/100:
+		return say(Warning, "has only "+left, room)
+	case d.WAL && d.Size < s.maxWALSize():
+		return say(Warning, "is smaller than max_wal_size, "+events.Size(s.maxWALSize()), "lower max_wal_size, or enlarge it")
+	case d.Volatile:
+		return say(Warning, "is in memory, and is empty after a reboot", "move that to a real disk")
+	default:
+		return say(OK, "has "+left, "")
+	}
 }

@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
@@ -13,8 +12,6 @@ const (
 	resumeReplay = "Run `SELECT pg_wal_replay_resume()` on that standby."
 	checkLoad    = "Check that host's load, disks and memory, and PostgreSQL's log."
 	repairConfig = "Correct that setting with `regent edit-config`, or in the member's own file."
-	// archiveLate is how long a WAL file may wait for the archive.
-	archiveLate = 5 * time.Minute
 )
 
 // checkMember adds a member's problems that checkWrites and checkStore have not reported.
@@ -174,25 +171,6 @@ func (a *assessor) lags(r Report) bool {
 
 func unreplayed(r Report) int64 { return max(int64(r.Position)-int64(r.Replayed), 0) }
 
-func (a *assessor) checkArchive(r Report) {
-	const keep = " Keep this member until its WAL is archived."
-	name, archive := r.Member, r.Key.Archive
-	if archive.Gap != "" {
-		a.add(ArchiveGap, Critical, name, "The WAL archive may have a gap, at which a restore would stop.",
-			fmt.Sprintf("the segments %s are not known to be archived, and %s doesn't have them", archive.Gap, name),
-			"Start any member that is down: a former primary archives the WAL that it has. If the gap remains, take a new base backup, "+
-				fmt.Sprintf("and then remove DATA_DIR.unarchived/gap.json on %s.", name))
-	}
-	if archive.Failing != "" {
-		a.add(ArchiveFailing, Critical, name, fmt.Sprintf("Archiving fails on %s.", name), archive.Failing,
-			"Fix archive_command or its destination."+keep)
-	} else if r.ArchiveWait > archiveLate {
-		a.add(ArchiveBacklog, Warning, name, fmt.Sprintf("Archiving is late on %s.", name),
-			fmt.Sprintf("%d files wait, the oldest for %s", archive.Waiting, r.ArchiveWait.Round(time.Second)),
-			"See whether archive_command hangs or is too slow."+keep)
-	}
-}
-
 func (a *assessor) checkReadiness(r Report) {
 	switch {
 	case r.Partial:
@@ -206,49 +184,6 @@ func (a *assessor) checkReadiness(r Report) {
 		for _, f := range r.Readiness.Findings {
 			a.add(f.Code, Warning, r.Member, f.Cause+".", "", f.Remedy+".")
 		}
-	}
-}
-
-const (
-	// muchRetained is the WAL that a slot without a consumer may retain before that is a warning. It is the default of max_wal_size.
-	muchRetained = 1 << 30
-	// veryMuchRetained is that limit for any other slot. A long transaction makes even a fast consumer retain much.
-	veryMuchRetained = 4 << 30
-)
-
-// checkRetainingSlots reports the slots that fill the disk and are not reported as unread. A standby's copy of a slot
-// follows the leader's, so it is reported only if the leader's is not.
-func (a *assessor) checkRetainingSlots(r Report) {
-	for _, s := range r.Retaining {
-		same := func(other UnreadSlot) bool { return other.Name == s.Name }
-		if slices.ContainsFunc(r.Unread, same) && !a.isMembersSlot(s.Name) ||
-			r.Member != a.Leader && slices.ContainsFunc(a.leader.Retaining, same) {
-			continue
-		}
-		a.addAbout(s.Name, SlotRetainsWAL, Warning, r.Member,
-			fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, r.Member, events.Size(s.Retains)),
-			"its consumer is down, or doesn't keep up", "Find what holds up the consumer. max_slot_wal_keep_size limits what a slot retains.")
-	}
-}
-
-func (a *assessor) isMembersSlot(slot string) bool {
-	return slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == slot })
-}
-
-// checkUnreadSlots reports slots without a consumer. It leaves out the slots of members, because a missing member is
-// already reported.
-func (a *assessor) checkUnreadSlots(r Report) {
-	for _, s := range r.Unread {
-		if a.isMembersSlot(s.Name) {
-			continue
-		}
-		severity := Note
-		if s.Retains > muchRetained || slices.ContainsFunc(r.Disks, func(d Disk) bool { return s.Retains > d.Free }) {
-			severity = Warning
-		}
-		a.addAbout(s.Name, SlotUnread, severity, r.Member, "Nobody reads the slot "+s.Name+".",
-			fmt.Sprintf("it retains %s of WAL", events.Size(s.Retains)),
-			"Start its consumer, or drop the slot before the disk is full: `regent doctor` says how.")
 	}
 }
 

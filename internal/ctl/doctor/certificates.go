@@ -39,13 +39,9 @@ func (e *exam) certificates() string {
 				continue
 			}
 			said[p.Title] = true
-			same := func(shown health.Problem) bool {
-				return shown.Code == p.Code && shown.Member == p.Member && shown.Subject == p.Subject
-			}
-			if !e.adopt(e.shownIf(same), c.Urgency(e.now)) {
-				p.Severity = c.Urgency(e.now)
-				e.problem(p)
-			}
+			d := p.Diagnosis()
+			d.Severity = c.Urgency(e.now)
+			e.add(d)
 		}
 	}
 	if len(ends) == 0 {

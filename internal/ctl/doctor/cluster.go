@@ -32,20 +32,18 @@ func (e *exam) membership() string {
 	}
 	for _, m := range e.members {
 		_, listed := e.view.Member(m.Name)
-		keyless := !listed && e.StoreErr == nil
-		if missing := e.shown(m.Name, health.MemberUnreachable, health.LeaderUnreachable, health.TLSFailed); missing != nil {
-			if m.agentErr != nil || keyless {
-				e.adopt(missing, Critical)
-			}
-			continue
-		}
-		if failure, is := errors.AsType[*restclient.TLSError](m.agentErr); is {
-			e.say(Critical, "a TLS error keeps the agent of %s from being asked: %s", m.Name, failure.Cause).then("%s", failure.Remedy)
-		} else if m.agentErr != nil {
-			e.say(Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
+		missing := health.FaultOf(m.Name, health.MemberUnreachable, health.LeaderUnreachable, health.TLSFailed)
+		switch failure, isTLS := errors.AsType[*restclient.TLSError](m.agentErr); {
+		case isTLS:
+			e.report(missing, Critical, "a TLS error keeps the agent of %s from being asked: %s", m.Name, failure.Cause).then("%s", failure.Remedy)
+		case m.agentErr != nil:
+			e.report(missing, Critical, "the agent of %s can't be asked: %v", m.Name, m.agentErr).
 				then("`systemctl status regent` there; members need each other's REST API to choose a leader")
-		} else if keyless {
-			e.say(Critical, "%s has no key in the store", m.Name).then("`regent why` says what it waits for")
+		case !listed && e.StoreErr == nil:
+			e.report(missing, Critical, "%s has no key in the store", m.Name).then("`regent why` says what it waits for")
+		}
+		if e.shows(missing) {
+			continue
 		}
 		if m.serverErr != nil && m.local {
 			e.say(Warning, "PostgreSQL here can't be asked: %v", m.serverErr).then("if it runs, run this as %s; if not, `regent why` says why",
@@ -63,7 +61,7 @@ func (e *exam) membership() string {
 	}
 	for _, slot := range e.view.Status.RetainSlots {
 		if !slices.ContainsFunc(e.members, func(m *member) bool { return events.SlotName(m.Name) == slot }) &&
-			e.shownIf(func(p health.Problem) bool { return events.SlotName(p.Member) == slot && p.Severity >= health.Warning }) == nil {
+			!slices.ContainsFunc(e.problems, func(p health.Problem) bool { return events.SlotName(p.Member) == slot && p.Severity >= Warning }) {
 			e.say(Warning, "the member with the slot %s is down, and WAL is retained for it", slot).
 				then("start it; if it is gone for good: regent remove --member NAME")
 		}
@@ -100,13 +98,13 @@ func (e *exam) storeHealth() string {
 	try := events.Belief(e.timings.TTL) / 8 // the timeout of a renewal (safety rule S7)
 	took := e.latency.Round(10 * time.Microsecond)
 	const faster = "give the store faster disks or a faster network, or raise ttl"
-	switch {
-	case e.StoreErr != nil && e.adopt(e.shown("", health.StoreUnreachable), Critical):
+	switch unreachable := health.FaultOf("", health.StoreUnreachable); {
 	case e.StoreErr != nil && e.onKubernetes():
-		e.say(Critical, "the store can't be read: %v", e.StoreErr).then("check the API server and the service account (docs/kubernetes.md)")
+		e.report(unreachable, Critical, "the store can't be read: %v", e.StoreErr).
+			then("check the API server and the service account (docs/kubernetes.md)")
 	case e.StoreErr != nil:
-		e.say(Critical, "the store can't be read: %v",
-			e.StoreErr).then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
+		e.report(unreachable, Critical, "the store can't be read: %v", e.StoreErr).
+			then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")
 	case e.view.Move.Is(events.MoveTarget):
 		e.say(Critical, "the cluster has been moved to another store, %s", e.view.Move.To).then("name that one in the file")
 	case e.latency > try:
@@ -128,14 +126,11 @@ func (e *exam) storeHealth() string {
 		gone, fix = "regent remove --member NAME", "move raft.data_dir to a faster disk"
 	}
 	for _, s := range e.servers {
-		switch {
-		case s.Down != "" && slices.ContainsFunc(e.problems, func(p health.Problem) bool {
-			missing := p.Code == health.MemberUnreachable || p.Code == health.LeaderUnreachable
-			return p.Code == health.StoreDegraded && p.Subject == s.Name ||
-				missing && e.Config.Store == "raft" && string(p.Member) == s.Name
-		}):
+		switch itsMember := health.FaultOf(events.NodeName(s.Name), health.MemberUnreachable, health.LeaderUnreachable); {
+		case s.Down != "" && e.Config.Store == "raft" && e.shows(itsMember):
 		case s.Down != "":
-			e.say(Warning, "its server %s at %s doesn't work: %s", s.Name, s.Addr, s.Down).then("start or fix it; if it is gone for good: %s", gone)
+			e.report(health.Fault{Codes: []health.Code{health.StoreDegraded}, Subject: s.Name}, Warning,
+				"its server %s at %s doesn't work: %s", s.Name, s.Addr, s.Down).then("start or fix it; if it is gone for good: %s", gone)
 		case s.Flaw != "":
 			e.say(Warning, "its server %s: %s", s.Name, s.Flaw).then("%s", fix)
 		case s.Unasked != "":
@@ -208,7 +203,7 @@ func (e *exam) fencing() string {
 	e.clusterKnown()
 	for _, m := range e.members {
 		switch word := m.agent.Regent.Fencing; {
-		case e.told(m.Name, health.FencingOff):
+		case e.shows(health.FaultOf(m.Name, health.FencingOff)):
 		case word == "off" || m.local && e.shared.Fencing(e.Config) == config.FencingOff:
 			e.say(Critical, "fencing is off on %s: if its agent dies while it leads, there will be two primaries", m.Name).
 				then("remove regent.fencing from its file and from the dynamic configuration")

@@ -18,7 +18,7 @@ func (e *exam) consumersAhead(m *member) {
 		level = Warning // it was asked for, and has no effect
 	}
 	switch {
-	case !events.CanHoldConsumers(int(m.server.number("server_version_num"))):
+	case !events.CanHoldConsumers(int(m.server.Number("server_version_num"))):
 		e.say(level, risk).then("compare its data with the cluster's after a failover; PostgreSQL 17.7 and 18.1 can prevent it (docs/slots.md)")
 	case e.shared.SynchronousMode == "off" || !e.shared.HoldConsumers:
 		e.say(level, risk).then("regent edit-config -s synchronous_mode=on -s manage_synchronized_standby_slots=true")
@@ -30,11 +30,11 @@ func (e *exam) slotSync(m *member) {
 	if !m.server.Standby || m.server.Settings["sync_replication_slots"] != "on" {
 		return
 	}
-	if m.server.number("recovery_min_apply_delay") > 0 {
+	if m.server.Number("recovery_min_apply_delay") > 0 {
 		e.say(Warning, "%s is delayed and synchronizes slots: its feedback holds up vacuum on the primary for as long as its delay", m.Name).
 			then("set sync_replication_slots: off in its own file, then: regent reinit, which removes its synchronized slots")
 	}
-	if v := m.server.number("server_version_num"); v < 170010 || v >= 180000 && v < 180004 {
+	if v := m.server.Number("server_version_num"); v < 170010 || v >= 180000 && v < 180004 {
 		e.say(Warning, "slot synchronization can block the promotion of %s while it waits for a dead primary", m.Name).
 			then("update PostgreSQL to 17.10, 18.4 or later")
 	}

@@ -10,58 +10,49 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
 )
 
-type directory struct{ what, path string }
+// directory is one that this member writes to. postgres is set for those of PostgreSQL, and wal for pg_wal.
+type directory struct {
+	what, path    string
+	postgres, wal bool
+}
 
-// directories returns the directories that this member writes to.
 func (f *facts) directories() (out []directory) {
 	c := f.Config
 	if f.isMember() {
-		out = []directory{{"data", f.postgres.DataDir}, {"WAL", f.inData("pg_wal")}, {"run_dir", c.Regent.RunDir},
-			{"journal", c.Regent.JournalDir}}
+		out = []directory{
+			{what: "data", path: f.postgres.DataDir, postgres: true}, {what: "WAL", path: f.inData("pg_wal"), postgres: true, wal: true},
+			{what: "run_dir", path: c.Regent.RunDir}, {what: "journal", path: c.Regent.JournalDir},
+		}
 		spaces, _ := os.ReadDir(f.inData("pg_tblspc")) // on an error there is no data yet, or the permissions check reports it
 		for _, s := range spaces {
-			out = append(out, directory{"tablespace " + s.Name(), resolved(f.inData("pg_tblspc/" + s.Name()))})
+			out = append(out, directory{what: "tablespace " + s.Name(), path: resolved(f.inData("pg_tblspc/" + s.Name())), postgres: true})
 		}
 	}
 	if c.Store == "raft" && c.Raft.DataDir != "" {
-		out = append(out, directory{"store", c.Raft.DataDir})
+		out = append(out, directory{what: "store", path: c.Raft.DataDir})
 	}
 	return out
 }
 
-// disk is a file system that holds some of the directories.
-type disk struct {
-	holds              []string
-	path               string
-	device             uint64
-	err                error
-	free, total        int64 // bytes
-	freeFiles, files   uint64
-	readOnly, volatile bool
-}
-
-func (d disk) String() string {
-	return "the disk of " + d.path + " (" + strings.Join(d.holds, ", ") + ")"
-}
-
-func (f *facts) measureDisks() (out []disk) {
+// measureDisks measures each file system that holds some of the directories.
+func (f *facts) measureDisks() (out []health.HostDisk) {
+	var devices []uint64
 	for _, dir := range f.directories() {
-		d := measure(dir.path)
-		i := slices.IndexFunc(out, func(known disk) bool { return d.err == nil && known.device == d.device })
-		if i < 0 {
-			i, out = len(out), append(out, d)
+		d, device := measure(dir.path)
+		i := slices.Index(devices, device)
+		if i < 0 || d.Err != nil {
+			i, out, devices = len(out), append(out, d), append(devices, device)
 		}
-		out[i].holds = append(out[i].holds, dir.what)
+		out[i].Holds, out[i].Postgres, out[i].WAL = append(out[i].Holds, dir.what), out[i].Postgres || dir.postgres, out[i].WAL || dir.wal
 	}
 	return out
 }
 
 // measure measures the file system on which a directory is, or would be created.
-func measure(path string) disk {
+func measure(path string) (d health.HostDisk, device uint64) {
 	var st unix.Stat_t
 	var sys unix.Statfs_t
 	err := unix.Stat(path, &st)
@@ -71,47 +62,19 @@ func measure(path string) disk {
 	if err == nil {
 		err = unix.Statfs(path, &sys)
 	}
-	return disk{
-		path: path, device: st.Dev, err: err, free: int64(sys.Bavail) * int64(sys.Frsize), total: int64(sys.Blocks) * int64(sys.Frsize),
-		freeFiles: sys.Ffree, files: sys.Files, readOnly: sys.Flags&unix.ST_RDONLY != 0, volatile: sys.Type == unix.TMPFS_MAGIC,
-	}
+	d.Dir, d.Err, d.Free, d.Size = path, err, int64(sys.Bavail)*int64(sys.Frsize), int64(sys.Blocks)*int64(sys.Frsize)
+	d.Inodes, d.FreeInodes, d.ReadOnly, d.Volatile = sys.Files, sys.Ffree, sys.Flags&unix.ST_RDONLY != 0, sys.Type == unix.TMPFS_MAGIC
+	return d, st.Dev
 }
 
 func (e *exam) disks() string {
-	const room = "make room, or enlarge it; never delete files in pg_wal: see the checks slots and archiving"
 	for _, d := range e.host.disks {
-		postgres := slices.ContainsFunc(d.holds, func(what string) bool {
-			return what == "data" || what == "WAL" || strings.HasPrefix(what, "tablespace")
-		})
-		measured := health.Disk{Dir: d.path, Free: d.free, Size: d.total, NoInodes: d.files > 0 && d.freeFiles == 0, ReadOnly: d.readOnly}
-		problem, found := measured.Problem(e.Config.Name, postgres && e.Config.Name == e.verdict.Leader)
-		told := e.shownIf(func(p health.Problem) bool {
-			return found && postgres && p.Member == e.Config.Name && p.Code == problem.Code
-		})
-		switch wal := e.own().number("max_wal_size") << 20; {
-		case d.err != nil:
-			e.say(Warning, "%s can't be looked at: %v", d, d.err).then("run this as root, or as PostgreSQL's user")
-		case e.adopt(told, Critical):
-		case found && d.total > 0: // the agent doesn't run, or it is a disk that PostgreSQL doesn't use
-			problem.Severity = health.Critical
-			e.problem(problem)
-		case d.free < d.total/20:
-			e.say(Critical, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
-		case d.freeFiles < d.files/20:
-			e.say(Critical, "%s has only %d of %d inodes left", d, d.freeFiles, d.files).then("find the many small files: du --inodes -x")
-		case d.free < d.total*15/100:
-			e.say(Warning, "%s has only %s of %s left", d, events.Size(d.free), events.Size(d.total)).then(room)
-		case slices.Contains(d.holds, "WAL") && d.total < wal:
-			e.say(Warning, "%s is smaller than max_wal_size, %s", d, events.Size(wal)).then("lower max_wal_size, or enlarge it")
-		case d.volatile:
-			e.say(Warning, "%s is in memory, and is empty after a reboot", d).then("move that to a real disk")
-		default:
-			e.say(OK, "%s has %s of %s left", d, events.Size(d.free), events.Size(d.total))
-		}
+		e.add(d.Diagnose(e.Config.Name, e.own().Server))
 	}
 	for _, m := range e.members {
-		if why := m.agent.Regent.Journal; why != "" && !e.told(m.Name, health.JournalFailing) {
-			e.say(Warning, "%s can't write its journal: %s", m.Name, why).then("make room in regent.journal.dir there")
+		if why := m.agent.Regent.Journal; why != "" {
+			e.report(health.FaultOf(m.Name, health.JournalFailing), Warning, "%s can't write its journal: %s", m.Name, why).
+				then("make room in regent.journal.dir there")
 		}
 	}
 	for _, m := range e.members {

@@ -68,14 +68,14 @@ func newWard(t *testing.T) fixture {
 			r.Phase, r.Primary, r.Streaming = fsm.Leading, true, false
 		}
 		w.reports = append(w.reports, r)
-		m.server = serverReport{Standby: i > 0, Settings: map[string]string{
+		m.server = serverReport{Server: health.Server{Standby: i > 0, Settings: map[string]string{
 			"server_version": "15.4 (Debian)", "max_wal_senders": "10", "max_replication_slots": "10", "max_wal_size": "1024",
 			"archive_mode": "on", "archive_command": "push %p", "autovacuum_freeze_max_age": "200000000", "data_checksums": "off",
-		}}
+		}}}
 	}
 	w.host = host{
 		user: account{name: "postgres", id: uint32(os.Geteuid())}, installed: "15.4",
-		disks: []disk{{holds: []string{"WAL"}, free: 50 << 30, total: 100 << 30}},
+		disks: []health.HostDisk{{Holds: []string{"WAL"}, Postgres: true, WAL: true, Disk: health.Disk{Free: 50 << 30, Size: 100 << 30}}},
 	}
 	return w
 }
@@ -110,7 +110,9 @@ postgresql: {listen: '10.0.0.1:5432', data_dir: /data, authentication: {replicat
 	}
 }
 
-func withSlot(s slot) func(fixture) { return func(w fixture) { w.server().Slots = []slot{s} } }
+func withSlot(s health.ServerSlot) func(fixture) {
+	return func(w fixture) { w.server().Slots = []health.ServerSlot{s} }
+}
 
 func backedUp(ago time.Duration) func(fixture) {
 	return func(w fixture) {
@@ -213,11 +215,11 @@ var troubles = []struct {
 		set(1, "server_version_num", "180003")(w)
 	}},
 	{"slots", Warning, "the subscription orders doesn't wait", func(w fixture) { w.server().Unwaited = []string{"orders"} }},
-	{"slots", Warning, "has lost", withSlot(slot{Name: "cdc", Lost: true})},
-	{"slots", Warning, "vacuum", withSlot(slot{Name: "cdc", Age: 1e9})},
+	{"slots", Warning, "has lost", withSlot(health.ServerSlot{Name: "cdc", Lost: true})},
+	{"slots", Warning, "vacuum", withSlot(health.ServerSlot{Name: "cdc", Age: 1e9})},
 	{"slots", Note, "not checked on pg1", func(w fixture) { w.members[0].serverErr = errSilent }},
 	{"slots", Warning, "slot cdc. Cause: it retains 2.0 GB", func(w fixture) {
-		w.reports[0].Partial, w.server().Slots = true, []slot{{Name: "cdc", Kept: 2 << 30}}
+		w.reports[0].Partial, w.server().Slots = true, []health.ServerSlot{{Name: "cdc", Kept: 2 << 30}}
 	}},
 	{"archiving", Critical, "fails on pg1", func(w fixture) {
 		w.reports[0].Partial, w.server().Failing, w.server().Waiting = true, "0001", 3
@@ -225,16 +227,16 @@ var troubles = []struct {
 	{"archiving", Note, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 2 }},
 	{"archiving", Warning, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
 	{"archiving", Critical, "fails on pg1 at 0001", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 1 }},
-	{"slots", Warning, "doesn't keep up", withSlot(slot{Name: "cdc", Active: true, Kept: 2 << 30})},
-	{"slots", Critical, "nobody reads it", withSlot(slot{Name: "cdc", Kept: 60 << 30})},
-	{"disks", Critical, "4.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 4 << 30 }},
+	{"slots", Warning, "doesn't keep up", withSlot(health.ServerSlot{Name: "cdc", Active: true, Kept: 2 << 30})},
+	{"slots", Critical, "nobody reads it", withSlot(health.ServerSlot{Name: "cdc", Kept: 60 << 30})},
+	{"disks", Critical, "4.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].Free = 4 << 30 }},
 	{"archiving", Warning, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
 	{"archiving", OK, "only after --open", func(w fixture) {
 		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Options: cutover.Options{Hold: true}}, 12
 	}},
-	{"disks", Warning, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].free = 10 << 30 }},
-	{"disks", Critical, "nearly full", func(w fixture) { w.host.disks[0].free = 1 << 30 }},
-	{"disks", Critical, "no free inode", func(w fixture) { w.host.disks[0].files = 1000 }},
+	{"disks", Warning, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].Free = 10 << 30 }},
+	{"disks", Critical, "nearly full", func(w fixture) { w.host.disks[0].Free = 1 << 30 }},
+	{"disks", Critical, "no free inode", func(w fixture) { w.host.disks[0].Inodes = 1000 }},
 	{"backups", OK, "not watched", func(fixture) {}},
 	{"backups", OK, "the last good backup ended 25 hours ago", backedUp(25 * time.Hour)},
 	{"backups", Warning, "[backup-overdue]", backedUp(27 * time.Hour)},
@@ -378,7 +380,7 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 		health.ParameterRejected: func(w fixture) { w.reports[1].Rejected = []health.Rejection{{Name: "wrok_mem"}} },
 		health.SlotUnread: func(w fixture) {
 			w.reports[0].AddSlot("cdc", false, 5<<30)
-			w.server().Slots = []slot{{Name: "cdc", Kept: 5 << 30}}
+			w.server().Slots = []health.ServerSlot{{Name: "cdc", Kept: 5 << 30}}
 		},
 		health.SlotWouldBeLost: func(w fixture) {
 			w.reports[0].Key.Slots = []events.SlotReport{{Name: "cdc", Logical: true}}
@@ -394,7 +396,7 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 		},
 		health.MaintenanceMode: func(w fixture) { w.view.Config.Raw, w.shared.Pause = []byte(`{"pause":true}`), true },
 		health.DiskFull: func(w fixture) {
-			w.reports[0].Disks, w.host.disks[0].free = []health.Disk{{Free: 1 << 30, Size: 100 << 30}}, 1<<30
+			w.reports[0].Disks, w.host.disks[0].Free = []health.Disk{{Free: 1 << 30, Size: 100 << 30}}, 1<<30
 		},
 		health.StoreDegraded: func(w fixture) {
 			w.reports[0].StoreDown, w.servers[2].Down = []health.StoreServer{{Name: "pg3"}}, "silent"
@@ -419,7 +421,9 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 			want = append(want, oneLine(fmt.Sprintf("[%s] %s", p.Code, p.Finding())))
 		}
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) || !w.told("", code) {
+		if slices.Sort(want); !slices.Equal(got, want) || !slices.ContainsFunc(w.verdict.Problems, func(p health.Problem) bool {
+			return p.Code == code
+		}) {
 			t.Errorf("%s:\ndoctor says %q\nlist says   %q", code, got, want)
 		}
 	}

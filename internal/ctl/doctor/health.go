@@ -4,9 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"time"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/survey"
 )
@@ -34,11 +32,6 @@ var silenced = []health.Code{
 	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired,
 }
 
-// graver are the problems that have a higher level here than in the assessment. The exit code for them is promised.
-var graver = map[health.Code]Level{
-	health.FencingOff: Critical, health.WatchdogBroken: Critical, health.SlotLostChanges: Critical, health.RestartPending: Warning,
-}
-
 // assess makes the assessment that `regent list` and the web page show. Without the store it is that of this host's
 // agent, if that answers.
 func (f *facts) assess() health.Assessment {
@@ -49,27 +42,12 @@ func (f *facts) assess() health.Assessment {
 	for _, m := range f.members {
 		i := slices.IndexFunc(reports, func(r health.Report) bool { return r.Member == m.Name && r.Partial })
 		if i >= 0 && m.serverErr == nil {
-			m.server.complete(&reports[i])
+			m.server.Complete(&reports[i])
 		}
 	}
 	c := survey.Cluster(f.Config.Scope, f.view, reports)
 	c.Change = f.change
 	return health.Assess(c)
-}
-
-// complete adds what PostgreSQL says to the report of a member that runs Patroni.
-func (s serverReport) complete(r *health.Report) {
-	for _, slot := range s.Slots {
-		if !slot.Lost {
-			r.AddSlot(slot.Name, slot.Active, slot.Kept)
-		}
-	}
-	if s.archives() && s.Waiting > 0 {
-		r.Key.Archive.Waiting, r.ArchiveWait = int(s.Waiting), time.Duration(s.Oldest)*time.Second
-		if s.Failing != "" {
-			r.Key.Archive.Failing = "archive " + s.Failing + ": the error is in PostgreSQL's log on that host"
-		}
-	}
 }
 
 // askVerdict returns the zero value if the agent gives no assessment. The members check reports that.
@@ -92,58 +70,45 @@ func (e *exam) assessed() {
 			e.running = "health"
 		}
 		if !slices.Contains(e.skipped, e.running) {
+			d := p.Diagnosis()
 			e.problems = append(e.problems, p)
-			e.problem(p)
+			e.say(d.Severity, "%s", d.Text).then("%s", e.remedy(p))
 		}
 	}
 }
 
-// problem adds a problem in the assessment's words. Only the advice may be more exact.
-func (e *exam) problem(p health.Problem) {
+// remedy returns a problem's remedy, which doctor's facts can make more exact.
+func (e *exam) remedy(p health.Problem) string {
 	switch p.Code {
 	case health.RestartPending:
-		p.Remedy = e.restartAdvice(e.members)
+		return e.restartAdvice(e.members)
 	case health.SlotUnread:
 		for _, m := range e.members {
-			for _, s := range m.server.Slots {
-				if m.Name == p.Member && p.Subject == s.Name {
-					p.Remedy = e.release(m, s)
-				}
+			if m.Name == p.Member && slices.ContainsFunc(m.server.Slots, func(s health.ServerSlot) bool { return s.Name == p.Subject }) {
+				return e.release(m.Name, p.Subject)
 			}
 		}
 	}
-	e.say(max(p.Severity, graver[p.Code]), "[%s] %s", p.Code, p.Finding()).then("%s", p.Remedy)
+	return p.Remedy
 }
 
-// told reports whether the assessment has one of these problems for a member, or for the cluster if the name is empty.
-func (f *facts) told(member events.NodeName, codes ...health.Code) bool {
-	return slices.ContainsFunc(f.verdict.Problems, func(p health.Problem) bool {
-		return (p.Member == member || member == "") && slices.Contains(codes, p.Code)
-	})
-}
+// shows reports whether the assessment has a problem for the fault, and that is not skipped.
+func (e *exam) shows(f health.Fault) bool { return slices.ContainsFunc(e.problems, f.Matches) }
 
-// shown returns the finding for one of these problems of a member, or of anybody if the name is empty. It returns nil if
-// there is none, or if its check is skipped.
-func (e *exam) shown(member events.NodeName, codes ...health.Code) *Finding {
-	return e.shownIf(func(p health.Problem) bool {
-		return (p.Member == member || member == "") && slices.Contains(codes, p.Code)
-	})
-}
-
-func (e *exam) shownIf(match func(health.Problem) bool) *Finding {
-	if i := slices.IndexFunc(e.problems, match); i >= 0 {
-		return &e.found[i]
+// report is say for a fault that the assessment may show already. Then the assessment's finding becomes this check's, at
+// the higher of the two levels. It keeps its words and its advice.
+func (e *exam) report(f health.Fault, l Level, format string, args ...any) *Finding {
+	i := slices.IndexFunc(e.problems, f.Matches)
+	if i < 0 {
+		return e.say(l, format, args...)
 	}
-	return nil
+	e.found[i].Check, e.found[i].Level = e.running, max(e.found[i].Level, l)
+	return new(Finding)
 }
 
-// adopt is for a check that has seen a fault by its own means. If the assessment has a finding for it, that becomes the
-// check's, at no lower level than the check would give it. If not, adopt returns false, and the check says it itself.
-func (e *exam) adopt(f *Finding, l Level) bool {
-	if f != nil {
-		f.Check, f.Level = e.running, max(f.Level, l)
-	}
-	return f != nil
+// add reports a diagnosis.
+func (e *exam) add(d health.Diagnosis) {
+	e.report(d.Fault, d.Severity, "%s", d.Text).then("%s", d.Advice)
 }
 
 func (e *exam) health() string {

@@ -26,7 +26,7 @@ type host struct {
 	// installed is the version of the postgres binary, such as 15.18.
 	installed      string
 	installedErr   error
-	disks          []disk
+	disks          []health.HostDisk
 	unsynchronized bool
 	// watchdog is the device's state according to the keeper, or nil if the keeper hasn't tried it.
 	watchdog *keeper.WatchdogState
@@ -140,15 +140,15 @@ func (e *exam) watchdog() string {
 		e.say(Note, "this pod has none: %s", price).then("see the limits in docs/kubernetes.md")
 	case w.Mode == "off":
 		e.say(Note, "it is off: %s", price).then("set watchdog.mode to automatic")
-	case e.told(e.Config.Name, health.WatchdogBroken):
+	case e.shows(health.FaultOf(e.Config.Name, health.WatchdogBroken)):
 	case why != "" && w.Mode == "required":
 		e.say(Critical, "it is required and doesn't work, so this member can't lead: %s", why).then(advice)
 	case why != "":
 		e.say(Note, "it isn't used (%s): %s", why, price).then(advice)
 	}
 	for _, m := range e.members {
-		if m.agent.WatchdogFailed && !(m.local && why != "") && !e.told(m.Name, health.WatchdogBroken) {
-			e.say(Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name,
+		if m.agent.WatchdogFailed && !(m.local && why != "") {
+			e.report(health.FaultOf(m.Name, health.WatchdogBroken), Critical, "%s can't lead, because its watchdog doesn't work: %s", m.Name,
 				cmp.Or(m.agent.Regent.Watchdog, "see its log")).then(advice)
 		}
 	}

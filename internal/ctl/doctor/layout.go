@@ -20,10 +20,13 @@ type part struct {
 
 func (f *facts) parts() (out []part) {
 	for _, m := range f.view.Members {
-		silent := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil }) &&
-			!f.told(m.Name, health.TLSFailed)
-		works := m.State == "running" && m.Barred == "" && !f.told(m.Name, health.NotStreaming, health.Lagging, health.MemberNotReady)
-		if at, ok := m.Upstream(); ok && !silent && works {
+		has := func(codes ...health.Code) bool { // whichever checks are skipped
+			return slices.ContainsFunc(f.verdict.Problems, health.FaultOf(m.Name, codes...).Matches)
+		}
+		unreachable := slices.ContainsFunc(f.members, func(x *member) bool { return x.Name == m.Name && x.agentErr != nil }) &&
+			!has(health.TLSFailed)
+		works := m.State == "running" && m.Barred == "" && !has(health.NotStreaming, health.Lagging, health.MemberNotReady)
+		if at, ok := m.Upstream(); ok && !unreachable && works {
 			out = append(out, part{string(m.Name), cmp.Or(f.hosts[m.Name].Machine, at.Host), &m})
 		}
 	}
@@ -135,7 +138,7 @@ func (e *exam) layout() string {
 	}):
 		e.say(Warning, "not checked: it needs a running leader, and the list of the store's voters").then("see the checks members and store")
 		return ""
-	case e.shared.Pause && e.shown("", health.MaintenanceMode) != nil:
+	case e.shared.Pause && e.shows(health.FaultOf("", health.MaintenanceMode)):
 		e.say(Note, "not checked in maintenance mode").then("see the check fencing")
 		return ""
 	case e.shared.Pause:
@@ -145,12 +148,15 @@ func (e *exam) layout() string {
 	all := e.machines()
 	var spare []string
 	for i, m := range all {
-		onlyLeader := !slices.ContainsFunc(m, func(p part) bool { return p.member != nil && p.member.Name != e.view.Leader.Name }) &&
-			slices.ContainsFunc(m, func(p part) bool { return p.member != nil })
+		var fault health.Fault
+		if !slices.ContainsFunc(m, func(p part) bool { return p.member != nil && p.member.Name != e.view.Leader.Name }) &&
+			slices.ContainsFunc(m, func(p part) bool { return p.member != nil }) { // the leader is the only member there
+			fault = health.FaultOf("", health.NoSuccessor)
+		}
 		if why, advice := e.without(all, i); why == "" {
 			spare = append(spare, m.String())
-		} else if !onlyLeader || !e.adopt(e.shown("", health.NoSuccessor), Warning) {
-			e.say(Warning, "you don't survive the loss of %s: %s", m, why).then("%s", advice)
+		} else {
+			e.report(fault, Warning, "you don't survive the loss of %s: %s", m, why).then("%s", advice)
 		}
 	}
 	if len(spare) == len(all) {
@@ -164,7 +170,7 @@ func (e *exam) layout() string {
 		e.say(Note, "replication is asynchronous: the death of the primary's host may cost the last commits, and stops writes for up to %s",
 			e.timings.TTL).
 			then("to avoid that: regent edit-config -s synchronous_mode=on")
-	case len(e.view.Sync.Standbys) == 0 && e.shown("", health.NotSynchronous) == nil:
+	case len(e.view.Sync.Standbys) == 0 && !e.shows(health.FaultOf("", health.NotSynchronous)):
 		e.say(Warning, "synchronous mode is on, and no standby is synchronous").then("regent why --member %s", e.view.Leader.Name)
 	}
 	e.failsafeMode()

@@ -24,18 +24,22 @@ type sharedFault struct {
 	agent, doctor func(fixture)
 }
 
-func diskFault(name string, d disk) sharedFault {
-	d.path, d.total = "/data", 100<<30
+// diskFault is of the data's disk, with that many GB of 100 free, and whatever else edit does to it.
+func diskFault(name string, free int64, edit func(*health.HostDisk)) sharedFault {
+	d := health.HostDisk{Holds: []string{"data", "WAL"}, Postgres: true, WAL: true}
+	d.Disk = health.Disk{Dir: "/data", Free: free << 30, Size: 100 << 30}
+	if edit != nil {
+		edit(&d)
+	}
 	return sharedFault{"disk " + name, "disks", func(w fixture) {
-		w.reports[0].Disks = []health.Disk{{
-			Dir: d.path, Free: d.free, Size: d.total, ReadOnly: d.readOnly, NoInodes: d.files > 0 && d.freeFiles == 0,
-		}}
-	}, func(w fixture) { w.host.disks = []disk{d} }}
+		w.reports[0].Disks = []health.Disk{d.Disk}
+		w.reports[0].Disks[0].NoInodes = d.Inodes > 0 && d.FreeInodes == 0
+	}, func(w fixture) { w.host.disks = []health.HostDisk{d} }}
 }
 
-func slotFault(name string, member int, s slot) sharedFault {
+func slotFault(name string, member int, s health.ServerSlot) sharedFault {
 	return sharedFault{"slot " + name, "slots", func(w fixture) { w.reports[member].AddSlot(s.Name, s.Active, s.Kept) },
-		func(w fixture) { w.members[member].server.Slots = []slot{s} }}
+		func(w fixture) { w.members[member].server.Slots = []health.ServerSlot{s} }}
 }
 
 func backlogFault(name string, files int, oldest time.Duration, failing string) sharedFault {
@@ -47,27 +51,27 @@ func backlogFault(name string, files int, oldest time.Duration, failing string) 
 }
 
 func sharedFaults() []sharedFault {
-	wal, unreachable := []string{"data", "WAL"}, func(w fixture) { w.reports[2] = health.Report{Member: "pg3", Unreachable: "no answer"} }
+	unreachable := func(w fixture) { w.reports[2] = health.Report{Member: "pg3", Unreachable: "no answer"} }
 	return []sharedFault{
-		diskFault("with 20% free", disk{holds: wal, free: 20 << 30}),
-		diskFault("with 10% free", disk{holds: wal, free: 10 << 30}),
-		diskFault("with 3% free", disk{holds: wal, free: 3 << 30}),
-		diskFault("with 1% free", disk{holds: wal, free: 1 << 30}),
-		diskFault("that is full", disk{holds: wal}),
-		diskFault("that is read-only", disk{holds: wal, free: 20 << 30, readOnly: true}),
-		diskFault("with few inodes", disk{holds: wal, free: 10 << 30, files: 1000, freeFiles: 10}),
-		diskFault("without inodes", disk{holds: wal, free: 20 << 30, files: 1000}),
-		diskFault("in memory", disk{holds: wal, free: 20 << 30, volatile: true}),
-		diskFault("of the store that is full", disk{holds: []string{"store"}}),
-		slotFault("unread, small", 0, slot{Name: "cdc", Kept: 1 << 20}),
-		slotFault("unread", 0, slot{Name: "cdc", Kept: 2 << 30}),
-		slotFault("unread, larger than the free space", 0, slot{Name: "cdc", Kept: 60 << 30}),
-		slotFault("slow", 0, slot{Name: "cdc", Active: true, Kept: 2 << 30}),
-		slotFault("very slow", 0, slot{Name: "cdc", Active: true, Kept: 5 << 30}),
-		slotFault("of a member", 0, slot{Name: "pg3", Kept: 5 << 30}),
-		slotFault("of a member on a standby", 1, slot{Name: "pg3", Kept: 2 << 30}),
-		slotFault("old", 0, slot{Name: "cdc", Active: true, Age: 1e9}),
-		slotFault("lost", 0, slot{Name: "cdc", Lost: true}),
+		diskFault("with 20% free", 20, nil),
+		diskFault("with 10% free", 10, nil),
+		diskFault("with 3% free", 3, nil),
+		diskFault("with 1% free", 1, nil),
+		diskFault("that is full", 0, nil),
+		diskFault("that is read-only", 20, func(d *health.HostDisk) { d.ReadOnly = true }),
+		diskFault("with few inodes", 10, func(d *health.HostDisk) { d.Inodes, d.FreeInodes = 1000, 10 }),
+		diskFault("without inodes", 20, func(d *health.HostDisk) { d.Inodes = 1000 }),
+		diskFault("in memory", 20, func(d *health.HostDisk) { d.Volatile = true }),
+		diskFault("of the store that is full", 0, func(d *health.HostDisk) { d.Holds, d.Postgres, d.WAL = []string{"store"}, false, false }),
+		slotFault("unread, small", 0, health.ServerSlot{Name: "cdc", Kept: 1 << 20}),
+		slotFault("unread", 0, health.ServerSlot{Name: "cdc", Kept: 2 << 30}),
+		slotFault("unread, larger than the free space", 0, health.ServerSlot{Name: "cdc", Kept: 60 << 30}),
+		slotFault("slow", 0, health.ServerSlot{Name: "cdc", Active: true, Kept: 2 << 30}),
+		slotFault("very slow", 0, health.ServerSlot{Name: "cdc", Active: true, Kept: 5 << 30}),
+		slotFault("of a member", 0, health.ServerSlot{Name: "pg3", Kept: 5 << 30}),
+		slotFault("of a member on a standby", 1, health.ServerSlot{Name: "pg3", Kept: 2 << 30}),
+		slotFault("old", 0, health.ServerSlot{Name: "cdc", Active: true, Age: 1e9}),
+		slotFault("lost", 0, health.ServerSlot{Name: "cdc", Lost: true}),
 		backlogFault("in passing", 3, time.Minute, ""),
 		backlogFault("after a burst", 12, 2*time.Second, ""),
 		backlogFault("slow", 12, time.Minute, ""),
@@ -144,5 +148,30 @@ func TestFaultsThatTwoSeeAreReportedOnceAtTheHigherLevel(t *testing.T) {
 	}
 	if len(got) != len(want) {
 		t.Errorf("%s has %d outcomes, not %d", file, len(want), len(got))
+	}
+}
+
+// Without the store the assessment is that of this host's agent, which may be of a release with other words.
+func TestRewordedProblemsAreStillReportedOnce(t *testing.T) {
+	for _, f := range sharedFaults() {
+		findings := func(reword bool) (levels []Level) {
+			w := newWard(t)
+			if f.doctor(w); w.host.disks[0].Postgres { // an agent reports no other disk
+				f.agent(w)
+			}
+			w.agentsVerdict, w.StoreErr = w.assess(), errSilent
+			for i := range w.agentsVerdict.Problems {
+				if p := &w.agentsVerdict.Problems[i]; reword {
+					p.Title, p.Cause, p.Remedy = fmt.Sprintf("Other words %d.", i), "", "Other advice."
+				}
+			}
+			for _, found := range w.runChecks(nil).Findings {
+				levels = append(levels, found.Level)
+			}
+			return levels
+		}
+		if got, want := findings(true), findings(false); !slices.Equal(got, want) {
+			t.Errorf("%s:\ngot  %v\nwant %v", f.name, got, want)
+		}
 	}
 }

@@ -16,8 +16,8 @@ func (e *exam) parameters() string {
 	for _, m := range all {
 		for _, line := range m.server.Refused {
 			// An extension's invalid parameter is reported as rejected, and doesn't prevent a start.
-			if !e.rejects(m, line) && !e.adopt(e.shown(m.Name, health.WouldNotStart), Critical) {
-				e.say(Critical, "PostgreSQL on %s would not start again: %s", m.Name, line).
+			if !e.rejects(m, line) {
+				e.report(health.FaultOf(m.Name, health.WouldNotStart), Critical, "PostgreSQL on %s would not start again: %s", m.Name, line).
 					then("correct it where it was set: regent edit-config, the member's file, or ALTER SYSTEM")
 			}
 		}
@@ -102,17 +102,20 @@ func (e *exam) durability(m *member) {
 
 func (e *exam) replication(m *member) {
 	s, others := m.server, int64(len(e.view.Members)-1)
-	onPrimary := slices.ContainsFunc(e.reports, func(r health.Report) bool { return r.LocalCommit })
-	if e.shared.SynchronousMode != "off" && !s.commitsWait() && !(onPrimary && e.adopt(e.shown("", health.NotSynchronous), Critical)) {
-		e.say(Critical, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
+	if e.shared.SynchronousMode != "off" && !s.commitsWait() {
+		var fault health.Fault
+		if slices.ContainsFunc(e.reports, func(r health.Report) bool { return r.LocalCommit }) { // the primary has it too
+			fault = health.FaultOf("", health.NotSynchronous)
+		}
+		e.report(fault, Critical, "synchronous_mode is on, but synchronous_commit is %s on %s: its commits wait for no standby",
 			s.Settings["synchronous_commit"], m.Name).
 			then("regent edit-config -p synchronous_commit=on")
 	}
-	if have := s.number("max_wal_senders"); have < others+2 {
+	if have := s.Number("max_wal_senders"); have < others+2 {
 		e.say(Warning, "max_wal_senders is %d on %s: the other members need %d, and a copy 2 more", have, m.Name, others).
 			then("regent edit-config -p max_wal_senders=%d, and restart", others+8)
 	}
-	if have, need := s.number("max_replication_slots"), max(others, int64(len(s.Slots))); e.shared.UseSlots && have <= need {
+	if have, need := s.Number("max_replication_slots"), max(others, int64(len(s.Slots))); e.shared.UseSlots && have <= need {
 		e.say(Warning, "max_replication_slots is %d on %s, and %d are needed now: none is left for a copy or a new member", have, m.Name, need).
 			then("regent edit-config -p max_replication_slots=%d, and restart", need+8)
 	}
@@ -121,7 +124,7 @@ func (e *exam) replication(m *member) {
 			m.Name).
 			then("regent edit-config -s postgresql.use_slots=true")
 	}
-	if delay := time.Duration(s.number("recovery_min_apply_delay")) * time.Millisecond; delay > 0 && s.Standby && !m.Tags.NoFailover {
+	if delay := time.Duration(s.Number("recovery_min_apply_delay")) * time.Millisecond; delay > 0 && s.Standby && !m.Tags.NoFailover {
 		e.say(Warning, "%s replays %s late on purpose, and may be promoted", m.Name, delay).then("give it the tag nofailover")
 	}
 }

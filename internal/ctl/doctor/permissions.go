@@ -77,7 +77,7 @@ func exists(path string) bool {
 func (e *exam) permissions() string {
 	e.tell("permissions")
 	c, agent, anybody := e.Config, e.host.user, account{id: math.MaxUint32}
-	for _, f := range append(e.directories(), directory{"PostgreSQL's configuration", e.postgres.ConfigDir}) {
+	for _, f := range append(e.directories(), directory{what: "PostgreSQL's configuration", path: e.postgres.ConfigDir}) {
 		if exists(f.path) && !agent.may(f.path, unix.R_OK|unix.W_OK|unix.X_OK) {
 			e.say(Critical, "%s may not write in %s", agent.name, f.path).
 				then("chown -R %[1]s %[2]s; chmod u+rwx %[2]s; and make its parent directories accessible",

@@ -5,8 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
-	"strconv"
-	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
@@ -15,30 +13,11 @@ import (
 
 // serverReport is what one PostgreSQL says of itself.
 type serverReport struct {
-	Standby bool
-	// Settings are in their base units.
-	Settings map[string]string
+	health.Server
 	// Refused are the lines of its files with which it would not start.
 	Refused []string
-	Slots   []slot
 	// Unwaited lists the subscriptions whose commits don't wait for a synchronous standby.
 	Unwaited []string
-	// Failing is the last WAL file that failed to archive, unless a file has been archived since. Waiting counts the
-	// unarchived files, and Oldest is the oldest one's age in seconds.
-	Failing         string
-	Waiting, Oldest int64
-}
-
-type slot struct {
-	Name         string
-	Active, Lost bool
-	// Kept is the retained WAL in bytes. Age is the age of the oldest retained rows, in transactions.
-	Kept, Age int64
-}
-
-func (r serverReport) number(setting string) int64 {
-	n, _ := strconv.ParseInt(r.Settings[setting], 10, 64) // one that this version lacks is 0
-	return n
 }
 
 // serverQuery works from PostgreSQL 12 on, which lacks wal_status.
@@ -110,98 +89,46 @@ func (e *exam) slots() string {
 		e.slotSync(m)
 		e.subscriptions(m)
 		for _, s := range m.server.Slots {
-			switch {
-			case s.Lost:
-				e.say(Warning, "slot %s on %s has lost the WAL that its reader needs", s.Name, m.Name).
-					then("set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size")
-			case e.retains(m, s):
-			case s.Age > m.server.number("autovacuum_freeze_max_age"):
-				e.say(Warning, "slot %s on %s has held vacuum back for %d transactions", s.Name, m.Name, s.Age).then("%s", e.release(m, s))
+			known := health.SlotFacts{ServerSlot: s, Member: m.Name, Release: e.release(m.Name, s.Name)}
+			known.OfMember = slices.ContainsFunc(e.view.Members, func(x events.Member) bool { return events.SlotName(x.Name) == s.Name })
+			if m.local {
+				known.Disks = e.host.disks
+			}
+			if d, found := m.server.DiagnoseSlot(known); found {
+				e.add(d)
 			}
 		}
 	}
 	return "no slot is lost, or retains much WAL"
 }
 
-// retains reports a slot that retains more WAL than max_wal_size, which the disk must hold anyway.
-func (e *exam) retains(m *member, s slot) bool {
-	spare := m.server.Standby && !s.Active &&
-		slices.ContainsFunc(e.view.Members, func(x events.Member) bool { return events.SlotName(x.Name) == s.Name })
-	if s.Kept <= m.server.number("max_wal_size")<<20 || spare {
-		return false
-	}
-	level := Warning
-	if m.local && slices.ContainsFunc(e.host.disks, func(d disk) bool {
-		return slices.Contains(d.holds, "WAL") && d.err == nil && s.Kept > d.free
-	}) {
-		level = Critical
-	}
-	// A standby's copy of a slot follows the leader's, so one finding does for all members.
-	told := e.shownIf(func(p health.Problem) bool {
-		return (p.Code == health.SlotUnread || p.Code == health.SlotRetainsWAL) && p.Subject == s.Name
-	})
-	switch {
-	case e.adopt(told, level):
-	case s.Active:
-		e.say(level, "slot %s on %s retains %s of WAL: its reader doesn't keep up", s.Name, m.Name, events.Size(s.Kept)).
-			then("find what slows the reader; max_slot_wal_keep_size bounds what is kept")
-	default:
-		e.say(level, "slot %s on %s retains %s of WAL, and nobody reads it", s.Name, m.Name, events.Size(s.Kept)).then("%s", e.release(m, s))
-	}
-	return true
-}
-
 // release says how to get rid of a slot. Just dropping a slot that the agent manages is not enough, because the agent
 // would re-create it.
-func (e *exam) release(m *member, s slot) string {
+func (e *exam) release(on events.NodeName, slot string) string {
 	var permanent map[string]json.RawMessage
 	_ = json.Unmarshal(e.shared.Slots, &permanent) // an unreadable value names no slot
 	switch {
-	case permanent[s.Name] != nil:
-		return "start its reader, or drop it: regent edit-config -s slots." + s.Name + "=null"
-	case slices.Contains(e.view.Status.RetainSlots, s.Name):
+	case permanent[slot] != nil:
+		return "start its reader, or drop it: regent edit-config -s slots." + slot + "=null"
+	case slices.Contains(e.view.Status.RetainSlots, slot):
 		return "bring that member back, or take it out: regent remove --member NAME"
 	}
-	return "start its reader, or drop it: regent query -m " + string(m.Name) + ` -c "SELECT pg_drop_replication_slot('` + s.Name + `')"`
-}
-
-func (r serverReport) archives() bool { return !r.Standby || r.Settings["archive_mode"] == "always" }
-
-// backlogs reports unarchived WAL that the assessment doesn't call late yet. It also uses what the agents publish,
-// because a former primary's PostgreSQL doesn't know its backlog, and may be down.
-func (e *exam) backlogs() {
-	const (
-		inPassing = 3                // files that a primary has waiting under ordinary writes
-		burst     = 10 * time.Second // how long a burst of writes may keep more of them waiting
-	)
-	for _, m := range e.members {
-		s, waiting, oldest := m.server, int64(m.Archive.Waiting), e.now.Sub(time.Unix(m.Archive.Since, 0))
-		own := m.serverErr == nil && s.archives()
-		if own && s.Waiting >= waiting {
-			waiting, oldest = s.Waiting, time.Duration(s.Oldest)*time.Second
-		}
-		level := Note
-		if oldest >= burst {
-			level = Warning
-		}
-		switch {
-		case waiting == 0 || e.told(m.Name, health.ArchiveFailing):
-		case own && s.Failing != "" && s.Waiting > 0: // its agent has not noticed yet
-			e.say(Critical, "archiving fails on %s at %s; WAL files that wait: %d", m.Name, s.Failing, s.Waiting).
-				then("PostgreSQL's log there has the command's output; until it is fixed, backups fall behind and the disk fills")
-		case own && waiting <= inPassing || e.told(m.Name, health.ArchiveBacklog):
-		default:
-			e.say(level, "%d WAL files on %s wait for the archive", waiting, m.Name).
-				then("keep the member until they are archived; if the number doesn't fall, see whether archive_command hangs or is too slow")
-		}
-	}
+	return "start its reader, or drop it: regent query -m " + string(on) + ` -c "SELECT pg_drop_replication_slot('` + slot + `')"`
 }
 
 func (e *exam) archiving() string {
 	if e.change.Held() {
 		return "WAL is archived only after --open, so that a revert leaves no trace in the archive"
 	}
-	e.backlogs()
+	for _, m := range e.members {
+		server := &m.server.Server
+		if m.serverErr != nil {
+			server = nil
+		}
+		if d, found := health.DiagnoseBacklog(m.Member, server, e.now); found {
+			e.add(d)
+		}
+	}
 	all := e.answering()
 	wanted := slices.ContainsFunc(all, func(m *member) bool { return m.server.Settings["archive_mode"] != "off" })
 	for _, m := range all {
