@@ -47,7 +47,7 @@ func (w fixture) write(name, text string, mode os.FileMode) string {
 	return path
 }
 
-func newWard(t *testing.T) fixture {
+func newFixture(t *testing.T) fixture {
 	w := fixture{facts: &facts{now: time.Now(), latency: time.Millisecond}, t: t, dir: t.TempDir()}
 	w.write("data/PG_VERSION", "15\n", 0o600)
 	w.Executable = w.write("regent-keeper", "", 0o700)
@@ -151,7 +151,7 @@ func (w fixture) onEtcd(host string) {
 	w.Config.Store, w.servers = "etcd3", []dcs.Server{{Name: "e1", Addr: host + ":2380", Voter: true}}
 }
 
-var errSilent = errors.New("no answer")
+var errNoAnswer = errors.New("no answer")
 
 var troubles = []struct {
 	check string
@@ -178,7 +178,7 @@ var troubles = []struct {
 	{"programs", Critical, "regent-keeper is neither", func(w fixture) { w.t.Setenv("PATH", ""); w.must(os.Remove(w.Executable)) }},
 	{"health", Warning, "[replay-paused] Replay is paused on pg2", func(w fixture) { w.reports[1].ReplayPaused = true }},
 	{"health", Critical, "[commits-blocked]", func(w fixture) { w.reports[0].Needed = 1 }},
-	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"members", Critical, "agent of pg2 can't be asked", func(w fixture) { w.members[1].agentErr = errNoAnswer }},
 	{"members", Warning, "another replication client uses the name pg2", func(w fixture) { w.members[0].Impostors = "pg2" }},
 	{"members", Critical, "stopped for regent restore. Cause: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
@@ -186,7 +186,7 @@ var troubles = []struct {
 	{"poolers", Warning, "app:6432 may not follow a change of the primary: no console", func(w fixture) {
 		w.members[0].agent.Regent.Poolers = map[string]string{"app:6432": "no console", "web:6432": "ok"}
 	}},
-	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errSilent }},
+	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errNoAnswer }},
 	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
 	{"parameters", Critical, "fsync is off", set(0, "fsync", "off")},
 	{"parameters", Warning, "neither wal_log_hints nor checksums", set(0, "wal_log_hints", "off")},
@@ -217,7 +217,7 @@ var troubles = []struct {
 	{"slots", Warning, "the subscription orders doesn't wait", func(w fixture) { w.server().Unwaited = []string{"orders"} }},
 	{"slots", Warning, "has lost", withSlot(health.ServerSlot{Name: "cdc", Lost: true})},
 	{"slots", Warning, "vacuum", withSlot(health.ServerSlot{Name: "cdc", Age: 1e9})},
-	{"slots", Note, "not checked on pg1", func(w fixture) { w.members[0].serverErr = errSilent }},
+	{"slots", Note, "not checked on pg1", func(w fixture) { w.members[0].serverErr = errNoAnswer }},
 	{"slots", Warning, "slot cdc. Cause: it retains 2.0 GB", func(w fixture) {
 		w.reports[0].Partial, w.server().Slots = true, []health.ServerSlot{{Name: "cdc", Kept: 2 << 30}}
 	}},
@@ -243,7 +243,7 @@ var troubles = []struct {
 	{"backups", Warning, "no agent reports", func(w fixture) { w.Config.Regent.Backup.MaxAge = day }},
 	{"archiving", Warning, "off on pg3", set(2, "archive_mode", "off")},
 	{"archiving", Warning, "piles up", set(0, "archive_command", "")},
-	{"store", Critical, "can't be read", func(w fixture) { w.StoreErr = errSilent }},
+	{"store", Critical, "can't be read", func(w fixture) { w.StoreErr = errNoAnswer }},
 	{"store", Warning, "a read takes 1s", func(w fixture) { w.latency = time.Second }},
 	{"store", Critical, "a read takes 4s", func(w fixture) { w.latency = 4 * time.Second }},
 	{"store", Warning, "pg3 at 10.0.0.3:2222 doesn't work", func(w fixture) { w.servers[2].Down = "silent" }},
@@ -283,7 +283,7 @@ var troubles = []struct {
 	}},
 	{"layout", Warning, "(pg2): commits wait", func(w fixture) { w.shared.SynchronousModeStrict, w.view.Members = true, w.view.Members[:2] }},
 	{"layout", Note, "known to have every commit", func(w fixture) { w.join(4); w.join(5) }},
-	{"layout", Warning, "(pg1): no remaining member", func(w fixture) { w.members[1].agentErr = errSilent }},
+	{"layout", Warning, "(pg1): no remaining member", func(w fixture) { w.members[1].agentErr = errNoAnswer }},
 	{"layout", OK, "any two of 5", func(w fixture) { w.join(4); w.join(5); w.shared.SynchronousMode = "off" }},
 	{"layout", Note, "any one of 4", func(w fixture) { w.onEtcd("e"); w.shared.FailsafeMode = true }},
 	{"layout", Warning, "10.0.0.3 (e1, pg3): the store", func(w fixture) {
@@ -295,7 +295,7 @@ var troubles = []struct {
 		w.shared.FailsafeMode, w.shared.TakeoverAfter, w.shared.TakeoverInFailsafe = true, time.Second, true
 		w.view.Members[0].TakeoverInFailsafe = true
 	}},
-	{"layout", Warning, "not checked", func(w fixture) { w.StoreErr = errSilent }},
+	{"layout", Warning, "not checked", func(w fixture) { w.StoreErr = errNoAnswer }},
 }
 
 func TestEveryCheckFindsItsTroubles(t *testing.T) {
@@ -304,7 +304,7 @@ func TestEveryCheckFindsItsTroubles(t *testing.T) {
 		others := slices.DeleteFunc(Checks(), func(name string) bool { return name == c.check })
 		untried = slices.DeleteFunc(untried, func(name string) bool { return name == c.check && c.level > Note })
 		t.Run(c.check, func(t *testing.T) {
-			w := newWard(t)
+			w := newFixture(t)
 			c.harm(w)
 			r := w.runChecks(others)
 			found := slices.ContainsFunc(r.Findings, func(f Finding) bool {
@@ -321,7 +321,7 @@ func TestEveryCheckFindsItsTroubles(t *testing.T) {
 }
 
 func TestAHealthyClusterPasses(t *testing.T) {
-	if r := newWard(t).runChecks(nil); r.Status != OK || len(r.Findings) != len(checks) {
+	if r := newFixture(t).runChecks(nil); r.Status != OK || len(r.Findings) != len(checks) {
 		t.Errorf("%s", r)
 	}
 }
@@ -332,7 +332,7 @@ func TestWhatEndsAConsulSessionIsAWarning(t *testing.T) {
 		"despite primary_race_backoff": func(w fixture) { w.leavesErr, w.shared.PrimaryRaceBackoff = errors.New("denied"), time.Second },
 		"serfHealth":                   func(w fixture) { w.Config.Consul.Checks = []string{"serfHealth"} },
 	} {
-		w := newWard(t)
+		w := newFixture(t)
 		w.Config.Store = "consul"
 		harm(w)
 		if r := w.runChecks(nil); r.Status != Warning || !strings.Contains(r.String(), words) {
@@ -343,7 +343,7 @@ func TestWhatEndsAConsulSessionIsAWarning(t *testing.T) {
 
 // Packages protect the configuration by its directory.
 func TestAClosedDirectoryHidesAReadableFile(t *testing.T) {
-	w := newWard(t)
+	w := newFixture(t)
 	if (account{id: w.host.user.id + 1}).may(w.write("closed/secret", "", 0o644), unix.R_OK) {
 		t.Error("a stranger may read it")
 	}
@@ -359,7 +359,7 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 	for code, harm := range map[health.Code]func(fixture){
 		health.NoPrimary: func(w fixture) { w.view.Leader.Name = "" },
 		health.MemberUnreachable: func(w fixture) {
-			w.reports[2], w.members[2].agentErr = health.Report{Member: "pg3", Unreachable: "no answer"}, errSilent
+			w.reports[2], w.members[2].agentErr = health.Report{Member: "pg3", Unreachable: "no answer"}, errNoAnswer
 		},
 		health.NotStreaming: func(w fixture) { w.reports[2].Streaming, w.members[2].ReplicationState = false, "" },
 		health.Lagging: func(w fixture) {
@@ -402,7 +402,7 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 			w.reports[0].StoreDown, w.servers[2].Down = []health.StoreServer{{Name: "pg3"}}, "silent"
 		},
 	} {
-		w := newWard(t)
+		w := newFixture(t)
 		harm(w)
 		var got, want []string
 		r, exit := w.runChecks([]string{"layout"}), 1
@@ -439,7 +439,7 @@ func TestSkippingOneCheckHidesNothingThatAnotherSees(t *testing.T) {
 		},
 		"disks": func(w fixture) { w.reports[2].Disks = []health.Disk{{Size: 100 << 30}} },
 	} {
-		w := newWard(t)
+		w := newFixture(t)
 		harm(w)
 		if r := w.runChecks([]string{skipped, "layout"}); r.ExitCode() == 0 {
 			t.Errorf("without %s:\n%s", skipped, r)
@@ -450,12 +450,12 @@ func TestSkippingOneCheckHidesNothingThatAnotherSees(t *testing.T) {
 func TestNoCheckRepeatsAWarning(t *testing.T) {
 	for _, harm := range []func(fixture){
 		func(w fixture) { w.view.Config.Raw, w.shared.Pause = []byte(`{"pause":true}`), true },
-		func(w fixture) { w.StoreErr = errSilent },
+		func(w fixture) { w.StoreErr = errNoAnswer },
 		func(w fixture) { // the leader is the only voter
 			w.servers, w.reports[0].StoreVoters = w.servers[:1], []health.StoreVoter{{Name: "pg1", Embedded: true}}
 		},
 	} {
-		w := newWard(t)
+		w := newFixture(t)
 		harm(w)
 		if r := w.runChecks(nil); count(r.Findings, func(f Finding) bool { return f.Level > Note }) != 1 {
 			t.Errorf("%s", r)

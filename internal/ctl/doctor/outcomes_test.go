@@ -77,7 +77,7 @@ func sharedFaults() []sharedFault {
 		backlogFault("slow", 12, time.Minute, ""),
 		backlogFault("late", 12, time.Hour, ""),
 		backlogFault("failing", 1, time.Second, "0001"),
-		{"member unreachable", "members", unreachable, func(w fixture) { w.members[2].agentErr = errSilent }},
+		{"member unreachable", "members", unreachable, func(w fixture) { w.members[2].agentErr = errNoAnswer }},
 		{"member behind a TLS error", "members", func(w fixture) {
 			unreachable(w)
 			w.reports[2].TLS = &health.TLSFailure{Cause: "it has expired", Remedy: "Renew it"}
@@ -100,7 +100,7 @@ func sharedFaults() []sharedFault {
 
 // outcome describes the findings above OK, and what is left of them if the fault's check is skipped.
 func (f sharedFault) outcome(t *testing.T, seen seenBy) string {
-	w := newWard(t)
+	w := newFixture(t)
 	if seen.agent {
 		f.agent(w)
 	}
@@ -155,11 +155,11 @@ func TestFaultsThatTwoSeeAreReportedOnceAtTheHigherLevel(t *testing.T) {
 func TestRewordedProblemsAreStillReportedOnce(t *testing.T) {
 	for _, f := range sharedFaults() {
 		findings := func(reword bool) (levels []Level) {
-			w := newWard(t)
+			w := newFixture(t)
 			if f.doctor(w); w.host.disks[0].Postgres { // an agent reports no other disk
 				f.agent(w)
 			}
-			w.agentsVerdict, w.StoreErr = w.assess(), errSilent
+			w.agentsVerdict, w.StoreErr = w.assess(), errNoAnswer
 			for i := range w.agentsVerdict.Problems {
 				if p := &w.agentsVerdict.Problems[i]; reword {
 					p.Title, p.Cause, p.Remedy = fmt.Sprintf("Other words %d.", i), "", "Other advice."

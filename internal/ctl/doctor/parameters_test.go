@@ -18,7 +18,7 @@ func TestARestartThatMayFailIsNotAdvised(t *testing.T) {
 		"only when pg_missing is installed on pg3": preload("auto_explain, pg_missing"),
 		"do not restart pg3 yet":                   func(m *member) { m.server.Refused = []string{"pg_hba.conf:3: invalid"} },
 	} {
-		w := newWard(t)
+		w := newFixture(t)
 		for i, m := range w.members {
 			w.reports[i].Key.PendingRestart = true
 			m.PendingRestart, m.server.Settings["shared_preload_libraries"] = true, "pg_cron,auto_explain"

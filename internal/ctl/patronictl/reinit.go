@@ -87,7 +87,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 // awaitReinit waits until all members run on their new copies. A member that neither runs nor copies has failed and is
 // retrying; its reason is printed.
 func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller, open []session.Member) error {
-	shown, told, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
+	shown, printed, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
 	for len(open) > 0 {
 		if names := session.JoinNames(open); names != shown {
 			s.App.Println("Waiting for reinitialize to complete on: " + names)
@@ -103,16 +103,16 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				rest = append(rest, m)
 				showProgress(s.App, m.Name, st.Regent.Progress, progress)
 				failed := state == "stopped" || state == "crashed" || st.Regent.Retrying
-				if failed && told[string(m.Name)] != why {
-					told[string(m.Name)] = why
+				if failed && printed[string(m.Name)] != why {
+					printed[string(m.Name)] = why
 					s.App.Printf("%s is %s, and tries again: %s\n", m.Name, state, why)
 				}
 				continue
 			}
 			if due := st.Regent.RestartDue; due || st.Regent.Phase == "restarting" {
 				rest = append(rest, m)
-				if text := "waiting for the restart that brings its copies of logical slots"; due && told[string(m.Name)] != text {
-					told[string(m.Name)] = text
+				if text := "waiting for the restart that brings its copies of logical slots"; due && printed[string(m.Name)] != text {
+					printed[string(m.Name)] = text
 					s.App.Printf("%s: %s\n", m.Name, text)
 				}
 				continue
@@ -124,12 +124,12 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 	return nil
 }
 
-// showProgress prints the progress from a member's status on stderr, because scripts read stdout. told records when
+// showProgress prints the progress from a member's status on stderr, because scripts read stdout. printedAt records when
 // that was last done.
-func showProgress(a *session.App, name events.NodeName, p *pgmgr.Progress, told map[events.NodeName]time.Time) {
-	if p == nil || p.Done == 0 || a.Env.Now().Sub(told[name]) < session.ProgressEvery {
+func showProgress(a *session.App, name events.NodeName, p *pgmgr.Progress, printedAt map[events.NodeName]time.Time) {
+	if p == nil || p.Done == 0 || a.Env.Now().Sub(printedAt[name]) < session.ProgressEvery {
 		return
 	}
-	told[name] = a.Env.Now()
+	printedAt[name] = a.Env.Now()
 	_, _ = fmt.Fprintf(a.Env.Err, "%s: %s\n", name, p) // there is nowhere else to say it
 }

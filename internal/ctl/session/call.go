@@ -83,15 +83,15 @@ func (s *Session) PostAndWatch(
 		return 0, nil, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	silent := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
-	defer silent.Stop()
+	unanswered := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+	defer unanswered.Stop()
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() {
 		for to.Regent != "" && Wait(ctx, ProgressEvery) == nil {
 			if line := doingOf(s.StatusOf(ctx, caller, to, ProgressEvery)); line != "" {
-				silent.Reset(timeout)
+				unanswered.Reset(timeout)
 				_, _ = fmt.Fprintf(s.App.Env.Err, "%s: %s\n", to.Name, line) // there is nowhere else to say it
 			}
 		}

@@ -30,12 +30,12 @@ type digest struct {
 	// synchronous is set if the sync key last named this member as a standby. forced is set if an operator has asked for a
 	// failover to it since it last became the primary.
 	synchronous, forced bool
-	// told holds the failures and waits that were recorded since the last change of phase, to suppress repeats.
-	told map[string]bool
+	// recorded holds the failures and waits that have an entry since the last change of phase, to suppress repeats.
+	recorded map[string]bool
 }
 
 func digestOf(p journal.Place) (*digest, error) {
-	d := &digest{told: map[string]bool{}}
+	d := &digest{recorded: map[string]bool{}}
 	var before struct { // all that is needed of a snapshot, whatever its schema
 		State struct {
 			Self  events.NodeName
@@ -92,7 +92,7 @@ func (d *digest) take(c story.Chapter) {
 		d.sightings = append(d.sightings, d.view)
 	}
 	if j.From != j.To && !restarts {
-		clear(d.told)
+		clear(d.recorded)
 		what := story.Doing(j.To)
 		if d.replaced && j.To == fsm.Reviving {
 			what = "is starting as the primary"
@@ -130,8 +130,8 @@ var decisions = map[string]string{
 }
 
 func (d *digest) first(what string) bool {
-	defer func() { d.told[what] = true }()
-	return !d.told[what]
+	defer func() { d.recorded[what] = true }()
+	return !d.recorded[what]
 }
 
 func (d *digest) fact(c story.Chapter) {
