@@ -90,6 +90,11 @@ func (m *parameterMerge) note(at yamltree.Pos, sev Severity, name, value, messag
 	m.problems = append(m.problems, p)
 }
 
+func (m *parameterMerge) refuse(t *yamltree.Node, name, why, instead string) {
+	m.note(t.Pos, Warning, name, t.Display(), "is refused, "+why+instead, "")
+	m.problems[len(m.problems)-1].Refusal = why
+}
+
 // add takes one mapping of parameters, the shared one first.
 func (m *parameterMerge) add(t *yamltree.Node, shared bool) {
 	for _, e := range t.Entries() {
@@ -205,7 +210,7 @@ func (m *parameterMerge) commandLine() []Param {
 			if v, ok := c.accept(t); ok {
 				value = v
 			} else {
-				m.note(t.Pos, Warning, c.name, t.Display(), "is refused, it must be "+c.wants+"; "+c.def+" is used", "")
+				m.refuse(t, c.name, "it must be "+c.wants, "; "+c.def+" is used")
 			}
 		}
 		params = append(params, Param{c.name, value})
@@ -227,7 +232,7 @@ func (m *parameterMerge) keepWAL() {
 		ok   bool
 	}{{"wal_keep_segments", okSegments}, {"wal_keep_size", okSize}} {
 		if t := m.command[given.name]; !t.IsNull() && !given.ok {
-			m.note(t.Pos, Warning, given.name, t.Display(), "is refused, at least one segment (16MB) must be kept", "")
+			m.refuse(t, given.name, "at least one segment (16MB) must be kept", "")
 		}
 	}
 	if m.version > 0 && m.version < 130000 {

@@ -51,8 +51,10 @@ type Problem struct {
 	Value string
 	// Message is what is wrong, Hint what to do about it.
 	Message, Hint string
-	Severity      Severity
-	kind          problemKind
+	// Refusal is why a parameter's value is not passed on to PostgreSQL. It is empty for other problems.
+	Refusal  string `json:"-"`
+	Severity Severity
+	kind     problemKind
 }
 
 // String formats the problem as `SOURCE:LINE:COLUMN: path value message — hint`.

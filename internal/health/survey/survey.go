@@ -84,11 +84,10 @@ func Refused(raw []byte) (all []health.Rejection) {
 	_, problems := config.ParseDynamic(raw)
 	for _, p := range problems {
 		name, is := strings.CutPrefix(p.Path, "postgresql.parameters.")
-		if reason, refused := strings.CutPrefix(p.Message, "is refused, "); is && refused {
-			reason, _, _ = strings.Cut(reason, ";")
+		if is && p.Refusal != "" {
 			defaults := map[string]string{}
 			pgconf.ApplyDefaults(defaults, 130000)
-			r := health.Rejection{Name: name, Value: strings.Trim(p.Value, `"`), Reason: reason}
+			r := health.Rejection{Name: name, Value: strings.Trim(p.Value, `"`), Reason: p.Refusal}
 			if value, has := defaults[name]; has {
 				r.Instead = &value
 			}
