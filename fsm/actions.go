@@ -23,6 +23,9 @@ type Ordered struct {
 	Needs  events.LeaseID `json:"needs,omitempty"`
 	Until  events.Instant `json:"until,omitempty"`
 	Action Action         `json:"-"`
+	// Upkeep is the reason for an action that a row of the upkeep table has ordered. It is zero for the others, which follow from
+	// the event or from the decision's rule.
+	Upkeep UpkeepReason `json:"-"`
 }
 
 // lane says which actions may run at the same time.

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -67,7 +68,7 @@ func Markdown() string {
 	var b strings.Builder
 	b.WriteString(`# The machine's transitions
 
-<!-- Generated from fsm/table.go and the rules; run "make generate" after a change. -->
+<!-- Generated from fsm/table.go, the rules and fsm/upkeep_table.go; run "make generate" after a change. -->
 
 A *trigger* labels an edge. Each phase has one list of rules, checked from the top: the first that applies
 decides. A rule without a trigger keeps the phase ("no action" is a decision too, and has its reason).
@@ -80,7 +81,27 @@ show the rules at work are the scripts in ` + "`fsm/testdata/scripts`" + `.
 		writeEdges(&b, p)
 		writeRules(&b, p)
 	}
+	writeUpkeep(&b)
 	return b.String()
+}
+
+func writeUpkeep(b *strings.Builder) {
+	b.WriteString(`
+## Upkeep
+
+After the phase's rules, each step runs this table from the top, in every phase but stopped. Every row whose condition holds
+is run. A row orders only what is due, and never changes the phase. The journal records the row and the reason for each such action.
+
+| row | runs | does | orders, and why |
+|---|---|---|---|
+`)
+	for _, r := range upkeepTable() {
+		var orders []string
+		for _, o := range r.orders {
+			orders = append(orders, fmt.Sprintf("`%s`: %s", o.action.Kind(), o.why))
+		}
+		fmt.Fprintf(b, "| `%s` | %s | %s | %s |\n", r.id, r.when.text, r.does, cmp.Or(strings.Join(orders, "<br>"), "nothing"))
+	}
 }
 
 func writeEdges(b *strings.Builder, p Phase) {

@@ -20,7 +20,10 @@ type Derived struct {
 	Text    string   `json:"text"`
 	Status  string   `json:"status,omitempty"`
 	Actions []string `json:"actions,omitempty"`
-	Digest  string   `json:"digest"`
+	// Upkeep has the reasons for those actions that are not the rule's. Journals of former releases lack it, so a replay doesn't
+	// compare it.
+	Upkeep []UpkeepReason `json:"upkeep,omitempty"`
+	Digest string         `json:"digest"`
 }
 
 // Derive condenses a decision and the state it led to.
@@ -36,6 +39,9 @@ func Derive(s State, d Decision) (Derived, error) {
 			return Derived{}, fmt.Errorf("encode action %s: %w", o.Action.Kind(), err)
 		}
 		out.Actions = append(out.Actions, o.Action.Kind())
+		if o.Upkeep.Rule != "" {
+			out.Upkeep = append(out.Upkeep, o.Upkeep)
+		}
 		fmt.Fprintf(h, "%d/%d %s %s %d %s\n", o.ID.Seq, o.ID.Index, o.Action.Kind(), o.Needs, o.Until, b)
 	}
 	b, err := json.Marshal(s)

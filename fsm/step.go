@@ -17,10 +17,13 @@ const MaxChain = 16
 type Machine struct {
 	arbiter *arbiter
 	rules   map[Phase][]rule
+	upkeep  []upkeepRow
 }
 
 // New returns a machine.
-func New() *Machine { return &Machine{arbiter: newArbiter(), rules: map[Phase][]rule{}} }
+func New() *Machine {
+	return &Machine{arbiter: newArbiter(), rules: map[Phase][]rule{}, upkeep: upkeepTable()}
+}
 
 // Step absorbs one entry, decides at most one trigger, fires it, and keeps leases
 // and published facts fresh. It is total: every state and every entry have a
@@ -50,7 +53,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	e.endDetour()
 	e.reviewSiteUpstream()
 	d := m.decide(e)
-	upkeep(e)
+	e.runUpkeep(m.upkeep)
 	e.wake()
 	d.Actions = e.out
 	s.Last = d

@@ -257,9 +257,6 @@ func (s *State) seeRelay() {
 // keepRelay maintains the leader's keys in a standby cluster. The timelines are the remote's, so it writes no history
 // key.
 func (e *effects) keepRelay() {
-	if e.Phase != Relaying || !e.mayActAsLeader() || !e.standbyUp() || e.ahead() {
-		return
-	}
 	v, config := e.view(), e.Recall(e.view())
 	if config == nil && v.Config.Stored() == 0 {
 		config = []byte(e.Settings.BootstrapConfig)
@@ -277,8 +274,6 @@ func (e *effects) keepRelay() {
 		e.writeSync(WriteSync{Delete: true})
 	}
 	e.keepStatus()
-	e.keepFailsafeKey()
-	e.keepSlots()
 }
 
 // relaySeeks reports whether a stream is about to begin. PostgreSQL is then polled, so that the stream is published

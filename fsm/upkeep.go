@@ -11,59 +11,6 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// upkeep does the work that every phase needs: it renews the lease, extends the fence, and maintains the member key,
-// the leader's keys and the slots. It never changes the phase, so it needs no trigger.
-func upkeep(e *effects) {
-	if e.Phase == Stopped {
-		return
-	}
-	e.noteOwnCopy()
-	e.keepMemory()
-	e.keepTerm()
-	if e.Now >= e.NextTick {
-		e.heartbeat()
-	}
-	e.keepLease()
-	e.keepKey()
-	e.checkLock()
-	e.keepPause()
-	e.keepMove()
-	e.keepStore()
-	e.keepFailsafe()
-	e.refuseRestarts()
-	e.keepSyncLeave()
-	e.keepTakeover()
-	e.keepAnswering()
-	e.keepPositionFresh()
-	e.noteFailingStarts()
-	e.keepContact()
-	e.keepCalls()
-	e.keepPreparing()
-	e.keepAnnouncing()
-	e.keepBypass()
-	if e.Phase == Stopping && e.Demote.Stage == demoteDone {
-		return
-	}
-	e.keepMember()
-	e.keepConfigured()
-	if e.displaced() && !e.holds() {
-		return
-	}
-	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
-		e.keepCluster()
-		e.keepFailsafeKey()
-		e.endAbandonedStream()
-		e.keepSlots()
-	}
-	if e.Phase == Following && e.otherLeads() && e.standbyUp() {
-		e.keepSlots()
-	}
-	e.followFailsafeSlots()
-	e.keepRelay()
-	e.noteAbsence()
-	e.keepPolling()
-}
-
 // rejoinedWithin is how long a requested restart waits for a running server to finish rejoining.
 const rejoinedWithin = 30 * time.Second
 
@@ -147,9 +94,6 @@ func (e *effects) keepLease() {
 	case e.renewDue() && !e.InFlight(RenewLease{}):
 		e.renew(e.Lease.ID, e.Lease.Trusted())
 	}
-	if e.Lease.ID != "" {
-		e.changeTTL()
-	}
 }
 
 // renewDue reports whether the lease should be renewed now. Besides the schedule, that is so when the leader key has
@@ -200,6 +144,7 @@ func sameMember(a, b events.Member) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
+// keepCluster maintains the keys that the primary writes, and runs the first checkpoint on a new timeline.
 func (e *effects) keepCluster() {
 	v, p := e.view(), e.pg()
 	if e.ahead() {

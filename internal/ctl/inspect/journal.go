@@ -237,6 +237,7 @@ func chapterJSON(c story.Chapter) pyjson.Value {
 	v.Set("rule", pyjson.String(j.Rule))
 	v.Set("reason", pyjson.String(j.Text))
 	v.Set("actions", pyjson.Strings(j.Actions))
+	setUpkeep(&v, j.Upkeep)
 	return v
 }
 

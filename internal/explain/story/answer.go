@@ -54,13 +54,18 @@ func (a Answer) Text(zone *time.Location) string {
 	w.field("still", w.confirmed(a.Confirmed))
 	w.field("status", a.Status)
 	w.field("ordered", strings.Join(orders(a.Ordered), ", "))
+	for _, r := range a.Upkeep {
+		if worthTelling(r.Action) {
+			w.field("upkeep", r.Action+": "+r.Text+" ("+r.Rule+")")
+		}
+	}
 	w.field("lost", a.GivenUp)
 	w.rejected(a)
 	if len(a.Turns) > 0 {
 		w.b.WriteString("\nwhat led to it:\n")
 		for _, t := range a.Turns {
 			line := fmt.Sprintf("%s  #%d  %s  =>  %s -> %s: %s", w.time(t.Time), t.Seq, t.Text, t.From, t.To, t.Reason)
-			fmt.Fprintf(&w.b, "  %s%s\n", oneLine(line), ordered(t.Ordered))
+			fmt.Fprintf(&w.b, "  %s\n", oneLine(line+ordered(t.Ordered, t.Upkeep)))
 		}
 	}
 	if len(a.Steps) > 0 {

@@ -2,6 +2,7 @@ package story
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,28 +50,30 @@ func (c Chapter) decided() string {
 	if d.Refused {
 		s += " (REFUSED)"
 	}
-	return s + ordered(d.Actions)
+	return s + ordered(d.Actions, d.Upkeep)
 }
 
-// ordered formats a decision's actions in brackets.
-func ordered(kinds []string) string {
+// ordered formats a decision's actions in brackets, followed by the reasons for those that its rule did not order.
+func ordered(kinds []string, upkeep []fsm.UpkeepReason) (text string) {
 	if told := orders(kinds); len(told) > 0 {
-		return "  [" + strings.Join(told, ", ") + "]"
+		text = "  [" + strings.Join(told, ", ") + "]"
 	}
-	return ""
-}
-
-// orders returns the actions that matter to a reader. It leaves out timers, probes and reads of the store.
-func orders(kinds []string) []string {
-	var out []string
-	for _, kind := range kinds {
-		switch kind {
-		case fsm.SetTimer{}.Kind(), fsm.ObservePostgres{}.Kind(), fsm.RefreshView{}.Kind():
-		default:
-			out = append(out, kind)
+	for _, r := range upkeep {
+		if worthTelling(r.Action) {
+			text += "  (" + r.Action + ": " + r.Text + ")"
 		}
 	}
-	return out
+	return text
+}
+
+// orders returns the actions that matter to a reader.
+func orders(kinds []string) []string {
+	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool { return !worthTelling(kind) })
+}
+
+// worthTelling is false for timers, probes and reads of the store.
+func worthTelling(kind string) bool {
+	return kind != fsm.SetTimer{}.Kind() && kind != fsm.ObservePostgres{}.Kind() && kind != fsm.RefreshView{}.Kind()
 }
 
 // oneLine replaces control characters, so that each chapter stays on one line whatever an error's text contains.

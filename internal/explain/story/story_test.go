@@ -411,3 +411,30 @@ func TestAPrimaryThatStoppedForASilentStoreDoesNotSayThatItLeads(t *testing.T) {
 		t.Error(what)
 	}
 }
+
+func TestAnActionOfUpkeepIsToldWithItsReason(t *testing.T) {
+	dir := t.TempDir()
+	w := storytest.Open(t, dir)
+	w.Fact(storytest.Fact{At: at(0), Event: events.Tick{}}, `{}`)
+	w.Decided(at(0), fsm.Derived{
+		From: "init", To: "joining", Rule: "init/known", Text: "all is known", Actions: []string{"observe-postgres", "grant-lease"},
+		Upkeep: []fsm.UpkeepReason{
+			{Action: "observe-postgres", Rule: "upkeep/tick", Text: "loop_wait has passed"},
+			{Index: 1, Action: "grant-lease", Rule: "upkeep/lease", Text: "this member has no lease"},
+		},
+	})
+	w.Close()
+	const told = "all is known  [grant-lease]  (grant-lease: this member has no lease)"
+	if line := chapters(t, dir)[0].Line(); !strings.HasSuffix(line, told) {
+		t.Errorf("the journal says: %s", line)
+	}
+	a, err := story.Ask(dir, at(5))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"ordered  grant-lease\nupkeep   grant-lease: this member has no lease (upkeep/lease)\n", told + "\n"} {
+		if text := a.Text(time.UTC); !strings.Contains(text, want) {
+			t.Errorf("%q is missing in:\n%s", want, text)
+		}
+	}
+}

@@ -41,6 +41,8 @@ type Answer struct {
 	Edge    string      `json:"edge,omitempty"`
 	Status  string      `json:"status,omitempty"`
 	Ordered []string    `json:"ordered,omitempty"`
+	// Upkeep has the reasons for those of the actions that the rule did not order.
+	Upkeep []fsm.UpkeepReason `json:"upkeep,omitempty"`
 	// Fact is the event that first led to the decision, with no other decision since. Again is the last event that led to
 	// it, if that is a different one.
 	Fact  *Moment `json:"fact,omitempty"`
@@ -85,6 +87,8 @@ type Turn struct {
 	To      fsm.Phase `json:"to"`
 	Reason  string    `json:"reason"`
 	Ordered []string  `json:"ordered,omitempty"`
+	// Upkeep is as in Answer.
+	Upkeep []fsm.UpkeepReason `json:"upkeep,omitempty"`
 }
 
 // maxTurns is how many changes of phase an answer lists. maxLookBack is how many segments are searched for them, and
@@ -324,14 +328,14 @@ func (s *search) conclude() {
 	}
 	for _, t := range s.turns {
 		d, _ := t.derived()
-		a.Turns = append(a.Turns, Turn{Moment: moment(t), From: d.From, To: d.To, Reason: d.Text, Ordered: d.Actions})
+		a.Turns = append(a.Turns, Turn{Moment: moment(t), From: d.From, To: d.To, Reason: d.Text, Ordered: d.Actions, Upkeep: d.Upkeep})
 	}
 	d, ok := c.derived()
 	if !ok {
 		a.Unsure = "the journal has no decision for this event"
 		return
 	}
-	a.Phase, a.Rule, a.Reason, a.Status, a.Ordered = d.To, d.Rule, d.Text, d.Status, d.Actions
+	a.Phase, a.Rule, a.Reason, a.Status, a.Ordered, a.Upkeep = d.To, d.Rule, d.Text, d.Status, d.Actions, d.Upkeep
 	if a.Brief.What == "" {
 		a.Brief = journaledBrief(a.Member, d)
 	}
@@ -385,7 +389,7 @@ func (a *Answer) Continue(member events.NodeName, d fsm.Decision, q fsm.Stretch,
 		// The journal's end is still being written.
 		a.Known, a.Fact, a.Again, a.Confirmed, a.Since, a.Edge, a.Trigger, a.From = true, nil, nil, nil, time.Time{}, "", "", ""
 	}
-	a.Phase, a.Rule, a.Reason, a.Status, a.Ordered = d.To, d.Reason.Rule, d.Reason.Text, d.Status, nil
+	a.Phase, a.Rule, a.Reason, a.Status, a.Ordered, a.Upkeep = d.To, d.Reason.Rule, d.Reason.Text, d.Status, nil, nil
 	a.Rejected, a.Unsure, a.Hole = d.Reason.Rejected, "", ""
 	a.Trigger, a.From, a.Edge = "", "", ""
 	a.Seq, a.Time = max(a.Seq, d.Seq), last
