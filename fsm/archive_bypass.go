@@ -79,16 +79,16 @@ func (s *State) announcedStop() string {
 	return m.PlannedStop
 }
 
-// mayBypass reports whether this member will act on an announcement once it follows and streams. That is published ahead, because the
+// willBypass reports whether this member will act on an announcement once it follows and streams. That is published ahead, because the
 // leader can see a new stream before the standby's own agent does.
-func (s *State) mayBypass() bool {
+func (s *State) willBypass() bool {
 	return s.pg().CanBypassArchive && !s.avoidsLeader() && s.Role() == "replica"
 }
 
 // bypassAnswer is for the member key.
 func (s *State) bypassAnswer() string {
 	switch {
-	case !s.mayBypass():
+	case !s.willBypass():
 		return ""
 	case s.Bypass.Answered != "":
 		return s.Bypass.Answered
@@ -135,7 +135,7 @@ func (e *effects) keepBypass() {
 	if !e.bypassServes() {
 		w.Until = 0
 	}
-	wanted := stop != "" && e.mayBypass() && e.Phase == Following && e.pg().Streaming
+	wanted := stop != "" && e.willBypass() && e.Phase == Following && e.pg().Streaming
 	if wanted && w.Until != 0 {
 		w.Until = e.Now.Add(bypassLingers)
 	}
