@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"crypto/sha256"
+	_ "embed"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -9,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/pgregent/regent/events"
 )
@@ -38,7 +40,7 @@ type Stretch struct {
 
 // Quiet reports whether a step can be folded: a routine event confirmed the current decision, only routine actions
 // followed, and only clocks and counters changed. Any other step is journaled by itself. That includes a change to a
-// field of the state that varies does not list.
+// field of the state that state_fields.txt doesn't mark as varying.
 func Quiet(before, after State, ev events.Event, d Decision) bool {
 	return routineFact(ev) && !d.Fired() && !d.Refused && routineActions(d.Actions) &&
 		slices.Equal(unusual(before.Flight), unusual(after.Flight)) &&
@@ -81,8 +83,23 @@ func unusual(flight []Flight) []Flight {
 	return slices.DeleteFunc(slices.Clone(flight), func(f Flight) bool { return routineAction(f.Kind) })
 }
 
+// stateFields classifies every field of State. The file explains its format, and tests keep it complete.
+//
+//go:embed state_fields.txt
+var stateFields string
+
+var varyingFields = sync.OnceValue(func() map[string]bool {
+	varying := map[string]bool{}
+	for line := range strings.Lines(stateFields) {
+		if words := strings.Fields(line); len(words) > 1 && words[1] == "varies" {
+			varying[words[0]] = true
+		}
+	}
+	return varying
+})
+
 // varies reports whether a path of the state changes while the member is idle: clocks, revisions of the store, WAL
-// positions, and the figures in the text of an unchanged decision. A list index is written as *.
+// positions, and the figures in the text of an unchanged decision.
 func varies(path []string) bool {
 	pattern := slices.Clone(path)
 	for i, name := range pattern {
@@ -90,36 +107,7 @@ func varies(path []string) bool {
 			pattern[i] = "*"
 		}
 	}
-	if i := slices.Index(pattern, "archive"); i >= 0 && i+1 < len(pattern) {
-		return slices.Contains([]string{"known", "waiting", "since"}, pattern[i+1])
-	}
-	switch strings.Join(pattern, ".") {
-	case "seq", "now", "wall", "chain", "next_tick", "timer.name", "timer.at",
-		"flight", "flight.*.id.seq", "flight.*.id.index", "flight.*.kind", "flight.*.since",
-		"store.at", "store.read", "store.heard_at", "store.tended_at", "store.view.revision", "store.view.age",
-		"store.view.members.*.xlog_location", "store.view.members.*.receive_lsn", "store.view.members.*.replay_lsn",
-		"store.view.status.version", "store.view.status.optime",
-		"memory.position", "memory.members.*.xlog_location", "memory.members.*.receive_lsn", "memory.members.*.replay_lsn",
-		"lease.sent", "lease.tried", "keeper.sent",
-		"postgres.at", "postgres.look", "postgres.streamed_at", "postgres.lasts", "postgres.stream_end", "postgres.replayed_at",
-		"postgres.held_at", "archive_bypass.until",
-		"postgres.state.position", "postgres.state.received", "postgres.state.replayed", "postgres.state.replayed_at",
-		"postgres.state.replay_delayed", "postgres.state.watched",
-		"postgres.state.client_backends", "postgres.state.standbys.*.flushed", "postgres.state.standbys.*.replayed",
-		"postgres.state.slots.*.restart_lsn",
-		"postgres.state.data.checkpoint_lsn", "postgres.state.data.redo_lsn", "prepare.before", "prepare.least_lag", "prepare.gained",
-		"postgres.state.data.min_recovery_lsn",
-		"publish.member.xlog_location", "publish.member.receive_lsn", "publish.member.replay_lsn",
-		"publish.position", "publish.status", "slots.*.at", "slots.*.lsn",
-		"store.view.status.sync_data.*.lsn", "takeover.heard.*.confirmed", "store.view.status.slots.*.lsn", "postgres.state.slots.*.confirmed",
-		"postgres.slots_again",
-		"permanent_slots.advance.id.seq", "permanent_slots.advance.id.index", "permanent_slots.advance.again",
-		"permanent_slots.touched", "permanent_slots.copies.*.lsn", "permanent_slots.copies.*.moved",
-		"last.seq", "last.at", "last.event", "last.reason.text", "last.reason.rejected.*.why":
-		return true
-	default:
-		return false
-	}
+	return varyingFields()[strings.Join(pattern, ".")]
 }
 
 // Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold

@@ -108,7 +108,8 @@ func (s *State) patroniMayRace() bool {
 }
 
 // waitDeadlines returns the ends of these waits: those in this file, a leader's delayed shutdown, a standby leader's
-// retries, and the time in which other members may lead a cluster that the store has lost.
+// retries, a demotion that outlasts the lease, and an operator's start. Two more give other members the time to lead: in a cluster
+// that the store has lost, and before a backup is restored.
 func (s *State) waitDeadlines() []SetTimer {
 	d := []SetTimer{{"remote", s.Relay.JudgeAt}, {"relay", s.Relay.RetryAt}}
 	if s.Phase == Leading && s.Shutdown != "" {
@@ -125,6 +126,17 @@ func (s *State) waitDeadlines() []SetTimer {
 	}
 	if s.Phase == Joining && s.Memory.Free != 0 {
 		d = append(d, SetTimer{"claim", s.Memory.Free.Add(s.situation().ComebackWait())})
+	}
+	if s.holds() && (s.Phase == Demoting || s.Phase == Stopping) {
+		d = append(d, SetTimer{"lease_over", s.leaseDeadline()})
+	}
+	if s.Memory.Free != 0 && s.Settings.Restores && empty(s) {
+		d = append(d, SetTimer{"restore", s.Memory.Free.Add(s.Settings.TTL)})
+	}
+	for _, r := range s.Requests {
+		if r.Kind == "start" {
+			d = append(d, SetTimer{"start", s.startAnswerAt(r)})
+		}
 	}
 	return d
 }

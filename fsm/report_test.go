@@ -18,6 +18,7 @@ func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 	if t.Failed() {
 		return
 	}
+	t.Run("timers", func(t *testing.T) { checkTimers(t, visited) })
 	cells, faults := Survey(representatives(visited), samples)
 	for _, f := range faults {
 		t.Error("unhandled: " + f)

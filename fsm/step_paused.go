@@ -283,18 +283,22 @@ func (s *State) restartsPrimary() bool {
 	return s.Memory.Leader == s.Self && slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Primary })
 }
 
+// startAnswerAt returns when an operator's start is answered at the latest.
+func (s *State) startAnswerAt(r Request) events.Instant {
+	if r.Timeout > 0 {
+		return r.At.Add(r.Timeout)
+	}
+	return r.At.Add(max(s.Settings.PrimaryStartTimeout, time.Minute))
+}
+
 // settleStart answers an operator's start when PostgreSQL is up, or will not be in time.
 func (e *effects) settleStart(r Request) {
-	limit := r.Timeout
-	if limit <= 0 {
-		limit = max(e.Settings.PrimaryStartTimeout, time.Minute)
-	}
 	// A former primary that doesn't win the leader lock soon stays a standby.
 	races := e.restartsPrimary() && e.standbyUp() && (e.holds() || e.phaseAge() < e.situation().ComebackWait())
 	switch {
 	case e.pg().Ready && !e.busy() && !races && (e.Phase == Following || e.Phase == Racing || e.Phase == Leading):
 		e.settle(r.ID, true, "restarted successfully")
-	case e.Phase == Stopping || e.Phase == Stopped || e.Now >= r.At.Add(limit):
+	case e.Phase == Stopping || e.Phase == Stopped || e.Now >= e.startAnswerAt(r):
 		e.settle(r.ID, false, "postgres is still starting")
 	}
 }

@@ -192,7 +192,8 @@ const (
 	TimerStartTimeout = "primary_start_timeout"
 )
 
-// deadlines lists every instant at which a rule could come to another result.
+// deadlines lists the instants at which a rule could come to another result. The waits that have no timer, and end with the next
+// step, are marked in state_fields.txt.
 func (s *State) deadlines() []SetTimer {
 	if s.Phase == Stopped {
 		return nil
