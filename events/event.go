@@ -184,11 +184,6 @@ type FenceBegun struct {
 	Why string `json:"why"`
 }
 
-// KeeperLost says that the agent has lost the connection to its keeper.
-type KeeperLost struct {
-	Why string `json:"why"`
-}
-
 // KeeperFound says what the keeper reported when the agent connected.
 type KeeperFound struct {
 	PID      int     `json:"pid,omitempty"` // postmaster
@@ -284,7 +279,7 @@ type Peer struct {
 	Tags     Tags `json:"tags"`
 	// Barred is set if its host lacks something that a leader needs, such as a required watchdog.
 	Barred bool `json:"barred,omitempty"`
-	// Detached is the version of the sync key under which it has promised to confirm nothing beyond Position (S31); nil: it hasn't.
+	// Detached is the version of the sync key under which it has voted: it confirms nothing beyond Position (S31); nil: it hasn't.
 	Detached *Revision `json:"detached,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
@@ -313,6 +308,10 @@ type FailsafeAsked struct {
 	Slots *SlotPositions `json:"slots,omitempty"`
 	// Timeline is that of a primary which may have been replaced by an early takeover, and otherwise 0.
 	Timeline Timeline `json:"timeline,omitempty"`
+	// Instance tells the sender from another member of its name, as the UID of a pod does. Registered is the instance that has this
+	// name in the store. Each is empty if it is unknown.
+	Instance   string `json:"instance,omitempty"`
+	Registered string `json:"registered,omitempty"`
 }
 
 // FailsafeAnswered is what a member answered to this primary, or that it didn't.

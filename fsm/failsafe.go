@@ -150,12 +150,21 @@ func (s *State) unconfirmed() string {
 }
 
 func (e *effects) absorbAsked(ev events.FailsafeAsked) {
-	if why := cmp.Or(e.refusesPromise(ev.From), e.takeoverBarsPromise(ev)); why != "" {
+	if why := cmp.Or(ReplacedSender(ev), e.refusesPromise(ev.From), e.takeoverBarsPromise(ev)); why != "" {
 		e.order(Respond{ID: ev.ID, Text: why})
 		return
 	}
 	e.Failsafe.Give(ev.From, e.Now, max(e.Settings.TTL, ev.TTL))
 	e.order(Respond{ID: ev.ID, OK: true, Text: "Accepted", Durable: true})
+}
+
+// ReplacedSender returns the refusal for a primary whose name another instance has by now, as after its pod was deleted by force.
+// It returns "" for any other.
+func ReplacedSender(ev events.FailsafeAsked) string {
+	if ev.Instance == "" || ev.Registered == "" || ev.Instance == ev.Registered {
+		return ""
+	}
+	return string(ev.From) + " has been replaced by another member of that name"
 }
 
 // Vouches reports whether failsafe mode is on, as far as this member knows. The store may have been unreachable since

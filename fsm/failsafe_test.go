@@ -72,3 +72,20 @@ func TestPromisesOutliveWhatIsBelievedByThem(t *testing.T) {
 		}
 	}
 }
+
+func TestAReplacedPrimaryGetsNoPromise(t *testing.T) {
+	for _, c := range []struct {
+		instance, registered string
+		promised             bool
+	}{{"new", "new", true}, {"", "new", true}, {"old", "", true}, {"old", "new", false}} {
+		s := State{Self: "b", Phase: Following, Postgres: Postgres{Known: true}}
+		s.Settings.Failsafe, s.Settings.TTL = true, time.Minute
+		s, d := New().Step(s, events.Entry{Seq: 1, At: 1, Event: events.FailsafeAsked{
+			From: "a", Instance: c.instance, Registered: c.registered, Slots: &events.SlotPositions{{Name: "c", LSN: 7}},
+		}})
+		answer, tookSlots := d.Actions[0].Action.(Respond), s.Permanent.Failsafe.From == "a"
+		if answer.OK != c.promised || s.Failsafe.Binds(s.Now) != c.promised || tookSlots != c.promised {
+			t.Errorf("%+v: answered %+v, with %+v and %+v", c, answer, s.Failsafe.Promise, s.Permanent.Failsafe)
+		}
+	}
+}

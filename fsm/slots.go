@@ -133,7 +133,7 @@ func (e *effects) keepStatus() {
 
 // notePrimarySlots records a primary's slot positions, but only if this member gives it a promise.
 func (s *State) notePrimarySlots(ev events.FailsafeAsked) {
-	if s.refusesPromise(ev.From) != "" {
+	if ReplacedSender(ev) != "" || s.refusesPromise(ev.From) != "" {
 		return
 	}
 	s.Permanent.Failsafe = FailsafeSlots{}

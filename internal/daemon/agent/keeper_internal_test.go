@@ -46,8 +46,9 @@ func TestASilentKeeperIsKilledOnlyWhenItIsNeeded(t *testing.T) {
 		if tc.change != nil {
 			tc.change(s)
 		}
-		if got := keeperCanWait(s, tc.told, tc.silent, now); got != tc.waits {
-			t.Errorf("%s: waits: %t", name, got)
+		h := hangOf(s, tc.told, events.KeeperHang{At: now, For: tc.silent, ServerRuns: true})
+		if why := fsm.ReplacesKeeper(h); (why == "") != tc.waits {
+			t.Errorf("%s: is killed because: %q", name, why)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -164,12 +165,13 @@ func (a *Agent) serveKeeper(ctx context.Context, c *keeper.Client) (answered boo
 	}
 	a.mail.put(keeperFound(st))
 	a.observe.kick()
-	pings.Go(func() { a.pingKeeper(ctx, c) })
+	var hung atomic.Pointer[events.KeeperHang]
+	pings.Go(func() { a.pingKeeper(ctx, c, &hung) })
 	for {
 		select {
 		case ev, ok := <-c.Events():
 			if !ok {
-				a.keeperLost(ctx, c)
+				a.keeperLost(ctx, c, hung.Load())
 				return true
 			}
 			a.keeperEvent(ev)
@@ -223,14 +225,18 @@ func keeperFound(st keeper.Status) events.KeeperFound {
 
 // pingKeeper checks that the keeper is able to fence. One that doesn't answer is replaced once it is needed. Lease
 // renewals are not enough of a check, because they stop exactly when fencing is needed (S4). Each renewal does count as
-// a ping, so pings are only sent in the gaps.
-func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
+// a ping, so pings are only sent in the gaps. The facts that lead to a kill are stored in hung, before the kill ends the connection.
+func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client, hung *atomic.Pointer[events.KeeperHang]) {
 	for ctx.Err() == nil && c.Err() == nil {
 		if left := a.keeperPingInterval() - c.Silence(); left > 0 {
 			a.waitForKeeper(ctx, left)
 			continue
 		}
-		if a.unanswered(ctx, a.keeperTimeout(), c.Status) && !a.outwaitKeeper(ctx, c) {
+		if !a.unanswered(ctx, a.keeperTimeout(), c.Status) {
+			continue
+		}
+		if h := a.outwaitKeeper(ctx, c); h != nil {
+			hung.Store(h)
 			a.killHungKeeper(ctx)
 			_ = c.Close() // serveKeeper sees the end of the events
 			return
@@ -241,10 +247,11 @@ func (a *Agent) pingKeeper(ctx context.Context, c *keeper.Client) {
 // keeperReview is how often the wait for a keeper that doesn't answer is reviewed. It is well within a stop budget.
 const keeperReview = 20 * time.Millisecond
 
-// outwaitKeeper waits for a keeper that doesn't answer. It returns false as soon as the keeper has to be killed.
-func (a *Agent) outwaitKeeper(ctx context.Context, c *keeper.Client) bool {
-	if !a.canWaitForKeeper(c.Silence()) {
-		return false
+// outwaitKeeper waits for a keeper that doesn't answer. As soon as the keeper has to be killed, it returns the facts that say so.
+// Otherwise it returns nil.
+func (a *Agent) outwaitKeeper(ctx context.Context, c *keeper.Client) *events.KeeperHang {
+	if h := a.keeperHang(c); fsm.ReplacesKeeper(h) != "" {
+		return &h
 	}
 	a.log.Warn("the keeper does not answer; PostgreSQL keeps running until the keeper is needed")
 	ctx, cancel := context.WithCancel(ctx)
@@ -258,38 +265,40 @@ func (a *Agent) outwaitKeeper(ctx context.Context, c *keeper.Client) bool {
 		}
 	})
 	for routines.Pause(ctx, keeperReview); ctx.Err() == nil; routines.Pause(ctx, keeperReview) {
-		if !a.canWaitForKeeper(c.Silence()) {
-			return false
+		if h := a.keeperHang(c); fsm.ReplacesKeeper(h) != "" {
+			return &h
 		}
 	}
-	return true
+	return nil
 }
 
-// canWaitForKeeper reports whether a running PostgreSQL is better off with a silent keeper than with a new one. It reads
-// no file of the data directory, which may hang too.
-func (a *Agent) canWaitForKeeper(silent time.Duration) bool {
+// keeperHang gathers what decides whether a keeper that doesn't answer is killed. It reads no file of the data directory, which may
+// hang too.
+func (a *Agent) keeperHang(c *keeper.Client) events.KeeperHang {
 	s := a.Snapshot()
 	pid := s.Postgres.State.PID
-	return pid != 0 && !(pgproc.Process{PID: pid}).Killed() && keeperCanWait(s, a.opt.Keeper.lastStatus(), silent, mono.Now())
+	runs := pid != 0 && !(pgproc.Process{PID: pid}).Killed()
+	return hangOf(s, a.opt.Keeper.lastStatus(), events.KeeperHang{At: mono.Now(), For: c.Silence(), ServerRuns: runs})
 }
 
-func keeperCanWait(s *fsm.State, told keeper.Status, silent time.Duration, now events.Instant) bool {
-	if told.Adopted {
-		return false // that server outlives its keeper, so the next one needs the time to fence it
+// hangOf adds what the state machine needs of the keeper, and what the keeper has last reported.
+func hangOf(s *fsm.State, told keeper.Status, h events.KeeperHang) events.KeeperHang {
+	need := s.KeeperNeed()
+	h.Adopted, h.NeededNow, h.NeededToFence = told.Adopted, need == fsm.KeeperNeededNow, need == fsm.KeeperNeededToFence
+	if w := told.Watchdog; w != nil && w.Active {
+		h.Watchdog = new(w.Timeout)
 	}
-	if w := told.Watchdog; w != nil && w.Active && silent >= w.Timeout/2 {
-		return false // a restart of PostgreSQL is better than a reboot
+	if told.Armed != nil {
+		h.FenceAt = told.Armed.Deadline.Add(-told.Armed.Budget)
 	}
-	if s.KeeperNeed() == fsm.KeeperNeededToFence {
-		return told.Armed != nil && now.Before(told.Armed.Deadline.Add(-told.Armed.Budget))
-	}
-	return s.KeeperNeed() == fsm.KeeperNotNeeded
+	return h
 }
 
-func (a *Agent) keeperLost(ctx context.Context, c *keeper.Client) {
+// keeperLost reports the end of a connection. hung is nil unless the agent has given up waiting for that keeper.
+func (a *Agent) keeperLost(ctx context.Context, c *keeper.Client, hung *events.KeeperHang) {
 	if ctx.Err() == nil {
 		a.log.Warn("the keeper is gone; starting another", "err", c.Err())
-		a.mail.put(events.KeeperLost{Why: fmt.Sprint(c.Err())})
+		a.mail.put(events.KeeperLost{Why: fmt.Sprint(c.Err()), Hung: hung})
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 )
 
 const (
@@ -66,9 +67,7 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 		if d.TTLms <= 0 || d.TTLms > longestPromise.Milliseconds() {
 			return badRequest("ttl_ms must be more than 0, and at most " + longestPromise.String())
 		}
-		if now := dcs.InstanceOf(s.opt.Store, asked.Name); d.Instance != "" && now != "" && now != d.Instance {
-			return inText(http.StatusConflict, string(asked.Name)+" has been replaced by another member of that name")
-		}
+		ev.Instance, ev.Registered = d.Instance, dcs.InstanceOf(s.opt.Store, asked.Name)
 		ev.TTL, ev.Timeline = time.Duration(d.TTLms)*time.Millisecond, d.Timeline
 	}
 	ctx, cancel := context.WithTimeout(ctx, failsafeTimeout)
@@ -78,6 +77,8 @@ func (s *Server) acceptFailsafe(ctx context.Context, r *request) *reply {
 	case err != nil:
 		s.log.Warn("could not answer a failsafe request", "node", string(asked.Name), "err", err)
 		return page(http.StatusServiceUnavailable)
+	case !ok && fsm.ReplacedSender(ev) != "":
+		return inText(http.StatusConflict, text)
 	case !ok:
 		s.log.Warn("refused a failsafe request", "node", string(asked.Name), "reason", text)
 		return inText(http.StatusInternalServerError, text)

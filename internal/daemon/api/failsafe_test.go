@@ -172,7 +172,13 @@ func (withPods) Instance(member events.NodeName) string { return "new-" + string
 func TestAReplacedPodGetsNoPromise(t *testing.T) {
 	bubble(t, func(w *world) {
 		w.agent.change(func(s *fsm.State) { s.Settings.Failsafe = true })
-		w.ask = func(context.Context, events.Event) (bool, string, error) { return true, "Accepted", nil }
+		w.ask = func(_ context.Context, ev events.Event) (bool, string, error) {
+			standby := fsm.State{Self: "pg00", Phase: fsm.Following, Postgres: fsm.Postgres{Known: true}}
+			standby.Settings.Failsafe = true
+			_, d := fsm.New().Step(standby, events.Entry{Seq: 1, Event: ev})
+			answer := d.Actions[0].Action.(fsm.Respond)
+			return answer.OK, answer.Text, nil
+		}
 		w.server.opt.Store = withPods{w.client}
 		for instance, want := range map[string]int{"new-pg01": 200, "": 200, "old-pg01": 409} {
 			body := strings.Replace(byRegent, "5000", `5000,"instance":"`+instance+`"`, 1)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 )
 
 // Sentence describes an event in a few words. It knows every kind. A nil event stands for one of a newer version.
@@ -156,7 +157,7 @@ func postgresSentence(e events.Event) string {
 	case events.FenceBegun:
 		return "the keeper stops PostgreSQL by itself: " + e.Why
 	case events.KeeperLost:
-		return "lost the keeper: " + e.Why
+		return keeperLoss(e)
 	case events.KeeperFound:
 		s := "found the keeper"
 		if e.PID != 0 {
@@ -290,7 +291,7 @@ func requestSentence(e events.Event) string {
 func failsafeSentence(e events.Event) string {
 	switch e := e.(type) {
 	case events.FailsafeAsked:
-		return fmt.Sprintf("%s, which cannot reach the store, asks for a promise not to lead", e.From)
+		return failsafeRequest(e)
 	case events.FailsafeAnswered:
 		if e.Accepted {
 			return fmt.Sprintf("%s promised not to lead", e.Member)
@@ -324,4 +325,19 @@ func heartbeatSentence(e events.PulseChanged) string {
 	default:
 		return fmt.Sprintf("%s sends heartbeats", e.Member)
 	}
+}
+
+func keeperLoss(e events.KeeperLost) string {
+	if e.Hung == nil {
+		return "lost the keeper: " + e.Why
+	}
+	return fmt.Sprintf("gave up the keeper, which had not answered for %s: %s", short(e.Hung.For), fsm.ReplacesKeeper(*e.Hung))
+}
+
+func failsafeRequest(e events.FailsafeAsked) string {
+	text := fmt.Sprintf("%s, which cannot reach the store, asks for a promise not to lead", e.From)
+	if refusal := fsm.ReplacedSender(e); refusal != "" {
+		return text + ", but " + refusal
+	}
+	return text
 }

@@ -438,3 +438,16 @@ func TestAnActionOfUpkeepIsToldWithItsReason(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatWasDecidedFromAnEventsFactsIsTold(t *testing.T) {
+	for want, ev := range map[string]events.Event{
+		"which had not answered for 3s: the primary has to be fenced": events.KeeperLost{
+			Hung: &events.KeeperHang{For: 3 * time.Second, ServerRuns: true, NeededToFence: true},
+		},
+		"but a has been replaced by another member of that name": events.FailsafeAsked{From: "a", Instance: "old", Registered: "new"},
+	} {
+		if got := story.Sentence(ev); !strings.HasSuffix(got, want) {
+			t.Errorf("%q doesn't end with %q", got, want)
+		}
+	}
+}
