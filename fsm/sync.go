@@ -172,7 +172,7 @@ func (s *State) quorum() *quorum.Situation {
 		Self: s.Self, Members: s.view().Members, Standbys: s.pg().Standbys, Position: s.pg().Position, Applied: s.pg().RemoteApply,
 		Key: s.syncKey(), Settled: s.settled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
-		// A Patroni's vote is no promise (S31). So in a cluster with one, each commit waits for all named standbys.
+		// A Patroni's vote is not binding (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
 		Failed: s.Sync.Why != "",

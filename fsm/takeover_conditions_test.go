@@ -98,7 +98,7 @@ func TestNobodyTakesOverEarlyWhoseCommitsWouldBlockForWantOfAnotherSite(t *testi
 	s := strictSites()
 	s.absorbHeartbeat(events.PulseChanged{Member: "a", Pulse: events.PulseBeats})
 	if confirmed, alone := s.TakeoverWaits(); confirmed != 0 || alone != 0 {
-		t.Errorf("b promises to take over after %s or %s, although only the leader is in another site", confirmed, alone)
+		t.Errorf("b says that it will take over after %s or %s, although only the leader is in another site", confirmed, alone)
 	}
 }
 

@@ -144,7 +144,7 @@ func (n *node) take(ev events.Event) {
 		if before.Pause.Until != 0 && n.pg.rogue != 0 {
 			n.pg.rogue = n.w.now // its time is counted from the delayed end of maintenance mode
 		}
-		if n.w.without == rulePromise && n.s.Vote.Stage == takeover.Assumed {
+		if n.w.without == ruleVote && n.s.Vote.Stage == takeover.Assumed {
 			n.s.Vote = Vote{}
 		}
 		if n.w.stepped != nil {

@@ -21,7 +21,7 @@ const (
 	ruleVersion  brokenRule = "old servers are not taken over from"
 	ruleUnread   brokenRule = "a start keeps whom commits wait for"
 	ruleWayBack  brokenRule = "the sync key goes on naming the others"
-	rulePromise  brokenRule = "a promise outlives the agent"
+	ruleVote     brokenRule = "a vote outlives the agent"
 	ruleReceiver brokenRule = "no walreceiver lingers"
 	ruleReplayed brokenRule = "a vote is for all that was flushed"
 )
@@ -187,8 +187,8 @@ func TestEachRuleOfATakeoverIsNeeded(t *testing.T) {
 		{ruleVersion, modes{old: true}, restartedWhileCutOff, two},
 		{ruleUnread, modes{}, restartedWhileCutOff, two},
 		{ruleWayBack, modes{}, successorDiesAtOnce, "nobody leads"},
-		{rulePromise, modes{}, copiedAnewMeanwhile, "data is given up"},
-		{rulePromise, modes{quorum: true}, voterForgets, lost},
+		{ruleVote, modes{}, copiedAnewMeanwhile, "data is given up"},
+		{ruleVote, modes{quorum: true}, voterForgets, lost},
 		{ruleReceiver, modes{quorum: true}, votedOutAlive, "acknowledge"},
 		{ruleReplayed, modes{quorum: true}, voterReplays, lost},
 	} {

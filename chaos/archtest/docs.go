@@ -13,7 +13,7 @@ func docRules() []Rule {
 	return []Rule{
 		{
 			Name:   "exported-doc",
-			Reason: "what is exported is a promise: say what callers may assume, who owns it, what may be stale",
+			Reason: "what is exported is a guarantee: say what callers may assume, who owns it, what may be stale",
 			Check:  undocumented,
 		},
 		{

@@ -32,7 +32,7 @@ func shortKinds() []string {
 	}
 }
 
-func TestShortSoakKeepsAllPromises(t *testing.T) {
+func TestShortSoakKeepsAllGuarantees(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a minute: real clusters are left out of -short")
 	}

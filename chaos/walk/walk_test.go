@@ -74,7 +74,7 @@ func TestOrdinaryStepsLoseNothingThatAMemberHas(t *testing.T) {
 				if len(r.Bad) > 0 {
 					t.Errorf("%s\nagain by hand: %s\n%s", strings.Join(r.Bad, "\n"), o.again(r), strings.Join(r.Notes, "\n"))
 				}
-				t.Logf("%d members, %s: %d broken promises, %d losses given up", r.Members, r.Sequence, len(r.Bad), len(r.GivenUp))
+				t.Logf("%d members, %s: %d broken guarantees, %d losses given up", r.Members, r.Sequence, len(r.Bad), len(r.GivenUp))
 			}
 			if len(report.Results) != len(selected(t, store)) {
 				t.Errorf("%d sequences were played", len(report.Results))

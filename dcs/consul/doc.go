@@ -13,7 +13,7 @@
 //     that only deletes first writes the keys that it deletes.
 //   - A put of an unchanged value first writes another value, because Consul would otherwise keep the key's index.
 //
-// A lease is a session, whose id Consul chooses. The session is registered with half of the ttl, and the lease promises
+// A lease is a session, whose id Consul chooses. The session is registered with half of the ttl, and the lease guarantees
 // only that much. A Consul server may wait twice the registered time before it ends a session, and a new Consul leader
 // starts that wait again (safety rule S6).
 package consul

@@ -80,7 +80,7 @@ func leased(key, value string, l dcs.Lease) dcs.Txn {
 	return dcs.Txn{Writes: []dcs.Write{{Key: key, Value: []byte(value), Lease: l.ID}}}
 }
 
-// These subtests check, on a real server, what this backend promises beyond the contract.
+// These subtests check, on a real server, what this backend guarantees beyond the contract.
 func TestOnAServer(t *testing.T) {
 	t.Parallel()
 	server := consultest.Start(t, "c0", nil)

@@ -105,7 +105,7 @@ func (f *frozen) renewUntil(end time.Time) {
 	}
 }
 
-// This shows a promise that Consul does not keep. A leader that failed to end a session retries after 10, 30, 70 …
+// This shows a guarantee that Consul does not keep. A leader that failed to end a session retries after 10, 30, 70 …
 // seconds, without checking whether the session was renewed elsewhere. If it leads again by then, the session ends.
 // This backs the exception in docs/guarantees.md. What the test requires is that both the renewal and the watch notice
 // at once.

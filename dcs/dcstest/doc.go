@@ -6,7 +6,7 @@
 //	         each on keys of its own              kill, freeze, cut off,
 //	                                              lost replies, compaction
 //
-// A backend supplies an Env: a few clients of one store, the Bounds that it promises, and the Faults that its harness
+// A backend supplies an Env: a few clients of one store, the Bounds that it guarantees, and the Faults that its harness
 // can inject. If a harness cannot inject a fault, the table says so with the reason. The property does not pass by
 // doing nothing.
 //

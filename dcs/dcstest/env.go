@@ -24,12 +24,12 @@ type Env struct {
 	// cluster, and NoElsewhere then says so.
 	Elsewhere   func() (dcs.Store, error)
 	NoElsewhere string
-	// Bounds are what the backend promises on this host.
+	// Bounds are what the backend guarantees on this host.
 	Bounds
 	// ChosenIDs says that Grant takes the caller's id.
 	ChosenIDs bool
 	// Spared lists the kinds of faults that the random workload leaves out, with the reason why the backend is known to
-	// break a promise under them. The table shows that.
+	// break a guarantee under them. The table shows that.
 	Spared map[Kind]string
 	// Faults is what can be done to it.
 	Faults Faults
@@ -65,11 +65,11 @@ type Bounds struct {
 }
 
 // limit returns the time after which a store is too slow.
-func (b Bounds) limit(promised time.Duration) time.Duration {
+func (b Bounds) limit(guaranteed time.Duration) time.Duration {
 	if b.Untimed {
-		return max(promised, b.Patience)
+		return max(guaranteed, b.Patience)
 	}
-	return promised
+	return guaranteed
 }
 
 // Kind is a kind of fault.

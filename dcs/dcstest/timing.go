@@ -29,7 +29,7 @@ type Timing struct {
 
 // MeasureTiming measures a backend, and fails the test if a lease ended early. If REGENT_TIMING names a directory for
 // the recording (`make timing`), it makes more tries and kills leaders. Otherwise it only makes a short check of that
-// one promise.
+// one guarantee.
 func MeasureTiming(t *testing.T, env Env, lease time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)

@@ -81,7 +81,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	if err == nil && resp.Success {
 		t.pacing.accepted(id, args.Term, sent)
-		t.promises.note(promise{id, args.Term, stored(args)})
+		t.watermarks.note(watermark{id, args.Term, stored(args)})
 	}
 	switch {
 	case heartbeat && err == nil:

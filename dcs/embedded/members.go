@@ -179,7 +179,7 @@ func (s *Store) addMember(ctx context.Context, addr string, voter bool) (Server,
 	servers := s.configuration().Servers
 	known := slices.IndexFunc(servers, func(server raft.Server) bool { return server.ID == h.ID })
 	if known < 0 {
-		if why := unfit(h, addr, servers); why != "" {
+		if why := whyNotAddable(h, addr, servers); why != "" {
 			return Server{}, fmt.Errorf("add %s: %w: %s", addr, dcs.ErrRefused, why)
 		}
 		if err := s.configure(ctx, func() raft.Future {
@@ -210,8 +210,8 @@ func (s *Store) addMember(ctx context.Context, addr string, voter bool) (Server,
 	return added, nil
 }
 
-// unfit returns why a new node cannot be added as a server, or "".
-func unfit(h hello, addr string, servers []raft.Server) string {
+// whyNotAddable returns why a new node cannot be added as a server, or "".
+func whyNotAddable(h hello, addr string, servers []raft.Server) string {
 	if h.Addr != addr {
 		return fmt.Sprintf("that node calls itself %s (its self_addr): add it under that address", h.Addr)
 	}

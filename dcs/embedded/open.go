@@ -92,7 +92,7 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 		return r != nil && (r.State() != raft.Leader || r.CurrentTerm() != term)
 	}
 	notices := make(chan bool, 8)
-	if err := s.keepsPromises(s.life); err != nil {
+	if err := s.checkNotRolledBack(s.life); err != nil {
 		s.end()
 		s.peers.close()
 		return nil, errors.Join(err, s.transport.Close(), s.outside.Close())

@@ -134,9 +134,9 @@ func (s *Store) answer(ctx context.Context, req request) (response, error) {
 		return response{}, fmt.Errorf("%w: %w", dcs.ErrUnavailable, err)
 	case verbHello:
 		h := s.hello()
-		if req.Promise != nil {
-			p := s.transport.promises.of(req.Promise.ID)
-			h.Promised = &p
+		if req.Stored != nil {
+			p := s.transport.watermarks.of(req.Stored.ID)
+			h.Remembered = &p
 		}
 		return response{Hello: &h}, nil
 	case verbStatus:

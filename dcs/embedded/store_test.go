@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// storeBounds are what the store promises with its default timings, with a margin for a host that is busy with other
+// storeBounds are what the store guarantees with its default timings, with a margin for a host that is busy with other
 // tests. An election takes 0.3 to 0.9 s, and a second one follows a split vote.
 func storeBounds() dcstest.Bounds {
 	return dcstest.Bounds{

@@ -139,13 +139,13 @@ func (a idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 // because a node with a stalled disk still gets heartbeats.
 type transport struct {
 	*raft.NetworkTransport
-	self     raft.ServerID
-	layer    *streamLayer
-	requests chan raft.RPC
-	heard    contact
-	arrivals arrivals
-	pacing   pacing
-	promises promises
+	self       raft.ServerID
+	layer      *streamLayer
+	requests   chan raft.RPC
+	heard      contact
+	arrivals   arrivals
+	pacing     pacing
+	watermarks watermarks
 	// muted reports whether this node's disk is stalled. See speed.go.
 	muted func() bool
 	// fit returns why this node could not lead, or nil. See disk.go.
@@ -218,7 +218,7 @@ func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.
 		case <-ctx.Done():
 			return
 		case rpc := <-t.NetworkTransport.Consumer():
-			t.promises.noteRequest(rpc.Command)
+			t.watermarks.noteRequest(rpc.Command)
 			if req, ok := rpc.Command.(*raft.AppendEntriesRequest); ok && req.Term >= r.CurrentTerm() {
 				if req.Term == term {
 					t.heard.note(before, req.LeaderCommitIndex, applied())

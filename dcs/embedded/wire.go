@@ -45,9 +45,9 @@ type request struct {
 	Wait    time.Duration `json:"wait,omitempty"`
 	Command *kv.Command   `json:"command,omitempty"`
 	Change  *change       `json:"change,omitempty"`
-	// Promise, in a hello, is the newest term and entry in the caller's directory.
-	Promise *promise `json:"promise,omitempty"`
-	Relay   bool     `json:"relay,omitempty"`
+	// Stored, in a hello, is the newest term and entry in the caller's directory.
+	Stored *watermark `json:"promise,omitempty"`
+	Relay  bool       `json:"relay,omitempty"`
 	// Detour marks a proposal that has taken one, and must not take another.
 	Detour bool `json:"detour,omitempty"`
 	// Probe, in a request for the status, has the node call all servers before it answers. See Status.Reaches.
@@ -142,8 +142,8 @@ type hello struct {
 	Leader raft.ServerID `json:"leader,omitempty"`
 	// Replaced are the servers that the answering node replaced in a recovery.
 	Replaced []raft.ServerID `json:"replaced,omitempty"`
-	// Promised is what the answering node knows of the caller.
-	Promised *promise `json:"promised,omitempty"`
+	// Remembered is what the answering node knows of the caller.
+	Remembered *watermark `json:"promised,omitempty"`
 }
 
 // maxFrame limits a message. Views have only a few kilobytes, so this just guards against garbage.

@@ -194,7 +194,7 @@ func TestNoStandbyLinksItsFilesBeforeTheWayBackIsConfirmed(t *testing.T) {
 	}
 }
 
-func TestAnOlderAgentThatJoinsAHoldEndsItsPromise(t *testing.T) {
+func TestAnOlderAgentThatJoinsAHoldEndsItsGuarantee(t *testing.T) {
 	for format, lossless := range map[int]bool{Format: true, 0: false} {
 		r := restoring("a", Serving).Record
 		r.Change.Served, r.Change.Hold, r.Change.Timeline = true, true, 2

@@ -37,7 +37,7 @@ type Situation struct {
 	PrimaryUp bool
 	// Stale is set if slots may have been created since Postgres was observed.
 	Stale bool
-	// Voted is set while this standby has promised to follow no leader (S31).
+	// Voted is set while this standby has voted, and follows no leader (S31).
 	Voted bool
 	// HoldsConsumers is set if Regent manages synchronized_standby_slots here.
 	HoldsConsumers bool

@@ -34,7 +34,7 @@ type Race struct {
 	Lasted bool
 	// Wrote is set if it may have WAL that no leader has written.
 	Wrote bool
-	// Voted is set once it is detached, and has promised to stay so (S31).
+	// Voted is set once it is detached, and has committed itself to stay so (S31).
 	Voted bool
 	// Failures counts this member's failed promotions since the last one that succeeded.
 	Failures int
@@ -99,7 +99,7 @@ var commitsAtRisk = []raceRow{
 }
 
 // requestedPeer leaves the lock to the peer that an operator asked for. A failover may cost what that peer lacks. A switchover
-// promises that nothing is lost, so positions count above the request.
+// guarantees that nothing is lost, so positions count above the request.
 var requestedPeer = []peerRow{
 	{"can't be switched to", "S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {
 		return r.Request.Leader != "" && (r.excluded(p.Name) || r.Outvoted(p) || r.PeerReplaced(p)), noObjection

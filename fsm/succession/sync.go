@@ -92,7 +92,7 @@ func (r *Race) Elected() bool {
 	return r.inSync(r.Self) && quorum.Elects(k, r.Votes())
 }
 
-// Votes returns the members that have confirmed no WAL that this one lacks, and have promised not to.
+// Votes returns the members that have confirmed no WAL that this one lacks, and have committed themselves not to.
 func (r *Race) Votes() (out []events.NodeName) {
 	k, timeline := r.View.Sync, r.Postgres.Timeline
 	if !r.Voted || r.Wrote && timeline > max(r.View.History.Timeline(), 1) {
@@ -100,7 +100,7 @@ func (r *Race) Votes() (out []events.NodeName) {
 	}
 	for _, p := range r.Peers {
 		m, known := r.member(p.Name)
-		// If the key's leader answers as a standby, it can acknowledge nothing. A Patroni makes no promise, and is trusted as
+		// If the key's leader answers as a standby, it can acknowledge nothing. A Patroni makes no such commitment, and is trusted as
 		// Patronis trust each other.
 		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && r.AskedUnder == k.Version ||
 			known && m.Regent == ""

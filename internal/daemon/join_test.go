@@ -14,7 +14,7 @@ import (
 
 // A new member doesn't join a cluster in which another member breaks quorum mode. An invalid setting keeps no member
 // out.
-func TestNoStartWhereAPromiseCantBeKept(t *testing.T) {
+func TestNoStartWhereAGuaranteeCantBeKept(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "patroni.yml")
 	if err := os.WriteFile(path, []byte(memberFile("/srv")), 0o600); err != nil {
 		t.Fatal(err)
@@ -98,7 +98,7 @@ func TestNamesThatPostgresCantTellApart(t *testing.T) {
 }
 
 // The raft directory is bound to the name with which it was made, so a refusal has to come before that.
-func TestAnUnfitNameGetsNoRaftDirectory(t *testing.T) {
+func TestAnUnusableNameGetsNoRaftDirectory(t *testing.T) {
 	for _, kept := range []string{"", "data", "raft"} {
 		d, _, _ := running(t)
 		dir := t.TempDir()
@@ -114,7 +114,7 @@ func TestAnUnfitNameGetsNoRaftDirectory(t *testing.T) {
 }
 
 // A member whose data was removed is still one of the cluster.
-func TestAnUnfitNameStaysWhileItsSlotIsKept(t *testing.T) {
+func TestAnUnusableNameStaysWhileItsSlotIsKept(t *testing.T) {
 	d, _, log := running(t)
 	d.local.Name, d.local.Postgres.DataDir = "n2,dc1", filepath.Join(t.TempDir(), "data")
 	v := events.ClusterView{Status: events.Status{RetainSlots: []string{events.SlotName(d.local.Name)}}}

@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// promise has the keeper run a script when the server ends without an agent. It returns the file that the script writes.
-func (w *world) promise(script string) string {
+// setStopCallback has the keeper run a script when the server ends without an agent. It returns the file that the script writes.
+func (w *world) setStopCallback(script string) string {
 	w.t.Helper()
 	said := filepath.Join(w.run, "said")
 	err := w.k.Promise(w.ctx(), &keeper.Command{Args: []string{"/bin/sh", "-c", script, "callback", said}, Env: os.Environ(), Dir: w.run})
@@ -43,7 +43,7 @@ func TestTheScriptOfAStopNeitherWaitsForTheServerNorEndsWithIt(t *testing.T) {
 			w := newWorld(t)
 			g := grant(1, 3*time.Second, time.Second)
 			st := w.start(&g)
-			said := w.promise(fmt.Sprintf(`kill -0 %[1]d || exit; while kill -0 %[1]d; do :; done; sleep 0.2; echo done >"$1"`, st.PID))
+			said := w.setStopCallback(fmt.Sprintf(`kill -0 %[1]d || exit; while kill -0 %[1]d; do :; done; sleep 0.2; echo done >"$1"`, st.PID))
 			lingering := w.session()
 			lingering.must(`select 1`)
 			signalPID(t, lingering.pid, syscall.SIGSTOP)
@@ -60,7 +60,7 @@ func TestTheScriptOfAStopNeitherWaitsForTheServerNorEndsWithIt(t *testing.T) {
 // An agent that hung for a while does not set the callback again.
 func TestTheScriptOfAStopIsRunForEachServer(t *testing.T) {
 	w := newWorld(t)
-	said := w.promise(`echo said >>"$1"`)
+	said := w.setStopCallback(`echo said >>"$1"`)
 	for i, want := range []string{"said", "said\nsaid"} {
 		g := grant(events.Revision(i+1), 3*time.Second, time.Second)
 		w.start(&g)

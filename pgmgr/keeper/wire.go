@@ -15,7 +15,7 @@ import (
 //
 //   - 1: start, extend, promote, disarm, stop, fence, adopt, shutdown.
 //   - 2: waivers (start, promote, disarm), Grant.Config, Grant.Watchdog and Status.Foreign.
-//   - 3: promise.
+//   - 3: the stop callback (OpPromise).
 const Protocol = 3
 
 // oldestProtocol is the oldest version that either end accepts from the other.
@@ -77,7 +77,7 @@ type Request struct {
 	Grant *Grant        `json:"grant,omitempty"` // extend, promote
 	// Waiver takes the deadline away (disarm).
 	Waiver *Waiver `json:"waiver,omitempty"`
-	// Command is the stop callback (promise). The keeper runs it if the server stops while no agent is attached. nil means
+	// Command is the stop callback (OpPromise). The keeper runs it if the server stops while no agent is attached. nil means
 	// none.
 	Command *Command `json:"command,omitempty"`
 	// Protocol is the client's version (attach).

@@ -12,7 +12,7 @@ import (
 // onRegent plays steps that give Patroni two primaries, or none.
 func onRegent(t *testing.T, steps func(*cluster)) {
 	if *patroni != "" {
-		t.Skip("Patroni does not promise this")
+		t.Skip("Patroni does not guarantee this")
 	}
 	onUsedCluster(t, steps)
 }

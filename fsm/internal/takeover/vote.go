@@ -9,10 +9,10 @@ import (
 
 // If commits wait for any of several standbys, no standby knows by itself that it has them all. It does know once it is
 // level with or ahead of more standbys than may lack a commit. A peer's position counts as such a vote only together
-// with a promise: the peer confirms nothing more to the leader, which may be alive, for as long as the sync key is
+// with a commitment: the peer confirms nothing more to the leader, which may be alive, for as long as the sync key is
 // unchanged (S31).
 
-// Vote is this member's promise. It has no timeout, and ends only with a new version of the sync key. A successor
+// Vote is this member's commitment. It has no timeout, and ends only with a new version of the sync key. A successor
 // writes that before its promotion. A leader that is alive writes it because the standby has disconnected.
 type Vote struct {
 	Stage Stage           `json:"stage,omitempty"`
@@ -22,7 +22,7 @@ type Vote struct {
 	Again events.Instant  `json:"again,omitempty"`
 }
 
-// Stage is how far a promise is; empty: there is none.
+// Stage is how far a vote is; empty: there is none.
 type Stage string
 
 // The stages.
@@ -52,7 +52,7 @@ func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 	}
 }
 
-// Review ends a promise that is over, or was never given. The store must have been read.
+// Review ends a vote that is over, or was never given. The store must have been read.
 func (v *Vote) Review(s *Situation) {
 	leader, _ := s.View.Member(s.View.Leader.Name)
 	up, known := leader.Upstream()

@@ -11,7 +11,7 @@ import (
 const maxGrowth = 16
 
 // Timeout limits a step that is retried. A fixed limit could expire for ever on a slow host, so each attempt may take twice
-// as long as the one before it took. It is not for a detector, whose limit is a promise. The zero value is ready for use.
+// as long as the one before it took. It is not for a detector, whose limit is a guarantee. The zero value is ready for use.
 type Timeout struct{ last atomic.Int64 }
 
 // Begin returns the context of one attempt, which may take at least base. Call done when the attempt has ended.

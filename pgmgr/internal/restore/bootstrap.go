@@ -29,7 +29,7 @@ func (m *Manager) PassOverDiscarded(ctx context.Context, method spec.Method) spe
 	var toTheEnd events.RestoreOptions
 	latest, major := all[len(all)-1], version/10000
 	c, err := line.course(ctx, all, major, ownData{}, toTheEnd, "latest")
-	if err != nil || c == nil || latest.Major != major || line.unfit(latest, major, toTheEnd, c) == "" {
+	if err != nil || c == nil || latest.Major != major || line.whyUnusable(latest, major, toTheEnd, c) == "" {
 		return method
 	}
 	chosen, err := line.Choose(ctx, all, major, toTheEnd, c)

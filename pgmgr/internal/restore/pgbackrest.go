@@ -247,8 +247,8 @@ func (b backRestLine) course(
 	return &c, err
 }
 
-// unfit explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.
-func (b backRestLine) unfit(k backup, major int, o events.RestoreOptions, c *course) string {
+// whyUnusable explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.
+func (b backRestLine) whyUnusable(k backup, major int, o events.RestoreOptions, c *course) string {
 	if k.Major != 0 && k.Major != major {
 		return fmt.Sprintf("is from PostgreSQL %d, and this member runs %d", k.Major, major)
 	}
@@ -283,13 +283,14 @@ func (b backRestLine) Choose(ctx context.Context, all []backup, major int, o eve
 	}
 	slices.Reverse(all)
 	slices.SortStableFunc(all, func(x, y backup) int { return x.Database.Repo - y.Database.Repo })
-	i := slices.IndexFunc(all, func(k backup) bool { return b.unfit(k, major, o, c) == "" })
+	i := slices.IndexFunc(all, func(k backup) bool { return b.whyUnusable(k, major, o, c) == "" })
 	if i < 0 {
 		k := slices.MinFunc(all, func(x, y backup) int { return cmp.Compare(x.Timestamp.Stop, y.Timestamp.Stop) })
 		if j := slices.IndexFunc(all, func(k backup) bool { return k.Major == major }); k.Major != major && j >= 0 {
 			k = all[j]
 		}
-		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s", k.Label, b.unfit(k, major, o, c))
+		return backup{}, fmt.Errorf("no backup of pgBackRest can be restored to this target: backup %s %s",
+			k.Label, b.whyUnusable(k, major, o, c))
 	}
 	k := all[i]
 	if details, err := b.Backups(ctx, "--set="+k.Label); err == nil { // older releases report no details

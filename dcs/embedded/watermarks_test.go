@@ -42,28 +42,28 @@ func TestAFolderPutBackFromABackupIsRefused(t *testing.T) {
 	t.Log(err)
 }
 
-func TestWhatBreaksAPromise(t *testing.T) {
-	given := promise{ID: "a", Term: 5, Index: 100}
-	for has, want := range map[promise]bool{
+func TestWhenADirectoryIsBehindItsWatermark(t *testing.T) {
+	given := watermark{ID: "a", Term: 5, Index: 100}
+	for has, want := range map[watermark]bool{
 		{Term: 4, Index: 200}: true,
 		{Term: 5, Index: 99}:  true,
 		{Term: 5, Index: 100}: false,
 		{Term: 6, Index: 90}:  false, // a later leader may have taken entries back
 	} {
-		if got := given.broken(has); got != want {
+		if got := given.lostBy(has); got != want {
 			t.Errorf("%+v breaks %+v: %v", has, given, got)
 		}
 	}
-	var m promises
+	var m watermarks
 	header := raft.RPCHeader{ID: []byte("a")}
 	m.noteRequest(&raft.RequestVoteRequest{RPCHeader: header, Term: 3, LastLogIndex: 50})
-	if got := m.of("a"); got != (promise{ID: "a", Term: 3}) {
+	if got := m.of("a"); got != (watermark{ID: "a", Term: 3}) {
 		t.Errorf("after a request for votes: %+v", got)
 	}
 	m.noteRequest(&raft.AppendEntriesRequest{RPCHeader: header, Term: 3, PrevLogEntry: 50, Entries: make([]*raft.Log, 2)})
 	m.noteRequest(&raft.RequestPreVoteRequest{RPCHeader: header, Term: 9})
 	m.noteRequest(&raft.AppendEntriesRequest{RPCHeader: header, Term: 2, PrevLogEntry: 70})
-	if got := m.of("a"); got != (promise{ID: "a", Term: 3, Index: 52}) {
+	if got := m.of("a"); got != (watermark{ID: "a", Term: 3, Index: 52}) {
 		t.Errorf("after what a leader sent: %+v", got)
 	}
 }

@@ -20,38 +20,38 @@ import (
 // stored. A starting server asks them before it takes part. A loss goes unnoticed if no node remembers, because they
 // have restarted or do not answer. See DESIGN.md.
 
-// promise is what a server is known to have stored: that it was in Term and, if Index
+// watermark is what a server is known to have stored: that it was in Term and, if Index
 // isn't 0, that it had the log of Term's leader up to there.
-type promise struct {
+type watermark struct {
 	ID    raft.ServerID `json:"id"`
 	Term  uint64        `json:"term"`
 	Index uint64        `json:"index,omitempty"`
 }
 
-// broken reports whether a directory whose newest term and entry are given by has contradicts p. Within one term a
+// lostBy reports whether a directory whose newest term and entry are given by has contradicts p. Within one term a
 // server's copy of the leader's log never shrinks.
-func (p promise) broken(has promise) bool {
+func (p watermark) lostBy(has watermark) bool {
 	return has.Term < p.Term || (has.Term == p.Term && has.Index < p.Index)
 }
 
-// promises records what the other servers are known to have stored.
-type promises struct {
+// watermarks records what the other servers are known to have stored.
+type watermarks struct {
 	mu   sync.Mutex // guards seen
-	seen map[raft.ServerID]promise
+	seen map[raft.ServerID]watermark
 }
 
-func (m *promises) note(p promise) {
+func (m *watermarks) note(p watermark) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if old := m.seen[p.ID]; p.ID != "" && (p.Term > old.Term || (p.Term == old.Term && p.Index > old.Index)) {
 		if m.seen == nil {
-			m.seen = map[raft.ServerID]promise{}
+			m.seen = map[raft.ServerID]watermark{}
 		}
 		m.seen[p.ID] = p
 	}
 }
 
-func (m *promises) of(id raft.ServerID) promise {
+func (m *watermarks) of(id raft.ServerID) watermark {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.seen[id]
@@ -59,12 +59,12 @@ func (m *promises) of(id raft.ServerID) promise {
 
 // noteRequest records what a request reveals about its sender. A candidate may lose entries later in the same term, so
 // only its term counts. A pre-vote request counts for nothing, because its sender is not in that term yet.
-func (m *promises) noteRequest(command any) {
+func (m *watermarks) noteRequest(command any) {
 	switch req := command.(type) {
 	case *raft.AppendEntriesRequest:
-		m.note(promise{raft.ServerID(req.ID), req.Term, stored(req)})
+		m.note(watermark{raft.ServerID(req.ID), req.Term, stored(req)})
 	case *raft.RequestVoteRequest:
-		m.note(promise{ID: raft.ServerID(req.ID), Term: req.Term})
+		m.note(watermark{ID: raft.ServerID(req.ID), Term: req.Term})
 	}
 }
 
@@ -79,14 +79,14 @@ func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, arg
 ) error {
 	err := t.NetworkTransport.RequestVote(id, target, args, resp)
 	if err == nil && resp.Granted {
-		t.promises.note(promise{ID: id, Term: args.Term})
+		t.watermarks.note(watermark{ID: id, Term: args.Term})
 	}
 	return err
 }
 
-// promised is the newest term and entry in the directory.
-func (f *raftDir) promised() (promise, error) {
-	p := promise{ID: f.id}
+// watermark is the newest term and entry in the directory.
+func (f *raftDir) watermark() (watermark, error) {
+	p := watermark{ID: f.id}
 	term, err := f.logs.GetUint64([]byte(termKey))
 	if err != nil && err.Error() != "not found" { // raft compares this text too
 		return p, fmt.Errorf("raft directory: read the term: %w: %w", dcs.ErrBroken, err)
@@ -106,24 +106,24 @@ func (f *raftDir) promised() (promise, error) {
 	return p, nil
 }
 
-// askPromises limits the query before a start. The leader remembers most, so the start waits for its answer. With an
+// askWatermarks limits the query before a start. The leader remembers most, so the start waits for its answer. With an
 // unreachable partner and no leader, the start takes this long.
-const askPromises = 300 * time.Millisecond
+const askWatermarks = 300 * time.Millisecond
 
 var errOldDir = errors.New("the raft directory is older than what this server has confirmed to others: it was restored from a backup, or " +
 	"its disk lost writes. With it this node could vote twice. Move the directory away, start, and replace the " +
 	"member (regent raft member remove, regent raft member add)")
 
-// keepsPromises refuses a directory that has forgotten what another node remembers.
-func (s *Store) keepsPromises(ctx context.Context) error {
+// checkNotRolledBack refuses a directory that has forgotten what another node remembers.
+func (s *Store) checkNotRolledBack(ctx context.Context) error {
 	if s.raftDir.fresh {
 		return nil
 	}
-	has, err := s.raftDir.promised()
+	has, err := s.raftDir.watermark()
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.allow(askPromises, siteDetour))
+	ctx, cancel := context.WithTimeout(ctx, s.allow(askWatermarks, siteDetour))
 	defer cancel()
 	partners := s.cfg.partners()
 	answers := make(chan *hello, len(partners))
@@ -132,7 +132,7 @@ func (s *Store) keepsPromises(ctx context.Context) error {
 	defer cancel()
 	for _, addr := range partners {
 		wg.Go(func() {
-			answer, _, err := s.peers.call(ctx, addr, request{Verb: verbHello, Promise: &has})
+			answer, _, err := s.peers.call(ctx, addr, request{Verb: verbHello, Stored: &has})
 			if err != nil {
 				answer.Hello = nil
 			}
@@ -148,9 +148,9 @@ func (s *Store) keepsPromises(ctx context.Context) error {
 			return fmt.Errorf("raft directory %s: %w", s.cfg.DataDir, err)
 		}
 		switch {
-		case h.Promised != nil && h.Promised.broken(has):
+		case h.Remembered != nil && h.Remembered.lostBy(has):
 			return fmt.Errorf("raft directory %s: %w: %w (it ends at entry %d of term %d, %s remembers entry %d of term %d)",
-				s.cfg.DataDir, dcs.ErrBroken, errOldDir, has.Index, has.Term, h.Addr, h.Promised.Index, h.Promised.Term)
+				s.cfg.DataDir, dcs.ErrBroken, errOldDir, has.Index, has.Term, h.Addr, h.Remembered.Index, h.Remembered.Term)
 		case h.Leader == h.ID:
 			return nil
 		}
