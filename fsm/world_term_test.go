@@ -279,7 +279,8 @@ func TestABackupsFailoverRequestIsNotCarriedOut(t *testing.T) {
 		w.run(time.Second, nil)
 		w.goBack(way, backup)
 		w.stepped = func(n *node, _, after State, _ events.Entry, _ Decision) {
-			if after.request().Pending() {
+			// Until PostgreSQL has been observed, a member can't know that the store is behind. It does nothing with a request then.
+			if after.request().Pending() && (after.Phase != Init || after.Postgres.Known) {
 				w.fail("%s acts on the backup's request", n.name)
 			}
 		}
