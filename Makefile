@@ -41,7 +41,7 @@ endif
 ##@ Use
 .PHONY: help help-all
 help: ## the ten targets that a contributor needs first
-	@awk -v only='setup build demo fmt generate lint unit test test-all stress' -f scripts/help.awk Makefile
+	@awk -v only='setup build demo fmt generate lint check test test-all stress' -f scripts/help.awk Makefile
 help-all: ## all targets
 	@awk -f scripts/help.awk Makefile
 
@@ -67,12 +67,16 @@ $(BIN)/%: FORCE
 	@$(GOBUILD) -o $@ ./cmd/$*
 
 .PHONY: setup
-setup: ## install what tests and demo need (Debian, as root), or say exactly what is missing
+setup: ## install PostgreSQL and a C compiler (Debian, as root), or say exactly what is missing
 	@scripts/setup.sh
 
 ##@ Check
+.PHONY: check
+check: ## for everyday work: formatting, go vet, the architecture, and the fast tests of the packages changed since main (BASE=commit)
+	@P=$(P) scripts/test.sh --check
+
 .PHONY: test
-test: ## the gate, which CI runs: lint, the fast tests, and some real clusters, one at a time (ARGS=section…)
+test: ## the gate, which CI runs: lint, the fast tests, and some real clusters, one at a time (ARGS=section…, VERBOSE=1)
 	@P=$(P) scripts/test.sh $(ARGS)
 
 .PHONY: test-all

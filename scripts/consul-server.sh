@@ -22,6 +22,7 @@ if [[ -x "$binary" ]]; then
 	printf '%s\n' "$binary"
 	exit
 fi
+if [[ -n "${FIND_ONLY:-}" ]]; then exit 1; fi # scripts/setup.sh asks what is missing
 
 mkdir -p "$folder"
 exec 9>"$folder/lock"

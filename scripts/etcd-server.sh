@@ -22,6 +22,7 @@ folder=${XDG_CACHE_HOME:-$HOME/.cache}/regent/etcd-$version
 build() { # build NAME PACKAGE COMMAND-THAT-PRINTS-THE-VERSION
 	local binary=$folder/$1
 	if [[ -x "$binary" ]]; then return; fi
+	if [[ -n "${FIND_ONLY:-}" ]]; then exit 1; fi # scripts/setup.sh asks what is missing
 	mkdir -p "$folder"
 	exec 9>"$folder/lock"
 	flock 9 # somebody else may be building it

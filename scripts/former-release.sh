@@ -19,6 +19,7 @@ if [[ -z $release ]]; then
 fi
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/regent/release-${release:0:7}
 if [[ ! -x "$folder/regent" ]]; then
+	if [[ -n "${FIND_ONLY:-}" ]]; then exit 1; fi # scripts/setup.sh asks what is missing
 	mkdir -p "$folder"
 	exec 9>"$folder.lock"
 	flock 9 # somebody else may be building it

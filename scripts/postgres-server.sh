@@ -55,6 +55,7 @@ found() {
 	[[ -s "$finished" ]] && is_it "$(<"$finished")" && [[ ! -d "$root/usr" || -x "$(<"$finished")/${backup[0]:-postgres}" ]] && cat "$finished"
 }
 if found; then exit; fi
+if [[ -n "${FIND_ONLY:-}" ]]; then exit 1; fi # scripts/setup.sh asks what is missing
 mkdir -p "$cache"
 exec 9>"$root.lock"
 flock 9 # somebody else may be getting it

@@ -4,8 +4,11 @@
 # As root with apt-get, it installs what is missing. It starts no service, and keeps Debian from creating a PostgreSQL
 # cluster. Otherwise it prints what to install and exits with 1. If nothing is missing, it says so quickly.
 #
-# usage: scripts/setup.sh [servers]    with the stores' servers, which only the tests need; some
-#                                      are built, which takes minutes, once
+# usage: scripts/setup.sh [--plan] [gate|servers]
+#
+#   gate     also what `make test` runs; some servers are built, which takes minutes, once
+#   servers  also what the other tests and the benchmarks run
+#   --plan   only says what would be installed and built, which is otherwise said first
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -53,6 +56,8 @@ postgres_folder() {
 }
 
 has_locale() { grep -qiE "^$1\.utf-?8\$" <<<"$(locale -a 2>/dev/null)"; }
+
+has_locale_source() { command -v localedef >/dev/null && [[ -e /usr/share/i18n/locales/$1 ]]; }
 
 # missing prints a line for each missing requirement: the Debian packages that provide it, a tab, and its purpose.
 missing() {
@@ -103,9 +108,7 @@ install_packages() {
 # can't install it.
 add_locale() {
 	if has_locale "$1"; then return; fi
-	if ! command -v localedef >/dev/null || ! [[ -e /usr/share/i18n/locales/$1 ]]; then
-		install_packages locales
-	fi
+	if ! has_locale_source "$1"; then install_packages locales; fi
 	run_logged localedef -i "$1" -f UTF-8 "$1.UTF-8"
 }
 
@@ -134,7 +137,9 @@ has_haproxy() { command -v haproxy >/dev/null; }
 has_pgbouncer() { command -v pgbouncer >/dev/null; }
 
 # has_system tests for the tools that boot and query the simulated hosts.
-has_system() { [[ -x /lib/systemd/systemd ]] && command -v curl >/dev/null && command -v nsenter >/dev/null && [[ -x /bin/kill ]]; }
+has_system() { [[ -x /lib/systemd/systemd ]] && command -v nsenter >/dev/null && [[ -x /bin/kill ]]; }
+
+has_curl() { command -v curl >/dev/null; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null; }
 
@@ -142,7 +147,9 @@ has_browser() { command -v chromium >/dev/null && command -v chromedriver >/dev/
 
 has_prometheus() { command -v prometheus >/dev/null && command -v promtool >/dev/null; }
 
-has_rpm() { command -v rpm >/dev/null && command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
+has_rpm() { command -v rpm >/dev/null; }
+
+has_cpio() { command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 
 # has_address_tools tests for ip and arping, with which docs/examples/vip.sh moves a virtual IP.
 has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; }
@@ -151,29 +158,35 @@ has_shells() { command -v tmux >/dev/null && command -v zsh >/dev/null && comman
 
 has_jdbc() { [[ -z "${REGENT_TEST_ALL:-}" ]] || { command -v javac >/dev/null && [[ -e /usr/share/java/postgresql.jar ]]; }; }
 
-# Requirements of the tests only. Each has a check, Debian 12's packages, and a description.
-readonly servers=(
+# What the tests of `make test` run. Each line has a check, Debian 12's packages, and a description.
+needs=(
 	'has_etcd34|etcd-server|etcd 3.4 (another one: REGENT_ETCD_34)'
-	"has_patroni|${patroni_packages[*]}|Patroni for mixed clusters"
-	'has_haproxy|haproxy|HAProxy, which clients use'
 	'has_pgbouncer|pgbouncer|PgBouncer, which the manual puts before a cluster'
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
+	'has_system|systemd util-linux procps|systemd, nsenter or kill, with which the unit is checked and the manual is followed'
+	'has_rpm|rpm|rpm, which must sort the versions of the packages'
+)
+
+# What only the other tests run.
+readonly beyond_the_gate=(
+	"has_patroni|${patroni_packages[*]}|Patroni for mixed clusters"
+	'has_haproxy|haproxy|HAProxy, which clients use'
 	'has_barman|barman barman-cli|Barman, which streams WAL and makes backups'
 	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
-	'has_system|systemd curl util-linux procps|systemd, curl, nsenter or kill, for machines on which the manual is followed'
+	'has_curl|curl|curl, for machines on which the manual is followed'
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
 	'has_shells|tmux zsh fish bash-completion|tmux, zsh, fish or bash-completion, in which prompts and completion are tried'
 	'has_jdbc|default-jdk-headless libpostgresql-jdbc-java|Java or no JDBC driver, whose recipe the full set of tests runs'
-	'has_rpm|rpm rpm2cpio cpio|rpm, rpm2cpio or cpio, by which the rpm is installed and looked into'
+	'has_cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which the rpm is looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
 )
 
 # lacking calls a function with the packages and the description of each missing requirement.
 lacking() {
 	local line check names what PATH=$PATH:/usr/sbin:/sbin # where servers lie, also for who isn't root
-	for line in "${servers[@]}"; do
+	for line in "${needs[@]}"; do
 		IFS='|' read -r check names what <<<"$line"
 		"$check" || "$1" "$names" "$what"
 	done
@@ -188,7 +201,7 @@ built_servers() {
 			code=1
 		fi
 	done
-	scripts/former-release.sh >/dev/null || true # the tests that need it fail, and say why
+	scripts/former-release.sh >/dev/null || echo 'setup: scripts/former-release.sh failed' >&2 # its tests fail, and say why
 	return "$code"
 }
 
@@ -212,7 +225,7 @@ store_servers() {
 	# `make test` uses only the versions of Debian's supported releases. The others come from suites that change daily
 	# or are being retired, or from conda-forge.
 	for version in 15 17; do # between which pg-upgrade is tested; 17 synchronizes slots
-		scripts/postgres-server.sh "$version" >/dev/null || code=1
+		scripts/postgres-server.sh "$version" >/dev/null || { echo "setup: no PostgreSQL $version" >&2 && code=1; }
 	done
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
 		for version in 13 14 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
@@ -241,9 +254,45 @@ report() {
 	echo 'setup: install it, or run this again as root on Debian to have it installed'
 }
 
+# plan says what this run will install, download and build. The times are those of two cores.
+plan() { # plan MAY-INSTALL SCOPE
+	local packages='' seconds=0 list=''
+	step() { list+="  $2"$'\n' seconds=$((seconds + $1)); }
+	name() { packages+=" $1"; }
+	if [[ -n $1 ]]; then
+		packages=$(missing | awk -F '\t' '$1 != "-" { printf " %s", $1 }')
+		if [[ -n $2 ]]; then lacking name; fi
+		if ! has_locale zh_CN || ! has_locale de_DE; then
+			if ! has_locale_source zh_CN; then name locales; fi
+			step 10 'generate the locales zh_CN and de_DE'
+		fi
+		if [[ -n $packages ]]; then step $((20 + 5 * $(wc -w <<<"$packages"))) "install Debian's packages:$packages"; fi
+	fi
+	if [[ -n $2 ]]; then
+		local -x FIND_ONLY=yes
+		local cache=${XDG_CACHE_HOME:-$HOME/.cache}/regent
+		scripts/postgres-server.sh 17 &>/dev/null || step 30 'download PostgreSQL 17, without installing it'
+		scripts/etcd-server.sh &>/dev/null || step 70 "build etcd 3.6 into $cache"
+		scripts/consul-server.sh &>/dev/null || step 180 "build Consul into $cache"
+		scripts/former-release.sh &>/dev/null || step 50 "build Regent's latest release into $cache"
+	fi
+	if [[ -n $list ]]; then printf 'setup: once, in about %d min, this will\n%s' $(((seconds + 59) / 60)) "$list"; fi
+	if [[ -n $2 && -n "${REGENT_TEST_ALL:-}" ]]; then
+		echo 'setup: unless they are here, this will download the other versions of PostgreSQL, qemu, Kubernetes, helm and SeaweedFS'
+	fi
+}
+
 main() {
-	local lines may_install=
+	local lines may_install='' only_plan=''
+	if [[ ${1:-} == --plan ]]; then only_plan=1 && shift; fi
+	case ${1:-} in
+	'' | gate) ;;
+	servers) needs+=("${beyond_the_gate[@]}") ;;
+	*) echo 'usage: scripts/setup.sh [--plan] [gate|servers]' >&2 && exit 2 ;;
+	esac
 	if [[ $EUID -eq 0 ]] && command -v apt-get >/dev/null; then may_install=1; fi
+	plan "$may_install" "${1:-}"
+	if [[ -n $only_plan ]]; then return; fi
 	lines=$(missing)
 	if [[ -n "$lines" && (-z "$may_install" || "$lines" == -* || "$lines" == *$'\n'-*) ]]; then
 		report <<<"$lines" >&2
@@ -261,7 +310,7 @@ main() {
 		fi
 	fi
 	if [[ -n "$may_install" ]]; then add_locale zh_CN && add_locale de_DE; fi
-	if [[ ${1:-} == servers ]]; then store_servers "$may_install"; fi
+	if [[ -n ${1:-} ]]; then store_servers "$may_install"; fi
 	echo "setup: complete; PostgreSQL in $(postgres_folder)"
 }
 

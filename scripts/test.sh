@@ -5,10 +5,13 @@
 # Tests get their own temporary directory. Files and processes that they leave in it count as failures, and are
 # removed.
 #
+# Each section prints one line, and keeps its whole output in bin/test. With VERBOSE set, it prints all of it.
+#
 # The end of the output says why the run failed, how to repeat that, and where the logs were kept. It also names each
 # test that was repeated because it was late.
 #
 # usage: scripts/test.sh [SECTION…]    (default: those of the gate)
+#        scripts/test.sh --check    (the check for everyday work, of what has changed since BASE or main)
 #        scripts/test.sh --stress [PACKAGE…]    (several packages of cluster tests at once, with random seeds)
 #        scripts/test.sh --live-packages    (prints the packages of the section live)
 set -euo pipefail
@@ -40,6 +43,8 @@ readonly GATE=(setup build architecture generated lint mutants unit pure compati
 	failures disturbances switchover production cutover commands archive consumer releases synchronous migration)
 # scripts/test-all.sh runs these, in parts.
 readonly BEYOND_THE_GATE=(live versions)
+readonly CHECK=(vet architecture changed)
+readonly LOGS=bin/test
 started=$SECONDS
 # The sections that passed although some of their tests could not run on this host.
 incomplete=
@@ -48,6 +53,15 @@ if [[ ${1:-} == --stress ]]; then
 	shift
 	export REGENT_TEST_STRESS=yes REGENT_TEST_PACKAGE="$*"
 	set -- setup build live
+elif [[ "$*" == --check ]]; then
+	set -- "${CHECK[@]}"
+fi
+
+# The gate gets only the programs that it runs. The other tiers get all, and print their tables and times.
+if [[ -n "${REGENT_TEST_ALL:-}${REGENT_TEST_STRESS:-}" || " $* " =~ \ (live|versions)\  ]]; then
+	readonly NEEDS=servers VERBOSE=yes
+else
+	readonly NEEDS=gate VERBOSE=${VERBOSE:-}
 fi
 
 # A package ends with a stack dump when it has printed nothing for SILENCE, or has run for TIMEOUT.
@@ -75,9 +89,10 @@ TMPDIR=$(mktemp -d "${TMPDIR:-$(roomy)}/rt.XXXXXX")
 chmod 1777 "$TMPDIR" # tests that start PostgreSQL run as another user than root
 export TMPDIR
 
-# Why the running section's tests failed, its output, and what it left behind.
+# Why the running section's tests failed, its output, what it left behind, and which tests ran in each section.
 NOTES=$(TMPDIR=/tmp mktemp -d)
-readonly NOTES REASONS=$NOTES/reasons OUTPUT=$NOTES/output LEFT=$NOTES/left
+readonly NOTES REASONS=$NOTES/reasons OUTPUT=$NOTES/output LEFT=$NOTES/left OUTCOMES=$NOTES/outcomes
+mkdir "$OUTCOMES"
 
 # free_segments frees the shared memory of killed servers. They leak it unless they keep it in their data directories
 # (dynamic_shared_memory_type = mmap). More than two segments are a failure. One or two can come from initdb, whose
@@ -129,6 +144,43 @@ chmod 755 "$TABLES"
 export REGENT_TEST_KEEP=$TABLES/keep REGENT_TEST_REPEATS=${REGENT_TEST_REPEATS:-$TABLES/repeats}
 mkdir -m 1777 "$TABLES"/{conformance,interop,keep,repeats}
 
+# start_ticker shows that a quiet section is running: on a terminal by its name, elsewhere by a line every three minutes.
+start_ticker() { # start_ticker SECTION
+	if [[ -n $VERBOSE ]]; then return; fi
+	(
+		begun=$SECONDS next=180
+		while sleep 1 >/dev/null 2>&1 && kill -0 $$ 2>/dev/null; do
+			if [[ -t 1 ]]; then
+				printf '%-14s ... %5d s\r' "$1" $((SECONDS - begun))
+			elif ((SECONDS - begun >= next)); then
+				printf '%-14s ... %5d s\n' "$1" "$next"
+				next=$((next + 180))
+			fi
+		done
+	) &
+	ticker=$!
+}
+
+stop_ticker() {
+	if [[ -z $ticker ]]; then return; fi
+	kill "$ticker" 2>/dev/null || true
+	wait "$ticker" 2>/dev/null || true
+	ticker=
+}
+
+# count prints how many tests and subtests passed according to the files, and how many were left out and passed in none.
+count() { # count WHO-RUNS-THE-REST FILE…
+	awk -v who="$1" '
+		{ outcome = $1; $1 = "" }
+		outcome == "passed" { passed[$0] }
+		outcome == "left" { left[$0] }
+		END {
+			for (test in passed) ran++
+			for (test in left) if (!(test in passed)) rest++
+			if (ran + rest) printf ", %d test%s, %d left to %s", ran, ran == 1 ? "" : "s", rest, who
+		}' "${@:2}"
+}
+
 # summarize names the repeated tests, and saves the logs of failed and repeated ones.
 summarize() {
 	local kept
@@ -140,7 +192,9 @@ summarize() {
 	echo "logs and journals: $kept"
 }
 
+ticker=
 finish() {
+	stop_ticker
 	sweep 2>/dev/null || true
 	rm -rf "$TMPDIR" "$NOTES" "$TABLES"
 }
@@ -161,7 +215,7 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
 	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $NOTES/testwatch $SILENCE" "$@" |
-		"$NOTES/testreport" -skips "$skips" -failures "$REASONS" -repeat "$repeat"
+		"$NOTES/testreport" -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat"
 }
 
 # concurrent prints the packages that have concurrent code.
@@ -171,9 +225,10 @@ concurrent() {
 		xargs -r -n 1 dirname | sort -u
 }
 
-section_setup() { scripts/setup.sh servers; }
+section_setup() { scripts/setup.sh "$NEEDS"; }
 section_build() { make build; }
 section_lint() { make lint; }
+section_vet() { make fmt-check vet; }
 section_architecture() { tests fail -count=1 ./chaos/archtest/; }
 # Files that a test generates are checked by that test in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
@@ -202,6 +257,37 @@ section_pure() {
 	tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"
 	# The section race plays only a sample of these.
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run BrokenLink ./dcs/embedded; fi
+}
+
+# base prints the commit on which the work began.
+base() {
+	local name
+	for name in ${BASE:-origin/main main}; do
+		if git merge-base HEAD "$name" 2>/dev/null; then return; fi
+	done
+	echo "git has no ${BASE:-main} to compare with: name a commit in BASE, or run \`make unit\`" >&2
+	return 1
+}
+
+# changed prints the packages with a file that differs from the commit, or is new. A file belongs to the nearest package
+# above it. The manual's tests read the pages and the Makefile.
+changed() { # changed COMMIT
+	local packages
+	packages=$(go list -e -f '{{.ImportPath}}' ./... | sed "s|^$(go list -m)/||")
+	{ git diff --name-only --no-renames "$1" && git ls-files -o --exclude-standard; } | awk -v packages="${packages//$'\n'/ }" '
+		BEGIN { split(packages, names, " "); for (i in names) known[names[i]] }
+		/^docs\/|\.md$|^Makefile$/ { print "./chaos/e2e/manual" }
+		{ while (sub(/\/[^\/]*$/, "")) if ($0 in known) { if ($0 != "chaos/archtest") print "./" $0; break } }' | sort -u
+}
+
+section_changed() {
+	local commit names
+	local -a packages
+	commit=$(base)
+	names=$(changed "$commit")
+	read -ra packages <<<"${names//$'\n'/ }"
+	echo "changed: since ${commit:0:10}: ${packages[*]:-no package}"
+	if ((${#packages[@]} > 0)); then tests hide -short -timeout "$TIMEOUT" "${packages[@]}"; fi
 }
 
 # alone runs tests that are sensitive to timing. With -p 1, go test neither compiles nor runs another package meanwhile.
@@ -295,19 +381,28 @@ section_live() {
 # The other sections run on one PostgreSQL, this one on the oldest and the newest.
 section_versions() { env REASONS="$REASONS" scripts/versions.sh "${REGENT_TEST_VERSION:-short}"; }
 
+# show copies a section's output to where it is read.
+show() { if [[ -n $VERBOSE ]]; then tee "$OUTPUT" "$1"; else tee "$OUTPUT" >"$1"; fi; }
+
+# The lines that are shown even if a section passes: tests that could not run, and what the set-up could not get or has changed.
+readonly NOTEWORTHY='^(skipped: |changed: |setup: (no |wrote |.* failed$))'
+
 # run_section ends the script if the section fails.
 run_section() {
-	local name=$1 begun=$SECONDS code=0 printer tries
-	printf '\n== %s\n' "$name"
+	local section=$1 begun=$SECONDS code=0 printer tries rest='make test-all'
+	if [[ -n $VERBOSE ]]; then printf '\n== %s\n' "$section"; fi
 	: >"$REASONS"
+	: >"$OUTCOMES/$section"
+	mkdir -p "$LOGS"
+	start_ticker "$section"
 	# A subshell of its own, so that a failing command inside ends the section; not in a
 	# condition, where bash would go on after a failure.
-	exec 3> >(tee "$OUTPUT")
+	exec 3> >(show "$LOGS/$section.log")
 	printer=$!
 	set +e
 	(
 		set -e
-		"section_$name"
+		"section_$section"
 	) >&3 2>&1 3>&-
 	code=$?
 	set -e
@@ -318,19 +413,32 @@ run_section() {
 		kill -0 "$printer" 2>/dev/null || break
 		sleep 0.1
 	done
+	stop_ticker
 	if ((code == 0)); then
-		if grep -q '^skipped: ' "$OUTPUT"; then incomplete+=" $name"; fi
-		printf '== %s: ok, %d s\n' "$name" $((SECONDS - begun))
+		if grep -q '^skipped: ' "$OUTPUT"; then incomplete+=" $section"; fi
+		case $section in unit | changed) rest='make test-all or a longer section' ;; esac
+		printf '%-14s ok  %5d s%s\n' "$section" $((SECONDS - begun)) "$(count "$rest" "$OUTCOMES/$section")"
+		if [[ -z $VERBOSE ]]; then grep -aE "$NOTEWORTHY" "$OUTPUT" | sed 's/^/    /' || true; fi
 		return
 	fi
-	printf '== %s: FAILED, %d s\n\nWHY:\n' "$name" $((SECONDS - begun))
-	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 15 "$OUTPUT" | cut -c 1-300; fi
+	printf '%-14s FAILED after %d s\n' "$section" $((SECONDS - begun))
+	# Where the logs can't be fetched, as in some CI systems, this is all that remains of the failure.
+	if [[ -z $VERBOSE && -n "${CI:-}" ]]; then grep -avE '^(ok  |skipped, only in )' "$OUTPUT" || true; fi
+	printf '\nWHY:\n'
+	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
-	cp "$OUTPUT" "$REGENT_TEST_KEEP/$name.log"
-	if [[ " ${GATE[*]} " == *" $name "* ]]; then echo "repeat the section: $(tier)make test ARGS=$name"; fi
+	cp "$OUTPUT" "$REGENT_TEST_KEEP/$section.log"
+	if [[ " ${GATE[*]} ${CHECK[*]} " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
 	summarize
-	printf '\nFAILED: %s (%d s)\n' "$name" $((SECONDS - started))
+	printf '\nFAILED: %s (%d s)\n' "$section" $((SECONDS - started))
 	exit 1
+}
+
+# announce says what the whole gate costs. CONTRIBUTING.md is the one place that has the figures.
+announce() {
+	local takes
+	takes=$(grep -m 1 '^`make test` takes ' CONTRIBUTING.md)
+	printf '%s\nIt has %d sections. Their output is in %s; VERBOSE=1 prints it.\n' "$takes" "${#GATE[@]}" "$LOGS"
 }
 
 main() {
@@ -343,17 +451,23 @@ main() {
 	if ((${#sections[@]} == 0)); then sections=("${GATE[@]}"); fi
 	for name in "${sections[@]}"; do
 		if ! declare -F "section_$name" >/dev/null; then
-			printf 'no section %s; there are: %s\n' "$name" "${GATE[*]} ${BEYOND_THE_GATE[*]}" >&2
+			printf 'no section %s; there are: %s\n' "$name" "${GATE[*]} vet changed ${BEYOND_THE_GATE[*]}" >&2
 			exit 2
 		fi
 	done
+	if (($# == 0)); then announce; fi
+	if [[ -z $VERBOSE && " ${sections[*]} " == *' setup '* ]]; then scripts/setup.sh --plan "$NEEDS"; fi
 	for name in "${sections[@]}"; do
 		run_section "$name"
 		if [[ $name == build ]]; then export REGENT_TEST_PROGRAMS=$PWD/bin; fi
 	done
 	summarize
 	if [[ -n $incomplete ]]; then printf '\nSKIPPED tests, which CI runs, are listed above in:%s\n' "$incomplete"; fi
-	printf '\nall passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
+	if (($# == 0)); then
+		printf '\nall passed: the gate (%d s)%s\n' $((SECONDS - started)) "$(count 'make test-all' "$OUTCOMES"/*)"
+	else
+		printf '\nall passed: %s (%d s)\n' "${sections[*]}" $((SECONDS - started))
+	fi
 }
 
 main "$@"

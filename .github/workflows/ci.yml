@@ -12,7 +12,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60 # 35 on a bare machine, and 15 until a hang ends in a stack dump
+    timeout-minutes: 60 # the gate on a bare machine, and 15 until a hang ends in a stack dump
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
       image: golang:1.26-bookworm

@@ -43,7 +43,7 @@ func TestTheEndOfALongReportSaysWhyAndNothingElse(t *testing.T) {
 	}
 	output = append(output, "    big_test.go:90: "+strings.Repeat("x", 1000), "--- FAIL: TestBig (3.00s)")
 	var out strings.Builder
-	code, complaints := run(strings.NewReader(stream(t, "m/big", "TestBig", output...)), &out, "report", "")
+	code, complaints := newReport(&out).run(strings.NewReader(stream(t, "m/big", "TestBig", output...)), "report", "")
 	if code != 1 {
 		t.Errorf("exit code %d", code)
 	}
@@ -117,7 +117,7 @@ func TestParentsOfFailedSubTestsAreNotBlamedAgain(t *testing.T) {
 {"Action":"fail","Package":"m/c"}
 `
 	var out strings.Builder
-	_, complaints := run(strings.NewReader(in), &out, "report", "")
+	_, complaints := newReport(&out).run(strings.NewReader(in), "report", "")
 	if want := "--- m/c TestA/b\n    c_test.go:9: two holders\n"; complaints != want {
 		t.Errorf("complaints:\n%s\nwant:\n%s", complaints, want)
 	}

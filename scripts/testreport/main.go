@@ -4,10 +4,11 @@
 // the packages and tests that took long, and last, each failed test with its complaints alone. Whoever
 // sees only the end of a long output sees why it failed.
 //
-//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|named|hide] [-failures FILE] [-repeat 'go test FLAGS']
+//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|named|hide] [-failures FILE] [-outcomes FILE] [-repeat 'go test FLAGS']
 //
 // With -repeat each complaint ends with the command that runs just that test.
 // With -failures the complaints are also appended to a file, for whoever runs it several times.
+// With -outcomes a file gets a line for each test that has passed, or was left to a longer run.
 // It exits with 1 when anything failed, when nothing ran, or, with -skips fail, when
 // a test was skipped for another reason than that only `make test-all` runs it. -skips named is for tests
 // that were chosen by name. It accepts that reason only from subtests.
@@ -25,10 +26,12 @@ import (
 func main() {
 	skips := flag.String("skips", "report", "skipped tests: report, fail, named or hide")
 	failures := flag.String("failures", "", "append why tests failed to this file")
+	outcomes := flag.String("outcomes", "", "append `passed NAME` or `left NAME` for each test to this file")
 	repeat := flag.String("repeat", "", "the command that repeats a test, without -run and the package")
 	flag.Parse()
-	code, complaints := run(os.Stdin, os.Stdout, *skips, *repeat)
-	if err := appendTo(*failures, complaints); err != nil {
+	r := newReport(os.Stdout)
+	code, complaints := r.run(os.Stdin, *skips, *repeat)
+	if err := errors.Join(appendTo(*failures, complaints), appendTo(*outcomes, r.outcomes(*skips))); err != nil {
 		fmt.Fprintf(os.Stderr, "testreport: %v\n", err)
 		code = 1
 	}
@@ -36,18 +39,17 @@ func main() {
 }
 
 // run returns the exit code, and why tests failed, if any did.
-func run(in io.Reader, out io.Writer, skips, repeat string) (code int, complaints string) {
-	r := newReport(out)
+func (r *report) run(in io.Reader, skips, repeat string) (code int, complaints string) {
 	r.named = skips == "named"
 	if err := r.read(in); err != nil {
 		complaints = fmt.Sprintf("testreport: %v\n", err)
-		fmt.Fprint(out, complaints)
+		fmt.Fprint(r.out, complaints)
 		return 1, complaints
 	}
 	r.printSkips(skips)
 	r.printTimes()
-	fmt.Fprintf(out, "%d tests passed, %d failed, %d skipped, in %d packages (%d without tests)\n",
-		r.passed, r.failed, len(r.skipped)+len(r.onlyAll), r.packages, r.without)
+	fmt.Fprintf(r.out, "%d tests passed, %d failed, %d skipped, in %d packages (%d without tests)\n",
+		len(r.passed), r.failed, len(r.skipped)+len(r.onlyAll), r.packages, r.without)
 	complaints = r.complaints(repeat)
 	switch {
 	case r.failed > 0 || r.broken > 0:
@@ -59,7 +61,7 @@ func run(in io.Reader, out io.Writer, skips, repeat string) (code int, complaint
 		code, complaints = 1, "no package was tested\n"
 	}
 	if complaints != "" {
-		fmt.Fprintf(out, "\n%s", complaints)
+		fmt.Fprintf(r.out, "\n%s", complaints)
 	}
 	return code, complaints
 }
@@ -70,11 +72,11 @@ func appendTo(file, text string) error {
 	}
 	f, err := os.OpenFile(file, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
-		return fmt.Errorf("keep the failures: %w", err)
+		return fmt.Errorf("keep the results: %w", err)
 	}
 	_, err = f.WriteString(text)
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("keep the failures: %w", err)
+		return fmt.Errorf("keep the results: %w", err)
 	}
 	return nil
 }

@@ -41,7 +41,8 @@ type report struct {
 	named                     bool     // only subtests may be skipped for that reason
 	failures                  []failure
 	times, tests              []duration
-	passed, failed            int
+	passed                    []string
+	failed                    int
 	packages, without, broken int
 }
 
@@ -90,7 +91,7 @@ func (r *report) endTest(e event, key string) {
 	}
 	switch e.Action {
 	case "pass":
-		r.passed++
+		r.passed = append(r.passed, key)
 	case "skip":
 		if why := reason(r.output[key]); strings.HasSuffix(why, ": "+testset.Skipped) && (subtest || !r.named) {
 			r.onlyAll = append(r.onlyAll, key)
@@ -223,6 +224,25 @@ func (r *report) printSkips(mode string) {
 	for _, s := range r.skipped {
 		fmt.Fprintf(r.out, "skipped: %s\n", s)
 	}
+}
+
+// outcomes lists the tests that passed, and those that were left to a longer run. Under -short, where skips are hidden,
+// that is every skipped one.
+func (r *report) outcomes(skips string) string {
+	var b strings.Builder
+	for _, test := range r.passed {
+		fmt.Fprintln(&b, "passed", test)
+	}
+	for _, test := range r.onlyAll {
+		fmt.Fprintln(&b, "left", test)
+	}
+	if skips == "hide" {
+		for _, s := range r.skipped {
+			test, _, _ := strings.Cut(s, ": ") // go test replaces the spaces in a name
+			fmt.Fprintln(&b, "left", test)
+		}
+	}
+	return b.String()
 }
 
 // reason finds what t.Skip was given: the last line of output that isn't the framework's.

@@ -77,7 +77,7 @@ func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 	for _, c := range cases {
 		t.Run(c.name, func(t *testing.T) {
 			var out strings.Builder
-			if code, _ := run(strings.NewReader(c.input), &out, c.skips, "go test"); code != c.code {
+			if code, _ := newReport(&out).run(strings.NewReader(c.input), c.skips, "go test"); code != c.code {
 				t.Errorf("exit code %d, want %d", code, c.code)
 			}
 			for _, w := range c.want {
@@ -92,5 +92,16 @@ func TestExitCodeAndWordsFollowTheOutcome(t *testing.T) {
 				t.Logf("output:\n%s", out.String())
 			}
 		})
+	}
+}
+
+func TestATestThatCouldNotRunIsNotCountedAsLeftToALongerRun(t *testing.T) {
+	const always = "passed m/f TestFive\nleft m/f TestFive/consul\n"
+	for skips, want := range map[string]string{"report": always, "hide": always + "left m/b TestTwo\n"} {
+		r := newReport(new(strings.Builder))
+		r.run(strings.NewReader(onlyAll+skipping+failing), skips, "")
+		if got := r.outcomes(skips); got != want {
+			t.Errorf("-skips %s:\n%swant:\n%s", skips, got, want)
+		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -66,11 +67,15 @@ func dashboardHasData(t *testing.T, prometheus string) {
 	}
 }
 
-func TestEachAlertFiresAndHasItsPlaceInTheManual(t *testing.T) {
+func TestEachAlertFires(t *testing.T) {
+	testset.OnlyAll(t) // the gate installs no Prometheus
 	if out, err := exec.Command(pgtest.Tool(t, "promtool", "/usr/bin/promtool"), "test", "rules", "testdata/alerts.yml").
 		CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
+}
+
+func TestEachAlertHasATestAndItsPlaceInTheManual(t *testing.T) {
 	rules := read(t, monitoring+"alerts.yml")
 	for _, alert := range regexp.MustCompile(`alert: (\w+)`).FindAllStringSubmatch(rules, -1) {
 		says(t, read(t, "testdata/alerts.yml"), `alertname="`+alert[1]+`"`)
