@@ -14,8 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/testset"
@@ -113,36 +111,19 @@ func unrunnable(err error) (int, error) {
 	return 0, fmt.Errorf("all tests of this package are skipped: %w", err)
 }
 
-// makeRoot makes the run's directory. Its path is kept short, because Unix socket
-// paths end at 107 bytes.
+// makeRoot makes the run's directory.
 func makeRoot(who procs.Account) (string, error) {
-	base := os.TempDir()
-	if len(base) > 32 {
-		base = "/tmp"
+	dir, err := who.MakeDir()
+	if err == nil {
+		err = os.Mkdir(filepath.Join(dir, "bin"), 0o755)
 	}
-	dir, err := os.MkdirTemp(base, "regent-")
+	for _, sub := range []string{"home", "tmp", "s", "out", diskName} {
+		if path := filepath.Join(dir, sub); err == nil {
+			err = errors.Join(os.Mkdir(path, 0o755), who.Own(path))
+		}
+	}
 	if err != nil {
 		return "", fmt.Errorf("make test directory: %w", err)
-	}
-	if err := os.Chmod(dir, 0o755); err != nil {
-		return "", fmt.Errorf("open test directory: %w", err)
-	}
-	for _, sub := range []string{"bin", "home", "tmp", "s", "out", diskName} {
-		p := filepath.Join(dir, sub)
-		if err := os.Mkdir(p, 0o755); err != nil {
-			return "", fmt.Errorf("make test directory: %w", err)
-		}
-		if sub == "bin" || !who.Switched {
-			continue
-		}
-		if err := os.Chown(p, int(who.UID), int(who.GID)); err != nil {
-			return "", fmt.Errorf("give test directory to %s: %w", who.Name, err)
-		}
-	}
-	if who.Switched {
-		if err := os.Chown(dir, int(who.UID), int(who.GID)); err != nil {
-			return "", fmt.Errorf("give test directory to %s: %w", who.Name, err)
-		}
 	}
 	return dir, nil
 }
@@ -171,7 +152,7 @@ func buildAll(bin string, build []string) error {
 			return fmt.Errorf("copy %s: %w", path, err)
 		}
 		for _, program := range from {
-			if err := copyFile(program, filepath.Join(to, filepath.Base(program)), 0o755); err != nil {
+			if err := procs.CopyFile(program, filepath.Join(to, filepath.Base(program)), 0o755); err != nil {
 				return fmt.Errorf("copy %s: %w", program, err)
 			}
 		}
@@ -216,7 +197,7 @@ func runTests(dir string, who procs.Account, beside Service) (int, error) {
 		return 1, fmt.Errorf("find the test binary: %w", err)
 	}
 	bin := filepath.Join(dir, "bin", "tests-"+filepath.Base(self))
-	if err := copyFile(self, bin, 0o755); err != nil {
+	if err := procs.CopyFile(self, bin, 0o755); err != nil {
 		return 1, fmt.Errorf("copy the test binary: %w", err)
 	}
 	work, err := workDir(dir, who)
@@ -228,21 +209,12 @@ func runTests(dir string, who procs.Account, beside Service) (int, error) {
 	cmd.Dir = work
 	cmd.Env = testEnv(dir, who)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	if cmd.SysProcAttr, err = who.Supervise(syscall.SIGKILL); err != nil {
+		return 1, err
+	}
 	// Linux shares CPU time by session, and every agent and backend has its own. In the caller's session, a test that
 	// watches them would split one share with the compiler and all other tests.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setsid: true}
-	if who.Switched {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: who.UID, Gid: who.GID}
-	}
-	// Orphans of the tests (keepers, postmasters) become this process's children:
-	// it can find them all, and no zombie stays to look alive.
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return 1, fmt.Errorf("become subreaper: %w", err)
-	}
-	// Every PostgreSQL has a System V segment. It outlives a killed server, and cannot be found once the data directory is
-	// gone. A separate IPC namespace for this thread's children frees the segments when it ends. If that is refused,
-	// procs.FreeSharedMemory finds most of them.
-	_ = unix.Unshare(unix.CLONE_NEWIPC)
+	cmd.SysProcAttr.Setsid = true
 	if beside == nil {
 		mountDisk(dir, who)
 	} else if stop, err := beside(dir, who); err != nil {

@@ -3,7 +3,6 @@ package pgtest
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -11,8 +10,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/lab/procs"
 )
@@ -55,13 +52,7 @@ func waitGone(list func() []int, limit time.Duration) {
 // descendants lists the living children of this process, their children, and so
 // on, and reaps those of its own that have ended.
 func descendants() []int {
-	for {
-		var ws unix.WaitStatus
-		pid, err := unix.Wait4(-1, &ws, unix.WNOHANG, nil)
-		if pid <= 0 && !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
+	procs.ReapEnded()
 	parents := map[int]int{}
 	for _, pid := range procs.All() {
 		if ppid, state, ok := parentOf(pid); ok && state != 'Z' {

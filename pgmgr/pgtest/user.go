@@ -3,7 +3,6 @@ package pgtest
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -111,7 +110,7 @@ func (o outputs) bringBack() error {
 			return fmt.Errorf("bring back %s: %w", f.to, err)
 		}
 		if !info.IsDir() {
-			if err := copyFile(f.from, f.to, 0o644); err != nil {
+			if err := procs.CopyFile(f.from, f.to, 0o644); err != nil {
 				return fmt.Errorf("bring back %s: %w", f.to, err)
 			}
 			continue
@@ -121,25 +120,10 @@ func (o outputs) bringBack() error {
 			return fmt.Errorf("bring back %s: %w", f.to, err)
 		}
 		for _, c := range found {
-			if err := copyFile(c, filepath.Join(f.to, filepath.Base(c)), 0o644); err != nil {
+			if err := procs.CopyFile(c, filepath.Join(f.to, filepath.Base(c)), 0o644); err != nil {
 				return fmt.Errorf("bring back %s: %w", f.to, err)
 			}
 		}
 	}
 	return nil
-}
-
-// copyFile copies one regular file.
-func copyFile(from, to string, mode os.FileMode) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }() // read only: nothing to lose
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, mode)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	return errors.Join(err, out.Close())
 }

@@ -1,3 +1,3 @@
-// Package procs has the process helpers of tests and sandboxes. It picks the user for PostgreSQL, runs background
-// servers, and kills all processes that work in a directory.
+// Package procs has the process helpers of tests and sandboxes. It picks the user for PostgreSQL, prepares a second run
+// as that user, runs background servers, and kills all processes that work in a directory.
 package procs

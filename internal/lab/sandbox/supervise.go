@@ -4,15 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/lab/procs"
@@ -164,7 +161,7 @@ func (s *supervisor) prepare() error {
 		sources[filepath.Base(path)] = path
 	}
 	for name, from := range sources {
-		if err := copyProgram(from, filepath.Join(bin, name)); err != nil {
+		if err := procs.CopyFile(from, filepath.Join(bin, name), 0o755); err != nil {
 			return fmt.Errorf("copy %s into the sandbox: %w", name, err)
 		}
 	}
@@ -176,11 +173,7 @@ const longestBase = 60
 
 func (s *supervisor) makeFolder() (string, error) {
 	if s.opt.Dir == "" {
-		base := os.TempDir()
-		if len(base) > longestBase/2 {
-			base = "/tmp"
-		}
-		return os.MkdirTemp(base, "regent-")
+		return s.user.MakeDir()
 	}
 	dir, err := filepath.Abs(s.opt.Dir)
 	if err != nil {
@@ -190,21 +183,6 @@ func (s *supervisor) makeFolder() (string, error) {
 		return "", fmt.Errorf("%s: longer than %d bytes, which leaves no room for the paths of sockets", dir, longestBase)
 	}
 	return dir, os.Mkdir(dir, 0o755)
-}
-
-func copyProgram(from, to string) error {
-	in, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = in.Close() }() // read only: nothing to lose
-	out, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o755)
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, in)
-	// The other user must be able to execute it, whatever the umask.
-	return errors.Join(err, out.Chmod(0o755), out.Close())
 }
 
 // run executes the second run and returns its exit code.
@@ -220,19 +198,10 @@ func (s *supervisor) run() (int, error) {
 	cmd.Dir = s.dir
 	cmd.Env = s.environment()
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.opt.In, s.opt.Out, s.opt.Err
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if s.user.Switched {
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: s.user.UID, Gid: s.user.GID}
+	var err error
+	if cmd.SysProcAttr, err = s.user.Supervise(syscall.SIGTERM); err != nil {
+		return 1, err
 	}
-	// Adopt and reap keepers and postmasters whose parents were killed. PostgreSQL takes a zombie postmaster for a live
-	// one.
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return 1, fmt.Errorf("become the sandbox's subreaper: %w", err)
-	}
-	// A killed server leaks its System V segment. A separate IPC namespace, which this thread's children inherit, frees
-	// all segments when it ends. Only root may create one. For other users, procs.FreeSharedMemory finds the segments
-	// whose data directory still exists.
-	_ = unix.Unshare(unix.CLONE_NEWIPC)
 	return child.Run(cmd, "the program in its sandbox")
 }
 
@@ -276,7 +245,7 @@ func (s *supervisor) sweep() error {
 	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
 	defer cancel()
 	err := killAll(ctx, func() []process {
-		reapEnded()
+		procs.ReapEnded()
 		return processesOf(s.dir, nil)
 	})
 	procs.FreeSharedMemory(s.dir)
@@ -288,14 +257,4 @@ func (s *supervisor) sweep() error {
 		err = errors.Join(err, fmt.Errorf("remove the sandbox's directory: %w", removed))
 	}
 	return err
-}
-
-// reapEnded reaps the children that have ended already.
-func reapEnded() {
-	for {
-		var ws unix.WaitStatus
-		if pid, err := unix.Wait4(-1, &ws, unix.WNOHANG, nil); pid <= 0 && !errors.Is(err, unix.EINTR) {
-			return
-		}
-	}
 }
