@@ -62,9 +62,10 @@ func (e *env) quietly(do func()) {
 	e.quiet = false
 }
 
-// fingerprint shows whether a state has changed. That takes most of a script's time, which a run of all mutants can't spare.
+// fingerprint shows whether a state has changed. That takes most of a script's time, which a run of all mutants can't spare,
+// and which the survey of events would only repeat.
 func fingerprint(t *testing.T, s State) string {
-	if os.Getenv("MUTANT") != "" {
+	if os.Getenv("MUTANT") != "" || t.Name() == "TestScriptsLeaveNoEventUnhandled" {
 		return ""
 	}
 	text, err := json.Marshal(s)

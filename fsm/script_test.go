@@ -23,6 +23,9 @@ import (
 const scripts = "testdata/scripts"
 
 func TestScripts(t *testing.T) {
+	if !rewriting() { // another test reads the scripts
+		t.Parallel()
+	}
 	datadriven.Walk(t, scripts, func(t *testing.T, path string) { playScript(t, path) })
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -117,14 +118,16 @@ func isCount(w string) error {
 }
 
 // argument returns the argument that a word of a form names, or nil if the word is a literal.
-func argument(word string) *Argument {
+// arguments are looked up for each word of each verb, for each line of a script.
+var arguments = sync.OnceValue(func() map[string]*Argument {
+	byName := map[string]*Argument{}
 	for _, a := range Arguments() {
-		if a.Name == word {
-			return &a
-		}
+		byName[a.Name] = &a
 	}
-	return nil
-}
+	return byName
+})
+
+func argument(word string) *Argument { return arguments()[word] }
 
 // Verbs lists all verbs of the language.
 func Verbs() []Verb {

@@ -220,7 +220,7 @@ func TestAStalledDiskNeverHoldsUpTheCaller(t *testing.T) {
 	}
 	payload := json.RawMessage(`"` + string(make([]byte, 0)) + repeat("x", 64<<10) + `"`)
 	var took []time.Duration
-	for range 1000 { // 64 MB, eight times what the queue may hold
+	for range 250 { // 16 MB, twice what the queue may hold
 		began := time.Now()
 		mustAppend(t, j.Journal, Record{Kind: "Big", Payload: payload})
 		took = append(took, time.Since(began))

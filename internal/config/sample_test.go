@@ -218,6 +218,9 @@ func TestAliasesAndMergeKeysWork(t *testing.T) {
 }
 
 func TestTheLineOfAMistakeIsFoundInALongFile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds under the race detector")
+	}
 	var b strings.Builder
 	for n := range 400 {
 		fmt.Fprintf(&b, "key%d: {a: 1,\n  b: [x,\n  y]}\nquoted%d: \"one\n  two\"\n", n, n)

@@ -13,6 +13,7 @@ func TestAHangEndsInAStackDump(t *testing.T) {
 	if os.Getenv("TESTWATCH_HANG") != "" {
 		select {}
 	}
+	t.Parallel()
 	cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout=1h", "-test.run", t.Name())
 	cmd.Env = append(os.Environ(), "TESTWATCH_HANG=yes")
 	var out strings.Builder
@@ -22,6 +23,7 @@ func TestAHangEndsInAStackDump(t *testing.T) {
 }
 
 func TestAProgramThatPrintsRunsToItsEnd(t *testing.T) {
+	t.Parallel()
 	var out strings.Builder
 	err := watch(exec.Command("sh", "-c", "for i in $(seq 35); do echo $i; sleep 0.1; done; exit 3"), 3*time.Second, &out)
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.HasSuffix(out.String(), "35\n") {
