@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // Each simulated world gets random faults, and then none. Two members must never accept writes at the same time. Within
@@ -69,10 +70,12 @@ func (w *world) heals() bool {
 var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds (make sim)")
 
 // chosenSeeds returns that many seeds, or as many as the flag says, and the rare ones, which reach situations that few
-// others do.
+// others do. The gate plays half of a long series, and `make test-all` all of it.
 func chosenSeeds(seeds int, rare ...int) []int {
 	if *seedsAsked > 0 {
 		seeds = *seedsAsked
+	} else if seeds >= 12 && !testing.Short() && !testset.All() && !testset.Stress() {
+		seeds /= 2
 	}
 	out := make([]int, seeds)
 	for i := range out {

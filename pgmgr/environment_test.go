@@ -3,9 +3,12 @@ package pgmgr
 import (
 	"strings"
 	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 func TestANewClusterHasTheLocaleOfTheEnvironment(t *testing.T) {
+	testset.OnlyAll(t)
 	for locale, want := range map[string]string{"C.UTF-8": "C.UTF-8 UTF8", "xx_XX.UTF-8": "C SQL_ASCII"} {
 		t.Run(locale, func(t *testing.T) {
 			t.Setenv("LC_ALL", locale)

@@ -106,6 +106,7 @@ func TestAClusterIsRestoredToAPointByAMethod(t *testing.T) {
 // A method may leave a cluster that was shut down, one that crashed, or a backup with its own recovery settings. Each
 // gets its own timeline if it needs recovery at all.
 func TestWhatAMethodLeavesIsMadeAPrimarysDirectory(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	origin, archive, backup := archived(t)
 	origin.insert(5)

@@ -77,6 +77,7 @@ func wantFinding(t *testing.T, found []string, parts ...string) {
 }
 
 func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	s := newShop(t, "")
 	s.backRest("stanza-create", "backup")
@@ -125,6 +126,7 @@ func TestARestoreThatLacksAFileGoesBackAndTheNextOneUsesThisMembersPlaces(t *tes
 }
 
 func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	s := newShop(t, "")
 	refused := func(o events.RestoreOptions, parts ...string) {

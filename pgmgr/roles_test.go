@@ -83,6 +83,7 @@ func TestAServerHasWhatItsRoleHas(t *testing.T) {
 // The superuser authenticates as the operating system's user. It can log in only locally, and cannot read another
 // member's files.
 func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	rules := []string{"local all all trust", "host replication copy 127.0.0.1/32 scram-sha-256", "host all all 127.0.0.1/32 scram-sha-256"}
 	make := func(name string) *node {

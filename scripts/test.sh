@@ -40,9 +40,9 @@ export KUBECONFIG=/dev/null
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
 readonly GATE=(setup build architecture generated lint mutants unit pure compatibility race keeper postgres
-	failures disturbances switchover production cutover commands archive consumer releases synchronous migration)
-# scripts/test-all.sh runs these, in parts.
-readonly BEYOND_THE_GATE=(live versions)
+	failures disturbances switchover cutover commands archive consumer releases synchronous migration)
+# scripts/test-all.sh runs the tests of these, in parts.
+readonly BEYOND_THE_GATE=(production live versions)
 readonly CHECK=(vet architecture changed)
 readonly LOGS=bin/test
 started=$SECONDS
@@ -245,16 +245,19 @@ skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo rep
 # except prints the packages of its standard input, without those that the arguments name.
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
 
-# The short tests that no other section of the gate covers: under the race detector where there is concurrency.
+# The short tests that no other section of the gate covers: under the race detector where there is concurrency. The short
+# tests of chaos/e2e read files, and only its long ones are concurrent.
 section_unit() {
 	local -a raced plain
-	mapfile -t raced < <(concurrent | except "${RACED[@]}")
-	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
+	mapfile -t raced < <(concurrent | except "${RACED[@]}" ./chaos/e2e/...)
+	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest ./chaos/e2e/surface <<<./...)
 	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
+	# The race detector lets each of the many binaries sleep for a second at its end.
+	if [[ -z "${REGENT_TEST_ALL:-}" ]]; then export GORACE="atexit_sleep_ms=50 ${GORACE:-}"; fi
 	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
 section_pure() {
-	tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"
+	WRAPPER="env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"
 	# The section race plays only a sample of these.
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run BrokenLink ./dcs/embedded; fi
 }
@@ -428,7 +431,7 @@ run_section() {
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
 	cp "$OUTPUT" "$REGENT_TEST_KEEP/$section.log"
-	if [[ " ${GATE[*]} ${CHECK[*]} " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
+	if [[ " ${GATE[*]} ${CHECK[*]} production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
 	summarize
 	printf '\nFAILED: %s (%d s)\n' "$section" $((SECONDS - started))
 	exit 1

@@ -11,7 +11,7 @@ import (
 )
 
 // gateDisturbances are those that `make test` plays, on one cluster.
-var gateDisturbances = []string{"blackout-4s", "name-servers-silent"}
+var gateDisturbances = []string{"blackout-4s"}
 
 func TestTheDisturbancesOnEtcd(t *testing.T)   { disturbOn(t, sandbox.Etcd3Store) }
 func TestTheDisturbancesOnRaft(t *testing.T)   { testset.OnlyAll(t); disturbOn(t, sandbox.RaftStore) }
@@ -71,7 +71,7 @@ func TestEveryDisturbanceChecksThatNothingHappens(t *testing.T) {
 		}
 	}
 	gate := Options{Stores: []sandbox.StoreKind{sandbox.Etcd3Store}, Row: strings.Join(gateDisturbances, ",")}.plan(disturbances(t))
-	if len(gate) != 2 || gate[0].key != gate[1].key {
+	if len(gate) != len(gateDisturbances) || gate[0].key != gate[len(gate)-1].key {
 		t.Errorf("the gate's rows don't share a cluster: %v", gate)
 	}
 }

@@ -14,8 +14,8 @@ import (
 var gateRows = map[sandbox.StoreKind][]string{
 	sandbox.Etcd3Store: {
 		"01-replica-postgres-stopped", "02-replica-agent-stopped", "03-replica-agent-killed", "04-replica-without-store",
-		"05-replica-promoted", "06a-primary-crashed", "06b-start-fails", "06c-timeout-0", "07-primary-agent-stopped",
-		"08-primary-agent-killed", "09-primary-without-store", "10-store-down", "11-no-sync-standby", "12-failover",
+		"05-replica-promoted", "06a-primary-crashed", "06c-timeout-0", "07-primary-agent-stopped",
+		"08-primary-agent-killed", "09-primary-without-store", "10-store-down", "11-no-sync-standby",
 		"12-reinit", "12-switchover",
 	},
 	sandbox.RaftStore:   {"09-primary-without-store"},

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // The model is a primary p with its standbys, in every state that writes, streaming and the leader's steps can reach.
@@ -273,7 +274,10 @@ func TestAnotherOrderLosesWhatWasAcknowledged(t *testing.T) {
 // From every state, a few steps reach the requested configuration, and no further step follows. The key gets a quorum on the
 // way only if the standbys heed it. In strict mode it then names a successor whenever commits can be acknowledged.
 func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
-	z := size{map[bool]int{true: 2, false: 3}[testing.Short()], 1}
+	z := size{2, 1}
+	if !testing.Short() && testset.Extra(t, "three standbys") {
+		z.standbys = 3
+	}
 	moves, _, _ := explore(z, (*Situation).Next)
 	for from := range moves {
 		for _, x := range z.wishes() {

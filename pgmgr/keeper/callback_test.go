@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -40,6 +41,9 @@ func (w *world) awaitText(file, want string) {
 func TestTheScriptOfAStopNeitherWaitsForTheServerNorEndsWithIt(t *testing.T) {
 	for _, agent := range []string{"gone", "hanging"} {
 		t.Run(agent, func(t *testing.T) {
+			if agent == "gone" { // the gate has the hanging one
+				testset.OnlyAll(t)
+			}
 			w := newWorld(t)
 			g := grant(1, 3*time.Second, time.Second)
 			st := w.start(&g)

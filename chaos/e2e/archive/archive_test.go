@@ -14,7 +14,7 @@ import (
 func TestNoChangeOfThePrimaryLeavesAGap(t *testing.T) {
 	for _, with := range []tool{plainCopy, backRest} {
 		t.Run(string(with), func(t *testing.T) {
-			if with == backRest { // the gate has it in the production profile
+			if with == backRest {
 				testset.OnlyAll(t)
 			}
 			a := archived(t, with, true, sandbox.Options{Nodes: 2, Witnesses: 1})

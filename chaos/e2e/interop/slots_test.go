@@ -25,7 +25,7 @@ import (
 // with a rewind. Throughout, transactions are open, and the catalog is changed and vacuumed.
 func TestAConsumerMissesNoChange(t *testing.T) {
 	testcluster.Parallel(t)
-	failovers, ttl := 2, 10*time.Second
+	failovers, ttl := 1, 10*time.Second
 	if testset.Extra(t, "twenty failovers") {
 		failovers, ttl = 20, 3*time.Second
 	}

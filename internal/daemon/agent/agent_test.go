@@ -99,6 +99,7 @@ func TestOneMemberBootstrapsAndEnds(t *testing.T) {
 }
 
 func TestPrimaryHandsOverWhenItsAgentEnds(t *testing.T) {
+	testset.OnlyAll(t) // the gate has its row of the failure table
 	needsPostgres(t)
 	w, primary, replicas := three(t)
 	if err := primary.agent.Submit(events.ShutdownRequested{By: "test"}); err != nil {
@@ -163,6 +164,7 @@ func TestPostmasterKilledIsRevivedInPlace(t *testing.T) {
 }
 
 func TestPrimaryCutFromTheStoreStopsBeforeAnotherLeads(t *testing.T) {
+	testset.OnlyAll(t) // the gate has its row of the failure table
 	needsPostgres(t)
 	w, primary, replicas := three(t)
 	w.store.Cut(string(primary.name), true)

@@ -228,6 +228,7 @@ func TestUpgradeIsNotNoticedByClients(t *testing.T) {
 
 // The old agent reports the reason to the requester and in its log, and keeps running.
 func TestUpgradeToAProgramThatDoesNotStartIsGivenUp(t *testing.T) {
+	testset.OnlyAll(t)
 	needsPostgres(t)
 	p := member(t, "pg01")
 	p.own()
