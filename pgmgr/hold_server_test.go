@@ -148,7 +148,7 @@ func TestPgCronPurgesNothingDuringAHold(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	if !disk.Exists("/usr/lib/postgresql/15/lib/pg_cron.so") {
-		pgtest.Need(t, "no pg_cron on this host (make setup installs it on Debian)")
+		pgtest.Need(t, "no pg_cron on this host (`scripts/setup.sh servers` installs it on Debian)")
 	}
 	a, archive, backup := archived(t)
 	if a.config().DataVersion() != 15 {

@@ -57,7 +57,7 @@ func Tool(t testing.TB, name, place string) string {
 			return path
 		}
 	}
-	Need(t, "no "+name+" on this host (make setup installs it on Debian)")
+	Need(t, "no "+name+" on this host (`scripts/setup.sh servers` installs it on Debian)")
 	return ""
 }
 

@@ -65,7 +65,7 @@ func Find(v Version) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("no such server is installed (`make setup` gets it)")
+	return "", fmt.Errorf("no such server is installed (`scripts/setup.sh servers` gets it)")
 }
 
 func cacheDir() (string, error) {
