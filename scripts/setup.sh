@@ -154,7 +154,9 @@ has_cpio() { command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 # has_address_tools tests for ip and arping, with which docs/examples/vip.sh moves a virtual IP.
 has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; }
 
-has_shells() { command -v tmux >/dev/null && command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
+has_tmux() { command -v tmux >/dev/null; }
+
+has_shells() { command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
 
 has_jdbc() { [[ -z "${REGENT_TEST_ALL:-}" ]] || { command -v javac >/dev/null && [[ -e /usr/share/java/postgresql.jar ]]; }; }
 
@@ -164,6 +166,7 @@ needs=(
 	'has_pgbouncer|pgbouncer|PgBouncer, which the manual puts before a cluster'
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
 	'has_system|systemd util-linux procps|systemd, nsenter or kill, with which the unit is checked and the manual is followed'
+	'has_tmux|tmux|tmux, in which prompts are tried'
 	'has_rpm|rpm|rpm, which must sort the versions of the packages'
 )
 
@@ -177,7 +180,7 @@ readonly beyond_the_gate=(
 	'has_curl|curl|curl, for machines on which the manual is followed'
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
-	'has_shells|tmux zsh fish bash-completion|tmux, zsh, fish or bash-completion, in which prompts and completion are tried'
+	'has_shells|zsh fish bash-completion|zsh, fish or bash-completion, in which completion is tried'
 	'has_jdbc|default-jdk-headless libpostgresql-jdbc-java|Java or no JDBC driver, whose recipe the full set of tests runs'
 	'has_cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which the rpm is looked into'
 	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'

@@ -4,7 +4,8 @@
 // the packages and tests that took long, and last, each failed test with its complaints alone. Whoever
 // sees only the end of a long output sees why it failed.
 //
-//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|named|hide] [-failures FILE] [-outcomes FILE] [-repeat 'go test FLAGS']
+//	go test -json ./... | go run ./scripts/testreport [-skips report|fail|named|hide] [-failures FILE] [-outcomes FILE]
+//		[-repeat 'go test FLAGS']
 //
 // With -repeat each complaint ends with the command that runs just that test.
 // With -failures the complaints are also appended to a file, for whoever runs it several times.

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // One cluster serves all these commands; go test -v prints the transcript.
@@ -26,7 +27,9 @@ func TestAnOperatorsSession(t *testing.T) {
 	l.powerOn()
 	l.comesToSay("streaming…streaming", "list")
 	l.queries()
-	l.completes()
+	if testset.Extra(t, "completion") { // the gate installs only bash
+		l.completes()
+	}
 	l.prompts()
 	l.diagnoses()
 	l.removesAMember()
