@@ -245,3 +245,6 @@ func (h History) Timeline() Timeline {
 	}
 	return h.Lines[len(h.Lines)-1].Timeline + 1
 }
+
+// WhyNotFounded is in the error of an embedded store that has not been created yet. Members pass that error on as text.
+const WhyNotFounded = "a new store needs all its members"

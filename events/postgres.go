@@ -240,6 +240,9 @@ type Divergence struct {
 	Unreplayed bool `json:"unreplayed,omitempty"`
 }
 
+// WhyNoRestart begins the answer to a request for a restart that was not attempted.
+const WhyNoRestart = "PostgreSQL can't be restarted"
+
 // WhyOutOfConnections begins PostgresState.Why if max_connections keeps the agent out. Journals store it.
 const WhyOutOfConnections = "out of connections"
 

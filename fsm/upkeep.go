@@ -23,17 +23,17 @@ func (e *effects) refuseRestarts() {
 			e.settleStart(r)
 		case r.Kind != "restart" || r.ID == e.Restart.ID:
 		case e.displaced() && !e.holds():
-			e.settle(r.ID, false, "PostgreSQL can't be restarted: "+e.displacement())
+			e.settle(r.ID, false, events.WhyNoRestart+": "+e.displacement())
 		case e.Phase == Restarting:
 			e.settle(r.ID, false, "restart already in progress")
 		case e.Phase == Leading && e.ReadOnly():
-			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary: "+e.readOnly())
+			e.settle(r.ID, false, events.WhyNoRestart+" as a primary: "+e.readOnly())
 		case e.Phase == Leading && !e.restartable():
-			e.settle(r.ID, false, "PostgreSQL can't be restarted as a primary without the leader lock")
+			e.settle(r.ID, false, events.WhyNoRestart+" as a primary without the leader lock")
 		case e.Phase == Rejoining && e.pg().Running && e.Now < r.At.Add(rejoinedWithin):
 			// It will follow again in a moment, for example after a restart of the leader.
 		case e.Phase != Leading && e.Phase != Following && e.Phase != Relaying:
-			e.settle(r.ID, false, fmt.Sprintf("PostgreSQL can't be restarted while the member is %s", e.Phase))
+			e.settle(r.ID, false, fmt.Sprintf("%s while the member is %s", events.WhyNoRestart, e.Phase))
 		}
 	}
 }

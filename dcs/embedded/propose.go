@@ -96,7 +96,7 @@ func (s *Store) serveProposal(ctx context.Context, req request) (kv.Result, fate
 func (s *Store) propose(ctx context.Context, c kv.Command) (kv.Result, error) {
 	result, outcome, err := retry(ctx, s.life, c, &s.leaderChanged, s.tryAnyWay)
 	if missing, _ := s.missing.Load().(string); err != nil && missing != "" && !s.participating() {
-		err = fmt.Errorf("a new store needs all its members (%s): %w", missing, err) // package health knows these words
+		err = fmt.Errorf("%s (%s): %w", events.WhyNotFounded, missing, err)
 	}
 	return classed(c)(result, outcome, err)
 }

@@ -108,7 +108,7 @@ func TestTheTablesAreConsistent(t *testing.T) {
 	}
 	for _, x := range []*keyIndex{localIndex, dynamicIndex} {
 		for _, k := range x.rows {
-			if k.status == promised && k.path != "citus" {
+			if k.status == onlyOff && k.path != "citus" {
 				t.Errorf("%s promises safety, and nothing refuses it", k.path)
 			}
 		}

@@ -9,7 +9,7 @@
 //
 // One table of keys (keys_*.go) gives each setting's type, default, variable and description, and says whether this
 // release supports it. The checks, the list of unsupported settings, "did you mean" and the reference page all come
-// from that table. A setting that promises safety which this release can't give stops the agent at its start, because
+// from that table. A setting that asks for safety which this release can't give stops the agent at its start, because
 // ignoring it would be worse. Package yamltree parses the texts.
 //
 // The package is pure, except that Load reads the given files and CheckHost inspects the host. It never reads the

@@ -71,7 +71,7 @@ func (d Dynamic) Fencing(local *Config) Fencing {
 // default and a Warning. Fractions of seconds and units are allowed. Empty raw is an empty mapping.
 //
 // An Error among the problems means that the configuration must not be applied. It is not a JSON mapping, or it
-// promises safety that this release can't give. The agent then keeps the last valid one, and is not promoted. The
+// asks for safety that this release can't give. The agent then keeps the last valid one, and is not promoted. The
 // returned Dynamic is usable in any case.
 func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 	if len(raw) == 0 {

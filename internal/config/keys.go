@@ -80,9 +80,9 @@ const (
 	// moot means that the setting tunes Patroni's Python runtime. It is ignored without a warning, because no expected
 	// feature is missing.
 	moot
-	// promised means that the setting promises something that Regent can't give, so only values that turn it off are
+	// onlyOff means that the setting asks for something that Regent can't give, so only values that turn it off are
 	// allowed.
-	promised
+	onlyOff
 )
 
 // String is the status in the reference.
@@ -92,7 +92,7 @@ func (s status) String() string {
 		return "no, with a warning"
 	case moot:
 		return "no meaning here"
-	case promised:
+	case onlyOff:
 		return "refused unless off"
 	case honoured:
 		return "yes"

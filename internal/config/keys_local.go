@@ -29,7 +29,7 @@ func globalKeys() []key {
 		},
 		{path: "thread_pool_size", typ: tInt, env: "THREAD_POOL_SIZE", status: moot, doc: "Threads of Patroni's runtime."},
 		{path: "thread_stack_size", typ: tSize, env: "THREAD_STACK_SIZE", status: moot, doc: "Threads of Patroni's runtime."},
-		{path: "citus", typ: tFree, status: promised, restart: true, doc: "Citus is not supported."},
+		{path: "citus", typ: tFree, status: onlyOff, restart: true, doc: "Citus is not supported."},
 		{path: "log", typ: tSection, doc: "What is logged, and where."},
 		{path: "restapi", typ: tSection, doc: "The HTTP server for health checks and operators."},
 		{path: "ctl", typ: tSection, doc: "How commands and other members connect to the REST API."},

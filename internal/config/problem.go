@@ -142,5 +142,5 @@ const (
 	wrongKind // a value of the wrong type
 	replaced  // an out-of-bounds value that is replaced by something other than the bound
 	exposed   // see Unsafe
-	unfit     // see Unfit
+	unusable  // see Unusable
 )

@@ -196,7 +196,7 @@ func (v *validator) names() {
 		v.add(Warning, "name", fmt.Sprintf("makes %d bytes, and PostgreSQL takes %d: a new member with it is refused",
 			n, events.MaxStandbyName), "choose a shorter one")
 	}
-	v.unfit()
+	v.unusable()
 }
 
 func (v *validator) addresses() {

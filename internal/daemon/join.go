@@ -29,7 +29,7 @@ func (d *daemon) nameFits(v events.ClusterView) error {
 	err := d.checkNameIsDistinct(v)
 	if err == nil {
 		// A retained slot shows that this member existed before, but only if no other member has the same slot name.
-		err = config.RefuseUnfit(d.local, v.Initialize.Version != 0)
+		err = config.RefuseUnusable(d.local, v.Initialize.Version != 0)
 		former = former || err != nil && slices.Contains(v.Status.RetainSlots, fsm.SlotName(d.local.Name))
 	}
 	d.newcomer.Store(!former)
@@ -46,7 +46,7 @@ func (d *daemon) newVoterFits() error {
 	if found, _ := os.ReadDir(d.local.Raft.DataDir); d.local.Store != "raft" || len(found) > 0 || d.hasData() {
 		return nil
 	}
-	return config.RefuseUnfit(d.local, true)
+	return config.RefuseUnusable(d.local, true)
 }
 
 // checkNameIsDistinct fails if PostgreSQL would confuse this member's name with another's. Names that differ only in

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 )
 
@@ -49,7 +50,7 @@ func waitRemedy(r Report) string {
 
 // awaitsFounders reports whether the store's error is that of an embedded store that has not been created.
 func awaitsFounders(why string) bool {
-	return strings.Contains(why, "a new store needs all its members")
+	return strings.Contains(why, events.WhyNotFounded)
 }
 
 const startFounders = "Start every member and witness in raft.partner_addrs, with the same addresses and raft.password. " +

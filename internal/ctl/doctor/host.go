@@ -70,7 +70,7 @@ func (e *exam) tell(check string) {
 			advice := cmp.Or(p.Hint, "correct it in the file, or by `regent edit-config`")
 			p.Hint = ""
 			level := map[config.Severity]Level{config.Notice: Note, config.Warning: Warning, config.Error: Critical}[p.Severity]
-			if p.Unsafe() || p.Unfit() {
+			if p.Unsafe() || p.Unusable() {
 				level = Warning
 			}
 			e.say(level, "%s", p).then("%s", advice)

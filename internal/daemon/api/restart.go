@@ -96,7 +96,7 @@ func (s *Server) restartNow(ctx, calm context.Context, id string, timeout, start
 	ctx, cancel := s.whileWorking(ctx, limit)
 	defer cancel()
 	ok, text, err := s.opt.Ask(ctx, id, events.RestartRequested{ID: id, Timeout: timeout})
-	refused := func() bool { return strings.Contains(text, "can't be restarted") }
+	refused := func() bool { return strings.Contains(text, events.WhyNoRestart) }
 	for try := 1; err == nil && !ok && refused() && brieflyBusy(s.agent.Snapshot()) && calm.Err() == nil; try++ {
 		// A short operation has started meanwhile, and the state machine refuses what it can't do at once. A restart that was
 		// carried out is never repeated.

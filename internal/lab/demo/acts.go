@@ -337,7 +337,7 @@ func (d *demo) journals(ctx context.Context) error {
 // balance ends the script.
 func (d *demo) balance(context.Context) error {
 	if len(d.broken) > 0 {
-		return fmt.Errorf("%w: %s", ErrPromise, strings.Join(d.broken, "; "))
+		return fmt.Errorf("%w: %s", ErrGuarantee, strings.Join(d.broken, "; "))
 	}
 	for _, o := range d.outages {
 		d.step("%-13s the client could not write for %s", o.what+":", duration(o.length))

@@ -30,9 +30,9 @@ type Options struct {
 	Color bool
 }
 
-// ErrPromise is wrapped by the error of a demo in which something was seen that Regent
-// promises not to happen.
-var ErrPromise = errors.New("a promise was broken")
+// ErrGuarantee is wrapped by the error of a demo in which something was seen that Regent
+// guarantees not to happen.
+var ErrGuarantee = errors.New("a promise was broken")
 
 // errInterrupted is all there is to say of a wait that somebody ended.
 var errInterrupted = errors.New("interrupted before the script was over")
@@ -47,7 +47,7 @@ type demo struct {
 	watcher *workload.Watcher
 	// lost are the acknowledged rows that are gone, sorted.
 	lost []int64
-	// broken are the promises that were.
+	// broken are the guarantees that were.
 	broken []string
 	// outages of the acts so far.
 	outages []outage
@@ -64,7 +64,7 @@ type outage struct {
 }
 
 // Run runs the demo in a base. It returns nil when the script ran to its end and nothing
-// promised was broken, and when ctx ended the time after the script.
+// guaranteed was broken, and when ctx ended the time after the script.
 func Run(ctx context.Context, base *sandbox.Base, o Options) (err error) {
 	set := sandbox.Options{Dir: filepath.Join(base.Dir, "demo"), Bin: base.Bin, PGBin: base.PGBin, Keep: o.Keep}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.Store.Timings()
@@ -144,7 +144,7 @@ func (d *demo) wait(ctx context.Context, t time.Duration) {
 	}
 }
 
-// breach notes a broken promise.
+// breach notes a broken guarantee.
 func (d *demo) breach(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	d.broken = append(d.broken, text)

@@ -13,9 +13,9 @@ import (
 // maxRoleName is how many bytes of a role's name PostgreSQL keeps.
 const maxRoleName = 63
 
-// Unfit reports whether the problem is a name or password that can't be used everywhere it is needed. It is only a
+// Unusable reports whether the problem is a name or password that can't be used everywhere it is needed. It is only a
 // Notice, because an existing member must still be able to start.
-func (p Problem) Unfit() bool { return p.kind == unfit }
+func (p Problem) Unusable() bool { return p.kind == unusable }
 
 // misfit is a value that would be altered somewhere it is sent to.
 type misfit struct {
@@ -24,9 +24,9 @@ type misfit struct {
 	shared bool
 }
 
-// RefuseUnfit returns an error if a new member must not start with its names or passwords. A new member has no data,
+// RefuseUnusable returns an error if a new member must not start with its names or passwords. A new member has no data,
 // and has never been in the cluster.
-func RefuseUnfit(c *Config, clusterExists bool) error {
+func RefuseUnusable(c *Config, clusterExists bool) error {
 	var reasons []string
 	for _, m := range c.misfits() {
 		subject := m.path
@@ -43,8 +43,8 @@ func RefuseUnfit(c *Config, clusterExists bool) error {
 	return fmt.Errorf("%s (see docs/limits.md)", strings.Join(reasons, ". "))
 }
 
-// unfit reports the misfits that have no other finding yet.
-func (v *validator) unfit() {
+// unusable reports the misfits that have no other finding yet.
+func (v *validator) unusable() {
 	for _, m := range v.c.misfits() {
 		if slices.ContainsFunc(v.problems, func(p Problem) bool { return p.Path == m.path && p.Severity > Notice }) {
 			continue
@@ -54,7 +54,7 @@ func (v *validator) unfit() {
 			who = "cluster"
 		}
 		p := v.problem(Notice, m.path, m.why+"; a new "+who+" with it is refused", m.hint)
-		p.kind = unfit
+		p.kind = unusable
 		v.append(p)
 	}
 }

@@ -61,9 +61,9 @@ func TestWhatCannotBeCarriedIsRefusedOnlyForNewcomers(t *testing.T) {
 		if worst, _ := Worst(problems); worst > Notice {
 			t.Errorf("%q fails validation: %v", c.given, problems)
 		}
-		told := Problems(slices.DeleteFunc(problems, func(p Problem) bool { return !p.Unfit() })).Error()
+		told := Problems(slices.DeleteFunc(problems, func(p Problem) bool { return !p.Unusable() })).Error()
 		refusal := ""
-		if err := RefuseUnfit(local, false); err != nil {
+		if err := RefuseUnusable(local, false); err != nil {
 			refusal = err.Error()
 		}
 		for _, text := range []string{told, refusal} {
@@ -72,7 +72,7 @@ func TestWhatCannotBeCarriedIsRefusedOnlyForNewcomers(t *testing.T) {
 				t.Errorf("%q: %q, want %q", c.given, text, c.why)
 			}
 		}
-		if err := RefuseUnfit(local, true); (err == nil) != c.joins {
+		if err := RefuseUnusable(local, true); (err == nil) != c.joins {
 			t.Errorf("%q in an existing cluster: %v", c.given, err)
 		}
 	}
