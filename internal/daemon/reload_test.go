@@ -29,7 +29,7 @@ func running(t *testing.T) (d *daemon, a *agent.Agent, log *bytes.Buffer) {
 	d.local, d.file, d.started = local, local, local
 	d.peers = newPeers(local, d.log)
 	a = agent.New(agent.Options{Log: d.log, Snapshots: &agent.SnapshotSource{}})
-	if d.server, err = api.New(api.Options{Agent: a, Log: d.log, Settings: local.REST}); err != nil {
+	if d.server, err = api.New(api.Options{Agent: a, Vitals: a.Vitals(), Log: d.log, Settings: local.REST}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -90,7 +90,7 @@ func measureIdle(ctx context.Context, s *live.Session) (map[string]float64, erro
 		}
 	}
 	if now, err := s.Cluster().StreamingNow(ctx); err != nil || now != leader {
-		return nil, fmt.Errorf("the cluster has changed while it was measured: %v", err)
+		return nil, errors.Join(errors.New("the cluster has changed while it was measured"), err)
 	}
 	values := map[string]float64{}
 	for n, u := range used {

@@ -58,7 +58,8 @@ func (a *Agent) watchArchive(ctx context.Context) {
 
 // awaitSurvey returns when the next survey may be due.
 func (a *Agent) awaitSurvey(ctx context.Context, pace *surveyPace) {
-	if a.opt.Postgres.ArchiveReport().Waiting > 0 || time.Since(pace.changed) < surveyEagerly || a.Snapshot().Settings.LoopWait < routines.Period {
+	hurried := time.Since(pace.changed) < surveyEagerly || a.Snapshot().Settings.LoopWait < routines.Period
+	if hurried || a.opt.Postgres.ArchiveReport().Waiting > 0 {
 		routines.Pause(ctx, surveyEvery)
 		return
 	}

@@ -35,6 +35,7 @@ func bubble(t *testing.T, test func(w *world)) {
 		w := newWorld(t)
 		s := w.build()
 		defer func() {
+			s.opt.Vitals.EndQueries()
 			if err := s.Close(); err != nil {
 				t.Error(err)
 			}

@@ -47,7 +47,7 @@ type Options struct {
 	// Compat is "3.0.4" to answer like that version of Patroni. Anything else means 4.1.
 	Compat string
 	Agent  Agent
-	// Vitals says whether PostgreSQL works, and observes it for requests.
+	// Vitals says whether PostgreSQL works, and observes it for requests. Run ends its queries when it returns.
 	Vitals *vitals.Sensor
 	// Ask passes an operator's request to the state machine and waits for the answer. An error means that the request was
 	// not accepted, or that the answer is unknown.
@@ -302,6 +302,7 @@ func (s *Server) Run(ctx context.Context) error {
 	last := time.AfterFunc(grace, s.conns.closeAll)
 	defer last.Stop()
 	work.Wait()
+	s.opt.Vitals.EndQueries()
 	return err
 }
 

@@ -50,14 +50,20 @@ func (s *Sensor) ask() *Query {
 		s.next = &Query{done: make(chan struct{})}
 	}
 	if !s.querying {
-		s.querying = true
-		go func() {
+		s.querying = s.queries.Start(func() {
 			for q := s.take(); q != nil; q = s.take() {
 				s.run(q)
 			}
-		}()
+		})
 	}
 	return s.next
+}
+
+// EndQueries cancels the running query and waits for its end. Later requests get no answer.
+func (s *Sensor) EndQueries() {
+	s.queries.Close()
+	s.end()
+	s.queries.Wait()
 }
 
 func (s *Sensor) take() (q *Query) {
@@ -68,9 +74,9 @@ func (s *Sensor) take() (q *Query) {
 }
 
 func (s *Sensor) run(q *Query) {
-	ctx, cancel := context.WithTimeout(context.Background(), queryLimit)
+	ctx, cancel := context.WithTimeout(s.life, queryLimit)
 	q.Began = s.opt.Now()
-	go s.askAround(ctx)
+	s.queries.Start(func() { s.askAround(ctx) })
 	st, err := s.opt.Server.Observe(ctx)
 	cancel()
 	q.State, q.ok = st, err == nil || st.Ready // the server's own answer counts even if the keeper didn't answer

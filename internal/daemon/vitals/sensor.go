@@ -41,6 +41,10 @@ type Sensor struct {
 	opt Options
 	// news holds a token when a health check has changed the verdict.
 	news chan struct{}
+	// queries are the goroutines that work for requests, until life ends.
+	queries routines.Group
+	life    context.Context
+	end     context.CancelFunc
 
 	mu  sync.Mutex // guards the rest
 	rec record
@@ -53,9 +57,11 @@ type Sensor struct {
 	answer chan struct{}
 }
 
-// New returns a Sensor. It answers health checks at once, and makes the periodic probes while Run runs.
+// New returns a Sensor. It answers requests until EndQueries, and makes the periodic probes while Run runs.
 func New(o Options) *Sensor {
-	return &Sensor{opt: o, news: make(chan struct{}, 1), answer: make(chan struct{})}
+	s := &Sensor{opt: o, news: make(chan struct{}, 1), answer: make(chan struct{})}
+	s.life, s.end = context.WithCancel(context.Background())
+	return s
 }
 
 // Run makes the periodic probes and reports each change of the verdict, until ctx ends.

@@ -36,7 +36,7 @@ func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.Post
 		w.reset()
 	}
 	if w.repeated && w.armed == nil { // before the query, so that nothing happens unseen in between
-		if err := w.arm(m.Config().DataPath("pg_wal"), wake); err != nil {
+		if err := m.armIdleWatch(wake); err != nil {
 			m.Log.Debug("the idle primary is polled", "err", err)
 		}
 	}
@@ -81,16 +81,17 @@ func (w *idleWatch) reset() {
 	*w = idleWatch{}
 }
 
-func (w *idleWatch) arm(walDir string, wake func()) error {
+func (m *Manager) armIdleWatch(wake func()) error {
+	w := &m.idle
 	ctx, cancel := context.WithCancel(context.Background())
 	watch := func(e instance.Event, err error) error {
 		if err == nil {
-			go func() {
+			m.idleWaits.Go(func() {
 				if _ = e.Await(ctx); ctx.Err() == nil { // a wait that fails must not pass for quiet either
 					cancel()
 					wake()
 				}
-			}()
+			})
 		}
 		return err
 	}
@@ -101,7 +102,7 @@ func (w *idleWatch) arm(walDir string, wake func()) error {
 		}
 	}
 	if err == nil {
-		err = watch(instance.WriteIn(walDir))
+		err = watch(instance.WriteIn(m.Config().DataPath("pg_wal")))
 	}
 	if err != nil {
 		cancel()
@@ -112,4 +113,7 @@ func (w *idleWatch) arm(walDir string, wake func()) error {
 }
 
 // EndWatch ends the watch of ObserveAndWatch. Only that method's caller may call it.
-func (m *Manager) EndWatch() { m.idle.reset() }
+func (m *Manager) EndWatch() {
+	m.idle.reset()
+	m.idleWaits.Wait()
+}

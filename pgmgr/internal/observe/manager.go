@@ -2,6 +2,7 @@
 package observe
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/pgregent/regent/pgmgr/internal/archive"
@@ -23,6 +24,7 @@ type Manager struct {
 	recovery    recoveryWatch
 	replayEnd   replayEnd
 	idle        idleWatch
+	idleWaits   sync.WaitGroup
 	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
 	usedUp, noTLS atomic.Bool
 	// loginFailed is set once a failing login has been logged.
