@@ -86,7 +86,8 @@ type PostgresState struct {
 	RemoteApply bool `json:"remote_apply,omitempty"`
 	// LocalCommit is set if commits wait for no standby, because synchronous_commit is local or off.
 	LocalCommit bool `json:"local_commit,omitempty"`
-	// Watched is set for an idle primary if another observation follows unasked when it writes WAL, or a walsender ends.
+	// Watched is set for an idle primary if another observation follows unasked when it writes WAL, reloads, or gains or
+	// loses a walsender.
 	Watched bool `json:"watched,omitempty"`
 	// Standbys connected to this server.
 	Standbys       []StandbyState `json:"standbys,omitempty"`

@@ -89,8 +89,7 @@ func (s *State) syncComesFirst() bool {
 const fastPoll = 250 * time.Millisecond
 
 // syncSeeks reports whether the leader has to poll its standbys at that interval. Nothing tells it of a standby that falls behind
-// or stalls, or of a stranger that connects under a member's name. All those matter only to commits, so an idle primary whose
-// standbys are at rest waits for its next write instead.
+// or stalls. An idle primary whose standbys are at rest has none, and is observed when something happens (ADR 0047).
 func (s *State) syncSeeks() bool {
 	inDoubt := func(h Heard) bool { return h.Since != 0 || h.Unsure }
 	return s.Settings.Sync && s.Phase == Leading && s.primaryUp() &&

@@ -206,6 +206,7 @@ func TestAnIdleSynchronousPrimaryWaitsForItsNextWrite(t *testing.T) {
 		"its standby says it has no stream": {func(s *State) { s.Store.View.Members[1].ReplicationState = "" }, true},
 		"a stranger has that name":          {connects("c", "catchup"), true},
 		"a subscriber has another name":     {connects("cdc", "streaming"), false},
+		"a connection has yet to stream":    {connects("cdc", "startup"), true},
 		"commits are blocked":               {func(s *State) { s.Postgres.State.SyncNames = events.SyncHolder }, true},
 		"commits wait for one that is gone": {func(s *State) { s.Postgres.State.SyncNames = "2 (c,d)" }, true},
 		"the key names one that is gone":    {func(s *State) { s.Sync.At, s.Store.View.Sync.Standbys = 0, []events.NodeName{"c", "d"} }, true},

@@ -279,7 +279,7 @@ func (n *node) watchIdle(st *events.PostgresState) {
 	n.idle = idleMark{st.Position, st.Standbys, st.Watched}
 }
 
-// wakeIdle observes a primary that has written WAL or lost a walsender. Nothing reports a new one.
+// wakeIdle observes a primary that has written WAL, or gained or lost a walsender.
 func (n *node) wakeIdle() {
 	if !n.idle.watched || !n.up || n.frozen {
 		return
@@ -288,7 +288,7 @@ func (n *node) wakeIdle() {
 	ended := func(was events.StandbyState) bool {
 		return len(quorum.Streams(st.Standbys, was.Name)) < len(quorum.Streams(n.idle.senders, was.Name))
 	}
-	if st.Position != n.idle.position || slices.ContainsFunc(n.idle.senders, ended) {
+	if st.Position != n.idle.position || len(st.Standbys) > len(n.idle.senders) || slices.ContainsFunc(n.idle.senders, ended) {
 		n.idle = idleMark{}
 		n.look()
 	}

@@ -27,8 +27,8 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return m.observe.Observe(ctx)
 }
 
-// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called when the primary next writes WAL or
-// loses a walsender. With a nil wake nothing is watched.
+// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called when the primary next writes WAL,
+// reloads its configuration, or gains or loses a walsender. With a nil wake nothing is watched.
 func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.PostgresState, error) {
 	return m.observe.ObserveAndWatch(ctx, wake)
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -365,10 +367,10 @@ func TestAStandbysTimelineFollowsItsReplayWithoutAWalReceiver(t *testing.T) {
 	}
 }
 
-func TestAnIdlePrimaryReportsItsNextWriteAndTheEndOfAWalsender(t *testing.T) {
+func TestAnIdlePrimaryReportsWhateverBearsOnItsNextCommit(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
-	newNode(t, "b").startReplica(a).awaitStreaming(a)
+	a.sql("CREATE TABLE idle ()")
 	defer a.EndWatch()
 	woken := make(chan struct{}, 100)
 	watched := func(wake func()) bool {
@@ -377,25 +379,46 @@ func TestAnIdlePrimaryReportsItsNextWriteAndTheEndOfAWalsender(t *testing.T) {
 		return st.Watched
 	}
 	wake := func() { woken <- struct{}{} }
-	for _, change := range []string{"CREATE TABLE idle ()", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication"} {
-		a.sql("CHECKPOINT; SELECT pg_switch_wal()") // which also leaves the positions at the start of a segment
-		a.eventually("is watched", func() error {
+	var sender *pgconn.PgConn
+	defer func() { session.HangUp(sender) }()
+	connect := func() {
+		s := session.Local(a.config(), "stranger")
+		s.Replication, s.As, s.Superuser = true, a.config().Replication, false
+		var err error
+		sender, err = s.Connect(a.ctx())
+		a.must("connect for replication", err)
+	}
+	for _, c := range []struct {
+		what   string
+		change func()
+	}{
+		{"a commit", func() { a.sql("INSERT INTO idle DEFAULT VALUES") }},
+		{"a reload", func() { a.signal(syscall.SIGHUP) }},
+		{"a new walsender", connect},
+		{"the end of a walsender", func() { session.HangUp(sender) }},
+	} {
+		a.sql("SELECT pg_switch_wal()") // which flushes all WAL, and leaves the positions at the start of a segment
+		a.eventually("stays watched while the agent probes it", func() error {
 			for len(woken) > 0 {
 				<-woken
 			}
 			if !watched(wake) {
 				return errors.New("it is not idle")
 			}
+			a.must("probe the volume", a.Volumes()[0].Probe())
+			if a.ProbeSession(a.ctx()); !watched(wake) || len(woken) > 0 {
+				return errors.New("the watch has ended")
+			}
 			return nil
 		})
-		a.sql(change)
+		c.change()
 		select {
 		case <-woken:
 		case <-time.After(5 * time.Second): // PostgreSQL's own next write comes later
-			t.Errorf("nothing reports %s", change)
+			t.Errorf("nothing reports %s", c.what)
 		}
 		if watched(wake) {
-			t.Errorf("it counts as idle right after %s", change)
+			t.Errorf("it counts as idle right after %s", c.what)
 		}
 	}
 	for range 3 {

@@ -22,6 +22,8 @@ func (s *Situation) AtRest() bool {
 		return !caughtUp(m.Name) || Impersonated(s.Standbys, m)
 	}
 	awaited := slices.Concat(s.Key.Standbys, events.ReadSyncNames(s.InForce).Names)
-	return !s.Stale && !s.blocked() && !slices.ContainsFunc(s.Members, unsettled) &&
+	// Until it streams, a connection can still take a member's name.
+	undecided := slices.ContainsFunc(s.Standbys, func(st events.StandbyState) bool { return st.State == "startup" })
+	return !s.Stale && !s.blocked() && !undecided && !slices.ContainsFunc(s.Members, unsettled) &&
 		!slices.ContainsFunc(awaited, func(n events.NodeName) bool { return !caughtUp(n) })
 }

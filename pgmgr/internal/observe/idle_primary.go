@@ -2,34 +2,40 @@ package observe
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// A primary that writes no WAL has no commit that could block on a standby, or be confirmed by the wrong one. So it needn't be
-// polled: the kernel reports its next write, and the end of each of its walsenders.
+// An idle primary needn't be queried for its standbys. The kernel shows whatever could change what its next commit waits for, and
+// that commit itself (ADR 0047).
 
 // longPageHeader is how far the insert position is ahead of the flushed one at the start of a segment, although no record is.
 const longPageHeader = 40
 
 // idleWatch is the state of ObserveAndWatch.
 type idleWatch struct {
-	// last describes the previous observation if that found an idle primary, and senders are its walsenders. repeated is
-	// set if the one before was the same. Nothing is watched sooner, because on a busy primary the watch would end at once.
-	last     string
-	senders  []int
-	repeated bool
+	// last describes the previous observation if that found an idle primary, with this postmaster and these walsenders. repeated
+	// is set if the one before was the same. Nothing is watched sooner, because on a busy primary the watch would end at once.
+	last       string
+	postmaster int
+	senders    []int
+	repeated   bool
 	// armed is nil while nothing is watched. It ends with the first event, or by disarm.
 	armed  context.Context
 	disarm context.CancelFunc
 }
 
-// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called once when the primary next writes WAL
-// or loses a walsender, unless another observation comes first. A nil wake ends the watch.
+// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called when the primary next writes WAL, reloads
+// its configuration, or gains or loses a walsender, unless another observation comes first. A nil wake ends the watch.
 func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.PostgresState, error) {
 	w := &m.idle
 	if wake == nil || w.armed != nil && w.armed.Err() != nil {
@@ -46,14 +52,14 @@ func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.Post
 	for _, s := range r.Standbys {
 		senders = append(senders, s.PID)
 	}
-	switch now := fmt.Sprint(st.PID, r.Flushed, senders); {
+	switch now := fmt.Sprint(st.PID, r.Flushed, r.LoadedAt, senders); {
 	case err != nil || wake == nil || !st.Ready || st.InRecovery || !allFlushed(r):
 		w.reset()
 	case now != w.last:
 		w.reset()
-		w.last, w.senders = now, senders
+		w.last, w.postmaster, w.senders = now, st.PID, senders
 	default:
-		w.repeated, st.Watched = true, w.armed != nil && childrenOf(st.PID, senders)
+		w.repeated, st.Watched = true, w.armed != nil
 	}
 	return st, err
 }
@@ -64,16 +70,6 @@ func allFlushed(r monitor.Row) bool {
 	return r.Inserted == r.Flushed || r.Flushed%page == 0 && r.Inserted-r.Flushed <= longPageHeader
 }
 
-// childrenOf guards against a server in another PID namespace, whose numbers mean other processes here.
-func childrenOf(postmaster int, pids []int) bool {
-	for _, pid := range pids {
-		if pgproc.StatOf(pid).Parent != postmaster {
-			return false
-		}
-	}
-	return true
-}
-
 func (w *idleWatch) reset() {
 	if w.armed != nil {
 		w.disarm()
@@ -82,34 +78,69 @@ func (w *idleWatch) reset() {
 }
 
 func (m *Manager) armIdleWatch(wake func()) error {
-	w := &m.idle
+	w, cfg := &m.idle, m.Config()
+	postmaster, senders := w.postmaster, w.senders
+	if all := childrenOf(postmaster); len(all) == 0 || slices.ContainsFunc(senders, func(pid int) bool { return !slices.Contains(all, pid) }) {
+		return errors.New("/proc doesn't list the walsenders") // in another PID namespace, for example
+	}
 	ctx, cancel := context.WithCancel(context.Background())
-	watch := func(e instance.Event, err error) error {
-		if err == nil {
-			m.idleWaits.Go(func() {
-				if _ = e.Await(ctx); ctx.Err() == nil { // a wait that fails must not pass for quiet either
-					cancel()
-					wake()
-				}
-			})
-		}
-		return err
+	await := func(event func(context.Context) error) {
+		m.idleWaits.Go(func() {
+			if _ = event(ctx); ctx.Err() == nil { // a wait that fails must not pass for quiet either
+				cancel()
+				wake()
+			}
+		})
 	}
-	var err error
-	for _, pid := range w.senders {
-		if err == nil {
-			err = watch(instance.ExitOf(pid))
+	var failed error
+	watch := func(e instance.Event, err error) {
+		if failed = errors.Join(failed, err); err == nil {
+			await(e.Await)
 		}
 	}
-	if err == nil {
-		err = watch(instance.WriteIn(m.Config().DataPath("pg_wal")))
+	for _, pid := range senders {
+		watch(instance.ExitOf(pid))
 	}
-	if err != nil {
+	watch(instance.WriteOrUse(cfg.DataPath("pg_wal"), cfg.DataPath("postgresql.auto.conf"))) // every reload opens that file
+	if failed != nil {
 		cancel()
-		return err
+		return failed
 	}
+	await(func(ctx context.Context) error { return awaitWalsender(ctx, postmaster, senders) })
 	w.armed, w.disarm = ctx, cancel
 	return nil
+}
+
+// awaitWalsender returns when the postmaster has a walsender besides the known ones. No event reports a fork to an ordinary user,
+// so it looks at the postmaster's children whenever the agent wakes up for its heartbeats.
+func awaitWalsender(ctx context.Context, postmaster int, known []int) error {
+	// A child keeps the postmaster's title until its client has said what it is. Its own is read twice, since it may be half written.
+	inherited, titled := pgproc.TitleOf(postmaster), map[int]int{}
+	for routines.Tick(ctx, events.PulseEvery) {
+		before := titled
+		titled = make(map[int]int, len(before))
+		for _, pid := range childrenOf(postmaster) {
+			if titled[pid] = before[pid]; titled[pid] == 2 || slices.Contains(known, pid) {
+				continue
+			}
+			child := pgproc.Process{PID: pid, Title: pgproc.TitleOf(pid)}
+			if len(pgproc.OfKind([]pgproc.Process{child}, pgproc.KindWALSender)) > 0 {
+				return nil
+			}
+			if child.Title != inherited {
+				titled[pid]++
+			}
+		}
+	}
+	return context.Cause(ctx)
+}
+
+func childrenOf(parent int) (pids []int) {
+	for field := range strings.FieldsSeq(pgproc.Process{PID: parent}.Read("children")) {
+		pid, _ := strconv.Atoi(field)
+		pids = append(pids, pid)
+	}
+	return pids
 }
 
 // EndWatch ends the watch of ObserveAndWatch. Only that method's caller may call it.
