@@ -400,7 +400,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 				d.log.Debug("the state machine rejected an event", "kind", string(ev.Kind()), "err", err)
 			}
 		},
-		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Vitals: a.Vitals(),
+		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Vitals: a.Vitals(), Electing: a.ExpectChange,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,

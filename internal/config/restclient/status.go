@@ -128,10 +128,23 @@ type UnreadableError struct{ error }
 // GetStatus asks for the status at a member's published address. It accepts any status code, because Patroni sends 503
 // with a status if PostgreSQL is down. The caller sets the timeout by ctx.
 func GetStatus(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
+	return getStatus(ctx, client, apiURL, http.Header{})
+}
+
+// HeaderElection marks a request for the status that comes from an agent, because the leader lock may be about to move.
+const HeaderElection = "Regent-Election"
+
+// GetStatusForElection is GetStatus with HeaderElection.
+func GetStatusForElection(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
+	return getStatus(ctx, client, apiURL, http.Header{HeaderElection: {"1"}})
+}
+
+func getStatus(ctx context.Context, client *http.Client, apiURL string, header http.Header) (Answer, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return Answer{}, err
 	}
+	req.Header = header
 	resp, err := client.Do(req)
 	if err != nil {
 		return Answer{}, err

@@ -106,6 +106,7 @@ type Agent struct {
 	work    sync.WaitGroup // running executors
 
 	distances distances
+	expected  chan struct{} // see ExpectChange
 
 	// state is owned by the loop in Run; published is its latest copy for readers.
 	state     fsm.State
@@ -168,7 +169,7 @@ func New(o Options) *Agent {
 	a := &Agent{
 		opt: o, log: o.Log, machine: fsm.New(), mail: newMailbox(), state: o.Resume,
 		answers: answers{waiting: map[string]chan Answer{}},
-		fatal:   make(chan error, 1), ended: make(chan struct{}),
+		fatal:   make(chan error, 1), ended: make(chan struct{}), expected: make(chan struct{}, 1),
 	}
 	a.lane = newLane()
 	a.observe = a.newObserver()

@@ -30,7 +30,7 @@ func (a *Agent) Run(whole context.Context) error {
 	var sensors sync.WaitGroup
 	for _, run := range []func(context.Context){
 		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchHeartbeats, a.vitals.Run,
-		a.watchDistances, a.watchArchive, a.hurryStandby, a.keepCache, a.tellDeposed, a.watchSilentClients,
+		a.watchDistances, a.watchArchive, a.hurryStandby, a.keepCache, a.tellDeposed, a.watchSilentClients, a.checkWatch,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
 	}

@@ -61,7 +61,7 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Sta
 		ctx, done = context.WithTimeout(ctx, time.Until(end)/3)
 		defer done()
 	}
-	answer, err := restclient.GetStatus(ctx, a.opt.Peers, addr.APIURL)
+	answer, err := restclient.GetStatusForElection(ctx, a.opt.Peers, addr.APIURL)
 	switch {
 	case errors.As(err, new(restclient.UnreadableError)): // it names the address
 	case err != nil:

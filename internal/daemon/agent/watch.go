@@ -41,3 +41,22 @@ func (a *Agent) decode(v dcs.View) events.ClusterView {
 	a.opt.Preread.Read(view.Config.Raw)
 	return view
 }
+
+// ExpectChange says that another member is about to change the store. It never blocks.
+func (a *Agent) ExpectChange() { routines.Notify(a.expected) }
+
+// checkWatch reads the store when a change is expected. An idle watch may be on a server that has died silently, and would stay
+// there until the next renewal. The read moves it, and the view arrives by the watch.
+func (a *Agent) checkWatch(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-a.expected:
+		}
+		limited, cancel := context.WithTimeout(ctx, time.Second)
+		_, _ = a.opt.Store.View(limited, dcs.Linearizable) // the renewals report a store that fails
+		cancel()
+		routines.Pause(ctx, time.Second) // any client can cause this
+	}
+}

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/daemon/vitals"
 )
 
@@ -277,4 +279,18 @@ func TestAPrimaryThatServesOthersPassesItsHealthCheck(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestOnlyAnAgentsQuestionMakesAMemberExpectAChange(t *testing.T) {
+	w, asked := newWorld(t), make(chan struct{}, 2)
+	w.opt.Electing = func() { asked <- struct{}{} }
+	w.run()
+	url := "http://" + w.server.Addr().String() + "/patroni"
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	if _, err := restclient.GetStatus(t.Context(), client, url); err != nil || len(asked) != 0 {
+		t.Errorf("a monitor's request: %v, %d calls", err, len(asked))
+	}
+	if _, err := restclient.GetStatusForElection(t.Context(), client, url); err != nil || len(asked) != 1 {
+		t.Errorf("an agent's request: %v, %d calls", err, len(asked))
+	}
 }

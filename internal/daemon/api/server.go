@@ -54,6 +54,8 @@ type Options struct {
 	Ask func(ctx context.Context, id string, ev events.Event) (ok bool, text string, err error)
 	// Tell passes an event that needs no answer to the state machine. It may be nil.
 	Tell func(ev events.Event)
+	// Electing is called when another agent asks for the status because the leader lock may move. It may be nil.
+	Electing func()
 	// Reload rereads the member's configuration, as SIGHUP does. After an error nothing has changed. It may be called
 	// concurrently, and it may call Server.Reload.
 	Reload func() error

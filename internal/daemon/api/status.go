@@ -11,10 +11,14 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // member answers GET /patroni, which always succeeds.
-func (s *Server) member(ctx context.Context, _ *request) *reply {
+func (s *Server) member(ctx context.Context, r *request) *reply {
+	if s.opt.Electing != nil && r.header.Get(restclient.HeaderElection) != "" {
+		s.opt.Electing()
+	}
 	c := s.look(ctx)
 	return inJSON(200, s.describe(&c))
 }
