@@ -101,7 +101,9 @@ func (m *Manager) armIdleWatch(wake func()) error {
 	for _, pid := range senders {
 		watch(instance.ExitOf(pid))
 	}
-	watch(instance.WriteOrUse(cfg.DataPath("pg_wal"), cfg.DataPath("postgresql.auto.conf"))) // every reload opens that file
+	// Every reload opens pg_hba.conf. The other configuration files would do too, but observations read those.
+	_, reads := m.Monitor.PendingChanges()
+	watch(instance.WriteOrUse(cfg.DataPath("pg_wal"), reads["hba_file"]))
 	if failed != nil {
 		cancel()
 		return failed
