@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,6 +39,55 @@ func TestTwoPromotionsFromOneTimelineDiffer(t *testing.T) {
 	b.awaitReplayed(c)
 	a.must("rewind", a.Rewind(a.ctx(), c.upstream()))
 	a.startReplica(c).awaitStreaming(c)
+}
+
+// If recovery sees the reservation before the promotion, the new history has the reserved timeline as an ancestor without
+// any WAL. pg_rewind then finds the true fork, so nobody who was on that timeline needs a new copy.
+func TestAnEmptyTimelineInTheUpstreamsHistoryCostsNoCopy(t *testing.T) {
+	t.Parallel()
+	for name, missed := range map[string]int{"at the fork": 0, "a row behind": 1} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a := newNode(t, "a").startPrimary()
+			b, c, d := replicaOf(t, "b", a), replicaOf(t, "c", a), replicaOf(t, "d", a)
+			a.insert(10)
+			c.awaitReplayed(a)
+			if missed > 0 {
+				c.detach()
+				c.eventually("stops streaming", func() error {
+					if c.sql("SELECT count(*) FROM pg_stat_wal_receiver") != "0" {
+						return errors.New("not yet")
+					}
+					return nil
+				})
+				a.insert(missed)
+			}
+			d.stop()
+			a.stop()
+			tl := b.promote()
+			d.rejoin(b)
+			history, err := b.TimelineHistory(tl)
+			b.must("read the history", err)
+			d.stop()
+			b.stop()
+
+			c.must("reserve", c.ReserveTimelines(history))
+			c.awaitTarget(tl)
+			c.promote()
+			c.insert(20)
+			c.checkpointed()
+			const rows = "SELECT count(*) FROM t"
+			for _, n := range []*node{b, d} {
+				n.wantVerdict(c, events.VerdictRewind)
+				n.must("rewind", n.Rewind(n.ctx(), c.upstream()))
+				n.rejoin(c)
+				n.awaitReplayed(c)
+				if got, want := n.sql(rows), c.sql(rows); got != want {
+					t.Errorf("%s has %s rows, and c %s", n.name, got, want)
+				}
+			}
+		})
+	}
 }
 
 // A standby keeps streaming if it is started with the reservations of a promotion that did not happen.

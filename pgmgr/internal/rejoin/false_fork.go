@@ -53,11 +53,11 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 // empty if the WAL that is left shows no difference.
 func (m *Manager) falseFork(ctx context.Context, c comparison, upstream events.Upstream) (why string, from events.LSN, err error) {
 	for i, line := range c.up.Lineage.Before(c.fork.timeline) {
-		tl := c.up.Timeline
+		tl, empty := c.up.Timeline, false // the upstream's is empty if it only saw the history file before its promotion
 		if from = line.LSN; i+1 < len(c.up.Lineage) {
-			tl = c.up.Lineage[i+1].Timeline
+			tl, empty = c.up.Lineage[i+1].Timeline, c.fork.theirs.Lineage[i+1].LSN <= from
 		}
-		if from >= c.fork.at && tl < c.local.timeline {
+		if empty || from >= c.fork.at && tl < c.local.timeline {
 			continue // nothing of that timeline is part of both histories
 		}
 		if why, err = m.TimelineCollision(ctx, c.local.control, tl, c.up, upstream); why != "" || err != nil {
