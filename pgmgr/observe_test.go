@@ -406,10 +406,15 @@ func TestAnIdlePrimaryReportsWhateverBearsOnItsNextCommit(t *testing.T) {
 				return errors.New("it is not idle")
 			}
 			a.must("probe the volume", a.Volumes()[0].Probe())
-			if a.ProbeSession(a.ctx()); !watched(wake) || len(woken) > 0 {
+			if a.ProbeSession(a.ctx()); !watched(wake) {
 				return errors.New("the watch has ended")
 			}
-			return nil
+			select {
+			case <-woken:
+				return errors.New("an observation or a probe has ended the watch")
+			case <-time.After(100 * time.Millisecond): // another goroutine calls wake
+				return nil
+			}
 		})
 		c.change()
 		select {
