@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/pgregent/regent/events"
 )
@@ -88,7 +87,7 @@ func unusual(flight []Flight) []Flight {
 //go:embed state_fields.txt
 var stateFields string
 
-var varyingFields = sync.OnceValue(func() map[string]bool {
+var varyingFields = func() map[string]bool {
 	varying := map[string]bool{}
 	for line := range strings.Lines(stateFields) {
 		if words := strings.Fields(line); len(words) > 1 && words[1] == "varies" {
@@ -96,7 +95,7 @@ var varyingFields = sync.OnceValue(func() map[string]bool {
 		}
 	}
 	return varying
-})
+}()
 
 // varies reports whether a path of the state changes while the member is idle: clocks, revisions of the store, WAL
 // positions, and the figures in the text of an unchanged decision.
@@ -107,7 +106,7 @@ func varies(path []string) bool {
 			pattern[i] = "*"
 		}
 	}
-	return varyingFields()[strings.Join(pattern, ".")]
+	return varyingFields[strings.Join(pattern, ".")]
 }
 
 // Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold

@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -18,10 +17,10 @@ type stateLeaf struct {
 	instant, behindPointer bool
 }
 
-var stateLeaves = sync.OnceValue(func() []stateLeaf {
+var stateLeaves = func() []stateLeaf {
 	all := leavesOf(reflect.TypeFor[State](), stateLeaf{}, nil)
 	return slices.DeleteFunc(all, func(l stateLeaf) bool { return l.behindPointer && !l.instant })
-})
+}()
 
 // leavesOf lists the leaves of a struct. outer are the structs that contain it. One that contains itself is entered once more.
 func leavesOf(typ reflect.Type, parent stateLeaf, outer []reflect.Type) (leaves []stateLeaf) {
@@ -70,7 +69,7 @@ func fieldClasses(t *testing.T) map[string]fieldClass {
 
 func TestEveryFieldOfTheStateIsClassified(t *testing.T) {
 	classes := fieldClasses(t)
-	for _, leaf := range stateLeaves() {
+	for _, leaf := range stateLeaves {
 		class, listed := classes[leaf.path]
 		delete(classes, leaf.path)
 		switch {
@@ -206,7 +205,7 @@ func beforeTheTimer(m *Machine, s State) (what string, causes []string) {
 	if i < 0 {
 		return "", nil
 	}
-	for _, leaf := range stateLeaves() {
+	for _, leaf := range stateLeaves {
 		if !leaf.instant || leaf.path == "now" {
 			continue
 		}

@@ -48,6 +48,10 @@ func arrows() []arrow {
 			reason: "the pure packages decide from events alone; what reads the world can't be replayed. Bring it in as an event",
 		},
 		{
+			who: []string{"fsm/..."}, never: []string{"std:sync/..."},
+			reason: "one goroutine calls the machine; with sync, the gate would play its worlds again under the race detector, for minutes",
+		},
+		{
 			who: []string{"events"}, may: []string{"std"},
 			reason: "events is the vocabulary that everything shares, so it depends on nothing",
 		},
