@@ -245,12 +245,11 @@ skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo rep
 # except prints the packages of its standard input, without those that the arguments name.
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
 
-# The short tests that no other section of the gate covers: under the race detector where there is concurrency. The short
-# tests of chaos/e2e read files, and only its long ones are concurrent.
+# The short tests that no other section of the gate covers: under the race detector where there is concurrency.
 section_unit() {
 	local -a raced plain
-	mapfile -t raced < <(concurrent | except "${RACED[@]}" ./chaos/e2e/...)
-	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest ./chaos/e2e/surface <<<./...)
+	mapfile -t raced < <(concurrent | except "${RACED[@]}")
+	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
 	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
 	# The race detector lets each of the many binaries sleep for a second at its end.
 	if [[ -z "${REGENT_TEST_ALL:-}" ]]; then export GORACE="atexit_sleep_ms=50 ${GORACE:-}"; fi
