@@ -59,7 +59,7 @@ func (s *State) plannedStop() (due bool, successor events.NodeName) {
 		if able := s.handover(s.pg().Standbys).Candidates(); len(able) > 0 {
 			successor = able[0]
 		}
-		return !s.mayLeave(), successor
+		return !s.mayLeave(s.Phase), successor
 	}
 	if s.view().Failover.Pending() {
 		if ok, _, to := s.checkSwitchover(); ok {

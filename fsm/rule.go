@@ -28,6 +28,8 @@ type effects struct {
 	*State
 	entry events.Entry
 	out   []Ordered
+	// from is the phase whose rule has applied. When the rule's effects run, Phase is already the next one.
+	from Phase
 }
 
 // order emits an action and notes it as in flight if an outcome is to come.

@@ -96,6 +96,7 @@ func (m *Machine) decide(e *effects) Decision {
 
 // fire moves to the phase that the table says, and runs the rule's effects.
 func (m *Machine) fire(e *effects, d *Decision, r rule) {
+	e.from = e.Phase
 	if r.trigger != "" {
 		to, err := m.arbiter.fire(e.Phase, r.trigger)
 		if err == nil && e.Chain >= MaxChain {

@@ -47,7 +47,7 @@ func (e *effects) beginStop(code int, text string) {
 		e.Demote.Exit, e.Demote.ExitText = code, text
 		return
 	}
-	if e.Shutdown != "" && e.mayLeave() {
+	if e.Shutdown != "" && e.mayLeave(e.from) {
 		e.Demote = DemoteWork{Stage: demoteDone, StageAt: e.Now, Why: "maintenance mode is on", Leave: true, Exit: code, ExitText: text}
 		return
 	}

@@ -318,9 +318,9 @@ func pausedRunningRule() rule {
 
 // mayLeave reports whether an agent that shuts down can leave its server as it is. It can in maintenance mode, unless
 // it is in the middle of an operation, a restart or a bootstrap. A server in a settled role is only being reconfigured,
-// which may end at any point.
-func (s *State) mayLeave() bool {
-	settled := (s.Phase == Leading || s.Phase == Following || s.Phase == Relaying) && s.pg().Running && !s.doing(Stop{})
+// which may end at any point. in is the phase that the shutdown interrupts.
+func (s *State) mayLeave(in Phase) bool {
+	settled := (in == Leading || in == Following || in == Relaying) && s.pg().Running && !s.doing(Stop{})
 	half := s.busy() && !settled || s.Restart.ID != "" || s.Boots.Stage != "" && s.Boots.Stage != bootDone
 	return s.paused() && !half
 }
