@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -108,33 +110,57 @@ func (m *Manager) armIdleWatch(wake func()) error {
 		cancel()
 		return failed
 	}
-	await(func(ctx context.Context) error { return awaitWalsender(ctx, postmaster, senders) })
+	await(func(ctx context.Context) error { return m.awaitWalsender(ctx, postmaster, senders) })
 	w.armed, w.disarm = ctx, cancel
 	return nil
 }
 
 // awaitWalsender returns when the postmaster has a walsender besides the known ones. No event reports a fork to an ordinary user,
 // so it looks at the postmaster's children whenever the agent wakes up for its heartbeats.
-func awaitWalsender(ctx context.Context, postmaster int, known []int) error {
-	// A child keeps the postmaster's title until its client has said what it is. Its own is read twice, since it may be half written.
-	inherited, titled := pgproc.TitleOf(postmaster), map[int]int{}
+func (m *Manager) awaitWalsender(ctx context.Context, postmaster int, known []int) error {
+	inherited := pgproc.TitleOf(postmaster)
 	for routines.Tick(ctx, events.PulseEvery) {
-		before := titled
-		titled = make(map[int]int, len(before))
-		for _, pid := range childrenOf(postmaster) {
-			if titled[pid] = before[pid]; titled[pid] == 2 || slices.Contains(known, pid) {
-				continue
-			}
-			child := pgproc.Process{PID: pid, Title: pgproc.TitleOf(pid)}
-			if len(pgproc.OfKind([]pgproc.Process{child}, pgproc.KindWALSender)) > 0 {
-				return nil
-			}
-			if child.Title != inherited {
-				titled[pid]++
-			}
+		others := slices.DeleteFunc(childrenOf(postmaster), func(pid int) bool { return slices.Contains(known, pid) })
+		if m.titles.findWalsender(others, inherited, pgproc.TitleOf) {
+			return nil
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// titlesMaxAge is how long a PID is taken for the same process without a look. It spans the polling after a single write.
+const titlesMaxAge = 5 * time.Second
+
+// childTitles remembers which children are no walsenders. It outlasts a watch, or each write would cost a read for every session.
+type childTitles struct {
+	mu    sync.Mutex
+	reads map[int]int // how often each child has shown a title of its own
+	at    time.Time
+}
+
+// findWalsender reports whether one of the children is a walsender. A child keeps the inherited title until its client has said
+// what it is. Its own is read twice, since it may be half written.
+func (c *childTitles) findWalsender(children []int, inherited string, titleOf func(pid int) string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if time.Since(c.at) > titlesMaxAge {
+		c.reads = nil
+	}
+	reads := make(map[int]int, len(children))
+	for _, pid := range children {
+		if reads[pid] = c.reads[pid]; reads[pid] == 2 {
+			continue
+		}
+		child := pgproc.Process{PID: pid, Title: titleOf(pid)}
+		if len(pgproc.OfKind([]pgproc.Process{child}, pgproc.KindWALSender)) > 0 {
+			return true
+		}
+		if child.Title != inherited {
+			reads[pid]++
+		}
+	}
+	c.reads, c.at = reads, time.Now()
+	return false
 }
 
 func childrenOf(parent int) (pids []int) {

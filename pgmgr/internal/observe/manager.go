@@ -25,6 +25,7 @@ type Manager struct {
 	replayEnd   replayEnd
 	idle        idleWatch
 	idleWaits   sync.WaitGroup
+	titles      childTitles
 	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
 	usedUp, noTLS atomic.Bool
 	// loginFailed is set once a failing login has been logged.
