@@ -33,6 +33,8 @@ type Stretch struct {
 	Status string `json:"status,omitempty"`
 	// Changes of the state between the stretch's ends, by path.
 	Changes map[string]json.RawMessage `json:"changes"`
+	// Added are the changes to addedFields. A release that lacks a path in Changes can't resume from the journal.
+	Added map[string]json.RawMessage `json:"added,omitempty"`
 	// Digest of the state at the end.
 	Digest string `json:"digest"`
 }
@@ -109,20 +111,28 @@ func varies(path []string) bool {
 	return varyingFields[strings.Join(pattern, ".")]
 }
 
+// addedFields are the varying fields that a former release lacks, to which an agent may go back.
+var addedFields = []string{"archive_bypass.until", "postgres.state.watched"}
+
 // Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold
 // fails if the states can't be encoded.
 func Fold(before, after State) (Stretch, error) {
 	out := Stretch{
 		Phase: after.Phase, Rule: after.Last.Reason.Rule, Text: after.Last.Reason.Text, Status: after.Last.Status,
-		Changes: map[string]json.RawMessage{},
+		Changes: map[string]json.RawMessage{}, Added: map[string]json.RawMessage{},
 	}
 	var failed error
 	eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]pathStep, 0, 16), func(path []string, to reflect.Value) bool {
+		name := strings.Join(path, ".")
 		b, err := json.Marshal(to.Interface())
-		if err != nil {
-			failed = fmt.Errorf("fold a quiet stretch: encode %s: %w", strings.Join(path, "."), err)
+		switch {
+		case err != nil:
+			failed = fmt.Errorf("fold a quiet stretch: encode %s: %w", name, err)
+		case slices.Contains(addedFields, name):
+			out.Added[name] = b
+		default:
+			out.Changes[name] = b
 		}
-		out.Changes[strings.Join(path, ".")] = b
 		return err == nil
 	})
 	if failed != nil {
@@ -144,6 +154,9 @@ func (f Stretch) Unfold(before State) (State, error) {
 		if err := put(reflect.ValueOf(&after).Elem(), strings.Split(path, "."), raw); err != nil {
 			return State{}, fmt.Errorf("%w: %s: %w", ErrStretch, path, err)
 		}
+	}
+	for path, raw := range f.Added {
+		_ = put(reflect.ValueOf(&after).Elem(), strings.Split(path, "."), raw) // it may be a later release's field
 	}
 	return after, nil
 }

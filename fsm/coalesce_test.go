@@ -258,3 +258,20 @@ func TestWhatMattersIsNotQuiet(t *testing.T) {
 		t.Error("a trigger that was refused counts as quiet")
 	}
 }
+
+// Release 0.4 fails on a change to a field that it lacks, and then forgets what its journal remembers of the cluster.
+func TestAFormerReleaseMeetsNoNewFieldInAStretch(t *testing.T) {
+	var before, after State
+	after.Seq, after.Postgres.State.Watched, after.Bypass.Until = 2, true, 3
+	folded, err := Fold(before, after)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(folded.Changes) != 1 || folded.Changes["seq"] == nil {
+		t.Errorf("it has to apply %s", folded.Changes)
+	}
+	got, err := folded.Unfold(before)
+	if err != nil || folded.Verify(got) != nil {
+		t.Errorf("this release loses a change: %v", err)
+	}
+}
