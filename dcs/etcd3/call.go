@@ -53,8 +53,8 @@ func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc,
 	return ctx, func() { stop(); cancel() }, nil
 }
 
-// ask sends one request to one server, and retries if the server only wanted a fresh token. Its error has a class,
-// which for a read is never ErrUnknown.
+// ask sends one request to one server, and retries if the server only wanted a fresh token, or an election has
+// interrupted a read. Its error has a class, which for a read is never ErrUnknown.
 func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) (R, error) {
 	var none R
 	for try := 0; ; try++ {
@@ -76,8 +76,12 @@ func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) 
 			e.ticket.Store(nil)
 			continue
 		}
+		_, reads := any(r).(*pb.RangeResponse)
+		if reads && anyOf(err, rpctypes.ErrLeaderChanged) && try < 2 {
+			continue // the next round would begin only when the former leader has answered, which may be silent
+		}
 		err = book.On(fmt.Errorf("etcd server %s: %w", e.url, classify(err, wire.sent.Load())))
-		if _, reads := any(r).(*pb.RangeResponse); reads {
+		if reads {
 			err = asRead(err)
 		}
 		return none, err

@@ -346,6 +346,29 @@ func TestARequestThatIgnoresItsDeadlineIsNotWaitedFor(t *testing.T) {
 	}
 }
 
+func TestAReadDoesNotWaitForASilentServerAfterAnElection(t *testing.T) {
+	thaw := make(chan struct{})
+	defer close(thaw)
+	silent := listen(t, &fake{}, grpc.UnaryInterceptor(func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
+		<-thaw
+		return nil, rpctypes.ErrGRPCStopped
+	}))
+	elects := listen(t, &fake{read: func(n int) (*pb.RangeResponse, error) {
+		if n == 0 {
+			return nil, rpctypes.ErrGRPCLeaderChanged
+		}
+		return held(6, 0xaa), nil
+	}})
+	s, err := Open(Config{Endpoints: []string{silent, elects}, Prefix: "/service/fake/"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = s.Close() }()
+	if _, err := s.View(t.Context(), dcs.Linearizable); err != nil {
+		t.Errorf("the server that has a new leader is not asked again: %v", err)
+	}
+}
+
 // Otherwise the server would stay unknown for minutes.
 func TestTheMemberListIsNotWholeWhileAServerStarts(t *testing.T) {
 	for _, starting := range []bool{false, true} {
