@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"os"
 	"reflect"
 	"slices"
 	"strings"
@@ -87,6 +88,20 @@ func TestEveryFieldOfTheStateIsClassified(t *testing.T) {
 	}
 	for path := range classes {
 		t.Errorf("state_fields.txt has %s, which State doesn't", path)
+	}
+}
+
+// The file has those fields of release 0.4's State that vary today.
+func TestAVaryingFieldThatTheLatestReleaseLacksCountsAsAdded(t *testing.T) {
+	text, err := os.ReadFile("testdata/fields-of-0.4.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	released := strings.Fields(string(text))
+	for path, class := range fieldClasses(t) {
+		if class.idle == "varies" && slices.Contains(released, path) == slices.Contains(addedFields, path) {
+			t.Errorf("%s must be either in addedFields or, if release 0.4 has it, in testdata/fields-of-0.4.txt", path)
+		}
 	}
 }
 
