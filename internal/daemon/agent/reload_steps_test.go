@@ -38,7 +38,9 @@ func untouched() []string {
 		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
 		"regent.archive_keep_size", // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
 		"postgresql.pg_ctl_timeout",
-		"postgresql.listen", // TestAChangedPortCountsAfterTheRestart
+		"regent.verify_members", // TestMembersAreVerifiedOnlyIfTheFileSaysSo
+		"regent.router",         // another process reads it: TestTheLimitCountsWaitingClientsAndSparesCancelRequests reloads a router
+		"postgresql.listen",     // TestAChangedPortCountsAfterTheRestart
 	}
 	for _, name := range strings.Fields(tlsKeys) { // as those of the role for replication, which show
 		keys = append(keys, "postgresql.authentication.superuser."+name)
@@ -102,6 +104,7 @@ func (w *pair) machine() []step {
 			go1(func(s events.Settings) bool {
 				return s.TakeoverAfter == 8*time.Second && s.RaceBackoff == 4*time.Second
 			})},
+		{map[string]any{"regent.takeover_in_failsafe": true}, go1(func(s events.Settings) bool { return s.TakeoverInFailsafe })},
 		{map[string]any{"manage_synchronized_standby_slots": true}, go1(func(s events.Settings) bool { return s.HoldConsumers })},
 		{map[string]any{"regent.stall_timeout": 40}, go1(func(s events.Settings) bool { return s.StallTimeout == 40*time.Second })},
 		{map[string]any{"synchronous_cross_site": "prefer_remote", "regent.site_cascade": true},
@@ -409,6 +412,8 @@ func (w *pair) primarys() []step {
 			}},
 		{map[string]any{"postgresql.authentication.superuser": map[string]any{"username": "boss", "password": "secret"}},
 			func() string { return p.has(sessions, "t") }},
+		{map[string]any{"regent.backup": map[string]any{"command": "true", "max_age": "2h"}},
+			func() string { return w.shows("/metrics", "regent_cluster_backup_max_age_seconds{", "} 7200\n") }},
 		{map[string]any{"postgresql.database": "shop"}, func() string { return p.has(sessions+" and datname = 'shop'", "t") }},
 		{map[string]any{"postgresql.use_unix_socket": true}, func() string { return p.has(sessions+" and client_addr is null", "t") }},
 		{map[string]any{"watchdog": map[string]any{"mode": "required", "device": device, "driver": "testing", "safety_margin": 4}},
