@@ -231,7 +231,7 @@ store_servers() {
 		scripts/postgres-server.sh "$version" >/dev/null || { echo "setup: no PostgreSQL $version" >&2 && code=1; }
 	done
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then
-		for version in 13 14 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
+		for version in 13 14 16 18; do scripts/postgres-server.sh "$version" >/dev/null || code=1; done
 		for version in 12 19; do # scripts/versions.sh says what becomes of one that can't be had
 			scripts/postgres-server.sh "$version" >/dev/null || true
 		done
