@@ -26,7 +26,8 @@ func TestASessionsTitleIsNotReadAgainAfterEachWrite(t *testing.T) {
 		if reads[1] != 2 {
 			t.Errorf("a session's title was read %d times", reads[1])
 		}
-		if titles[2] = sender; !found() || !found() {
+		titles[2] = sender
+		if first, again := found(), found(); !first || !again {
 			t.Error("a client that was slow to ask for replication is missed")
 		}
 		titles[1], titles[2] = sender, client
