@@ -23,6 +23,11 @@ config:
   bootstrap:
     dcs:
       synchronous_mode: true
+      # The primary keeps running while the API server is away, if it reaches all members.
+      failsafe_mode: true
+      regent:
+        # A synchronous standby still replaces a dead primary before the ttl is over.
+        takeover_in_failsafe: true
       postgresql:
         use_pg_rewind: true
     initdb: [encoding: UTF8, locale: C.UTF-8, data-checksums]

@@ -38,7 +38,6 @@ lost+found. The journal and retained data directories are its siblings, so they 
 {{- define "regent.config" -}}
 scope: {{ quote .Release.Name }}
 kubernetes:
-  namespace: {{ quote .Release.Namespace }}
   labels: {{- include "regent.labels" . | nindent 4 }}
   use_endpoints: {{ .Values.useEndpoints }}
   ports: [{name: postgresql, port: 5432}]

@@ -51,6 +51,9 @@ spec:
           env:
             - name: PATRONI_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            # This is not in the file, so a copy of the release in another namespace is a cluster of its own.
+            - name: PATRONI_KUBERNETES_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
             # An IPv6 address needs the brackets, and Regent drops them from an IPv4 address.
