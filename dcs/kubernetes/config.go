@@ -24,6 +24,8 @@ type Config struct {
 	Namespace, Scope, ScopeLabel string
 	Labels                       map[string]string
 	UseEndpoints                 bool
+	// OtherNamespace, if set, is used in place of Namespace if the cluster is there.
+	OtherNamespace string
 
 	// Pod is the name of this member's pod. It is empty for a client that is no member.
 	Pod string
@@ -70,7 +72,7 @@ func (c Config) roles() layout.Roles {
 func (c Config) subsets(pod layout.Object) []layout.Subset {
 	s := layout.Subset{Addresses: []layout.Address{{
 		IP: cmp.Or(c.PodIP, pod.Status.PodIP), Hostname: pod.Spec.Hostname, NodeName: pod.Spec.NodeName,
-		TargetRef: map[string]string{"kind": "Pod", "namespace": c.Namespace, "name": pod.Name, "uid": pod.UID},
+		TargetRef: map[string]string{"kind": "Pod", "namespace": cmp.Or(pod.Namespace, c.Namespace), "name": pod.Name, "uid": pod.UID},
 	}}}
 	for _, p := range c.Ports {
 		s.Ports = append(s.Ports, layout.Port{Name: p.Name, Port: cmp.Or(p.Port, 5432), Protocol: p.Protocol})

@@ -55,10 +55,15 @@ func Open(c Config) (*Store, error) {
 	if c.Scope == "" {
 		return nil, fmt.Errorf("open Kubernetes: %w: no scope", dcs.ErrBroken)
 	}
+	var search *api.Search
+	c.Namespace, search = c.chooseNamespace()
 	login := api.Login{Service: c.Service, AccountDir: c.AccountDir, CACert: c.CACert, Kubeconfig: c.Kubeconfig, Context: c.Context}
 	client, err := api.New(login, c.Namespace, c.RetriableCodes)
 	if err != nil {
 		return nil, fmt.Errorf("log in to Kubernetes: %w: %w", dcs.ErrBroken, err)
+	}
+	if search != nil {
+		client.Search(*search)
 	}
 	return newStore(c, client, mono.Now), nil
 }

@@ -70,7 +70,7 @@ func decodeConfig(source string, root *yamltree.Node) *Config {
 	c.Raft = decodeRaft(root, c.Regent.RunDir)
 	c.Etcd3 = decodeEtcd3(root.Get("etcd3"))
 	c.Consul = decodeConsul(root.Get("consul"))
-	c.Kubernetes = decodeKubernetes(root.Get("kubernetes"))
+	c.Kubernetes = decodeKubernetes(root.Get("kubernetes"), str(root.Get("namespace"), ""))
 	c.Bootstrap = decodeBootstrap(root.Get("bootstrap"))
 	c.Watchdog = decodeWatchdog(root.Get("watchdog"))
 	c.Tags = decodeTags(root.Get("tags"))

@@ -25,7 +25,8 @@ func globalKeys() []key {
 		},
 		{
 			path: "namespace", typ: tString, def: "/service", env: "NAMESPACE",
-			restart: true, doc: "The prefix of all clusters' keys in the DCS. Doubled, leading and trailing slashes are ignored.",
+			restart: true, doc: "The prefix of all clusters' keys in the DCS. Doubled, leading and trailing slashes are ignored. " +
+				"On Kubernetes, see `kubernetes.namespace`.",
 		},
 		{path: "thread_pool_size", typ: tInt, env: "THREAD_POOL_SIZE", status: moot, doc: "Threads of Patroni's runtime."},
 		{path: "thread_stack_size", typ: tSize, env: "THREAD_STACK_SIZE", status: moot, doc: "Threads of Patroni's runtime."},

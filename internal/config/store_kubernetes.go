@@ -19,6 +19,9 @@ type Kubernetes struct {
 	UseEndpoints, Bypass                           bool
 	Ports                                          []ServicePort
 	RetriableCodes                                 []int
+	// OtherNamespace is the top-level namespace, if Kubernetes accepts it as a name. Patroni prefers it to Namespace, and
+	// earlier releases ignored it, so a cluster may be in either.
+	OtherNamespace string
 }
 
 // ServicePort is an item of kubernetes.ports.
@@ -31,7 +34,8 @@ type ServicePort struct {
 func kubernetesKeys() []key {
 	rows := []key{
 		{path: "labels", typ: tSettings, doc: "The labels of the cluster's pods and objects, besides the scope's."},
-		{path: "namespace", def: "default", doc: "The namespace of the pods. The top-level `namespace` has no effect on Kubernetes."},
+		{path: "namespace", def: "default", doc: "The namespace of the pods. If the top-level `namespace` names another one, " +
+			"as in Spilo, Regent uses the one that has the cluster's pods."},
 		{path: "context", doc: "The context of the kubeconfig, outside a pod. By default `kind-kind` if it exists, else the current one."},
 		{path: "scope_label", def: "cluster-name", doc: "The label whose value is the scope."},
 		{path: "role_label", def: "role", doc: "The label that shows a pod's role."},
@@ -54,7 +58,9 @@ func kubernetesKeys() []key {
 	return slices.Insert(rows, 0, key{path: "kubernetes", typ: tSection, restart: true, doc: "[The Kubernetes API](../kubernetes.md)."})
 }
 
-func decodeKubernetes(t *yamltree.Node) Kubernetes {
+var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)
+
+func decodeKubernetes(t *yamltree.Node, topNamespace string) Kubernetes {
 	r := reader{localIndex, t, "kubernetes"}
 	k := Kubernetes{
 		Namespace: r.text("namespace"), Context: str(t.Get("context"), ""), CACert: str(t.Get("cacert"), ""), PodIP: str(t.Get("pod_ip"), ""),
@@ -63,6 +69,7 @@ func decodeKubernetes(t *yamltree.Node) Kubernetes {
 		LeaderValue: r.text("leader_label_value"), StandbyLeaderValue: r.text("standby_leader_label_value"),
 		FollowerValue: r.text("follower_label_value"), UseEndpoints: r.boolean("use_endpoints"), Bypass: r.boolean("bypass_api_service"),
 	}
+	k.OtherNamespace = namespaceName.FindString(topNamespace)
 	// The validator reports the zero that an invalid number gives.
 	if ports := t.Get("ports"); !ports.IsNull() {
 		for _, p := range ports.List {

@@ -72,3 +72,11 @@ func TestOnlyKubernetesLimitsTheHistory(t *testing.T) {
 		}
 	}
 }
+
+func TestTheTopLevelNamespaceMayBeThatOfThePods(t *testing.T) {
+	for line, want := range map[string]string{"": "", "namespace: team-a": "team-a", "namespace: /service/": "", "namespace: 42": "42"} {
+		if k := onKubernetes(t, "{}\n"+line).Kubernetes; k.Namespace != "default" || k.OtherNamespace != want {
+			t.Errorf("%q: the namespaces are %q and %q", line, k.Namespace, k.OtherNamespace)
+		}
+	}
+}

@@ -23,6 +23,7 @@ func openKubernetes(k config.Kubernetes, base, pod string, log *slog.Logger) (dc
 	c.Namespace, c.Scope, c.ScopeLabel, c.Labels, c.UseEndpoints = k.Namespace, path.Base(base), k.ScopeLabel, k.Labels, k.UseEndpoints
 	c.Pod, c.PodIP, c.RoleLabel, c.TmpRoleLabel, c.BootstrapLabels = pod, k.PodIP, k.RoleLabel, k.TmpRoleLabel, k.BootstrapLabels
 	c.LeaderValue, c.StandbyLeaderValue, c.FollowerValue, c.Log = k.LeaderValue, k.StandbyLeaderValue, k.FollowerValue, log
+	c.OtherNamespace = k.OtherNamespace
 	for _, p := range k.Ports {
 		c.Ports = append(c.Ports, kubernetes.Port(p))
 	}

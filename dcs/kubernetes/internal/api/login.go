@@ -39,6 +39,9 @@ type Client struct {
 	base      string
 	namespace string
 	retriable []int
+	// search is nil if the namespace is certain. found is its result.
+	search *Search
+	found  atomic.Pointer[string]
 	// direct has the API servers' own addresses, if the Service is bypassed. turn chooses among them.
 	direct atomic.Pointer[[]string]
 	turn   atomic.Uint32

@@ -36,21 +36,29 @@ func (s Selection) Selector() string {
 	return strings.Join(terms, ",")
 }
 
-func (c *Client) selecting(verb string, s Selection) request {
+func selecting(verb, namespace string, s Selection) request {
 	query := url.Values{"labelSelector": {s.Selector()}}
 	if s.Name != "" {
 		query.Set("fieldSelector", "metadata.name="+s.Name)
 	}
-	return request{verb: verb, namespace: c.namespace, resource: s.Resource, query: query}
+	return request{verb: verb, namespace: namespace, resource: s.Resource, query: query}
 }
 
 // List reads linearizably.
 func (c *Client) List(ctx context.Context, s Selection) (layout.List, error) {
+	namespace, err := c.locate(ctx)
+	if err != nil {
+		return layout.List{}, err
+	}
+	return c.listIn(ctx, namespace, s)
+}
+
+func (c *Client) listIn(ctx context.Context, namespace string, s Selection) (layout.List, error) {
 	var answer struct {
 		Metadata layout.Meta
 		Items    []layout.Object
 	}
-	r := c.selecting("list", s)
+	r := selecting("list", namespace, s)
 	if err := c.call(ctx, r, &answer); err != nil {
 		return layout.List{}, err
 	}
@@ -72,7 +80,11 @@ const watchFor = 5 * time.Minute
 func (c *Client) Watch(ctx context.Context, s Selection, after events.Revision, changed func(o layout.Object, gone bool)) error {
 	ctx, cancel := context.WithTimeout(ctx, watchFor+watchFor/10)
 	defer cancel()
-	r := c.selecting("watch", s)
+	namespace, err := c.locate(ctx)
+	if err != nil {
+		return err
+	}
+	r := selecting("watch", namespace, s)
 	r.query.Set("watch", "true")
 	r.query.Set("resourceVersion", strconv.FormatUint(uint64(after), 10))
 	r.query.Set("timeoutSeconds", strconv.Itoa(int(watchFor.Seconds())))
@@ -110,7 +122,11 @@ func (c *Client) Write(ctx context.Context, resource string, p layout.Patch) (la
 	}
 	m := &body.Metadata
 	m.Name, m.UID, m.Version, m.Labels, m.Annotations, body.Subsets = p.Name, p.UID, p.Version, p.Labels, maps.Clone(p.Annotations), p.Subsets
-	r := request{verb: "patch", namespace: c.namespace, resource: resource, name: p.Name, query: url.Values{}}
+	namespace, err := c.locate(ctx)
+	if err != nil {
+		return layout.Object{}, err
+	}
+	r := request{verb: "patch", namespace: namespace, resource: resource, name: p.Name, query: url.Values{}}
 	if p.UID == "" {
 		r.verb = "create" // which would store a null as an empty string
 		maps.DeleteFunc(m.Annotations, func(_ string, value *string) bool { return value == nil })
@@ -120,7 +136,7 @@ func (c *Client) Write(ctx context.Context, resource string, p layout.Patch) (la
 	}
 	r.body, _ = json.Marshal(body) // it has only strings and numbers
 	var o layout.Object
-	err := c.call(ctx, r, &o)
+	err = c.call(ctx, r, &o)
 	if err == nil && o.Name != p.Name {
 		err = fmt.Errorf("%s: %w: the answer is not that object", r, r.lost())
 	}

@@ -26,6 +26,7 @@ type Object struct {
 // Meta is an object's metadata. Versions compare only among the objects of one resource.
 type Meta struct {
 	Name        string            `json:"name"`
+	Namespace   string            `json:"namespace,omitempty"`
 	UID         string            `json:"uid"`
 	Version     events.Revision   `json:"resourceVersion,string"`
 	Labels      map[string]string `json:"labels"`
