@@ -125,7 +125,7 @@ func (in *Instance) MustBeDown(ctx context.Context, op string) error {
 	}
 	return in.WithoutCommands(ctx, func() error {
 		for _, pid := range pgproc.WorkingIn(in.Config().DataDir) {
-			killLeftByCommand(pid)
+			killLeftByCommand(pid, st.KeeperPID)
 		}
 		pids := ServerPIDs(in.Config().DataDir)
 		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {

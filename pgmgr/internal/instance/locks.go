@@ -72,10 +72,20 @@ func (in *Instance) WithoutCommands(ctx context.Context, do func() error) error 
 }
 
 // killLeftByCommand kills a process if one of the agent's commands has left it behind, such as a shared ssh connection.
-func killLeftByCommand(pid int) {
-	if strings.Contains("\x00"+pgproc.Process{PID: pid}.Read("environ"), "\x00"+CommandMark+"\x00") {
+// It does the same for the server's commands, which the keeper inherits, and spares after a clean stop.
+func killLeftByCommand(pid, keeper int) {
+	if strings.Contains("\x00"+pgproc.Process{PID: pid}.Read("environ"), "\x00"+CommandMark+"\x00") || descendsFrom(pid, keeper) {
 		_ = syscall.Kill(pid, syscall.SIGKILL) // fine if it is gone
 	}
+}
+
+func descendsFrom(pid, ancestor int) bool {
+	for pid = pgproc.StatOf(pid).Parent; pid > 1; pid = pgproc.StatOf(pid).Parent {
+		if pid == ancestor {
+			return true
+		}
+	}
+	return false
 }
 
 // LockWork takes the work lock for a tool that is about to start. The lock belongs to the open file, which only the

@@ -63,6 +63,7 @@ type guard struct {
 	config       events.Revision // the newest revision of /config in any grant or waiver for this server
 	fence        *fence          // nil until fencing begins
 	asked        bool            // a stop was requested
+	immediate    bool            // it was an immediate one
 	orphaned     bool            // the processes being killed were never in this keeper's charge
 	agentLeft    bool            // the agent has shut down; see exitWithServer
 	killing      bool            // the process tree is being killed, until the server is down
@@ -213,7 +214,7 @@ func (g *guard) postmasterEnded(code, sig int) {
 // resetServerState clears the state of a server that is down or failed to start. Called with mu held.
 func (g *guard) resetServerState() {
 	g.armed, g.highest, g.waived, g.config, g.fence = nil, 0, nil, 0, nil
-	g.asked, g.orphaned, g.killing, g.pending, g.stopCallback.started = false, false, false, 0, false
+	g.asked, g.immediate, g.orphaned, g.killing, g.pending, g.stopCallback.started = false, false, false, false, 0, false
 	g.setTimer(0)
 	g.watchdog.Release()
 }

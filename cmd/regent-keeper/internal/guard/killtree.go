@@ -16,6 +16,10 @@ import (
 // postmaster that exited cleanly.
 const loggerGrace = time.Second
 
+// loggerIdle replaces loggerGrace for a collector that sleeps. It has written everything, and waits only because another
+// program keeps its pipe open.
+const loggerIdle = 25 * time.Millisecond
+
 // kill starts killing the process tree, which continues until the server is down. Called with mu held.
 func (g *guard) kill() {
 	g.killing = true
@@ -82,7 +86,7 @@ func (g *guard) clearOut(ctx context.Context) {
 func (g *guard) clearOnce(began time.Time) bool {
 	g.mu.Lock()
 	ph, killing, own := g.phase, g.killing, g.pidfd < 0 && !g.orphaned && !g.stopCallback.runs()
-	clean := g.exit.Code == 0 && g.exit.Signal == 0
+	clean, spares := g.exitedCleanly(), g.sparesPrograms()
 	known := g.stopCallback.pid != 0
 	if killing {
 		g.signal(syscall.SIGSTOP)
@@ -93,7 +97,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 	if ph == down || (ph == starting || ph == running) && !killing {
 		return false
 	}
-	left, err := g.members()
+	left, err := g.remains()
 	if err != nil {
 		g.log.Error("list the server's processes", "err", err)
 		return true
@@ -104,7 +108,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 	if forking && !killing {
 		return true
 	}
-	if ph == ending && len(left) == 0 && g.provenDown(own) {
+	if ph == ending && len(left) == 0 && g.provenDown(own, spares) {
 		g.markFormerPrimary()
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -114,7 +118,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 	for _, p := range left {
 		// Remaining backends are killed at once. One may still acknowledge a commit, and any of them blocks the next start.
 		// Only the logging collector may finish, unless a kill was ordered.
-		if !killing && clean && time.Since(began) < loggerGrace {
+		if waited := time.Since(began); !killing && clean && waited < loggerGrace && (p.State != 'S' || waited < loggerIdle) {
 			if name, _ := g.titleWithin(context.Background(), p.PID, loggerGrace/4); isLogger(name) {
 				continue
 			}
@@ -133,15 +137,15 @@ func (g *guard) clearOnce(began time.Time) bool {
 
 // provenDown confirms a scan of /proc that found nothing, because a scan can miss a process that forks meanwhile. For a
 // server that this keeper started, it asks the kernel whether any child is left, since the keeper inherits every
-// orphan. For an adopted server, or if a child belongs to another user, it scans again.
-func (g *guard) provenDown(own bool) bool {
+// orphan. For an adopted server, if programs are spared, or if a child belongs to another user, it scans again.
+func (g *guard) provenDown(own, spares bool) bool {
 	if own {
 		err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
-		if err == unix.ECHILD || !hasChildOfOtherUser() {
+		if err == unix.ECHILD || !spares && !hasChildOfOtherUser() {
 			return err == unix.ECHILD
 		}
 	}
-	left, err := g.members()
+	left, err := g.remains()
 	return err == nil && len(left) == 0
 }
 

@@ -93,6 +93,7 @@ func TestAServerIsDownBesideAnotherUsersProgram(t *testing.T) {
 	program := exec.Command("sleep", "1000")
 	background(t, program, nil)
 	g := lateGuard(t, ending)
+	g.exit.Code = 1 // a clean exit spares every program
 	again := make(chan bool)
 	go func() {
 		runtime.LockOSThread() // the thread ends with the goroutine

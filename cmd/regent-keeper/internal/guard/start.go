@@ -249,7 +249,7 @@ func (g *guard) stop(mode keeper.StopMode) error {
 	if g.phase == down {
 		return nil
 	}
-	g.asked = true
+	g.asked, g.immediate = true, g.immediate || mode == keeper.StopImmediate
 	g.log.Info("stop requested", "pid", g.pid, "mode", string(mode))
 	switch {
 	case sig == syscall.SIGKILL:
