@@ -151,5 +151,12 @@ func (m *Manager) copyByMethod(ctx context.Context, cfg spec.Config, method spec
 			"--datadir="+cfg.DataDir, "--connstring="+login.Conninfo)
 	}
 	defer m.Weigh(ctx, size)()
-	return m.runMethod(ctx, method, args, login.Env)
+	if served, err := m.runMethod(ctx, method, args, login.Env); err != nil || !served {
+		return err
+	}
+	primary, err := m.endedAsPrimary(ctx)
+	if primary {
+		return fmt.Errorf("method %s has started the copy as a primary, so it has diverged: create standby.signal before the start", method.Name)
+	}
+	return err
 }

@@ -1,6 +1,7 @@
 package create
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -16,11 +17,12 @@ import (
 // stillEvery is how often the log reports that a method is still running, with its latest output.
 const stillEvery = 5 * time.Minute
 
-// runMethod runs the command to completion, however long that takes, kills what it has left running, and syncs its files.
-func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env []string) error {
+// runMethod runs the command to completion, however long that takes, ends what it has left running, and syncs its files.
+// It reports whether PostgreSQL was left running.
+func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env []string) (served bool, err error) {
 	lock, err := m.LockMethod(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	began := time.Now()
 	m.Log.Info("running a custom method to fill the data directory", "method", method.Name)
@@ -32,19 +34,17 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 		},
 	}.Run(ctx)
 	_ = lock.Close()
-	if left := m.EndLeftovers(context.WithoutCancel(ctx)); err == nil {
-		err = left
-	}
-	if err != nil {
+	served, stopErr := m.stopMethodServer(ctx)
+	if err = cmp.Or(err, stopErr, m.EndLeftovers(context.WithoutCancel(ctx))); err != nil {
 		m.Log.Warn("the method failed", "method", method.Name, "err", withComplaint(err, said), "said", said)
-		return fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
+		return served, fmt.Errorf("method %s: %w", method.Name, withComplaint(err, said))
 	}
 	if err := m.SyncVolumes(); err != nil { // or a power failure would leave incomplete data without a marker
-		return fmt.Errorf("method %s: %w", method.Name, err)
+		return served, fmt.Errorf("method %s: %w", method.Name, err)
 	}
 	m.Log.Info("the method has finished", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said",
 		instance.LastLines(said, 1))
-	return nil
+	return served, nil
 }
 
 // withComplaint adds a script's error output to err, unless err already contains it.

@@ -39,7 +39,7 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 		args = []string{"--scope=" + cfg.Scope, "--datadir=" + cfg.DataDir}
 	}
 	end := m.Weigh(ctx, 0)
-	err = m.runMethod(ctx, method, append(args, method.Args...), env)
+	served, err := m.runMethod(ctx, method, append(args, method.Args...), env)
 	if end(); err != nil {
 		return nil, err
 	}
@@ -47,11 +47,18 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 	if err := m.CheckDataVersion(ctx); err != nil {
 		return nil, fmt.Errorf("check the data of method %s: %w", method.Name, err)
 	}
+	recovered := false
+	if served {
+		if recovered, err = m.endedAsPrimary(ctx); err != nil {
+			return nil, fmt.Errorf("check the data of method %s: %w", method.Name, err)
+		}
+	}
 	recovery = map[string]string{}
 	switch {
+	case recovered: // a second recovery would never reach the target
 	case len(method.RecoveryConf) > 0:
 		maps.Copy(recovery, method.RecoveryConf)
-	case method.KeepRecoveryConf:
+	case method.KeepRecoveryConf || served:
 		if recovery, err = leftRecovery(cfg); err != nil {
 			return nil, err
 		}
