@@ -143,18 +143,9 @@ func buildAll(bin string, build []string) error {
 		if !filepath.IsAbs(path) {
 			continue
 		}
-		// This is a binary, or a directory of binaries, that the tests' user may not be able to read.
-		from, to := []string{path}, bin
-		if inside, err := filepath.Glob(filepath.Join(path, "*")); err == nil && len(inside) > 0 {
-			from, to = inside, filepath.Join(bin, filepath.Base(path))
-		}
-		if err := os.MkdirAll(to, 0o755); err != nil {
+		// The tests' user may not be able to read it where it is.
+		if err := copyInto(bin, path); err != nil {
 			return fmt.Errorf("copy %s: %w", path, err)
-		}
-		for _, program := range from {
-			if err := procs.CopyFile(program, filepath.Join(to, filepath.Base(program)), 0o755); err != nil {
-				return fmt.Errorf("copy %s: %w", program, err)
-			}
 		}
 	}
 	build = slices.DeleteFunc(slices.Clone(build), filepath.IsAbs)
@@ -172,6 +163,20 @@ func buildAll(bin string, build []string) error {
 		return fmt.Errorf("build %s: %w\n%s", strings.Join(build, " "), err, out)
 	}
 	return nil
+}
+
+// copyInto copies a file or a whole directory into dir. It follows links, and makes every file executable.
+func copyInto(dir, path string) error {
+	to := filepath.Join(dir, filepath.Base(path))
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return procs.CopyFile(path, to, 0o755)
+	}
+	err = os.MkdirAll(to, 0o755)
+	for _, e := range entries {
+		err = errors.Join(err, copyInto(to, filepath.Join(path, e.Name())))
+	}
+	return err
 }
 
 // moduleRoot walks up from the package's directory to go.mod.

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/chaos/internal/s3server"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/kube/kubetest"
@@ -26,15 +28,16 @@ import (
 )
 
 const (
-	chart   = "packaging/helm/regent"
-	timeout = 3 * time.Minute
+	chart = "packaging/helm/regent"
+	// formerChart is the chart of the latest release, for the image regent:d22623a.
+	formerChart   = "former/" + chart
+	formerRelease = "d22623a"
+	restricted    = "pod-security.kubernetes.io/enforce=restricted"
+	timeout       = 3 * time.Minute
 )
 
 // sources are copied next to the binaries, because PostgreSQL's user may be unable to read the clone.
-var sources = []string{
-	chart + "/Chart.yaml", chart + "/values.yaml", chart + "/values.schema.json", chart + "/templates",
-	"packaging/Containerfile", "docs/kubernetes.md",
-}
+var sources = []string{"packaging/helm", "packaging/Containerfile", "docs"}
 
 func TestMain(m *testing.M) {
 	if err := kubelet.Init(); err != nil {
@@ -54,6 +57,9 @@ func TestMain(m *testing.M) {
 	if etcd, err := etcdtest.Find(etcdtest.V36); err == nil {
 		build = append(build, etcd)
 	}
+	if !pgtest.Inside() {
+		build = append(build, buildFormerRelease(clone)...)
+	}
 	pgtest.MainIn(m, hosts.Run, build...)
 }
 
@@ -64,8 +70,16 @@ type cluster struct {
 	env    []string
 	net    *hosts.Net
 	server *kubetest.Server
-	node   *kubelet.Kubelet
+	node   node
 }
+
+// node is the kubelet as one namespace sees it.
+type node struct {
+	*kubelet.Kubelet
+	namespace string
+}
+
+func (n node) Pods() []*kubelet.Pod { return n.Kubelet.Pods(n.namespace) }
 
 // offline returns only the shell, in a directory with the sources. It inherits no environment.
 func offline(t *testing.T) *cluster {
@@ -84,6 +98,7 @@ func offline(t *testing.T) *cluster {
 	for _, path := range sources {
 		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
 	}
+	c.sh("mkdir former; tar x -C former -f " + pgtest.Binary(t, formerArchive))
 	return c
 }
 
@@ -103,12 +118,15 @@ func start(t *testing.T) *cluster {
 	c.server = kubetest.StartOn(t, host.Addr()+":6443", host.Start)
 	c.server.Controllers(t)
 	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
-	c.sh("kubectl label namespace default pod-security.kubernetes.io/enforce=restricted")
+	c.sh("kubectl label namespace default " + restricted)
 
 	uid, err := strconv.Atoi(c.sh("grep -oP '(?<=POSTGRES_UID=)[0-9]+' " + chart + "/values.yaml"))
 	c.must(err)
-	dir, programs := t.TempDir(), filepath.Dir(pgtest.Binary(t, "regent"))
-	c.node = kubelet.New(kubelet.Options{API: c.server.API(), Net: c.net, Dir: dir, Programs: programs, PostgresUID: uid})
+	dir := t.TempDir()
+	c.node = node{kubelet.New(kubelet.Options{API: c.server.API(), Net: c.net, Dir: dir, Images: images(t), PostgresUID: uid}), "default"}
+	shim, err := c.node.Kubectl(c.sh("command -v kubectl"))
+	c.must(err)
+	c.env = append(c.env, "PATH="+shim+":"+c.sh("echo $PATH"))
 	t.Cleanup(func() {
 		testset.KeepIfFailed(t, dir)
 		if logs, _ := filepath.Glob(dir + "/*.log"); t.Failed() {
@@ -119,6 +137,29 @@ func start(t *testing.T) *cluster {
 	})
 	c.background(c.node.Run)
 	return c
+}
+
+// namespace returns the same cluster, with its shell, pods and Services in another namespace. A missing one is created.
+func (c *cluster) namespace(name string) *cluster {
+	c.Helper()
+	other, config := *c, filepath.Join(c.TempDir(), "kubeconfig")
+	c.sh(fmt.Sprintf(`kubectl get namespace %[1]s || kubectl create namespace %[1]s; kubectl label namespace %[1]s %[2]s
+		cp "$KUBECONFIG" %[3]s; kubectl --kubeconfig %[3]s config set-context --current --namespace %[1]s`, name, restricted, config))
+	other.env, other.node.namespace = append(slices.Clone(c.env), "KUBECONFIG="+config), name
+	return &other
+}
+
+// bucket is an empty S3 bucket, which needs TLS and path-style URLs. Endpoint is an address with a port.
+type bucket struct{ Endpoint, Name, Region, Key, Secret, CAFile string }
+
+// s3 starts an S3 server that the pods and the shell reach.
+func (c *cluster) s3() bucket {
+	c.Helper()
+	host, err := c.net.Host("s3")
+	c.must(err)
+	s, ca := s3server.StartAt(c.T, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
+	c.must(os.WriteFile(ca, []byte(s.Authority), 0o644))
+	return bucket{fmt.Sprintf("%s:%d", s.Host, s.Port), s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret, ca}
 }
 
 // background runs a function until stop or the end of the test.
@@ -194,7 +235,7 @@ func (c *cluster) await(what string, until func() bool) {
 // addresses returns the addresses and ports to which kube-proxy would send a Service's clients.
 func (c *cluster) addresses(ctx context.Context, service string) (found []string) {
 	said, err := c.server.API().Admin(ctx, http.MethodGet,
-		"/apis/discovery.k8s.io/v1/namespaces/default/endpointslices?labelSelector=kubernetes.io/service-name="+service, "")
+		"/apis/discovery.k8s.io/v1/namespaces/"+c.node.namespace+"/endpointslices?labelSelector=kubernetes.io/service-name="+service, "")
 	var list struct {
 		Items []struct {
 			Ports []struct {

@@ -1,137 +1,184 @@
 package kubelet
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
-	"os/exec"
-	"runtime"
-	"strconv"
+	"path/filepath"
+	"slices"
+	"sync"
 	"syscall"
+	"time"
 
-	"golang.org/x/sys/unix"
+	"github.com/pgregent/regent/internal/lab/procs"
 )
 
-const (
-	// containerEnv passes a container to the process that becomes its process 1.
-	containerEnv = "REGENT_KUBELET_CONTAINER"
-	home         = "/var/lib/postgresql"
-)
+// Container is one container of a pod, through all its restarts.
+type Container struct {
+	// Process is its process 1. Its log also has what the kubelet did.
+	Process procs.Server
 
-// container is a pod's container with everything resolved.
-type container struct {
-	Root, Programs, Hostname, Dir string
-	PostgresUID                   int
-	ReadOnly                      bool
-	Command, Env                  []string
-	Mounts                        []mount
-	Volumes                       map[string]string // their directories, by name
+	pod  *Pod
+	spec containerSpec
+
+	// The pod's lock guards what follows.
+	state    State
+	box      *box      // of the latest start
+	started  bool      // the verdict of the startup probe
+	complete bool      // it has succeeded, and does not run again
+	shown    object    // its state in the pod's status
+	killAt   time.Time // zero unless this run is to end
 }
 
-// start runs this binary again in new namespaces, in which this user has the pod's numbers. Init takes over there.
-func (p *Pod) start(box *container) error {
-	self, err1 := os.Executable()
-	text, err2 := json.Marshal(box)
-	if err := errors.Join(err1, err2); err != nil {
-		return err
-	}
-	cmd := exec.Command(self)
-	cmd.Env = []string{containerEnv + "=" + string(text)}
-	return p.Process.Start(cmd, func(cmd *exec.Cmd) error {
-		attr, user := cmd.SysProcAttr, p.object.Spec.SecurityContext
-		attr.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS
-		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: user.RunAsUser, HostID: os.Getuid(), Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: user.RunAsGroup, HostID: os.Getgid(), Size: 1}}
-		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN}
-		return p.host.Start(cmd)
+// State is what has happened to a container.
+type State struct {
+	// Starts counts its starts.
+	Starts int
+	// Ready is the verdict of the readiness probe.
+	Ready bool
+	// Alive and NotAlive count the liveness probes that succeeded and failed.
+	Alive, NotAlive int
+	// Killed means that it was still running at the end of its grace period.
+	Killed bool
+	// Ended means that the pod will not run again.
+	Ended bool
+}
+
+func (p *Pod) newContainer(spec containerSpec) *Container {
+	c := &Container{pod: p, spec: spec, shown: object{"waiting": object{"reason": "PodInitializing"}}}
+	c.Process.Log = p.dir + "-" + spec.Name + ".log"
+	return c
+}
+
+// State returns the current state.
+func (c *Container) State() (s State) {
+	c.pod.locked(func() {
+		s = c.state
+		s.Ended = c.pod.ended
 	})
+	return s
 }
 
-// Exec runs a command in the container, as `kubectl exec` would, and returns all its output.
-func (p *Pod) Exec(ctx context.Context, command ...string) (string, error) {
-	enter := []string{"-t", strconv.Itoa(p.Process.PID()), "--preserve-credentials", "--user", "--mount", "--pid", "--ipc", "--uts", "--"}
-	cmd := exec.CommandContext(ctx, "nsenter", append(enter, command...)...)
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, seconds(1)
-	p.locked(func() { cmd.Env = append([]string{}, p.env...) })
-	err := p.host.Start(cmd)
-	if err == nil {
-		err = cmd.Wait()
-	}
-	return out.String(), err
+// sidecar reports whether this is an init container that keeps running.
+func (c *Container) sidecar() bool { return c.spec.RestartPolicy == "Always" }
+
+// logFile appends to the file of that name.
+type logFile string
+
+func (l logFile) Write(text []byte) (int, error) {
+	return len(text), writeInPlace(string(l), os.O_APPEND, text)
 }
 
-// Init returns nil at once, unless a Kubelet has started this process. Then it executes the container's command, and
-// returns only with an error.
-func Init() error {
-	text := os.Getenv(containerEnv)
-	if text == "" {
-		return nil
+func (c *Container) note(what any) {
+	_, _ = fmt.Fprintln(logFile(c.Process.Log), time.Now().Format("2006-01-02 15:04:05.000"), "kubelet:", what)
+}
+
+// run runs the container, and again after the given outcomes, until the pod or ctx ends. It reports whether the last
+// run has succeeded.
+func (c *Container) run(ctx context.Context, afterFailure, afterSuccess bool) (succeeded bool) {
+	for ctx.Err() == nil && !c.pod.terminating() {
+		code, err := c.runOnce(ctx)
+		succeeded = err == nil && code == 0
+		if err != nil {
+			c.note(err)
+		} else if c.pod.terminating() || succeeded && !afterSuccess || !succeeded && !afterFailure {
+			break
+		}
+		_ = procs.Pause(ctx, time.Second)
 	}
-	runtime.LockOSThread() // capabilities belong to a thread
-	var c container
-	if err := json.Unmarshal([]byte(text), &c); err != nil {
-		return err
-	}
-	for _, step := range []func() error{c.makeRoot, c.mountImage, c.mountVolumes, c.enter} {
-		if err := step(); err != nil {
-			return fmt.Errorf("set up the container: %w", err)
+	c.pod.locked(func() { c.complete = succeeded })
+	return succeeded
+}
+
+func (c *Container) runOnce(ctx context.Context) (code int, err error) {
+	b, err := c.resolve(ctx)
+	if err != nil {
+		if b = c.box; b == nil { // a real kubelet restarts from its caches while the API server is away
+			return 0, err
 		}
 	}
-	return fmt.Errorf("execute %s: %w", c.Command[0], unix.Exec(c.Command[0], c.Command, c.Env))
-}
-
-func (c *container) makeRoot() error {
-	return errors.Join(mountAt(c.Root, "tmpfs", "tmpfs", 0, "mode=755"), os.Chdir(c.Root))
-}
-
-// mountImage fills the working directory, which becomes the root.
-func (c *container) mountImage() error {
-	err := errors.Join(
-		mountAt("usr", "/usr", "", unix.MS_BIND|unix.MS_REC, ""),
-		mountAt("usr/bin", "overlay", "overlay", 0, "lowerdir="+c.Programs+":/usr/bin"),
-		mountAt("proc", "proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
-		mountAt("dev/shm", "tmpfs", "tmpfs", 0, "size=64m"),
-		os.MkdirAll("."+home, 0o755), os.Mkdir("etc", 0o755), os.Mkdir("run", 0o755), os.Mkdir("tmp", 0o777), os.Symlink("../run", "var/run"),
-		os.WriteFile("etc/passwd", fmt.Appendf(nil, "postgres:x:%[1]d:%[1]d::%s:/bin/bash\n", c.PostgresUID, home), 0o644),
-		os.WriteFile("etc/hosts", []byte("127.0.0.1 localhost\n::1 localhost\n"), 0o644))
-	for _, dir := range []string{"bin", "sbin", "lib", "lib64"} {
-		err = errors.Join(err, os.Symlink("usr/"+dir, dir))
+	cmd, err := c.start(b)
+	if err != nil {
+		return 0, err
 	}
-	for _, device := range []string{"dev/null", "dev/zero", "dev/urandom"} {
-		err = errors.Join(err, os.WriteFile(device, nil, 0o666), unix.Mount("/"+device, device, "", unix.MS_BIND, ""))
+	c.pod.locked(func() { c.state.Starts, c.box, c.shown = c.state.Starts+1, b, object{"running": object{}} })
+	if err := c.publish(); err != nil {
+		c.note(err)
 	}
-	return err
+	running, stop := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	work.Go(func() { c.probe(running) })
+	err = c.awaitEnd(ctx)
+	stop()
+	work.Wait()
+	if code = cmd.ProcessState.ExitCode(); code < 0 {
+		code = 128 + int(syscall.SIGKILL)
+	}
+	c.note(fmt.Sprint("the container has ended with ", code))
+	c.pod.locked(func() {
+		c.state.Ready, c.started, c.killAt, c.shown = false, false, time.Time{}, object{"terminated": object{"exitCode": code}}
+	})
+	return code, err
 }
 
-func (c *container) mountVolumes() (err error) {
-	for _, m := range c.Mounts {
-		err = errors.Join(err, mountAt("."+m.MountPath, c.Volumes[m.Name], "", unix.MS_BIND, ""), readOnlyIf(m.ReadOnly, "."+m.MountPath))
+func (c *Container) awaitEnd(ctx context.Context) error {
+	for told := false; c.Process.PID() != 0 && procs.Pause(ctx, lookEvery) == nil; {
+		var killAt time.Time
+		c.pod.locked(func() {
+			if killAt = c.killAt; !c.sidecar() {
+				killAt = sooner(killAt, c.pod.killAt)
+			}
+		})
+		switch {
+		case killAt.IsZero():
+		case !told:
+			c.note("SIGTERM")
+			told = c.Process.Signal(syscall.SIGTERM) == nil
+		case time.Now().After(killAt):
+			c.note("SIGKILL")
+			c.pod.locked(func() { c.state.Killed = true })
+			return c.Process.Kill()
+		}
 	}
-	return err
+	return c.Process.Kill()
 }
 
-// enter changes the root, and leaves the command no capabilities.
-func (c *container) enter() error {
-	return errors.Join(readOnlyIf(c.ReadOnly, "."), unix.PivotRoot(".", "."), unix.Unmount(".", unix.MNT_DETACH),
-		os.Chdir(cmp.Or(c.Dir, "/")), unix.Sethostname([]byte(c.Hostname)),
-		unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0), unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0))
-}
-
-func mountAt(dir, source, kind string, flags uintptr, options string) error {
-	if err := errors.Join(os.MkdirAll(dir, 0o755), unix.Mount(source, dir, kind, flags, options)); err != nil {
-		return fmt.Errorf("mount %s: %w", dir, err)
+// resolve looks up the container's image, command, environment and volumes.
+func (c *Container) resolve(ctx context.Context) (*box, error) {
+	p, own, common := c.pod, c.spec.SecurityContext, c.pod.object.Spec
+	image, known := p.k.opt.Images[c.spec.Image]
+	if !known {
+		return nil, fmt.Errorf("there is no image %q", c.spec.Image)
 	}
-	return nil
-}
-
-func readOnlyIf(wanted bool, dir string) error {
-	if !wanted {
-		return nil
+	if len(c.spec.Command) == 0 || c.spec.Lifecycle != nil || common.EnableServiceLinks || common.ShareProcessNamespace {
+		return nil, errors.New("a container needs a command, and no hooks, Service links or shared process namespace")
 	}
-	return unix.MountSetattr(unix.AT_FDCWD, dir, 0, &unix.MountAttr{Attr_set: unix.MOUNT_ATTR_RDONLY})
+	env, err := p.environment(ctx, c.spec)
+	if err != nil {
+		return nil, err
+	}
+	postgres := p.k.opt.PostgresUID
+	b := &box{
+		Root: filepath.Join(p.dir, "root"), Programs: image.Programs, PostgresUID: postgres, Hostname: p.Name, Dir: c.spec.WorkingDir,
+		UID:      cmp.Or(own.RunAsUser, common.SecurityContext.RunAsUser, postgres),
+		GID:      cmp.Or(own.RunAsGroup, common.SecurityContext.RunAsGroup, postgres),
+		ReadOnly: own.ReadOnlyRootFilesystem, Mounts: map[string]binding{"/etc/hosts": {From: p.hostsFile()}},
+	}
+	for _, name := range slices.Sorted(maps.Keys(env)) {
+		b.Env = append(b.Env, name+"="+env[name])
+	}
+	for _, arg := range slices.Concat(c.spec.Command, c.spec.Args) {
+		b.Command = append(b.Command, expand(arg, env))
+	}
+	for path, from := range image.Files {
+		b.Mounts[path] = binding{From: from, ReadOnly: true}
+	}
+	for _, m := range c.spec.VolumeMounts {
+		v := p.volumes[m.Name]
+		b.Mounts[m.MountPath] = binding{From: filepath.Join(v.From, m.SubPath), ReadOnly: v.ReadOnly || m.ReadOnly}
+	}
+	return b, nil
 }

@@ -1,12 +1,16 @@
 // Package kubelet stands in for the scheduler, the kubelet and the volume driver of a test's API server.
 //
-// It runs each pod's own command as process 1 of new namespaces, with the pod's user, environment, volumes and service
-// account. It runs the HTTP probes, reports the status, and restarts a container that ends. A deleted pod gets SIGTERM,
-// and SIGKILL after its grace period. Every pod has a new address, which drops all packets once the pod is gone.
+// It runs each container's own command as process 1 of new namespaces, with its user, environment, volumes and service
+// account. It runs the probes, reports the status, refreshes mounted Secrets and ConfigMaps, and restarts containers as
+// the pod's policy says. A deleted pod gets SIGTERM, and SIGKILL after its grace period. Every pod has a new address,
+// which drops all packets once the pod is gone.
 //
-// Every image is this host's /usr with Options.Programs. There are no cgroups, seccomp filters, DNS or Service addresses.
-// Mounted ConfigMaps and tokens are never refreshed. A pod with several containers, Service links, or another kind of
-// volume, variable or probe is not started, and its log says why.
+// It differs from a real node:
+//   - There is one user, so mounted Secrets belong to the container's user and not to root.
+//   - A Service has no address. Its names are in /etc/hosts with its ready endpoints, and its ports are not translated.
+//   - There are no cgroups or seccomp filters, and a pod's containers share only the network and the volumes.
+//   - Volumes are refreshed within two seconds, not a minute or two. Restarts don't back off, and keep the log.
+//   - A container with Service links, hooks, or another kind of volume or variable is not started. Its log says why.
 //
 // The program must be hosts.Inside, and call Init first in its main function.
 package kubelet
@@ -30,7 +34,18 @@ import (
 // Node is the name of the only node.
 const Node = "node"
 
-const pollEvery = 200 * time.Millisecond
+const (
+	pollEvery = 200 * time.Millisecond // the API server
+	lookEvery = 20 * time.Millisecond  // a container
+)
+
+// Image is this host's /usr without PostgreSQL's versions, and with some additions.
+type Image struct {
+	// Programs is a directory whose files are added to /usr/bin.
+	Programs string
+	// Files maps paths in the image to files or directories of this host.
+	Files map[string]string
+}
 
 // Options say what a kubelet works with.
 type Options struct {
@@ -39,27 +54,32 @@ type Options struct {
 	Net *hosts.Net
 	// Dir is an existing directory for logs and volumes.
 	Dir string
-	// Programs is a directory whose files are added to the image's /usr/bin.
-	Programs string
+	// Images are all that exist, by name.
+	Images map[string]Image
 	// PostgresUID is the number of the image's only user, postgres.
 	PostgresUID int
 }
 
 // Kubelet runs the pods of all namespaces. Its methods are safe for concurrent use.
 type Kubelet struct {
-	opt  Options
-	mu   sync.Mutex
-	pods map[string]*Pod // by namespace and name, so a force-deleted pod ends before its replacement starts
+	opt       Options
+	mu        sync.Mutex
+	pods      map[string]*Pod // by namespace and name, so a force-deleted pod ends before its replacement starts
+	begun     map[string]bool // by UID, so a complete pod does not run again
+	endpoints []endpointSlice
 }
 
 // New returns a kubelet that has not begun.
-func New(o Options) *Kubelet { return &Kubelet{opt: o, pods: map[string]*Pod{}} }
+func New(o Options) *Kubelet {
+	return &Kubelet{opt: o, pods: map[string]*Pod{}, begun: map[string]bool{}}
+}
 
-// Pods returns the pods that have not ended, sorted by name.
-func (k *Kubelet) Pods() []*Pod {
+// Pods returns the pods of a namespace that have not ended, sorted by name.
+func (k *Kubelet) Pods(namespace string) []*Pod {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return slices.SortedFunc(maps.Values(k.pods), func(a, b *Pod) int { return strings.Compare(a.Name, b.Name) })
+	all := slices.SortedFunc(maps.Values(k.pods), func(a, b *Pod) int { return strings.Compare(a.Name, b.Name) })
+	return slices.DeleteFunc(all, func(p *Pod) bool { return p.Namespace != namespace })
 }
 
 // Run runs pods until ctx ends, and then kills them. They go on while the API server is away.
@@ -71,6 +91,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	defer work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	work.Go(func() { k.serveNames(ctx) })
 	for procs.Pause(ctx, pollEvery) == nil {
 		var list struct{ Items []podObject }
 		if k.get(ctx, "/api/v1/pods", &list) != nil {
@@ -95,6 +116,7 @@ func (k *Kubelet) follow(ctx context.Context, list []podObject, work *sync.WaitG
 		case k.pods[path] != nil:
 		case m.DeletionGracePeriodSeconds != nil:
 			_, _ = k.opt.API.Admin(ctx, http.MethodDelete, path, fmt.Sprintf(`{"gracePeriodSeconds": 0, "preconditions": {"uid": %q}}`, m.UID))
+		case k.begun[m.UID]:
 		case o.Spec.NodeName == "":
 			_, _ = k.opt.API.Admin(ctx, http.MethodPost, path+"/binding",
 				fmt.Sprintf(`{"metadata": {"name": %q}, "target": {"name": %q}}`, m.Name, Node))
@@ -103,7 +125,7 @@ func (k *Kubelet) follow(ctx context.Context, list []podObject, work *sync.WaitG
 			if err != nil {
 				return err
 			}
-			k.pods[path] = p
+			k.pods[path], k.begun[m.UID] = p, true
 			work.Go(func() {
 				p.run(ctx)
 				k.mu.Lock()
@@ -114,9 +136,11 @@ func (k *Kubelet) follow(ctx context.Context, list []podObject, work *sync.WaitG
 	}
 	for _, p := range k.pods {
 		if i := slices.IndexFunc(list, func(o podObject) bool { return o.Metadata.UID == p.UID }); i < 0 {
-			p.terminate(0, true)
+			p.terminate(0)
 		} else if grace := list[i].Metadata.DeletionGracePeriodSeconds; grace != nil {
-			p.terminate(*grace, true)
+			p.terminate(*grace)
+		} else {
+			p.locked(func() { p.metadata = list[i].Metadata })
 		}
 	}
 	return nil

@@ -1,13 +1,12 @@
 package kubelet
 
 import (
-	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -21,51 +20,64 @@ import (
 
 // Pod is one pod. Its replacement is another Pod. Its methods are safe for concurrent use, also after its end.
 type Pod struct {
-	Name, UID, IP string
-	// Process is the container's process 1. Its log also has what the kubelet did.
-	Process procs.Server
+	Name, Namespace, UID, IP string
+	// Process is process 1 of the first container. Its log also has what the kubelet did.
+	Process *procs.Server
 
-	k      *Kubelet
-	object podObject
-	host   *hosts.Host
-	dir    string
+	k                 *Kubelet
+	object            podObject
+	host              *hosts.Host
+	dir               string
+	inits, containers []*Container
+	volumes           map[string]binding         // by name; constant once a container has started
+	written           map[string]map[string]file // by volume
+	token             string
+	hosts             string // the text of /etc/hosts, guarded by the kubelet's lock
 
-	mu      sync.Mutex // guards what follows
-	state   State
-	deleted bool
-	killAt  time.Time // zero unless the container is to stop
-	env     []string
-}
-
-// State is what has happened to a pod.
-type State struct {
-	// Starts counts the starts of its container.
-	Starts int
-	// Ready is the verdict of the readiness probe.
-	Ready bool
-	// Alive and NotAlive count the liveness probes that succeeded and failed.
-	Alive, NotAlive int
-	// Killed means that a container was still running at the end of its grace period.
-	Killed bool
-	// Ended means that the pod will not run again.
-	Ended bool
+	mu       sync.Mutex // guards what follows, and the containers' states
+	metadata metadata   // the latest
+	killAt   time.Time  // zero unless the pod is to end
+	phase    string
+	ended    bool
 }
 
 func (k *Kubelet) newPod(o podObject) (*Pod, error) {
-	host, err := k.opt.Net.Host(o.Metadata.UID)
+	m := o.Metadata
+	host, err := k.opt.Net.Host(m.UID)
 	if err != nil {
 		return nil, err
 	}
-	p := &Pod{Name: o.Metadata.Name, UID: o.Metadata.UID, IP: host.Addr(), k: k, object: o, host: host}
-	p.dir = filepath.Join(k.opt.Dir, p.Name+"-"+p.IP)
-	p.Process.Log = p.dir + ".log"
-	return p, os.MkdirAll(filepath.Join(p.dir, "root"), 0o755)
+	p := &Pod{
+		Name: m.Name, Namespace: m.Namespace, UID: m.UID, IP: host.Addr(), k: k, object: o, host: host, metadata: m, phase: "Pending",
+		volumes: map[string]binding{}, written: map[string]map[string]file{},
+	}
+	p.dir = filepath.Join(k.opt.Dir, p.Namespace+"-"+p.Name+"-"+p.IP)
+	for _, spec := range o.Spec.InitContainers {
+		p.inits = append(p.inits, p.newContainer(spec))
+	}
+	for _, spec := range o.Spec.Containers {
+		p.containers = append(p.containers, p.newContainer(spec))
+	}
+	p.Process = &p.containers[0].Process
+	return p, errors.Join(os.MkdirAll(filepath.Join(p.dir, "root"), 0o755), p.writeHosts())
 }
 
-// State returns the pod's current state.
-func (p *Pod) State() (s State) {
-	p.locked(func() { s = p.state })
-	return s
+// Container returns the container or init container of that name, or nil.
+func (p *Pod) Container(name string) *Container {
+	for _, c := range slices.Concat(p.inits, p.containers) {
+		if c.spec.Name == name {
+			return c
+		}
+	}
+	return nil
+}
+
+// State is that of the first container.
+func (p *Pod) State() State { return p.containers[0].State() }
+
+// Exec runs a command in the first container.
+func (p *Pod) Exec(ctx context.Context, command ...string) (string, error) {
+	return p.containers[0].Exec(ctx, command...)
 }
 
 func (p *Pod) locked(f func()) {
@@ -74,154 +86,86 @@ func (p *Pod) locked(f func()) {
 	f()
 }
 
-func (p *Pod) note(what any) {
-	if log, err := os.OpenFile(p.Process.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err == nil {
-		_, _ = fmt.Fprintln(log, time.Now().Format("2006-01-02 15:04:05.000"), "kubelet:", what)
-		_ = log.Close()
-	}
+func (p *Pod) note(what any) { p.containers[0].note(what) }
+
+// terminate makes the pod end within so many seconds.
+func (p *Pod) terminate(grace int) { p.locked(func() { p.killAt = sooner(p.killAt, after(grace)) }) }
+
+func (p *Pod) terminating() (is bool) {
+	p.locked(func() { is = !p.killAt.IsZero() })
+	return is
 }
 
-// terminate makes the container stop within so many seconds. Like a real kubelet, it gives at least two.
-func (p *Pod) terminate(grace int, deleted bool) {
-	p.locked(func() {
-		if at := time.Now().Add(seconds(max(grace, 2))); p.killAt.IsZero() || at.Before(p.killAt) {
-			p.killAt = at
-		}
-		p.deleted = p.deleted || deleted
-	})
+// after returns the end of a grace period. Like a real kubelet, it gives at least two seconds.
+func after(grace int) time.Time { return time.Now().Add(seconds(max(grace, 2))) }
+
+// sooner takes the zero time for never.
+func sooner(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 func seconds(n int) time.Duration { return time.Duration(n) * time.Second }
 
-// run runs the container again and again, until the pod is deleted or ctx ends.
+// run returns when the pod is deleted or complete, or ctx ends.
 func (p *Pod) run(ctx context.Context) {
-	var box *container
-	for deleted := false; !deleted && ctx.Err() == nil; {
-		var err error
-		if box == nil {
-			box, err = p.prepare(ctx)
-		}
-		if err == nil {
-			err = p.runContainer(ctx, box)
-		}
-		if err != nil {
-			p.note(err)
-		}
-		p.locked(func() { deleted, p.killAt = p.deleted, time.Time{} })
-		if !deleted {
-			_ = procs.Pause(ctx, time.Second)
-		}
-	}
-	if err := netlink.RouteReplace(&netlink.Route{Dst: netlink.NewIPNet(net.ParseIP(p.IP)), Type: syscall.RTN_BLACKHOLE}); err != nil {
-		p.note(err)
-	}
-	p.locked(func() { p.state.Ended = true })
-}
-
-func (p *Pod) runContainer(ctx context.Context, box *container) error {
-	if err := p.start(box); err != nil {
-		return err
-	}
-	p.locked(func() { p.state.Starts, p.env = p.state.Starts+1, box.Env })
 	running, stop := context.WithCancel(ctx)
 	var work sync.WaitGroup
-	work.Go(func() { p.watchReadiness(running) })
-	work.Go(func() { p.watchLiveness(running) })
-	err := p.awaitEnd(ctx)
+	work.Go(func() { p.keepReported(running) })
+	phase := "Failed"
+	for ctx.Err() == nil && !p.terminating() {
+		if err := p.prepareVolumes(ctx); err != nil {
+			p.note(err)
+			_ = procs.Pause(ctx, time.Second)
+			continue
+		}
+		work.Go(func() { p.refreshVolumes(running) })
+		if p.runContainers(ctx) {
+			phase = "Succeeded"
+		}
+		break
+	}
 	stop()
 	work.Wait()
-	p.note("the container has ended")
-	p.locked(func() { p.state.Ready = false })
-	return cmp.Or(err, p.report(ctx, false))
-}
-
-func (p *Pod) awaitEnd(ctx context.Context) error {
-	for told := false; p.Process.PID() != 0 && procs.Pause(ctx, 20*time.Millisecond) == nil; {
-		var killAt time.Time
-		p.locked(func() { killAt = p.killAt })
-		switch {
-		case killAt.IsZero():
-		case !told:
-			p.note("SIGTERM")
-			told = p.Process.Signal(syscall.SIGTERM) == nil
-		case time.Now().After(killAt):
-			p.note("SIGKILL")
-			p.locked(func() { p.state.Killed = true })
-			return p.Process.Kill()
-		}
-	}
-	return p.Process.Kill()
-}
-
-func (p *Pod) watchReadiness(ctx context.Context) {
-	probe := cmp.Or(p.object.Spec.Containers[0].ReadinessProbe, &probe{PeriodSeconds: 1})
-	ready, reported := false, false
-	p.repeat(ctx, probe, func(failures int) {
-		now := failures == 0 || ready && failures < probe.FailureThreshold
-		if now != ready || !reported {
-			ready, reported = now, p.report(ctx, now) == nil
-			p.note(fmt.Sprint("ready: ", now))
-			p.locked(func() { p.state.Ready = now })
-		}
-	})
-}
-
-func (p *Pod) watchLiveness(ctx context.Context) {
-	probe := p.object.Spec.Containers[0].LivenessProbe
-	if probe == nil {
-		return
-	}
-	p.repeat(ctx, probe, func(failures int) {
-		if failures == 0 {
-			p.locked(func() { p.state.Alive++ })
-			return
-		}
-		p.locked(func() { p.state.NotAlive++ })
-		if failures == probe.FailureThreshold {
-			p.note("the liveness probe has failed")
-			p.terminate(p.object.Spec.TerminationGracePeriodSeconds, false)
-		}
-	})
-}
-
-// repeat runs a probe until ctx ends. After each run it passes on the number of failures in a row.
-func (p *Pod) repeat(ctx context.Context, pr *probe, result func(failures int)) {
-	failures := 0
-	for wait := pr.InitialDelaySeconds; procs.Pause(ctx, seconds(wait)) == nil; wait = pr.PeriodSeconds {
-		if failures++; pr.HTTPGet == nil || p.answers(ctx, pr) {
-			failures = 0
-		}
-		result(failures)
-	}
-}
-
-func (p *Pod) answers(ctx context.Context, pr *probe) bool {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%v%s", p.IP, pr.HTTPGet.Port, pr.HTTPGet.Path), nil)
-	if err != nil {
+	p.locked(func() { p.phase = phase })
+	drop := &netlink.Route{Dst: netlink.NewIPNet(net.ParseIP(p.IP)), Type: syscall.RTN_BLACKHOLE}
+	if err := errors.Join(p.report(ctx, p.status()), netlink.RouteReplace(drop)); err != nil && ctx.Err() == nil {
 		p.note(err)
-		return false
 	}
-	client := http.Client{Timeout: seconds(pr.TimeoutSeconds), Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Do(req)
-	if err != nil {
-		return false
-	}
-	defer resp.Body.Close()
-	return resp.StatusCode < http.StatusBadRequest
+	p.locked(func() { p.ended = true })
 }
 
-// report writes the pod's status. As on a real node, the container starts before its address is reported.
-func (p *Pod) report(ctx context.Context, ready bool) error {
-	status := "False"
-	if ready {
-		status = "True"
+// runContainers reports whether all have succeeded. Init containers that are sidecars are stopped last.
+func (p *Pod) runContainers(ctx context.Context) bool {
+	var sidecars, work sync.WaitGroup
+	defer func() {
+		p.terminate(p.object.Spec.TerminationGracePeriodSeconds)
+		for _, c := range p.inits {
+			p.locked(func() { c.killAt = sooner(c.killAt, p.killAt) })
+		}
+		sidecars.Wait()
+	}()
+	policy := p.object.Spec.RestartPolicy
+	for _, c := range p.inits {
+		if c.sidecar() {
+			sidecars.Go(func() { c.run(ctx, true, true) })
+			for started := false; !started && !p.terminating() && procs.Pause(ctx, lookEvery) == nil; {
+				p.locked(func() { started = c.started })
+			}
+		} else if !c.run(ctx, policy != "Never", false) {
+			return false
+		}
 	}
-	_, err := p.k.opt.API.Admin(ctx, http.MethodPatch, p.path("pods", p.Name)+"/status", fmt.Sprintf(`{"metadata": {"uid": %q},
-		"status": {"phase": "Running", "podIP": %[2]q, "podIPs": [{"ip": %[2]q}],
-		"conditions": [{"type": "Ready", "status": %q, "lastTransitionTime": %q}]}}`, p.UID, p.IP, status, time.Now().Format(time.RFC3339)))
-	return err
+	succeeded := make([]bool, len(p.containers))
+	for i, c := range p.containers {
+		work.Go(func() { succeeded[i] = c.run(ctx, policy != "Never", policy == "Always") })
+	}
+	work.Wait()
+	return !slices.Contains(succeeded, false)
 }
 
 func (p *Pod) path(resource, name string) string {
-	return kube.Path(p.object.Metadata.Namespace, resource, name)
+	return kube.Path(p.Namespace, resource, name)
 }

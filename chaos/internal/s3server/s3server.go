@@ -50,8 +50,14 @@ type Server struct {
 // Start starts a server on 127.0.0.1, which ends with the test.
 func Start(t *testing.T) *Server {
 	t.Helper()
+	return StartAt(t, "127.0.0.1", nil)
+}
+
+// StartAt is Start for a network namespace that this process reaches at the address, and in which launch starts a command.
+func StartAt(t *testing.T, address string, launch func(*exec.Cmd) error) *Server {
+	t.Helper()
 	program, dir := find(t), t.TempDir()
-	s := &Server{Host: "127.0.0.1"}
+	s := &Server{Host: address}
 	var ports [8]int
 	for i := range ports {
 		port, err := freeport.Take(11000, 31999)
@@ -66,7 +72,7 @@ func Start(t *testing.T) *Server {
 	_, err := shell(t.Context(), s.prepare(t, program, dir, ports))
 	must(t, err)
 	process := &procs.Server{Log: filepath.Join(dir, "log")}
-	must(t, process.Start(exec.Command("sh", filepath.Join(dir, "run")), nil))
+	must(t, process.Start(exec.Command("sh", filepath.Join(dir, "run")), launch))
 	t.Cleanup(func() {
 		must(t, process.Kill())
 		for i, part := range parts { // no option moves these

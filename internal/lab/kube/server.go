@@ -99,7 +99,8 @@ func (s *Server) Run(ctx context.Context) error {
 // StartControllers starts the controller manager, and returns when it maintains Endpoints.
 func (s *Server) StartControllers(ctx context.Context) error {
 	err := s.launch(&s.Controllers, controllerManager, "--kubeconfig="+s.file("admin"), "--secure-port=0", "--leader-elect=false",
-		"--controllers=endpoint,endpointslice,endpointslicemirroring,statefulset,serviceaccount,garbagecollector,disruption,pvc-protection")
+		"--controllers=endpoint,endpointslice,endpointslicemirroring,statefulset,serviceaccount,garbagecollector,disruption,pvc-protection,"+
+			"job,cronjob")
 	if err != nil {
 		return err
 	}
