@@ -290,8 +290,15 @@ func (e *effects) forgetRenewal() {
 	e.Flight = slices.DeleteFunc(slices.Clone(e.Flight), func(f Flight) bool { return f.Kind == RenewLease{}.Kind() })
 }
 
+// countsLate reports whether a renewal counts although its action has timed out (S7). It must be the newest one, of the lease
+// that would be renewed now.
+func (s *State) countsLate(ev events.LeaseRenewed) bool {
+	current := ev.Lease == s.Lease.ID || s.orphaned() && ev.Lease == s.leader().Lease
+	return current && ev.Lease != s.Lease.Revoked && ev.SentAt > s.Lease.Sent
+}
+
 func absorbRenewal(e *effects, ev events.LeaseRenewed) {
-	if !e.completed(ev.ID, RenewLease{}.Kind()) {
+	if !e.completed(ev.ID, RenewLease{}.Kind()) && !e.countsLate(ev) {
 		return
 	}
 	e.Store.ReplacedAt = 0 // a replaced store would not know the lease

@@ -79,7 +79,8 @@ type GrantLease struct {
 	TTL time.Duration `json:"ttl"`
 }
 
-// RenewLease renews the lease. Its outcome is LeaseRenewed, RenewalFailed or LeaseLost.
+// RenewLease renews the lease. Its outcome is LeaseRenewed, RenewalFailed or LeaseLost. After Timeout it is RenewalFailed,
+// and one of the other two may still follow.
 type RenewLease struct {
 	Lease   events.LeaseID `json:"lease"`
 	Timeout time.Duration  `json:"timeout"` // of this try (S7)

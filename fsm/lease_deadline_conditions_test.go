@@ -124,3 +124,20 @@ func TestALeaderTakesClientsAlthoughItsAgentCannotLogIn(t *testing.T) {
 		"the lock is lost":         {func(s *State) { s.lose(events.LossTaken) }, false},
 	}.check(t, lockedOut, func(e *effects) bool { return e.Serves(e.Now) })
 }
+
+func TestWhichRenewalCountsAfterItsTimeout(t *testing.T) {
+	late := events.LeaseRenewed{Lease: leasedPrimary().Lease.ID, TTL: time.Hour, SentAt: leasedAt + 1, Keys: []string{"leader"}}
+	leasedCases[bool]{
+		"the newest one":                     {func(*State) {}, true},
+		"of the previous run's lease":        {func(s *State) { s.Lease = Lease{} }, true},
+		"not if the lock is on another":      {func(s *State) { s.Lease, s.Store.View.Leader.Lease = Lease{}, "other" }, false},
+		"not twice":                          {func(s *State) { s.Lease.Sent = late.SentAt }, false},
+		"not of a lease that was replaced":   {func(s *State) { s.Lease.ID = "next" }, false},
+		"not of a lease that is gone":        {func(s *State) { s.Lease = Lease{Void: late.Lease} }, false},
+		"not of a lease that it is revoking": {func(s *State) { s.Lease.Revoked = late.Lease }, false},
+	}.check(t, leasedPrimary, func(e *effects) bool {
+		e.Now = leasedAt.Add(time.Second)
+		absorbRenewal(e, late)
+		return e.Lease.TTL == late.TTL && e.Lease.Sent == late.SentAt
+	})
+}

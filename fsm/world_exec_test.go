@@ -181,6 +181,7 @@ func (n *node) execute(o Ordered) {
 	if Stored(o.Action) {
 		way += n.distance / 2
 	}
+	way += n.delayByStore(o) / 2
 	var arrive func()
 	arrive = func() {
 		switch a := o.Action.(type) {

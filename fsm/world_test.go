@@ -46,6 +46,8 @@ type world struct {
 	// refused are the links on which the first can open no connection to the second; the other way works.
 	refused map[[2]int]bool
 	links   links
+	// slowStore is how much longer each call to the store takes.
+	slowStore time.Duration
 	// pace is the time between two ticks.
 	pace time.Duration
 	// impostor is a name under which another program streams from the current primary.

@@ -168,6 +168,7 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 			pending--
 			if settled(o.err) {
 				s.pool.answered(o.from, began, s.cfg.now())
+				s.latency.Store(int64(s.cfg.now().Sub(began)))
 				s.noticeLatency(s.cfg.now().Sub(began))
 				return o.value, o.from, o.err
 			}
@@ -197,6 +198,11 @@ func worse(a, b error) error {
 	default:
 		return a
 	}
+}
+
+// allow returns a timeout for one request. It is longer than limit while even the fastest server is slow.
+func (s *Store) allow(limit time.Duration) time.Duration {
+	return max(limit, 3*time.Duration(s.latency.Load()))
 }
 
 func hedgeDelay(ctx context.Context) time.Duration {

@@ -34,7 +34,7 @@ func (s *Store) startFollowing() {
 func (s *Store) follow() {
 	pause, checked := resumeMin, false
 	for s.life.Err() == nil {
-		ctx, cancel := context.WithTimeout(s.life, readMax)
+		ctx, cancel := context.WithTimeout(s.life, s.allow(readMax))
 		now, err := s.read(ctx)
 		cancel()
 		if err == nil && !checked {
@@ -112,7 +112,7 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 				return errNoKeepalive
 			}
 			// etcd's proxy does not support progress requests, and may have lost its own watch. Read the keys instead.
-			limited, cancel := context.WithTimeout(ctx, s.cfg.quiet)
+			limited, cancel := context.WithTimeout(ctx, s.allow(s.cfg.quiet))
 			var err error
 			if s.cfg.Proxied {
 				err = s.unchanged(limited)
@@ -125,7 +125,7 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 			}
 		}
 		if quiet.Reset(idle); asked {
-			quiet.Reset(s.cfg.quiet)
+			quiet.Reset(s.allow(s.cfg.quiet))
 		}
 	}
 }

@@ -60,7 +60,7 @@ var errNewLeader = errors.New("etcd elected a new leader while the request was u
 // whileAnswerable returns the context of a write to e. It ends after onceLimit, or when e serves reads under a new leader. A
 // server does not notice that a write which it forwarded was lost with the old leader, and would wait for seconds.
 func (s *Store) whileAnswerable(ctx context.Context, e *endpoint) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithTimeout(ctx, onceLimit)
+	ctx, cancel := context.WithTimeout(ctx, s.allow(onceLimit))
 	if !s.hasSite.Load() {
 		return ctx, cancel
 	}

@@ -34,7 +34,9 @@ type Store struct {
 	// trouble requests a refresh of etcd's member list, and slow a search for a nearer server.
 	trouble, slow chan struct{}
 	hasSite       atomic.Bool
-	surveyed      atomic.Pointer[surveyed]
+	// latency is how long the last answered round took.
+	latency  atomic.Int64
+	surveyed atomic.Pointer[surveyed]
 
 	// life ends when the store is closed. calls are the goroutines that Close waits for.
 	life  context.Context

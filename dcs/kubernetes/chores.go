@@ -89,7 +89,7 @@ func (s *Store) doChores() {
 		busy, warned sync.Map
 	)
 	run := func(do func(context.Context) error) {
-		ctx, cancel := context.WithTimeout(s.life, choreTimeout)
+		ctx, cancel := context.WithTimeout(s.life, max(choreTimeout, s.requests(10)))
 		defer cancel()
 		if err := do(ctx); errors.Is(err, api.ErrForbidden) {
 			if _, before := warned.LoadOrStore(err.Error(), true); !before {

@@ -32,6 +32,7 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 	}
 	whole := slices.ContainsFunc(keysOf(t), layout.Elsewhere)
 	writes := slices.DeleteFunc(slices.Clone(t.Writes), func(w dcs.Write) bool { return isMember(w.Key) })
+	rehearsed := false
 	state, err := s.update(ctx, whole, func(c *layout.Change) (bool, error) {
 		if err := c.Check(t, pods); err != nil || len(writes) == 0 {
 			return false, err
@@ -44,8 +45,10 @@ func (s *Store) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) 
 		for _, w := range writes {
 			c.Write(w)
 		}
-		if whole && c.Pending() {
-			return true, s.rehearse(ctx, c.Due())
+		if whole && c.Pending() && !rehearsed {
+			err := s.rehearse(ctx, c.Due())
+			rehearsed = err == nil
+			return true, err
 		}
 		return true, nil
 	})
@@ -86,7 +89,7 @@ func keysOf(t dcs.Txn) (keys []string) {
 
 // update reads, lets edit decide, and swaps the leader object. It starts over if another client was faster. It returns the
 // state of the leader object after the swap, or what it has read if edit returns false. With whole, edit sees no open note.
-func (s *Store) update(ctx context.Context, whole bool, edit func(*layout.Change) (bool, error)) (state *layout.State, err error) {
+func (s *Store) update(ctx context.Context, whole bool, edit editor) (state *layout.State, err error) {
 	nonce := newNonce()
 	err = s.contend(ctx, func() (err error) {
 		if state, err = s.read(ctx, whole); err != nil {
@@ -100,11 +103,7 @@ func (s *Store) update(ctx context.Context, whole bool, edit func(*layout.Change
 				return err
 			}
 		}
-		c := state.Change(nonce, time.Now())
-		if changed, err := edit(c); err != nil || !changed {
-			return err
-		}
-		state, err = s.swap(ctx, c)
+		state, err = s.swapInTurn(ctx, state, whole, nonce, edit)
 		return err
 	})
 	return state, err
@@ -122,8 +121,10 @@ func (s *Store) swap(ctx context.Context, c *layout.Change) (*layout.State, erro
 	if err != nil {
 		return nil, err
 	}
-	s.objects.expect(o.Version)
-	state, err := s.decode(layout.List{Revision: o.Version, Items: map[string]layout.Object{o.Name: o}}, false, 0)
+	s.objects.expect(o.Version, s.requests(2))
+	list := layout.List{Revision: o.Version, Items: map[string]layout.Object{o.Name: o}}
+	s.swapped.Store(&list)
+	state, err := s.decode(list, false, 0)
 	if err != nil {
 		return nil, fmt.Errorf("write %s: %w: %v", o.Name, dcs.ErrUnknown, err)
 	}
@@ -176,15 +177,21 @@ func (s *Store) settle(ctx context.Context, state *layout.State) (_ *layout.Stat
 		if due := state.Due(); len(due) > 0 {
 			_, err = s.write(ctx, due[0])
 		} else {
-			c := state.Change(newNonce(), time.Now())
-			c.CloseNote()
-			_, err = s.swap(ctx, c)
+			_, err = s.swapInTurn(ctx, state, true, newNonce(), closeNote)
 		}
 		if err == nil {
 			state, err = s.read(ctx, true)
 		}
 	}
 	return state, harmless(err)
+}
+
+func closeNote(c *layout.Change) (bool, error) {
+	done := c.Pending() && len(c.Due()) == 0
+	if done {
+		c.CloseNote()
+	}
+	return done, nil
 }
 
 func newNonce() string { return rand.Text()[:13] }

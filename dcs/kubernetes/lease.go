@@ -26,18 +26,21 @@ func (s *Store) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration)
 		return dcs.Lease{}, err
 	}
 	id = cmp.Or(id, events.LeaseID(newNonce()))
+	rehearsed := false
 	_, err = s.update(ctx, false, func(c *layout.Change) (bool, error) {
 		if _, taken := c.Leases[id]; taken {
 			return false, fmt.Errorf("grant lease %s: %w: it exists", id, dcs.ErrRefused)
 		}
 		c.Extend(id, ttl, owner)
-		if owner.Subsets == nil {
+		if owner.Subsets == nil || rehearsed {
 			return true, nil
 		}
 		// An address that the API server rejects must show now, and not when the lock is handed to this member.
 		trial := c.Patch()
-		trial.Subsets = owner.Subsets
-		return true, s.rehearse(ctx, []layout.Patch{trial})
+		trial.Subsets, trial.Version = owner.Subsets, 0
+		err := s.rehearse(ctx, []layout.Patch{trial})
+		rehearsed = err == nil
+		return true, err
 	})
 	if err != nil {
 		return dcs.Lease{}, err

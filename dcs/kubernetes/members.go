@@ -103,7 +103,7 @@ func (s *Store) publish(ctx context.Context, state *layout.State, pods layout.Li
 func (s *Store) writePod(ctx context.Context, p layout.Patch) error {
 	pod, err := s.server.Write(ctx, s.pods.of.Resource, p)
 	if err == nil {
-		s.pods.expect(pod.Version)
+		s.pods.expect(pod.Version, s.requests(2))
 	}
 	return err
 }

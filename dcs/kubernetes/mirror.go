@@ -65,15 +65,15 @@ func (m *mirror) apply(o layout.Object, gone bool) {
 	m.changes.Raise()
 }
 
-// expect restarts the watch unless it shows this version within maxLag.
-func (m *mirror) expect(version events.Revision) {
+// expect restarts the watch unless it shows this version within maxLag, and the time that it may need to open.
+func (m *mirror) expect(version events.Revision, opening time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.restart == nil || m.timed || version <= m.watched {
 		return
 	}
 	m.timed = true
-	time.AfterFunc(maxLag, func() {
+	time.AfterFunc(maxLag+opening, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 		if m.timed = false; m.watched < version {

@@ -40,6 +40,10 @@ type Store struct {
 	pod       atomic.Pointer[layout.Object]
 	published atomic.Pointer[dcs.Write]
 	podFails  atomic.Bool
+	// turn is held during a swap, and swapped has the result of the last one. latency is how long the last list took.
+	turn    chan struct{}
+	swapped atomic.Pointer[layout.List]
+	latency atomic.Int64
 
 	life       context.Context
 	end        context.CancelFunc
@@ -72,6 +76,7 @@ func newStore(c Config, server server, now func() events.Instant) *Store {
 	s := &Store{cfg: c, cluster: layout.Cluster{Scope: c.Scope, Endpoints: c.UseEndpoints}, server: server, now: now}
 	s.objects = &mirror{of: api.Selection{Resource: s.cluster.Resource(), Labels: c.Labels}, changes: &s.changes}
 	s.pods = &mirror{of: api.Selection{Resource: "pods", Labels: c.Labels}, changes: &s.changes}
+	s.turn = make(chan struct{}, 1)
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
 }
@@ -118,11 +123,14 @@ func (s *Store) list(ctx context.Context, m *mirror, name string) (layout.List, 
 	if !errors.Is(err, context.Canceled) && s.contact.note(sent, s.now(), err == nil) {
 		s.changes.Raise()
 	}
+	if err == nil {
+		s.latency.Store(int64(s.now().Sub(sent)))
+	}
 	if err == nil && name == "" {
 		m.load(list, sent)
 	}
 	for _, o := range list.Items {
-		m.expect(o.Version)
+		m.expect(o.Version, s.requests(2))
 	}
 	return list, err
 }

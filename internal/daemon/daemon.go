@@ -404,8 +404,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
-		Certificates: d.certs.InUse,
-		Backups:      d.backups.Report,
+		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

@@ -79,9 +79,17 @@ func (s *Session) Close() {
 	}
 }
 
+// storeTimeout is ViewTimeout, but longer on Kubernetes, where a read is two requests and a write up to eight.
+func (s *Session) storeTimeout() time.Duration {
+	if s.Config != nil && s.Config.Store == "kubernetes" {
+		return 4 * ViewTimeout
+	}
+	return ViewTimeout
+}
+
 // View reads the cluster as it is now.
 func (s *Session) View(ctx context.Context) (Cluster, error) {
-	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
 	v, err := s.Store.View(ctx, dcs.Linearizable)
 	if err != nil {
@@ -98,9 +106,9 @@ func (s *Session) View(ctx context.Context) (Cluster, error) {
 	return c, nil
 }
 
-// Commit writes to the store, within ViewTimeout.
+// Commit writes to the store, within storeTimeout.
 func (s *Session) Commit(ctx context.Context, t dcs.Txn) error {
-	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
 	_, err := s.Store.Commit(ctx, t)
 	return err
@@ -120,7 +128,7 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 	var stale *Cluster
 	var copying sync.WaitGroup
 	defer copying.Wait()
-	reading, stop := context.WithTimeout(ctx, copyAfter+ViewTimeout)
+	reading, stop := context.WithTimeout(ctx, copyAfter+s.storeTimeout())
 	waiting, hurry := context.WithCancel(reading)
 	defer func() { stop(); hurry() }()
 	store := s.Store // View may follow a migration

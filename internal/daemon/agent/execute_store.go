@@ -27,6 +27,29 @@ type storeHealth struct {
 	down bool
 	// replaced is set if a different store has answered since the original one last did.
 	replaced bool
+	// sent is when the newest successful read or renewal began, and took is how long it took.
+	sent events.Instant
+	took time.Duration
+}
+
+// noteTimed is note for a read or a renewal. A call that a later one has overtaken says nothing about the store as it is now.
+func (h *storeHealth) noteTimed(err error, sent, now events.Instant) {
+	h.mu.Lock()
+	overtaken := sent < h.sent
+	if err == nil && !overtaken {
+		h.sent, h.took = sent, now.Sub(sent)
+	}
+	h.mu.Unlock()
+	if !overtaken || err == nil || errors.Is(err, dcs.ErrReplaced) {
+		h.note(err)
+	}
+}
+
+// latency returns how long a read or a renewal takes, or 0 if none has succeeded.
+func (h *storeHealth) latency() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.took
 }
 
 // note records the result of a call. A refusal shows that the store is reachable.
@@ -62,7 +85,7 @@ func (h *storeHealth) recognized() {
 
 // execute carries out an action that isn't a PostgreSQL operation.
 func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
-	ctx, cancel := bounded(ctx, o, a.timeout(o.Action))
+	ctx, cancel := a.limit(ctx, o)
 	defer cancel()
 	switch act := o.Action.(type) {
 	case fsm.RefreshView:
@@ -148,8 +171,8 @@ func marksOf(st keeper.Status) *events.KeeperMarks {
 // timeout is how long an action may take.
 func (a *Agent) timeout(action fsm.Action) time.Duration {
 	switch act := action.(type) {
-	case fsm.RenewLease:
-		return act.Timeout
+	case fsm.RenewLease: // each call has its own timeout
+		return forever
 	case fsm.RenewTarget:
 		return act.Timeout
 	case fsm.ProbePeers, fsm.AskFailsafe: // each member has its own timeout
@@ -164,7 +187,7 @@ func (a *Agent) timeout(action fsm.Action) time.Duration {
 func (a *Agent) refreshView(ctx context.Context, o fsm.Ordered) {
 	sent := mono.Now()
 	v, err := a.opt.Store.View(ctx, dcs.Linearizable)
-	a.health.note(err)
+	a.health.noteTimed(err, sent, mono.Now())
 	if err == nil && !a.opt.Passes(v) {
 		err = fmt.Errorf("read the cluster: %w: its data is being replaced", dcs.ErrUnavailable)
 	}
@@ -207,22 +230,6 @@ func newLeaseID() events.LeaseID {
 	var unique [8]byte
 	_, _ = rand.Read(unique[:]) // it never fails
 	return events.LeaseID(hex.EncodeToString(unique[:]))
-}
-
-// renewLease makes one attempt to renew the lease. It reads the clock before it sends the request (S6, S7).
-func (a *Agent) renewLease(ctx context.Context, o fsm.Ordered, act fsm.RenewLease) {
-	sent := mono.Now()
-	l, err := a.opt.Store.Renew(ctx, act.Lease)
-	a.health.note(err)
-	switch class := dcs.ClassOf(err); class {
-	case events.Done:
-		a.health.recognized()
-		a.mail.put(events.LeaseRenewed{ID: o.ID, Lease: l.ID, TTL: l.TTL, SentAt: sent, Keys: l.Keys})
-	case events.Refused:
-		a.mail.put(events.LeaseLost{Cause: events.LossRefused, Lease: act.Lease})
-	default:
-		a.mail.put(events.RenewalFailed{ID: o.ID, Class: class, Why: err.Error()})
-	}
 }
 
 func (a *Agent) acquireLeader(ctx context.Context, o fsm.Ordered, act fsm.AcquireLeader) {

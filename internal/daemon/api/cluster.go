@@ -47,7 +47,11 @@ func migratedAway(v events.ClusterView) string {
 
 // storeTimeout bounds a request to the store.
 func (s *Server) storeTimeout() time.Duration {
-	return min(max(s.agent.Snapshot().Settings.RetryTimeout, time.Second), 10*time.Second)
+	usual := min(max(s.agent.Snapshot().Settings.RetryTimeout, time.Second), 10*time.Second)
+	if s.opt.SlowestStoreCall == nil {
+		return usual
+	}
+	return max(usual, s.opt.SlowestStoreCall())
 }
 
 // cluster answers GET /cluster.

@@ -73,6 +73,8 @@ type Options struct {
 	// Patroni.
 	CheckConfig func(current, next []byte) error
 	Store       dcs.Store
+	// SlowestStoreCall returns how long a call may need at the store's current speed. It may be nil.
+	SlowestStoreCall func() time.Duration
 	// Journal is read by GET /why and GET /events. It may be nil.
 	Journal *journal.Journal
 	// Book is the chronicle of that journal.
