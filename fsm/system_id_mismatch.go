@@ -29,9 +29,16 @@ func (s *State) withoutFormerData(v events.ClusterView) events.ClusterView {
 }
 
 // withinCluster returns a peer's answer without what it says of another cluster's data, whose positions and terms
-// compare with nothing here. A running primary still counts.
+// compare with nothing here. If the store confirms this member's data and the peer has no member key, a namesake from another
+// cluster has its address (S69). Otherwise a running primary still counts: it may be this cluster's, before or after pg_upgrade.
 func (s *State) withinCluster(p events.Peer) events.Peer {
-	if mine := s.pg().Data.SystemID; !p.System.Valid() || !mine.Valid() || p.System == mine || p.Primary {
+	mine := s.pg().Data.SystemID
+	switch _, listed := s.view().Member(p.Name); {
+	case !p.System.Valid() || !mine.Valid() || p.System == mine:
+		return p
+	case !listed && s.view().Initialize.SystemID == mine:
+		return events.Peer{Name: p.Name, Why: "a member of another cluster answers at its address"}
+	case p.Primary:
 		return p
 	}
 	return events.Peer{Name: p.Name, Answered: true, NoData: true, AtLeast: true, Why: "its data belongs to another cluster"}

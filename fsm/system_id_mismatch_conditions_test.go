@@ -68,3 +68,21 @@ func TestWhichAnswersAreOfAnotherCluster(t *testing.T) {
 		return p.Name == "c" && p.Answered && p.NoData && p.AtLeast && p.Why != "" && p.Position == 0
 	})
 }
+
+func TestAnotherClustersPrimaryAtADepartedMembersAddressIsNoAnswer(t *testing.T) {
+	base := func() *State {
+		s := raceAsync()
+		s.Store.View.Members, s.Race.Peers[0].System, s.Race.Peers[0].Primary = nil, otherSystemID, true
+		return s
+	}
+	raceCases{
+		"it has the same name":         {raceUnchanged, true},
+		"nor is its standby":           {func(_ *State, c *events.Peer) { c.Primary = false }, true},
+		"it has this cluster's data":   {func(_ *State, c *events.Peer) { c.System = testSystemID }, false},
+		"the member has its key":       {func(s *State, _ *events.Peer) { s.Store.View.Members = raceAsync().view().Members }, false},
+		"the store records no cluster": {func(s *State, _ *events.Peer) { s.Store.View.Initialize = events.Initialize{} }, false},
+	}.check(t, base, "it counts as unreachable", func(s *State) bool {
+		p := s.withinCluster(s.Race.Peers[0])
+		return p.Name == "c" && !p.Answered && !p.Reachable && !p.Primary && p.Why != ""
+	})
+}

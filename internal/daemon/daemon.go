@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/daemon/agent"
@@ -305,6 +306,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
 	}
 	d.hub = pooler.NewHub(d.log)
+	d.hub.Namespace = restclient.NamespaceOf(d.store)
 	d.hub.Remember(filepath.Join(d.local.Regent.RunDir, "poolers.json"))
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat, Settings: d.settings,

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"path"
 	"syscall"
 	"time"
 
@@ -110,12 +109,9 @@ func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, twinProbe)
 	defer cancel()
+	ctx = restclient.ToMember(restclient.ToCluster(ctx, t.scope, t.store), t.name)
 	answer, _ := restclient.GetStatus(ctx, t.peers, m.APIURL) // an answer that can't be read may be a twin's
 	if !answer.Responded {
-		return nil
-	}
-	differs := func(theirs, own string) bool { return theirs != "" && path.Base(theirs) != path.Base(own) }
-	if differs(answer.Patroni.Name, string(t.name)) || differs(answer.Patroni.Scope, t.scope) {
 		return nil
 	}
 	found := fmt.Sprintf("Can't start; there is already a node named '%s' running", t.name)

@@ -126,7 +126,7 @@ type Answer struct {
 type UnreadableError struct{ error }
 
 // GetStatus asks for the status at a member's published address. It accepts any status code, because Patroni sends 503
-// with a status if PostgreSQL is down. The caller sets the timeout by ctx.
+// with a status if PostgreSQL is down. The caller sets the timeout and the recipient by ctx.
 func GetStatus(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
 	return getStatus(ctx, client, apiURL, http.Header{})
 }
@@ -159,7 +159,11 @@ func getStatus(ctx context.Context, client *http.Client, apiURL string, header h
 	if err != nil {
 		return a, err
 	}
-	if a.Status, err = ParseStatus(body); err != nil {
+	a.Status, err = ParseStatus(body)
+	if other := a.CheckSender(ctx); other != nil {
+		return Answer{}, other
+	}
+	if err != nil {
 		return a, UnreadableError{fmt.Errorf("read the answer of %s (%s): %w", apiURL, resp.Status, err)}
 	}
 	return a, nil

@@ -35,7 +35,7 @@ type Transport struct {
 func (t Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	var conn net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
-	resp, err := t.Transport.RoundTrip(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	resp, err := sendToRecipient(t.Transport, req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
 	var failure *TLSError
 	switch secured, _ := conn.(*tls.Conn); {
 	case secured != nil && errors.Is(err, net.ErrClosed):

@@ -86,6 +86,7 @@ func (f *facts) isMember() bool { return f.Config.Postgres.DataDir != "" }
 func (f *facts) onKubernetes() bool { return f.Config.Store == "kubernetes" }
 
 func gather(ctx context.Context, p Patient) *facts {
+	ctx = restclient.ToCluster(ctx, p.Config.Scope, p.Store)
 	f := &facts{Patient: p, now: time.Now()}
 	var work sync.WaitGroup
 	if s, ok := p.Store.(dcs.Surveyor); ok {
@@ -111,7 +112,7 @@ func gather(ctx context.Context, p Patient) *facts {
 	}
 	f.derive()
 	for _, m := range f.members {
-		work.Go(func() { m.agent, m.agentErr = askAgent(ctx, p.Client, m.APIURL) })
+		work.Go(func() { m.agent, m.agentErr = askAgent(restclient.ToMember(ctx, m.Name), p.Client, m.APIURL) })
 		work.Go(func() { m.server, m.serverErr = f.askServer(ctx, m) })
 	}
 	work.Go(func() { f.reports = survey.AskWithAbsent(ctx, p.Client, f.view.Members) })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
@@ -127,7 +128,7 @@ func (w *sources) get(ctx context.Context, m events.Member, path, query string) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, session.ReplyTimeout)
 	defer cancel()
-	_, answer, err := w.caller.Call(ctx, http.MethodGet, target+query, nil)
+	_, answer, err := w.caller.Call(restclient.ToMember(restclient.ToCluster(ctx, w.scope, nil), m.Name), http.MethodGet, target+query, nil)
 	return answer, err
 }
 
@@ -147,7 +148,7 @@ func (w *sources) report(ctx context.Context, q inquiry) (web.Report, error) {
 	if !since.Before(until) {
 		return web.Report{}, session.Fail("--since must be before --until, and in the past")
 	}
-	reports := w.app.Survey(ctx, w.cfg, w.members)
+	reports := w.app.Survey(restclient.ToCluster(ctx, w.scope, nil), w.cfg, w.members)
 	accounts := w.ask(ctx, since, until, reports)
 	for _, dir := range slices.DeleteFunc(append(q.dirs, w.journal), func(dir string) bool { return dir == "" }) {
 		last, ok := story.LastState(dir)

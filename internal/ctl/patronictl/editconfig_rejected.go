@@ -29,6 +29,7 @@ func warnOfRejections(ctx context.Context, s *session.Session, before session.Cl
 		return r.Applied != nil && *r.Applied != 0 && *r.Applied != before.Config.Version
 	}
 	applying := func(r health.Report) bool { return r.Applied != nil && r.Answers && !applied(r) }
+	ctx = s.ToCluster(ctx)
 	reports := survey.Ask(ctx, client, before.Members)
 	for until := time.Now().Add(appliedWithin); slices.ContainsFunc(reports, applying) && time.Now().Before(until); {
 		if session.Wait(ctx, 100*time.Millisecond) != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
@@ -125,7 +126,7 @@ func (l *listing) askMembers(ctx context.Context, stale *session.Cluster) *hears
 		h.last.Dynamic, _ = pyfmt.Parse(h.last.Config.Raw) // without it the table shows no modes
 		members = append(health.Expected(&state), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})
 	}
-	h.asked, h.reports = time.Now(), survey.Ask(ctx, client, members)
+	h.asked, h.reports = time.Now(), survey.Ask(restclient.ToCluster(ctx, h.last.Name, nil), client, members)
 	if len(members) == 0 || !h.answered() && cfg.Store != "raft" {
 		return nil
 	}

@@ -198,7 +198,7 @@ func showVersions(ctx context.Context, s *session.Session, only []string) error 
 		if len(only) > 0 && !slices.Contains(only, string(m.Name)) {
 			continue
 		}
-		text, err := askVersion(ctx, caller, m)
+		text, err := askVersion(s.To(ctx, m.Name), caller, m)
 		if err != nil {
 			text = fmt.Sprintf("failed to get version: %v", err)
 			s.App.NoteFailure()
@@ -223,6 +223,9 @@ func askVersion(ctx context.Context, caller session.Caller, m session.Member) (s
 		return "", err
 	}
 	st, err := restclient.ParseStatus(reply)
+	if err == nil {
+		err = st.CheckSender(ctx)
+	}
 	if err != nil {
 		return "", err
 	}

@@ -38,6 +38,16 @@ func ReplyOf(status int, body []byte, err error) Reply {
 	return Reply{status, Printable(string(body))}
 }
 
+// ToCluster returns a context whose requests only members of this cluster answer.
+func (s *Session) ToCluster(ctx context.Context) context.Context {
+	return restclient.ToCluster(ctx, s.Name, s.Store)
+}
+
+// To returns a context whose requests only that member answers.
+func (s *Session) To(ctx context.Context, name events.NodeName) context.Context {
+	return restclient.ToMember(s.ToCluster(ctx), name)
+}
+
 // Call sends a request to one member. If the member doesn't answer, the reply looks like a refusal with status code 0.
 func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, path string, body []byte, waitLimit time.Duration) Reply {
 	target, err := Endpoint(m.APIURL, path)
@@ -46,13 +56,16 @@ func (s *Session) Call(ctx context.Context, caller Caller, m Member, method, pat
 	}
 	ctx, cancel := context.WithTimeout(ctx, waitLimit)
 	defer cancel()
-	return ReplyOf(caller.Call(ctx, method, target, body))
+	return ReplyOf(caller.Call(s.To(ctx, m.Name), method, target, body))
 }
 
 // StatusOf asks one member for its status. ok is false if there is none, and the reply then says why.
 func (s *Session) StatusOf(ctx context.Context, caller Caller, m Member, waitLimit time.Duration) (st restclient.Status, r Reply, ok bool) {
 	r = s.Call(ctx, caller, m, http.MethodGet, "patroni", nil, waitLimit)
 	st, err := restclient.ParseStatus([]byte(r.Text))
+	if other := st.CheckSender(s.To(ctx, m.Name)); other != nil {
+		return restclient.Status{}, Reply{0, other.Error()}, false
+	}
 	return st, r, r.Status != 0 && err == nil
 }
 
@@ -96,7 +109,7 @@ func (s *Session) PostAndWatch(
 			}
 		}
 	})
-	return caller.Call(ctx, http.MethodPost, target, body)
+	return caller.Call(s.To(ctx, to.Name), http.MethodPost, target, body)
 }
 
 // doingOf returns what a member's status says that it is doing, or "" if it has not answered.

@@ -72,7 +72,7 @@ func (r *restCaller) Call(ctx context.Context, method, target string, body []byt
 	switch {
 	case errors.As(err, new(*restclient.TLSError)): // the member may refuse a client certificate after the connection is made
 		return 0, nil, unsent{err}
-	case err != nil && !connected:
+	case err != nil && !connected, errors.As(err, new(restclient.MisdirectedError)):
 		return 0, nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	case err != nil:
 		return 0, nil, err

@@ -2,12 +2,14 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // tellDeposed calls each former leader that the state machine names, until it has answered (S66).
@@ -34,9 +36,10 @@ func (a *Agent) tellDeposed(ctx context.Context) {
 func (a *Agent) postDeposed(ctx context.Context, d fsm.Deposed) bool {
 	ctx, cancel := a.allowing(ctx, events.PulseLate/2, requestTrips, d.Leader.Name)
 	defer cancel()
+	ctx = a.to(ctx, d.Leader.Name)
 	resp, err := a.post(ctx, d.APIURL, "/deposed", map[string]any{"name": a.opt.Name, "lease": d.Leader.Lease, "version": d.Leader.Version})
 	if err != nil {
-		return false
+		return errors.As(err, new(restclient.MisdirectedError))
 	}
 	defer resp.Body.Close()
 	a.log.Info("told a former leader that it was replaced", "node", string(d.Leader.Name), "answer", resp.Status)

@@ -44,7 +44,7 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 			ctx, cancel := a.allowing(ctx, act.Timeout, requestTrips, m.Name)
 			defer cancel()
 			ev := events.FailsafeAnswered{ID: o.ID, Member: m.Name}
-			position, err := a.postFailsafe(ctx, m.APIURL, FailsafeRequest{
+			position, err := a.postFailsafe(a.to(ctx, m.Name), m.APIURL, FailsafeRequest{
 				Name: a.opt.Name, ConnURL: act.ConnURL, APIURL: act.APIURL, Slots: slots,
 				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds(), Instance: instance, Timeline: act.Timeline},
 			})

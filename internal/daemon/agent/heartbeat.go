@@ -39,7 +39,9 @@ func (a *Agent) watchHeartbeats(ctx context.Context) {
 		}
 		return out
 	}
-	a.forEachPeer(ctx, wanted, func(ctx context.Context, t peerTarget) { listen(ctx, a.opt.Peers, &a.distances, t, a.heard) })
+	a.forEachPeer(ctx, wanted, func(ctx context.Context, t peerTarget) {
+		listen(a.to(ctx, t.name), a.opt.Peers, &a.distances, t, a.heard)
+	})
 }
 
 // heard passes the event to the state machine, unless the current state already has it.
@@ -65,7 +67,7 @@ func listen(ctx context.Context, client *http.Client, far *distances, t peerTarg
 			say(events.PulseBeats, said)
 		})
 		switch server := probePostmaster(ctx, t.postgres, far.roundTrip(t.name)); {
-		case server == nil:
+		case server == nil && !anotherPod(agent):
 			last = time.Now()
 			say(events.PulseServes, heartbeat{})
 		case errors.Is(agent, syscall.ECONNREFUSED) && errors.Is(server, syscall.ECONNREFUSED):

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // The parts of a member end one after the other.
@@ -91,5 +92,42 @@ func TestADistantMemberIsWaitedForOnAKeptConnection(t *testing.T) {
 	a.distances.expect("dead")
 	if a.distances.note("dead", 0); a.distances.roundTrip("dead") != 0 {
 		t.Error("a member that has never answered delays a race")
+	}
+}
+
+func TestAnotherMemberAtAnAddressIsNoAnswer(t *testing.T) {
+	t.Parallel()
+	for sender, counts := range map[string]bool{
+		`{"name": "pg02", "scope": "shop"}`: true, `{"scope": "shop"}`: true, `{}`: true, `{"scope": "eu/shop"}`: true,
+		`{"name": "pg03", "scope": "shop"}`: false, `{"name": "pg02", "scope": "cart"}`: false, `{"scope": "cart"}`: false,
+	} {
+		patroni := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = fmt.Fprintf(w, `{"role": "primary", "xlog": {"location": 9}, "patroni": %s}`, sender)
+		}))
+		a := &Agent{opt: Options{Scope: "shop", Peers: patroni.Client()}}
+		if p := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: patroni.URL}); p.Answered != counts || p.Primary != counts {
+			t.Errorf("%s: %+v", sender, p)
+		}
+		patroni.Close()
+	}
+}
+
+func TestAnotherPodsPostmasterIsNoSignOfLife(t *testing.T) {
+	t.Parallel()
+	pod := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(restclient.HeaderRecipient, "name=pg02&scope=shop&namespace=copy")
+		w.WriteHeader(http.StatusMisdirectedRequest)
+	}))
+	defer pod.Close()
+	client := &http.Client{Transport: restclient.Transport{Transport: pod.Client().Transport.(*http.Transport)}}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	var heard events.Pulse
+	listen(ctx, client, &distances{}, peerTarget{"pg02", pod.URL, pod.Listener.Addr().String()}, func(ev events.PulseChanged) {
+		heard = ev.Pulse
+		cancel()
+	})
+	if heard != events.PulseSilent {
+		t.Errorf("it is heard as %q", heard)
 	}
 }

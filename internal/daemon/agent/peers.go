@@ -18,6 +18,18 @@ import (
 	"github.com/pgregent/regent/internal/config/restclient"
 )
 
+// to returns a context whose requests only that member of this cluster answers (S69).
+func (a *Agent) to(ctx context.Context, name events.NodeName) context.Context {
+	return restclient.ToMember(restclient.ToCluster(ctx, a.opt.Scope, a.opt.Store), name)
+}
+
+// anotherPod reports whether a request has reached another member's pod. The PostgreSQL at that address is then that member's
+// too. A host, unlike a pod, may run several members.
+func anotherPod(err error) bool {
+	other, is := errors.AsType[restclient.MisdirectedError](err)
+	return is && other.Reached.Namespace != ""
+}
+
 // ask requests a member's status. A member whose PostgreSQL is down counts as unreachable even if its agent answers.
 // The agent may still report where the WAL ends.
 func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
@@ -30,7 +42,9 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 	p := events.Peer{Name: addr.Name}
 	st, err := a.askAgent(ctx, addr)
 	if err != nil {
-		p.Why = err.Error()
+		if p.Why = err.Error(); anotherPod(err) {
+			return p, st
+		}
 		return a.askPostgres(ctx, addr, p), st
 	}
 	p.Answered, p.RoundTrip = true, a.distances.roundTrip(addr.Name).Truncate(time.Millisecond)
@@ -61,7 +75,7 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Sta
 		ctx, done = context.WithTimeout(ctx, time.Until(end)/3)
 		defer done()
 	}
-	answer, err := restclient.GetStatusForElection(ctx, a.opt.Peers, addr.APIURL)
+	answer, err := restclient.GetStatusForElection(a.to(ctx, addr.Name), a.opt.Peers, addr.APIURL)
 	switch {
 	case errors.As(err, new(restclient.UnreadableError)): // it names the address
 	case err != nil:

@@ -66,6 +66,6 @@ func (s *Server) statusOf(ctx context.Context, m events.Member) (restclient.Stat
 		c := s.look(ctx)
 		return restclient.ParseStatus(s.describe(&c))
 	}
-	answer, err := restclient.GetStatus(ctx, s.opt.Peers, m.APIURL)
+	answer, err := restclient.GetStatus(restclient.ToMember(s.toCluster(ctx), m.Name), s.opt.Peers, m.APIURL)
 	return answer.Status, err
 }

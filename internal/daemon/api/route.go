@@ -89,6 +89,9 @@ func (s *Server) withoutSecrets(segment string, out *reply) *reply {
 }
 
 func (s *Server) route(ctx context.Context, a *access, name string, r *request) *reply {
+	if refusal := s.refuseIfMisdirected(r); refusal != nil {
+		return refusal
+	}
 	if refusal := s.refuseIfSuspended(name); refusal != nil {
 		return refusal
 	}

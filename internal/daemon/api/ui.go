@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/web"
 	"github.com/pgregent/regent/internal/health"
@@ -133,6 +134,7 @@ func (s *Server) gather(ctx context.Context, since time.Time, before []chronicle
 
 func (s *Server) accountOf(ctx context.Context, m events.Member, since time.Time) (chronicle.Account, error) {
 	asked := s.wall()
+	ctx = restclient.ToMember(s.toCluster(ctx), m.Name)
 	body, err := survey.Get(ctx, s.opt.Peers, m.APIURL, "/chronicle", "since="+since.UTC().Format(time.RFC3339))
 	if err != nil {
 		return chronicle.Account{}, err

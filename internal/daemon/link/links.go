@@ -46,6 +46,7 @@ type Links struct {
 	Log    *slog.Logger
 
 	lastFailure atomic.Value // the text of the latest error of a link
+	namespace   atomic.Value // that of the member which last answered at an address of the settings
 }
 
 // Run keeps a link to each member that the settings or another member name, until ctx ends. It logs an error every
@@ -152,9 +153,27 @@ func (l *Links) converse(ctx context.Context, at string) error {
 			end(rejection{fmt.Sprintf("it belongs to cluster %s, and scope is %s", n.Scope, own.Scope), true})
 			return
 		}
+		if err := l.checkNamespace(at, n); err != nil {
+			end(err)
+			return
+		}
 		l.Board.Post(at, n)
 	}))
 	return context.Cause(ctx)
+}
+
+// checkNamespace rejects a cluster of the same name in another namespace, whose pod has got a former member's address.
+func (l *Links) checkNamespace(at string, n Notice) error {
+	if slices.Contains(l.Access().Members, at) {
+		l.namespace.Store(n.Namespace)
+		return nil
+	}
+	own, _ := l.namespace.Load().(string)
+	sender := restclient.Identity{Name: n.Name, Scope: n.Scope, Namespace: n.Namespace}
+	if sender.Differs(restclient.Identity{Namespace: own}) {
+		return restclient.MisdirectedError{Reached: sender}
+	}
+	return nil
 }
 
 func (l *Links) call(ctx context.Context, at string, router bool) (io.ReadWriteCloser, error) {

@@ -24,6 +24,8 @@ const (
 type Notice struct {
 	Scope string          `json:"scope"`
 	Name  events.NodeName `json:"name"`
+	// Namespace is that of Kubernetes, or empty.
+	Namespace string `json:"namespace,omitempty"`
 	// Serves is set if the member is the leader, its PostgreSQL is up at Host and Port, and no stop is imminent.
 	Serves   bool            `json:"serves,omitempty"`
 	Host     string          `json:"host,omitempty"`

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // Store wraps the store to measure its round trips. Watches are not measured, because they are streams.
@@ -71,3 +72,6 @@ func (s *metered) Revoke(ctx context.Context, id events.LeaseID) error {
 
 // Instance lets dcs.InstanceOf reach the store.
 func (s *metered) Instance(member events.NodeName) string { return dcs.InstanceOf(s.Store, member) }
+
+// Namespace passes on that of the store.
+func (s *metered) Namespace() string { return restclient.NamespaceOf(s.Store) }

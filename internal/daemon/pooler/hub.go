@@ -38,6 +38,9 @@ type Member interface {
 
 // Hub is the agent's side of the protocol. It sends the member's state to the connected sidecars and routers.
 type Hub struct {
+	// Namespace is that of Kubernetes, or empty. It is set before the first Serve.
+	Namespace string
+
 	log   *slog.Logger
 	open  context.Context
 	close context.CancelFunc
@@ -158,7 +161,8 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 		hold, delayed, changed := h.hold, h.delayed, h.changed.Next()
 		h.mu.Unlock()
 		stepped := m.Changed()
-		if n := noticeOf(m.Snapshot(), hold, delayed); !reflect.DeepEqual(&n, said) {
+		n := noticeOf(m.Snapshot(), hold, delayed)
+		if n.Namespace = h.Namespace; !reflect.DeepEqual(&n, said) {
 			if said = &n; json.NewEncoder(to).Encode(n) != nil {
 				return
 			}

@@ -98,7 +98,12 @@ func Refused(raw []byte) (all []health.Rejection) {
 }
 
 func ask(ctx context.Context, client *http.Client, m events.Member) (health.Report, error) {
+	ctx = restclient.ToMember(ctx, m.Name)
 	body, err := Get(ctx, client, m.APIURL, "/report", "")
+	if err == nil {
+		status, _ := restclient.ParseStatus(body) // which Patroni sends in place of a report
+		err = status.CheckSender(ctx)
+	}
 	if err != nil {
 		return health.Report{}, err
 	}
