@@ -14,7 +14,7 @@ func dynamicKeys() []key {
 			doc: "The interval between the agent's regular checks of PostgreSQL and the DCS."},
 		{
 			path: "retry_timeout", typ: tSeconds, def: "10",
-			limits: atLeast(0.001), doc: "How long calls to the DCS and to PostgreSQL are retried.",
+			limits: atLeast(0.001), doc: "How long calls to the DCS and to PostgreSQL are retried. A DCS that answers slowly gets longer.",
 		},
 		{
 			path: "maximum_lag_on_failover", typ: tSize, def: "1048576",
