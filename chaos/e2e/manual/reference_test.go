@@ -57,6 +57,7 @@ func TestReferenceOfTheRESTAPI(t *testing.T) {
 		"# REST API\n\nGenerated from chaos/e2e/manual; `make generate` rewrites it. [openapi.json](openapi.json) has the same content.\n\n" +
 			"Any client may read, unless client certificates are required. If `restapi.authentication` is set, a request that changes " +
 			"something needs its credentials, and gets 401 without them. It gets 403 from an address that is not in `restapi.allowlist`. " +
+			"Regent's own requests name the member that they are meant for in the header `Regent-Recipient`, and get 421 from any other. " +
 			"Most changes are answered with a sentence of text.\n\n## Health checks\n\n" +
 			"Use GET, HEAD or OPTIONS. The status is 200 if the check passes, and 503 if not. GET also returns the body of `GET /patroni`.\n" +
 			"\n| Path | Passes if the member is |\n|---|---|\n")
