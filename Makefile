@@ -155,7 +155,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -198,7 +198,7 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	etcd3) server=(--server "$$(scripts/etcd-server.sh)");; \
 	consul) server=(--server "$$(scripts/consul-server.sh)");; \
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
-figures: build ## Regent, Patroni and bare PostgreSQL, in about 30 minutes, into docs/reference/performance.md and the README (ARGS=--render)
+figures: build ## Regent, Patroni and bare PostgreSQL, into docs/reference/performance.md and the README (ARGS=--render)
 	@scripts/setup.sh servers
 	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, and an idle agent's memory and CPU, beside their goals, into bin/bench.md
@@ -210,6 +210,8 @@ bench-rest: setup ## health checks a second, beside their goal of 20,000 with a 
 	@go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web
 bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s
 	@go test ./chaos/e2e/cli -count=1 -v -run '^TestPlannedChangesFailNoTransaction$$' -switchovers 50
+bench-chart: ## the Helm chart's defaults with a slow or absent API server, and when the primary's pod is lost
+	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 

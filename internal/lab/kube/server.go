@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/procs"
@@ -39,6 +40,7 @@ type Server struct {
 	opt    Options
 	admin  string // the administrator's token
 	client *http.Client
+	queue  atomic.Pointer[Queue]
 }
 
 const (
@@ -63,8 +65,13 @@ func New(o Options) (*Server, error) {
 
 func (s *Server) file(name string) string { return filepath.Join(s.opt.Dir, name) }
 
-// Addr is where the API server listens.
-func (s *Server) Addr() string { return s.opt.Addr }
+// Addr is where the API server listens, or its Queue.
+func (s *Server) Addr() string {
+	if q := s.queue.Load(); q != nil {
+		return q.listener.Addr().String()
+	}
+	return s.opt.Addr
+}
 
 func (s *Server) start() error {
 	host, port, err := net.SplitHostPort(s.opt.Addr)

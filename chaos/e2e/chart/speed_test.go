@@ -1,0 +1,98 @@
+package chart
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/internal/lab/procs"
+)
+
+// These benchmarks fail if they miss their goal. docs/reference/performance.md has the figures.
+
+const (
+	faultLasts = 5 * time.Minute
+	trials     = 5
+	podGoal    = 2 * time.Second
+)
+
+// measured installs the chart with its defaults.
+func (c *cluster) measured() *release {
+	c.Helper()
+	c.sh("helm install shop " + chart + " --set image=$IMAGE")
+	r := c.connect(c.generatedPassword())
+	r.settle()
+	return r
+}
+
+// settle waits until an early failover is possible. In failsafe mode that takes a ttl after a new member's start.
+func (r *release) settle() {
+	r.Helper()
+	r.awaitSynchronous()
+	r.must(procs.Pause(r.Context(), defaultTTL))
+}
+
+func report(b *testing.B, pauses []time.Duration) {
+	b.Helper()
+	slices.Sort(pauses)
+	load, _ := os.ReadFile("/proc/loadavg")
+	b.Logf("longest pauses %v, load average %.15s", pauses, load)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(pauses[len(pauses)/2].Seconds(), "s-median")
+	b.ReportMetric(slices.Max(pauses).Seconds(), "s-longest")
+}
+
+func BenchmarkTheAPIServerIsAway(b *testing.B) {
+	r := start(b).measured()
+	var pauses []time.Duration
+	for b.Loop() {
+		pauses = append(pauses, r.unnoticed("away", faultLasts, r.server.Kill, func() { r.must(r.server.Run()) }))
+	}
+	report(b, pauses)
+}
+
+func BenchmarkEachRequestTakesFiveSeconds(b *testing.B) {
+	c := start(b)
+	q := c.queue()
+	r := c.measured()
+	var pauses []time.Duration
+	for b.Loop() {
+		pauses = append(pauses, r.unnoticed("slow", faultLasts, func() { q.Delay(5 * time.Second) }, func() { q.Delay(0) }))
+	}
+	report(b, pauses)
+}
+
+func BenchmarkThePrimarysPodIsDeleted(b *testing.B) {
+	if longest := losePrimary(b, (*release).deletePrimary); longest > podGoal {
+		b.Errorf("the longest outage was %v, and the goal is %v", longest, podGoal)
+	}
+}
+
+func BenchmarkThePrimarysContainerIsKilled(b *testing.B) {
+	losePrimary(b, func(r *release, primary *kubelet.Pod, _ []*kubelet.Pod) {
+		starts := primary.State().Starts
+		r.must(primary.Process.Kill())
+		r.await("the container is restarted", func() bool { return primary.State().Starts > starts })
+	})
+}
+
+// losePrimary returns the longest outage of the trials.
+func losePrimary(b *testing.B, fault func(*release, *kubelet.Pod, []*kubelet.Pod)) time.Duration {
+	b.Helper()
+	r := start(b).measured()
+	var pauses []time.Duration
+	for b.Loop() {
+		for range trials {
+			if len(pauses) > 0 {
+				r.settle()
+			}
+			from := time.Since(r.origin)
+			r.step("trial", func(primary *kubelet.Pod, replicas []*kubelet.Pod) { fault(r, primary, replicas) })
+			pauses = append(pauses, r.longestPause(r.writer, from))
+		}
+	}
+	report(b, pauses)
+	return slices.Max(pauses)
+}
