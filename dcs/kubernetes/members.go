@@ -65,9 +65,6 @@ func (s *Store) Instance(member events.NodeName) string {
 	return pods.Items[string(member)].UID
 }
 
-// Namespace returns the namespace of the cluster's objects and pods.
-func (s *Store) Namespace() string { return s.cfg.Namespace }
-
 func (s *Store) noPod(name string) error {
 	return fmt.Errorf("%w: namespace %s has no pod %s with the labels %s; a member's name must be that of its pod",
 		dcs.ErrBroken, s.cfg.Namespace, name, s.pods.of.Selector())

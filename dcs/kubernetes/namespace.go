@@ -29,3 +29,11 @@ func (c Config) chooseNamespace() (string, *api.Search) {
 	}
 	return c.Namespace, search
 }
+
+// Namespace returns the namespace of the cluster's objects and pods, or "" while it is being searched for.
+func (s *Store) Namespace() string {
+	if client, is := s.server.(*api.Client); is {
+		return client.Namespace()
+	}
+	return s.cfg.Namespace
+}

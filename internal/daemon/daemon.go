@@ -306,7 +306,8 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
 	}
 	d.hub = pooler.NewHub(d.log)
-	d.hub.Namespace = restclient.NamespaceOf(d.store)
+	store := d.store // which a migration takes away
+	d.hub.Namespace = func() string { return restclient.NamespaceOf(store) }
 	d.hub.Remember(filepath.Join(d.local.Regent.RunDir, "poolers.json"))
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat, Settings: d.settings,

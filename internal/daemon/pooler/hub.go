@@ -38,8 +38,8 @@ type Member interface {
 
 // Hub is the agent's side of the protocol. It sends the member's state to the connected sidecars and routers.
 type Hub struct {
-	// Namespace is that of Kubernetes, or empty. It is set before the first Serve.
-	Namespace string
+	// Namespace returns that of Kubernetes, or "". It may be set before the first Serve.
+	Namespace func() string
 
 	log   *slog.Logger
 	open  context.Context
@@ -162,7 +162,10 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 		h.mu.Unlock()
 		stepped := m.Changed()
 		n := noticeOf(m.Snapshot(), hold, delayed)
-		if n.Namespace = h.Namespace; !reflect.DeepEqual(&n, said) {
+		if h.Namespace != nil {
+			n.Namespace = h.Namespace()
+		}
+		if !reflect.DeepEqual(&n, said) {
 			if said = &n; json.NewEncoder(to).Encode(n) != nil {
 				return
 			}

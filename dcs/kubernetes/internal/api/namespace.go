@@ -20,13 +20,21 @@ type Search struct {
 // Search makes the client look for its cluster before the first request. Call it before any other method.
 func (c *Client) Search(s Search) { c.search = &s }
 
-// locate returns the namespace for a request. Once the cluster has been found, the result never changes.
-func (c *Client) locate(ctx context.Context) (string, error) {
+// Namespace returns the cluster's namespace, or "" until a search has found it.
+func (c *Client) Namespace() string {
 	if c.search == nil {
-		return c.namespace, nil
+		return c.namespace
 	}
 	if found := c.found.Load(); found != nil {
-		return *found, nil
+		return *found
+	}
+	return ""
+}
+
+// locate returns the namespace for a request. Once the cluster has been found, the result never changes.
+func (c *Client) locate(ctx context.Context) (string, error) {
+	if known := c.Namespace(); known != "" || c.search == nil {
+		return known, nil
 	}
 	first, other := c.namespace, c.search.Other
 	var errFirst, errOther error
