@@ -65,7 +65,7 @@ func TestMain(m *testing.M) {
 
 // cluster is a Kubernetes cluster with one node, and a shell with helm and kubectl. The release is always named shop.
 type cluster struct {
-	*testing.T
+	testing.TB
 	dir    string
 	env    []string
 	net    *hosts.Net
@@ -82,7 +82,7 @@ type node struct {
 func (n node) Pods() []*kubelet.Pod { return n.Kubelet.Pods(n.namespace) }
 
 // offline returns only the shell, in a directory with the sources. It inherits no environment.
-func offline(t *testing.T) *cluster {
+func offline(t testing.TB) *cluster {
 	t.Helper()
 	testset.OnlyAll(t)
 	kubetest.Programs(t)
@@ -93,7 +93,7 @@ func offline(t *testing.T) *cluster {
 	if err != nil {
 		pgtest.Need(t, err.Error())
 	}
-	c := &cluster{T: t, dir: t.TempDir()}
+	c := &cluster{TB: t, dir: t.TempDir()}
 	c.env = []string{"PATH=" + clients + ":/usr/bin:/bin", "HOME=" + c.dir, "KUBECONFIG=" + os.DevNull, "IMAGE=regent:test"}
 	for _, path := range sources {
 		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
@@ -103,7 +103,7 @@ func offline(t *testing.T) *cluster {
 }
 
 // start returns an empty cluster, which admits only pods that meet the Pod Security Standard "restricted".
-func start(t *testing.T) *cluster {
+func start(t testing.TB) *cluster {
 	t.Helper()
 	c := offline(t)
 	if _, err := os.Stat("/usr/lib/postgresql/15/bin/postgres"); err != nil {
@@ -157,7 +157,7 @@ func (c *cluster) s3() bucket {
 	c.Helper()
 	host, err := c.net.Host("s3")
 	c.must(err)
-	s, ca := s3server.StartAt(c.T, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
+	s, ca := s3server.StartAt(c.TB, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
 	c.must(os.WriteFile(ca, []byte(s.Authority), 0o644))
 	return bucket{fmt.Sprintf("%s:%d", s.Host, s.Port), s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret, ca}
 }
