@@ -129,11 +129,11 @@ func TestWhichRenewalCountsAfterItsTimeout(t *testing.T) {
 	late := events.LeaseRenewed{Lease: leasedPrimary().Lease.ID, TTL: time.Hour, SentAt: leasedAt + 1, Keys: []string{"leader"}}
 	leasedCases[bool]{
 		"the newest one":                     {func(*State) {}, true},
-		"of the previous run's lease":        {func(s *State) { s.Lease = Lease{} }, true},
-		"not if the lock is on another":      {func(s *State) { s.Lease, s.Store.View.Leader.Lease = Lease{}, "other" }, false},
+		"of the previous run's lease":        {leasedRestart, true},
+		"not if the lock is on another":      {func(s *State) { leasedRestart(s); s.Store.View.Leader.Lease = "other" }, false},
 		"not twice":                          {func(s *State) { s.Lease.Sent = late.SentAt }, false},
 		"not of a lease that was replaced":   {func(s *State) { s.Lease.ID = "next" }, false},
-		"not of a lease that is gone":        {func(s *State) { s.Lease = Lease{Void: late.Lease} }, false},
+		"not of a lease that is gone":        {func(s *State) { leasedRestart(s); s.Lease.Void = late.Lease }, false},
 		"not of a lease that it is revoking": {func(s *State) { s.Lease.Revoked = late.Lease }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Now = leasedAt.Add(time.Second)

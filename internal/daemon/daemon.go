@@ -305,10 +305,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		name: d.local.Name, scope: d.local.Scope, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client,
 		upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
 	}
-	d.hub = pooler.NewHub(d.log)
-	store := d.store // which a migration takes away
-	d.hub.Namespace = func() string { return restclient.NamespaceOf(store) }
-	d.hub.Remember(filepath.Join(d.local.Regent.RunDir, "poolers.json"))
+	d.hub = d.newHub()
 	a := agent.New(agent.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat, Settings: d.settings,
 		Preread: &d.preread,
@@ -444,4 +441,11 @@ func (d *daemon) endKeeper(ctx context.Context, keep bool) error {
 		return nil
 	}
 	return err
+}
+
+func (d *daemon) newHub() *pooler.Hub {
+	hub, store := pooler.NewHub(d.log), d.store // a migration takes d.store away
+	hub.Namespace = func() string { return restclient.NamespaceOf(store) }
+	hub.Remember(filepath.Join(d.local.Regent.RunDir, "poolers.json"))
+	return hub
 }
