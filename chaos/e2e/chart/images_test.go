@@ -28,7 +28,7 @@ func buildFormerRelease(clone string) []string {
 }
 
 // images stand in for those that packaging/Containerfile builds.
-func images(t *testing.T) map[string]kubelet.Image {
+func images(t testing.TB) map[string]kubelet.Image {
 	t.Helper()
 	const backupTool = "/usr/bin/pgbackrest"
 	debians := pgtest.Tool(t, "pgbackrest", backupTool)

@@ -48,13 +48,13 @@ type Server struct {
 }
 
 // Start starts a server on 127.0.0.1, which ends with the test.
-func Start(t *testing.T) *Server {
+func Start(t testing.TB) *Server {
 	t.Helper()
 	return StartAt(t, "127.0.0.1", nil)
 }
 
 // StartAt is Start for a network namespace that this process reaches at the address, and in which launch starts a command.
-func StartAt(t *testing.T, address string, launch func(*exec.Cmd) error) *Server {
+func StartAt(t testing.TB, address string, launch func(*exec.Cmd) error) *Server {
 	t.Helper()
 	program, dir := find(t), t.TempDir()
 	s := &Server{Host: address}
@@ -84,7 +84,7 @@ func StartAt(t *testing.T, address string, launch func(*exec.Cmd) error) *Server
 }
 
 // StartOn starts a server on a simulated host, at its address and the port 443. It ends with that host.
-func StartOn(t *testing.T, m *machines.Machine) *Server {
+func StartOn(t testing.TB, m *machines.Machine) *Server {
 	t.Helper()
 	const dir, program = "/srv/s3", "/usr/local/bin/weed"
 	must(t, m.Copy(t.Context(), find(t), program))
@@ -99,7 +99,7 @@ func StartOn(t *testing.T, m *machines.Machine) *Server {
 }
 
 // prepare returns a script that writes the server's files into dir, with the script run that starts it.
-func (s *Server) prepare(t *testing.T, program, dir string, ports [8]int) string {
+func (s *Server) prepare(t testing.TB, program, dir string, ports [8]int) string {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	must(t, err)
@@ -133,7 +133,7 @@ func (s *Server) prepare(t *testing.T, program, dir string, ports [8]int) string
 }
 
 // makeBucket returns when the bucket exists, and has taken an object.
-func (s *Server) makeBucket(t *testing.T, dir string, shell func(context.Context, string) (string, error)) {
+func (s *Server) makeBucket(t testing.TB, dir string, shell func(context.Context, string) (string, error)) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -157,7 +157,7 @@ s3 -X DELETE $bucket/probe`, dir, Region, Key, Secret, net.JoinHostPort(s.Host, 
 
 // find returns the binary that REGENT_S3 names, or else that of scripts/s3-server.sh. Without one it skips the test, or
 // fails it if CI is set.
-func find(t *testing.T) string {
+func find(t testing.TB) string {
 	t.Helper()
 	own, _ := os.UserCacheDir() // without one nothing is found there
 	cached := "/regent/seaweedfs-" + version + "/weed"
@@ -174,7 +174,7 @@ func find(t *testing.T) string {
 	return ""
 }
 
-func must(t *testing.T, err error) {
+func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
