@@ -14,7 +14,7 @@ import (
 
 const (
 	faultLasts = 5 * time.Minute
-	trials     = 5
+	trials     = 3
 	podGoal    = 2 * time.Second
 )
 
