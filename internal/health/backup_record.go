@@ -22,6 +22,8 @@ type BackupRun struct {
 	System   events.SystemID `json:"system_id,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	LSN      events.LSN      `json:"lsn,omitempty"`
+	// Repository tells apart the places to which backups go. It is empty if that is unknown.
+	Repository string `json:"repository,omitempty"`
 	// Cause is why it failed, without secrets.
 	Cause string `json:"cause,omitempty"`
 }

@@ -3,13 +3,16 @@ package backup
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/robfig/cron/v3"
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/config"
@@ -23,6 +26,11 @@ const help = "Run regent.backup.command of this host's member, if its PostgreSQL
 	"this on all members. The leader of a standby cluster is a standby too.\n\n" +
 	"The exit code is 1 if the backup fails, or if PostgreSQL can't be asked for its role. There is no time limit.\n" +
 	"Run this as the owner of the data directory, or as root, which changes to that user.\n\n" +
+	"With --schedule, keep running, as in a container that has no timers. The primary makes a backup whenever the\n" +
+	"present data has none, or a scheduled time has passed since the last good one. A failure is tried again, with\n" +
+	"pauses that grow to an hour.\n\n" +
+	"The variable REGENT_BACKUP_REPOSITORY may name where the backups go. After it has changed, earlier backups\n" +
+	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP.\n\n" +
 	"With --record, nothing is run. Use that after a good backup that another host has made. CONFIG then needs only\n" +
 	"scope and the DCS."
 
@@ -30,11 +38,21 @@ const help = "Run regent.backup.command of this host's member, if its PostgreSQL
 func Command(a *session.App) *cobra.Command {
 	j := job{app: a, poll: time.Second, recordWithin: time.Minute}
 	var record bool
+	var schedule string
 	cmd := &cobra.Command{
 		Use: "backup [OPTIONS] [CONFIG]", Short: "Make a backup if this host has the primary, and record it", Long: help,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if j.first && j.overdue || record && (j.first || j.overdue) {
 				return session.Usage(cmd, "Only one of --first, --if-overdue and --record can be given.")
+			}
+			if cmd.Flags().Changed("schedule") {
+				if record || j.first || j.overdue {
+					return session.Usage(cmd, "--schedule can't be given with --first, --if-overdue or --record.")
+				}
+				var err error
+				if j.schedule, err = parseSchedule(schedule); err != nil {
+					return session.Usage(cmd, "Invalid value for --schedule: %v.", err)
+				}
 			}
 			return session.AtMostOneArg(cmd, args)
 		},
@@ -59,6 +77,7 @@ func Command(a *session.App) *cobra.Command {
 	f.BoolVar(&j.first, "first", false, "wait until the cluster runs, however long that takes; then make a backup only if it has none")
 	f.BoolVar(&j.overdue, "if-overdue", false, "make a backup only if the present data has none within regent.backup.max_age")
 	f.BoolVar(&record, "record", false, "only record that a good backup was made just now")
+	f.StringVar(&schedule, "schedule", "", "keep running, and make backups at the times of `CRON` in UTC, such as '30 2 * * *'")
 	return cmd
 }
 
@@ -66,6 +85,7 @@ func Command(a *session.App) *cobra.Command {
 type job struct {
 	app            *session.App
 	first, overdue bool
+	schedule       cron.Schedule // nil without --schedule
 	// poll is the pause between tries. recordWithin is how long the store may take to accept the result.
 	poll, recordWithin time.Duration
 	config             *config.Config
@@ -80,11 +100,20 @@ func (j *job) run(ctx context.Context) error {
 	if err := becomeOwner(j.config.Postgres.DataDir); err != nil {
 		return err
 	}
+	if j.schedule != nil {
+		j.keepSchedule(ctx)
+		return nil
+	}
 	if j.first {
 		if err := j.awaitCluster(ctx); err != nil {
 			return err
 		}
 	}
+	return j.backUp(ctx)
+}
+
+// backUp makes one backup, if this host has the primary and the flags call for one.
+func (j *job) backUp(ctx context.Context) error {
 	unlock, err := j.lock(ctx)
 	if err != nil {
 		return j.failEarly(ctx, err)
@@ -103,6 +132,7 @@ func (j *job) run(ctx context.Context) error {
 	}
 	began := time.Now()
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
+	run.Repository = j.repository()
 	if err := j.runTool(ctx); err != nil {
 		return j.fail(ctx, run, err)
 	}
@@ -131,7 +161,7 @@ func (j *job) load() error {
 // awaitCluster waits until the cluster is created, and this member's PostgreSQL runs in the role that the store gives it.
 func (j *job) awaitCluster(ctx context.Context) error {
 	for said := ""; ; {
-		err := j.clusterRuns(ctx)
+		_, _, err := j.clusterRuns(ctx)
 		if err == nil {
 			return nil
 		}
@@ -146,23 +176,47 @@ func (j *job) awaitCluster(ctx context.Context) error {
 	}
 }
 
-func (j *job) clusterRuns(ctx context.Context) error {
+// clusterRuns fails unless this member's PostgreSQL runs in the role that the store gives it.
+func (j *job) clusterRuns(ctx context.Context) (c session.Cluster, standby bool, err error) {
 	server, err := j.askServer(ctx)
-	if err != nil {
-		return err
+	if err == nil {
+		c, err = j.view(ctx)
 	}
-	c, err := j.view(ctx)
 	switch {
 	case err != nil:
-		return err
 	case c.Initialize.SystemID != server.System || c.Leader.Name == "":
-		return errors.New("it has no leader with this data yet")
+		err = errors.New("it has no leader with this data yet")
 	case c.Record.Change.Halts() || c.Record.Change.Held():
-		return errors.New("its data is being replaced")
+		err = errors.New("its data is being replaced")
 	case server.Standby && c.Leader.Name == j.config.Name && !c.StandbyCluster():
-		return errors.New("this member is being promoted")
+		err = errors.New("this member is being promoted")
 	}
-	return nil
+	return c, server.Standby, err
+}
+
+// repository returns a digest of REGENT_BACKUP_REPOSITORY, which may have a password, or "" if that is not set.
+func (j *job) repository() string {
+	for _, variable := range j.app.Env.Environ {
+		if name, is := strings.CutPrefix(variable, "REGENT_BACKUP_REPOSITORY="); is && name != "" {
+			return fmt.Sprintf("%.8x", sha256.Sum256([]byte(name)))
+		}
+	}
+	return ""
+}
+
+// lastGood returns the last good backup. It is zero if that went to another repository.
+func (j *job) lastGood(c session.Cluster) health.BackupRun {
+	last := backups.Stored(c.Stored).Merge(backups.OnHost(j.config.Regent.RunDir), time.Now()).Good
+	if j.repository() != "" && last.Repository != j.repository() {
+		return health.BackupRun{}
+	}
+	return last
+}
+
+// suffices reports whether the flags call for no backup after that one.
+func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
+	return last.Of(c.ClusterView) && (j.first || j.overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
+		j.schedule != nil && j.schedule.Next(last.Ended).After(time.Now()))
 }
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
@@ -172,11 +226,10 @@ func (j *job) needless(ctx context.Context) (bool, error) {
 	if c.Record.Change.Halts() || c.Record.Change.Held() { // it may yet be reverted, and its WAL is not archived
 		return true, session.Fail("No backup was made: the cluster is being upgraded or restored, and is not open yet")
 	}
-	now := time.Now()
-	last := backups.Stored(c.Stored).Merge(backups.OnHost(j.config.Regent.RunDir), now).Good
+	last := j.lastGood(c)
 	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
-	if age := max(now.Sub(last.Ended), 0); last.Of(c.ClusterView) && (j.first || j.overdue && age <= j.config.Regent.Backup.MaxAge) {
-		j.app.Printf("No backup is needed. The last one ended %s ago.\n", age.Round(time.Second))
+	if j.suffices(last, c) {
+		j.app.Printf("No backup is needed. The last one ended %s ago.\n", max(time.Since(last.Ended), 0).Round(time.Second))
 		return true, nil
 	}
 	return false, nil

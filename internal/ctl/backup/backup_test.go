@@ -27,6 +27,7 @@ type member struct {
 	*ctltest.World
 	data, runDir string
 	port         int
+	environ      []string // added to that of commands
 }
 
 func newMember(t *testing.T, command string) *member {
@@ -112,8 +113,10 @@ func (m *member) begin(args ...string) *running {
 	ctx, cancel := context.WithTimeout(m.T.Context(), 2*time.Minute)
 	m.T.Cleanup(cancel)
 	r := &running{m: m, interrupt: cancel, code: make(chan int, 1)}
+	env := m.Env(strings.NewReader(""), r, r)
+	env.Environ = append(env.Environ, m.environ...)
 	go func() {
-		r.code <- ctltest.Execute(ctx, m.Env(strings.NewReader(""), r, r), append([]string{"backup"}, args...))
+		r.code <- ctltest.Execute(ctx, env, append([]string{"backup"}, args...))
 	}()
 	return r
 }

@@ -91,7 +91,7 @@ func (j *job) recordOther(ctx context.Context) error {
 	if !c.Initialize.SystemID.Valid() {
 		return session.Fail("Nothing was recorded: the DCS has no cluster %s", c.Name)
 	}
-	run := health.BackupRun{Ended: time.Now().UTC(), System: c.Initialize.SystemID}
+	run := health.BackupRun{Ended: time.Now().UTC(), System: c.Initialize.SystemID, Repository: j.repository()}
 	if err := j.publish(ctx, health.BackupRecord{Good: run}); err != nil {
 		return session.Fail("The backup could not be recorded: %v", err)
 	}
