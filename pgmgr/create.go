@@ -12,7 +12,7 @@ type CloneOptions = create.CloneOptions
 
 // Bootstrap creates a new cluster in the empty data directory.
 func (m *Manager) Bootstrap(ctx context.Context) error {
-	return m.create.Bootstrap(ctx, m.restore.PassOverDiscarded)
+	return m.create.Bootstrap(ctx, m.restore.PlanBootstrap)
 }
 
 // Clone fills the data directory with a base backup of upstream, or by the configured replica methods.

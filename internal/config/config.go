@@ -97,6 +97,8 @@ type Ctl struct {
 	Auth     BasicAuth
 	Insecure bool
 	CACert   string
+	// ServerName, if set, is what the members' certificates must name instead of their addresses.
+	ServerName string
 	// CertFile is the client certificate. KeyFile is empty when the key is in the same file.
 	CertFile, KeyFile string
 	KeyFilePassword   Secret
@@ -174,6 +176,8 @@ type Regent struct {
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
 	// Router is read only by `regent router`.
-	Router Router
-	Backup Backup
+	Router    Router
+	Backup    Backup
+	Bootstrap Creation
+	Container Container
 }

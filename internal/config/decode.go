@@ -67,6 +67,7 @@ func decodeConfig(source string, root *yamltree.Node) *Config {
 	}
 	c.REST = decodeREST(root.Get("restapi"))
 	c.Ctl = decodeCtl(root.Get("ctl"), c.REST, c.Regent.Compat)
+	c.Ctl.ServerName = str(root.At("regent.members_tls_name"), "")
 	c.Raft = decodeRaft(root, c.Regent.RunDir)
 	c.Etcd3 = decodeEtcd3(root.Get("etcd3"))
 	c.Consul = decodeConsul(root.Get("consul"))
@@ -160,6 +161,8 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 		Router:         decodeRouter(root, func(_, _, _ string) {}),
 		PgBouncer:      decodePgBouncer(root, func(_, _, _ string) {}),
 		Backup:         decodeBackup(root),
+		Bootstrap:      decodeCreation(root, func(_, _, _ string) {}),
+		Container:      decodeContainer(root, func(_, _, _ string) {}),
 	}
 	if r.RunDir == "" && dataDir != "" {
 		r.RunDir = dataDir + ".regent"

@@ -187,7 +187,6 @@ func (x *keyIndex) children(parent string) []string {
 var (
 	localIndex = newKeyIndex(globalKeys(), logKeys(), restKeys(), ctlKeys(), bootstrapKeys(),
 		postgresqlKeys(), localPostgresqlKeys(), authenticationKeys(), storeKeys(), tagKeys(), regentKeys(), backupKeys(), pgbouncerKeys(),
-		routerKeys(),
-		targetKeys())
+		routerKeys(), creationKeys(), containerKeys(), targetKeys())
 	dynamicIndex = newKeyIndex(dynamicKeys(), postgresqlKeys())
 )

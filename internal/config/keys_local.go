@@ -226,6 +226,9 @@ func regentKeys() []key {
 		{path: "regent.verify_members", typ: tBool, def: "false",
 			doc: "The agent verifies the certificates of the other members' REST APIs with `ctl.cacert`, as commands do. " +
 				"It cannot ask a member whose certificate is not accepted, which can hold up a failover."},
+		{path: "regent.members_tls_name", typ: tString,
+			doc: "Commands and agents expect this name in the certificate of every member's REST API, instead of the member's address. " +
+				"Use it where addresses change, as those of pods do."},
 		{path: "regent.run_dir", typ: tPath, def: "DATA_DIR.regent", restart: true, doc: "Directory for the keeper's socket, locks, " +
 			"the journal and `postgresql.log`. That log has PostgreSQL's output unless `logging_collector` is on, and takes at most 128 MB. " +
 			"The directory must not be inside the data directory."},

@@ -130,6 +130,7 @@ func (v *validator) methods() {
 				"write `restore_command:` and the like below it")
 		}
 	}
+	v.commandLine("regent.bootstrap.check", v.c.Regent.Bootstrap.Check)
 	v.commandLine("bootstrap.post_bootstrap", v.c.Bootstrap.PostBootstrap)
 	pg := v.root.Get("postgresql")
 	for _, name := range stringsOf(pg.Get("create_replica_methods")) {

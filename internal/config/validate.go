@@ -58,6 +58,8 @@ func Validate(c *Config, s Support) []Problem {
 	v.security()
 	v.exposure()
 	decodePgBouncer(v.root, v.wrongIn(pgbouncerSection))
+	decodeCreation(v.root, v.wrongIn(creationSection))
+	decodeContainer(v.root, v.wrongIn(containerSection))
 	decodeRouter(v.root, v.wrongIn(routerSection))
 	for i := range v.problems {
 		v.problems[i].Path = c.root.AsWritten(v.problems[i].Path)

@@ -24,6 +24,7 @@ import (
 	"github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/api"
+	"github.com/pgregent/regent/internal/daemon/container"
 	"github.com/pgregent/regent/internal/daemon/metrics"
 	"github.com/pgregent/regent/internal/daemon/pooler"
 	"github.com/pgregent/regent/internal/daemon/readiness"
@@ -85,6 +86,7 @@ type daemon struct {
 	servers *readiness.StoreChecker
 	backups *backups.Tracker
 	certs   readiness.Certificates
+	mounted *container.Certificate // nil without regent.container.tls_dir
 
 	newcomer atomic.Bool // this member did not exist before this start
 }
@@ -165,6 +167,10 @@ func (d *daemon) assemble(ctx context.Context) error {
 	c := d.local
 	if err := makeRunDir(c.Regent.RunDir); err != nil {
 		return err
+	}
+	if in := c.Regent.Container; in.TLSDir != "" {
+		d.mounted = &container.Certificate{Dir: in.TLSDir, Copy: in.TLSCopy, Log: d.log}
+		d.mounted.Prepare()
 	}
 	d.certs.Loading(c)()
 	d.peers, d.backups = newPeers(c, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
@@ -335,15 +341,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	defer parts.Wait()
 	defer stopParts()
 	defer d.startSidecars(a)()
-	parts.Go(func() { d.pg.KeepLogShort(partsCtx) })
-	parts.Go(func() { d.ready.Run(partsCtx) })
-	parts.Go(func() { d.servers.Run(partsCtx) })
-	parts.Go(func() { d.backups.Run(partsCtx) })
-	parts.Go(func() {
-		if err := d.journal.Run(partsCtx); err != nil {
-			d.log.Error("the journal ended", "err", err)
-		}
-	})
+	d.startChores(partsCtx, &parts, a)
 	apiCtx, stopAPI := context.WithCancel(partsCtx)
 	defer stopAPI()
 	parts.Go(func() {
@@ -361,6 +359,22 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	}
 	d.log.Info("agent started", "node", string(d.local.Name), "cluster", d.local.Scope, "version", d.version)
 	return a, a.Run(loopCtx)
+}
+
+// startChores starts the parts that run beside the loop until ctx ends.
+func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agent.Agent) {
+	parts.Go(func() { d.pg.KeepLogShort(ctx) })
+	parts.Go(func() { d.ready.Run(ctx) })
+	parts.Go(func() { d.servers.Run(ctx) })
+	parts.Go(func() { d.backups.Run(ctx) })
+	if d.mounted != nil {
+		parts.Go(func() { d.mounted.Follow(ctx, func() error { return d.reload(a) }) })
+	}
+	parts.Go(func() {
+		if err := d.journal.Run(ctx); err != nil {
+			d.log.Error("the journal ended", "err", err)
+		}
+	})
 }
 
 // passes gets each view of the store before the state machine does.

@@ -49,6 +49,7 @@ func peerTLS(c *config.Config) (*tls.Config, error) {
 	}
 	secure := &tls.Config{
 		InsecureSkipVerify:   !c.Regent.VerifyMembers, //nolint:gosec // see above
+		ServerName:           c.Ctl.ServerName,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return own, nil },
 	}
 	if c.Regent.VerifyMembers && c.Ctl.CACert != "" {

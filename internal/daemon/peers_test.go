@@ -98,16 +98,18 @@ func TestMembersAreVerifiedOnlyIfTheFileSaysSo(t *testing.T) {
 	d, _, _ := running(t)
 	defer d.peers.CloseIdleConnections()
 	for _, step := range []struct {
-		ca, url         string
+		ca, url, name   string
 		verify, answers bool
 	}{
-		{wrong, member.URL, false, true},
-		{wrong, member.URL, true, false}, // the open connection is not used either
-		{right, member.URL, true, true},
-		{right, strings.Replace(member.URL, "127.0.0.1", "localhost", 1), true, false},
+		{wrong, member.URL, "", false, true},
+		{wrong, member.URL, "", true, false}, // the open connection is not used either
+		{right, member.URL, "", true, true},
+		{right, strings.Replace(member.URL, "127.0.0.1", "localhost", 1), "", true, false},
+		{right, strings.Replace(member.URL, "127.0.0.1", "localhost", 1), member.Certificate().DNSNames[0], true, true},
+		{right, member.URL, "shop", true, false},
 	} {
 		next := *d.local
-		next.Ctl.CACert, next.Regent.VerifyMembers = step.ca, step.verify
+		next.Ctl.CACert, next.Ctl.ServerName, next.Regent.VerifyMembers = step.ca, step.name, step.verify
 		if err := d.reconnect(&next); err != nil {
 			t.Fatal(err)
 		}

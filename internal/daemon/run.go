@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/daemon/agent"
+	"github.com/pgregent/regent/internal/daemon/container"
 )
 
 // An ending says why one run of the agent is over, and so what the process does next.
@@ -56,6 +58,12 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 		signals <- syscall.SIGTERM
 	}
 	var r result
+	var stopEcho func() // the echo outlasts each run, so that it shows a major upgrade too
+	defer func() {
+		if stopEcho != nil {
+			stopEcho()
+		}
+	}()
 	for {
 		signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGUSR2)
 		d, err := prepare(path, r.next, logs)
@@ -63,6 +71,9 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 			return err
 		}
 		d.version = version
+		if own := d.local.Regent; own.Container.EchoPostgresLog && stopEcho == nil {
+			stopEcho = container.Echo(filepath.Join(own.RunDir, "postgresql.log"), os.Stderr)
+		}
 		if r = (result{err: d.assemble(ctx)}); r.err == nil {
 			r = d.serve(ctx, signals)
 		}

@@ -37,6 +37,7 @@ func New(c config.Ctl) (*http.Client, error) {
 
 func tlsConfig(c config.Ctl) (*tls.Config, error) {
 	out := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: c.Insecure} //nolint:gosec // asked for by -k or ctl.insecure
+	out.ServerName = c.ServerName
 	var err error
 	if c.CACert != "" {
 		if out.RootCAs, err = tlsconf.Authorities(c.CACert); err != nil {

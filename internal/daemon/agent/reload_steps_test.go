@@ -38,9 +38,11 @@ func untouched() []string {
 		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
 		"regent.archive_keep_size", // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
 		"postgresql.pg_ctl_timeout",
-		"regent.verify_members", // TestMembersAreVerifiedOnlyIfTheFileSaysSo
-		"regent.router",         // another process reads it: TestTheLimitCountsWaitingClientsAndSparesCancelRequests reloads a router
-		"postgresql.listen",     // TestAChangedPortCountsAfterTheRestart
+		"regent.verify_members",   // TestMembersAreVerifiedOnlyIfTheFileSaysSo
+		"regent.members_tls_name", // the same
+		"regent.bootstrap",        // only a new cluster uses it
+		"regent.router",           // another process reads it: TestTheLimitCountsWaitingClientsAndSparesCancelRequests reloads a router
+		"postgresql.listen",       // TestAChangedPortCountsAfterTheRestart
 	}
 	for _, name := range strings.Fields(tlsKeys) { // as those of the role for replication, which show
 		keys = append(keys, "postgresql.authentication.superuser."+name)

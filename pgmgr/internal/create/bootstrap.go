@@ -17,7 +17,15 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/script"
 )
+
+// Source is a bootstrap method as it is to run.
+type Source struct {
+	Method spec.Method
+	// Recover finishes the recovery of the method's data, as Settle does.
+	Recover func(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error
+}
 
 // Bootstrap creates a new cluster in the empty data directory. It runs initdb with the configured options and the
 // superuser's name and password, appends bootstrap's pg_hba lines, and writes the configuration of a primary. A custom
@@ -28,8 +36,8 @@ import (
 //
 // A directory left by an interrupted bootstrap or clone is re-created. Bootstrap returns ErrRefused if the directory
 // holds anything else, or if a server runs. Each successful call creates a cluster with a new system identifier, so the
-// caller must ensure that no other member bootstraps. adjust gets a custom method, and returns the one to run.
-func (m *Manager) Bootstrap(ctx context.Context, adjust func(context.Context, spec.Method) spec.Method) error {
+// caller must ensure that no other member bootstraps. plan is called for a custom method.
+func (m *Manager) Bootstrap(ctx context.Context, plan func(context.Context, spec.Config) (Source, error)) error {
 	const op = "bootstrap"
 	cfg := m.Config()
 	verb, byMethod := instance.VerbBootstrap, cfg.Bootstrap.Name != ""
@@ -40,6 +48,11 @@ func (m *Manager) Bootstrap(ctx context.Context, adjust func(context.Context, sp
 			return fail.Broken(op, fmt.Errorf("bootstrap.method names %s, which has no command", cfg.Bootstrap.Name))
 		}
 	}
+	if cfg.BootstrapCheck != "" {
+		if said, err := (script.Command{Line: cfg.BootstrapCheck}).Run(ctx); err != nil {
+			return fail.Unavailable(op, fmt.Errorf("regent.bootstrap.check: %w", withComplaint(err, said)))
+		}
+	}
 	if err := m.takeEmptyDir(ctx, op, verb); err != nil {
 		return err
 	}
@@ -48,11 +61,12 @@ func (m *Manager) Bootstrap(ctx context.Context, adjust func(context.Context, sp
 	}
 	var recovery map[string]string
 	var err error
-	if byMethod {
-		cfg.Bootstrap = adjust(ctx, cfg.Bootstrap)
-		recovery, err = m.FillByMethod(ctx, cfg)
-	} else {
+	var source Source
+	if !byMethod {
 		err = m.Initdb(ctx, cfg)
+	} else if source, err = plan(ctx, cfg); err == nil {
+		cfg.Bootstrap = source.Method
+		recovery, err = m.FillByMethod(ctx, cfg)
 	}
 	if err != nil {
 		return m.discard(ctx, op, err)
@@ -67,7 +81,7 @@ func (m *Manager) Bootstrap(ctx context.Context, adjust func(context.Context, sp
 		return m.discard(ctx, op, err)
 	}
 	if byMethod {
-		if err := m.Settle(ctx, cfg, recovery); err != nil {
+		if err := source.Recover(ctx, cfg, recovery); err != nil {
 			return m.discard(ctx, op, fmt.Errorf("recover the data of method %s: %w", cfg.Bootstrap.Name, err))
 		}
 	}

@@ -2,18 +2,52 @@ package restore
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
-// PassOverDiscarded returns the bootstrap method to run. pgBackRest restores its latest backup even if a point-in-time
+// PlanBootstrap says how the bootstrap method is to run. With a target it runs as a restore does, except that a gap in
+// the archive is an error: nobody watches a bootstrap, and the new cluster would look complete.
+func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.Source, error) {
+	if cfg.BootstrapTarget == nil {
+		return create.Source{Method: m.passOverDiscarded(ctx, cfg.Bootstrap), Recover: m.Create.Settle}, nil
+	}
+	o := *cfg.BootstrapTarget
+	o.Method = cfg.Bootstrap.Name
+	plan, err := m.PlanRestore(ctx, o, nil)
+	if k := plan.newest; err == nil && o.By == "" && plan.Backup.Major != 0 && k.Major != plan.Backup.Major {
+		err = fmt.Errorf("the latest backup, %s, is from PostgreSQL %d, and this member runs %d: set postgresql.bin_dir to that version, "+
+			"or restore to a time before the upgrade", k.Label, k.Major, plan.Backup.Major)
+	}
+	plan.live = true // the other cluster may still run
+	finish := func(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
+		if err := instance.KeepRestoredCache(cfg); err != nil {
+			m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
+		}
+		r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, new(instance.Gauge), settings...)
+		if err != nil {
+			return err
+		}
+		if r.gap != "" {
+			return fmt.Errorf("%s; to lose the writes after that gap, restore to a time before %s", r.gap, LogTime(r.recent))
+		}
+		m.Log.Info("the backup is restored", "backup", plan.Backup.Label, "result", r.text)
+		return m.recordRestore(ctx, cfg, r.course.head, ownData{})
+	}
+	return create.Source{Method: plan.method, Recover: finish}, err
+}
+
+// passOverDiscarded returns the bootstrap method to run. pgBackRest restores its latest backup even if a point-in-time
 // recovery has since discarded it, and PostgreSQL then refuses to start. In that case the result names the newest backup
 // in the history of the archive's latest timeline.
 //
 // A method with a target of its own stays as it is. So does one whose repository can't be read: it reports that itself.
-func (m *Manager) PassOverDiscarded(ctx context.Context, method spec.Method) spec.Method {
+func (m *Manager) passOverDiscarded(ctx context.Context, method spec.Method) spec.Method {
 	line, ok := AsBackRest(method)
 	if !ok || len(method.RecoveryConf) > 0 || slices.ContainsFunc(line.options, optionNamed("set|type|target.*|recovery-option")) {
 		return method

@@ -19,10 +19,10 @@ import (
 var createsCluster = regexp.MustCompile(`^\S*(createcluster|initdb)[^/\s]*(\s|$)`)
 
 // restoreMethod finds the method that restores a backup: the bootstrap method, or else a replica method that needs no
-// member to copy from.
+// member to copy from. A bootstrap method with a target has another cluster's backups, so it must be named.
 func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) {
 	var methods []spec.Method
-	if o.Method != "" || !createsCluster.MatchString(c.Bootstrap.Command) {
+	if o.Method != "" || c.BootstrapTarget == nil && !createsCluster.MatchString(c.Bootstrap.Command) {
 		methods = append(methods, c.Bootstrap)
 	}
 	for _, m := range c.Copies {

@@ -103,6 +103,10 @@ type Config struct {
 	// create a replica, tried in order. If there are none, pg_basebackup is used.
 	Bootstrap Method
 	Copies    []Method
+	// BootstrapCheck is a command line whose failure forbids a bootstrap.
+	BootstrapCheck string
+	// BootstrapTarget is set if Bootstrap restores another cluster's backup, and is to be checked like a restore.
+	BootstrapTarget *events.RestoreOptions
 	// PostBootstrap is a command line to run on a new cluster. Users are roles to create in it.
 	PostBootstrap string
 	Users         []User

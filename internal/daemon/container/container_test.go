@@ -1,0 +1,117 @@
+package container
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/base/tlsconf/tlstest"
+)
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+func pass(t *testing.T, d time.Duration) {
+	routines.Pause(t.Context(), d)
+	synctest.Wait()
+}
+
+func TestEachNewLineIsEchoedOnceAndWhole(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path, long := filepath.Join(t.TempDir(), "log"), strings.Repeat("x", 2*echoChunk)+"\n"
+		write(t, path, "old\n")
+		out, err := os.Create(path + ".out")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer out.Close()
+		stop := Echo(path, out)
+		write(t, path, "old\none\ntw")
+		if pass(t, 2*echoEvery); read(t, out.Name()) != "one\n" {
+			t.Errorf("echoed %q", read(t, out.Name()))
+		}
+		write(t, path+".1", "old\none\ntwo\n"+long)
+		write(t, path, "three\n")
+		pass(t, 2*echoEvery)
+		write(t, path, "end\n") // truncated without a new copy
+		stop()
+		if got := strings.Replace(read(t, out.Name()), long, "long\n", 1); got != "one\ntwo\nlong\nthree\nend\n" {
+			t.Errorf("echoed %.100q", got)
+		}
+	})
+}
+
+func TestAReaderThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "log")
+		r, w := io.Pipe()
+		defer r.Close()
+		stop, began := Echo(path, w), time.Now()
+		write(t, path, "one\n")
+		if stop(); time.Since(began) != time.Second {
+			t.Errorf("the end took %s", time.Since(began))
+		}
+	})
+}
+
+func TestOnlyAUsableCertificateIsTakenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		authority, dir := tlstest.New(t), t.TempDir()
+		var log bytes.Buffer
+		c := Certificate{Dir: dir, Copy: dir + "/copy", Log: slog.New(slog.NewTextHandler(&log, nil))}
+		issue := func() string { authority.Issue(dir+"/tls.crt", time.Hour); return read(t, dir+"/tls.crt") }
+		var reloads, failures atomic.Int32
+		expect := func(when, cert string, n int32) {
+			t.Helper()
+			pass(t, 4*certificateEvery)
+			if got, has := reloads.Swap(0), strings.HasPrefix(read(t, c.Copy), cert); got != n || !has {
+				t.Errorf("%s: %d reloads, want %d; the copy is right: %t", when, got, n, has)
+			}
+		}
+		first := issue()
+		write(t, dir+"/tls.key", first)
+		c.Prepare()
+		if info, err := os.Stat(c.Copy); err != nil || info.Mode() != 0o600 {
+			t.Fatalf("the copy: %v, %v", info, err)
+		}
+		go c.Follow(t.Context(), func() error {
+			if reloads.Add(1); failures.Add(-1) >= 0 {
+				return errors.New("not now")
+			}
+			return nil
+		})
+		expect("a server may run with an older copy", first, 1)
+		second := issue()
+		expect("the key doesn't match", first, 0)
+		write(t, dir+"/tls.key", second)
+		failures.Store(1)
+		expect("the first reload fails", second, 2)
+		write(t, dir+"/ca.crt", "another")
+		expect("only the authority changes", second, 1)
+		if strings.Count(log.String(), "does not match") != 1 {
+			t.Errorf("the mismatch must be logged once:\n%s", &log)
+		}
+	})
+}
