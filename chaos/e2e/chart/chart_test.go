@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	install = "helm install shop " + chart + " --set image=$IMAGE,terminationGracePeriodSeconds=30 "
-	upgrade = "helm upgrade shop " + chart + " --reset-then-reuse-values "
+	install  = "helm install shop " + chart + " --set image=$IMAGE,terminationGracePeriodSeconds=30 "
+	template = "helm template shop " + chart + " --set image=$IMAGE "
+	upgrade  = "helm upgrade shop " + chart + " --reset-then-reuse-values "
 )
 
 func (c *cluster) generatedPassword() string {
@@ -60,7 +61,7 @@ func (r *release) runCommands(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 	if found := r.addresses(r.Context(), "shop-members"); len(found) != r.members {
 		r.Errorf("the headless Service has %v", found)
 	}
-	for _, foreign := range []string{"patch pods/other-0", "patch configmaps/shop-files", "get secrets"} {
+	for _, foreign := range []string{"patch pods/other-0", "patch $(kubectl get configmaps -o name | grep shop-files)", "get secrets"} {
 		r.refuses("kubectl auth can-i --as system:serviceaccount:default:shop "+foreign, "^no")
 	}
 }
@@ -89,7 +90,7 @@ func (r *release) evictTwo(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 func (r *release) upgradeNothing(*kubelet.Pod, []*kubelet.Pod) {
 	const state = `kubectl get configmaps,endpoints,pods -l cluster-name=shop \
 		-o 'jsonpath={..metadata.uid} {..annotations.acquireTime} {..annotations.config} {..annotations.initialize}'
-		kubectl get secret shop-passwords -o 'jsonpath={.data}'`
+		kubectl get secrets shop-passwords shop-authority shop-server-tls -o 'jsonpath={..data}'`
 	before := r.sh(state)
 	r.sh(upgrade + "--wait --set config.bootstrap.dcs.ttl=60")
 	if after := r.sh(state); after != before {

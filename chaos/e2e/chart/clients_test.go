@@ -20,6 +20,7 @@ type release struct {
 	*cluster
 	members  int
 	password string
+	sslmode  string
 	origin   time.Time
 	writer   *workload.Writer
 	stop     func()
@@ -28,12 +29,22 @@ type release struct {
 	watchers map[string]*workload.Watcher // by address
 }
 
+// pods leaves out those of applications.
+func (r *release) pods() []*kubelet.Pod {
+	return slices.DeleteFunc(r.node.Pods(), func(p *kubelet.Pod) bool { return p.Container("regent") == nil })
+}
+
 func address(p *kubelet.Pod) string { return p.IP + ":5432" }
 
 // connect starts the clients of a release with three members, and returns when it is healthy.
 func (c *cluster) connect(password string) *release {
 	c.Helper()
-	r := &release{cluster: c, members: 3, password: password, origin: time.Now(), watchers: map[string]*workload.Watcher{}}
+	return c.connectWith(password, "disable")
+}
+
+func (c *cluster) connectWith(password, sslmode string) *release {
+	c.Helper()
+	r := &release{cluster: c, members: 3, password: password, sslmode: sslmode, origin: time.Now(), watchers: map[string]*workload.Watcher{}}
 	r.writer = workload.NewWriter(workload.WriterConfig{
 		DSN: r.dsn("127.0.0.1"), Dial: r.dialService, Origin: r.origin, Every: 20 * time.Millisecond, Pause: 100 * time.Millisecond,
 	})
@@ -44,7 +55,7 @@ func (c *cluster) connect(password string) *release {
 }
 
 func (r *release) dsn(address string) string {
-	return "postgres://postgres:" + r.password + "@" + address + "/postgres?sslmode=disable&connect_timeout=2"
+	return "postgres://postgres:" + r.password + "@" + address + "/postgres?connect_timeout=2&sslmode=" + r.sslmode
 }
 
 func (r *release) dialService(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -61,7 +72,7 @@ func (r *release) watch(ctx context.Context) error {
 	defer work.Wait()
 	stops := map[*kubelet.Pod]func(){}
 	for procs.Pause(ctx, 20*time.Millisecond) == nil {
-		for _, p := range r.node.Pods() {
+		for _, p := range r.pods() {
 			if stops[p] != nil {
 				continue
 			}
@@ -89,7 +100,7 @@ func (r *release) healthy() (primary *kubelet.Pod, replicas []*kubelet.Pod) {
 	r.await("the Services name a writable primary and its replicas", func() bool {
 		writes, reads, ack := r.addresses(r.Context(), "shop"), r.addresses(r.Context(), "shop-replicas"), r.writer.Last()
 		primary, replicas = nil, nil
-		for _, p := range r.node.Pods() {
+		for _, p := range r.pods() {
 			switch {
 			case !p.State().Ready:
 				return false

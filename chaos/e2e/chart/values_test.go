@@ -29,6 +29,63 @@ func TestBadValuesAreRefused(t *testing.T) {
 	}
 }
 
+func TestBadValuesForProductionAreRefused(t *testing.T) {
+	c := offline(t)
+	const s3 = "backup.s3.bucket=b,backup.s3.existingSecret=s,"
+	for _, row := range [][2]string{
+		{"tls.require=true", "'require' not allowed"},
+		{"tls.required=true,tls.enabled=false", "tls.required can't be set, because tls.enabled"},
+		{"tls.existingSecret=a,config.postgresql.parameters.ssl=off", "tls.existingSecret can't be set, because config sets ssl"},
+		{"tls.required=true,existingSecret=a", "needs tls.existingSecret"},
+		{"tls.required=true,config.postgresql.pg_hba=null", "tls.required needs the rules"},
+		{"application.user=a", "application.database is required"},
+		{"application.database=a;b", "application/database"},
+		{"application.database=template1", "application.database can't be"},
+		{"application.database=replicator", "application.user can't be"},
+		{"application.database=a,existingSecret=a", "application.existingSecret is required"},
+		{"backup.s3.bucket=s3://b", "backup/s3/bucket"},
+		{"backup.s3.bucket=b", "backup.s3.existingSecret is required"},
+		{"backup.s3.existingSecret=s", "backup.s3.bucket is required"},
+		{s3 + "backup.s3.endpoint=http://a", "backup/s3/endpoint"},
+		{s3 + "backup.s3.path=a/../b", "backup/s3/path"},
+		{s3 + "backup.schedule=0 30 2 * * *", "backup.schedule must"},
+		{s3 + "backup.schedule=30 24 * * *", "backup.schedule must"},
+		{s3 + "backup.schedule=30 5-2 * * *", "backup.schedule must"},
+		{s3 + "backup.schedule=0 0 30 2 *", "backup.schedule must"},
+		{s3 + "backup.keepDays=0", "backup/keepDays"},
+		{s3 + "backup.options.repo1-path=/a", "backup.options.repo1-path can't be set"},
+		{s3 + "config.postgresql.parameters.archive_command=true", "archive_command can't be set"},
+		{"restore.time=2026-12-24 10:00:00Z", "restore.release is required"},
+		{"restore.release=old", "restore.s3.bucket is required"},
+		{s3 + "restore.release=shop,restore.s3.path=/", "own backups"},
+		{s3 + "restore.release=old,restore.time=2026-12-24 10:00:00", "restore.time must"},
+		{s3 + "restore.release=old,restore.time=2026-02-30 10:00:00Z", "restore.time must"},
+		{"monitoring.alerts=true", "needs monitoring.podMonitor"},
+		{"zones.spread=yes", "zones/spread"},
+		{"podLabels.role=db", "podLabels.role can't be set"},
+		{"labels.cluster-name=a", "labels.cluster-name can't be set"},
+		{"podAnnotations.port=8008", "podAnnotations/port"},
+		{"extraEnv[0].name=PATRONI_NAME", "extraEnv: .* PATRONI_NAME"},
+		{"extraEnv[0].name=PATRONI_KUBERNETES_USE_ENDPOINTS", "extraEnv: PATRONI_KUBERNETES_USE_ENDPOINTS"},
+		{"extraVolumes[0].name=data", "extraVolumes: .* data"},
+		{"extraVolumeMounts[0].name=a,extraVolumeMounts[0].mountPath=/a", "extraVolumeMounts: there is no volume a"},
+		{"extraVolumeMounts[0].name=tmp,extraVolumeMounts[0].mountPath=/var/lib/regent/data/", "extraVolumeMounts: the chart uses"},
+		{"sidecars[0].name=regent,sidecars[0].image=a", "sidecars: .* regent"},
+	} {
+		c.refuses(template+"--set '"+row[0]+"'", row[1])
+	}
+	c.sh(template + "--set '" + s3 + `backup.schedule=*/15 08-20/2 1\,31 * 0-6,restore.release=old,restore.time=2026-12-24T10:00:00.5-05:30'`)
+}
+
+// Argo CD compares each rendering with the last.
+func TestWithOwnSecretsEachRenderingIsTheSame(t *testing.T) {
+	c := offline(t)
+	for _, values := range []string{"", ",tls.required=true,tls.existingSecret=b,application.database=d,application.existingSecret=c"} {
+		render := template + "--set existingSecret=a" + values
+		c.sh(render + " >first; " + render + " | diff first -")
+	}
+}
+
 func TestAReleaseWithItsOwnValuesShrinksAndIsRemoved(t *testing.T) {
 	c := start(t)
 	const own = "--set existingSecret=own,storage.className=fast,resources.limits.memory=1Gi,imagePullSecrets[0].name=pull " +

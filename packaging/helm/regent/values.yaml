@@ -17,7 +17,72 @@ useEndpoints: false
 # Set it if you deploy the output of `helm template`, as Argo CD does. Otherwise every run generates other passwords.
 existingSecret: ""
 
-# Each member's patroni.yml. The chart adds names, addresses, directories, passwords and the DCS.
+tls:
+  # PostgreSQL offers TLS.
+  enabled: true
+  # PostgreSQL refuses clients without TLS, the REST API speaks HTTPS, and the members verify each other.
+  required: false
+  # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Without it, the chart generates one.
+  existingSecret: ""
+  # The name that the members verify, and the host in the application's URI. The default is the release's name.
+  serverName: ""
+  # For a generated certificate: its names besides those of the Services, and its life.
+  extraNames: []
+  days: 3650
+
+# With a database's name, a new cluster gets that database and its owner. The Secret RELEASE-app has their URI.
+application:
+  database: ""
+  # The default is the database's name.
+  user: ""
+  # A Secret with the key password. Without it, the chart generates one.
+  existingSecret: ""
+
+# With a bucket, pgBackRest archives the WAL and makes backups, below PATH/NAMESPACE.
+backup:
+  s3:
+    bucket: ""
+    path: ""
+    region: us-east-1
+    # https://HOST[:PORT]. The default is Amazon's for the region.
+    endpoint: ""
+    # A Secret with access-key-id and secret-access-key. It may have the endpoint's ca.crt, and a cipher-pass for encryption.
+    existingSecret: ""
+  # The times of the full backups: five numeric fields as in a crontab, in UTC.
+  schedule: "30 2 * * *"
+  # An older last backup raises an alarm.
+  maxAge: 26h
+  # You can restore to any time within so many days.
+  keepDays: 7
+  # More options of pgBackRest, such as process-max: 4.
+  options: {}
+  # Those of the container that makes the backups.
+  resources: {}
+
+# With a release's name, a new cluster is created from that release's backups. An existing cluster keeps its data.
+restore:
+  release: ""
+  # That release's namespace. The default is this one's.
+  namespace: ""
+  # Such as "2026-12-24 10:00:00+01". The default is the end of the archive.
+  time: ""
+  # Whatever differs from backup.s3 and backup.options.
+  s3: {}
+  options: {}
+
+# These need the Prometheus Operator. The labels are those by which your Prometheus selects the objects.
+monitoring:
+  podMonitor: false
+  alerts: false
+  labels: {}
+
+zones:
+  # Whether the members run in different zones: preferred, required or none.
+  spread: preferred
+  # The label of a pod that names its site, such as topology.kubernetes.io/zone.
+  siteLabel: ""
+
+# Each member's patroni.yml. The chart adds names, addresses, directories, passwords, the DCS, TLS and backups.
 config:
   # This applies once, to a new cluster. Later, use `regent edit-config`.
   bootstrap:
@@ -57,3 +122,28 @@ resources: {}
 tolerations: []
 # If this is empty, the members prefer different nodes.
 affinity: {}
+# If this is not empty, it replaces zones.spread.
+topologySpreadConstraints: []
+nodeSelector: {}
+priorityClassName: ""
+
+# For the chart's objects, and for its pods.
+labels: {}
+annotations: {}
+podLabels: {}
+podAnnotations: {}
+
+# For the Services of the primary and the replicas.
+service:
+  type: ClusterIP
+  annotations: {}
+serviceAccount:
+  annotations: {}
+
+# As in a pod. The containers regent and backup both get the variables and the mounts.
+extraEnv: []
+extraEnvFrom: []
+extraVolumes: []
+extraVolumeMounts: []
+sidecars: []
+initContainers: []

@@ -1,3 +1,10 @@
+{{/* Every template begins with this. It adds the sections that `helm upgrade --reuse-values` lacks after an older chart. */}}
+{{- define "regent.defaults" -}}
+{{- range $name, $section := .Files.Get "files/generated/defaults.yaml" | fromYaml }}
+  {{- $_ := get $.Values $name | default dict | mergeOverwrite $section | set $.Values $name }}
+{{- end }}
+{{- end }}
+
 {{/* Every object has these labels, including the volume claims and those that the agents create. */}}
 {{- define "regent.labels" -}}
 app.kubernetes.io/name: regent
@@ -10,9 +17,13 @@ app.kubernetes.io/instance: {{ quote .Release.Name }}
 cluster-name: {{ quote .Release.Name }}
 {{- end }}
 
+{{/* An object's metadata without its name. It takes root, and optionally more labels and annotations. */}}
 {{- define "regent.metadata" -}}
-namespace: {{ quote .Release.Namespace }}
-labels: {{- include "regent.labels" . | nindent 2 }}
+namespace: {{ quote .root.Release.Namespace }}
+labels: {{ merge (include "regent.labels" .root | fromYaml) (.labels | default dict) (.root.Values.labels | default dict) | toJson }}
+{{- with merge dict (.annotations | default dict) (.root.Values.annotations | default dict) }}
+annotations: {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{- define "regent.secret" -}}
@@ -31,20 +42,22 @@ labels: {{- include "regent.labels" . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/*
-The chart's part of patroni.yml. The data directory is below the volume's root, because the root belongs to another user and has
-lost+found. The journal and retained data directories are its siblings, so they are on the volume too.
-*/}}
-{{- define "regent.config" -}}
-scope: {{ quote .Release.Name }}
-kubernetes:
-  labels: {{- include "regent.labels" . | nindent 4 }}
-  use_endpoints: {{ .Values.useEndpoints }}
-  ports: [{name: postgresql, port: 5432}]
-restapi:
-  listen: "*:8008"
-postgresql:
-  listen: "*:5432"
-  data_dir: /var/lib/regent/data
-  use_unix_socket: true
+{{/* Not empty if the chart can't keep what it generates, as far as it can tell: under `helm template`, no Secret is found. */}}
+{{- define "regent.offline" -}}
+{{- if and .Values.existingSecret (not (lookup "v1" "Secret" .Release.Namespace .Values.existingSecret))
+  (not (lookup "v1" "ServiceAccount" .Release.Namespace "default")) }}yes{{ end }}
+{{- end }}
+
+{{- define "regent.applicationUser" -}}
+{{ .Values.application.user | default .Values.application.database }}
+{{- end }}
+
+{{/* Fails if a Secret exists and lacks a key. It takes root, the name of the value, the Secret's name, and keys. */}}
+{{- define "regent.checkSecret" -}}
+{{- with and .secret (lookup "v1" "Secret" .root.Release.Namespace .secret) }}
+  {{- $data := .data | default dict }}
+  {{- range $.keys }}
+    {{- if not (get $data .) }}{{ fail (printf "%s: the Secret %s lacks the key %s" $.value $.secret .) }}{{ end }}
+  {{- end }}
+{{- end }}
 {{- end }}

@@ -1,8 +1,9 @@
+{{- include "regent.defaults" . }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ quote .Release.Name }}
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" .) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

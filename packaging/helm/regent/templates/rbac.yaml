@@ -1,16 +1,17 @@
+{{- include "regent.defaults" . }}
 {{- $name := .Release.Name }}
 {{- $resource := ternary "endpoints" "configmaps" .Values.useEndpoints }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: {{ quote $name }}
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" . "annotations" .Values.serviceAccount.annotations) | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   name: {{ quote $name }}
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" .) | nindent 2 }}
 rules:
   # Kubernetes can't limit a list by labels, or a creation by name.
   - apiGroups: [""]
@@ -40,7 +41,7 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
   name: {{ quote $name }}
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" .) | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ quote $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ quote $name }}, namespace: {{ quote .Release.Namespace }}}

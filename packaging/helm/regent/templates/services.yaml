@@ -1,14 +1,17 @@
+{{- include "regent.defaults" . }}
+{{- /* The default is left out, so that an upgrade keeps a type that was set by hand. */}}
+{{- $type := trimPrefix "ClusterIP" .Values.service.type }}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ quote .Release.Name }}
-  {{- include "regent.metadata" . | nindent 2 }}
-  {{- if .Values.useEndpoints }}
-  annotations:
-    # Kubernetes deletes a Service's Endpoints with it, and these hold the leader lock.
-    helm.sh/resource-policy: keep
-  {{- end }}
+  {{- /* Kubernetes deletes a Service's Endpoints with it, and these may hold the leader lock. */}}
+  {{- $keep := ternary (dict "helm.sh/resource-policy" "keep") dict .Values.useEndpoints }}
+  {{- include "regent.metadata" (dict "root" . "annotations" (merge $keep .Values.service.annotations)) | nindent 2 }}
 spec:
+  {{- with $type }}
+  type: {{ . }}
+  {{- end }}
   ports:
     - {name: postgresql, port: 5432}
   {{- if not .Values.useEndpoints }}
@@ -23,8 +26,11 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-replicas
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
 spec:
+  {{- with $type }}
+  type: {{ . }}
+  {{- end }}
   ports:
     - {name: postgresql, port: 5432}
   selector:
@@ -35,7 +41,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}-members
-  {{- include "regent.metadata" . | nindent 2 }}
+  {{- include "regent.metadata" (dict "root" .) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true

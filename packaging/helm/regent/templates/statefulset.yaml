@@ -1,10 +1,9 @@
+{{- include "regent.defaults" . }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ quote .Release.Name }}
-  {{- include "regent.metadata" . | nindent 2 }}
-  annotations:
-    regent/fixed-values: {{ include "regent.fixed" . | quote }}
+  {{- include "regent.metadata" (dict "root" . "annotations" (dict "regent/fixed-values" (include "regent.fixed" .))) | nindent 2 }}
 spec:
   replicas: {{ .Values.members }}
   serviceName: {{ .Release.Name }}-members
@@ -15,21 +14,26 @@ spec:
     matchLabels: {{- include "regent.podLabels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "regent.podLabels" . | nindent 8 }}
-      annotations:
-        # A changed file replaces the pods. The section bootstrap has no effect on a running cluster.
-        regent/config-checksum: {{ print (omit .Values.config "bootstrap" | toJson) (include "regent.config" .) | sha256sum | quote }}
+      labels: {{ merge (include "regent.podLabels" . | fromYaml) (.Values.podLabels | default dict) | toJson }}
+      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "regent") (.Values.podAnnotations | default dict) | toJson }}
     spec:
       serviceAccountName: {{ quote .Release.Name }}
       # A Service named patroni-etcd3 would set PATRONI_ETCD3_PORT, for example.
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- with .Values.imagePullSecrets }}
-      imagePullSecrets: {{ toJson . }}
+      {{- range $key := list "imagePullSecrets" "tolerations" "nodeSelector" "priorityClassName" "topologySpreadConstraints" "initContainers" }}
+      {{- with get $.Values $key }}
+      {{ $key }}: {{ toJson . }}
       {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{ toJson . }}
+      {{- end }}
+      {{- if and (not .Values.topologySpreadConstraints) (ne .Values.zones.spread "none") }}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: {{ eq .Values.zones.spread "required" | ternary "DoNotSchedule" "ScheduleAnyway" }}
+          labelSelector:
+            matchLabels: {{- include "regent.podLabels" . | nindent 14 }}
       {{- end }}
       affinity:
         {{- with .Values.affinity }}
@@ -45,62 +49,43 @@ spec:
         {{- end }}
       containers:
         - name: regent
-          image: {{ quote .Values.image }}
-          command: [/usr/bin/regent, agent, /etc/regent/patroni.yml]
-          workingDir: /var/lib/regent
-          env:
-            - name: PATRONI_NAME
-              valueFrom: {fieldRef: {fieldPath: metadata.name}}
-            # This is not in the file, so a copy of the release in another namespace is a cluster of its own.
-            - name: PATRONI_KUBERNETES_NAMESPACE
-              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            - name: POD_IP
-              valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            # An IPv6 address needs the brackets, and Regent drops them from an IPv4 address.
-            - {name: PATRONI_POSTGRESQL_CONNECT_ADDRESS, value: "[$(POD_IP)]:5432"}
-            - {name: PATRONI_RESTAPI_CONNECT_ADDRESS, value: "[$(POD_IP)]:8008"}
-            {{- range $login, $user := dict "superuser" "postgres" "replication" "replicator" "restapi" "operator" }}
-            - {name: PATRONI_{{ upper $login }}_USERNAME, value: {{ $user }}}
-            - name: PATRONI_{{ upper $login }}_PASSWORD
-              valueFrom: {secretKeyRef: {name: {{ include "regent.secret" $ | quote }}, key: {{ $login }}-password}}
-            {{- end }}
+          command: [/bin/bash, /etc/regent/start, /usr/bin/regent, agent, /etc/regent/patroni.yml]
+          {{- include "regent.container" . | nindent 10 }}
           ports:
             - {name: postgresql, containerPort: 5432}
             - {name: restapi, containerPort: 8008}
           readinessProbe:
-            httpGet: {path: /readiness, port: 8008}
+            httpGet: {path: /readiness, port: 8008, scheme: {{ ternary "HTTPS" "HTTP" .Values.tls.required }}}
             periodSeconds: 2
             timeoutSeconds: 3
             failureThreshold: 4
           # This depends on neither PostgreSQL nor the API server. It restarts the container when the agent has not worked for
           # five minutes. No failover waits for that.
           livenessProbe:
-            httpGet: {path: /liveness, port: 8008}
+            httpGet: {path: /liveness, port: 8008, scheme: {{ ternary "HTTPS" "HTTP" .Values.tls.required }}}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 30
           resources: {{ toJson .Values.resources }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          volumeMounts:
-            - {name: data, mountPath: /var/lib/regent}
-            - {name: files, mountPath: /etc/regent, readOnly: true}
-            - {name: sockets, mountPath: /var/run/postgresql}
-            - {name: tmp, mountPath: /tmp}
-            - {name: shm, mountPath: /dev/shm}
+        {{- if .Values.backup.s3.bucket }}
+        # With its own container, a backup that runs out of memory doesn't take PostgreSQL with it.
+        - name: backup
+          command: [/bin/bash, /etc/regent/start, /usr/bin/regent, backup, --schedule, {{ quote .Values.backup.schedule }}]
+          {{- include "regent.container" . | nindent 10 }}
+          resources: {{ toJson .Values.backup.resources }}
+        {{- end }}
+        {{- range .Values.sidecars }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
-        - name: files
-          configMap:
-            name: {{ .Release.Name }}-files
-            {{- if (.Values.podSecurityContext).fsGroup }}
-            defaultMode: 0640
-            {{- end }}
-        - {name: sockets, emptyDir: {}}
-        - {name: tmp, emptyDir: {}}
-        # The default of 64 MB is too small for parallel queries.
-        - {name: shm, emptyDir: {medium: Memory}}
+        {{- range $name, $volume := include "regent.volumes" . | fromYaml }}
+        {{- with $volume.source }}
+        - {{ set . "name" $name | toJson }}
+        {{- end }}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
+        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,4 +1,5 @@
-{{- /* This file creates nothing. It refuses what values.schema.json can't express. */}}
+{{- /* The files in this directory create nothing. They refuse what values.schema.json can't express. */}}
+{{- include "regent.defaults" . }}
 {{- $name := .Release.Name }}
 {{- $namespace := .Release.Namespace }}
 
@@ -18,7 +19,7 @@
   {{- $path := splitList "." $key }}
   {{- $section := ternary (get $.Values.config (first $path) | default dict) $.Values.config (contains "." $key) }}
   {{- if hasKey $section (last $path) }}
-    {{- fail (printf "config.%s can't be set: the chart sets the names, addresses, data directory, logins and the DCS" $key) }}
+    {{- fail (printf "config.%s can't be set: the chart sets the names, addresses, data directory, logins, certificate and the DCS" $key) }}
   {{- end }}
 {{- end }}
 

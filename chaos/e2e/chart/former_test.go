@@ -1,0 +1,46 @@
+package chart
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/chaos/internal/kubelet"
+)
+
+// The writer keeps its password and sslmode=disable, until the release requires TLS.
+func TestAFormerReleaseIsUpgradedAndThenGetsWhatIsNew(t *testing.T) {
+	c := start(t)
+	c.withBucket()
+	c.sh("helm install shop " + formerChart + " --set useEndpoints=true,config.postgresql.parameters.work_mem=7MB,image=regent:" + formerRelease)
+	r := c.connect(c.generatedPassword())
+	const reuse = "helm upgrade shop " + chart + " --wait --reuse-values " // which lacks the new chart's defaults
+	c.refuses(reuse+"--set tls.required=true", "tls.required must be false")
+	r.step("only the chart is new", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(reuse) })
+	r.step("the image is new, with backups and an application", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.sh(createS3Secret + reuse + toS3 + "--set image=$IMAGE,application.database=shop")
+	})
+	primary, replicas := r.healthy()
+	c.sh("curl -sf http://" + primary.IP + ":8008/primary")
+	c.in(replicas[0], "bash /etc/regent/create-application")
+	c.startApplication()
+	if got := c.asApplication("SHOW work_mem"); got != "7MB" {
+		t.Errorf("work_mem is %s", got)
+	}
+	c.says(listBackups, "full backup")
+	c.archiveAll(primary)
+
+	r.stop()
+	c.in(primary, "psql -c 'DROP SCHEMA public CASCADE; CREATE SCHEMA public'") // the next writer counts from the start
+	r = c.connectWith(r.password, "require")
+	r.step("TLS is required", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(upgrade + "--wait --set tls.required=true") })
+	r.renews("db.test", func() { c.sh(upgrade + "--set 'tls.extraNames={db.test,127.0.0.1}'") })
+	const certificate = `kubectl get secret shop-server-tls -o 'jsonpath={.data.tls\.crt}'`
+	before := c.sh(certificate)
+	c.sh(`kubectl annotate secret shop-server-tls --overwrite regent/renew-after=2020-01-01T00:00:00Z
+		kubectl patch secret shop-app -p '{"stringData": {"password": "a b+c@/"}}'; ` + upgrade + "--force-conflicts")
+	if c.sh(certificate) == before {
+		t.Error("a certificate that is due was not renewed")
+	}
+	c.says("kubectl exec shop-0 -- cat /etc/regent-secrets/application/password", "^a b")
+	c.sh("kubectl exec shop-0 -- bash /etc/regent/create-application")
+	c.says(`kubectl exec app -- sh -c 'psql "$(grep a%20b /etc/regent-clients/shop/uri)" -Atc "SELECT 1"'`, "^1$")
+}
