@@ -130,7 +130,7 @@ func TestThePageIsFollowed(t *testing.T) {
 	}
 	recovery.says(listBackups+" | grep -c 'full backup'", "^1$")
 	c.says(listBackups+" | grep -c 'full backup'", "^3$")
-	t.Log(recovery.sh("kubectl exec shop-0 -- regent doctor"))
+	recovery.says("kubectl exec shop-0 -- regent doctor", `0 critical, 1 warning.*\nwarning +layout`) // there is only one node
 
 	next()
 	next()
