@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"flag"
 	"os"
 	"slices"
 	"testing"
@@ -12,10 +13,11 @@ import (
 
 // These benchmarks fail if they miss their goal. docs/reference/performance.md has the figures.
 
-const (
-	faultLasts = 5 * time.Minute
-	trials     = 3
-	podGoal    = 2 * time.Second
+const podGoal = 2 * time.Second
+
+var (
+	faultLasts = flag.Duration("fault", 5*time.Minute, "how long the API server is slow or away in a benchmark")
+	trials     = flag.Int("trials", 5, "how often a benchmark loses the primary")
 )
 
 // measured installs the chart with its defaults.
@@ -48,7 +50,7 @@ func BenchmarkTheAPIServerIsAway(b *testing.B) {
 	r := start(b).measured()
 	var pauses []time.Duration
 	for b.Loop() {
-		pauses = append(pauses, r.unnoticed("away", faultLasts, r.server.Kill, func() { r.must(r.server.Run()) }))
+		pauses = append(pauses, r.unnoticed("away", *faultLasts, r.server.Kill, func() { r.must(r.server.Run()) }))
 	}
 	report(b, pauses)
 }
@@ -59,7 +61,7 @@ func BenchmarkEachRequestTakesFiveSeconds(b *testing.B) {
 	r := c.measured()
 	var pauses []time.Duration
 	for b.Loop() {
-		pauses = append(pauses, r.unnoticed("slow", faultLasts, func() { q.Delay(5 * time.Second) }, func() { q.Delay(0) }))
+		pauses = append(pauses, r.unnoticed("slow", *faultLasts, func() { q.Delay(5 * time.Second) }, func() { q.Delay(0) }))
 	}
 	report(b, pauses)
 }
@@ -84,7 +86,7 @@ func losePrimary(b *testing.B, fault func(*release, *kubelet.Pod, []*kubelet.Pod
 	r := start(b).measured()
 	var pauses []time.Duration
 	for b.Loop() {
-		for range trials {
+		for range *trials {
 			if len(pauses) > 0 {
 				r.settle()
 			}
