@@ -284,11 +284,11 @@ func unknownOutcome(w failoverRequest) *reply {
 }
 
 // await watches the state machine's view of the cluster until the request has succeeded or was rejected. It gives up if
-// there is no progress for as long as Patroni would wait.
+// there is no progress for as long as Patroni would wait, or as a slow store needs.
 func (s *Server) await(ctx context.Context, w failoverRequest, before events.ClusterView) *reply {
 	var orphaned <-chan time.Time
 	var replayed events.LSN
-	waitLimit := 2 * max(10*time.Second, s.agent.Snapshot().Settings.LoopWait)
+	waitLimit := 2 * max(10*time.Second, s.agent.Snapshot().Settings.LoopWait, s.storeTimeout())
 	timeout := time.NewTimer(waitLimit)
 	defer timeout.Stop()
 	for {
