@@ -370,7 +370,7 @@ func absorbRequest(e *effects) {
 		}
 		r = Request{ID: ev.ID, Kind: "restart", Timeout: ev.Timeout, At: e.Now}
 		if e.Startable() {
-			r.Kind, r.Primary = "start", e.lastPrimary()
+			r.Kind, r.Primary = "start", e.pg().Data.WasPrimary() && !e.pg().Data.Standby
 		}
 	case events.RestartWithdrawn:
 		e.absorbSchedule()

@@ -103,7 +103,7 @@ type Request struct {
 	To      events.NodeName `json:"to,omitempty"`
 	Timeout time.Duration   `json:"timeout,omitempty"` // of a restart or start
 	At      events.Instant  `json:"at,omitempty"`      // when it came, of a restart or start
-	// Primary is set for the start of a server that is to be the primary again.
+	// Primary is set for the start of a server that was a primary.
 	Primary bool `json:"primary,omitempty"`
 	// Written is the action that writes the request to the failover key.
 	Written events.ActionID `json:"written"`

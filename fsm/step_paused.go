@@ -271,16 +271,15 @@ func (s *State) Startable() bool {
 	return s.Settings.Pause && rests && s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
 }
 
-// lastPrimary reports whether the stopped data is a primary's, and no other member is known to have led since.
-func (s *State) lastPrimary() bool {
-	d, v := s.pg().Data, s.view()
-	_, timeline := d.End()
-	return d.WasPrimary() && !d.Standby && s.Memory.Leader == s.Self && v.History.Timeline() <= timeline && !s.behind()
-}
-
-// restartsPrimary reports whether an operator waits for the start of that data.
+// restartsPrimary reports whether an operator waits for the start of a primary's data, and no other member is known to
+// have led since. That is not decided when the request comes, because the data may have been upgraded a moment before.
 func (s *State) restartsPrimary() bool {
-	return s.Memory.Leader == s.Self && slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Primary })
+	if !slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Primary }) {
+		return false
+	}
+	_, timeline := s.pg().Data.End()
+	latest := s.view().History.Timeline() <= timeline && !s.behind()
+	return s.holds() || latest && (s.Memory.Leader == s.Self || s.Memory.Leader == "")
 }
 
 // startAnswerAt returns when an operator's start is answered at the latest.

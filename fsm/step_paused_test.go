@@ -8,8 +8,12 @@ import (
 
 func TestWhoseRestartInMaintenanceModeMakesAPrimary(t *testing.T) {
 	trioCases[bool]{
-		"the last leader's":              {trioAsIs, true},
-		"another member has led since":   {func(s *State) { s.Memory.Leader = "a" }, false},
+		"the last leader's":            {trioAsIs, true},
+		"another member has led since": {func(s *State) { s.Memory.Leader = "a" }, false},
+		"its journal is gone":          {func(s *State) { s.Memory.Leader = "" }, true},
+		"the upgrade is not observed yet": {func(s *State) {
+			s.Memory.System, s.Postgres.State.Data.SystemID, s.Store.View.Initialize = otherSystemID, otherSystemID, events.Initialize{}
+		}, true},
 		"only the history shows that":    {trioForkAt(90), false},
 		"the store can't show that":      {func(s *State) { s.Store.View.Term.Behind = true }, false},
 		"the operator made it a standby": {func(s *State) { s.Postgres.State.Data.Standby = true }, false},
@@ -24,6 +28,7 @@ func TestWhoseRestartInMaintenanceModeMakesAPrimary(t *testing.T) {
 		e := &effects{State: s, entry: events.Entry{Event: events.RestartRequested{ID: "r"}}}
 		absorbRequest(e)
 		s.Phase, s.Since, s.Postgres.State = Following, s.Now, trioReplica().pg()
+		s.Postgres.State.Data.CheckpointTimeline = 1
 		e.refuseRestarts()
 		may, _ := s.mayRace()
 		defers, _ := s.race().MustDefer()
