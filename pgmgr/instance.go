@@ -92,6 +92,10 @@ func Measured(what string, done, total int64, took time.Duration) Progress {
 	return instance.Measured(what, done, total, took)
 }
 
+// HasPrivateServer reports whether the running server belongs to pg_upgrade or to an unfinished bootstrap method. It
+// must not be adopted.
+func (m *Manager) HasPrivateServer() bool { return m.instance.HasPrivateServer() }
+
 // ClearStaleLocks removes the lock files of a dead server whose pid has been reused.
 func (m *Manager) ClearStaleLocks(ctx context.Context) error {
 	return m.instance.ClearStaleLocks(ctx)

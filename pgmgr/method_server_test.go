@@ -2,10 +2,13 @@ package pgmgr
 
 import (
 	"fmt"
+	"os"
+	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -102,4 +105,41 @@ func TestTheServersProgramsEndBeforeItsDataIsReplaced(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// startAsATool starts a server that listens only on a socket of its own.
+func (n *node) startAsATool(options string, env ...string) {
+	n.t.Helper()
+	dir := pgtest.SocketDir(n.t)
+	cmd := exec.CommandContext(n.ctx(), n.config().Tool("pg_ctl"), "start", "-D", n.config().DataDir, "-l", dir+"/log",
+		"-o", options+" -h '' -k "+dir)
+	cmd.Env = append(os.Environ(), env...)
+	n.must("start a server", cmd.Run())
+}
+
+// Spilo runs pg_upgrade beside the agent.
+func TestTheServerOfPgUpgradeIsLeftAlone(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	n := newNode(t, "a")
+	n.startAsATool("-b")
+	if n.observe().Running {
+		t.Error("it is observed as the member's server")
+	}
+	n.tool("pg_ctl", "stop", "-D", n.config().DataDir, "-m", "smart", "-t", "20")
+}
+
+func TestOnlyTheServerOfAnInterruptedBootstrapIsStopped(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	n := newNode(t, "a")
+	n.must("begin a bootstrap", n.instance.Mark(instance.VerbMethod))
+	n.startAsATool("")
+	n.wantClass("bootstrap beside an operator's server", n.Bootstrap(n.ctx()), ErrRefused)
+	n.tool("pg_ctl", "stop", "-D", n.config().DataDir)
+	n.startAsATool("", instance.MethodMark)
+	if n.observe().Running {
+		t.Error("the method's server is observed as the member's")
+	}
+	n.must("bootstrap again", n.Bootstrap(n.ctx()))
 }

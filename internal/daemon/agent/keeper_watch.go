@@ -186,7 +186,7 @@ func (a *Agent) greetKeeper(ctx context.Context, c *keeper.Client) (keeper.Statu
 	ctx, cancel := context.WithTimeout(ctx, keeperAtMost)
 	defer cancel()
 	st, err := c.Status(ctx)
-	if err != nil || guarded(st) {
+	if err != nil || guarded(st) || st.Alive && a.opt.Postgres.HasPrivateServer() {
 		return st, err
 	}
 	if now, adopted, err := a.opt.Keeper.adoptForeign(ctx); err == nil && adopted {
@@ -199,7 +199,7 @@ func (a *Agent) greetKeeper(ctx context.Context, c *keeper.Client) (keeper.Statu
 // adoptForeign adopts a running server that the keeper doesn't know about. It is called right after an observation, and
 // reuses the keeper's status from that.
 func (a *Agent) adoptForeign(ctx context.Context) {
-	if guarded(a.opt.Keeper.lastStatus()) {
+	if guarded(a.opt.Keeper.lastStatus()) || a.opt.Postgres.HasPrivateServer() {
 		return
 	}
 	st, adopted, err := a.opt.Keeper.adoptForeign(ctx)

@@ -110,6 +110,11 @@ func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces
 
 // mustBeFillable refuses while a server runs, and whatever mayFill refuses.
 func (m *Manager) mustBeFillable(ctx context.Context, op string, replace bool) (empty bool, err error) {
+	if m.HasBootstrapServer() { // its agent was killed
+		if _, err := m.stopMethodServer(ctx); err != nil {
+			return false, fail.Unavailable(op, err)
+		}
+	}
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return false, err
 	}

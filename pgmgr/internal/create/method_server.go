@@ -48,7 +48,7 @@ func (m *Manager) stopMethodServer(ctx context.Context) (ran bool, err error) {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // fine if it is gone
 		}
 		if !routines.Pause(killing, server.ReadyPoll) {
-			return ran, fmt.Errorf("the PostgreSQL processes %v that it has left running can't be stopped", left)
+			return ran, fmt.Errorf("the PostgreSQL processes %v that the method has left running can't be stopped", left)
 		}
 	}
 	// Without this file the data counts as the method's own; see instance/leftover.go.

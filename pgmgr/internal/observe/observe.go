@@ -23,7 +23,7 @@ import (
 // observed.
 //
 // A server in the data directory that the keeper does not know is reported as Running with its PID, and the keeper can
-// adopt it (S5). A server that belongs to a custom method is ignored until the method has finished.
+// adopt it (S5). A server that belongs to a custom method or to pg_upgrade is ignored.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return m.observe(ctx, new(monitor.Row))
 }
@@ -41,6 +41,10 @@ func (m *Manager) observe(ctx context.Context, answer *monitor.Row) (events.Post
 	st.Running, st.PID = ks.Alive, ks.PID
 	if w := ks.Watchdog; w != nil && w.Mode == keeper.WatchdogRequired && !w.Active {
 		st.Watchdog = w.Problem
+	}
+	if st.PID == 0 && m.HasPrivateServer() {
+		st.Running = false
+		return st, fail.FromKeeper("observe PostgreSQL", err)
 	}
 	if st.PID == 0 {
 		st.PID = m.UnmanagedPID(ks)
