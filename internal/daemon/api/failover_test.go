@@ -101,7 +101,7 @@ func TestRequestIsFollowedToItsEnd(t *testing.T) {
 			[]string{"leader (delete)", "members/pg00 {}", "leader pg01"}, 200, `Successfully switched over to "pg01"`,
 		},
 		"another candidate": {
-			"/switchover", `{"leader":"pg00","member":"pg02"}`,
+			"/switchover", `{"leader":"pg00","member":"pg02","scheduled_at":""}`, // as Zalando's operator sends it
 			[]string{"leader (delete)", "leader pg01"}, 200, `Switched over to "pg01" instead of "pg02"`,
 		},
 		"turned down": {
