@@ -46,7 +46,7 @@ func (o *overloaded) Write(ctx context.Context, resource string, p layout.Patch)
 
 func (w *world) overload() (leader, replica *Store) {
 	slow := &overloaded{server: w.server}
-	w.server = slow
+	w.server, w.cancelsWrites = slow, true
 	replica, leader = w.join("n2", "replica", forever), w.join("n1", "primary", defaultTTL)
 	w.wait(time.Second)
 	slow.on.Store(true)
@@ -56,6 +56,7 @@ func (w *world) overload() (leader, replica *Store) {
 func TestOnASlowServerRenewalsAndTransactionsLetEachOtherPass(t *testing.T) {
 	simulated(true)(t, func(w *world) {
 		leader, replica := w.overload()
+		leads := []dcs.Guard{{Key: dcs.KeyLeader, Lease: "n1"}}
 		var (
 			renewals sync.WaitGroup
 			newest   atomic.Int64 // when the last confirmed renewal was sent
@@ -78,10 +79,15 @@ func TestOnASlowServerRenewalsAndTransactionsLetEachOtherPass(t *testing.T) {
 				})
 			}
 		})
+		renewals.Go(func() { // the leader also publishes its position
+			for routines.Pause(ctx, time.Second) {
+				_, _ = leader.Commit(ctx, dcs.Txn{Guards: leads, Writes: []dcs.Write{put(dcs.KeyStatus, "{}")}})
+			}
+		})
 		for i := range 10 {
 			call, cancel := context.WithTimeout(ctx, 16*slowRequest)
 			_, err := leader.Commit(call, dcs.Txn{
-				Guards: []dcs.Guard{{Key: dcs.KeyLeader, Lease: "n1"}},
+				Guards: leads,
 				Writes: []dcs.Write{put(dcs.KeySync, fmt.Sprintf(`{"leader":"n1","sync_standby":"n%d"}`, i))},
 			})
 			cancel()

@@ -33,6 +33,8 @@ type world struct {
 	*testing.T
 	layout.Cluster
 	server server
+	// cancelsWrites is set if a write ends with its context. Otherwise it may arrive later.
+	cancelsWrites bool
 	// addPod and remove need rights that members lack.
 	addPod func(name string)
 	remove func(resource, name string)
@@ -78,6 +80,8 @@ type link struct {
 	server
 	tamper atomic.Pointer[func(writes bool, send func() error) error]
 	deaf   atomic.Bool
+
+	cancelsWrites bool
 }
 
 func (l *link) pass(writes bool, send func() error) error {
@@ -93,7 +97,10 @@ func (l *link) List(ctx context.Context, s api.Selection) (list layout.List, err
 }
 
 func (l *link) Write(ctx context.Context, resource string, p layout.Patch) (o layout.Object, err error) {
-	err = l.pass(!p.DryRun, func() (err error) { o, err = l.server.Write(context.WithoutCancel(ctx), resource, p); return err })
+	if !l.cancelsWrites {
+		ctx = context.WithoutCancel(ctx)
+	}
+	err = l.pass(!p.DryRun, func() (err error) { o, err = l.server.Write(ctx, resource, p); return err })
 	return o, err
 }
 
@@ -128,7 +135,8 @@ func (w *world) open(pod string) *Store {
 		c.PodIP = "10.98.0." + pod[1:]
 	}
 	began := time.Now().Add(-time.Hour)
-	s := newStore(c.withDefaults(), &link{server: w.server}, func() events.Instant { return events.Instant(time.Since(began)) })
+	l := &link{server: w.server, cancelsWrites: w.cancelsWrites}
+	s := newStore(c.withDefaults(), l, func() events.Instant { return events.Instant(time.Since(began)) })
 	w.Cleanup(func() { w.must(s.Close()) })
 	return s
 }
