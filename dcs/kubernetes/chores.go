@@ -47,6 +47,7 @@ func (s *Store) chores() (all []chore) {
 	if s.cfg.Pod == "" {
 		return all
 	}
+	all = append(all, s.toolChores(state)...)
 	if state.Drifts() {
 		all = append(all, chore{"versions", courtesy, func(ctx context.Context) error {
 			_, err := s.update(ctx, false, func(c *layout.Change) (bool, error) { return c.Drifts(), nil })

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -160,6 +161,9 @@ func (s *Store) decode(list layout.List, whole bool, floor events.Revision) (*la
 func (s *Store) write(ctx context.Context, p layout.Patch) (layout.Object, error) {
 	for name, value := range s.cfg.Labels {
 		p.Labels[name] = &value
+	}
+	if p.UID == "" {
+		maps.Copy(p.Annotations, s.protection(layout.Object{}))
 	}
 	o, err := s.server.Write(ctx, s.cluster.Resource(), p)
 	if p.UID == "" && errors.Is(err, api.ErrConflict) {

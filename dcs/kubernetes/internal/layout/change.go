@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -20,15 +21,25 @@ type Change struct {
 // Change begins a swap. nonce must be unique, and wall is only shown to operators.
 func (s *State) Change(nonce string, wall time.Time) *Change {
 	s.Nonce = nonce
-	return &Change{State: s, patch: Swap(s.cluster.Name(Leader), s.Object(Leader)), wall: wall}
+	c := &Change{State: s, patch: Swap(s.cluster.Name(Leader), s.Object(Leader)), wall: wall}
+	if s.forked {
+		c.show(dcs.KeyStatus, nil)
+	}
+	return c
 }
 
 // Patch returns the swap.
 func (c *Change) Patch() Patch {
 	text, _ := json.Marshal(c.ledger) // it has only strings and numbers
 	c.patch.Annotations.set(ledgerName, string(text))
+	if c.patch.Subsets == nil && c.Misroutes() {
+		c.route(nil)
+	}
 	return c.patch
 }
+
+// Annotate adds annotations that belong to no key.
+func (c *Change) Annotate(e Edits) { maps.Copy(c.patch.Annotations, e) }
 
 // Check returns ErrRefused unless a transaction's guards hold and its leases exist.
 func (s *State) Check(t dcs.Txn, pods List) error {

@@ -29,6 +29,8 @@ type ledger struct {
 	Format int `json:"format"`
 	// UID is that of the object whose versions these are.
 	UID string `json:"uid,omitempty"`
+	// Namespace is that object's. Earlier releases leave it out.
+	Namespace string `json:"namespace,omitempty"`
 	// Nonce identifies the last write.
 	Nonce string `json:"nonce"`
 	// Epoch counts Regent's changes of the leader key. It falls if old annotations are written back.
@@ -42,6 +44,8 @@ type ledger struct {
 	Overtaken events.Revision `json:"overtaken,omitempty"`
 	// floating is set if a key has the leader object's version for lack of a stored one.
 	floating bool
+	// copied is set if the ledger was last written to another object, and forked if that was in another namespace.
+	copied, forked bool
 }
 
 // An entry describes a key. For one of Patroni's keys it counts only while the annotations have its Hash.
@@ -90,15 +94,16 @@ func readLedger(o Object) (ledger, error) {
 		return l, fmt.Errorf("read the annotation %s of %s: %w: it has format %d of a newer Regent", ledgerName, o.Name, dcs.ErrBroken, l.Format)
 	}
 	// The versions in a copy of the object, such as a backup tool makes, may be those of another Kubernetes cluster.
-	copied := l.UID != "" && l.UID != o.UID
+	l.copied = l.UID != "" && l.UID != o.UID
+	l.forked, l.Namespace = l.Namespace != "" && l.Namespace != o.Namespace, o.Namespace
 	fill := func(r events.Revision) events.Revision {
-		if r == 0 || copied {
+		if r == 0 || l.copied {
 			l.floating = true
 			return o.Version
 		}
 		return r
 	}
-	if copied {
+	if l.copied {
 		l.Seen, l.Overtaken = nil, 0
 	}
 	for key, e := range l.Keys {

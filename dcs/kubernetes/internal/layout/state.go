@@ -26,6 +26,9 @@ func (c Cluster) Read(list List, whole bool) (*State, error) {
 	}
 	s.readLock()
 	s.readHome(Leader)
+	if s.forked {
+		s.dropPositions()
+	}
 	if whole && !s.Pending() {
 		for _, h := range []Home{Config, Sync, Failover} {
 			s.readHome(h)
