@@ -58,6 +58,8 @@ type Settings struct {
 	// RemoveDataDir allows a reinitialization when pg_rewind can't work (remove_data_directory_on_rewind_failure or
 	// …_on_diverged_timelines).
 	RemoveDataDir bool `json:"remove_data_dir,omitempty"`
+	// ReinitIfWALRemoved allows it only for data that has not diverged, and whose next WAL the leader has removed.
+	ReinitIfWALRemoved bool `json:"reinit_if_wal_removed,omitempty"`
 	// StopWait is how long a step of a planned stop may go without progress.
 	StopWait time.Duration `json:"stop_wait"`
 	// StallTimeout is how long a server that runs may be unable to work; 0: it isn't checked.

@@ -31,6 +31,8 @@ func (s *State) needsClone() (bool, string) {
 		return false, "this member has been reinitialized once, and doing it again would not help: " + orNone(r.Why)
 	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
 		return false, "other ways to rejoin have not been tried yet"
+	case s.cannotStream() && s.Settings.ReinitIfWALRemoved && s.Postgres.Compared == s.Store.LeaderSince:
+		return true, walGone + ", which has all that this replica has"
 	case s.cannotStream():
 		text = walGone
 	case r.Starts > maxStarts && r.Rewound:

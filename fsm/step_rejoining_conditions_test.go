@@ -144,6 +144,30 @@ func TestWhoWaitsForTheLeadersFirstCheckpoint(t *testing.T) {
 	}.check(t, trioWith(trioRejoining, func(s *State) { s.Store.View.Members[0].CheckpointPending = true }), (*State).awaitsCheckpoint)
 }
 
+func TestReinitIfWALRemovedNeedsALeaderThatHasAllLocalWAL(t *testing.T) {
+	judged := func(d events.Divergence) func(*State) {
+		return trioOutcome(Judge{}, events.Done, events.Result{Divergence: &d})
+	}
+	follows := judged(events.Divergence{Verdict: events.VerdictFollow})
+	tooOld := judged(events.Divergence{Verdict: events.VerdictFollow, Gone: true})
+	noStart := trioOutcome(StartStandby{}, events.Unavailable, events.Result{Gone: true})
+	trioCases[bool]{
+		"it is too old to stream":  {tooOld, true},
+		"it is too old to start":   {func(s *State) { follows(s); noStart(s) }, true},
+		"the setting is off":       {func(s *State) { tooOld(s); s.Settings.ReinitIfWALRemoved = false }, false},
+		"the archive supplies WAL": {func(s *State) { tooOld(s); s.Rejoin.replays() }, false},
+		"it merely doesn't stream": {follows, false},
+		"it can't be rewound":      {func(s *State) { tooOld(s); judged(events.Divergence{Verdict: events.VerdictClone})(s) }, false},
+		"a new leader is not compared yet": {func(s *State) {
+			tooOld(s)
+			s.Store.LeaderSince++
+			s.Rejoin.beginComparison("a", s.Store.LeaderSince, 1)
+		}, false},
+	}.check(t, trioWith(trioRejoining, func(s *State) {
+		s.Settings.RemoveDataDir, s.Settings.ReinitIfWALRemoved, s.Rejoin.Stalls = false, true, maxStalls+1
+	}), trioYes((*State).needsClone))
+}
+
 func TestDataIsReplacedOnlyAfterAllTriesAndOnlyOnce(t *testing.T) {
 	trioCases[bool]{
 		"WAL is gone, and a try is left":   {func(s *State) { s.Rejoin.Gone, s.Rejoin.Stalls = true, maxStalls }, false},

@@ -173,6 +173,8 @@ type Regent struct {
 	Compat string
 	// VerifyMembers makes the agent verify the certificates of the other members' REST APIs.
 	VerifyMembers bool
+	// ReinitIfWALRemoved lets the agent replace data that is merely too old to catch up.
+	ReinitIfWALRemoved bool
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
 	// Router is read only by `regent router`.

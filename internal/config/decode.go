@@ -164,6 +164,7 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 		Bootstrap:      decodeCreation(root, func(_, _, _ string) {}),
 		Container:      decodeContainer(root, func(_, _, _ string) {}),
 	}
+	r.ReinitIfWALRemoved = table.boolean("reinit_if_wal_removed")
 	if r.RunDir == "" && dataDir != "" {
 		r.RunDir = dataDir + ".regent"
 	}

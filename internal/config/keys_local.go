@@ -223,6 +223,9 @@ func regentKeys() []key {
 		{path: "regent.fencing", typ: tEnum, def: "keeper", enum: []string{"keeper", "off"},
 			doc: "`keeper` stops the primary before its lease ends, even if the agent is dead. With `off`, two primaries are possible, " +
 				"as with Patroni without a watchdog."},
+		{path: "regent.reinit_if_wal_removed", typ: tBool, def: "false",
+			doc: "Reinitialize this standby if the primary has removed the WAL that it needs, and no archive supplies it. " +
+				"Data that has diverged is kept, so no commit is discarded."},
 		{path: "regent.verify_members", typ: tBool, def: "false",
 			doc: "The agent verifies the certificates of the other members' REST APIs with `ctl.cacert`, as commands do. " +
 				"It cannot ask a member whose certificate is not accepted, which can hold up a failover."},

@@ -36,7 +36,8 @@ func untouched() []string {
 		"postgresql.rewind", "postgresql.bin_name.pg_rewind", "postgresql.authentication.rewind",
 		// They take a second cluster: TestAStandbyClusterOnAnArchive and TestLifeOfAStandbyCluster in chaos/e2e/cli.
 		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
-		"regent.archive_keep_size", // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
+		"regent.archive_keep_size",     // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
+		"regent.reinit_if_wal_removed", // TestTheFileAllowsToReplaceOnlyOldData
 		"postgresql.pg_ctl_timeout",
 		"regent.verify_members",   // TestMembersAreVerifiedOnlyIfTheFileSaysSo
 		"regent.members_tls_name", // the same

@@ -51,8 +51,8 @@ func TranslatePreread(
 		// The file's bootstrap.dcs can't tell whether maintenance mode is on.
 		Pause: d.Pause && shares, FencingOff: d.Fencing(local) == config.FencingOff, UseSlots: d.UseSlots, UsePgRewind: pg.Postgres.UsePgRewind,
 		SyncCount: d.SynchronousNodeCount, SyncQuorum: d.SynchronousMode == "quorum", TakeoverAfter: d.TakeoverUnder(timings),
-		TakeoverInFailsafe: d.TakeoverInFailsafe,
-		RaceBackoff:        d.PrimaryRaceBackoff, Site: local.Site, CrossSite: d.CrossSite, SiteCascade: d.SiteCascade,
+		TakeoverInFailsafe: d.TakeoverInFailsafe, ReinitIfWALRemoved: local.Regent.ReinitIfWALRemoved,
+		RaceBackoff: d.PrimaryRaceBackoff, Site: local.Site, CrossSite: d.CrossSite, SiteCascade: d.SiteCascade,
 		// The option for a failed rewind applies only if pg_rewind is used.
 		RemoveDataDir: pg.Postgres.RemoveDataDirectoryOnDiverged || pg.Postgres.UsePgRewind && pg.Postgres.RemoveDataDirectoryOnRewindFailure,
 		StopWait:      d.StopWait, StallTimeout: d.StallTimeout, MayBootstrap: local.Bootstrap.Present, Tags: local.Tags,

@@ -186,6 +186,18 @@ func TestOnlyWhatIsAllowedRemovesData(t *testing.T) {
 	}
 }
 
+func TestTheFileAllowsToReplaceOnlyOldData(t *testing.T) {
+	for file, want := range map[string]bool{"scope: demo": false, "regent: {reinit_if_wal_removed: true}": true} {
+		local, err := config.Parse("patroni.yml", []byte(file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if set, _, _, err := Translate(local, []byte("{}"), false); err != nil || set.ReinitIfWALRemoved != want || set.RemoveDataDir {
+			t.Errorf("%s: %+v, %v", file, set, err)
+		}
+	}
+}
+
 // This tests safety rules S3 and S6.
 func TestActionsEndWithTheBelief(t *testing.T) {
 	for _, tc := range []struct {
