@@ -43,6 +43,8 @@ type AgentStarted struct {
 	Version  string   `json:"version"`
 	Boot     string   `json:"boot"` // kernel boot id; another one voids every Instant (S9)
 	Settings Settings `json:"settings"`
+	// Namespace is that of Kubernetes, if that is the store.
+	Namespace string `json:"namespace,omitempty"`
 	// Run is unique to this run of this agent.
 	Run string `json:"run,omitempty"`
 	// Arrived is the epoch of the DCS migration that led to this store, as this member read it in the previous store. It

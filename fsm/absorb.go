@@ -121,6 +121,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 		s.Move.Epoch = old.Move.Epoch
 	}
 	s.begunAfter(&old)
+	s.enterNamespace(ev.Namespace)
 	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
 		s.Vote.Assume(old.Vote.Sync)
 	}

@@ -35,6 +35,9 @@ type Memory struct {
 	Term uint64 `json:"term,omitempty"`
 	// Epoch is the last DCS migration that is known to have led to the cluster's store.
 	Epoch string `json:"epoch,omitempty"`
+	// Namespace is the Kubernetes namespace of the last run. Copied is set while the data may name an upstream in another one.
+	Namespace string `json:"namespace,omitempty"`
+	Copied    bool   `json:"copied,omitempty"`
 	// Newest, Returned and Older occur only in the journals of releases that had no terms. They are dropped at a start.
 	Newest   events.Revision `json:"newest,omitempty"`
 	Returned events.Revision `json:"returned,omitempty"`
@@ -83,6 +86,7 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 	m := &s.Memory
 	m.noteDeposed(v, s.Now)
 	m.Lease = v.Leader.Lease
+	m.Copied = m.Copied && !s.pg().Running // a start rewrites the upstream
 	if v.Leader.Name != m.Leader || v.Leader.Version != m.Version {
 		m.Leader, m.Version, m.Since, m.Position = v.Leader.Name, v.Leader.Version, s.Now, 0
 	}

@@ -100,7 +100,7 @@ func (e *effects) suspectUpstream() {
 			e.Pause.Origin = originUnnamed
 		}
 	}
-	if ok && !known && e.unlocked() && e.Pause.Left == nil && !e.stayedOff(e.view()) {
+	if ok && !known && !e.Memory.Copied && e.unlocked() && e.Pause.Left == nil && !e.stayedOff(e.view()) {
 		e.Pause.Left = &m
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // jumpLimit is how late a timer may fire before the loop concludes that the process or the host was suspended.
@@ -95,6 +96,7 @@ func (a *Agent) loop(ctx context.Context) error {
 	a.step(ctx, events.AgentStarted{
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,
 		Run: string(newLeaseID()), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
+		Namespace: restclient.NamespaceOf(a.opt.Store),
 	})
 	a.noticeConfig(ctx, &a.state, events.ClusterView{})
 	var beat <-chan time.Time
