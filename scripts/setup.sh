@@ -141,7 +141,7 @@ has_system() { [[ -x /lib/systemd/systemd ]] && command -v nsenter >/dev/null &&
 
 has_curl() { command -v curl >/dev/null; }
 
-has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null; }
+has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null && command -v gpg-agent >/dev/null; }
 
 has_browser() { command -v chromium >/dev/null && command -v chromedriver >/dev/null; }
 
@@ -183,7 +183,7 @@ readonly beyond_the_gate=(
 	'has_shells|zsh fish bash-completion|zsh, fish or bash-completion, in which completion is tried'
 	'has_jdbc|default-jdk-headless libpostgresql-jdbc-java|Java or no JDBC driver, whose recipe the full set of tests runs'
 	'has_cpio|rpm2cpio cpio|rpm2cpio or no cpio, by which the rpm is looked into'
-	'has_image_tools|buildah debootstrap crun|buildah or no debootstrap, which make an image'
+	'has_image_tools|buildah debootstrap crun gpg gpg-agent|buildah, debootstrap or gpg, which make an image'
 )
 
 # lacking calls a function with the packages and the description of each missing requirement.
