@@ -10,7 +10,8 @@ import (
 func TestAFormerReleaseIsUpgradedAndThenGetsWhatIsNew(t *testing.T) {
 	c := start(t)
 	c.withBucket()
-	c.sh("helm install shop " + formerChart + " --set useEndpoints=true,config.postgresql.parameters.work_mem=7MB,image=regent:" + formerRelease)
+	c.sh("helm install shop " + formerChart +
+		" --set useEndpoints=true,config.postgresql.parameters.work_mem=7MB,image=regent:" + formerRelease)
 	r := c.connect(c.generatedPassword())
 	const reuse = "helm upgrade shop " + chart + " --wait --reuse-values " // which lacks the new chart's defaults
 	c.refuses(reuse+"--set tls.required=true", "tls.required must be false")
