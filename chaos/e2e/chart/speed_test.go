@@ -66,11 +66,7 @@ func BenchmarkEachRequestTakesFiveSeconds(b *testing.B) {
 	report(b, pauses)
 }
 
-func BenchmarkThePrimarysPodIsDeleted(b *testing.B) {
-	if longest := losePrimary(b, (*release).deletePrimary); longest > podGoal {
-		b.Errorf("the longest outage was %v, and the goal is %v", longest, podGoal)
-	}
-}
+func BenchmarkThePrimarysPodIsDeleted(b *testing.B) { losePrimary(b, (*release).deletePrimary) }
 
 func BenchmarkThePrimarysContainerIsKilled(b *testing.B) {
 	losePrimary(b, func(r *release, primary *kubelet.Pod, _ []*kubelet.Pod) {
@@ -80,8 +76,7 @@ func BenchmarkThePrimarysContainerIsKilled(b *testing.B) {
 	})
 }
 
-// losePrimary returns the longest outage of the trials.
-func losePrimary(b *testing.B, fault func(*release, *kubelet.Pod, []*kubelet.Pod)) time.Duration {
+func losePrimary(b *testing.B, fault func(*release, *kubelet.Pod, []*kubelet.Pod)) {
 	b.Helper()
 	r := start(b).measured()
 	var pauses []time.Duration
@@ -96,5 +91,7 @@ func losePrimary(b *testing.B, fault func(*release, *kubelet.Pod, []*kubelet.Pod
 		}
 	}
 	report(b, pauses)
-	return slices.Max(pauses)
+	if longest := slices.Max(pauses); longest > podGoal {
+		b.Errorf("the longest outage was %v, and the goal is %v", longest, podGoal)
+	}
 }
