@@ -149,7 +149,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.App.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
 		if ch.Served && ch.Kind == cutover.Upgrade && ch.Hold {
 			s.App.Println("The new version has archived no WAL. If you have prepared the archive for it (pgBackRest: " +
-				"stanza-upgrade), do that again for this one.")
+				"stanza-upgrade), do that again for this one, and make a backup.")
 		} else if ch.Served && ch.Kind == cutover.Upgrade {
 			s.App.Println("If WAL is archived, give this version its own archive (pgBackRest: stanza-upgrade), and make a backup.")
 		}
