@@ -12,7 +12,7 @@ postgresql:
     keep_data: true
     no_params: true
   recovery_conf:
-    restore_command: pgbackrest --stanza=STANZA archive-get %f "%p"
+    restore_command: pgbackrest --stanza=STANZA --io-timeout=2 archive-get %f "%p"
 regent:
   backup:
     command: if [ "$REGENT_FIRST_BACKUP" ]; then pgbackrest --stanza=STANZA stanza-create; fi; pgbackrest --stanza=STANZA backup --type=full
