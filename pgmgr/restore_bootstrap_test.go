@@ -52,4 +52,9 @@ func TestABootstrapWithATargetIsCheckedLikeARestore(t *testing.T) {
 	lost, _ := filepath.Glob(b.repo + "/archive/shop/*/*/" + segments[1] + "*")
 	p.must("lose a segment", os.Remove(lost[0]))
 	create(latest, "", "lacks segment "+segments[1])
+
+	upgraded := emptyNode(t, "u") // to pgBackRest, another system identifier is an upgrade too
+	upgraded.must("bootstrap", upgraded.Bootstrap(upgraded.ctx()))
+	shop{node: upgraded, call: b.conf(upgraded)}.backRest("--no-online stanza-upgrade")
+	create(latest, "", "from before the cluster's upgrade")
 }

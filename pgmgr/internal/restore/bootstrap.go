@@ -20,9 +20,9 @@ func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.So
 	o := *cfg.BootstrapTarget
 	o.Method = cfg.Bootstrap.Name
 	plan, err := m.PlanRestore(ctx, o, nil)
-	if k := plan.newest; err == nil && o.By == "" && plan.Backup.Major != 0 && k.Major != plan.Backup.Major {
-		err = fmt.Errorf("the latest backup, %s, is from PostgreSQL %d, and this member runs %d: set postgresql.bin_dir to that version, "+
-			"or restore to a time before the upgrade", k.Label, k.Major, plan.Backup.Major)
+	if k := plan.Backup; err == nil && o.By == "" && k.successor != 0 {
+		err = fmt.Errorf("backup %s is from before the cluster's upgrade to PostgreSQL %d, and can't restore later writes: "+
+			"set postgresql.bin_dir to that version if it has a backup, or restore to a time before the upgrade", k.Label, k.successor)
 	}
 	plan.live = true // the other cluster may still run
 	finish := func(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {

@@ -132,6 +132,8 @@ type backup struct {
 	system events.SystemID
 	// archive is the directory of its WAL in the repository.
 	archive string
+	// successor is the major version of the data that the stanza has now, if that is not the backup's. Otherwise it is 0.
+	successor int
 }
 
 // timeline is the one on which the backup ended, or 0 if that is unknown.
@@ -201,6 +203,10 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 			if db.ID == k.Database.ID && db.Repo == k.Database.Repo {
 				s.Backup[i].Major, s.Backup[i].system = spec.Atoi(db.Version), events.SystemID(db.System)
 				s.Backup[i].archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
+			} else if db.ID > k.Database.ID && db.Repo == k.Database.Repo { // they are in order, and an upgrade may have been reverted
+				if s.Backup[i].successor = 0; events.SystemID(db.System) != s.Backup[i].system {
+					s.Backup[i].successor = spec.Atoi(db.Version)
+				}
 			}
 		}
 	}

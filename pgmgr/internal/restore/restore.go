@@ -28,8 +28,6 @@ import (
 type RestorePlan struct {
 	method spec.Method
 	Backup backup
-	// newest is the last backup in the repositories, of any version.
-	newest backup
 	// Locations are those of the backup's tablespaces on this member.
 	Locations []string
 	// partial is true if some databases are left out.
@@ -64,7 +62,6 @@ func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had 
 	} else if err != nil {
 		return plan, err
 	}
-	plan.newest = all[len(all)-1]
 	named := namedTimeline(o, line.timeline(), plan.method.RecoveryConf["recovery_target_timeline"])
 	if plan.course, err = line.course(ctx, all, version/10000, plan.own, o, named); err != nil {
 		return plan, err
