@@ -2,6 +2,9 @@ package chart
 
 import (
 	"testing"
+
+	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/internal/kubelet"
 )
 
 const (
@@ -43,4 +46,22 @@ func TestALostClusterComesBackUnderItsName(t *testing.T) {
 	c.sh(upgrade + "--wait --set backup.s3.path=third")
 	c.says(log+" -c backup", "The backup of shop is done")
 	c.archiveAll(c.node.Pods()[0])
+}
+
+// With pgBackRest's default timeout, the promotion would outlast this test's timeout many times.
+func TestAStandbyIsPromotedWhileS3Hangs(t *testing.T) {
+	c := start(t)
+	c.withBucket()
+	c.sh(createS3Secret + install + toS3)
+	r := c.connect(c.generatedPassword())
+	c.says(listBackups, "full backup")
+	r.step("the primary's pod is deleted", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {
+		link, err := c.net.Cut(hosts.Flow{From: replicas[0].UID, To: "s3"}, hosts.Flow{From: replicas[1].UID, To: "s3"})
+		c.must(err)
+		c.sh("kubectl delete pod --wait=false " + primary.Name)
+		c.await("a standby takes writes", func() bool {
+			return r.writer.Last().Node == address(replicas[0]) || r.writer.Last().Node == address(replicas[1])
+		})
+		c.must(link.Heal())
+	})
 }
