@@ -1,10 +1,13 @@
 package chart
 
 import (
+	"context"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/internal/lab/procs"
 )
 
 const (
@@ -59,9 +62,11 @@ func TestAStandbyIsPromotedWhileS3Hangs(t *testing.T) {
 		link, err := c.net.Cut(hosts.Flow{From: replicas[0].UID, To: "s3"}, hosts.Flow{From: replicas[1].UID, To: "s3"})
 		c.must(err)
 		c.sh("kubectl delete pod --wait=false " + primary.Name)
-		c.await("a standby takes writes", func() bool {
-			return r.writer.Last().Node == address(replicas[0]) || r.writer.Last().Node == address(replicas[1])
-		})
+		ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
+		defer cancel()
+		for r.writer.Last().Node != address(replicas[0]) && r.writer.Last().Node != address(replicas[1]) {
+			c.must(procs.Pause(ctx, time.Second))
+		}
 		c.must(link.Heal())
 	})
 }
