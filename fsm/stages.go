@@ -29,6 +29,14 @@ const (
 	bootDone    BootStage = "done"
 )
 
+// words names the stage in an error. A bootstrap method or a restore may have run in the place of initdb.
+func (s BootStage) words() string {
+	if s == bootInitdb {
+		return "creating the data directory"
+	}
+	return string(s)
+}
+
 // next is the stage after the one that has just succeeded.
 func (s BootStage) next() BootStage {
 	switch s {

@@ -34,10 +34,10 @@ func bootstrappingRules() []rule {
 				case s.unseen():
 					return false, "checking the state of PostgreSQL after the failed step"
 				}
-				return true, string(s.Boots.Stage) + " failed: " + s.Boots.Why
+				return true, s.Boots.Stage.words() + " failed: " + s.Boots.Why
 			},
 			do: func(e *effects) {
-				e.beginStop(1, "Failed to bootstrap cluster: "+string(e.Boots.Stage)+": "+e.Boots.Why)
+				e.beginStop(1, "Failed to bootstrap cluster: "+e.Boots.Stage.words()+": "+e.Boots.Why)
 			},
 			status: func(s *State) string {
 				if !empty(s) {

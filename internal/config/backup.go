@@ -23,7 +23,8 @@ func backupKeys() []key {
 			"of the cluster. It is read only from the member's own file."},
 		{path: "regent.backup.command", typ: tString, doc: "What [`regent backup`](cli.md#regent-backup) runs on the primary's host, " +
 			"as PostgreSQL's user, in a shell with `-e -o pipefail`. Exit code 0 means that the backup is good. " +
-			"The variable `REGENT_FIRST_BACKUP` is `yes` until the first good backup, again after a major upgrade, and otherwise empty."},
+			"The variable `REGENT_FIRST_BACKUP` is `yes` until the first good backup, and otherwise empty. It is `yes` again after a " +
+			"major upgrade, or a change of `REGENT_BACKUP_REPOSITORY`."},
 		{path: "regent.backup.max_age", typ: tSeconds, def: "26h", limits: between(1, 366*24*3600),
 			doc: "The longest acceptable time since the end of the last good backup, such as `26h` or `8d`."},
 	}

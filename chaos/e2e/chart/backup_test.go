@@ -36,7 +36,9 @@ func TestALostClusterComesBackUnderItsName(t *testing.T) {
 
 	c.sh(lose + one)
 	c.says(log, "has the WAL of an earlier shop")
-	c.sh(lose + one + "--set backup.s3.path=second,restore.release=shop,restore.s3.path=,restore.time=2020-01-01T00:00:00Z")
+	c.sh(lose)
+	c.refuses(one+"--wait --timeout 15s --set backup.s3.path=second,restore.release=shop,restore.s3.path=,restore.time=2020-01-01T00:00:00Z",
+		"INSTALLATION FAILED")
 	c.says(log, "not before the target")
 	t.Log(c.sh(log))
 	c.sh(upgrade + "--wait --set restore.time=")
