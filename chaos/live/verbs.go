@@ -96,7 +96,7 @@ func Arguments() []Argument {
 			}
 			return nil
 		}},
-		{"CODE", "the code of a problem, as in [the manual](../health.md)", func(string) error { return nil }},
+		{"CODE", "the code of a problem, as in [the manual](../reference/problems.md)", func(string) error { return nil }},
 		{"TEXT", "text in double quotes; a single word needs none", func(string) error { return nil }},
 	}
 }

@@ -164,7 +164,7 @@ table, put its script into the directory and rebuild ´regent-chaos´.
   (default: all). ´setup names tls servers´, or some of these words, gives the hosts names, the REST APIs TLS, and the store three servers.
   Two members get a witness if the store is the embedded one.
   ´outage WORDS´ replaces the outage in the failure table, for a script that decides itself how long writes stop.
-* Sentences get reworded, so match stable codes where you can. ´health reports CODE´ takes [the code of a problem](../health.md).
+* Sentences get reworded, so match stable codes where you can. ´health reports CODE´ takes [the code of a problem](../reference/problems.md).
   ´journal of NODE says TEXT´ also finds the names of events, rules, triggers and actions, such as ´DCSRestored´, ´rogue_primary´ or
   ´release-leader´. A sentence that a released script waits for also matches its present wording (´chaos/live/internal/reworded´).
 * A step is ´[on STORE,STORE] do|wait for|expect|allow´ words ´[for SPAN] [within SPAN]´. ´wait for´ requires ´within´.

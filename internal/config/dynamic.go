@@ -91,7 +91,7 @@ func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 // still be corrected.
 func Introduced(before, after json.RawMessage) []Problem {
 	if err := yamltree.CheckSize(after, before); err != nil {
-		return []Problem{{Path: "/config", Message: "would be too large: " + err.Error(), Hint: "see docs/limits.md", Severity: Error}}
+		return []Problem{{Path: "/config", Message: "would be too large: " + err.Error(), Hint: "see docs/reference/limits.md", Severity: Error}}
 	}
 	_, had := ParseDynamic(before)
 	old := make(map[Problem]bool, len(had))

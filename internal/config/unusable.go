@@ -40,7 +40,7 @@ func RefuseUnusable(c *Config, clusterExists bool) error {
 	if reasons == nil {
 		return nil
 	}
-	return fmt.Errorf("%s (see docs/limits.md)", strings.Join(reasons, ". "))
+	return fmt.Errorf("%s (see docs/reference/limits.md)", strings.Join(reasons, ". "))
 }
 
 // unusable reports the misfits that have no other finding yet.

@@ -305,7 +305,7 @@ func TestASwitchoverIsPlannedInTheLeadersOrder(t *testing.T) {
 
 func TestEachCodeHasItsSectionInTheManual(t *testing.T) {
 	source, err := os.ReadFile("problem.go")
-	manual, err2 := os.ReadFile("../../docs/health.md")
+	manual, err2 := os.ReadFile("../../docs/reference/problems.md")
 	codes := regexp.MustCompile(`Code = "(.*)"`).FindAllStringSubmatch(string(source), -1)
 	if err != nil || err2 != nil || len(codes) != strings.Count(string(manual), "\n### ") {
 		t.Fatalf("%d codes, %d sections: %v, %v", len(codes), strings.Count(string(manual), "\n### "), err, err2)

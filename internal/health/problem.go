@@ -53,7 +53,7 @@ func (s *Severity) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Code names a kind of problem. Alerts and scripts match on it, so it never changes. Each has a section in docs/health.md.
+// Code names a kind of problem. Alerts and scripts match on it, so it never changes. Each has a section in docs/reference/problems.md.
 type Code string
 
 // The codes of the cluster as a whole.

@@ -52,7 +52,7 @@ var endpoints = []endpoint{
 	{route: "GET why", does: "The agent's current or past decision, with its reason and the rejected alternatives.",
 		query:   []field{{"at", "string", "the time to explain: RFC 3339, or seconds since 1970"}},
 		answers: []answer{{200, "the decision"}, {400, "the time is invalid"}, {503, "there is no journal, or too many requests"}}},
-	{route: "GET assessment", does: "The health of the cluster, from all members' reports: [the fields and the codes](../health.md).",
+	{route: "GET assessment", does: "The health of the cluster, from all members' reports: [the fields and the codes](problems.md).",
 		answers: []answer{{200, "the assessment, whatever its verdict"}}},
 	{route: "GET report", does: "This member's input to the health assessment. Other members and `regent list` use it.",
 		answers: []answer{{200, "its report"}}},

@@ -106,7 +106,7 @@ func TestShownSettingsAreValid(t *testing.T) {
 
 // Every message that the manual explains exists in the source.
 func TestExplainedMessagesExist(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/troubleshoot.md")
+	page, err := os.ReadFile("../../../docs/reference/messages.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // These are a new user's typical mistakes. Each ends the agent before it has changed anything, with a message that says
-// what to change. docs/troubleshoot.md lists them.
+// what to change. docs/reference/messages.md lists them.
 func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 	needsPostgres(t)
 	listening := func(t *testing.T, port int) {
