@@ -30,7 +30,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.HandOff = events.LeaseID(doc.Get(fieldHandOff).Str())
 		m.Takeover, m.TakeoverInFailsafe = doc.Get(fieldTakeover).Truthy(), doc.Get(fieldInFailsafe).Truthy()
 		m.Barred, m.Orphan = doc.Get(fieldBarred).Str(), events.NodeName(doc.Get(fieldOrphan).Str())
-		m.Move, m.GivenUp = doc.Get(fieldMemberMove).Str(), doc.Get(fieldGivenUp).Str()
+		m.Move, m.GivenUp, m.Lost = doc.Get(fieldMemberMove).Str(), doc.Get(fieldGivenUp).Str(), doc.Get(fieldLost).Str()
 		m.StuckSlots, m.Slots = doc.Get(fieldStuckSlots).Str(), listOf[events.SlotReport](doc, fieldSlots)
 		m.AwaitsDelay, m.RestartDue = doc.Get(fieldAwaits).Truthy(), doc.Get(fieldRestartDue).Truthy()
 		m.PlannedStop, m.ArchiveBypass = doc.Get(fieldPlannedStop).Str(), doc.Get(fieldBypass).Str()

@@ -59,6 +59,8 @@ type MemberData struct {
 	Orphan events.NodeName
 	// GivenUp describes the diverged WAL that the member discarded when it rejoined.
 	GivenUp string
+	// Lost says which commits that WAL had.
+	Lost string
 	// Outage is how long clients could not write when the member took over.
 	Outage time.Duration
 	// StuckSlots are slots that retain WAL on a standby without serving a consumer.
@@ -133,6 +135,7 @@ func EncodeMember(m MemberData) []byte {
 	v.SetText(fieldBarred, m.Barred)
 	v.SetText(fieldOrphan, string(m.Orphan))
 	v.SetText(fieldGivenUp, m.GivenUp)
+	v.SetText(fieldLost, m.Lost)
 	v.SetText(fieldStuckSlots, m.StuckSlots)
 	withList(v, fieldSlots, m.Slots)
 	if m.ApplyDelay > 0 {
@@ -175,6 +178,7 @@ const (
 	fieldBarred      = "regent_barred"
 	fieldOrphan      = "regent_orphan"
 	fieldGivenUp     = "regent_given_up"
+	fieldLost        = "regent_lost"
 	fieldStuckSlots  = "regent_stuck_slots"
 	fieldSlots       = "regent_slots"
 	fieldApplyDelay  = "regent_apply_delay"

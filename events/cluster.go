@@ -134,6 +134,8 @@ type Member struct {
 	// GivenUp describes the diverged WAL that the member discarded when it rejoined. It is empty if its agent knows of
 	// none.
 	GivenUp string `json:"given_up,omitempty"`
+	// Lost says which commits that WAL had, and what was saved of them. It is empty if they were not counted. See Loss.
+	Lost string `json:"lost,omitempty"`
 	// Outage is how long clients could not write when this member took over. It is 0 if it has not taken over, or doesn't
 	// know yet.
 	Outage time.Duration `json:"outage,omitempty"`

@@ -2,7 +2,6 @@ package events
 
 import (
 	"encoding/json"
-	"fmt"
 	"strings"
 	"time"
 )
@@ -149,30 +148,6 @@ type DataDir struct {
 	GivenUp *GivenUp `json:"given_up,omitempty"`
 }
 
-// GivenUp is diverged WAL that only this member had, and that it discarded when it rejoined the cluster.
-type GivenUp struct {
-	Timeline Timeline `json:"timeline"`
-	// The member's history left the others' at Fork, and went on to End.
-	Fork LSN `json:"fork"`
-	End  LSN `json:"end"`
-	// Folder is the directory with a copy of that WAL, or empty if none could be kept.
-	Folder string `json:"folder,omitempty"`
-}
-
-// Bytes is how much WAL it is.
-func (g GivenUp) Bytes() int64 { return int64(g.End - g.Fork) }
-
-// String describes it in a sentence. Keep the wording: a leader takes a changed text in a member key for a new loss of WAL.
-func (g GivenUp) String() string {
-	where := "it could not be kept"
-	if g.Folder != "" {
-		where = "a copy is in " + g.Folder
-	}
-	return fmt.Sprintf("%d bytes of WAL that nobody else has were given up, from %s to %s on timeline %d; %s", g.Bytes(),
-		g.Fork, g.End,
-		g.Timeline, where)
-}
-
 // End returns a position that the WAL is certain to reach, and its timeline. There may be more WAL after it, unless the
 // server was shut down cleanly.
 func (d DataDir) End() (LSN, Timeline) {
@@ -239,6 +214,8 @@ type Divergence struct {
 	// Unreplayed is set if a delayed replica has received the WAL beyond the fork, but not replayed it. Its rewind only
 	// removes that WAL, and needs no pg_rewind.
 	Unreplayed bool `json:"unreplayed,omitempty"`
+	// ForkUnsure is set if both sides wrote a timeline of the same number, so ForkLSN may not be where their WAL parts.
+	ForkUnsure bool `json:"fork_unsure,omitempty"`
 }
 
 // WhyNoRestart begins the answer to a request for a restart that was not attempted.

@@ -27,7 +27,9 @@ func (s *State) Member() events.Member {
 		m.Tags = ineligibleTags(m.Tags) // so that no member of any release waits for it in a race
 	}
 	if g := p.Data.GivenUp; g != nil {
-		m.GivenUp = g.String()
+		if m.GivenUp = g.String(); g.Commits.Known {
+			m.Lost = g.Loss()
+		}
 	}
 	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
 	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe

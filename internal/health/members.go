@@ -44,7 +44,7 @@ func (a *assessor) checkMember(r Report) {
 			"Remove regent.fencing from its file and from the dynamic configuration.")
 	}
 	if r.Key.GivenUp != "" {
-		a.add(WALLost, Note, r.Member, fmt.Sprintf("%s lost WAL when it rejoined.", r.Member), r.Key.GivenUp,
+		a.add(WALLost, Note, r.Member, fmt.Sprintf("%s lost WAL when it rejoined.", r.Member), r.Key.Loss(),
 			fmt.Sprintf("Recover what you need from the copy, then run `regent list --acknowledge %s`.", r.Member))
 	}
 	if r.Key.PendingRestart {

@@ -32,7 +32,7 @@ func footers(c session.Cluster) string {
 	}
 	for _, m := range c.All {
 		if m.GivenUp != "" {
-			b.WriteString(" Lost by " + string(m.Name) + " when it rejoined: " + m.GivenUp + ". To dismiss this: regent list --acknowledge " +
+			b.WriteString(" Lost by " + string(m.Name) + " when it rejoined: " + m.Loss() + ". To dismiss this: regent list --acknowledge " +
 				string(m.Name) + "\n")
 		}
 		if m.Barred != "" {

@@ -426,8 +426,8 @@ func memberData(m events.Member) dcs.MemberData {
 		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay,
 		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
-		StuckSlots: m.StuckSlots,
-		Barred:     m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
+		StuckSlots: m.StuckSlots, Lost: m.Lost,
+		Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,
 	}
 }
 

@@ -18,7 +18,7 @@ func (s *Server) acknowledgeLostWAL(ctx context.Context, r *request) *reply {
 	if err := agent.AcknowledgeLostWAL(); err != nil {
 		return inText(http.StatusServiceUnavailable, err.Error())
 	}
-	s.log.Info("lost WAL was acknowledged", "lost", lost.String(), "client", r.conn.RemoteAddr().String())
+	s.log.Info("lost WAL was acknowledged", "lost", lost.Loss(), "client", r.conn.RemoteAddr().String())
 	// The acknowledgement is already recorded. Wait, so that a client that checks right away sees it.
 	s.waitForState(ctx, min(s.agent.Snapshot().Settings.LoopWait+time.Second, 12*time.Second), func(st *fsm.State) bool {
 		return st.Postgres.State.Data.GivenUp == nil

@@ -169,7 +169,7 @@ func (d *digest) fact(c story.Chapter) {
 func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 	switch r := ev.Result; {
 	case r.GivenUp != nil:
-		d.add(c, Entry{What: "discards its diverged WAL", Why: r.GivenUp.String(), GivenUp: r.GivenUp, Failure: true})
+		d.add(c, Entry{What: "discards its diverged WAL", Why: r.GivenUp.Loss(), GivenUp: r.GivenUp, Failure: true})
 	case r.Divergence != nil && r.Divergence.Verdict != events.VerdictWait && d.first(string(r.Divergence.Verdict)):
 		d.add(c, Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict})
 	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // failures of the store are reported once, by DCSUnavailable

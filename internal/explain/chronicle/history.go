@@ -286,11 +286,16 @@ func (h History) loss(o Outage) (text string, lost bool) {
 func (e Entry) loss() string {
 	g := e.GivenUp
 	text := fmt.Sprintf("%s of WAL that only %s had", events.Size(g.Bytes()), e.Member)
-	if g.Folder == "" {
-		return text + "; no copy could be kept"
+	dump := fmt.Sprintf("`pg_waldump -p %s -t %d -s %s`", g.Folder, g.Timeline, g.Fork)
+	switch {
+	case g.Commits.Known && g.Folder == "":
+		return fmt.Sprintf("%s lost %s", e.Member, g.Loss())
+	case g.Commits.Known:
+		return fmt.Sprintf("%s lost %s. On its host, %s shows the WAL", e.Member, g.Loss(), dump)
+	case g.Folder == "":
+		return text + "; no copy could be kept, and the number of lost commits is not known"
 	}
-	return fmt.Sprintf("%s. On its host, `pg_waldump -p %s -t %d -s %s` shows it; each COMMIT in it is a lost transaction", text, g.Folder,
-		g.Timeline, g.Fork)
+	return fmt.Sprintf("%s. On its host, %s shows it; each COMMIT in it is a lost transaction", text, dump)
 }
 
 // Doubts returns the reasons why the history may be incomplete.

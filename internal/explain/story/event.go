@@ -66,7 +66,7 @@ func finished(e events.ActionFinished) string {
 		s += fmt.Sprintf(" (%s: %s)", d.Verdict, d.Why)
 	}
 	if g := e.Result.GivenUp; g != nil {
-		s += "; " + g.String()
+		s += "; lost: " + g.Loss()
 	}
 	if c := e.Result.Choices; c != nil {
 		for _, p := range c.Pins {

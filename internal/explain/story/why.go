@@ -323,7 +323,7 @@ func (s *search) conclude() {
 			a.Brief = BriefOf(&c.State)
 		}
 		if g := c.State.Postgres.State.Data.GivenUp; g != nil {
-			a.GivenUp = g.String()
+			a.GivenUp = g.Loss()
 		}
 	}
 	for _, t := range s.turns {

@@ -1,0 +1,108 @@
+package events
+
+import (
+	"fmt"
+	"time"
+)
+
+// GivenUp is diverged WAL that only this member had, and that it discarded when it rejoined the cluster.
+type GivenUp struct {
+	Timeline Timeline `json:"timeline"`
+	// The member's history left the others' at Fork, and went on to End.
+	Fork LSN `json:"fork"`
+	End  LSN `json:"end"`
+	// Folder is the directory with a copy of that WAL, or empty if none could be kept.
+	Folder string `json:"folder,omitempty"`
+	// Commits are the transactions that were committed in that WAL.
+	Commits LostCommits `json:"commits,omitzero"`
+	// Rows says what was saved of their changes. It is zero if that was not tried.
+	Rows SavedRows `json:"rows,omitzero"`
+}
+
+// LostCommits counts the commits in diverged WAL. The zero value means that they could not be counted.
+type LostCommits struct {
+	Known bool `json:"known,omitempty"`
+	Count int  `json:"count,omitempty"`
+	// First and Last are the times of the earliest and the latest, in seconds since 1970.
+	First int64 `json:"first,omitempty"`
+	Last  int64 `json:"last,omitempty"`
+}
+
+// SavedRows counts what was saved of lost commits. It is published, so it has neither values nor names of tables.
+type SavedRows struct {
+	// Folder is the directory with the rows and their summary. If it is empty, Why says why there is none.
+	Folder string `json:"folder,omitempty"`
+	Why    string `json:"why,omitempty"`
+	Count  int    `json:"count,omitempty"`
+	// Unsaved is how many entries the summary has in its list of what was not saved.
+	Unsaved int `json:"unsaved,omitempty"`
+}
+
+// Bytes is how much WAL it is.
+func (g GivenUp) Bytes() int64 { return int64(g.End - g.Fork) }
+
+// String identifies the loss in a member key. Keep the wording: a leader takes a changed text for a new loss of WAL. Users
+// are shown Loss.
+func (g GivenUp) String() string {
+	return fmt.Sprintf("%d bytes of WAL that nobody else has were given up, from %s to %s on timeline %d; %s", g.Bytes(),
+		g.Fork, g.End, g.Timeline, g.where())
+}
+
+func (g GivenUp) where() string {
+	if g.Folder == "" {
+		return "it could not be kept"
+	}
+	return "a copy is in " + g.Folder
+}
+
+const commitsUnknown = "; the number of lost commits is not known"
+
+// Loss says what was lost, and where to find it. It can follow the word "lost".
+func (g GivenUp) Loss() string {
+	switch c, rows := g.Commits, g.Rows; {
+	case !c.Known:
+		return g.String() + commitsUnknown
+	case c.Count == 0:
+		return fmt.Sprintf("no committed transaction, only %s of other WAL; %s", Size(g.Bytes()), g.where())
+	case rows.Folder == "" && rows.Why == "":
+		return fmt.Sprintf("%s, in %s of WAL; %s", c, Size(g.Bytes()), g.where())
+	case rows.Folder == "":
+		return fmt.Sprintf("%s, in %s of WAL; %s; no rows were saved: %s", c, Size(g.Bytes()), g.where(), rows.Why)
+	case rows.Unsaved > 0:
+		return fmt.Sprintf("%s; %s saved in %s, but NOT every change: see summary.txt there", c, counted(rows.Count, "row"), rows.Folder)
+	default:
+		return fmt.Sprintf("%s; %s saved in %s", c, counted(rows.Count, "row"), rows.Folder)
+	}
+}
+
+// Loss is GivenUp.Loss from a member's key, or "" if the member reports no loss.
+func (m Member) Loss() string {
+	if m.Lost == "" && m.GivenUp != "" {
+		return m.GivenUp + commitsUnknown
+	}
+	return m.Lost
+}
+
+// String gives the count and the times.
+func (c LostCommits) String() string {
+	first, last := time.Unix(c.First, 0).UTC(), time.Unix(c.Last, 0).UTC()
+	when := fmt.Sprintf("from %s to %s", first.Format(time.DateTime), last.Format(time.DateTime))
+	switch {
+	case !c.Known:
+		return "an unknown number of commits"
+	case c.Count == 0:
+		return "no committed transaction"
+	case c.First == c.Last:
+		when = "at " + first.Format(time.DateTime)
+	case first.Format(time.DateOnly) == last.Format(time.DateOnly):
+		when = fmt.Sprintf("from %s to %s", first.Format(time.DateTime), last.Format(time.TimeOnly))
+	}
+	return fmt.Sprintf("%s, made %s UTC", counted(c.Count, "commit"), when)
+}
+
+func counted(n int, thing string) string {
+	if n == 1 {
+		return "1 " + thing
+	}
+	return fmt.Sprintf("%d %ss", n, thing)
+}
