@@ -66,7 +66,7 @@ func Explain(path string, environ []string, shared json.RawMessage, key string) 
 	}
 	d, _ := ParseDynamic(shared)
 	x := Explanation{Key: s.path, Doc: s.row.doc, Shared: s.shared}
-	def := Layer{Name: "default", Value: s.row.def, given: true}
+	def := Layer{Name: "default", Value: cmp.Or(s.row.defFrom, s.row.def), given: true}
 	if s.parameter != "" {
 		def.Value, x.Doc = s.defaultParameter()
 	}

@@ -124,6 +124,8 @@ type key struct {
 	fatal bool
 	// restart is set if a change needs a restart of the agent, and not only a reload.
 	restart bool
+	// defFrom is shown in place of def, if another setting gives the default and def is only its lower limit.
+	defFrom string
 	doc     string
 }
 

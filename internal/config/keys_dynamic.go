@@ -63,10 +63,10 @@ func dynamicKeys() []key {
 			path: "regent.takeover", typ: tEnum, def: "early", enum: []string{"early", "lease"},
 			doc: "In synchronous mode: whether a dead primary is replaced as soon as that is known, or only when its lease has ended.",
 		},
-		{path: "regent.takeover_after", typ: tSeconds, def: "3", limits: atLeast(2), doc: "In synchronous mode: " +
-			"how long the primary may be unreachable for all members before it is replaced. If only one other member is left, " +
-			"it waits 5/3 of this. An unreachable standby stops being synchronous after half of it. " +
-			"If this is not set, `retry_timeout` is used where that is longer."},
+		{path: "regent.takeover_after", typ: tSeconds, def: "3", defFrom: "= retry_timeout", limits: atLeast(2),
+			doc: "In synchronous mode: how long the primary may be unreachable for all members before it is replaced. " +
+				"If only one other member is left, it waits 5/3 of this. An unreachable standby stops being synchronous after " +
+				"half of it. The default is at least 3 s."},
 		{path: "regent.takeover_in_failsafe", typ: tBool, def: "false",
 			doc: "Allows [early failover in failsafe mode](../synchronous.md#together-with-failsafe-mode). " +
 				"An isolated former primary then accepts connections beside its successor until its lease ends."},

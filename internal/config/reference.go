@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -78,7 +79,7 @@ func writeTable(b *strings.Builder, x *keyIndex, skip string) {
 		if foreign {
 			works = "no, refused: [change the store](../from-patroni.md#from-another-store)"
 		}
-		fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", name, kind, escapeCell(k.def), env, works, escapeCell(k.doc))
+		fmt.Fprintf(b, "| %s | %s | %s | %s | %s | %s |\n", name, kind, escapeCell(cmp.Or(k.defFrom, k.def)), env, works, escapeCell(k.doc))
 	}
 }
 
