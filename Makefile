@@ -155,7 +155,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart bench-lost-rows
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -212,6 +212,8 @@ bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 sw
 	@go test ./chaos/e2e/cli -count=1 -v -run '^TestPlannedChangesFailNoTransaction$$' -switchovers 50
 bench-chart: ## the Helm chart's defaults with a slow or absent API server, and when the primary's pod is lost
 	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
+bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s
+	@go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 

@@ -94,7 +94,7 @@ func TestANewCopyAfterARecoveryKeepsWhatOnlyThisMemberHad(t *testing.T) {
 func (n *node) wantDiverged(fork events.LSN) {
 	n.t.Helper()
 	g := n.observe().Data.GivenUp
-	if g == nil || g.Fork != fork || g.End <= fork || g.Folder == "" {
+	if g == nil || g.Fork != fork || g.End <= fork || g.Folder == "" || g.Commits.Count != 1 {
 		n.t.Fatalf("given up: %+v, want WAL from %s on", g, fork)
 	}
 	n.t.Log(g)

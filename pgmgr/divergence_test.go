@@ -99,7 +99,7 @@ func TestCrashedPrimaryWithExtraWALIsRewound(t *testing.T) {
 }
 
 // diverge commits on a what b never gets.
-func diverge(t *testing.T, a, b *node) {
+func diverge(t testing.TB, a, b *node) {
 	t.Helper()
 	a.insert(100)
 	b.awaitReplayed(a)

@@ -52,7 +52,7 @@ func beforeUpgrade(t *testing.T, from, to int) upgradePair {
 	return p
 }
 
-func mustRun(t *testing.T, executable string, args ...string) {
+func mustRun(t testing.TB, executable string, args ...string) {
 	t.Helper()
 	if out, err := exec.CommandContext(t.Context(), executable, args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", executable, err, out)

@@ -40,25 +40,25 @@ const waitLimit = 30 * time.Second
 // node is one member: a data directory, its keeper and its Manager.
 type node struct {
 	*Manager
-	t    *testing.T
+	t    testing.TB
 	name string
 	k    *keeper.Client
 	logs *logBuffer
 }
 
 // newNode makes a member on a copy of the template cluster, not started.
-func newNode(t *testing.T, name string) *node {
+func newNode(t testing.TB, name string) *node {
 	t.Helper()
 	return nodeOn(t, name, pgtest.DataDir(t), nil)
 }
 
 // emptyNode makes a member with an empty data directory.
-func emptyNode(t *testing.T, name string) *node {
+func emptyNode(t testing.TB, name string) *node {
 	t.Helper()
 	return nodeOn(t, name, pgtest.EmptyDataDir(t), nil)
 }
 
-func nodeOn(t *testing.T, name, data string, change func(*spec.Config)) *node {
+func nodeOn(t testing.TB, name, data string, change func(*spec.Config)) *node {
 	t.Helper()
 	run := pgtest.SocketDir(t)
 	cfg := testConfig(t, name, data, run)
@@ -82,7 +82,7 @@ func nodeOn(t *testing.T, name, data string, change func(*spec.Config)) *node {
 	return n
 }
 
-func launchKeeper(t *testing.T, run, data string) *keeper.Client {
+func launchKeeper(t testing.TB, run, data string) *keeper.Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), waitLimit)
 	defer cancel()
@@ -100,7 +100,7 @@ func launchKeeper(t *testing.T, run, data string) *keeper.Client {
 	return k
 }
 
-func testConfig(t *testing.T, name, data, run string) spec.Config {
+func testConfig(t testing.TB, name, data, run string) spec.Config {
 	t.Helper()
 	return spec.Config{
 		BinDir: pgtest.BinDir(t), DataDir: data, RunDir: run, Scope: "test", Name: name,
@@ -187,7 +187,7 @@ func (n *node) startReplica(of *node) *node {
 }
 
 // replicaOf clones and starts a replica that streams.
-func replicaOf(t *testing.T, name string, of *node) *node {
+func replicaOf(t testing.TB, name string, of *node) *node {
 	t.Helper()
 	n := emptyNode(t, name)
 	n.must("clone", n.Clone(n.ctx(), of.upstream(), CloneOptions{}))

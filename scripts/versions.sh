@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Shows on which versions of PostgreSQL Regent works. It runs TestEveryVersion and then the demo on real servers of
-# each version, and prints a table. The table of all versions is also written to the manual. With "short" it runs only
-# the test, on the oldest and the newest version.
+# Shows on which versions of PostgreSQL Regent works. It runs TestEveryVersion, the tests of lost rows and then the demo on
+# real servers of each version, and prints a table. The table of all versions is also written to the manual. With "short" it runs only
+# the tests, on the oldest and the newest version.
 #
 # Servers come from scripts/postgres-server.sh. An unavailable version is named in the table, and is a failure if CI
 # is set.
@@ -12,6 +12,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly all=(12 13 14 15 16 17 18 19)
 readonly tests='TestEveryVersion' package=./chaos/e2e/cli page=docs/reference/versions.md
+readonly lost_rows='TestTheSavedRowsAreTheDifferenceBetweenTheServers|TestAcknowledgedRowsAreOnThePrimaryOrSaved'
 
 short=
 versions=("$@")
@@ -55,6 +56,8 @@ play() {
 	export REGENT_POSTGRES
 	printf '\nPostgreSQL %s, %s\n' "$version" "$REGENT_POSTGRES"
 	if ! REGENT_VERSIONS=$work/rows run_tests -run "^$tests\$" "$package"; then code=1; fi
+	# Saving lost rows parses the output of each version's pg_waldump.
+	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
 	if [[ ! -s "$row" ]]; then printf '%s | FAILED' "$version" >"$row"; fi
 	while (($(tr -cd '|' <"$row" | wc -c) < 6)); do printf ' | ' >>"$row"; done # steps after one that failed
 	if [[ -z "$short" ]]; then show_demo "$row"; fi

@@ -57,6 +57,8 @@ type Dynamic struct {
 	StopWait time.Duration
 	// StallTimeout is regent.stall_timeout; 0: off.
 	StallTimeout time.Duration
+	// SaveLostRows is regent.save_lost_rows; 0: off.
+	SaveLostRows time.Duration
 
 	fencing Fencing        // from /config; if empty, each member's file decides
 	root    *yamltree.Node // normalized
@@ -181,6 +183,7 @@ func decodeDynamic(t *yamltree.Node) Dynamic {
 		ArchiveKeepSize:       r.number("regent.archive_keep_size"),
 		StopWait:              r.seconds("regent.stop_wait"),
 		StallTimeout:          r.stallTimeout(),
+		SaveLostRows:          r.seconds("regent.save_lost_rows"),
 		fencing:               Fencing(r.word("regent.fencing")),
 		root:                  t,
 	}

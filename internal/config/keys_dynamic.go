@@ -56,6 +56,8 @@ func dynamicKeys() []key {
 		{path: "regent.stall_timeout", typ: tSeconds, def: "25", limits: atLeast(0),
 			doc: "A primary is replaced if one of its volumes completes no write, or it accepts no new session and writes no WAL, " +
 				"for this long (at least 1 s). 0 turns the probes off."},
+		{path: "regent.save_lost_rows", typ: tSeconds, def: "30", limits: atLeast(0),
+			doc: "How long a member may spend before a rewind on saving the rows that a failover has lost. With 0, it only counts the commits."},
 		{path: "regent.archive_keep_size", typ: tSize, def: "1GB", limits: atLeast(0),
 			doc: "How much WAL a standby keeps beyond `wal_keep_size` while the primary has not archived it. " +
 				"After a failover the new primary archives it."},

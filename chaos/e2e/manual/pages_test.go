@@ -39,6 +39,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 			case b.asks() && !slices.ContainsFunc(followed, b.in):
 				t.Errorf("%s: no tour comes by %s#%s", b, b.page, b.part)
 			case name == "helm" && b.lang == "sh": // chaos/e2e/chart runs them all
+			case name == "lost-rows" && b.lang == "sh": // chaos/e2e/lostrows does
 			case slices.ContainsFunc(driverParts, b.in):
 			case !b.asks() && b.lang != "text" && b.lang != "yaml":
 				t.Errorf("%s: a %s is shown, and no test does what it says", b, b.lang)

@@ -37,6 +37,7 @@ func untouched() []string {
 		// They take a second cluster: TestAStandbyClusterOnAnArchive and TestLifeOfAStandbyCluster in chaos/e2e/cli.
 		"standby_cluster", "postgresql.parameters_standby_leader", "postgresql.pg_hba_standby_leader", "postgresql.pg_ident_standby_leader",
 		"regent.archive_keep_size",     // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
+		"regent.save_lost_rows",        // it takes a failover: TestAcknowledgedRowsAreOnThePrimaryOrSaved changes it on a running cluster
 		"regent.reinit_if_wal_removed", // TestTheFileAllowsToReplaceOnlyOldData
 		"postgresql.pg_ctl_timeout",
 		"regent.verify_members",   // TestMembersAreVerifiedOnlyIfTheFileSaysSo

@@ -51,6 +51,9 @@ type Tool struct {
 	Reports string
 	// Log, if not nil, also receives the tool's output.
 	Log io.Writer
+	// Stdout and Stderr, if set, take all output, which is then neither returned, logged nor quoted in an error. They are
+	// for a tool that may print user data.
+	Stdout, Stderr io.Writer
 	// cLocale runs the tool in the C locale instead of the user's.
 	cLocale bool
 }
@@ -109,7 +112,9 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 		defer in.Gauge.Begin(t.Reports)()
 		cmd.Stdout = &Reports{Gauge: &in.Gauge, Rest: cmd.Stdout}
 	}
-	cmd.Stderr = cmd.Stdout
+	if cmd.Stderr = cmd.Stdout; t.Stdout != nil {
+		cmd.Stdout, cmd.Stderr = t.Stdout, t.Stderr
+	}
 	cmd.WaitDelay = ReapDelay
 	if t.Writes || t.Commands {
 		take := in.LockWork

@@ -125,6 +125,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (compar
 				fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
 		}
 	}
+	c.ForkUnsure = c.Why != "" && c.Verdict == "" && (c.hidden || local.timeline == up.Timeline && c.fork.timeline == up.Timeline)
 	return c, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -22,7 +23,7 @@ const (
 	// divergedSuffix is appended to the data directory's path to name the directory for copies of diverged WAL. Stored and
 	// exported names call that WAL "given up".
 	divergedSuffix = ".given-up"
-	// divergedSets is how many of the newest copies are kept. divergedBytes limits the size of each.
+	// divergedSets is how many copies are kept. divergedBytes limits the size of each, with its saved rows.
 	divergedSets  = 3
 	divergedBytes = 1 << 30
 	// divergedNote is the file that describes a copy. It is written last, so a copy without it is incomplete.
@@ -32,27 +33,45 @@ const (
 )
 
 // KeepDiverged saves the WAL that only this data directory has, before a rewind or a reinitialization discards it, and
-// logs how much is lost. The copy starts at the segment of the fork, and goes next to the data directory. An operator
+// counts its commits. The copy starts at the segment of the fork, and goes next to the data directory. An operator
 // who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
 // matters more. d must be a result that calls for a rewind or a clone.
 func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
-	g := events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
+	m.keepDiverged(ctx, d, false)
+}
+
+// keepDiverged can also save the rows of the lost commits, which takes a directory that is fit for pg_rewind.
+func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, withRows bool) {
+	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
 	c, err := m.Control(ctx)
 	var names []string
 	if err == nil {
 		names, err = instance.WALFrom(m.Config(), c, d.ForkLSN)
 	}
 	if err == nil && len(names) > 0 {
-		g.End = max(g.End, m.LastRecord(ctx, c, names[len(names)-1]).End)
-		g.Folder, err = keepWAL(ctx, m.Config(), g, names, int64(c.WALSegmentSize))
+		l = m.measure(ctx, c, d, names)
+		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize))
 	}
+	// A repeated attempt reads the rows again only if the first was interrupted.
+	if withRows && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows == (events.SavedRows{}) {
+		if rows := m.saveRows(ctx, l); ctx.Err() == nil {
+			l.Rows = rows
+			if err := writeNote(l.GivenUp); err != nil {
+				m.Log.Warn("cannot record which lost rows are saved", "err", err)
+			}
+		}
+	}
+	g := l.GivenUp
 	m.diverged.Store(&g)
-	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes()}
-	if err != nil {
+	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes(), "lost", g.Loss()}
+	if g.Folder == "" {
 		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
 		return
 	}
-	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", append(args, "folder", g.Folder)...)
+	if args = append(args, "folder", g.Folder); err != nil {
+		args = append(args, "err", err)
+	}
+	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", args...)
 }
 
 // RecallDiverged finds the last loss that an earlier agent has reported, unless it was acknowledged.
@@ -120,45 +139,66 @@ func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, err error) 
 // divergedName matches the directories that keepWAL creates. They sort by time.
 var divergedName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
 
-// keepWAL copies segments and all history files to a new directory, unless an earlier attempt at the same rejoin has
-// done so. It then removes the oldest copies.
-func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64) (string, error) {
+// keepWAL copies segments and all history files to a new directory, and removes the copies beyond divergedSets. It returns
+// g with its Folder, or what an earlier attempt at the same rejoin has recorded.
+func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64) (events.GivenUp, error) {
 	kept, broken, err := KeptWAL(c)
 	if err != nil {
-		return "", err
+		return g, err
 	}
-	for _, k := range kept {
-		if k.Timeline == g.Timeline && k.Fork == g.Fork && k.End == g.End {
-			return k.Folder, nil
+	for _, k := range slices.Backward(kept) {
+		switch {
+		case !sameLoss(k, g):
+		case k.Commits.Known || !g.Commits.Known:
+			return k, nil
+		default:
+			k.Commits = g.Commits
+			return k, writeNote(k)
 		}
 	}
 	total := int64(len(names)) * size
 	if total > divergedBytes {
-		return "", fmt.Errorf("keep %d segments: that is more than %d MB", len(names), divergedBytes>>20)
+		return g, fmt.Errorf("keep %d segments: that is more than %d MB", len(names), divergedBytes>>20)
 	}
 	for _, copyDir := range broken {
 		if err := os.RemoveAll(copyDir); err != nil {
-			return "", fmt.Errorf("remove an incomplete copy: %w", err)
+			return g, fmt.Errorf("remove an incomplete copy: %w", err)
 		}
 	}
-	all := c.DataDir + divergedSuffix
-	g.Folder = filepath.Join(all, fmt.Sprintf("%s-timeline-%d", time.Now().UTC().Format("20060102T150405Z"), g.Timeline))
-	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(g.Folder, 0o700)); err != nil {
-		return "", fmt.Errorf("keep WAL: %w", err)
+	all, copied := c.DataDir+divergedSuffix, g
+	copied.Folder = filepath.Join(all, fmt.Sprintf("%s-timeline-%d", time.Now().UTC().Format("20060102T150405Z"), g.Timeline))
+	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(copied.Folder, 0o700)); err != nil {
+		return g, fmt.Errorf("keep WAL: %w", err)
 	}
-	err = disk.Room(g.Folder, total)
+	err = disk.Room(copied.Folder, total)
 	if err == nil {
-		err = copyWAL(ctx, c, g, names)
+		err = copyWAL(ctx, c, copied, names)
 	}
 	if err != nil {
-		return "", errors.Join(fmt.Errorf("keep WAL: %w", err), os.RemoveAll(g.Folder))
+		return g, errors.Join(fmt.Errorf("keep WAL: %w", err), os.RemoveAll(copied.Folder))
 	}
-	for _, k := range kept[:max(0, len(kept)+1-divergedSets)] {
+	// Rejoins that lose nothing must not push out rows that nobody has looked at.
+	order := slices.Concat(slices.DeleteFunc(slices.Clone(kept), awaitsReview),
+		slices.DeleteFunc(slices.Clone(kept), func(k events.GivenUp) bool { return !awaitsReview(k) }))
+	for _, k := range order[:max(0, len(kept)+1-divergedSets)] {
 		if err := os.RemoveAll(k.Folder); err != nil {
-			return g.Folder, fmt.Errorf("remove the oldest copy of diverged WAL: %w", err)
+			return copied, fmt.Errorf("remove an old copy of diverged WAL: %w", err)
 		}
 	}
-	return g.Folder, nil
+	return copied, nil
+}
+
+// sameLoss reports whether a kept copy is of the loss that was measured now. Reading the rows moves the end of the WAL, but
+// commits nothing. A member that has been the primary again may have more commits after the same fork.
+func sameLoss(kept, now events.GivenUp) bool {
+	sameCommits := kept.Commits.Known && kept.Commits == now.Commits
+	uncounted := !now.Commits.Known && kept.Rows.Folder != ""
+	return kept.Timeline == now.Timeline && kept.Fork == now.Fork && (kept.End == now.End || sameCommits || uncounted)
+}
+
+// awaitsReview reports whether a copy may have commits, and is not acknowledged.
+func awaitsReview(k events.GivenUp) bool {
+	return (!k.Commits.Known || k.Commits.Count > 0) && !disk.Exists(filepath.Join(k.Folder, divergedAcknowledged))
 }
 
 func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string) error {
@@ -178,6 +218,10 @@ func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 			return err
 		}
 	}
+	return writeNote(g)
+}
+
+func writeNote(g events.GivenUp) error {
 	b, err := json.Marshal(g)
 	if err != nil {
 		return err

@@ -1,6 +1,8 @@
 package rejoin
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,14 +33,14 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	folder, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 3}, nil, 1<<24)
+	g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 3}, nil, 1<<24)
 	if err != nil {
 		t.Fatal(err)
 	}
 	left, err := filepath.Glob(filepath.Join(all, "*"))
 	want := []string{
 		filepath.Join(all, "20260102T000000Z-timeline-1"),
-		filepath.Join(all, "20260103T000000Z-timeline-2"), folder, filepath.Join(all, "of Tuesday"),
+		filepath.Join(all, "20260103T000000Z-timeline-2"), g.Folder, filepath.Join(all, "of Tuesday"),
 	}
 	if err != nil || !slices.Equal(left, want) {
 		t.Errorf("left: %v (%v), want %v", left, err, want)
@@ -46,5 +48,39 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 	names := make([]string, divergedBytes>>24+1)
 	if _, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 4}, names, 1<<24); err == nil {
 		t.Error("more than the bound was kept")
+	}
+}
+
+func TestCopiesThatNobodyNeedsAreRemovedFirst(t *testing.T) {
+	t.Parallel()
+	some, none := events.LostCommits{Known: true, Count: 1}, events.LostCommits{Known: true}
+	for name, second := range map[string]events.LostCommits{"no commit": none, divergedAcknowledged: some} {
+		c := spec.Config{DataDir: filepath.Join(t.TempDir(), "data")}
+		var folders []string
+		for i, commits := range []events.LostCommits{some, second, {}} {
+			folder := filepath.Join(c.DataDir+divergedSuffix, fmt.Sprintf("2026010%dT000000Z-timeline-1", i))
+			folders = append(folders, folder)
+			if err := errors.Join(os.MkdirAll(folder, 0o700), writeNote(events.GivenUp{Folder: folder, Commits: commits})); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := os.WriteFile(filepath.Join(folders[1], name), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 2}, nil, 1<<24)
+		left, _ := filepath.Glob(c.DataDir + divergedSuffix + "/*")
+		if err != nil || !slices.Equal(left, []string{folders[0], folders[2], g.Folder}) {
+			t.Errorf("%s: left %v (%v)", name, left, err)
+		}
+	}
+}
+
+func TestALossIsTheSameUntilItHasOtherCommits(t *testing.T) {
+	t.Parallel()
+	kept := events.GivenUp{Timeline: 1, Fork: 10, End: 20, Commits: events.LostCommits{Known: true, Count: 1}}
+	read, led, former := kept, kept, kept
+	read.End, led.End, led.Commits.Count, former.Commits = 30, 30, 2, events.LostCommits{}
+	if !sameLoss(kept, read) || sameLoss(kept, led) || !sameLoss(former, kept) || sameLoss(former, led) {
+		t.Error("a loss is taken for another, or a repeated attempt for a new loss")
 	}
 }

@@ -92,7 +92,10 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	case strings.Contains(out, nothingToDo):
 		return m.dropStaleHistories(ctx, upstream)
 	}
-	m.KeepDiverged(ctx, d)
+	m.keepDiverged(ctx, d, true)
+	if err := m.recoverForRewind(ctx); err != nil { // the reader of the lost rows may have been killed
+		return err
+	}
 	if err := m.Archive.MoveQueueOut(ctx, commonCheckpoint(out)); err != nil {
 		return err
 	}
@@ -257,7 +260,6 @@ func (m *Manager) recoverForRewind(ctx context.Context) error {
 // replaced, and Start refuses it.
 func (m *Manager) RecoverAlone(ctx context.Context) error {
 	const op = "recover in single-user mode"
-	cfg := m.Config()
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return err
 	}
@@ -271,19 +273,35 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	if c.State == pgdata.StateShutDown {
 		return nil
 	}
+	out, err := m.singleUser(ctx, "template1", nil, instance.Tool{Stdin: strings.NewReader("")})
+	if err != nil {
+		return fail.OrClassed(fail.ErrRefused, op, blameData(err, out, cannotRecover))
+	}
+	return nil
+}
+
+// singleUser runs postgres --single on the stopped server, with t's streams and further settings. It archives and removes no
+// WAL. A standby's directory is marked, because it stops being one.
+func (m *Manager) singleUser(ctx context.Context, database string, settings []string, t instance.Tool) (string, error) {
+	const op = "run PostgreSQL in single-user mode"
+	cfg := m.Config()
+	c, err := m.Control(ctx)
+	if err != nil {
+		return "", err
+	}
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
-		return err
+		return "", err
 	}
 	if err := m.ClearStalePID(); err != nil {
-		return fail.Unavailable(op, err)
+		return "", fail.Unavailable(op, err)
 	}
 	if c.WasStandby() || m.IsStandbyDir() {
 		if err := m.Mark(instance.VerbRecover); err != nil {
-			return err
+			return "", err
 		}
 	}
 	if formerprimary.Marked(cfg.DataDir) { // single-user mode refuses the file, and the rewind may fail
@@ -291,7 +309,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	}
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
 		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
-			return fail.Unavailable(op, err)
+			return "", fail.Unavailable(op, err)
 		}
 	}
 	params, _ := cfg.ServerParameters(version)
@@ -301,7 +319,8 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 		keep = "wal_keep_segments=2147483647"
 	}
 	args := append([]string{"--single"}, line[1:]...)
-	for _, set := range []string{keep, "archive_mode=off", "logging_collector=off", "log_destination=stderr", "restart_after_crash=off"} {
+	always := []string{keep, "archive_mode=off", "logging_collector=off", "log_destination=stderr", "restart_after_crash=off"}
+	for _, set := range append(always, settings...) {
 		args = append(args, "-c", set)
 	}
 	run, cancel := context.WithCancelCause(ctx)
@@ -314,13 +333,11 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 			cancel(fmt.Errorf("postgres had not locked its data directory after %s", server.LockWithin))
 		}
 	}).Stop()
-	out, err := m.Run(run, instance.Tool{Name: "postgres", Args: append(args, "template1"), Stdin: strings.NewReader(""), Writes: true})
+	t.Name, t.Args, t.Writes = "postgres", append(args, "--", database), true
+	out, err := m.Run(run, t)
 	m.ForgetControl()
-	if err != nil {
-		if run.Err() != nil {
-			return fail.Unavailable(op, fmt.Errorf("%w (%w)", err, context.Cause(run)))
-		}
-		return fail.OrClassed(fail.ErrRefused, op, blameData(err, out, cannotRecover))
+	if err != nil && run.Err() != nil {
+		err = fail.Unavailable(op, context.Cause(run))
 	}
-	return nil
+	return out, err
 }

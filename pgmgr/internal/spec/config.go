@@ -94,6 +94,8 @@ type Config struct {
 	ArchiveKeep int64
 	// UsePgRewind allows pg_rewind; without it a diverged member needs a clone.
 	UsePgRewind bool
+	// SaveLostRows limits the time for saving the rows of lost commits before a rewind. With 0, none are saved.
+	SaveLostRows time.Duration
 
 	// Sync is true in synchronous mode, which ignores synchronous_standby_names in Parameters. SyncStrict allows no commit
 	// without a standby.

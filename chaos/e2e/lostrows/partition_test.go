@@ -1,0 +1,183 @@
+package lostrows
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// pageEnv carries the page to the tests, which may run as another user and in another directory.
+const pageEnv = "REGENT_TEST_PAGE"
+
+func TestMain(m *testing.M) {
+	if page, err := os.ReadFile("../../../docs/lost-rows.md"); err == nil {
+		_ = os.Setenv(pageEnv, string(page)) // the test fails without it
+	}
+	pgtest.MainIn(m, hosts.Run, "./cmd/regent", "./cmd/regent-keeper")
+}
+
+const table = "orders"
+
+type cluster struct {
+	*hosts.Site
+	t   *testing.T
+	ctx context.Context
+}
+
+func (c cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c cluster) await(what string, until func() bool) {
+	c.t.Helper()
+	for !until() {
+		if sandbox.Pause(c.ctx, 200*time.Millisecond) != nil {
+			c.t.Fatalf("waited in vain: %s", what)
+		}
+	}
+}
+
+// whole returns the primary when all other members stream from it.
+func (c cluster) whole() (primary *sandbox.Node) {
+	c.t.Helper()
+	c.await("all members stream", func() (ok bool) {
+		var err error
+		primary, err = c.Cluster.StreamingNow(c.ctx)
+		return err == nil && c.Cluster.SolePrimary(c.ctx, primary)
+	})
+	return primary
+}
+
+// sh runs a script with a member's configuration.
+func (c cluster) sh(n *sandbox.Node, script string, env ...string) string {
+	c.t.Helper()
+	regent := fmt.Sprintf("regent() { %q -c %q \"$@\"; }\n", pgtest.Binary(c.t, "regent"), n.ConfigFile())
+	cmd := exec.CommandContext(c.ctx, "bash", "-ec", regent+script)
+	cmd.Env = append(append(os.Environ(), "PATH="+pgtest.BinDir(c.t)+":"+os.Getenv("PATH")), env...)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("%s: %v\n%s", script, err, out)
+	}
+	return string(out)
+}
+
+func start(t *testing.T) cluster {
+	if err := hosts.Refused(); err != nil {
+		pgtest.Need(t, err.Error())
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	t.Cleanup(cancel)
+	site, err := hosts.Raise(ctx, hosts.Options{Dir: filepath.Join(pgtest.SocketDir(t), "site"), Cluster: sandbox.Options{
+		Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t), Shared: "regent: {save_lost_rows: 0}",
+		TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
+	}})
+	c := cluster{site, t, ctx}
+	c.must(err)
+	t.Cleanup(func() {
+		testcluster.Inspect(t, site.Cluster)
+		c.must(site.Close())
+	})
+	c.must(site.Cluster.PowerOn())
+	return c
+}
+
+func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
+	testset.OnlyAll(t)
+	c := start(t)
+	var steps []string
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(os.Getenv(pageEnv), -1) {
+		steps = append(steps, block[1])
+	}
+	if len(steps) != 5 {
+		t.Fatalf("the page has %d blocks of commands", len(steps))
+	}
+	list, load, review, finish, limit := steps[0], steps[1], steps[2], steps[3], steps[4]
+	old := c.whole()
+	c.sh(old, limit) // the cluster began with the saving turned off
+
+	origin := time.Now()
+	w := workload.NewWriter(workload.WriterConfig{DSN: old.DSN(), Nodes: c.Cluster.PortNames(), Origin: origin, Table: table, Own: true})
+	writing, stop := context.WithCancel(c.ctx)
+	var writer sync.WaitGroup
+	writer.Go(func() { _ = w.Run(writing) }) // it ends with its context alone
+	defer writer.Wait()
+	defer stop()
+	c.must(w.Await(c.ctx, 300, 0))
+	link, err := c.Cut(hosts.Partition{Hosts: []string{old.Name()}})
+	c.must(err)
+	c.await("another member is the primary", func() bool {
+		return slices.ContainsFunc(c.Cluster.Nodes(), func(n *sandbox.Node) bool {
+			answer, _ := n.Ask(c.ctx, "SELECT pg_is_in_recovery()::text") // without one, it isn't
+			return n != old && answer == "false"
+		})
+	})
+	c.must(link.Heal())
+	primary := c.whole()
+	stop()
+
+	var note []string
+	c.await("the list names the rows", func() bool {
+		note = regexp.MustCompile(`Lost by .*: ((\d+) commits, made .* UTC); (\d+) rows saved in (\S+)\. `).FindStringSubmatch(c.sh(primary, list))
+		return note != nil
+	})
+	env := []string{"ROWS=" + note[4], "PRIMARY=" + primary.DSN(), "MEMBER=" + old.Name()}
+	t.Log(note[0], "\n", c.sh(old, load, env...))
+	kept, err := workload.Rows(c.ctx, primary.DSN(), table)
+	c.must(err)
+	saved, err := workload.Rows(c.ctx, primary.DSN(), "lost_rows."+table)
+	c.must(err)
+	log := w.Log()
+	lost, all := log.Missing(kept), slices.Sorted(slices.Values(slices.Concat(kept, saved)))
+	t.Logf("%d inserts were acknowledged, the new primary lacks %d, and %d are saved", len(log.Acks), len(lost), len(saved))
+	if missing := log.Missing(all); len(lost) == 0 || len(missing) > 0 || len(slices.Compact(all)) != len(all) {
+		t.Errorf("%d acknowledged rows are nowhere, or none was lost, or one is saved that the primary has", len(missing))
+	}
+	if n := fmt.Sprint(len(saved)); note[2] != n || note[3] != n || !strings.Contains(c.sh(old, review, env...), "("+n+" rows)") {
+		t.Errorf("the list or the review doesn't show %s rows", n)
+	}
+	c.isToldWithoutNames(old, note[1])
+
+	c.sh(old, finish, env...)
+	c.await("the note is gone", func() bool { return !strings.Contains(c.sh(primary, list), "Lost by") })
+	if _, err := os.Stat(filepath.Join(note[4], "summary.txt")); err != nil {
+		t.Errorf("the acknowledgement has removed the rows: %v", err)
+	}
+}
+
+// isToldWithoutNames checks that the commands show the commits, and that the agent has told nobody the table's name.
+func (c cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
+	told := c.sh(n, "regent list; regent journal") + n.Tail(100_000)
+	for _, command := range []string{"regent why", "regent incident"} {
+		out := c.sh(n, command)
+		if told += out; !strings.Contains(strings.Join(strings.Fields(out), " "), commits) {
+			c.t.Errorf("%s doesn't say %q:\n%s", command, commits, out)
+		}
+	}
+	c.must(filepath.WalkDir(n.RaftDir(), func(path string, _ fs.DirEntry, err error) error {
+		b, _ := os.ReadFile(path) // a directory has no content
+		told += string(b)
+		return err
+	}))
+	if at := regexp.MustCompile(`.{0,80}\b` + table + `\b.{0,80}`).FindString(told); at != "" {
+		c.t.Errorf("the table is named: %s", at)
+	}
+}

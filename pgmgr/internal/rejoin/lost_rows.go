@@ -1,0 +1,102 @@
+package rejoin
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/lost"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+const (
+	// countWithin bounds the counting of lost commits.
+	countWithin = 30 * time.Second
+	// rowsDir is the directory with the saved rows, in a copy of diverged WAL.
+	rowsDir = "rows"
+)
+
+// loss is what a member is about to discard.
+type loss struct {
+	events.GivenUp
+	wal     lost.WAL
+	commits lost.Commits
+}
+
+// measure finds the end of the diverged WAL, and its commits. names are the segments from the fork on.
+func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Divergence, names []string) loss {
+	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
+	lineage, _, err := pgdata.ReadLineage(m.Config().DataDir, d.LocalTimeline)
+	own := archive.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
+	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN}
+	for _, name := range slices.Backward(names) {
+		at, _ := own.Start(name)
+		switch tl := pgdata.ParseTimelineHex(name[:8]); {
+		case tl > d.LocalTimeline && tl != d.UpstreamTimeline:
+			err = errors.New("pg_wal has a later timeline, which this member has not replayed")
+		case name == own.Segment(at) && l.wal.Last == 0: // the newest may hold only the tail of a record
+			r := m.LastRecord(ctx, c, name)
+			l.wal.Last, l.End = r.Start, max(l.End, r.End)
+		}
+	}
+	switch {
+	case err != nil:
+	case d.ForkUnsure:
+		err = errors.New("the position of the fork is not certain")
+	case l.wal.Last == 0:
+		err = errors.New("the end of the WAL was not found")
+	default:
+		ctx, cancel := context.WithTimeout(ctx, countWithin)
+		defer cancel()
+		l.commits, err = l.wal.Commits(ctx)
+	}
+	if err != nil {
+		m.Log.Warn("cannot count the commits in the diverged WAL", "err", err)
+	} else {
+		l.Commits = l.commits.Counted()
+	}
+	return l
+}
+
+// saveRows saves the rows of the lost commits beside the copy of the WAL. The directory may need crash recovery afterwards.
+func (m *Manager) saveRows(ctx context.Context, l loss) events.SavedRows {
+	cfg := m.Config()
+	switch {
+	case cfg.SaveLostRows <= 0:
+		return events.SavedRows{Why: "regent.save_lost_rows is 0"}
+	case cfg.Sync: // such commits were not acknowledged, as a rule, and the primary may be waiting for this standby
+		return events.SavedRows{Why: "the cluster is in synchronous mode"}
+	case delays(cfg) && m.IsStandbyDir(): // it would first have to replay all that it has held back
+		return events.SavedRows{Why: "this is a delayed replica"}
+	}
+	// A primary that was cut off has run as a standby since. Killing its recovery would only make it start again.
+	err := disk.Room(cfg.WALPath(""), 2*int64(l.wal.History.Size))
+	if err == nil {
+		err = m.RecoverAlone(ctx)
+	}
+	if err != nil {
+		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
+		return events.SavedRows{Why: "PostgreSQL could not be run to read them"}
+	}
+	m.Log.Info("saving the rows of the lost commits", "commits", l.Commits.Count, "limit", cfg.SaveLostRows)
+	s := lost.Saver{
+		WAL: l.wal, Commits: l.commits, Dir: filepath.Join(l.Folder, rowsDir), Limit: cfg.SaveLostRows,
+		Bytes: divergedBytes - disk.SizeOf(ctx, l.Folder),
+		SingleUser: func(ctx context.Context, database string, settings []string, t instance.Tool) error {
+			_, err := m.singleUser(ctx, database, settings, t)
+			return err
+		},
+	}
+	rows, err := s.Save(ctx)
+	if err != nil {
+		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
+		return events.SavedRows{Why: "their files could not be written"}
+	}
+	return rows
+}

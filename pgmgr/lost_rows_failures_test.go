@@ -1,0 +1,237 @@
+package pgmgr
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/rejoin"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// lostOneCommit returns a stopped primary that has lost one commit with rows of 1 kB, and its successor.
+func lostOneCommit(t *testing.T, rows string) (a, b *node) {
+	t.Helper()
+	testset.OnlyAll(t)
+	a, b = savingRows(t)
+	a.sql("CREATE TABLE s3cret (v text)")
+	fork(a, b)
+	a.sql("INSERT INTO s3cret SELECT rpad('s3cret', 1000) FROM generate_series(1, " + rows + ")")
+	a.stop()
+	return a, b
+}
+
+// readerThen makes the session that reads the rows run a statement after its last query.
+func (n *node) readerThen(statement string) {
+	script := filepath.Join(n.config().RunDir, "statements")
+	n.wrapped("postgres", `case "$*" in *--single*) cat >`+script+`
+if grep -q ctid `+script+`; then sed -i '$d' `+script+`; sed -i '$d' `+script+`; echo "`+statement+`" >>`+script+`; fi
+exec $REAL "$@" <`+script+`;; esac; exec $REAL "$@"`)
+}
+
+func TestAMemberRejoinsWhateverHappensToTheReader(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		statement, summary string
+		limit              time.Duration
+	}{
+		"it is killed":            {`COPY (SELECT) TO PROGRAM 'kill -9 $$'`, "signal: killed", waitLimit},
+		"it takes too long":       {"SELECT pg_sleep(1000)", "regent.save_lost_rows (10s) has passed", 10 * time.Second},
+		"an error quotes a value": {"SELECT v::int FROM public.s3cret", `for type integer: "s3cret`, waitLimit},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := lostOneCommit(t, "100")
+			a.with(func(cfg *spec.Config) { cfg.SaveLostRows = c.limit }).readerThen(c.statement)
+			g := a.lose(b)
+			wantIn(t, summaryOf(t, g), c.summary, "postgres.public.s3cret: any rows beyond the 100 that are saved")
+			wantIn(t, g.Loss(), "1 commit, made at", "100 rows saved", "NOT every change")
+		})
+	}
+}
+
+// The disk has room for the WAL, and fills up while the rows are read. The small disk is not for parallel tests.
+func TestAMemberRejoinsIfTheRowsFillTheDisk(t *testing.T) {
+	for name, filler := range map[string]string{"too little room": "21M", "no room": "24M"} {
+		t.Run(name, func(t *testing.T) {
+			a, b := lostOneCommit(t, "3000")
+			small, _ := pgtest.SmallDisk(t)
+			// pg_waldump runs first after the rows' directory has been made.
+			a.wrapped("pg_waldump", `for rows in `+a.config().DataDir+`.given-up/*/rows; do
+if [ -d $rows -a ! -L $rows ]; then rmdir $rows; ln -s `+small+` $rows; head -c `+filler+` /dev/zero >$rows/filler 2>/dev/null; fi
+done; exec $REAL "$@"`)
+			g := a.lose(b)
+			if filler == "24M" {
+				wantIn(t, g.Loss(), "1 commit, made at", "no rows were saved: their files could not be written")
+				return
+			}
+			wantIn(t, summaryOf(t, g), "too much disk space")
+			out, err := b.tryPsql(g.Rows.Folder, "postgres", "", "-f", "load.sql")
+			b.must("load: "+out, err)
+			got := spec.Atoi(b.sql("SELECT count(*) FROM lost_rows.s3cret WHERE length(v) = 1000"))
+			if got != g.Rows.Count || got == 0 || got == 3000 {
+				t.Errorf("%d whole rows are loaded of %s", got, g.Loss())
+			}
+		})
+	}
+}
+
+// Reading the rows writes WAL. A repeated rewind must still report the same loss, or the leader would see a new one.
+func TestARepeatedRewindReportsTheSameLoss(t *testing.T) {
+	t.Parallel()
+	a, b := lostOneCommit(t, "100")
+	reading := filepath.Join(a.config().RunDir, "reading")
+	a.readerThen("COPY (SELECT) TO PROGRAM 'touch " + reading + "; sleep 1000'")
+	_ = a.cancelWhen(reading, func(ctx context.Context) error { return a.Rewind(ctx, b.upstream()) })
+	first := *a.Manager.rejoin.LastDiverged()
+	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) exec $REAL "$@";; esac; echo 'pg_rewind: error: no connection'; exit 1`)
+	a.wantClass("rewind", a.Rewind(a.ctx(), b.upstream()), ErrUnavailable)
+	second := *a.Manager.rejoin.LastDiverged()
+	a.unwrapped()
+	g := a.lose(b)
+	kept, _, err := rejoin.KeptWAL(a.config())
+	if err != nil || len(kept) != 1 || kept[0] != g || g != second || g.String() != first.String() ||
+		g.Rows.Count != 100 || g.Rows.Unsaved != 0 {
+		t.Errorf("reported %#v, then %#v, then %#v; kept %v (%v)", first, second, g, kept, err)
+	}
+	if n := strings.Count(a.logs.String(), "saving the rows"); n != 2 {
+		t.Errorf("the rows were read %d times, and not once more after the interruption", n)
+	}
+}
+
+func TestCommitsAreCountedWhereNoRowsAreSaved(t *testing.T) {
+	t.Parallel()
+	for why, change := range map[string]func(*spec.Config){
+		"regent.save_lost_rows is 0":         func(c *spec.Config) { c.SaveLostRows = 0 },
+		"the cluster is in synchronous mode": func(c *spec.Config) { c.Sync = true },
+	} {
+		t.Run(why, func(t *testing.T) {
+			t.Parallel()
+			a, b := lostOneCommit(t, "1")
+			g := a.with(change).lose(b)
+			if wantIn(t, g.Loss(), "1 commit, made at", why); disk.Exists(filepath.Join(g.Folder, "rows")) {
+				t.Error("rows were saved")
+			}
+		})
+	}
+}
+
+// The member was promoted twice, so its commits are on two timelines, and the fork is on a third.
+func TestCommitsAreCountedAcrossTimelines(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	b := newNode(t, "b").startPrimary()
+	b.insert(1)
+	a := replicaOf(t, "a", b).with(func(c *spec.Config) { c.SaveLostRows = waitLimit })
+	for range 2 {
+		a.detach()
+		a.promote()
+		a.sql("INSERT INTO t VALUES (7); SELECT pg_switch_wal()")
+		a.sql("INSERT INTO t VALUES (8)")
+		a.stop()
+		a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	}
+	a.stop()
+	b.insert(1)
+	if g := a.lose(b); g.Commits.Count != 4 || g.Rows.Count != 4 {
+		t.Errorf("lost %s", g.Loss())
+	}
+}
+
+func TestUncountedCommitsAreNotReportedAsNone(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a, b := savingRows(t)
+	fork(a, b)
+	a.sql("BEGIN; CREATE TABLE never (); ROLLBACK")
+	a.sql("SELECT pg_switch_wal()")
+	a.stop()
+	d := a.wantVerdict(b, events.VerdictRewind)
+	count := func(d events.Divergence) events.GivenUp {
+		a.must("forget", os.RemoveAll(a.config().DataDir+".given-up"))
+		a.Manager.rejoin.KeepDiverged(a.ctx(), d)
+		return *a.Manager.rejoin.LastDiverged()
+	}
+	wantIn(t, count(d).Loss(), "no committed transaction")
+	unsure := d
+	unsure.ForkUnsure = true
+	wantIn(t, count(unsure).Loss(), "is not known")
+
+	c, err := a.Control(a.ctx())
+	a.must("read the control file", err)
+	segment := a.config().WALPath(c.WALFile(d.LocalTimeline, d.ForkLSN))
+	f, err := os.OpenFile(segment, os.O_WRONLY, 0)
+	a.must("open the WAL", err)
+	_, err = f.WriteAt(make([]byte, 400), int64(d.ForkLSN)%int64(c.WALSegmentSize)+400)
+	a.must("damage the WAL", err)
+	a.must("close the WAL", f.Close())
+	wantIn(t, count(d).Loss(), "is not known")
+	a.must("remove the WAL", os.Remove(segment))
+	wantIn(t, count(d).Loss(), "is not known")
+}
+
+// The reader fills a segment and writes checkpoints. The rewind then fails, so what the reader has left can be seen.
+func TestTheReaderArchivesAndRemovesNoWAL(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a := newNode(t, "a").with(func(c *spec.Config) { c.SaveLostRows = waitLimit })
+	a.param("archive_mode", "on")
+	a.param("archive_command", "true")
+	a.param("wal_keep_size", "0")
+	b := replicaOf(t, "b", a.startPrimary())
+	fork(a, b)
+	a.insert(1)
+	a.kill()
+	files := func(pattern string) []string {
+		names, err := filepath.Glob(a.config().WALPath(pattern))
+		a.must("list the WAL", err)
+		return names
+	}
+	a.must("recover", a.RecoverAlone(a.ctx()))
+	before := files("0*")
+	a.readerThen("ROLLBACK; SELECT pg_switch_wal(); CHECKPOINT; SELECT pg_switch_wal(); CHECKPOINT")
+	rewind := a.config().Tool("pg_rewind")
+	real, err := os.Readlink(rewind)
+	a.must("find pg_rewind", errors.Join(err, os.Remove(rewind)))
+	a.must("make pg_rewind fail", os.WriteFile(rewind,
+		[]byte("#!/bin/sh\n[ $1 = --dry-run ] && exec "+real+" \"$@\"\necho 'pg_rewind: error: no connection'; exit 1\n"), 0o700))
+	a.wantClass("rewind", a.Rewind(a.ctx(), b.upstream()), ErrUnavailable)
+	after := files("0*")
+	if len(after) < len(before)+2 || !slices.Equal(after[:len(before)], before) || len(files("archive_status/*.ready")) > 0 {
+		t.Errorf("pg_wal had %v, and has %v, of which %v wait for the archive", before, after, files("archive_status/*.ready"))
+	}
+	a.unwrapped()
+	a.lose(b)
+}
+
+func TestRowsWhoseWALIsGoneAreReportedAsMissing(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a, b := savingRows(t)
+	a.sql("CREATE TABLE s3cret (v text)")
+	open, err := a.session()
+	a.must("connect", err)
+	defer session.HangUp(open)
+	_, err = open.Exec(a.ctx(), "BEGIN; INSERT INTO s3cret VALUES ('early')").ReadAll()
+	a.must("begin", err)
+	segment := a.sql("SELECT pg_walfile_name(pg_switch_wal())")
+	a.sql("CHECKPOINT")
+	fork(a, b)
+	_, err = open.Exec(a.ctx(), "INSERT INTO s3cret VALUES ('late'); COMMIT").ReadAll()
+	a.must("commit", err)
+	a.stop()
+	a.must("remove the WAL", os.Remove(a.config().WALPath(segment)))
+	g := a.lose(b)
+	wantIn(t, g.Loss(), "1 row saved", "NOT every change")
+	wantIn(t, summaryOf(t, g), "long before the fork: segment "+segment+" is gone")
+}
