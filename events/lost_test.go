@@ -17,12 +17,12 @@ func TestALossIsWordedByWhatIsKnownOfIt(t *testing.T) {
 	}
 	single := LostCommits{true, 1, 60, 60}
 	for want, c := range map[string]struct {
-		LostCommits
-		SavedRows
+		commits LostCommits
+		rows    SavedRows
 	}{
 		identity + "; the number of lost commits is not known":                    {},
-		"no committed transaction, only 2.0 kB of other WAL; a copy is in /f":     {LostCommits: LostCommits{Known: true}},
-		one + ", in 2.0 kB of WAL; a copy is in /f":                               {LostCommits: single},
+		"no committed transaction, only 2.0 kB of other WAL; a copy is in /f":     {commits: LostCommits{Known: true}},
+		one + ", in 2.0 kB of WAL; a copy is in /f":                               {commits: single},
 		one + ", in 2.0 kB of WAL; a copy is in /f; no rows were saved: off":      {single, SavedRows{Why: "off"}},
 		one + "; 0 rows saved in /r, but NOT every change: see summary.txt there": {single, SavedRows{Folder: "/r", Unsaved: 1}},
 		"2 commits, made from 1970-01-01 00:01:00 to 00:01:10 UTC; 1 row saved in /r": {
@@ -30,7 +30,7 @@ func TestALossIsWordedByWhatIsKnownOfIt(t *testing.T) {
 		"2 commits, made from 1970-01-01 00:01:00 to 1970-01-02 00:00:00 UTC; 3 rows saved in /r": {
 			LostCommits{true, 2, 60, 86400}, SavedRows{Folder: "/r", Count: 3}},
 	} {
-		if g.Commits, g.Rows = c.LostCommits, c.SavedRows; g.Loss() != want || g.String() != identity {
+		if g.Commits, g.Rows = c.commits, c.rows; g.Loss() != want || g.String() != identity {
 			t.Errorf("got %q, identified as %q; want %q", g.Loss(), g, want)
 		}
 	}

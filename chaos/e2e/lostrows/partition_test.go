@@ -163,7 +163,7 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	}
 }
 
-// isToldWithoutNames checks that the commands show the commits, and that the agent has told nobody the table's name.
+// isToldWithoutNames checks that the commands and the page show the commits, and that the agent has told nobody the table's name.
 func (c cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
 	told := c.sh(n, "regent list; regent journal") + n.Tail(100_000)
 	for _, command := range []string{"regent why", "regent incident"} {
@@ -172,11 +172,20 @@ func (c cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
 			c.t.Errorf("%s doesn't say %q:\n%s", command, commits, out)
 		}
 	}
-	c.must(filepath.WalkDir(n.RaftDir(), func(path string, _ fs.DirEntry, err error) error {
-		b, _ := os.ReadFile(path) // a directory has no content
-		told += string(b)
-		return err
-	}))
+	for _, path := range strings.Fields("/ui /patroni /cluster /metrics /why /assessment /report /chronicle") {
+		_, body, err := n.Get(c.ctx, path)
+		c.must(err)
+		if told += string(body); path == "/ui" && !strings.Contains(string(body), commits) {
+			c.t.Errorf("the web page doesn't say %q:\n%s", commits, body)
+		}
+	}
+	for _, dir := range []string{n.RaftDir(), n.JournalDir()} {
+		c.must(filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+			b, _ := os.ReadFile(path) // a directory has no content
+			told += string(b)
+			return err
+		}))
+	}
 	if at := regexp.MustCompile(`.{0,80}\b` + table + `\b.{0,80}`).FindString(told); at != "" {
 		c.t.Errorf("the table is named: %s", at)
 	}

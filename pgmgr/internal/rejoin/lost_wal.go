@@ -52,8 +52,8 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, withRow
 		l = m.measure(ctx, c, d, names)
 		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize))
 	}
-	// A repeated attempt reads the rows again only if the first was interrupted.
-	if withRows && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows == (events.SavedRows{}) {
+	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
+	if withRows && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
 		if rows := m.saveRows(ctx, l); ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
