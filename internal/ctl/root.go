@@ -28,7 +28,7 @@ func Root(a *session.App) *cobra.Command {
 		TraverseChildren: true,
 		Version:          a.Env.Version,
 	})
-	root.SetUsageTemplate(usageTemplate)
+	root.SetUsageFunc(usage)
 	a.TargetFlags(root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
 	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a))
@@ -36,18 +36,6 @@ func Root(a *session.App) *cobra.Command {
 	addPatronictlOptions(a, root)
 	return root
 }
-
-const usageTemplate = `Usage: {{.UseLine}}{{if .HasAvailableSubCommands}}
-
-Commands:{{range .Commands}}{{if .IsAvailableCommand}}
-  {{rpad .Name .NamePadding}} {{.Short}}{{end}}{{end}}{{end}}{{if .HasAvailableLocalFlags}}
-
-Options:
-{{.LocalFlags.FlagUsages | trimTrailingWhitespaces}}{{end}}{{if .HasExample}}
-
-Examples:
-{{.Example}}{{end}}
-`
 
 // addPatronictlOptions gives patronictl's commands the option --group, and makes them require that their cluster
 // exists.
