@@ -188,3 +188,16 @@ func TestAReplacedPodGetsNoPromise(t *testing.T) {
 		}
 	})
 }
+
+func TestFailsafeModeAndItsMembersAreMetrics(t *testing.T) {
+	bubble(t, func(w *world) {
+		for _, c := range []struct{ enabled, member int }{{0, 0}, {1, 0}, {1, 1}, {0, 1}} {
+			w.agent.change(func(s *fsm.State) {
+				s.Settings.Failsafe = c.enabled == 1
+				s.Store.View.Failsafe.Members = []events.FailsafeMember{{Name: "pg01"}, {Name: "pg00"}}[:1+c.member]
+			})
+			wantMetric(w, "patroni_failsafe_mode_enabled", c.enabled)
+			wantMetric(w, "patroni_failsafe_member", c.member)
+		}
+	})
+}

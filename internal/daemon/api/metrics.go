@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -101,13 +102,29 @@ func (s *Server) measureCluster(p *metrics.Page, c *condition) {
 	}
 	gauge("cluster_unlocked", "Value is 1 if the cluster is unlocked, 0 if locked.", metrics.Flag(c.unlocked()))
 	gauge("failsafe_mode_is_active", "Value is 1 if failsafe mode is active, 0 if inactive.", metrics.Flag(c.state.FailsafeActive(c.now)))
+	if !s.old() {
+		gauge("failsafe_mode_enabled", "Value is 1 if failsafe_mode is enabled, 0 otherwise.", metrics.Flag(c.state.Settings.Failsafe))
+		gauge("failsafe_member", "Value is 1 if this node is a member of failsafe, 0 otherwise.",
+			metrics.Flag(c.state.Store.View.Failsafe.Has(s.opt.Name)))
+	}
 	p.Add(kind, "patroni_postgres_timeline", "Postgres timeline of this node (if running), 0 otherwise.", metrics.Whole(timeline))
 	gauge("dcs_last_seen", "Epoch timestamp when DCS was last contacted successfully by Patroni.", strconv.FormatInt(c.lastSeen(s.wall()), 10))
 	gauge("pending_restart", "Value is 1 if the node needs a restart, 0 otherwise.", metrics.Flag(pg.PendingRestart))
 	gauge("is_paused", "Value is 1 if auto failover is disabled, 0 otherwise.", metrics.Flag(c.mode.paused))
 	if !s.old() {
 		gauge("postgres_state", "Numeric representation of Postgres state.", strconv.Itoa(slices.Index(stateWords(), c.word)), stateLegend)
+		gauge("failover_priority", "Failover priority of this node.", strconv.Itoa(failoverPriority(c.state.Settings.Tags)))
 	}
+}
+
+// failoverPriority is 0 if the tag nofailover is set. A negative priority that only implies that tag is reported as it is.
+func failoverPriority(tags events.Tags) int {
+	var written struct{ NoFailover any }
+	_ = json.Unmarshal(tags.Raw, &written) // empty without tags
+	if tags.NoFailover && (written.NoFailover != nil || tags.FailoverPriority > 0) {
+		return 0
+	}
+	return tags.FailoverPriority
 }
 
 // stateWords returns the states, indexed by their number in the metrics.

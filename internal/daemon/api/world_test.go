@@ -294,7 +294,7 @@ func leaderState() fsm.State {
 		Self: "pg00", Scope: "demo", Phase: fsm.Leading, NextTick: nowMono.Add(time.Second),
 		Settings: events.Settings{
 			TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second,
-			PrimaryStartTimeout: 300 * time.Second, MaximumLagOnFailover: 1 << 20,
+			PrimaryStartTimeout: 300 * time.Second, MaximumLagOnFailover: 1 << 20, Tags: events.Tags{FailoverPriority: 1},
 		},
 		Lease:  fsm.Lease{ID: "L", TTL: 30 * time.Second, Sent: nowMono.Add(-4 * time.Second), Leads: true},
 		Holder: fsm.Holder{Revision: 7},
