@@ -92,6 +92,9 @@ func (m *Manager) CheckReady(ctx context.Context, peers []Peer) []Flaw {
 	return m.readiness.CheckReady(ctx, peers)
 }
 
+// Ages asks the running server how far it is from wraparound, and what holds vacuum back.
+func (m *Manager) Ages(ctx context.Context) (events.Ages, error) { return m.readiness.Ages(ctx) }
+
 // ServedTLS is the TLS of the running server.
 type ServedTLS = readiness.ServedTLS
 

@@ -76,6 +76,7 @@ func assess(c Cluster) *assessor {
 		a.checkDisks(r)
 	}
 	a.checkWrites()
+	a.checkWraparound()
 	a.checkStore()
 	a.checkStoreServers()
 	for _, r := range a.Reports {

@@ -73,6 +73,12 @@ const (
 	SlotLostChanges   Code = "slot-lost-changes"
 )
 
+// The codes of a primary that runs out of IDs.
+const (
+	XIDWraparound       Code = "xid-wraparound"
+	MultixactWraparound Code = "multixact-wraparound"
+)
+
 // The codes of a cluster that expects backups.
 const (
 	BackupFailed  Code = "backup-failed"

@@ -1,6 +1,10 @@
 package health
 
-import "time"
+import (
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
 
 // Readiness is the result of a member's latest check that it could lead and be followed.
 type Readiness struct {
@@ -8,6 +12,8 @@ type Readiness struct {
 	Checked time.Time `json:"checked,omitzero"`
 	// Findings are what would fail, and what could not be checked.
 	Findings []Finding `json:"findings,omitempty"`
+	// Ages is nil until the server has told them. Older agents leave it out.
+	Ages *events.Ages `json:"ages,omitempty"`
 }
 
 // StoreServer is a server of the store that doesn't work, and why.

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
@@ -41,6 +42,7 @@ const (
 // Postgres is the part of pgmgr.Manager that makes the checks.
 type Postgres interface {
 	CheckReady(ctx context.Context, peers []pgmgr.Peer) []pgmgr.Flaw
+	Ages(ctx context.Context) (events.Ages, error)
 	FilesStamp() string
 	Passwords() []string
 }
@@ -53,6 +55,8 @@ type Checker struct {
 	latest   atomic.Pointer[health.Readiness]
 	// since is when each flaw of the last check was first seen. It belongs to the loop.
 	since map[flawKey]time.Time
+	// wraparound is the severity with which each such problem was last logged. It belongs to the loop too.
+	wraparound map[health.Code]health.Severity
 }
 
 type flawKey struct {
@@ -151,12 +155,20 @@ func (c *Checker) suspend() {
 func (c *Checker) check(ctx context.Context, s *fsm.State, situation string) time.Duration {
 	began := time.Now()
 	within, cancel := context.WithTimeout(ctx, checkTimeout)
+	ages, err := c.pg.Ages(within)
 	flaws := c.pg.CheckReady(within, peersOf(s))
 	cancel()
 	if ctx.Err() != nil || c.situation(c.snapshot()) != situation {
 		return settle // something changed during the check
 	}
 	now, next := time.Now(), every
+	if err != nil && !slices.ContainsFunc(flaws, func(f pgmgr.Flaw) bool { return f.Kind == pgmgr.FlawUnchecked }) {
+		flaws = append(flaws, pgmgr.Flaw{Kind: pgmgr.FlawUnchecked, About: "wraparound",
+			Cause:  fmt.Sprintf("%s could not check for wraparound: %v", s.Self, err),
+			Remedy: fmt.Sprintf("Fix the cause of that error; %s repeats the check by itself", s.Self)})
+	} else if err == nil && c.publishAges(s, ages) {
+		next = again
+	}
 	since := map[flawKey]time.Time{}
 	var secrets scrub.Scrubber
 	secrets.Learn(c.pg.Passwords()...)
@@ -182,9 +194,32 @@ func (c *Checker) check(ctx context.Context, s *fsm.State, situation string) tim
 	c.since = since
 	c.log.Debug("readiness was checked", "took", now.Sub(began), "flaws", len(flaws))
 	if !open || len(findings) > 0 {
-		c.publish(health.Readiness{Checked: now, Findings: findings})
+		c.publish(health.Readiness{Checked: now, Findings: findings, Ages: c.Latest().Ages})
 	}
 	return min(max(next, rest*now.Sub(began)), every)
+}
+
+// publishAges reports whether the ages are a problem. It logs one when it begins, or changes its severity.
+func (c *Checker) publishAges(s *fsm.State, ages events.Ages) bool {
+	r := c.Latest()
+	r.Ages = &ages
+	c.latest.Store(&r)
+	problems, logged := health.WraparoundOf(s.Self, ages), c.wraparound
+	c.wraparound = map[health.Code]health.Severity{}
+	for _, p := range problems {
+		if s.Postgres.State.InRecovery { // the primary logs it; a standby only keeps its holders fresh
+			continue
+		}
+		level := slog.LevelWarn
+		if p.Severity == health.Critical {
+			level = slog.LevelError
+		}
+		if c.wraparound[p.Code] = p.Severity; logged[p.Code] != p.Severity {
+			c.log.Log(context.Background(), level, "the primary is running out of IDs", "code", string(p.Code), "problem", p.Finding(),
+				"remedy", p.Remedy)
+		}
+	}
+	return len(problems) > 0
 }
 
 func (c *Checker) publish(r health.Readiness) {

@@ -27,6 +27,13 @@ type member struct {
 	once   bool // the flaws are gone after one check
 	stamp  string
 	checks int
+	ages   events.Ages
+}
+
+func (m *member) Ages(context.Context) (events.Ages, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ages, nil
 }
 
 func (m *member) CheckReady(context.Context, []pgmgr.Peer) []pgmgr.Flaw {
@@ -122,6 +129,19 @@ func TestAFlawIsReportedWhileItLastsAndWithoutPasswords(t *testing.T) {
 		}
 		m.after(30*time.Second, func() { m.flaws = []pgmgr.Flaw{{Kind: pgmgr.FlawUnchecked}} }, health.LoginRefused)
 		m.after(again, func() { m.flaws = nil })
+	})
+}
+
+func TestWraparoundIsCheckedOftenOnlyWhileItIsAProblem(t *testing.T) {
+	play(t, func(t *testing.T, m *member) {
+		m.after(every, func() { m.ages.XIDs = events.Age{Age: 1_500_000_000, FreezeAt: 200_000_000} })
+		if n := m.after(time.Minute, func() {}); n < 3 || m.Latest().Ages.XIDs.Age == 0 {
+			t.Errorf("%d checks in a minute, with %+v", n, m.Latest().Ages)
+		}
+		m.after(2*again, func() { m.ages.XIDs.Age = 0 })
+		if n := m.after(time.Minute, func() {}); n != 0 || m.Latest().Ages.XIDs.Age != 0 {
+			t.Errorf("%d checks afterwards, with %+v", n, m.Latest().Ages)
+		}
 	})
 }
 

@@ -1,0 +1,45 @@
+package events
+
+// Ages says how far a server is from the wraparound of its transaction IDs and multixact IDs. No decision reads it: all
+// members have the same IDs, so a failover would not help.
+type Ages struct {
+	// Version is server_version_num.
+	Version    int `json:"version"`
+	XIDs       Age `json:"xids"`
+	Multixacts Age `json:"multixacts"`
+	// Holders has the oldest of each kind.
+	Holders []VacuumHolder `json:"holders,omitempty"`
+}
+
+// Age is that of the oldest unfrozen ID, which is in Database. FreezeAt is the age at which autovacuum must freeze a table.
+type Age struct {
+	Age      int64  `json:"age"`
+	Database string `json:"database"`
+	FreezeAt int64  `json:"freeze_at"`
+}
+
+// VacuumHolder keeps vacuum from freezing the rows of the last Age transactions.
+type VacuumHolder struct {
+	Kind HolderKind `json:"kind"`
+	// Name is that of a slot, a standby or a prepared transaction, or a process ID.
+	Name     string `json:"name"`
+	Database string `json:"database,omitempty"`
+	Age      int64  `json:"age"`
+	// Seconds is how long a transaction has been open or prepared.
+	Seconds int64 `json:"seconds,omitempty"`
+}
+
+// HolderKind is a kind of VacuumHolder.
+type HolderKind string
+
+// The kinds of holders.
+const (
+	HeldByPrepared    HolderKind = "prepared"
+	HeldByTransaction HolderKind = "transaction"
+	// HeldBySlot is a logical slot, or a physical one that is not in use.
+	HeldBySlot HolderKind = "slot"
+	// HeldByFeedback is a connected standby's hot_standby_feedback.
+	HeldByFeedback HolderKind = "feedback"
+	// HeldBySnapshot is a session that only reads.
+	HeldBySnapshot HolderKind = "snapshot"
+)

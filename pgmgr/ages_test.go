@@ -1,0 +1,60 @@
+package pgmgr
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+)
+
+func TestAgesNameWhatHoldsVacuumBack(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("wal_level", "logical")
+	a.param("max_prepared_transactions", "2")
+	a.startPrimary()
+	a.sql("SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')")
+	a.sql("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'left'")
+	conn, err := a.session()
+	a.must("connect", err)
+	defer session.HangUp(conn)
+	_, err = conn.Exec(a.ctx(), "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT txid_current()").ReadAll()
+	a.must("begin", err)
+	a.sql("SELECT txid_current()")
+
+	before := a.sql("SELECT txid_snapshot_xmax(txid_current_snapshot())")
+	ages, err := a.Ages(a.ctx())
+	a.must("ask", err)
+	if after := a.sql("SELECT txid_snapshot_xmax(txid_current_snapshot())"); after != before {
+		t.Errorf("the question took a transaction ID: %s, then %s", before, after)
+	}
+	if ages.XIDs.Age <= 0 || ages.XIDs.FreezeAt != 200_000_000 || ages.Multixacts.FreezeAt != 400_000_000 || ages.Version < 12_00_00 {
+		t.Errorf("%+v", ages)
+	}
+	pid := fmt.Sprint(conn.PID())
+	for kind, name := range map[events.HolderKind]string{
+		events.HeldBySlot: "forgotten", events.HeldByPrepared: "left", events.HeldByTransaction: pid, events.HeldBySnapshot: pid,
+	} {
+		if !slices.ContainsFunc(ages.Holders, func(h events.VacuumHolder) bool { return h.Kind == kind && h.Name == name }) {
+			t.Errorf("the %s %s is missing: %+v", kind, name, ages.Holders)
+		}
+	}
+
+	b := emptyNode(t, "b")
+	b.param("max_prepared_transactions", "2")
+	b.param("hot_standby_feedback", "on")
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	b.startReplica(a).awaitStreaming(a)
+	_, err = b.Ages(b.ctx())
+	b.must("ask a standby", err)
+	a.eventually("gets feedback", func() error {
+		ages, err := a.Ages(a.ctx())
+		if !slices.ContainsFunc(ages.Holders, func(h events.VacuumHolder) bool { return h.Kind == events.HeldByFeedback && h.Name == "b" }) {
+			return fmt.Errorf("%+v: %w", ages.Holders, cmp.Or(err, session.ErrNoRow))
+		}
+		return nil
+	})
+}
