@@ -1,6 +1,9 @@
 package events
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // The ways in which pg_upgrade transfers the relation files to the new data directory.
 const (
@@ -72,7 +75,26 @@ type Findings struct {
 	InitDB []string `json:"initdb,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`
+	// Estimate is set by an upgrade's primary, unless that runs an older release or could not measure.
+	Estimate UpgradeEstimate `json:"estimate,omitzero"`
 }
+
+// UpgradeEstimate is how long the primary is expected to be down for an upgrade.
+type UpgradeEstimate struct {
+	Databases    int `json:"databases"`
+	Relations    int `json:"relations"`
+	LargeObjects int `json:"large_objects,omitempty"`
+	// Base is the time to stop, to create the new cluster, and to start. Schema is that to dump and restore the objects
+	// above, and Files that to transfer and sync their files.
+	Base   time.Duration `json:"base"`
+	Schema time.Duration `json:"schema"`
+	Files  time.Duration `json:"files"`
+	// Copy is the time to write all data once on this disk, which a standby needs at least for a new copy.
+	Copy time.Duration `json:"copy"`
+}
+
+// Total is the expected outage.
+func (e UpgradeEstimate) Total() time.Duration { return e.Base + e.Schema + e.Files }
 
 // Refuse adds a problem.
 func (f *Findings) Refuse(format string, args ...any) {

@@ -19,7 +19,7 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 		Use:   "pg-upgrade [OPTIONS] [CLUSTER_NAME]",
 		Short: "Upgrade the cluster to another major version of PostgreSQL",
 		Long: "Upgrade the cluster to the major version in --to-bin, which must be installed on every member. Make a backup\n" +
-			"first. The cluster is down while pg_upgrade runs.\n\n" +
+			"first. The cluster is down while pg_upgrade runs, and --check estimates how long that takes.\n\n" +
 			"As a check, each member first starts the new version with its own configuration. The primary also checks the\n" +
 			"slots and the schema, and runs `pg_upgrade --check`. Then the cluster stops, the primary is upgraded and\n" +
 			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n\n" +
@@ -85,6 +85,7 @@ func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error
 		"  2. %s runs pg_upgrade (%s, %s), serves again, and runs ANALYZE.\n", s.Name, found.From, found.To, p.Primary, found.Way,
 		events.Size(found.Bytes))
 	planCopies(s, c, p)
+	s.App.Printf("%s", estimateText(found.Estimate, found.Way, commitsNeedStandby(c) && len(p.Standbys()) > 0, p.Reuse))
 	switch {
 	case found.Way != events.TransferLink:
 		s.App.Println("The old data is kept until --finish; --revert goes back to it.")

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -76,7 +77,10 @@ func (m *Manager) checkUpgrade(
 		return err
 	}
 	o.InitDB = f.InitDB
+	var took trialTimes
+	began := time.Now()
 	rejected, err := m.beginDraft(ctx, generation, o)
+	took.draft = time.Since(began)
 	if err != nil {
 		return err
 	}
@@ -103,10 +107,24 @@ func (m *Manager) checkUpgrade(
 		return err
 	}
 	o.Transfer = f.Way
-	if err := m.askPgUpgrade(ctx, next, o); err != nil {
+	return m.rehearse(ctx, next, o, took, f)
+}
+
+// rehearse makes the primary's own checks, and estimates the outage from their speed.
+func (m *Manager) rehearse(
+	ctx context.Context, next *instance.Instance, o events.UpgradeOptions, took trialTimes, f *events.Findings,
+) error {
+	began := time.Now()
+	err := m.askPgUpgrade(ctx, next, o)
+	if err != nil {
 		return err
 	}
+	took.check = time.Since(began)
 	m.checkSchema(ctx, next, f)
+	took.schema = time.Since(began) - took.check
+	if f.Estimate, err = m.estimate(ctx, next.Config(), o, took, f.Bytes); err != nil {
+		f.Note("the outage can't be estimated: %v", err)
+	}
 	return nil
 }
 

@@ -187,10 +187,13 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	return err
 }
 
+// jobsOf limits the default, because each job takes a connection.
+func jobsOf(o events.UpgradeOptions) int { return cmp.Or(o.Jobs, min(runtime.NumCPU(), 16)) }
+
 // pgUpgrade runs pg_upgrade, with the additional settings in t.
 func (m *Manager) pgUpgrade(ctx context.Context, next *instance.Instance, o events.UpgradeOptions, t instance.Tool) error {
 	cfg := m.Config()
-	o.Jobs = cmp.Or(o.Jobs, min(runtime.NumCPU(), 16)) // each takes a connection
+	o.Jobs = jobsOf(o)
 	t.Name, t.Commands = "pg_upgrade", true
 	t.Args = append(t.Args, "--old-bindir="+cfg.BinariesDir(), "--new-bindir="+o.BinDir, "--old-datadir="+cfg.DataDir,
 		"--new-datadir="+next.Config().DataDir, "--username="+cfg.Superuser.Username, "--socketdir="+cfg.RunDir, "--jobs="+strconv.Itoa(o.Jobs),

@@ -1,0 +1,58 @@
+package cutover
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// The goal is that the estimate of `pg-upgrade --check` is within a factor of two of the outage that a client sees. Run it
+// with -benchtime 1x, and with TMPDIR on a disk.
+func BenchmarkUpgradeEstimate(b *testing.B) {
+	for _, c := range []struct {
+		name, transfer             string
+		tables, objects, megabytes int
+	}{
+		{"empty", "--link", 0, 0, 0},
+		{"tables", "--link", 2000, 0, 0},
+		{"objects", "--link", 0, 50_000, 0},
+		{"bytes", "--copy", 0, 0, 2000},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			s, cell := newSite(b, time.Hour), cell{store: sandbox.RaftStore}
+			s.start(cell, s.options(cell, pgtest.BinDirOf(b, oldMajor)))
+			for i := 0; i < c.tables; i += 100 {
+				s.ask(s.primary, fmt.Sprintf(`DO $$ BEGIN FOR i IN %d..%d LOOP
+					EXECUTE format('CREATE TABLE t%%s (id int PRIMARY KEY, note text)', i); END LOOP; END $$`, i, i+99))
+			}
+			s.ask(s.primary, fmt.Sprintf("SELECT count(lo_create(0)) FROM generate_series(1, %d)", c.objects))
+			s.fill(c.megabytes)
+			writer := workload.NewWriter(workload.WriterConfig{DSN: s.c.DSN(), Nodes: s.c.PortNames(), Origin: time.Now()})
+			var writing sync.WaitGroup
+			b.Cleanup(writing.Wait)
+			began := time.Now()
+			writing.Go(func() { _ = writer.Run(b.Context()) }) // Await below fails if it does
+			s.must(writer.Await(s.ctx, 1, 0))
+			said := s.regent(s.primary, 0, "Estimated outage", "pg-upgrade", "--to-bin", pgtest.BinDirOf(b, newMajor), c.transfer, "--force")
+			s.must(writer.Await(s.ctx, 1, time.Since(began)))
+			m := regexp.MustCompile(`(?s)Estimated outage: about (\d+) (s|min).*files\n`).FindStringSubmatch(said)
+			estimate, err := strconv.ParseFloat(m[1], 64)
+			s.must(err)
+			if m[2] == "min" {
+				estimate *= 60
+			}
+			b.Log(strings.Join(strings.SplitAfter(m[0], "\n")[:4], ""))
+			b.ReportMetric(estimate, "s-estimated")
+			b.ReportMetric(writer.Log().LongestGap(0, time.Since(began)).Length().Seconds(), "s-seen")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
