@@ -40,6 +40,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 			m.Archive = events.Archiving{}
 		}
 		m.DataID, m.Impostors = events.DataID(doc.Get(fieldDataID).Str()), doc.Get(fieldImpostors).Str()
+		m.LocalCommit = doc.Get(fieldLocalCommit).Truthy()
 		m.Stranded, m.Relay = doc.Get(fieldStranded).Str(), events.Relay(doc.Get(fieldRelay).Str())
 		if version, ok := doc.Get(fieldLeaderCheck).Integer(); ok && version > 0 {
 			m.LeaderCheck = events.Revision(version)

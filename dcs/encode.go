@@ -49,6 +49,8 @@ type MemberData struct {
 	DataID events.DataID
 	// Impostors lists the members whose name another client uses to stream from this one.
 	Impostors string
+	// LocalCommit is true if synchronous_commit makes this primary's commits wait for no standby.
+	LocalCommit bool
 	// LeaderCheck is the version of the sync key that an unreachable leader is asked to replace.
 	LeaderCheck events.Revision
 	// Unfit says why the member's last promotion failed. Unfenced says why its primary runs without a fencing deadline.
@@ -127,6 +129,7 @@ func EncodeMember(m MemberData) []byte {
 	v.SetFlag(fieldInFailsafe, m.TakeoverInFailsafe)
 	v.SetText(fieldDataID, string(m.DataID))
 	v.SetText(fieldImpostors, m.Impostors)
+	v.SetFlag(fieldLocalCommit, m.LocalCommit)
 	if m.LeaderCheck != 0 {
 		v.Set(fieldLeaderCheck, pyjson.Uint(uint64(m.LeaderCheck)))
 	}
@@ -172,6 +175,7 @@ const (
 	fieldInFailsafe  = "regent_takeover_in_failsafe"
 	fieldDataID      = "regent_data_id"
 	fieldImpostors   = "regent_impostors"
+	fieldLocalCommit = "regent_local_commit"
 	fieldLeaderCheck = "regent_leader_check"
 	fieldUnfit       = "regent_unfit"
 	fieldUnfenced    = "regent_unfenced"

@@ -115,6 +115,8 @@ type Member struct {
 	DataID DataID `json:"data_id,omitempty"`
 	// Impostors are the members under whose name something else streams from this primary, separated by commas.
 	Impostors string `json:"impostors,omitempty"`
+	// LocalCommit is set if this primary's commits wait for no standby, although synchronous mode is on.
+	LocalCommit bool `json:"local_commit,omitempty"`
 	// LeaderCheck is set while this standby can't reach the leader. It is a version of the sync key, which the leader replaces to show
 	// that it is alive.
 	LeaderCheck Revision `json:"leader_check,omitempty"`

@@ -34,7 +34,7 @@ func (s *State) Member() events.Member {
 	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
 	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
-	m.RestartDue = s.RestartDue()
+	m.RestartDue, m.LocalCommit = s.RestartDue(), p.LocalCommit && s.Settings.Sync
 	m.PlannedStop, m.ArchiveBypass = s.announcement(), s.bypassAnswer()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch

@@ -100,7 +100,7 @@ func (a *assessor) checkFailover() {
 		a.forecast(e)
 	}
 	if remedy != "" && stable {
-		a.add(NoSuccessor, Warning, "", "Nobody could take over.", f.Obstacle, remedy)
+		a.add(NoSuccessor, Warning, "", "If the leader failed now, nobody would take over.", f.Obstacle, remedy)
 	}
 	if l := a.leader; a.Rules.Synchronous && l.LocalCommit {
 		a.add(NotSynchronous, Warning, "", "Synchronous mode is on, and commits wait for no standby.",

@@ -46,7 +46,7 @@ func (a *assessor) storeSurvives(site events.Site, now bool) Answer {
 	var surely, perhaps []StoreVoter
 	for _, v := range voters {
 		switch its := a.voterSite(v); {
-		case its.Same(site) || now && a.foundDown(v.Name):
+		case its.Same(site) || now && a.isDown(v):
 		case its == "":
 			perhaps = append(perhaps, v)
 		default:

@@ -148,7 +148,7 @@ func (a *assessor) checkPrimarySite() {
 		if slices.ContainsFunc(a.Reports, func(r Report) bool { return remote(r) && !r.Key.Tags.NoFailover }) {
 			severity = Warning
 		}
-		a.add(SiteNoSuccessor, severity, "", fmt.Sprintf("No member outside the site %s could take over.", home), after.Obstacle,
+		a.add(SiteNoSuccessor, severity, "", fmt.Sprintf("If the site %s were lost, no member outside it would take over.", home), after.Obstacle,
 			"Remove what keeps a standby in another site from taking over, or add one.")
 	}
 }

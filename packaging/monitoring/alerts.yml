@@ -22,7 +22,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Nobody could take over in {{ $labels.scope }}"
+          summary: "If the leader of {{ $labels.scope }} failed now, nobody would take over"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnosuccessor
       - alert: RegentMemberNotReady
         expr: >-

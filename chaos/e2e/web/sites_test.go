@@ -33,7 +33,7 @@ func TestEverySurfaceKnowsTheSites(t *testing.T) {
 	l.allName(primary, health.SiteStoreMajority, "would not survive the loss of the site east")
 	await(t, func() string {
 		_, page := get(primary.RESTURL() + "/ui")
-		if !strings.Contains(page, `Site east <span class="badge outage">`) || strings.Contains(page, "Site north") {
+		if !strings.Contains(page, "If it were lost: outage.") || strings.Contains(page, "Site north") {
 			return "the page doesn't show the two sites:\n" + page
 		}
 		// The Raft leader leaves the primary's site.

@@ -39,9 +39,11 @@ func whyCommand(a *session.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "why [OPTIONS]",
 		Short: "Explain an agent's decision, now or at a time",
-		Long: "Say what a member is doing, why, and what you should do, and then show the cluster's health.\n\n" +
-			"With --details or --at, or if the output is not a terminal, the decision follows. It has the phase, the rule\n" +
-			"and its reason, the event that led to it, the rejected alternatives, and the earlier changes of phase.\n\n" +
+		Long: "Say what a member is doing, why, and what you should do, and then show the cluster's health. For a day after\n" +
+			"a failover, it also says what caused that, and what was lost.\n\n" +
+			"On a terminal the answer is cut to one screen. With --details, or in a pipe, it is complete, and has the\n" +
+			"decision: the phase, the rule and its reason, the event that led to it, the rules that were rejected, and the\n" +
+			"earlier changes of phase.\n\n" +
 			"Without --member, the command asks the agent of the configuration file. If that agent is not running, or if\n" +
 			"you give --dir, it reads the journal instead.",
 		Args: session.NoArgs,
@@ -49,7 +51,7 @@ func whyCommand(a *session.App) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&o.at, "at", "", "the `TIME` to explain: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago; by default now")
 	f.StringVarP(&o.member, "member", "m", "", "ask this `MEMBER` of the cluster over its REST API")
-	f.BoolVar(&o.details, "details", false, "show the decision on a terminal too")
+	f.BoolVar(&o.details, "details", false, "show everything on a terminal too, with the rejected rules")
 	o.dir = journalDirFlag(a, cmd)
 	o.given = func() bool { return f.Changed("dir") }
 	a.TargetFlags(cmd)
@@ -110,10 +112,10 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 	return nil
 }
 
-// printAnswer keeps the present situation on the first screen of a terminal.
+// printAnswer keeps the answer on one screen of a terminal.
 func printAnswer(a *session.App, answer story.Answer, o whyOptions, when time.Time) {
-	if summary := answer.Summary(); a.Env.Terminal && !o.details && o.at == "" && answer.Health != nil {
-		a.Printf("%s`regent why --details` shows the decision behind this.\n", summary)
+	if a.Env.Terminal && !o.details {
+		a.Printf("%s", answer.Screen(when.Location()))
 		return
 	}
 	a.Printf("%s", answer.Text(when.Location()))

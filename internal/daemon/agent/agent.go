@@ -124,6 +124,7 @@ type Agent struct {
 	ledLast   bool       // this member was the leader when the agent was told to shut down
 	said      statusLine // last status logged
 	primaries primaryTracker
+	failover  failoverLog
 	config    configWatch
 	reload    atomic.Bool // the local configuration changed
 	// due is when the event that the loop is handling arrived. The loop owns it.

@@ -191,6 +191,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 		a.state = next
 		a.publish()
 		a.logDecision(before, d)
+		a.tellFailover(ev, d)
 		a.noteShutdown(&before)
 		if a.state.Settings.ConfigVersion != 0 && before.RelaysFeedback() != a.state.RelaysFeedback() {
 			a.Reload()

@@ -16,7 +16,8 @@ func severity(d fsm.Decision) slog.Level {
 		case fsm.DataLost, fsm.ForeignCluster:
 			return slog.LevelError
 		case fsm.LeadershipLost, fsm.BeliefEnding, fsm.PostgresCrashed, fsm.PostgresLost, fsm.CrashFailover, fsm.RoguePrimary,
-			fsm.NotPrimary, fsm.BootstrapFailed, fsm.CloneFailed, fsm.StartFailed, fsm.StartTimedOut, fsm.PromoteFailed:
+			fsm.NotPrimary, fsm.BootstrapFailed, fsm.CloneFailed, fsm.StartFailed, fsm.StartTimedOut, fsm.PromoteFailed,
+			fsm.PrimaryStalled, fsm.PrimaryCutOff, fsm.LeaderDead:
 			return slog.LevelWarn
 		}
 		return slog.LevelInfo

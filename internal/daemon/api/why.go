@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -22,6 +24,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	now := s.wall()
 	at := now
 	var verdict health.Assessment
+	var failover *story.Failover
 	text, asked := r.param("at")
 	if asked {
 		var ok bool
@@ -30,7 +33,10 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		}
 	} else {
 		s.opt.Vitals.SettleStandstill(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief
+		var asking sync.WaitGroup
+		asking.Go(func() { failover = s.lastFailover(ctx) })
 		verdict = s.assess(ctx)
+		asking.Wait()
 	}
 	done, refusal := s.turnAtJournal(ctx)
 	if refusal != nil {
@@ -53,7 +59,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		if p := s.opt.Progress(); p != nil {
 			answer.Brief.Why += " (" + p.String() + ")"
 		}
-		answer.Brief, answer.Health = answer.Brief.Within(verdict), &verdict
+		answer.Brief, answer.Health, answer.Failover = answer.Brief.Within(verdict), &verdict, failover
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The time lies in the current quiet stretch.
@@ -61,6 +67,34 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		answer.Now = false
 	}
 	return s.encoded(answer)
+}
+
+const (
+	// recentFailover is how long GET /why tells of a failover.
+	recentFailover = 24 * time.Hour
+	// failoverLead is how long before the change of the leader its cause is searched.
+	failoverLead = time.Hour
+)
+
+// lastFailover returns the failover that made the present leader, or nil. It asks the other members only if this one has
+// seen the leader change.
+func (s *Server) lastFailover(ctx context.Context) *story.Failover {
+	if s.opt.Book == nil {
+		return nil
+	}
+	done, refusal := s.turnAtJournal(ctx)
+	if refusal != nil {
+		return nil
+	}
+	now := s.wall()
+	changed := s.account(now.Add(-recentFailover), now).LastChange()
+	done() // the others may be waiting for this member's account
+	if changed.IsZero() {
+		return nil
+	}
+	since := changed.Add(-failoverLead)
+	accounts := s.gather(ctx, since, nil)
+	return chronicle.Merge(since, s.wall(), accounts).LastFailover(true)
 }
 
 func (s *Server) turnAtJournal(ctx context.Context) (done func(), refusal *reply) {

@@ -41,8 +41,15 @@ type Entry struct {
 	Why    string          `json:"why,omitempty"`
 	// Phase is the one that it entered.
 	Phase fsm.Phase `json:"phase,omitempty"`
-	// Synchronous is set if it is promoted as a synchronous standby, and not on an operator's order.
-	Synchronous bool `json:"synchronous,omitempty"`
+	// Trigger is what made it enter that phase.
+	Trigger fsm.Trigger `json:"trigger,omitempty"`
+	// Succession is set if a promotion begins. Synchronous is set too if that loses no acknowledged commit. An older release
+	// sends only Synchronous.
+	Succession  *story.Succession `json:"succession,omitempty"`
+	Synchronous bool              `json:"synchronous,omitempty"`
+	// Hangs is set if the member's health checks begin to fail, and Answers if they no longer do.
+	Hangs   bool `json:"hangs,omitempty"`
+	Answers bool `json:"answers,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.

@@ -183,13 +183,14 @@ func TestAPromotionByHandIsNoOutageAndWhatItCostIsTold(t *testing.T) {
 func TestDiscardedWALIsNoLossIfASynchronousStandbyTookOver(t *testing.T) {
 	a := accountOf(t, "a", step{2, view(5, "a"), fsm.Leading},
 		step{53, events.ActionFinished{Class: events.Done, Result: events.Result{GivenUp: &events.GivenUp{End: 2048}}}, fsm.Following})
+	synchronous := events.DynamicConfig{Raw: []byte(`{"synchronous_mode":true}`)}
 	for _, c := range []struct {
 		standby, asked events.NodeName
 		lost           bool
 	}{{"b", "", false}, {"c", "", true}, {"b", "b", true}} {
 		before := events.ClusterView{Revision: 5, Leader: events.Leader{Name: "a"}, Failover: events.FailoverRequest{Candidate: c.asked},
-			Sync: events.Sync{Leader: "a", Standbys: []events.NodeName{c.standby}}}
-		after := events.ClusterView{Revision: 7, Leader: events.Leader{Name: "b"}, Sync: events.Sync{Leader: "b"}}
+			Sync: events.Sync{Leader: "a", Standbys: []events.NodeName{c.standby}}, Config: synchronous}
+		after := events.ClusterView{Revision: 7, Leader: events.Leader{Name: "b"}, Sync: events.Sync{Leader: "b"}, Config: synchronous}
 		b := accountIn(t, 64<<20, "b", step{2, events.ClusterObserved{View: before}, fsm.Following},
 			step{29, events.ClusterObserved{View: after}, fsm.Promoting},
 			step{31, events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9}, fsm.Leading})

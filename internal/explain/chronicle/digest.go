@@ -9,7 +9,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -27,9 +26,9 @@ type digest struct {
 	ends bool
 	// view is the newest view in this run of the agent. Its Time is zero if there is none.
 	view Sighting
-	// synchronous is set if the sync key last named this member as a standby. forced is set if an operator has asked for a
-	// failover to it since it last became the primary.
-	synchronous, forced bool
+	// newest is that view in full.
+	newest  events.ClusterView
+	tracker story.SuccessionTracker
 	// recorded holds the failures and waits that have an entry since the last change of phase, to suppress repeats.
 	recorded map[string]bool
 }
@@ -58,6 +57,7 @@ func digestOf(p journal.Place) (*digest, error) {
 		}
 		if _, started := c.Event.(events.AgentStarted); len(d.spans) == 0 && c.Note == "" && !started && before.State.Store.Known {
 			d.see(c.Wall, before.State.Store.View)
+			d.tracker.See(d.member, d.newest)
 		}
 		d.take(c)
 	}
@@ -70,6 +70,7 @@ func (d *digest) take(c story.Chapter) {
 		d.member, d.view = started.Node, Sighting{}
 	}
 	if restarts || c.Note != "" {
+		d.tracker = story.SuccessionTracker{}
 		d.broken, d.gapBefore = true, d.gapBefore || len(d.spans) == 0
 	}
 	if c.Note != "" {
@@ -91,6 +92,9 @@ func (d *digest) take(c story.Chapter) {
 	if n := len(d.sightings); j.To != fsm.Init && !d.view.Time.IsZero() && (n == 0 || d.sightings[n-1].Leader != d.view.Leader) {
 		d.sightings = append(d.sightings, d.view)
 	}
+	if j.To != fsm.Init && !d.view.Time.IsZero() {
+		d.tracker.See(d.member, d.newest)
+	}
 	if j.From != j.To && !restarts {
 		clear(d.recorded)
 		what := story.Doing(j.To)
@@ -98,8 +102,9 @@ func (d *digest) take(c story.Chapter) {
 			what = "is starting as the primary"
 		}
 		d.replaced = d.replaced && j.To == fsm.Joining
-		d.add(c, Entry{What: what, Why: reasonOf(j), Phase: j.To, Synchronous: j.To == fsm.Promoting && d.synchronous && !d.forced})
-		d.forced = d.forced && j.To != fsm.Leading
+		s := d.tracker.Turn(d.member, j.To, j.Trigger, j.Text)
+		d.add(c, Entry{What: what, Why: reasonOf(j), Phase: j.To, Trigger: j.Trigger, Succession: s,
+			Synchronous: s != nil && s.Commits == story.CommitsAcknowledged})
 	} else if what := decisions[j.Rule]; what != "" && c.Quiet == nil && (j.Rule == "leading/sync-key" || d.first(j.Rule)) {
 		d.add(c, Entry{What: what, Why: j.Text})
 	}
@@ -148,11 +153,13 @@ func (d *digest) fact(c story.Chapter) {
 	case events.PostgresDown:
 		e.Down, e.Failure = true, !ev.Ours || ev.Fenced
 	case events.PulseChanged:
+		d.tracker.Hear(ev)
 		if e.Failure = ev.Pulse == events.PulseSilent || ev.Pulse == events.PulseGone; !e.Failure {
 			return
 		}
 	case events.StallChanged:
-		e.Failure = ev.Cause != "" && ev.Cause != events.StallFull
+		e.Hangs, e.Answers = ev.Hangs != "", ev.Hangs == ""
+		e.Failure = e.Hangs || ev.Cause != "" && ev.Cause != events.StallFull
 	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.TimeJumped, events.UnexpectedPrimary,
 		events.PrimaryStartTimeout:
 		e.Failure = true
@@ -199,10 +206,7 @@ func clip(text string) string {
 func (d *digest) see(at time.Time, v events.ClusterView) {
 	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
 		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
-		if v.Sync.Leader != d.member {
-			d.synchronous = quorum.Has(v.Sync.Standbys, d.member)
-		}
-		d.forced = d.forced || v.Failover.Candidate == d.member && v.Failover.Leader == ""
+		d.newest = v
 	}
 }
 

@@ -39,6 +39,11 @@ type Outage struct {
 	// Basis says how Began and Ended were measured. Cause says why it happened. Loss says what was lost, and where a copy
 	// is.
 	Basis, Cause, Loss string
+	// Failover is set if another member took over, and that was not planned. Remedy then says what to do.
+	Failover bool
+	Remedy   string
+	// Hung is set if the primary kept its role, and only failed its health checks.
+	Hung bool
 	// Lost is set if data was lost. Held is set if the outage continues because To is closed to applications.
 	Lost, Held bool
 	// AtLeast is set if writes may have stopped before Began, because no journal says when the primary died.
@@ -48,6 +53,9 @@ type Outage struct {
 	Change string
 	Back   bool
 }
+
+// byWrites is the Basis of an outage that begins with the last commit that the successor has.
+const byWrites = "from the last write to the first"
 
 // Length is how long it took.
 func (o Outage) Length() time.Duration { return o.Ended.Sub(o.Began) }
@@ -73,6 +81,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h.findOutages()
 	h.findReplacements()
 	h.findRestarts()
+	h.findHangs()
 	for _, e := range h.Entries {
 		if e.GivenUp != nil && !slices.ContainsFunc(h.Outages, func(o Outage) bool { return strings.HasSuffix(o.Loss, e.loss()) }) {
 			h.Losses = append(h.Losses, e.loss())
@@ -131,7 +140,7 @@ func (h *History) findOutages() {
 		if m := e.Outage; m != nil {
 			o := Outage{Began: time.Unix(0, m.Began), From: m.From, To: e.Member, Basis: "from the last heartbeat until writes were possible again"}
 			if o.Ended = o.Began.Add(m.Length()); m.Written != 0 {
-				o.Basis = "from the last write to the first"
+				o.Basis = byWrites
 			}
 			// A member that is promoted by hand in maintenance mode accepts writes alongside the leader, so that is no outage.
 			if o.From == o.To || !slices.ContainsFunc(h.Reigns, func(r Reign) bool {
@@ -169,13 +178,7 @@ func (h *History) findOutages() {
 		if down := h.stopped(o.From, o.Began); !down.IsZero() && (o.Basis == "" || o.Began.Sub(down) > skew) {
 			o.Began, o.Basis, o.AtLeast = down, "since the former primary's PostgreSQL stopped", false
 		}
-		o.Cause = h.cause(*o)
-		o.Loss, o.Lost = h.loss(*o)
-		if o.Lost && slices.ContainsFunc(h.Account(o.To).Entries, func(e Entry) bool {
-			return e.Synchronous && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew))
-		}) {
-			o.Loss, o.Lost = "no commit that was acknowledged synchronously. Discarded: "+o.Loss, false
-		}
+		h.explain(o)
 		if r := h.replacement(*o); r != nil {
 			r.explain(o)
 		}
@@ -200,7 +203,7 @@ func (h *History) findRestarts() {
 			o := Outage{Began: down.Time, Ended: e.Time, From: e.Member, To: e.Member, AtLeast: true,
 				Basis: "from when the agent found PostgreSQL down. Writes may have stopped earlier",
 				Cause: fmt.Sprintf("%s: %s", e.Member, down.Why)}
-			o.Loss, _ = h.loss(o)
+			o.Loss, _, _ = h.loss(o)
 			h.Outages = append(h.Outages, o)
 		}
 	}
@@ -233,23 +236,35 @@ func (h History) stopped(member events.NodeName, before time.Time) (down time.Ti
 // skew is by how much members' clocks may differ before the order of their entries is in doubt.
 const skew = 500 * time.Millisecond
 
-// cause returns why the former primary stopped, from its own journal if possible.
-func (h History) cause(o Outage) string {
-	var own, others string
+// leaving returns the entry with which the former primary left its role, or the zero value.
+func (h History) leaving(o Outage) (left Entry) {
 	for _, e := range h.Entries {
 		switch {
 		case e.Member == o.From && e.Phase == fsm.Leading && e.Time.Before(o.Began):
-			own = ""
+			left = Entry{}
 		case e.Time.After(o.Ended):
 		case e.Member == o.From && slices.Contains([]fsm.Phase{fsm.Demoting, fsm.Reviving, fsm.Restarting, fsm.Stopping}, e.Phase):
-			own = cmp.Or(own, e.Why)
-		case e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)):
+			left = cmp.Or(left, e)
+		}
+	}
+	return left
+}
+
+// cause returns why the former primary stopped, from its own journal if possible.
+func (h History) cause(o Outage) string {
+	var others string
+	for _, e := range h.Entries {
+		if e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended) {
 			others = cmp.Or(others, fmt.Sprintf(" (%s found: %s)", e.Member, e.Why))
 		}
 	}
-	switch a := h.Account(o.From); {
+	switch a, own, s := h.Account(o.From), h.leaving(o).Why, h.promotion(o).Succession; {
 	case own != "":
 		return fmt.Sprintf("%s: %s", o.From, own)
+	case s != nil && (a.Silent != "" || a.Cut || s.Planned):
+		return s.Cause
+	case s != nil:
+		return fmt.Sprintf("%s became unreachable: its agent or its host died or froze, or it was cut off", o.From)
 	case a.Silent != "" || a.Cut:
 		return fmt.Sprintf("%s stopped leading, and can't be asked why%s", o.From, others)
 	default:
@@ -259,27 +274,27 @@ func (h History) cause(o Outage) string {
 
 // loss describes what an outage lost. That is known only after the former primary has handed over, or has returned and
 // compared its timeline history.
-func (h History) loss(o Outage) (text string, lost bool) {
+func (h History) loss(o Outage) (text string, lost, known bool) {
 	if o.From == o.To {
-		return "nothing: the same member is the primary again", false
+		return "nothing: the same member is the primary again", false, true
 	}
 	text = fmt.Sprintf("not known yet: any WAL that only %s has is still on its disk", o.From)
 	for _, e := range h.Entries {
 		switch {
 		case e.Replacement != nil && e.Time.After(o.Ended): // later comparisons are of other data
-			return text, lost
+			return text, lost, lost
 		case e.Member != o.From || e.Time.Before(o.Began):
 		case e.GivenUp != nil:
-			return e.loss(), true
+			return e.loss(), true, true
 		case e.Verdict == events.VerdictFollow && !lost:
-			return fmt.Sprintf("nothing: the successor has all that %s had", o.From), false
+			return fmt.Sprintf("nothing: the successor has all that %s had", o.From), false, true
 		case e.Verdict == events.VerdictRewind || e.Verdict == events.VerdictClone:
 			text, lost = fmt.Sprintf("%s had WAL that its successor lacks: %s", o.From, e.Why), true
 		case e.Phase == fsm.Leading:
-			return text, lost
+			return text, lost, lost
 		}
 	}
-	return text, lost
+	return text, lost, lost
 }
 
 // loss says how much WAL was lost, and how to inspect it.
@@ -322,6 +337,8 @@ func (h History) Doubts() (out []string) {
 // String names the primaries before and after the outage.
 func (o Outage) String() string {
 	switch {
+	case o.Hung:
+		return string(o.From) + " failed its health checks"
 	case o.Held:
 		return "a " + o.Change + " is on hold"
 	case o.Back:

@@ -12,22 +12,42 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// Summary returns the situation in three lines, and the health of the cluster. Each part is followed by an empty line,
-// and is left out if it is unknown.
-func (a Answer) Summary() string {
+// summary returns the situation in three lines, the last failover, and the health of the cluster. Each part is followed by
+// an empty line, and is left out if it is unknown. Scripts rely on the first three lines.
+func (a Answer) summary(zone *time.Location) string {
 	var out strings.Builder
 	if b := a.Brief; b.What != "" {
 		fmt.Fprintf(&out, "What: %s\nWhy:  %s\nDo:   %s\n\n", oneLine(b.What), oneLine(b.Why), oneLine(b.Do))
 	}
+	if f := a.Failover; f != nil {
+		fmt.Fprintf(&out, "%s\n  Cause: %s\n  Lost:  %s\n  Do:    %s\n\n", oneLine(f.Heading(a.At, zone)), oneLine(f.Cause), oneLine(f.Loss),
+			oneLine(f.Do))
+	}
 	if a.Health != nil {
 		lines := a.Brief.beyond(a.Member, *a.Health).Lines(func(p health.Problem) bool { return p.Severity >= health.Warning })
-		lines[0] = strings.Replace(lines[0], " "+strings.TrimSuffix(a.Brief.What, ".")+", and ", " ", 1)
+		lines[0] = a.Brief.withoutWhat(lines[0])
 		for _, line := range lines {
 			out.WriteString(strings.Repeat(" ", len(line)-len(strings.TrimLeft(line, " "))) + oneLine(strings.TrimLeft(line, " ")) + "\n")
 		}
 		out.WriteString("\n")
 	}
 	return out.String()
+}
+
+// Heading says when the failover was, and who took over.
+func (f Failover) Heading(now time.Time, zone *time.Location) string {
+	at, layout, least := f.Time.In(zone), time.TimeOnly, ""
+	if at.YearDay() != now.In(zone).YearDay() {
+		layout = "Jan 2 15:04:05"
+	}
+	if f.AtLeast {
+		least = "at least "
+	}
+	text := fmt.Sprintf("Failover from %s to %s at %s", f.From, f.To, at.Format(layout))
+	if f.AtLeast && f.Outage < time.Second { // the successor has yet to measure it
+		return text + "."
+	}
+	return fmt.Sprintf("%s, after an outage of %s%.1f s.", text, least, f.Outage.Seconds())
 }
 
 // Text is the answer in words, with times in zone.
@@ -37,7 +57,7 @@ func (a Answer) Text(zone *time.Location) string {
 		fmt.Fprintf(&w.b, "The journal has nothing from before %s.\n", w.time(a.At))
 		return w.b.String()
 	}
-	w.b.WriteString(a.Summary())
+	w.b.WriteString(a.summary(zone))
 	w.heading(a)
 	if a.Hole != "" {
 		fmt.Fprintf(&w.b, "The journal has a gap after this (%s): later decisions may be missing.\n", oneLine(a.Hole))

@@ -83,6 +83,19 @@ func BriefOf(s *fsm.State) Brief {
 	return b
 }
 
+// withHang adds that the member failed its health checks. No rule reads that, so the decision doesn't say it.
+func (b Brief) withHang(s *fsm.State) Brief {
+	if s.Stall.Hangs == "" {
+		return b
+	}
+	b.What, b.whoLeads = b.What+" Its health checks fail.", ""
+	if b.Why = s.Stall.Hangs + "; " + b.Why; !b.Trouble {
+		b.Urgency, b.Trouble, b.Code = "", true, health.PostgresStalled
+		b.Do = "Check that host's load, disks and memory, and PostgreSQL's log."
+	}
+	return b
+}
+
 // withUpstreamName adds the upstream member's name to the reason of a streaming standby, which has only its address.
 func withUpstreamName(s *fsm.State, reason string) string {
 	if rule := s.Last.Reason.Rule; !s.Postgres.State.Streaming || rule != "following/following" && rule != "relaying/relaying" {
@@ -156,6 +169,11 @@ func (b Brief) Within(a health.Assessment) Brief {
 		b.Urgency, b.Do = "", "See the cluster's problems."
 	}
 	return b
+}
+
+// withoutWhat removes from the first line of an assessment what the brief has said.
+func (b Brief) withoutWhat(line string) string {
+	return strings.Replace(line, " "+strings.TrimSuffix(b.What, ".")+", and ", " ", 1)
 }
 
 // beyond returns the assessment without the words that the brief of that member has already said.

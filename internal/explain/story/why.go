@@ -27,6 +27,8 @@ type Answer struct {
 	Brief Brief `json:"brief,omitzero"`
 	// Health is the assessment of the whole cluster, from a running agent that is asked about the present.
 	Health *health.Assessment `json:"health,omitempty"`
+	// Failover is the one that made the present leader, if it is recent. It is set only with Health.
+	Failover *Failover `json:"failover,omitempty"`
 	// Seq and Time are those of the last event that was processed.
 	Seq  uint64    `json:"seq,omitempty"`
 	Time time.Time `json:"time,omitzero"`
@@ -63,6 +65,21 @@ type Answer struct {
 	Turns []Turn `json:"turns,omitempty"`
 	// Steps are the latest steps of an upgrade or restore, oldest first.
 	Steps []Step `json:"steps,omitempty"`
+}
+
+// Failover is an unplanned change of the primary.
+type Failover struct {
+	// Time is when To accepted writes, after an outage that long. With AtLeast it may have been longer.
+	Time    time.Time       `json:"time"`
+	From    events.NodeName `json:"from"`
+	To      events.NodeName `json:"to"`
+	Outage  time.Duration   `json:"outage"`
+	AtLeast bool            `json:"at_least,omitempty"`
+	Cause   string          `json:"cause"`
+	// Loss says what was lost. Lost is set if that is known to be WAL which may have acknowledged commits.
+	Loss string `json:"loss"`
+	Lost bool   `json:"lost,omitempty"`
+	Do   string `json:"do"`
 }
 
 // Moment is an event and when it was processed.
@@ -320,7 +337,7 @@ func (s *search) conclude() {
 	a.Ends = !s.later && c.Wall.Before(s.at)
 	if a.Member = c.Member; c.Known {
 		if c.Agrees() {
-			a.Brief = BriefOf(&c.State)
+			a.Brief = BriefOf(&c.State).withHang(&c.State)
 		}
 		if g := c.State.Postgres.State.Data.GivenUp; g != nil {
 			a.GivenUp = g.Loss()

@@ -59,6 +59,8 @@ type card struct {
 	events.Member
 	*chronicle.Present
 	Title, Class, Lag, Link, Address, Why, Do string
+	// Unwell is set if the member answers, and has a problem. Its badge then doesn't have the colour of its role.
+	Unwell bool
 }
 
 // Cards returns a card for each member, including those that have just disappeared.
@@ -85,6 +87,7 @@ func (p page) Cards() (cards []card) {
 		case quorum.Has(p.View.Sync.Standbys, a.Member):
 			c.Title = "synchronous standby"
 		}
+		c.Unwell = c.Class != "outage" && p.hasProblem(func(found health.Problem) bool { return found.Member == c.Name })
 		if c.Name != p.View.Leader.Name && c.XLogLocation != 0 {
 			c.Lag = events.Size(p.lag(m))
 		}

@@ -39,6 +39,21 @@ func (p past) Clock(t time.Time) string {
 	return t.Format(time.TimeOnly)
 }
 
+// failover is a failover with its heading.
+type failover struct {
+	*story.Failover
+	Title string
+}
+
+// Failover is History.LastFailover for a template.
+func (p past) Failover(current bool) *failover {
+	f := p.LastFailover(current)
+	if f == nil {
+		return nil
+	}
+	return &failover{f, f.Heading(p.Until, p.Until.Location())}
+}
+
 // Exact is Clock to the millisecond.
 func (p past) Exact(t time.Time) string { return p.Clock(t) + t.Format(".000") }
 

@@ -82,6 +82,10 @@ var plain = strings.NewReplacer("|", `\|`, "<", `\<`, "](", `]\(`, `\`, `\\`, "\
 func (r Report) Markdown() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# What happened in %s\n\n%s\n\n**%s**\n", plain(r.Scope), r.Period(), plain(r.Summary()))
+	if f := r.LastFailover(false); f != nil {
+		fmt.Fprintf(&b, "\n%s\n\n* **Cause**: %s\n* **Lost**: %s\n* **To do**: %s\n",
+			plain(f.Heading(r.Until, r.Until.Location())), plain(f.Cause), plain(f.Loss), plain(f.Do))
+	}
 	for _, doubt := range r.Doubts() {
 		fmt.Fprintf(&b, "\n%s\n", plain(doubt))
 	}

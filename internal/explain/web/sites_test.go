@@ -34,14 +34,14 @@ func headings(t *testing.T, sites [5]events.Site, losses ...health.SiteLoss) str
 		t.Fatalf("%v\n%s", err, html)
 	}
 	_, members, _ := strings.Cut(string(html), `<div id="members"`)
-	members, _, _ = strings.Cut(members, `<section id="lanes"`)
+	members, _, _ = strings.Cut(members, `<div class="columns"`)
 	var found []string
-	for _, m := range regexp.MustCompile(`<h2>(?:<a [^>]*>)?([^<]*)(?:<span class="badge (\w+)">if lost)?`).FindAllStringSubmatch(members, -1) {
+	for _, m := range regexp.MustCompile(`<h2>(?:<a [^>]*>)?([^<]*)(?:<span class="badge (\w+)">[a-z ]+</span></h2>)?`).FindAllStringSubmatch(members, -1) {
 		found = append(found, strings.TrimSpace(m[1]+m[2]))
 	}
 	for _, l := range losses {
-		if !strings.Contains(members, l.Verdict()+"</span></h2>\n<p>"+l.Outlook) {
-			t.Errorf("the verdict on %s is missing:\n%s", l.Site, members)
+		if strings.Contains(members, l.Verdict()+".</b> "+l.Outlook) != (l.Site != "dead") {
+			t.Errorf("the verdict on %s is missing, or shown for a site that is lost already:\n%s", l.Site, members)
 		}
 	}
 	return strings.Join(found, ", ")
@@ -51,10 +51,10 @@ func TestMembersAreGroupedBySite(t *testing.T) {
 	if got := headings(t, [5]events.Site{}); got != "a, b, c, d, e" {
 		t.Errorf("without sites: %s", got)
 	}
-	if got := headings(t, [5]events.Site{"<img>"}); got != "Site &lt;img&gt;, a, No site, b, c, d, e" {
+	if got := headings(t, [5]events.Site{"<img>"}); got != "Site &lt;img&gt; primary, a, No site, b, c, d, e" {
 		t.Errorf("without verdicts: %s", got)
 	}
-	if got := headings(t, [5]events.Site{"East", "west", "east", "WEST", "east"}); got != "Site East, a, c, e, Site west, b, d" {
+	if got := headings(t, [5]events.Site{"East", "west", "east", "WEST", "east"}); got != "Site East primary, a, c, e, Site west moving, b, d" {
 		t.Errorf("names that differ in case: %s", got)
 	}
 	kept := health.Aftermath{KeepsCommits: true}
@@ -62,7 +62,15 @@ func TestMembersAreGroupedBySite(t *testing.T) {
 		health.SiteLoss{Site: "east", Survives: health.Yes, Aftermath: kept, Outlook: "a would remain the leader.", Voters: []string{"b", "d"}},
 		health.SiteLoss{Site: "north", Survives: health.Unknown, Aftermath: kept, Outlook: "It is not known.", Voters: []string{"witness"}},
 		health.SiteLoss{Site: "west", Survives: health.No, Outlook: "Nobody would take over."})
-	if want := "Site east primary, b, d, Site north moving, Site west outage, a, c, No site, e"; got != want {
+	if want := "Site east moving, b, d, Site north, Site west primary, a, c, No site, e"; got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestASiteWithoutAnAnswerIsRedWhateverItsLossWouldCost(t *testing.T) {
+	got := headings(t, [5]events.Site{"west", "west", "west", "dead", "west"},
+		health.SiteLoss{Site: "dead", Survives: health.Yes, Aftermath: health.Aftermath{KeepsCommits: true}})
+	if want := "Site dead outage, d, Site west primary, a, b, c, e"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 }

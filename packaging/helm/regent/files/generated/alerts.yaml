@@ -21,7 +21,7 @@ groups:
       - alert: RegentNoSuccessor
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnosuccessor
-          summary: Nobody could take over in {{ $labels.scope }}
+          summary: If the leader of {{ $labels.scope }} failed now, nobody would take over
         expr: max by (scope) (regent_cluster_has_successor{job="JOB"}) == 0 unless max by (scope) (patroni_is_paused{job="JOB"}) == 1
         for: 5m
         labels:

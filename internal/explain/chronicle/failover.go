@@ -1,0 +1,119 @@
+package chronicle
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/explain/story"
+)
+
+// promotion returns the entry with which the successor's promotion began, or the zero value.
+func (h History) promotion(o Outage) (found Entry) {
+	for _, e := range h.Account(o.To).Entries {
+		if e.Phase == fsm.Promoting && e.Time.After(o.Began.Add(-skew)) && e.Time.Before(o.Ended.Add(skew)) &&
+			(e.Succession == nil || e.Succession.From == o.From) {
+			found = e
+		}
+	}
+	return found
+}
+
+// explain finds an outage's cause, its loss, and the remedy.
+func (h History) explain(o *Outage) {
+	promotion := h.promotion(*o)
+	s, left := promotion.Succession, h.leaving(*o)
+	o.Cause = h.cause(*o)
+	var compared bool
+	o.Loss, o.Lost, compared = h.loss(*o)
+	switch {
+	case o.Lost && promotion.Synchronous:
+		o.Loss, o.Lost = "no commit that was acknowledged synchronously. Discarded: "+o.Loss, false
+	case !compared && s != nil:
+		if o.Loss = s.Loss(o.To); !s.Commits.Safe() && o.Basis == byWrites {
+			o.Loss += fmt.Sprintf(". %s has those up to %s", o.To, o.Began.In(h.Until.Location()).Format("15:04:05.000"))
+		}
+	}
+	if o.To == "" || o.To == o.From {
+		return
+	}
+	if s == nil { // the successor runs an older release, or its journal doesn't reach back
+		s = &story.Succession{From: o.From, Planned: left.Phase != ""}
+	}
+	if o.Failover = !s.Planned || isFailure(left); !o.Failover {
+		return
+	}
+	switch former := h.Account(o.From); {
+	case o.Lost:
+		o.Remedy = fmt.Sprintf("Review what %s discarded, and repeat those writes if you need them. `regent list` says where the copy is.",
+			o.From)
+	case former.Silent == ErrNone.Error():
+		o.Remedy = fmt.Sprintf("Check with `regent list` that %s follows %s.", o.From, o.To)
+	case former.Present == nil && !compared:
+		o.Remedy = s.Remedy()
+	case former.Present != nil && former.Present.Phase != fsm.Following && former.Present.Phase != fsm.Leading:
+		o.Remedy = fmt.Sprintf("Check that %s rejoins: `regent why --member %s` says what it is doing.", o.From, o.From)
+	default:
+		o.Remedy = fmt.Sprintf("%s has rejoined. Look in the logs of its host for why it failed.", o.From)
+	}
+}
+
+// isFailure reports whether a leader left its role because something failed. An older release sends no trigger.
+func isFailure(left Entry) bool {
+	return !slices.Contains([]fsm.Trigger{"", fsm.SwitchoverAccepted, fsm.ShutdownAsked, fsm.ClusterDemoted}, left.Trigger) &&
+		left.Phase != fsm.Restarting
+}
+
+// LastFailover returns the latest failover, or nil. With current set, it does so only while no other member has led since.
+func (h History) LastFailover(current bool) *story.Failover {
+	for _, o := range slices.Backward(h.Outages) {
+		if o.Failover && o.Change == "" {
+			return &story.Failover{
+				Time: o.Ended, From: o.From, To: o.To, Outage: o.Length(), AtLeast: o.AtLeast, Cause: o.Cause, Loss: o.Loss, Lost: o.Lost, Do: o.Remedy,
+			}
+		}
+		if current && (o.To != o.From || o.Change != "") {
+			break
+		}
+	}
+	return nil
+}
+
+// LastChange returns when this member last saw the leader lock go to another member. It is zero if it has not.
+func (a Account) LastChange() (at time.Time) {
+	var leader Sighting
+	for _, s := range a.Sightings {
+		if s.Leader == "" {
+			continue
+		}
+		if leader.Leader != "" && s.Leader != leader.Leader {
+			at = s.Time
+		}
+		leader = s
+	}
+	return at
+}
+
+// findHangs adds the times in which the primary failed its health checks, and kept its role.
+func (h *History) findHangs() {
+	for _, a := range h.Accounts {
+		for i, e := range a.Entries {
+			if !e.Hangs || e.Time.Before(h.Since) || !slices.ContainsFunc(a.Spans, func(s Span) bool {
+				return s.Phase == fsm.Leading && !s.From.After(e.Time) && !s.To.Before(e.Time)
+			}) {
+				continue
+			}
+			o := Outage{Began: e.Time, Ended: a.Spans[len(a.Spans)-1].To, From: a.Member, To: a.Member, Hung: true, AtLeast: true,
+				Basis: "in which load balancers sent it no clients. Open sessions may have worked",
+				Cause: fmt.Sprintf("%s: %s", a.Member, e.What), Loss: "nothing: the same member is still the primary"}
+			if end := slices.IndexFunc(a.Entries[i:], func(e Entry) bool { return e.Answers || e.Phase != "" }); end >= 0 {
+				o.Ended = a.Entries[i+end].Time
+			}
+			if !slices.ContainsFunc(h.Outages, func(m Outage) bool { return !m.Began.After(o.Ended.Add(skew)) && m.Ended.After(o.Began) }) {
+				h.Outages = append(h.Outages, o)
+			}
+		}
+	}
+	slices.SortStableFunc(h.Outages, func(a, b Outage) int { return a.Ended.Compare(b.Ended) })
+}

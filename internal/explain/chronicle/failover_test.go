@@ -1,0 +1,59 @@
+package chronicle
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/explain/story"
+)
+
+func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
+	heir := func(s story.Succession) Account {
+		s.From, s.Cause = "a", "it died"
+		return Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1}, {at(29), "b", 2}}, Entries: []Entry{
+			{Time: at(29), Phase: fsm.Promoting, Succession: &s},
+			{Time: at(31), Outage: &events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9, Written: 31e9}},
+		}}
+	}
+	left := func(trigger fsm.Trigger) Account {
+		return Account{Member: "a", Present: &Present{Phase: fsm.Following},
+			Entries: []Entry{{Time: at(11), Phase: fsm.Demoting, Trigger: trigger, Why: "its own reason"}}}
+	}
+	handover := heir(story.Succession{Planned: true, Commits: story.CommitsComplete})
+	for want, accounts := range map[string][]Account{
+		"it died|no acknowledged commit was lost|Bring a back. It": {heir(story.Succession{Commits: story.CommitsAcknowledged})},
+		"it died|b has those up to 00:00:10.000|don't delete":      {heir(story.Succession{Commits: story.CommitsAsynchronous})},
+		"a: its own reason|nothing: the successor|a has rejoined":  {handover, left(fsm.PrimaryStalled)},
+		"": {handover, left(fsm.SwitchoverAccepted)},
+	} {
+		f := Merge(at(0), at(100).UTC(), accounts).LastFailover(true)
+		if (f == nil) != (want == "") {
+			t.Fatalf("%s: %+v", want, f)
+		}
+		if parts := strings.Split(want, "|"); f != nil &&
+			(f.Cause != parts[0] || !strings.Contains(f.Loss, parts[1]) || !strings.Contains(f.Do, parts[2])) {
+			t.Errorf("%s: %+v", want, f)
+		}
+	}
+	back := Account{Member: "a", Entries: []Entry{
+		{Time: at(60), Phase: fsm.Promoting, Succession: &story.Succession{From: "b", Planned: true}},
+		{Time: at(61), Outage: &events.OutageMeasured{From: "b", Began: 59e9, Opened: 61e9}},
+	}, Sightings: []Sighting{{at(60), "a", 3}}}
+	if h := Merge(at(0), at(100), []Account{heir(story.Succession{}), back}); h.LastFailover(true) != nil || h.LastFailover(false) == nil {
+		t.Errorf("after a switchover the failover is history: %+v", h.Outages)
+	}
+}
+
+func TestFailingHealthChecksAreAnOutageOfThePrimaryOnly(t *testing.T) {
+	for phase, want := range map[fsm.Phase]int{fsm.Leading: 1, fsm.Following: 0} {
+		a := accountOf(t, "a", step{2, view(5, "a"), phase}, step{20, events.StallChanged{Hangs: "no answer"}, phase},
+			step{22, events.StallChanged{Cause: events.StallSessions, Hangs: "no answer"}, phase}, step{26, events.StallChanged{}, phase})
+		got := Merge(at(0), at(100), []Account{a}).Outages
+		if len(got) != want || want == 1 && (got[0].Length() != 6*time.Second || got[0].String() != "a failed its health checks") {
+			t.Errorf("%s: %#v", phase, got)
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package story
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/pgregent/regent/internal/health"
+)
+
+// A terminal has at least 24 rows of 80 columns. The command and the next prompt take two rows.
+const screenRows, screenColumns = 22, 80
+
+// paragraph is a wrapped text. It has no rows if it is left out.
+type paragraph struct{ rows []string }
+
+// screen is an answer that is being shortened. Its other fields point into all.
+type screen struct {
+	all []*paragraph
+	// extras are left out first, from the last to the first. Then the problems are shortened.
+	extras   []*paragraph
+	problems []shownProblem
+	// more counts the problems that are left out.
+	more *paragraph
+}
+
+type shownProblem struct {
+	finding, remedy *paragraph
+	title           string
+}
+
+// Screen is the most important part of the answer, for one screen of a terminal. Times are in zone.
+func (a Answer) Screen(zone *time.Location) string {
+	if !a.Known {
+		return a.Text(zone)
+	}
+	var s screen
+	urgent := a.Health != nil && a.Health.Severity == health.Critical // the present then matters more than its history
+	if !urgent {
+		s.addFailover(a, zone)
+	}
+	if b := a.Brief; b.What != "" {
+		s.add("What:  ", b.What)
+		s.add("Why:   ", b.Why)
+		s.add("Do:    ", b.Do)
+		s.add("", "")
+	}
+	if a.Health != nil {
+		s.addHealth(a)
+	} else {
+		s.addDecision(a, zone)
+	}
+	if urgent {
+		s.addFailover(a, zone)
+	}
+	s.add("", "`regent why --details` shows everything, with the rules that were rejected.")
+	s.shorten()
+	return strings.Join(s.rows(), "\n") + "\n"
+}
+
+func (s *screen) add(label, text string) *paragraph {
+	s.all = append(s.all, &paragraph{wrap(label, text)})
+	return s.all[len(s.all)-1]
+}
+
+func (s *screen) addFailover(a Answer, zone *time.Location) {
+	if f := a.Failover; f != nil {
+		s.add("", f.Heading(a.At, zone))
+		s.add("Cause: ", f.Cause)
+		s.add("Lost:  ", f.Loss)
+		s.add("Do:    ", f.Do)
+		s.add("", "")
+	}
+}
+
+func (s *screen) addHealth(a Answer) {
+	verdict := a.Brief.beyond(a.Member, *a.Health)
+	lines := verdict.Lines(func(health.Problem) bool { return false })
+	s.add("", a.Brief.withoutWhat(lines[0]))
+	for _, p := range verdict.Problems {
+		if p.Severity < health.Warning {
+			continue
+		}
+		shown := shownProblem{finding: s.add("", p.Lines()[0]), remedy: &paragraph{}}
+		if p.Remedy != "" {
+			shown.remedy = s.add("  -> ", p.Remedy)
+		}
+		p.Cause = ""
+		shown.title = p.Lines()[0]
+		s.problems = append(s.problems, shown)
+	}
+	s.more = s.add("", "")
+	s.more.rows = nil
+	for _, line := range lines[1:] {
+		s.extras = append(s.extras, s.add("", line))
+	}
+	s.add("", "")
+}
+
+func (s *screen) addDecision(a Answer, zone *time.Location) {
+	w := answerWriter{zone: zone}
+	w.heading(a)
+	s.add("", strings.TrimSpace(w.b.String()))
+	if a.Hole != "" {
+		s.add("", "The journal has a gap after this ("+a.Hole+"): later decisions may be missing.")
+	}
+	for _, field := range [][2]string{{"Rule:  ", a.Rule}, {"Fact:  ", w.moment(a.Fact)}, {"Lost:  ", a.GivenUp}} {
+		if field[1] != "" {
+			s.add(field[0], field[1])
+		}
+	}
+	var history []*paragraph
+	for _, t := range a.Turns {
+		history = append(history, s.add(t.Time.In(zone).Format(time.DateTime)+"  ", fmt.Sprintf("%s: %s", t.To, Plain(t.Reason))))
+	}
+	for _, step := range a.Steps {
+		history = append(history, s.add("", step.Line(zone)))
+	}
+	slices.Reverse(history)
+	s.extras = history
+	s.add("", "")
+}
+
+// shorten leaves out the least important parts until the rest fits. It keeps the worst problem with its remedy.
+func (s *screen) shorten() {
+	fits := func() bool { return len(s.rows()) <= screenRows }
+	for i := len(s.extras) - 1; i >= 0 && !fits(); i-- {
+		s.extras[i].rows = nil
+	}
+	for i := len(s.problems) - 1; i > 0 && !fits(); i-- {
+		p := s.problems[i]
+		p.finding.rows, p.remedy.rows = wrap("", p.title), nil
+		p.finding.cut(1)
+	}
+	for i := len(s.problems) - 1; i > 0 && !fits(); i-- {
+		n := len(s.problems) - i
+		s.problems[i].finding.rows = nil
+		s.more.rows = wrap("", fmt.Sprintf("%d more problem%s: `regent list` shows all.", n, Plural(n)))
+	}
+	for !fits() {
+		longest := slices.MaxFunc(s.all, func(p, q *paragraph) int { return len(p.rows) - len(q.rows) })
+		if len(longest.rows) == 1 {
+			return
+		}
+		longest.cut(len(longest.rows) - 1)
+	}
+}
+
+func (s *screen) rows() (rows []string) {
+	for _, p := range s.all {
+		rows = append(rows, p.rows...)
+	}
+	return rows
+}
+
+// word keeps a command in backticks together, so that it can be copied, unless it is too long for a row.
+var word = regexp.MustCompile("\\S*`[^`]{1,64}`\\S*|\\S+")
+
+// wrap breaks a text into rows behind its label.
+func wrap(label, text string) []string {
+	indent := strings.Repeat(" ", max(len(label), 2))
+	rows, fresh := []string{label}, true
+	for _, w := range word.FindAllString(oneLine(text), -1) {
+		if !fresh && utf8.RuneCountInString(rows[len(rows)-1]+" "+w) > screenColumns {
+			rows = append(rows, indent)
+		} else if !fresh {
+			w = " " + w
+		}
+		row := []rune(rows[len(rows)-1] + w)
+		for rows = rows[:len(rows)-1]; len(row) > screenColumns; row = append([]rune(indent), row[screenColumns:]...) {
+			rows = append(rows, string(row[:screenColumns]))
+		}
+		rows, fresh = append(rows, string(row)), false
+	}
+	return rows
+}
+
+// cut keeps the first n rows, and marks that there were more.
+func (p *paragraph) cut(n int) {
+	if len(p.rows) > n {
+		last := []rune(p.rows[n-1])
+		p.rows = append(p.rows[:n-1], string(last[:min(len(last), screenColumns-1)])+"…")
+	}
+}

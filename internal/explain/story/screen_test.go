@@ -1,0 +1,62 @@
+package story
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/health"
+)
+
+func TestAnyAnswerFitsOneScreenAndKeepsWhatMatters(t *testing.T) {
+	for _, words := range []int{1, 12, 40, 150} {
+		for _, problems := range []int{-1, 0, 1, 3, 40} { // -1: from the journal
+			long := func(first string) string {
+				return first + strings.Repeat(" `a command` größe", words/3) + strings.Repeat("/", words)
+			}
+			a := Answer{
+				Known: true, Member: "b", Phase: fsm.Leading, Rule: "leading/leading",
+				Brief:    Brief{What: long("WHAT"), Why: long("WHY"), Do: long("DO")},
+				Rejected: []fsm.Rejected{{Rule: "REJECTED"}}, Turns: []Turn{{Reason: long("older")}, {Reason: long("newest")}},
+			}
+			want := []string{"WHAT", "WHY", "DO", "--details"}
+			if problems >= 0 {
+				a.Health = &health.Assessment{Leader: "b", Writable: health.Yes, Sites: make([]health.SiteLoss, 5)}
+				a.Failover = &Failover{From: "a", To: "b", Cause: long("CAUSE"), Loss: long("LOSS"), Do: long("REMEDY")}
+				want = append([]string{"Failover from a to b", "CAUSE", "LOSS", "REMEDY"}, want...)
+			}
+			for i := range problems {
+				a.Health.Problems = append(a.Health.Problems,
+					health.Problem{Severity: health.Warning, Title: fmt.Sprint("TITLE", i), Cause: long("because"), Remedy: long(fmt.Sprint("FIX", i))})
+			}
+			if problems > 0 {
+				want = append(want[:len(want)-1], "TITLE0", "FIX0")
+			}
+			if problems == 40 {
+				want = append(want, "more problems")
+			}
+			text := a.Screen(time.UTC)
+			rest, whole := text, !strings.Contains(text, "REJECTED") && strings.Count(text, "\n") <= screenRows
+			for _, part := range want {
+				_, after, found := strings.Cut(rest, part)
+				rest, whole = after, whole && found
+			}
+			for row := range strings.SplitSeq(text, "\n") {
+				whole = whole && utf8.RuneCountInString(row) <= screenColumns
+			}
+			if !whole || words == 1 && problems < 3 && strings.Contains(text, "…") {
+				t.Errorf("%d words, %d problems:\n%s", words, problems, text)
+			}
+		}
+	}
+}
+
+func TestAPipeStillBeginsWithTheBrief(t *testing.T) {
+	a := Answer{Known: true, Brief: Brief{What: "w", Why: "y", Do: "d"}, Failover: &Failover{From: "a", To: "b", Cause: "c"}}
+	if text := a.Text(time.UTC); !strings.HasPrefix(text, "What: w\nWhy:  y\nDo:   d\n\nFailover from a to b") {
+		t.Error(text)
+	}
+}
