@@ -130,7 +130,8 @@ func TestThePageIsFollowed(t *testing.T) {
 	}
 	recovery.says(listBackups+" | grep -c 'full backup'", "^1$")
 	c.says(listBackups+" | grep -c 'full backup'", "^3$")
-	recovery.says("kubectl exec shop-0 -- regent doctor", `0 critical, 1 warning.*\nwarning +layout`) // there is only one node
+	// There is only one node, and its volumes may be in memory.
+	recovery.says("kubectl exec shop-0 -- regent doctor --skip disks", `0 critical, 1 warning.*\s+warning +layout`)
 
 	next()
 	next()
