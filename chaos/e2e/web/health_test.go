@@ -28,8 +28,18 @@ func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
 		says(t, l.regent(primary, "why"), "takes no new connections.\nWhy: .* is stopped by a signal")
 		answers(t, primary.RESTURL()+"/primary", http.StatusServiceUnavailable)
 		answers(t, primary.RESTURL()+"/health", http.StatusServiceUnavailable)
+		var then string
+		await(t, func() string { // the journal gets it a moment later
+			then = time.Now().Format(time.RFC3339Nano)
+			if said := l.regent(primary, "why", "--at", then); !strings.Contains(said, "Its health checks fail") {
+				return said
+			}
+			return ""
+		})
 		frozen.Thaw()
 		answers(t, primary.RESTURL()+"/primary", http.StatusOK)
+		says(t, l.regent(primary, "why", "--at", then), "Its health checks fail")
+		says(t, l.regent(primary, "incident"), "## .*"+primary.Name()+" failed its health checks")
 	}
 	// One that is full doesn't hang.
 	for {

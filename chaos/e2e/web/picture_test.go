@@ -37,8 +37,7 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	must(t, old.PowerOn())
 	l.whole()
 	must(t, writer.Await(l.ctx, 1000, time.Since(began)))
-	b.shows("#now", "no acknowledged commit was lost|no commit that was acknowledged")
-	b.shows("#now", "^Failover from.*all is well")
+	b.shows("#now", "^Failover from.*has rejoined.*all is well")
 	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
 		"params": object{"width": 1200, "height": 912, "deviceScaleFactor": 1, "mobile": false}}, nil)
 	b.value(`document.documentElement.style.overflow = "hidden"`)

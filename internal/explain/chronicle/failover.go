@@ -29,7 +29,7 @@ func (h History) explain(o *Outage) {
 	o.Loss, o.Lost, compared = h.loss(*o)
 	switch {
 	case o.Lost && promotion.Synchronous:
-		o.Loss, o.Lost = "no commit that was acknowledged synchronously. Discarded: "+o.Loss, false
+		o.Loss, o.Lost = "no acknowledged commit was lost, except with synchronous_commit off or local. Discarded: "+o.Loss, false
 	case !compared && s != nil:
 		if o.Loss = s.Loss(o.To); !s.Commits.Safe() && o.Basis == byWrites {
 			o.Loss += fmt.Sprintf(". %s has those up to %s", o.To, o.Began.In(h.Until.Location()).Format("15:04:05.000"))
@@ -46,12 +46,13 @@ func (h History) explain(o *Outage) {
 	}
 	switch former := h.Account(o.From); {
 	case o.Lost:
-		o.Remedy = fmt.Sprintf("Review what %s discarded, and repeat those writes if you need them. `regent list` says where the copy is.",
-			o.From)
+		o.Remedy = fmt.Sprintf("Review what %s discarded, and repeat those writes if you need them.", o.From)
 	case former.Silent == ErrNone.Error():
 		o.Remedy = fmt.Sprintf("Check with `regent list` that %s follows %s.", o.From, o.To)
 	case former.Present == nil && !compared:
 		o.Remedy = s.Remedy()
+	case former.Present == nil:
+		o.Remedy = story.Succession{From: o.From, Commits: story.CommitsComplete}.Remedy()
 	case former.Present != nil && former.Present.Phase != fsm.Following && former.Present.Phase != fsm.Leading:
 		o.Remedy = fmt.Sprintf("Check that %s rejoins: `regent why --member %s` says what it is doing.", o.From, o.From)
 	default:

@@ -22,11 +22,17 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 		return Account{Member: "a", Present: &Present{Phase: fsm.Following},
 			Entries: []Entry{{Time: at(11), Phase: fsm.Demoting, Trigger: trigger, Why: "its own reason"}}}
 	}
+	rewound := func(commits int) Account {
+		return Account{Member: "a", Silent: "it is down again",
+			Entries: []Entry{{Time: at(50), GivenUp: &events.GivenUp{End: 99, Commits: events.LostCommits{Known: true, Count: commits}}}}}
+	}
 	handover := heir(story.Succession{Planned: true, Commits: story.CommitsComplete})
 	for want, accounts := range map[string][]Account{
 		"it died|no acknowledged commit was lost|Bring a back. It": {heir(story.Succession{Commits: story.CommitsAcknowledged})},
 		"it died|b has those up to 00:00:10.000|don't delete":      {heir(story.Succession{Commits: story.CommitsAsynchronous})},
 		"a: its own reason|nothing: the successor|a has rejoined":  {handover, left(fsm.PrimaryStalled)},
+		"it died|no committed transaction|Bring a back. It":        {heir(story.Succession{}), rewound(0)},
+		"it died|a lost 3 commits|Review what a discarded":         {heir(story.Succession{}), rewound(3)},
 		"": {handover, left(fsm.SwitchoverAccepted)},
 	} {
 		f := Merge(at(0), at(100).UTC(), accounts).LastFailover(true)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -37,5 +39,13 @@ func TestASummarySaysEachThingOnce(t *testing.T) {
 				t.Errorf("%q is not said once, or nothing is to be done:\n%s", words, text)
 			}
 		}
+	}
+}
+
+func TestAPastBriefSaysThatHealthChecksFailed(t *testing.T) {
+	s := &fsm.State{Self: "a", Phase: fsm.Leading, Stall: events.StallChanged{Hangs: "a query has had no answer"}}
+	if b := BriefOf(s).withHang(s); !strings.Contains(b.What, "health checks fail") || !strings.Contains(b.Why, "no answer") ||
+		b.NeedsNoAction() {
+		t.Errorf("%+v", b)
 	}
 }
