@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ func BenchmarkUpgradeEstimate(b *testing.B) {
 		{"empty", "--link", 0, 0, 0},
 		{"tables", "--link", 2000, 0, 0},
 		{"objects", "--link", 0, 50_000, 0},
-		{"bytes", "--copy", 0, 0, 2000},
+		{"bytes", "--copy", 0, 0, 1000},
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			s, cell := newSite(b, time.Hour), cell{store: sandbox.RaftStore}
@@ -43,13 +42,12 @@ func BenchmarkUpgradeEstimate(b *testing.B) {
 			s.must(writer.Await(s.ctx, 1, 0))
 			said := s.regent(s.primary, 0, "Estimated outage", "pg-upgrade", "--to-bin", pgtest.BinDirOf(b, newMajor), c.transfer, "--force")
 			s.must(writer.Await(s.ctx, 1, time.Since(began)))
-			m := regexp.MustCompile(`(?s)Estimated outage: about (\d+) (s|min).*files\n`).FindStringSubmatch(said)
+			m := regexp.MustCompile(`Estimated outage: about (\d+) (s|min)`).FindStringSubmatch(said)
 			estimate, err := strconv.ParseFloat(m[1], 64)
 			s.must(err)
 			if m[2] == "min" {
 				estimate *= 60
 			}
-			b.Log(strings.Join(strings.SplitAfter(m[0], "\n")[:4], ""))
 			b.ReportMetric(estimate, "s-estimated")
 			b.ReportMetric(writer.Log().LongestGap(0, time.Since(began)).Length().Seconds(), "s-seen")
 			b.ReportMetric(0, "ns/op")

@@ -106,7 +106,7 @@ func (l *live) onTerminal(n *sandbox.Node, args ...string) string {
 	must(l.t, err)
 	text := strings.ReplaceAll(string(out), "\r", "")
 	l.t.Log("\n" + text)
-	says(l.t, text, `^(.{0,80}\n){1,22}$`)
+	says(l.t, text, `^(.{0,80}\n)+$`, `^(.*\n){1,22}$`)
 	return text
 }
 

@@ -94,9 +94,14 @@ func (s *screen) addHealth(a Answer) {
 	}
 	s.more = s.add("", "")
 	s.more.rows = nil
-	for _, line := range lines[1:] {
+	firstSite, sites := len(lines)-len(verdict.Sites), &paragraph{} // all sites or none
+	for _, line := range lines[1:firstSite] {
 		s.extras = append(s.extras, s.add("", line))
 	}
+	for _, line := range lines[firstSite:] {
+		sites.rows = append(sites.rows, wrap("", line)...)
+	}
+	s.all, s.extras = append(s.all, sites), append(s.extras, sites)
 	s.add("", "")
 }
 

@@ -54,7 +54,8 @@ func TestMembersAreGroupedBySite(t *testing.T) {
 	if got := headings(t, [5]events.Site{"<img>"}); got != "Site &lt;img&gt; primary, a, No site, b, c, d, e" {
 		t.Errorf("without verdicts: %s", got)
 	}
-	if got := headings(t, [5]events.Site{"East", "west", "east", "WEST", "east"}); got != "Site East primary, a, c, e, Site west moving, b, d" {
+	cased := [5]events.Site{"East", "west", "east", "WEST", "east"}
+	if got := headings(t, cased); got != "Site East primary, a, c, e, Site west moving, b, d" {
 		t.Errorf("names that differ in case: %s", got)
 	}
 	kept := health.Aftermath{KeepsCommits: true}

@@ -23,8 +23,8 @@ const (
 	coordination = 2 * time.Second
 	// schemaFactor is how much longer pg_upgrade takes for a schema than the trial, which keeps no OIDs and no row ages.
 	schemaFactor = 2.0
-	// largeObjectsPerDraft is how many large objects pg_upgrade restores in the time of an initdb. The trial has none.
-	largeObjectsPerDraft = 3000
+	// perLargeObject is the time to dump and restore one. The trial has none.
+	perLargeObject = 300 * time.Microsecond
 	// A sample of the disk has sampleFiles small files, and one of up to sampleBytes.
 	sampleFiles, sampleBytes = 100, 64 << 20
 )
@@ -59,7 +59,7 @@ func (m *Manager) estimate(
 		return max(float64(most)/float64(max(all, 1)), 1/float64(min(jobsOf(o), len(databases))))
 	}
 	e.Schema = time.Duration(float64(took.schema)*schemaFactor*share(mostRelations, e.Relations) +
-		float64(took.draft)*float64(e.LargeObjects)/largeObjectsPerDraft*share(mostObjects, e.LargeObjects))
+		float64(perLargeObject)*float64(e.LargeObjects)*share(mostObjects, e.LargeObjects))
 
 	perFile, err := timeWrites(ctx, draft, sampleFiles, 8<<10)
 	sample := max(min(bytes, sampleBytes), 1)
