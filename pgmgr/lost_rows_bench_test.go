@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,21 +17,22 @@ import (
 func BenchmarkLostRows(b *testing.B) {
 	for _, size := range []struct{ rows, commits int }{{200_000, 10_000}, {2_000_000, 10_000}, {200_000, 100_000}} {
 		b.Run(fmt.Sprintf("rows=%d/commits=%d", size.rows, size.commits), func(b *testing.B) {
-			var delay, rewind time.Duration
+			var delay, rewind, cpu time.Duration
 			for b.Loop() {
-				d, r := timeRewind(b, size.rows, size.commits)
-				delay, rewind = delay+d, rewind+r
+				d, r, c := timeRewind(b, size.rows, size.commits)
+				delay, rewind, cpu = delay+d, rewind+r, cpu+c
 			}
 			b.ReportMetric(0, "ns/op")
 			b.ReportMetric(delay.Seconds()/float64(b.N), "delay-s")
 			b.ReportMetric(rewind.Seconds()/float64(b.N), "whole-rewind-s")
+			b.ReportMetric(cpu.Seconds()/float64(b.N), "whole-rewind-cpu-s")
 		})
 	}
 }
 
-// timeRewind returns the time from the end of pg_rewind's dry run to the start of the real one, and that of the whole
-// rewind. The former includes the copy of the diverged WAL.
-func timeRewind(t testing.TB, rows, commits int) (delay, whole time.Duration) {
+// timeRewind returns the time from the end of pg_rewind's dry run to the start of the real one, which includes the copy of
+// the diverged WAL. It also returns the time of the whole rewind, and its CPU time, which depends less on the host's load.
+func timeRewind(t testing.TB, rows, commits int) (delay, whole, cpu time.Duration) {
 	ctx := context.WithoutCancel(t.Context())
 	a := newNode(t, "a").with(func(c *spec.Config) { c.SaveLostRows = 30 * time.Second })
 	a.param("wal_keep_size", "2GB")
@@ -49,13 +51,13 @@ func timeRewind(t testing.TB, rows, commits int) (delay, whole time.Duration) {
 	}
 	a.param("fsync", "on") // from here on
 	a.stop()
-	a.tool("initdb", "--sync-only", a.config().DataDir)
+	syscall.Sync() // or the rewind would wait for the writes of the set-up
 	stamp := a.config().RunDir + "/pg_rewind-"
 	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) $REAL "$@" && : >`+stamp+`tried; exit;; esac; : >`+stamp+`began; exec $REAL "$@"`)
 	a.wantVerdict(b, events.VerdictRewind)
-	began := time.Now()
+	began, used := time.Now(), cpuTime()
 	a.must("rewind", a.Rewind(ctx, b.upstream()))
-	whole = time.Since(began)
+	whole, cpu = time.Since(began), cpuTime()-used
 	if g := a.observe().Data.GivenUp; g.Commits.Count != commits || g.Rows.Count != 2*commits || g.Rows.Unsaved != 0 {
 		t.Fatalf("lost %s", g.Loss())
 	}
@@ -64,5 +66,15 @@ func timeRewind(t testing.TB, rows, commits int) (delay, whole time.Duration) {
 	a.must("find the end of the dry run", err)
 	real, err := os.Stat(stamp + "began")
 	a.must("find the start of the rewind", err)
-	return real.ModTime().Sub(tried.ModTime()), whole
+	return real.ModTime().Sub(tried.ModTime()), whole, cpu
+}
+
+// cpuTime is that of this process, and of its children that have ended.
+func cpuTime() (sum time.Duration) {
+	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
+		var r syscall.Rusage
+		_ = syscall.Getrusage(who, &r) // it fails only for a wrong argument
+		sum += time.Duration(r.Utime.Nano() + r.Stime.Nano())
+	}
+	return sum
 }
