@@ -3,11 +3,14 @@ package chronicle
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/story"
 )
+
+const noneAcknowledged = "no acknowledged commit was lost, except with synchronous_commit off or local"
 
 // promotion returns the entry with which the successor's promotion began, or the zero value.
 func (h History) promotion(o Outage) (found Entry) {
@@ -29,7 +32,7 @@ func (h History) explain(o *Outage) {
 	o.Loss, o.Lost, compared = h.loss(*o)
 	switch {
 	case o.Lost && promotion.Synchronous:
-		o.Loss, o.Lost = "no acknowledged commit was lost, except with synchronous_commit off or local. Discarded: "+o.Loss, false
+		o.Loss, o.Lost = noneAcknowledged+". Discarded: "+o.Loss, false
 	case !compared && s != nil:
 		if o.Loss = s.Loss(o.To); !s.Commits.Safe() && o.Basis == byWrites {
 			o.Loss += fmt.Sprintf(". %s has those up to %s", o.To, o.Began.In(h.Until.Location()).Format("15:04:05.000"))
@@ -70,6 +73,9 @@ func isFailure(left Entry) bool {
 func (h History) LastFailover(current bool) *story.Failover {
 	for _, o := range slices.Backward(h.Outages) {
 		if o.Failover && o.Change == "" {
+			if strings.HasPrefix(o.Loss, noneAcknowledged) { // the outage itself has the details
+				o.Loss = noneAcknowledged
+			}
 			return &story.Failover{
 				Time: o.Ended, From: o.From, To: o.To, Outage: o.Length(), AtLeast: o.AtLeast, Cause: o.Cause, Loss: o.Loss, Lost: o.Lost, Do: o.Remedy,
 			}
