@@ -94,8 +94,8 @@ func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 	c.haveAll(c.Nodes()...)
 }
 
-// The new primary has removed the WAL to bring the rewound one to a consistent state.
-func TestARewoundMemberWhoseWALIsGoneIsReinitialized(t *testing.T) {
+// The new primary has removed the WAL that would bring the former one to a consistent state after a rewind.
+func TestAMemberThatWouldLackWALAfterARewindIsReinitialized(t *testing.T) {
 	c := prepare(t, sandbox.Options{Nodes: 2, Witnesses: 1, Shared: "member_slots_ttl: 0"})
 	c.start()
 	former := c.primary
@@ -109,8 +109,8 @@ func TestARewoundMemberWhoseWALIsGoneIsReinitialized(t *testing.T) {
 	c.must(former.PowerOn())
 	c.whole()
 	c.haveAll(former)
-	if !logged(former, "rewinding") || !logged(former, "is gone from the primary") {
-		t.Error("the former primary was not rewound first, or doesn't say why that failed")
+	if !logged(former, "which the data would need after pg_rewind") || !logged(former, "replica has been created") {
+		t.Error("the former primary was not reinitialized, or doesn't say why it could not be rewound")
 	}
 }
 
