@@ -167,17 +167,42 @@ func TestUncountedCommitsAreNotReportedAsNone(t *testing.T) {
 	unsure.ForkUnsure = true
 	wantIn(t, count(unsure).Loss(), "is not known")
 
-	c, err := a.Control(a.ctx())
-	a.must("read the control file", err)
-	segment := a.config().WALPath(c.WALFile(d.LocalTimeline, d.ForkLSN))
-	f, err := os.OpenFile(segment, os.O_WRONLY, 0)
-	a.must("open the WAL", err)
-	_, err = f.WriteAt(make([]byte, 400), int64(d.ForkLSN)%int64(c.WALSegmentSize)+400)
-	a.must("damage the WAL", err)
-	a.must("close the WAL", f.Close())
+	segment := a.damageWAL(d)
 	wantIn(t, count(d).Loss(), "is not known")
 	a.must("remove the WAL", os.Remove(segment))
 	wantIn(t, count(d).Loss(), "is not known")
+}
+
+// Damage in the last segment looks like the end of the WAL. The control file shows that there was more.
+func TestADamagedEndOfWALIsNotReportedAsNoCommit(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a, b := savingRows(t)
+	c := replicaOf(t, "c", a)
+	fork(a, b)
+	a.insert(100)
+	c.awaitReplayed(a)
+	c.sql("SELECT count(*) FROM t; CHECKPOINT")
+	c.stop()
+	a.stop()
+	for _, n := range []*node{a, c} {
+		n.damageWAL(n.wantVerdict(b, events.VerdictRewind))
+		n.must("reinitialize", n.Clone(n.ctx(), b.upstream(), CloneOptions{Replace: true}))
+		wantIn(t, n.observe().Data.GivenUp.Loss(), "is not known")
+	}
+}
+
+// damageWAL overwrites some records soon after the fork, and returns their segment.
+func (n *node) damageWAL(d events.Divergence) string {
+	n.t.Helper()
+	c, err := n.Control(n.ctx())
+	n.must("read the control file", err)
+	segment := n.config().WALPath(c.WALFile(d.LocalTimeline, d.ForkLSN))
+	f, err := os.OpenFile(segment, os.O_WRONLY, 0)
+	n.must("open the WAL", err)
+	_, err = f.WriteAt(make([]byte, 400), int64(d.ForkLSN)%int64(c.WALSegmentSize)+400)
+	n.must("damage the WAL", errors.Join(err, f.Close()))
+	return segment
 }
 
 // The reader fills a segment and writes checkpoints. The rewind then fails, so what the reader has left can be seen.

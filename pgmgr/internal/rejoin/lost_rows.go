@@ -3,6 +3,7 @@ package rejoin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -42,6 +43,11 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 			err = errors.New("pg_wal has a later timeline, which this member has not replayed")
 		case name == own.Segment(at) && l.wal.Last == 0: // the newest may hold only the tail of a record
 			r := m.LastRecord(ctx, c, name)
+			if r.End > 0 && !reaches(c, r.Start, r.End) { // the next record may end in the next segment
+				if next, err := m.WALRecordAt(ctx, c, tl, r.End); err == nil {
+					r = next
+				}
+			}
 			l.wal.Last, l.End = r.Start, max(l.End, r.End)
 		}
 	}
@@ -51,6 +57,8 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 		err = errors.New("the position of the fork is not certain")
 	case l.wal.Last == 0:
 		err = errors.New("the end of the WAL was not found")
+	case !reaches(c, l.wal.Last, l.End):
+		err = fmt.Errorf("the WAL can't be read beyond %s, and the control file shows that there was more", l.End)
 	default:
 		ctx, cancel := context.WithTimeout(ctx, countWithin)
 		defer cancel()
@@ -62,6 +70,11 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 		l.Commits = l.commits.Counted()
 	}
 	return l
+}
+
+// reaches reports whether WAL that ends with this record has all that the control file refers to.
+func reaches(c pgdata.Control, start, end events.LSN) bool {
+	return start >= c.CheckpointLSN && end >= c.MinRecoveryLSN
 }
 
 // saveRows saves the rows of the lost commits beside the copy of the WAL. The directory may need crash recovery afterwards.
