@@ -226,7 +226,7 @@ func TestInterruptedRecoveryOfAStandbyIsNeverStartedAndCanBeRewound(t *testing.T
 	err := c.cancelWhen(began, func(ctx context.Context) error { return c.Rewind(ctx, b.upstream()) })
 	c.wantClass("interrupted recovery", err, ErrUnavailable)
 	c.unwrapped()
-	// Its standby.signal is gone: started now, it would write on its old timeline.
+	// Its recovery may have ended, so it may have written on its old timeline.
 	c.wantClass("start", c.Start(c.ctx(), StartOptions{Grant: longGrant()}), ErrRefused)
 	up := b.upstream()
 	c.wantClass("start", c.Start(c.ctx(), StartOptions{Standby: true, Upstream: &up}), ErrRefused)

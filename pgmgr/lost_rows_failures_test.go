@@ -260,3 +260,30 @@ func TestRowsWhoseWALIsGoneAreReportedAsMissing(t *testing.T) {
 	wantIn(t, g.Loss(), "1 row saved", "NOT every change")
 	wantIn(t, summaryOf(t, g), "long before the fork: segment "+segment+" is gone")
 }
+
+// The new primary fails while a standby reads its rows. The next one has all of that standby's WAL, but not what the reader wrote.
+func TestAStandbyThatHasReadItsRowsNeverFollows(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a, b := savingRows(t)
+	c := replicaOf(t, "c", a).with(func(c *spec.Config) { c.SaveLostRows = waitLimit })
+	fork(a, b)
+	a.insert(1)
+	c.awaitReplayed(a)
+	c.stop()
+	a.insert(50_000)
+	reading := filepath.Join(c.config().RunDir, "reading")
+	c.readerThen("COPY (SELECT) TO PROGRAM 'touch " + reading + "; sleep 1000'")
+	_ = c.cancelWhen(reading, func(ctx context.Context) error { return c.Rewind(ctx, b.upstream()) })
+	c.unwrapped()
+	if !disk.Exists(c.config().DataPath(spec.StandbySignal)) {
+		t.Error("pg_ctl would start a second primary")
+	}
+	a.stop()
+	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	a.promote()
+	c.wantVerdict(a.checkpointed(), events.VerdictClone)
+	c.wantClass("rewind", c.Rewind(c.ctx(), a.upstream()), ErrUnusable)
+	c.must("reinitialize", c.Clone(c.ctx(), a.upstream(), CloneOptions{Replace: true}))
+	c.rejoin(a)
+}

@@ -46,10 +46,11 @@ type localPosition struct {
 // upstream does not answer. It returns ErrBroken if the upstream belongs to another cluster, or if there is a marker
 // that may not refer to this data.
 func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
-	switch k, ok := m.Marked(); {
+	k, marked := m.Marked()
+	switch {
 	case k.Foreign || k.Unread != "": // nothing shows that this data is damaged (S45)
 		return events.Divergence{}, fail.Broken("check for divergence", fmt.Errorf("the data directory was %s", k.Describe()))
-	case ok && k.Verb != instance.VerbRecover:
+	case marked && k.Verb != instance.VerbRecover:
 		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.Describe()}, nil
 	}
 	upstream, err := m.OneOf(ctx, upstream)
@@ -60,11 +61,17 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 	if err != nil || c.Verdict != "" {
 		return c.Divergence, err
 	}
-	if d := c.Divergence; d.Why == "" {
+	d := c.Divergence
+	switch {
+	case d.Why != "":
+		return m.remedy(ctx, c, upstream)
+	case marked: // it has WAL of its own before this fork, where pg_rewind doesn't look
+		d.Verdict, d.Why = events.VerdictClone, "this standby has ended its recovery for a rewind from an earlier primary, and can't follow "+
+			string(upstream.Name)
+	default:
 		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, c.local, c.up, upstream)
-		return d, nil
 	}
-	return m.remedy(ctx, c, upstream)
+	return d, nil
 }
 
 // comparison is a Divergence with the facts behind it.

@@ -50,7 +50,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	}
 	switch d.Verdict {
 	case events.VerdictFollow:
-		return m.rewound()
+		return nil
 	case events.VerdictWait:
 		return fail.Unavailable(op, errors.New(d.Why))
 	case events.VerdictClone:
@@ -304,7 +304,8 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 			return "", err
 		}
 	}
-	if formerprimary.Marked(cfg.DataDir) { // single-user mode refuses the file, and the rewind may fail
+	// Single-user mode refuses the file. Without it, pg_ctl would start a second primary if the rewind fails.
+	if disk.Exists(cfg.DataPath(spec.StandbySignal)) {
 		defer func() { _ = formerprimary.Mark(cfg.DataDir) }()
 	}
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
