@@ -17,6 +17,8 @@ type GivenUp struct {
 	Commits LostCommits `json:"commits,omitzero"`
 	// Rows says what was saved of their changes. It is zero if that was not tried.
 	Rows SavedRows `json:"rows,omitzero"`
+	// Earlier counts the commits that the member's earlier rejoins lost, and that nobody has acknowledged.
+	Earlier int `json:"earlier,omitempty"`
 }
 
 // LostCommits counts the commits in diverged WAL. The zero value means that they could not be counted.
@@ -59,6 +61,13 @@ const commitsUnknown = "; the number of lost commits is not known"
 
 // Loss says what was lost, and where to find it. It can follow the word "lost".
 func (g GivenUp) Loss() string {
+	if g.Earlier > 0 {
+		return fmt.Sprintf("%s; earlier rejoins lost %s: see `regent incident`", g.ownLoss(), counted(g.Earlier, "commit"))
+	}
+	return g.ownLoss()
+}
+
+func (g GivenUp) ownLoss() string {
 	switch c, rows := g.Commits, g.Rows; {
 	case !c.Known:
 		return g.String() + commitsUnknown

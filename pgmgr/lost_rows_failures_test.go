@@ -287,3 +287,24 @@ func TestAStandbyThatHasReadItsRowsNeverFollows(t *testing.T) {
 	c.must("reinitialize", c.Clone(c.ctx(), a.upstream(), CloneOptions{Replace: true}))
 	c.rejoin(a)
 }
+
+func TestASecondFailoverDoesNotHideLostCommits(t *testing.T) {
+	t.Parallel()
+	a, b := lostOneCommit(t, "1")
+	a.lose(b)
+	b.stop()
+	a.detach()
+	a.promote()
+	b.rejoin(a.checkpointed())
+	fork(a, b)
+	a.stop()
+	g := a.lose(b)
+	wantIn(t, g.Loss(), "no committed transaction", "earlier rejoins lost 1 commit")
+	if a.Manager.rejoin.RecallDiverged(); *a.Manager.rejoin.LastDiverged() != g {
+		t.Errorf("the next agent reports %s", a.Manager.rejoin.LastDiverged().Loss())
+	}
+	a.must("acknowledge", a.AcknowledgeGivenUp())
+	if marks, _ := filepath.Glob(a.config().DataDir + ".given-up/*/acknowledged"); len(marks) != 2 {
+		t.Errorf("acknowledged are only %v", marks)
+	}
+}

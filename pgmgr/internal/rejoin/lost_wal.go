@@ -61,8 +61,7 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, withRow
 			}
 		}
 	}
-	g := l.GivenUp
-	m.diverged.Store(&g)
+	g := m.report(l.GivenUp)
 	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes(), "lost", g.Loss()}
 	if g.Folder == "" {
 		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
@@ -80,8 +79,23 @@ func (m *Manager) RecallDiverged() {
 	case err != nil:
 		m.Log.Warn("cannot read the copies of this member's diverged WAL", "err", err)
 	case len(kept) > 0 && !disk.Exists(filepath.Join(kept[len(kept)-1].Folder, divergedAcknowledged)):
-		m.diverged.Store(&kept[len(kept)-1])
+		m.report(kept[len(kept)-1])
 	}
+}
+
+// report makes g the loss that the member reports. It takes the place of earlier ones, so it counts their commits too.
+func (m *Manager) report(g events.GivenUp) events.GivenUp {
+	for _, k := range m.unreviewedBefore(g) {
+		g.Earlier += k.Commits.Count
+	}
+	m.diverged.Store(&g)
+	return g
+}
+
+// unreviewedBefore lists the copies that are older than g, and await a review.
+func (m *Manager) unreviewedBefore(g events.GivenUp) []events.GivenUp {
+	kept, _, _ := KeptWAL(m.Config()) // whoever has found g has logged the failure
+	return slices.DeleteFunc(kept, func(k events.GivenUp) bool { return g.Folder != "" && k.Folder >= g.Folder || !awaitsReview(k) })
 }
 
 // LastDiverged returns the diverged WAL that was discarded last. It returns nil if there was none, or if its copy has
@@ -94,11 +108,17 @@ func (m *Manager) LastDiverged() *events.GivenUp {
 	return g
 }
 
-// AcknowledgeGivenUp stops the reporting of the last discarded WAL, also for later agents. The copy stays.
+// AcknowledgeGivenUp stops the reporting of the WAL that was discarded so far, also for later agents. The copies stay.
 func (m *Manager) AcknowledgeGivenUp() error {
 	g := m.LastDiverged()
-	if g != nil && g.Folder != "" {
-		if err := disk.WritePrivate(filepath.Join(g.Folder, divergedAcknowledged), nil); err != nil {
+	if g == nil {
+		return nil
+	}
+	for _, k := range append(m.unreviewedBefore(*g), *g) {
+		if k.Folder == "" {
+			continue
+		}
+		if err := disk.WritePrivate(filepath.Join(k.Folder, divergedAcknowledged), nil); err != nil {
 			return fail.Unavailable("acknowledge lost WAL", err)
 		}
 	}
