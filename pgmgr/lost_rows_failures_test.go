@@ -308,3 +308,18 @@ func TestASecondFailoverDoesNotHideLostCommits(t *testing.T) {
 		t.Errorf("acknowledged are only %v", marks)
 	}
 }
+
+// The reading may be what ends the agent, as by the memory that it takes.
+func TestRowsAreGivenUpAfterTwoAgentsDiedReadingThem(t *testing.T) {
+	t.Parallel()
+	a, b := lostOneCommit(t, "1")
+	reading, left := filepath.Join(a.config().RunDir, "reading"), filepath.Join(a.config().RunDir, "left")
+	copies := a.config().DataDir + ".given-up"
+	a.readerThen("COPY (SELECT) TO PROGRAM 'cp -a " + copies + " " + left + "; touch " + reading + "; sleep 1000'")
+	for range 2 {
+		_ = a.cancelWhen(reading, func(ctx context.Context) error { return a.Rewind(ctx, b.upstream()) })
+		a.must("put back what a killed agent leaves", errors.Join(os.RemoveAll(copies), os.Rename(left, copies), os.Remove(reading)))
+	}
+	a.unwrapped()
+	wantIn(t, a.lose(b).Loss(), "1 commit, made at", "no rows were saved: the agent died twice")
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -20,6 +21,19 @@ type change struct {
 
 // place is where a transaction put a row. Offset 0 stands for any in the block.
 type place struct{ block, offset, xid uint32 }
+
+// wrote notes a row. A run of rows in one block becomes one place, or a bulk load would take a gigabyte of memory.
+func (c *change) wrote(p place) {
+	const run = 16
+	n, whole := len(c.written), place{p.block, 0, p.xid}
+	switch {
+	case n > 0 && c.written[n-1] == whole:
+	case n >= run && !slices.ContainsFunc(c.written[n-run:], func(o place) bool { return o.block != p.block || o.xid != p.xid }):
+		c.written = append(c.written[:n-run], whole)
+	default:
+		c.written = append(c.written, p)
+	}
+}
 
 // changes collects the changes of the lost commits.
 type changes struct {
@@ -98,8 +112,7 @@ func (c changes) add(r record) error {
 		return errFormat
 	case !ok:
 	case writes:
-		change := c.of(f)
-		change.written = append(change.written, place{block, newOffset(r), r.xid})
+		c.of(f).wrote(place{block, newOffset(r), r.xid})
 	case deletes:
 		c.of(f).deleted++
 	default:

@@ -3,6 +3,7 @@ package lost
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,5 +56,17 @@ func TestACommitInAnUnknownFormatIsAnError(t *testing.T) {
 		if c := new(Commits); c.add(r) == nil {
 			t.Errorf("%+v is accepted", r)
 		}
+	}
+}
+
+func TestABulkLoadTakesOnePlaceForEachBlock(t *testing.T) {
+	var c change
+	for i := range uint32(400) {
+		c.wrote(place{i / 200, 1 + i%200, 7})
+	}
+	c.wrote(place{1, 201, 8})
+	c.wrote(place{2, 1, 8})
+	if want := []place{{0, 0, 7}, {1, 0, 7}, {1, 201, 8}, {2, 1, 8}}; !slices.Equal(c.written, want) {
+		t.Errorf("got %v, want %v", c.written, want)
 	}
 }

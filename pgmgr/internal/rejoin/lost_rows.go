@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -21,6 +22,8 @@ const (
 	countWithin = 30 * time.Second
 	// rowsDir is the directory with the saved rows, in a copy of diverged WAL.
 	rowsDir = "rows"
+	// readingFile, beside it, has a byte for each reading of the rows that has begun and not returned.
+	readingFile = "reading"
 )
 
 // loss is what a member is about to discard.
@@ -79,7 +82,8 @@ func reaches(c pgdata.Control, start, end events.LSN) bool {
 
 // saveRows saves the rows of the lost commits beside the copy of the WAL. The directory may need crash recovery afterwards.
 func (m *Manager) saveRows(ctx context.Context, l loss) events.SavedRows {
-	cfg := m.Config()
+	cfg, reading := m.Config(), filepath.Join(l.Folder, readingFile)
+	died, _ := os.ReadFile(reading) // as a rule there is none
 	switch {
 	case cfg.SaveLostRows <= 0:
 		return events.SavedRows{Why: "regent.save_lost_rows is 0"}
@@ -87,6 +91,8 @@ func (m *Manager) saveRows(ctx context.Context, l loss) events.SavedRows {
 		return events.SavedRows{Why: "the cluster is in synchronous mode"}
 	case delays(cfg) && m.IsStandbyDir(): // it would first have to replay all that it has held back
 		return events.SavedRows{Why: "this is a delayed replica"}
+	case len(died) >= 2: // the reading may be the cause, as by its memory, and then the member would never rejoin
+		return events.SavedRows{Why: "the agent died twice while it read them"}
 	}
 	// A primary that was cut off has run as a standby since. Killing its recovery would only make it start again.
 	err := disk.Room(cfg.WALPath(""), 2*int64(l.wal.History.Size))
@@ -106,7 +112,11 @@ func (m *Manager) saveRows(ctx context.Context, l loss) events.SavedRows {
 			return err
 		},
 	}
-	rows, err := s.Save(ctx)
+	var rows events.SavedRows
+	if err = disk.WritePrivate(reading, append(died, '\n')); err == nil {
+		rows, err = s.Save(ctx)
+		_ = os.Remove(reading) // else it counts as a death
+	}
 	if err != nil {
 		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
 		return events.SavedRows{Why: "their files could not be written"}
