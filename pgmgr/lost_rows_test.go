@@ -48,7 +48,8 @@ func (n *node) lose(to *node) events.GivenUp {
 	if g == nil {
 		n.t.Fatal("no loss is reported")
 	}
-	if told := n.logs.String() + fmt.Sprintf("%#v", *g); strings.Contains(told, secret) {
+	told := n.logs.String() + fmt.Sprintf("%#v", *g)
+	if strings.Contains(told, secret) || strings.Contains(told, fmt.Sprintf("% X", secret)) {
 		n.t.Errorf("a value or a table's name is logged or reported: %#v", *g)
 	}
 	return *g
@@ -102,6 +103,7 @@ func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 		a.sql(fmt.Sprintf("INSERT INTO s3cret VALUES ('s3cret%d')", i))
 	}
 	a.sql("BEGIN; INSERT INTO s3cret VALUES ('rolled back'); ROLLBACK")
+	a.sql("SELECT pg_logical_emit_message(false, 'outbox', 's3cret')") // pg_waldump prints it in hex
 	ended := time.Now().Unix()
 	a.stop()
 	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))

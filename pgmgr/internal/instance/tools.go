@@ -130,7 +130,11 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	}
 	began := time.Now()
 	err = RunAsGroup(cmd)
-	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", out.String())
+	logged := out.String()
+	if t.Name == "pg_waldump" {
+		logged = printedRecord.ReplaceAllString(logged, "")
+	}
+	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", logged)
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay): // the latter: a restore_command has left a prefetch running
 		if t.Writes && !t.Commands {

@@ -99,6 +99,9 @@ func emptySegment(out, segment string) bool {
 		(strings.Contains(out, "WAL segment size must be a power of two") || strings.Contains(out, "invalid WAL segment size"))
 }
 
+// printedRecord matches pg_waldump's line for a record. It must not be logged: that of a logical message has its content.
+var printedRecord = regexp.MustCompile(`(?m)^rmgr: .*\n?`)
+
 // shortLines keeps the start of each line. The description of one record, such as a logical message or a commit with many
 // subtransactions, can be longer than all the output that is kept.
 type shortLines struct {
