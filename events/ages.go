@@ -1,7 +1,7 @@
 package events
 
 // Ages says how far a server is from the wraparound of its transaction IDs and multixact IDs. No decision reads it: all
-// members have the same IDs, so a failover would not help.
+// members have the same IDs, so a failover would not help. It is published, so it has no name that an application chose.
 type Ages struct {
 	// Version is server_version_num.
 	Version    int `json:"version"`
@@ -11,20 +11,18 @@ type Ages struct {
 	Holders []VacuumHolder `json:"holders,omitempty"`
 }
 
-// Age is that of the oldest unfrozen ID, which is in Database. FreezeAt is the age at which autovacuum must freeze a table.
+// Age is that of the oldest unfrozen ID of all databases. FreezeAt is the age at which autovacuum must freeze a table.
 type Age struct {
-	Age      int64  `json:"age"`
-	Database string `json:"database"`
-	FreezeAt int64  `json:"freeze_at"`
+	Age      int64 `json:"age"`
+	FreezeAt int64 `json:"freeze_at"`
 }
 
 // VacuumHolder keeps vacuum from freezing the rows of the last Age transactions.
 type VacuumHolder struct {
 	Kind HolderKind `json:"kind"`
-	// Name is that of a slot, a standby or a prepared transaction, or a process ID.
-	Name     string `json:"name"`
-	Database string `json:"database,omitempty"`
-	Age      int64  `json:"age"`
+	// Name is that of a slot or a standby, a process ID, or the transaction ID of a prepared transaction.
+	Name string `json:"name"`
+	Age  int64  `json:"age"`
 	// Seconds is how long a transaction has been open or prepared.
 	Seconds int64 `json:"seconds,omitempty"`
 }

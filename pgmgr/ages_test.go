@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -34,13 +35,36 @@ func TestAgesNameWhatHoldsVacuumBack(t *testing.T) {
 	if ages.XIDs.Age <= 0 || ages.XIDs.FreezeAt != 200_000_000 || ages.Multixacts.FreezeAt != 400_000_000 || ages.Version < 12_00_00 {
 		t.Errorf("%+v", ages)
 	}
-	pid := fmt.Sprint(conn.PID())
+	if text := fmt.Sprint(ages); strings.Contains(text, "left") || strings.Contains(text, "postgres") {
+		t.Errorf("a database or a prepared transaction is named: %s", text)
+	}
+	pid, prepared := fmt.Sprint(conn.PID()), a.sql("SELECT transaction FROM pg_prepared_xacts")
 	for kind, name := range map[events.HolderKind]string{
-		events.HeldBySlot: "forgotten", events.HeldByPrepared: "left", events.HeldByTransaction: pid, events.HeldBySnapshot: pid,
+		events.HeldBySlot: "forgotten", events.HeldByPrepared: prepared, events.HeldByTransaction: pid, events.HeldBySnapshot: pid,
 	} {
 		if !slices.ContainsFunc(ages.Holders, func(h events.VacuumHolder) bool { return h.Kind == kind && h.Name == name }) {
 			t.Errorf("the %s %s is missing: %+v", kind, name, ages.Holders)
 		}
+	}
+
+	if ages.Version >= 13_00_00 {
+		a.sql("ALTER SYSTEM SET wal_keep_size = 0")
+		a.sql("ALTER SYSTEM SET max_slot_wal_keep_size = 0")
+		a.sql("SELECT pg_reload_conf()")
+		a.eventually("loses the slot", func() error {
+			a.sql("SELECT txid_current(), pg_switch_wal()")
+			a.sql("CHECKPOINT")
+			if status := a.sql("SELECT wal_status FROM pg_replication_slots"); status != "lost" {
+				return fmt.Errorf("the slot is %s", status)
+			}
+			return nil
+		})
+		ages, err = a.Ages(a.ctx())
+		if err != nil || slices.ContainsFunc(ages.Holders, func(h events.VacuumHolder) bool { return h.Kind == events.HeldBySlot }) {
+			t.Errorf("an invalidated slot holds nothing back: %+v, %v", ages.Holders, err)
+		}
+		a.sql("ALTER SYSTEM RESET ALL")
+		a.sql("SELECT pg_reload_conf()")
 	}
 
 	b := emptyNode(t, "b")

@@ -94,7 +94,7 @@ func (a *assessor) checkWraparound() {
 				a.Writable = Unknown
 			}
 		}
-		cause := fmt.Sprintf("vacuum doesn't keep up: the oldest %s in the database %s has the age %s", c.what, c.Database, count(c.Age.Age))
+		cause := fmt.Sprintf("vacuum doesn't keep up: the oldest %s has the age %s", c.what, count(c.Age.Age))
 		remedy := "Run `vacuumdb --all` on the primary, and look for errors of autovacuum in its log."
 		if c.holder.Kind != "" {
 			cause, remedy = a.explainHolder(l, c.holder, len(a.Reports))
@@ -115,8 +115,8 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 	}
 	switch h.Kind {
 	case events.HeldByPrepared:
-		return fmt.Sprintf("the prepared transaction %s in the database %s", quoted, h.Database),
-			fmt.Sprintf("In that database, run `COMMIT PREPARED %s` or `ROLLBACK PREPARED %[1]s`.", quoted)
+		return "the prepared transaction with the ID " + h.Name,
+			"Find it in `pg_prepared_xacts`, and run `COMMIT PREPARED` or `ROLLBACK PREPARED` in its database."
 	case events.HeldBySlot:
 		holder = fmt.Sprintf("the slot %s on %s", h.Name, on.Member)
 		if standby.Member != "" {
@@ -134,7 +134,7 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 		return "the hot_standby_feedback of the standby " + h.Name,
 			"On that standby, end the oldest query, drop unused slots, and check that replay advances."
 	default:
-		return fmt.Sprintf("a long transaction of process %s in the database %s on %s", h.Name, h.Database, on.Member),
+		return fmt.Sprintf("a long transaction of process %s on %s", h.Name, on.Member),
 			fmt.Sprintf("End it, or run `SELECT pg_terminate_backend(%s)` there.", h.Name)
 	}
 }

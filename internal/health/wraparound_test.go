@@ -11,12 +11,12 @@ import (
 const million = 1_000_000
 
 func aged(xids, freezeAt int64, holders ...events.VacuumHolder) *events.Ages {
-	return &events.Ages{Version: 15_00_00, XIDs: events.Age{Age: xids, Database: "shop", FreezeAt: freezeAt},
+	return &events.Ages{Version: 15_00_00, XIDs: events.Age{Age: xids, FreezeAt: freezeAt},
 		Multixacts: events.Age{FreezeAt: 400 * million}, Holders: holders}
 }
 
 func held(kind events.HolderKind, name string, age int64) events.VacuumHolder {
-	return events.VacuumHolder{Kind: kind, Name: name, Database: "shop", Age: age * million}
+	return events.VacuumHolder{Kind: kind, Name: name, Age: age * million}
 }
 
 func TestWraparoundIsAProblemOnlyBeyondWhatAutovacuumAllows(t *testing.T) {
@@ -51,15 +51,15 @@ func TestWraparoundIsAProblemOnlyBeyondWhatAutovacuumAllows(t *testing.T) {
 func TestWraparoundNamesItsCause(t *testing.T) {
 	effects := []events.VacuumHolder{held(events.HeldBySnapshot, "9", 901), held(events.HeldByFeedback, "c", 901)}
 	for want, c := range map[string]struct{ primary, standby []events.VacuumHolder }{
-		"vacuum doesn't keep up…database shop…900 million…vacuumdb": {[]events.VacuumHolder{held(events.HeldBySlot, "cdc", 3)}, nil},
-		"slot cdc on a…pg_drop_replication_slot('cdc')":             {append(effects, held(events.HeldBySlot, "cdc", 900)), nil},
-		"slot b on a…Make b stream":                                 {[]events.VacuumHolder{held(events.HeldBySlot, "b", 900)}, nil},
-		"prepared transaction…ROLLBACK PREPARED 'it''s'":            {append(effects, held(events.HeldByPrepared, "it's", 900)), nil},
-		"process 7…on a…pg_terminate_backend(7)":                    {append(effects, held(events.HeldByTransaction, "7", 900)), nil},
-		"process 9…on a":                               {effects[:1], nil},
-		"hot_standby_feedback of the standby c":        {effects, nil},
-		"process 9…on c, through hot_standby_feedback": {effects, effects[:1]},
-		"standby c, through":                           {effects, effects[1:]}, // a circle must end
+		"vacuum doesn't keep up…900 million…vacuumdb":          {[]events.VacuumHolder{held(events.HeldBySlot, "cdc", 3)}, nil},
+		"slot cdc on a…pg_drop_replication_slot('cdc')":        {append(effects, held(events.HeldBySlot, "cdc", 900)), nil},
+		"slot b on a…Make b stream":                            {[]events.VacuumHolder{held(events.HeldBySlot, "b", 900)}, nil},
+		"prepared transaction with the ID 5…ROLLBACK PREPARED": {append(effects, held(events.HeldByPrepared, "5", 900)), nil},
+		"process 7…on a…pg_terminate_backend(7)":               {append(effects, held(events.HeldByTransaction, "7", 900)), nil},
+		"process 9…on a":                                       {effects[:1], nil},
+		"hot_standby_feedback of the standby c":                {effects, nil},
+		"process 9…on c, through hot_standby_feedback":         {effects, effects[:1]},
+		"standby c, through":                                   {effects, effects[1:]}, // a circle must end
 	} {
 		w := newTrio()
 		w.a.Readiness.Ages, w.c.Readiness.Ages = aged(900*million, 200*million, c.primary...), aged(900*million, 200*million, c.standby...)
@@ -72,13 +72,13 @@ func TestWraparoundNamesItsCause(t *testing.T) {
 }
 
 func TestMultixactsWrapAroundToo(t *testing.T) {
-	ages := aged(million, 200*million, events.VacuumHolder{Kind: events.HeldByPrepared, Name: "p", Age: million, Seconds: 90_000})
+	ages := aged(million, 200*million, events.VacuumHolder{Kind: events.HeldByPrepared, Name: "5", Age: million, Seconds: 90_000})
 	if found := WraparoundOf("a", *ages); len(found) != 0 {
 		t.Errorf("an old transaction alone: %v", found)
 	}
 	ages.Multixacts.Age = 1200 * million
 	found := WraparoundOf("a", *ages)
-	if len(found) != 1 || found[0].Code != MultixactWraparound || !strings.Contains(found[0].Cause, "prepared transaction 'p'") {
+	if len(found) != 1 || found[0].Code != MultixactWraparound || !strings.Contains(found[0].Cause, "prepared transaction with the ID 5") {
 		t.Error(found)
 	}
 }

@@ -10,23 +10,23 @@ import (
 )
 
 // agesSQL assigns no transaction ID, so it works when none is left. An invalid database doesn't count for PostgreSQL
-// either, and a vacuum holds nothing back. The text of a query is left out, because it may have values.
-const agesSQL = `WITH databases AS (SELECT datname, age(datfrozenxid) AS xids, mxid_age(datminmxid) AS multixacts
+// either. A vacuum holds nothing back, nor does an invalidated slot, although that still shows its xmin. Version 12 has no
+// wal_status. The result is published, so it leaves out databases, queries and the names of prepared transactions.
+const agesSQL = `WITH databases AS (SELECT max(age(datfrozenxid)) AS xids, max(mxid_age(datminmxid)) AS multixacts
   FROM pg_database WHERE datconnlimit <> -2),
 sessions AS (SELECT *, extract(epoch FROM now() - xact_start)::bigint AS seconds FROM pg_stat_activity
   WHERE pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)),
-holders (kind, name, database, age, seconds) AS (
-  SELECT 'prepared', gid, database::text, age(transaction), extract(epoch FROM now() - prepared)::bigint FROM pg_prepared_xacts
-  UNION ALL SELECT 'transaction', pid::text, datname, age(backend_xid), seconds FROM sessions
-  UNION ALL SELECT CASE WHEN active AND slot_type = 'physical' THEN 'feedback' ELSE 'slot' END, slot_name, database,
-    greatest(age(xmin), age(catalog_xmin)), NULL FROM pg_replication_slots
-  UNION ALL SELECT 'feedback', application_name, NULL, age(backend_xmin), NULL FROM pg_stat_replication
-  UNION ALL SELECT 'snapshot', pid::text, datname, age(backend_xmin), seconds FROM sessions WHERE backend_type <> 'walsender')
+holders (kind, name, age, seconds) AS (
+  SELECT 'prepared', transaction::text, age(transaction), extract(epoch FROM now() - prepared)::bigint FROM pg_prepared_xacts
+  UNION ALL SELECT 'transaction', pid::text, age(backend_xid), seconds FROM sessions
+  UNION ALL SELECT CASE WHEN active AND slot_type = 'physical' THEN 'feedback' ELSE 'slot' END, slot_name,
+    greatest(age(xmin), age(catalog_xmin)), NULL FROM pg_replication_slots s WHERE to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost'
+  UNION ALL SELECT 'feedback', application_name, age(backend_xmin), NULL FROM pg_stat_replication
+  UNION ALL SELECT 'snapshot', pid::text, age(backend_xmin), seconds FROM sessions WHERE backend_type <> 'walsender')
 SELECT json_build_object('version', current_setting('server_version_num')::int,
-  'xids', (SELECT json_build_object('age', xids, 'database', datname, 'freeze_at', current_setting('autovacuum_freeze_max_age')::int)
-    FROM databases ORDER BY xids DESC, datname LIMIT 1),
-  'multixacts', (SELECT json_build_object('age', multixacts, 'database', datname,
-    'freeze_at', current_setting('autovacuum_multixact_freeze_max_age')::int) FROM databases ORDER BY multixacts DESC, datname LIMIT 1),
+  'xids', (SELECT json_build_object('age', xids, 'freeze_at', current_setting('autovacuum_freeze_max_age')::int) FROM databases),
+  'multixacts', (SELECT json_build_object('age', multixacts, 'freeze_at', current_setting('autovacuum_multixact_freeze_max_age')::int)
+    FROM databases),
   'holders', (SELECT json_agg(h) FROM (SELECT DISTINCT ON (kind) * FROM holders WHERE age > 0 ORDER BY kind, age DESC, name) h))`
 
 // Ages asks the running server how far it is from wraparound, and what holds vacuum back.
