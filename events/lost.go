@@ -2,6 +2,7 @@ package events
 
 import (
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -72,7 +73,7 @@ func (g GivenUp) ownLoss() string {
 	case !c.Known:
 		return g.String() + commitsUnknown
 	case c.Count == 0:
-		return fmt.Sprintf("no committed transaction, only %s of other WAL; %s", Size(g.Bytes()), g.where())
+		return fmt.Sprintf("%s, only %s of other WAL; %s", noCommits, Size(g.Bytes()), g.where())
 	case rows.Folder == "" && rows.Why == "":
 		return fmt.Sprintf("%s, in %s of WAL; %s", c, Size(g.Bytes()), g.where())
 	case rows.Folder == "":
@@ -92,6 +93,12 @@ func (m Member) Loss() string {
 	return m.Lost
 }
 
+// noCommits begins the text of a loss without commits.
+const noCommits = "no committed transaction"
+
+// LostNoCommit reports whether the member's discarded WAL is known to have no commit.
+func (m Member) LostNoCommit() bool { return strings.HasPrefix(m.Lost, noCommits) }
+
 // String gives the count and the times.
 func (c LostCommits) String() string {
 	first, last := time.Unix(c.First, 0).UTC(), time.Unix(c.Last, 0).UTC()
@@ -100,7 +107,7 @@ func (c LostCommits) String() string {
 	case !c.Known:
 		return "an unknown number of commits"
 	case c.Count == 0:
-		return "no committed transaction"
+		return noCommits
 	case c.First == c.Last:
 		when = "at " + first.Format(time.DateTime)
 	case first.Format(time.DateOnly) == last.Format(time.DateOnly):

@@ -44,8 +44,11 @@ func (a *assessor) checkMember(r Report) {
 			"Remove regent.fencing from its file and from the dynamic configuration.")
 	}
 	if r.Key.GivenUp != "" {
-		a.add(WALLost, Note, r.Member, fmt.Sprintf("%s lost WAL when it rejoined.", r.Member), r.Key.Loss(),
-			fmt.Sprintf("Recover what you need from the copy, then run `regent list --acknowledge %s`.", r.Member))
+		remedy := "Recover what you need from the copy, then run `regent list --acknowledge %s`."
+		if r.Key.LostNoCommit() {
+			remedy = "There is nothing to recover. To dismiss this note, run `regent list --acknowledge %s`."
+		}
+		a.add(WALLost, Note, r.Member, fmt.Sprintf("%s lost WAL when it rejoined.", r.Member), r.Key.Loss(), fmt.Sprintf(remedy, r.Member))
 	}
 	if r.Key.PendingRestart {
 		a.add(RestartPending, Note, r.Member, fmt.Sprintf("Changed settings of %s wait for a restart.", r.Member), "", a.restartRemedy(r))
