@@ -23,6 +23,21 @@ func (h History) promotion(o Outage) (found Entry) {
 	return found
 }
 
+// copied returns when the former primary started on a new copy of the data, or zero if it has not since the outage.
+func (h History) copied(o Outage) time.Time {
+	var cloning bool
+	for _, e := range h.Account(o.From).Entries {
+		switch {
+		case e.Phase == "" || e.Time.Before(o.Began):
+		case cloning && e.Phase == fsm.Starting:
+			return e.Time
+		default:
+			cloning = cloning || e.Phase == fsm.Cloning
+		}
+	}
+	return time.Time{}
+}
+
 // explain finds an outage's cause, its loss, and the remedy.
 func (h History) explain(o *Outage) {
 	promotion := h.promotion(*o)
@@ -30,13 +45,17 @@ func (h History) explain(o *Outage) {
 	o.Cause = h.cause(*o)
 	var compared bool
 	o.Loss, o.Lost, compared = h.loss(*o)
+	gone := !compared && !h.copied(*o).IsZero() && (s == nil || !s.Commits.Safe())
 	switch {
+	case gone:
+		o.Loss = fmt.Sprintf("not known: the data of %s was replaced before it was compared, so its last commits may be lost", o.From)
 	case o.Lost && promotion.Synchronous:
 		o.Loss, o.Lost = noneAcknowledged+". Discarded: "+o.Loss, false
 	case !compared && s != nil:
-		if o.Loss = s.Loss(o.To); !s.Commits.Safe() && o.Basis == byWrites {
-			o.Loss += fmt.Sprintf(". %s has those up to %s", o.To, o.Began.In(h.Until.Location()).Format("15:04:05.000"))
-		}
+		o.Loss = s.Loss(o.To)
+	}
+	if !compared && s != nil && !s.Commits.Safe() && o.Basis == byWrites {
+		o.Loss += fmt.Sprintf(". %s has those up to %s", o.To, o.Began.In(h.Until.Location()).Format("15:04:05.000"))
 	}
 	if o.To == "" || o.To == o.From {
 		return
@@ -50,6 +69,8 @@ func (h History) explain(o *Outage) {
 	switch former := h.Account(o.From); {
 	case o.Lost:
 		o.Remedy = fmt.Sprintf("Review what %s discarded, and repeat those writes if you need them.", o.From)
+	case gone:
+		o.Remedy = fmt.Sprintf("Check that %s has your application's last writes from before the failover.", o.To)
 	case former.Silent == ErrNone.Error():
 		o.Remedy = fmt.Sprintf("Check with `regent list` that %s follows %s.", o.From, o.To)
 	case former.Present == nil && !compared:

@@ -26,6 +26,10 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 		return Account{Member: "a", Silent: "it is down again",
 			Entries: []Entry{{Time: at(50), GivenUp: &events.GivenUp{End: 99, Commits: events.LostCommits{Known: true, Count: commits}}}}}
 	}
+	// The comparison is one of the new copy, at a later start.
+	newDisk := Account{Member: "a", Present: &Present{Phase: fsm.Following}, Silent: "it is down again", Entries: []Entry{
+		{Time: at(50), Phase: fsm.Cloning}, {Time: at(55), Phase: fsm.Starting}, {Time: at(70), Verdict: events.VerdictFollow},
+	}}
 	handover := heir(story.Succession{Planned: true, Commits: story.CommitsComplete})
 	for want, accounts := range map[string][]Account{
 		"it died|no acknowledged commit was lost|Bring a back. It": {heir(story.Succession{Commits: story.CommitsAcknowledged})},
@@ -33,6 +37,9 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 		"a: its own reason|nothing: the successor|a has rejoined":  {handover, left(fsm.PrimaryStalled)},
 		"it died|no committed transaction|Bring a back. It":        {heir(story.Succession{}), rewound(0)},
 		"it died|a lost 3 commits|Review what a discarded":         {heir(story.Succession{}), rewound(3)},
+		"it died|the data of a was replaced|Check that b has":      {heir(story.Succession{Commits: story.CommitsAsynchronous}), newDisk},
+		"it died|no acknowledged commit was lost|a has rejoined":   {heir(story.Succession{Commits: story.CommitsAcknowledged}), newDisk},
+		"it died|not known yet|copy the data directory of a":       {heir(story.Succession{Commits: story.CommitsAsynchronous, Patroni: true})},
 		"": {handover, left(fsm.SwitchoverAccepted)},
 	} {
 		f := Merge(at(0), at(100).UTC(), accounts).LastFailover(true)

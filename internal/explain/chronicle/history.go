@@ -279,9 +279,10 @@ func (h History) loss(o Outage) (text string, lost, known bool) {
 		return "nothing: the same member is the primary again", false, true
 	}
 	text = fmt.Sprintf("not known yet: any WAL that only %s has is still on its disk", o.From)
+	copied := h.copied(o)
 	for _, e := range h.Entries {
 		switch {
-		case e.Replacement != nil && e.Time.After(o.Ended): // later comparisons are of other data
+		case e.Replacement != nil && e.Time.After(o.Ended), !copied.IsZero() && e.Time.After(copied): // later comparisons are of other data
 			return text, lost, lost
 		case e.Member != o.From || e.Time.Before(o.Began):
 		case e.GivenUp != nil:

@@ -20,6 +20,8 @@ type Succession struct {
 	// failure from a switchover.
 	Planned bool    `json:"planned,omitempty"`
 	Commits Commits `json:"commits"`
+	// Patroni is set if From ran Patroni, which saves nothing before a rewind.
+	Patroni bool `json:"patroni,omitempty"`
 }
 
 // Commits says whether a successor has all commits of the former primary, or why that is not certain.
@@ -68,6 +70,10 @@ func (s Succession) Loss(successor events.NodeName) string {
 func (s Succession) Remedy() string {
 	if s.Commits.Safe() {
 		return fmt.Sprintf("Bring %s back. It rejoins as a replica by itself.", s.From)
+	}
+	if s.Patroni {
+		return fmt.Sprintf("If you may need those commits, copy the data directory of %s before you bring it back. Its Patroni can "+
+			"discard them without a copy.", s.From)
 	}
 	return fmt.Sprintf("Bring %s back, and don't delete its data. It then rejoins as a replica, and reports what was lost.", s.From)
 }
@@ -130,7 +136,7 @@ func (t *SuccessionTracker) Turn(self events.NodeName, to fsm.Phase, trigger fsm
 		*t = SuccessionTracker{}
 	case to == fsm.Promoting && t.leader != "":
 		handed := trigger == fsm.HandedOver && t.freed == nil && t.dead == ""
-		s := Succession{From: t.leader, Commits: t.commits(self, handed)}
+		s := Succession{From: t.leader, Commits: t.commits(self, handed), Patroni: t.asPrimary.Name != "" && t.asPrimary.Regent == ""}
 		s.Cause, s.Planned = t.cause(handed)
 		if t.forced(self) && !s.Planned {
 			s.Cause += "; an operator then asked for a failover"

@@ -65,6 +65,10 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 			o.see(func(v *events.ClusterView) { v.Failover.Candidate = "b" })
 			after(func(v *events.ClusterView) { v.Failover.Candidate = "" })(o)
 		}, fsm.RaceWon, CommitsAcknowledged, ended, false},
+		"Patroni": {func(o *takeover) {
+			o.see(func(v *events.ClusterView) { v.Members[0].Regent, v.Config.Raw = "", nil })
+			o.expire()
+		}, fsm.RaceWon, CommitsAsynchronous, "expired", false},
 		"handover":                 {func(*takeover) {}, fsm.HandedOver, CommitsComplete, "handed over", true},
 		"a win that was seen late": {(*takeover).dies, fsm.HandedOver, CommitsAcknowledged, "no member has heard", false},
 		"a handover after an alarm": {func(o *takeover) {
@@ -89,6 +93,7 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 		})
 		s := o.Turn("b", fsm.Promoting, c.trigger, "")
 		if s == nil || s.From != "a" || s.Commits != c.commits || !strings.Contains(s.Cause, c.cause) || s.Planned != c.planned ||
+			s.Patroni != (name == "Patroni") ||
 			strings.HasPrefix(s.Loss("b"), "not known yet") == c.commits.Safe() {
 			t.Errorf("%s: %+v", name, s)
 		}
