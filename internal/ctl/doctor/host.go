@@ -137,7 +137,7 @@ func (e *exam) watchdog() string {
 	}
 	switch {
 	case e.onKubernetes() && why != "" && w.Mode != "required":
-		e.say(Note, "this pod has none: %s", price).then("see the limits in docs/kubernetes.md")
+		e.say(Note, "this pod has none: %s", price).then("see docs/reference/limits.md#kubernetes")
 	case w.Mode == "off":
 		e.say(Note, "it is off: %s", price).then("set watchdog.mode to automatic")
 	case e.shows(health.FaultOf(e.Config.Name, health.WatchdogBroken)):
