@@ -184,6 +184,7 @@ func TestEveryMemberThatIsNotChosenHasItsReason(t *testing.T) {
 	for why, change := range map[string]func(*Situation){
 		"b is unreachable":           func(s *Situation) { s.Silent = names[1:2] },
 		"streams under the name b":   func(s *Situation) { s.Standbys = append(s.Standbys, s.Standbys[1]) },
+		"b has not yet said":         func(s *Situation) { s.Members[1].DataID, s.Members[1].ReplicationState = "data", "" },
 		"the data of b was replaced": func(s *Situation) { s.Key.Data = []events.SyncData{{Member: "b", ID: "former"}} },
 		"b is not on the primary's":  func(s *Situation) { s.Members[1].Timeline = 1 },
 		"b is 20 bytes behind":       func(s *Situation) { s.MaxLag, s.Standbys[1].Flushed = 10, 80 },

@@ -109,6 +109,8 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, fmt.Sprintf("%s is %s", m.Name, cmp.Or(m.State, "none")))
 		case Has(s.Silent, m.Name):
 			not = append(not, string(m.Name)+" is unreachable, or confirms no WAL")
+		case Impersonated(s.Standbys, m) && len(Streams(s.Standbys, m.Name)) == 1: // as a rule, the stream is merely new
+			not = append(not, string(m.Name)+" has not yet said that the stream under its name is its own")
 		case Impersonated(s.Standbys, m):
 			not = append(not, "another program streams under the name "+string(m.Name))
 		case s.replaced(m):

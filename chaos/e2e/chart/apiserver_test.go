@@ -98,7 +98,12 @@ func TestASlowAPIServerStopsNothingEvenWithoutFailsafeMode(t *testing.T) {
 		}
 	})
 	r.step("a switchover", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
-		next := r.awaitSynchronous()
+		// After a restart, the sync key may still name a standby that commits no longer wait for.
+		var next *kubelet.Pod
+		c.await("commits wait for the standby in the sync key", func() bool {
+			next = r.awaitSynchronous()
+			return c.in(primary, `psql -Atc "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'"`) == next.Name
+		})
 		t.Log(c.in(primary, "regent switchover --force --candidate "+next.Name))
 		c.await(next.Name+" writes", func() bool { return r.writer.Last().Node == address(next) })
 	})
