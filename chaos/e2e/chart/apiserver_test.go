@@ -3,6 +3,7 @@ package chart
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -98,13 +99,16 @@ func TestASlowAPIServerStopsNothingEvenWithoutFailsafeMode(t *testing.T) {
 		}
 	})
 	r.step("a switchover", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
-		// After a restart, the sync key may still name a standby that commits no longer wait for.
+		// If the primary had to restart, a write that empties the sync key may still be on its way. The refusal is right then.
 		var next *kubelet.Pod
-		c.await("commits wait for the standby in the sync key", func() bool {
+		c.await("the switchover is accepted", func() bool {
 			next = r.awaitSynchronous()
-			return c.in(primary, `psql -Atc "SELECT application_name FROM pg_stat_replication WHERE sync_state = 'sync'"`) == next.Name
+			out, err := primary.Exec(t.Context(), "regent", "switchover", "--force", "--candidate", next.Name)
+			if err != nil && !strings.Contains(out, "412, candidate name does not match with sync_standby") {
+				t.Fatalf("%v\n%s", err, out)
+			}
+			return err == nil
 		})
-		t.Log(c.in(primary, "regent switchover --force --candidate "+next.Name))
 		c.await(next.Name+" writes", func() bool { return r.writer.Last().Node == address(next) })
 	})
 	r.step("a standby's container is killed, and each request takes 5 s", func(*kubelet.Pod, []*kubelet.Pod) {
