@@ -1,7 +1,7 @@
 package events
 
 // Ages says how far a server is from the wraparound of its transaction IDs and multixact IDs. No decision reads it: all
-// members have the same IDs, so a failover would not help. It is published, so it has no name that an application chose.
+// members have the same IDs, so a failover would not help.
 type Ages struct {
 	// Version is server_version_num.
 	Version    int `json:"version"`
@@ -15,6 +15,10 @@ type Ages struct {
 type Age struct {
 	Age      int64 `json:"age"`
 	FreezeAt int64 `json:"freeze_at"`
+	// Database has that ID. An agent publishes the name only while the age is a problem.
+	Database string `json:"database,omitempty"`
+	// Closed is set if that database allows no connections, as template0.
+	Closed bool `json:"closed,omitempty"`
 }
 
 // VacuumHolder keeps vacuum from freezing the rows of the last Age transactions.

@@ -11,6 +11,21 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/session"
 )
 
+func TestAgesNameTheOldestDatabase(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.startPrimary()
+	ages, err := a.Ages(a.ctx())
+	if err != nil || ages.Multixacts.Database != "postgres" || ages.Multixacts.Closed {
+		t.Errorf("of equally old ones, that which a user can vacuum: %+v, %v", ages, err)
+	}
+	a.sql("UPDATE pg_database SET datfrozenxid = '3' WHERE datname = 'template0'")
+	ages, err = a.Ages(a.ctx())
+	if err != nil || ages.XIDs.Database != "template0" || !ages.XIDs.Closed {
+		t.Errorf("%+v, %v", ages, err)
+	}
+}
+
 func TestAgesNameWhatHoldsVacuumBack(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
@@ -35,8 +50,8 @@ func TestAgesNameWhatHoldsVacuumBack(t *testing.T) {
 	if ages.XIDs.Age <= 0 || ages.XIDs.FreezeAt != 200_000_000 || ages.Multixacts.FreezeAt != 400_000_000 || ages.Version < 12_00_00 {
 		t.Errorf("%+v", ages)
 	}
-	if text := fmt.Sprint(ages); strings.Contains(text, "left") || strings.Contains(text, "postgres") {
-		t.Errorf("a database or a prepared transaction is named: %s", text)
+	if text := fmt.Sprint(ages); strings.Contains(text, "left") {
+		t.Errorf("a prepared transaction is named: %s", text)
 	}
 	pid, prepared := fmt.Sprint(conn.PID()), a.sql("SELECT transaction FROM pg_prepared_xacts")
 	for kind, name := range map[events.HolderKind]string{

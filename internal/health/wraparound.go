@@ -75,33 +75,63 @@ func WraparoundOf(primary events.NodeName, ages events.Ages) []Problem {
 	return a.Problems
 }
 
+// primaryAges returns the primary's ages. Patroni and older agents report none, but a standby has the same IDs. Only the
+// holders are then unknown.
+func (a *assessor) primaryAges() (ages *events.Ages, own bool) {
+	if r := a.leader.Readiness; r != nil && r.Ages != nil {
+		return r.Ages, true
+	}
+	for _, r := range a.Reports {
+		// A standby that is behind may not have replayed the last vacuum, so the lowest age counts.
+		if r.Streaming && r.Readiness != nil && r.Readiness.Ages != nil && (ages == nil || r.Readiness.Ages.XIDs.Age < ages.XIDs.Age) {
+			ages = new(*r.Readiness.Ages)
+			ages.Holders = nil
+		}
+	}
+	return ages, false
+}
+
 // checkWraparound comes after checkWrites, whose answer it corrects.
 func (a *assessor) checkWraparound() {
 	l := a.leader
-	if !l.Primary || l.Readiness == nil || l.Readiness.Ages == nil {
+	ages, own := a.primaryAges()
+	if !l.Primary || ages == nil {
 		return
 	}
-	for _, c := range countersOf(*l.Readiness.Ages) {
+	for _, c := range countersOf(*ages) {
 		if c.severity() == OK {
 			continue
 		}
 		title := fmt.Sprintf("%s is heading for %s wraparound: %s fail after %s more.", l.Member, c.what, c.fails, count(c.left()))
 		if c.left() <= 0 {
 			title = fmt.Sprintf("%s refuses %s, to prevent %s wraparound.", l.Member, c.fails, c.what)
-			if c.code == XIDWraparound {
+			if c.code == XIDWraparound && own {
 				a.Writable = No
 			} else if a.Writable == Yes {
 				a.Writable = Unknown
 			}
 		}
-		cause := fmt.Sprintf("vacuum doesn't keep up: the oldest %s has the age %s", c.what, count(c.Age.Age))
-		remedy := "Run `vacuumdb --all` on the primary, and look for errors of autovacuum in its log."
-		if c.holder.Kind != "" {
-			cause, remedy = a.explainHolder(l, c.holder, len(a.Reports))
-			cause, remedy = cause+" holds vacuum back", remedy+" Then run `vacuumdb --all` on the primary."
+		cause, remedy := c.explainAge()
+		switch {
+		case c.holder.Kind != "":
+			holder, removal := a.explainHolder(l, c.holder, len(a.Reports))
+			cause, remedy = holder+" holds vacuum back; "+cause, removal+" Then run `vacuumdb --all` on the primary."
+		case own:
+			cause = "vacuum doesn't keep up: " + cause
+		default:
+			remedy = "Look on the primary for an old slot, and for an open or prepared transaction. " + remedy
 		}
 		a.add(c.code, c.severity(), l.Member, title, cause, remedy+" A failover doesn't help.")
 	}
+}
+
+// explainAge says where the oldest ID is, and what to do if nothing holds vacuum back.
+func (c counter) explainAge() (cause, remedy string) {
+	cause = fmt.Sprintf("the oldest %s has the age %s, in the database %q", c.what, count(c.Age.Age), c.Database)
+	if c.Closed {
+		return cause, "That database allows no connections, so only autovacuum can vacuum it. Look for its errors in the primary's log."
+	}
+	return cause, "Run `VACUUM` in that database as a superuser, then `vacuumdb --all`. Look for errors of autovacuum in the primary's log."
 }
 
 // explainHolder names a holder on a member, and says how to remove it. It follows the feedback of up to hops standbys.

@@ -11,7 +11,7 @@ import (
 const million = 1_000_000
 
 func aged(xids, freezeAt int64, holders ...events.VacuumHolder) *events.Ages {
-	return &events.Ages{Version: 15_00_00, XIDs: events.Age{Age: xids, FreezeAt: freezeAt},
+	return &events.Ages{Version: 15_00_00, XIDs: events.Age{Age: xids, FreezeAt: freezeAt, Database: "shop"},
 		Multixacts: events.Age{FreezeAt: 400 * million}, Holders: holders}
 }
 
@@ -51,15 +51,15 @@ func TestWraparoundIsAProblemOnlyBeyondWhatAutovacuumAllows(t *testing.T) {
 func TestWraparoundNamesItsCause(t *testing.T) {
 	effects := []events.VacuumHolder{held(events.HeldBySnapshot, "9", 901), held(events.HeldByFeedback, "c", 901)}
 	for want, c := range map[string]struct{ primary, standby []events.VacuumHolder }{
-		"vacuum doesn't keep up…900 million…vacuumdb":          {[]events.VacuumHolder{held(events.HeldBySlot, "cdc", 3)}, nil},
-		"slot cdc on a…pg_drop_replication_slot('cdc')":        {append(effects, held(events.HeldBySlot, "cdc", 900)), nil},
-		"slot b on a…Make b stream":                            {[]events.VacuumHolder{held(events.HeldBySlot, "b", 900)}, nil},
-		"prepared transaction with the ID 5…ROLLBACK PREPARED": {append(effects, held(events.HeldByPrepared, "5", 900)), nil},
-		"process 7…on a…pg_terminate_backend(7)":               {append(effects, held(events.HeldByTransaction, "7", 900)), nil},
-		"process 9…on a":                                       {effects[:1], nil},
-		"hot_standby_feedback of the standby c":                {effects, nil},
-		"process 9…on c, through hot_standby_feedback":         {effects, effects[:1]},
-		"standby c, through":                                   {effects, effects[1:]}, // a circle must end
+		"vacuum doesn't keep up…900 million…\"shop\"…VACUUM":     {[]events.VacuumHolder{held(events.HeldBySlot, "cdc", 3)}, nil},
+		"slot cdc on a…\"shop\"…pg_drop_replication_slot('cdc')": {append(effects, held(events.HeldBySlot, "cdc", 900)), nil},
+		"slot b on a…Make b stream":                              {[]events.VacuumHolder{held(events.HeldBySlot, "b", 900)}, nil},
+		"prepared transaction with the ID 5…ROLLBACK PREPARED":   {append(effects, held(events.HeldByPrepared, "5", 900)), nil},
+		"process 7…on a…pg_terminate_backend(7)":                 {append(effects, held(events.HeldByTransaction, "7", 900)), nil},
+		"process 9…on a":                               {effects[:1], nil},
+		"hot_standby_feedback of the standby c":        {effects, nil},
+		"process 9…on c, through hot_standby_feedback": {effects, effects[:1]},
+		"standby c, through":                           {effects, effects[1:]}, // a circle must end
 	} {
 		w := newTrio()
 		w.a.Readiness.Ages, w.c.Readiness.Ages = aged(900*million, 200*million, c.primary...), aged(900*million, 200*million, c.standby...)
@@ -67,6 +67,35 @@ func TestWraparoundNamesItsCause(t *testing.T) {
 		text := strings.Join(problems[0].Lines(), " ")
 		if len(problems) != 1 || slices.ContainsFunc(strings.Split(want, "…"), func(part string) bool { return !strings.Contains(text, part) }) {
 			t.Errorf("%s: %s", want, text)
+		}
+	}
+}
+
+func TestNobodyIsToldToVacuumADatabaseThatAllowsNoConnections(t *testing.T) {
+	ages := aged(900*million, 200*million)
+	ages.XIDs.Closed = true
+	if found := WraparoundOf("a", *ages); len(found) != 1 || !strings.Contains(found[0].Remedy, "only autovacuum") {
+		t.Error(found)
+	}
+}
+
+func TestStandbysTellTheAgesOfAPrimaryThatReportsNone(t *testing.T) {
+	young, old := aged(million, 200*million), aged(wrapsAt, 200*million, held(events.HeldBySnapshot, "9", 900))
+	for name, c := range map[string]struct {
+		change func(trio)
+		want   bool
+	}{
+		"both are old":            {func(trio) {}, true},
+		"one has seen the vacuum": {func(w trio) { w.c.Readiness.Ages = young }, false},
+		"the primary knows best":  {func(w trio) { w.a.Readiness = &Readiness{Ages: young} }, false},
+		"neither streams":         {func(w trio) { w.b.Streaming, w.c.Streaming = false, false }, false},
+	} {
+		w := newTrio()
+		w.a.Partial, w.a.Readiness, w.b.Readiness.Ages, w.c.Readiness.Ages = true, nil, old, old
+		c.change(w)
+		a := assess(*w.Cluster)
+		if a.has(XIDWraparound, "a") != c.want || c.want && (a.Writable != Unknown || strings.Contains(a.Problems[0].Cause, "process 9")) {
+			t.Errorf("%s: %+v", name, a.Assessment)
 		}
 	}
 }

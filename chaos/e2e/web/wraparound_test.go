@@ -54,6 +54,7 @@ func TestAForgottenSlotIsNamedBeforeAndAtWraparound(t *testing.T) {
 		t.Fatalf("a write: %v", err)
 	}
 	l.allName(replicas[0], health.XIDWraparound, "refuses writes")
+	says(t, l.regent(replicas[0], "why"), `in the database "postgres"`)
 	l.assessed(primary, func(a health.Assessment) bool { return a.Severity == health.Critical && a.Writable == health.No })
 	log, err := os.ReadFile(primary.LogFile())
 	must(t, err)

@@ -201,10 +201,13 @@ func (c *Checker) check(ctx context.Context, s *fsm.State, situation string) tim
 
 // publishAges reports whether the ages are a problem. It logs one when it begins, or changes its severity.
 func (c *Checker) publishAges(s *fsm.State, ages events.Ages) bool {
+	problems, logged := health.WraparoundOf(s.Self, ages), c.wraparound
+	if len(problems) == 0 { // reports need no password
+		ages.XIDs.Database, ages.Multixacts.Database = "", ""
+	}
 	r := c.Latest()
 	r.Ages = &ages
 	c.latest.Store(&r)
-	problems, logged := health.WraparoundOf(s.Self, ages), c.wraparound
 	c.wraparound = map[health.Code]health.Severity{}
 	for _, p := range problems {
 		if s.Postgres.State.InRecovery { // the primary logs it; a standby only keeps its holders fresh

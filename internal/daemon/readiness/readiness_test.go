@@ -145,6 +145,18 @@ func TestWraparoundIsCheckedOftenOnlyWhileItIsAProblem(t *testing.T) {
 	})
 }
 
+func TestADatabaseIsNamedOnlyWhileItsAgeIsAProblem(t *testing.T) {
+	play(t, func(t *testing.T, m *member) {
+		for age, want := range map[int64]string{1_500_000_000: "shop", 1000: ""} {
+			both := events.Age{Age: age, FreezeAt: 200_000_000, Database: "shop"}
+			m.after(every+idlePoll, func() { m.ages = events.Ages{XIDs: both, Multixacts: both} })
+			if got := m.Latest().Ages; got.XIDs.Age != age || got.XIDs.Database != want || got.Multixacts.Database != want {
+				t.Errorf("at the age %d: %+v", age, got)
+			}
+		}
+	})
+}
+
 func TestOnlyALastingFailureToCheckIsReported(t *testing.T) {
 	play(t, func(t *testing.T, m *member) {
 		m.after(doubtFor, func() { m.flaws, m.stamp = []pgmgr.Flaw{{Kind: pgmgr.FlawUnchecked}}, "1" })

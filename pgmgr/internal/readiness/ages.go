@@ -11,8 +11,8 @@ import (
 
 // agesSQL assigns no transaction ID, so it works when none is left. An invalid database doesn't count for PostgreSQL
 // either. A vacuum holds nothing back, nor does an invalidated slot, although that still shows its xmin. Version 12 has no
-// wal_status. The result is published, so it leaves out databases, queries and the names of prepared transactions.
-const agesSQL = `WITH databases AS (SELECT max(age(datfrozenxid)) AS xids, max(mxid_age(datminmxid)) AS multixacts
+// wal_status. The result is published, so it leaves out queries and the names of prepared transactions.
+const agesSQL = `WITH databases AS (SELECT datname AS database, NOT datallowconn AS closed, datistemplate, datfrozenxid, datminmxid
   FROM pg_database WHERE datconnlimit <> -2),
 sessions AS (SELECT *, extract(epoch FROM now() - xact_start)::bigint AS seconds FROM pg_stat_activity
   WHERE pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)),
@@ -24,9 +24,11 @@ holders (kind, name, age, seconds) AS (
   UNION ALL SELECT 'feedback', application_name, age(backend_xmin), NULL FROM pg_stat_replication
   UNION ALL SELECT 'snapshot', pid::text, age(backend_xmin), seconds FROM sessions WHERE backend_type <> 'walsender')
 SELECT json_build_object('version', current_setting('server_version_num')::int,
-  'xids', (SELECT json_build_object('age', xids, 'freeze_at', current_setting('autovacuum_freeze_max_age')::int) FROM databases),
-  'multixacts', (SELECT json_build_object('age', multixacts, 'freeze_at', current_setting('autovacuum_multixact_freeze_max_age')::int)
-    FROM databases),
+  'xids', (SELECT to_json(d) FROM (SELECT age(datfrozenxid), database, closed,
+    current_setting('autovacuum_freeze_max_age')::int AS freeze_at FROM databases ORDER BY 1 DESC, closed, datistemplate, 2 LIMIT 1) d),
+  'multixacts', (SELECT to_json(d) FROM (SELECT mxid_age(datminmxid) AS age, database, closed,
+    current_setting('autovacuum_multixact_freeze_max_age')::int AS freeze_at
+    FROM databases ORDER BY 1 DESC, closed, datistemplate, 2 LIMIT 1) d),
   'holders', (SELECT json_agg(h) FROM (SELECT DISTINCT ON (kind) * FROM holders WHERE age > 0 ORDER BY kind, age DESC, name) h))`
 
 // Ages asks the running server how far it is from wraparound, and what holds vacuum back.
