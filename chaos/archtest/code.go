@@ -31,6 +31,11 @@ func codeRules() []Rule {
 			Check:  defaultLogger,
 		},
 		{
+			Name:   "driver-parser",
+			Reason: "pgconn's parser rejects keys and certificates that libpq accepts; use internal/base/pgclient",
+			Check:  driverParser,
+		},
+		{
 			Name:   "library-output",
 			Reason: "only programs own stdout and the exit code; return the text or the error",
 			Check:  libraryOutput,
@@ -185,6 +190,21 @@ func defaultLogger(t *Tree) []Finding {
 		pkg, name, ok := f.callee(e)
 		if ok && (pkg == "log/slog" && slices.Contains(made, name) || pkg == "log" && name != "New" && name != "Logger") {
 			return "uses " + pkg + "." + name
+		}
+		return ""
+	})
+}
+
+func driverParser(t *Tree) []Finding {
+	parsers := []string{"ParseConfig", "ParseConfigWithOptions", "Connect", "ConnectWithOptions"}
+	return t.each(t.code(), func(f *File, n ast.Node) string {
+		e, ok := n.(*ast.SelectorExpr)
+		if !ok || !strings.HasPrefix(f.Pkg, "internal/") && !strings.HasPrefix(f.Pkg, "pgmgr/internal/") ||
+			strings.HasPrefix(f.Pkg, "internal/lab/") || f.Pkg == "internal/base/pgclient" {
+			return ""
+		}
+		if pkg, name, ok := f.callee(e); ok && strings.HasPrefix(pkg, "github.com/jackc/pgx/") && slices.Contains(parsers, name) {
+			return "uses the driver's " + name
 		}
 		return ""
 	})

@@ -102,7 +102,7 @@ func arrows() []arrow {
 			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest", "pgmgr/programs"},
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
-				"internal/base/formerprimary", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
+				"internal/base/formerprimary", "internal/base/pgclient", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},

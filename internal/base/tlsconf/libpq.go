@@ -64,23 +64,12 @@ func (l Libpq) Config(host string, aliases ...string) (*tls.Config, error) {
 	return cfg, nil
 }
 
-// MatchNamesLikeLibpq makes a configuration that verifies the server's name do so by libpq's rules. cfg may be nil.
-func MatchNamesLikeLibpq(cfg *tls.Config) {
-	if cfg == nil || cfg.InsecureSkipVerify {
-		return
-	}
-	t := trust{hosts: []string{cfg.ServerName}, roots: cfg.RootCAs}
-	cfg.InsecureSkipVerify = true
-	cfg.VerifyConnection = func(s tls.ConnectionState) error { return t.verify(s.PeerCertificates) }
-}
-
 // trust is what a server's certificate is checked against.
 type trust struct {
 	// hosts is empty if any name will do.
 	hosts []string
-	// authorities, or else roots, or else the system's authorities are trusted.
+	// authorities, or else the system's authorities are trusted.
 	authorities []*x509.Certificate
-	roots       *x509.CertPool
 	// lists are revocation lists, in DER. If revocable is set, each issuer must have a current one.
 	lists     [][]byte
 	revocable bool
@@ -127,7 +116,7 @@ func (t trust) verify(presented []*x509.Certificate) error {
 	if len(presented) == 0 {
 		return errors.New("the server has no certificate")
 	}
-	o := x509.VerifyOptions{Roots: t.roots, Intermediates: x509.NewCertPool()}
+	o := x509.VerifyOptions{Intermediates: x509.NewCertPool()}
 	for _, cert := range presented[1:] {
 		o.Intermediates.AddCert(cert)
 	}

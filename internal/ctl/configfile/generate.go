@@ -12,8 +12,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/config/stores"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // generation says how a configuration is to be written.
@@ -101,7 +103,7 @@ func writeConfigFile(ctx context.Context, a *session.App, g generation) error {
 
 // readRunning fills the draft from a running server.
 func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) error {
-	cfg, err := pgconn.ParseConfig(dsn)
+	cfg, err := parseDSN(dsn)
 	if err != nil {
 		return fmt.Errorf("read --dsn: %w", err)
 	}
@@ -128,6 +130,21 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 	}
 	d.superuser, d.superPassword, d.bySocket = cfg.User, cfg.Password, conn.Conn().RemoteAddr().Network() == "unix"
 	return nil
+}
+
+func parseDSN(dsn string) (*pgconn.Config, error) {
+	if pgclient.IsURI(dsn) {
+		params, err := pgclient.ParseURI(dsn)
+		if err != nil {
+			return nil, err
+		}
+		return params.Config()
+	}
+	params, err := pgconf.ParseConninfo(dsn)
+	if err != nil { // it would quote the string, which may have a password
+		return nil, errors.New("it is neither a URL nor a list of KEYWORD=VALUE with closed quotes")
+	}
+	return pgclient.Params(params).Config()
 }
 
 func connect(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {

@@ -8,16 +8,14 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
 // timeout limits logging in, cancelling and closing. Statements have no timeout.
@@ -28,21 +26,12 @@ type Conn struct{ pg *pgconn.PgConn }
 
 // Open logs in by libpq's parameters; its variables and files fill in those that are empty or missing.
 func Open(ctx context.Context, params map[string]string, notice func(text string)) (*Conn, error) {
-	var info strings.Builder
-	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`)
-	for _, key := range slices.Sorted(maps.Keys(params)) {
-		if params[key] != "" && key != "password" && key != "sslpassword" { // the parser's errors quote the string
-			fmt.Fprintf(&info, "%s='%s' ", key, quote.Replace(params[key]))
-		}
-	}
-	cfg, err := pgconn.ParseConfigWithOptions(info.String(), pgconn.ParseConfigOptions{
-		GetSSLPassword: func(context.Context) string { return params["sslpassword"] },
-	})
+	given := pgclient.Params(maps.Clone(params))
+	maps.DeleteFunc(given, func(_, value string) bool { return value == "" })
+	cfg, err := given.Config()
 	if err != nil {
 		return nil, err
 	}
-	tlsconf.MatchNamesLikeLibpq(cfg.TLSConfig)
-	cfg.Password = cmp.Or(params["password"], cfg.Password)
 	cfg.RuntimeParams["application_name"] = cmp.Or(cfg.RuntimeParams["application_name"], "Patroni ctl")
 	cfg.RuntimeParams["client_encoding"] = "UTF8"
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notice(n.Severity + ": " + n.Message) }

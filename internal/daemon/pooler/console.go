@@ -5,13 +5,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/internal/base/pgclient"
 )
 
 // commandWithin bounds a command that PgBouncer answers at once.
@@ -37,10 +40,11 @@ type console struct {
 }
 
 func (c *console) connect(ctx context.Context) error {
-	q := url.Values{
-		"host": {c.login.Host}, "port": {strconv.Itoa(c.login.Port)}, "sslmode": {"prefer"}, "target_session_attrs": {"any"},
-	}
-	cfg, err := pgconn.ParseConfig("postgres:///pgbouncer?" + strings.ReplaceAll(q.Encode(), "+", "%20"))
+	// A root.crt in the home directory is for PostgreSQL, and need not fit PgBouncer's certificate.
+	cfg, err := pgclient.Params{
+		"host": c.login.Host, "port": strconv.Itoa(c.login.Port), "dbname": "pgbouncer", "target_session_attrs": "any",
+		"sslmode": "prefer", "sslrootcert": filepath.Join(os.DevNull, "none"),
+	}.Config()
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/dial"
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/tlsconf"
@@ -180,27 +181,28 @@ func (u *unconnected) Unwrap() error { return u.err }
 
 // PgConfig returns the driver's configuration for the session.
 func (s Target) PgConfig() (*pgconn.Config, error) {
-	// pgconn decides only whether to use TLS. Its checks of certificates differ from libpq's.
-	mode := cmp.Or(s.As.SSLMode, "prefer")
-	if mode == "verify-ca" || mode == "verify-full" || s.As.SSLRootCert == "system" && mode != "disable" {
-		mode = "require"
+	c := s.As
+	params := pgclient.Params{
+		"host": s.Host, "port": strconv.Itoa(s.Port), "user": c.Username, "dbname": s.Database, "passfile": os.DevNull,
+		"channel_binding": c.ChannelBinding,
 	}
-	info := pgconf.Conninfo{{Name: "sslcert"}, {Name: "sslkey"}, {Name: "sslrootcert"}}.Add("host", s.Host).
-		Add("port", strconv.Itoa(s.Port)).Add("user", s.As.Username).Add("passfile", os.DevNull).Add("dbname", s.Database).
-		Add("sslmode", mode)
-	if !strings.HasPrefix(s.Host, "/") { // a socket has no TLS
-		info = info.Add("channel_binding", s.As.ChannelBinding)
+	if strings.HasPrefix(s.Host, "/") { // a socket has no TLS
+		delete(params, "channel_binding")
 	}
-	info, parsed, err := despiteEnvironment(info)
+	maps.DeleteFunc(params, func(_, value string) bool { return value == "" })
+	maps.Copy(params, pgclient.Params{
+		"sslmode": cmp.Or(c.SSLMode, "prefer"), "sslcert": c.SSLCert, "sslkey": c.SSLKey, "sslpassword": c.SSLPassword,
+		"sslrootcert": c.SSLRootCert, "sslcrl": c.SSLCRL, "sslcrldir": c.SSLCRLDir,
+	})
+	parsed, err := despiteEnvironment(params)
 	if err != nil {
 		return nil, err
 	}
 	defer parsed()
-	cfg, err := pgconn.ParseConfig(info.String())
-	if err != nil {
+	cfg, err := params.Config(s.aliases...)
+	if _, invalid := errors.AsType[*pgconn.ParseConfigError](err); invalid {
 		return nil, fmt.Errorf("%w: check sslmode and channel_binding", fail.ErrCredentials)
-	}
-	if err := s.secure(cfg); err != nil {
+	} else if err != nil {
 		return nil, fmt.Errorf("%w: %w", fail.ErrCredentials, err)
 	}
 	// Overwrite these, because the environment may have added to them.
@@ -234,23 +236,6 @@ func withPasswordHint(err error, cfg *pgconn.Config) error {
 	hinted := *said
 	hinted.Message += " (the configuration has no password, and " + why + ")"
 	return &hinted
-}
-
-// secure replaces the TLS configuration of each attempt that has one.
-func (s Target) secure(cfg *pgconn.Config) (err error) {
-	c := s.As
-	files := tlsconf.Libpq{
-		Mode: c.SSLMode, Cert: c.SSLCert, Key: c.SSLKey, Password: c.SSLPassword, RootCert: c.SSLRootCert, CRL: c.SSLCRL, CRLDir: c.SSLCRLDir,
-	}
-	if cfg.TLSConfig != nil {
-		cfg.TLSConfig, err = files.Config(cfg.Host, s.aliases...)
-	}
-	for _, next := range cfg.Fallbacks {
-		if next.TLSConfig != nil && err == nil {
-			next.TLSConfig, err = files.Config(next.Host, s.aliases...)
-		}
-	}
-	return err
 }
 
 // ConnectLocal opens a session on this host's server, and verifies that it serves this member's data directory. If
@@ -331,33 +316,32 @@ func UpstreamSession(c spec.Config, up events.Upstream, who spec.Credentials, re
 // lacks.
 var libpqDefaults = map[string]pgconf.Setting{
 	"PGCONNECT_TIMEOUT": {Name: "connect_timeout", Value: "0"}, "PGTARGETSESSIONATTRS": {Name: "target_session_attrs", Value: "any"},
-	"PGSSLCERT": {Name: "sslcert"}, "PGSSLKEY": {Name: "sslkey"}, "PGSSLPASSWORD": {Name: "sslpassword"},
-	"PGSSLROOTCERT": {Name: "sslrootcert"}, "PGSSLCERTMODE": {Name: "sslcertmode", Value: "allow"}, "PGSSLSNI": {Name: "sslsni"},
+	"PGSSLCERTMODE": {Name: "sslcertmode", Value: "allow"}, "PGSSLSNI": {Name: "sslsni"},
 	"PGSSLNEGOTIATION": {Name: "sslnegotiation"}, "PGCHANNELBINDING": {Name: "channel_binding"}, "PGREQUIREAUTH": {Name: "require_auth"},
 	"PGMINPROTOCOLVERSION": {Name: "min_protocol_version"}, "PGMAXPROTOCOLVERSION": {Name: "max_protocol_version"},
 }
 
-// despiteEnvironment adds the keywords that keep libpq's variables out of a connection string. pgconn has no way to ignore
-// them. Call done when the string has been parsed.
-func despiteEnvironment(c pgconf.Conninfo) (info pgconf.Conninfo, done func(), err error) {
+// despiteEnvironment adds the keywords that keep libpq's variables out of a session. pgconn has no way to ignore them. Call
+// done when the parameters have been read.
+func despiteEnvironment(params pgclient.Params) (done func(), err error) {
 	for variable, def := range libpqDefaults {
 		if _, set := os.LookupEnv(variable); set {
-			info = append(info, def) // the later of two values wins
+			params[def.Name] = cmp.Or(params[def.Name], def.Value)
 		}
 	}
-	info = append(info, c...)
 	if os.Getenv("PGSERVICE") == "" {
-		return info, func() {}, nil
+		return func() {}, nil
 	}
 	// A service cannot be unset, only replaced. Use an empty one in an in-memory file.
 	fd, err := unix.MemfdCreate("pg_service.conf", unix.MFD_CLOEXEC)
 	if err != nil {
-		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+		return nil, fmt.Errorf("override PGSERVICE: %w", err)
 	}
 	done = func() { _ = unix.Close(fd) } // nothing of it is kept
 	if _, err := unix.Write(fd, []byte("[regent]\n")); err != nil {
 		done()
-		return nil, nil, fmt.Errorf("override PGSERVICE: %w", err)
+		return nil, fmt.Errorf("override PGSERVICE: %w", err)
 	}
-	return info.Add("service", "regent").Add("servicefile", fmt.Sprintf("/proc/self/fd/%d", fd)), done, nil
+	params["service"], params["servicefile"] = "regent", fmt.Sprintf("/proc/self/fd/%d", fd)
+	return done, nil
 }

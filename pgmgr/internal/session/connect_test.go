@@ -45,6 +45,9 @@ func TestLibpqVariablesDoNotReachTheAgentsSessions(t *testing.T) {
 	for _, variable := range []string{"PGSERVICE", "PGSERVICEFILE", "PGHOST", "PGPORT", "PGDATABASE", "PGSSLMODE", "PGOPTIONS", "PGTZ"} {
 		t.Setenv(variable, "nonsense")
 	}
+	for _, variable := range []string{"PGSSLCERT", "PGSSLKEY", "PGSSLROOTCERT"} {
+		t.Setenv(variable, os.DevNull)
+	}
 	s := Target{Host: "127.0.0.1", Port: 5, Database: "d", As: spec.Credentials{Username: "u", SSLMode: "require"}}
 	cfg, err := s.PgConfig()
 	if err != nil {

@@ -1,0 +1,99 @@
+// Package pgclient turns libpq's parameters into pgconn's configuration. Every connection of the product to PostgreSQL or
+// PgBouncer gets its configuration here, because pgconn's own handling of TLS differs from libpq's: it rejects some key
+// files and some certificates that psql accepts, and reads no revocation lists.
+package pgclient
+
+import (
+	"cmp"
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgservicefile"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/tlsconf"
+)
+
+// Params are libpq's parameters, by their keywords. The service file and the environment supply those that are missing,
+// but not those that are empty.
+type Params map[string]string
+
+// Config returns pgconn's configuration. The server's certificate may also be for one of the host's aliases.
+func (p Params) Config(aliases ...string) (*pgconn.Config, error) {
+	files := p.files()
+	rest := Params{}
+	maps.Copy(rest, p)
+	// pgconn decides only whether to use TLS.
+	rest["sslcert"], rest["sslkey"], rest["sslrootcert"] = "", "", ""
+	if files.RootCert == "system" && files.Mode != "disable" {
+		rest["sslmode"] = "require"
+	}
+	delete(rest, "password") // the parser's errors quote the string
+	delete(rest, "sslpassword")
+	cfg, err := pgconn.ParseConfig(rest.conninfo())
+	if err != nil {
+		return nil, err
+	}
+	cfg.Password = cmp.Or(p["password"], cfg.Password)
+	for _, unknown := range []string{"sslcrl", "sslcrldir"} { // pgconn would send them to the server
+		delete(cfg.RuntimeParams, unknown)
+	}
+	secure := func(host string, plain *tls.Config) (*tls.Config, error) {
+		if plain == nil {
+			return nil, nil
+		}
+		secured, err := files.Config(host, aliases...)
+		if err == nil {
+			secured.ServerName, secured.NextProtos = plain.ServerName, plain.NextProtos // by sslsni and sslnegotiation
+		}
+		return secured, err
+	}
+	if cfg.TLSConfig, err = secure(cfg.Host, cfg.TLSConfig); err != nil {
+		return nil, err
+	}
+	for _, next := range cfg.Fallbacks {
+		if next.TLSConfig, err = secure(next.Host, next.TLSConfig); err != nil {
+			return nil, err
+		}
+	}
+	return cfg, nil
+}
+
+func (p Params) conninfo() string {
+	var b strings.Builder
+	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`)
+	for _, key := range slices.Sorted(maps.Keys(p)) {
+		fmt.Fprintf(&b, "%s='%s' ", key, quote.Replace(p[key]))
+	}
+	return b.String()
+}
+
+// files returns the parameters of TLS, from wherever libpq would take them. pgconn doesn't show what it has found.
+func (p Params) files() tlsconf.Libpq {
+	var service map[string]string
+	get := func(key string) string {
+		for _, source := range []map[string]string{p, service} {
+			if value, set := source[key]; set {
+				return value
+			}
+		}
+		return os.Getenv("PG" + strings.ToUpper(key))
+	}
+	if name := get("service"); name != "" { // pgconn reports a missing file or service
+		home, _ := os.UserHomeDir()
+		if all, err := pgservicefile.ReadServicefile(cmp.Or(get("servicefile"), filepath.Join(home, ".pg_service.conf"))); err == nil {
+			if found, err := all.GetService(name); err == nil {
+				service = found.Settings
+			}
+		}
+	}
+	return tlsconf.Libpq{
+		Mode: get("sslmode"), Cert: get("sslcert"), Key: get("sslkey"), Password: get("sslpassword"),
+		RootCert: get("sslrootcert"), CRL: get("sslcrl"), CRLDir: get("sslcrldir"),
+	}
+}
