@@ -13,6 +13,9 @@ func estimateText(e events.UpgradeEstimate, way string, strict, reuse bool) stri
 	if e.Total() == 0 {
 		return ""
 	}
+	for _, part := range []*time.Duration{&e.Base, &e.Schema, &e.Files, &e.Copy} { // so that the seconds add up
+		*part = (*part + time.Second - 1).Truncate(time.Second)
+	}
 	total, standby := e.Total(), ""
 	if strict {
 		wait, work := e.Base+e.Copy, "make a new copy, or longer if the network is slower than the disk"

@@ -9,7 +9,7 @@ import (
 )
 
 func TestStrictModeAddsTheFirstStandbyToTheEstimate(t *testing.T) {
-	e := events.UpgradeEstimate{Base: 5 * time.Second, Schema: 20 * time.Second, Files: time.Second, Copy: 10 * time.Minute}
+	e := events.UpgradeEstimate{Base: 5 * time.Second, Schema: 19100 * time.Millisecond, Files: time.Millisecond, Copy: 10 * time.Minute}
 	for want, text := range map[string]string{
 		"about 26 s.":   estimateText(e, events.TransferLink, false, true),
 		"about 32 s.":   estimateText(e, events.TransferLink, true, true),
