@@ -31,7 +31,7 @@ func listCommand(a *session.App) *cobra.Command {
 	o, acknowledged := listOptions{format: "pretty"}, ""
 	cmd := &cobra.Command{
 		Use:   "list [OPTIONS] [CLUSTER_NAMES]...",
-		Short: "List the Patroni members for a given Patroni",
+		Short: "List the members of a cluster, and its problems",
 		Long: "List the members of a cluster: their roles, states, timelines and how far they are behind.\n" +
 			"The table is followed, on stderr, by the cluster's problems with their remedies, and by what a failover would do now.",
 	}
@@ -61,7 +61,7 @@ func topologyCommand(a *session.App) *cobra.Command {
 	o := listOptions{format: "pretty", tree: true}
 	cmd := &cobra.Command{
 		Use:   "topology [OPTIONS] [CLUSTER_NAMES]...",
-		Short: "Prints ASCII topology for given cluster",
+		Short: "Show which member streams from which",
 		Long:  "List the members of a cluster as a tree: who replicates from whom.",
 		RunE:  a.Run(func(ctx context.Context, args []string) error { return showMembers(ctx, a, args, o) }),
 	}

@@ -31,7 +31,7 @@ func queryCommand(a *session.App) *cobra.Command {
 	o := queryOptions{listOptions: listOptions{format: "tsv"}}
 	cmd := &cobra.Command{
 		Use:   "query [OPTIONS] [CLUSTER_NAME]",
-		Short: "Query a Patroni PostgreSQL member",
+		Short: "Run SQL on a member",
 		Long: "Run SQL on the leader or on another member, and print the result of the last statement. Several statements run\n" +
 			"in one transaction.\n\n" +
 			"The command logs in as the superuser of the configuration file. It uses libpq's variables and ~/.pgpass\n" +

@@ -106,7 +106,7 @@ func dsnCommand(a *session.App) *cobra.Command {
 	var role, name string
 	cmd := &cobra.Command{
 		Use:   "dsn [OPTIONS] [CLUSTER_NAME]",
-		Short: "Generate a dsn for the provided member, defaults to a dsn of the leader",
+		Short: "Print the host and port of the leader, or of another member",
 		Args:  session.AtMostOneArg,
 		RunE: a.On(func(ctx context.Context, s *session.Session) error {
 			if role != "" && name != "" {
@@ -160,7 +160,7 @@ func hasRole(c session.Cluster, m session.Member, role string) bool {
 func versionCommand(a *session.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version [OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
-		Short: "Output version of " + a.Env.Program + " command or a running Patroni instance",
+		Short: "Show the version of this command, or of a cluster's members",
 		Long: "Print this binary's version. With a cluster's name, also print for each member the versions of Regent and\n" +
 			"PostgreSQL, and the version of Patroni that it is compatible with.",
 		RunE: a.Run(func(ctx context.Context, args []string) error {

@@ -35,7 +35,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 	m := leaderChange{action: "switchover"}
 	cmd := &cobra.Command{
 		Use:   "switchover [OPTIONS] [CLUSTER_NAME]",
-		Short: "Switchover to a replica",
+		Short: "Make a replica the primary, as a planned change",
 		Long: "Make a standby the primary while the present primary is running. No acknowledged commit is lost, but clients\n" +
 			"are disconnected, and unlogged tables are emptied. The command asks for any value that the options do not give,\n" +
 			"and for confirmation.",
@@ -62,7 +62,7 @@ func failoverCommand(a *session.App) *cobra.Command {
 	m := leaderChange{action: "failover"}
 	cmd := &cobra.Command{
 		Use:   "failover [OPTIONS] [CLUSTER_NAME]",
-		Short: "Failover to a replica",
+		Short: "Promote a named replica, even if that loses commits",
 		Long: "Force the promotion of a standby, whether or not there is a primary. Transactions that the candidate has not\n" +
 			"received are lost. If the primary is running, use switchover instead.",
 		Args: m.checkArgs,
