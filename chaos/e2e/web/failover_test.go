@@ -41,7 +41,7 @@ func TestEverySurfaceLeadsWithTheCauseAndTheLoss(t *testing.T) {
 		"three-sites": {[3]string{"east", "north", "west"}, "synchronous_mode: quorum", "",
 			"(refuse|heard of)", "no acknowledged commit was lost", "no answer"},
 		"one-site": {[3]string{"east", "east", "east"}, "", "",
-			"the lease of n. ended", `not known yet: replication was asynchronous.*has those up to \d`, "degraded"},
+			"the lease of n. ended", `not known yet: replication was asynchronous.*has the commits up to \d`, "degraded"},
 		"local-commit": {[3]string{}, "synchronous_mode: quorum", "ALTER SYSTEM SET synchronous_commit = local",
 			"(refuse|heard of)", "not known yet: synchronous_commit was off or local", ""},
 	} {

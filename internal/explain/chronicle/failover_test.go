@@ -32,14 +32,14 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 	}}
 	handover := heir(story.Succession{Planned: true, Commits: story.CommitsComplete})
 	for want, accounts := range map[string][]Account{
-		"it died|no acknowledged commit was lost|Bring a back. It": {heir(story.Succession{Commits: story.CommitsAcknowledged})},
-		"it died|b has those up to 00:00:10.000|don't delete":      {heir(story.Succession{Commits: story.CommitsAsynchronous})},
-		"a: its own reason|nothing: the successor|a has rejoined":  {handover, left(fsm.PrimaryStalled)},
-		"it died|no committed transaction|Bring a back. It":        {heir(story.Succession{}), rewound(0)},
-		"it died|a lost 3 commits|Review what a discarded":         {heir(story.Succession{}), rewound(3)},
-		"it died|the data of a was replaced|Check that b has":      {heir(story.Succession{Commits: story.CommitsAsynchronous}), newDisk},
-		"it died|no acknowledged commit was lost|a has rejoined":   {heir(story.Succession{Commits: story.CommitsAcknowledged}), newDisk},
-		"it died|not known yet|copy the data directory of a":       {heir(story.Succession{Commits: story.CommitsAsynchronous, Patroni: true})},
+		"it died|no acknowledged commit was lost|Bring a back. It":  {heir(story.Succession{Commits: story.CommitsAcknowledged})},
+		"it died|b has the commits up to 00:00:10.000|don't delete": {heir(story.Succession{Commits: story.CommitsAsynchronous})},
+		"a: its own reason|nothing: the successor|a has rejoined":   {handover, left(fsm.PrimaryStalled)},
+		"it died|no committed transaction|Bring a back. It":         {heir(story.Succession{}), rewound(0)},
+		"it died|a lost 3 commits|Review what a discarded":          {heir(story.Succession{}), rewound(3)},
+		"it died|the data of a was replaced|Check that b has":       {heir(story.Succession{Commits: story.CommitsAsynchronous}), newDisk},
+		"it died|no acknowledged commit was lost|a has rejoined":    {heir(story.Succession{Commits: story.CommitsAcknowledged}), newDisk},
+		"it died|not known yet|copy the data directory of a":        {heir(story.Succession{Commits: story.CommitsAsynchronous, Patroni: true})},
 		"": {handover, left(fsm.SwitchoverAccepted)},
 	} {
 		f := Merge(at(0), at(100).UTC(), accounts).LastFailover(true)

@@ -14,7 +14,7 @@ import (
 // A terminal has at least 24 rows of 80 columns. The command and the next prompt take two rows.
 const screenRows, screenColumns = 22, 80
 
-// paragraph is a wrapped text. It has no rows if it is left out.
+// paragraph is a wrapped text. It has no rows if it is left out. The terminal folds a row that is too wide.
 type paragraph struct{ rows []string }
 
 // screen is an answer that is being shortened. Its other fields point into all.
@@ -117,21 +117,27 @@ func (s *screen) addDecision(a Answer, zone *time.Location) {
 			s.add(field[0], field[1])
 		}
 	}
-	var history []*paragraph
+	type line struct {
+		at   time.Time
+		text string
+	}
+	var history []line
 	for _, t := range a.Turns {
-		history = append(history, s.add(t.Time.In(zone).Format(time.DateTime)+"  ", fmt.Sprintf("%s: %s", t.To, Plain(t.Reason))))
+		history = append(history, line{t.Time, fmt.Sprintf("%s: %s", t.To, Plain(t.Reason))})
 	}
 	for _, step := range a.Steps {
-		history = append(history, s.add("", step.Line(zone)))
+		history = append(history, line{step.Time, strings.TrimPrefix(step.Line(zone), step.Time.In(zone).Format(TimeLayout))})
 	}
-	slices.Reverse(history)
-	s.extras = history
+	slices.SortStableFunc(history, func(x, y line) int { return x.at.Compare(y.at) })
+	for _, l := range history {
+		s.extras = slices.Insert(s.extras, 0, s.add(l.at.In(zone).Format(time.DateTime)+"  ", l.text)) // the oldest is left out first
+	}
 	s.add("", "")
 }
 
 // shorten leaves out the least important parts until the rest fits. It keeps the worst problem with its remedy.
 func (s *screen) shorten() {
-	fits := func() bool { return len(s.rows()) <= screenRows }
+	fits := func() bool { return height(s.rows()) <= screenRows }
 	for i := len(s.extras) - 1; i >= 0 && !fits(); i-- {
 		s.extras[i].rows = nil
 	}
@@ -146,12 +152,20 @@ func (s *screen) shorten() {
 		s.more.rows = wrap("", fmt.Sprintf("%d more problem%s: `regent list` shows all.", n, Plural(n)))
 	}
 	for !fits() {
-		longest := slices.MaxFunc(s.all, func(p, q *paragraph) int { return len(p.rows) - len(q.rows) })
-		if len(longest.rows) == 1 {
+		longest := slices.MaxFunc(s.all, func(p, q *paragraph) int { return height(p.rows) - height(q.rows) })
+		if height(longest.rows) == 1 {
 			return
 		}
-		longest.cut(len(longest.rows) - 1)
+		longest.cut(height(longest.rows) - 1)
 	}
+}
+
+// height is how many rows the terminal needs.
+func height(rows []string) (n int) {
+	for _, row := range rows {
+		n += 1 + max(utf8.RuneCountInString(row)-1, 0)/screenColumns
+	}
+	return n
 }
 
 func (s *screen) rows() (rows []string) {
@@ -161,32 +175,35 @@ func (s *screen) rows() (rows []string) {
 	return rows
 }
 
-// word keeps a command in backticks together, so that it can be copied, unless it is too long for a row.
-var word = regexp.MustCompile("\\S*`[^`]{1,64}`\\S*|\\S+")
+// word is a word, or a command in backticks.
+var word = regexp.MustCompile("[^\\s`]*`[^`]+`\\S*|\\S+")
 
-// wrap breaks a text into rows behind its label.
+// wrap breaks a text into rows behind its label. It never breaks a path or a command, so that they can be copied.
 func wrap(label, text string) []string {
 	indent := strings.Repeat(" ", max(len(label), 2))
-	rows, fresh := []string{label}, true
-	for _, w := range word.FindAllString(oneLine(text), -1) {
-		if !fresh && utf8.RuneCountInString(rows[len(rows)-1]+" "+w) > screenColumns {
-			rows = append(rows, indent)
-		} else if !fresh {
-			w = " " + w
+	rows := []string{label}
+	for i, w := range word.FindAllString(oneLine(text), -1) {
+		switch last := &rows[len(rows)-1]; {
+		case i == 0:
+			*last += w
+		case height([]string{*last + " " + w}) == height([]string{*last}):
+			*last += " " + w
+		default:
+			rows = append(rows, indent+w)
 		}
-		row := []rune(rows[len(rows)-1] + w)
-		for rows = rows[:len(rows)-1]; len(row) > screenColumns; row = append([]rune(indent), row[screenColumns:]...) {
-			rows = append(rows, string(row[:screenColumns]))
-		}
-		rows, fresh = append(rows, string(row)), false
 	}
 	return rows
 }
 
-// cut keeps the first n rows, and marks that there were more.
+// cut keeps what fills n rows of the terminal, and marks that there was more.
 func (p *paragraph) cut(n int) {
-	if len(p.rows) > n {
-		last := []rune(p.rows[n-1])
-		p.rows = append(p.rows[:n-1], string(last[:min(len(last), screenColumns-1)])+"…")
+	if height(p.rows) <= n {
+		return
 	}
+	i := 0
+	for height(p.rows[:i+1]) < n {
+		i++
+	}
+	last, room := []rune(p.rows[i]), (n-height(p.rows[:i]))*screenColumns
+	p.rows = append(p.rows[:i], string(last[:min(len(last), room-1)])+"…")
 }

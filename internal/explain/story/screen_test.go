@@ -2,10 +2,10 @@ package story
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
-	"unicode/utf8"
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/health"
@@ -39,18 +39,37 @@ func TestAnyAnswerFitsOneScreenAndKeepsWhatMatters(t *testing.T) {
 				want = append(want, "more problems")
 			}
 			text := a.Screen(time.UTC)
-			rest, whole := text, !strings.Contains(text, "REJECTED") && strings.Count(text, "\n") <= screenRows
+			rest, whole := text, !strings.Contains(text, "REJECTED")
 			for _, part := range want {
 				_, after, found := strings.Cut(rest, part)
 				rest, whole = after, whole && found
 			}
-			for row := range strings.SplitSeq(text, "\n") {
-				whole = whole && utf8.RuneCountInString(row) <= screenColumns
-			}
+			// This is a terminal's row: it ends with the line, or when it is full.
+			whole = whole && len(regexp.MustCompile(`.{0,80}\n|.{80}`).FindAllString(text, -1)) <= screenRows
 			if !whole || words == 1 && problems < 3 && strings.Contains(text, "…") {
 				t.Errorf("%d words, %d problems:\n%s", words, problems, text)
 			}
 		}
+	}
+}
+
+func TestLongPathsAndCommandsCanBeCopiedFromTheScreen(t *testing.T) {
+	path := strings.Repeat("/directory", 9)
+	command := "`pg_waldump -p " + path + " -t 1`"
+	a := Answer{Known: true, Failover: &Failover{Loss: "rows saved in " + path + " today. Run " + command, Do: strings.Repeat("word ", 40)}}
+	text := a.Screen(time.UTC)
+	if !strings.Contains(text, path+" today") || !strings.Contains(text, command) || len(regexp.MustCompile(`.{81,}`).FindAllString(text, -1)) != 2 {
+		t.Error(text)
+	}
+}
+
+func TestOldStepsOfAnUpgradeDoNotPushNewerPhasesOffTheScreen(t *testing.T) {
+	a := Answer{Known: true, Phase: fsm.Leading, Turns: []Turn{{Moment: Moment{Time: time.Unix(100, 0)}, Reason: "NEWEST"}}}
+	for i := range int64(30) {
+		a.Steps = append(a.Steps, Step{Time: time.Unix(i, 0), Reason: fmt.Sprint("STEP", i)})
+	}
+	if text := a.Screen(time.UTC); !regexp.MustCompile(`(?s)STEP29.*NEWEST`).MatchString(text) || strings.Contains(text, "STEP0") {
+		t.Error(text)
 	}
 }
 
