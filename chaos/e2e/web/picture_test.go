@@ -1,8 +1,17 @@
 package web
 
 import (
+	"bytes"
+	"encoding/base64"
 	"flag"
+	"image"
+	"image/color"
+	"image/draw"
+	"image/png"
+	"maps"
 	"os"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -39,19 +48,41 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	must(t, writer.Await(l.ctx, 1000, time.Since(began)))
 	b.shows("#now", "^Failover from.*has rejoined.*all is well")
 	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
-		"params": object{"width": 1200, "height": 912, "deviceScaleFactor": 1, "mobile": false}}, nil)
+		"params": object{"width": 1200, "height": 1200, "deviceScaleFactor": 1, "mobile": false}}, nil)
 	b.value(`document.documentElement.style.overflow = "hidden"`)
 	// The page is frozen, and shows the cluster's temporary directory as the usual one.
 	text := b.value(`(document.body.innerHTML = document.body.innerHTML.replaceAll(arguments[0], "/var/lib/postgresql").
 		replaceAll("data-live", ""), document.body.innerText)`, l.Dir())
-	var shot struct{ Data string }
-	b.call("POST /goog/cdp/execute", object{"cmd": "Page.captureScreenshot", "params": object{}}, &shot)
-	if size := len(shot.Data) * 3 / 4; size > 150_000 {
-		t.Errorf("the picture has %d bytes", size)
+	bottom, err := strconv.Atoi(b.value(`Math.ceil(document.getElementById("members").getBoundingClientRect().bottom)`))
+	must(t, err)
+	var shot struct{ Data []byte }
+	b.call("POST /goog/cdp/execute", object{"cmd": "Page.captureScreenshot",
+		"params": object{"clip": object{"x": 0, "y": 0, "width": 1200, "height": bottom + 10, "scale": 1}}}, &shot)
+	small := withPalette(t, shot.Data)
+	if len(small) > 150_000 {
+		t.Errorf("the picture has %d bytes", len(small))
 	}
 	says(t, text, "all is well")
 	if *picture {
-		_, err := os.Stdout.WriteString("picture " + shot.Data + "\n")
+		_, err := os.Stdout.WriteString("picture " + base64.StdEncoding.EncodeToString(small) + "\n")
 		must(t, err)
 	}
+}
+
+// withPalette keeps the 256 most frequent colours of a PNG, which makes it much smaller.
+func withPalette(t *testing.T, file []byte) []byte {
+	full, err := png.Decode(bytes.NewReader(file))
+	must(t, err)
+	area, pixels := full.Bounds(), map[color.Color]int{}
+	for y := range area.Dy() {
+		for x := range area.Dx() {
+			pixels[full.At(x, y)]++
+		}
+	}
+	colours := slices.SortedFunc(maps.Keys(pixels), func(a, b color.Color) int { return pixels[b] - pixels[a] })
+	small := image.NewPaletted(area, colours[:min(len(colours), 256)])
+	draw.Draw(small, area, full, image.Point{}, draw.Src)
+	var out bytes.Buffer
+	must(t, png.Encode(&out, small))
+	return out.Bytes()
 }
