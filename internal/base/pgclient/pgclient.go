@@ -64,6 +64,18 @@ func (p Params) Config(aliases ...string) (*pgconn.Config, error) {
 	return cfg, nil
 }
 
+// Lenient returns the parameters without root certificates, if TLS is optional. libpq would verify by them even then, but a
+// root.crt in a user's home directory may be meant for other servers.
+func (p Params) Lenient() Params {
+	if f := p.files(); f.RootCert == "system" || !slices.Contains([]string{"", "allow", "prefer"}, f.Mode) {
+		return p
+	}
+	lenient := Params{}
+	maps.Copy(lenient, p)
+	lenient["sslrootcert"] = filepath.Join(os.DevNull, "none") // empty would mean root.crt
+	return lenient
+}
+
 func (p Params) conninfo() string {
 	var b strings.Builder
 	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`)

@@ -82,6 +82,28 @@ func TestTheServerIsVerifiedAsTheModeAsks(t *testing.T) {
 	}
 }
 
+func TestLenientParametersVerifyOnlyWhereTLSIsRequired(t *testing.T) {
+	t.Setenv("HOME", t.TempDir())
+	root := tlstest.New(t).Path("ca.pem")
+	for _, c := range []struct {
+		mode, root string
+		verifies   bool
+	}{
+		{"", root, false}, {"prefer", root, false}, {"prefer", "system", true},
+		{"require", root, true}, {"verify-ca", root, true}, {"verify-full", root, true},
+	} {
+		t.Setenv("PGSSLMODE", c.mode)
+		t.Setenv("PGSSLROOTCERT", c.root)
+		cfg, err := Params{"host": "pg1"}.Lenient().Config()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if verifies := cfg.TLSConfig.VerifyConnection != nil; verifies != c.verifies {
+			t.Errorf("%+v: verifies: %t", c, verifies)
+		}
+	}
+}
+
 func TestAnErrorShowsNoPassword(t *testing.T) {
 	_, err := Params{"port": "x", "password": "it's hush", "sslpassword": "it's hush"}.Config()
 	if err == nil || strings.Contains(err.Error(), "hush") {

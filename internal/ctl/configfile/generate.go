@@ -138,13 +138,13 @@ func parseDSN(dsn string) (*pgconn.Config, error) {
 		if err != nil {
 			return nil, err
 		}
-		return params.Config()
+		return params.Lenient().Config()
 	}
 	params, err := pgconf.ParseConninfo(dsn)
 	if err != nil { // it would quote the string, which may have a password
 		return nil, errors.New("it is neither a URL nor a list of KEYWORD=VALUE with closed quotes")
 	}
-	return pgclient.Params(params).Config()
+	return pgclient.Params(params).Lenient().Config()
 }
 
 func connect(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {

@@ -28,7 +28,7 @@ type Conn struct{ pg *pgconn.PgConn }
 func Open(ctx context.Context, params map[string]string, notice func(text string)) (*Conn, error) {
 	given := pgclient.Params(maps.Clone(params))
 	maps.DeleteFunc(given, func(_, value string) bool { return value == "" })
-	cfg, err := given.Config()
+	cfg, err := given.Lenient().Config()
 	if err != nil {
 		return nil, err
 	}

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -40,11 +38,9 @@ type console struct {
 }
 
 func (c *console) connect(ctx context.Context) error {
-	// A root.crt in the home directory is for PostgreSQL, and need not fit PgBouncer's certificate.
 	cfg, err := pgclient.Params{
-		"host": c.login.Host, "port": strconv.Itoa(c.login.Port), "dbname": "pgbouncer", "target_session_attrs": "any",
-		"sslmode": "prefer", "sslrootcert": filepath.Join(os.DevNull, "none"),
-	}.Config()
+		"host": c.login.Host, "port": strconv.Itoa(c.login.Port), "dbname": "pgbouncer", "target_session_attrs": "any", "sslmode": "prefer",
+	}.Lenient().Config()
 	if err != nil {
 		return err
 	}
