@@ -25,3 +25,14 @@ func TestTheKeepersStandbySignalLeavesTheDataAPrimarys(t *testing.T) {
 		t.Error("the standby.signal of a standby was taken for the keeper's")
 	}
 }
+
+// An agent that is killed during the recovery can't put the file back afterwards.
+func TestStandbySignalIsBackWhileSingleUserModeRuns(t *testing.T) {
+	t.Parallel()
+	n := newNode(t, "a").startPrimary()
+	n.kill()
+	n.must("remove the file, as a killed agent may have", formerprimary.Unmark(n.config().DataDir))
+	n.wrapped("postgres", `case "$*" in *--single*)
+(until [ -e `+n.config().DataPath("standby.signal")+` ]; do sleep 0.01; done) | $REAL "$@"; exit;; esac; exec $REAL "$@"`)
+	n.must("recover, with an input that ends only when the file is there", n.Manager.rejoin.RecoverAlone(n.ctx()))
+}

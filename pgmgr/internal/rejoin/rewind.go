@@ -1,16 +1,21 @@
 package rejoin
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/internal/base/formerprimary"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -57,6 +62,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 		return fail.Refused(op, unusable{errors.New(d.Why)})
 	}
 	m.Log.Info("rewinding", "upstream", string(upstream.Name), "reason", d.Why)
+	m.leaveSignal() // an earlier agent may have died without it
 	if err := m.Archive.SaveBacklogFor(ctx, &upstream); err != nil {
 		return err
 	}
@@ -304,11 +310,8 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 			return "", err
 		}
 	}
-	// Single-user mode refuses the file. Without it, pg_ctl would start a second primary if the rewind fails.
-	if disk.Exists(cfg.DataPath(spec.StandbySignal)) {
-		defer func() { _ = formerprimary.Mark(cfg.DataDir) }()
-	}
-	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} {
+	defer m.signalOnceStarted(ctx)()
+	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} { // single-user mode refuses them
 		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
 			return "", fail.Unavailable(op, err)
 		}
@@ -341,4 +344,36 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 		err = fail.Unavailable(op, context.Cause(run))
 	}
 	return out, err
+}
+
+// signalOnceStarted leaves standby.signal as soon as postgres --single has started, or else when finish is called. Without the
+// file, pg_ctl would start a second primary if the agent dies (S65). PostgreSQL looks for it only once, before it first
+// changes the control file.
+func (m *Manager) signalOnceStarted(ctx context.Context) (finish func()) {
+	const poll = 10 * time.Millisecond
+	control := m.Config().DataPath("global/pg_control")
+	before, unread := os.ReadFile(control)
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for unread == nil && routines.Wait(ctx, poll) == nil {
+			if now, err := os.ReadFile(control); err == nil && !bytes.Equal(now, before) {
+				m.leaveSignal()
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		watcher.Wait()
+		m.leaveSignal()
+	}
+}
+
+// leaveSignal makes sure that a start without the agent is that of a standby.
+func (m *Manager) leaveSignal() {
+	dir := m.Config().DataDir
+	if err := errors.Join(formerprimary.Mark(dir), atomicfile.SyncDir(dir)); err != nil {
+		m.Log.Warn("cannot leave standby.signal; a start without the agent could make a second primary", "err", err)
+	}
 }
