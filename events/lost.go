@@ -29,7 +29,12 @@ type LostCommits struct {
 	// First and Last are the times of the earliest and the latest, in seconds since 1970.
 	First int64 `json:"first,omitempty"`
 	Last  int64 `json:"last,omitempty"`
+	// Prepared counts the transactions that were prepared and have not ended. Their coordinator may have committed them elsewhere.
+	Prepared int `json:"prepared,omitempty"`
 }
+
+// None reports whether no transaction is lost, and that is known.
+func (c LostCommits) None() bool { return c.Known && c.Count == 0 && c.Prepared == 0 }
 
 // SavedRows counts what was saved of lost commits. It is published, so it has neither values nor names of tables.
 type SavedRows struct {
@@ -72,7 +77,7 @@ func (g GivenUp) ownLoss() string {
 	switch c, rows := g.Commits, g.Rows; {
 	case !c.Known:
 		return g.String() + commitsUnknown
-	case c.Count == 0:
+	case c.None():
 		return fmt.Sprintf("%s, only %s of other WAL; %s", noCommits, Size(g.Bytes()), g.where())
 	case rows.Folder == "" && rows.Why == "":
 		return fmt.Sprintf("%s, in %s of WAL; %s", c, Size(g.Bytes()), g.where())
@@ -103,17 +108,24 @@ func (m Member) LostNoCommit() bool { return strings.HasPrefix(m.Lost, noCommits
 func (c LostCommits) String() string {
 	first, last := time.Unix(c.First, 0).UTC(), time.Unix(c.Last, 0).UTC()
 	when := fmt.Sprintf("from %s to %s", first.Format(time.DateTime), last.Format(time.DateTime))
+	prepared := counted(c.Prepared, "prepared transaction")
 	switch {
 	case !c.Known:
 		return "an unknown number of commits"
-	case c.Count == 0:
+	case c.None():
 		return noCommits
+	case c.Count == 0:
+		return prepared
 	case c.First == c.Last:
 		when = "at " + first.Format(time.DateTime)
 	case first.Format(time.DateOnly) == last.Format(time.DateOnly):
 		when = fmt.Sprintf("from %s to %s", first.Format(time.DateTime), last.Format(time.TimeOnly))
 	}
-	return fmt.Sprintf("%s, made %s UTC", counted(c.Count, "commit"), when)
+	text := fmt.Sprintf("%s, made %s UTC", counted(c.Count, "commit"), when)
+	if c.Prepared > 0 {
+		text += ", and " + prepared
+	}
+	return text
 }
 
 func counted(n int, thing string) string {

@@ -15,7 +15,7 @@ func TestALossIsWordedByWhatIsKnownOfIt(t *testing.T) {
 	if b, err := json.Marshal(g); err != nil || string(b) != stored {
 		t.Errorf("a loss of a former release is stored as %s (%v)", b, err)
 	}
-	single := LostCommits{true, 1, 60, 60}
+	single := LostCommits{true, 1, 60, 60, 0}
 	for want, c := range map[string]struct {
 		commits LostCommits
 		rows    SavedRows
@@ -26,9 +26,11 @@ func TestALossIsWordedByWhatIsKnownOfIt(t *testing.T) {
 		one + ", in 2.0 kB of WAL; a copy is in /f; no rows were saved: off":      {single, SavedRows{Why: "off"}},
 		one + "; 0 rows saved in /r, but NOT every change: see summary.txt there": {single, SavedRows{Folder: "/r", Unsaved: 1}},
 		"2 commits, made from 1970-01-01 00:01:00 to 00:01:10 UTC; 1 row saved in /r": {
-			LostCommits{true, 2, 60, 70}, SavedRows{Folder: "/r", Count: 1}},
+			LostCommits{true, 2, 60, 70, 0}, SavedRows{Folder: "/r", Count: 1}},
 		"2 commits, made from 1970-01-01 00:01:00 to 1970-01-02 00:00:00 UTC; 3 rows saved in /r": {
-			LostCommits{true, 2, 60, 86400}, SavedRows{Folder: "/r", Count: 3}},
+			LostCommits{true, 2, 60, 86400, 0}, SavedRows{Folder: "/r", Count: 3}},
+		"2 prepared transactions, in 2.0 kB of WAL; a copy is in /f":            {commits: LostCommits{Known: true, Prepared: 2}},
+		one + ", and 1 prepared transaction, in 2.0 kB of WAL; a copy is in /f": {commits: LostCommits{true, 1, 60, 60, 1}},
 	} {
 		if g.Commits, g.Rows = c.commits, c.rows; g.Loss() != want || g.String() != identity {
 			t.Errorf("got %q, identified as %q; want %q", g.Loss(), g, want)

@@ -112,6 +112,7 @@ func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 	if c := g.Commits; c.Count != 3 || c.First < began || c.Last < c.First || c.Last > ended || g.Rows.Count != 3 || g.Rows.Unsaved != 0 {
 		t.Fatalf("%+v:\n%s", g, summaryOf(t, g))
 	}
+	b.sql("ALTER DATABASE postgres SET default_transaction_read_only = on")
 	out, err := b.tryPsql(g.Rows.Folder, "postgres", "", "-f", "load.sql")
 	b.must("load: "+out, err)
 	got := b.sql("SELECT string_agg(v, ' ' ORDER BY committed_at) FROM lost_rows.s3cret JOIN lost_rows.lost_commits USING (lost_xid)")

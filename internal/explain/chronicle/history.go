@@ -286,7 +286,7 @@ func (h History) loss(o Outage) (text string, lost, known bool) {
 			return text, lost, lost
 		case e.Member != o.From || e.Time.Before(o.Began):
 		case e.GivenUp != nil:
-			return e.loss(), !e.GivenUp.Commits.Known || e.GivenUp.Commits.Count > 0, true
+			return e.loss(), !e.GivenUp.Commits.None(), true
 		case e.Verdict == events.VerdictFollow && !lost:
 			return fmt.Sprintf("nothing: the successor has all that %s had", o.From), false, true
 		case e.Verdict == events.VerdictRewind || e.Verdict == events.VerdictClone:

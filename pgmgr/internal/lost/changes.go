@@ -115,7 +115,7 @@ func (c changes) add(r record) error {
 		c.of(f).wrote(place{block, newOffset(r), r.xid})
 	case deletes:
 		c.of(f).deleted++
-	default:
+	case !strings.Contains(r.detail, " fork "): // only the main fork has rows. VACUUM logs pages of the others.
 		c.of(f).unread = true
 	}
 	return nil

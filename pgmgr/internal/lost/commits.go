@@ -75,7 +75,7 @@ func (c *Commits) add(r record) error {
 
 // Counted returns their number and times.
 func (c Commits) Counted() events.LostCommits {
-	out := events.LostCommits{Known: true, Count: len(c.list)}
+	out := events.LostCommits{Known: true, Count: len(c.list), Prepared: len(c.prepared)}
 	for i, one := range c.list {
 		at := one.micros / 1e6
 		if i == 0 {

@@ -135,7 +135,8 @@ func (d *database) load() string {
 \set schema lost_rows
 \endif
 SET client_encoding = '%s';
-BEGIN;
+BEGIN READ WRITE;
+SET LOCAL statement_timeout = 0;
 SET LOCAL search_path = pg_catalog, :"schema";
 SET LOCAL standard_conforming_strings = on;
 SET LOCAL array_nulls = on;

@@ -70,3 +70,38 @@ func TestABulkLoadTakesOnePlaceForEachBlock(t *testing.T) {
 		t.Errorf("got %v, want %v", c.written, want)
 	}
 }
+
+func TestOnlyErrorsReachTheSummary(t *testing.T) {
+	const output = "LOG:  duration: 0.005 ms  plan:\n\tResult\nERROR:  invalid input: \"a\n\tLOG: b\"\nLOG:  AUDIT: SESSION\nno\n"
+	for size := 1; size <= len(output); size++ {
+		var got strings.Builder
+		err := SingleUser(func(_ context.Context, _ string, _ []string, tool instance.Tool) error {
+			_, err := io.CopyBuffer(tool.Stderr, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
+			return err
+		}).run(t.Context(), "db", &got)
+		if err != nil || got.String() != "ERROR:  invalid input: \"a\n\tLOG: b\"\nno\n" {
+			t.Fatalf("in pieces of %d: %q (%v)", size, got.String(), err)
+		}
+	}
+}
+
+func TestAPageOfTheFreeSpaceMapIsNoChangeOfATable(t *testing.T) {
+	for ref, want := range map[string]int{"blk 2 FPW": 1, "fork fsm blk 2 FPW": 0} {
+		c := changes{map[uint32]bool{7: true}, map[file]*change{}}
+		if err := c.add(record{rmgr: "XLOG", xid: 7, verb: "FPI", detail: ", blkref #0: rel 1663/5/16384 " + ref}); err != nil || len(c.files) != want {
+			t.Errorf("%s: %v (%v)", ref, c.files, err)
+		}
+	}
+}
+
+func TestAPreparedTransactionIsALoss(t *testing.T) {
+	c := Commits{prepared: map[uint32]bool{}}
+	for _, r := range []record{{verb: "PREPARE", xid: 7}, {verb: "PREPARE", xid: 8}, {verb: "ABORT_PREPARED", detail: "8: at noon"}} {
+		if err := c.add(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := c.Counted(); got.None() || got.String() != "1 prepared transaction" {
+		t.Errorf("lost %s", got)
+	}
+}

@@ -57,11 +57,41 @@ func (s SingleUser) run(ctx context.Context, database string, messages io.Writer
 			markBegin, strings.Join(q.statements, ";\n"), markDone)
 	}
 	out := &answers{waiting: queries}
-	err := s(ctx, database, readerSettings, instance.Tool{Stdin: &in, Stdout: out, Stderr: messages})
+	err := s(ctx, database, readerSettings, instance.Tool{Stdin: &in, Stdout: out, Stderr: &withoutLog{to: messages}})
 	if out.err != nil {
 		return out.err
 	}
 	return err
+}
+
+// withoutLog drops the messages of the level LOG, which log_min_messages can't. Those of pgaudit or auto_explain would push
+// the errors out of the summary.
+type withoutLog struct {
+	to io.Writer
+	// start is the beginning of the current line, for as long as it is too short to tell.
+	start         []byte
+	inLine, drops bool
+}
+
+func (w *withoutLog) Write(p []byte) (int, error) {
+	const level = "LOG:"
+	for part := range bytes.Lines(p) {
+		ends := part[len(part)-1] == '\n'
+		if !w.inLine {
+			if w.start = append(w.start, part...); len(w.start) < len(level) && !ends {
+				break
+			}
+			part, w.start = w.start, nil
+			w.drops = bytes.HasPrefix(part, []byte(level)) || w.drops && part[0] == '\t' // a message's further lines are indented
+		}
+		if w.inLine = !ends; w.drops {
+			continue
+		}
+		if _, err := w.to.Write(part); err != nil {
+			return 0, err
+		}
+	}
+	return len(p), nil
 }
 
 // answers splits the output of a session among its queries. It buffers no row, because one may have a gigabyte.

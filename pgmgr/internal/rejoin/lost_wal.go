@@ -218,7 +218,7 @@ func sameLoss(kept, now events.GivenUp) bool {
 
 // awaitsReview reports whether a copy may have commits, and is not acknowledged.
 func awaitsReview(k events.GivenUp) bool {
-	return (!k.Commits.Known || k.Commits.Count > 0) && !disk.Exists(filepath.Join(k.Folder, divergedAcknowledged))
+	return !k.Commits.None() && !disk.Exists(filepath.Join(k.Folder, divergedAcknowledged))
 }
 
 func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string) error {
