@@ -18,6 +18,8 @@ type GivenUp struct {
 	Commits LostCommits `json:"commits,omitzero"`
 	// Rows says what was saved of their changes. It is zero if that was not tried.
 	Rows SavedRows `json:"rows,omitzero"`
+	// LocalCommit is set if the member's synchronous_commit made commits wait for no standby, although synchronous mode is on.
+	LocalCommit bool `json:"local_commit,omitempty"`
 	// Earlier counts the commits that the member's earlier rejoins lost, and that nobody has acknowledged.
 	Earlier int `json:"earlier,omitempty"`
 }

@@ -46,6 +46,8 @@ type Memory struct {
 	Config json.RawMessage `json:"config,omitempty"`
 	Sync   events.Sync     `json:"sync"`
 	System events.SystemID `json:"system,omitempty"`
+	// Vouched is the leader of Sync, if the key before its own showed that it had all acknowledged commits.
+	Vouched events.NodeName `json:"vouched,omitempty"`
 	// Usable is the last Config that this member could apply, for as long as it can't apply the present one.
 	Usable json.RawMessage `json:"usable,omitempty"`
 	// Kind says whether this is a standby cluster, by the latest information. It is empty if there was none.
@@ -107,6 +109,9 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 		return
 	}
 	if !v.Term.Behind || m.System != v.Initialize.SystemID { // otherwise the leader has yet to rewrite the sync key
+		if v.Sync.Leader != m.Sync.Leader {
+			m.Vouched = s.vouched(m.Sync, v)
+		}
 		m.System, m.Sync, m.Term = v.Initialize.SystemID, v.Sync, v.Term.Number
 	}
 	if v.Move.Is(events.MoveSettled) {

@@ -299,7 +299,7 @@ func rejoinStepRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinRewind)
-				e.operate(Rewind{Upstream: e.rewindSource()})
+				e.operate(e.rewind())
 			},
 			status: rewindStatus,
 		},

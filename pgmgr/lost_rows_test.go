@@ -42,7 +42,12 @@ func fork(a, b *node) {
 // lose rewinds the old primary, makes it stream again, and returns what it reports.
 func (n *node) lose(to *node) events.GivenUp {
 	n.t.Helper()
-	n.must("rewind", n.Rewind(n.ctx(), to.upstream()))
+	return n.loseWith(to, RewindOptions{})
+}
+
+func (n *node) loseWith(to *node, o RewindOptions) events.GivenUp {
+	n.t.Helper()
+	n.must("rewind", n.RewindWith(n.ctx(), to.upstream(), o))
 	n.rejoin(to)
 	g := n.observe().Data.GivenUp
 	if g == nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/lost"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -35,7 +37,7 @@ type loss struct {
 
 // measure finds the end of the diverged WAL, and its commits. names are the segments from the fork on.
 func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Divergence, names []string) loss {
-	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
+	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN, LocalCommit: commitsLocally(m.Config())}}
 	lineage, _, err := pgdata.ReadLineage(m.Config().DataDir, d.LocalTimeline)
 	own := archive.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
 	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN}
@@ -75,20 +77,29 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 	return l
 }
 
+// commitsLocally reports whether the files set synchronous_commit so that commits wait for no standby, despite synchronous mode.
+// They also show a change that the agent had no time to publish.
+func commitsLocally(c spec.Config) bool {
+	value := spec.ReadConfTree(c.ConfFile(), c.DataPath(spec.AutoConf)).Setting("synchronous_commit")
+	return c.Sync && slices.Contains([]string{"local", "off", "false", "no", "0"}, strings.ToLower(value))
+}
+
 // reaches reports whether WAL that ends with this record has all that the control file refers to.
 func reaches(c pgdata.Control, start, end events.LSN) bool {
 	return start >= c.CheckpointLSN && end >= c.MinRecoveryLSN
 }
 
 // saveRows saves the rows of the lost commits beside the copy of the WAL. The directory may need crash recovery afterwards.
-func (m *Manager) saveRows(ctx context.Context, l loss) events.SavedRows {
+func (m *Manager) saveRows(ctx context.Context, l loss, o RewindOptions) events.SavedRows {
 	cfg, reading := m.Config(), filepath.Join(l.Folder, readingFile)
 	died, _ := os.ReadFile(reading) // as a rule there is none
 	switch {
 	case cfg.SaveLostRows <= 0:
 		return events.SavedRows{Why: "regent.save_lost_rows is 0"}
-	case cfg.Sync: // such commits were not acknowledged, as a rule, and the primary may be waiting for this standby
+	case cfg.Sync && !o.Acknowledged && !l.LocalCommit: // such commits were not acknowledged, as a rule
 		return events.SavedRows{Why: "the cluster is in synchronous mode"}
+	case o.Awaited:
+		return events.SavedRows{Why: "in strict mode, the primary's commits were waiting for this member"}
 	case delays(cfg) && m.IsStandbyDir(): // it would first have to replay all that it has held back
 		return events.SavedRows{Why: "this is a delayed replica"}
 	case len(died) >= 2: // the reading may be the cause, as by its memory, and then the member would never rejoin

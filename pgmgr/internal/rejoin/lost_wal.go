@@ -37,11 +37,11 @@ const (
 // who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
 // matters more. d must be a result that calls for a rewind or a clone.
 func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
-	m.keepDiverged(ctx, d, false)
+	m.keepDiverged(ctx, d, nil)
 }
 
-// keepDiverged can also save the rows of the lost commits, which takes a directory that is fit for pg_rewind.
-func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, withRows bool) {
+// keepDiverged also saves the rows of the lost commits if a rewind follows. The directory must then be fit for pg_rewind.
+func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, rewind *RewindOptions) {
 	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
 	c, err := m.Control(ctx)
 	var names []string
@@ -53,8 +53,8 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, withRow
 		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize))
 	}
 	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
-	if withRows && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
-		if rows := m.saveRows(ctx, l); ctx.Err() == nil {
+	if rewind != nil && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
+		if rows := m.saveRows(ctx, l, *rewind); ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
 				m.Log.Warn("cannot record which lost rows are saved", "err", err)

@@ -28,6 +28,12 @@ import (
 // nothingToDo is what pg_rewind says when it sees no divergence.
 const nothingToDo = "no rewind required"
 
+// RewindOptions say whether a rewind in synchronous mode saves the lost rows.
+type RewindOptions struct {
+	// Acknowledged is set if the upstream may lack acknowledged commits. Awaited is set if its commits wait for this member.
+	Acknowledged, Awaited bool
+}
+
 // Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream. It succeeds at once if the
 // directory can follow already. The server must be down, and must be started as a standby afterwards. A delayed replica
 // that has replayed nothing beyond the fork only loses its WAL after the fork.
@@ -39,7 +45,7 @@ const nothingToDo = "no rewind required"
 //   - ErrRefused: something prevents the rewind. With ErrUnusable that is the data itself, so clone instead.
 //   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
 //   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
-func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
+func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, o RewindOptions) error {
 	const op = "rewind"
 	defer m.Archive.PauseArchiving()()
 	if err := m.MustBeDown(ctx, op); err != nil {
@@ -98,7 +104,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	case strings.Contains(out, nothingToDo):
 		return m.dropStaleHistories(ctx, upstream)
 	}
-	m.keepDiverged(ctx, d, true)
+	m.keepDiverged(ctx, d, &o)
 	if err := m.recoverForRewind(ctx); err != nil { // the reader of the lost rows may have been killed
 		return err
 	}
