@@ -216,6 +216,8 @@ type Divergence struct {
 	Unreplayed bool `json:"unreplayed,omitempty"`
 	// ForkUnsure is set if both sides wrote a timeline of the same number, so ForkLSN may not be where their WAL parts.
 	ForkUnsure bool `json:"fork_unsure,omitempty"`
+	// Behind is set if the local WAL is known to end before ForkLSN. That is never so for the data on which that WAL was written.
+	Behind bool `json:"behind,omitempty"`
 }
 
 // WhyNoRestart begins the answer to a request for a restart that was not attempted.

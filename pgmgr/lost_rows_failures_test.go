@@ -346,3 +346,32 @@ func TestRowsAreGivenUpAfterTwoAgentsDiedReadingThem(t *testing.T) {
 	a.unwrapped()
 	wantIn(t, a.lose(b).Loss(), "1 commit, made at", "no rows were saved: the agent died twice")
 }
+
+// Both can follow, but only the member's own data shows that nothing was lost.
+func TestARolledBackPrimaryIsToldFromAnIntactOne(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a, b := savingRows(t)
+	data := a.config().DataDir
+	a.insert(1)
+	a.kill()
+	a.shell("cp -a " + data + " " + data + ".snapshot")
+	a.startPrimary().insert(1)
+	b.awaitReplayed(a)
+	a.kill()
+	b.detach()
+	b.promote()
+	for _, rolledBack := range []bool{false, true} {
+		for _, running := range []bool{false, true} {
+			if running {
+				a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+			}
+			if d := a.wantVerdict(b, events.VerdictFollow); d.Behind != rolledBack {
+				t.Errorf("rolled back: %t, running: %t: %+v", rolledBack, running, d)
+			}
+		}
+		if a.stop(); !rolledBack {
+			a.shell("rm -r " + data + " && mv " + data + ".snapshot " + data)
+		}
+	}
+}

@@ -58,9 +58,18 @@ type Entry struct {
 	GivenUp *events.GivenUp        `json:"given_up,omitempty"`
 	// Verdict is the result of comparing the member's timeline history with the leader's.
 	Verdict events.Verdict `json:"verdict,omitempty"`
+	// Compared is the data of that comparison. An older release doesn't say.
+	Compared *Compared `json:"compared,omitempty"`
 	// Replacement is set on the step of an upgrade or restore in which the member became the leader, or applications were
 	// let in.
 	Replacement *Replacement `json:"replacement,omitempty"`
+}
+
+// Compared describes a data directory whose history was compared with the leader's.
+type Compared struct {
+	ID events.DataID `json:"id,omitempty"`
+	// Behind is set if its WAL ends before the fork.
+	Behind bool `json:"behind,omitempty"`
 }
 
 // Sighting is a change of the leader key, as one member saw it. Leader is empty if the key was free.

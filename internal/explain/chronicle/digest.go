@@ -178,7 +178,11 @@ func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 	case r.GivenUp != nil:
 		d.add(c, Entry{What: "discards its diverged WAL", Why: r.GivenUp.Loss(), GivenUp: r.GivenUp, Failure: true})
 	case r.Divergence != nil && r.Divergence.Verdict != events.VerdictWait && d.first(string(r.Divergence.Verdict)):
-		d.add(c, Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict})
+		e := Entry{What: "has compared its history with the leader's", Why: r.Divergence.Why, Verdict: r.Divergence.Verdict}
+		if r.Postgres != nil {
+			e.Compared = &Compared{ID: r.Postgres.Data.ID, Behind: r.Divergence.Behind}
+		}
+		d.add(c, e)
 	case ev.Class != events.Done && r.Postgres != nil && d.first(ev.Action): // failures of the store are reported once, by DCSUnavailable
 		what := ev.Action + " failed"
 		if ev.Action == "judge" {

@@ -10,7 +10,8 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-const noneAcknowledged = "no acknowledged commit was lost, except with synchronous_commit off or local"
+// discarded begins the loss of a synchronous failover whose former primary had more WAL.
+const discarded = story.NoneAcknowledged + ". Discarded: "
 
 // promotion returns the entry with which the successor's promotion began, or the zero value.
 func (h History) promotion(o Outage) (found Entry) {
@@ -23,12 +24,19 @@ func (h History) promotion(o Outage) (found Entry) {
 	return found
 }
 
-// copied returns when the former primary started on a new copy of the data, or zero if it has not since the outage.
+// copied returns when the former primary was first seen with other data, or zero if it has not been since the outage. Its
+// agent may have made a new copy, or an operator has replaced the data before the first comparison.
 func (h History) copied(o Outage) time.Time {
-	var cloning bool
+	var cloning, compared bool
 	for _, e := range h.Account(o.From).Entries {
 		switch {
-		case e.Phase == "" || e.Time.Before(o.Began):
+		case e.Time.Before(o.Began):
+		case e.Verdict != "" && !compared:
+			if _, other := h.identify(o, e); other {
+				return e.Time
+			}
+			compared = true
+		case e.Phase == "":
 		case cloning && e.Phase == fsm.Starting:
 			return e.Time
 		default:
@@ -36,6 +44,24 @@ func (h History) copied(o Outage) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// identify reports whether a comparison is known to be of the data on which the former primary led, or known not to be.
+func (h History) identify(o Outage, e Entry) (own, other bool) {
+	s := h.promotion(o).Succession
+	if e.Compared == nil {
+		return false, false
+	}
+	named := s != nil && s.Data != ""
+	other = e.Compared.Behind || named && s.Data != e.Compared.ID
+	return named && !other, other
+}
+
+// committedLocally reports whether the former primary has found that its commits had waited for no standby.
+func (h History) committedLocally(o Outage) bool {
+	entries := h.Account(o.From).Entries
+	i := slices.IndexFunc(entries, func(e Entry) bool { return e.GivenUp != nil && !e.Time.Before(o.Began) })
+	return i >= 0 && entries[i].GivenUp.LocalCommit
 }
 
 // explain finds an outage's cause, its loss, and the remedy.
@@ -49,8 +75,8 @@ func (h History) explain(o *Outage) {
 	switch {
 	case gone:
 		o.Loss = fmt.Sprintf("not known: the data of %s was replaced before it was compared, so its last commits may be lost", o.From)
-	case o.Lost && promotion.Synchronous:
-		o.Loss, o.Lost = noneAcknowledged+". Discarded: "+o.Loss, false
+	case o.Lost && promotion.Synchronous && !h.committedLocally(*o):
+		o.Loss, o.Lost = discarded+o.Loss, false
 	case !compared && s != nil:
 		o.Loss = s.Loss(o.To)
 	}
@@ -94,8 +120,8 @@ func isFailure(left Entry) bool {
 func (h History) LastFailover(current bool) *story.Failover {
 	for _, o := range slices.Backward(h.Outages) {
 		if o.Failover && o.Change == "" {
-			if strings.HasPrefix(o.Loss, noneAcknowledged) { // the outage itself has the details
-				o.Loss = noneAcknowledged
+			if strings.HasPrefix(o.Loss, discarded) { // the outage itself has the details
+				o.Loss = story.NoneAcknowledged
 			}
 			return &story.Failover{
 				Time: o.Ended, From: o.From, To: o.To, Outage: o.Length(), AtLeast: o.AtLeast, Cause: o.Cause, Loss: o.Loss, Lost: o.Lost, Do: o.Remedy,

@@ -1,6 +1,7 @@
 package chronicle
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,43 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 	}, Sightings: []Sighting{{at(60), "a", 3}}}
 	if h := Merge(at(0), at(100), []Account{heir(story.Succession{}), back}); h.LastFailover(true) != nil || h.LastFailover(false) == nil {
 		t.Errorf("after a switchover the failover is history: %+v", h.Outages)
+	}
+}
+
+func TestNothingIsSaidToBeLostWithoutProof(t *testing.T) {
+	follows := func(c *Compared) []Entry { return []Entry{{Time: at(50), Verdict: events.VerdictFollow, Compared: c}} }
+	rewinds := func(id events.DataID, commits int, local bool) []Entry {
+		g := &events.GivenUp{End: 99, Commits: events.LostCommits{Known: true, Count: commits}, LocalCommit: local}
+		return []Entry{{Time: at(50), Verdict: events.VerdictRewind, Compared: &Compared{ID: id}}, {Time: at(51), GivenUp: g},
+			{Time: at(52), Verdict: events.VerdictFollow, Compared: &Compared{}}}
+	}
+	const replaced, unless = "^not known: the data of a was replaced", "^nothing.*, unless its data was replaced"
+	async, sync := story.Succession{Data: "A"}, story.Succession{Data: "A", Commits: story.CommitsAcknowledged}
+	for name, c := range map[string]struct {
+		story.Succession
+		entries []Entry
+		want    string
+	}{
+		"its own data":             {async, follows(&Compared{ID: "A"}), "^nothing: the successor has all that a had$"},
+		"a copy made by hand":      {async, follows(&Compared{}), replaced},
+		"a snapshot":               {async, follows(&Compared{ID: "A", Behind: true}), replaced},
+		"a copy that is rewound":   {async, rewinds("B", 0, false), replaced},
+		"its own data is rewound":  {async, rewinds("A", 3, false), "^a lost 3 commits"},
+		"an older release returns": {async, follows(nil), unless},
+		"Patroni was the primary":  {story.Succession{}, follows(&Compared{ID: "A"}), unless},
+		"a handover":               {story.Succession{Commits: story.CommitsComplete}, follows(nil), "^nothing.* had$"},
+		"commits waited":           {sync, rewinds("A", 3, false), "^no acknowledged commit was lost, except"},
+		"they had just ceased to":  {sync, rewinds("A", 3, true), "^a lost 3 commits"},
+	} {
+		c.From = "a"
+		heir := Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1}, {at(29), "b", 2}}, Entries: []Entry{
+			{Time: at(29), Phase: fsm.Promoting, Succession: &c.Succession, Synchronous: c.Commits == story.CommitsAcknowledged},
+			{Time: at(31), Outage: &events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9, Written: 31e9}},
+		}}
+		f := Merge(at(0), at(100), []Account{heir, {Member: "a", Entries: c.entries}}).LastFailover(true)
+		if f == nil || !regexp.MustCompile(c.want).MatchString(f.Loss) {
+			t.Errorf("%s: %+v", name, f)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/explain/story"
 )
 
 // History is a cluster's history, merged from the available accounts.
@@ -282,13 +283,18 @@ func (h History) loss(o Outage) (text string, lost, known bool) {
 	copied := h.copied(o)
 	for _, e := range h.Entries {
 		switch {
-		case e.Replacement != nil && e.Time.After(o.Ended), !copied.IsZero() && e.Time.After(copied): // later comparisons are of other data
+		case e.Replacement != nil && e.Time.After(o.Ended), !copied.IsZero() && !e.Time.Before(copied): // later comparisons are of other data
 			return text, lost, lost
 		case e.Member != o.From || e.Time.Before(o.Began):
 		case e.GivenUp != nil:
 			return e.loss(), !e.GivenUp.Commits.None(), true
 		case e.Verdict == events.VerdictFollow && !lost:
-			return fmt.Sprintf("nothing: the successor has all that %s had", o.From), false, true
+			text = fmt.Sprintf("nothing: the successor has all that %s had", o.From)
+			own, _ := h.identify(o, e)
+			if s := h.promotion(o).Succession; !own && (s == nil || s.Commits != story.CommitsComplete) {
+				text += ", unless its data was replaced before it returned"
+			}
+			return text, false, true
 		case e.Verdict == events.VerdictRewind || e.Verdict == events.VerdictClone:
 			text, lost = fmt.Sprintf("%s had WAL that its successor lacks: %s", o.From, e.Why), true
 		case e.Phase == fsm.Leading:

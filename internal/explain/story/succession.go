@@ -22,6 +22,8 @@ type Succession struct {
 	Commits Commits `json:"commits"`
 	// Patroni is set if From ran Patroni, which saves nothing before a rewind.
 	Patroni bool `json:"patroni,omitempty"`
+	// Data identifies the data directory on which From was the primary.
+	Data events.DataID `json:"data,omitempty"`
 }
 
 // Commits says whether a successor has all commits of the former primary, or why that is not certain.
@@ -43,6 +45,10 @@ const (
 	CommitsUnproven Commits = "unproven"
 )
 
+// NoneAcknowledged is the most that can be said of a synchronous failover. Nobody has seen the setting of each session, or a
+// change of it just before the failure.
+const NoneAcknowledged = "no acknowledged commit was lost, except with synchronous_commit off or local"
+
 // Safe reports whether no acknowledged commit was lost.
 func (c Commits) Safe() bool { return c == CommitsComplete || c == CommitsAcknowledged }
 
@@ -53,8 +59,7 @@ func (s Succession) Loss(successor events.NodeName) string {
 	case CommitsComplete:
 		return fmt.Sprintf("nothing: the successor has all that %s had", s.From)
 	case CommitsAcknowledged:
-		return fmt.Sprintf("no acknowledged commit was lost: %s was a synchronous standby. Sessions with synchronous_commit off or local "+
-			"are not covered", successor)
+		return fmt.Sprintf("%s: %s was a synchronous standby", NoneAcknowledged, successor)
 	case CommitsAsynchronous:
 		why = "replication was asynchronous"
 	case CommitsForced:
@@ -85,6 +90,8 @@ type SuccessionTracker struct {
 	view      events.ClusterView
 	leader    events.NodeName
 	asPrimary events.Member
+	// unconfirmed is where its commits began to wait for standbys again, for as long as this member is not known to be there.
+	unconfirmed events.LSN
 	// sync is the last sync key that leader has written.
 	sync events.Sync
 	// freed is the first view without that leader's lock, and final its final LSN. Both are nil while it holds the lock.
@@ -107,7 +114,13 @@ func (t *SuccessionTracker) See(self events.NodeName, v events.ClusterView) {
 	}
 	t.view = v
 	if m, _ := v.Member(t.leader); m.IsPrimary() && m.State == "running" {
+		if t.asPrimary.LocalCommit {
+			t.unconfirmed = m.XLogLocation
+		}
 		t.asPrimary = m
+	}
+	if own, _ := v.Member(self); own.XLogLocation >= t.unconfirmed {
+		t.unconfirmed = 0
 	}
 	if v.Sync.Leader != self {
 		t.sync = v.Sync
@@ -137,6 +150,7 @@ func (t *SuccessionTracker) Turn(self events.NodeName, to fsm.Phase, trigger fsm
 	case to == fsm.Promoting && t.leader != "":
 		handed := trigger == fsm.HandedOver && t.freed == nil && t.dead == ""
 		s := Succession{From: t.leader, Commits: t.commits(self, handed), Patroni: t.asPrimary.Name != "" && t.asPrimary.Regent == ""}
+		s.Data = t.asPrimary.DataID
 		s.Cause, s.Planned = t.cause(handed)
 		if t.forced(self) && !s.Planned {
 			s.Cause += "; an operator then asked for a failover"
@@ -186,7 +200,7 @@ func (t *SuccessionTracker) commits(self events.NodeName, handed bool) Commits {
 		return CommitsAsynchronous
 	case t.forced(self):
 		return CommitsForced
-	case was.LocalCommit, slices.Contains([]string{"off", "local", "false", "no", "0"}, strings.ToLower(commit.Text())):
+	case was.LocalCommit, t.unconfirmed > 0, slices.Contains([]string{"off", "local", "false", "no", "0"}, strings.ToLower(commit.Text())):
 		return CommitsLocal
 	case t.sync.Leader != t.leader || !quorum.Has(t.sync.Standbys, self), was.Impostors != "", was.Unfenced != "", t.view.Term.Behind:
 		return CommitsUnproven

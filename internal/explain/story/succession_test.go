@@ -31,6 +31,18 @@ func (o *takeover) release(final *events.FinalPosition) {
 
 func (o *takeover) dies() { o.Turn("b", fsm.Racing, fsm.LeaderDead, "no member has heard of a") }
 
+// wasLocal has the commits wait again from position 9 on.
+func wasLocal(received events.LSN) func(*takeover) {
+	return func(o *takeover) {
+		o.see(func(v *events.ClusterView) { v.Members[0].LocalCommit = true })
+		o.see(func(v *events.ClusterView) { v.Members[0].LocalCommit, v.Members[0].XLogLocation = false, 9 })
+		o.see(func(v *events.ClusterView) {
+			v.Members = append(v.Members, events.Member{Name: "b", XLogLocation: received})
+		})
+		o.expire()
+	}
+}
+
 func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 	after := func(change func(*events.ClusterView)) func(*takeover) {
 		return func(o *takeover) { o.see(change); o.expire() }
@@ -57,10 +69,12 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 			o.see(func(v *events.ClusterView) { v.Members[0].LocalCommit, v.Members[0].State = false, "crashed" })
 			o.release(nil)
 		}, fsm.RaceWon, CommitsLocal, `"crashed"`, false},
-		"no standby was left": {after(func(v *events.ClusterView) { v.Sync.Standbys = nil }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"another's key":       {after(func(v *events.ClusterView) { v.Sync.Leader = "c" }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"an impostor":         {after(func(v *events.ClusterView) { v.Members[0].Impostors = "b" }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"forced":              {after(func(v *events.ClusterView) { v.Failover.Candidate = "b" }), fsm.RaceWon, CommitsForced, "operator", false},
+		"local until just before": {wasLocal(8), fsm.RaceWon, CommitsLocal, ended, false},
+		"local, and caught up":    {wasLocal(9), fsm.RaceWon, CommitsAcknowledged, ended, false},
+		"no standby was left":     {after(func(v *events.ClusterView) { v.Sync.Standbys = nil }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"another's key":           {after(func(v *events.ClusterView) { v.Sync.Leader = "c" }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"an impostor":             {after(func(v *events.ClusterView) { v.Members[0].Impostors = "b" }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"forced":                  {after(func(v *events.ClusterView) { v.Failover.Candidate = "b" }), fsm.RaceWon, CommitsForced, "operator", false},
 		"a refused request": {func(o *takeover) {
 			o.see(func(v *events.ClusterView) { v.Failover.Candidate = "b" })
 			after(func(v *events.ClusterView) { v.Failover.Candidate = "" })(o)
@@ -83,7 +97,7 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 			fsm.RaceWon, CommitsAcknowledged, "released", false},
 	} {
 		o := takeover{v: events.ClusterView{
-			Leader: events.Leader{Name: "a"}, Members: []events.Member{{Name: "a", Role: "primary", State: "running", Regent: "1"}},
+			Leader: events.Leader{Name: "a"}, Members: []events.Member{{Name: "a", Role: "primary", State: "running", Regent: "1", DataID: "A"}},
 			Sync: events.Sync{Leader: "a", Standbys: []events.NodeName{"b"}}, Config: events.DynamicConfig{Raw: []byte(`{"synchronous_mode":true}`)},
 		}}
 		o.See("b", o.v)
@@ -93,7 +107,7 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 		})
 		s := o.Turn("b", fsm.Promoting, c.trigger, "")
 		if s == nil || s.From != "a" || s.Commits != c.commits || !strings.Contains(s.Cause, c.cause) || s.Planned != c.planned ||
-			s.Patroni != (name == "Patroni") ||
+			s.Patroni != (name == "Patroni") || s.Data != "A" ||
 			strings.HasPrefix(s.Loss("b"), "not known yet") == c.commits.Safe() {
 			t.Errorf("%s: %+v", name, s)
 		}

@@ -70,6 +70,7 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 			string(upstream.Name)
 	default:
 		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, c.local, c.up, upstream)
+		d.Behind = m.endsBefore(ctx, c.local, d.ForkLSN)
 	}
 	return d, nil
 }

@@ -84,6 +84,21 @@ func commitsLocally(c spec.Config) bool {
 	return c.Sync && slices.Contains([]string{"local", "off", "false", "no", "0"}, strings.ToLower(value))
 }
 
+// endsBefore reports whether the local WAL is known to end before the fork. A former primary has then been rolled back, so
+// that it can follow doesn't show that nothing was lost.
+func (m *Manager) endsBefore(ctx context.Context, local localPosition, fork events.LSN) bool {
+	if local.answered || local.lsn >= fork {
+		return local.lsn < fork
+	}
+	names, err := instance.WALFrom(m.Config(), local.control, fork-1)
+	last := local.control.WALFile(local.timeline, fork-1)
+	if err != nil || !slices.Contains(names, last) {
+		return err == nil
+	}
+	end := m.LastRecord(ctx, local.control, last).End // 0 if the segment has only the tail of a record
+	return end > 0 && end < fork
+}
+
 // reaches reports whether WAL that ends with this record has all that the control file refers to.
 func reaches(c pgdata.Control, start, end events.LSN) bool {
 	return start >= c.CheckpointLSN && end >= c.MinRecoveryLSN
