@@ -84,3 +84,15 @@ func TestALossIsTheSameUntilItHasOtherCommits(t *testing.T) {
 		t.Error("a loss is taken for another, or a repeated attempt for a new loss")
 	}
 }
+
+func TestTheNoteOfAFormerReleaseOpens(t *testing.T) {
+	t.Parallel()
+	c := spec.Config{DataDir: filepath.Join(t.TempDir(), "data")}
+	want := events.GivenUp{Timeline: 1, Fork: 0x4018CF8, End: 0x4018F20, Folder: c.DataDir + divergedSuffix + "/20270102T052946Z-timeline-1"}
+	if err := os.CopyFS(want.Folder, os.DirFS("testdata/d22623a")); err != nil {
+		t.Fatal(err)
+	}
+	if kept, _, err := KeptWAL(c); err != nil || !slices.Equal(kept, []events.GivenUp{want}) || !awaitsReview(kept[0]) {
+		t.Errorf("read %#v (%v)", kept, err)
+	}
+}
