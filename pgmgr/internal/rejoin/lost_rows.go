@@ -120,11 +120,12 @@ func (m *Manager) saveRows(ctx context.Context, l loss, o RewindOptions) events.
 	case len(died) >= 2: // the reading may be the cause, as by its memory, and then the member would never rejoin
 		return events.SavedRows{Why: "the agent died twice while it read them"}
 	}
-	// A primary that was cut off has run as a standby since. Killing its recovery would only make it start again.
-	err := disk.Room(cfg.WALPath(""), 2*int64(l.wal.History.Size))
-	if err == nil {
-		err = m.RecoverAlone(ctx)
+	if err := disk.Room(cfg.WALPath(""), 2*int64(l.wal.History.Size)); err != nil {
+		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
+		return events.SavedRows{Why: "pg_wal has too little free space"}
 	}
+	// A primary that was cut off has run as a standby since. Killing its recovery would only make it start again.
+	err := m.RecoverAlone(ctx)
 	if err != nil {
 		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
 		return events.SavedRows{Why: "PostgreSQL could not be run to read them"}
