@@ -48,6 +48,9 @@ func (n *node) lose(to *node) events.GivenUp {
 func (n *node) loseWith(to *node, o RewindOptions) events.GivenUp {
 	n.t.Helper()
 	n.must("rewind", n.RewindWith(n.ctx(), to.upstream(), o))
+	if !n.observe().Data.Standby {
+		n.t.Error("after the rewind, pg_ctl would start a second primary")
+	}
 	n.rejoin(to)
 	g := n.observe().Data.GivenUp
 	if g == nil {

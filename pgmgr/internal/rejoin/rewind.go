@@ -194,6 +194,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 	case err != nil:
 		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
 	}
+	m.leaveSignal() // pg_rewind has removed it
 	if err := archive.DisownBacklog(m.Config()); err != nil {
 		return fail.Unknown(op, err)
 	}
