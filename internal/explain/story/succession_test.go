@@ -69,12 +69,12 @@ func TestOnlyProofSaysThatNothingWasLost(t *testing.T) {
 			o.see(func(v *events.ClusterView) { v.Members[0].LocalCommit, v.Members[0].State = false, "crashed" })
 			o.release(nil)
 		}, fsm.RaceWon, CommitsLocal, `"crashed"`, false},
-		"local until just before": {wasLocal(8), fsm.RaceWon, CommitsLocal, ended, false},
-		"local, and caught up":    {wasLocal(9), fsm.RaceWon, CommitsAcknowledged, ended, false},
-		"no standby was left":     {after(func(v *events.ClusterView) { v.Sync.Standbys = nil }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"another's key":           {after(func(v *events.ClusterView) { v.Sync.Leader = "c" }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"an impostor":             {after(func(v *events.ClusterView) { v.Members[0].Impostors = "b" }), fsm.RaceWon, CommitsUnproven, ended, false},
-		"forced":                  {after(func(v *events.ClusterView) { v.Failover.Candidate = "b" }), fsm.RaceWon, CommitsForced, "operator", false},
+		"local until lately":  {wasLocal(8), fsm.RaceWon, CommitsLocal, ended, false},
+		"local, caught up":    {wasLocal(9), fsm.RaceWon, CommitsAcknowledged, ended, false},
+		"no standby was left": {after(func(v *events.ClusterView) { v.Sync.Standbys = nil }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"another's key":       {after(func(v *events.ClusterView) { v.Sync.Leader = "c" }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"an impostor":         {after(func(v *events.ClusterView) { v.Members[0].Impostors = "b" }), fsm.RaceWon, CommitsUnproven, ended, false},
+		"forced":              {after(func(v *events.ClusterView) { v.Failover.Candidate = "b" }), fsm.RaceWon, CommitsForced, "operator", false},
 		"a refused request": {func(o *takeover) {
 			o.see(func(v *events.ClusterView) { v.Failover.Candidate = "b" })
 			after(func(v *events.ClusterView) { v.Failover.Candidate = "" })(o)

@@ -88,7 +88,8 @@ func TestOnlyErrorsReachTheSummary(t *testing.T) {
 func TestAPageOfTheFreeSpaceMapIsNoChangeOfATable(t *testing.T) {
 	for ref, want := range map[string]int{"blk 2 FPW": 1, "fork fsm blk 2 FPW": 0} {
 		c := changes{map[uint32]bool{7: true}, map[file]*change{}}
-		if err := c.add(record{rmgr: "XLOG", xid: 7, verb: "FPI", detail: ", blkref #0: rel 1663/5/16384 " + ref}); err != nil || len(c.files) != want {
+		err := c.add(record{rmgr: "XLOG", xid: 7, verb: "FPI", detail: ", blkref #0: rel 1663/5/16384 " + ref})
+		if err != nil || len(c.files) != want {
 			t.Errorf("%s: %v (%v)", ref, c.files, err)
 		}
 	}
