@@ -327,10 +327,8 @@ type Judge struct {
 // Rewind runs pg_rewind against the upstream; PostgreSQL is stopped before it.
 type Rewind struct {
 	Upstream events.Upstream `json:"upstream"`
-	// Acknowledged is set if the diverged WAL may have acknowledged commits, although synchronous mode is on. Awaited is set if
-	// strict mode blocks the primary's commits until this member streams.
+	// Acknowledged is set if the diverged WAL may have acknowledged commits, although synchronous mode is on.
 	Acknowledged bool `json:"acknowledged,omitempty"`
-	Awaited      bool `json:"awaited,omitempty"`
 }
 
 // Checkpoint makes the first checkpoint on a new timeline.

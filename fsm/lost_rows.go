@@ -1,8 +1,6 @@
 package fsm
 
 import (
-	"slices"
-
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
 )
@@ -26,13 +24,8 @@ func (s *State) vouched(before events.Sync, v events.ClusterView) events.NodeNam
 
 // rewind returns the action for the verdict.
 func (s *State) rewind() Rewind {
-	a, d := Rewind{Upstream: s.rewindSource()}, s.Rejoin.Verdict
-	if !s.Settings.Sync {
-		return a
-	}
+	d := s.Rejoin.Verdict
 	// A member that was away may have missed a promotion in between.
-	a.Acknowledged = s.Memory.Vouched != s.leader().Name || d.UpstreamTimeline != d.LocalTimeline+1
-	other := func(n events.NodeName) bool { return !quorum.Same(n, s.Self) }
-	a.Awaited = s.Settings.SyncStrict && !s.Settings.Tags.NoSync && !slices.ContainsFunc(s.view().Sync.Standbys, other)
-	return a
+	ordinary := s.Memory.Vouched == s.leader().Name && d.UpstreamTimeline == d.LocalTimeline+1
+	return Rewind{Upstream: s.rewindSource(), Acknowledged: s.Settings.Sync && !ordinary}
 }

@@ -13,30 +13,23 @@ func TestRowsAreSavedUnlessTheFailoverWasAnOrdinaryOne(t *testing.T) {
 		*State
 		next *events.ClusterView
 	}
-	strict := func(standbys ...events.NodeName) func(world) {
-		return func(w world) { w.Settings.SyncStrict, w.next.Sync.Standbys = true, standbys }
-	}
 	inQuorum := func(self events.NodeName) func(world) {
 		return func(w world) { w.Self, w.Memory.Sync.Standbys, w.Memory.Sync.Quorum = self, names{"b", "c"}, 1 }
 	}
 	for name, c := range map[string]struct {
-		change                func(world)
-		acknowledged, awaited bool
+		change       func(world)
+		acknowledged bool
 	}{
-		"ordinary":                    {func(world) {}, false, false},
-		"the key names no data":       {func(w world) { w.Memory.Sync.Data = nil }, false, false},
-		"one of two that had all":     {func(w world) { w.Self, w.Memory.Sync.Standbys = "c", names{"b", "c"} }, false, false},
-		"the primary of a quorum":     {inQuorum("a"), false, false},
-		"a standby of a quorum":       {inQuorum("c"), true, false},
-		"b was not synchronous":       {func(w world) { w.Memory.Sync.Standbys = names{"c"} }, true, false},
-		"b has other data":            {func(w world) { w.next.Members[0].DataID = "restored" }, true, false},
-		"no key is remembered":        {func(w world) { w.Memory.Sync = events.Sync{} }, true, false},
-		"a promotion was missed":      {func(w world) { w.Rejoin.Verdict.UpstreamTimeline = 3 }, true, false},
-		"the mode is off":             {func(w world) { w.Settings.Sync, w.Memory.Sync = false, events.Sync{} }, false, false},
-		"strict, without a standby":   {strict(), false, true},
-		"strict, with this one alone": {strict("a"), false, true},
-		"strict, with another":        {strict("c"), false, false},
-		"strict, and tagged nosync":   {func(w world) { strict()(w); w.Settings.Tags.NoSync = true }, false, false},
+		"ordinary":                {func(world) {}, false},
+		"the key names no data":   {func(w world) { w.Memory.Sync.Data = nil }, false},
+		"one of two that had all": {func(w world) { w.Self, w.Memory.Sync.Standbys = "c", names{"b", "c"} }, false},
+		"the primary of a quorum": {inQuorum("a"), false},
+		"a standby of a quorum":   {inQuorum("c"), true},
+		"b was not synchronous":   {func(w world) { w.Memory.Sync.Standbys = names{"c"} }, true},
+		"b has other data":        {func(w world) { w.next.Members[0].DataID = "restored" }, true},
+		"no key is remembered":    {func(w world) { w.Memory.Sync = events.Sync{} }, true},
+		"a promotion was missed":  {func(w world) { w.Rejoin.Verdict.UpstreamTimeline = 3 }, true},
+		"the mode is off":         {func(w world) { w.Settings.Sync, w.Memory.Sync = false, events.Sync{} }, false},
 	} {
 		s := &State{Self: "a", Settings: events.Settings{Sync: true}}
 		s.Memory.Sync = events.Sync{Leader: "a", Standbys: names{"b"}, Data: []events.SyncData{{Member: "b", ID: "B"}}}
@@ -50,7 +43,7 @@ func TestRowsAreSavedUnlessTheFailoverWasAnOrdinaryOne(t *testing.T) {
 		for range 2 { // later views change nothing
 			s.rememberLeadership(v)
 		}
-		if got := s.rewind(); got.Acknowledged != c.acknowledged || got.Awaited != c.awaited || got.Upstream.Name != "b" {
+		if got := s.rewind(); got.Acknowledged != c.acknowledged || got.Upstream.Name != "b" {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

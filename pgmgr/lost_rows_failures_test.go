@@ -129,20 +129,18 @@ func TestCommitsAreCountedWhereNoRowsAreSaved(t *testing.T) {
 // The reader must not wait for the synchronous standby that its configuration names.
 func TestAcknowledgedRowsAreSavedInSynchronousMode(t *testing.T) {
 	t.Parallel()
-	for name, c := range map[string]struct {
-		options      RewindOptions
-		commit, want string
-	}{
-		"forced":        {RewindOptions{Acknowledged: true}, "on", "1 row saved"},
-		"local commits": {RewindOptions{}, "LOCAL", "1 row saved"},
-		"awaited":       {RewindOptions{Acknowledged: true, Awaited: true}, "on", "no rows were saved: in strict mode"},
-	} {
+	for name, commit := range map[string]string{"forced": "on", "local commits": "LOCAL"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			a, b := lostOneCommit(t, "1")
-			a.appendTo(a.config().DataPath(spec.AutoConf), "synchronous_standby_names = b\nsynchronous_commit = "+c.commit+"\n")
-			g := a.with(func(c *spec.Config) { c.Sync = true }).loseWith(b, c.options)
-			if wantIn(t, g.Loss(), c.want); g.LocalCommit != (c.commit != "on") {
+			a.appendTo(a.config().DataPath(spec.AutoConf), "synchronous_standby_names = b\nsynchronous_commit = "+commit+"\n")
+			a = a.with(func(c *spec.Config) { c.Sync = true })
+			rewind := a.Rewind
+			if name == "forced" {
+				rewind = a.RewindAcknowledged
+			}
+			g := a.loseBy(rewind, b)
+			if wantIn(t, g.Loss(), "1 row saved"); g.LocalCommit != (commit != "on") {
 				t.Errorf("%#v", g)
 			}
 		})

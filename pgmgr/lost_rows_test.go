@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -42,12 +43,12 @@ func fork(a, b *node) {
 // lose rewinds the old primary, makes it stream again, and returns what it reports.
 func (n *node) lose(to *node) events.GivenUp {
 	n.t.Helper()
-	return n.loseWith(to, RewindOptions{})
+	return n.loseBy(n.Rewind, to)
 }
 
-func (n *node) loseWith(to *node, o RewindOptions) events.GivenUp {
+func (n *node) loseBy(rewind func(context.Context, events.Upstream) error, to *node) events.GivenUp {
 	n.t.Helper()
-	n.must("rewind", n.RewindWith(n.ctx(), to.upstream(), o))
+	n.must("rewind", rewind(n.ctx(), to.upstream()))
 	if !n.observe().Data.Standby {
 		n.t.Error("after the rewind, pg_ctl would start a second primary")
 	}

@@ -32,15 +32,12 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 
 // Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
-	return m.RewindWith(ctx, upstream, RewindOptions{})
+	return m.rejoin.Rewind(ctx, upstream, false)
 }
 
-// RewindOptions are what a rewind in synchronous mode has to know for saving the lost rows.
-type RewindOptions = rejoin.RewindOptions
-
-// RewindWith is Rewind with options.
-func (m *Manager) RewindWith(ctx context.Context, upstream events.Upstream, o RewindOptions) error {
-	return m.rejoin.Rewind(ctx, upstream, o)
+// RewindAcknowledged is Rewind for diverged WAL that may have acknowledged commits. It saves their rows in synchronous mode too.
+func (m *Manager) RewindAcknowledged(ctx context.Context, upstream events.Upstream) error {
+	return m.rejoin.Rewind(ctx, upstream, true)
 }
 
 // RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly shut down on its

@@ -15,6 +15,12 @@ import (
 // The primary and its synchronous standby fail together. The witnesses keep the DCS alive.
 func TestAForcedFailoverInSynchronousModeSavesTheRows(t *testing.T) {
 	testset.OnlyAll(t)
+	for _, strict := range []string{"false", "true"} {
+		t.Run("strict="+strict, func(t *testing.T) { forceAFailover(t, strict) })
+	}
+}
+
+func forceAFailover(t *testing.T, strict string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	members := testcluster.New(t, sandbox.Options{
@@ -25,6 +31,7 @@ func TestAForcedFailoverInSynchronousModeSavesTheRows(t *testing.T) {
 	c.must(members.PowerOn())
 	old, err := members.AwaitStreaming(ctx)
 	c.must(err)
+	c.sh(old, "regent edit-config --force -s synchronous_mode_strict="+strict)
 	synchronous, err := members.AwaitSyncStandby(ctx)
 	c.must(err)
 	heir := members.Nodes()[slices.IndexFunc(members.Nodes(), func(n *sandbox.Node) bool { return n != old && n != synchronous })]

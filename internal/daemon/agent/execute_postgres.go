@@ -98,7 +98,10 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		}
 		return err
 	case fsm.Rewind:
-		return pg.RewindWith(ctx, act.Upstream, pgmgr.RewindOptions{Acknowledged: act.Acknowledged, Awaited: act.Awaited})
+		if act.Acknowledged {
+			return pg.RewindAcknowledged(ctx, act.Upstream)
+		}
+		return pg.Rewind(ctx, act.Upstream)
 	default:
 		return fmt.Errorf("operate on PostgreSQL: %w: no executor for %s", pgmgr.ErrBroken, o.Action.Kind())
 	}

@@ -104,17 +104,16 @@ func reaches(c pgdata.Control, start, end events.LSN) bool {
 	return start >= c.CheckpointLSN && end >= c.MinRecoveryLSN
 }
 
-// saveRows saves the rows of the lost commits beside the copy of the WAL. The directory may need crash recovery afterwards.
-func (m *Manager) saveRows(ctx context.Context, l loss, o RewindOptions) events.SavedRows {
+// saveRows saves the rows of the lost commits beside the copy of the WAL. The directory must be fit for pg_rewind, and may need
+// crash recovery afterwards. Acknowledged commits are worth the delay even if strict mode waits for this member.
+func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) events.SavedRows {
 	cfg, reading := m.Config(), filepath.Join(l.Folder, readingFile)
 	died, _ := os.ReadFile(reading) // as a rule there is none
 	switch {
 	case cfg.SaveLostRows <= 0:
 		return events.SavedRows{Why: "regent.save_lost_rows is 0"}
-	case cfg.Sync && !o.Acknowledged && !l.LocalCommit: // such commits were not acknowledged, as a rule
+	case cfg.Sync && !acknowledged && !l.LocalCommit:
 		return events.SavedRows{Why: "the cluster is in synchronous mode"}
-	case o.Awaited:
-		return events.SavedRows{Why: "in strict mode, the primary's commits were waiting for this member"}
 	case delays(cfg) && m.IsStandbyDir(): // it would first have to replay all that it has held back
 		return events.SavedRows{Why: "this is a delayed replica"}
 	case len(died) >= 2: // the reading may be the cause, as by its memory, and then the member would never rejoin

@@ -40,8 +40,8 @@ func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
 	m.keepDiverged(ctx, d, nil)
 }
 
-// keepDiverged also saves the rows of the lost commits if a rewind follows. The directory must then be fit for pg_rewind.
-func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, rewind *RewindOptions) {
+// keepDiverged also has the rows of the lost commits saved, unless saveRows is nil.
+func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRows func(loss) events.SavedRows) {
 	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
 	c, err := m.Control(ctx)
 	var names []string
@@ -53,8 +53,8 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, rewind 
 		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize))
 	}
 	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
-	if rewind != nil && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
-		if rows := m.saveRows(ctx, l, *rewind); ctx.Err() == nil {
+	if saveRows != nil && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
+		if rows := saveRows(l); ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
 				m.Log.Warn("cannot record which lost rows are saved", "err", err)

@@ -1,23 +1,14 @@
 package rejoin
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/atomicfile"
-	"github.com/pgregent/regent/internal/base/formerprimary"
-	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/server"
@@ -28,24 +19,18 @@ import (
 // nothingToDo is what pg_rewind says when it sees no divergence.
 const nothingToDo = "no rewind required"
 
-// RewindOptions say whether a rewind in synchronous mode saves the lost rows.
-type RewindOptions struct {
-	// Acknowledged is set if the upstream may lack acknowledged commits. Awaited is set if its commits wait for this member.
-	Acknowledged, Awaited bool
-}
-
 // Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream. It succeeds at once if the
 // directory can follow already. The server must be down, and must be started as a standby afterwards. A delayed replica
 // that has replayed nothing beyond the fork only loses its WAL after the fork.
 //
 // A directory is first recovered in single-user mode if it was not shut down cleanly, or if its checkpoint is not on
 // its newest timeline. In the latter case pg_rewind before PostgreSQL 16 would see no divergence (S23). A dry run
-// always comes before the real one.
+// always comes before the real one. In synchronous mode the lost rows are saved only if they may have been acknowledged.
 //
 //   - ErrRefused: something prevents the rewind. With ErrUnusable that is the data itself, so clone instead.
 //   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
 //   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
-func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, o RewindOptions) error {
+func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowledged bool) error {
 	const op = "rewind"
 	defer m.Archive.PauseArchiving()()
 	if err := m.MustBeDown(ctx, op); err != nil {
@@ -104,7 +89,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, o Rewind
 	case strings.Contains(out, nothingToDo):
 		return m.dropStaleHistories(ctx, upstream)
 	}
-	m.keepDiverged(ctx, d, &o)
+	m.keepDiverged(ctx, d, func(l loss) events.SavedRows { return m.saveRows(ctx, l, acknowledged) })
 	if err := m.recoverForRewind(ctx); err != nil { // the reader of the lost rows may have been killed
 		return err
 	}
@@ -264,123 +249,4 @@ func (m *Manager) recoverForRewind(ctx context.Context) error {
 		return nil
 	}
 	return m.RecoverAlone(ctx)
-}
-
-// RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly
-// shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork.
-//
-// For a standby's directory this ends recovery without a new timeline. The directory can then only be rewound or
-// replaced, and Start refuses it.
-func (m *Manager) RecoverAlone(ctx context.Context) error {
-	const op = "recover in single-user mode"
-	if err := m.MustBeDown(ctx, op); err != nil {
-		return err
-	}
-	if k, ok := m.Marked(); ok && k.Verb != instance.VerbRecover {
-		return fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
-	}
-	c, err := m.Control(ctx)
-	if err != nil {
-		return err
-	}
-	if c.State == pgdata.StateShutDown {
-		return nil
-	}
-	out, err := m.singleUser(ctx, "template1", nil, instance.Tool{Stdin: strings.NewReader("")})
-	if err != nil {
-		return fail.OrClassed(fail.ErrRefused, op, blameData(err, out, cannotRecover))
-	}
-	return nil
-}
-
-// singleUser runs postgres --single on the stopped server, with t's streams and further settings. It archives and removes no
-// WAL. A standby's directory is marked, because it stops being one.
-func (m *Manager) singleUser(ctx context.Context, database string, settings []string, t instance.Tool) (string, error) {
-	const op = "run PostgreSQL in single-user mode"
-	cfg := m.Config()
-	c, err := m.Control(ctx)
-	if err != nil {
-		return "", err
-	}
-	version, err := m.ServerVersion(ctx)
-	if err != nil {
-		return "", err
-	}
-	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
-		return "", err
-	}
-	if err := m.ClearStalePID(); err != nil {
-		return "", fail.Unavailable(op, err)
-	}
-	if c.WasStandby() || m.IsStandbyDir() {
-		if err := m.Mark(instance.VerbRecover); err != nil {
-			return "", err
-		}
-	}
-	defer m.signalOnceStarted(ctx)()
-	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} { // single-user mode refuses them
-		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
-			return "", fail.Unavailable(op, err)
-		}
-	}
-	params, _ := cfg.ServerParameters(version)
-	line, _ := cfg.CommandLine(params, c, true)
-	keep := "wal_keep_size=2147483647"
-	if version < 130000 {
-		keep = "wal_keep_segments=2147483647"
-	}
-	args := append([]string{"--single"}, line[1:]...)
-	always := []string{keep, "archive_mode=off", "logging_collector=off", "log_destination=stderr", "restart_after_crash=off"}
-	for _, set := range append(always, settings...) {
-		args = append(args, "-c", set)
-	}
-	run, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	// The process counts as hung if it has not written postmaster.pid in time, as at a start.
-	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
-	before := disk.Modified(lock)
-	defer time.AfterFunc(server.LockWithin, func() {
-		if disk.Modified(lock).Equal(before) {
-			cancel(fmt.Errorf("postgres had not locked its data directory after %s", server.LockWithin))
-		}
-	}).Stop()
-	t.Name, t.Args, t.Writes = "postgres", append(args, "--", database), true
-	out, err := m.Run(run, t)
-	m.ForgetControl()
-	if err != nil && run.Err() != nil {
-		err = fail.Unavailable(op, context.Cause(run))
-	}
-	return out, err
-}
-
-// signalOnceStarted leaves standby.signal as soon as postgres --single has started, or else when finish is called. Without the
-// file, pg_ctl would start a second primary if the agent dies (S65). PostgreSQL looks for it only once, before it first
-// changes the control file.
-func (m *Manager) signalOnceStarted(ctx context.Context) (finish func()) {
-	const poll = 10 * time.Millisecond
-	control := m.Config().DataPath("global/pg_control")
-	before, unread := os.ReadFile(control)
-	ctx, cancel := context.WithCancel(ctx)
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for unread == nil && routines.Wait(ctx, poll) == nil {
-			if now, err := os.ReadFile(control); err == nil && !bytes.Equal(now, before) {
-				m.leaveSignal()
-				return
-			}
-		}
-	})
-	return func() {
-		cancel()
-		watcher.Wait()
-		m.leaveSignal()
-	}
-}
-
-// leaveSignal makes sure that a start without the agent is that of a standby.
-func (m *Manager) leaveSignal() {
-	dir := m.Config().DataDir
-	if err := errors.Join(formerprimary.Mark(dir), atomicfile.SyncDir(dir)); err != nil {
-		m.Log.Warn("cannot leave standby.signal; a start without the agent could make a second primary", "err", err)
-	}
 }
