@@ -23,7 +23,7 @@ import (
 )
 
 // RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly
-// shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork.
+// shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork. It leaves standby.signal (S65).
 //
 // For a standby's directory this ends recovery without a new timeline. The directory can then only be rewound or
 // replaced, and Start refuses it.
@@ -73,9 +73,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 			return "", err
 		}
 	}
-	if disk.Exists(cfg.DataPath(spec.StandbySignal)) {
-		defer m.signalOnceStarted(ctx)()
-	}
+	defer m.signalOnceStarted(ctx)()
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} { // single-user mode refuses them
 		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
 			return "", fail.Unavailable(op, err)
@@ -111,7 +109,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 	return out, err
 }
 
-// signalOnceStarted puts standby.signal back as soon as postgres --single has started, or else when finish is called. Without the
+// signalOnceStarted leaves standby.signal as soon as postgres --single has started, or else when finish is called. Without the
 // file, pg_ctl would start a second primary if the agent dies (S65). PostgreSQL looks for it only once, before it first
 // changes the control file.
 func (m *Manager) signalOnceStarted(ctx context.Context) (finish func()) {
