@@ -138,7 +138,9 @@ func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 
 const (
 	oddDatabase = "-l'atin \\ \"1\""
-	oddTable    = "\"s3cret \"\"'\\\n;:x é\""
+	// pairDatabase looks like a connection string.
+	pairDatabase = `port='1" \`
+	oddTable     = "\"s3cret \"\"'\\\n;:x é\""
 
 	everyTable = `
 CREATE TYPE mood AS ENUM ('sad');
@@ -214,7 +216,10 @@ func TestTheSavedRowsAreTheDifferenceBetweenTheServers(t *testing.T) {
 	testset.OnlyAll(t)
 	a, b := savingRows(t)
 	a.psql("postgres", everyTable)
-	a.psql(oddDatabase, "CREATE TABLE "+oddTable+" ("+oddTable+" text)")
+	a.psql("postgres", `CREATE DATABASE "port='1"" \"`)
+	for _, database := range []string{oddDatabase, pairDatabase} {
+		a.psql(database, "CREATE TABLE "+oddTable+" ("+oddTable+" text)")
+	}
 	open, err := a.session()
 	a.must("connect", err)
 	defer session.HangUp(open)
@@ -226,13 +231,14 @@ func TestTheSavedRowsAreTheDifferenceBetweenTheServers(t *testing.T) {
 	a.must("commit", err)
 	a.psql("postgres", everyWrite)
 	a.psql(oddDatabase, "INSERT INTO "+oddTable+" VALUES ('crème')")
+	a.psql(pairDatabase, "INSERT INTO "+oddTable+" VALUES ('pair')")
 	a.psql("newborn", "CREATE TABLE t AS SELECT 1 AS i")
 
 	rowsOf := func(n *node, database, table string) []string {
 		return slices.Sorted(strings.Lines(n.psql(database, "SELECT to_json(r::text) FROM ONLY "+table+" r")))
 	}
 	type source struct{ database, table, loaded string }
-	sources := []source{{oddDatabase, oddTable, oddTable}}
+	sources := []source{{oddDatabase, oddTable, oddTable}, {pairDatabase, oddTable, oddTable}}
 	for _, name := range strings.Fields("plain keyless heir early low high typed bare guarded indexed fresh") {
 		sources = append(sources, source{"postgres", name, name})
 	}

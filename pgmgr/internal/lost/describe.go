@@ -91,8 +91,6 @@ func loadAll(databases []*database) string {
 	b.WriteString("-- Loads the saved rows into a new schema of each database. Run it with psql -f, in this directory.\n" +
 		"-- The schema is lost_rows, unless you add -v schema=NAME.\n\\set ON_ERROR_STOP on\n\\set QUIET on\n\\set missing false\n")
 	for _, d := range databases {
-		// \connect removes double quotes as from an identifier, and then reads a connection string.
-		conninfo := `"dbname='` + strings.NewReplacer(`\`, `\\`, `'`, `\'`, `"`, `""`).Replace(d.name) + `'"`
 		fmt.Fprintf(&b, `
 SET client_encoding = SQL_ASCII;
 SET search_path = pg_catalog;
@@ -104,11 +102,20 @@ SELECT EXISTS (SELECT FROM pg_database WHERE %s = '%x') AS found \gset
 \set missing true
 \echo %s
 \endif
-`, hexOf("datname"), d.name, argument(conninfo), d.loadFile(),
+`, hexOf("datname"), d.name, argument(connectTo(d.name)), d.loadFile(),
 			argument(fmt.Sprintf("The database %s does not exist. Load its rows into another one with %s.", shown(d.name), d.loadFile())))
 	}
 	b.WriteString("\n\\if :missing\nDO $$BEGIN RAISE 'the rows of a database that does not exist were not loaded'; END$$;\n\\endif\n")
 	return b.String()
+}
+
+// connectTo names a database for \connect, which removes double quotes as from an identifier. A connection string is only the last
+// resort, because psql 12.3 forgets the password when it is given one.
+func connectTo(name string) string {
+	if strings.Contains(name, "=") || strings.Contains(name, "://") {
+		name = "dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name) + "'"
+	}
+	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }
 
 // argument quotes an argument of one of psql's commands.
