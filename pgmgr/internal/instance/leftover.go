@@ -60,6 +60,12 @@ func HoldsBackup(dir string) bool {
 	return err == nil && bytes.Contains(b, []byte("\nLABEL: "))
 }
 
+// HasRewindLabel reports whether pg_rewind has written the backup_label at path.
+func HasRewindLabel(path string) bool {
+	b, err := os.ReadFile(path)
+	return err == nil && bytes.Contains(b, []byte("BACKUP METHOD: pg_rewind\n"))
+}
+
 const labelStart = "regent clone "
 
 // Label returns the label that identifies this clone. It goes into backup_label, which is the first file of a copy and

@@ -24,6 +24,9 @@ type localPosition struct {
 	timeline events.Timeline
 	// lsn is a position that the local WAL certainly reaches. There may be more WAL after it.
 	lsn events.LSN
+	// applied is lsn without what a running standby has only received. That part may end inside a record, which is no part
+	// of any history, or be left from the timeline before.
+	applied events.LSN
 	// writable is true if the server runs or last ran as a primary, so it wrote the end of its WAL itself.
 	writable bool
 	running  bool
@@ -167,40 +170,9 @@ func (m *Manager) divergence(
 		}
 	}
 	if why == "" && local.timeline == up.Timeline {
-		// pg_rewind records its source's insert position. After a WAL switch, that is beyond a header that is not written yet.
-		header := !local.answered && !local.writable && local.lsn == up.LSN+events.LSN(pgdata.WALLongHeader) &&
-			up.LSN%events.LSN(max(local.control.WALSegmentSize, 1)) == 0
-		if local.lsn > up.LSN && !header && !m.awaitsFlush(ctx, local, upstream) {
-			return fmt.Sprintf("this member has WAL up to %s on timeline %d, and %s only up to %s",
-				local.lsn, local.timeline, upstream.Name, up.LSN), nil
-		}
-		if local.writable {
-			return m.compareSameTimeline(ctx, local, upstream)
-		}
+		return m.divergenceOnOneTimeline(ctx, local, up, upstream)
 	}
 	return why, nil
-}
-
-// awaitsFlush reports whether a rewound directory's position is in WAL that the upstream has written, and not flushed yet.
-// If the upstream can't be asked, it is not.
-func (m *Manager) awaitsFlush(ctx context.Context, local localPosition, upstream events.Upstream) bool {
-	cfg := m.Config()
-	if local.answered || local.writable || !disk.Exists(cfg.DataPath(spec.BackupLabel)) {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
-	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if err != nil {
-		return false
-	}
-	defer session.HangUp(conn)
-	r, err := session.Row(ctx, conn, "SELECT pg_catalog.pg_current_wal_insert_lsn()") // it fails on a standby
-	if err != nil {
-		return false
-	}
-	inserted, err := events.ParseLSN(r[0])
-	return err == nil && local.lsn <= inserted
 }
 
 // lineageConflict compares timelines. The local one must be the upstream's or one of its ancestors, and have the same
@@ -232,7 +204,7 @@ const checkpointRecordBytes = 120
 // lower bound. The pg_wal of a standby or a crashed primary may hold more, which the next start would replay. A valid
 // record at the fork proves that it does.
 func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork events.LSN, upstream events.Upstream) (string, error) {
-	if local.lsn > fork {
+	if local.applied > fork {
 		return fmt.Sprintf("this member is at %s", local.lsn), nil
 	}
 	r, err := m.WALRecordAt(ctx, local.control, local.timeline, fork)
@@ -342,6 +314,7 @@ func (p *localPosition) fromControl(cfg spec.Config) {
 	default:
 		p.lsn, p.writable = p.control.CheckpointLSN, true
 	}
+	p.applied = p.lsn
 }
 
 // askPosition asks the running server.
@@ -351,20 +324,23 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn() END,
 			CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END,
 			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),
-			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0)`)
+			COALESCE((SELECT received_tli FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), 0),
+			COALESCE(pg_catalog.pg_last_wal_replay_lsn(), '0/0')`)
 		if err != nil {
 			return fmt.Errorf("query the position: %w", err)
 		}
-		at := r[2]
+		at, applied := r[2], r[4]
 		if p.writable = r[0] != ""; p.writable {
-			at, p.timeline = r[0], max(p.timeline, pgdata.ParseTimelineHex(r[1]))
+			at, applied, p.timeline = r[0], r[0], max(p.timeline, pgdata.ParseTimelineHex(r[1]))
 		} else {
 			p.timeline = max(p.timeline, events.Timeline(spec.Atoi(r[3])))
 			if id, err := m.IdentifyLocal(ctx, cfg); err == nil {
 				p.timeline = max(p.timeline, id.Timeline)
 			}
 		}
-		p.lsn, err = events.ParseLSN(at)
+		if p.lsn, err = events.ParseLSN(at); err == nil {
+			p.applied, err = events.ParseLSN(applied)
+		}
 		return err
 	})
 }
@@ -454,32 +430,6 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 		return "", err
 	}
 	return m.TimelineCollision(ctx, control, tl, up, upstream)
-}
-
-// compareSameTimeline compares two servers that were both primaries on one timeline, which history files cannot tell
-// apart. The WAL around the last local checkpoint must be byte for byte the same at the upstream.
-func (m *Manager) compareSameTimeline(ctx context.Context, local localPosition, upstream events.Upstream) (string, error) {
-	c := local.control
-	r, err := m.WALRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
-	if errors.Is(err, instance.ErrNoRecord) {
-		return "the WAL of the last local checkpoint is gone, so nothing proves that the upstream has it too", nil
-	}
-	if err != nil {
-		return "", err
-	}
-	same, there, err := m.SameWAL(ctx, c, c.CheckpointTL, r, upstream)
-	switch {
-	case err != nil:
-		return "", err
-	case !there && !m.WALRemoved(ctx, upstream, r.Start-r.Start%events.LSN(max(c.WALSegmentSize, 1)), c.CheckpointTL):
-		return "", fmt.Errorf("%s did not send its WAL at %s to compare", upstream.Name, r.Start) // a timeout proves nothing (S45)
-	case !there:
-		return fmt.Sprintf("both were primaries on timeline %d, and %s no longer has the WAL at %s to compare",
-			local.timeline, upstream.Name, r.Start), nil
-	case !same:
-		return fmt.Sprintf("both were primaries on timeline %d, and their WAL differs at %s", local.timeline, r.Start), nil
-	}
-	return "", nil
 }
 
 // timelineCollisions checks the local timeline, and newer ones that were partly received and that the control file does

@@ -37,7 +37,7 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 	size := events.LSN(max(local.control.WALSegmentSize, 1))
 	f := fork{
 		ours:   archive.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: size},
-		theirs: archive.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: size},
+		theirs: historyOf(local.control, up),
 	}
 	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
 	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
@@ -109,18 +109,17 @@ func (m *Manager) mustHaveFork(ctx context.Context, upstream events.Upstream) er
 	if err != nil {
 		return err
 	}
-	cfg, at := m.Config(), c.fork.theirs.Floor(max(c.ForkLSN, c.fork.at))
+	at := c.fork.theirs.Floor(max(c.ForkLSN, c.fork.at))
 	name := c.fork.theirs.Segment(at)
-	if !m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) {
-		return nil
-	}
-	path, archived := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
-	if _ = os.Remove(path); archived {
+	if !m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) || m.archiveDelivers(ctx, name) {
 		return nil
 	}
 	err = fmt.Errorf("%s has removed %s, which the data would need after pg_rewind", upstream.Name, name)
 	if m.mayArrive(name) {
 		return fail.Unavailable("rewind", fmt.Errorf("%w, and restore_command does not deliver it", err))
+	}
+	if unknown := m.mustReachArchive(ctx, c.local.control, at, upstream); unknown != nil {
+		return fail.Unavailable("rewind", fmt.Errorf("%w, and %w", err, unknown))
 	}
 	return fail.Refused("rewind", unusable{err})
 }
