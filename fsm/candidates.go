@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/internal/takeover"
@@ -52,6 +53,19 @@ func (s *State) admits(way succession.Way) bool {
 
 // mayRace reports whether this member may try for the leader lock now, or why not.
 func (s *State) mayRace() (bool, string) { return s.candidate().MayRace() }
+
+// Holdup returns what keeps this member from taking the free leader lock, and for how long the lock has been free. In maintenance
+// mode a cluster is not expected to have a leader, and only a race counts.
+func (s *State) Holdup() (succession.Holdup, time.Duration) {
+	switch {
+	case s.Phase == Racing:
+		return s.Race.Holdup, s.freeFor()
+	case !s.unlocked() || s.Settings.Pause || s.holds():
+		return succession.Holdup{}, 0
+	default:
+		return s.candidate().Holdup(), s.freeFor()
+	}
+}
 
 // wayToLock returns the way in which this member would take a free leader lock now.
 func (s *State) wayToLock() succession.Way {

@@ -24,6 +24,8 @@ type RaceWork struct {
 	Orphan   events.NodeName `json:"orphan,omitempty"` // a primary that answered in the last round
 	RetryAt  events.Instant  `json:"retry_at,omitempty"`
 	Deferred bool            `json:"deferred,omitempty"` // a peer of equal rank was given its head start
+	// Holdup is what has kept this member from leading in the last round.
+	Holdup succession.Holdup `json:"holdup,omitzero"`
 	// Awaited are the peers that answered in the last rounds, and were waited for.
 	Awaited []events.NodeName `json:"awaited,omitempty"`
 	// Sync is the version of the sync key when the peers were asked.
@@ -81,8 +83,8 @@ func (r *RaceWork) giveHeadStart(why string, until events.Instant) {
 
 // noteObstacles records what has kept this member from leading in this round. The time behind other members counts only while
 // it waits for nobody.
-func (r *RaceWork) noteObstacles(now events.Instant, waits bool) {
-	r.Waits, r.Orphan = waits, succession.LivingPrimary(r.Peers)
+func (r *RaceWork) noteObstacles(now events.Instant, h succession.Holdup, waits bool) {
+	r.Holdup, r.Waits, r.Orphan = h, waits, succession.LivingPrimary(r.Peers)
 	switch {
 	case waits:
 		r.Ahead = 0
@@ -102,4 +104,4 @@ func (r *RaceWork) gainedWAL(now events.Instant) { r.Gained = now }
 // keepFormer notes that the upstream that was left for the race is followed again.
 func (r *RaceWork) keepFormer() { r.Kept = true }
 
-func (r *RaceWork) acquire() { r.Stage = raceAcquire }
+func (r *RaceWork) acquire() { r.Stage, r.Holdup = raceAcquire, succession.Holdup{} }

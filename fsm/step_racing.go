@@ -180,7 +180,7 @@ func (e *effects) beginRace() {
 func (e *effects) deferRace() {
 	race := e.race()
 	_, why := race.MustDefer()
-	e.Race.noteObstacles(e.Now, race.WaitsForSilence() || race.AwaitsPlannedEnd())
+	e.Race.noteObstacles(e.Now, race.Holdup(), race.WaitsForSilence() || race.AwaitsPlannedEnd())
 	e.noteAwaited()
 	retry := min(max(raceRetry, e.freeFor()/20), time.Second)
 	if lacks, _ := e.race().LacksVotes(); lacks && e.phaseAge() < raceRetry {

@@ -2,7 +2,7 @@
 // pass in what they know.
 //
 // The decisions are ordered tables. The first row that applies decides, so the order is part of the safety argument. Each row
-// names its rules in docs/dev/SAFETY.md.
+// names its rules in docs/dev/SAFETY.md. A row that makes a member wait also says how that ends (ending.go).
 //
 //	eligible.go  May this member lead at all? ways.go lists the ways to leadership, which all pass this table.
 //	race.go      The peers have answered. Must it leave the lock to another member, or wait?

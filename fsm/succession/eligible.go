@@ -1,6 +1,7 @@
 package succession
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/pgregent/regent/events"
@@ -46,49 +47,63 @@ type Candidate struct {
 }
 
 // bars is the one table that every way to leadership passes. A row applies to each way that it gives no reason to spare.
-var bars = []row[bar]{
-	{"lock from a backup", "S29", bar{Release, foundLocksOnly, func(c *Candidate) (bool, string) { return barred(c.Outdated) }}},
-	{"lock that may be from a backup", "S29", bar{Wait, foundLocksOnly, func(c *Candidate) (bool, string) {
-		return c.Unchecked, "asking the other members whether one of them has led since"
-	}}},
-	{"promoted by hand", "S11", bar{Release, spared{
+var bars = []waitRow[bar]{
+	{"lock from a backup", "S29", until("when the lock is released"),
+		bar{Release, foundLocksOnly, func(c *Candidate) (bool, string) { return barred(c.Outdated) }}},
+	{"lock that may be from a backup", "S29", until("with their answers, or within a second"),
+		bar{Wait, foundLocksOnly, func(c *Candidate) (bool, string) {
+			return c.Unchecked, "asking the other members whether one of them has led since"
+		}}},
+	{"promoted by hand", "S11", until("within two ttl"), bar{Release, spared{
 		Racing | Creating:          "it takes a lock that is free",
 		Named | Adopting | Keeping: "the cluster's own primary has not failed, and the other one is stopped",
 	}, func(c *Candidate) (bool, string) {
 		n := c.PromotedByHand()
 		return n != "" && !c.Holds, string(n) + " was promoted in maintenance mode, and waits for the leader lock"
 	}}},
-	{"another cluster", "S54", bar{Refuse, spared{
-		Creating: "it writes the initialize key itself",
-		Keeping:  "under the leader's running primary it is the initialize key that is wrong",
-	}, func(c *Candidate) (bool, string) {
-		mine, theirs := c.Postgres.Data.SystemID, c.View.Initialize.SystemID
-		return mine.Valid() && theirs.Valid() && mine != theirs, "the data directory belongs to another cluster than the DCS's"
-	}}},
-	{"stands aside", "S53 S54", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-		return barred(c.StandsAside(c.Unusable))
-	}}},
-	{"negative priority", "S53", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-		return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
-	}}},
-	{"maintenance mode", "S11 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-		return c.Settings.Pause && c.Request.Candidate != c.Self && !c.Restarted, "maintenance mode is on"
-	}}},
-	{"failed promotion", "S54 S56", bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-		return c.Now < c.FailedUntil && c.Request.Candidate != c.Self,
-			"its last promotion failed (" + c.FailedWhy + "), and others may lead first"
-	}}},
-	{"sync key", "S30 S36", bar{Refuse, spared{
+	{"another cluster", "S54", remedy("If the data of SELF is the right one, run `regent remove`. Otherwise move that data away."),
+		bar{Refuse, spared{
+			Creating: "it writes the initialize key itself",
+			Keeping:  "under the leader's running primary it is the initialize key that is wrong",
+		}, func(c *Candidate) (bool, string) {
+			mine, theirs := c.Postgres.Data.SystemID, c.View.Initialize.SystemID
+			return mine.Valid() && theirs.Valid() && mine != theirs, "the data directory belongs to another cluster than the DCS's"
+		}}},
+	{"invalid configuration", "S54", remedy("Correct that setting with `regent edit-config`, or in the file of SELF."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
+			return barred(c.misconfigured(c.Unusable))
+		}}},
+	{"nofailover", "S53", remedy("Start a member that may lead. Or remove that tag from the file of SELF, and run `regent reload`."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.tagged()) }}},
+	{"hidden data", "S54", remedy("Undo the mount or move, or restart the agent of SELF."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.Postgres.Hidden) }}},
+	{"watchdog", "S54", remedy("Fix the watchdog of SELF."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.lacksWatchdog()) }}},
+	{"negative priority", "S53", remedy("Start a member that may lead. Or raise it in the file of SELF, and run `regent reload`."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
+			return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
+		}}},
+	{"maintenance mode", "S11 S56", remedy("End maintenance mode: `regent resume`."),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
+			return c.Settings.Pause && c.Request.Candidate != c.Self && !c.Restarted, "maintenance mode is on"
+		}}},
+	{"failed promotion", "S54 S56", until("with its next attempt, so fix that cause"),
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
+			return c.Now < c.FailedUntil && c.Request.Candidate != c.Self,
+				"its last promotion failed (" + c.FailedWhy + "), and others may lead first"
+		}}},
+	{"sync key", "S30 S36", failoverOr(syncMembers), bar{Refuse, spared{
 		Creating:           noCommitsYet,
 		Named | Restarting: "the last leader has checked that it has all WAL, or it is that leader",
 		Adopting | Keeping: "a primary must be the key's leader, which the row on a later leader checks",
 	}, func(c *Candidate) (bool, string) { return c.SyncBars() }}},
-	{"replaced data", "S36", bar{Refuse, spared{Creating: noCommitsYet, Racing: "the row on the sync key includes it"},
-		func(c *Candidate) (bool, string) {
-			replaced, why := c.Replaced()
-			return replaced && !c.Settings.Pause && !c.Chosen(), why
-		}}},
-	{"a later leader", "S30", bar{Refuse, spared{
+	{"replaced data", "S36", failoverOr(syncMembers),
+		bar{Refuse, spared{Creating: noCommitsYet, Racing: "the row on the sync key includes it"},
+			func(c *Candidate) (bool, string) {
+				replaced, why := c.Replaced()
+				return replaced && !c.Settings.Pause && !c.Chosen(), why
+			}}},
+	{"a later leader", "S30", racesAsStandby, bar{Refuse, spared{
 		Racing | Named | Restarting: "a successor writes its own name into the sync key before its promotion, and a leader has done so",
 		Keeping:                     "it ceases to be the leader when it sees such a key",
 		Creating:                    noCommitsYet,
@@ -97,68 +112,74 @@ var bars = []row[bar]{
 		return c.Sync && !quorum.Same(k.Leader, c.Self) && !c.Settings.Pause && !c.Holds,
 			fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
 	}}},
-	{"DCS behind", "S29", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+	{"DCS behind", "S29", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
 		return c.StoreBehind && !c.Armed && !c.Settings.Pause, "the DCS was emptied or restored, and can't show that no member has led since"
 	}}},
-	{"older timeline", "S55", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+	{"older timeline", "S55", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
 		mine, known := c.Postgres.Timeline, c.View.History.Timeline()
 		return mine < known, fmt.Sprintf("its timeline %d is behind the cluster's, %d", mine, known)
 	}}},
-	{"older WAL", "S55", bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
+	{"older WAL", "S55", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
 		sameTimeline := c.Postgres.Timeline == max(c.View.History.Timeline(), 1)
 		return sameTimeline && c.lag(c.Position) > 0 && !c.Armed && !c.Settings.Pause,
 			fmt.Sprintf("the last leader wrote WAL up to %s, and this primary has only %s", c.View.Status.Optime, c.Position)
 	}}},
-	{"may be a standby cluster", "S3", bar{Refuse, spared{
+	{"may be a standby cluster", "S3", remedy("Set standby_cluster, or remove it, with `regent edit-config`."), bar{Refuse, spared{
 		everyWay &^ Racing: "the lock then makes it the standby leader, and nothing is made writable",
 	}, func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }}},
-	{"failsafe mode", "S12", bar{Refuse, spared{
-		Creating:           "no primary exists that could have a promise",
-		Named | Restarting: "the leader that had the promise has handed over, or it is that leader",
-		Keeping:            "any promise was given to it",
-	}, func(c *Candidate) (bool, string) {
-		why := c.FailsafeBars(c.Promises)
-		return why != "" && !c.Holds && !c.Armed, why
+	{"failsafe key", "S12", failoverOr(failsafeMembers), bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
+		return c.FailsafeBars(c.Promises) == notInFailsafeKey && !c.Holds && !c.Armed, notInFailsafeKey
 	}}},
-	{"DCS migration", "S59", bar{Wait, spared{Named | Restarting: "it takes no free lock"}, func(c *Candidate) (bool, string) {
-		why := MoveBars(c.View.Move)
-		return why != "" && !(c.Holds && (c.View.Leader.Locked() || c.View.Move.Is(events.MoveBoth))), why
-	}}},
-	{"members in another DCS", "S12 S29", bar{Wait, spared{
+	{"failsafe mode", "S12", until("a ttl after the primary's last request"),
+		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
+			why := c.FailsafeBars(c.Promises)
+			return why != "" && !c.Holds && !c.Armed, why
+		}}},
+	{"DCS migration", "S59", remedy("Run `regent dcs move --abort`. If the cluster has moved, name its new DCS in the file of SELF."),
+		bar{Wait, spared{Named | Restarting: "it takes no free lock"}, func(c *Candidate) (bool, string) {
+			why := MoveBars(c.View.Move)
+			return why != "" && !(c.Holds && (c.View.Leader.Locked() || c.View.Move.Is(events.MoveBoth))), why
+		}}},
+	{"members in another DCS", "S12 S29", remedy("Point that member at this DCS, or stop its agent."), bar{Wait, spared{
 		Racing | Creating:            "it asks the members, or there are none",
 		Named | Restarting | Keeping: "its lock is of the DCS that the members have used all along",
 	}, func(c *Candidate) (bool, string) {
 		return c.Absent != "" && c.Settings.Failsafe && c.Armed && !c.Holds,
 			"the DCS was replaced, and " + string(c.Absent) + " may still use the former one"
 	}}},
-	{"resumed without the leader's agent", "S11", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
+	{"resumed without the leader's agent", "S11", until("within a ttl"), bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		if c.Now < c.ResumedUntil && c.Orphan != nil {
 			return true, string(c.Orphan.Name) + " was the last leader, and its agent may be about to take the leader lock again"
 		}
 		return false, ""
 	}}},
-	{"resumed", "S11", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
+	{"resumed", "S11", until("within a ttl"), bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		return c.Now < c.ResumedUntil, "maintenance mode has just ended, and not every member knows it yet"
 	}}},
-	{"backoff", "S53", bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
+	{"backoff", "S53", until("after primary_race_backoff"), bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
 		return c.BacksOff, "the last leader is still streaming, and primary_race_backoff is not over"
 	}}},
-	{"no lease", "S3", bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return !c.HasLease, "no lease yet" }}},
-	{"store down", "S17", bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return c.StoreDown, "the DCS does not answer" }}},
-	{"no standby", "S54", bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
-		return !c.StandbyUp, "PostgreSQL does not answer in recovery"
-	}}},
-	{"replaying", "S25", bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
-		return c.Replaying, "PostgreSQL is replaying the WAL that it has"
-	}}},
-	{"bootstrap", "S54", bar{Refuse, spared{
+	{"no lease", "S3", until("when the DCS grants one"),
+		bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return !c.HasLease, "no lease yet" }}},
+	{"store down", "S17", remedy("Bring back a majority of the DCS's servers, or the network to them."),
+		bar{Refuse, needsOfARace, func(c *Candidate) (bool, string) { return c.StoreDown, "the DCS does not answer" }}},
+	{"no standby", "S54", ending{by: ByPostgres, advice: "Only a member whose PostgreSQL runs can lead. See `regent why --member SELF`."},
+		bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
+			return !c.StandbyUp, "PostgreSQL does not answer in recovery"
+		}}},
+	{"replaying", "S25", until("with the replay, or after primary_start_timeout"),
+		bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
+			return c.Replaying, "PostgreSQL is replaying the WAL that it has"
+		}}},
+	{"bootstrap", "S54", until("with the bootstrap, or two ttl after its agent has died"), bar{Refuse, spared{
 		everyWay &^ Racing: "it creates the cluster, or has led one and writes the initialize key back",
 	}, func(c *Candidate) (bool, string) {
 		k := c.View.Initialize
 		return !k.SystemID.Valid() && k.Version != 0 && !c.Seeded, "the cluster is still being created"
 	}}},
-	{"ending", "S54", bar{Refuse, spared{everyWay &^ Racing: "a leader hands over when it shuts down"},
-		func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }}},
+	{"ending", "S54", until("when the agent exits. Then start it again"),
+		bar{Refuse, spared{everyWay &^ Racing: "a leader hands over when it shuts down"},
+			func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }}},
 }
 
 // MayRace reports whether this member may try for the leader lock now, or why not.
@@ -173,18 +194,26 @@ func barred(why string) (bool, string) { return why != "", why }
 // is why it can't apply the dynamic configuration. A broken watchdog bars it here, because its keeper would refuse only
 // after it has won the race.
 func (s Situation) StandsAside(unusable string) string {
-	switch {
-	case unusable != "" && !s.Resumes:
-		return "it can't apply the dynamic configuration: " + unusable
-	case s.Settings.Tags.NoFailover && !s.Resumes:
-		return "tagged nofailover"
-	case s.Postgres.Hidden != "":
-		return s.Postgres.Hidden
-	case s.Postgres.Watchdog != "":
-		return "the watchdog is required and doesn't work: " + s.Postgres.Watchdog
-	default:
-		return ""
+	return cmp.Or(s.misconfigured(unusable), s.tagged(), s.Postgres.Hidden, s.lacksWatchdog())
+}
+
+func (s Situation) misconfigured(unusable string) string {
+	return reasonIf(unusable != "" && !s.Resumes, "it can't apply the dynamic configuration: "+unusable)
+}
+
+func (s Situation) tagged() string {
+	return reasonIf(s.Settings.Tags.NoFailover && !s.Resumes, "tagged nofailover")
+}
+
+func (s Situation) lacksWatchdog() string {
+	return reasonIf(s.Postgres.Watchdog != "", "the watchdog is required and doesn't work: "+s.Postgres.Watchdog)
+}
+
+func reasonIf(applies bool, why string) string {
+	if applies {
+		return why
 	}
+	return ""
 }
 
 // PromotedByHand returns another member that is in maintenance mode, and a primary on a timeline after the last leader's, or "".
@@ -224,6 +253,8 @@ type Promises struct {
 	OffSince events.Instant
 }
 
+const notInFailsafeKey = "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
+
 // FailsafeBars says why failsafe mode keeps this member from taking the leader lock; empty: it doesn't.
 func (s Situation) FailsafeBars(p Promises) string {
 	k := s.View.Failsafe
@@ -237,7 +268,7 @@ func (s Situation) FailsafeBars(p Promises) string {
 	case len(k.Members) == 0 || k.Has(s.Self) || s.Chosen():
 		return ""
 	case s.leftOut(s.Self):
-		return "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
+		return notInFailsafeKey
 	case s.Now < p.OffSince.Add(s.Settings.TTL):
 		return "failsafe mode has just ended, and a primary may still rely on it"
 	default:

@@ -16,12 +16,18 @@ func barCases() []rowCase[func(*Candidate)] {
 		{"another cluster", func(c *Candidate) {
 			c.Postgres.Data.SystemID, c.View.Initialize.SystemID = "7000000000000000002", "7000000000000000001"
 		}, "another cluster"},
-		{"stands aside", func(c *Candidate) { c.Settings.Tags.NoFailover = true }, "tagged nofailover"},
+		{"invalid configuration", func(c *Candidate) { c.Unusable = "why" }, "configuration: why"},
+		{"nofailover", func(c *Candidate) { c.Settings.Tags.NoFailover = true }, "tagged nofailover"},
+		{"hidden data", func(c *Candidate) { c.Postgres.Hidden = "mounted over" }, "mounted over"},
+		{"watchdog", func(c *Candidate) { c.Postgres.Watchdog = "why" }, "doesn't work: why"},
 		{"negative priority", func(c *Candidate) { c.Settings.Tags.FailoverPriority = -1 }, "failover_priority"},
 		{"maintenance mode", func(c *Candidate) { c.Settings.Pause = true }, "maintenance mode is on"},
 		{"failed promotion", func(c *Candidate) { c.FailedUntil, c.FailedWhy = now+1, "disk full" }, "promotion failed (disk full)"},
 		{"sync key", func(c *Candidate) { c.synchronous("c") }, "only a or c may lead"},
 		{"may be a standby cluster", func(c *Candidate) { c.KindUnknown = "unreadable" }, "unreadable"},
+		{"failsafe key", func(c *Candidate) {
+			c.Promises, c.View.Failsafe.Members = Promises{}, []events.FailsafeMember{{Name: "a"}}
+		}, "not in the failsafe key"},
 		{"failsafe mode", func(c *Candidate) { c.Promises = Promises{To: "a", Until: now + 1} }, "it promised a"},
 		{"DCS migration", func(c *Candidate) { c.View.Move = &events.StoreMove{Phase: events.MoveBoth} }, "is being migrated"},
 		{"resumed without the leader's agent", func(c *Candidate) { c.ResumedUntil, c.Orphan = now+1, new(key("a")) }, "a was the last leader"},
@@ -37,7 +43,7 @@ func barCases() []rowCase[func(*Candidate)] {
 }
 
 func TestEachBarKeepsAMemberOutAndComesBeforeThoseBelowIt(t *testing.T) {
-	checkRows(t, slices.DeleteFunc(slices.Clone(bars), func(r row[bar]) bool { return r.check.spares.has(Racing) }), barCases())
+	checkRows(t, slices.DeleteFunc(plain(bars), func(r row[bar]) bool { return r.check.spares.has(Racing) }), barCases())
 	withLater := candidate()
 	for _, c := range slices.Backward(barCases()) {
 		for _, member := range []*Candidate{candidate(), withLater} {
@@ -51,7 +57,7 @@ func TestEachBarKeepsAMemberOutAndComesBeforeThoseBelowIt(t *testing.T) {
 
 func TestWhichBarsARequestOverrides(t *testing.T) {
 	bySwitchover := []string{"maintenance mode", "failed promotion"}
-	for from, overridden := range map[events.NodeName][]string{"a": bySwitchover, "": append(bySwitchover, "sync key")} {
+	for from, overridden := range map[events.NodeName][]string{"a": bySwitchover, "": append(bySwitchover, "sync key", "failsafe key")} {
 		for _, c := range barCases() {
 			member := candidate()
 			member.switchover(from, "b")
@@ -76,8 +82,6 @@ func TestTheEdgesOfTheBars(t *testing.T) {
 		"its data seeds the cluster": {func(c *Candidate) { c.View.Initialize.SystemID, c.Seeded = "", true }, ""},
 		"there is no initialize key": {func(c *Candidate) { c.View.Initialize = events.Initialize{} }, ""},
 		"an unusable configuration":  {func(c *Candidate) { c.Unusable, c.Settings.Tags.NoFailover = "why", true }, "configuration: why"},
-		"hidden data":                {func(c *Candidate) { c.Postgres.Hidden = "mounted over" }, "mounted over"},
-		"a broken watchdog":          {func(c *Candidate) { c.Postgres.Watchdog = "why" }, "doesn't work: why"},
 		"it is in the sync key":      {func(c *Candidate) { c.synchronous("b") }, ""},
 		"the same with other data": {
 			func(c *Candidate) { c.synchronous("b"); c.SyncData = []events.SyncData{{Member: "b", ID: "B"}} }, "replaced",

@@ -63,20 +63,9 @@ type LastCluster struct {
 	Members, Departed []events.Member
 }
 
-// MustDefer reports whether this member must leave the leader lock to another one, or to nobody, and why. It asks four tables in
-// turn. Those about peers are asked for each peer.
+// MustDefer reports whether this member must leave the leader lock to another one, or to nobody, and why.
 func (r *Race) MustDefer() (bool, string) {
-	if why := r.first(commitsAtRisk); why != noObjection {
-		return true, why
-	}
-	for _, table := range [][]peerRow{requestedPeer, betterPeer} {
-		for _, p := range r.Peers {
-			if why := r.firstFor(table, p); why != noObjection {
-				return true, why
-			}
-		}
-	}
-	switch why := r.first(ownStanding); {
+	switch _, _, why := r.objection(); {
 	case why != noObjection:
 		return true, why
 	case r.Request.Candidate == r.Self:
@@ -87,25 +76,25 @@ func (r *Race) MustDefer() (bool, string) {
 }
 
 type (
-	raceRow = row[func(*Race) (bool, string)]
-	peerRow = row[func(*Race, events.Peer) (bool, string)]
+	raceRow = waitRow[func(*Race) (bool, string)]
+	peerRow = waitRow[func(*Race, events.Peer) (bool, string)]
 )
 
 // commitsAtRisk are the waits that no timeout ends, because acknowledged commits would be lost.
 var commitsAtRisk = []raceRow{
-	{"votes", "S31", (*Race).LacksVotes},
-	{"planned stop", "S34", (*Race).LacksPlannedEnd},
-	{"outdated sync key", "S29", (*Race).OutdatedKey},
+	{"votes", "S31", failoverOr(syncMembers), (*Race).LacksVotes},
+	{"planned stop", "S34", failoverOr(finalHolders), (*Race).LacksPlannedEnd},
+	{"outdated sync key", "S29", failoverOr(maybeAhead), (*Race).OutdatedKey},
 }
 
 // requestedPeer leaves the lock to the peer that an operator asked for. A failover may cost what that peer lacks. A switchover
 // guarantees that nothing is lost, so positions count above the request.
 var requestedPeer = []peerRow{
-	{"can't be switched to", "S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {
+	{"can't be switched to", "S30 S31 S36", noWait, func(r *Race, p events.Peer) (bool, string) {
 		return r.Request.Leader != "" && (r.excluded(p.Name) || r.Outvoted(p) || r.PeerReplaced(p)), noObjection
 	}},
-	{"its promotion failed", "S54", func(r *Race, p events.Peer) (bool, string) { return r.unfit(p.Name), noObjection }},
-	{"requested", "S56", func(r *Race, p events.Peer) (bool, string) {
+	{"its promotion failed", "S54", noWait, func(r *Race, p events.Peer) (bool, string) { return r.unfit(p.Name), noObjection }},
+	{"requested", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		return r.Request.Candidate == p.Name && p.Name != r.Self && p.Reachable && p.MayLead() && (r.Request.Leader == "" || r.hasAll(p)),
 			"an operator asked for " + string(p.Name) + ", which is healthy"
 	}},
@@ -113,84 +102,101 @@ var requestedPeer = []peerRow{
 
 // betterPeer finds a peer that is a primary, has more WAL, or may have.
 var betterPeer = []peerRow{
-	{"fetch before a synchronous failover", "S28", func(r *Race, p events.Peer) (bool, string) {
+	{"fetch before a synchronous failover", "S28", fetched, func(r *Race, p events.Peer) (bool, string) {
 		fetch, why := r.FetchesFirst(p)
 		return fetch && r.Chosen() && r.Sync, why
 	}},
-	{"spare a rewind in strict mode", "S28", (*Race).levelsWith},
-	{"the last leader returns", "S57", (*Race).leaderReturns},
+	{"spare a rewind in strict mode", "S28", fetched, (*Race).levelsWith},
+	{"the last leader returns", "S57", until("within a ttl"), (*Race).leaderReturns},
 	// The peer can't lead, or its additional WAL was never acknowledged.
-	{"doesn't count", "S12 S30 S31 S36", func(r *Race, p events.Peer) (bool, string) {
+	{"doesn't count", "S12 S30 S31 S36", noWait, func(r *Race, p events.Peer) (bool, string) {
 		return !p.Primary && (r.excluded(p.Name) || r.PeerReplaced(p) || r.FormerLeader(p) || r.Outvoted(p)), noObjection
 	}},
-	{"awaited", "S25 S26", func(r *Race, p events.Peer) (bool, string) {
+	{"awaited", "S25 S26", deadlineOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		waits, why := r.Awaits(p)
 		return waits && !r.Chosen(), why
 	}},
-	{"upstream may be a primary", "S29", func(r *Race, p events.Peer) (bool, string) {
+	{"upstream may be a primary", "S29", upstreamGone, func(r *Race, p events.Peer) (bool, string) {
 		unproven, why := r.Unproven(p)
 		return unproven && !r.Chosen(), why
 	}},
-	{"unreachable", "S26", func(_ *Race, p events.Peer) (bool, string) { return !p.Reachable, noObjection }},
-	{"living primary", "S55", func(_ *Race, p events.Peer) (bool, string) {
+	{"unreachable", "S26", noWait, func(_ *Race, p events.Peer) (bool, string) { return !p.Reachable, noObjection }},
+	{"living primary", "S55", remedy("Start the agent of PEER, or stop its PostgreSQL."), func(_ *Race, p events.Peer) (bool, string) {
 		return p.Primary, "Primary (" + string(p.Name) + ") is still alive"
 	}},
-	{"failover to this member", "S56", func(r *Race, _ events.Peer) (bool, string) { return r.Chosen(), noObjection }},
-	{"fetch", "S28", (*Race).FetchesFirst},
-	{"may not lead", "S53 S54", func(_ *Race, p events.Peer) (bool, string) { return !p.MayLead(), noObjection }},
-	{"switchover from this member", "S56", func(r *Race, p events.Peer) (bool, string) {
+	{"failover to this member", "S56", noWait, func(r *Race, _ events.Peer) (bool, string) { return r.Chosen(), noObjection }},
+	{"fetch", "S28", fetched, (*Race).FetchesFirst},
+	{"may not lead", "S53 S54", noWait, func(_ *Race, p events.Peer) (bool, string) { return !p.MayLead(), noObjection }},
+	{"switchover from this member", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		return r.Request.Leader == r.Self && r.Request.Candidate == "" && !r.unfit(p.Name) && r.hasAll(p),
 			fmt.Sprintf("an operator asked for another leader than %s, and %s can take over", r.Self, p.Name)
 	}},
 	// The peer's additional WAL is lost, within the limit that the operator has set.
-	{"waited for long enough", "S55", func(r *Race, p events.Peer) (bool, string) { return r.waitedOut(p), noObjection }},
+	{"waited for long enough", "S55", noWait, func(r *Race, p events.Peer) (bool, string) { return r.waitedOut(p), noObjection }},
 	// The peer's lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode
 	// it may lead, but has no further acknowledged commits.
-	{"lagging", "S53", func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},
-	{"later timeline", "S55", func(r *Race, p events.Peer) (bool, string) {
+	{"lagging", "S53", noWait, func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},
+	{"later timeline", "S55", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		return p.Timeline > r.Postgres.Timeline && r.Postgres.Timeline != 0,
 			fmt.Sprintf("%s is on timeline %d, this member on %d", p.Name, p.Timeline, r.Postgres.Timeline)
 	}},
-	{"ahead", "S16 S55", func(r *Race, p events.Peer) (bool, string) {
+	{"ahead", "S16 S55", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		return r.Behind(p), fmt.Sprintf("Wal position of %s is ahead of my wal position (%s, %s)", p.Name, p.Position, r.Position)
 	}},
 }
 
 // ownStanding is asked when no peer is better.
 var ownStanding = []raceRow{
-	{"requested", "S56", func(r *Race) (bool, string) { return r.Request.Candidate == r.Self, noObjection }},
-	{"write-back", "S29", (*Race).awaitsWriteBack},
-	{"too few answer", "S29", (*Race).TooFewAnswer},
-	{"unnamed upstream", "S29", (*Race).Stray},
-	{"maximum_lag_on_failover", "S53", func(r *Race) (bool, string) {
+	{"requested", "S56", noWait, func(r *Race) (bool, string) { return r.Request.Candidate == r.Self, noObjection }},
+	{"write-back", "S29", until("within two ttl"), (*Race).awaitsWriteBack},
+	{"too few answer", "S29", failoverOr(maybeAhead), (*Race).TooFewAnswer},
+	{"unnamed upstream", "S29", upstreamGone, (*Race).Stray},
+	{"maximum_lag_on_failover", "S53", failoverOr(maybeAhead), func(r *Race) (bool, string) {
 		return r.TooFarBehind(r.Self, r.Position),
 			fmt.Sprintf("My wal position exceeds maximum replication lag (%d bytes behind)", r.lag(r.Position))
 	}},
-	{"check_timeline", "S53", func(r *Race) (bool, string) {
+	{"check_timeline", "S53", failoverOr(maybeAhead), func(r *Race) (bool, string) {
 		mine, known := r.Postgres.Timeline, r.View.History.Timeline()
 		return r.Settings.CheckTimeline && !r.StandbyCluster && mine != 0 && mine < known,
 			fmt.Sprintf("My timeline %d is behind last known cluster timeline %d", mine, known)
 	}},
 }
 
-// first returns the reason of the first row that applies.
-func (r *Race) first(table []raceRow) string {
-	for _, row := range table {
-		if applies, why := row.check(r); applies {
-			return why
+// objection asks the four tables in turn, those about peers for each peer. It returns the first objection, with its row's ending
+// and the peer that it is about.
+func (r *Race) objection() (ending, events.Peer, string) {
+	if ends, why := r.first(commitsAtRisk); why != noObjection {
+		return ends, events.Peer{}, why
+	}
+	for _, table := range [][]peerRow{requestedPeer, betterPeer} {
+		for _, p := range r.Peers {
+			if ends, why := r.firstFor(table, p); why != noObjection {
+				return ends, p, why
+			}
 		}
 	}
-	return noObjection
+	ends, why := r.first(ownStanding)
+	return ends, events.Peer{}, why
+}
+
+// first returns the ending and the reason of the first row that applies.
+func (r *Race) first(table []raceRow) (ending, string) {
+	for _, row := range table {
+		if applies, why := row.check(r); applies {
+			return row.ends, why
+		}
+	}
+	return noWait, noObjection
 }
 
 // firstFor is the same for a table about a peer.
-func (r *Race) firstFor(table []peerRow, p events.Peer) string {
+func (r *Race) firstFor(table []peerRow, p events.Peer) (ending, string) {
 	for _, row := range table {
 		if applies, why := row.check(r, p); applies {
-			return why
+			return row.ends, why
 		}
 	}
-	return noObjection
+	return noWait, noObjection
 }
 
 // LivingPrimary is a peer that answered as a primary; empty: none did.

@@ -75,13 +75,14 @@ func TestEachRowAboutTheMemberItself(t *testing.T) {
 		{"check_timeline", []raceChange{oldTimeline}, "My timeline 1 is behind last known cluster timeline 2"},
 	}
 	table := slices.Concat(commitsAtRisk, ownStanding)
-	checkRows(t, table, cases)
+	checkRows(t, plain(table), cases)
 	for i, c := range cases {
 		r := changed(c.change...)
 		if got := slices.IndexFunc(table, func(row raceRow) bool { applies, _ := row.check(r); return applies }); got != i {
 			t.Errorf("%s: row %d decides", c.row, got)
 		}
 		checkVerdict(t, c.row, r, c.want)
+		checkEnding(t, c.row, r)
 	}
 }
 
@@ -116,13 +117,14 @@ func TestEachRowAboutAPeer(t *testing.T) {
 		{"later timeline", []raceChange{laterTimeline}, "c is on timeline 2, this member on 1"},
 		{"ahead", []raceChange{ahead}, "Wal position of c is ahead"},
 	}}} {
-		checkRows(t, of.table, of.cases)
+		checkRows(t, plain(of.table), of.cases)
 		for i, c := range of.cases {
 			r := changed(c.change...)
 			if got := slices.IndexFunc(of.table, func(row peerRow) bool { applies, _ := row.check(r, r.Peers[0]); return applies }); got != i {
 				t.Errorf("%s: row %d decides", c.row, got)
 			}
 			checkVerdict(t, c.row, r, c.want)
+			checkEnding(t, c.row, r)
 		}
 	}
 }

@@ -78,13 +78,20 @@ func TestEveryRowNamesASafetyRule(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := string(text)
-	checkRules(t, page, bars)
-	checkRules(t, page, slices.Concat(commitsAtRisk, ownStanding))
-	checkRules(t, page, slices.Concat(requestedPeer, betterPeer))
+	checkRules(t, page, plain(bars))
+	checkRules(t, page, plain(commitsAtRisk, ownStanding))
+	checkRules(t, page, plain(requestedPeer, betterPeer))
 	checkRules(t, page, headStarts)
 	checkRules(t, page, preferences)
 	checkRules(t, page, obstacles)
 	checkRules(t, page, flaws)
 	checkRules(t, page, rollingBars)
 	checkRules(t, page, rollingPreferences)
+}
+
+func plain[Check any](tables ...[]waitRow[Check]) (rows []row[Check]) {
+	for _, r := range slices.Concat(tables...) {
+		rows = append(rows, row[Check]{r.name, r.rules, r.check})
+	}
+	return rows
 }

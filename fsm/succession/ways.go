@@ -73,6 +73,11 @@ var (
 		Restarting | Keeping: "no other member has led since it did, and a crash may lose WAL that was published but not flushed",
 		Creating:             noCommitsYet,
 	}
+	promisedPrimary = spared{
+		Creating:           "no primary exists that could have a promise",
+		Named | Restarting: "the leader that had the promise has handed over, or it is that leader",
+		Keeping:            "any promise was given to it",
+	}
 	timeToRace      = spared{everyWay &^ Racing: "the wait is for a primary that may still run, and this is that one or its chosen successor"}
 	needsOfARace    = spared{everyWay &^ Racing: "the lease deadline decides that for a leader, and the guarded write for the others"}
 	positionInARace = spared{everyWay &^ Racing: "only a race compares the position of a standby"}
@@ -80,13 +85,19 @@ var (
 
 // MayLead returns the verdict of the first row that applies to the way, and its reason.
 func (c *Candidate) MayLead(way Way) (Verdict, string) {
+	r, why := c.firstBar(way)
+	return r.check.verdict, why
+}
+
+// firstBar returns the zero row, which admits, if none applies.
+func (c *Candidate) firstBar(way Way) (waitRow[bar], string) {
 	for _, r := range bars {
 		if r.check.spares.has(way) {
 			continue
 		}
 		if applies, why := r.check.applies(c); applies {
-			return r.check.verdict, why
+			return r, why
 		}
 	}
-	return Admit, ""
+	return waitRow[bar]{}, ""
 }

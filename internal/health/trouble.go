@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // Trouble is a problem that one member knows about, and that may not resolve itself.
@@ -52,8 +53,7 @@ func consumerTrouble(s *fsm.State) Trouble {
 
 // clusterTrouble is what keeps the cluster from having a primary, and its remedy.
 func clusterTrouble(s *fsm.State) Trouble {
-	const force = "If it is gone for good, `regent failover --candidate NAME` promotes NAME, and loses the transactions that NAME lacks."
-	switch free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause; {
+	switch {
 	case s.Phase == fsm.Stopping && s.Boots.Why != "":
 		return trouble(NoPrimary, "the bootstrap has failed: "+s.Boots.Why, "Fix that. The agent exits, and its next start tries again.")
 	case s.Phase == fsm.Stopped:
@@ -64,14 +64,28 @@ func clusterTrouble(s *fsm.State) Trouble {
 		return trouble(StoreUnreachable, "the store doesn't answer: "+s.Store.Why,
 			"Bring back a majority of the store's servers, or the network to them. Without it a primary stops when its lease ends, "+
 				"unless failsafe mode holds it.")
-	case s.Race.Orphan != "":
-		return trouble(OrphanedPrimary, "", fmt.Sprintf("Start the agent of %s, or stop its PostgreSQL.", s.Race.Orphan))
-	case free && (s.Race.Waits || s.Last.PostponesPromotion()):
-		return trouble(NoPrimary, s.Race.Verdict, "Start the member that is waited for. "+force)
-	case free && s.Store.View.Initialize.SystemID != "" && s.Memory.FreeWall != 0 && s.Wall-s.Memory.FreeWall > int64(s.Settings.LoopWait):
-		return trouble(NoPrimary, s.Race.Verdict, "Start the member that led last. "+force)
 	}
-	return Trouble{}
+	return holdupTrouble(s)
+}
+
+// holdupTrouble is what keeps this member from the free leader lock, unless that is a moment of an ordinary failover.
+func holdupTrouble(s *fsm.State) Trouble {
+	h, freeFor := s.Holdup()
+	free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause
+	exists := s.Store.View.Initialize.SystemID != "" || s.Phase == fsm.Following || s.Phase == fsm.Racing
+	lasts := s.Race.Waits || s.Last.PostponesPromotion() || exists && freeFor > s.Settings.LoopWait
+	switch {
+	case s.Race.Orphan != "":
+		return trouble(OrphanedPrimary, "", cmp.Or(h.Advice, waitForElection))
+	case !free || !lasts:
+		return Trouble{}
+	case h.Ends == succession.ByPostgres && s.Postgres.State.Data.Content == events.DataEmpty:
+		return trouble(NoPrimary, "", "A member that has the data must lead first. If none has it any more, restore a backup.")
+	case h.Ends == succession.ByPostgres:
+		own := memberTrouble(s)
+		return trouble(NoPrimary, own.Cause, cmp.Or(own.Remedy, h.Advice))
+	}
+	return trouble(NoPrimary, cmp.Or(h.Why, s.Race.Verdict), cmp.Or(h.Advice, waitForElection))
 }
 
 const fixAndWait = "Fix what the reason names; PostgreSQL's log says more. It is tried again by itself."

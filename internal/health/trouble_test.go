@@ -42,7 +42,7 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 	}{
 		{refused("out of connections: sorry, too many clients already"), OutOfConnections, "End idle sessions"},
 		{refused("the superuser's connection is refused: wrong password"), AgentLoginRefused, "Make postgresql.authentication"},
-		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "not promoting yet: a vote is missing"}}, NoPrimary, "Start the"},
+		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "not promoting yet: a vote is missing"}}, NoPrimary, "Wait"},
 		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "comparing with the other members"}}, "", ""},
 		{fsm.State{Store: fsm.StoreState{DownSince: 1, Why: "a new store needs all its members (c)"}}, StoreUnreachable, "Start every member"},
 		{fsm.State{Store: fsm.StoreState{DownSince: 1, Why: "no route to host"}}, StoreUnreachable, "Bring back a majority"},

@@ -64,6 +64,9 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "no member can apply the configuration: "+a.report(misconfigured[0]).Unusable,
 			repairConfig)
 	case known:
+		if r.Trouble.Code == NoPrimary {
+			r = a.nearestToLead()
+		}
 		a.add(NoPrimary, Critical, "", "Nobody leads.", r.Trouble.Cause, r.Trouble.Remedy)
 	case len(standing) > 0 && len(standing) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
 		first := a.report(standing[0])
@@ -73,6 +76,26 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	default:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "", waitForElection)
 	}
+}
+
+// nearestToLead returns the waiting member whose advice counts. That may be a failover to it, so it is the one that would lose least.
+func (a *assessor) nearestToLead() Report {
+	standing := func(r Report) int {
+		switch {
+		case r.Trouble.Code != NoPrimary:
+			return 0
+		case r.Key.Role == "uninitialized":
+			return 1
+		case r.Key.Tags.NoFailover && r.Unusable == "" || r.Key.Barred != "":
+			return 2
+		case r.Phase != fsm.Racing:
+			return 3
+		}
+		return 4
+	}
+	return slices.MaxFunc(a.Reports, func(x, y Report) int {
+		return cmp.Or(cmp.Compare(standing(x), standing(y)), cmp.Compare(x.Key.Timeline, y.Key.Timeline), cmp.Compare(x.Position, y.Position))
+	})
 }
 
 func (a *assessor) checkUnreachableLeader() {

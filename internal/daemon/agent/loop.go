@@ -218,6 +218,7 @@ func (a *Agent) step(ctx context.Context, ev events.Event) {
 type statusLine struct {
 	text      string
 	streaming bool
+	holdup    slog.Level
 }
 
 // logDecision logs a transition with its reason, and the status line when that changes. It uses the same text as the
@@ -227,20 +228,24 @@ func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 		a.log.Error("invariant violated, please report", "seq", d.Seq, "err", v)
 	}
 	// A standby's status line is the same with and without a stream, so the last line logged could claim one that has ended.
-	line := statusLine{d.Status, a.state.Postgres.State.Streaming}
+	line := statusLine{d.Status, a.state.Postgres.State.Streaming, holdupSeverity(&a.state)}
 	switch {
 	case d.Fired():
 		a.log.Log(context.Background(), severity(d), d.Status, "phase", string(d.To), "trigger", string(d.Trigger), "reason", d.Reason.Text,
 			"seq", d.Seq)
 	case d.Event == events.KindTick || line != a.said:
-		ctx, level := context.Background(), severity(d)
+		ctx, level := context.Background(), max(severity(d), line.holdup)
 		if line == a.said {
 			ctx = logging.Repeated(ctx)
 			if a.state.Settings.LoopWait < 5*time.Second {
 				level = slog.LevelDebug // with a short loop_wait, the repeated line would flood the log
 			}
 		}
-		a.log.Log(ctx, level, d.Status, "phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq)
+		attrs := []any{"phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq}
+		if h, _ := a.state.Holdup(); line.holdup == slog.LevelError {
+			attrs = append(attrs, "advice", h.Advice)
+		}
+		a.log.Log(ctx, level, d.Status, attrs...)
 	}
 	a.said = line
 	a.tellSlots(&before)

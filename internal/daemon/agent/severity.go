@@ -31,6 +31,20 @@ func severity(d fsm.Decision) slog.Level {
 	return slog.LevelInfo
 }
 
+// holdupSeverity returns the log level of a standby that doesn't take the free leader lock. It follows from how the wait ends.
+// For a ttl, another member may be about to lead.
+func holdupSeverity(s *fsm.State) slog.Level {
+	switch h, freeFor := s.Holdup(); {
+	case h.Ends == "" || s.Phase != fsm.Racing && s.Phase != fsm.Following:
+		return slog.LevelInfo
+	case freeFor > s.Settings.TTL && h.NeedsOperator():
+		return slog.LevelError
+	case freeFor > s.Settings.TTL || s.Phase == fsm.Racing:
+		return slog.LevelWarn
+	}
+	return slog.LevelInfo
+}
+
 // needHuman returns the rules that need an operator's intervention.
 func needHuman() []string {
 	return []string{"rejoining/stuck", "joining/data-broken", "leading/paused-foreign"}
@@ -38,7 +52,7 @@ func needHuman() []string {
 
 func degraded() []string {
 	return []string{
-		"joining/pause-after-failure", "rejoining/pause-after-failure", "rejoining/judge-later", "racing/defer",
+		"joining/pause-after-failure", "rejoining/pause-after-failure", "rejoining/judge-later",
 		"leading/failsafe", "leading/unresponsive", "following/unresponsive", "joining/still-starting", "rejoining/still-starting",
 		"demoting/nobody-has-it-all", "stopping/nobody-has-it-all", "stopping/store-silent",
 	}

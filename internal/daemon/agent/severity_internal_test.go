@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // Decisions that need an operator are logged as errors. Each rule that severity.go names exists in the state machine.
@@ -39,6 +40,23 @@ func TestWhatAHumanMustDoIsAnError(t *testing.T) {
 		fsm.Promoted: slog.LevelInfo} {
 		if got := severity(fsm.Decision{Trigger: trigger}); got != want {
 			t.Errorf("%s is %v, want %v", trigger, got, want)
+		}
+	}
+}
+
+func TestTheLevelOfAWaitFollowsFromItsEnding(t *testing.T) {
+	for ends, want := range map[succession.End][2]slog.Level{
+		"":                    {slog.LevelInfo, slog.LevelInfo},
+		succession.ByItself:   {slog.LevelWarn, slog.LevelWarn},
+		succession.ByFailover: {slog.LevelWarn, slog.LevelError},
+		succession.ByRemedy:   {slog.LevelWarn, slog.LevelError},
+	} {
+		s := fsm.State{Phase: fsm.Racing, Now: 11}
+		s.Memory.Free, s.Settings.TTL, s.Race.Holdup.Ends = 1, 10, ends
+		atFirst := holdupSeverity(&s)
+		s.Now++
+		if got := [2]slog.Level{atFirst, holdupSeverity(&s)}; got != want {
+			t.Errorf("%q, within a ttl and after it: %v, want %v", ends, got, want)
 		}
 	}
 }
