@@ -206,7 +206,8 @@ func arrows() []arrow {
 func pgmgrLayers() (out []arrow) {
 	var order []string
 	for name := range strings.FieldsSeq(
-		"fail disk spec session monitor instance archive slots conffile server rejoin create observe readiness retained upgrade restore") {
+		"fail disk walread spec session monitor instance archive slots conffile server rejoin " +
+			"create observe readiness retained upgrade restore") {
 		order = append(order, "pgmgr/internal/"+name)
 	}
 	for i, pkg := range order {

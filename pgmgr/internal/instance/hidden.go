@@ -31,7 +31,7 @@ func hiddenFrom(c spec.Config, pid int) bool {
 // would stream from that checkpoint on, and silently lack all changes before it. Data without any WAL passes.
 func MustOwnControl(c spec.Config, control pgdata.Control) error {
 	name := control.WALFile(control.CheckpointTL, control.CheckpointLSN)
-	if begins, _ := control.SegmentStart(name); holdsWALAt(c.WALPath(name), begins) || disk.Exists(c.DataPath(spec.BackupLabel)) {
+	if begins, _ := control.SegmentStart(name); mayHoldWALAt(c.WALPath(name), begins) || disk.Exists(c.DataPath(spec.BackupLabel)) {
 		return nil
 	}
 	names, _ := WALFrom(c, control, 0) // PostgreSQL reports an unreadable directory itself

@@ -1,19 +1,16 @@
 package instance
 
 import (
+	"cmp"
 	"context"
-	"path/filepath"
-	"regexp"
+	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/walread"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
-
-// settles matches pg_waldump's line for a record that commits or prepares a transaction, or ends a prepared one.
-var settles = regexp.MustCompile(`desc: (COMMIT|PREPARE|ABORT_PREPARED)`)
 
 // CommittedLSN returns how much of a crashed primary's WAL a standby needs to have every commit. end is from CrashedLSN.
 //
@@ -43,20 +40,16 @@ func (in *Instance) CommittedLSN(ctx context.Context, end events.LSN) (events.LS
 	if !slices.Contains(names, c.WALFile(timeline, from)) {
 		from = segment // the timeline begins there
 	}
-	first, last := c.WALFile(timeline, from), c.WALFile(timeline, segment)
-	var out strings.Builder
-	if _, err := in.Run(ctx, Tool{Name: "pg_waldump", Log: &out, Args: []string{
-		"--path=" + filepath.Join(in.Config().DataDir, "pg_wal"), "--rmgr=Transaction",
-		"--start=" + from.String(), "--end=" + end.String(), first, last,
-	}}); err != nil {
-		return 0, fail.OrUnavailable(op, err)
-	}
-	for _, line := range slices.Backward(strings.Split(out.String(), "\n")) {
-		if settles.MatchString(line) {
-			r, err := parseWALRecord(line, c)
-			return r.End, err
+	var needed, reached events.LSN
+	err = in.wal(c, timeline).Scan(ctx, from, func(r walread.Record) bool {
+		needed, reached = cmp.Or(needed, r.Start), r.End // the record before the first may be a commit
+		if r.Settles() {
+			needed = r.End
 		}
+		return r.End < end
+	})
+	if err != nil || reached != end {
+		return 0, fail.Unavailable(op, cmp.Or(err, fmt.Errorf("the records from %s on do not end at %s", from, end)))
 	}
-	r, err := in.WALRecordAt(ctx, c, timeline, from) // the record before it may be a commit
-	return r.Start, err
+	return needed, nil
 }

@@ -1,9 +1,7 @@
 package instance
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 
@@ -53,10 +51,10 @@ func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, 
 			continue
 		}
 		// A segment that holds only the tail of a long record has no record start. Try the segment before it.
-		if end := in.LastRecord(ctx, c, name).End; end != 0 {
-			h.End = max(h.End, end)
-			return h, nil
+		if r, err := in.LastRecord(ctx, c, name); err != nil || r.End != 0 {
+			h.End = max(h.End, r.End)
+			return h, err
 		}
 	}
-	return h, fail.Unavailable("find the end of WAL", cmp.Or(ctx.Err(), errors.New("pg_waldump finds no record")))
+	return h, fail.Unavailable("find the end of WAL", ErrNoRecord)
 }

@@ -3,68 +3,44 @@ package instance
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// CrashedLSN is like ShutdownLSN, but also works for a primary that is down without a shutdown checkpoint. It returns
-// where crash recovery would end. It returns ErrRefused if the data is a standby's.
-func (in *Instance) CrashedLSN(ctx context.Context) (end, idle events.LSN, err error) {
-	const op = "find the end of a crashed server's WAL"
-	c, err := in.Control(ctx)
-	if err != nil {
-		return 0, 0, err
+// pg_waldump is asked for positions only if the WAL has a format that package walread doesn't know.
+
+// dumpWithin limits one such question.
+const dumpWithin = 30 * time.Second
+
+// dumpLastRecord is LastRecord by pg_waldump.
+func (in *Instance) dumpLastRecord(ctx context.Context, c pgdata.Control, segment string) (walRecord, error) {
+	ctx, cancel := context.WithTimeout(ctx, dumpWithin)
+	defer cancel()
+	out, err := in.Run(ctx, Tool{Name: "pg_waldump", Args: []string{"--path=" + in.Config().DataPath("pg_wal"), segment}})
+	atEnd := strings.Contains(out, "error in WAL record at") || strings.Contains(out, "could not find")
+	if err != nil && !atEnd {
+		return walRecord{}, fail.OrUnavailable("read WAL", err)
 	}
-	if c.State == pgdata.StateShutDown {
-		return in.ShutdownLSN(ctx) // its recovery had ended when it was told to stop
-	}
-	if c.WasStandby() {
-		return 0, 0, fail.Refused(op, fmt.Errorf("the control file says %q", c.State))
-	}
-	names, err := WALFrom(in.Config(), c, c.CheckpointLSN)
-	if err != nil {
-		return 0, 0, fail.OrClassed(fail.ErrBroken, op, err)
-	}
-	for _, name := range slices.Backward(names) {
-		r := in.LastRecord(ctx, c, name)
-		if r.End == 0 {
-			continue // the segment is preallocated, or holds only the tail of an earlier record
+	for _, line := range slices.Backward(strings.Split(out, "\n")) {
+		if r, err := parseWALRecord(line, c); err == nil {
+			return r, nil
 		}
-		c.CheckpointTL = pgdata.ParseTimelineHex(name[:8])
-		if h, ok := pgdata.ReadRecordHeader(in.Config().DataDir, c, r.Start); ok && h.Idle() {
-			return r.End, pgdata.IdleFrom(in.Config().DataDir, c, r.Start), nil
-		}
-		return r.End, r.End, nil
 	}
-	return 0, 0, fail.Broken(op, ErrNoRecord)
+	return walRecord{}, nil
 }
 
-// walRecord is what pg_waldump says about one record.
-type walRecord struct {
-	Start, End events.LSN
-	shutdown   bool // a shutdown checkpoint
-}
-
-// ErrNoRecord means that there is no valid record at or after the position on that timeline.
-var ErrNoRecord = errors.New("no valid WAL record")
-
-// WALRecordAt finds the first valid record at or after a position in this host's WAL of one timeline, ErrNoRecord if there
-// is none. Only the record's page and what belongs to it is read, so it takes milliseconds however much WAL there is. A
-// recycled or half-written segment doesn't pass for WAL: page addresses and checksums are verified.
-func (in *Instance) WALRecordAt(ctx context.Context, c pgdata.Control, tl events.Timeline, at events.LSN) (walRecord, error) {
+// dumpRecordAt is WALRecordAt by pg_waldump.
+func (in *Instance) dumpRecordAt(ctx context.Context, c pgdata.Control, tl events.Timeline, at events.LSN) (walRecord, error) {
 	wal := filepath.Join(in.Config().DataDir, "pg_wal")
 	segment := c.WALFile(tl, at)
 	if !disk.Exists(filepath.Join(wal, segment)) {
@@ -76,6 +52,8 @@ func (in *Instance) WALRecordAt(ctx context.Context, c pgdata.Control, tl events
 	if next := c.WALFile(tl, at+events.LSN(c.WALSegmentSize)); disk.Exists(filepath.Join(wal, next)) {
 		args = append(args, next)
 	}
+	ctx, cancel := context.WithTimeout(ctx, dumpWithin)
+	defer cancel()
 	out, err := in.Run(ctx, Tool{Name: "pg_waldump", Args: args})
 	if err != nil {
 		switch {
@@ -148,109 +126,4 @@ func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
 		Start: start, End: end,
 		shutdown: match[1] == "XLOG" && strings.HasPrefix(match[4], "CHECKPOINT_SHUTDOWN"),
 	}, nil
-}
-
-// ShutdownLSN returns where the WAL of a cleanly stopped primary ends. end is the END of its shutdown checkpoint's
-// record, which a standby must have flushed to miss nothing (S15). idle is where the idle tail begins: the checkpoint,
-// and the records before it that no client would miss. It returns ErrRefused unless the control file says "shut down".
-func (in *Instance) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err error) {
-	const op = "find the end of WAL"
-	dir := in.Config().DataDir
-	if c, shutDown, known := pgdata.ReadShutdown(dir); known {
-		if !shutDown {
-			return 0, 0, fail.Refused(op, fmt.Errorf("the control file does not say %q", pgdata.StateShutDown))
-		}
-		if end, ok := pgdata.ShutdownEnd(dir, c); ok {
-			return end, pgdata.IdleFrom(dir, c, c.CheckpointLSN), nil
-		}
-	}
-	c, err := in.Control(ctx)
-	if err != nil {
-		return 0, 0, err
-	}
-	if c.State != pgdata.StateShutDown {
-		return 0, 0, fail.Refused(op, fmt.Errorf("the control file says %q", c.State))
-	}
-	r, err := in.WALRecordAt(ctx, c, c.CheckpointTL, c.CheckpointLSN)
-	if err != nil {
-		return 0, 0, fail.OrClassed(fail.ErrBroken, op, err)
-	}
-	if r.Start != c.CheckpointLSN || !r.shutdown {
-		return 0, 0, fail.Broken(op, fmt.Errorf("the record at %s is not a shutdown checkpoint", c.CheckpointLSN))
-	}
-	return r.End, pgdata.IdleFrom(dir, c, c.CheckpointLSN), nil
-}
-
-// WALFrom lists the segments of any timeline that hold WAL at or after a position, oldest first. It skips recycled
-// segments, which still have their old page addresses.
-func WALFrom(c spec.Config, control pgdata.Control, from events.LSN) ([]string, error) {
-	dir := filepath.Join(c.DataDir, "pg_wal")
-	entries, err := os.ReadDir(dir)
-	if err != nil {
-		return nil, fmt.Errorf("list WAL: %w", err)
-	}
-	size := events.LSN(control.WALSegmentSize)
-	var names []string
-	for _, e := range entries {
-		begins, _ := control.SegmentStart(e.Name())
-		if !pgdata.SegmentName.MatchString(e.Name()) || begins+size <= from {
-			continue
-		}
-		if holdsWALAt(filepath.Join(dir, e.Name()), begins) {
-			names = append(names, e.Name())
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int { return strings.Compare(a[8:]+a[:8], b[8:]+b[:8]) })
-	return names, nil
-}
-
-// holdsWALAt reports whether a segment's first page has that address.
-func holdsWALAt(path string, begins events.LSN) bool {
-	page := make([]byte, 16) // magic, flags, timeline, address
-	return pgdata.ReadAt(path, page, 0) == nil && binary.NativeEndian.Uint64(page[8:]) == uint64(begins)
-}
-
-// WALEnd returns where this host's WAL ends, if that is after a position. It returns zero if the end cannot be
-// determined.
-func (in *Instance) WALEnd(ctx context.Context, c pgdata.Control, from events.LSN) events.LSN {
-	if c.WALSegmentSize <= 0 {
-		return 0
-	}
-	names, err := WALFrom(in.Config(), c, from)
-	if err != nil || len(names) == 0 {
-		return 0
-	}
-	return in.LastRecord(ctx, c, names[len(names)-1]).End
-}
-
-// LastRecord is the last valid record that begins in a segment; zero when none does.
-func (in *Instance) LastRecord(ctx context.Context, c pgdata.Control, segment string) walRecord {
-	wal := filepath.Join(in.Config().DataDir, "pg_wal")
-	out, _ := in.Run(ctx, Tool{Name: "pg_waldump", Args: []string{"--path=" + wal, segment}}) // pg_waldump reports the end of WAL as an error
-	for _, line := range slices.Backward(strings.Split(out, "\n")) {
-		if r, err := parseWALRecord(line, c); err == nil {
-			return r
-		}
-	}
-	return walRecord{}
-}
-
-// FlushedLSN returns how much WAL the server certainly has on disk. On a primary that is the flush position. On a
-// standby it is the larger of the received and the replayed position. The received position alone is unreliable: it is
-// unset until a walreceiver has run, and falls back to the start of a segment when one restarts.
-func FlushedLSN(st events.PostgresState) events.LSN {
-	if !st.InRecovery {
-		return st.Position
-	}
-	return max(st.Received, st.Replayed)
-}
-
-// Straightened returns the lineage with each fork where it took effect. A recovery that stops before a fork still names
-// the later timeline as its parent, so the positions in a history file can go backwards.
-func Straightened(l pgdata.Lineage) pgdata.Lineage {
-	l = slices.Clone(l)
-	for i := len(l) - 2; i >= 0; i-- {
-		l[i].LSN = min(l[i].LSN, l[i+1].LSN)
-	}
-	return l
 }

@@ -1,6 +1,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,8 +21,10 @@ import (
 )
 
 const (
-	// countWithin bounds the counting of lost commits.
-	countWithin = 30 * time.Second
+	// The counting of lost commits gets countAtLeast, and a second more for each countRate bytes of WAL, up to countAtMost.
+	// In strict mode, commits may be waiting for this member meanwhile.
+	countAtLeast, countAtMost = 5 * time.Second, 30 * time.Second
+	countRate                 = 4 << 20
 	// rowsDir is the directory with the saved rows, in a copy of diverged WAL.
 	rowsDir = "rows"
 	// readingFile, beside it, has a byte for each reading of the rows that has begun and not returned.
@@ -47,12 +50,8 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 		case tl > d.LocalTimeline && tl != d.UpstreamTimeline:
 			err = errors.New("pg_wal has a later timeline, which this member has not replayed")
 		case name == own.Segment(at) && l.wal.Last == 0: // the newest may hold only the tail of a record
-			r := m.LastRecord(ctx, c, name)
-			if r.End > 0 && !reaches(c, r.Start, r.End) { // the next record may end in the next segment
-				if next, err := m.WALRecordAt(ctx, c, tl, r.End); err == nil {
-					r = next
-				}
-			}
+			r, unread := m.LastRecord(ctx, c, name)
+			err = cmp.Or(err, unread)
 			l.wal.Last, l.End = r.Start, max(l.End, r.End)
 		}
 	}
@@ -65,7 +64,7 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 	case !reaches(c, l.wal.Last, l.End):
 		err = fmt.Errorf("the WAL can't be read beyond %s, and the control file shows that there was more", l.End)
 	default:
-		ctx, cancel := context.WithTimeout(ctx, countWithin)
+		ctx, cancel := context.WithTimeout(ctx, min(countAtLeast+time.Duration(l.Bytes()/countRate)*time.Second, countAtMost))
 		defer cancel()
 		l.commits, err = l.wal.Commits(ctx)
 	}
@@ -95,8 +94,8 @@ func (m *Manager) endsBefore(ctx context.Context, local localPosition, fork even
 	if err != nil || !slices.Contains(names, last) {
 		return err == nil
 	}
-	end := m.LastRecord(ctx, local.control, last).End // 0 if the segment has only the tail of a record
-	return end > 0 && end < fork
+	r, _ := m.LastRecord(ctx, local.control, last) // zero if it is unreadable, or has only the tail of a record
+	return r.End > 0 && r.End < fork
 }
 
 // reaches reports whether WAL that ends with this record has all that the control file refers to.

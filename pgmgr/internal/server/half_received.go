@@ -56,7 +56,7 @@ func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 
 // begun reports whether the first record of a timeline, at forkLSN, has arrived. It checks the page's address and the
 // record's length, which is the first field of every record. That is enough, because a page arrives either whole or as
-// far as the upstream had written, which is past that record. Unlike pg_waldump, it needs no process. false means that
+// far as the upstream had written, which is past that record. false means that
 // the record has not arrived, or that a full check is needed.
 func begun(c spec.Config, tl events.Timeline, forkLSN events.LSN, control pgdata.Control) bool {
 	if control.WALBlockSize <= 0 || control.WALSegmentSize <= 0 {

@@ -1,0 +1,91 @@
+package pgmgr
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/walread"
+)
+
+func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	c, err := a.instance.Control(a.ctx())
+	a.must("read the control file", err)
+	size := events.LSN(c.WALSegmentSize)
+	path := func(at events.LSN) string { return a.config().WALPath(c.WALFile(c.CheckpointTL, at)) }
+	position := func(sql string) events.LSN {
+		at, err := events.ParseLSN(a.sql(sql))
+		a.must(sql, err)
+		return at
+	}
+	long := fmt.Sprintf("SELECT pg_logical_emit_message(true, 'long', repeat('x', %d))", 2*c.WALSegmentSize)
+	a.sql("SELECT pg_create_physical_replication_slot('all_wal', true)")
+	from := position("SELECT pg_current_wal_flush_lsn()")
+	a.sql("CREATE TABLE sizes AS SELECT repeat('x', n % 300) FROM generate_series(1, 5000) n")
+	a.sql("SELECT pg_switch_wal()")
+	cut := position(long)
+	a.kill()
+	a.must("lose the end of a record", os.Remove(path(cut))) // the next start overwrites it
+	a.startPrimary()
+	end := position(long)
+	a.kill()
+
+	var dump, complaint strings.Builder
+	_, _ = a.instance.Run(a.ctx(), instance.Tool{ // the end of the WAL is an error
+		Name: "pg_waldump", Args: []string{"--start=" + from.String(), path(from), path(end)}, Stdout: &dump, Stderr: &complaint,
+	})
+	var want, got []string
+	printed := regexp.MustCompile(`lsn: (\S+), prev \S+ desc: (\S+)`)
+	for line := range strings.Lines(dump.String()) {
+		if found := printed.FindStringSubmatch(line); found != nil {
+			at, _ := events.ParseLSN(found[1])
+			want = append(want, fmt.Sprint(at, found[2] == "COMMIT", found[2] == "CHECKPOINT_SHUTDOWN"))
+		}
+	}
+	a.wrapped("pg_waldump", "exit 127")
+	wal := walread.WAL{Dir: a.config().WALPath(""), Control: c, Timeline: c.CheckpointTL}
+	a.must("scan", wal.Scan(a.ctx(), from, func(r walread.Record) bool {
+		got = append(got, fmt.Sprint(r.Start, r.Settles(), r.IsShutdown()))
+		if found, err := a.instance.WALRecordAt(a.ctx(), c, c.CheckpointTL, from); err != nil || found.Start != r.Start {
+			t.Fatalf("the record after %s is at %s (%v), want %s", from, found.Start, err, r.Start)
+		}
+		from = r.Start + 1
+		return true
+	}))
+	if !slices.Equal(got, want) || !strings.Contains(dump.String(), "OVERWRITE_CONTRECORD") {
+		t.Fatalf("read %d records, and pg_waldump %d: %s", len(got), len(want), &complaint)
+	}
+
+	last, err := os.ReadFile(path(end))
+	a.must("read the last segment", err)
+	clear(last[end%size:])
+	a.must("lose the last commit", os.WriteFile(path(end), last, 0o600))
+	if got, _, err := a.CrashedLSN(a.ctx()); err != nil || got != end {
+		t.Errorf("with a last record in three segments, the WAL ends at %s (%v), want %s", got, err, end)
+	}
+	last[(end-8)%size]++
+	a.must("damage that record", os.WriteFile(path(end), last, 0o600))
+	if got, _, err := a.CrashedLSN(a.ctx()); err != nil || got > end-2*size {
+		t.Errorf("with a damaged record up to %s, the WAL ends at %s (%v)", end, got, err)
+	}
+	a.must("make it unreadable", os.Chmod(path(end), 0))
+	if got, _, err := a.CrashedLSN(a.ctx()); err == nil {
+		t.Errorf("with an unreadable segment, the WAL ends at %s", got)
+	}
+
+	c, err = a.instance.Control(a.ctx())
+	a.must("read the control file", err)
+	a.must("encrypt", os.WriteFile(path(c.CheckpointLSN), bytes.Repeat([]byte("?"), c.WALSegmentSize), 0o600))
+	if _, err := a.instance.WALRecordAt(a.ctx(), c, c.CheckpointTL, c.CheckpointLSN); !errors.Is(err, ErrUnavailable) {
+		t.Errorf("WAL in an unknown format, without pg_waldump: %v", err)
+	}
+}
