@@ -9,8 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -26,8 +24,6 @@ import (
 
 // ErrBacklog means that an operation was not started, because the backlog could be neither saved nor archived.
 var ErrBacklog = errors.New("WAL that is not archived yet would be lost")
-
-func writable(dir string) bool { return unix.Access(dir, unix.W_OK) == nil }
 
 // SaveBacklog must be called before a former primary streams from an upstream. The caller has compared the histories,
 // so all local WAL belongs to the cluster. On other members the call only reads two directories.

@@ -25,7 +25,7 @@ import (
 // The spool is a directory next to the data directory, so pg_rewind and a reinitialization do not touch it. It holds
 // WAL that the archive may lack, and what this member knows about the archive. It shares no file with pg_wal.
 const (
-	spoolSuffix = ".unarchived"
+	spoolName = "unarchived"
 	// SpoolQueue holds files that the agent archives.
 	SpoolQueue = "pg_wal"
 	// SpoolReceived holds segments that a standby keeps in case it is promoted.
@@ -82,11 +82,7 @@ type archiving struct {
 
 // SpoolPath returns a path in the spool. If the data directory's parent is not writable, the spool is in the run directory.
 func SpoolPath(c spec.Config, parts ...string) string {
-	root := filepath.Clean(c.DataDir) + spoolSuffix
-	if other := filepath.Join(c.RunDir, "unarchived"); disk.Exists(other) || !disk.Exists(root) && !writable(filepath.Dir(root)) {
-		root = other
-	}
-	return filepath.Join(append([]string{root}, parts...)...)
+	return filepath.Join(append([]string{c.Beside(spoolName)}, parts...)...)
 }
 
 // MakeSpool creates the spool's directories.

@@ -7,15 +7,34 @@ import (
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// writePassFile writes the password file of primary_conninfo. If that is the user's own, its other lines stay.
-func writePassFile(c spec.Config, up events.Upstream) error {
+// writePassFile writes the password file of primary_conninfo. If that fails, it writes the spare one, which then stays in use
+// for as long as the server runs: another path would restart the walreceiver.
+func (m *Manager) writePassFile(c spec.Config, up events.Upstream) error {
 	if !c.WritesPassFile() {
 		return nil
 	}
-	path, lines := c.PassFile(), c.PassLinesFor(up, c.Replication, spec.ReplicationDatabase)
+	err := updatePassFile(c, c.PassFile(), up)
+	switch spare := disk.Exists(c.SparePassFile()); {
+	case err == nil && !spare:
+		return nil
+	case err == nil && m.ForeignPostmaster() == 0:
+		return disk.Remove(c.SparePassFile())
+	case !spare:
+		m.Log.Warn("cannot write postgresql.pgpass; using a password file in the data directory", "file", c.SparePassFile(), "err", err)
+	}
+	return updatePassFile(c, c.SparePassFile(), up)
+}
+
+// updatePassFile writes one password file. If that is the user's own, its other lines stay.
+func updatePassFile(c spec.Config, path string, up events.Upstream) error {
+	lines := c.PassLinesFor(up, c.Replication, spec.ReplicationDatabase)
 	if !pgpass.IsUsers(path) {
+		if who := c.Replication; who.Password != "" { // one line for all upstreams, so that a failover writes nothing
+			lines = "*:*:*:" + pgconf.EscapePgPass(who.Username) + ":" + pgconf.EscapePgPass(who.Password) + "\n"
+		}
 		return disk.WritePrivate(path, []byte(lines))
 	}
 	theirs, err := os.ReadFile(path)

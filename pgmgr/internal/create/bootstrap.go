@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -157,11 +156,11 @@ func (m *Manager) Initdb(ctx context.Context, cfg spec.Config) error {
 		args = append(args, o.Arg())
 	}
 	if cfg.Superuser.Password != "" {
-		file := filepath.Join(cfg.RunDir, "initdb.pwfile")
-		defer func() { _ = os.Remove(file) }()
-		if err := disk.WritePrivate(file, []byte(cfg.Superuser.Password+"\n")); err != nil {
+		file, remove, err := disk.Temporary(filepath.Join(cfg.RunDir, "initdb.pwfile"), []byte(cfg.Superuser.Password+"\n"))
+		if err != nil {
 			return fail.Unavailable("write password file", err)
 		}
+		defer remove()
 		args = append(args, "--pwfile="+file)
 	}
 	_, err = m.Run(ctx, instance.Tool{Name: "initdb", Args: args, Writes: true})

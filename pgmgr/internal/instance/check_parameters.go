@@ -2,12 +2,14 @@ package instance
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"maps"
-	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -22,19 +24,13 @@ const quoted = `"([^"]+)"`
 func (in *Instance) AskPostgres(ctx context.Context, cfg spec.Config, params map[string]string) (map[string]string, error) {
 	const op = "check parameters"
 	left, rejected := maps.Clone(params), map[string]string{}
-	file, err := os.CreateTemp(cfg.RunDir, "check-*.conf")
-	if err != nil {
-		return nil, fail.Unavailable(op, err)
-	}
-	defer func() { _ = os.Remove(file.Name()) }()
-	if err := file.Close(); err != nil {
-		return nil, fail.Unavailable(op, err)
-	}
 	for {
-		if err := os.WriteFile(file.Name(), []byte(pgconf.Format(left)), 0o600); err != nil {
+		file, remove, err := disk.Temporary(filepath.Join(cfg.RunDir, "check-"+rand.Text()+".conf"), []byte(pgconf.Format(left)))
+		if err != nil {
 			return nil, fail.Unavailable(op, err)
 		}
-		out, err := in.Run(ctx, Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + file.Name(), "-C", "config_file"}})
+		out, err := in.Run(ctx, Tool{Name: "postgres", Args: []string{"-D", cfg.DataDir, "--config-file=" + file, "-C", "config_file"}})
+		remove()
 		if err == nil {
 			return rejected, nil
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
@@ -19,25 +20,32 @@ func ModeFor(c spec.Config, path string) os.FileMode {
 	return 0o600
 }
 
-// UpdateFile replaces one of PostgreSQL's files, unless it already has the content and the mode.
+// UpdateFile replaces one of PostgreSQL's configuration files, unless it already has the content and the mode. On a full
+// disk it changes the file in place.
 func UpdateFile(c spec.Config, path string, content []byte) (changed bool, err error) {
-	return atomicfile.Update(path, content, ModeFor(c, path))
+	changed, err = atomicfile.Update(path, content, ModeFor(c, path))
+	if disk.IsFull(err) && !changed && disk.OverwriteLines(path, content) == nil {
+		return true, nil
+	}
+	return changed, err
 }
 
-// RepairMode gives the data directory a mode that PostgreSQL accepts. Kubernetes makes a volume writable for its fsGroup
-// at every mount, which also hides whether the group could read it before.
+// RepairMode gives the data directory a mode that PostgreSQL accepts. The group keeps its access if the files inside allow it
+// too. Kubernetes makes all of a volume writable for its fsGroup at every mount, which hides that.
 func (in *Instance) RepairMode() {
 	cfg := in.Config()
 	dir, err := os.Stat(cfg.DataDir)
-	if err != nil || dir.Mode().Perm()&0o020 == 0 || !LooksLikeCluster(cfg.DataDir) {
+	if err != nil || !dir.IsDir() || dir.Mode().Perm()&^0o050 == 0o700 || !LooksLikeCluster(cfg.DataDir) {
 		return
 	}
+	inside, err := os.Stat(cfg.DataPath("global"))
+	shared := err == nil && inside.Mode().Perm() == 0o750
 	mode := os.FileMode(0o700)
-	if slices.ContainsFunc(cfg.InitDB, func(o spec.Option) bool { return o.Name == "allow-group-access" }) {
+	if shared || slices.ContainsFunc(cfg.InitDB, func(o spec.Option) bool { return o.Name == "allow-group-access" }) {
 		mode = 0o750
 	}
 	if err := os.Chmod(cfg.DataDir, mode); err == nil { // otherwise PostgreSQL says what is wrong
-		in.Log.Warn("the data directory was writable for its group; changed its mode", "from", dir.Mode().String(), "to", mode.String())
+		in.Log.Warn("PostgreSQL does not accept the data directory's mode; changed it", "from", dir.Mode().String(), "to", mode.String())
 	}
 }
 

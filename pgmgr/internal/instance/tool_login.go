@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -20,7 +19,7 @@ import (
 type ToolLogin struct {
 	Conninfo string   // for the command line
 	Env      []string // for the environment
-	files    []string
+	removals []func()
 }
 
 // ToolLogin writes the files for one run of a tool. They are separate from those that the running server uses. Call
@@ -70,14 +69,16 @@ func (in *Instance) ToolLogin(ctx context.Context, verb string, up events.Upstre
 }
 
 func (l *ToolLogin) write(dir, name, content string) (path string, err error) {
-	path = filepath.Join(dir, name)
-	l.files = append(l.files, path)
-	return path, fail.Unavailable("write password file", disk.WritePrivate(path, []byte(content)))
+	path, remove, err := disk.Temporary(filepath.Join(dir, name), []byte(content))
+	if err == nil {
+		l.removals = append(l.removals, remove)
+	}
+	return path, fail.Unavailable("write password file", err)
 }
 
 // Forget removes the files.
 func (l ToolLogin) Forget() {
-	for _, path := range l.files {
-		_ = os.Remove(path)
+	for _, remove := range l.removals {
+		remove()
 	}
 }

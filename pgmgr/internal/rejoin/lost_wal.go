@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// divergedSuffix is appended to the data directory's path to name the directory for copies of diverged WAL. Stored and
+	// divergedDir names the directory for copies of diverged WAL, beside the data directory. Stored and
 	// exported names call that WAL "given up".
-	divergedSuffix = ".given-up"
+	divergedDir = "given-up"
 	// divergedSets is how many copies are kept. divergedBytes limits the size of each, with its saved rows.
 	divergedSets  = 3
 	divergedBytes = 1 << 30
@@ -129,7 +129,7 @@ func (m *Manager) AcknowledgeGivenUp() error {
 // KeptWAL lists the copies of diverged WAL, oldest first, and the directories of incomplete copies. It ignores
 // directories with other names.
 func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, err error) {
-	all := c.DataDir + divergedSuffix
+	all := c.Beside(divergedDir)
 	entries, err := os.ReadDir(all)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, nil, fmt.Errorf("list the copies of diverged WAL: %w", err)
@@ -185,7 +185,7 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 			return g, fmt.Errorf("remove an incomplete copy: %w", err)
 		}
 	}
-	all, copied := c.DataDir+divergedSuffix, g
+	all, copied := c.Beside(divergedDir), g
 	copied.Folder = filepath.Join(all, fmt.Sprintf("%s-timeline-%d", time.Now().UTC().Format("20060102T150405Z"), g.Timeline))
 	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(copied.Folder, 0o700)); err != nil {
 		return g, fmt.Errorf("keep WAL: %w", err)

@@ -15,7 +15,7 @@ import (
 func TestWhatIsGivenUpIsBounded(t *testing.T) {
 	t.Parallel()
 	c := spec.Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	all := c.DataDir + divergedSuffix
+	all := c.Beside(divergedDir)
 	if err := os.MkdirAll(filepath.Join(c.DataDir, "pg_wal"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestCopiesThatNobodyNeedsAreRemovedFirst(t *testing.T) {
 		c := spec.Config{DataDir: filepath.Join(t.TempDir(), "data")}
 		var folders []string
 		for i, commits := range []events.LostCommits{some, second, {}} {
-			folder := filepath.Join(c.DataDir+divergedSuffix, fmt.Sprintf("2026010%dT000000Z-timeline-1", i))
+			folder := filepath.Join(c.Beside(divergedDir), fmt.Sprintf("2026010%dT000000Z-timeline-1", i))
 			folders = append(folders, folder)
 			if err := errors.Join(os.MkdirAll(folder, 0o700), writeNote(events.GivenUp{Folder: folder, Commits: commits})); err != nil {
 				t.Fatal(err)
@@ -68,7 +68,7 @@ func TestCopiesThatNobodyNeedsAreRemovedFirst(t *testing.T) {
 			t.Fatal(err)
 		}
 		g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 2}, nil, 1<<24)
-		left, _ := filepath.Glob(c.DataDir + divergedSuffix + "/*")
+		left, _ := filepath.Glob(c.Beside(divergedDir) + "/*")
 		if err != nil || !slices.Equal(left, []string{folders[0], folders[2], g.Folder}) {
 			t.Errorf("%s: left %v (%v)", name, left, err)
 		}
@@ -88,7 +88,7 @@ func TestALossIsTheSameUntilItHasOtherCommits(t *testing.T) {
 func TestTheNoteOfAFormerReleaseOpens(t *testing.T) {
 	t.Parallel()
 	c := spec.Config{DataDir: filepath.Join(t.TempDir(), "data")}
-	want := events.GivenUp{Timeline: 1, Fork: 0x4018CF8, End: 0x4018F20, Folder: c.DataDir + divergedSuffix + "/20270102T052946Z-timeline-1"}
+	want := events.GivenUp{Timeline: 1, Fork: 0x4018CF8, End: 0x4018F20, Folder: c.Beside(divergedDir) + "/20270102T052946Z-timeline-1"}
 	if err := os.CopyFS(want.Folder, os.DirFS("testdata/d22623a")); err != nil {
 		t.Fatal(err)
 	}

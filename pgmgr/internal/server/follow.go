@@ -72,6 +72,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		if err != nil {
 			return err
 		}
+		want = m.ConfigFor(upstream).OfRole(spec.RoleReplica).Recovery(version, spec.RoleReplica, upstream) // the password file may have moved
 		if changed || !same {
 			if err := m.SignalReload(ctx); err != nil {
 				return err

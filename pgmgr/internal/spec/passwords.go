@@ -58,3 +58,13 @@ func (c Config) PassLinesFor(up events.Upstream, who Credentials, database strin
 func (c Config) WritesPassFile() bool {
 	return c.Replication.Password != "" || os.Getenv("PGPASSWORD") != ""
 }
+
+// SparePassFile stands in for a PassFile that can't be written. Base backups leave out files with such a name.
+func (c Config) SparePassFile() string { return c.DataPath("pgsql_tmp.pgpass") }
+
+func (c Config) passFileInUse() string {
+	if _, err := os.Stat(c.SparePassFile()); err == nil {
+		return c.SparePassFile()
+	}
+	return c.PassFile()
+}

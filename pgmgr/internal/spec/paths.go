@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -22,6 +24,16 @@ const (
 
 // DataPath is a file of the data directory.
 func (c Config) DataPath(name string) string { return filepath.Join(c.DataDir, name) }
+
+// Beside returns the directory DATA_DIR.name, or RUN_DIR/name if the data directory's parent can't be written. One that exists
+// stays in use.
+func (c Config) Beside(name string) string {
+	beside, inRunDir := filepath.Clean(c.DataDir)+"."+name, filepath.Join(c.RunDir, name)
+	if _, err := os.Lstat(inRunDir); err == nil || !disk.Exists(beside) && unix.Access(filepath.Dir(beside), unix.W_OK) != nil {
+		return inRunDir
+	}
+	return beside
+}
 
 // WALPath is a file of pg_wal.
 func (c Config) WALPath(name string) string { return c.DataPath("pg_wal/" + name) }

@@ -62,7 +62,7 @@ func (c Config) Recovery(version int, role Role, up *events.Upstream) map[string
 func (c Config) primaryConninfo(up events.Upstream, version int) string {
 	passFile := ""
 	if c.WritesPassFile() {
-		passFile = c.PassFile()
+		passFile = c.passFileInUse()
 	}
 	info := c.Replication.ToolConninfo(up.Host, up.Port, c.AgentDatabase(), events.StandbyName(events.NodeName(c.Name)), passFile, version).
 		Add("connect_timeout", "5")
