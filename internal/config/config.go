@@ -44,8 +44,10 @@ type Config struct {
 	Regent   Regent
 
 	// root is the normalized tree; problems were found while reading it.
-	root     *yamltree.Node
-	problems []Problem
+	root *yamltree.Node
+	// displacedRunDir is the default run directory, if that is not beside the data directory.
+	displacedRunDir string
+	problems        []Problem
 }
 
 // BasicAuth is a user and a password for HTTP. Unset when Username is empty.
@@ -164,7 +166,7 @@ const (
 // Regent holds the settings that Patroni doesn't have.
 type Regent struct {
 	Fencing Fencing
-	// RunDir is beside the data directory, never in it.
+	// RunDir is never in the data directory.
 	RunDir string
 	// JournalDir and JournalMaxSize (bytes, all segments together) are the journal's.
 	JournalDir     string

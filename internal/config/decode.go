@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"path/filepath"
 	"strings"
 	"time"
@@ -53,15 +54,15 @@ func linesOf(t *yamltree.Node) []string {
 	return s
 }
 
-func decodeConfig(source string, root *yamltree.Node) *Config {
-	c := &Config{Source: source, root: root}
+func decodeConfig(source string, root *yamltree.Node, displacedRunDir string) *Config {
+	c := &Config{Source: source, root: root, displacedRunDir: displacedRunDir}
 	c.Scope = str(root.Get("scope"), "")
 	c.Name = events.NodeName(str(root.Get("name"), ""))
 	c.Site, _ = readSite(root.Get("site"))
 	c.Namespace = normalizeNamespace(reader{index: localIndex, tree: root}.text("namespace"))
 	c.Log = decodeLog(root.Get("log"))
 	c.Postgres = decodePostgres(root.Get("postgresql"))
-	c.Regent = decodeRegent(root, c.Postgres.DataDir)
+	c.Regent = decodeRegent(root, c.Postgres.DataDir, displacedRunDir)
 	if c.Postgres.PgPass == "" && c.Regent.RunDir != "" {
 		c.Postgres.PgPass = filepath.Join(c.Regent.RunDir, "pgpass")
 	}
@@ -149,7 +150,7 @@ func decodeWatchdog(t *yamltree.Node) Watchdog {
 	return w
 }
 
-func decodeRegent(root *yamltree.Node, dataDir string) Regent {
+func decodeRegent(root *yamltree.Node, dataDir, displacedRunDir string) Regent {
 	t := root.Get("regent")
 	table := reader{localIndex, t, "regent"}
 	r := Regent{
@@ -166,7 +167,7 @@ func decodeRegent(root *yamltree.Node, dataDir string) Regent {
 	}
 	r.ReinitIfWALRemoved = table.boolean("reinit_if_wal_removed")
 	if r.RunDir == "" && dataDir != "" {
-		r.RunDir = dataDir + ".regent"
+		r.RunDir = cmp.Or(displacedRunDir, dataDir+runDirSuffix)
 	}
 	r.JournalDir = str(t.At("journal.dir"), "")
 	if r.JournalDir == "" && r.RunDir != "" {

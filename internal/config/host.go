@@ -45,6 +45,7 @@ func CheckHost(c *Config, o HostOptions) []Problem {
 	} else {
 		v.ownDirectories(uint32(os.Geteuid()))
 	}
+	v.append(RunDirNotice(c)...)
 	v.debianStart()
 	v.resolvable()
 	for _, f := range []struct{ path, file string }{
@@ -191,8 +192,8 @@ func (v *validator) dataDirectory(unfinished, anyUser bool) {
 		v.add(Error, key, fmt.Sprintf("belongs to user %d, and the agent is user %d", st.Uid, os.Geteuid()),
 			fmt.Sprintf("run the agent as the data directory's owner, or change the owner: chown -R %d %s", os.Geteuid(), dir))
 	}
-	if mode := info.Mode().Perm(); mode&0o002 != 0 || mode&0o007 != 0 && mode&0o020 == 0 { // the agent repairs what an fsGroup has done
-		v.add(Error, key, fmt.Sprintf("has mode %04o, with which PostgreSQL doesn't start", mode), "chmod 0700 "+dir)
+	if mode := info.Mode().Perm(); mode&0o002 != 0 || mode&0o007 != 0 && mode&0o020 == 0 { // what an fsGroup does is not worth a warning
+		v.add(Warning, key, fmt.Sprintf("has mode %04o; the agent changes that before it starts PostgreSQL", mode), "chmod 0700 "+dir)
 	}
 }
 

@@ -58,7 +58,7 @@ func load(path string, environ []string) (*Config, error) {
 }
 
 // anchored resolves relative directories against the working directory, as Patroni does. PostgreSQL and the keeper have
-// other working directories.
+// other working directories. It also finds the default run directory.
 func (c *Config) anchored() (*Config, error) {
 	root, problems := c.root.Clone(), c.problems
 	for _, path := range []string{
@@ -79,7 +79,10 @@ func (c *Config) anchored() (*Config, error) {
 		p.Value = t.Display()
 		problems = append(problems, p)
 	}
-	out := decodeConfig(c.Source, root)
+	out := decodeConfig(c.Source, root, "")
+	if str(root.At("regent.run_dir"), "") == "" {
+		out = decodeConfig(c.Source, root, displacedRunDir(out.Postgres.DataDir))
+	}
 	out.problems = problems
 	return out, nil
 }
@@ -100,7 +103,7 @@ func Parse(source string, text []byte) (*Config, error) {
 }
 
 func finish(source string, root *yamltree.Node, problems []Problem) *Config {
-	c := decodeConfig(source, normalizeLocal(root))
+	c := decodeConfig(source, normalizeLocal(root), "")
 	c.problems = problems
 	return c
 }

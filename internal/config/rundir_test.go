@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -28,5 +29,42 @@ func TestARunDirectoryThatCannotBeMadeIsAnError(t *testing.T) {
 	defer func() { _ = os.Chmod(parent, 0o700) }() // so that it can be removed
 	if found := CheckOwnDirectories(c); len(found) != 1 || found[0].Severity != Error || !strings.Contains(found[0].Message, "may not write") {
 		t.Errorf("beside a mount point: %v", found)
+	}
+	if c, err = Load(file, nil); err != nil {
+		t.Fatal(err)
+	}
+	if said := RunDirNotice(c); within(c.Regent.JournalDir, parent) || len(CheckOwnDirectories(c)) > 0 || len(said) != 1 {
+		t.Errorf("loaded beside a mount point, the journal is in %s: %v", c.Regent.JournalDir, said)
+	}
+}
+
+func TestTheDefaultRunDirectoryIsFoundAgain(t *testing.T) {
+	root, uid := t.TempDir(), cmp.Or(os.Geteuid(), 65534)
+	mkdir := func(name string, mode os.FileMode) string {
+		dir := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chown(dir, uid, -1), os.Chmod(dir, mode)); err != nil {
+			t.Fatal(err)
+		}
+		return dir
+	}
+	data := mkdir("mnt/data", 0o700)
+	places := []string{data + "/r", root + "/none/r", mkdir("a", 0o500) + "/r", mkdir("b", 0o700) + "/r"}
+	for _, step := range []struct {
+		dir  string
+		mode os.FileMode
+		want string
+	}{
+		{"mnt", 0o700, ""},
+		{"mnt", 0o500, places[3]},
+		{"b/r", 0o700, places[3]},
+		{"a", 0o700, places[3]},
+		{"mnt", 0o700, places[3]},
+		{"mnt/data.regent", 0o700, places[3]},
+		{"mnt/data.regent/journal", 0o700, ""},
+	} {
+		mkdir(step.dir, step.mode)
+		if got := chooseRunDir(data, uint32(uid), places); got != step.want {
+			t.Errorf("with %s at mode %o: %q, want %q", step.dir, step.mode, got, step.want)
+		}
 	}
 }

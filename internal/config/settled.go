@@ -31,7 +31,7 @@ func Settled(c *Config, ps []Problem) (*Config, []Problem) {
 	rest := slices.DeleteFunc(slices.Clone(ps), Problem.OnlyNew)
 	root := c.root.Clone()
 	root.Get("bootstrap").Remove("dcs")
-	out := decodeConfig(c.Source, root)
+	out := decodeConfig(c.Source, root, c.displacedRunDir)
 	out.problems = c.problems
 	return out, ordered(append(rest, notice))
 }

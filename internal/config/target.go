@@ -25,7 +25,7 @@ func (c *Config) Target() (*Config, bool) {
 		root.Set(e.Key, e.Pos, e.Value)
 	}
 	root.Get("regent").Remove("dcs_target")
-	return decodeConfig(c.Source, normalizeLocal(root)), true
+	return decodeConfig(c.Source, normalizeLocal(root), c.displacedRunDir), true
 }
 
 // target validates the target's section like that of an active store.

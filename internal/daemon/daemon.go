@@ -364,6 +364,10 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 // startChores starts the parts that run beside the loop until ctx ends.
 func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agent.Agent) {
 	parts.Go(func() { d.pg.KeepLogShort(ctx) })
+	d.mu.Lock()
+	local := d.local
+	d.mu.Unlock()
+	parts.Go(func() { d.warn(config.CheckWALDump(ctx, local, os.Getenv("PATH"))) })
 	parts.Go(func() { d.ready.Run(ctx) })
 	parts.Go(func() { d.servers.Run(ctx) })
 	parts.Go(func() { d.backups.Run(ctx) })

@@ -164,7 +164,7 @@ var troubles = []struct {
 	{"configuration", Warning, "replication.password is a placeholder", given("REPLICATION_PASSWORD=change-me")},
 	{"configuration", Warning, "raft.password is weak", given("RAFT_PASSWORD=a")},
 	{"configuration", Warning, "contains a comma", given("NAME=pg1,dc1")},
-	{"permissions", Critical, "has mode 0777", func(w fixture) {
+	{"permissions", Warning, "has mode 0777", func(w fixture) {
 		w.must(os.Chmod(w.dir+"/data", 0o777))
 		w.host.problems = config.CheckHost(w.Config, config.HostOptions{IgnorePorts: true})
 	}},

@@ -40,6 +40,7 @@ func (f *facts) inspectHost(ctx context.Context) host {
 	}
 	h.user = agentUser(f.postgres.DataDir, f.Config.Regent.RunDir)
 	h.problems = config.CheckHost(f.Config, config.HostOptions{IgnorePorts: true, AnyUser: true, Path: f.Path})
+	h.problems = append(h.problems, config.CheckWALDump(ctx, f.Config, f.Path)...)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, filepath.Join(f.postgres.BinDir, cmp.Or(f.postgres.BinName["postgres"], "postgres")), "--version")

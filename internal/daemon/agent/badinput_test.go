@@ -71,10 +71,6 @@ func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 		"data directory with other files": {func(t *testing.T, p *process) {
 			must(t, os.WriteFile(filepath.Join(p.data, "photos.tar"), nil, 0o600))
 		}, []string{"holds files (photos.tar) but is not a data directory", "the agent never empties a directory that it didn't fill"}},
-		"data directory open to all": {func(t *testing.T, p *process) {
-			must(t, os.WriteFile(filepath.Join(p.data, "PG_VERSION"), []byte("15\n"), 0o600))
-			must(t, os.Chmod(p.data, 0o777))
-		}, []string{"has mode 0777", "chmod 0700"}},
 		"run directory that can't be made": {func(_ *testing.T, p *process) { p.edit("run_dir: "+p.dir+"/r,", "run_dir: "+locked(p)+"/r,") },
 			[]string{"make regent.run_dir", "name a directory that this user may write"}},
 		"raft directory that can't be made": {func(_ *testing.T, p *process) {
