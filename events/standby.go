@@ -24,8 +24,10 @@ type RemoteServer struct {
 	Position LSN
 	// Indirect is set if standby_cluster does not name it, but another server is pointed at it.
 	Indirect bool
-	// Refuses is why a server that is running could not be checked.
+	// Refuses is why a server that may be running could not be checked. Busy is set if that may pass by itself: it is
+	// starting, stopping, full or slow.
 	Refuses string
+	Busy    bool
 	// Forked says why the standby leader can never receive some of its WAL.
 	Forked string
 	// StreamsFrom is the address of the server that sends it WAL. Demoted is set if it is a member of a standby cluster.

@@ -117,7 +117,10 @@ func relayStatus(s *State) string {
 func (s *State) CheckRemote(servers []events.RemoteServer) (succession.RemoteEnd, string) {
 	switch {
 	case s.Relay.Reinit:
-		return succession.RemoteEnd{}, "the standby leader is being reinitialized"
+		return succession.RemoteEnd{}, "the standby leader is being reinitialized: wait until `regent list` shows it running"
+	case len(servers) == 0 && s.Postgres.Wrote && s.relaySource() != nil:
+		return succession.RemoteEnd{}, "this cluster has not followed the remote since its demotion, and can't reach it: " +
+			"--ignore-remote accepts the loss of all that was written there"
 	case len(servers) == 0 && (s.relayCompared() && s.Relay.Diverged || s.cannotFollow() != ""):
 		return succession.RemoteEnd{}, "this cluster could not follow the remote, and lacks its later commits: --ignore-remote accepts their loss"
 	}

@@ -40,7 +40,7 @@ func TestTheRoleIsPublishedOnceTheLastSegmentIsArchived(t *testing.T) {
 
 func TestAKnownLossOutlastsTheRemote(t *testing.T) {
 	s := relayingState(t)
-	s.Relay.Verdict, s.Relay.Judgements = "", 1
+	s.Relay.Verdict, s.Relay.Judgements, s.Postgres.State.Streaming = "", 1, false
 	for _, s.Relay.Diverged = range []bool{false, true} {
 		if _, objection := s.CheckRemote(nil); (objection != "") != s.Relay.Diverged {
 			t.Errorf("diverged: %t, objection: %q", s.Relay.Diverged, objection)
@@ -69,6 +69,29 @@ func TestASwapWithADivergedClusterFailsAlsoWithoutALoginForRewinds(t *testing.T)
 		})
 		if got := e.relayProgress(); got != want {
 			t.Errorf("the remote is a standby: %t; got %q", standby, got)
+		}
+	}
+}
+
+// Only a readable config key without the section, and settings that were made of it, promote a standby cluster.
+func TestAStandbyClusterStaysOneWhileItsConfigurationIsUnknown(t *testing.T) {
+	relaying := relayingState(t)
+	for name, change := range map[string]func(*State, *events.DynamicConfig){
+		"":                       func(*State, *events.DynamicConfig) {},
+		"the key is lost":        func(_ *State, c *events.DynamicConfig) { *c = events.DynamicConfig{} },
+		"the key is no JSON":     func(_ *State, c *events.DynamicConfig) { *c = events.DynamicConfig{Broken: c.Version} },
+		"the key is not seen":    func(_ *State, c *events.DynamicConfig) { *c = relaying.view().Config },
+		"the key is not applied": func(s *State, _ *events.DynamicConfig) { s.Settings = relaying.Settings },
+		"the section is invalid": func(s *State, c *events.DynamicConfig) {
+			c.Raw, s.Configuration.Unusable = []byte(`{"standby_cluster":"far"}`), "standby_cluster is no section"
+		},
+	} {
+		s := relaying
+		c := &s.Store.View.Config
+		c.Raw, c.Version, s.Settings.Standby = []byte(`{}`), c.Version+1, nil
+		change(&s, c)
+		if s.remember(s.Store.View); s.ReadOnly() != (name != "") {
+			t.Errorf("%q: read-only: %t", name, s.ReadOnly())
 		}
 	}
 }

@@ -117,6 +117,28 @@ func TestTheRemoteIsExaminedBeforeAPromotion(t *testing.T) {
 	leader.wantObjection(a, "has WAL that this cluster can't receive")
 }
 
+func TestARemoteThatFailsALoginIsNotTakenForDead(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	leader := replicaOf(t, "leader", a)
+	login := leader.config().Replication
+	for _, spoil := range []func(*Credentials){
+		func(c *Credentials) { c.Username = "nobody" },
+		func(c *Credentials) { c.SSLMode = "require" },
+		func(c *Credentials) { c.ChannelBinding = "require" },
+		func(c *Credentials) {
+			c.SSLMode, c.SSLRootCert = "verify-full", leader.config().DataPath("missing.crt")
+		},
+	} {
+		leader.with(func(c *spec.Config) {
+			c.Replication = login
+			spoil(&c.Replication)
+		})
+		leader.wantObjection(a, "is running, and can't be checked")
+	}
+}
+
 func TestAnIdlePrimaryIsNoticedWithoutTheSuperuser(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()

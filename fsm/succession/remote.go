@@ -17,7 +17,7 @@ type RemoteEnd struct {
 }
 
 // CheckRemote returns why a standby cluster may not be promoted (S58), or else the WAL that its leader must have first.
-// A server that did not answer is no objection, since a standby cluster exists for the day when the remote is gone.
+// A server that can't be reached is no objection, since a standby cluster exists for the day when the remote is gone.
 func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end RemoteEnd, objection string) {
 	var newest events.Timeline // a server on an older one has missed a failover of the remote, and its further WAL is abandoned
 	var ours []RemoteServer
@@ -26,7 +26,7 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 		case one.System != leader.Data.SystemID:
 			continue
 		case one.Primary:
-			return RemoteEnd{}, one.At.Addr() + " is still a primary: demote its cluster first"
+			return RemoteEnd{}, one.At.Addr() + " is still a primary: demote its cluster first, with `regent demote-cluster` there"
 		case !one.Indirect:
 			newest = max(newest, one.Timeline)
 		}
@@ -34,6 +34,8 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 			end = RemoteEnd{one.Position, one.At.Addr()}
 		}
 	}
+	// The servers that a demoted cluster is pointed at are those of this one, which need not let their own leader in.
+	demoted := slices.ContainsFunc(ours, func(one RemoteServer) bool { return one.Demoted && !one.Indirect })
 	for _, one := range servers {
 		answered := slices.ContainsFunc(ours, func(other RemoteServer) bool { return other.At.Addr() == one.StreamsFrom })
 		switch at := one.At.Addr(); {
@@ -43,15 +45,21 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 		case one.StreamsFrom != "" && !answered && !one.Demoted: // a demoted one may know this cluster by another address
 			return RemoteEnd{}, at + " streams from " + one.StreamsFrom + ", which can't be checked and may be a primary" + ifGone
 		case one.Later > max(one.Position, end.LSN):
-			return RemoteEnd{}, at + " is a standby that still gets new WAL: demote the cluster of its primary first"
-		case one.Refuses != "" && !one.Indirect && (one.System != "" || len(ours) == 0):
+			return RemoteEnd{}, at + " is a standby that still gets new WAL: run `regent demote-cluster` in the cluster of its primary first"
+		case one.Refuses != "" && (!one.Indirect || !demoted && one.System == ""):
 			return RemoteEnd{}, at + " is running, and can't be checked (" + one.Refuses + ")" + ifGone
+		case len(ours) == 0:
+			return RemoteEnd{}, at + " runs another database system, which may be the remote after a major upgrade" + ifGone
 		}
+	}
+	if leader.Streaming && len(ours) == 0 {
+		return RemoteEnd{}, "the standby leader still streams from the remote, which accepts no new connection" + ifGone
 	}
 	return end, ""
 }
 
-const ifGone = ": if you are sure that the remote accepts no writes, give --ignore-remote"
+const ifGone = ": if the remote accepts no writes, `regent promote-cluster --ignore-remote` goes on, " +
+	"and loses the commits that this cluster lacks"
 
 // Missing says what the standby leader lacks of that WAL; empty: nothing.
 func (e RemoteEnd) Missing(leader events.PostgresState) string {
@@ -59,6 +67,6 @@ func (e RemoteEnd) Missing(leader events.PostgresState) string {
 	if has >= e.LSN {
 		return ""
 	}
-	return fmt.Sprintf("%s has WAL up to %s, and the standby leader up to %s: make it the only host of standby_cluster to get the rest",
-		e.At, e.LSN, has)
+	return fmt.Sprintf("%s has WAL up to %s, and the standby leader up to %s: make it the only host of standby_cluster to get the rest, "+
+		"or lose it with `regent promote-cluster --ignore-remote`", e.At, e.LSN, has)
 }

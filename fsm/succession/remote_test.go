@@ -22,6 +22,7 @@ func TestWhatSpeaksAgainstPromotingAStandbyCluster(t *testing.T) {
 	}
 	forked, streams := func(s *RemoteServer) { s.Forked = "why" }, func(s *RemoteServer) { s.StreamsFrom = "y:5432" }
 	refuses, advances := func(s *RemoteServer) { s.System, s.Refuses = "", "why" }, func(s *RemoteServer) { s.Later = 101 }
+	source := RemoteServer{At: events.Upstream{Host: "s", Port: 5432}, Indirect: true, Refuses: "why"}
 	itself := server("y", 2, 100)
 	itself.Indirect = true
 	for name, c := range map[string]struct {
@@ -30,7 +31,10 @@ func TestWhatSpeaksAgainstPromotingAStandbyCluster(t *testing.T) {
 	}{
 		"nobody answers":                       {},
 		"a primary":                            {servers: []RemoteServer{server("x", 2, 200), writable}, objection: "w:5432 is still a primary"},
-		"a primary of another system":          {servers: []RemoteServer{foreign}},
+		"a primary of another system":          {servers: []RemoteServer{foreign}, objection: "another database system"},
+		"another system beside an answer":      {servers: []RemoteServer{foreign, server("x", 2, 100)}},
+		"a refusal by a standby's source":      {servers: with(func(*RemoteServer) {}, source), objection: "s:5432 is running"},
+		"a refusal by a demoted one's source":  {servers: with(func(s *RemoteServer) { s.Demoted = true }, source)},
 		"the same WAL":                         {servers: []RemoteServer{server("x", 2, 100)}},
 		"more WAL":                             {servers: []RemoteServer{server("x", 2, 101)}, missing: "x:5432 has WAL up to 0/65"},
 		"more on an older timeline":            {servers: []RemoteServer{server("x", 1, 101)}},
@@ -43,7 +47,7 @@ func TestWhatSpeaksAgainstPromotingAStandbyCluster(t *testing.T) {
 		"new WAL":                              {servers: with(advances), objection: "still gets new WAL"},
 		"a standby that catches up":            {servers: with(advances, server("y", 2, 101)), missing: "y:5432"},
 		"a refused login":                      {servers: with(refuses), objection: "x:5432 is running"},
-		"a refused login beside an answer":     {servers: with(refuses, server("y", 2, 100))},
+		"a refused login beside an answer":     {servers: with(refuses, server("y", 2, 100)), objection: "x:5432 is running"},
 		"a failed comparison":                  {servers: with(func(s *RemoteServer) { s.Refuses = "why" }), objection: "x:5432 is running"},
 		"the first with the most": {
 			servers: []RemoteServer{server("x", 2, 101), server("y", 3, 200), server("z", 2, 200)}, missing: "y:5432",

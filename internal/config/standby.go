@@ -167,3 +167,14 @@ func isApplyDelay(text string) bool {
 	n, err := strconv.ParseFloat(m[1], 64)
 	return err == nil && n*map[string]float64{"us": 1e-3, "": 1, "ms": 1, "s": 1e3, "min": 6e4, "h": 36e5, "d": 864e5}[m[2]] <= 1<<31-1
 }
+
+// RemoteOf returns the servers that a section standby_cluster, given as JSON, names. It has no Host if the section names
+// none, or is invalid.
+func RemoteOf(section []byte) events.Upstream {
+	if t, err := yamltree.ParseJSON(section); err == nil {
+		if up, problems := readRemote(t, ""); len(problems) == 0 {
+			return up
+		}
+	}
+	return events.Upstream{}
+}

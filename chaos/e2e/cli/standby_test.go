@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/internal/lab/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -211,4 +212,33 @@ func TestAStandbyClusterOnAnArchive(t *testing.T) {
 	b.answers("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'RecoveryApplyDelay'", "1", b.primary)
 	b.regent("cluster is successfully promoted", "promote-cluster", "--force", "--ignore-remote")
 	b.answers("SELECT n FROM t", "2", b.primary)
+}
+
+// The standby leader was elected while the member with the last commits was down.
+func TestAPromotionKeepsTheWALOfAMemberThatHasReturned(t *testing.T) {
+	testset.OnlyAll(t)
+	testcluster.Parallel(t)
+	a, o := startWith(t, unhurried(1)), unhurried(2)
+	o.Witnesses = 1
+	b := a.followedBy(o, "")
+	ahead, behind := b.primary, b.replicas()[0]
+	b.must(behind.StopAgent(b.ctx))
+	a.execute(a.primary, "CREATE TABLE t AS SELECT generate_series(1, 100)")
+	b.answers("SELECT count(*) FROM t", "100", ahead)
+	for _, n := range []*sandbox.Node{a.primary, ahead} {
+		n.PowerOff()
+		a.must(n.KillNode())
+	}
+	b.must(behind.PowerOn())
+	b.gauge(behind, "patroni_standby_leader")
+	b.must(ahead.PowerOn())
+	b.answers("SELECT count(*) FROM t", "100", ahead)
+	out, err := b.typed(behind, "", "promote-cluster", "--force")
+	if err == nil || !strings.Contains(out, "`regent switchover --candidate "+ahead.Name()+"`") {
+		t.Fatalf("a promotion of the member that is behind: %v\n%s", err, out)
+	}
+	b.regent("Successfully switched over", "switchover", "--candidate", ahead.Name(), "--force")
+	b.regent("cluster is successfully promoted", "promote-cluster", "--force")
+	b.whole()
+	b.answers("SELECT count(*) FROM t", "100", b.c.Nodes()...)
 }

@@ -28,8 +28,8 @@ var tours = []string{
 	byHand + "stores#install-etcd stores#migrate-to-another-dcs",
 	"stores#two-hosts-and-a-witness",
 	"install synchronous slots",
-	byHand + "standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters",
-	byHand + "standby-cluster#create-a-standby-cluster upgrade standby-cluster#upgrade-a-standby-cluster",
+	byHand + secondSite + "standby-cluster#swap-the-roles-of-two-clusters",
+	byHand + secondSite + "upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	byHand + "security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
 	withBackups + "monitor operate#replace-a-dead-host backup#make-and-list-backups",
@@ -44,7 +44,8 @@ const (
 	// byHand is a cluster with the smallest file: without TLS or backups.
 	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
 	withBackups = byHand + "backup#set-up backup#back-up backup#new-members-from-the-backup "
-	twoSites    = withBackups + "standby-cluster#create-a-standby-cluster "
+	secondSite  = "standby-cluster#create-a-standby-cluster standby-cluster#start-it "
+	twoSites    = withBackups + secondSite
 )
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.

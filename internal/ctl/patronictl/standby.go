@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -25,7 +26,9 @@ type conversion struct {
 	force bool
 	// dropSlots allows the demotion of a cluster with logical slots.
 	dropSlots bool
-	seconds   int
+	// ignoreRemote allows the demotion of a cluster that can't log in to the remote.
+	ignoreRemote bool
+	seconds      int
 }
 
 func (t *conversion) demotes() bool { return t.verb == "demote" }
@@ -34,9 +37,10 @@ func demoteClusterCommand(a *session.App) *cobra.Command {
 	t := &conversion{verb: "demote", noun: "demotion", body: map[string]any{}}
 	cmd := conversionCommand(a, t, "Demote cluster to a standby cluster",
 		"Turn this cluster into a standby cluster. The primary shuts down cleanly, and restarts as the standby leader,\n"+
-			"which follows the remote primary. Unlogged tables are emptied.")
+			"which follows the remote primary. Unlogged tables are emptied. It is refused if the remote rejects this cluster's login.")
 	f := cmd.Flags()
 	f.BoolVar(&t.dropSlots, "drop-slots", false, "drop the logical slots, which a standby cluster cannot have; their consumers miss changes")
+	f.BoolVar(&t.ignoreRemote, "ignore-remote", false, "skip the check of the login; this cluster may then get no WAL from the remote")
 	given := map[string]*string{
 		"host":              f.String("host", "", "the remote's `HOST`, or several with commas"),
 		"port":              f.String("port", "", "its `PORT`, or one for each host"),
@@ -63,8 +67,10 @@ func demoteClusterCommand(a *session.App) *cobra.Command {
 func promoteClusterCommand(a *session.App) *cobra.Command {
 	t := &conversion{verb: "promote", noun: "promotion"}
 	cmd := conversionCommand(a, t, "Promote cluster, make it run standalone",
-		"Promote the standby leader. It is refused while the remote answers as a primary, or has WAL that this cluster lacks.")
-	ignore := cmd.Flags().Bool("ignore-remote", false, "skip the checks of the remote; this can cause split brain and lose commits")
+		"Promote the standby leader. It is refused while the remote answers as a primary or can't be checked, and while the\n"+
+			"remote or another member has WAL that the standby leader lacks.")
+	ignore := cmd.Flags().Bool("ignore-remote", false,
+		"skip the checks of the remote, and of members that are down; this can cause split brain and lose commits")
 	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
 		t.body = map[string]any{"ignore_remote": *ignore}
 		return runConversion(ctx, s, t)
@@ -115,9 +121,14 @@ func requestConversion(ctx context.Context, s *session.Session, leader session.M
 		return err
 	}
 	method, path, body := http.MethodPost, t.verb+"-cluster", t.body
+	query := url.Values{}
 	if t.dropSlots {
-		path += "?drop_slots=true"
+		query.Set("drop_slots", "true")
 	}
+	if t.ignoreRemote {
+		query.Set("ignore_remote", "true")
+	}
+	path = strings.TrimSuffix(path+"?"+query.Encode(), "?")
 	if leader.Regent == "" {
 		method, path, body = http.MethodPatch, "config", map[string]any{"standby_cluster": t.body}
 		if !t.demotes() {
@@ -129,7 +140,7 @@ func requestConversion(ctx context.Context, s *session.Session, leader session.M
 	if err != nil {
 		return fmt.Errorf("%s the cluster: %w", t.verb, err)
 	}
-	r := s.Call(ctx, caller, leader, method, path, raw, time.Minute)
+	r := s.Call(ctx, caller, leader, method, path, raw, 2*time.Minute)
 	switch {
 	case r.Status == 0:
 		return session.Fail("%s did not answer, and the %s may have begun: %s", leader.Name, t.noun, r.Text)

@@ -7,18 +7,14 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/config"
 )
 
 // Only the section standby_cluster of the dynamic configuration makes a standby cluster, and the members do the rest.
 // These requests add or remove that section, after checks that PATCH /config doesn't make.
-
-// catchUpWithin is how long a promotion waits for WAL that the remote has: a walreceiver tries every five seconds.
-const catchUpWithin = 12 * time.Second
 
 // demoteCluster answers POST /demote-cluster. The body is the section.
 func (s *Server) demoteCluster(ctx context.Context, r *request) *reply {
@@ -54,7 +50,7 @@ func (s *Server) journalTurn(command string, r *request, answer *reply, overridd
 // lostRace reports whether the answer is mergeConfig's for a config key that was changed meanwhile.
 func lostRace(answer *reply) bool { return bytes.Equal(answer.body, page(http.StatusConflict).body) }
 
-// tryDemotion also returns the objection that drop_slots has overridden, if any.
+// tryDemotion also returns the checks that the request has overridden, if any.
 func (s *Server) tryDemotion(ctx context.Context, r *request) (answer *reply, overridden string) {
 	_, section, refusal := r.mapping(false)
 	if refusal != nil {
@@ -64,11 +60,11 @@ func (s *Server) tryDemotion(ctx context.Context, r *request) (answer *reply, ov
 	if !events.SaysStandby(patch) {
 		return inText(http.StatusBadRequest, "At least host, port or restore_command should be specified"), ""
 	}
-	leader, refusal := s.mayTurn(ctx, true)
+	v, refusal := s.mayTurn(ctx, true)
 	if refusal != nil {
 		return refusal, ""
 	}
-	m, _ := s.agent.Snapshot().Store.View.Member(leader)
+	m, _ := s.agent.Snapshot().Store.View.Member(v.Leader.Name)
 	var lost []string
 	for _, slot := range m.Slots {
 		if slot.Logical && slot.Lacks == "" {
@@ -82,7 +78,18 @@ func (s *Server) tryDemotion(ctx context.Context, r *request) (answer *reply, ov
 		}
 		overridden = "the consumers of these logical slots will miss changes (--drop-slots): " + strings.Join(lost, ", ")
 	}
-	return s.turn(ctx, patch, "demotion started"), overridden
+	text := "demotion started"
+	if ignore, _ := r.param("ignore_remote"); ignore == "true" {
+		return s.turn(ctx, patch, text), strings.TrimPrefix(overridden+", and "+notChecked, ", and ")
+	}
+	objection, unreachable := s.checkFutureRemote(ctx, config.RemoteOf(section))
+	if objection != "" {
+		return inText(http.StatusConflict, objection+". Nothing was changed. Fix that, or give --ignore-remote to demote this cluster anyway"), ""
+	}
+	if unreachable != nil {
+		text += "; this cluster gets no WAL from the remote until it can reach it: " + unreachable.Error()
+	}
+	return s.turn(ctx, patch, text), overridden
 }
 
 // tryPromotion also returns why the remote could not be checked, if that is so.
@@ -97,47 +104,53 @@ func (s *Server) tryPromotion(ctx context.Context, r *request) (answer *reply, o
 	if len(body) > 0 && json.Unmarshal(body, &asked) != nil {
 		return inText(http.StatusBadRequest, "ignore_remote should be true or false"), ""
 	}
-	leader, refusal := s.mayTurn(ctx, false)
+	v, refusal := s.mayTurn(ctx, false)
 	if refusal != nil {
 		return refusal, ""
 	}
-	if leader != s.opt.Name {
-		return inText(http.StatusPreconditionFailed, "Ask the standby leader, "+string(leader)), ""
+	if v.Leader.Name != s.opt.Name {
+		return inText(http.StatusPreconditionFailed, "Ask the standby leader, "+string(v.Leader.Name)), ""
+	}
+	check := promotionCheck{server: s, view: v, ignoreRemote: asked.IgnoreRemote}
+	if objection := check.await(ctx); objection != "" {
+		return inText(http.StatusConflict, objection), ""
+	}
+	now, refusal := s.mayTurn(ctx, false)
+	if refusal != nil {
+		return refusal, ""
+	}
+	if !check.holdsFor(now) {
+		return inText(http.StatusConflict, "the cluster has changed during the checks: repeat `regent promote-cluster`"), ""
 	}
 	text := "promotion started"
-	switch c := s.agent.Snapshot().Settings.Standby; {
-	case c == nil:
+	switch {
 	case asked.IgnoreRemote:
-		overridden = "the remote was not checked (--ignore-remote)"
-	default:
-		objection, unreachable := s.askRemote(ctx, c.Remote)
-		if objection != "" {
-			return inText(http.StatusConflict, objection), ""
-		}
-		if unreachable != nil {
-			text += "; make sure that the servers that did not answer accept no writes: " + unreachable.Error()
-			overridden = "a server of the remote did not answer: " + unreachable.Error()
-		}
+		overridden = notChecked
+	case check.unreachable != nil:
+		text += "; make sure that the servers that did not answer accept no writes: " + check.unreachable.Error()
+		overridden = "a server of the remote did not answer: " + check.unreachable.Error()
 	}
 	return s.turn(ctx, []byte(`{"standby_cluster":null}`), text), overridden
 }
 
-// mayTurn checks that the cluster can become a standby cluster, or cease to be one, and returns its leader.
-func (s *Server) mayTurn(ctx context.Context, standby bool) (events.NodeName, *reply) {
+const notChecked = "the remote was not checked (--ignore-remote)"
+
+// mayTurn checks that the cluster can become a standby cluster, or cease to be one, and returns what it has read.
+func (s *Server) mayTurn(ctx context.Context, standby bool) (events.ClusterView, *reply) {
 	read, refusal := s.read(ctx)
 	if refusal != nil {
-		return "", refusal
+		return events.ClusterView{}, refusal
 	}
 	v := dcs.Decode(read)
 	switch m := modeOf(v.Config.Raw); {
 	case !v.Leader.Locked():
-		return "", inText(http.StatusPreconditionFailed, "Cluster has no leader")
+		return v, inText(http.StatusPreconditionFailed, "Cluster has no leader")
 	case m.standby == standby:
-		return "", inText(http.StatusPreconditionFailed, "Cluster is already in the required state")
+		return v, inText(http.StatusPreconditionFailed, "Cluster is already in the required state")
 	case m.paused:
-		return "", inText(http.StatusPreconditionFailed, "Cluster is in maintenance mode")
+		return v, inText(http.StatusPreconditionFailed, "Cluster is in maintenance mode")
 	}
-	return v.Leader.Name, nil
+	return v, nil
 }
 
 func (s *Server) turn(ctx context.Context, patch []byte, text string) *reply {
@@ -145,27 +158,4 @@ func (s *Server) turn(ctx context.Context, patch []byte, text string) *reply {
 		return answer
 	}
 	return inText(http.StatusAccepted, text)
-}
-
-// askRemote finds what speaks against a promotion: the remote takes writes, or has WAL that doesn't arrive in time.
-func (s *Server) askRemote(ctx context.Context, remote events.Upstream) (objection string, unreachable error) {
-	var servers []events.RemoteServer
-	if remote.Host != "" {
-		servers, unreachable = s.opt.ExamineRemote(ctx, remote)
-	}
-	end, objection := s.agent.Snapshot().CheckRemote(servers)
-	if objection != "" {
-		return objection, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, catchUpWithin)
-	defer cancel()
-	for {
-		missing := end.Missing(s.look(ctx).state.Postgres.State)
-		if missing == "" {
-			return "", unreachable
-		}
-		if !routines.Pause(ctx, 100*time.Millisecond) {
-			return missing, nil
-		}
-	}
 }

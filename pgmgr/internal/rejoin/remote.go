@@ -6,11 +6,17 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/dial"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -68,8 +74,8 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 func (m *Manager) examine(ctx context.Context, one *events.RemoteServer) ([]events.Upstream, error) {
 	up, err := m.UpstreamPosition(ctx, one.At)
 	if err != nil {
-		if code := fail.SQLCode(err); code != "" && code != fail.CodeCannotConnectNow {
-			one.Refuses = session.OneLine(err).Error()
+		if fail.SQLCode(err) != "" || errors.Is(ctx.Err(), context.Canceled) || !absent(ctx, one.At) {
+			unchecked(one, err)
 		}
 		return nil, err
 	}
@@ -78,7 +84,7 @@ func (m *Manager) examine(ctx context.Context, one *events.RemoteServer) ([]even
 		return nil, nil
 	}
 	if one.Forked, err = m.beyondReach(ctx, up, one.At); err != nil {
-		one.Refuses = session.OneLine(err).Error()
+		unchecked(one, err)
 		return nil, err
 	}
 	sources, err := m.askSource(ctx, one)
@@ -86,12 +92,52 @@ func (m *Manager) examine(ctx context.Context, one *events.RemoteServer) ([]even
 	case err == nil || one.Indirect:
 	case m.followsRunningServer(ctx, *one):
 		one.Refuses = "it streams from a server that has not shut down, and the superuser can't log in to find that server"
-	case routines.Pause(ctx, watchFor):
-		if later, silent := m.IdentifyUpstream(ctx, m.Config(), one.At); silent == nil {
-			one.Later = later.LSN
+	default:
+		routines.Pause(ctx, watchFor)
+		later, failed := m.IdentifyUpstream(ctx, m.Config(), one.At)
+		if one.Later = later.LSN; failed != nil {
+			unchecked(one, failed)
 		}
 	}
 	return sources, err
+}
+
+func unchecked(one *events.RemoteServer, err error) {
+	one.Refuses, one.Busy = session.OneLine(err).Error(), !fail.WrongLogin(err)
+}
+
+// absent reports whether no server can be reached at the address. It needs no credentials, because a login also fails for
+// reasons on this side. A server that accepts the connection and says nothing is there, and may be frozen. A proxy without
+// a server closes the connection without a word.
+func absent(ctx context.Context, at events.Upstream) bool {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), session.ConnectTimeout)
+	defer cancel()
+	network, address := pgconn.NetworkAddress(at.Host, uint16(at.Port))
+	connect := dial.With(net.Dialer{})
+	if network == "unix" {
+		connect = new(net.Dialer).DialContext
+	}
+	conn, err := connect(ctx, network, address)
+	if err != nil {
+		return unreachable(err)
+	}
+	defer conn.Close()
+	request, _ := new(pgproto3.SSLRequest).Encode(nil) // it has no fields
+	if err = conn.SetDeadline(time.Now().Add(time.Second)); err == nil {
+		_, err = conn.Write(request)
+	}
+	if err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return fail.IsConnLost(err)
+}
+
+// unreachable reports whether a connection has failed because of the other host or the network, and not for lack of
+// something on this host. The names of a lost site may be gone with it.
+func unreachable(err error) bool {
+	failure, ok := errors.AsType[net.Error](err)
+	return ok && failure.Timeout() || errors.Is(err, dial.ErrUnresolved) || fail.IsConnRefused(err) || fail.IsConnLost(err) ||
+		errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTDOWN)
 }
 
 // beyondReach says which of a server's WAL this member can never receive, because the histories have diverged.
@@ -154,7 +200,7 @@ func (m *Manager) followsRunningServer(ctx context.Context, one events.RemoteSer
 	}
 	const tail = 192 // holds a checkpoint record and a page's header
 	wal, _, err := m.UpstreamWAL(ctx, one.At, one.Timeline, one.Position-tail, tail)
-	return err == nil && len(wal) == tail && !endsInShutdown(wal, one.Position, control)
+	return err != nil || len(wal) != tail || !endsInShutdown(wal, one.Position, control)
 }
 
 // endsInShutdown reports whether the last record is a shutdown checkpoint. wal ends at end, and is shorter than a page.
