@@ -78,7 +78,7 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg spec.Config, survivor *e
 		return forgetUnsaved(cfg) // there is no archive, or the standby's own archiver continues
 	}
 	l, err := m.openLedger(cfg, c)
-	if err != nil {
+	if err != nil && !errors.Is(err, errNoSpool) {
 		return err
 	}
 	if !l.Saved && (c.Timeline() != l.Led || disk.Exists(cfg.DataPath(spec.BackupLabel))) {
@@ -112,7 +112,10 @@ func (m *Manager) queueBacklog(ctx context.Context, cfg spec.Config, survivor *e
 		return err
 	}
 	l.Saved, l.Linked = l.Led != 0, holdsWAL(linkPath(cfg, ""))
-	return writeSpooled(cfg, spoolLedger, l)
+	if err := writeSpooled(cfg, spoolLedger, l); err != nil {
+		m.Log.Warn("the WAL backlog is queued or archived, but that could not be recorded", "err", err)
+	}
+	return nil
 }
 
 // controlForBacklog reads the control file. If it is unreadable and a reinitialization is about to replace it, the
@@ -167,7 +170,8 @@ func (m *Manager) surviving(
 	ctx context.Context, cfg spec.Config, c pgdata.Control, survivor events.Upstream, names []string, l *ledger,
 ) ([]string, error) {
 	l.Last = ""
-	if err := errors.Join(os.RemoveAll(SpoolPath(cfg, SpoolReceived)), MakeSpool(cfg)); err != nil || len(names) == 0 && l.Led == 0 {
+	all := func(string) bool { return true }
+	if err := disk.RemoveEach(ctx, SpoolPath(cfg, SpoolReceived), all); err != nil || len(names) == 0 && l.Led == 0 {
 		return nil, err
 	}
 	up, err := m.UpstreamPosition(ctx, survivor)

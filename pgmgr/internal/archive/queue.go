@@ -63,7 +63,7 @@ func QueuedPath(c spec.Config, name string) string {
 }
 
 func dequeue(c spec.Config, name string) error {
-	return errors.Join(os.RemoveAll(linkPath(c, name)), os.RemoveAll(SpoolPath(c, SpoolQueue, name)))
+	return errors.Join(os.RemoveAll(linkPath(c, name)), disk.Remove(SpoolPath(c, SpoolQueue, name)))
 }
 
 // waitingFiles returns the queue, and the other files that are marked as ready. A queued file has that mark only while it is
@@ -224,13 +224,19 @@ func recycled(path string) bool {
 	return ok && named != start
 }
 
+// recyclingConf returns the content of spoolConf.
+func recyclingConf(stop bool) string {
+	const header = "# Written by Regent. It turns wal_recycle off while this member has WAL to archive.\n"
+	if stop {
+		return header + gucRecycle + " = off\n"
+	}
+	return header
+}
+
 // stopRecycling turns wal_recycle off, or leaves it to the configuration again. PostgreSQL then deletes old segments
 // instead of reusing their files, so neither a link nor a file that a command is reading can change.
 func (m *Manager) stopRecycling(ctx context.Context, cfg spec.Config, stop bool) error {
-	content := "# Written by Regent. It turns wal_recycle off while this member has WAL to archive.\n"
-	if stop {
-		content += gucRecycle + " = off\n"
-	}
+	content := recyclingConf(stop)
 	was, _ := os.ReadFile(SpoolPath(cfg, spoolConf)) // a missing file sets nothing
 	if string(was) == content {
 		return nil
@@ -242,8 +248,13 @@ func (m *Manager) stopRecycling(ctx context.Context, cfg spec.Config, stop bool)
 	return m.SignalReload(ctx)
 }
 
-// ProtectLinks covers data that comes back without its spool, as after a reverted restore.
+// ProtectLinks covers data that comes back without its spool, as after a reverted restore. It also replaces a damaged
+// spoolConf, with which PostgreSQL would neither start nor reload.
 func (m *Manager) ProtectLinks(ctx context.Context, cfg spec.Config) error {
+	was, _ := os.ReadFile(SpoolPath(cfg, spoolConf)) // PostgreSQL skips a file that it can't read
+	if !slices.Contains([]string{"", recyclingConf(true), recyclingConf(false)}, string(was)) {
+		m.Log.Warn("replacing a damaged file", "file", SpoolPath(cfg, spoolConf), "err", m.stopRecycling(ctx, cfg, true))
+	}
 	if !disk.Exists(linkPath(cfg, "")) || m.ForeignPostmaster() != 0 || !holdsWAL(linkPath(cfg, "")) {
 		return nil
 	}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -85,9 +86,15 @@ func SpoolPath(c spec.Config, parts ...string) string {
 	return filepath.Join(append([]string{c.Beside(spoolName)}, parts...)...)
 }
 
+// errNoSpool need not stop the saving of a backlog, because a file that can't be saved is archived at once.
+var errNoSpool = errors.New("create the directory for unarchived WAL")
+
 // MakeSpool creates the spool's directories.
 func MakeSpool(c spec.Config) error {
-	return errors.Join(os.MkdirAll(SpoolPath(c, SpoolQueue), 0o700), os.MkdirAll(SpoolPath(c, SpoolReceived), 0o700))
+	if err := cmp.Or(os.MkdirAll(SpoolPath(c, SpoolQueue), 0o700), os.MkdirAll(SpoolPath(c, SpoolReceived), 0o700)); err != nil {
+		return fmt.Errorf("%w: %w", errNoSpool, err)
+	}
+	return nil
 }
 
 // readSpooled reads one of the spool's JSON files. If the file is missing, into is unchanged.

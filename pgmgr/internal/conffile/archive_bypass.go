@@ -68,10 +68,21 @@ func WriteBypass(c spec.Config, command string, from int, limit time.Duration) e
 	return atomicfile.WriteVia(bypassFile(c), ".tmp", text, 0o600)
 }
 
-// ClearBypass empties the file. That works on a full disk too.
+// ClearBypass empties the file. That works on a full disk too. On a read-only one it succeeds once the bypass has expired.
 func ClearBypass(c spec.Config) error {
 	if !Bypassing(c) {
 		return nil
 	}
-	return os.Truncate(bypassFile(c), 0)
+	if err := os.Truncate(bypassFile(c), 0); err != nil && os.Remove(bypassFile(c)) != nil && !bypassExpired(c) {
+		return err
+	}
+	return nil
+}
+
+func bypassExpired(c spec.Config) bool {
+	var from, to int
+	text, _ := os.ReadFile(bypassFile(c)) // the next line fails too, then
+	_, unread := fmt.Sscanf(string(text), "# %d %d\n", &from, &to)
+	now, err := Uptime()
+	return unread == nil && err == nil && now >= to
 }

@@ -232,8 +232,5 @@ func unfinishedRecovery(c spec.Config) string {
 // DropRecoverySignal removes the recovery.signal that comes with a restored backup. If standby.signal exists too,
 // PostgreSQL ignores the file and never removes it. The next start after a promotion would then enter recovery.
 func DropRecoverySignal(c spec.Config) error {
-	if !disk.Exists(c.DataPath(spec.RecoverySignal)) {
-		return nil // on a read-only disk, removing even a missing file fails
-	}
 	return fail.Unavailable("remove "+spec.RecoverySignal, disk.Remove(c.DataPath(spec.RecoverySignal)))
 }

@@ -113,7 +113,10 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
 	switch {
 	case err == nil:
 		m.Log.Info("post_bootstrap has finished", "said", instance.LastLines(said, 1))
-		return fail.Unavailable(op, disk.WritePrivate(PostBootstrapNote(cfg), nil))
+		if err := disk.WritePrivate(PostBootstrapNote(cfg), nil); err != nil {
+			m.Log.Warn("cannot record that post_bootstrap has finished; an interrupted bootstrap would run it again", "err", err)
+		}
+		return nil
 	case ctx.Err() != nil:
 		return fail.Unknown(op, err)
 	}

@@ -144,7 +144,7 @@ func MoveDir(from, to string) error {
 
 // Remove deletes a file, if it is there.
 func Remove(path string) error {
-	if err := os.Remove(path); !errors.Is(err, os.ErrNotExist) {
+	if err := os.Remove(path); !errors.Is(err, os.ErrNotExist) && Exists(path) { // a read-only disk refuses even a missing file
 		return err
 	}
 	return nil

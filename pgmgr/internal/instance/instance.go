@@ -73,6 +73,7 @@ type Instance struct {
 	Pushing       sync.Mutex
 	Interruptions atomic.Int64
 
+	held    heldFiles
 	control controlCache
 	served  servedData
 	Label   labelWatch
@@ -91,6 +92,7 @@ func New(cfg spec.Config, pm Postmaster, log *slog.Logger) (*Instance, error) {
 	if err := os.MkdirAll(cfg.RunDir, 0o700); err != nil {
 		return nil, fail.Broken("create run directory", err)
 	}
+	createLocks(cfg.RunDir)
 	return &Instance{Keeper: pm, Log: log, cfg: cfg, given: 1}, nil
 }
 

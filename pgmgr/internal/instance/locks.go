@@ -31,6 +31,40 @@ const (
 	commandGrace = 5 * time.Second
 )
 
+const workLock, methodLock = "work.lock", "method.lock"
+
+// openLock opens a lock file, also on a read-only disk. It replaces one that this user may not open.
+func openLock(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600) // NFS locks only what is open for writing
+	if err == nil {
+		return f, nil
+	}
+	_ = os.Chmod(path, 0o600) // the same file is better, because a tool may still hold it
+	if f, err := os.Open(path); err == nil {
+		return f, nil
+	}
+	if errors.Is(err, os.ErrPermission) && os.Remove(path) == nil {
+		return os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	}
+	return nil, err
+}
+
+// createLocks makes the lock files before the disk can be too full for them.
+func createLocks(runDir string) {
+	for _, name := range []string{commandLock, workLock, methodLock} {
+		if f, err := openLock(filepath.Join(runDir, name)); err == nil { // else its first use reports the error
+			_ = f.Close()
+		}
+	}
+}
+
+// reviveRunDir re-creates a member's run directory if it was deleted. Tools work in it, and take its locks.
+func (in *Instance) reviveRunDir() {
+	if dir := in.Config().RunDir; in.Keeper != nil && !disk.Exists(dir) && os.Mkdir(dir, 0o700) == nil {
+		in.Log.Warn("the run directory was deleted; re-created it", "directory", dir)
+	}
+}
+
 // ErrNoDataDir means that no command may run in the data directory now.
 var ErrNoDataDir = errors.New("it waits for an operation on the data directory")
 
@@ -47,7 +81,8 @@ func (in *Instance) EnterDataDir(cfg spec.Config) (*os.File, error) {
 	if err := in.Hidden(); err != nil {
 		return nil, errors.Join(ErrNoDataDir, err)
 	}
-	lock, err := os.OpenFile(filepath.Join(cfg.RunDir, commandLock), os.O_CREATE|os.O_RDWR, 0o600)
+	in.reviveRunDir()
+	lock, err := openLock(filepath.Join(cfg.RunDir, commandLock))
 	if err != nil {
 		return nil, err
 	}
@@ -91,12 +126,12 @@ func descendsFrom(pid, ancestor int) bool {
 // LockWork takes the work lock for a tool that is about to start. The lock belongs to the open file, which only the
 // tool and its children inherit. So it is free exactly when none of them is left, no matter which agent started them.
 func (in *Instance) LockWork(ctx context.Context) (*os.File, error) {
-	return in.lock(ctx, "work.lock", in.IsWriter)
+	return in.lock(ctx, workLock, in.IsWriter)
 }
 
 // LockMethod is LockWork for a custom method.
 func (in *Instance) LockMethod(ctx context.Context) (*os.File, error) {
-	return in.lockAgainstAll(ctx, "method.lock")
+	return in.lockAgainstAll(ctx, methodLock)
 }
 
 // lockAgainstAll takes a lock that the operator's commands inherit. Any binary that holds it is killed, except the
@@ -111,7 +146,8 @@ func (in *Instance) lockAgainstAll(ctx context.Context, name string) (*os.File, 
 
 func (in *Instance) lock(ctx context.Context, name string, worker func(executable string) bool) (*os.File, error) {
 	path := filepath.Join(in.Config().RunDir, name)
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	in.reviveRunDir()
+	f, err := openLock(path)
 	if err != nil {
 		return nil, fail.Unavailable("open work lock", err)
 	}

@@ -20,6 +20,7 @@ import (
 
 // pg_rewind and pg_basebackup replace all files in the data directory with the source's. That includes the certificate,
 // which names a host, and the log, which tells why this member failed. Such files wait in the run directory meanwhile.
+// If that takes none, the logs are lost, and the others wait in memory.
 
 func ownFilesDir(c spec.Config) string { return filepath.Join(c.RunDir, "own-files") }
 
@@ -44,7 +45,10 @@ func (in *Instance) SaveOwnFiles(conf bool) (err error) {
 		paths = append(paths, slices.DeleteFunc(tree.Files, func(path string) bool { return path == c.ConfFile() })...)
 	}
 	for _, path := range paths {
-		err = errors.Join(err, saveOwn(c, path, copyOwn)) // the tool may need them
+		if unsaved := saveOwn(c, path, copyOwn); unsaved != nil { // a copy, because the tool may need them
+			in.Log.Warn("cannot save one of this member's own files in the run directory; holding it in memory", "err", unsaved)
+			err = errors.Join(err, saveOwn(c, path, in.held.hold))
+		}
 	}
 	if err := saveLogs(c, cmp.Or(tree.Setting("log_directory"), "log"), roomForLogs(c)); err != nil {
 		in.Log.Warn("cannot keep all of PostgreSQL's log files", "err", err)
@@ -89,8 +93,11 @@ func saveLogs(c spec.Config, dir string, room int64) error {
 func (in *Instance) RestoreOwnFiles() {
 	c := in.Config()
 	err := transferTree(ownFilesDir(c), c.Home(), moveOwn)
-	if err == nil {
+	if err == nil && disk.Exists(ownFilesDir(c)) {
 		err = os.RemoveAll(ownFilesDir(c))
+	}
+	if err := in.held.putBack(true); err != nil {
+		in.Log.Error("cannot put this member's own files back; install them again", "err", err)
 	}
 	if err != nil {
 		in.Log.Error("cannot put this member's own files back; move them into the data directory", "from", ownFilesDir(c), "err", err)
@@ -121,9 +128,7 @@ func transferTree(from, to string, transfer func(from, to string) error) error {
 		}
 		target := to + strings.TrimPrefix(path, from)
 		dirs[filepath.Dir(target)], dirs[filepath.Dir(filepath.Dir(target))] = true, true
-		if err := os.MkdirAll(filepath.Dir(target), 0o700); err != nil {
-			return err
-		}
+		_ = os.MkdirAll(filepath.Dir(target), 0o700) // a transfer that needs it fails
 		if info, err := os.Lstat(target); err == nil && info.IsDir() {
 			_ = os.RemoveAll(target) // the source's logs, where this member has a link; a failure shows below
 		}
@@ -149,8 +154,16 @@ func moveOwn(from, to string) error {
 // partialEnd marks a copy that is being written.
 const partialEnd = ".regent-partial"
 
-// copyOwn copies a file or link atomically. The copy is writable. It is private if the original is another user's, because
-// PostgreSQL accepts a key that the group can read only from root.
+// modeOfCopy makes a copy writable. It is private if the original is another user's, because PostgreSQL accepts a key that
+// the group can read only from root.
+func modeOfCopy(original string) os.FileMode {
+	if st := (unix.Stat_t{}); unix.Stat(original, &st) == nil && int(st.Uid) == os.Geteuid() {
+		return os.FileMode(st.Mode).Perm() | 0o600
+	}
+	return 0o600
+}
+
+// copyOwn copies a file or link atomically.
 func copyOwn(from, to string) error {
 	partial := to + partialEnd
 	defer func() { _ = os.Remove(partial) }()
@@ -158,10 +171,7 @@ func copyOwn(from, to string) error {
 	if _ = os.Remove(partial); err == nil {
 		err = os.Symlink(target, partial)
 	} else if err = disk.Room(filepath.Dir(to), disk.Size(from)); err == nil {
-		err = disk.CopyFile(from, partial)
-		if st := (unix.Stat_t{}); err == nil && unix.Stat(from, &st) == nil && int(st.Uid) == os.Geteuid() {
-			err = os.Chmod(partial, os.FileMode(st.Mode).Perm()|0o600)
-		}
+		err = cmp.Or(disk.CopyFile(from, partial), os.Chmod(partial, modeOfCopy(from)))
 	}
 	if err != nil {
 		return err
@@ -173,6 +183,9 @@ func copyOwn(from, to string) error {
 // would fail halfway at such a file.
 func (in *Instance) UnprotectOwnFiles() error {
 	c := in.Config()
+	if err := in.held.putBack(false); err != nil {
+		return err
+	}
 	return transferTree(ownFilesDir(c), c.Home(), func(saved, path string) error {
 		if errors.Is(unix.Access(path, unix.W_OK), os.ErrPermission) {
 			return copyOwn(saved, path)

@@ -97,6 +97,7 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 		t.Args = append(slices.Clone(t.Args), "--lc_messages=C") // the files that it reads would win over the environment
 	}
 	cfg := in.Config()
+	in.reviveRunDir()
 	out := &Tail{Max: OutputKept}
 	cmd := exec.CommandContext(ctx, cfg.Tool(t.Name), withoutWorkers(t.Name, session.SingleUserArgs(cfg, t.Args))...)
 	cmd.Dir = cmp.Or(t.Dir, cfg.RunDir)

@@ -75,10 +75,11 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRow
 
 // RecallDiverged finds the last loss that an earlier agent has reported, unless it was acknowledged.
 func (m *Manager) RecallDiverged() {
-	switch kept, _, err := KeptWAL(m.Config()); {
-	case err != nil:
+	kept, _, err := KeptWAL(m.Config())
+	if err != nil {
 		m.Log.Warn("cannot read the copies of this member's diverged WAL", "err", err)
-	case len(kept) > 0 && !disk.Exists(filepath.Join(kept[len(kept)-1].Folder, divergedAcknowledged)):
+	}
+	if len(kept) > 0 && !disk.Exists(filepath.Join(kept[len(kept)-1].Folder, divergedAcknowledged)) {
 		m.report(kept[len(kept)-1])
 	}
 }
@@ -127,8 +128,8 @@ func (m *Manager) AcknowledgeGivenUp() error {
 }
 
 // KeptWAL lists the copies of diverged WAL, oldest first, and the directories of incomplete copies. It ignores
-// directories with other names.
-func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, err error) {
+// directories with other names. A copy whose description can't be read is in neither list, and makes an error.
+func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, unread error) {
 	all := c.Beside(divergedDir)
 	entries, err := os.ReadDir(all)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -144,16 +145,17 @@ func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, err error) 
 		case errors.Is(err, os.ErrNotExist):
 			broken = append(broken, copyDir)
 			continue
-		case err != nil:
-			return nil, nil, fmt.Errorf("read the description of diverged WAL: %w", err)
+		case err == nil:
+			err = json.Unmarshal(b, &g)
 		}
-		if err := json.Unmarshal(b, &g); err != nil {
-			return nil, nil, fmt.Errorf("read the description of diverged WAL: %s: %w", copyDir, err)
+		if err != nil {
+			unread = fmt.Errorf("read the description of diverged WAL: %s: %w", copyDir, err)
+			continue
 		}
 		g.Folder = copyDir
 		kept = append(kept, g)
 	}
-	return kept, broken, nil
+	return kept, broken, unread
 }
 
 // divergedName matches the directories that keepWAL creates. They sort by time.
@@ -162,10 +164,7 @@ var divergedName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
 // keepWAL copies segments and all history files to a new directory, and removes the copies beyond divergedSets. It returns
 // g with its Folder, or what an earlier attempt at the same rejoin has recorded.
 func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64) (events.GivenUp, error) {
-	kept, broken, err := KeptWAL(c)
-	if err != nil {
-		return g, err
-	}
+	kept, broken, _ := KeptWAL(c) // a damaged copy stays, and must not cost the new one
 	for _, k := range slices.Backward(kept) {
 		switch {
 		case !sameLoss(k, g):
@@ -190,7 +189,7 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(copied.Folder, 0o700)); err != nil {
 		return g, fmt.Errorf("keep WAL: %w", err)
 	}
-	err = disk.Room(copied.Folder, total)
+	err := disk.Room(copied.Folder, total)
 	if err == nil {
 		err = copyWAL(ctx, c, copied, names)
 	}

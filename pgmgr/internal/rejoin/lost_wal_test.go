@@ -20,6 +20,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, note := range map[string]string{
+		"20250101T000000Z-timeline-1": "damaged",
 		"20260101T000000Z-timeline-1": `{"timeline":1}`, "20260102T000000Z-timeline-1": `{"timeline":1,"fork":7}`,
 		"20260103T000000Z-timeline-2": `{"timeline":2}`, "20260104T000000Z-timeline-2": "", "of Tuesday": `{"timeline":1}`,
 	} {
@@ -39,7 +40,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 	}
 	left, err := filepath.Glob(filepath.Join(all, "*"))
 	want := []string{
-		filepath.Join(all, "20260102T000000Z-timeline-1"),
+		filepath.Join(all, "20250101T000000Z-timeline-1"), filepath.Join(all, "20260102T000000Z-timeline-1"),
 		filepath.Join(all, "20260103T000000Z-timeline-2"), g.Folder, filepath.Join(all, "of Tuesday"),
 	}
 	if err != nil || !slices.Equal(left, want) {

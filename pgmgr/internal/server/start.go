@@ -219,12 +219,24 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 		}
 	}
 	adj, _ := os.ReadFile(instance.OomFile) // if this system has none, nothing is adjusted
-	req := keeper.StartRequest{Args: args, Env: instance.ServerEnv(string(adj)), LogFile: cfg.LogFile(), Grant: o.Grant}
+	req := keeper.StartRequest{Args: args, Env: instance.ServerEnv(string(adj)), LogFile: m.usableLog(), Grant: o.Grant}
 	req.Args[0] = cfg.BinaryPath("postgres")
 	if real, err := filepath.EvalSymlinks(req.Args[0]); err == nil && !keeper.IsServer(req.Args[0]) {
 		req.Args[0] = real // the keeper recognizes a server by its binary's name
 	}
 	return req, nil
+}
+
+// usableLog returns the file for the server's output. A server without a log is better than none.
+func (m *Manager) usableLog() string {
+	path := m.Config().LogFile()
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		m.Log.Warn("cannot open PostgreSQL's log; its output is discarded until its next start", "err", err)
+		return os.DevNull
+	}
+	_ = f.Close() // nothing was written
+	return path
 }
 
 // mayStartAsPrimary refuses a start that would create a second history on one timeline. Otherwise it removes the signal

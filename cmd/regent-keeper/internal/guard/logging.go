@@ -55,8 +55,8 @@ func openLog(path string) (*os.File, error) {
 		return os.Stderr, nil
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("open log: %w", err)
+	if err != nil { // PostgreSQL must not be left without a keeper for that
+		return os.OpenFile(os.DevNull, os.O_WRONLY, 0)
 	}
 	return f, nil
 }
