@@ -14,7 +14,7 @@ import (
 )
 
 // historyOf makes a lineage: the positions where timelines 1, 2, … were left.
-func historyOf(forks ...events.LSN) pgdata.Lineage {
+func lineageWith(forks ...events.LSN) pgdata.Lineage {
 	var l pgdata.Lineage
 	for i, at := range forks {
 		l = append(l, events.HistoryLine{Timeline: events.Timeline(i + 1), LSN: at})
@@ -31,24 +31,24 @@ func TestTimelinesMustBeTheUpstreamsOrItsAncestors(t *testing.T) {
 		lineage pgdata.Lineage
 		want    string // part of the reason; empty: no conflict
 	}{
-		"the same":            {2, 2, map[events.Timeline]string{2: "1\t0/10\n"}, historyOf(0x10), ""},
-		"the same, no file":   {2, 2, nil, historyOf(0x10), ""},
-		"an ancestor":         {2, 4, map[events.Timeline]string{2: "1\t0/10\n"}, historyOf(0x10, 0x20, 0x30), ""},
-		"the first":           {1, 2, nil, historyOf(0x10), ""},
-		"ahead":               {3, 2, nil, historyOf(0x10), "doesn't have"},
+		"the same":            {2, 2, map[events.Timeline]string{2: "1\t0/10\n"}, lineageWith(0x10), ""},
+		"the same, no file":   {2, 2, nil, lineageWith(0x10), ""},
+		"an ancestor":         {2, 4, map[events.Timeline]string{2: "1\t0/10\n"}, lineageWith(0x10, 0x20, 0x30), ""},
+		"the first":           {1, 2, nil, lineageWith(0x10), ""},
+		"ahead":               {3, 2, nil, lineageWith(0x10), "doesn't have"},
 		"a side branch":       {2, 3, nil, pgdata.Lineage{{Timeline: 1, LSN: 0x10}}, "isn't an ancestor"},
-		"same number, forked": {2, 2, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10), "branched off at another position"},
-		"ancestor, forked":    {2, 3, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10, 0x20), "branched off at another position"},
-		"fetched history":     {1, 2, map[events.Timeline]string{2: "1\t0/10\n"}, historyOf(0x10), ""},
-		"newer fetched":       {1, 3, map[events.Timeline]string{2: "1\t0/10\n", 3: "1\t0/10\n2\t0/20\n"}, historyOf(0x10, 0x20), ""},
+		"same number, forked": {2, 2, map[events.Timeline]string{2: "1\t0/11\n"}, lineageWith(0x10), "branched off at another position"},
+		"ancestor, forked":    {2, 3, map[events.Timeline]string{2: "1\t0/11\n"}, lineageWith(0x10, 0x20), "branched off at another position"},
+		"fetched history":     {1, 2, map[events.Timeline]string{2: "1\t0/10\n"}, lineageWith(0x10), ""},
+		"newer fetched":       {1, 3, map[events.Timeline]string{2: "1\t0/10\n", 3: "1\t0/10\n2\t0/20\n"}, lineageWith(0x10, 0x20), ""},
 		"stray, too new":      {1, 1, map[events.Timeline]string{2: "1\t0/10\n"}, nil, "00000002.history"},
 		"stray, side branch": {
 			1, 3, map[events.Timeline]string{2: "1\t0/10\n"}, pgdata.Lineage{{Timeline: 1, LSN: 0x10}}, "00000002.history",
 		},
-		"stray, other fork":    {1, 2, map[events.Timeline]string{2: "1\t0/11\n"}, historyOf(0x10), "00000002.history"},
-		"stray, unreadable":    {1, 2, map[events.Timeline]string{2: "nonsense"}, historyOf(0x10), "00000002.history"},
-		"unreadable, our own":  {2, 2, map[events.Timeline]string{2: "nonsense"}, historyOf(0x10), ""},
-		"stray above the same": {2, 2, map[events.Timeline]string{3: "1\t0/10\n2\t0/20\n"}, historyOf(0x10), "00000003.history"},
+		"stray, other fork":    {1, 2, map[events.Timeline]string{2: "1\t0/11\n"}, lineageWith(0x10), "00000002.history"},
+		"stray, unreadable":    {1, 2, map[events.Timeline]string{2: "nonsense"}, lineageWith(0x10), "00000002.history"},
+		"unreadable, our own":  {2, 2, map[events.Timeline]string{2: "nonsense"}, lineageWith(0x10), ""},
+		"stray above the same": {2, 2, map[events.Timeline]string{3: "1\t0/10\n2\t0/20\n"}, lineageWith(0x10), "00000003.history"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := spec.Config{DataDir: t.TempDir()}
