@@ -20,8 +20,7 @@ func (a *assessor) checkMember(r Report) {
 		if r.TLS != nil {
 			a.checkTLS(r, Warning)
 		} else if r.Member != a.Leader {
-			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, fmt.Sprintf(
-				"Start its agent, or repair the network to it: it rejoins by itself. If it is gone for good: `regent remove --member %s`.", r.Member))
+			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, a.missingRemedy(r))
 		}
 		return
 	}
@@ -55,6 +54,14 @@ func (a *assessor) checkMember(r Report) {
 	}
 }
 
+func (a *assessor) missingRemedy(r Report) string {
+	first := "Start its agent, or repair the network to it"
+	if key, there := a.View.Member(r.Member); there && key.State != "stopped" && a.StoreError == "" {
+		first = "Its key is still in the DCS, so check the network to its REST API. If its agent is down, start it"
+	}
+	return fmt.Sprintf("%s: it rejoins by itself. If it is gone for good: `regent remove --member %s`.", first, r.Member)
+}
+
 func (a *assessor) restartRemedy(r Report) string {
 	if f, found := r.finding(WouldNotStart); found {
 		return "Don't restart it yet: PostgreSQL would not start. " + f.Remedy + "."
@@ -64,6 +71,9 @@ func (a *assessor) restartRemedy(r Report) string {
 
 // checkTrouble adds the problem that the member itself reports, and returns whether that explains its state.
 func (a *assessor) checkTrouble(r Report) bool {
+	if r.Own.Code != "" {
+		r.Trouble = r.Own
+	}
 	t, severity := r.Trouble, Warning
 	switch t.Code {
 	case "", StoreUnreachable, NoPrimary, OrphanedPrimary, CommitsBlocked, SlotLostChanges: // reported for the cluster

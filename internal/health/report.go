@@ -30,6 +30,8 @@ type Report struct {
 	Activity string `json:"activity,omitempty"`
 	// Trouble is a problem that the member knows about, and that may not resolve itself.
 	Trouble Trouble `json:"trouble,omitzero"`
+	// Own is why its PostgreSQL doesn't answer, if Trouble is a problem of the cluster. Older agents leave it out.
+	Own Trouble `json:"own_trouble,omitzero"`
 	// Standstill is the advice if the member has long made no progress towards a role.
 	Standstill string `json:"standstill,omitempty"`
 	// Unusable is why it can't apply the configuration.
@@ -148,7 +150,7 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	if r.Applied = new(events.Revision); s.Configuration.Done == s.Configuration.Ready {
 		r.Applied = &set.ConfigVersion
 	}
-	r.Standstill = Standstill(s)
+	r.Standstill, r.Own = Standstill(s), hiddenTrouble(s)
 	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom

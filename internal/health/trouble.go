@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -39,6 +40,17 @@ func trouble(code Code, cause, remedy string) Trouble {
 // TroubleOf returns the worst problem in a member's state, or the zero value if there is none.
 func TroubleOf(s *fsm.State) Trouble {
 	return cmp.Or(clusterTrouble(s), memberTrouble(s), consumerTrouble(s))
+}
+
+// hiddenTrouble returns what keeps the member's PostgreSQL from answering, if TroubleOf reports the cluster's problem instead.
+// That is often the cause of the other.
+func hiddenTrouble(s *fsm.State) Trouble {
+	t := memberTrouble(s)
+	if t.Code == "" || s.Postgres.State.Ready || clusterTrouble(s).Code == "" {
+		return Trouble{}
+	}
+	t.Cause = cmp.Or(t.Cause, s.Last.Reason.Text)
+	return t
 }
 
 // consumerTrouble is a loss that no operator has acknowledged.
@@ -90,17 +102,36 @@ func holdupTrouble(s *fsm.State) Trouble {
 
 const fixAndWait = "Fix what the reason names; PostgreSQL's log says more. It is tried again by itself."
 
+// minimalWAL matches what PostgreSQL says of data that it can't run as a standby, which is how every member starts. pg_resetwal
+// leaves such data.
+var minimalWAL = regexp.MustCompile(`wal_level=minimal|wal_level to higher|Either set wal_level`)
+
+func failureRemedy(why string, leaderless bool, reinit string) string {
+	const reset = "After pg_resetwal or wal_level=minimal, PostgreSQL can't start as a standby. "
+	switch {
+	case !minimalWAL.MatchString(why):
+		return fixAndWait
+	case leaderless:
+		return reset + "If this data is to lead, stop its agent, delete DATA_DIR/standby.signal, run " +
+			"`postgres --single -D DATA_DIR postgres </dev/null` as its owner, and start the agent again. Then reinitialize the other members."
+	}
+	return reset + "Have it reinitialized: " + reinit + "."
+}
+
 const endTheLock = "If it is a lock, wait for it, or end that process with pg_terminate_backend(). This causes no failover."
 
 // memberTrouble returns this member's own problem, and its remedy.
 func memberTrouble(s *fsm.State) Trouble {
-	pg, me := s.Postgres.State, s.Member()
+	pg, leaderless := s.Postgres.State, s.Store.Known && !s.Store.View.Leader.Locked()
 	reinit := fmt.Sprintf("`regent reinit %s %s`", s.Scope, s.Self)
-	switch _, rule, _ := strings.Cut(s.Last.Reason.Rule, "/"); {
+	_, rule, _ := strings.Cut(s.Last.Reason.Rule, "/")
+	switch {
 	case pg.Hidden != "" && s.Phase == fsm.Leading:
 		return trouble(DataHidden, pg.Hidden, "Undo the mount or move, and run CHECKPOINT. Don't restart it before that.")
 	case pg.Hidden != "":
 		return trouble(DataHidden, pg.Hidden, "Restart its agent, which then starts PostgreSQL on the visible data. Or undo the mount or move.")
+	case (rule == "stuck" || rule == "data-broken") && leaderless:
+		return trouble(DataUnusable, "", "Repair its data, or restore a backup. Once another member leads, "+reinit+" replaces it.")
 	case rule == "stuck" || rule == "data-broken":
 		return trouble(DataUnusable, "", "Save what you need of its data, then have it reinitialized: "+reinit+".")
 	case s.Stall.Cause == events.StallVolume:
@@ -127,13 +158,22 @@ func memberTrouble(s *fsm.State) Trouble {
 	case rule == "unresponsive" || pg.Hung:
 		return trouble(PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory.")
 	case rule == "pause-after-failure" || rule == "again":
-		return trouble(OperationFailing, "", fixAndWait)
+		return trouble(OperationFailing, "", failureRemedy(s.Rejoin.Why, leaderless, reinit))
+	case leaderless && s.Phase == fsm.Starting && s.Rejoin.Starts > 1 && !pg.Ready: // the cause outlasts each new attempt
+		return trouble(OperationFailing, s.Rejoin.Why, failureRemedy(s.Rejoin.Why, leaderless, reinit))
 	case s.Phase == fsm.Reviving && (s.Revive.Why != "" || s.Revive.Tries > 1):
 		return trouble(OperationFailing, cmp.Or(s.Revive.Why, "PostgreSQL has crashed, and has failed to start again"), fixAndWait)
 	case rule == "judge-later" && !pg.Running:
 		return trouble(MemberNotReady, "",
 			"It starts PostgreSQL once it can log in to the leader's. Check that server, the network to it, and the login. "+
 				"If only pg_rewind's login is refused, "+reinit+" works without it.")
+	}
+	return replicationTrouble(s, rule, reinit)
+}
+
+// replicationTrouble returns the lesser problems of a member, most of them with its stream.
+func replicationTrouble(s *fsm.State, rule, reinit string) Trouble {
+	switch pg, me := s.Postgres.State, s.Member(); {
 	case me.Relay == events.RelayImpossible:
 		return trouble(NotStreaming, me.Stranded, "Check that standby_cluster names the right primary. Then save what you need of this "+
 			"cluster's data, and have it replaced: "+reinit+", and after that the other members.")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -59,13 +60,13 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 		a.add(StoreUnreachable, Critical, "", "The store doesn't answer, and no primary is known.", a.StoreError, restoreStore)
 	case a.Rules.Paused:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "maintenance mode is on",
-			"Start the primary's agent, or end maintenance mode: `regent resume`.")
+			a.pausedRemedy())
 	case len(misconfigured) > 0 && len(misconfigured) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "no member can apply the configuration: "+a.report(misconfigured[0]).Unusable,
 			repairConfig)
 	case known:
 		if r.Trouble.Code == NoPrimary {
-			r = a.nearestToLead()
+			r.Trouble = a.rootOf(a.nearestToLead())
 		}
 		a.add(NoPrimary, Critical, "", "Nobody leads.", r.Trouble.Cause, r.Trouble.Remedy)
 	case len(standing) > 0 && len(standing) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
@@ -76,6 +77,26 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	default:
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "", waitForElection)
 	}
+}
+
+func (a *assessor) pausedRemedy() string {
+	if len(a.Reports) > 0 && len(a.members(func(r Report) bool { return r.Unreachable != "" })) == 0 {
+		return "End maintenance mode: `regent resume`."
+	}
+	return "Start the primary's agent if it is down, or end maintenance mode: `regent resume`."
+}
+
+// rootOf returns a waiting member's trouble. If its advice refers to a member that knows what is wrong with it, the remedy is
+// that one's, because it loses nothing.
+func (a *assessor) rootOf(waiting Report) Trouble {
+	t := waiting.Trouble
+	for _, r := range a.Reports {
+		if r.Member != waiting.Member && r.Own.Code != "" && strings.Contains(t.Remedy, "`regent why --member "+string(r.Member)+"`") {
+			return trouble(t.Code, fmt.Sprintf("%s waits for %s: %s", waiting.Member, r.Member, r.Own.Cause), fmt.Sprintf(
+				"On %s: %s If that is not possible, `regent why --member %s` says what else ends the wait.", r.Member, r.Own.Remedy, waiting.Member))
+		}
+	}
+	return t
 }
 
 // nearestToLead returns the waiting member whose advice counts. That may be a failover to it, so it is the one that would lose least.

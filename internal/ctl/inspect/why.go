@@ -99,7 +99,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 		answer.Brief = story.Brief{
 			What: "The agent doesn't answer. What follows is the end of its journal.",
 			Why:  "it doesn't run, or hangs, or can't be reached at restapi.connect_address",
-			Do:   "Start it: a primary without its agent is stopped when its lease ends. `regent list` says who leads.",
+			Do:   "If it is down, start it: a primary without its agent is stopped when its lease ends. `regent list` says who leads.",
 		}
 		if hidden != nil {
 			answer.Brief = story.Brief{

@@ -52,7 +52,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	c := s.look(ctx)
 	r, b := scrub.Messages(s.opt.Secrets, health.ReportOf(&c.state, c.live)), scrub.Messages(s.opt.Secrets, s.brief(&c.state))
 	r.Member, r.Doing, r.Reason, r.Leads, r.Failsafe = s.opt.Name, b.What, b.Why, c.leads(), c.state.FailsafeActive(c.now)
-	r.Activity = b.Activity()
+	r.Activity, r.Own.Cause = b.Activity(), s.opt.Secrets.Text(r.Own.Cause)
 	pg := c.state.Postgres.State
 	r.Unconfirmed = r.Primary && s.staysStuck(ctx, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
 	r.ReplayStands = r.Answers && s.staysStuck(ctx, pg, func(now events.PostgresState) bool {

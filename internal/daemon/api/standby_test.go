@@ -104,7 +104,9 @@ func TestNoClusterIsPromotedOnAnUnknownFact(t *testing.T) {
 	state := func(f func(*fsm.State)) change { return func(w *world) { w.agent.change(f) } }
 	remote := func(servers ...*events.RemoteServer) change { return func(w *world) { w.remoteIs(servers...) } }
 	answer := func(status string) change { return func(w *world) { w.peers["other:8008"] = status } }
-	onlyKey := func(rest string) change { return func(w *world) { delete(w.peers, "other:8008"); w.put(otherKey + rest) } }
+	onlyKey := func(rest string) change {
+		return func(w *world) { delete(w.peers, "other:8008"); w.put(otherKey + rest) }
+	}
 	meanwhile := func(key string) change {
 		return func(w *world) {
 			w.server.opt.ExamineRemote = func(context.Context, events.Upstream) ([]events.RemoteServer, error) { w.put(key); return nil, nil }

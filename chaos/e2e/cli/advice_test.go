@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// The last member restarts, and can't lead for a cause of its own. The test does what `list` and `why` advise.
+func TestTheAdviceForTheLastMemberWorks(t *testing.T) {
+	testset.OnlyAll(t)
+	testcluster.Parallel(t)
+	l := startWith(t, unhurried(1))
+	n := l.primary
+	offline := func(tool string, args ...string) {
+		if out, err := n.Run(exec.CommandContext(l.ctx, filepath.Join(pgtest.BinDir(t), tool), args...)); err != nil {
+			t.Fatalf("%s: %v\n%s", tool, err, out)
+		}
+	}
+	advises := func(want string) {
+		l.comesToSay("[no-primary] Nobody leads. Cause…"+want, "list")
+		l.comesToSay("Why:…"+want, "why")
+		if out := l.regent("no-primary", "list"); strings.Contains(out, "regent failover") || strings.Contains(out, "Start ") {
+			t.Errorf("the advice is wrong:\n%s", out)
+		}
+	}
+	l.must(n.StopAgent(l.ctx))
+	offline("pg_resetwal", n.DataDir())
+	l.must(n.PowerOn())
+	advises("wal_level…postgres --single")
+	l.must(n.StopAgent(l.ctx))
+	l.must(os.Remove(filepath.Join(n.DataDir(), "standby.signal")))
+	offline("postgres", "--single", "-D", n.DataDir(), "postgres")
+	l.must(n.PowerOn())
+	l.answers("SELECT pg_is_in_recovery()", "f", n)
+
+	l.execute(n, "ALTER ROLE postgres PASSWORD 'rotated'")
+	l.must(n.StopAgent(l.ctx))
+	l.must(n.PowerOn())
+	advises("authentication failed…regent reload")
+	l.comesToSay("[agent-login-refused]", "list")
+	l.must(n.AmendConfig(fmt.Sprintf("postgres, password: %q", l.c.Password()), "postgres, password: rotated"))
+	l.regent("Reload request received", "reload", "demo", n.Name(), "--force")
+	l.gauge(n, "patroni_primary")
+}
