@@ -39,3 +39,26 @@ func TestAMembersOwnFilesSurviveARewindAndAReinitialization(t *testing.T) {
 	check("a reinitialization at the second attempt")
 	a.rejoin(b)
 }
+
+// An operator has put the data in place after an interrupted copy. A copy long afterwards knows nothing of the first.
+func TestWhatAnInterruptedCopyHasKeptEndsWithAStart(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b, formerWAL := replicaOf(t, "b", a), t.TempDir()
+	const segment = "000000010000000000000077"
+	b.stop()
+	writeAll(t, formerWAL, map[string]string{segment: "of the data that was moved away"})
+	writeAll(t, b.config().RunDir, map[string]string{"own-files/server.crt": "expired", "pg_wal.link": formerWAL})
+	b.startsAlone()
+	b.stop()
+	b.must("empty it", os.RemoveAll(b.config().DataDir))
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	for path, want := range map[string]bool{
+		b.config().DataPath("server.crt"): false, b.config().RunDir + "/own-files.left/server.crt": true, formerWAL + "/" + segment: true,
+	} {
+		if _, err := os.Stat(path); (err == nil) != want {
+			t.Errorf("%s exists: %t", path, !want)
+		}
+	}
+}

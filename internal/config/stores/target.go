@@ -118,7 +118,8 @@ func (m Moved) InForce(file *config.Config) (*config.Config, error) {
 	target, ok := file.Target()
 	if !ok || Describe(target) != m.To {
 		return nil, fmt.Errorf("the file names the store %q, from which the cluster has been moved to %q: put the section of that "+
-			"one in its place (docs/stores.md)", m.From, m.To)
+			"one in its place (docs/stores.md). Only if that cluster is gone and this is a new one, delete %s in regent.run_dir",
+			m.From, m.To, movedFile)
 	}
 	return target, nil
 }

@@ -121,7 +121,11 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 		return fail.FromKeeper(op, err)
 	}
 	m.Log.Info("started PostgreSQL; its log is in this file, unless logging_collector is on", "file", req.LogFile)
-	return m.awaitReady(ctx, op, said)
+	if err := m.awaitReady(ctx, op, said); err != nil {
+		return err
+	}
+	m.EndNotesOfCopy()
+	return nil
 }
 
 // startRunning is Start when a server is there already.
