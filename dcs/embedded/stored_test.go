@@ -9,6 +9,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
 
@@ -109,4 +110,28 @@ func TestTheKeysOfD22623aAreRead(t *testing.T) {
 			t.Errorf("%s: %+v", what, c)
 		}
 	}
+}
+
+func TestTheKeysOfA7e6c35AreRead(t *testing.T) {
+	dir := recorded.JoinedMember(t)
+	if _, err := Recover(filepath.Join(dir, "raft"), recorded.JoinedName, recorded.JoinedAddr); err != nil {
+		t.Fatal(err)
+	}
+	v, err := openStored(t, dir, recorded.JoinedName, recorded.JoinedAddr).View(t.Context(), dcs.Linearizable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := dcs.Decode(v)
+	own, _ := c.Member(recorded.JoinedName)
+	for what, read := range map[string]bool{
+		"cluster": c.Initialize.SystemID == recorded.JoinedSystem && c.Leader.Name == recorded.JoinedLeader && c.History.Timeline() == 3,
+		"member":  own.Lost != "" && own.GivenUp != "",
+		"backup":  backups.Stored(v).Good.Of(c),
+	} {
+		if !read {
+			t.Errorf("%s: %+v", what, c)
+		}
+	}
+	backup, _ := v.Get(backups.Key)
+	recorded.Whole(t, backup.Value, backups.Stored(v))
 }

@@ -38,6 +38,21 @@ sync@9 [] {"leader":"n1","quorum":0,"sync_standby":"n2"}
 `)
 }
 
+// The sample has Endpoints, with the record of backups.
+func TestTheAnnotationsOfA7e6c35Open(t *testing.T) {
+	opens(t, simulated(true), "testdata/a7e6c35.json", `
+config@9 [] {"ttl":30}
+initialize@9 [] 7725359685996873036
+leader@4 [n1] n1
+members/n1@5 [n1] {"conn_url":"","api_url":"","state":"running","role":"primary","version":""}
+members/n2@8 [n2] {"conn_url":"","api_url":"","state":"running","role":"replica","version":""}
+regent/backup@15 [] {"good":{"member":"n1","ended":"2027-01-02T03:04:05Z"}}
+regent/term@9 [] {"term":2}
+status@12 [] {"optime":7}
+sync@12 [] {"leader":"n1","quorum":0,"sync_standby":"n2"}
+`)
+}
+
 func opens(t *testing.T, on stage, file, want string) {
 	on(t, func(w *world) {
 		var sample map[string][]layout.Meta

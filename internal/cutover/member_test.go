@@ -215,6 +215,13 @@ func TestTheRecordOfD22623aOpensWhole(t *testing.T) {
 	}
 }
 
+func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) {
+	from := Postgres{RunDir: filepath.Join(recorded.JoinedMember(t), "run")}
+	n, err := from.ReadNote()
+	must(t, err)
+	recorded.WholeFile(t, filepath.Join(from.RunDir, noteName), n)
+}
+
 func TestPaceTellsPercentRateAndTimeLeft(t *testing.T) {
 	var p pace
 	p.measure(pgmgr.Headway{Step: "copying"}, time.Unix(0, 0))

@@ -1,6 +1,7 @@
 package chart
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
@@ -44,4 +45,29 @@ func TestAFormerReleaseIsUpgradedAndThenGetsWhatIsNew(t *testing.T) {
 	c.says("kubectl exec shop-0 -- cat /etc/regent-secrets/application/password", "^a b")
 	c.sh("kubectl exec shop-0 -- bash /etc/regent/create-application")
 	c.says(`kubectl exec app -- sh -c 'psql "$(grep a%20b /etc/regent-clients/shop/uri)" -Atc "SELECT 1"'`, "^1$")
+}
+
+// Clients trust the authority and know the passwords, and a restore needs the backups where they are.
+func TestTheSecretsAndBackupsOfTheLatestReleaseStay(t *testing.T) {
+	c := start(t)
+	c.withBucket()
+	c.sh(createS3Secret + "helm install shop " + latestChart + " --wait " + toS3 +
+		"--set members=1,application.database=shop,image=regent:" + latestRelease)
+	c.says(listBackups, "full backup")
+	c.startApplication()
+	c.asApplication("CREATE TABLE orders AS SELECT 1 AS id")
+	const stored = `kubectl get secrets -l app.kubernetes.io/instance=shop -o 'jsonpath={range .items[*]}{.metadata.name} {.data}{"\n"}{end}'
+		` + listBackups + " | grep 'full backup' | sed -n 1p"
+	before := c.sh(stored)
+	for _, name := range []string{"shop-authority", "shop-server-tls", "shop-app"} {
+		if !strings.Contains(before, name) {
+			t.Fatalf("the release has made no Secret %s", name)
+		}
+	}
+	c.sh(upgrade + "--wait --set image=$IMAGE")
+	c.says(`kubectl exec app -- sh -c 'psql "$DATABASE_URL" -Atc "TABLE orders"'`, "^1$")
+	if after := c.sh(stored); after != before {
+		t.Errorf("the Secrets and the first backup were\n%s\nand are\n%s", before, after)
+	}
+	c.archiveAll(c.node.Pods()[0])
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-const formerArchive = "release-" + formerRelease + "-chart.tar"
+func chartArchive(release string) string { return "release-" + release + "-chart.tar" }
 
 // buildFormerRelease returns the directory with that release's binaries, and an archive with its chart.
-func buildFormerRelease(clone string) []string {
+func buildFormerRelease(clone, release string) []string {
 	cmd := exec.Command("bash", "-euc", `dir=$(scripts/former-release.sh "$0"); chart=$dir-chart.tar
 		git -c "safe.directory=$PWD" archive -o "$chart.$$" "$0" packaging/helm; mv "$chart.$$" "$chart"
-		printf '%s\n%s' "$dir" "$chart"`, formerRelease)
+		printf '%s\n%s' "$dir" "$chart"`, release)
 	cmd.Dir, cmd.Stderr = clone, os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -58,5 +58,6 @@ func images(t testing.TB) map[string]kubelet.Image {
 		"regent:15-17":            image(today, newer, 15, 17),
 		"regent:17":               image(today, newer, 17),
 		"regent:" + formerRelease: image(pgtest.Binary(t, "release-"+formerRelease), os.DevNull, 15),
+		"regent:" + latestRelease: image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
 	}
 }

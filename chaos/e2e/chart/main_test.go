@@ -29,9 +29,11 @@ import (
 
 const (
 	chart = "packaging/helm/regent"
-	// formerChart is the chart of the latest release, for the image regent:d22623a.
+	// formerChart is the chart of the last release without TLS and backups. Each release has an image regent:COMMIT.
 	formerChart   = "former/" + chart
 	formerRelease = "d22623a"
+	latestChart   = "latest/" + chart
+	latestRelease = "a7e6c35"
 	restricted    = "pod-security.kubernetes.io/enforce=restricted"
 	timeout       = 3 * time.Minute
 )
@@ -58,7 +60,8 @@ func TestMain(m *testing.M) {
 		build = append(build, etcd)
 	}
 	if !pgtest.Inside() {
-		build = append(build, buildFormerRelease(clone)...)
+		build = append(build, buildFormerRelease(clone, formerRelease)...)
+		build = append(build, buildFormerRelease(clone, latestRelease)...)
 	}
 	pgtest.MainIn(m, hosts.Run, build...)
 }
@@ -98,7 +101,8 @@ func offline(t testing.TB) *cluster {
 	for _, path := range sources {
 		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
 	}
-	c.sh("mkdir former; tar x -C former -f " + pgtest.Binary(t, formerArchive))
+	c.sh("mkdir former; tar x -C former -f " + pgtest.Binary(t, chartArchive(formerRelease)))
+	c.sh("mkdir latest; tar x -C latest -f " + pgtest.Binary(t, chartArchive(latestRelease)))
 	return c
 }
 

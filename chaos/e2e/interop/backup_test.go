@@ -17,7 +17,7 @@ func TestBackupsAreRecordedBesidePatroniAndAnEarlierRelease(t *testing.T) {
 		t.Run(store, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 			defer cancel()
-			o := Options{Store: store, Members: []sandbox.Program{sandbox.Regent, sandbox.Former, sandbox.Patroni}}
+			o := Options{Store: store, Release: "d22623a", Members: []sandbox.Program{sandbox.Regent, sandbox.Former, sandbox.Patroni}}
 			r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
 			for _, n := range r.Nodes() {
 				r.must(n.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))

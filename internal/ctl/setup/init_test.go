@@ -368,9 +368,13 @@ func TestTheUsersOwnAuthoritySigns(t *testing.T) {
 }
 
 // The sample's authority and secrets protect nothing.
-func TestAStoredDirectoryStillOpens(t *testing.T) {
+func TestAStoredDirectoryStillOpens(t *testing.T) { directoryOpens(t, "testdata/0.5.0") }
+
+func TestTheDirectoryOfA7e6c35Opens(t *testing.T) { directoryOpens(t, "testdata/a7e6c35") }
+
+func directoryOpens(t *testing.T, sample string) {
 	a := newAdmin(t)
-	if err := os.CopyFS(a.dir, os.DirFS("testdata/0.5.0")); err != nil {
+	if err := os.CopyFS(a.dir, os.DirFS(sample)); err != nil {
 		t.Fatal(err)
 	}
 	old := a.archive("pg1")

@@ -56,6 +56,10 @@ func TestTheJournalsOfD22623aOpenWhole(t *testing.T) {
 	journalsOpenWhole(t, recorded.SiteMember(t), "n2", recorded.SiteSystem)
 }
 
+func TestTheJournalsOfA7e6c35OpenWhole(t *testing.T) {
+	journalsOpenWhole(t, recorded.JoinedMember(t), recorded.JoinedLeader, recorded.JoinedSystem)
+}
+
 func journalsOpenWhole(t *testing.T, member string, leader events.NodeName, system events.SystemID) {
 	dir := filepath.Join(member, "run/journal")
 	kinds := map[events.Kind]bool{}
@@ -96,7 +100,8 @@ func journalsOpenWhole(t *testing.T, member string, leader events.NodeName, syst
 	stop()
 	defer func() { _ = j.Run(ctx) }()
 	state, err := Resume(found)
-	if m := state.Memory; !errors.Is(err, ErrOtherRules) || m.Leader != leader || m.System != system || len(m.Members) != 2 {
+	resumed := errors.Is(err, ErrOtherRules) || err == nil && system == recorded.JoinedSystem // the latest release may have today's table
+	if m := state.Memory; !resumed || m.Leader != leader || m.System != system || len(m.Members) != 2 {
 		t.Errorf("%v; remembered is %+v", err, m)
 	}
 }

@@ -51,6 +51,36 @@ func SiteMember(tb testing.TB) string {
 	return unpackBytes(tb, siteMember)
 }
 
+//go:embed testdata/member-a7e6c35.tar.gz
+var joinedMember []byte
+
+// Name, Addr and System of JoinedMember, and the leader that it followed.
+const (
+	JoinedName   = "pg1"
+	JoinedAddr   = "10.0.0.11:2222"
+	JoinedSystem = "7726183849657549132"
+	JoinedLeader = "pg2"
+)
+
+// JoinedMember is Member for an agent of a7e6c35. It also has data.given-up, without its WAL segments.
+//
+// The member is one of three from `regent init --async`, with a router. As the primary it went through `restore --to-name`, and
+// made a backup. Then it was killed with two rows that no standby had, and saved them when it rejoined.
+func JoinedMember(tb testing.TB) string {
+	tb.Helper()
+	return unpackBytes(tb, joinedMember)
+}
+
+// WholeFile is Whole for a file.
+func WholeFile(tb testing.TB, path string, read any) {
+	tb.Helper()
+	stored, err := os.ReadFile(path)
+	if err != nil {
+		tb.Fatal(err)
+	}
+	Whole(tb, stored, read)
+}
+
 func unpackBytes(tb testing.TB, content []byte) string {
 	tb.Helper()
 	archive := filepath.Join(tb.TempDir(), "member.tar.gz")

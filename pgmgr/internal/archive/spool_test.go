@@ -90,6 +90,10 @@ func TestTheFilesOfD22623aOpenWhole(t *testing.T) {
 		"000000020000000000000012", "000000020000000000000013")
 }
 
+func TestTheFilesOfA7e6c35OpenWhole(t *testing.T) {
+	filesOpenWhole(t, recorded.JoinedMember(t), recorded.JoinedName, recorded.JoinedSystem, "4OHBGINAWCDALZIN")
+}
+
 func filesOpenWhole(t *testing.T, dir, name string, system events.SystemID, data events.DataID, want ...string) {
 	c := spec.Config{Name: name, DataDir: filepath.Join(dir, "data"), RunDir: filepath.Join(dir, "run")}
 	if id, err := instance.ReadIdentity(c); id != data || err != nil {
@@ -105,7 +109,9 @@ func filesOpenWhole(t *testing.T, dir, name string, system events.SystemID, data
 	if err != nil || !slices.Equal(queued, want) {
 		t.Fatalf("queued for the archive: %v, %v", queued, err)
 	}
-	if _, err := os.Stat(QueuedPath(c, queued[0])); err != nil || spooledFor(c, system) != nil {
-		t.Errorf("the queued WAL would not be archived: %v, %v", err, spooledFor(c, system))
+	for _, name := range queued {
+		if _, err := os.Stat(QueuedPath(c, name)); err != nil || spooledFor(c, system) != nil {
+			t.Errorf("the queued WAL would not be archived: %v, %v", err, spooledFor(c, system))
+		}
 	}
 }

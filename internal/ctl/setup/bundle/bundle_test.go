@@ -51,3 +51,15 @@ func TestAnArchiveWithRightChecksumsIsStillChecked(t *testing.T) {
 		}
 	}
 }
+
+func TestTheArchivesOfA7e6c35OpenWhole(t *testing.T) {
+	for _, name := range []string{"pg1.tar", "clients.tar"} {
+		text, err := os.ReadFile("../testdata/a7e6c35/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if b, err := Read(text); err != nil || !bytes.Equal(b.Archive(), text) {
+			t.Errorf("%s is not written again as it was: %v", name, err)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -128,4 +129,19 @@ func TestAStoredRecordStillOpens(t *testing.T) {
 		r.Host.Cluster.Check() != nil {
 		t.Errorf("%+v: %v", r, err)
 	}
+}
+
+// The host is a member and a client, with a router.
+func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) {
+	text, err := os.ReadFile("testdata/joined-a7e6c35")
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := newHost(t)
+	h.put(recordFile, string(text))
+	r, err := readRecord(h.tree)
+	if err != nil {
+		t.Fatal(err)
+	}
+	h.expect(errors.Join(os.Remove(h.path(recordFile)), r.save(h.tree)), recordFile+"="+string(text))
 }
