@@ -42,6 +42,10 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.DataID, m.Impostors = events.DataID(doc.Get(fieldDataID).Str()), doc.Get(fieldImpostors).Str()
 		m.LocalCommit = doc.Get(fieldLocalCommit).Truthy()
 		m.Stranded, m.Relay = doc.Get(fieldStranded).Str(), events.Relay(doc.Get(fieldRelay).Str())
+		m.Misconfigured = doc.Get(fieldMisconfig).Truthy()
+		if version, ok := doc.Get(fieldExactUnder).Integer(); ok && version > 0 {
+			m.ExactUnder = events.Revision(version)
+		}
 		if version, ok := doc.Get(fieldLeaderCheck).Integer(); ok && version > 0 {
 			m.LeaderCheck = events.Revision(version)
 		}

@@ -64,6 +64,7 @@ func decodeFinal(v pyjson.Value, optime events.LSN) *events.FinalPosition {
 		return nil
 	}
 	f := &events.FinalPosition{LSN: lsnOf(v.Get("lsn")), End: optime, Timeline: events.Timeline(timeline)}
+	f.ShutdownAt, _ = v.Get("shutdown_at").Integer()
 	f.Planned, f.Open = v.Has("planned"), v.Has("open")
 	for _, item := range v.Get("holders").Items() {
 		f.Holders = append(f.Holders, events.NodeName(item.Str()))

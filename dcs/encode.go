@@ -51,6 +51,9 @@ type MemberData struct {
 	Impostors string
 	// LocalCommit is true if synchronous_commit makes this primary's commits wait for no standby.
 	LocalCommit bool
+	// Misconfigured and ExactUnder are those of events.Member.
+	Misconfigured bool
+	ExactUnder    events.Revision
 	// LeaderCheck is the version of the sync key that an unreachable leader is asked to replace.
 	LeaderCheck events.Revision
 	// Unfit says why the member's last promotion failed. Unfenced says why its primary runs without a fencing deadline.
@@ -130,9 +133,9 @@ func EncodeMember(m MemberData) []byte {
 	v.SetText(fieldDataID, string(m.DataID))
 	v.SetText(fieldImpostors, m.Impostors)
 	v.SetFlag(fieldLocalCommit, m.LocalCommit)
-	if m.LeaderCheck != 0 {
-		v.Set(fieldLeaderCheck, pyjson.Uint(uint64(m.LeaderCheck)))
-	}
+	v.SetFlag(fieldMisconfig, m.Misconfigured)
+	withRevision(v, fieldExactUnder, m.ExactUnder)
+	withRevision(v, fieldLeaderCheck, m.LeaderCheck)
 	v.SetText(fieldUnfit, m.Unfit)
 	v.SetText(fieldUnfenced, m.Unfenced)
 	v.SetText(fieldBarred, m.Barred)
@@ -175,6 +178,8 @@ const (
 	fieldInFailsafe  = "regent_takeover_in_failsafe"
 	fieldDataID      = "regent_data_id"
 	fieldImpostors   = "regent_impostors"
+	fieldMisconfig   = "regent_misconfigured"
+	fieldExactUnder  = "regent_exact_under"
 	fieldLocalCommit = "regent_local_commit"
 	fieldLeaderCheck = "regent_leader_check"
 	fieldUnfit       = "regent_unfit"
@@ -314,6 +319,9 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 			With("timeline", pyjson.Uint(uint64(f.Timeline))).With("holders", pyjson.Strings(f.Holders))
 		final.SetFlag("planned", f.Planned)
 		final.SetFlag("open", f.Open)
+		if f.ShutdownAt > 0 {
+			final.Set("shutdown_at", pyjson.Uint(uint64(f.ShutdownAt)))
+		}
 		v.Set(fieldFinal, *final)
 	}
 	return v.Compact()
@@ -363,4 +371,10 @@ func EncodeFailsafe(apiURLs map[events.NodeName]string) []byte {
 		v.Set(string(name), pyjson.String(apiURLs[name]))
 	}
 	return v.Compact()
+}
+
+func withRevision(v *pyjson.Value, field string, r events.Revision) {
+	if r != 0 {
+		v.Set(field, pyjson.Uint(uint64(r)))
+	}
 }

@@ -16,6 +16,8 @@ type ConfigCache struct {
 	File CacheFile `json:"file"`
 	// Config is its content, a JSON mapping; nil: it has no setting.
 	Config json.RawMessage `json:"config,omitempty"`
+	// OtherScope is set if an agent last ran this data under another scope. It is looked for only if the file is missing.
+	OtherScope bool `json:"other_scope,omitempty"`
 	// Restored is set if the directory holds a backup that no server has recovered yet. The file then came with the
 	// backup.
 	Restored bool `json:"restored,omitempty"`

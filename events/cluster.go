@@ -115,6 +115,11 @@ type Member struct {
 	DataID DataID `json:"data_id,omitempty"`
 	// Impostors are the members under whose name something else streams from this primary, separated by commas.
 	Impostors string `json:"impostors,omitempty"`
+	// Misconfigured is set if it has the tag nofailover only because it can't apply the dynamic configuration.
+	Misconfigured bool `json:"misconfigured,omitempty"`
+	// ExactUnder is set while it waits in a leader race, and XLogLocation is the end of its WAL. It is one more than the version of
+	// the status key, so that it is void once a member has led.
+	ExactUnder Revision `json:"exact_under,omitempty"`
 	// LocalCommit is set if this primary's commits wait for no standby, although synchronous mode is on.
 	LocalCommit bool `json:"local_commit,omitempty"`
 	// LeaderCheck is set while this standby can't reach the leader. It is a version of the sync key, which the leader replaces to show
@@ -252,3 +257,9 @@ func (h History) Timeline() Timeline {
 
 // WhyNotFounded is in the error of an embedded store that has not been created yet. Members pass that error on as text.
 const WhyNotFounded = "a new store needs all its members"
+
+// TagBars reports whether the tag nofailover keeps the member from leading. A failover to it by name overrides a tag that no
+// operator has set.
+func (m Member) TagBars(namedInFailover bool) bool {
+	return m.Tags.NoFailover && !(m.Misconfigured && namedInFailover)
+}

@@ -45,6 +45,8 @@ type AgentStarted struct {
 	Settings Settings `json:"settings"`
 	// Namespace is that of Kubernetes, if that is the store.
 	Namespace string `json:"namespace,omitempty"`
+	// Path is where the cluster has its keys in any other store.
+	Path string `json:"path,omitempty"`
 	// Run is unique to this run of this agent.
 	Run string `json:"run,omitempty"`
 	// Arrived is the epoch of the DCS migration that led to this store, as this member read it in the previous store. It
@@ -253,51 +255,6 @@ type PulseChanged struct {
 	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
 	Leads Revision `json:"leads,omitempty"`
 }
-
-// Peer is what a member says of itself over its REST API.
-type Peer struct {
-	Name      NodeName `json:"name"`
-	Reachable bool     `json:"reachable"`
-	Why       string   `json:"why,omitempty"` // when unreachable
-	State     string   `json:"state,omitempty"`
-	Primary   bool     `json:"primary,omitempty"`
-	Timeline  Timeline `json:"timeline,omitempty"`
-	// Position is a primary's position, or the maximum of what a standby has received and replayed. If the server is down,
-	// it is the position that the control file guarantees.
-	Position LSN `json:"position,omitempty"`
-	// Replayed is how far a standby has replayed, or 0 if that isn't known. ReplayBlocked is set if a query holds its
-	// replay up.
-	Replayed      LSN  `json:"replayed,omitempty"`
-	ReplayBlocked bool `json:"replay_blocked,omitempty"`
-	// AtLeast is set if the WAL may continue beyond Position. The server has crashed, or has not yet replayed the WAL that
-	// it had at its start.
-	AtLeast bool `json:"at_least,omitempty"`
-	// Yields is why its server, which is down, is not about to come back. It is empty if the server may come back.
-	Yields string `json:"yields,omitempty"`
-	// RoundTrip is how far away it is, in whole milliseconds.
-	RoundTrip time.Duration `json:"round_trip,omitempty"`
-	// Answered is set if its agent answered, whatever the state of its server.
-	Answered bool `json:"answered,omitempty"`
-	Tags     Tags `json:"tags"`
-	// Barred is set if its host lacks something that a leader needs, such as a required watchdog.
-	Barred bool `json:"barred,omitempty"`
-	// Detached is the version of the sync key under which it has voted: it confirms nothing beyond Position (S31); nil: it hasn't.
-	Detached *Revision `json:"detached,omitempty"`
-	// DataID identifies its data directory.
-	DataID DataID `json:"data_id,omitempty"`
-	// System is the system identifier of its data, if it has reported one.
-	System SystemID `json:"system,omitempty"`
-	// NoData is set if its data directory is empty.
-	NoData bool `json:"no_data,omitempty"`
-	// Term is the latest term that it remembers. A release without terms reports only SyncSeen, the newest version of the
-	// sync key that it remembers. Arrived identifies the store of both, by the DCS migration that led there.
-	Term     uint64   `json:"term,omitempty"`
-	SyncSeen Revision `json:"sync_seen,omitempty"`
-	Arrived  string   `json:"arrived,omitempty"`
-}
-
-// MayLead reports whether the peer's tags and host allow it to lead.
-func (p Peer) MayLead() bool { return !p.Tags.NoFailover && !p.Barred }
 
 // FailsafeAsked says that a primary which can't reach the store asks this member to promise not to lead for a while
 // (S12). The answer is a Respond to ID.

@@ -140,6 +140,8 @@ type DataDir struct {
 	MinRecoveryTL      Timeline `json:"min_recovery_tl,omitempty"`
 	// RedoLSN is where the last checkpoint began: pages changed since may still be dirty.
 	RedoLSN LSN `json:"redo_lsn,omitempty"`
+	// ShutdownAt is the time of the last checkpoint in Unix seconds, if that was a shutdown checkpoint.
+	ShutdownAt int64 `json:"shutdown_at,omitempty"`
 	// SegmentBytes is the size of a WAL segment, or 0 if it isn't known.
 	SegmentBytes int `json:"segment_bytes,omitempty"`
 	// CanRewind is set if wal_log_hints or data checksums are on.

@@ -40,6 +40,8 @@ type FinalPosition struct {
 	LSN      LSN      `json:"lsn"`
 	End      LSN      `json:"end"`
 	Timeline Timeline `json:"timeline"`
+	// ShutdownAt is the time of the shutdown checkpoint in Unix seconds, or 0 if it isn't known.
+	ShutdownAt int64 `json:"shutdown_at,omitempty"`
 	// Holders are the members that have all that WAL.
 	Holders []NodeName `json:"holders,omitempty"`
 	// Planned is set after a switchover or a clean shutdown of the agent. Nothing may be lost then, however long the wait

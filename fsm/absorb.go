@@ -91,7 +91,7 @@ func absorbJump(e *effects) {
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
-	ev.Peer = e.withinCluster(ev.Peer)
+	ev.Peer = e.withoutCopies(e.withinCluster(ev.Peer))
 	if ev.ID == e.Race.Probe && !ev.ID.Zero() {
 		e.Race.addAnswer(ev.Peer)
 	}
@@ -108,7 +108,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	*s = State{
 		Schema: StateSchema, Seq: old.Seq, Now: old.Now, Wall: old.Wall, Boot: ev.Boot,
-		Self: ev.Node, Scope: ev.Scope, Version: ev.Version, Settings: ev.Settings,
+		Self: ev.Node, Scope: ev.Scope, Path: ev.Path, Version: ev.Version, Settings: ev.Settings,
 		Phase: Init, Since: old.Now, NextTick: old.Now,
 		Rejoin: old.Rejoin, Revive: old.Revive, Defects: old.Defects,
 		Schedule: old.Schedule, Unfit: old.Unfit, Run: ev.Run, Arrived: ev.Arrived,
@@ -122,6 +122,7 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	}
 	s.begunAfter(&old)
 	s.enterNamespace(ev.Namespace)
+	s.enterPath(&old, ev.Cache)
 	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
 		s.Vote.Assume(old.Vote.Sync)
 	}
@@ -175,6 +176,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	old := e.leader()
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
+	e.keepFinal(v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

@@ -18,6 +18,8 @@ func (s *State) situation() succession.Situation {
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Position: s.position(),
 		Request: s.request(), Sync: s.syncActive(), SyncData: s.syncKey().Data, StandbyCluster: s.standby(),
 		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(), Restarted: s.restartsPrimary(),
+		Misconfigured: s.Configuration.Willing, RanAsPrimary: s.Postgres.Wrote, WonUnder: s.Store.Final,
+		Doubted: s.Store.View.Status.Final != nil && s.behind(),
 	}
 }
 

@@ -15,6 +15,8 @@ type Memory struct {
 	// latest first.
 	Members  []events.Member `json:"members,omitempty"`
 	Departed []events.Member `json:"departed,omitempty"`
+	// Departures say since when each of those has been gone.
+	Departures []Departure `json:"departures,omitempty"`
 	// LeftAt is when a member last left.
 	LeftAt events.Instant `json:"left_at,omitempty"`
 	// Leader is the last leader that was seen, Version that of its key, and Since when that was first seen.
@@ -35,7 +37,8 @@ type Memory struct {
 	Term uint64 `json:"term,omitempty"`
 	// Epoch is the last DCS migration that is known to have led to the cluster's store.
 	Epoch string `json:"epoch,omitempty"`
-	// Namespace is the Kubernetes namespace of the last run. Copied is set while the data may name an upstream in another one.
+	// Namespace is the Kubernetes namespace of the last run. Copied is set while the data may name an upstream in the cluster
+	// that it was copied from.
 	Namespace string `json:"namespace,omitempty"`
 	Copied    bool   `json:"copied,omitempty"`
 	// Newest, Returned and Older occur only in the journals of releases that had no terms. They are dropped at a start.
@@ -58,6 +61,30 @@ type Memory struct {
 
 // maxDeparted limits how many departed members a race asks.
 const maxDeparted = 8
+
+// Departure is when a member was first missed under a leader. It is by the wall clock, so that it outlasts a reboot.
+type Departure struct {
+	Name events.NodeName `json:"name"`
+	Wall int64           `json:"wall"`
+}
+
+// departedFor is how long a member that has left is remembered.
+const departedFor = 24 * time.Hour
+
+// expireDeparted forgets the members that left long ago. Call it only under a leader, because a race may need their answers.
+func (m *Memory) expireDeparted(wall int64) {
+	all, dates := m.Departed, m.Departures
+	m.Departed, m.Departures = nil, nil
+	for _, x := range all {
+		left := Departure{x.Name, wall}
+		if i := slices.IndexFunc(dates, func(d Departure) bool { return d.Name == x.Name }); i >= 0 {
+			left.Wall = min(dates[i].Wall, wall)
+		}
+		if wall-left.Wall < int64(departedFor) {
+			m.Departed, m.Departures = append(m.Departed, x), append(m.Departures, left)
+		}
+	}
+}
 
 // remember updates Memory from a view. Only the time without a leader is taken from a store that knows less than this
 // member, or has another cluster than its data.
@@ -105,6 +132,7 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 		m.LeftAt = s.Now
 	}
 	m.Members = others
+	m.expireDeparted(s.Wall)
 	if !v.Initialize.SystemID.Valid() {
 		return
 	}

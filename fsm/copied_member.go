@@ -27,6 +27,18 @@ func (s *State) enterNamespace(namespace string) {
 	m.Namespace = namespace
 }
 
+// enterPath handles a run under another scope or namespace than the data last had. If patroni.dynamic.json was deleted too, an
+// operator has made a new cluster of a copy, and the data's former primary is no reason to wait (S71).
+func (s *State) enterPath(old *State, found *events.ConfigCache) {
+	moved := old.Path != "" && s.Path != "" && old.Path != s.Path
+	if moved {
+		s.Memory.Deposed, s.Memory.Version = nil, 0 // the copy's leaders replace none of the original's
+	}
+	if found != nil && found.File.Sum == "" && (moved || found.OtherScope) {
+		s.Memory.Copied, s.Pause.Left, s.Pause.Origin = true, nil, originOwn
+	}
+}
+
 func withoutAddresses(members []events.Member) []events.Member {
 	out := slices.Clone(members)
 	for i := range out {

@@ -60,7 +60,7 @@ func (s *State) startsOver(v events.ClusterView) bool {
 func (s *State) heedRemoval(v events.ClusterView) {
 	switch m := &s.Memory; {
 	case s.startsOver(v):
-		*m = Memory{Cache: m.Cache}
+		*m = Memory{Cache: m.Cache, Namespace: m.Namespace, Copied: m.Copied}
 		m.takeCache(m.Cache.Config)
 	case m.Cache.Deleted && m.Config != nil: // the cluster goes on, so a backup's file doesn't count
 		m.Cache.Config = nil

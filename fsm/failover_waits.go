@@ -48,6 +48,17 @@ func (s *State) replayTimeout() events.Instant {
 	return min(max(s.Postgres.ReplayedAt, up).Add(s.situation().ComebackWait()), up.Add(s.situation().RecoveryWait()))
 }
 
+// exactUnder returns the mark by which this member's key shows the end of its WAL to peers that can't ask it (S26), or 0. In
+// synchronous mode the sync key or the votes decide instead.
+func (s *State) exactUnder() events.Revision {
+	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.unlocked() && !s.syncActive()
+	final := s.standbyUp() && !s.pg().Replaying && !s.pg().Streaming && s.Race.Source == "" && !s.Race.Kept
+	if !waits || !final {
+		return 0
+	}
+	return s.view().Status.Version + 1
+}
+
 // noteAwaited remembers the peers that answered and are waited for. A host that is busy starting PostgreSQL may miss
 // the next probe.
 func (s *State) noteAwaited() {
@@ -76,6 +87,9 @@ func (s *State) final() *events.FinalPosition {
 	}
 	if d.Checkpoint != 0 {
 		f.LSN, f.Timeline = d.Checkpoint, s.timelineAt(d.Checkpoint)
+	}
+	if data := s.pg().Data; data.ControlState == "shut down" && s.Settings.Sync {
+		f.ShutdownAt = data.ShutdownAt
 	}
 	for _, st := range d.Standbys {
 		if st.Flushed >= f.LSN && st.Name != s.Self && !d.Open {

@@ -36,6 +36,7 @@ func (s *State) Member() events.Member {
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	m.RestartDue, m.LocalCommit = s.RestartDue(), p.LocalCommit && s.Settings.Sync
 	m.PlannedStop, m.ArchiveBypass = s.announcement(), s.bypassAnswer()
+	m.Misconfigured, m.ExactUnder = s.Configuration.Willing && p.Hidden == "", s.exactUnder()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
 	}

@@ -13,12 +13,22 @@ import (
 // data directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity. A
 // restored volume snapshot keeps the identity, but is behind the position.
 //
-// Such a member neither leads nor votes. With another identity, that lasts until a leader names it again. Behind the
-// position, it lasts until its WAL has got there.
+// Such a member neither leads nor votes. With another identity, that lasts until a leader names it again, or its WAL ends at
+// the final LSN of a clean shutdown. Behind the position, it lasts until its WAL has got there.
 
 // longRecord is larger, in practice, than any WAL record that a crash leaves incomplete. A flushed position may lie
 // inside a record, and a restarted server then reports the end of the previous record.
 const longRecord = 16 << 20
+
+// keepFinal takes a new view. Restored data may have won the race by the final LSN, and needs it until the sync key names that data.
+func (s *State) keepFinal(next events.ClusterView) {
+	switch {
+	case next.Leader.Name != s.Self || next.Sync.Version != s.view().Sync.Version || s.behind():
+		s.Store.Final = nil
+	case s.Phase == Racing && s.unlocked():
+		s.Store.Final = s.view().Status.Final
+	}
+}
 
 // mustNotServe reports whether this leader's server must not be made writable, as when its data was replaced.
 func (s *State) mustNotServe() (bool, string) {

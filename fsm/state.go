@@ -21,6 +21,7 @@ type State struct {
 	Boot     string          `json:"boot,omitempty"`
 	Self     events.NodeName `json:"self"`
 	Scope    string          `json:"scope"`
+	Path     string          `json:"path,omitempty"` // of the cluster's keys in the DCS
 	Version  string          `json:"version"`
 	Settings events.Settings `json:"settings"`
 	Run      string          `json:"run,omitempty"`     // of the agent (see events.AgentStarted)
@@ -126,6 +127,8 @@ type StoreState struct {
 	LeaderSince events.Instant `json:"leader_since,omitempty"`
 	// HeardAt is when the leader's position in the store was last seen to grow.
 	HeardAt events.Instant `json:"heard_at,omitempty"`
+	// Final is the last leader's final LSN. The store loses it when this member takes the lock, and it is kept until the lock changes.
+	Final *events.FinalPosition `json:"final,omitempty"`
 	// Ousted is the last published key of a leader whose keys vanished too early for an expiry. Its lease was ended by
 	// someone else, and its primary may still be running.
 	Ousted *events.Member `json:"ousted,omitempty"`

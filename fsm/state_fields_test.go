@@ -91,6 +91,25 @@ func TestEveryFieldOfTheStateIsClassified(t *testing.T) {
 	}
 }
 
+func TestAllThatAMemberRemembersHasAnEnd(t *testing.T) {
+	var ended []string
+	for line := range strings.Lines(stateFields) {
+		if path, how, found := strings.Cut(line, " ends: "); found && strings.HasPrefix(path, "# memory.") && strings.TrimSpace(how) != "" {
+			ended = append(ended, path[len("# "):]+".")
+		}
+	}
+	unused := slices.Clone(ended)
+	for _, leaf := range stateLeaves {
+		covers := func(path string) bool { return strings.HasPrefix(leaf.path+".", path) }
+		if unused = slices.DeleteFunc(unused, covers); covers("memory.") && !slices.ContainsFunc(ended, covers) {
+			t.Errorf(`state_fields.txt lacks the line "# %s ends: HOW"`, leaf.path)
+		}
+	}
+	if len(unused) > 0 {
+		t.Errorf("state_fields.txt has ends for %v, which Memory lacks", unused)
+	}
+}
+
 // The file has those fields of release 0.4's State that vary today.
 func TestAVaryingFieldThatTheLatestReleaseLacksCountsAsAdded(t *testing.T) {
 	text, err := os.ReadFile("testdata/fields-of-0.4.txt")

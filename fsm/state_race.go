@@ -84,7 +84,8 @@ func (r *RaceWork) giveHeadStart(why string, until events.Instant) {
 // noteObstacles records what has kept this member from leading in this round. The time behind other members counts only while
 // it waits for nobody.
 func (r *RaceWork) noteObstacles(now events.Instant, h succession.Holdup, waits bool) {
-	r.Holdup, r.Waits, r.Orphan = h, waits, succession.LivingPrimary(r.Peers)
+	own := slices.DeleteFunc(slices.Clone(r.Peers), func(p events.Peer) bool { return p.Foreign != "" })
+	r.Holdup, r.Waits, r.Orphan = h, waits, succession.LivingPrimary(own)
 	switch {
 	case waits:
 		r.Ahead = 0

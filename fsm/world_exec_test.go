@@ -344,6 +344,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
 			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site, TakeoverInFailsafe: m.TakeoverInFailsafe,
+			Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
@@ -438,6 +439,12 @@ func (n *node) extend(o Ordered, a ExtendFence) {
 // answer is what a peer says of itself. With askServer, a primary answers also without its agent.
 func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 	out := events.Peer{Name: name, Why: "no answer"}
+	if n.w.restClosed {
+		return out
+	}
+	if name == n.w.stranger.Name {
+		return n.w.stranger
+	}
 	for _, other := range n.w.nodes {
 		p := other.pg
 		if other.name != name || other.frozen || n.w.apart(n, other) {
@@ -451,6 +458,7 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 		}
 		out = events.Peer{Name: name, Answered: true}
 		out.Tags = events.Tags{FailoverPriority: max(other.set.Tags.FailoverPriority, 1), NoFailover: other.set.Tags.NoFailover}
+		out.Tags.NoFailover = out.Tags.NoFailover || other.s.Configuration.Willing
 		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.StoreEpoch()
 		if p.branch == nil || p.fresh {
 			out.AtLeast, out.NoData = true, true

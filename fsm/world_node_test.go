@@ -56,7 +56,8 @@ type node struct {
 	timer    int
 	down     bool // DCSUnavailable has been sent
 	hearing
-	broken bool // its server can't be promoted
+	lockedOut bool // its server refuses the agent's login
+	broken    bool // its server can't be promoted
 	removals
 }
 
@@ -84,7 +85,7 @@ func (n *node) start() {
 	n.takeKind(nil)
 	n.w.note("%s agent starts", n.name)
 	n.take(events.AgentStarted{Node: n.name, Scope: "demo", Version: "test", Boot: fmt.Sprint("boot", n.boots), Settings: n.set,
-		Run: fmt.Sprint(n.name, "-", n.run), Arrived: n.arrived, KeeperBase: n.base})
+		Run: fmt.Sprint(n.name, "-", n.run), Arrived: n.arrived, KeeperBase: n.base, Path: "/service/demo/"})
 	n.later(5*time.Millisecond, func() {
 		found := events.KeeperFound{}
 		if n.pg.running {
@@ -196,7 +197,11 @@ func (n *node) configure(v events.ClusterView) {
 	}
 	n.set.ConfigVersion, n.set.Pause = v.Config.Version, pause
 	n.takeKind(v.Config.Raw)
-	n.take(events.ConfigChanged{Settings: n.set})
+	changed := events.ConfigChanged{Settings: n.set}
+	if strings.Contains(string(v.Config.Raw), `"invalid":true`) {
+		changed.Unusable, changed.Fallback = "a setting is invalid", true
+	}
+	n.take(changed)
 }
 
 func (n *node) carryOut(o Ordered) {

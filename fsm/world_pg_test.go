@@ -268,6 +268,10 @@ func (p *server) observe() events.PostgresState {
 		st.Why, st.Hung = "starting", true
 		return st
 	}
+	if p.node.lockedOut {
+		st.Ready, st.Refused, st.Why = false, true, "password authentication failed"
+		return st
+	}
 	st.Timeline, st.InRecovery = p.branch.number, p.recovery
 	if p.recovery {
 		st.Replayed, st.Streaming = p.lsn, p.streaming

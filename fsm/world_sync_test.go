@@ -132,8 +132,8 @@ func (w *world) sole(n *node) bool {
 
 // config is the config key's content.
 func (w *world) config(pause bool) string {
-	return fmt.Sprintf(`{"ttl":2,"pause":%v,"synchronous_mode":%v,"synchronous_mode_strict":%v,"count":%d,"quorum":%v}`,
-		pause, w.syncOn, w.strict, w.count, w.quorum)
+	return fmt.Sprintf(`{"ttl":2,"pause":%v,"synchronous_mode":%v,"synchronous_mode_strict":%v,"count":%d,"quorum":%v,"invalid":%v}`,
+		pause, w.syncOn, w.strict, w.count, w.quorum, w.invalid)
 }
 
 // inSync reports whether the sync key is as the mode requires, and all standbys stream from the primary.

@@ -54,6 +54,11 @@ type world struct {
 	impostor events.NodeName
 	// impostorReplayed is how far it has replayed, if it is a standby too.
 	impostorReplayed events.LSN
+	// stranger answers at the address of the member with its name. restClosed keeps all members from each other's REST API.
+	stranger   events.Peer
+	restClosed bool
+	// invalid makes the operator's configuration one that no member can apply.
+	invalid bool
 	// backup is what a member restores when there is no leader to copy; nil: there is none.
 	backup *server
 	// safe are the last acknowledged writes of each timeline. In synchronous mode every promoted server must have them.

@@ -30,6 +30,11 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 	return m.rejoin.AskPrimary(ctx, of)
 }
 
+// OtherClusterName returns a server's cluster_name in quotes if that is known to differ from this member's scope, and otherwise "".
+func (m *Manager) OtherClusterName(ctx context.Context, of events.Upstream) string {
+	return m.instance.OtherClusterName(ctx, of)
+}
+
 // Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream) error {
 	return m.rejoin.Rewind(ctx, upstream, false)

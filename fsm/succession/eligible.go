@@ -69,7 +69,7 @@ var bars = []waitRow[bar]{
 			mine, theirs := c.Postgres.Data.SystemID, c.View.Initialize.SystemID
 			return mine.Valid() && theirs.Valid() && mine != theirs, "the data directory belongs to another cluster than the DCS's"
 		}}},
-	{"invalid configuration", "S54", remedy("Correct that setting with `regent edit-config`, or in the file of SELF."),
+	{"invalid configuration", "S54", failoverIf("Correct that setting with `regent edit-config`, or in the file of SELF. Otherwise"),
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 			return barred(c.misconfigured(c.Unusable))
 		}}},
@@ -127,9 +127,10 @@ var bars = []waitRow[bar]{
 	{"may be a standby cluster", "S3", remedy("Set standby_cluster, or remove it, with `regent edit-config`."), bar{Refuse, spared{
 		everyWay &^ Racing: "the lock then makes it the standby leader, and nothing is made writable",
 	}, func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }}},
-	{"failsafe key", "S12", failoverOr(failsafeMembers), bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
-		return c.FailsafeBars(c.Promises) == notInFailsafeKey && !c.Holds && !c.Armed, notInFailsafeKey
-	}}},
+	{"failsafe key", "S12", ending{ByFailover, "If you are sure that the old primary is down, " + forceIt, failsafeMembers},
+		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
+			return c.FailsafeBars(c.Promises) == notInFailsafeKey && !c.Holds && !c.Armed, notInFailsafeKey
+		}}},
 	{"failsafe mode", "S12", until("a ttl after the primary's last request"),
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
 			why := c.FailsafeBars(c.Promises)
@@ -171,12 +172,13 @@ var bars = []waitRow[bar]{
 		bar{Refuse, positionInARace, func(c *Candidate) (bool, string) {
 			return c.Replaying, "PostgreSQL is replaying the WAL that it has"
 		}}},
-	{"bootstrap", "S54", until("with the bootstrap, or two ttl after its agent has died"), bar{Refuse, spared{
-		everyWay &^ Racing: "it creates the cluster, or has led one and writes the initialize key back",
-	}, func(c *Candidate) (bool, string) {
-		k := c.View.Initialize
-		return !k.SystemID.Valid() && k.Version != 0 && !c.Seeded, "the cluster is still being created"
-	}}},
+	{"bootstrap", "S54", remedy("Wait for the member that creates it. If that one ran Patroni and is gone, run `regent remove`."),
+		bar{Refuse, spared{
+			everyWay &^ Racing: "it creates the cluster, or has led one and writes the initialize key back",
+		}, func(c *Candidate) (bool, string) {
+			k := c.View.Initialize
+			return !k.SystemID.Valid() && k.Version != 0 && !c.Seeded, "the cluster is still being created"
+		}}},
 	{"ending", "S54", until("when the agent exits. Then start it again"),
 		bar{Refuse, spared{everyWay &^ Racing: "a leader hands over when it shuts down"},
 			func(c *Candidate) (bool, string) { return c.Ending, "the agent is shutting down" }}},
@@ -198,11 +200,11 @@ func (s Situation) StandsAside(unusable string) string {
 }
 
 func (s Situation) misconfigured(unusable string) string {
-	return reasonIf(unusable != "" && !s.Resumes, "it can't apply the dynamic configuration: "+unusable)
+	return reasonIf(unusable != "" && !s.Resumes && !s.Chosen(), "it can't apply the dynamic configuration: "+unusable)
 }
 
 func (s Situation) tagged() string {
-	return reasonIf(s.Settings.Tags.NoFailover && !s.Resumes, "tagged nofailover")
+	return reasonIf(s.Settings.Tags.NoFailover && !s.Resumes && !(s.Misconfigured && s.Chosen()), "tagged nofailover")
 }
 
 func (s Situation) lacksWatchdog() string {

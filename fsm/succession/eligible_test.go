@@ -57,7 +57,8 @@ func TestEachBarKeepsAMemberOutAndComesBeforeThoseBelowIt(t *testing.T) {
 
 func TestWhichBarsARequestOverrides(t *testing.T) {
 	bySwitchover := []string{"maintenance mode", "failed promotion"}
-	for from, overridden := range map[events.NodeName][]string{"a": bySwitchover, "": append(bySwitchover, "sync key", "failsafe key")} {
+	byFailover := append(bySwitchover, "invalid configuration", "sync key", "failsafe key")
+	for from, overridden := range map[events.NodeName][]string{"a": bySwitchover, "": byFailover} {
 		for _, c := range barCases() {
 			member := candidate()
 			member.switchover(from, "b")

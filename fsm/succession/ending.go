@@ -70,7 +70,9 @@ func failoverIf(advice string) ending { return ending{by: ByFailover, advice: ad
 var (
 	racesAsStandby = until("when the server has been restarted as a standby, and takes part in the leader race")
 	fetched        = until("when the WAL of PEER has arrived, or none has for a ttl")
-	upstreamGone   = failoverIf("If the primary of this data is to be a member, start its agent. If it is gone for good, or SELF is a copy")
+	primaryGone    = remedy("Start the agent of PEER, or stop its PostgreSQL. But if SELF is a copy for another cluster, leave PEER alone: " +
+		"stop SELF, delete its patroni.dynamic.json, and start it under a new scope.")
+	upstreamGone = failoverIf("If the primary of this data is to be a member, start its agent. If it is gone for good, or SELF is a copy")
 )
 
 func thatPeer(_ *Race, p events.Peer) []events.NodeName     { return []events.NodeName{p.Name} }
@@ -145,6 +147,11 @@ func (c *Candidate) Holdup() Holdup {
 func (r *Race) Holdup() Holdup {
 	chosen := *r
 	chosen.Request = events.FailoverRequest{Candidate: r.Self}
+	// Whoever is advised to fail over must learn of such a primary, whatever else this member waits for.
+	if i := slices.IndexFunc(r.Peers, func(p events.Peer) bool { return p.Primary && p.Foreign != "" }); i >= 0 {
+		ends, why := r.firstFor(betterPeer, r.Peers[i])
+		return harder(r.holdup(ends, r.Peers[i], why), chosen.holdup(chosen.objection()))
+	}
 	return harder(r.holdup(r.objection()), chosen.holdup(chosen.objection()))
 }
 

@@ -22,7 +22,9 @@ type Handover struct {
 // obstacles keep a leader from handing over to a member. The sync key is not among them, because a failover overrides it.
 var obstacles = []row[func(Handover, events.Member) (bool, string)]{
 	{"no REST API", "S15", func(_ Handover, m events.Member) (bool, string) { return m.APIURL == "", "publishes no REST API" }},
-	{"nofailover", "S53", func(_ Handover, m events.Member) (bool, string) { return m.Tags.NoFailover, "is tagged nofailover" }},
+	{"nofailover", "S53", func(h Handover, m events.Member) (bool, string) {
+		return m.TagBars(h.failsOverTo(m.Name)), "is tagged nofailover"
+	}},
 	{"barred", "S54", func(_ Handover, m events.Member) (bool, string) { return m.Barred != "", "can't lead: " + m.Barred }},
 	{"primary", "S54", func(_ Handover, m events.Member) (bool, string) { return m.IsPrimary(), "says that it is a primary" }},
 	{"may have diverged", "S23", func(h Handover, m events.Member) (bool, string) {

@@ -95,7 +95,9 @@ var requestedPeer = []peerRow{
 	}},
 	{"its promotion failed", "S54", noWait, func(r *Race, p events.Peer) (bool, string) { return r.unfit(p.Name), noObjection }},
 	{"requested", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
-		return r.Request.Candidate == p.Name && p.Name != r.Self && p.Reachable && p.MayLead() && (r.Request.Leader == "" || r.hasAll(p)),
+		m, _ := r.View.Member(p.Name)
+		mayLead := p.MayLead() || m.Misconfigured && !p.Barred && r.failsOverTo(p.Name)
+		return r.Request.Candidate == p.Name && p.Name != r.Self && p.Reachable && mayLead && (r.Request.Leader == "" || r.hasAll(p)),
 			"an operator asked for " + string(p.Name) + ", which is healthy"
 	}},
 }
@@ -121,7 +123,12 @@ var betterPeer = []peerRow{
 		return unproven && !r.Chosen(), why
 	}},
 	{"unreachable", "S26", noWait, func(_ *Race, p events.Peer) (bool, string) { return !p.Reachable, noObjection }},
-	{"living primary", "S55", remedy("Start the agent of PEER, or stop its PostgreSQL."), func(_ *Race, p events.Peer) (bool, string) {
+	{"primary of another cluster", "S71", failoverIf("Check scope and namespace of SELF and of PEER. If they are to be two clusters"),
+		func(r *Race, p events.Peer) (bool, string) {
+			why := fmt.Sprintf("Primary (%s) is still alive, but seems to be another cluster's: %s", p.Name, p.Foreign)
+			return p.Primary && p.Foreign != "", reasonIf(!r.Chosen(), why)
+		}},
+	{"living primary", "S55", primaryGone, func(_ *Race, p events.Peer) (bool, string) {
 		return p.Primary, "Primary (" + string(p.Name) + ") is still alive"
 	}},
 	{"failover to this member", "S56", noWait, func(r *Race, _ events.Peer) (bool, string) { return r.Chosen(), noObjection }},

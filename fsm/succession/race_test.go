@@ -3,6 +3,7 @@ package succession
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -107,6 +108,7 @@ func TestEachRowAboutAPeer(t *testing.T) {
 		{"awaited", []raceChange{silent}, "waiting for it until"},
 		{"upstream may be a primary", []raceChange{silent, noCluster, upstream}, "a standby of c"},
 		{"unreachable", []raceChange{silent, ahead, laterTimeline, func(r *Race, _ *events.Peer) { r.FreeFor = ttl }}, ""},
+		{"primary of another cluster", []raceChange{primary, func(_ *Race, c *events.Peer) { c.Foreign = "why" }}, "another cluster's: why"},
 		{"living primary", []raceChange{primary}, "Primary (c) is still alive"},
 		{"failover to this member", []raceChange{chosen, ahead}, ""},
 		{"fetch", []raceChange{noFailover, ahead}, "c may not lead, but has WAL"},
@@ -201,4 +203,29 @@ func TestHowLongAPeerThatIsAheadIsWaitedFor(t *testing.T) {
 
 func cLedB(r *Race, _ *events.Peer) {
 	r.Sync, r.Settings.Sync, r.View.Sync = true, true, events.Sync{Version: 1, Leader: "c", Standbys: []events.NodeName{"b"}}
+}
+
+func TestWhichKeyStandsInForAnAnswer(t *testing.T) {
+	const start = 300 * time.Second
+	for name, c := range map[string]struct {
+		change func(*Race, *events.Member)
+		want   time.Duration
+	}{
+		"an equal, exact position": {func(*Race, *events.Member) {}, 0},
+		"it may be replaying":      {func(_ *Race, m *events.Member) { m.ExactUnder = 0 }, start},
+		"a member has led since":   {func(r *Race, _ *events.Member) { r.View.Status.Version++ }, start},
+		"it is ahead":              {func(_ *Race, m *events.Member) { m.XLogLocation++ }, start},
+		"a later timeline":         {func(_ *Race, m *events.Member) { m.Timeline++ }, start},
+		"the store is behind":      {func(r *Race, _ *events.Member) { r.Forgotten = true }, start},
+		"it has no data":           {func(_ *Race, m *events.Member) { m.ExactUnder, m.Role = 0, "uninitialized" }, ttl},
+		"it can't lead":            {func(_ *Race, m *events.Member) { m.ExactUnder, m.Barred = 0, "no watchdog" }, ttl},
+	} {
+		r := changed(silent)
+		m := &r.View.Members[1]
+		r.Settings.PrimaryStartTimeout, m.ExactUnder, m.XLogLocation, m.Timeline = start, 1, 100, 1
+		c.change(r, m)
+		if got, _ := r.TimeoutFor(r.Peers[0]); got != c.want {
+			t.Errorf("%s: it is awaited for %s, want %s", name, got, c.want)
+		}
+	}
 }

@@ -26,6 +26,14 @@ type Situation struct {
 	StandbyCluster bool
 	// Resumes is set for the last leader if it may lead again although it can't apply the dynamic configuration (S54).
 	Resumes bool
+	// Misconfigured is set if only that has given this member the tag nofailover.
+	Misconfigured bool
+	// RanAsPrimary is set if the data may have WAL that no leader has written.
+	RanAsPrimary bool
+	// WonUnder is the final LSN that this member removed from the store when it took the leader lock that it holds.
+	WonUnder *events.FinalPosition
+	// Doubted is set if the store is known to be behind.
+	Doubted bool
 	// Restarted is set while an operator waits for the start of the last leader's stopped primary in maintenance mode (S11).
 	Restarted bool
 }
@@ -42,7 +50,11 @@ type row[Check any] struct {
 const noObjection = ""
 
 // Chosen reports that an operator has asked for a failover to this member by name, whatever that loses.
-func (s Situation) Chosen() bool { return s.Request.Candidate == s.Self && s.Request.Leader == "" }
+func (s Situation) Chosen() bool { return s.failsOverTo(s.Self) }
+
+func (s Situation) failsOverTo(n events.NodeName) bool {
+	return s.Request.Candidate == n && s.Request.Leader == ""
+}
 
 // ComebackWait is W in the safety rules: how long a race waits for members that may have more WAL.
 func (s Situation) ComebackWait() time.Duration { return max(s.Settings.TTL, 5*time.Second) }

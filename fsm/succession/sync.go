@@ -46,6 +46,8 @@ func (s Situation) Replaced() (bool, string) {
 	switch d := s.Recorded(s.Self); {
 	case !s.Settings.Sync || d.ID == "" || s.StandbyCluster:
 		return false, ""
+	case s.Postgres.Data.ID != d.ID && s.restoredWhole():
+		return false, ""
 	case s.Postgres.Data.ID != d.ID:
 		return true, "the data directory was replaced after the sync key named this member, so it may lack acknowledged commits"
 	case s.Postgres.Ready && s.Position < d.LSN:
@@ -58,6 +60,9 @@ func (s Situation) Replaced() (bool, string) {
 // PeerReplaced is the same of a peer, by its answer.
 func (s Situation) PeerReplaced(p events.Peer) bool {
 	d := s.Recorded(p.Name)
+	if p.DataID != d.ID && !p.AtLeast && s.endsAtFinal(p.Position, p.Timeline) {
+		return false
+	}
 	return s.Settings.Sync && d.ID != "" && p.Reachable && (p.DataID != d.ID || !p.AtLeast && p.Position < d.LSN)
 }
 

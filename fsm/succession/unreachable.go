@@ -25,6 +25,9 @@ func (r *Race) Complete() bool {
 // history. A server that was promoted by hand gets beyond the LSN with WAL of its own.
 func (r *Race) hasFinal() bool {
 	f, timeline := r.View.Status.Final, r.Postgres.Timeline
+	if f != nil && r.restoredWhole() && r.Sync {
+		return true
+	}
 	if f == nil || r.Position < f.LSN || timeline < f.Timeline || f.Open {
 		return false
 	}
@@ -61,6 +64,8 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
 		return 0, ""
+	case !p.Answered && r.keyShowsNoMore(p.Name):
+		return 0, ""
 	case r.Restarted && !r.Behind(p): // in maintenance mode a stopped peer stays so
 		return 0, ""
 	case p.NoData && (!known || r.Lasted || !r.Last.Known && r.View.Initialize.Version == 0):
@@ -75,7 +80,7 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
 	case !p.Reachable && !p.Answered && (!known || r.Lasted):
 		return 0, ""
-	case !p.Reachable && !p.Answered && r.registered(p.Name):
+	case !p.Reachable && !p.Answered && r.keyMayLead(p.Name):
 		return r.RecoveryWait(), "doesn't answer but still has its key in the DCS, and may have WAL that this member lacks"
 	case !p.Reachable && !p.Answered:
 		return r.ComebackWait(), "doesn't answer, and may have WAL that this member lacks"
@@ -94,6 +99,19 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
+}
+
+// keyShowsNoMore reports whether the member's key has its exact position in this race, and that is not ahead.
+func (r *Race) keyShowsNoMore(n events.NodeName) bool {
+	m, _ := r.View.Member(n)
+	exact := m.ExactUnder == r.View.Status.Version+1 && m.XLogLocation != 0 && m.Timeline != 0 && !r.storeBehind()
+	return exact && m.Timeline <= r.Postgres.Timeline && !r.Behind(events.Peer{Position: m.XLogLocation, Timeline: m.Timeline})
+}
+
+// keyMayLead reports whether the member has a key, which doesn't say that it is empty or barred.
+func (r *Race) keyMayLead(n events.NodeName) bool {
+	m, there := r.View.Member(n)
+	return there && m.Role != "uninitialized" && m.Barred == ""
 }
 
 // yields reports that the peer's server is not about to come back: it says so, or it is down after a failed promotion.

@@ -6,9 +6,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // checkMayJoin refuses a new member that doesn't fit into the cluster. The dynamic configuration never keeps an
@@ -87,4 +89,12 @@ func usesSlots(v events.ClusterView) bool {
 func (d *daemon) hasData() bool {
 	found, err := os.ReadDir(d.local.Postgres.DataDir)
 	return err == nil && len(found) > 0
+}
+
+// keyPath returns where the cluster has its keys. Kubernetes has no such path.
+func (d *daemon) keyPath() string {
+	if restclient.NamespaceOf(d.store) != "" {
+		return ""
+	}
+	return dcs.BasePath(d.local.Namespace, d.local.Scope)
 }

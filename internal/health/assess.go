@@ -99,7 +99,7 @@ func assess(c Cluster) *assessor {
 
 // complete gives each known member a report, and finds the leader and the rules.
 func (a *assessor) complete() {
-	a.Reports = slices.Clone(a.Reports)
+	a.Reports = a.withoutCopies()
 	expect := func(name events.NodeName, why string) {
 		if name != "" && a.report(name).Member == "" {
 			a.Reports = append(a.Reports, Report{Member: name, Unreachable: why})

@@ -22,6 +22,9 @@ type Report struct {
 	// Partial is set for Patroni or an older Regent, which reports only on its PostgreSQL.
 	Partial bool `json:"-"`
 
+	// Path is where its cluster has its keys in the DCS. Older agents leave it out.
+	Path string `json:"dcs_path,omitempty"`
+
 	Phase fsm.Phase `json:"phase"`
 	// Doing is a sentence on what the member is doing. Reason says why.
 	Doing  string `json:"doing"`
@@ -117,6 +120,8 @@ type Absent struct {
 	Name   events.NodeName `json:"name"`
 	APIURL string          `json:"api_url,omitempty"`
 	Site   events.Site     `json:"site,omitempty"`
+	// Retired is set if it left under a leader, and has not led since.
+	Retired bool `json:"retired,omitempty"`
 }
 
 // Rules are the settings that decide a failover.
@@ -150,14 +155,14 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	if r.Applied = new(events.Revision); s.Configuration.Done == s.Configuration.Ready {
 		r.Applied = &set.ConfigVersion
 	}
-	r.Standstill, r.Own = Standstill(s), hiddenTrouble(s)
+	r.Path, r.Standstill, r.Own = s.Path, Standstill(s), hiddenTrouble(s)
 	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom
 	}
-	for _, m := range Expected(s) {
+	for _, m := range s.Peers() {
 		if _, there := s.Store.View.Member(m.Name); !there {
-			r.Missing = append(r.Missing, Absent{m.Name, m.APIURL, m.Site})
+			r.Missing = append(r.Missing, Absent{m.Name, m.APIURL, m.Site, s.Retired(m.Name)})
 		}
 	}
 	if s.Phase == fsm.Leading || s.Phase == fsm.Relaying {
@@ -229,17 +234,6 @@ func needed(pg events.PostgresState) int {
 	default:
 		return max(len(names.Names), 1)
 	}
-}
-
-// missedFor is how long a member that has left counts as missing.
-const missedFor = 24 * time.Hour
-
-// Expected are the other members that a member knows of, with those that left less than a day ago.
-func Expected(s *fsm.State) []events.Member {
-	return slices.DeleteFunc(s.Peers(), func(m events.Member) bool {
-		left := slices.ContainsFunc(s.Memory.Departed, func(d events.Member) bool { return d.Name == m.Name })
-		return left && s.Store.View.Leader.Locked() && s.Now.Sub(s.Memory.LeftAt) > missedFor
-	})
 }
 
 // ReadReport decodes a member's answer to GET /report. Patroni and older releases take that for a health check.

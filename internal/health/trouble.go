@@ -84,7 +84,7 @@ func clusterTrouble(s *fsm.State) Trouble {
 func holdupTrouble(s *fsm.State) Trouble {
 	h, freeFor := s.Holdup()
 	free := s.Store.Known && !s.Store.View.Leader.Locked() && !s.Settings.Pause
-	exists := s.Store.View.Initialize.SystemID != "" || s.Phase == fsm.Following || s.Phase == fsm.Racing
+	exists := s.Store.View.Initialize.SystemID != "" || s.Postgres.State.Data.Content == events.DataCluster && s.Phase != fsm.Bootstrapping
 	lasts := s.Race.Waits || s.Last.PostponesPromotion() || exists && freeFor > s.Settings.LoopWait
 	switch {
 	case s.Race.Orphan != "":

@@ -63,7 +63,7 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 			a.pausedRemedy())
 	case len(misconfigured) > 0 && len(misconfigured) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "no member can apply the configuration: "+a.report(misconfigured[0]).Unusable,
-			repairConfig)
+			cmp.Or(a.nearestToLead().leaderlessRemedy(), repairConfig))
 	case known:
 		if r.Trouble.Code == NoPrimary {
 			r.Trouble = a.rootOf(a.nearestToLead())
@@ -97,6 +97,13 @@ func (a *assessor) rootOf(waiting Report) Trouble {
 		}
 	}
 	return t
+}
+
+func (r Report) leaderlessRemedy() string {
+	if r.Trouble.Code != NoPrimary || !r.Key.Misconfigured { // older agents advise a failover that they refuse
+		return ""
+	}
+	return r.Trouble.Remedy
 }
 
 // nearestToLead returns the waiting member whose advice counts. That may be a failover to it, so it is the one that would lose least.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -28,6 +29,7 @@ type Control struct {
 	MinRecoveryLSN events.LSN
 	MinRecoveryTL  events.Timeline
 	BackupStartLSN events.LSN
+	ShutdownAt     int64 // the time of the last checkpoint in Unix seconds, if that was a shutdown checkpoint
 
 	MaxConnections, MaxWorkerProcesses, MaxWALSenders int
 	MaxPreparedXacts, MaxLocksPerXact                 int
@@ -121,6 +123,10 @@ func ParseControl(out string) (Control, error) {
 	}
 	if p.err != nil {
 		return Control{}, fmt.Errorf("parse pg_controldata: %w", p.err)
+	}
+	at, err := time.ParseInLocation(time.ANSIC, values["Time of latest checkpoint"], time.Local)
+	if err == nil && c.RedoLSN == c.CheckpointLSN {
+		c.ShutdownAt = at.Unix()
 	}
 	return c, nil
 }

@@ -212,6 +212,7 @@ var memberFields = []field{
 	{"regent.reason", "string", "the reason for that decision"},
 	{"regent.belief_left_ms", "integer", "the time until the leader's local lease deadline"},
 	{"regent.stop_budget_ms", "integer", "how long before that deadline PostgreSQL is stopped"},
+	{"regent.dcs_path", "string", "where its cluster has its keys in the DCS, which tells a copy from the original; not on Kubernetes"},
 	{"regent.lease_digest", "string", "identifies the lease that the agent renews; a leader hands over its lock only to that lease"},
 	{"regent.progress.*", "object", "a long operation's `what`, `done_bytes` and `bytes_per_second`; if the size is known, also " +
 		"`total_bytes`, `percent`, `seconds_left`; `syncing` when all is copied and is being written to disk"},

@@ -52,13 +52,17 @@ type cluster struct {
 
 // inBothModes plays a runbook on clusters of which nothing runs yet.
 func inBothModes(t *testing.T, runbook func(*cluster)) {
+	inModes(t, 2, "asynchronous synchronous", runbook)
+}
+
+func inModes(t *testing.T, members int, modes string, runbook func(*cluster)) {
 	testset.OnlyAll(t)
-	for _, mode := range []string{"asynchronous", "synchronous"} {
+	for mode := range strings.FieldsSeq(modes) {
 		t.Run(mode, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 			defer cancel()
 			o := testcluster.Options(t, sandbox.Options{
-				Nodes: 2, Sync: mode == "synchronous", Patroni: *patroni, SmallSegments: true,
+				Nodes: members, Sync: mode == "synchronous", Patroni: *patroni, SmallSegments: true,
 				TTL: ttl, LoopWait: time.Second, RetryTimeout: 5 * time.Second,
 			})
 			c := &cluster{

@@ -66,6 +66,7 @@ type RegentStatus struct {
 	Term         uint64            `json:"term"`
 	SyncSeen     events.Revision   `json:"sync_seen"`
 	Arrived      string            `json:"arrived"`
+	Path         string            `json:"dcs_path"`
 	LeaseDigest  string            `json:"lease_digest"`
 	RestartDue   bool              `json:"restart_due"`
 	Retrying     bool              `json:"retrying"`

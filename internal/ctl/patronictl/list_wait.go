@@ -124,7 +124,7 @@ func (l *listing) askMembers(ctx context.Context, stale *session.Cluster) *hears
 	} else if state, ok := story.LastState(cfg.Regent.JournalDir); ok && state.Scope == cfg.Scope && a.NamesOwnStore(cfg, l.name) {
 		h.last = session.Cluster{ClusterView: state.Store.View, Name: cfg.Scope}
 		h.last.Dynamic, _ = pyfmt.Parse(h.last.Config.Raw) // without it the table shows no modes
-		members = append(health.Expected(&state), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})
+		members = append(state.Peers(), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})
 	}
 	h.asked, h.reports = time.Now(), survey.Ask(restclient.ToCluster(ctx, h.last.Name, nil), client, members)
 	if len(members) == 0 || !h.answered() && cfg.Store != "raft" {

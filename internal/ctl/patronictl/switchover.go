@@ -176,8 +176,9 @@ func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, 
 }
 
 func completeCandidate(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
+	failover := m.leader == ""
 	names := session.MemberNames(c.All, func(x session.Member) bool {
-		return x.Name != c.Leader.Name && !x.Tags.NoFailover && (m.site == "" || x.Site.Same(events.Site(m.site)))
+		return x.Name != c.Leader.Name && !x.TagBars(failover) && (m.site == "" || x.Site.Same(events.Site(m.site)))
 	})
 	switch {
 	case len(names) == 0 && m.site != "":
@@ -204,7 +205,7 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 		return session.Fail("Switchover target and source are the same.")
 	case no == succession.LeadsAlready && !s.Legacy:
 		return session.Fail("Member %s is already the leader of cluster %s", m.candidate, s.Name)
-	case no == "" && (m.candidate == "" || !able[0].Tags.NoFailover):
+	case no == "" && (m.candidate == "" || !able[0].TagBars(failover)):
 		return nil
 	case s.Legacy:
 		return session.Fail("Member %s does not exist in cluster %s", m.candidate, s.Name)

@@ -28,6 +28,7 @@ import (
 type Options struct {
 	Name    events.NodeName
 	Scope   string
+	Path    string // of the cluster's keys in the DCS; empty on Kubernetes
 	Version string
 	// Compat selects the role names that scripts receive; see config.Spell.
 	Compat string
@@ -181,7 +182,7 @@ func New(o Options) *Agent {
 	a.changed.Store(new(make(chan struct{})))
 	// Don't publish the previous run's state: its leases are no longer valid (S10).
 	a.published.Store(&fsm.State{
-		Schema: fsm.StateSchema, Self: o.Name, Scope: o.Scope, Version: o.Version, Settings: o.Resume.Settings, Phase: fsm.Init,
+		Schema: fsm.StateSchema, Self: o.Name, Scope: o.Scope, Path: o.Path, Version: o.Version, Settings: o.Resume.Settings, Phase: fsm.Init,
 	})
 	return a
 }

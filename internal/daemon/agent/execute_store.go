@@ -424,6 +424,7 @@ func memberData(m events.Member) dcs.MemberData {
 		Unfenced: m.Unfenced,
 		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck, TakeoverInFailsafe: m.TakeoverInFailsafe,
 		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay, LocalCommit: m.LocalCommit,
+		Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder,
 		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
 		StuckSlots: m.StuckSlots, Lost: m.Lost,

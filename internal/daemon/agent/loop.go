@@ -96,7 +96,7 @@ func (a *Agent) loop(ctx context.Context) error {
 	a.step(ctx, events.AgentStarted{
 		Node: a.opt.Name, Scope: a.opt.Scope, Version: a.opt.Version, Boot: mono.BootID(), Settings: set,
 		Run: string(newLeaseID()), Arrived: a.opt.Arrived, KeeperBase: a.opt.KeeperBase, Cache: cache,
-		Namespace: restclient.NamespaceOf(a.opt.Store),
+		Namespace: restclient.NamespaceOf(a.opt.Store), Path: a.opt.Path,
 	})
 	a.noticeConfig(ctx, &a.state, events.ClusterView{})
 	var beat <-chan time.Time

@@ -51,7 +51,7 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 	p.State, p.Timeline, p.Barred = st.State, st.Timeline, st.WatchdogFailed
 	p.System, p.DataID, p.NoData = st.System, st.Regent.DataID, st.Role == "uninitialized"
 	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
-	p.Tags = st.Tags
+	p.Path, p.Tags = st.Regent.Path, st.Tags
 	p.Tags.Raw = nil // no decision reads it
 	if st.WAL == nil {
 		p.Why = "its PostgreSQL does not answer (" + st.State + ")"
@@ -100,6 +100,9 @@ func (a *Agent) askPostgres(ctx context.Context, addr fsm.PeerAddr, p events.Pee
 	}
 	p.Reachable, p.Primary, p.Position, p.Timeline, p.State = true, true, at, timeline, "running"
 	p.AtLeast = false
+	if addr.APIURL == "" { // it is known only from primary_conninfo
+		p.OtherName = a.opt.Postgres.OtherClusterName(ctx, *addr.Postgres)
+	}
 	return p
 }
 

@@ -172,7 +172,7 @@ func (s *Server) assess(ctx context.Context) health.Assessment {
 	var own health.Report
 	var reporting sync.WaitGroup
 	reporting.Go(func() { own = s.ownReport(ctx) })
-	reports := survey.Ask(s.toCluster(ctx), s.opt.Peers, health.Expected(st))
+	reports := survey.Ask(s.toCluster(ctx), s.opt.Peers, st.Peers())
 	reporting.Wait()
 	c := health.Cluster{Scope: s.opt.Scope, View: st.Store.View, Reports: append(reports, own)}
 	if st.Store.DownSince != 0 {

@@ -57,7 +57,8 @@ func (s *Server) flaw(ctx context.Context, m events.Member, planned bool) string
 	case planned && st.Regent.LoginFails != "":
 		return "has an agent that can't log in: " + st.Regent.LoginFails
 	}
-	return succession.Answer{HasPosition: st.WAL != nil, NoFailover: st.Tags.NoFailover, WatchdogFailed: st.WatchdogFailed}.Flaw()
+	m.Tags = st.Tags
+	return succession.Answer{HasPosition: st.WAL != nil, NoFailover: m.TagBars(!planned), WatchdogFailed: st.WatchdogFailed}.Flaw()
 }
 
 // statusOf returns a member's status. This member's own needs no request.

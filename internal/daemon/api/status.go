@@ -174,6 +174,7 @@ func describeTrust(o *object, st *fsm.State) {
 		o.unsigned("sync_seen", uint64(seen))
 	}
 	o.textIfAny("arrived", st.StoreEpoch())
+	o.textIfAny("dcs_path", st.Path)
 	o.text("lease_digest", scrub.Digest(st.Lease.ID))
 }
 

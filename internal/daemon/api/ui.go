@@ -113,7 +113,7 @@ func (s *Server) ui(ctx context.Context, r *request) *reply {
 func (s *Server) gather(ctx context.Context, since time.Time, before []chronicle.Account) []chronicle.Account {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	peers := health.Expected(s.agent.Snapshot())
+	peers := s.agent.Snapshot().Peers()
 	accounts := make([]chronicle.Account, len(peers))
 	var asking sync.WaitGroup
 	for i, m := range peers {

@@ -50,6 +50,7 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	}
 	d.SystemID, d.ControlState = c.SystemID, c.State
 	d.CheckpointLSN, d.CheckpointTimeline, d.RedoLSN = c.CheckpointLSN, c.CheckpointTL, c.RedoLSN
+	d.ShutdownAt = c.ShutdownAt
 	d.MinRecoveryLSN, d.MinRecoveryTL = c.MinRecoveryLSN, c.MinRecoveryTL
 	d.CanRewind, d.SegmentBytes = c.CanRewind(), c.WALSegmentSize
 	d.Standby, d.Restored = in.IsStandbyDir(), disk.Exists(cfg.DataPath(spec.BackupLabel))

@@ -50,6 +50,7 @@ func (in *Instance) ReadCache() (*events.ConfigCache, error) {
 	}
 	text, err := readCacheFile(cfg.DataPath(CacheName))
 	if errors.Is(err, os.ErrNotExist) {
+		found.OtherScope = ranUnderOtherScope(cfg)
 		return found, nil
 	}
 	if err == nil {

@@ -1,0 +1,172 @@
+package runbooks
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// Steps after which a cluster could be left without a leader.
+
+func (c *cluster) startWithRows() {
+	c.t.Helper()
+	c.startPrimary()
+	c.sql(c.primary, createRows)
+	c.startStandby()
+	c.awaitAnswer(c.standby, allRows, "kept")
+}
+
+func (c *cluster) regentOn(n *sandbox.Node, args ...string) string {
+	c.t.Helper()
+	return c.run("", pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
+}
+
+// awaitListOn waits until `regent list` prints these words, and returns all that it prints.
+func (c *cluster) awaitListOn(n *sandbox.Node, words string) (out string) {
+	c.t.Helper()
+	c.await("the list has "+words, func(context.Context) error {
+		if out = c.regentOn(n, "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), words) {
+			return errors.New(out)
+		}
+		return nil
+	})
+	c.t.Log("\n" + out)
+	return out
+}
+
+// failOverAsAdvised waits until `regent list` advises a failover to the member, and runs it.
+func (c *cluster) failOverAsAdvised(n *sandbox.Node) {
+	c.t.Helper()
+	c.awaitListOn(n, "regent failover --candidate "+n.Name())
+	c.t.Log("\n" + c.regentOn(n, "failover", "--candidate", n.Name(), "--force"))
+	c.awaitCheck(n, "/primary")
+}
+
+func TestARetiredMemberAsATestCopyUnderAnotherNamespace(t *testing.T) {
+	inModes(t, 3, "asynchronous", func(c *cluster) {
+		retired := c.Nodes()[2]
+		c.startWithRows()
+		c.must(retired.PowerOn())
+		c.awaitCheck(retired, "/replica")
+		c.must(retired.StopAgent(c.ctx))
+		c.must(retired.AmendConfig("scope: demo", "namespace: /test/\nscope: demo"))
+		c.must(retired.PowerOn())
+		c.failOverAsAdvised(retired)
+		c.awaitListOn(c.standby, "it now belongs to the cluster /test/demo/")
+		c.sql(c.primary, "INSERT INTO t VALUES ('new')")
+		c.awaitAnswer(c.standby, allRows, "kept new")
+		c.must(c.primary.KillNode())
+		c.awaitCheck(c.standby, "/primary")
+	})
+}
+
+// With patroni.dynamic.json in place, the new scope may be a typing error.
+func TestAStandbysDiskUnderANewScope(t *testing.T) {
+	for _, file := range []string{"deleted", "kept"} {
+		t.Run(file, func(t *testing.T) {
+			inModes(t, 3, "asynchronous", func(c *cluster) {
+				copied := c.Nodes()[2]
+				c.startWithRows()
+				c.must(c.standby.StopAgent(c.ctx))
+				c.run("", "cp", "-aT", c.standby.DataDir(), copied.DataDir())
+				c.must(copied.AmendConfig("scope: demo", "scope: test"))
+				if file == "deleted" {
+					c.must(os.Remove(dynamicFile(copied.DataDir())))
+				}
+				if c.must(copied.PowerOn()); file == "kept" {
+					c.awaitListOn(copied, `its cluster_name is "demo"`)
+					c.failOverAsAdvised(copied)
+				}
+				c.awaitCheck(copied, "/primary")
+				c.awaitAnswer(copied, allRows, "kept")
+				c.awaitPrimary()
+			})
+		})
+	}
+}
+
+func TestAFailoverUnderAnInvalidConfiguration(t *testing.T) {
+	inModes(t, 2, "synchronous", func(c *cluster) {
+		c.startWithRows()
+		c.must(c.etcd.Use(c.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
+			config := `{"ttl":20,"loop_wait":1,"retry_timeout":5,"synchronous_mode":"sync"}`
+			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("/service/demo/config"), Value: []byte(config)})
+			return err
+		}))
+		c.awaitListOn(c.standby, "can't apply the configuration")
+		c.must(c.primary.KillNode())
+		c.failOverAsAdvised(c.standby)
+		c.sql(c.standby, "INSERT INTO t VALUES ('new')")
+	})
+}
+
+func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
+	for _, source := range []string{"archive", "cold copy"} {
+		t.Run(source, func(t *testing.T) {
+			inModes(t, 2, "synchronous", func(c *cluster) {
+				backup, method := c.Dir()+"/backup", c.Dir()+"/tape"
+				c.startWithRows()
+				if source == "archive" {
+					c.baseBackup(c.primary, backup)
+				}
+				c.sql(c.primary, "INSERT INTO t VALUES ('last')")
+				if c.stopAgents(); source == "cold copy" {
+					c.run("", "cp", "-a", c.primary.DataDir(), backup)
+					c.must(os.Remove(backup + "/pg_wal/archive_status/regent.id"))
+				}
+				script := "#!/bin/sh\nfor a; do case $a in --datadir=*) cp -aT " + backup + " \"${a#*=}\" || exit;; esac; done\n"
+				c.must(os.WriteFile(method, []byte(script), 0o700))
+				for _, n := range c.Nodes() {
+					c.must(errors.Join(os.RemoveAll(n.DataDir()), os.RemoveAll(n.RunDir()), os.RemoveAll(n.JournalDir())))
+					c.must(n.AmendConfig("\npostgresql:\n", fmt.Sprintf("\npostgresql:\n  create_replica_methods: [tape]\n"+
+						"  tape: {command: %s, no_leader: true}\n  recovery_conf: {restore_command: 'cp %s/%%f %%p'}\n", method, c.archive)))
+				}
+				c.must(c.PowerOn())
+				c.awaitAnyPrimary()
+				c.awaitAnswer(c.primary, allRows, "kept last")
+			})
+		})
+	}
+}
+
+// awaitAnyPrimary waits until one of the two members leads, and the other follows.
+func (c *cluster) awaitAnyPrimary() {
+	c.t.Helper()
+	c.await("a primary", func(ctx context.Context) error {
+		n, err := c.AwaitPrimary(ctx)
+		if n == c.standby {
+			c.primary, c.standby = c.standby, c.primary
+		}
+		return err
+	})
+	c.awaitStandby()
+}
+
+func TestAPowerCutWhileMembersCannotReachEachOthersAPI(t *testing.T) {
+	inModes(t, 2, "asynchronous", func(c *cluster) {
+		for _, n := range c.Nodes() {
+			_, rest, _ := n.Ports()
+			const address = "connect_address: 127.0.0.1:"
+			c.must(n.AmendConfig(fmt.Sprint(address, rest), fmt.Sprint(address, c.freePort())))
+		}
+		c.startWithRows()
+		c.must(errors.Join(c.standby.KillNode(), c.primary.KillNode()))
+		c.await("the keys expire", func(context.Context) error {
+			if out := c.ctl("list", "-f", "json"); strings.Contains(out, "Leader") {
+				return errors.New(out)
+			}
+			return nil
+		})
+		c.must(c.PowerOn())
+		c.awaitAnyPrimary()
+	})
+}

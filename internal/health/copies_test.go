@@ -1,0 +1,43 @@
+package health
+
+import (
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
+)
+
+func TestACopyIsNotTakenForTheLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		report  Report
+		retired bool
+		leader  events.NodeName
+	}{
+		"another path":                 {Report{Path: "/test/shop/"}, false, ""},
+		"a retired member with a lock": {Report{}, true, ""},
+		"its key has just expired":     {Report{Path: "/service/shop/"}, false, "d"},
+		"it leads in failsafe mode":    {Report{Failsafe: true}, true, "d"},
+	} {
+		w := newTrio()
+		lose(w.a)
+		w.View.Leader, w.b.Path, w.b.Missing = events.Leader{}, "/service/shop/", []Absent{{Name: "d", Retired: c.retired}}
+		c.report.Member, c.report.Leads, c.report.Primary = "d", true, true
+		w.Reports = append(w.Reports, c.report)
+		if got := Assess(*w.Cluster).Leader; got != c.leader {
+			t.Errorf("%s: the leader is %q, want %q", name, got, c.leader)
+		}
+	}
+}
+
+func TestTheAdviceIsThatOfTheMemberThatWouldLoseLeast(t *testing.T) {
+	w := newTrio()
+	lose(w.a)
+	w.View.Leader = events.Leader{}
+	for _, r := range []*Report{w.b, w.c} {
+		r.Phase, r.Trouble = fsm.Racing, Trouble{Code: NoPrimary, Remedy: "promote " + string(r.Member)}
+	}
+	w.c.Position++
+	if got := Assess(*w.Cluster).Problems[0].Remedy; got != "promote c" {
+		t.Error(got)
+	}
+}

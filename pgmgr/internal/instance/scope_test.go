@@ -1,0 +1,31 @@
+package instance
+
+import (
+	"os"
+	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+func TestOnlyAnAgentsClusterNameShowsAnotherScope(t *testing.T) {
+	const managed = "# It will be overwritten by Patroni!\n"
+	for _, c := range []struct {
+		file, content string
+		want          bool
+	}{
+		{"postmaster.opts", `postgres "-D" "/d" "--cluster_name=shop" "--port=1"`, true},
+		{"postmaster.opts", `postgres "--cluster_name=test"`, false},
+		{"postmaster.opts", `postgres "-D" "/d"`, false},
+		{"postgresql.conf", managed + "cluster_name = 'shop'\n", true},
+		{"postgresql.conf", managed + "cluster_name = 'team/test'\n", false},
+		{"postgresql.conf", "cluster_name = '15/main'\n", false},
+	} {
+		cfg := spec.Config{Scope: "test", DataDir: t.TempDir()}
+		if err := os.WriteFile(cfg.DataPath(c.file), []byte(c.content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got := ranUnderOtherScope(cfg); got != c.want {
+			t.Errorf("%s with %q: %v", c.file, c.content, got)
+		}
+	}
+}
