@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // A pattern names packages: "fsm" (of this module), "dcs/..." (with everything below),
@@ -103,6 +105,7 @@ func arrows() []arrow {
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
 				"internal/base/formerprimary", "internal/base/pgclient", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
+				"internal/base/dirsocket",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},
@@ -140,7 +143,7 @@ func arrows() []arrow {
 			who: []string{"cmd/regent-keeper/..."}, linked: true,
 			may: []string{
 				"std", "golang.org/x/sys/...", "events", "internal/base/buildinfo", "internal/base/mono", "pgmgr/keeper", "cmd/regent-keeper/...",
-				"internal/base/atomicfile", "internal/base/formerprimary",
+				"internal/base/atomicfile", "internal/base/dirsocket", "internal/base/formerprimary",
 			},
 			never:  []string{"std:net/http/...", "std:crypto/...", "std:regexp", "std:database/sql/...", "std:testing/..."},
 			reason: "the keeper outlives agents and holds the fence alone: little logic, no network, no store, a few MB (ADR 0009)",

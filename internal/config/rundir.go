@@ -42,7 +42,8 @@ func (v *validator) ownDirectories(uid uint32) {
 			nearest = filepath.Dir(nearest)
 		}
 		severity := Error
-		if d.key == "regent.journal.dir" {
+		used := isRun && st.Uid == uid && st.Mode&0o002 == 0 && unix.Access(filepath.Join(run, "keeper.lock"), unix.F_OK) == nil
+		if d.key == "regent.journal.dir" || used { // it has the locks, and the agent can do without the rest
 			severity = Warning
 		}
 		fix := fmt.Sprintf("run `install -d -m 700 -o %d %s` as root, or name another directory that survives a reboot", uid, d.dir)

@@ -9,6 +9,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/pgregent/regent/internal/base/dirsocket"
 )
 
 // Client is one connection to a keeper. The keeper accepts commands only from the connection that attached last. An
@@ -92,8 +94,7 @@ func dial(ctx context.Context, runDir string) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to the keeper: %w: %w", ErrUnavailable, err)
 	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", path)
+	conn, err := dirsocket.Dial(ctx, path)
 	if err != nil {
 		return nil, fmt.Errorf("connect to the keeper: %w: %w", ErrUnavailable, err)
 	}

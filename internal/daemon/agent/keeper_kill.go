@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/internal/base/dirsocket"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -49,8 +50,7 @@ func listenerOf(ctx context.Context, runDir string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "unix", path)
+	conn, err := dirsocket.Dial(ctx, path)
 	if err != nil {
 		return 0, err
 	}
@@ -60,19 +60,8 @@ func listenerOf(ctx context.Context, runDir string) (int, error) {
 
 // peerPID returns the pid of the process that listens at the other end.
 func peerPID(conn *net.UnixConn) (int, error) {
-	raw, err := conn.SyscallConn()
-	if err != nil {
-		return 0, err
-	}
-	var cred *unix.Ucred
-	var credErr error
-	err = raw.Control(func(fd uintptr) {
-		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	})
-	if err := errors.Join(err, credErr); err != nil {
-		return 0, err
-	}
-	return int(cred.Pid), nil
+	peer, err := dirsocket.Peer(conn)
+	return int(peer.Pid), err
 }
 
 // awaitEnd waits until the process behind the handle has ended.

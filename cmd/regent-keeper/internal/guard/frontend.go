@@ -5,16 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io/fs"
 	"log/slog"
 	"net"
 	"os"
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
+	"github.com/pgregent/regent/internal/base/dirsocket"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
@@ -26,6 +23,7 @@ const maxConns = 32
 type frontend struct {
 	guard    *guard
 	listener *net.UnixListener
+	socket   string // the path at which clients look for the listener
 	log      *slog.Logger
 	quit     context.CancelFunc // makes the keeper exit
 	wg       sync.WaitGroup     // connections, and slow commands under way
@@ -43,8 +41,11 @@ type frontend struct {
 	current *conn
 }
 
-func newFrontend(g *guard, l *net.UnixListener, log *slog.Logger, quit context.CancelFunc) *frontend {
-	return &frontend{guard: g, listener: l, log: log, quit: quit, conns: map[*conn]bool{}, left: make(chan struct{}, 1), linger: time.Minute}
+func newFrontend(g *guard, l *net.UnixListener, socket string, log *slog.Logger, quit context.CancelFunc) *frontend {
+	return &frontend{
+		guard: g, listener: l, socket: socket, log: log, quit: quit,
+		conns: map[*conn]bool{}, left: make(chan struct{}, 1), linger: time.Minute,
+	}
 }
 
 // run accepts connections until ctx ends. It then closes them all and waits for them. again re-creates the socket.
@@ -83,7 +84,7 @@ func (f *frontend) stayReachable(ctx context.Context, serve func(*net.UnixListen
 				f.quit()
 				return
 			}
-			if _, err := os.Lstat(f.listener.Addr().String()); errors.Is(err, fs.ErrNotExist) {
+			if dirsocket.Lost(f.listener, f.socket) {
 				if l, err := again(); err == nil {
 					f.log.Warn("the socket was deleted and has been re-created")
 					serve(l)
@@ -121,8 +122,8 @@ func (f *frontend) accept(ctx context.Context, l *net.UnixListener) {
 
 // admit starts serving a connection if the peer is the keeper's own user or root.
 func (f *frontend) admit(nc *net.UnixConn) {
-	uid, err := peerUID(nc)
-	if err != nil || (uid != uint32(os.Geteuid()) && uid != 0) {
+	peer, err := dirsocket.Peer(nc)
+	if uid := peer.Uid; err != nil || (uid != uint32(os.Geteuid()) && uid != 0) {
 		f.log.Warn("connection rejected", "uid", uid, "err", err)
 		_ = nc.Close() // nothing was written
 		return
@@ -141,22 +142,6 @@ func (f *frontend) admit(nc *net.UnixConn) {
 	}
 	f.wg.Go(c.write)
 	f.wg.Go(func() { f.serve(c) })
-}
-
-func peerUID(nc *net.UnixConn) (uint32, error) {
-	raw, err := nc.SyscallConn()
-	if err != nil {
-		return 0, fmt.Errorf("peer of a connection: %w", err)
-	}
-	var cred *unix.Ucred
-	var credErr error
-	err = raw.Control(func(fd uintptr) {
-		cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-	})
-	if err := errors.Join(err, credErr); err != nil {
-		return 0, fmt.Errorf("peer of a connection: %w", err)
-	}
-	return cred.Uid, nil
 }
 
 // serve reads requests until the connection ends.

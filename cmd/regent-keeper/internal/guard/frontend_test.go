@@ -22,7 +22,7 @@ func TestAKeeperThatNobodyNeedsEnds(t *testing.T) {
 	})
 	g := lateGuard(t, running)
 	quit := make(chan struct{})
-	f := newFrontend(g, l, slog.New(slog.DiscardHandler), func() { close(quit) })
+	f := newFrontend(g, l, l.Addr().String(), slog.New(slog.DiscardHandler), func() { close(quit) })
 	f.linger = 300 * time.Millisecond
 	f.left <- struct{}{}
 	ended := make(chan struct{})

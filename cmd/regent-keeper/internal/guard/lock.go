@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/internal/base/dirsocket"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -50,7 +51,10 @@ func lockRunDir(runDir, dataDir string) (*os.File, error) {
 	path := filepath.Join(runDir, "keeper.lock")
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("open lock: %w", err)
+		var unreadable error
+		if f, unreadable = os.Open(path); unreadable != nil { // a file on a read-only disk can be locked too
+			return nil, fmt.Errorf("open lock: %w", err)
+		}
 	}
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		said, _ := os.ReadFile(path) // only for the error message
@@ -93,12 +97,7 @@ func listen(runDir string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove the stale socket: %w", err)
-	}
-	old := unix.Umask(0o177)
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
-	unix.Umask(old)
+	l, err := dirsocket.Listen(path)
 	if err != nil {
 		return nil, fmt.Errorf("listen on the keeper's socket: %w", err)
 	}

@@ -8,10 +8,13 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // keeperProcess holds the resources that run must release at the end, in reverse order of creation.
@@ -107,7 +110,7 @@ func (k *keeperProcess) reopenRunDir(o options) (*net.UnixListener, error) {
 func (k *keeperProcess) serve(o options) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	frontend := newFrontend(k.guard, k.listener, k.log, cancel)
+	frontend := newFrontend(k.guard, k.listener, filepath.Join(o.runDir, keeper.SocketName), k.log, cancel)
 	k.guard.emit, k.guard.attended, k.guard.leave = frontend.emit, frontend.attended, cancel
 	// Install the handlers first: SIGCHLD before the first child exists, and the others before a signal could end the
 	// keeper while PostgreSQL runs.

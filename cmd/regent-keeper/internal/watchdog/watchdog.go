@@ -290,7 +290,7 @@ func (d *Watchdog) activate(want keeper.Watchdog, until, now events.Instant) err
 	if d.device == nil {
 		// Write the note first: a keeper that is killed after the open leaves the device running.
 		if err := d.note.write(want); err != nil {
-			return err
+			d.log.Warn("if this keeper is killed, the watchdog will reboot the host", "err", err)
 		}
 		device, err := d.open(want)
 		if err != nil {
