@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -66,6 +67,10 @@ func (m *Manager) DescribeOld(ctx context.Context, files []SeedEntry) (OldState,
 		return old, nil
 	}
 	changed, err := m.lastChange(ctx, control, slices.Min(old.Checkpoints), old.End, files)
+	if err != nil && ctx.Err() == nil {
+		m.Log.Warn("cannot read the last WAL; a standby that lacks the last checkpoint will need a full copy", "err", err)
+		changed, err = slices.Max(old.Checkpoints), nil
+	}
 	old.Checkpoints = slices.DeleteFunc(old.Checkpoints, func(at events.LSN) bool { return at < changed })
 	return old, err
 }
@@ -80,6 +85,8 @@ var (
 func (m *Manager) lastChange(
 	ctx context.Context, control pgdata.Control, from, to events.LSN, files []SeedEntry,
 ) (last events.LSN, err error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the cluster is down meanwhile
+	defer cancel()
 	var dump bytes.Buffer
 	args := []string{
 		"--path=" + m.Config().DataPath("pg_wal"), "--start=" + from.String(), "--end=" + to.String(),
