@@ -58,7 +58,7 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 	return end, ""
 }
 
-const ifGone = ": if the remote accepts no writes, `regent promote-cluster --ignore-remote` goes on, " +
+const ifGone = ": fix that first. Or, if the remote accepts no writes, `regent promote-cluster --ignore-remote` goes on, " +
 	"and loses the commits that this cluster lacks"
 
 // Missing says what the standby leader lacks of that WAL; empty: nothing.
