@@ -53,6 +53,8 @@ type ending struct {
 
 type awaited func(*Race, events.Peer) []events.NodeName
 
+const startPeer = "Start the agent of PEER"
+
 const forceIt = "`regent failover --candidate SELF` promotes SELF now, and loses the transactions that SELF lacks."
 
 // noWait is for a row that never objects.
@@ -70,7 +72,7 @@ func failoverIf(advice string) ending { return ending{by: ByFailover, advice: ad
 var (
 	racesAsStandby = until("when the server has been restarted as a standby, and takes part in the leader race")
 	fetched        = until("when the WAL of PEER has arrived, or none has for a ttl")
-	primaryGone    = remedy("Start the agent of PEER, or stop its PostgreSQL. But if SELF is a copy for another cluster, leave PEER alone: " +
+	primaryGone    = remedy(startPeer + ", or stop its PostgreSQL. But if SELF is a copy for another cluster, leave PEER alone: " +
 		"stop SELF, delete its patroni.dynamic.json, and start it under a new scope.")
 	upstreamGone = failoverIf("If the primary of this data is to be a member, start its agent. If it is gone for good, or SELF is a copy")
 )
@@ -103,6 +105,9 @@ func maybeAhead(r *Race, _ events.Peer) (names []events.NodeName) {
 func (r *Race) holdup(e ending, p events.Peer, why string) Holdup {
 	if why == noObjection {
 		return Holdup{}
+	}
+	if p.Answered {
+		e.advice = strings.Replace(e.advice, startPeer, "Check that the agent of PEER reaches this cluster's DCS", 1)
 	}
 	advice := strings.NewReplacer("SELF", string(r.Self), "PEER", string(p.Name)).Replace(e.advice)
 	if e.awaits != nil {

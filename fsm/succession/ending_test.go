@@ -75,3 +75,12 @@ func TestOnlyAMemberWithoutAnAgentHasToBeStarted(t *testing.T) {
 		}
 	}
 }
+
+func TestALivingPrimarysAgentIsToBeStartedOnlyIfItIsSilent(t *testing.T) {
+	for _, answered := range []bool{false, true} {
+		h := new(Race).holdup(primaryGone, events.Peer{Name: "b", Answered: answered}, "it is alive")
+		if strings.Contains(h.Advice, "Start the agent") == answered {
+			t.Errorf("answered: %t; the advice is %q", answered, h.Advice)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package health
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
@@ -73,6 +74,9 @@ func (a *assessor) restartRemedy(r Report) string {
 func (a *assessor) checkTrouble(r Report) bool {
 	if r.Own.Code != "" {
 		r.Trouble = r.Own
+		if slices.ContainsFunc(a.Problems, func(p Problem) bool { return strings.Contains(p.Cause, r.Own.Cause) }) {
+			r.Trouble.Cause = "" // it may be several lines of a log
+		}
 	}
 	t, severity := r.Trouble, Warning
 	switch t.Code {

@@ -31,6 +31,7 @@ func TestTheAdviceForTheLastMemberWorks(t *testing.T) {
 			t.Errorf("the advice is wrong:\n%s", out)
 		}
 	}
+	l.comesToSay("is leading", "why") // the bootstrap has ended
 	l.must(n.StopAgent(l.ctx))
 	offline("pg_resetwal", n.DataDir())
 	l.must(n.PowerOn())
