@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // A pattern names packages: "fsm" (of this module), "dcs/..." (with everything below),
