@@ -65,7 +65,7 @@ func decodeFinal(v pyjson.Value, optime events.LSN) *events.FinalPosition {
 	}
 	f := &events.FinalPosition{LSN: lsnOf(v.Get("lsn")), End: optime, Timeline: events.Timeline(timeline)}
 	f.ShutdownAt, _ = v.Get("shutdown_at").Integer()
-	f.Planned, f.Open = v.Has("planned"), v.Has("open")
+	f.Planned, f.Open, f.Vouched = v.Has("planned"), v.Has("open"), v.Has("vouched")
 	for _, item := range v.Get("holders").Items() {
 		f.Holders = append(f.Holders, events.NodeName(item.Str()))
 	}

@@ -319,6 +319,7 @@ func EncodeStatus(prev []byte, s StatusData) []byte {
 			With("timeline", pyjson.Uint(uint64(f.Timeline))).With("holders", pyjson.Strings(f.Holders))
 		final.SetFlag("planned", f.Planned)
 		final.SetFlag("open", f.Open)
+		final.SetFlag("vouched", f.Vouched)
 		if f.ShutdownAt > 0 {
 			final.Set("shutdown_at", pyjson.Uint(uint64(f.ShutdownAt)))
 		}

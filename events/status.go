@@ -40,6 +40,8 @@ type FinalPosition struct {
 	LSN      LSN      `json:"lsn"`
 	End      LSN      `json:"end"`
 	Timeline Timeline `json:"timeline"`
+	// Vouched is set if the leader had the data that the sync key names it for, and so all acknowledged commits.
+	Vouched bool `json:"vouched,omitempty"`
 	// ShutdownAt is the time of the shutdown checkpoint in Unix seconds, or 0 if it isn't known.
 	ShutdownAt int64 `json:"shutdown_at,omitempty"`
 	// Holders are the members that have all that WAL.

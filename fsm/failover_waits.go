@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // This file has the facts by which package succession decides which members a race waits for (S25 to S27), and what a
@@ -79,16 +80,21 @@ func (s *State) registered(n events.NodeName) bool {
 // final returns this leader's final LSN for its successor, or nil if the end of its WAL isn't known.
 func (s *State) final() *events.FinalPosition {
 	d := s.Demote
-	if d.End == 0 || s.Postgres.Led == 0 {
+	// Older data that was started by hand ends before the cluster's WAL, and would make any standby seem complete (S36).
+	named := s.situation().Recorded(s.Self)
+	recorded := s.syncActive() && named.ID != ""
+	replaced := recorded && (named.ID != s.pg().Data.ID || d.End < named.LSN)
+	if d.End == 0 || s.Postgres.Led == 0 || replaced && !d.Planned {
 		return nil
 	}
 	f := &events.FinalPosition{
 		LSN: d.End, End: d.End, Timeline: s.Postgres.Led, Holders: []events.NodeName{s.Self}, Planned: d.Planned, Open: d.Open,
+		Vouched: recorded && !replaced && quorum.Same(s.syncKey().Leader, s.Self) && !s.behind(),
 	}
 	if d.Checkpoint != 0 {
 		f.LSN, f.Timeline = d.Checkpoint, s.timelineAt(d.Checkpoint)
 	}
-	if data := s.pg().Data; data.ControlState == "shut down" && s.Settings.Sync {
+	if data := s.pg().Data; data.ControlState == "shut down" && f.Vouched {
 		f.ShutdownAt = data.ShutdownAt
 	}
 	for _, st := range d.Standbys {

@@ -87,6 +87,27 @@ func TestRestoredDataLeadsIfItEndsAtTheFinalLSN(t *testing.T) {
 	}
 }
 
+func TestOlderDataThatIsStartedByHandPublishesNoFinalLSN(t *testing.T) {
+	for _, way := range []string{"restored", "volume snapshot"} {
+		w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "30s", 0)
+		old := w.primary()
+		w.takeBackup()
+		before := old.snapshot()
+		w.run(5*time.Second, nil)
+		for _, n := range w.nodes {
+			n.kill()
+			n.pg.die(false, false)
+		}
+		old.replace(way, before)
+		old.startByHand()
+		old.start()
+		w.soon("the release of the lock", func() bool { return !w.keys().Leader.Locked() })
+		if f := w.keys().Status.Final; f != nil {
+			w.fail("%s: the store says that the WAL ends at %s", way, f.End)
+		}
+	}
+}
+
 func TestMemberKeysDecideARaceWithoutTheRESTAPI(t *testing.T) {
 	for _, gain := range []events.LSN{0, 1} {
 		w := settledWorld(t, 2)

@@ -17,7 +17,7 @@ func (s Situation) final() *events.FinalPosition { return cmp.Or(s.View.Status.F
 // or is on a timeline that the cluster never had, is of another history.
 func (s Situation) endsAtFinal(at events.LSN, timeline events.Timeline) bool {
 	f := s.final()
-	if f == nil || f.Open || s.Doubted {
+	if f == nil || !f.Vouched || f.Open || s.Doubted {
 		return false
 	}
 	reaches := at >= f.LSN || s.endsSegment(at) && at+segmentHeader >= f.LSN

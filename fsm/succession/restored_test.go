@@ -29,6 +29,7 @@ func TestWhichRestoredDataHasAllCommits(t *testing.T) {
 		"a copy of the stopped primary": {cold(7), true},
 		"of another stopped primary":    {cold(8), false},
 		"the end is not known":          {func(s *Situation) { s.View.Status.Final.Open = true }, false},
+		"the leader had older data":     {func(s *Situation) { s.View.Status.Final.Vouched = false }, false},
 		"the leader crashed":            {func(s *Situation) { s.View.Status.Final = nil }, false},
 		"it has taken the lock":         {func(s *Situation) { s.WonUnder, s.View.Status.Final = s.View.Status.Final, nil }, true},
 		"the store is behind":           {func(s *Situation) { s.Doubted = true }, false},
@@ -37,7 +38,7 @@ func TestWhichRestoredDataHasAllCommits(t *testing.T) {
 		s.synchronous("b")
 		s.SyncData, s.Position = []events.SyncData{{Member: "b", ID: "former"}}, 1064
 		s.Postgres.InRecovery, s.Postgres.Data.SegmentBytes = true, 1024
-		s.View.Status.Final = &events.FinalPosition{LSN: 1064, End: 1200, Timeline: 1, ShutdownAt: 7}
+		s.View.Status.Final = &events.FinalPosition{LSN: 1064, End: 1200, Timeline: 1, ShutdownAt: 7, Vouched: true}
 		c.change(&s)
 		if replaced, _ := s.Replaced(); replaced == c.want {
 			t.Errorf("%s: it counts as replaced: %v", name, replaced)

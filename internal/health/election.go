@@ -148,7 +148,7 @@ func (a *assessor) bar(r Report, race *succession.Race) string {
 		return "doesn't answer"
 	case r.Trouble.Code == DataHidden:
 		return "runs on hidden data"
-	case r.Key.Tags.NoFailover:
+	case r.Key.Tags.NoFailover && !r.Key.Misconfigured:
 		return "is tagged nofailover"
 	case !r.Answers:
 		return "has no PostgreSQL that answers"

@@ -33,6 +33,7 @@ func (c *cluster) regentOn(n *sandbox.Node, args ...string) string {
 // awaitListOn waits until `regent list` prints these words, and returns all that it prints.
 func (c *cluster) awaitListOn(n *sandbox.Node, words string) (out string) {
 	c.t.Helper()
+	c.awaitCheck(n, "/health") // a new cluster has no keys before
 	c.await("the list has "+words, func(context.Context) error {
 		if out = c.regentOn(n, "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), words) {
 			return errors.New(out)
@@ -110,16 +111,20 @@ func TestAFailoverUnderAnInvalidConfiguration(t *testing.T) {
 }
 
 func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
-	for _, source := range []string{"archive", "cold copy"} {
+	for _, source := range []string{"archive", "archive after a hand-over", "cold copy"} {
 		t.Run(source, func(t *testing.T) {
 			inModes(t, 2, "synchronous", func(c *cluster) {
 				backup, method := c.Dir()+"/backup", c.Dir()+"/tape"
 				c.startWithRows()
-				if source == "archive" {
+				if source != "cold copy" {
 					c.baseBackup(c.primary, backup)
 				}
 				c.sql(c.primary, "INSERT INTO t VALUES ('last')")
-				if c.stopAgents(); source == "cold copy" {
+				if source == "archive after a hand-over" {
+					c.must(c.primary.StopAgent(c.ctx))
+					c.awaitCheck(c.standby, "/primary")
+					c.must(c.standby.StopAgent(c.ctx))
+				} else if c.stopAgents(); source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)
 					c.must(os.Remove(backup + "/pg_wal/archive_status/regent.id"))
 				}
