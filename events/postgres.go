@@ -220,7 +220,23 @@ type Divergence struct {
 	ForkUnsure bool `json:"fork_unsure,omitempty"`
 	// Behind is set if the local WAL is known to end before ForkLSN. That is never so for the data on which that WAL was written.
 	Behind bool `json:"behind,omitempty"`
+	// NoCopy is why the data can't be replaced now, although this result and the settings would allow that.
+	NoCopy string `json:"no_copy,omitempty"`
 }
+
+// ReplaceCause is why a member's data is replaced by a new copy.
+type ReplaceCause string
+
+// The first two causes are an operator's request. The others are findings, which are checked again before the deletion.
+const (
+	ReplaceRequested ReplaceCause = ""
+	// ReplaceOtherCluster is a request that was made although the data belongs to another cluster.
+	ReplaceOtherCluster ReplaceCause = "other-cluster"
+	ReplaceDiverged     ReplaceCause = "diverged"
+	ReplaceWALRemoved   ReplaceCause = "wal-removed"
+	// ReplaceRewound means that the result of pg_rewind does not start.
+	ReplaceRewound ReplaceCause = "rewound"
+)
 
 // WhyNoRestart begins the answer to a request for a restart that was not attempted.
 const WhyNoRestart = "PostgreSQL can't be restarted"

@@ -139,9 +139,6 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	for i := range s.Slots {
 		s.Slots[i].At = s.Now // nothing was observed meanwhile, and instants of another boot are void (S9)
 	}
-	if c := ev.Cache; old.Rejoin.Reinit && c != nil && (c.File.Data == "" || c.File.Data != old.pg().Data.ID) {
-		s.Rejoin.reset() // this is no longer the data that the operator asked to have deleted
-	}
 	s.Rejoin.agentRestarted()
 	s.Revive.agentRestarted()
 	s.Lease.Former = old.Lease.All()

@@ -86,6 +86,7 @@ func (s *State) observe(p events.PostgresState) {
 	s.noteStreamEnd(was)
 	s.Memory.noteCached(p.Data)
 	s.noteReplay(was)
+	s.Rejoin.seeData(p.Data)
 	s.checkStream(was)
 	s.seeRelay()
 	if p.Running && p.Streaming {

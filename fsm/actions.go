@@ -257,6 +257,8 @@ type Clone struct {
 	Cluster events.SystemID `json:"cluster,omitempty"`
 	// Replace allows the contents of the data directory to be removed first.
 	Replace bool `json:"replace,omitempty"`
+	// Cause is why. A finding about the data is checked again before the removal.
+	Cause events.ReplaceCause `json:"cause,omitempty"`
 }
 
 // StartStandby starts PostgreSQL in recovery, following Upstream, if any.
@@ -357,6 +359,8 @@ type Fence struct {
 // Cancel ends a running PostgreSQL operation; it reports nothing any more. No outcome.
 type Cancel struct {
 	ID events.ActionID `json:"id"`
+	// Orderly lets the operation finish what it can't interrupt without damage. It then does report its outcome.
+	Orderly bool `json:"orderly,omitempty"`
 }
 
 // ---- the agent ----

@@ -187,14 +187,3 @@ func TestWhatIsWrittenToTheFile(t *testing.T) {
 		s.Postgres.State.Data.ID, s.Memory.System, s.Memory.Config = "d", testSystemID, json.RawMessage(inJournal)
 	}), func(s *State) string { return string(s.ToCache()) })
 }
-
-func TestAnUnfinishedReinitSparesDataThatWasPutThereSince(t *testing.T) {
-	asked := func(s *State, _ *events.AgentStarted) { s.Rejoin.askReinit(false) }
-	emptied := func(s *State, _ *events.AgentStarted) { trioEmptied(s) }
-	if !startedWithCache(asked).Rejoin.Reinit {
-		t.Error("it is forgotten for the same data")
-	}
-	if startedWithCache(asked, emptied, cacheRecovered).Rejoin.Reinit || startedWithCache(asked, emptied).Rejoin.Reinit {
-		t.Error("it goes on to delete what an operator has restored")
-	}
-}

@@ -132,6 +132,6 @@ func (s *State) ReinitSource(ev events.ReinitRequested) *events.Upstream {
 		return s.remote()
 	}
 	asked := *s
-	asked.Rejoin.askReinit(ev.FromLeader)
+	asked.Rejoin.askReinit(ev.FromLeader, "")
 	return asked.cloneSource()
 }

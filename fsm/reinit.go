@@ -8,7 +8,8 @@ import (
 )
 
 // An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. The request
-// survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues.
+// survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues. It ends
+// when other data appears in the directory.
 
 func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if text := e.refuseReinit(ev.Force); text != "" {
@@ -21,7 +22,7 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if e.Phase == Relaying {
 		e.Relay.Reinit, e.Relay.RetryAt, e.Relay.Starts, e.Relay.Failed = true, 0, 0, ""
 	} else {
-		e.Rejoin.askReinit(ev.FromLeader)
+		e.Rejoin.askReinit(ev.FromLeader, e.pg().Data.ID)
 	}
 	e.order(Respond{ID: ev.ID, OK: true, Text: "reinitialize started"})
 }
@@ -40,6 +41,8 @@ func (s *State) refuseReinit(force bool) string {
 		return "restart already in progress"
 	case !reinitable(s.Phase):
 		return fmt.Sprintf("PostgreSQL can't be reinitialized while the member is %s", s.Phase)
+	case s.foreign() && !s.paused():
+		return "the data directory holds another cluster; if that is to be deleted, run `regent pause` first"
 	case force:
 		return ""
 	case s.Rejoin.Reinit || s.Phase == Cloning || s.Phase == Relaying && s.Relay.Reinit:
@@ -51,6 +54,20 @@ func (s *State) refuseReinit(force bool) string {
 	default:
 		return ""
 	}
+}
+
+// replacesOtherCluster reports that an operator has asked to replace another cluster's data, as after pg_upgrade on the
+// primary. Like Patroni, the agent does that only in maintenance mode.
+func (s *State) replacesOtherCluster() bool {
+	return s.Rejoin.Reinit && s.otherLeads() && s.ReinitCause() == events.ReplaceOtherCluster
+}
+
+// ReinitCause returns the cause of a reinitialization that an operator requests now.
+func (s *State) ReinitCause() events.ReplaceCause {
+	if s.paused() && s.foreign() {
+		return events.ReplaceOtherCluster
+	}
+	return events.ReplaceRequested
 }
 
 func reinitable(p Phase) bool {

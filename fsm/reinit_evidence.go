@@ -9,9 +9,9 @@ import (
 // Data is replaced only on evidence about the data, never for lack of progress alone (S45).
 
 // cannotStream reports that following has failed several times, and that the cause is known to be in the data: the leader has
-// removed its WAL. Any other standby keeps trying.
+// removed its WAL. Any other standby keeps trying, and so does one that can't be replaced now.
 func (s *State) cannotStream() bool {
-	return s.Rejoin.Stalls > maxStalls && s.Rejoin.Gone
+	return s.Rejoin.Stalls > maxStalls && s.Rejoin.Gone && s.Rejoin.NoCopy == ""
 }
 
 // needsClone reports whether a reinitialization is the only way left to rejoin, and is allowed.
@@ -25,6 +25,8 @@ func (s *State) needsClone() (bool, string) {
 		return true, "no data here"
 	case s.verdict() == events.VerdictClone:
 		text = "pg_rewind can't help: " + r.Verdict.Why
+	case s.pg().Data.Content == events.DataBroken && !s.pg().Data.SystemID.Valid():
+		return false, "the control file can't be read: " + s.pg().Data.Problem
 	case s.verdict() == events.VerdictRewind && !s.rewindable():
 		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
 	case r.Copied:
@@ -43,7 +45,35 @@ func (s *State) needsClone() (bool, string) {
 	if !s.Settings.RemoveDataDir {
 		return false, text + "; reinitializing would remove the data directory, which remove_data_directory_on_diverged_timelines does not allow"
 	}
+	if s.verdict() != "" && r.NoCopy != "" {
+		return false, text + "; no new copy can be made: " + r.NoCopy
+	}
 	return true, text
+}
+
+// replaceCause names what needsClone has found.
+func (s *State) replaceCause() events.ReplaceCause {
+	switch v := s.verdict(); {
+	case s.Rejoin.Reinit:
+		return s.ReinitCause()
+	case v == events.VerdictClone || v == events.VerdictRewind:
+		return events.ReplaceDiverged
+	case s.cannotStream():
+		return events.ReplaceWALRemoved
+	}
+	return events.ReplaceRewound
+}
+
+// WouldReplace reports whether this result of a comparison may lead to a stop of the standby for a new copy. The agent then
+// checks that the copy can be made, and says in NoCopy why not.
+func (s *State) WouldReplace(d events.Divergence) (events.ReplaceCause, bool) {
+	switch {
+	case s.Phase != Rejoining:
+		return "", false
+	case d.Gone && s.Rejoin.Stalls >= maxStalls:
+		return events.ReplaceWALRemoved, s.Settings.RemoveDataDir || s.Settings.ReinitIfWALRemoved
+	}
+	return events.ReplaceDiverged, d.Verdict == events.VerdictClone && s.Settings.RemoveDataDir
 }
 
 // noteReplay withdraws the evidence against a standby that replays WAL, or whose replay is held up by the user's own
@@ -54,6 +84,9 @@ func (s *State) noteReplay(was events.PostgresState) {
 	advanced := was.Ready && was.PID == p.PID && p.Replayed > was.Replayed
 	if advanced || s.replayHeld() != "" {
 		s.Rejoin.replays()
+	}
+	if advanced && p.InRecovery && p.Timeline > was.Timeline {
+		s.Rejoin.dropVerdict() // PostgreSQL has found a way to the next timeline
 	}
 	if !p.Running && s.Rejoin.Starts == 0 && s.Rejoin.Stalls == 0 && p.Data.ID != "" {
 		s.Rejoin.dropRewound() // it has kept its identity, so it needed no rewind after all

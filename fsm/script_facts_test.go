@@ -53,7 +53,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 	if a.has("hidden") {
 		p.Hidden = "the data directory was mounted over"
 	}
-	p.Data = events.DataDir{Content: events.DataCluster, SystemID: testSystemID, CanRewind: !a.has("norewind")}
+	p.Data = events.DataDir{Content: events.DataCluster, SystemID: testSystemID, CanRewind: !a.has("norewind"), ID: events.DataID(a["data"])}
 	if a.has("sysid") {
 		p.Data.SystemID = events.SystemID(a["sysid"])
 	}

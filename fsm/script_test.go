@@ -207,7 +207,7 @@ func (e *env) describe(action Action) string {
 		}
 		return fmt.Sprintf("write-status %d", a.Optime)
 	case Cancel:
-		return "cancel " + e.kinds[a.ID]
+		return "cancel " + e.kinds[a.ID] + map[bool]string{true: " orderly"}[a.Orderly]
 	case StartPrimary:
 		return fence(a.Fence)
 	case Promote:

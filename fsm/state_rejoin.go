@@ -40,6 +40,12 @@ type RejoinWork struct {
 	// Reinit is set if an operator has requested a reinitialization. FromLeader requires the leader as its source.
 	Reinit     bool `json:"reinit,omitempty"`
 	FromLeader bool `json:"from_leader,omitempty"`
+	// Unwanted is the data that the request is about, while it is there and has an identity. Recheck is set if other data may
+	// have taken its place, which ends the request.
+	Unwanted events.DataID `json:"unwanted,omitempty"`
+	Recheck  bool          `json:"recheck,omitempty"`
+	// NoCopy is why, according to the last comparison, the data can't be replaced.
+	NoCopy string `json:"no_copy,omitempty"`
 }
 
 func (r *RejoinWork) reset() { *r = RejoinWork{} }
@@ -47,15 +53,27 @@ func (r *RejoinWork) reset() { *r = RejoinWork{} }
 // succeeded records that the standby streams. After a later break, rejoining begins again with the first step.
 func (r *RejoinWork) succeeded() { *r = RejoinWork{Leader: r.Leader} }
 
-// askReinit notes an operator's request for a new copy.
-func (r *RejoinWork) askReinit(fromLeader bool) {
-	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Why: "an operator asked for a reinitialization"}
+// askReinit notes an operator's request for a new copy in place of that data.
+func (r *RejoinWork) askReinit(fromLeader bool, data events.DataID) {
+	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Unwanted: data, Why: "an operator asked for a reinitialization"}
+}
+
+// seeData ends such a request if data has appeared that the operator may not have meant, such as a restored backup.
+func (r *RejoinWork) seeData(d events.DataDir) {
+	switch {
+	case !r.Reinit:
+	case d.Content == events.DataEmpty:
+		r.Unwanted, r.Recheck = "", true
+	case r.Recheck:
+		r.Reinit, r.Recheck = d.ID != "" && d.ID == r.Unwanted, false
+	}
 }
 
 // agentRestarted keeps the counts of attempts (S21). It forgets the evidence, including failed rewinds, since the data may
 // have been replaced meanwhile.
 func (r *RejoinWork) agentRestarted() {
 	r.endStage()
+	r.Recheck, r.Gone = r.Reinit, false
 	r.Unanswered, r.JudgeAfter, r.Rewinds, r.Rewound = 0, 0, 0, false
 }
 
@@ -101,7 +119,10 @@ func (r *RejoinWork) comparisonFailed(now events.Instant, loopWait time.Duration
 func (r *RejoinWork) compareAfter(at events.Instant) { r.JudgeAfter = at }
 
 func (r *RejoinWork) setVerdict(now events.Instant, d *events.Divergence) {
-	r.Verdict, r.VerdictAt, r.Gone = d, now, d != nil && d.Gone
+	r.Verdict, r.VerdictAt, r.Gone, r.NoCopy = d, now, false, ""
+	if d != nil {
+		r.Gone, r.NoCopy = d.Gone, d.NoCopy
+	}
 }
 
 func (r *RejoinWork) dropVerdict() { r.Verdict = nil }
@@ -128,6 +149,12 @@ func (r *RejoinWork) dropRewound() { r.Rewound = false }
 // beginClone counts the copy before it is tried (S21).
 func (r *RejoinWork) beginClone(leader, source events.NodeName) {
 	r.Stage, r.Leader, r.Source, r.Clones = rejoinClone, leader, source, r.Clones+1
+}
+
+// cloneFailed forgets the findings against the data. If that is still there, they may not have been confirmed.
+func (r *RejoinWork) cloneFailed() {
+	r.Stage, r.Verdict, r.Gone = rejoinClone, nil, false
+	r.excuseStart()
 }
 
 // cloned forgets what was known of the former data.

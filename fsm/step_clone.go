@@ -210,8 +210,11 @@ func (e *effects) beginClone() {
 	from := e.cloneSource()
 	e.Rejoin.beginClone(e.leader().Name, from.Name)
 	e.Permanent.ForgetCopies()
-	// A directory that was seen empty may have data by now: its volume may have been mounted since.
-	e.operate(Clone{From: *from, Replace: e.Rejoin.Reinit || !empty(e.State)})
+	clone := Clone{From: *from}
+	if !empty(e.State) { // a directory that was seen empty may have data by now: its volume may have been mounted since
+		clone.Replace, clone.Cause = true, e.replaceCause()
+	}
+	e.operate(clone)
 }
 
 // upstream returns the server that this member should follow, or nil.

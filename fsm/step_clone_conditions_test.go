@@ -79,11 +79,11 @@ func trioNameOf(up *events.Upstream) events.NodeName {
 	return up.Name
 }
 
-func TestACopyRemovesOnlyDataThatWasSeenOrThatAnOperatorGaveUp(t *testing.T) {
+func TestACopyRemovesOnlyDataThatWasSeen(t *testing.T) {
 	trioCases[bool]{
 		"the data was found useless": {trioAsIs, true},
 		"the directory seemed empty": {trioEmptied, false},
-		"the same, for a reinit":     {func(s *State) { trioEmptied(s); trioReinit(s) }, true},
+		"the same, for a reinit":     {func(s *State) { trioEmptied(s); trioReinit(s) }, false},
 	}.check(t, trioWith(trioStopped, func(s *State) { s.Settings.RemoveDataDir = true }), func(s *State) bool {
 		e := &effects{State: s}
 		e.beginClone()

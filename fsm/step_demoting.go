@@ -36,6 +36,10 @@ func (e *effects) beginDemotion(w DemoteWork) {
 		e.afterStop(0, 0)
 		return
 	}
+	if e.Shutdown != "" && e.doing(Rewind{}) { // a rewind that is cut short may leave the data unusable
+		e.order(Cancel{ID: e.Op.ID, Orderly: true})
+		return
+	}
 	e.operate(e.stop(w.Mode, w.HandOff))
 }
 

@@ -66,6 +66,9 @@ func followingRules() []rule {
 						return true, "there is no leader, and this member may not lead: " + text
 					}
 				}
+				if s.stranded() && s.Rejoin.NoCopy != "" {
+					return true, "not streaming: " + walGone + "; the data is not replaced: " + s.Rejoin.NoCopy
+				}
 				if s.stranded() {
 					return true, "not streaming: " + walGone
 				}

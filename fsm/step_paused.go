@@ -112,7 +112,8 @@ func idlePhase(p Phase) bool {
 // mode ends.
 func pausedForeignRule() rule {
 	return rule{
-		id: "paused-foreign", when: func(s *State) (bool, string) {
+		id: "paused-foreign", only: func(s *State) bool { return !s.replacesOtherCluster() },
+		when: func(s *State) (bool, string) {
 			if !s.paused() || !s.foreign() || s.busy() {
 				return false, "maintenance mode is off, or the data is the cluster's"
 			}

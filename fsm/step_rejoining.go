@@ -367,11 +367,15 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 		} else {
 			e.Rejoin.rewindFailed(e.Now, ev)
 		}
+		if e.Phase == Stopping && e.Demote.Stage == demoteStop {
+			e.afterStop(0, 0) // the shutdown has waited for it in place of a stop
+		}
 	case Clone{}.Kind():
-		e.Rejoin.enter(rejoinClone)
 		if done {
 			e.Rejoin.cloned(ev.Result.Method)
 			e.Postgres.Wrote = false
+		} else {
+			e.Rejoin.cloneFailed()
 		}
 	case StartStandby{}.Kind():
 		if !done {

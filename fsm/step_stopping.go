@@ -9,7 +9,7 @@ import (
 
 // stoppingRules shut the agent down: they demote it, revoke the lease, and end the process.
 func stoppingRules() []rule {
-	return append(append([]rule{leavingRule(), storeDownRule()}, giveUpRules()...),
+	return append(append([]rule{leavingRule(), rewindEndingRule(), storeDownRule()}, giveUpRules()...),
 		rule{
 			id: "revoking", when: func(s *State) (bool, string) {
 				switch {
@@ -56,6 +56,15 @@ func stoppingRules() []rule {
 			},
 		},
 	)
+}
+
+// rewindEndingRule waits for a rewind that was cancelled in an orderly way. One that makes no progress ends by itself (S44).
+func rewindEndingRule() rule {
+	return rule{
+		id: "rewind-ending", only: func(s *State) bool { return s.doing(Rewind{}) },
+		when:   always("pg_rewind must not be interrupted while it changes the data"),
+		status: says("waiting for pg_rewind to end before the agent exits"),
+	}
 }
 
 // stopsLast reports whether this member has shut its primary down by plan, and no other member is there to succeed it.

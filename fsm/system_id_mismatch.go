@@ -89,7 +89,7 @@ func (s *State) displacement() string {
 // stop it.
 func displacedRule() rule {
 	return rule{
-		id: "displaced", only: func(s *State) bool { return s.displaced() && !s.holds() },
+		id: "displaced", only: func(s *State) bool { return s.displaced() && !s.holds() && !s.replacesOtherCluster() },
 		when: func(s *State) (bool, string) {
 			return reasonFor(!s.primaryUp(), s.displacement()+". If that cluster was created by mistake, stop its agents, empty their "+
 				"data directories and run `regent remove`. If the DCS was restored from a backup, keep this data and run "+

@@ -217,6 +217,9 @@ func (n *node) carryOut(o Ordered) {
 	case ObservePostgres:
 		n.look()
 	case Cancel:
+		if a.Orderly {
+			return
+		}
 		n.aborted = a.ID
 		n.lane = slices.DeleteFunc(n.lane, func(x Ordered) bool { return x.ID == a.ID })
 	case Exit:

@@ -32,3 +32,8 @@ func (m *Manager) PostBootstrap(ctx context.Context) error { return m.create.Pos
 func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
 	return m.create.Seed(ctx, remote, cluster)
 }
+
+// CheckClone returns the error with which Clone would refuse once the server is down. It changes nothing.
+func (m *Manager) CheckClone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
+	return m.create.CheckClone(ctx, upstream, o)
+}

@@ -183,7 +183,7 @@ func TestRewindThatBreaksOffAsksForAClone(t *testing.T) {
 	t.Parallel()
 	a, b := crashedWithExtraWAL(t)
 	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) exec $REAL "$@";; esac
-echo "the disk is on fire"; exit 1`)
+echo "pg_rewind: need to copy 1 MB"; echo "the disk is on fire"; exit 1`)
 	err := a.Rewind(a.ctx(), b.upstream())
 	a.wantClass("rewind", err, ErrRefused)
 	if !strings.Contains(err.Error(), "the disk is on fire") {

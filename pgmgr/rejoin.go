@@ -63,3 +63,11 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]events.RemoteServer, error) {
 	return m.rejoin.ExamineRemote(ctx, remote)
 }
+
+// ErrOrderlyStop, as the cause of a cancellation, ends Rewind only if pg_rewind has not begun to change the data.
+var ErrOrderlyStop = rejoin.ErrOrderlyStop
+
+// ReviewInterrupted finds out whether an earlier agent's interrupted operation has left usable data. No operation may be running.
+func (m *Manager) ReviewInterrupted(ctx context.Context) error {
+	return m.rejoin.ReviewInterrupted(ctx)
+}

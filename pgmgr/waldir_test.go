@@ -27,7 +27,7 @@ func (n *node) wantWALAt(dir string) {
 	}
 }
 
-// An option names the WAL directory. WAL that a former copy left there is removed, but any other file blocks the copy.
+// An option names the WAL directory. All that it holds goes with the data. Without that data, an unknown file blocks the copy.
 func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
@@ -41,8 +41,10 @@ func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	b.must("set it aside", server.SetAsideHistory(cfg, 2))
 	b.must("leave what a former primary's agent leaves",
 		errors.Join(os.Mkdir(wal+"/unarchived", 0o700), os.WriteFile(wal+"/xlogtemp.K7Q", nil, 0o600)))
+	b.must("leave what tools leave", errors.Join(os.Mkdir(wal+"/walg_data", 0o700), os.Mkdir(wal+"/of-another-tool", 0o700)))
 	b.must("clone again", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}))
 	b.emptyByHand()
+	b.must("leave what WAL-G leaves", os.MkdirAll(wal+"/.wal-g/prefetch", 0o700))
 	photos := filepath.Join(wal, "photos.tar")
 	b.must("put something there", os.WriteFile(photos, nil, 0o600))
 	b.wantClass("clone over something else", b.Clone(b.ctx(), a.upstream(), CloneOptions{}), ErrBroken)
@@ -50,10 +52,11 @@ func TestACopyEmptiesTheFolderNamedForItsWAL(t *testing.T) {
 	b.must("clone into the emptied directory", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
 	b.wantWALAt(wal)
 	b.startReplica(a).awaitStreaming(a)
-	b.stop()
 
 	cfg.Basebackup = []Option{{Name: "waldir", Value: a.config().ConfPath("pg_wal")}}
 	b.must("reconfigure", b.Reconfigure(Config(cfg)))
+	b.wantClass("check before the stop", b.CheckClone(b.ctx(), a.upstream(), CloneOptions{Replace: true}), ErrBroken)
+	b.stop()
 	b.wantClass("clone over the WAL of a running server", b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}), ErrBroken)
 }
 

@@ -25,6 +25,8 @@ type HostOptions struct {
 	Path string
 	// Unfinished is set if an agent left the data directory incomplete. The agent handles that case.
 	Unfinished bool
+	// AnyContent makes unknown files in the data directory a warning. An agent stays up with them, to take a reinit.
+	AnyContent bool
 	// AnyUser is set if the caller may not be the agent's user, and so may have different permissions.
 	AnyUser bool
 }
@@ -36,7 +38,7 @@ func CheckHost(c *Config, o HostOptions) []Problem {
 	v := validator{c: c, root: c.root}
 	v.programs(o.Path)
 	v.scripts(true)
-	v.dataDirectory(o.Unfinished, o.AnyUser)
+	v.dataDirectory(o)
 	if dir := v.c.Postgres.ConfigDir; dir != v.c.Postgres.DataDir {
 		v.creatable("postgresql.config_dir", filepath.Join(dir, "postgresql.conf"))
 	}
@@ -157,7 +159,7 @@ func executableIn(folders []string, name string) string {
 
 // dataDirectory accepts a directory that is absent or empty, which the agent fills. It also accepts an existing data
 // directory that PostgreSQL would accept.
-func (v *validator) dataDirectory(unfinished, anyUser bool) {
+func (v *validator) dataDirectory(o HostOptions) {
 	const key = "postgresql.data_dir"
 	dir := v.c.Postgres.DataDir
 	if dir == "" {
@@ -171,15 +173,19 @@ func (v *validator) dataDirectory(unfinished, anyUser bool) {
 	case err != nil:
 		v.add(Error, key, "can't be read: "+reason(err), "give it to the agent's user, who is PostgreSQL's: chown -R USER "+dir)
 		return
-	case unfinished:
+	case o.Unfinished:
 		return
 	case len(entries) == 0:
 		v.writable(key, dir)
 		return
 	}
 	if _, err := os.Stat(filepath.Join(dir, "PG_VERSION")); err != nil {
-		v.add(Error, key, fmt.Sprintf("holds files (%s) but is not a data directory: it has no PG_VERSION", entries[0].Name()),
-			"name an empty directory or a data directory; the agent never empties a directory that it didn't fill")
+		severity := Error
+		if o.AnyContent {
+			severity = Warning
+		}
+		v.add(severity, key, fmt.Sprintf("holds files (%s) but is not a data directory: it has no PG_VERSION", entries[0].Name()),
+			"name an empty directory or a data directory; only `regent reinit` replaces files that the agent didn't write")
 		return
 	}
 	info, err := os.Stat(dir)
@@ -188,7 +194,7 @@ func (v *validator) dataDirectory(unfinished, anyUser bool) {
 		return
 	}
 	// These are PostgreSQL's own requirements (its manual, section 19.2). It reports them only in its log.
-	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() && !anyUser {
+	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() && !o.AnyUser {
 		v.add(Error, key, fmt.Sprintf("belongs to user %d, and the agent is user %d", st.Uid, os.Geteuid()),
 			fmt.Sprintf("run the agent as the data directory's owner, or change the owner: chown -R %d %s", os.Geteuid(), dir))
 	}

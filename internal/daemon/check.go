@@ -88,6 +88,7 @@ func (d *daemon) checkServer(ctx context.Context) error {
 func (d *daemon) checkHost(ctx context.Context) error {
 	runs := d.serverRuns(ctx)
 	o := d.hostOptions()
+	o.AnyContent = true
 	o.IgnorePorts = runs || d.cutoverDone != nil || d.migration != nil // the previous run's store is still open, and uses its port
 	problems := config.CheckHost(d.local, o)
 	if err := config.Errors(problems); err != nil {

@@ -201,6 +201,9 @@ func (d *daemon) assemble(ctx context.Context) error {
 	if d.pg, err = pgmgr.New(pgc, d.keeper, d.log); err != nil {
 		return err
 	}
+	if err := d.pg.ReviewInterrupted(ctx); err != nil {
+		d.log.Warn("cannot tell whether an interrupted pg_rewind has left usable data", "err", err)
+	}
 	// Do this before the first probe, so that a process that reuses a dead postmaster's pid is not mistaken for it.
 	if err := d.pg.ClearStaleLocks(ctx); err != nil {
 		d.log.Warn("a stale lock file may keep PostgreSQL from starting", "err", err)
@@ -408,7 +411,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 	return api.New(api.Options{
 		Name: d.local.Name, Scope: d.local.Scope, Version: d.version, Compat: d.local.Regent.Compat,
 		Agent: a, Store: d.store, Peers: d.peers.Client, Meter: meter, Settings: d.local.REST, Log: d.log,
-		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, AskRemote: d.pg.AskRemote, ExamineRemote: d.pg.ExamineRemote,
+		Journal: d.journal, Book: book, Progress: d.pg.Progress, Quiet: a.Quiet, CheckClone: d.pg.CheckClone, ExamineRemote: d.pg.ExamineRemote,
 		Ask: func(ctx context.Context, id string, ev events.Event) (bool, string, error) {
 			ans, err := a.Ask(ctx, id, ev)
 			return ans.OK, ans.Text, err

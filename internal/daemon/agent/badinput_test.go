@@ -68,9 +68,6 @@ func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 			must(t, os.Mkdir(dir, 0o500))
 			p.edit("data_dir: "+p.data, "data_dir: "+filepath.Join(dir, "data"))
 		}, []string{"can't be made or filled", "make it for the agent's user"}},
-		"data directory with other files": {func(t *testing.T, p *process) {
-			must(t, os.WriteFile(filepath.Join(p.data, "photos.tar"), nil, 0o600))
-		}, []string{"holds files (photos.tar) but is not a data directory", "the agent never empties a directory that it didn't fill"}},
 		"run directory that can't be made": {func(_ *testing.T, p *process) { p.edit("run_dir: "+p.dir+"/r,", "run_dir: "+locked(p)+"/r,") },
 			[]string{"make regent.run_dir", "name a directory that this user may write"}},
 		"raft directory that can't be made": {func(_ *testing.T, p *process) {

@@ -72,7 +72,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		if act.From.Name == "" {
 			return pg.Restore(ctx, act.Cluster)
 		}
-		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Primary: a.primary()})
+		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Cause: act.Cause, Primary: a.primary()})
 	case fsm.StartStandby:
 		s := a.Snapshot()
 		return pg.StartFollowing(ctx, pgmgr.StartOptions{
@@ -92,11 +92,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	case fsm.Follow:
 		return a.follow(ctx, act, r)
 	case fsm.Judge:
-		d, err := pg.Judge(ctx, act.Upstream)
-		if err == nil || d.Why != "" { // a divergence may be certain although its remedy is not
-			r.Divergence = &d
-		}
-		return err
+		return a.compare(ctx, act, r)
 	case fsm.Rewind:
 		if act.Acknowledged {
 			return pg.RewindAcknowledged(ctx, act.Upstream)
@@ -105,6 +101,20 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	default:
 		return fmt.Errorf("operate on PostgreSQL: %w: no executor for %s", pgmgr.ErrBroken, o.Action.Kind())
 	}
+}
+
+// compare checks for divergence, and for whatever would prevent the new copy that its result calls for.
+func (a *Agent) compare(ctx context.Context, act fsm.Judge, r *events.Result) error {
+	d, err := a.opt.Postgres.Judge(ctx, act.Upstream)
+	if err == nil || d.Why != "" { // a divergence may be certain although its remedy is not
+		r.Divergence = &d
+	}
+	if cause, would := a.Snapshot().WouldReplace(d); would && err == nil {
+		if obstacle := a.opt.Postgres.CheckClone(ctx, act.Upstream, pgmgr.CloneOptions{Replace: true, Cause: cause}); obstacle != nil {
+			d.NoCopy = obstacle.Error()
+		}
+	}
+	return err
 }
 
 // promote takes its grant last, because the steps before may outlast a lease.

@@ -17,7 +17,7 @@ type lane struct {
 	wake    chan struct{}
 	current events.ActionID
 	yields  bool
-	abort   context.CancelFunc
+	abort   context.CancelCauseFunc
 }
 
 // operation is one job in the lane. If yields is set, other operations go first, and it is cancelled when one of them
@@ -26,6 +26,7 @@ type operation struct {
 	id     events.ActionID
 	yields bool
 	run    func(context.Context)
+	cause  error // if set, it was interrupted before it began
 }
 
 func newLane() *lane { return &lane{wake: make(chan struct{}, 1)} }
@@ -38,7 +39,7 @@ func (l *lane) enqueue(op operation) {
 	}
 	l.queue = slices.Insert(l.queue, at, op)
 	if l.yields && l.abort != nil && !op.yields {
-		l.abort()
+		l.abort(nil)
 	}
 	l.mu.Unlock()
 	routines.Notify(l.wake)
@@ -49,10 +50,21 @@ func (l *lane) cancel(id events.ActionID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.current == id && l.abort != nil {
-		l.abort()
+		l.abort(nil)
 		return
 	}
 	l.queue = slices.DeleteFunc(l.queue, func(op operation) bool { return op.id == id })
+}
+
+// interrupt cancels an operation with a cause. Unlike cancel, it lets a waiting one run, so that it reports its outcome.
+func (l *lane) interrupt(id events.ActionID, cause error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.current == id && l.abort != nil {
+		l.abort(cause)
+	} else if i := slices.IndexFunc(l.queue, func(op operation) bool { return op.id == id }); i >= 0 {
+		l.queue[i].cause = cause
+	}
 }
 
 func (l *lane) run(ctx context.Context) {
@@ -76,13 +88,16 @@ func (l *lane) next(ctx context.Context) bool {
 	}
 	op := l.queue[0]
 	l.queue = l.queue[1:]
-	opCtx, abort := context.WithCancel(ctx)
+	opCtx, abort := context.WithCancelCause(ctx)
+	if op.cause != nil {
+		abort(op.cause)
+	}
 	l.current, l.yields, l.abort = op.id, op.yields, abort
 	l.mu.Unlock()
 	op.run(opCtx)
 	l.mu.Lock()
 	l.current, l.yields, l.abort = events.ActionID{}, false, nil
 	l.mu.Unlock()
-	abort()
+	abort(nil)
 	return true
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config/restclient"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // jumpLimit is how late a timer may fire before the loop concludes that the process or the host was suspended.
@@ -272,7 +273,11 @@ func (a *Agent) carryOut(ctx context.Context, o fsm.Ordered) {
 	case fsm.ObservePostgres:
 		a.observe.kick()
 	case fsm.Cancel:
-		a.lane.cancel(act.ID)
+		if act.Orderly {
+			a.lane.interrupt(act.ID, pgmgr.ErrOrderlyStop)
+		} else {
+			a.lane.cancel(act.ID)
+		}
 	case fsm.Configure:
 		a.lane.enqueue(operation{id: o.ID, yields: true, run: func(ctx context.Context) { a.configure(ctx, o) }})
 	case fsm.Call:

@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 	"encoding/json"
-	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -225,9 +225,8 @@ func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 		}
 	}
 	s.log.Info("received a reinitialize request", "client", r.conn.RemoteAddr().String(), "force", ev.Force)
-	if err := s.proveCopyLogin(ctx, ev); err != nil {
-		return inText(http.StatusServiceUnavailable,
-			"reinitialize refused, and PostgreSQL keeps running, because no copy could be made: "+err.Error())
+	if err := s.checkCopy(ctx, ev); err != nil {
+		return inText(http.StatusServiceUnavailable, err.Error())
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
@@ -242,27 +241,24 @@ func (s *Server) reinitialize(ctx context.Context, r *request) *reply {
 	}
 }
 
-// copyLoginWithin bounds proveCopyLogin.
-const copyLoginWithin = 5 * time.Second
+// copyCheckWithin bounds checkCopy.
+const copyCheckWithin = 5 * time.Second
 
-// proveCopyLogin tests the replication connection that the copy needs, before a running PostgreSQL is stopped. The copy
-// tests it again before it removes anything.
-func (s *Server) proveCopyLogin(ctx context.Context, ev events.ReinitRequested) error {
+// checkCopy finds what would prevent the copy, before PostgreSQL is stopped. The copy checks again before it removes anything.
+// A member whose server is down may as well wait for a source that doesn't answer.
+func (s *Server) checkCopy(ctx context.Context, ev events.ReinitRequested) error {
 	st := s.agent.Snapshot()
 	source := st.ReinitSource(ev)
-	if source == nil || !st.Postgres.State.Running || s.opt.AskRemote == nil {
+	if source == nil || s.opt.CheckClone == nil || st.Phase == fsm.Cloning {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, copyLoginWithin)
+	ctx, cancel := context.WithTimeout(ctx, copyCheckWithin)
 	defer cancel()
-	answered, err := s.opt.AskRemote(ctx, *source)
-	if len(answered) == 0 {
-		return err
-	}
-	if source.Remote && !slices.ContainsFunc(answered, func(one pgmgr.RemoteServer) bool {
-		return one.System == st.Postgres.State.Data.SystemID && (one.Primary || source.More == "")
-	}) {
-		return errors.New("no host of the remote is a primary with this cluster's system identifier")
+	switch err := s.opt.CheckClone(ctx, *source, pgmgr.CloneOptions{Replace: true, Cause: st.ReinitCause()}); {
+	case err != nil && st.Postgres.State.Running:
+		return fmt.Errorf("reinitialize refused, and PostgreSQL keeps running, because no copy could be made: %w", err)
+	case pgmgr.ClassOf(err) == events.Refused:
+		return fmt.Errorf("reinitialize refused, because no copy could be made: %w", err)
 	}
 	return nil
 }

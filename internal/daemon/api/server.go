@@ -64,9 +64,9 @@ type Options struct {
 	// Target describes the target of a DCS migration according to this member's file. key is the key for the digest. If
 	// Target is nil, migrations are not possible.
 	Target func(ctx context.Context, key string) TargetReport
-	// AskRemote queries the servers that a standby cluster follows. The error names those that didn't answer.
-	AskRemote func(ctx context.Context, remote events.Upstream) ([]pgmgr.RemoteServer, error)
-	// ExamineRemote is AskRemote with all facts that bear on a promotion.
+	// CheckClone says what would prevent a reinitialization from that source.
+	CheckClone func(ctx context.Context, source events.Upstream, o pgmgr.CloneOptions) error
+	// ExamineRemote asks the servers that a standby cluster follows for all facts that bear on a promotion.
 	ExamineRemote func(ctx context.Context, remote events.Upstream) ([]events.RemoteServer, error)
 	// CheckConfig rejects a change of the dynamic configuration that this release can't honor. Its error is meant for the
 	// operator. current is empty if there is no configuration yet. If CheckConfig is nil, everything is accepted, as in

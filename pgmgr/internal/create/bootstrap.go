@@ -58,6 +58,24 @@ func (m *Manager) Bootstrap(ctx context.Context, plan func(context.Context, spec
 	if err := disk.Remove(PostBootstrapNote(cfg)); err != nil {
 		return fail.Unavailable(op, err)
 	}
+	if err := m.createCluster(ctx, cfg, plan); err != nil {
+		return m.discard(ctx, op, err)
+	}
+	k, marked := m.Marked()
+	if !marked { // as when initdb's time is earlier than the marker's
+		return m.Unmark()
+	}
+	k.Whole = true
+	m.WriteMarker(k)
+	return nil
+}
+
+// createCluster fills the marked directory.
+func (m *Manager) createCluster(ctx context.Context, cfg spec.Config, plan func(context.Context, spec.Config) (Source, error)) error {
+	byMethod := cfg.Bootstrap.Name != ""
+	if byMethod {
+		defer m.TrackMethod(ctx)()
+	}
 	var recovery map[string]string
 	var err error
 	var source Source
@@ -68,47 +86,45 @@ func (m *Manager) Bootstrap(ctx context.Context, plan func(context.Context, spec
 		recovery, err = m.FillByMethod(ctx, cfg)
 	}
 	if err != nil {
-		return m.discard(ctx, op, err)
+		return err
 	}
 	if err := errors.Join(conffile.ForgetGenerated(cfg), m.Conf.FillConfigDir(cfg)); err != nil {
-		return m.discard(ctx, op, fail.Unavailable("fill the directory of configuration files", err))
+		return fail.Unavailable("fill the directory of configuration files", err)
 	}
 	if err := appendBootstrapHBA(cfg); err != nil {
-		return m.discard(ctx, op, fail.Unavailable("write pg_hba.conf", err))
+		return fail.Unavailable("write pg_hba.conf", err)
 	}
 	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
-		return m.discard(ctx, op, err)
+		return err
 	}
 	if byMethod {
 		if err := source.Recover(ctx, cfg, recovery); err != nil {
-			return m.discard(ctx, op, fmt.Errorf("recover the data of method %s: %w", cfg.Bootstrap.Name, err))
+			return fmt.Errorf("recover the data of method %s: %w", cfg.Bootstrap.Name, err)
 		}
 	}
 	m.ForgetControl()
-	k, _ := m.Marked()
-	k.Whole = true
-	return m.WriteMarker(k)
+	return nil
 }
 
 // takeEmptyDir ensures that the directory may be filled, and sets the marker. It wipes what an interrupted operation of
 // this agent left.
 func (m *Manager) takeEmptyDir(ctx context.Context, op, verb string, tablespaces ...string) error {
-	empty, err := m.mustBeFillable(ctx, op, false)
+	empty, err := m.mustBeFillable(ctx, op, instance.Warrant{})
 	if err != nil {
 		return err
 	}
 	if !empty {
 		k, _ := m.Marked()
 		m.Log.Info("re-creating the data directory", "left_by", k.Verb)
-		if err := m.Wipe(ctx, op); err != nil {
+		if err := m.Delete(ctx, op, instance.Warrant{}); err != nil {
 			return err
 		}
 	}
 	return m.Mark(verb, tablespaces...)
 }
 
-// mustBeFillable refuses while a server runs, and whatever mayFill refuses.
-func (m *Manager) mustBeFillable(ctx context.Context, op string, replace bool) (empty bool, err error) {
+// mustBeFillable refuses while a server runs, and if the directory holds anything that the warrant does not cover.
+func (m *Manager) mustBeFillable(ctx context.Context, op string, w instance.Warrant) (empty bool, err error) {
 	if m.HasBootstrapServer() { // its agent was killed
 		if _, err := m.stopMethodServer(ctx); err != nil {
 			return false, fail.Unavailable(op, err)
@@ -117,29 +133,18 @@ func (m *Manager) mustBeFillable(ctx context.Context, op string, replace bool) (
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return false, err
 	}
-	return m.mayFill(op, replace)
-}
-
-// mayFill refuses a directory that holds anything but what an interrupted operation left, unless replace is set.
-func (m *Manager) mayFill(op string, replace bool) (empty bool, err error) {
-	empty, err = m.IsDataDirEmpty()
-	if k, _ := m.Marked(); err == nil && !empty && !replace && !k.Disposable() {
-		return false, fail.Refused(op, fmt.Errorf("%s isn't empty", m.Config().DataDir))
+	if err := m.MayDelete(ctx, op, w); err != nil {
+		return false, err
 	}
-	return empty, err
+	return m.IsDataDirEmpty()
 }
 
-// discard empties a directory that a failed operation has partly filled, and returns that operation's error. If wiping
-// fails or is interrupted, the marker stays and the next call wipes. Files that pg_basebackup or initdb did not write
-// are kept, because they may be the cause of the failure.
+// discard empties a directory that a failed operation has partly filled, and returns that operation's error. If that fails or
+// is interrupted, the marker stays and the next call tries again. Files that the operation did not write are kept.
 func (m *Manager) discard(ctx context.Context, op string, cause error) error {
-	if k, marked := m.Marked(); !marked {
-		m.Log.Warn("the data directory is left as it is, because the marker is gone; a volume may have been mounted over both")
-	} else if k.Unread != "" || k.Foreign && (k.Verb == instance.VerbClone || k.Verb == instance.VerbBootstrap) {
-		m.Log.Warn("the data directory is left as it is after a failure", "reason", k.Describe())
-	} else if ctx.Err() == nil {
-		if err := m.Wipe(ctx, op); err != nil {
-			m.Log.Warn("the incomplete data directory can't be emptied yet", "err", err)
+	if ctx.Err() == nil {
+		if err := m.Delete(ctx, op, instance.Warrant{}); err != nil {
+			m.Log.Warn("the data directory is left as it is after a failure", "err", err)
 		}
 	}
 	return fail.OrUnavailable(op, cause)

@@ -22,6 +22,8 @@ type CloneOptions struct {
 	// Replace allows wiping a cluster in the data directory. Without it Clone fills only an empty directory, or one left
 	// by an interrupted operation.
 	Replace bool
+	// Cause is why. If it is a finding about the data, the data is wiped only if a new check confirms it.
+	Cause events.ReplaceCause
 	// Primary is the server that the old data is compared with before it is wiped, so that diverged WAL can be saved. If
 	// it is nil, the upstream is used.
 	Primary *events.Upstream
@@ -33,39 +35,21 @@ type CloneOptions struct {
 //
 // If the call fails or is interrupted, nothing startable is left, and the next call starts over. It returns ErrRefused
 // if a server runs, or if there is a cluster and Replace is not set. It returns ErrBroken if the local data belongs to
-// another cluster than upstream. An operator must then remove the directory.
+// another cluster than upstream, unless that is the Cause.
 func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
 	const op = "clone"
 	defer m.Archive.PauseArchiving()()
-	cfg := m.Config()
-	empty, err := m.mustBeFillable(ctx, op, o.Replace)
+	warrant := m.warrant(upstream, o)
+	empty, err := m.mustBeFillable(ctx, op, warrant)
 	if err != nil {
 		return err
 	}
-	if upstream, err = m.OneOf(ctx, upstream); err != nil {
+	cfg, c, err := m.planClone(ctx, upstream, o)
+	if err != nil {
 		return err
 	}
-	if upstream.Remote && cfg.Standby != nil {
-		cfg.Copies = cfg.Standby.Copies
-	}
+	upstream, c.warrant = c.Upstream, warrant
 	k, marked := m.Marked()
-	id, err := m.IdentifyUpstream(ctx, cfg, upstream)
-	if err != nil {
-		return fail.Unavailable(op, err)
-	}
-	if !empty && (!marked || k.Foreign) {
-		if c, err := m.Control(ctx); err == nil && c.SystemID != id.SystemID {
-			return fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", c.SystemID, id.SystemID, upstream.Name))
-		}
-	}
-	tablespaces, err := m.RoomForTablespaces(ctx, cfg, upstream)
-	if err != nil {
-		return fail.OrUnavailable(op, err)
-	}
-	wal, err := m.WALOutside(empty)
-	if err != nil {
-		return fmt.Errorf("%s: %w", op, err)
-	}
 	if err := m.Archive.SaveBacklogFor(ctx, cmp.Or(o.Primary, &upstream)); err != nil {
 		return err
 	}
@@ -79,27 +63,26 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	if err := m.Archive.MoveQueueOut(ctx, keep); err != nil {
 		return err
 	}
-	return m.Fill(ctx, cfg, Copying{Upstream: upstream, systemID: id.SystemID, tablespaces: tablespaces, wal: wal, replace: o.Replace})
+	return m.Fill(ctx, cfg, c)
 }
 
 // Restore is Clone for when there is no member to copy from. A replica method creates the replica from a backup, which
 // must be of this cluster. Only an empty data directory is filled, or one left by an interrupted operation.
 func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 	const op = "restore"
-	empty, err := m.mustBeFillable(ctx, op, false)
+	empty, err := m.mustBeFillable(ctx, op, instance.Warrant{})
 	if err != nil {
 		return err
 	}
-	wal, err := m.WALOutside(empty)
-	if err != nil {
-		return fmt.Errorf("%s: %w", op, err)
-	}
-	return m.Fill(ctx, m.Config(), Copying{systemID: cluster, wal: wal})
+	c := Copying{systemID: cluster}
+	c.wal, c.noRoom = m.WALOutside(empty)
+	return m.Fill(ctx, m.Config(), c)
 }
 
 // Fill copies the data, and then removes the notes that were kept in case of an interruption.
 func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
-	if c.replace {
+	m.NoteWALLink(c.wal)
+	if instance.LooksLikeCluster(cfg.DataDir) {
 		if err := m.SaveOwnFiles(false); err != nil {
 			m.Log.Warn("cannot keep all of this member's certificates and keys", "err", err)
 		}
@@ -111,8 +94,10 @@ func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
 	if err != nil {
 		return err
 	}
-	if err := disk.Remove(instance.WALLinkPath(cfg)); err != nil {
-		return fail.Unavailable("clone", err)
+	if note := instance.WALLinkPath(cfg); disk.Exists(note) {
+		if err := os.Remove(note); err != nil {
+			m.Log.Warn("cannot remove the note of where pg_wal pointed", "err", err)
+		}
 	}
 	return m.Unmark()
 }
@@ -208,7 +193,7 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	if cfg.Standby == nil {
 		return fail.Refused(op, errors.New("this is not a standby cluster"))
 	}
-	empty, err := m.mustBeFillable(ctx, op, false)
+	empty, err := m.mustBeFillable(ctx, op, instance.Warrant{})
 	if err != nil {
 		return err
 	}
@@ -223,9 +208,7 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	case cluster != "" && c.systemID != cluster:
 		return fail.Broken(op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
 	}
-	if c.wal, err = m.WALOutside(empty); err != nil {
-		return fmt.Errorf("%s: %w", op, err)
-	}
+	c.wal, c.noRoom = m.WALOutside(empty)
 	return m.Fill(ctx, cfg, c)
 }
 

@@ -16,11 +16,12 @@ import (
 
 // Copying holds the inputs for a method that creates a replica.
 type Copying struct {
-	Upstream    events.Upstream // if zero, only methods that need no upstream are tried
-	systemID    events.SystemID // empty: any
-	tablespaces []string        // the locations of the copy's tablespaces
-	wal         string          // the WAL directory outside the data directory, or ""
-	replace     bool            // what the data directory holds may be removed
+	Upstream    events.Upstream  // if zero, only methods that need no upstream are tried
+	systemID    events.SystemID  // empty: any
+	tablespaces []string         // the locations of the copy's tablespaces
+	wal         string           // the WAL directory outside the data directory, or ""
+	noRoom      error            // why pg_basebackup would refuse those places
+	warrant     instance.Warrant // for deleting what the data directory holds
 }
 
 // copyByAnyMethod tries the configured methods in order, until one succeeds.
@@ -36,12 +37,14 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copyin
 		return fail.Refused("clone", errors.New("no replica method is configured that works without a leader"))
 	}
 	for i, method := range methods {
-		// Check again before anything is removed. A volume may have been mounted while the upstream was queried.
-		if _, err := m.mayFill("clone", c.replace); err != nil {
-			return err
+		err := c.noRoom
+		if err == nil || method.Command != "" {
+			if err := m.makeRoom(ctx, method, c); err != nil {
+				return err
+			}
+			c.warrant = instance.Warrant{} // it was for the data that is gone now
+			err = m.copyBy(ctx, cfg, method, c)
 		}
-		err := m.copyBy(ctx, cfg, method, c)
-		c.replace = c.replace || method.Command != "" // a custom method may leave anything behind
 		if err == nil || ctx.Err() != nil || i == len(methods)-1 {
 			return err
 		}
@@ -54,9 +57,6 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copyin
 // keep_data.
 func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Method, c Copying) error {
 	const op = "clone"
-	if err := m.makeRoom(ctx, method, c); err != nil {
-		return err
-	}
 	var err error
 	if method.Command == "" {
 		err = m.basebackup(ctx, cfg, c.Upstream, c.wal)
@@ -113,16 +113,18 @@ func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) e
 		return err
 	}
 	if !empty && method.KeepData {
+		if err := m.MayDelete(ctx, op, c.warrant); err != nil {
+			return err
+		}
 		if err := m.Mark(verb, c.tablespaces...); err != nil {
 			return err
 		}
-		// Without the first file the data counts as the method's own; see instance/leftover.go. pgBackRest takes the second, which a
-		// crash leaves, for a running server.
+		// Both files are of the former data. pgBackRest takes the second, which a crash leaves, for a running server.
 		cfg := m.Config()
 		return fail.Unavailable(op, errors.Join(disk.Remove(cfg.DataPath(instance.PostmasterOpts)), disk.Remove(cfg.DataPath("postmaster.pid"))))
 	}
 	if !empty {
-		if err := m.RemoveDataDir(ctx); err != nil {
+		if err := m.Delete(ctx, op, c.warrant); err != nil {
 			return err
 		}
 	}
@@ -135,6 +137,7 @@ func (m *Manager) makeRoom(ctx context.Context, method spec.Method, c Copying) e
 // copyByMethod runs an operator's method.
 func (m *Manager) copyByMethod(ctx context.Context, cfg spec.Config, method spec.Method, c Copying) error {
 	defer m.MarkMethodRunning()()
+	defer m.TrackMethod(ctx)()
 	var login instance.ToolLogin
 	var size int64
 	if c.Upstream.Name != "" {

@@ -51,7 +51,7 @@ func (m *Manager) stopMethodServer(ctx context.Context) (ran bool, err error) {
 			return ran, fmt.Errorf("the PostgreSQL processes %v that the method has left running can't be stopped", left)
 		}
 	}
-	// Without this file the data counts as the method's own; see instance/leftover.go.
+	// The file would say that the member's own server has run on this data.
 	return ran, disk.Remove(m.Config().DataPath(instance.PostmasterOpts))
 }
 

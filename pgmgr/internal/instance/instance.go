@@ -65,6 +65,9 @@ type Instance struct {
 
 	// marking is held while a marker is written, and while a file is written that must not land in a marked directory.
 	marking sync.Mutex
+	// unsaved is the marker if it could not be written. tracking is true during TrackMethod.
+	unsaved  atomic.Pointer[Marker]
+	tracking atomic.Bool
 	// Cached describes the patroni.dynamic.json that was written last, without its System. It is nil if none was written.
 	Cached atomic.Pointer[events.CacheFile]
 

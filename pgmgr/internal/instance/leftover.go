@@ -2,23 +2,22 @@ package instance
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // A marker says that an operation was interrupted. It does not prove that the directory still holds what that operation
 // left: an operator may since have put a backup or a dead primary's files there. Only content that is recognized as the
-// operation's own is re-created without asking.
+// operation's own is re-created without asking, and the marker ends when another cluster has taken that content's place.
 
 // These files tell what has happened in a directory.
 const (
@@ -31,30 +30,91 @@ const (
 // initdbName matches what initdb puts into a data directory, and the agent's configuration files.
 const initdbName = `^(PG_VERSION|base|global|pg_[a-z_]+(\.conf)?|postgresql(\.[a-z]+)?\.conf|postmaster\.pid|\..*\.tmp)$`
 
-// made reports whether the directory holds what the interrupted operation left.
-func (k Marker) made(dir string) bool {
-	if empty, err := disk.IsEmpty(dir); err != nil || empty {
-		return err == nil
+// origin says where the content of a marked directory comes from.
+type origin int
+
+const (
+	originUnknown   origin = iota // it is neither started nor deleted
+	originOperation               // the interrupted operation has left it
+	originOther                   // it was put there since
+)
+
+func (k Marker) originOf(dir string) origin {
+	switch empty, err := disk.IsEmpty(dir); {
+	case err != nil:
+		return originUnknown
+	case empty:
+		return originOperation
 	}
+	now := fingerprintOf(dir)
+	hasControl := disk.Exists(filepath.Join(dir, spec.LiveControl))
+	_, removing := now.Entries[removedName]
+	_, served := now.Entries[PostmasterOpts]
+	found := originUnknown
 	switch {
-	case k.Verb == VerbMethod && !k.Whole:
-		return true // a custom method may leave anything, and none of it is deleted
-	case disk.Exists(filepath.Join(dir, removedName)) && !disk.Exists(filepath.Join(dir, "global", "pg_control")):
-		return true // its removal has begun
-	case disk.Exists(filepath.Join(dir, PostmasterOpts)):
-		return false // a server has run in it, which never happens under a marker
+	case removing && !hasControl:
+		return originOperation
+	case removing: // a cluster was copied over the rest
 	case k.Verb == VerbMethod, k.Verb == VerbCopy:
-		return true
-	case k.Verb == VerbClone:
-		return k.Copied(dir)
-	case k.Verb == VerbBootstrap:
-		return k.created(dir)
-	default:
-		return false
+		found = k.originAfterMethod(dir, now)
+	case k.Verb == VerbRewind, k.Verb == VerbRecover:
+		found = k.originAfterChange(dir, now)
+	case k.Verb == VerbClone && k.Copied(dir) && served: // a server's files were copied over it
+	case k.Verb == VerbClone && k.Copied(dir), k.Verb == VerbBootstrap && k.created(dir):
+		return originOperation
+	case k.remakes():
+		found = originOther
 	}
+	if found == originOther && !hasControl {
+		return originUnknown
+	}
+	return found
 }
 
-// HoldsBackup recognizes a backup that was restored over an interrupted rewind. pg_rewind copies no backup_label, and writes its own last.
+// originAfterMethod compares the directory with what a custom method was last seen to have written.
+func (k Marker) originAfterMethod(dir string, now Fingerprint) origin {
+	then := *cmp.Or(k.Left, &Fingerprint{})
+	kept := then.shared(now)
+	otherDir := then.Dir != "" && then.Dir != now.Dir
+	added := then.Final && kept < len(now.Entries)
+	sameControl := now.Control == then.Control && now.Sum == then.Sum
+	renamed := k.Verb == VerbMethod && !k.Whole // its leftovers are kept, so they need less proof
+	switch {
+	case kept == 0 && (then.Final || len(then.Entries) > 0 || otherDir):
+		return originOther
+	case then.Final && !sameControl:
+		return originOther
+	case renamed && (k.Left == nil || kept > 0 || now.Control == ""):
+		return originOperation
+	case renamed, added:
+		return originUnknown
+	case now.Control == "" && (kept > 0 || hasClusterFiles(dir)):
+		return originOperation
+	case now.Control != "" && sameControl && now.Changed == then.Changed:
+		return originOperation
+	case !sameControl && controlCameLast(dir, now.Changed): // the method has outlived the agent, or an operator has restored it
+		return originOther
+	}
+	return originUnknown
+}
+
+// originAfterChange is for pg_rewind and single-user mode, which change the control file in its place.
+func (k Marker) originAfterChange(dir string, now Fingerprint) origin {
+	then := *cmp.Or(k.Left, &Fingerprint{}) // before 0.6.0, a marker had none
+	switch {
+	case HoldsBackup(dir) && now.Entries[spec.BackupLabel] != then.Entries[spec.BackupLabel]:
+		return originOther
+	case now.Control == "":
+		return originUnknown
+	case k.Left == nil, now.Control == then.Control:
+		return originOperation
+	case now.Sum == then.Sum: // a copy of this data, from before the operation or from after it
+		return originUnknown
+	}
+	return originOther
+}
+
+// HoldsBackup recognizes a restored backup. pg_rewind copies no backup_label, and the one that it writes has no LABEL.
 func HoldsBackup(dir string) bool {
 	b, err := os.ReadFile(filepath.Join(dir, spec.BackupLabel))
 	return err == nil && bytes.Contains(b, []byte("\nLABEL: "))
@@ -102,21 +162,4 @@ func holdsOnly(dir, names string) bool {
 	entries, err := os.ReadDir(dir)
 	known := regexp.MustCompile(names)
 	return err == nil && !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return !known.MatchString(e.Name()) })
-}
-
-// beginRemoval renames the control file to removedName. In one step that makes the directory unstartable, and leaves
-// the sign of an interrupted removal. Without a control file it renames another file that identifies a data directory.
-func beginRemoval(dir string) error {
-	sign := filepath.Join(dir, removedName)
-	for _, name := range []string{filepath.Join("global", "pg_control"), removedName, "PG_VERSION", spec.BackupLabel} {
-		err := os.Rename(filepath.Join(dir, name), sign)
-		if errors.Is(err, os.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return fmt.Errorf("begin the removal: %w", err)
-		}
-		return atomicfile.SyncDir(dir)
-	}
-	return nil
 }

@@ -4,13 +4,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 )
@@ -29,8 +29,15 @@ type Marker struct {
 	// Whole is true if the bootstrap has finished but no server has run yet. Until one does, the new cluster has no value,
 	// and another member may create one instead.
 	Whole bool `json:"whole,omitempty"`
+	// Left is what the directory held when the operation last looked. It is nil if the operation's files are known by other signs.
+	Left *Fingerprint `json:"left,omitempty"`
+	// Reading is true until pg_rewind announces its first change. Before is the marker that its own has replaced, if any.
+	Reading bool    `json:"reading,omitempty"`
+	Before  *Marker `json:"before,omitempty"`
+	// Boot identifies the host's boot. After another one, writes that were not synced may be lost.
+	Boot string `json:"boot,omitempty"`
 
-	// Foreign is true if the directory holds something other than what the operation left.
+	// Foreign is true if the directory holds files that may not be what the operation left.
 	Foreign bool `json:"-"`
 	// Unread is why the marker does not apply to this directory. It is empty if the marker does apply.
 	Unread string `json:"-"`
@@ -69,7 +76,8 @@ func (k Marker) Describe() string {
 	case k.Whole:
 		return "created and never started"
 	case k.Foreign:
-		return "found with files that an interrupted " + k.Verb + " did not leave (to use them, delete " + k.path + ")"
+		return "found with files that an interrupted " + k.Verb + " may not have left (if they are a complete cluster, delete " + k.path +
+			"; otherwise run `regent reinit`)"
 	case k.Disposable():
 		return "left incomplete by an interrupted " + k.Verb + "; it will be re-created"
 	}
@@ -84,17 +92,32 @@ func (in *Instance) MarkerPath() string { return filepath.Join(in.Config().RunDi
 
 // Unfinished reports whether an operation was interrupted on the data directory that belongs to a run directory. If so,
 // the agent is responsible for the data directory's content.
-func Unfinished(runDir string) bool { return disk.Exists(filepath.Join(runDir, MarkerName)) }
-
-// Marked reads the marker. ok is false if there is none. An unreadable marker counts as that of a rewind, so the
-// directory is neither started nor wiped without an explicit request.
-func (in *Instance) Marked() (k Marker, ok bool) {
-	b, err := os.ReadFile(in.MarkerPath())
-	if errors.Is(err, os.ErrNotExist) {
-		return Marker{}, false
+func Unfinished(runDir string) bool {
+	k, err := readMarker(filepath.Join(runDir, MarkerName))
+	if err != nil {
+		return !errors.Is(err, os.ErrNotExist)
 	}
+	return k.originOf(k.DataDir) != originOther
+}
+
+func readMarker(path string) (k Marker, err error) {
+	b, err := os.ReadFile(path)
 	if err == nil {
 		err = json.Unmarshal(b, &k)
+	}
+	return k, err
+}
+
+// Marked reads the marker. ok is false if there is none, or if another cluster has been put in the directory since. An
+// unreadable marker counts as that of a rewind, so the directory is neither started nor wiped without an explicit request.
+func (in *Instance) Marked() (k Marker, ok bool) {
+	tracked := in.tracking.Load()
+	k, err := readMarker(in.MarkerPath())
+	if unsaved := in.unsaved.Load(); unsaved != nil {
+		k, err = *unsaved, nil
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		return Marker{}, false
 	}
 	if dir := in.Config().DataDir; err != nil || k.DataDir != dir {
 		why := "names " + k.DataDir
@@ -103,40 +126,69 @@ func (in *Instance) Marked() (k Marker, ok bool) {
 		}
 		return Marker{Verb: VerbRewind, DataDir: dir, Unread: why, path: in.MarkerPath()}, true
 	}
-	k.path = in.MarkerPath()
-	k.Foreign = k.remakes() && !k.made(k.DataDir) || k.Verb == VerbRewind && HoldsBackup(k.DataDir)
-	if k.Whole && k.Foreign {
-		return Marker{}, false // the cluster was started by other means, or was replaced by another
+	found := originOperation
+	if !tracked {
+		found = k.originOf(k.DataDir)
+	}
+	k.path, k.Foreign = in.MarkerPath(), found != originOperation
+	if found == originOther || k.Whole && k.Foreign { // a whole cluster may also have been started by other means
+		return Marker{}, false
 	}
 	return k, true
 }
 
 // Mark writes the marker durably, before the operation touches the directory. No archive_command runs there afterwards.
 func (in *Instance) Mark(verb string, tablespaces ...string) error {
+	return in.MarkAs(Marker{Verb: verb, Tablespaces: tablespaces})
+}
+
+// MarkAs is Mark for a marker with further fields.
+func (in *Instance) MarkAs(k Marker) error {
 	return in.WithoutCommands(context.Background(), func() error {
-		return in.WriteMarker(Marker{Verb: verb, DataDir: in.Config().DataDir, Started: time.Now().UTC(), Tablespaces: tablespaces})
+		k.DataDir, k.Started, k.Boot = in.Config().DataDir, time.Now().UTC(), mono.BootID()
+		if !k.remakes() || k.Verb == VerbCopy {
+			k.Left = new(fingerprintOf(k.DataDir))
+		}
+		in.WriteMarker(k)
+		return nil
 	})
 }
 
-// WriteMarker replaces the marker durably.
-func (in *Instance) WriteMarker(k Marker) error {
+// WriteMarker replaces the marker durably. If the run directory refuses it, only this process knows of it. A full disk must not
+// keep a member from rejoining.
+func (in *Instance) WriteMarker(k Marker) {
 	in.marking.Lock()
 	defer in.marking.Unlock()
 	b, err := json.Marshal(k)
-	if err != nil {
-		return fmt.Errorf("write marker: %w", err)
+	if err == nil {
+		err = disk.WritePrivate(in.MarkerPath(), append(b, '\n'))
 	}
-	return fail.Unavailable("write marker", disk.WritePrivate(in.MarkerPath(), append(b, '\n')))
+	if err == nil {
+		in.unsaved.Store(nil)
+	} else if was := in.unsaved.Swap(&k); was == nil || was.Verb != k.Verb {
+		in.Log.Warn("cannot record the operation on the data directory; if the agent ends before it does, run `regent reinit`",
+			"operation", k.Verb, "err", err)
+	}
 }
 
 // Unmark removes the marker durably, once the directory is complete and on disk.
 func (in *Instance) Unmark() error {
-	err := os.Remove(in.MarkerPath())
-	if err == nil {
-		err = atomicfile.SyncDir(filepath.Dir(in.MarkerPath()))
+	if path := in.MarkerPath(); disk.Exists(path) {
+		if err := errors.Join(os.Remove(path), atomicfile.SyncDir(filepath.Dir(path))); err != nil {
+			return fail.Unavailable("remove marker", err) // the next agent would believe it
+		}
 	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fail.Unavailable("remove marker", err)
-	}
+	in.unsaved.Store(nil)
 	return nil
+}
+
+// DropEndedMarker removes the marker of data that has been replaced. No operation may be running.
+func (in *Instance) DropEndedMarker() {
+	if _, marked := in.Marked(); marked || in.unsaved.Load() == nil && !disk.Exists(in.MarkerPath()) {
+		return
+	}
+	in.Log.Info("the data directory no longer holds what an interrupted operation left; using the cluster that it holds now")
+	if err := in.Unmark(); err != nil {
+		in.Log.Warn("cannot remove the marker of that operation", "err", err)
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -78,7 +79,7 @@ func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got := k.made(dir); got != c.want {
+			if got := k.originOf(dir) == originOperation; got != c.want {
 				t.Errorf("left by the interrupted %s: %t, want %t", c.verb, got, c.want)
 			}
 		})
@@ -89,5 +90,65 @@ func TestAMarkerStoresNothingThatIsFoundOutOnReading(t *testing.T) {
 	b, err := json.Marshal(Marker{Verb: VerbClone, DataDir: "/d", Foreign: true, Unread: "names /e"})
 	if want := `{"verb":"clone","data_dir":"/d","started":"0001-01-01T00:00:00Z"}`; err != nil || string(b) != want {
 		t.Errorf("stored %s (%v), want %s", b, err, want)
+	}
+}
+
+// The operation writes left, and the fingerprint is taken. Then a shell command changes the directory.
+func TestAFingerprintEndsWithItsFiles(t *testing.T) {
+	t.Parallel()
+	const (
+		part    = `mkdir -p global pg_xact; echo 15 >PG_VERSION; `
+		label   = `printf '\nLABEL: nightly\n' >backup_label; `
+		cluster = part + `echo one >global/pg_control; `
+		another = part + `echo two >global/pg_control; `
+		// tick waits for the file system's clock. The old files are moved, since not every file system has a time of birth.
+		tick  = `touch ../a ../b; until [ ../b -nt ../a ]; do touch ../b; done; `
+		clear = `mkdir ../old; mv * ../old; `
+	)
+	for _, c := range []struct {
+		name, verb, left string
+		ended            bool
+		since            string
+		want             origin
+	}{
+		{"its own part", VerbCopy, part, true, "", originOperation},
+		{"its own cluster", VerbCopy, cluster, true, "", originOperation},
+		{"its own cluster after a kill", VerbCopy, cluster, false, "touch more", originOperation},
+		{"it goes on after a kill", VerbCopy, "", false, part, originOperation},
+		{"it ends after a kill", VerbCopy, part, false, label + cluster, originOther},
+		{"it may not have ended after a kill", VerbCopy, part, false, label + cluster + tick + "touch pg_xact/0000", originUnknown},
+		{"the same backup again", VerbCopy, cluster, true, clear + cluster, originOther},
+		{"the same backup over it", VerbCopy, cluster, true, tick + cluster, originUnknown},
+		{"another backup over it", VerbCopy, cluster, true, another, originOther},
+		{"a delta restore", VerbCopy, part, true, cluster, originOther},
+		{"a restore that is under way", VerbCopy, part, true, clear + part, originUnknown},
+		{"an archive beside its part", VerbCopy, part, true, "touch base.tar", originUnknown},
+		{"an archive after a kill", VerbCopy, "", false, "touch base.tar", originUnknown},
+		{"another directory after a kill", VerbCopy, "", false, "cd ..; mv data old; mkdir data; cd data; " + cluster, originOther},
+		{"its recovery goes on after a kill", VerbMethod, cluster, false, another, originOperation},
+		{"a cluster after a kill", VerbMethod, "", false, label + cluster, originUnknown},
+		{"a cluster in its place", VerbMethod, part, false, clear + cluster, originOther},
+		{"its own data", VerbRewind, cluster, false, another, originOperation},
+		{"a copy of that", VerbRewind, cluster, false, clear + cluster, originUnknown},
+		{"another member's files", VerbRewind, cluster, false, clear + another, originOther},
+		{"a backup over it", VerbRewind, cluster, false, label + another, originOther},
+		{"its own backup", VerbRecover, label + cluster, false, another, originOperation},
+		{"a backup over it", VerbRecover, cluster, false, label + another, originOther},
+	} {
+		t.Run(c.verb+"/"+c.name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "data")
+			run := func(script string) {
+				if out, err := exec.Command("bash", "-ec", `mkdir -p "$0"; cd "$0"; `+script, dir).CombinedOutput(); err != nil {
+					t.Fatalf("%v: %s", err, out)
+				}
+			}
+			run(c.left)
+			k := Marker{Verb: c.verb, DataDir: dir, Left: new(fingerprintOf(dir))}
+			k.Left.Final = c.ended
+			run(c.since)
+			if got := k.originOf(dir); got != c.want {
+				t.Errorf("origin %d, want %d", got, c.want)
+			}
+		})
 	}
 }

@@ -18,6 +18,11 @@ import (
 // The WAL may be outside the data directory, because a pg_basebackup option names a directory for it, or because an
 // operator moved it and left a link. A new copy keeps that layout, and pg_basebackup needs the directory empty.
 
+// walName matches what PostgreSQL puts into its WAL directory, also when it is killed; the state and the prefetched files of
+// backup tools; and the agent's own: renamed history files, temporary files, and the directory of WAL that it has to archive.
+const walName = `^([0-9A-F]{24}(\.partial|\.[0-9A-F]{8}\.backup)?|[0-9A-F]{8}\.history(\.tmp|\.set-aside-\d+)?|` +
+	`archive_status|summaries|unarchived|xlogtemp\.[\w.]+|RECOVERY(XLOG|HISTORY)[\w.]*|walg_data|\.wal-[ge]|pbk_prefetch)$`
+
 // walLinkName is the file in the run directory that remembers such a link while the data directory is re-created: a copy may
 // take several attempts.
 const walLinkName = "pg_wal.link"
@@ -26,7 +31,7 @@ const walLinkName = "pg_wal.link"
 func WALLinkPath(c spec.Config) string { return filepath.Join(c.RunDir, walLinkName) }
 
 // WALOutside returns the directory for the WAL of a copy, or "" if the WAL goes into the data directory. It changes
-// nothing except the note of a link. It returns ErrBroken if an option names a directory that may not be emptied.
+// nothing. It returns ErrBroken if an option names a directory that may not be emptied.
 func (in *Instance) WALOutside(empty bool) (string, error) {
 	cfg := in.Config()
 	for _, o := range cfg.Basebackup {
@@ -38,24 +43,67 @@ func (in *Instance) WALOutside(empty bool) (string, error) {
 		}
 	}
 	dir := LinkedWAL(cfg)
+	var err error
 	if k, marked := in.Marked(); dir == "" && (empty || marked && k.Disposable()) {
-		b, err := disk.ReadIfThere(WALLinkPath(cfg))
-		if err != nil {
-			return "", fail.Unavailable("find the WAL directory", err)
-		}
-		dir = string(b)
+		var noted []byte
+		noted, err = disk.ReadIfThere(WALLinkPath(cfg))
+		dir = string(noted)
 	}
-	if dir == "" {
-		return "", nil
+	if dir != "" {
+		err = mayEmptyWAL(cfg, dir)
 	}
-	if err := mayEmptyWAL(cfg, dir); err != nil {
+	if err != nil {
 		in.Log.Warn("pg_wal was a link, and the copy will have its WAL in the data directory", "err", err)
 		return "", nil
 	}
-	if err := disk.WritePrivate(WALLinkPath(cfg), []byte(dir)); err != nil {
-		return "", fail.Unavailable("record the WAL directory", err)
-	}
 	return dir, nil
+}
+
+// NoteWALLink remembers the result of WALOutside for further attempts, unless an option names it.
+func (in *Instance) NoteWALLink(dir string) {
+	if cfg := in.Config(); dir != "" && !namesWALDir(cfg.Basebackup, dir) {
+		if err := disk.WritePrivate(WALLinkPath(cfg), []byte(dir)); err != nil {
+			in.Log.Warn("cannot record where pg_wal points; a repeated copy will have its WAL in the data directory", "err", err)
+		}
+	}
+}
+
+func namesWALDir(options []spec.Option, dir string) bool {
+	return slices.ContainsFunc(options, func(o spec.Option) bool { return o.Name == "waldir" && disk.SameFile(o.Value, dir) })
+}
+
+// ownWALDir returns the outside directory that is a part of this data directory with all that it holds, or "". An option must
+// name it, because initdb and pg_basebackup accept only an empty one. Whatever it holds was then put into this pg_wal.
+func ownWALDir(c spec.Config) string {
+	dir := LinkedWAL(c)
+	if dir == "" || !namesWALDir(slices.Concat(c.InitDB, c.Basebackup), dir) {
+		return ""
+	}
+	for _, kept := range []string{c.DataDir, c.RunDir} {
+		if spec.Within(disk.RealPath(kept), disk.RealPath(dir)) {
+			return ""
+		}
+	}
+	return dir
+}
+
+// lostAndFound belongs to root, in the top directory of a volume.
+const lostAndFound = "lost+found"
+
+// wipeWAL empties the directory that pg_wal links to, if the options of initdb or pg_basebackup name it. Any other
+// target is left alone: in a data directory that was copied by hand, the link points to the original's WAL. own is the result
+// of ownWALDir from before the removal began.
+func wipeWAL(c spec.Config, own string) error {
+	target, err := os.Readlink(c.DataPath("pg_wal"))
+	switch {
+	case err != nil || otherUserOfWAL(c, c.DataPath("pg_wal")) != "":
+		return nil
+	case own != "":
+		return disk.RemoveEach(context.Background(), own, func(name string) bool { return name != lostAndFound })
+	case namesWALDir(slices.Concat(c.InitDB, c.Basebackup), target):
+		return EmptyWAL(target)
+	}
+	return nil
 }
 
 // LinkedWAL returns the outside directory that pg_wal points to. It returns "" if the data directory may have been
@@ -84,17 +132,29 @@ func mayEmptyWAL(c spec.Config, dir string) error {
 	if err != nil {
 		return err
 	}
-	names := regexp.MustCompile(walName)
-	if i := slices.IndexFunc(entries, func(e os.DirEntry) bool { return !names.MatchString(e.Name()) }); i >= 0 {
+	names, own := regexp.MustCompile(walName), disk.SameFile(ownWALDir(c), dir)
+	stays := func(e os.DirEntry) bool { return e.Name() == lostAndFound || !own && !names.MatchString(e.Name()) }
+	if i := slices.IndexFunc(entries, stays); i >= 0 {
 		return fmt.Errorf("%s holds %s, which isn't WAL: empty it, or name another directory", dir, entries[i].Name())
 	}
-	for _, pid := range pgproc.All() {
-		cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-		if err == nil && cwd != disk.RealPath(c.DataDir) && disk.RealPath(filepath.Join(cwd, "pg_wal")) == disk.RealPath(dir) {
-			return fmt.Errorf("%s belongs to the server that runs in %s", dir, cwd)
-		}
+	if other := otherUserOfWAL(c, dir); other != "" {
+		return fmt.Errorf("%s belongs to the server that runs in %s", dir, other)
 	}
 	return nil
+}
+
+// otherUserOfWAL returns the data directory of another running server that has its WAL in dir, or "".
+func otherUserOfWAL(c spec.Config, dir string) string {
+	for _, pid := range pgproc.All() {
+		cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+		if err != nil || cwd == disk.RealPath(c.DataDir) {
+			continue
+		}
+		if disk.RealPath(filepath.Join(cwd, "pg_wal")) == disk.RealPath(dir) && LooksLikeCluster(cwd) {
+			return cwd
+		}
+	}
+	return ""
 }
 
 // EmptyWAL removes the WAL that a former copy, or cluster, left there. dir may be "".

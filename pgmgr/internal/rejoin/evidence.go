@@ -1,8 +1,16 @@
 package rejoin
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"regexp"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // ErrUnusable marks a failed rewind or start whose cause is known to be in the data. Only such a failure may lead to a
@@ -36,4 +44,28 @@ func blameData(err error, output string, reasons *regexp.Regexp) error {
 		return unusable{err}
 	}
 	return err
+}
+
+// Confirm fails unless the data, as it is now, shows the cause for which it is to be replaced (S45).
+func (m *Manager) Confirm(ctx context.Context, cause events.ReplaceCause, primary events.Upstream) error {
+	d, err := m.Judge(ctx, primary)
+	if err != nil {
+		return err
+	}
+	diverged := d.Verdict == events.VerdictClone || d.Verdict == events.VerdictRewind && !d.Unreplayed
+	switch follows := d.Verdict == events.VerdictFollow; {
+	case cause == events.ReplaceDiverged && diverged:
+		return nil
+	case cause == events.ReplaceRewound && follows && m.holdsRewound():
+		return nil
+	case cause == events.ReplaceWALRemoved && follows:
+		return m.mustLackWAL(ctx, primary)
+	}
+	return fail.Refused("keep the data", fmt.Errorf("a new check does not confirm the cause %q: %s", cause, d.Why))
+}
+
+// holdsRewound reports whether pg_rewind has made this data. A start renames its label.
+func (m *Manager) holdsRewound() bool {
+	label := m.Config().DataPath(spec.BackupLabel)
+	return instance.HasRewindLabel(label) || !disk.Exists(label) && instance.HasRewindLabel(label+".old")
 }

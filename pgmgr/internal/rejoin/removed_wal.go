@@ -4,12 +4,70 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"regexp"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
+
+// mustLackWAL fails unless both the upstream and the archive are known to lack the WAL that recovery needs next.
+func (m *Manager) mustLackWAL(ctx context.Context, upstream events.Upstream) error {
+	const op = "keep the data"
+	local, err := m.localPosition(ctx)
+	if err != nil {
+		return err
+	}
+	up, err := m.UpstreamPosition(ctx, upstream)
+	if err != nil {
+		return fail.Unavailable(op, err)
+	}
+	h := historyOf(local.control, up)
+	for _, at := range m.neededNext(local, h) {
+		name := h.Segment(at)
+		if m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) && !m.archiveDelivers(ctx, name) {
+			if err := m.mustReachArchive(ctx, local.control, at, upstream); err != nil {
+				return fail.Unavailable(op, err)
+			}
+			if !m.archiveDelivers(ctx, name) { // it may only just have come back
+				return nil
+			}
+		}
+	}
+	return fail.Refused(op, fmt.Errorf("%s or the archive may have the WAL that it needs next", upstream.Name))
+}
+
+var backupStart = regexp.MustCompile(`START WAL LOCATION: ([0-9A-F]+/[0-9A-F]+)`)
+
+// neededNext returns the starts of the first segment that recovery won't find in pg_wal, and of the one before it, which may be
+// incomplete.
+func (m *Manager) neededNext(local localPosition, h archive.WALHistory) []events.LSN {
+	cfg, start := m.Config(), local.control.RedoLSN
+	label, _ := os.ReadFile(cfg.DataPath(spec.BackupLabel)) // as a rule there is none
+	if found := backupStart.FindSubmatch(label); found != nil {
+		start, _ = events.ParseLSN(string(found[1]))
+	}
+	if local.answered {
+		start = local.lsn
+	}
+	names, err := instance.WALFrom(cfg, local.control, start)
+	if err != nil || start == 0 {
+		return nil
+	}
+	missing := h.Floor(start)
+	for _, name := range names {
+		if name == h.Segment(missing) {
+			missing += h.Size
+		}
+	}
+	if missing <= start {
+		return []events.LSN{missing}
+	}
+	return []events.LSN{missing - h.Size, missing}
+}
 
 // archiveDelivers reports whether restore_command delivers a segment now.
 func (m *Manager) archiveDelivers(ctx context.Context, name string) bool {

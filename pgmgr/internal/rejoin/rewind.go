@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/server"
@@ -29,7 +28,7 @@ const nothingToDo = "no rewind required"
 //
 //   - ErrRefused: something prevents the rewind. With ErrUnusable that is the data itself, so clone instead.
 //   - ErrUnavailable: the upstream is unreachable or not ready. A retry is safe.
-//   - ErrUnknown: the rewind was interrupted, and the next verdict is clone.
+//   - ErrUnknown: the rewind was interrupted while it changed the data, and the next verdict is clone.
 func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowledged bool) error {
 	const op = "rewind"
 	defer m.Archive.PauseArchiving()()
@@ -150,47 +149,6 @@ func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (ins
 	// The planner overestimates the query that lists the source's files, and JIT compilation would take most of a second.
 	env := append([]string{"PGOPTIONS=-c statement_timeout=0 -c jit=off"}, login.Env...)
 	return instance.Tool{Name: "pg_rewind", Args: args, Env: env, Writes: true}, nil
-}
-
-// rewindForReal runs pg_rewind under the marker, and keeps this member's own files.
-func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstream events.Upstream) error {
-	const op = "rewind"
-	before, marked := m.Marked()
-	err := errors.Join(m.SaveOwnFiles(true), m.UnprotectOwnFiles())
-	if err == nil {
-		err = m.Mark(instance.VerbRewind)
-	}
-	if err != nil {
-		m.RestoreOwnFiles()
-		return fail.Unavailable(op, err)
-	}
-	rewind.Reports = op
-	out, err := m.RunCopy(ctx, rewind, upstream)
-	m.ForgetControl()
-	switch {
-	case err != nil && endedBeforeChanges(out) && marked:
-		m.RestoreOwnFiles()
-		return fail.Unavailable(op, errors.Join(err, m.WriteMarker(before)))
-	case err != nil && endedBeforeChanges(out):
-		m.RestoreOwnFiles()
-		return fail.Unavailable(op, errors.Join(err, m.Unmark()))
-	case err != nil && ctx.Err() != nil:
-		return fail.Unknown(op, err)
-	case err != nil:
-		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
-	}
-	m.leaveSignal() // pg_rewind has removed it
-	if err := archive.DisownBacklog(m.Config()); err != nil {
-		return fail.Unknown(op, err)
-	}
-	m.RestoreOwnFiles()
-	return m.Unmark()
-}
-
-// endedBeforeChanges reports whether the output of pg_rewind is complete, and shows that it was still reading. With
-// --progress, it announces the amount to copy before its first change.
-func endedBeforeChanges(out string) bool {
-	return len(out) < instance.OutputKept/2 && strings.HasPrefix(out, "pg_rewind: ") && !strings.Contains(out, "need to copy")
 }
 
 // rewound removes the marker of a recovery once the directory can follow.

@@ -169,6 +169,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	if err := m.EndLeftovers(ctx); err != nil {
 		return none, fmt.Errorf("%s: %w", op, err)
 	}
+	m.DropEndedMarker()
 	k, marked := m.Marked()
 	if marked && (o.Standby || !k.Whole) {
 		return none, fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))

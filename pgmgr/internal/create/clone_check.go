@@ -1,0 +1,66 @@
+package create
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// CheckClone returns the error with which Clone would refuse once the server is down. It changes nothing, so that a standby is
+// not stopped for a copy that can't be made.
+func (m *Manager) CheckClone(ctx context.Context, upstream events.Upstream, o CloneOptions) error {
+	if err := m.MayDelete(ctx, "clone", m.warrant(upstream, o)); err != nil {
+		return err
+	}
+	_, _, err := m.planClone(ctx, upstream, o)
+	return err
+}
+
+func (m *Manager) warrant(upstream events.Upstream, o CloneOptions) instance.Warrant {
+	switch {
+	case !o.Replace:
+		return instance.Warrant{}
+	case o.Cause == events.ReplaceRequested, o.Cause == events.ReplaceOtherCluster:
+		return instance.Warrant{Requested: true}
+	}
+	return instance.Warrant{Confirm: func(ctx context.Context) error {
+		return m.Rejoin.Confirm(ctx, o.Cause, *cmp.Or(o.Primary, &upstream))
+	}}
+}
+
+// planClone makes sure that the source answers, that it has the same cluster, and that its copy has a place here.
+func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o CloneOptions) (cfg spec.Config, c Copying, err error) {
+	const op = "clone"
+	cfg = m.Config()
+	if c.Upstream, err = m.OneOf(ctx, upstream); err != nil {
+		return cfg, c, err
+	}
+	if c.Upstream.Remote && cfg.Standby != nil {
+		cfg.Copies = cfg.Standby.Copies
+	}
+	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
+	if err != nil {
+		return cfg, c, fail.Unavailable(op, err)
+	}
+	c.systemID = id.SystemID
+	here := m.ObserveData(ctx)
+	if here.SystemID != "" && here.SystemID != id.SystemID && o.Cause != events.ReplaceOtherCluster {
+		return cfg, c, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", here.SystemID, id.SystemID, upstream.Name))
+	}
+	c.tablespaces, c.noRoom = m.RoomForTablespaces(ctx, cfg, c.Upstream)
+	c.wal, err = m.WALOutside(here.Content == events.DataEmpty)
+	if c.noRoom = cmp.Or(c.noRoom, err); c.noRoom == nil {
+		return cfg, c, nil
+	}
+	c.noRoom = fail.OrUnavailable(op, c.noRoom)
+	if slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.Command != "" }) {
+		return cfg, c, nil // a custom method has its own rules for such places
+	}
+	return cfg, c, c.noRoom
+}

@@ -1,0 +1,185 @@
+package instance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// Every deletion of the data directory's content passes Delete, which looks at the data again (S45).
+
+// Warrant is the reason for which data may be deleted. The zero value covers only what an unfinished operation of this member
+// has left.
+type Warrant struct {
+	// Requested is true if an operator has asked for it.
+	Requested bool
+	// Confirm is set if a setting allows it for some cause. It fails unless it finds that cause in the data as it is now.
+	Confirm func(context.Context) error
+}
+
+// MayDelete fails unless the warrant covers what the data directory holds now.
+func (in *Instance) MayDelete(ctx context.Context, op string, w Warrant) error {
+	dir := in.Config().DataDir
+	empty, err := in.IsDataDirEmpty()
+	switch k, _ := in.Marked(); {
+	case err != nil || empty || k.Disposable():
+		return err
+	case w.Requested && !hasClusterFiles(dir):
+		return fail.Refused(op, mayMoveAside(in.Config()))
+	case w.Requested:
+		return nil
+	case w.Confirm == nil:
+		return fail.Refused(op, fmt.Errorf("%s isn't empty", dir))
+	}
+	before := fingerprintOf(dir)
+	if err := w.Confirm(ctx); err != nil {
+		return fail.OrUnavailable(op, err)
+	}
+	if fingerprintOf(dir).Control != before.Control {
+		return fail.Unavailable(op, fmt.Errorf("the data in %s was replaced while it was being checked", dir))
+	}
+	return nil
+}
+
+// Delete empties the data directory, if no server runs in it and the warrant covers its content. It also empties a separate
+// WAL directory that an option names, and the tablespaces that are known to belong to this data directory. Files that are no
+// cluster's are moved aside instead, and so is what a failed bootstrap method has left.
+func (in *Instance) Delete(ctx context.Context, op string, w Warrant) error {
+	if empty, err := in.IsDataDirEmpty(); err != nil {
+		return err
+	} else if empty {
+		return in.Unmark()
+	}
+	if err := in.MustBeDown(ctx, op); err != nil {
+		return err
+	}
+	if err := in.MayDelete(ctx, op, w); err != nil {
+		return err
+	}
+	switch k, _ := in.Marked(); {
+	case k.Verb == VerbMethod && !k.Whole:
+		return in.renameFailed(op)
+	case !k.Disposable() && !hasClusterFiles(in.Config().DataDir):
+		return in.moveAside(op)
+	}
+	return in.wipe(ctx, op)
+}
+
+// RemoveDataDir is Delete on an operator's request. It refuses a directory that holds no PostgreSQL cluster.
+func (in *Instance) RemoveDataDir(ctx context.Context) error {
+	return in.Delete(ctx, "remove data directory", Warrant{Requested: hasClusterFiles(in.Config().DataDir)})
+}
+
+// hasClusterFiles recognizes the rest of a data directory too, as after an interrupted restore or rm.
+func hasClusterFiles(dir string) bool {
+	signs := []string{"pg_wal/archive_status", "pg_xact", "pg_multixact", "base/1", "global/pg_filenode.map", spec.BackupLabel, removedName}
+	return LooksLikeCluster(dir) || slices.ContainsFunc(signs, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(dir, name))
+		return err == nil
+	})
+}
+
+// wipe removes the control file first, under a marker. So an interrupted removal leaves nothing startable, and the next one completes it.
+func (in *Instance) wipe(ctx context.Context, op string) error {
+	dir := in.Config().DataDir
+	tablespaces := in.OwnTablespaces()
+	if k, ok := in.Marked(); !ok || !k.Disposable() {
+		if err := in.Mark(verbRemove, tablespaces...); err != nil {
+			return err
+		}
+	}
+	wal := ownWALDir(in.Config())
+	if err := beginRemoval(dir); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if err := in.emptyTablespaces(ctx, tablespaces); err != nil {
+		return fail.OrUnavailable(op, err)
+	}
+	if err := wipeWAL(in.Config(), wal); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if err := disk.RemoveEach(ctx, dir, func(name string) bool { return name != removedName }); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	if err := os.RemoveAll(filepath.Join(dir, removedName)); err != nil {
+		return fail.Unavailable(op, err)
+	}
+	in.ForgetControl()
+	return in.Unmark()
+}
+
+// beginRemoval renames the control file to removedName. In one step that makes the directory unstartable, and leaves
+// the sign of an interrupted removal. Without a control file it renames another file that identifies a data directory.
+func beginRemoval(dir string) error {
+	sign := filepath.Join(dir, removedName)
+	for _, name := range []string{filepath.Join("global", "pg_control"), removedName, "PG_VERSION", spec.BackupLabel} {
+		err := os.Rename(filepath.Join(dir, name), sign)
+		if errors.Is(err, os.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("begin the removal: %w", err)
+		}
+		return atomicfile.SyncDir(dir)
+	}
+	return nil
+}
+
+// mayMoveAside says why the data directory can't be renamed.
+func mayMoveAside(c spec.Config) error {
+	home := c.Home()
+	if parent := filepath.Dir(home); unix.Access(parent, unix.W_OK) != nil || DeviceOf(parent) != DeviceOf(home) {
+		return fmt.Errorf("%s holds no PostgreSQL cluster, and can't be renamed: empty it, or correct postgresql.data_dir", c.DataDir)
+	}
+	return nil
+}
+
+// moveAside makes room in a directory whose files are no cluster's. data_dir may simply name the wrong one.
+func (in *Instance) moveAside(op string) error {
+	home := in.Config().Home()
+	to := home + ".found-" + time.Now().UTC().Format("20060102T150405Z")
+	if err := disk.MoveDir(home, to); err != nil {
+		return fail.Refused(op, err)
+	}
+	in.Log.Warn("renamed the data directory, whose files are not those of a PostgreSQL cluster", "folder", to)
+	return errors.Join(fail.Unavailable(op, os.Mkdir(home, 0o700)), in.Unmark())
+}
+
+// FailedEnd is the suffix of a data directory whose bootstrap failed.
+const FailedEnd = ".failed"
+
+// renameFailed renames what a failed bootstrap left, so that an operator can find the cause. It replaces an older such
+// directory. Tablespaces and WAL outside the data directory stay, because links that a method copied may point to the
+// original's files.
+func (in *Instance) renameFailed(op string) error {
+	dir := in.Config().DataDir
+	if empty, err := disk.IsEmpty(dir); err == nil && empty {
+		return in.Unmark()
+	}
+	to := dir + FailedEnd
+	err := os.RemoveAll(to)
+	if err == nil {
+		err = os.Rename(dir, to)
+	}
+	if err == nil {
+		err = os.Mkdir(dir, 0o700)
+	}
+	if err != nil {
+		return fail.Refused(op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
+	}
+	in.ForgetControl()
+	in.Log.Warn("renamed the directory that a failed bootstrap left", "folder", to, "outside", strings.Join(TablespacesOf(to), ", "))
+	return errors.Join(fail.Unavailable(op, atomicfile.SyncDir(filepath.Dir(dir))), in.Unmark())
+}

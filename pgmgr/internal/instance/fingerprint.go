@@ -1,0 +1,140 @@
+package instance
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// Fingerprint tells the files in a data directory from others of the same names, even from copies of them.
+type Fingerprint struct {
+	// Dir, Entries and Control identify the directory, what is directly in it, and the control file. A missing one is "".
+	Dir     string            `json:"dir,omitempty"`
+	Entries map[string]string `json:"entries,omitempty"`
+	Control string            `json:"control,omitempty"`
+	// Sum is of the control file's content. Changed is its ctime, which no tool can set back, but which chown changes too.
+	Sum     uint32 `json:"sum,omitempty"`
+	Changed int64  `json:"changed,omitempty"`
+	// Final is true if the operation had ended. Otherwise it may have written more.
+	Final bool `json:"final,omitempty"`
+}
+
+func fingerprintOf(dir string) Fingerprint {
+	f := Fingerprint{Entries: map[string]string{}}
+	f.Dir, _ = identifyFile(dir + "/.")
+	entries, _ := os.ReadDir(dir) // a directory that can't be read matches nothing
+	for _, e := range entries {
+		f.Entries[e.Name()], _ = identifyFile(filepath.Join(dir, e.Name()))
+	}
+	control := filepath.Join(dir, spec.LiveControl)
+	f.Control, f.Changed = identifyFile(control)
+	content, _ := os.ReadFile(control)
+	f.Sum = crc32.ChecksumIEEE(content)
+	return f
+}
+
+// identifyFile adds the time of birth to the inode's number, because file systems give a freed number to the next file.
+func identifyFile(path string) (id string, changed int64) {
+	var st unix.Stat_t
+	if unix.Lstat(path, &st) != nil {
+		return "", 0
+	}
+	var more unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &more) != nil || more.Mask&unix.STATX_BTIME == 0 {
+		more = unix.Statx_t{}
+	}
+	return fmt.Sprintf("%d@%d.%09d", st.Ino, more.Btime.Sec, more.Btime.Nsec), st.Ctim.Nano()
+}
+
+// shared counts the entries that are the same files in both.
+func (f Fingerprint) shared(other Fingerprint) (n int) {
+	for name, id := range f.Entries {
+		if id != "" && other.Entries[name] == id {
+			n++
+		}
+	}
+	return n
+}
+
+// fingerprintPoll is how much of a method's work the marker may lack if the agent is killed.
+const fingerprintPoll = 200 * time.Millisecond
+
+// TrackMethod records in the marker what a custom method writes, until done is called. Unlike initdb and pg_basebackup, a
+// method leaves no sign by which its files could be told from those that an operator restores later.
+func (in *Instance) TrackMethod(ctx context.Context) (done func()) {
+	dir := in.Config().DataDir
+	record := func(f Fingerprint) {
+		if k, ok := in.Marked(); ok && k.Unread == "" {
+			k.Left = &f
+			in.WriteMarker(k)
+		}
+	}
+	in.tracking.Store(true)
+	first, device := fingerprintOf(dir), DeviceOf(dir)
+	record(first)
+	polling, stop := context.WithCancel(ctx)
+	var poller sync.WaitGroup
+	poller.Go(func() {
+		for routines.Pause(polling, fingerprintPoll) {
+			record(fingerprintOf(dir))
+		}
+	})
+	return sync.OnceFunc(func() {
+		stop()
+		poller.Wait()
+		last := fingerprintOf(dir)
+		last.Final = true
+		// Some methods replace the directory themselves. So does a late mount, or an operator who has given up on the method.
+		if first.Dir != "" && last.Dir != first.Dir && (ctx.Err() != nil || DeviceOf(dir) != device) {
+			last.Changed = 0
+		}
+		record(last)
+		in.tracking.Store(false)
+	})
+}
+
+// anyDataFile reports whether a file or directory of the cluster's data matches, or can't be read. The WAL doesn't count, nor
+// what is directly in the data directory.
+func anyDataFile(dir string, matches func(fs.FileInfo) bool) bool {
+	roots := TablespacesOf(dir)
+	for _, name := range serverDirs {
+		if path := filepath.Join(dir, name); name != "pg_wal" && disk.Exists(path) {
+			roots = append(roots, path)
+		}
+	}
+	return slices.ContainsFunc(roots, func(root string) bool {
+		return filepath.Walk(root+"/", func(_ string, info fs.FileInfo, err error) error {
+			if err == nil && matches(info) {
+				return fs.ErrExist
+			}
+			return err
+		}) != nil
+	})
+}
+
+// WrittenSince reports whether any of the cluster's data may have been modified after that time.
+func WrittenSince(dir string, since time.Time) bool {
+	return anyDataFile(dir, func(info fs.FileInfo) bool { return info.ModTime().After(since) })
+}
+
+// controlCameLast recognizes a finished restore. pg_basebackup, pgBackRest and WAL-G write the control file last, so that an
+// unfinished one can't be started.
+func controlCameLast(dir string, control int64) bool {
+	return HoldsBackup(dir) && disk.Exists(filepath.Join(dir, "pg_xact")) && !anyDataFile(dir, func(info fs.FileInfo) bool {
+		st, ok := info.Sys().(*syscall.Stat_t)
+		return info.Mode().IsRegular() && (!ok || st.Ctim.Nano() > control)
+	})
+}

@@ -1,0 +1,135 @@
+package rejoin
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// pg_rewind first reads, which may take long and can be repeated. Then it changes the data, which is unusable until it ends.
+
+// ErrOrderlyStop, as the cause of a cancellation, ends Rewind only if pg_rewind has not begun to change the data.
+var ErrOrderlyStop = errors.New("the agent is shutting down")
+
+// rewindForReal runs pg_rewind under the marker, and keeps this member's own files.
+func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstream events.Upstream) error {
+	const op = "rewind"
+	k := instance.Marker{Verb: instance.VerbRewind, Reading: true}
+	if before, marked := m.Marked(); marked {
+		k.Before = &before
+	}
+	err := errors.Join(context.Cause(ctx), m.SaveOwnFiles(true), m.UnprotectOwnFiles())
+	if err == nil {
+		err = m.MarkAs(k)
+	}
+	if err != nil {
+		m.RestoreOwnFiles()
+		return fail.Unavailable(op, err)
+	}
+	watch := &firstChange{Manager: m}
+	run, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer kill(nil)
+	defer context.AfterFunc(ctx, func() {
+		if cause := context.Cause(ctx); !errors.Is(cause, ErrOrderlyStop) || !watch.announced.Load() {
+			kill(cause)
+		}
+	})()
+	rewind.Reports, rewind.Log = op, watch
+	_, err = m.RunCopy(run, rewind, upstream)
+	m.ForgetControl()
+	switch k, _ = m.Marked(); {
+	case err == nil:
+		return m.finishRewind()
+	case wroteNothing(k):
+		return fail.Unavailable(op, errors.Join(err, m.withdrawRewind(k)))
+	case run.Err() != nil:
+		return fail.Unknown(op, err)
+	}
+	return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
+}
+
+// firstChange reads the lines of pg_rewind. With --progress, it announces the amount to copy before its first change.
+type firstChange struct {
+	*Manager
+	announced atomic.Bool
+}
+
+func (w *firstChange) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte("need to copy")) && !w.announced.Swap(true) {
+		if k, marked := w.Marked(); marked && k.Reading {
+			k.Reading = false
+			w.WriteMarker(k)
+		}
+	}
+	return len(line), nil
+}
+
+// wroteNothing needs two proofs. pg_rewind doesn't wait until its announcement is recorded, and a power failure can keep a
+// write but lose the file's time.
+func wroteNothing(k instance.Marker) bool {
+	return k.Reading && !k.Foreign && !instance.WrittenSince(k.DataDir, k.Started)
+}
+
+// withdrawRewind puts everything back as it was before a run that wrote nothing.
+func (m *Manager) withdrawRewind(k instance.Marker) error {
+	m.RestoreOwnFiles()
+	if k.Before == nil {
+		return m.Unmark()
+	}
+	m.WriteMarker(*k.Before)
+	return nil
+}
+
+func (m *Manager) finishRewind() error {
+	m.leaveSignal() // pg_rewind has removed it
+	if err := archive.DisownBacklog(m.Config()); err != nil {
+		return fail.Unknown("rewind", err)
+	}
+	m.RestoreOwnFiles()
+	return m.Unmark()
+}
+
+// ReviewInterrupted ends the marker of an earlier agent if the data is usable: it has been replaced, or pg_rewind had written
+// nothing yet, or everything. No operation may be running.
+func (m *Manager) ReviewInterrupted(ctx context.Context) error {
+	m.DropEndedMarker()
+	k, marked := m.Marked()
+	if !marked || k.Verb != instance.VerbRewind || k.Foreign || k.Left == nil {
+		return nil
+	}
+	if err := m.EndLeftovers(ctx); err != nil {
+		return err
+	}
+	switch {
+	case wroteNothing(k):
+		m.Log.Info("an interrupted pg_rewind has changed nothing, and can be repeated")
+		return m.withdrawRewind(k)
+	case m.wroteEverything(ctx, k):
+		m.Log.Info("an interrupted pg_rewind had written everything; syncing the data to disk")
+		if err := m.SyncVolumes(); err != nil {
+			return fail.Unavailable("rewind", err)
+		}
+		return m.finishRewind()
+	}
+	return nil
+}
+
+// wroteEverything recognizes the last two writes of pg_rewind: the label, and then the control file. Only its sync follows.
+func (m *Manager) wroteEverything(ctx context.Context, k instance.Marker) bool {
+	label := m.Config().DataPath(spec.BackupLabel)
+	if k.Boot != mono.BootID() || !instance.HasRewindLabel(label) || !disk.Modified(label).After(k.Started) {
+		return false
+	}
+	c, err := m.Control(ctx)
+	return err == nil && c.WasStandby() && !c.Clean() && !disk.Modified(m.Config().DataPath(spec.LiveControl)).Before(disk.Modified(label))
+}
