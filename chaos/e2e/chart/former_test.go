@@ -69,5 +69,5 @@ func TestTheSecretsAndBackupsOfTheLatestReleaseStay(t *testing.T) {
 	if after := c.sh(stored); after != before {
 		t.Errorf("the Secrets and the first backup were\n%s\nand are\n%s", before, after)
 	}
-	c.archiveAll(c.node.Pods()[0])
+	c.sh("kubectl exec shop-0 -- pgbackrest --stanza=shop check")
 }
