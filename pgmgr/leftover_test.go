@@ -114,3 +114,22 @@ func TestDataThatAppearsDuringACopyIsKept(t *testing.T) {
 		t.Error("the data is gone")
 	}
 }
+
+func TestARepeatedRestoreKeepsDataThatItDidNotWrite(t *testing.T) {
+	t.Parallel()
+	n := emptyNode(t, "n")
+	cfg := n.config()
+	for want, byHand := range []bool{false, true} {
+		n.must("mark", n.instance.MarkAs(instance.Marker{Verb: instance.VerbMethod, Restore: true}))
+		done := n.instance.TrackMethod(n.ctx())
+		n.must("restore a part", os.WriteFile(cfg.DataPath("PG_VERSION"), []byte("15\n"), 0o600))
+		done()
+		if byHand {
+			n.must("restore by hand", errors.Join(os.RemoveAll(cfg.DataDir), os.Rename(pgtest.DataDir(t), cfg.DataDir)))
+		}
+		n.must("repeat the restore", n.restore.ClearForRestore(n.ctx(), cfg, "new"))
+		if kept, _ := filepath.Glob(cfg.DataDir + ".*/PG_VERSION"); len(kept) != want || instance.LooksLikeCluster(cfg.DataDir) {
+			t.Errorf("restored by hand: %t; kept: %v", byHand, kept)
+		}
+	}
+}

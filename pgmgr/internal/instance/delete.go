@@ -69,10 +69,10 @@ func (in *Instance) Delete(ctx context.Context, op string, w Warrant) error {
 		return err
 	}
 	switch k, _ := in.Marked(); {
-	case k.Verb == VerbMethod && !k.Whole:
+	case k.Verb == VerbMethod && !k.Whole && !k.Foreign:
 		return in.renameFailed(op)
 	case !k.Disposable() && !hasClusterFiles(in.Config().DataDir):
-		return in.moveAside(op)
+		return in.MoveAside(op)
 	}
 	return in.wipe(ctx, op)
 }
@@ -146,14 +146,14 @@ func mayMoveAside(c spec.Config) error {
 	return nil
 }
 
-// moveAside makes room in a directory whose files are no cluster's. data_dir may simply name the wrong one.
-func (in *Instance) moveAside(op string) error {
+// MoveAside makes room in a directory whose files may not be deleted. The agent never touches them again.
+func (in *Instance) MoveAside(op string) error {
 	home := in.Config().Home()
 	to := home + ".found-" + time.Now().UTC().Format("20060102T150405Z")
 	if err := disk.MoveDir(home, to); err != nil {
 		return fail.Refused(op, err)
 	}
-	in.Log.Warn("renamed the data directory, whose files are not those of a PostgreSQL cluster", "folder", to)
+	in.Log.Warn("renamed the data directory, because the agent did not write its files", "folder", to)
 	return errors.Join(fail.Unavailable(op, os.Mkdir(home, 0o700)), in.Unmark())
 }
 

@@ -65,7 +65,7 @@ func (k Marker) originOf(dir string) origin {
 	case k.remakes():
 		found = originOther
 	}
-	if found == originOther && !hasControl {
+	if found == originOther && (!hasControl || k.Restore) {
 		return originUnknown
 	}
 	return found

@@ -29,6 +29,8 @@ type Marker struct {
 	// Whole is true if the bootstrap has finished but no server has run yet. Until one does, the new cluster has no value,
 	// and another member may create one instead.
 	Whole bool `json:"whole,omitempty"`
+	// Restore is true for the method of `regent restore`. The whole cluster awaits its result, so no other data ends the marker.
+	Restore bool `json:"restore,omitempty"`
 	// Left is what the directory held when the operation last looked. It is nil if the operation's files are known by other signs.
 	Left *Fingerprint `json:"left,omitempty"`
 	// Reading is true until pg_rewind announces its first change. Before is the marker that its own has replaced, if any.

@@ -95,9 +95,11 @@ func (m *Manager) RestoreBackup(
 	if err != nil {
 		return made, err
 	}
-	if err := m.Mark(instance.VerbMethod); err != nil {
+	if err := m.MarkAs(instance.Marker{Verb: instance.VerbMethod, Restore: true}); err != nil {
 		return made, err
 	}
+	endTracking := m.TrackMethod(ctx)
+	defer endTracking()
 	cfg.Bootstrap, o.Bytes = plan.method, cmp.Or(plan.Backup.Info.Size, o.Bytes)
 	g.Follow(func() instance.Headway {
 		return instance.Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: retained.DataBytes(cfg), Of: o.Bytes}
@@ -126,6 +128,7 @@ func (m *Manager) RestoreBackup(
 		return made, err
 	}
 	made.Result, made.Gap = r.text, r.gap
+	endTracking()
 	return made, m.Unmark()
 }
 
@@ -140,7 +143,7 @@ func (m *Manager) ClearForRestore(ctx context.Context, cfg spec.Config, generati
 		return err
 	}
 	earlier, evictTo := spec.Config{DataDir: cfg.RetainedDir(generation)}, retained.Leftovers
-	if k, marked := m.Marked(); marked && k.Verb == instance.VerbMethod {
+	if k, marked := m.Marked(); marked && k.Verb == instance.VerbMethod && !k.Foreign {
 		evictTo = generation
 	}
 	for _, step := range []func() error{

@@ -95,6 +95,9 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 	if empty, err := disk.IsEmpty(cfg.DataDir); err != nil || empty {
 		return err
 	}
+	if k, _ := m.Marked(); k.Restore && k.Foreign { // as the result of a failed restore, it would be deleted
+		return m.MoveAside("keep the data that was put in place of an interrupted restore")
+	}
 	if empty, err := disk.IsEmpty(retainedDir); err != nil || !empty {
 		if err != nil || instance.LooksLikeCluster(cfg.DataDir) {
 			return errors.Join(fmt.Errorf("%s is in the way: move it elsewhere", retainedDir), err)
