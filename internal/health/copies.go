@@ -7,7 +7,7 @@ func (c Cluster) withoutCopies() []Report {
 	reports := slices.Clone(c.Reports)
 	for i, r := range reports {
 		if why := c.foreign(r); why != "" {
-			reports[i] = Report{Member: r.Member, Unreachable: why}
+			reports[i] = Report{Member: r.Member, Unreachable: why, Foreign: true}
 		}
 	}
 	return reports

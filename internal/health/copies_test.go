@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -25,6 +26,11 @@ func TestACopyIsNotTakenForTheLeader(t *testing.T) {
 		w.Reports = append(w.Reports, c.report)
 		if got := Assess(*w.Cluster).Leader; got != c.leader {
 			t.Errorf("%s: the leader is %q, want %q", name, got, c.leader)
+		}
+		for _, p := range Assess(*w.Cluster).Problems {
+			if p.Member == "d" && strings.Contains(p.Remedy, "Start") {
+				t.Errorf("%s: its agent runs, and the advice is %q", name, p.Remedy)
+			}
 		}
 	}
 }

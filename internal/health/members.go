@@ -20,6 +20,9 @@ func (a *assessor) checkMember(r Report) {
 	if r.Unreachable != "" {
 		if r.TLS != nil {
 			a.checkTLS(r, Warning)
+		} else if r.Foreign {
+			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, fmt.Sprintf(
+				"If that is a mistake, correct the DCS and namespace in the members' files. Otherwise: `regent remove --member %s`.", r.Member))
 		} else if r.Member != a.Leader {
 			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, a.missingRemedy(r))
 		}

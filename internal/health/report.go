@@ -17,6 +17,8 @@ type Report struct {
 	Member events.NodeName `json:"member"`
 	// Unreachable is why the member could not be asked. Nothing else is known then.
 	Unreachable string `json:"-"`
+	// Foreign is set too if another cluster answers at its address.
+	Foreign bool `json:"-"`
 	// TLS is set too if the reason is a TLS error.
 	TLS *TLSFailure `json:"-"`
 	// Partial is set for Patroni or an older Regent, which reports only on its PostgreSQL.

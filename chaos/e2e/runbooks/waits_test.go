@@ -122,12 +122,13 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 				c.sql(c.primary, "INSERT INTO t VALUES ('last')")
 				if source == "archive after a hand-over" {
 					c.must(c.primary.StopAgent(c.ctx))
-					c.awaitCheck(c.standby, "/primary")
+					c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f") // a stop before that records no final LSN
 					c.must(c.standby.StopAgent(c.ctx))
 				} else if c.stopAgents(); source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)
 					c.must(os.Remove(backup + "/pg_wal/archive_status/regent.id"))
 				}
+				c.mustHaveShutdownTime()
 				script := "#!/bin/sh\nfor a; do case $a in --datadir=*) cp -aT " + backup + " \"${a#*=}\" || exit;; esac; done\n"
 				c.must(os.WriteFile(method, []byte(script), 0o700))
 				for _, n := range c.Nodes() {
@@ -141,6 +142,18 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 			})
 		})
 	}
+}
+
+// mustHaveShutdownTime checks that the status key can tell the stopped primary's data from another one's of the same length.
+func (c *cluster) mustHaveShutdownTime() {
+	c.t.Helper()
+	c.must(c.etcd.Use(c.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
+		status, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("/service/demo/status")})
+		if err == nil && !strings.Contains(status.String(), "shutdown_at") {
+			err = fmt.Errorf("the status key lacks the time of the shutdown: %s", status)
+		}
+		return err
+	}))
 }
 
 // awaitAnyPrimary waits until one of the two members leads, and the other follows.
