@@ -12,7 +12,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 readonly all=(12 13 14 15 16 17 18 19)
 readonly tests='TestEveryVersion' package=./chaos/e2e/cli page=docs/reference/versions.md
-readonly lost_rows='TestTheSavedRowsAreTheDifferenceBetweenTheServers|TestAcknowledgedRowsAreOnThePrimaryOrSaved'
+readonly lost_rows='TestTheSavedRowsAreTheDifferenceBetweenTheServers|TestAcknowledgedRowsAreOnThePrimaryOrSaved|TestWALIsReadAsPgWaldumpReadsIt'
 
 short=
 versions=("$@")
@@ -56,7 +56,7 @@ play() {
 	export REGENT_POSTGRES
 	printf '\nPostgreSQL %s, %s\n' "$version" "$REGENT_POSTGRES"
 	if ! REGENT_VERSIONS=$work/rows run_tests -run "^$tests\$" "$package"; then code=1; fi
-	# Saving lost rows parses the output of each version's pg_waldump.
+	# Saving lost rows parses the output of each version's pg_waldump, and the agent reads each version's WAL.
 	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
 	if [[ ! -s "$row" ]]; then printf '%s | FAILED' "$version" >"$row"; fi
 	while (($(tr -cd '|' <"$row" | wc -c) < 6)); do printf ' | ' >>"$row"; done # steps after one that failed
