@@ -234,7 +234,8 @@ func regentKeys() []key {
 				"Use it where addresses change, as those of pods do."},
 		{path: "regent.run_dir", typ: tPath, def: "DATA_DIR.regent", restart: true, doc: "Directory for the keeper's socket, locks, " +
 			"the journal and `postgresql.log`. That log has PostgreSQL's output unless `logging_collector` is on, and takes at most 128 MB. " +
-			"The directory must not be inside the data directory."},
+			"The directory must not be inside the data directory. If the data directory's parent is not writable, the default is " +
+			"[elsewhere](files.md#where-the-files-are)."},
 		{path: "regent.journal", typ: tSection, doc: "The journal of events and decisions."},
 		{path: "regent.journal.dir", typ: tPath, def: "RUN_DIR/journal", restart: true, doc: "Its directory."},
 		{
