@@ -219,9 +219,9 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 	n.must("forbid renaming", errors.Join(os.WriteFile(data+"/half", nil, 0o600), os.Chmod(parent, 0o500),
 		n.instance.Mark(instance.VerbMethod)))
 	err := n.Bootstrap(n.ctx())
-	n.wantClass("bootstrap where nothing can be put aside", err, ErrRefused)
-	if !strings.Contains(err.Error(), "; empty "+data+" by hand") || !disk.Exists(data+"/half") {
-		t.Errorf("the data is gone, or the error doesn't tell: %v", err)
+	n.wantClass("bootstrap where nothing can be renamed", err, ErrUnavailable)
+	if disk.Exists(data+"/half") || !disk.Exists(n.config().RunDir+"/failed/half") {
+		t.Errorf("the data was not moved to the run directory: %v", err)
 	}
 	n.must("allow renaming", os.Chmod(parent, 0o700))
 	n.with(func(c *spec.Config) { c.Bootstrap.Command = shellScript(t, "touch "+data+"/PG_VERSION") })

@@ -130,12 +130,12 @@ func arrows() []arrow {
 			reason: "leaves that test kits and sandboxes share know none of them",
 		},
 		{
-			who: []string{"pgmgr/keeper"}, may: []string{"std", "golang.org/x/sys/...", "events", "internal/base/mono"},
+			who: []string{"pgmgr/keeper"}, may: []string{"std", "golang.org/x/sys/...", "events", "internal/base/mono", "internal/base/dirsocket"},
 			reason: "the keeper links its protocol, and must stay small enough to be left alone",
 		},
 		{
-			who: []string{"internal/base/mono"}, may: []string{"std", "golang.org/x/sys/...", "events"},
-			reason: "the clock is a leaf that anything impure may import",
+			who: []string{"internal/base/mono", "internal/base/dirsocket"}, may: []string{"std", "golang.org/x/sys/...", "events"},
+			reason: "the clock and the socket are leaves that anything impure may import",
 		},
 		{
 			who: []string{"cmd/regent-keeper/..."}, linked: true,

@@ -78,7 +78,7 @@ func (m *Manager) dropLocations(c spec.Config) {
 		drop(unused, true)
 	}
 	retained, _ := filepath.Glob(c.Home() + spec.RetainedInfix + "*") // a bad pattern just finds nothing
-	for _, dir := range append(retained, c.DataDir+instance.FailedEnd) {
+	for _, dir := range append(retained, c.Home()+instance.FailedEnd) {
 		drop(filepath.Join(dir, filepath.Base(c.ConfFile())), true)
 		drop(filepath.Join(dir, filepath.Base(c.BaseConf())), false)
 	}

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -137,24 +135,25 @@ func beginRemoval(dir string) error {
 	return nil
 }
 
-// mayMoveAside says why the data directory can't be renamed.
+// mayMoveAside says why the data directory's files can't be moved.
 func mayMoveAside(c spec.Config) error {
-	home := c.Home()
-	if parent := filepath.Dir(home); unix.Access(parent, unix.W_OK) != nil || DeviceOf(parent) != DeviceOf(home) {
-		return fmt.Errorf("%s holds no PostgreSQL cluster, and can't be renamed: empty it, or correct postgresql.data_dir", c.DataDir)
+	if _, err := placeAside(c, "found"); err != nil {
+		return fmt.Errorf("%s holds no PostgreSQL cluster, and can't be renamed (%w): empty it, or correct postgresql.data_dir", c.DataDir, err)
 	}
 	return nil
 }
 
 // MoveAside makes room in a directory whose files may not be deleted. The agent never touches them again.
 func (in *Instance) MoveAside(op string) error {
-	home := in.Config().Home()
-	to := home + ".found-" + time.Now().UTC().Format("20060102T150405Z")
-	if err := disk.MoveDir(home, to); err != nil {
+	to, err := placeAside(in.Config(), "found-"+time.Now().UTC().Format("20060102T150405Z"))
+	if err == nil {
+		err = moveData(in.Config(), to)
+	}
+	if err != nil {
 		return fail.Refused(op, err)
 	}
 	in.Log.Warn("renamed the data directory, because the agent did not write its files", "folder", to)
-	return errors.Join(fail.Unavailable(op, os.Mkdir(home, 0o700)), in.Unmark())
+	return in.Unmark()
 }
 
 // FailedEnd is the suffix of a data directory whose bootstrap failed.
@@ -168,18 +167,17 @@ func (in *Instance) renameFailed(op string) error {
 	if empty, err := disk.IsEmpty(dir); err == nil && empty {
 		return in.Unmark()
 	}
-	to := dir + FailedEnd
-	err := os.RemoveAll(to)
+	to, err := placeAside(in.Config(), strings.TrimPrefix(FailedEnd, "."))
 	if err == nil {
-		err = os.Rename(dir, to)
+		err = os.RemoveAll(to)
 	}
 	if err == nil {
-		err = os.Mkdir(dir, 0o700)
+		err = moveData(in.Config(), to)
 	}
 	if err != nil {
 		return fail.Refused(op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
 	}
 	in.ForgetControl()
 	in.Log.Warn("renamed the directory that a failed bootstrap left", "folder", to, "outside", strings.Join(TablespacesOf(to), ", "))
-	return errors.Join(fail.Unavailable(op, atomicfile.SyncDir(filepath.Dir(dir))), in.Unmark())
+	return in.Unmark()
 }
