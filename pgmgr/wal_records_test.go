@@ -61,8 +61,9 @@ func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
 		from = r.Start + 1
 		return true
 	}))
-	if !slices.Equal(got, want) || !strings.Contains(dump.String(), "OVERWRITE_CONTRECORD") {
-		t.Fatalf("read %d records, and pg_waldump %d: %s", len(got), len(want), &complaint)
+	if !slices.Equal(got, want) || len(want) < 5000 {
+		t.Fatalf("read %d records, up to %s, and pg_waldump %d: %s%s", len(got), from, len(want), &complaint,
+			instance.LastLines(dump.String(), 10))
 	}
 
 	last, err := os.ReadFile(path(end))

@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"io"
 	"os"
@@ -29,6 +30,8 @@ const managerXLOG, managerTransaction = 0, 1
 func (r Record) IsShutdown() bool { return r.manager == managerXLOG && r.info&0xF0 == 0 }
 
 func (r Record) isSwitch() bool { return r.manager == managerXLOG && r.info&0xF0 == 0x40 }
+
+func (r Record) overwrites() bool { return r.manager == managerXLOG && r.info&0xF0 == 0xD0 }
 
 // Settles reports whether the record commits or prepares a transaction, or ends a prepared one.
 func (r Record) Settles() bool {
@@ -54,10 +57,7 @@ func (w WAL) Scan(ctx context.Context, from events.LSN, visit func(Record) bool)
 	err := r.seek(ctx, from)
 	for err == nil {
 		var record Record
-		switch record, err = r.record(ctx); {
-		case errors.Is(err, errOverwritten):
-			err = nil
-		case err == nil && record.Start >= from && !visit(record):
+		if record, err = r.next(ctx); err == nil && record.Start >= from && !visit(record) {
 			return nil
 		}
 	}
@@ -90,7 +90,7 @@ func Foreign(ctx context.Context, dir string, c pgdata.Control) bool {
 // These are offsets and flags in a page's header (xlog_internal.h), and offsets in a record's (xlogrecord.h).
 const (
 	flagsAt, addressAt, remainingAt = 2, 8, 16
-	flagContinues, flagOverwrites   = 0x1, 0x8
+	flagContinues                   = 0x1
 
 	previousAt, infoAt, managerAt, sumAt = 8, 16, 17, 20
 	alignment                            = 8
@@ -99,9 +99,8 @@ const (
 var (
 	order = binary.NativeEndian
 
-	errEnd = errors.New("the WAL ends")
-	// errOverwritten means that a crash cut a record short, and that the server went on at the next page.
-	errOverwritten = errors.New("the rest of the record was overwritten")
+	errEnd      = errors.New("the WAL ends")
+	errCutShort = fmt.Errorf("%w: the next page does not continue the record", errEnd)
 )
 
 // reader holds one page at a time, because a record may have a gigabyte.
@@ -148,13 +147,11 @@ func (r *reader) load(ctx context.Context) (remaining int, err error) {
 	default:
 		r.at += pgdata.WALShortHeader
 	}
-	if !r.flagged(flagContinues) {
+	if order.Uint16(r.page[flagsAt:])&flagContinues == 0 {
 		return 0, nil
 	}
 	return int(order.Uint32(r.page[remainingAt:])), nil
 }
-
-func (r *reader) flagged(flag uint16) bool { return order.Uint16(r.page[flagsAt:])&flag != 0 }
 
 // seek moves to the first record that begins on the page of a position, or on a later one.
 func (r *reader) seek(ctx context.Context, to events.LSN) error {
@@ -166,6 +163,18 @@ func (r *reader) seek(ctx context.Context, to events.LSN) error {
 		r.at = roundUp(r.at+events.LSN(min(remaining, len(r.page)-r.offset())), alignment)
 	}
 	return nil
+}
+
+// next is like record, but skips one that a crash has cut short. The server then went on at the next page, with a record that
+// says so. The page has a flag for that too, but not the same in all versions.
+func (r *reader) next(ctx context.Context) (Record, error) {
+	record, err := r.record(ctx)
+	if errors.Is(err, errCutShort) {
+		if record, err = r.record(ctx); err == nil && !record.overwrites() {
+			return Record{}, errEnd
+		}
+	}
+	return record, err
 }
 
 // record reads the record at r.at, and moves past it.
@@ -208,8 +217,8 @@ func (r *reader) take(ctx context.Context, left int) ([]byte, error) {
 		switch remaining, err := r.load(ctx); {
 		case err != nil:
 			return nil, err
-		case r.flagged(flagOverwrites):
-			return nil, errOverwritten
+		case remaining == 0:
+			return nil, errCutShort
 		case remaining != left:
 			return nil, errEnd
 		}
