@@ -48,6 +48,8 @@ type Command struct {
 	// Still is called at the interval Every while the script runs, with the end of its output.
 	Still func(said string)
 	Every time.Duration
+	// Tethered makes the script's whole process group die with the agent, and not only the script.
+	Tethered bool
 }
 
 // Run runs the script to completion and returns the end of its output. When ctx ends, the script and everything it
@@ -69,7 +71,7 @@ func (c Command) Run(ctx context.Context) (said string, err error) {
 		cmd.ExtraFiles = []*os.File{c.Held}
 	}
 	stop := c.tell(out)
-	err = runLocked(cmd)
+	err = c.runLocked(cmd)
 	stop()
 	said = out.String()
 	switch {
@@ -88,10 +90,16 @@ func (c Command) Run(ctx context.Context) (said string, err error) {
 
 // runLocked runs cmd on a locked thread, because the parent-death signal follows the thread that forked, not the
 // process.
-func runLocked(cmd *exec.Cmd) error {
+func (c Command) runLocked(cmd *exec.Cmd) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	return cmd.Run()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	if c.Tethered {
+		defer tether(cmd.Process.Pid)()
+	}
+	return cmd.Wait()
 }
 
 // tell starts calling Still periodically, until stop is called.

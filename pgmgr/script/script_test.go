@@ -78,13 +78,23 @@ func TestAScriptIsEndedWithWhatItStarted(t *testing.T) {
 const lineEnv = "REGENT_TEST_SCRIPT"
 
 func TestAScriptEndsWithWhoRunsIt(t *testing.T) {
+	endsWithItsRunner(t, false, "echo $$", "exec sleep 1000")
+}
+
+func TestATetheredScriptsChildEndsWithWhoRunsIt(t *testing.T) {
+	const untilTethered = `until grep -qs "(sh) . $PPID $$ " /proc/[0-9]*/stat; do :; done`
+	endsWithItsRunner(t, true, untilTethered+"\nsleep 1000 &\necho $!", "wait")
+}
+
+// endsWithItsRunner kills the runner of a script, and awaits the end of the process whose pid the script's first part prints.
+func endsWithItsRunner(t *testing.T, tethered bool, first, then string) {
 	if line := os.Getenv(lineEnv); line != "" {
-		_, err := Command{Line: line}.Run(t.Context())
+		_, err := Command{Line: line, Tethered: tethered}.Run(t.Context())
 		t.Fatalf("the script has ended: %v", err)
 	}
 	file := filepath.Join(t.TempDir(), "pid")
 	parent := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$")
-	parent.Env = append(os.Environ(), lineEnv+"="+shell(t, "echo $$ >"+file+".new\nmv "+file+".new "+file+"\nexec sleep 1000"))
+	parent.Env = append(os.Environ(), lineEnv+"="+shell(t, first+" >"+file+".new\nmv "+file+".new "+file+"\n"+then))
 	if err := parent.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +133,8 @@ func TestALongScriptIsHeardWhileItRuns(t *testing.T) {
 
 func TestALeftDaemonIsNotWaitedFor(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pid")
-	if said, err := (Command{Line: shell(t, "sleep 1000 &\necho $! >"+file+"\necho done")}).Run(t.Context()); err != nil || said != "done" {
+	line := shell(t, "sleep 1000 &\necho $! >"+file+"\necho done")
+	if said, err := (Command{Line: line, Tethered: true}).Run(t.Context()); err != nil || said != "done" {
 		t.Errorf("%q, %v", said, err)
 	}
 	if err := syscall.Kill(pidIn(t, file), syscall.SIGKILL); err != nil {

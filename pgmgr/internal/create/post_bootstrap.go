@@ -125,5 +125,5 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
 	if stopped := m.Server.Stop(ctx, server.StopOptions{}); stopped != nil {
 		return errors.Join(fail.Unavailable(op, err), stopped)
 	}
-	return errors.Join(fail.Unavailable(op, err), m.Mark(instance.VerbMethod))
+	return errors.Join(fail.Unavailable(op, err), m.MarkDiscarded())
 }

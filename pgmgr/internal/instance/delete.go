@@ -94,7 +94,11 @@ func (in *Instance) wipe(ctx context.Context, op string) error {
 	dir := in.Config().DataDir
 	tablespaces := in.OwnTablespaces()
 	if k, ok := in.Marked(); !ok || !k.Disposable() {
-		if err := in.Mark(verbRemove, tablespaces...); err != nil {
+		removal := Marker{Verb: verbRemove, Tablespaces: tablespaces}
+		if ok {
+			removal.Before = &k
+		}
+		if err := in.MarkAs(removal); err != nil {
 			return err
 		}
 	}

@@ -11,8 +11,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A marker says that an operation was interrupted. It does not prove that the directory still holds what that operation
@@ -56,12 +58,13 @@ func (k Marker) originOf(dir string) origin {
 		return originOperation
 	case removing: // a cluster was copied over the rest
 	case k.Verb == VerbMethod, k.Verb == VerbCopy:
-		found = k.originAfterMethod(dir, now)
+		found = k.originAfterMethod(dir, now, time.Now().Add(-mono.Now().Sub(0)))
 	case k.Verb == VerbRewind, k.Verb == VerbRecover:
 		found = k.originAfterChange(dir, now)
 	case k.Verb == VerbClone && k.Copied(dir) && served: // a server's files were copied over it
 	case k.Verb == VerbClone && k.Copied(dir), k.Verb == VerbBootstrap && k.created(dir):
 		return originOperation
+	case k.Verb == VerbClone && !served && lacksItsLabel(dir): // pg_basebackup may have been removing its failed copy
 	case k.remakes():
 		found = originOther
 	}
@@ -71,8 +74,9 @@ func (k Marker) originOf(dir string) origin {
 	return found
 }
 
-// originAfterMethod compares the directory with what a custom method was last seen to have written.
-func (k Marker) originAfterMethod(dir string, now Fingerprint) origin {
+// originAfterMethod compares the directory with what a custom method was last seen to have written. What it wrote before the
+// host booted may not have reached the disk.
+func (k Marker) originAfterMethod(dir string, now Fingerprint, booted time.Time) origin {
 	then := *cmp.Or(k.Left, &Fingerprint{})
 	kept := then.shared(now)
 	otherDir := then.Dir != "" && then.Dir != now.Dir
@@ -92,8 +96,8 @@ func (k Marker) originAfterMethod(dir string, now Fingerprint) origin {
 		return originOperation
 	case now.Control != "" && sameControl && now.Changed == then.Changed:
 		return originOperation
-	case !sameControl && controlCameLast(dir, now.Changed): // the method has outlived the agent, or an operator has restored it
-		return originOther
+	case !sameControl && now.Changed > booted.UnixNano() && controlCameLast(dir, now.Changed):
+		return originOther // the method has outlived the agent, or an operator has restored it
 	}
 	return originUnknown
 }
@@ -112,6 +116,12 @@ func (k Marker) originAfterChange(dir string, now Fingerprint) origin {
 		return originUnknown
 	}
 	return originOther
+}
+
+// lacksItsLabel reports whether dir may be a copy of a running server that has no backup_label.
+func lacksItsLabel(dir string) bool {
+	_, shutDown, _ := pgdata.ReadShutdown(dir)
+	return !shutDown && !HoldsBackup(dir)
 }
 
 // HoldsBackup recognizes a restored backup. pg_rewind copies no backup_label, and the one that it writes has no LABEL.

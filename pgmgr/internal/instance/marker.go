@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // Marker records that an operation is working on the data directory, or was when it was interrupted. It is a file in
@@ -33,7 +34,7 @@ type Marker struct {
 	Restore bool `json:"restore,omitempty"`
 	// Left is what the directory held when the operation last looked. It is nil if the operation's files are known by other signs.
 	Left *Fingerprint `json:"left,omitempty"`
-	// Reading is true until pg_rewind announces its first change. Before is the marker that its own has replaced, if any.
+	// Reading is true until pg_rewind announces its first change. Before is the marker that this one has replaced, if any.
 	Reading bool    `json:"reading,omitempty"`
 	Before  *Marker `json:"before,omitempty"`
 	// Boot identifies the host's boot. After another one, writes that were not synced may be lost.
@@ -99,7 +100,15 @@ func Unfinished(runDir string) bool {
 	if err != nil {
 		return !errors.Is(err, os.ErrNotExist)
 	}
-	return k.originOf(k.DataDir) != originOther
+	return k.inForce().originOf(k.DataDir) != originOther
+}
+
+// inForce returns the marker that a removal has replaced, until that removal has made the data unstartable.
+func (k Marker) inForce() Marker {
+	if k.Verb == verbRemove && k.Before != nil && disk.Exists(filepath.Join(k.DataDir, spec.LiveControl)) {
+		return *k.Before
+	}
+	return k
 }
 
 func readMarker(path string) (k Marker, err error) {
@@ -128,6 +137,7 @@ func (in *Instance) Marked() (k Marker, ok bool) {
 		}
 		return Marker{Verb: VerbRewind, DataDir: dir, Unread: why, path: in.MarkerPath()}, true
 	}
+	k = k.inForce()
 	found := originOperation
 	if !tracked {
 		found = k.originOf(k.DataDir)
@@ -142,6 +152,13 @@ func (in *Instance) Marked() (k Marker, ok bool) {
 // Mark writes the marker durably, before the operation touches the directory. No archive_command runs there afterwards.
 func (in *Instance) Mark(verb string, tablespaces ...string) error {
 	return in.MarkAs(Marker{Verb: verb, Tablespaces: tablespaces})
+}
+
+// MarkDiscarded marks the new cluster that the directory holds now as a failed bootstrap's. Its server must be down.
+func (in *Instance) MarkDiscarded() error {
+	left := fingerprintOf(in.Config().DataDir)
+	left.Final = true
+	return in.MarkAs(Marker{Verb: VerbMethod, Left: &left})
 }
 
 // MarkAs is Mark for a marker with further fields.

@@ -3,11 +3,15 @@ package instance
 import (
 	"encoding/binary"
 	"encoding/json"
+	"errors"
+	"log/slog"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // Each case lists the files, by name and content, that the agent finds when it starts again.
@@ -128,6 +132,9 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 		{"its recovery goes on after a kill", VerbMethod, cluster, false, another, originOperation},
 		{"a cluster after a kill", VerbMethod, "", false, label + cluster, originUnknown},
 		{"a cluster in its place", VerbMethod, part, false, clear + cluster, originOther},
+		{"pg_basebackup was removing its failed copy", VerbClone, label + cluster, false, "rm backup_label", originUnknown},
+		{"a backup in its place", VerbClone, part, false, clear + label + cluster, originOther},
+		{"a server's files in its place", VerbClone, part, false, clear + cluster + "touch postmaster.opts", originOther},
 		{"its own data", VerbRewind, cluster, false, another, originOperation},
 		{"a copy of that", VerbRewind, cluster, false, clear + cluster, originUnknown},
 		{"another member's files", VerbRewind, cluster, false, clear + another, originOther},
@@ -150,5 +157,59 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 				t.Errorf("origin %d, want %d", got, c.want)
 			}
 		})
+	}
+}
+
+// withCluster returns an instance whose data directory has the few files that tell a restored backup.
+func withCluster(t *testing.T) *Instance {
+	t.Helper()
+	c := spec.Config{DataDir: t.TempDir(), RunDir: t.TempDir()}
+	err := errors.Join(os.Mkdir(c.DataPath("global"), 0o700), os.Mkdir(c.DataPath("pg_xact"), 0o700),
+		os.WriteFile(c.DataPath(spec.BackupLabel), []byte("\nLABEL: nightly\n"), 0o600), os.WriteFile(c.DataPath(spec.LiveControl), nil, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Offline(c, slog.New(slog.DiscardHandler))
+}
+
+func TestARemovalThatCannotBeginLeavesHalfRewoundDataMarked(t *testing.T) {
+	t.Parallel()
+	in := withCluster(t)
+	obstacle := in.Config().DataPath(removedName) // the rename fails, as on a full disk
+	if err := errors.Join(in.Mark(VerbRewind), os.Mkdir(obstacle, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	if in.wipe(t.Context(), "clone") == nil || os.Remove(obstacle) != nil {
+		t.Fatal("the removal has begun")
+	}
+	if k, marked := in.Marked(); !marked || k.Verb != VerbRewind || k.Foreign {
+		t.Errorf("the marker is %+v, want that of the rewind", k)
+	}
+}
+
+func TestTheMarkerOfADiscardedClusterEndsWithIt(t *testing.T) {
+	t.Parallel()
+	in := withCluster(t)
+	err := in.MarkDiscarded()
+	if k, _ := in.Marked(); err != nil || !k.Disposable() {
+		t.Fatalf("the marker is %+v (%v), want a disposable one", k, err)
+	}
+	dir, backup := in.Config().DataDir, withCluster(t).Config().DataDir
+	if err := errors.Join(os.RemoveAll(dir), os.Rename(backup, dir)); err != nil {
+		t.Fatal(err)
+	}
+	if k, marked := in.Marked(); marked {
+		t.Errorf("a backup in its place was %s", k.Describe())
+	}
+}
+
+func TestAPowerFailureMayHaveCutAFinishedMethodShort(t *testing.T) {
+	t.Parallel()
+	dir := withCluster(t).Config().DataDir
+	now := fingerprintOf(dir)
+	for booted, want := range map[int64]origin{now.Changed - 1: originOther, now.Changed + 1: originUnknown} {
+		if got := (Marker{Verb: VerbCopy}).originAfterMethod(dir, now, time.Unix(0, booted)); got != want {
+			t.Errorf("booted %d ns after the control file was written: origin %d, want %d", booted-now.Changed, got, want)
+		}
 	}
 }
