@@ -2,12 +2,14 @@ package instance
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -137,4 +139,31 @@ func controlCameLast(dir string, control int64) bool {
 		st, ok := info.Sys().(*syscall.Stat_t)
 		return info.Mode().IsRegular() && (!ok || st.Ctim.Nano() > control)
 	})
+}
+
+// matchesManifest recognizes a whole base backup, in whatever order it was copied. The manifest must be this backup's, because a
+// server keeps that of the backup that it came from. Files directly in the directory don't count: an operator may have edited them.
+func matchesManifest(dir string) bool {
+	type file struct {
+		Path string
+		Size int64
+	}
+	type walRange struct {
+		Start string `json:"Start-LSN"`
+	}
+	var manifest struct {
+		Files []file
+		WAL   []walRange `json:"WAL-Ranges"`
+	}
+	text, err := os.ReadFile(filepath.Join(dir, "backup_manifest"))
+	if err != nil || json.Unmarshal(text, &manifest) != nil {
+		return false
+	}
+	label, _ := os.ReadFile(filepath.Join(dir, spec.BackupLabel)) // a missing one matches nothing
+	begins := func(r walRange) bool { return strings.Contains(string(label), "START WAL LOCATION: "+r.Start+" ") }
+	lacking := func(f file) bool {
+		info, err := os.Stat(filepath.Join(dir, f.Path))
+		return strings.Contains(f.Path, "/") && (err != nil || info.Size() != f.Size)
+	}
+	return slices.ContainsFunc(manifest.WAL, begins) && !slices.ContainsFunc(manifest.Files, lacking)
 }

@@ -96,7 +96,9 @@ func (k Marker) originAfterMethod(dir string, now Fingerprint, booted time.Time)
 		return originOperation
 	case now.Control != "" && sameControl && now.Changed == then.Changed:
 		return originOperation
-	case !sameControl && now.Changed > booted.UnixNano() && controlCameLast(dir, now.Changed):
+	case sameControl, now.Changed < booted.UnixNano():
+		return originUnknown
+	case controlCameLast(dir, now.Changed), kept == 0 && matchesManifest(dir):
 		return originOther // the method has outlived the agent, or an operator has restored it
 	}
 	return originUnknown

@@ -108,6 +108,9 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 		// tick waits for the file system's clock. The old files are moved, since not every file system has a time of birth.
 		tick  = `touch ../a ../b; until [ ../b -nt ../a ]; do touch ../b; done; `
 		clear = `mkdir ../old; mv * ../old; `
+		// copied is a base backup whose control file did not come last.
+		copied = label + cluster + tick + `echo x >pg_xact/0000; echo 'START WAL LOCATION: 0/28 (file)' >>backup_label; ` +
+			`echo '{"Files": [{"Path": "pg_xact/0000", "Size": 2}], "WAL-Ranges": [{"Start-LSN": "0/28"}]}' >backup_manifest; `
 	)
 	for _, c := range []struct {
 		name, verb, left string
@@ -121,6 +124,10 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 		{"it goes on after a kill", VerbCopy, "", false, part, originOperation},
 		{"it ends after a kill", VerbCopy, part, false, label + cluster, originOther},
 		{"it may not have ended after a kill", VerbCopy, part, false, label + cluster + tick + "touch pg_xact/0000", originUnknown},
+		{"a copied backup after a kill", VerbCopy, "", false, copied, originOther},
+		{"a part of that", VerbCopy, "", false, copied + ": >pg_xact/0000", originUnknown},
+		{"a copy with an older manifest", VerbCopy, "", false, copied + "sed -i s,0/28,1/28, backup_label", originUnknown},
+		{"a copy over older files", VerbCopy, part, false, copied, originUnknown},
 		{"the same backup again", VerbCopy, cluster, true, clear + cluster, originOther},
 		{"the same backup over it", VerbCopy, cluster, true, tick + cluster, originUnknown},
 		{"another backup over it", VerbCopy, cluster, true, another, originOther},
