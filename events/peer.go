@@ -39,6 +39,8 @@ type Peer struct {
 	// that was asked directly, if that is not this member's scope.
 	Path      string `json:"path,omitempty"`
 	OtherName string `json:"other_name,omitempty"`
+	// HasStore is set if a DCS has answered its agent within the ttl. That may be another one than this member's.
+	HasStore bool `json:"has_store,omitempty"`
 	// Foreign is why it seems to belong to another cluster. The state machine sets it.
 	Foreign string `json:"foreign,omitempty"`
 	// NoData is set if its data directory is empty.

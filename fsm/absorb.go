@@ -174,6 +174,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	e.noteLeft(e.view(), v)
 	e.noteOusted(e.view(), v)
 	e.keepFinal(v)
+	e.noteHandedEnd(v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

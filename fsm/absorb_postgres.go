@@ -57,6 +57,7 @@ func (s *State) observe(p events.PostgresState) {
 	s.noticeLingering()
 	s.hear(func(t *takeover.Situation) { t.NoteFlow(was, seenAt); t.NoteStalls(was) })
 	s.noteImpostors()
+	s.expireHandedEnd()
 	switch { // any other failure of the probe proves neither
 	case !p.Running || p.Ready || p.Refused:
 		s.Postgres.Silent = 0

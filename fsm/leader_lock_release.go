@@ -59,6 +59,9 @@ func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
 	if e.unrevoked() { // the deposed leader would take it back (S32)
 		return
 	}
+	if handed := e.handedFinal(); end == 0 && handed != nil {
+		end, final = handed.End, handed
+	}
 	e.orderRelease(ReleaseLeader{Lease: e.Lease.ID, Version: e.keyVersion(), Optime: end, Final: final})
 }
 

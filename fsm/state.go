@@ -129,6 +129,8 @@ type StoreState struct {
 	HeardAt events.Instant `json:"heard_at,omitempty"`
 	// Final is the last leader's final LSN. The store loses it when this member takes the lock, and it is kept until the lock changes.
 	Final *events.FinalPosition `json:"final,omitempty"`
+	// Handed is where the WAL of the leader ends that has handed the lock to this member, until this one may have written any.
+	Handed events.LSN `json:"handed,omitempty"`
 	// Ousted is the last published key of a leader whose keys vanished too early for an expiry. Its lease was ended by
 	// someone else, and its primary may still be running.
 	Ousted *events.Member `json:"ousted,omitempty"`

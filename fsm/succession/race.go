@@ -156,6 +156,8 @@ var betterPeer = []peerRow{
 var ownStanding = []raceRow{
 	{"requested", "S56", noWait, func(r *Race) (bool, string) { return r.Request.Candidate == r.Self, noObjection }},
 	{"write-back", "S29", until("within two ttl"), (*Race).awaitsWriteBack},
+	{"the cluster is elsewhere", "S71", failoverIf("Give all members the same DCS and namespace. If SELF is to be a cluster of its own"),
+		(*Race).clusterElsewhere},
 	{"too few answer", "S29", failoverOr(maybeAhead), (*Race).TooFewAnswer},
 	{"unnamed upstream", "S29", upstreamGone, (*Race).Stray},
 	{"maximum_lag_on_failover", "S53", failoverOr(maybeAhead), func(r *Race) (bool, string) {

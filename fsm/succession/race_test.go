@@ -48,6 +48,10 @@ func plannedStop(r *Race, _ *events.Peer) {
 	r.View.Status.Final = &events.FinalPosition{LSN: 200, Timeline: 1, Holders: []events.NodeName{"a"}, Planned: true}
 }
 
+func strayed(r *Race, c *events.Peer) {
+	r.Forgotten, r.Last.Members, r.View.Members, c.HasStore = true, []events.Member{key("c")}, r.View.Members[:1], true
+}
+
 func minority(r *Race, _ *events.Peer) {
 	r.Forgotten, r.Last.Members = true, []events.Member{key("a"), key("d")}
 }
@@ -70,6 +74,7 @@ func TestEachRowAboutTheMemberItself(t *testing.T) {
 		{"outdated sync key", []raceChange{outdated}, "lost the newest sync key"},
 		{"requested", []raceChange{switchedToB, minority, unnamed, bLags, oldTimeline}, ""},
 		{"write-back", []raceChange{func(_ *Race, c *events.Peer) { c.Term = 1 }}, "c has yet to write back"},
+		{"the cluster is elsewhere", []raceChange{strayed}, "c has no key here"},
 		{"too few answer", []raceChange{minority}, "only 1 of its 3 members"},
 		{"unnamed upstream", []raceChange{unnamed}, "of an unknown server"},
 		{"maximum_lag_on_failover", []raceChange{bLags}, "1001 bytes behind"},
@@ -156,6 +161,20 @@ func TestTheOrderOfARacesRows(t *testing.T) {
 		"a peer comes before this member's lag":        {[]raceChange{ahead, bLags}, "is ahead"},
 	} {
 		checkVerdict(t, name, changed(c.changes...), c.want)
+	}
+}
+
+func TestOnlyAMemberThatCouldLeadElsewhereIsWaitedFor(t *testing.T) {
+	for name, change := range map[string]raceChange{
+		"an operator's failover":   chosen,
+		"it may not lead":          noFailover,
+		"it has no data":           func(r *Race, c *events.Peer) { c.NoData, r.Lasted = true, true },
+		"it reaches no DCS":        func(_ *Race, c *events.Peer) { c.HasStore = false },
+		"it has a key here":        func(r *Race, _ *events.Peer) { r.View.Members = append(r.View.Members, key("c")) },
+		"it had left":              func(r *Race, _ *events.Peer) { r.Last.Members, r.Last.Departed = nil, r.Last.Members },
+		"this DCS has the cluster": func(r *Race, _ *events.Peer) { r.Forgotten = false },
+	} {
+		checkVerdict(t, name, changed(strayed, change), "")
 	}
 }
 

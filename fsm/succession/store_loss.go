@@ -40,6 +40,17 @@ func (r *Race) awaitsWriteBack() (bool, string) {
 	return true, fmt.Sprintf("the DCS was emptied or restored, and %s has yet to write back what it remembers", r.Peers[i].Name)
 }
 
+// clusterElsewhere reports whether this store lacks the cluster, and a member that could lead uses another store or path. That one
+// would take this member for a copy, and be promoted beside it (S71).
+func (r *Race) clusterElsewhere() (bool, string) {
+	for _, p := range r.Peers {
+		if r.Forgotten && p.HasStore && p.MayLead() && !p.NoData && r.known(p.Name) && !r.registered(p.Name) {
+			return true, string(p.Name) + " has no key here, and may lead under another DCS or namespace"
+		}
+	}
+	return false, ""
+}
+
 // knowsCluster reports whether the store or this member knows the cluster and its members.
 func (r *Race) knowsCluster() bool {
 	return r.Last.Known || r.View.Initialize.Version != 0 && !r.storeBehind()

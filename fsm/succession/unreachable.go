@@ -50,7 +50,9 @@ func (r *Race) WaitsForSilence() bool {
 	few, _ := r.TooFewAnswer()
 	stray, _ := r.Stray()
 	unwritten, _ := r.awaitsWriteBack()
-	return few || stray || unwritten || slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
+	elsewhere, _ := r.clusterElsewhere()
+	unknown := few || stray || unwritten || elsewhere
+	return unknown || slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
 		waits, _ := r.Awaits(p)
 		unproven, _ := r.Unproven(p)
 		return waits || unproven

@@ -122,7 +122,7 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 				c.sql(c.primary, "INSERT INTO t VALUES ('last')")
 				if source == "archive after a hand-over" {
 					c.must(c.primary.StopAgent(c.ctx))
-					c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f") // a stop before that records no final LSN
+					c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f")
 					c.must(c.standby.StopAgent(c.ctx))
 				} else if c.stopAgents(); source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)

@@ -27,6 +27,8 @@ type Status struct {
 	Timeline       events.Timeline `json:"timeline"`
 	System         events.SystemID `json:"database_system_identifier"`
 	PendingRestart bool            `json:"pending_restart"`
+	// StoreSeen is when its DCS last answered, in Unix seconds by its own clock, or 0.
+	StoreSeen float64 `json:"dcs_last_seen"`
 	// WAL is nil if the member's PostgreSQL does not answer.
 	WAL *WAL `json:"xlog"`
 	// ReplicationState is the member's own, which Patroni reports from 3.0.4 on. Replication are the standbys that it sends WAL to.
@@ -121,6 +123,11 @@ type Answer struct {
 	// Date is the server's clock in whole seconds, or zero. Certificates are those that it has presented.
 	Date         time.Time
 	Certificates []*x509.Certificate
+}
+
+// HeardStoreWithin reports whether the member's DCS had answered it within that time, by the member's own clock.
+func (a Answer) HeardStoreWithin(d time.Duration) bool {
+	return a.StoreSeen > 0 && !a.Date.IsZero() && a.Date.Sub(time.Unix(int64(a.StoreSeen), 0)) <= d
 }
 
 // UnreadableError means that a whole response has arrived, and that it is no status.

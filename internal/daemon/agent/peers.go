@@ -40,7 +40,8 @@ func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
 // askWithStatus is ask, and also returns the agent's whole answer.
 func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Peer, restclient.Status) {
 	p := events.Peer{Name: addr.Name}
-	st, err := a.askAgent(ctx, addr)
+	answer, err := a.askAgent(ctx, addr)
+	st := answer.Status
 	if err != nil {
 		if p.Why = err.Error(); anotherPod(err) {
 			return p, st
@@ -51,6 +52,7 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 	p.State, p.Timeline, p.Barred = st.State, st.Timeline, st.WatchdogFailed
 	p.System, p.DataID, p.NoData = st.System, st.Regent.DataID, st.Role == "uninitialized"
 	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
+	p.HasStore = st.StoreSeen > 0 && answer.HeardStoreWithin(a.Snapshot().Settings.TTL)
 	p.Path, p.Tags = st.Regent.Path, st.Tags
 	p.Tags.Raw = nil // no decision reads it
 	if st.WAL == nil {
@@ -66,9 +68,9 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 }
 
 // askAgent asks a member's agent. It leaves enough time to ask the member's PostgreSQL if the agent hangs.
-func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Status, error) {
+func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Answer, error) {
 	if addr.APIURL == "" {
-		return restclient.Status{}, errors.New("the address of its agent is unknown")
+		return restclient.Answer{}, errors.New("the address of its agent is unknown")
 	}
 	if end, limited := ctx.Deadline(); limited && addr.Postgres != nil {
 		var done context.CancelFunc
@@ -83,7 +85,7 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Sta
 	case answer.Regent.Phase == events.PhaseAside: // that answer says nothing about its WAL
 		err = errors.New("it is suspended for an upgrade or restore")
 	}
-	return answer.Status, err
+	return answer, err
 }
 
 // askPostgres asks a member's PostgreSQL directly whether it is a primary, if addr has its address. It is used when the

@@ -91,6 +91,21 @@ func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
 	}
 }
 
+func TestAskJudgesAPeersContactWithItsStoreByThePeersClock(t *testing.T) {
+	a := asker(t)
+	a.published.Store(&fsm.State{Settings: events.Settings{TTL: 30 * time.Second}})
+	for seen, want := range map[int]bool{0: false, 969: false, 970: true} {
+		srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
+			rw.Header().Set("Date", time.Unix(1000, 0).UTC().Format(http.TimeFormat))
+			fmt.Fprintf(rw, `{"state":"running","role":"replica","dcs_last_seen":%d}`, seen)
+		}))
+		t.Cleanup(srv.Close)
+		if p := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: srv.URL}); p.HasStore != want {
+			t.Errorf("last seen at %d: %+v", seen, p)
+		}
+	}
+}
+
 func TestAskOfNobodyAndOfNonsense(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, "<html>") }))
 	url := srv.URL

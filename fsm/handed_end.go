@@ -1,0 +1,51 @@
+package fsm
+
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// A leader that hands over publishes no final LSN. If its successor is shut down before it has left recovery, as when all agents
+// are stopped at once, the cluster's WAL still ends there. The successor then publishes it, so that restored data may lead (S36).
+
+// longestCheckpoint is the most that a checkpoint's record takes, with a page header in it. A commit doesn't fit in beside it.
+const longestCheckpoint = 120 + 24
+
+// noteHandedEnd takes a new view. Only a hand-over writes the status key in the transaction that replaces another member's lock.
+func (s *State) noteHandedEnd(next events.ClusterView) {
+	if next.Leader.Name != s.Self {
+		s.Store.Handed = 0
+		return
+	}
+	from, _ := s.view().Member(s.leader().Name)
+	if !s.otherLeads() || next.Status.Version != next.Leader.Version || !quorum.Same(next.Sync.Leader, from.Name) {
+		return
+	}
+	end := next.Status.Optime
+	ownData := from.DataID != "" && from.DataID == quorum.DataOf(next.Sync.Data, from.Name).ID
+	short := slices.ContainsFunc(slices.Concat(next.Sync.Data, s.view().Status.SyncData), func(d events.SyncData) bool { return end < d.LSN })
+	if ownData && !short && !s.behind() {
+		s.Store.Handed = end
+	}
+}
+
+// expireHandedEnd takes an observation. In any other phase the server may have been a primary, and have become a standby again.
+func (s *State) expireHandedEnd() {
+	if s.primaryUp() || s.Phase != Following && s.Phase != Promoting && s.Phase != Stopping {
+		s.Store.Handed = 0
+	}
+}
+
+// handedFinal returns the predecessor's final LSN if the stopped standby's data ends with that one's shutdown checkpoint, or nil.
+// It names no holders, so that it makes nobody wait.
+func (s *State) handedFinal() *events.FinalPosition {
+	end, data := s.Store.Handed, s.pg().Data
+	reached, timeline := data.End()
+	endsThere := data.ShutdownAt != 0 && data.CheckpointLSN < end && end-data.CheckpointLSN <= longestCheckpoint && reached <= end
+	if !endsThere || !s.unpromoted() || !s.syncActive() || s.Settings.Pause || s.standby() || s.behind() {
+		return nil
+	}
+	return &events.FinalPosition{LSN: data.CheckpointLSN, End: end, Timeline: timeline, Vouched: true, ShutdownAt: data.ShutdownAt}
+}
