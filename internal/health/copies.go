@@ -1,6 +1,9 @@
 package health
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // withoutCopies returns the reports, with no answer in place of each that comes from a copy of this cluster (S71).
 func (c Cluster) withoutCopies() []Report {
@@ -11,6 +14,20 @@ func (c Cluster) withoutCopies() []Report {
 		}
 	}
 	return reports
+}
+
+// besideCopies corrects the advice to start a member that runs in another cluster. A member that may not race asks nobody, and
+// so can't know that.
+func besideCopies(remedy string, reports []Report) string {
+	first, rest, _ := strings.Cut(remedy, ". ")
+	names, starts := strings.CutPrefix(first, "Start ")
+	for _, r := range reports {
+		if starts && r.Foreign && slices.Contains(strings.Split(names, " and "), string(r.Member)) {
+			return string(r.Member) + " runs under another DCS or namespace, so a failover here makes two clusters. " +
+				"If that is a mistake, correct the members' files. " + rest
+		}
+	}
+	return remedy
 }
 
 // foreign says why the report of a member without a key is another cluster's, by the reports of those that have one.

@@ -47,3 +47,16 @@ func TestTheAdviceIsThatOfTheMemberThatWouldLoseLeast(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestNobodyIsToldToStartAMemberThatRunsInAnotherCluster(t *testing.T) {
+	for path, want := range map[string]string{"/service/demo/": "n1 runs under another DCS", "": "Start n1 and n2. "} {
+		c := Cluster{Reports: []Report{
+			{Member: "n1", Path: path},
+			{Member: "n3", Path: "/servce/demo/", Trouble: trouble(NoPrimary, "", "Start n1 and n2. Or fail over.")},
+		}}
+		c.View.Members = []events.Member{{Name: "n3"}}
+		if got := Assess(c).Problems[0].Remedy; !strings.HasPrefix(got, want) || !strings.HasSuffix(got, " Or fail over.") {
+			t.Errorf("n1 under %q: %s", path, got)
+		}
+	}
+}

@@ -67,6 +67,7 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	case known:
 		if r.Trouble.Code == NoPrimary {
 			r.Trouble = a.rootOf(a.nearestToLead())
+			r.Trouble.Remedy = besideCopies(r.Trouble.Remedy, a.Reports)
 		}
 		a.add(NoPrimary, Critical, "", "Nobody leads.", r.Trouble.Cause, r.Trouble.Remedy)
 	case len(standing) > 0 && len(standing) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
