@@ -100,11 +100,11 @@ func Unfinished(runDir string) bool {
 	if err != nil {
 		return !errors.Is(err, os.ErrNotExist)
 	}
-	return k.inForce().originOf(k.DataDir) != originOther
+	return k.current().originOf(k.DataDir) != originOther
 }
 
-// inForce returns the marker that a removal has replaced, until that removal has made the data unstartable.
-func (k Marker) inForce() Marker {
+// current returns the marker that a removal has replaced, until that removal has made the data unstartable.
+func (k Marker) current() Marker {
 	if k.Verb == verbRemove && k.Before != nil && disk.Exists(filepath.Join(k.DataDir, spec.LiveControl)) {
 		return *k.Before
 	}
@@ -137,7 +137,7 @@ func (in *Instance) Marked() (k Marker, ok bool) {
 		}
 		return Marker{Verb: VerbRewind, DataDir: dir, Unread: why, path: in.MarkerPath()}, true
 	}
-	k = k.inForce()
+	k = k.current()
 	found := originOperation
 	if !tracked {
 		found = k.originOf(k.DataDir)
