@@ -56,8 +56,9 @@ play() {
 	export REGENT_POSTGRES
 	printf '\nPostgreSQL %s, %s\n' "$version" "$REGENT_POSTGRES"
 	if ! REGENT_VERSIONS=$work/rows run_tests -run "^$tests\$" "$package"; then code=1; fi
-	# Saving lost rows parses the output of each version's pg_waldump, and the agent reads each version's WAL.
-	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
+	# Saving lost rows parses the output of each version's pg_waldump, and the agent reads each version's WAL, wait events and settings.
+	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows|TestOnEachVersion.*)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
+	if ! REGENT_TEST_ALL=yes run_tests -run '^TestTitlesOfARealServer$' ./cmd/regent-keeper/internal/guard; then code=1; fi
 	if [[ ! -s "$row" ]]; then printf '%s | FAILED' "$version" >"$row"; fi
 	while (($(tr -cd '|' <"$row" | wc -c) < 6)); do printf ' | ' >>"$row"; done # steps after one that failed
 	if [[ -z "$short" ]]; then show_demo "$row"; fi

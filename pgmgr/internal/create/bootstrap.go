@@ -230,7 +230,7 @@ SET synchronous_commit = 'local'; SET statement_timeout = 0; SET client_min_mess
 func muteNewer() []string {
 	return []string{
 		"SET log_transaction_sample_rate = 0", "SET log_min_duration_sample = -1", "SET log_statement_sample_rate = 0",
-		"SET log_parameter_max_length_on_error = 0",
+		"SET log_parameter_max_length_on_error = 0", "SET debug_print_raw_parse = off",
 	}
 }
 

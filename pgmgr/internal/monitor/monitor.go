@@ -370,7 +370,7 @@ func pendingSQL(files bool) string {
 
 // pendingWhere leaves out what the agent itself changes with a member's role.
 const pendingWhere = `pending_restart
-       AND name NOT IN ('hot_standby', 'restore_command', 'primary_conninfo', 'primary_slot_name', 'data_directory')
+       AND name NOT IN ('hot_standby', 'data_directory') AND (name, source) <> ('restore_command', 'command line')
        AND name NOT LIKE 'recovery\_target%'`
 
 // askPending reads the changes that wait for a restart.

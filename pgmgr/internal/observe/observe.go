@@ -2,6 +2,7 @@ package observe
 
 import (
 	"context"
+	"maps"
 	"strings"
 	"time"
 
@@ -103,7 +104,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	pending, reads := m.Monitor.PendingChanges()
 	others := conffile.ReadsOthers(cfg, reads)
 	m.Conf.WarnOtherFiles(*st, others)
-	pending = pending.And(m.RaisedNow()).And(others).And(missingWorkers(cfg, r))
+	pending = pendingInRole(pending, r.Recovering).And(m.RaisedNow()).And(others).And(missingWorkers(cfg, r))
 	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.Document()
 	st.ClientBackends = r.Clients
 	for _, s := range r.Standbys {
@@ -212,4 +213,18 @@ func missingWorkers(c spec.Config, r monitor.Row) spec.Changes {
 	}
 	params, _ := c.ServerParameters(r.Version)
 	return spec.Changes{spec.GUCWorkers: {Old: "0", New: params[spec.GUCWorkers]}}
+}
+
+// pendingInRole handles the settings for fetching WAL that old versions read only at their start: restore_command before
+// PostgreSQL 14, and the others in 12. A primary needs no restart for them. Their values may hold secrets, and are not published.
+func pendingInRole(pending spec.Changes, standby bool) spec.Changes {
+	pending = maps.Clone(pending)
+	for _, name := range []string{"restore_command", "primary_conninfo", "primary_slot_name"} {
+		if _, changed := pending[name]; changed && standby {
+			pending[name] = spec.Change{Old: "?", New: "?"}
+		} else {
+			delete(pending, name)
+		}
+	}
+	return pending
 }

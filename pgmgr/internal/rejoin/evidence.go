@@ -30,8 +30,9 @@ var (
 		`is of different type|" (in source )?is not a (directory|symbolic link|regular file)`)
 	// cannotRecover matches the server's reasons for which recovery will never end. A PANIC is one, unless the host is the cause.
 	cannotRecover = regexp.MustCompile(`PANIC: |WAL redo at|could not (locate|find) .*checkpoint record|WAL ends before|` +
-		`invalid (page in block|data in file)|is not a child of this server|does not contain minimum recovery point|` +
-		`inconsistent with control file|could not access status of transaction|WAL was generated with`)
+		`invalid (page in block|pages among blocks|data in file)|is not a child of this server|does not contain minimum recovery point|` +
+		`inconsistent with control file|could not access status of transaction|WAL was generated with|` +
+		`Could not access (commit|subtransaction status|(member|offset) of multixact|multixact member)`)
 	// hostTrouble matches causes outside the data. They can accompany any of the messages above.
 	hostTrouble = regexp.MustCompile(`No space left|quota exceeded|File too large|Read-only file system|Permission denied|not permitted|` +
 		`Input/output error|Stale file handle|Too many open files|out of (shared )?memory|Cannot allocate memory|` +

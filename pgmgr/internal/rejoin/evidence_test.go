@@ -20,6 +20,9 @@ func TestOnlyKnownMessagesBlameTheData(t *testing.T) {
 		{"unrecognized option '--config-file'", cannotRewind, false},
 		{"PANIC:  could not locate a valid checkpoint record", cannotRecover, true},
 		{"FATAL:  could not extend file: No space left on device\nCONTEXT:  WAL redo at 0/3000060", cannotRecover, false},
+		{`FATAL:  2 invalid pages among blocks 0..3 of relation "base/1/1259"`, cannotRecover, true},
+		{"FATAL:  could not open file: No such file\nDETAIL:  Could not access commit status of transaction 700.", cannotRecover, true},
+		{"FATAL:  could not open file: Permission denied\nDETAIL:  Could not access commit status of transaction 700.", cannotRecover, false},
 		{"FATAL:  could not create any TCP/IP sockets", cannotRecover, false},
 	} {
 		if got := errors.Is(blameData(errors.New("it failed"), c.output, c.reasons), ErrUnusable); got != c.want {

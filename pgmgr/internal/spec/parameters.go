@@ -20,6 +20,12 @@ const GUCRetryInterval = "wal_retrieve_retry_interval"
 // configured. See RetryUpstream in package server, and SlowRetries in package conffile.
 const retryInterval = "100ms"
 
+const gucTrackActivities = "track_activities"
+
+// needsTrackActivities reports whether a major version shows no wait events without track_activities. The agent needs
+// those of the startup process to see that a standby has left its upstream, or has replayed all its WAL.
+func needsTrackActivities(major int) bool { return major == 12 || major == 13 }
+
 // ServerParameters are the parameters with their defaults and corrections, as
 // written to postgresql.conf. warnings name what was corrected.
 func (c Config) ServerParameters(version int) (params map[string]string, warnings []string) {
@@ -39,6 +45,12 @@ func (c Config) ServerParameters(version int) (params map[string]string, warning
 		}
 	}
 	warnings = append(warnings, pgconf.ApplyDefaults(params, version)...)
+	if needsTrackActivities(version / 10000) {
+		if on, known := pgconf.ParseBool(params[gucTrackActivities]); known && !on {
+			warnings = append(warnings, "postgresql parameter track_activities stays on: a failover needs it before PostgreSQL 14")
+		}
+		params[gucTrackActivities] = "on"
+	}
 	params["listen_addresses"] = c.ListenAddresses
 	params["port"] = strconv.Itoa(c.Port)
 	params["cluster_name"] = c.Scope
@@ -59,6 +71,9 @@ func (c Config) CommandLine(params map[string]string, control pgdata.Control, st
 			}
 		}
 		args = append(args, "--"+name+"="+value)
+	}
+	if needsTrackActivities(c.DataVersion()) { // here it wins over ALTER SYSTEM too
+		args = append(args, "--"+gucTrackActivities+"=on")
 	}
 	return args, raised
 }
