@@ -11,7 +11,10 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/internal/walread"
 )
 
@@ -88,5 +91,33 @@ func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
 	a.must("encrypt", os.WriteFile(path(c.CheckpointLSN), bytes.Repeat([]byte("?"), c.WALSegmentSize), 0o600))
 	if _, err := a.instance.WALRecordAt(a.ctx(), c, c.CheckpointTL, c.CheckpointLSN); !errors.Is(err, ErrUnavailable) {
 		t.Errorf("WAL in an unknown format, without pg_waldump: %v", err)
+	}
+}
+
+func TestWALThatARecoveryHasLeftOutDoesNotCount(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	b.sql("SELECT pg_wal_replay_pause()")
+	a.sql("CREATE TABLE kept ()")
+	a.sql("SELECT pg_create_restore_point('before')")
+	a.sql("SELECT pg_switch_wal()")
+	a.sql("CREATE TABLE left_out ()")
+	a.stop() // it waits until b has all WAL
+	b.kill()
+	const conf = "restore_command = false\nrecovery_target_name = before\nrecovery_target_action = promote\nhot_standby = off\n"
+	cfg := b.config()
+	b.must("ask for a recovery", errors.Join(os.Rename(cfg.DataPath(spec.StandbySignal), cfg.DataPath(spec.RecoverySignal)),
+		os.WriteFile(cfg.ConfFile(), []byte(conf), 0o600)))
+	mustRun(t, cfg.Tool("postgres"), "--single", "-D", cfg.DataDir, "postgres")
+	end, _, err := b.ShutdownLSN(b.ctx())
+	b.must("find the shutdown checkpoint", err)
+	c, err := b.Control(b.ctx())
+	b.must("read the control file", err)
+	next := end + events.LSN(c.WALSegmentSize) // PostgreSQL recycles its spare segments in the order of the directory
+	b.must("recycle that one first", disk.ReplaceFile(a.config().WALPath(c.WALFile(1, next)), cfg.WALPath(c.WALFile(2, next))))
+	if held, err := instance.ReadHeld(b.ctx(), cfg, cfg.DataDir); err != nil || held.Timeline != 2 || held.End != end {
+		t.Errorf("the data holds %+v (%v), want WAL up to %s on timeline 2", held, err, end)
 	}
 }

@@ -116,7 +116,7 @@ func (in *Instance) ShutdownLSN(ctx context.Context) (end, idle events.LSN, err 
 }
 
 // WALFrom lists the segments of any timeline that hold WAL at or after a position, oldest first. It skips recycled
-// segments, which still have their old page addresses.
+// segments, which still have their old page headers.
 func WALFrom(c spec.Config, control pgdata.Control, from events.LSN) ([]string, error) {
 	dir := filepath.Join(c.DataDir, "pg_wal")
 	entries, err := os.ReadDir(dir)
@@ -130,7 +130,7 @@ func WALFrom(c spec.Config, control pgdata.Control, from events.LSN) ([]string, 
 		if !pgdata.SegmentName.MatchString(e.Name()) || begins+size <= from {
 			continue
 		}
-		if mayHoldWALAt(filepath.Join(dir, e.Name()), begins) {
+		if mayHoldWALAt(filepath.Join(dir, e.Name()), begins) && !leftOut(c, control, e.Name(), begins) {
 			names = append(names, e.Name())
 		}
 	}
@@ -145,6 +145,19 @@ func mayHoldWALAt(path string, begins events.LSN) bool {
 		return !errors.Is(err, os.ErrNotExist) && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF)
 	}
 	return binary.NativeEndian.Uint64(page[8:]) == uint64(begins)
+}
+
+// leftOut recognizes WAL that a recovery has stopped short of. The promotion recycles such a segment for the new timeline, often at
+// its own position. Its addresses and checksums are then right, and only the timeline in its pages is not. The segment in which a
+// timeline begins has older pages too, so the control file must show that it began before.
+func leftOut(c spec.Config, control pgdata.Control, segment string, begins events.LSN) bool {
+	timeline, page := pgdata.ParseTimelineHex(segment[:8]), make([]byte, 8) // magic, flags, timeline
+	checkpointed := control.CheckpointTL == timeline && control.CheckpointLSN < begins
+	recovered := control.MinRecoveryTL == timeline && control.MinRecoveryLSN != 0 && control.MinRecoveryLSN < begins
+	if !checkpointed && !recovered || pgdata.ReadAt(c.WALPath(segment), page, 0) != nil {
+		return false
+	}
+	return events.Timeline(binary.NativeEndian.Uint32(page[4:])) < timeline
 }
 
 // WALEnd returns where this host's WAL ends, if that is after a position. It returns zero if the end cannot be
