@@ -171,6 +171,9 @@ func TestOnlyCheckpointsAfterTheLastChangeCount(t *testing.T) {
 	second := stop()
 	describe("base/1/1", second, first)
 	describe(table, second)
+	a.wrapped("pg_waldump", "exit 127")
+	describe("base/1/1", second)
+	a.unwrapped()
 	a.startPrimary().sql("CREATE TABLE other ()")
 	old := describe("base/1/1", stop())
 

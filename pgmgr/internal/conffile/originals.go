@@ -155,7 +155,8 @@ func ForgetGenerated(c spec.Config) error {
 	if err != nil || !IsGenerated(b) {
 		return nil // there is none, or it is kept as the original
 	}
-	return disk.WritePrivate(c.ConfFile(), []byte(Header))
+	_, err = instance.UpdateFile(c, c.ConfFile(), []byte(Header))
+	return err
 }
 
 // ReadsOthers compares the configuration files that the running server reads with those that the agent writes. reads

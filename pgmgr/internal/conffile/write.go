@@ -31,7 +31,7 @@ const recoverySection = "\n# recovery.conf\n"
 //   - standby.signal, for a replica.
 //
 // A nil upstream leaves a replica detached. Files that are already correct are not touched, and changed reports whether
-// a reload would have an effect. Each file is replaced atomically if the disk has room, and is durable when the call returns.
+// a reload would have an effect. Each file is replaced atomically if that is possible, and is durable when the call returns.
 //
 // It never removes standby.signal. Only Start as a primary does.
 func (m *Manager) WriteConfig(ctx context.Context, role spec.Role, upstream *events.Upstream) (changed bool, err error) {

@@ -36,6 +36,12 @@ func Temporary(path string, content []byte) (at string, remove func(), err error
 // IsFull reports whether an error is for lack of space or inodes.
 func IsFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }
 
+// CannotReplace reports whether a file that could not be replaced may still be writable: the disk is full, the directory is
+// not writable, or the file is a mount point.
+func CannotReplace(err error) bool {
+	return IsFull(err) || errors.Is(err, os.ErrPermission) || errors.Is(err, unix.EROFS) || errors.Is(err, unix.EBUSY)
+}
+
 // OverwriteLines changes an existing text file within its own blocks, for a disk that has no room for a second copy. The file
 // is never cut short: it first grows by empty lines, and then changes in one write. If it can't grow, it stays as it was.
 func OverwriteLines(path string, content []byte) (err error) {

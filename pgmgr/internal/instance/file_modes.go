@@ -1,6 +1,7 @@
 package instance
 
 import (
+	"bytes"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,14 +21,21 @@ func ModeFor(c spec.Config, path string) os.FileMode {
 	return 0o600
 }
 
-// UpdateFile replaces one of PostgreSQL's configuration files, unless it already has the content and the mode. On a full
-// disk it changes the file in place.
+// UpdateFile replaces one of PostgreSQL's configuration files, unless it already has the content and the mode. If no new file
+// can take its place, it changes the file itself.
 func UpdateFile(c spec.Config, path string, content []byte) (changed bool, err error) {
-	changed, err = atomicfile.Update(path, content, ModeFor(c, path))
-	if disk.IsFull(err) && !changed && disk.OverwriteLines(path, content) == nil {
-		return true, nil
+	mode := ModeFor(c, path)
+	if changed, err = atomicfile.Update(path, content, mode); changed || !disk.CannotReplace(err) {
+		return changed, err
 	}
-	return changed, err
+	_ = os.Chmod(path, mode) // another user's file keeps the mode that they chose
+	if old, err := os.ReadFile(path); err == nil && bytes.Equal(old, content) {
+		return false, nil
+	}
+	if disk.OverwriteLines(path, content) != nil {
+		return false, err
+	}
+	return true, nil
 }
 
 // RepairMode gives the data directory a mode that PostgreSQL accepts. The group keeps its access if the files inside allow it

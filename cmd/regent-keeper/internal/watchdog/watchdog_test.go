@@ -303,3 +303,11 @@ func TestWatchdogSettingsMayChange(t *testing.T) {
 		t.Errorf("state %+v although none is wanted", k.State())
 	}
 }
+
+func TestTheWatchdogRunsAlthoughItsNoteCannotBeWritten(t *testing.T) {
+	k := newWatchdogRig(t)
+	k.renew(filepath.Join(t.TempDir(), "deleted"))
+	k.Watch(k.request(5*time.Second), 30*second)
+	k.step(10 * second)
+	k.want("1", true)
+}
