@@ -4,6 +4,8 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strconv"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -67,6 +69,43 @@ func TestABackupInPlaceOfAnInterruptedOperationIsUsed(t *testing.T) {
 			if disk.Exists(b.instance.MarkerPath()) {
 				t.Error("the marker has outlived the start")
 			}
+		})
+	}
+}
+
+// The method restores a backup and hangs. Its files stay its own after a chown, but not after that backup is copied over them.
+func TestTheAdviceForFilesOfUnknownOriginWorks(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, backup := newNode(t, "a").startPrimary(), emptyNode(t, "backup")
+	backup.restored(a)
+	for name, follow := range map[string]func(b *node, named string) error{
+		"delete the marker": func(_ *node, named string) error { return os.Remove(named) },
+		"reinit":            func(b *node, _ string) error { return b.Clone(b.ctx(), a.upstream(), CloneOptions{Replace: true}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := emptyNode(t, "b")
+			dir, sign := b.config().DataDir, filepath.Join(b.config().RunDir, "hanging")
+			restore := "cp -a " + backup.config().DataDir + "/. " + dir
+			clone := func(ctx context.Context) error { return b.Clone(ctx, a.upstream(), CloneOptions{}) }
+			b.with(func(c *spec.Config) {
+				c.Copies = []Method{{Name: "hangs", Command: shellScript(t, restore+"; touch "+sign+"; exec sleep 1000")}}
+			})
+			b.wantClass("interrupt", b.cancelWhen(sign, clone), ErrUnavailable)
+			b.with(func(c *spec.Config) { c.Copies = nil })
+			mustRun(t, "chown", "-R", strconv.Itoa(os.Getuid()), dir)
+			if d := b.observe().Data; d.Content != events.DataEmpty {
+				t.Fatalf("after a chown, the method's own files count as %+v", d)
+			}
+			mustRun(t, "sh", "-c", restore)
+			b.wantClass("clone", clone(b.ctx()), ErrRefused)
+			problem := b.observe().Data.Problem
+			advice := regexp.MustCompile(`delete (\S+); otherwise run .regent reinit`).FindStringSubmatch(problem)
+			if advice == nil {
+				t.Fatalf("no advice in %q", problem)
+			}
+			b.must(name, follow(b, advice[1]))
+			b.startReplica(a).awaitStreaming(a)
 		})
 	}
 }

@@ -2,16 +2,13 @@ package instance
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,9 +24,9 @@ type Fingerprint struct {
 	Dir     string            `json:"dir,omitempty"`
 	Entries map[string]string `json:"entries,omitempty"`
 	Control string            `json:"control,omitempty"`
-	// Sum is of the control file's content. Changed is its ctime, which no tool can set back, but which chown changes too.
-	Sum     uint32 `json:"sum,omitempty"`
-	Changed int64  `json:"changed,omitempty"`
+	// Sum is of the control file's content. Modified is its mtime; see stamped.
+	Sum      uint32 `json:"sum,omitempty"`
+	Modified int64  `json:"modified,omitempty"`
 	// Final is true if the operation had ended. Otherwise it may have written more.
 	Final bool `json:"final,omitempty"`
 }
@@ -42,14 +39,27 @@ func fingerprintOf(dir string) Fingerprint {
 		f.Entries[e.Name()], _ = identifyFile(filepath.Join(dir, e.Name()))
 	}
 	control := filepath.Join(dir, spec.LiveControl)
-	f.Control, f.Changed = identifyFile(control)
+	f.Control, f.Modified = identifyFile(control)
 	content, _ := os.ReadFile(control)
 	f.Sum = crc32.ChecksumIEEE(content)
 	return f
 }
 
+// stamped is fingerprintOf, after it has given the control file an mtime that no backup has, unless that is still the last one.
+// So a restore over these files shows, even of the same backup with its times. A chown or chmod does not.
+func stamped(dir string, last Fingerprint) Fingerprint {
+	f, control := fingerprintOf(dir), filepath.Join(dir, spec.LiveControl)
+	if f.Modified != last.Modified {
+		f.Modified = 0
+		if os.Chtimes(control, time.Time{}, time.Now()) == nil {
+			_, f.Modified = identifyFile(control) // the file system may have rounded it
+		}
+	}
+	return f
+}
+
 // identifyFile adds the time of birth to the inode's number, because file systems give a freed number to the next file.
-func identifyFile(path string) (id string, changed int64) {
+func identifyFile(path string) (id string, modified int64) {
 	var st unix.Stat_t
 	if unix.Lstat(path, &st) != nil {
 		return "", 0
@@ -58,7 +68,7 @@ func identifyFile(path string) (id string, changed int64) {
 	if unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BTIME, &more) != nil || more.Mask&unix.STATX_BTIME == 0 {
 		more = unix.Statx_t{}
 	}
-	return fmt.Sprintf("%d@%d.%09d", st.Ino, more.Btime.Sec, more.Btime.Nsec), st.Ctim.Nano()
+	return fmt.Sprintf("%d@%d.%09d", st.Ino, more.Btime.Sec, more.Btime.Nsec), st.Mtim.Nano()
 }
 
 // shared counts the entries that are the same files in both.
@@ -85,23 +95,25 @@ func (in *Instance) TrackMethod(ctx context.Context) (done func()) {
 		}
 	}
 	in.tracking.Store(true)
-	first, device := fingerprintOf(dir), DeviceOf(dir)
+	first, device := stamped(dir, Fingerprint{}), DeviceOf(dir)
+	last := first
 	record(first)
 	polling, stop := context.WithCancel(ctx)
 	var poller sync.WaitGroup
 	poller.Go(func() {
 		for routines.Pause(polling, fingerprintPoll) {
-			record(fingerprintOf(dir))
+			last = stamped(dir, last)
+			record(last)
 		}
 	})
 	return sync.OnceFunc(func() {
 		stop()
 		poller.Wait()
-		last := fingerprintOf(dir)
+		last = stamped(dir, last)
 		last.Final = true
 		// Some methods replace the directory themselves. So does a late mount, or an operator who has given up on the method.
 		if first.Dir != "" && last.Dir != first.Dir && (ctx.Err() != nil || DeviceOf(dir) != device) {
-			last.Changed = 0
+			last.Modified = 0
 		}
 		record(last)
 		in.tracking.Store(false)
@@ -130,40 +142,4 @@ func anyDataFile(dir string, matches func(fs.FileInfo) bool) bool {
 // WrittenSince reports whether any of the cluster's data may have been modified after that time.
 func WrittenSince(dir string, since time.Time) bool {
 	return anyDataFile(dir, func(info fs.FileInfo) bool { return info.ModTime().After(since) })
-}
-
-// controlCameLast recognizes a finished restore. pg_basebackup, pgBackRest and WAL-G write the control file last, so that an
-// unfinished one can't be started.
-func controlCameLast(dir string, control int64) bool {
-	return HoldsBackup(dir) && disk.Exists(filepath.Join(dir, "pg_xact")) && !anyDataFile(dir, func(info fs.FileInfo) bool {
-		st, ok := info.Sys().(*syscall.Stat_t)
-		return info.Mode().IsRegular() && (!ok || st.Ctim.Nano() > control)
-	})
-}
-
-// matchesManifest recognizes a whole base backup, in whatever order it was copied. The manifest must be this backup's, because a
-// server keeps that of the backup that it came from. Files directly in the directory don't count: an operator may have edited them.
-func matchesManifest(dir string) bool {
-	type file struct {
-		Path string
-		Size int64
-	}
-	type walRange struct {
-		Start string `json:"Start-LSN"`
-	}
-	var manifest struct {
-		Files []file
-		WAL   []walRange `json:"WAL-Ranges"`
-	}
-	text, err := os.ReadFile(filepath.Join(dir, "backup_manifest"))
-	if err != nil || json.Unmarshal(text, &manifest) != nil {
-		return false
-	}
-	label, _ := os.ReadFile(filepath.Join(dir, spec.BackupLabel)) // a missing one matches nothing
-	begins := func(r walRange) bool { return strings.Contains(string(label), "START WAL LOCATION: "+r.Start+" ") }
-	lacking := func(f file) bool {
-		info, err := os.Stat(filepath.Join(dir, f.Path))
-		return strings.Contains(f.Path, "/") && (err != nil || info.Size() != f.Size)
-	}
-	return slices.ContainsFunc(manifest.WAL, begins) && !slices.ContainsFunc(manifest.Files, lacking)
 }

@@ -41,6 +41,13 @@ const (
 	originOther                   // it was put there since
 )
 
+func (o origin) provided(proven bool) origin {
+	if proven {
+		return o
+	}
+	return originUnknown
+}
+
 func (k Marker) originOf(dir string) origin {
 	switch empty, err := disk.IsEmpty(dir); {
 	case err != nil:
@@ -58,7 +65,7 @@ func (k Marker) originOf(dir string) origin {
 		return originOperation
 	case removing: // a cluster was copied over the rest
 	case k.Verb == VerbMethod, k.Verb == VerbCopy:
-		found = k.originAfterMethod(dir, now, time.Now().Add(-mono.Now().Sub(0)))
+		found = k.originAfterMethod(dir, now)
 	case k.Verb == VerbRewind, k.Verb == VerbRecover:
 		found = k.originAfterChange(dir, now)
 	case k.Verb == VerbClone && k.Copied(dir) && served: // a server's files were copied over it
@@ -74,34 +81,27 @@ func (k Marker) originOf(dir string) origin {
 	return found
 }
 
-// originAfterMethod compares the directory with what a custom method was last seen to have written. What it wrote before the
-// host booted may not have reached the disk.
-func (k Marker) originAfterMethod(dir string, now Fingerprint, booted time.Time) origin {
+// originAfterMethod compares the directory with what a custom method was last seen to have written.
+func (k Marker) originAfterMethod(dir string, now Fingerprint) origin {
 	then := *cmp.Or(k.Left, &Fingerprint{})
 	kept := then.shared(now)
 	otherDir := then.Dir != "" && then.Dir != now.Dir
+	replaced := kept == 0 && (then.Final || len(then.Entries) > 0 || otherDir)
 	added := then.Final && kept < len(now.Entries)
 	sameControl := now.Control == then.Control && now.Sum == then.Sum
-	renamed := k.Verb == VerbMethod && !k.Whole // its leftovers are kept, so they need less proof
 	switch {
-	case kept == 0 && (then.Final || len(then.Entries) > 0 || otherDir):
+	case replaced, then.Final && !sameControl:
 		return originOther
-	case then.Final && !sameControl:
-		return originOther
-	case renamed && (k.Left == nil || kept > 0 || now.Control == ""):
-		return originOperation
-	case renamed, added:
-		return originUnknown
-	case now.Control == "" && (kept > 0 || hasClusterFiles(dir)):
-		return originOperation
-	case now.Control != "" && sameControl && now.Changed == then.Changed:
-		return originOperation
-	case sameControl, now.Changed < booted.UnixNano():
-		return originUnknown
-	case controlCameLast(dir, now.Changed), kept == 0 && matchesManifest(dir):
-		return originOther // the method has outlived the agent, or an operator has restored it
+	case k.Verb == VerbMethod && !k.Whole: // its leftovers are only renamed, so they need less proof
+		return originOperation.provided(k.Left == nil || kept > 0 || now.Control == "")
+	case now.Control == "":
+		return originOperation.provided(!added && (kept > 0 || hasClusterFiles(dir)))
+	case sameControl:
+		return originOperation.provided(!added && now.Modified == then.Modified)
 	}
-	return originUnknown
+	// The control file came after the agent was killed: from an operator, or from a method that has outlived it.
+	booted := time.Now().Add(-mono.Now().Sub(0))
+	return originOther.provided(isWholeBackup(dir, kept > 0, booted))
 }
 
 // originAfterChange is for pg_rewind and single-user mode, which change the control file in its place.

@@ -130,6 +130,9 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 		{"a copy over older files", VerbCopy, part, false, copied, originUnknown},
 		{"the same backup again", VerbCopy, cluster, true, clear + cluster, originOther},
 		{"the same backup over it", VerbCopy, cluster, true, tick + cluster, originUnknown},
+		{"the same with its times", VerbCopy, cluster + "cp -a . ../backup", true, "cp -a ../backup/. .", originUnknown},
+		{"its own cluster after a chown", VerbCopy, cluster, true, tick + "chown -R $UID .; chmod -R g+rw .", originOperation},
+		{"the same after a kill", VerbCopy, cluster, false, tick + "chown -R $UID .", originOperation},
 		{"another backup over it", VerbCopy, cluster, true, another, originOther},
 		{"a delta restore", VerbCopy, part, true, cluster, originOther},
 		{"a restore that is under way", VerbCopy, part, true, clear + part, originUnknown},
@@ -157,7 +160,7 @@ func TestAFingerprintEndsWithItsFiles(t *testing.T) {
 				}
 			}
 			run(c.left)
-			k := Marker{Verb: c.verb, DataDir: dir, Left: new(fingerprintOf(dir))}
+			k := Marker{Verb: c.verb, DataDir: dir, Left: new(stamped(dir, Fingerprint{}))}
 			k.Left.Final = c.ended
 			run(c.since)
 			if got := k.originOf(dir); got != c.want {
@@ -213,10 +216,9 @@ func TestTheMarkerOfADiscardedClusterEndsWithIt(t *testing.T) {
 func TestAPowerFailureMayHaveCutAFinishedMethodShort(t *testing.T) {
 	t.Parallel()
 	dir := withCluster(t).Config().DataDir
-	now := fingerprintOf(dir)
-	for booted, want := range map[int64]origin{now.Changed - 1: originOther, now.Changed + 1: originUnknown} {
-		if got := (Marker{Verb: VerbCopy}).originAfterMethod(dir, now, time.Unix(0, booted)); got != want {
-			t.Errorf("booted %d ns after the control file was written: origin %d, want %d", booted-now.Changed, got, want)
+	for booted, want := range map[time.Duration]bool{-time.Hour: true, time.Second: false} {
+		if got := isWholeBackup(dir, false, time.Now().Add(booted)); got != want {
+			t.Errorf("booted %s after the control file was written: whole: %t", booted, got)
 		}
 	}
 }
