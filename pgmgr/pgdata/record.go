@@ -71,14 +71,7 @@ func ReadRecordHeader(dataDir string, control Control, at events.LSN) (RecordHea
 	if uint64(at)%uint64(control.WALBlockSize)+RecordHeaderSize > uint64(control.WALBlockSize) {
 		return RecordHeader{}, false
 	}
-	b := make([]byte, RecordHeaderSize)
-	file := filepath.Join(dataDir, "pg_wal", control.WALFile(control.CheckpointTL, at))
-	if err := ReadAt(file, b, int64(uint64(at)%uint64(control.WALSegmentSize))); err != nil {
-		return RecordHeader{}, false
-	}
-	return RecordHeader{
-		Total: binary.NativeEndian.Uint32(b), prev: events.LSN(binary.NativeEndian.Uint64(b[8:])), info: b[16], manager: b[17],
-	}, true
+	return ReadWholeHeader(dataDir, control, at)
 }
 
 // LastShutdowns walks back through the records that a server writes while clients only read, and returns the shutdown checkpoints.

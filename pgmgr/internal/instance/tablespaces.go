@@ -53,9 +53,9 @@ func RanOrCopiedHere(c spec.Config) bool {
 		ran := regexp.MustCompile(` "-D" "([^"]+)"`).FindSubmatch(opts)
 		return ran != nil && disk.RealPath(string(ran[1])) == disk.RealPath(c.DataDir)
 	}
-	label, err := os.ReadFile(filepath.Join(c.DataDir, spec.BackupLabel))
-	return err == nil && (bytes.Contains(label, []byte("BACKUP METHOD: pg_rewind\n")) ||
-		bytes.Contains(label, []byte(labelStart)) && bytes.Contains(label, []byte(" to "+c.DataDir+"\n")))
+	label, _ := os.ReadFile(c.DataPath(spec.BackupLabel)) // a missing one matches nothing
+	cloned := bytes.Contains(label, []byte(labelStart)) && bytes.Contains(label, []byte(" to "+c.DataDir+"\n"))
+	return cloned || HasRewindLabel(c.DataPath(spec.BackupLabel))
 }
 
 // TablespacesOf are the locations that a data directory's links lead to.

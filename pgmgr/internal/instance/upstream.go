@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"sync"
@@ -204,16 +203,20 @@ func (in *Instance) TimelineCollision(
 func (in *Instance) SameWAL(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream,
 ) (same, there bool, err error) {
-	cfg := in.Config()
-	name, size := c.WALFile(tl, r.Start), events.LSN(max(c.WALSegmentSize, 1))
-	from := r.Start % size / events.LSN(max(c.WALBlockSize, 1)) * events.LSN(max(c.WALBlockSize, 1))
-	length := min(r.End-(r.Start-r.Start%size), size) - from
-	ours := make([]byte, length)
-	if err := pgdata.ReadAt(filepath.Join(cfg.DataDir, "pg_wal", name), ours, int64(from)); err != nil {
+	from, ours, err := in.LocalWAL(c, tl, r.Start, r.End)
+	if err != nil {
 		return false, false, err
 	}
-	theirs, there, err := in.UpstreamWAL(ctx, upstream, tl, r.Start-r.Start%size+from, len(ours))
+	theirs, there, err := in.UpstreamWAL(ctx, upstream, tl, from, len(ours))
 	return there && bytes.Equal(theirs, ours), there, err
+}
+
+// LocalWAL reads a stretch of this host's WAL, from the start of its page, and within one segment.
+func (in *Instance) LocalWAL(c pgdata.Control, tl events.Timeline, start, end events.LSN) (from events.LSN, wal []byte, err error) {
+	size := events.LSN(max(c.WALSegmentSize, 1))
+	from = start - start%events.LSN(max(c.WALBlockSize, 1))
+	wal = make([]byte, min(end-from, size-from%size))
+	return from, wal, pgdata.ReadAt(in.Config().WALPath(c.WALFile(tl, from)), wal, int64(from%size))
 }
 
 // UpstreamWAL reads up to length bytes of the upstream's WAL. there is false if it does not have that WAL.

@@ -112,12 +112,10 @@ func (m *Manager) compareSameTimeline(ctx context.Context, local localPosition, 
 	return fmt.Sprintf("both were primaries on timeline %d, and their WAL differs at %s", local.timeline, c.CheckpointLSN), nil
 }
 
-// sharesWAL compares a stretch of the local WAL with the upstream's, from the start of its page, and within one segment.
+// sharesWAL compares a stretch of the local WAL with the upstream's, or with the archive's.
 func (m *Manager) sharesWAL(ctx context.Context, c pgdata.Control, start, end events.LSN, upstream events.Upstream) (bool, error) {
-	size := events.LSN(max(c.WALSegmentSize, 1))
-	start -= start % events.LSN(max(c.WALBlockSize, 1))
-	ours := make([]byte, min(end-start, size-start%size))
-	if err := pgdata.ReadAt(m.Config().WALPath(c.WALFile(c.CheckpointTL, start)), ours, int64(start%size)); err != nil {
+	start, ours, err := m.LocalWAL(c, c.CheckpointTL, start, end)
+	if err != nil {
 		return false, err
 	}
 	theirs, err := m.readTheirs(ctx, c, start, len(ours), upstream)
