@@ -27,8 +27,12 @@ func footers(c session.Cluster) string {
 		b.WriteString(" Fencing off: no deadline ends the primary " + strings.Join(bare, ", ") + "\n")
 	}
 	for _, o := range c.Orphans() {
+		advice := "start its agent, or stop it. If its agent runs, check that it reaches this cluster's DCS"
+		if _, registered := c.ClusterView.Member(events.NodeName(o.Name)); registered {
+			advice = "see `regent why` on its host, or stop it"
+		}
 		b.WriteString(" Primary without the leader key: " + o.Name + ", found by " + strings.Join(o.SeenBy, ", ") +
-			"; it takes writes, and nobody takes over while it does: start its agent, or stop it\n")
+			"; it takes writes, and nobody takes over while it does: " + advice + "\n")
 	}
 	for _, m := range c.All {
 		if m.GivenUp != "" {
