@@ -197,6 +197,7 @@ func (n *node) altered(path string, change func([]byte) []byte, f func()) {
 }
 
 func TestStandbysReuseTheirFiles(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	standbysReuse(t, 15, 17)
 }

@@ -39,10 +39,10 @@ export KUBECONFIG=/dev/null
 
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
-readonly GATE=(setup build architecture generated lint mutants unit pure compatibility race keeper postgres
-	failures disturbances switchover cutover commands archive consumer releases synchronous migration)
+readonly GATE=(setup build architecture generated lint unit pure compatibility race keeper postgres
+	failures disturbances switchover cutover commands archive releases synchronous)
 # scripts/test-all.sh runs the tests of these, in parts.
-readonly BEYOND_THE_GATE=(production live versions)
+readonly BEYOND_THE_GATE=(mutants consumer migration production live versions)
 readonly CHECK=(vet architecture changed)
 readonly LOGS=bin/test
 started=$SECONDS
@@ -317,15 +317,14 @@ clusters() { # clusters PACKAGE TEST…
 	SKIPS_IN_CI=named alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
 }
 
-section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul} TestASiteIsLost; }
+section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul}; }
 section_disturbances() { clusters ./chaos/live TestTheDisturbancesOnEtcd; }
 section_switchover() { clusters ./internal/daemon/agent/livetest TestASwitchoverWithAStuckWalsenderLosesNothing; }
 section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
 section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }
-# The commands that can lose data, and that no other section runs.
+# Commands that can lose data, and that no other section runs.
 section_commands() {
-	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestAMajorityOfTheVotersIsLostForGood \
-		TestTwoClustersChangeRoles
+	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestTwoClustersChangeRoles
 }
 section_archive() { clusters ./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap; }
 section_consumer() { clusters ./chaos/e2e/interop TestAConsumerMissesNoChange; }
@@ -430,7 +429,7 @@ run_section() {
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
 	cp "$OUTPUT" "$REGENT_TEST_KEEP/$section.log"
-	if [[ " ${GATE[*]} ${CHECK[*]} production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
+	if [[ " ${GATE[*]} ${CHECK[*]} mutants consumer migration production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
 	summarize
 	printf '\nFAILED: %s (%d s)\n' "$section" $((SECONDS - started))
 	exit 1

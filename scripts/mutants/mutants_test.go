@@ -217,7 +217,7 @@ func TestFence(t *testing.T) {
 	}
 }
 
-// The sample in the gate compiles only its own mutants.
+// The sample compiles only its own mutants.
 func TestAllMutantsCompile(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it compiles the state machine and its tests")

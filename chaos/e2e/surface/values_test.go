@@ -147,8 +147,13 @@ func TestValuesThatWereAcceptedStillAre(t *testing.T) {
 		write(t, "values.txt", acceptedValues(t))
 		return
 	}
+	checked := map[string]bool{} // most lines are the same in all releases
 	for _, release := range releases(t) {
 		for _, line := range lines(t, release, "values.txt") {
+			if checked[line] {
+				continue
+			}
+			checked[line] = true
 			words := strings.SplitN(line, " ", 3)
 			var values []json.RawMessage
 			if err := json.Unmarshal([]byte(words[2]), &values); err != nil {

@@ -11,10 +11,12 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // Today's rules would not always have decided as that release did. The leader's agent was killed once.
 func TestWhyHasNameAndSummaryAtEachMomentOfAFormerReleasesJournal(t *testing.T) {
+	testset.OnlyAll(t)
 	disagreeing := 0
 	for member, dir := range map[events.NodeName]string{
 		"n1": filepath.Join(recorded.Unpack(t, "../replay/testdata/journal-c631cde.tar.gz"), "journal"),
