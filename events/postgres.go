@@ -34,6 +34,8 @@ type PostgresState struct {
 	// Hung is set if it isn't Ready because it did not answer in time, or is starting or stopping. Other failures may be
 	// the agent's own.
 	Hung bool `json:"hung,omitempty"`
+	// Stopping is set if it isn't Ready because its shutdown has begun.
+	Stopping bool `json:"stopping,omitempty"`
 	// Advancing is set if it isn't Ready because it is starting or in crash recovery, and that makes progress.
 	Advancing bool `json:"advancing,omitempty"`
 	// InRecovery is set for a standby. It is valid only with Ready.

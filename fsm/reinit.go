@@ -9,7 +9,7 @@ import (
 
 // An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. The request
 // survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues. It ends
-// when other data appears in the directory.
+// when other data appears in the directory, or when the copy is refused.
 
 func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if text := e.refuseReinit(ev.Force); text != "" {
@@ -19,12 +19,24 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 	if e.Op != nil {
 		e.abandon()
 	}
+	e.ReinitRefused = ""
 	if e.Phase == Relaying {
 		e.Relay.Reinit, e.Relay.RetryAt, e.Relay.Starts, e.Relay.Failed = true, 0, 0, ""
 	} else {
 		e.Rejoin.askReinit(ev.FromLeader, e.pg().Data.ID)
 	}
 	e.order(Respond{ID: ev.ID, OK: true, Text: "reinitialize started"})
+}
+
+// endRefusedReinit gives the request up if the copy was refused and has left the data whole. Another attempt would be refused
+// too, and the server would stay down meanwhile.
+func (e *effects) endRefusedReinit(ev events.ActionFinished) {
+	refused := ev.Action == (Clone{}).Kind() && ev.Class == events.Refused
+	whole := ev.Result.Postgres != nil && ev.Result.Postgres.Data.Content == events.DataCluster
+	if refused && whole && (e.Rejoin.Reinit || e.Relay.Reinit) {
+		e.ReinitRefused, e.Relay.Reinit = ev.Why, false
+		e.Rejoin.dropReinit()
+	}
 }
 
 func (s *State) refuseReinit(force bool) string {

@@ -86,7 +86,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 		}
 	case "silent":
 		p.Running, p.Why, p.Refused = true, "timeout", a.has("refused")
-		p.Hung = !p.Refused
+		p.Hung, p.Stopping = !p.Refused, a.has("stopping")
 		if p.Refused {
 			p.Why = "wrong password"
 		}

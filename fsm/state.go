@@ -44,6 +44,8 @@ type State struct {
 	// Yields is why other members should not wait for this one's server, although it may have more WAL: it is not about to
 	// come back. It is empty if the server may come back.
 	Yields string `json:"yields,omitempty"`
+	// ReinitRefused is why the last requested reinitialization was given up. It ends with the next request, or with the agent.
+	ReinitRefused string `json:"reinit_refused,omitempty"`
 
 	Store    StoreState    `json:"store"`
 	Lease    Lease         `json:"lease"`

@@ -58,6 +58,8 @@ func (r *RejoinWork) askReinit(fromLeader bool, data events.DataID) {
 	*r = RejoinWork{Reinit: true, FromLeader: fromLeader, Unwanted: data, Why: "an operator asked for a reinitialization"}
 }
 
+func (r *RejoinWork) dropReinit() { r.Reinit, r.FromLeader = false, false }
+
 // seeData ends such a request if data has appeared that the operator may not have meant, such as a restored backup.
 func (r *RejoinWork) seeData(d events.DataDir) {
 	switch {

@@ -252,6 +252,7 @@ func joiningRunningRules() []rule {
 			},
 			status: says("demoting self because I do not have the lock and I was a leader"),
 		},
+		unfinishedStopRule(),
 		{
 			id: "adopt-replica", trigger: ReplicaFound,
 			when: func(s *State) (bool, string) {
@@ -287,6 +288,21 @@ func joiningRunningRules() []rule {
 			},
 			status: unresponsiveStatus("PostgreSQL is still starting up"),
 		},
+	}
+}
+
+// unfinishedStopRule takes over a shutdown that the keeper or an earlier agent has begun. Once the clients are gone, nobody else
+// would end one that hangs.
+func unfinishedStopRule() rule {
+	const why = "the shutdown of this former primary has not ended"
+	return rule{
+		id: "unfinished-stop", trigger: PrimaryUnclaimed, when: always(why),
+		only: func(s *State) bool {
+			p := s.pg()
+			return p.Running && p.Stopping && !p.Data.Standby && !s.holds() && !s.Settings.Pause
+		},
+		do:     func(e *effects) { e.beginDemotion(DemoteWork{Why: why, Mode: "fast"}) },
+		status: says("demoting self because I do not have the lock and I was a leader"),
 	}
 }
 

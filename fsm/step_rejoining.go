@@ -334,6 +334,7 @@ func (e *effects) compareHistory() {
 }
 
 func (e *effects) outcomeRejoin(ev events.ActionFinished) {
+	e.endRefusedReinit(ev)
 	if e.Phase == Relaying {
 		e.outcomeRelay(ev)
 		return

@@ -58,12 +58,14 @@ func stoppingRules() []rule {
 	)
 }
 
-// rewindEndingRule waits for a rewind that was cancelled in an orderly way. One that makes no progress ends by itself (S44).
+// rewindEndingRule waits for a rewind that was cancelled in an orderly way. One that makes no progress ends by itself (S44),
+// unless it waits for the local disk, which may only be slow.
 func rewindEndingRule() rule {
 	return rule{
 		id: "rewind-ending", only: func(s *State) bool { return s.doing(Rewind{}) },
-		when:   always("pg_rewind must not be interrupted while it changes the data"),
-		status: says("waiting for pg_rewind to end before the agent exits"),
+		when: always("pg_rewind must not be interrupted while it changes the data"),
+		status: says("waiting for pg_rewind to end before the agent exits; if it hangs, `kill -9` the agent, " +
+			"and run `regent reinit` after its next start"),
 	}
 }
 

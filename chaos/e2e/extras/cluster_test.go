@@ -175,11 +175,7 @@ func (c *cluster) failover(primary, standby *sandbox.Node, kill func() error) {
 	var segment string
 	c.must(primary.Look(c.ctx, &segment, "SELECT pg_walfile_name(pg_switch_wal())"))
 	c.settled()
-	var sender int
-	c.must(primary.Look(c.ctx, &sender, "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
-	c.must(unix.Kill(sender, unix.SIGSTOP))
-	c.exec(primary, "SET synchronous_commit = local; INSERT INTO t VALUES (1000)")
-	c.exec(primary, "SELECT pg_switch_wal()")
+	c.diverge(primary)
 	before, err := os.Stat(filepath.Join(primary.DataDir(), "base"))
 	c.must(errors.Join(err, kill()))
 	c.awaitPrimary(standby)
@@ -190,6 +186,15 @@ func (c *cluster) failover(primary, standby *sandbox.Node, kill func() error) {
 		c.t.Errorf("%s was copied instead of rewound, or has lost its certificate", primary.Name())
 	}
 	c.await(segment+" is archived", func() bool { return exists(filepath.Join(c.archive, segment)) })
+}
+
+// diverge commits a row that the standby never gets.
+func (c *cluster) diverge(primary *sandbox.Node) {
+	var sender int
+	c.must(primary.Look(c.ctx, &sender, "SELECT pid FROM pg_stat_replication WHERE sync_state = 'sync'"))
+	c.must(unix.Kill(sender, unix.SIGSTOP))
+	c.exec(primary, "SET synchronous_commit = local; INSERT INTO t VALUES (1000)")
+	c.exec(primary, "SELECT pg_switch_wal()")
 }
 
 func (c *cluster) reinit(standby *sandbox.Node) {

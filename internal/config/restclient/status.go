@@ -53,31 +53,32 @@ type WAL struct {
 
 // RegentStatus holds the fields that Patroni doesn't send. docs/reference/rest.md describes them.
 type RegentStatus struct {
-	Phase        string            `json:"phase"`
-	Status       string            `json:"status"`
-	Reason       string            `json:"reason"`
-	Progress     *pgmgr.Progress   `json:"progress"`
-	DownAt       events.LSN        `json:"down_at"`
-	DownTimeline events.Timeline   `json:"down_timeline"`
-	DownExact    bool              `json:"down_exact"`
-	Yields       string            `json:"yields"`
-	Replaying    bool              `json:"replaying"`
-	BlockedBy    string            `json:"replay_blocked_by"`
-	Detached     *events.Revision  `json:"detached"`
-	DataID       events.DataID     `json:"data_id"`
-	Term         uint64            `json:"term"`
-	SyncSeen     events.Revision   `json:"sync_seen"`
-	Arrived      string            `json:"arrived"`
-	Path         string            `json:"dcs_path"`
-	LeaseDigest  string            `json:"lease_digest"`
-	RestartDue   bool              `json:"restart_due"`
-	Retrying     bool              `json:"retrying"`
-	Calling      bool              `json:"calling"`
-	Fencing      string            `json:"fencing"`
-	Watchdog     string            `json:"watchdog"`
-	LoginFails   string            `json:"login_fails"`
-	Journal      string            `json:"journal_degraded"`
-	Poolers      map[string]string `json:"poolers"`
+	Phase         string            `json:"phase"`
+	Status        string            `json:"status"`
+	Reason        string            `json:"reason"`
+	Progress      *pgmgr.Progress   `json:"progress"`
+	DownAt        events.LSN        `json:"down_at"`
+	DownTimeline  events.Timeline   `json:"down_timeline"`
+	DownExact     bool              `json:"down_exact"`
+	Yields        string            `json:"yields"`
+	Replaying     bool              `json:"replaying"`
+	BlockedBy     string            `json:"replay_blocked_by"`
+	Detached      *events.Revision  `json:"detached"`
+	DataID        events.DataID     `json:"data_id"`
+	Term          uint64            `json:"term"`
+	SyncSeen      events.Revision   `json:"sync_seen"`
+	Arrived       string            `json:"arrived"`
+	Path          string            `json:"dcs_path"`
+	LeaseDigest   string            `json:"lease_digest"`
+	RestartDue    bool              `json:"restart_due"`
+	ReinitRefused string            `json:"reinit_refused"`
+	Retrying      bool              `json:"retrying"`
+	Calling       bool              `json:"calling"`
+	Fencing       string            `json:"fencing"`
+	Watchdog      string            `json:"watchdog"`
+	LoginFails    string            `json:"login_fails"`
+	Journal       string            `json:"journal_degraded"`
+	Poolers       map[string]string `json:"poolers"`
 }
 
 // Position is what a primary has written, or a standby has received or replayed. It is 0 if PostgreSQL does not answer.

@@ -2,6 +2,7 @@ package patronictl
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -88,6 +89,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 // retrying; its reason is printed.
 func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller, open []session.Member) error {
 	shown, printed, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
+	var refused error
 	for len(open) > 0 {
 		if names := session.JoinNames(open); names != shown {
 			s.App.Println("Waiting for reinitialize to complete on: " + names)
@@ -99,6 +101,10 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 		var rest []session.Member
 		for _, m := range open {
 			st, _, ok := s.StatusOf(ctx, caller, m, session.ReplyTimeout)
+			if why := st.Regent.ReinitRefused; why != "" {
+				refused = errors.Join(refused, fmt.Errorf("%s keeps its data, because no copy could be made: %s", m.Name, session.Printable(why)))
+				continue
+			}
 			if state, why := st.State, st.Regent.Reason; !ok || state != "running" {
 				rest = append(rest, m)
 				showProgress(s.App, m.Name, st.Regent.Progress, progress)
@@ -121,7 +127,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 		}
 		open = rest
 	}
-	return nil
+	return refused
 }
 
 // showProgress prints the progress from a member's status on stderr, because scripts read stdout. printedAt records when

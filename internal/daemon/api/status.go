@@ -141,6 +141,7 @@ func (s *Server) describeSelf(c *condition) object {
 	}
 	describeTrust(&o, st)
 	o.flag("restart_due", st.RestartDue())
+	o.textIfAny("reinit_refused", st.ReinitRefused)
 	o.flag("retrying", retrying(st))
 	o.flag("calling", st.Calling())
 	if p := s.opt.Progress(); p != nil {

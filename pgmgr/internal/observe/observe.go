@@ -151,6 +151,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 func (m *Manager) observeFailure(ctx context.Context, st *events.PostgresState, failure error) {
 	st.Why, st.Refused, st.Hung = fail.WhyNotReady(failure), fail.RefusesAgent(failure), fail.Hangs(failure)
 	st.Port = spec.ListensAt(m.Config().DataDir).Port // or clients would be sent to a port that awaits a restart
+	st.Stopping = spec.Stopping(m.Config().DataDir, st.PID)
 	if !mayBeBlocked(failure) || StandstillOf(st.PID).Why != "" {
 		return
 	}

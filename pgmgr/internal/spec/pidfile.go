@@ -42,8 +42,13 @@ func pidLines(dir string) []string {
 
 // Starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
 // connect instead would put a FATAL line into its log each time.
-func Starting(dataDir string, pid int) bool {
+func Starting(dataDir string, pid int) bool { return hasStatus(dataDir, pid, "starting") }
+
+// Stopping reports whether postmaster.pid says that the postmaster with that pid is shutting down.
+func Stopping(dataDir string, pid int) bool { return hasStatus(dataDir, pid, "stopping") }
+
+func hasStatus(dataDir string, pid int, status string) bool {
 	const statusLine = 7 // pidfile.h
 	lines := pidLines(dataDir)
-	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == "starting"
+	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == status
 }
