@@ -72,8 +72,9 @@ type MemberData struct {
 	StuckSlots string
 	// RestartDue is true if the standby is about to be restarted to install its copies of logical slots.
 	RestartDue bool
-	// PlannedStop and ArchiveBypass are those of events.Member.
+	// PlannedStop, ArchiveBypass and AwaitsArchive are those of events.Member.
 	PlannedStop, ArchiveBypass string
+	AwaitsArchive              bool
 	// Slots are the permanent slots, as the member has them.
 	Slots []events.SlotReport
 	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay is true if the member is not streaming because of that delay.
@@ -150,6 +151,7 @@ func EncodeMember(m MemberData) []byte {
 	v.SetFlag(fieldRestartDue, m.RestartDue)
 	v.SetText(fieldPlannedStop, m.PlannedStop)
 	v.SetText(fieldBypass, m.ArchiveBypass)
+	v.SetFlag(fieldArchiveWait, m.AwaitsArchive)
 	v.SetFlag(fieldAwaits, m.AwaitsDelay)
 	if m.Outage > 0 {
 		v.SetText(fieldOutage, m.Outage.String())
@@ -193,6 +195,7 @@ const (
 	fieldApplyDelay  = "regent_apply_delay"
 	fieldRestartDue  = "regent_restart_due"
 	fieldPlannedStop = "regent_planned_stop"
+	fieldArchiveWait = "regent_awaits_archive"
 	fieldBypass      = "regent_archive_bypass"
 	fieldAwaits      = "regent_awaits_delay"
 	fieldArchive     = "regent_archive"

@@ -156,6 +156,8 @@ type Member struct {
 	// can bypass the WAL archive for it. It repeats the PlannedStop when the leader need not wait any longer.
 	PlannedStop   string `json:"planned_stop,omitempty"`
 	ArchiveBypass string `json:"archive_bypass,omitempty"`
+	// AwaitsArchive is set while a slow restore_command holds up its recovery.
+	AwaitsArchive bool `json:"awaits_archive,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay is set if it doesn't stream because it has
 	// yet to replay the WAL that it has.
 	ApplyDelay  time.Duration `json:"apply_delay,omitempty"`

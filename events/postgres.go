@@ -102,8 +102,10 @@ type PostgresState struct {
 	SyncsSlots bool `json:"syncs_slots,omitempty"`
 	// Archive is the state of WAL archiving on this member, whether or not the server runs.
 	Archive Archiving `json:"archive,omitzero"`
-	// CanBypassArchive is set if a reload can suspend the restore_command that this member has as a standby, whether or
-	// not the server runs. It is not set for a running primary. BypassesArchive is set while the configuration files say so.
+	// ArchiveCall is the slow run of restore_command that recovery waits for, if there is one.
+	ArchiveCall ArchiveCall `json:"archive_call,omitzero"`
+	// CanBypassArchive is set if this member has a restore_command as a standby to which an ArchiveRule can apply, whether or
+	// not the server runs. It is not set for a running primary. BypassesArchive is set while such a rule is installed.
 	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
 	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
 	// ClientBackends counts the client sessions, without the agent's own.

@@ -87,6 +87,7 @@ func (s *State) observe(p events.PostgresState) {
 	s.noteStreamEnd(was)
 	s.Memory.noteCached(p.Data)
 	s.noteReplay(was)
+	s.noteArchiveCall()
 	s.Rejoin.seeData(p.Data)
 	s.checkStream(was)
 	s.seeRelay()
@@ -248,8 +249,8 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		e.order(ObservePostgres{})
 	case PrepareStop{}.Kind():
 		e.outcomePrepare(ev)
-	case BypassArchive{}.Kind(), EndBypass{}.Kind():
-		e.outcomeBypass(ev)
+	case BypassArchive{}.Kind():
+		e.Bypass.Answered = e.Bypass.Stop // a failure is an answer too
 	case AskFailsafe{}.Kind():
 		e.Failsafe.EndRound(ev.ID)
 	case WriteSync{}.Kind():

@@ -300,7 +300,9 @@ type Promote struct {
 	// Taken are the timeline switches that other members have made from this member's timeline on. The new timeline gets a
 	// number that none of them uses.
 	Taken []events.HistoryLine `json:"taken,omitempty"`
-	// LastInArchive is the timeline after which BypassArchive has found none. If it is 0, any bypass is ended first (S68).
+	// Above is the highest timeline that a member has begun or may have, if that is not this member's own. The new one is higher.
+	Above events.Timeline `json:"above,omitempty"`
+	// LastInArchive is only in journals of earlier releases.
 	LastInArchive events.Timeline `json:"last_in_archive,omitempty"`
 }
 

@@ -8,13 +8,12 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A standby runs restore_command twice when its stream ends, and three more times when it is promoted. In a planned change it
-// gets all WAL by the stream, and only one answer matters: whether the archive has a later timeline. So the leader announces its stop
-// while it still serves. Each standby asks the archive that question, bypasses it, and says so in its member key (S68).
-// Whatever goes wrong, the result is that PostgreSQL asks the archive itself.
+// In a planned change a standby gets all WAL by the stream, and only one answer of the archive matters: whether it has a later
+// timeline. So the leader announces its stop while it still serves. Each standby asks that question ahead, and says in its member key
+// when it is done (S68).
 
-// BypassArchive asks the archive for the timeline after Timeline. If that certainly doesn't exist, the standby runs no
-// restore_command until For has passed since the question.
+// BypassArchive asks the archive for the timeline after Timeline. Unless it delivers that within Timeout, PostgreSQL doesn't
+// repeat the question until For has passed.
 type BypassArchive struct {
 	Timeline events.Timeline `json:"timeline"`
 	Timeout  time.Duration   `json:"timeout"`
@@ -24,13 +23,13 @@ type BypassArchive struct {
 func (BypassArchive) Kind() string   { return "bypass-archive" }
 func (BypassArchive) traits() traits { return traits{laneFree, anyMember, noStore} }
 
-// EndBypass has the standby run restore_command again.
+// EndBypass has the standby run restore_command again. Only journals of earlier releases have it.
 type EndBypass struct{}
 
 func (EndBypass) Kind() string   { return "end-bypass" }
 func (EndBypass) traits() traits { return traits{laneFree, anyMember, noStore} }
 
-// BypassWork is this member's part in bypassing the archive.
+// BypassWork is this member's use of the archive in a change of the primary.
 type BypassWork struct {
 	// Announced is when this leader announced its planned stop, or 0.
 	Announced events.Instant `json:"announced,omitempty"`
@@ -42,15 +41,27 @@ type BypassWork struct {
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	// Until is when the bypass ends, unless the standby is seen streaming before. It is 0 if none is wanted.
 	Until events.Instant `json:"until,omitempty"`
-	// On is set from BypassArchive, whatever its outcome, until EndBypass has succeeded. That is not repeated before Again.
+	// On and Again are only in journals of earlier releases.
 	On    bool           `json:"on,omitempty"`
 	Again events.Instant `json:"again,omitempty"`
+	// Since is when the change last made a step, or 0 if there is none.
+	Since events.Instant `json:"since,omitempty"`
+	// StreamBy is until when this standby counts on a stream from the new leader, and leaves the archive alone.
+	StreamBy events.Instant `json:"stream_by,omitempty"`
+	// Complete is set if this member has every acknowledged commit, should it get the leader lock now.
+	Complete bool `json:"complete,omitempty"`
+	// Restarted is set once the standby has been restarted to end a call.
+	Restarted bool `json:"restarted,omitempty"`
+	// Called is when a wait for the archive last excused a promotion that replays nothing.
+	Called events.Instant `json:"called,omitempty"`
+	// Unheard got the leader lock as standbys since a primary was last seen. Each may have begun a timeline.
+	Unheard []events.NodeName `json:"unheard,omitempty"`
 }
 
 const (
 	// lookupTimeout is how long the archive may take to answer. The question is repeated at that interval while the stop is
 	// prepared, and each answer counts for lookupCounts.
-	lookupTimeout = 5 * time.Second
+	lookupTimeout = briefWait
 	lookupCounts  = 15 * time.Second
 	// answerWait is how long a leader delays its stop for the standbys.
 	answerWait = lookupTimeout + time.Second
@@ -129,23 +140,21 @@ func (e *effects) keepAnnouncing() {
 	}
 }
 
-// keepBypass begins, renews and ends a standby's bypass. It also ends one that a former run of the agent has left.
+// keepBypass begins, renews and ends a standby's part in a planned change.
 func (e *effects) keepBypass() {
 	w, stop := &e.Bypass, e.announcedStop()
 	if !e.bypassServes() {
 		w.Until = 0
 	}
-	wanted := stop != "" && e.willBypass() && e.Phase == Following && e.pg().Streaming
-	if wanted && w.Until != 0 {
+	if stop == "" || !e.willBypass() || e.Phase != Following || !e.pg().Streaming {
+		return
+	}
+	if w.Until != 0 {
 		w.Until = e.Now.Add(bypassLingers)
 	}
-	switch {
-	case e.InFlight(BypassArchive{}) || e.InFlight(EndBypass{}):
-	case wanted && (stop != w.Stop || w.Until != 0 && e.Now.Sub(w.Asked) >= lookupTimeout):
-		*w = BypassWork{Stop: stop, Answered: w.Answered, Asked: e.Now, Timeline: e.pg().Timeline, Until: e.Now.Add(bypassLingers), On: true}
+	if due := stop != w.Stop || w.Until != 0 && e.Now.Sub(w.Asked) >= lookupTimeout; due && !e.InFlight(BypassArchive{}) {
+		w.Stop, w.Asked, w.Timeline, w.Until = stop, e.Now, e.pg().Timeline, e.Now.Add(bypassLingers)
 		e.order(BypassArchive{Timeline: w.Timeline, Timeout: lookupTimeout, For: lookupCounts})
-	case w.Until == 0 && (w.On || e.pg().BypassesArchive) && e.Now >= w.Again:
-		e.order(EndBypass{})
 	}
 }
 
@@ -156,24 +165,4 @@ func (s *State) bypassServes() bool {
 	}
 	arrived := s.pg().Streaming && s.pg().Timeline != s.Bypass.Timeline
 	return s.Now < s.Bypass.Until && (s.Phase == Following || s.Phase == Rejoining) && !s.unlocked() && !s.avoidsLeader() && !arrived
-}
-
-// lastInArchive returns this standby's timeline if the archive is known to have no later one, and otherwise 0.
-func (s *State) lastInArchive() events.Timeline {
-	if w := s.Bypass; s.Now < w.Until && w.Answered == w.Stop && w.Timeline == s.pg().Timeline {
-		return w.Timeline
-	}
-	return 0
-}
-
-func (e *effects) outcomeBypass(ev events.ActionFinished) {
-	w := &e.Bypass
-	if ev.Action == (EndBypass{}).Kind() {
-		w.On, w.Again = ev.Class != events.Done, e.Now.Add(e.Settings.LoopWait)
-		e.order(ObservePostgres{})
-		return
-	}
-	if w.Answered = w.Stop; ev.Class != events.Done {
-		w.Until = 0
-	}
 }

@@ -1,7 +1,9 @@
 package fsm
 
 import (
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -59,4 +61,56 @@ func (u *Unfit) published() string {
 		return ""
 	}
 	return u.Why
+}
+
+// stuckRule abandons a promotion whose recovery makes no progress, if another member may do better. That is tried once: after one
+// failed promotion, here or elsewhere, the cause is likely to be one that all members share.
+func stuckRule() rule {
+	return rule{
+		id: "stuck", trigger: PromoteFailed,
+		when: func(s *State) (bool, string) {
+			moved := max(s.Postgres.ReplayedAt, s.Since, s.Bypass.Called)
+			text := fmt.Sprintf("PostgreSQL is leaving recovery, and has replayed nothing for %d seconds", int(s.Now.Sub(moved)/time.Second))
+			// A server that answers nothing for that long is given up like a primary that hangs.
+			hangs := s.pg().Hung && s.Postgres.Silent != 0 && s.Now.Sub(s.Postgres.Silent) >= s.hungTimeout()
+			failed := s.Unfit.Count > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Unfit != "" })
+			switch {
+			case !s.busy():
+				return false, "the promotion has ended"
+			case s.Now.Sub(moved) < s.hungTimeout():
+				return false, "recovery is making progress"
+			case s.Postgres.At != s.Now || !s.standbyUp() && !hangs:
+				return false, "PostgreSQL has not just been seen in recovery"
+			case s.Settings.Pause:
+				return false, text + ", but maintenance mode is on"
+			case failed && !hangs:
+				return false, text + ", but the last promotion has failed too"
+			case !s.othersCanLead():
+				return false, text + ", but no replica can take over"
+			default:
+				return true, text + ", and another replica can take over"
+			}
+		},
+		do: func(e *effects) {
+			e.Unfit.explain(e.withArchiveWait("its recovery did not end"))
+			e.promotionFailed()
+			e.Unfit.barUntil(e.Now.Add(2 * e.situation().ComebackWait())) // the other one may have to start its PostgreSQL
+			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
+		},
+		status: says("not promoting because failed to promote"),
+	}
+}
+
+// noteArchiveCall takes an observation. Each new call of restore_command is a step of the promotion. Nor does the wait for one count
+// against it if the archive rule will end that wait, or if another member waits for the archive too.
+func (s *State) noteArchiveCall() {
+	call := s.pg().ArchiveCall
+	switch {
+	case s.Phase != Promoting || call.For == 0:
+	case call.Guarded, slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.AwaitsArchive && m.Name != s.Self }),
+		s.pg().BypassesArchive && s.pg().Data.Standby && !s.Bypass.Restarted:
+		s.Bypass.Called = s.Now
+	default:
+		s.Bypass.Called = max(s.Bypass.Called, s.Now.Add(-call.For))
+	}
 }

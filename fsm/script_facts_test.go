@@ -47,6 +47,7 @@ func (a args) ignored() (out []events.SlotMatch) {
 func (e *env) postgres(d *datadriven.TestData, what string, a args) events.PostgresState {
 	p := events.PostgresState{ServerVersion: 150000, StartedAt: a["started"], PendingRestart: a.has("pending")}
 	p.LoginFails, p.CanBypassArchive, p.BypassesArchive = a["login_fails"], a.has("can_bypass"), a.has("bypasses")
+	p.ArchiveCall.For = a.dur("in_call", 0)
 	if a.has("no_watchdog") {
 		p.Watchdog = "there is no /dev/watchdog"
 	}

@@ -138,6 +138,7 @@ func (e *env) step(ev events.Event) {
 		}
 		e.s = s
 		e.report(d)
+		e.reportArchiveRule(&before)
 		if !d.Fired() {
 			e.visited.add(&e.s) // at rest, where events find it
 			return

@@ -14,7 +14,7 @@ const waitLimit = 2 * time.Second
 
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(),
-		rogueRule(), adoptRule(), postgresLostRule(), hiddenRule(), outgrownRule(), relayRule(),
+		rogueRule(), adoptRule(), postgresLostRule(), hiddenRule(), outgrownRule(), archiveHangsRule(), relayRule(),
 		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {
@@ -73,7 +73,7 @@ func followingRules() []rule {
 					return true, "not streaming: " + walGone
 				}
 				if !s.pg().Streaming {
-					return true, "not streaming, configured upstream: " + orNone(s.pg().ConfiguredUpstream)
+					return true, s.withArchiveWait("not streaming, configured upstream: " + orNone(s.pg().ConfiguredUpstream))
 				}
 				return true, "streaming from " + orNone(s.pg().Upstream) + s.bypassed()
 			},
@@ -317,15 +317,5 @@ func (e *effects) promote() {
 	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
-	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken(), LastInArchive: e.lastInArchive()})
-}
-
-// taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
-func (s *State) taken() []events.HistoryLine {
-	lines := s.view().History.Lines
-	i := slices.IndexFunc(lines, func(l events.HistoryLine) bool { return l.Timeline == s.pg().Timeline })
-	if i < 0 {
-		return nil
-	}
-	return lines[i:]
+	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken(), Above: e.usedTimeline()})
 }

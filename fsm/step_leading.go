@@ -30,13 +30,13 @@ func promotingRules() []rule {
 			status: leaderStatus,
 		},
 		outgrownRule(),
-		stuckRule(),
+		archiveHangsRule(), stuckRule(),
 		rule{
 			id: "promoting", when: func(s *State) (bool, string) {
 				if !s.unseen() {
 					return false, "the promotion has ended"
 				}
-				return true, "PostgreSQL is leaving recovery"
+				return true, s.withArchiveWait("PostgreSQL is leaving recovery")
 			},
 			status: says("promoted self to leader by acquiring session lock"),
 		},
@@ -50,37 +50,6 @@ func promotingRules() []rule {
 			status: says("not promoting because failed to promote"),
 		},
 	)
-}
-
-// stuckRule abandons a promotion whose recovery makes no progress. Before recovery ends, PostgreSQL runs
-// restore_command once more, and that may hang on an unreachable archive.
-func stuckRule() rule {
-	return rule{
-		id: "stuck", trigger: PromoteFailed,
-		when: func(s *State) (bool, string) {
-			still := s.Now.Sub(max(s.Postgres.ReplayedAt, s.Since))
-			text := fmt.Sprintf("PostgreSQL is leaving recovery, and has replayed nothing for %d seconds", int(still/time.Second))
-			switch {
-			case !s.busy():
-				return false, "the promotion has ended"
-			case still < s.hungTimeout():
-				return false, "recovery is making progress"
-			case s.Settings.Pause:
-				return false, text + ", but maintenance mode is on"
-			case !s.othersCanLead():
-				return false, text + ", but no replica can take over"
-			default:
-				return true, text + ", and another replica can take over"
-			}
-		},
-		do: func(e *effects) {
-			e.Unfit.explain("its recovery did not end; restore_command may hang")
-			e.promotionFailed()
-			e.Unfit.barUntil(e.Now.Add(2 * e.situation().ComebackWait())) // the other one may have to start its PostgreSQL
-			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
-		},
-		status: says("not promoting because failed to promote"),
-	}
 }
 
 func leadingRules() []rule {

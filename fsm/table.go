@@ -114,7 +114,8 @@ func Table() []Edge {
 		{RestartAccepted, []Phase{Leading, Following, Relaying}, Restarting,
 			"An operator asked for a restart of PostgreSQL."},
 		{ParametersOutgrown, []Phase{Following, Racing, Promoting, Relaying}, Restarting,
-			"The standby needs a restart: the primary's parameters were raised beyond its own, or it has fetched copies of logical slots."},
+			"The standby needs a restart: the primary's parameters were raised beyond its own, it has fetched copies of logical slots, " +
+				"or its restore_command hangs."},
 		{Restarted, []Phase{Restarting}, Leading,
 			"The restarted primary is up, under the lease it never gave up."},
 		{ReinitAccepted, []Phase{Joining, Starting, Following}, Rejoining,

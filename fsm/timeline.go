@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/pgregent/regent/events"
+import (
+	"slices"
+
+	"github.com/pgregent/regent/events"
+)
 
 // The archive may have a timeline that is not the cluster's. A standby that replayed it would seem to be ahead, and lack
 // acknowledged commits. So it is told the cluster's last timeline when it starts, and is pinned to that if the archive has a later one
@@ -11,10 +15,8 @@ import "github.com/pgregent/regent/events"
 func (s *State) LastTimeline() events.Timeline {
 	v := s.view()
 	_, last := s.pg().Data.End()
-	for _, m := range s.Memory.Members {
-		if m.Name == s.Memory.Leader && m.IsPrimary() {
-			last = max(last, m.Timeline)
-		}
+	if m := s.lastLeader(); m.IsPrimary() {
+		last = max(last, m.Timeline)
 	}
 	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
 	// anyway, since a member is not promoted without that timeline's commits.
@@ -34,4 +36,60 @@ func (s *State) outlivedPin() bool {
 	}
 	return p.PinnedTo != 0 && s.standbyUp() && !s.Settings.Pause && serves && timeline > p.PinnedTo && up != nil &&
 		up.Addr() == p.ConfiguredUpstream
+}
+
+// lastLeader returns the remembered key of the last leader, if that is another member.
+func (s *State) lastLeader() events.Member {
+	m, _ := events.ClusterView{Members: s.Memory.Members}.Member(s.Memory.Leader)
+	return m
+}
+
+// ownTimeline returns the timeline of the server, or of its data if it doesn't answer.
+func (s *State) ownTimeline() events.Timeline {
+	_, stored := s.pg().Data.End()
+	return max(stored, s.pg().Timeline)
+}
+
+// taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
+func (s *State) taken() []events.HistoryLine { return s.switchesFrom(s.pg().Timeline) }
+
+func (s *State) switchesFrom(tl events.Timeline) []events.HistoryLine {
+	lines := s.view().History.Lines
+	i := slices.IndexFunc(lines, func(l events.HistoryLine) bool { return l.Timeline == tl })
+	if i < 0 {
+		return nil
+	}
+	return lines[i:]
+}
+
+// usedTimeline returns the highest timeline that the cluster has made or may have, or 0 if that is this member's own. PostgreSQL
+// would learn it from the archive, which may not answer. Two timelines with one number would overwrite or block each other there.
+func (s *State) usedTimeline() events.Timeline {
+	last := max(s.ownTimeline(), s.view().History.Timeline())
+	known := slices.Concat(s.view().Members, s.Memory.Members, s.Memory.Departed)
+	for _, m := range known {
+		if m.IsPrimary() || slices.Contains(s.Bypass.Unheard, m.Name) || m.Name == s.Memory.Leader {
+			last = max(last, m.Timeline)
+		}
+	}
+	for _, name := range s.Bypass.Unheard {
+		if m, _ := s.view().Member(name); m.Unfit == "" || m.Timeline == 0 { // else it has said since where it is
+			last++
+		}
+	}
+	if last == s.ownTimeline() {
+		return 0
+	}
+	return last
+}
+
+// keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
+func (e *effects) keepUnheard() {
+	w := &e.Bypass
+	switch leader, _ := e.view().Member(e.leader().Name); {
+	case e.primaryUp() || leader.IsPrimary() && leader.Timeline != 0 || e.ReadOnly():
+		w.Unheard = nil
+	case e.pg().CanBypassArchive && e.otherLeads() && e.leaderPromotes() && !slices.Contains(w.Unheard, leader.Name):
+		w.Unheard = append(slices.Clone(w.Unheard), leader.Name)
+	}
 }

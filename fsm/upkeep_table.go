@@ -183,10 +183,11 @@ func memberRows() []upkeepRow {
 			{UnblockReplay{}, "this standby is to be the next leader, and a query blocks its replay"},
 		}},
 		{"announce-stop", anyState(), (*effects).keepAnnouncing, "announces a planned stop to the standbys", nil},
-		{"archive-bypass", anyState(), (*effects).keepBypass, "bypasses `restore_command` during a planned change", []because{
+		{"archive-bypass", anyState(), (*effects).keepBypass, "asks the WAL archive ahead of a planned change", []because{
 			{BypassArchive{}, "the leader has announced a planned stop"},
-			{EndBypass{}, "the planned change is over, or has turned into a failover"},
 		}},
+		{"archive-rule", anyState(), (*effects).keepArchiveRule, "limits the calls of `restore_command` while the primary changes", nil},
+		{"unheard", anyState(), (*effects).keepUnheard, "remembers who may have begun a timeline without publishing it", nil},
 		{"member-key", running, (*effects).keepMember, "publishes the member key", []because{
 			{PublishMember{}, "the member key is missing or out of date"},
 		}},

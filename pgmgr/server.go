@@ -138,16 +138,3 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 func (m *Manager) WatchSilentClients(ctx context.Context, postmaster int) {
 	m.server.WatchSilentClients(ctx, postmaster)
 }
-
-// BypassArchive asks the archive for the timeline after tl, which is the standby's. If there certainly is none, the standby
-// runs no restore_command until EndBypass, its next start, or until limit has passed since the question.
-func (m *Manager) BypassArchive(ctx context.Context, tl events.Timeline, limit time.Duration) error {
-	return m.server.BypassArchive(ctx, tl, limit)
-}
-
-// EndBypass undoes BypassArchive.
-func (m *Manager) EndBypass(ctx context.Context) error { return m.server.EndBypass(ctx) }
-
-// ReviewBypass comes between ReserveTimelines and Promote. It ends a bypass, unless checked is still the last timeline
-// in pg_wal. checked is the timeline that was given to BypassArchive, or 0 to end the bypass in any case.
-func (m *Manager) ReviewBypass(checked events.Timeline) error { return m.server.ReviewBypass(checked) }

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Shows on which versions of PostgreSQL Regent works. It runs TestEveryVersion, the tests of lost rows and then the demo on
-# real servers of each version, and prints a table. The table of all versions is also written to the manual. With "short" it runs only
+# Shows on which versions of PostgreSQL Regent works. It runs TestEveryVersion, a failover with a slow archive,
+# the tests of lost rows and then the demo on real servers of each version, and prints a table.
+# The table of all versions is also written to the manual. With "short" it runs only
 # the tests, on the oldest and the newest version.
 #
 # Servers come from scripts/postgres-server.sh. An unavailable version is named in the table, and is a failure if CI
@@ -59,6 +60,8 @@ play() {
 	# Saving lost rows parses the output of each version's pg_waldump, and the agent reads each version's WAL, wait events and settings.
 	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows|TestOnEachVersion.*)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
 	if ! REGENT_TEST_ALL=yes run_tests -run '^TestTitlesOfARealServer$' ./cmd/regent-keeper/internal/guard; then code=1; fi
+	# Versions differ in how they show a call of restore_command, and in whether they reload that setting.
+	if ! REGENT_TEST_ALL=yes run_tests -run '^TestAQuorumFailsOverWithASlowArchive$' ./chaos/e2e/archive; then code=1; fi
 	if [[ ! -s "$row" ]]; then printf '%s | FAILED' "$version" >"$row"; fi
 	while (($(tr -cd '|' <"$row" | wc -c) < 6)); do printf ' | ' >>"$row"; done # steps after one that failed
 	if [[ -z "$short" ]]; then show_demo "$row"; fi

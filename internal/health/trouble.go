@@ -149,10 +149,14 @@ func memberTrouble(s *fsm.State) Trouble {
 	case pg.Refused || pg.LoginFails != "":
 		return trouble(AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
 			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self))
+	case s.Phase == fsm.Promoting && s.ArchiveWait() != "":
+		return trouble(PromotionSlow, s.ArchiveWait(), archiveRemedy(s))
 	case s.Phase == fsm.Promoting && s.Now.Sub(s.Since) > s.Settings.TTL:
 		return trouble(PromotionSlow, fmt.Sprintf("it began %s ago", s.Now.Sub(s.Since).Round(time.Second)),
 			"PostgreSQL first replays its WAL, and all that restore_command can fetch. If its position in `regent list` stands still, "+
 				"look for a restore_command or pre_promote script that hangs.")
+	case s.ArchiveWait() != "" && !leaderless:
+		return trouble(NotStreaming, s.ArchiveWait(), archiveRemedy(s))
 	case pg.Advancing:
 		return Trouble{}
 	case rule == "unresponsive" || pg.Hung:
@@ -169,6 +173,16 @@ func memberTrouble(s *fsm.State) Trouble {
 				"If only pg_rewind's login is refused, "+reinit+" works without it.")
 	}
 	return replicationTrouble(s, rule, reinit)
+}
+
+// archiveRemedy says what ends a member's wait for restore_command.
+func archiveRemedy(s *fsm.State) string {
+	const check = "Check the WAL archive, and the network to it. "
+	pg, patience := s.Postgres.State, s.ArchiveRule().Patience
+	if patience > 0 && (pg.ArchiveCall.Guarded || pg.BypassesArchive && s.Phase == fsm.Promoting) {
+		return check + fmt.Sprintf("The member goes on without the archive when a call has delivered nothing for %s.", patience)
+	}
+	return check + "If the call hangs although the archive works again, restart this member's agent."
 }
 
 // replicationTrouble returns the lesser problems of a member, most of them with its stream.

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -140,6 +141,26 @@ func (p Process) Killed() bool {
 // HasChildren reports whether the process has children. For an archiver that means that archive_command is running.
 func (p Process) HasChildren() bool { return strings.TrimSpace(p.Read("children")) != "" }
 
+// Children lists the children of a process.
+func Children(pid int) (children []int) {
+	if pid <= 0 {
+		return nil
+	}
+	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
+	if len(lists) == 0 { // not every kernel has those files
+		return slices.DeleteFunc(All(), func(other int) bool { return StatOf(other).Parent != pid })
+	}
+	for _, list := range lists {
+		b, _ := os.ReadFile(list) // the thread may have ended
+		for word := range strings.FieldsSeq(string(b)) {
+			if child, err := strconv.Atoi(word); err == nil {
+				children = append(children, child)
+			}
+		}
+	}
+	return children
+}
+
 // HasUnsent reports whether one of the process's TCP connections holds data that the other end hasn't taken.
 func (p Process) HasUnsent() bool {
 	dir := fmt.Sprintf("/proc/%d/fd/", p.PID)
@@ -167,17 +188,20 @@ func TitleOf(pid int) string {
 type Stat struct {
 	State         string
 	Parent, Ticks int
+	// Began is when it was started, in clock ticks since the boot.
+	Began int64
 }
 
 // StatOf reads the state of a process.
 func StatOf(pid int) Stat {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 13 {
+	if len(fields) < 20 {
 		return Stat{Parent: -1}
 	}
 	parent, _ := strconv.Atoi(fields[1]) // the kernel writes numbers here
 	user, _ := strconv.Atoi(fields[11])
 	system, _ := strconv.Atoi(fields[12])
-	return Stat{State: fields[0], Parent: parent, Ticks: user + system}
+	began, _ := strconv.ParseInt(fields[19], 10, 64)
+	return Stat{State: fields[0], Parent: parent, Ticks: user + system, Began: began}
 }

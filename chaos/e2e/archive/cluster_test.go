@@ -22,14 +22,14 @@ func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keepe
 // cluster has segments of 1 MB, and a table t.
 type cluster struct {
 	*sandbox.Cluster
-	t       *testing.T
+	t       testing.TB
 	ctx     context.Context
 	primary *sandbox.Node
 	rows    int
 }
 
 // prepare creates a cluster without starting it. Each member's commands find its name in $MEMBER.
-func prepare(t *testing.T, o sandbox.Options, parameters ...string) *cluster {
+func prepare(t testing.TB, o sandbox.Options, parameters ...string) *cluster {
 	t.Helper()
 	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	c := &cluster{Cluster: testcluster.New(t, o), t: t}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -29,6 +30,7 @@ type archive struct {
 	*cluster
 	tool tool
 	dir  string
+	bin  string
 }
 
 // gate is a script that runs before archive_command. It can also fail only for the server's own archiver, which it
@@ -41,9 +43,9 @@ while [ -e "hangs.$MEMBER" ]; do touch "hung.$MEMBER"; sleep 0.2; done
 `
 
 // archived lays out a cluster that archives. With restores, its members have a restore_command and can restore a backup.
-func archived(t *testing.T, with tool, restores bool, o sandbox.Options) *archive {
+func archived(t testing.TB, with tool, restores bool, o sandbox.Options) *archive {
 	t.Helper()
-	a := &archive{tool: with, dir: pgtest.SocketDir(t)}
+	a := &archive{tool: with, dir: pgtest.SocketDir(t), bin: cmp.Or(o.PGBin, pgtest.BinDir(t))}
 	if restores {
 		o.Postgres = a.restoreSettings()
 	}
@@ -93,7 +95,7 @@ func (a *archive) start() {
 			"--no-online", "stanza-create")
 	}
 	a.open(a.Nodes()...)
-	a.run(pgtest.BinDir(a.t)+"/pg_basebackup", "-d", a.primary.DSN(), "-D", a.dir+"/backup", "-c", "fast", "--no-sync")
+	a.run(a.bin+"/pg_basebackup", "-d", a.primary.DSN(), "-D", a.dir+"/backup", "-c", "fast", "--no-sync")
 	a.gets(a.write(1)...)
 	a.knowsArchived(a.Nodes()...)
 }

@@ -70,7 +70,8 @@ func TestWithBrokenFiles(t *testing.T) {
 
 // occasionalFiles are read by every agent, and written only by features that this cluster doesn't use.
 var occasionalFiles = []string{
-	"archive-bypass.conf", "backup-made.json", "backup-seen.json", "backup_label.seen", "pg_wal.link", "poolers.json", "watchdog",
+	"archive-bypass.conf", "archive-rule.sh", "archive-misses",
+	"backup-made.json", "backup-seen.json", "backup_label.seen", "pg_wal.link", "poolers.json", "watchdog",
 }
 
 // eachFile harms all that the agent has written outside the data directory, whatever its name. It spares the keeper's lock,

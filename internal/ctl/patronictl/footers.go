@@ -49,6 +49,9 @@ func footers(c session.Cluster) string {
 			}
 			b.WriteString("\n")
 		}
+		if m.AwaitsArchive {
+			b.WriteString(" Waiting for the WAL archive: " + string(m.Name) + ": its restore_command is slow or hangs\n")
+		}
 		if m.Stranded != "" {
 			b.WriteString(" Not replicating: " + string(m.Name) + ": " + m.Stranded + "\n")
 		}

@@ -187,16 +187,6 @@ func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 	return nil
 }
 
-func (a *Agent) bypassArchive(ctx context.Context, o fsm.Ordered, act fsm.BypassArchive) {
-	ctx, cancel := context.WithTimeout(ctx, act.Timeout)
-	defer cancel()
-	err := a.opt.Postgres.BypassArchive(ctx, act.Timeline, act.For)
-	if err != nil {
-		a.log.Warn("restore_command stays in use during the primary's planned stop, which can make the outage longer", "err", err)
-	}
-	a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
-}
-
 // noteShutdown records whether this member was the leader when its agent was told to shut down.
 func (a *Agent) noteShutdown(before *fsm.State) {
 	if before.Shutdown == "" && a.state.Shutdown != "" {

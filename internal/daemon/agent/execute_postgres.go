@@ -24,6 +24,10 @@ func grantOf(f fsm.Fence) keeper.Grant {
 func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	var r events.Result
 	before := a.Snapshot().Postgres.State.Data.GivenUp
+	switch o.Action.(type) {
+	case fsm.Follow, fsm.StartStandby: // a stop must not wait for the run directory
+		a.applyArchiveRule()
+	}
 	err := a.protectBacklog(ctx, o.Action)
 	if err == nil {
 		err = a.perform(pgmgr.RecordChoices(ctx, &r), o, &r)
@@ -123,14 +127,16 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	if err := stillGranted(act.Fence); err != nil {
 		return err
 	}
+	own := a.Snapshot().Postgres.State.Timeline
+	a.applyArchiveRule()
+	if err := pg.AwaitArchiveGuard(ctx); err != nil {
+		return err
+	}
 	if err := pg.MayPromote(ctx, a.Snapshot().Settings.TTL); err != nil {
 		return err
 	}
-	if err := pg.ReserveTimelines(act.Taken); err != nil {
+	if err := errors.Join(pg.ReserveTimelines(act.Taken), pg.ReserveUpTo(own, act.Above)); err != nil {
 		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
-	}
-	if err := pg.ReviewBypass(act.LastInArchive); err != nil {
-		return err
 	}
 	if act.Sync != nil {
 		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {

@@ -129,9 +129,6 @@ func (a *Agent) execute(ctx context.Context, o fsm.Ordered) {
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.BypassArchive:
 		a.bypassArchive(ctx, o, act)
-	case fsm.EndBypass:
-		err := a.opt.Postgres.EndBypass(ctx)
-		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
 	case fsm.EndStream:
 		err := a.opt.Postgres.EndStream(ctx, act.Name, act.Flushed)
 		a.finished(o, pgmgr.ClassOf(err), err, events.Result{})
@@ -425,7 +422,7 @@ func memberData(m events.Member) dcs.MemberData {
 		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck, TakeoverInFailsafe: m.TakeoverInFailsafe,
 		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay, LocalCommit: m.LocalCommit,
 		Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder,
-		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
+		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass, AwaitsArchive: m.AwaitsArchive,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
 		StuckSlots: m.StuckSlots, Lost: m.Lost,
 		Barred: m.Barred, Orphan: m.Orphan, PendingRestartReason: m.PendingReason,

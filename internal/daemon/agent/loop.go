@@ -33,6 +33,7 @@ func (a *Agent) Run(whole context.Context) error {
 	for _, run := range []func(context.Context){
 		a.lane.run, a.observe.run, a.watchStore, a.watchKeeper, a.watchRecovery, a.watchJournal, a.watchHeartbeats, a.vitals.Run,
 		a.watchDistances, a.watchArchive, a.hurryStandby, a.keepCache, a.tellDeposed, a.watchSilentClients, a.checkWatch,
+		a.guardArchive,
 	} {
 		sensors.Go(func() { a.guarded(func() { run(ctx) }) })
 	}

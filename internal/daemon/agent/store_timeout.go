@@ -18,7 +18,7 @@ func (a *Agent) SlowestStoreCall() time.Duration { return 8 * a.health.latency()
 func (a *Agent) limit(ctx context.Context, o fsm.Ordered) (context.Context, context.CancelFunc) {
 	usual, slow := a.timeout(o.Action), a.SlowestStoreCall()
 	switch o.Action.(type) {
-	case fsm.ExtendFence, fsm.Disarm, fsm.UnblockReplay, fsm.BypassArchive, fsm.EndBypass, fsm.EndStream,
+	case fsm.ExtendFence, fsm.Disarm, fsm.UnblockReplay, fsm.BypassArchive, fsm.EndStream,
 		fsm.OpenTarget, fsm.GrantTarget, fsm.RenewTarget, fsm.CopyTarget, fsm.AcquireTarget:
 		slow = 0 // these don't call the store
 	case fsm.RefreshView:

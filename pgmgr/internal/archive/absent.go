@@ -14,6 +14,9 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
+// ErrPresent is MustLack's error for a file that was delivered.
+var ErrPresent = errors.New("the archive has it")
+
 // MustLack returns nil if restore_command says that the archive has no such file. It is stricter than PostgreSQL, which takes
 // nearly any failure for that.
 func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name string) error {
@@ -21,7 +24,7 @@ func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name s
 	defer func() { _ = os.Remove(path) }()
 	switch {
 	case err == nil && disk.Exists(path):
-		return fmt.Errorf("the archive has %s", name)
+		return fmt.Errorf("%s: %w", name, ErrPresent)
 	case err == nil, meansAbsent(err, name):
 		return nil
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/guard"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -169,7 +170,7 @@ func (m *Manager) generateConf(
 	}
 	m.dropLocations(cfg)
 	m.addLocations(cfg, params)
-	return RenderConf(cfg, params, version, role, up) + includeBypass(cfg, version) + held.lines(), nil
+	return RenderConf(cfg, params, version, role, up) + guard.Include(cfg) + held.lines(), nil
 }
 
 // RenderConf renders postgresql.conf.

@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/guard"
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/slots"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -71,7 +72,10 @@ func (m *Manager) observe(ctx context.Context, answer *monitor.Row) (events.Post
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}
 	if cfg := m.Config(); !st.Ready || st.InRecovery {
-		st.CanBypassArchive = conffile.CanBypass(cfg, cfg.DataVersion()*10000)
+		st.CanBypassArchive = guard.Applies(cfg)
+		if st.Running && !st.Streaming && cfg.StandbyRestoreCommand() != "" {
+			st.ArchiveCall = guard.SlowCall(cfg, answer.StartupPID)
+		}
 	}
 	return st, fail.FromKeeper("observe PostgreSQL", err)
 }
@@ -96,7 +100,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	if fails := st.LoginFails != ""; m.loginFailed.Swap(fails) != fails && fails {
 		m.Log.Error("the agent can't log in to PostgreSQL any more; it keeps using its existing connection", "err", st.LoginFails)
 	}
-	st.InRecovery, st.BypassesArchive = r.Recovering, conffile.Bypassing(cfg)
+	st.InRecovery, st.BypassesArchive = r.Recovering, guard.Installed(cfg)
 	st.Archive.On = r.ArchiveMode != "off"
 	defer func() { m.Archive.NoteObservation(*st, r.ArchiveMode) }()
 	st.CheckpointTimeline = r.CheckpointTimeline

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31). When it returns, the standby
@@ -41,6 +42,7 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 	// positions counts the replay positions seen since the signal. The first record may have been started before it.
 	positions, last, unblocked := 0, "", time.Now()
 	for {
+		inCall := len(pgproc.Children(startup)) > 0 // restore_command has no wait event before PostgreSQL 15
 		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
 				pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup'),
 				pg_catalog.pg_last_wal_replay_lsn()
@@ -51,7 +53,7 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 		if receiver := spec.Atoi(r[2]); receiver > 0 {
 			_ = syscall.Kill(receiver, syscall.SIGTERM) // paused or lagging replay would keep it running; fine if it is gone
 			// PostgreSQL 12 has had the setting since its start
-		} else if r[0] == "" && (spec.Atoi(r[1]) < 130000 || restsWithoutStream(r[3]) || positions > 2) {
+		} else if r[0] == "" && (spec.Atoi(r[1]) < 130000 || restsWithoutStream(r[3]) || inCall || positions > 2) {
 			return nil
 		}
 		if r[4] != last {

@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -45,6 +47,9 @@ func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 			break
 		}
 	}
+	if f.TimedOut && m.Guard.ShunTimelines(m.Config()) {
+		return 0
+	}
 	pin := instance.ChoosePin(ctx, f)
 	if pin != 0 && f.TimedOut {
 		m.Log.Warn("restore_command does not say whether the archive has a later timeline than the cluster",
@@ -69,11 +74,23 @@ func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.Pin
 	}
 	files, _ := os.ReadDir(cfg.DataPath("pg_wal")) // PostgreSQL reports an unreadable directory itself
 	for _, file := range files {
-		if len(file.Name()) == 24 {
-			f.Local = max(f.Local, pgdata.ParseTimelineHex(file.Name()[:8]))
+		if len(file.Name()) != 24 {
+			continue
+		}
+		// A promotion that is interrupted can leave the first segment of a timeline that has no history, and never began.
+		if tl := pgdata.ParseTimelineHex(file.Name()[:8]); tl > f.Local && lastWithHistory(cfg, tl) == tl {
+			f.Local = tl
 		}
 	}
 	return f
+}
+
+// lastWithHistory returns the last timeline up to tl that PostgreSQL can be pinned to without the archive.
+func lastWithHistory(c spec.Config, tl events.Timeline) events.Timeline {
+	for tl > 1 && (!disk.Exists(c.WALPath(pgdata.HistoryFile(tl))) || isReserved(c, tl)) {
+		tl--
+	}
+	return tl
 }
 
 // pinWithoutUpstream keeps a member of a standby cluster from an archived timeline that its data can't follow. PostgreSQL
@@ -116,6 +133,9 @@ func (m *Manager) archivedLineage(ctx context.Context, tl events.Timeline) (l pg
 
 // probeArchive records what the archive says about the timeline after last.
 func (m *Manager) probeArchive(ctx context.Context, last events.Timeline, f *events.PinFacts) {
+	if f.TimedOut = f.TimedOut || m.Guard.GaveUp(); f.TimedOut {
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, archiveProbeTimeout)
 	defer cancel()
 	lineage, there := m.archivedLineage(ctx, last+1)

@@ -5,6 +5,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/guard"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/slots"
@@ -18,7 +19,7 @@ type Manager struct {
 	Monitor *monitor.Monitor
 	Slots   *slots.Manager
 
-	bypass bypassState
+	Guard guard.Guard
 
 	followTimeout, loadTimeout, proofTimeout, releaseTimeout routines.Timeout
 }

@@ -90,7 +90,11 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 		m.Log.Warn("this data has diverged from the remote's, and starts without restore_command")
 		return m.launch(ctx, o, m.KnownControl().Timeline(), "--restore_command=")
 	}
-	if err = m.launch(ctx, o, m.PinBeforeStart(ctx, o)); errors.Is(err, fail.ErrUnavailable) {
+	first := m.PinBeforeStart(ctx, o)
+	if err = m.launch(ctx, o, first); errors.Is(err, fail.ErrUnavailable) {
+		if known := lastWithHistory(cfg, first); known != first && known >= m.KnownControl().Timeline() {
+			return m.launch(ctx, o, known) // the archive has not delivered that history
+		}
 		if pin := m.timelineToPin(ctx, o); pin != 0 {
 			return m.launch(ctx, o, pin)
 		}
@@ -101,8 +105,8 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 // launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
 func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline, args ...string) error {
 	const op = "start PostgreSQL"
-	if err := m.clearBypass(); err != nil {
-		return err
+	if err := m.Guard.BeforeStart(m.Config(), o.Standby, pin); err != nil {
+		m.Log.Warn("cannot limit the calls of restore_command", "err", err)
 	}
 	m.RepairMode()
 	m.SetOwnLabelAside()

@@ -97,6 +97,28 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 	return nil
 }
 
+// ReserveUpTo reserves all numbers after the server's own timeline, up to last. Where those timelines begin is not known. Their files
+// name a position that recovery has passed, so that it doesn't follow them.
+func (m *Manager) ReserveUpTo(own, last events.Timeline) error {
+	if own == 0 || last <= own {
+		return nil
+	}
+	passed := events.LSN(1)
+	if lineage, _, _ := pgdata.ReadLineage(m.Config().DataDir, own); len(lineage) > 0 { // ReserveTimelines reports an error
+		passed = lineage[len(lineage)-1].LSN
+	}
+	var lines []events.HistoryLine
+	for tl := own; tl < last; tl++ {
+		lines = append(lines, events.HistoryLine{Timeline: tl, LSN: passed, Reason: "reserved"})
+	}
+	return m.ReserveTimelines(lines)
+}
+
+func isReserved(c spec.Config, tl events.Timeline) bool {
+	b, _ := os.ReadFile(c.WALPath(pgdata.HistoryFile(tl))) // PostgreSQL reports an unreadable one
+	return strings.HasPrefix(string(b), reservedMark)
+}
+
 // dropReserved removes the reservations of a promotion that did not happen. Those below the server's own timeline stay,
 // because its standbys request them.
 func (m *Manager) dropReserved(c pgdata.Control) {
@@ -106,12 +128,10 @@ func (m *Manager) dropReserved(c pgdata.Control) {
 		return // dropHalfReceived logs it
 	}
 	for tl := range newer {
-		path := filepath.Join(cfg.DataDir, "pg_wal", pgdata.HistoryFile(tl))
-		b, err := os.ReadFile(path)
-		if err == nil && strings.HasPrefix(string(b), reservedMark) {
-			err = os.Remove(path)
+		if !isReserved(cfg, tl) {
+			continue
 		}
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(cfg.WALPath(pgdata.HistoryFile(tl))); err != nil && !errors.Is(err, os.ErrNotExist) {
 			m.Log.Warn("cannot remove the history file of a reserved timeline", "timeline", uint32(tl), "err", err)
 		}
 	}
