@@ -155,7 +155,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart bench-lost-rows
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart bench-lost-rows bench-archive
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -214,6 +214,8 @@ bench-chart: ## the Helm chart's defaults with a slow or absent API server, and 
 	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
 bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s
 	@go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
+bench-archive: setup ## outage and calls of restore_command with a slow, failing or hanging archive, beside Patroni; 100 s means no end
+	@go test -run '^$$' -bench '^BenchmarkSickArchive$$' -benchtime 1x -timeout 2h ./chaos/e2e/archive $(ARGS)
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 

@@ -207,7 +207,7 @@ func arrows() []arrow {
 func pgmgrLayers() (out []arrow) {
 	var order []string
 	for name := range strings.FieldsSeq(
-		"fail disk walread spec session monitor instance archive slots conffile server rejoin " +
+		"fail disk walread spec session monitor instance archive slots guard conffile server rejoin " +
 			"create observe readiness retained upgrade restore") {
 		order = append(order, "pgmgr/internal/"+name)
 	}

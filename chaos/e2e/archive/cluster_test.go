@@ -110,7 +110,7 @@ func (c *cluster) sql(n *sandbox.Node, sql string) string {
 func (c *cluster) write(segments int) (names []string) {
 	c.t.Helper()
 	for range segments {
-		names = append(names, c.sql(c.primary, "BEGIN; INSERT INTO t VALUES (1); COMMIT; SELECT pg_walfile_name(pg_switch_wal() - 1)"))
+		names = append(names, c.sql(c.primary, "BEGIN; INSERT INTO t VALUES (1); COMMIT; SELECT pg_walfile_name(pg_switch_wal())"))
 	}
 	c.rows += segments
 	return names

@@ -38,11 +38,7 @@ const (
 // sickly starts a cluster whose restore_command can be given a fault.
 func sickly(t *testing.T, o sandbox.Options) *archive {
 	a := archived(t, plainCopy, true, o)
-	a.must(os.WriteFile(a.dir+"/restore", []byte(sickRestore), 0o700))
-	a.fault("")
-	for _, n := range a.Nodes() {
-		a.must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f %p"))
-	}
+	a.allowFaults()
 	a.start()
 	if strings.Contains(o.Shared, inQuorum) {
 		a.await("all standbys are in the quorum", func() error {
@@ -54,6 +50,14 @@ func sickly(t *testing.T, o sandbox.Options) *archive {
 	a.commit()
 	a.haveAll(a.Nodes()...)
 	return a
+}
+
+func (a *archive) allowFaults() {
+	a.must(os.WriteFile(a.dir+"/restore", []byte(sickRestore), 0o700))
+	a.fault("")
+	for _, n := range a.Nodes() {
+		a.must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f %p"))
+	}
 }
 
 func (a *archive) fault(shell string) {
@@ -200,4 +204,28 @@ func TestAQuorumFailsOverWithASlowArchive(t *testing.T) {
 	a.commit()
 	a.isOnTimeline(2)
 	a.haveAll(a.primary)
+}
+
+// Nobody can tell whether the dead successor has archived timeline 2.
+func TestTheTimelineOfASuccessorThatDiesIsNotUsedAgain(t *testing.T) {
+	testset.OnlyAll(t)
+	a := sickly(t, sandbox.Options{Witnesses: 2, Shared: impatient})
+	a.fault(hangs)
+	down := []*sandbox.Node{a.primary}
+	a.must(a.primary.KillNode())
+	a.await("a standby has the leader lock", func() error {
+		for i, n := range a.standbys() {
+			if logged(n, "trigger=race_won") && logged(a.standbys()[1-i], "following a leader ("+n.Name()) {
+				down = append(down, n)
+			}
+		}
+		return holds(len(down) == 2, "none")
+	})
+	a.must(down[1].KillNode())
+	a.fault("exit 2")
+	a.failsOver()
+	a.isOnTimeline(3)
+	a.commit()
+	a.gets("00000002.history", "00000003.history")
+	a.recovers(down...)
 }

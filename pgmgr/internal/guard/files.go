@@ -106,7 +106,7 @@ func (g *Guard) script(c spec.Config) string {
 	skip(len(g.abandoned) > 0, strings.Join(g.abandoned, " | "))
 	skip(len(g.asked) > 0, strings.Join(g.asked, " | "))
 	// PostgreSQL prefers the archive even to a segment that it has received whole.
-	line(g.slow, "[ -s pg_wal/$_file ] && { [ -e pg_wal/archive_status/$_file.done ] || [ -e pg_wal/archive_status/$_file.ready ]; } && exit 1")
+	line(g.slow, "[ -s pg_wal/$_file ] && { [ -e %[1]s.done ] || [ -e %[1]s.ready ]; } && exit 1", "pg_wal/archive_status/$_file")
 	line(true, "_misses=%s", quoted(missesFile(c)))
 	line(r.Once, `while read _missed; do [ "$_missed" = $_file ] && exit 1; done <"$_misses"`)
 	const note = `echo $_file 2>/dev/null >>"$_misses"`

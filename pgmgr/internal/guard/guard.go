@@ -68,7 +68,7 @@ func (g *Guard) Apply(in *instance.Instance, current func() events.ArchiveRule, 
 	}
 	overdue := g.rule.Patience > 0 && now.For >= g.rule.Patience
 	if overdue && !g.gaveUp {
-		in.Log.Warn("restore_command does not answer; this change of the primary goes on without the WAL archive", "file", now.File,
+		in.Log.Warn("restore_command does not answer; the WAL archive is skipped for now", "file", now.File,
 			"after", now.For.Round(time.Second))
 	}
 	g.slow, g.gaveUp = g.slow || now.For >= slowFrom, g.gaveUp || overdue
@@ -94,6 +94,8 @@ func (g *Guard) Apply(in *instance.Instance, current func() events.ArchiveRule, 
 // too, because a primary that is being replaced can archive more WAL, but no new timeline.
 func (g *Guard) noteCall(c spec.Config, now call) {
 	switch {
+	case pgdata.IsHistory(now.File) && now.Guarded && (g.gaveUp || g.rule.SkipHistory || g.shunsTimelines): // it gets no answer
+		g.probed = ""
 	case pgdata.IsHistory(now.File):
 		g.probed, g.probedAt = now.File, time.Time{}
 	case now.File != "" && g.probedAt.IsZero():
@@ -121,9 +123,7 @@ func (g *Guard) adopt(c spec.Config, r events.ArchiveRule, control pgdata.Contro
 		_, err := put(missesFile(c), "")
 		g.asked, r.Once = nil, r.Once && err == nil
 	}
-	if r.Patience != g.rule.Patience && g.gaveUp || g.rule.SkipHistory { // the last call may have been cut short
-		g.gaveUp, g.probed = g.gaveUp && r.Patience == g.rule.Patience, ""
-	}
+	g.gaveUp = g.gaveUp && r.Patience == g.rule.Patience
 	g.rule, g.abandoned = r, nil
 	for _, fork := range r.Forks {
 		if control.WALSegmentSize > 0 {
