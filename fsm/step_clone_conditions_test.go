@@ -120,3 +120,25 @@ func TestWhyAReinitIsRefused(t *testing.T) {
 		"the first copy is under way":         {func(s *State) { trioEmptied(s); s.Phase = Cloning }, "reinitialize already in progress"},
 	}.check(t, trioReplica, func(s *State) string { return s.refuseReinit(false) })
 }
+
+func TestOnlyARefusalThatLeavesTheDataWholeEndsAReinit(t *testing.T) {
+	seen := func(content string) events.Result {
+		return events.Result{Postgres: &events.PostgresState{Data: events.DataDir{Content: content}}}
+	}
+	for name, ev := range map[string]events.ActionFinished{
+		"refused":               {Action: "clone", Class: events.Refused, Result: seen(events.DataCluster)},
+		"the source is down":    {Action: "clone", Class: events.Unavailable, Result: seen(events.DataCluster)},
+		"the data is broken":    {Action: "clone", Class: events.Refused, Result: seen(events.DataBroken)},
+		"the data was not seen": {Action: "clone", Class: events.Refused},
+		"another operation":     {Action: "judge", Class: events.Refused, Result: seen(events.DataCluster)},
+	} {
+		for _, relays := range []bool{false, true} {
+			e := effects{State: trioReplica()}
+			ev.Why, e.Rejoin.Reinit, e.Relay.Reinit = "no room", !relays, relays
+			e.endRefusedReinit(ev)
+			if ended := !e.Rejoin.Reinit && !e.Relay.Reinit; ended != (name == "refused") || ended != (e.ReinitRefused == ev.Why) {
+				t.Errorf("%s (standby leader: %t): ended: %t, because %q", name, relays, ended, e.ReinitRefused)
+			}
+		}
+	}
+}

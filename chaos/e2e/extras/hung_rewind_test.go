@@ -32,6 +32,7 @@ func TestTheAdviceOfAnAgentThatWaitsForAHungRewindWorks(t *testing.T) {
 	c.must(former.TellAgentToEnd())
 	c.await("the way out is logged", func() bool { return strings.Contains(c.read(former.LogFile()), "`kill -9` the agent") })
 	c.must(former.KillAgent())
+	c.must(former.AwaitAgentEnd(c.ctx))
 	c.must(former.PowerOn())
 	c.await("reinit is accepted", func() bool { return former.Reinitialize(c.ctx) == nil })
 	c.settled()
