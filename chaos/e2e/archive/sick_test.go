@@ -13,12 +13,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// sickRestore notes each call, and runs the file "fault" before it reads the archive.
+// sickRestore comes before the real restore_command. It notes each call, and runs the file "fault".
 const sickRestore = `#!/bin/sh
 dir=$(dirname "$0")
 echo "$1" >>"$dir/calls.$MEMBER"
 . "$dir/fault"
-exec cp "$dir/wal/$1" "$2"
 `
 
 // The faults of an archive. A call that hangs ends when the test removes the fault.
@@ -36,8 +35,8 @@ const (
 )
 
 // sickly starts a cluster whose restore_command can be given a fault.
-func sickly(t *testing.T, o sandbox.Options) *archive {
-	a := archived(t, plainCopy, true, o)
+func sickly(t *testing.T, with tool, o sandbox.Options) *archive {
+	a := archived(t, with, true, o)
 	a.allowFaults()
 	a.start()
 	if strings.Contains(o.Shared, inQuorum) {
@@ -56,7 +55,7 @@ func (a *archive) allowFaults() {
 	a.must(os.WriteFile(a.dir+"/restore", []byte(sickRestore), 0o700))
 	a.fault("")
 	for _, n := range a.Nodes() {
-		a.must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f %p"))
+		a.must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f && "+a.restoreCommand()))
 	}
 }
 
@@ -110,6 +109,7 @@ func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 		change              func(*archive) []*sandbox.Node
 	}{
 		{"slow-14", slow, inQuorum + strict, 14, 0, dies},
+		{"slow-pgBackRest", slow, inQuorum, 15, 0, dies},
 		{"fails", fails, inQuorum + strict + impatient, 15, 0, dies},
 		{"fails-async", fails, impatient, 15, 0, dies},
 		{"hangs", hangs, inQuorum + strict, 17, 0, dies},
@@ -120,7 +120,12 @@ func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 		{"hangs-eviction", hangs, "", 15, 0, evicted},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a := sickly(t, sandbox.Options{Shared: c.shared, Nodes: 3 - c.witnesses, Witnesses: c.witnesses, PGBin: pgtest.BinDirOf(t, c.version)})
+			with := plainCopy
+			if strings.HasSuffix(c.name, string(backRest)) {
+				with = backRest
+			}
+			a := sickly(t, with,
+				sandbox.Options{Shared: c.shared, Nodes: 3 - c.witnesses, Witnesses: c.witnesses, PGBin: pgtest.BinDirOf(t, c.version)})
 			a.fault(c.fault)
 			began := time.Now()
 			down := c.change(a)
@@ -152,7 +157,7 @@ var longWait = regexp.MustCompile(`restore_command has not delivered \S+ for [34
 // Without synchronous mode, the last commits can be in the archive alone. The wait for them outlasts primary_start_timeout.
 func TestWALThatOnlyASlowArchiveHasIsAwaited(t *testing.T) {
 	testset.OnlyAll(t)
-	a := sickly(t, sandbox.Options{Shared: impatient})
+	a := sickly(t, plainCopy, sandbox.Options{Shared: impatient})
 	a.holdSenders()
 	a.gets(a.write(2)...)
 	a.fault(hangs)
@@ -174,7 +179,7 @@ func TestWALThatOnlyASlowArchiveHasIsAwaited(t *testing.T) {
 // The old primary's last segment reaches the archive after the promotion. It goes on beyond the fork.
 func TestNoStandbyReplaysAnAbandonedSegment(t *testing.T) {
 	testset.OnlyAll(t)
-	a := sickly(t, sandbox.Options{Witnesses: 2})
+	a := sickly(t, plainCopy, sandbox.Options{Witnesses: 2})
 	late := a.standbys()[0]
 	a.must(late.StopAgent(a.ctx))
 	a.holdSenders()
@@ -197,7 +202,7 @@ func TestNoStandbyReplaysAnAbandonedSegment(t *testing.T) {
 // scripts/versions.sh runs this on every version.
 func TestAQuorumFailsOverWithASlowArchive(t *testing.T) {
 	testset.OnlyAll(t)
-	a := sickly(t, sandbox.Options{Shared: inQuorum + strict})
+	a := sickly(t, plainCopy, sandbox.Options{Shared: inQuorum + strict})
 	a.fault(slow)
 	a.must(a.primary.KillNode())
 	a.failsOver()
@@ -209,7 +214,7 @@ func TestAQuorumFailsOverWithASlowArchive(t *testing.T) {
 // Nobody can tell whether the dead successor has archived timeline 2.
 func TestTheTimelineOfASuccessorThatDiesIsNotUsedAgain(t *testing.T) {
 	testset.OnlyAll(t)
-	a := sickly(t, sandbox.Options{Witnesses: 2, Shared: impatient})
+	a := sickly(t, plainCopy, sandbox.Options{Witnesses: 2, Shared: impatient})
 	a.fault(hangs)
 	down := []*sandbox.Node{a.primary}
 	a.must(a.primary.KillNode())
