@@ -1,6 +1,7 @@
 package dcs
 
 import (
+	"math"
 	"slices"
 	"strings"
 
@@ -11,6 +12,9 @@ import (
 // fieldSyncData is Regent's own field in the sync key and the status key: {"NAME": {"id": "…", "lsn": N}, …} (safety
 // rule S36).
 const fieldSyncData = "regent_data"
+
+// fieldSyncHistory is Regent's own field in the sync key: {"timeline": N, "fork": N} (safety rule S72).
+const fieldSyncHistory = "regent_history"
 
 // EncodeSync writes the sync key's value as Patroni does; standbys are sorted and joined.
 func EncodeSync(leader events.NodeName, quorum int, standbys []events.NodeName) []byte {
@@ -34,6 +38,9 @@ func EncodeSyncKey(k events.Sync) []byte {
 		With("quorum", pyjson.Int(int64(k.Quorum))).
 		With("sync_standby", joined)
 	withSyncData(v, k.Data)
+	if h := k.History; h.Timeline != 0 {
+		v.Set(fieldSyncHistory, *object().With("timeline", pyjson.Uint(uint64(h.Timeline))).With("fork", pyjson.Uint(uint64(h.Fork))))
+	}
 	return v.Compact()
 }
 
@@ -65,6 +72,10 @@ func decodeSync(kv KV) events.Sync {
 		out.Quorum = int(n)
 	}
 	out.Data = decodeSyncData(doc.Get(fieldSyncData))
+	history := doc.Get(fieldSyncHistory)
+	if n, ok := history.Get("timeline").Integer(); ok && n > 0 && n <= math.MaxUint32 {
+		out.History = events.SyncHistory{Timeline: events.Timeline(n), Fork: lsnOf(history.Get("fork"))}
+	}
 	return out
 }
 

@@ -55,6 +55,11 @@ type PostgresState struct {
 	ReplayBlockedBy string `json:"replay_blocked_by,omitempty"`
 	// ReplayDelayed is set while replay waits for recovery_min_apply_delay.
 	ReplayDelayed bool `json:"replay_delayed,omitempty"`
+	// Parent is the timeline from which a detached standby's own has forked, at ForkedAt. It is 0 if that isn't known.
+	Parent   Timeline `json:"parent,omitempty"`
+	ForkedAt LSN      `json:"forked_at,omitempty"`
+	// Checkpointer is the PID of a primary's checkpointer. It changes with each crash recovery, and the postmaster's does not.
+	Checkpointer int `json:"checkpointer,omitempty"`
 	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.
 	PinnedTo Timeline `json:"pinned_to,omitempty"`
 	// SlotTimeout is idle_replication_slot_timeout (since 18); 0: slots may be idle for ever.

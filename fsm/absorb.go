@@ -175,6 +175,7 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	e.noteOusted(e.view(), v)
 	e.keepFinal(v)
 	e.noteHandedEnd(v)
+	e.noteStreamReports(v)
 	if !e.Store.Known && e.stayedOff(v) {
 		e.Pause.Left = nil
 	}

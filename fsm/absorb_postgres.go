@@ -13,6 +13,9 @@ func absorbPostgres(e *effects) {
 			return
 		}
 		e.observe(ev.State)
+		if ev.Began >= e.Sync.Reported {
+			e.Sync.noteReport(0)
+		}
 		if ev.Began >= e.Permanent.Unseen {
 			e.Permanent.Unseen = 0
 		}
@@ -65,8 +68,9 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.Silent = s.Now
 	}
 	if s.primaryUp() {
+		s.noteReconnecting()
 		s.Postgres.Wrote, s.Postgres.Served, s.Postgres.Led = true, p.PID, p.Timeline
-		s.Sync.forgetBefore()
+		s.Sync.endClaim()
 	}
 	if p.Replayed != was.Replayed {
 		s.Postgres.ReplayedAt = s.Now
@@ -234,8 +238,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case RevokeDeposed{}.Kind():
 		e.outcomeRevokeDeposed(ev)
 	case Promote{}.Kind():
-		e.Unfit.explain(ev.Why)
-		e.noteMadeWritable(ev.Class)
+		e.outcomePromote(ev)
 	case PublishMember{}.Kind(), WriteStatus{}.Kind():
 		e.outcomePublish(ev)
 	case WriteConfig{}.Kind():

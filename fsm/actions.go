@@ -224,14 +224,20 @@ type RequestFailover struct {
 // WriteSync writes the sync key, with this member as the leader, or deletes it. The transaction requires that the
 // leader key is this member's and the sync key unchanged (S14).
 type WriteSync struct {
-	Standbys []events.NodeName `json:"standbys,omitempty"`
-	Quorum   int               `json:"quorum,omitempty"`
-	Data     []events.SyncData `json:"data,omitempty"`
-	Delete   bool              `json:"delete,omitempty"`
-	Version  events.Revision   `json:"version,omitempty"` // 0: sync must be absent
-	Lease    events.LeaseID    `json:"lease"`
+	Standbys []events.NodeName  `json:"standbys,omitempty"`
+	Quorum   int                `json:"quorum,omitempty"`
+	Data     []events.SyncData  `json:"data,omitempty"`
+	History  events.SyncHistory `json:"history,omitzero"`
+	Delete   bool               `json:"delete,omitempty"`
+	Version  events.Revision    `json:"version,omitempty"` // 0: sync must be absent
+	Lease    events.LeaseID     `json:"lease"`
 	// Term, unless it is zero, is part of the transaction. So no backup has the former key under the new term (S29).
 	Term WriteTerm `json:"term,omitzero"`
+}
+
+// Key returns the content that the leader of that name writes.
+func (w WriteSync) Key(leader events.NodeName) events.Sync {
+	return events.Sync{Leader: leader, Standbys: w.Standbys, Quorum: w.Quorum, Data: w.Data, History: w.History}
 }
 
 // RevokeLease ends a lease of this member, and deletes its keys with it.
@@ -297,6 +303,9 @@ type Stop struct {
 type Promote struct {
 	Fence Fence             `json:"fence"`
 	Sync  *events.SyncNames `json:"sync,omitempty"`
+	// Verify requires proof that even the first commit will wait as Sync says. Without that proof the action is refused, with
+	// an Obstacle, and the server stays a standby.
+	Verify bool `json:"verify,omitempty"`
 	// Taken are the timeline switches that other members have made from this member's timeline on. The new timeline gets a
 	// number that none of them uses.
 	Taken []events.HistoryLine `json:"taken,omitempty"`

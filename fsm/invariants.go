@@ -137,10 +137,15 @@ func syncViolations(before, after *State, action Action) (out []string) {
 	bad := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
 	switch a := action.(type) {
 	case WriteSync:
-		if c := quorum.OfKey(events.Sync{Standbys: a.Standbys, Quorum: a.Quorum}); before.Phase == Leading && !after.quorum().Bears(c) {
+		switch c, leading := quorum.OfKey(a.Key(after.Self)), before.Phase == Leading || after.Phase == Leading; {
+		case a.History.Fork != 0 && after.standbyUp():
+			passed, level := quorum.OfKey(quorum.Passed(after.syncKey(), after.Self)), after.heirs().Level
+			if !passed.Implies(c) && !(quorum.Claim{Standbys: level, Need: len(level)}).Implies(c) {
+				bad("the sync key is to name %s, which may lack earlier commits", c)
+			}
+		case leading && !after.quorum().Bears(c):
 			bad("the sync key is to name %s, which commits are not known to wait for", c)
-		}
-		if before.Phase != Leading && len(a.Standbys) > 0 && !after.unpromoted() {
+		case !leading && len(a.Standbys) > 0 && !after.unpromoted():
 			bad("in phase %s the sync key is to name %v", before.Phase, a.Standbys)
 		}
 	case SetSyncNames:
@@ -163,7 +168,8 @@ func syncViolations(before, after *State, action Action) (out []string) {
 		}
 	case Promote:
 		k := after.syncKey()
-		if after.Settings.Sync && (!quorum.Same(k.Leader, after.Self) || len(k.Standbys) > 0) {
+		waits := a.Sync != nil && (a.Verify || a.Sync.Hold) && quorum.OfNames(*a.Sync).Implies(quorum.OfKey(k))
+		if after.Settings.Sync && (!quorum.Same(k.Leader, after.Self) || len(k.Standbys) > 0 && !waits) {
 			bad("PostgreSQL is to be promoted while the sync key lets %v lead", append(k.Standbys, k.Leader))
 		}
 	case AcquireLeader:

@@ -71,15 +71,16 @@ type State struct {
 	SiteUpstream events.NodeName `json:"site_upstream,omitempty"`
 	SiteStall    SiteStall       `json:"site_stall,omitzero"`
 	// Schedule is a restart to come; nil: none.
-	Schedule *events.RestartSchedule `json:"schedule,omitempty"`
-	Unfit    Unfit                   `json:"unfit"`
-	Failsafe FailsafeWork            `json:"failsafe"`
-	Sync     SyncWork                `json:"sync"`
-	Vote     Vote                    `json:"vote,omitzero"`
-	Takeover TakeoverWork            `json:"takeover,omitzero"`
-	Publish  Published               `json:"publish"`
-	Memory   Memory                  `json:"memory"`
-	Calls    CallWork                `json:"calls,omitzero"`
+	Schedule  *events.RestartSchedule `json:"schedule,omitempty"`
+	Unfit     Unfit                   `json:"unfit"`
+	Promotion PromotionWork           `json:"promotion,omitzero"`
+	Failsafe  FailsafeWork            `json:"failsafe"`
+	Sync      SyncWork                `json:"sync"`
+	Vote      Vote                    `json:"vote,omitzero"`
+	Takeover  TakeoverWork            `json:"takeover,omitzero"`
+	Publish   Published               `json:"publish"`
+	Memory    Memory                  `json:"memory"`
+	Calls     CallWork                `json:"calls,omitzero"`
 	// Configuration is PostgreSQL's.
 	Configuration ConfigureWork `json:"configuration,omitzero"`
 	Slots         []slots.Seen  `json:"slots,omitempty"`

@@ -173,7 +173,7 @@ func demotingRules() []rule {
 		},
 		do: func(e *effects) {
 			e.Demote = DemoteWork{Stage: demoteDone, Why: e.Demote.Why}
-			e.Sync.forgetBefore()
+			e.Sync.endClaim()
 		},
 		status: says("demoted self"),
 	})

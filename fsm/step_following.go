@@ -226,7 +226,12 @@ func (s *State) forked() (bool, string) {
 	if !s.otherLeads() || s.Postgres.Compared != 0 && s.Postgres.Compared == s.Store.LeaderSince {
 		return false, ""
 	}
-	for _, l := range s.view().History.Lines {
+	lines := s.view().History.Lines
+	if k := s.view().Sync; k.History.Fork != 0 && k.Leader == s.leader().Name {
+		// Commits may wait for this member already, and it would confirm them with a position of another history.
+		lines = append(slices.Clone(lines), events.HistoryLine{Timeline: k.History.Timeline, LSN: k.History.Fork})
+	}
+	for _, l := range lines {
 		if l.Timeline == s.pg().Timeline && s.position() > l.LSN {
 			return true, fmt.Sprintf("%s's history left timeline %d at %s, and this member is at %s", s.leader().Name, l.Timeline, l.LSN,
 				s.position())
@@ -310,6 +315,10 @@ func (s *State) resetWork() {
 
 // promote leaves recovery under the lease, if this member may lead (S61). If not, the phase sees a promotion that failed.
 func (e *effects) promote() {
+	if e.from != Promoting {
+		e.Promotion = PromotionWork{}
+	}
+	e.Promotion.Outcome, e.Promotion.Again = "", false
 	if !e.admits(e.wayToServe()) {
 		return
 	}
@@ -317,5 +326,6 @@ func (e *effects) promote() {
 	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
-	e.operate(Promote{Fence: e.fence(), Sync: e.beforePromotion(), Taken: e.taken(), Above: e.usedTimeline()})
+	names, verify := e.beforePromotion()
+	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.taken(), Above: e.usedTimeline()})
 }

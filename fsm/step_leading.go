@@ -12,11 +12,11 @@ func needed(*State) bool { return true }
 
 func promotingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
-	return append(rules,
+	rules = append(rules,
 		rule{
 			id: "promoted", trigger: Promoted,
 			when: func(s *State) (bool, string) {
-				if !s.primaryUp() || s.unseen() {
+				if !s.leftRecovery() {
 					return false, "PostgreSQL has not been seen as a primary yet"
 				}
 				return true, "PostgreSQL has left recovery"
@@ -40,6 +40,8 @@ func promotingRules() []rule {
 			},
 			status: says("promoted self to leader by acquiring session lock"),
 		},
+	)
+	return append(append(rules, openPromotionRules()...),
 		rule{
 			id: "failed", trigger: PromoteFailed,
 			when: always("the promotion ended, but PostgreSQL is not a primary"),

@@ -32,14 +32,20 @@ func (s *State) nextSyncStep() quorum.Step {
 		step := q.Next()
 		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}
 		switch {
+		case s.Sync.Reported != 0 && weakens(step, k):
+			return quorum.Step{Why: "a standby's stream has changed, perhaps because the primary has crashed: observing that first"}
 		case step.Write || step.Set != nil:
 			return step
 		case s.unrecorded():
 			again.Why = "recording in the sync key which data directories its members have"
+		case len(k.Standbys) > 0 && k.History != s.syncHistory():
+			again.Why = "recording the primary's timeline in the sync key"
 		case s.syncOutdated():
 			again.Why = "the DCS was emptied or restored: writing the sync key back"
 		case s.takeover().EndsVotes(s.Sync.TriedAt):
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
+		case q.Returning != nil && s.Now.Sub(max(s.Sync.TriedAt, s.Sync.Reconnecting)) >= endVotesEvery:
+			again.Why = "a standby that is awaited may have voted for a successor, and streams again only when the sync key has a new version"
 		default:
 			return step
 		}
@@ -74,11 +80,17 @@ const syncFirstFor = 5 * time.Second
 
 // syncComesFirst reports whether the first checkpoint should wait. The checkpointer reads no configuration during an
 // immediate checkpoint, and no commit waits for a standby until it has. On a large database commits would be
-// unprotected for an hour.
+// unprotected for an hour, or wait that long for standbys that don't come.
 func (s *State) syncComesFirst() bool {
 	mayBeNamed := func(m events.Member) bool {
 		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync &&
 			s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
+	}
+	if awaited := events.ReadSyncNames(s.pg().SyncNames).Names; len(awaited) > 0 && !s.Settings.SyncStrict {
+		streams := func(n events.NodeName) bool { return len(quorum.Streams(s.pg().Standbys, n)) > 0 }
+		if !slices.ContainsFunc(awaited, streams) {
+			return s.Settings.Sync && s.phaseAge() < s.reconnectLimit()+syncFirstFor
+		}
 	}
 	return s.Settings.Sync && len(s.syncKey().Standbys) == 0 && s.phaseAge() < syncFirstFor &&
 		slices.ContainsFunc(s.view().Members, mayBeNamed)
@@ -93,7 +105,7 @@ const fastPoll = 250 * time.Millisecond
 func (s *State) syncSeeks() bool {
 	inDoubt := func(h Heard) bool { return h.Since != 0 || h.Unsure }
 	return s.Settings.Sync && s.Phase == Leading && s.primaryUp() &&
-		(!s.pg().Watched || slices.ContainsFunc(s.Takeover.Heard, inDoubt) || !s.quorum().AtRest())
+		(!s.pg().Watched || s.Sync.Reported != 0 || slices.ContainsFunc(s.Takeover.Heard, inDoubt) || !s.quorum().AtRest())
 }
 
 // syncRules change the sync key and synchronous_standby_names. Their order makes sure that every member that may lead
@@ -131,89 +143,6 @@ func syncRules() []rule {
 			status: said,
 		},
 	}
-}
-
-// claimRule comes before every promotion. The sync key must first say that no other member may lead, because no other
-// member has the new primary's commits yet.
-func claimRule(due func(*State) bool) rule {
-	return rule{
-		id: "claim-sync", when: func(s *State) (bool, string) {
-			switch {
-			case !s.Settings.Sync:
-				return false, "synchronous mode is off"
-			case !due(s) || !s.mayActAsLeader():
-				return false, "no promotion is due"
-			case !s.unclaimed():
-				return false, "the sync key says that no other member may lead"
-			case s.Sync.Lost != "":
-				return true, "this member holds the leader lock, and the promotion waits for the sync key: " + s.Sync.Lost
-			default:
-				return true, "this member holds the leader lock; before the promotion, the sync key must say that no other member may lead"
-			}
-		},
-		do: func(e *effects) {
-			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
-				before := quorum.Passed(k, e.Self)
-				e.Sync.keepBefore(before.Standbys, k.Quorum, e.syncData(before))
-			}
-			e.writeSync(WriteSync{})
-		},
-		status: func(s *State) string {
-			switch s.Sync.Lost {
-			case "":
-				return "promoted self to leader by acquiring session lock"
-			case syncRefused:
-				return "Postponing promotion because synchronous replication state was updated by somebody else"
-			default:
-				return "Postponing promotion because " + s.Sync.Lost
-			}
-		},
-	}
-}
-
-// unclaimWait bounds the work on the sync key before the leader key is released.
-const unclaimWait = time.Second
-
-// unclaimRule restores the sync key after a promotion that did not happen. The members that it named before still have
-// all commits. Otherwise only this member could lead.
-func unclaimRule() rule {
-	return rule{
-		id: "unclaim-sync", when: func(s *State) (bool, string) {
-			switch d := s.Demote; {
-			case d.Stage != demoteRelease || !s.Settings.Sync || len(s.Sync.Before) == 0:
-				return false, "the sync key was not claimed for a promotion that failed"
-			case d.Until != 0 && s.Now >= d.Until:
-				return false, "the sync key could not be restored in time"
-			case s.Postgres.At <= d.StageAt:
-				return true, "finding out whether PostgreSQL has left recovery"
-			case !s.unpromoted():
-				return false, "PostgreSQL may have accepted writes that no other member has"
-			case len(s.syncKey().Standbys) > 0:
-				return false, "the sync key names the members that had all commits before the promotion"
-			default:
-				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " +
-					quorum.Join(s.Sync.Before, ", ")
-			}
-		},
-		do: func(e *effects) {
-			if e.Demote.Until == 0 {
-				e.Demote.Until = e.Now.Add(unclaimWait)
-			}
-			if e.Postgres.At <= e.Demote.StageAt {
-				e.order(ObservePostgres{})
-			} else {
-				e.writeSync(WriteSync{Standbys: e.Sync.Before, Quorum: e.Sync.BeforeQuorum, Data: e.Sync.BeforeData})
-			}
-		},
-	}
-}
-
-// unpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
-// before it accepts writes, and updates the control file at about the same time. Both are checked, because a reload in
-// between may put the signal file back.
-func (s *State) unpromoted() bool {
-	p := s.pg()
-	return !p.Running && p.Data.Standby && !p.Data.WasPrimary()
 }
 
 // leavingSyncRule makes a synchronous standby ask to be removed from synchronous_standby_names before it is stopped, so

@@ -29,6 +29,16 @@ type SyncWork struct {
 	Before       []events.NodeName `json:"before,omitempty"`
 	BeforeQuorum int               `json:"before_quorum,omitempty"`
 	BeforeData   []events.SyncData `json:"before_data,omitempty"`
+	// First is what commits wait for after the promotion for which the key was last claimed. Unverified is set if PostgreSQL
+	// may not apply that in time, so that the key can't rely on it.
+	First      events.SyncNames `json:"first,omitzero"`
+	Unverified bool             `json:"unverified,omitempty"`
+	// Reconnecting is since when the standbys are awaited after a start, crash or promotion, or 0 once they are back.
+	// Checkpointer is the last one that the primary was seen with.
+	Reconnecting events.Instant `json:"reconnecting,omitempty"`
+	Checkpointer int            `json:"checkpointer,omitempty"`
+	// Reported is when a standby last reported a change of its stream, until an observation has begun after that.
+	Reported events.Instant `json:"reported,omitempty"`
 	// Asked is the last synchronous_standby_names that was set, on the server with that PID. Every commit beyond the
 	// position Since waits for those standbys. Since is 0 if that isn't known.
 	Asked events.SyncNames `json:"asked"`
@@ -53,8 +63,21 @@ func (w *SyncWork) keepBefore(standbys []events.NodeName, quorum int, data []eve
 	w.Before, w.BeforeQuorum, w.BeforeData = standbys, quorum, data
 }
 
-// forgetBefore is called once the key can no longer be restored.
-func (w *SyncWork) forgetBefore() { w.Before = nil }
+// endClaim is called once the promotion has happened, or is given up.
+func (w *SyncWork) endClaim() { w.Before, w.First, w.Unverified = nil, events.SyncNames{}, false }
+
+func (w *SyncWork) waitFirstFor(names events.SyncNames) { w.First = names }
+
+func (w *SyncWork) failVerification() { w.Unverified = true }
+
+func (w *SyncWork) awaitStandbys(since events.Instant, checkpointer int) {
+	w.Reconnecting, w.Checkpointer = since, checkpointer
+}
+
+// forgetFailure is for a change of the setting that a crash has cut short.
+func (w *SyncWork) forgetFailure() { w.Why, w.Again = "", 0 }
+
+func (w *SyncWork) noteReport(at events.Instant) { w.Reported = at }
 
 func (w *SyncWork) say(status string) { w.Said = status }
 
@@ -91,21 +114,6 @@ func (s *State) settled() bool {
 	return k.Version == 0 || s.Sync.Settled && s.Sync.Wrote.Version == k.Version
 }
 
-// unclaimed reports whether the sync key has to be claimed before this member's server becomes writable. The key must
-// say that no other member may lead, because none will have the new commits.
-func (s *State) unclaimed() bool {
-	k := s.syncKey()
-	return s.Settings.Sync && (!quorum.Same(k.Leader, s.Self) || len(k.Standbys) > 0 || !s.settled())
-}
-
-// beforePromotion returns synchronous_standby_names for the moment when the server leaves recovery.
-func (s *State) beforePromotion() *events.SyncNames {
-	if !s.Settings.Sync {
-		return nil
-	}
-	return &events.SyncNames{Hold: s.Settings.SyncStrict}
-}
-
 func (e *effects) writeSync(w WriteSync) {
 	if e.InFlight(WriteTerm{}) {
 		return
@@ -113,6 +121,9 @@ func (e *effects) writeSync(w WriteSync) {
 	w.Version, w.Lease = e.syncKey().Version, e.Lease.ID
 	if !w.Delete && w.Data == nil {
 		w.Data = e.syncData(events.Sync{Standbys: w.Standbys})
+	}
+	if len(w.Standbys) > 0 && w.History.Timeline == 0 {
+		w.History = e.syncHistory()
 	}
 	if !e.behind() {
 		w.Term = WriteTerm{Term: e.view().Term.Number + 1, Version: e.view().Term.Version}
@@ -123,7 +134,7 @@ func (e *effects) writeSync(w WriteSync) {
 	e.Sync.Settled, e.Sync.TriedAt = false, e.Now
 	e.Sync.Writing = events.Sync{}
 	if !w.Delete {
-		e.Sync.Writing = events.Sync{Leader: e.Self, Standbys: w.Standbys, Quorum: w.Quorum, Data: w.Data}
+		e.Sync.Writing = w.Key(e.Self)
 	}
 }
 
@@ -175,7 +186,7 @@ func (s *State) quorum() *quorum.Situation {
 		// A Patroni's vote is not binding (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
-		Failed: s.Sync.Why != "",
+		Failed: s.Sync.Why != "", Returning: s.reconnecting(),
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

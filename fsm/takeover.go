@@ -143,6 +143,9 @@ func (s *State) avoidsLeader() bool { return s.abstains() || s.Misses() != "" &&
 func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
+	if claimed, _ := e.claim(); len(claimed.Standbys) > 0 {
+		a.Sync = claimed
+	}
 	a.Sync.Version, a.Sync.Data, a.Failsafe = v.Sync.Version, e.syncData(a.Sync), v.Failsafe.Version
 	if e.once(a) {
 		e.Takeover.Sent = &a

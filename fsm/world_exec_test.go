@@ -52,7 +52,7 @@ func (n *node) operate() {
 	if took > 0 {
 		took += n.w.long()
 	}
-	if n.stopSlowly(o, func() { n.busy = false; n.operate() }) {
+	if over := func() { n.busy = false; n.operate() }; n.stopSlowly(o, over) || n.promoteSlowly(o, over) {
 		return
 	}
 	end := func() {
@@ -80,6 +80,9 @@ func (n *node) operate() {
 
 // perform does one operation. During faults it may fail, before or after it took effect.
 func (n *node) perform(o Ordered) (events.Class, events.Result) {
+	if n.pg.unanswered(o.Action) {
+		return events.Unavailable, events.Result{}
+	}
 	if !n.w.calm && n.w.pick(15) == 0 {
 		if n.w.pick(2) == 0 {
 			n.effect(o)
@@ -133,11 +136,11 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if !p.running || !p.recovery || past(a.Fence) || n.broken || p.outgrown() {
 			return refused()
 		}
-		p.armed = a.Fence
-		if p.names = (events.SyncNames{Own: true}); a.Sync != nil {
-			p.names = *a.Sync
+		if p.unverifiable(a) {
+			return events.Refused, events.Result{Obstacle: true}
 		}
-		p.promote(a.Taken...)
+		p.signalPromotion(a)
+		p.endRecovery(a)
 	case SetSyncNames:
 		if !p.writable() {
 			return refused()
@@ -199,6 +202,8 @@ func (n *node) execute(o Ordered) {
 			n.prepareStop(o)
 		case RestoreInitialize:
 			n.restoreInitialize(o, a)
+		case BypassArchive:
+			n.askArchiveAhead(o, a)
 		case EndStream:
 			n.endStream(o, a)
 		case Checkpoint, SyncSlots, Configure, Call:
@@ -344,7 +349,8 @@ func (n *node) transaction(action Action) dcs.Txn {
 			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
 			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site, TakeoverInFailsafe: m.TakeoverInFailsafe,
-			Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder,
+			Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
+			AwaitsArchive: m.AwaitsArchive,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
@@ -371,7 +377,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 	case WriteSync:
 		w := dcs.Write{Key: dcs.KeySync, Delete: true}
 		if !a.Delete {
-			w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: n.name, Quorum: a.Quorum, Standbys: a.Standbys, Data: a.Data}))
+			w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(a.Key(n.name)))
 		}
 		t := one(mine(a.Lease), w)
 		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
@@ -434,66 +440,4 @@ func (n *node) extend(o Ordered, a ExtendFence) {
 		p.arm(a.Fence)
 	}
 	n.finished(o, events.Done, events.Result{})
-}
-
-// answer is what a peer says of itself. With askServer, a primary answers also without its agent.
-func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
-	out := events.Peer{Name: name, Why: "no answer"}
-	if n.w.restClosed {
-		return out
-	}
-	if name == n.w.stranger.Name {
-		return n.w.stranger
-	}
-	for _, other := range n.w.nodes {
-		p := other.pg
-		if other.name != name || other.frozen || n.w.apart(n, other) {
-			continue
-		}
-		if !other.up {
-			if askServer && p.writable() {
-				return events.Peer{Name: name, Reachable: true, Primary: true, Timeline: p.branch.number, Position: p.lsn}
-			}
-			continue
-		}
-		out = events.Peer{Name: name, Answered: true}
-		out.Tags = events.Tags{FailoverPriority: max(other.set.Tags.FailoverPriority, 1), NoFailover: other.set.Tags.NoFailover}
-		out.Tags.NoFailover = out.Tags.NoFailover || other.s.Configuration.Willing
-		out.Term, out.SyncSeen, out.Arrived = other.s.Term(), other.s.SyncSeen(), other.s.StoreEpoch()
-		if p.branch == nil || p.fresh {
-			out.AtLeast, out.NoData = true, true
-			return out
-		}
-		out.Timeline, out.Position, out.Detached, out.DataID, out.System = p.branch.number, p.lsn, other.s.Detached(), p.id, p.system
-		switch {
-		case n.w.busy && n.w.pick(3) == 0: // its server was too slow to answer
-			out.Position, out.Timeline, out.AtLeast = 0, 0, true
-		case !p.running || !p.ready: // its agent reports the position in the control file
-			out.Position, out.AtLeast, out.Yields = p.vouched, p.signal || p.vouched != p.lsn, other.s.Yields
-		case p.replaying():
-			out.Reachable, out.Position, out.AtLeast = true, p.vouched, n.w.without != ruleReplayed
-		default:
-			out.Reachable, out.Primary = true, !p.recovery
-		}
-	}
-	return out
-}
-
-func (n *node) probe(o Ordered, a ProbePeers) {
-	for _, p := range a.Peers {
-		n.take(events.PeerObserved{ID: o.ID, Peer: n.answer(p.Name, p.Postgres != nil)})
-	}
-	n.finished(o, events.Done, events.Result{})
-}
-
-func (n *node) askPosition(o Ordered, a AskPosition, until events.Instant) {
-	p := n.answer(a.Name, false)
-	switch {
-	case a.Met(p):
-		n.finished(o, events.Done, events.Result{Position: p.Position})
-	case n.w.now >= until:
-		n.finished(o, events.Unavailable, events.Result{})
-	default:
-		n.later(10*time.Millisecond, func() { n.askPosition(o, a, until) })
-	}
 }

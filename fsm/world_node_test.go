@@ -270,6 +270,11 @@ func (n *node) look() {
 			st = events.PostgresState{Running: true, PID: st.PID, Why: "unknown", Hung: true, Data: st.Data, ServerVersion: st.ServerVersion}
 		}
 		n.watchIdle(&st)
+		if n.pg.lateLook {
+			n.pg.lateLook, n.looking = false, n.run
+			n.later(2*time.Second, func() { n.looking = 0; n.take(events.PostgresObserved{State: st, Began: began}); n.look() })
+			return
+		}
 		n.take(events.PostgresObserved{State: st, Began: began})
 	})
 }

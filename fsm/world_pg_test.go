@@ -53,6 +53,7 @@ type server struct {
 	oldest events.LSN
 	harm
 	applyDelay
+	slowness
 }
 
 // replaying reports whether the standby has yet to reach the end of its own WAL.
@@ -107,6 +108,7 @@ func (p *server) die(ours, fenced bool) {
 	if !p.running {
 		return
 	}
+	p.leaving, p.mute, p.dialing, p.calling = 0, 0, false, 0
 	down := events.PostgresDown{PID: p.pid, Signal: 9, Ours: ours, Fenced: fenced}
 	p.running, p.ready, p.streaming, p.armed, p.waived, p.pid, p.rogue = false, false, false, Fence{}, nil, 0, 0
 	p.node.later(p.node.w.between(time.Millisecond, 5*time.Millisecond), func() { p.node.take(down) })
@@ -127,7 +129,7 @@ func (p *server) flow() {
 	}
 	was := p.streaming
 	p.streaming = false
-	if p.upstream == nil || !was && w.now < p.redials || p.noStream || p.awaitsDelay() {
+	if p.upstream == nil || !was && w.now < p.redials || p.noStream || p.awaitsDelay() || p.connects(was) {
 		return
 	}
 	switch up := p.reaches(p.upstream); {
@@ -173,6 +175,9 @@ func (p *server) namesake(to *events.Upstream) bool {
 func (p *server) point(to *events.Upstream) {
 	if p.delay != 0 && (p.streaming || !p.running) {
 		p.beginDelay()
+	}
+	if p.node.w.gradual {
+		p.streaming, p.dialing = false, false
 	}
 	p.upstream, p.unlooked = to, p.namesake(to)
 }
@@ -221,6 +226,21 @@ func (p *server) start(standby bool) {
 	w.after(up, func() { p.ready = p.ready || p.running && p.pid == pid })
 }
 
+func (p *server) signalPromotion(a Promote) {
+	p.armed = p.node.s.Freshest(a.Fence)
+	if p.names = (events.SyncNames{Own: true}); a.Sync != nil {
+		p.names = *a.Sync
+	}
+}
+
+func (p *server) endRecovery(a Promote) {
+	p.promote(a.Taken...)
+	p.branch.number = max(p.branch.number, a.Above+1)
+	if p.busyCheckpointer && !p.names.Hold {
+		p.tell(p.lsn)
+	}
+}
+
 // promote begins a timeline, behind those that are known to be taken.
 func (p *server) promote(taken ...events.HistoryLine) {
 	p.node.w.checkPromotion(p)
@@ -261,11 +281,12 @@ func (p *server) observe() events.PostgresState {
 	}
 	st.CheckpointTimeline, st.Data.RedoLSN = p.branch.number, p.redo
 	st.Running, st.PID, st.Ready = p.running, p.pid, p.ready
+	p.observeSlowness(&st)
 	if !p.running {
 		return st
 	}
-	if !p.ready {
-		st.Why, st.Hung = "starting", true
+	if !p.ready || p.muted() {
+		st.Ready, st.Why, st.Hung = false, "starting", true
 		return st
 	}
 	if p.node.lockedOut {
@@ -289,6 +310,9 @@ func (p *server) observe() events.PostgresState {
 		}
 		if p.upstream != nil {
 			st.ConfiguredUpstream, st.Upstream = p.upstream.Addr(), p.upstream.Addr()
+		}
+		if p.upstream == nil && p.branch.parent != nil {
+			st.Parent, st.ForkedAt = p.branch.parent.number, p.branch.fork
 		}
 		return st
 	}

@@ -159,6 +159,16 @@ func (w *world) modeTrouble() {
 	if p == nil {
 		return
 	}
+	if w.gradual {
+		for _, n := range w.nodes {
+			n.pg.busyCheckpointer = w.pick(8) == 0
+		}
+		if w.pick(2) == 0 && p.up && !p.frozen {
+			p.take(events.SwitchoverRequested{ID: fmt.Sprint(w.now), From: p.name})
+			w.after(w.between(200*time.Millisecond, 1200*time.Millisecond), w.powerCut)
+			return
+		}
+	}
 	switch kind := w.pick(6); kind {
 	case 0:
 		w.count, w.quorum = 1+w.pick(3), w.pick(3) > 0
@@ -204,6 +214,18 @@ func TestNothingAcknowledgedIsLostWithAQuorum(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 20000+seed, 3+seed%2, modes{count: 1 + seed%4/3, quorum: true}, "2s", 0)
 			w.strict = seed%5 == 4
+			w.weather()
+		})
+	}
+}
+
+// Promotions and new streams take time here, so the members of the sync key are often on different timelines.
+func TestNothingAcknowledgedIsLostWithAnInheritedQuorum(t *testing.T) {
+	t.Parallel()
+	for _, seed := range chosenSeeds(map[bool]int{true: 2, false: 12}[testing.Short()]) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			w := syncWorld(t, 60000+seed, 3+seed%2, modes{count: 1 + seed%4/3, quorum: true}, "4s", time.Duration(seed%3)*time.Second)
+			w.strict, w.gradual = seed%5 == 4, true
 			w.weather()
 		})
 	}

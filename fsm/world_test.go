@@ -37,6 +37,7 @@ type world struct {
 	pids        int
 	calm        bool      // faults are over
 	busy        bool      // probes and answers exceed their timeouts
+	gradual     bool      // promotions and new streams take time
 	large       bool      // operations take minutes
 	lastWrites  []written // of each large primary that was shut down
 	holdsUp     bool      // delayed requests arrive when the test says

@@ -78,6 +78,9 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 	return m.server.TimelineHistory(tl)
 }
 
+// VerifyNames returns nil if even the first commit after a promotion will wait as HoldBefore has asked, and ErrRefused otherwise.
+func (m *Manager) VerifyNames(ctx context.Context) error { return m.server.VerifyNames(ctx) }
+
 // HoldBefore is the part of Promote that applies the names. It needs no grant, which could expire meanwhile on a slow host.
 func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
 	return m.server.HoldBefore(ctx, names)

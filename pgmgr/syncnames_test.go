@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"strconv"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
@@ -144,20 +147,51 @@ func TestStandbyIsPromotedWithTheNamesItWasTold(t *testing.T) {
 	if st := b.observe(); st.SyncNames != events.SyncHolder {
 		t.Errorf("in effect on the new primary: %q", st.SyncNames)
 	}
+	b.firstCommitWaits()
+}
+
+func (n *node) firstCommitWaits() {
 	acknowledged := make(chan error, 1)
 	go func() {
-		_, err := b.trySQL("CREATE TABLE t (n int)")
+		_, err := n.trySQL("CREATE TABLE t (n int)")
 		acknowledged <- err
 	}()
-	b.eventually("the commit waits", func() error {
-		if b.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") != "1" {
+	n.eventually("the commit waits", func() error {
+		if n.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'") != "1" {
 			return errors.New("nothing waits")
 		}
 		return nil
 	})
-	_, err = b.SetSyncNames(b.ctx(), events.SyncNames{})
-	b.must("name nobody", err)
-	b.must("the commit that waited", <-acknowledged)
+	_, err := n.SetSyncNames(n.ctx(), events.SyncNames{})
+	n.must("name nobody", err)
+	n.must("the commit that waited", <-acknowledged)
+}
+
+func TestOnEachVersionTheFirstCommitWaitsForTheQuorum(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a).synced(false)
+	b.awaitStreaming(a)
+	a.stop()
+	checkpointer, err := strconv.Atoi(b.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"))
+	b.must("find the checkpointer", err)
+	b.must("stop it", syscall.Kill(checkpointer, syscall.SIGSTOP))
+	names := events.SyncNames{Names: []events.NodeName{"a", "c"}, Any: 1}
+	b.must("name the standbys", b.HoldBefore(b.ctx(), names))
+	if err := b.VerifyNames(b.ctx()); !errors.Is(err, ErrRefused) {
+		t.Errorf("with a checkpointer that has not run: %v", err)
+	}
+	b.must("let it run", syscall.Kill(checkpointer, syscall.SIGCONT))
+	b.must("verify", b.VerifyNames(b.ctx()))
+	_, err = b.Configure(b.ctx())
+	b.must("reload", err)
+	_, err = b.Promote(b.ctx(), *longGrant(), nil)
+	b.must("promote", err)
+	if st := b.observe(); st.SyncNames != names.Text() || st.Checkpointer != checkpointer {
+		t.Errorf("the new primary waits for %q, and has the checkpointer %d", st.SyncNames, st.Checkpointer)
+	}
+	b.firstCommitWaits()
 }
 
 // Commits that wait for a standby that is gone can take up every connection, the superusers' too. They

@@ -19,6 +19,9 @@ func (s *Situation) Next() Step {
 				k.Leader, s.Self)}
 	}
 	want, none := s.Pick()
+	if s.AwaitsReturn() && OfNames(s.awaited()).Implies(OfKey(s.Key)) && !(s.Strict && none != "") {
+		return Step{Why: fmt.Sprintf("commits wait for %s to connect", OfNames(s.awaited()))}
+	}
 	if step, due := s.weaken(want, none); due {
 		return step
 	}

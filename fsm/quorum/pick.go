@@ -97,6 +97,10 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 		i := slices.IndexFunc(s.Standbys, func(st events.StandbyState) bool {
 			return Same(st.Name, m.Name) && st.State == "streaming" && st.Flushed != 0
 		})
+		if i >= 0 && s.unobserved(m) {
+			m.State, m.ReplicationState = "running", "streaming"
+		}
+		vouched := Has(s.Key.Standbys, m.Name) && (m.Timeline == 0 || s.Key.History.Timeline == 0)
 		switch {
 		case Same(m.Name, s.Self):
 		case events.WhyNeverSync(m.Name) != "":
@@ -115,7 +119,7 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, "another program streams under the name "+string(m.Name))
 		case s.replaced(m):
 			not = append(not, fmt.Sprintf("the data of %s was replaced", m.Name))
-		case m.Timeline != s.Timeline && !Has(s.Key.Standbys, m.Name):
+		case m.Timeline != s.Timeline && !vouched:
 			// A diverged standby also streams for moments, and confirms positions of another history.
 			not = append(not, string(m.Name)+" is not on the primary's timeline yet")
 		case m.Tags.NoSync:

@@ -47,6 +47,8 @@ type Situation struct {
 	CrossSite events.CrossSite
 	// Silent are the members that are unreachable, or confirm nothing. PostgreSQL may still list their connections.
 	Silent []events.NodeName
+	// Returning are the synchronous standbys whose streams the primary's own start, crash or promotion has just ended.
+	Returning []events.NodeName
 	// Strict is set if commits block when there is no synchronous standby.
 	Strict bool
 	// MaxLag is how far a standby may be behind to be chosen, in bytes; 0: any distance.

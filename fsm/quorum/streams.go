@@ -82,3 +82,9 @@ func (s *Situation) replaced(m events.Member) bool {
 	id := DataOf(s.Key.Data, m.Name).ID
 	return id != "" && id != m.DataID
 }
+
+// unobserved reports whether a synchronous standby's server doesn't answer its own agent, which then can't say whether it
+// streams. The primary sees that it does.
+func (s *Situation) unobserved(m events.Member) bool {
+	return m.State == "starting" && Has(s.Key.Standbys, m.Name) && !foreign(Streams(s.Standbys, m.Name))
+}

@@ -99,9 +99,9 @@ func (r *Race) Elected() bool {
 
 // Votes returns the members that have confirmed no WAL that this one lacks, and have committed themselves not to.
 func (r *Race) Votes() (out []events.NodeName) {
-	k, timeline := r.View.Sync, r.Postgres.Timeline
-	if !r.Voted || r.Wrote && timeline > max(r.View.History.Timeline(), 1) {
-		return nil // a timeline that this server began itself compares with no other
+	k := r.View.Sync
+	if !r.Voted || r.onOwnTimeline() {
+		return nil
 	}
 	for _, p := range r.Peers {
 		m, known := r.member(p.Name)
@@ -109,11 +109,40 @@ func (r *Race) Votes() (out []events.NodeName) {
 		// Patronis trust each other.
 		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && r.AskedUnder == k.Version ||
 			known && m.Regent == ""
-		if binds && p.Reachable && !p.Primary && !p.AtLeast && p.Timeline == timeline && p.Position <= r.Position && !r.PeerReplaced(p) {
+		if binds && p.Reachable && !p.Primary && !p.AtLeast && r.hasCommitsOf(p) && !r.PeerReplaced(p) {
 			out = append(out, p.Name)
 		}
 	}
 	return append(out, r.Self)
+}
+
+// onOwnTimeline reports whether this server may have begun its timeline itself. Such a one compares with no other.
+func (r *Race) onOwnTimeline() bool {
+	h, timeline := r.View.Sync.History, r.Postgres.Timeline
+	namesake := h.Timeline != 0 && (timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0) && r.Postgres.Received == 0
+	return r.Wrote && (namesake || timeline > max(r.View.History.Timeline(), 1))
+}
+
+// Contains reports whether all of the peer's WAL is a part of this member's.
+func (s Situation) Contains(p events.Peer) bool {
+	return p.Timeline == s.Postgres.Timeline && p.Position <= s.Position ||
+		p.Timeline != 0 && p.Timeline == s.Postgres.Parent && p.Position <= s.Postgres.ForkedAt
+}
+
+// hasCommitsOf reports whether this member has every acknowledged commit that the peer has. One on an earlier timeline has not
+// followed the key's leader yet, and its WAL beyond the fork was never acknowledged (S72).
+func (r *Race) hasCommitsOf(p events.Peer) bool {
+	h, own := r.View.Sync.History, r.Postgres
+	switch {
+	case p.Timeline == own.Timeline:
+		return r.Contains(p)
+	case p.Timeline == 0, p.Timeline > own.Timeline, quorum.Same(p.Name, r.View.Sync.Leader):
+		return false
+	case own.Timeline <= h.Timeline:
+		return true
+	default: // the leader has not recorded its new timeline, and this one may have come from the archive instead
+		return h.Fork != 0 && own.Parent == h.Timeline && (own.ForkedAt >= h.Fork || r.Contains(p))
+	}
 }
 
 // LacksVotes reports whether a quorum keeps this member from leading. An operator's failover to it overrides that, once the leader's

@@ -132,13 +132,22 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	if err := pg.AwaitArchiveGuard(ctx); err != nil {
 		return err
 	}
+	if act.Verify { // first, so that pre_promote doesn't run twice
+		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
+			return err
+		}
+		if err := pg.VerifyNames(ctx); err != nil {
+			r.Obstacle = true
+			return err
+		}
+	}
 	if err := pg.MayPromote(ctx, a.Snapshot().Settings.TTL); err != nil {
 		return err
 	}
 	if err := errors.Join(pg.ReserveTimelines(act.Taken), pg.ReserveUpTo(own, act.Above)); err != nil {
 		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
 	}
-	if act.Sync != nil {
+	if act.Sync != nil && !act.Verify {
 		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
 			return err
 		}

@@ -370,7 +370,7 @@ func (a *Agent) release(act fsm.ReleaseLeader) dcs.Txn {
 func (a *Agent) syncWrite(act fsm.WriteSync) dcs.Txn {
 	w := dcs.Write{Key: dcs.KeySync, Delete: true}
 	if !act.Delete {
-		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(events.Sync{Leader: a.opt.Name, Quorum: act.Quorum, Standbys: act.Standbys, Data: act.Data}))
+		w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(act.Key(a.opt.Name)))
 	}
 	t := dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0), versionGuard(dcs.KeySync, act.Version)}, Writes: []dcs.Write{w}}
 	if act.Term.Term != 0 {

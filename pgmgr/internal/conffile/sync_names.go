@@ -44,6 +44,17 @@ func (m *Manager) HeldFor(cfg spec.Config, role spec.Role) (HeldNames, error) {
 	return held, nil
 }
 
+// HeldWhileRunning is HeldFor for a server that runs. A standby without an upstream keeps the standbys that its file names. It may
+// be leaving recovery, even for an earlier run of the agent, and the sync key relies on them (S72).
+func (m *Manager) HeldWhileRunning(cfg spec.Config, role spec.Role, detached bool) (HeldNames, error) {
+	if role == spec.RoleReplica && detached {
+		if held, err := m.HeldFor(cfg, spec.RolePrimary); err != nil || held.On && strings.HasPrefix(held.Text, "ANY ") {
+			return held, err
+		}
+	}
+	return m.HeldFor(cfg, role)
+}
+
 // lines returns the lines to append to the configuration file, where the last setting of a name wins.
 func (h HeldNames) lines() string {
 	if !h.On {

@@ -64,7 +64,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
   CASE WHEN r.recovering THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
-  a.startup_waits, a.startup_pid, a.clients,
+  a.startup_waits, a.startup_pid, a.checkpointer, a.clients,
   pg_catalog.current_setting('ssl') = 'off' AS no_tls,
   a.sessions >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
     - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
@@ -99,6 +99,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r, (SELECT
     pg_catalog.max(COALESCE(wait_event, 'nothing')) FILTER (WHERE backend_type = 'startup') AS startup_waits,
     pg_catalog.max(pid) FILTER (WHERE backend_type = 'startup') AS startup_pid,
+    pg_catalog.max(pid) FILTER (WHERE backend_type = 'checkpointer') AS checkpointer,
     pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend') AS sessions,
     pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend' AND pid <> pg_catalog.pg_backend_pid()
       AND application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')) AS clients
@@ -116,6 +117,7 @@ type Row struct {
 	ReplayPaused       bool            `json:"replay_paused"`
 	StartupWaits       string          `json:"startup_waits"`
 	StartupPID         int             `json:"startup_pid"`
+	Checkpointer       int             `json:"checkpointer"`
 	ArchiveMode        string          `json:"archive_mode"`
 	NoTLS              bool            `json:"no_tls"`
 	NoWorkers          bool            `json:"no_workers"`

@@ -121,7 +121,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	st.Slots, st.SyncsSlots = r.SlotStates(), r.SyncsSlots == "on"
 	st.SlotTimeout = time.Duration(r.SlotTimeoutS) * time.Second
 	if !r.Recovering {
-		st.Position = events.LSN(r.Flushed)
+		st.Position, st.Checkpointer = events.LSN(r.Flushed), r.Checkpointer
 		st.Timeline = pgdata.ParseTimelineHex(r.TimelineHex)
 		st.SyncNames, st.SyncHeld = r.SyncNames, r.SyncHeld == "on"
 		st.RemoteApply = r.SyncCommit == "remote_apply"
@@ -148,6 +148,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 		st.Upstream, st.Streaming = spec.HostPort(r.Receiver.Conninfo), r.Receiver.Status == "streaming"
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
+	noteFork(cfg, st)
 	return r
 }
 
@@ -189,7 +190,8 @@ func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monito
 		return tl
 	}
 	id, err := m.IdentifyLocal(ctx, cfg)
-	if err != nil {
+	if err != nil || r.Received > r.Replayed { // it may have confirmed WAL of a timeline that replay has not entered
+		tl = max(tl, id.Timeline)
 		id.Timeline, err = m.TimelineAt(ctx, tl, events.LSN(max(r.Received, r.Replayed)))
 	}
 	if err != nil {
@@ -198,6 +200,16 @@ func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monito
 	}
 	m.Monitor.Learn(r, id.Timeline)
 	return max(tl, id.Timeline)
+}
+
+// noteFork says where the timeline of a detached standby begins. Without that it only gets fewer votes.
+func noteFork(cfg spec.Config, st *events.PostgresState) {
+	if st.ConfiguredUpstream != "" || st.Timeline <= 1 {
+		return
+	}
+	if history, _, err := pgdata.ReadLineage(cfg.DataDir, st.Timeline); err == nil && len(history) > 0 {
+		st.Parent, st.ForkedAt = history[len(history)-1].Timeline, history[len(history)-1].LSN
+	}
 }
 
 // mayConflict reports whether a wait event of the startup process is one of a recovery conflict.

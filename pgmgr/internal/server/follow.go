@@ -68,7 +68,11 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 			}
 			return fail.Refused("leave the upstream", errNeedsRestart)
 		}
-		changed, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, upstream)
+		held, err := m.Conf.HeldWhileRunning(m.Config(), spec.RoleReplica, upstream == nil)
+		if err != nil {
+			return err
+		}
+		changed, err := m.Conf.WriteWithNames(ctx, spec.RoleReplica, upstream, held)
 		if err != nil {
 			return err
 		}

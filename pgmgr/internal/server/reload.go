@@ -59,7 +59,7 @@ func (m *Manager) rewriteConfig(ctx context.Context) (changed bool, err error) {
 			return false, fail.Unavailable("find the standby's upstream", err)
 		}
 	}
-	held, err := m.Conf.HeldFor(cfg, role)
+	held, err := m.Conf.HeldWhileRunning(cfg, role, conninfo == "")
 	if err != nil {
 		return false, err
 	}

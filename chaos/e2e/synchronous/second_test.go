@@ -1,0 +1,83 @@
+package synchronous
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+)
+
+// withRecovery gives all members a restore_command that needs 0.2 s to find nothing, so that a new stream takes its time.
+func withRecovery(more string) func(*cluster) {
+	return func(c *cluster) {
+		for _, n := range c.Nodes() {
+			c.must(n.AmendConfig("\npostgresql:\n", "\npostgresql:\n  recovery_conf: {restore_command: 'sleep 0.2; false'"+more+"}\n"))
+		}
+	}
+}
+
+func (c *cluster) crashBackend() {
+	c.t.Helper()
+	var pid int
+	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"))
+	c.must(syscall.Kill(pid, syscall.SIGKILL))
+}
+
+// survives kills a host, and requires another primary with every acknowledged row before that host is back.
+func (c *cluster) survives(dead *sandbox.Node) {
+	c.t.Helper()
+	c.kill(dead)
+	var next int
+	c.await("another member takes over", func() bool { next = slices.IndexFunc(c.Nodes(), c.serves); return next >= 0 })
+	c.goesOn(c.Nodes()[next])
+	c.hasAllRows(c.Nodes()[next])
+	c.must(dead.PowerOn())
+	c.lostNothing()
+}
+
+func TestAQuorumSurvivesADeathDuringAChange(t *testing.T) {
+	testset.OnlyAll(t)
+	// The end of recovery lasts for as long as the member's directory has that file.
+	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
+	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}}, withRecovery(holdUp))
+	switchover := func(from, to *sandbox.Node) {
+		_, _ = from.Switchover(c.ctx, from.Name(), to.Name()) // it fails if the successor dies first
+	}
+
+	t.Log("the successor dies in its promotion")
+	leader, successor, _ := c.roles()
+	dir := filepath.Dir(successor.DataDir())
+	c.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	go switchover(leader, successor)
+	c.await("its recovery is ending", func() bool { _, err := os.Stat(dir + "/held"); return err == nil })
+	c.survives(successor)
+	c.must(os.Remove(dir + "/hold"))
+
+	t.Log("the successor dies after its first commit")
+	leader, successor, _ = c.roles()
+	go switchover(leader, successor)
+	c.must(c.writers[successor].Await(c.ctx, 1, time.Since(c.origin)))
+	c.survives(successor)
+
+	t.Log("the primary dies after the first commit since a crash")
+	c.crashBackend()
+	c.must(c.writers[c.primary].Await(c.ctx, 2, time.Since(c.origin)))
+	c.survives(c.primary)
+}
+
+func TestTheOnlyStandbyTakesOverFromAPrimaryInCrashRecovery(t *testing.T) {
+	testset.OnlyAll(t)
+	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode, Nodes: 2, Witnesses: 1}}, withRecovery(""))
+	var pid int // the postmaster waits some seconds for this one, before it recovers
+	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"))
+	c.must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.crashBackend()
+	c.throughout(2*time.Second, "the sync key names the standby", func() bool { return len(c.view().Sync.Standbys) == 1 })
+	c.survives(c.primary)
+}

@@ -1,0 +1,177 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// Before a promotion, the successor claims the sync key: it writes one that stays true when its server accepts writes. In quorum mode
+// the first commits wait for the other members of the key, which so stay in it (S72). Otherwise the key names no standby.
+
+// unclaimed reports whether the sync key has to be claimed before this member's server becomes writable.
+func (s *State) unclaimed() bool {
+	k := s.syncKey()
+	borne := k.History.Fork != 0 && !s.Sync.Unverified && quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
+	return s.Settings.Sync && (!quorum.Same(k.Leader, s.Self) || len(k.Standbys) > 0 && !borne || !s.settled())
+}
+
+// beforePromotion returns synchronous_standby_names for the moment when the server leaves recovery, and whether it has to be
+// verified. In strict mode a standby has made commits wait all along.
+func (s *State) beforePromotion() (names *events.SyncNames, verify bool) {
+	if !s.Settings.Sync {
+		return nil, false
+	}
+	names = new(s.Sync.First)
+	names.Hold = s.Settings.SyncStrict
+	return names, len(s.syncKey().Standbys) > 0 && !names.Hold
+}
+
+// claim returns the sync key for this member's promotion, and what its first commits wait for.
+func (s *State) claim() (events.Sync, events.SyncNames) {
+	empty := events.Sync{Leader: s.Self}
+	switch forced := s.situation().Chosen() && s.Store.Handed == 0 && !s.race().Complete(); {
+	case s.Sync.Unverified:
+		return empty, s.Sync.First
+	case forced, s.behind(), !s.standbyUp():
+		return empty, events.SyncNames{}
+	}
+	k, first := s.quorum().Inherit(s.heirs())
+	if len(k.Standbys) > 0 {
+		k.History = events.SyncHistory{Timeline: s.pg().Timeline, Fork: max(s.position(), s.Store.Handed)}
+	}
+	return k, first
+}
+
+// heirs sorts the other members of the sync key by what the key, their own keys and their answers in a race say of them.
+func (s *State) heirs() (h quorum.Heirs) {
+	k, timeline := s.syncKey(), s.pg().Timeline
+	// Otherwise the last leader may have begun a timeline with the number that this promotion will get.
+	noneLater := s.Store.Handed != 0 || k.History.Timeline != 0 &&
+		(quorum.Same(k.Leader, s.Self) || k.History == events.SyncHistory{Timeline: timeline})
+	for _, n := range quorum.Passed(k, s.Self).Standbys {
+		var p events.Peer
+		if i := slices.IndexFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == n }); i >= 0 && s.Phase == Racing {
+			p = s.Race.Peers[i]
+		}
+		exact := p.Reachable && !p.Primary && !p.AtLeast
+		follows := exact && s.situation().Contains(p)
+		if !noneLater && !follows || p.Timeline > timeline || s.situation().PeerReplaced(p) {
+			continue
+		}
+		h.Related = append(h.Related, n)
+		m, _ := s.view().Member(n)
+		likely := s.Store.Handed != 0 || m.State == "running" && !m.IsPrimary()
+		if follows || !exact && likely && !s.fellSilent(n) {
+			h.Expected = append(h.Expected, n)
+		}
+		if follows && p.Timeline == timeline && p.Position == s.position() {
+			h.Level = append(h.Level, n)
+		}
+	}
+	return h
+}
+
+// fellSilent reports whether the member's heartbeats have arrived before, and don't now.
+func (s *State) fellSilent(n events.NodeName) bool { return s.Hears(n).Since != 0 && s.Hears(n).Once }
+
+// syncHistory returns what a sync key with standbys has to say of this leader's history.
+func (s *State) syncHistory() events.SyncHistory {
+	switch k := s.syncKey(); {
+	case s.primaryUp() && s.pg().Data.ID != "" && (s.Settings.SyncQuorum || k.History.Timeline != 0 && k.Quorum > 0):
+		return events.SyncHistory{Timeline: s.pg().Timeline}
+	case !s.primaryUp() && quorum.Same(k.Leader, s.Self):
+		return k.History
+	default:
+		return events.SyncHistory{}
+	}
+}
+
+// claimRule comes before every promotion.
+func claimRule(due func(*State) bool) rule {
+	return rule{
+		id: "claim-sync", when: func(s *State) (bool, string) {
+			switch {
+			case !s.Settings.Sync:
+				return false, "synchronous mode is off"
+			case !due(s) || !s.mayActAsLeader():
+				return false, "no promotion is due"
+			case !s.unclaimed():
+				return false, "the sync key is claimed"
+			case s.Sync.Lost != "":
+				return true, "this member holds the leader lock, and the promotion waits for the sync key: " + s.Sync.Lost
+			default:
+				return true, "this member holds the leader lock; before the promotion, the sync key must name only members that will have its commits"
+			}
+		},
+		do: func(e *effects) {
+			if k := e.syncKey(); !quorum.Same(k.Leader, e.Self) || len(k.Standbys) > 0 {
+				before := quorum.Passed(k, e.Self)
+				e.Sync.keepBefore(before.Standbys, k.Quorum, e.syncData(before))
+			}
+			if e.InFlight(WriteSync{}) {
+				return
+			}
+			k, first := e.claim()
+			e.Sync.waitFirstFor(first)
+			e.writeSync(WriteSync{Standbys: k.Standbys, Quorum: k.Quorum, History: k.History})
+		},
+		status: func(s *State) string {
+			switch s.Sync.Lost {
+			case "":
+				return "promoted self to leader by acquiring session lock"
+			case syncRefused:
+				return "Postponing promotion because synchronous replication state was updated by somebody else"
+			default:
+				return "Postponing promotion because " + s.Sync.Lost
+			}
+		},
+	}
+}
+
+// unclaimWait bounds the work on the sync key before the leader key is released.
+const unclaimWait = time.Second
+
+// unclaimRule restores the sync key after a promotion that did not happen. The members that it named before still have
+// all commits. Otherwise only this member could lead.
+func unclaimRule() rule {
+	return rule{
+		id: "unclaim-sync", when: func(s *State) (bool, string) {
+			switch d := s.Demote; {
+			case d.Stage != demoteRelease || !s.Settings.Sync || len(s.Sync.Before) == 0:
+				return false, "the sync key was not claimed for a promotion that failed"
+			case d.Until != 0 && s.Now >= d.Until:
+				return false, "the sync key could not be restored in time"
+			case s.Postgres.At <= d.StageAt:
+				return true, "finding out whether PostgreSQL has left recovery"
+			case !s.unpromoted():
+				return false, "PostgreSQL may have accepted writes that no other member has"
+			case len(s.syncKey().Standbys) > 0:
+				return false, "the sync key names the members that had all commits before the promotion"
+			default:
+				return true, "PostgreSQL has not left recovery, so the members that had all commits before may lead: " +
+					quorum.Join(s.Sync.Before, ", ")
+			}
+		},
+		do: func(e *effects) {
+			if e.Demote.Until == 0 {
+				e.Demote.Until = e.Now.Add(unclaimWait)
+			}
+			if e.Postgres.At <= e.Demote.StageAt {
+				e.order(ObservePostgres{})
+			} else {
+				e.writeSync(WriteSync{Standbys: e.Sync.Before, Quorum: e.Sync.BeforeQuorum, Data: e.Sync.BeforeData})
+			}
+		},
+	}
+}
+
+// unpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
+// before it accepts writes, and updates the control file at about the same time. Both are checked, because a reload in
+// between may put the signal file back.
+func (s *State) unpromoted() bool {
+	p := s.pg()
+	return !p.Running && p.Data.Standby && !p.Data.WasPrimary()
+}

@@ -1,0 +1,66 @@
+package fsm
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+)
+
+// A stream that has ended says nothing against its standby if the primary has ended it. So the leader weakens the sync key only when
+// it has seen its own server work since, and the standbys have had the time to connect again (S73).
+
+const (
+	// reconnectAtLeast covers two of PostgreSQL's pauses between attempts to connect.
+	reconnectAtLeast = 10 * time.Second
+	// endVotesEvery is how often the sync key gets a new version meanwhile.
+	endVotesEvery = time.Second
+)
+
+// reconnectLimit is how long commits wait for the standbys after a start, crash or promotion.
+func (s *State) reconnectLimit() time.Duration { return max(reconnectAtLeast, s.Settings.RetryTimeout) }
+
+// noteReconnecting takes an observation of a primary, before that is recorded as served.
+func (s *State) noteReconnecting() {
+	p, since := s.pg(), s.Sync.Reconnecting
+	if s.Settings.Sync && (p.PID != s.Postgres.Served || p.Timeline != s.Postgres.Led || p.Checkpointer != s.Sync.Checkpointer) {
+		since = s.Now
+		s.Sync.forgetFailure()
+	}
+	s.Sync.awaitStandbys(since, p.Checkpointer)
+	if since != 0 && s.Store.Read != 0 && !s.quorum().AwaitsReturn() {
+		s.Sync.awaitStandbys(0, p.Checkpointer)
+	}
+}
+
+// reconnecting returns the standbys that commits wait for, and that still have the time to connect.
+func (s *State) reconnecting() (out []events.NodeName) {
+	if s.Sync.Reconnecting == 0 || s.Now.Sub(s.Sync.Reconnecting) >= s.reconnectLimit() {
+		return nil
+	}
+	for _, n := range slices.Concat(s.syncKey().Standbys, events.ReadSyncNames(s.pg().SyncNames).Names) {
+		if killed := s.fellSilent(n) && s.Hears(n).Last.Pulse == events.PulseGone; !killed {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// noteStreamReports takes a new view. A standby often learns of the primary's crash before the primary's agent does.
+func (e *effects) noteStreamReports(next events.ClusterView) {
+	changed := func(n events.NodeName) bool {
+		was, _ := e.view().Member(n)
+		is, registered := next.Member(n)
+		return registered && is.ReplicationState != was.ReplicationState
+	}
+	if e.Phase == Leading && slices.ContainsFunc(e.syncKey().Standbys, changed) {
+		e.Sync.noteReport(e.Now)
+		e.order(ObservePostgres{})
+	}
+}
+
+// weakens reports whether the step makes the key claim less.
+func weakens(step quorum.Step, k events.Sync) bool {
+	return step.Write && !quorum.OfKey(events.Sync{Standbys: step.Standbys, Quorum: step.Quorum}).Implies(quorum.OfKey(k))
+}
