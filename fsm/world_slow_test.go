@@ -110,6 +110,8 @@ func (n *node) promoteSlowly(o Ordered, over func()) bool {
 			}
 			n.later(w.pace, await)
 			return
+		case p.rogue != 0: // it only gets its deadline
+			p.arm(n.s.Freshest(a.Fence))
 		}
 		n.finished(o, class, events.Result{Postgres: new(p.observe())})
 		over()
