@@ -180,7 +180,11 @@ func archiveRemedy(s *fsm.State) string {
 	const check = "Check the WAL archive, and the network to it. "
 	pg, patience := s.Postgres.State, s.ArchiveRule().Patience
 	if patience > 0 && (pg.ArchiveCall.Guarded || pg.BypassesArchive && s.Phase == fsm.Promoting) {
-		return check + fmt.Sprintf("The member goes on without the archive when a call has delivered nothing for %s.", patience)
+		remedy := check + fmt.Sprintf("The member goes on without the archive when a call has delivered nothing for %s.", patience)
+		if patience > max(time.Minute, s.Settings.TTL) {
+			remedy += " `regent edit-config -s primary_start_timeout=60` shortens that. Commits that only the archive has are lost then."
+		}
+		return remedy
 	}
 	return check + "If the call hangs although the archive works again, restart this member's agent."
 }

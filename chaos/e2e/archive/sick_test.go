@@ -110,7 +110,7 @@ func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 	}{
 		{"slow-14", slow, inQuorum + strict, 14, 0, dies},
 		{"slow-pgBackRest", slow, inQuorum, 15, 0, dies},
-		{"fails", fails, inQuorum + strict + impatient, 15, 0, dies},
+		{"fails", fails, inQuorum + impatient, 15, 0, dies},
 		{"fails-async", fails, impatient, 15, 0, dies},
 		{"hangs", hangs, inQuorum + strict, 17, 0, dies},
 		{"hangs-12", hangs, inQuorum + strict, 12, 0, dies},

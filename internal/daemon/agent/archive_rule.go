@@ -53,8 +53,6 @@ func (a *Agent) applyArchiveRule() {
 }
 
 func (a *Agent) bypassArchive(ctx context.Context, o fsm.Ordered, act fsm.BypassArchive) {
-	ctx, cancel := context.WithTimeout(ctx, act.Timeout)
-	defer cancel()
 	a.applyArchiveRule()
 	err := a.opt.Postgres.AskArchiveAhead(ctx, act.Timeline, act.For)
 	if err != nil {

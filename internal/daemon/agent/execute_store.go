@@ -172,6 +172,8 @@ func (a *Agent) timeout(action fsm.Action) time.Duration {
 		return forever
 	case fsm.RenewTarget:
 		return act.Timeout
+	case fsm.BypassArchive:
+		return act.Timeout
 	case fsm.ProbePeers, fsm.AskFailsafe: // each member has its own timeout
 		return forever
 	case fsm.Checkpoint, fsm.PrepareStop, fsm.AskPosition, fsm.SyncSlots:
