@@ -215,7 +215,7 @@ bench-chart: ## the Helm chart's defaults with a slow or absent API server, and 
 bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s
 	@go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
 bench-archive: setup ## outage and calls of restore_command with a slow, failing or hanging archive, beside Patroni; 100 s means no end
-	@go test -run '^$$' -bench '^BenchmarkSickArchive$$' -benchtime 1x -timeout 2h ./chaos/e2e/archive $(ARGS)
+	@go test -run '^$$' -bench '^Benchmark(SickArchive|Quorum)$$' -benchtime 1x -timeout 2h ./chaos/e2e/archive $(ARGS)
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms
 	@go test -run '^$$' -bench '^BenchmarkWhyAmongAMillionEvents$$' -benchtime 36x -timeout 0 ./internal/explain/story
 

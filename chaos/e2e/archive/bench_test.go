@@ -46,15 +46,15 @@ func BenchmarkSickArchive(b *testing.B) {
 	}
 }
 
-// measured starts two members on etcd.
-func measured(b *testing.B, program sandbox.Program, synchronous, restores bool) *archive {
+// startedAs starts a cluster on etcd, and writes its first rows.
+func startedAs(b *testing.B, program sandbox.Program, restores bool, o sandbox.Options) *archive {
 	store, err := sandbox.StartStore(b.Context(), sandbox.Etcd3Store, pgtest.Tool(b, "etcd", "/usr/bin/etcd"), pgtest.SocketDir(b)+"/store")
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { _ = store.Close() }) // what stays behind fails the run
-	a := archived(b, plainCopy, restores,
-		sandbox.Options{Nodes: 2, Sync: synchronous, Store: store.Section(), Patroni: pgtest.Tool(b, "patroni", "/usr/bin/patroni")})
+	o.Store = store.Section()
+	a := archived(b, plainCopy, restores, o)
 	if restores {
 		a.allowFaults()
 	}
@@ -65,6 +65,12 @@ func measured(b *testing.B, program sandbox.Program, synchronous, restores bool)
 	a.write(1)
 	a.commit()
 	a.haveAll(a.Nodes()...)
+	return a
+}
+
+// measured starts two members.
+func measured(b *testing.B, program sandbox.Program, synchronous, restores bool) *archive {
+	a := startedAs(b, program, restores, sandbox.Options{Nodes: 2, Sync: synchronous, Patroni: pgtest.Tool(b, "patroni", "/usr/bin/patroni")})
 	a.await("the standby can take over", func() error {
 		out, _ := a.regent("list") // only the output matters
 		up := strings.Count(out, "| running") + strings.Count(out, "| streaming")
