@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // Two members branch off the same timeline, one after the other. The second one takes another number, so that the first
@@ -106,5 +108,26 @@ func TestAReservationThatWasInVainHoldsNobodyUp(t *testing.T) {
 	b.startReplica(a).awaitStreaming(a)
 	if _, err := os.Stat(path); err == nil {
 		t.Error("the reservation is still there")
+	}
+}
+
+// The standby's control file is still on the first timeline, and PostgreSQL searches from there up to the first missing number.
+func TestACrashedStandbyFindsItsWALBeyondASkippedTimeline(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	c := replicaOf(t, "c", a)
+	a.stop()
+	b.must("reserve", b.ReserveUpTo(1, 2))
+	b.promote()
+	c.stop()
+	c.startReplica(b).awaitStreaming(b)
+	b.sql("CREATE TABLE confirmed ()")
+	c.awaitReplayed(b)
+	c.must("crash", c.Stop(c.ctx(), StopOptions{Mode: keeper.StopImmediate}))
+	c.must("start", c.Start(c.ctx(), StartOptions{Standby: true}))
+	if tl := c.promote(); tl != 4 || c.sql("SELECT to_regclass('confirmed')") != "confirmed" {
+		t.Errorf("promoted to timeline %d, want 4 and the table of timeline 3", tl)
 	}
 }

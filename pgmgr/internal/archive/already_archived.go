@@ -57,8 +57,8 @@ func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path str
 	return ok && sameWALFile(path, fetched)
 }
 
-// ReservedMark begins a history file that only keeps a timeline's number from being used again. Any other under that name
-// serves as well.
+// ReservedMark begins a history file that only keeps a timeline's number from being used again. The cluster has given that timeline
+// up, so in the archive this file and the real one stand in for each other.
 const ReservedMark = "# begun by another member, as the store says\n"
 
 // sameWALFile compares a file with its copy in the archive. For a partial segment any copy will do. Recovery never
@@ -72,7 +72,8 @@ func sameWALFile(path, archived string) bool {
 		theirs, _ := os.ReadFile(archived)
 		a, _ := pgdata.ParseHistory(string(ours))
 		b, _ := pgdata.ParseHistory(string(theirs))
-		return len(b) > 0 && (pgdata.SameSwitches(a, b) || bytes.HasPrefix(ours, []byte(ReservedMark)))
+		reserved := bytes.HasPrefix(ours, []byte(ReservedMark)) || bytes.HasPrefix(theirs, []byte(ReservedMark))
+		return len(b) > 0 && (pgdata.SameSwitches(a, b) || reserved)
 	}
 	ours, err := digestOf(path, -1)
 	theirs, unread := digestOf(archived, -1)

@@ -37,3 +37,19 @@ func TestTheArchivesPathIsTakenFromARefusalOnly(t *testing.T) {
 		}
 	}
 }
+
+// A successor that died in its promotion comes back with the real file of a number that the next one has reserved.
+func TestAReservedHistoryBlocksNoOtherOfItsName(t *testing.T) {
+	const begun, other, reserved = "1\t0/3000100\treason\n", "1\t0/3000200\treason\n", ReservedMark + "1\t0/1\treserved\n"
+	for texts, want := range map[[2]string]bool{{begun, reserved}: true, {reserved, begun}: true, {begun, other}: false} {
+		paths := [2]string{t.TempDir() + "/00000002.history", t.TempDir() + "/00000002.history"}
+		for i, path := range paths {
+			if err := os.WriteFile(path, []byte(texts[i]), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := sameWALFile(paths[0], paths[1]); got != want {
+			t.Errorf("%q counts as archived by %q: %t", texts[0], texts[1], got)
+		}
+	}
+}

@@ -53,8 +53,8 @@ const endable = `trap 'exit 1' USR1; `
 // subshell can always be killed, even if the command hangs in the kernel.
 func guarded(c spec.Config) string {
 	command := c.StandbyRestoreCommand()
-	if strings.ContainsAny(command, "#\n") {
-		command += "\n"
+	if strings.ContainsAny(command, "#\n") { // a comment would hide the rest, and pg_rewind reads only one line
+		command = "eval " + quoted(command)
 	}
 	script := strings.ReplaceAll(quoted(scriptFile(c)), "%", "%%")
 	return endable + `_file=%f _to="%p"; command . ` + script + ` 2>/dev/null; ( ( ` + command + ` ); exit ); exit`

@@ -124,3 +124,15 @@ func TestAPromotionThatMayLackCommitsAsksAfresh(t *testing.T) {
 		g.gaveUp = true
 	}
 }
+
+// pg_rewind reads only the first line of the setting.
+func TestTheGuardKeepsACommandOnOneLineAndItsMeaning(t *testing.T) {
+	for _, command := range []string{
+		"exit 7 # it's a comment", `f=%f; [ "${f#0}" != '%f' ] && exit 7`, "case %f in 0*) exit 7 ;; esac", "exit $((15 %% 8));",
+	} {
+		c := standby(t, command)
+		if _, status := ask(c, "/bin/sh", next, "pg_wal/"+next); status != 7 || strings.Contains(guarded(c), "\n") {
+			t.Errorf("status %d of %q", status, guarded(c))
+		}
+	}
+}

@@ -3,8 +3,10 @@ package server
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,17 +121,17 @@ func isReserved(c spec.Config, tl events.Timeline) bool {
 	return strings.HasPrefix(string(b), reservedMark)
 }
 
-// dropReserved removes the reservations of a promotion that did not happen. Those below the server's own timeline stay,
-// because its standbys request them.
+// dropReserved removes the reservations of a promotion that did not happen. Those below a real timeline stay: standbys request them,
+// and recovery searches from the control file's timeline only up to the first missing number.
 func (m *Manager) dropReserved(c pgdata.Control) {
 	cfg := m.Config()
 	newer, err := pgdata.NewerHistories(cfg.DataDir, c.Timeline())
 	if err != nil {
 		return // dropHalfReceived logs it
 	}
-	for tl := range newer {
+	for _, tl := range slices.Backward(slices.Sorted(maps.Keys(newer))) {
 		if !isReserved(cfg, tl) {
-			continue
+			return
 		}
 		if err := os.Remove(cfg.WALPath(pgdata.HistoryFile(tl))); err != nil && !errors.Is(err, os.ErrNotExist) {
 			m.Log.Warn("cannot remove the history file of a reserved timeline", "timeline", uint32(tl), "err", err)
