@@ -50,6 +50,8 @@ type BypassWork struct {
 	StreamBy events.Instant `json:"stream_by,omitempty"`
 	// Complete is set if this member has every acknowledged commit, should it get the leader lock now.
 	Complete bool `json:"complete,omitempty"`
+	// Needed is set once the leader has been found to lack WAL that this standby needs. Only the archive can bring that.
+	Needed bool `json:"needed,omitempty"`
 	// Restarted is set once the standby has been restarted to end a call.
 	Restarted bool `json:"restarted,omitempty"`
 	// Called is when a wait for the archive last excused a promotion that replays nothing.

@@ -3,6 +3,7 @@ package fsm
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -17,6 +18,8 @@ const (
 	briefWait = 5 * time.Second
 	// briefFor is how long that holds for a member that neither leads nor gets a stream. It may need a slow archive after all.
 	briefFor = 30 * time.Second
+	// spareWait is how long a call may hang before a standby is restarted although commits go on without it. Readers pay for that.
+	spareWait = 20 * time.Second
 	// longWait is the least that a promotion waits for a call that may bring commits.
 	longWait = time.Minute
 	// replayRate is how many bytes of WAL a restarted standby is assumed to replay in a second.
@@ -37,7 +40,7 @@ func (s *State) ArchiveRule() events.ArchiveRule {
 	case s.seeksLeader():
 		r.Optional = early && s.Settings.Sync && s.inSync(s.Self)
 	default:
-		r.Optional, r.SkipHistory = early && s.wantsStream(), s.Now < w.StreamBy
+		r.Optional, r.SkipHistory = early && s.wantsStream() && !w.Needed, s.Now < w.StreamBy && !w.Needed
 		if r.SkipWAL = r.SkipWAL || r.SkipHistory; s.beforeFork() {
 			r.Forks = s.switchesFrom(s.ownTimeline())
 		}
@@ -98,9 +101,11 @@ func (e *effects) keepArchiveRule() {
 		w.Complete = e.otherLeads() // only a member with all WAL is handed the lock
 	}
 	if !e.inChange() {
-		w.Since, w.StreamBy, w.Restarted = 0, 0, false
+		w.Since, w.StreamBy, w.Restarted, w.Needed = 0, 0, false, false
 		return
 	}
+	// Each replayed segment withdraws the finding that the WAL is gone, but the next one has to come from the archive too.
+	w.Needed = e.stranded() || w.Needed && w.Since >= e.Store.LeaderSince && !e.Postgres.Lasts
 	// The wait for the new stream begins when PostgreSQL can ask for one.
 	cannotAsk := !p.Running || p.ArchiveCall.For > 0 && !p.ArchiveCall.Guarded || w.Since == 0 || e.seeksLeader()
 	if e.wantsStream() && (e.leaderPromotes() || e.beforeFork() && (cannotAsk || e.Postgres.Lasts)) {
@@ -130,6 +135,8 @@ func archiveHangsRule() rule {
 				return false, "PostgreSQL has not just been seen in recovery"
 			case patience == 0 || p.ArchiveCall.For < patience+replay:
 				return false, "restore_command may still answer"
+			case s.Phase != Promoting && s.anotherConfirms() && p.ArchiveCall.For < spareWait:
+				return false, "restore_command may still answer, and another standby confirms commits"
 			default:
 				return true, s.ArchiveWait() + "; only a restart of the standby ends that call"
 			}
@@ -141,6 +148,13 @@ func archiveHangsRule() rule {
 		},
 		status: says("restart initiated"),
 	}
+}
+
+// anotherConfirms reports whether another synchronous standby streams, and the primary has not changed.
+func (s *State) anotherConfirms() bool {
+	return !s.beforeFork() && !s.leaderPromotes() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+		return m.Name != s.Self && m.ReplicationState == "streaming" && s.inSync(m.Name)
+	})
 }
 
 // ArchiveWait says which call of restore_command holds this member up, or is empty. Outside a change of the primary, a standby

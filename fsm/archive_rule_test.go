@@ -59,6 +59,9 @@ func TestHowAStandbyUsesTheArchive(t *testing.T) {
 	impatient := func(s *State) { s.Settings.PrimaryStartTimeout = 0 }
 	noStream := func(s *State) { s.Settings.Tags.NoStream = true }
 	forked := func(s *State) { trioNoStream(s); trioForkAt(100)(s) }
+	gone := func(s *State) { s.Rejoin.Gone, s.Rejoin.Leader, s.Postgres.Lasts = true, "a", false }
+	replays := func(s *State) { s.Rejoin.replays() }
+	replaced := func(s *State) { after(time.Second)(s); trioOtherPromotes(s); s.Store.LeaderSince = s.Now }
 	const awaited, brief = "patience 5m0s, once", "patience 5s, once"
 	trioCases[string]{
 		"it streams":                 {trioInTurn(trioAsIs), "off"},
@@ -66,6 +69,9 @@ func TestHowAStandbyUsesTheArchive(t *testing.T) {
 		"the same, long ago":         {trioInTurn(trioNoStream, after(briefFor)), "patience 0s"},
 		"the same, in maintenance":   {trioInTurn(trioNoStream, trioPaused), "off"},
 		"the same, tagged nostream":  {trioInTurn(noStream, trioNoStream), "off"},
+		"the leader lacks its WAL":   {trioInTurn(trioNoStream, gone), "patience 0s"},
+		"the archive brings that":    {trioInTurn(forked, gone, replays), "patience 0s, forks"},
+		"the next one may have it":   {trioInTurn(trioNoStream, gone, replaced), "patience 5s, no WAL, no history"},
 		"a restored backup":          {trioInTurn(trioRacing, func(s *State) { s.Postgres.State.Data.Restored = true }), "off"},
 		"a race":                     {trioInTurn(trioRacing), "patience 0s"},
 		"a synchronous race":         {trioInTurn(trioSynchronous, trioRacing), "patience 5s"},
@@ -119,7 +125,14 @@ func TestAPromotionIsAbandonedOnlyOnFreshFactsAndOnlyOnce(t *testing.T) {
 
 func TestOnlyAStandbyThatCommitsWaitForIsRestartedForAHangingCall(t *testing.T) {
 	promoting := func(change func(*State)) func(*State) { return trioInTurn(trioLeavingRecovery, change) }
+	spare := func(s *State) {
+		trioSynchronous(s)
+		s.Store.View.Sync.Standbys, s.Store.View.Members[2].ReplicationState = []events.NodeName{"b", "c"}, "streaming"
+	}
 	trioCases[bool]{
+		"another one confirms":        {spare, false},
+		"the same, and it hangs on":   {trioInTurn(spare, trioInCall(spareWait, false)), true},
+		"the same, with a new leader": {trioInTurn(spare, trioForkAt(100)), true},
 		"an asynchronous standby":     {trioAsIs, false},
 		"a synchronous standby":       {trioSynchronous, true},
 		"the same, while it votes":    {trioVoted, false},
