@@ -194,6 +194,18 @@ func TestOnEachVersionTheFirstCommitWaitsForTheQuorum(t *testing.T) {
 	b.firstCommitWaits()
 }
 
+// An agent that restarts during a promotion may name other standbys than its former run.
+func TestNamingStandbysAsRecoveryEndsLeavesNoSignalFile(t *testing.T) {
+	t.Parallel()
+	testset.OnlyAll(t)
+	b := replicaOf(t, "b", newNode(t, "a").startPrimary()).synced(false)
+	b.must("remove it, as PostgreSQL does before recovery_end_command", os.Remove(b.config().DataPath(spec.StandbySignal)))
+	b.must("name the standbys", b.HoldBefore(b.ctx(), events.SyncNames{Names: []events.NodeName{"c"}, Any: 1}))
+	if _, err := os.Stat(b.config().DataPath(spec.StandbySignal)); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("standby.signal is back: %v", err)
+	}
+}
+
 // Commits that wait for a standby that is gone can take up every connection, the superusers' too. They
 // are released all the same.
 func TestNobodyIsNamedWithoutAConnectionLeft(t *testing.T) {
