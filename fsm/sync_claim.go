@@ -64,7 +64,9 @@ func (s *State) heirs() (h quorum.Heirs) {
 		h.Related = append(h.Related, n)
 		m, _ := s.view().Member(n)
 		likely := s.Store.Handed != 0 || m.State == "running" && !m.IsPrimary()
-		if follows || !exact && likely && !s.fellSilent(n) {
+		// A deposed leader may still send WAL to a standby that has not voted.
+		final := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
+		if follows && final || !exact && likely && s.noneAhead() && !s.fellSilent(n) {
 			h.Expected = append(h.Expected, n)
 		}
 		if follows && p.Timeline == timeline && p.Position == s.position() {
@@ -72,6 +74,15 @@ func (s *State) heirs() (h quorum.Heirs) {
 		}
 	}
 	return h
+}
+
+// noneAhead reports whether no standby of the sync key can have WAL that this member lacks. Commits must not wait for one that
+// has: once pointed at the new primary, it confirms all of them up to its own position, and gets none. A race needs the answers of
+// all standbys only if commits wait for just one.
+func (s *State) noneAhead() bool {
+	k := s.syncKey()
+	ledLast := quorum.Same(k.Leader, s.Self) && k.History.Fork == 0
+	return s.Store.Handed != 0 || ledLast || s.Phase != Racing && s.Settings.SyncCount <= 1
 }
 
 // fellSilent reports whether the member's heartbeats have arrived before, and don't now.

@@ -61,6 +61,26 @@ func TestWhatASuccessorInheritsInAFailover(t *testing.T) {
 	}.check(t, trioWith(trioElected, trioLocked), trioClaim)
 }
 
+func TestCommitsDoNotWaitForAStandbyThatMayHaveDiverged(t *testing.T) {
+	const nothing, named = " | ", "c | ANY 1 (c)"
+	waitsForBoth := func(s *State) { s.Settings.SyncCount, s.Store.View.Sync.Quorum = 2, 0 }
+	silent := func(s *State) { s.Race.Peers[0] = events.Peer{Name: "c"} }
+	attached := func(s *State) { s.Race.Peers[0].Detached = nil }
+	seized := func(s *State) { s.Takeover.Sent = &SeizeLeader{} }
+	led := func(s *State) { s.Store.View.Sync.Leader, s.Store.View.Sync.Standbys = "b", []events.NodeName{"c"} }
+	restarted := func(s *State) { led(s); s.Phase, s.Store.View.Sync.History.Fork = Following, s.position() }
+	trioCases[string]{
+		"it has voted":                           {seized, named},
+		"it has not, and the leader may live":    {trioInTurn(attached, seized), nothing},
+		"it has not, and the lease is over":      {attached, named},
+		"it has not answered":                    {silent, nothing},
+		"it is still replaying":                  {func(s *State) { s.Race.Peers[0].AtLeast = true }, nothing},
+		"all of its WAL is from this member":     {trioInTurn(silent, led), named},
+		"the agent has restarted since the race": {restarted, nothing},
+		"it has, and that race needed all votes": {func(s *State) { restarted(s); s.Settings.SyncCount = 1 }, named},
+	}.check(t, trioWith(trioElected, trioLocked, waitsForBoth), trioClaim)
+}
+
 func TestWhatASuccessorInheritsInAHandover(t *testing.T) {
 	handed := trioInTurn(func(s *State) { s.Store.Handed = s.position() },
 		trioPublishes("a", func(m *events.Member) { m.Role, m.State = "demoted", "stopped" }))
@@ -83,7 +103,15 @@ func TestWhenAVoteFromAnEarlierTimelineCounts(t *testing.T) {
 	}
 	diverged := func(s *State) { s.Race.Peers[0].Position = 500 }
 	recorded := func(s *State) { s.Store.View.Sync.History = events.SyncHistory{Timeline: 2} }
+	leaderOnThird := func(lines ...events.HistoryLine) func(*State) {
+		return func(s *State) {
+			s.Store.View.Sync.History, s.Store.View.History.Lines = events.SyncHistory{Timeline: 3}, lines
+		}
+	}
 	trioCases[bool]{
+		"the leader has gone on from this one": {
+			trioInTurn(diverged, leaderOnThird(events.HistoryLine{Timeline: 1, LSN: 90}, events.HistoryLine{Timeline: 2, LSN: 600})), true},
+		"the leader has skipped this timeline":  {trioInTurn(diverged, leaderOnThird(events.HistoryLine{Timeline: 1, LSN: 500})), false},
 		"the voter is at the fork":              {trioAsIs, true},
 		"it has unacknowledged WAL beyond that": {diverged, true},
 		"the leader has recorded the timeline":  {trioInTurn(diverged, recorded), true},

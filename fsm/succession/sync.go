@@ -2,6 +2,7 @@ package succession
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
@@ -138,8 +139,10 @@ func (r *Race) hasCommitsOf(p events.Peer) bool {
 		return r.Contains(p)
 	case p.Timeline == 0, p.Timeline > own.Timeline, quorum.Same(p.Name, r.View.Sync.Leader):
 		return false
-	case own.Timeline <= h.Timeline:
+	case own.Timeline == h.Timeline:
 		return true
+	case own.Timeline < h.Timeline: // the leader skips the number of a timeline that is only in the archive
+		return r.Contains(p) || slices.ContainsFunc(r.View.History.Lines, func(l events.HistoryLine) bool { return l.Timeline == own.Timeline })
 	default: // the leader has not recorded its new timeline, and this one may have come from the archive instead
 		return h.Fork != 0 && own.Parent == h.Timeline && (own.ForkedAt >= h.Fork || r.Contains(p))
 	}
