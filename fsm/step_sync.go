@@ -87,8 +87,11 @@ func (s *State) syncComesFirst() bool {
 			s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
 	}
 	if awaited := events.ReadSyncNames(s.pg().SyncNames).Names; len(awaited) > 0 && !s.Settings.SyncStrict {
-		streams := func(n events.NodeName) bool { return len(quorum.Streams(s.pg().Standbys, n)) > 0 }
-		if !slices.ContainsFunc(awaited, streams) {
+		confirms := func(st events.StandbyState) bool {
+			m, _ := s.view().Member(st.Name)
+			return quorum.Has(awaited, st.Name) && st.State == "streaming" && (m.Timeline == 0 || m.Timeline == s.pg().Timeline)
+		}
+		if !slices.ContainsFunc(s.pg().Standbys, confirms) {
 			return s.Settings.Sync && s.phaseAge() < s.reconnectLimit()+syncFirstFor
 		}
 	}

@@ -185,6 +185,8 @@ func TestTheFirstCheckpointWaitsWhileCommitsMayHaveToBeReleased(t *testing.T) {
 	trioCases[bool]{
 		"the standby streams":   {trioAsIs, false},
 		"it has yet to connect": {gone, true},
+		"it is catching up":     {func(s *State) { s.Postgres.State.Standbys[0].State = "catchup" }, true},
+		"it is before the fork": {func(s *State) { s.Postgres.State.Timeline++ }, true},
 		"that takes too long":   {func(s *State) { gone(s); s.Now = s.Now.Add(time.Minute) }, false},
 	}.check(t, trioWith(trioSyncPrimary, func(s *State) { s.Since = s.Now }), (*State).syncComesFirst)
 }
