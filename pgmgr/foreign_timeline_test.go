@@ -19,8 +19,11 @@ func TestWhichTimelineInTheArchiveIsKeptFromAStandby(t *testing.T) {
 		"one that gives known WAL up": {map[string]string{"00000002.history": "1\t0/1FF\n"}, 1},
 		"one that goes on from there": {map[string]string{"00000002.history": "1\t0/200\n"}, 0},
 		"one that can't be read":      {map[string]string{"00000002.history": "nonsense"}, 1},
-		"one that the standby has received": {
-			map[string]string{"00000002.history": "1\t0/100\n", "data/pg_wal/000000020000000000000000": ""}, 0,
+		"one that the standby has received": {map[string]string{
+			"00000002.history": "1\t0/100\n", "data/pg_wal/00000002.history": "1\t0/100\n", "data/pg_wal/000000020000000000000000": "",
+		}, 0},
+		"one with the number of an interrupted promotion": {
+			map[string]string{"00000002.history": "1\t0/100\n", "data/pg_wal/000000020000000000000000": ""}, 1,
 		},
 	} {
 		dir := t.TempDir()
