@@ -25,8 +25,13 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	var r events.Result
 	before := a.Snapshot().Postgres.State.Data.GivenUp
 	switch o.Action.(type) {
-	case fsm.Follow, fsm.StartStandby: // a stop must not wait for the run directory
+	case fsm.Follow, fsm.StartStandby:
 		a.applyArchiveRule()
+	case fsm.Stop:
+		// The guard must see the overdue call, or the start would ask again. No other stop may wait for the run directory.
+		if s := a.Snapshot(); s.Phase == fsm.Restarting && s.Bypass.Restarted {
+			a.applyArchiveRule()
+		}
 	}
 	err := a.protectBacklog(ctx, o.Action)
 	if err == nil {
