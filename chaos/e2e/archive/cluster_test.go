@@ -39,8 +39,8 @@ func prepare(t testing.TB, o sandbox.Options, parameters ...string) *cluster {
 	parameters = append(parameters, "wal_keep_size: 16MB", "min_wal_size: 2MB", "shared_buffers:")
 	for _, n := range c.Nodes() {
 		n.SetEnv("MEMBER=" + n.Name())
-		c.must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - wal-segsize: 1\n"))
-		c.must(n.AmendConfig("maximum_lag_on_failover: 1048576", "maximum_lag_on_failover: 1GB"))
+		c.must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - wal-segsize: '1'\n"))
+		c.must(n.AmendConfig("maximum_lag_on_failover: 1048576", "maximum_lag_on_failover: 1073741824"))
 		c.must(n.AmendConfig("shared_buffers:", strings.Join(parameters, "\n        ")))
 	}
 	return c
