@@ -24,7 +24,8 @@ import (
 // old setting. So Detach wakes the startup process, and waits until that process cannot request a walreceiver without
 // first reading the new setting. That holds once it is in a wait that ends with a reload, or has replayed two more
 // records, because it checks for signals before each record. Detach does not wait for replay to catch up, and it
-// terminates queries that block replay.
+// terminates queries that block replay. A restore_command counts as such a wait, although a walreceiver can be requested if
+// it delivers no valid record. The reload then ends that one at once.
 func (m *Manager) Detach(ctx context.Context) error {
 	err := m.follow(ctx, nil, m.awaitNoStream)
 	if errors.Is(err, errNeedsRestart) {
