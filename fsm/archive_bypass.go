@@ -56,8 +56,6 @@ type BypassWork struct {
 	Restarted bool `json:"restarted,omitempty"`
 	// Called is when a wait for the archive last excused a promotion that replays nothing.
 	Called events.Instant `json:"called,omitempty"`
-	// Unheard got the leader lock as standbys since a primary was last seen. Each may have begun a timeline.
-	Unheard []events.NodeName `json:"unheard,omitempty"`
 }
 
 const (

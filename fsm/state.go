@@ -64,6 +64,8 @@ type State struct {
 	Relay    RelayWork     `json:"relay,omitzero"`
 	Prepare  PrepareWork   `json:"prepare,omitzero"`
 	Bypass   BypassWork    `json:"archive_bypass,omitzero"`
+	// Unheard got the leader lock as standbys since a primary was last seen. Each may have begun a timeline.
+	Unheard []events.NodeName `json:"unheard,omitempty"`
 	// Stall is what keeps the running server from working.
 	Stall  events.StallChanged `json:"stall,omitzero"`
 	Detour Detour              `json:"detour,omitzero"`

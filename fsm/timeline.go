@@ -68,11 +68,11 @@ func (s *State) usedTimeline() events.Timeline {
 	last := max(s.ownTimeline(), s.view().History.Timeline())
 	known := slices.Concat(s.view().Members, s.Memory.Members, s.Memory.Departed)
 	for _, m := range known {
-		if m.IsPrimary() || slices.Contains(s.Bypass.Unheard, m.Name) || m.Name == s.Memory.Leader {
+		if m.IsPrimary() || slices.Contains(s.Unheard, m.Name) || m.Name == s.Memory.Leader {
 			last = max(last, m.Timeline)
 		}
 	}
-	for _, name := range s.Bypass.Unheard {
+	for _, name := range s.Unheard {
 		if m, _ := s.view().Member(name); m.Unfit == "" || m.Timeline == 0 { // else it has said since where it is
 			last++
 		}
@@ -85,11 +85,10 @@ func (s *State) usedTimeline() events.Timeline {
 
 // keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
 func (e *effects) keepUnheard() {
-	w := &e.Bypass
 	switch leader, _ := e.view().Member(e.leader().Name); {
 	case e.primaryUp() || leader.IsPrimary() && leader.Timeline != 0 || e.ReadOnly():
-		w.Unheard = nil
-	case e.pg().CanBypassArchive && e.otherLeads() && e.leaderPromotes() && !slices.Contains(w.Unheard, leader.Name):
-		w.Unheard = append(slices.Clone(w.Unheard), leader.Name)
+		e.Unheard = nil
+	case e.pg().CanBypassArchive && e.otherLeads() && e.leaderPromotes() && !slices.Contains(e.Unheard, leader.Name):
+		e.Unheard = append(slices.Clone(e.Unheard), leader.Name)
 	}
 }
