@@ -140,7 +140,8 @@ func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan
 		case <-time.After(time.Second):
 		case sig := <-signals:
 			switch sig {
-			case syscall.SIGHUP: // the next run reads the file
+			case syscall.SIGHUP:
+				_ = notifier.Reloaded() // the next run reads the file
 			case syscall.SIGUSR2:
 				agent.Tell(d.lock.Waiting(), "not now: "+errSuspended.Error())
 			default:

@@ -79,6 +79,7 @@ type daemon struct {
 	keeper  *agent.Keeper
 	pg      *pgmgr.Manager
 	server  *api.Server
+	service *systemd.Service
 	peers   *peers
 	hub     *pooler.Hub
 	pools   sidecars
@@ -308,11 +309,11 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	if err != nil {
 		d.log.Warn("cannot send the agent's status to the service manager", "err", err)
 	}
-	service := systemd.NewService(notifier, d.log)
+	d.service = systemd.NewService(notifier, d.log)
 	meter, book := metrics.New(d.version, d.journal), chronicle.Open(d.journal.Dir())
 	twin := &twinCheck{
 		name: d.local.Name, scope: d.local.Scope, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client,
-		upgrade: d.upgrade, fits: d.checkMayJoin, log: d.log,
+		upgrade: d.upgrade, reloaded: d.service.Reloaded, fits: d.checkMayJoin, log: d.log,
 	}
 	d.hub = d.newHub()
 	a := agent.New(agent.Options{
@@ -321,7 +322,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, service}, Beat: service.Beat, BeatEvery: service.Every(), Reopen: d.reopenStore,
+		Meter: listeners{meter, book, d.service}, Beat: d.service.Beat, BeatEvery: d.service.Every(), Reopen: d.reopenStore,
 		Prepare: d.hub.Prepare, Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)

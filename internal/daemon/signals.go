@@ -28,6 +28,7 @@ func (d *daemon) handleSignals(ctx context.Context, a *agent.Agent, asked os.Sig
 		switch asked {
 		case syscall.SIGHUP:
 			_ = d.reload(a) // reload logs its error
+			d.service.Reloaded()
 			asked = nil
 		case syscall.SIGUSR2:
 			routines.Notify(d.upgrade)

@@ -27,6 +27,8 @@ type twinCheck struct {
 	log   *slog.Logger
 	// fits makes further checks on the first view.
 	fits func(events.ClusterView) error
+	// reloaded acknowledges a SIGHUP that arrives during the check.
+	reloaded func()
 	// upgrade receives an upgrade request that arrives during the check.
 	upgrade chan<- struct{}
 	done    bool // early has checked a current view; written before late is called
@@ -57,7 +59,8 @@ func (t *twinCheck) early(ctx context.Context, signals <-chan os.Signal) (asked 
 				routines.Notify(t.upgrade)
 				continue
 			case syscall.SIGHUP:
-				continue // the file has just been read
+				t.reloaded() // the file has just been read
+				continue
 			}
 			cancel()
 			<-found

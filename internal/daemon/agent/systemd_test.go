@@ -75,6 +75,9 @@ func TestServiceManagerIsTold(t *testing.T) {
 	for range 3 {
 		manager.await("WATCHDOG=1")
 	}
+	signal(t, p.cmd.Process.Pid, syscall.SIGHUP)
+	manager.await("RELOADING=1")
+	manager.await("READY=1")
 	if out, err := p.upgrade(); err != nil {
 		t.Fatalf("regent upgrade: %v: %s", err, out)
 	}

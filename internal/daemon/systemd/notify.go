@@ -81,6 +81,16 @@ func (n *Notifier) Send(assignments ...string) error {
 	return nil
 }
 
+// Reloaded acknowledges a SIGHUP. With Type=notify-reload, systemctl reload waits for both of these datagrams.
+func (n *Notifier) Reloaded() error {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // this clock always exists
+	if err := n.Send("RELOADING=1", fmt.Sprint("MONOTONIC_USEC=", now.Nano()/1000)); err != nil {
+		return err
+	}
+	return n.Send("READY=1")
+}
+
 func oneLine(s string) string {
 	return strings.Map(func(r rune) rune {
 		if r < ' ' {

@@ -2,15 +2,16 @@ package systemd
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 )
 
-// Service reports the state of the agent's loop to the service manager. Only the loop calls its methods. A hanging loop
-// therefore sends no keepalive, and systemd's watchdog ends the agent. The keeper then stops a primary when its lease
-// ends.
+// Service reports the state of the agent's loop to the service manager. Only the loop calls its methods, except for
+// Reloaded. A hanging loop therefore sends no keepalive, and systemd's watchdog ends the agent. The keeper then stops a
+// primary when its lease ends.
 type Service struct {
 	n   *Notifier
 	log *slog.Logger
@@ -19,6 +20,8 @@ type Service struct {
 	now, told  serviceStatus
 	unkillable bool   // the stop can't finish, because PostgreSQL's processes can't be killed
 	failed     string // the last failure to send, logged once
+	// reloaded is set while a SIGHUP has not been acknowledged.
+	reloaded atomic.Bool
 }
 
 type serviceStatus struct {
@@ -70,6 +73,10 @@ func (s *Service) Stepped(st *fsm.State) {
 	s.send()
 }
 
+// Reloaded notes that a SIGHUP has been handled, with or without success. The loop's next step or keepalive acknowledges it.
+// That waits for the end of the start, because the acknowledgement also says that the service is ready.
+func (s *Service) Reloaded() { s.reloaded.Store(true) }
+
 // joined reports whether the start is complete. It is when PostgreSQL is up in its role, or when a tick finds no
 // operation running. In the second case the agent waits for the store, a leader or an operator. A script that starts
 // the members one by one must not block then, because the agent may be waiting for the next member.
@@ -81,6 +88,9 @@ func joined(s *fsm.State) bool {
 }
 
 func (s *Service) send(assignments ...string) {
+	if s.now.ready && !s.now.stopping && s.reloaded.Swap(false) && s.n.Reloaded() != nil {
+		s.reloaded.Store(true)
+	}
 	if s.now.ready && !s.told.ready {
 		assignments = append(assignments, "READY=1")
 	}

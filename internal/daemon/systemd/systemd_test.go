@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"golang.org/x/sys/unix"
 )
 
 // manager is the service manager's end of the socket.
@@ -217,6 +218,25 @@ func TestWhatCouldNotBeSentGoesWithTheNextDatagram(t *testing.T) {
 	m := listen(t, name)
 	s.Beat()
 	m.wants("WATCHDOG=1\nREADY=1\nSTATUS=waiting\n")
+	s.Beat()
+	m.wants("WATCHDOG=1\n")
+}
+
+func TestAReloadIsAcknowledgedOnceButDoesNotEndTheStart(t *testing.T) {
+	s, m := service(t)
+	s.Reloaded()
+	s.Stepped(state(fsm.Init, "AgentStarted", ""))
+	m.wants("")
+	var before, after unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &before)
+	s.Stepped(state(fsm.Joining, events.KindTick, ""))
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &after)
+	got, at := m.next(), int64(0)
+	if _, err := fmt.Sscanf(got, "RELOADING=1\nMONOTONIC_USEC=%d\n", &at); err != nil || at < before.Nano()/1000 || at > after.Nano()/1000 {
+		t.Errorf("the service manager got %q", got)
+	}
+	m.wants("READY=1\n") // ends the reload
+	m.wants("READY=1\n") // ends the start
 	s.Beat()
 	m.wants("WATCHDOG=1\n")
 }
