@@ -21,6 +21,7 @@ var (
 		`SYSCONFDIR|OPTIONS|APPNAME|CONNECT_TIMEOUT|CLIENTENCODING|DATESTYLE|TZ|GEQO|TARGETSESSIONATTRS|LOADBALANCEHOSTS|` +
 		`CHANNELBINDING|KRBSRVNAME|M(IN|AX)PROTOCOLVERSION|(SSL|GSS|REQUIRE|OAUTH)[A-Z]*|_COLORS?)$`)
 	localeVariables = regexp.MustCompile(`^(LC_.*|LANG|LANGUAGE)$`)
+	arenaVariables  = regexp.MustCompile(`^(PG_)?MALLOC_ARENA_MAX$`)
 	// messageVariables choose the language of messages.
 	messageVariables = regexp.MustCompile(`^(LC_ALL|LC_MESSAGES|LANGUAGE)$`)
 )
@@ -44,6 +45,9 @@ const OomFile = "/proc/self/oom_score_adj"
 // score (PostgreSQL's manual, section 19.4.4), unless the user has set those variables.
 func ServerEnv(oomScoreAdj string) []string {
 	env := CleanEnv()
+	if arenas, set := os.LookupEnv("PG_MALLOC_ARENA_MAX"); set { // Patroni's unit limits the agent's arenas, and lifts that for PostgreSQL
+		env = append(without(env, arenaVariables), "MALLOC_ARENA_MAX="+arenas)
+	}
 	if strings.HasPrefix(oomScoreAdj, "-") {
 		for _, s := range []pgconf.Setting{{Name: "PG_OOM_ADJUST_FILE", Value: OomFile}, {Name: "PG_OOM_ADJUST_VALUE", Value: "0"}} {
 			if _, set := os.LookupEnv(s.Name); !set {

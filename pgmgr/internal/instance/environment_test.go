@@ -64,3 +64,14 @@ func TestSessionsDoNotInheritTheProtectionOfTheAgent(t *testing.T) {
 		t.Error("an agent that isn't protected tells its server to adjust something")
 	}
 }
+
+func TestPostgreSQLCanHaveItsOwnLimitOfMallocArenas(t *testing.T) {
+	t.Setenv("MALLOC_ARENA_MAX", "1")
+	for _, own := range []string{"", "4"} {
+		t.Setenv("PG_MALLOC_ARENA_MAX", own)
+		got := slices.DeleteFunc(ServerEnv("0"), func(kv string) bool { return !strings.Contains(kv, "MALLOC_ARENA_MAX=") })
+		if !slices.Equal(got, []string{"MALLOC_ARENA_MAX=" + own}) {
+			t.Errorf("with %q, the postmaster gets %q", own, got)
+		}
+	}
+}
