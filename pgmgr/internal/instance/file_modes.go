@@ -6,17 +6,40 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // ModeFor returns the mode for one of PostgreSQL's files. As in PostgreSQL, the group may read it if it may read the data
 // directory, so that a backup tool needs no more rights.
 func ModeFor(c spec.Config, path string) os.FileMode {
-	if dir, err := os.Stat(c.DataDir); err == nil && spec.Within(path, c.DataDir) {
+	if !spec.Within(path, c.DataDir) {
+		return modeOutside(c, path)
+	}
+	if dir, err := os.Stat(c.DataDir); err == nil {
 		return 0o600 | dir.Mode().Perm()&0o040
+	}
+	return 0o600
+}
+
+// modeOutside returns the mode for a file outside the data directory. An existing file keeps its mode. On Debian, every user's
+// psql and pg_lsclusters read postgresql.conf, so a new one gets the mode of its original, or else what the umask allows.
+func modeOutside(c spec.Config, path string) os.FileMode {
+	if info, err := os.Stat(path); err == nil {
+		return info.Mode().Perm() | 0o600
+	}
+	switch path {
+	case c.ConfFile():
+		return modeOutside(c, c.BaseConf())
+	case c.BaseConf():
+		// umask(2) can't read the mask without changing it for all threads.
+		if umask, err := strconv.ParseUint(pgproc.Field(pgproc.Process{PID: os.Getpid()}.Read("status"), "Umask"), 8, 32); err == nil {
+			return 0o600 | 0o044&^os.FileMode(umask)
+		}
 	}
 	return 0o600
 }

@@ -1,0 +1,37 @@
+package instance
+
+import (
+	"errors"
+	"os"
+	"syscall"
+	"testing"
+
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+func TestFilesOutsideTheDataDirectoryStayReadable(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0o027))
+	for _, c := range []struct {
+		existing, written string
+		has, want         os.FileMode
+	}{
+		{"postgresql.conf", "postgresql.conf", 0o644, 0o644},
+		{"postgresql.conf", "postgresql.conf", 0o600, 0o600},
+		{"postgresql.base.conf", "postgresql.conf", 0o644, 0o644},
+		{"postgresql.base.conf", "postgresql.conf", 0o600, 0o600},
+		{"pg_hba.conf", "pg_hba.conf", 0o640, 0o640},
+		{"other", "postgresql.conf", 0o644, 0o640},
+		{"other", "pg_hba.conf", 0o644, 0o600},
+	} {
+		cfg := spec.Config{DataDir: t.TempDir(), ConfigDir: t.TempDir()}
+		prepared := errors.Join(os.WriteFile(cfg.ConfPath(c.existing), nil, 0o600), os.Chmod(cfg.ConfPath(c.existing), c.has))
+		_, updated := UpdateFile(cfg, cfg.ConfPath(c.written), []byte("# new\n"))
+		info, err := os.Stat(cfg.ConfPath(c.written))
+		if err = errors.Join(prepared, updated, err); err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode() != c.want {
+			t.Errorf("with %s at %v, %s gets %v, want %v", c.existing, c.has, c.written, info.Mode(), c.want)
+		}
+	}
+}
