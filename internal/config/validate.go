@@ -186,10 +186,11 @@ func (v *validator) drop(path string) {
 }
 
 func (v *validator) names() {
-	for _, n := range []struct{ path, value string }{{"scope", v.c.Scope}, {"name", string(v.c.Name)}} {
-		if strings.Contains(n.value, "/") {
-			v.add(Error, n.path, "contains a slash, which separates keys in the store", "use letters, digits, - and _")
-		}
+	if strings.Contains(string(v.c.Name), "/") {
+		v.add(Error, "name", "contains a slash, which separates keys in the store", "use letters, digits, - and _")
+	}
+	if v.c.Scope != "" && strings.Trim(v.c.Scope, "/") == "" {
+		v.add(Error, "scope", "has only slashes, which separate keys in the store", "use letters, digits, - and _")
 	}
 	if v.c.Name == "__patroni_strict_sync_replica_placeholder__" {
 		v.add(Error, "name", "is a reserved word", "choose another name")

@@ -247,7 +247,7 @@ func setPath(v pyjson.Value, path []string, at string, item pyjson.Value) pyjson
 
 // inEditor lets the operator edit the whole configuration as YAML.
 func inEditor(ctx context.Context, s *session.Session, c session.Cluster) (next pyjson.Value, text string, err error) {
-	file, err := os.CreateTemp("", s.Name+"-config-*.yaml")
+	file, err := tempYAML(s.Name + "-config")
 	if err != nil {
 		return next, "", fmt.Errorf("make a file to edit: %w", err)
 	}
@@ -276,7 +276,7 @@ func keepEdit(s *session.Session, text string, err error) error {
 	if err == nil || text == "" {
 		return err
 	}
-	file, saveErr := os.CreateTemp("", s.Name+"-config-rejected-*.yaml")
+	file, saveErr := tempYAML(s.Name + "-config-rejected")
 	if saveErr == nil {
 		_, saveErr = io.Copy(file, bytes.NewBufferString(text))
 		saveErr = errors.Join(saveErr, file.Close())
@@ -285,6 +285,11 @@ func keepEdit(s *session.Session, text string, err error) error {
 		return err
 	}
 	return session.Fail("%v\nWhat you wrote is kept in %s", err, file.Name())
+}
+
+// tempYAML creates a temporary file. The prefix may have slashes, as a cluster's name may.
+func tempYAML(prefix string) (*os.File, error) {
+	return os.CreateTemp("", strings.ReplaceAll(prefix, "/", "_")+"-*.yaml")
 }
 
 // editors returns the editors to try, the operator's own first.

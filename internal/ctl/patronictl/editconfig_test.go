@@ -22,3 +22,15 @@ func TestAChangeThatTheMembersFileOverridesIsNamed(t *testing.T) {
 		}
 	}
 }
+
+func TestAClusterWithASlashInItsNameCanBeEdited(t *testing.T) {
+	w := ctltest.New(t)
+	w.Set(`config {"ttl":30}`)
+	w.Write("scope: 15/main\nname: pg00\nraft: {self_addr: '127.0.0.1:2222'}\n")
+	if out, said, _ := w.Run("edit-config"); out != "Not changed\n" {
+		t.Errorf("%s%s", out, said)
+	}
+	if out, _, _ := w.Run("config", "validate", w.File()); strings.Contains(out, "slash") {
+		t.Error(out)
+	}
+}

@@ -52,5 +52,5 @@ func (in *Instance) OtherClusterName(ctx context.Context, of events.Upstream) st
 func otherScope(scope, name string) bool {
 	const longest = 63
 	altered := strings.ContainsFunc(scope, func(r rune) bool { return r < ' ' || r > '~' || strings.ContainsRune(`"'\`, r) })
-	return !altered && len(name) < longest && !strings.EqualFold(path.Base(name), scope)
+	return !altered && len(name) < longest && !strings.EqualFold(path.Base(name), path.Base(scope))
 }

@@ -24,8 +24,10 @@ func TestOnlyAnAgentsClusterNameShowsAnotherScope(t *testing.T) {
 		if err := os.WriteFile(cfg.DataPath(c.file), []byte(c.content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := ranUnderOtherScope(cfg); got != c.want {
-			t.Errorf("%s with %q: %v", c.file, c.content, got)
+		for _, cfg.Scope = range []string{"test", "team/test"} {
+			if got := ranUnderOtherScope(cfg); got != c.want {
+				t.Errorf("scope %s, %s with %q: %v", cfg.Scope, c.file, c.content, got)
+			}
 		}
 	}
 }
