@@ -1,6 +1,7 @@
 package config
 
 import (
+	"encoding/json"
 	"maps"
 	"slices"
 	"strconv"
@@ -63,6 +64,12 @@ func environmentTree(vars map[string]string) (*yamltree.Node, []Problem) {
 		setPath(root, strings.Split(row.path, "."), val)
 	}
 	return root, problems
+}
+
+// FromEnvironment returns the settings that the PATRONI_* variables make, with their secrets, as a JSON mapping.
+func FromEnvironment(environ []string) json.RawMessage {
+	root, _ := environmentTree(variables(environ)) // an unreadable variable is left out, as the agent does
+	return root.JSON()
 }
 
 func setPath(t *yamltree.Node, path []string, val *yamltree.Node) {

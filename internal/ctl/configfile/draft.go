@@ -27,7 +27,10 @@ type draft struct {
 	superuser, superPassword     string
 	replication, replicaPassword string
 
-	bySocket bool // the superuser has logged in through the Unix socket
+	bySocket     bool         // the superuser has logged in through the Unix socket
+	superOptions pyjson.Value // the TLS options of that login
+
+	given pyjson.Value // the settings of the PATRONI_* variables, which override the other fields
 
 	raftPort, raftPassword string
 	partners               []string
@@ -59,8 +62,8 @@ func (d *draft) take(g generation, environ []string) error {
 			*to = value
 		}
 	}
-	if strings.Contains(g.Scope, "/") {
-		return session.Fail("--scope must not contain a slash")
+	if err := d.takeVariables(g, environ); err != nil {
+		return err
 	}
 	d.scope, d.partners = cmp.Or(g.Scope, d.scope), g.Partners
 	mine, _ := net.InterfaceAddrs() // without them the address stays as it was guessed
@@ -77,7 +80,7 @@ func (d *draft) take(g generation, environ []string) error {
 	if d.running && d.replicaPassword == "" {
 		d.note("replace %s by the password of %s, below postgresql.authentication.replication", fillIn, d.replication)
 	}
-	if d.running && len(d.partners) == 0 {
+	if d.running && len(d.partners) == 0 && !d.hasExternalStore() && !d.given.Get("raft").Has("partner_addrs") {
 		d.note("raft.partner_addrs is empty, so this member would have a store of its own. Give all members the same store before you start them")
 	}
 	return nil
@@ -131,14 +134,19 @@ func outerAddress() string {
 // text is the file, in the order in which Patroni writes its own.
 func (d draft) text() string {
 	var b strings.Builder
+	done := map[string]bool{"raft": d.hasExternalStore()}
 	section := func(comment, name string, v pyjson.Value) {
+		if done[name] {
+			return
+		}
+		done[name] = true
 		for line := range strings.Lines(comment) {
 			b.WriteString("# " + line)
 		}
 		if comment != "" {
 			b.WriteString("\n")
 		}
-		b.WriteString(pyfmt.Ordered(object(name, v)) + "\n")
+		b.WriteString(pyfmt.Ordered(object(name, overlay(v, d.given.Get(name)))) + "\n")
 	}
 	at := func(port string) pyjson.Value { return pyjson.String(net.JoinHostPort(d.host, port)) }
 	rest := object("listen", pyjson.String("*:8008"), "connect_address", at("8008"), "authentication", login(d.restUser, d.restPassword))
@@ -157,6 +165,9 @@ func (d draft) text() string {
 	section("Properties of this member. nofailover: never the primary; the highest failover_priority is preferred.", "tags",
 		object("nofailover", pyjson.Bool(false), "noloadbalance", pyjson.Bool(false), "clonefrom", pyjson.Bool(false), "nosync",
 			pyjson.Bool(false)))
+	for _, name := range d.given.Keys() {
+		section("", name, pyjson.Value{})
+	}
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
@@ -186,7 +197,8 @@ func (d draft) postgresql() pyjson.Value {
 	pg.SetText("config_dir", d.configDir)
 	pg.SetText("bin_dir", d.binDir)
 	pg.SetFlag("use_unix_socket", d.bySocket)
-	pg.Set("authentication", object("superuser", login(d.superuser, d.superPassword), "replication", login(d.replication, d.replicaPassword)))
+	superuser := overlay(login(d.superuser, d.superPassword), d.superOptions)
+	pg.Set("authentication", object("superuser", superuser, "replication", login(d.replication, d.replicaPassword)))
 	pg.Set("parameters", d.own)
 	if !d.running {
 		d.setRules(&pg)

@@ -43,8 +43,8 @@ func generateCommand(a *session.App) *cobra.Command {
 			"fill in. Without FILE it prints the result.\n\n" +
 			"Parameters, pg_hba.conf and replication slots go under bootstrap.dcs, so that they apply to every member. The\n" +
 			"replication user is the one that the standbys use now. Passwords come from PATRONI_REPLICATION_PASSWORD,\n" +
-			"PATRONI_RAFT_PASSWORD, and PATRONI_RESTAPI_USERNAME with PATRONI_RESTAPI_PASSWORD. Your remaining steps are\n" +
-			"printed on stderr.",
+			"PATRONI_RAFT_PASSWORD, and PATRONI_RESTAPI_USERNAME with PATRONI_RESTAPI_PASSWORD. Other PATRONI_* variables\n" +
+			"are written too, unless an option or the server gives that setting. Your remaining steps are printed on stderr.",
 		Args: session.AtMostOneArg,
 		RunE: a.Run(func(ctx context.Context, args []string) error {
 			if len(args) == 1 {
@@ -103,7 +103,12 @@ func writeConfigFile(ctx context.Context, a *session.App, g generation) error {
 
 // readRunning fills the draft from a running server.
 func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) error {
-	cfg, err := parseDSN(dsn)
+	params, err := parseDSN(dsn)
+	if err != nil {
+		return fmt.Errorf("read --dsn: %w", err)
+	}
+	d.superOptions = loginOptions(params, a.Variable)
+	cfg, err := params.Lenient().Config()
 	if err != nil {
 		return fmt.Errorf("read --dsn: %w", err)
 	}
@@ -132,19 +137,15 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 	return nil
 }
 
-func parseDSN(dsn string) (*pgconn.Config, error) {
+func parseDSN(dsn string) (pgclient.Params, error) {
 	if pgclient.IsURI(dsn) {
-		params, err := pgclient.ParseURI(dsn)
-		if err != nil {
-			return nil, err
-		}
-		return params.Lenient().Config()
+		return pgclient.ParseURI(dsn)
 	}
 	params, err := pgconf.ParseConninfo(dsn)
 	if err != nil { // it would quote the string, which may have a password
 		return nil, errors.New("it is neither a URL nor a list of KEYWORD=VALUE with closed quotes")
 	}
-	return pgclient.Params(params).Lenient().Config()
+	return params, nil
 }
 
 func connect(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
