@@ -65,6 +65,27 @@ func TestTheOrderOfCandidates(t *testing.T) {
 	}
 }
 
+func TestThePriorityChoosesASuccessorThatCanCatchUp(t *testing.T) {
+	const at = 10 * succession.LittleWAL
+	for name, c := range map[string]struct {
+		connected, from events.NodeName
+		state           string
+		want            events.NodeName
+	}{
+		"it streams from the leader": {"d", "", "streaming", "d"},
+		"it has lost that stream":    {"", "", "streaming", "c"},
+		"it streams through another": {"", "c", "streaming", "d"},
+		"it has lost the cascade":    {"", "c", "", "c"},
+	} {
+		s, d := raceAsync(), candidateAt("d", at, at)
+		d.Tags.FailoverPriority, d.Tags.ReplicateFrom, d.ReplicationState = 5, c.from, c.state
+		s.Store.View.Members = []events.Member{candidateAt("c", at+1, at+1), d}
+		if got := s.handover([]events.StandbyState{{Name: "c"}, {Name: c.connected}}).Able(); got[0] != c.want {
+			t.Errorf("%s: %v, want %s first", name, got, c.want)
+		}
+	}
+}
+
 func TestWhoCouldLeadInThePlaceOfAMemberThatIsNotPromoted(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(s *State, a *events.Member)

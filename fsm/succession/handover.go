@@ -34,7 +34,7 @@ var obstacles = []row[func(Handover, events.Member) (bool, string)]{
 		return false, ""
 	}},
 	{"not running", "S54", func(h Handover, m events.Member) (bool, string) {
-		if m.State != "running" && !slices.ContainsFunc(h.Standbys, func(st events.StandbyState) bool { return st.Name == m.Name }) {
+		if m.State != "running" && !h.connected(m) {
 			return true, "is not running (" + orNone(m.State) + ")"
 		}
 		return false, ""
@@ -63,14 +63,16 @@ func (h Handover) Candidates() []events.NodeName { return slices.DeleteFunc(h.Ab
 // Able returns the candidates without regard to synchronous mode. An operator's failover may choose any of them.
 func (h Handover) Able() []events.NodeName {
 	var list []*successor
-	var furthest events.LSN
+	var furthest, most events.LSN
 	for _, m := range h.View.Members {
 		if m.Name != h.Self && h.Obstacle(m) == "" {
 			s := &successor{key: m, flushed: h.Flushed(m), replayed: cmp.Or(h.replayed(m), h.Flushed(m)), inSite: h.Site.Same(m.Site)}
-			list, furthest = append(list, s), max(furthest, s.replayed)
+			list, furthest, most = append(list, s), max(furthest, s.replayed), max(most, s.flushed)
 		}
 	}
 	for _, s := range list {
+		cascades := s.key.Tags.ReplicateFrom != "" && s.key.ReplicationState == "streaming"
+		s.keepsUp = s.flushed == most || h.connected(s.key) || cascades
 		if furthest-s.replayed > LittleWAL {
 			s.backlog = furthest - s.replayed
 		}
@@ -81,6 +83,10 @@ func (h Handover) Able() []events.NodeName {
 		out[i] = s.key.Name
 	}
 	return out
+}
+
+func (h Handover) connected(m events.Member) bool {
+	return slices.ContainsFunc(h.Standbys, func(st events.StandbyState) bool { return st.Name == m.Name })
 }
 
 // Flushed is how far a member's WAL is known to go, by its key or its walreceiver.

@@ -54,20 +54,23 @@ type successor struct {
 	backlog events.LSN
 	// inSite is set if it is in the site that should get the leader lock.
 	inSite bool
+	// keepsUp is set if no successor has more WAL, or if it streams, from the leader or through another member.
+	keepsUp bool
 }
 
 // preferences order a leader's successors. The first row that is not 0 decides, and a negative result puts a first. The
-// member that gets the leader lock has received all WAL by then. So the WAL left to replay matters more than the
-// flushed position.
+// member that gets the leader lock has received all WAL by then. So the WAL left to replay and the priority matter
+// more than the flushed position, which differs by chance while clients write.
 var preferences = []row[func(a, b *successor) int]{
 	{"no failed promotion", "S57", func(a, b *successor) int { return compareFlags(a.key.Unfit != "", b.key.Unfit != "") }},
 	{"fewer missing slots", "S57", func(a, b *successor) int { return cmp.Compare(MissingSlots(a.key), MissingSlots(b.key)) }},
 	{"the wanted site", "S57", func(a, b *successor) int { return compareFlags(b.inSite, a.inSite) }},
 	{"much less to replay", "S57", func(a, b *successor) int { return cmp.Compare(a.backlog, b.backlog) }},
-	{"more flushed", "S57", func(a, b *successor) int { return cmp.Compare(b.flushed, a.flushed) }},
+	{"keeps up", "S57", func(a, b *successor) int { return compareFlags(b.keepsUp, a.keepsUp) }},
 	{"failover_priority", "S57", func(a, b *successor) int {
 		return cmp.Compare(b.key.Tags.FailoverPriority, a.key.Tags.FailoverPriority)
 	}},
+	{"more flushed", "S57", func(a, b *successor) int { return cmp.Compare(b.flushed, a.flushed) }},
 	{"more replayed", "S57", func(a, b *successor) int { return cmp.Compare(b.replayed, a.replayed) }},
 	{"name", "S57", func(a, b *successor) int { return cmp.Compare(a.key.Name, b.key.Name) }},
 }

@@ -72,14 +72,15 @@ func TestEachPreferenceCountsAboveThoseBelowIt(t *testing.T) {
 		{row: "fewer missing slots", change: func(s *successor) { lacksASlot(&s.key) }},
 		{row: "the wanted site", change: func(s *successor) { s.inSite = false }},
 		{row: "much less to replay", change: func(s *successor) { s.backlog++ }},
-		{row: "more flushed", change: func(s *successor) { s.flushed-- }},
+		{row: "keeps up", change: func(s *successor) { s.keepsUp = false }},
 		{row: "failover_priority", change: func(s *successor) { s.key.Tags.FailoverPriority-- }},
+		{row: "more flushed", change: func(s *successor) { s.flushed-- }},
 		{row: "more replayed", change: func(s *successor) { s.replayed-- }},
 		{row: "name", change: func(s *successor) { s.key.Name = "z" }},
 	}
 	checkRows(t, preferences, cases)
 	for i, c := range cases {
-		winner, loser := &successor{key("c"), 100, 100, 0, true}, &successor{key("c"), 100, 100, 0, true}
+		winner, loser := &successor{key("c"), 100, 100, 0, true, true}, &successor{key("c"), 100, 100, 0, true, true}
 		c.change(loser)
 		for _, later := range cases[i+1:] {
 			later.change(winner)
