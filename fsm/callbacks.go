@@ -46,6 +46,8 @@ type CallWork struct {
 	PID int `json:"pid,omitempty"`
 	// Restarts is set if the next server is a restart of the same one.
 	Restarts bool `json:"restarts,omitempty"`
+	// Failed is set while on_role_change is still due for a leader whose server has failed. It may never run as a replica.
+	Failed bool `json:"failed,omitempty"`
 	// Leader is another member that leads, or has led last.
 	Leader PeerAddr `json:"leader,omitzero"`
 }
@@ -61,6 +63,9 @@ func (e *effects) keepCalls() {
 	case !e.Postgres.Known || e.Phase == Init || e.Phase == Bootstrapping:
 	case w.PID != 0 && e.serverStopped():
 		e.callStopped()
+	case w.Failed && !p.Ready && !e.Calling():
+		w.Role, w.Failed = roleDemoted, false
+		e.call(OnRoleChange, roleDemoted)
 	case !p.Running || !p.Ready || e.Demote.Shut || e.Demote.CutOff || p.PID == w.PID && w.Role == e.toldRole():
 	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a leftover backend has answered
 	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // promoted by hand, about to be stopped
@@ -100,6 +105,7 @@ func (e *effects) callStopped() {
 	if w.Role == rolePrimary && !e.calls(OnStop) {
 		on, role = OnRoleChange, roleDemoted
 	}
+	w.Failed = on == OnStop && w.Role != roleReplica && e.Demote.Mode == "kill"
 	w.PID, w.Role, w.Restarts = 0, role, false
 	e.call(on, role)
 }
@@ -113,7 +119,7 @@ func (e *effects) callServing(role string) {
 	case w.Restarts && w.PID != 0:
 		on = OnRestart
 	}
-	w.PID, w.Role, w.Restarts = e.pg().PID, role, false
+	w.PID, w.Role, w.Restarts, w.Failed = e.pg().PID, role, false, false
 	e.call(on, role)
 }
 
