@@ -38,6 +38,8 @@ type PostgresState struct {
 	Stopping bool `json:"stopping,omitempty"`
 	// Advancing is set if it isn't Ready because it is starting or in crash recovery, and that makes progress.
 	Advancing bool `json:"advancing,omitempty"`
+	// AwaitsWAL is set if a standby isn't Ready because it needs more WAL, and has had none for some seconds.
+	AwaitsWAL bool `json:"awaits_wal,omitempty"`
 	// InRecovery is set for a standby. It is valid only with Ready.
 	InRecovery bool `json:"in_recovery,omitempty"`
 	// Position is a primary's flushed WAL position.

@@ -116,6 +116,7 @@ func startingRules() []rule {
 			},
 			status: says("starting as a secondary"),
 		},
+		wrongUpstreamRule(),
 		{
 			id: "coming-up", when: func(s *State) (bool, string) {
 				return reasonFor(s.unseen() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
@@ -131,6 +132,32 @@ func startingRules() []rule {
 			},
 			status: says("failed to start postgres"),
 		},
+	}
+}
+
+// wrongUpstreamRule stops a standby that waits for the WAL to become consistent, unless this run has started it under the
+// current leader. It can't be pointed at another upstream while it doesn't answer, so it rejoins like a stopped one.
+func wrongUpstreamRule() rule {
+	return rule{
+		id: "wrong-upstream", only: func(s *State) bool { return s.pg().Running && s.pg().AwaitsWAL },
+		when: func(s *State) (bool, string) {
+			switch {
+			case s.Settings.Pause || s.upstream() == nil || !s.otherLeads():
+				return false, "maintenance mode is on, or there is no leader to stream from"
+			case s.unseen() && !s.doing(StartStandby{}):
+				return false, "an operation is under way, or its result has not been observed yet"
+			case s.Phase != Joining && s.Rejoin.Leader == s.leader().Name:
+				return false, "PostgreSQL was started under the current leader"
+			default:
+				return true, "PostgreSQL needs more WAL before it accepts connections; restarting it to follow " + string(s.leader().Name)
+			}
+		},
+		do: func(e *effects) {
+			e.Rejoin.endStage()
+			e.Rejoin.explain("it got no WAL from its upstream")
+			e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+		},
+		status: says("starting as a secondary"),
 	}
 }
 

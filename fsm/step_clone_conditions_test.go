@@ -36,6 +36,23 @@ func TestAStandbyThatHangsWithoutAnUpstreamIsStoppedWhenThereIsALeader(t *testin
 	}.check(t, trioWith(trioStarting), trioApplies("leader-appeared"))
 }
 
+func TestAStandbyThatWaitsForWALIsRestartedForAnotherLeader(t *testing.T) {
+	for _, phase := range []Phase{Joining, Starting, Rejoining} {
+		waits := func(s *State) { s.Phase, s.Rejoin.Leader, s.Postgres.State.AwaitsWAL = phase, "c", true }
+		trioCases[bool]{
+			"another member leads":   {trioAsIs, true},
+			"the start is under way": {trioDoing(StartStandby{}), true},
+			"it is being stopped":    {trioDoing(Stop{}), false},
+			"it replays":             {func(s *State) { s.Postgres.State.AwaitsWAL = false }, false},
+			"it has exited":          {func(s *State) { s.Postgres.State.Running = false }, false},
+			"the same member leads":  {func(s *State) { s.Rejoin.Leader = "a" }, phase == Joining},
+			"nobody leads":           {trioNoLeader, false},
+			"it is tagged nostream":  {func(s *State) { s.Settings.Tags.NoStream = true }, false},
+			"maintenance mode is on": {func(s *State) { s.Settings.Pause = true }, false},
+		}.check(t, trioWith(trioNoAnswer, waits), trioApplies("wrong-upstream"))
+	}
+}
+
 func TestAStartHasNotFailedWhilePostgreSQLRuns(t *testing.T) {
 	trioCases[bool]{
 		"it runs, and does not answer yet": {trioNoAnswer, true},

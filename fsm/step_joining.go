@@ -252,7 +252,7 @@ func joiningRunningRules() []rule {
 			},
 			status: says("demoting self because I do not have the lock and I was a leader"),
 		},
-		unfinishedStopRule(),
+		unfinishedStopRule(), wrongUpstreamRule(),
 		{
 			id: "adopt-replica", trigger: ReplicaFound,
 			when: func(s *State) (bool, string) {

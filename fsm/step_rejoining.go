@@ -40,7 +40,7 @@ func rejoiningRules() []rule {
 			e.Rejoin.dropVerdict()
 		},
 		status: rejoinStatus,
-	}, displacedRule(), {
+	}, displacedRule(), wrongUpstreamRule(), {
 		id: "busy", when: func(s *State) (bool, string) {
 			switch {
 			case s.Op != nil:

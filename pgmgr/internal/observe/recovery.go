@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync"
 	"time"
 
@@ -18,6 +19,8 @@ import (
 const (
 	// recoveryStalls is how long a starting server may make no progress before it counts as hung.
 	recoveryStalls = 30 * time.Second
+	// walOverdue is how long a starting standby looks for the same WAL segment before it counts as waiting for it.
+	walOverdue = 3 * time.Second
 	// quickStart is how long a start is not monitored, because most finish by then.
 	quickStart = 200 * time.Millisecond
 )
@@ -31,6 +34,9 @@ type recoveryWatch struct {
 	// from and to are roughly where the recovery begins and ends.
 	from, to events.LSN
 	progress *instance.Progress
+	// wanted is the segment in the title of the startup process, and wantedSince is when it was first seen there.
+	wanted      string
+	wantedSince time.Time
 }
 
 // observeRecovery reports whether the server is starting, or is recovering from the crash of a backend. If so, it fills
@@ -45,13 +51,15 @@ func (m *Manager) observeRecovery(st *events.PostgresState) bool {
 	}
 	if w.work == nil || w.pid != st.PID {
 		w.work, w.pid, w.began, w.from, w.progress = instance.NewActivity(dir), st.PID, time.Now(), 0, nil
+		w.wanted = ""
 	}
 	if time.Since(w.began) >= quickStart {
 		all := pgproc.OfServer(dir)
 		startup := pgproc.OfKind(all, pgproc.KindStartup)
 		w.work.Note(append(pgproc.OfKind(all, pgproc.KindCheckpointer), startup...))
 		for _, p := range startup {
-			w.measure(dir, p, m.KnownControl())
+			open := w.measure(dir, p, m.KnownControl())
+			st.AwaitsWAL = st.Data.Standby && w.awaitsWAL(pgproc.TitleOf(p.PID), open, time.Now())
 		}
 	}
 	st.Why, st.Hung, st.Advancing = "starting up", true, w.work.StalledFor() < recoveryStalls
@@ -61,9 +69,25 @@ func (m *Manager) observeRecovery(st *events.PostgresState) bool {
 	return true
 }
 
+// awaitsWAL reports whether the startup process gets no further than the segment in its title. It closes the file when it
+// finds no more WAL, unless a walreceiver is still connected to a dead host.
+func (w *recoveryWatch) awaitsWAL(title string, open bool, now time.Time) bool {
+	named := titleSegment.FindStringSubmatch(title)
+	if named == nil {
+		return false
+	}
+	if named[1] != w.wanted {
+		w.wanted, w.wantedSince = named[1], now
+	}
+	return now.Sub(w.wantedSince) >= walOverdue && (!open || now.Sub(w.work.Moved) >= recoveryStalls)
+}
+
+// titleSegment captures a segment without its timeline, because recovery tries each timeline in turn.
+var titleSegment = regexp.MustCompile(`[0-9A-F]{8}([0-9A-F]{16})`)
+
 // measure estimates the progress from the WAL segment that the startup process has open. The position within the
-// segment is not available.
-func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata.Control) {
+// segment is not available. It reports whether a segment is open.
+func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata.Control) (open bool) {
 	fds := fmt.Sprintf("/proc/%d/fd/", startup.PID)
 	files, _ := os.ReadDir(fds)
 	for _, f := range files {
@@ -72,6 +96,7 @@ func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata
 		if !ok {
 			continue
 		}
+		open = true
 		size := events.LSN(c.WALSegmentSize)
 		if w.from == 0 {
 			w.from, w.to = min(c.RedoLSN, start), c.LastWritten(dataDir)+size
@@ -80,6 +105,7 @@ func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata
 		w.progress = new(instance.Measured("recovery",
 			int64(at)-int64(min(w.from, start)), int64(max(w.to, start+size)-w.from), time.Since(w.began)))
 	}
+	return open
 }
 
 // recoveryProgress returns the progress of the recovery at the last observation, or nil if there is no recovery.
