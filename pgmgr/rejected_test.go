@@ -35,7 +35,7 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 		{"temp_buffers", "-1", "temp_buffers|-1|8MB|-1 "},
 		{"wrok_mem", "hush", `wrok_mem|||unrecognized configuration parameter "wrok_mem"` + "\n"},
 		{conffile.ApplyDelay, "long", conffile.ApplyDelay + "|long|3s|invalid value"},
-		{"pg_stat_statements.track", "some", "pg_stat_statements.track|some|top|"},
+		{"pg_stat_statements.track", "some", "pg_stat_statements.track|some||"}, // the agent's sessions have a value of their own
 		{"pg_stat_statements.max", "1", "pg_stat_statements.max|1|5000|"},
 	} {
 		a.param(c.name, c.value)

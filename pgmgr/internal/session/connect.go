@@ -144,6 +144,10 @@ func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
 		s.Superuser = false // the role is not a real superuser, and may not set the preload libraries
 		return s.Connect(ctx)
 	}
+	if err != nil && s.Version == 0 && s.wantsDirectTLS() && fail.SQLCode(err) == "" && ctx.Err() == nil {
+		s.Version = directTLSSince // a proxy may accept nothing else, and before the first copy no data tells the version
+		return s.Connect(ctx)
+	}
 	if err != nil {
 		return nil, &unconnected{withPasswordHint(err, cfg)}
 	}
@@ -154,6 +158,15 @@ func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
 		return s.Connect(ctx)
 	}
 	return conn, nil
+}
+
+// directTLSSince is the first major version that accepts sslnegotiation=direct.
+const directTLSSince = 17
+
+// wantsDirectTLS reports whether the TLS handshake is to come first. libpq allows that only if TLS is required.
+func (s Target) wantsDirectTLS() bool {
+	required := s.As.SSLMode == "require" || strings.HasPrefix(s.As.SSLMode, "verify-")
+	return s.As.SSLNegotiation == "direct" && required && !strings.HasPrefix(s.Host, "/")
 }
 
 // unconnected joins pgconn's error, which has one line per attempt (with and without TLS), into one line for status
@@ -188,6 +201,9 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	}
 	if strings.HasPrefix(s.Host, "/") { // a socket has no TLS
 		delete(params, "channel_binding")
+	}
+	if s.wantsDirectTLS() && s.Version >= directTLSSince {
+		params["sslnegotiation"] = "direct"
 	}
 	maps.DeleteFunc(params, func(_, value string) bool { return value == "" })
 	maps.Copy(params, pgclient.Params{

@@ -62,3 +62,29 @@ func TestLibpqVariablesDoNotReachTheAgentsSessions(t *testing.T) {
 		t.Error("the configured sslrootcert, which is empty, was ignored")
 	}
 }
+
+func TestDirectTLSIsUsedWhereTheServerMayKnowIt(t *testing.T) {
+	const request, handshake = "\x00", "\x16" // the first byte of each
+	for version, want := range map[int]string{16: request, 17: handshake, 0: request + handshake} {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen := make(chan string)
+		go func() {
+			all, first := "", make([]byte, 1)
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				n, _ := conn.Read(first)
+				all += string(first[:n])
+				_ = conn.Close()
+			}
+			seen <- all
+		}()
+		as := spec.Credentials{Username: "u", SSLMode: "require", SSLNegotiation: "direct"}
+		_, err = Target{Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port, Version: version, As: as}.Connect(t.Context())
+		_ = l.Close()
+		if got := <-seen; got != want {
+			t.Errorf("version %d: the connections began with %q, want %q (%v)", version, got, want, err)
+		}
+	}
+}

@@ -59,6 +59,9 @@ var PinnedSettings = []Pinned{
 	{Name: "lc_messages", value: "C", superuser: true},
 	{Name: "track_activities", value: "on", superuser: true}, // one session reads the wait event of another
 
+	// A tracked query waits while the extension rewrites its file of query texts. Without the extension this is a placeholder.
+	{Name: "pg_stat_statements.track", value: "none", superuser: true},
+
 	// Small queries need no compiler and no workers, and must not fail for want of a temporary file.
 	{Name: "jit", value: "off"},
 	{Name: "max_parallel_workers_per_gather", value: "0"},
