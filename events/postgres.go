@@ -47,6 +47,8 @@ type PostgresState struct {
 	// Received is what the standby flushed, Replayed what it replayed.
 	Received LSN `json:"received,omitempty"`
 	Replayed LSN `json:"replayed,omitempty"`
+	// UpstreamEnd is where the WAL of the upstream ends, according to its last message to the walreceiver.
+	UpstreamEnd LSN `json:"upstream_end,omitempty"`
 	// ReplayPaused and ReplayedAt (of the last replayed transaction) feed the REST API.
 	ReplayPaused bool `json:"replay_paused,omitempty"`
 	// Replaying is set until the standby has reached the end of the WAL that it had at its start. Its WAL continues beyond

@@ -148,9 +148,9 @@ func (c *condition) goLive() {
 	c.live = c.state.Postgres.State.Ready && (c.word == "running" || c.word == "starting" || c.word == "restarting")
 	if c.live {
 		c.role = c.liveRole()
-		// The leader is at least as far as the WAL received from it, but publishes its position only once per loop_wait.
+		// The leader is at least as far as the stream shows, but publishes its position only once per loop_wait.
 		if p := c.state.Postgres.State; p.Streaming {
-			c.view.Status.Optime = max(c.view.Status.Optime, p.Received)
+			c.view.Status.Optime = max(c.view.Status.Optime, p.Received, p.UpstreamEnd)
 		}
 	}
 }

@@ -208,6 +208,25 @@ func TestOldPositionIsNoLag(t *testing.T) {
 	})
 }
 
+// The leader publishes its position only once per loop_wait, but its walsender sends it with each message.
+func TestWALThatIsNotReceivedYetCountsAsLag(t *testing.T) {
+	bubble(t, func(w *world) {
+		for behind, want := range map[events.LSN]int{0: 200, 2 << 20: 503} {
+			s := replicaState()
+			s.Store = w.agent.Snapshot().Store
+			s.Store.Known, s.Store.View.Status.Optime = true, s.Postgres.State.Replayed
+			s.Postgres.State.UpstreamEnd = s.Postgres.State.Replayed + behind
+			w.agent.change(func(old *fsm.State) { *old = s })
+			w.agent.server = s.Postgres.State
+			for _, path := range []string{"/replica?lag=1MB", "/readiness?lag=1MB&mode=write"} {
+				if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
+					w.t.Errorf("%s, %d bytes behind: %d %s", path, behind, out.code, out.body)
+				}
+			}
+		}
+	})
+}
+
 // The server is running, and was ready at the last probe.
 func TestServerThatStoppedAnsweringIsUnknown(t *testing.T) {
 	bubble(t, func(w *world) {

@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -85,7 +86,8 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   (EXTRACT(epoch FROM pg_catalog.current_setting('recovery_min_apply_delay')::pg_catalog.interval) * 1000)::pg_catalog.int8 AS apply_delay_ms,
   (EXTRACT(epoch FROM pg_catalog.current_setting('idle_replication_slot_timeout', true)::pg_catalog.interval))::pg_catalog.int8 AS slot_timeout_s,
   pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
-  (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, conninfo FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
+  (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, latest_end_lsn, conninfo
+    FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
      FROM pg_catalog.pg_stat_replication ORDER BY application_name, pid) s) AS standbys,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT *
@@ -138,6 +140,7 @@ type Row struct {
 	Receiver           *struct {
 		Status      string          `json:"status"`
 		ReceivedTLI events.Timeline `json:"received_tli"`
+		LatestEnd   lsnText         `json:"latest_end_lsn"`
 		Conninfo    string          `json:"conninfo"`
 	} `json:"receiver"`
 	Standbys []struct {
@@ -362,9 +365,12 @@ func (mo *Monitor) Close(context.Context) {
 func pendingSQL(files bool) string {
 	next, undone := "NULL", "false"
 	if files {
-		next = "(SELECT f.setting FROM pg_catalog.pg_file_settings f WHERE pg_catalog.lower(f.name) = s.name ORDER BY f.seqno DESC LIMIT 1)"
+		// The next start has these on its command line, which overrides ALTER SYSTEM. PostgreSQL sets the flag all the same.
+		forced := "s.name IN ('" + strings.Join(pgconf.CommandLineNames(), "', '") + "')"
+		next = `(SELECT f.setting FROM pg_catalog.pg_file_settings f WHERE pg_catalog.lower(f.name) = s.name
+AND NOT (` + forced + ` AND f.sourcefile LIKE '%/` + spec.AutoConf + `') ORDER BY f.seqno DESC LIMIT 1)`
 		// PostgreSQL leaves the flag set when a line that was added is removed again.
-		undone = "s.source = 'default' AND " + next + " IS NULL"
+		undone = "s.source = 'default' AND " + next + " IS NULL OR " + forced + " AND s.setting IS NOT DISTINCT FROM " + next
 	}
 	return `SELECT name, pg_catalog.current_setting(name), ` + next +
 		` FROM pg_catalog.pg_settings s WHERE NOT (` + undone + `) AND ` + pendingWhere

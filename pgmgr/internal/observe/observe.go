@@ -144,8 +144,8 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	}
 	st.PinnedTo = events.Timeline(spec.Atoi(r.TargetTimeline)) // "latest" gives 0, meaning not pinned
 	st.ConfiguredUpstream = spec.HostPort(r.Conninfo)
-	if r.Receiver != nil {
-		st.Upstream, st.Streaming = spec.HostPort(r.Receiver.Conninfo), r.Receiver.Status == "streaming"
+	if w := r.Receiver; w != nil {
+		st.Upstream, st.Streaming, st.UpstreamEnd = spec.HostPort(w.Conninfo), w.Status == "streaming", events.LSN(w.LatestEnd)
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 	noteFork(cfg, st)
