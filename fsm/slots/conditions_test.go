@@ -273,7 +273,7 @@ func TestWhenACopyIsFetched(t *testing.T) {
 	expect(t, "the copy was safe until now", consumed(), "-seed", syncs, copyIs(Copy{Since: long, Safe: true}))
 	expect(t, "nothing would keep a seed up", consumed(), "-seed", copyIs(Copy{Since: long}))
 	expect(t, "synchronization was turned off", consumed(), "fetch:cdc", synced("cdc"))
-	expect(t, "the pause after a restart ends now", consumed(), "fetch:cdc", func(s *Situation) { s.RestartAfter = now })
+	expect(t, "the pause after a restart ends now", consumed(), "fetch:cdc", backsOff(now))
 	expect(t, "the standby doesn't stream", consumed(), "-fetch", noReceiver)
 	expect(t, "the leader is not promoted yet", consumed(), "-fetch", func(s *Situation) { s.View.Members[0].Role = "replica" })
 	expect(t, "nobody else leads", consumed(), "-check", idle("cdc"), func(s *Situation) { s.OtherLeads = false })

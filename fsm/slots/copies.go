@@ -63,7 +63,7 @@ func (e *planner) planCopies() {
 	if len(wanted) > 0 {
 		// A new primary has retained nothing for them yet. Nor has the slot that the feedback reaches by another way.
 		if e.Under != e.LeaderSince || e.Through != "" && e.Through != e.slotOnLeader() {
-			e.Under, e.Copies, e.Checked, e.Restarts, e.RestartAfter = e.LeaderSince, nil, "", 0, 0
+			e.Under, e.Copies, e.Checked = e.LeaderSince, nil, ""
 		}
 		e.Through = e.slotOnLeader()
 	}
@@ -78,6 +78,7 @@ func (e *planner) planCopies() {
 		switch {
 		case lacks == "":
 			e.note(Safe, p.Name, "")
+			c.Restarts, c.RestartAfter = 0, 0
 		case c.Safe:
 			c.Since = e.Now
 		case e.Now.Sub(c.Since) > CopyGrace:
@@ -87,9 +88,6 @@ func (e *planner) planCopies() {
 		copies = append(copies, c)
 	}
 	e.Copies = copies
-	if !slices.ContainsFunc(copies, func(c Copy) bool { return !c.Safe }) {
-		e.Restarts, e.RestartAfter = 0, 0
-	}
 	for _, name := range e.Postgres.SlotCopies {
 		if e.Shared && !Named(wanted, name) && e.Slot(name) == nil {
 			e.plan.Keep.Discard = append(e.plan.Keep.Discard, name)
@@ -184,7 +182,8 @@ func (e *planner) planQuestions(ask copyQuestions) {
 	if e.plan.Logical.From = topology.Address(*e.View, e.View.Leader.Name); e.plan.Logical.From == nil {
 		return
 	}
-	if e.Now >= e.RestartAfter {
+	ask.fetch = slices.DeleteFunc(ask.fetch, func(p events.PermanentSlot) bool { return e.Now < restartAfter(e.Copies, p.Name) })
+	if len(ask.fetch) > 0 {
 		e.plan.Logical.Fetch, e.plan.Logical.Native, e.plan.Logical.Seed = ask.fetch, e.syncsSlots(), ask.seed && e.syncsSlots()
 	}
 	if len(ask.check) > 0 { // in turns, so that one which fails holds up no other

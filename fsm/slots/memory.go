@@ -13,7 +13,7 @@ type Memory struct {
 	Through string
 	// Checked is the copy that the primary was last asked about.
 	Checked string
-	// Restarts counts the restarts for copies since all were last safe. The next one is not before RestartAfter.
+	// Restarts and RestartAfter are no longer used, because each Copy has its own.
 	Restarts     int
 	RestartAfter events.Instant
 }
@@ -57,6 +57,9 @@ type Copy struct {
 	// LSN is the position of a copy that PostgreSQL synchronizes. Moved is when it last advanced, or had no need to.
 	LSN   events.LSN     `json:"lsn,omitempty"`
 	Moved events.Instant `json:"moved,omitempty"`
+	// Restarts counts the restarts for this copy since it was last safe. The next one is not before RestartAfter.
+	Restarts     int            `json:"restarts,omitempty"`
+	RestartAfter events.Instant `json:"restart_after,omitempty"`
 }
 
 // Note is a message about a slot for the operator.

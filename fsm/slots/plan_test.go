@@ -231,7 +231,7 @@ func TestCopiesOfLogicalSlots(t *testing.T) {
 		}}, "fetch:cdc unsafe:cdc"},
 		"the standby has voted":         {[]change{told("cdc", mb), func(s *Situation) { s.Voted = true }}, ""},
 		"the leader tells no address":   {[]change{told("cdc", mb), func(s *Situation) { s.View.Members[0].ConnURL = "" }}, ""},
-		"it was just restarted for one": {[]change{told("cdc", mb), func(s *Situation) { s.RestartAfter = now + 1 }}, ""},
+		"it was just restarted for one": {[]change{told("cdc", mb), backsOff(now + 1)}, ""},
 		"the copy waits for a restart":  {[]change{told("cdc", mb), func(s *Situation) { s.Postgres.SlotCopies = []string{"cdc"} }}, ""},
 		"another one does":              {[]change{func(s *Situation) { s.Postgres.SlotCopies = []string{"old"} }}, "discard:old"},
 		"it isn't known to be safe":     {[]change{told("cdc", mb), idle("cdc")}, "check:cdc"},

@@ -29,7 +29,7 @@ type Progress struct {
 	// Each is 0 if that isn't so.
 	Fetched events.Instant `json:"fetched,omitempty"`
 	Calm    events.Instant `json:"calm,omitempty"`
-	// Restarts counts the restarts for copies since all were last safe. The next one is not before RestartAfter.
+	// Restarts and RestartAfter are no longer used, because each Copy has its own.
 	Restarts     int            `json:"restarts,omitempty"`
 	RestartAfter events.Instant `json:"restart_after,omitempty"`
 	// Inherited are the consumers' positions under the previous leader, until they have been compared with the timeline's
@@ -66,14 +66,14 @@ type Relayed struct {
 
 // Memory returns what the next plan starts from.
 func (w *Progress) Memory(seen []Seen, stuck []Stuck) Memory {
-	return Memory{seen, stuck, w.Copies, w.Under, w.Through, w.Checked, w.Restarts, w.RestartAfter}
+	return Memory{Seen: seen, Stuck: stuck, Copies: w.Copies, Under: w.Under, Through: w.Through, Checked: w.Checked}
 }
 
 // Apply records a plan here and in the situation. It reports whether the plan shows a new loss.
 func (w *Progress) Apply(s *Situation, plan Plan) (lost bool) {
 	m := plan.Memory
 	s.Memory, w.Notes = m, plan.Notes
-	w.Copies, w.Under, w.Through, w.Checked, w.Restarts, w.RestartAfter = m.Copies, m.Under, m.Through, m.Checked, m.Restarts, m.RestartAfter
+	w.Copies, w.Under, w.Through, w.Checked = m.Copies, m.Under, m.Through, m.Checked
 	w.noteTurn(s)
 	w.noteAhead(s)
 	return w.noteLosses(s)

@@ -76,3 +76,33 @@ func TestANewLeaderKeepsSlotsForTheSameMembers(t *testing.T) {
 		t.Errorf("it keeps %+v", s.Seen)
 	}
 }
+
+func backsOff(until events.Instant) change {
+	return func(s *Situation) { s.Copies = []Copy{{Name: "cdc", Since: now, Restarts: 1, RestartAfter: until}} }
+}
+
+func TestRestartsForOneSlotDoNotDelayAnother(t *testing.T) {
+	w, s := &Progress{}, withConsumer(standby())
+	plan := func(fetched ...string) Plan {
+		s.Following, s.Postgres.SlotCopies, s.Memory = true, fetched, w.Memory(nil, nil)
+		p := s.Plan()
+		w.Apply(s, p)
+		return p
+	}
+	plan("cdc")
+	w.CountRestart(s)
+	w.CountRestart(s)
+	if plan(); w.RestartDue(s) {
+		t.Error("commands wait for a restart that is two minutes away")
+	}
+	s.Settings.Slots = append(s.Settings.Slots, events.PermanentSlot{Name: "new", Database: "shop", Plugin: "pgoutput"})
+	s.View.Status.Slots = append(s.View.Status.Slots, events.SlotAt{Name: "new", LSN: 5 * mb})
+	if got := plan().Logical.Fetch; len(got) != 1 || got[0].Name != "new" || !w.RestartDue(s) {
+		t.Errorf("it fetches %v, and a restart is due: %t", got, w.RestartDue(s))
+	}
+	plan("cdc", "new")
+	s.Now = now.Add(time.Second)
+	if due, why := w.Restart(s, false); !due {
+		t.Error(why)
+	}
+}

@@ -67,7 +67,21 @@ func (w *Progress) Turn(s *Situation) events.Instant {
 			wait += 2 * (s.Settings.LoopWait + copyQuietTime)
 		}
 	}
-	return max(w.Calm, w.RestartAfter).Add(wait)
+	return max(w.Calm, restartAfter(w.Copies, s.Postgres.SlotCopies...)).Add(wait)
+}
+
+// restartAfter returns the earliest time at which one of these slots may cause a restart.
+func restartAfter(copies []Copy, names ...string) (earliest events.Instant) {
+	for n, name := range names {
+		i := slices.IndexFunc(copies, func(c Copy) bool { return c.Name == name })
+		if i < 0 {
+			return 0
+		}
+		if n == 0 || copies[i].RestartAfter < earliest {
+			earliest = copies[i].RestartAfter
+		}
+	}
+	return earliest
 }
 
 // Restart says whether the standby is to be restarted now for the copies that it has fetched. working is set while
@@ -80,7 +94,7 @@ func (w *Progress) Restart(s *Situation, working bool) (bool, string) {
 	switch turn := w.Turn(s); {
 	case len(names) == 0 || s.Promoted:
 		return false, "no copy of a logical slot waits for a restart"
-	case s.Now < w.RestartAfter:
+	case s.Now < restartAfter(w.Copies, names...):
 		return false, text + ", but was restarted for that only recently"
 	case s.MayAct:
 		return true, text + ", without which their consumers would miss changes after the promotion"
@@ -93,11 +107,18 @@ func (w *Progress) Restart(s *Situation, working bool) (bool, string) {
 	}
 }
 
-// CountRestart backs off restarts that lead to no safe copy, from one a minute to about one an hour.
+// CountRestart backs off restarts that lead to no safe copy, from one a minute to about one an hour. Each slot has its own
+// backoff, so that it delays no other.
 func (w *Progress) CountRestart(s *Situation) {
-	if len(s.Postgres.SlotCopies) > 0 {
-		w.RestartAfter = s.Now.Add(time.Minute << min(w.Restarts, 6))
-		w.Restarts++
+	for _, name := range s.Postgres.SlotCopies {
+		w.Copies = slices.Clone(w.Copies)
+		i := slices.IndexFunc(w.Copies, func(c Copy) bool { return c.Name == name })
+		if i < 0 { // an earlier run of the agent has fetched it
+			i, w.Copies = len(w.Copies), append(w.Copies, Copy{Name: name, Since: s.Now})
+		}
+		c := &w.Copies[i]
+		c.RestartAfter = s.Now.Add(time.Minute << min(c.Restarts, 6))
+		c.Restarts++
 		w.Fetched, w.Calm, w.Logical.Again = 0, 0, 0
 	}
 }
@@ -105,7 +126,7 @@ func (w *Progress) CountRestart(s *Situation) {
 // RestartDue reports whether a standby is about to be restarted. That ends within minutes: a copy that can't be fetched until
 // a consumer reads on is not waited for.
 func (w *Progress) RestartDue(s *Situation) bool {
-	if s.Settings.Pause || w.RestartAfter.Sub(s.Now) > CopyGrace {
+	if s.Settings.Pause {
 		return false
 	}
 	return slices.ContainsFunc(s.Copied(), func(p events.PermanentSlot) bool {
@@ -115,6 +136,8 @@ func (w *Progress) RestartDue(s *Situation) bool {
 		}
 		have := s.Slot(p.Name)
 		switch {
+		case restartAfter(w.Copies, p.Name).Sub(s.Now) > CopyGrace:
+			return false
 		case slices.Contains(s.Postgres.SlotCopies, p.Name):
 			return s.Postgres.Streaming || missingFor <= CopyGrace
 		case have != nil && !have.Lost:
@@ -129,5 +152,5 @@ func (w *Progress) RestartDue(s *Situation) bool {
 
 // ForgetCopies is for a data directory that is replaced: the new one starts without a history of failed copies.
 func (w *Progress) ForgetCopies() {
-	w.Copies, w.Restarts, w.RestartAfter, w.Logical.Failed = nil, 0, 0, ""
+	w.Copies, w.Logical.Failed = nil, ""
 }
