@@ -1,13 +1,17 @@
 package fsm
 
-import "time"
+import (
+	"encoding/json"
+	"time"
+)
 
 // Some parameters must be at least as high on a standby as on the primary that wrote the WAL. If they are raised and
 // the primary is restarted first, a standby is "outgrown". PostgreSQL 14 and later then pause replay until a restart,
 // and can't be promoted. Earlier versions shut down. Each start of a standby uses the values that the WAL requires.
 
 // outgrownRule restarts an outgrown standby before it is promoted or follows another server. A pause of replay by an
-// operator is left alone. The rule also restarts a standby to install the logical slots that it has fetched.
+// operator is left alone. The rule also restarts a standby to install the logical slots that it has fetched,
+// and for recovery settings that its version cannot reload.
 func outgrownRule() rule {
 	return rule{
 		id: "outgrown", trigger: ParametersOutgrown,
@@ -34,6 +38,8 @@ func (s *State) outgrown() (bool, string) {
 	switch why := s.pg().Outgrown; {
 	case s.outlivedPin():
 		return true, "PostgreSQL was pinned to a timeline, and follows the leader's later one only after a restart"
+	case s.staleRecovery() != "" && s.replicatesUndisturbed():
+		return true, s.staleRecovery() + " has changed, and this version of PostgreSQL reads it only at its start"
 	case why == "" && s.standbyUp() && len(s.pg().SlotCopies) > 0:
 		return s.Permanent.Restart(s.slotSituation(), s.InFlight(SyncSlots{}))
 	case why == "" || !s.standbyUp():
@@ -43,6 +49,36 @@ func (s *State) outgrown() (bool, string) {
 	default:
 		return true, "the primary's parameters were raised, and replay is paused until PostgreSQL is restarted: " + why
 	}
+}
+
+// staleRecovery names a changed setting for fetching WAL that PostgreSQL 12 or 13 does not use yet, or returns "". An earlier
+// login stays while it works, because another agent may only have spelled it differently.
+func (s *State) staleRecovery() string {
+	var pending map[string]any
+	p := s.pg()
+	if len(p.PendingReason) == 0 || json.Unmarshal(p.PendingReason, &pending) != nil {
+		return ""
+	}
+	upstreamAnswers := s.Rejoin.Stalls > 0 || s.Phase == Relaying && s.Relay.Judgements > 1 && s.relaySeeks()
+	switch {
+	case pending["restore_command"] != nil:
+		return "restore_command"
+	case pending["primary_slot_name"] != nil:
+		return "primary_slot_name"
+	case pending["primary_conninfo"] != nil && !p.Streaming && upstreamAnswers:
+		return "primary_conninfo"
+	default:
+		return ""
+	}
+}
+
+// replicatesUndisturbed reports whether a restart of this standby would neither delay a change of the leader, nor end an
+// operator's pause.
+func (s *State) replicatesUndisturbed() bool {
+	leader, _ := s.view().Member(s.leader().Name)
+	follows := s.Phase == Following && s.otherLeads() && s.serves(leader) && !s.avoidsLeader()
+	paused := s.Settings.Pause || s.pg().ReplayPaused
+	return (follows || s.Phase == Relaying) && s.standbyUp() && !paused && s.Store.DownSince == 0 && !s.request().Pending()
 }
 
 // outgrownWithin is how long standbys are polled more often after the primary has started. Whether they are outgrown
