@@ -2,6 +2,7 @@ package etcd3
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"fmt"
 	"log/slog"
@@ -21,6 +22,8 @@ type Config struct {
 	// Endpoints are servers' addresses: http://host:port or https://host:port. One that
 	// answers is enough.
 	Endpoints []string
+	// Discover, if set, finds the current Endpoints. It is called when no known server answers.
+	Discover func(context.Context) ([]string, error)
 	// Fixed restricts the client to Endpoints, for example because they are proxies. Otherwise it also uses the servers in
 	// etcd's member list.
 	Fixed bool

@@ -47,9 +47,13 @@ func (s *Store) refreshMembers() (whole bool) {
 	defer cancel()
 	r, _, err := round(ctx, s, listMembers)
 	if err != nil {
+		s.rediscover()
 		return false
 	}
-	urls, whole := slices.Clone(s.cfg.Endpoints), true
+	if s.cfg.Fixed && s.cfg.Discover != nil { // it was asked only to see whether a server answers
+		return true
+	}
+	urls, whole := slices.Concat(s.cfg.Endpoints, s.discovered), true
 	for _, m := range r.Members {
 		if m.IsLearner {
 			continue // it answers no linearizable read
@@ -65,6 +69,24 @@ func (s *Store) refreshMembers() (whole bool) {
 		s.log.Warn("a server of etcd's member list can't be used", "err", err)
 	}
 	return whole
+}
+
+// rediscover adds the servers that Config.Discover finds now. The known ones stay, because they may return.
+func (s *Store) rediscover() {
+	if s.cfg.Discover == nil {
+		return
+	}
+	found, err := s.cfg.Discover(s.life)
+	if err == nil {
+		var known []string
+		for _, e := range s.pool.order() {
+			known = append(known, e.url)
+		}
+		s.discovered, err = found, s.pool.set(append(known, found...))
+	}
+	if err != nil && s.life.Err() == nil {
+		s.log.Warn("cannot discover etcd's servers", "err", err)
+	}
 }
 
 // listMembers is answered by the server alone, without asking etcd's leader.

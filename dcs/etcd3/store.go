@@ -45,6 +45,8 @@ type Store struct {
 
 	closing sync.Once
 	closed  error
+	// discovered is the last result of Config.Discover. Only keepMembers uses it.
+	discovered []string
 }
 
 var _ dcs.Store = (*Store)(nil)
@@ -66,8 +68,10 @@ func Open(cfg Config) (*Store, error) {
 	if err := s.pool.set(cfg.Endpoints); err != nil {
 		return nil, errors.Join(fmt.Errorf("open etcd: %w: %w", dcs.ErrBroken, err), s.Close())
 	}
-	if !cfg.Fixed {
+	if !cfg.Fixed || cfg.Discover != nil {
 		s.calls.Start(s.keepMembers)
+	}
+	if !cfg.Fixed {
 		s.calls.Start(s.keepNearest)
 	}
 	return s, nil

@@ -23,7 +23,10 @@ func etcdConfig(ctx context.Context, e config.Etcd3, prefix string, log *slog.Lo
 		Username: e.Username, Password: e.Password.Reveal(), Logger: log,
 	}
 	if e.SRV != "" {
-		cfg.Endpoints, err = lookupSRV(ctx, net.DefaultResolver.LookupSRV, e.SRV, e.SRVSuffix)
+		cfg.Discover = func(ctx context.Context) ([]string, error) {
+			return lookupSRV(ctx, net.DefaultResolver.LookupSRV, e.SRV, e.SRVSuffix)
+		}
+		cfg.Endpoints, err = cfg.Discover(ctx)
 		if err != nil {
 			return etcd3.Config{}, err
 		}
