@@ -68,7 +68,7 @@ func (s *Store) prepare(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, e
 // announce passes the member's own key on to the service registration.
 func (s *Store) announce(t dcs.Txn) {
 	for _, w := range t.Writes {
-		if s.service != nil && w.Key == dcs.MemberKey(s.cfg.Name) && !w.Delete {
+		if w.Key == dcs.MemberKey(s.cfg.Name) && !w.Delete {
 			s.service.publish(w.Value)
 		}
 	}

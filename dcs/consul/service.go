@@ -37,8 +37,18 @@ type registrar struct {
 	store *Store
 	wake  chan struct{}
 
-	mu        sync.Mutex // guards published
+	mu        sync.Mutex // guards the rest
 	published []byte
+	settings  Service
+}
+
+// Announce replaces Config.Register. The member's service is registered, changed or deregistered in the background.
+func (s *Store) Announce(settings Service) {
+	r := s.service
+	r.mu.Lock()
+	r.settings = settings
+	r.mu.Unlock()
+	routines.Notify(r.wake)
 }
 
 // publish records the newest value of the member's key.
@@ -55,10 +65,10 @@ func (r *registrar) run(ctx context.Context) {
 	pause := firstPause
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		published := r.published
+		published, settings := r.published, r.settings
 		r.mu.Unlock()
 		if len(published) > 0 {
-			told, err := r.tell(ctx, published, last)
+			told, err := r.tell(ctx, published, settings, last)
 			if err != nil && ctx.Err() == nil {
 				r.store.cfg.Log.Warn("the service can't be registered in Consul; trying again", "err", err)
 				routines.Pause(ctx, pause)
@@ -75,8 +85,8 @@ func (r *registrar) run(ctx context.Context) {
 }
 
 // tell updates the Consul agent with a member's state, and returns what is registered now.
-func (r *registrar) tell(ctx context.Context, published []byte, last string) (told string, err error) {
-	want, gone, err := r.store.registration(published)
+func (r *registrar) tell(ctx context.Context, published []byte, settings Service, last string) (told string, err error) {
+	want, gone, err := r.store.registration(published, settings)
 	if err != nil {
 		r.store.cfg.Log.Warn("the member's key can't be announced as a service", "err", err)
 		return last, nil
@@ -95,11 +105,13 @@ func (r *registrar) tell(ctx context.Context, published []byte, last string) (to
 	case want == nil:
 		return last, nil
 	}
-	text, err := json.Marshal(want)
+	// The Consul agent keeps using the token of the registration, which may be revoked once it has been replaced.
+	token := *r.store.token.Load()
+	text, err := json.Marshal([]any{want, token})
 	if err != nil || string(text) == last {
 		return last, err
 	}
-	if err := agent.ServiceRegisterOpts(want, api.ServiceRegisterOpts{Token: *r.store.token.Load()}.WithContext(ctx)); err != nil {
+	if err := agent.ServiceRegisterOpts(want, api.ServiceRegisterOpts{Token: token}.WithContext(ctx)); err != nil {
 		return last, classify("register", writes, err)
 	}
 	return string(text), nil
@@ -107,9 +119,12 @@ func (r *registrar) tell(ctx context.Context, published []byte, last string) (to
 
 func (s *Store) serviceID() string { return s.cfg.Scope + "/" + string(s.cfg.Name) }
 
-// registration returns the service of a running member. gone is true if the member has stopped. For a member in
+// registration returns the service of a running member. gone is true if it has stopped or wants none. For a member in
 // transition it returns neither, and the registration stays as it was.
-func (s *Store) registration(published []byte) (service *api.AgentServiceRegistration, gone bool, err error) {
+func (s *Store) registration(published []byte, settings Service) (service *api.AgentServiceRegistration, gone bool, err error) {
+	if !settings.Enabled {
+		return nil, true, nil
+	}
 	var m struct {
 		State   string `json:"state"`
 		Role    string `json:"role"`
@@ -142,16 +157,16 @@ func (s *Store) registration(published []byte) (service *api.AgentServiceRegistr
 		return nil, false, fmt.Errorf("api_url: %w", err)
 	}
 	check.Path = "/" + role
-	tags := append(slices.Sorted(slices.Values(s.cfg.Register.Tags)), role)
+	tags := append(slices.Sorted(slices.Values(settings.Tags)), role)
 	if role == "primary" {
 		tags = append(tags, "master") // for clients that use the old name
 	}
-	interval := cmp.Or(s.cfg.Register.CheckInterval, defaultCheckInterval)
+	interval := cmp.Or(settings.CheckInterval, defaultCheckInterval)
 	return &api.AgentServiceRegistration{
 		ID: s.serviceID(), Name: serviceName(s.cfg.Scope), Tags: tags, EnableTagOverride: true,
 		Address: host(conn.Host), Port: port,
 		Check: &api.AgentServiceCheck{
-			HTTP: check.String(), Interval: interval.String(), TLSServerName: s.cfg.Register.CheckTLSServerName,
+			HTTP: check.String(), Interval: interval.String(), TLSServerName: settings.CheckTLSServerName,
 			DeregisterCriticalServiceAfter: (10 * time.Duration(s.granted.Load())).String(),
 		},
 	}, false, nil

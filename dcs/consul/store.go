@@ -36,7 +36,6 @@ type Store struct {
 	shortest atomic.Int64
 	// granted is the ttl of the last lease, as registered.
 	granted atomic.Int64
-	// service is nil unless the member is to be registered.
 	service *registrar
 }
 
@@ -54,6 +53,7 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, base: cfg.base()}
+	s.service = &registrar{store: s, wake: make(chan struct{}, 1), settings: cfg.Register}
 	s.UseToken(cfg.Token)
 	secure, err := cfg.tls()
 	if err != nil {
@@ -69,15 +69,15 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 		return nil, unusable("%w", err)
 	}
 	s.life, s.end = context.WithCancel(context.Background())
-	if cfg.Register.Enabled {
-		s.service = &registrar{store: s, wake: make(chan struct{}, 1)}
-		s.run.Start(func() { s.service.run(s.life) })
-	}
+	s.run.Start(func() { s.service.run(s.life) })
 	return s, nil
 }
 
-// UseToken sets the token for all later requests.
-func (s *Store) UseToken(token string) { s.token.Store(&token) }
+// UseToken sets the token for all later requests, and for the member's service.
+func (s *Store) UseToken(token string) {
+	s.token.Store(&token)
+	routines.Notify(s.service.wake)
+}
 
 // Close implements dcs.Store.
 func (s *Store) Close() error {

@@ -51,9 +51,10 @@ func storeKeys() []key {
 	} {
 		rows = append(rows, key{path: s.name, typ: tSection, restart: true, doc: s.doc})
 		for _, k := range strings.Fields(s.keys) {
+			reloads := k == "token" || k == "username" || k == "password" || strings.Contains(k, "service")
 			row := key{
 				path: s.name + "." + k, typ: storeKeyType(k), def: storeKeyDefaults()[s.name+"."+k], env: strings.ToUpper(s.name + "_" + k),
-				restart: k != "token" && k != "username" && k != "password", doc: storeKeyDocs()[s.name+"."+k],
+				restart: !reloads, doc: storeKeyDocs()[s.name+"."+k],
 			}
 			if row.typ == tSeconds {
 				row.limits = atLeast(0.001)

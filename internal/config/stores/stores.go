@@ -91,7 +91,7 @@ func RaftSecurity(r config.Raft) embedded.Security {
 	}
 }
 
-// Reload gives an open store the secrets and the site of a reloaded configuration. Nothing else can change.
+// Reload gives an open store the secrets, the site and the Consul service of a reloaded configuration. Nothing else can change.
 func Reload(store dcs.Store, next *config.Config) error {
 	switch s := store.(type) {
 	case *embedded.Store:
@@ -108,6 +108,7 @@ func Reload(store dcs.Store, next *config.Config) error {
 		s.Login(next.Etcd3.Username, next.Etcd3.Password.Reveal())
 	case *consul.Store:
 		s.UseToken(next.Consul.Token.Reveal())
+		s.Announce(consulService(next.Consul))
 	}
 	return nil
 }
@@ -127,7 +128,8 @@ func Same(now, next *config.Config) bool {
 		return reflect.DeepEqual(a, b)
 	case "consul":
 		a, b := now.Consul, next.Consul
-		a.Token = b.Token
+		a.Token, a.Register, a.ServiceTags = b.Token, b.Register, b.ServiceTags
+		a.ServiceCheckInterval, a.ServiceCheckTLSServerName = b.ServiceCheckInterval, b.ServiceCheckTLSServerName
 		return reflect.DeepEqual(a, b)
 	case "kubernetes":
 		return reflect.DeepEqual(now.Kubernetes, next.Kubernetes)

@@ -178,3 +178,10 @@ func TestSameStore(t *testing.T) {
 		}
 	}
 }
+
+func TestAReloadMayChangeTheConsulService(t *testing.T) {
+	service := config.Consul{Register: true, ServiceTags: []string{"a"}, ServiceCheckInterval: 1, ServiceCheckTLSServerName: "pg"}
+	if !Same(&config.Config{Store: "consul"}, &config.Config{Store: "consul", Consul: service}) {
+		t.Error("it counts as another store")
+	}
+}

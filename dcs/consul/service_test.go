@@ -1,0 +1,42 @@
+package consul
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestTheServiceFollowsChangedSettings(t *testing.T) {
+	t.Parallel()
+	told := make(chan string, 10)
+	agent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var service struct{ Tags []string }
+		_ = json.NewDecoder(r.Body).Decode(&service) // a deregistration has no body
+		told <- fmt.Sprintf("%s %s %s", strings.TrimPrefix(r.URL.Path, "/v1/agent/service/"), service.Tags, r.Header.Get("X-Consul-Token"))
+	}))
+	defer agent.Close()
+	s := opened(t, Config{URL: agent.URL, Base: based("main"), Scope: "main", Name: "pg01", Token: "old"})
+	expect := func(want string) {
+		t.Helper()
+		select {
+		case got := <-told:
+			if got != want {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		case <-limited(t).Done():
+			t.Fatalf("got no request, want %q", want)
+		}
+	}
+	s.service.publish([]byte(`{"state":"running","role":"replica"}`))
+	s.Announce(Service{Enabled: true})
+	expect("register [replica] old")
+	s.Announce(Service{Enabled: true, Tags: []string{"blue"}})
+	expect("register [blue replica] old")
+	s.UseToken("new")
+	expect("register [blue replica] new")
+	s.Announce(Service{})
+	expect("deregister/main/pg01 [] new")
+}
