@@ -39,9 +39,10 @@ func (in *Instance) SaveOwnFiles(conf bool) (err error) {
 	for _, who := range []spec.Credentials{c.Superuser, c.Replication, c.Rewind} {
 		paths = append(paths, who.SSLCert, who.SSLKey, who.SSLRootCert, who.SSLCRL, who.SSLCRLDir)
 	}
+	paths = append(paths, hostsFiles(c, cmp.Or(tree.Setting("hosts_file"), c.ConfPath(hostsConf)))...)
 	if conf {
-		paths = append(paths, c.BaseConf(), c.ConfPath(spec.HBAConf), c.ConfPath(spec.IdentConf), tree.Setting("hba_file"),
-			tree.Setting("ident_file"))
+		access := readAccessFiles(c, c.ConfPath(spec.HBAConf), c.ConfPath(spec.IdentConf), tree.Setting("hba_file"), tree.Setting("ident_file"))
+		paths = append(append(paths, c.BaseConf()), access.paths...)
 		paths = append(paths, slices.DeleteFunc(tree.Files, func(path string) bool { return path == c.ConfFile() })...)
 	}
 	for _, path := range paths {

@@ -2,6 +2,7 @@ package instance
 
 import (
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"testing"
@@ -34,4 +35,32 @@ func TestOnlyTheNewestLogsThatFitAreKept(t *testing.T) {
 			t.Errorf("%s is kept: %t", f.name, kept)
 		}
 	}
+}
+
+func TestTheFilesThatAccessRulesNameAreKept(t *testing.T) {
+	t.Parallel()
+	c := spec.Config{DataDir: t.TempDir(), RunDir: t.TempDir()}
+	files := map[string]string{
+		"pg_hosts.conf":  "a.example, b.example a.crt \"a b.key\" ca.crt # other\ninclude_dir hosts.d\n",
+		"hosts.d/c.conf": "c.example c.crt \\\n c.key\ninclude ../pg_hosts.conf\n",
+		"pg_hba.conf":    "include_if_exists more.conf\n", "more.conf": "local all bob,@admins peer\n",
+		"a.crt": "", "a b.key": "", "ca.crt": "", "c.crt": "", "c.key": "", "admins": "", "other": "",
+	}
+	for name, text := range files {
+		if err := createWithDirs(c.DataPath(name), text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := Offline(c, slog.New(slog.DiscardHandler)).SaveOwnFiles(true); err != nil {
+		t.Fatal(err)
+	}
+	for name := range files {
+		if kept := disk.Exists(filepath.Join(ownFilesDir(c), name)); kept == (name == "other") {
+			t.Errorf("%s is kept: %t", name, kept)
+		}
+	}
+}
+
+func createWithDirs(path, text string) error {
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600))
 }
