@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
@@ -68,7 +67,7 @@ func (in *Instance) Delete(ctx context.Context, op string, w Warrant) error {
 	}
 	switch k, _ := in.Marked(); {
 	case k.Verb == VerbMethod && !k.Whole && !k.Foreign:
-		return in.renameFailed(op)
+		return in.renameFailed(op, k)
 	case !k.Disposable() && !hasClusterFiles(in.Config().DataDir):
 		return in.MoveAside(op)
 	}
@@ -157,31 +156,5 @@ func (in *Instance) MoveAside(op string) error {
 		return fail.Refused(op, err)
 	}
 	in.Log.Warn("renamed the data directory, because the agent did not write its files", "folder", to)
-	return in.Unmark()
-}
-
-// FailedEnd is the suffix of a data directory whose bootstrap failed.
-const FailedEnd = ".failed"
-
-// renameFailed renames what a failed bootstrap left, so that an operator can find the cause. It replaces an older such
-// directory. Tablespaces and WAL outside the data directory stay, because links that a method copied may point to the
-// original's files.
-func (in *Instance) renameFailed(op string) error {
-	dir := in.Config().DataDir
-	if empty, err := disk.IsEmpty(dir); err == nil && empty {
-		return in.Unmark()
-	}
-	to, err := placeAside(in.Config(), strings.TrimPrefix(FailedEnd, "."))
-	if err == nil {
-		err = os.RemoveAll(to)
-	}
-	if err == nil {
-		err = moveData(in.Config(), to)
-	}
-	if err != nil {
-		return fail.Refused(op, fmt.Errorf("cannot rename the directory that a failed bootstrap left; empty %s by hand: %w", dir, err))
-	}
-	in.ForgetControl()
-	in.Log.Warn("renamed the directory that a failed bootstrap left", "folder", to, "outside", strings.Join(TablespacesOf(to), ", "))
 	return in.Unmark()
 }

@@ -30,6 +30,8 @@ type Marker struct {
 	// Whole is true if the bootstrap has finished but no server has run yet. Until one does, the new cluster has no value,
 	// and another member may create one instead.
 	Whole bool `json:"whole,omitempty"`
+	// Served is true if the bootstrap has failed after its cluster ran as this member's primary.
+	Served bool `json:"served,omitempty"`
 	// Restore is true for the method of `regent restore`. The whole cluster awaits its result, so no other data ends the marker.
 	Restore bool `json:"restore,omitempty"`
 	// Left is what the directory held when the operation last looked. It is nil if the operation's files are known by other signs.
@@ -158,7 +160,7 @@ func (in *Instance) Mark(verb string, tablespaces ...string) error {
 func (in *Instance) MarkDiscarded() error {
 	left := fingerprintOf(in.Config().DataDir)
 	left.Final = true
-	return in.MarkAs(Marker{Verb: VerbMethod, Left: &left})
+	return in.MarkAs(Marker{Verb: VerbMethod, Left: &left, Served: true})
 }
 
 // MarkAs is Mark for a marker with further fields.
