@@ -123,6 +123,16 @@ func (m *Manager) Settle(ctx context.Context, cfg spec.Config, recovery map[stri
 	return errors.Join(archive.DropBridges(cfg, control.Timeline()), m.tidyRestored(cfg, control))
 }
 
+// SettleOrPause is Settle, but obeys recovery_target_action = pause. The operator can then inspect the data, for any time.
+func (m *Manager) SettleOrPause(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
+	if action, _ := spec.ParameterIn(cfg.Bootstrap.RecoveryConf, "recovery_target_action"); strings.EqualFold(action, "pause") {
+		m.Log.Warn("recovery will pause at its target; to finish the bootstrap, run SELECT pg_wal_replay_resume()",
+			"connect", fmt.Sprintf("psql -h %s -p %d", cfg.RunDir, cfg.Port))
+		settings = append([]string{"hot_standby=on", instance.PauseAtTarget}, settings...)
+	}
+	return m.Settle(ctx, cfg, recovery, settings...)
+}
+
 // RestoreCommand returns the restore_command that a recovery with these settings uses.
 func RestoreCommand(c spec.Config, version int, recovery map[string]string) string {
 	return cmp.Or(recovery["restore_command"], c.Recovery(version, spec.RolePrimary, nil)["restore_command"])
@@ -210,7 +220,10 @@ func awaitAlone(ctx context.Context, c spec.Config, ended <-chan error) (*pgconn
 			s.As = spec.Credentials{Username: names[try%len(names)], SSLMode: "disable"}
 			conn, err := s.Connect(ctx)
 			if err == nil {
-				return conn, nil
+				if recovering, err := session.IsRecovering(ctx, conn); err == nil && !recovering { // a hot standby accepts it earlier
+					return conn, nil
+				}
+				session.HangUp(conn)
 			}
 			const allowsNoConnections = "55000"
 			if code := fail.SQLCode(err); code == allowsNoConnections || code == fail.CodeNoSuchDatabase {

@@ -21,10 +21,18 @@ func NoWorkers() map[string]string {
 	return map[string]string{spec.GUCWorkers: "0", "max_logical_replication_workers": "0"}
 }
 
+// PauseAtTarget is the setting of a bootstrap's server that the operator inspects. As a hot standby it must keep
+// max_worker_processes. So an extension's worker can run between its promotion and its shutdown, on data that is kept.
+const PauseAtTarget = "recovery_target_action=pause"
+
 // withoutWorkers extends a tool's arguments, so that no server that it starts has workers or autovacuum. Every tool is
 // run through it. pg_ctl and pg_upgrade join repeated options, and a server takes the last value.
 func withoutWorkers(tool string, args []string) []string {
-	options := append(spec.AsOptions(NoWorkers()), "-c", "autovacuum=off")
+	settings := NoWorkers()
+	if slices.Contains(args, PauseAtTarget) {
+		delete(settings, spec.GUCWorkers)
+	}
+	options := append(spec.AsOptions(settings), "-c", "autovacuum=off")
 	switch line := strings.Join(options, " "); {
 	case tool == "pg_upgrade":
 		return slices.Concat(args, []string{"--old-options=" + line, "--new-options=" + line})

@@ -15,7 +15,7 @@ import (
 // the archive is an error: nobody watches a bootstrap, and the new cluster would look complete.
 func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.Source, error) {
 	if cfg.BootstrapTarget == nil {
-		return create.Source{Method: m.passOverDiscarded(ctx, cfg.Bootstrap), Recover: m.Create.Settle}, nil
+		return create.Source{Method: m.passOverDiscarded(ctx, cfg.Bootstrap), Recover: m.Create.SettleOrPause}, nil
 	}
 	o := *cfg.BootstrapTarget
 	o.Method = cfg.Bootstrap.Name
