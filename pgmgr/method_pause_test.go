@@ -18,6 +18,7 @@ func TestABootstrapPausesAtItsTargetIfAskedTo(t *testing.T) {
 	origin.sql("DROP TABLE t")
 	origin.archiveAll(archive)
 	n := emptyNode(t, "a").with(func(c *spec.Config) {
+		c.Parameters[spec.GUCPreload] = "pg_prewarm,auto_explain" // the first has a worker
 		c.Bootstrap = Method{Name: "copy", Command: shellScript(t, "cp -a "+backup+"/. "+c.DataDir), RecoveryConf: map[string]string{
 			"restore_command": "cp " + archive + "/%f %p", "recovery_target_name": "before", "recovery_target_action": "pause",
 		}}
@@ -26,8 +27,9 @@ func TestABootstrapPausesAtItsTargetIfAskedTo(t *testing.T) {
 	go func() { done <- n.Bootstrap(ctx) }()
 	n.eventually("pauses, and is resumed", func() error {
 		out, _ := exec.CommandContext(ctx, c.Tool("psql"), "-XAt", "-h", c.RunDir, "-p", strconv.Itoa(c.Port), "-U", "postgres", "-c",
-			"SELECT (SELECT count(*) FROM t), pg_wal_replay_resume() WHERE pg_is_wal_replay_paused()").CombinedOutput()
-		if string(out) != "10|\n" {
+			"SELECT (SELECT count(*) FROM t), current_setting('shared_preload_libraries'), pg_wal_replay_resume() "+
+				"WHERE pg_is_wal_replay_paused()").CombinedOutput()
+		if string(out) != "10|auto_explain|\n" {
 			return fmt.Errorf("psql says %q", out)
 		}
 		return nil

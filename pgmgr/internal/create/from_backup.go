@@ -126,9 +126,14 @@ func (m *Manager) Settle(ctx context.Context, cfg spec.Config, recovery map[stri
 // SettleOrPause is Settle, but obeys recovery_target_action = pause. The operator can then inspect the data, for any time.
 func (m *Manager) SettleOrPause(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
 	if action, _ := spec.ParameterIn(cfg.Bootstrap.RecoveryConf, "recovery_target_action"); strings.EqualFold(action, "pause") {
+		libraries, err := m.SettingInFiles(ctx, cfg, spec.GUCPreload)
+		if err != nil {
+			return err
+		}
+		harmless, _ := instance.WorkerlessOf(libraries)
 		m.Log.Warn("recovery will pause at its target; to finish the bootstrap, run SELECT pg_wal_replay_resume()",
 			"connect", fmt.Sprintf("psql -h %s -p %d", cfg.RunDir, cfg.Port))
-		settings = append([]string{"hot_standby=on", instance.PauseAtTarget}, settings...)
+		settings = append([]string{"hot_standby=on", instance.PauseAtTarget, spec.GUCPreload + "=" + harmless}, settings...)
 	}
 	return m.Settle(ctx, cfg, recovery, settings...)
 }

@@ -22,7 +22,7 @@ func NoWorkers() map[string]string {
 }
 
 // PauseAtTarget is the setting of a bootstrap's server that the operator inspects. As a hot standby it must keep
-// max_worker_processes. So an extension's worker can run between its promotion and its shutdown, on data that is kept.
+// max_worker_processes. So it may preload only libraries that start no worker (S62).
 const PauseAtTarget = "recovery_target_action=pause"
 
 // withoutWorkers extends a tool's arguments, so that no server that it starts has workers or autovacuum. Every tool is
