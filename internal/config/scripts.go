@@ -3,8 +3,11 @@ package config
 import (
 	"maps"
 	"os/exec"
+	"regexp"
 	"slices"
+	"strings"
 
+	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -30,4 +33,30 @@ func (v *validator) scripts(here bool) {
 			}
 		}
 	}
+}
+
+// patronisProgram matches the programs of Patroni's package that settings name, also as files or modules of Python.
+var patronisProgram = regexp.MustCompile(
+	`(?:^|[\s/"';&|(])(patroni_(?:aws|barman|wale_restore)|patroni[./]scripts[./][\w./]+)(?:$|[\s"';&|)])`)
+
+// PatronisPrograms returns a notice for each setting that stops working when Patroni's package is removed.
+func PatronisPrograms(c *Config) []Problem { return patronisProgramsIn(c.root, "") }
+
+func patronisProgramsIn(section *yamltree.Node, prefix string) (found []Problem) {
+	for _, e := range section.Entries() {
+		found = append(found, patronisProgramsIn(e.Value, prefix+e.Key+".")...)
+		isCommand := strings.HasSuffix(e.Key, "command") || strings.HasSuffix(prefix, ".callbacks.") ||
+			isWord(e.Key, "pre_promote", "before_stop", "post_bootstrap", "post_init")
+		line := e.Key // a replica method without a command runs its name
+		if isCommand {
+			line = str(e.Value, "")
+		} else if !strings.HasSuffix(prefix, "postgresql.") || !e.Value.Get("command").IsNull() {
+			continue
+		}
+		if m := patronisProgram.FindStringSubmatch(line); m != nil {
+			found = append(found, problemAt(e.Pos, Notice, prefix+e.Key, "runs "+m[1]+", which goes when Patroni is removed",
+				"keep Patroni installed with its service disabled, or replace the command"))
+		}
+	}
+	return found
 }

@@ -38,3 +38,29 @@ func TestScriptsThatAreNotHereAreNamed(t *testing.T) {
 		t.Errorf("named are %s, not %s", got, want)
 	}
 }
+
+func TestProgramsThatGoWithPatroniAreNamed(t *testing.T) {
+	c, err := Load("", []string{`PATRONI_CONFIGURATION=
+scope: patroni_aws
+bootstrap:
+  barman: {command: /usr/bin/patroni_barman recover}
+  dcs: {postgresql: {callbacks: {on_stop: python3 -m patroni.scripts.aws}}}
+postgresql:
+  callbacks: {on_start: patroni_aws, on_stop: /opt/patroni_aws.sh, on_reload: my_patroni_aws}
+  wal_e: {command: envdir /etc/wal-e patroni_wale_restore}
+  patroni_wale_restore: {retries: 2}
+  patroni_barman: {command: own}
+`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var found []string
+	for _, p := range PatronisPrograms(c) {
+		found = append(found, p.Path)
+	}
+	const want = "bootstrap.barman.command bootstrap.dcs.postgresql.callbacks.on_stop " +
+		"postgresql.callbacks.on_start postgresql.wal_e.command postgresql.patroni_wale_restore"
+	if got := strings.Join(found, " "); got != want {
+		t.Errorf("named are %s, not %s", got, want)
+	}
+}

@@ -45,7 +45,7 @@ func validate(ctx context.Context, a *session.App, path string) error {
 		return err
 	default:
 		problems = append(dropNewClusterProblems(ctx, a, c, config.Validate(c, stores.Support())), config.Unread(c)...)
-		problems = slices.Concat(problems, config.CheckOwnDirectories(c), config.RunDirNotice(c))
+		problems = slices.Concat(problems, config.CheckOwnDirectories(c), config.RunDirNotice(c), config.PatronisPrograms(c))
 		for _, p := range config.CheckWALDump(ctx, c, a.Variable("PATH")) {
 			p.Severity = config.Notice // the file is right, and must not fail a deployment
 			problems = append(problems, p)
