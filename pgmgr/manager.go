@@ -40,8 +40,8 @@ type Manager struct {
 	restore   *restore.Manager
 }
 
-// New returns a Manager. It creates the run directory and looks for copies of diverged WAL. Otherwise it touches
-// neither disk nor network.
+// New returns a Manager. It creates the run directory and looks for copies of diverged WAL and for interrupted scripts.
+// Otherwise it touches neither disk nor network.
 func New(cfg Config, pm Postmaster, log *slog.Logger) (*Manager, error) {
 	in, err := instance.New(spec.Config(cfg), pm, log)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/script"
 )
 
 // Rejection is a configured parameter that PostgreSQL does not accept.
@@ -140,4 +141,12 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 // begun. It returns when that postmaster has exited or ctx ends.
 func (m *Manager) WatchSilentClients(ctx context.Context, postmaster int) {
 	m.server.WatchSilentClients(ctx, postmaster)
+}
+
+// CallbackLane returns the lane in which the callback for an event runs. Only on_reload has one of its own.
+func (m *Manager) CallbackLane(on string) *script.Lane {
+	if on == "on_reload" {
+		return m.instance.Scripts.OnReload
+	}
+	return m.instance.Scripts.Callback
 }

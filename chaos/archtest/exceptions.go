@@ -12,6 +12,10 @@ func Exceptions() []Exception {
 			Reason: "a look-up is meant to outlive the call that began it, and ends by its own timeout",
 		},
 		{
+			Rule: "goroutine-owner", Path: "pgmgr/script/lane.go",
+			Reason: "nothing can interrupt a write to a volume that hangs, and callbacks must run meanwhile",
+		},
+		{
 			Rule: "sleep-in-test", Path: "internal/daemon/agent/heartbeat_test.go",
 			Reason: "the sleep is a distant member's latency on a real connection, and nothing is awaited by it",
 		},

@@ -1,6 +1,7 @@
 package keeper_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -77,4 +78,19 @@ func TestTheScriptOfAStopIsRunForEachServer(t *testing.T) {
 			return err
 		})
 	}
+}
+
+func TestABackgroundJobOfTheScriptOutlivesTheServer(t *testing.T) {
+	testset.OnlyAll(t)
+	w := newWorld(t)
+	said := w.setStopCallback(`(while [ -d "${1%/*}" ] && [ ! -e "$1" ]; do sleep 0.01; done; echo done >"$1") &`)
+	g := grant(1, 3*time.Second, time.Second)
+	w.start(&g)
+	lingering := w.session()
+	lingering.must(`select 1`)
+	signalPID(t, lingering.pid, syscall.SIGSTOP)
+	if err := errors.Join(w.k.WaitDown(w.ctx()), os.WriteFile(said, nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	w.awaitText(said, "done")
 }

@@ -3,6 +3,7 @@
 package script
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,8 @@ import (
 	"time"
 
 	"github.com/kballard/go-shellquote"
+
+	"github.com/pgregent/regent/internal/base/drain"
 )
 
 const (
@@ -23,7 +26,17 @@ const (
 	// linger limits how long output is read after a script has exited. Processes that it left running may keep its output
 	// open.
 	linger = 200 * time.Millisecond
+	// trackEvery is the shortest interval at which a lane learns the processes of its running script. Where /proc is slow to
+	// read, the interval is trackCost times as long as one reading.
+	trackEvery = 100 * time.Millisecond
+	trackCost  = 50
 )
+
+// ErrReplaced is the cause with which to end the context of a script that has to make way for a newer one.
+var ErrReplaced = errors.New("replaced by a newer callback")
+
+// ErrLeftRunning means that the script goes on without the agent; see Command.Outlives.
+var ErrLeftRunning = errors.New("left running")
 
 // Split takes a command line apart.
 func Split(line string) ([]string, error) {
@@ -50,37 +63,29 @@ type Command struct {
 	Every time.Duration
 	// Tethered makes the script's whole process group die with the agent, and not only the script.
 	Tethered bool
+	// Lane, if not nil, is cleared before the script starts, and keeps the processes that survive its interruption.
+	Lane *Lane
+	// Grace, if not zero, is how long an interrupted script has between SIGTERM and SIGKILL. It can then clean up, and sudo
+	// passes SIGTERM on to a command that the agent may not signal.
+	Grace time.Duration
+	// Outlives lets the script finish without the agent. Only ErrReplaced and the next script of its lane interrupt it.
+	Outlives bool
 }
 
-// Run runs the script to completion and returns the end of its output. When ctx ends, the script and everything it
-// started are killed. The script also dies with the agent, because what a dead agent began, such as adding a virtual
-// IP, may be wrong by then. The error includes the script's last line of output.
+// Run runs the script to completion and returns the end of its output. Jobs that it leaves in the background go on, and
+// their later output is discarded. When ctx ends, the script and everything it started are killed. Run does not wait for
+// processes that it may not kill. The script also dies with the agent, because what a dead agent began, such as adding a
+// virtual IP, may be wrong by then. The error includes the script's last line of output.
 func (c Command) Run(ctx context.Context) (said string, err error) {
 	words, err := Split(c.Line)
 	if err != nil {
 		return "", err
 	}
 	out := &tail{}
-	cmd := exec.CommandContext(ctx, words[0], append(words[1:], c.Args...)...)
-	cmd.Env = append(os.Environ(), c.Env...)
-	cmd.Stdout, cmd.Stderr = out, out
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
-	cmd.WaitDelay = linger
-	if c.Held != nil {
-		cmd.ExtraFiles = []*os.File{c.Held}
-	}
-	stop := c.tell(out)
-	err = c.runLocked(cmd)
-	stop()
+	err = c.run(ctx, append(words, c.Args...), out)
 	said = out.String()
-	switch {
-	case errors.Is(err, exec.ErrWaitDelay): // it succeeded, and left a process running
+	if err == nil {
 		return said, nil
-	case err == nil:
-		return said, nil
-	case ctx.Err() != nil:
-		err = context.Cause(ctx)
 	}
 	if last := said[strings.LastIndexByte(said, '\n')+1:]; last != "" {
 		return said, fmt.Errorf("%s: %w: %s", words[0], err, last)
@@ -88,9 +93,57 @@ func (c Command) Run(ctx context.Context) (said string, err error) {
 	return said, fmt.Errorf("%s: %w", words[0], err)
 }
 
+func (c Command) run(ctx context.Context, words []string, out *tail) error {
+	if err := cmp.Or(c.Lane.Clear(ctx), context.Cause(ctx)); err != nil {
+		if !c.goesOn(ctx) {
+			return err
+		}
+		words = after(c.Lane.survivors(false), words)
+	}
+	pipe, err := drain.To(out)
+	if err != nil {
+		return err
+	}
+	defer pipe.Close(linger)
+	pipe.Guard()
+	cmd := exec.Command(words[0], words[1:]...)
+	cmd.Env = append(os.Environ(), c.Env...)
+	cmd.Stdout, cmd.Stderr = pipe.In, pipe.In
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if !c.Outlives {
+		cmd.SysProcAttr.Pdeathsig = syscall.SIGKILL
+	}
+	if c.Held != nil {
+		cmd.ExtraFiles = []*os.File{c.Held}
+	}
+	defer c.tell(out)()
+	started, exited := make(chan process), make(chan error, 1)
+	go func() { exited <- c.runLocked(cmd, started) }() // it outlives this call if the script does, and reaps it
+	select {
+	case err := <-exited:
+		return err
+	case script := <-started:
+		return c.await(ctx, script, exited)
+	}
+}
+
+// goesOn reports whether the script is to run although ctx has ended.
+func (c Command) goesOn(ctx context.Context) bool {
+	return c.Outlives && !errors.Is(context.Cause(ctx), ErrReplaced)
+}
+
+// after returns a command that waits for the end of some processes by itself, and then becomes the given one.
+func after(earlier processes, words []string) []string {
+	var waits strings.Builder
+	for _, p := range earlier {
+		fmt.Fprintf(&waits, "while grep -qs '^State:.[^Z]' /proc/%d/status; do sleep 0.1; done; ", p.pid)
+	}
+	return append([]string{"/bin/sh", "-c", waits.String() + `exec "$@"`, "sh"}, words...)
+}
+
 // runLocked runs cmd on a locked thread, because the parent-death signal follows the thread that forked, not the
 // process.
-func (c Command) runLocked(cmd *exec.Cmd) error {
+func (c Command) runLocked(cmd *exec.Cmd, started chan<- process) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	if err := cmd.Start(); err != nil {
@@ -99,7 +152,34 @@ func (c Command) runLocked(cmd *exec.Cmd) error {
 	if c.Tethered {
 		defer tether(cmd.Process.Pid)()
 	}
+	started <- identify(cmd.Process.Pid)
 	return cmd.Wait()
+}
+
+// await waits until the script has exited, or interrupts it when ctx ends.
+func (c Command) await(ctx context.Context, script process, exited <-chan error) error {
+	for ctx.Err() == nil {
+		began := time.Now()
+		c.Lane.track(processes{script}.withDescendants())
+		select {
+		case err := <-exited:
+			c.Lane.keep(nil, true)
+			return err
+		case <-ctx.Done():
+		case <-time.After(max(trackEvery, trackCost*time.Since(began))):
+		}
+	}
+	if c.goesOn(ctx) {
+		c.Lane.keep(processes{script}, false)
+		return ErrLeftRunning
+	}
+	survivors := processes{script}.end(c.Grace)
+	_ = syscall.Kill(-script.pid, syscall.SIGKILL) // those whose parents have exited; there may be none
+	c.Lane.keep(survivors, true)
+	if len(survivors) > 0 {
+		return fmt.Errorf("%w; its processes %v could not be killed", context.Cause(ctx), survivors.pids())
+	}
+	return context.Cause(ctx)
 }
 
 // tell starts calling Still periodically, until stop is called.

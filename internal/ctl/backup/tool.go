@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/drain"
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
@@ -29,14 +30,13 @@ func (j *job) runTool(ctx context.Context) error {
 	var last tail
 	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
 	cmd.Env = append(os.Environ(), "REGENT_FIRST_BACKUP="+map[bool]string{true: "yes"}[j.neverBefore])
-	cmd.Dir = "/" // the user may have no access to the caller's directory
-	cmd.Stdout, cmd.Stderr = last.copying(j.app.Env.Out), last.copying(j.app.Env.Err)
+	cmd.Dir = "/"                                         // the user may have no access to the caller's directory
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = endWithin
-	err := cmd.Run()
+	err := runDrained(cmd, last.copying(j.app.Env.Out), last.copying(j.app.Env.Err))
 	switch cause := last.cause(); {
-	case err == nil, errors.Is(err, exec.ErrWaitDelay):
+	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return errors.New("it was interrupted")
@@ -45,6 +45,22 @@ func (j *job) runTool(ctx context.Context) error {
 	default:
 		return fmt.Errorf("regent.backup.command: %w: %s", err, cause)
 	}
+}
+
+// runDrained runs a command whose background jobs may go on printing.
+func runDrained(cmd *exec.Cmd, stdout, stderr io.Writer) error {
+	out, err := drain.To(stdout)
+	if err != nil {
+		return err
+	}
+	defer out.Close(endWithin / 2)
+	errs, err := drain.To(stderr)
+	if err != nil {
+		return err
+	}
+	defer errs.Close(endWithin / 2)
+	cmd.Stdout, cmd.Stderr = out.In, errs.In
+	return cmd.Run()
 }
 
 // strictShell makes a command fail with any of its lines, or any part of a pipeline. Otherwise a last `echo` or `| tee`

@@ -6,8 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
+	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
@@ -16,6 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -28,8 +33,6 @@ const (
 	stopGrace = time.Second
 )
 
-var errReplaced = errors.New("replaced by a newer callback")
-
 // callbacks runs one callback at a time: a newer one cancels the running one. As in Patroni, on_reload runs
 // independently of the others.
 type callbacks struct {
@@ -40,6 +43,7 @@ type callbacks struct {
 type callback struct {
 	on   string
 	end  context.CancelCauseFunc
+	turn chan struct{} // closed when it no longer waits for earlier callbacks
 	done chan struct{}
 }
 
@@ -47,7 +51,7 @@ type callback struct {
 // new callback's context, the new callback and the predecessor.
 func (c *callbacks) follow(ctx context.Context, on string) (context.Context, *callback, *callback) {
 	ctx, end := context.WithCancelCause(ctx)
-	next := &callback{on: on, end: end, done: make(chan struct{})}
+	next := &callback{on: on, end: end, turn: make(chan struct{}), done: make(chan struct{})}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.running == nil {
@@ -56,7 +60,7 @@ func (c *callbacks) follow(ctx context.Context, on string) (context.Context, *ca
 	before := c.running[on == fsm.OnReload]
 	c.running[on == fsm.OnReload] = next
 	if before != nil && before.on != fsm.OnStop {
-		before.end(errReplaced)
+		before.end(script.ErrReplaced)
 	}
 	return ctx, next, before
 }
@@ -91,11 +95,11 @@ func (a *Agent) startCall(ctx context.Context, o fsm.Ordered, act fsm.Call) {
 	a.work.Go(func() {
 		defer close(this.done)
 		defer this.end(nil)
-		a.guarded(func() { a.runCall(ctx, o, act, before) })
+		a.guarded(func() { a.runCall(ctx, o, act, this, before) })
 	})
 }
 
-func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, before *callback) {
+func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, this, before *callback) {
 	if before != nil {
 		before.finish(stopGrace)
 	}
@@ -104,16 +108,29 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, before
 		a.finished(o, events.Done, nil, events.Result{})
 		return
 	}
+	lane := a.opt.Postgres.CallbackLane(act.On)
+	if act.Role == "primary" && act.On != fsm.OnReload {
+		for _, pid := range keepersCallbacks(a.opt.Keeper.lastStatus(), a.opt.Scope) {
+			lane.Adopt(pid, stopGrace)
+		}
+	}
+	_ = lane.Clear(ctx) // Run reports it
+	close(this.turn)
 	a.awaitFormer(ctx, act)
 	log := a.log.With("callback", act.On, "role", act.Role)
 	began := mono.Now()
-	said, err := script.Command{Line: line, Args: []string{act.On, config.Spell(act.Role, a.opt.Compat), a.opt.Scope}}.Run(ctx)
+	said, err := script.Command{
+		Line: line, Args: []string{act.On, config.Spell(act.Role, a.opt.Compat), a.opt.Scope}, Lane: lane,
+		Outlives: act.On == fsm.OnStop || act.Role == "demoted", // what it says stays true without an agent
+	}.Run(ctx)
 	took := mono.Now().Sub(began).Round(time.Millisecond)
 	switch {
 	case err == nil:
 		log.Info("callback done", "took", took)
-	case errors.Is(err, errReplaced):
+	case errors.Is(err, script.ErrReplaced):
 		log.Info("callback cancelled, because a newer one was started", "took", took)
+	case errors.Is(err, script.ErrLeftRunning):
+		log.Warn("the callback has not finished, and goes on without the agent", "took", took)
 	default:
 		log.Warn("callback failed", "took", took, "err", err, "said", said)
 	}
@@ -124,9 +141,23 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, before
 	a.finished(o, class, err, events.Result{})
 }
 
-// finish waits for a replaced callback to end, and cancels it after the given time.
+// keepersCallbacks returns the processes of the Farewell that still run. They could remove a virtual IP after a new primary's
+// callback has added it. The keeper inherits the command of a sudo that it has killed.
+func keepersCallbacks(st keeper.Status, scope string) []int {
+	return slices.DeleteFunc(pgproc.Children(st.KeeperPID), func(pid int) bool {
+		session, _ := unix.Getsid(pid) // if it is gone, it has no title either
+		backgroundJob := session != pid && unix.Kill(pid, 0) == nil
+		return pid == st.PID || backgroundJob || !strings.HasSuffix(pgproc.TitleOf(pid), " demoted "+scope)
+	})
+}
+
+// finish waits for a replaced callback to end, and cancels it when it has had its turn for the given time.
 func (c *callback) finish(within time.Duration) {
-	timer := time.AfterFunc(within, func() { c.end(errReplaced) })
+	select {
+	case <-c.turn:
+	case <-c.done:
+	}
+	timer := time.AfterFunc(within, func() { c.end(script.ErrReplaced) })
 	defer timer.Stop()
 	<-c.done
 }

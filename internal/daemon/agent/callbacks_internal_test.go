@@ -7,9 +7,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -45,11 +47,12 @@ func newCaller(t *testing.T) *caller {
 	for _, on := range []string{fsm.OnStart, fsm.OnStop, fsm.OnReload, fsm.OnRoleChange} {
 		cfg.Callbacks[on] = filepath.Join(dir, "script")
 	}
-	pg, err := pgmgr.New(cfg, NewKeeper(keeper.LaunchConfig{}, log), log)
+	k := NewKeeper(keeper.LaunchConfig{}, log)
+	pg, err := pgmgr.New(cfg, k, log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.a = &Agent{opt: Options{Postgres: pg, Scope: "demo", Peers: http.DefaultClient}, log: log, mail: newMailbox(),
+	c.a = &Agent{opt: Options{Postgres: pg, Keeper: k, Scope: "demo", Peers: http.DefaultClient}, log: log, mail: newMailbox(),
 		fatal: make(chan error, 1)}
 	ctx, end := context.WithCancel(context.Background())
 	t.Cleanup(func() { end(); c.a.work.Wait() })
@@ -113,6 +116,38 @@ func TestOneCallbackRunsAtATime(t *testing.T) {
 				t.Errorf("told %q, want %q", got, x.told)
 			}
 		})
+	}
+}
+
+func TestOnStopFinishesWithoutTheAgent(t *testing.T) {
+	c := newCaller(t)
+	c.does(fsm.OnStop, "while [ -e script ] && [ ! -e go ]; do sleep 0.01; done; echo removing")
+	ctx, exit := context.WithCancel(c.ctx)
+	act := fsm.Call{On: fsm.OnStop, Role: "primary"}
+	c.a.startCall(ctx, fsm.Ordered{Action: act}, act)
+	c.await("on_stop")
+	exit()
+	c.a.work.Wait()
+	c.does("go", "")
+	c.await("on_stop, on_stop done")
+}
+
+func TestAPrimarysCallbackComesAfterTheKeepers(t *testing.T) {
+	c := newCaller(t)
+	c.a.opt.Scope, c.a.opt.Keeper.told.KeeperPID = t.Name(), os.Getpid()
+	c.does(fsm.OnStop, "sleep 0.2")
+	farewell := exec.Command(filepath.Join(c.dir, "script"), fsm.OnStop, "demoted", t.Name())
+	farewell.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := farewell.Start(); err != nil {
+		t.Fatal(err)
+	}
+	for c.told() == "" && routines.Pause(c.ctx, time.Millisecond) {
+	}
+	c.call(fsm.Call{On: fsm.OnStart, Role: "primary"})
+	c.a.work.Wait()
+	_ = farewell.Wait() // on a slow host it is killed
+	if got := c.told(); !strings.HasSuffix(got, "on_start, on_start done") {
+		t.Errorf("told %q", got)
 	}
 }
 

@@ -2,7 +2,6 @@ package archive
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/drain"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -45,18 +45,23 @@ func (w walCommand) run(ctx context.Context) error {
 		mask = 0o027
 	}
 	out := &instance.Tail{Max: instance.OutputKept}
+	pipe, err := drain.To(out)
+	if err != nil {
+		return err
+	}
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", fmt.Sprintf("umask %03o; %s", mask, expandWAL(w.line, w.name, w.path)))
-	cmd.Dir, cmd.Env, cmd.Stdout, cmd.Stderr = w.dir, append(append(instance.CleanEnv(), instance.CommandMark), w.env...), out, out
+	cmd.Dir, cmd.Env = w.dir, append(append(instance.CleanEnv(), instance.CommandMark), w.env...)
+	cmd.Stdout, cmd.Stderr = pipe.In, pipe.In
 	if w.lock != nil {
 		cmd.ExtraFiles = []*os.File{w.lock}
 	}
-	cmd.WaitDelay = 200 * time.Millisecond // background processes that it starts may keep its output open
-	err := instance.RunAsGroup(cmd)
+	err = instance.RunAsGroup(cmd)
 	if cmd.ProcessState != nil && !cmd.ProcessState.Exited() {
 		_ = cmd.Cancel() // children that closed the lock; there may be none
 	}
+	pipe.Close(200 * time.Millisecond) // background processes that it starts may keep its output open
 	switch {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay):
+	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)

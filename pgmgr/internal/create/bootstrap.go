@@ -48,7 +48,7 @@ func (m *Manager) Bootstrap(ctx context.Context, plan func(context.Context, spec
 		}
 	}
 	if cfg.BootstrapCheck != "" {
-		if said, err := (script.Command{Line: cfg.BootstrapCheck}).Run(ctx); err != nil {
+		if said, err := (script.Command{Line: cfg.BootstrapCheck, Grace: instance.HookGrace}).Run(ctx); err != nil {
 			return fail.Unavailable(op, fmt.Errorf("regent.bootstrap.check: %w", withComplaint(err, said)))
 		}
 	}

@@ -28,6 +28,7 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 	m.Log.Info("running a custom method to fill the data directory", "method", method.Name)
 	said, err := script.Command{
 		Line: method.Command, Args: args, Env: append([]string{instance.MethodMark}, env...), Held: lock, Every: stillEvery,
+		Lane: m.Scripts.Method, Grace: instance.MethodGrace,
 		Tethered: true, // what it writes after the agent's death could not be told from an operator's restore
 		Still: func(said string) {
 			m.Log.Info("the method is still running", "method", method.Name, "since",

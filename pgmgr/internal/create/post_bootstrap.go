@@ -109,7 +109,9 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
 	}
 	defer login.Forget()
 	env := append([]string{"PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0"}, login.Env...)
-	said, err := script.Command{Line: cfg.PostBootstrap, Args: []string{login.Conninfo}, Env: env}.Run(ctx)
+	said, err := script.Command{
+		Line: cfg.PostBootstrap, Args: []string{login.Conninfo}, Env: env, Lane: m.Scripts.PostBootstrap, Grace: instance.HookGrace,
+	}.Run(ctx)
 	switch {
 	case err == nil:
 		m.Log.Info("post_bootstrap has finished", "said", instance.LastLines(said, 1))

@@ -42,8 +42,9 @@ type Postmaster interface {
 
 // Instance is one data directory and the server in it. Its methods may be called from any goroutine.
 type Instance struct {
-	Keeper Postmaster
-	Log    *slog.Logger
+	Keeper  Postmaster
+	Log     *slog.Logger
+	Scripts ScriptLanes
 
 	// mu guards what follows; it is never held over I/O.
 	mu  sync.Mutex
@@ -96,7 +97,7 @@ func New(cfg spec.Config, pm Postmaster, log *slog.Logger) (*Instance, error) {
 		return nil, fail.Broken("create run directory", err)
 	}
 	createLocks(cfg.RunDir)
-	return &Instance{Keeper: pm, Log: log, cfg: cfg, given: 1}, nil
+	return &Instance{Keeper: pm, Log: log, Scripts: openLanes(cfg.RunDir, log), cfg: cfg, given: 1}, nil
 }
 
 // Offline returns an Instance without a keeper, for data that no agent serves. It runs tools and reads files.

@@ -131,6 +131,9 @@ func (in *Instance) LockWork(ctx context.Context) (*os.File, error) {
 
 // LockMethod is LockWork for a custom method.
 func (in *Instance) LockMethod(ctx context.Context) (*os.File, error) {
+	if err := in.clearMethod(ctx); err != nil {
+		return nil, err
+	}
 	return in.lockAgainstAll(ctx, methodLock)
 }
 

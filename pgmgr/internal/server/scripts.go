@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -24,7 +25,7 @@ func (m *Manager) MayPromote(ctx context.Context, within time.Duration) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("no answer within %s", within.Round(time.Second)))
 	defer cancel()
-	if _, err := (script.Command{Line: line}).Run(ctx); err != nil {
+	if _, err := (script.Command{Line: line, Lane: m.Scripts.PrePromote, Grace: instance.HookGrace}).Run(ctx); err != nil {
 		return fail.Refused("promote", fmt.Errorf("%w: %w", ErrVetoed, err))
 	}
 	m.Log.Info("pre_promote allows the promotion")
@@ -39,7 +40,7 @@ func (m *Manager) BeforeStop(ctx context.Context, within time.Duration) {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("not finished within %s", within.Round(time.Second)))
 	defer cancel()
-	if said, err := (script.Command{Line: line}).Run(ctx); err != nil {
+	if said, err := (script.Command{Line: line, Lane: m.Scripts.BeforeStop, Grace: instance.HookGrace}).Run(ctx); err != nil {
 		m.Log.Warn("before_stop failed; stopping PostgreSQL anyway", "err", err, "said", said)
 	}
 }

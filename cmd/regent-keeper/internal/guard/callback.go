@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -27,6 +28,7 @@ type stopCallback struct {
 	started bool                    // the script was already started for the server that is stopping
 	begun   time.Time               // when the running script was started; zero if none runs
 	pid     int                     // the script's pid and session id; 0 while it is being forked
+	session int                     // of the last script, also after it has ended
 	ends    map[int]unix.WaitStatus // statuses of the children that exited while the script ran
 }
 
@@ -110,7 +112,7 @@ func (g *guard) runCallback(ctx context.Context, c *keeper.Command) {
 		return
 	}
 	g.mu.Lock()
-	g.stopCallback.pid = pid
+	g.stopCallback.pid, g.stopCallback.session = pid, pid
 	g.mu.Unlock()
 	g.log.Warn("the agent is absent or hangs; the keeper runs its callback", "command", line, "pid", pid)
 	late := time.NewTimer(callbackTimeout)
@@ -133,6 +135,17 @@ func (g *guard) runCallback(ctx context.Context, c *keeper.Command) {
 			g.log.Info("the callback run on behalf of the agent has finished", "command", line, "code", code, "signal", sig)
 			return
 		}
+	}
+}
+
+// callbackJobs returns a test for the jobs that the last script has left in the background. Its pid may have been reused, so
+// no process of PostgreSQL passes.
+func (g *guard) callbackJobs() func(proc.Process) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	session := g.stopCallback.session
+	return func(p proc.Process) bool {
+		return session != 0 && p.Session == session && p.PID != session && !proc.RunsIn(p.PID, g.dataDir)
 	}
 }
 

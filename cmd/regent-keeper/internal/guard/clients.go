@@ -115,7 +115,7 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 //   - the keeper's descendants, because as a subreaper it inherits the orphans of a postmaster that it started;
 //   - any PostgreSQL process whose working directory is the data directory.
 //
-// It leaves out the stop callback, and processes of other users, such as a command that the server ran through sudo.
+// It leaves out the stop callback with its jobs, and processes of other users, such as a command that the server ran through sudo.
 // Those cannot commit, and the keeper cannot kill them.
 func (g *guard) members() ([]proc.Process, error) {
 	procs, err := proc.List()
@@ -129,10 +129,10 @@ func (g *guard) members() ([]proc.Process, error) {
 	if postmaster != 0 {
 		roots = append(roots, postmaster)
 	}
-	picked := map[int]bool{}
+	picked, isJob := map[int]bool{}, g.callbackJobs()
 	var members []proc.Process
 	pick := func(p proc.Process) {
-		own := script != 0 && p.Session == script
+		own := script != 0 && p.Session == script || isJob(p)
 		if p.State != 'Z' && p.PID != postmaster && !own && !picked[p.PID] && !proc.OwnedByOtherUser(p.PID) {
 			picked[p.PID] = true
 			members = append(members, p)

@@ -137,11 +137,11 @@ func (g *guard) clearOnce(began time.Time) bool {
 
 // provenDown confirms a scan of /proc that found nothing, because a scan can miss a process that forks meanwhile. For a
 // server that this keeper started, it asks the kernel whether any child is left, since the keeper inherits every
-// orphan. For an adopted server, if programs are spared, or if a child belongs to another user, it scans again.
+// orphan. For an adopted server, or if programs or a child are spared, it scans again.
 func (g *guard) provenDown(own, spares bool) bool {
 	if own {
 		err := unix.Waitid(unix.P_ALL, 0, nil, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
-		if err == unix.ECHILD || !spares && !hasChildOfOtherUser() {
+		if err == unix.ECHILD || !spares && !g.hasSparedChild() {
 			return err == unix.ECHILD
 		}
 	}
@@ -149,10 +149,11 @@ func (g *guard) provenDown(own, spares bool) bool {
 	return err == nil && len(left) == 0
 }
 
-// hasChildOfOtherUser reports whether a child of the keeper belongs to another user.
-func hasChildOfOtherUser() bool {
+// hasSparedChild reports whether a child of the keeper belongs to another user, or is a job of the stop callback.
+func (g *guard) hasSparedChild() bool {
+	isJob := g.callbackJobs()
 	procs, err := proc.List()
 	return err == nil && slices.ContainsFunc(procs, func(p proc.Process) bool {
-		return p.Parent == os.Getpid() && proc.OwnedByOtherUser(p.PID)
+		return p.Parent == os.Getpid() && (proc.OwnedByOtherUser(p.PID) || isJob(p))
 	})
 }
