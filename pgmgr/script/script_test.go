@@ -82,7 +82,7 @@ func TestAScriptEndsWithWhoRunsIt(t *testing.T) {
 }
 
 func TestATetheredScriptsChildEndsWithWhoRunsIt(t *testing.T) {
-	const untilTethered = `until grep -qs "(sh) . $PPID $$ " /proc/[0-9]*/stat; do :; done`
+	const untilTethered = `trap '' TERM; until grep -qs "[T]ERM -$$ " /proc/[0-9]*/cmdline; do :; done`
 	endsWithItsRunner(t, true, untilTethered+"\nsleep 1000 &\necho $!", "wait")
 }
 

@@ -1,20 +1,22 @@
 package script
 
 import (
+	"fmt"
 	"os/exec"
 	"syscall"
 )
 
 // tether has a process group killed when this process dies, until release is called. The kernel's parent-death signal reaches
-// only the script itself. So a shell joins the group, and waits for the end of a pipe. If it can't start, nothing is tethered.
+// only the script itself. So a shell waits for the end of a pipe. If it can't start, nothing is tethered. SIGTERM comes first,
+// and from outside the group, because sudo then passes it on.
 func tether(group int) (release func()) {
-	watcher := exec.Command("/bin/sh", "-c", "read -r line; kill -s KILL 0")
-	watcher.Dir, watcher.SysProcAttr = "/", &syscall.SysProcAttr{Setpgid: true, Pgid: group}
+	watcher := exec.Command("/bin/sh", "-c", fmt.Sprintf("read -r line; kill -TERM -%d && sleep 0.1; kill -KILL -%[1]d", group))
+	watcher.Dir, watcher.SysProcAttr = "/", &syscall.SysProcAttr{Setpgid: true}
 	if _, err := watcher.StdinPipe(); err != nil || watcher.Start() != nil {
 		return func() {}
 	}
 	return func() {
-		_ = watcher.Process.Kill() // it may have died with its group
+		_ = watcher.Process.Kill() // fine if it is gone
 		_ = watcher.Wait()         // only this closes the pipe
 	}
 }
