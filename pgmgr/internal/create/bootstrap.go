@@ -133,6 +133,9 @@ func (m *Manager) mustBeFillable(ctx context.Context, op string, w instance.Warr
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return false, err
 	}
+	if err := m.ClearNewVolume(op); err != nil {
+		return false, err
+	}
 	if err := m.MayDelete(ctx, op, w); err != nil {
 		return false, err
 	}

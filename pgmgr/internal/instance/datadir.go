@@ -24,7 +24,7 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	switch {
 	case err != nil:
 		return events.DataDir{Content: events.DataBroken, Problem: err.Error()}
-	case empty:
+	case empty, isNewVolume(cfg.DataDir):
 		return events.DataDir{Content: events.DataEmpty}
 	}
 	if k, ok := in.Marked(); ok {
