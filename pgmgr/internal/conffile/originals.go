@@ -117,6 +117,9 @@ func (m *Manager) FillConfigDir(cfg spec.Config) error {
 			}
 		}
 	}
+	if ident := cfg.ConfPath(spec.IdentConf); !disk.Exists(ident) {
+		_, _ = instance.UpdateFile(cfg, ident, nil) // without it, PostgreSQL only complains at each reload
+	}
 	return nil
 }
 
@@ -135,9 +138,15 @@ func copyIfThere(c spec.Config, from, to string) error {
 }
 
 // keepCopies copies configuration files that are kept elsewhere into the data directory, so that a base backup includes
-// them. A new member with the same layout has no other source for them.
+// them. A new member with the same layout has no other source for them. Some backup tools leave out the access rules by
+// their names, so those are copied in any layout, unless the configuration has them.
 func keepCopies(c spec.Config) error {
 	if !c.ConfApart() {
+		for name, configured := range map[string][]string{spec.HBAConf: c.PgHBA, spec.IdentConf: c.PgIdent} {
+			if len(configured) == 0 && !c.Held {
+				_ = copyIfThere(c, c.DataPath(name), c.DataPath(name+spec.CopyEnd)) // a full disk must not prevent a failover
+			}
+		}
 		return nil
 	}
 	for _, path := range []string{c.BaseConf(), c.ConfPath(spec.HBAConf), c.ConfPath(spec.IdentConf)} {

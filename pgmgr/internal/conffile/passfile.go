@@ -2,6 +2,7 @@ package conffile
 
 import (
 	"os"
+	"path/filepath"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pgpass"
@@ -16,6 +17,7 @@ func (m *Manager) writePassFile(c spec.Config, up events.Upstream) error {
 	if !c.WritesPassFile() {
 		return nil
 	}
+	_ = os.MkdirAll(filepath.Dir(c.PassFile()), 0o700) // the write reports a failure
 	err := updatePassFile(c, c.PassFile(), up)
 	switch spare := disk.Exists(c.SparePassFile()); {
 	case err == nil && !spare:

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -98,6 +99,7 @@ func (m *Manager) WriteFiles(
 	if err != nil {
 		return changed, fail.Unavailable(op, err)
 	}
+	before, _ := os.ReadFile(cfg.ConfFile()) // only for the log
 	for _, f := range append(files, access...) {
 		wrote, err := instance.UpdateFile(cfg, f.path, []byte(f.content))
 		if err != nil {
@@ -105,6 +107,8 @@ func (m *Manager) WriteFiles(
 		}
 		changed = changed || wrote
 	}
+	m.logChanges(string(before), content)
+	m.createDirectories(cfg)
 	if signal {
 		m.warnOfDroppedTarget(cfg)
 		if err := DropRecoverySignal(cfg); err != nil {

@@ -30,7 +30,7 @@ const (
 )
 
 // initdbName matches what initdb puts into a data directory, and the agent's configuration files.
-const initdbName = `^(PG_VERSION|base|global|pg_[a-z_]+(\.conf)?|postgresql(\.[a-z]+)?\.conf|postmaster\.pid|\..*\.tmp)$`
+const initdbName = `^(PG_VERSION|base|global|pg_[a-z_]+(\.conf(\.backup)?)?|postgresql(\.[a-z]+)?\.conf|postmaster\.pid|\..*\.tmp)$`
 
 // origin says where the content of a marked directory comes from.
 type origin int

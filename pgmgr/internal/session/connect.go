@@ -116,8 +116,8 @@ func (s Target) Certified(ctx context.Context) (name, address string) {
 func reachedAt(c spec.Config, runs spec.Listening) string {
 	first, _, _ := strings.Cut(c.ListenAddresses, ",")
 	switch {
-	case c.UseUnixSocket && c.LocalHost == "" && runs.SocketDir != "":
-		return runs.SocketDir
+	case c.UseUnixSocket && c.LocalHost == "" && runs.SocketDir != "" && runs.SocketDir[0] != '@':
+		return pgconf.RelativeTo(c.DataDir, runs.SocketDir)
 	case c.UseUnixSocket || strings.HasPrefix(c.LocalHost, "/") || runs.Address == "" || runs.Address == strings.TrimSpace(first):
 		return c.LocalAddress()
 	default:

@@ -88,3 +88,13 @@ func TestDirectTLSIsUsedWhereTheServerMayKnowIt(t *testing.T) {
 		}
 	}
 }
+
+func TestTheSocketIsNamedByAnAbsolutePath(t *testing.T) {
+	for list, want := range map[string]string{".,/tmp": "/data", `@pg, "/run/pg"`: "/run/pg", "/a,/b": "/a"} {
+		c := spec.Config{DataDir: "/data", UseUnixSocket: true, Parameters: map[string]string{"unix_socket_directories": list}}
+		first, _, _ := strings.Cut(list, ",")
+		if running := reachedAt(c, spec.Listening{SocketDir: first}); running != want || c.LocalAddress() != want {
+			t.Errorf("%s: %s and %s, want %s", list, running, c.LocalAddress(), want)
+		}
+	}
+}

@@ -217,9 +217,10 @@ func (c Config) LocalAddress() string {
 	case c.LocalHost != "":
 		return c.LocalHost
 	case c.UseUnixSocket:
-		dir, _, _ := strings.Cut(c.Parameters["unix_socket_directories"], ",")
-		if dir = strings.TrimSpace(dir); dir != "" {
-			return dir
+		for dir := range strings.SplitSeq(c.Parameters["unix_socket_directories"], ",") {
+			if dir = strings.Trim(dir, ` "`); dir != "" && dir[0] != '@' { // the driver knows no abstract sockets
+				return pgconf.RelativeTo(c.DataDir, dir)
+			}
 		}
 		return defaultSocketDir()
 	}

@@ -3,7 +3,6 @@ package spec
 import (
 	"cmp"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +17,7 @@ func (c Config) StandbyRestoreCommand() string {
 	if command, set := c.OfRole(RoleReplica).Recovery(0, RoleReplica, nil)["restore_command"]; set {
 		return command
 	}
-	base, _ := os.ReadFile(cmp.Or(c.CustomConf, c.BaseConf())) // no file means no command
-	command, _ := pgconf.LastSetting(string(base), "restore_command")
-	return command
+	return ReadConfTree(c.IncludedConf()).Setting("restore_command")
 }
 
 // Recovery is the section of settings for recovery. Without an upstream

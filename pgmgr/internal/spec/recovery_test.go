@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"os"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -32,5 +33,17 @@ func TestPasswordFileIsEscaped(t *testing.T) {
 	if got := PassLines(up, Credentials{Username: `a:b`, Password: `p\:x`},
 		Credentials{Username: "none"}); got != `fe80\:\:1:5432:*:a\:b:p\\\:x`+"\n" {
 		t.Errorf("password file: %q", got)
+	}
+}
+
+func TestARestoreCommandIsFoundWherePostgreSQLFindsIt(t *testing.T) {
+	c := Config{DataDir: t.TempDir(), CustomConf: "own.conf"}
+	for name, text := range map[string]string{"own.conf": "include 'wal.conf'", "wal.conf": "restore_command = 'get %f'"} {
+		if err := os.WriteFile(c.DataPath(name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := c.StandbyRestoreCommand(); got != "get %f" {
+		t.Errorf("found %q", got)
 	}
 }
