@@ -68,6 +68,7 @@ func Open(_ context.Context, cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, unusable("%w", err)
 	}
+	s.client.AddHeader("User-Agent", "regent")
 	s.life, s.end = context.WithCancel(context.Background())
 	s.run.Start(func() { s.service.run(s.life) })
 	return s, nil

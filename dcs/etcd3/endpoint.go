@@ -76,6 +76,7 @@ func newEndpoint(raw string, secured *tls.Config, caFile string) (*endpoint, err
 			grpc.WithStatsHandler(wireTap{}),
 			grpc.WithDisableServiceConfig(),
 			grpc.WithDisableRetry(),
+			grpc.WithUserAgent("regent"),
 			grpc.WithContextDialer(dial.TCP),
 			grpc.WithIdleTimeout(0),
 			grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window),

@@ -35,7 +35,9 @@ type Transport struct {
 func (t Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	var conn net.Conn
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) { conn = got.Conn }}
-	resp, err := sendToRecipient(t.Transport, req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	traced := req.Clone(httptrace.WithClientTrace(req.Context(), trace))
+	traced.Header.Set("User-Agent", "regent")
+	resp, err := sendToRecipient(t.Transport, traced)
 	var failure *TLSError
 	switch secured, _ := conn.(*tls.Conn); {
 	case secured != nil && errors.Is(err, net.ErrClosed):

@@ -43,3 +43,16 @@ func (w lateWriter) RoundTrip(req *http.Request) (*http.Response, error) {
 	_ = w.Close()
 	return nil, req.Write(w.Conn)
 }
+
+func TestRequestsNameTheProduct(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Seen", r.UserAgent()) }))
+	defer server.Close()
+	resp, err := (&http.Client{Transport: Transport{Transport: &http.Transport{DisableKeepAlives: true}}}).Get(server.URL)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got := resp.Header.Get("Seen"); got != "regent" {
+		t.Errorf("User-Agent is %q", got)
+	}
+}
