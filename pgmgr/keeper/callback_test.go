@@ -19,7 +19,8 @@ import (
 func (w *world) setStopCallback(script string) string {
 	w.t.Helper()
 	said := filepath.Join(w.run, "said")
-	err := w.k.Promise(w.ctx(), &keeper.Command{Args: []string{"/bin/sh", "-c", script, "callback", said}, Env: os.Environ(), Dir: w.run})
+	deleted := filepath.Join(w.run, "deleted")
+	err := w.k.Promise(w.ctx(), &keeper.Command{Args: []string{"/bin/sh", "-c", script, "callback", said}, Env: os.Environ(), Dir: deleted})
 	if err != nil {
 		w.t.Fatal(err)
 	}

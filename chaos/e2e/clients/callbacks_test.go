@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"syscall"
 	"context"
 	"fmt"
 	"os"
@@ -160,6 +161,12 @@ func TestScriptsAreToldWhatBecomesOfPostgreSQL(t *testing.T) {
 		for !slices.ContainsFunc(s.told(n.Name()), func(l string) bool { return strings.HasPrefix(l, "on_reload") }) {
 			s.wait("%s isn't told of the reload", n.Name())
 		}
+	}
+
+	s.forget()
+	s.must(first.Signal(sandbox.Agent, syscall.SIGHUP))
+	for !slices.Contains(s.told(first.Name()), "on_reload primary") {
+		s.wait("%s isn't told of a reload that changes no setting", first.Name())
 	}
 
 	s.forget()

@@ -82,10 +82,7 @@ func Farewell(callbacks map[string]string, scope string) (*keeper.Command, error
 	if words[0], err = exec.LookPath(words[0]); err != nil {
 		return nil, fmt.Errorf("find the callback %s: %w", on, err)
 	}
-	dir, err := os.Getwd()
-	if err != nil {
-		return nil, fmt.Errorf("find the callback %s: %w", on, err)
-	}
+	dir, _ := os.Getwd() // if it was deleted, the keeper chooses another
 	return &keeper.Command{Args: append(words, on, "demoted", scope), Env: os.Environ(), Dir: dir}, nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -34,6 +35,9 @@ type configWatch struct {
 	conf, confDir string
 	// prepared counts the configurations that pgmgr has accepted.
 	prepared int
+	// requested is the number of the configuration with which an operator's reload is done, or 0. Files that the agent
+	// does not write may have changed, so on_reload runs in any case.
+	requested atomic.Int64
 
 	mu     sync.Mutex // guards status, the key's last value
 	status []byte
@@ -191,6 +195,10 @@ func (a *Agent) configure(ctx context.Context, o fsm.Ordered) {
 	act, _ := o.Action.(fsm.Configure)
 	a.opt.Postgres.SetStandbyLeader(act.StandbyLeader)
 	changed, err := a.opt.Postgres.Configure(ctx)
+	if n := a.config.requested.Load(); err == nil && n != 0 && n <= int64(act.Number) {
+		a.config.requested.CompareAndSwap(n, 0)
+		changed = true
+	}
 	if changed {
 		a.log.Info("Reloading PostgreSQL configuration.")
 	}

@@ -119,6 +119,7 @@ func (a *Agent) loop(ctx context.Context) error {
 			a.due = a.mail.arrived()
 			a.noticeJump(ctx)
 			if a.reload.Swap(false) {
+				a.config.requested.Store(int64(a.config.prepared + 1))
 				a.applyConfig(ctx, a.state.Store.View)
 			}
 			for _, ev := range a.mail.take() {

@@ -103,9 +103,12 @@ func (g *guard) runCallback(ctx context.Context, c *keeper.Command) {
 		defer g.mu.Unlock()
 		g.stopCallback.begun, g.stopCallback.pid, g.stopCallback.ends = time.Time{}, 0, nil
 	}()
-	fd := null.Fd()
+	fd, dir := null.Fd(), c.Dir
+	if unix.Access(dir, unix.X_OK) != nil { // the agent's directory was deleted, or is another user's
+		dir = "/"
+	}
 	pid, err := syscall.ForkExec(c.Args[0], c.Args, &syscall.ProcAttr{
-		Dir: c.Dir, Env: c.Env, Files: []uintptr{fd, fd, fd}, Sys: &syscall.SysProcAttr{Setsid: true},
+		Dir: dir, Env: c.Env, Files: []uintptr{fd, fd, fd}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err != nil {
 		g.log.Error("cannot start the callback on behalf of the agent", "command", line, "err", err)
