@@ -93,6 +93,9 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 		}
 		p.Data.ControlState = map[bool]string{true: "shut down"}[a.has("shut")] // its last checkpoint is written
 		p.PID = int(max(a.num("pid"), 4242))
+		if a.has("deleted") {
+			p.Data = events.DataDir{Content: events.DataEmpty}
+		}
 	case "primary":
 		up()
 		p.Position = lsn
