@@ -94,13 +94,12 @@ func (m *Manager) WriteFiles(
 		// Write it first, in case of an interruption: with a replica's configuration a primary would wait for no standby.
 		files = append(files, fileText{cfg.DataPath(spec.StandbySignal), ""})
 	}
-	files = append(files, fileText{cfg.ConfFile(), content})
 	access, err := accessFiles(cfg)
 	if err != nil {
 		return changed, fail.Unavailable(op, err)
 	}
 	before, _ := os.ReadFile(cfg.ConfFile()) // only for the log
-	for _, f := range append(files, access...) {
+	for _, f := range slices.Concat(files, []fileText{{cfg.ConfFile(), content}}, access) {
 		wrote, err := instance.UpdateFile(cfg, f.path, []byte(f.content))
 		if err != nil {
 			return changed, fail.Unavailable(op, err)
