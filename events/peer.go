@@ -31,6 +31,8 @@ type Peer struct {
 	Barred bool `json:"barred,omitempty"`
 	// Detached is the version of the sync key under which it has voted: it confirms nothing beyond Position (S31); nil: it hasn't.
 	Detached *Revision `json:"detached,omitempty"`
+	// OwnTimeline is set if it has voted, but may have begun its timeline itself, whatever the number. It gets no votes.
+	OwnTimeline bool `json:"own_timeline,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
 	// System is the system identifier of its data, if it has reported one.

@@ -30,6 +30,10 @@ func (s *State) Detached() *events.Revision {
 	return new(s.Vote.Sync)
 }
 
+// VotesFromOwnTimeline reports whether this member has voted from a timeline that it may have begun itself. The others can't tell that
+// by its number, and would wait for a member that gets no votes.
+func (s *State) VotesFromOwnTimeline() bool { return s.Detached() != nil && s.race().OnOwnTimeline() }
+
 func (s *State) voter() bool { return takeover.Needed(s.view().Sync, s.Self) }
 
 // assumeVote makes a new run assume that it has voted. That way a vote need not be stored: the missing upstream in

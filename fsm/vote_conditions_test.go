@@ -184,4 +184,10 @@ func TestOnlyAQuorumOverrulesAPeerOnAnotherTimeline(t *testing.T) {
 			s.Settings.Sync, s.Store.View.Status.Final = false, &events.FinalPosition{LSN: 100, End: 100, Timeline: 1}
 		}, false},
 	}.check(t, raceQuorum, "d is outvoted", func(s *State) bool { return s.race().Outvoted(d) })
+
+	d.Timeline, d.OwnTimeline = 1, true
+	raceCases{
+		"b has the votes against its namesake": {raceUnchanged, true},
+		"b lacks them against its namesake":    {func(_ *State, c *events.Peer) { c.Detached = nil }, false},
+	}.check(t, raceQuorum, "d is outvoted", func(s *State) bool { return s.race().Outvoted(d) })
 }

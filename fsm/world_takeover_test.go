@@ -222,7 +222,7 @@ func TestNothingAcknowledgedIsLostWithAQuorum(t *testing.T) {
 // Promotions and new streams take time here, so the members of the sync key are often on different timelines.
 func TestNothingAcknowledgedIsLostWithAnInheritedQuorum(t *testing.T) {
 	t.Parallel()
-	for _, seed := range chosenSeeds(map[bool]int{true: 2, false: 12}[testing.Short()]) {
+	for _, seed := range chosenSeeds(map[bool]int{true: 2, false: 12}[testing.Short()], 191) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			w := syncWorld(t, 60000+seed, 3+seed%2, modes{count: 1 + seed%4/3, quorum: true}, "4s", time.Duration(seed%3)*time.Second)
 			w.strict, w.gradual = seed%5 == 4, true

@@ -101,7 +101,7 @@ func (r *Race) Elected() bool {
 // Votes returns the members that have confirmed no WAL that this one lacks, and have committed themselves not to.
 func (r *Race) Votes() (out []events.NodeName) {
 	k := r.View.Sync
-	if !r.Voted || r.onOwnTimeline() {
+	if !r.Voted || r.OnOwnTimeline() {
 		return nil
 	}
 	for _, p := range r.Peers {
@@ -117,8 +117,8 @@ func (r *Race) Votes() (out []events.NodeName) {
 	return append(out, r.Self)
 }
 
-// onOwnTimeline reports whether this server may have begun its timeline itself. Such a one compares with no other.
-func (r *Race) onOwnTimeline() bool {
+// OnOwnTimeline reports whether this server may have begun its timeline itself. Such a one compares with no other.
+func (r *Race) OnOwnTimeline() bool {
 	h, timeline := r.View.Sync.History, r.Postgres.Timeline
 	namesake := h.Timeline != 0 && (timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0) && r.Postgres.Received == 0
 	return r.Wrote && (namesake || timeline > max(r.View.History.Timeline(), 1))
@@ -162,5 +162,5 @@ func (r *Race) LacksVotes() (bool, string) {
 
 // Outvoted reports whether the peer is on a timeline for which it gets no votes.
 func (r *Race) Outvoted(p events.Peer) bool {
-	return r.Sync && r.View.Sync.Quorum > 0 && p.Timeline != r.Postgres.Timeline && r.Complete()
+	return r.Sync && r.View.Sync.Quorum > 0 && (p.Timeline != r.Postgres.Timeline || p.OwnTimeline) && r.Complete()
 }

@@ -64,6 +64,7 @@ type RegentStatus struct {
 	Replaying     bool              `json:"replaying"`
 	BlockedBy     string            `json:"replay_blocked_by"`
 	Detached      *events.Revision  `json:"detached"`
+	OwnTimeline   bool              `json:"own_timeline"`
 	DataID        events.DataID     `json:"data_id"`
 	Term          uint64            `json:"term"`
 	SyncSeen      events.Revision   `json:"sync_seen"`

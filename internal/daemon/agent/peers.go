@@ -61,7 +61,7 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 		p.AtLeast, p.Yields = !st.Regent.DownExact, st.Regent.Yields
 		return a.askPostgres(ctx, addr, p), st
 	}
-	p.Reachable, p.AtLeast, p.Detached = true, st.Regent.Replaying, st.Regent.Detached
+	p.Reachable, p.AtLeast, p.Detached, p.OwnTimeline = true, st.Regent.Replaying, st.Regent.Detached, st.Regent.OwnTimeline
 	p.Position, p.Replayed, p.ReplayBlocked = st.Position(), st.WAL.Replayed, st.Regent.BlockedBy != ""
 	p.Primary = st.Writes() || st.Role == "primary" || st.Role == "master"
 	return p, st

@@ -138,6 +138,7 @@ func (s *Server) describeSelf(c *condition) object {
 	o.textIfAny("stalled", st.Stall.Why)
 	if at := st.Detached(); at != nil && c.live {
 		o.unsigned("detached", uint64(*at))
+		o.flag("own_timeline", st.VotesFromOwnTimeline())
 	}
 	describeTrust(&o, st)
 	o.flag("restart_due", st.RestartDue())
