@@ -62,6 +62,8 @@ type PostgresState struct {
 	// Parent is the timeline from which a detached standby's own has forked, at ForkedAt. It is 0 if that isn't known.
 	Parent   Timeline `json:"parent,omitempty"`
 	ForkedAt LSN      `json:"forked_at,omitempty"`
+	// AtShutdown is set if the last record that a detached standby has received is a primary's shutdown checkpoint.
+	AtShutdown bool `json:"at_shutdown,omitempty"`
 	// Checkpointer is the PID of a primary's checkpointer. It changes with each crash recovery, and the postmaster's does not.
 	Checkpointer int `json:"checkpointer,omitempty"`
 	// PinnedTo is the timeline that the standby stays on until it is restarted; 0: it follows the latest.

@@ -169,6 +169,24 @@ func TestHowLongARestartedStandbyWaitsForAPeerWhoseServerIsDown(t *testing.T) {
 	}.check(t, trioWith(trioRacing, trioRestarted, wasDown, crashed), trioTimeout)
 }
 
+func TestALeaderThatHasHandedOverWithoutAFinalLSNIsNotWaitedFor(t *testing.T) {
+	handedOver := func(s *State) {
+		s.Store.View.Failover = events.FailoverRequest{Version: 7, Leader: "a", Candidate: "b"}
+		s.Store.View.Status.Optime, s.Postgres.State.AtShutdown = 90, true
+	}
+	trioCases[time.Duration]{
+		"b has its shutdown checkpoint":        {trioAsIs, trioNoWait},
+		"b lacks it":                           {func(s *State) { s.Postgres.State.AtShutdown = false }, trioTTL},
+		"that is of an earlier shutdown":       {func(s *State) { s.Store.View.Status.Optime = 100 }, trioTTL},
+		"it has published no position":         {func(s *State) { s.Store.View.Status.Optime = 0 }, trioTTL},
+		"it has published a later final LSN":   {func(s *State) { s.Store.View.Status.Final = &events.FinalPosition{LSN: 200} }, trioTTL},
+		"it says that it is ahead":             {func(s *State) { s.Race.Peers[0].Position, s.Race.Peers[0].Timeline = 101, 1 }, trioTTL},
+		"nobody has asked it for a switchover": {func(s *State) { s.Store.View.Failover = events.FailoverRequest{} }, trioTTL},
+		"b was restarted":                      {trioRestarted, trioStartTime},
+		"the store has forgotten the cluster":  {func(s *State) { s.Store.View.Initialize = events.Initialize{} }, trioStartTime},
+	}.check(t, trioWith(trioRacing, handedOver, trioAnswer(events.Peer{Name: "a", Answered: true, AtLeast: true})), trioTimeout)
+}
+
 func TestAnEarlierAnswerCountsOnlyUntilThePeerAnswersAgain(t *testing.T) {
 	trioCases[time.Duration]{
 		"it misses a probe": {trioAnswer(events.Peer{Name: "c"}), trioTTL},

@@ -4,6 +4,7 @@ import (
 	"os"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -28,6 +29,11 @@ func TestTheShutdownRecordIsReadAsTheToolsReadIt(t *testing.T) {
 		}
 		if end, _ := pgdata.ShutdownEnd(dir, c); end != want.End {
 			t.Fatalf("without the tools the WAL ends at %s, want %s", end, want.End)
+		}
+	}
+	for end, ends := range map[events.LSN]bool{want.End: true, want.End - 8: false, want.End + 8: false, control.CheckpointLSN: false} {
+		if got := pgdata.EndsInShutdown(dir, control, control.CheckpointTL, end); got != ends {
+			t.Errorf("a shutdown checkpoint ends at %s: %t, and the record at %s", end, got, want.End)
 		}
 	}
 

@@ -64,7 +64,7 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	f := r.View.Status.Final
 	known, yields := r.known(p.Name), r.yields(p)
 	switch {
-	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name):
+	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name), r.sawHandOver(p):
 		return 0, ""
 	case !p.Answered && r.keyShowsNoMore(p.Name):
 		return 0, ""
@@ -101,6 +101,15 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
+}
+
+// sawHandOver reports whether the peer has shut down for a switchover, and this member has streamed all its WAL. That stands in for
+// the final LSN, which a Patroni doesn't publish. It publishes its position before it begins a switchover, so that position would not
+// be before the end of an earlier shutdown checkpoint.
+func (r *Race) sawHandOver(p events.Peer) bool {
+	asked := r.Request.Leader == p.Name && r.Last.Leader == p.Name
+	latest := r.View.Status.Optime != 0 && r.View.Status.Optime < r.Position && r.View.Status.Final == nil && !r.Behind(p)
+	return asked && r.Lasted && r.Postgres.AtShutdown && latest && !r.storeBehind()
 }
 
 // keyShowsNoMore reports whether the member's key has its exact position in this race, and that is not ahead.

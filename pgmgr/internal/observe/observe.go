@@ -149,6 +149,8 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 	noteFork(cfg, st)
+	st.AtShutdown = st.ConfiguredUpstream == "" && st.Received >= st.Replayed &&
+		pgdata.EndsInShutdown(cfg.DataDir, m.KnownControl(), st.Timeline, st.Received)
 	return r
 }
 
