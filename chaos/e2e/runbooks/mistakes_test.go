@@ -3,6 +3,7 @@ package runbooks
 import (
 	"context"
 	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -45,6 +46,18 @@ func TestAFormerPrimaryThatIsStartedByHandIsAStandby(t *testing.T) {
 		c.stopByHand(c.primary)
 		c.startPrimary()
 		c.startStandby()
+	})
+}
+
+func TestPgCtlStopsAndRestartsServersUnderTheirAgents(t *testing.T) {
+	onRegent(t, func(c *cluster) {
+		for _, command := range [][]string{{"stop", "-m", "immediate"}, {"stop", "-m", "fast"}, {"restart", "-l", os.DevNull}} {
+			for _, n := range []*sandbox.Node{c.primary, c.standby} {
+				c.pg("pg_ctl", append(command, "-t", "20", "-D", n.DataDir())...)
+				c.awaitAnswer(c.primary, "SELECT pg_is_in_recovery()", "f")
+				c.awaitAnswer(c.standby, "SELECT max(status) FROM pg_stat_wal_receiver", "streaming")
+			}
+		}
 	})
 }
 

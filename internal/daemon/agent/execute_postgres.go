@@ -49,6 +49,9 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 		probeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		defer cancel()
 		if p, obsErr := a.opt.Postgres.Observe(probeCtx); obsErr == nil {
+			if p.Running { // it may have been started by hand meanwhile, and the next operation needs the keeper to know it
+				a.adoptForeign(probeCtx)
+			}
 			r.Postgres = &p
 			if g := p.Data.GivenUp; g != nil && (before == nil || *g != *before) {
 				r.GivenUp = g

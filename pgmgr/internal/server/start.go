@@ -15,6 +15,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -74,6 +76,12 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	if err != nil {
 		return fail.FromKeeper(op, err)
 	}
+	if left := pgCtlNeeds(ks, mono.Now()); left > 0 {
+		if !routines.Pause(ctx, left) {
+			return fail.Unavailable(op, context.Cause(ctx))
+		}
+		return m.Start(ctx, o)
+	}
 	timeout := o.Timeout
 	if timeout <= 0 {
 		timeout = cfg.StartLimit()
@@ -100,6 +108,16 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 		}
 	}
 	return err
+}
+
+// pgCtlNeeds returns how much longer a server that was stopped from outside must stay down. pg_ctl looks for postmaster.pid every
+// 100 ms. If it finds the next server's, it waits until its timeout, and fails. An adopted server's exit code is unknown.
+func pgCtlNeeds(ks keeper.Status, now events.Instant) time.Duration {
+	x := ks.LastExit
+	if ks.Alive || x == nil || x.Ours || x.Signal != 0 || x.Code > 0 || x.At > now {
+		return 0
+	}
+	return 300*time.Millisecond - now.Sub(x.At)
 }
 
 // launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
