@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 
@@ -44,10 +45,16 @@ func modeOutside(c spec.Config, path string) os.FileMode {
 	return 0o600
 }
 
+// secretLine matches a line with a password, as in primary_conninfo, a command, or a rule for LDAP.
+const secretLine = `(?im)^[^#\n]*((password|passwd|secret\w*)=|://[^/\s]*:[^/\s]*@)`
+
 // UpdateFile replaces one of PostgreSQL's configuration files, unless it already has the content and the mode. If no new file
-// can take its place, it changes the file itself.
+// can take its place, it changes the file itself. A file with a password is closed to other users.
 func UpdateFile(c spec.Config, path string, content []byte) (changed bool, err error) {
 	mode := ModeFor(c, path)
+	if mode&0o007 != 0 && regexp.MustCompile(secretLine).Match(content) {
+		mode &^= 0o007
+	}
 	if changed, err = atomicfile.Update(path, content, mode); changed || !disk.CannotReplace(err) {
 		return changed, err
 	}

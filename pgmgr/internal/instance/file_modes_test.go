@@ -35,3 +35,27 @@ func TestFilesOutsideTheDataDirectoryStayReadable(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherUsersCannotReadAFileWithAPassword(t *testing.T) {
+	for line, want := range map[string]os.FileMode{
+		"primary_conninfo = 'host=a sslpassword=x'":                   0o640,
+		"archive_command = 'AWS_SECRET_ACCESS_KEY=x wal-g wal-push'":  0o640,
+		"restore_command = 'curl ftp://me:x@a/%f'":                    0o640,
+		"host all all all ldap ldapbindpasswd=x":                      0o640,
+		"host all all all radius radiussecrets=x":                     0o640,
+		"primary_conninfo = 'host=a passfile=/secrets/pgpass port=1'": 0o644,
+		"password_encryption = 'md5'":                                 0o644,
+		"# such as password=x":                                        0o644,
+	} {
+		cfg := spec.Config{DataDir: t.TempDir(), ConfigDir: t.TempDir()}
+		prepared := errors.Join(os.WriteFile(cfg.ConfFile(), nil, 0o600), os.Chmod(cfg.ConfFile(), 0o644))
+		_, updated := UpdateFile(cfg, cfg.ConfFile(), []byte("# new\n"+line+"\n"))
+		info, err := os.Stat(cfg.ConfFile())
+		if err = errors.Join(prepared, updated, err); err != nil {
+			t.Fatal(err)
+		}
+		if info.Mode() != want {
+			t.Errorf("with %s it gets %v, want %v", line, info.Mode(), want)
+		}
+	}
+}
