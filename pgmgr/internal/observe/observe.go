@@ -148,9 +148,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 		st.Upstream, st.Streaming, st.UpstreamEnd = spec.HostPort(w.Conninfo), w.Status == "streaming", events.LSN(w.LatestEnd)
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
-	noteFork(cfg, st)
-	st.AtShutdown = st.ConfiguredUpstream == "" && st.Received >= st.Replayed &&
-		pgdata.EndsInShutdown(cfg.DataDir, m.KnownControl(), st.Timeline, st.Received)
+	m.noteDetached(cfg, st)
 	return r
 }
 
@@ -204,9 +202,14 @@ func (m *Manager) standbyTimeline(ctx context.Context, cfg spec.Config, r monito
 	return max(tl, id.Timeline)
 }
 
-// noteFork says where the timeline of a detached standby begins. Without that it only gets fewer votes.
-func noteFork(cfg spec.Config, st *events.PostgresState) {
-	if st.ConfiguredUpstream != "" || st.Timeline <= 1 {
+// noteDetached says where the timeline of a detached standby begins, and how it ends. Without that it only gets fewer votes, or
+// waits longer.
+func (m *Manager) noteDetached(cfg spec.Config, st *events.PostgresState) {
+	if st.ConfiguredUpstream != "" {
+		return
+	}
+	st.AtShutdown = st.Received >= st.Replayed && pgdata.EndsInShutdown(cfg.DataDir, m.KnownControl(), st.Timeline, st.Received)
+	if st.Timeline <= 1 {
 		return
 	}
 	if history, _, err := pgdata.ReadLineage(cfg.DataDir, st.Timeline); err == nil && len(history) > 0 {
