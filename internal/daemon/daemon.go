@@ -242,7 +242,7 @@ func (d *daemon) openStore(ctx context.Context) error {
 		d.store = d.cutoverDone.store
 		return nil
 	}
-	store, err := openStore(ctx, d.local, d.log)
+	store, err := onceDiscovered(ctx, d.log, func() (dcs.Store, error) { return openStore(ctx, d.local, d.log) })
 	if err != nil {
 		return err
 	}
