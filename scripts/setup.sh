@@ -132,6 +132,8 @@ has_barman() { command -v barman >/dev/null && command -v barman-wal-restore >/d
 
 has_pg_cron() { [[ -e /usr/lib/postgresql/15/lib/pg_cron.so ]]; }
 
+has_kdc() { [[ -x /usr/sbin/krb5kdc && -x /usr/sbin/kadmin.local ]] && command -v kinit >/dev/null; }
+
 has_haproxy() { command -v haproxy >/dev/null; }
 
 has_pgbouncer() { command -v pgbouncer >/dev/null; }
@@ -174,6 +176,7 @@ needs=(
 readonly beyond_the_gate=(
 	"has_patroni|${patroni_packages[*]}|Patroni for mixed clusters"
 	'has_haproxy|haproxy|HAProxy, which clients use'
+	'has_kdc|krb5-kdc krb5-admin-server krb5-user|Kerberos server, by which members log in'
 	'has_barman|barman barman-cli|Barman, which streams WAL and makes backups'
 	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'

@@ -83,8 +83,7 @@ func localPostgresqlKeys() []key {
 		{path: "postgresql.pgpass", typ: tPath, def: "RUN_DIR/pgpass", env: "POSTGRESQL_PGPASS",
 			doc: "Password file of the member's own connections. (Patroni's default is ~/pgpass, which two members of one user would share.)"},
 		{path: "postgresql.database", typ: tString, def: "postgres", doc: "Database of the agent's connections."},
-		{path: "postgresql.krbsrvname", typ: tString, doc: "Kerberos service name for replication, base backups and pg_rewind. " +
-			"The agent itself cannot log in by Kerberos, so pg_hba must allow its roles another method."},
+		{path: "postgresql.krbsrvname", typ: tString, doc: "PostgreSQL's service name in Kerberos, for all logins."},
 		{path: "postgresql.authentication", typ: tSection, doc: "The roles that the agents use. `replication` is required. " +
 			"Without `superuser`, the agent logs in as the operating system's user without a password, which is useful with `use_unix_socket`."},
 		{path: "postgresql.use_unix_socket", typ: tBool, def: "false", doc: "Connect locally through the first unix_socket_directories."},

@@ -378,8 +378,8 @@ func (v *validator) logins() {
 	const key = "postgresql.authentication.superuser"
 	if v.c.Postgres.KrbSrvName != "" {
 		v.add(Notice, "postgresql.krbsrvname",
-			"applies only to replication, pg_basebackup and pg_rewind: the agent itself can't log in by Kerberos",
-			"let the roles of postgresql.authentication in by another method, such as scram-sha-256")
+			"the agent's own logins need a client keytab or a credential cache in a file, and are not encrypted by GSSAPI",
+			"let the roles of postgresql.authentication in by host or hostssl lines, not only by hostgssenc")
 	}
 	switch who := v.c.Postgres.Superuser; {
 	case who.Username != "":

@@ -12,10 +12,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/jackc/pgservicefile"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/kerberos"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
@@ -23,8 +25,11 @@ import (
 // but not those that are empty.
 type Params map[string]string
 
+var offerKerberos = sync.OnceFunc(func() { pgconn.RegisterGSSProvider(kerberos.Provider()) })
+
 // Config returns pgconn's configuration. The server's certificate may also be for one of the host's aliases.
 func (p Params) Config(aliases ...string) (*pgconn.Config, error) {
+	offerKerberos()
 	files := p.files()
 	rest := Params{}
 	maps.Copy(rest, p)

@@ -197,7 +197,7 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 	c := s.As
 	params := pgclient.Params{
 		"host": s.Host, "port": strconv.Itoa(s.Port), "user": c.Username, "dbname": s.Database, "passfile": os.DevNull,
-		"channel_binding": c.ChannelBinding,
+		"channel_binding": c.ChannelBinding, "krbsrvname": c.Krb,
 	}
 	if strings.HasPrefix(s.Host, "/") { // a socket has no TLS
 		delete(params, "channel_binding")
