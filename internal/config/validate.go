@@ -378,7 +378,7 @@ func (v *validator) logins() {
 	const key = "postgresql.authentication.superuser"
 	if v.c.Postgres.KrbSrvName != "" {
 		v.add(Notice, "postgresql.krbsrvname",
-			"the agent's own logins need a client keytab or a credential cache in a file, and are not encrypted by GSSAPI",
+			"applies to the agent's own logins too, which need a keytab or a credential cache in a file, and have no GSSAPI encryption",
 			"let the roles of postgresql.authentication in by host or hostssl lines, not only by hostgssenc")
 	}
 	switch who := v.c.Postgres.Superuser; {
