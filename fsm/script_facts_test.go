@@ -25,7 +25,7 @@ func (a args) settings(self events.NodeName) events.Settings {
 		StopWait: 10 * time.Second, MayBootstrap: true, Restores: a.has("restores"), Pause: a.has("pause"), FencingOff: a.has("fencing_off"),
 		ConfigVersion: events.Revision(a.with(args{"config": "1"}).num("config")),
 		Failsafe:      a.has("failsafe_mode"), Sync: a.has("sync_mode") || a.has("strict"), SyncStrict: a.has("strict"),
-		MaximumLagOnSync: int64(a.num("lag_on_sync")),
+		MaximumLagOnSync: int64(a.num("lag_on_sync")), SyncQuorum: a.has("quorum"),
 		Tags: events.Tags{
 			NoFailover: a.has("nofailover"), FailoverPriority: max(1, int(a.num("priority"))),
 			ReplicateFrom: events.NodeName(a["replicatefrom"]), NoStream: a.has("nostream"),

@@ -119,6 +119,8 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 		return false, word + ": I am already the leader, no need to " + kind, ""
 	case no == succession.Unnamed:
 		return false, strings.ToUpper(word[:1]) + word[1:] + " is possible only to a specific candidate in a paused state", ""
+	case no == succession.NotSynchronous && s.Now < s.requestedAt().Add(streamWait) && slices.Contains(s.SuccessorsOnRequest(), f.Candidate):
+		return false, fmt.Sprintf("%s: waiting for %s to become a synchronous standby", word, f.Candidate), f.Candidate
 	case no == succession.NotSynchronous:
 		m, _ := v.Member(f.Candidate)
 		return false, fmt.Sprintf("%s candidate=%s does not match with sync_standbys=%s%s",
@@ -140,6 +142,36 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	return false, fmt.Sprintf(
 		"%s: %s lacks the slot %s, whose consumer would miss changes; `regent slots` shows who has it, and --drop-slots overrides this",
 		word, able[0], s.wouldLoseSlots(able[0])), ""
+}
+
+// narrowsQuorum reports whether this leader keeps standbys out of the quorum only because a member runs Patroni (S31).
+func (s *State) narrowsQuorum() bool {
+	return s.Settings.SyncQuorum && s.Phase == Leading && s.primaryUp() && s.besidePatroni()
+}
+
+// requestedStandby returns the candidate of a due switchover, if a narrowed quorum has to include it.
+func (s *State) requestedStandby() events.NodeName {
+	f := s.view().Failover
+	if f.Leader != s.Self || f.Version == s.Store.Answered || !s.narrowsQuorum() {
+		return ""
+	}
+	if later, _ := s.postponed(); later || s.missed() != "" || !slices.Contains(s.handover(s.pg().Standbys).Able(), f.Candidate) {
+		return ""
+	}
+	return f.Candidate
+}
+
+// SuccessorsOnRequest returns the members that this leader would first make synchronous, if a switchover named one of them.
+func (s *State) SuccessorsOnRequest() []events.NodeName {
+	if !s.narrowsQuorum() {
+		return nil
+	}
+	q := s.quorum()
+	q.Any = true
+	whole, _ := q.Pick()
+	return slices.DeleteFunc(s.handover(s.pg().Standbys).Able(), func(n events.NodeName) bool {
+		return s.inSync(n) || !quorum.Has(whole.Names, n)
+	})
 }
 
 // requested reports whether the request allows that member as the successor.

@@ -177,6 +177,10 @@ func (e *effects) setSyncNames(n events.SyncNames) {
 	e.operate(SetSyncNames{Sync: n})
 }
 
+func (s *State) besidePatroni() bool {
+	return slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" })
+}
+
 // quorum is what the next step of synchronous mode depends on.
 func (s *State) quorum() *quorum.Situation {
 	q := &quorum.Situation{
@@ -184,9 +188,9 @@ func (s *State) quorum() *quorum.Situation {
 		Key: s.syncKey(), Settled: s.settled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
 		// A Patroni's vote is not binding (S31). So in a cluster with one, each commit waits for all named standbys.
-		Any:    s.Settings.SyncQuorum && !slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" }),
+		Any:    s.Settings.SyncQuorum && !s.besidePatroni(),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
-		Failed: s.Sync.Why != "", Returning: s.reconnecting(),
+		Failed: s.Sync.Why != "", Returning: s.reconnecting(), Requested: s.requestedStandby(),
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

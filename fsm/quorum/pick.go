@@ -53,7 +53,8 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	}
 	count := min(max(s.Count, 1), len(able))
 	for i, c := range able {
-		if i < count || s.Any && !c.tags.NoFailover && !s.secondChoice(c.site) {
+		welcome := s.Any || c.name == s.Requested
+		if i < count || welcome && !c.tags.NoFailover && !s.secondChoice(c.site) {
 			picked.Names = append(picked.Names, c.name)
 		}
 	}

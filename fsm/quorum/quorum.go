@@ -41,6 +41,8 @@ type Situation struct {
 	// will do.
 	Count int
 	Any   bool
+	// Requested is picked beyond Count, if Any would pick it. It replaces no standby, so the leader keeps its successors meanwhile.
+	Requested events.NodeName
 	// Timeline and Site are the primary's. CrossSite says from which sites standbys are chosen.
 	Timeline  events.Timeline
 	Site      events.Site

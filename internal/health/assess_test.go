@@ -285,6 +285,11 @@ func TestASwitchoverIsPlannedInTheLeadersOrder(t *testing.T) {
 		{"", func(w trio) { lose(w.c) }, "to b: no other member can take over.\nNot possible: c doesn't answer"},
 		{"c", func(w trio) { find(w.c, PromotionBlocked) }, "refused: c can't run its pre_promote"},
 		{"c", func(w trio) { w.synchronous("b") }, "refused: the candidate is not a synchronous standby"},
+		{"c", func(w trio) {
+			w.synchronous("b")
+			w.a.Successors, w.a.OnRequest = []events.NodeName{"b"}, []events.NodeName{"c"}
+			w.a.Excluded = map[events.NodeName]string{"c": "is not a synchronous standby"}
+		}, "a would hand over to c: it was asked for.\nExpected"},
 		{"b", func(w trio) { w.b.Streaming = false }, "refused: b doesn't stream"},
 		{"b", func(w trio) { w.b.Trouble.Code = AgentLoginRefused }, "refused: b has an agent that can't log in"},
 		{"", func(trio) {}, "Unlogged tables, if there are any, would be emptied"},

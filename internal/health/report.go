@@ -81,6 +81,8 @@ type Report struct {
 	// Successors and Excluded are set by the leader only; see fsm.State.Successors.
 	Successors []events.NodeName          `json:"successors,omitempty"`
 	Excluded   map[events.NodeName]string `json:"excluded,omitempty"`
+	// OnRequest are those of Excluded that a switchover may name all the same.
+	OnRequest []events.NodeName `json:"on_request,omitempty"`
 	// TakesOver is zero if this standby would wait for the end of a dead leader's lease.
 	TakesOver Takeover `json:"takes_over,omitzero"`
 	// Backups is nil if the member neither expects backups nor knows of one.
@@ -169,6 +171,7 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	}
 	if s.Phase == fsm.Leading || s.Phase == fsm.Relaying {
 		r.Successors, r.Excluded = s.Successors()
+		r.OnRequest = s.SuccessorsOnRequest()
 	}
 	switch {
 	case !answers:

@@ -26,11 +26,15 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 		return nil, errors.New(a.Problems[0].Finding())
 	}
 	request := events.FailoverRequest{Leader: a.Leader, Candidate: candidate}
-	if _, no := succession.Judge(a.View, succession.Rules{Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", Paused: a.Rules.Paused},
-		request); no != "" {
+	rules := succession.Rules{Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", Paused: a.Rules.Paused}
+	successors := l.Successors
+	if slices.Contains(l.OnRequest, candidate) {
+		rules.Sync, successors = false, append(slices.Clone(successors), candidate)
+	}
+	if _, no := succession.Judge(a.View, rules, request); no != "" {
 		return nil, errors.New(string(no))
 	}
-	able, passed := a.switchoverCandidates(dropSlots)
+	able, passed := a.switchoverCandidates(successors, dropSlots)
 	why := "it was asked for"
 	switch {
 	case candidate != "" && !slices.Contains(able, candidate):
@@ -72,12 +76,12 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	return plan, nil
 }
 
-// switchoverCandidates returns the leader's successors that have no other obstacle, and the reason why each other
+// switchoverCandidates returns those of the successors that have no other obstacle, and the reason why each other
 // member is not a candidate.
-func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName, passed map[events.NodeName]string) {
+func (a *assessor) switchoverCandidates(of []events.NodeName, dropSlots bool) (able []events.NodeName, passed map[events.NodeName]string) {
 	passed = map[events.NodeName]string{}
 	maps.Copy(passed, a.leader.Excluded)
-	for _, name := range a.leader.Successors {
+	for _, name := range of {
 		r := a.report(name)
 		lost := succession.LostSlots(a.leader.Key.Slots, r.Key)
 		_, blocked := r.finding(PromotionBlocked)
@@ -96,6 +100,7 @@ func (a *assessor) switchoverCandidates(dropSlots bool) (able []events.NodeName,
 			passed[name] = "lacks slots: " + lost
 		default:
 			able = append(able, name)
+			delete(passed, name)
 		}
 	}
 	return able, passed

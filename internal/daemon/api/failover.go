@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -193,7 +194,10 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 // checkPossible returns Patroni's error text if the request is impossible in this cluster, and a more detailed reason.
 // It returns "" if the request may succeed.
 func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.ClusterView) (text, why string) {
-	able, no := succession.Judge(v, succession.Rules{Sync: modeOf(v.Config.Raw).sync},
+	m := modeOf(v.Config.Raw)
+	// Beside a Patroni the sync key names only a part of the quorum, and the leader adds the candidate.
+	mayJoin := m.quorum && w.candidate != "" && slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Regent == "" })
+	able, no := succession.Judge(v, succession.Rules{Sync: m.sync && !mayJoin},
 		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate, Site: w.site})
 	notSynchronous := func(site events.Site) string {
 		return "commits wait for " + cmp.Or(quorum.Join(v.Sync.Standbys, ", "), "nobody") +

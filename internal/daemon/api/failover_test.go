@@ -263,6 +263,10 @@ func TestRequestsAreChecked(t *testing.T) {
 		{name: "not synchronous", path: "/switchover", body: `{"leader":"pg00","candidate":"pg01"}`, config: `{"synchronous_mode":true}`,
 			prepare: func(w *world) { w.put(`sync {"leader":"pg00","sync_standby":"pg02"}`) }, code: 412,
 			text: "candidate name does not match with sync_standby"},
+		{name: "left to the leader in quorum mode beside a Patroni", path: "/switchover", body: `{"leader":"pg00","candidate":"pg01"}`,
+			config: `{"synchronous_mode":"quorum"}`, prepare: func(w *world) {
+				w.put(`sync {"leader":"pg00","sync_standby":"pg02"}`, `members/pg02 {"version":"4.1.4"}`)
+			}, code: 503, text: "failed to write failover key into DCS"},
 		{name: "no synchronous", path: "/switchover", body: `{"leader":"pg00"}`, config: `{"synchronous_mode":true}`, code: 412,
 			text: "switchover is not possible: can not find sync_standby"},
 		{name: "alone", path: "/switchover", body: `{"leader":"pg00"}`, prepare: func(w *world) {
