@@ -122,7 +122,7 @@ func (w *story) act(what string, do func() error) {
 		leader = fmt.Sprintf("%s (%s)", n.Program(), n.Name())
 	}
 	began := time.Now()
-	err := do()
+	err := w.bounded(do)
 	result := "ok"
 	if err != nil {
 		result = err.Error()
@@ -138,6 +138,17 @@ func (w *story) act(what string, do func() error) {
 		w.t.Fatal(err)
 	}
 }
+
+// bounded ends the story if a step hangs. What a step starts with the story's context may outlast that step.
+func (w *story) bounded(do func() error) error {
+	ctx, cancel := context.WithCancel(w.ctx)
+	w.ctx = ctx
+	defer time.AfterFunc(stepTimeout, cancel).Stop()
+	return do()
+}
+
+// stepTimeout is a little longer than the wait of whole, whose error says more.
+const stepTimeout = 200 * time.Second
 
 // whole waits until there is a primary, the store names it as leader, and all other members stream from it. The timeout
 // allows for a clone by Patroni, which begins with a slow checkpoint, on a slow host.

@@ -310,6 +310,7 @@ func recorded(t *testing.T) map[string]map[string]string {
 // A real Patroni writes what the recording says, on both stores. Only `make interop` checks the second store. If
 // REGENT_INTEROP_RECORD names a directory, new recordings are written there.
 func TestPatroniWritesWhatIsRecorded(t *testing.T) {
+	onlyPatroni302(t, "the recording is of Patroni 3.0.2")
 	testcluster.Parallel(t)
 	stores, dir := []string{"etcd3"}, os.Getenv("REGENT_INTEROP_RECORD")
 	if dir != "" || testset.Extra(t, "consul") {

@@ -98,6 +98,7 @@ func inAllFormats(line string) []string {
 }
 
 func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
+	onlyPatroni302(t, "this compares regent.compat with the patronictl of 3.0.2")
 	testcluster.Parallel(t)
 	w := newTwins(t, "etcd3", r, r)
 	w.must(w.PowerOn())
@@ -125,6 +126,7 @@ func TestPatronictlPrintsTheSameOfALivingCluster(t *testing.T) {
 
 // Hand-written keys produce states that a healthy cluster doesn't show.
 func TestPatronictlPrintsTheSameOfRareStates(t *testing.T) {
+	onlyPatroni302(t, "this compares regent.compat with the patronictl of 3.0.2")
 	testcluster.Parallel(t)
 	w := newTwins(t, "etcd3", r)
 	w.same(0, "list", "history", "remove demo < demo,Yes I am aware")

@@ -15,9 +15,7 @@ import (
 // something else has turned it on, Regent reports that, also after a restart.
 func TestQuorumModeIsRefusedBesideAnOldPatroni(t *testing.T) {
 	testcluster.Parallel(t)
-	if testing.Short() {
-		t.Skip("real clusters are left out of -short")
-	}
+	onlyPatroni302(t, "the old Patroni of this test is 3.0.2")
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	c, patroni, regent := duo(t, ctx)

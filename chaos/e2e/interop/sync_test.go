@@ -110,7 +110,7 @@ var syncData = regexp.MustCompile(`,"regent_data":\{("\w+":\{"id":"\w+","lsn":\d
 func (w syncStory) paired() error {
 	leader, standby := w.pair()
 	want := fmt.Sprintf(`{"leader":"%s","sync_standby":"%s"}`, leader.Name(), standby.Name())
-	if leader.Program() == r {
+	if leader.Program() == r || patroniHasQuorumMode(w.t) {
 		want = fmt.Sprintf(`{"leader":"%s","quorum":0,"sync_standby":"%s"}`, leader.Name(), standby.Name())
 	}
 	_, err := w.AwaitKeys(w.ctx, func(keys map[string]string) error {
