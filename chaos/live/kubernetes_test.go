@@ -32,6 +32,12 @@ func TestTheKubernetesRowsOnEndpoints(t *testing.T) {
 	replayOnKubernetes(t, sandbox.EndpointsStore, kubernetesRows(t, sandbox.EndpointsStore))
 }
 
+func TestAQuorumFailsOverOnKubernetes(t *testing.T) {
+	o := kubernetesOptions(t, sandbox.EndpointsStore)
+	o.Pace, o.Row = Modes, "killed-quorum"
+	replayAll(t, o, 1)
+}
+
 func kubernetesRows(t *testing.T, k sandbox.StoreKind) (names []string) {
 	t.Helper()
 	all, err := kubernetesScripts()
