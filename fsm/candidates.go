@@ -132,6 +132,7 @@ func (s *State) lastCluster() succession.LastCluster {
 func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 	return succession.Handover{
 		Situation: s.situation(), Timeline: s.Postgres.Led, Standbys: standbys, Site: cmp.Or(s.Demote.Site, s.Settings.Site),
+		Silent: s.takeover().LostStandbys(),
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -83,6 +84,17 @@ func TestThePriorityChoosesASuccessorThatCanCatchUp(t *testing.T) {
 		if got := s.handover([]events.StandbyState{{Name: "c"}, {Name: c.connected}}).Able(); got[0] != c.want {
 			t.Errorf("%s: %v, want %s first", name, got, c.want)
 		}
+	}
+}
+
+func TestThePriorityDoesNotChooseASuccessorThatConfirmsNothing(t *testing.T) {
+	const at = 10 * succession.LittleWAL
+	s, d := raceAsync(), candidateAt("d", at, at)
+	d.Tags.FailoverPriority = 5
+	s.Store.View.Members = []events.Member{candidateAt("c", at+1, at+1), d}
+	s.Takeover.Stalls = []takeover.Stall{{Name: "d", Flushed: at, Since: s.Now.Add(-s.Settings.LoopWait)}}
+	if got := s.handover([]events.StandbyState{{Name: "c"}, {Name: "d"}}).Able(); got[0] != "c" {
+		t.Errorf("%v, want c first", got)
 	}
 }
 

@@ -15,6 +15,8 @@ type Handover struct {
 	Timeline events.Timeline
 	// Standbys are connected to that server. What they report is newer than their keys.
 	Standbys []events.StandbyState
+	// Silent are the members that are unreachable, or confirm nothing. PostgreSQL may still list their connections.
+	Silent []events.NodeName
 	// Site is where the successor should be, if one can be found there.
 	Site events.Site
 }
@@ -72,7 +74,7 @@ func (h Handover) Able() []events.NodeName {
 	}
 	for _, s := range list {
 		cascades := s.key.Tags.ReplicateFrom != "" && s.key.ReplicationState == "streaming"
-		s.keepsUp = s.flushed == most || h.connected(s.key) || cascades
+		s.keepsUp = s.flushed == most || (h.connected(s.key) || cascades) && !slices.Contains(h.Silent, s.key.Name)
 		if furthest-s.replayed > LittleWAL {
 			s.backlog = furthest - s.replayed
 		}
