@@ -151,6 +151,21 @@ func TestOnlyAStandbyThatCommitsWaitForIsRestartedForAHangingCall(t *testing.T) 
 	}), trioYes(archiveHangsRule().when))
 }
 
+func TestAPrimaryThatWasRestartedByHandDoesNotWaitForAHangingArchive(t *testing.T) {
+	trioCases[bool]{
+		"the call hangs":         {trioAsIs, true},
+		"a start waits for it":   {trioDoing(StartPrimary{}), true},
+		"it is being stopped":    {trioDoing(Stop{}), false},
+		"the call is young":      {trioInCall(briefWait-1, false), false},
+		"its recovery has begun": {func(s *State) { s.Postgres.State.Data.Standby = true }, false},
+		"it answers":             {func(s *State) { s.Postgres.State.Ready = true }, false},
+		"it has exited":          {func(s *State) { s.Postgres.State.Running = false }, false},
+		"maintenance mode":       {trioPaused, false},
+	}.check(t, trioWith(trioNoAnswer, trioInCall(briefWait, false), func(s *State) {
+		s.Phase, s.Postgres.State.Data.Standby = Reviving, false
+	}), trioApplies("started-by-hand"))
+}
+
 func TestNoTimelineOfTheClusterIsNumberedAgain(t *testing.T) {
 	remembered := func(s *State) { s.Memory.Members = []events.Member{{Name: "d", Role: "primary", Timeline: 3}} }
 	dies := func(s *State) { trioNoLeader(s); trioWithout("c")(s) }

@@ -41,7 +41,7 @@ func revivingRules() []rule {
 			},
 			do: func(e *effects) { e.Revive.reset() },
 		},
-		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(),
+		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), startedByHandRule(),
 		rule{
 			id: "failing", trigger: StartFailed,
 			when: func(s *State) (bool, string) {
@@ -108,6 +108,28 @@ func revivingRules() []rule {
 			},
 		},
 	)
+}
+
+// startedByHandRule stops a server that `pg_ctl restart` has started as a standby (S65), if the archive hangs. Its recovery has not
+// begun, so the data can still be started as a primary, which needs no archive.
+func startedByHandRule() rule {
+	return rule{
+		id: "started-by-hand", only: func(s *State) bool { return s.pg().ArchiveCall.For >= briefWait },
+		when: func(s *State) (bool, string) {
+			switch p := s.pg(); {
+			case s.Settings.Pause:
+				return false, "maintenance mode is on"
+			case s.unseen() && !s.doing(StartPrimary{}):
+				return false, "an operation is under way, or its result has not been observed yet"
+			case !p.Running || p.Ready || p.Data.Standby:
+				return false, "PostgreSQL is not waiting to begin its recovery"
+			default:
+				return true, "PostgreSQL was started by hand, and its restore_command does not answer; restarting it as the primary"
+			}
+		},
+		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: time.Second}) },
+		status: says("starting primary after failure"),
+	}
 }
 
 func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
