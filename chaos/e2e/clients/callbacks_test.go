@@ -130,6 +130,9 @@ func (s *stage) whole() *sandbox.Node {
 	s.Helper()
 	n, err := s.cluster.AwaitStreaming(s.ctx)
 	s.must(err)
+	for _, member := range s.cluster.Nodes() { // a standby may stream before its agent can offer it as a candidate
+		s.must(member.AwaitHealthy(s.ctx))
+	}
 	return n
 }
 
