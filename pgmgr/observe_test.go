@@ -184,17 +184,43 @@ func TestPendingRestartAndReload(t *testing.T) {
 	}
 }
 
-func TestClientsAreCountedWithoutOurOwnSessions(t *testing.T) {
+func TestAPrimarysProcessesAreReadOnlyWhenTheyChange(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
-	if st := a.observe(); st.ClientBackends != 0 {
-		t.Errorf("%d clients on an idle server", st.ClientBackends)
+	a.eventually("has a checkpointer", func() error {
+		if a.observe().Checkpointer == 0 {
+			return errors.New("it has none")
+		}
+		return nil
+	})
+	for _, name := range []events.NodeName{"first", "second"} {
+		sender := session.UpstreamSession(a.config(), a.upstream(), a.config().Superuser, true)
+		sender.App = string(name)
+		conn, err := sender.Connect(a.ctx())
+		a.must("connect a walsender", err)
+		defer session.HangUp(conn)
+		if all := a.observe().Standbys; len(all) == 0 || all[len(all)-1].Name != name || all[len(all)-1].User != "postgres" {
+			t.Fatalf("%s is not the last of %+v", name, all)
+		}
 	}
-	conn, err := a.session()
-	a.must("connect", err)
-	defer session.HangUp(conn)
-	if st := a.observe(); st.ClientBackends != 1 {
-		t.Errorf("%d clients, want 1", st.ClientBackends)
+	if a.config().DataVersion() < 14 { // earlier versions don't count executions
+		return
+	}
+	reads := func() (n int) {
+		a.Manager.observe.Monitor.Lend(a.ctx(), func(conn *pgconn.PgConn) {
+			r, err := session.Row(a.ctx(), conn, `SELECT sum(generic_plans + custom_plans) FROM pg_prepared_statements
+				WHERE statement ~ 'pg_stat_(get_)?(activity|replication|backend)'`)
+			a.must("count the executions", err)
+			n = spec.Atoi(r[0])
+		})
+		return n
+	}
+	before, began := reads(), time.Now()
+	for range 20 {
+		a.observe()
+	}
+	if got, took := reads()-before, time.Since(began); before == 0 || got > 1+int(took/(5*time.Second)) {
+		t.Errorf("the processes were read %d times at first, and then %d times in %s", before, got, took)
 	}
 }
 
@@ -215,9 +241,12 @@ func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
 		a.must("take a connection", err)
 		defer session.HangUp(conn)
 	}
-	if a.observe(); !a.ProbeSession(a.ctx()).Full {
-		t.Error("the server is not full")
-	}
+	a.eventually("is full", func() error {
+		if a.observe(); !a.ProbeSession(a.ctx()).Full {
+			return errors.New("it has room")
+		}
+		return nil
+	})
 }
 
 func TestTheLoginProbeCostsAServerWithoutTLSOneConnection(t *testing.T) {

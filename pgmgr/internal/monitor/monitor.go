@@ -40,6 +40,7 @@ type Monitor struct {
 	// loadTime is the last configuration load whose pending restarts are known. pg_settings is the expensive part of the
 	// query, and changes only with a load.
 	loadTime string
+	activity activity
 
 	failed atomic.Pointer[failedLogin]
 
@@ -53,8 +54,8 @@ type Monitor struct {
 	timelineAt ReplayPlace
 }
 
-// monitorSQL returns the statement that yields everything an observation needs in one row. Its parameter is the time of
-// the last configuration load that the caller knows.
+// monitorSQL returns the statement that yields an observation in one row, apart from what activitySQL adds. Its cost must not grow
+// with the sessions. Its parameter is the time of the last configuration load that the caller knows.
 func monitorSQL() string {
 	return `
 SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
@@ -65,11 +66,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
   CASE WHEN r.recovering THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
-  a.startup_waits, a.startup_pid, a.checkpointer, a.clients,
   pg_catalog.current_setting('ssl') = 'off' AS no_tls,
-  a.sessions >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
-    - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
-    - COALESCE(pg_catalog.current_setting('reserved_connections', true), '0')::pg_catalog.int4 AS used_up,
   pg_catalog.current_setting('archive_mode') AS archive_mode,
   pg_catalog.current_setting('` + spec.GUCWorkers + `') = '0' AS no_workers,
   CASE WHEN r.recovering AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
@@ -88,8 +85,8 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.current_setting('sync_replication_slots', true) AS syncs_slots,
   (SELECT pg_catalog.row_to_json(w) FROM (SELECT status, received_tli, latest_end_lsn, conninfo
     FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL) w) AS receiver,
-  (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, usename, application_name, client_addr, state, flush_lsn, replay_lsn, sync_state, sync_priority
-     FROM pg_catalog.pg_stat_replication ORDER BY application_name, pid) s) AS standbys,
+  (SELECT pg_catalog.json_agg(s) FROM (SELECT pid, state, flush_lsn, replay_lsn, sync_state, sync_priority
+     FROM pg_catalog.pg_stat_get_wal_senders() ORDER BY pid) s) AS standbys,
   (SELECT pg_catalog.json_agg(s) FROM (SELECT *
      FROM pg_catalog.pg_replication_slots WHERE NOT temporary ORDER BY slot_name) s) AS slots,
   pg_catalog.pg_conf_load_time()::pg_catalog.text AS loaded_at,
@@ -98,14 +95,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN pg_catalog.pg_conf_load_time()::pg_catalog.text IS DISTINCT FROM $1::pg_catalog.text THEN (
      SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings
      WHERE name IN ('config_file', 'hba_file', 'ident_file')) END AS reads
-  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r, (SELECT
-    pg_catalog.max(COALESCE(wait_event, 'nothing')) FILTER (WHERE backend_type = 'startup') AS startup_waits,
-    pg_catalog.max(pid) FILTER (WHERE backend_type = 'startup') AS startup_pid,
-    pg_catalog.max(pid) FILTER (WHERE backend_type = 'checkpointer') AS checkpointer,
-    pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend') AS sessions,
-    pg_catalog.count(*) FILTER (WHERE backend_type = 'client backend' AND pid <> pg_catalog.pg_backend_pid()
-      AND application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')) AS clients
-    FROM pg_catalog.pg_stat_activity) a) o`
+  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r) o`
 }
 
 // Row is the answer. A value is zero when the server isn't in the role that has it.
@@ -117,9 +107,6 @@ type Row struct {
 	Received           lsnText         `json:"received"`
 	Replayed           lsnText         `json:"replayed"`
 	ReplayPaused       bool            `json:"replay_paused"`
-	StartupWaits       string          `json:"startup_waits"`
-	StartupPID         int             `json:"startup_pid"`
-	Checkpointer       int             `json:"checkpointer"`
 	ArchiveMode        string          `json:"archive_mode"`
 	NoTLS              bool            `json:"no_tls"`
 	NoWorkers          bool            `json:"no_workers"`
@@ -143,18 +130,8 @@ type Row struct {
 		LatestEnd   lsnText         `json:"latest_end_lsn"`
 		Conninfo    string          `json:"conninfo"`
 	} `json:"receiver"`
-	Standbys []struct {
-		PID          int     `json:"pid"`
-		User         string  `json:"usename"`
-		Name         string  `json:"application_name"`
-		Addr         string  `json:"client_addr"`
-		State        string  `json:"state"`
-		Flushed      lsnText `json:"flush_lsn"`
-		Replayed     lsnText `json:"replay_lsn"`
-		SyncState    string  `json:"sync_state"`
-		SyncPriority int     `json:"sync_priority"`
-	} `json:"standbys"`
-	Slots []struct {
+	Standbys []Sender `json:"standbys"`
+	Slots    []struct {
 		Name        string  `json:"slot_name"`
 		Type        string  `json:"slot_type"`
 		Active      bool    `json:"active"`
@@ -173,10 +150,19 @@ type Row struct {
 	LoadedAt       string `json:"loaded_at"`
 	PendingRestart *bool  `json:"pending_restart"`
 	// Reads is null for a role that may not see it.
-	Reads   map[string]string `json:"reads"`
-	Clients int               `json:"clients"`
-	// UsedUp is true if max_connections leaves no room for an ordinary role.
-	UsedUp bool `json:"used_up"`
+	Reads map[string]string `json:"reads"`
+	Processes
+}
+
+// Sender is a walsender.
+type Sender struct {
+	PID          int     `json:"pid"`
+	State        string  `json:"state"`
+	Flushed      lsnText `json:"flush_lsn"`
+	Replayed     lsnText `json:"replay_lsn"`
+	SyncState    string  `json:"sync_state"`
+	SyncPriority int     `json:"sync_priority"`
+	Client
 }
 
 // WaitsForWAL reports whether the startup process has reached the end of the available WAL. It goes by the wait event,
@@ -272,15 +258,17 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 	}
 	ctx, cancel := mo.prepareTimeout.Begin(ctx, session.AnswerTimeout+statementTimeout+time.Second)
 	defer cancel()
-	_, err = conn.Prepare(ctx, monitorStatement, monitorSQL(), nil)
-	for end, _ := ctx.Deadline(); fail.SQLCode(err) == codeCanceled && time.Until(end) > session.AnswerTimeout; {
-		_, err = conn.Prepare(ctx, monitorStatement, monitorSQL(), nil) // it is faster each time, because the session's caches fill
+	for name, sql := range map[string]string{monitorStatement: monitorSQL(), activityStatement: activitySQL} {
+		_, err = conn.Prepare(ctx, name, sql, nil)
+		for end, _ := ctx.Deadline(); fail.SQLCode(err) == codeCanceled && time.Until(end) > session.AnswerTimeout; {
+			_, err = conn.Prepare(ctx, name, sql, nil) // it is faster each time, because the session's caches fill
+		}
+		if err != nil {
+			session.HangUp(conn)
+			return err
+		}
 	}
-	if err != nil {
-		session.HangUp(conn)
-		return err
-	}
-	mo.Conn, mo.by, mo.loadTime = conn, loginOf(cfg), ""
+	mo.Conn, mo.by, mo.loadTime, mo.activity = conn, loginOf(cfg), "", activity{}
 	return nil
 }
 
@@ -288,10 +276,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 func (mo *Monitor) query(ctx context.Context) (Row, error) {
 	ctx, cancel := mo.queryTimeout.Begin(ctx, session.AnswerTimeout)
 	defer cancel()
-	r, err := mo.read(ctx)
-	if fail.SQLCode(err) == fail.CodeWrongState { // recovery has ended in the middle of the query
-		r, err = mo.read(ctx)
-	}
+	r, err := mo.readWithActivity(ctx)
 	var pending spec.Changes
 	if err == nil && r.PendingRestart != nil && *r.PendingRestart {
 		pending, err = askPending(ctx, mo.Conn)
@@ -311,17 +296,25 @@ func (mo *Monitor) query(ctx context.Context) (Row, error) {
 	return r, nil
 }
 
-// read runs the prepared statement alone.
+// read runs the monitoring query alone.
 func (mo *Monitor) read(ctx context.Context) (r Row, err error) {
-	res := mo.Conn.ExecPrepared(ctx, monitorStatement, [][]byte{[]byte(mo.loadTime)}, nil, nil).Read()
+	err = mo.run(ctx, &r, monitorStatement, []byte(mo.loadTime))
+	if fail.SQLCode(err) == fail.CodeWrongState { // recovery has ended in the middle of the query
+		err = mo.run(ctx, &r, monitorStatement, []byte(mo.loadTime))
+	}
+	return r, err
+}
+
+// run decodes the JSON that a prepared statement yields.
+func (mo *Monitor) run(ctx context.Context, into any, statement string, params ...[]byte) error {
+	res := mo.Conn.ExecPrepared(ctx, statement, params, nil, nil).Read()
 	switch {
 	case res.Err != nil:
-		return r, res.Err
+		return res.Err
 	case len(res.Rows) != 1:
-		return r, session.ErrNoRow
+		return session.ErrNoRow
 	}
-	err = json.Unmarshal(res.Rows[0][0], &r)
-	return r, err
+	return json.Unmarshal(res.Rows[0][0], into)
 }
 
 // TimelineOf returns the highest timeline that a standby is known to have received or replayed. current is false if

@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// Observe checks the data directory and the keeper. If a server runs, it sends one query over a persistent connection.
+// Observe checks the data directory and the keeper. If a server runs, it queries that over a persistent connection.
 // It changes nothing, and usually takes a few milliseconds, or about six seconds if the server hangs.
 //
 // A server that does not answer is not an error. It is reported as Running but not Ready, and Why gives the reason. The
@@ -110,7 +110,6 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	m.Conf.WarnOtherFiles(*st, others)
 	pending = pendingInRole(pending, r.Recovering).And(m.RaisedNow()).And(others).And(missingWorkers(cfg, r))
 	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.Document()
-	st.ClientBackends = r.Clients
 	for _, s := range r.Standbys {
 		st.Standbys = append(st.Standbys, events.StandbyState{
 			User: s.User, Name: events.MemberOfStandby(s.Name), Addr: s.Addr, State: s.State,
