@@ -1,13 +1,13 @@
 package clients
 
 import (
-	"syscall"
 	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
