@@ -16,6 +16,9 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 		e.order(Respond{ID: ev.ID, Text: text})
 		return
 	}
+	if e.doing(StartStandby{}) { // its server may run without having been observed
+		e.Postgres.After = e.Now
+	}
 	if e.Op != nil {
 		e.abandon()
 	}
@@ -29,11 +32,11 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 }
 
 // endRefusedReinit gives the request up if the copy was refused and has left the data whole. Another attempt would be refused
-// too, and the server would stay down meanwhile.
+// too, and the server would stay down meanwhile. A server that was still running is stopped for the next attempt.
 func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 	refused := ev.Action == (Clone{}).Kind() && ev.Class == events.Refused
 	whole := ev.Result.Postgres != nil && ev.Result.Postgres.Data.Content == events.DataCluster
-	if refused && whole && (e.Rejoin.Reinit || e.Relay.Reinit) {
+	if refused && whole && !ev.Result.Postgres.Running && (e.Rejoin.Reinit || e.Relay.Reinit) {
 		e.ReinitRefused, e.Relay.Reinit = ev.Why, false
 		e.Rejoin.dropReinit()
 	}

@@ -138,11 +138,23 @@ func TestWhyAReinitIsRefused(t *testing.T) {
 	}.check(t, trioReplica, func(s *State) string { return s.refuseReinit(false) })
 }
 
+func TestAReinitLooksForTheServerOfAStartThatItInterrupts(t *testing.T) {
+	e := effects{State: trioWith(trioRejoining, trioStopped)()}
+	e.Now++
+	e.operate(StartStandby{})
+	if e.absorbReinit(events.ReinitRequested{Force: true}); !e.Rejoin.Reinit || e.busy() || !e.unseen() {
+		t.Errorf("accepted: %t, the start goes on: %t, an observation is awaited: %t", e.Rejoin.Reinit, e.busy(), e.unseen())
+	}
+}
+
 func TestOnlyARefusalThatLeavesTheDataWholeEndsAReinit(t *testing.T) {
 	seen := func(content string) events.Result {
 		return events.Result{Postgres: &events.PostgresState{Data: events.DataDir{Content: content}}}
 	}
+	running := seen(events.DataCluster)
+	running.Postgres.Running = true
 	for name, ev := range map[string]events.ActionFinished{
+		"a server has come up":  {Action: "clone", Class: events.Refused, Result: running},
 		"refused":               {Action: "clone", Class: events.Refused, Result: seen(events.DataCluster)},
 		"the source is down":    {Action: "clone", Class: events.Unavailable, Result: seen(events.DataCluster)},
 		"the data is broken":    {Action: "clone", Class: events.Refused, Result: seen(events.DataBroken)},
