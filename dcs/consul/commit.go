@@ -69,7 +69,7 @@ func (s *Store) prepare(ctx context.Context, t dcs.Txn) (dcs.View, api.TxnOps, e
 func (s *Store) announce(t dcs.Txn) {
 	for _, w := range t.Writes {
 		if w.Key == dcs.MemberKey(s.cfg.Name) && !w.Delete {
-			s.service.publish(w.Value)
+			s.service.publish(w)
 		}
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -15,6 +17,8 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
@@ -40,6 +44,16 @@ type registrar struct {
 	mu        sync.Mutex // guards the rest
 	published []byte
 	settings  Service
+	standing  standing
+	// changes counts those of standing. After each the service is registered again, because Consul removes one whose check has
+	// failed for long, and a Consul agent that has lost the session may have lost the service too.
+	changes int
+}
+
+// standing is the part of a member's key that changes when its service may have failed.
+type standing struct {
+	State, Role string
+	lease       events.LeaseID
 }
 
 // Announce replaces Config.Register. The member's service is registered, changed or deregistered in the background.
@@ -52,23 +66,28 @@ func (s *Store) Announce(settings Service) {
 }
 
 // publish records the newest value of the member's key.
-func (r *registrar) publish(value []byte) {
+func (r *registrar) publish(w dcs.Write) {
+	now := standing{lease: w.Lease}
+	_ = json.Unmarshal(w.Value, &now) // tell reports that
 	r.mu.Lock()
-	r.published = slices.Clone(value)
+	if now != r.standing {
+		r.changes++
+	}
+	r.published, r.standing = slices.Clone(w.Value), now
 	r.mu.Unlock()
 	routines.Notify(r.wake)
 }
 
-// run updates the registration until ctx ends. It does not deregister the service then.
+// run updates the registration until ctx ends.
 func (r *registrar) run(ctx context.Context) {
 	var last string // what Consul was told
 	pause := firstPause
 	for ctx.Err() == nil {
 		r.mu.Lock()
-		published, settings := r.published, r.settings
+		published, settings, changes := r.published, r.settings, r.changes
 		r.mu.Unlock()
 		if len(published) > 0 {
-			told, err := r.tell(ctx, published, settings, last)
+			told, err := r.tell(ctx, published, settings, changes, last)
 			if err != nil && ctx.Err() == nil {
 				r.store.cfg.Log.Warn("the service can't be registered in Consul; trying again", "err", err)
 				routines.Pause(ctx, pause)
@@ -82,10 +101,35 @@ func (r *registrar) run(ctx context.Context) {
 		case <-r.wake:
 		}
 	}
+	r.leave(context.WithoutCancel(ctx))
+}
+
+// leave deregisters the service if PostgreSQL stops with the agent. Otherwise its check would raise alarms for minutes.
+func (r *registrar) leave(ctx context.Context) {
+	r.mu.Lock()
+	stops := r.settings.Enabled && (r.standing.State == "stopping" || r.standing.State == "stopped")
+	r.mu.Unlock()
+	if !stops {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := r.deregister(ctx); err != nil {
+		r.store.cfg.Log.Info("the service is left for Consul to remove", "err", err)
+	}
+}
+
+// deregister also succeeds if Consul has already removed the service.
+func (r *registrar) deregister(ctx context.Context) error {
+	err := r.store.client.Agent().ServiceDeregisterOpts(r.store.serviceID(), r.store.query(ctx))
+	if status, ok := errors.AsType[api.StatusError](err); ok && status.Code == http.StatusNotFound {
+		return nil
+	}
+	return classify("deregister", writes, err)
 }
 
 // tell updates the Consul agent with a member's state, and returns what is registered now.
-func (r *registrar) tell(ctx context.Context, published []byte, settings Service, last string) (told string, err error) {
+func (r *registrar) tell(ctx context.Context, published []byte, settings Service, changes int, last string) (told string, err error) {
 	want, gone, err := r.store.registration(published, settings)
 	if err != nil {
 		r.store.cfg.Log.Warn("the member's key can't be announced as a service", "err", err)
@@ -98,8 +142,8 @@ func (r *registrar) tell(ctx context.Context, published []byte, settings Service
 	case gone && last == "":
 		return last, nil
 	case gone:
-		if err := agent.ServiceDeregisterOpts(r.store.serviceID(), r.store.query(ctx)); err != nil {
-			return last, classify("deregister", writes, err)
+		if err := r.deregister(ctx); err != nil {
+			return last, err
 		}
 		return "", nil
 	case want == nil:
@@ -107,7 +151,7 @@ func (r *registrar) tell(ctx context.Context, published []byte, settings Service
 	}
 	// The Consul agent keeps using the token of the registration, which may be revoked once it has been replaced.
 	token := *r.store.token.Load()
-	text, err := json.Marshal([]any{want, token})
+	text, err := json.Marshal([]any{want, token, changes})
 	if err != nil || string(text) == last {
 		return last, err
 	}
