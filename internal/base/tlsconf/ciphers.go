@@ -9,7 +9,7 @@ import (
 )
 
 // suite is a TLS 1.2 cipher suite, with its OpenSSL name and the keywords that select it. A weak suite is selected only
-// by its name.
+// by its name. A keyword with a plus never excludes the suite: to OpenSSL, RSA is a key exchange, and GCM uses no SHA.
 type suite struct {
 	name  string
 	id    uint16
@@ -20,33 +20,33 @@ type suite struct {
 // suites returns all suites that Go supports.
 func suites() []suite {
 	const (
-		ecdsa = " ALL DEFAULT HIGH ECDHE EECDH kECDHE kEECDH aECDSA ECDSA AES "
-		rsa   = " ALL DEFAULT HIGH ECDHE EECDH kECDHE kEECDH aRSA RSA AES "
+		ecdsa = " ALL DEFAULT HIGH ECDH ECDHE EECDH kECDHE kEECDH aECDSA ECDSA AES FIPS "
+		rsa   = " ALL DEFAULT HIGH ECDH ECDHE EECDH kECDHE kEECDH aRSA +RSA AES FIPS "
 	)
 	return []suite{
-		{"ECDHE-ECDSA-AES128-GCM-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, ecdsa + "AES128 AESGCM SHA256 TLSv1.2 ", false},
-		{"ECDHE-ECDSA-AES256-GCM-SHA384", tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, ecdsa + "AES256 AESGCM SHA384 TLSv1.2 ", false},
+		{"ECDHE-ECDSA-AES128-GCM-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, ecdsa + "AES128 AESGCM +SHA256 TLSv1.2 ", false},
+		{"ECDHE-ECDSA-AES256-GCM-SHA384", tls.TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384, ecdsa + "AES256 AESGCM +SHA384 TLSv1.2 ", false},
 		{
 			"ECDHE-ECDSA-CHACHA20-POLY1305",
-			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, strings.Replace(ecdsa, " AES ", " CHACHA20 TLSv1.2 ", 1), false,
+			tls.TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, strings.Replace(ecdsa, " AES FIPS ", " CHACHA20 TLSv1.2 ", 1), false,
 		},
-		{"ECDHE-ECDSA-AES128-SHA", tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, ecdsa + "AES128 SHA SHA1 TLSv1 TLSv1.0 ", false},
-		{"ECDHE-ECDSA-AES256-SHA", tls.TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA, ecdsa + "AES256 SHA SHA1 TLSv1 TLSv1.0 ", false},
-		{"ECDHE-RSA-AES128-GCM-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, rsa + "AES128 AESGCM SHA256 TLSv1.2 ", false},
-		{"ECDHE-RSA-AES256-GCM-SHA384", tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, rsa + "AES256 AESGCM SHA384 TLSv1.2 ", false},
+		{"ECDHE-ECDSA-AES128-SHA", tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA, ecdsa + "AES128 CBC SHA SHA1 TLSv1 TLSv1.0 ", false},
+		{"ECDHE-ECDSA-AES256-SHA", tls.TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA, ecdsa + "AES256 CBC SHA SHA1 TLSv1 TLSv1.0 ", false},
+		{"ECDHE-RSA-AES128-GCM-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, rsa + "AES128 AESGCM +SHA256 TLSv1.2 ", false},
+		{"ECDHE-RSA-AES256-GCM-SHA384", tls.TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, rsa + "AES256 AESGCM +SHA384 TLSv1.2 ", false},
 		{
 			"ECDHE-RSA-CHACHA20-POLY1305",
-			tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, strings.Replace(rsa, " AES ", " CHACHA20 TLSv1.2 ", 1), false,
+			tls.TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, strings.Replace(rsa, " AES FIPS ", " CHACHA20 TLSv1.2 ", 1), false,
 		},
-		{"ECDHE-RSA-AES128-SHA", tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, rsa + "AES128 SHA SHA1 TLSv1 TLSv1.0 ", false},
-		{"ECDHE-RSA-AES256-SHA", tls.TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA, rsa + "AES256 SHA SHA1 TLSv1 TLSv1.0 ", false},
-		{"ECDHE-ECDSA-AES128-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256, ecdsa + "AES128 SHA256 TLSv1.2 ", true},
-		{"ECDHE-RSA-AES128-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256, rsa + "AES128 SHA256 TLSv1.2 ", true},
-		{"AES128-GCM-SHA256", tls.TLS_RSA_WITH_AES_128_GCM_SHA256, " RSA kRSA aRSA AES AES128 AESGCM SHA256 TLSv1.2 ", true},
-		{"AES256-GCM-SHA384", tls.TLS_RSA_WITH_AES_256_GCM_SHA384, " RSA kRSA aRSA AES AES256 AESGCM SHA384 TLSv1.2 ", true},
-		{"AES128-SHA256", tls.TLS_RSA_WITH_AES_128_CBC_SHA256, " RSA kRSA aRSA AES AES128 SHA256 TLSv1.2 ", true},
-		{"AES128-SHA", tls.TLS_RSA_WITH_AES_128_CBC_SHA, " RSA kRSA aRSA AES AES128 SHA SHA1 ", true},
-		{"AES256-SHA", tls.TLS_RSA_WITH_AES_256_CBC_SHA, " RSA kRSA aRSA AES AES256 SHA SHA1 ", true},
+		{"ECDHE-RSA-AES128-SHA", tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA, rsa + "AES128 CBC SHA SHA1 TLSv1 TLSv1.0 ", false},
+		{"ECDHE-RSA-AES256-SHA", tls.TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA, rsa + "AES256 CBC SHA SHA1 TLSv1 TLSv1.0 ", false},
+		{"ECDHE-ECDSA-AES128-SHA256", tls.TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256, ecdsa + "AES128 CBC SHA256 TLSv1.2 ", true},
+		{"ECDHE-RSA-AES128-SHA256", tls.TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256, rsa + "AES128 CBC SHA256 TLSv1.2 ", true},
+		{"AES128-GCM-SHA256", tls.TLS_RSA_WITH_AES_128_GCM_SHA256, " RSA kRSA aRSA AES AES128 AESGCM +SHA256 TLSv1.2 ", true},
+		{"AES256-GCM-SHA384", tls.TLS_RSA_WITH_AES_256_GCM_SHA384, " RSA kRSA aRSA AES AES256 AESGCM +SHA384 TLSv1.2 ", true},
+		{"AES128-SHA256", tls.TLS_RSA_WITH_AES_128_CBC_SHA256, " RSA kRSA aRSA AES AES128 CBC SHA256 TLSv1.2 ", true},
+		{"AES128-SHA", tls.TLS_RSA_WITH_AES_128_CBC_SHA, " RSA kRSA aRSA AES AES128 CBC SHA SHA1 ", true},
+		{"AES256-SHA", tls.TLS_RSA_WITH_AES_256_CBC_SHA, " RSA kRSA aRSA AES AES256 CBC SHA SHA1 ", true},
 	}
 }
 
@@ -95,14 +95,14 @@ func Ciphers(list string) (ids []uint16, missing []string, err error) {
 }
 
 // is reports whether a suite matches all keywords of an element, in which they are joined by "+".
-func (s suite) is(element string, weakToo bool) bool {
+func (s suite) is(element string, excluding bool) bool {
 	if element == s.name {
 		return true
 	}
 	for _, word := range strings.Split(element, "+") {
-		if !strings.Contains(s.words, " "+word+" ") {
+		if !strings.Contains(s.words, " "+word+" ") && (excluding || !strings.Contains(s.words, " +"+word+" ")) {
 			return false
 		}
 	}
-	return weakToo || !s.weak
+	return excluding || !s.weak
 }
