@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -146,13 +145,43 @@ func readConfig() (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The library rejects Red Hat's default, which means to try both names, and has another default than MIT for finding the KDC.
-	known := regexp.MustCompile(`(dns_canonicalize_hostname\s*=\s*)fallback`).ReplaceAllString(string(text), "${1}true")
-	conf, err := config.NewFromString("[libdefaults]\ndns_lookup_kdc = true\n[other]\n" + known)
+	// The library has another default than MIT for finding the KDC.
+	conf, err := config.NewFromString("[libdefaults]\ndns_lookup_kdc = true\n[other]\n" + simplified(string(text)))
 	if conf == nil { // otherwise the error only names a directive that was skipped
 		return nil, fmt.Errorf("read %s: %w", path, err)
 	}
 	return conf, nil
+}
+
+// simplified rewrites what MIT accepts and the library rejects. It leaves out includes, and all blocks but those of the realms.
+// Red Hat's default, fallback, means to try both names of a host.
+func simplified(text string) string {
+	var out strings.Builder
+	words := map[string]string{"on": "true", "off": "false", "fallback": "true"}
+	section, depth := "", 0
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		name, value, assigns := strings.Cut(line, "=")
+		value = strings.ToLower(strings.TrimSpace(value))
+		level := depth
+		switch {
+		case strings.HasPrefix(line, "["):
+			section = line
+		case strings.HasPrefix(line, "}"):
+			depth--
+		case !assigns, line[0] == '#', line[0] == ';':
+			continue
+		case strings.HasPrefix(value, "{"):
+			depth++
+			level++
+		case depth == 0 && words[value] != "":
+			line = name + "= " + words[value]
+		}
+		if level <= 0 || level == 1 && strings.HasPrefix(section, "[realms]") {
+			out.WriteString(line + "\n")
+		}
+	}
+	return out.String()
 }
 
 func fromCache(conf *config.Config) (*client.Client, error) {

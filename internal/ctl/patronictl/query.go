@@ -173,7 +173,7 @@ func loginParams(s *session.Session, m session.Member, o queryOptions) map[strin
 	params["dbname"] = cmp.Or(o.database, env("PGDATABASE"), s.Config.Postgres.Database, "postgres")
 	params["sslmode"], params["sslrootcert"], params["channel_binding"] = who.SSLMode, who.SSLRootCert, who.ChannelBinding
 	params["sslcert"], params["sslkey"], params["sslpassword"] = who.SSLCert, who.SSLKey, who.SSLPassword.Reveal()
-	params["sslcrl"], params["sslcrldir"] = who.SSLCRL, who.SSLCRLDir
+	params["sslcrl"], params["sslcrldir"], params["krbsrvname"] = who.SSLCRL, who.SSLCRLDir, s.Config.Postgres.KrbSrvName
 	return params
 }
 
