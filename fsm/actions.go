@@ -265,6 +265,8 @@ type Clone struct {
 	Replace bool `json:"replace,omitempty"`
 	// Cause is why. A finding about the data is checked again before the removal.
 	Cause events.ReplaceCause `json:"cause,omitempty"`
+	// Direct requires pg_basebackup, because a custom method may take the data from elsewhere.
+	Direct bool `json:"direct,omitempty"`
 }
 
 // StartStandby starts PostgreSQL in recovery, following Upstream, if any.

@@ -237,7 +237,7 @@ func (e *effects) beginClone() {
 	from := e.cloneSource()
 	e.Rejoin.beginClone(e.leader().Name, from.Name)
 	e.Permanent.ForgetCopies()
-	clone := Clone{From: *from}
+	clone := Clone{From: *from, Direct: e.Rejoin.Reinit && e.Rejoin.FromLeader}
 	if !empty(e.State) { // a directory that was seen empty may have data by now: its volume may have been mounted since
 		clone.Replace, clone.Cause = true, e.replaceCause()
 	}

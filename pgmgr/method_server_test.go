@@ -143,3 +143,14 @@ func TestOnlyTheServerOfAnInterruptedBootstrapIsStopped(t *testing.T) {
 	}
 	n.must("bootstrap again", n.Bootstrap(n.ctx()))
 }
+
+func TestADirectCopyRunsNoMethod(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	p := newNode(t, "p").startPrimary()
+	r := emptyNode(t, "r").with(func(c *spec.Config) { c.Copies = []Method{{Name: "broken", Command: "false"}} })
+	if err := r.Clone(r.ctx(), p.upstream(), CloneOptions{}); err == nil {
+		t.Fatal("an ordinary copy has passed over the method")
+	}
+	r.must("clone", r.Clone(r.ctx(), p.upstream(), CloneOptions{Direct: true}))
+}

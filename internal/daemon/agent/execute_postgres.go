@@ -84,7 +84,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		if act.From.Name == "" {
 			return pg.Restore(ctx, act.Cluster)
 		}
-		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Cause: act.Cause, Primary: a.primary()})
+		return pg.Clone(ctx, act.From, pgmgr.CloneOptions{Replace: act.Replace, Cause: act.Cause, Primary: a.primary(), Direct: act.Direct})
 	case fsm.StartStandby:
 		s := a.Snapshot()
 		return pg.StartFollowing(ctx, pgmgr.StartOptions{

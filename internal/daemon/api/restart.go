@@ -254,7 +254,7 @@ func (s *Server) checkCopy(ctx context.Context, ev events.ReinitRequested) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, copyCheckWithin)
 	defer cancel()
-	switch err := s.opt.CheckClone(ctx, *source, pgmgr.CloneOptions{Replace: true, Cause: st.ReinitCause()}); {
+	switch err := s.opt.CheckClone(ctx, *source, pgmgr.CloneOptions{Replace: true, Cause: st.ReinitCause(), Direct: ev.FromLeader}); {
 	case err != nil && st.Postgres.State.Running:
 		return fmt.Errorf("reinitialize refused, and PostgreSQL keeps running, because no copy could be made: %w", err)
 	case pgmgr.ClassOf(err) == events.Refused:

@@ -27,6 +27,8 @@ type CloneOptions struct {
 	// Primary is the server that the old data is compared with before it is wiped, so that diverged WAL can be saved. If
 	// it is nil, the upstream is used.
 	Primary *events.Upstream
+	// Direct copies upstream with pg_basebackup, whatever replica methods are configured.
+	Direct bool
 }
 
 // Clone fills the data directory with a base backup of upstream, or by the configured replica methods. Nothing is wiped

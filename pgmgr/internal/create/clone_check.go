@@ -44,6 +44,9 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 	if c.Upstream.Remote && cfg.Standby != nil {
 		cfg.Copies = cfg.Standby.Copies
 	}
+	if o.Direct {
+		cfg.Copies = nil
+	}
 	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
 	if err != nil {
 		return cfg, c, fail.Unavailable(op, err)
