@@ -162,6 +162,7 @@ func TestTheSyncKeyIsWeakenedOnlyOnFreshFacts(t *testing.T) {
 			absorbPostgres(&effects{State: s, entry: events.Entry{Event: events.PostgresObserved{State: s.pg(), Began: s.Now.Add(after)}}})
 		}
 	}
+	overdue := func(s *State) { crashed(s); s.Now = s.Now.Add(s.reconnectLimit()) }
 	trioCases[string]{
 		"the stream has ended under a working primary": {noStream(func(*events.PostgresState) {}), emptied},
 		"the primary gives no answer":                  {noStream(func(p *events.PostgresState) { p.Ready = false }), kept},
@@ -169,7 +170,8 @@ func TestTheSyncKeyIsWeakenedOnlyOnFreshFacts(t *testing.T) {
 		"it was promoted":                              {noStream(func(p *events.PostgresState) { p.Timeline++ }), kept},
 		"it has crashed between two observations":      {crashed, kept},
 		"the standby may have voted since":             {func(s *State) { crashed(s); s.Now = s.Now.Add(endVotesEvery) }, "write [c]"},
-		"the standby has not returned in time":         {func(s *State) { crashed(s); s.Now = s.Now.Add(s.reconnectLimit()) }, emptied},
+		"the standby has not returned in time":         {func(s *State) { overdue(s); s.Postgres.At = s.Now }, emptied},
+		"it may have since the last observation":       {overdue, "write [c]"},
 		"the standby has crashed too":                  {trioInTurn(crashed, standbyDown), emptied},
 		"the standby has left":                         {trioInTurn(crashed, trioWithout("c")), emptied},
 		"only the standby knows of the stream's end":   {reports, kept},

@@ -14,6 +14,8 @@ import (
 const (
 	// reconnectAtLeast covers two of PostgreSQL's pauses between attempts to connect.
 	reconnectAtLeast = 10 * time.Second
+	// reportWithin is how much longer a standby that has connected may take to say that the stream is its own.
+	reportWithin = time.Second
 	// endVotesEvery is how often the sync key gets a new version meanwhile.
 	endVotesEvery = time.Second
 )
@@ -34,13 +36,16 @@ func (s *State) noteReconnecting() {
 	}
 }
 
-// reconnecting returns the standbys that commits wait for, and that still have the time to connect.
+// reconnecting returns the standbys that commits wait for, and that still have the time to connect. Only an observation
+// after that time ends it.
 func (s *State) reconnecting() (out []events.NodeName) {
-	if s.Sync.Reconnecting == 0 || s.Now.Sub(s.Sync.Reconnecting) >= s.reconnectLimit() {
+	overdue := s.Postgres.At.Sub(s.Sync.Reconnecting) - s.reconnectLimit()
+	if s.Sync.Reconnecting == 0 || overdue >= reportWithin {
 		return nil
 	}
 	for _, n := range slices.Concat(s.syncKey().Standbys, events.ReadSyncNames(s.pg().SyncNames).Names) {
-		if killed := s.fellSilent(n) && s.Hears(n).Last.Pulse == events.PulseGone; !killed {
+		inTime := overdue < 0 || len(quorum.Streams(s.pg().Standbys, n)) > 0
+		if killed := s.fellSilent(n) && s.Hears(n).Last.Pulse == events.PulseGone; inTime && !killed {
 			out = append(out, n)
 		}
 	}
