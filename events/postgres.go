@@ -119,7 +119,7 @@ type PostgresState struct {
 	// not the server runs. It is not set for a running primary. BypassesArchive is set while such a rule is installed.
 	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
 	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
-	// ClientBackends counts the client sessions. Only the journals of releases before 0.6.0 have it.
+	// ClientBackends counts the client sessions, without the agent's monitoring session. It may be five seconds old.
 	ClientBackends int `json:"client_backends,omitempty"`
 	// Hidden is set, to an explanation, if the server's directory was mounted over or replaced. Data then describes the other one.
 	Hidden string `json:"hidden,omitempty"`

@@ -184,6 +184,22 @@ func TestPendingRestartAndReload(t *testing.T) {
 	}
 }
 
+func TestClientsAreCountedWithoutTheMonitor(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	for want := range 2 {
+		a.eventually("counts its clients", func() error {
+			if got := a.observe().ClientBackends; got != want {
+				return fmt.Errorf("%d clients, want %d", got, want)
+			}
+			return nil
+		})
+		conn, err := a.session()
+		a.must("connect", err)
+		defer session.HangUp(conn)
+	}
+}
+
 func TestAPrimarysProcessesAreReadOnlyWhenTheyChange(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()

@@ -22,15 +22,16 @@ const (
 const activitySQL = `
 WITH senders AS (SELECT pid FROM pg_catalog.pg_stat_get_wal_senders()),
 processes AS (SELECT pg_catalog.pg_stat_get_backend_pid(i) AS pid, pg_catalog.pg_stat_get_backend_userid(i) AS role,
-    pg_catalog.pg_stat_get_backend_client_port(i) AS port FROM pg_catalog.pg_stat_get_backend_idset() i)
+    pg_catalog.pg_stat_get_backend_client_port(i) AS port FROM pg_catalog.pg_stat_get_backend_idset() i),
+sessions AS (SELECT pg_catalog.count(port) FROM processes WHERE pid NOT IN (TABLE senders))
 SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.max(COALESCE(a.wait_event, 'nothing')) FILTER (WHERE a.backend_type = 'startup') AS startup_waits,
   pg_catalog.max(a.pid) FILTER (WHERE a.backend_type = 'startup') AS startup_pid,
   pg_catalog.max(a.pid) FILTER (WHERE a.backend_type = 'checkpointer') AS checkpointer,
   pg_catalog.json_object_agg(a.pid, pg_catalog.json_build_object('user', pg_catalog.pg_get_userbyid(a.usesysid),
     'name', a.application_name, 'addr', a.client_addr)) FILTER (WHERE a.usesysid IS NOT NULL) AS clients,
-  (SELECT pg_catalog.count(port) FROM processes WHERE pid NOT IN (TABLE senders))
-    >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
+  (TABLE sessions) - 1 AS other_sessions,
+  (TABLE sessions) >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
     - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
     - COALESCE(pg_catalog.current_setting('reserved_connections', true), '0')::pg_catalog.int4 AS used_up
   FROM (TABLE senders UNION SELECT pid FROM processes WHERE role = 0 AND port IS NULL) p, pg_catalog.pg_stat_get_activity(p.pid) a) o`
@@ -41,6 +42,8 @@ type Processes struct {
 	StartupWaits string `json:"startup_waits"`
 	StartupPID   int    `json:"startup_pid"`
 	Checkpointer int    `json:"checkpointer"`
+	// OtherSessions counts the client sessions beside the monitor's.
+	OtherSessions int `json:"other_sessions"`
 	// UsedUp is true if max_connections leaves no room for an ordinary role.
 	UsedUp bool `json:"used_up"`
 }

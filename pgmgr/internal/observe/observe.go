@@ -110,6 +110,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	m.Conf.WarnOtherFiles(*st, others)
 	pending = pendingInRole(pending, r.Recovering).And(m.RaisedNow()).And(others).And(missingWorkers(cfg, r))
 	st.PendingRestart, st.PendingReason = len(pending) > 0, pending.Document()
+	st.ClientBackends = r.OtherSessions
 	for _, s := range r.Standbys {
 		st.Standbys = append(st.Standbys, events.StandbyState{
 			User: s.User, Name: events.MemberOfStandby(s.Name), Addr: s.Addr, State: s.State,
