@@ -262,7 +262,7 @@ func TestWhatMattersIsNotQuiet(t *testing.T) {
 // Release 0.4 fails on a change to a field that it lacks, and then forgets what its journal remembers of the cluster.
 func TestAFormerReleaseMeetsNoNewFieldInAStretch(t *testing.T) {
 	var before, after State
-	after.Seq, after.Postgres.State.Watched, after.Bypass.Until = 2, true, 3
+	after.Seq, after.Postgres.State.Watched, after.Bypass.Until = 2, true, 3 //nolint:staticcheck // old journals have it
 	folded, err := Fold(before, after)
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ func (e *effects) keepPolling() {
 	handsOver := e.Prepare.Since != 0 || e.namedSuccessor() || e.Bypass.Until != 0
 	waiting := e.Postgres.Known && p.Running && !e.busy() &&
 		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
-			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.syncSeeks() || e.mayOutgrow() ||
+			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.pollsStandbys() || e.mayOutgrow() ||
 			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsSuccessor() || handsOver)
 	switch {
 	case !waiting:
@@ -22,7 +22,7 @@ func (e *effects) keepPolling() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.syncSeeks() || e.backsOff() || e.awaitsSuccessor() || handsOver {
+		if e.pollsStandbys() || e.backsOff() || e.awaitsSuccessor() || handsOver {
 			most = fastPoll
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))

@@ -103,13 +103,9 @@ func (s *State) syncComesFirst() bool {
 // killed.
 const fastPoll = 250 * time.Millisecond
 
-// syncSeeks reports whether the leader has to poll its standbys at that interval. Nothing tells it of a standby that falls behind
-// or stalls. An idle primary whose standbys are at rest has none, and is observed when something happens (ADR 0047).
-func (s *State) syncSeeks() bool {
-	inDoubt := func(h Heard) bool { return h.Since != 0 || h.Unsure }
-	return s.Settings.Sync && s.Phase == Leading && s.primaryUp() &&
-		(!s.pg().Watched || s.Sync.Reported != 0 || slices.ContainsFunc(s.Takeover.Heard, inDoubt) || !s.quorum().AtRest())
-}
+// pollsStandbys reports whether the leader has to poll its standbys at that interval. Nothing tells it of a standby that falls
+// behind or stalls.
+func (s *State) pollsStandbys() bool { return s.Settings.Sync && s.Phase == Leading && s.primaryUp() }
 
 // syncRules change the sync key and synchronous_standby_names. Their order makes sure that every member that may lead
 // has all acknowledged commits.

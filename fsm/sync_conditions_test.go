@@ -172,53 +172,7 @@ func TestOnlyALeadingSynchronousPrimaryPollsItsStandbys(t *testing.T) {
 		"synchronous mode is off":    {trioSyncOff, false},
 		"it is being demoted":        {func(s *State) { s.Phase = Demoting }, false},
 		"PostgreSQL does not answer": {trioNoAnswer, false},
-	}.check(t, trioWith(trioSyncPrimary), (*State).syncSeeks)
-}
-
-func TestAnIdleSynchronousPrimaryWaitsForItsNextWrite(t *testing.T) {
-	idle := func(s *State) {
-		s.Postgres.State.Watched, s.Postgres.At = true, s.Store.At
-		s.Store.View.Members[1].ReplicationState, s.Store.View.Members[1].DataID = "streaming", "C"
-	}
-	standby := func(change func(*events.StandbyState)) func(*State) {
-		return func(s *State) { change(&s.Postgres.State.Standbys[0]) }
-	}
-	connects := func(name events.NodeName, state string) func(*State) {
-		return func(s *State) {
-			s.Postgres.State.Standbys = append(s.Postgres.State.Standbys, events.StandbyState{Name: name, State: state})
-		}
-	}
-	absent := func(change func(*events.Member)) func(*State) {
-		return func(s *State) {
-			m := trioMember("d", "replica")
-			change(&m)
-			s.Store.View.Members = append(s.Store.View.Members, m)
-		}
-	}
-	hears := func(h Heard) func(*State) { return func(s *State) { s.Takeover.Heard = []Heard{h} } }
-	trioCases[bool]{
-		"its standby has all WAL":           {trioAsIs, false},
-		"no write would be reported":        {func(s *State) { s.Postgres.State.Watched = false }, true},
-		"the store has changed since":       {func(s *State) { s.Store.At++ }, true},
-		"its standby lacks WAL":             {standby(func(st *events.StandbyState) { st.Flushed-- }), true},
-		"its standby catches up":            {standby(func(st *events.StandbyState) { st.State = "catchup" }), true},
-		"commits wait for the replay":       {func(s *State) { s.Postgres.State.RemoteApply = true }, true},
-		"its standby says it has no stream": {func(s *State) { s.Store.View.Members[1].ReplicationState = "" }, true},
-		"a stranger has that name":          {connects("c", "catchup"), true},
-		"a subscriber has another name":     {connects("cdc", "streaming"), false},
-		"a connection has yet to stream":    {connects("cdc", "startup"), true},
-		"commits are blocked":               {func(s *State) { s.Postgres.State.SyncNames = events.SyncHolder }, true},
-		"commits wait for one that is gone": {func(s *State) { s.Postgres.State.SyncNames = "2 (c,d)" }, true},
-		"the key names one that is gone":    {func(s *State) { s.Sync.At, s.Store.View.Sync.Standbys = 0, []events.NodeName{"c", "d"} }, true},
-		"another member may connect":        {absent(func(*events.Member) {}), true},
-		"that one is stopped":               {absent(func(m *events.Member) { m.State = "stopped" }), false},
-		"that one is tagged nosync":         {absent(func(m *events.Member) { m.Tags.NoSync = true }), false},
-		"that one is tagged nostream":       {absent(func(m *events.Member) { m.Tags.NoStream = true }), false},
-		"that one is in a cascade":          {absent(func(m *events.Member) { m.Tags.ReplicateFrom = "c" }), false},
-		"heartbeats arrive":                 {hears(Heard{Once: true}), false},
-		"heartbeats are missing":            {hears(Heard{Since: 1}), true},
-		"its own link is in doubt":          {hears(Heard{Unsure: true}), true},
-	}.check(t, trioWith(trioSyncPrimary, idle), (*State).syncSeeks)
+	}.check(t, trioWith(trioSyncPrimary), (*State).pollsStandbys)
 }
 
 func TestTheSyncKeyIsClaimedBeforeAPromotion(t *testing.T) {

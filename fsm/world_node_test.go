@@ -9,7 +9,6 @@ import (
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/internal/takeover"
-	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // node is one member of a world: its agent, and its server.
@@ -38,7 +37,6 @@ type node struct {
 	opened   int // the generation of the store that this run opened
 	replaced bool
 	looking  int // the run whose observation is under way
-	idle     idleMark
 	frozen   bool
 	awake    events.Instant // since when its agent has been at work
 	placed   events.Instant // when it last found its role after a start
@@ -269,7 +267,6 @@ func (n *node) look() {
 		if late && st.Ready {
 			st = events.PostgresState{Running: true, PID: st.PID, Why: "unknown", Hung: true, Data: st.Data, ServerVersion: st.ServerVersion}
 		}
-		n.watchIdle(&st)
 		if n.pg.lateLook {
 			n.pg.lateLook, n.looking = false, n.run
 			n.later(2*time.Second, func() { n.looking = 0; n.take(events.PostgresObserved{State: st, Began: began}); n.look() })
@@ -277,34 +274,6 @@ func (n *node) look() {
 		}
 		n.take(events.PostgresObserved{State: st, Began: began})
 	})
-}
-
-// idleMark is what the kernel reports changes of: the primary's WAL position, and its walsenders.
-type idleMark struct {
-	position events.LSN
-	senders  []events.StandbyState
-	watched  bool
-}
-
-// watchIdle is pgmgr's ObserveAndWatch.
-func (n *node) watchIdle(st *events.PostgresState) {
-	st.Watched = n.s.Settings.Sync && st.Position != 0 && st.Position == n.idle.position
-	n.idle = idleMark{st.Position, st.Standbys, st.Watched}
-}
-
-// wakeIdle observes a primary that has written WAL, or gained or lost a walsender.
-func (n *node) wakeIdle() {
-	if !n.idle.watched || !n.up || n.frozen {
-		return
-	}
-	st := n.pg.observe()
-	ended := func(was events.StandbyState) bool {
-		return len(quorum.Streams(st.Standbys, was.Name)) < len(quorum.Streams(n.idle.senders, was.Name))
-	}
-	if st.Position != n.idle.position || len(st.Standbys) > len(n.idle.senders) || slices.ContainsFunc(n.idle.senders, ended) {
-		n.idle = idleMark{}
-		n.look()
-	}
 }
 
 // finished reports an outcome.

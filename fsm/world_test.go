@@ -167,7 +167,6 @@ func (w *world) tick() {
 		n.see()
 		n.listen()
 		n.tell()
-		n.wakeIdle()
 	}
 	w.after(w.pace, w.tick)
 }

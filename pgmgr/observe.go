@@ -27,14 +27,17 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return m.observe.Observe(ctx)
 }
 
-// ObserveAndWatch is Observe for a single caller. If it sets Watched, then wake is called when the primary next writes WAL,
-// reloads its configuration, or gains or loses a walsender. With a nil wake nothing is watched.
+// ObserveAndWatch is Observe. It never sets Watched and never calls wake, so the caller polls.
+//
+// Deprecated: use Observe.
 func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.PostgresState, error) {
-	return m.observe.ObserveAndWatch(ctx, wake)
+	return m.Observe(ctx)
 }
 
-// EndWatch frees what ObserveAndWatch holds. Only that method's caller may call it.
-func (m *Manager) EndWatch() { m.observe.EndWatch() }
+// EndWatch does nothing.
+//
+// Deprecated: there is no watch to end.
+func (m *Manager) EndWatch() {}
 
 // ProbeSession opens a new session.
 func (m *Manager) ProbeSession(ctx context.Context) Admission { return m.observe.ProbeSession(ctx) }

@@ -17,8 +17,6 @@ type observer struct {
 	pg *pgmgr.Manager
 	// commanded reports whether the state machine has ordered the server's promotion.
 	commanded func() bool
-	// synchronous reports whether synchronous mode is on.
-	synchronous func() bool
 	// adopt makes the keeper adopt a server that it doesn't know about (S5).
 	adopt  func(context.Context)
 	mail   *mailbox
@@ -38,8 +36,7 @@ const unseen = -1
 func (a *Agent) newObserver() *observer {
 	return &observer{
 		pg: a.opt.Postgres, commanded: a.promotes, adopt: a.adoptForeign, mail: a.mail, log: a.log,
-		synchronous: func() bool { return a.Snapshot().Settings.Sync },
-		asked:       make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
+		asked: make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
 		up: unseen,
 	}
 }
@@ -53,7 +50,6 @@ func (o *observer) run(ctx context.Context) {
 	defer func() {
 		polite, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		o.pg.EndWatch()
 		o.pg.Close(polite)
 	}()
 	for {
@@ -69,9 +65,6 @@ func (o *observer) run(ctx context.Context) {
 // observeWithin is the timeout of a probe.
 const observeWithin = 5 * time.Second
 
-// observeAgain is the pause after a failed probe that the state machine wouldn't repeat.
-const observeAgain = 250 * time.Millisecond
-
 // agentWasSuspended reports whether a probe should be discarded and repeated. That is the case if it got no answer and
 // ended long after its timeout, which suggests that the agent itself was suspended. It is never true twice in a row,
 // because a hanging disk looks the same.
@@ -84,15 +77,8 @@ func (o *observer) probe(ctx context.Context) {
 	began := mono.Now()
 	ctx, cancel := context.WithTimeout(ctx, observeWithin)
 	defer cancel()
-	var wake func()
-	if o.synchronous() {
-		wake = o.kick
-	}
-	st, err := o.pg.ObserveAndWatch(ctx, wake)
+	st, err := o.pg.Observe(ctx)
 	if err != nil {
-		if o.last.Watched { // the state machine still relies on the watch, which has ended
-			time.AfterFunc(observeAgain, o.kick)
-		}
 		if ctx.Err() == nil {
 			o.log.Debug("PostgreSQL could not be observed", "err", err)
 		}

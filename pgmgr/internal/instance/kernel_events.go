@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -21,21 +20,6 @@ func ExitOf(pid int) (Event, error) {
 	}
 	_ = unix.SetNonblock(fd, true) // else Await fails
 	return Event{os.NewFile(uintptr(fd), "pidfd")}, nil
-}
-
-// WriteOrUse returns the next write to any named file in a directory, or the next time that a file is opened or replaced. The
-// watch ends with it, so further writes cost nothing.
-func WriteOrUse(dir, file string) (Event, error) {
-	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
-	if err == nil {
-		_, inDir := unix.InotifyAddWatch(fd, dir, unix.IN_MODIFY|unix.IN_EXCL_UNLINK|unix.IN_ONESHOT)
-		_, ofFile := unix.InotifyAddWatch(fd, file, unix.IN_OPEN|unix.IN_ATTRIB|unix.IN_MOVE_SELF|unix.IN_ONESHOT)
-		if err = errors.Join(inDir, ofFile); err == nil {
-			return Event{os.NewFile(uintptr(fd), "inotify")}, nil
-		}
-		_ = unix.Close(fd)
-	}
-	return Event{}, fmt.Errorf("watch %s and %s: %w", dir, file, err)
 }
 
 // Await returns nil when the event has happened, or an error when ctx has ended. It must be called exactly once, because it

@@ -61,7 +61,6 @@ func monitorSQL() string {
 SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   r.recovering,
   CASE WHEN NOT r.recovering THEN pg_catalog.pg_current_wal_flush_lsn() END AS flushed,
-  CASE WHEN NOT r.recovering THEN pg_catalog.pg_current_wal_insert_lsn() END AS inserted,
   CASE WHEN NOT r.recovering THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END AS timeline_hex,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
@@ -102,7 +101,6 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
 type Row struct {
 	Recovering         bool            `json:"recovering"`
 	Flushed            lsnText         `json:"flushed"`
-	Inserted           lsnText         `json:"inserted"`
 	TimelineHex        string          `json:"timeline_hex"`
 	Received           lsnText         `json:"received"`
 	Replayed           lsnText         `json:"replayed"`

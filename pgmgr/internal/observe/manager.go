@@ -2,7 +2,6 @@
 package observe
 
 import (
-	"sync"
 	"sync/atomic"
 
 	"github.com/pgregent/regent/pgmgr/internal/archive"
@@ -23,9 +22,6 @@ type Manager struct {
 	Standstills standstills
 	recovery    recoveryWatch
 	replayEnd   replayEnd
-	idle        idleWatch
-	idleWaits   sync.WaitGroup
-	titles      childTitles
 	// usedUp is whether max_connections was used up at the last observation, and noTLS whether ssl was off.
 	usedUp, noTLS atomic.Bool
 	// loginFailed is set once a failing login has been logged.

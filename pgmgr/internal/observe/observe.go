@@ -27,11 +27,6 @@ import (
 // A server in the data directory that the keeper does not know is reported as Running with its PID, and the keeper can
 // adopt it (S5). A server that belongs to a custom method or to pg_upgrade is ignored.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
-	return m.observe(ctx, new(monitor.Row))
-}
-
-// observe also hands out the server's answer, if there is one.
-func (m *Manager) observe(ctx context.Context, answer *monitor.Row) (events.PostgresState, error) {
 	st := events.PostgresState{Data: m.ObserveData(ctx), Archive: m.Archive.ArchiveReport()}
 	if st.Data.Content == events.DataCluster || st.Data.Problem != "" {
 		st.Data.GivenUp = m.Rejoin.LastDiverged()
@@ -65,9 +60,10 @@ func (m *Manager) observe(ctx context.Context, answer *monitor.Row) (events.Post
 	if file := m.Cached.Load(); file != nil && file.Data == st.Data.ID && st.Data.Content == events.DataCluster {
 		st.Data.CacheSum = file.Sum
 	}
+	var answer monitor.Row
 	switch x := ks.LastExit; {
 	case st.Running:
-		*answer = m.observeServer(ctx, &st)
+		answer = m.observeServer(ctx, &st)
 	case x != nil:
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}

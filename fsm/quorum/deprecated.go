@@ -9,6 +9,8 @@ import (
 // AtRest reports whether nothing about the standbys is expected to change while the primary writes no WAL and keeps its walsenders.
 // Each member that should stream from it does, on one connection, and has confirmed all WAL. So has every standby that commits
 // wait for, which means that no commit waits for whatever may connect next.
+//
+// Deprecated: the state machine doesn't use it. A synchronous leader always polls its standbys.
 func (s *Situation) AtRest() bool {
 	caughtUp := func(n events.NodeName) bool {
 		streams := Streams(s.Standbys, n)
