@@ -53,7 +53,8 @@ func timeRewind(t testing.TB, rows, commits int) (delay, whole, cpu time.Duratio
 	a.stop()
 	syscall.Sync() // or the rewind would wait for the writes of the set-up
 	stamp := a.config().RunDir + "/pg_rewind-"
-	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) $REAL "$@" && : >`+stamp+`tried; exit;; esac; : >`+stamp+`began; exec $REAL "$@"`)
+	a.wrapped("pg_rewind", `case "$*" in *--dry-run*) $REAL "$@" 2>&1 | while read -r line; do echo >`+stamp+`tried; echo "$line"; done
+exit;; esac; : >`+stamp+`began; exec $REAL "$@"`)
 	a.wantVerdict(b, events.VerdictRewind)
 	began, used := time.Now(), cpuTime()
 	a.must("rewind", a.Rewind(ctx, b.upstream()))

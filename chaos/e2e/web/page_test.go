@@ -97,29 +97,23 @@ func (l *live) rewindIsSeen(n *sandbox.Node, b *browser) {
 	}
 	must(l.t, os.WriteFile(filepath.Join(own, "pg_rewind"), []byte(`#!/bin/bash
 set -o pipefail
-run=rewind
-if [[ $* == *--dry-run* ]]; then run='trial run of the rewind'; fi
+if [[ $* == *--dry-run* ]]; then exec `+usual+`/pg_rewind "$@"; fi
 `+usual+`/pg_rewind "$@" 2>&1 | while read -r line; do
 	echo "$line"
-	if [[ $line == [1-9]*kB* ]]; then flock "`+own+`/$run" true; fi
+	if [[ $line == [1-9]*kB* ]]; then flock "`+own+`/held" true; fi
 done
 `), 0o755))
-	runs, held := []string{"trial run of the rewind", "rewind"}, map[string]*os.File{}
-	for _, run := range runs {
-		held[run], err = os.Create(filepath.Join(own, run))
-		must(l.t, err)
-		must(l.t, unix.Flock(int(held[run].Fd()), unix.LOCK_EX))
-	}
+	held, err := os.Create(filepath.Join(own, "held"))
+	must(l.t, err)
+	must(l.t, unix.Flock(int(held.Fd()), unix.LOCK_EX))
 	must(l.t, n.AmendConfig("bin_dir: "+usual, "bin_dir: "+own))
 	must(l.t, n.PowerOn())
-	for _, run := range runs {
-		progress := run + `: \d+% of \d+\.\d MB, (.*B/s, \w+ left|finishing)`
-		b.shows("#members", "Progress "+progress)
-		says(l.t, l.regent(n, "why"), `\nWhy: .*\(`+progress)
-		_, document := get(n.RESTURL() + "/patroni")
-		says(l.t, document, `"progress": ?\{"what": ?"`+run+`", ?"done_bytes": ?[1-9].*"percent"`)
-		must(l.t, held[run].Close())
-	}
+	const progress = `rewind: \d+% of \d+\.\d MB, (.*B/s, \w+ left|finishing)`
+	b.shows("#members", "Progress "+progress)
+	says(l.t, l.regent(n, "why"), `\nWhy: .*\(`+progress)
+	_, document := get(n.RESTURL() + "/patroni")
+	says(l.t, document, `"progress": ?\{"what": ?"rewind", ?"done_bytes": ?[1-9].*"percent"`)
+	must(l.t, held.Close())
 }
 
 // measures waits until a member's metric is what the client saw.

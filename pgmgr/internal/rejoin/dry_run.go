@@ -1,7 +1,9 @@
 package rejoin
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -13,6 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -21,11 +24,19 @@ var missingSegment = regexp.MustCompile(`([0-9A-F]{24})"(?:: No such file| from 
 
 // dryRun runs pg_rewind without changing the data. If pg_rewind cannot run restore_command itself, the WAL that it misses
 // is fetched for it.
+//
+// Left alone, a dry run fetches as much as the real one. That only shows whether the source delivers its files, so it is
+// ended before, unless there is a doubt about that.
 func (m *Manager) dryRun(ctx context.Context, rewind instance.Tool, upstream events.Upstream) (string, error) {
 	rewind.Args = append([]string{"--dry-run"}, rewind.Args...)
-	rewind.Writes, rewind.Reports = false, "trial run of the rewind" // it fetches as much as the real one
-	for count := 1; ; count = min(2*count, 64) {                     // each run reads all WAL again, so fetch more each time
-		out, err := m.RunCopy(ctx, rewind, upstream)
+	rewind.Writes, rewind.Reports = false, "trial run of the rewind"
+	run := m.runUntilPlanned
+	if err := m.probeFiles(ctx, upstream); err != nil {
+		m.Log.Info("the upstream may not deliver all its files, so the trial run of the rewind fetches them", "err", err)
+		run = m.RunCopy
+	}
+	for count := 1; ; count = min(2*count, 64) { // each run reads all WAL again, so fetch more each time
+		out, err := run(ctx, rewind, upstream)
 		if err == nil {
 			m.lacking = lackedSegment{}
 			return out, nil
@@ -35,6 +46,59 @@ func (m *Manager) dryRun(ctx context.Context, rewind instance.Tool, upstream eve
 			return out, m.dryRunFailure(ctx, upstream, out, err)
 		}
 	}
+}
+
+// planned is in the line with which pg_rewind --progress ends its reading, and begins to fetch and to write.
+const planned = "need to copy"
+
+var errPlanned = errors.New("pg_rewind knows what to copy")
+
+// runUntilPlanned is RunCopy for a dry run that fetches nothing.
+func (m *Manager) runUntilPlanned(ctx context.Context, rewind instance.Tool, upstream events.Upstream) (string, error) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	rewind.Log = endWhenPlanned(end)
+	out, err := m.RunCopy(ctx, rewind, upstream)
+	if errors.Is(err, errPlanned) {
+		return out, nil
+	}
+	return out, err
+}
+
+type endWhenPlanned context.CancelCauseFunc
+
+func (end endWhenPlanned) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(planned)) {
+		end(errPlanned)
+	}
+	return len(line), nil
+}
+
+// openEveryFile reads no byte. It uses the functions that pg_rewind first calls when it has begun to write.
+const openEveryFile = `WITH RECURSIVE tree(path, isdir, size) AS (
+	SELECT '.', true, 0::int8
+	UNION ALL
+	SELECT d.path || '/' || name, s.isdir, s.size
+	FROM (SELECT path FROM tree WHERE isdir OFFSET 0) d, pg_ls_dir(d.path, true, false) name, pg_stat_file(d.path || '/' || name, true) s
+) SELECT count(pg_read_binary_file(path, 0, 0, true)), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END
+FROM tree WHERE NOT isdir AND size > 0`
+
+// probeFiles fails unless pg_rewind's role can fetch every file of the upstream. pg_rewind may not need them all.
+func (m *Manager) probeFiles(ctx context.Context, upstream events.Upstream) error {
+	cfg := m.Config()
+	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer session.HangUp(conn)
+	probe := "BEGIN; SET LOCAL search_path = pg_catalog; SET LOCAL statement_timeout = 0; SET LOCAL jit = off; " + openEveryFile
+	if cfg.DataVersion() < 14 { // pg_rewind lists its requests in such a table
+		probe += "; CREATE TEMPORARY TABLE regent_probe ()"
+	}
+	_, err = conn.Exec(ctx, probe+"; ROLLBACK").ReadAll()
+	return err
 }
 
 // fetchWAL restores up to count missing segments, from the named one on. It reports whether it got the first.

@@ -65,7 +65,7 @@ type firstChange struct {
 }
 
 func (w *firstChange) Write(line []byte) (int, error) {
-	if bytes.Contains(line, []byte("need to copy")) && !w.announced.Swap(true) {
+	if bytes.Contains(line, []byte(planned)) && !w.announced.Swap(true) {
 		if k, marked := w.Marked(); marked && k.Reading {
 			k.Reading = false
 			w.WriteMarker(k)
