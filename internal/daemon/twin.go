@@ -113,7 +113,7 @@ func (t *twinCheck) probe(ctx context.Context, v events.ClusterView) error {
 	ctx, cancel := context.WithTimeout(ctx, twinProbe)
 	defer cancel()
 	ctx = restclient.ToMember(restclient.ToCluster(ctx, t.scope, t.store), t.name)
-	answer, _ := restclient.GetStatus(ctx, t.peers, m.APIURL) // an answer that can't be read may be a twin's
+	answer, _ := restclient.GetStatusInHurry(ctx, t.peers, m.APIURL) // an answer that can't be read may be a twin's
 	if !answer.Responded {
 		return nil
 	}

@@ -149,7 +149,26 @@ func GetStatusForElection(ctx context.Context, client *http.Client, apiURL strin
 	return getStatus(ctx, client, apiURL, http.Header{HeaderElection: {"1"}})
 }
 
+// headerHurry says whether the sender of a request for the status waits for less than Patient.
+const headerHurry = "Regent-Hurry"
+
+// Patient is the least time that a sender waits who is in no hurry.
+const Patient = 950 * time.Millisecond
+
+// InHurry reports whether a request needs the agent's answer even before a slow PostgreSQL has given its own. Earlier releases
+// don't say, and may be in a hurry during an election.
+func InHurry(h http.Header) bool {
+	return h.Get(headerHurry) == "true" || h.Get(headerHurry) == "" && h.Get(HeaderElection) != ""
+}
+
+// GetStatusInHurry is GetStatus for a caller that needs only the agent's answer.
+func GetStatusInHurry(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
+	return getStatus(ctx, client, apiURL, http.Header{headerHurry: {"true"}})
+}
+
 func getStatus(ctx context.Context, client *http.Client, apiURL string, header http.Header) (Answer, error) {
+	end, limited := ctx.Deadline()
+	header.Set(headerHurry, fmt.Sprint(header.Get(headerHurry) != "" || limited && time.Until(end) < Patient))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return Answer{}, err

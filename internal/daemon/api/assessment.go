@@ -151,7 +151,7 @@ func (s *Server) staysStuck(ctx context.Context, pg events.PostgresState, stuck 
 			return true
 		}
 		routines.Pause(ctx, confirmWithin/20)
-		c := s.look(ctx)
+		c := s.lookWithin(ctx, probeTimeout)
 		if pg = c.state.Postgres.State; !c.live {
 			return false // the next report shows that PostgreSQL doesn't answer
 		}

@@ -112,14 +112,25 @@ func (s *Server) recall() (c condition) {
 	return c
 }
 
-// probeTimeout is how long a request waits for PostgreSQL. Members that compare WAL positions wait longer than that for
-// each other (S16).
-const probeTimeout = 250 * time.Millisecond
+const (
+	// probeTimeout is how long a request waits for PostgreSQL if its sender is in a hurry, or if the server is not known to work.
+	// Members that compare WAL positions wait longer than that for each other (S16).
+	probeTimeout = 250 * time.Millisecond
+	// busyTimeout applies otherwise. It is less than restclient.Patient.
+	busyTimeout = 800 * time.Millisecond
+)
 
-// look returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer within
-// probeTimeout, the condition lacks its details.
+// look returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer in time, the condition
+// lacks its details.
 func (s *Server) look(ctx context.Context) condition {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	if state := s.agent.Snapshot(); state.Postgres.State.Ready && state.Stall.Hangs == "" {
+		return s.lookWithin(ctx, busyTimeout)
+	}
+	return s.lookWithin(ctx, probeTimeout)
+}
+
+func (s *Server) lookWithin(ctx context.Context, timeout time.Duration) condition {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	seen := s.opt.Vitals.Fresh(ctx)
 	c := s.fromSnapshot() // after the wait, because the lease may have expired meanwhile

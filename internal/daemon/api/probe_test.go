@@ -49,7 +49,7 @@ func TestPositionIsNeverOlderThanTheQuestion(t *testing.T) {
 	})
 }
 
-// A request waits a quarter of a second at most, however many there are. One that needs only the lease is answered at
+// A request waits less than a second, however many there are. One that needs only the lease is answered at
 // once.
 func TestHungPostgresDelaysNobodyForLong(t *testing.T) {
 	bubble(t, func(w *world) {
@@ -65,7 +65,7 @@ func TestHungPostgresDelaysNobodyForLong(t *testing.T) {
 			})
 		}
 		all.Wait()
-		if took := time.Since(began); took != probeTimeout {
+		if took := time.Since(began); took != busyTimeout {
 			w.t.Errorf("took %v", took)
 		}
 		if n := w.agent.observed; n != 1 {

@@ -19,6 +19,9 @@ func (s *Server) member(ctx context.Context, r *request) *reply {
 	if s.opt.Electing != nil && r.header.Get(restclient.HeaderElection) != "" {
 		s.opt.Electing()
 	}
+	if restclient.InHurry(r.header) {
+		return inJSON(200, s.describe(new(s.lookWithin(ctx, probeTimeout))))
+	}
 	c := s.look(ctx)
 	return inJSON(200, s.describe(&c))
 }
