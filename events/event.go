@@ -97,6 +97,8 @@ type ClusterObserved struct {
 	View ClusterView `json:"view"`
 	// Read is when a linearizable read was sent; zero: pushed by a watch.
 	Read Instant `json:"read,omitempty"`
+	// KnownHistory is how many lines are left out at the start of the view's history, because the state machine's view begins with them.
+	KnownHistory int `json:"known_history,omitempty"`
 }
 
 // DCSUnavailable says that calls to the store have begun to fail without an answer.

@@ -154,6 +154,9 @@ func absorbStart(s *State, ev events.AgentStarted) {
 }
 
 func absorbCluster(e *effects, ev events.ClusterObserved) {
+	if known := e.view().History.Lines; ev.KnownHistory > 0 {
+		ev.View.History.Lines = slices.Concat(known[:min(ev.KnownHistory, len(known))], ev.View.History.Lines)
+	}
 	v := ev.View
 	if ev.Read != 0 {
 		e.heedRemoval(v)

@@ -59,6 +59,17 @@ func snapshotOf(state fsm.State, binary string) json.RawMessage {
 	return b
 }
 
+// withoutKnownHistory keeps a view's record from growing with the timelines. The last line stays, so that a reader of the record alone
+// knows the cluster's timeline.
+func withoutKnownHistory(seen events.ClusterObserved, known events.History) events.ClusterObserved {
+	h, n := &seen.View.History, 0
+	for n < min(len(known.Lines), len(h.Lines)-1) && known.Lines[n] == h.Lines[n] {
+		n++
+	}
+	seen.KnownHistory, h.Lines, h.Raw = n, h.Lines[n:], nil // no decision reads Raw
+	return seen
+}
+
 // next returns the sequence number of the next event. The number must not change afterwards, because the ids of the
 // event's actions contain it.
 func (r *recorder) next() uint64 {

@@ -145,7 +145,7 @@ func (a *Agent) take(ctx context.Context, ev events.Event) {
 		if s := &a.state.Store; seen.View.Revision >= max(s.View.Revision, s.Floor) {
 			a.noticeConfig(ctx, &a.state, seen.View)
 		}
-		a.step(ctx, ev)
+		a.step(ctx, withoutKnownHistory(seen, a.state.Store.View.History))
 		a.noticeConfig(ctx, &a.state, a.state.Store.View) // a restored store may have an older configuration
 	case events.PostgresObserved:
 		if seen.State.Data.SystemID != a.state.Postgres.State.Data.SystemID {
