@@ -177,24 +177,48 @@ func ArchivableIn(dir string) ([]string, error) { return listWAL(dir, "") }
 // ReadyFiles lists what waits for PostgreSQL's archiver.
 func ReadyFiles(c spec.Config) ([]string, error) {
 	names, err := listWAL(c.DataPath("pg_wal/archive_status"), statusReady)
-	return slices.DeleteFunc(names, func(name string) bool { return !disk.Exists(c.WALPath(name)) }), err
+	present := make(map[string]bool, len(names))
+	if len(names) > manyFiles {
+		all, _ := namesIn(c.WALPath("")) // else each is looked up
+		for _, name := range all {
+			present[name] = true
+		}
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !present[name] && !disk.Exists(c.WALPath(name)) }), err
+}
+
+// manyFiles is from how many files on it is cheaper to list their directory than to look each one up.
+const manyFiles = 100
+
+// namesIn lists a directory in no order.
+func namesIn(dir string) ([]string, error) {
+	f, err := os.Open(dir + "/") // anything else must fail, and not block
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	return f.Readdirnames(-1)
 }
 
 func listWAL(dir, suffix string) (names []string, err error) {
-	entries, err := os.ReadDir(dir)
+	entries, err := namesIn(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("list WAL: %w", err)
 	}
 	var histories []string
-	for _, e := range entries {
-		switch name, ok := strings.CutSuffix(e.Name(), suffix); {
-		case !ok || !archivable.MatchString(name):
+	for _, entry := range entries {
+		name, ok := strings.CutSuffix(entry, suffix)
+		segment := ok && len(name) == 24 && strings.Trim(name, "0123456789ABCDEF") == "" // much faster than the pattern
+		switch {
+		case !ok || !segment && !archivable.MatchString(name):
 		case pgdata.IsHistory(name):
 			histories = append(histories, name)
 		default:
 			names = append(names, name)
 		}
 	}
+	slices.Sort(histories)
+	slices.Sort(names)
 	return append(histories, names...), nil
 }
 

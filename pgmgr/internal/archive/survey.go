@@ -66,6 +66,25 @@ type survey struct {
 	at events.LSN
 	// supplied counts the files that this survey has copied to the queue.
 	supplied int
+	waiting  *listing
+}
+
+// listing is a result of waitingFiles that serves a whole survey, because archive_status has an entry for each file of pg_wal.
+type listing struct {
+	made  bool
+	ready []string
+}
+
+// files is waitingFiles. It lists archive_status again only if there is a queue, or if the first file waits no longer.
+func (l *listing) files(c spec.Config) (queued, ready []string, err error) {
+	if l.made && (len(l.ready) == 0 || disk.Exists(statusPath(c, l.ready[0], statusReady))) {
+		if queued, err = QueuedFiles(c); len(queued) == 0 {
+			return nil, l.ready, err
+		}
+	}
+	queued, l.ready, err = waitingFiles(c)
+	l.made = err == nil
+	return queued, l.ready, err
 }
 
 // ArchiveReport returns the last survey's result, which the next observation will include.
@@ -103,11 +122,12 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 		m.archive.report.Store(nil)
 		return 0, nil
 	}
+	var waiting listing
 	// While an operation holds the lock to save the backlog, the files are still counted.
 	stuck := m.ArchiveReport().Failing
 	if m.archive.mu.TryLock() {
 		if peers.Ready && m.Hidden() == nil {
-			err = m.surveyServer(ctx, cfg, peers)
+			err = m.surveyServer(ctx, cfg, peers, &waiting)
 		} else {
 			m.archive.watch.failing = ""
 		}
@@ -116,7 +136,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	}
 	var l ledger
 	var g gap
-	names, ready, unlisted := waitingFiles(cfg)
+	names, ready, unlisted := waiting.files(cfg)
 	err = errors.Join(err, unlisted, readSpooled(cfg, spoolLedger, &l), readSpooled(cfg, spoolGap, &g))
 	if mode == "off" {
 		ready = nil
@@ -148,12 +168,12 @@ func oldestOf(names []string, path func(string) string) int64 {
 	return oldest.Unix()
 }
 
-func (m *Manager) surveyServer(ctx context.Context, cfg spec.Config, peers ArchivePeers) (err error) {
+func (m *Manager) surveyServer(ctx context.Context, cfg spec.Config, peers ArchivePeers, waiting *listing) (err error) {
 	seen, c := m.archive.seen.Load(), m.KnownControl()
 	if seen == nil || seen.pid == 0 || seen.pid != m.ForeignPostmaster() || seen.recovering != m.IsStandbyDir() || c.WALSegmentSize <= 0 {
 		return nil // what runs now has not been observed yet
 	}
-	s := survey{Manager: m, cfg: cfg, at: seen.flushed}
+	s := survey{Manager: m, cfg: cfg, at: seen.flushed, waiting: waiting}
 	if s.history, err = HistoryOf(cfg, seen.timeline, c); err != nil {
 		return err
 	}
@@ -217,7 +237,7 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 
 // queueLeftovers queues the unarchived WAL of a former primary that was started without an upstream.
 func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
-	_, ready, err := waitingFiles(s.cfg)
+	_, ready, err := s.waiting.files(s.cfg)
 	if err == nil && !always {
 		err = s.queue(ctx, s.cfg, ready)
 	}
@@ -307,7 +327,7 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 	if err := s.learn(peers.Known); err != nil {
 		return err
 	}
-	_, ready, err := waitingFiles(s.cfg)
+	_, ready, err := s.waiting.files(s.cfg)
 	if err != nil {
 		return err
 	}
