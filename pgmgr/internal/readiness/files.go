@@ -34,7 +34,7 @@ type serverFiles struct {
 	// BadRules are the lines of pg_hba.conf that don't parse; 0 stands for the file as a whole.
 	BadRules                     []int
 	HBAFile, LibDir, LibraryPath string
-	Databases                    []string
+	Databases                    []database
 }
 
 type confLine struct {
@@ -51,7 +51,8 @@ const serverFilesSQL = `SELECT json_build_object('Standby', pg_is_in_recovery(),
  'BadRules', ARRAY(SELECT coalesce(line_number, 0) FROM pg_hba_file_rules WHERE error IS NOT NULL AND type IS NULL),
  'HBAFile', current_setting('hba_file'), 'LibraryPath', current_setting('dynamic_library_path'),
  'LibDir', (SELECT setting FROM pg_config WHERE name = 'PKGLIBDIR'),
- 'Databases', ARRAY(SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY 1))`
+ 'Databases', ARRAY(SELECT json_build_object('Name', datname, 'OID', oid::text) FROM pg_database
+   WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY datname))`
 
 func (c *readyCheck) askServer(ctx context.Context) (*serverFiles, error) {
 	ctx, cancel := context.WithTimeout(ctx, readyStep)
@@ -214,40 +215,6 @@ func (c *readyCheck) archives(s *serverFiles) bool {
 	mode := c.asPrimary(s, "archive_mode")
 	on, _ := pgconf.ParseBool(mode)
 	return on || strings.EqualFold(mode, "always")
-}
-
-// usedLibrariesSQL has one row for each library of a database's functions.
-const usedLibrariesSQL = `SELECT json_build_object('Library', probin, 'User', 'function ' || min(proname::text))
-	FROM pg_proc WHERE prolang = 13 AND probin IS NOT NULL AND oid >= 16384 GROUP BY probin ORDER BY probin`
-
-// libraries checks that the library files exist. It loads none, because a library's initialization could do anything to
-// the server.
-func (c *readyCheck) libraries(ctx context.Context, s *serverFiles) {
-	check := func(all []instance.Loaded) {
-		for _, l := range all {
-			if c.lacks(s, l.Library) {
-				c.found(FlawLibrary, l.Library,
-					fmt.Sprintf("The library %s is not installed on %s, and %s needs it", l.Library, c.cfg.Name, l.User),
-					fmt.Sprintf("Install the package that has the library on %s, or drop what uses it", c.cfg.Name))
-			}
-		}
-	}
-	ask := func(database, sql, where string) {
-		ctx, cancel := context.WithTimeout(ctx, readyStep)
-		defer cancel()
-		all, err := c.m.LibrariesIn(ctx, database, sql, where)
-		if err != nil && !fail.WrongLogin(err) { // else it was dropped meanwhile, or pg_hba keeps the superuser out on purpose
-			c.unchecked("the libraries that its databases use", err)
-		}
-		check(all)
-	}
-	for _, library := range pgconf.LibraryList(s.value("session_preload_libraries")) {
-		check([]instance.Loaded{{Library: library, User: "session_preload_libraries"}})
-	}
-	ask(c.cfg.AgentDatabase(), instance.ClusterLibrariesSQL, "")
-	for _, database := range s.Databases {
-		ask(database, usedLibrariesSQL, " in database "+database)
-	}
 }
 
 // lacks reports whether a library is in none of the places where PostgreSQL looks for it.

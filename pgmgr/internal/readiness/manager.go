@@ -2,6 +2,8 @@
 package readiness
 
 import (
+	"sync/atomic"
+
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
@@ -10,4 +12,7 @@ import (
 type Manager struct {
 	*instance.Instance
 	Conf *conffile.Manager
+
+	// used is what the last check knew of each database. It is replaced, and never modified.
+	used atomic.Pointer[map[database]usage]
 }

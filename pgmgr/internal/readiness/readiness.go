@@ -100,8 +100,12 @@ func (m *Manager) Passwords() (all []string) {
 	return all
 }
 
+func (c *readyCheck) has(kind FlawKind, about string) bool {
+	return slices.ContainsFunc(c.flaws, func(f Flaw) bool { return f.Kind == kind && f.About == about })
+}
+
 func (c *readyCheck) found(kind FlawKind, about, cause, remedy string) {
-	if !slices.ContainsFunc(c.flaws, func(f Flaw) bool { return f.Kind == kind && f.About == about }) {
+	if !c.has(kind, about) {
 		c.flaws = append(c.flaws, Flaw{Kind: kind, About: about, Cause: cause, Remedy: remedy})
 	}
 }
