@@ -54,7 +54,10 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	d.CanRewind, d.SegmentBytes = c.CanRewind(), c.WALSegmentSize
 	d.Standby, d.Restored = in.IsStandbyDir(), disk.Exists(cfg.DataPath(spec.BackupLabel))
 	d.Recovering = disk.Exists(cfg.DataPath(spec.RecoverySignal)) && !disk.Exists(cfg.DataPath(spec.StandbySignal))
-	if conninfo, err := cfg.WrittenSetting("primary_conninfo"); d.Standby && err == nil {
+	if !d.Standby {
+		return d
+	}
+	if conninfo, err := cfg.WrittenSetting("primary_conninfo"); err == nil {
 		d.Upstream = spec.HostPort(conninfo)
 	}
 	return d

@@ -20,6 +20,13 @@ import (
 
 // AuxiliaryPID finds the server's one process of a kind, without a session; 0: there is none.
 func AuxiliaryPID(c spec.Config, kind string) int {
+	const eldest = 32 // it is usually older than the sessions, which may be thousands
+	children, dir := pgproc.Children(spec.PIDFile(c.DataDir)), disk.RealPath(c.DataDir)
+	for _, pid := range children[:min(len(children), eldest)] {
+		if len(pgproc.OfKind([]pgproc.Process{{PID: pid, Title: pgproc.TitleOf(pid)}}, kind)) > 0 && serves(pid, dir) {
+			return pid
+		}
+	}
 	for _, p := range pgproc.OfKind(pgproc.OfServer(c.DataDir), kind) {
 		return p.PID
 	}

@@ -18,6 +18,15 @@ const (
 	activityMaxAge = 5 * time.Second
 )
 
+// These take the place of the two views in a FROM clause. Each yields the columns of pg_stat_get_activity as a.
+const (
+	// Auxiliaries are the processes without a role, such as the startup process, the walreceiver and the checkpointer.
+	Auxiliaries = `(SELECT pg_catalog.pg_stat_get_backend_pid(i) AS auxiliary FROM pg_catalog.pg_stat_get_backend_idset() i
+  WHERE pg_catalog.pg_stat_get_backend_userid(i) = 0 OFFSET 0) p, pg_catalog.pg_stat_get_activity(p.auxiliary) a`
+	// Senders are the walsenders, with the columns of pg_stat_get_wal_senders as w.
+	Senders = `pg_catalog.pg_stat_get_wal_senders() w, pg_catalog.pg_stat_get_activity(w.pid) a`
+)
+
 // activitySQL describes the walsenders and the auxiliary processes, which have no role. Only a client's process has a port.
 const activitySQL = `
 WITH senders AS (SELECT pid FROM pg_catalog.pg_stat_get_wal_senders()),

@@ -400,20 +400,22 @@ func askPending(ctx context.Context, conn *pgconn.PgConn) (spec.Changes, error) 
 // selects every session with an open transaction. $1 is whether the startup process's title says "waiting", which is
 // the only sign of a snapshot conflict in PostgreSQL 12.
 const BlockersSQL = `
-FROM pg_catalog.pg_stat_activity s, pg_catalog.pg_stat_activity a
-WHERE s.backend_type = 'startup' AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
+FROM (SELECT pid, wait_event_type, wait_event FROM ` + Auxiliaries + ` WHERE backend_type = 'startup' OFFSET 0) s,
+  LATERAL (
+    SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
+    WHERE s.wait_event_type = 'Lock' AND wanted.pid = s.pid AND NOT wanted.granted AND held.granted
+    UNION SELECT pg_catalog.pg_stat_get_backend_pid(i) FROM pg_catalog.pg_stat_get_backend_idset() i
+    WHERE s.wait_event_type IS DISTINCT FROM 'Lock' AND pg_catalog.pg_stat_get_backend_xact_start(i) IS NOT NULL
+      AND (s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool)
+  ) blocker, pg_catalog.pg_stat_get_activity(blocker.pid) a
+WHERE a.pid = blocker.pid AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
   AND a.application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')
-  AND CASE WHEN s.wait_event_type = 'Lock' THEN a.pid IN (
-             SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
-             WHERE wanted.pid = s.pid AND NOT wanted.granted AND held.granted)
-           WHEN s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool
-             THEN a.xact_start IS NOT NULL
-      END
 ORDER BY a.xact_start`
 
 // BlockerWords describes a session. It omits the query text, which may hold secrets, because the API serves this
 // without authentication.
-const BlockerWords = `pg_catalog.format('pid %s (user %s, application "%s")', a.pid, a.usename, a.application_name)`
+const BlockerWords = `pg_catalog.format('pid %s (user %s, application "%s")',
+  a.pid, pg_catalog.pg_get_userbyid(a.usesysid), a.application_name)`
 
 // ReplayBlocker describes the oldest session that replay is waiting for. It returns "" if there is none, or if the
 // query fails.

@@ -74,6 +74,7 @@ func (m *Manager) writesWAL() bool {
 		return false
 	}
 	entries, _ := os.ReadDir(m.Config().DataPath("pg_wal")) // no entry, no sign
+	slices.Reverse(entries)                                 // the current segment comes after all that are retained
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
 		info, err := e.Info()
 		return err == nil && pgdata.SegmentName.MatchString(e.Name()) && time.Since(info.ModTime()).Abs() < recentWAL

@@ -29,7 +29,7 @@ const Fruitless = 8
 var historyName = regexp.MustCompile(`[0-9A-F]{8}\.history`)
 
 // outOfWAL reports whether the startup process has run out of WAL at its current position.
-func (e *replayEnd) outOfWAL(r monitor.Row, dataDir string) bool {
+func (e *replayEnd) outOfWAL(r monitor.Row) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if now := r.Place(); now != e.place {
@@ -38,9 +38,8 @@ func (e *replayEnd) outOfWAL(r monitor.Row, dataDir string) bool {
 	if e.reached = e.reached || r.WaitsForWAL(); e.reached {
 		return true
 	}
-	for _, pid := range pgproc.WorkingIn(dataDir) {
-		if pgproc.StatOf(pid).Parent != r.StartupPID ||
-			slices.Contains(e.commands, pid) && !historyName.MatchString(pgproc.TitleOf(pid)) {
+	for _, pid := range pgproc.Children(r.StartupPID) {
+		if slices.Contains(e.commands, pid) && !historyName.MatchString(pgproc.TitleOf(pid)) {
 			continue
 		}
 		e.commands = append(e.commands, pid)

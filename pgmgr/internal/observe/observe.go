@@ -126,7 +126,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	}
 	st.Received, st.Replayed = events.LSN(r.Received), events.LSN(r.Replayed)
 	st.ReplayPaused, st.ReplayedAt = r.ReplayPaused, r.ReplayedAt
-	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r, cfg.DataDir)
+	st.Replaying = r.Received == 0 && !m.replayEnd.outOfWAL(r)
 	st.ReplayDelayed, st.ApplyDelay = r.StartupWaits == "RecoveryApplyDelay", time.Duration(r.ApplyDelayMS)*time.Millisecond
 	if mayConflict(r.StartupWaits) {
 		st.ReplayBlockedBy = m.Monitor.ReplayBlocker(ctx)

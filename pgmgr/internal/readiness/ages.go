@@ -7,21 +7,26 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 )
 
 // agesSQL assigns no transaction ID, so it works when none is left. An invalid database doesn't count for PostgreSQL
 // either. A vacuum holds nothing back, nor does an invalidated slot, although that still shows its xmin. Version 12 has no
-// wal_status. The result is published, so it leaves out queries and the names of prepared transactions.
+// wal_status. The result is published, so it leaves out queries and the names of prepared transactions. A session without
+// track_activities shows no times, and counts as busy.
 const agesSQL = `WITH databases AS (SELECT datname AS database, NOT datallowconn AS closed, datistemplate, datfrozenxid, datminmxid
   FROM pg_database WHERE datconnlimit <> -2),
-sessions AS (SELECT *, extract(epoch FROM now() - xact_start)::bigint AS seconds FROM pg_stat_activity
+busy AS MATERIALIZED (SELECT pg_stat_get_backend_pid(i) AS process FROM pg_stat_get_backend_idset() i
+  WHERE pg_stat_get_backend_xact_start(i) IS NOT NULL OR pg_stat_get_backend_activity_start(i) IS NULL),
+sessions AS (SELECT pid, backend_type, backend_xid, backend_xmin, extract(epoch FROM now() - xact_start)::bigint AS seconds
+  FROM busy, pg_stat_get_activity(process)
   WHERE pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker' AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)),
 holders (kind, name, age, seconds) AS (
   SELECT 'prepared', transaction::text, age(transaction), extract(epoch FROM now() - prepared)::bigint FROM pg_prepared_xacts
   UNION ALL SELECT 'transaction', pid::text, age(backend_xid), seconds FROM sessions
   UNION ALL SELECT CASE WHEN active AND slot_type = 'physical' THEN 'feedback' ELSE 'slot' END, slot_name,
     greatest(age(xmin), age(catalog_xmin)), NULL FROM pg_replication_slots s WHERE to_jsonb(s) ->> 'wal_status' IS DISTINCT FROM 'lost'
-  UNION ALL SELECT 'feedback', application_name, age(backend_xmin), NULL FROM pg_stat_replication
+  UNION ALL SELECT 'feedback', application_name, age(backend_xmin), NULL FROM ` + monitor.Senders + `
   UNION ALL SELECT 'snapshot', pid::text, age(backend_xmin), seconds FROM sessions WHERE backend_type <> 'walsender')
 SELECT json_build_object('version', current_setting('server_version_num')::int,
   'xids', (SELECT to_json(d) FROM (SELECT age(datfrozenxid), database, closed,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -47,7 +48,7 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
 				pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup'),
 				pg_catalog.pg_last_wal_replay_lsn()
-				FROM pg_catalog.pg_stat_activity`)
+				FROM `+monitor.Auxiliaries)
 		if err != nil {
 			return fmt.Errorf("check for a walreceiver: %w", err)
 		}

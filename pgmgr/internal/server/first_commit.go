@@ -11,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -26,7 +27,7 @@ const checkpointerLoad = time.Second
 // two writes. Before PostgreSQL 14 the latter has no wait event.
 func (m *Manager) VerifyNames(ctx context.Context) error {
 	const sql = `SELECT pid, wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')
-		FROM pg_catalog.pg_stat_activity WHERE backend_type = 'checkpointer'`
+		FROM ` + monitor.Auxiliaries + ` WHERE backend_type = 'checkpointer'`
 	err := m.withAnySession(ctx, "promote", func(conn *pgconn.PgConn) error {
 		signaled, slept := 0, false
 		for began := time.Now(); ; {

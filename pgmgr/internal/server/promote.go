@@ -195,7 +195,7 @@ func (m *Manager) askPromotion(ctx context.Context, grant keeper.Grant, recoveri
 
 // StartupProcess returns the pid of the process that replays WAL, or 0 if there is none or it is not visible.
 func StartupProcess(ctx context.Context, conn *pgconn.PgConn) (pid int, err error) {
-	r, err := session.Row(ctx, conn, `SELECT max(pid) FROM pg_catalog.pg_stat_activity WHERE backend_type = 'startup'`)
+	r, err := session.Row(ctx, conn, `SELECT max(pid) FROM `+monitor.Auxiliaries+` WHERE backend_type = 'startup'`)
 	if err != nil {
 		return 0, fmt.Errorf("find the startup process: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
@@ -139,7 +140,7 @@ func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames
 	r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('`+spec.GUCSyncNames+`'),
 		COALESCE(pg_catalog.current_setting('`+spec.GUCSyncHeld+`', true), ''),
 		(SELECT COALESCE(pg_catalog.json_agg(application_name ORDER BY application_name), '[]')::pg_catalog.text
-			FROM pg_catalog.pg_stat_replication WHERE sync_priority > 0)`)
+			FROM `+monitor.Senders+` WHERE sync_priority > 0)`)
 	if err != nil {
 		return false, "", fmt.Errorf("query the setting: %w", err)
 	}
@@ -179,8 +180,8 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn, mayEnd
 	seen, asked := false, error(nil)
 	for !seen && asked == nil && ctx.Err() == nil {
 		var r []string
-		r, asked = session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_activity
-			WHERE pid = $1::pg_catalog.int4 AND wait_event = 'SyncRep'`, pid)
+		r, asked = session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_get_activity($1)
+			WHERE wait_event = 'SyncRep'`, pid)
 		seen = asked == nil && r[0] != "0"
 	}
 	if close(enough); !mayEnd {
@@ -206,8 +207,8 @@ func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn, mayEnd
 func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) error {
 	ctx, cancel := m.releaseTimeout.Begin(ctx, session.CloseTimeout)
 	defer cancel()
-	_, err := session.Row(ctx, conn, `SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid)) FROM pg_catalog.pg_stat_activity
-		WHERE pid = $1::pg_catalog.int4 AND application_name = $2`, pid, session.AppOperation)
+	_, err := session.Row(ctx, conn, `SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid))
+		FROM pg_catalog.pg_stat_get_activity($1) WHERE pid = $1::pg_catalog.int4 AND application_name = $2`, pid, session.AppOperation)
 	if err != nil {
 		return fmt.Errorf("end the session of the probe: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -24,11 +25,11 @@ const sendersWithin = 2 * time.Second
 
 // sendersSQL yields three lists of pids: the physical walsenders, the readers of the slots that $1 names, and the standby $2.
 const sendersSQL = `SELECT
-  (SELECT pg_catalog.string_agg(pid::pg_catalog.text, ' ') FROM pg_catalog.pg_stat_activity
+  (SELECT pg_catalog.string_agg(a.pid::pg_catalog.text, ' ') FROM ` + monitor.Senders + `
      WHERE backend_type = 'walsender' AND datid IS NULL),
   (SELECT pg_catalog.string_agg(active_pid::pg_catalog.text, ' ') FROM pg_catalog.pg_replication_slots
      WHERE slot_name::pg_catalog.text = ANY (pg_catalog.string_to_array($1, ','))),
-  (SELECT pg_catalog.string_agg(pid::pg_catalog.text, ' ') FROM pg_catalog.pg_stat_replication WHERE application_name = $2 AND $2 <> '')`
+  (SELECT pg_catalog.string_agg(a.pid::pg_catalog.text, ' ') FROM ` + monitor.Senders + ` WHERE application_name = $2 AND $2 <> '')`
 
 // knownSenders are pids of walsenders: those that are known to be physical, those of StopOptions.Resumable, and the successor's.
 type knownSenders struct{ standbys, resumable, successor []int }
@@ -114,9 +115,9 @@ func (s *shutdown) insist(senders []pgproc.Process) {
 // EndStream terminates the physical walsender under a member's name, if it has confirmed just that position.
 func (m *Manager) EndStream(ctx context.Context, name events.NodeName, flushed events.LSN) error {
 	return m.WithLocal(ctx, "end an abandoned stream", func(conn *pgconn.PgConn) error {
-		pids, err := session.Column(ctx, conn, `SELECT pid, pg_catalog.pg_terminate_backend(pid)
-			FROM pg_catalog.pg_stat_replication r JOIN pg_catalog.pg_stat_activity a USING (pid)
-			WHERE a.datid IS NULL AND r.application_name = $1 AND r.flush_lsn = $2::pg_catalog.pg_lsn`, events.StandbyName(name), flushed.String())
+		pids, err := session.Column(ctx, conn, `SELECT a.pid, pg_catalog.pg_terminate_backend(a.pid)
+			FROM `+monitor.Senders+`
+			WHERE a.datid IS NULL AND a.application_name = $1 AND w.flush_lsn = $2::pg_catalog.pg_lsn`, events.StandbyName(name), flushed.String())
 		for _, pid := range pids {
 			m.Log.Info("terminating a walsender that its standby has given up", "pid", pid, "standby", string(name))
 		}
