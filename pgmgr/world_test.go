@@ -28,7 +28,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent-keeper") }
+func TestMain(m *testing.M) {
+	carryPage()
+	pgtest.Main(m, "./cmd/regent-keeper")
+}
 
 // The operations are tested against the real keeper's client.
 var _ Postmaster = (*keeper.Client)(nil)

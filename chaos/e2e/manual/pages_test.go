@@ -40,6 +40,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 				t.Errorf("%s: no tour comes by %s#%s", b, b.page, b.part)
 			case name == "helm" && b.lang == "sh": // chaos/e2e/chart runs them all
 			case name == "lost-rows" && b.lang == "sh": // chaos/e2e/lostrows does
+			case name == "large-databases" && b.lang == "sh": // pgmgr does
 			case slices.ContainsFunc(driverParts, b.in):
 			case !b.asks() && b.lang != "text" && b.lang != "yaml":
 				t.Errorf("%s: a %s is shown, and no test does what it says", b, b.lang)
