@@ -32,7 +32,7 @@ func TestTheShutdownRecordIsReadAsTheToolsReadIt(t *testing.T) {
 		}
 	}
 	for end, ends := range map[events.LSN]bool{want.End: true, want.End - 8: false, want.End + 8: false, control.CheckpointLSN: false} {
-		if got := pgdata.EndsInShutdown(dir, control, control.CheckpointTL, end); got != ends {
+		if got := a.instance.EndsInShutdown(control, control.CheckpointTL, end); got != ends {
 			t.Errorf("a shutdown checkpoint ends at %s: %t, and the record at %s", end, got, want.End)
 		}
 	}

@@ -46,18 +46,3 @@ func ShutdownEnd(dataDir string, c Control) (end events.LSN, ok bool) {
 	}
 	return c.RecordEnd(c.CheckpointLSN, uint64(h.Total)), true
 }
-
-// EndsInShutdown reports whether a shutdown checkpoint ends at that position of the timeline. c gives the sizes of the WAL.
-func EndsInShutdown(dataDir string, c Control, timeline events.Timeline, end events.LSN) bool {
-	const shortest, longest = 104, 192 // the length depends on the version, and may include a page's header
-	if c.WALBlockSize <= 0 || c.WALSegmentSize <= 0 || end < longest {
-		return false
-	}
-	c.CheckpointTL = timeline
-	for c.CheckpointLSN = end - shortest; c.CheckpointLSN > end-longest; c.CheckpointLSN -= walAlign {
-		if at, ok := ShutdownEnd(dataDir, c); ok && at == end {
-			return true
-		}
-	}
-	return false
-}

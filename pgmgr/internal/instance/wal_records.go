@@ -84,6 +84,11 @@ func (in *Instance) wal(c pgdata.Control, tl events.Timeline) walread.WAL {
 	return walread.WAL{Dir: in.Config().DataPath("pg_wal"), Control: c, Timeline: tl}
 }
 
+// EndsInShutdown reports whether a shutdown checkpoint ends at that position of the timeline. c gives the sizes of the WAL.
+func (in *Instance) EndsInShutdown(c pgdata.Control, tl events.Timeline, end events.LSN) bool {
+	return walread.EndsInShutdown(in.wal(c, tl).Tail(end), end, c)
+}
+
 // ShutdownLSN returns where the WAL of a cleanly stopped primary ends. end is the END of its shutdown checkpoint's
 // record, which a standby must have flushed to miss nothing (S15). idle is where the idle tail begins: the checkpoint,
 // and the records before it that no client would miss. It returns ErrRefused unless the control file says "shut down".

@@ -204,7 +204,7 @@ func (m *Manager) noteDetached(cfg spec.Config, st *events.PostgresState) {
 	if st.ConfiguredUpstream != "" {
 		return
 	}
-	st.AtShutdown = st.Received >= st.Replayed && pgdata.EndsInShutdown(cfg.DataDir, m.KnownControl(), st.Timeline, st.Received)
+	st.AtShutdown = st.Received >= st.Replayed && m.EndsInShutdown(m.KnownControl(), st.Timeline, st.Received)
 	if st.Timeline <= 1 {
 		return
 	}

@@ -3,7 +3,6 @@ package rejoin
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
@@ -22,7 +21,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/internal/walread"
 )
 
 // watchFor is how long a standby whose source can't be read is watched for new WAL.
@@ -198,26 +197,7 @@ func (m *Manager) followsRunningServer(ctx context.Context, one events.RemoteSer
 	if !streams(cfg.RewindCredentials()) && !streams(cfg.Replication) {
 		return false
 	}
-	const tail = 192 // holds a checkpoint record and a page's header
+	const tail = walread.TailSize
 	wal, _, err := m.UpstreamWAL(ctx, one.At, one.Timeline, one.Position-tail, tail)
-	return err != nil || len(wal) != tail || !endsInShutdown(wal, one.Position, control)
-}
-
-// endsInShutdown reports whether the last record is a shutdown checkpoint. wal ends at end, and is shorter than a page.
-func endsInShutdown(wal []byte, end events.LSN, c pgdata.Control) bool {
-	if onPage := int(end % events.LSN(max(c.WALBlockSize, 1))); onPage <= len(wal) {
-		header := pgdata.WALShortHeader
-		if int(end%events.LSN(max(c.WALSegmentSize, 1))) == onPage {
-			header = pgdata.WALLongHeader
-		}
-		page := len(wal) - onPage
-		wal = slices.Concat(wal[:page], wal[page+min(header, onPage):])
-	}
-	const shortest, info, rmgr = 104, 16, 17 // the record's length depends on the version; the others are offsets in XLogRecord
-	for size := shortest; size <= len(wal); size += 8 {
-		if r := wal[len(wal)-size:]; (binary.NativeEndian.Uint32(r)+7)&^7 == uint32(size) && r[info] == 0 && r[rmgr] == 0 {
-			return true
-		}
-	}
-	return false
+	return err != nil || len(wal) != tail || !walread.EndsInShutdown(wal, one.Position, control)
 }
