@@ -23,7 +23,8 @@ func TestRecoveryTellsHowMuchWALThereIs(t *testing.T) {
 	for name, content := range map[string]string{
 		"data/global/pg_control": "", "data/pg_wal/000000020000000000000005": string(header),
 		"bin/pg_controldata": "#!/bin/sh\ncat <<.\n" + controlData + ".\n",
-		"bin/pg_waldump":     "#!/bin/sh\ncat \"$0.out\"\n", "bin/pg_waldump.out": "",
+		"bin/pg_waldump":     "#!/bin/sh\ncase $* in *--start=0/50F*) echo could not find a valid record after >&2; exit 1;; esac; cat $0.out\n",
+		"bin/pg_waldump.out": "",
 	} {
 		file := filepath.Join(dir, name)
 		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, []byte(content), 0o700)); err != nil {
@@ -34,6 +35,7 @@ func TestRecoveryTellsHowMuchWALThereIs(t *testing.T) {
 		t.Errorf("with WAL that nobody can read: %s", got)
 	}
 	record := "rmgr: Heap        len (rec/tot):     59/    59, tx:        740, lsn: 0/05045680, prev 0/05045648, desc: INSERT off 2\n"
+	record += strings.Replace(record, "05045680", "050F0000", 1) // a user's text in the last record may look like another
 	if err := os.WriteFile(filepath.Join(dir, "bin/pg_waldump.out"), []byte(record), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -103,9 +103,6 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	cmd.Dir = cmp.Or(t.Dir, cfg.RunDir)
 	cmd.Env = t.environment(options)
 	cmd.Stdin, cmd.Stdout = t.Stdin, io.Writer(out)
-	if t.Name == "pg_waldump" {
-		cmd.Stdout = &shortLines{to: out}
-	}
 	if t.Log != nil {
 		cmd.Stdout = io.MultiWriter(cmd.Stdout, t.Log)
 	}
@@ -131,11 +128,7 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	}
 	began := time.Now()
 	err = RunAsGroup(cmd)
-	logged := out.String()
-	if t.Name == "pg_waldump" {
-		logged = printedRecord.ReplaceAllString(logged, "")
-	}
-	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", logged)
+	in.Log.Debug("tool ended", "tool", t.Name, "args", t.Args, "took", time.Since(began), "err", err, "output", out.String())
 	switch {
 	case err == nil || errors.Is(err, exec.ErrWaitDelay): // the latter: a restore_command has left a prefetch running
 		if t.Writes && !t.Commands {

@@ -2,7 +2,9 @@ package instance
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -26,17 +28,37 @@ const dumpWithin = 30 * time.Second
 func (in *Instance) dumpLastRecord(ctx context.Context, c pgdata.Control, segment string) (walRecord, error) {
 	ctx, cancel := context.WithTimeout(ctx, dumpWithin)
 	defer cancel()
-	out, err := in.Run(ctx, Tool{Name: "pg_waldump", Args: []string{"--path=" + in.Config().DataPath("pg_wal"), segment}})
+	lines, out, err := in.dump(ctx, c, "--path="+in.Config().DataPath("pg_wal"), segment)
 	atEnd := strings.Contains(out, "error in WAL record at") || strings.Contains(out, "could not find")
 	if err != nil && !atEnd {
 		return walRecord{}, fail.OrUnavailable("read WAL", err)
 	}
-	for _, line := range slices.Backward(strings.Split(out, "\n")) {
-		if r, err := parseWALRecord(line, c); err == nil {
-			return r, nil
+	// Only the first line of a run is certain to be a record. Any other may be a user's text, which a description quotes.
+	tl := pgdata.ParseTimelineHex(segment[:8])
+	slices.SortFunc(lines, func(a, b walRecord) int { return cmp.Compare(b.Start, a.Start) })
+	for _, line := range slices.Compact(lines) {
+		if c.WALFile(tl, line.Start) != segment {
+			continue
+		}
+		if r, err := in.dumpRecordAt(ctx, c, tl, line.Start); r.Start == line.Start || err != nil && !errors.Is(err, ErrNoRecord) {
+			return r, err
 		}
 	}
 	return walRecord{}, nil
+}
+
+// dump returns the lines of pg_waldump that look like records, and its messages.
+func (in *Instance) dump(ctx context.Context, c pgdata.Control, args ...string) (lines []walRecord, messages string, err error) {
+	complaint := &Tail{Max: 4 << 10}
+	out := &lineStarts{visit: func(line string) {
+		if r, err := parseWALRecord(line, c); err == nil {
+			lines = append(lines, r)
+		}
+	}}
+	if _, err = in.Run(ctx, Tool{Name: "pg_waldump", Args: args, Stdout: out, Stderr: complaint}); err != nil {
+		err = fmt.Errorf("%w%s", err, Complaint(complaint.String()))
+	}
+	return lines, complaint.String(), err
 }
 
 // dumpRecordAt is WALRecordAt by pg_waldump.
@@ -54,7 +76,7 @@ func (in *Instance) dumpRecordAt(ctx context.Context, c pgdata.Control, tl event
 	}
 	ctx, cancel := context.WithTimeout(ctx, dumpWithin)
 	defer cancel()
-	out, err := in.Run(ctx, Tool{Name: "pg_waldump", Args: args})
+	lines, out, err := in.dump(ctx, c, args...)
 	if err != nil {
 		switch {
 		case ctx.Err() != nil || fail.HasClass(err):
@@ -67,7 +89,10 @@ func (in *Instance) dumpRecordAt(ctx context.Context, c pgdata.Control, tl event
 		}
 		return walRecord{}, fail.Unavailable("read WAL", err)
 	}
-	return parseWALRecord(out, c)
+	if len(lines) == 0 {
+		return walRecord{}, errDumpFormat
+	}
+	return lines[0], nil
 }
 
 // emptySegment recognizes pg_waldump's error for a segment whose header is zeros. The wording changed after PostgreSQL
@@ -77,38 +102,36 @@ func emptySegment(out, segment string) bool {
 		(strings.Contains(out, "WAL segment size must be a power of two") || strings.Contains(out, "invalid WAL segment size"))
 }
 
-// printedRecord matches pg_waldump's line for a record. It must not be logged: that of a logical message has its content.
-var printedRecord = regexp.MustCompile(`(?m)^rmgr: .*\n?`)
-
-// shortLines keeps the start of each line. The description of one record, such as a logical message or a commit with many
-// subtransactions, can be longer than all the output that is kept.
-type shortLines struct {
-	to     *Tail
-	column int
+// lineStarts passes on the start of each line. The description of one record, such as a logical message, can have a gigabyte.
+type lineStarts struct {
+	visit func(string)
+	line  []byte
 }
 
-func (s *shortLines) Write(p []byte) (int, error) {
-	const longest = 1024
-	var kept []byte
-	for line := range bytes.Lines(p) {
-		text, ends := bytes.CutSuffix(line, []byte("\n"))
-		text = text[:min(len(text), longest-s.column)]
-		if kept, s.column = append(kept, text...), s.column+len(text); ends {
-			kept, s.column = append(kept, '\n'), 0
+func (s *lineStarts) Write(p []byte) (int, error) {
+	const longest = 256
+	for part := range bytes.Lines(p) {
+		if s.line = append(s.line, part[:min(len(part), longest-len(s.line))]...); part[len(part)-1] == '\n' {
+			s.visit(string(s.line))
+			s.line = s.line[:0]
 		}
 	}
-	_, err := s.to.Write(kept)
-	return len(p), err
+	return len(p), nil
 }
+
+var (
+	// printedRecord ends before any text of a user's.
+	printedRecord = regexp.MustCompile(`^rmgr: (\S+)\s+len \(rec/tot\):\s*\d+/\s*(\d+),.*? lsn: ([0-9A-F]+/[0-9A-F]+), .*?desc: (\S+)`)
+	errDumpFormat = fail.Broken("read WAL", errors.New("unexpected output of pg_waldump"))
+)
 
 // parseWALRecord reads a line like
 //
 //	rmgr: XLOG  len (rec/tot): 114/ 114, tx: 0, lsn: 0/050456D0, prev 0/…, desc: CHECKPOINT_SHUTDOWN …
 func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
-	match := regexp.MustCompile(`rmgr: (\S+)\s+len \(rec/tot\):\s*\d+/\s*(\d+),.* lsn: ([0-9A-F]+/[0-9A-F]+), .*desc: (\S+)`).
-		FindStringSubmatch(out)
+	match := printedRecord.FindStringSubmatch(out)
 	if match == nil {
-		return walRecord{}, fail.Broken("read WAL", fmt.Errorf("unexpected output of pg_waldump: %s", LastLines(out, 1)))
+		return walRecord{}, errDumpFormat
 	}
 	start, err := events.ParseLSN(match[3])
 	if err != nil {

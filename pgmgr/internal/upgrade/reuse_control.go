@@ -76,7 +76,7 @@ func (m *Manager) DescribeOld(ctx context.Context, files []SeedEntry) (OldState,
 }
 
 var (
-	dumpedRecord = regexp.MustCompile(`lsn: ([0-9A-F]+/[0-9A-F]+), .*desc: (\S+)`)
+	dumpedRecord = regexp.MustCompile(`^rmgr: .*? lsn: ([0-9A-F]{1,8}/[0-9A-F]{1,8}), .*?desc: (\S+)`)
 	dumpedBlock  = regexp.MustCompile(`rel \d+/(\d+/\d+)`)
 )
 
@@ -87,13 +87,13 @@ func (m *Manager) lastChange(
 ) (last events.LSN, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the cluster is down meanwhile
 	defer cancel()
-	var dump bytes.Buffer
+	var dump, complaint bytes.Buffer
 	args := []string{
 		"--path=" + m.Config().DataPath("pg_wal"), "--start=" + from.String(), "--end=" + to.String(),
 		control.WALFile(control.CheckpointTL, from), control.WALFile(control.CheckpointTL, to-1),
 	}
-	if _, err := m.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Log: &dump}); err != nil {
-		return 0, err
+	if _, err := m.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Stdout: &dump, Stderr: &complaint}); err != nil {
+		return 0, fmt.Errorf("%w%s", err, instance.Complaint(complaint.String()))
 	}
 	changed := map[string]events.LSN{} // by database and file number
 	for line := range bytes.Lines(dump.Bytes()) {
@@ -106,7 +106,7 @@ func (m *Manager) lastChange(
 			return 0, err
 		}
 		for _, block := range dumpedBlock.FindAllSubmatch(line, -1) {
-			changed[string(block[1])] = at
+			changed[string(block[1])] = max(at, changed[string(block[1])]) // the line may be a user's text, which must hide no change
 		}
 	}
 	for _, e := range files {
