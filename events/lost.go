@@ -76,7 +76,10 @@ func (g GivenUp) Loss() string {
 }
 
 func (g GivenUp) ownLoss() string {
+	const partly = ", but NOT every change: see summary.txt there"
 	switch c, rows := g.Commits, g.Rows; {
+	case !c.Known && rows.Folder != "":
+		return fmt.Sprintf("%s%s; %s saved in %s%s", g, commitsUnknown, counted(rows.Count, "row"), rows.Folder, partly)
 	case !c.Known:
 		return g.String() + commitsUnknown
 	case c.None():
@@ -86,7 +89,7 @@ func (g GivenUp) ownLoss() string {
 	case rows.Folder == "":
 		return fmt.Sprintf("%s, in %s of WAL; %s; no rows were saved: %s", c, Size(g.Bytes()), g.where(), rows.Why)
 	case rows.Unsaved > 0:
-		return fmt.Sprintf("%s; %s saved in %s, but NOT every change: see summary.txt there", c, counted(rows.Count, "row"), rows.Folder)
+		return fmt.Sprintf("%s; %s saved in %s%s", c, counted(rows.Count, "row"), rows.Folder, partly)
 	default:
 		return fmt.Sprintf("%s; %s saved in %s", c, counted(rows.Count, "row"), rows.Folder)
 	}

@@ -60,30 +60,19 @@ func TestAMemberRejoinsWhateverHappensToTheReader(t *testing.T) {
 	}
 }
 
-// The disk has room for the WAL, and fills up while the rows are read. The small disk is not for parallel tests.
+// The disk fills up while the rows are read. The small disk is not for parallel tests.
 func TestAMemberRejoinsIfTheRowsFillTheDisk(t *testing.T) {
-	for name, filler := range map[string]string{"too little room": "21M", "no room": "24M"} {
-		t.Run(name, func(t *testing.T) {
-			a, b := lostOneCommit(t, "3000")
-			small, _ := pgtest.SmallDisk(t)
-			// pg_waldump runs first after the rows' directory has been made.
-			a.wrapped("pg_waldump", `for rows in `+a.config().DataDir+`.given-up/*/rows; do
-if [ -d $rows -a ! -L $rows ]; then rmdir $rows; ln -s `+small+` $rows; head -c `+filler+` /dev/zero >$rows/filler 2>/dev/null; fi
-done; exec $REAL "$@"`)
-			g := a.lose(b)
-			if filler == "24M" {
-				wantIn(t, g.Loss(), "1 commit, made at", "no rows were saved: their files could not be written")
-				return
-			}
-			wantIn(t, summaryOf(t, g), "too much disk space")
-			out, err := b.tryPsql(g.Rows.Folder, "postgres", "", "-f", "load.sql")
-			b.must("load: "+out, err)
-			got := spec.Atoi(b.sql("SELECT count(*) FROM lost_rows.s3cret WHERE length(v) = 1000"))
-			if got != g.Rows.Count || got == 0 || got == 3000 {
-				t.Errorf("%d whole rows are loaded of %s", got, g.Loss())
-			}
-		})
-	}
+	a, b := lostOneCommit(t, "3000")
+	small := a.keepOnSmallDisk()
+	a.wrapped("postgres", `case "$*" in *--single*) head -c 30M /dev/zero >`+small+`/filler 2>/dev/null;; esac; exec $REAL "$@"`)
+	wantIn(t, summaryOf(t, a.lose(b)), "s3cret: any rows beyond the 0 that are saved", "could not be written")
+}
+
+// keepOnSmallDisk leaves no room for a copy of the diverged WAL, and some megabytes for rows.
+func (n *node) keepOnSmallDisk() string {
+	small, _ := pgtest.SmallDisk(n.t)
+	n.must("link", os.Symlink(small, n.config().DataDir+".given-up"))
+	return small
 }
 
 // Reading the rows writes WAL. A repeated rewind must still report the same loss, or the leader would see a new one.

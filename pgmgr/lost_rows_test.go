@@ -101,6 +101,10 @@ func wantIn(t *testing.T, text string, parts ...string) {
 	}
 }
 
+// textLikeRecords makes pg_waldump print lines that are no records.
+const textLikeRecords = `SELECT pg_create_restore_point(E'x\nrmgr: hello'), pg_logical_emit_message(false, E'note\nrmgr: hello\n'
+	'rmgr: Transaction len (rec/tot): 34/ 34, tx: 9, lsn: 7/00000028, prev 0/28, desc: COMMIT 2020-01-02 10:02:11.000001 UTC\n', 'x')`
+
 // A primary that was cut off has run as a standby before it is rewound.
 func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 	t.Parallel()
@@ -113,6 +117,7 @@ func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 	}
 	a.sql("BEGIN; INSERT INTO s3cret VALUES ('rolled back'); ROLLBACK")
 	a.sql("SELECT pg_logical_emit_message(false, 'outbox', 's3cret')") // pg_waldump prints it in hex
+	a.sql(textLikeRecords)
 	ended := time.Now().Unix()
 	a.stop()
 	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
@@ -121,9 +126,14 @@ func TestLostRowsAreSavedAndLoaded(t *testing.T) {
 	if c := g.Commits; c.Count != 3 || c.First < began || c.Last < c.First || c.Last > ended || g.Rows.Count != 3 || g.Rows.Unsaved != 0 {
 		t.Fatalf("%+v:\n%s", g, summaryOf(t, g))
 	}
-	b.sql("ALTER DATABASE postgres SET default_transaction_read_only = on")
+	b.sql("CREATE ROLE app; GRANT ALL ON DATABASE postgres TO app; ALTER DATABASE postgres SET role = app")
+	b.sql("SET ROLE NONE; ALTER DATABASE postgres SET default_transaction_read_only = on")
 	out, err := b.tryPsql(g.Rows.Folder, "postgres", "", "-f", "load.sql")
 	b.must("load: "+out, err)
+	if out, err := b.tryPsql("/", "postgres", "TABLE lost_rows.s3cret"); err == nil {
+		t.Errorf("the database's default role reads the rows: %s", out)
+	}
+	b.psql("template1", "ALTER DATABASE postgres RESET role")
 	got := b.sql("SELECT string_agg(v, ' ' ORDER BY committed_at) FROM lost_rows.s3cret JOIN lost_rows.lost_commits USING (lost_xid)")
 	if got != "s3cret0 s3cret1 s3cret2" || b.sql("SELECT count(*) FROM s3cret") != "1" {
 		t.Errorf("loaded %q, or the rows were applied", got)

@@ -57,7 +57,7 @@ play() {
 	export REGENT_POSTGRES
 	printf '\nPostgreSQL %s, %s\n' "$version" "$REGENT_POSTGRES"
 	if ! REGENT_VERSIONS=$work/rows run_tests -run "^$tests\$" "$package"; then code=1; fi
-	# Saving lost rows parses the output of each version's pg_waldump, and the agent reads each version's WAL, wait events and settings.
+	# Saving lost rows decodes each version's records, and the agent reads each version's WAL, wait events and settings.
 	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows|TestOnEachVersion.*)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
 	if ! REGENT_TEST_ALL=yes run_tests -run '^TestTitlesOfARealServer$' ./cmd/regent-keeper/internal/guard; then code=1; fi
 	# Versions differ in how they show a call of restore_command, and in whether they reload that setting.

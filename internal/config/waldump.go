@@ -35,7 +35,7 @@ func CheckWALDump(ctx context.Context, c *Config, searchPath string) []Problem {
 	}
 	v := validator{c: c, root: c.root}
 	v.add(Warning, "postgresql.bin_dir",
-		"has no working pg_waldump ("+reason(err)+"), so commits that a failover loses are not counted, and their rows are not saved",
+		"has no working pg_waldump ("+reason(err)+"), so you cannot inspect diverged WAL, and a major upgrade may copy a standby in full",
 		"install the pg_waldump of PostgreSQL "+want+"; Red Hat has it in postgresql-contrib")
 	return v.problems
 }

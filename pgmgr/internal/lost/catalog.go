@@ -1,7 +1,6 @@
 package lost
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -10,7 +9,7 @@ import (
 	"unicode"
 )
 
-// database is one that the lost commits have changed. tables are those of which rows are saved.
+// database is one that the lost commits have changed. tables are those with rows to save, and in the end those with saved rows.
 type database struct {
 	oid            uint32
 	name, encoding string
@@ -19,11 +18,16 @@ type database struct {
 
 // table is the relation that a changed file belongs to.
 type table struct {
-	*change
-	oid, node          uint32
+	database           *database
+	oid, node, toast   uint32
 	kind, schema, name string
 	columns            []column
-	query              query
+	// written counts the versions of rows in the WAL. rows and size are those of the table's file. cut says why rows may be missing.
+	written, rows int
+	size          int64
+	cut           error
+	// torn is set once a write to the file has failed. Nothing after that counts.
+	torn bool
 }
 
 type column struct {
@@ -61,7 +65,7 @@ func listTables(files []file) string {
 		tablespaces, nodes = append(tablespaces, f.tablespace), append(nodes, f.node)
 	}
 	return strings.Join(strings.Fields(`COPY (
-		SELECT f.i - 1, c.oid, c.relkind, `+hexOf("s.nspname")+`, `+hexOf("c.relname")+`, coalesce((
+		SELECT f.i - 1, c.oid, c.relkind, `+hexOf("s.nspname")+`, `+hexOf("c.relname")+`, c.reltoastrelid, coalesce((
 			SELECT string_agg(concat_ws(' ', `+hexOf("a.attname")+`, `+hexOf("format_type(a.atttypid, a.atttypmod)")+`,
 				t.oid < 10000 AND t.typname !~ '^_?(reg|aclitem|pg_(?!lsn))'), ' ' ORDER BY a.attnum)
 			FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid
@@ -75,10 +79,11 @@ func parseTables(out string, files []file) map[file]*table {
 	all := map[file]*table{}
 	for line := range strings.Lines(out) {
 		f := strings.Fields(line)
-		if i, ok := number(f[0]); ok && int(i) < len(files) && len(f) >= 5 {
+		if i, ok := number(f[0]); ok && int(i) < len(files) && len(f) >= 6 {
 			t := &table{node: files[i].node, kind: f[2], schema: unhex(f[3]), name: unhex(f[4])}
 			t.oid, _ = number(f[1])
-			for c := f[5:]; len(c) >= 3; c = c[3:] {
+			t.toast, _ = number(f[5])
+			for c := f[6:]; len(c) >= 3; c = c[3:] {
 				t.columns = append(t.columns, column{unhex(c[0]), unhex(c[1]), c[2] == "t"})
 			}
 			all[files[i]] = t
@@ -95,39 +100,43 @@ func array[T any](values []T) string {
 	return "'{" + strings.Join(words, ",") + "}'"
 }
 
-// statements copy out the visible rows that the lost commits have written, each after its transaction id.
-func (t *table) statements() []string {
+// statements copy out the visible rows, each after its transaction id. The places must be sorted by block.
+func (p *portion) statements(emit func(string) bool) {
+	t := p.table
 	// The planner evaluates the immutable functions in index expressions and statistics, which would run the owner's code
 	// as a superuser. So they are hidden from it until the transaction is rolled back.
-	out := []string{
+	hide := []string{
 		fmt.Sprintf("UPDATE pg_class SET relhasindex = false WHERE oid = %d AND EXISTS "+
 			"(SELECT FROM pg_index WHERE indrelid = %[1]d AND (indexprs IS NOT NULL OR indpred IS NOT NULL))", t.oid),
 		fmt.Sprintf("DELETE FROM pg_statistic_ext WHERE stxrelid = %d", t.oid),
+	}
+	if !emit(hide[0]) || !emit(hide[1]) {
+		return
 	}
 	columns := "xmin"
 	for _, c := range t.columns {
 		columns += ", " + identifier(c.name)
 	}
-	slices.SortFunc(t.written, func(a, b place) int { return cmp.Or(cmp.Compare(a.block, b.block), cmp.Compare(a.offset, b.offset)) })
 	const perStatement, perBlock = 100_000, 300 // rows to look for
-	for rest := t.written; len(rest) > 0; {
+	for rest := p.places; len(rest) > 0; {
 		var tids []string
 		var blocks, xids []uint32
 		for block := rest[0].block; len(rest) > 0 && (rest[0].block == block || len(tids)+perBlock*len(blocks) < perStatement); rest = rest[1:] {
-			p := rest[0]
-			if block, xids = p.block, append(xids, p.xid); p.offset == 0 {
-				blocks = append(blocks, p.block)
+			at := rest[0]
+			if block, xids = at.block, append(xids, at.xid); at.offset == 0 {
+				blocks = append(blocks, at.block)
 			} else {
-				tids = append(tids, fmt.Sprintf(`"(%d,%d)"`, p.block, p.offset))
+				tids = append(tids, fmt.Sprintf(`"(%d,%d)"`, at.block, at.offset))
 			}
 		}
 		// A TID scan skips repeated TIDs. IS TRUE keeps the subquery from becoming a join, and has it hashed.
-		out = append(out, fmt.Sprintf("COPY (SELECT %s FROM ONLY %s.%s WHERE ctid = ANY (%s::tid[] || ARRAY("+
+		if !emit(fmt.Sprintf("COPY (SELECT %s FROM ONLY %s.%s WHERE ctid = ANY (%s::tid[] || ARRAY("+
 			"SELECT format('(%%s,%%s)', b, o)::tid FROM unnest(%s::int8[]) b, generate_series(1, current_setting('block_size')::int / 28) o))"+
 			" AND (xmin::text::int8 IN (SELECT unnest(%s::int8[]))) IS TRUE) TO STDOUT",
-			columns, identifier(t.schema), identifier(t.name), array(tids), array(slices.Compact(blocks)), array(slices.Compact(xids))))
+			columns, identifier(t.schema), identifier(t.name), array(tids), array(slices.Compact(blocks)), array(slices.Compact(xids)))) {
+			return
+		}
 	}
-	return out
 }
 
 // title names a table in the summary.

@@ -3,9 +3,7 @@ package lost
 import (
 	"context"
 	"errors"
-	"regexp"
 	"slices"
-	"strings"
 )
 
 // file identifies a relation's file, as WAL does. The database of a shared catalog is 0.
@@ -13,68 +11,111 @@ type file struct{ tablespace, database, node uint32 }
 
 // change is what the lost commits did to one file.
 type change struct {
-	written []place
+	written []*portion
 	deleted int
 	// unread is set if the file is new, or was written by records that name no rows.
 	unread bool
+}
+
+// portion is the rows that transactions of one bulk wrote to one file. Small portions are saved first, so a bulk job crowds out
+// no other rows, not even in its own table. A row has one writer, and so is in one portion.
+type portion struct {
+	bulk   uint8
+	places []place
+	// rows counts the versions that were written, and chunks those in the table's TOAST.
+	rows, chunks int
+	// cut says why places were left out.
+	cut error
+
+	table *table
+	query query
+}
+
+// cost estimates the time and room for saving it, in narrow rows.
+func (p *portion) cost() int { return p.rows + 20*p.chunks }
+
+func (c *change) portion(bulk uint8) *portion {
+	for _, p := range c.written {
+		if p.bulk == bulk {
+			return p
+		}
+	}
+	c.written = append(c.written, &portion{bulk: bulk})
+	return c.written[len(c.written)-1]
 }
 
 // place is where a transaction put a row. Offset 0 stands for any in the block.
 type place struct{ block, offset, xid uint32 }
 
 // wrote notes a row. A run of rows in one block becomes one place, or a bulk load would take a gigabyte of memory.
-func (c *change) wrote(p place) {
+func (p *portion) wrote(at place) {
 	const run = 16
-	n, whole := len(c.written), place{p.block, 0, p.xid}
+	n, whole := len(p.places), place{at.block, 0, at.xid}
 	switch {
-	case n > 0 && c.written[n-1] == whole:
-	case n >= run && !slices.ContainsFunc(c.written[n-run:], func(o place) bool { return o.block != p.block || o.xid != p.xid }):
-		c.written = append(c.written[:n-run], whole)
+	case n > 0 && p.places[n-1] == whole:
+	case n >= run && !slices.ContainsFunc(p.places[n-run:], func(o place) bool { return o.block != at.block || o.xid != at.xid }):
+		p.places = append(p.places[:n-run], whole)
 	default:
-		c.written = append(c.written, p)
+		p.places = append(p.places, at)
 	}
 }
+
+// maxPlaces bounds the memory. A place takes 12 bytes.
+const maxPlaces = 4_000_000
+
+var errTooMany = errors.New("their positions would take too much memory")
 
 // changes collects the changes of the lost commits.
 type changes struct {
-	xids  map[uint32]bool
-	files map[file]*change
+	commits *Commits
+	files   map[file]*change
+	// room is how many more places may be kept.
+	room int
 }
 
-func (c changes) of(f file) *change {
-	if c.files[f] == nil {
-		c.files[f] = &change{}
+func (c *changes) of(f file) *change {
+	one := c.files[f]
+	if one == nil {
+		one = &change{}
+		c.files[f] = one
 	}
-	return c.files[f]
+	return one
 }
 
-// afterFork reads the diverged WAL.
-func (c changes) afterFork(ctx context.Context, w WAL) error {
-	return w.scan(ctx, w.Fork, func(r record) error {
-		if r.rmgr == "Storage" && r.verb == "CREATE" { // it may lack an id, but only a committed file belongs to a table now
-			if f, ok := fileAt(r.detail); ok {
-				c.of(f).unread = true
+// afterFork reads the diverged WAL. What it has found before a failure stays.
+func (c *changes) afterFork(ctx context.Context, w WAL) error {
+	for _, s := range c.commits.smallFirst(w.Fork) {
+		err := w.Scan(ctx, s.from, func(r *Record) error {
+			if r.lsn >= s.to {
+				return errEnough
 			}
+			if r.effect == createsFile { // it may lack an id, but only a committed file belongs to a table now
+				c.of(r.file).unread = true
+			}
+			c.add(r)
+			return nil
+		})
+		if err != nil {
+			return err
 		}
-		return c.add(r)
-	})
+	}
+	return nil
 }
 
 // beforeFork reads backwards, segment by segment, to a record that is older than all lost transactions.
-func (c changes) beforeFork(ctx context.Context, w WAL, oldest uint32) error {
+func (c *changes) beforeFork(ctx context.Context, w WAL) error {
 	for end, found := w.Fork, false; !found; {
 		if end == 0 {
 			return errors.New("the WAL begins there")
 		}
 		begin := w.History.Floor(end - 1)
-		err := w.scan(ctx, begin, func(r record) error {
+		err := w.Scan(ctx, begin, func(r *Record) error {
 			if r.lsn >= end {
 				return errEnough
 			}
-			if next, ok := nextXID(r); ok && !precedes(oldest, next) {
-				found = true
-			}
-			return c.add(r)
+			found = found || r.effect == tellsNextXID && !precedes(c.commits.oldest, r.xid)
+			c.add(r)
+			return nil
 		})
 		if err != nil {
 			return err
@@ -84,86 +125,42 @@ func (c changes) beforeFork(ctx context.Context, w WAL, oldest uint32) error {
 	return nil
 }
 
-// nextXID returns the next id that was to be assigned when a record was written, if the record proves that.
-func nextXID(r record) (uint32, bool) {
-	switch {
-	case r.rmgr == "Standby" && r.verb == "RUNNING_XACTS":
-		return number(between(r.detail, "nextXid ", " "))
-	case r.rmgr == "XLOG" && r.verb == "CHECKPOINT_SHUTDOWN":
-		return number(between(between(r.detail, "; xid ", ";"), ":", ";")) // after the epoch
+func (c *changes) add(r *Record) {
+	if r.effect != writesRows && r.effect != deletesRow && r.effect != writesPage {
+		return
 	}
-	return 0, false
-}
-
-func (c changes) add(r record) error {
-	if !c.xids[r.xid] {
-		return nil
-	}
-	heap := r.rmgr == "Heap" || r.rmgr == "Heap2"
-	writes := heap && (r.verb == "INSERT" || r.verb == "UPDATE" || r.verb == "HOT_UPDATE" || r.verb == "MULTI_INSERT")
-	deletes := heap && r.verb == "DELETE"
-	opaque := r.rmgr == "Generic" || strings.HasPrefix(r.rmgr, "custom") || r.rmgr == "XLOG" && r.verb == "FPI"
-	if !writes && !deletes && !opaque {
-		return nil
-	}
-	f, block, ok := firstBlock(r.detail)
-	switch {
-	case !ok && !opaque:
-		return errFormat
-	case !ok:
-	case writes:
-		c.of(f).wrote(place{block, newOffset(r), r.xid})
-	case deletes:
-		c.of(f).deleted++
-	case !strings.Contains(r.detail, " fork "): // only the main fork has rows. VACUUM logs pages of the others.
-		c.of(f).unread = true
-	}
-	return nil
-}
-
-// firstBlock reads "blkref #0: rel 1663/5/16384 blk 7". That is the block of the new row, also in an update.
-func firstBlock(detail string) (f file, block uint32, ok bool) {
-	ref := between(detail, "blkref #0: rel ", ",")
-	ids := strings.Split(between(ref, "", " "), "/")
-	if block, ok = number(between(ref, " blk ", " ")); !ok || len(ids) != 3 {
-		return f, 0, false
-	}
-	f.tablespace, _ = number(ids[0])
-	f.database, _ = number(ids[1])
-	f.node, ok = number(ids[2])
-	return f, block, ok
-}
-
-// newOffset returns the offset of the new row, or 0 if the record has several. The wording changed in PostgreSQL 16.
-func newOffset(r record) uint32 {
-	labels := []string{"new off ", "new_off: "}
-	switch r.verb {
-	case "MULTI_INSERT":
-		return 0
-	case "INSERT":
-		labels = []string{"off ", "off: "}
-	}
-	for _, label := range labels {
-		if n, ok := number(strings.TrimSuffix(between(r.detail, label, " "), ",")); ok {
-			return n
+	switch bulk := c.commits.of(r.xid).bulk; {
+	case bulk == 0:
+	case r.effect == deletesRow:
+		c.of(r.file).deleted++
+	case r.effect == writesPage:
+		c.of(r.file).unread = true
+	default:
+		p := c.of(r.file).portion(bulk)
+		if p.rows += r.rows; p.cut != nil {
+			return
+		}
+		before := len(p.places)
+		p.wrote(place{r.block, r.offset, r.xid})
+		if c.room -= len(p.places) - before; c.room < 0 {
+			c.cutLargest()
 		}
 	}
-	return 0
 }
 
-var relationPath = regexp.MustCompile(`^(?:base|pg_tblspc/(\d+)/[^/]+)/(\d+)/(\d+)$`)
-
-// fileAt reads the path of a relation's main fork.
-func fileAt(path string) (f file, ok bool) {
-	const defaultTablespace = 1663
-	m := relationPath.FindStringSubmatch(path)
-	if m == nil {
-		return f, false
+// cutLargest makes room at the cost of the largest portions, which then take no more places.
+func (c *changes) cutLargest() {
+	keep := 0
+	for _, change := range c.files {
+		for _, p := range change.written {
+			keep = max(keep, len(p.places)*3/4)
+		}
 	}
-	if f.tablespace, ok = number(m[1]); !ok {
-		f.tablespace = defaultTablespace
+	for _, change := range c.files {
+		for _, p := range change.written {
+			if over := len(p.places) - keep; over > 0 {
+				p.places, p.cut, c.room = slices.Clone(p.places[:keep]), errTooMany, c.room+over
+			}
+		}
 	}
-	f.database, _ = number(m[2])
-	f.node, ok = number(m[3])
-	return f, ok
 }

@@ -1,7 +1,10 @@
 package lost
 
 import (
+	"bufio"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -22,9 +25,9 @@ func (d *database) fileOf(t *table) string { return fmt.Sprintf("%d-%d.copy", d.
 
 func (d *database) loadFile() string { return fmt.Sprintf("load-%d.sql", d.oid) }
 
-// describe writes the list of commits, the scripts and the summary.
+// describe writes the scripts and the summary.
 func (s *Saver) describe() error {
-	files := [][2]string{{commitsFile, s.Commits.copyText()}, {loadFile, loadAll(s.databases)}}
+	files := [][2]string{{loadFile, loadAll(s.databases, len(s.unsaved) > 0)}}
 	for _, d := range s.databases {
 		files = append(files, [2]string{d.loadFile(), d.load()})
 	}
@@ -36,23 +39,34 @@ func (s *Saver) describe() error {
 	return nil
 }
 
-// copyText has a line for each transaction and subtransaction: its id, that of its transaction, and the commit's time.
-func (c Commits) copyText() string {
-	var b strings.Builder
-	for _, one := range c.list {
-		at := time.UnixMicro(one.micros).UTC().Format("2006-01-02 15:04:05.000000-07")
-		for _, xid := range append([]uint32{one.xid}, one.subxacts...) {
-			fmt.Fprintf(&b, "%d\t%d\t%s\n", xid, one.xid, at)
-		}
+// listCommits writes a line for each transaction and subtransaction: its id, that of its transaction, and the commit's time. It
+// leaves most of the room to the rows.
+func (s *Saver) listCommits() error {
+	const longestLine = 52
+	list := s.Commits.list[:min(int64(len(s.Commits.list)), s.Bytes/4/longestLine)]
+	if s.Bytes -= int64(len(list)) * longestLine; len(list) < s.Commits.ids {
+		s.miss("the commit times of the last %d transactions and subtransactions: there are too many", s.Commits.ids-len(list))
 	}
-	return b.String()
+	f, err := os.OpenFile(filepath.Join(s.Dir, commitsFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriter(f) // it keeps the first error
+	for _, one := range list {
+		_, _ = fmt.Fprintf(w, "%d\t%d\t%s\n", one.xid, one.top, time.UnixMicro(one.micros).UTC().Format("2006-01-02 15:04:05.000000-07"))
+	}
+	return errors.Join(w.Flush(), f.Sync(), f.Close())
 }
 
 func (s *Saver) summary() string {
 	var saved []string
 	for _, d := range s.databases {
 		for _, t := range d.tables {
-			saved = append(saved, fmt.Sprintf("%s: %d in %s, loaded as %s", d.title(t), t.query.rows, d.fileOf(t), shown(d.reviewName(t))))
+			line := fmt.Sprintf("%s: %d in %s, loaded as %s", d.title(t), t.rows, d.fileOf(t), shown(d.reviewName(t)))
+			if t.cut != nil {
+				line += " (INCOMPLETE)"
+			}
+			saved = append(saved, line)
 		}
 	}
 	list := func(lines []string) string {
@@ -86,13 +100,14 @@ The primary may have reused their keys, or changed the same rows. Review them be
 }
 
 // loadAll is the script that connects to each database, and runs its script. It fails at the end if one doesn't exist.
-func loadAll(databases []*database) string {
+func loadAll(databases []*database, partial bool) string {
 	var b strings.Builder
 	b.WriteString("-- Loads the saved rows into a new schema of each database. Run it with psql -f, in this directory.\n" +
 		"-- The schema is lost_rows, unless you add -v schema=NAME.\n\\set ON_ERROR_STOP on\n\\set QUIET on\n\\set missing false\n")
 	for _, d := range databases {
 		fmt.Fprintf(&b, `
 SET client_encoding = SQL_ASCII;
+SET ROLE NONE;
 SET search_path = pg_catalog;
 SELECT EXISTS (SELECT FROM pg_database WHERE %s = '%x') AS found \gset
 \if :found
@@ -104,6 +119,9 @@ SELECT EXISTS (SELECT FROM pg_database WHERE %s = '%x') AS found \gset
 \endif
 `, hexOf("datname"), d.name, argument(connectTo(d.name)), d.loadFile(),
 			argument(fmt.Sprintf("The database %s does not exist. Load its rows into another one with %s.", shown(d.name), d.loadFile())))
+	}
+	if partial {
+		b.WriteString("\n\\echo NOT every change was saved: see " + summaryFile + "\n")
 	}
 	b.WriteString("\n\\if :missing\nDO $$BEGIN RAISE 'the rows of a database that does not exist were not loaded'; END$$;\n\\endif\n")
 	return b.String()
@@ -143,13 +161,17 @@ func (d *database) load() string {
 \endif
 SET client_encoding = '%s';
 BEGIN READ WRITE;
+SET LOCAL ROLE NONE;
 SET LOCAL statement_timeout = 0;
+SET LOCAL default_table_access_method = heap;
 SET LOCAL search_path = pg_catalog, :"schema";
 SET LOCAL standard_conforming_strings = on;
 SET LOCAL array_nulls = on;
 SET LOCAL lc_monetary = 'C';
 SET LOCAL intervalstyle = postgres;
 SET LOCAL xmloption = content;
+SELECT count(set_config(name, '0', true)) AS lifted FROM pg_settings
+  WHERE name IN ('lock_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout') \gset
 CREATE SCHEMA :"schema";
 `, shown(d.name), d.encoding)
 	fill := func(name, columns, file string) {

@@ -2,11 +2,13 @@ package lost
 
 import (
 	"context"
+	"errors"
 	"io"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
 
@@ -16,7 +18,8 @@ func TestRowsReachTheirQueryHoweverTheOutputIsSplit(t *testing.T) {
 		"backend> backend> begin\nbackend> backend> backend> backend> begin\nbackend> 9\tx\n10\tcut"
 	for size := 1; size <= len(output); size++ {
 		var got [3]strings.Builder
-		a, b, c := &query{to: &got[0]}, &query{to: &got[1]}, &query{to: &got[2]}
+		none := slices.Values([]string{})
+		a, b, c := &query{statements: none, to: &got[0]}, &query{statements: none, to: &got[1]}, &query{statements: none, to: &got[2]}
 		err := SingleUser(func(_ context.Context, _ string, _ []string, tool instance.Tool) error {
 			_, err := io.CopyBuffer(tool.Stdout, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
 			return err
@@ -29,9 +32,12 @@ func TestRowsReachTheirQueryHoweverTheOutputIsSplit(t *testing.T) {
 }
 
 func TestTheOldestTransactionIsFoundAcrossAWraparound(t *testing.T) {
-	c := Commits{list: []commit{{xid: 5, subxacts: []uint32{6}}, {xid: 1<<32 - 2}, {xid: 4}}}
-	if all, oldest := c.xids(); oldest != 1<<32-2 || len(all) != 4 {
-		t.Errorf("the oldest of %v is %d", all, oldest)
+	c := noCommits()
+	for _, xid := range []uint32{5, 1<<32 - 2, 4} {
+		c.add(&Record{effect: commits, xid: xid})
+	}
+	if c.oldest != 1<<32-2 {
+		t.Errorf("the oldest is %d", c.oldest)
 	}
 }
 
@@ -49,25 +55,25 @@ func TestOnlyARecordThatKnowsTheNextIDEndsTheSearch(t *testing.T) {
 }
 
 func TestACommitInAnUnknownFormatIsAnError(t *testing.T) {
-	for _, r := range []record{
+	for _, r := range []printed{
 		{verb: "COMMIT", detail: "at noon"}, {verb: "COMMIT_PREPARED", detail: "2027-01-02 10:02:11.000001 UTC"},
 		{verb: "COMMIT", detail: "2027-01-02 10:02:11.000001 UTC; subxacts: [1, 2]"},
 	} {
-		if c := new(Commits); c.add(r) == nil {
+		if _, ok := r.transaction(Record{}); ok {
 			t.Errorf("%+v is accepted", r)
 		}
 	}
 }
 
 func TestABulkLoadTakesOnePlaceForEachBlock(t *testing.T) {
-	var c change
+	var c portion
 	for i := range uint32(400) {
 		c.wrote(place{i / 200, 1 + i%200, 7})
 	}
 	c.wrote(place{1, 201, 8})
 	c.wrote(place{2, 1, 8})
-	if want := []place{{0, 0, 7}, {1, 0, 7}, {1, 201, 8}, {2, 1, 8}}; !slices.Equal(c.written, want) {
-		t.Errorf("got %v, want %v", c.written, want)
+	if want := []place{{0, 0, 7}, {1, 0, 7}, {1, 201, 8}, {2, 1, 8}}; !slices.Equal(c.places, want) {
+		t.Errorf("got %v, want %v", c.places, want)
 	}
 }
 
@@ -86,21 +92,54 @@ func TestOnlyErrorsReachTheSummary(t *testing.T) {
 }
 
 func TestAPageOfTheFreeSpaceMapIsNoChangeOfATable(t *testing.T) {
-	for ref, want := range map[string]int{"blk 2 FPW": 1, "fork fsm blk 2 FPW": 0} {
-		c := changes{map[uint32]bool{7: true}, map[file]*change{}}
-		err := c.add(record{rmgr: "XLOG", xid: 7, verb: "FPI", detail: ", blkref #0: rel 1663/5/16384 " + ref})
-		if err != nil || len(c.files) != want {
-			t.Errorf("%s: %v (%v)", ref, c.files, err)
+	for ref, want := range map[string]bool{"blk 2 FPW": true, "fork fsm blk 2 FPW": false} {
+		r, ok := printed{rmgr: "XLOG", xid: 7, verb: "FPI", detail: ", blkref #0: rel 1663/5/16384 " + ref}.meaning()
+		if !ok || r.Matters() != want {
+			t.Errorf("%s: %+v", ref, r)
 		}
 	}
 }
 
-func TestAPreparedTransactionIsALoss(t *testing.T) {
-	c := Commits{prepared: map[uint32]bool{}}
-	for _, r := range []record{{verb: "PREPARE", xid: 7}, {verb: "PREPARE", xid: 8}, {verb: "ABORT_PREPARED", detail: "8: at noon"}} {
-		if err := c.add(r); err != nil {
-			t.Fatal(err)
+func TestOnlyTheBulkJobPaysForItsMemoryAndItsPages(t *testing.T) {
+	const job, order = 7, 8
+	all := noCommits()
+	all.add(&Record{effect: writesRows, xid: job, rows: 100_000})
+	all.add(&Record{effect: commits, xid: job})
+	all.add(&Record{effect: commits, xid: order})
+	c := changes{&all, map[file]*change{}, 1000}
+	for block := range uint32(100_000) {
+		if c.add(&Record{effect: writesRows, xid: job, block: block, rows: 1}); block%1000 == 0 {
+			c.add(&Record{effect: writesRows, xid: order, block: block, rows: 1})
 		}
+	}
+	bulk, orders := c.files[file{}].written[0], c.files[file{}].written[1]
+	if len(bulk.places) > 900 || bulk.cut == nil || bulk.rows != 100_000 {
+		t.Errorf("%d places are kept of %d (%v)", len(bulk.places), bulk.rows, bulk.cut)
+	}
+	pages := 150
+	orders.fit(&pages)
+	if bulk.fit(&pages); len(orders.places) != 100 || orders.cut != nil || len(bulk.places) != 50 || !errors.Is(bulk.cut, errNoWALRoom) {
+		t.Errorf("read are %d orders (%v), and %d others (%v)", len(orders.places), orders.cut, len(bulk.places), bulk.cut)
+	}
+}
+
+func TestTheWALOfABulkJobIsReadLast(t *testing.T) {
+	const mb = 1 << 20
+	c := noCommits()
+	for i, xid := range []uint32{7, 7, 8, 7} {
+		c.add(&Record{lsn: events.LSN(i+1) * mb, effect: writesRows, xid: xid, rows: firstRows})
+	}
+	want := []stretch{{mb, mb + 1}, {3 * mb, 3*mb + 1}, {8, mb}, {mb + 1, 3 * mb}, {3*mb + 1, 1<<64 - 1}}
+	if got := c.smallFirst(8); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+func TestAPreparedTransactionIsALoss(t *testing.T) {
+	c := noCommits()
+	c.counted.Known = true
+	for _, r := range []*Record{{effect: prepares, xid: 7}, {effect: prepares, xid: 8}, {effect: abortsPrepared, xid: 8}} {
+		c.add(r)
 	}
 	if got := c.Counted(); got.None() || got.String() != "1 prepared transaction" {
 		t.Errorf("lost %s", got)

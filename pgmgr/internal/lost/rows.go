@@ -1,7 +1,6 @@
 package lost
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
 
@@ -28,13 +26,13 @@ type Saver struct {
 	Bytes int64
 	Limit time.Duration
 
+	// pages is how many more the reader may read.
+	pages     int
 	databases []*database
 	// unsaved lists what was not saved. messages are PostgreSQL's.
 	unsaved  []string
 	messages instance.Tail
 }
-
-var errTooLarge = errors.New("the rows would take too much disk space")
 
 // Save saves what it can, and lists the rest in the summary. It fails only if it can't write that. The data directory may
 // need crash recovery afterwards.
@@ -48,128 +46,131 @@ func (s *Saver) Save(ctx context.Context) (events.SavedRows, error) {
 	if n := len(s.Commits.prepared); n > 0 {
 		s.miss("prepared transactions that were not committed: %d", n)
 	}
-	if err := s.saveAll(ctx); err != nil {
-		s.miss("all rows: %v", err)
-	}
-	saved := events.SavedRows{Folder: s.Dir, Unsaved: len(s.unsaved)}
-	for _, d := range s.databases {
-		for _, t := range d.tables {
-			saved.Count += t.query.rows
-		}
-	}
-	if err := s.describe(); err != nil {
+	if err := errors.Join(s.shareRoom(), s.listCommits()); err != nil {
 		return events.SavedRows{}, errors.Join(err, os.RemoveAll(s.Dir))
 	}
-	return saved, nil
+	if err := s.saveAll(ctx, s.find(ctx)); err != nil {
+		s.miss("all rows: %v", err)
+	}
+	count := s.takeStock()
+	if err := errors.Join(os.Remove(filepath.Join(s.Dir, reserveFile)), s.describe()); err != nil {
+		return events.SavedRows{}, errors.Join(err, os.RemoveAll(s.Dir))
+	}
+	return events.SavedRows{Folder: s.Dir, Count: count, Unsaved: len(s.unsaved)}, nil
+}
+
+// takeStock counts the saved rows, lists the tables that may lack some, and forgets those that have none.
+func (s *Saver) takeStock() (count int) {
+	for _, d := range s.databases {
+		for _, t := range d.tables {
+			if count += t.rows; t.cut != nil {
+				s.miss("%s: any rows beyond the %d that are saved, of %d writes found: %v", d.title(t), t.rows, t.written, t.cut)
+			}
+		}
+		d.tables = slices.DeleteFunc(d.tables, func(t *table) bool { return t.rows == 0 })
+	}
+	s.databases = slices.DeleteFunc(s.databases, func(d *database) bool { return len(d.tables) == 0 })
+	return count
 }
 
 func (s *Saver) miss(format string, args ...any) {
 	s.unsaved = append(s.unsaved, strings.TrimSuffix(fmt.Sprintf(format, args...), ": "))
 }
 
-func (s *Saver) saveAll(ctx context.Context) error {
-	xids, oldest := s.Commits.xids()
-	c := changes{xids, map[file]*change{}}
-	if err := c.afterFork(ctx, s.WAL); err != nil {
-		return err
-	}
-	// One long transaction must not use up the time of all others.
-	early, cancel := context.WithTimeoutCause(ctx, s.Limit/3, errors.New("reading that WAL took a third of regent.save_lost_rows"))
+// find reads in the WAL where the rows are. It leaves at least a third of the time for saving them.
+func (s *Saver) find(ctx context.Context) *changes {
+	c, began := &changes{&s.Commits, map[file]*change{}, maxPlaces}, time.Now()
+	tooLong := errors.New("reading the WAL took its share of regent.save_lost_rows")
+	after, cancel := context.WithTimeoutCause(ctx, s.Limit/2, tooLong)
 	defer cancel()
-	if err := c.beforeFork(early, s.WAL, oldest); err != nil {
+	for _, err := range []error{s.Commits.unread, c.afterFork(after, s.WAL)} {
+		if err != nil {
+			s.miss("further changes of ANY table, also of those above: %v", err)
+		}
+	}
+	before, cancel := context.WithTimeoutCause(ctx, (s.Limit-time.Since(began))/3, tooLong)
+	defer cancel()
+	if err := c.beforeFork(before, s.WAL); err != nil {
 		s.miss("any rows that a lost transaction wrote long before the fork: %v", err)
 	}
-	if err := s.checkRoom(c); err != nil {
-		return err
-	}
+	return c
+}
+
+// saveAll goes through the databases, the least changed first, and saves their small portions. The large ones come last.
+func (s *Saver) saveAll(ctx context.Context, c *changes) error {
 	listed, err := s.ask(ctx, "template1", listDatabases)
 	if err != nil {
 		return err
 	}
-	databases, files := parseDatabases(listed), map[uint32][]file{}
-	for f := range c.files {
+	databases, files, rows := parseDatabases(listed), map[uint32][]file{}, map[uint32]int{}
+	for f, change := range c.files {
 		files[f.database] = append(files[f.database], f)
+		for _, p := range change.written {
+			rows[f.database] += p.rows
+		}
 	}
-	for _, oid := range slices.Sorted(maps.Keys(files)) {
+	var large []*portion
+	leastChanged := func(a, b uint32) int { return cmp.Or(cmp.Compare(rows[a], rows[b]), cmp.Compare(a, b)) }
+	for _, oid := range slices.SortedFunc(maps.Keys(files), leastChanged) {
 		switch d := databases[oid]; {
 		case oid == 0:
 			s.miss("changes of roles, databases or other objects that all databases share")
 		case d == nil:
 			s.miss("the database with OID %d, which was dropped", oid)
 		default:
-			if err := s.saveDatabase(ctx, d, files[oid], c); err != nil {
-				s.miss("all rows of the database %s: %v", shown(d.name), err)
-			}
+			large = append(large, s.saveSmall(ctx, d, files[oid], c)...)
 		}
 	}
+	s.savePortions(ctx, large)
 	return nil
-}
-
-// checkRoom makes sure that the reader can't fill the disk, on which PostgreSQL could then not recover for the rewind. It
-// may log an image of each page that it reads.
-func (s *Saver) checkRoom(c changes) error {
-	const page = 8 << 10
-	need := 2 * int64(s.History.Size)
-	for _, change := range c.files {
-		blocks := map[uint32]bool{}
-		for _, p := range change.written {
-			blocks[p.block] = true
-		}
-		need += page * int64(len(blocks))
-	}
-	if err := disk.Room(s.Config().WALPath(""), need); err != nil {
-		return fmt.Errorf("no room in pg_wal for reading them: %w", err)
-	}
-	free, err := disk.Free(s.Dir)
-	s.Bytes = min(s.Bytes, free/2)
-	return err
 }
 
 var errQuery = errors.New("PostgreSQL reported an error")
 
 // ask returns the rows of one statement.
 func (s *Saver) ask(ctx context.Context, database, statement string) (string, error) {
+	if ctx.Err() != nil {
+		return "", context.Cause(ctx)
+	}
 	var out strings.Builder
-	q := &query{statements: []string{statement}, to: &out}
+	q := &query{statements: slices.Values([]string{statement}), to: &out}
 	if err := s.SingleUser.run(ctx, database, &s.messages, q); !q.done {
 		return "", cmp.Or(err, errQuery)
 	}
 	return out.String(), nil
 }
 
-func (s *Saver) saveDatabase(ctx context.Context, d *database, files []file, c changes) error {
+// smallCost is so little that it takes neither time nor room from another database.
+const smallCost = 5000
+
+// saveSmall saves a database's small portions, and returns the others.
+func (s *Saver) saveSmall(ctx context.Context, d *database, files []file, c *changes) (large []*portion) {
 	slices.SortFunc(files, func(a, b file) int { return cmp.Compare(a.node, b.node) })
 	listed, err := s.ask(ctx, d.name, listTables(files))
 	if err != nil {
-		return err
-	}
-	tables := s.sortOut(d, files, parseTables(listed, files), c)
-	if len(tables) == 0 {
+		s.miss("all rows of the database %s: %v", shown(d.name), err)
 		return nil
 	}
-	out := &rowFiles{left: &s.Bytes}
-	var queries []*query
-	for _, t := range tables {
-		t.query = query{statements: t.statements(), to: rowFile{out, filepath.Join(s.Dir, d.fileOf(t))}}
-		queries = append(queries, &t.query)
+	tables, byOID := parseTables(listed, files), map[uint32]*change{}
+	for f, t := range tables {
+		t.database, byOID[t.oid] = d, c.files[f]
 	}
-	err = s.SingleUser.run(ctx, d.name, &s.messages, queries...)
-	err = cmp.Or(err, out.close(), errQuery)
-	for _, t := range tables {
-		q := &t.query
-		if lost := keepWholeRows(filepath.Join(s.Dir, d.fileOf(t)), q); lost != nil {
-			s.miss("%s: its rows: %v", d.title(t), cmp.Or(out.err, lost))
-		} else if !q.done {
-			s.miss("%s: any rows beyond the %d that are saved: %v", d.title(t), q.rows, err)
+	d.tables, s.databases = s.sortOut(d, files, tables, c), append(s.databases, d)
+	var small []*portion
+	for _, t := range d.tables {
+		for _, p := range byOID[t.oid].written {
+			if toast := byOID[t.toast]; toast != nil {
+				p.chunks = toast.portion(p.bulk).rows
+			}
+			if p.table, t.written = t, t.written+p.rows; p.cost() <= smallCost {
+				small = append(small, p)
+			} else {
+				large = append(large, p)
+			}
 		}
-		if q.rows > 0 {
-			d.tables = append(d.tables, t)
-		}
 	}
-	if len(d.tables) > 0 {
-		s.databases = append(s.databases, d)
-	}
-	return nil
+	s.savePortions(ctx, small)
+	return large
 }
 
 // These are OIDs of PostgreSQL's own.
@@ -180,7 +181,7 @@ const (
 )
 
 // sortOut returns the tables that have rows to save, and notes the changes that can't be saved.
-func (s *Saver) sortOut(d *database, files []file, tables map[file]*table, c changes) (wanted []*table) {
+func (s *Saver) sortOut(d *database, files []file, tables map[file]*table, c *changes) (wanted []*table) {
 	var catalogs []string
 	largeObjects := false
 	for _, f := range files {
@@ -206,7 +207,7 @@ func (s *Saver) sortOut(d *database, files []file, tables map[file]*table, c cha
 			if change.deleted > 0 {
 				s.miss("%s: deleted rows: %d", d.title(t), change.deleted)
 			}
-			if t.change = change; len(change.written) > 0 {
+			if len(change.written) > 0 {
 				wanted = append(wanted, t)
 			}
 		}
@@ -218,59 +219,4 @@ func (s *Saver) sortOut(d *database, files []file, tables map[file]*table, c cha
 		s.miss("%s: changes of the schema (DDL), in %s", shown(d.name), strings.Join(catalogs, ", "))
 	}
 	return wanted
-}
-
-// rowFiles writes the files of one session. Only one is open at a time, because there may be thousands.
-type rowFiles struct {
-	left   *int64
-	file   *os.File
-	buffer bufio.Writer
-	err    error
-}
-
-type rowFile struct {
-	*rowFiles
-	path string
-}
-
-func (f rowFile) Write(p []byte) (int, error) {
-	if *f.left -= int64(len(p)); *f.left < 0 {
-		return 0, errTooLarge
-	}
-	if f.file == nil || f.file.Name() != f.path {
-		if f.close() == nil {
-			f.file, f.err = os.OpenFile(f.path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-		}
-		if f.err != nil {
-			return 0, f.err
-		}
-		f.buffer.Reset(f.file)
-	}
-	return f.buffer.Write(p)
-}
-
-func (f *rowFiles) close() error {
-	if f.file != nil {
-		f.err, f.file = errors.Join(f.buffer.Flush(), f.file.Close()), nil
-	}
-	return f.err
-}
-
-// keepWholeRows cuts a partial row off a query's file, and makes the file durable. If the file lacks rows that were
-// counted, it is removed and none counts.
-func keepWholeRows(path string, q *query) error {
-	if q.rows == 0 {
-		return disk.Remove(path)
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if err == nil {
-		if disk.Size(path) < q.size {
-			err = errors.New("the file could not be written")
-		}
-		err = cmp.Or(err, f.Truncate(q.size), f.Sync(), f.Close())
-	}
-	if err != nil {
-		q.rows, err = 0, errors.Join(err, disk.Remove(path))
-	}
-	return err
 }

@@ -1,11 +1,14 @@
 package lost
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"fmt"
 	"io"
+	"iter"
 	"strings"
+	"sync"
 
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
@@ -32,7 +35,7 @@ var readerSettings = []string{
 // query is a transaction of statements that copy rows to standard output. Each row must begin with a digit, and no
 // statement may have a line break.
 type query struct {
-	statements []string
+	statements iter.Seq[string]
 	to         io.Writer
 
 	// rows and size count the whole rows that were written. done is set if they are all.
@@ -51,17 +54,31 @@ const (
 // run runs the queries in one session. A failed one doesn't affect the others. PostgreSQL's messages may quote values, so
 // they go only to messages.
 func (s SingleUser) run(ctx context.Context, database string, messages io.Writer, queries ...*query) error {
-	var in bytes.Buffer
-	for _, q := range queries {
-		fmt.Fprintf(&in, "COPY (SELECT '%s') TO STDOUT;\nBEGIN;\n%s;\nCOPY (SELECT '%s') TO STDOUT;\nROLLBACK;\n",
-			markBegin, strings.Join(q.statements, ";\n"), markDone)
-	}
+	in, script := io.Pipe() // the statements may have a hundred megabytes
+	var writer sync.WaitGroup
+	writer.Go(func() { script.CloseWithError(writeScript(script, queries)) })
+	defer writer.Wait()
+	defer in.CloseWithError(errEnough)
 	out := &answers{waiting: queries}
-	err := s(ctx, database, readerSettings, instance.Tool{Stdin: &in, Stdout: out, Stderr: &withoutLog{to: messages}})
+	err := s(ctx, database, readerSettings, instance.Tool{Stdin: in, Stdout: out, Stderr: &withoutLog{to: messages}})
 	if out.err != nil {
 		return out.err
 	}
 	return err
+}
+
+func writeScript(to io.Writer, queries []*query) error {
+	w := bufio.NewWriter(to) // it keeps the first error
+	for _, q := range queries {
+		_, _ = fmt.Fprintf(w, "COPY (SELECT '%s') TO STDOUT;\nBEGIN;\n", markBegin)
+		for statement := range q.statements {
+			if _, err := w.WriteString(statement + ";\n"); err != nil {
+				return err
+			}
+		}
+		_, _ = fmt.Fprintf(w, "COPY (SELECT '%s') TO STDOUT;\nROLLBACK;\n", markDone)
+	}
+	return w.Flush()
 }
 
 // withoutLog drops the messages of the level LOG, which log_min_messages can't. Those of pgaudit or auto_explain would push

@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/lost"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/internal/walread"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -25,6 +26,8 @@ const (
 	// In strict mode, commits may be waiting for this member meanwhile.
 	countAtLeast, countAtMost = 5 * time.Second, 30 * time.Second
 	countRate                 = 4 << 20
+	// readerSegments is the free space in pg_wal without which no rows are read.
+	readerSegments = 4
 	// rowsDir is the directory with the saved rows, in a copy of diverged WAL.
 	rowsDir = "rows"
 	// readingFile, beside it, has a byte for each reading of the rows that has begun and not returned.
@@ -43,7 +46,8 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN, LocalCommit: commitsLocally(m.Config())}}
 	lineage, _, err := pgdata.ReadLineage(m.Config().DataDir, d.LocalTimeline)
 	own := archive.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
-	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN}
+	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN, Sizes: c}
+	l.wal.Foreign = m.Config().DataVersion() > lost.NewestDecoded || walread.Foreign(ctx, m.Config().WALPath(""), c)
 	for _, name := range slices.Backward(names) {
 		at, _ := own.Start(name)
 		switch tl := pgdata.ParseTimelineHex(name[:8]); {
@@ -118,7 +122,7 @@ func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) event
 	case len(died) >= 2: // the reading may be the cause, as by its memory, and then the member would never rejoin
 		return events.SavedRows{Why: "the agent died twice while it read them"}
 	}
-	if err := disk.Room(cfg.WALPath(""), 2*int64(l.wal.History.Size)); err != nil {
+	if err := disk.Room(cfg.WALPath(""), readerSegments/2*int64(l.wal.History.Size)); err != nil {
 		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
 		return events.SavedRows{Why: "pg_wal has too little free space"}
 	}
@@ -128,10 +132,10 @@ func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) event
 		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
 		return events.SavedRows{Why: "PostgreSQL could not be run to read them"}
 	}
-	m.Log.Info("saving the rows of the lost commits", "commits", l.Commits.Count, "limit", cfg.SaveLostRows)
+	m.Log.Info("saving the rows of the lost commits", "commits", l.commits.Found(), "limit", cfg.SaveLostRows)
 	s := lost.Saver{
 		WAL: l.wal, Commits: l.commits, Dir: filepath.Join(l.Folder, rowsDir), Limit: cfg.SaveLostRows,
-		Bytes: divergedBytes - disk.SizeOf(ctx, l.Folder),
+		Bytes: divergedBytes,
 		SingleUser: func(ctx context.Context, database string, settings []string, t instance.Tool) error {
 			_, err := m.singleUser(ctx, database, settings, t)
 			return err

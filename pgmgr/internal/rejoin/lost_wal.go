@@ -23,11 +23,13 @@ const (
 	// divergedDir names the directory for copies of diverged WAL, beside the data directory. Stored and
 	// exported names call that WAL "given up".
 	divergedDir = "given-up"
-	// divergedSets is how many copies are kept. divergedBytes limits the size of each, with its saved rows.
+	// divergedSets is how many copies are kept. divergedBytes limits the WAL of each, and apart from that its saved rows.
 	divergedSets  = 3
 	divergedBytes = 1 << 30
 	// divergedNote is the file that describes a copy. It is written last, so a copy without it is incomplete.
 	divergedNote = "given-up.json"
+	// divergedNoWAL is the file that marks a directory that is only for the rows. It says why the WAL is missing.
+	divergedNoWAL = "no-wal"
 	// divergedAcknowledged is the file that marks a copy whose loss is no longer reported.
 	divergedAcknowledged = "acknowledged"
 )
@@ -50,10 +52,11 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRow
 	}
 	if err == nil && len(names) > 0 {
 		l = m.measure(ctx, c, d, names)
-		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize))
+		forRows := saveRows != nil && l.commits.Found() > 0 && m.Config().SaveLostRows > 0
+		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize), forRows)
 	}
 	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
-	if saveRows != nil && l.Folder != "" && l.Commits.Count > 0 && l.commits.Counted() == l.Commits && l.Rows.Folder == "" {
+	if saveRows != nil && l.Folder != "" && l.commits.Found() > 0 && l.Rows.Folder == "" {
 		if rows := saveRows(l); ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
@@ -89,9 +92,16 @@ func (m *Manager) report(g events.GivenUp) events.GivenUp {
 	for _, k := range m.unreviewedBefore(g) {
 		g.Earlier += k.Commits.Count
 	}
-	m.diverged.Store(&g)
-	return g
+	r := &reported{kept: g, shown: g}
+	if g.Folder != "" && disk.Exists(filepath.Join(g.Folder, divergedNoWAL)) {
+		r.shown.Folder = ""
+	}
+	m.diverged.Store(r)
+	return r.shown
 }
+
+// reported is a loss. shown names the directory only if it has the WAL, which is what Folder means outside this package.
+type reported struct{ kept, shown events.GivenUp }
 
 // unreviewedBefore lists the copies that are older than g, and await a review.
 func (m *Manager) unreviewedBefore(g events.GivenUp) []events.GivenUp {
@@ -102,20 +112,27 @@ func (m *Manager) unreviewedBefore(g events.GivenUp) []events.GivenUp {
 // LastDiverged returns the diverged WAL that was discarded last. It returns nil if there was none, or if its copy has
 // been deleted.
 func (m *Manager) LastDiverged() *events.GivenUp {
-	g := m.diverged.Load()
-	if g != nil && g.Folder != "" && !disk.Exists(g.Folder) {
+	if r := m.lastReported(); r != nil {
+		return &r.shown
+	}
+	return nil
+}
+
+func (m *Manager) lastReported() *reported {
+	r := m.diverged.Load()
+	if r != nil && r.kept.Folder != "" && !disk.Exists(r.kept.Folder) {
 		return nil
 	}
-	return g
+	return r
 }
 
 // AcknowledgeGivenUp stops the reporting of the WAL that was discarded so far, also for later agents. The copies stay.
 func (m *Manager) AcknowledgeGivenUp() error {
-	g := m.LastDiverged()
+	g := m.lastReported()
 	if g == nil {
 		return nil
 	}
-	for _, k := range append(m.unreviewedBefore(*g), *g) {
+	for _, k := range append(m.unreviewedBefore(g.kept), g.kept) {
 		if k.Folder == "" {
 			continue
 		}
@@ -162,8 +179,9 @@ func KeptWAL(c spec.Config) (kept []events.GivenUp, broken []string, unread erro
 var divergedName = regexp.MustCompile(`^[0-9]{8}T[0-9]{6}Z-timeline-[0-9]+$`)
 
 // keepWAL copies segments and all history files to a new directory, and removes the copies beyond divergedSets. It returns
-// g with its Folder, or what an earlier attempt at the same rejoin has recorded.
-func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64) (events.GivenUp, error) {
+// g with its Folder, or what an earlier attempt at the same rejoin has recorded. With forRows the directory stays even if the WAL
+// can't be copied, which is still an error.
+func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string, size int64, forRows bool) (events.GivenUp, error) {
 	kept, broken, _ := KeptWAL(c) // a damaged copy stays, and must not cost the new one
 	for _, k := range slices.Backward(kept) {
 		switch {
@@ -175,10 +193,6 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 			return k, writeNote(k)
 		}
 	}
-	total := int64(len(names)) * size
-	if total > divergedBytes {
-		return g, fmt.Errorf("keep %d segments: that is more than %d MB", len(names), divergedBytes>>20)
-	}
 	for _, copyDir := range broken {
 		if err := os.RemoveAll(copyDir); err != nil {
 			return g, fmt.Errorf("remove an incomplete copy: %w", err)
@@ -189,12 +203,16 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 	if err := errors.Join(os.MkdirAll(all, 0o700), os.Mkdir(copied.Folder, 0o700)); err != nil {
 		return g, fmt.Errorf("keep WAL: %w", err)
 	}
-	err := disk.Room(copied.Folder, total)
-	if err == nil {
-		err = copyWAL(ctx, c, copied, names)
+	var spare int64
+	if forRows {
+		spare = readerSegments * size
 	}
-	if err != nil {
-		return g, errors.Join(fmt.Errorf("keep WAL: %w", err), os.RemoveAll(copied.Folder))
+	uncopied := roomForWAL(copied.Folder, int64(len(names))*size, spare)
+	if uncopied == nil {
+		uncopied = copyWAL(ctx, c, copied, names)
+	}
+	if uncopied != nil && (!forRows || ctx.Err() != nil || keepWithoutWAL(copied, uncopied) != nil) {
+		return g, errors.Join(fmt.Errorf("keep WAL: %w", uncopied), os.RemoveAll(copied.Folder))
 	}
 	// Rejoins that lose nothing must not push out rows that nobody has looked at.
 	order := slices.Concat(slices.DeleteFunc(slices.Clone(kept), awaitsReview),
@@ -204,7 +222,27 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 			return copied, fmt.Errorf("remove an old copy of diverged WAL: %w", err)
 		}
 	}
-	return copied, nil
+	return copied, uncopied
+}
+
+// roomForWAL fails if a copy is too large, or would take the spare room without which no rows are saved.
+func roomForWAL(dir string, total, spare int64) error {
+	if total > divergedBytes {
+		return fmt.Errorf("its %d MB are more than %d MB", total>>20, divergedBytes>>20)
+	}
+	if free, err := disk.Free(dir); err == nil && free >= spare && free-total < spare {
+		return fmt.Errorf("only %d MB are free, and saving the rows needs them", free>>20)
+	}
+	return disk.Room(dir, total)
+}
+
+func keepWithoutWAL(g events.GivenUp, why error) error {
+	err := errors.Join(os.RemoveAll(g.Folder), os.Mkdir(g.Folder, 0o700),
+		disk.WritePrivate(filepath.Join(g.Folder, divergedNoWAL), []byte(why.Error()+"\n")))
+	if err != nil {
+		return err
+	}
+	return writeNote(g)
 }
 
 // sameLoss reports whether a kept copy is of the loss that was measured now. Reading the rows moves the end of the WAL, but

@@ -34,7 +34,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 3}, nil, 1<<24)
+	g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 3}, nil, 1<<24, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestWhatIsGivenUpIsBounded(t *testing.T) {
 		t.Errorf("left: %v (%v), want %v", left, err, want)
 	}
 	names := make([]string, divergedBytes>>24+1)
-	if _, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 4}, names, 1<<24); err == nil {
+	if _, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 4}, names, 1<<24, false); err == nil {
 		t.Error("more than the bound was kept")
 	}
 }
@@ -68,7 +68,7 @@ func TestCopiesThatNobodyNeedsAreRemovedFirst(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(folders[1], name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 2}, nil, 1<<24)
+		g, err := keepWAL(t.Context(), c, events.GivenUp{Timeline: 2}, nil, 1<<24, false)
 		left, _ := filepath.Glob(c.Beside(divergedDir) + "/*")
 		if err != nil || !slices.Equal(left, []string{folders[0], folders[2], g.Folder}) {
 			t.Errorf("%s: left %v (%v)", name, left, err)

@@ -4,7 +4,6 @@ package rejoin
 import (
 	"sync/atomic"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -19,7 +18,7 @@ type Manager struct {
 	Server  *server.Manager
 
 	// diverged is the last known WAL that a rewind or reinitialization discarded, or nil.
-	diverged atomic.Pointer[events.GivenUp]
+	diverged atomic.Pointer[reported]
 	// lacking belongs to Rewind, of which only one runs at a time.
 	lacking lackedSegment
 }

@@ -44,11 +44,32 @@ type WAL struct {
 	Dir      string
 	Control  pgdata.Control
 	Timeline events.Timeline
+	// Segment, if set, names the segment of a position in place of Timeline. So a scan can follow switches.
+	Segment func(events.LSN) string
 }
+
+// Content is what a record says. Body is what follows its header, and has Length bytes unless it is cut off after bodyKept.
+type Content struct {
+	Manager, Info byte
+	XID           uint32
+	Body          []byte
+	Length        int
+}
+
+// bodyKept is more than any record about pages has. A commit is kept whole, for its list of subtransactions.
+const bodyKept = 2 << 20
 
 // Scan passes the records that begin at or after a position to visit, until that returns false or the WAL ends. It ends at
 // a missing or recycled segment, and at a record that is not whole. After an error the end is unknown.
 func (w WAL) Scan(ctx context.Context, from events.LSN, visit func(Record) bool) error {
+	return w.Read(ctx, from, func(r Record, _ Content) bool { return visit(r) })
+}
+
+// Read is Scan with each record's content, which is valid until visit returns.
+func (w WAL) Read(ctx context.Context, from events.LSN, visit func(Record, Content) bool) error {
+	if w.Segment == nil {
+		w.Segment = func(at events.LSN) string { return w.Control.WALFile(w.Timeline, at) }
+	}
 	if w.Control.WALBlockSize <= pgdata.WALLongHeader || w.Control.WALSegmentSize < w.Control.WALBlockSize {
 		return errors.New("the sizes of WAL pages and segments are unknown")
 	}
@@ -57,7 +78,7 @@ func (w WAL) Scan(ctx context.Context, from events.LSN, visit func(Record) bool)
 	err := r.seek(ctx, from)
 	for err == nil {
 		var record Record
-		if record, err = r.next(ctx); err == nil && record.Start >= from && !visit(record) {
+		if record, err = r.next(ctx); err == nil && record.Start >= from && !visit(record, r.content) {
 			return nil
 		}
 	}
@@ -80,7 +101,8 @@ func Foreign(ctx context.Context, dir string, c pgdata.Control) bool {
 	}
 	for _, from := range []events.LSN{c.CheckpointLSN, begins} {
 		found := false
-		if err := (WAL{dir, c, c.CheckpointTL}).Scan(ctx, from, func(Record) bool { found = true; return false }); found || err != nil {
+		wal := WAL{Dir: dir, Control: c, Timeline: c.CheckpointTL}
+		if err := wal.Scan(ctx, from, func(Record) bool { found = true; return false }); found || err != nil {
 			return false
 		}
 	}
@@ -92,8 +114,8 @@ const (
 	flagsAt, addressAt, remainingAt = 2, 8, 16
 	flagContinues                   = 0x1
 
-	previousAt, infoAt, managerAt, sumAt = 8, 16, 17, 20
-	alignment                            = 8
+	xidAt, previousAt, infoAt, managerAt, sumAt = 4, 8, 16, 17, 20
+	alignment                                   = 8
 )
 
 var (
@@ -112,6 +134,9 @@ type reader struct {
 	at events.LSN
 	// previous is the start of the last record that was read, or 0.
 	previous events.LSN
+	// header and content are those of that record.
+	header  [pgdata.RecordHeaderSize]byte
+	content Content
 }
 
 func (r *reader) close() {
@@ -120,7 +145,8 @@ func (r *reader) close() {
 	}
 }
 
-func (r *reader) offset() int { return int(r.at % events.LSN(len(r.page))) }
+// offset avoids a division. A page's size is a power of two.
+func (r *reader) offset() int { return int(r.at) & (len(r.page) - 1) }
 
 // load reads the page that begins at r.at, and moves past its header. remaining is how much of an earlier record follows.
 func (r *reader) load(ctx context.Context) (remaining int, err error) {
@@ -130,7 +156,7 @@ func (r *reader) load(ctx context.Context) (remaining int, err error) {
 	within := int64(r.at % events.LSN(r.Control.WALSegmentSize))
 	if within == 0 || r.file == nil {
 		r.close()
-		r.file, err = os.Open(filepath.Join(r.Dir, r.Control.WALFile(r.Timeline, r.at)))
+		r.file, err = os.Open(filepath.Join(r.Dir, r.Segment(r.at)))
 	}
 	if err == nil {
 		_, err = r.file.ReadAt(r.page, within)
@@ -188,7 +214,7 @@ func (r *reader) record(ctx context.Context) (Record, error) {
 	if total < pgdata.RecordHeaderSize {
 		return Record{}, errEnd
 	}
-	var header [pgdata.RecordHeaderSize]byte
+	header, body := r.header[:], r.content.Body[:0]
 	sum, table := uint32(0), crc32.MakeTable(crc32.Castagnoli)
 	for done := 0; done < total; {
 		part, err := r.take(ctx, total-done)
@@ -197,6 +223,9 @@ func (r *reader) record(ctx context.Context) (Record, error) {
 		}
 		ofHeader := copy(header[min(done, len(header)):], part)
 		sum, done = crc32.Update(sum, table, part[ofHeader:]), done+len(part)
+		if len(body) < bodyKept || header[managerAt] == managerTransaction {
+			body = append(body, part[ofHeader:]...)
+		}
 	}
 	previous := events.LSN(order.Uint64(header[previousAt:]))
 	linked := previous == r.previous || r.previous == 0 && previous < start // a torn page may have old records with right sums
@@ -207,6 +236,7 @@ func (r *reader) record(ctx context.Context) (Record, error) {
 	if record.isSwitch() { // it takes the rest of its segment
 		record.End = roundUp(record.End, events.LSN(r.Control.WALSegmentSize))
 	}
+	r.content = Content{record.manager, record.info, order.Uint32(header[xidAt:]), body, total - len(header)}
 	r.at, r.previous = record.End, start
 	return record, nil
 }
