@@ -107,3 +107,18 @@ func TestOnEachVersionRecordsAreDecodedAsPgWaldumpDecodesThem(t *testing.T) {
 		t.Errorf("decoded %d records, and pg_waldump %d", len(got), len(want))
 	}
 }
+
+// The count ends early in the same way when its time is up.
+func TestRowsAreSavedOfTheCommitsThatCouldBeRead(t *testing.T) {
+	t.Parallel()
+	a, b := lostOneCommit(t, "3")
+	a.startPrimary().sql("SELECT pg_switch_wal()")
+	a.insert(1)
+	segment := a.config().WALPath(a.sql("SELECT pg_walfile_name(pg_switch_wal())"))
+	a.stop()
+	a.wrapped("pg_rewind", fmt.Sprintf(`case "$*" in *--dry-run*) out=$($REAL "$@" 2>&1); mv %[1]s %[2]s; echo "$out"; exit;; esac
+mv %[2]s %[1]s; exec $REAL "$@"`, segment, a.config().DataDir+".hidden"))
+	g := a.lose(b)
+	wantIn(t, g.Loss(), "is not known", "3 rows saved", "NOT every change")
+	wantIn(t, summaryOf(t, g), "further changes of ANY table")
+}

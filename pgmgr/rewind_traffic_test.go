@@ -46,7 +46,7 @@ func TestARewindFetchesTheDataOnce(t *testing.T) {
 	fork(a, b)
 	a.insert(100)
 	a.stop()
-	b.sql("CREATE TABLE wide AS SELECT rpad('', 1000) FROM generate_series(1, 50000); CHECKPOINT")
+	b.sql("CREATE TABLE wide AS SELECT rpad('', 1000) FROM generate_series(1, 100000); CHECKPOINT")
 	plain := b.sentDuring(func(up events.Upstream) {
 		a.shell(fmt.Sprintf("cp -a %[1]s %[1]s.twin && %s -N -D %[1]s.twin --source-server='host=%[3]s port=%d user=postgres'",
 			a.config().DataDir, a.config().Tool("pg_rewind"), up.Host, up.Port))
