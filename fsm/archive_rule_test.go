@@ -171,12 +171,20 @@ func TestNoTimelineOfTheClusterIsNumberedAgain(t *testing.T) {
 	dies := func(s *State) { trioNoLeader(s); trioWithout("c")(s) }
 	fails := func(s *State) { trioNoLeader(s); s.Store.View.Members[2].Unfit = "failed" }
 	leads := func(s *State) { c := &s.Store.View.Members[2]; c.Role, c.Timeline = "primary", 2 }
+	keySays := func(leader events.NodeName, h events.SyncHistory) func(*State) {
+		return func(s *State) { dies(s); s.Store.View.Sync.Leader, s.Store.View.Sync.History = leader, h }
+	}
+	claimed := events.SyncHistory{Timeline: 1, Fork: 100}
 	trioCases[events.Timeline]{
-		"there is no later one":         {trioInTurn(trioNoLeader), 0},
-		"the history has one":           {trioInTurn(trioForkAt(100), trioWithout("a")), 2},
-		"only a dead primary's key had": {remembered, 3},
-		"a successor has died unheard":  {trioInTurn(trioOtherPromotes, trioAsIs, dies), 2},
-		"a successor has failed":        {trioInTurn(trioOtherPromotes, fails), 0},
-		"a successor has published its": {trioInTurn(trioOtherPromotes, leads), 2},
+		"only the sync key has its claim": {trioInTurn(keySays("c", claimed)), 2},
+		"or its timeline":                 {trioInTurn(keySays("c", events.SyncHistory{Timeline: 2})), 2},
+		"the history has that timeline":   {trioInTurn(trioForkAt(100), keySays("c", claimed)), 2},
+		"the claim is this member's":      {trioInTurn(keySays("b", claimed)), 0},
+		"there is no later one":           {trioInTurn(trioNoLeader), 0},
+		"the history has one":             {trioInTurn(trioForkAt(100), trioWithout("a")), 2},
+		"only a dead primary's key had":   {remembered, 3},
+		"a successor has died unheard":    {trioInTurn(trioOtherPromotes, trioAsIs, dies), 2},
+		"a successor has failed":          {trioInTurn(trioOtherPromotes, fails), 0},
+		"a successor has published its":   {trioInTurn(trioOtherPromotes, leads), 2},
 	}.check(t, trioWith(trioArchived), (*State).usedTimeline)
 }

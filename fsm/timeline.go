@@ -85,10 +85,27 @@ func (s *State) usedTimeline() events.Timeline {
 
 // keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
 func (e *effects) keepUnheard() {
+	var successor events.NodeName
 	switch leader, _ := e.view().Member(e.leader().Name); {
 	case e.primaryUp() || leader.IsPrimary() && leader.Timeline != 0 || e.ReadOnly():
 		e.Unheard = nil
-	case e.pg().CanBypassArchive && e.otherLeads() && e.leaderPromotes() && !slices.Contains(e.Unheard, leader.Name):
-		e.Unheard = append(slices.Clone(e.Unheard), leader.Name)
+	case !e.pg().CanBypassArchive:
+	case e.otherLeads() && e.leaderPromotes():
+		successor = leader.Name
+	case e.missedPromotion():
+		successor = e.view().Sync.Leader
 	}
+	if successor != "" && !slices.Contains(e.Unheard, successor) {
+		e.Unheard = append(slices.Clone(e.Unheard), successor)
+	}
+}
+
+// missedPromotion reports whether only the sync key tells of another member's new timeline, as when this agent was away meanwhile.
+func (s *State) missedPromotion() bool {
+	k := s.view().Sync
+	begun := k.History.Timeline
+	if k.History.Fork != 0 {
+		begun++
+	}
+	return k.Leader != s.Self && begun > max(s.ownTimeline(), 1) && begun > s.usedTimeline()
 }
