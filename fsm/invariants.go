@@ -169,7 +169,8 @@ func syncViolations(before, after *State, action Action) (out []string) {
 	case Promote:
 		k := after.syncKey()
 		waits := a.Sync != nil && (a.Verify || a.Sync.Hold) && quorum.OfNames(*a.Sync).Implies(quorum.OfKey(k))
-		if after.Settings.Sync && (!quorum.Same(k.Leader, after.Self) || len(k.Standbys) > 0 && !waits) {
+		blocks := a.Sync != nil && a.Sync.Text() == events.SyncHolder && k.History.Fork != 0 // which keeps an inherited key true
+		if after.Settings.Sync && (!quorum.Same(k.Leader, after.Self) || len(k.Standbys) > 0 && !waits && !blocks) {
 			bad("PostgreSQL is to be promoted while the sync key lets %v lead", append(k.Standbys, k.Leader))
 		}
 	case AcquireLeader:

@@ -14,7 +14,9 @@ import (
 // unclaimed reports whether the sync key has to be claimed before this member's server becomes writable.
 func (s *State) unclaimed() bool {
 	k := s.syncKey()
-	borne := k.History.Fork != 0 && !s.Sync.Unverified && quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
+	blocked := s.Sync.First.Hold && s.Settings.SyncStrict
+	keptTrue := blocked || quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
+	borne := k.History.Fork != 0 && !s.Sync.Unverified && keptTrue
 	return s.Settings.Sync && (!quorum.Same(k.Leader, s.Self) || len(k.Standbys) > 0 && !borne || !s.settled())
 }
 

@@ -54,7 +54,7 @@ func TestWhatASuccessorInheritsInAFailover(t *testing.T) {
 		"the leader died in its promotion":    {diedPromoting, " | ANY 1 (c)"},
 		"it did, and the voter is level":      {trioInTurn(diedPromoting, level), "c | ANY 1 (c)"},
 		"an earlier release wrote the key":    {func(s *State) { s.Store.View.Sync.History.Timeline = 0 }, " | ANY 1 (c)"},
-		"strict mode would need the dead one": {strict, nothing},
+		"strict mode would need the dead one": {strict, "any 1 of c,a | " + events.SyncHolder},
 		"strict mode with a level voter":      {trioInTurn(strict, level), "c | ANY 1 (c)"},
 		"a forced failover without the votes": {func(s *State) { trioChosen(s); s.Race.Peers[0].Detached = nil }, nothing},
 		"no quorum mode":                      {func(s *State) { s.Settings.SyncQuorum = false }, nothing},

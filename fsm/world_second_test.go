@@ -128,7 +128,12 @@ func (p *storyPlay) checkStep(n *node, before, _ State, _ events.Entry, d Decisi
 	for _, o := range d.Actions {
 		a, writes := o.Action.(WriteSync)
 		was := quorum.OfKey(before.syncKey())
-		if writes && d.From == Leading && len(a.Standbys)-a.Quorum < was.Need && !slices.ContainsFunc(was.Standbys, p.mayBeDropped) {
+		mustLeave := func(name events.NodeName) bool { // because the key names it for the data that it had before a rewind (S36)
+			id := quorum.DataOf(before.syncKey().Data, name).ID
+			return id != "" && id != p.w.node(name).pg.id
+		}
+		weakens := writes && d.From == Leading && len(a.Standbys)-a.Quorum < was.Need
+		if weakens && !slices.ContainsFunc(was.Standbys, p.mayBeDropped) && !slices.ContainsFunc(was.Standbys, mustLeave) {
 			p.w.fail("%s weakens the sync key, although its standbys are healthy: %s", n.name, d.Reason.Text)
 		}
 	}
@@ -255,7 +260,7 @@ func allStories() (out []story) {
 // quickStories are played in every run, with a sample of their second troubles.
 var quickStories = []string{
 	"3/quorum-failsafe-early/switchover/healthy", "3/quorum/short-crash/healthy", "3/quorum/failover/failing", "2/quorum/crash/healthy",
-	"3/quorum/switchover/healthy-busy",
+	"3/quorum/switchover/healthy-busy", "3/strict-quorum/stop/failing",
 }
 
 var troublesAsked = flag.Uint("troubles", 0, "play every change of the primary, with one in that many of its second troubles")

@@ -28,8 +28,10 @@ func (s Situation) Inherit(h Heirs) (events.Sync, events.SyncNames) {
 	if level, _ := among(want.Standbys, h.Level); len(level) >= want.Need {
 		key = want
 	}
-	if s.Strict && len(key.Standbys) != len(want.Standbys) { // a primary that has acknowledged a commit must have a successor
-		return events.Sync{Leader: s.Self}, events.SyncNames{}
+	// Such a key elects nobody without a member that is away. In strict mode a primary that has acknowledged a commit must have a
+	// successor, so commits stay blocked until nameFirst has narrowed the key.
+	if s.Strict && len(key.Standbys) != len(want.Standbys) {
+		names = events.SyncNames{Hold: true}
 	}
 	return events.Sync{Leader: s.Self, Standbys: key.Standbys, Quorum: key.quorum()}, names
 }

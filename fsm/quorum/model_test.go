@@ -295,7 +295,7 @@ func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
 				w = w.take(m)[0]
 			}
 			there := len(x.streams.list())
-			if there == 0 && x.strict && w.key == from.key && OfNames(events.ReadSyncNames(w.situation(x).InForce)).Implies(OfKey(w.key.sync())) {
+			if there == 0 && x.strict && w.key == from.key && OfNames(w.situation(x).awaited()).Implies(OfKey(w.key.sync())) {
 				continue // strict mode goes on waiting for the standbys that it had
 			}
 			if c := OfKey(w.key.sync()); c.Need != min(x.count, there) || w.key.of != w.waits.of || x.any && w.key.of != x.streams {

@@ -28,7 +28,7 @@ func (s *Situation) Next() Step {
 	if step, due := s.guard(); due && none != "" {
 		return step
 	}
-	if step, due := s.nameFirst(OfNames(want)); due {
+	if step, due := s.nameFirst(OfNames(want), none); due {
 		return step
 	}
 	if step, due := s.assign(want, none); due {
@@ -105,14 +105,20 @@ func overBoth(key, want Claim) Claim {
 
 // nameFirst has the key name the first standbys while strict mode still blocks commits, as after a promotion. So a primary that has
 // acknowledged a commit always has a successor. If the block can't be proven, the usual order applies, so that commits resume.
-func (s *Situation) nameFirst(want Claim) (Step, bool) {
+func (s *Situation) nameFirst(want Claim, none string) (Step, bool) {
+	key := OfKey(s.Key)
+	// An inherited quorum may have members that are away, or that commits must not wait for because they are beyond the fork (S72).
+	tooWide := key.quorum() > 0 && (none != "" || !key.Implies(want))
+	named := len(key.Standbys) > 0 && !tooWide
 	switch {
-	case !s.Strict || !s.blocked() || s.Failed || len(s.Key.Standbys) > 0:
+	case !s.Strict || !s.blocked() || named:
 		return Step{}, false
+	case s.Failed:
+		return s.strengthen(want, none), tooWide && none != ""
 	case !s.proven():
 		return Step{Set: &events.SyncNames{Hold: true}, Why: "strict mode: finding the WAL position from which commits are blocked"}, true
 	default:
-		return s.strengthen(want, ""), want.Need > 0
+		return s.strengthen(want, none), want.Need > 0
 	}
 }
 
