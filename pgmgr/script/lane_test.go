@@ -181,6 +181,9 @@ func withoutKill(t *testing.T) bool {
 		return true
 	}
 	if out, err := exec.Command("sh", "-c", asAnotherUser+"--bounding-set -kill true").CombinedOutput(); err != nil {
+		if os.Getenv("CI") != "" && os.Geteuid() == 0 { // the short tests' skips are not reported
+			t.Fatalf("setpriv: %v: %s", err, out)
+		}
 		t.Skipf("needs root and setpriv: %v: %s", err, out)
 	}
 	cmd := exec.Command("setpriv", "--bounding-set", "-kill", "--inh-caps", "-kill", os.Args[0], "-test.run", "^"+t.Name()+"$")

@@ -50,7 +50,7 @@ func TestPackages(t *testing.T) {
 			"dpkg-deb --fsys-tarfile regent_*.deb | tar -xO ./usr/share/man/man1/regent.1.gz | zcat": "keeps one writable PostgreSQL " +
 				"primary running",
 			"bash -ic '. /usr/share/bash-completion/completions/regent; complete -p regent' 2>/dev/null": "regent",
-			"dpkg-deb --fsys-tarfile regent_*.deb | tar -xO ./usr/share/doc/regent/CHANGELOG.md":         "What to look at before an upgrade",
+			"dpkg-deb --fsys-tarfile regent_*.deb | tar -xO ./usr/share/doc/regent/CHANGELOG.md":         "# Changelog Before an upgrade",
 			"patronictl version": "patronictl version 4",
 			"patroni --version":  "patroni 4",
 		} {
