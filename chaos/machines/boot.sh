@@ -13,7 +13,11 @@ mkdir -p "$folder/changes" "$folder/work" "$folder/root"
 mount -t overlay overlay -o "lowerdir=$system,upperdir=$folder/changes,workdir=$folder/work" "$folder/root"
 cd "$folder/root"
 mount -t proc proc proc
-mount -t sysfs sysfs sys
+# The kernel's settings are those of the real machine, and systemd or a package would change them. Only the network's are its own.
+mount --bind proc/sys proc/sys
+mount --bind proc/sys/net proc/sys/net
+mount -o remount,bind,ro proc/sys
+mount -t sysfs -o ro sysfs sys
 mount -t cgroup2 cgroup2 sys/fs/cgroup
 mount -t tmpfs tmpfs dev
 for device in null zero full random urandom tty; do
