@@ -129,7 +129,7 @@ func TestARollingChangeThatIsStoppedAnywhereDoesEachStepOnce(t *testing.T) {
 					c.stalled = ""
 					says := "Success"
 					if last == "upgrade a" { // the last step was taken
-						says = "Nothing to do"
+						says = "or a setting that needs its restart\nSuccess"
 					}
 					c.does(c.T.Context(), change.resume, 0, says, change.steps...)
 				})

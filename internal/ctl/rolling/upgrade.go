@@ -50,9 +50,7 @@ func upgradeRolling(ctx context.Context, s *session.Session, timeout string, for
 	}
 	if len(left) == 0 {
 		s.App.Printf("Nothing to do: no agent of cluster %s has a new binary, or a setting that needs its restart\n", s.Name)
-		return nil
-	}
-	if err := r.confirm(ctx, force, "upgrade"); err != nil {
+	} else if err := r.confirm(ctx, force, "upgrade"); err != nil {
 		return err
 	}
 	for i, m := range left {
