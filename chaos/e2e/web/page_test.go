@@ -60,7 +60,7 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	for _, n := range replicas {
 		l.measures(n, saw)
 	}
-	says(t, l.regent(old, "why"), "^What: The agent doesn't answer.*\nWhy: .*\nDo: +Start it")
+	says(t, l.regent(old, "why"), "^What: The agent doesn't answer.*\nWhy: .*\nDo: +If it is down, start it")
 	says(t, l.regent(here, "incident"), change, old.Name()+" can't be asked: no agent listens")
 	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" became unreachable", old.Name()+` \| is creating the cluster`)
 
