@@ -51,6 +51,9 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 		s.App.Println("No member waits for a restart")
 		return nil
 	}
+	if err := r.awaitStartable(ctx, left); err != nil {
+		return session.Fail("%v. Nothing was restarted", err)
+	}
 	if err := r.announce(now, left); err != nil {
 		return err
 	}
@@ -191,6 +194,9 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 		return err
 	}
 	for left := plan.left(now); len(left) > 0; left = plan.left(now) {
+		if err := r.awaitStartable(ctx, left[:1]); err != nil {
+			return err
+		}
 		if err := plan.stands(ctx, r.Store); err != nil {
 			return err
 		}

@@ -26,6 +26,7 @@ type trio struct {
 	starts   map[string]int
 	upgraded map[string]bool
 	stalled  string // doesn't stream
+	broken   string // would not start again
 	old      string // knows no POST /upgrade
 	steps    []string
 	// then happens when a step has taken effect; an error is what the command gets for an answer.
@@ -64,6 +65,10 @@ func (c *trio) Call(_ context.Context, _, target string, body []byte) (int, []by
 			`{"state":"running","server_version":150004,"postmaster_start_time":"%d","xlog":{%q:9},"replication_state":%q}`,
 			c.starts[name], map[bool]string{true: "location", false: "received_location"}[name == c.leader],
 			map[bool]string{true: "streaming"}[name != c.stalled]), nil
+	case verb == "report" && name == c.broken:
+		return 200, []byte(`{"readiness":{"findings":[{"code":"would-not-start","cause":"a library is missing","remedy":"Install it"}]}}`), nil
+	case verb == "report":
+		return 200, []byte("{}"), nil
 	case verb == "switchover":
 		_, to, _ := strings.Cut(string(body), `"candidate": "`)
 		c.leader = to[:1]
@@ -174,5 +179,18 @@ func TestARollingChangeThatCannotWorkChangesNothing(t *testing.T) {
 		c.tag("b", `"nofailover":true`)
 		c.does(ctx, "restart demo a b --rolling --force", 1, "No member can take over from the leader a")
 		c.does(ctx, "restart demo b --rolling --force --pg-version 15.5", 0, "a leads", "restart b")
+	})
+}
+
+func TestARollingRestartSparesAServerThatWouldNotStart(t *testing.T) {
+	withTrio(t, func(c *trio) {
+		ctx := c.T.Context()
+		for _, c.broken = range []string{"a", "c"} {
+			c.does(ctx, "restart demo --rolling --force", 1, "a library is missing. Install it. Nothing was restarted")
+		}
+		c.broken, c.then = "", func(string) error { c.broken = "c"; return nil }
+		c.does(ctx, "restart demo --rolling --force", 1, "a library is missing", "restart b")
+		c.broken = ""
+		c.does(ctx, "restart demo --resume --force", 0, "Success", "restart b", "restart c", "switchover a")
 	})
 }
