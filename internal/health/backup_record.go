@@ -26,6 +26,8 @@ type BackupRun struct {
 	Repository string `json:"repository,omitempty"`
 	// Cause is why it failed, without secrets.
 	Cause string `json:"cause,omitempty"`
+	// Damage is the first thing that the tool has said of damaged pages in Member's data.
+	Damage string `json:"damage,omitempty"`
 }
 
 // clockSlack is how far in the future a run may be dated. One beyond that would hide all later runs, and every alarm.
@@ -35,7 +37,8 @@ const clockSlack = time.Hour
 func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
 	later := func(runs ...BackupRun) (last BackupRun) {
 		for _, run := range runs {
-			if run.Ended.After(last.Ended) && run.Ended.Sub(now) < clockSlack {
+			fuller := run.Ended.Equal(last.Ended) && run.Damage != "" // an earlier release passes a run on without that
+			if (run.Ended.After(last.Ended) || fuller) && run.Ended.Sub(now) < clockSlack {
 				last = run
 				last.Ended = last.Ended.UTC() // so that equal records compare equal
 			}

@@ -71,6 +71,9 @@ func (a *assessor) checkBackups() {
 	if !b.Good.Ended.IsZero() {
 		waited = max(b.Now.Sub(b.Good.Ended), 0)
 		a.Backups.Age, a.Backups.Summary = waited, fmt.Sprintf("The last good backup ended %s ago%s.", backupSpan(waited), b.Good.where())
+		if b.Good.Damage != "" {
+			a.Backups.Summary = fmt.Sprintf("The last backup ended %s ago%s, and has damaged pages.", backupSpan(waited), b.Good.where())
+		}
 		if !b.Good.Of(a.View) {
 			a.Backups.Summary += " It is not of the present data."
 		}
@@ -81,6 +84,7 @@ func (a *assessor) checkBackups() {
 	if a.Backups.MaxAge == 0 {
 		return
 	}
+	a.checkDamage(b.BackupRecord)
 	if f := b.Failed; f.Ended.After(b.Good.Ended) && f.Of(a.View) {
 		a.add(BackupFailed, Warning, "", fmt.Sprintf("The last backup failed %s ago%s.", backupSpan(b.Now.Sub(f.Ended)), f.where()), f.Cause,
 			"Fix the cause; `journalctl -u 'regent-backup*'` on that host has the tool's output. "+makeBackup)
@@ -100,6 +104,20 @@ func (a *assessor) checkBackups() {
 	case !a.Change.Held(): // no backup can be made before the cluster is opened
 		a.backupMissing(b.Good)
 	}
+}
+
+// checkDamage goes by the last backup that has read all pages, or by a later attempt that has found some damage.
+func (a *assessor) checkDamage(b BackupRecord) {
+	run := b.Good
+	if b.Failed.Ended.After(run.Ended) && b.Failed.Damage != "" {
+		run = b.Failed
+	}
+	if run.Damage == "" || !run.Of(a.View) {
+		return
+	}
+	a.add(DataDamaged, Critical, "", fmt.Sprintf("The last backup has found damaged pages%s.", run.where()), run.Damage,
+		fmt.Sprintf("Act before the clean backups expire. Switch over from %[1]s, and run `regent backup` on the new primary. "+
+			"If that finds no damage, check the disk of %[1]s and reinitialize it.", run.Member))
 }
 
 // backupMissing is for data without a backup, while the next one is not overdue yet.

@@ -49,6 +49,13 @@ var backupCases = []struct {
 		w.c.Backups, w.a.Backups.Since, w.b.Backups.Since = nil, hoursAgo(1), time.Time{}
 	}, "note backup-missing", "a is the primary. The present data has no backup"},
 	{"failed", func(w trio) { w.a.Backups.Failed = ranAgo(3) }, "warning backup-failed", "failed 3 hours ago on b. Cause: no room."},
+	{"damaged, which an earlier release drops", func(w trio) { w.a.Backups.Good, w.c.Backups.Good.Damage = ranAgo(20), "page 7" },
+		"critical data-damaged", "found damaged pages on b. Cause: page 7."},
+	{"damaged, then failed", func(w trio) { w.c.Backups.Good.Damage, w.a.Backups.Failed = "page 7", ranAgo(3) },
+		"critical data-damaged warning backup-failed", "20 hours ago on b, and has damaged pages"},
+	{"failed for damage", func(w trio) { w.a.Backups.Failed = ranAgo(3); w.a.Backups.Failed.Damage = "page 7" },
+		"critical data-damaged warning backup-failed", "page 7"},
+	{"damaged, then clean", func(w trio) { w.c.Backups.Good.Damage, w.a.Backups.Good = "page 7", ranAgo(1) }, "", "last good backup"},
 	{"failed, then good", func(w trio) { w.a.Backups.Failed = ranAgo(21) }, "", ""},
 	{"failed for long", func(w trio) { w.c.Backups.Good, w.a.Backups.Failed = ranAgo(50), ranAgo(2) },
 		"warning backup-failed warning backup-overdue", ""},
@@ -86,7 +93,7 @@ func TestBackupsAreAssessedFromAnyMembersRecord(t *testing.T) {
 		a := Assess(*w.Cluster)
 		var problems []string
 		for _, p := range a.Problems {
-			if strings.HasPrefix(string(p.Code), "backup-") {
+			if strings.HasPrefix(string(p.Code), "backup-") || p.Code == DataDamaged {
 				problems = append(problems, p.Severity.String(), string(p.Code))
 			}
 		}

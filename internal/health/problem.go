@@ -85,6 +85,7 @@ const (
 	BackupOverdue Code = "backup-overdue"
 	BackupMissing Code = "backup-missing"
 	BackupUnknown Code = "backup-unknown"
+	DataDamaged   Code = "data-damaged"
 )
 
 // The codes of a cluster with sites.

@@ -150,6 +150,13 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.scope }} has failed"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentbackupfailed
+      - alert: RegentDataDamaged
+        expr: max by (scope) (regent_cluster_problem{code=~"data-damaged"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A backup of {{ $labels.scope }} has found damaged pages"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentdatadamaged
       - alert: RegentNoRecentBackup
         expr: max by (scope) (regent_cluster_problem{severity="warning", code=~"backup-overdue|backup-missing|backup-unknown"})
         for: 30m
@@ -187,7 +194,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

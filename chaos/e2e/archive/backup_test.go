@@ -149,3 +149,25 @@ func (b *backedUp) story(works, broken, cause string) {
 	b.mustRegent("edit-config", "--force", "--replace", filepath.Join(b.primary.RunDir(), "restored.dynamic.json"))
 	b.answers(b.primary, "SHOW work_mem", "4711kB")
 }
+
+func TestABackupOfADamagedPageRaisesAnAlarm(t *testing.T) {
+	testset.OnlyAll(t)
+	b := newBackedUp(t)
+	b.repository("repo1-path=" + b.dir + "/repo")
+	b.start()
+	b.sql(b.primary, "CREATE TABLE rotten WITH (autovacuum_enabled = off) AS SELECT 1 AS n")
+	b.sql(b.primary, "CHECKPOINT")
+	file := filepath.Join(b.primary.DataDir(), b.sql(b.primary, "SELECT pg_relation_filepath('rotten')"))
+	page, err := os.ReadFile(file)
+	b.must(err)
+	copy(page[4000:], "rust")
+	b.must(os.WriteFile(file, page, 0o600))
+	b.night(b.primary)
+	b.serves("/metrics", `regent_cluster_problem{.*code="data-damaged"`, b.Nodes()...)
+	b.doctorSays(`backups .*damaged pages on ` + b.primary.Name() + `.*invalid page checksum`)
+
+	b.switchover(b.standbys()[0])
+	b.whole()
+	b.night(b.primary)
+	b.doctorSays(`ok +backups +the last good backup`)
+}

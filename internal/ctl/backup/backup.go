@@ -133,7 +133,7 @@ func (j *job) backUp(ctx context.Context) error {
 	began := time.Now()
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
 	run.Repository = j.repository()
-	if err := j.runTool(ctx); err != nil {
+	if run.Damage, err = j.runTool(ctx); err != nil {
 		return j.fail(ctx, run, err)
 	}
 	run.Ended = time.Now().UTC()
@@ -141,6 +141,9 @@ func (j *job) backUp(ctx context.Context) error {
 		return session.Fail("The backup is good, but could not be recorded: %v", err)
 	}
 	j.app.Printf("The backup of %s is done, after %s.\n", j.config.Scope, run.Ended.Sub(began).Round(time.Second))
+	if run.Damage != "" {
+		j.app.Printf("WARNING: the data of %s is damaged, and so is this backup. See `regent list`.\n", run.Member)
+	}
 	return nil
 }
 

@@ -304,3 +304,18 @@ func TestAnotherHostCanRecordItsBackup(t *testing.T) {
 	m.begin("--record").ends(1, "Nothing was recorded", 0)
 	m.begin("--record", "--first").ends(2, "Only one of", 0)
 }
+
+func TestDamagedPagesAreRecordedWhateverTheToolExitsWith(t *testing.T) {
+	const said = "invalid page checksum found in file base/5/16384 at page 0"
+	m := newMember(t, "printf 'WARN: "+said[:10]+"'; seq 9 >&2; echo '"+said[10:]+"'; seq 9999").start()
+	m.begin().ends(0, "the data of pg00 is damaged", 1)
+	m.configure("printf 'WARNING: checksum verification failed' >&2; false")
+	m.begin().ends(1, "has failed", 2)
+	if got := m.stored(); got.Good.Damage != said || got.Failed.Damage != "checksum verification failed" {
+		t.Errorf("recorded: %+v", got)
+	}
+	m.configure("echo checksum-page=y")
+	if m.begin().ends(0, "is done", 3); m.stored().Good.Damage != "" {
+		t.Errorf("recorded: %+v", m.stored())
+	}
+}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,25 +26,29 @@ const (
 	longestCause = 400
 )
 
-// runTool runs the command. Its error has the cause from the command's output.
-func (j *job) runTool(ctx context.Context) error {
+// runTool runs the command. Its error has the cause from the command's output. damage is what it has said of damaged pages.
+func (j *job) runTool(ctx context.Context) (damage string, err error) {
 	var last tail
+	var inOut, inErr damageWatch
 	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
 	cmd.Env = append(os.Environ(), "REGENT_FIRST_BACKUP="+map[bool]string{true: "yes"}[j.neverBefore])
 	cmd.Dir = "/"                                         // the user may have no access to the caller's directory
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = endWithin
-	err := runDrained(cmd, last.copying(j.app.Env.Out), last.copying(j.app.Env.Err))
+	err = runDrained(cmd, io.MultiWriter(&inOut, last.copying(j.app.Env.Out)), io.MultiWriter(&inErr, last.copying(j.app.Env.Err)))
+	if damage = cmp.Or(inOut.found(), inErr.found()); damage != "" {
+		damage = shorten(j.scrubbed(damage))
+	}
 	switch cause := last.cause(); {
 	case err == nil:
-		return nil
+		return damage, nil
 	case ctx.Err() != nil:
-		return errors.New("it was interrupted")
+		return damage, errors.New("it was interrupted")
 	case cause == "":
-		return fmt.Errorf("regent.backup.command: %w", err)
+		return damage, fmt.Errorf("regent.backup.command: %w", err)
 	default:
-		return fmt.Errorf("regent.backup.command: %w: %s", err, cause)
+		return damage, fmt.Errorf("regent.backup.command: %w: %s", err, cause)
 	}
 }
 

@@ -17,7 +17,7 @@ var topics = map[health.Code]string{
 	health.SlotLostChanges: "slots", health.SlotWouldBeLost: "slots", health.SlotUnread: "slots", health.SlotRetainsWAL: "slots",
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",
 	health.BackupFailed: "backups", health.BackupOverdue: "backups", health.BackupMissing: "backups", health.BackupUnknown: "backups",
-	health.StoreUnreachable: "store", health.StoreDegraded: "store",
+	health.DataDamaged: "backups", health.StoreUnreachable: "store", health.StoreDegraded: "store",
 	health.PoolerMissing: "poolers", health.PoolerFailing: "poolers", health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
 	health.WatchdogBroken: "watchdog", health.MaintenanceMode: "fencing", health.FencingOff: "fencing",
 	health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",

@@ -155,6 +155,11 @@ tests:
       - {expr: *firing, eval_time: 4m}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentBackupFailed"}', value: 1}]}
   - interval: 1m
+    input_series:
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="data-damaged",severity="critical"}', values: 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentDataDamaged"}', value: 1}]}
+  - interval: 1m
     input_series: # the note of a new cluster does not count, and a change of the reporting member does not start the wait again
       - {series: 'regent_cluster_problem{scope="s",instance="a",code="backup-missing",severity="note"}', values: 1x39 stale}
       - {series: 'regent_cluster_problem{scope="s",instance="a",code="backup-overdue",severity="warning"}', values: _x40 1x9 stale}
