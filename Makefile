@@ -198,9 +198,10 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 	etcd3) server=(--server "$$(scripts/etcd-server.sh)");; \
 	consul) server=(--server "$$(scripts/consul-server.sh)");; \
 	esac; exec bin/regent-chaos walk --store '$(STORE)' --for $(MINUTES)m "$${server[@]}" $(ARGS)
-figures: build ## Regent, Patroni and bare PostgreSQL, into docs/reference/performance.md and the README (ARGS=--render)
+# --again builds nothing: the pages that the run has written would give the binaries another version.
+figures: $(if $(findstring --again,$(ARGS)),,build) ## Regent, Patroni and bare PostgreSQL, into docs/reference/performance.md and the README (ARGS=--render)
 	@scripts/setup.sh servers
-	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . $(ARGS)
+	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . --runs 3 --long-runs 1 --hurry-after 38m $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, and an idle agent's memory and CPU, beside their goals, into bin/bench.md
 	@$(call have,regent-chaos); exec bin/regent-chaos bench --report bin/bench.md $(ARGS)
 bench-sites: setup build ## 30 minutes of the production profile across sites without a fault, into bin/bench-sites-production.md

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/internal/installed"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -105,6 +106,9 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	if o.RestoreDelay > 0 {
 		addSlowArchive(&set, filepath.Join(dir, "archive"), o.RestoreDelay)
 	}
+	if o.Installed {
+		installed.Prepare(&set)
+	}
 	if len(o.Ways) > 0 {
 		if l.app, err = ways.New(o.Ways, &set); err != nil {
 			return l, err
@@ -118,17 +122,9 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	if err != nil {
 		return l, err
 	}
-	for _, n := range l.Cluster.Nodes() {
-		if err := l.installLauncher(n); err != nil {
-			return l, err
-		}
-	}
-	var writer workload.WriterConfig
-	if o.RemoteWriter > 0 {
-		if l.Site == nil || l.Stores == nil {
-			return l, errors.New("the writer needs the host of a server of the store")
-		}
-		writer.PerHost, writer.Dial = o.RemoteWriter, l.Site.Host(l.Stores.Members[0].Name()).DialContext
+	writer, err := l.writer()
+	if err = errors.Join(err, l.configure(ctx, set)); err != nil {
+		return l, err
 	}
 	l.load = arena.NewLoad(l.Cluster, writer)
 	if !o.OneWriter {
@@ -145,10 +141,38 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		defer cancel()
 		err = l.app.Start(starting, l.Site)
 	}
+	if o.Installed && err == nil {
+		err = installed.FirstBackup(ctx, l.Cluster, o.Bin)
+	}
 	if l.Profile == nil || err != nil {
 		return l, err
 	}
 	return l, l.Profile.Start(ctx, production.Table{Name: workload.Table, Key: "seq"})
+}
+
+// configure completes the members' files.
+func (l *lab) configure(ctx context.Context, set sandbox.Options) (err error) {
+	if l.o.Installed {
+		return installed.Configure(ctx, l.Cluster, set)
+	}
+	for _, n := range l.Cluster.Nodes() {
+		err = errors.Join(err, l.installLauncher(n))
+	}
+	return err
+}
+
+// writer says from which host the writer connects.
+func (l *lab) writer() (w workload.WriterConfig, err error) {
+	host := hosts.Application
+	switch {
+	case l.o.RemoteWriter <= 0:
+		return w, nil
+	case l.Site != nil && l.Stores != nil:
+		host = l.Stores.Members[0].Name()
+	case l.app == nil:
+		return w, errors.New("the writer needs the host of a server of the store, or of the application")
+	}
+	return workload.WriterConfig{PerHost: l.o.RemoteWriter, Dial: l.Site.Host(host).DialContext}, nil
 }
 
 // addSlowArchive archives the WAL into a directory that is as slow to read as an object store.

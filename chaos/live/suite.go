@@ -50,12 +50,14 @@ type Options struct {
 	// OneWriter leaves out the writers on the members' hosts, whose load would lengthen an outage.
 	OneWriter bool
 	// RemoteWriter, if set, puts the writer on the store's host, so that a member that is cut off is cut off from it too. The writer
-	// tries each member for that long.
+	// tries each member for that long. With the embedded store, it is on the application's host.
 	RemoteWriter time.Duration
 	// Ways, if set, adds an application on a host of its own, which connects in these ways. Bin must also hold ways.ManualFiles.
 	Ways []ways.Way
 	// RestoreDelay, if set, adds a WAL archive in which each restore_command takes that long.
 	RestoreDelay time.Duration
+	// Installed gives the members the files of `regent init`, with their timings. It needs hosts and the embedded store.
+	Installed bool
 	// Once plays a script only once, also if the host was too busy to watch it.
 	Once bool
 	// KeepSettings leaves a script's settings in the dynamic configuration, for the next script.

@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +24,9 @@ import (
 // resultsFile has the published figures, from the root of a checkout.
 const resultsFile = "docs/reference/performance.json"
 
+// unfinished is the value of --again for all cells that failed or are missing.
+const unfinished = "failed"
+
 type figuresFlags struct {
 	place
 	storeChoice
@@ -37,9 +41,10 @@ func figuresCommand() *cobra.Command {
 	f := figuresFlags{storeChoice: storeChoice{store: string(sandbox.Etcd3Store)}}
 	cmd := &cobra.Command{
 		Use: "figures", Short: "Measure the manual's table: Regent, Patroni and bare PostgreSQL in one run", Args: cobra.NoArgs,
-		Long: "Measure how long each event stops writes, on an empty and on a busy database. Print the tables, and Regent's goals.\n" +
+		Long: "Measure how long each event stops writes, and what the agents cost as a database grows. Print the tables, and Regent's goals.\n" +
 			"The application's clients follow docs/connect.md, in the checkout of --write or in the working directory.\n" +
 			"Without that page, only the figures at the server are measured.\n" +
+			"--again needs the binaries of the run that it completes. `--again " + unfinished + "` chooses all failed and missing cells.\n" +
 			"The exit code is 1 if a trial failed. The table is written all the same. A missed goal does not change the exit code.",
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context()) },
 	}
@@ -78,6 +83,9 @@ func (f *figuresFlags) run(ctx context.Context) (err error) {
 	if manual := bench.FiguresFiles(f.root); exists(manual[0]) {
 		f.also = append(f.also, manual...)
 	}
+	if f.again != "" && f.root != "" {
+		f.also = append(f.also, filepath.Join(f.root, resultsFile))
+	}
 	outputs := map[string]func([]byte) error{}
 	if f.root != "" && f.only == "" {
 		for _, s := range new(bench.Figures).Sections() { // fail now, and not after the run
@@ -103,8 +111,12 @@ func (f *figuresFlags) section(page, name string) report {
 }
 
 // kept returns the checkout's results.
-func (f *figuresFlags) kept() (r bench.Figures, err error) {
-	text, err := os.ReadFile(filepath.Join(f.root, resultsFile))
+func (f *figuresFlags) kept() (bench.Figures, error) {
+	return readFigures(filepath.Join(f.root, resultsFile))
+}
+
+func readFigures(file string) (r bench.Figures, err error) {
+	text, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(text, &r)
 	}
@@ -130,17 +142,47 @@ func (f *figuresFlags) publish(text []byte) error {
 		r, err = f.kept()
 		r.Replace(later)
 	}
-	if err != nil {
+	if err = errors.Join(err, r.OneBuild()); err != nil {
 		return err
 	}
 	return errors.Join(saveFigures(r, filepath.Join(f.root, resultsFile)), f.renderPages(r))
 }
 
+// renderPages writes the tables, and prints the goals.
 func (f *figuresFlags) renderPages(r bench.Figures) (err error) {
+	if err := r.OneBuild(); err != nil {
+		return err
+	}
 	for _, s := range r.Sections() {
 		err = errors.Join(err, f.section(s.Page, s.Name).write(s.Text))
 	}
+	chaos.Printf(os.Stdout, "\n%s", r.Goals())
+	if left := r.Unfinished(); len(left) > 0 {
+		chaos.Printf(os.Stdout, "\n`--again %s` measures what failed or is missing: %s\n", unfinished, strings.Join(left, ", "))
+	}
 	return err
+}
+
+// digest identifies the build of the agent and the keeper.
+func digest(bin string) (string, error) {
+	agent, err := os.ReadFile(filepath.Join(bin, "regent"))
+	keeper, unread := os.ReadFile(filepath.Join(bin, "regent-keeper"))
+	return fmt.Sprintf("%.8x", sha256.Sum256(append(agent, keeper...))), errors.Join(err, unread)
+}
+
+// chosen returns the cells to measure. It refuses to complete the results of another build, whose copy is in bin.
+func (f *figuresFlags) chosen(now bench.Figures, bin string) (string, error) {
+	if f.again == "" || f.root == "" {
+		return cmp.Or(f.only, f.again), nil
+	}
+	kept, err := readFigures(filepath.Join(bin, filepath.Base(resultsFile)))
+	if err = cmp.Or(err, kept.SameBuild(now)); err != nil || f.again != unfinished {
+		return f.again, err
+	}
+	if left := kept.Unfinished(); len(left) > 0 {
+		return strings.Join(left, ","), nil
+	}
+	return "", errors.New("no cell has failed or is missing")
 }
 
 func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
@@ -150,8 +192,15 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 	}
 	began := time.Now()
 	r := bench.Figures{Machine: thisMachine(ctx, b), Patroni: strings.Replace(programVersion(ctx, patroni), "patroni", "Patroni", 1)}
+	if r.Build, err = digest(b.Bin); err != nil {
+		return err
+	}
+	only, err := f.chosen(r, b.Bin)
+	if err != nil {
+		return err
+	}
 	o := bench.FiguresOptions{
-		Options: options(b, timings{}, f.place), Short: f.short, Long: f.long, Only: cmp.Or(f.only, f.again), Hurry: began.Add(f.hurry),
+		Options: options(b, timings{}, f.place), Short: f.short, Long: f.long, Only: only, Hurry: began.Add(f.hurry),
 		Manual: exists(filepath.Join(b.Bin, filepath.Base(bench.FiguresFiles("")[0]))),
 		Save:   func() error { return saveFigures(r, filepath.Join(b.Dir, filepath.Base(resultsFile))) },
 	}
@@ -159,9 +208,13 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 	if err = r.Measure(ctx, o); len(r.Cells) == 0 {
 		return errors.Join(err, errors.New("no cell was measured"))
 	}
-	sections := r.Sections()
-	for _, s := range sections[:len(sections)-1] { // the README's table has nothing new
-		chaos.Printf(os.Stdout, "\n%s", s.Text)
+	for _, s := range r.Sections() {
+		if s.Page != "README.md" { // its tables have nothing new
+			chaos.Printf(os.Stdout, "\n%s", s.Text)
+		}
+	}
+	if f.root == "" || f.only != "" { // otherwise they come with the pages
+		chaos.Printf(os.Stdout, "\n%s", r.Goals())
 	}
 	chaos.Printf(os.Stdout, "\nThe run took %s.\n", time.Since(began).Round(time.Second))
 	if failed := r.Failed(); len(failed) > 0 {

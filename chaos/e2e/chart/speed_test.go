@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/procs"
 )
 
-// These benchmarks fail if they miss their goal. docs/reference/performance.md has the figures.
+// These benchmarks fail if they miss their goal.
 
 const podGoal = 2 * time.Second
 

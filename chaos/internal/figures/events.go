@@ -2,8 +2,10 @@ package figures
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
@@ -11,8 +13,9 @@ import (
 
 // The subjects of the comparison, and the databases.
 const (
-	regent, patroni, bare = "Regent", "Patroni", "bare PostgreSQL"
-	empty, busy, archived = "empty", "busy", "archived"
+	regent, patroni, bare            = "Regent", "Patroni", "bare PostgreSQL"
+	empty, busy, archived            = "empty", "busy", "archived"
+	installed, grown, sick, diverged = "init", "growth", "sick", "diverged"
 )
 
 const (
@@ -32,19 +35,27 @@ type event struct {
 	floor string
 	// probe replaces the steps in a row that measures no outage.
 	probe func(context.Context, *live.Session) (map[string]float64, error)
+	// alone replaces them in a row that creates its own cluster.
+	alone func(context.Context, rig.Options) trials.Trial
+	// onlyRegent is set if Patroni is not measured.
+	onlyRegent bool
 }
 
 // The events that goals refer to.
 const (
-	switchover, stop = "switchover", "stop"
-	silentHost       = "ways-host"
-	rate, memory     = "ways-rate", "ways-memory"
+	switchover, stop       = "switchover", "stop"
+	silentHost             = "ways-host"
+	rate, memory           = "ways-rate", "ways-memory"
+	cost, sessions, rewind = "cost", "sessions", "rewind"
 )
 
 const (
 	writes = "; " + trials.Writes
 	// The cable goes first, so that no connection is closed or refused.
 	hostDies = "cut primary from everything; kill node of primary" + writes + "; wait 500ms; heal primary; start agent of primary"
+	killed   = "kill node of primary" + writes + "; start agent of primary"
+	// inQuorum changes nothing after regent init. It tells the judge what is promised.
+	inQuorum = "settings synchronous_mode=quorum; "
 	// asAfterInit are the modes that regent init turns on, except that it chooses a quorum.
 	asAfterInit = "settings synchronous_mode=true failsafe_mode=true regent.takeover_in_failsafe=true; "
 )
@@ -77,8 +88,7 @@ func changes() []event {
 	return []event{
 		{name: "ways-switchover", title: "Switchover", steps: asAfterInit + trials.Switchover + writes},
 		{name: "ways-stop", title: "The primary's agent is stopped", steps: asAfterInit + trials.StopAgent},
-		{name: "ways-killed", title: "All processes of the primary are killed",
-			steps: asAfterInit + "kill node of primary" + writes + "; start agent of primary"},
+		{name: "ways-killed", title: "All processes of the primary are killed", steps: asAfterInit + killed},
 		{name: silentHost, title: "The primary's host dies silently", steps: asAfterInit + hostDies},
 	}
 }
@@ -107,25 +117,66 @@ func costs() []event {
 	}
 }
 
-// part is the events that share one cluster for each subject.
+// installedEvents are for the cluster that regent init makes.
+func installedEvents() []event {
+	return []event{
+		{name: switchover, title: "Switchover", steps: inQuorum + trials.Switchover + writes},
+		{name: "killed", title: "All processes of the primary are killed", steps: inQuorum + killed},
+		{name: "host", title: "The primary's host dies silently", steps: inQuorum + hostDies},
+	}
+}
+
+// installedCost must come last, because it ends the judge's clients.
+func installedCost() event {
+	return event{name: cost, probe: func(ctx context.Context, s *live.Session) (map[string]float64, error) {
+		s.StopClients()
+		return rig.Cost(ctx, s.Cluster(), nil, longWindow)
+	}}
+}
+
+func sickEvents() []event {
+	with := func(delay time.Duration, planned bool) func(context.Context, rig.Options) trials.Trial {
+		return func(ctx context.Context, o rig.Options) trials.Trial { return o.SickArchive(ctx, delay, planned) }
+	}
+	return []event{
+		{name: "killed-slow", title: "The primary is killed, and each `restore_command` takes 3 s", alone: with(3*time.Second, false)},
+		{name: "killed-hangs", title: "The primary is killed, and `restore_command` hangs", alone: with(time.Hour, false), onlyRegent: true},
+		{name: "switchover-hangs", title: "Switchover, while `restore_command` hangs", alone: with(time.Hour, true), onlyRegent: true},
+	}
+}
+
+func rewindEvent() event {
+	return event{name: rewind, alone: func(ctx context.Context, o rig.Options) trials.Trial { return o.Rewind(ctx) }}
+}
+
+// part is events that one subject goes through before the next. They share a cluster, unless they create their own.
 type part struct {
 	database string
 	events   []event
 	long     bool
-	// allWays is for Regent alone, with the default timings. The other parts have one way, and the timings of live.Beside.
+	// allWays is for Regent alone, with the default timings. The other parts have one way.
 	allWays bool
-	// overhead has the default timings, no application, and one trial for each event.
-	overhead bool
 }
 
-// parts are in the order in which they run. Those that no goal depends on come last, when the run may have to hurry.
-func parts() []part {
+// compared are the parts of the comparison of outages. They have the timings of live.Beside.
+func compared() []part {
 	return []part{
 		{database: empty, events: shortEvents()},
 		{database: archived, events: archiveEvents()},
-		{database: empty, events: append(append(changes(), absences()...), costs()...), allWays: true},
-		{database: empty, events: overheads(), overhead: true},
 		{database: empty, events: longEvents(), long: true},
-		{database: busy, events: shortEvents()},
+		{database: busy, events: shortEvents()[:1]},
 	}
+}
+
+// parts are in the order in which they run. Those with several trials come last, when the run may have to hurry.
+func parts() []part {
+	all := []part{
+		{database: installed, events: append(installedEvents(), installedCost())},
+		{database: diverged, events: []event{rewindEvent()}},
+		{database: sick, events: sickEvents()},
+	}
+	for _, e := range growthEvents() { // both agents use a size's data before the next is made
+		all = append(all, part{database: grown, events: []event{e}})
+	}
+	return append(append(all, compared()...), part{database: empty, events: slices.Concat(changes(), absences(), costs()), allWays: true})
 }

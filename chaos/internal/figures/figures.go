@@ -1,14 +1,16 @@
 // Package figures is the benchmark of docs/reference/performance.md: how long each event stops an application's writes with Regent,
-// with Patroni and with PostgreSQL alone, and in each way to connect.
+// with Patroni and with PostgreSQL alone, and in each way to connect. It also measures what the agents cost as a database grows.
 package figures
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
@@ -20,7 +22,9 @@ type Results struct {
 	Machine reporting.Machine `json:"machine"`
 	// Patroni is its name with its version.
 	Patroni string `json:"patroni"`
-	Cells   []Cell `json:"cells"`
+	// Build is a digest of regent and regent-keeper. Their version does not tell two changed trees apart.
+	Build string `json:"build,omitempty"`
+	Cells []Cell `json:"cells"`
 }
 
 // Cell holds the trials of one event, on one database, for one subject.
@@ -29,7 +33,7 @@ type Cell struct {
 	Database string  `json:"database"`
 	Subject  string  `json:"subject"`
 	Trials   []Trial `json:"trials"`
-	// Again is set if the cell is from a later run than the others.
+	// Again is set if the cell is from other binaries than the rest. Such results are not published.
 	Again *reporting.Machine `json:"measured_again,omitempty"`
 }
 
@@ -66,8 +70,8 @@ type Options struct {
 	Save func() error
 }
 
-// trialWithin limits a trial, with the creation of its cluster.
-const trialWithin = 150 * time.Second
+// These limit a trial, with the creation of its cluster and of its data.
+const trialWithin, growthWithin = 150 * time.Second, 8 * time.Minute
 
 // Measure adds a cell for everything that it is to measure. A trial that fails is noted in its cell, and the run goes on.
 func (r *Results) Measure(ctx context.Context, o Options) error { return trials.Run(ctx, r.cases(o)) }
@@ -79,31 +83,57 @@ func (r *Results) cases(o Options) (cases []trials.Case) {
 			for _, e := range p.events {
 				cell := Cell{Event: e.name, Database: p.database, Subject: subject}
 				chosen := slices.ContainsFunc(strings.Split(o.Only, ","), func(s string) bool { return strings.Contains(cell.name(), s) })
-				if !chosen || subject == bare && e.floor == "" || p.allWays && (subject != regent || !o.Manual) {
-					continue
+				if chosen && r.applies(p, e, subject, o.Manual) {
+					cases = append(cases, r.caseOf(o, p, e, cell, on))
 				}
-				c := trials.Case{
-					Name: cell.name(), On: on, Steps: o.steps(e, subject), Probe: e.probe, Trials: o.Short, Within: trialWithin, Hurry: o.Hurry,
-					Planned: subject == regent && (e.name == switchover || e.name == stop),
-					Done: func(all []trials.Trial) error {
-						for _, t := range all {
-							cell.Trials = append(cell.Trials, Trial{t.Outage, t.Lost, t.Two, t.Clients, t.Handover, t.Values, t.Failure(), t.Load})
-						}
-						r.Cells = append(r.Cells, cell)
-						return o.Save()
-					},
-				}
-				switch {
-				case p.long:
-					c.Trials = o.Long
-				case p.overhead:
-					c.Trials, c.Within = 1, overheadWithin
-				}
-				cases = append(cases, c)
 			}
 		}
 	}
 	return cases
+}
+
+// applies reports whether an event is measured for a subject.
+func (r *Results) applies(p part, e event, subject string, manual bool) bool {
+	switch {
+	case p.allWays || p.database == installed:
+		return subject == regent && manual
+	case subject == bare:
+		return e.floor != ""
+	case subject == patroni:
+		lacksQuorum := strings.HasPrefix(r.Patroni, "Patroni 2.") || strings.HasPrefix(r.Patroni, "Patroni 3.")
+		return !e.onlyRegent && (p.database != sick || !lacksQuorum)
+	default:
+		return true
+	}
+}
+
+func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *trials.Cluster) trials.Case {
+	c := trials.Case{
+		Name: cell.name(), On: on, Steps: o.steps(e, cell.Subject), Probe: e.probe, Trials: o.Short, Within: trialWithin, Hurry: o.Hurry,
+		Planned: cell.Subject == regent && (e.name == switchover || e.name == stop),
+		Done: func(all []trials.Trial) error {
+			for _, t := range all {
+				cell.Trials = append(cell.Trials, Trial{t.Outage, t.Lost, t.Two, t.Clients, t.Handover, t.Values, t.Failure(), t.Load})
+			}
+			r.Cells = append(r.Cells, cell)
+			return o.Save()
+		},
+	}
+	switch {
+	case p.long:
+		c.Trials = o.Long
+	case e.alone != nil:
+		c.Trials = 1
+		c.Alone = func(ctx context.Context) trials.Trial {
+			return e.alone(ctx, rig.Options{Options: on.Options, Program: on.Program})
+		}
+	case e.name == cost:
+		c.Trials = 1
+	}
+	if p.database == grown {
+		c.Within = growthWithin
+	}
+	return c
 }
 
 func (o Options) cluster(p part, subject string) *trials.Cluster {
@@ -119,8 +149,9 @@ func (o Options) cluster(p part, subject string) *trials.Cluster {
 	case p.allWays:
 		c.Pace, c.Ways = live.Slow, ways.All()
 		c.First = asAfterInit + "wait ttl" // in failsafe mode, an agent takes nothing over so soon after its first start
-	case p.overhead:
-		c.Pace, c.Ways = live.Slow, nil
+	case p.database == installed:
+		c.Store, c.Installed, c.RemoteWriter = sandbox.RaftStore, true, perHost
+		c.First = inQuorum + "wait 1ms"
 	case p.long:
 		c.RemoteWriter = perHost
 	case p.database == archived:
@@ -143,10 +174,43 @@ func (o Options) steps(e event, subject string) string {
 	return strings.ReplaceAll(e.steps, writes, writes+"; wait for the application writes within 30s")
 }
 
-// Replace takes over the cells of a later run, and marks them as such.
+// Replace takes over the cells of a later run. It marks them if that run had other binaries.
 func (r *Results) Replace(later Results) {
 	for _, c := range later.Cells {
-		c.Again = &later.Machine
+		if r.SameBuild(later) != nil {
+			c.Again = &later.Machine
+		}
 		r.Cells = append(slices.DeleteFunc(r.Cells, func(old Cell) bool { return old.name() == c.name() }), c)
 	}
+}
+
+// SameBuild returns an error unless both runs have the same agents, PostgreSQL and processors.
+func (r Results) SameBuild(later Results) error {
+	describe := func(r Results) string {
+		return fmt.Sprintf("Regent's build %q, %s and %s on %d × %s", r.Build, r.Patroni, r.Machine.Postgres, r.Machine.Cores, r.Machine.CPU)
+	}
+	if r.Build == "" || describe(r) != describe(later) {
+		return fmt.Errorf("the kept results are of %s, and this is %s: use the same binaries, or measure all cells", describe(r), describe(later))
+	}
+	return nil
+}
+
+// OneBuild returns an error if a cell is from other binaries than the rest.
+func (r Results) OneBuild() error {
+	for _, c := range r.Cells {
+		if c.Again != nil {
+			return fmt.Errorf("the results mix builds: %s is of Regent %s; measure all cells again", c.name(), c.Again.Regent)
+		}
+	}
+	return nil
+}
+
+// Unfinished returns the names of the cells that are missing, or have a failed trial.
+func (r Results) Unfinished() (names []string) {
+	for _, want := range r.cases(Options{Manual: true}) {
+		if !slices.ContainsFunc(r.Cells, func(c Cell) bool { return c.name() == want.Name && len(c.Trials) > 0 && c.failures() == 0 }) {
+			names = append(names, want.Name)
+		}
+	}
+	return names
 }

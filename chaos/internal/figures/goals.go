@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
@@ -34,12 +35,13 @@ func (g goal) row() string {
 	return fmt.Sprintf("| %s | %s | %s | %s |\n", g.what, g.want, g.got, verdict)
 }
 
-func (r Results) goalTable() []byte {
+// Goals compares the figures with Regent's goals. It is for developers, and on no page.
+func (r Results) Goals() []byte {
 	text := []byte("| What | Goal | Measured | Verdict |\n|---|---|---|---|\n")
-	for _, g := range slices.Concat(r.switchoverGoals(), r.routerGoals(), r.costGoals()) {
+	for _, g := range slices.Concat(r.growthGoals(), r.switchoverGoals(), r.routerGoals(), r.costGoals()) {
 		text = append(text, g.row()...)
 	}
-	for _, database := range []string{empty, archived} {
+	for _, database := range []string{empty, archived, installed} {
 		var steps trials.Breakdown
 		for _, t := range r.cell(regent, database, switchover).Trials {
 			steps = append(steps, t.Handover)
@@ -62,13 +64,37 @@ func ratio(a, b Cell) (float64, string) {
 
 func (r Results) switchoverGoals() []goal {
 	slow := []Cell{r.cell(patroni, archived, switchover), r.cell(regent, archived, switchover)}
-	plain := []Cell{r.cell(regent, empty, switchover), r.cell(bare, empty, switchover)}
-	faster, fasterText := ratio(slow[0], slow[1])
-	slower, slowerText := ratio(plain[0], plain[1])
-	return []goal{
-		{archiveEvents()[0].title, "5 × faster than Patroni", fasterText, faster >= 5, slow},
-		{"Switchover without an archive", "1.4 × bare PostgreSQL", slowerText, slower <= 1.4, plain},
+	faster, text := ratio(slow[0], slow[1])
+	return []goal{{archiveEvents()[0].title, "5 × faster than Patroni", text, faster >= 5, slow}}
+}
+
+// atMost is the goal that a's figure is at most so many times b's.
+func atMost(what string, times float64, whose string, a, b Cell, figure func(Cell) float64) goal {
+	x, y := figure(a), figure(b)
+	return goal{what, fmt.Sprintf("%g × %s", times, whose), fmt.Sprintf("%.2f ×: %.1f and %.1f", x/y, x, y), x <= times*y, []Cell{a, b}}
+}
+
+func (r Results) growthGoals() []goal {
+	beside := func(what string, times float64, database, event string, figure func(Cell) float64) goal {
+		return atMost(what, times, "Patroni's", r.cell(regent, database, event), r.cell(patroni, database, event), figure)
 	}
+	value := func(name string) func(Cell) float64 { return func(c Cell) float64 { return c.value(name) } }
+	goals := []goal{
+		beside("A synchronous leader's CPU time", 3, grown, cost, Cell.cpu),
+		beside("The same with all else that PostgreSQL does", 3, grown, cost, func(c Cell) float64 { return c.cpu() + c.value(rig.OtherCPU) }),
+	}
+	for _, d := range dimensions() {
+		usual, tenfold := d.events()
+		what, c := "CPU time with "+tenfold.title, r.cell(regent, grown, tenfold.name)
+		if files := c.value(rig.TempFiles); d.name == sessions {
+			goals = append(goals, beside(what, 3, grown, tenfold.name, Cell.cpu),
+				goal{"Temporary files with " + tenfold.title, "none", fmt.Sprint(files), files == 0, []Cell{c}})
+		} else {
+			goals = append(goals, atMost(what, 1.5, "that with "+usual.title, c, r.cell(regent, grown, usual.name), Cell.cpu))
+		}
+	}
+	return append(goals, beside("MiB that a rewind fetches", 1.1, diverged, rewind, value(rig.Fetched)),
+		beside("Requests to etcd in a minute", 2, grown, cost, value(rig.Requests)))
 }
 
 func (r Results) routerGoals() (goals []goal) {
@@ -102,7 +128,7 @@ func (r Results) routerGoals() (goals []goal) {
 func (c Cell) value(name string) float64 {
 	var all []float64
 	for _, t := range c.Trials {
-		if t.Failure == "" {
+		if t.Values != nil {
 			all = append(all, t.Values[name])
 		}
 	}

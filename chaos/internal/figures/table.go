@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 )
@@ -118,29 +118,53 @@ type Section struct {
 	Text       []byte
 }
 
-// Sections returns all tables. The README's comes last.
+// Sections returns all tables. The README's come last.
 func (r Results) Sections() []Section {
 	const page = "docs/reference/performance.md"
 	return []Section{
-		{page, "run", r.run()}, {page, "ways", r.byWay()}, {page, "outages", r.comparison()}, {page, "goals", r.goalTable()},
-		{page, "overhead", r.overheadTable()}, {"README.md", "outages", r.short()},
+		{page, "run", fmt.Appendln(nil, r.Machine)}, {page, "init", r.installedTable(false)}, {page, "ways", r.byWay()},
+		{page, "router", r.routerTable()}, {page, "outages", r.comparison()}, {page, "archive", r.sickTable()},
+		{page, "overhead", r.costTable()}, {page, "growth", r.growthTable()}, {page, "rewind", r.rewindTable()},
+		{"README.md", "init", r.installedTable(true)}, {"README.md", "outages", r.short()},
 	}
 }
 
-// run says where and when the figures were measured.
-func (r Results) run() []byte {
-	text := fmt.Appendln(nil, r.Machine)
-	later := map[string][]string{}
-	for _, c := range r.Cells {
-		if c.Again != nil {
-			run := fmt.Sprintf("on %s with Regent %s", c.Again.Date, c.Again.Regent)
-			later[run] = append(later[run], "`"+c.name()+"`")
-		}
+// installedTable is for the cluster of regent init. The short form has its cost too.
+func (r Results) installedTable(short bool) []byte {
+	text := []byte("| Event | Outage |\n|---|---|\n")
+	for _, e := range installedEvents() {
+		text = fmt.Appendf(text, "| %s | %s |\n", e.title, r.cell(regent, installed, e.name).text(ways.MultiHost, short))
 	}
-	for _, run := range slices.Sorted(maps.Keys(later)) {
-		text = fmt.Appendf(text, "\nThese cells are from one later run, %s: %s.\n", run, strings.Join(later[run], ", "))
+	if c := r.cell(regent, installed, cost); short {
+		text = fmt.Appendf(text, "\nThe cost of the leader's agent, with PostgreSQL's work for it, is %s.\n",
+			c.figure("%.1f%% of a core. The agent and its keeper have %.0f MiB of memory", c.cpu()/10, c.value(rig.Resident)))
 	}
 	return text
+}
+
+func (r Results) routerTable() []byte {
+	rates, held := r.cell(regent, empty, rate), r.cell(regent, empty, memory)
+	of := func(c Cell, w ways.Way) string { return c.figure("%.0f", c.value(string(w))) }
+	return fmt.Appendf(nil, "| What | Router | HAProxy |\n|---|---|---|\n| `pgbench -S`, in transactions a second | %s | %s |\n"+
+		"| Memory with %d idle sessions, in MiB | %s | |\n", of(rates, ways.Router), of(rates, ways.HAProxy), idleSessions, of(held, ways.Router))
+}
+
+func (r Results) sickTable() []byte {
+	text := fmt.Appendf(nil, "| Event | Regent | %s |\n|---|---|---|\n", r.Patroni)
+	for _, e := range sickEvents() {
+		theirs := ""
+		if !e.onlyRegent {
+			theirs = r.cell(patroni, sick, e.name).once()
+		}
+		text = fmt.Appendf(text, "| %s | %s | %s |\n", e.title, r.cell(regent, sick, e.name).once(), theirs)
+	}
+	return text
+}
+
+func (r Results) rewindTable() []byte {
+	a, b := r.cell(regent, diverged, rewind), r.cell(patroni, diverged, rewind)
+	return fmt.Appendf(nil, "| Changed pages | Regent fetches | %s fetches |\n|---|---|---|\n| %d MiB | %s | %s |\n",
+		r.Patroni, rig.ChangedMiB, a.figure("%.0f MiB", a.value(rig.Fetched)), b.figure("%.0f MiB", b.value(rig.Fetched)))
 }
 
 func (r Results) byWay() []byte {
@@ -164,7 +188,7 @@ func (r Results) byWay() []byte {
 func (r Results) comparison() []byte {
 	var w bytes.Buffer
 	reporting.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
-	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.overhead }) {
+	for _, p := range compared() {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, false) }
 			floor := ""
@@ -181,7 +205,7 @@ func (r Results) comparison() []byte {
 func (r Results) short() []byte {
 	var w bytes.Buffer
 	reporting.Printf(&w, "| Event | Regent | %s, no watchdog |\n|---|---|---|\n", r.Patroni)
-	for _, p := range slices.DeleteFunc(parts(), func(p part) bool { return p.allWays || p.overhead || p.database == busy }) {
+	for _, p := range slices.DeleteFunc(compared(), func(p part) bool { return p.database == busy }) {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, true) }
 			reporting.Printf(&w, "| %s | %s | %s |\n", e.title, text(regent), text(patroni))

@@ -3,10 +3,12 @@ package figures
 import (
 	"encoding/json"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 )
@@ -37,7 +39,7 @@ func TestACellSaysHowManyTrialsItHasAndHidesNoHarm(t *testing.T) {
 
 func TestEveryEventIsAScript(t *testing.T) {
 	for _, c := range new(Results).cases(Options{Manual: true}) {
-		if _, err := live.Compose(c.Name, c.Steps); err != nil && c.Probe == nil {
+		if _, err := live.Compose(c.Name, c.Steps); err != nil && c.Probe == nil && c.Alone == nil {
 			t.Error(err)
 		}
 	}
@@ -64,15 +66,38 @@ func TestAGoalIsMetOnlyByTheClientsFiguresOfGoodTrials(t *testing.T) {
 	}
 }
 
-func TestACellOfALaterRunReplacesOnlyItsOwnAndIsNamed(t *testing.T) {
+func TestACellOfALaterRunReplacesOnlyItsOwnAndNeedsTheSameBuild(t *testing.T) {
 	cell := func(event string, outage time.Duration) Cell {
 		return Cell{Subject: regent, Database: empty, Event: event, Trials: []Trial{{Outage: outage}}}
 	}
-	r := Results{Cells: []Cell{cell(stop, 1), cell(switchover, 2)}}
-	r.Replace(Results{Cells: []Cell{cell(stop, 3)}})
-	if r.cell(regent, empty, stop).median(server) != 3 || r.cell(regent, empty, switchover).median(server) != 2 ||
-		!strings.Contains(string(r.run()), ": `Regent/empty/stop`.\n") {
-		t.Errorf("%+v\n%s", r.Cells, r.run())
+	for i, later := range []Results{{Build: "a"}, {Build: "b"}, {Build: "a", Patroni: "Patroni 5"}} {
+		r := Results{Build: "a", Cells: []Cell{cell(stop, 1), cell(switchover, 2)}}
+		later.Cells = []Cell{cell(stop, 3)}
+		r.Replace(later)
+		if r.cell(regent, empty, stop).median(server) != 3 || r.cell(regent, empty, switchover).median(server) != 2 {
+			t.Errorf("%+v", r.Cells)
+		}
+		if err := r.OneBuild(); (err == nil) != (i == 0) {
+			t.Errorf("after %+v: %v", later, err)
+		}
+	}
+}
+
+func TestAFailedSwitchoverKeepsItsCostAndIsMeasuredAgain(t *testing.T) {
+	values := map[string]float64{rig.AgentCPU: 2, rig.ServerCPU: 1, rig.TempFiles: 7}
+	r := Results{Cells: []Cell{
+		{Subject: regent, Database: grown, Event: cost, Trials: []Trial{{Values: values, Failure: "refused"}}},
+		{Subject: patroni, Database: grown, Event: cost, Trials: []Trial{{Outage: time.Second}}},
+	}}
+	for _, want := range []string{"| 3.0 (1.0)<br>**temporary files: 7** | **not measured** |", "| **failed** | 1.00 s |"} {
+		if got := string(r.growthTable()); !strings.Contains(got, want) {
+			t.Errorf("no %q in\n%s", want, got)
+		}
+	}
+	for name, want := range map[string]bool{"Regent/growth/cost": true, "Patroni/growth/cost": false, "Regent/init/host": true} {
+		if slices.Contains(r.Unfinished(), name) != want {
+			t.Errorf("%s is unfinished: %t", name, !want)
+		}
 	}
 }
 
@@ -87,6 +112,9 @@ func TestThePagesShowTheKeptResults(t *testing.T) {
 	var r Results
 	if err := json.Unmarshal(read("docs/reference/performance.json"), &r); err != nil {
 		t.Fatal(err)
+	}
+	if err := r.OneBuild(); err != nil {
+		t.Error(err)
 	}
 	for _, s := range r.Sections() {
 		if !strings.Contains(string(read(s.Page)), string(s.Text)) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -37,7 +38,9 @@ type Case struct {
 	// Steps are the script; see live.Compose. A case with a Probe has none.
 	Steps string
 	// Probe measures something else than an outage, on a healthy cluster.
-	Probe  func(context.Context, *live.Session) (map[string]float64, error)
+	Probe func(context.Context, *live.Session) (map[string]float64, error)
+	// Alone replaces Steps and Probe in a case that creates its own cluster.
+	Alone  func(context.Context) Trial
 	Trials int
 	// Within limits a trial, with the creation of its cluster. Zero leaves that to the steps.
 	Within time.Duration
@@ -152,14 +155,23 @@ func (t Trial) progress() string {
 			parts = append(parts, fmt.Sprintf(format, args...))
 		}
 	}
-	add(t.Outage > 0, "outage %s, %d rows lost", reporting.Seconds(cmp.Or(t.AfterPowerOn, t.Outage)), t.Lost)
+	add(t.Outage > 0 && t.Script == "", "outage %s", reporting.Seconds(t.Outage)) // only a script counts rows
+	add(t.Outage > 0 && t.Script != "", "outage %s, %d rows lost", reporting.Seconds(cmp.Or(t.AfterPowerOn, t.Outage)), t.Lost)
 	add(t.Two > 0, "two primaries for %s", reporting.Seconds(t.Two))
 	add(t.Clients != nil, "%v", t.Clients)
-	add(t.Values != nil, "%v", t.Values)
+	add(t.Values != nil, "%s", t.valuesText())
 	add(t.Production != nil, "%s", t.Production)
 	add(t.Failure() != "", "%s", t.Failure())
 	add(t.Folder != "", "the cluster's directory is %s", t.Folder)
 	return strings.Join(parts, "; ")
+}
+
+func (t Trial) valuesText() string {
+	var parts []string
+	for _, name := range slices.Sorted(maps.Keys(t.Values)) {
+		parts = append(parts, fmt.Sprintf("%s %.1f", name, t.Values[name]))
+	}
+	return strings.Join(parts, ", ")
 }
 
 func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Trial) {
@@ -167,6 +179,9 @@ func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Tria
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.Within)
 		defer cancel()
+	}
+	if c.Alone != nil {
+		return c.Alone(ctx)
 	}
 	if r.Primed || c.Probe != nil {
 		if err := r.open(ctx); err != nil {
@@ -179,7 +194,9 @@ func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Tria
 		}
 	}
 	if c.Probe != nil {
-		t.Values, t.Err = c.Probe(ctx, r.session)
+		if t.Values, t.Err = c.Probe(ctx, r.session); t.Err != nil {
+			t.Values = nil
+		}
 		return t
 	}
 	_ = sandbox.Pause(ctx, delay) // play reports the end of ctx

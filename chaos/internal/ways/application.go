@@ -178,8 +178,9 @@ func (a *Application) dsn(w Way) string {
 	if port := (map[Way]int{Router: routerPort, HAProxy: haproxyPort, PgBouncer: pgbouncerPort})[w]; port != 0 {
 		addrs, ports = []string{"127.0.0.1"}, []string{strconv.Itoa(port)}
 	}
-	return fmt.Sprintf("host=%s port=%s user=postgres password=%s sslmode=disable gssencmode=disable %s",
-		strings.Join(addrs, ","), strings.Join(ports, ","), a.cluster.Password(), a.recipes[w].libpq)
+	return fmt.Sprintf("host=%s port=%s user=postgres password=%s %s gssencmode=disable %s",
+		strings.Join(addrs, ","), strings.Join(ports, ","), a.cluster.Password(),
+		strings.Join(a.cluster.SSLParameters(), " "), a.recipes[w].libpq)
 }
 
 // Close ends the proxies. It does nothing for a nil Application.

@@ -1,7 +1,7 @@
 // Package ways is an application on a host of its own, which reaches a cluster in each way of docs/connect.md.
 //
 // It takes the connection strings and the proxies' files from that page, so what is tested and measured is what the manual says.
-// It changes only addresses, paths and logins, and leaves out TLS. Its clients are psql processes, and so use libpq.
+// It changes only addresses, paths and logins, and leaves out the proxies' TLS. Its clients are psql processes, and so use libpq.
 package ways
 
 import (

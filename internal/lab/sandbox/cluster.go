@@ -48,6 +48,8 @@ type Options struct {
 	Domain string
 	// TLS makes the REST APIs serve HTTPS.
 	TLS bool
+	// ClientTLS makes the connection strings verify PostgreSQL's certificate, and show one. It needs TLS, and servers with ssl on.
+	ClientTLS bool
 	// Setup says how the configuration differs from the friendliest one.
 	Setup
 	// Postgres is additional YAML for the postgresql section of each node's file, such as callbacks.
@@ -224,7 +226,8 @@ func (c *Cluster) Password() string { return c.secret }
 func (c *Cluster) DSNAt(addr string) string { return c.dsn(addr) }
 
 func (c *Cluster) dsn(hosts string) string {
-	return fmt.Sprintf("postgres://%s:%s@%s/postgres?sslmode=disable&connect_timeout=2", c.opt.Logins.client(), c.secret, hosts)
+	return fmt.Sprintf("postgres://%s:%s@%s/postgres?%s&connect_timeout=2",
+		c.opt.Logins.client(), c.secret, hosts, strings.Join(c.SSLParameters(), "&"))
 }
 
 // PortNames maps each node's PostgreSQL port to its name.

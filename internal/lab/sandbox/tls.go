@@ -54,6 +54,9 @@ func (c *Cluster) certify() (err error) {
 		_, failed := c.authority.issue(c.certificateOf(r), &x509.Certificate{Subject: pkix.Name{CommonName: r.name}})
 		err = errors.Join(err, failed)
 	}
+	if c.opt.ClientTLS && err == nil {
+		return splitKey(c.certificateOf(c.opt.roles()[0]))
+	}
 	return err
 }
 
@@ -81,13 +84,34 @@ func (c *Cluster) authorityFile() string { return filepath.Join(c.opt.Dir, "ca.p
 // certificateFile holds the node's certificate and its key.
 func (n *Node) certificateFile() string { return filepath.Join(n.dir, "rest.pem") }
 
+// Certificates returns the authority's file, and the one with the node's certificate and key. The cluster must have TLS.
+func (n *Node) Certificates() (authority, own string) {
+	return n.c.authorityFile(), n.certificateFile()
+}
+
+// SSLParameters returns libpq's parameters for a client, each as NAME=value.
+func (c *Cluster) SSLParameters() []string {
+	if !c.opt.ClientTLS {
+		return []string{"sslmode=disable"}
+	}
+	own := c.certificateOf(c.opt.roles()[0])
+	return []string{"sslmode=verify-full", "sslrootcert=" + c.authorityFile(), "sslcert=" + own, "sslkey=" + own + ".key"}
+}
+
+// splitKey gives a certificate's key a file of its own, because pgx reads only the first block of sslkey.
+func splitKey(file string) error {
+	both, err := os.ReadFile(file)
+	_, key := pem.Decode(both)
+	return errors.Join(err, os.WriteFile(file+".key", key, 0o600))
+}
+
 // issue replaces the node's certificate.
 func (n *Node) issue() (*x509.Certificate, error) {
 	template := &x509.Certificate{Subject: pkix.Name{CommonName: n.name}, IPAddresses: []net.IP{net.ParseIP(n.machine.Addr())}}
 	if n.c.opt.Domain != "" {
 		template.DNSNames = []string{n.name + "." + n.c.opt.Domain}
 	}
-	if n.c.opt.Logins == CertificateLogins { // before PostgreSQL 15, libpq looks for an address only among the names
+	if n.c.opt.Logins == CertificateLogins || n.c.opt.ClientTLS { // before PostgreSQL 15, libpq looks for an address only among the names
 		template.DNSNames = append(template.DNSNames, n.machine.Addr())
 	}
 	if n.listensEverywhere() {

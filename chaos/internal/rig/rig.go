@@ -1,0 +1,121 @@
+// Package rig has the benchmarks that need a cluster of their own for each trial: a large database, a rewind, a sick archive.
+// These clusters run without the judge, whose clients would cost more than the agents.
+package rig
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/internal/ways"
+	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// Options say where a cluster runs, and with which agent. Ways, if set, are those of its application.
+type Options struct {
+	live.Options
+	Program sandbox.Program
+}
+
+// cluster is three members on etcd.
+type cluster struct {
+	*arena.Arena
+	app    *ways.Application // nil without Options.Ways
+	leader *sandbox.Node     // the first one
+}
+
+// with lays out a cluster with the timings of live.Beside, and ends it after body.
+func (o Options) with(ctx context.Context, set sandbox.Options, body func(*cluster) error) (err error) {
+	dir, err := os.MkdirTemp(o.Dir, "r")
+	if err != nil {
+		return err
+	}
+	set.Bin, set.PGBin, set.Patroni = o.Bin, o.PGBin, o.Patroni
+	set.TTL, set.LoopWait, set.RetryTimeout = live.Beside.Timings(sandbox.Etcd3Store)
+	c := &cluster{}
+	if len(o.Ways) > 0 {
+		if c.app, err = ways.New(o.Ways, &set); err != nil {
+			return err
+		}
+	}
+	c.Arena, err = arena.New(ctx, arena.Options{
+		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Server: o.Programs[sandbox.Etcd3Store],
+		Application: true,
+	})
+	if err == nil {
+		err = body(c)
+	}
+	return errors.Join(err, c.app.Close(), c.Close(o.Keep))
+}
+
+// start returns when the first member leads, all others stream, and that many of them are synchronous.
+func (c *cluster) start(ctx context.Context, synchronous int) error {
+	c.leader = c.Cluster.Nodes()[0]
+	if err := c.leader.PowerOn(); err != nil {
+		return err
+	}
+	if err := await(ctx, "a leader", func() error { return checkHealth(ctx, c.leader) }); err != nil {
+		return err
+	}
+	if err := c.Cluster.PowerOn(); err != nil {
+		return err
+	}
+	return c.awaitStandbys(ctx, synchronous)
+}
+
+func (c *cluster) awaitStandbys(ctx context.Context, synchronous int) error {
+	return await(ctx, "the standbys", func() error {
+		if n := len(c.synchronous(ctx)); n != synchronous {
+			return fmt.Errorf("%d are synchronous", n)
+		}
+		return stillLeads(ctx, c.Cluster, c.leader)
+	})
+}
+
+func stillLeads(ctx context.Context, c *sandbox.Cluster, leader *sandbox.Node) error {
+	now, err := c.StreamingNow(ctx)
+	if err == nil && now != leader {
+		return fmt.Errorf("%s has replaced %s", now.Name(), leader.Name())
+	}
+	return err
+}
+
+func (c *cluster) standbys() []*sandbox.Node { return slices.Clone(c.Cluster.Nodes()[1:]) }
+
+func (c *cluster) synchronous(ctx context.Context) []*sandbox.Node {
+	return slices.DeleteFunc(c.standbys(), func(n *sandbox.Node) bool {
+		s, err := n.Status(ctx)
+		return err != nil || !s.SyncStandby && !s.QuorumStandby
+	})
+}
+
+// switchOver asks for a switchover to a synchronous standby.
+func (c *cluster) switchOver(ctx context.Context) error {
+	to := c.synchronous(ctx)
+	if len(to) == 0 {
+		return errors.New("no standby is synchronous")
+	}
+	_, err := c.leader.Switchover(ctx, c.leader.Name(), to[0].Name())
+	return err
+}
+
+// await polls until holds succeeds. It returns the last error but one, because ctx may have cut the last call short.
+func await(ctx context.Context, what string, holds func() error) (last error) {
+	for {
+		err := holds()
+		if err == nil {
+			return nil
+		}
+		if sandbox.Pause(ctx, 100*time.Millisecond) != nil {
+			return fmt.Errorf("wait for %s: %w", what, cmp.Or(last, err))
+		}
+		last = err
+	}
+}
