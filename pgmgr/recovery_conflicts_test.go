@@ -34,22 +34,23 @@ func TestOnEachVersionOnlyASessionThatBlocksReplayIsEnded(t *testing.T) {
 	} {
 		_, bystander := open(c.bystander)
 		pid, blocker := open("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE public.report")
+		_, younger := open("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE public.report")
 		if b.must("unblock", b.UnblockReplay(b.ctx())); !blocker() {
 			t.Fatal("a session was ended without a conflict")
 		}
 		a.sql("DELETE FROM report")
 		a.sql(c.conflict)
 		a.sql("SELECT pg_switch_wal()")
-		b.eventually("names the blocker", func() error {
+		b.eventually("names the oldest blocker", func() error {
 			got := b.observe().ReplayBlockedBy
 			if showsWaits && !strings.HasPrefix(got, fmt.Sprintf("pid %d (user postgres,", pid)) {
 				return fmt.Errorf("it names %q", got)
 			}
 			return nil
 		})
-		b.eventually("ends it", func() error {
-			if b.must("unblock", b.UnblockReplay(b.ctx())); blocker() {
-				return errors.New("it is still there")
+		b.eventually("ends both", func() error {
+			if b.must("unblock", b.UnblockReplay(b.ctx())); blocker() || younger() {
+				return errors.New("one is still there")
 			}
 			return nil
 		})

@@ -398,19 +398,21 @@ func askPending(ctx context.Context, conn *pgconn.PgConn) (spec.Changes, error) 
 // BlockersSQL selects the sessions that replay is waiting for. PostgreSQL identifies them only for a lock conflict, and
 // pg_blocking_pids does not know the startup process. For a snapshot, buffer pin or tablespace conflict, the query
 // selects every session with an open transaction. $1 is whether the startup process's title says "waiting", which is
-// the only sign of a snapshot conflict in PostgreSQL 12.
+// the only sign of a snapshot conflict in PostgreSQL 12. Each call of pg_stat_get_activity goes through all sessions, so they are
+// sorted before, and a LIMIT spares the other calls.
 const BlockersSQL = `
-FROM (SELECT pid, wait_event_type, wait_event FROM ` + Auxiliaries + ` WHERE backend_type = 'startup' OFFSET 0) s,
-  LATERAL (
-    SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
-    WHERE s.wait_event_type = 'Lock' AND wanted.pid = s.pid AND NOT wanted.granted AND held.granted
-    UNION SELECT pg_catalog.pg_stat_get_backend_pid(i) FROM pg_catalog.pg_stat_get_backend_idset() i
-    WHERE s.wait_event_type IS DISTINCT FROM 'Lock' AND pg_catalog.pg_stat_get_backend_xact_start(i) IS NOT NULL
+FROM (SELECT pg_catalog.pg_stat_get_backend_pid(i) AS pid, pg_catalog.pg_stat_get_backend_xact_start(i) AS began
+  FROM pg_catalog.pg_stat_get_backend_idset() i, (SELECT wait_event, CASE WHEN wait_event_type = 'Lock' THEN ARRAY(
+      SELECT held.pid FROM pg_catalog.pg_locks wanted JOIN pg_catalog.pg_locks held USING (locktype, database, relation)
+      WHERE wanted.pid = a.pid AND NOT wanted.granted AND held.granted) END AS holders
+    FROM ` + Auxiliaries + ` WHERE backend_type = 'startup' LIMIT 1) s
+  WHERE pg_catalog.pg_stat_get_backend_pid(i) = ANY (s.holders)
+    OR s.holders IS NULL AND pg_catalog.pg_stat_get_backend_xact_start(i) IS NOT NULL
       AND (s.wait_event LIKE 'RecoveryConflict%' OR s.wait_event IN ('BufferPin', 'BufferCleanup') OR $1::pg_catalog.bool)
-  ) blocker, pg_catalog.pg_stat_get_activity(blocker.pid) a
+  ORDER BY began) blocker, pg_catalog.pg_stat_get_activity(blocker.pid) a
 WHERE a.pid = blocker.pid AND a.backend_type = 'client backend' AND a.pid <> pg_catalog.pg_backend_pid()
   AND a.application_name NOT IN ('` + session.AppMonitor + `', '` + session.AppOperation + `')
-ORDER BY a.xact_start`
+ORDER BY blocker.began`
 
 // BlockerWords describes a session. It omits the query text, which may hold secrets, because the API serves this
 // without authentication.
@@ -430,7 +432,7 @@ func (mo *Monitor) replayBlocker(ctx context.Context) string {
 	}
 	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
 	defer cancel()
-	r, err := session.Row(ctx, mo.Conn, "SELECT "+BlockerWords+BlockersSQL, "false")
+	r, err := session.Row(ctx, mo.Conn, "SELECT "+BlockerWords+BlockersSQL+" LIMIT 1", "false")
 	if err != nil {
 		if mo.Conn.IsClosed() {
 			mo.Conn = nil
