@@ -98,6 +98,7 @@ type ClusterObserved struct {
 	// Read is when a linearizable read was sent; zero: pushed by a watch.
 	Read Instant `json:"read,omitempty"`
 	// KnownHistory is how many lines are left out at the start of the view's history, because the state machine's view begins with them.
+	// The journal omits History.Raw too. GET /events puts both back, unless the store has dropped those lines since.
 	KnownHistory int `json:"known_history,omitempty"`
 }
 

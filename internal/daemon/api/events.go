@@ -8,9 +8,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
@@ -80,6 +83,8 @@ type follower struct {
 	at   uint64 // the last record that was handled
 	// fact is an event that waits for its decision, which is the next record.
 	fact *journal.Record
+	// history is that of the last view that was sent whole.
+	history []events.HistoryLine
 }
 
 // run sends events until the client disconnects or the server stops.
@@ -216,7 +221,7 @@ type eventData struct {
 	Seq   uint64    `json:"seq"`
 	Time  time.Time `json:"time"`
 	Event string    `json:"event"`
-	// Fact is the event as a sentence. Content is the event as it was journaled.
+	// Fact is the event as a sentence. Content is the event as it was journaled, but with the whole history.
 	Fact    string          `json:"fact,omitempty"`
 	Content json.RawMessage `json:"content,omitempty"`
 	// Decision is the state machine's decision, with its reason.
@@ -231,6 +236,11 @@ func (f *follower) send(r journal.Record, decision *journal.Record) error {
 	id := r.Seq
 	if entry, err := replay.Entry(r); err == nil && !r.Derived {
 		t.Fact = story.Sentence(entry.Event)
+		if seen, is := entry.Event.(events.ClusterObserved); is && f.restoreHistory(&seen) {
+			if t.Content, err = events.Marshal(seen); err != nil {
+				return fmt.Errorf("encode the view: %w", err)
+			}
+		}
 	}
 	if decision != nil {
 		id = decision.Seq
@@ -240,6 +250,31 @@ func (f *follower) send(r journal.Record, decision *journal.Record) error {
 		}
 	}
 	return f.event(strconv.FormatUint(id, 10), r.Kind, t)
+}
+
+// restoreHistory puts back what the journal leaves out of a view, and reports whether it has changed the view. It can't for an old
+// view whose first lines the store has dropped since.
+func (f *follower) restoreHistory(seen *events.ClusterObserved) bool {
+	h, n := &seen.View.History, seen.KnownHistory
+	if h.Version == 0 || h.Raw != nil {
+		return false
+	}
+	for _, known := range [][]events.HistoryLine{f.history, f.s.agent.Snapshot().Store.View.History.Lines} {
+		if n == 0 || len(h.Lines) > 0 && leadsUpTo(known, n, h.Lines[0]) {
+			f.history = slices.Concat(known[:n], h.Lines)
+			seen.KnownHistory, h.Lines, h.Raw = 0, f.history, dcs.EncodeHistory(f.history)
+			return true
+		}
+	}
+	return false
+}
+
+// leadsUpTo reports whether the first n lines of a history are those before next.
+func leadsUpTo(history []events.HistoryLine, n int, next events.HistoryLine) bool {
+	if at := slices.IndexFunc(history, func(l events.HistoryLine) bool { return l.Timeline >= next.Timeline }); at >= 0 {
+		return at == n && history[at].LSN == next.LSN
+	}
+	return len(history) == n
 }
 
 // lost tells the client that events after the last one are missing, and why.

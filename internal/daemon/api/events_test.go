@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
@@ -189,6 +191,41 @@ func TestEventsAreStreamedWithTheirReasons(t *testing.T) {
 	d.step(2, events.Tick{})
 	if id, kind, _ := l.next(); id != "6" || kind != "Tick" {
 		t.Errorf("%s %s", id, kind)
+	}
+}
+
+func TestAStreamedViewHasTheHistoryThatTheJournalLeavesOut(t *testing.T) {
+	var all []events.HistoryLine
+	for tl := range events.Timeline(6) {
+		all = append(all, events.HistoryLine{Timeline: tl + 1, LSN: 1000 + events.LSN(tl), Reason: "no recovery target specified"})
+	}
+	w := newWorld(t)
+	w.agent.state.Store.View.History.Lines = all[:3]
+	d := w.withJournal()
+	w.run()
+	d.start()
+	l := w.listen("/events")
+	l.begun()
+	for _, c := range []struct {
+		what            string
+		known, unknown  int
+		journaled, want []events.HistoryLine
+	}{
+		{"an earlier history", 1, 0, all[1:2], all[:2]},
+		{"a new timeline", 3, 0, all[3:4], all[:4]},
+		{"its start is cut off", 0, 0, all[2:5], all[2:5]},
+		{"the same again", 2, 0, all[4:5], all[2:5]},
+		{"nobody has its start", 1, 1, all[5:], all[5:]},
+	} {
+		d.step(1, events.ClusterObserved{KnownHistory: c.known, View: events.ClusterView{History: events.History{Version: 1, Lines: c.journaled}}})
+		_, kind, data := l.next()
+		entry, err := replay.Entry(journal.Record{Kind: kind, Payload: data.Content})
+		seen, _ := entry.Event.(events.ClusterObserved)
+		h := seen.View.History
+		hasRaw := string(h.Raw) == string(dcs.EncodeHistory(c.want))
+		if err != nil || seen.KnownHistory != c.unknown || !slices.Equal(h.Lines, c.want) || hasRaw != (c.unknown == 0) {
+			t.Errorf("%s: %s, %v", c.what, data.Content, err)
+		}
 	}
 }
 
