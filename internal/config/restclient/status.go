@@ -138,15 +138,15 @@ type UnreadableError struct{ error }
 // GetStatus asks for the status at a member's published address. It accepts any status code, because Patroni sends 503
 // with a status if PostgreSQL is down. The caller sets the timeout and the recipient by ctx.
 func GetStatus(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
-	return getStatus(ctx, client, apiURL, http.Header{})
+	return getStatus(ctx, client, apiURL, http.Header{headerHurry: hurry(ctx, 0)})
 }
 
 // HeaderElection marks a request for the status that comes from an agent, because the leader lock may be about to move.
 const HeaderElection = "Regent-Election"
 
-// GetStatusForElection is GetStatus with HeaderElection.
-func GetStatusForElection(ctx context.Context, client *http.Client, apiURL string) (Answer, error) {
-	return getStatus(ctx, client, apiURL, http.Header{HeaderElection: {"1"}})
+// GetStatusForElection is GetStatus with HeaderElection. travel is how much of its time the network may take.
+func GetStatusForElection(ctx context.Context, client *http.Client, apiURL string, travel time.Duration) (Answer, error) {
+	return getStatus(ctx, client, apiURL, http.Header{HeaderElection: {"1"}, headerHurry: hurry(ctx, travel)})
 }
 
 // headerHurry says whether the sender of a request for the status waits for less than Patient.
@@ -155,10 +155,17 @@ const headerHurry = "Regent-Hurry"
 // Patient is the least time that a sender waits who is in no hurry.
 const Patient = 950 * time.Millisecond
 
+// hurry returns the value of headerHurry.
+func hurry(ctx context.Context, travel time.Duration) []string {
+	end, limited := ctx.Deadline()
+	return []string{fmt.Sprint(limited && time.Until(end)-travel < Patient)}
+}
+
 // InHurry reports whether a request needs the agent's answer even before a slow PostgreSQL has given its own. Earlier releases
-// don't say, and may be in a hurry during an election.
+// don't say, and their timeouts rely on it.
 func InHurry(h http.Header) bool {
-	return h.Get(headerHurry) == "true" || h.Get(headerHurry) == "" && h.Get(HeaderElection) != ""
+	fromRegent := h.Get(HeaderElection) != "" || h.Get(HeaderRecipient) != ""
+	return h.Get(headerHurry) == "true" || h.Get(headerHurry) == "" && fromRegent
 }
 
 // GetStatusInHurry is GetStatus for a caller that needs only the agent's answer.
@@ -167,8 +174,6 @@ func GetStatusInHurry(ctx context.Context, client *http.Client, apiURL string) (
 }
 
 func getStatus(ctx context.Context, client *http.Client, apiURL string, header http.Header) (Answer, error) {
-	end, limited := ctx.Deadline()
-	header.Set(headerHurry, fmt.Sprint(header.Get(headerHurry) != "" || limited && time.Until(end) < Patient))
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
 		return Answer{}, err

@@ -170,7 +170,7 @@ func (a *Agent) awaitFormer(ctx context.Context, act fsm.Call) {
 	calling := false
 	for limit.Err() == nil {
 		asking, end := a.allowing(limit, askFormer, requestTrips, act.After.Name)
-		st, err := restclient.GetStatus(a.to(asking, act.After.Name), a.opt.Peers, act.After.APIURL)
+		st, err := restclient.GetStatusInHurry(a.to(asking, act.After.Name), a.opt.Peers, act.After.APIURL)
 		slow := calling && asking.Err() != nil // it reported a running callback before, and is only slow to answer now
 		end()
 		if calling = slow || err == nil && st.Regent.Calling; !calling {

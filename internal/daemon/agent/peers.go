@@ -77,7 +77,8 @@ func (a *Agent) askAgent(ctx context.Context, addr fsm.PeerAddr) (restclient.Ans
 		ctx, done = context.WithTimeout(ctx, time.Until(end)/3)
 		defer done()
 	}
-	answer, err := restclient.GetStatusForElection(a.to(ctx, addr.Name), a.opt.Peers, addr.APIURL)
+	travel := requestTrips * a.distances.roundTrip(addr.Name)
+	answer, err := restclient.GetStatusForElection(a.to(ctx, addr.Name), a.opt.Peers, addr.APIURL, travel)
 	switch {
 	case errors.As(err, new(restclient.UnreadableError)): // it names the address
 	case err != nil:

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/scrub"
+	"github.com/pgregent/regent/internal/config/restclient"
 )
 
 // asker returns an agent with just enough to query peers.
@@ -210,5 +211,22 @@ func TestAskPositionWaitsForTheLeaseOfARestartedCandidate(t *testing.T) {
 	a.askPosition(t.Context(), fsm.Ordered{ID: events.ActionID{Seq: 1}, Action: act}, act)
 	if got := int(calls.Load()); got != len(steps) {
 		t.Errorf("it asked %d times, want %d", got, len(steps))
+	}
+}
+
+func TestTheTimeForTheWayToAPeerIsNotOfferedToItsPostgres(t *testing.T) {
+	hurried := make(chan bool, 1)
+	peer := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { hurried <- restclient.InHurry(r.Header) }))
+	defer peer.Close()
+	a, addr := asker(t), fsm.PeerAddr{Name: "pg02", APIURL: peer.URL}
+	a.distances.expect(addr.Name) // it may be very far away
+	for timeout, want := range map[time.Duration]bool{900 * time.Millisecond: true, time.Minute: false} {
+		a.probePeers(t.Context(), fsm.Ordered{Action: fsm.ProbePeers{}}, fsm.ProbePeers{Peers: []fsm.PeerAddr{addr}, Timeout: timeout})
+		if len(hurried) == 0 || <-hurried != want {
+			t.Errorf("a probe of %s: want a request whose hurry is %t", timeout, want)
+		}
+	}
+	if a.awaitFormer(t.Context(), fsm.Call{After: &addr, Patience: time.Minute}); len(hurried) == 0 || !<-hurried {
+		t.Error("the question about a callback waits for PostgreSQL")
 	}
 }

@@ -47,6 +47,8 @@ func (s *Server) encoded(v any) *reply {
 // ownReport returns this member's report. Secrets are removed, so an assessment built from such reports has none
 // either.
 func (s *Server) ownReport(ctx context.Context) health.Report {
+	confirming, cancel := context.WithTimeout(ctx, reportWithin)
+	defer cancel()
 	certificates := s.opt.Certificates() // first, because it may wait, and the WAL positions must be fresh
 	decided := s.agent.Snapshot()
 	c := s.look(ctx)
@@ -54,8 +56,8 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	r.Member, r.Doing, r.Reason, r.Leads, r.Failsafe = s.opt.Name, b.What, b.Why, c.leads(), c.state.FailsafeActive(c.now)
 	r.Activity, r.Own.Cause = b.Activity(), s.opt.Secrets.Text(r.Own.Cause)
 	pg := c.state.Postgres.State
-	r.Unconfirmed = r.Primary && s.staysStuck(ctx, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
-	r.ReplayStands = r.Answers && s.staysStuck(ctx, pg, func(now events.PostgresState) bool {
+	r.Unconfirmed = r.Primary && s.staysStuck(confirming, pg, func(now events.PostgresState) bool { return health.Awaits(now, pg.Position) })
+	r.ReplayStands = r.Answers && s.staysStuck(confirming, pg, func(now events.PostgresState) bool {
 		return health.ShouldReplay(now) && now.Replayed == pg.Replayed
 	})
 	if at := max(c.state.Store.Read, c.state.Lease.Sent); at != 0 {
@@ -143,17 +145,20 @@ func (r *refusals) of(raw []byte) []health.Rejection {
 // confirmWithin is how long a standby may take to confirm or replay some WAL before it counts as stuck.
 const confirmWithin = time.Second
 
-// staysStuck reports whether PostgreSQL stays stuck for confirmWithin. A single observation can't tell that apart from
-// WAL in transit.
+// reportWithin allows for two looks at a busy server. Whoever asks for a report waits two seconds.
+const reportWithin = 2*busyTimeout + confirmWithin/10
+
+// staysStuck reports whether PostgreSQL stays stuck for confirmWithin, or until ctx ends. A single observation can't tell that
+// apart from WAL in transit.
 func (s *Server) staysStuck(ctx context.Context, pg events.PostgresState, stuck func(events.PostgresState) bool) bool {
-	for until := time.Now().Add(confirmWithin); stuck(pg); {
+	for until, seenAgain := time.Now().Add(confirmWithin), false; stuck(pg); seenAgain = true {
 		if time.Now().After(until) {
 			return true
 		}
 		routines.Pause(ctx, confirmWithin/20)
-		c := s.lookWithin(ctx, probeTimeout)
+		c := s.look(ctx)
 		if pg = c.state.Postgres.State; !c.live {
-			return false // the next report shows that PostgreSQL doesn't answer
+			return seenAgain && ctx.Err() != nil // otherwise the next report shows that PostgreSQL doesn't answer
 		}
 	}
 	return false

@@ -309,7 +309,7 @@ func TestOnlyAnAgentsQuestionMakesAMemberExpectAChange(t *testing.T) {
 	if _, err := restclient.GetStatus(t.Context(), client, url); err != nil || len(asked) != 0 {
 		t.Errorf("a monitor's request: %v, %d calls", err, len(asked))
 	}
-	if _, err := restclient.GetStatusForElection(t.Context(), client, url); err != nil || len(asked) != 1 {
+	if _, err := restclient.GetStatusForElection(t.Context(), client, url, 0); err != nil || len(asked) != 1 {
 		t.Errorf("an agent's request: %v, %d calls", err, len(asked))
 	}
 }
