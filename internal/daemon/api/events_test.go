@@ -217,7 +217,8 @@ func TestAStreamedViewHasTheHistoryThatTheJournalLeavesOut(t *testing.T) {
 		{"the same again", 2, 0, all[4:5], all[2:5]},
 		{"nobody has its start", 1, 1, all[5:], all[5:]},
 	} {
-		d.step(1, events.ClusterObserved{KnownHistory: c.known, View: events.ClusterView{History: events.History{Version: 1, Lines: c.journaled}}})
+		view := events.ClusterView{History: events.History{Version: 1, Lines: c.journaled}}
+		d.step(1, events.ClusterObserved{KnownHistory: c.known, View: view})
 		_, kind, data := l.next()
 		entry, err := replay.Entry(journal.Record{Kind: kind, Payload: data.Content})
 		seen, _ := entry.Event.(events.ClusterObserved)
