@@ -84,6 +84,9 @@ func (w *Progress) Note(kind News, slot, why string) {
 	w.Notes = append(slices.Clone(w.Notes), Note{Kind: kind, Slot: slot, Why: why})
 }
 
+// nextCheck is the pause between the checks of two copies. After a change of the leader all need one before they are safe again.
+const nextCheck = 100 * time.Millisecond
+
 // Finish applies the outcome of a job. After a success the pause is short, so that a member that joins now need not wait a
 // loop_wait for its slot.
 func (w *Progress) Finish(ev events.ActionFinished, now events.Instant, loopWait time.Duration) {
@@ -100,6 +103,9 @@ func (w *Progress) Finish(ev events.ActionFinished, now events.Instant, loopWait
 	}
 	if ev.Class == events.Done && (job != &w.Logical || ev.Result.Position != 0) {
 		again = min(again, time.Second)
+		if job == &w.Logical && slices.ContainsFunc(w.Copies, func(c Copy) bool { return !c.Safe && c.From == 0 }) {
+			again = nextCheck
+		}
 	}
 	if job != &w.Advance {
 		w.Unseen = now

@@ -106,3 +106,26 @@ func TestRestartsForOneSlotDoNotDelayAnother(t *testing.T) {
 		t.Error(why)
 	}
 }
+
+func TestThePauseAfterTheCheckOfACopy(t *testing.T) {
+	const loopWait = 10 * time.Second
+	for name, c := range map[string]struct {
+		other Copy
+		class events.Class
+		from  events.LSN
+		pause time.Duration
+	}{
+		"another one waits":      {Copy{}, events.Done, mb, 100 * time.Millisecond},
+		"it was the last":        {Copy{From: mb}, events.Done, mb, time.Second},
+		"the other needs none":   {Copy{Safe: true}, events.Done, mb, time.Second},
+		"it is not protected":    {Copy{}, events.Done, 0, loopWait},
+		"a fetch failed with it": {Copy{}, events.Unavailable, mb, loopWait},
+	} {
+		w := &Progress{}
+		w.Logical.ID.Seq, w.Checked, w.Copies = 1, "cdc", []Copy{{Name: "cdc"}, c.other}
+		w.Finish(events.ActionFinished{ID: w.Logical.ID, Class: c.class, Result: events.Result{Position: c.from}}, now, loopWait)
+		if got := w.Logical.Again.Sub(now); got != c.pause {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
