@@ -76,7 +76,7 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 	t.Cleanup(cancel)
 	o.Dir = filepath.Join(pgtest.SocketDir(t), "site")
 	o.Cluster.Bin, o.Cluster.PGBin = filepath.Dir(pgtest.Binary(t, "regent")), pgtest.BinDir(t)
-	o.Cluster.Sync, o.Cluster.SmallSegments = o.Cluster.Shared != quorumMode, true
+	o.Cluster.Sync, o.Cluster.SmallSegments = !strings.HasPrefix(o.Cluster.Shared, quorumMode), true
 	if o.Cluster.TTL == 0 {
 		o.Cluster.TTL, o.Cluster.LoopWait, o.Cluster.RetryTimeout = 6*time.Second, time.Second, 2*time.Second
 	}

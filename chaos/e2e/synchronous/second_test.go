@@ -81,3 +81,27 @@ func TestTheOnlyStandbyTakesOverFromAPrimaryInCrashRecovery(t *testing.T) {
 	c.throughout(2*time.Second, "the sync key names the standby", func() bool { return len(c.view().Sync.Standbys) == 1 })
 	c.survives(c.primary)
 }
+
+// The leader that has left is in the inherited key, which must do without it by the first commit.
+func TestAStrictQuorumHasASuccessorFromItsFirstCommit(t *testing.T) {
+	testset.OnlyAll(t)
+	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
+	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode + "\nsynchronous_mode_strict: true"}}, withRecovery(holdUp))
+	leader, a, b := c.roles()
+	beside := func(n *sandbox.Node, file string) string { return filepath.Join(filepath.Dir(n.DataDir()), file) }
+	for _, n := range []*sandbox.Node{a, b} {
+		c.must(os.WriteFile(beside(n, "hold"), nil, 0o600))
+	}
+	c.must(leader.StopAgent(c.ctx))
+	c.await("a successor's recovery is ending", func() bool { a, b = b, a; _, err := os.Stat(beside(a, "held")); return err == nil })
+	if k := c.view().Sync; len(k.Standbys) == 0 {
+		t.Fatalf("nobody could succeed %s: %+v", a.Name(), k)
+	}
+	t.Logf("during the promotion: %+v", c.view().Sync)
+	c.must(os.Remove(beside(a, "hold")))
+	c.must(c.writers[a].Await(c.ctx, 1, time.Since(c.origin)))
+	if k := c.view().Sync; len(k.Standbys) != 1 || string(k.Standbys[0]) != b.Name() {
+		t.Fatalf("%s can't succeed alone: %+v", b.Name(), k)
+	}
+	c.hasAllRows(a)
+}
