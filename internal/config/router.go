@@ -17,10 +17,11 @@ type Router struct {
 	// ListenReads and ListenMetrics are zero if they are not wanted.
 	Listen, ListenReads, ListenMetrics Address
 	// ReadCheck is the path and query of the health check that a standby must pass.
-	ReadCheck           string
-	Wait, ServerTimeout time.Duration
-	MaxConnections      int
-	Ephemeral           bool
+	ReadCheck                 string
+	Wait, ServerTimeout       time.Duration
+	MaxConnections            int
+	Ephemeral                 bool
+	OneStandby, BothLoopbacks bool
 }
 
 const routerSection = "regent.router"
@@ -40,6 +41,12 @@ func routerKeys() []key {
 		{path: "regent.router.listen_reads", typ: tAddr, fatal: true,
 			doc: "The address that leads to the standbys, or to the primary if no standby passes `read_check`."},
 		{path: "regent.router.listen_metrics", typ: tAddr, fatal: true, doc: "The address of `GET /metrics`, without TLS or a password."},
+		{path: "regent.router.both_loopbacks", typ: tBool, def: "false",
+			doc: "Where `listen` or `listen_reads` is on 127.0.0.1, also listen on ::1 if possible, since some drivers try only that for " +
+				"`localhost`. It applies from the next start."},
+		{path: "regent.router.one_standby", typ: tBool, def: "false",
+			doc: "Send all readers to one standby, chosen at random, so that encrypted cancel requests reach their statements. " +
+				"Otherwise each goes to the standby with the fewest sessions."},
 		{path: "regent.router.read_check", typ: tString, fatal: true, def: "/replica",
 			doc: "The health check that a standby must pass to get new sessions, such as `/replica?lag=10MB&tag_use=reports`."},
 		{path: "regent.router.wait", typ: tSeconds, fatal: true, def: "60", limits: between(1, 86400),
@@ -75,6 +82,7 @@ func decodeRouter(root *yamltree.Node, wrong func(key, message, hint string)) Ro
 		Listen: address("listen"), ListenReads: address("listen_reads"), ListenMetrics: address("listen_metrics"),
 		Wait: r.seconds("wait"), ServerTimeout: r.seconds("server_timeout"),
 		MaxConnections: int(r.number("max_connections")), Ephemeral: r.boolean("ephemeral"),
+		OneStandby: r.boolean("one_standby"), BothLoopbacks: r.boolean("both_loopbacks"),
 	}
 	if len(stringsOf(t.Get("members"))) == 0 {
 		wrong("members", "is not defined", "name the members' REST APIs, for example [10.0.0.11:8008, 10.0.0.12:8008]")

@@ -43,6 +43,9 @@ type PoolerState struct {
 // RouterPrefix begins the name of a router.
 const RouterPrefix = "router on "
 
+// GoneRouters stands for all routers that are not connected, in a request to remove a pooler.
+const GoneRouters = RouterPrefix + "*"
+
 // IsRouter reports whether the pooler of that name is a router.
 func IsRouter(name string) bool { return strings.HasPrefix(name, RouterPrefix) }
 
@@ -57,13 +60,27 @@ func PoolerTitle(name string) string {
 // poolerGrace is how long a sidecar may be away or in trouble. A restart of it, of PgBouncer or of an agent takes less.
 const poolerGrace = 3 * time.Second
 
+// namedRouters is how many missing routers get a problem of their own. There can be hundreds.
+const namedRouters = 3
+
 // checkPoolers reports the poolers that would keep clients on a former primary.
 func (a *assessor) checkPoolers() {
 	expected := a.expectedPoolers()
+	missingRouters := 0
 	for _, name := range slices.Sorted(maps.Keys(expected)) {
 		before := len(a.Problems)
 		a.checkPooler(name)
 		a.Poolers = append(a.Poolers, PoolerState{name, len(a.Problems) == before})
+		if found := a.Problems[before:]; IsRouter(name) && len(found) == 1 && found[0].Code == PoolerMissing {
+			if missingRouters++; missingRouters > namedRouters {
+				a.Problems = a.Problems[:before]
+			}
+		}
+	}
+	if missingRouters > namedRouters {
+		a.add(PoolerMissing, Warning, "", fmt.Sprintf("In all, %d routers are missing, or lack a member.", missingRouters), "",
+			"If their hosts come and go, set regent.router.ephemeral there. "+
+				"`regent remove --pooler '"+GoneRouters+"'` retires all that are gone.")
 	}
 }
 

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -45,5 +46,17 @@ func TestAPoolerThatWouldStayBehindIsAProblem(t *testing.T) {
 			!strings.Contains(strings.Join(plan, "\n"), c.want) {
 			t.Errorf("%s: %v\n%+v", name, err, a)
 		}
+	}
+}
+
+func TestHundredsOfMissingRoutersTakeAFewLines(t *testing.T) {
+	w := newTrio()
+	for i := range 700 {
+		w.a.Poolers.Known = append(w.a.Poolers.Known, Pooler{Name: fmt.Sprint(RouterPrefix, i), For: time.Minute})
+	}
+	a := Assess(*w.Cluster)
+	lines := a.Lines(func(Problem) bool { return true })
+	if len(lines) > 12 || !strings.Contains(fmt.Sprint(lines), "700 routers") || len(a.Poolers) != 700 || a.Poolers[699].Follows {
+		t.Errorf("%d poolers:\n%s", len(a.Poolers), strings.Join(lines, "\n"))
 	}
 }

@@ -134,6 +134,12 @@ var (
 func (h *Hub) Retire(name string) (err error) {
 	h.change(func() {
 		switch _, known := h.roster[name]; {
+		case name == health.GoneRouters:
+			for name, e := range h.roster {
+				if health.IsRouter(name) && !e.Retired && h.connected(name) == nil {
+					h.roster[name] = entry{At: time.Now(), Retired: true}
+				}
+			}
 		case !known:
 			err = ErrUnknown
 		case h.connected(name) != nil:

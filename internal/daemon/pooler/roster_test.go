@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/daemon/link"
+	"github.com/pgregent/regent/internal/health"
 )
 
 func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
@@ -75,4 +76,18 @@ func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
 		restart()
 		expect("app connected=false retired=true for=0s")
 	})
+}
+
+func TestAllRoutersThatAreGoneRetireAtOnce(t *testing.T) {
+	h := NewHub(slog.New(slog.DiscardHandler))
+	h.Remember(filepath.Join(t.TempDir(), "poolers.json"))
+	h.roster = map[string]entry{health.RouterPrefix + "a": {}, health.RouterPrefix + "b": {}, "app 6432": {}}
+	if err := h.Retire(health.GoneRouters); err != nil || len(h.Known().Known) != 3 {
+		t.Fatal(err, h.Known())
+	}
+	for _, p := range h.Known().Known {
+		if p.Retired != health.IsRouter(p.Name) {
+			t.Errorf("%+v", p)
+		}
+	}
 }

@@ -44,6 +44,7 @@ type Router struct {
 	routes    *routes
 	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 	listeners map[kind]net.Listener
+	onIPv6    map[kind]net.Listener // those that both_loopbacks adds
 
 	clients, spare, waiting    atomic.Int64
 	accepted                   atomic.Uint64
@@ -53,7 +54,7 @@ type Router struct {
 func newRouter(set Settings, version string, log *slog.Logger) *Router {
 	host, _ := os.Hostname() // without it the address alone is the name
 	r := &Router{
-		log: log, version: version, routes: newRoutes(log), listeners: map[kind]net.Listener{},
+		log: log, version: version, routes: newRoutes(log), listeners: map[kind]net.Listener{}, onIPv6: map[kind]net.Listener{},
 		board: link.NewBoard(link.Report{Name: host + " " + set.Listen.String(), Scope: set.Scope, Router: true, Ephemeral: set.Ephemeral}),
 		// A host that has rebooted answers a keepalive with a reset. Giving up on a silent one is left to checkHosts.
 		dial: dial.With(net.Dialer{
@@ -78,6 +79,14 @@ func Listen(ctx context.Context, set Settings, version string, log *slog.Logger)
 			return nil, fmt.Errorf("open the address for %s: %w", k, err)
 		}
 		r.listeners[k] = l
+		if !set.BothLoopbacks || at.Host != "127.0.0.1" || k == scrapes {
+			continue
+		}
+		if l, err = new(net.ListenConfig).Listen(ctx, "tcp", fmt.Sprint("[::1]:", at.Port)); err != nil {
+			log.Warn("listening only on IPv4", "for", string(k), "err", err)
+			continue
+		}
+		r.onIPv6[k] = l
 	}
 	return r, nil
 }
@@ -85,6 +94,9 @@ func Listen(ctx context.Context, set Settings, version string, log *slog.Logger)
 func (r *Router) closeListeners() {
 	for _, l := range r.listeners {
 		_ = l.Close() // it may be closed already
+	}
+	for _, l := range r.onIPv6 {
+		_ = l.Close() // likewise
 	}
 }
 
@@ -122,10 +134,13 @@ func (r *Router) Run(ctx context.Context) {
 	}}
 	running.Go(func() { links.Run(linked) })
 	running.Go(func() { r.checkHosts(ctx) })
-	running.Go(func() { r.accept(ctx, writes) })
+	running.Go(func() { r.accept(ctx, r.listeners[writes], writes) })
+	for k, l := range r.onIPv6 {
+		running.Go(func() { r.accept(ctx, l, k) })
+	}
 	if r.listeners[reads] != nil {
 		running.Go(func() { r.checkStandbys(ctx) })
-		running.Go(func() { r.accept(ctx, reads) })
+		running.Go(func() { r.accept(ctx, r.listeners[reads], reads) })
 	}
 	if r.listeners[scrapes] != nil {
 		running.Go(func() { r.serveMetrics(ctx) })
@@ -144,11 +159,11 @@ func (r *Router) Run(ctx context.Context) {
 	r.board.Retire(retiring)
 }
 
-func (r *Router) accept(ctx context.Context, k kind) {
+func (r *Router) accept(ctx context.Context, l net.Listener, k kind) {
 	var sessions sync.WaitGroup
 	defer sessions.Wait()
 	for {
-		client, err := r.listeners[k].Accept()
+		client, err := l.Accept()
 		if err != nil { // such as a lack of descriptors, which passes
 			if !routines.Pause(ctx, 50*time.Millisecond) {
 				return

@@ -2,12 +2,18 @@ package router
 
 import (
 	"bytes"
+	"fmt"
 	"io"
+	"log/slog"
 	"math/rand/v2"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestNewConnectionsWaitDuringAChange(t *testing.T) {
@@ -165,4 +171,50 @@ func TestBytesPassUnchanged(t *testing.T) {
 			t.Errorf("the echo differs: %v", err)
 		}
 	})
+}
+
+// An encrypted cancel request looks like one more reader.
+func TestReadersCanKeepToOneStandby(t *testing.T) {
+	play(t, func(w *world) {
+		set := *w.settings.Load()
+		set.OneStandby = true
+		w.apply(set)
+		w.follows("c")
+		<-time.After(settleFor + checkEvery/2)
+		w.session(reads, "c")
+		w.follows("b")
+		<-time.After(checkEvery)
+		for range 6 {
+			w.session(reads, "c")
+		}
+		w.faults.Store("c", "lags")
+		<-time.After(checkEvery)
+		w.session(reads, "b")
+	})
+}
+
+func TestLocalhostIsServedOverIPv6Too(t *testing.T) {
+	free, err := net.Listen("tcp", "[::1]:0")
+	if err != nil {
+		t.Skip("no IPv6: ", err)
+	}
+	at := config.Address{Host: "127.0.0.1", Port: pgtest.FreePort(t)}
+	_ = free.Close() // it was only a probe
+	set := Settings{Router: config.Router{Listen: at, BothLoopbacks: true, MaxConnections: 1, ServerTimeout: time.Minute}}
+	r, err := Listen(t.Context(), set, "test", slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	t.Cleanup(running.Wait)
+	running.Go(func() { r.Run(t.Context()) })
+	c, err := net.Dial("tcp", fmt.Sprint("[::1]:", at.Port))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	_, _ = io.WriteString(c, sslRequest) // the answer shows a failure
+	if answer, err := io.ReadAll(c); !strings.Contains(string(answer), "no server within") {
+		t.Errorf("%q, %v", answer, err)
+	}
 }

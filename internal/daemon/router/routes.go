@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strconv"
@@ -159,19 +160,21 @@ func (t *routes) drop(r *route) {
 
 var errNoPrimary = errors.New("no member is known to be the primary")
 
-// choose returns a route, which has to be released. A reader gets the standby with the fewest sessions, except for those
-// to avoid. end is called when the route must no longer be used.
-func (t *routes) choose(k kind, avoid []server, end context.CancelFunc) (*route, error) {
+// choose returns a route, which has to be released. A reader gets the standby with the fewest sessions, or with oneStandby
+// that with the most, except for those to avoid. end is called when the route must no longer be used.
+func (t *routes) choose(k kind, oneStandby bool, avoid []server, end context.CancelFunc) (*route, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := &route{to: t.primary, kind: k, end: end}
 	standbys := slices.DeleteFunc(t.readable(), func(s server) bool { return slices.Contains(avoid, s) })
+	bySessions := func(a, b server) int { return len(t.active[a]) - len(t.active[b]) }
 	switch {
+	case k == reads && len(standbys) > 0 && oneStandby:
+		first := rand.IntN(len(standbys)) // so that the routers of many hosts spread the load
+		r.to = slices.MaxFunc(slices.Concat(standbys[first:], standbys[:first]), bySessions)
 	case k == reads && len(standbys) > 0:
 		t.turn = (t.turn + 1) % len(standbys) // equals take turns
-		r.to = slices.MinFunc(slices.Concat(standbys[t.turn:], standbys[:t.turn]), func(a, b server) int {
-			return len(t.active[a]) - len(t.active[b])
-		})
+		r.to = slices.MinFunc(slices.Concat(standbys[t.turn:], standbys[:t.turn]), bySessions)
 	case !t.open || k == reads && !t.checked:
 		return nil, errNoPrimary
 	}

@@ -120,7 +120,7 @@ func (r *Router) connect(ctx context.Context, first []byte, k kind) (upstream, e
 // attempt tries one server. After an error, the result has only the route that was tried, if there was one.
 func (r *Router) attempt(ctx, waiting context.Context, first []byte, k kind, avoid []server) (upstream, error) {
 	open, end := context.WithCancel(ctx)
-	way, err := r.routes.choose(k, avoid, end)
+	way, err := r.routes.choose(k, r.settings.Load().OneStandby, avoid, end)
 	if err != nil {
 		end()
 		return upstream{}, err
