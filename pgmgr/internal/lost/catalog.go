@@ -14,6 +14,8 @@ type database struct {
 	oid            uint32
 	name, encoding string
 	tables         []*table
+	// names counts the tables with saved rows by their names.
+	names map[string]int
 }
 
 // table is the relation that a changed file belongs to.

@@ -193,8 +193,7 @@ CREATE SCHEMA :"schema";
 
 // reviewName is the table's own name. If that is taken, the OID goes in front, where no truncation cuts it off.
 func (d *database) reviewName(t *table) string {
-	taken := slices.ContainsFunc(d.tables, func(o *table) bool { return o != t && o.name == t.name })
-	if taken || t.name == commitsTable || t.name == loadingTable {
+	if d.names[t.name] > 1 || t.name == commitsTable || t.name == loadingTable {
 		return fmt.Sprintf("%d_%s", t.oid, t.name)
 	}
 	return t.name

@@ -145,3 +145,17 @@ func TestAPreparedTransactionIsALoss(t *testing.T) {
 		t.Errorf("lost %s", got)
 	}
 }
+
+func TestOnlyANameThatIsTakenGetsTheOID(t *testing.T) {
+	d := &database{tables: []*table{
+		{oid: 1, name: "a", rows: 1}, {oid: 2, name: "a", rows: 1}, {oid: 3, name: "b", rows: 1}, {oid: 4, name: "b"},
+	}}
+	(&Saver{databases: []*database{d}}).takeStock()
+	var got []string
+	for _, one := range d.tables {
+		got = append(got, d.reviewName(one))
+	}
+	if !slices.Equal(got, []string{"1_a", "2_a", "b"}) {
+		t.Error(got)
+	}
+}

@@ -68,6 +68,10 @@ func (s *Saver) takeStock() (count int) {
 			}
 		}
 		d.tables = slices.DeleteFunc(d.tables, func(t *table) bool { return t.rows == 0 })
+		d.names = map[string]int{}
+		for _, t := range d.tables {
+			d.names[t.name]++
+		}
 	}
 	s.databases = slices.DeleteFunc(s.databases, func(d *database) bool { return len(d.tables) == 0 })
 	return count
