@@ -86,7 +86,8 @@ func TestTheOnlyStandbyTakesOverFromAPrimaryInCrashRecovery(t *testing.T) {
 func TestAStrictQuorumHasASuccessorFromItsFirstCommit(t *testing.T) {
 	testset.OnlyAll(t)
 	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode + "\nsynchronous_mode_strict: true"}}, withRecovery(holdUp))
+	const strict = quorumMode + "\n    synchronous_mode_strict: true"
+	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: strict}}, withRecovery(holdUp))
 	leader, a, b := c.roles()
 	beside := func(n *sandbox.Node, file string) string { return filepath.Join(filepath.Dir(n.DataDir()), file) }
 	for _, n := range []*sandbox.Node{a, b} {
