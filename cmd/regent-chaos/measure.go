@@ -191,7 +191,8 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 		return fmt.Errorf("find Patroni: %w; install it (Debian: apt-get install patroni python3-etcd)", err)
 	}
 	began := time.Now()
-	r := bench.Figures{Machine: thisMachine(ctx, b), Patroni: strings.Replace(programVersion(ctx, patroni), "patroni", "Patroni", 1)}
+	_, release, _ := strings.Cut(programVersion(ctx, patroni), " ") // it begins with the name of the script
+	r := bench.Figures{Machine: thisMachine(ctx, b), Patroni: "Patroni " + release}
 	if r.Build, err = digest(b.Bin); err != nil {
 		return err
 	}
