@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"unicode"
 
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -66,8 +67,8 @@ func (j *join) keepFacts(ctx context.Context) error {
 		return fmt.Errorf("this member has data in %s, so --restore does not apply. To restore a cluster that exists, use `regent restore`",
 			j.facts.DataDir)
 	}
-	text, _ := os.ReadFile(filepath.Join(j.facts.DataDir, "PG_VERSION")) // a copy that is under way may lack it
-	if major, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {
+	text, _ := run(ctx, j.host.postgres, "cat", filepath.Join(j.facts.DataDir, "PG_VERSION")) // a copy that is under way may lack it
+	if major, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {
 		dir, _, err := j.findPostgres(ctx, major, "this member's data is of")
 		if err != nil && (j.BinDir != "" || j.verdictOnMemberFile() < edited) {
 			return err
@@ -190,8 +191,8 @@ func (j *join) checkLocale(ctx context.Context) error {
 func checkDebianClusters(dir string, port int) error {
 	starts, _ := filepath.Glob(filepath.Join(dir, "*", "*", "start.conf")) // the pattern is valid
 	for _, start := range starts {
-		mode, _ := os.ReadFile(start) // an unreadable cluster doesn't start
-		conf, _ := os.ReadFile(filepath.Join(filepath.Dir(start), "postgresql.conf"))
+		mode, _ := nolink.Read(start) // an unreadable cluster doesn't start
+		conf, _ := nolink.Read(filepath.Join(filepath.Dir(start), "postgresql.conf"))
 		if regexp.MustCompile(`(?m)^\s*auto\b`).Match(mode) && regexp.MustCompile(`(?m)^\s*port\s*=\s*'?`+strconv.Itoa(port)+`\b`).Match(conf) {
 			name, version := filepath.Base(filepath.Dir(start)), filepath.Base(filepath.Dir(filepath.Dir(start)))
 			return fmt.Errorf("the port %d belongs to Debian's cluster %s/%s. To keep its data in use, adopt it (adopt.md in the manual). "+

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -100,27 +100,23 @@ func (t tree) owner(access render.Access) (uid, gid int) {
 func (t tree) write(f render.File) error {
 	path, mode := t.path(f.Path), f.Access.Mode()
 	uid, gid := t.owner(f.Access)
-	var old syscall.Stat_t
-	if syscall.Stat(path, &old) == nil {
-		uid, gid, mode = int(old.Uid), int(old.Gid), fs.FileMode(old.Mode).Perm()
+	if info, err := nolink.Stat(path); err == nil {
+		old := info.Sys().(*syscall.Stat_t)
+		uid, gid, mode = int(old.Uid), int(old.Gid), info.Mode().Perm()
 	}
-	draft := draftOf(path)
 	err := t.makeDir(filepath.Dir(f.Path))
 	if err == nil {
-		err = atomicfile.WriteVia(draft, ".tmp", f.Text, 0o600)
-	}
-	if err == nil {
-		err = settle(draft, path, uid, gid, mode)
+		err = nolink.Write(path, f.Text, nolink.Owner{UID: uid, GID: gid, Mode: mode})
 	}
 	if err != nil {
-		return fmt.Errorf("write %s: %w", f.Path, err)
+		return fmt.Errorf("write a file: %w", err)
 	}
 	return nil
 }
 
 // makeDir creates a directory and its parents, whatever the umask. Existing ones stay as they are.
 func (t tree) makeDir(dir string) error {
-	if _, err := os.Stat(t.path(dir)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := nolink.Stat(t.path(dir)); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := t.makeDir(filepath.Dir(dir)); err != nil {
@@ -134,27 +130,7 @@ func (t tree) makeDir(dir string) error {
 	case dir == filepath.Dir(render.RaftDir):
 		uid, gid, mode = int(t.postgres.Uid), int(t.postgres.Gid), 0o750
 	}
-	draft := draftOf(t.path(dir))
-	if err := os.MkdirAll(draft, 0o700); err != nil {
-		return err
-	}
-	return settle(draft, t.path(dir), uid, gid, mode)
-}
-
-// draftOf is always the same name, so that the next run replaces what a killed one has left.
-func draftOf(path string) string {
-	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".join")
-}
-
-// settle gives a file or directory its name only when it has its owner and mode.
-func settle(draft, path string, uid, gid int, mode fs.FileMode) error {
-	if err := errors.Join(os.Chown(draft, uid, gid), os.Chmod(draft, mode)); err != nil {
-		return err
-	}
-	if err := os.Rename(draft, path); err != nil {
-		return err
-	}
-	return atomicfile.SyncDir(filepath.Dir(path))
+	return nolink.Mkdir(t.path(dir), nolink.Owner{UID: uid, GID: gid, Mode: mode})
 }
 
 // hasEntries reports whether a directory exists and is not empty. One that can't be read counts as not empty.

@@ -21,6 +21,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -83,7 +84,7 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 }
 
 func readArchive(path string) (bundle.Bundle, error) {
-	file, err := os.Open(path)
+	file, err := nolink.Open(path)
 	if err != nil {
 		return bundle.Bundle{}, fmt.Errorf("read the archive: %w", err)
 	}

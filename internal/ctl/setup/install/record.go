@@ -2,15 +2,19 @@ package install
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -46,7 +50,7 @@ type joined struct {
 
 func readRecord(t tree) (*record, error) {
 	r := &record{Format: recordFormat, Clients: map[string]*joined{}, Files: map[string][]string{}}
-	text, err := os.ReadFile(t.path(recordFile))
+	text, err := nolink.Read(t.path(recordFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return r, nil
 	}
@@ -58,6 +62,10 @@ func readRecord(t tree) (*record, error) {
 	}
 	if err == nil && (r.Clients == nil || r.Files == nil) {
 		err = errors.New("it is incomplete")
+	}
+	// The owner of the directory can replace the record, and this path goes into a unit of systemd.
+	if err == nil && r.Host != nil && strings.ContainsFunc(r.Host.Facts.DataDir, unicode.IsControl) {
+		err = errors.New("its data_dir has a control character")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", recordFile, err)
@@ -111,13 +119,13 @@ func checksum(text []byte) string { return fmt.Sprintf("%x", sha256.Sum256(text)
 func (r *record) compare(t tree, files []render.File) (steps []step, err error) {
 	for _, f := range files {
 		info, statErr := os.Lstat(t.path(f.Path))
-		text, readErr := os.ReadFile(t.path(f.Path))
+		text, readErr := nolink.Read(t.path(f.Path))
 		known, s := r.Files[f.Path], step{File: f}
 		switch {
-		case errors.Is(statErr, fs.ErrNotExist):
+		case errors.Is(statErr, fs.ErrNotExist) && errors.Is(readErr, fs.ErrNotExist):
 			s.verdict = due
-		case readErr != nil:
-			err = errors.Join(err, readErr)
+		case readErr != nil || statErr != nil:
+			err = errors.Join(err, cmp.Or(readErr, statErr))
 		case bytes.Equal(text, f.Text):
 		case len(known) == 0:
 			err = errors.Join(err, fmt.Errorf("%s exists, and `regent join` has not written it. If you no longer need it, move it away", f.Path))

@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -144,4 +145,40 @@ func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	h.expect(errors.Join(os.Remove(h.path(recordFile)), r.save(h.tree)), recordFile+"="+string(text))
+}
+
+func TestRootFollowsNoLinkOfAnotherUser(t *testing.T) {
+	if os.Geteuid() != 0 {
+		t.Skip("needs root")
+	}
+	const other, key = 12345, render.TLSDir + "/server.key"
+	for _, c := range []struct {
+		link, target  string
+		hard, refused bool
+	}{
+		{render.TLSDir + "/.server.key.join.tmp", "/root/file", false, false},
+		{render.TLSDir + "/.server.key.join.tmp", "/root/file", true, false},
+		{render.ConfigDir + "/.tls.join.tmp", "/root", false, false},
+		{render.TLSDir, "/root", false, true},
+		{key, "/root/file", false, true},
+		{key, "/root/file", true, true},
+	} {
+		h := newHost(t)
+		h.put("/root/file", "root's")
+		link, dir := os.Symlink, filepath.Dir(h.path(c.link))
+		if c.hard {
+			link = os.Link
+		}
+		h.expect(errors.Join(os.MkdirAll(dir, 0o755), os.Chown(dir, other, other), link(h.path(c.target), h.path(c.link))))
+		if !c.hard {
+			h.expect(os.Lchown(h.path(c.link), other, other))
+		}
+		if err := h.join(key + "=1"); c.refused != errors.Is(err, nolink.ErrForeign) || !c.refused && err != nil {
+			t.Errorf("%+v: %v", c, err)
+		}
+		h.expect(nil, "/root/file=root's", "/root/server.key=")
+		if info, err := os.Stat(h.path(c.target)); err != nil || info.Mode().Perm()&0o077 != 0 {
+			t.Errorf("%+v: the target is open to others (%v)", c, err)
+		}
+	}
 }

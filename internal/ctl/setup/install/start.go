@@ -3,10 +3,10 @@ package install
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -28,7 +28,7 @@ func (j *join) start(ctx context.Context) error {
 			return err
 		}
 	}
-	c, err := config.Load(j.configFile(), nil)
+	c, err := j.readConfig()
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ func (j *join) start(ctx context.Context) error {
 // applyFiles makes the unit run with the files. A reload is enough for certificates. But an agent refuses a whole reload
 // if a setting needs its restart, and systemd doesn't tell. So a changed configuration gets that restart.
 func (j *join) applyFiles(ctx context.Context, hadData bool) error {
-	text, err := os.ReadFile(j.configFile())
+	text, err := nolink.Read(j.configFile())
 	if err != nil {
 		return err
 	}
@@ -89,4 +89,12 @@ func (j *join) withLog(ctx context.Context, err error) error {
 	log, _ := run(ctx, nil, "journalctl", "--no-pager", "--output", "cat", "--lines", "12", "--unit", j.unit()) // the error stands without it
 	return fmt.Errorf("%w\nThe end of `journalctl -u %s`:\n%s\nThe files are installed. Fix the cause, and repeat the command",
 		err, j.unit(), strings.TrimSpace(log))
+}
+
+func (j *join) readConfig() (*config.Config, error) {
+	text, err := nolink.Read(j.configFile())
+	if err != nil {
+		return nil, err
+	}
+	return config.Parse(j.configFile(), text)
 }

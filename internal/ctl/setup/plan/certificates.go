@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -71,7 +71,7 @@ func authorityText(dir *directory, r Request) (text []byte, source string, err e
 	case r.CACert != "" && r.CAKey == "" || r.CACert == "" && r.CAKey != "" && !dir.exists:
 		return nil, "", errors.New("give both --ca-cert and --ca-key")
 	case r.CACert != "":
-		text, err = os.ReadFile(r.CACert)
+		text, err = nolink.Read(r.CACert)
 		return text, r.CACert, err
 	case dir.exists:
 		text, err = dir.need(caCert)
@@ -89,7 +89,7 @@ func (c *certifier) signer() (crypto.PrivateKey, error) {
 		source = c.dir.file(caKey)
 		key, err = c.dir.need(caKey)
 	} else {
-		key, err = os.ReadFile(source)
+		key, err = nolink.Read(source)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the authority's key: %w", err)
@@ -145,7 +145,7 @@ func (c *certifier) loadShared() error {
 
 // readPEM leaves out any key that a certificate's file has, because an authority's key must reach no host.
 func readPEM(path string, isKey bool) ([]byte, error) {
-	text, err := os.ReadFile(path)
+	text, err := nolink.Read(path)
 	if err == nil && len(text) > bundle.MaxSize/8 {
 		err = errors.New("it is too large")
 	}

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -10,7 +11,7 @@ import (
 	"reflect"
 	"syscall"
 
-	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -31,6 +32,9 @@ type change struct {
 
 func openDirectory(path string) (*directory, error) {
 	d := &directory{path: path}
+	if _, err := nolink.Stat(path); errors.Is(err, nolink.ErrForeign) {
+		return nil, err
+	}
 	entries, err := os.ReadDir(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0:
@@ -41,7 +45,7 @@ func openDirectory(path string) (*directory, error) {
 	if _, err := os.Stat(d.file(clusterFile)); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%s has other files, and no %s: give another --dir", path, clusterFile)
 	}
-	if d.lock, err = os.Open(path); err != nil {
+	if d.lock, err = nolink.Open(path); err != nil {
 		return nil, fmt.Errorf("lock the cluster's directory: %w", err)
 	}
 	if errors.Is(syscall.Flock(int(d.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) { // a share may have no locks
@@ -67,7 +71,7 @@ func (d *directory) read(name string) ([]byte, error) {
 			return c.text, nil
 		}
 	}
-	text, err := os.ReadFile(d.file(name))
+	text, err := nolink.Read(d.file(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -124,38 +128,42 @@ func (d *directory) commit() error {
 	if err != nil {
 		return fmt.Errorf("create the cluster's directory: %w", err)
 	}
-	if _, err := os.Stat(path); err == nil { // an empty directory may be a mount point, or a shell's own
-		return errors.Join(os.Chmod(path, 0o700), d.writeInto(path))
+	if empty, err := nolink.Open(path); err == nil { // an empty directory may be a mount point, or a shell's own
+		return errors.Join(empty.Chmod(0o700), empty.Close(), d.writeInto(path))
 	}
-	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("create the cluster's directory: %w", err)
-	}
-	draft, err := os.MkdirTemp(filepath.Dir(path), "."+filepath.Base(path)+".")
-	if err != nil {
+	draft := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+"."+rand.Text())
+	if err := makeDir(draft); err != nil {
 		return fmt.Errorf("create the cluster's directory: %w", err)
 	}
 	if err = d.writeInto(draft); err == nil {
-		err = os.Rename(draft, path)
+		err = nolink.Rename(draft, filepath.Base(path))
 	}
 	if err != nil {
-		return errors.Join(err, os.RemoveAll(draft))
+		return errors.Join(err, nolink.RemoveAll(draft))
 	}
-	return atomicfile.SyncDir(filepath.Dir(path))
+	return nil
+}
+
+func makeDir(path string) error {
+	if _, err := nolink.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	return nolink.Mkdir(path, nolink.Owner{UID: -1, GID: -1, Mode: 0o700})
 }
 
 func (d *directory) writeInto(dir string) error {
-	if err := os.MkdirAll(filepath.Join(dir, certificatesDir), 0o700); err != nil {
-		return err
-	}
+	err := makeDir(filepath.Join(dir, certificatesDir))
 	for _, c := range d.changes {
-		path := filepath.Join(dir, c.name)
-		if c.text != nil {
-			if err := atomicfile.Write(path, c.text, 0o600); err != nil {
-				return err
-			}
-		} else if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+		switch path := filepath.Join(dir, c.name); {
+		case err != nil:
+		case c.text == nil:
+			err = nolink.Remove(path)
+		default:
+			err = nolink.Write(path, c.text, nolink.Owner{UID: -1, GID: -1, Mode: 0o600})
 		}
 	}
-	return nil
+	return err
 }
