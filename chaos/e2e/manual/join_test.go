@@ -174,7 +174,7 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n.refused("pg1", "regent join /srv/backup/first.tar", "older than the installed")
 	n.refused("pg1", join+" --restore", "use `regent restore`")
 	n.plan("regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "pg1", "pg2")
-	n.expect("pg1", join+"; grep 10.9.0.0 /etc/regent/patroni.yml.new; tail -n 1 /etc/regent/patroni.yml", "NOT applied", "# mine")
+	n.expect("pg1", join+"; grep 10.9.0.0 /etc/regent/patroni.yml; tail -n 1 /etc/regent/patroni.yml", "Keeping your changes", "# mine")
 	n.say("pg2", join)
 	n.await("pg2", "grep 10.9.0.0 /var/lib/postgresql/15/shop/pg_hba.conf")
 	for change, cause := range map[string]string{
@@ -308,4 +308,42 @@ func TestAVoterIsMovedToAnotherAddressAndRemoved(t *testing.T) {
 		n.expect(name, "regent join pg?.tar", "is in use")
 	}
 	n.expect("pg1", "regent raft member list", "3 of 3 voters", "10.0.0.14:2222")
+}
+
+func TestEditsAndChangesOfThePlanBothHold(t *testing.T) {
+	n := withPackages(t)
+	const join, stanza = "regent join pg?.tar", " /etc/pgbackrest/conf.d/shop.conf"
+	members := []string{"pg1", "pg2", "pg3"}
+	n.plan(planThree+"--backups /srv/backup", members...)
+	if said, failed := n.atOnce(join); failed != 0 {
+		t.Fatal(said)
+	}
+	for _, name := range members {
+		n.say(name, "sed -i 's/shared_buffers: .*/shared_buffers: 200MB/' /etc/regent/patroni.yml")
+	}
+	n.say("pg2", "sed -i s/retention-full=7/retention-full=30/"+stanza)
+	n.expect("pg1", "! regent doctor", "pg2 differs from pg1", `repo1-retention-full has "30"`)
+	n.expect("pg2", join+" --check", "shared_buffers: 200MB", `repo1-retention-full: "30"`)
+
+	n.plan(`cp -a shop kept; cat >> shop/cluster.yml <<END
+postgresql: {parameters: {jit: perhaps}}
+pgbackrest: {compress-type: zip, retain: 3}
+backup_timer: {OnCalendar: nightly}
+END
+regent init shop`, "pg1")
+	n.refused("pg1", join, "cluster.yml, line")
+	n.expect("pg1", "! "+join, "jit is refused", "compress-type is refused", "retain is refused", "OnCalendar is refused")
+
+	n.plan(`rm -r shop; mv kept shop; sed -i 's/^replication: .*/replication: second-one/' shop/secrets.yml; regent init shop`, members...)
+	n.say("pg1", `regent query -c "ALTER ROLE replicator PASSWORD 'second-one'"; `+join)
+	n.expect("pg1", "! regent doctor", "pg3 is behind pg1")
+	n.play("hosts#change-a-setting")
+	n.expect("pg3", "grep shared_buffers /etc/regent/patroni.yml; systemctl show -p TimersCalendar regent-backup.timer", "200MB", "04:00:00")
+	n.say("pg1", "regent switchover --force")
+	n.await("pg1", "test $(regent list | grep -c streaming) = 2; regent query -c 'SHOW work_mem' | grep 16MB")
+	n.play("hosts#add-a-host")
+	n.expect("pg4", "cat"+stanza+"; regent doctor || true", "retention-full=30", "nothing is wrong with the settings")
+	n.expect("pg4", "regent query -c 'SELECT count(*) FROM pg_stat_statements'; regent show-config", "log_lock_waits")
+	n.say("admin", "cp shop/monitoring.tar /srv/backup")
+	n.expect("app", "regent join /srv/backup/monitoring.tar; test ! -e /etc/regent-clients/shop/uri", "prometheus.yml")
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// productionParts are the places that this file's tour follows, besides install.
-const productionParts = "hosts#add-a-host hosts#renew-the-certificates restore#when-all-hosts-are-lost"
+// productionParts are the places that the tours of init and join follow, besides install.
+const productionParts = "hosts#change-a-setting hosts#add-a-host hosts#renew-the-certificates restore#when-all-hosts-are-lost"
 
 // carry copies archives from admin to hosts, as a reader does with scp.
 func (n *network) carry(names []string) error {

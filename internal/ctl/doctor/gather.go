@@ -71,6 +71,9 @@ type member struct {
 	agentErr  error
 	server    serverReport
 	serverErr error
+	// files are those of `regent join`, by their paths.
+	files    map[string]string
+	filesErr error
 }
 
 // agentReport is what the answer to GET /patroni shows.
@@ -114,6 +117,9 @@ func gather(ctx context.Context, p Patient) *facts {
 	for _, m := range f.members {
 		work.Go(func() { m.agent, m.agentErr = askAgent(restclient.ToMember(ctx, m.Name), p.Client, m.APIURL) })
 		work.Go(func() { m.server, m.serverErr = f.askServer(ctx, m) })
+		if f.isJoined() {
+			work.Go(func() { m.files, m.filesErr = f.askFiles(ctx, m) })
+		}
 	}
 	work.Go(func() { f.reports = survey.AskWithAbsent(ctx, p.Client, f.view.Members) })
 	if f.StoreErr != nil && f.isMember() {

@@ -81,6 +81,7 @@ func (e *exam) tell(check string) {
 
 func (e *exam) configuration() string {
 	e.tell("configuration")
+	e.joinedAlike()
 	if e.view.Config.Broken != 0 {
 		e.say(Critical, "the dynamic configuration in the store is not a JSON object").then("regent edit-config --replace FILE")
 	}

@@ -36,6 +36,12 @@ const serverQuery = `SELECT json_build_object(
 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'`
 
 func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err error) {
+	err = f.query(ctx, m, serverQuery, &r)
+	return r, err
+}
+
+// query runs SQL that returns JSON on a member, as the superuser.
+func (f *facts) query(ctx context.Context, m *member, sql string, into any) error {
 	pg, who := f.postgres, f.postgres.Superuser
 	cfg := pgmgr.Config{
 		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database,
@@ -52,19 +58,19 @@ func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err e
 	switch published, ok := m.Upstream(); {
 	case m.local:
 	case who.Username == "":
-		return r, errors.New("the file names no superuser")
+		return errors.New("the file names no superuser")
 	case !ok:
-		return r, errors.New("it publishes no address")
+		return errors.New("it publishes no address")
 	default:
 		at = &published
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	text, err := pgmgr.Inspect(ctx, cfg, at, serverQuery)
+	text, err := pgmgr.Inspect(ctx, cfg, at, sql)
 	if err == nil {
-		err = json.Unmarshal([]byte(text), &r)
+		err = json.Unmarshal([]byte(text), into)
 	}
-	return r, err
+	return err
 }
 
 // answering returns the members whose PostgreSQL answered. It adds a note for each of the others, so that they don't

@@ -6,6 +6,7 @@
 //	bundle      the archive for one host
 //	plan        the work of init: the cluster's directory, and the archives
 //	render      the files of one host
+//	document    such a file as settings, to compare and merge
 //	nolink      files in directories that another user may control
 //	install     the work of join: checks, files, units, progress
 package setup

@@ -3,6 +3,8 @@ package setup
 import (
 	"cmp"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -18,7 +20,8 @@ const initHelp = "Plan a cluster, and write one archive for each of its hosts in
 	"Each HOST is NAME=ADDRESS, or NAME=ADDRESS@SITE. The cluster gets generated passwords, its own certificate\n" +
 	"authority, verified TLS, synchronous replication in quorum mode, and a database and user for the application.\n\n" +
 	"Keep the directory. Run the command again to add a host, change an option, or renew the certificates. It keeps\n" +
-	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n\n" +
+	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n" +
+	"Parameters, pg_hba rules, tags and the backups' options go into its cluster.yml. The command prints what changes.\n\n" +
 	"Logins are read from variables, and then kept in secrets.yml: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3,\n" +
 	"PATRONI_ETCD3_USERNAME and PATRONI_ETCD3_PASSWORD for etcd, and PATRONI_CONSUL_TOKEN for Consul.\n" +
 	"REGENT_CA_PASSWORD opens an encrypted --ca-key, and is not kept."
@@ -65,6 +68,7 @@ func initCommand(a *session.App) *cobra.Command {
 // describing adds the options that are fields of the description.
 func (o *initOptions) describing(f *pflag.FlagSet) {
 	type c = spec.Cluster
+	number := func(into *int, name string, _ int, help string) { f.Var((*decimal)(into), name, help) }
 	option(o, f.StringSliceVar, "clients", func(c *c) *[]string { return &c.Clients },
 		"the `NETWORKS` from which applications may connect, such as 10.0.0.0/24")
 	option(o, f.StringVar, "backups", func(c *c) *string { return &c.Backups.To },
@@ -80,14 +84,26 @@ func (o *initOptions) describing(f *pflag.FlagSet) {
 		"replicate asynchronously: commits are faster, and a failover can lose the last ones")
 	option(o, f.StringSliceVar, "name", func(c *c) *[]string { return &c.Names },
 		"further `NAMES` or addresses for every member's certificate, such as a load balancer's or a virtual IP")
-	option(o, f.IntVar, "certificate-days", func(c *c) *int { return &c.CertificateDays }, "for how many `DAYS` a new certificate is valid")
-	option(o, f.IntVar, "postgres", func(c *c) *int { return &c.Postgres }, "the major `VERSION` of PostgreSQL, if hosts have several")
-	option(o, f.IntVar, "port", func(c *c) *int { return &c.Ports.Postgres }, "PostgreSQL's `PORT`")
-	option(o, f.IntVar, "rest-port", func(c *c) *int { return &c.Ports.REST }, "the REST API's `PORT`")
-	option(o, f.IntVar, "raft-port", func(c *c) *int { return &c.Ports.Raft }, "the embedded store's `PORT`")
+	option(o, number, "certificate-days", func(c *c) *int { return &c.CertificateDays }, "for how many `DAYS` a new certificate is valid")
+	option(o, number, "postgres", func(c *c) *int { return &c.Postgres }, "the major `VERSION` of PostgreSQL, if hosts have several")
+	option(o, number, "port", func(c *c) *int { return &c.Ports.Postgres }, "PostgreSQL's `PORT`")
+	option(o, number, "rest-port", func(c *c) *int { return &c.Ports.REST }, "the REST API's `PORT`")
+	option(o, number, "raft-port", func(c *c) *int { return &c.Ports.Raft }, "the embedded store's `PORT`")
 	option(o, f.StringSliceVar, "etcd", func(c *c) *[]string { return &c.Etcd }, "use the etcd at these `URLS`, such as https://10.0.0.5:2379")
 	option(o, f.StringVar, "consul", func(c *c) *string { return &c.Consul },
 		"use the Consul agent at this `URL`, such as http://127.0.0.1:8500")
+}
+
+// decimal is a number in which a leading zero doesn't mean octal.
+type decimal int
+
+func (d *decimal) String() string { return strconv.Itoa(int(*d)) }
+func (d *decimal) Type() string   { return "int" }
+
+func (d *decimal) Set(text string) error {
+	n, err := strconv.Atoi(text)
+	*d = decimal(n)
+	return err
 }
 
 func option[T any](o *initOptions, define func(*T, string, T, string), name string, field func(*spec.Cluster) *T, help string) {
@@ -112,9 +128,14 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 
 // complete turns the arguments, options and variables into the request.
 func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string) error {
-	o.Name, o.Dir, o.Now = args[0], cmp.Or(o.Dir, args[0]), a.Env.Now()
-	if _, err := plan.ParseHost(o.Name); err == nil {
+	o.Name, o.Dir, o.Now = args[0], cmp.Or(o.Dir, plan.DefaultDir(args[0])), a.Env.Now()
+	if strings.Contains(o.Name, "=") {
 		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
+	}
+	for _, name := range []string{"database", "user", "dir"} {
+		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
+			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
+		}
 	}
 	members := args[1:]
 	for i, text := range slices.Concat(members, o.witnesses) {

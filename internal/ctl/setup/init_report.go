@@ -11,6 +11,7 @@ import (
 	"github.com/kballard/go-shellquote"
 
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -23,6 +24,9 @@ func report(a *session.App, dir string, r plan.Result) {
 		"you need it to add a host, to renew the certificates, and to restore.\n\n", c.Name, dir+"/")
 	for _, line := range summary(r) {
 		a.Printf("  %-13s %s\n", line[0], line[1])
+	}
+	for _, change := range r.Changes {
+		a.Printf("\nChanges for %s:\n  %s\n", strings.Join(change.Hosts, ", "), strings.Join(change.Lines, "\n  "))
 	}
 	switch {
 	case r.Before == nil:
@@ -43,9 +47,12 @@ func report(a *session.App, dir string, r plan.Result) {
 		}
 	}
 	if slices.Contains(r.Changed, spec.Clients) {
-		a.Printf("\nOn the hosts of applications and of Prometheus, join with %s. It has only the application's password,\n"+
+		a.Printf("\nOn the hosts of applications, join with %s. It has only the application's password,\n"+
 			"and sets up a router that leads to the primary.\n",
 			filepath.Join(dir, spec.Clients+".tar"))
+		if _, taken := c.Host(spec.Monitoring); !taken {
+			a.Printf("On a host with only Prometheus, join with %s, which has no password.\n", filepath.Join(dir, spec.Monitoring+".tar"))
+		}
 	}
 	a.Printf("\nWithout a router, libpq connects with this string. The password is `application` in %s:\n\n  %s\n",
 		filepath.Join(dir, "secrets.yml"), render.URI(c, ""))
@@ -69,7 +76,11 @@ func summary(r plan.Result) [][2]string {
 	}
 	backups := "none"
 	if c.Backups.To != "" {
-		backups = "nightly with pgBackRest, to " + c.Backups.To
+		when := "nightly"
+		if c.Timer.Has("OnCalendar") {
+			when = "on your schedule"
+		}
+		backups = when + " with pgBackRest, to " + c.Backups.To
 	}
 	return [][2]string{
 		{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}, {"Backups", backups},
@@ -97,7 +108,24 @@ func warnings(r plan.Result, dir string) (all []string) {
 	}
 	warn(r.OtherLogins, "the logins in your environment differ from those in %s, which were kept. To change them, edit that file.",
 		filepath.Join(dir, "secrets.yml"))
+	for _, change := range r.Changes {
+		warn(len(change.TakenAway) > 0, "this takes away from %s:\n  %s",
+			strings.Join(change.Hosts, ", "), strings.Join(change.TakenAway, "\n  "))
+	}
+	timed := func(h spec.Host) bool {
+		s := c.SettingsOf(h)
+		return s.Timer.Has("OnCalendar") && len(s.Regent.Backup) == 0
+	}
+	warn(len(r.Changes) > 0 && slices.ContainsFunc(c.Members(), timed),
+		"a backup is also made when the last one is 26 hours old. For a longer interval, set regent.backup.max_age in cluster.yml.")
 	if was := r.Before; was != nil {
+		gone := document.Without(was.Clients, c.Clients)
+		warn(len(gone) > 0, "%s is no longer among the clients, so applications there may be locked out. To keep it, give --clients %s",
+			strings.Join(gone, ", "), strings.Join(slices.Concat(gone, c.Clients), ","))
+		for _, h := range was.Hosts {
+			_, stays := c.Host(h.Name)
+			warn(!stays, "%s is no longer planned. It still knows its passwords.", h.Name)
+		}
 		warn(was.Creation != c.Creation, "--database, --user, --locale and --async take effect only when the cluster is created. "+
 			"If it exists, give the former values again, and use SQL or `regent edit-config`.")
 		warn(!was.AcrossSites() && c.AcrossSites() && !c.Creation.Async, "if the cluster exists, make its commits wait for another site "+

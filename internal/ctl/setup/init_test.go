@@ -218,6 +218,8 @@ func TestBadInputChangesNothingAndNamesTheCause(t *testing.T) {
 		three + "a/b=10.0.0.14":                        "is invalid",
 		three + "clients=10.0.0.14":                    "applications' archive",
 		three + "pg4=10.0.0.14@east":                   "would have no site",
+		three + "pg4=root@10.0.0.14":                   "seems to name a user",
+		three + "--user --async":                       "lacks its value",
 		three + "--remove pg9":                         "the cluster has only",
 		three + "--clients 10.0.0.5/24":                "ambiguous",
 		three + "--clients all":                        "not a network",
@@ -267,6 +269,7 @@ func TestADamagedDirectoryIsNeverFilledWithNewSecrets(t *testing.T) {
 		"ca.key is missing":      func(a *admin) { os.Remove(a.dir + "/ca.key") },
 		"no cluster.yml":         func(a *admin) { os.Remove(a.dir + "/cluster.yml") },
 		"secret raft is missing": func(a *admin) { a.edit("secrets.yml", "raft: ", "raft: #") },
+		"leading zero":           func(a *admin) { a.edit("cluster.yml", "days: 730", "days: 0365") },
 		"field adress not found": func(a *admin) { a.edit("cluster.yml", "address:", "adress:") },
 		`has the name "office"`:  func(a *admin) { a.edit("cluster.yml", "name: shop", "name: office") },
 	} {

@@ -14,9 +14,11 @@ const joinHelp = "Set up this host from its archive of `regent init`. Run it as 
 	"repository. If a check fails, nothing is changed. It then installs the files, starts the agent and the backup\n" +
 	"timer, and waits until the member leads or streams. If voters have yet to join, it names them and returns.\n\n" +
 	"With clients.tar, it installs the authority's certificate, the application's connection string and Prometheus's\n" +
-	"configuration into /etc/regent-clients/CLUSTER. It also starts the router, through which that string leads.\n\n" +
+	"configuration into /etc/regent-clients/CLUSTER. It also starts the router, through which that string leads.\n" +
+	"With monitoring.tar, it installs only what Prometheus needs.\n\n" +
 	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes while\n" +
-	"PostgreSQL keeps running. It never overwrites data, or a file that you have edited."
+	"PostgreSQL keeps running. It never overwrites data. A file that you have edited keeps your edits, and gets the\n" +
+	"plan's changes too. The command fails if an edit keeps the host from being as planned."
 
 func joinCommand(a *session.App) *cobra.Command {
 	var o install.Options
@@ -28,7 +30,7 @@ func joinCommand(a *session.App) *cobra.Command {
 		RunE:  a.Run(func(ctx context.Context, args []string) error { return install.Join(ctx, a, args[0], o) }),
 	}
 	f := cmd.Flags()
-	f.BoolVar(&o.Check, "check", false, "only run the checks, and list the files that would be written")
+	f.BoolVar(&o.Check, "check", false, "only run the checks, and show what would change")
 	f.BoolVar(&o.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
 	f.StringVar(&o.DataDir, "data-dir", "", "the data `DIRECTORY` (default: VERSION/CLUSTER in the home of the user postgres)")
 	f.StringVar(&o.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries, if they are not where packages put them")

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -148,6 +149,10 @@ func (r Request) dnsNames() []string { return slices.Compact(slices.Sorted(slice
 // Issue returns a certificate for servers and clients, followed by the intermediate authorities. It ends after the
 // given days, or with its authority.
 func (a Authority) Issue(signer crypto.PrivateKey, r Request, days int, now time.Time) ([]byte, error) {
+	if a.chain[0].PublicKeyAlgorithm == x509.Ed25519 {
+		return nil, errors.New("the authority has an Ed25519 key, and PostgreSQL's logins fail with a certificate that such a key " +
+			"has signed: use an authority with an RSA or ECDSA key")
+	}
 	block, _ := pem.Decode(r.Key)
 	if block == nil {
 		return nil, errors.New("the key is not in PEM form")
@@ -177,7 +182,11 @@ func (a Authority) Issue(signer crypto.PrivateKey, r Request, days int, now time
 		return nil, fmt.Errorf("sign the certificate: %w", err)
 	}
 	text := append(encode(der), Encode(a.chain[:len(a.chain)-1]...)...)
-	_, err = Verify(a.Root(), text, r.Key, now) // the user's authority may have constraints
+	_, err = Verify(a.Root(), text, r.Key, now)
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.CANotAuthorizedForThisName {
+		err = fmt.Errorf("%w\nThe authority's name constraints must allow all of %s. Applications reach the router as localhost",
+			err, strings.Join(template.DNSNames, ", "))
+	}
 	return text, err
 }
 

@@ -35,6 +35,8 @@ const (
 	manifest  = "host.yml"
 	checksums = "SHA256SUMS"
 	format    = 1
+	// monitoringFormat keeps an earlier release from writing a connection string without the password.
+	monitoringFormat = 2
 	// MaxSize is far above what any archive needs.
 	MaxSize = 4 << 20
 )
@@ -47,6 +49,8 @@ type Bundle struct {
 	Made    time.Time    `yaml:"made"`
 	Cluster spec.Cluster `yaml:"cluster"`
 	Secrets spec.Secrets `yaml:"secrets"`
+	// Lines are where cluster.yml has the values of Settings, in the order of All.
+	Lines []int `yaml:"lines,omitempty,flow"`
 	// Files are PEM texts, by the names above.
 	Files map[string][]byte `yaml:"-"`
 }
@@ -62,12 +66,22 @@ func (b Bundle) Host() spec.Host {
 	return h
 }
 
+// Settings are those of the archive's host. A release that doesn't know one of their sections refuses the archive.
+func (b Bundle) Settings() spec.Settings { return b.Cluster.SettingsOf(b.Host()) }
+
+// OnlyMonitors reports whether this is the clients' archive without its password, for Prometheus's host.
+func (b Bundle) OnlyMonitors() bool { return b.For == spec.Clients && b.Secrets.Application == "" }
+
 // IsMember reports whether the archive's host runs PostgreSQL.
 func (b Bundle) IsMember() bool { return b.For != spec.Clients && !b.Host().Witness }
 
 // Archive encodes the bundle. Equal bundles give equal bytes.
 func (b Bundle) Archive() []byte {
-	files := map[string][]byte{manifest: spec.Encode("# Written by `regent init`, for `regent join`. Do not edit.\n", versioned{format, b})}
+	v := versioned{format, b}
+	if b.OnlyMonitors() {
+		v.Format = monitoringFormat
+	}
+	files := map[string][]byte{manifest: spec.Encode("# Written by `regent init`, for `regent join`. Do not edit.\n", v)}
 	maps.Copy(files, b.Files)
 	files[checksums] = sums(files)
 	var out bytes.Buffer
@@ -105,7 +119,7 @@ func Read(archive []byte) (Bundle, error) {
 		return Bundle{}, errors.New("is damaged or was edited, because its checksums do not match: copy it again")
 	}
 	var head struct{ Format int }
-	if yaml.Unmarshal(files[manifest], &head) == nil && head.Format > format {
+	if yaml.Unmarshal(files[manifest], &head) == nil && head.Format > monitoringFormat {
 		return Bundle{}, errors.New("was made by a later release of Regent: upgrade this host's package")
 	}
 	var v versioned

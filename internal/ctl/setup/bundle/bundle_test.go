@@ -42,7 +42,7 @@ func TestAnArchiveWithRightChecksumsIsStillChecked(t *testing.T) {
 		"has no host":       func(b *Bundle) { b.For = "pg9" },
 		"is invalid":        func(b *Bundle) { b.Cluster.Name = "../x" },
 		"control character": func(b *Bundle) { b.Secrets.S3Key = "x\ncmd=y" },
-		"later release":     func(b *Bundle) { b.Files[manifest] = []byte("format: 2\n") },
+		"later release":     func(b *Bundle) { b.Files[manifest] = []byte("format: 3\n") },
 	} {
 		b, _ := sample(t)
 		change(&b)

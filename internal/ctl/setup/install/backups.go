@@ -22,8 +22,8 @@ import (
 // repository is what pgBackRest has for the cluster's name.
 type repository struct {
 	// used is set if a cluster has created its stanza there.
-	used    bool
-	backups int
+	used          bool
+	backups, full int
 	// latest is the label of the latest backup, and version its major version. lastWAL is the last segment that is archived for it.
 	latest, lastWAL string
 	version         int
@@ -110,8 +110,8 @@ func parseInfo(text []byte) (r repository, err error) {
 		Repo   []struct{ Status status }
 		DB     []database
 		Backup []struct {
-			Label    string
-			Database database
+			Label, Type string
+			Database    database
 		}
 		Archive []struct {
 			Database database
@@ -130,6 +130,11 @@ func parseInfo(text []byte) (r repository, err error) {
 	}
 	if r.used, r.backups = len(s.DB) > 0, len(s.Backup); r.backups == 0 {
 		return r, nil
+	}
+	for _, backup := range s.Backup {
+		if backup.Type == "full" {
+			r.full++
+		}
 	}
 	id := s.Backup[r.backups-1].Database.ID
 	r.latest = s.Backup[r.backups-1].Label

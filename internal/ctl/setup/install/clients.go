@@ -25,6 +25,10 @@ func (j *join) formerRouter() render.RouterPort {
 // checkClient decides on the router of an application's host, and plans the files.
 func (j *join) checkClient(ctx context.Context) error {
 	switch port, err := strconv.Atoi(j.Router); {
+	case j.OnlyMonitors() && (j.Router != "" || j.formerRouter() != 0):
+		return fmt.Errorf("%s is for a host without applications: use clients.tar here, which has Prometheus's files too", j.archive)
+	case j.OnlyMonitors():
+		return j.plan()
 	case j.Router == "off":
 		j.facts.Router = render.NoRouter
 	case j.Router == "" && j.formerRouter() != 0:
@@ -75,6 +79,10 @@ func (j *join) checkRouterPorts(ctx context.Context) error {
 // startClient starts or reloads the router. It never stops one, because applications may be using it.
 func (j *join) startClient(ctx context.Context) error {
 	dir := render.ClientDir(j.Cluster.Name)
+	if j.OnlyMonitors() {
+		j.app.Printf("Prometheus's configuration is %s/prometheus.yml.\n", dir)
+		return nil
+	}
 	if j.facts.Router != render.NoRouter {
 		for _, verb := range []string{"enable", "reload-or-restart"} {
 			if err := systemctl(ctx, verb, j.unit()); err != nil {

@@ -21,7 +21,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
-// findFacts measures the host at its first join. Later runs keep those facts, so that they change no file by surprise.
+// findFacts measures the host at its first join. Later runs keep those facts, unless the host was resized.
 func (j *join) findFacts(ctx context.Context) error {
 	for _, dir := range []*string{&j.DataDir, &j.BinDir} {
 		if *dir == "" {
@@ -32,6 +32,7 @@ func (j *join) findFacts(ctx context.Context) error {
 			return fmt.Errorf("%q is not an absolute path without control characters", *dir)
 		}
 	}
+	defer func() { j.facts = resized(j.facts, memoryMB(), runtime.NumCPU()) }()
 	if j.hasData() {
 		return j.keepFacts(ctx)
 	}
@@ -49,12 +50,24 @@ func (j *join) findFacts(ctx context.Context) error {
 		return err
 	}
 	j.facts.BinDir = dir
+	if mayCreate := !j.peers.created && !j.facts.Restore; mayCreate {
+		missing, known := j.missingLibraries("pg_stat_statements")
+		j.facts.LogsWaits, j.facts.Statements = true, known && len(missing) == 0
+	}
 	j.facts.DataDir = cmp.Or(j.DataDir, j.facts.DataDir, filepath.Join(j.host.postgres.home, strconv.Itoa(major), j.Cluster.Name))
 	if hasEntries(j.facts.DataDir) {
 		return fmt.Errorf("%s is not empty. Give another --data-dir; on a volume of its own, a directory below the mount point. "+
 			"To keep an existing database, adopt it instead (adopt.md in the manual)", j.facts.DataDir)
 	}
 	return errors.Join(j.checkLocale(ctx), checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
+}
+
+// resized ignores a small change of the memory, as after a new kernel, because that would ask for a restart.
+func resized(f render.Facts, memoryMB, cpus int) render.Facts {
+	if f.CPUs = cpus; max(memoryMB-f.MemoryMB, f.MemoryMB-memoryMB) > f.MemoryMB/20 {
+		f.MemoryMB = memoryMB
+	}
+	return f
 }
 
 // keepFacts is for a member that has data. Only its binaries may change, as they do in a major upgrade.

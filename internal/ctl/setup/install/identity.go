@@ -2,6 +2,7 @@ package install
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -49,24 +50,46 @@ func (j *join) checkChange() error {
 	}
 	was, now, name := j.before.Cluster, j.Cluster, j.For
 	writes := j.verdictOn(j.configFile()) == due
+	moves := writes || j.changes(`\.(connect_address|self_addr)$`)
+	movesBackups := writes || j.verdictOn(render.PgBackRestFile(now.Name)) == due || j.changes(`repo1-(type|path|s3-bucket)$|archive_command$`)
 	before, _ := was.Host(name)
 	after, _ := now.Host(name)
 	switch {
-	case writes && before.Address != after.Address:
+	case moves && before.Address != after.Address:
 		return fmt.Errorf("%s has joined with the address %s. To move it, add a host with the new address, and remove this one",
 			name, before.Address)
-	case writes && was.Ports != now.Ports:
+	case moves && was.Ports != now.Ports:
 		return fmt.Errorf("the ports cannot be changed once the cluster exists: run `regent init %s --port %d --rest-port %d --raft-port %d`",
 			now.Name, was.Ports.Postgres, was.Ports.REST, was.Ports.Raft)
-	case writes && was.Store() != now.Store():
+	case (writes || j.changes(`^(raft|etcd3|consul)\.`)) && was.Store() != now.Store():
 		return fmt.Errorf("the cluster uses the DCS %s, and the archive names %s. That could give two primaries. "+
 			"Give `regent init` the former DCS again, and migrate with `regent dcs move`", was.Store(), now.Store())
-	case was.Backups.To != "" && was.Backups.To != now.Backups.To && (writes || j.verdictOn(render.PgBackRestFile(now.Name)) == due):
+	case was.Backups.To != "" && was.Backups.To != now.Backups.To && movesBackups:
 		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap: "+
 			"run `regent init %s --backups %s`",
 			was.Backups.To, now.Name, shellquote.Join(was.Backups.To))
+	case len(now.Hosts) > 1 && j.changes(`^raft\.password$`):
+		return fmt.Errorf("the password raft in secrets.yml differs from raft.password in %s, and changing it here would cut this host off "+
+			"from the store. Put the one that the cluster uses into secrets.yml, and run `regent init` again", j.configFile())
+	case was.Backups.To != "" && j.changes(`^pgbackrest\.repo1-cipher-`):
+		return errors.New("the encryption of a repository cannot be changed once it exists: undo the change of repo1-cipher-… in cluster.yml")
 	}
 	return nil
+}
+
+// checkLogin keeps a working connection string, because a later plan creates no database or user.
+func (j *join) checkLogin() error {
+	uri := render.ClientDir(j.Cluster.Name) + "/uri"
+	if j.For != spec.Clients || j.before == nil || !exists(j.host.path(uri)) {
+		return nil
+	}
+	was, now := j.before.Cluster.Creation, j.Cluster.Creation
+	if was.Database == now.Database && was.User == now.User {
+		return nil
+	}
+	return fmt.Errorf("the archive would change %s to the database %q and the user %q, which `regent init` does not create in a cluster "+
+		"that exists. Run `regent init %s`. If you have created them yourself, delete that file, and repeat the command",
+		uri, now.Database, now.User, shellquote.Join(j.Cluster.Name, "--database", was.Database, "--user", was.User))
 }
 
 // howToStartOver gives no advice for a host whose cluster may be in use.
@@ -78,7 +101,7 @@ func (j *join) howToStartOver() string {
 		return strings.HasPrefix(path, render.ClientDir("")) && !strings.HasPrefix(path, render.ClientDir(j.before.Cluster.Name)+"/")
 	})
 	return ".\nIt has no database. If that cluster was never created, start over with:\n  systemctl disable --now regent regent-witness\n" +
-		"  rm -rf " + shellquote.Join(append(paths, render.RaftDir, recordFile)...)
+		"  rm -rf " + shellquote.Join(append(paths, render.RaftDir, recordFile, render.PlannedFile)...)
 }
 
 // checkUnused refuses a host on which somebody has set up a member or witness by hand.

@@ -1,7 +1,7 @@
 // Package install does the work of `regent join`. It has three stages:
 //
-//  1. Checks, which change nothing: identity.go, facts.go, peers.go, backups.go and trial.go.
-//  2. The files, each replaced at once, and only if nobody has edited it: record.go.
+//  1. Checks, which change nothing: identity.go, facts.go, peers.go, backups.go, settings.go and trial.go.
+//  2. The files, each replaced at once, and with the edits that it had: record.go and edits.go.
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
 // An application's host has its checks and its unit in clients.go.
@@ -10,17 +10,21 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"syscall"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -71,6 +75,9 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 	}
 	if o.Check {
 		j.list("Would write")
+		if err := j.asPlanned(); err != nil {
+			return err
+		}
 		a.Println("This host passes the checks.")
 		return nil
 	}
@@ -78,9 +85,9 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 		return err
 	}
 	if b.For == spec.Clients {
-		return j.startClient(ctx)
+		return errors.Join(j.startClient(ctx), j.asPlanned())
 	}
-	return j.start(ctx)
+	return errors.Join(j.start(ctx), j.asPlanned())
 }
 
 func readArchive(path string) (bundle.Bundle, error) {
@@ -160,7 +167,7 @@ func (j *join) checkMember(ctx context.Context) error {
 	if j.peers, err = j.askPeers(ctx); err != nil {
 		return err
 	}
-	if err := j.checkRepository(); err != nil {
+	if err := cmp.Or(j.checkRepository(), j.checkRetention()); err != nil {
 		return err
 	}
 	if err := j.checkWitnessesFirst(ctx); err != nil {
@@ -172,18 +179,27 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.plan(); err != nil {
 		return err
 	}
+	if err := j.trySettings(ctx); err != nil {
+		return err
+	}
 	return j.tryAgent(ctx)
 }
 
 func (j *join) plan() error {
 	files, err := render.Files(j.Bundle, j.facts, "/")
+	if j.IsMember() && len(j.Settings().Timer) == 0 && j.record.Files[render.TimerFile] != nil {
+		files = append(files, render.Timer(nil))
+	}
 	if err == nil {
 		j.steps, err = j.record.compare(j.host, files)
+	}
+	if err == nil {
+		err = j.mergeEdits()
 	}
 	if err != nil {
 		return err
 	}
-	return j.checkChange()
+	return cmp.Or(j.checkLogin(), j.checkChange())
 }
 
 func (j *join) install(ctx context.Context) error {
@@ -204,7 +220,7 @@ func (j *join) install(ctx context.Context) error {
 		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
 	}
 	j.list("Wrote")
-	return nil
+	return j.notePlan()
 }
 
 // list prints what becomes of the files that are not current.
@@ -213,16 +229,35 @@ func (j *join) list(verb string) {
 		j.app.Printf("PostgreSQL is in %s, and its data goes into %s.\n", j.facts.BinDir, j.facts.DataDir)
 	}
 	for _, s := range j.steps {
-		switch {
-		case s.verdict == due:
+		if s.written() != nil {
 			j.app.Printf("%s %s\n", verb, s.Path)
-		case s.verdict == conflicting || s.verdict == edited && exists(s.Path+newSuffix):
-			j.app.Errorf("Warning: %[1]s was changed by hand, so the archive's changes are NOT applied to it. Merge them from %[1]s%[2]s, "+
-				"delete that file, and repeat the command.\n", s.Path, newSuffix)
-		case s.verdict == edited:
+		}
+		for _, d := range s.differences() {
+			for _, line := range d.Lines() {
+				j.app.Println("  " + session.Printable(line))
+			}
+			for _, gone := range d.TakenAway() {
+				j.app.Errorf("Warning: this takes away %s\n", session.Printable(gone))
+			}
+		}
+		if s.verdict == edited {
 			j.app.Printf("Keeping your changes in %s\n", s.Path)
 		}
+		if j.IsMember() {
+			j.app.Errorf("%s", howToMove(s.Path, s.edits))
+		}
 	}
+	if len(j.Settings().Timer) == 0 {
+		j.app.Errorf("%s", howToMove(j.timerOverride()))
+	}
+}
+
+// changes reports whether this run changes a setting whose key matches a pattern.
+func (j *join) changes(pattern string) bool {
+	keys := regexp.MustCompile(pattern)
+	return slices.ContainsFunc(j.steps, func(s step) bool {
+		return slices.ContainsFunc(s.differences(), func(d document.Difference) bool { return keys.MatchString(d.Key) })
+	})
 }
 
 // verdictOn is current for a path that the host doesn't get.

@@ -22,7 +22,8 @@ import (
 const (
 	pollEvery = 300 * time.Millisecond
 	// troubleWait is how long a problem may last before join reports it. Work that makes progress has no time limit.
-	troubleWait = 45 * time.Second
+	// It outlasts the minute between an agent's attempts, so that join reports no failure from before a repair.
+	troubleWait = 75 * time.Second
 )
 
 // watch is a wait for the host's role.

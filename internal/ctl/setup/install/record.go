@@ -14,13 +14,14 @@ import (
 	"unicode"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 const (
-	recordFile    = render.ConfigDir + "/joined"
+	recordFile    = render.RecordFile
 	recordComment = "# What `regent join` has installed on this host. By this it tells its own files from yours. Do not edit.\n"
 	recordFormat  = 1
 )
@@ -100,9 +101,9 @@ const (
 	current verdict = iota
 	// due is a file that is missing, or is as an earlier run has left it.
 	due
-	// edited is a file that somebody has changed. It stays.
+	// edited is a file that somebody has changed. The edits stay.
 	edited
-	// conflicting is an edited file that join would now write differently too. The new text goes beside it.
+	// conflicting is an edited file into which join cannot merge its changes. The new text goes beside it.
 	conflicting
 )
 
@@ -111,6 +112,32 @@ const newSuffix = ".new"
 type step struct {
 	render.File
 	verdict verdict
+	// found is the text on the host. linked is set if a link leads to it.
+	found  []byte
+	linked bool
+	// behind is set if an edited file lacks the changes that an earlier run has put beside it.
+	behind bool
+	// hasNew is set if such a text is there. It goes once the file has the changes.
+	hasNew bool
+	// merged is the edited file with the plan's changes, if it has lacked any. edits lead from the plan to that file.
+	merged []byte
+	edits  []document.Difference
+}
+
+// written is the file's new text, or nil if it stays.
+func (s step) written() []byte {
+	if s.verdict == due {
+		return s.Text
+	}
+	return s.merged
+}
+
+// differences are those that this run makes to a file that exists.
+func (s step) differences() []document.Difference {
+	if s.found == nil || s.written() == nil {
+		return nil
+	}
+	return document.CompareFiles(s.Path, s.found, s.written())
 }
 
 func checksum(text []byte) string { return fmt.Sprintf("%x", sha256.Sum256(text)) }
@@ -120,7 +147,7 @@ func (r *record) compare(t tree, files []render.File) (steps []step, err error) 
 	for _, f := range files {
 		info, statErr := os.Lstat(t.path(f.Path))
 		text, readErr := nolink.Read(t.path(f.Path))
-		known, s := r.Files[f.Path], step{File: f}
+		known, s := r.Files[f.Path], step{File: f, found: text, linked: statErr == nil && !info.Mode().IsRegular()}
 		switch {
 		case errors.Is(statErr, fs.ErrNotExist) && errors.Is(readErr, fs.ErrNotExist):
 			s.verdict = due
@@ -129,13 +156,16 @@ func (r *record) compare(t tree, files []render.File) (steps []step, err error) 
 		case bytes.Equal(text, f.Text):
 		case len(known) == 0:
 			err = errors.Join(err, fmt.Errorf("%s exists, and `regent join` has not written it. If you no longer need it, move it away", f.Path))
-		case slices.Contains(known, checksum(text)) && info.Mode().IsRegular():
+		case slices.Contains(known, checksum(text)) && !s.linked:
 			s.verdict = due
 		case known[len(known)-1] == checksum(f.Text):
 			s.verdict = edited
 		default:
 			s.verdict = conflicting
 		}
+		beside, _ := nolink.Read(t.path(f.Path + newSuffix)) // usually there is none
+		s.hasNew = slices.Contains(known, checksum(beside))
+		s.behind = s.verdict >= edited && s.hasNew
 		steps = append(steps, s)
 	}
 	keepTogether(steps, bundle.Cert, bundle.Key)
@@ -158,10 +188,8 @@ func keepTogether(steps []step, cert, key string) {
 // apply saves the record, and carries out the steps.
 func (r *record) apply(t tree, steps []step) error {
 	for _, s := range steps {
-		if s.verdict == conflicting { // before the record, which would make the next run take it for merely edited
-			if err := t.write(render.File{Path: s.Path + newSuffix, Text: s.Text, Access: s.Access}); err != nil {
-				return err
-			}
+		if err := s.updateEdited(t); err != nil { // before the record, after which the next run would see no change of the plan
+			return err
 		}
 		sum := checksum(s.Text)
 		r.Files[s.Path] = append(slices.DeleteFunc(r.Files[s.Path], func(known string) bool { return known == sum }), sum)
@@ -175,6 +203,21 @@ func (r *record) apply(t tree, steps []step) error {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+func (s step) updateEdited(t tree) error {
+	if s.verdict == conflicting || s.behind {
+		return t.write(render.File{Path: s.Path + newSuffix, Text: s.Text, Access: s.Access})
+	}
+	if s.merged != nil {
+		if err := t.write(render.File{Path: s.Path, Text: s.merged, Access: s.Access}); err != nil {
+			return err
+		}
+	}
+	if s.hasNew {
+		return nolink.Remove(t.path(s.Path + newSuffix))
 	}
 	return nil
 }

@@ -156,15 +156,15 @@ func TestRootFollowsNoLinkOfAnotherUser(t *testing.T) {
 		link, target  string
 		hard, refused bool
 	}{
-		{render.TLSDir + "/.server.key.join.tmp", "/root/file", false, false},
-		{render.TLSDir + "/.server.key.join.tmp", "/root/file", true, false},
-		{render.ConfigDir + "/.tls.join.tmp", "/root", false, false},
-		{render.TLSDir, "/root", false, true},
-		{key, "/root/file", false, true},
-		{key, "/root/file", true, true},
+		{render.TLSDir + "/.server.key.join.tmp", "/private/file", false, false},
+		{render.TLSDir + "/.server.key.join.tmp", "/private/file", true, false},
+		{render.ConfigDir + "/.tls.join.tmp", "/private", false, false},
+		{render.TLSDir, "/private", false, true},
+		{key, "/private/file", false, true},
+		{key, "/private/file", true, true},
 	} {
 		h := newHost(t)
-		h.put("/root/file", "root's")
+		h.put("/private/file", "root's")
 		link, dir := os.Symlink, filepath.Dir(h.path(c.link))
 		if c.hard {
 			link = os.Link
@@ -176,7 +176,7 @@ func TestRootFollowsNoLinkOfAnotherUser(t *testing.T) {
 		if err := h.join(key + "=1"); c.refused != errors.Is(err, nolink.ErrForeign) || !c.refused && err != nil {
 			t.Errorf("%+v: %v", c, err)
 		}
-		h.expect(nil, "/root/file=root's", "/root/server.key=")
+		h.expect(nil, "/private/file=root's", "/private/server.key=")
 		if info, err := os.Stat(h.path(c.target)); err != nil || info.Mode().Perm()&0o077 != 0 {
 			t.Errorf("%+v: the target is open to others (%v)", c, err)
 		}

@@ -28,7 +28,7 @@ func (j *join) start(ctx context.Context) error {
 			return err
 		}
 	}
-	c, err := j.readConfig()
+	c, err := config.Load(j.configFile(), nil) // applyFiles has refused a foreign link
 	if err != nil {
 		return err
 	}
@@ -42,7 +42,7 @@ func (j *join) start(ctx context.Context) error {
 	if ready, err := w.await(ctx); err != nil || !ready {
 		return err
 	}
-	if hadData && j.verdictOn(render.MemberFile) == due {
+	if hadData && j.changes(`^postgresql\.`) {
 		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
 	}
 	switch {
@@ -89,12 +89,4 @@ func (j *join) withLog(ctx context.Context, err error) error {
 	log, _ := run(ctx, nil, "journalctl", "--no-pager", "--output", "cat", "--lines", "12", "--unit", j.unit()) // the error stands without it
 	return fmt.Errorf("%w\nThe end of `journalctl -u %s`:\n%s\nThe files are installed. Fix the cause, and repeat the command",
 		err, j.unit(), strings.TrimSpace(log))
-}
-
-func (j *join) readConfig() (*config.Config, error) {
-	text, err := nolink.Read(j.configFile())
-	if err != nil {
-		return nil, err
-	}
-	return config.Parse(j.configFile(), text)
 }

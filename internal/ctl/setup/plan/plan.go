@@ -5,7 +5,7 @@
 //	secrets.yml      the passwords
 //	ca.crt, ca.key   the certificate authority; the key goes into no archive
 //	certificates/    each member's key and certificate, and those of the DCS and the object store
-//	NAME.tar         one archive for each host, and clients.tar
+//	NAME.tar         one archive for each host, clients.tar and monitoring.tar
 //
 // Everything is checked and made in memory before the first file is written.
 package plan
@@ -15,13 +15,17 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"reflect"
+	"net/netip"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -37,7 +41,7 @@ const (
 // Request is one call of `regent init`. Whatever it doesn't name stays as it is.
 type Request struct {
 	Name, Dir string
-	// Hosts are added, or replace those of the same name.
+	// Hosts are added, or change those of the same name. A witness stays one.
 	Hosts  []spec.Host
 	Remove []string
 	// Options applies the options that were given.
@@ -60,6 +64,8 @@ type Result struct {
 	// Changed names the archives that have to be joined: those of hosts, and perhaps spec.Clients. It leaves out an
 	// archive that gives its host the same files as before, as after the addition of another member.
 	Changed []string
+	// Changes are the differences from the former archives.
+	Changes []Change
 	// Expires is when the first member's certificate ends.
 	Expires time.Time
 	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
@@ -89,19 +95,25 @@ func Apply(r Request) (Result, error) {
 	}
 	dir.put(clusterFile, clusterComment, out.Cluster)
 	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
-		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster}
-		b.Cluster.AuthorityKey = ""
+		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
 		b.Secrets = secretsFor(b, secrets)
 		if b.Files, err = certs.filesFor(b); err != nil {
 			return Result{}, err
 		}
-		if pack(dir, b, r.Now) {
+		if err := checkAsAgent(b); err != nil {
+			return Result{}, err
+		}
+		if b.Lines, err = linesOf(dir, h.Name); err != nil {
+			return Result{}, err
+		}
+		if out.pack(dir, b, r.Now) {
 			out.Changed = append(out.Changed, h.Name)
 		}
 	}
 	for _, name := range r.Remove {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
 	}
+	packMonitoring(dir)
 	out.Expires = certs.expires
 	return out, dir.commit()
 }
@@ -112,13 +124,13 @@ func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 	s := spec.Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
 	if dir.exists {
 		c, s = spec.Cluster{}, spec.Secrets{}
-		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s)); err != nil {
+		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s), checkNumbers(dir)); err != nil {
 			return s, err
 		}
 		if c.Name != r.Name {
 			return s, fmt.Errorf("%s has the name %q: give the cluster %s another --dir", dir.file(clusterFile), c.Name, r.Name)
 		}
-		out.Before = new(c)
+		out.Before = new(lastPlanned(dir, c))
 	} else if len(r.Hosts) == 0 || r.Renew {
 		return s, fmt.Errorf("%s has no cluster yet. For a new one, name its hosts as NAME=ADDRESS. "+
 			"For an existing one, give its directory with --dir", r.Dir)
@@ -135,6 +147,46 @@ func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 	}
 	out.Cluster, out.OtherLogins = c, fillLogins(&s, r.Logins, c)
 	return s, s.Check(c)
+}
+
+// checkNumbers refuses what YAML would read as octal, or would round.
+func checkNumbers(dir *directory) error {
+	var c struct {
+		Days     yaml.Node `yaml:"certificate_days"`
+		Postgres yaml.Node
+		Ports    struct{ Postgres, REST, Raft yaml.Node }
+	}
+	text, _ := dir.read(clusterFile) // decode reports the errors
+	_ = yaml.Unmarshal(text, &c)     // likewise
+	for _, n := range []yaml.Node{c.Days, c.Postgres, c.Ports.Postgres, c.Ports.REST, c.Ports.Raft} {
+		if regexp.MustCompile(`^0\d|\.0*[1-9]`).MatchString(n.Value) {
+			return fmt.Errorf("%s, line %d: write %s as a whole number without a leading zero", dir.file(clusterFile), n.Line, n.Value)
+		}
+	}
+	return nil
+}
+
+// lastPlanned is the description before any edits of its file, as far as an archive tells.
+func lastPlanned(dir *directory, c spec.Cluster) spec.Cluster {
+	text, _ := dir.read(spec.Clients + ".tar") // pack makes it again
+	if b, err := bundle.Read(text); err == nil {
+		return b.Cluster
+	}
+	return c
+}
+
+// DefaultDir is named after the cluster, unless there is none and the working directory is the cluster's, or right below it.
+func DefaultDir(name string) string {
+	for _, dir := range []string{name, ".", ".."} {
+		var c struct{ Name, ID string }
+		text, _ := nolink.Read(filepath.Join(dir, clusterFile)) // usually there is none
+		_, lacksSecrets := nolink.Stat(filepath.Join(dir, secretsFile))
+		damaged := yaml.Unmarshal(text, &c) != nil
+		if dir == name && text != nil || lacksSecrets == nil && (damaged || c.Name == name && c.ID != "") {
+			return dir
+		}
+	}
+	return name
 }
 
 func changeHosts(c *spec.Cluster, r Request) error {
@@ -156,6 +208,7 @@ func changeHosts(c *spec.Cluster, r Request) error {
 			if h.Voter = c.Hosts[i].Voter; h.Site == "" {
 				h.Site = c.Hosts[i].Site
 			}
+			h.Witness, h.Settings = h.Witness || c.Hosts[i].Witness, c.Hosts[i].Settings
 			c.Hosts[i] = h
 		}
 	}
@@ -198,7 +251,7 @@ func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
 
 // pack makes a host's archive, unless the existing one has the same content. A new one is always later than the old.
 // It reports whether the host has to join again.
-func pack(dir *directory, b bundle.Bundle, now time.Time) bool {
+func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 	name := b.For + ".tar"
 	text, _ := dir.read(name) // a missing or damaged archive is made again
 	old, err := bundle.Read(text)
@@ -209,13 +262,17 @@ func pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 		b.Made = old.Made.Add(time.Second)
 	}
 	dir.write(name, b.Archive())
-	return err != nil || !sameFiles(old, b)
+	return err != nil || r.note(old, b)
 }
 
-func sameFiles(a, b bundle.Bundle) bool {
-	x, errX := render.Files(a, render.Facts{}, "/")
-	y, errY := render.Files(b, render.Facts{}, "/")
-	return errX == nil && errY == nil && reflect.DeepEqual(x, y)
+// packMonitoring derives that archive from the clients', so that both have the same time.
+func packMonitoring(dir *directory) {
+	text, _ := dir.read(spec.Clients + ".tar") // pack has checked or made it
+	b, err := bundle.Read(text)
+	if _, taken := b.Cluster.Host(spec.Monitoring); err == nil && !taken {
+		b.Secrets = spec.Secrets{}
+		dir.write(spec.Monitoring+".tar", b.Archive())
+	}
 }
 
 // ParseHost reads NAME=ADDRESS or NAME=ADDRESS@SITE.
@@ -227,6 +284,9 @@ func ParseHost(text string) (spec.Host, error) {
 	}
 	if name == "" || address == "" || sited && site == "" {
 		return spec.Host{}, fmt.Errorf("%q is not a host: write NAME=ADDRESS, such as pg1=10.0.0.11, or NAME=ADDRESS@SITE", text)
+	}
+	if _, err := netip.ParseAddr(strings.Trim(site, "[]")); err == nil || sited && address == "root" {
+		return spec.Host{}, fmt.Errorf("%q seems to name a user, but what follows @ is a site: write %s=%s", text, name, site)
 	}
 	return spec.Host{Name: name, Address: address, Site: site}, nil
 }

@@ -53,6 +53,9 @@ type Facts struct {
 	Dynamic string `yaml:"dynamic,omitempty"`
 	// LastWAL is the last segment that was in the archive before the restore.
 	LastWAL string `yaml:"last_wal,omitempty"`
+	// LogsWaits and Statements give a cluster that this host creates a log of slow statements and locks, and pg_stat_statements.
+	LogsWaits  bool `yaml:"logs_waits,omitempty"`
+	Statements bool `yaml:"statements,omitempty"`
 	// Router is the only fact of an application's host.
 	Router RouterPort `yaml:"router,omitempty"`
 }
@@ -82,9 +85,9 @@ type File struct {
 
 // Files returns all files of the archive's host. They refer to each other below root, which is "/" except for a trial.
 func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
-	v := view{Bundle: b, Facts: facts, Host: b.Host(), RaftDir: RaftDir, root: root}
+	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root}
 	all, err := template.New("").Funcs(template.FuncMap{
-		"quote": strconv.Quote, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
+		"setting": setting, "quote": strconv.Quote, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
 		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
 	}).ParseFS(templates, "*.tmpl")
 	if err != nil {
@@ -104,7 +107,9 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	}
 	files = append(files, File{v.ClientFile(bundle.CA), b.Files[bundle.CA], Everybody})
 	if !b.IsMember() {
-		files = append(files, v.uris()...)
+		if !b.OnlyMonitors() {
+			files = append(files, v.uris()...)
+		}
 		if facts.Router > 0 {
 			add(RouterFile(b.Cluster.Name), "router.yml", Everybody)
 		}
@@ -122,6 +127,9 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	files = append(files, mounts("regent.service", facts.DataDir))
 	if share := b.Cluster.Backups.Path(); share != "" {
 		files = append(files, mounts("regent-backup.service", share), mounts("regent-backup-.service", share))
+	}
+	if len(v.Own.Timer) > 0 {
+		files = append(files, Timer(v.Own.Timer))
 	}
 	add(MemberFile, "patroni.yml", PostgresGroup) // last, so that all that it names exists when it does
 	return files, err

@@ -17,6 +17,7 @@ type view struct {
 	bundle.Bundle
 	Facts
 	Host    spec.Host
+	Own     spec.Settings
 	RaftDir string
 	root    string
 }

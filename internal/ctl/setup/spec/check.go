@@ -60,7 +60,7 @@ func (c Cluster) Check() error {
 	if c.CertificateDays < 1 || c.CertificateDays > 3650 {
 		errs = append(errs, fmt.Errorf("--certificate-days %d is not between 1 and 3650", c.CertificateDays))
 	}
-	return errors.Join(append(errs, c.Backups.check())...)
+	return errors.Join(append(errs, c.Backups.check(), c.checkSettings())...)
 }
 
 // Network reads a network of clients. A single address is a network too.

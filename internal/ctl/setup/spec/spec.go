@@ -20,7 +20,10 @@ const (
 // Clients names the archive for applications' and monitoring hosts. No host can have this name.
 const Clients = "clients"
 
-// Cluster is the description of a cluster. It has no secrets.
+// Monitoring names that archive without the application's password. A host of this name takes its place.
+const Monitoring = "monitoring"
+
+// Cluster is the description of a cluster. Only its Settings can have secrets.
 type Cluster struct {
 	Name string `yaml:"name"`
 	// ID tells apart clusters of the same name.
@@ -43,6 +46,9 @@ type Cluster struct {
 	CertificateDays int `yaml:"certificate_days"`
 	// AuthorityKey is the path of the key of the user's own certificate authority.
 	AuthorityKey string `yaml:"authority_key,omitempty"`
+
+	// Settings are for all members.
+	Settings `yaml:",inline"`
 }
 
 // Host is a member or a witness.
@@ -53,6 +59,8 @@ type Host struct {
 	Witness bool   `yaml:"witness,omitempty"`
 	// Voter is set for the voters of the embedded store.
 	Voter bool `yaml:"voter,omitempty"`
+	// Settings are for this member alone.
+	Settings `yaml:",inline"`
 }
 
 // Ports are the same on all hosts.

@@ -1,0 +1,103 @@
+package plan
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/config/stores"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// Change is what a new archive changes on some hosts. It has no secrets.
+type Change struct {
+	Hosts, Lines, TakenAway []string
+}
+
+// note adds what differs between two archives of a host, and reports whether anything does.
+func (r *Result) note(old, now bundle.Bundle) bool {
+	before, errOld := render.Files(old, render.Facts{}, "/")
+	after, errNow := render.Files(now, render.Facts{}, "/")
+	if errOld != nil || errNow != nil {
+		return true
+	}
+	c, texts := Change{Hosts: []string{now.For}}, map[string][]byte{}
+	for _, f := range before {
+		texts[f.Path] = f.Text
+	}
+	for _, f := range after {
+		if !bytes.Equal(texts[f.Path], f.Text) {
+			c.Lines = append(c.Lines, f.Path)
+		}
+		for _, d := range document.CompareFiles(f.Path, texts[f.Path], f.Text) {
+			d.Old, d.New = shown(old, d.Key, d.Old), shown(now, d.Key, d.New)
+			for _, line := range d.Lines() {
+				c.Lines = append(c.Lines, "  "+line)
+			}
+			c.TakenAway = append(c.TakenAway, d.TakenAway()...)
+		}
+		delete(texts, f.Path)
+	}
+	for _, path := range slices.Sorted(maps.Keys(texts)) {
+		c.Lines, c.TakenAway = append(c.Lines, path+" is no longer planned"), append(c.TakenAway, path)
+	}
+	for _, name := range document.Without(old.Cluster.Names, now.Cluster.Names) {
+		if now.IsMember() {
+			c.TakenAway = append(c.TakenAway, "the name "+name+" in the certificate")
+		}
+	}
+	if i := slices.IndexFunc(r.Changes, func(other Change) bool { return slices.Equal(other.Lines, c.Lines) }); i >= 0 {
+		r.Changes[i].Hosts = append(r.Changes[i].Hosts, now.For)
+	} else if len(c.Lines) > 0 {
+		r.Changes = append(r.Changes, c)
+	}
+	return len(c.Lines) > 0
+}
+
+// shown replaces a default that only the host knows.
+func shown(b bundle.Bundle, key string, values []string) []string {
+	if len(values) > 0 && render.Sized(key) && !b.Settings().Sets(key) {
+		return []string{"(sized for the host)"}
+	}
+	return values
+}
+
+// checkAsAgent refuses a setting on which the member's agent would remark.
+func checkAsAgent(b bundle.Bundle) error {
+	settings := b.Settings().All()
+	if len(settings) == 0 {
+		return nil
+	}
+	files, err := render.Files(b, render.Facts{DataDir: "/data", SocketDir: "/tmp"}, "/")
+	if err != nil {
+		return err
+	}
+	c, err := config.Parse(render.MemberFile, files[len(files)-1].Text)
+	if err != nil {
+		return err
+	}
+	for _, p := range config.Validate(c, stores.Support()) {
+		for _, v := range settings {
+			if v.Section != spec.HBA && v.Key() == p.Path {
+				err = errors.Join(err, v.Refused(strings.TrimSuffix(p.Message+": "+p.Hint, ": ")))
+			}
+		}
+	}
+	return err
+}
+
+// linesOf returns the lines of a member's settings in cluster.yml as it will be written.
+func linesOf(dir *directory, name string) (lines []int, err error) {
+	var c spec.Cluster
+	err = dir.decode(clusterFile, &c)
+	for _, v := range (bundle.Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
+		lines = append(lines, v.Line)
+	}
+	return lines, err
+}

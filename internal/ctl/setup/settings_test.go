@@ -1,0 +1,122 @@
+package setup_test
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+)
+
+// add appends lines to cluster.yml, and returns the number of the first.
+func (a *admin) add(lines string) int {
+	a.Helper()
+	first := strings.Count(a.files()["cluster.yml"], "\n") + 1
+	a.edit("cluster.yml", "certificate_days: 730\n", "certificate_days: 730\n"+lines+"\n")
+	return first
+}
+
+// expectIn takes a text that begins with ! for one that must be absent.
+func expectIn(t *testing.T, all string, texts ...string) {
+	t.Helper()
+	for _, text := range texts {
+		if text, absent := strings.CutPrefix(text, "!"); strings.Contains(all, text) == absent {
+			t.Errorf("%q is there: %v\n%s", text, absent, all)
+		}
+	}
+}
+
+func TestValuesArriveAsWritten(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three + "--backups /srv/backup")
+	a.add(`postgresql:
+  parameters: {jit: off, log_file_mode: 0600, search_path: '"$user", it''s', log_line_prefix: '%m\ ', my.x: 1.10, Shared_Buffers: 1GB}
+  pg_hba: [host a b 10.1.0.0/16 md5, local a b peer]
+tags: {rack: 007, nosync: off, "no": yes}
+watchdog: {mode: off}
+regent: {backup: {max_age: 170h}}
+pgbackrest: {repo1-retention-full: 30, exclude: [$a, "%b #c"], start-fast: n}
+backup_timer: {OnCalendar: Sun 04:00}`)
+	a.edit("cluster.yml", "10.0.0.12\n", "10.0.0.12\n    tags: {nofailover: true}\n    postgresql: {parameters: {JIT: on}}\n")
+	for _, line := range []string{"shop", "shop pg2=10.0.0.22", "shop"} { // the second one writes cluster.yml anew
+		a.init(line)
+		one, two, files := a.member("pg1", facts), a.member("pg2", facts), a.rendered("pg1", facts)
+		for name, want := range map[string]string{
+			"jit": "off", "log_file_mode": "0600", "search_path": `"$user", it's`, "log_line_prefix": `%m\ `, "my.x": "1.10", "shared_buffers": "",
+		} {
+			if got := one.Postgres.Parameters[name]; got != want {
+				t.Errorf("%s is %q, want %q", name, got, want)
+			}
+		}
+		if string(one.Tags.Raw) != `{"no":"yes","rack":"007"}` || !two.Tags.NoFailover || two.Postgres.Parameters["JIT"] != "on" {
+			t.Errorf("pg1 has %s; pg2 has %s and %v", one.Tags.Raw, two.Tags.Raw, two.Postgres.Parameters)
+		}
+		expectIn(t, files["shop.conf"], "full=30\nexclude=$a\nexclude=%b #c\nstart-fast=n\n", "!full=7", "!fast=y")
+		expectIn(t, files["join.conf"], "OnCalendar=\nOnCalendar=Sun 04:00\n")
+		expectIn(t, files["patroni.yml"], "all reject\"\n    - \"local a b peer", "verify-ca\n    - \"host a b", `mode: "off"`, "170h")
+		expectIn(t, a.files()["clients.tar"], "!retention", "!nofailover")
+	}
+}
+
+func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three + "--backups /srv/backup")
+	for setting, cause := range map[string]string{
+		"postgresql: {parameters: {Max_Connections: 200}}": "edit-config",
+		"postgresql: {parameters: {ssl: off}}":             "managed",
+		"postgresql: {parameters: {archive_command: x}}":   "for the backups",
+		"postgresql: {parameters: {work_mem: 4 gigs}}":     "a size",
+		"postgresql: {parameters: {work_mem: }}":           "no plain value",
+		"postgresql: {parameters: {jit: on, JIT: off}}":    "twice",
+		"postgresql: {parameters: {search_path: [a, b]}}":  "one value",
+		"postgresql: {pg_hba: [host a b 10.0.0.1 md5]}":    "address",
+		"postgresql: {pg_hba: [host a b all md6]}":         "method",
+		"postgresql: {pg_hba: [host a b all md5 map=x]}":   "option",
+		"postgresql: {pg_hba: [host a postgres all md5]}":  "no effect",
+		"postgresql: {listen: x}":                          "not found",
+		"tags: {nofailover: perhaps}":                      "nofailover",
+		"watchdog: {mode: always}":                         "mode",
+		"watchdog: {mood: off}":                            "mood",
+		"regent: {backup: {max_age: long}}":                "max_age",
+		"pgbackrest: {repo1-path: /x}":                     "is set by",
+		"pgbackrest: {repo1-retention-full: 0}":            "a number",
+		`pgbackrest: {exclude: "a\nb"}`:                    "line break",
+		"backup_timer: {Unit: x}":                          "none of",
+	} {
+		line, before := a.add(setting), a.files()
+		said, code := a.try("shop")
+		if expectIn(t, said, cause, fmt.Sprintf("line %d:", line)); code != 1 || !maps.Equal(before, a.files()) {
+			t.Errorf("%s: exit code %d, or files have changed", setting, code)
+		}
+		a.edit("cluster.yml", setting+"\n", "")
+	}
+}
+
+func TestARepeatSaysWhatChanges(t *testing.T) {
+	a := newAdmin(t)
+	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.1.0.0/16 --backups /srv/backup --certificate-days 0730")
+	expectIn(t, a.init("shop --clients 10.2.0.0/16"), "Changes for pg1, pg2:", "takes away", "--clients 10.1.0.0/16,10.2.0.0/16")
+	if a.init("shop w=10.0.0.23"); a.archive("w").Secrets.Superuser != "" {
+		t.Error("the witness has become a member")
+	}
+	old := a.archive("pg1").Secrets.Superuser
+	a.edit("secrets.yml", old, "hush")
+	a.add("pgbackrest: {repo2-cipher-pass: hush, repo1-retention-full: 3}\npostgresql: {pg_hba: [host a b all ldap ldapbindpasswd=hush]}")
+	expectIn(t, a.init("shop"), "superuser.password: ***", "!hush", "!"+old, "backups beyond")
+
+	t.Chdir(a.dir)
+	a.init("shop pg4=10.0.0.14 --dir=")
+	if a.archive("pg4").Cluster.ID != a.archive("pg1").Cluster.ID {
+		t.Error("a second cluster was planned")
+	}
+}
+
+func TestPrometheusGetsNoPassword(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three)
+	expectIn(t, a.files()["monitoring.tar"], "!"+a.archive("clients").Secrets.Application)
+	if files := a.rendered("monitoring", render.Facts{}); files["uri"] != "" || files["targets.yml"] == "" {
+		t.Error(files)
+	}
+}
