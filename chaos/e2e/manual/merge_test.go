@@ -15,9 +15,13 @@ import (
 
 const memberFile = "/etc/regent/patroni.yml"
 
-// edit merges a block into the member's file of a machine. The file keeps its owner and mode.
+// edit merges a block into the member's file of a machine, or into the plan on admin. The file keeps its owner and mode.
 func (n *network) edit(m *machines.Machine, b block) (string, error) {
-	text, err := m.Run(n.ctx, "cat "+memberFile)
+	path := memberFile
+	if slices.Contains(b.on, "admin") {
+		path = "shop/cluster.yml"
+	}
+	text, err := m.Run(n.ctx, "cat "+path)
 	if err != nil {
 		return text, err
 	}
@@ -28,10 +32,10 @@ func (n *network) edit(m *machines.Machine, b block) (string, error) {
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		return "", err
 	}
-	if err := m.Copy(n.ctx, file, memberFile+".new"); err != nil {
+	if err := m.Copy(n.ctx, file, "/tmp/edited"); err != nil {
 		return "", err
 	}
-	return m.Run(n.ctx, fmt.Sprintf("cat %[1]s.new > %[1]s; rm %[1]s.new", memberFile))
+	return m.Run(n.ctx, "cat /tmp/edited > "+path+"; rm /tmp/edited")
 }
 
 // merged is a YAML file after the edit that a reader makes for a block.

@@ -79,7 +79,7 @@ func TestShownSettingsAreValid(t *testing.T) {
 	shown := 0
 	for _, page := range pages {
 		for _, b := range page {
-			if b.lang != "yaml" || len(b.at) > 0 {
+			if b.lang != "yaml" || len(b.at) > 0 || slices.Contains(b.on, "admin") { // that is for cluster.yml
 				continue
 			}
 			shown++

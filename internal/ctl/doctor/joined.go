@@ -89,8 +89,11 @@ func unplanned(cluster string, a, b *member) (all []string) {
 			only := func(values, others []string) string {
 				return document.Hide(d.Key, strings.Join(document.Without(values, others), ", "))
 			}
-			if !slices.Equal(d.Old, d.New) {
-				all = append(all, fmt.Sprintf("%s has %q on %s and %q on %s", d.Key, only(d.Old, d.New), a.Name, only(d.New, d.Old), b.Name))
+			switch here, there := only(d.Old, d.New), only(d.New, d.Old); {
+			case here != there:
+				all = append(all, fmt.Sprintf("%s has %q on %s and %q on %s", d.Key, here, a.Name, there, b.Name))
+			case !slices.Equal(d.Old, d.New): // in a secret, or in the order
+				all = append(all, d.Key+" differs")
 			}
 		}
 	}

@@ -11,7 +11,7 @@ func TestOnlyUnplannedDifferencesBetweenHostsCount(t *testing.T) {
 	const memory = "postgresql: {parameters: {shared_buffers: 1GB}}"
 	for _, c := range []struct{ path, a, b, planned, want string }{
 		{render.PgBackRestFile("shop"), "[shop]\nrepo1-retention-full=30", "[shop]\nrepo1-retention-full=7", "", `full has "30"`},
-		{render.MemberFile, "raft: {password: a}", "raft: {password: b}", "", `password has "***"`},
+		{render.MemberFile, "raft: {password: a}", "raft: {password: b}", "", "password differs"},
 		{render.MemberFile, memory, "name: b", "", ""},
 		{render.MemberFile, memory, "name: b", "shared: {" + memory + "}", "1GB"},
 		{render.MemberFile, "postgresql: {pg_hba: [x, y]}", "postgresql: {pg_hba: [y]}", "own: {postgresql: {pg_hba: [x]}}", ""},

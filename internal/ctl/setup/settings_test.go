@@ -74,6 +74,7 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 		"postgresql: {pg_hba: [host a b all md6]}":         "method",
 		"postgresql: {pg_hba: [host a b all md5 map=x]}":   "option",
 		"postgresql: {pg_hba: [host a postgres all md5]}":  "no effect",
+		"postgresql: {pg_hba: [host all all all reject]}":  "lock out",
 		"postgresql: {listen: x}":                          "not found",
 		"tags: {nofailover: perhaps}":                      "nofailover",
 		"watchdog: {mode: always}":                         "mode",

@@ -21,6 +21,7 @@ var (
 	retentionOption  = regexp.MustCompile(`^repo\d+-retention-(full|diff|archive)$`)
 	count            = regexp.MustCompile(`^[1-9]\d{0,6}$`)
 	ruleField        = regexp.MustCompile(`#.*|(?:"[^"]*"|,\s*|[^\s"#])+`)
+	rejectsAll       = regexp.MustCompile(`^host(ssl)? all all (all|\S+/0) reject$`)
 	agentsRoles      = regexp.MustCompile(`^((` + Superuser + `|` + Replication + `)(,\s*|$))+$`)
 )
 
@@ -119,6 +120,8 @@ func ruleFault(rule string) string {
 		return "lacks an address, or a method that PostgreSQL knows"
 	case rest[0] == "peer" && kind != "local" || rest[0] == "cert" && kind != "hostssl" || rest[0] == "gss" && kind == "local":
 		return "has a method that does not work with " + kind
+	case rejectsAll.MatchString(strings.Join(fields, " ")):
+		return "would lock out --clients, whose rules come later. What no rule allows is refused anyway"
 	case agentsRoles.MatchString(fields[2]):
 		return "has no effect, because the rules for the agents' roles come first: create another role"
 	}
