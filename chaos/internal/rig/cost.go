@@ -94,6 +94,10 @@ func Cost(ctx context.Context, c *sandbox.Cluster, stores *sandbox.Stores, windo
 	clients.Go(func() { stop(repeat(ctx, time.Second, func() error { return checkHealth(ctx, leader) })) })
 	m := meter{stores: stores, leader: leader, nodes: c.Nodes()}
 	values, err := m.measure(ctx, window)
+	// A check that the set-up has caused late would count as steady work. One that comes again is that.
+	if err == nil && leader.Program() == sandbox.Regent && checkedSince(ctx, leader, time.Now().Add(-window)) {
+		values, err = m.measure(ctx, window)
+	}
 	if err == nil {
 		err = stillLeads(ctx, c, leader)
 	}

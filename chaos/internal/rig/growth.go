@@ -67,6 +67,9 @@ func (o Options) Growth(ctx context.Context, size Size, window time.Duration) (t
 	if err != nil {
 		return trials.Trial{Err: err}
 	}
+	if o.Program == sandbox.Regent { // a later change of its timings would reach into the window
+		o.Pace = live.Slow
+	}
 	t.Err = o.with(ctx, size.settings(), func(c *cluster) error {
 		if err := data.plant(ctx, c.Cluster); err != nil {
 			return err

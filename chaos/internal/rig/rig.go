@@ -31,14 +31,14 @@ type cluster struct {
 	leader *sandbox.Node     // the first one
 }
 
-// with lays out a cluster with the timings of live.Beside, and ends it after body.
+// with lays out a cluster with the timings of o.Pace, and ends it after body.
 func (o Options) with(ctx context.Context, set sandbox.Options, body func(*cluster) error) (err error) {
 	dir, err := os.MkdirTemp(o.Dir, "r")
 	if err != nil {
 		return err
 	}
 	set.Bin, set.PGBin, set.Patroni = o.Bin, o.PGBin, o.Patroni
-	set.TTL, set.LoopWait, set.RetryTimeout = live.Beside.Timings(sandbox.Etcd3Store)
+	set.TTL, set.LoopWait, set.RetryTimeout = o.Pace.Timings(sandbox.Etcd3Store)
 	c := &cluster{}
 	if len(o.Ways) > 0 {
 		if c.app, err = ways.New(o.Ways, &set); err != nil {

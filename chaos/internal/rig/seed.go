@@ -85,7 +85,8 @@ func segmentName(timeline, n int) string {
 // age moves the WAL's end behind the timelines and the unarchived segments. Each timeline has lasted for one segment.
 func (s seed) age(ctx context.Context) error {
 	// Without -o, single-user mode would go on with the OIDs of the system.
-	err := s.run(ctx, "", "pg_resetwal", "-o", fmt.Sprint(firstUserOID), "-l", segmentName(max(s.Timelines, 1), s.Timelines+s.Segments+1), s.dir)
+	err := s.run(ctx, "", "pg_resetwal", "-o", fmt.Sprint(firstUserOID),
+		"-l", segmentName(max(s.Timelines, 1), s.Timelines+s.Segments+1), s.dir)
 	var history []byte
 	for ended := 1; ended < s.Timelines && err == nil; ended++ {
 		at := uint64(ended)*segmentSize + 0xA0 // behind a shutdown checkpoint
