@@ -89,8 +89,9 @@ func (e *planner) seePermanent() {
 	if !e.Shared {
 		return
 	}
+	permanent := e.Permanent()
 	seen := slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool {
-		if !s.Permanent || Named(e.Settings.Slots, s.Name) && e.Slot(s.Name) != nil || Named(e.Permanent(), s.Name) {
+		if !s.Permanent || Named(e.Settings.Slots, s.Name) && e.Slot(s.Name) != nil || Named(permanent, s.Name) {
 			return false
 		}
 		have := e.Slot(s.Name)
@@ -100,7 +101,7 @@ func (e *planner) seePermanent() {
 	for _, p := range e.Settings.Slots {
 		i := slices.IndexFunc(seen, func(s Seen) bool { return s.Name == p.Name })
 		_, member := e.SlotMember(p.Name)
-		switch wanted := Named(e.Permanent(), p.Name); {
+		switch wanted := Named(permanent, p.Name); {
 		case e.clashes(p):
 			e.note(Failed, p.Name, "the logical slot "+p.Name+" has the name of a member's slot: rename it")
 			fallthrough
