@@ -186,6 +186,44 @@ func TestThePrimaryKeepsCatalogRowsUntilTheCopyIsProtected(t *testing.T) {
 	}
 }
 
+func TestAllCopiesShareOneHold(t *testing.T) {
+	t.Parallel()
+	a, b := decodingPair(t)
+	b.sqlSlots(a) // keeps its WAL
+	names := []string{"newer", "cdc", "newest"}
+	for _, name := range []string{"newer", "newest"} {
+		a.sql("INSERT INTO changes VALUES (1)")
+		a.sql("SELECT pg_create_logical_replication_slot('" + name + "', '" + cdc.Plugin + "')")
+	}
+	for _, name := range names {
+		slot := cdc
+		slot.Name = name
+		b.must("fetch", b.FetchSlot(b.ctx(), a.upstream(), slot, CopyThem))
+	}
+	holds := func(want string) {
+		t.Helper()
+		b.eventually("the holds are "+want, func() error {
+			if got := a.sql("SELECT string_agg(catalog_xmin::text, ',') FROM pg_replication_slots WHERE temporary"); got != want {
+				return fmt.Errorf("they are %q", got)
+			}
+			return nil
+		})
+	}
+	oldest := a.sql("SELECT catalog_xmin FROM pg_replication_slots WHERE slot_name = 'cdc'")
+	b.stop()
+	b.startReplica(a).awaitReplayed(a)
+	for _, name := range names {
+		holds(oldest)
+		b.eventually(name+" is protected", func() error {
+			if from, err := b.CopyProtectedFrom(b.ctx(), a.upstream(), name, "b"); from == 0 {
+				return fmt.Errorf("it isn't: %v", err)
+			}
+			return nil
+		})
+	}
+	holds("")
+}
+
 func TestACopyDecodesPastARewriteOfTheCatalog(t *testing.T) {
 	t.Parallel()
 	a, b := decodingPair(t)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -24,53 +25,77 @@ import (
 // holdAtMost limits a hold whose copy never becomes protected. The primary's catalog is not vacuumed during a hold.
 const holdAtMost = time.Hour
 
-// catalogHolds are the connections that keep such slots, by the name of the copy.
-type catalogHolds struct {
-	mu  sync.Mutex
-	all map[string]catalogHold
-}
-
+// catalogHold is shared by all copies, because it takes one of the primary's few walsenders, and a slot.
 type catalogHold struct {
-	conn  *pgconn.PgConn
-	timer *time.Timer
+	mu     sync.Mutex
+	copies []string // that need it
+	conn   *pgconn.PgConn
+	timer  *time.Timer
 }
 
-// keep replaces the copy's hold. nil releases it.
-func (h *catalogHolds) keep(slot string, conn *pgconn.PgConn) {
+func holdName(conn *pgconn.PgConn) string { return fmt.Sprintf("regent_hold_%d", conn.PID()) }
+
+// add notes that a copy needs the hold, and reports whether that is new. name is that of the hold's slot, if there is one.
+func (h *catalogHold) add(slot string) (name string, added bool) {
 	h.mu.Lock()
-	old := h.all[slot]
-	delete(h.all, slot)
-	if conn != nil {
-		if h.all == nil {
-			h.all = map[string]catalogHold{}
-		}
-		h.all[slot] = catalogHold{conn, time.AfterFunc(holdAtMost, func() { session.HangUp(conn) })}
+	defer h.mu.Unlock()
+	if added = !slices.Contains(h.copies, slot); added {
+		h.copies = append(h.copies, slot)
 	}
-	h.mu.Unlock()
-	old.end()
+	if h.conn != nil {
+		name = holdName(h.conn)
+	}
+	return name, added
 }
 
-func (h *catalogHolds) close() {
+// release ends the hold, unless another copy needs it.
+func (h *catalogHold) release(slot string) {
 	h.mu.Lock()
-	all := h.all
-	h.all = nil
-	h.mu.Unlock()
-	for _, hold := range all {
-		hold.end()
+	defer h.mu.Unlock()
+	if h.copies = slices.DeleteFunc(h.copies, func(name string) bool { return name == slot }); len(h.copies) == 0 {
+		h.hangUp()
 	}
 }
 
-func (h catalogHold) end() {
-	if h.timer != nil && h.timer.Stop() {
+// replace takes the connection of a hold that retains more, or nil to end the hold.
+func (h *catalogHold) replace(conn *pgconn.PgConn) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.hangUp(); conn != nil {
+		h.conn, h.timer = conn, time.AfterFunc(holdAtMost, func() { session.HangUp(conn) })
+	}
+}
+
+func (h *catalogHold) hangUp() {
+	if h.conn != nil && h.timer.Stop() {
 		session.HangUp(h.conn)
 	}
+	h.conn = nil
 }
 
-// holdCatalog makes the primary retain the catalog rows that its logical slot needs now, until the returned connection
-// is closed. It reads the slot through the session there, and creates the hold as the replication user.
-func holdCatalog(ctx context.Context, c spec.Config, primary events.Upstream, there *pgconn.PgConn, slot string) (*pgconn.PgConn, error) {
+// extendHold makes the hold retain the rows of one more slot. Feedback can't move a hold back, so an older slot needs a new one.
+func (m *Manager) extendHold(ctx context.Context, primary events.Upstream, there *pgconn.PgConn, slot string) (added bool, err error) {
+	name, added := m.hold.add(slot)
+	covered, err := session.Column(ctx, there, `SELECT 1 FROM pg_catalog.pg_replication_slots h, pg_catalog.pg_replication_slots s
+		WHERE h.slot_name = $1 AND s.slot_name = $2 AND pg_catalog.age(h.catalog_xmin) >= pg_catalog.age(s.catalog_xmin)`, name, slot)
+	if err != nil || len(covered) > 0 {
+		return added, err
+	}
+	conn, err := holdCatalog(ctx, m.Config(), primary, there, slot, name)
+	if err == nil {
+		m.hold.replace(conn)
+	}
+	return added, err
+}
+
+// holdCatalog makes the primary retain the catalog rows that its logical slot and the former hold need now, until the returned
+// connection is closed. It reads the slot through the session there, and creates the hold as the replication user.
+func holdCatalog(
+	ctx context.Context, c spec.Config, primary events.Upstream, there *pgconn.PgConn, slot, former string,
+) (*pgconn.PgConn, error) {
 	r, err := session.Row(ctx, there, `SELECT catalog_xmin, pg_catalog.txid_snapshot_xmax(pg_catalog.txid_current_snapshot())
-		FROM pg_catalog.pg_replication_slots WHERE slot_name = $1 AND catalog_xmin IS NOT NULL`, slot)
+		FROM pg_catalog.pg_replication_slots WHERE slot_name IN ($1, $2) AND catalog_xmin IS NOT NULL
+		ORDER BY pg_catalog.age(catalog_xmin) DESC LIMIT 1`, slot, former)
 	if err != nil {
 		return nil, fmt.Errorf("read the slot's catalog_xmin: %w", err)
 	}
@@ -80,7 +105,7 @@ func holdCatalog(ctx context.Context, c spec.Config, primary events.Upstream, th
 	if err != nil {
 		return nil, err
 	}
-	name := fmt.Sprintf("regent_hold_%d", conn.PID())
+	name := holdName(conn)
 	id, err := session.IdentifySystem(ctx, conn)
 	if err == nil {
 		_, err = session.ReplicationCommand(ctx, conn, "CREATE_REPLICATION_SLOT "+name+" TEMPORARY PHYSICAL")

@@ -89,17 +89,18 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 		if !instance.ChooseHold(ctx, events.HoldFacts{Slot: slot.Name, Synced: o.failover && failover == SeedThem}) {
 			return stageSlot(cfg, slot.Name, o)
 		}
-		hold, err := holdCatalog(ctx, cfg, primary, there, slot.Name)
+		added, err := m.extendHold(ctx, primary, there, slot.Name)
 		if err != nil {
 			m.Log.Warn("the primary can't keep catalog rows for the copy of a logical slot: a vacuum may invalidate it",
 				"slot", slot.Name, "err", err)
 		}
 		// Only what is read after the hold began is protected by it.
 		if o, err = m.usableSlot(ctx, here, there, slot, failover); o == nil {
-			session.HangUp(hold)
+			if added {
+				m.hold.release(slot.Name)
+			}
 			return err
 		}
-		m.holds.keep(slot.Name, hold)
 		return stageSlot(cfg, slot.Name, o)
 	})
 }
@@ -308,7 +309,7 @@ func (m *Manager) InstallSlots(control pgdata.Control, params map[string]string)
 	for _, name := range FetchedSlots(cfg) {
 		if err := installSlot(cfg, name, control, params); err != nil {
 			m.Log.Warn("the copy of a logical slot can't be used", "slot", name, "err", err)
-			m.holds.keep(name, nil)
+			m.hold.release(name)
 			continue
 		}
 		m.Log.Info("a logical slot was copied from the primary", "slot", name)
@@ -359,7 +360,7 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 		if err != nil || instance.ChooseHold(ctx, events.HoldFacts{Slot: slot, Needed: needed, Kept: kept}) {
 			return err
 		}
-		m.holds.keep(slot, nil)
+		m.hold.release(slot)
 		at, err := session.Column(ctx, there, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots
 			WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL AND NOT pg_catalog.pg_is_in_recovery()`, slot)
 		if err == nil && len(at) > 0 {

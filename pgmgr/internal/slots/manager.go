@@ -9,8 +9,8 @@ import (
 type Manager struct {
 	*instance.Instance
 
-	holds catalogHolds
+	hold catalogHold
 }
 
 // Close releases the catalog rows that are held on the primary.
-func (m *Manager) Close() { m.holds.close() }
+func (m *Manager) Close() { m.hold.replace(nil) }

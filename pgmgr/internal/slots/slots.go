@@ -70,7 +70,7 @@ func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby 
 	err = m.WithLocal(ctx, "drop logical slots", func(conn *pgconn.PgConn) error {
 		var errs []error
 		for _, name := range names {
-			m.holds.keep(name, nil)
+			m.hold.release(name)
 			errs = append(errs, os.RemoveAll(FetchedPath(m.Config(), name)))
 			gone, err := session.Column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots r
 				WHERE slot_name = $1 AND slot_type = 'logical' AND NOT active AND pg_catalog.pg_is_in_recovery() = $2
