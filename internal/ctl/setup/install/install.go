@@ -20,6 +20,7 @@ import (
 	"regexp"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
@@ -64,7 +65,7 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 	if os.Geteuid() != 0 {
 		return errors.New("run `regent join` as root: it writes below /etc, and starts services")
 	}
-	lock, err := lockHost()
+	lock, err := lockHost(ctx)
 	if err != nil {
 		return err
 	}
@@ -107,14 +108,18 @@ func readArchive(path string) (bundle.Bundle, error) {
 	return b, nil
 }
 
-// lockHost keeps two runs apart. The lock ends with the process.
-func lockHost() (io.Closer, error) {
+// lockHost keeps two runs apart. The lock ends with the process, which a killed one may need a moment for.
+func lockHost(ctx context.Context) (io.Closer, error) {
 	file, err := os.OpenFile(trialDir+".lock", os.O_CREATE|os.O_RDONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("lock this host: %w", err)
 	}
-	if err := syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(errors.New("another `regent join` is running on this host"), file.Close())
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	for syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+		if session.Wait(ctx, pollEvery) != nil {
+			return nil, errors.Join(errors.New("another `regent join` is running on this host"), file.Close())
+		}
 	}
 	return file, nil
 }
