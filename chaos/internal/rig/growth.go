@@ -104,6 +104,10 @@ func (c *cluster) grow(ctx context.Context, size Size) error {
 	if err := c.awaitStandbys(ctx, 1); err != nil { // they restart for their slots
 		return err
 	}
+	// Regent's standbys check each new copy once, and hold the primary's catalog until then.
+	if err := c.leader.AwaitAnswer(ctx, "SELECT count(*) FROM pg_replication_slots WHERE temporary", "0"); err != nil {
+		return err
+	}
 	if size.Databases > 0 && c.leader.Program() == sandbox.Regent { // only the first check after a start asks all databases
 		if err := awaitChecks(ctx, c.Cluster.Nodes(), time.Time{}); err != nil {
 			return err
