@@ -28,7 +28,7 @@ func Reference() string {
 	b.WriteString("## The file of a member\n\n")
 	writeTable(&b, localIndex, "")
 	b.WriteString("\n" +
-		"A key marked ↻ needs [a restart of the agent](../operate.md#settings-that-need-a-restart-of-the-agent).\n" +
+		"A key marked ↻ needs [a restart of the agent](../by-hand-operate.md#settings-that-need-a-restart-of-the-agent).\n" +
 		"All others take effect on a reload (SIGHUP or `POST /reload`).\n")
 	b.WriteString("\n## Shared by all members: `/config`\n\n")
 	b.WriteString(

@@ -57,7 +57,8 @@ func (v *validator) target(s Support) {
 func targetKeys() []key {
 	rows := []key{{
 		path: targetPath, typ: tSection,
-		doc: "The DCS to migrate to, in the same form as the file's own DCS section. See [the migration](../stores.md#migrate-to-another-dcs).",
+		doc: "The DCS to migrate to, in the same form as the file's own DCS section. " +
+			"See [the migration](../by-hand-dcs.md#migrate-to-another-dcs).",
 	}}
 	for _, k := range storeKeys() {
 		if section, _, _ := strings.Cut(k.path, "."); !slices.Contains([]string{"raft", "etcd3", "consul"}, section) {

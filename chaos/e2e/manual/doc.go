@@ -9,6 +9,7 @@
 //	```yaml at pg1:/path   a file to write; several places may be named
 //	```yaml into pg1 pg2   settings to merge into the member's file on these hosts; a list that begins with … is extended
 //	```yaml into pg1 without raft a.b   the same, after removing these keys
+//	```yaml into admin     settings to merge into shop/cluster.yml; a list with one host is merged into that host's entry
 //	```text                the previous command's output; … matches anything, numbers and widths may differ
 //
 // Readers don't see these words, so the prose must name the host and the path too. HTML comments do what the prose
@@ -17,6 +18,10 @@
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
 //	<!-- carry pg3 app -->               copy the archives of `regent init` from admin to these hosts
+//	<!-- apply pg1 pg2 -->               run `regent init` again, and join on these members
+//	<!-- follow hosts#add-a-host -->     follow that place now
+//	<!-- lead pg2 -->                    make this member the leader of a cluster in quorum mode
+//	<!-- old-server on pg4 -->           start a PostgreSQL with a database to import
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line

@@ -19,20 +19,25 @@ var (
 // should take about a minute.
 var tours = []string{
 	"install router connect hosts#replace-a-dead-host hosts#change-a-password",
-	"install backup#make-and-list-backups restore",
-	byHand + "operate",
-	"stores#install-etcd stores#create-a-cluster-on-etcd",
+	"install backup restore",
+	"install operate",
+	"stores#install-etcd by-hand-dcs#a-cluster-on-etcd",
 	"install upgrade",
-	"stores#install-consul stores#create-a-cluster-on-consul",
-	byHand + "disaster",
-	byHand + "stores#install-etcd stores#migrate-to-another-dcs",
-	"stores#two-hosts-and-a-witness",
+	"stores#install-consul by-hand-dcs#a-cluster-on-consul",
+	"install disaster",
+	byHand + "stores#install-etcd by-hand-dcs#migrate-to-another-dcs",
+	"by-hand-dcs#a-witness",
 	"install synchronous slots",
 	byHand + secondSite + "standby-cluster#swap-the-roles-of-two-clusters",
 	byHand + secondSite + "upgrade standby-cluster#upgrade-a-standby-cluster",
-	"install sites",
-	byHand + "security upgrade#minor-upgrade-of-postgresql", // after a restart, each member needs the new passwords
-	withBackups + "monitor operate#replace-a-dead-host backup#make-and-list-backups",
+	"install sites delayed-replica",
+	"install security monitor callbacks",
+	"install databases uninstall",
+	// After a restart, each member needs the new passwords.
+	byHand + "by-hand-operate#add-a-member operate#remove-a-member by-hand-operate#change-the-database-passwords " +
+		"upgrade#minor-upgrade-of-postgresql",
+	withBackups + "by-hand-operate#prometheus monitor#prometheus-and-grafana by-hand-operate#replace-a-dead-host " +
+		"backup#make-and-list-backups",
 	"by-hand backup#make-and-list-backups restore#verify-the-backup",
 	"by-hand#1-packages by-hand#certificates by-hand#the-file by-hand#3-start by-hand#the-first-backup backup#make-and-list-backups",
 	twoSites + "standby-drill",
@@ -43,7 +48,7 @@ var tours = []string{
 const (
 	// byHand is a cluster with the smallest file: without TLS or backups.
 	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
-	withBackups = byHand + "backup#set-up backup#back-up backup#new-members-from-the-backup "
+	withBackups = byHand + "by-hand-backup "
 	secondSite  = "standby-cluster#create-a-standby-cluster standby-cluster#start-it "
 	twoSites    = withBackups + secondSite
 )

@@ -95,9 +95,21 @@ func mergeNodes(into, from *yaml.Node) {
 		}
 	case into.Kind == yaml.SequenceNode && from.Kind == yaml.SequenceNode && len(from.Content) > 0 && from.Content[0].Value == "…":
 		into.Content = append(into.Content, from.Content[1:]...)
+	case from.Kind == yaml.SequenceNode && len(from.Content) == 1 && entryNamed(into, from.Content[0]) != nil:
+		mergeNodes(entryNamed(into, from.Content[0]), from.Content[0])
 	default:
 		*into = *from
 	}
+}
+
+// entryNamed returns the entry of a list that has the same name as like, such as a host of cluster.yml, or nil.
+func entryNamed(list, like *yaml.Node) *yaml.Node {
+	for _, entry := range list.Content {
+		if i, j := keyIndex(entry, "name"), keyIndex(like, "name"); i >= 0 && j >= 0 && entry.Content[i+1].Value == like.Content[j+1].Value {
+			return entry
+		}
+	}
+	return nil
 }
 
 func TestAFragmentIsMergedAsAReaderWould(t *testing.T) {

@@ -214,6 +214,17 @@ func (n *network) follow(b block) error {
 		return n.run(block{into: true, on: strings.Fields(on), text: what})
 	case "carry":
 		return n.carry(b.args)
+	case "apply":
+		return n.apply(b.args)
+	case "follow":
+		n.play(what)
+		return nil
+	case "lead":
+		const leads = "regent list | grep \"$name .* Leader\""
+		return n.run(block{on: b.args, till: true, text: "name=$(hostname)\n" + leads + " || regent switchover --candidate $name --force\n" +
+			leads + "\ntest $(regent list | grep -c 'Quorum Standby') = 2"})
+	case "old-server":
+		return n.run(block{on: strings.Fields(on), text: oldServer})
 	case "copy":
 		file, from, _ := strings.Cut(what, " from ")
 		return n.copy(from, file, on, file)
@@ -241,6 +252,32 @@ func (n *network) follow(b block) error {
 	default:
 		return fmt.Errorf("what does %q mean?", b.do)
 	}
+}
+
+// oldServer has a database to import: with another owner, a grant to a role that the cluster lacks, and an extension that
+// only a superuser can create.
+const oldServer = `cd /
+pg_createcluster 15 main --start -- --no-sync
+runuser -u postgres -- psql -v ON_ERROR_STOP=1 <<EOF
+CREATE ROLE former; CREATE ROLE reader;
+CREATE DATABASE shop OWNER former;
+\c shop
+CREATE EXTENSION pg_prewarm;
+SET ROLE former;
+CREATE TABLE customers AS SELECT generate_series(1, 1000) AS id;
+GRANT SELECT ON customers TO reader;
+EOF`
+
+// apply brings a change of cluster.yml to some members, as hosts.md describes.
+func (n *network) apply(members []string) error {
+	n.Helper()
+	if err := n.run(block{on: []string{"admin"}, text: "regent init shop"}); err != nil {
+		return err
+	}
+	if err := n.carry(members); err != nil {
+		return err
+	}
+	return n.run(block{on: members, text: "regent join pg?.tar"})
 }
 
 // repeat does steps that are for all members on other machines.

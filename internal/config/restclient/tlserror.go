@@ -105,7 +105,8 @@ func whyUnverified(err error) (cause, remedy string) {
 		return fmt.Sprintf("the certificate %q is not valid before %s", c.Subject.CommonName, c.NotBefore.Format(time.RFC3339)),
 			"check this host's clock, and that of the issuer of its restapi.certfile"
 	case is && invalid.Reason == x509.Expired:
-		remedy = "renew its restapi.certfile, and run `systemctl reload regent` there"
+		remedy = "run `regent init CLUSTER --renew` and `regent join`; " +
+			"with hand-written files, renew its restapi.certfile, and run `systemctl reload regent` there"
 		if c.IsCA {
 			remedy += "; if that is the authority, renew ctl.cacert here"
 		}
