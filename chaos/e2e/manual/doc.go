@@ -21,7 +21,7 @@
 //	<!-- apply pg1 pg2 -->               run `regent init` again, and join on these members
 //	<!-- follow hosts#add-a-host -->     follow that place now
 //	<!-- lead pg2 -->                    make this member the leader of a cluster in quorum mode
-//	<!-- old-server on pg4 -->           start a PostgreSQL with a database to import
+//	<!-- old-server pg4 -->              start a PostgreSQL with a database to import
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line

@@ -224,7 +224,7 @@ func (n *network) follow(b block) error {
 		return n.run(block{on: b.args, till: true, text: "name=$(hostname)\n" + leads + " || regent switchover --candidate $name --force\n" +
 			leads + "\ntest $(regent list | grep -c 'Quorum Standby') = 2"})
 	case "old-server":
-		return n.run(block{on: strings.Fields(on), text: oldServer})
+		return n.run(block{on: b.args, text: oldServer})
 	case "copy":
 		file, from, _ := strings.Cut(what, " from ")
 		return n.copy(from, file, on, file)
