@@ -30,8 +30,8 @@ var tours = []string{
 	"install synchronous slots",
 	byHand + secondSite + "standby-cluster#swap-the-roles-of-two-clusters",
 	byHand + secondSite + "upgrade standby-cluster#upgrade-a-standby-cluster",
-	"install sites delayed-replica",
-	"install security monitor callbacks",
+	"install sites",
+	"install security monitor callbacks delayed-replica",
 	"install databases uninstall",
 	// After a restart, each member needs the new passwords.
 	byHand + "by-hand-operate#add-a-member operate#remove-a-member by-hand-operate#change-the-database-passwords " +
