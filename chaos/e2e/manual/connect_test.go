@@ -114,6 +114,34 @@ func TestEachDriverLeavesASilentPrimary(t *testing.T) {
 	}
 }
 
+// javaQuery prints the answer to a query, with a file's connection string and nothing else.
+const javaQuery = `public class Query {
+	public static void main(String[] args) throws Exception {
+		var url = java.nio.file.Files.readString(java.nio.file.Path.of("/etc/regent-clients/shop", args[0])).strip();
+		var rows = java.sql.DriverManager.getConnection(url).createStatement().executeQuery(args[1]);
+		while (rows.next()) System.out.println(rows.getString(1));
+	}
+}`
+
+// By itself, the driver would wait only 5 s for an answer to its request for TLS.
+func TestJavaConnectsAsJoinSetsItUp(t *testing.T) {
+	long(t)
+	testset.OnlyAll(t)
+	n := newNetwork(t)
+	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect")
+	n.put("app", "Query.java", javaQuery)
+	n.say("app", "javac Query.java")
+	const (
+		java = "java -XX:TieredStopAtLevel=1 -cp /usr/share/java/postgresql.jar:. Query "
+		role = ` "SELECT 'standby: ' || pg_is_in_recovery()"`
+	)
+	n.await("app", java+"jdbc-url-reads"+role+" | grep 'standby: true'")
+	n.say(n.leader("pg1"), silenceHost)
+	n.expect("app", "time "+java+"jdbc-url"+role, "standby: false")
+	n.expect("app", "regent join clients.tar --router off; systemctl stop regent-router@shop; "+java+"jdbc-url"+role, "standby: false")
+	n.say("app", "PGSERVICEFILE=/etc/regent-clients/shop/pg_service psql service=shop -c 'INSERT INTO hello VALUES (1)'")
+}
+
 // A router's life on an application's host: with verified TLS, without a password, and through a major upgrade.
 func TestARouterIsOperated(t *testing.T) {
 	long(t)
@@ -122,8 +150,9 @@ func TestARouterIsOperated(t *testing.T) {
 	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect router#use-it")
 	n.say("app", writer)
 	n.expect("pg1", "regent doctor || true", "The router on app 127.0.0.1:5000 follows the primary")
-	n.say("app", `for uri in uri uri-reads uri-reads; do
-	(timeout -s INT -k 30 3 psql "$(cat /etc/regent-clients/shop/$uri)" -c 'SELECT pg_sleep(600)' || true) 2>&1 | grep 'due to user request'
+	n.say("app", `export PGSERVICEFILE=/etc/regent-clients/shop/pg_service
+for service in shop shop-reads shop-reads; do
+	(timeout -s INT -k 30 3 psql service=$service -c 'SELECT pg_sleep(600)' || true) 2>&1 | grep 'due to user request'
 done`)
 	n.expect("app", "regent join clients.tar --router 6000 2>&1 || true", "would end its sessions")
 	n.expect("admin", "regent join shop/clients.tar --router 6000; regent init other pg9=10.0.0.19 > /dev/null 2>&1; "+

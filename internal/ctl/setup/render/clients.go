@@ -2,7 +2,9 @@ package render
 
 import (
 	"fmt"
+	"net"
 	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
@@ -29,36 +31,87 @@ func (p RouterPort) Addresses() (all []string) {
 // RouterFile has the settings of a cluster's router.
 func RouterFile(cluster string) string { return ClientDir(cluster) + "/router.yml" }
 
-// URI is the application's connection string for libpq. It finds the primary among all members, and gives up on a dead
-// host after the retry_timeout that the cluster is created with. password may be empty.
-func URI(c spec.Cluster, password string) string {
-	var hosts []string
-	for _, h := range c.Members() {
-		hosts = append(hosts, h.At(c.Ports.Postgres))
-	}
-	return uriOf(c, password, strings.Join(hosts, ",")) +
-		"&target_session_attrs=read-write&connect_timeout=2&keepalives_idle=1&keepalives_interval=1&tcp_user_timeout=5000"
+// The parameters with which a client finds the primary among all members. With libpq's, it gives up on a dead host after
+// the retry_timeout that the cluster is created with.
+const (
+	libpqFailover = "&target_session_attrs=read-write&connect_timeout=2&keepalives_idle=1&keepalives_interval=1&tcp_user_timeout=5000"
+	jdbcFailover  = "&targetServerType=primary&connectTimeout=2&tcpKeepAlive=true"
+)
+
+// jdbcRouted lets the driver wait as long as the router does. By default it gives up after 5 s without a primary.
+const jdbcRouted = "&sslResponseTimeout=60000"
+
+// URI is the application's connection string for libpq, without a router. password may be empty.
+func URI(c spec.Cluster, password string) string { return toMembers(c, password).uri() + libpqFailover }
+
+// login is the application's way to some servers, which share a port.
+type login struct {
+	spec.Cluster
+	password string
+	hosts    []string
+	port     int
 }
 
-// uriOf has only parameters that other drivers than libpq know too.
-func uriOf(c spec.Cluster, password, hosts string) string {
-	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") } // libpq doesn't decode +
-	login := escape(c.Creation.User)
-	if password != "" {
-		login += ":" + escape(password)
+func toMembers(c spec.Cluster, password string) login {
+	l := login{Cluster: c, password: password, port: c.Ports.Postgres}
+	for _, h := range c.Members() {
+		l.hosts = append(l.hosts, h.Address)
 	}
-	return fmt.Sprintf("postgresql://%s@%s/%s?sslmode=verify-full&sslrootcert=%s/%s",
-		login, hosts, escape(c.Creation.Database), ClientDir(c.Name), bundle.CA)
+	return l
+}
+
+func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") } // libpq doesn't decode +
+
+func (l login) verification() string {
+	return "sslmode=verify-full&sslrootcert=" + ClientDir(l.Name) + "/" + bundle.CA
+}
+
+// location is the part of a URL that all drivers know.
+func (l login) location() string {
+	var servers []string
+	for _, host := range l.hosts {
+		servers = append(servers, net.JoinHostPort(host, strconv.Itoa(l.port)))
+	}
+	return strings.Join(servers, ",") + "/" + escape(l.Creation.Database) + "?" + l.verification()
+}
+
+func (l login) uri() string {
+	user := escape(l.Creation.User)
+	if l.password != "" {
+		user += ":" + escape(l.password)
+	}
+	return "postgresql://" + user + "@" + l.location()
+}
+
+func (l login) jdbc() string {
+	return "jdbc:postgresql://" + l.location() + "&user=" + escape(l.Creation.User) + "&password=" + escape(l.password)
+}
+
+// service is a section of libpq's service file, in which a value is the rest of its line. more continues a URI.
+func (l login) service(name, more string) string {
+	return fmt.Sprintf("[%s]\nhost=%s\nport=%d\ndbname=%s\nuser=%s\npassword=%s\n%s", name, strings.Join(l.hosts, ","), l.port,
+		l.Creation.Database, l.Creation.User, l.password, strings.ReplaceAll(l.verification()+more, "&", "\n"))
 }
 
 // uris returns the files with connection strings. The members' certificates include localhost.
+//
+// The service file keeps the password off psql's command line. Its name lacks ".conf", so that join treats an edited one as
+// it does an edited uri: a merge could keep a former password.
 func (v view) uris() []File {
-	file := func(name, uri string) File { return File{v.ClientFile(name), []byte(uri + "\n"), RootOnly} }
-	routed := func(port RouterPort) string {
-		return uriOf(v.Cluster, v.Secrets.Application, fmt.Sprintf("localhost:%d", port))
-	}
+	file := func(name, text string) File { return File{v.ClientFile(name), []byte(text + "\n"), RootOnly} }
+	name, password := v.Cluster.Name, v.Secrets.Application
 	if v.Router <= 0 {
-		return []File{file("uri", URI(v.Cluster, v.Secrets.Application))}
+		l := toMembers(v.Cluster, password)
+		return []File{
+			file("uri", l.uri()+libpqFailover), file("jdbc-url", l.jdbc()+jdbcFailover), file("pg_service", l.service(name, libpqFailover)),
+		}
 	}
-	return []File{file("uri", routed(v.Router)), file("uri-reads", routed(v.Router+1))}
+	writes := login{v.Cluster, password, []string{"localhost"}, int(v.Router)}
+	reads := writes
+	reads.port++
+	return []File{
+		file("uri", writes.uri()), file("uri-reads", reads.uri()),
+		file("jdbc-url", writes.jdbc()+jdbcRouted), file("jdbc-url-reads", reads.jdbc()+jdbcRouted),
+		file("pg_service", writes.service(name, "")+"\n\n"+reads.service(name+"-reads", "")),
+	}
 }
