@@ -105,3 +105,13 @@ func (f *Findings) Refuse(format string, args ...any) {
 func (f *Findings) Note(format string, args ...any) {
 	f.Notes = append(f.Notes, fmt.Sprintf(format, args...))
 }
+
+// ArchiveState says whether the archive accepts the WAL of the data that runs after a major upgrade, or its rollback.
+type ArchiveState string
+
+// The states.
+const (
+	ArchiveOff    ArchiveState = "off"    // no WAL is archived
+	ArchiveManual ArchiveState = "manual" // the operator has to prepare it
+	ArchiveReady  ArchiveState = "ready"
+)

@@ -83,7 +83,14 @@ func (m *Manager) Analyze(ctx context.Context, g *Gauge) error { return m.upgrad
 
 // CheckUpgrade tries the new binaries with this member's configuration while its server keeps running.
 func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
-	return m.upgrade.CheckUpgrade(ctx, generation, o, primary)
+	f := m.upgrade.CheckUpgrade(ctx, generation, o, primary)
+	m.restore.CheckArchive(ctx, primary, &f)
+	return f
+}
+
+// UpgradeStanza makes pgBackRest accept this primary's WAL and backups in place of those of the system before.
+func (m *Manager) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
+	return m.restore.UpgradeStanza(ctx, before)
 }
 
 // DebianWarning returns a warning if Debian's tools know the data directory as one of their clusters, and otherwise "".

@@ -103,7 +103,7 @@ func arrows() []arrow {
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
 				"internal/base/formerprimary", "internal/base/pgclient", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
-				"internal/base/dirsocket", "internal/base/drain",
+				"internal/base/backrest", "internal/base/dirsocket", "internal/base/drain",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},

@@ -24,17 +24,18 @@ const (
 
 // The steps while the member's state machine runs.
 const (
-	Check      Step = "check"
-	Checkpoint Step = "run a checkpoint"
-	Suspend    Step = "suspend the state machine"
-	Resign     Step = "stop the primary"
-	Settle     Step = "note the new journal"
-	AwaitStart Step = "await the primary"
-	GiveUp     Step = "give up the start"
-	Announce   Step = "let the standbys in"
-	Tidy       Step = "look after the kept data"
-	Analyze    Step = "run ANALYZE"
-	WatchCopy  Step = "report on the copy"
+	Check          Step = "check"
+	Checkpoint     Step = "run a checkpoint"
+	Suspend        Step = "suspend the state machine"
+	Resign         Step = "stop the primary"
+	Settle         Step = "note the new journal"
+	AwaitStart     Step = "await the primary"
+	GiveUp         Step = "give up the start"
+	Announce       Step = "let the standbys in"
+	Tidy           Step = "look after the kept data"
+	Analyze        Step = "run ANALYZE"
+	PrepareArchive Step = "prepare the archive"
+	WatchCopy      Step = "report on the copy"
 )
 
 // The steps while it is suspended.
@@ -61,6 +62,8 @@ type Decision struct {
 const (
 	// tries is how often a step may fail in a row before the change is rolled back, if that is possible.
 	tries = 5
+	// archiveTries is how often the archive may fail before ANALYZE goes first.
+	archiveTries = 3
 	// reuseTries is how often the new primary may be unreachable before a standby makes a full copy instead.
 	reuseTries = 30
 	// reportsWithin is how long the primary waits for the standbys to report the end of their WAL. That time does not
@@ -103,6 +106,7 @@ func (s *Situation) whenTheStoreIsBehind() Decision {
 
 func (s *Situation) whileRunning() Decision {
 	c, p, m := &s.Record.Change, s.Record.Proposed, s.Machine
+	analyzes := c.Kind == Upgrade && !c.Back && !c.Analyzed && m.Serves
 	switch {
 	case s.Barred():
 		return Decision{Suspend, c.Progress()}
@@ -127,7 +131,9 @@ func (s *Situation) whileRunning() Decision {
 		return Decision{Checkpoint, "the cluster is about to stop"}
 	case c.Phase != "" && c.Reports[s.Self].Tidied != s.Record.Serial:
 		return Decision{Tidy, c.Progress()}
-	case c.Kind == Upgrade && !c.Back && !c.Analyzed && m.Serves:
+	case m.Serves && c.OwesArchive(s.Self) && !(analyzes && s.failed(PrepareArchive, archiveTries)):
+		return Decision{PrepareArchive, "the archive must accept the WAL of the version that runs now"}
+	case analyzes:
 		return Decision{Analyze, "the planner needs statistics after an upgrade"}
 	case c.Phase == Serving && m.Copies:
 		return Decision{WatchCopy, "this standby is being copied"}

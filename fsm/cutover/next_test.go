@@ -222,3 +222,37 @@ func TestHeldDataIsRevertedWithoutLossAndNotFinished(t *testing.T) {
 		}
 	}
 }
+
+func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
+	failing := func(s *Situation) { s.Memory = Memory{Failing: PrepareArchive, Failures: archiveTries} }
+	for name, c := range map[string]struct {
+		edit func(*Situation, *Change)
+		want Step
+	}{
+		"open":                 {func(*Situation, *Change) {}, PrepareArchive},
+		"finished":             {func(_ *Situation, c *Change) { c.Phase = Finished }, PrepareArchive},
+		"reverted":             {func(_ *Situation, c *Change) { c.Back = true }, PrepareArchive},
+		"reverted from a hold": {func(_ *Situation, c *Change) { c.Back, c.Hold = true, true }, PrepareArchive},
+		"never started":        {func(_ *Situation, c *Change) { c.Back, c.Served = true, false }, Rest},
+		"held":                 {func(_ *Situation, c *Change) { c.Hold = true }, Analyze},
+		"prepared":             {func(_ *Situation, c *Change) { c.Archive = events.ArchiveReady }, Analyze},
+		"a standby":            {func(s *Situation, _ *Change) { s.Machine.Serves = false }, Rest},
+		"a restore":            {func(_ *Situation, c *Change) { c.Kind = Restore }, Rest},
+		"an earlier release's": {func(_ *Situation, c *Change) { c.Tell("a", func(r *Report) { r.Format = HistoryFormat }) }, Analyze},
+		"failing":              {func(s *Situation, _ *Change) { failing(s) }, Analyze},
+		"failing, analyzed":    {func(s *Situation, c *Change) { failing(s); c.Analyzed = true }, PrepareArchive},
+	} {
+		s := restoring("a", Serving)
+		change := &s.Record.Change
+		change.Kind, change.Served, s.Note.Has, s.Machine.Serves = Upgrade, true, s.Record.Generation, true
+		change.Tell("a", func(r *Report) { r.Format, r.Tidied = ArchiveFormat, s.Record.Serial })
+		if c.edit(&s, change); Next(s).Step != c.want {
+			t.Errorf("%s: %q, want %q", name, Next(s), c.want)
+		}
+	}
+	r := restoring("a", Serving).Record
+	r.Change.Archive = events.ArchiveReady
+	if r.Revert(Cluster{}, "a", false, time.Now()); r.Change.Archive != "" {
+		t.Error("the archive counts as prepared for the old data")
+	}
+}

@@ -40,6 +40,9 @@ const Format = 2
 // HistoryFormat marks the report of an agent that also restores by the cluster's history, and knows events.BeforeXID.
 const HistoryFormat = 3
 
+// ArchiveFormat marks the report of an agent that also prepares the archive after an upgrade.
+const ArchiveFormat = 4
+
 // Generation is one version of the cluster's data, between two upgrades or restores. The first one has no ID.
 type Generation struct {
 	ID     string          `json:"id,omitempty"`
@@ -96,6 +99,10 @@ type Change struct {
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`
+	// Archive is set once a primary has seen to the archive for the current generation. BacksUp is set if it has then
+	// started `regent backup`.
+	Archive events.ArchiveState `json:"archive,omitempty"`
+	BacksUp bool                `json:"backs_up,omitempty"`
 	// Gap says why a restore to the end of the archive lacks WAL.
 	Gap string `json:"gap,omitempty"`
 	// Down and Up are the ends of the outage.
@@ -172,6 +179,12 @@ func (c *Change) Open() bool { return c.Halts() || c.Phase == Serving && !c.Back
 
 // Held reports whether the new data is running, or starting, for the operator alone.
 func (c *Change) Held() bool { return c.Hold && !c.Back && (c.Phase == Starting || c.Phase == Serving) }
+
+// OwesArchive reports whether that member, as the primary, has yet to prepare the archive for the current generation. That
+// waits for the end of a hold, so that a rollback from there leaves the archive as it was.
+func (c *Change) OwesArchive(primary events.NodeName) bool {
+	return c.Kind == Upgrade && c.Served && !c.Halts() && !c.Held() && c.Archive == "" && c.Reports[primary].Format >= ArchiveFormat
+}
 
 // Links reports whether the new data shares its files with the old.
 func (c *Change) Links() bool { return c.Upgrade.Transfer == events.TransferLink }

@@ -82,5 +82,6 @@ func (r *Record) turnBack(primary, leader events.NodeName, now time.Time) {
 		c.Last = ""
 	}
 	c.Back, c.Primary, c.Up = true, primary, time.Time{}
+	c.Archive, c.BacksUp = "", false
 	r.enter(next, now)
 }

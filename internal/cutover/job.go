@@ -70,7 +70,7 @@ func (j *job) do(ctx context.Context) (err error) {
 	return steps{
 		cutover.ScrapDraft: j.scrap, cutover.Check: j.check, cutover.Resign: j.resign, cutover.Announce: j.announce, cutover.Tidy: j.tidy,
 		cutover.Analyze: j.analyze, cutover.WatchCopy: j.watchCopy, cutover.Measure: j.measure, cutover.Stop: j.stop, cutover.Build: j.build,
-		cutover.Checkpoint: j.checkpoint, cutover.Exchange: j.exchange, cutover.Lead: j.lead,
+		cutover.Checkpoint: j.checkpoint, cutover.Exchange: j.exchange, cutover.Lead: j.lead, cutover.PrepareArchive: j.prepareArchive,
 		cutover.MirrorFiles: j.mirror, cutover.DropMirror: j.dropMirror, cutover.Reuse: j.reuse, cutover.AbandonReuse: j.abandonReuse,
 	}[j.Step](ctx)
 }
@@ -134,7 +134,7 @@ func (j *job) report(ctx context.Context, edit func(*cutover.Report)) error {
 			}
 		}
 		c.Tell(j.Name, func(r *cutover.Report) {
-			r.Doing, r.Problem, r.Failures, r.Format = "", "", 0, cutover.HistoryFormat
+			r.Doing, r.Problem, r.Failures, r.Format = "", "", 0, cutover.ArchiveFormat
 			edit(r)
 			*r = scrub.Messages(j.Secrets, *r)
 		})

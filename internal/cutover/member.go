@@ -29,6 +29,8 @@ type Options struct {
 	Log     *slog.Logger
 	// Secrets removes secrets from what the steps write to the store and the journal.
 	Secrets *scrub.Scrubber
+	// BackUp starts a backup, unless the current data has one, and doesn't wait for it. It returns false if it can't. It may be nil.
+	BackUp func() bool
 }
 
 // Agent is the running state machine.

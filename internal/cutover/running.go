@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr"
@@ -164,6 +165,21 @@ func (j *job) analyze(ctx context.Context) error {
 		r.Change.Analyzed = true
 		r.Change.Tell(j.Name, func(r *cutover.Report) { r.Doing, r.Problem = "", "" })
 	})
+}
+
+// prepareArchive also starts a backup, because the earlier ones don't fit the current data. One that fails is reported and
+// repeated like any other, by `regent backup`.
+func (j *job) prepareArchive(ctx context.Context) error {
+	before := j.change.From.System
+	if j.change.Back {
+		before = j.change.To.System
+	}
+	state, err := j.pg.UpgradeStanza(ctx, before)
+	if err != nil {
+		return err
+	}
+	backsUp := state != events.ArchiveManual && j.BackUp != nil && j.BackUp()
+	return j.update(ctx, func(r *cutover.Record) { r.Change.Archive, r.Change.BacksUp = state, backsUp })
 }
 
 func (j *job) watchCopy(ctx context.Context) error {

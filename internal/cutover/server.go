@@ -57,6 +57,7 @@ type Server interface {
 	PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error
 	EnsureRoles(ctx context.Context) error
 	Analyze(ctx context.Context, g *pgmgr.Gauge) error
+	UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error)
 	// HoldsClients reports whether pg_hba.conf keeps applications out.
 	HoldsClients() bool
 	// VerifyHold fails unless the running server is held.

@@ -297,6 +297,10 @@ func (n *node) EnsureRoles(ctx context.Context) error { return n.do(ctx, "create
 
 func (n *node) Analyze(ctx context.Context, _ *pgmgr.Gauge) error { return n.do(ctx, "analyze") }
 
+func (n *node) UpgradeStanza(ctx context.Context, _ events.SystemID) (events.ArchiveState, error) {
+	return events.ArchiveReady, n.do(ctx, "upgrade the stanza")
+}
+
 func (n *node) HoldsClients() (held bool) {
 	n.w.locked(func() { held = n.held })
 	return held

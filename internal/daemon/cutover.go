@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"strings"
 	"sync"
 	"syscall"
@@ -51,6 +52,23 @@ func (d *daemon) activeConfig(file *config.Config) (*config.Config, error) {
 	return cutover.WithPrograms(context.Background(), c)
 }
 
+// startBackup runs `regent backup --first` apart from the agent, whose restart must not end it. It records its own result.
+func (d *daemon) startBackup() bool {
+	d.mu.Lock()
+	file := d.file
+	d.mu.Unlock()
+	if _, err := os.Stat(file.Source); err != nil || file.Regent.Backup.Command == "" {
+		return false
+	}
+	cmd := exec.Command("/bin/sh", "-c", `"$0" backup --first "$1" &`, d.binary, file.Source)
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = os.Stderr, os.Stderr, &syscall.SysProcAttr{Setsid: true}
+	if err := cmd.Run(); err != nil {
+		d.log.Warn("no backup could be started after the upgrade: run `regent backup`", "err", err)
+		return false
+	}
+	return true
+}
+
 // serve runs the agent, and the steps of an upgrade or restore that need the agent suspended.
 func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	host := cutover.Postgres{
@@ -66,13 +84,14 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	steps := &cutover.DiskJournal{Dir: d.journal.Dir(), Program: d.source.Binary, Log: d.log}
 	var err error
 	d.cutover, err = cutover.New(cutover.Options{
-		Name: d.local.Name, Store: d.store, Host: host, Journal: steps, Log: d.log, Secrets: d.logs.Secrets(),
+		Name: d.local.Name, Store: d.store, Host: host, Journal: steps, Log: d.log, Secrets: d.logs.Secrets(), BackUp: d.startBackup,
 	})
 	if err != nil {
 		return result{err: err}
 	}
 	if dir := d.local.Postgres.BinDir; dir != d.file.Postgres.BinDir {
-		d.log.Warn("postgresql.bin_dir doesn't match the data's version; using the directory from pg-upgrade: put that one into the file",
+		d.log.Warn("postgresql.bin_dir doesn't match the data's version; using the directory from pg-upgrade: "+
+			"run `regent join` again, or correct a file of your own",
 			"bin_dir", dir)
 	}
 	if d.cutover.Note().Fresh {

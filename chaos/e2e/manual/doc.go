@@ -25,7 +25,7 @@
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line
-//	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd and "postgres 19"
+//	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd, "postgres 19", pgbackrest
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.
 //

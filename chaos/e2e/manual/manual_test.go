@@ -29,7 +29,7 @@ var tours = []string{
 	"by-hand-dcs#a-witness",
 	"install synchronous slots",
 	byHand + secondSite + "standby-cluster#swap-the-roles-of-two-clusters",
-	byHand + secondSite + "upgrade standby-cluster#upgrade-a-standby-cluster",
+	byHand + secondSite + "upgrade#1-prepare upgrade#3-upgrade upgrade#5-finish standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install security monitor callbacks delayed-replica",
 	"install databases uninstall",

@@ -92,11 +92,19 @@ func (n *network) machine(name string) *machines.Machine {
 // the other tests use.
 func (n *network) download(what string, m *machines.Machine) error {
 	program, version, _ := strings.Cut(what, " ")
-	out, err := exec.CommandContext(n.ctx, "../../../scripts/"+program+"-server.sh", strings.Fields(version)...).Output()
+	script := program
+	if program == "pgbackrest" { // a recent one comes with that server
+		script, version = "postgres", "18"
+	}
+	out, err := exec.CommandContext(n.ctx, "../../../scripts/"+script+"-server.sh", strings.Fields(version)...).Output()
 	if err != nil {
 		return fmt.Errorf("get %s: %w", what, err)
 	}
 	path := strings.TrimSpace(string(out))
+	if program == "pgbackrest" {
+		_, err := m.Run(n.ctx, "ln -sf "+path+"/pgbackrest /usr/bin/")
+		return err
+	}
 	if program == "postgres" { // where its package would put it
 		_, err := m.Run(n.ctx, "ln -s "+filepath.Dir(path)+" /usr/lib/postgresql/")
 		return err

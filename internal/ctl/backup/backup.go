@@ -15,6 +15,7 @@ import (
 	"github.com/robfig/cron/v3"
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/health"
@@ -218,6 +219,10 @@ func (j *job) lastGood(c session.Cluster) health.BackupRun {
 
 // suffices reports whether the flags call for no backup after that one.
 func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
+	// After a rollback pgBackRest begins another archive, and makes no member from an earlier backup.
+	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
+		return false
+	}
 	return last.Of(c.ClusterView) && (j.first || j.overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
 		j.schedule != nil && j.schedule.Next(last.Ended).After(time.Now()))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/ctl/session"
 	agents "github.com/pgregent/regent/internal/cutover"
+	"github.com/pgregent/regent/internal/health/backups"
 )
 
 // planRevert returns the member that would lead with the old data, and what a revert would lose.
@@ -142,15 +143,17 @@ func openChange(ctx context.Context, s *session.Session, c session.Cluster) erro
 	if err != nil {
 		return err
 	}
-	s.App.Printf("Cluster %s is open to applications, and archives WAL again. Make a new backup.\n", s.Name)
-	if c.Record.Change.Kind == cutover.Upgrade {
-		s.App.Println(newArchive)
+	if kind == cutover.Upgrade {
+		s.App.Printf("Cluster %s is open to applications, and WAL is no longer held back.\n", s.Name)
+		err = awaitArchive(ctx, s)
+	} else {
+		s.App.Printf("Cluster %s is open to applications, and archives WAL again. Make a new backup.\n", s.Name)
 	}
 	if slices.ContainsFunc(c.All, lacksWorkers) {
 		s.App.Printf("Subscriptions, schedulers and parallel queries stay off until PostgreSQL is restarted: "+
 			"run `regent restart %s --pending`.\n", s.Name)
 	}
-	return nil
+	return err
 }
 
 // lacksWorkers reports whether a member's server was started without background workers, as a hold does.
@@ -176,7 +179,7 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		s.App.Printf("This permanently deletes:\n%s", kept)
 	}
 	upgraded := ch.Kind == cutover.Upgrade && !ch.Back
-	if upgraded {
+	if last := backups.Stored(c.Stored).Good; upgraded && (last.System != ch.To.System || !last.Of(c.ClusterView)) {
 		s.App.Printf("PostgreSQL %d has no backup, unless you have made one since the upgrade. Older backups can't be restored into it.\n",
 			ch.To.Major)
 	}

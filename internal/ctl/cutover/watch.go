@@ -113,7 +113,8 @@ func (l *changeLog) tell(c session.Cluster) bool {
 		l.say("waiting", "nothing new from "+cutover.Names(late)+
 			", whose step may just be long. If an agent is down, start it; --revert [--member NAME] goes back", 0)
 	}
-	return !ch.Halts() && (ch.Races() || len(late) == 0 && (ch.Back || ch.Analyzed || ch.Kind != cutover.Upgrade))
+	return !ch.Halts() && !ch.OwesArchive(c.Leader.Name) &&
+		(ch.Races() || len(late) == 0 && (ch.Back || ch.Analyzed || ch.Kind != cutover.Upgrade))
 }
 
 // stuck returns an error if a member keeps failing at the same step. An attempt that began after this command must have
@@ -147,22 +148,17 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	switch {
 	case ch.Back:
 		s.App.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
-		if ch.Served && ch.Kind == cutover.Upgrade && ch.Hold {
-			s.App.Println("The new version has archived no WAL. If you have prepared the archive for it (pgBackRest: " +
-				"stanza-upgrade), do that again for this one, and make a backup.")
-		} else if ch.Served && ch.Kind == cutover.Upgrade {
-			s.App.Println("If WAL is archived, give this version its own archive (pgBackRest: stanza-upgrade), and make a backup.")
+		if ch.Served && ch.Kind == cutover.Upgrade {
+			s.App.Println(archiveAdvice(ch))
 		}
 	case ch.Held():
 		s.App.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
 			s.Name)
 		if ch.Kind == cutover.Upgrade {
-			s.App.Println("If you archive WAL, give the new version its own archive before --open: it begins at timeline 1 again.")
+			s.App.Println("Unless archive_command is pgBackRest's, give the new version its own archive before --open: it begins at timeline 1.")
 		}
 	case ch.Kind == cutover.Upgrade:
-		s.App.Printf("Cluster %s runs PostgreSQL %d. Make a new backup, and write bin_dir: %s into the members' files.\n",
-			s.Name, ch.To.Major, ch.To.BinDir)
-		s.App.Println(newArchive)
+		s.App.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
 	case ch.Gap != "":
 		s.App.Printf("Cluster %s runs on the restored data, which lacks everything that was written after a gap in the archive.\n", s.Name)
 	default:
@@ -190,5 +186,38 @@ func printWarning(a *session.App, result string) {
 	}
 }
 
-// newArchive is printed when an upgraded cluster begins to archive.
-const newArchive = "If you archive WAL, prepare the archive for the new version now. With pgBackRest, archiving fails until stanza-upgrade."
+// archiveAdvice says what is left to do for the archive and the backups, after an upgrade or its rollback.
+func archiveAdvice(ch cutover.Change) string {
+	untouched, backup := ch.Back && ch.Hold, "Make a new backup."
+	if ch.BacksUp {
+		backup = "The primary is making a new backup: `regent list` shows when it is done."
+	}
+	switch {
+	case untouched && (ch.Archive == events.ArchiveReady || ch.Archive == events.ArchiveOff):
+		return "The new version has archived no WAL, and the backups are still valid."
+	case untouched:
+		return "The new version has archived no WAL. If you have prepared the archive for it (pgBackRest: " +
+			"stanza-upgrade), do that again for this one, and make a backup."
+	case ch.Archive == events.ArchiveReady:
+		return "pgBackRest's stanza is upgraded to this version. " + backup
+	case ch.Archive == events.ArchiveOff:
+		return backup
+	}
+	return "If you archive WAL, give this version its own archive now (pgBackRest: stanza-upgrade). " + backup
+}
+
+// awaitArchive waits until the primary has prepared the archive.
+func awaitArchive(ctx context.Context, s *session.Session) error {
+	log := newChangeLog(s.App)
+	return pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
+		ch, who := c.Record.Change, c.Leader.Name
+		if !ch.OwesArchive(who) {
+			s.App.Println(archiveAdvice(ch))
+			return true, nil
+		}
+		if problem := ch.Reports[who].Problem; problem != "" {
+			log.say("problem", string(who)+" has failed to "+story.Gist(problem), 0)
+		}
+		return false, log.stuck(ch)
+	})
+}

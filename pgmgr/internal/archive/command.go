@@ -2,11 +2,13 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/drain"
@@ -14,6 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // PauseArchiving keeps the queue from being archived until resume is called.
@@ -150,4 +153,23 @@ func (m *Manager) archiveSetting(ctx context.Context, cfg spec.Config, name stri
 	}
 	value, err := m.SettingInFiles(ctx, cfg, name)
 	return strings.TrimPrefix(value, "(disabled)"), err
+}
+
+// Command returns the archive_command that this member has as a primary, or "" if it has an archive_library. on is false
+// if it archives nothing.
+func (m *Manager) Command(ctx context.Context) (command string, on bool, err error) {
+	cfg := m.Config()
+	mode, err := m.archiveSetting(ctx, cfg, "archive_mode")
+	if on, known := pgconf.ParseBool(mode); err != nil || known && !on {
+		return "", false, err
+	}
+	if command, err = m.archiveCommand(ctx, cfg); errors.Is(err, errNoCommand) {
+		return "", false, nil
+	}
+	return command, err == nil, err
+}
+
+// WakeArchiver ends the minute for which PostgreSQL's archiver sleeps after three failures.
+func (m *Manager) WakeArchiver() {
+	instance.SignalProcess(m.Config(), pgproc.KindArchiver, syscall.SIGUSR1)
 }

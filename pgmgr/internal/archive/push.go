@@ -136,6 +136,8 @@ func (m *Manager) hasArchiver() bool {
 	return mode != "off" && m.ForeignPostmaster() != 0 && (mode == "always" || !m.IsStandbyDir())
 }
 
+var errNoCommand = errors.New("archive_command is empty")
+
 // archiveCommand returns archive_command, or "" if there is an archive_library.
 func (m *Manager) archiveCommand(ctx context.Context, cfg spec.Config) (string, error) {
 	if cfg.Held {
@@ -148,7 +150,7 @@ func (m *Manager) archiveCommand(ctx context.Context, cfg spec.Config) (string, 
 	}
 	command, err := m.archiveSetting(ctx, cfg, "archive_command")
 	if err == nil && command == "" {
-		err = errors.New("archive_command is empty")
+		err = errNoCommand
 	}
 	return command, err
 }

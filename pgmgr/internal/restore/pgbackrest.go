@@ -42,23 +42,31 @@ type backRestLine struct {
 // AsBackRest parses the method's command. It returns false if that is not `pgbackrest restore`.
 func AsBackRest(m spec.Method) (backRestLine, bool) {
 	words, err := script.Split(m.Command)
-	if err != nil || filepath.Base(words[0]) != "pgbackrest" {
+	if err != nil {
 		return backRestLine{}, false
 	}
-	b, restores := backRestLine{executable: words[0]}, false
-	for _, word := range slices.Concat(words[1:], m.Args) {
+	return parseBackRest(slices.Concat(words, m.Args), "restore")
+}
+
+// parseBackRest returns false unless the words are that command of pgBackRest, with options only.
+func parseBackRest(words []string, command string) (backRestLine, bool) {
+	if len(words) == 0 || filepath.Base(words[0]) != "pgbackrest" {
+		return backRestLine{}, false
+	}
+	b, found := backRestLine{executable: words[0]}, false
+	for _, word := range words[1:] {
 		switch last := len(b.options) - 1; {
 		case strings.HasPrefix(word, "--"):
 			b.options = append(b.options, word)
-		case word == "restore" && !restores:
-			restores = true
+		case word == command && !found:
+			found = true
 		case last >= 0 && !strings.Contains(b.options[last], "="):
 			b.options[last] += "=" + word
 		default:
 			return backRestLine{}, false
 		}
 	}
-	return b, restores
+	return b, found
 }
 
 // into returns the method with its command replaced by this one.
@@ -148,7 +156,7 @@ func (k backup) ended() string {
 // errNotAsked means that the answer cannot be parsed, so nothing is known that speaks against the restore.
 var errNotAsked = errors.New("the answer of `pgbackrest info` can't be read")
 
-// ask runs a command that only reads the method's repositories.
+// ask runs a short command on the method's repositories.
 func (b backRestLine) ask(ctx context.Context, command string, more ...string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
@@ -165,38 +173,51 @@ func (b backRestLine) ask(ctx context.Context, command string, more ...string) (
 	return out, nil
 }
 
+// stanza is the answer of `pgbackrest info`.
+type stanza struct {
+	Name   string
+	Status struct{ Message string }
+	Repo   []struct{ Status struct{ Message string } }
+	Backup []backup
+	DB     []struct {
+		ID      int
+		Repo    int `json:"repo-key"`
+		Version string
+		System  json.Number `json:"system-id"`
+	}
+}
+
+func (s stanza) complaints() string {
+	why := []string{s.Status.Message}
+	for _, repo := range s.Repo {
+		why = append(why, strings.Join(strings.Fields(repo.Status.Message), " "))
+	}
+	return strings.Join(slices.Compact(why), ": ")
+}
+
+func (b backRestLine) info(ctx context.Context, more ...string) (stanza, error) {
+	out, err := b.ask(ctx, "info", append(more, "--output=json")...)
+	if err != nil {
+		return stanza{}, err
+	}
+	var stanzas []stanza
+	switch err := json.Unmarshal(out, &stanzas); {
+	case err != nil || len(stanzas) > 1:
+		return stanza{}, errors.Join(errNotAsked, err)
+	case len(stanzas) == 0:
+		return stanza{}, errors.New("pgBackRest's repository has no stanza")
+	}
+	return stanzas[0], nil
+}
+
 // Backups lists the backups in the method's repositories, oldest first. It fails if there are none.
 func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, error) {
-	out, err := b.ask(ctx, "info", append(more, "--output=json")...)
+	s, err := b.info(ctx, more...)
 	if err != nil {
 		return nil, err
 	}
-	type status struct{ Message string }
-	var stanzas []struct {
-		Name   string
-		Status status
-		Repo   []struct{ Status status }
-		Backup []backup
-		DB     []struct {
-			ID      int
-			Repo    int `json:"repo-key"`
-			Version string
-			System  json.Number `json:"system-id"`
-		}
-	}
-	switch err := json.Unmarshal(out, &stanzas); {
-	case err != nil || len(stanzas) > 1:
-		return nil, errors.Join(errNotAsked, err)
-	case len(stanzas) == 0:
-		return nil, errors.New("pgBackRest's repository has no stanza")
-	}
-	s := stanzas[0]
 	if len(s.Backup) == 0 {
-		why := []string{s.Status.Message}
-		for _, repo := range s.Repo {
-			why = append(why, strings.Join(strings.Fields(repo.Status.Message), " "))
-		}
-		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, strings.Join(slices.Compact(why), ": "))
+		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, s.complaints())
 	}
 	for i, k := range s.Backup {
 		for _, db := range s.DB {

@@ -241,14 +241,13 @@ func checkDefaults(c spec.Config, f *events.Findings) {
 	}
 }
 
-// checkOutsiders checks what other systems rely on: slots, subscriptions and the archive.
+// checkOutsiders checks what other systems rely on: slots and subscriptions.
 func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f *events.Findings) error {
-	var logical, subscriptions, archives []string
+	var logical, subscriptions []string
 	for sql, into := range map[string]*[]string{
 		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1":  &logical,
 		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary ORDER BY 1": &f.Slots,
 		SubscriptionsSQL: &subscriptions,
-		"SELECT 1 WHERE pg_catalog.current_setting('archive_mode') <> 'off'": &archives,
 	} {
 		var err error
 		if *into, err = m.AskIn(ctx, m.Config().AgentDatabase(), sql); err != nil {
@@ -267,10 +266,6 @@ func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f
 	}
 	if len(subscriptions) > 0 {
 		m.CheckSubscriptions(ctx, subscriptions, f)
-	}
-	if len(archives) > 0 {
-		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +
-			"restore_command is left out until --finish")
 	}
 	return nil
 }

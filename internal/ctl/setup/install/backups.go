@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/health"
@@ -78,6 +79,18 @@ func (j *join) readRepository(ctx context.Context) error {
 		j.readDynamic(ctx, include)
 	}
 	return err
+}
+
+// checkBackRest refuses a pgBackRest that is too old for the cluster, as a distribution's is after a major upgrade.
+func (j *join) checkBackRest(ctx context.Context, major int) error {
+	if j.Cluster.Backups.To == "" {
+		return nil
+	}
+	version, _ := run(ctx, j.host.postgres, "pgbackrest", "version") // readRepository has seen it work
+	if err := backrest.Reads(version, major); !errors.Is(err, backrest.ErrUnknown) {
+		return err
+	}
+	return nil
 }
 
 func (j *join) pgbackrest(ctx context.Context, args ...string) (string, error) {

@@ -3,6 +3,7 @@ package install
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -59,7 +60,7 @@ func (j *join) findFacts(ctx context.Context) error {
 		return fmt.Errorf("%s is not empty. Give another --data-dir; on a volume of its own, a directory below the mount point. "+
 			"To keep an existing database, adopt it instead (adopt.md in the manual)", j.facts.DataDir)
 	}
-	return errors.Join(j.checkLocale(ctx), checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
+	return errors.Join(j.checkLocale(ctx), j.checkBackRest(ctx, major), checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
 }
 
 // resized ignores a small change of the memory, as after a new kernel, because that would ask for a restart.
@@ -82,13 +83,31 @@ func (j *join) keepFacts(ctx context.Context) error {
 	}
 	text, _ := run(ctx, j.host.postgres, "cat", filepath.Join(j.facts.DataDir, "PG_VERSION")) // a copy that is under way may lack it
 	if major, err := strconv.Atoi(strings.TrimSpace(text)); err == nil {
+		j.facts.BinDir = cmp.Or(j.upgradedBinDir(ctx, major), j.facts.BinDir)
 		dir, _, err := j.findPostgres(ctx, major, "this member's data is of")
 		if err != nil && (j.BinDir != "" || j.verdictOnMemberFile() < edited) {
 			return err
 		}
-		j.facts.BinDir = cmp.Or(dir, j.facts.BinDir)
+		j.facts.BinDir = cmp.Or(dir, j.before.Facts.BinDir)
+		if j.addsBackups() {
+			return j.checkBackRest(ctx, major)
+		}
 	}
 	return nil
+}
+
+// upgradedBinDir returns the binaries that `regent pg-upgrade` has given the agent, or "" if those of the last join still fit.
+func (j *join) upgradedBinDir(ctx context.Context, major int) string {
+	if has, err := j.majorOf(ctx, j.facts.BinDir); err == nil && has == major {
+		return ""
+	}
+	var note struct{ Programs map[int]string }
+	text, _ := run(ctx, j.host.postgres, "cat", filepath.Join(j.facts.DataDir+".regent", "changeover.json"))
+	_ = json.Unmarshal([]byte(text), &note) // without it, the usual places are searched
+	if dir := note.Programs[major]; filepath.IsAbs(dir) && !strings.ContainsFunc(dir, unicode.IsControl) {
+		return dir
+	}
+	return ""
 }
 
 // verdictOnMemberFile tells, before the new text is known, whether somebody has edited the member's file.

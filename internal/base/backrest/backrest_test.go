@@ -1,0 +1,29 @@
+package backrest
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestWhichReleasesReadAVersion(t *testing.T) {
+	for _, c := range []struct {
+		printed string
+		major   int
+		want    string
+	}{
+		{"pgBackRest 2.45\n", 15, "yes"}, {"pgBackRest 2.45\n", 16, "no"}, {"pgBackRest 2.45\n", 18, "no"},
+		{"pgBackRest 2.53", 17, "no"}, {"pgBackRest 2.53.1", 17, "yes"}, {"pgBackRest 2.55", 18, "yes"},
+		{"pgBackRest 2.100.0dev", 19, "yes"}, {"pgBackRest 3.0", 19, "yes"},
+		{"pgBackRest 2.60.0", 99, "unknown"}, {"", 18, "unknown"},
+	} {
+		got, err := "yes", Reads(c.printed, c.major)
+		if errors.Is(err, ErrUnknown) {
+			got = "unknown"
+		} else if err != nil {
+			got = "no"
+		}
+		if got != c.want {
+			t.Errorf("%q with %d: %v, want %s", c.printed, c.major, err, c.want)
+		}
+	}
+}

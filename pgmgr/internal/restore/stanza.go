@@ -1,0 +1,136 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/script"
+)
+
+// A stanza accepts the WAL and the backups of one system identifier at a time. A major upgrade changes that, and so does
+// its rollback. Until stanza-upgrade has run, the archiver fails and PostgreSQL keeps the WAL, so the archive gets no gap.
+
+// asArchivePush finds `pgbackrest archive-push` at the beginning of an archive_command, unless only a shell can tell its options.
+func asArchivePush(command string) (backRestLine, bool) {
+	if end := strings.IndexAny(command, ";&|<>"); end >= 0 {
+		command = strings.TrimSuffix(command[:end], " 2")
+	}
+	words, err := script.Split(command)
+	if err != nil || strings.ContainsAny(command, "$`") {
+		return backRestLine{}, false
+	}
+	return parseBackRest(slices.DeleteFunc(words, func(w string) bool { return strings.HasSuffix(w, "%p") }), "archive-push")
+}
+
+// CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
+func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Findings) {
+	command, on, err := m.Archive.Command(ctx)
+	if err != nil {
+		f.Note("archive_command can't be read, so the backup tool is not checked: %v", err)
+	}
+	if !on || f.To <= f.From {
+		return
+	}
+	b, direct := asArchivePush(command)
+	switch {
+	case !primary:
+	case direct:
+		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
+	default:
+		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +
+			"restore_command is left out until --finish")
+	}
+	if !direct {
+		if b.executable = m.backRestBehind(command); b.executable == "" {
+			return
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	version := exec.CommandContext(ctx, b.executable, "version")
+	version.WaitDelay = instance.ReapDelay
+	out, failed := version.Output()
+	if err := backrest.Reads(string(out), f.To); failed != nil {
+		f.Note("%v: `%s version` has failed: %v", backrest.Reads("", f.To), b.executable, failed)
+	} else if errors.Is(err, backrest.ErrUnknown) {
+		f.Note("%v: see its release notes", err)
+	} else if err != nil {
+		f.Refuse("%v", err)
+	}
+}
+
+// backRestBehind returns the pgBackRest that an archive_command with a wrapper presumably runs, or "".
+func (m *Manager) backRestBehind(command string) string {
+	for _, method := range m.Config().Copies {
+		if b, ok := AsBackRest(method); ok {
+			return b.executable
+		}
+	}
+	for word := range strings.FieldsSeq(command) {
+		if word = strings.Trim(word, `'"`); filepath.Base(word) == "pgbackrest" {
+			return word
+		}
+	}
+	return ""
+}
+
+// UpgradeStanza makes pgBackRest accept this primary's data in place of that of the system before. The old backups stay.
+// It does nothing unless archive_command calls pgBackRest, and never takes a stanza from any other system.
+func (m *Manager) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
+	command, on, err := m.Archive.Command(ctx)
+	b, direct := asArchivePush(command)
+	switch {
+	case err != nil:
+		return "", err
+	case !on:
+		return events.ArchiveOff, nil
+	case !direct:
+		return events.ArchiveManual, nil
+	}
+	control, err := m.Control(ctx)
+	if err != nil {
+		return "", err
+	}
+	s, err := b.info(ctx)
+	if err != nil {
+		return "", err
+	}
+	if due, err := s.needsUpgrade(before, control.SystemID); err != nil || !due {
+		return events.ArchiveReady, err
+	}
+	more := append(slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !optionNamed("lock-path|log-path")(o) }),
+		"--no-online", "--pg1-path="+m.Config().DataDir) // so it needs no login
+	if _, err := b.ask(ctx, "stanza-upgrade", more...); err != nil {
+		return "", err
+	}
+	m.Log.Info("pgBackRest's stanza is upgraded", "stanza", s.Name)
+	m.Archive.WakeArchiver()
+	return events.ArchiveReady, nil
+}
+
+// needsUpgrade fails unless every repository has the stanza, for one of the two systems.
+func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) {
+	current := map[int]events.SystemID{}
+	for _, db := range s.DB { // they are in order
+		current[db.Repo] = events.SystemID(db.System)
+	}
+	if len(current) < max(1, len(s.Repo)) {
+		return false, fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
+	}
+	for _, system := range current {
+		if system != now && system != before {
+			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+
+				"if no other cluster uses it, run `pgbackrest stanza-upgrade`", s.Name, system)
+		}
+		due = due || system != now
+	}
+	return due, nil
+}
