@@ -112,6 +112,13 @@ func entryNamed(list, like *yaml.Node) *yaml.Node {
 	return nil
 }
 
+func TestAHostIsMergedIntoItsEntry(t *testing.T) {
+	got, err := merged("hosts: [{name: a, n: 1}, {name: b, n: 2}]", block{text: "hosts: [{name: b, m: 3}]"})
+	if want := "hosts: [{name: a, n: 1}, {name: b, n: 2, m: 3}]\n"; got != want || err != nil {
+		t.Errorf("%v: %s", err, got)
+	}
+}
+
 func TestAFragmentIsMergedAsAReaderWould(t *testing.T) {
 	const file = "a:\n  list: [x]\n  n: 1\nb:\n  c: 2 # why\n"
 	for _, c := range []struct{ fence, text, want string }{
