@@ -192,8 +192,8 @@ func TestAllCopiesShareOneHold(t *testing.T) {
 	b.sqlSlots(a) // keeps its WAL
 	names := []string{"newer", "cdc", "newest"}
 	for _, name := range []string{"newer", "newest"} {
-		a.sql("INSERT INTO changes VALUES (1)")
 		a.sql("SELECT pg_create_logical_replication_slot('" + name + "', '" + cdc.Plugin + "')")
+		a.overtakeCDC(name)
 	}
 	for _, name := range names {
 		slot := cdc

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strconv"
 	"sync"
@@ -25,6 +26,9 @@ import (
 // holdAtMost limits a hold whose copy never becomes protected. The primary's catalog is not vacuumed during a hold.
 const holdAtMost = time.Hour
 
+// holdKeepalives make the primary end the hold of a dead host after a minute. wal_sender_timeout doesn't apply to an idle walsender.
+var holdKeepalives = map[string]string{"tcp_keepalives_idle": "30", "tcp_keepalives_interval": "10", "tcp_keepalives_count": "3"}
+
 // catalogHold is shared by all copies, because it takes one of the primary's few walsenders, and a slot.
 type catalogHold struct {
 	mu     sync.Mutex
@@ -33,7 +37,10 @@ type catalogHold struct {
 	timer  *time.Timer
 }
 
-func holdName(conn *pgconn.PgConn) string { return fmt.Sprintf("regent_hold_%d", conn.PID()) }
+// holdName has this end's address too, because on a later primary another standby's hold may have the same PID.
+func holdName(conn *pgconn.PgConn) string {
+	return fmt.Sprintf("regent_hold_%d_%x", conn.PID(), crc32.ChecksumIEEE([]byte(conn.Conn().LocalAddr().String())))
+}
 
 // add notes that a copy needs the hold, and reports whether that is new. name is that of the hold's slot, if there is one.
 func (h *catalogHold) add(slot string) (name string, added bool) {
@@ -66,6 +73,14 @@ func (h *catalogHold) replace(conn *pgconn.PgConn) {
 	}
 }
 
+// startOver is for a hold that has ended, such as with its primary. Its copies may never be released, and would prolong each later one.
+func (h *catalogHold) startOver(slot string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.hangUp()
+	h.copies = []string{slot}
+}
+
 func (h *catalogHold) hangUp() {
 	if h.conn != nil && h.timer.Stop() {
 		session.HangUp(h.conn)
@@ -76,10 +91,17 @@ func (h *catalogHold) hangUp() {
 // extendHold makes the hold retain the rows of one more slot. Feedback can't move a hold back, so an older slot needs a new one.
 func (m *Manager) extendHold(ctx context.Context, primary events.Upstream, there *pgconn.PgConn, slot string) (added bool, err error) {
 	name, added := m.hold.add(slot)
-	covered, err := session.Column(ctx, there, `SELECT 1 FROM pg_catalog.pg_replication_slots h, pg_catalog.pg_replication_slots s
-		WHERE h.slot_name = $1 AND s.slot_name = $2 AND pg_catalog.age(h.catalog_xmin) >= pg_catalog.age(s.catalog_xmin)`, name, slot)
-	if err != nil || len(covered) > 0 {
+	covers, err := session.Column(ctx, there, `SELECT pg_catalog.age(h.catalog_xmin) >= pg_catalog.age(s.catalog_xmin)
+		FROM pg_catalog.pg_replication_slots h LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2
+		WHERE h.slot_name = $1`, name, slot)
+	switch {
+	case err != nil:
 		return added, err
+	case len(covers) == 0:
+		m.hold.startOver(slot)
+		added = true
+	case covers[0] == "t":
+		return added, nil
 	}
 	conn, err := holdCatalog(ctx, m.Config(), primary, there, slot, name)
 	if err == nil {
@@ -101,7 +123,9 @@ func holdCatalog(
 	}
 	xmin, _ := strconv.ParseUint(r[0], 10, 32)
 	next, _ := strconv.ParseUint(r[1], 10, 64)
-	conn, err := session.UpstreamSession(c, primary, c.Replication, true).Connect(ctx)
+	s := session.UpstreamSession(c, primary, c.Replication, true)
+	s.Params = holdKeepalives
+	conn, err := s.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -87,6 +87,7 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 		}
 		cfg := m.Config()
 		if !instance.ChooseHold(ctx, events.HoldFacts{Slot: slot.Name, Synced: o.failover && failover == SeedThem}) {
+			m.hold.release(slot.Name) // for the copy that this one replaces
 			return stageSlot(cfg, slot.Name, o)
 		}
 		added, err := m.extendHold(ctx, primary, there, slot.Name)
@@ -95,13 +96,13 @@ func (m *Manager) FetchSlot(ctx context.Context, primary events.Upstream, slot e
 				"slot", slot.Name, "err", err)
 		}
 		// Only what is read after the hold began is protected by it.
-		if o, err = m.usableSlot(ctx, here, there, slot, failover); o == nil {
-			if added {
-				m.hold.release(slot.Name)
-			}
-			return err
+		if o, err = m.usableSlot(ctx, here, there, slot, failover); o != nil {
+			err = stageSlot(cfg, slot.Name, o)
 		}
-		return stageSlot(cfg, slot.Name, o)
+		if added && (o == nil || err != nil) {
+			m.hold.release(slot.Name)
+		}
+		return err
 	})
 }
 
@@ -190,9 +191,9 @@ func readSlot(ctx context.Context, conn *pgconn.PgConn, slot events.PermanentSlo
 	if err != nil {
 		return o, fmt.Errorf("list the primary's snapshots: %w", err)
 	}
-	mappings, err := session.Column(ctx, conn, "SELECT pg_catalog.pg_ls_dir($1, false, false)", mappingsDir)
+	mappings, err := listMappings(ctx, conn)
 	if err != nil {
-		return o, fmt.Errorf("list the primary's mappings: %w", err)
+		return o, err
 	}
 	r, err := session.Row(ctx, conn, `SELECT confirmed_flush_lsn, restart_lsn, pg_catalog.to_jsonb(r)->>'failover', `+slotSynced+`,
 		pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()), 1, 8) FROM pg_catalog.pg_replication_slots r
@@ -233,9 +234,7 @@ func (o *primarySlot) choose(snapshots, mappings []string) (paths []string) {
 		}
 	}
 	for _, name := range mappings {
-		var database, relation, high, low uint32
-		_, err := fmt.Sscanf(name, "map-%x-%x-%X_%X-", &database, &relation, &high, &low)
-		if at := events.LSN(high)<<32 | events.LSN(low); err == nil && at >= o.state.Restart() {
+		if at := rewrittenAt(name); at >= o.state.Restart() {
 			o.reaches, paths = max(o.reaches, at), append(paths, mappingsDir+"/"+name)
 		}
 	}
@@ -350,6 +349,7 @@ func installSlot(c spec.Config, name string, control pgdata.Control, params map[
 // CopyProtectedFrom returns the position from which this standby's copy of a logical slot has all the catalog rows that
 // it needs. It returns 0 until the standby's feedback has reached the primary's physical slot named by through. Before
 // that, only the primary's own slot retained rows, and only for changes that its consumer had not confirmed.
+// It also gets the mappings that the copy lacks.
 func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream, slot, through string) (from events.LSN, err error) {
 	err = m.withPrimary(ctx, "check the copy of slot "+slot, primary, func(ctx context.Context, here, there *pgconn.PgConn) error {
 		kept, err := catalogXmin(ctx, there, through)
@@ -357,10 +357,17 @@ func (m *Manager) CopyProtectedFrom(ctx context.Context, primary events.Upstream
 			return err
 		}
 		needed, err := catalogXmin(ctx, here, slot)
-		if err != nil || instance.ChooseHold(ctx, events.HoldFacts{Slot: slot, Needed: needed, Kept: kept}) {
+		if err != nil {
 			return err
 		}
-		m.hold.release(slot)
+		held := instance.ChooseHold(ctx, events.HoldFacts{Slot: slot, Needed: needed, Kept: kept})
+		if !held {
+			m.hold.release(slot)
+		}
+		// The position is read afterwards, so it is beyond all changes whose mappings the primary has removed.
+		if err := completeMappings(ctx, m.Config(), here, there, slot); err != nil || held {
+			return err
+		}
 		at, err := session.Column(ctx, there, `SELECT confirmed_flush_lsn FROM pg_catalog.pg_replication_slots
 			WHERE slot_name = $1 AND confirmed_flush_lsn IS NOT NULL AND NOT pg_catalog.pg_is_in_recovery()`, slot)
 		if err == nil && len(at) > 0 {
