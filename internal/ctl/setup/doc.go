@@ -4,7 +4,7 @@
 //	spec        the description of a cluster, and its checks
 //	authority   certificates
 //	bundle      the archive for one host
-//	plan        the work of init: the cluster's directory, and the archives
+//	plan        the work of init: the cluster's directory, the archives, and rotations
 //	render      the files of one host
 //	document    such a file as settings, to compare and merge
 //	nolink      files in directories that another user may control

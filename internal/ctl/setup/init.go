@@ -2,6 +2,7 @@ package setup
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -22,6 +24,9 @@ const initHelp = "Plan a cluster, and write one archive for each of its hosts in
 	"Keep the directory. Run the command again to add a host, change an option, or renew the certificates. It keeps\n" +
 	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n" +
 	"Parameters, pg_hba rules, tags and the backups' options go into its cluster.yml. The command prints what changes.\n\n" +
+	"--rotate replaces the authority, the members' keys, and the passwords raft and rest, without an outage. That shuts\n" +
+	"out a removed host. It takes the rounds 1, 2 and 3. After each, join on all hosts, also on those of applications.\n" +
+	"If the directory is lost, run the command with --from-member on a member, and then rotate.\n\n" +
 	"Logins are read from variables, and then kept in secrets.yml: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3,\n" +
 	"PATRONI_ETCD3_USERNAME and PATRONI_ETCD3_PASSWORD for etcd, and PATRONI_CONSUL_TOKEN for Consul.\n" +
 	"REGENT_CA_PASSWORD opens an encrypted --ca-key, and is not kept."
@@ -29,7 +34,8 @@ const initHelp = "Plan a cluster, and write one archive for each of its hosts in
 // initOptions are the options of init.
 type initOptions struct {
 	plan.Request
-	witnesses []string
+	witnesses  []string
+	fromMember bool
 	// given has the values of the options that change the description, and setters copy those that were given.
 	given   spec.Cluster
 	setters map[string]func(*spec.Cluster)
@@ -52,6 +58,9 @@ func initCommand(a *session.App) *cobra.Command {
 			if err := o.complete(a, cmd, args); err != nil {
 				return err
 			}
+			if o.fromMember {
+				return recoverDirectory(cmd.Context(), a, o.Request)
+			}
 			result, err := plan.Apply(o.Request)
 			if err != nil {
 				return err
@@ -63,6 +72,19 @@ func initCommand(a *session.App) *cobra.Command {
 	o.describing(cmd.Flags())
 	o.others(cmd.Flags())
 	return cmd
+}
+
+func recoverDirectory(ctx context.Context, a *session.App, r plan.Request) error {
+	b, err := install.Recall(ctx, a, r.Name)
+	if err == nil {
+		err = plan.Recover(r.Dir, b)
+	}
+	if err == nil {
+		a.Printf("%s/ has the plan and the passwords of the cluster %s, with the hosts %s.\n"+
+			"Move it to your own computer. It lacks the authority's key, so replace the authority there:\n\n  regent init %[2]s --rotate 1\n",
+			r.Dir, r.Name, spec.Names(b.Cluster.Hosts))
+	}
+	return err
 }
 
 // describing adds the options that are fields of the description.
@@ -116,6 +138,9 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.witnesses, "witness", nil, "a `HOST` that votes in the embedded store, and runs no PostgreSQL")
 	f.StringSliceVar(&o.Remove, "remove", nil, "forget the host of this `NAME`, after `regent remove --member`")
 	f.BoolVar(&o.Renew, "renew", false, "give all members new certificates")
+	f.Var((*decimal)(&o.Rotate), "rotate", "make the archives for this `ROUND` of replacing the authority: 1, 2 or 3")
+	f.BoolVar(&o.fromMember, "from-member", false, "make a lost directory again, from the member on this host (as root)")
+	f.StringVar(&o.StandbyOf, "standby-of", "", "plan a standby cluster, with the authority and logins of the cluster in this `DIRECTORY`")
 	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")
 	f.StringVar(&o.CAKey, "ca-key", "", "the `FILE` with that authority's key, which is not copied")
 	o.files = map[string]*string{
@@ -132,10 +157,22 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 	if strings.Contains(o.Name, "=") {
 		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
 	}
-	for _, name := range []string{"database", "user", "dir"} {
+	for _, name := range []string{"database", "user", "dir", "standby-of"} {
 		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
 			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
 		}
+	}
+	if cmd.Flags().Changed("rotate") && (o.Rotate < plan.RoundTrust || o.Rotate > plan.RoundDrop) {
+		return session.Usage(cmd, "--rotate takes a round: 1, 2 or 3.")
+	}
+	others := len(args) - 1
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && f.Name != "dir" && f.Name != "from-member" {
+			others++
+		}
+	})
+	if o.fromMember && others > 0 {
+		return session.Usage(cmd, "--from-member takes no hosts, and no option except --dir. Give those in the next command.")
 	}
 	members := args[1:]
 	for i, text := range slices.Concat(members, o.witnesses) {

@@ -54,11 +54,41 @@ func report(a *session.App, dir string, r plan.Result) {
 			a.Printf("On a host with only Prometheus, join with %s, which has no password.\n", filepath.Join(dir, spec.Monitoring+".tar"))
 		}
 	}
+	a.Printf("%s", nextSteps(r))
 	a.Printf("\nWithout a router, libpq connects with this string. The password is `application` in %s:\n\n  %s\n",
-		filepath.Join(dir, "secrets.yml"), render.URI(c, ""))
+		filepath.Join(dirOfSecrets(dir, c), "secrets.yml"), render.URI(c, ""))
 	for _, text := range warnings(r, dir) {
 		a.Errorf("\nWarning: %s\n", text)
 	}
+}
+
+func dirOfSecrets(dir string, c spec.Cluster) string {
+	if c.StandbyOf != nil {
+		return filepath.Join(dir, c.StandbyOf.Dir)
+	}
+	return dir
+}
+
+// nextSteps says how a rotation goes on, and which other plans depend on this one.
+func nextSteps(r plan.Result) (text string) {
+	for _, other := range r.StandbyClusters {
+		if len(r.Changed) > 0 {
+			text += fmt.Sprintf("\nThe standby cluster %s depends on this plan. Also run `regent init %[1]s --dir %s`, and join where that says.\n",
+				other[0], shellquote.Join(other[1]))
+		}
+	}
+	switch next := fmt.Sprintf("`regent init %s --rotate %d`", r.Cluster.Name, r.Round+1); {
+	case r.Cluster.StandbyOf != nil:
+	case r.Round == plan.RoundTrust:
+		text += "\nThis is round 1 of 3. Join on ALL hosts, and give the new ca.crt of an archive to every other client. A client that\n" +
+			"lacks it cannot connect after the next round. Then run " + next + ".\n"
+	case r.Round == plan.RoundSwitch:
+		text += "\nThis is round 2 of 3. The former authority and passwords still work. When all have joined, run " + next + ".\n"
+	case r.Round == plan.RoundDrop && r.RoundBefore != r.Round:
+		text += "\nThis is the last round. When all have joined, the former authority and passwords no longer work.\n" +
+			"Scripts that use the REST API need the new password `rest`. Renew your copy of the directory.\n"
+	}
+	return text
 }
 
 func summary(r plan.Result) [][2]string {
@@ -82,10 +112,20 @@ func summary(r plan.Result) [][2]string {
 		}
 		backups = when + " with pgBackRest, to " + c.Backups.To
 	}
-	return [][2]string{
-		{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}, {"Backups", backups},
-		{"Certificates", "valid until " + r.Expires.Format(time.DateOnly)},
+	if c.Backups.Stanza != "" {
+		backups += ", shared with " + c.Backups.Stanza
 	}
+	certificates := "valid until " + r.Expires.Format(time.DateOnly)
+	if r.Round == plan.RoundTrust {
+		certificates = "kept in this round"
+	}
+	lines := [][2]string{
+		{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}, {"Backups", backups}, {"Certificates", certificates},
+	}
+	if c.StandbyOf != nil {
+		lines = append(lines, [2]string{"Standby of", c.StandbyOf.Name + ", until you promote it"})
+	}
+	return lines
 }
 
 func warnings(r plan.Result, dir string) (all []string) {
@@ -106,6 +146,12 @@ func warnings(r plan.Result, dir string) (all []string) {
 		warn(server != "" && u.Scheme == "http" && !ip.IsLoopback() && u.Hostname() != "localhost",
 			"the DCS at %s has no TLS. Anybody who reaches it can choose the leader.", server)
 	}
+	warn(c.StandbyOf != nil && c.Backups.Stanza == "" && c.Backups.To != "", "this cluster has its own backups. Neither archive gets what "+
+		"is written in the other cluster, so run `regent backup` after each promotion.")
+	warn(r.Round == plan.RoundTrust && r.SameAuthority, "your own authority stays, and so do all its certificates. "+
+		"To replace it, repeat the command with the --ca-cert and --ca-key of another root.")
+	warn(r.RoundBefore == plan.RoundDrop && r.Round == plan.RoundSwitch, "this goes back a round, so the former authority and passwords "+
+		"will work again. To begin a new rotation instead, give --rotate 3 and then --rotate 1.")
 	warn(r.OtherLogins, "the logins in your environment differ from those in %s, which were kept. To change them, edit that file.",
 		filepath.Join(dir, "secrets.yml"))
 	for _, change := range r.Changes {
@@ -124,7 +170,8 @@ func warnings(r plan.Result, dir string) (all []string) {
 			strings.Join(gone, ", "), strings.Join(slices.Concat(gone, c.Clients), ","))
 		for _, h := range was.Hosts {
 			_, stays := c.Host(h.Name)
-			warn(!stays, "%s is no longer planned. It still knows its passwords.", h.Name)
+			warn(!stays, "%s is no longer planned. It can still log in and control the cluster. "+
+				"To shut it out, begin with --rotate 1.", h.Name)
 		}
 		warn(was.Creation != c.Creation, "--database, --user, --locale and --async take effect only when the cluster is created. "+
 			"If it exists, give the former values again, and use SQL or `regent edit-config`.")

@@ -38,7 +38,9 @@ func Create(name string, now time.Time) (cert, key []byte, err error) {
 		return nil, nil, err
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{Organization: []string{"Regent"}, CommonName: name}, NotBefore: now.Add(-backdated), NotAfter: now.Add(authorityLife),
+		// A server names the authorities that it trusts by their subjects, so that of a successor must differ.
+		Subject:   pkix.Name{Organization: []string{"Regent"}, CommonName: name, SerialNumber: rand.Text()[:8]},
+		NotBefore: now.Add(-backdated), NotAfter: now.Add(authorityLife),
 		IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, signer.Public(), signer)
@@ -114,6 +116,21 @@ func (a Authority) SameRoot(text []byte) bool {
 	}
 	other := chain[len(chain)-1]
 	return bytes.Equal(a.root().RawSubject, other.RawSubject) && bytes.Equal(a.root().RawSubjectPublicKeyInfo, other.RawSubjectPublicKeyInfo)
+}
+
+// RootOf returns the root that a certificate with its issuers leads to, or nil. It ignores dates and names.
+func RootOf(cert, roots []byte) *x509.Certificate {
+	chain, err := Certificates(cert)
+	if err != nil {
+		return nil
+	}
+	all, _ := Certificates(roots) // then none fits
+	for _, root := range all {
+		if chain[len(chain)-1].CheckSignatureFrom(root) == nil {
+			return root
+		}
+	}
+	return nil
 }
 
 // NewKey returns a member's private key.

@@ -51,7 +51,7 @@ type Bundle struct {
 	Secrets spec.Secrets `yaml:"secrets"`
 	// Lines are where cluster.yml has the values of Settings, in the order of All.
 	Lines []int `yaml:"lines,omitempty,flow"`
-	// Files are PEM texts, by the names above.
+	// Files are PEM texts, by the names above. In the first round of a rotation a member gets no Cert and Key, and keeps its own.
 	Files map[string][]byte `yaml:"-"`
 }
 
@@ -164,7 +164,7 @@ func (b Bundle) check() error {
 		}
 	}
 	switch {
-	case b.Files[CA] == nil || b.IsMember() && (b.Files[Cert] == nil || b.Files[Key] == nil):
+	case b.Files[CA] == nil || (b.Files[Cert] == nil) != (b.Files[Key] == nil):
 		return errors.New("a certificate or key is missing")
 	case b.IsMember():
 		return errors.Join(b.Cluster.Check(), b.Secrets.Check(b.Cluster))

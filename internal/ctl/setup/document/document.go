@@ -34,9 +34,23 @@ func Parse(path string, text []byte) (Document, error) {
 	case ".yml":
 		return parseYAML(text)
 	case ".conf":
-		return parseINI(strings.TrimSuffix(filepath.Base(path), ".conf"), text), nil
+		return parseINI(stanzaIn(path, text), text), nil
 	}
 	return Document{}, errors.New("it has no settings")
+}
+
+// stanzaIn returns the name of pgBackRest's file. A standby cluster's file has another cluster's stanza instead.
+func stanzaIn(path string, text []byte) string {
+	name := strings.TrimSuffix(filepath.Base(path), ".conf")
+	if filepath.Base(filepath.Dir(path)) != "conf.d" || strings.Contains(string(text), "["+name+"]") {
+		return name
+	}
+	for _, section := range regexp.MustCompile(`(?m)^\[([^:\]]+)\]`).FindAllSubmatch(text, -1) {
+		if string(section[1]) != "global" {
+			return string(section[1])
+		}
+	}
+	return name
 }
 
 // Set changes a key that this document or the other has. Both are versions of one file.
@@ -49,6 +63,9 @@ func (d Document) Set(key string, values []string, like Document) {
 
 // Text is the file, with its comments.
 func (d Document) Text() []byte { return d.text() }
+
+// AcceptedPassword is the key that a host has only during a rotation.
+const AcceptedPassword = "regent.raft.accept_password"
 
 // Difference is a key with two different values.
 type Difference struct {
@@ -99,7 +116,7 @@ func (d Difference) Lines() (lines []string) {
 
 // TakenAway returns what goes without a replacement, and without secrets. No rule of pg_hba replaces another.
 func (d Difference) TakenAway() (gone []string) {
-	if len(d.New) == 0 || d.Key == spec.HBA {
+	if len(d.New) == 0 && d.Key != AcceptedPassword || d.Key == spec.HBA {
 		for _, text := range Without(d.Old, d.New) {
 			gone = append(gone, d.Key+": "+Hide(d.Key, text))
 		}

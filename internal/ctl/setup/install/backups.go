@@ -94,7 +94,7 @@ func (j *join) checkBackRest(ctx context.Context, major int) error {
 }
 
 func (j *join) pgbackrest(ctx context.Context, args ...string) (string, error) {
-	return run(ctx, j.host.postgres, "pgbackrest", append([]string{"--stanza=" + j.Cluster.Name, "--io-timeout=10"}, args...)...)
+	return run(ctx, j.host.postgres, "pgbackrest", append([]string{"--stanza=" + j.Cluster.Stanza(), "--io-timeout=10"}, args...)...)
 }
 
 func (j *join) askRepository(ctx context.Context, options ...string) (repository, error) {
@@ -174,6 +174,11 @@ func (j *join) checkRepository() error {
 		return nil
 	case restoring && r.backups == 0:
 		return fmt.Errorf("%s has no backup of the cluster %s", to, j.Cluster.Name)
+	case j.Cluster.Backups.Stanza != "" && !r.used:
+		return fmt.Errorf("%s lacks the backups of %s, which this cluster is to share. Mount the same share, or give `regent init` "+
+			"another --backups", to, j.Cluster.Backups.Stanza)
+	case j.Cluster.StandbyOf != nil && (r.used || len(p.answering) == 0): // it begins as a copy, and never empty
+		return nil
 	case !restoring && !p.created && r.backups > 0:
 		return fmt.Errorf("%s has backups of a cluster %s, and no member with its data answers.\n"+
 			"If members are only down, start them first. If all are lost for good, add --restore on every host.\n"+

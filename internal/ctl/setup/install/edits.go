@@ -24,7 +24,7 @@ func secretsByKey(b *bundle.Bundle) map[string]*string {
 		"postgresql.authentication.superuser.password": &s.Superuser, "postgresql.authentication.replication.password": &s.Replication,
 		"restapi.authentication.password": &s.REST, "bootstrap.users." + b.Cluster.Creation.User + ".password": &s.Application,
 		"raft.password": &s.Raft, "etcd3.username": &s.EtcdUser, "etcd3.password": &s.EtcdPassword, "consul.token": &s.ConsulToken,
-		"pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
+		document.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
 	}
 }
 

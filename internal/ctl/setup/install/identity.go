@@ -68,9 +68,13 @@ func (j *join) checkChange() error {
 		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap: "+
 			"run `regent init %s --backups %s`",
 			was.Backups.To, now.Name, shellquote.Join(was.Backups.To))
-	case len(now.Hosts) > 1 && j.changes(`^raft\.password$`):
+	case was.Backups.To != "" && was.Stanza() != now.Stanza():
+		return fmt.Errorf("the cluster archives its WAL in the stanza %s, and changing that would leave a gap: "+
+			"undo the change of backups or standby_of in cluster.yml", was.Stanza())
+	case j.refusesRaftPassword():
 		return fmt.Errorf("the password raft in secrets.yml differs from raft.password in %s, and changing it here would cut this host off "+
-			"from the store. Put the one that the cluster uses into secrets.yml, and run `regent init` again", j.configFile())
+			"from the store. Put the one that the cluster uses into secrets.yml, and run `regent init` again. To change it, use --rotate. "+
+			"If you have, and this host has missed a round, go back to that", j.configFile())
 	case was.Backups.To != "" && j.changes(`^pgbackrest\.repo1-cipher-`):
 		return errors.New("the encryption of a repository cannot be changed once it exists: undo the change of repo1-cipher-… in cluster.yml")
 	}

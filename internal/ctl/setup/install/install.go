@@ -1,10 +1,10 @@
 // Package install does the work of `regent join`. It has three stages:
 //
-//  1. Checks, which change nothing: identity.go, facts.go, peers.go, backups.go, settings.go and trial.go.
+//  1. Checks, which change nothing: identity.go, facts.go, peers.go, trust.go, backups.go, settings.go and trial.go.
 //  2. The files, each replaced at once, and with the edits that it had: record.go and edits.go.
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
-// An application's host has its checks and its unit in clients.go.
+// An application's host has its checks and its unit in clients.go. recall.go reads the plan back, for a lost directory.
 //
 // Each stage starts from what is on the host, so a run that was killed can simply be repeated.
 package install
@@ -54,6 +54,9 @@ type join struct {
 	// repository is what the checks have found in it. It is zero if they didn't look.
 	repository repository
 	peers      peers
+	voters     voters
+	// keeps is set if the certificate and key in Files are the host's, because the archive has none.
+	keeps bool
 }
 
 // Join sets up this host from an archive.
@@ -142,7 +145,10 @@ func (j *join) check(ctx context.Context) (err error) {
 		return err
 	}
 	if j.host.postgres, err = lookUpPostgres(); j.For == spec.Clients {
-		return j.checkClient(ctx) // its files are root's
+		if err := j.checkClient(ctx); err != nil { // its files are root's
+			return err
+		}
+		return j.checkTrust(ctx)
 	} else if err != nil {
 		return err
 	}
@@ -150,17 +156,23 @@ func (j *join) check(ctx context.Context) (err error) {
 		return fmt.Errorf("systemd is not running, or its unit %s is missing or masked: install Regent's package", j.unit())
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(trialDir)) }()
-	if j.IsMember() {
+	if j.voters = j.askVoters(ctx); j.IsMember() {
 		return j.checkMember(ctx)
 	}
 	if _, err := j.askPeers(ctx); err != nil {
 		return err
 	}
-	return errors.Join(j.plan(), j.checkWitness(ctx))
+	if err := j.plan(); err != nil {
+		return err
+	}
+	return errors.Join(j.checkTrust(ctx), j.checkWitness(ctx))
 }
 
 func (j *join) checkMember(ctx context.Context) error {
-	if _, err := authority.Verify(j.Files[bundle.CA], j.Files[bundle.Cert], j.Files[bundle.Key], j.app.Env.Now()); err != nil {
+	if err := j.keepCertificate(); err != nil {
+		return err
+	}
+	if err := j.checkCertificate(); err != nil && !j.keeps {
 		return fmt.Errorf("the certificate in %s is not valid here: %w\nCorrect this host's clock, or run `regent init %s --renew`",
 			j.archive, err, j.Cluster.Name)
 	}
@@ -184,10 +196,18 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.plan(); err != nil {
 		return err
 	}
+	if err := j.checkTrust(ctx); err != nil {
+		return err
+	}
 	if err := j.trySettings(ctx); err != nil {
 		return err
 	}
 	return j.tryAgent(ctx)
+}
+
+func (j *join) checkCertificate() error {
+	_, err := authority.Verify(j.Files[bundle.CA], j.Files[bundle.Cert], j.Files[bundle.Key], j.app.Env.Now())
+	return err
 }
 
 func (j *join) plan() error {
@@ -196,7 +216,7 @@ func (j *join) plan() error {
 		files = append(files, render.Timer(nil))
 	}
 	if err == nil {
-		j.steps, err = j.record.compare(j.host, files)
+		j.steps, err = j.record.compare(j.host, slices.DeleteFunc(files, j.isKept))
 	}
 	if err == nil {
 		err = j.mergeEdits()

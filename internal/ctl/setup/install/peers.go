@@ -40,16 +40,21 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	members := j.Cluster.Members()
-	answers := make([]peerAnswer, len(members))
+	members, addresses := j.Cluster.Members(), j.restAddresses()
+	answers := make([]peerAnswer, len(addresses))
 	var asking sync.WaitGroup
-	for i, h := range members {
+	for i, address := range addresses {
 		asking.Go(func() {
-			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+h.At(j.Cluster.Ports.REST)+"/patroni")
+			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+address+"/patroni")
 		})
 	}
 	asking.Wait()
-	for i, a := range answers {
+	for _, ofFirst := range answers[len(members):] {
+		if !j.Restore && ofFirst.err == nil {
+			found.version = max(found.version, ofFirst.ServerVersion/10000)
+		}
+	}
+	for i, a := range answers[:len(members)] {
 		h := members[i]
 		switch {
 		case h.Name == j.For:
@@ -64,6 +69,19 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		}
 	}
 	return found, nil
+}
+
+// restAddresses returns those of the members, followed by those of the cluster that a standby cluster copies.
+func (j *join) restAddresses() (all []string) {
+	for _, h := range j.Cluster.Members() {
+		all = append(all, h.At(j.Cluster.Ports.REST))
+	}
+	if first := j.Cluster.StandbyOf; first != nil {
+		for _, address := range first.Addresses {
+			all = append(all, spec.Host{Address: address}.At(first.Ports.REST))
+		}
+	}
+	return all
 }
 
 // listens reports whether the port of a host's embedded store accepts a connection.

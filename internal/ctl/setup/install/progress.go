@@ -36,6 +36,8 @@ type watch struct {
 	// said and replayed are from the member's previous report.
 	said     string
 	replayed events.LSN
+	// relays is set if it is the leader of a standby cluster.
+	relays bool
 }
 
 func (w *watch) close() {
@@ -121,6 +123,7 @@ func (w *watch) look(ctx context.Context, view events.ClusterView) (ready bool, 
 		return false, fmt.Errorf("the agent does not answer: %s", r.Unreachable)
 	}
 	if r.Answers && (r.Phase == fsm.Leading || r.Phase == fsm.Relaying || r.Phase == fsm.Following && (r.Streaming || r.Key.Tags.NoStream)) {
+		w.relays = r.Phase == fsm.Relaying
 		return true, nil
 	}
 	if r.Doing != w.said {
@@ -159,6 +162,8 @@ func (w *watch) finish(ctx context.Context) error {
 		w.app.Printf("%s is a witness of the cluster %s.\n", w.For, w.Cluster.Name)
 	case err != nil:
 		w.app.Printf("%s runs in the cluster %s.\n", w.For, w.Cluster.Name)
+	case string(view.Leader.Name) == w.For && w.relays:
+		w.app.Printf("%s is the standby leader of the cluster %s.\n", w.For, w.Cluster.Name)
 	case string(view.Leader.Name) == w.For:
 		w.app.Printf("%s is the leader of the cluster %s.\n", w.For, w.Cluster.Name)
 	default:

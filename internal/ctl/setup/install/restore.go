@@ -20,7 +20,7 @@ import (
 // readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the user
 // may have told pgBackRest to store files in another form.
 func (j *join) readDynamic(ctx context.Context, include string) {
-	file := path.Join("backup", j.Cluster.Name, j.repository.latest, "pg_data/patroni.dynamic.json.gz")
+	file := path.Join("backup", j.Cluster.Stanza(), j.repository.latest, "pg_data/patroni.dynamic.json.gz")
 	packed, err := j.pgbackrest(ctx, include, "repo-get", file)
 	if err == nil {
 		j.repository.dynamic, err = unpackDynamic(packed)

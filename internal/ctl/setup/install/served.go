@@ -52,7 +52,9 @@ func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 }
 
 func (j *join) serves(ctx context.Context, what string, port int, postgres bool) error {
-	served, err := j.handshake(ctx, port, postgres)
+	config := j.trust()
+	config.ServerName = j.Host().Address
+	served, err := handshake(ctx, j.Host().At(port), postgres, config)
 	if err != nil {
 		return fmt.Errorf("ask %s for its certificate: %w", what, err)
 	}
@@ -63,9 +65,9 @@ func (j *join) serves(ctx context.Context, what string, port int, postgres bool)
 	return nil
 }
 
-func (j *join) handshake(ctx context.Context, port int, postgres bool) (state tls.ConnectionState, err error) {
+func handshake(ctx context.Context, address string, postgres bool, config *tls.Config) (state tls.ConnectionState, err error) {
 	dialer := net.Dialer{Timeout: askTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", j.Host().At(port))
+	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return state, err
 	}
@@ -83,8 +85,6 @@ func (j *join) handshake(ctx context.Context, port int, postgres bool) (state tl
 			return state, errors.Join(errors.New("it offers no TLS"), err)
 		}
 	}
-	config := j.trust()
-	config.ServerName = j.Host().Address
 	secure := tls.Client(conn, config)
 	defer secure.Close() // otherwise PostgreSQL logs a broken connection
 	err = secure.HandshakeContext(ctx)

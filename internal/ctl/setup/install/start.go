@@ -32,6 +32,10 @@ func (j *join) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if j.keeps && j.checkCertificate() != nil {
+		j.app.Errorf("Warning: the certificate of %s is not valid. It gets a new one in the next round.\n", j.For)
+		return nil
+	}
 	if j.IsMember() {
 		if err := j.awaitCertificate(ctx, c); err != nil {
 			return err
@@ -52,7 +56,8 @@ func (j *join) start(ctx context.Context) error {
 	case j.Restore || j.facts.Restore && !hadData:
 		return j.checkRestored()
 	case withBackups && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
-		return w.seeBackups(ctx, !hadData && !j.peers.created) // an older cluster may be large, or may not archive yet
+		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
+		return w.seeBackups(ctx, !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)
 	}
 	return nil
 }

@@ -32,14 +32,23 @@ type certifier struct {
 	request   Request
 	cluster   spec.Cluster
 	authority authority.Authority
+	rotation  rotation
+	// keyDir has the authority's key, unless the description names a file.
+	keyDir  *directory
+	keyFile string
 	// shared are the files that every member gets.
 	shared  map[string][]byte
 	expires time.Time
 }
 
 // newCertifier loads or creates the authority, and records in the description where the user's own key is.
-func newCertifier(dir *directory, r Request, c *spec.Cluster) (*certifier, error) {
-	text, source, err := authorityText(dir, r)
+func newCertifier(dir *directory, r Request, c *spec.Cluster, turn rotation, f *first) (*certifier, error) {
+	from := dir
+	if f != nil {
+		from = f.dir
+	}
+	replaces := turn.Round == RoundTrust && f == nil
+	text, source, err := authorityText(from, r, replaces && c.AuthorityKey == "", turn)
 	if err != nil {
 		return nil, err
 	}
@@ -47,9 +56,9 @@ func newCertifier(dir *directory, r Request, c *spec.Cluster) (*certifier, error
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
-	if old, _ := dir.read(caCert); old != nil && !a.SameRoot(old) {
-		return nil, fmt.Errorf("%s has another root than the cluster's authority, which all hosts and clients trust. It cannot be replaced",
-			source)
+	if old, _ := dir.read(caCert); old != nil && !a.SameRoot(old) && !replaces && f == nil {
+		return nil, fmt.Errorf("%s has another root than the cluster's authority, which all hosts and clients trust. "+
+			"To replace that, add --rotate 1", source)
 	}
 	dir.write(caCert, a.Chain())
 	if r.CAKey != "" {
@@ -57,7 +66,10 @@ func newCertifier(dir *directory, r Request, c *spec.Cluster) (*certifier, error
 			return nil, fmt.Errorf("find --ca-key: %w", err)
 		}
 	}
-	ce := &certifier{dir: dir, request: r, cluster: *c, authority: a}
+	ce := &certifier{dir: dir, request: r, cluster: *c, authority: a, rotation: turn, keyDir: from, keyFile: c.AuthorityKey}
+	if f != nil {
+		ce.keyFile = f.cluster.AuthorityKey
+	}
 	if r.CAKey != "" {
 		if _, err := ce.signer(); err != nil {
 			return nil, err
@@ -66,7 +78,8 @@ func newCertifier(dir *directory, r Request, c *spec.Cluster) (*certifier, error
 	return ce, ce.loadShared()
 }
 
-func authorityText(dir *directory, r Request) (text []byte, source string, err error) {
+// authorityText creates the authority of a new cluster. With renews, it also replaces the former one of a rotation.
+func authorityText(dir *directory, r Request, renews bool, turn rotation) (text []byte, source string, err error) {
 	switch {
 	case r.CACert != "" && r.CAKey == "" || r.CACert == "" && r.CAKey != "" && !dir.exists:
 		return nil, "", errors.New("give both --ca-cert and --ca-key")
@@ -75,7 +88,9 @@ func authorityText(dir *directory, r Request) (text []byte, source string, err e
 		return text, r.CACert, err
 	case dir.exists:
 		text, err = dir.need(caCert)
-		return text, dir.file(caCert), err
+		if isFormer := authority.RootOf(text, []byte(turn.Root)) != nil; !renews || !isFormer {
+			return text, dir.file(caCert), err
+		}
 	}
 	text, key, err := authority.Create("Authority of the cluster "+r.Name[:min(len(r.Name), 32)], r.Now)
 	dir.write(caKey, key)
@@ -84,10 +99,12 @@ func authorityText(dir *directory, r Request) (text []byte, source string, err e
 
 // signer loads the authority's key. It is needed only for a new certificate, so it may be kept elsewhere meanwhile.
 func (c *certifier) signer() (crypto.PrivateKey, error) {
-	source, key, err := c.cluster.AuthorityKey, []byte(nil), error(nil)
+	source, key, err := c.keyFile, []byte(nil), error(nil)
 	if source == "" {
-		source = c.dir.file(caKey)
-		key, err = c.dir.need(caKey)
+		source = c.keyDir.file(caKey)
+		if key, err = c.keyDir.read(caKey); err == nil && key == nil {
+			err = fmt.Errorf("%s is missing: restore it, give --ca-key, or replace the authority with --rotate 1", source)
+		}
 	} else {
 		key, err = nolink.Read(source)
 	}
@@ -117,6 +134,11 @@ func (c *certifier) loadShared() error {
 		{bundle.StoreCert, "--dcs-cert", needsTLS, secure}, {bundle.StoreKey, "--dcs-key", needsTLS, secure},
 	} {
 		source := c.request.Files[f.name]
+		if own, _ := c.dir.read(certificatesDir + f.name); own == nil && source == "" && f.name == bundle.S3CA && c.cluster.Backups.Stanza != "" {
+			if text, _ := c.keyDir.read(certificatesDir + f.name); text != nil { // a shared repository has the same authority
+				c.shared[f.name] = text
+			}
+		}
 		if source != "" && !f.used {
 			return fmt.Errorf("%s needs %s", f.flag, f.needs)
 		}
@@ -156,11 +178,14 @@ func readPEM(path string, isKey bool) ([]byte, error) {
 	return authority.Encode(all...), err
 }
 
-// filesFor returns the files of an archive. A member keeps its certificate while that fits, and its key for good: so a
-// renewal replaces one file, and no restart can find a certificate beside the wrong key.
+// filesFor returns the files of an archive. A member keeps its certificate while that fits, and its key as long as the
+// authority: so a renewal replaces one file, and no restart can find a certificate beside the wrong key.
 func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
-	files := map[string][]byte{bundle.CA: c.authority.Root()}
+	files := map[string][]byte{bundle.CA: c.rotation.trusted(c.authority)}
 	if !b.IsMember() {
+		return files, nil
+	}
+	if maps.Copy(files, c.shared); c.rotation.Round == RoundTrust {
 		return files, nil
 	}
 	h, now := b.Host(), c.request.Now
@@ -173,7 +198,7 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	if err == nil {
 		r.Key, err = c.dir.read(keyFile)
 	}
-	if err == nil && r.Key == nil {
+	if ofFormer := cert != nil && authority.RootOf(cert, c.authority.Root()) == nil; err == nil && (r.Key == nil || ofFormer) {
 		r.Key, err = authority.NewKey()
 	}
 	if err == nil && (c.request.Renew || !c.authority.Fits(cert, r, now)) {
@@ -191,6 +216,5 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 		c.expires = chain[0].NotAfter
 	}
 	files[bundle.Cert], files[bundle.Key] = cert, r.Key
-	maps.Copy(files, c.shared)
 	return files, nil
 }

@@ -22,6 +22,10 @@ type Change struct {
 
 // note adds what differs between two archives of a host, and reports whether anything does.
 func (r *Result) note(old, now bundle.Bundle) bool {
+	if now.Files[bundle.Cert] == nil { // the host keeps its certificate
+		delete(old.Files, bundle.Cert)
+		delete(old.Files, bundle.Key)
+	}
 	before, errOld := render.Files(old, render.Facts{}, "/")
 	after, errNow := render.Files(now, render.Facts{}, "/")
 	if errOld != nil || errNow != nil {

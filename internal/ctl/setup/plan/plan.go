@@ -5,6 +5,7 @@
 //	secrets.yml      the passwords
 //	ca.crt, ca.key   the certificate authority; the key goes into no archive
 //	certificates/    each member's key and certificate, and those of the DCS and the object store
+//	rotation.yml     the round of the latest rotation, and what that has replaced
 //	NAME.tar         one archive for each host, clients.tar and monitoring.tar
 //
 // Everything is checked and made in memory before the first file is written.
@@ -12,6 +13,7 @@ package plan
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -35,7 +37,7 @@ const (
 
 	clusterComment = "# The description of a cluster. To change it, run `regent init` again with new hosts or options, or after\n" +
 		"# you have edited this file. Then run `regent join` with each archive that has changed.\n"
-	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' archives, and never changes one.\n"
+	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' archives.\n"
 )
 
 // Request is one call of `regent init`. Whatever it doesn't name stays as it is.
@@ -53,7 +55,11 @@ type Request struct {
 	// CACert and CAKey are the files of the user's own authority. CAPassword opens that key.
 	CACert, CAKey, CAPassword string
 	Renew                     bool
-	Now                       time.Time
+	// Rotate is a round of a rotation, or 0.
+	Rotate int
+	// StandbyOf is the directory of the cluster that this one is to follow.
+	StandbyOf string
+	Now       time.Time
 }
 
 // Result says what a request has done.
@@ -70,6 +76,11 @@ type Result struct {
 	Expires time.Time
 	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
 	OtherLogins bool
+	// Round is that of the latest rotation, and RoundBefore what it was. SameAuthority is set if the rotation keeps the user's own.
+	Round, RoundBefore int
+	SameAuthority      bool
+	// StandbyClusters are the names and directories of those that get their passwords and authority from here.
+	StandbyClusters [][2]string
 }
 
 // Apply carries out a request. If the request is wrong, nothing is written. If Apply is interrupted, the same request
@@ -84,12 +95,22 @@ func Apply(r Request) (Result, error) {
 	}
 	defer dir.close()
 	var out Result
-	secrets, err := describe(dir, r, &out)
+	stored, err := load(dir, r, &out)
 	if err != nil {
 		return Result{}, err
 	}
-	dir.put(secretsFile, secretsComment, secrets)
-	certs, err := newCertifier(dir, r, &out.Cluster)
+	f, err := openFirst(r, out.Cluster)
+	if err != nil {
+		return Result{}, err
+	}
+	if f != nil {
+		defer f.dir.close()
+	}
+	secrets, turn, err := describe(dir, r, f, stored, &out)
+	if err != nil {
+		return Result{}, err
+	}
+	certs, err := newCertifier(dir, r, &out.Cluster, turn, f)
 	if err != nil {
 		return Result{}, err
 	}
@@ -114,12 +135,13 @@ func Apply(r Request) (Result, error) {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
 	}
 	packMonitoring(dir)
-	out.Expires = certs.expires
+	out.Expires, out.SameAuthority = certs.expires, certs.authority.SameRoot([]byte(turn.Root))
+	out.StandbyClusters = standbyClusters(r.Dir)
 	return out, dir.commit()
 }
 
-// describe sets the description that results from the request, and returns its secrets.
-func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
+// load sets the description that the request starts from, and returns its secrets.
+func load(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 	c := spec.New(r.Name, rand.Text())
 	s := spec.Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
 	if dir.exists {
@@ -131,22 +153,44 @@ func describe(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 			return s, fmt.Errorf("%s has the name %q: give the cluster %s another --dir", dir.file(clusterFile), c.Name, r.Name)
 		}
 		out.Before = new(lastPlanned(dir, c))
-	} else if len(r.Hosts) == 0 || r.Renew {
+	} else if len(r.Hosts) == 0 || r.Renew || r.Rotate != 0 {
 		return s, fmt.Errorf("%s has no cluster yet. For a new one, name its hosts as NAME=ADDRESS. "+
-			"For an existing one, give its directory with --dir", r.Dir)
+			"For an existing one, give its directory with --dir. If that is lost, run this on a member with --from-member", r.Dir)
 	}
-	if err := changeHosts(&c, r); err != nil {
-		return s, err
+	out.Cluster = c
+	return s, nil
+}
+
+// describe applies the request to the description and the stored secrets. It returns the secrets for the archives.
+func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Result) (s spec.Secrets, turn rotation, err error) {
+	c := &out.Cluster
+	if f != nil && !dir.exists {
+		f.copyInto(c, &stored)
 	}
-	r.Options(&c)
+	if err := changeHosts(c, r); err != nil {
+		return s, turn, err
+	}
+	r.Options(c)
 	if err := c.Check(); err != nil {
-		return s, err
+		return s, turn, err
 	}
 	if err := c.ChooseVoters(); err != nil {
-		return s, err
+		return s, turn, err
 	}
-	out.Cluster, out.OtherLogins = c, fillLogins(&s, r.Logins, c)
-	return s, s.Check(c)
+	if f != nil && f.sharesRepository(*c) { // it gets the first cluster's key, whatever the shell has
+		r.Logins.S3KeyID, r.Logins.S3Key = "", ""
+	}
+	out.OtherLogins = fillLogins(&stored, r.Logins, *c)
+	if f != nil {
+		s, err = f.link(dir, c, &stored)
+		turn, out.RoundBefore = f.rotation, f.rotation.Round
+	} else if err = stored.Check(*c); err == nil {
+		turn, out.RoundBefore, err = rotate(dir, r, &stored)
+		s = stored
+	}
+	out.Round = turn.Round
+	dir.put(secretsFile, secretsComment, stored)
+	return turn.inUse(s), turn, cmp.Or(err, s.Check(*c))
 }
 
 // checkNumbers refuses what YAML would read as octal, or would round.
@@ -245,7 +289,7 @@ func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
 	case b.For == spec.Clients:
 		return spec.Secrets{Application: all.Application}
 	default:
-		return spec.Secrets{Raft: all.Raft}
+		return spec.Secrets{Raft: all.Raft, RaftAccepted: all.RaftAccepted}
 	}
 }
 

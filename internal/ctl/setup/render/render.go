@@ -87,7 +87,7 @@ type File struct {
 func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root}
 	all, err := template.New("").Funcs(template.FuncMap{
-		"setting": setting, "quote": strconv.Quote, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
+		"setting": setting, "quote": strconv.Quote, "join": strings.Join, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
 		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
 	}).ParseFS(templates, "*.tmpl")
 	if err != nil {

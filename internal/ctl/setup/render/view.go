@@ -59,7 +59,7 @@ func (v view) CreateDatabase() string {
 	return shellquote.Join(filepath.Join(v.BinDir, "psql"), "--no-psqlrc", "--file", filepath.Join(v.root, createDatabase))
 }
 
-func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.Name }
+func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.Stanza() }
 
 // BackupCommand creates the stanza only once. Later it would start a second repository on a host that lacks the share.
 func (v view) BackupCommand() string {
@@ -71,7 +71,7 @@ func ShareMarker(c spec.Cluster) string {
 	if c.Backups.Path() == "" {
 		return ""
 	}
-	return filepath.Join(c.Backups.Path(), c.Name+".share")
+	return filepath.Join(c.Backups.Path(), c.Stanza()+".share")
 }
 
 type bucket struct{ Bucket, Dir, Host, Port, CAFile string }

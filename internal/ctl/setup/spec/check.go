@@ -42,6 +42,9 @@ func (c Cluster) Check() error {
 	if c.Name == "global" {
 		errs = append(errs, errors.New(`the cluster's name must not be "global", which pgBackRest reserves`))
 	}
+	if c.Backups.Stanza != "" {
+		errs = append(errs, CheckName("the stanza", c.Backups.Stanza))
+	}
 	if c.ID == "" {
 		errs = append(errs, errors.New("the cluster's id is missing"))
 	}
@@ -83,10 +86,21 @@ func (c Cluster) checkHosts() error {
 	if len(c.Members()) == 0 {
 		return errors.New("the cluster has no member: name each host as NAME=ADDRESS, such as pg1=10.0.0.11")
 	}
-	var errs []error
-	for i, h := range c.Hosts {
+	errs := []error{CheckApart(c.Hosts)}
+	for _, h := range c.Hosts {
 		errs = append(errs, h.check())
-		for _, other := range c.Hosts[:i] {
+	}
+	if without := c.those(func(h Host) bool { return h.Site == "" }); len(without) > 0 && len(without) < len(c.Hosts) {
+		errs = append(errs, fmt.Errorf("%s would have no site: give every host one, as in NAME=ADDRESS@SITE, or none", Names(without)))
+	}
+	return errors.Join(errs...)
+}
+
+// CheckApart refuses hosts that share a name or an address.
+func CheckApart(hosts []Host) error {
+	var errs []error
+	for i, h := range hosts {
+		for _, other := range hosts[:i] {
 			switch {
 			case events.SlotName(events.NodeName(h.Name)) == events.SlotName(events.NodeName(other.Name)):
 				errs = append(errs, fmt.Errorf("the names %s and %s are too much alike: they must differ in a letter or digit", other.Name, h.Name))
@@ -94,9 +108,6 @@ func (c Cluster) checkHosts() error {
 				errs = append(errs, fmt.Errorf("%s and %s both have the address %s", other.Name, h.Name, h.Address))
 			}
 		}
-	}
-	if without := c.those(func(h Host) bool { return h.Site == "" }); len(without) > 0 && len(without) < len(c.Hosts) {
-		errs = append(errs, fmt.Errorf("%s would have no site: give every host one, as in NAME=ADDRESS@SITE, or none", Names(without)))
 	}
 	return errors.Join(errs...)
 }

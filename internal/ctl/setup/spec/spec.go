@@ -3,6 +3,7 @@
 package spec
 
 import (
+	"cmp"
 	"net"
 	"net/url"
 	"path"
@@ -47,6 +48,9 @@ type Cluster struct {
 	// AuthorityKey is the path of the key of the user's own certificate authority.
 	AuthorityKey string `yaml:"authority_key,omitempty"`
 
+	// StandbyOf is set if the cluster is created as a standby cluster. It stays after a promotion.
+	StandbyOf *Remote `yaml:"standby_of,omitempty"`
+
 	// Settings are for all members.
 	Settings `yaml:",inline"`
 }
@@ -61,6 +65,16 @@ type Host struct {
 	Voter bool `yaml:"voter,omitempty"`
 	// Settings are for this member alone.
 	Settings `yaml:",inline"`
+}
+
+// Remote is the cluster that a standby cluster follows at first, and whose authority and passwords it has.
+type Remote struct {
+	// Dir is that cluster's directory, relative to this one's. The other fields are copied from it.
+	Dir       string   `yaml:"dir"`
+	Name      string   `yaml:"name"`
+	ID        string   `yaml:"id"`
+	Addresses []string `yaml:"addresses,flow"`
+	Ports     Ports    `yaml:"ports,flow"`
 }
 
 // Ports are the same on all hosts.
@@ -84,6 +98,8 @@ type Backups struct {
 	To       string `yaml:"to,omitempty"`
 	Endpoint string `yaml:"s3_endpoint,omitempty"`
 	Region   string `yaml:"s3_region,omitempty"`
+	// Stanza is set if the backups are shared with the cluster of that name.
+	Stanza string `yaml:"stanza,omitempty"`
 }
 
 // Secrets are the cluster's passwords and keys. An archive has only those that its host needs.
@@ -93,6 +109,8 @@ type Secrets struct {
 	Replication string `yaml:"replication,omitempty"`
 	REST        string `yaml:"rest,omitempty"`
 	Raft        string `yaml:"raft,omitempty"`
+	// RaftAccepted is the store's other password during a rotation.
+	RaftAccepted string `yaml:"raft_accepted,omitempty"`
 
 	S3KeyID      string `yaml:"s3_key_id,omitempty"`
 	S3Key        string `yaml:"s3_key,omitempty"`
@@ -120,6 +138,9 @@ func (c Cluster) Store() string {
 		return "raft"
 	}
 }
+
+// Stanza is the name of the cluster's backups in pgBackRest's repository.
+func (c Cluster) Stanza() string { return cmp.Or(c.Backups.Stanza, c.Name) }
 
 // Host finds a host by its name.
 func (c Cluster) Host(name string) (Host, bool) {

@@ -1,0 +1,150 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+)
+
+// Recall returns the plan of this member's cluster, as far as the member and the others know it. It warns of what it can't find.
+func Recall(ctx context.Context, a *session.App, cluster string) (bundle.Bundle, error) {
+	if os.Geteuid() != 0 {
+		return bundle.Bundle{}, errors.New("run `regent init --from-member` as root: it reads the member's passwords")
+	}
+	b, err := recallOwn(tree{root: "/"}, cluster)
+	if err != nil {
+		return b, err
+	}
+	if b.Secrets.Application == "" {
+		a.Errorf("Warning: this member lacks the application's password. Add it to secrets.yml as `application`. "+
+			"An application's host has it in %s/uri.\n", render.ClientDir(cluster))
+	}
+	if first := b.Cluster.StandbyOf; first != nil {
+		b.Cluster.StandbyOf = nil
+		a.Errorf("Warning: %s was planned as a standby cluster of %s. If that cluster still exists, make its directory again too. "+
+			"Then link the two with `regent init %[1]s --standby-of %[2]s`, and rotate only in that of %[2]s.\n", cluster, first.Name)
+	}
+	c, err := config.Load(render.MemberFile, nil) // recallOwn has refused a foreign link
+	if err != nil {
+		return b, err
+	}
+	w := &watch{join: &join{app: a}, config: c}
+	defer w.close()
+	view, err := w.view(ctx)
+	if err != nil {
+		a.Errorf("Warning: the other members cannot be found (%v). Check that cluster.yml has all hosts, with their own settings.\n", err)
+		return b, nil
+	}
+	for _, warning := range addOthers(&b, view.Members, func(m events.Member) (render.Planned, error) { return plannedOn(ctx, c, m) }) {
+		a.Errorf("Warning: %s\n", warning)
+	}
+	return b, nil
+}
+
+// recallOwn takes the secrets from the member's files, because the record has none.
+func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
+	r, err := readRecord(t)
+	switch {
+	case err != nil:
+		return b, err
+	case r.Host == nil || r.Host.Facts.DataDir == "":
+		return b, errors.New("`regent join` has set up no member on this host: run the command on a member, and not on a witness")
+	case r.Host.Cluster.Name != cluster:
+		return b, fmt.Errorf("this host is a member of %s, not of %s", r.Host.Cluster.Name, cluster)
+	}
+	b = bundle.Bundle{For: r.Host.For, Made: r.Host.Made, Cluster: r.Host.Cluster, Files: map[string][]byte{}}
+	values, paths := map[string][]string{}, []string{render.MemberFile}
+	if b.Cluster.Backups.To != "" {
+		paths = append(paths, render.PgBackRestFile(cluster))
+	}
+	for _, path := range paths {
+		text, errRead := nolink.Read(t.path(path))
+		d, errParse := document.Parse(path, text)
+		if errRead != nil || errParse != nil {
+			return b, fmt.Errorf("read %s: %w\nUse another member", path, errors.Join(errRead, errParse))
+		}
+		maps.Copy(values, d.Values)
+	}
+	for key, secret := range secretsByKey(&b) {
+		*secret = strings.Join(values[key], "")
+	}
+	if b.Secrets.RaftAccepted = ""; b.Cluster.Store() != "raft" {
+		b.Secrets.Raft = rand.Text() // no host has it
+	}
+	for _, name := range []string{bundle.CA, bundle.Cert, bundle.S3CA, bundle.StoreCA, bundle.StoreCert, bundle.StoreKey} {
+		if path := render.TLSDir + "/" + name; r.Files[path] != nil {
+			if b.Files[name], err = nolink.Read(t.path(path)); err != nil {
+				return b, err
+			}
+		}
+	}
+	return b, nil
+}
+
+// addOthers completes the description. A member doesn't join again when a host without a vote is added, moved or removed,
+// and its archive has no other member's settings.
+func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.Member) (render.Planned, error)) (warnings []string) {
+	c := &b.Cluster
+	for _, h := range c.Members() {
+		if h.Name != b.For && !slices.ContainsFunc(members, func(m events.Member) bool { return string(m.Name) == h.Name }) {
+			warnings = append(warnings, fmt.Sprintf("%[1]s is not in the cluster now. If it is gone for good, give --remove %[1]s next time. "+
+				"Otherwise cluster.yml lacks its own settings, which `regent join --check` shows there.", h.Name))
+		}
+	}
+	for _, m := range members {
+		at, known := m.Upstream()
+		if string(m.Name) == b.For || !known {
+			continue
+		}
+		i := slices.IndexFunc(c.Hosts, func(h spec.Host) bool { return h.Name == string(m.Name) })
+		if i < 0 {
+			i, c.Hosts = len(c.Hosts), append(c.Hosts, spec.Host{Name: string(m.Name)})
+		}
+		c.Hosts[i].Address, c.Hosts[i].Site = at.Host, string(m.Site)
+		p, err := plannedOn(m)
+		switch c.Hosts[i].Settings = p.Own; {
+		case err != nil:
+			warnings = append(warnings, fmt.Sprintf("cluster.yml lacks the settings that only %s has (%v). `regent join --check` shows them there.",
+				m.Name, err))
+		case p.Made.After(b.Made) && !bytes.Equal(spec.Encode("", p.Shared), spec.Encode("", c.Settings)):
+			warnings = append(warnings, fmt.Sprintf("%s has later settings than this member. To get those, run the command there instead.", m.Name))
+		}
+	}
+	return warnings
+}
+
+// plannedOn reads a member's plan through its PostgreSQL. A release without that file had no settings either.
+func plannedOn(ctx context.Context, c *config.Config, m events.Member) (p render.Planned, err error) {
+	who := c.Postgres.Superuser
+	at, _ := m.Upstream() // the caller has checked it
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	text, err := pgmgr.Inspect(ctx, pgmgr.Config{Database: c.Postgres.Database, Superuser: pgmgr.Credentials{
+		Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
+		SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLRootCert: who.SSLRootCert,
+	}}, &at, "SELECT COALESCE(pg_catalog.pg_read_file("+pgconf.QuoteLiteral(render.PlannedFile)+", 0::int8, 1000000::int8, true), '')")
+	if err != nil {
+		return p, err
+	}
+	err = yaml.Unmarshal([]byte(text), &p)
+	return p, err
+}
