@@ -22,6 +22,9 @@
 //	<!-- follow hosts#add-a-host -->     follow that place now
 //	<!-- lead pg2 -->                    make this member the leader of a cluster in quorum mode
 //	<!-- old-server pg4 -->              start a PostgreSQL with a database to import
+//	<!-- carry app-dr -->                the same for the standby cluster's clients.tar
+//	<!-- join-clients app -->            join with clients.tar
+//	<!-- move-directory pg1 -->          replace the cluster's directory on admin with this host's
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line

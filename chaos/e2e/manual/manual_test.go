@@ -28,8 +28,8 @@ var tours = []string{
 	byHand + "stores#install-etcd by-hand-dcs#migrate-to-another-dcs",
 	"by-hand-dcs#a-witness",
 	"install synchronous slots",
-	byHand + secondSite + "standby-cluster#swap-the-roles-of-two-clusters",
-	byHand + secondSite + "upgrade#1-prepare upgrade#3-upgrade upgrade#5-finish standby-cluster#upgrade-a-standby-cluster",
+	byHand + "by-hand-standby standby-cluster#swap-the-roles-of-two-clusters",
+	twoSites + "upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install security monitor callbacks delayed-replica",
 	"install databases uninstall",
@@ -49,8 +49,7 @@ const (
 	// byHand is a cluster with the smallest file: without TLS or backups.
 	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
 	withBackups = byHand + "by-hand-backup "
-	secondSite  = "standby-cluster#create-a-standby-cluster standby-cluster#start-it "
-	twoSites    = withBackups + secondSite
+	twoSites    = "install#1-packages install#2-plan-the-cluster install#3-join install#4-connect standby-cluster#create-a-standby-cluster "
 )
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.

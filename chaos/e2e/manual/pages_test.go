@@ -12,7 +12,8 @@ import (
 
 // Some test runs every instruction of every page, and no mere example looks like an instruction.
 func TestEverythingIsFollowed(t *testing.T) {
-	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts + " " + productionParts + " " + withTLS)
+	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts + " " + productionParts + " " +
+		secondYearParts)
 	for _, place := range followed {
 		blocksIn(t, place) // detects a renamed heading even if its tour does not run
 	}

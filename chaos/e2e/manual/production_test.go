@@ -19,14 +19,26 @@ const productionParts = "hosts#change-a-setting hosts#add-a-host hosts#renew-the
 // carry copies archives from admin to hosts, as a reader does with scp.
 func (n *network) carry(names []string) error {
 	for _, name := range names {
-		archive := name + ".tar"
-		if name == "app" {
-			archive = "clients.tar"
+		source, target := "shop*/"+name+".tar", name+".tar" // a member is in one of the two clusters
+		switch name {
+		case "app":
+			source, target = "shop/clients.tar", "clients.tar"
+		case "app-dr":
+			name, source, target = "app", "shop-dr/clients.tar", "shop-dr.tar"
 		}
-		if err := n.copy("admin", "shop/"+archive, name, archive); err != nil {
+		if err := n.copy("admin", source, name, target); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+func (n *network) moveDirectory(from string) error {
+	n.say(from, "tar -c --remove-files -f directory.tgz shop")
+	if err := n.copy(from, "directory.tgz", "admin", "directory.tgz"); err != nil {
+		return err
+	}
+	n.say("admin", "rm -rf shop; tar -x -f directory.tgz")
 	return nil
 }
 
@@ -50,14 +62,14 @@ func (n *network) await(host, script string) {
 }
 
 // writer inserts one row with each connection, as the application's user with verify-full. It notes the rows that were
-// acknowledged, and the errors.
+// acknowledged, and the errors. The file active names the cluster.
 const writer = `cat > writer <<'END'
 for ((id = 1; ; id++)); do
-	psql -q "$(cat /etc/regent-clients/shop/uri)" -c "INSERT INTO hello VALUES ($id)" 2>>errors && echo $id >> acknowledged
+	psql -q "$(cat /etc/regent-clients/$(cat active)/uri)" -c "INSERT INTO hello VALUES ($id)" 2>>errors && echo $id >> acknowledged
 	sleep 0.1
 done
 END
-touch errors acknowledged
+touch errors acknowledged; echo shop > active
 systemd-run --unit writer --same-dir bash writer`
 
 const asApplication = `psql -At "$(cat /etc/regent-clients/shop/uri)" `

@@ -6,15 +6,12 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-const withTLS = "standby-cluster#if-the-remote-is-from-regent-init"
-
 // The cluster from `regent init` follows only a server with TLS. While the other has none, neither swap may begin.
 func TestAClusterFromInitSwapsWithItsStandbyCluster(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install#1-packages install#2-plan-the-cluster install#3-join standby-cluster#create-a-standby-cluster " + withTLS +
-		" standby-cluster#start-it")
+	n.play(twoSites)
 	ssl := func(value string) {
 		n.expect("pg4", `sed -i 's/ ssl: .*/ ssl: "`+value+`"/' /etc/regent/patroni.yml; systemctl reload regent`)
 		n.await("pg4", "runuser -u postgres -- psql -Atc 'SHOW ssl' | grep -x "+value)

@@ -1,0 +1,201 @@
+package manual
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testset"
+)
+
+const secondYearParts = "hosts#if-the-directory-is-lost hosts#replace-the-certificate-authority"
+
+// formerPackage builds the package of the latest release, with a version below this tree's.
+func formerPackage(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	here(t, `scripts/former-release.sh a7e6c35 >/dev/null # it fetches the commit if need be
+source=${XDG_CACHE_HOME:-$HOME/.cache}/regent/package-a7e6c35
+if ! cp "$source"/*.deb "$DIR" 2>/dev/null; then
+	mkdir -p "$DIR/source" "$source"
+	git -c "safe.directory=$PWD" archive a7e6c35 | tar -x -C "$DIR/source"
+	"$DIR/source/scripts/packages.sh" 0.0.1 "$DIR"
+	cp "$DIR"/*.deb "$source/new" && mv "$source/new" "$source/$(basename "$DIR"/*.deb)"
+fi`, "DIR="+dir)
+	files, _ := filepath.Glob(filepath.Join(dir, "*.deb")) // the pattern is valid
+	return files[0]
+}
+
+// change runs a script on admin, and then applies the plan as hosts.md describes.
+func (n *network) change(script string, members ...string) {
+	n.Helper()
+	n.expect("admin", script)
+	if err := n.apply(members); err != nil {
+		n.Fatal(err)
+	}
+}
+
+func (n *network) backups(host string) []string {
+	n.Helper()
+	return strings.Fields(n.say(host, "runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full backup: //p'"))
+}
+
+// A cluster that the latest release has set up goes through all later changes under a writer. Nobody edits a host's file,
+// and no acknowledged row or backup is lost.
+func TestTheSecondYear(t *testing.T) {
+	long(t)
+	testset.OnlyAll(t)
+	n, members := newNetwork(t), []string{"pg1", "pg2", "pg3"}
+	today := n.deb
+	n.deb = formerPackage(t)
+	n.play("install#1-packages")
+	n.plan(planThree+"--backups /srv/backup", append(members, "app")...)
+	if said, failed := n.atOnce("regent join pg?.tar"); failed != 0 {
+		t.Fatal(said)
+	}
+	n.say("app", "regent join clients.tar; "+asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
+	n.awaitWrites()
+
+	n.deb = today
+	for _, name := range append(members, "admin", "app") {
+		if err := n.machine(name).Copy(n.ctx, today, "/tmp/today"); err != nil {
+			t.Fatal(err)
+		}
+		n.say(name, "rm regent_*.deb; mv /tmp/today "+filepath.Base(today)+"; apt-get install -y ./regent_*.deb")
+	}
+	n.await("pg1", "test $(regent version shop | grep -c '^pg.*0.1.0-test') = 3")
+
+	n.changeSettingsAndPasswords(members)
+	kept := n.replaceAHostWithBackups()
+	n.loseTheDirectory()
+
+	n.play("upgrade#1-prepare upgrade#3-upgrade upgrade#4-wait-for-the-backup upgrade#5-finish")
+	n.awaitWrites()
+	n.swapAndBack()
+
+	n.say("app", "systemctl stop writer")
+	n.expectAllRows()
+	now := n.backups("pg1")
+	if lost := slices.DeleteFunc(kept, func(label string) bool { return slices.Contains(now, label) }); len(lost) > 0 {
+		t.Errorf("the backups %v are lost", lost)
+	}
+	n.say(n.leader("pg1"), "runuser -u postgres -- pgbackrest --stanza=shop check")
+	n.expect("pg1", `cd /var/tmp; runuser -u postgres -- regent restore --into /var/tmp/all >&2
+runuser -u postgres -- psql -At -h /var/tmp/all/run -p 5433 shop -c "SELECT 'restored', count(*) FROM hello"`,
+		"restored|"+n.say("app", asApplication+"-c 'SELECT count(*) FROM hello'"))
+	for _, name := range append(members, "pg4") {
+		n.expect(name, "regent join pg?.tar 2>&1 | tee said; ! grep -e Keeping -e Warning said")
+	}
+	n.expectNoComplaint("pg1")
+}
+
+func (n *network) changeSettingsAndPasswords(members []string) {
+	n.Helper()
+	n.change(`sed -i '/address: 10.0.0.12/a\    tags: {noloadbalance: true}' shop/cluster.yml
+printf 'postgresql: {parameters: {shared_buffers: 200MB}}\npgbackrest: {repo1-retention-full: 30}\n' >> shop/cluster.yml
+regent init shop --clients 10.0.0.0/24,10.9.0.0/16`, members...)
+	n.await("pg1", "regent list | grep shared_buffers")
+	n.say("pg1", "regent restart shop --rolling --force")
+	n.await("pg1", "regent query -c 'SHOW shared_buffers' | grep 200MB; regent query -c 'TABLE pg_hba_file_rules' | grep 10.9.0.0")
+
+	n.plan(`sed -i -E 's/^(application|superuser|replication|rest): .*/\1: second-\1/' shop/secrets.yml; regent init shop`, append(members, "app")...)
+	n.say("pg1", `regent query -c "ALTER ROLE postgres PASSWORD 'second-superuser'; ALTER ROLE replicator PASSWORD 'second-replication';
+ALTER ROLE shop PASSWORD 'second-application'"`)
+	n.say("app", "regent join clients.tar")
+	for _, name := range members {
+		n.say(name, "regent join pg?.tar")
+	}
+	n.awaitWrites()
+}
+
+// replaceAHostWithBackups returns the backups, which are more than a host keeps by default.
+func (n *network) replaceAHostWithBackups() []string {
+	n.Helper()
+	n.say(n.leader("pg1"), "for i in 1 2 3 4 5 6 7; do regent backup; done")
+	kept := n.backups("pg1")
+	n.play("hosts#replace-a-dead-host")
+	if err := n.follow(block{do: "lead", args: []string{"pg3"}}); err != nil {
+		n.Fatal(err)
+	}
+	n.say("pg3", "regent backup")
+	if now := n.backups("pg3"); len(kept) < 8 || len(now) != len(kept)+1 {
+		n.Fatalf("the backups were %v, and are %v", kept, now)
+	}
+	n.awaitWrites()
+	return kept
+}
+
+// loseTheDirectory gives the host backup the files of a member, with which it must get in before the rotation, and not after.
+func (n *network) loseTheDirectory() {
+	n.Helper()
+	n.say("pg2", "tar -c -f stolen /etc/regent")
+	if err := n.copy("pg2", "stolen", "backup", "stolen"); err != nil {
+		n.Fatal(err)
+	}
+	const ways = `cd /etc/regent/tls
+psql 'host=10.0.0.11 user=postgres password=second-superuser sslmode=require sslcert=server.crt sslkey=server.key' -c '' && echo -n 'sql,'
+curl -fsk -u operator:second-rest -X POST https://10.0.0.11:8008/reload -o /dev/null && echo -n 'rest,'
+regent raft member list >/dev/null 2>&1 && echo -n 'store,'; echo 'no more'`
+	n.expect("backup", "apt-get install -y ./regent_*.deb >/dev/null; tar -x -f stolen -C /\n"+ways, "sql,rest,store,no more")
+	n.say("admin", "rm -r shop")
+	n.undisturbed(func() { n.play(secondYearParts) })
+	if said := n.say("backup", ways); !strings.HasSuffix(said, "\nno more\n") {
+		n.Fatalf("a removed host still gets in: %s", said)
+	}
+	n.expect("pg2", "grep noloadbalance /etc/regent/patroni.yml; regent switchover --force; regent raft member list", "3 of 3 voters")
+	n.await("pg1", "test $(regent list | grep -c streaming) = 2")
+	n.awaitWrites()
+}
+
+func (n *network) swapAndBack() {
+	n.Helper()
+	n.say("pg4", "mv /usr/lib/postgresql/15/bin/postgres /root") // as on a host that never had it
+	n.downloads("postgres 19", "pg4")
+	n.downloads("pgbackrest", "pg4")
+	n.play("standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters")
+	n.say("app", "echo shop-dr > active")
+	n.awaitWrites()
+	n.expect("pg4", "regent backup; regent demote-cluster --host 10.0.0.11,10.0.0.12,10.0.0.13 --force")
+	n.expect("pg1", "regent promote-cluster --force")
+	n.say("app", "echo shop > active")
+	n.awaitWrites()
+	n.await("pg4", "regent list | grep 'Standby Leader.*streaming'")
+}
+
+// The witness and pg4 show what a member's record lacks. pg2 is down in all rounds.
+func TestARotationRefusesASkippedRoundAndLetsAHostCatchUp(t *testing.T) {
+	const join = "regent join pg?.tar"
+	n := withPackages(t)
+	const copies = "; cp shop/w.tar shop/pg3.tar"
+	n.plan("regent init shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.0.0.0/24"+copies, "pg1", "pg2", "pg3", "app")
+	if said, failed := n.atOnce(join); failed != 0 {
+		t.Fatal(said)
+	}
+	n.play("hosts#add-a-host")
+	n.refused("pg3", "regent init shop --from-member", "not on a witness")
+	n.expect("pg1", "regent init shop --from-member", "with the hosts pg1, pg2, w, pg4")
+	if err := n.moveDirectory("pg1"); err != nil {
+		t.Fatal(err)
+	}
+	all := []string{"pg1", "pg2", "pg3", "pg4", "app"}
+	n.plan("regent init shop --rotate 1; regent init shop --rotate 2"+copies, all...)
+	n.refused("pg1", join, "cut this host off from pg2, pg4, w")
+	n.refused("pg3", join, "cut this host off from pg1, pg2")
+	n.plan("regent init shop --rotate 3"+copies, all...)
+	n.refused("app", "regent join clients.tar", "cut this host off from pg1, pg2, pg4")
+	n.refused("pg4", join, "cut this host off")
+
+	n.say("pg2", "systemctl stop regent")
+	n.await("pg1", "regent list | grep streaming")
+	for _, rounds := range []string{"2; regent init shop --rotate 1", "2", "3"} {
+		n.plan("regent init shop --rotate "+rounds+copies, all...)
+		for _, name := range []string{"pg4", "pg3", "pg1"} {
+			n.expect(name, join)
+		}
+		n.expect("app", "regent join clients.tar; "+asApplication+"-c 'SELECT 1'")
+	}
+	n.expect("pg2", join+"; regent raft member list", "streaming standby", "3 of 3 voters")
+	n.expect("pg2", "regent switchover --candidate pg2 --force")
+	n.await("pg2", "test $(regent list | grep -c streaming) = 2")
+}
