@@ -374,6 +374,7 @@ func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agen
 	parts.Go(func() { d.warn(config.CheckWALDump(ctx, local, os.Getenv("PATH"))) })
 	parts.Go(func() { d.ready.Run(ctx) })
 	parts.Go(func() { d.servers.Run(ctx) })
+	d.backups.Watch(backups.Member{Name: local.Name, DataDir: local.Postgres.DataDir, Store: d.store})
 	parts.Go(func() { d.backups.Run(ctx) })
 	if d.mounted != nil {
 		parts.Go(func() { d.mounted.Follow(ctx, func() error { return d.reload(a) }) })

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -11,6 +12,45 @@ import (
 type BackupRecord struct {
 	Good   BackupRun `json:"good,omitzero"`
 	Failed BackupRun `json:"failed,omitzero"`
+	// Damaged has the last damage that was found on each member, sorted by the member.
+	Damaged []Damage `json:"damaged,omitempty"`
+}
+
+// Damage is a run that has found damaged pages. Later backups of other members say nothing about it.
+type Damage struct {
+	BackupRun
+	// Pages are some of them. It is empty if the tool's output doesn't tell.
+	Pages []DamagedPage `json:"pages,omitempty"`
+	// Over is set once the member's data is known not to have them any more.
+	Over bool `json:"over,omitempty"`
+}
+
+// DamagedPage is a block of a file below the data directory, with a digest of its damaged content.
+type DamagedPage struct {
+	File  string `json:"file"`
+	Block int64  `json:"block"`
+	Sum   string `json:"sum"`
+}
+
+// DamageOf is zero if none was ever found on that member.
+func (r BackupRecord) DamageOf(member events.NodeName) Damage {
+	if i := slices.IndexFunc(r.Damaged, func(d Damage) bool { return d.Member == member }); i >= 0 {
+		return r.Damaged[i]
+	}
+	return Damage{}
+}
+
+// latestDamage keeps one for each member.
+func latestDamage(all []Damage, now time.Time) []Damage {
+	all = slices.DeleteFunc(all, func(d Damage) bool { return d.Member == "" || d.Ended.Sub(now) >= clockSlack })
+	if len(all) == 0 {
+		return nil
+	}
+	open := map[bool]int{false: 1}
+	slices.SortFunc(all, func(x, y Damage) int {
+		return cmp.Or(cmp.Compare(x.Member, y.Member), y.Ended.Compare(x.Ended), open[x.Over]-open[y.Over])
+	})
+	return slices.CompactFunc(all, func(x, y Damage) bool { return x.Member == y.Member })
 }
 
 // BackupRun is one attempt to make a backup.
@@ -45,7 +85,10 @@ func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
 		}
 		return last
 	}
-	return BackupRecord{Good: later(r.Good, other.Good), Failed: later(r.Failed, other.Failed)}
+	return BackupRecord{
+		Good: later(r.Good, other.Good), Failed: later(r.Failed, other.Failed),
+		Damaged: latestDamage(slices.Concat(r.Damaged, other.Damaged), now),
+	}
 }
 
 // Of reports whether the run was for the cluster's present data. That is not so after a major upgrade, or after a

@@ -81,10 +81,9 @@ func (a *assessor) checkBackups() {
 	if a.Rules.Standby {
 		a.Backups.MaxAge, a.Backups.Summary = 0, "A standby cluster makes no backups."
 	}
-	if a.Backups.MaxAge == 0 {
+	if a.checkDamage(b.BackupRecord); a.Backups.MaxAge == 0 {
 		return
 	}
-	a.checkDamage(b.BackupRecord)
 	if f := b.Failed; f.Ended.After(b.Good.Ended) && f.Of(a.View) {
 		a.add(BackupFailed, Warning, "", fmt.Sprintf("The last backup failed %s ago%s.", backupSpan(b.Now.Sub(f.Ended)), f.where()), f.Cause,
 			"Fix the cause; `journalctl -u 'regent-backup*'` on that host has the tool's output. "+makeBackup)
@@ -106,18 +105,22 @@ func (a *assessor) checkBackups() {
 	}
 }
 
-// checkDamage goes by the last backup that has read all pages, or by a later attempt that has found some damage.
+// checkDamage reports each member whose damage is not known to be over, also while it is down.
 func (a *assessor) checkDamage(b BackupRecord) {
-	run := b.Good
-	if b.Failed.Ended.After(run.Ended) && b.Failed.Damage != "" {
-		run = b.Failed
+	for _, d := range b.Damaged {
+		if d.Over || a.report(d.Member).Member == "" { // it was removed
+			continue
+		}
+		remedy := "Act before the clean backups expire. Switch over from %[1]s, and run `regent backup` on the new primary. " +
+			"If that finds no damage, check the disk of %[1]s and reinitialize it."
+		if b.Good.Member != d.Member && b.Good.Damage == "" && b.Good.Ended.After(d.Ended) {
+			remedy = "A later backup of another member is clean. Check the disk of %[1]s, and reinitialize it before it becomes the primary."
+		}
+		if len(d.Pages) == 0 {
+			remedy += " Only a clean backup on %[1]s ends this problem."
+		}
+		a.add(DataDamaged, Critical, "", fmt.Sprintf("A backup has found damaged pages%s.", d.where()), d.Damage, fmt.Sprintf(remedy, d.Member))
 	}
-	if run.Damage == "" || !run.Of(a.View) {
-		return
-	}
-	a.add(DataDamaged, Critical, "", fmt.Sprintf("The last backup has found damaged pages%s.", run.where()), run.Damage,
-		fmt.Sprintf("Act before the clean backups expire. Switch over from %[1]s, and run `regent backup` on the new primary. "+
-			"If that finds no damage, check the disk of %[1]s and reinitialize it.", run.Member))
 }
 
 // backupMissing is for data without a backup, while the next one is not overdue yet.

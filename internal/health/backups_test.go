@@ -28,6 +28,12 @@ func (w trio) history(now events.Timeline, pairs ...int) {
 	}
 }
 
+// damaged lets the backup that c knows of find a damaged page.
+func (w trio) damaged() {
+	w.c.Backups.Good.Damage = "page 7"
+	w.c.Backups.Damaged = []Damage{{BackupRun: w.c.Backups.Good}}
+}
+
 // In each case only c knows of a backup, which is 20 hours old, and all have expected backups for 100 hours.
 var backupCases = []struct {
 	name     string
@@ -49,13 +55,17 @@ var backupCases = []struct {
 		w.c.Backups, w.a.Backups.Since, w.b.Backups.Since = nil, hoursAgo(1), time.Time{}
 	}, "note backup-missing", "a is the primary. The present data has no backup"},
 	{"failed", func(w trio) { w.a.Backups.Failed = ranAgo(3) }, "warning backup-failed", "failed 3 hours ago on b. Cause: no room."},
-	{"damaged, which an earlier release drops", func(w trio) { w.a.Backups.Good, w.c.Backups.Good.Damage = ranAgo(20), "page 7" },
+	{"damaged, which an earlier release drops", func(w trio) { w.a.Backups.Good = ranAgo(20); w.damaged() },
 		"critical data-damaged", "found damaged pages on b. Cause: page 7."},
-	{"damaged, then failed", func(w trio) { w.c.Backups.Good.Damage, w.a.Backups.Failed = "page 7", ranAgo(3) },
+	{"damaged, then failed", func(w trio) { w.damaged(); w.a.Backups.Failed = ranAgo(3) },
 		"critical data-damaged warning backup-failed", "20 hours ago on b, and has damaged pages"},
-	{"failed for damage", func(w trio) { w.a.Backups.Failed = ranAgo(3); w.a.Backups.Failed.Damage = "page 7" },
-		"critical data-damaged warning backup-failed", "page 7"},
-	{"damaged, then clean", func(w trio) { w.c.Backups.Good.Damage, w.a.Backups.Good = "page 7", ranAgo(1) }, "", "last good backup"},
+	{"damaged, and another member is clean", func(w trio) { w.damaged(); w.a.Backups.Good = ranAgo(1); w.a.Backups.Good.Member = "a" },
+		"critical data-damaged", "Check the disk of b, and reinitialize it"},
+	{"damaged, and down", func(w trio) { w.damaged(); lose(w.b) }, "critical data-damaged", "damaged pages on b"},
+	{"damaged, and removed", func(w trio) { w.damaged(); w.c.Backups.Damaged[0].Member = "d" }, "", ""},
+	{"damaged, then replaced", func(w trio) { w.damaged(); w.b.Backups.Damaged = []Damage{{BackupRun: ranAgo(20), Over: true}} }, "", ""},
+	{"damaged again", func(w trio) { w.damaged(); w.b.Backups.Damaged = []Damage{{BackupRun: ranAgo(21), Over: true}} },
+		"critical data-damaged", ""},
 	{"failed, then good", func(w trio) { w.a.Backups.Failed = ranAgo(21) }, "", ""},
 	{"failed for long", func(w trio) { w.c.Backups.Good, w.a.Backups.Failed = ranAgo(50), ranAgo(2) },
 		"warning backup-failed warning backup-overdue", ""},

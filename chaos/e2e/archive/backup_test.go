@@ -166,8 +166,14 @@ func TestABackupOfADamagedPageRaisesAnAlarm(t *testing.T) {
 	b.serves("/metrics", `regent_cluster_problem{.*code="data-damaged"`, b.Nodes()...)
 	b.doctorSays(`backups .*damaged pages on ` + b.primary.Name() + `.*invalid page checksum`)
 
+	damaged := b.primary
 	b.switchover(b.standbys()[0])
 	b.whole()
 	b.night(b.primary)
+	b.doctorSays(`backups .*damaged pages on ` + damaged.Name())
+	b.mustRegent("reinit", "demo", damaged.Name(), "--force", "--wait")
+	b.whole()
+	b.doctorSays(`ok +backups +the last good backup`)
+	b.must(damaged.StopAgent(b.ctx))
 	b.doctorSays(`ok +backups +the last good backup`)
 }

@@ -134,11 +134,15 @@ func (j *job) backUp(ctx context.Context) error {
 	began := time.Now()
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
 	run.Repository = j.repository()
-	if run.Damage, err = j.runTool(ctx); err != nil {
-		return j.fail(ctx, run, err)
+	damage, err := j.runTool(ctx)
+	if len(damage) > 0 {
+		run.Damage = shorten(j.scrubbed(damage[0]))
+	}
+	if err != nil {
+		return j.fail(ctx, run, err, damage...)
 	}
 	run.Ended = time.Now().UTC()
-	if err := j.record(ctx, health.BackupRecord{Good: run}); err != nil {
+	if err := j.record(ctx, health.BackupRecord{Good: run, Damaged: j.damageAfter(run, damage)}); err != nil {
 		return session.Fail("The backup is good, but could not be recorded: %v", err)
 	}
 	j.app.Printf("The backup of %s is done, after %s.\n", j.config.Scope, run.Ended.Sub(began).Round(time.Second))
@@ -252,9 +256,9 @@ func (j *job) failEarly(ctx context.Context, cause error) error {
 	return j.fail(ctx, health.BackupRun{Member: j.config.Name, System: c.Initialize.SystemID}, cause)
 }
 
-func (j *job) fail(ctx context.Context, run health.BackupRun, cause error) error {
+func (j *job) fail(ctx context.Context, run health.BackupRun, cause error, damage ...string) error {
 	run.Ended, run.Cause = time.Now().UTC(), shorten(j.scrubbed(cause.Error()))
-	if err := j.record(ctx, health.BackupRecord{Failed: run}); err != nil {
+	if err := j.record(ctx, health.BackupRecord{Failed: run, Damaged: j.damageAfter(run, damage)}); err != nil {
 		j.app.Env.Log.Warn("the failure could not be recorded", "err", err)
 	}
 	return session.Fail("The backup has failed: %s", run.Cause)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"sync"
 	"testing"
@@ -150,7 +151,7 @@ func TestThePrimaryRecordsItsBackup(t *testing.T) {
 	if g := got.Good; time.Since(g.Ended) > time.Minute || g.Member != "pg00" || !g.System.Valid() || g.Timeline != 1 || g.LSN == 0 {
 		t.Errorf("recorded: %+v", got)
 	}
-	if onHost := backups.OnHost(m.runDir); onHost != got {
+	if onHost := backups.OnHost(m.runDir); !reflect.DeepEqual(onHost, got) {
 		t.Errorf("the host has %+v, and the store %+v", onHost, got)
 	}
 	m.begin().ends(0, "is done", 2)
@@ -171,7 +172,7 @@ func TestAStandbyDoesNothingWhateverTheStoreSays(t *testing.T) {
 	m.begin().ends(0, "pg00 is a standby", 0)
 	m.Set(`config {"standby_cluster":{"host":"far"}}`)
 	m.begin("--first").ends(0, "pg00 is a standby", 0)
-	if got := m.stored(); got != (health.BackupRecord{}) {
+	if got := m.stored(); !reflect.ValueOf(got).IsZero() {
 		t.Errorf("recorded: %+v", got)
 	}
 }
@@ -200,7 +201,7 @@ func TestAnUnknownRoleFailsAndOnlyTheLeaderRecordsThat(t *testing.T) {
 	m := newMember(t, "true")
 	m.Set("leader pg01")
 	m.begin().ends(1, "PostgreSQL can't be asked whether it is the primary", 0)
-	if got := m.stored(); got != (health.BackupRecord{}) {
+	if got := m.stored(); !reflect.ValueOf(got).IsZero() {
 		t.Errorf("a standby has recorded %+v", got)
 	}
 	m.Set("leader pg00")
@@ -315,7 +316,28 @@ func TestDamagedPagesAreRecordedWhateverTheToolExitsWith(t *testing.T) {
 		t.Errorf("recorded: %+v", got)
 	}
 	m.configure("echo checksum-page=y")
-	if m.begin().ends(0, "is done", 3); m.stored().Good.Damage != "" {
+	if m.begin().ends(0, "is done", 3); m.stored().Good.Damage != "" || !m.stored().DamageOf("pg00").Over {
 		t.Errorf("recorded: %+v", m.stored())
+	}
+}
+
+func TestKnownPagesOutlastABackupThatMayNotHaveReadThem(t *testing.T) {
+	m := newMember(t, "true").start()
+	for i, line := range []string{
+		"invalid page checksum found in file /var/lib/base/base/1/16384.1 at page 131073",
+		"invalid page checksums found in file /var/lib/base/base/1/16384.1 at pages 131073-131074, 131080",
+		`checksum verification failed in file "./base/1/16384.1", block 1: calculated 1 but expected 2`,
+	} {
+		m.configure("seq 9999 > " + m.data + "/base/1/16384.1; echo '" + line + "'")
+		m.begin().ends(0, "is damaged", 3*i+1)
+		m.configure("echo --type=incr")
+		m.begin().ends(0, "is done", 3*i+2)
+		if d := m.stored().DamageOf("pg00"); d.Over || len(d.Pages) != 1 || d.Pages[0].Block != 1 {
+			t.Errorf("%s: %+v", line, d)
+		}
+		m.configure("echo --type=full")
+		if m.begin().ends(0, "is done", 3*i+3); !m.stored().DamageOf("pg00").Over {
+			t.Errorf("after a full backup: %+v", m.stored())
+		}
 	}
 }

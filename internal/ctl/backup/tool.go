@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +25,8 @@ const (
 	longestCause = 400
 )
 
-// runTool runs the command. Its error has the cause from the command's output. damage is what it has said of damaged pages.
-func (j *job) runTool(ctx context.Context) (damage string, err error) {
+// runTool runs the command. Its error has the cause from the command's output. damage has its lines on damaged pages.
+func (j *job) runTool(ctx context.Context) (damage []string, err error) {
 	var last tail
 	var inOut, inErr damageWatch
 	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
@@ -37,9 +36,7 @@ func (j *job) runTool(ctx context.Context) (damage string, err error) {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = endWithin
 	err = runDrained(cmd, io.MultiWriter(&inOut, last.copying(j.app.Env.Out)), io.MultiWriter(&inErr, last.copying(j.app.Env.Err)))
-	if damage = cmp.Or(inOut.found(), inErr.found()); damage != "" {
-		damage = shorten(j.scrubbed(damage))
-	}
+	damage = append(inOut.found(), inErr.found()...)
 	switch cause := last.cause(); {
 	case err == nil:
 		return damage, nil

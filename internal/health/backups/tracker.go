@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"reflect"
 	"sync"
 	"time"
 
@@ -24,6 +25,8 @@ type Tracker struct {
 
 	mu      sync.Mutex // guards the rest, and is never held for the disk
 	known   content
+	stored  health.BackupRecord
+	member  Member
 	maxAge  time.Duration
 	version events.Revision
 	// heard is set once a view has come, and exists if that view has a cluster.
@@ -55,7 +58,8 @@ func (t *Tracker) Observe(v dcs.View) {
 	defer t.mu.Unlock()
 	if exists := len(initialize.Value) > 0; !t.heard || kv.Version != t.version || exists != t.exists {
 		t.heard, t.version, t.exists = true, kv.Version, exists
-		t.known.BackupRecord = t.known.Merge(Stored(v), time.Now())
+		t.stored = Stored(v)
+		t.known.BackupRecord = t.known.Merge(t.stored, time.Now())
 		routines.Notify(t.wake)
 	}
 }
@@ -64,7 +68,7 @@ func (t *Tracker) Observe(v dcs.View) {
 func (t *Tracker) Report(storeAnswers bool) *health.BackupReport {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.maxAge == 0 && t.known.BackupRecord == (health.BackupRecord{}) {
+	if t.maxAge == 0 && reflect.ValueOf(t.known.BackupRecord).IsZero() {
 		return nil
 	}
 	synced := t.synced
@@ -86,7 +90,7 @@ func (t *Tracker) Run(ctx context.Context) {
 	go func() {
 		defer close(done)
 		for failing := false; ; {
-			err := t.sync()
+			err := errors.Join(t.sync(), t.publishEnd(ctx))
 			if err != nil && !failing {
 				t.log.Warn("cannot keep this member's record of backups", "err", err)
 			}
@@ -112,10 +116,10 @@ func (t *Tracker) sync() error {
 	t.mu.Unlock()
 	made, unread := read(t.dir, madeFile)
 	saved, damaged := read(t.dir, seenFile)
-	now := time.Now().UTC()
+	now, ended := time.Now().UTC(), t.reviewDamage()
 
 	t.mu.Lock()
-	t.known.BackupRecord = saved.Merge(made.BackupRecord, now).Merge(t.known.BackupRecord, now)
+	t.known.BackupRecord = saved.Merge(made.BackupRecord, now).Merge(t.known.BackupRecord, now).Merge(ended, now)
 	switch {
 	case t.maxAge == 0:
 		t.known.Since = time.Time{}
@@ -127,7 +131,7 @@ func (t *Tracker) sync() error {
 	}
 	known := t.known
 	t.mu.Unlock()
-	if known == saved && damaged == nil {
+	if reflect.DeepEqual(known, saved) && damaged == nil {
 		return unread
 	}
 	return errors.Join(unread, damaged, write(t.dir, seenFile, known))

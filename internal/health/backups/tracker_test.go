@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"reflect"
 	"sync"
 	"syscall"
 	"testing"
@@ -58,7 +59,7 @@ func TestTheRecordAndTheGraceOutliveTheAgentAndTheStore(t *testing.T) {
 	before := started(t, dir, time.Hour, viewOf(5, newer)).Report(true)
 	for _, v := range []dcs.View{viewOf(0, newer), viewOf(2, good(time.Hour))} { // an empty store, and an older copy
 		after := started(t, dir, time.Hour, v).Report(true)
-		if after.BackupRecord != newer || after.Since.IsZero() || !after.Since.Equal(before.Since) || !after.Current {
+		if !reflect.DeepEqual(after.BackupRecord, newer) || after.Since.IsZero() || !after.Since.Equal(before.Since) || !after.Current {
 			t.Errorf("%+v has become %+v", before, after)
 		}
 	}
@@ -105,7 +106,7 @@ func TestAResultThatMissedTheStoreIsReportedAndDamageIsReplaced(t *testing.T) {
 	must(t, Save(dir, r))
 	for deadline := time.Now().Add(time.Minute); ; {
 		got := tracker.Report(false)
-		if seen, _ := read(dir, seenFile); got.BackupRecord == r && seen.BackupRecord == r {
+		if seen, _ := read(dir, seenFile); reflect.DeepEqual(got.BackupRecord, r) && reflect.DeepEqual(seen.BackupRecord, r) {
 			break
 		}
 		if time.Now().After(deadline) {
@@ -125,7 +126,7 @@ func TestADiskThatHangsStopsNeitherReportsNorTheAgent(t *testing.T) {
 	defer pipe.Close()
 	must(t, os.RemoveAll(dir)) // the abandoned pass must write nothing when the test ends
 	tracker.Observe(viewOf(5, r))
-	if got := tracker.Report(true); got.BackupRecord != r {
+	if got := tracker.Report(true); !reflect.DeepEqual(got.BackupRecord, r) {
 		t.Errorf("%+v", got)
 	}
 	stop()
