@@ -47,7 +47,7 @@ func (a *assessor) checkMember(r Report) {
 			"Remove regent.fencing from its file and from the dynamic configuration.")
 	}
 	if r.Key.GivenUp != "" {
-		remedy := "Recover what you need from the copy, then run `regent list --acknowledge %s`."
+		remedy := "Recover what you need (lost-rows.md in the manual), then run `regent list --acknowledge %s`."
 		if r.Key.LostNoCommit() {
 			remedy = "There is nothing to recover. To dismiss this note, run `regent list --acknowledge %s`."
 		}

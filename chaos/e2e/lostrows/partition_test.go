@@ -105,12 +105,12 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	c := start(t)
 	var steps []string
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(os.Getenv(pageEnv), -1) {
-		steps = append(steps, block[1])
+		steps = append(steps, strings.ReplaceAll(block[1], "-d shop", "-d postgres"))
 	}
-	if len(steps) != 5 {
+	if len(steps) != 6 {
 		t.Fatalf("the page has %d blocks of commands", len(steps))
 	}
-	list, load, review, finish, limit := steps[0], steps[1], steps[2], steps[3], steps[4]
+	list, load, review, finish, limit := steps[0], steps[2], steps[3], steps[4], steps[5] // chaos/e2e/manual runs the login
 	old := c.whole()
 	c.sh(old, limit) // the cluster began with the saving turned off
 
@@ -151,7 +151,7 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	if missing := log.Missing(all); len(lost) == 0 || len(missing) > 0 || len(slices.Compact(all)) != len(all) {
 		t.Errorf("%d acknowledged rows are nowhere, or none was lost, or one is saved that the primary has", len(missing))
 	}
-	if n := fmt.Sprint(len(saved)); note[2] != n || note[3] != n || !strings.Contains(c.sh(old, review, env...), "("+n+" rows)") {
+	if n := fmt.Sprint(len(saved)); note[2] != n || note[3] != n || strings.Count(c.sh(old, review, env...), "\n|") != len(saved)+1 {
 		t.Errorf("the list or the review doesn't show %s rows", n)
 	}
 	c.isToldWithoutNames(old, note[1])

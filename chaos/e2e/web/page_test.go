@@ -140,13 +140,12 @@ func (l *live) reportIsTrue(n *sandbox.Node, b *browser, change string) {
 	report := l.regent(n, "incident", "--since", "10m")
 	l.t.Log(report)
 	says(l.t, report, `\*\*One outage of .* WAL was discarded`, change, `\| is becoming the primary \| \w`)
-	advice := regexp.MustCompile("`pg_waldump (.*)`").FindStringSubmatch(report)
+	advice := regexp.MustCompile(`rows? saved in ([^\s,]*/rows).*lost-rows.md`).FindStringSubmatch(report)
 	if advice == nil {
-		l.t.Fatal("the report doesn't say how to read what was given up")
+		l.t.Fatal("the report doesn't say where the lost rows are")
 	}
-	// it fails where WAL ends
-	found, _ := exec.Command(filepath.Join(pgtest.BinDir(l.t), "pg_waldump"), strings.Fields(advice[1])...).CombinedOutput()
-	says(l.t, string(found), "desc: COMMIT")
+	summary, _ := os.ReadFile(filepath.Join(advice[1], "summary.txt")) // the next line fails without it
+	says(l.t, string(summary), `lost \d+ commit`)
 	file := filepath.Join(l.Dir(), "night.html")
 	l.regent(n, "incident", "-o", file)
 	b.open("file://" + file)

@@ -191,6 +191,9 @@ func queryFailed(a *session.App, o queryOptions, err error) {
 		if sql := []rune(o.sql); o.file != "" && server.Position > 0 {
 			before := string(sql[:min(int(server.Position)-1, len(sql))])
 			words = o.file + ":" + strconv.Itoa(strings.Count(before, "\n")+1) + ": " + words
+			if strings.HasPrefix(o.sql[len(before):], `\`) {
+				words += "\nOnly psql runs commands that begin with a backslash. lost-rows.md in the manual shows how it logs in as the superuser."
+			}
 		}
 		words = strings.TrimSpace(words + "\n" + session.Printable(strings.TrimSpace(server.Detail+"\n"+server.Hint)))
 	}

@@ -310,7 +310,9 @@ func (e Entry) loss() string {
 	text := fmt.Sprintf("%s of WAL that only %s had", events.Size(g.Bytes()), e.Member)
 	dump := fmt.Sprintf("`pg_waldump -p %s -t %d -s %s`", g.Folder, g.Timeline, g.Fork)
 	switch {
-	case g.Commits.Known && g.Folder == "", !g.Commits.Known && g.Rows.Folder != "":
+	case g.Rows.Folder != "":
+		return fmt.Sprintf("%s lost %s. To review the rows, see lost-rows.md in the manual", e.Member, g.Loss())
+	case g.Commits.Known && g.Folder == "", g.Commits.None():
 		return fmt.Sprintf("%s lost %s", e.Member, g.Loss())
 	case g.Commits.Known:
 		return fmt.Sprintf("%s lost %s. On its host, %s shows the WAL", e.Member, g.Loss(), dump)

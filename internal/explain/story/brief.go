@@ -68,19 +68,31 @@ func BriefOf(s *fsm.State) Brief {
 		b.Do, b.Trouble, b.Code = t.Remedy, true, t.Code
 		return b
 	}
+	lost := s.Postgres.State.Data.GivenUp
 	switch rests := s.Phase == fsm.Leading || s.Phase == fsm.Following || s.Phase == fsm.Relaying; {
 	case s.Settings.Pause:
 		b.Do = "Run `regent resume` when the work is done."
 	case !rests, s.Postgres.State.Advancing, s.Prepare.Since != 0:
 		b.Do = cmp.Or(health.Standstill(s), "Wait: it continues by itself.")
-	case s.Postgres.State.Data.GivenUp != nil:
-		b.Urgency, b.Do = NotUrgent, "Nothing urgent. It discarded diverged WAL when it rejoined: `regent list` says where the copy is."
+	case lost != nil && (!lost.Commits.None() || lost.Earlier > 0):
+		b.Do = "Review the commits that it lost when it rejoined. " + recovery(*lost) +
+			" Then run `regent list --acknowledge " + string(s.Self) + "`."
+	case lost != nil:
+		b.Urgency, b.Do = NotUrgent, "Nothing urgent. It discarded WAL without commits when it rejoined: `regent list` says where the copy is."
 	case s.Postgres.State.PendingRestart:
 		b.Urgency, b.Do = NotUrgent, "Nothing urgent. Changed settings wait for `regent restart "+s.Scope+" --pending`."
 	default:
 		b.Urgency, b.Do = NoAction, "Nothing."
 	}
 	return b
+}
+
+// recovery says where to find what was lost.
+func recovery(g events.GivenUp) string {
+	if g.Rows.Folder == "" {
+		return "`regent incident` says what is left of them."
+	}
+	return "Their rows are in " + g.Rows.Folder + " on its host: load them as lost-rows.md in the manual says."
 }
 
 // withHang adds that the member failed its health checks. No rule reads that, so the decision doesn't say it.

@@ -49,3 +49,18 @@ func TestAPastBriefSaysThatHealthChecksFailed(t *testing.T) {
 		t.Errorf("%+v", b)
 	}
 }
+
+func TestOnlyALossWithoutCommitsIsNotUrgent(t *testing.T) {
+	for lost, want := range map[events.GivenUp]string{
+		{Commits: events.LostCommits{Known: true, Count: 7}, Rows: events.SavedRows{Folder: "/rows"}}: "Their rows are in /rows",
+		{}: "Review the commits",
+		{Commits: events.LostCommits{Known: true}, Earlier: 2}: "Review the commits",
+		{Commits: events.LostCommits{Known: true}}:             "Nothing urgent",
+	} {
+		s := &fsm.State{Self: "a", Phase: fsm.Following}
+		s.Postgres.State.Data.GivenUp = &lost
+		if b := BriefOf(s); !strings.Contains(b.Do, want) || (b.Urgency == NotUrgent) != (want == "Nothing urgent") {
+			t.Errorf("%+v: %+v", lost, b)
+		}
+	}
+}

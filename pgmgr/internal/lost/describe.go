@@ -86,6 +86,7 @@ Never saved, and not listed above: the values of sequences, and unlogged tables.
 
 To load the rows into a new schema lost_rows of their databases, run this here:
   psql CONNECTION_TO_THE_PRIMARY -f %s
+lost-rows.md in the manual shows how the superuser logs in.
 The primary may have reused their keys, or changed the same rows. Review them before you apply any.
 `, s.Config().Name, s.Commits.Counted(), s.Fork, commitsFile, list(saved), list(s.unsaved), loadFile)
 	if len(s.messages.Buf) > 0 {
