@@ -210,7 +210,7 @@ func (d Dynamic) Timings(rule TimingRule) (Timings, []Problem) {
 	asked := map[string]time.Duration{"ttl": d.TTL, "loop_wait": d.LoopWait, "retry_timeout": d.RetryTimeout}
 	var problems []Problem
 	adjust := func(path string, v *time.Duration, to time.Duration, why string) {
-		p := problemAt(d.root.Get(path).Position(), Warning, path, fmt.Sprintf("is used as %v: %s", to, why), "")
+		p := problemAt(d.root.Get(path).Position(), Warning, path, fmt.Sprintf("is used as %v: %s", to.Round(time.Millisecond), why), "")
 		p.Value = asked[path].String()
 		problems = append(problems, p)
 		*v = to

@@ -48,7 +48,8 @@ func (f Failover) String() string {
 	if f.Successor == "" {
 		return "Nobody would take over: " + f.Obstacle + "."
 	}
-	text := fmt.Sprintf("%s would take over after at most %s plus its promotion", f.Successor, time.Duration(f.Seconds*float64(time.Second)))
+	wait := time.Duration(f.Seconds * float64(time.Second)).Round(100 * time.Millisecond)
+	text := fmt.Sprintf("%s would take over after at most %s plus its promotion", f.Successor, wait)
 	if f.ReplayBytes > inFlight {
 		text += " and the replay of " + events.Size(f.ReplayBytes) + " of WAL"
 	}

@@ -178,7 +178,7 @@ func memberTrouble(s *fsm.State) Trouble {
 // archiveRemedy says what ends a member's wait for restore_command.
 func archiveRemedy(s *fsm.State) string {
 	const check = "Check the WAL archive, and the network to it. "
-	pg, patience := s.Postgres.State, s.ArchiveRule().Patience
+	pg, patience := s.Postgres.State, s.ArchiveRule().Patience.Round(100*time.Millisecond)
 	if patience > 0 && (pg.ArchiveCall.Guarded || pg.BypassesArchive && s.Phase == fsm.Promoting) {
 		remedy := check + fmt.Sprintf("The member goes on without the archive when a call has delivered nothing for %s.", patience)
 		if patience > max(time.Minute, s.Settings.TTL) {

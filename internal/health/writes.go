@@ -244,7 +244,7 @@ const restoreStore = "Bring back a majority of the store's servers, or the netwo
 func (a *assessor) checkStore() {
 	cut := a.members(func(r Report) bool { return r.Trouble.Code == StoreUnreachable })
 	if len(cut) == 0 && a.StoreError == "" && a.StoreWaited > 0 {
-		a.add(StoreSlow, Warning, "", fmt.Sprintf("The store has not answered within %s.", a.StoreWaited),
+		a.add(StoreSlow, Warning, "", fmt.Sprintf("The store has not answered within %s.", a.StoreWaited.Round(100*time.Millisecond)),
 			"it is slow, or it is unreachable and no member has noticed that yet", "Try again, or run `regent doctor`, which waits longer.")
 	}
 	if len(cut) == 0 && a.StoreError == "" || a.has(StoreUnreachable, "") || a.has(StoreUnreachable, a.Leader) {

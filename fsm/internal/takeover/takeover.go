@@ -162,12 +162,12 @@ func (s *Situation) deadAt() (events.Instant, string) {
 	case s.couldNotCommit():
 		return 0, "waiting for the leader's lease to expire: no member that could be synchronous is reachable, so commits would block here too"
 	case s.doesBetter():
-		return h.lastSign().Add(wait), fmt.Sprintf("no member has heard of %s for %s", leader, wait)
+		return h.lastSign().Add(wait), fmt.Sprintf("no member has heard of %s for %s", leader, wait.Round(100*time.Millisecond))
 	case !d.Open || d.Posted == 0:
 		return 0, fmt.Sprintf("%s is unreachable, but has left no question in the DCS unanswered", leader)
 	default:
 		return max(max(h.lastSign(), d.Answered).Add(wait), d.Posted.Add(s.Settings.TakeoverAfter/3)),
-			fmt.Sprintf("no member has heard of %s for %s", leader, wait)
+			fmt.Sprintf("no member has heard of %s for %s", leader, wait.Round(100*time.Millisecond))
 	}
 }
 
@@ -233,7 +233,7 @@ func (s *Situation) CutOff() (bool, string) {
 	}
 	if wait := s.wait(); s.replaceable(wait) && s.Now.Sub(s.Contact) >= wait {
 		return true, fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
-			quorum.Join(s.unreached(0), " nor "), wait)
+			quorum.Join(s.unreached(0), " nor "), wait.Round(100*time.Millisecond))
 	}
 	return false, "the DCS or the synchronous standbys answered a moment ago"
 }

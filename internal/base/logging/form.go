@@ -157,11 +157,23 @@ func field(b *strings.Builder, group string, a slog.Attr) {
 	if a.Equal(slog.Attr{}) {
 		return
 	}
+	if v.Kind() == slog.KindDuration {
+		v = slog.DurationValue(readable(v.Duration()))
+	}
 	text := v.String()
 	if text == "" || strings.ContainsAny(text, " \"=") || strings.ContainsFunc(text, unicode.IsControl) {
 		text = strconv.Quote(text)
 	}
 	fmt.Fprintf(b, " %s%s=%s", group, a.Key, text)
+}
+
+// readable keeps three significant digits, and whole seconds.
+func readable(d time.Duration) time.Duration {
+	unit := time.Second
+	for unit > 1 && d.Abs() < 100*unit {
+		unit /= 10
+	}
+	return d.Round(unit)
 }
 
 // oneLine keeps external text, such as a setting's name, from looking like a separate log line.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/internal/base/logging"
 )
@@ -103,6 +104,19 @@ func TestARepeatedHeartbeatIsLeftOutOnRequest(t *testing.T) {
 		log.WarnContext(again, "a warning is never left out")
 		if n := strings.Count(b.String(), "\n"); n != want {
 			t.Errorf("once %v: %d lines, want %d", once, n, want)
+		}
+	}
+}
+
+func TestDurationsAreRoundedInPlainLines(t *testing.T) {
+	for d, want := range map[time.Duration]string{
+		25 * time.Second / 3: "8.33s", time.Second / 3: "333ms", -time.Millisecond / 3: "-333µs", time.Hour + time.Second/3: "1h0m0s", 0: "0s",
+	} {
+		var out bytes.Buffer
+		l := logging.Open(&out, logging.Options{Level: "INFO"})
+		l.Info("done", "took", d)
+		if l.Close(); !strings.HasSuffix(out.String(), " took="+want+"\n") {
+			t.Errorf("%s is logged as %s", d, &out)
 		}
 	}
 }

@@ -95,7 +95,7 @@ func (e *exam) poolers() string {
 }
 
 func (e *exam) storeHealth() string {
-	try := events.Belief(e.timings.TTL) / 8 // the timeout of a renewal (safety rule S7)
+	try := (events.Belief(e.timings.TTL) / 8).Round(time.Millisecond) // the timeout of a renewal (safety rule S7)
 	took := e.latency.Round(10 * time.Microsecond)
 	const faster = "give the store faster disks or a faster network, or raise ttl"
 	switch unreachable := health.FaultOf("", health.StoreUnreachable); {

@@ -112,7 +112,7 @@ func (r *Router) connect(ctx context.Context, first []byte, k kind) (upstream, e
 		case <-waiting.Done():
 		}
 		if waiting.Err() != nil {
-			return upstream{}, fmt.Errorf("no server within %s: %w", wait, err)
+			return upstream{}, fmt.Errorf("no server within %s: %w", wait.Round(100*time.Millisecond), err)
 		}
 	}
 }

@@ -102,7 +102,7 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 	if recycled(path) {
 		return fmt.Errorf("archive %s: %w", name, errRecycled)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit.Round(100*time.Millisecond)))
 	defer cancel()
 	m.Pushing.Lock()
 	defer m.Pushing.Unlock()

@@ -80,7 +80,7 @@ func (m *Manager) RunCopy(ctx context.Context, t instance.Tool, source events.Up
 			since = time.Now()
 			return nil
 		}
-		return fmt.Errorf("nothing has been received from %s for %s", source.Name, cfg.StallLimit())
+		return fmt.Errorf("nothing has been received from %s for %s", source.Name, cfg.StallLimit().Round(100*time.Millisecond))
 	}, func(ctx context.Context) (err error) {
 		out, err = m.Run(ctx, t)
 		return err

@@ -76,7 +76,7 @@ func (m *Manager) watchCheckpointer(ctx context.Context, timeout time.Duration, 
 			}
 		}
 		if timeout > 0 && work.StalledFor() >= timeout {
-			return fmt.Errorf("the checkpointer has made no progress for %s", timeout)
+			return fmt.Errorf("the checkpointer has made no progress for %s", timeout.Round(100*time.Millisecond))
 		}
 	}
 	return nil

@@ -18,7 +18,7 @@ func checkGrant(gr keeper.Grant, now events.Instant) error {
 	}
 	if begin := fenceBegin(gr); !now.Before(begin) {
 		return refuse("the grant has expired: fencing would have begun %s ago (the deadline is %s after that; the budget is %s)",
-			now.Sub(begin).Round(time.Microsecond), gr.Deadline.Sub(begin), gr.Budget)
+			now.Sub(begin).Round(time.Microsecond), gr.Deadline.Sub(begin).Round(time.Millisecond), gr.Budget.Round(time.Millisecond))
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func (g *guard) beginFence(now, deadline events.Instant, budget time.Duration, w
 		f.stage = watching
 		g.kill()
 	}
-	g.log.Warn("fence begun", "pid", g.pid, "why", why, "until_deadline", deadline.Sub(now))
+	g.log.Warn("fence begun", "pid", g.pid, "why", why, "until_deadline", deadline.Sub(now).Round(time.Millisecond))
 	g.emit(keeper.Event{Kind: keeper.FenceBegun, At: now, Note: why})
 	if late {
 		g.escalate("kill", "fencing began too late for a graceful stop")
