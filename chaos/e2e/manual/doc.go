@@ -18,16 +18,15 @@
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
 //	<!-- carry pg3 app -->               copy the archives of `regent init` from admin to these hosts
+//	<!-- carry app-dr -->                the same for the standby cluster's clients.tar
 //	<!-- apply pg1 pg2 -->               run `regent init` again, and join on these members
 //	<!-- follow hosts#add-a-host -->     follow that place now
 //	<!-- lead pg2 -->                    make this member the leader of a cluster in quorum mode
 //	<!-- old-server pg4 -->              start a PostgreSQL with a database to import
-//	<!-- carry app-dr -->                the same for the standby cluster's clients.tar
 //	<!-- join-clients app -->            join with clients.tar
 //	<!-- move-directory pg1 -->          replace the cluster's directory on admin with this host's
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
-//	<!-- merge site: west on pg2 -->     the same as a block "yaml into pg2" with this line
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd, "postgres 19", pgbackrest
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.

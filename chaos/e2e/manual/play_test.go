@@ -218,8 +218,6 @@ func (n *network) follow(b block) error {
 			}
 		}
 		return nil
-	case "merge":
-		return n.run(block{into: true, on: strings.Fields(on), text: what})
 	case "join-clients":
 		return n.run(block{on: b.args, text: "regent join clients.tar"})
 	case "move-directory":
