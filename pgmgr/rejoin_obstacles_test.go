@@ -122,6 +122,18 @@ func TestARewoundMemberIsNotAheadOfUnflushedWAL(t *testing.T) {
 	a.rejoin(b)
 }
 
+// After a switch of the segment, the insert position that pg_rewind records lies beyond all records.
+func TestARewoundMemberNeedsNoWriteOfAnIdlePrimary(t *testing.T) {
+	t.Parallel()
+	a, b := crashedWithExtraWAL(t)
+	b.sql("SELECT pg_switch_wal()")
+	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
+	if b.sql("SELECT (pg_current_wal_insert_lsn() - '0/0') % 8192 <= 40") == "t" {
+		t.Fatal("the primary's WAL still ends with a page")
+	}
+	a.rejoin(b)
+}
+
 func TestAFailedStartTellsWhetherTheDataIsTheCause(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")

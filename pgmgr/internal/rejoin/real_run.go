@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
@@ -13,6 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
@@ -49,6 +51,7 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 	m.ForgetControl()
 	switch k, _ = m.Marked(); {
 	case err == nil:
+		defer m.leavePageStart(ctx, upstream)
 		return m.finishRewind()
 	case wroteNothing(k):
 		return fail.Unavailable(op, errors.Join(err, m.withdrawRewind(k)))
@@ -56,6 +59,25 @@ func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstr
 		return fail.Unknown(op, err)
 	}
 	return fail.Refused(op, unusable{fmt.Errorf("pg_rewind failed halfway, so the member must be reinitialized: %w", err)})
+}
+
+// leavePageStart has an idle primary write a record, if its WAL ends with a page, as it does after an archive_timeout.
+// pg_rewind has then recorded the position after the next page's header, and the server accepts no connection before it gets there.
+func (m *Manager) leavePageStart(ctx context.Context, upstream events.Upstream) {
+	const commitIfAtPageStart = `SET synchronous_commit = off; SET search_path = pg_catalog;
+		SELECT CASE WHEN pg_is_in_recovery() THEN 0
+			WHEN (pg_current_wal_insert_lsn() - '0/0'::pg_lsn) % current_setting('wal_block_size')::int <= 40 THEN txid_current() END`
+	cfg := m.Config()
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
+	if err == nil {
+		defer session.HangUp(conn)
+		_, err = conn.Exec(ctx, commitIfAtPageStart).ReadAll()
+	}
+	if err != nil {
+		m.Log.Warn("the rewound server may accept connections only after the primary's next write", "err", err)
+	}
 }
 
 // firstChange reads the lines of pg_rewind. With --progress, it announces the amount to copy before its first change.
