@@ -63,6 +63,9 @@ func (c Certificate) Problem(member events.NodeName, now time.Time) (Problem, bo
 		Code: CertificateExpiring, Severity: Warning, Member: member, Cause: "it is used for " + strings.Join(c.Settings, ", "),
 		Remedy: fmt.Sprintf("Renew it, then run `systemctl reload %s` on %s.", unit, host),
 	}
+	if c.Witness == "" && !c.Authority {
+		p.Remedy += " In a cluster from `regent init`, run that with --renew, and `regent join`."
+	}
 	if c.File != "" {
 		p.Cause += " (" + c.File + ")"
 	}
