@@ -199,3 +199,15 @@ func TestARotationRefusesASkippedRoundAndLetsAHostCatchUp(t *testing.T) {
 	n.expect("pg2", "regent switchover --candidate pg2 --force")
 	n.await("pg2", "test $(regent list | grep -c streaming) = 2")
 }
+
+func TestJoinFailsOnARuleThatPostgreSQLRefuses(t *testing.T) {
+	n := withPackages(t)
+	n.plan("regent init shop pg1=10.0.0.11 --async", "pg1")
+	n.say("pg1", "regent join pg1.tar")
+	n.plan("echo 'postgresql: {pg_hba: [hostssl a b all ldap ldapserver=localhost]}' >> shop/cluster.yml; regent init shop", "pg1")
+	for range 2 {
+		n.expect("pg1", "if regent join pg1.tar; then exit 1; fi", "refuses pg_hba.conf")
+	}
+	n.plan("sed -i 's/ldapserver=/ldapprefix=cn ldapserver=/' shop/cluster.yml; regent init shop", "pg1")
+	n.expect("pg1", "regent join pg1.tar 2>said; cat said; ! grep 'not checked' said", "is the leader")
+}

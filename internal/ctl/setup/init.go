@@ -80,9 +80,8 @@ func recoverDirectory(ctx context.Context, a *session.App, r plan.Request) error
 		err = plan.Recover(r.Dir, b)
 	}
 	if err == nil {
-		a.Printf("%s/ has the plan and the passwords of the cluster %s, with the hosts %s.\n"+
-			"Move it to your own computer. It lacks the authority's key, so replace the authority there:\n\n  regent init %[2]s --rotate 1\n",
-			r.Dir, r.Name, spec.Names(b.Cluster.Hosts))
+		a.Printf("%s/ has the plan and the passwords of the cluster %s, with the hosts %s.\nMove it to your own computer. %s",
+			r.Dir, r.Name, spec.Names(b.Cluster.Hosts), afterRecovery(b.Cluster))
 	}
 	return err
 }

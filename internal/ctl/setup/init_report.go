@@ -91,6 +91,17 @@ func nextSteps(r plan.Result) (text string) {
 	return text
 }
 
+// afterRecovery keeps a standby cluster from getting an authority of its own, with which it could not follow the first.
+func afterRecovery(c spec.Cluster) string {
+	rotate := "replace the authority there:\n\n  regent init " + c.Name + " --rotate 1\n"
+	if c.StandbyOf == nil {
+		return "It lacks the authority's key, so " + rotate
+	}
+	return fmt.Sprintf("Link it to the directory of %[2]s, whose standby cluster it is:\n\n  regent init %[1]s --standby-of %[2]s\n\n"+
+		"If that directory is lost too, first make it again, and give it --rotate 1.\nOnly if the cluster %[2]s is gone for good, %[3]s",
+		c.Name, c.StandbyOf.Name, rotate)
+}
+
 func summary(r plan.Result) [][2]string {
 	c := r.Cluster
 	store := map[string]string{

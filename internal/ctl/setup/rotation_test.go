@@ -2,9 +2,11 @@ package setup_test
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -185,6 +187,49 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 	dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
 	if cert, _ := a.joined("pg1", first).accepts(dr.joined("pg4", second)); !cert || dr.archive("pg4").Secrets != a.archive("pg1").Secrets {
 		t.Error("the clusters have drifted apart")
+	}
+}
+
+func TestTheFirstClusterCanBePlannedAsTheStandby(t *testing.T) {
+	a, dr := withStandby(t)
+	dr.init("dr pg4=10.0.0.14 --standby-of " + a.dir)
+	own := dr.files()["cluster.yml"]
+	dr.edit("cluster.yml", regexp.MustCompile(`standby_of:\n( .*\n)+`).FindString(own), "")
+	for _, name := range []string{"ca.key", "secrets.yml"} {
+		if err := os.WriteFile(filepath.Join(dr.dir, name), []byte(a.files()[name]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	dr.init("dr")
+	a.init("shop --standby-of " + dr.dir)
+	if b := a.archive("pg1"); b.Secrets != dr.archive("pg4").Secrets || b.Cluster.Stanza() != "shop" || b.Cluster.StandbyOf.Name != "dr" {
+		t.Errorf("%+v", b.Cluster)
+	}
+}
+
+func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
+	for _, firstToo := range []bool{false, true} {
+		a, dr := withStandby(t)
+		a.environ = []string{"AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=first-key"}
+		a.init("shop --backups s3://bucket/shop --s3-region north")
+		dr.init("dr pg4=10.0.0.14 --standby-of " + a.dir)
+		lose := func(lost *admin, member string) {
+			own := lost.archive(member)
+			if err := errors.Join(os.RemoveAll(lost.dir), plan.Recover(lost.dir, own)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		second := dr.joined("pg4", hostState{})
+		if lose(dr, "pg4"); firstToo {
+			lose(a, "pg1")
+			a.init("shop --rotate 1")
+		}
+		dr.init("dr --standby-of " + a.dir)
+		a.edit("secrets.yml", "first-key", "second-key")
+		dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
+		if b := dr.archive("pg4"); b.Secrets != a.archive("pg1").Secrets || b.Cluster.Stanza() != "shop" {
+			t.Errorf("with both lost (%v), the clusters have drifted apart", firstToo)
+		}
 	}
 }
 

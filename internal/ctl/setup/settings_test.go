@@ -94,6 +94,17 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 	}
 }
 
+func TestNoMemberHasItsOwnRetentionOrEncryption(t *testing.T) {
+	for option, want := range map[string]int{"repo1-retention-full: 30": 1, "repo2-cipher-pass: x": 1, "process-max: 2": 0} {
+		a := newAdmin(t)
+		a.init(three + "--backups /srv/backup")
+		a.edit("cluster.yml", "10.0.0.12\n", "10.0.0.12\n    pgbackrest: {"+option+"}\n")
+		if said, code := a.try("shop"); code != want || strings.Contains(said, "left margin") != (want == 1) {
+			t.Errorf("%s, exit code %d: %s", option, code, said)
+		}
+	}
+}
+
 func TestARepeatSaysWhatChanges(t *testing.T) {
 	a := newAdmin(t)
 	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.1.0.0/16 --backups /srv/backup --certificate-days 0730")

@@ -182,6 +182,7 @@ func (j *join) checkRepository() error {
 	case !restoring && !p.created && r.backups > 0:
 		return fmt.Errorf("%s has backups of a cluster %s, and no member with its data answers.\n"+
 			"If members are only down, start them first. If all are lost for good, add --restore on every host.\n"+
+			"But if a standby cluster has taken over, do not restore: plan this one as its standby (cluster-yml.md in the manual).\n"+
 			"For a new, empty cluster, give `regent init` another --backups", to, j.Cluster.Name)
 	case !restoring && !p.created && r.used:
 		return fmt.Errorf("%s has the WAL of a cluster %s, and no member with its data answers. Start the members first. "+

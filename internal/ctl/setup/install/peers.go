@@ -49,10 +49,8 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		})
 	}
 	asking.Wait()
-	for _, ofFirst := range answers[len(members):] {
-		if !j.Restore && ofFirst.err == nil {
-			found.version = max(found.version, ofFirst.ServerVersion/10000)
-		}
+	if found.version, err = j.versionOfFirst(answers[len(members):]); err != nil {
+		return found, err
 	}
 	for i, a := range answers[:len(members)] {
 		h := members[i]
@@ -69,6 +67,22 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		}
 	}
 	return found, nil
+}
+
+// versionOfFirst returns the major version that a standby cluster copies, or 0. It refuses a restore beside that cluster's
+// primary, because the restored one would put a later timeline and its own backups into the shared repository.
+func (j *join) versionOfFirst(answers []peerAnswer) (version int, err error) {
+	for _, a := range answers {
+		switch {
+		case a.err != nil:
+		case !j.Restore:
+			version = max(version, a.ServerVersion/10000)
+		case j.Cluster.Backups.Stanza != "" && (a.Writes() || a.Role == "primary"):
+			return 0, fmt.Errorf("the cluster %s has a primary, and a restore would make a second one that shares its backups. "+
+				"Join without --restore, to copy that cluster again", j.Cluster.StandbyOf.Name)
+		}
+	}
+	return version, nil
 }
 
 // restAddresses returns those of the members, followed by those of the cluster that a standby cluster copies.

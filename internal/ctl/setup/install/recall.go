@@ -38,11 +38,6 @@ func Recall(ctx context.Context, a *session.App, cluster string) (bundle.Bundle,
 		a.Errorf("Warning: this member lacks the application's password. Add it to secrets.yml as `application`. "+
 			"An application's host has it in %s/uri.\n", render.ClientDir(cluster))
 	}
-	if first := b.Cluster.StandbyOf; first != nil {
-		b.Cluster.StandbyOf = nil
-		a.Errorf("Warning: %s was planned as a standby cluster of %s. If that cluster still exists, make its directory again too. "+
-			"Then link the two with `regent init %[1]s --standby-of %[2]s`, and rotate only in that of %[2]s.\n", cluster, first.Name)
-	}
 	c, err := config.Load(render.MemberFile, nil) // recallOwn has refused a foreign link
 	if err != nil {
 		return b, err
@@ -134,17 +129,23 @@ func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.
 
 // plannedOn reads a member's plan through its PostgreSQL. A release without that file had no settings either.
 func plannedOn(ctx context.Context, c *config.Config, m events.Member) (p render.Planned, err error) {
-	who := c.Postgres.Superuser
 	at, _ := m.Upstream() // the caller has checked it
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	text, err := pgmgr.Inspect(ctx, pgmgr.Config{Database: c.Postgres.Database, Superuser: pgmgr.Credentials{
-		Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
-		SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLRootCert: who.SSLRootCert,
-	}}, &at, "SELECT COALESCE(pg_catalog.pg_read_file("+pgconf.QuoteLiteral(render.PlannedFile)+", 0::int8, 1000000::int8, true), '')")
+	text, err := askPostgres(ctx, c, at,
+		"SELECT COALESCE(pg_catalog.pg_read_file("+pgconf.QuoteLiteral(render.PlannedFile)+", 0::int8, 1000000::int8, true), '')")
 	if err != nil {
 		return p, err
 	}
 	err = yaml.Unmarshal([]byte(text), &p)
 	return p, err
+}
+
+// askPostgres returns one value from a member's server, as the superuser.
+func askPostgres(ctx context.Context, c *config.Config, at events.Upstream, sql string) (string, error) {
+	who := c.Postgres.Superuser
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	return pgmgr.Inspect(ctx, pgmgr.Config{Database: c.Postgres.Database, Superuser: pgmgr.Credentials{
+		Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
+		SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLRootCert: who.SSLRootCert,
+	}}, &at, sql)
 }

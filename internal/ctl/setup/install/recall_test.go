@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
@@ -38,6 +39,23 @@ func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
 	for _, want := range []string{"pg3 is not in the cluster", "only pg2 has (down)", "pg4 has later settings"} {
 		if !strings.Contains(warnings, want) {
 			t.Errorf("no warning says %q:\n%s", want, warnings)
+		}
+	}
+}
+
+func TestAStandbyClusterIsNotRestoredBesideThePrimary(t *testing.T) {
+	j := &join{}
+	j.Cluster.StandbyOf, j.Cluster.Backups.Stanza = &spec.Remote{Name: "shop"}, "shop"
+	for role, refuses := range map[string]bool{"primary": true, "standby_leader": false} {
+		answers := []peerAnswer{{err: errors.New("down")}, {}}
+		answers[1].Role, answers[1].ServerVersion = role, 150004
+		j.Restore = false
+		if version, err := j.versionOfFirst(answers); version != 15 || err != nil {
+			t.Errorf("a copy of a %s: version %d, %v", role, version, err)
+		}
+		j.Restore = true
+		if version, err := j.versionOfFirst(answers); version != 0 || (err != nil) != refuses {
+			t.Errorf("a restore beside a %s: version %d, %v", role, version, err)
 		}
 	}
 }

@@ -7,18 +7,25 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 // reloadWait is how long the agent and PostgreSQL may take to read their files again.
 const reloadWait = time.Minute
+
+// rulesWait is shorter, because an invalid rule is reported only at its end.
+const rulesWait = 10 * time.Second
 
 // awaitCertificate waits until the REST API and PostgreSQL serve the archive's certificate, because a reload reports
 // no failure. Files that were edited may name another one.
@@ -49,6 +56,35 @@ func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 			return err
 		}
 	}
+}
+
+// checkRules asks the running server about the rules of cluster.yml, because nothing can check their options beforehand.
+// It waits until the agent has written them.
+func (j *join) checkRules(ctx context.Context, c *config.Config) error {
+	const sql = `SELECT pg_catalog.array_to_string(ARRAY(SELECT line_number FROM pg_catalog.pg_hba_file_rules
+ WHERE error IS NOT NULL AND type IS NULL), ', ') || ';' || pg_catalog.pg_read_file(pg_catalog.current_setting('hba_file'))`
+	rules := j.Settings().PostgreSQL.HBA
+	for begun := time.Now(); len(rules) > 0; {
+		said, err := askPostgres(ctx, c, events.Upstream{Host: j.Host().Address, Port: c.Postgres.Port}, sql)
+		invalid, file, _ := strings.Cut(said, ";")
+		lacks := func(rule spec.Value) bool { return !strings.Contains(file, strings.TrimSpace(rule.Text)) }
+		switch {
+		case err == nil && invalid == "" && !slices.ContainsFunc(rules, lacks):
+			return nil
+		case time.Since(begun) < rulesWait:
+		case invalid != "":
+			return fmt.Errorf("PostgreSQL refuses pg_hba.conf (line %s). It keeps the former rules, but would NOT START again. "+
+				"Join on no other host. Correct the rule in cluster.yml, and run `regent init` and `regent join` again. "+
+				"The view pg_hba_file_rules has the cause", invalid)
+		default:
+			j.app.Errorf("Warning: %v. See `regent doctor`.\n", errors.Join(errors.New("the rules of pg_hba were not checked"), err))
+			return nil
+		}
+		if err := session.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (j *join) serves(ctx context.Context, what string, port int, postgres bool) error {

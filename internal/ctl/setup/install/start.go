@@ -46,6 +46,9 @@ func (j *join) start(ctx context.Context) error {
 	if ready, err := w.await(ctx); err != nil || !ready {
 		return err
 	}
+	if err := j.checkRules(ctx, c); err != nil {
+		return err
+	}
 	if hadData && j.changes(`^postgresql\.`) {
 		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
 	}

@@ -55,7 +55,8 @@ func (j *join) checkTrust(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("this archive would cut this host off from %s. In a rotation, all hosts must join before the next round begins. "+
-		"Go back with `regent init %s --rotate ROUND`, and join on the hosts that have missed that round",
+		"Go back with `regent init %s --rotate ROUND`, one round at a time, and join on the hosts that have missed that round. "+
+		"After round 3, --rotate 1 does not go back, but begins a new rotation",
 		strings.Join(slices.Compact(slices.Sorted(slices.Values(lost))), ", "), j.planOfTrust())
 }
 

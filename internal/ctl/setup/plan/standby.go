@@ -91,6 +91,9 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 	s.REST, s.Raft = theirs.REST, theirs.Raft
 	if c.Backups.Stanza = ""; f.sharesRepository(*c) {
 		c.Backups.Stanza = f.cluster.Stanza()
+		if own.S3KeyID == theirs.S3KeyID && own.S3Key == theirs.S3Key { // a copy would miss the next change
+			own.S3KeyID, own.S3Key = "", ""
+		}
 		s.S3KeyID, s.S3Key = cmp.Or(s.S3KeyID, theirs.S3KeyID), cmp.Or(s.S3Key, theirs.S3Key)
 	}
 	return s, cmp.Or(f.checkDistinct(*c), f.checkRepositoryOptions(dir, *c))

@@ -19,6 +19,7 @@ var (
 	sizeParameter    = regexp.MustCompile(`^(\w*work_mem|(shared|temp|wal)_buffers|effective_cache_size|(min|max)_wal_size)$`)
 	managedOption    = regexp.MustCompile(`^(stanza|(pg|db)\d*-.*|repo1?-(type|path|host|s3-(bucket|region|endpoint|key|key-secret)))$`)
 	retentionOption  = regexp.MustCompile(`^repo\d+-retention-(full|diff|archive)$`)
+	repositoryOption = regexp.MustCompile(`(^|-)(retention|cipher)-`)
 	count            = regexp.MustCompile(`^[1-9]\d{0,6}$`)
 	ruleField        = regexp.MustCompile(`#.*|(?:"[^"]*"|,\s*|[^\s"#])+`)
 	rejectsAll       = regexp.MustCompile(`^host(ssl)? all all (all|\S+/0) reject$`)
@@ -40,6 +41,8 @@ func (c Cluster) checkSettings() (err error) {
 			switch {
 			case h.Witness:
 				why = "has no effect on a witness"
+			case h.Name != "" && v.Section == PgBackRest && repositoryOption.MatchString(v.Name):
+				why = "must be at the left margin: all members share the repository, and the others would delete or damage its backups"
 			case !repeats && i > 0 && all[i-1].Key() == v.Key():
 				why = "takes one value: write a list as one text with commas"
 			case c.Backups.To == "" && slices.Contains([]string{PgBackRest, Timer, Backup}, v.Section):
