@@ -50,7 +50,7 @@ func (w *watch) close() {
 // if maintenance mode keeps the agent from getting there.
 func (w *watch) await(ctx context.Context) (ready bool, err error) {
 	j := w.join
-	for fine := time.Now(); ; {
+	for p := (patience{fine: time.Now()}); ; {
 		if unitProperty(ctx, j.unit(), "MainPID") != w.pid && ctx.Err() == nil {
 			return false, j.withLog(ctx, fmt.Errorf("%s has ended", j.unit()))
 		}
@@ -67,9 +67,7 @@ func (w *watch) await(ctx context.Context) (ready bool, err error) {
 		case errors.Is(trouble, errPaused):
 			j.app.Errorf("Warning: %s neither leads nor streams, and %v.\n", j.For, trouble)
 			return false, nil
-		case trouble == nil:
-			fine = time.Now()
-		case time.Since(fine) > troubleWait:
+		case p.endsWith(trouble, time.Now()):
 			return false, j.withLog(ctx, trouble)
 		}
 		if err := session.Wait(ctx, pollEvery); err != nil {
@@ -77,6 +75,24 @@ func (w *watch) await(ctx context.Context) (ready bool, err error) {
 			return false, err
 		}
 	}
+}
+
+// failedAttempt is a trouble that the agent reports only between its attempts.
+type failedAttempt struct{ error }
+
+// patience has the last moment without trouble, and the first one with a failedAttempt.
+type patience struct{ fine, failing time.Time }
+
+// endsWith reports whether a trouble has lasted too long. Another attempt that fails too doesn't interrupt it.
+func (p *patience) endsWith(trouble error, now time.Time) bool {
+	failed := errors.As(trouble, new(failedAttempt))
+	switch {
+	case trouble == nil:
+		p.fine = now
+	case failed && p.failing.IsZero():
+		p.failing = now
+	}
+	return now.Sub(p.fine) > troubleWait || failed && now.Sub(p.failing) > troubleWait
 }
 
 func (w *watch) view(ctx context.Context) (events.ClusterView, error) {
@@ -142,7 +158,11 @@ func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) er
 	case r.Rules.Paused && !r.Answers && r.Phase != fsm.Cloning:
 		return errPaused
 	case r.Trouble.Code != "":
-		return fmt.Errorf("%s %s. %s", r.Doing, strings.TrimSuffix(cmp.Or(r.Trouble.Cause, r.Reason), "."), r.Trouble.Remedy)
+		err := fmt.Errorf("%s %s. %s", r.Doing, strings.TrimSuffix(cmp.Or(r.Trouble.Cause, r.Reason), "."), r.Trouble.Remedy)
+		if r.Trouble.Code == health.OperationFailing {
+			return failedAttempt{err}
+		}
+		return err
 	case view.Initialize.Version != 0 && view.Initialize.SystemID == "":
 		return nil
 	case r.Standstill != "" || r.Phase == fsm.Following && !r.Streaming && r.Replayed == replayed:
