@@ -108,7 +108,7 @@ config:
 # The time for a switchover and a clean shutdown, after which a pod is killed.
 terminationGracePeriodSeconds: 120
 
-# The user must be the image's postgres.
+# Any user but root will do. On OpenShift, set runAsUser, runAsGroup and fsGroup to null, so that the platform picks them.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 999

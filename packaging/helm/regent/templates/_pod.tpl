@@ -12,6 +12,9 @@ tmp: {path: /tmp, source: {emptyDir: {}}}
 shm: {path: /dev/shm, source: {emptyDir: {medium: Memory}}}
 # This has the files that the script start makes from Secrets.
 private: {path: /var/run/regent, source: {emptyDir: {medium: Memory}}}
+{{- if include "regent.namesUser" . }}
+regent-user: {path: /etc/passwd, subPath: passwd, source: {emptyDir: {}}}
+{{- end }}
 {{- $secrets := dict "tls" (include "regent.tlsSecret" .) }}
 {{- if .Values.application.database }}
   {{- $_ := .Values.application.existingSecret | default (print .Release.Name "-app") | set $secrets "application" }}
@@ -78,7 +81,7 @@ securityContext:
   capabilities: {drop: [ALL]}
 volumeMounts:
   {{- range $name, $volume := include "regent.volumes" . | fromYaml }}
-  - {name: {{ $name }}, mountPath: {{ $volume.path }}{{ if hasPrefix "/etc/" $volume.path }}, readOnly: true{{ end }}}
+  - {name: {{ $name }}, mountPath: {{ $volume.path }}{{ with $volume.subPath }}, subPath: {{ . }}{{ end }}{{ if hasPrefix "/etc/" $volume.path }}, readOnly: true{{ end }}}
   {{- end }}
   {{- range .Values.extraVolumeMounts }}
   - {{ toJson . }}

@@ -22,7 +22,7 @@ spec:
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
       securityContext: {{ toJson .Values.podSecurityContext }}
-      {{- range $key := list "imagePullSecrets" "tolerations" "nodeSelector" "priorityClassName" "topologySpreadConstraints" "initContainers" }}
+      {{- range $key := list "imagePullSecrets" "tolerations" "nodeSelector" "priorityClassName" "topologySpreadConstraints" }}
       {{- with get $.Values $key }}
       {{ $key }}: {{ toJson . }}
       {{- end }}
@@ -47,6 +47,9 @@ spec:
                 labelSelector:
                   matchLabels: {{- include "regent.podLabels" . | nindent 20 }}
         {{- end }}
+      {{- with include "regent.initContainers" . | fromJsonArray }}
+      initContainers: {{ toJson . }}
+      {{- end }}
       containers:
         - name: regent
           command: [/bin/bash, /etc/regent/start, /usr/bin/regent, agent, /etc/regent/patroni.yml]

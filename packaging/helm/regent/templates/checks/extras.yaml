@@ -9,7 +9,7 @@
 {{- end }}
 
 {{- $volumes := include "regent.volumes" . | fromYaml }}
-{{- $taken := dict "variable" list "volume" (keys $volumes) "container" (list "regent" "backup") }}
+{{- $taken := dict "variable" list "volume" (keys $volumes) "container" (list "regent" "backup" "regent-user") }}
 {{- range include "regent.env" . | fromYamlArray }}{{ $_ := append $taken.variable .name | set $taken "variable" }}{{ end }}
 {{- range $value, $kind := dict "extraEnv" "variable" "extraVolumes" "volume" "sidecars" "container" "initContainers" "container" }}
   {{- range get $.Values $value | default list }}
