@@ -17,6 +17,9 @@ func carryPage() {
 	if page, err := os.ReadFile("../docs/large-databases.md"); err == nil {
 		_ = os.Setenv(pageEnv, string(page)) // the test fails without it
 	}
+	if script, err := os.ReadFile("../packaging/helm/regent/files/generated/create-database.sql"); err == nil {
+		_ = os.Setenv(scriptEnv, string(script))
+	}
 }
 
 func TestTheManualsRecipePrewarmsASuccessor(t *testing.T) {
@@ -30,7 +33,7 @@ func TestTheManualsRecipePrewarmsASuccessor(t *testing.T) {
 	a.stop()
 	a.startPrimary().sql(`SELECT v FROM "Hot one" WHERE id < 200 OR id IN (1000, 4000); TABLE scratch`)
 	b := replicaOf(t, "b", a)
-	const cached = `SELECT relname, relblocknumber FROM pg_buffercache JOIN pg_class USING (relfilenode)
+	const cached = `SELECT relname, relblocknumber FROM warm.pg_buffercache JOIN pg_class USING (relfilenode)
 		WHERE relname ~ '^(Hot|cold)' AND relforknumber = 0 ORDER BY 1, 2`
 	before := ""
 	for i, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(os.Getenv(pageEnv), -1) {

@@ -152,7 +152,7 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 		if standby.Member != "" {
 			return holder, fmt.Sprintf("Make %s stream again. If it is gone for good: `regent remove --member %[1]s`.", standby.Member)
 		}
-		return holder, fmt.Sprintf("Let its consumer catch up, or run `SELECT pg_drop_replication_slot(%s)` there. "+
+		return holder, fmt.Sprintf("Let its consumer catch up, or run `SELECT pg_catalog.pg_drop_replication_slot(%s)` there. "+
 			"Remove a permanent slot with `regent edit-config` instead.", quoted)
 	case events.HeldByFeedback:
 		if standby.Readiness != nil && standby.Readiness.Ages != nil && hops > 0 {
@@ -165,7 +165,7 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 			"On that standby, end the oldest query, drop unused slots, and check that replay advances."
 	default:
 		return fmt.Sprintf("a long transaction of process %s on %s", h.Name, on.Member),
-			fmt.Sprintf("End it, or run `SELECT pg_terminate_backend(%s)` there.", h.Name)
+			fmt.Sprintf("End it, or run `SELECT pg_catalog.pg_terminate_backend(%s)` there.", h.Name)
 	}
 }
 

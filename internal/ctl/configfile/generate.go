@@ -113,6 +113,8 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 		return fmt.Errorf("read --dsn: %w", err)
 	}
 	cfg.Database = cmp.Or(cfg.Database, "postgres") // libpq's default is the user's name, which is seldom a database
+	// The database's owner may have set these, to have its own functions and operators run as the superuser.
+	cfg.RuntimeParams["role"], cfg.RuntimeParams["search_path"] = "none", "pg_catalog"
 	conn, err := connect(ctx, cfg)
 	var refused *pgconn.PgError
 	if cfg.Password == "" && errors.As(err, &refused) && strings.HasPrefix(refused.Code, "28") { // the SQLSTATE class of failed authorization

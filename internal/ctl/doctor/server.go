@@ -119,7 +119,7 @@ func (e *exam) release(on events.NodeName, slot string) string {
 	case slices.Contains(e.view.Status.RetainSlots, slot):
 		return "bring that member back, or take it out: regent remove --member NAME"
 	}
-	return "start its reader, or drop it: regent query -m " + string(on) + ` -c "SELECT pg_drop_replication_slot('` + slot + `')"`
+	return "start its reader, or drop it: regent query -m " + string(on) + ` -c "SELECT pg_catalog.pg_drop_replication_slot('` + slot + `')"`
 }
 
 func (e *exam) archiving() string {

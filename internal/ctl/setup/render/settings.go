@@ -103,5 +103,7 @@ func WithFormerComments(text []byte) []byte {
 		"Change them in cluster.yml.", "To set one with `regent edit-config`, delete it here first.",
 		"`regent join` from cluster.yml.", "`regent join`, which never overwrites your changes.",
 		"# Set options there, below pgbackrest.", "# Keep the options of the repository the same on all members.",
+		"-- The application may own this database. None of its functions, operators or settings may act for the superuser.\n"+
+			"SET ROLE NONE;\nSET search_path = pg_catalog;\n", "",
 	).Replace(string(text)))
 }
