@@ -50,7 +50,7 @@ func (w *watch) close() {
 // if maintenance mode keeps the agent from getting there.
 func (w *watch) await(ctx context.Context) (ready bool, err error) {
 	j := w.join
-	for p := (patience{fine: time.Now()}); ; {
+	for p := (troubleTimeout{fine: time.Now()}); ; {
 		if unitProperty(ctx, j.unit(), "MainPID") != w.pid && ctx.Err() == nil {
 			return false, j.withLog(ctx, fmt.Errorf("%s has ended", j.unit()))
 		}
@@ -80,11 +80,11 @@ func (w *watch) await(ctx context.Context) (ready bool, err error) {
 // failedAttempt is a trouble that the agent reports only between its attempts.
 type failedAttempt struct{ error }
 
-// patience has the last moment without trouble, and the first one with a failedAttempt.
-type patience struct{ fine, failing time.Time }
+// troubleTimeout has the last moment without trouble, and the first one with a failedAttempt.
+type troubleTimeout struct{ fine, failing time.Time }
 
 // endsWith reports whether a trouble has lasted too long. Another attempt that fails too doesn't interrupt it.
-func (p *patience) endsWith(trouble error, now time.Time) bool {
+func (p *troubleTimeout) endsWith(trouble error, now time.Time) bool {
 	failed := errors.As(trouble, new(failedAttempt))
 	switch {
 	case trouble == nil:

@@ -13,7 +13,7 @@ func TestAttemptsThatKeepFailingEndTheWait(t *testing.T) {
 	failure := troubleOf(health.Report{Trouble: health.Trouble{Code: health.OperationFailing}}, events.ClusterView{}, 0)
 	for repairedAt, want := range map[int]int{60: 0, 600: 76} {
 		begun, ended := time.Now(), 0
-		p := patience{fine: begun}
+		p := troubleTimeout{fine: begun}
 		for second := 0; second < 600 && ended == 0; second++ {
 			trouble := failure
 			if second%60 == 59 || second >= repairedAt {

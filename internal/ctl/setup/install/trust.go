@@ -50,6 +50,11 @@ func (j *join) checkTrust(ctx context.Context) error {
 	lost := j.lostToAuthority(ctx)
 	if j.changes(`^(raft\.password|regent\.raft\.accept_password)$`) {
 		lost = append(lost, document.Without(j.voters.now, j.voters.next)...)
+		for _, h := range j.Cluster.Hosts {
+			if h.Name != j.For && j.voters.asked && !slices.Contains(slices.Concat(j.voters.now, j.voters.next), h.Name) {
+				j.app.Errorf("Warning: the store's server on %s does not answer, so its passwords were not checked. Join there too.\n", h.Name)
+			}
+		}
 	}
 	if len(lost) == 0 {
 		return nil
@@ -68,7 +73,10 @@ func (j *join) planOfTrust() string {
 }
 
 // voters has the other servers of the embedded store that answer to the host's passwords, and to the archive's.
-type voters struct{ now, next []string }
+type voters struct {
+	asked     bool
+	now, next []string
+}
 
 // askVoters asks only if those passwords differ.
 func (j *join) askVoters(ctx context.Context) (v voters) {
@@ -78,7 +86,7 @@ func (j *join) askVoters(ctx context.Context) (v voters) {
 		c.Raft.Password.Reveal() == j.Secrets.Raft && c.Raft.AcceptPassword.Reveal() == j.Secrets.RaftAccepted {
 		return v
 	}
-	v.now = j.answering(ctx, c)
+	v.asked, v.now = true, j.answering(ctx, c)
 	c.Raft.Password, c.Raft.AcceptPassword = config.NewSecret(j.Secrets.Raft), config.NewSecret(j.Secrets.RaftAccepted)
 	v.next = j.answering(ctx, c)
 	return v

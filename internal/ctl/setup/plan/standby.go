@@ -68,14 +68,15 @@ func resolve(dir, path string) string {
 	return absolute
 }
 
-// copyInto gives a new description all options and shared settings of the first cluster, except for its hosts and its DCS.
+// copyInto gives a new plan all options and shared settings of the first cluster, except for its hosts, its DCS and the
+// authority's key.
 func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 	name, id := c.Name, c.ID
 	*c, *s = f.cluster, spec.Secrets{}
 	c.Name, c.ID, c.Hosts, c.Etcd, c.Consul, c.AuthorityKey = name, id, nil, nil, "", ""
 }
 
-// link records the first cluster in the description, and returns the secrets with that cluster's. own loses its copies of those.
+// link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.
 func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.Secrets, error) {
 	if err := f.checkSameTrust(dir, *c, *own); err != nil {
 		return *own, err
