@@ -78,3 +78,26 @@ type Param struct {
 	Key   string
 	Value string
 }
+
+// Login returns the credentials as pgmgr takes them, with the secrets revealed.
+func (c Credentials) Login() pgmgr.Credentials {
+	return pgmgr.Credentials{
+		Username: c.Username, Password: c.Password.Reveal(),
+		SSLMode: c.SSLMode, SSLCert: c.SSLCert, SSLKey: c.SSLKey, SSLPassword: c.SSLPassword.Reveal(),
+		SSLRootCert: c.SSLRootCert, SSLCRL: c.SSLCRL, SSLCRLDir: c.SSLCRLDir,
+		GSSEncMode: c.GSSEncMode, ChannelBinding: c.ChannelBinding, SSLNegotiation: c.SSLNegotiation,
+	}
+}
+
+// ForInspection returns what pgmgr.Inspect needs to log in as the agent does.
+func (p Postgres) ForInspection() pgmgr.Config {
+	cfg := pgmgr.Config{
+		DataDir: p.DataDir, ListenAddresses: p.ListenAddresses, Port: p.Port, UseUnixSocket: p.UseUnixSocket, Database: p.Database,
+		Parameters: p.Parameters, ConnectHost: p.ConnectAddress.Host, Superuser: p.Superuser.Login(),
+	}
+	cfg.Superuser.Krb = p.KrbSrvName
+	if !p.UseUnixSocket {
+		cfg.LocalHost = p.LocalHost
+	}
+	return cfg
+}

@@ -51,20 +51,8 @@ func (j *job) dynamic() []byte {
 func (j *job) askServer(ctx context.Context) (s server, err error) {
 	d, _ := config.ParseDynamic(j.dynamic()) // invalid values get their defaults, as in the agent
 	set, _ := config.Effective(j.config, d, 0)
-	pg, who := set.Postgres, set.Postgres.Superuser
-	cfg := pgmgr.Config{
-		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database,
-		Parameters: pg.Parameters, ConnectHost: pg.ConnectAddress.Host,
-		Superuser: pgmgr.Credentials{
-			Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode, SSLCert: who.SSLCert, SSLKey: who.SSLKey,
-			SSLPassword: who.SSLPassword.Reveal(), SSLRootCert: who.SSLRootCert, SSLCRL: who.SSLCRL, SSLCRLDir: who.SSLCRLDir,
-			GSSEncMode: who.GSSEncMode, ChannelBinding: who.ChannelBinding, SSLNegotiation: who.SSLNegotiation, Krb: pg.KrbSrvName,
-		},
-	}
-	if !pg.UseUnixSocket {
-		cfg.LocalHost = pg.LocalHost
-	}
-	if me, err := user.Current(); err == nil && who.Username == "" {
+	cfg := set.Postgres.ForInspection()
+	if me, err := user.Current(); err == nil && set.Postgres.Superuser.Username == "" {
 		cfg.Superuser.Username = me.Username
 	}
 	ctx, cancel := context.WithTimeout(ctx, askWithin)

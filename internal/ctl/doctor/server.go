@@ -42,22 +42,10 @@ func (f *facts) askServer(ctx context.Context, m *member) (r serverReport, err e
 
 // query runs SQL that returns JSON on a member, as the superuser.
 func (f *facts) query(ctx context.Context, m *member, sql string, into any) error {
-	pg, who := f.postgres, f.postgres.Superuser
-	cfg := pgmgr.Config{
-		DataDir: pg.DataDir, ListenAddresses: pg.ListenAddresses, Port: pg.Port, UseUnixSocket: pg.UseUnixSocket, Database: pg.Database,
-		Parameters: pg.Parameters, ConnectHost: pg.ConnectAddress.Host,
-		Superuser: pgmgr.Credentials{
-			Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
-			SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLPassword: who.SSLPassword.Reveal(), SSLRootCert: who.SSLRootCert,
-		},
-	}
-	if !pg.UseUnixSocket {
-		cfg.LocalHost = pg.LocalHost
-	}
 	var at *events.Upstream
 	switch published, ok := m.Upstream(); {
 	case m.local:
-	case who.Username == "":
+	case f.postgres.Superuser.Username == "":
 		return errors.New("the file names no superuser")
 	case !ok:
 		return errors.New("it publishes no address")
@@ -66,7 +54,7 @@ func (f *facts) query(ctx context.Context, m *member, sql string, into any) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	text, err := pgmgr.Inspect(ctx, cfg, at, sql)
+	text, err := pgmgr.Inspect(ctx, f.postgres.ForInspection(), at, sql)
 	if err == nil {
 		err = json.Unmarshal([]byte(text), into)
 	}

@@ -102,7 +102,7 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		Scope: local.Scope, Name: string(local.Name),
 		ListenAddresses: local.Postgres.ListenAddresses, Port: local.Postgres.Port, ConnectHost: local.Postgres.ConnectAddress.Host,
 		UseUnixSocket: p.UseUnixSocket, UseUnixSocketRepl: p.UseUnixSocketRepl, Database: p.Database,
-		Superuser: credentials(p.Superuser), Replication: credentials(p.Replication),
+		Superuser: p.Superuser.Login(), Replication: p.Replication.Login(),
 		Primary: p.Primary, Replica: p.Replica,
 		Parameters: params, PgHBA: p.PgHBA, PgIdent: p.PgIdent, BootstrapHBA: local.Bootstrap.PgHBA,
 		CustomConf: p.CustomConf, RecoveryConf: p.RecoveryConf,
@@ -121,7 +121,7 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		out.LocalHost = local.Postgres.LocalHost
 	}
 	if p.HasRewind {
-		out.Rewind = credentials(p.Rewind)
+		out.Rewind = p.Rewind.Login()
 	}
 	if out.Superuser.Username == "" {
 		out.Superuser.Username = systemUser()
@@ -140,13 +140,4 @@ func systemUser() string {
 		return "" // an empty name is rejected later if it is needed
 	}
 	return u.Username
-}
-
-func credentials(c config.Credentials) pgmgr.Credentials {
-	return pgmgr.Credentials{
-		Username: c.Username, Password: c.Password.Reveal(),
-		SSLMode: c.SSLMode, SSLCert: c.SSLCert, SSLKey: c.SSLKey, SSLPassword: c.SSLPassword.Reveal(),
-		SSLRootCert: c.SSLRootCert, SSLCRL: c.SSLCRL, SSLCRLDir: c.SSLCRLDir,
-		GSSEncMode: c.GSSEncMode, ChannelBinding: c.ChannelBinding, SSLNegotiation: c.SSLNegotiation,
-	}
 }

@@ -141,11 +141,7 @@ func plannedOn(ctx context.Context, c *config.Config, m events.Member) (p render
 
 // askPostgres returns one value from a member's server, as the superuser.
 func askPostgres(ctx context.Context, c *config.Config, at events.Upstream, sql string) (string, error) {
-	who := c.Postgres.Superuser
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	return pgmgr.Inspect(ctx, pgmgr.Config{Database: c.Postgres.Database, Superuser: pgmgr.Credentials{
-		Username: who.Username, Password: who.Password.Reveal(), SSLMode: who.SSLMode,
-		SSLCert: who.SSLCert, SSLKey: who.SSLKey, SSLRootCert: who.SSLRootCert,
-	}}, &at, sql)
+	return pgmgr.Inspect(ctx, c.Postgres.ForInspection(), &at, sql)
 }
