@@ -55,6 +55,14 @@ func TestBootstrapFromAnEmptyFolder(t *testing.T) {
 	if got := a.sql(`SELECT has_function_privilege('Rewind', 'pg_read_binary_file(text, bigint, bigint, boolean)', 'execute')`); got != "t" {
 		t.Error("the rewind user can't read files")
 	}
+	renewed := Credentials{Username: "Rewind", Password: "w4-new"}
+	for _, want := range []int{1, 0} { // only a role that has another password is changed
+		if changed, err := a.SetPasswords(a.ctx(), a.config().Superuser, a.config().Replication, renewed); err != nil || len(changed) != want {
+			t.Errorf("SetPasswords has changed %v, want %d: %v", changed, want, err)
+		}
+	}
+	_, err := a.SetPasswords(a.ctx(), a.config().Rewind)
+	a.must("set the password back", err)
 	a.wantNoSecrets()
 
 	b := secured(t, "b")

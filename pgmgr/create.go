@@ -28,6 +28,11 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 // PostBootstrap prepares the running primary of a new cluster for its members.
 func (m *Manager) PostBootstrap(ctx context.Context) error { return m.create.PostBootstrap(ctx) }
 
+// SetPasswords gives existing roles of the running primary these passwords, and returns the roles that had another.
+func (m *Manager) SetPasswords(ctx context.Context, logins ...Credentials) (changed []string, err error) {
+	return m.create.SetPasswords(ctx, logins...)
+}
+
 // Seed fills an empty data directory from the remote, with the standby cluster's methods.
 func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
 	return m.create.Seed(ctx, remote, cluster)

@@ -73,7 +73,7 @@ func decodeConfig(source string, root *yamltree.Node, displacedRunDir string) *C
 	c.Etcd3 = decodeEtcd3(root.Get("etcd3"))
 	c.Consul = decodeConsul(root.Get("consul"))
 	c.Kubernetes = decodeKubernetes(root.Get("kubernetes"), str(root.Get("namespace"), ""))
-	c.Bootstrap = decodeBootstrap(root.Get("bootstrap"))
+	c.Bootstrap = decodeBootstrap(root)
 	c.Watchdog = decodeWatchdog(root.Get("watchdog"))
 	c.Tags = decodeTags(root.Get("tags"))
 	for _, name := range storeNames() {
@@ -118,7 +118,8 @@ func decodeRaft(root *yamltree.Node, runDir string) Raft {
 	return r
 }
 
-func decodeBootstrap(t *yamltree.Node) Bootstrap {
+func decodeBootstrap(root *yamltree.Node) Bootstrap {
+	t := root.Get("bootstrap")
 	b := Bootstrap{
 		Present:       t != nil,
 		DCS:           []byte("{}"),
@@ -127,7 +128,7 @@ func decodeBootstrap(t *yamltree.Node) Bootstrap {
 		PostBootstrap: str(t.Get("post_bootstrap"), ""),
 		Users:         decodeUsers(t.Get("users")),
 	}
-	if dcs := t.Get("dcs"); dcs != nil && dcs.Kind == yamltree.Map {
+	if dcs := firstDynamic(root); dcs != nil {
 		b.DCS = dcs.JSON()
 	}
 	options, _ := readOptions(t.Get("initdb"))

@@ -74,6 +74,8 @@ func dynamicKeys() []key {
 				"An isolated former primary then accepts connections beside its successor until its lease ends."},
 		{path: "regent.site_cascade", typ: tBool, def: "false", doc: "In each [site](../sites.md) other than the primary's, " +
 			"standbys that are not synchronous stream from one member of their own site. That saves traffic between the sites."},
+		{path: declaredRecord, typ: tFree, doc: "What `regent.container.dynamic` has last set, and the values that this replaced. " +
+			"If you remove it, the next agent that starts applies its whole declaration again."},
 		{
 			path: "regent.move", typ: tFree,
 			doc: "The state of a DCS migration, written by `regent dcs move`. Editing the configuration does not change or remove it.",

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,6 +45,13 @@ func load(path string, environ []string) (*Config, error) {
 			return Parse(configurationVariable, []byte(text))
 		}
 		root, source = yamltree.NewMap(yamltree.Pos{}), "the environment"
+	}
+	if dir := str(root.At(containerSection+".passwords_dir"), ""); dir != "" {
+		mounted, err := MountedPasswords(dir)
+		if err != nil {
+			return nil, fmt.Errorf("read regent.container.passwords_dir: %w", err)
+		}
+		maps.Copy(vars, mounted)
 	}
 	env, envProblems := environmentTree(vars)
 	root = root.Clone()

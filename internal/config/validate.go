@@ -41,6 +41,7 @@ func Validate(c *Config, s Support) []Problem {
 	} else if !dcs.IsNull() {
 		v.add(Warning, "bootstrap.dcs", "is "+dcs.Kind.String()+", not a mapping; it is ignored", "write `key: value` lines below it")
 	}
+	v.append(checkDeclared(c.root)...)
 	v.append(checkLocalParameters(c.root.Get("postgresql"))...)
 	v.append(checkTags(c.root.Get("tags"))...)
 	v.logins()

@@ -87,7 +87,9 @@ type daemon struct {
 	servers *readiness.StoreChecker
 	backups *backups.Tracker
 	certs   readiness.Certificates
-	mounted *container.Certificate // nil without regent.container.tls_dir
+
+	mounted  *container.Certificate // nil without regent.container.tls_dir
+	declared *container.Declaration // nil without regent.container.dynamic
 
 	newcomer atomic.Bool // this member did not exist before this start
 }
@@ -333,6 +335,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		d.log.Info("the agent was asked to end before it began; nothing was touched")
 		return a, nil
 	}
+	d.declare(ctx, twin.done)
 	d.ready, d.servers = readiness.New(d.pg, a.Snapshot, d.log), readiness.NewStoreChecker(d.store, a.Snapshot)
 	d.certs.Served, d.certs.Witnesses = d.pg.ServedTLS, func() []health.StoreVoter { return d.witnesses(a.Snapshot()) }
 	server, err := d.listen(a, meter, book)
@@ -376,9 +379,7 @@ func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agen
 	parts.Go(func() { d.servers.Run(ctx) })
 	d.backups.Watch(backups.Member{Name: local.Name, DataDir: local.Postgres.DataDir, Store: d.store})
 	parts.Go(func() { d.backups.Run(ctx) })
-	if d.mounted != nil {
-		parts.Go(func() { d.mounted.Follow(ctx, func() error { return d.reload(a) }) })
-	}
+	d.followContainer(ctx, parts, a, local)
 	parts.Go(func() {
 		if err := d.journal.Run(ctx); err != nil {
 			d.log.Error("the journal ended", "err", err)

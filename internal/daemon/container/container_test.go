@@ -2,6 +2,7 @@ package container
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -13,6 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/mem"
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/tlsconf/tlstest"
 )
@@ -113,5 +117,62 @@ func TestOnlyAUsableCertificateIsTakenUp(t *testing.T) {
 		if strings.Count(log.String(), "does not match") != 1 {
 			t.Errorf("the mismatch must be logged once:\n%s", &log)
 		}
+	})
+}
+
+func TestAPrimaryChangesTheRolesBeforeItsAgentUsesNewPasswords(t *testing.T) {
+	dir := t.TempDir()
+	var did []string
+	var term uint64 // 0 on a standby
+	var refusal error
+	used := "first"
+	p := Passwords{Dir: dir, Log: slog.New(slog.DiscardHandler),
+		Term:     func() (uint64, bool) { return term, term > 0 },
+		SetRoles: func(context.Context) ([]string, error) { did = append(did, "roles"); return nil, refusal },
+		InUse:    func(mounted map[string]string) bool { return mounted["SUPERUSER_PASSWORD"] == used },
+		Reload:   func() error { did, used = append(did, "reload"), read(t, dir+"/superuser-password"); return nil },
+	}
+	for i, step := range []struct {
+		password string
+		term     uint64
+		refusal  error
+		want     string
+	}{
+		{"first", 0, nil, ""}, {"second", 0, nil, "reload"}, {"second", 1, nil, "roles"}, {"second", 1, nil, ""},
+		{"third", 1, io.EOF, "roles"}, {"third", 1, nil, "roles reload"}, {"third", 3, nil, "roles"},
+	} {
+		write(t, dir+"/superuser-password", step.password)
+		did, term, refusal = nil, step.term, step.refusal
+		if err := p.follow(t.Context()); !errors.Is(err, refusal) || strings.Join(did, " ") != step.want {
+			t.Errorf("step %d: %v, %v; want %q", i, did, err, step.want)
+		}
+	}
+}
+
+func TestADeclarationWaitsForTheConfigurationAndIsAppliedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := mem.New(func() events.Instant { return 1 }).Client("a")
+		put := func(text string) {
+			if _, err := store.Commit(t.Context(), dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, []byte(text))}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want := func(prefix string) {
+			t.Helper()
+			pass(t, 2*declareRetry)
+			if v, err := store.View(t.Context(), dcs.Linearizable); err != nil || !strings.HasPrefix(string(dcs.Decode(v).Config.Raw), prefix) {
+				t.Errorf("the store has %s, want %s: %v", dcs.Decode(v).Config.Raw, prefix, err)
+			}
+		}
+		d := Declaration{Values: []byte(`{"ttl":4}`), Store: store, Log: slog.New(slog.DiscardHandler)}
+		d.Try(t.Context())
+		go d.Finish(t.Context())
+		put(`{"loop_wait":1}`)
+		want(`{"loop_wait":1,"ttl":4,`)
+		put(`{"failsafe_mode":true}`)
+		want(`{"failsafe_mode":true}`)
+		d = Declaration{Values: d.Values, Store: store, Log: d.Log}
+		d.Try(t.Context()) // failsafe mode needs a longer ttl
+		want(`{"failsafe_mode":true}`)
 	})
 }
