@@ -19,6 +19,7 @@ import (
 type release struct {
 	*cluster
 	members  int
+	user     string
 	password string
 	sslmode  string
 	origin   time.Time
@@ -44,7 +45,14 @@ func (c *cluster) connect(password string) *release {
 
 func (c *cluster) connectWith(password, sslmode string) *release {
 	c.Helper()
-	r := &release{cluster: c, members: 3, password: password, sslmode: sslmode, origin: time.Now(), watchers: map[string]*workload.Watcher{}}
+	return c.connectAs("postgres", password, sslmode)
+}
+
+func (c *cluster) connectAs(user, password, sslmode string) *release {
+	c.Helper()
+	r := &release{
+		cluster: c, members: 3, user: user, password: password, sslmode: sslmode, origin: time.Now(), watchers: map[string]*workload.Watcher{},
+	}
 	r.writer = workload.NewWriter(workload.WriterConfig{
 		DSN: r.dsn("127.0.0.1"), Dial: r.dialService, Origin: r.origin, Every: 20 * time.Millisecond, Pause: 100 * time.Millisecond,
 	})
@@ -55,7 +63,7 @@ func (c *cluster) connectWith(password, sslmode string) *release {
 }
 
 func (r *release) dsn(address string) string {
-	return "postgres://postgres:" + r.password + "@" + address + "/postgres?connect_timeout=2&sslmode=" + r.sslmode
+	return "postgres://" + r.user + ":" + r.password + "@" + address + "/postgres?connect_timeout=2&sslmode=" + r.sslmode
 }
 
 func (r *release) dialService(ctx context.Context, network, _ string) (net.Conn, error) {

@@ -11,10 +11,14 @@ import (
 )
 
 // blocks returns the fenced blocks of docs/helm.md in that language.
-func (c *cluster) blocks(language string) (all []string) {
+func (c *cluster) blocks(language string) []string {
 	page, err := os.ReadFile(filepath.Join(c.dir, "docs/helm.md"))
 	c.must(err)
-	for _, found := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	return fenced(string(page), language)
+}
+
+func fenced(text, language string) (all []string) {
+	for _, found := range regexp.MustCompile("(?s)```"+language+"\n(.*?)```").FindAllStringSubmatch(text, -1) {
 		all = append(all, found[1])
 	}
 	return all
@@ -108,7 +112,6 @@ func TestThePageIsFollowed(t *testing.T) {
 		c.says("kubectl logs "+primary.Name, "the method has finished.*pgbackrest")
 	})
 	c.asApplication("INSERT INTO orders VALUES ('after the failover')")
-	r.step("the release is changed", func(*kubelet.Pod, []*kubelet.Pod) { next() })
 	r.step("the image gets the new version", func(*kubelet.Pod, []*kubelet.Pod) { next() })
 	r.step("PostgreSQL is upgraded", func(*kubelet.Pod, []*kubelet.Pod) { next(); next() })
 	c.says(listBackups, `(?s)\(17\).*full backup`)

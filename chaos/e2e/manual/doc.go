@@ -31,8 +31,8 @@
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.
 //
-// The commands of helm.md name no host. Package chaos/e2e/chart runs them. Package chaos/e2e/lostrows runs those of lost-rows.md,
-// and package pgmgr those of large-databases.md.
+// The commands of helm.md and helm-changes.md name no host. Package chaos/e2e/chart runs them. Package chaos/e2e/lostrows runs
+// those of lost-rows.md, and package pgmgr those of large-databases.md.
 //
 // A tour is a list of pages that one test follows. A new page needs a line in tours, such as "install PAGE".
 // PAGE#HEADING is the part of a page up to the next heading. A plain `go test` follows the first tours, and `make test-all`

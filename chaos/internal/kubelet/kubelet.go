@@ -87,6 +87,7 @@ func (k *Kubelet) Run(ctx context.Context) error {
 	if _, err := k.opt.API.Admin(ctx, http.MethodPost, "/api/v1/nodes", `{"metadata": {"name": "`+Node+`"}}`); err != nil {
 		return fmt.Errorf("register the node: %w", err)
 	}
+	defer k.unmountClaims()
 	var work sync.WaitGroup
 	defer work.Wait()
 	ctx, cancel := context.WithCancel(ctx)

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/procs"
 )
 
@@ -59,6 +58,8 @@ func (p *Pod) refreshVolumes(ctx context.Context) {
 		for _, v := range p.object.Spec.Volumes {
 			if b := p.volumes[v.Name]; b.ReadOnly {
 				_ = p.project(ctx, v, b.From) // the old files stay while their source can't be read
+			} else if v.PersistentVolumeClaim != nil {
+				_, _ = p.k.Volume(ctx, p.Namespace, v.PersistentVolumeClaim.ClaimName) // it may have grown
 			}
 		}
 	}
@@ -156,16 +157,6 @@ func swap(dir string, files map[string]file) error {
 		err = errors.Join(err, os.Symlink("..data/"+name, in(name)))
 	}
 	return errors.Join(err, unread)
-}
-
-// Volume returns the directory with the files of a claim that exists. A test may fill it before a pod uses it.
-func (k *Kubelet) Volume(ctx context.Context, namespace, name string) (string, error) {
-	var claim struct{ Metadata metadata }
-	if err := k.get(ctx, kube.Path(namespace, "persistentvolumeclaims", name), &claim); err != nil {
-		return "", err
-	}
-	dir := filepath.Join(k.opt.Dir, name+"-"+claim.Metadata.UID)
-	return dir, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o755)
 }
 
 // attach returns a claim's directory. With an fsGroup it makes all files writable for the group. It ignores

@@ -5,7 +5,7 @@ imagePullSecrets: []
 # The number of pods, including the primary: 1 to 9. Lower it by one at a time.
 members: 3
 
-# Each member's volume. An empty className means the default class. Neither can be changed by `helm upgrade`.
+# Each member's volume. An empty className means the default class. A later change takes the steps in docs/helm-changes.md.
 storage:
   size: 10Gi
   className: ""
@@ -14,7 +14,7 @@ storage:
 useEndpoints: false
 
 # A Secret with the keys superuser-password, replication-password and restapi-password. Without it, the chart generates one.
-# Set it if you deploy the output of `helm template`, as Argo CD does. Otherwise every run generates other passwords.
+# The members follow the Secret: when it changes, the roles get the new passwords.
 existingSecret: ""
 
 tls:
@@ -82,9 +82,13 @@ zones:
   # The label of a pod that names its site, such as topology.kubernetes.io/zone.
   siteLabel: ""
 
+# Settings of the dynamic configuration, such as postgresql.parameters.max_connections. An upgrade or rollback applies what
+# has changed here, and replaces the pods. Other settings stay as `regent edit-config` left them.
+dynamicConfig: {}
+
 # Each member's patroni.yml. The chart adds names, addresses, directories, passwords, the DCS, TLS and backups.
 config:
-  # This applies once, to a new cluster. Later, use `regent edit-config`.
+  # This applies once, to a new cluster. Later, use dynamicConfig.
   bootstrap:
     dcs:
       synchronous_mode: true
@@ -118,6 +122,7 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
+# Without requests, a node that is short of memory evicts these pods first.
 resources: {}
 tolerations: []
 # If this is empty, the members prefer different nodes.

@@ -21,6 +21,10 @@ postgresql:
   {{- end }}
   {{- end }}
   {{- end }}
+regent:
+  container:
+    passwords_dir: /etc/regent-secrets/passwords
+    dynamic: {{ .Values.dynamicConfig | default dict | toJson }}
 {{- if .Values.application.database }}
 bootstrap:
   {{- $own := .Values.config.bootstrap.post_bootstrap | default .Values.config.bootstrap.post_init | default "true" }}
@@ -30,7 +34,7 @@ bootstrap:
 
 {{/* patroni.yml. Later parts override earlier ones. */}}
 {{- define "regent.config" -}}
-{{- $config := fromYaml "regent: {reinit_if_wal_removed: true, container: {echo_postgres_log: true}}" }}
+{{- $config := fromYaml "regent: {reinit_if_wal_removed: true, limit_member_slots: true, container: {echo_postgres_log: true}}" }}
 {{- if .Values.backup.s3.bucket }}
   {{- $_ := .Files.Get "files/generated/backups.yaml" | replace "STANZA" .Release.Name | fromYaml | mergeOverwrite $config }}
 {{- end }}
@@ -59,6 +63,9 @@ bootstrap:
 {{- if .Values.application.database }}
   {{- $_ := tpl (.Files.Get "files/create-application") . | set $files "create-application" }}
   {{- $_ := .Files.Get "files/generated/create-database.sql" | set $files "create-database.sql" }}
+{{- end }}
+{{- if include "regent.unfilled" . }}
+  {{- $_ := tpl (.Files.Get "files/generate-passwords") . | set $files "generate-passwords" }}
 {{- end }}
 {{- toYaml $files }}
 {{- end }}

@@ -15,6 +15,9 @@ private: {path: /var/run/regent, source: {emptyDir: {medium: Memory}}}
 {{- if include "regent.namesUser" . }}
 regent-user: {path: /etc/passwd, subPath: passwd, source: {emptyDir: {}}}
 {{- end }}
+regent-passwords:
+  path: /etc/regent-secrets/passwords
+  source: {secret: {secretName: {{ include "regent.secret" . | quote }}, defaultMode: {{ ternary 0440 0444 $grouped }}}}
 {{- $secrets := dict "tls" (include "regent.tlsSecret" .) }}
 {{- if .Values.application.database }}
   {{- $_ := .Values.application.existingSecret | default (print .Release.Name "-app") | set $secrets "application" }}
@@ -48,6 +51,7 @@ regent-user: {path: /etc/passwd, subPath: passwd, source: {emptyDir: {}}}
 # An IPv6 address needs the brackets, and Regent drops them from an IPv4 address.
 - {name: PATRONI_POSTGRESQL_CONNECT_ADDRESS, value: "[$(POD_IP)]:5432"}
 - {name: PATRONI_RESTAPI_CONNECT_ADDRESS, value: "[$(POD_IP)]:8008"}
+# These are for scripts and older images. The agent prefers the mounted passwords, which follow the Secret.
 {{- range $login, $user := dict "superuser" "postgres" "replication" "replicator" "restapi" "operator" }}
 - {name: PATRONI_{{ upper $login }}_USERNAME, value: {{ $user }}}
 - name: PATRONI_{{ upper $login }}_PASSWORD

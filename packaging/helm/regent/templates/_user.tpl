@@ -13,7 +13,7 @@ The values may have dealt with this already, by their own file or by a map for t
 
 {{/* The pod's init containers, as JSON. The first writes that file, because a platform may pick the number only at admission. */}}
 {{- define "regent.initContainers" -}}
-{{- $all := .Values.initContainers | default list }}
+{{- $all := concat (include "regent.passwordsContainer" . | fromYamlArray) (.Values.initContainers | default list) }}
 {{- if include "regent.namesUser" . }}{{ $all = include "regent.userContainer" . | fromYaml | prepend $all }}{{ end }}
 {{- toJson $all }}
 {{- end }}

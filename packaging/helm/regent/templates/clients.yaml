@@ -58,26 +58,32 @@ data: {{ toJson $data }}
 
 {{- with .Values.application.database }}
   {{- $user := include "regent.applicationUser" $ }}
-  {{- $host := include "regent.serverName" $ }}
-  {{- $data := dict "host" $host "port" "5432" "dbname" . "username" $user }}
-  {{- $login := $user }}
-  {{- if not $.Values.application.existingSecret }}
-    {{- $password := lookup "v1" "Secret" $namespace (print $name "-app") | dig "data" "password" "" | b64dec | default (randAlphaNum 32) }}
-    {{- $_ := set $data "password" $password }}
-    {{- $login = print $user ":" (urlquery $password | replace "+" "%20") }}
-  {{- end }}
-  {{- $query := empty $tls | ternary "" (printf "?sslmode=verify-full&sslrootcert=/etc/regent-clients/%s/ca.crt" $name) }}
-  {{- $_ := printf "postgresql://%s@%s:5432/%s%s" $login $host . $query | set $data "uri" }}
-  {{- $_ := printf "postgresql://%s@%s-replicas:5432/%s%s" $login $name . $query | set $data "uri-reads" }}
+  {{- $data := dict "host" (include "regent.serverName" $) "port" "5432" "dbname" . "username" $user }}
   {{- with $authority }}{{ $_ := set $data "ca.crt" .Cert }}{{ end }}
+  {{- $old := lookup "v1" "Secret" $namespace (print $name "-app") }}
+  {{- if $.Values.application.existingSecret }}
+    {{- $_ := include "regent.uris" (dict "root" $ "login" $user) | fromYaml | merge $data }}
+  {{- else if include "regent.canRead" $ }}
+    {{- $password := dig "data" "password" "" $old | b64dec | default (randAlphaNum 32) }}
+    {{- $login := print $user ":" (urlquery $password | replace "+" "%20") }}
+    {{- $_ := include "regent.uris" (dict "root" $ "login" $login) | fromYaml | merge $data (dict "password" $password) }}
+  {{- end }}
+  {{- range $key, $value := $data }}{{ $_ := b64enc $value | set $data $key }}{{ end }}
+  {{- $annotations := include "regent.passwordAnnotations" $ | fromYaml }}
+  {{- $metadata := include "regent.metadata" (dict "root" $ "annotations" $annotations) | fromYaml }}
+
+  {{- /* A hook deletes the Secret before it creates it. So it runs only for a change, and keeps what others have added. */}}
+  {{- $current := not (empty $old) }}
+  {{- range $kind, $wanted := dict "labels" $metadata.labels "annotations" (omit $metadata.annotations "helm.sh/hook") "data" $data }}
+    {{- $has := eq $kind "data" | ternary $old $old.metadata | default dict | dig $kind dict }}
+    {{- range $key, $value := $wanted }}{{ $current = and $current (eq $value (get $has $key)) }}{{ end }}
+    {{- $_ := merge (eq $kind "data" | ternary $data (get $metadata $kind)) (omit $has "password" "ca.crt" "kubectl.kubernetes.io/last-applied-configuration") }}
+  {{- end }}
+  {{- if or (not $current) (and $.Values.application.existingSecret (hasKey ($old.data | default dict) "password")) }}
 ---
 apiVersion: v1
 kind: Secret
-metadata:
-  name: {{ $name }}-app
-  {{- include "regent.metadata" $keep | nindent 2 }}
-data:
-  {{- range $key, $value := $data }}
-  {{ $key }}: {{ b64enc $value | quote }}
+metadata: {{ set $metadata "name" (print $name "-app") | toJson }}
+data: {{ toJson $data }}
   {{- end }}
 {{- end }}

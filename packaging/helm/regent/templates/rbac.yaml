@@ -36,6 +36,13 @@ rules:
       {{- range until 9 }}
       - {{ $name }}-{{ . }}
       {{- end }}
+  {{- with include "regent.unfilled" . | fromYamlArray }}
+  # The first pod adds the passwords that this rendering lacks.
+  - apiGroups: [""]
+    resources: [secrets]
+    verbs: [get, patch]
+    resourceNames: {{ toJson . }}
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -30,7 +30,8 @@
   {{- $wanted := include "regent.fixed" $ | fromJson }}
   {{- range $key, $old := dig "metadata" "annotations" "regent/fixed-values" "{}" . | fromJson }}
     {{- if ne $old (get $wanted $key) }}
-      {{- $why := ternary "old and new pods would each elect a primary" "edit the volume claims instead" (eq $key "useEndpoints") }}
+      {{- $why := printf "Kubernetes can't change a StatefulSet's claims; see docs/helm-changes.md, or run `kubectl delete -n %s statefulset %s --cascade=orphan` first, so that new members get the new value" $namespace $name }}
+      {{- if eq $key "useEndpoints" }}{{ $why = "old and new pods would each elect a primary" }}{{ end }}
       {{- fail (printf "%s must stay %s in this release: %s" $key (toJson $old) $why) }}
     {{- end }}
   {{- end }}

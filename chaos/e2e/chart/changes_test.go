@@ -1,0 +1,197 @@
+package chart
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/internal/lab/procs"
+)
+
+const (
+	rollBack  = "helm rollback shop --wait "
+	passwords = "kubectl get secret shop-passwords -o 'jsonpath={.data}'; kubectl get secret shop-app -o 'jsonpath={.data.password} {.data.uri}'"
+)
+
+// section returns the commands under a heading of docs/helm-changes.md.
+func (c *cluster) section(heading string) string {
+	c.Helper()
+	_, text, found := strings.Cut(c.sh("cat docs/helm-changes.md"), "## "+heading+"\n")
+	text, _, _ = strings.Cut(text, "\n## ")
+	blocks := fenced(text, "sh")
+	if !found || len(blocks) == 0 {
+		c.Fatalf("the page has no commands under %q", heading)
+	}
+	return strings.Join(blocks, "")
+}
+
+// connectAsDBA starts clients with a superuser of their own, whose password stays when the chart's change.
+func (c *cluster) connectAsDBA() *release {
+	c.Helper()
+	c.says(`kubectl exec $(kubectl get pods -l role=primary -o name) -- psql -c "CREATE USER dba SUPERUSER PASSWORD 'dba'"`, "CREATE ROLE")
+	return c.connectAs("dba", "dba", "require")
+}
+
+func (r *release) allShow(parameter, want string) {
+	r.Helper()
+	r.healthy()
+	for _, p := range r.pods() {
+		if got := r.in(p, "psql -Atc 'SHOW "+parameter+"'"); got != want {
+			r.Errorf("%s has %s %q, want %q", p.Name, parameter, got, want)
+		}
+	}
+}
+
+// logsIn waits until postgres logs in with the Secret's password, and a pod's command with the REST API's.
+func (r *release) logsIn() {
+	r.Helper()
+	r.says("kubectl exec shop-0 -- psql 'host=shop user=postgres password="+r.generatedPassword()+"' -Atc 'SELECT 1'", "^1$")
+	r.says("kubectl exec shop-0 -- regent reload shop --force | grep -c 'request received'", fmt.Sprintf("^%d$", r.members))
+}
+
+func TestAReleaseIsChangedInEveryWay(t *testing.T) {
+	c := start(t)
+	c.sh(`kubectl create -f - <<<'{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "` +
+		kubelet.SizedClass + `"}, "provisioner": "test", "allowVolumeExpansion": true}'`)
+	c.sh("helm install shop " + latestChart + " --wait --set image=regent:" + latestRelease + ",application.database=shop," +
+		"storage.size=640Mi,storage.className=" + kubelet.SizedClass + ",config.postgresql.parameters.max_wal_size=64MB")
+	r := c.connectAsDBA()
+	c.startApplication()
+	c.asApplication("CREATE TABLE orders AS SELECT 1")
+	c.sh("kubectl exec shop-0 -- regent edit-config --force -p work_mem=7MB")
+	first := c.sh(passwords)
+
+	r.step("the chart is upgraded", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.says(upgrade+"--wait --set image=$IMAGE,config.postgresql.parameters.wal_level=logical",
+			"WARNING: config.postgresql.parameters.wal_level has no effect. Set dynamicConfig")
+	})
+	if now := c.sh(passwords); now != first {
+		t.Errorf("the passwords were %s, and are %s", first, now)
+	}
+	r.step("max_connections is raised", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(c.section("Change a setting")) })
+	r.allShow("max_connections", "200")
+	r.step("an upgrade is broken, and is rolled back late", r.breakAndRollBack)
+	r.allShow("max_connections", "200")
+
+	r.step("the passwords are changed", func(*kubelet.Pod, []*kubelet.Pod) {
+		r.withoutFailedWrite(func() {
+			c.sh(c.section("Change the members' passwords"))
+			r.logsIn()
+		})
+		c.sh(strings.Replace(c.section("Change the application's password"), "sleep 120", "sleep 5", 1))
+	})
+	changed := c.sh(passwords)
+	r.step("a rollback goes back before that", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "2") })
+	if now := c.sh(passwords); now != changed || now == first {
+		t.Errorf("the passwords were %s, then %s, and are %s", first, changed, now)
+	}
+	r.allShow("max_connections", "100")
+	r.logsIn()
+
+	c.env = append(c.env, "SIZE=1Gi")
+	r.step("the volumes grow", func(*kubelet.Pod, []*kubelet.Pod) {
+		r.withoutFailedWrite(func() { c.sh(c.section("Grow the volumes")) })
+	})
+	r.step("a member is added", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.sh(c.section("Add or remove a member"))
+		r.members = 4
+	})
+	for _, p := range r.pods() {
+		c.says("kubectl exec "+p.Name+" -- df -h --output=size /var/lib/regent", `1\.0G`)
+	}
+	r.allShow("work_mem", "7MB")
+	c.says(`kubectl exec app -- sh -c 'psql "$(cat /etc/regent-clients/shop/uri)" -Atc "TABLE orders"'`, "^1$")
+	t.Log(c.sh("kubectl exec shop-0 -- regent list"))
+}
+
+// withoutFailedWrite demands that the writer keeps its session, and that no pod is replaced.
+func (r *release) withoutFailedWrite(do func()) {
+	r.Helper()
+	const state = `kubectl get pods -l cluster-name=shop -o 'jsonpath={..metadata.uid} {..restartCount} {..labels.role}'`
+	pods, unknown := r.sh(state), len(r.writer.Log().Unknown)
+	do()
+	if now, failed := r.sh(state), len(r.writer.Log().Unknown)-unknown; now != pods || failed > 0 {
+		r.Errorf("%d writes have failed; the pods were %s, and are %s", failed, pods, now)
+	}
+}
+
+// breakAndRollBack leaves one pod without PostgreSQL, while the others write one and a half times a volume of WAL.
+func (r *release) breakAndRollBack(*kubelet.Pod, []*kubelet.Pod) {
+	r.sh(upgrade + "--set config.postgresql.parameters.shared_preload_libraries=missing")
+	r.says("kubectl logs shop-2", `could not access file "missing"`)
+	primary := "kubectl exec " + r.sh("kubectl get pods -l role=primary -o name") + " -- "
+	r.withoutFailedWrite(func() {
+		for range 60 {
+			r.sh(primary + "psql -c 'SELECT pg_logical_emit_message(true, $$$$, $$$$)' -c 'SELECT pg_switch_wal()'")
+			r.must(procs.Pause(r.Context(), time.Second))
+		}
+	})
+	r.Log(r.sh(primary + "regent list"))
+	r.sh(r.section("Roll back"))
+}
+
+// Argo CD applies a new rendering for each commit, and Vault changes a Secret whenever it likes.
+func TestPasswordsSurviveRenderingsAndFollowTheirSecret(t *testing.T) {
+	c := start(t)
+	const apply = template + "--set application.database=shop%s | kubectl apply -f -; kubectl rollout status statefulset shop"
+	c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=150"))
+	r := c.connectAsDBA()
+	c.startApplication()
+	r.allShow("max_connections", "150")
+	r.logsIn()
+	first := c.sh(passwords)
+	r.step("the chart is rendered again", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=160"))
+	})
+	r.allShow("max_connections", "160")
+	if now := c.sh(passwords); now != first {
+		t.Errorf("the passwords were %s, and are %s", first, now)
+	}
+	c.asApplication("SELECT 1")
+
+	for _, which := range []string{"-l role=replica", "-l cluster-name=shop"} {
+		r.step("the Secret changes as pods are deleted", func(*kubelet.Pod, []*kubelet.Pod) {
+			c.sh(c.section("Change the members' passwords") + "kubectl delete pods " + which)
+		})
+		r.logsIn()
+	}
+}
+
+func TestHelmNamesEachValueWithoutEffect(t *testing.T) {
+	c := offline(t)
+	notes := func(values string) string {
+		return c.sh("helm install shop " + chart + " --dry-run=client --set image=$IMAGE,resources.requests.memory=1Gi" + values +
+			" | sed -n '/^NOTES/,$s/^WARNING: //p'")
+	}
+	for value, want := range map[string]string{
+		"": "",
+		",config.postgresql.parameters.shared_buffers=1GB,config.tags.nosync=true,config.postgresql.mine.command=a": "",
+		",dynamicConfig.postgresql.parameters.max_connections=200,dynamicConfig.postgresql.use_slots=true":          "",
+		",config.postgresql.parameters.max_connections=200":                                                         "Set dynamicConfig.postgresql.parameters.max_connections.",
+		",config.postgresql.parameters.port=1":                                                                      "the agent sets it",
+		",config.postgresql.use_slots=false":                                                                        "Set dynamicConfig.postgresql.use_slots.",
+		",config.synchronous_mode=false":                                                                            "Set dynamicConfig.synchronous_mode.",
+		",config.regent.stop_wait=1":                                                                                "Set dynamicConfig.regent.stop_wait.",
+		",config.postgresql.work_mem=1MB":                                                                           "none of Regent's settings",
+		",dynamicConfig.postgresql.pg_hba={a}":                                                                      "Set config.postgresql.pg_hba.",
+		",dynamicConfig.postgresql.parameters.ssl=off":                                                              "config or the chart overrides it",
+		",enabled=false":           "condition of a dependency",
+		",resources.requests=null": "evicts these pods first",
+	} {
+		if got := notes(value); !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "\n") {
+			t.Errorf("%s: got %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestTheChartIsADependency(t *testing.T) {
+	c := offline(t)
+	c.sh(`mkdir -p app/charts; cp -r ` + chart + ` app/charts
+		echo '{apiVersion: v2, name: app, version: 1.0.0, dependencies: [{name: regent, version: ">0.0.0", condition: regent.enabled}]}' >app/Chart.yaml`)
+	const render = "helm template shop app --set global.a=b,regent.image=$IMAGE,regent.application.database=shop,regent.enabled="
+	if on, off := c.sh(render+"true"), c.sh(render+"false"); !strings.Contains(on, "kind: StatefulSet") || off != "" {
+		t.Errorf("enabled, it gives\n%s\nand disabled\n%s", on, off)
+	}
+}
