@@ -30,7 +30,10 @@ func TestTheChartKnowsWhereEachSettingHasAnEffect(t *testing.T) {
 	for _, list := range []struct {
 		name  string
 		items []string
-	}{{"local", working(localIndex)}, {"dynamic", working(dynamicIndex)}, {"localOnly", strings.Fields(localOnly)}, {"sharedParameters", shared}} {
+	}{
+		{"local", working(localIndex)}, {"dynamic", working(dynamicIndex)},
+		{"localOnly", strings.Fields(localOnly)}, {"sharedParameters", shared},
+	} {
 		text += fmt.Sprintf("%s:\n  - %s\n", list.name, strings.Join(list.items, "\n  - "))
 	}
 	if os.Getenv("REGENT_GENERATE") != "" {

@@ -61,8 +61,8 @@ func (d *daemon) setRoles(ctx context.Context) (changed []string, err error) {
 	d.learnSecrets(file)
 	var logins []pgmgr.Credentials
 	for _, login := range []config.Credentials{file.Postgres.Superuser, file.Postgres.Replication} {
-		if password := login.Password.Reveal(); password != "" {
-			logins = append(logins, pgmgr.Credentials{Username: login.Username, Password: password})
+		if login.Password.Reveal() != "" {
+			logins = append(logins, login.Login())
 		}
 	}
 	return d.pg.SetPasswords(ctx, logins...)
