@@ -16,7 +16,9 @@ func (r *Race) CanFetch(p events.Peer) bool { return r.continues(p) && !r.Comple
 
 func (r *Race) continues(p events.Peer) bool {
 	_, known := r.upstream(p.Name)
-	return known && p.Reachable && !p.Primary && !p.AtLeast && p.Position > r.Position && p.Timeline == r.Postgres.Timeline && !r.Wrote
+	ahead := p.Timeline == r.Postgres.Timeline && p.Position > r.Position
+	sameHistory := ahead && !r.Wrote // WAL of its own would not be continued by the peer's
+	return known && exactStandby(p) && sameHistory
 }
 
 // levelWithin is for how long from the beginning of its race a member tries to spare a peer the rewind.
@@ -25,7 +27,9 @@ const levelWithin = 3 * time.Second
 // levelsWith reports whether this member first fetches WAL that nobody needs, because an asynchronous standby has it. That one would
 // have diverged otherwise, and in strict mode commits would block until it is rewound.
 func (r *Race) levelsWith(p events.Peer) (bool, string) {
-	return r.Settings.SyncStrict && r.Since != 0 && r.Now.Sub(r.Since) < levelWithin && r.Outsider(p.Name) && r.continues(p) && r.Complete(),
+	justBegun := r.Since != 0 && r.Now.Sub(r.Since) < levelWithin
+	wouldDiverge := r.Outsider(p.Name) && r.continues(p) && r.Complete()
+	return r.Settings.SyncStrict && justBegun && wouldDiverge,
 		fmt.Sprintf("%s has WAL up to %s, which this member fetches first, so that it can follow without a rewind", p.Name, p.Position)
 }
 
@@ -59,7 +63,9 @@ func (r *Race) Source() (events.NodeName, events.Upstream) {
 	var from events.Peer
 	for _, p := range r.Peers {
 		idle := r.PassedOver(p) || r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()/4
-		if levels, _ := r.levelsWith(p); (levels || idle && r.CanFetch(p)) && p.Position > from.Position {
+		levels, _ := r.levelsWith(p)
+		wanted := levels || idle && r.CanFetch(p)
+		if wanted && p.Position > from.Position {
 			from = p
 		}
 	}

@@ -109,7 +109,8 @@ var bars = []waitRow[bar]{
 		Creating:                    noCommitsYet,
 	}, func(c *Candidate) (bool, string) {
 		k := c.View.Sync
-		return c.Sync && !quorum.Same(k.Leader, c.Self) && !c.Settings.Pause && !c.Holds,
+		superseded := c.Sync && !quorum.Same(k.Leader, c.Self)
+		return superseded && !c.Settings.Pause && !c.Holds,
 			fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
 	}}},
 	{"DCS behind", "S29", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
@@ -121,7 +122,8 @@ var bars = []waitRow[bar]{
 	}}},
 	{"older WAL", "S55", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
 		sameTimeline := c.Postgres.Timeline == max(c.View.History.Timeline(), 1)
-		return sameTimeline && c.lag(c.Position) > 0 && !c.Armed && !c.Settings.Pause,
+		lacksWAL := sameTimeline && c.lag(c.Position) > 0
+		return lacksWAL && !c.Armed && !c.Settings.Pause,
 			fmt.Sprintf("the last leader wrote WAL up to %s, and this primary has only %s", c.View.Status.Optime, c.Position)
 	}}},
 	{"may be a standby cluster", "S3", remedy("Set standby_cluster, or remove it, with `regent edit-config`."), bar{Refuse, spared{
@@ -139,13 +141,15 @@ var bars = []waitRow[bar]{
 	{"DCS migration", "S59", remedy("Run `regent dcs move --abort`. If the cluster has moved, name its new DCS in the file of SELF."),
 		bar{Wait, spared{Named | Restarting: "it takes no free lock"}, func(c *Candidate) (bool, string) {
 			why := MoveBars(c.View.Move)
-			return why != "" && !(c.Holds && (c.View.Leader.Locked() || c.View.Move.Is(events.MoveBoth))), why
+			keepsLock := c.Holds && (c.View.Leader.Locked() || c.View.Move.Is(events.MoveBoth))
+			return why != "" && !keepsLock, why
 		}}},
 	{"members in another DCS", "S12 S29", remedy("Point that member at this DCS, or stop its agent."), bar{Wait, spared{
 		Racing | Creating:            "it asks the members, or there are none",
 		Named | Restarting | Keeping: "its lock is of the DCS that the members have used all along",
 	}, func(c *Candidate) (bool, string) {
-		return c.Absent != "" && c.Settings.Failsafe && c.Armed && !c.Holds,
+		onPromises := c.Settings.Failsafe && c.Armed && !c.Holds
+		return c.Absent != "" && onPromises,
 			"the DCS was replaced, and " + string(c.Absent) + " may still use the former one"
 	}}},
 	{"resumed without the leader's agent", "S11", until("within a ttl"), bar{Refuse, timeToRace, func(c *Candidate) (bool, string) {
@@ -204,7 +208,9 @@ func (s Situation) misconfigured(unusable string) string {
 }
 
 func (s Situation) tagged() string {
-	return reasonIf(s.Settings.Tags.NoFailover && !s.Resumes && !(s.Misconfigured && s.Chosen()), "tagged nofailover")
+	// A tag that only stands for a configuration that it can't apply yields to the last leader (S54), and to a failover (S56).
+	overridden := s.Resumes || s.Misconfigured && s.Chosen()
+	return reasonIf(s.Settings.Tags.NoFailover && !overridden, "tagged nofailover")
 }
 
 func (s Situation) lacksWatchdog() string {
@@ -221,7 +227,8 @@ func reasonIf(applies bool, why string) string {
 // PromotedByHand returns another member that is in maintenance mode, and a primary on a timeline after the last leader's, or "".
 func (s Situation) PromotedByHand() events.NodeName {
 	for _, m := range s.View.Members {
-		if m.Name != s.Self && m.Pause && m.IsPrimary() && m.Timeline > max(s.View.History.Timeline(), 1) {
+		promoted := m.IsPrimary() && m.Timeline > max(s.View.History.Timeline(), 1)
+		if m.Name != s.Self && m.Pause && promoted {
 			return m.Name
 		}
 	}

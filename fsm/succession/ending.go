@@ -94,7 +94,8 @@ func failsafeMembers(r *Race, _ events.Peer) (names []events.NodeName) {
 // maybeAhead returns the members that have more WAL than this one, or have not shown the opposite.
 func maybeAhead(r *Race, _ events.Peer) (names []events.NodeName) {
 	for _, p := range r.Peers {
-		if r.known(p.Name) && !p.NoData && (!p.Reachable || p.AtLeast || r.Behind(p)) {
+		mayHaveMore := !exact(p) || r.Behind(p)
+		if r.known(p.Name) && !p.NoData && mayHaveMore {
 			names = append(names, p.Name)
 		}
 	}

@@ -74,7 +74,8 @@ func (h Handover) Able() []events.NodeName {
 	}
 	for _, s := range list {
 		cascades := s.key.Tags.ReplicateFrom != "" && s.key.ReplicationState == "streaming"
-		s.keepsUp = s.flushed == most || (h.connected(s.key) || cascades) && !slices.Contains(h.Silent, s.key.Name)
+		streams := (h.connected(s.key) || cascades) && !slices.Contains(h.Silent, s.key.Name)
+		s.keepsUp = s.flushed == most || streams
 		if furthest-s.replayed > LittleWAL {
 			s.backlog = furthest - s.replayed
 		}
@@ -119,7 +120,7 @@ func (h Handover) Astray(m events.Member) bool {
 	before := slices.ContainsFunc(h.View.History.Lines, func(l events.HistoryLine) bool {
 		return l.Timeline == m.Timeline && m.XLogLocation != 0 && m.XLogLocation <= l.LSN
 	})
-	return m.Timeline != 0 && m.Timeline < h.Timeline && !before && !slices.ContainsFunc(h.Standbys, func(st events.StandbyState) bool {
-		return st.Name == m.Name && st.State == "streaming"
-	})
+	streams := slices.ContainsFunc(h.Standbys, func(st events.StandbyState) bool { return st.Name == m.Name && st.State == "streaming" })
+	older := m.Timeline != 0 && m.Timeline < h.Timeline
+	return older && !before && !streams
 }

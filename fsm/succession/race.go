@@ -91,14 +91,19 @@ var commitsAtRisk = []raceRow{
 // guarantees that nothing is lost, so positions count above the request.
 var requestedPeer = []peerRow{
 	{"can't be switched to", "S30 S31 S36", noWait, func(r *Race, p events.Peer) (bool, string) {
-		return r.Request.Leader != "" && (r.excluded(p.Name) || r.Outvoted(p) || r.PeerReplaced(p)), noObjection
+		if r.Request.Leader == "" { // a failover overrides these (S56)
+			return false, noObjection
+		}
+		return r.excluded(p.Name) || r.Outvoted(p) || r.PeerReplaced(p), noObjection
 	}},
 	{"its promotion failed", "S54", noWait, func(r *Race, p events.Peer) (bool, string) { return r.unfit(p.Name), noObjection }},
 	{"requested", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		m, _ := r.View.Member(p.Name)
-		mayLead := p.MayLead() || m.Misconfigured && !p.Barred && r.failsOverTo(p.Name)
-		return r.Request.Candidate == p.Name && p.Name != r.Self && p.Reachable && mayLead && (r.Request.Leader == "" || r.hasAll(p)),
-			"an operator asked for " + string(p.Name) + ", which is healthy"
+		excused := m.Misconfigured && !p.Barred && r.failsOverTo(p.Name)
+		healthy := p.Reachable && (p.MayLead() || excused)
+		requested := r.Request.Candidate == p.Name && p.Name != r.Self
+		mayGoFirst := r.Request.Leader == "" || r.hasAll(p)
+		return requested && healthy && mayGoFirst, "an operator asked for " + string(p.Name) + ", which is healthy"
 	}},
 }
 
@@ -112,7 +117,11 @@ var betterPeer = []peerRow{
 	{"the last leader returns", "S57", until("within a ttl"), (*Race).leaderReturns},
 	// The peer can't lead, or its additional WAL was never acknowledged.
 	{"doesn't count", "S12 S30 S31 S36", noWait, func(r *Race, p events.Peer) (bool, string) {
-		return !p.Primary && (r.excluded(p.Name) || r.PeerReplaced(p) || r.FormerLeader(p) || r.Outvoted(p)), noObjection
+		if p.Primary { // it bars every promotion, whatever the keys say (S55)
+			return false, noObjection
+		}
+		cannotLead := r.excluded(p.Name) || r.PeerReplaced(p) || r.Outvoted(p)
+		return cannotLead || r.FormerLeader(p), noObjection
 	}},
 	{"awaited", "S25 S26", deadlineOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		waits, why := r.Awaits(p)
@@ -135,7 +144,8 @@ var betterPeer = []peerRow{
 	{"fetch", "S28", fetched, (*Race).FetchesFirst},
 	{"may not lead", "S53 S54", noWait, func(_ *Race, p events.Peer) (bool, string) { return !p.MayLead(), noObjection }},
 	{"switchover from this member", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
-		return r.Request.Leader == r.Self && r.Request.Candidate == "" && !r.unfit(p.Name) && r.hasAll(p),
+		toAnyOther := r.Request.Leader == r.Self && r.Request.Candidate == ""
+		return toAnyOther && !r.unfit(p.Name) && r.hasAll(p),
 			fmt.Sprintf("an operator asked for another leader than %s, and %s can take over", r.Self, p.Name)
 	}},
 	// The peer's additional WAL is lost, within the limit that the operator has set.
@@ -166,7 +176,8 @@ var ownStanding = []raceRow{
 	}},
 	{"check_timeline", "S53", failoverOr(maybeAhead), func(r *Race) (bool, string) {
 		mine, known := r.Postgres.Timeline, r.View.History.Timeline()
-		return r.Settings.CheckTimeline && !r.StandbyCluster && mine != 0 && mine < known,
+		older := mine != 0 && mine < known
+		return r.Settings.CheckTimeline && !r.StandbyCluster && older,
 			fmt.Sprintf("My timeline %d is behind last known cluster timeline %d", mine, known)
 	}},
 }

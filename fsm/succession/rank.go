@@ -42,8 +42,13 @@ func (r *Race) Outranked() (bool, string) {
 
 // equal reports whether the peer could lead just as well as this member.
 func (r *Race) equal(p events.Peer) bool {
-	mayLead := p.Reachable && !p.Primary && p.MayLead() && !r.excluded(p.Name) && !r.PeerReplaced(p)
-	return mayLead && p.Position == r.Position && p.Timeline == r.Postgres.Timeline && (!r.unfit(p.Name) || r.Failures != 0)
+	level := p.Position == r.Position && p.Timeline == r.Postgres.Timeline
+	if !p.Reachable || p.Primary || !level {
+		return false
+	}
+	mayLead := p.MayLead() && !r.excluded(p.Name) && !r.PeerReplaced(p)
+	standsBack := r.unfit(p.Name) && r.Failures == 0 // after a failed promotion, unless this member's has failed too (S54)
+	return mayLead && !standsBack
 }
 
 // successor is a member that a leader could hand over to.

@@ -38,6 +38,7 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 	demoted := slices.ContainsFunc(ours, func(one RemoteServer) bool { return one.Demoted && !one.Indirect })
 	for _, one := range servers {
 		answered := slices.ContainsFunc(ours, func(other RemoteServer) bool { return other.At.Addr() == one.StreamsFrom })
+		mayBeRemote := !one.Indirect || !demoted && one.System == ""
 		switch at := one.At.Addr(); {
 		case one.Forked != "" && !one.Indirect && one.Timeline == newest:
 			return RemoteEnd{}, at + " has WAL that this cluster can't receive (" + one.Forked + "): " +
@@ -46,7 +47,7 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 			return RemoteEnd{}, at + " streams from " + one.StreamsFrom + ", which can't be checked and may be a primary" + ifGone
 		case one.Later > max(one.Position, end.LSN):
 			return RemoteEnd{}, at + " is a standby that still gets new WAL: run `regent demote-cluster` in the cluster of its primary first"
-		case one.Refuses != "" && (!one.Indirect || !demoted && one.System == ""):
+		case one.Refuses != "" && mayBeRemote:
 			return RemoteEnd{}, at + " is running, and can't be checked (" + one.Refuses + ")" + ifGone
 		case len(ours) == 0:
 			return RemoteEnd{}, at + " runs another database system, which may be the remote after a major upgrade" + ifGone

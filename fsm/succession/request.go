@@ -41,6 +41,7 @@ const (
 // Judge checks a request (S56). It returns the members that may be asked whether they can take over, or why the request
 // is refused. A request that names the leader is a switchover, which loses nothing. One that doesn't is a failover.
 func Judge(v events.ClusterView, r Rules, f events.FailoverRequest) (able []events.Member, no Refusal) {
+	switchoverToNamed := f.Candidate != "" && f.Leader != ""
 	switch {
 	case f.Leader != "" && f.Leader != v.Leader.Name:
 		return nil, WrongLeader
@@ -48,14 +49,15 @@ func Judge(v events.ClusterView, r Rules, f events.FailoverRequest) (able []even
 		return nil, LeadsAlready
 	case f.Candidate == "" && (f.Leader == "" || r.Paused):
 		return nil, Unnamed
-	case f.Candidate != "" && f.Leader != "" && r.Sync && !quorum.Has(v.Sync.Standbys, f.Candidate):
+	case switchoverToNamed && r.Sync && !quorum.Has(v.Sync.Standbys, f.Candidate):
 		return nil, NotSynchronous
 	case f.Candidate == "" && f.Site != "":
 		return judgeSite(v, r, f)
 	}
 	for _, m := range v.Members {
 		named := m.Name == f.Candidate
-		anyone := f.Candidate == "" && m.APIURL != "" && (!r.Sync || quorum.Has(v.Sync.Standbys, m.Name))
+		mayLead := !r.Sync || quorum.Has(v.Sync.Standbys, m.Name)
+		anyone := f.Candidate == "" && m.APIURL != "" && mayLead
 		if m.Name != v.Leader.Name && (named || anyone) {
 			able = append(able, m)
 		}

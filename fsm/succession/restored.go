@@ -17,11 +17,15 @@ func (s Situation) final() *events.FinalPosition { return cmp.Or(s.View.Status.F
 // or is on a timeline that the cluster never had, is of another history.
 func (s Situation) endsAtFinal(at events.LSN, timeline events.Timeline) bool {
 	f := s.final()
-	if f == nil || !f.Vouched || f.Open || s.Doubted {
+	if f == nil || s.Doubted { // a store that is behind may lack a later leader's (S29)
+		return false
+	}
+	if !f.Vouched || f.Open { // that leader's data was not the sync key's, or the end of its WAL isn't known
 		return false
 	}
 	reaches := at >= f.LSN || s.endsSegment(at) && at+segmentHeader >= f.LSN
-	return reaches && at <= f.End && timeline >= f.Timeline && timeline <= max(f.Timeline, s.View.History.Timeline())
+	clustersTimeline := timeline >= f.Timeline && timeline <= max(f.Timeline, s.View.History.Timeline())
+	return reaches && at <= f.End && clustersTimeline
 }
 
 func (s Situation) endsSegment(at events.LSN) bool {
@@ -34,10 +38,15 @@ func (s Situation) endsSegment(at events.LSN) bool {
 // own shutdown checkpoint.
 func (s Situation) restoredWhole() bool {
 	p := s.Postgres
-	if !p.Ready || !p.InRecovery || p.Replaying || !s.endsAtFinal(s.Position, p.Timeline) {
+	replayedAll := p.Ready && p.InRecovery && !p.Replaying
+	if !replayedAll || !s.endsAtFinal(s.Position, p.Timeline) {
 		return false
 	}
+	if !s.RanAsPrimary || s.endsSegment(s.Position) {
+		return true
+	}
 	f := s.final()
-	otherShutdown := p.Data.CheckpointLSN >= f.LSN && p.Data.ShutdownAt != 0 && f.ShutdownAt != 0 && p.Data.ShutdownAt != f.ShutdownAt
-	return !s.RanAsPrimary || s.endsSegment(s.Position) || s.Position == f.End && !otherShutdown
+	otherTime := p.Data.ShutdownAt != 0 && f.ShutdownAt != 0 && p.Data.ShutdownAt != f.ShutdownAt
+	otherShutdown := p.Data.CheckpointLSN >= f.LSN && otherTime
+	return s.Position == f.End && !otherShutdown
 }

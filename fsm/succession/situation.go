@@ -69,6 +69,12 @@ func (s Situation) Behind(p events.Peer) bool {
 	return p.Position > s.Position && p.Timeline >= s.Postgres.Timeline
 }
 
+// exact reports whether the peer has answered with the end of its WAL, and not just with a lower bound (S25).
+func exact(p events.Peer) bool { return p.Reachable && !p.AtLeast }
+
+// exactStandby reports whether it has done so as a standby.
+func exactStandby(p events.Peer) bool { return exact(p) && !p.Primary }
+
 // hasAll reports whether the peer has all WAL that this member has.
 func (s Situation) hasAll(p events.Peer) bool {
 	return p.Position >= s.Position && p.Timeline >= s.Postgres.Timeline
@@ -94,7 +100,8 @@ func (s Situation) TooFarBehind(n events.NodeName, at events.LSN) bool {
 func (s Situation) leftOut(n events.NodeName) bool {
 	k := s.View.Failsafe
 	patroni := slices.ContainsFunc(s.View.Members, func(m events.Member) bool { return m.Regent == "" })
-	return len(k.Members) > 0 && !k.Has(n) && (s.Settings.Failsafe || !patroni)
+	binds := len(k.Members) > 0 && (s.Settings.Failsafe || !patroni)
+	return binds && !k.Has(n)
 }
 
 // excluded reports whether the sync key or the failsafe key keeps the member from leading, so that no race waits for

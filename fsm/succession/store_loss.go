@@ -44,7 +44,9 @@ func (r *Race) awaitsWriteBack() (bool, string) {
 // would take this member for a copy, and be promoted beside it (S71).
 func (r *Race) clusterElsewhere() (bool, string) {
 	for _, p := range r.Peers {
-		if r.Forgotten && p.HasStore && p.MayLead() && !p.NoData && r.known(p.Name) && !r.registered(p.Name) {
+		couldLead := r.known(p.Name) && p.MayLead() && !p.NoData
+		usesOtherStore := p.HasStore && !r.registered(p.Name)
+		if r.Forgotten && couldLead && usesOtherStore {
 			return true, string(p.Name) + " has no key here, and may lead under another DCS or namespace"
 		}
 	}
@@ -80,7 +82,8 @@ func (r *Race) OutdatedKey() (bool, string) {
 // UnheardOf reports whether the peer has not reported its exact position, and may have commits that the outdated sync
 // key doesn't show.
 func (r *Race) UnheardOf(p events.Peer) bool {
-	told := p.NoData || (p.Reachable || p.Answered) && !p.AtLeast
+	answered := p.Reachable || p.Answered
+	told := p.NoData || answered && !p.AtLeast
 	return r.keyDoubted() && !told && r.known(p.Name)
 }
 
@@ -109,7 +112,9 @@ func (r *Race) TooFewAnswer() (bool, string) {
 // reached. That may be the primary of a cluster which another store knows. A primary's data follows nobody, nor does a backup that
 // is being recovered.
 func (r *Race) Unproven(p events.Peer) (bool, string) {
-	if r.Orphan == nil || r.Orphan.Name != p.Name || p.Reachable || r.Wrote || r.FromBackup || r.knowsCluster() {
+	silentUpstream := r.Orphan != nil && r.Orphan.Name == p.Name && !p.Reachable
+	followsNobody := r.Wrote || r.FromBackup
+	if !silentUpstream || followsNobody || r.knowsCluster() {
 		return false, ""
 	}
 	return true, fmt.Sprintf("the DCS has no cluster, and the data here is a standby of %s, which may be a primary (its answer: %s); "+

@@ -61,17 +61,21 @@ func (s Situation) Replaced() (bool, string) {
 // PeerReplaced is the same of a peer, by its answer.
 func (s Situation) PeerReplaced(p events.Peer) bool {
 	d := s.Recorded(p.Name)
-	if p.DataID != d.ID && !p.AtLeast && s.endsAtFinal(p.Position, p.Timeline) {
+	if !s.Settings.Sync || d.ID == "" || !p.Reachable {
 		return false
 	}
-	return s.Settings.Sync && d.ID != "" && p.Reachable && (p.DataID != d.ID || !p.AtLeast && p.Position < d.LSN)
+	if p.DataID != d.ID { // other data is as good if it ends where the cluster's WAL does
+		return p.AtLeast || !s.endsAtFinal(p.Position, p.Timeline)
+	}
+	return !p.AtLeast && p.Position < d.LSN // a snapshot keeps the identity, and goes back
 }
 
 // FormerLeader reports whether the peer is ahead only because it was the leader of this synchronous standby. Its
 // additional WAL was never acknowledged to a client.
 func (s Situation) FormerLeader(p events.Peer) bool {
 	k := s.View.Sync
-	return s.Sync && quorum.Same(k.Leader, p.Name) && quorum.Has(k.Standbys, s.Self) && s.Behind(p)
+	ledThisStandby := quorum.Same(k.Leader, p.Name) && quorum.Has(k.Standbys, s.Self)
+	return s.Sync && ledThisStandby && s.Behind(p)
 }
 
 // leaderReturns reports whether the peer is the last leader, and is being started with WAL that this standby lacks, as
@@ -79,11 +83,16 @@ func (s Situation) FormerLeader(p events.Peer) bool {
 // saw that leader end doesn't wait.
 func (r *Race) leaderReturns(p events.Peer) (bool, string) {
 	last := r.Sync && quorum.Same(r.View.Sync.Leader, p.Name) && !r.PeerReplaced(p)
-	able := p.Answered && !p.Primary && !p.NoData && p.MayLead() && p.Yields == "" && p.State != "stopping" && !r.unfit(p.Name)
+	returning := p.Answered && p.Yields == "" && p.State != "stopping"
+	fit := p.MayLead() && !p.NoData && !r.unfit(p.Name)
+	able := returning && fit && !p.Primary
 	// While it starts, it reports no position, and then where its shutdown checkpoint begins.
-	ahead := r.Behind(p) || p.AtLeast && (p.Position == 0 || r.hasAll(p))
-	waits := r.Unlocked && !r.Lasted && !r.Request.Pending() && r.FreeFor < r.ComebackWait()
-	return last && able && ahead && waits, string(p.Name) + " was the last leader, and goes first so that it needs no rewind"
+	mayBeAhead := p.AtLeast && (p.Position == 0 || r.hasAll(p))
+	ahead := r.Behind(p) || mayBeAhead
+	inTime := r.Unlocked && r.FreeFor < r.ComebackWait()
+	waits := inTime && !r.Lasted && !r.Request.Pending()
+	goesFirst := last && able && ahead
+	return goesFirst && waits, string(p.Name) + " was the last leader, and goes first so that it needs no rewind"
 }
 
 // Elected reports whether this member has all that was acknowledged, by the sync key and the peers' answers.
@@ -105,12 +114,17 @@ func (r *Race) Votes() (out []events.NodeName) {
 		return nil
 	}
 	for _, p := range r.Peers {
+		if !exactStandby(p) || r.PeerReplaced(p) { // the sync key vouches for data, not for a name (S36)
+			continue
+		}
 		m, known := r.member(p.Name)
-		// If the key's leader answers as a standby, it can acknowledge nothing. A Patroni makes no such commitment, and is trusted as
-		// Patronis trust each other.
-		binds := p.Detached != nil && *p.Detached == k.Version || quorum.Same(p.Name, k.Leader) && r.AskedUnder == k.Version ||
-			known && m.Regent == ""
-		if binds && p.Reachable && !p.Primary && !p.AtLeast && r.hasCommitsOf(p) && !r.PeerReplaced(p) {
+		detached := p.Detached != nil && *p.Detached == k.Version
+		// If the key's leader answers as a standby, it can acknowledge nothing.
+		demoted := quorum.Same(p.Name, k.Leader) && r.AskedUnder == k.Version
+		// A Patroni makes no such commitment, and is trusted as Patronis trust each other.
+		patroni := known && m.Regent == ""
+		binds := detached || demoted || patroni
+		if binds && r.hasCommitsOf(p) {
 			out = append(out, p.Name)
 		}
 	}
@@ -120,14 +134,16 @@ func (r *Race) Votes() (out []events.NodeName) {
 // OnOwnTimeline reports whether this server may have begun its timeline itself. Such a one compares with no other.
 func (r *Race) OnOwnTimeline() bool {
 	h, timeline := r.View.Sync.History, r.Postgres.Timeline
-	namesake := h.Timeline != 0 && (timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0) && r.Postgres.Received == 0
+	mayShareNumber := timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0
+	namesake := h.Timeline != 0 && mayShareNumber && r.Postgres.Received == 0
 	return r.Wrote && (namesake || timeline > max(r.View.History.Timeline(), 1))
 }
 
 // Contains reports whether all of the peer's WAL is a part of this member's.
 func (s Situation) Contains(p events.Peer) bool {
-	return p.Timeline == s.Postgres.Timeline && p.Position <= s.Position ||
-		p.Timeline != 0 && p.Timeline == s.Postgres.Parent && p.Position <= s.Postgres.ForkedAt
+	onSameTimeline := p.Timeline == s.Postgres.Timeline && p.Position <= s.Position
+	beforeFork := p.Timeline != 0 && p.Timeline == s.Postgres.Parent && p.Position <= s.Postgres.ForkedAt
+	return onSameTimeline || beforeFork
 }
 
 // hasCommitsOf reports whether this member has every acknowledged commit that the peer has. One on an earlier timeline has not
@@ -144,7 +160,8 @@ func (r *Race) hasCommitsOf(p events.Peer) bool {
 	case own.Timeline < h.Timeline: // the leader skips the number of a timeline that is only in the archive
 		return r.Contains(p) || slices.ContainsFunc(r.View.History.Lines, func(l events.HistoryLine) bool { return l.Timeline == own.Timeline })
 	default: // the leader has not recorded its new timeline, and this one may have come from the archive instead
-		return h.Fork != 0 && own.Parent == h.Timeline && (own.ForkedAt >= h.Fork || r.Contains(p))
+		forksFromRecorded := h.Fork != 0 && own.Parent == h.Timeline
+		return forksFromRecorded && (own.ForkedAt >= h.Fork || r.Contains(p))
 	}
 }
 
@@ -152,7 +169,10 @@ func (r *Race) hasCommitsOf(p events.Peer) bool {
 // lease is over.
 func (r *Race) LacksVotes() (bool, string) {
 	k := r.View.Sync
-	if !r.Sync || k.Quorum == 0 || r.Elected() || r.Unlocked && (r.Complete() || r.Chosen()) {
+	if !r.Sync || k.Quorum == 0 || r.Elected() {
+		return false, ""
+	}
+	if r.Unlocked && (r.Complete() || r.Chosen()) { // the final LSN, or the operator, stands in for the votes
 		return false, ""
 	}
 	return true, fmt.Sprintf("commits waited for %s, so %d of them must be detached and not ahead of this member (so far: %s). "+
@@ -162,5 +182,7 @@ func (r *Race) LacksVotes() (bool, string) {
 
 // Outvoted reports whether the peer is on a timeline for which it gets no votes.
 func (r *Race) Outvoted(p events.Peer) bool {
-	return r.Sync && r.View.Sync.Quorum > 0 && (p.Timeline != r.Postgres.Timeline || p.OwnTimeline) && r.Complete()
+	underQuorum := r.Sync && r.View.Sync.Quorum > 0
+	otherTimeline := p.Timeline != r.Postgres.Timeline || p.OwnTimeline
+	return underQuorum && otherTimeline && r.Complete()
 }

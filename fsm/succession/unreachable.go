@@ -18,17 +18,23 @@ import (
 // leader wrote before its clean shutdown, or all WAL that the leader's commits waited for. A store that is behind
 // proves neither, since another member may have led since.
 func (r *Race) Complete() bool {
-	return r.hasFinal() && !r.storeBehind() || r.Sync && r.Elected() && !r.keyDoubted()
+	if r.hasFinal() && !r.storeBehind() {
+		return true
+	}
+	return r.Sync && r.Elected() && !r.keyDoubted()
 }
 
 // hasFinal reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
 // history. A server that was promoted by hand gets beyond the LSN with WAL of its own.
 func (r *Race) hasFinal() bool {
 	f, timeline := r.View.Status.Final, r.Postgres.Timeline
-	if f != nil && r.restoredWhole() && r.Sync {
+	if f == nil {
+		return false
+	}
+	if r.restoredWhole() && r.Sync {
 		return true
 	}
-	if f == nil || r.Position < f.LSN || timeline < f.Timeline || f.Open {
+	if r.Position < f.LSN || timeline < f.Timeline || f.Open {
 		return false
 	}
 	return quorum.Has(f.Holders, r.Self) || !r.Wrote && timeline <= max(f.Timeline, r.View.History.Timeline())
@@ -51,8 +57,13 @@ func (r *Race) WaitsForSilence() bool {
 	stray, _ := r.Stray()
 	unwritten, _ := r.awaitsWriteBack()
 	elsewhere, _ := r.clusterElsewhere()
-	unknown := few || stray || unwritten || elsewhere
-	return unknown || slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
+	if few || stray { // the store has no cluster, or too few members tell of it
+		return true
+	}
+	if unwritten || elsewhere { // a peer knows more than the store
+		return true
+	}
+	return slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
 		waits, _ := r.Awaits(p)
 		unproven, _ := r.Unproven(p)
 		return waits || unproven
@@ -63,6 +74,9 @@ func (r *Race) WaitsForSilence() bool {
 func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	f := r.View.Status.Final
 	known, yields := r.known(p.Name), r.yields(p)
+	silent := !p.Reachable && !p.Answered
+	noCluster := !r.Last.Known && r.View.Initialize.Version == 0
+	wasStarting := r.registered(p.Name) && slices.Contains(r.Awaited, p.Name)
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name), r.sawHandOver(p):
 		return 0, ""
@@ -70,7 +84,9 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return 0, ""
 	case r.Restarted && !r.Behind(p): // in maintenance mode a stopped peer stays so
 		return 0, ""
-	case p.NoData && (!known || r.Lasted || !r.Last.Known && r.View.Initialize.Version == 0):
+	case p.NoData && noCluster: // nothing suggests that it ever had data
+		return 0, ""
+	case p.NoData && (!known || r.Lasted):
 		return 0, ""
 	case p.NoData:
 		return r.ComebackWait(), "has no data of this cluster, perhaps because its volume is not mounted yet"
@@ -78,15 +94,17 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return r.RecoveryWait(), fmt.Sprintf("has all WAL of the last leader, up to %s, and this member doesn't", f.LSN)
 	case known && r.storeBehind():
 		return r.RecoveryWait(), "has not reported its WAL position, and the DCS has lost the cluster's keys"
-	case !p.Reachable && !p.Answered && r.Lasted && r.registered(p.Name) && slices.Contains(r.Awaited, p.Name):
+	case silent && r.Lasted && wasStarting:
 		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
-	case !p.Reachable && !p.Answered && (!known || r.Lasted):
+	case silent && (!known || r.Lasted): // a member that streamed until the end lacks only WAL that was in transit
 		return 0, ""
-	case !p.Reachable && !p.Answered && r.keyMayLead(p.Name):
+	case silent && r.keyMayLead(p.Name):
 		return r.RecoveryWait(), "doesn't answer but still has its key in the DCS, and may have WAL that this member lacks"
-	case !p.Reachable && !p.Answered:
+	case silent:
 		return r.ComebackWait(), "doesn't answer, and may have WAL that this member lacks"
-	case !r.Behind(p) && (yields || r.Lasted && !p.AtLeast):
+	case !r.Behind(p) && yields: // its server is not about to come back, and is not known to have more
+		return 0, ""
+	case !r.Behind(p) && r.Lasted && !p.AtLeast:
 		return 0, ""
 	case r.Behind(p) && (yields || r.Lasted):
 		return r.ComebackWait(), fmt.Sprintf("has WAL up to %s on timeline %d, and its PostgreSQL is not up", p.Position, p.Timeline)
@@ -108,15 +126,20 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 // be before the end of an earlier shutdown checkpoint.
 func (r *Race) sawHandOver(p events.Peer) bool {
 	asked := r.Request.Leader == p.Name && r.Last.Leader == p.Name
-	latest := r.View.Status.Optime != 0 && r.View.Status.Optime < r.Position && r.View.Status.Final == nil && !r.Behind(p)
-	return asked && r.Lasted && r.Postgres.AtShutdown && latest && !r.storeBehind()
+	st := r.View.Status
+	pastPublished := st.Optime != 0 && st.Optime < r.Position
+	latest := pastPublished && st.Final == nil && !r.Behind(p)
+	streamedShutdown := r.Lasted && r.Postgres.AtShutdown && latest
+	return asked && streamedShutdown && !r.storeBehind()
 }
 
 // keyShowsNoMore reports whether the member's key has its exact position in this race, and that is not ahead.
 func (r *Race) keyShowsNoMore(n events.NodeName) bool {
 	m, _ := r.View.Member(n)
-	exact := m.ExactUnder == r.View.Status.Version+1 && m.XLogLocation != 0 && m.Timeline != 0 && !r.storeBehind()
-	return exact && m.Timeline <= r.Postgres.Timeline && !r.Behind(events.Peer{Position: m.XLogLocation, Timeline: m.Timeline})
+	ofThisRace := m.ExactUnder == r.View.Status.Version+1 && !r.storeBehind()
+	hasPosition := m.XLogLocation != 0 && m.Timeline != 0
+	ahead := m.Timeline > r.Postgres.Timeline || r.Behind(events.Peer{Position: m.XLogLocation, Timeline: m.Timeline})
+	return ofThisRace && hasPosition && !ahead
 }
 
 // keyMayLead reports whether the member has a key, which doesn't say that it is empty or barred.
@@ -127,7 +150,8 @@ func (r *Race) keyMayLead(n events.NodeName) bool {
 
 // yields reports that the peer's server is not about to come back: it says so, or it is down after a failed promotion.
 func (r *Race) yields(p events.Peer) bool {
-	return p.Yields != "" || r.unfit(p.Name) && !p.Reachable && r.Lasted
+	downAfterFailure := r.unfit(p.Name) && !p.Reachable
+	return p.Yields != "" || downAfterFailure && r.Lasted
 }
 
 // ranUntilTheEnd reports whether the member was the last leader, or published that its server was running under that
@@ -157,7 +181,10 @@ func (r *Race) barredByTags(n events.NodeName) bool {
 // lead only after getting that WAL, or by an operator's failover to it.
 func (r *Race) LacksPlannedEnd() (bool, string) {
 	f := r.View.Status.Final
-	if f == nil || !f.Planned || r.hasFinal() || r.Complete() || quorum.Has(f.Holders, r.Self) || r.Chosen() {
+	if f == nil || !f.Planned || r.Chosen() {
+		return false, ""
+	}
+	if r.hasFinal() || r.Complete() || quorum.Has(f.Holders, r.Self) {
 		return false, ""
 	}
 	if slices.ContainsFunc(r.AnsweringHolders(), func(p events.Peer) bool { return !r.Behind(p) }) {
@@ -175,7 +202,7 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 func (r *Race) AnsweringHolders() []events.Peer {
 	f := r.View.Status.Final
 	return slices.DeleteFunc(slices.Clone(r.Peers), func(p events.Peer) bool {
-		return f == nil || !quorum.Has(f.Holders, p.Name) || !p.Reachable || p.AtLeast
+		return f == nil || !quorum.Has(f.Holders, p.Name) || !exact(p)
 	})
 }
 
