@@ -68,7 +68,8 @@ func (s *Situation) Bears(c Claim) bool {
 		return true
 	}
 	whole, _ := s.whole(c.Standbys)
-	return s.proven() && (s.blocked() || OfNames(s.Asked).Implies(c)) && len(whole) >= c.Need
+	newCommitsKeepIt := s.proven() && (s.blocked() || OfNames(s.Asked).Implies(c))
+	return newCommitsKeepIt && len(whole) >= c.Need
 }
 
 // awaited returns what commits wait for. Blocked commits keep any claim true, and so count as waiting for what this leader has

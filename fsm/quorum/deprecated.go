@@ -14,18 +14,23 @@ import (
 func (s *Situation) AtRest() bool {
 	caughtUp := func(n events.NodeName) bool {
 		streams := Streams(s.Standbys, n)
-		return len(streams) == 1 && streams[0].State == "streaming" && streams[0].Flushed >= s.Position &&
-			(!s.Applied || streams[0].Replayed >= s.Position)
+		if len(streams) != 1 || streams[0].State != "streaming" {
+			return false
+		}
+		return streams[0].Flushed >= s.Position && (!s.Applied || streams[0].Replayed >= s.Position)
 	}
 	unsettled := func(m events.Member) bool {
 		if !slices.ContainsFunc(s.Standbys, func(st events.StandbyState) bool { return Same(st.Name, m.Name) }) {
-			return !Same(m.Name, s.Self) && m.State == "running" && !m.Tags.NoSync && !m.Tags.NoStream && m.Tags.ReplicateFrom == ""
+			shouldStream := !m.Tags.NoSync && !m.Tags.NoStream && m.Tags.ReplicateFrom == ""
+			return !Same(m.Name, s.Self) && m.State == "running" && shouldStream
 		}
 		return !caughtUp(m.Name) || Impersonated(s.Standbys, m)
 	}
 	awaited := slices.Concat(s.Key.Standbys, events.ReadSyncNames(s.InForce).Names)
 	// Until it streams, a connection can still take a member's name.
 	undecided := slices.ContainsFunc(s.Standbys, func(st events.StandbyState) bool { return st.State == "startup" })
-	return !s.Stale && !s.blocked() && !undecided && !slices.ContainsFunc(s.Members, unsettled) &&
-		!slices.ContainsFunc(awaited, func(n events.NodeName) bool { return !caughtUp(n) })
+	if s.Stale || s.blocked() || undecided {
+		return false
+	}
+	return !slices.ContainsFunc(s.Members, unsettled) && !slices.ContainsFunc(awaited, func(n events.NodeName) bool { return !caughtUp(n) })
 }

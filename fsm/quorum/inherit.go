@@ -56,7 +56,9 @@ func (s *Situation) mayConnect(m events.Member) bool {
 	streams := Streams(s.Standbys, m.Name)
 	elsewhere := m.Tags.NoStream || m.Tags.ReplicateFrom != "" && !Same(events.NodeName(m.Tags.ReplicateFrom), s.Self)
 	broken := m.State == "crashed" || m.State == "creating replica" || m.Stranded != ""
-	return !elsewhere && !broken && !m.AwaitsDelay && len(streams) < 2 && !foreign(streams)
+	alone := len(streams) < 2 && !foreign(streams)
+	willStream := !elsewhere && !broken && !m.AwaitsDelay
+	return willStream && alone
 }
 
 // AwaitsReturn reports whether commits could wait for more standbys than now, once those that are Returning stream again.

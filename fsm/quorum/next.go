@@ -19,7 +19,9 @@ func (s *Situation) Next() Step {
 				k.Leader, s.Self)}
 	}
 	want, none := s.Pick()
-	if s.AwaitsReturn() && OfNames(s.awaited()).Implies(OfKey(s.Key)) && !(s.Strict && none != "") {
+	strictWithoutStandby := s.Strict && none != ""
+	// The primary has ended these streams itself, which says nothing against the standbys (S73).
+	if s.AwaitsReturn() && OfNames(s.awaited()).Implies(OfKey(s.Key)) && !strictWithoutStandby {
 		return Step{Why: fmt.Sprintf("commits wait for %s to connect", OfNames(s.awaited()))}
 	}
 	if step, due := s.weaken(want, none); due {
@@ -60,7 +62,8 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	}
 	// Where one standby replaces another, the key says "any one of old and new", so that the leader always has a successor.
 	keep := inBoth(key, want)
-	if s.Any || key.quorum() > 0 || keep.Need == 0 && s.allVote(slices.Concat(key.Standbys, want.Standbys)) {
+	hasQuorum := s.Any || key.quorum() > 0
+	if hasQuorum || keep.Need == 0 && s.allVote(slices.Concat(key.Standbys, want.Standbys)) {
 		keep = overBoth(key, want)
 	}
 	why := fmt.Sprintf("%s takes the place of %s", want, key)
@@ -166,7 +169,8 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 	}
 	whole, lacking := s.whole(want.Standbys)
 	for _, c := range []Claim{want, {whole, len(whole)}} { // or only those that have caught up
-		if c.Need > 0 && !key.same(c) && want.Implies(c) && s.Bears(c) {
+		progress := c.Need > 0 && !key.same(c) && want.Implies(c)
+		if progress && s.Bears(c) {
 			return s.write(c, fmt.Sprintf("%s has all commits, and each new commit waits for it: it may lead", c),
 				"Synchronous standby status assigned to "+list(c.Standbys))
 		}

@@ -30,7 +30,8 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	s.orderBySite(able)
 	most := s.Position
 	// With remote_only, lag can replace a standby but never removes the last one (S60).
-	if len(able) > 1 || len(able) == 1 && s.Site != "" && s.CrossSite == events.CrossSiteRemoteOnly {
+	remoteOnly := s.Site != "" && s.CrossSite == events.CrossSiteRemoteOnly
+	if len(able) > 1 || len(able) == 1 && remoteOnly {
 		most = slices.MaxFunc(able, func(a, b candidate) int { return cmp.Compare(a.at, b.at) }).at
 	}
 	able = slices.DeleteFunc(able, func(c candidate) bool {
@@ -54,7 +55,8 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	count := min(max(s.Count, 1), len(able))
 	for i, c := range able {
 		welcome := s.Any || c.name == s.Requested
-		if i < count || welcome && !c.tags.NoFailover && !s.secondChoice(c.site) {
+		extra := welcome && !c.tags.NoFailover && !s.secondChoice(c.site)
+		if i < count || extra {
 			picked.Names = append(picked.Names, c.name)
 		}
 	}
@@ -74,8 +76,11 @@ func (s *Situation) mayAwaitReturn() bool {
 			return len(Streams(s.Standbys, n)) > 1 || foreign(Streams(s.Standbys, n))
 		}
 		m := s.Members[i]
-		impostor := s.suspected(m) && (foreign(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == "") // or see guard
-		return m.Tags.NoSync || s.wrongSite(m) != "" || m.State == "running" && s.replaced(m) || impostor
+		barred := m.Tags.NoSync || s.wrongSite(m) != ""
+		otherData := m.State == "running" && s.replaced(m)
+		unguarded := foreign(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == "" // guard handles the other suspects
+		impostor := s.suspected(m) && unguarded
+		return barred || otherData || impostor
 	}
 	return len(s.Key.Standbys) > 0 && OfNames(s.awaited()).Implies(OfKey(s.Key)) &&
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)

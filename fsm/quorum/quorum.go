@@ -134,7 +134,8 @@ func (s *Situation) confirmed(n events.NodeName) (bool, string) {
 		if !Same(st.Name, n) {
 			continue
 		}
-		if (st.SyncState == "sync" || st.SyncState == "quorum" || s.blocked()) && st.Flushed >= s.Since {
+		awaited := st.SyncState == "sync" || st.SyncState == "quorum" || s.blocked()
+		if awaited && st.Flushed >= s.Since {
 			return true, ""
 		}
 		return false, fmt.Sprintf("%s is %s and has flushed %s, but needs %s", n, cmp.Or(st.SyncState, "none"), st.Flushed, s.Since)

@@ -60,10 +60,11 @@ func (s *Situation) orderBySite(able []candidate) {
 func HowToChoose(by events.CrossSite, primary, site events.Site) string {
 	const tag = "give the candidate the highest sync_priority"
 	s := Situation{CrossSite: by, Site: primary}
+	localUnderBalanced := by == events.CrossSiteBalanced && !primary.Apart(site)
 	switch {
 	case primary == "":
 		return ""
-	case !by.Allows(primary, site) || s.secondChoice(site) || by == events.CrossSiteBalanced && !primary.Apart(site):
+	case !by.Allows(primary, site) || s.secondChoice(site) || localUnderBalanced:
 		return fmt.Sprintf("; change synchronous_cross_site from %s to any until after the switchover, and %s", by, tag)
 	default:
 		return "; " + tag
