@@ -173,7 +173,8 @@ func byName(a, b events.FailsafeMember) int { return cmp.Compare(a.Name, b.Name)
 // Answer applies a member's answer, and reports whether it was the last promise that the round needed.
 func (f *Work) Answer(ev events.FailsafeAnswered) bool {
 	switch r := &f.Round; {
-	case ev.ID != r.ID || r.ID.Zero() || !quorum.Has(r.Asked, ev.Member) || quorum.Has(r.Accepted, ev.Member):
+	case ev.ID != r.ID || r.ID.Zero(): // an answer to a round that is over
+	case !quorum.Has(r.Asked, ev.Member) || quorum.Has(r.Accepted, ev.Member): // only those that were asked count, and each once
 	case !ev.Accepted:
 		r.Refused, f.Why = true, fmt.Sprintf("%s does not accept: %s", ev.Member, ev.Why)
 	default:
@@ -225,7 +226,9 @@ func (f *Work) NextKey(s Situation, writing bool) (want []events.FailsafeMember,
 		f.GoneSince = 0
 	}
 	differs := !slices.Equal(want, k.Members) || want == nil && k.Version != 0
-	return want, differs && f.Since == 0 && s.Now >= f.Until && s.View.Revision >= f.From
+	onPromises := f.Since != 0 || s.Now < f.Until
+	ownView := s.View.Revision >= f.From // an older one may show a previous leader's key
+	return want, differs && !onPromises && ownView
 }
 
 // wanted also reports whether the key names members that have left. Those are dropped only after a ttl: when the store comes

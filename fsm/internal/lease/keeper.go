@@ -58,7 +58,8 @@ func (k *Keeper) Extend(rev events.Revision, deadline events.Instant) bool {
 // can outlive its store without a migration: in maintenance mode the store can be re-created, or restored from a backup.
 // The new revisions are then below the keeper's, so they are offset by what it has seen. The deadline must be sent again.
 func (k *Keeper) Rebase(leader, config events.Revision, seen events.KeeperMarks) bool {
-	if leader != k.Revision || leader >= seen.Leader && (seen.Waived == 0 || config > seen.Waived) {
+	outdated := leader < seen.Leader || seen.Waived != 0 && config <= seen.Waived
+	if leader != k.Revision || !outdated {
 		return false
 	}
 	k.Base, k.Why, k.Earlier, k.Sent = max(seen.Leader, seen.Config, seen.Waived), "", k.Latest(), 0

@@ -42,8 +42,10 @@ func Hears(heard []Heard, n events.NodeName) Heard {
 func (s *Situation) Listens() (out []events.Member) {
 	takeovers, inSync := s.Settings.Sync && s.Settings.TakeoverAfter != 0, quorum.Names(s.View.Sync, s.Self)
 	for _, m := range s.View.Members {
-		needed := takeovers && m.Takeover && (inSync || m.Name == s.View.Leader.Name) || m.Name == s.SiteUpstream && m.Regent != ""
-		if !needed || m.Name == s.Self {
+		matters := inSync || m.Name == s.View.Leader.Name
+		forTakeover := takeovers && m.Takeover && matters
+		forCascade := m.Name == s.SiteUpstream && m.Regent != ""
+		if m.Name == s.Self || !forTakeover && !forCascade {
 			continue
 		}
 		if _, ok := m.Upstream(); ok {
@@ -176,7 +178,9 @@ func (s *Situation) NoteFlow(before events.PostgresState, at events.Instant) {
 		if h.Since == 0 {
 			continue
 		}
-		if was != 0 && is > was && at >= h.Since.Add(events.PulseLate/2) || !h.Once && s.PrimaryUp && is >= s.Postgres.Position {
+		flowed := was != 0 && is > was && at >= h.Since.Add(events.PulseLate/2)
+		hasAllWAL := s.PrimaryUp && is >= s.Postgres.Position
+		if flowed || !h.Once && hasAllWAL {
 			s.Heard = slices.Clone(s.Heard)
 			s.Heard[i].Confirmed = s.Now
 		}

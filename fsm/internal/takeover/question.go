@@ -46,11 +46,16 @@ func (s *Situation) askDue() events.Instant {
 		return 0
 	case h.seemsKilled():
 		return h.Since
-	case h.Question.Answered != 0 && (s.objection() != "" || s.couldNotCommit() || s.doesBetter()):
+	case h.Question.Answered != 0 && !s.silenceWouldDecide():
 		return 0
 	default:
 		return max(h.lastSign(), h.Question.Answered).Add(s.lostAfter())
 	}
+}
+
+// silenceWouldDecide reports whether it depends on the leader's next answer that this standby takes over, or doesn't.
+func (s *Situation) silenceWouldDecide() bool {
+	return s.objection() == "" && !s.couldNotCommit() && !s.doesBetter()
 }
 
 // reviewQuestion takes note of the store's keys, and asks when that is due.

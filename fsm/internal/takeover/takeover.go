@@ -107,8 +107,10 @@ func (s *Situation) Waits() (confirmed, alone time.Duration) {
 // partners returns the members that this one reaches, and could make its synchronous standbys after a takeover.
 func (s *Situation) partners() []events.Member {
 	return slices.DeleteFunc(slices.Clone(s.View.Members), func(m events.Member) bool {
-		return m.Name == s.Self || m.Name == s.View.Leader.Name || m.Tags.NoSync || Hears(s.Heard, m.Name).Since != 0 ||
-			!s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
+		otherStandby := m.Name != s.Self && m.Name != s.View.Leader.Name
+		reached := Hears(s.Heard, m.Name).Since == 0
+		maySync := !m.Tags.NoSync && s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
+		return !otherStandby || !reached || !maySync
 	})
 }
 
@@ -194,7 +196,10 @@ func (s *Situation) unreached(d time.Duration) []events.NodeName {
 // replaceable reports whether those standbys are enough to take over.
 func (s *Situation) replaceable(d time.Duration) bool {
 	silent := s.unreached(d)
-	return len(silent) > 0 && s.Holds != 0 && s.Bars() == "" && quorum.Elects(s.Sync, silent)
+	if len(silent) == 0 || s.Holds == 0 {
+		return false
+	}
+	return s.Bars() == "" && quorum.Elects(s.Sync, silent)
 }
 
 // wait returns how long the standbys wait before they take over. They wait longer if only one of them can miss

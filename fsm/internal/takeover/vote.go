@@ -57,7 +57,9 @@ func (v *Vote) Review(s *Situation) {
 	leader, _ := s.View.Member(s.View.Leader.Name)
 	up, known := leader.Upstream()
 	off := !s.Settings.Sync && s.View.Sync.Leader == "" // a key that the store has lost gets no new version then
-	if off || v.Sync != s.View.Sync.Version || v.Stage == Assumed && known && s.Postgres.ConfiguredUpstream == up.Addr() {
+	// A standby that votes has no upstream in its files (S31).
+	neverGiven := v.Stage == Assumed && known && s.Postgres.ConfiguredUpstream == up.Addr()
+	if off || v.Sync != s.View.Sync.Version || neverGiven {
 		v.Reset()
 	}
 }
