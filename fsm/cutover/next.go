@@ -74,6 +74,9 @@ const (
 // Next decides. The first case that applies wins.
 func Next(s Situation) Decision {
 	r, n, c := &s.Record, &s.Note, &s.Record.Change
+	buildsDraft := c.Phase == Building && c.To.ID == n.Draft
+	draftNeeded := n.Draft == r.Generation.ID || buildsDraft
+	upgradeOver := c.Back || c.To.ID != n.Has.ID
 	switch {
 	case r.Serial < n.Record.Serial:
 		return s.whenTheStoreIsBehind()
@@ -81,9 +84,9 @@ func Next(s Situation) Decision {
 		return Decision{Remember, c.Progress()}
 	case c.Format < n.Record.Change.Format:
 		return Decision{Remind, "an older agent has dropped the record's options"}
-	case n.Draft != "" && n.Draft != r.Generation.ID && (c.Phase != Building || c.To.ID != n.Draft):
+	case n.Draft != "" && !draftNeeded:
 		return Decision{ScrapDraft, "the upgraded data has never run, and is no longer needed"}
-	case n.Reusing && n.Next == nil && (c.Back || c.To.ID != n.Has.ID):
+	case n.Reusing && n.Next == nil && upgradeOver:
 		return Decision{AbandonReuse, "the upgrade is over"}
 	case n.Suspended:
 		return s.whileSuspended()
@@ -94,8 +97,10 @@ func Next(s Situation) Decision {
 
 // whenTheStoreIsBehind handles a store that has lost the record, or was restored from a backup (S50).
 func (s *Situation) whenTheStoreIsBehind() Decision {
-	switch has := s.Machine.System; {
-	case s.Note.Suspended || s.Barred() || has == s.Note.Record.Generation.System && has.Valid():
+	has := s.Machine.System
+	sameCluster := has.Valid() && has == s.Note.Record.Generation.System
+	switch {
+	case s.Note.Suspended || s.Barred() || sameCluster:
 		return Decision{Remind, "the DCS has an older record of the upgrade or restore than this member, or none"}
 	case has.Valid():
 		return Decision{Forget, "another cluster has been created here since"}
@@ -106,7 +111,11 @@ func (s *Situation) whenTheStoreIsBehind() Decision {
 
 func (s *Situation) whileRunning() Decision {
 	c, p, m := &s.Record.Change, s.Record.Proposed, s.Machine
-	analyzes := c.Kind == Upgrade && !c.Back && !c.Analyzed && m.Serves
+	upgraded := c.Kind == Upgrade && !c.Back
+	analyzes := upgraded && !c.Analyzed && m.Serves
+	analyzesFirst := analyzes && s.failed(PrepareArchive, archiveTries)
+	knowsData := m.Serves || m.Copies || m.System.Valid()
+	stopsSoon := p != nil && p.Imminent && p.Former == s.Self
 	switch {
 	case s.Barred():
 		return Decision{Suspend, c.Progress()}
@@ -114,7 +123,7 @@ func (s *Situation) whileRunning() Decision {
 		return Decision{Suspend, s.Note.Failure}
 	case m.Ends:
 		return Decision{}
-	case s.Note.Fresh && (m.Serves || m.Copies || m.System.Valid()):
+	case s.Note.Fresh && knowsData:
 		return Decision{Settle, "the state machine now knows the current data"}
 	case c.Phase == Stopping:
 		return s.stopsLast()
@@ -126,12 +135,12 @@ func (s *Situation) whileRunning() Decision {
 		return Decision{Check, "an operator has run regent " + string(p.Kind)}
 	case p != nil && p.Fallback == s.Self && !p.Reports[s.Self].Mirrored:
 		return Decision{MirrorFiles, "this standby keeps its old data for --revert"}
-	case p != nil && p.Imminent && p.Former == s.Self && !p.Reports[s.Self].Checkpointed:
+	case stopsSoon && !p.Reports[s.Self].Checkpointed:
 		// In synchronous mode, a checkpoint that begins as the standbys leave would block commits until it ends.
 		return Decision{Checkpoint, "the cluster is about to stop"}
 	case c.Phase != "" && c.Reports[s.Self].Tidied != s.Record.Serial:
 		return Decision{Tidy, c.Progress()}
-	case m.Serves && c.OwesArchive(s.Self) && !(analyzes && s.failed(PrepareArchive, archiveTries)):
+	case m.Serves && c.OwesArchive(s.Self) && !analyzesFirst:
 		return Decision{PrepareArchive, "the archive must accept the WAL of the version that runs now"}
 	case analyzes:
 		return Decision{Analyze, "the planner needs statistics after an upgrade"}
@@ -169,6 +178,8 @@ func (s *Situation) starts() Decision {
 func (s *Situation) whileSuspended() Decision {
 	c, n := &s.Record.Change, &s.Note
 	holds := s.Cluster.Leader == s.Self
+	mayBeReverted := c.Open() && !c.Back
+	isFallback := s.Self == c.Fallback && !c.Back
 	switch {
 	case n.Next != nil:
 		return Decision{Exchange, "the exchange of the data directories was interrupted"}
@@ -182,7 +193,7 @@ func (s *Situation) whileSuspended() Decision {
 		return Decision{Leave, "no member may have a key while the data is replaced"}
 	case c.Phase == Stopping:
 		return s.awaitsTheStop()
-	case c.Open() && !c.Back && n.Has.ID == c.From.ID && c.Reports[s.Self].Reached == nil:
+	case mayBeReverted && n.Has.ID == c.From.ID && c.Reports[s.Self].Reached == nil:
 		return Decision{Measure, "--revert needs a member that has all of the old data"}
 	case !s.Memory.Down:
 		return Decision{Stop, "the data directory is going to be replaced"}
@@ -192,7 +203,7 @@ func (s *Situation) whileSuspended() Decision {
 		return s.builds()
 	case s.Self == c.Primary:
 		return s.takesTheLead()
-	case s.Self == c.Fallback && !c.Back && !s.Memory.Mirrored && !s.failed(MirrorFiles, 1):
+	case isFallback && !s.Memory.Mirrored && !s.failed(MirrorFiles, 1):
 		return Decision{MirrorFiles, "files have changed since the first copy"}
 	default:
 		return Decision{Wait, c.Progress()}

@@ -83,14 +83,20 @@ func (r *Record) LookAgain(now time.Time) {
 func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.NodeName, losses []string, err error) {
 	here := func(n events.NodeName) bool { // no member has a key while the cluster halts, or while it reuses its files
 		r := c.Reports[n]
-		return in.has(n) || c.Halts() || n == c.Fallback && r.Tidied != 0 && !r.Reused && r.NotReused == ""
+		reuses := r.Tidied != 0 && !r.Reused && r.NotReused == ""
+		fallbackReuses := n == c.Fallback && reuses
+		return in.has(n) || c.Halts() || fallbackReuses
 	}
 	primary = named
 	for _, n := range slices.Concat([]events.NodeName{c.Former, c.Fallback}, c.Members) {
-		if m, _ := in.member(n); primary == "" && n != "" && here(n) && !m.NoFailover && !c.Reports[n].Lacks && (c.Whole(n) || c.Former == "") {
+		m, _ := in.member(n)
+		mayLead := n != "" && here(n) && !m.NoFailover
+		hasOldData := !c.Reports[n].Lacks && (c.Whole(n) || c.Former == "")
+		if primary == "" && mayLead && hasOldData {
 			primary = n
 		}
 	}
+	primaryMayHide := !c.Halts() && in.Leader == "" && in.Failsafe
 	switch {
 	case primary == "":
 		return "", nil, refuse(
@@ -101,7 +107,7 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 		return "", nil, refuse("The old data of %s is no longer usable, because the new version has run on its files (--link)", primary)
 	case c.Reports[primary].Lacks:
 		return "", nil, refuse("%s no longer has the old data", primary)
-	case !c.Halts() && in.Leader == "" && in.Failsafe && named == "":
+	case primaryMayHide && named == "":
 		return "", nil, ErrHiddenPrimary
 	}
 	if c.Served && !c.Hold {
@@ -110,7 +116,8 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 		losses = append(losses, "whatever applications have written if "+Names(older)+", whose agent doesn't know --hold, has led")
 	}
 	touched := c.Back || c.Phase != Stopping
-	if named != "" && touched && (!c.Whole(named) || c.Back && c.Phase == Starting) {
+	mayLack := !c.Whole(named) || c.Back && c.Phase == Starting
+	if named != "" && touched && mayLack {
 		losses = append(losses, "what "+string(named)+" may not have received from the last primary")
 	}
 	return primary, losses, nil

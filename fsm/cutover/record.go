@@ -178,12 +178,18 @@ func (c *Change) Halts() bool {
 func (c *Change) Open() bool { return c.Halts() || c.Phase == Serving && !c.Back }
 
 // Held reports whether the new data is running, or starting, for the operator alone.
-func (c *Change) Held() bool { return c.Hold && !c.Back && (c.Phase == Starting || c.Phase == Serving) }
+func (c *Change) Held() bool {
+	runs := c.Phase == Starting || c.Phase == Serving
+	return c.Hold && !c.Back && runs
+}
 
 // OwesArchive reports whether that member, as the primary, has yet to prepare the archive for the current generation. That
 // waits for the end of a hold, so that a rollback from there leaves the archive as it was.
 func (c *Change) OwesArchive(primary events.NodeName) bool {
-	return c.Kind == Upgrade && c.Served && !c.Halts() && !c.Held() && c.Archive == "" && c.Reports[primary].Format >= ArchiveFormat
+	upgraded := c.Kind == Upgrade && c.Served
+	inService := !c.Halts() && !c.Held()
+	owes := c.Archive == "" && c.Reports[primary].Format >= ArchiveFormat
+	return upgraded && inService && owes
 }
 
 // Links reports whether the new data shares its files with the old.
@@ -198,7 +204,8 @@ func (c *Change) Whole(name events.NodeName) bool {
 		return name != "" && !c.Spent(name)
 	}
 	all, has := c.Reports[c.Former].Reached, c.Reports[name].Reached
-	return all != nil && has != nil && all.End != 0 && has.Timeline == all.Timeline && has.End >= all.End
+	measured := all != nil && has != nil && all.End != 0
+	return measured && has.Timeline == all.Timeline && has.End >= all.End
 }
 
 // Standbys are the members that don't make the new data.
@@ -222,7 +229,8 @@ func (c *Change) Races() bool { return c.Back && c.Former == "" && !c.Named }
 // GivenUp returns the last timeline of a reverted restore, or 0. The old data must continue on a higher timeline,
 // because the archive may have this one, and standbys and restores follow the archive's latest.
 func (c *Change) GivenUp() events.Timeline {
-	if c.Back && c.Served && !c.Hold && c.Kind == Restore {
+	mayHaveArchived := c.Served && !c.Hold // held data archives nothing (S52)
+	if c.Kind == Restore && c.Back && mayHaveArchived {
 		return c.Timeline
 	}
 	return 0

@@ -145,8 +145,19 @@ func (s *Situation) Barred() bool {
 	if s.Note.Record.Serial > r.Serial {
 		r = &s.Note.Record
 	}
-	c := &r.Change
-	return s.outdated(r) || c.Phase == Building || c.Phase == Stopping && s.Self != c.Last || c.Phase == Starting && s.Self != c.Primary
+	if s.outdated(r) {
+		return true
+	}
+	switch c := &r.Change; c.Phase {
+	case Stopping:
+		return s.Self != c.Last
+	case Building:
+		return true
+	case Starting:
+		return s.Self != c.Primary
+	default:
+		return false
+	}
 }
 
 // StaleSystem reports whether the store has gone back to an older record, and names a system that the change has left behind.
@@ -154,31 +165,39 @@ func (s *Situation) StaleSystem() bool {
 	mine, named := &s.Note.Record, s.Cluster.System
 	c := &mine.Change
 	binding := c.Phase != Finished || s.Machine.System == mine.Generation.System // or an operator has put other data here
-	other := binding && named.Valid() && (named == c.From.System || named == c.To.System)
-	return mine.Serial > s.Record.Serial && named != mine.Generation.System && (other || named == Closed)
+	ofChange := named == c.From.System || named == c.To.System
+	other := binding && named.Valid() && ofChange
+	leftBehind := named != mine.Generation.System && (other || named == Closed)
+	return mine.Serial > s.Record.Serial && leftBehind
 }
 
 // outdated reports whether the data directory is of another generation than the record's. A record that an earlier
 // cluster of the same name has left in the store doesn't count.
 func (s *Situation) outdated(r *Record) bool {
-	return r.Serial != 0 && s.Note.Has.ID != r.Generation.ID && (r.Change.Phase != Finished || s.Cluster.System == r.Generation.System)
+	ofEarlierCluster := r.Change.Phase == Finished && s.Cluster.System != r.Generation.System
+	return r.Serial != 0 && s.Note.Has.ID != r.Generation.ID && !ofEarlierCluster
 }
 
 // neverRan reports, on the member that built the new data, whether that is not in place yet or is still exactly as it
 // was built.
 func (s *Situation) neverRan() bool {
 	c := &s.Record.Change
-	return c.Phase == Starting && !c.Back && (s.Note.Has.ID == c.From.ID || c.Control != "" && s.Control == c.Control)
+	untouched := s.Note.Has.ID == c.From.ID || c.Control != "" && s.Control == c.Control
+	return c.Phase == Starting && !c.Back && untouched
 }
 
 // MayReuse reports whether this member is to make its new data of its own files when it exchanges its data now (S51).
 func (s *Situation) MayReuse() bool {
 	c := &s.Record.Change
-	return c.Reuse && c.Phase == Serving && !c.Back && s.Note.Has.ID == c.From.ID && s.Self != c.Former && c.Whole(s.Self)
+	upgradeServes := c.Phase == Serving && !c.Back
+	wholeStandby := s.Note.Has.ID == c.From.ID && s.Self != c.Former && c.Whole(s.Self)
+	return c.Reuse && upgradeServes && wholeStandby
 }
 
 // UndoesLinks reports whether this member's old data is to be made usable again before it exchanges its data.
 func (s *Situation) UndoesLinks() bool {
 	c := &s.Record.Change
-	return c.Back && !c.Served && c.Links() && s.Self == c.Former && s.Note.Has.ID == c.To.ID
+	revertedUnserved := c.Back && !c.Served
+	hasLinkedData := c.Links() && s.Self == c.Former && s.Note.Has.ID == c.To.ID
+	return revertedUnserved && hasLinkedData
 }

@@ -10,7 +10,9 @@ import (
 // empty if the tag is obeyed, or does not apply.
 func Bypassed(v events.ClusterView, m events.Member, leader events.NodeName) string {
 	name := m.Tags.ReplicateFrom
-	if name == "" || name == leader || m.Name == leader || m.Tags.NoStream {
+	cascades := name != "" && name != leader
+	streams := m.Name != leader && !m.Tags.NoStream
+	if !cascades || !streams {
 		return ""
 	}
 	if names := ring(v, m, leader); names != nil {

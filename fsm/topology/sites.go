@@ -19,8 +19,9 @@ func SiteUpstream(v events.ClusterView, me events.Member, current, avoid events.
 	}
 	best := me
 	for _, m := range v.Members {
+		neighbour := m.Name != me.Name && m.Site.Same(me.Site)
 		switch {
-		case m.Name == me.Name || m.Name == avoid || !m.Site.Same(me.Site) || !passesOn(m, leader, current):
+		case !neighbour || m.Name == avoid || !passesOn(m, leader, current):
 		case m.Tags.NoFailover && !me.Tags.NoFailover:
 			// It has no slot copies, and so need not send the feedback that protects those of the members behind it.
 		case neverSynchronous(m) && !neverSynchronous(me):
@@ -45,7 +46,9 @@ func neverSynchronous(m events.Member) bool {
 // upstream still counts, because it alone can send the last WAL. A switchover waits for that.
 func passesOn(m, leader events.Member, current events.NodeName) bool {
 	streams := m.ReplicationState == "streaming" && m.Timeline == leader.Timeline
-	return m.State == "running" && m.Tags.ReplicateFrom == "" && m.Stranded == "" && (streams || m.Name == current && !serves(leader))
+	direct := m.State == "running" && m.Tags.ReplicateFrom == "" && m.Stranded == ""
+	hasLastWAL := m.Name == current && !serves(leader)
+	return direct && (streams || hasLastWAL)
 }
 
 // compareUpstreams puts first the member that has to stream from the leader anyway, or whose followers would have to move.

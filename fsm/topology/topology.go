@@ -23,7 +23,10 @@ func Follows(v events.ClusterView, m events.Member, leader events.NodeName) even
 // Feeds reports whether the member should stream from self. If its replicatefrom tag names self, the state of self in
 // the store is ignored, since that may be stale.
 func Feeds(v events.ClusterView, self events.NodeName, m events.Member, leader events.NodeName) bool {
-	if _, known := v.Member(self); known && m.Tags.ReplicateFrom == self && m.Name != leader && !m.Tags.NoStream && ring(v, m, leader) == nil {
+	_, known := v.Member(self)
+	named := known && m.Tags.ReplicateFrom == self
+	streams := m.Name != leader && !m.Tags.NoStream
+	if named && streams && ring(v, m, leader) == nil {
 		return true
 	}
 	return self != "" && Follows(v, m, leader) == self
@@ -53,7 +56,9 @@ func SourceFor(v events.ClusterView, me events.Member, fromLeader bool) *events.
 	leader, _ := v.Member(v.Leader.Name)
 	var distant *events.Upstream
 	for _, m := range v.Members {
-		if fromLeader || !m.Tags.CloneFrom || m.State != "running" || m.Name == me.Name || m.Name == v.Leader.Name {
+		offers := m.Tags.CloneFrom && m.State == "running"
+		otherStandby := m.Name != me.Name && m.Name != v.Leader.Name
+		if fromLeader || !offers || !otherStandby {
 			continue
 		}
 		at := Address(v, m.Name)
