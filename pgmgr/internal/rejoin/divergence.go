@@ -136,7 +136,9 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (compar
 				fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
 		}
 	}
-	c.ForkUnsure = c.Why != "" && c.Verdict == "" && (c.hidden || local.timeline == up.Timeline && c.fork.timeline == up.Timeline)
+	diverged := c.Why != "" && c.Verdict == ""
+	onOneTimeline := local.timeline == up.Timeline && c.fork.timeline == up.Timeline // so no history file records the fork
+	c.ForkUnsure = diverged && (c.hidden || onOneTimeline)
 	return c, nil
 }
 
@@ -190,7 +192,8 @@ func lineageConflict(cfg spec.Config, local localPosition, up instance.UpstreamP
 	}
 	for otherTimeline, l := range local.newerHistories {
 		_, ancestor := up.Lineage.ForkOf(otherTimeline)
-		if otherTimeline > up.Timeline || !ancestor && otherTimeline != up.Timeline || !pgdata.SameSwitches(l, up.Lineage.Before(otherTimeline)) {
+		upstreamHasIt := otherTimeline == up.Timeline || otherTimeline < up.Timeline && ancestor
+		if !upstreamHasIt || !pgdata.SameSwitches(l, up.Lineage.Before(otherTimeline)) {
 			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(otherTimeline))
 		}
 	}
@@ -388,8 +391,11 @@ func (m *Manager) upstreamCheckpoint(ctx context.Context, upstream events.Upstre
 func (m *Manager) walGone(ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream) bool {
 	size := events.LSN(max(local.control.WALSegmentSize, 1))
 	from := local.lsn - local.lsn%size
-	if !local.answered || local.writable || local.lsn == 0 || from == up.LSN-up.LSN%size {
-		return false // only the server knows its end of WAL, and the current segment is never removed
+	if !local.answered || local.writable || local.lsn == 0 {
+		return false // only a running standby knows which WAL it needs next
+	}
+	if from == up.LSN-up.LSN%size {
+		return false // the current segment is never removed
 	}
 	return m.WALRemoved(ctx, upstream, from, local.timeline)
 }

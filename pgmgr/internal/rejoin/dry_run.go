@@ -120,7 +120,8 @@ func (m *Manager) fetchWAL(ctx context.Context, name string, count int) bool {
 			return i > 0
 		}
 		path, ok := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
-		if !ok || disk.Size(path) != size || archive.MarkDone(cfg, name) != nil || os.Rename(path, cfg.WALPath(name)) != nil {
+		whole := ok && disk.Size(path) == size
+		if !whole || archive.MarkDone(cfg, name) != nil || os.Rename(path, cfg.WALPath(name)) != nil {
 			_ = os.Remove(path) // there may be none
 			return i > 0
 		}

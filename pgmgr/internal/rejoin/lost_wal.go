@@ -55,8 +55,9 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRow
 		forRows := saveRows != nil && l.commits.Found() > 0 && m.Config().SaveLostRows > 0
 		l.GivenUp, err = keepWAL(ctx, m.Config(), l.GivenUp, names, int64(c.WALSegmentSize), forRows)
 	}
+	mayHaveRows := l.Folder != "" && l.commits.Found() > 0
 	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
-	if saveRows != nil && l.Folder != "" && l.commits.Found() > 0 && l.Rows.Folder == "" {
+	if saveRows != nil && mayHaveRows && l.Rows.Folder == "" {
 		if rows := saveRows(l); ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
@@ -211,8 +212,11 @@ func keepWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []strin
 	if uncopied == nil {
 		uncopied = copyWAL(ctx, c, copied, names)
 	}
-	if uncopied != nil && (!forRows || ctx.Err() != nil || keepWithoutWAL(copied, uncopied) != nil) {
-		return g, errors.Join(fmt.Errorf("keep WAL: %w", uncopied), os.RemoveAll(copied.Folder))
+	if uncopied != nil {
+		staysForRows := forRows && ctx.Err() == nil
+		if !staysForRows || keepWithoutWAL(copied, uncopied) != nil {
+			return g, errors.Join(fmt.Errorf("keep WAL: %w", uncopied), os.RemoveAll(copied.Folder))
+		}
 	}
 	// Rejoins that lose nothing must not push out rows that nobody has looked at.
 	order := slices.Concat(slices.DeleteFunc(slices.Clone(kept), awaitsReview),
@@ -250,7 +254,9 @@ func keepWithoutWAL(g events.GivenUp, why error) error {
 func sameLoss(kept, now events.GivenUp) bool {
 	sameCommits := kept.Commits.Known && kept.Commits == now.Commits
 	uncounted := !now.Commits.Known && kept.Rows.Folder != ""
-	return kept.Timeline == now.Timeline && kept.Fork == now.Fork && (kept.End == now.End || sameCommits || uncounted)
+	sameFork := kept.Timeline == now.Timeline && kept.Fork == now.Fork
+	sameEnd := kept.End == now.End || sameCommits || uncounted
+	return sameFork && sameEnd
 }
 
 // awaitsReview reports whether a copy may have commits, and is not acknowledged.

@@ -162,7 +162,9 @@ func (w *walWait) stalled(ctx context.Context) error {
 	for _, name := range anySegment.FindAllStringSubmatch(names, -1) {
 		w.furthest = max(w.furthest, name[1])
 	}
-	if pid == 0 || len(fds) == 0 || w.furthest == "" || w.furthest != before || reading && w.reading {
+	unknown := pid == 0 || len(fds) == 0 || w.furthest == "" // which is no evidence of a stall
+	replays := w.furthest != before || reading && w.reading
+	if unknown || replays {
 		w.since = time.Now()
 	}
 	w.reading = reading

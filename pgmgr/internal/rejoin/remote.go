@@ -134,9 +134,12 @@ func absent(ctx context.Context, at events.Upstream) bool {
 // unreachable reports whether a connection has failed because of the other host or the network, and not for lack of
 // something on this host. The names of a lost site may be gone with it.
 func unreachable(err error) bool {
-	failure, ok := errors.AsType[net.Error](err)
-	return ok && failure.Timeout() || errors.Is(err, dial.ErrUnresolved) || fail.IsConnRefused(err) || fail.IsConnLost(err) ||
-		errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTDOWN)
+	if failure, ok := errors.AsType[net.Error](err); ok && failure.Timeout() {
+		return true
+	}
+	noServer := fail.IsConnRefused(err) || fail.IsConnLost(err)
+	noRoute := errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.EHOSTDOWN)
+	return noServer || noRoute || errors.Is(err, dial.ErrUnresolved)
 }
 
 // beyondReach says which of a server's WAL this member can never receive, because the histories have diverged.

@@ -76,7 +76,8 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowle
 		return err
 	}
 	out, err := m.dryRun(ctx, rewind, upstream)
-	if err == nil && strings.Contains(out, nothingToDo) && d.LocalTimeline != d.UpstreamTimeline && m.unreplayedBeyond(ctx, d.ForkLSN) {
+	seesNoDivergence := err == nil && strings.Contains(out, nothingToDo)
+	if seesNoDivergence && d.LocalTimeline != d.UpstreamTimeline && m.unreplayedBeyond(ctx, d.ForkLSN) {
 		if err := m.RecoverAlone(ctx); err != nil {
 			return err
 		}

@@ -31,9 +31,13 @@ func delays(c spec.Config) bool {
 // timeline. No page on its disk is newer than the minimum recovery point.
 func onlyUnreplayed(c spec.Config, local localPosition, up instance.UpstreamPosition) bool {
 	fork, ancestor := up.Lineage.ForkOf(local.timeline)
+	if !delays(c) || !ancestor || lineageConflict(c, local, up) != "" {
+		return false
+	}
 	control := local.control
-	return delays(c) && ancestor && lineageConflict(c, local, up) == "" && !local.writable && control.WasStandby() &&
-		control.Timeline() == local.timeline && control.CheckpointLSN < fork && control.MinRecoveryLSN <= fork && control.WALSegmentSize > 0
+	standby := !local.writable && control.WasStandby() && control.Timeline() == local.timeline
+	pagesBeforeFork := control.CheckpointLSN < fork && control.MinRecoveryLSN <= fork
+	return standby && pagesBeforeFork && control.WALSegmentSize > 0
 }
 
 // dropUnreplayed ends a stopped standby's WAL of that timeline at the fork. It goes backwards, so an interruption leaves no hole.
