@@ -122,7 +122,8 @@ func (s *State) race() *succession.Race {
 // the former members can't have more of its WAL. They are asked, but not waited for.
 func (s *State) lastCluster() succession.LastCluster {
 	m := &s.Memory
-	if m.System.Valid() && s.pg().Data.SystemID.Valid() && !s.remembersData() && s.view().Initialize.Version == 0 {
+	otherData := m.System.Valid() && s.pg().Data.SystemID.Valid() && !s.remembersData()
+	if otherData && s.view().Initialize.Version == 0 {
 		return succession.LastCluster{Departed: slices.Concat(m.Members, m.Departed)}
 	}
 	return succession.LastCluster{Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed}
@@ -142,7 +143,8 @@ func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 func (s *State) othersCanLead() bool {
 	return len(s.handover(nil).Candidates()) > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		waits := m.State == "stopped" && !s.situation().Outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)
-		return waits && m.Name != s.Self && !m.Tags.NoFailover && m.Barred == ""
+		mayLead := !m.Tags.NoFailover && m.Barred == ""
+		return waits && m.Name != s.Self && mayLead
 	})
 }
 

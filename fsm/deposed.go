@@ -33,7 +33,9 @@ func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
 	m.Deposed = nil
 	for _, d := range all {
 		x, registered := v.Member(d.Leader.Name)
-		if knows := d.Leader.Name == v.Leader.Name || registered && !x.IsPrimary(); !knows && now < d.At.Add(tellDeposedFor) {
+		leadsAgain := d.Leader.Name == v.Leader.Name
+		steppedDown := registered && !x.IsPrimary()
+		if !leadsAgain && !steppedDown && now < d.At.Add(tellDeposedFor) {
 			m.Deposed = append(m.Deposed, d)
 		}
 	}

@@ -41,7 +41,8 @@ func (s *State) unfitUntil() events.Instant {
 	mayGoFirst := func(m events.Member) bool {
 		able := !m.Tags.NoFailover && m.Barred == "" && !s.situation().Outsider(m.Name)
 		behind := m.XLogLocation != 0 && m.XLogLocation < s.position()
-		return m.Name != s.Self && able && (m.Unfit == "" || behind && s.Unfit.Count >= reviveTries)
+		hasTurn := m.Unfit == "" || behind && s.Unfit.Count >= reviveTries
+		return m.Name != s.Self && able && hasTurn
 	}
 	if slices.ContainsFunc(s.view().Members, mayGoFirst) {
 		return s.Unfit.Until

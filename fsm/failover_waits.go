@@ -28,12 +28,15 @@ func (s *State) streamedToEnd() bool {
 func (s *State) ledToEnd() bool {
 	v, led := s.view(), s.Postgres.Led
 	unsurpassed := v.History.Timeline() <= led && max(v.Status.Optime, s.Memory.Position) <= s.position()
-	return led != 0 && s.pg().Timeline == led && unsurpassed && !s.behind() && !s.standby()
+	onOwnTimeline := led != 0 && s.pg().Timeline == led
+	storeWouldKnow := !s.behind() && !s.standby() // a standby cluster has no history key
+	return onOwnTimeline && unsurpassed && storeWouldKnow
 }
 
 // noteFailingStarts tells a race to wait no longer for a server that doesn't start than for a host that doesn't answer.
 func (s *State) noteFailingStarts() {
-	if s.Rejoin.Starts >= reviveTries && !s.unseen() && !s.pg().Running && s.freeFor() >= s.situation().ComebackWait() {
+	startsFail := s.Rejoin.Starts >= reviveTries && !s.unseen() && !s.pg().Running
+	if startsFail && s.freeFor() >= s.situation().ComebackWait() {
 		s.Yields = "its PostgreSQL doesn't start"
 	}
 }
@@ -52,9 +55,13 @@ func (s *State) replayTimeout() events.Instant {
 // exactUnder returns the mark by which this member's key shows the end of its WAL to peers that can't ask it (S26), or 0. In
 // synchronous mode the sync key or the votes decide instead.
 func (s *State) exactUnder() events.Revision {
-	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.unlocked() && !s.syncActive()
-	final := s.standbyUp() && !s.pg().Replaying && !s.pg().Streaming && s.Race.Source == "" && !s.Race.Kept
-	if !waits || !final {
+	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.unlocked()
+	if !waits || s.syncActive() {
+		return 0
+	}
+	replayedAll := s.standbyUp() && !s.pg().Replaying
+	mayGetMore := s.pg().Streaming || s.Race.Source != "" || s.Race.Kept
+	if !replayedAll || mayGetMore {
 		return 0
 	}
 	return s.view().Status.Version + 1
@@ -84,12 +91,14 @@ func (s *State) final() *events.FinalPosition {
 	named := s.situation().Recorded(s.Self)
 	recorded := s.syncActive() && named.ID != ""
 	replaced := recorded && (named.ID != s.pg().Data.ID || d.End < named.LSN)
-	if d.End == 0 || s.Postgres.Led == 0 || replaced && !d.Planned {
+	endKnown := d.End != 0 && s.Postgres.Led != 0
+	if !endKnown || replaced && !d.Planned {
 		return nil
 	}
+	ownKey := quorum.Same(s.syncKey().Leader, s.Self) && !s.behind()
 	f := &events.FinalPosition{
 		LSN: d.End, End: d.End, Timeline: s.Postgres.Led, Holders: []events.NodeName{s.Self}, Planned: d.Planned, Open: d.Open,
-		Vouched: recorded && !replaced && quorum.Same(s.syncKey().Leader, s.Self) && !s.behind(),
+		Vouched: ownKey && recorded && !replaced,
 	}
 	if d.Checkpoint != 0 {
 		f.LSN, f.Timeline = d.Checkpoint, s.timelineAt(d.Checkpoint)
@@ -123,7 +132,8 @@ func (s *State) timelineAt(at events.LSN) events.Timeline {
 // LSN. It can only be held back by letting the leader key expire, and this member may be back before that.
 func (s *State) patroniMayRace() bool {
 	return s.Phase == Stopping && !s.syncActive() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
-		return m.Name != s.Self && m.Regent == "" && m.APIURL != "" && !m.Tags.NoFailover
+		patroni := m.Name != s.Self && m.Regent == ""
+		return patroni && m.APIURL != "" && !m.Tags.NoFailover
 	})
 }
 
@@ -166,7 +176,11 @@ func (s *State) waitDeadlines() []SetTimer {
 // stream ends, or brings nothing for a loop_wait.
 func (s *State) backoffEnd() events.Instant {
 	free := s.Memory.Free
-	if s.Settings.RaceBackoff == 0 || free == 0 || s.Phase != Following || !s.pg().Streaming || s.request().Candidate != "" || s.standby() {
+	if s.Settings.RaceBackoff == 0 || free == 0 {
+		return 0
+	}
+	streams := s.Phase == Following && s.pg().Streaming
+	if !streams || s.request().Candidate != "" || s.standby() {
 		return 0
 	}
 	return min(free.Add(s.Settings.RaceBackoff), max(free, s.Postgres.ReplayedAt).Add(s.Settings.LoopWait))

@@ -59,8 +59,10 @@ func (s *State) promisedOnly() bool { return s.Failsafe.Since != 0 && !s.Lease.L
 
 // mayAsk reports whether this member is a primary that may keep running without the store.
 func (s *State) mayAsk() bool {
-	leads := s.Phase == Leading || s.Phase == Reviving || s.Phase == Restarting && s.Restart.Primary
-	return s.Settings.Failsafe && !s.Settings.Pause && s.Shutdown == "" && s.holds() && leads
+	if !s.Settings.Failsafe || s.Settings.Pause || s.Shutdown != "" {
+		return false
+	}
+	return s.holds() && s.keepsPrimary()
 }
 
 // askAt returns when the members are to be asked next, or 0 for never.
@@ -174,12 +176,13 @@ func (s *State) Vouches() bool { return s.Settings.Failsafe || s.Failsafe.WasOn 
 // refusesPromise returns why this member can't promise not to lead, or "" if it can.
 func (s *State) refusesPromise(from events.NodeName) string {
 	l := s.leader()
+	becomesPrimary := s.doing(Promote{}) || s.doing(StartPrimary{})
 	switch {
 	case !s.Vouches():
 		return "failsafe mode is off"
 	case from == s.Self:
 		return "that is this member's own name"
-	case s.holds() || s.primaryUp() || s.doing(Promote{}) || s.doing(StartPrimary{}):
+	case s.holds() || s.primaryUp() || becomesPrimary:
 		return leaderAlready
 	case !s.Postgres.Known:
 		return "PostgreSQL has not been observed yet"
@@ -205,7 +208,8 @@ func (s *State) followsPromise() bool {
 // FailsafeActive reports whether failsafe mode keeps a primary running: this member's, or one that has its promise.
 func (s *State) FailsafeActive(now events.Instant) bool {
 	f := &s.Failsafe
-	return f.Since != 0 && s.mayAsk() && now < f.Until || f.Binds(now)
+	reliesOnPromises := f.Since != 0 && s.mayAsk() && now < f.Until
+	return reliesOnPromises || f.Binds(now)
 }
 
 func (s *State) failsafeDeadlines() []SetTimer {

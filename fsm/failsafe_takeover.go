@@ -38,7 +38,8 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 // can't end that vote without the store, so a promise could keep a primary running whose commits all hang.
 func (s *State) votedOutLeader() bool {
 	voted := s.abstains() && (s.Vote.Stage != takeover.Assumed || s.pg().ConfiguredUpstream == "")
-	return voted && s.Settings.TakeoverInFailsafe && s.otherLeads() && s.Store.DownSince == 0
+	canElect := s.Settings.TakeoverInFailsafe && s.Store.DownSince == 0
+	return voted && s.otherLeads() && canElect
 }
 
 // takeoverMayBeRecent reports whether a leader may still rely on its lease that was deposed before this run began, or by another

@@ -33,7 +33,8 @@ func (s *State) noteHandedEnd(next events.ClusterView) {
 
 // expireHandedEnd takes an observation. In any other phase the server may have been a primary, and have become a standby again.
 func (s *State) expireHandedEnd() {
-	if s.primaryUp() || s.Phase != Following && s.Phase != Promoting && s.Phase != Stopping {
+	stillStandby := s.Phase == Following || s.Phase == Promoting || s.Phase == Stopping
+	if s.primaryUp() || !stillStandby {
 		s.Store.Handed = 0
 	}
 }
@@ -43,8 +44,14 @@ func (s *State) expireHandedEnd() {
 func (s *State) handedFinal() *events.FinalPosition {
 	end, data := s.Store.Handed, s.pg().Data
 	reached, timeline := data.End()
-	endsThere := data.ShutdownAt != 0 && data.CheckpointLSN < end && end-data.CheckpointLSN <= longestCheckpoint && reached <= end
-	if !endsThere || !s.unpromoted() || !s.syncActive() || s.Settings.Pause || s.standby() || s.behind() {
+	lastRecordIsCheckpoint := data.CheckpointLSN < end && end-data.CheckpointLSN <= longestCheckpoint
+	endsThere := data.ShutdownAt != 0 && lastRecordIsCheckpoint && reached <= end
+	switch {
+	case !endsThere || !s.unpromoted():
+		return nil
+	case !s.syncActive() || s.Settings.Pause || s.standby():
+		return nil
+	case s.behind(): // another member may have led since (S29)
 		return nil
 	}
 	return &events.FinalPosition{LSN: data.CheckpointLSN, End: end, Timeline: timeline, Vouched: true, ShutdownAt: data.ShutdownAt}

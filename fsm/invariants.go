@@ -27,13 +27,10 @@ func Violations(before, after State, d Decision) []string {
 	if ops > 1 {
 		bad("%d PostgreSQL operations are ordered in one step", ops)
 	}
-	sameLease := before.Lease.ID == after.Lease.ID && before.Lease.Trust == after.Lease.Trust &&
-		before.Move.Sent <= after.Move.Sent && before.Move.Lease == after.Move.Lease
-	if d.Trigger == BeliefEnding && before.holds() && !before.lockAtRisk() && sameLease && d.At.Before(before.fenceAt()) {
+	if d.Trigger == BeliefEnding && demotedEarly(&before, &after, d.At) {
 		bad("demoted %s before the stop budget begins", before.fenceAt().Sub(d.At))
 	}
-	if k := after.Keeper; after.Phase == Leading && after.mayActAsLeader() && after.primaryUp() && !after.unseen() &&
-		k.Up && !k.Armed && after.unfenced() == "" && !after.InFlight(Disarm{}) && !d.Fired() {
+	if unarmedLeader(&after) && !d.Fired() {
 		bad("the leader's primary has no fence deadline, and neither maintenance mode nor a setting explains that")
 	}
 	if unprotectedPrimary(&after) && !d.Fired() {
@@ -46,6 +43,23 @@ func Violations(before, after State, d Decision) []string {
 		bad("operation %s is noted, and not in flight", after.Op.Kind)
 	}
 	return out
+}
+
+// demotedEarly reports whether a member that stops for the end of its lease could still have relied on that lease.
+func demotedEarly(before, after *State, at events.Instant) bool {
+	sameLease := before.Lease.ID == after.Lease.ID && before.Lease.Trust == after.Lease.Trust
+	sameInTarget := before.Move.Sent <= after.Move.Sent && before.Move.Lease == after.Move.Lease
+	couldRely := before.holds() && !before.lockAtRisk() && at.Before(before.fenceAt())
+	return couldRely && sameLease && sameInTarget
+}
+
+// unarmedLeader reports whether the leader's primary needs a fence deadline, and its keeper has none (S3).
+func unarmedLeader(s *State) bool {
+	if !s.worksAsPrimary() || s.unseen() {
+		return false
+	}
+	needsDeadline := s.unfenced() == "" && !s.InFlight(Disarm{})
+	return needsDeadline && s.Keeper.Up && !s.Keeper.Armed
 }
 
 // Forbids returns the safety invariants that an action of the step violates. The agent does not carry such an action
@@ -82,9 +96,12 @@ func Forbids(before, after *State, action Action) []string {
 		}
 		// The key may go to this member's own next lease, or when only the server's last processes are left (S15). A standby
 		// may release a key that it has not used.
-		harmless := handsOver && (h.To == after.Self || after.Demote.Shut && after.doing(Stop{})) ||
-			after.lockOutdated() != "" && !after.primaryUp()
-		if !harmless && after.pg().Running && !after.Demote.Killed && !empty(after) && !after.paused() {
+		lastProcesses := after.Demote.Shut && after.doing(Stop{})
+		safeHandOver := handsOver && (h.To == after.Self || lastProcesses)
+		unusedKey := after.lockOutdated() != "" && !after.primaryUp()
+		harmless := safeHandOver || unusedKey
+		mayWrite := after.pg().Running && !after.Demote.Killed && !empty(after) // a killed process never runs again (S1)
+		if mayWrite && !harmless && !after.paused() {
 			bad("%s is ordered while PostgreSQL runs", action.Kind())
 		}
 	}
@@ -109,7 +126,10 @@ func acquiredUnderMove(s *State, a AcquireLeader) []string {
 // unprotectedPrimary reports whether PostgreSQL accepts writes without a valid lease, and is not being stopped. A
 // primary that the agent finds at its start is exempt until everything has been observed.
 func unprotectedPrimary(s *State) bool {
-	if !s.primaryUp() || s.mayActAsLeader() || s.unseen() || s.paused() {
+	if !s.primaryUp() || s.unseen() {
+		return false
+	}
+	if s.mayActAsLeader() || s.paused() { // in maintenance mode a primary outlives its lease (S11)
 		return false
 	}
 	switch s.Phase {
@@ -119,7 +139,8 @@ func unprotectedPrimary(s *State) bool {
 		return false
 	case Joining:
 		waits, _ := s.lockUnconfirmed()
-		return !waits && !(s.unlocked() && s.Store.DownSince == 0) && s.pg().Data.SystemID == s.view().Initialize.SystemID
+		mayTakeLock := s.unlocked() && s.Store.DownSince == 0
+		return !waits && !mayTakeLock && s.pg().Data.SystemID == s.view().Initialize.SystemID
 	case Demoting, Stopping:
 		return s.Demote.Stage != demoteStop
 	default:
@@ -162,21 +183,27 @@ func syncViolations(before, after *State, action Action) (out []string) {
 			bad("the leader lock is to be taken before its lease ends, without the votes or although %s", why)
 		}
 	case Follow:
-		if l, _ := after.view().Member(after.leader().Name); after.abstains() && a.Upstream != nil && a.Upstream.Name == l.Name &&
-			l.IsPrimary() {
+		l, _ := after.view().Member(after.leader().Name)
+		followsPrimary := a.Upstream != nil && a.Upstream.Name == l.Name && l.IsPrimary()
+		if after.abstains() && followsPrimary {
 			bad("%s is to be followed against a promise", l.Name)
 		}
 	case Promote:
 		k := after.syncKey()
-		waits := a.Sync != nil && (a.Verify || a.Sync.Hold) && quorum.OfNames(*a.Sync).Implies(quorum.OfKey(k))
+		fromFirstCommit := a.Sync != nil && (a.Verify || a.Sync.Hold)
+		waits := fromFirstCommit && quorum.OfNames(*a.Sync).Implies(quorum.OfKey(k))
 		blocks := a.Sync != nil && a.Sync.Text() == events.SyncHolder && k.History.Fork != 0 // which keeps an inherited key true
-		if after.Settings.Sync && (!quorum.Same(k.Leader, after.Self) || len(k.Standbys) > 0 && !waits && !blocks) {
+		keptTrue := len(k.Standbys) == 0 || waits || blocks
+		claimed := quorum.Same(k.Leader, after.Self) && keptTrue
+		if after.Settings.Sync && !claimed {
 			bad("PostgreSQL is to be promoted while the sync key lets %v lead", append(k.Standbys, k.Leader))
 		}
 	case AcquireLeader:
-		if after.syncActive() && !after.paused() &&
-			!(after.inSync(after.Self) && (after.race().Complete() || after.race().Elected())) &&
-			after.request().Candidate != after.Self && after.Phase != Bootstrapping {
+		operatorDecides := after.paused() || after.request().Candidate == after.Self
+		if !after.syncActive() || operatorDecides || after.Phase == Bootstrapping {
+			break
+		}
+		if hasAll := after.inSync(after.Self) && (after.race().Complete() || after.race().Elected()); !hasAll {
 			bad("the leader lock is to be taken, and by the sync key this member may lack what was acknowledged")
 		}
 	}

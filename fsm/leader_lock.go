@@ -54,15 +54,17 @@ func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
 func (s *State) reconcileLeadership() {
 	l := s.leader()
 	taken, _ := s.syncTaken()
+	// While the lease is being replaced, the key may rightly be on the next one.
+	onOtherLease := l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil
 	switch {
-	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor:
+	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor: // the view is older than this member's own write
 	case s.foundLock():
 		s.useLock()
 	case s.holds() && l.Locked() && l.Name != s.Self:
 		s.lose(events.LossTaken)
 	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
 		s.lose(events.LossRefused)
-	case s.holds() && l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil && !s.outlivedLease():
+	case s.holds() && onOtherLease && !s.outlivedLease():
 		s.lose(events.LossRefused)
 	}
 }
@@ -91,7 +93,8 @@ func (s *State) outlivedLease() bool {
 // still exist, and that remains to be confirmed by a renewal.
 func (s *State) claimed() bool {
 	l := s.leader()
-	return l.Name == s.Self && !s.holds() && l.Lease != "" && l.Lease != s.Lease.Void
+	leaseMayExist := l.Lease != "" && l.Lease != s.Lease.Void
+	return l.Name == s.Self && leaseMayExist && !s.holds()
 }
 
 // lockUnconfirmed reports whether the leader key names this member, and the agent is still finding out whether that
@@ -99,7 +102,7 @@ func (s *State) claimed() bool {
 func (s *State) lockUnconfirmed() (bool, string) {
 	l := s.leader()
 	switch {
-	case s.lockAtRisk() && (s.Store.DownSince == 0 || s.adoptable()) && !s.InFlight(ReleaseLeader{}) && !empty(s):
+	case s.lockAtRisk() && s.awaitsRewrite():
 		return true, "this member holds the leader lock, but an earlier request to release it may still arrive; rewriting the lock first"
 	case s.rereadsAfterResume():
 		return true, "maintenance mode has just ended, and a call to the DCS has failed; reading the leader lock again"
@@ -126,10 +129,22 @@ func (s *State) lockUnconfirmed() (bool, string) {
 	}
 }
 
+// awaitsRewrite reports whether a leader key that is at risk is worth waiting for, until it is rewritten (S33).
+func (s *State) awaitsRewrite() bool {
+	if s.InFlight(ReleaseLeader{}) || empty(s) { // a member without data releases the key
+		return false
+	}
+	return s.Store.DownSince == 0 || s.adoptable()
+}
+
 // adoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
 // deadline there is time to confirm the lease and rewrite the leader key, even if calls to the store fail (S10).
 func (s *State) adoptable() bool {
-	return s.Phase == Joining && (s.claimed() || s.lockAtRisk()) && s.Keeper.Armed && s.Now < s.Keeper.Sent
+	beforeDeadline := s.Keeper.Armed && s.Now < s.Keeper.Sent
+	if s.Phase != Joining || !beforeDeadline {
+		return false
+	}
+	return s.claimed() || s.lockAtRisk()
 }
 
 func (e *effects) rereadLock() {

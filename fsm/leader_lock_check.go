@@ -23,7 +23,11 @@ type LockCheck struct {
 
 // foundLock reports whether the leader key is on this member's lease, and this member has not made use of that yet.
 func (s *State) foundLock() bool {
-	return s.claimed() && s.leader().Lease == s.Lease.ID && s.Lease.Leads && s.Store.Read != 0 && s.view().Revision >= s.Store.Floor
+	if s.Store.Read == 0 || s.view().Revision < s.Store.Floor {
+		return false // the view may show a key that is gone, or that this member has released since
+	}
+	confirmed := s.leader().Lease == s.Lease.ID && s.Lease.Leads // by the last renewal (S8)
+	return s.claimed() && confirmed
 }
 
 // lockOutdated returns why that key comes from a backup of the store, or "".
@@ -43,8 +47,13 @@ func (s *State) lockOutdated() string {
 
 // lockUnchecked reports whether the other members have yet to answer about that key.
 func (s *State) lockUnchecked() bool {
-	c, version := s.Check, s.leader().Version
-	return s.foundLock() && (s.Lease.Inherited || version <= c.Lost) && len(s.Peers()) > 0 && (c.Version != version || !c.Probe.Zero())
+	if !s.foundLock() {
+		return false
+	}
+	version := s.leader().Version
+	mayHaveMissedLeader := s.Lease.Inherited || version <= s.Check.Lost // it was restarted, or has lost this key before
+	answered := s.Check.Version == version && s.Check.Probe.Zero()
+	return mayHaveMissedLeader && !answered && len(s.Peers()) > 0
 }
 
 // lockVerdict says whether this member may use that key. A primary that runs is checked when it is adopted, and data
@@ -64,7 +73,7 @@ func (s *State) lockVerdict() (succession.Verdict, string) {
 
 // checkLock asks the other members about that key, or releases it.
 func (e *effects) checkLock() {
-	if !e.foundLock() || e.Phase == Demoting || e.Phase == Stopping {
+	if !e.foundLock() || e.stepsDown() {
 		return
 	}
 	switch verdict, _ := e.lockVerdict(); {

@@ -44,12 +44,15 @@ func (s *State) releasePending() bool {
 // extended.
 func (s *State) onInheritedLease() bool { return s.Lease.Inherited && s.keepsLock() && !s.Keeper.Armed }
 
-func (s *State) keepsLock() bool { return s.holds() && s.Phase != Demoting && s.Phase != Stopping }
+func (s *State) keepsLock() bool { return s.holds() && !s.stepsDown() }
 
 // reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
 // mode, which guarantees nothing, and on a standby leader, which takes no writes.
 func (s *State) reviewInherited() {
-	if s.holds() && (s.primaryUp() || s.paused() || s.standby()) {
+	if !s.holds() {
+		return
+	}
+	if s.primaryUp() || s.paused() || s.standby() {
 		s.Lease.Inherited = false
 	}
 }
@@ -78,7 +81,11 @@ func (e *effects) keepKey() {
 			e.extendFence() // the last renewal could not extend it
 		}
 	}
-	if e.releasePending() && !e.onInheritedLease() && !e.InFlight(ReleaseLeader{}) && !e.InFlight(HandOver{}) && e.leader().Locked() {
+	switch {
+	case !e.releasePending():
+	case e.onInheritedLease(): // the move to a lease of this run gives the key a new version anyway
+	case e.InFlight(ReleaseLeader{}) || e.InFlight(HandOver{}): // the outcome is still to come
+	case e.leader().Locked():
 		e.retake(e.Store.Given)
 	}
 }

@@ -88,7 +88,11 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 
 func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 	f := e.fence()
-	return m != nil && e.Store.Read != 0 && e.holds() && (m.Armed || e.unfenced() == "") && e.Keeper.Rebase(f.Revision, f.Config, *m)
+	if m == nil || e.Store.Read == 0 || !e.holds() {
+		return false
+	}
+	needsDeadline := m.Armed || e.unfenced() == ""
+	return needsDeadline && e.Keeper.Rebase(f.Revision, f.Config, *m)
 }
 
 // Serves reports whether clients should connect to this member at that time: it leads, its server is up in the leader's
@@ -99,19 +103,36 @@ func (s *State) Serves(now events.Instant) bool {
 	if s.failsOnlyAgent() {
 		primary, standby = !s.pg().Data.Standby, s.pg().Data.Standby
 	}
-	if s.Settings.Pause && primary && (s.leader().Name == s.Self || !s.Store.Known && s.Store.DownSince != 0) {
-		return !s.doing(Stop{})
+	if s.doing(Stop{}) {
+		return false
 	}
-	started := s.refusing() && (s.Phase == Reviving || s.Phase == Restarting) // these phases last until the agent gets in
-	up := (s.Phase == Leading || started) && primary || s.Phase == Relaying && standby
-	return up && s.Leads(now) && !s.doing(Stop{})
+	if s.Settings.Pause && primary {
+		storeUnreached := !s.Store.Known && s.Store.DownSince != 0
+		if s.leader().Name == s.Self || storeUnreached {
+			return true
+		}
+	}
+	switch s.Phase {
+	case Leading:
+		return primary && s.Leads(now)
+	case Reviving, Restarting: // these phases last until the agent gets in
+		return s.refusing() && primary && s.Leads(now)
+	case Relaying:
+		return standby && s.Leads(now)
+	default:
+		return false
+	}
 }
 
 // failsOnlyAgent reports whether the probe has failed for a cause that need not concern clients, such as a changed
 // password, a locked catalog or a deleted socket file. No failover follows (S35), so clients have no other server.
 func (s *State) failsOnlyAgent() bool {
 	p := s.pg()
-	return s.refusing() || p.Running && !p.Ready && !p.Hung && !p.Advancing && p.PID != 0 && p.PID == s.Postgres.Served
+	probeFails := p.Running && !p.Ready
+	serversFault := p.Hung || p.Advancing
+	hasServed := p.PID != 0 && p.PID == s.Postgres.Served
+	onlyProbeFails := probeFails && !serversFault && hasServed
+	return s.refusing() || onlyProbeFails
 }
 
 // ServesReads reports whether this member's server is up as a standby, and no stop has been ordered.
@@ -120,7 +141,9 @@ func (s *State) ServesReads() bool { return s.standbyUp() && !s.doing(Stop{}) }
 // AtLeisure reports whether a stop of the leader's server may wait for its clients at that time. That is so while the
 // server works and does not have to be fenced (S2).
 func (s *State) AtLeisure(now events.Instant) bool {
-	return s.holds() && now.Before(s.fenceAt()) && !s.Keeper.Fencing && s.pg().Running && s.pg().Ready
+	works := s.pg().Running && s.pg().Ready
+	fenceDue := s.Keeper.Fencing || !now.Before(s.fenceAt())
+	return s.holds() && works && !fenceDue
 }
 
 // KeeperNeed says whether a keeper that doesn't answer can be waited for. Replacing it stops PostgreSQL (S4).
@@ -143,7 +166,9 @@ func (s *State) KeeperNeed() KeeperNeed {
 		return KeeperNeededNow
 	case s.Keeper.Armed && s.Phase == Leading:
 		return KeeperNeededToFence
-	case !s.Keeper.Armed && (s.unfenced() != "" || s.Phase == Following || s.Phase == Relaying):
+	case s.Keeper.Armed: // its role is not settled
+		return KeeperNeededNow
+	case s.unfenced() != "" || s.Phase == Following || s.Phase == Relaying:
 		return KeeperNotNeeded
 	default:
 		return KeeperNeededNow

@@ -11,9 +11,14 @@ func (e *effects) changeTTL() {
 		e.moveLease()
 		return
 	}
-	calm := e.Phase == Following ||
-		(e.Phase == Leading || e.Phase == Relaying) && e.Lease.Trusted() <= e.Settings.TTL && e.Keeper.Latest() <= e.leaseDeadline()
-	if (calm || e.mayReplaceInherited()) && e.outdated() && e.Now >= e.Lease.GrantAfter && e.leader().Name != "" {
+	if !e.outdated() || e.Now < e.Lease.GrantAfter || e.leader().Name == "" {
+		return
+	}
+	leads := e.Phase == Leading || e.Phase == Relaying
+	// The keeper never moves its deadline back. So a leader waits until no deadline rests on a longer ttl any more.
+	withinNewTTL := e.Lease.Trusted() <= e.Settings.TTL && e.Keeper.Latest() <= e.leaseDeadline()
+	calm := e.Phase == Following || leads && withinNewTTL
+	if calm || e.mayReplaceInherited() {
 		e.once(GrantLease{TTL: e.Settings.TTL})
 	}
 }

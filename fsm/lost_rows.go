@@ -15,8 +15,9 @@ import (
 func (s *State) vouched(before events.Sync, v events.ClusterView) events.NodeName {
 	heir, _ := v.Member(v.Sync.Leader)
 	named := quorum.DataOf(before.Data, heir.Name).ID
-	if !quorum.Has(before.Standbys, heir.Name) || named != "" && named != heir.DataID ||
-		before.Quorum > 0 && quorum.Has(before.Standbys, s.Self) {
+	otherData := named != "" && named != heir.DataID
+	mayHaveMoreCommits := before.Quorum > 0 && quorum.Has(before.Standbys, s.Self)
+	if !quorum.Has(before.Standbys, heir.Name) || otherData || mayHaveMoreCommits {
 		return ""
 	}
 	return heir.Name

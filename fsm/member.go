@@ -44,7 +44,8 @@ func (s *State) Member() events.Member {
 		m.XLogLocation, m.Timeline = s.position(), p.Timeline
 		if p.InRecovery {
 			m.ReceiveLSN, m.ReplayLSN = p.Received, p.Replayed
-			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, (p.ReplayDelayed || p.ApplyDelay > 0 && s.replayHeld() != "") && !p.Streaming
+			delayed := p.ReplayDelayed || p.ApplyDelay > 0 && s.replayHeld() != ""
+			m.ApplyDelay, m.AwaitsDelay = p.ApplyDelay, delayed && !p.Streaming
 		}
 	}
 	m.Stranded, m.Relay, m.StandbyCluster = s.relayTrouble(), s.relayProgress(), s.Memory.Kind == kindStandby
@@ -76,16 +77,19 @@ const stateCopying = "creating replica"
 // PostgresState is the state word that Patroni's interfaces use.
 func (s *State) PostgresState() string {
 	p := s.pg()
+	reinitializes := s.Phase == Rejoining && s.Rejoin.Reinit
+	remoteReinit := s.Phase == Relaying && s.Relay.Reinit
+	works := p.Ready || p.Blocked && s.Phase == Leading
 	switch {
 	case s.Phase == Bootstrapping && !p.Running:
 		return "initializing new cluster"
-	case s.Phase == Cloning || s.Phase == Rejoining && s.Rejoin.Reinit || s.Phase == Relaying && s.Relay.Reinit:
+	case s.Phase == Cloning || reinitializes || remoteReinit:
 		return stateCopying
 	case s.Phase == Restarting && !p.Ready:
 		return "restarting"
 	case s.doing(Stop{}):
 		return "stopping"
-	case p.Running && (p.Ready || p.Blocked && s.Phase == Leading) && s.awaitsArchive() == "":
+	case p.Running && works && s.awaitsArchive() == "":
 		return "running"
 	case p.Running || s.doing(StartStandby{}) || s.doing(StartPrimary{}):
 		return "starting"
@@ -99,20 +103,27 @@ func (s *State) PostgresState() string {
 // Role is the role word that Patroni's interfaces use.
 func (s *State) Role() string {
 	p := s.pg()
+	handsOff := s.Phase == Stopping && s.Demote.HandOff
 	switch {
 	case s.Postgres.Known && p.Data.Content == events.DataEmpty:
 		return "uninitialized"
-	case s.Phase == Demoting || (s.Phase == Stopping && s.Demote.HandOff) || s.awaitsArchive() != "":
+	case s.Phase == Demoting || handsOff || s.awaitsArchive() != "":
 		return "demoted"
 	case p.Running && p.Ready && !p.InRecovery:
 		return "primary"
 	case s.standbyLeader():
 		return events.RoleStandbyLeader
-	case s.Phase == Leading || s.Phase == Reviving || (s.Phase == Restarting && s.Restart.Primary):
+	case s.keepsPrimary():
 		return "primary"
 	default:
 		return "replica"
 	}
+}
+
+// keepsPrimary reports whether the phase is one in which the leader's server is a primary, or is being started as one again.
+func (s *State) keepsPrimary() bool {
+	restarts := s.Phase == Restarting && s.Restart.Primary
+	return s.Phase == Leading || s.Phase == Reviving || restarts
 }
 
 // absorbOutage keeps the length of the outage for the member key, so that all members report the same figure.

@@ -25,7 +25,8 @@ func (e *effects) outcomePromote(ev events.ActionFinished) {
 	}
 	w := &e.Promotion
 	w.Outcome, w.Calls, w.Signaled = ev.Class, w.Calls+1, w.Signaled || ev.Class == events.Unknown
-	w.Again = (unverified || w.Signaled && ev.Class != events.Refused) && w.Calls < promoteCalls
+	undecided := w.Signaled && ev.Class != events.Refused
+	w.Again = (unverified || undecided) && w.Calls < promoteCalls
 	e.Unfit.explain(ev.Why)
 	e.noteMadeWritable(ev.Class)
 }

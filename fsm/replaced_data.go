@@ -156,7 +156,8 @@ func (s *State) currentSyncData() []events.SyncData {
 
 // dataToServe is the data that a primary may be started with; empty: any.
 func (s *State) dataToServe() events.SyncData {
-	if !s.Settings.Sync || s.Settings.Pause || s.situation().Chosen() || s.Phase == Bootstrapping {
+	operatorDecides := s.Settings.Pause || s.situation().Chosen()
+	if !s.Settings.Sync || operatorDecides || s.Phase == Bootstrapping {
 		return events.SyncData{}
 	}
 	return s.situation().Recorded(s.Self)

@@ -72,7 +72,8 @@ func (s *State) awaitsArrival() bool {
 	gone := func(n events.NodeName) bool {
 		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.takeover().LostStandbys(), n)
 	}
-	return s.Arrived != "" && s.phaseAge() < s.Settings.TTL && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
+	justMigrated := s.Arrived != "" && s.phaseAge() < s.Settings.TTL
+	return justMigrated && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
 // syncFirstFor is how long a new primary waits for a synchronous standby before it requests its first checkpoint.
@@ -83,20 +84,21 @@ const syncFirstFor = 5 * time.Second
 // unprotected for an hour, or wait that long for standbys that don't come.
 func (s *State) syncComesFirst() bool {
 	mayBeNamed := func(m events.Member) bool {
-		return m.Name != s.Self && m.State == "running" && !m.IsPrimary() && !m.Tags.NoSync &&
-			s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
+		runningStandby := m.Name != s.Self && m.State == "running" && !m.IsPrimary()
+		return runningStandby && !m.Tags.NoSync && s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
 	}
 	if awaited := events.ReadSyncNames(s.pg().SyncNames).Names; len(awaited) > 0 && !s.Settings.SyncStrict {
 		confirms := func(st events.StandbyState) bool {
 			m, _ := s.view().Member(st.Name)
-			return quorum.Has(awaited, st.Name) && st.State == "streaming" && (m.Timeline == 0 || m.Timeline == s.pg().Timeline)
+			onOtherTimeline := m.Timeline != 0 && m.Timeline != s.pg().Timeline
+			return quorum.Has(awaited, st.Name) && st.State == "streaming" && !onOtherTimeline
 		}
 		if !slices.ContainsFunc(s.pg().Standbys, confirms) {
 			return s.Settings.Sync && s.phaseAge() < s.reconnectLimit()+syncFirstFor
 		}
 	}
-	return s.Settings.Sync && len(s.syncKey().Standbys) == 0 && s.phaseAge() < syncFirstFor &&
-		slices.ContainsFunc(s.view().Members, mayBeNamed)
+	unprotected := s.Settings.Sync && len(s.syncKey().Standbys) == 0
+	return unprotected && s.phaseAge() < syncFirstFor && slices.ContainsFunc(s.view().Members, mayBeNamed)
 }
 
 // fastPoll is the interval at which a leader polls its standbys. Commits may wait that long for a standby that was
@@ -162,7 +164,9 @@ func leavingSyncRule() rule {
 func (s *State) stopAsked() bool {
 	restart, _ := s.restartAsked()
 	outgrown, _ := s.outgrown()
-	return s.Shutdown != "" && !s.paused() || restart || outgrown || s.Rejoin.Reinit
+	shutsDown := s.Shutdown != "" && !s.paused() // in maintenance mode the agent leaves PostgreSQL running
+	restarts := restart || outgrown
+	return shutsDown || restarts || s.Rejoin.Reinit
 }
 
 func (s *State) leavesSync() (bool, string) {

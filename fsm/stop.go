@@ -39,11 +39,14 @@ func (s *State) stopOverdue(mode string, planned bool) events.Instant {
 	return max(s.Since, s.Op.Since, s.Postgres.Advanced).Add(long)
 }
 
+// stepsDown reports whether the phase is one that stops the server, and then gives up the leader key.
+func (s *State) stepsDown() bool { return s.Phase == Demoting || s.Phase == Stopping }
+
 // Unkillable reports whether a stop neither ends nor makes progress, long after the server should have been killed. The
 // agent's own calls may hang on a dead disk. The lease is then left to expire, and the keeper fences the server.
 func (s *State) Unkillable() bool {
 	waits := s.Demote.Stage == demoteStop || s.Demote.Stage == demoteRelease
-	if s.Phase != Demoting && s.Phase != Stopping || !waits || !s.doing(Stop{}) {
+	if !s.stepsDown() || !waits || !s.doing(Stop{}) {
 		return false
 	}
 	return s.Now > s.stopOverdue(s.Demote.Mode, s.Demote.HandOff)
@@ -91,7 +94,8 @@ func (e *effects) afterStop(end, checkpoint events.LSN) {
 // cleanShutdown begins the search for a successor as soon as the shutdown checkpoint is written. The last processes,
 // such as the archiver, may take longer.
 func (e *effects) cleanShutdown(ev events.CleanShutdown) {
-	if e.Demote.Stage == demoteStop && e.doing(Stop{}) && e.Op.ID == ev.ID && (e.Phase == Demoting || e.Phase == Stopping) {
+	ofThisStop := e.doing(Stop{}) && e.Op.ID == ev.ID
+	if e.stepsDown() && e.Demote.Stage == demoteStop && ofThisStop {
 		e.Demote.Shut = true
 		e.afterStop(ev.End, ev.Checkpoint)
 	}

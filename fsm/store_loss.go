@@ -78,7 +78,8 @@ func (s *State) acceptsLeader() bool {
 	since := max(s.Store.AheadSince, s.Store.LeaderSince)
 	alive := s.Store.Published >= since || s.storeContact().Sub(since) >= 2*s.situation().ComebackWait()
 	cutOff := s.standbyUp() && !s.pg().Streaming && !s.Settings.Tags.NoStream
-	return s.otherLeads() && s.view().Initialize.SystemID.Valid() && alive && !cutOff
+	clusterHasLeader := s.otherLeads() && s.view().Initialize.SystemID.Valid()
+	return clusterHasLeader && alive && !cutOff
 }
 
 // SyncSeen returns the version of the sync key that this member remembers, or 0 if it is not of this store. Releases
@@ -88,7 +89,8 @@ func (s *State) SyncSeen() events.Revision { return s.Memory.Sync.Version }
 // outdates reports whether the remembered configuration counts instead of the config key. It doesn't if an operator has
 // written that key into an empty store, for example by `regent resume`. A backup would have an initialize key too.
 func (m *Memory) outdates(v events.ClusterView) bool {
-	return m.displacedIn(v) || m.aheadOf(v) && (v.Initialize.Version != 0 || v.Config.Version == 0)
+	writtenIntoEmptyStore := v.Initialize.Version == 0 && v.Config.Version != 0
+	return m.displacedIn(v) || m.aheadOf(v) && !writtenIntoEmptyStore
 }
 
 // noteWrites handles what others write into a restored store, while this member waits for the end of its leader key. An
@@ -117,9 +119,13 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	if cached := s.Cached(v); cached != nil {
 		return cached
 	}
+	if !s.remembersData() || s.startsOver(v) || v.Config.Broken != 0 {
+		return nil
+	}
 	m := &s.Memory
 	deleted := v.Config.Version == 0 && v.Leader.Name == s.Self // until it is written back
-	if !s.remembersData() || s.startsOver(v) || v.Config.Broken != 0 || !m.outdates(v) && !deleted || bytes.Equal(m.Config, v.Config.Raw) {
+	lost := m.outdates(v) || deleted
+	if !lost || bytes.Equal(m.Config, v.Config.Raw) {
 		return nil
 	}
 	return m.Config
@@ -130,7 +136,8 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 // stay the store's, because they guard writes.
 func (s *State) recalled(v events.ClusterView) events.ClusterView {
 	ahead := s.remembersData() && s.Memory.aheadOf(v)
-	if k := s.Memory.Sync; k.Leader != "" && (ahead || s.remembersData() && v.Term.Behind) {
+	marked := s.remembersData() && v.Term.Behind
+	if k := s.Memory.Sync; k.Leader != "" && (ahead || marked) {
 		k.Version = v.Sync.Version
 		v.Sync = k
 	}
@@ -171,11 +178,14 @@ func (e *effects) guardReplacement() {
 // because its lease came from the original store. It keeps running in maintenance mode, and if it has the promises of
 // failsafe mode. These must be fresh, since the keeper's deadline is all the time that the next run has.
 func (e *effects) keepStore() {
-	if e.Store.ReplacedAt == 0 || e.Now < e.replacedUntil() || e.busy() || e.Shutdown != "" {
+	due := e.Store.ReplacedAt != 0 && e.Now >= e.replacedUntil()
+	if !due || e.busy() || e.Shutdown != "" {
 		return
 	}
-	promised := e.Phase == Leading && e.primaryUp() && e.onPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
-	if (e.mayActAsLeader() || e.primaryUp() && !e.HeedsPause()) && !promised {
+	freshPromises := e.onPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
+	promised := e.Phase == Leading && e.primaryUp() && freshPromises
+	restsOnOldLease := e.mayActAsLeader() || e.primaryUp() && !e.HeedsPause()
+	if restsOnOldLease && !promised {
 		return
 	}
 	e.Store.ReplacedAt = 0

@@ -13,11 +13,18 @@ import (
 
 // unclaimed reports whether the sync key has to be claimed before this member's server becomes writable.
 func (s *State) unclaimed() bool {
+	if !s.Settings.Sync {
+		return false
+	}
 	k := s.syncKey()
+	if !quorum.Same(k.Leader, s.Self) || !s.settled() {
+		return true
+	}
+	// Standbys may stay in the key only if it records the fork, and the first commits are known to keep its claim true (S72).
 	blocked := s.Sync.First.Hold && s.Settings.SyncStrict
 	keptTrue := blocked || quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
 	borne := k.History.Fork != 0 && !s.Sync.Unverified && keptTrue
-	return s.Settings.Sync && (!quorum.Same(k.Leader, s.Self) || len(k.Standbys) > 0 && !borne || !s.settled())
+	return len(k.Standbys) > 0 && !borne
 }
 
 // beforePromotion returns synchronous_standby_names for the moment when the server leaves recovery, and whether it has to be
@@ -50,9 +57,9 @@ func (s *State) claim() (events.Sync, events.SyncNames) {
 // heirs sorts the other members of the sync key by what the key, their own keys and their answers in a race say of them.
 func (s *State) heirs() (h quorum.Heirs) {
 	k, timeline := s.syncKey(), s.pg().Timeline
+	ledOnThisTimeline := quorum.Same(k.Leader, s.Self) || k.History == events.SyncHistory{Timeline: timeline}
 	// Otherwise the last leader may have begun a timeline with the number that this promotion will get.
-	noneLater := s.Store.Handed != 0 || k.History.Timeline != 0 &&
-		(quorum.Same(k.Leader, s.Self) || k.History == events.SyncHistory{Timeline: timeline})
+	noneLater := s.Store.Handed != 0 || k.History.Timeline != 0 && ledOnThisTimeline
 	for _, n := range quorum.Passed(k, s.Self).Standbys {
 		var p events.Peer
 		if i := slices.IndexFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == n }); i >= 0 && s.Phase == Racing {
@@ -60,7 +67,8 @@ func (s *State) heirs() (h quorum.Heirs) {
 		}
 		exact := p.Reachable && !p.Primary && !p.AtLeast
 		follows := exact && s.situation().Contains(p)
-		if !noneLater && !follows || p.Timeline > timeline || s.situation().PeerReplaced(p) {
+		mayBeOnLaterTimeline := p.Timeline > timeline || !noneLater && !follows
+		if mayBeOnLaterTimeline || s.situation().PeerReplaced(p) {
 			continue
 		}
 		h.Related = append(h.Related, n)
@@ -68,7 +76,9 @@ func (s *State) heirs() (h quorum.Heirs) {
 		likely := s.Store.Handed != 0 || m.State == "running" && !m.IsPrimary()
 		// A deposed leader may still send WAL to a standby that has not voted.
 		final := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
-		if follows && final || !exact && likely && s.noneAhead() && !s.fellSilent(n) {
+		certain := follows && final
+		presumed := !exact && likely && s.noneAhead()
+		if certain || presumed && !s.fellSilent(n) {
 			h.Expected = append(h.Expected, n)
 		}
 		if follows && p.Timeline == timeline && p.Position == s.position() {
@@ -84,7 +94,8 @@ func (s *State) heirs() (h quorum.Heirs) {
 func (s *State) noneAhead() bool {
 	k := s.syncKey()
 	ledLast := quorum.Same(k.Leader, s.Self) && k.History.Fork == 0
-	return s.Store.Handed != 0 || ledLast || s.Phase != Racing && s.Settings.SyncCount <= 1
+	oneStandbyConfirms := s.Phase != Racing && s.Settings.SyncCount <= 1
+	return s.Store.Handed != 0 || ledLast || oneStandbyConfirms
 }
 
 // fellSilent reports whether the member's heartbeats have arrived before, and don't now.
@@ -92,8 +103,10 @@ func (s *State) fellSilent(n events.NodeName) bool { return s.Hears(n).Since != 
 
 // syncHistory returns what a sync key with standbys has to say of this leader's history.
 func (s *State) syncHistory() events.SyncHistory {
-	switch k := s.syncKey(); {
-	case s.primaryUp() && s.pg().Data.ID != "" && (s.Settings.SyncQuorum || k.History.Timeline != 0 && k.Quorum > 0):
+	k := s.syncKey()
+	hasQuorum := s.Settings.SyncQuorum || k.History.Timeline != 0 && k.Quorum > 0
+	switch {
+	case s.primaryUp() && s.pg().Data.ID != "" && hasQuorum:
 		return events.SyncHistory{Timeline: s.pg().Timeline}
 	case !s.primaryUp() && quorum.Same(k.Leader, s.Self):
 		return k.History

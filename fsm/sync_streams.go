@@ -26,7 +26,9 @@ func (s *State) reconnectLimit() time.Duration { return max(reconnectAtLeast, s.
 // noteReconnecting takes an observation of a primary, before that is recorded as served.
 func (s *State) noteReconnecting() {
 	p, since := s.pg(), s.Sync.Reconnecting
-	if s.Settings.Sync && (p.PID != s.Postgres.Served || p.Timeline != s.Postgres.Led || p.Checkpointer != s.Sync.Checkpointer) {
+	startedOrPromoted := p.PID != s.Postgres.Served || p.Timeline != s.Postgres.Led
+	crashed := p.Checkpointer != s.Sync.Checkpointer // the postmaster outlives a crash recovery, and the checkpointer doesn't
+	if s.Settings.Sync && (startedOrPromoted || crashed) {
 		since = s.Now
 		s.Sync.forgetFailure()
 	}

@@ -104,7 +104,9 @@ func (s *State) CutOff(now events.Instant) bool {
 
 // takesPart reports whether this member supports early takeovers. It publishes that in its key.
 func (s *State) takesPart() bool {
-	return s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff && (s.Takeover.Waits || s.Role() != "primary")
+	enabled := s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff
+	// There is no takeover from a primary whose first commits after a start don't wait for standbys (S32).
+	return enabled && (s.Takeover.Waits || s.Role() != "primary")
 }
 
 // TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms
@@ -185,8 +187,11 @@ func (e *effects) keepTakeover() {
 
 // forgetTakeover ends the work on a takeover. Unless the leader has defeated it, that one gets no promise for another ttl.
 func (s *State) forgetTakeover() {
-	if sent := s.Takeover.Sent; sent != nil && sent.Failsafe != 0 && (s.holds() || !quorum.Same(s.syncKey().Leader, sent.From.Name)) {
-		s.Failsafe.TookOver(sent.From.Name, s.Now.Add(s.Settings.TTL))
+	if sent := s.Takeover.Sent; sent != nil && sent.Failsafe != 0 {
+		defeated := !s.holds() && quorum.Same(s.syncKey().Leader, sent.From.Name)
+		if !defeated {
+			s.Failsafe.TookOver(sent.From.Name, s.Now.Add(s.Settings.TTL))
+		}
 	}
 	s.Takeover.Sent = nil
 }

@@ -45,7 +45,14 @@ func (s *State) StoreEpoch() string {
 // counts as none.
 func (m *Memory) aheadOf(v events.ClusterView) bool {
 	theirs := v.Initialize.SystemID
-	return m.System.Valid() && (!theirs.Valid() || theirs == m.System && v.Term.Number < m.Term && !m.predates(v))
+	switch {
+	case !m.System.Valid():
+		return false
+	case !theirs.Valid():
+		return true
+	default:
+		return theirs == m.System && v.Term.Number < m.Term && !m.predates(v)
+	}
 }
 
 // predates reports whether all that is remembered is from before the DCS migration that led to this store. Terms don't
@@ -76,7 +83,11 @@ func (s *State) behind() bool { return s.ahead() || s.view().Term.Behind }
 func (e *effects) keepTerm() {
 	v := e.view()
 	changed := max(v.Leader.Version, v.Sync.Version, v.Config.Version) > v.Term.Version
-	if !changed && !v.Term.Behind || e.Store.Read == 0 || !v.Initialize.SystemID.Valid() || e.ahead() || e.foreign() {
+	if !changed && !v.Term.Behind {
+		return
+	}
+	storeHasCluster := e.Store.Read != 0 && v.Initialize.SystemID.Valid()
+	if !storeHasCluster || e.ahead() || e.foreign() {
 		return
 	}
 	switch {
@@ -98,18 +109,25 @@ func (e *effects) outcomeTerm(ev events.ActionFinished) {
 // the leader serves, and has rewritten the sync key.
 func (s *State) leadsTerm() bool {
 	switch {
-	case !s.mayActAsLeader() || !s.keepsLock() || s.leader().Name != s.Self || s.InFlight(WriteSync{}):
+	case !s.mayActAsLeader() || !s.keepsLock() || s.leader().Name != s.Self:
+		return false
+	case s.InFlight(WriteSync{}): // that write begins a term itself
 		return false
 	case !s.behind():
 		return true
+	case s.Phase == Relaying:
+		return true
 	default:
-		return s.Phase == Relaying || s.Phase == Leading && s.primaryUp() && !s.syncOutdated()
+		return s.Phase == Leading && s.primaryUp() && !s.syncOutdated()
 	}
 }
 
 // syncOutdated reports whether the store is behind, and this leader has not written the sync key since.
 func (s *State) syncOutdated() bool {
-	return s.Settings.Sync && s.behind() && (s.syncKey().Version == 0 || !s.settled())
+	if !s.Settings.Sync || !s.behind() {
+		return false
+	}
+	return s.syncKey().Version == 0 || !s.settled()
 }
 
 // standsInForLeader reports whether this standby begins the term for a leader that keeps none: a Patroni, or an earlier
@@ -118,7 +136,9 @@ func (s *State) standsInForLeader() bool {
 	v := s.view()
 	leader, _ := v.Member(v.Leader.Name)
 	switch {
-	case !s.otherLeads() || !s.serves(leader) || leader.Regent != "" && s.Now < s.NextTick:
+	case !s.otherLeads() || !s.serves(leader):
+		return false
+	case leader.Regent != "" && s.Now < s.NextTick: // it may yet begin the term itself
 		return false
 	case v.Term.Behind:
 		return v.Leader.Version > v.Term.Version && s.Now >= s.Store.LeaderSince.Add(s.Settings.TTL)

@@ -18,10 +18,14 @@ func (s *State) LastTimeline() events.Timeline {
 	if m := s.lastLeader(); m.IsPrimary() {
 		last = max(last, m.Timeline)
 	}
+	if v.History.Timeline() > last || s.pg().Data.Restored {
+		return 0
+	}
 	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
 	// anyway, since a member is not promoted without that timeline's commits.
-	confirmed := s.Store.Read != 0 && v.Initialize.SystemID.Valid() && v.Status.Version != 0 && !s.behind()
-	if v.History.Timeline() > last || s.pg().Data.Restored || !confirmed && s.Memory.Sync.Leader == "" {
+	storeHasCluster := v.Initialize.SystemID.Valid() && v.Status.Version != 0
+	confirmed := s.Store.Read != 0 && storeHasCluster && !s.behind()
+	if !confirmed && s.Memory.Sync.Leader == "" {
 		return 0
 	}
 	return last
@@ -34,8 +38,10 @@ func (s *State) outlivedPin() bool {
 	if s.Phase == Relaying {
 		up, serves, timeline = s.relaySource(), s.remoteVerdict() == events.VerdictFollow, s.Relay.Timeline
 	}
-	return p.PinnedTo != 0 && s.standbyUp() && !s.Settings.Pause && serves && timeline > p.PinnedTo && up != nil &&
-		up.Addr() == p.ConfiguredUpstream
+	pinned := p.PinnedTo != 0 && s.standbyUp()
+	sameUpstream := up != nil && up.Addr() == p.ConfiguredUpstream
+	upstreamHasLeft := sameUpstream && serves && timeline > p.PinnedTo
+	return pinned && upstreamHasLeft && !s.Settings.Pause
 }
 
 // lastLeader returns the remembered key of the last leader, if that is another member.
@@ -86,8 +92,10 @@ func (s *State) usedTimeline() events.Timeline {
 // keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
 func (e *effects) keepUnheard() {
 	var successor events.NodeName
-	switch leader, _ := e.view().Member(e.leader().Name); {
-	case e.primaryUp() || leader.IsPrimary() && leader.Timeline != 0 || e.ReadOnly():
+	leader, _ := e.view().Member(e.leader().Name)
+	published := leader.IsPrimary() && leader.Timeline != 0
+	switch {
+	case e.primaryUp() || published || e.ReadOnly():
 		e.Unheard = nil
 	case !e.pg().CanBypassArchive:
 	case e.otherLeads() && e.leaderPromotes():

@@ -57,10 +57,22 @@ func (s *State) voteNeeded() bool {
 		promised := s.Settings.Failsafe && s.Failsafe.Binds(s.Now) // a primary without the store could not end the vote
 		return may || s.voter() && !promised
 	}
-	// In these cases a primary may rightly keep running without the leader key, and needs its standbys.
-	serves := s.Settings.Pause || s.Now < s.resumedEnd() || s.Failsafe.Binds(s.Now) ||
-		succession.MoveBars(s.view().Move) != "" || s.backsOff() || s.orphanMayLive()
-	return s.Settings.Sync && s.voter() && s.unlocked() && s.Store.DownSince == 0 && !serves
+	elects := s.Settings.Sync && s.unlocked() && s.Store.DownSince == 0
+	return elects && s.voter() && !s.primaryMayServe()
+}
+
+// primaryMayServe reports whether a primary may rightly keep running without the leader key. It needs its standbys then.
+func (s *State) primaryMayServe() bool {
+	switch {
+	case s.Settings.Pause, s.Now < s.resumedEnd(): // it has no deadline, or may not know yet that maintenance mode is over (S11)
+		return true
+	case s.Failsafe.Binds(s.Now): // it has this member's promise (S12)
+		return true
+	case succession.MoveBars(s.view().Move) != "": // no member races during a DCS migration (S59)
+		return true
+	default:
+		return s.backsOff() || s.orphanMayLive()
+	}
 }
 
 // orphanMayLive reports whether maintenance mode has left a primary without its agent, and this member's race has not
