@@ -75,10 +75,12 @@ func resumeRule() rule {
 		id: "resume-bootstrap", trigger: InitializeClaimed,
 		when: func(s *State) (bool, string) {
 			i := s.view().Initialize
+			ownClaim := i.Version != 0 && i.SystemID == "" && i.By == s.Self
+			primarysData := s.pg().Data.Content == events.DataCluster && !s.pg().Data.Standby
 			switch {
-			case i.Version == 0 || i.SystemID != "" || i.By != s.Self || s.Boots.Stage == bootDone:
+			case !ownClaim || s.Boots.Stage == bootDone:
 				return false, "no bootstrap of this member was interrupted"
-			case s.pg().Data.Content != events.DataCluster || s.pg().Data.Standby || s.otherLeads() || s.ReadOnly():
+			case !primarysData || s.otherLeads() || s.ReadOnly():
 				return false, "the interrupted bootstrap can't be continued"
 			case s.pg().Running && !(s.primaryUp() && s.mayActAsLeader()):
 				return false, "PostgreSQL is running, but not as a primary under the leader lock"

@@ -15,12 +15,14 @@ func cloningRules() []rule {
 			id: "source-gone", trigger: CloneFailed,
 			when: func(s *State) (bool, string) {
 				_, there := s.view().Member(s.Rejoin.Source)
+				leaderGone := s.Rejoin.Source == s.Rejoin.Leader && !there
+				succeeded := s.otherLeads() && s.leader().Name != s.Rejoin.Source
 				switch {
 				case !s.doing(Clone{}):
 					return false, "no copy is under way"
 				case s.Rejoin.Source == "":
 					return false, "the copy's source is a backup"
-				case s.Rejoin.Source != s.Rejoin.Leader || there || !s.otherLeads() || s.leader().Name == s.Rejoin.Source:
+				case !leaderGone || !succeeded:
 					return false, "the copy's source has not been replaced"
 				default:
 					// A connection to a dead host can hang for hours. Only a leader's missing key counts: that a replica's agent is
@@ -229,7 +231,8 @@ func (s *State) cloneSource() *events.Upstream {
 	m, _ := s.view().Member(s.leader().Name)
 	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	me := events.Member{Name: s.Self, Site: s.Settings.Site}
-	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || third || s.inSync(s.Self) || s.syncActive() && !m.IsPrimary())
+	needsAllCommits := s.inSync(s.Self) || s.syncActive() && !m.IsPrimary()
+	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || third || needsAllCommits)
 }
 
 // beginClone starts a copy. The attempt is counted before it is made (S21).

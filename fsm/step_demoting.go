@@ -55,11 +55,11 @@ func (e *effects) beginStop(code int, text string) {
 		e.Demote = DemoteWork{Stage: demoteDone, StageAt: e.Now, Why: "maintenance mode is on", Leave: true, Exit: code, ExitText: text}
 		return
 	}
-	w := DemoteWork{
-		Why: "the agent is shutting down", Mode: "fast", HandOff: e.holds() && e.primaryUp() || e.standbyLeader() && e.standbyUp(), Exit: code,
-		ExitText: text,
-	}
-	w.Planned = w.HandOff && e.primaryUp() && e.Shutdown != "" && e.Shutdown != events.ByChangeover
+	leadsAsPrimary := e.holds() && e.primaryUp()
+	leadsAsStandby := e.standbyLeader() && e.standbyUp()
+	byOperator := e.Shutdown != "" && e.Shutdown != events.ByChangeover
+	w := DemoteWork{Why: "the agent is shutting down", Mode: "fast", HandOff: leadsAsPrimary || leadsAsStandby, Exit: code, ExitText: text}
+	w.Planned = w.HandOff && e.primaryUp() && byOperator
 	e.beginDemotion(w)
 	if claim != 0 && !e.view().Initialize.SystemID.Valid() && empty(e.State) {
 		e.order(ClearInitialize{Version: claim})

@@ -126,11 +126,11 @@ func upstreamRules() []rule {
 		awaitLeadersCopyRule(),
 		{
 			id: "promoted-meanwhile", only: func(s *State) bool {
-				return s.Postgres.Wrote && s.Postgres.Judged == 0 && !s.Settings.Pause && !s.ReadOnly()
+				uncompared := s.Postgres.Wrote && s.Postgres.Judged == 0
+				return uncompared && !s.Settings.Pause && !s.ReadOnly()
 			},
 			when: func(s *State) (bool, string) {
-				p := s.pg()
-				return reasonFor(s.standbyUp() && !p.Streaming && p.ConfiguredUpstream != "" && s.Now >= s.Rejoin.NotBefore,
+				return reasonFor(s.standbyUp() && s.seeksUpstream() && s.Now >= s.Rejoin.NotBefore,
 					"this server was a primary: detaching it, because WAL from its upstream could overwrite its own",
 					"there is no upstream to detach from")
 			},
@@ -142,10 +142,11 @@ func upstreamRules() []rule {
 			when: func(s *State) (bool, string) {
 				up := s.upstream()
 				forked, where := s.forked()
+				mayFollow := s.standbyUp() && !s.avoidsLeader()
 				switch {
-				case forked && s.standbyUp() && !s.Settings.Pause && !s.avoidsLeader():
+				case forked && mayFollow && !s.Settings.Pause:
 					return true, where
-				case up == nil || s.avoidsLeader() || !s.standbyUp() || s.pg().ConfiguredUpstream == up.Addr():
+				case up == nil || !mayFollow || s.pg().ConfiguredUpstream == up.Addr():
 					return false, "the upstream does not have to change"
 				case s.needsComparison():
 					return true, "the timeline history must be compared with that of " + string(s.leader().Name) + " before following it"
@@ -155,7 +156,7 @@ func upstreamRules() []rule {
 			},
 			do: func(e *effects) {
 				// The old upstream may get another history meanwhile, and its WAL would overwrite the local one.
-				if up, p := e.upstream(), e.pg(); up != nil && !p.Streaming && p.ConfiguredUpstream != "" && p.ConfiguredUpstream != up.Addr() {
+				if up := e.upstream(); up != nil && e.seeksUpstream() && e.pg().ConfiguredUpstream != up.Addr() {
 					e.operate(Follow{})
 				}
 			},
@@ -216,6 +217,9 @@ func upstreamRules() []rule {
 	}
 }
 
+// seeksUpstream reports whether the standby has an upstream and no stream. WAL may then begin to arrive at any time.
+func (s *State) seeksUpstream() bool { return s.pg().ConfiguredUpstream != "" && !s.pg().Streaming }
+
 // forked reports whether the history key shows that the leader left this standby's timeline before its position. The
 // walreceiver then gets the WAL up to the fork, exits, and is restarted. That looks like a stream most of the time, but
 // makes no progress. A comparison with the current leader overrules the history key.
@@ -254,13 +258,21 @@ func (s *State) needsComparison() bool {
 	}
 	m, _ := s.view().Member(s.leader().Name)
 	ours := s.pg().Timeline
-	return s.Postgres.Wrote || ours > m.Timeline || ours == m.Timeline && (m.IsPrimary() || s.Postgres.StreamEnd == 0)
+	switch {
+	case s.Postgres.Wrote || ours > m.Timeline:
+		return true
+	case ours == m.Timeline: // an equal number proves nothing if either may have been promoted
+		return m.IsPrimary() || s.Postgres.StreamEnd == 0
+	default:
+		return false
+	}
 }
 
 // fromLeader reports whether this member streams from the leader, and can't have WAL of its own.
 func (s *State) fromLeader() bool {
 	up := s.primary()
-	return up != nil && s.pg().Streaming && s.pg().Upstream == up.Addr() && !s.Postgres.Wrote
+	streams := up != nil && s.pg().Streaming && s.pg().Upstream == up.Addr()
+	return streams && !s.Postgres.Wrote
 }
 
 // timeoutEnd returns when the history of a standby without a stream is compared.
@@ -271,7 +283,8 @@ func (s *State) timeoutEnd() events.Instant {
 // stranded reports whether the leader has removed the WAL that this standby needs next. A stream that ends again at
 // once does not disprove that.
 func (s *State) stranded() bool {
-	return s.Rejoin.Gone && s.standbyUp() && !s.Postgres.Lasts && s.Rejoin.Leader == s.leader().Name
+	goneFromLeader := s.Rejoin.Gone && s.Rejoin.Leader == s.leader().Name
+	return goneFromLeader && s.standbyUp() && !s.Postgres.Lasts
 }
 
 // lastProgress returns when the standby last made progress. Replay counts too, since it may get WAL from an archive.

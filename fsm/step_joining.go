@@ -299,7 +299,8 @@ func unfinishedStopRule() rule {
 		id: "unfinished-stop", trigger: PrimaryUnclaimed, when: always(why),
 		only: func(s *State) bool {
 			p := s.pg()
-			return p.Running && p.Stopping && !p.Data.Standby && !s.holds() && !s.Settings.Pause
+			primaryShutsDown := p.Running && p.Stopping && !p.Data.Standby
+			return primaryShutsDown && !s.holds() && !s.Settings.Pause
 		},
 		do:     func(e *effects) { e.beginDemotion(DemoteWork{Why: why, Mode: "fast"}) },
 		status: says("demoting self because I do not have the lock and I was a leader"),

@@ -191,7 +191,8 @@ func dataLostRule() rule {
 		when: func(s *State) (bool, string) {
 			// Without a successor it keeps running: its open files may be all that is left.
 			replaceable := s.runsWithoutData() && !s.Settings.Pause && len(s.handover(nil).Candidates()) > 0
-			if s.pg().Running && !replaceable || s.unseen() || !empty(s) {
+			keepsRunning := s.pg().Running && !replaceable
+			if keepsRunning || s.unseen() || !empty(s) {
 				return false, "there is a server, or data to start one from"
 			}
 			return true, "this member holds the leader lock, but its data directory is empty"

@@ -59,7 +59,8 @@ func (s *State) staleRecovery() string {
 	if len(p.PendingReason) == 0 || json.Unmarshal(p.PendingReason, &pending) != nil {
 		return ""
 	}
-	upstreamAnswers := s.Rejoin.Stalls > 0 || s.Phase == Relaying && s.Relay.Judgements > 1 && s.relaySeeks()
+	remoteAnswers := s.Phase == Relaying && s.Relay.Judgements > 1 && s.relaySeeks()
+	upstreamAnswers := s.Rejoin.Stalls > 0 || remoteAnswers
 	switch {
 	case pending["restore_command"] != nil:
 		return "restore_command"
@@ -76,9 +77,13 @@ func (s *State) staleRecovery() string {
 // operator's pause.
 func (s *State) replicatesUndisturbed() bool {
 	leader, _ := s.view().Member(s.leader().Name)
-	follows := s.Phase == Following && s.otherLeads() && s.serves(leader) && !s.avoidsLeader()
+	leaderServes := s.otherLeads() && s.serves(leader) && !s.avoidsLeader()
+	replicates := s.Phase == Following && leaderServes || s.Phase == Relaying
 	paused := s.Settings.Pause || s.pg().ReplayPaused
-	return (follows || s.Phase == Relaying) && s.standbyUp() && !paused && s.Store.DownSince == 0 && !s.request().Pending()
+	if !replicates || !s.standbyUp() || paused {
+		return false
+	}
+	return s.Store.DownSince == 0 && !s.request().Pending() // or a change of the leader may be near
 }
 
 // outgrownWithin is how long standbys are polled more often after the primary has started. Whether they are outgrown

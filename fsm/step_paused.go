@@ -85,7 +85,12 @@ func resumedRule() rule {
 // healthy.
 func (s *State) rereadsAfterResume() bool {
 	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.unlocked()
-	return failed && s.Now < s.rereadDeadline() && s.primaryUp() && !s.Keeper.Armed && !s.holds() && !s.otherLeads()
+	if !failed || s.Now >= s.rereadDeadline() {
+		return false
+	}
+	unfencedPrimary := s.primaryUp() && !s.Keeper.Armed
+	lockUnknown := !s.holds() && !s.otherLeads()
+	return unfencedPrimary && lockUnknown
 }
 
 // rereadDeadline gives the store the time of one call, and less than the other members wait before they race
@@ -269,7 +274,8 @@ func pausedStoppedRule() rule {
 // started as a standby. Only the last leader's primary then races for the leader lock.
 func (s *State) Startable() bool {
 	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.busy()
-	return s.Settings.Pause && rests && s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
+	stopped := s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
+	return s.Settings.Pause && rests && stopped
 }
 
 // restartsPrimary reports whether an operator waits for the start of a primary's data, and no other member is known to
@@ -280,7 +286,8 @@ func (s *State) restartsPrimary() bool {
 	}
 	_, timeline := s.pg().Data.End()
 	latest := s.view().History.Timeline() <= timeline && !s.behind()
-	return s.holds() || latest && (s.Memory.Leader == s.Self || s.Memory.Leader == "")
+	ledLast := s.Memory.Leader == s.Self || s.Memory.Leader == "" // one that remembers no leader counts as the last (S11)
+	return s.holds() || latest && ledLast
 }
 
 // startAnswerAt returns when an operator's start is answered at the latest.
@@ -294,9 +301,12 @@ func (s *State) startAnswerAt(r Request) events.Instant {
 // settleStart answers an operator's start when PostgreSQL is up, or will not be in time.
 func (e *effects) settleStart(r Request) {
 	// A former primary that doesn't win the leader lock soon stays a standby.
-	races := e.restartsPrimary() && e.standbyUp() && (e.holds() || e.phaseAge() < e.situation().ComebackWait())
+	mayStillLead := e.holds() || e.phaseAge() < e.situation().ComebackWait()
+	races := e.restartsPrimary() && e.standbyUp() && mayStillLead
+	up := e.pg().Ready && !e.busy()
+	hasRole := e.Phase == Following || e.Phase == Racing || e.Phase == Leading
 	switch {
-	case e.pg().Ready && !e.busy() && !races && (e.Phase == Following || e.Phase == Racing || e.Phase == Leading):
+	case up && hasRole && !races:
 		e.settle(r.ID, true, "restarted successfully")
 	case e.Phase == Stopping || e.Phase == Stopped || e.Now >= e.startAnswerAt(r):
 		e.settle(r.ID, false, "postgres is still starting")
@@ -320,9 +330,12 @@ func pausedRunningRule() rule {
 // it is in the middle of an operation, a restart or a bootstrap. A server in a settled role is only being reconfigured,
 // which may end at any point. in is the phase that the shutdown interrupts.
 func (s *State) mayLeave(in Phase) bool {
-	settled := (in == Leading || in == Following || in == Relaying) && s.pg().Running && !s.doing(Stop{})
-	half := s.busy() && !settled || s.Restart.ID != "" || s.Boots.Stage != "" && s.Boots.Stage != bootDone
-	return s.paused() && !half
+	hasRole := in == Leading || in == Following || in == Relaying
+	settled := hasRole && s.pg().Running && !s.doing(Stop{})
+	operates := s.busy() && !settled
+	bootstraps := s.Boots.Stage != "" && s.Boots.Stage != bootDone
+	halfway := operates || s.Restart.ID != "" || bootstraps
+	return s.paused() && !halfway
 }
 
 // leavingRule disarms the keeper before the agent exits, since the keeper would otherwise stop the primary. If the
@@ -330,10 +343,11 @@ func (s *State) mayLeave(in Phase) bool {
 func leavingRule() rule {
 	return rule{
 		id: "leaving", when: func(s *State) (bool, string) {
+			hasDeadline := s.Keeper.Up && s.Keeper.Armed && !s.Keeper.Fencing
 			switch {
 			case !s.Demote.Leave:
 				return false, "PostgreSQL is not to be left running"
-			case !s.Keeper.Up || !s.Keeper.Armed || s.Keeper.Fencing || !s.pg().Running:
+			case !hasDeadline || !s.pg().Running:
 				return false, "the keeper has no deadline that could stop PostgreSQL"
 			case s.Keeper.Refuses:
 				return true, "the keeper refuses to drop its deadline (" + s.Keeper.Why + "); shutting PostgreSQL down cleanly"

@@ -285,7 +285,8 @@ func raceStatus(s *State) string {
 // catchUp streams from a member that is ahead and doesn't take the leader lock (S28).
 func (e *effects) catchUp() {
 	from, up := e.race().Source()
-	if from == "" || from == e.Race.Source || e.Race.Kept || e.busy() {
+	newSource := from != "" && from != e.Race.Source
+	if !newSource || e.Race.Kept || e.busy() {
 		return
 	}
 	e.Race.streamFrom(from)

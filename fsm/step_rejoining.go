@@ -29,7 +29,7 @@ const walGone = "the WAL that this replica needs is gone from the primary"
 func rejoiningRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), relayRule(), {
 		id: "judge-void", when: func(s *State) (bool, string) {
-			if !s.doing(Judge{}) || s.leader().Name == s.Rejoin.Leader && !(s.avoidsLeader() && s.standbyUp() && !s.Rejoin.Reinit) {
+			if !s.doing(Judge{}) || !s.comparisonIsVoid() {
 				return false, "no comparison with a former leader is under way"
 			}
 			return true, string(s.Rejoin.Leader) + " no longer leads; cancelling the comparison with its history"
@@ -101,7 +101,7 @@ func rejoiningRules() []rule {
 				return true, "a successor may be needed, and PostgreSQL runs as a standby"
 			case s.verdict() == events.VerdictRewind || s.verdict() == events.VerdictClone:
 				return false, "the local history has diverged, so the standby can't keep streaming"
-			case s.pg().Streaming && !s.needsComparison() && (s.Postgres.Lasts || !s.cannotStream()):
+			case s.streamsSoundly():
 				return true, "PostgreSQL runs as a standby, and streams"
 			case !s.otherLeads():
 				return true, "there is no leader, and PostgreSQL runs as a standby"
@@ -188,6 +188,22 @@ func rejoiningRules() []rule {
 		},
 		status: says("unable to rejoin without losing local data; reinitialize this member"),
 	})
+}
+
+// comparisonIsVoid reports whether the leader of the current comparison has gone, or this standby may be needed to replace it.
+func (s *State) comparisonIsVoid() bool {
+	if s.leader().Name != s.Rejoin.Leader {
+		return true
+	}
+	return s.avoidsLeader() && s.standbyUp() && !s.Rejoin.Reinit
+}
+
+// streamsSoundly reports whether the standby has a stream that calls for no comparison.
+func (s *State) streamsSoundly() bool {
+	if !s.pg().Streaming || s.needsComparison() {
+		return false
+	}
+	return s.Postgres.Lasts || !s.cannotStream() // a walreceiver whose request is refused also streams for a moment
 }
 
 // verdict returns the result of the last comparison, if that was with the current leader since it last took the leader
@@ -309,8 +325,11 @@ func rejoinStepRules() []rule {
 // rewindable reports whether the verdict asks for a rewind, and one may still help. A delayed replica that has not
 // replayed the diverged WAL is always rewound, never replaced.
 func (s *State) rewindable() bool {
-	return s.verdict() == events.VerdictRewind &&
-		(s.Rejoin.Verdict.Unreplayed || s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds)
+	if s.verdict() != events.VerdictRewind {
+		return false
+	}
+	mayRunPgRewind := s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds
+	return s.Rejoin.Verdict.Unreplayed || mayRunPgRewind
 }
 
 // awaitsCheckpoint reports that a rewind must wait for the leader's first checkpoint, which can take an hour. The leader's
@@ -433,8 +452,9 @@ func (s *State) unanswered() string {
 }
 
 func rejoinStatus(s *State) string {
+	onlyCompares := s.Op == nil || s.doing(Judge{})
 	switch {
-	case s.Rejoin.Unanswered > 0 && s.sameLeadership() && (s.Op == nil || s.doing(Judge{})):
+	case s.Rejoin.Unanswered > 0 && s.sameLeadership() && onlyCompares:
 		return s.unanswered()
 	case s.doing(Rewind{}):
 		return rewindStatus(s)

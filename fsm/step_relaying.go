@@ -110,15 +110,17 @@ func remoteRules() []rule {
 				want = up.Addr()
 			}
 			has := s.pg().ConfiguredUpstream
-			return reasonFor(free(s) && s.standby() && s.standbyUp() && has != want, "upstream should be "+orNone(want)+", is "+orNone(has),
-				"no other upstream is due")
+			mayFollow := free(s) && s.standby() && s.standbyUp()
+			return reasonFor(mayFollow && has != want, "upstream should be "+orNone(want)+", is "+orNone(has), "no other upstream is due")
 		},
 		do:     func(e *effects) { e.operate(Follow{Upstream: e.relayUpstream()}) },
 		status: relayStatus,
 	}, {
 		id: "judge", when: func(s *State) (bool, string) {
 			up, w := s.relaySource(), s.Relay
-			due := up != nil && !s.busy() && (w.Of != up.Addr() || !w.Sound && s.Now >= w.JudgeAt)
+			again := !w.Sound && s.Now >= w.JudgeAt
+			wanted := up != nil && (w.Of != up.Addr() || again)
+			due := wanted && !s.busy()
 			return reasonFor(due, "comparing the timeline history with the remote's", "no comparison is due")
 		},
 		do: func(e *effects) {
@@ -162,15 +164,19 @@ func (s *State) remoteVerdict() events.Verdict {
 // it and has no WAL of its own. It is nil otherwise.
 func (s *State) relayUpstream() *events.Upstream {
 	up, p := s.relaySource(), s.pg()
-	if up != nil &&
-		(s.remoteVerdict() == events.VerdictFollow || !s.Postgres.Wrote && (p.ConfiguredUpstream == up.Addr() || p.Data.Upstream == up.Addr())) {
+	if up == nil {
+		return nil
+	}
+	pointsThere := p.ConfiguredUpstream == up.Addr() || p.Data.Upstream == up.Addr()
+	if s.remoteVerdict() == events.VerdictFollow || pointsThere && !s.Postgres.Wrote {
 		return up
 	}
 	return nil
 }
 
 func (s *State) relayRewinds() bool {
-	return s.remoteVerdict() == events.VerdictRewind && s.Settings.UsePgRewind && s.Relay.Rewinds < maxRewinds && !s.Settings.Pause
+	allowed := s.Settings.UsePgRewind && !s.Settings.Pause
+	return s.remoteVerdict() == events.VerdictRewind && allowed && s.Relay.Rewinds < maxRewinds
 }
 
 // cannotRelay reports whether the standby leader should release the leader key.
@@ -224,7 +230,9 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	if w.Foreign = ev.Class == events.Refused; d != nil {
 		w.Diverged = d.Verdict != events.VerdictFollow
 	}
-	if d != nil && w.Diverged && d.UpstreamRecovering && (e.Postgres.Wrote || e.pg().Data.WasPrimary()) {
+	divergedFromStandby := d != nil && w.Diverged && d.UpstreamRecovering
+	wasPrimary := e.Postgres.Wrote || e.pg().Data.WasPrimary()
+	if divergedFromStandby && wasPrimary {
 		// In a planned swap, it is the other cluster that has diverged, and this one has the acknowledged commits.
 		w.Verdict, w.Why = events.VerdictClone, d.Why+"; a former primary is rewound only to a primary, and the remote is a standby"
 		return

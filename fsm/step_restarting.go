@@ -30,7 +30,10 @@ func (s *State) restartAsked() (bool, string) {
 
 // restartable is false for a primary that could not be started again, for example without the lease (S3).
 func (s *State) restartable() bool {
-	return !s.primaryUp() || s.mayActAsLeader() && !s.foreign() && !s.ReadOnly()
+	if !s.primaryUp() {
+		return true
+	}
+	return s.mayActAsLeader() && !s.foreign() && !s.ReadOnly()
 }
 
 // beginRestart stops PostgreSQL, checkpoint first.

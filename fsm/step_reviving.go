@@ -45,8 +45,9 @@ func revivingRules() []rule {
 		rule{
 			id: "failing", trigger: StartFailed,
 			when: func(s *State) (bool, string) {
+				allFailed := s.Revive.Tries >= reviveTries && s.Revive.Why != ""
 				switch {
-				case s.Revive.Tries < reviveTries || s.Revive.Why == "" || s.busy() || s.pg().Running:
+				case !allFailed || s.busy() || s.pg().Running:
 					return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
 				case s.Settings.Pause:
 					return false, "PostgreSQL doesn't start, but the cluster is paused"

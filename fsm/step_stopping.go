@@ -107,7 +107,9 @@ func storeDownRule() rule {
 // leaveAt returns when an exiting agent stops trying to release the leader key, or 0.
 func (s *State) leaveAt() events.Instant {
 	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
-	if s.Phase != Stopping || !waits || s.Store.DownSince == 0 || s.pg().Running || s.busy() {
+	down := !s.pg().Running && !s.busy()
+	onlyReleaseLeft := s.Phase == Stopping && waits && down
+	if !onlyReleaseLeft || s.Store.DownSince == 0 {
 		return 0
 	}
 	return max(s.Store.DownSince, s.Demote.StageAt).Add(leaveAfter)
