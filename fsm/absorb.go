@@ -202,6 +202,8 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 func (s *State) noteOusted(before, now events.ClusterView) {
 	m, published := before.Member(before.Leader.Name)
 	_, there := now.Member(m.Name)
+	otherLed := before.Leader.Locked() && published && m.Name != s.Self
+	wroteJustBefore := s.Store.HeardAt != 0 && s.Now.Sub(s.Store.HeardAt) < s.Settings.TTL/2
 	switch {
 	case now.Leader.Locked():
 		s.Store.Ousted = nil
@@ -212,8 +214,7 @@ func (s *State) noteOusted(before, now events.ClusterView) {
 		}
 	case there:
 		s.Store.Ousted = nil
-	case before.Leader.Locked() && published && m.Name != s.Self &&
-		s.Store.HeardAt != 0 && s.Now.Sub(s.Store.HeardAt) < s.Settings.TTL/2:
+	case otherLed && wroteJustBefore:
 		s.Store.Ousted = &m
 	}
 }
@@ -316,7 +317,8 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	}
 	leads := slices.Contains(ev.Keys, "leader")
 	misses := !leads && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
-	if misses && e.holds() && e.leader().Locked() && !e.outlivedLease() {
+	contradicted := e.holds() && e.leader().Locked() && !e.outlivedLease()
+	if misses && contradicted {
 		// The next view will show whether the key was deleted or taken. Until then the lease deadline does not move.
 		e.Lease.Failures++
 		e.refresh()

@@ -46,9 +46,11 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.Down = nil // the previous server's exit says nothing about the next one
 	} else {
 		s.disarmed()
-		if x := p.Ended; x != nil && was.Running && (was.PID == 0 || was.PID == x.PID) {
-			down := *x
-			s.Postgres.Down = &down
+		if x := p.Ended; x != nil && was.Running {
+			if was.PID == 0 || was.PID == x.PID { // the exit of another server says nothing about this one
+				down := *x
+				s.Postgres.Down = &down
+			}
 		}
 	}
 	if s.Prepare.Since != 0 && seenAt > s.Prepare.Since {
@@ -149,8 +151,10 @@ func (s *State) checkStream(was events.PostgresState) {
 // the same while a server starts, so only a server that has answered as a primary counts.
 func (s *State) noticeLingering() {
 	p := s.pg()
+	formerPrimaryRuns := p.Running && p.PID == s.Postgres.Served
+	shutDown := !p.Ready && p.Data.ControlState == "shut down"
 	switch {
-	case !p.Running || p.Ready || p.Data.ControlState != "shut down" || p.PID != s.Postgres.Served:
+	case !formerPrimaryRuns || !shutDown:
 		s.Postgres.Lingers = 0
 	case s.Postgres.Lingers == 0:
 		s.Postgres.Lingers = s.Now

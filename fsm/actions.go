@@ -139,7 +139,9 @@ type AskPosition struct {
 // Met reports whether the answer comes from a standby that has all the WAL. A server that was promoted by hand may be
 // further, but with WAL of its own.
 func (a AskPosition) Met(p events.Peer) bool {
-	return p.Reachable && !p.Primary && p.Position >= a.At && (a.Timeline == 0 || p.Timeline == a.Timeline)
+	standby := p.Reachable && !p.Primary
+	onTimeline := a.Timeline == 0 || p.Timeline == a.Timeline
+	return standby && onTimeline && p.Position >= a.At
 }
 
 // ProbePeers asks all peers in parallel. One PeerObserved follows for each, and then the outcome.

@@ -113,9 +113,13 @@ func (s *State) bypassAnswer() string {
 func (s *State) yetToBypass(successor events.NodeName) events.NodeName {
 	members := s.view().Members
 	i := slices.IndexFunc(members, func(m events.Member) bool {
-		needed := m.Name == successor || s.Settings.Sync && !m.Tags.NoSync && (successor != "" || s.Shutdown == "")
-		streams := s.receivesWAL(m.Name) || m.XLogLocation > s.pg().Position // it may have begun since the last observation
-		return needed && m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement() && !m.Tags.NoStream && streams
+		primaryFollows := successor != "" || s.Shutdown == ""
+		mayConfirm := s.Settings.Sync && !m.Tags.NoSync && primaryFollows
+		needed := m.Name == successor || mayConfirm
+		unanswered := m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement()
+		connected := s.receivesWAL(m.Name) || m.XLogLocation > s.pg().Position // it may have begun since the last observation
+		streams := connected && !m.Tags.NoStream
+		return needed && unanswered && streams
 	})
 	if i < 0 {
 		return ""
@@ -126,12 +130,13 @@ func (s *State) yetToBypass(successor events.NodeName) events.NodeName {
 // awaitsBypass reports whether the planned stop still waits for such a standby.
 func (s *State) awaitsBypass(successor events.NodeName) bool {
 	at := s.Bypass.Announced
-	return s.yetToBypass(successor) != "" && s.Store.DownSince == 0 && (at == 0 || s.Now.Sub(at) < answerWait)
+	inTime := at == 0 || s.Now.Sub(at) < answerWait
+	return s.yetToBypass(successor) != "" && s.Store.DownSince == 0 && inTime
 }
 
 // keepAnnouncing announces a planned stop from its preparation until it is over or given up.
 func (e *effects) keepAnnouncing() {
-	stopping := (e.Phase == Demoting || e.Phase == Stopping) && e.Demote.Planned || e.Phase == Restarting
+	stopping := e.stepsDown() && e.Demote.Planned || e.Phase == Restarting
 	switch due, successor := e.plannedStop(); {
 	case !due && !stopping && !e.awaitsSuccessor():
 		e.Bypass.Announced = 0
@@ -146,13 +151,15 @@ func (e *effects) keepBypass() {
 	if !e.bypassServes() {
 		w.Until = 0
 	}
-	if stop == "" || !e.willBypass() || e.Phase != Following || !e.pg().Streaming {
+	streams := e.Phase == Following && e.pg().Streaming
+	if stop == "" || !e.willBypass() || !streams {
 		return
 	}
 	if w.Until != 0 {
 		w.Until = e.Now.Add(bypassLingers)
 	}
-	if due := stop != w.Stop || w.Until != 0 && e.Now.Sub(w.Asked) >= lookupTimeout; due && !e.InFlight(BypassArchive{}) {
+	askAgain := w.Until != 0 && e.Now.Sub(w.Asked) >= lookupTimeout
+	if due := stop != w.Stop || askAgain; due && !e.InFlight(BypassArchive{}) {
 		w.Stop, w.Asked, w.Timeline, w.Until = stop, e.Now, e.pg().Timeline, e.Now.Add(bypassLingers)
 		e.order(BypassArchive{Timeline: w.Timeline, Timeout: lookupTimeout, For: lookupCounts})
 	}
@@ -163,6 +170,11 @@ func (s *State) bypassServes() bool {
 	if s.Phase == Promoting {
 		return s.Bypass.Until != 0
 	}
+	follows := s.Phase == Following || s.Phase == Rejoining
+	if !follows || s.Now >= s.Bypass.Until {
+		return false
+	}
 	arrived := s.pg().Streaming && s.pg().Timeline != s.Bypass.Timeline
-	return s.Now < s.Bypass.Until && (s.Phase == Following || s.Phase == Rejoining) && !s.unlocked() && !s.avoidsLeader() && !arrived
+	failsOver := s.unlocked() || s.avoidsLeader()
+	return !arrived && !failsOver
 }

@@ -40,7 +40,8 @@ func (s *State) ArchiveRule() events.ArchiveRule {
 	case s.seeksLeader():
 		r.Optional = early && s.Settings.Sync && s.inSync(s.Self)
 	default:
-		r.Optional, r.SkipHistory = early && s.wantsStream() && !w.Needed, s.Now < w.StreamBy && !w.Needed
+		r.Optional = early && s.wantsStream() && !w.Needed
+		r.SkipHistory = s.Now < w.StreamBy && !w.Needed
 		if r.SkipWAL = r.SkipWAL || r.SkipHistory; s.beforeFork() {
 			r.Forks = s.switchesFrom(s.ownTimeline())
 		}
@@ -74,9 +75,13 @@ func (s *State) leaderPromotes() bool {
 // inChange reports whether this member is a standby whose primary may be changing. That lasts until it streams on the leader's timeline.
 func (s *State) inChange() bool {
 	switch p := s.pg(); {
-	case !p.CanBypassArchive || p.Data.Restored || p.Data.Recovering || s.Role() != "replica" || s.ReadOnly() || s.Phase == Stopping:
+	case !p.CanBypassArchive || p.Data.Restored || p.Data.Recovering: // a backup gets its WAL from the archive
 		return false
-	case s.Bypass.Until != 0 || s.succeeds() && (s.holds() || !s.Settings.Pause):
+	case s.Role() != "replica" || s.ReadOnly() || s.Phase == Stopping:
+		return false
+	case s.Bypass.Until != 0: // the leader has announced its stop
+		return true
+	case s.succeeds() && (s.holds() || !s.Settings.Pause):
 		return true
 	case s.Settings.Pause:
 		return false
@@ -105,13 +110,19 @@ func (e *effects) keepArchiveRule() {
 		return
 	}
 	// Each replayed segment withdraws the finding that the WAL is gone, but the next one has to come from the archive too.
-	w.Needed = e.stranded() || w.Needed && w.Since >= e.Store.LeaderSince && !e.Postgres.Lasts
+	stillNeeded := w.Needed && w.Since >= e.Store.LeaderSince && !e.Postgres.Lasts
+	w.Needed = e.stranded() || stillNeeded
 	// The wait for the new stream begins when PostgreSQL can ask for one.
-	cannotAsk := !p.Running || p.ArchiveCall.For > 0 && !p.ArchiveCall.Guarded || w.Since == 0 || e.seeksLeader()
-	if e.wantsStream() && (e.leaderPromotes() || e.beforeFork() && (cannotAsk || e.Postgres.Lasts)) {
+	inUnguardedCall := p.ArchiveCall.For > 0 && !p.ArchiveCall.Guarded
+	changeBegins := w.Since == 0 || e.seeksLeader()
+	cannotAsk := !p.Running || inUnguardedCall || changeBegins
+	nearsFork := e.beforeFork() && (cannotAsk || e.Postgres.Lasts)
+	if e.wantsStream() && (e.leaderPromotes() || nearsFork) {
 		w.StreamBy = e.Now.Add(bypassLingers)
 	}
-	if w.Since == 0 || w.Since < e.Store.LeaderSince || w.Until != 0 || e.Now < w.StreamBy {
+	newChange := w.Since == 0 || w.Since < e.Store.LeaderSince
+	awaitsStream := w.Until != 0 || e.Now < w.StreamBy
+	if newChange || awaitsStream {
 		w.Since = e.Now
 	}
 }
@@ -124,7 +135,9 @@ func archiveHangsRule() rule {
 		when: func(s *State) (bool, string) {
 			p, patience := s.pg(), s.ArchiveRule().Patience
 			leader, _ := s.view().Member(s.leader().Name)
-			confirms := s.Settings.Sync && !s.Settings.Tags.NoSync && leader.State != "" && s.otherLeads() && !s.seeksLeader() && !s.busy()
+			maySync := s.Settings.Sync && !s.Settings.Tags.NoSync
+			hasLeader := leader.State != "" && s.otherLeads() && !s.seeksLeader()
+			confirms := maySync && hasLeader && !s.busy()
 			replay := time.Duration((p.Replayed-min(p.Replayed, p.Data.RedoLSN))/replayRate) * time.Second
 			switch {
 			case p.ArchiveCall.Guarded || !p.BypassesArchive || s.Bypass.Restarted:
@@ -161,7 +174,8 @@ func (s *State) anotherConfirms() bool {
 // that reads the archive is nearly always in some call, and only a long one counts.
 func (s *State) ArchiveWait() string {
 	call := s.pg().ArchiveCall
-	if !s.pg().Running || call.For == 0 || s.Bypass.Since == 0 && call.For < briefFor {
+	ordinary := s.Bypass.Since == 0 && call.For < briefFor
+	if !s.pg().Running || call.For == 0 || ordinary {
 		return ""
 	}
 	return fmt.Sprintf("waiting for the WAL archive: restore_command has not delivered %s for %s", cmp.Or(call.File, "a file"),

@@ -46,8 +46,10 @@ func (s *State) bypass(up events.NodeName) {
 // endDetour ends a detour that has expired or is not needed. A member that isn't running is not followed anyway.
 func (s *State) endDetour() {
 	d := s.Detour
-	if m, _ := s.view().Member(d.Around); s.Now >= d.Until || m.State != "running" || m.Lease != d.Lease ||
-		d.Around != s.Settings.Tags.ReplicateFrom && !s.choosesUpstream() {
+	m, _ := s.view().Member(d.Around)
+	restarted := m.State != "running" || m.Lease != d.Lease
+	unneeded := d.Around != s.Settings.Tags.ReplicateFrom && !s.choosesUpstream()
+	if s.Now >= d.Until || restarted || unneeded {
 		s.Detour = Detour{}
 	}
 }
@@ -134,7 +136,8 @@ func (s *State) noteSiteStall() {
 // choosesUpstream reports whether the settings leave the choice to this member. PostgreSQL's own slot synchronization needs a
 // direct stream.
 func (s *State) choosesUpstream() bool {
-	return s.Settings.SiteCascade && s.Settings.Tags.ReplicateFrom == "" && !s.Settings.Tags.NoStream && !s.pg().SyncsSlots
+	tagsDecide := s.Settings.Tags.ReplicateFrom != "" || s.Settings.Tags.NoStream
+	return s.Settings.SiteCascade && !tagsDecide && !s.pg().SyncsSlots
 }
 
 // neededAsSynchronous reports whether commits wait for this member, or should. That takes a direct stream too.
@@ -158,9 +161,12 @@ func (s *State) levelWith(n events.NodeName) bool {
 	if up == nil || !s.pg().Streaming {
 		return false
 	}
+	if s.pg().Upstream == up.Addr() { // the agent was restarted
+		return true
+	}
 	mine, _ := s.view().Member(s.Self)
 	other, _ := s.view().Member(n)
 	replays := s.replayHeld() == "" && s.pg().ApplyDelay == 0
-	return s.pg().Upstream == up.Addr() || // the agent was restarted
-		!s.Settings.Pause && replays && mine.XLogLocation <= other.XLogLocation && other.XLogLocation <= s.pg().Replayed
+	level := mine.XLogLocation <= other.XLogLocation && other.XLogLocation <= s.pg().Replayed
+	return !s.Settings.Pause && replays && level
 }

@@ -106,7 +106,8 @@ func (s *State) remember(v events.ClusterView) {
 	if !s.kindUnreadable(v.Config) && !(mayBeOwn && m.outdates(v)) {
 		m.rememberKind(v.Config)
 	}
-	if v.Leader.Locked() && !(mayBeOwn && (m.aheadOf(v) || m.displacedIn(v))) {
+	knowsBetter := mayBeOwn && (m.aheadOf(v) || m.displacedIn(v))
+	if v.Leader.Locked() && !knowsBetter {
 		s.rememberLeadership(v)
 	}
 }

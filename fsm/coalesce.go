@@ -43,11 +43,16 @@ type Stretch struct {
 // followed, and only clocks and counters changed. Any other step is journaled by itself. That includes a change to a
 // field of the state that state_fields.txt doesn't mark as varying.
 func Quiet(before, after State, ev events.Event, d Decision) bool {
-	return routineFact(ev) && !d.Fired() && !d.Refused && routineActions(d.Actions) &&
-		slices.Equal(unusual(before.Flight), unusual(after.Flight)) &&
-		eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]pathStep, 0, 16), func(path []string, _ reflect.Value) bool {
-			return varies(path)
-		})
+	confirmed := !d.Fired() && !d.Refused
+	if !routineFact(ev) || !confirmed {
+		return false
+	}
+	if !routineActions(d.Actions) || !slices.Equal(unusual(before.Flight), unusual(after.Flight)) {
+		return false
+	}
+	return eachChange(reflect.ValueOf(before), reflect.ValueOf(after), make([]pathStep, 0, 16), func(path []string, _ reflect.Value) bool {
+		return varies(path)
+	})
 }
 
 func routineFact(ev events.Event) bool {

@@ -68,12 +68,14 @@ func (e *effects) configured(ev events.ConfigChanged) {
 // last leader may: the cluster is then as it would be had that leader never stopped.
 func (s *State) resumesUnderInvalidConfig() bool {
 	v, k := s.view(), s.syncKey()
-	last := cmp.Or(s.Memory.Leader, k.Leader) == s.Self && (k.Leader == "" || k.Leader == s.Self && s.Settings.Sync)
+	keyAgrees := k.Leader == "" || k.Leader == s.Self && s.Settings.Sync
+	last := cmp.Or(s.Memory.Leader, k.Leader) == s.Self && keyAgrees
 	latest := max(v.History.Timeline(), 1)
 	for _, m := range v.Members { // they may not lead, so the race doesn't compare timelines with them
 		latest = max(latest, m.Timeline)
 	}
-	return s.Configuration.Willing && last && s.pg().Timeline >= latest && !s.kindUnreadable(v.Config)
+	noLaterLeader := last && s.pg().Timeline >= latest
+	return s.Configuration.Willing && noLaterLeader && !s.kindUnreadable(v.Config)
 }
 
 // ineligibleTags adds nofailover for a member that can't apply the dynamic configuration. Both Regent and Patroni obey
@@ -99,9 +101,14 @@ func (w *ConfigureWork) roleChanged(p events.PostgresState) bool {
 // gets it too, because the change may be the fix. A server that is down gets it at its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
-	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader() || w.Failed != ""
-	if w.Ready == w.Done && !turned || !e.pg().Running || e.busy() || e.Now < w.Again || e.InFlight(Configure{}) || e.Phase == Stopping ||
-		e.keepsRecovery() {
+	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader()
+	outdated := w.Ready != w.Done || turned || w.Failed != ""
+	switch {
+	case !outdated || !e.pg().Running:
+		return
+	case e.busy() || e.Now < w.Again || e.InFlight(Configure{}):
+		return
+	case e.Phase == Stopping || e.keepsRecovery():
 		return
 	}
 	w.Sent, w.StandbyLeader = w.Ready, e.standbyLeader()

@@ -34,7 +34,8 @@ func (s *State) enterPath(old *State, found *events.ConfigCache) {
 	if moved {
 		s.Memory.Deposed, s.Memory.Version = nil, 0 // the copy's leaders replace none of the original's
 	}
-	if found != nil && found.File.Sum == "" && (moved || found.OtherScope) {
+	fileDeleted := found != nil && found.File.Sum == ""
+	if fileDeleted && (moved || found.OtherScope) {
 		s.Memory.Copied, s.Pause.Left, s.Pause.Origin = true, nil, originOwn
 	}
 }

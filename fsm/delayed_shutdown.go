@@ -20,7 +20,8 @@ func stayRule() rule {
 			if missing, _ := e.keyMissing(); missing {
 				e.takeBack()
 			}
-			if e.Race.Probe.Zero() || !e.InFlight(ProbePeers{}) && !e.returning() && e.Now >= e.Race.RetryAt {
+			askAgain := !e.InFlight(ProbePeers{}) && !e.returning() && e.Now >= e.Race.RetryAt
+			if e.Race.Probe.Zero() || askAgain {
 				e.Race.survey(e.order(ProbePeers{Peers: addresses(e.Peers()), Timeout: probeTimeout}), e.Now.Add(raceRetry))
 			}
 		},
@@ -74,7 +75,8 @@ const justLeft = 2 * time.Second
 func (s *State) returning() bool {
 	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool {
 		barred := slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == p.Name && m.Barred != "" })
-		return p.Answered && p.MayLead() && p.Yields == "" && !barred
+		comesBack := p.Answered && p.Yields == ""
+		return comesBack && p.MayLead() && !barred
 	})
 }
 

@@ -102,7 +102,8 @@ func (s *State) Cached(v events.ClusterView) json.RawMessage {
 // after a server has run on it. So the file is written again after a clone, a rewind or an upgrade, and never during
 // one.
 func (s *State) ToCache() json.RawMessage {
-	if d := s.pg().Data; d.Content != events.DataCluster || d.ID == "" || s.Store.Read == 0 || s.foreign() {
+	hasRun := s.pg().Data.Content == events.DataCluster && s.pg().Data.ID != ""
+	if !hasRun || s.Store.Read == 0 || s.foreign() {
 		return nil
 	}
 	if s.Configuration.Unusable != "" { // the file keeps the last one that could be applied

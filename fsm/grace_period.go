@@ -44,7 +44,8 @@ func (s *State) withinGrace(stop Stop) Stop {
 	stop.Prepared = stop.Prepared || s.mustStopServing()
 	// Lag doesn't count here, because it shrinks once the clients are gone.
 	if slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
-		return m.Name != s.Self && m.State == "running" && m.Barred == "" && !m.Tags.NoFailover
+		mayLead := m.Barred == "" && !m.Tags.NoFailover
+		return m.Name != s.Self && m.State == "running" && mayLead
 	}) {
 		stop.Within = max(at.Sub(s.Now), time.Second)
 	}

@@ -24,5 +24,6 @@ func hiddenRule() rule {
 // a minute to notice that.
 func (s *State) runsWithoutData() bool {
 	p := s.pg()
-	return p.Running && !p.Ready && p.Hidden == "" && empty(s) && p.Data.Problem == ""
+	deleted := empty(s) && p.Hidden == "" && p.Data.Problem == ""
+	return p.Running && !p.Ready && deleted
 }

@@ -54,8 +54,11 @@ func (s *State) RemainsOf(name events.NodeName) (r Remains) {
 	seen, have := local.SeenSlot(slot), local.Slot(slot)
 	ours := seen.Name != "" && !seen.Permanent
 	r.Remembered = slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == name })
-	r.Foreign = have != nil && (!ours || local.Ignores(*have) || have.Type != events.SlotPhysical)
-	r.InUse = have != nil && have.Active
-	r.Slot = !r.Foreign && (ours || s.holds() && slices.Contains(s.view().Status.RetainSlots, slot))
+	if have != nil {
+		r.Foreign = !ours || local.Ignores(*have) || have.Type != events.SlotPhysical
+		r.InUse = have.Active
+	}
+	keptOnStandbys := s.holds() && slices.Contains(s.view().Status.RetainSlots, slot)
+	r.Slot = !r.Foreign && (ours || keptOnStandbys)
 	return r
 }

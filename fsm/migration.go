@@ -26,7 +26,8 @@ func (s *State) migration() migration.Situation {
 // leader key until its own claim has changed the config key, which makes that request fail.
 func (s *State) unclaimedMove() bool {
 	m := s.view().Move
-	return m.Is(events.MoveTarget) || m.Is(events.MoveBoth) && m.By == s.Self && m.Run != s.Run
+	ofFormerRun := m.Is(events.MoveBoth) && m.By == s.Self && m.Run != s.Run
+	return m.Is(events.MoveTarget) || ofFormerRun
 }
 
 // Newest returns the highest revision of this store that this member has seen. The keeper compares revisions, and those
@@ -60,15 +61,20 @@ func (e *effects) keepMove() {
 
 // mayHaveMissedMove reports whether the store may be silent because the cluster has left it. Only the target can tell.
 func (s *State) mayHaveMissedMove() bool {
-	return s.Store.DownSince != 0 && !s.holds() && (s.Settings.HasTarget || s.Move.Epoch != "" && !s.Store.Known)
+	knowsTarget := s.Settings.HasTarget || s.Move.Epoch != "" && !s.Store.Known
+	return s.Store.DownSince != 0 && !s.holds() && knowsTarget
 }
 
 // missedMove reports whether the cluster has arrived in the target since this member last saw it. A target that the
 // cluster has left is no longer settled, unless it was abandoned by hand or restored from a backup.
 func (s *State) missedMove(a *events.Arrival) bool {
+	if a == nil || !s.mayHaveMissedMove() {
+		return false
+	}
 	m := &s.Memory
-	return a != nil && s.mayHaveMissedMove() && (!m.System.Valid() || a.System == m.System) &&
-		(m.neverMigrated() || a.Epoch != m.Epoch && a.Term >= m.Term)
+	sameCluster := !m.System.Valid() || a.System == m.System
+	later := m.neverMigrated() || a.Epoch != m.Epoch && a.Term >= m.Term
+	return sameCluster && later
 }
 
 // keepBoth does what the phase "both" asks of this member.
@@ -89,12 +95,15 @@ func (e *effects) keepBoth() {
 	} else {
 		m.Leads = false // PostgreSQL is no longer a primary, or is being stopped
 	}
+	asPrimary := e.Phase == Leading && e.primaryUp()
+	asStandbyLeader := e.Phase == Relaying && e.standbyUp()
+	leads := (asPrimary || asStandbyLeader) && e.mayActAsLeader()
 	switch {
 	case e.Now < m.RetryAt:
 	case !m.Reached || e.Store.DownSince != 0:
 		// While the old store is unreachable, the target may show that the migration has ended.
 		e.once(OpenTarget{Epoch: m.Epoch})
-	case (e.Phase == Leading && e.primaryUp() || e.Phase == Relaying && e.standbyUp()) && e.mayActAsLeader() && !e.busy() && e.Shutdown == "":
+	case leads && !e.busy() && e.Shutdown == "":
 		e.advanceMigration()
 	}
 }

@@ -36,7 +36,8 @@ func (s *State) withoutCopies(p events.Peer) events.Peer {
 // hasLeft reports whether the member left while the cluster had a leader, and the DCS still has that cluster.
 func (s *State) hasLeft(n events.NodeName) bool {
 	left := slices.ContainsFunc(s.Memory.Departed, func(m events.Member) bool { return m.Name == n })
-	return left && n != s.Memory.Leader && s.remembersData() && !s.behind()
+	storeHasCluster := s.remembersData() && !s.behind()
+	return left && n != s.Memory.Leader && storeHasCluster
 }
 
 // Retired reports whether the member has left under a leader, and the DCS shows no later leader that this member has missed.

@@ -100,7 +100,9 @@ func (e *effects) suspectUpstream() {
 			e.Pause.Origin = originUnnamed
 		}
 	}
-	if ok && !known && !e.Memory.Copied && e.unlocked() && e.Pause.Left == nil && !e.stayedOff(e.view()) {
+	stranger := ok && !known && !e.Memory.Copied // a copy's upstream is the original's primary (S63)
+	noLastLeader := e.unlocked() && e.Pause.Left == nil
+	if stranger && noLastLeader && !e.stayedOff(e.view()) {
 		e.Pause.Left = &m
 	}
 }
@@ -209,7 +211,8 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 // store is this node's own stale copy.
 func (e *effects) waived(ev events.KeeperFound) {
 	at := max(e.Keeper.FromKeeper(ev.WaivedAt), 1)
-	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || !e.Settings.Pause && e.Settings.ConfigVersion >= at {
+	resumedSince := !e.Settings.Pause && e.Settings.ConfigVersion >= at
+	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || resumedSince {
 		return
 	}
 	e.Pause.Since, e.Pause.Revision, e.Pause.Kept = e.Now, at, at
@@ -224,10 +227,15 @@ func (e *effects) keepPause() {
 		e.refresh()
 	}
 	why := e.unfenced()
-	if why == "" && e.Keeper.Up && !e.Keeper.Armed && !e.unseen() {
-		e.rearm()
+	if why == "" {
+		if e.Keeper.Up && !e.Keeper.Armed && !e.unseen() {
+			e.rearm()
+		}
+		return
 	}
-	if why == "" || !e.Keeper.Up || !e.Keeper.Armed || e.Keeper.Fencing || e.busy() || e.Now < e.Keeper.DisarmAfter || !e.pg().Running {
+	hasDeadline := e.Keeper.Up && e.Keeper.Armed && !e.Keeper.Fencing // a fence that has begun is never cancelled (S3)
+	mayAsk := !e.busy() && e.Now >= e.Keeper.DisarmAfter
+	if !hasDeadline || !mayAsk || !e.pg().Running {
 		return
 	}
 	at := e.Pause.Revision

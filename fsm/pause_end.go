@@ -8,7 +8,8 @@ import "github.com/pgregent/regent/events"
 
 // awaitsLock reports whether this member is one of those two.
 func (s *State) awaitsLock() bool {
-	if !s.paused() || s.Phase != Leading || s.Keeper.Armed || s.ReadOnly() {
+	leadsUnfenced := s.paused() && s.Phase == Leading && !s.Keeper.Armed
+	if !leadsUnfenced || s.ReadOnly() {
 		return false
 	}
 	if s.holds() {
@@ -20,8 +21,10 @@ func (s *State) awaitsLock() bool {
 
 // delaysResume is called with each setting of the mode, and reports whether it stays on here although it was turned off.
 func (s *State) delaysResume(on bool) bool {
-	switch p := &s.Pause; {
-	case on || !s.awaitsLock() || p.Until != 0 && s.Now >= p.Until:
+	p := &s.Pause
+	expired := p.Until != 0 && s.Now >= p.Until
+	switch {
+	case on || !s.awaitsLock() || expired:
 		p.Until, p.Probe = 0, events.ActionID{}
 	case p.Until == 0:
 		p.Until = s.Now.Add(2 * s.Settings.TTL)
@@ -40,7 +43,8 @@ func (e *effects) reviewResume() {
 	e.adjust(set)
 	leader, registered := e.view().Member(e.leader().Name)
 	due := (e.Pause.Probe.Zero() || e.Now >= e.NextTick) && !e.InFlight(ProbePeers{})
-	if up, _ := leader.Upstream(); e.Pause.Until != 0 && registered && leader.Name != e.Self && due {
+	otherAnswers := registered && leader.Name != e.Self
+	if up, _ := leader.Upstream(); e.Pause.Until != 0 && otherAnswers && due {
 		peer := PeerAddr{Name: leader.Name, APIURL: leader.APIURL, Postgres: &up}
 		e.Pause.Probe = e.order(ProbePeers{Peers: []PeerAddr{peer}, Timeout: e.Settings.RetryTimeout})
 	}

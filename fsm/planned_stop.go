@@ -151,7 +151,9 @@ func (s *State) replayLag(name events.NodeName) int64 {
 // reports its replay position only once per loop_wait.
 func (s *State) catchingUp(lag int64) bool {
 	w := s.Prepare
-	return lag > 0 && (w.LeastLag == 0 || lag < w.LeastLag || s.Now.Sub(w.Gained) < s.Settings.StopWait+s.Settings.LoopWait)
+	shrinks := w.LeastLag == 0 || lag < w.LeastLag
+	mayReportYet := s.Now.Sub(w.Gained) < s.Settings.StopWait+s.Settings.LoopWait
+	return lag > 0 && (shrinks || mayReportYet)
 }
 
 func (s *State) needsCheckpoint() bool {

@@ -2,18 +2,11 @@ package fsm
 
 import "time"
 
-// keepPolling observes PostgreSQL more often than once per loop_wait, which may be ten seconds, while a change is
-// expected. Among these cases: a standby should stream and doesn't, or a server is up and doesn't answer. A standby
-// still streams the end of the previous timeline, and its timeline decides whether it can be the next leader. Or
-// commits would block on a synchronous standby that is gone.
+// keepPolling observes PostgreSQL more often than once per loop_wait, which may be ten seconds, while a change is expected.
 func (e *effects) keepPolling() {
-	p := e.pg()
-	leader, _ := e.view().Member(e.leader().Name)
-	handsOver := e.Prepare.Since != 0 || e.namedSuccessor() || e.Bypass.Until != 0
-	waiting := e.Postgres.Known && p.Running && !e.busy() &&
-		(!p.Ready || p.Replaying && e.replaying() || (p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline) && e.otherLeads()) ||
-			(p.Ready && !p.InRecovery && p.CheckpointTimeline < p.Timeline) || e.pollsStandbys() || e.mayOutgrow() ||
-			e.Phase == Leading && e.Shutdown != "" || e.relaySeeks() || e.backsOff() || e.awaitsSuccessor() || handsOver)
+	observable := e.Postgres.Known && e.pg().Running && !e.busy()
+	urgent := observable && e.pollsFast()
+	waiting := urgent || observable && e.expectsChange()
 	switch {
 	case !waiting:
 		e.Postgres.Look = 0
@@ -22,9 +15,43 @@ func (e *effects) keepPolling() {
 	case e.Now >= e.Postgres.Look:
 		e.order(ObservePostgres{})
 		most := time.Second
-		if e.pollsStandbys() || e.backsOff() || e.awaitsSuccessor() || handsOver {
+		if urgent {
 			most = fastPoll
 		}
 		e.Postgres.Look = e.Now.Add(min(max(100*time.Millisecond, min(e.phaseAge(), e.Now.Sub(e.Store.LeaderSince))/8), most))
+	}
+}
+
+// pollsFast reports whether commits, or a change of the leader, may have to wait for the next observation.
+func (s *State) pollsFast() bool {
+	switch {
+	case s.pollsStandbys(): // commits would block on a synchronous standby that is gone
+		return true
+	case s.backsOff(): // the race begins when the stream ends
+		return true
+	case s.awaitsSuccessor(), s.namedSuccessor(): // a switchover waits for its candidate
+		return true
+	default: // a planned stop is being prepared, here or on the leader
+		return s.Prepare.Since != 0 || s.Bypass.Until != 0
+	}
+}
+
+// expectsChange reports whether the running server is on its way to another state.
+func (s *State) expectsChange() bool {
+	p := s.pg()
+	leader, _ := s.view().Member(s.leader().Name)
+	// A standby that still streams the end of the previous timeline counts too: its timeline decides whether it can lead next.
+	yetToFollow := p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline)
+	switch {
+	case !p.Ready, s.replaying():
+		return true
+	case yetToFollow && s.otherLeads():
+		return true
+	case !p.InRecovery && p.CheckpointTimeline < p.Timeline: // the first checkpoint after a promotion
+		return true
+	case s.Phase == Leading && s.Shutdown != "": // the leader delays its shutdown until a standby streams
+		return true
+	default:
+		return s.mayOutgrow() || s.relaySeeks()
 	}
 }

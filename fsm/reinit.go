@@ -36,14 +36,18 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 	refused := ev.Action == (Clone{}).Kind() && ev.Class == events.Refused
 	whole := ev.Result.Postgres != nil && ev.Result.Postgres.Data.Content == events.DataCluster
-	if refused && whole && !ev.Result.Postgres.Running && (e.Rejoin.Reinit || e.Relay.Reinit) {
+	requested := e.Rejoin.Reinit || e.Relay.Reinit
+	leftStopped := whole && !ev.Result.Postgres.Running
+	if requested && refused && leftStopped {
 		e.ReinitRefused, e.Relay.Reinit = ev.Why, false
 		e.Rejoin.dropReinit()
 	}
 }
 
 func (s *State) refuseReinit(force bool) string {
-	switch relays := s.Phase == Relaying; {
+	relays := s.Phase == Relaying
+	requested := s.Rejoin.Reinit || relays && s.Relay.Reinit
+	switch {
 	case relays && s.remote() == nil:
 		return "I am the standby leader, and standby_cluster has no host to copy from"
 	case relays && s.Settings.Pause:
@@ -60,7 +64,7 @@ func (s *State) refuseReinit(force bool) string {
 		return "the data directory holds another cluster; if that is to be deleted, run `regent pause` first"
 	case force:
 		return ""
-	case s.Rejoin.Reinit || s.Phase == Cloning || s.Phase == Relaying && s.Relay.Reinit:
+	case requested || s.Phase == Cloning:
 		return "reinitialize already in progress"
 	case s.doing(Rewind{}):
 		return "pg_rewind already in progress"

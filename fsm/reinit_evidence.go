@@ -88,7 +88,8 @@ func (s *State) noteReplay(was events.PostgresState) {
 	if advanced && p.InRecovery && p.Timeline > was.Timeline {
 		s.Rejoin.dropVerdict() // PostgreSQL has found a way to the next timeline
 	}
-	if !p.Running && s.Rejoin.Starts == 0 && s.Rejoin.Stalls == 0 && p.Data.ID != "" {
+	untried := s.Rejoin.Starts == 0 && s.Rejoin.Stalls == 0
+	if !p.Running && untried && p.Data.ID != "" {
 		s.Rejoin.dropRewound() // it has kept its identity, so it needed no rewind after all
 	}
 }

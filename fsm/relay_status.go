@@ -12,7 +12,9 @@ import (
 
 // cannotFollow says why the standby leader's data will not follow the remote without an operator; empty: it may.
 func (s *State) cannotFollow() string {
-	switch v, w := s.remoteVerdict(), s.Relay; {
+	v, w := s.remoteVerdict(), s.Relay
+	noOtherSource := !s.Settings.Archive && !s.Postgres.Lasts
+	switch {
 	case s.standby() && s.remote() == nil && s.pg().PinnedTo != 0:
 		return fmt.Sprintf("the archive's latest timeline has diverged from the local timeline %d", s.pg().PinnedTo)
 	case !s.relayCompared() || s.relayRewinds():
@@ -21,7 +23,7 @@ func (s *State) cannotFollow() string {
 		return "the local history has diverged from the remote's, and can't be rewound now: " + w.Why
 	case w.Foreign:
 		return "the remote can't be followed now: " + w.Why
-	case v == events.VerdictFollow && w.Gone && !s.Settings.Archive && !s.Postgres.Lasts:
+	case v == events.VerdictFollow && w.Gone && noOtherSource:
 		return "the WAL that this cluster needs is gone from the remote"
 	default:
 		return ""
@@ -31,13 +33,19 @@ func (s *State) cannotFollow() string {
 // relayCompared reports whether a comparison with the current remote has ended, with or without a verdict.
 func (s *State) relayCompared() bool {
 	up := s.relaySource()
-	return up != nil && up.Addr() == s.Relay.Of && (s.Relay.Verdict != "" || s.Relay.Judgements > 0)
+	ended := s.Relay.Verdict != "" || s.Relay.Judgements > 0
+	return up != nil && up.Addr() == s.Relay.Of && ended
 }
 
 // RelaysSoundly reports whether this member is the standby leader, and may archive the WAL that it wrote as a primary (S41).
 func (s *State) RelaysSoundly() bool {
-	return s.Phase == Relaying && s.standby() &&
-		(s.relaySource() == nil && s.cannotFollow() == "" || s.relayCompared() && !s.Relay.Diverged)
+	if s.Phase != Relaying || !s.standby() {
+		return false
+	}
+	if s.relaySource() == nil { // there is only an archive, and no history to compare with
+		return s.cannotFollow() == ""
+	}
+	return s.relayCompared() && !s.Relay.Diverged
 }
 
 func (s *State) relayProgress() events.Relay {
@@ -78,9 +86,13 @@ func (s *State) awaitsArchive() string {
 
 // relayTrouble says what keeps the standby leader from following; empty: nothing that is known.
 func (s *State) relayTrouble() string {
-	switch w := s.Relay; {
-	case s.Phase != Relaying:
+	if s.Phase != Relaying {
 		return ""
+	}
+	w := s.Relay
+	objection := s.relaySource() != nil && s.remoteVerdict() != events.VerdictFollow && w.Why != ""
+	streams := s.pg().Streaming || s.Postgres.Lasts
+	switch {
 	case s.kindUnknown():
 		return s.readOnly()
 	case !s.pg().Running && w.Failed != "":
@@ -89,7 +101,7 @@ func (s *State) relayTrouble() string {
 		return ""
 	case s.cannotFollow() != "":
 		return s.cannotFollow()
-	case s.relaySource() != nil && s.remoteVerdict() != events.VerdictFollow && w.Why != "" && !s.pg().Streaming && !s.Postgres.Lasts:
+	case objection && !streams:
 		return "the remote can't be followed now: " + w.Why
 	default:
 		return ""
@@ -115,13 +127,14 @@ func relayStatus(s *State) string {
 
 // CheckRemote is succession.CheckRemote, with what the standby leader has found out before the remote fell silent.
 func (s *State) CheckRemote(servers []events.RemoteServer) (succession.RemoteEnd, string) {
+	diverged := s.relayCompared() && s.Relay.Diverged
 	switch {
 	case s.Relay.Reinit:
 		return succession.RemoteEnd{}, "the standby leader is being reinitialized: wait until `regent list` shows it running"
 	case len(servers) == 0 && s.Postgres.Wrote && s.relaySource() != nil:
 		return succession.RemoteEnd{}, "this cluster has not followed the remote since its demotion, and can't reach it: " +
 			"--ignore-remote accepts the loss of all that was written there"
-	case len(servers) == 0 && (s.relayCompared() && s.Relay.Diverged || s.cannotFollow() != ""):
+	case len(servers) == 0 && (diverged || s.cannotFollow() != ""):
 		return succession.RemoteEnd{}, "this cluster could not follow the remote, and lacks its later commits: --ignore-remote accepts their loss"
 	}
 	return succession.CheckRemote(servers, s.Postgres.State)

@@ -60,12 +60,14 @@ func (s *State) missed() string {
 // scheduledRestart reports whether the scheduled restart is due, or has to be dropped, and why.
 func (s *State) scheduledRestart() (due, drop bool, text string) {
 	r, p := s.Schedule, s.pg()
-	switch {
-	case r == nil:
+	if r == nil {
 		return false, false, "no restart is scheduled"
+	}
+	startedSince := r.StartedAt != "" && p.StartedAt != "" && r.StartedAt != p.StartedAt
+	switch {
 	case s.Settings.Pause:
 		return false, false, "a restart is scheduled for " + r.At + ", and maintenance mode is on"
-	case p.Ready && r.StartedAt != "" && p.StartedAt != "" && r.StartedAt != p.StartedAt:
+	case p.Ready && startedSince:
 		return false, true, "postgres restart has already happened at " + p.StartedAt
 	case s.Wall < r.Wall:
 		return false, false, "a restart is scheduled for " + r.At

@@ -112,13 +112,15 @@ func (e *effects) outcomeSlots(ev events.ActionFinished) {
 // keepStatus publishes the leader's position and those of its slots, once per loop_wait.
 func (e *effects) keepStatus() {
 	v, at := e.view(), e.position()
-	if e.Lease.ID == "" || e.Publish.Status || e.Now < e.Publish.Again || at == 0 || e.InFlight(WriteStatus{}) {
+	due := !e.Publish.Status && e.Now >= e.Publish.Again && !e.InFlight(WriteStatus{})
+	if !due || e.Lease.ID == "" || at == 0 {
 		return
 	}
 	local := e.slotSituation()
 	positions, data := local.Positions(), e.currentSyncData()
-	if local.Outdated(positions) || len(e.Permanent.Unrecorded) > 0 || !slices.Equal(data, v.Status.SyncData) || at != v.Status.Optime ||
-		e.Settings.Site != v.Status.CurrentSite {
+	slotsChanged := local.Outdated(positions) || len(e.Permanent.Unrecorded) > 0
+	advanced := at != v.Status.Optime || !slices.Equal(data, v.Status.SyncData)
+	if slotsChanged || advanced || e.Settings.Site != v.Status.CurrentSite {
 		e.Publish.wroteStatus()
 		write := WriteStatus{
 			Optime: at, Lease: e.Lease.ID, Slots: positions, RetainSlots: local.Retained(), SyncData: data, SlotLosses: e.SlotLosses(),
@@ -152,10 +154,16 @@ func (s *State) noteStandbyPosition(ev events.FailsafeAnswered) {
 // the history key decides whether both are on the same timeline. No slot is created or dropped.
 func (e *effects) followFailsafeSlots() {
 	f, promise := e.Permanent.Failsafe, e.Failsafe.Promise
-	switch {
-	case len(f.Told) == 0 || f.From != promise.To || e.Now >= promise.Until || e.otherLeads() && e.leader().Name != f.From:
+	if len(f.Told) == 0 {
 		return
-	case e.Phase != Following || !e.standbyUp() || !e.pg().Streaming || e.pg().Timeline != max(e.view().History.Timeline(), 1):
+	}
+	promised := f.From == promise.To && e.Now < promise.Until
+	replaced := e.otherLeads() && e.leader().Name != f.From
+	streams := e.Phase == Following && e.standbyUp() && e.pg().Streaming
+	if !promised || replaced || !streams {
+		return
+	}
+	if e.pg().Timeline != max(e.view().History.Timeline(), 1) {
 		return
 	}
 	if advance := e.slotSituation().Follow(f.Told); len(advance) > 0 {

@@ -16,7 +16,8 @@ func stalledRule() rule {
 	return rule{
 		id: "stalled", trigger: PrimaryStalled,
 		only: func(s *State) bool {
-			return s.cannotWork() != "" && s.mayActAsLeader() && (s.Phase != Restarting || s.Restart.Primary)
+			restartsStandby := s.Phase == Restarting && !s.Restart.Primary
+			return s.cannotWork() != "" && s.mayActAsLeader() && !restartsStandby
 		},
 		when: func(s *State) (bool, string) {
 			switch why := s.Stall.Why; {

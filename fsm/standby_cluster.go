@@ -39,10 +39,12 @@ func (s *State) kindUnreadable(c events.DynamicConfig) bool {
 // neither data nor keys are left.
 func (s *State) noteKind() {
 	v, d := s.view(), s.pg().Data
+	hasOwnData := s.Postgres.Known && !empty(s) && !d.Restored
+	noKeys := s.Store.Read != 0 && v.Initialize.Version == 0 && v.Config.Stored() == 0
 	switch {
-	case s.Memory.Kind == "" && s.StandbyData && s.Postgres.Known && !empty(s) && !d.Restored:
+	case s.Memory.Kind == "" && s.StandbyData && hasOwnData:
 		s.Memory.Kind = kindStandby
-	case empty(s) && s.Store.Read != 0 && v.Initialize.Version == 0 && v.Config.Stored() == 0:
+	case empty(s) && noKeys:
 		s.Memory.Kind, s.StandbyData = "", false
 	}
 	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.standby() {
@@ -55,14 +57,16 @@ func (s *State) standby() bool { return s.Settings.Standby != nil && s.Memory.Ki
 
 // readOnly returns why nothing may be promoted or started as a primary, or "" if it may.
 func (s *State) readOnly() string {
-	switch c := s.view().Config; {
+	c := s.view().Config
+	neverRead := c.Broken != 0 && s.Memory.Config == nil
+	switch {
 	case s.standby():
 		return "this is a standby cluster"
 	case s.Memory.Kind == kindStandby:
 		return "this is a standby cluster as far as is known, and no usable dynamic configuration says what it follows"
 	case s.Settings.Standby != nil && s.Settings.ConfigVersion != 0:
 		return "the current settings are those of a standby cluster"
-	case c.Broken != 0 && s.Memory.Kind == "" && s.Memory.Config == nil, s.Memory.Kind == "" && s.kindUnreadable(c):
+	case s.Memory.Kind == "" && (neverRead || s.kindUnreadable(c)):
 		return "the dynamic configuration can't be read, and may be that of a standby cluster"
 	case s.configOutdated():
 		return s.standbyByPeers()
@@ -76,7 +80,8 @@ func (s *State) readOnly() string {
 // later promotion.
 func (s *State) standbyByPeers() string {
 	for _, m := range s.view().Members {
-		if m.StandbyCluster && m.Name != s.Self && (m.Timeline == 0 || m.Timeline >= s.pg().Timeline) {
+		missedPromotion := m.Timeline != 0 && m.Timeline < s.pg().Timeline
+		if m.StandbyCluster && m.Name != s.Self && !missedPromotion {
 			return "the DCS has lost the dynamic configuration, and " + string(m.Name) + " reports that this is a standby cluster"
 		}
 	}
@@ -100,13 +105,20 @@ func (s *State) remote() *events.Upstream {
 // standbyLeader reports whether this member is the standby leader. It stays one until its promotion has ended.
 func (s *State) standbyLeader() bool {
 	named := s.holds() || s.Phase == Joining && s.claimed()
-	return named && !s.primaryUp() && (s.ReadOnly() || s.Calls.Role == events.RoleStandbyLeader && s.standbyUp())
+	if !named || s.primaryUp() {
+		return false
+	}
+	awaitsPromotion := s.Calls.Role == events.RoleStandbyLeader && s.standbyUp()
+	return s.ReadOnly() || awaitsPromotion
 }
 
 // keepsRecovery reports whether the server keeps its recovery settings, although the dynamic configuration no longer
 // names the remote. That way a promotion still reads the remote's archive to its end.
 func (s *State) keepsRecovery() bool {
-	return !s.standby() && s.standbyUp() && (s.Memory.Kind == kindStandby || s.standbyLeader())
+	if s.standby() || !s.standbyUp() {
+		return false
+	}
+	return s.Memory.Kind == kindStandby || s.standbyLeader()
 }
 
 // toldRole returns the running server's role, as it is passed to callbacks.
@@ -150,7 +162,9 @@ func (s *State) rewindSource() events.Upstream {
 func (s *State) leftBehind() (bool, string) {
 	m, _ := s.view().Member(s.leader().Name)
 	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(waitLimit, s.Settings.LoopWait))
-	if !s.otherLeads() || !s.serves(m) || !s.standbyUp() || s.Settings.Tags.NoStream || m.Timeline <= s.pg().Timeline || s.Now < due {
+	leaderIsAhead := s.otherLeads() && s.serves(m) && m.Timeline > s.pg().Timeline
+	shouldStream := s.standbyUp() && !s.Settings.Tags.NoStream
+	if !leaderIsAhead || !shouldStream || s.Now < due {
 		return false, ""
 	}
 	return true, fmt.Sprintf("%s is on timeline %d, and replay here makes no progress on timeline %d", m.Name, m.Timeline, s.pg().Timeline)
@@ -168,7 +182,9 @@ func (e *effects) adjustVerdict(d *events.Divergence) *events.Divergence {
 	if m.XLogLocation <= e.position() || d.UpstreamTimeline < d.LocalTimeline {
 		e.Rejoin.limitStalls(maxStalls)
 	}
-	if d.Verdict == events.VerdictFollow || e.remote() == nil || m.Regent == "" || m.Tags.NoStream || m.ReplicationState == "streaming" {
+	shouldStream := e.remote() != nil && !m.Tags.NoStream
+	leaderInDoubt := shouldStream && m.Regent != "" && m.ReplicationState != "streaming"
+	if d.Verdict == events.VerdictFollow || !leaderInDoubt {
 		return d
 	}
 	e.Rejoin.compareAfter(e.Now.Add(e.Settings.LoopWait))
@@ -248,10 +264,12 @@ func seedRule() rule {
 	return rule{
 		id: "seed", trigger: CloneNeeded, only: (*State).standby,
 		when: func(s *State) (bool, string) {
+			leaderless := s.unlocked() && s.view().Initialize.SystemID.Valid()
+			mayLead := !s.Settings.Pause && s.standsAside() == ""
 			switch {
 			case s.mayCreate():
 				return true, "this member has won the right to create the cluster, and copies the remote"
-			case !empty(s) || !s.unlocked() || !s.view().Initialize.SystemID.Valid() || s.Settings.Pause || s.standsAside() != "":
+			case !empty(s) || !leaderless || !mayLead:
 				return false, "there is data, a leader or no cluster, or this member may not lead"
 			case s.freeFor() < s.situation().ComebackWait():
 				return false, "another member may lead soon"
@@ -270,7 +288,8 @@ func seedRule() rule {
 
 // seeded reports whether the cluster is still being created, and begins with this member's data.
 func (s *State) seeded() bool {
-	return s.view().Initialize.By == s.Self && (s.standby() || !s.pg().Data.WasPrimary() && !s.Postgres.Wrote)
+	neverPrimary := !s.pg().Data.WasPrimary() && !s.Postgres.Wrote
+	return s.view().Initialize.By == s.Self && (s.standby() || neverPrimary)
 }
 
 // firstUpstream returns the upstream with which a new copy is started. A copy of the remote may need the remote's WAL

@@ -9,10 +9,15 @@ import (
 // doesn't answer its agent, or waits for a restart, may be streaming without publishing that. The connection of a lost standby
 // may be one that it has given up.
 func (s *State) impersonated() (out []events.NodeName) {
+	if !s.primaryUp() {
+		return nil
+	}
 	for _, m := range s.view().Members {
 		unsure := (m.State == "starting" || m.PendingRestart) && len(quorum.Streams(s.pg().Standbys, m.Name)) < 2
-		if s.primaryUp() && m.Name != s.Self && !unsure && quorum.Impersonated(s.pg().Standbys, m) &&
-			!quorum.Has(s.takeover().LostStandbys(), m.Name) {
+		if m.Name == s.Self || unsure {
+			continue
+		}
+		if quorum.Impersonated(s.pg().Standbys, m) && !quorum.Has(s.takeover().LostStandbys(), m.Name) {
 			out = append(out, m.Name)
 		}
 	}

@@ -49,8 +49,9 @@ func checkRequestRule() rule {
 			if wait, text := s.postponed(); wait {
 				return false, text
 			}
-			if !f.Pending() || s.missed() != "" || f.Version == s.Store.Answered ||
-				(s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt) {
+			open := f.Pending() && s.missed() == "" && f.Version != s.Store.Answered
+			checked := s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt
+			if !open || checked {
 				return false, "the DCS and PostgreSQL have been read since the request"
 			}
 			return true, "an operator asked for another leader; checking which members can take over"
@@ -146,7 +147,8 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 
 // narrowsQuorum reports whether this leader keeps standbys out of the quorum only because a member runs Patroni (S31).
 func (s *State) narrowsQuorum() bool {
-	return s.Settings.SyncQuorum && s.Phase == Leading && s.primaryUp() && s.besidePatroni()
+	leads := s.Phase == Leading && s.primaryUp()
+	return s.Settings.SyncQuorum && leads && s.besidePatroni()
 }
 
 // requestedStandby returns the candidate of a due switchover, if a narrowed quorum has to include it.
@@ -178,7 +180,9 @@ func (s *State) SuccessorsOnRequest() []events.NodeName {
 func (s *State) requested(n events.NodeName) bool {
 	f := s.view().Failover
 	m, _ := s.view().Member(n)
-	return (f.Candidate == "" || f.Candidate == n) && (f.Site == "" || f.Site.Same(m.Site))
+	byName := f.Candidate == "" || f.Candidate == n
+	bySite := f.Site == "" || f.Site.Same(m.Site)
+	return byName && bySite
 }
 
 // wouldLoseSlots names the slots that the requested switchover would lose at a member. An operator accepts that by a flag, or by

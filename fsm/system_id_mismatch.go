@@ -106,8 +106,10 @@ func overtakenRule() rule {
 		id: "overtaken", trigger: ClusterFound,
 		when: func(s *State) (bool, string) {
 			i := s.view().Initialize
-			unstarted := (s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire) && empty(s) && !s.pg().Running
-			if n := s.memberWithData(); unstarted && n != "" && !i.SystemID.Valid() && s.unlocked() {
+			early := s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire
+			unstarted := early && empty(s) && !s.pg().Running
+			noCluster := !i.SystemID.Valid() && s.unlocked()
+			if n := s.memberWithData(); unstarted && noCluster && n != "" {
 				return true, string(n) + " has registered, and has data"
 			}
 			return reasonFor(unstarted && i.SystemID.Valid() && i.Version > s.Boots.Claim,

@@ -56,7 +56,8 @@ func (e *effects) refresh() { e.once(RefreshView{}) }
 // orphaned reports whether the leader key is attached to a previous run's lease. That lease is adopted before a new one
 // is requested (S10).
 func (s *State) orphaned() bool {
-	return s.Store.Known && s.Lease.ID == "" && s.claimed() && s.remembered()
+	needsLease := s.Store.Known && s.Lease.ID == ""
+	return needsLease && s.claimed() && s.remembered()
 }
 
 // remembered reports whether it was this host that got the leader key's lease, and not another host with the same name,
@@ -68,7 +69,9 @@ func (s *State) remembered() bool {
 		return true
 	}
 	m, ok := s.view().Member(s.Self)
-	return (s.primaryUp() || s.standby() && s.standbyUp()) && (s.Settings.Pause || ok && m.Regent == "")
+	runsAsLeader := s.primaryUp() || s.standby() && s.standbyUp()
+	leftByPatroni := ok && m.Regent == ""
+	return runsAsLeader && (s.Settings.Pause || leftByPatroni)
 }
 
 // keepLease gets a lease, adopts that of a former run, and renews it in time.
@@ -101,10 +104,13 @@ func (e *effects) keepLease() {
 // the lease.
 func (s *State) renewDue() bool {
 	l := s.leader()
-	changed := s.claimed() && l.Lease == s.Lease.ID || s.holds() && s.unlocked()
+	unconfirmed := s.claimed() && l.Lease == s.Lease.ID
+	vanished := s.holds() && s.unlocked()
+	changed := unconfirmed || vanished
 	// Renew only once for each change of the key. A view and a renewal may contradict each other for a while, and the
 	// regular schedule is enough then.
-	return changed && s.Store.View.Revision >= s.Store.Floor && s.Lease.Tried < s.Store.LeaderSince || s.Now >= s.renewAt()
+	untried := s.Store.View.Revision >= s.Store.Floor && s.Lease.Tried < s.Store.LeaderSince
+	return changed && untried || s.Now >= s.renewAt()
 }
 
 func (e *effects) renew(id events.LeaseID, ttl time.Duration) {
@@ -114,8 +120,12 @@ func (e *effects) renew(id events.LeaseID, ttl time.Duration) {
 
 // keepMember publishes the member key when it has changed. Changed positions alone are published once per loop_wait.
 func (e *effects) keepMember() {
-	if e.Lease.ID == "" || e.Phase == Init || e.InFlight(PublishMember{}) || e.Now < e.Publish.Again ||
-		e.claimed() && !e.remembered() {
+	switch {
+	case e.Lease.ID == "" || e.Phase == Init:
+		return
+	case e.InFlight(PublishMember{}) || e.Now < e.Publish.Again:
+		return
+	case e.claimed() && !e.remembered(): // another host may have the same name
 		return
 	}
 	m := e.Member()
@@ -162,7 +172,8 @@ func (e *effects) keepCluster() {
 	if p.Timeline > 1 && v.History.Timeline() != p.Timeline {
 		e.once(WriteHistory{Timeline: p.Timeline, Version: v.History.Version})
 	}
-	if p.Timeline > 1 && p.CheckpointTimeline < p.Timeline && e.Now >= e.Postgres.CheckpointAgain && !e.syncComesFirst() {
+	firstCheckpointDue := p.Timeline > 1 && p.CheckpointTimeline < p.Timeline
+	if firstCheckpointDue && e.Now >= e.Postgres.CheckpointAgain && !e.syncComesFirst() {
 		e.once(Checkpoint{})
 	}
 	// The request that made this member the leader has been answered. Keep clearing it until it is gone.

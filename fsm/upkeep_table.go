@@ -254,11 +254,13 @@ func (s *State) worksAsPrimary() bool {
 
 // worksAsStandbyLeader is false while the store lacks what this member remembers, because keepMemory comes first.
 func (s *State) worksAsStandbyLeader() bool {
-	return s.Phase == Relaying && s.mayActAsLeader() && s.standbyUp() && !s.ahead()
+	relays := s.Phase == Relaying && s.standbyUp()
+	return relays && s.mayActAsLeader() && !s.ahead()
 }
 
 func (s *State) worksAsLeader() bool { return s.worksAsPrimary() || s.worksAsStandbyLeader() }
 
 func (s *State) worksAsStandby() bool {
-	return s.Phase == Following && s.otherLeads() && s.standbyUp() && s.atWork()
+	follows := s.Phase == Following && s.otherLeads() && s.standbyUp()
+	return follows && s.atWork()
 }
