@@ -270,14 +270,6 @@ func absorbLease(e *effects) {
 	}
 }
 
-// acquired records that a write of this member has attached the leader key to its lease.
-func (e *effects) acquired(rev events.Revision) {
-	e.gain(rev)
-	e.Failsafe.LeaseConfirmed()
-	e.Lease.Leads = true
-	e.once(RefreshView{})
-}
-
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
 	e.forgetRenewal()
 	if gone == e.Lease.ID {

@@ -225,3 +225,29 @@ func (e *effects) acquire() {
 	}
 	e.once(a)
 }
+
+// acquired records that a write of this member has attached the leader key to its lease.
+func (e *effects) acquired(rev events.Revision) {
+	e.gain(rev)
+	e.Failsafe.LeaseConfirmed()
+	e.Lease.Leads = true
+	e.once(RefreshView{})
+}
+
+// outcomeAcquire handles an attempt to take the leader key that failed, or whose outcome is unknown.
+func (e *effects) outcomeAcquire(ev events.ActionFinished) {
+	if ev.Class != events.Done {
+		e.Store.RetryAt = 0
+		e.refresh()
+	}
+	if ev.Class == events.Unknown {
+		e.Failsafe.MayAcquireUntil(e.Now.Add(e.Settings.TTL))
+	}
+	if e.Phase == Bootstrapping && ev.Class != events.Done {
+		// The cause of a refusal may be an earlier attempt with an unknown outcome.
+		e.Boots.ReadFirst = e.Now
+	}
+	if e.Phase == Racing {
+		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))
+	}
+}

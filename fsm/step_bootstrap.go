@@ -203,21 +203,3 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 		e.Boots.Stage = e.Boots.Stage.next()
 	}
 }
-
-// outcomeAcquire handles an attempt to take the leader key that failed, or whose outcome is unknown.
-func (e *effects) outcomeAcquire(ev events.ActionFinished) {
-	if ev.Class != events.Done {
-		e.Store.RetryAt = 0
-		e.refresh()
-	}
-	if ev.Class == events.Unknown {
-		e.Failsafe.MayAcquireUntil(e.Now.Add(e.Settings.TTL))
-	}
-	if e.Phase == Bootstrapping && ev.Class != events.Done {
-		// The cause of a refusal may be an earlier attempt with an unknown outcome.
-		e.Boots.ReadFirst = e.Now
-	}
-	if e.Phase == Racing {
-		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))
-	}
-}

@@ -318,27 +318,3 @@ func (s *State) resumedEnd() events.Instant {
 	}
 	return 0
 }
-
-// resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
-func (s *State) resetWork() {
-	s.Race.reset()
-	s.Rejoin.reset()
-	s.Revive.reset()
-}
-
-// promote leaves recovery under the lease, if this member may lead (S61). If not, the phase sees a promotion that failed.
-func (e *effects) promote() {
-	if e.from != Promoting {
-		e.Promotion = PromotionWork{}
-	}
-	e.Promotion.Outcome, e.Promotion.Again = "", false
-	if !e.admits(e.wayToServe()) {
-		return
-	}
-	e.resetWork()
-	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
-	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
-	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
-	names, verify := e.beforePromotion()
-	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.taken(), Above: e.usedTimeline()})
-}

@@ -10,50 +10,6 @@ import (
 // needed is for mustHold in a phase that needs the lease from its first moment.
 func needed(*State) bool { return true }
 
-func promotingRules() []rule {
-	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
-	rules = append(rules,
-		rule{
-			id: "promoted", trigger: Promoted,
-			when: func(s *State) (bool, string) {
-				if !s.leftRecovery() {
-					return false, "PostgreSQL has not been seen as a primary yet"
-				}
-				return true, "PostgreSQL has left recovery"
-			},
-			do: func(e *effects) {
-				e.Race.reset()
-				e.Unfit.reset()
-				e.extendFence() // in case it was promoted by hand
-				e.refresh()
-			},
-			status: leaderStatus,
-		},
-		outgrownRule(),
-		archiveHangsRule(), stuckRule(),
-		rule{
-			id: "promoting", when: func(s *State) (bool, string) {
-				if !s.unseen() {
-					return false, "the promotion has ended"
-				}
-				return true, s.withArchiveWait("PostgreSQL is leaving recovery")
-			},
-			status: says("promoted self to leader by acquiring session lock"),
-		},
-	)
-	return append(append(rules, openPromotionRules()...),
-		rule{
-			id: "failed", trigger: PromoteFailed,
-			when: always("the promotion ended, but PostgreSQL is not a primary"),
-			do: func(e *effects) {
-				e.promotionFailed()
-				e.beginDemotion(DemoteWork{Why: "the promotion failed", Mode: "fast"})
-			},
-			status: says("not promoting because failed to promote"),
-		},
-	)
-}
-
 func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
 	rules = append(append(rules, resumedRule()), mustHold(needed)...)

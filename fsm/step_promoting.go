@@ -2,6 +2,75 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
+// promote leaves recovery under the lease, if this member may lead (S61). If not, the phase sees a promotion that failed.
+func (e *effects) promote() {
+	if e.from != Promoting {
+		e.Promotion = PromotionWork{}
+	}
+	e.Promotion.Outcome, e.Promotion.Again = "", false
+	if !e.admits(e.wayToServe()) {
+		return
+	}
+	e.resetWork()
+	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
+	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
+	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
+	names, verify := e.beforePromotion()
+	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.taken(), Above: e.usedTimeline()})
+}
+
+// resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
+func (s *State) resetWork() {
+	s.Race.reset()
+	s.Rejoin.reset()
+	s.Revive.reset()
+}
+
+// promotingRules wait until the server has left recovery, or the promotion has failed.
+func promotingRules() []rule {
+	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
+	rules = append(rules,
+		rule{
+			id: "promoted", trigger: Promoted,
+			when: func(s *State) (bool, string) {
+				if !s.leftRecovery() {
+					return false, "PostgreSQL has not been seen as a primary yet"
+				}
+				return true, "PostgreSQL has left recovery"
+			},
+			do: func(e *effects) {
+				e.Race.reset()
+				e.Unfit.reset()
+				e.extendFence() // in case it was promoted by hand
+				e.refresh()
+			},
+			status: leaderStatus,
+		},
+		outgrownRule(),
+		archiveHangsRule(), stuckRule(),
+		rule{
+			id: "promoting", when: func(s *State) (bool, string) {
+				if !s.unseen() {
+					return false, "the promotion has ended"
+				}
+				return true, s.withArchiveWait("PostgreSQL is leaving recovery")
+			},
+			status: says("promoted self to leader by acquiring session lock"),
+		},
+	)
+	return append(append(rules, openPromotionRules()...),
+		rule{
+			id: "failed", trigger: PromoteFailed,
+			when: always("the promotion ended, but PostgreSQL is not a primary"),
+			do: func(e *effects) {
+				e.promotionFailed()
+				e.beginDemotion(DemoteWork{Why: "the promotion failed", Mode: "fast"})
+			},
+			status: says("not promoting because failed to promote"),
+		},
+	)
+}
+
 // A promotion has failed only if PostgreSQL is down, or is known to stay in recovery. Clients can overrun a new primary so that it
 // gives its agent no answer, and the call that awaits the promotion can fail while that goes on.
 
