@@ -46,12 +46,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Postgres.Down = nil // the previous server's exit says nothing about the next one
 	} else {
 		s.disarmed()
-		if x := p.Ended; x != nil && was.Running {
-			if was.PID == 0 || was.PID == x.PID { // the exit of another server says nothing about this one
-				down := *x
-				s.Postgres.Down = &down
-			}
-		}
+		s.noteExit(was, p.Ended)
 	}
 	if s.Prepare.Since != 0 && seenAt > s.Prepare.Since {
 		s.Prepare.Before = was.Position
@@ -107,6 +102,17 @@ func (s *State) observe(p events.PostgresState) {
 		if s.Phase == Following && s.Postgres.Lasts && !s.Rejoin.Reinit { // a reinit may be waiting for sync release
 			s.Rejoin.succeeded()
 		}
+	}
+}
+
+// noteExit records how the server ended that the last observation showed. The keeper may still report the end of an earlier one.
+func (s *State) noteExit(was events.PostgresState, ended *events.PostgresDown) {
+	if ended == nil || !was.Running {
+		return
+	}
+	if was.PID == 0 || was.PID == ended.PID {
+		down := *ended
+		s.Postgres.Down = &down
 	}
 }
 
