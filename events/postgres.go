@@ -70,6 +70,8 @@ type PostgresState struct {
 	PinnedTo Timeline `json:"pinned_to,omitempty"`
 	// SlotTimeout is idle_replication_slot_timeout (since 18); 0: slots may be idle for ever.
 	SlotTimeout time.Duration `json:"slot_timeout,omitempty"`
+	// WALFree is the free space for WAL in bytes, and at least 1. It is 0 if it isn't known, or no setting needs it.
+	WALFree uint64 `json:"wal_free,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a standby.
 	ApplyDelay time.Duration `json:"apply_delay,omitempty"`
 	// Outgrown names the parameters that were raised on the primary and are too low here: the standby

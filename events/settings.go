@@ -41,6 +41,8 @@ type Settings struct {
 	MemberSlotsTTL      time.Duration `json:"member_slots_ttl,omitempty"`
 	// Slots outlive a failover.
 	Slots []PermanentSlot `json:"slots,omitempty"`
+	// LimitMemberSlots gives up the slot of a member that does not stream, before its WAL fills the disk.
+	LimitMemberSlots bool `json:"limit_member_slots,omitempty"`
 	// HoldConsumers is manage_synchronized_standby_slots: logical decoding waits for the synchronous standbys.
 	HoldConsumers bool `json:"hold_consumers,omitempty"`
 	// IgnoreSlots are never dropped.

@@ -40,8 +40,8 @@ func (m memberSlots) wants(name string) bool {
 
 // planMembers maintains the members' slots. The slot of a member that has vanished is kept for member_slots_ttl, so
 // that the member finds its WAL when it returns. The slot of a member that is present but does not advance would retain
-// WAL until the disk is full. So it is re-created whenever it has not moved for that long. With use_slots off, the
-// remembered slots are dropped.
+// WAL until the disk is full. So it is re-created whenever it has not moved for that long, or when room runs out
+// (room.go). With use_slots off, the remembered slots are dropped.
 func (e *planner) planMembers(members memberSlots) {
 	if e.Settings.UseSlots {
 		e.seeSlots(members)
@@ -58,9 +58,11 @@ func (e *planner) planMembers(members memberSlots) {
 	unneeded := func(s Seen) bool { return over(s) || !e.Holds && !members.wants(s.Name) }
 	// An expired slot is remembered until it is seen to be gone.
 	e.Seen = slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool { return !s.Permanent && e.absent(s.Name) && unneeded(s) })
+	crowding := e.crowding()
 	for _, s := range e.Seen {
 		switch have := e.Slot(s.Name); {
 		case s.Permanent, have == nil && unneeded(s):
+		case slices.Contains(crowding, s.Name) && e.giveUp(*have):
 		case !over(s):
 			e.planPhysical(s.Name, members, e.readerAt(s.Name))
 			e.followDelayed(s.Name, members)

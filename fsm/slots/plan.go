@@ -11,6 +11,8 @@ type Work struct {
 	// Want are physical slots to create if they are missing. Drop are physical slots to drop.
 	Want []string `json:"want,omitzero"`
 	Drop []string `json:"drop,omitempty"`
+	// Crowding are those of Drop whose WAL is filling the disk. Only a checkpoint frees it.
+	Crowding []string `json:"crowding,omitempty"`
 	// Stuck and Discard are logical slots to drop on a standby only, Remove on a primary only.
 	Stuck   []string `json:"stuck,omitempty"`
 	Discard []string `json:"discard,omitempty"`

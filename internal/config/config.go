@@ -177,6 +177,8 @@ type Regent struct {
 	VerifyMembers bool
 	// ReinitIfWALRemoved lets the agent replace data that is merely too old to catch up.
 	ReinitIfWALRemoved bool
+	// LimitMemberSlots lets the agent give up the slot of a member that does not stream, before its WAL fills the disk.
+	LimitMemberSlots bool
 	// PgBouncer is the pooler on this host.
 	PgBouncer PgBouncer
 	// Router is read only by `regent router`.

@@ -166,6 +166,7 @@ func decodeRegent(root *yamltree.Node, dataDir, displacedRunDir string) Regent {
 		Bootstrap:      decodeCreation(root, func(_, _, _ string) {}),
 		Container:      decodeContainer(root, func(_, _, _ string) {}),
 	}
+	r.LimitMemberSlots = table.boolean("limit_member_slots")
 	r.ReinitIfWALRemoved = table.boolean("reinit_if_wal_removed")
 	if r.RunDir == "" && dataDir != "" {
 		r.RunDir = cmp.Or(displacedRunDir, dataDir+runDirSuffix)

@@ -226,6 +226,9 @@ func regentKeys() []key {
 		{path: "regent.reinit_if_wal_removed", typ: tBool, def: "false",
 			doc: "Reinitialize this standby if the primary has removed the WAL that it needs, and no archive supplies it. " +
 				"Data that has diverged is kept, so no commit is discarded."},
+		{path: "regent.limit_member_slots", typ: tBool, def: "false",
+			doc: "Give up the slot of another member that does not stream, when the WAL that only it retains here exceeds the free space. " +
+				"That member then needs the archive or a new copy. Permanent slots and those of consumers are never given up."},
 		{path: "regent.verify_members", typ: tBool, def: "false",
 			doc: "The agent verifies the certificates of the other members' REST APIs with `ctl.cacert`, as commands do. " +
 				"It cannot ask a member whose certificate is not accepted, which can hold up a failover."},

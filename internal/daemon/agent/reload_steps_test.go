@@ -39,6 +39,7 @@ func untouched() []string {
 		"regent.archive_keep_size",     // it takes an archive: TestAGapIsReportedUntilItIsClosed, which sets it from the start
 		"regent.save_lost_rows",        // it takes a failover: TestAcknowledgedRowsAreOnThePrimaryOrSaved changes it on a running cluster
 		"regent.reinit_if_wal_removed", // TestTheFileAllowsToReplaceOnlyOldData
+		"regent.limit_member_slots",    // it takes a small disk: TestABrokenMemberFillsNoDisk
 		"postgresql.pg_ctl_timeout",
 		"regent.verify_members",   // TestMembersAreVerifiedOnlyIfTheFileSaysSo
 		"regent.members_tls_name", // the same

@@ -64,6 +64,7 @@ func TranslatePreread(
 	}
 	server := postgresConfig(local, d, pg)
 	server.StallTimeout = max(10*timings.TTL, 20*time.Second)
+	set.LimitMemberSlots, server.MeasureWALSpace = local.Regent.LimitMemberSlots, local.Regent.LimitMemberSlots
 	problems = append(problems, translateSlots(d, &set, &server)...)
 	translateStandby(pg, &set, &server)
 	set.ByRole = server.DiffersByRole()

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
@@ -27,6 +28,7 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 		if len(dropped) > 0 {
 			a.log.Info("dropped physical slots", "slots", dropped)
 		}
+		a.freeWAL(ctx, slices.DeleteFunc(dropped, func(name string) bool { return !slices.Contains(act.Crowding, name) }))
 	}
 	drop := func(names []string, standby bool) []string {
 		if len(names) == 0 {
@@ -60,6 +62,23 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 	}
 	err := errors.Join(errs...)
 	a.finished(o, pgmgr.ClassOf(err), err, result)
+}
+
+// freeWALWait is how long other work on slots waits for freeWAL. PostgreSQL finishes the checkpoint in any case.
+const freeWALWait = 5 * time.Second
+
+// freeWAL has PostgreSQL remove the WAL of slots that were given up. The next regular checkpoint could come too late.
+func (a *Agent) freeWAL(ctx context.Context, givenUp []string) {
+	if len(givenUp) == 0 {
+		return
+	}
+	a.log.Warn("gave up the slots of members that do not stream, because their WAL would fill this disk: "+
+		"to return, they need the archive or a new copy", "slots", givenUp, "setting", "regent.limit_member_slots")
+	ctx, cancel := context.WithTimeout(ctx, freeWALWait)
+	defer cancel()
+	if err := a.opt.Postgres.Checkpoint(ctx); err != nil && ctx.Err() == nil {
+		a.log.Warn("cannot request a checkpoint; the WAL is removed by the next one", "err", err)
+	}
 }
 
 func positionsByName(slots []fsm.SlotPosition) map[string]events.LSN {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -64,6 +66,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	switch x := ks.LastExit; {
 	case st.Running:
 		answer = m.observeServer(ctx, &st)
+		st.WALFree = walFree(m.Config(), st.Ready)
 	case x != nil:
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}
@@ -146,6 +149,18 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
 	m.noteDetached(cfg, st)
 	return r
+}
+
+// walFree returns PostgresState.WALFree.
+func walFree(cfg spec.Config, ready bool) uint64 {
+	if !ready || !cfg.MeasureWALSpace {
+		return 0
+	}
+	var fs unix.Statfs_t
+	if unix.Statfs(cfg.DataPath("pg_wal"), &fs) != nil || fs.Blocks == 0 { // some file systems tell no size
+		return 0
+	}
+	return max(fs.Bavail*uint64(fs.Bsize), 1)
 }
 
 // observeFailure says why the monitoring query has failed, and whether the server works for others.

@@ -65,6 +65,8 @@ type Config struct {
 	SyncsSlots bool
 	// HoldConsumers makes synchronized_standby_slots follow synchronous_standby_names while the agent manages the latter.
 	HoldConsumers bool
+	// MeasureWALSpace makes each observation of a running server report the free space for WAL.
+	MeasureWALSpace bool
 
 	// Held closes the server to everything but the operator and the agent.
 	Held bool

@@ -101,7 +101,7 @@ func (c Cluster) SettingsOf(h Host) (s Settings) {
 // For returns the description with only the settings that a host needs, because a setting may hold a secret.
 func (c Cluster) For(name string) Cluster {
 	if h, known := c.Host(name); !known || h.Witness {
-		c.Settings = Settings{}
+		c.Settings, c.LimitMemberSlots = Settings{}, nil
 	}
 	c.Hosts, c.AuthorityKey = slices.Clone(c.Hosts), ""
 	for i, h := range c.Hosts {

@@ -44,6 +44,9 @@ type Cluster struct {
 	Etcd   []string `yaml:"etcd,omitempty,flow"`
 	Consul string   `yaml:"consul,omitempty"`
 
+	// LimitMemberSlots is the members' regent.limit_member_slots. It is nil in the plans of releases without that.
+	LimitMemberSlots *bool `yaml:"limit_member_slots,omitempty"`
+
 	CertificateDays int `yaml:"certificate_days"`
 	// AuthorityKey is the path of the key of the user's own certificate authority.
 	AuthorityKey string `yaml:"authority_key,omitempty"`
