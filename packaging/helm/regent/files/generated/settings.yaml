@@ -61,6 +61,7 @@ local:
   - kubernetes
   - regent.fencing
   - regent.reinit_if_wal_removed
+  - regent.limit_member_slots
   - regent.verify_members
   - regent.members_tls_name
   - regent.run_dir
