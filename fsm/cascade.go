@@ -47,9 +47,9 @@ func (s *State) bypass(up events.NodeName) {
 func (s *State) endDetour() {
 	d := s.Detour
 	m, _ := s.view().Member(d.Around)
-	restarted := m.State != "running" || m.Lease != d.Lease
+	wentDown := m.State != "running" || m.Lease != d.Lease
 	unneeded := d.Around != s.Settings.Tags.ReplicateFrom && !s.choosesUpstream()
-	if s.Now >= d.Until || restarted || unneeded {
+	if s.Now >= d.Until || wentDown || unneeded {
 		s.Detour = Detour{}
 	}
 }

@@ -100,7 +100,7 @@ func (e *effects) suspectUpstream() {
 			e.Pause.Origin = originUnnamed
 		}
 	}
-	stranger := ok && !known && !e.Memory.Copied // a copy's upstream is the original's primary (S63)
+	stranger := ok && !known && !e.Memory.Copied // a copy's upstream may be the original's primary (S63)
 	noLastLeader := e.unlocked() && e.Pause.Left == nil
 	if stranger && noLastLeader && !e.stayedOff(e.view()) {
 		e.Pause.Left = &m

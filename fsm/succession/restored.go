@@ -20,7 +20,7 @@ func (s Situation) endsAtFinal(at events.LSN, timeline events.Timeline) bool {
 	if f == nil || s.Doubted { // a store that is behind may lack a later leader's (S29)
 		return false
 	}
-	if !f.Vouched || f.Open { // that leader's data was not the sync key's, or the end of its WAL isn't known
+	if !f.Vouched || f.Open { // that leader has not marked its data as the sync key's, or could not tell where its WAL ends
 		return false
 	}
 	reaches := at >= f.LSN || s.endsSegment(at) && at+segmentHeader >= f.LSN

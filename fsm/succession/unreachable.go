@@ -57,10 +57,10 @@ func (r *Race) WaitsForSilence() bool {
 	stray, _ := r.Stray()
 	unwritten, _ := r.awaitsWriteBack()
 	elsewhere, _ := r.clusterElsewhere()
-	if few || stray { // the store has no cluster, or too few members tell of it
+	if few || stray { // a primary may run that the store has lost, or never knew
 		return true
 	}
-	if unwritten || elsewhere { // a peer knows more than the store
+	if unwritten || elsewhere { // a peer has yet to write back, or uses another store
 		return true
 	}
 	return slices.ContainsFunc(r.Peers, r.UnheardOf) || slices.ContainsFunc(r.Peers, func(p events.Peer) bool {
