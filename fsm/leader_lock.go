@@ -245,7 +245,7 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	}
 	if e.Phase == Bootstrapping && ev.Class != events.Done {
 		// The cause of a refusal may be an earlier attempt with an unknown outcome.
-		e.Boots.ReadFirst = e.Now
+		e.Boots.readBeforeRetry(e.Now)
 	}
 	if e.Phase == Racing {
 		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))

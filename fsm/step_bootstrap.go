@@ -11,6 +11,8 @@ func (b *BootstrapWork) beginClaim() { *b = BootstrapWork{Stage: bootClaim} }
 
 func (b *BootstrapWork) beginInitdb() { b.Stage = bootInitdb }
 
+func (b *BootstrapWork) readBeforeRetry(failed events.Instant) { b.ReadFirst = failed }
+
 // bootstrappingRules create a cluster: run initdb, take the leader key, start the primary under the lease (S3), create
 // the roles, and record the system identifier. The lease comes before the first writable start, so that the server is
 // fenced even if the bootstrapping agent hangs.
