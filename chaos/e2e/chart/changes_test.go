@@ -88,6 +88,7 @@ func TestAReleaseIsChangedInEveryWay(t *testing.T) {
 	if now := c.sh(passwords); now != changed || now == first {
 		t.Errorf("the passwords were %s, then %s, and are %s", first, changed, now)
 	}
+	r.step("max_connections is lowered", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(c.section("Lower `max_connections`")) })
 	r.allShow("max_connections", "100")
 	r.logsIn()
 
@@ -124,8 +125,8 @@ func (r *release) breakAndRollBack(*kubelet.Pod, []*kubelet.Pod) {
 	r.says("kubectl logs shop-2", `could not access file "missing"`)
 	primary := "kubectl exec " + r.sh("kubectl get pods -l role=primary -o name") + " -- "
 	r.withoutFailedWrite(func() {
-		for range 60 {
-			r.sh(primary + "psql -c 'SELECT pg_logical_emit_message(true, $$$$, $$$$)' -c 'SELECT pg_switch_wal()'")
+		from := r.sh(primary + "psql -Atc 'SELECT pg_current_wal_lsn()'")
+		for r.sh(primary+`psql -Atc "SELECT pg_switch_wal() - '`+from+`' > 960 * 2^20"`) != "t" {
 			r.must(procs.Pause(r.Context(), time.Second))
 		}
 	})

@@ -71,3 +71,19 @@ func TestTheSecretsAndBackupsOfTheLatestReleaseStay(t *testing.T) {
 	}
 	c.sh("kubectl exec shop-0 -- pgbackrest --stanza=shop check")
 }
+
+// Its manifest has the passwords, and its agents don't follow them. So the agents of today must, before the last one goes.
+func TestARollbackToTheLatestReleaseLeavesTheClusterWhole(t *testing.T) {
+	c := start(t)
+	c.sh("helm install shop " + latestChart + " --wait --set application.database=shop,image=regent:" + latestRelease)
+	r := c.connectAsDBA()
+	first := c.generatedPassword()
+	r.step("the chart and the passwords are new", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.sh(upgrade + "--wait --set image=$IMAGE,dynamicConfig.ttl=40\n" + c.section("Change the members' passwords"))
+		r.logsIn()
+	})
+	r.step("the release is rolled back", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "1") })
+	if r.logsIn(); c.generatedPassword() != first {
+		t.Error("the Secret does not have that revision's password, as the reference says")
+	}
+}
