@@ -75,3 +75,18 @@ func TestAWriteThatTheAgentHasNotHeardOfStillCounts(t *testing.T) {
 	a.nextAgentFinds(marker)
 	a.wantUnusable(b)
 }
+
+func TestARewindThatTheNextAgentFinishesNeedsNoWriteOfThePrimary(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, b := crashedWithExtraWAL(t)
+	announce := "echo need to copy; while grep -q reading " + a.instance.MarkerPath() + "; do /bin/sleep 0.05; done"
+	marker, err := a.haltRewind(b, announce, ErrOrderlyStop)
+	a.must("stop while it writes", err)
+	const nextXID = "SELECT txid_snapshot_xmax(txid_current_snapshot())"
+	before := b.sql(nextXID)
+	b.sql("SELECT pg_switch_wal()")
+	if got := a.nextAgentFinds(marker); got != events.DataCluster || b.sql(nextXID) == before {
+		t.Errorf("the data is %s, and the primary's next transaction is still %s", got, before)
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -39,6 +40,8 @@ type Marker struct {
 	// Reading is true until pg_rewind announces its first change. Before is the marker that this one has replaced, if any.
 	Reading bool    `json:"reading,omitempty"`
 	Before  *Marker `json:"before,omitempty"`
+	// Source is the server that pg_rewind copies from.
+	Source *events.Upstream `json:"source,omitempty"`
 	// Boot identifies the host's boot. After another one, writes that were not synced may be lost.
 	Boot string `json:"boot,omitempty"`
 

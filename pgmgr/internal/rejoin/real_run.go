@@ -26,7 +26,7 @@ var ErrOrderlyStop = errors.New("the agent is shutting down")
 // rewindForReal runs pg_rewind under the marker, and keeps this member's own files.
 func (m *Manager) rewindForReal(ctx context.Context, rewind instance.Tool, upstream events.Upstream) error {
 	const op = "rewind"
-	k := instance.Marker{Verb: instance.VerbRewind, Reading: true}
+	k := instance.Marker{Verb: instance.VerbRewind, Reading: true, Source: &upstream}
 	if before, marked := m.Marked(); marked {
 		k.Before = &before
 	}
@@ -140,6 +140,9 @@ func (m *Manager) ReviewInterrupted(ctx context.Context) error {
 		m.Log.Info("an interrupted pg_rewind had written everything; syncing the data to disk")
 		if err := m.SyncVolumes(); err != nil {
 			return fail.Unavailable("rewind", err)
+		}
+		if k.Source != nil { // earlier releases don't record it
+			defer m.leavePageStart(ctx, *k.Source)
 		}
 		return m.finishRewind()
 	}
