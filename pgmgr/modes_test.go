@@ -1,11 +1,13 @@
 package pgmgr
 
 import (
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
@@ -30,4 +32,27 @@ func TestAVolumeThatKubernetesMadeWritableStartsAndStaysReadableForTheGroup(t *t
 		}
 		return err
 	}))
+}
+
+func TestModesAreRepairedWhileAStandbyRuns(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	key := b.config().RunDir + "/server.pem"
+	b.must("write a key", os.WriteFile(key, nil, 0o600))
+	b.param("ssl_key_file", key)
+	cfg := b.config()
+	if !disk.Exists(cfg.PassFile()) {
+		b.must("write a password file", os.WriteFile(cfg.PassFile(), nil, 0o600))
+	}
+	b.shell("chmod -Rf g+rwX " + cfg.DataDir + " " + cfg.RunDir + " || true") // the server may remove a file meanwhile
+	b.eventually("the modes are repaired", func() error {
+		b.observe()
+		for path, want := range map[string]fs.FileMode{cfg.PassFile(): 0o600, key: 0o600, cfg.DataDir: 0o700} {
+			if info, err := os.Stat(path); err != nil || info.Mode().Perm() != want {
+				return fmt.Errorf("%s does not have mode %s (%v)", path, want, err)
+			}
+		}
+		return nil
+	})
 }

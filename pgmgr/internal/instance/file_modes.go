@@ -2,16 +2,22 @@ package instance
 
 import (
 	"bytes"
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -68,10 +74,44 @@ func UpdateFile(c spec.Config, path string, content []byte) (changed bool, err e
 	return true, nil
 }
 
-// RepairMode gives the data directory a mode that PostgreSQL accepts. The group keeps its access if the files inside allow it
-// too. Kubernetes makes all of a volume writable for its fsGroup at every mount, which hides that.
+// KeepModes undoes what Kubernetes does for its fsGroup, which can also happen while the server runs. It looks at most once a second.
+func (in *Instance) KeepModes() {
+	if now := time.Now().Unix(); in.modesKept.Swap(now) == now {
+		return
+	}
+	cfg := in.Config()
+	if dir, err := os.Stat(cfg.DataDir); err == nil && dir.Mode()&groupWrite != 0 {
+		in.RepairMode()
+	} else {
+		in.closeSecrets(cfg)
+	}
+}
+
+// groupWrite is the sign of an fsGroup. No password file, key or data directory works with it.
+const groupWrite = 0o020
+
+// closeSecrets takes the group's access from the files that libpq and PostgreSQL refuse otherwise.
+func (in *Instance) closeSecrets(c spec.Config) {
+	key := pgconf.RelativeTo(c.DataDir, cmp.Or(c.Parameters["ssl_key_file"], "server.key"))
+	for _, path := range []string{
+		c.PassFile(), c.SparePassFile(), pgpass.Path(), key, c.Superuser.SSLKey, c.Replication.SSLKey, c.Rewind.SSLKey,
+	} {
+		var file unix.Stat_t
+		if unix.Stat(path, &file) != nil || file.Mode&unix.S_IFMT != unix.S_IFREG || int(file.Uid) != os.Geteuid() {
+			continue
+		}
+		if file.Mode&groupWrite != 0 && unix.Chmod(path, file.Mode&0o700) == nil { // otherwise its reader says what is wrong
+			in.Log.Warn("PostgreSQL does not accept a password file or key that its group can write; changed its mode", "file", path)
+		}
+	}
+}
+
+// RepairMode gives the data directory, the password files and the keys modes that PostgreSQL accepts. The group keeps its access
+// to the directory if the files inside allow it too. Kubernetes makes all of a volume writable for its fsGroup at every mount,
+// which hides that.
 func (in *Instance) RepairMode() {
 	cfg := in.Config()
+	in.closeSecrets(cfg)
 	dir, err := os.Stat(cfg.DataDir)
 	if err != nil || !dir.IsDir() || dir.Mode().Perm()&^0o050 == 0o700 || !LooksLikeCluster(cfg.DataDir) {
 		return

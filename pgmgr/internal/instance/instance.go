@@ -63,6 +63,10 @@ type Instance struct {
 	observedPID atomic.Int64
 	// keeperSlow is set while the keeper doesn't answer in time.
 	keeperSlow atomic.Bool
+	// modesKept is the second in which KeepModes last looked.
+	modesKept atomic.Int64
+	// replicationLogin is the index of the login that IdentifyLocal tries first.
+	replicationLogin atomic.Int32
 
 	// marking is held while a marker is written, and while a file is written that must not land in a marked directory.
 	marking sync.Mutex

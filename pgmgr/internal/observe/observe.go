@@ -20,7 +20,7 @@ import (
 )
 
 // Observe checks the data directory and the keeper. If a server runs, it queries that over a persistent connection.
-// It changes nothing, and usually takes a few milliseconds, or about six seconds if the server hangs.
+// It changes nothing but the modes of files, and usually takes a few milliseconds, or about six seconds if the server hangs.
 //
 // A server that does not answer is not an error. It is reported as Running but not Ready, and Why gives the reason. The
 // error is for a keeper that can't be asked. Running then comes from the process table, and everything else is as
@@ -61,6 +61,9 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	}
 	if file := m.Cached.Load(); file != nil && file.Data == st.Data.ID && st.Data.Content == events.DataCluster {
 		st.Data.CacheSum = file.Sum
+	}
+	if st.Data.Content == events.DataCluster {
+		m.KeepModes()
 	}
 	var answer monitor.Row
 	switch x := ks.LastExit; {
