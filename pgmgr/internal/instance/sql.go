@@ -57,24 +57,46 @@ func (in *Instance) connectTo(ctx context.Context, database string) (*pgconn.PgC
 // identifyTimeout limits the extra query for a standby's timeline.
 const identifyTimeout = time.Second
 
-// IdentifyLocal asks this host's server over a replication connection.
+// IdentifyLocal asks this host's server over a replication connection. pg_hba.conf may admit only one of the ways to log in, and
+// each refusal is a FATAL line in the server's log. So the way that has worked is tried first.
 func (in *Instance) IdentifyLocal(ctx context.Context, cfg spec.Config) (session.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, identifyTimeout)
 	defer cancel()
+	logins := replicationLogins(cfg)
+	var failed error
+	for range logins {
+		turn := int(in.replicationLogin.Load()) % len(logins)
+		conn, err := session.ConnectLocal(ctx, cfg, logins[turn])
+		if err == nil {
+			defer session.HangUp(conn)
+			return session.IdentifySystem(ctx, conn)
+		}
+		if failed = err; fail.SQLCode(err) == fail.CodeCannotConnectNow {
+			break
+		}
+		if in.replicationLogin.Store(int32(turn + 1)); ctx.Err() != nil {
+			break
+		}
+	}
+	return session.Identity{}, fmt.Errorf("connect for replication: %w", failed)
+}
+
+// replicationLogins returns the ways to open a replication connection on this host, the likeliest first.
+func replicationLogins(cfg spec.Config) []session.Target {
+	as := func(c spec.Config, who spec.Credentials, superuser bool) session.Target {
+		s := session.Local(c, session.AppMonitor)
+		s.Replication, s.As, s.Superuser = true, who, superuser
+		return s
+	}
 	if cfg.UseUnixSocketRepl {
 		cfg.UseUnixSocket, cfg.LocalHost = true, ""
 	}
-	s := session.Local(cfg, session.AppMonitor)
-	s.Replication = true
-	conn, err := s.Connect(ctx)
-	if err != nil {
-		s.As, s.Superuser = cfg.Replication, false
-		if conn, err = s.Connect(ctx); err != nil {
-			return session.Identity{}, fmt.Errorf("connect for replication: %w", err)
-		}
+	logins := []session.Target{as(cfg, cfg.Replication, false), as(cfg, cfg.Superuser, true)}
+	if cfg.UseUnixSocket && !cfg.UseUnixSocketRepl { // a rule for the socket seldom names replication then
+		cfg.UseUnixSocket = false
+		logins = append([]session.Target{as(cfg, cfg.Replication, false)}, logins...)
 	}
-	defer session.HangUp(conn)
-	return session.IdentifySystem(ctx, conn)
+	return logins
 }
 
 // AskIn runs a statement in one of the local server's databases, and returns its first column.

@@ -36,6 +36,9 @@ type Admission struct {
 // ProbeSession opens a new session. Only ctx limits the wait: a busy server may take long, and still work. The wait
 // ends early if the server shows another sign of work.
 func (m *Manager) ProbeSession(ctx context.Context) Admission {
+	if refusal := session.Closed(m.Config()); refusal != nil {
+		return Admission{Fault: refusal.Message, Closed: true}
+	}
 	s := session.Local(m.Config(), session.AppMonitor)
 	if m.noTLS.Load() && cmp.Or(s.As.SSLMode, "prefer") == "prefer" {
 		s.As.SSLMode = "disable" // pgconn would ask for TLS on a connection of its own, which costs the server a second process

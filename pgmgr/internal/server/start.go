@@ -343,10 +343,9 @@ func (m *Manager) awaitReady(ctx context.Context, op string, said func() string)
 	}
 }
 
-// tryConnect tries to connect, unless postmaster.pid says that the server is still starting.
+// tryConnect doesn't try at a postmaster that has written no status yet. That may listen already, and would log a refusal.
 func (m *Manager) tryConnect(ctx context.Context) error {
-	dir := m.Config().DataDir
-	if pid := m.ForeignPostmaster(); pid != 0 && spec.Starting(dir, pid) {
+	if pid, status := spec.Status(m.Config().DataDir); status == "" && pid != 0 && pid == m.ForeignPostmaster() {
 		return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is starting up"}
 	}
 	conn, err := m.Connect(ctx)

@@ -48,7 +48,16 @@ func Starting(dataDir string, pid int) bool { return hasStatus(dataDir, pid, "st
 func Stopping(dataDir string, pid int) bool { return hasStatus(dataDir, pid, "stopping") }
 
 func hasStatus(dataDir string, pid int, status string) bool {
+	owner, has := Status(dataDir)
+	return owner == pid && has == status
+}
+
+// Status returns the pid and the status in postmaster.pid. Each is zero if the file lacks it.
+func Status(dataDir string) (pid int, status string) {
 	const statusLine = 7 // pidfile.h
 	lines := pidLines(dataDir)
-	return len(lines) > statusLine && Atoi(lines[0]) == pid && strings.TrimSpace(lines[statusLine]) == status
+	if len(lines) > statusLine {
+		status = strings.TrimSpace(lines[statusLine])
+	}
+	return Atoi(lines[0]), status
 }
