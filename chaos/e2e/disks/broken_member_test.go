@@ -27,7 +27,7 @@ func TestABrokenMemberFillsNoDisk(t *testing.T) {
 	}
 	disk, _ := pgtest.SmallDisk(t)
 	c := testcluster.New(t, sandbox.Options{
-		TTL: 15 * time.Second, RetryTimeout: 5 * time.Second,
+		TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 5 * time.Second,
 		SmallSegments: true, Parameters: []string{"min_wal_size: 2MB", "max_wal_size: 2MB"},
 		Disks: func(name string, d sandbox.Disk) string {
 			if d != sandbox.WALDisk || strings.HasSuffix(name, "3") {
@@ -54,6 +54,7 @@ func TestABrokenMemberFillsNoDisk(t *testing.T) {
 	}
 
 	broken.PowerOff()
+	must(nil, broken.KillNode())
 	for range 160 { // 40 MB
 		must(primary.Ask(ctx, "SELECT pg_logical_emit_message(true, 'load', repeat('x', 1 << 18))::text"))
 		must(nil, sandbox.Pause(ctx, 300*time.Millisecond))
