@@ -242,6 +242,9 @@ store_servers() {
 		scripts/kubernetes-server.sh >/dev/null || code=1
 		scripts/kubernetes-server.sh clients >/dev/null || code=1
 		scripts/s3-server.sh >/dev/null || code=1
+		if [[ -n "$1" ]] && has_image_tools; then
+			scripts/image-root.sh prepare 2>"$work/log" || { cat "$work/log" >&2 && code=1; }
+		fi
 	fi
 	wait "$builder" || code=1
 	builder=
@@ -284,7 +287,7 @@ plan() { # plan MAY-INSTALL SCOPE
 	fi
 	if [[ -n $list ]]; then printf 'setup: once, in about %d min, this will\n%s' $(((seconds + 59) / 60)) "$list"; fi
 	if [[ -n $2 && -n "${REGENT_TEST_ALL:-}" ]]; then
-		echo 'setup: unless they are here, this will download the other versions of PostgreSQL, qemu, Kubernetes, helm and SeaweedFS'
+		echo 'setup: unless they are here, this will download the other versions of PostgreSQL, qemu, Kubernetes, helm, SeaweedFS and Debian'
 	fi
 }
 

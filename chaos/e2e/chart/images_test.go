@@ -53,11 +53,18 @@ func images(t testing.TB) map[string]kubelet.Image {
 		return kubelet.Image{Programs: programs, Files: files}
 	}
 	today := filepath.Dir(pgtest.Binary(t, "regent"))
-	return map[string]kubelet.Image{
+	all := map[string]kubelet.Image{
 		"regent:test":             image(today, debians, 15),
 		"regent:15-17":            image(today, newer, 15, 17),
 		"regent:17":               image(today, newer, 17),
 		"regent:" + formerRelease: image(pgtest.Binary(t, "release-"+formerRelease), os.DevNull, 15),
 		"regent:" + latestRelease: image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
 	}
+	if t.Name() == imageTest {
+		built := unpackImage(t)
+		all["regent:built"] = built
+		built.NameUser = true
+		all["regent:built-cri-o"] = built
+	}
+	return all
 }

@@ -62,6 +62,7 @@ func TestMain(m *testing.M) {
 	if !pgtest.Inside() {
 		build = append(build, buildFormerRelease(clone, formerRelease)...)
 		build = append(build, buildFormerRelease(clone, latestRelease)...)
+		build = append(build, buildImage(clone)...)
 	}
 	pgtest.MainIn(m, hosts.Run, build...)
 }

@@ -25,11 +25,12 @@ const (
 
 // box is a container with everything resolved.
 type box struct {
-	Root, Programs, Hostname, Dir string
-	UID, GID, PostgresUID         int
-	ReadOnly                      bool
-	Command, Env                  []string
-	Mounts                        map[string]binding // by their paths in the container
+	Root, Image, Programs, Hostname, Dir string
+	User                                 user
+	PostgresUID                          int
+	ReadOnly                             bool
+	Command, Env                         []string
+	Mounts                               map[string]binding // by their paths in the container
 }
 
 // binding is a file or directory of this host.
@@ -53,9 +54,9 @@ func (c *Container) start(b *box) (*exec.Cmd, error) {
 		cmd.Stdout, cmd.Stderr = logFile(c.Process.Log), logFile(c.Process.Log) // a pipe, which ">/dev/stderr" can't truncate
 		attr := cmd.SysProcAttr
 		attr.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWNS | unix.CLONE_NEWPID | unix.CLONE_NEWIPC | unix.CLONE_NEWUTS
-		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: b.UID, HostID: os.Getuid(), Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: b.GID, HostID: os.Getgid(), Size: 1}}
-		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN}
+		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: b.User.UID, HostID: os.Getuid(), Size: 1}}
+		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: b.User.GID, HostID: os.Getgid(), Size: 1}}
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN, unix.CAP_DAC_OVERRIDE} // an overlay's work directory has the mode 0
 		return c.pod.host.Start(cmd)
 	})
 	err = errors.Join(err, busy.Close())
@@ -76,7 +77,7 @@ func Init() error {
 	if err := json.Unmarshal([]byte(text), &b); err != nil {
 		return err
 	}
-	for _, step := range []func() error{b.makeRoot, b.mountImage, b.mountVolumes, b.enter} {
+	for _, step := range []func() error{b.makeRoot, b.mountImage, b.mountDevices, b.mountVolumes, b.enter} {
 		if err := step(); err != nil {
 			return fmt.Errorf("set up the container: %w", err)
 		}
@@ -91,23 +92,37 @@ func (b *box) makeRoot() error {
 
 // mountImage fills the working directory, which becomes the root.
 func (b *box) mountImage() error {
+	if b.Image == "" {
+		return errors.Join(b.imitateImage(), os.WriteFile("etc/passwd", []byte(b.User.Passwd), 0o644))
+	}
+	return errors.Join(os.Mkdir("upper", 0o755), os.Mkdir("work", 0o755),
+		mountAt("merged", "overlay", "overlay", 0, "userxattr,upperdir=upper,workdir=work,lowerdir="+b.Image), os.Chdir("merged"),
+		os.Remove("var/run"), os.Symlink("../run", "var/run"), // Debian's absolute link leads to this host until the root is changed
+		os.WriteFile("etc/passwd", []byte(b.User.Passwd), 0o644))
+}
+
+func (b *box) imitateImage() error {
 	err := errors.Join(
 		mountAt("usr", "/usr", "", unix.MS_BIND|unix.MS_REC, ""),
 		mountAt("usr/bin", "overlay", "overlay", 0, "lowerdir="+b.Programs+":/usr/bin"),
-		mountAt("proc", "proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
-		mountAt("dev/shm", "tmpfs", "tmpfs", 0, "size=64m"),
 		os.MkdirAll("."+home, 0o755), os.Mkdir("etc", 0o755), os.Mkdir("run", 0o755), os.Mkdir("tmp", 0o777), os.Symlink("../run", "var/run"),
-		os.WriteFile("etc/passwd", fmt.Appendf(nil, "postgres:x:%[1]d:%[1]d::%s:/bin/bash\n", b.PostgresUID, home), 0o644),
 		os.WriteFile("etc/group", fmt.Appendf(nil, "postgres:x:%d:\n", b.PostgresUID), 0o644),
 		os.WriteFile("etc/nsswitch.conf", []byte("hosts: files\n"), 0o644), os.WriteFile("etc/host.conf", []byte("multi on\n"), 0o644),
 		mountAt("usr/lib/postgresql", "tmpfs", "tmpfs", 0, "mode=755"), mountAt("usr/share/postgresql", "tmpfs", "tmpfs", 0, "mode=755"))
-	for name, fd := range map[string]string{"fd": "", "stdin": "0", "stdout": "1", "stderr": "2"} {
-		err = errors.Join(err, os.Symlink("/proc/self/fd/"+fd, "dev/"+name))
-	}
 	for _, dir := range []string{"bin", "sbin", "lib", "lib64"} {
 		err = errors.Join(err, os.Symlink("usr/"+dir, dir))
 	}
-	for _, device := range []string{"/dev/null", "/dev/zero", "/dev/random", "/dev/urandom"} {
+	return err
+}
+
+func (b *box) mountDevices() error {
+	err := errors.Join(
+		mountAt("proc", "proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
+		mountAt("dev", "tmpfs", "tmpfs", 0, "mode=755"), mountAt("dev/shm", "tmpfs", "tmpfs", 0, "size=64m"))
+	for name, fd := range map[string]string{"fd": "", "stdin": "0", "stdout": "1", "stderr": "2"} {
+		err = errors.Join(err, os.Symlink("/proc/self/fd/"+fd, "dev/"+name))
+	}
+	for _, device := range []string{"/dev/null", "/dev/zero", "/dev/random", "/dev/urandom", "/dev/tty"} {
 		err = errors.Join(err, bind(device, "."+device))
 	}
 	return err

@@ -1,7 +1,6 @@
 package kubelet
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -156,15 +155,17 @@ func (c *Container) resolve(ctx context.Context) (*box, error) {
 	if len(c.spec.Command) == 0 || c.spec.Lifecycle != nil || common.EnableServiceLinks || common.ShareProcessNamespace {
 		return nil, errors.New("a container needs a command, and no hooks, Service links or shared process namespace")
 	}
-	env, err := p.environment(ctx, c.spec)
+	who, err := image.user(p.k.opt.PostgresUID, own, common.SecurityContext)
 	if err != nil {
 		return nil, err
 	}
-	postgres := p.k.opt.PostgresUID
+	env, err := p.environment(ctx, c.spec, image, who.Home)
+	if err != nil {
+		return nil, err
+	}
 	b := &box{
-		Root: filepath.Join(p.dir, "root"), Programs: image.Programs, PostgresUID: postgres, Hostname: p.Name, Dir: c.spec.WorkingDir,
-		UID:      cmp.Or(own.RunAsUser, common.SecurityContext.RunAsUser, postgres),
-		GID:      cmp.Or(own.RunAsGroup, common.SecurityContext.RunAsGroup, postgres),
+		Root: filepath.Join(p.dir, "root"), Image: image.Root, Programs: image.Programs, Hostname: p.Name, Dir: c.spec.WorkingDir,
+		User: who, PostgresUID: p.k.opt.PostgresUID,
 		ReadOnly: own.ReadOnlyRootFilesystem, Mounts: map[string]binding{"/etc/hosts": {From: p.hostsFile()}},
 	}
 	for _, name := range slices.Sorted(maps.Keys(env)) {

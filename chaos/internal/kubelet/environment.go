@@ -17,13 +17,17 @@ import (
 )
 
 // environment resolves a container's variables.
-func (p *Pod) environment(ctx context.Context, c containerSpec) (map[string]string, error) {
+func (p *Pod) environment(ctx context.Context, c containerSpec, image Image, home string) (map[string]string, error) {
 	host, port, err := net.SplitHostPort(p.k.opt.API.Addr())
 	if err != nil {
 		return nil, err
 	}
 	env := map[string]string{
 		"PATH": "/usr/sbin:/usr/bin", "HOME": home, "HOSTNAME": p.Name, "KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port,
+	}
+	for _, pair := range image.Env {
+		name, value, _ := strings.Cut(pair, "=")
+		env[name] = value
 	}
 	for _, from := range c.EnvFrom {
 		data, err := p.data(ctx, from.SecretRef, from.ConfigMapRef)

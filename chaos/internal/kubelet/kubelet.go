@@ -6,7 +6,8 @@
 // which drops all packets once the pod is gone.
 //
 // It differs from a real node:
-//   - There is one user, so mounted Secrets belong to the container's user and not to root.
+//   - There is one user, so mounted Secrets belong to the container's user and not to root. Containers with different
+//     numbers are that same user to each other, also for peer authentication.
 //   - A Service has no address. Its names are in /etc/hosts with its ready endpoints, and its ports are not translated.
 //   - There are no cgroups or seccomp filters, and a pod's containers share only the network and the volumes.
 //   - Volumes are refreshed within two seconds, not a minute or two. Restarts don't back off, and keep the log.
@@ -39,8 +40,15 @@ const (
 	lookEvery = 20 * time.Millisecond  // a container
 )
 
-// Image is this host's /usr without PostgreSQL's versions, and with some additions.
+// Image is the files below Root. Without a Root, it is this host's /usr without PostgreSQL's versions, and with some additions.
 type Image struct {
+	// Root is a directory of this user. No container changes it.
+	Root string
+	// User and Env are those of the image's configuration. The default user is postgres, by its number.
+	User string
+	Env  []string
+	// NameUser adds an unknown user to /etc/passwd under its number, as CRI-O does and containerd does not.
+	NameUser bool
 	// Programs is a directory whose files are added to /usr/bin.
 	Programs string
 	// Files maps paths in the image to files or directories of this host.
@@ -56,7 +64,7 @@ type Options struct {
 	Dir string
 	// Images are all that exist, by name.
 	Images map[string]Image
-	// PostgresUID is the number of the image's only user, postgres.
+	// PostgresUID is the number of postgres in an image without a Root.
 	PostgresUID int
 }
 

@@ -11,7 +11,7 @@ type podObject struct {
 		NodeName, ServiceAccountName, RestartPolicy string
 		EnableServiceLinks, ShareProcessNamespace   bool
 		TerminationGracePeriodSeconds               int
-		SecurityContext                             struct{ RunAsUser, RunAsGroup, FSGroup int }
+		SecurityContext                             securityContext
 		Volumes                                     []volume
 		Containers, InitContainers                  []containerSpec
 	}
@@ -38,10 +38,15 @@ type containerSpec struct {
 	VolumeMounts                                []mount
 	StartupProbe, ReadinessProbe, LivenessProbe *probe
 	Lifecycle                                   *struct{}
-	SecurityContext                             struct {
-		RunAsUser, RunAsGroup  int
-		ReadOnlyRootFilesystem bool
-	}
+	SecurityContext                             securityContext
+}
+
+// securityContext has the fields of a pod's and of a container's.
+type securityContext struct {
+	RunAsUser, RunAsGroup  *int
+	RunAsNonRoot           *bool
+	FSGroup                int
+	ReadOnlyRootFilesystem bool
 }
 
 type volume struct {
