@@ -52,7 +52,9 @@ func (s *Situation) releasable() events.LSN {
 // advanceCopy advances a copy, but never beyond the replayed position. If this member takes over, later positions will
 // belong to different changes.
 func (e *planner) advanceCopy(have events.SlotState) {
-	if to := min(e.LeaderSlot(have.Name), e.Postgres.Replayed); to > have.Confirmed && !have.Active && !have.Synced && e.OnLeadersTimeline() {
+	to := min(e.LeaderSlot(have.Name), e.Postgres.Replayed)
+	ours := !have.Active && !have.Synced // neither a reader nor PostgreSQL advances it
+	if ours && to > have.Confirmed && e.OnLeadersTimeline() {
 		e.move(have, to)
 	}
 }
@@ -150,8 +152,10 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 // be ahead until the consumer reads again.
 func (e *planner) watchSynced(ask *copyQuestions, p events.PermanentSlot, c *Copy, have events.SlotState) {
 	original := e.LeaderSlot(p.Name)
+	lags := original != 0 && original != have.Confirmed
+	standsStill := c.LSN == have.Confirmed && e.Postgres.Streaming
 	switch {
-	case original == 0 || original == have.Confirmed || c.LSN != have.Confirmed || !e.Postgres.Streaming:
+	case !lags || !standsStill:
 		c.LSN, c.Moved = have.Confirmed, e.Now
 	case e.Now.Sub(c.Moved) < 2*CopyGrace: // its worker sleeps for up to half a minute
 	case have.Confirmed > original:
@@ -176,7 +180,8 @@ func (s *Situation) outdatedCopy(have events.SlotState) string {
 
 // planQuestions plans the requests to the primary, as long as this member streams on the primary's timeline.
 func (e *planner) planQuestions(ask copyQuestions) {
-	if len(ask.fetch)+len(ask.check) == 0 || !e.Postgres.Streaming || !e.OnLeadersTimeline() || e.Voted {
+	streams := e.Postgres.Streaming && e.OnLeadersTimeline()
+	if len(ask.fetch)+len(ask.check) == 0 || !streams || e.Voted {
 		return
 	}
 	if e.plan.Logical.From = topology.Address(*e.View, e.View.Leader.Name); e.plan.Logical.From == nil {

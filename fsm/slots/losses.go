@@ -73,7 +73,8 @@ func (w *Progress) inheritCopies(s *Situation) (lost bool) {
 	// A missing slot is noted before the promotion, because some consumers then create it themselves.
 	for _, r := range s.Reports() {
 		have := s.Slot(r.Name)
-		lacks := have == nil || have.Lost || !r.Logical && s.Gap(r.Name)
+		unusable := have == nil || have.Lost
+		lacks := unusable || !r.Logical && s.Gap(r.Name)
 		if lacks && !slices.Contains(s.Postgres.SlotCopies, r.Name) && s.LastKnown(r.Name) != 0 {
 			why := "the cluster had it, and " + string(s.Self) + " took over without a usable copy"
 			lost = w.addLoss(s, events.SlotLoss{Name: r.Name, Why: why}) || lost
@@ -125,7 +126,9 @@ func (w *Progress) NoteDivergedWAL(s *Situation) (lost bool) {
 		w.GaveUp[i].What = m.GivenUp
 		for _, p := range s.Permanent() {
 			have := s.Slot(p.Name)
-			if held := have != nil && have.Failover && s.HoldsConsumers && s.Settings.Sync; s.Holds && !held && p.Logical() {
+			holdsConsumers := s.HoldsConsumers && s.Settings.Sync
+			held := holdsConsumers && have != nil && have.Failover
+			if s.Holds && !held && p.Logical() {
 				why := fmt.Sprintf("it may have read the diverged WAL that %s discarded when it rejoined", m.Name)
 				lost = w.addLoss(s, events.SlotLoss{Name: p.Name, Why: why, Unsure: true}) || lost
 			}

@@ -26,8 +26,12 @@ func (s *Situation) memberSlots() (out memberSlots) {
 			out.unwanted = append(out.unwanted, name)
 		}
 	}
+	if !spares || s.Holds {
+		return out
+	}
 	for _, name := range s.View.Status.RetainSlots {
-		if spares && !s.Holds && name != events.SlotName(s.Self) && !out.wants(name) && !slices.Contains(out.unwanted, name) {
+		sorted := out.wants(name) || slices.Contains(out.unwanted, name)
+		if name != events.SlotName(s.Self) && !sorted {
 			out.spare = append(out.spare, name)
 		}
 	}
@@ -76,27 +80,33 @@ func (e *planner) planMembers(members memberSlots) {
 func (e *planner) followDelayed(name string, members memberSlots) {
 	m, _ := e.SlotMember(name)
 	have, to := e.Slot(name), min(m.ReplayLSN, e.releasable())
-	if m.AwaitsDelay && slices.Contains(members.fed, name) &&
-		have != nil && !have.Active && have.Position() != 0 && LaterSegment(to, have.RestartLSN) {
+	delayed := m.AwaitsDelay && slices.Contains(members.fed, name)
+	if delayed && unread(have) && LaterSegment(to, have.RestartLSN) {
 		e.move(*have, to)
 	}
 }
 
+// unread reports whether a slot exists, has a position, and has no reader now.
+func unread(have *events.SlotState) bool { return have != nil && !have.Active && have.Position() != 0 }
+
 // planPhysical keeps a physical slot. One whose reader streams from another member follows that reader's position.
 func (e *planner) planPhysical(name string, members memberSlots, reader events.LSN) {
 	have := e.Slot(name)
-	spare := slices.Contains(members.spare, name) || slices.Contains(members.unwanted, name) || !e.Holds && !slices.Contains(members.fed, name)
+	readElsewhere := !e.Holds && !slices.Contains(members.fed, name)
+	spare := slices.Contains(members.spare, name) || slices.Contains(members.unwanted, name) || readElsewhere
 	if have != nil && have.Type == events.SlotPhysical {
 		// Only a reader advances a slot's xmin. Through hot_standby_feedback, an old one would block vacuum on the primary
 		// for ever.
-		useless := have.Lost || spare && (have.HoldsRows && !e.awaitsReader(name, reader) || have.RestartLSN == 0)
+		blocksVacuum := spare && have.HoldsRows && !e.awaitsReader(name, reader)
+		retainsNothing := spare && have.RestartLSN == 0
+		useless := have.Lost || blocksVacuum || retainsNothing
 		if have.Lost {
 			e.note(Lost, name, "")
 		}
 		if useless && e.planDrop(*have) {
 			return // it is re-created once it is gone
 		}
-		if to := min(reader, e.releasable()); spare && !have.Active && have.Position() != 0 && LaterSegment(to, have.RestartLSN) {
+		if to := min(reader, e.releasable()); spare && unread(have) && LaterSegment(to, have.RestartLSN) {
 			e.move(*have, to)
 		}
 	}
@@ -134,8 +144,10 @@ func (s *Situation) feeds(m events.Member) bool {
 func (e *planner) seeSlots(members memberSlots) {
 	seen := slices.Clone(e.Seen)
 	for _, name := range slices.Concat(members.fed, members.spare, members.unwanted, e.View.Status.RetainSlots) {
-		known := slices.ContainsFunc(seen, func(s Seen) bool { return s.Name == name })
-		if !known && (members.wants(name) || e.Slot(name) != nil && name != events.SlotName(e.Self)) {
+		if slices.ContainsFunc(seen, func(s Seen) bool { return s.Name == name }) {
+			continue
+		}
+		if members.wants(name) || e.Slot(name) != nil && name != events.SlotName(e.Self) {
 			seen = append(seen, Seen{Name: name, At: e.Now})
 		}
 	}
@@ -148,7 +160,8 @@ func (e *planner) seeSlots(members memberSlots) {
 			seen[i].Removed = !back
 		}
 		have := e.Slot(s.Name)
-		used := have != nil && have.Active || members.wants(s.Name) && (have == nil || e.isStarting(s.Name))
+		awaited := members.wants(s.Name) && (have == nil || e.isStarting(s.Name))
+		used := have != nil && have.Active || awaited
 		if have != nil && slices.Contains(members.spare, s.Name) {
 			used = used || have.RestartLSN != s.LSN || !LaterSegment(e.releasable(), have.RestartLSN)
 			seen[i].LSN = have.RestartLSN
@@ -165,6 +178,7 @@ func (e *planner) seeSlots(members memberSlots) {
 // It will need the WAL that is written meanwhile.
 func (s *Situation) isStarting(slot string) bool {
 	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
-		return events.SlotName(m.Name) == slot && (m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay)
+		starting := m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay
+		return starting && events.SlotName(m.Name) == slot
 	})
 }

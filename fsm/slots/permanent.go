@@ -15,7 +15,14 @@ func (s *Situation) Permanent() []events.PermanentSlot {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(s.Settings.Slots), func(p events.PermanentSlot) bool {
-		return p.Name == events.SlotName(s.Self) || p.Logical() && (s.clashes(p) || !s.Holds && s.slotOnLeader() == "")
+		if p.Name == events.SlotName(s.Self) {
+			return true
+		}
+		if !p.Logical() {
+			return false
+		}
+		// A standby's copy is protected by its feedback, which has to reach the leader.
+		return s.clashes(p) || !s.Holds && s.slotOnLeader() == ""
 	})
 }
 
@@ -24,14 +31,17 @@ func (s *Situation) Permanent() []events.PermanentSlot {
 func (s *Situation) clashes(p events.PermanentSlot) bool {
 	_, taken := s.SlotMember(p.Name)
 	have := s.Slot(p.Name)
-	return p.Logical() && taken && (have == nil || !s.fits(p, *have))
+	exists := have != nil && s.fits(p, *have)
+	return p.Logical() && taken && !exists
 }
 
 // fits reports whether a slot is the one that an entry means. It still is when its database was renamed: only a change
 // of the entry asks for a slot in another database.
 func (s *Situation) fits(p events.PermanentSlot, have events.SlotState) bool {
 	agreed := s.SeenSlot(p.Name).Database
-	return p.Fits(have) || p.Logical() && p.Plugin == have.Plugin && (agreed == "" || agreed == p.Database)
+	sameEntry := agreed == "" || agreed == p.Database
+	renamed := p.Logical() && p.Plugin == have.Plugin && sameEntry
+	return p.Fits(have) || renamed
 }
 
 // Named reports whether the list has a slot of that name.
@@ -91,12 +101,17 @@ func (e *planner) seePermanent() {
 	}
 	permanent := e.Permanent()
 	seen := slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool {
-		if !s.Permanent || Named(e.Settings.Slots, s.Name) && e.Slot(s.Name) != nil || Named(permanent, s.Name) {
+		if !s.Permanent || Named(permanent, s.Name) {
 			return false
 		}
 		have := e.Slot(s.Name)
+		if have != nil && Named(e.Settings.Slots, s.Name) {
+			return false
+		}
 		_, member := e.SlotMember(s.Name)
-		return e.absent(s.Name) || have != nil && member && have.Type == events.SlotPhysical && e.Settings.UseSlots
+		physical := have != nil && have.Type == events.SlotPhysical
+		ofMember := member && physical && e.Settings.UseSlots
+		return e.absent(s.Name) || ofMember
 	})
 	for _, p := range e.Settings.Slots {
 		i := slices.IndexFunc(seen, func(s Seen) bool { return s.Name == p.Name })
@@ -130,12 +145,13 @@ func (e *planner) seePermanent() {
 
 // seeReader returns the new Read and Stood of a slot. Only the leader can tell a reader, because the agents advance the copies.
 func (s *Situation) seeReader(seen Seen, have *events.SlotState) (read bool, stood events.LSN) {
+	physical := have != nil && have.Type == events.SlotPhysical
 	switch {
 	case !seen.Permanent:
 		return false, 0
 	case s.wasRead(seen.Name):
 		return true, 0
-	case !s.Holds || have == nil || have.Type != events.SlotPhysical || s.OfMember(seen.Name):
+	case !s.Holds || !physical || s.OfMember(seen.Name):
 		return false, 0
 	case have.Consumer != "" || seen.Stood != 0 && have.Position() > seen.Stood:
 		return true, 0
@@ -173,7 +189,9 @@ func (e *planner) planPermanent(members memberSlots) {
 			e.noteRecreated(p, have)
 		}
 		switch {
-		case have != nil && (!e.fits(p, *have) || have.Lost && e.Holds):
+		case have != nil && !e.fits(p, *have):
+			e.planDrop(*have)
+		case have != nil && have.Lost && e.Holds: // a standby's lost slot is left to planPhysical and planCopies
 			e.planDrop(*have)
 		case p.Logical():
 			e.planOriginal(p, have)
@@ -193,7 +211,8 @@ func (e *planner) planOriginal(p events.PermanentSlot, have *events.SlotState) {
 	case !e.PrimaryUp:
 	case have == nil:
 		e.plan.Logical.Create, e.plan.Logical.Native = append(e.plan.Logical.Create, p), e.Postgres.SyncsSlots || held
-	case held && !have.Failover && have.Confirmed != 0 && p.Fits(*have) && !e.Settings.Pause:
+	case !held || have.Failover: // only a held consumer's slot needs the failover property
+	case have.Confirmed != 0 && p.Fits(*have) && !e.Settings.Pause:
 		e.plan.Logical.Enlist = append(e.plan.Logical.Enlist, p)
 	}
 }

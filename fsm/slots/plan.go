@@ -83,10 +83,12 @@ func (s *Situation) Follow(told events.SlotPositions) map[string][]events.SlotAt
 	e := planner{Situation: *s}
 	for _, seen := range e.Seen {
 		have, to := e.Slot(seen.Name), min(positionOf(told, seen.Name), e.Postgres.Replayed)
-		if have == nil || have.Active || have.Synced || have.Position() == 0 {
+		if !unread(have) || have.Synced {
 			continue
 		}
-		if have.Type == events.SlotLogical && to > have.Confirmed || have.Type == events.SlotPhysical && LaterSegment(to, have.RestartLSN) {
+		logicalLags := have.Type == events.SlotLogical && to > have.Confirmed
+		physicalLags := have.Type == events.SlotPhysical && LaterSegment(to, have.RestartLSN)
+		if logicalLags || physicalLags {
 			e.move(*have, to)
 		}
 	}
@@ -104,7 +106,8 @@ func (e *planner) planTouches() {
 	e.plan.Touches = true
 	for _, seen := range e.Seen {
 		have := e.Slot(seen.Name)
-		if have == nil || have.Active || have.Synced || have.Position() == 0 || seen.Permanent && !e.Postgres.InRecovery {
+		leftToTimeout := seen.Permanent && !e.Postgres.InRecovery
+		if !unread(have) || have.Synced || leftToTimeout {
 			continue
 		}
 		if !slices.ContainsFunc(e.plan.Advance[have.Database], func(at events.SlotAt) bool { return at.Name == have.Name }) {
@@ -116,7 +119,9 @@ func (e *planner) planTouches() {
 // planDrop drops a slot if that is allowed now, and reports whether it is.
 func (e *planner) planDrop(have events.SlotState) bool {
 	switch {
-	case have.Active || e.Settings.Pause || e.Ignores(have) || have.Synced && e.Postgres.InRecovery:
+	case have.Active || e.Settings.Pause || e.Ignores(have):
+		return false
+	case have.Synced && e.Postgres.InRecovery: // only PostgreSQL may drop it
 		return false
 	case have.Type == events.SlotPhysical:
 		e.plan.Keep.Drop = append(e.plan.Keep.Drop, have.Name)

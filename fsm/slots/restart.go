@@ -37,17 +37,19 @@ func (w *Progress) noteTurn(s *Situation) {
 
 // restartBlocked returns why a standby should not be restarted now, or "" if it may be.
 func (w *Progress) restartBlocked(s *Situation) string {
+	streams := s.Following && s.OnLeadersTimeline() && s.Postgres.Streaming
 	switch f := s.View.Failover; {
 	case s.Settings.Pause:
 		return "maintenance mode is on"
-	case !s.Following || !s.OnLeadersTimeline() || !s.Postgres.Streaming || s.StoreDown:
+	case !streams || s.StoreDown:
 		return "this member is not streaming on the leader's timeline, or can't reach the DCS"
 	case f.Pending() && f.ScheduledAt == "":
 		return "the leader is about to change"
 	}
 	for _, m := range s.View.Members {
 		away := slices.Contains([]string{"stopping", "restarting", "starting"}, m.State)
-		if away && m.Name != s.Self && (m.Name == s.View.Leader.Name || s.Now.Sub(w.Fetched) < copyTimeout) {
+		awaited := m.Name == s.View.Leader.Name || s.Now.Sub(w.Fetched) < copyTimeout
+		if away && m.Name != s.Self && awaited {
 			return string(m.Name) + " is " + m.State
 		}
 	}
@@ -91,7 +93,9 @@ func (w *Progress) Restart(s *Situation, working bool) (bool, string) {
 		return !Named(s.Copied(), name)
 	})
 	text := "PostgreSQL needs a restart to install its copies of logical slots (" + strings.Join(names, ", ") + ")"
-	switch turn := w.Turn(s); {
+	turn := w.Turn(s)
+	hasTurn := turn != 0 && s.Now >= turn
+	switch {
 	case len(names) == 0 || s.Promoted:
 		return false, "no copy of a logical slot waits for a restart"
 	case s.Now < restartAfter(w.Copies, names...):
@@ -100,7 +104,7 @@ func (w *Progress) Restart(s *Situation, working bool) (bool, string) {
 		return true, text + ", without which their consumers would miss changes after the promotion"
 	case w.restartBlocked(s) != "":
 		return false, text + ", but " + w.restartBlocked(s)
-	case turn == 0 || s.Now < turn || working && w.Logical.Notable:
+	case !hasTurn || working && w.Logical.Notable:
 		return false, text + ", and is waiting for its turn"
 	default:
 		return true, text

@@ -15,8 +15,12 @@ import (
 func (e *planner) stuckSlots() (over []string) {
 	var stuck []Stuck
 	for _, have := range e.Postgres.Slots {
-		holds := have.Type == events.SlotLogical && have.RestartLSN != 0 && !have.Active && !have.Synced
-		if !e.Postgres.InRecovery || !holds || e.Ignores(have) || e.maintained(have.Name) {
+		holds := have.Type == events.SlotLogical && have.RestartLSN != 0
+		unused := !have.Active && !have.Synced
+		if !e.Postgres.InRecovery || !holds || !unused {
+			continue
+		}
+		if e.Ignores(have) || e.maintained(have.Name) {
 			continue
 		}
 		now := Stuck{Name: have.Name, LSN: have.RestartLSN, At: e.Now}
@@ -45,13 +49,19 @@ func (s *Situation) expired(slot Stuck) bool {
 func (e *planner) planLeftovers(before []Stuck) {
 	for _, have := range e.Postgres.Slots {
 		managed := e.OfMember(have.Name) || e.SeenSlot(have.Name).Name != "" || Named(e.Settings.Slots, have.Name)
-		if have.Type != events.SlotPhysical || have.RestartLSN == 0 || managed || e.Ignores(have) || !e.Settings.UseSlots {
+		holds := have.Type == events.SlotPhysical && have.RestartLSN != 0
+		mayDrop := e.Settings.UseSlots && !e.Ignores(have)
+		if !holds || managed || !mayDrop {
 			continue
 		}
 		now := Stuck{Name: have.Name, Physical: true}
 		if !e.Holds {
 			i := slices.IndexFunc(before, func(s Stuck) bool { return s.Name == have.Name && s.Physical })
-			if i < 0 || have.Active || before[i].LSN != 0 && before[i].LSN != have.RestartLSN {
+			if i < 0 { // it was not there while this member led
+				continue
+			}
+			moved := before[i].LSN != 0 && before[i].LSN != have.RestartLSN
+			if have.Active || moved {
 				continue
 			}
 			now.LSN, now.At = have.RestartLSN, e.Now
