@@ -126,7 +126,9 @@ func (m *Manager) finishRewind() error {
 func (m *Manager) ReviewInterrupted(ctx context.Context) error {
 	m.DropEndedMarker()
 	k, marked := m.Marked()
-	if !marked || k.Verb != instance.VerbRewind || k.Foreign || k.Left == nil {
+	ofRewind := marked && k.Verb == instance.VerbRewind
+	sameFiles := !k.Foreign && k.Left != nil // otherwise the marker says nothing about the files that are there now
+	if !ofRewind || !sameFiles {
 		return nil
 	}
 	if err := m.EndLeftovers(ctx); err != nil {
@@ -156,5 +158,9 @@ func (m *Manager) wroteEverything(ctx context.Context, k instance.Marker) bool {
 		return false
 	}
 	c, err := m.Control(ctx)
-	return err == nil && c.WasStandby() && !c.Clean() && !disk.Modified(m.Config().DataPath(spec.LiveControl)).Before(disk.Modified(label))
+	if err != nil {
+		return false
+	}
+	leftInRecovery := c.WasStandby() && !c.Clean() // as pg_rewind leaves the control file
+	return leftInRecovery && !disk.Modified(m.Config().DataPath(spec.LiveControl)).Before(disk.Modified(label))
 }
