@@ -39,7 +39,8 @@ func (s *Situation) crowding() (names []string) {
 // expendable reports whether a slot is only a member's, and that member does not stream through it.
 func (s *Situation) expendable(have events.SlotState) bool {
 	managed := slices.ContainsFunc(s.Seen, func(seen Seen) bool { return seen.Name == have.Name && !seen.Permanent })
-	return managed && have.Type == events.SlotPhysical && !have.Active && !Named(s.Settings.Slots, have.Name) && !s.Ignores(have)
+	onlyMembers := managed && !Named(s.Settings.Slots, have.Name) && !s.Ignores(have)
+	return onlyMembers && have.Type == events.SlotPhysical && !have.Active
 }
 
 // giveUp drops a slot that is crowding. It is re-created once it is gone.
