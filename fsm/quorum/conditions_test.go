@@ -244,3 +244,33 @@ func TestStrictModeBlocksUnderAKeyThatClaimsNothing(t *testing.T) {
 		t.Errorf("commits wait for %q", picked.Text())
 	}
 }
+
+func TestAMemberIsNotExpectedToConnectBesideAnotherStreamUnderItsName(t *testing.T) {
+	own, receiver := events.StandbyState{Name: "a", State: "streaming", Flushed: 9, Replayed: 9},
+		events.StandbyState{Name: "a", State: "streaming", Flushed: 9}
+	for name, c := range map[string]struct {
+		streams []events.StandbyState
+		want    bool
+	}{
+		"one stream":                    {[]events.StandbyState{own}, true},
+		"two streams":                   {[]events.StandbyState{own, own}, false},
+		"a client that replays nothing": {[]events.StandbyState{receiver}, false},
+	} {
+		s := Situation{Self: "p", Standbys: c.streams}
+		if got := s.mayConnect(events.Member{Name: "a"}); got != c.want {
+			t.Errorf("%s: it may connect: %t", name, got)
+		}
+	}
+}
+
+// The primary has just started, and no standby is back. Strict mode waits for a by its own rule, which has no time limit.
+func TestWhyCommitsWaitForAReturningStandby(t *testing.T) {
+	for strict, want := range map[bool]string{false: "commits wait for a to connect", true: "strict mode: commits wait until a is back"} {
+		s := waitingFor("a")
+		s.Key.Standbys, s.Returning, s.Standbys = []events.NodeName{"a"}, []events.NodeName{"a"}, nil
+		s.Strict, s.Asked.Hold = strict, strict
+		if step := s.Next(); step.Write || step.Set != nil || !strings.HasPrefix(step.Why, want) {
+			t.Errorf("strict mode is %t: %+v", strict, step)
+		}
+	}
+}

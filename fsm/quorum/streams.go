@@ -30,11 +30,9 @@ func DataOf(all []events.SyncData, n events.NodeName) events.SyncData {
 // that it doesn't stream. Only agents that publish a DataID are known to publish that promptly.
 func Impersonated(all []events.StandbyState, m events.Member) bool {
 	streams := slices.DeleteFunc(Streams(all, m.Name), func(st events.StandbyState) bool { return st.State == "backup" })
-	if len(streams) != 1 {
-		return len(streams) > 1
-	}
+	oneStream := len(streams) == 1 && streams[0].State == "streaming"
 	deniesStream := m.DataID != "" && m.ReplicationState != "streaming"
-	return streams[0].State == "streaming" && deniesStream
+	return len(streams) > 1 || oneStream && deniesStream
 }
 
 // foreign reports whether one of the connections is no standby's, because it confirms WAL and replays none.

@@ -234,6 +234,8 @@ func TestWhichKeyStandsInForAnAnswer(t *testing.T) {
 		"it may be replaying":      {func(_ *Race, m *events.Member) { m.ExactUnder = 0 }, start},
 		"a member has led since":   {func(r *Race, _ *events.Member) { r.View.Status.Version++ }, start},
 		"it is ahead":              {func(_ *Race, m *events.Member) { m.XLogLocation++ }, start},
+		"it shows no position":     {func(_ *Race, m *events.Member) { m.XLogLocation = 0 }, start},
+		"it shows no timeline":     {func(_ *Race, m *events.Member) { m.Timeline = 0 }, start},
 		"a later timeline":         {func(_ *Race, m *events.Member) { m.Timeline++ }, start},
 		"the store is behind":      {func(r *Race, _ *events.Member) { r.Forgotten = true }, start},
 		"it has no data":           {func(_ *Race, m *events.Member) { m.ExactUnder, m.Role = 0, "uninitialized" }, ttl},
@@ -245,6 +247,44 @@ func TestWhichKeyStandsInForAnAnswer(t *testing.T) {
 		c.change(r, m)
 		if got, _ := r.TimeoutFor(r.Peers[0]); got != c.want {
 			t.Errorf("%s: it is awaited for %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestAMemberIsAwaitedInAStoreWithoutAClusterUnlessItIsEmpty(t *testing.T) {
+	for _, empty := range []bool{false, true} {
+		r := changed(noCluster, func(_ *Race, c *events.Peer) {
+			*c = events.Peer{Name: "c", Answered: true, AtLeast: true, NoData: empty}
+		})
+		if got, _ := r.TimeoutFor(r.Peers[0]); (got == 0) != empty {
+			t.Errorf("its data directory is empty: %t; it is awaited for %s", empty, got)
+		}
+	}
+}
+
+func TestOnlyAFailoverExcusesAPeerThatCannotApplyTheConfiguration(t *testing.T) {
+	misconfigured := func(r *Race, c *events.Peer) { r.View.Members[1].Misconfigured, c.Tags.NoFailover = true, true }
+	toC := func(r *Race, _ *events.Peer) { r.failover("c") }
+	barred := func(_ *Race, c *events.Peer) { c.Barred = true }
+	checkVerdict(t, "a failover", changed(misconfigured, toC), "an operator asked for c")
+	checkVerdict(t, "a switchover", changed(misconfigured, switchedToC), "")
+	checkVerdict(t, "its host bars it too", changed(misconfigured, toC, barred), "")
+	checkVerdict(t, "the tag is the operator's", changed(noFailover, toC), "")
+}
+
+func TestStrictModeFetchesOnlyFromAnAsynchronousStandbyThatIsAhead(t *testing.T) {
+	strict := func(r *Race, _ *events.Peer) { r.Settings.SyncStrict, r.Since = true, now }
+	bothInSync := func(r *Race, _ *events.Peer) { r.synchronous("b", "c") }
+	for name, c := range map[string]struct {
+		race *Race
+		want bool
+	}{
+		"it is ahead":       {changed(strict, onlyBInSync, ahead), true},
+		"it is level":       {changed(strict, onlyBInSync), false},
+		"it is synchronous": {changed(strict, bothInSync, ahead), false},
+	} {
+		if got, _ := c.race.levelsWith(c.race.Peers[0]); got != c.want {
+			t.Errorf("%s: b fetches first: %t", name, got)
 		}
 	}
 }
