@@ -141,3 +141,46 @@ func TestWhichRenewalCountsAfterItsTimeout(t *testing.T) {
 		return e.Lease.TTL == late.TTL && e.Lease.Sent == late.SentAt
 	})
 }
+
+func TestWhoServesInMaintenanceModeWithoutALease(t *testing.T) {
+	paused := func() *effects {
+		e := leasedPrimary()
+		e.Settings.Pause, e.Now = true, e.leaseDeadline()
+		return e
+	}
+	unread := func(s *State) { s.Store = StoreState{} }
+	leasedCases[bool]{
+		"the lock names it":           {func(*State) {}, true},
+		"the lock names another":      {func(s *State) { s.Store.View.Leader.Name = "other" }, false},
+		"and the store has gone":      {func(s *State) { s.Store.View.Leader.Name, s.Store.DownSince = "other", 1 }, false},
+		"the store is yet to be read": {unread, false},
+		"the store never answered":    {func(s *State) { unread(s); s.Store.DownSince = 1 }, true},
+		"a standby":                   {func(s *State) { s.Postgres.State.InRecovery = true }, false},
+		"the mode is off":             {func(s *State) { s.Settings.Pause = false }, false},
+	}.check(t, paused, func(e *effects) bool { return e.Serves(e.Now) })
+}
+
+func TestInWhichPhasesALeaderServes(t *testing.T) {
+	relays := func(s *State) { s.Phase, s.Postgres.State.InRecovery = Relaying, true }
+	refuses := func(s *State) { s.Phase, s.Postgres.State.Ready, s.Postgres.State.Refused = Restarting, false, true }
+	leasedCases[bool]{
+		"a standby leader":                   {relays, true},
+		"a standby leader without its lease": {func(s *State) { relays(s); s.Now = s.leaseDeadline() }, false},
+		"a restart that has not ended":       {func(s *State) { s.Phase = Restarting }, false},
+		"it only refuses the agent":          {refuses, true},
+		"the same without its lease":         {func(s *State) { refuses(s); s.Now = s.leaseDeadline() }, false},
+	}.check(t, leasedPrimary, func(e *effects) bool { return e.Serves(e.Now) })
+}
+
+func TestAProbeFailsOnlyTheAgentWhileTheServerRuns(t *testing.T) {
+	served := func() *effects {
+		e := leasedPrimary()
+		e.Postgres.State.PID, e.Postgres.Served = 5, 5
+		return e
+	}
+	leasedCases[bool]{
+		"it answers":        {func(*State) {}, false},
+		"it doesn't answer": {func(s *State) { s.Postgres.State.Ready = false }, true},
+		"it is down":        {func(s *State) { s.Postgres.State.Running, s.Postgres.State.Ready = false, false }, false},
+	}.check(t, served, (*effects).failsOnlyAgent)
+}
