@@ -1,4 +1,4 @@
-// Package backrest knows which releases of pgBackRest can read which versions of PostgreSQL.
+// Package backrest knows what pgBackRest reports, and which of its releases can read which versions of PostgreSQL.
 package backrest
 
 import (

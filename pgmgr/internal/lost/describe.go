@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // These are the files beside the rows.
@@ -132,7 +133,7 @@ SELECT EXISTS (SELECT FROM pg_database WHERE %s = '%x') AS found \gset
 // resort, because psql 12.3 forgets the password when it is given one.
 func connectTo(name string) string {
 	if strings.Contains(name, "=") || strings.Contains(name, "://") {
-		name = "dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name) + "'"
+		name = pgconf.Conninfo{}.Add("dbname", name).String()
 	}
 	return `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
 }

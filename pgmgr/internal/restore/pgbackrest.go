@@ -19,6 +19,7 @@ import (
 	"github.com/kballard/go-shellquote"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/retained"
@@ -119,24 +120,11 @@ func (b backRestLine) along(timeline string) backRestLine {
 	return b.with("target-timeline", "--target-timeline="+timeline)
 }
 
-// backup is one backup as `pgbackrest info` reports it. Tablespace is reported only if the backup is requested by its
-// label.
+// backup is one backup, with what its stanza says about it.
 type backup struct {
-	Label    string
-	Database struct {
-		ID   int
-		Repo int `json:"repo-key"`
-	}
-	Info       struct{ Size int64 }
-	Timestamp  struct{ Stop int64 }
-	LSN        struct{ Stop string }
-	Archive    struct{ Stop string }
-	Tablespace []struct {
-		OID               int64
-		Name, Destination string
-	}
+	backrest.Backup
 
-	Major  int `json:"-"`
+	Major  int
 	system events.SystemID
 	// archive is the directory of its WAL in the repository.
 	archive string
@@ -174,18 +162,7 @@ func (b backRestLine) ask(ctx context.Context, command string, more ...string) (
 }
 
 // stanza is the answer of `pgbackrest info`.
-type stanza struct {
-	Name   string
-	Status struct{ Message string }
-	Repo   []struct{ Status struct{ Message string } }
-	Backup []backup
-	DB     []struct {
-		ID      int
-		Repo    int `json:"repo-key"`
-		Version string
-		System  json.Number `json:"system-id"`
-	}
-}
+type stanza backrest.Stanza
 
 func (s stanza) complaints() string {
 	why := []string{s.Status.Message}
@@ -219,19 +196,22 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 	if len(s.Backup) == 0 {
 		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, s.complaints())
 	}
-	for i, k := range s.Backup {
+	var all []backup
+	for _, reported := range s.Backup {
+		k := backup{Backup: reported}
 		for _, db := range s.DB {
-			if db.ID == k.Database.ID && db.Repo == k.Database.Repo {
-				s.Backup[i].Major, s.Backup[i].system = spec.Atoi(db.Version), events.SystemID(db.System)
-				s.Backup[i].archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
+			if db.Database == k.Database {
+				k.Major, k.system = spec.Atoi(db.Version), events.SystemID(db.System)
+				k.archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
 			} else if db.ID > k.Database.ID && db.Repo == k.Database.Repo { // they are in order, and an upgrade may have been reverted
-				if s.Backup[i].successor = 0; events.SystemID(db.System) != s.Backup[i].system {
-					s.Backup[i].successor = spec.Atoi(db.Version)
+				if k.successor = 0; events.SystemID(db.System) != k.system {
+					k.successor = spec.Atoi(db.Version)
 				}
 			}
 		}
+		all = append(all, k)
 	}
-	return s.Backup, nil
+	return all, nil
 }
 
 // course chooses the timeline by the history files in the repositories. archive-get can't fetch them, because it needs the

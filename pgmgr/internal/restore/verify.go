@@ -19,6 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // firstWithAmcheck is the first version of PostgreSQL that has pg_amcheck.
@@ -192,7 +193,7 @@ func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, 
 		// A bare name could be taken for a connection string.
 		out, err := s.Run(ctx, instance.Tool{Name: "pg_amcheck", Args: []string{
 			"--host=" + cfg.RunDir, "--port=" + strconv.Itoa(cfg.Port), "--username=" + cfg.Superuser.Username, "--no-password",
-			"--heapallindexed", "dbname='" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(name) + "'",
+			"--heapallindexed", pgconf.Conninfo{}.Add("dbname", name).String(),
 		}})
 		return quoting("pg_amcheck", out, err)
 	}

@@ -110,33 +110,13 @@ func (j *join) askRepository(ctx context.Context, options ...string) (repository
 }
 
 func parseInfo(text []byte) (r repository, err error) {
-	type status struct {
-		Code    int
-		Message string
-	}
-	type database struct {
-		ID      int
-		Version string
-	}
-	var stanzas []struct {
-		Status status
-		Repo   []struct{ Status status }
-		DB     []database
-		Backup []struct {
-			Label, Type string
-			Database    database
-		}
-		Archive []struct {
-			Database database
-			Max      string
-		}
-	}
+	var stanzas []backrest.Stanza
 	if err := json.Unmarshal(text, &stanzas); err != nil || len(stanzas) != 1 {
 		return r, fmt.Errorf("its answer is not understood: %.200s", text)
 	}
 	const missingPath, noBackup, missingData = 1, 2, 3
 	s := stanzas[0]
-	for _, repo := range append(s.Repo, struct{ Status status }{s.Status}) {
+	for _, repo := range append(s.Repo, struct{ Status backrest.Status }{s.Status}) {
 		if !slices.Contains([]int{0, missingPath, noBackup, missingData}, repo.Status.Code) {
 			return r, errors.New(repo.Status.Message)
 		}
