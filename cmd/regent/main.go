@@ -24,7 +24,6 @@ func main() {
 		if parent := daemon.ParentFor(withCommand(name, args)); parent != nil {
 			os.Exit(parent.Run(os.Stdout))
 		}
-		daemon.LazyTimers()
 	}
 	os.Exit(run(context.Background(), environment(), name, args))
 }

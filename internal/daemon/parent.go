@@ -2,11 +2,11 @@ package daemon
 
 import (
 	"fmt"
-	"log/slog"
 	"os"
 	"os/exec"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -82,7 +82,7 @@ func (p *Parent) Run(stdout *os.File) int {
 		_, _ = fmt.Fprintln(os.Stderr, "Error: find the running binary:", err)
 		return 1
 	}
-	defer time.AfterFunc(startupDuration, func() { releaseStartupMemory(slog.New(slog.DiscardHandler)) }).Stop()
+	defer time.AfterFunc(startupDuration, debug.FreeOSMemory).Stop()
 	return p.run(func() *exec.Cmd {
 		return &exec.Cmd{Path: self, Args: os.Args, Stdin: os.Stdin, Stdout: stdout, Stderr: os.Stderr}
 	})

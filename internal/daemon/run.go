@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"runtime/debug"
 	"syscall"
 	"time"
 
@@ -51,7 +52,7 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 		}
 		logs.Close()
 	}()
-	defer time.AfterFunc(startupDuration, func() { releaseStartupMemory(logs.Logger) }).Stop()
+	defer time.AfterFunc(startupDuration, debug.FreeOSMemory).Stop()
 	signals := make(chan os.Signal, 8)
 	defer signal.Stop(signals)
 	if _, end := fromParent(); end {

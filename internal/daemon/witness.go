@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -58,7 +59,7 @@ func serveWitness(
 		case <-ctx.Done():
 			return
 		case <-started:
-			releaseStartupMemory(log.Logger)
+			debug.FreeOSMemory()
 			continue
 		case sig := <-signals:
 			if sig != syscall.SIGHUP {

@@ -137,7 +137,7 @@ func (r Results) installedTable(short bool) []byte {
 	}
 	if c := r.cell(regent, installed, cost); short {
 		text = fmt.Appendf(text, "\nThe cost of the leader's agent, with PostgreSQL's work for it, is %s.\n",
-			c.figure("%.1f%% of a core. The agent and its keeper have %.0f MiB of memory", c.cpu()/10, c.value(rig.Resident)))
+			c.figure("%.1f%% of a core. The agent and its keeper have %.0f MiB of anonymous memory", c.cpu()/10, c.value(rig.Anonymous)))
 	}
 	return text
 }

@@ -39,7 +39,8 @@ var errTooLate = errors.New("the deadline passed before PostgreSQL was started")
 // is closed. The kernel sends a parent-death signal when the *thread* that forked
 // ends, so the caller must be locked to a thread that ends with the keeper (S4).
 func (g *guard) runSpawner() {
-	// PostgreSQL times commit_delay and similar settings in microseconds. It must not inherit the agent's timer slack.
+	// PostgreSQL times commit_delay and similar settings in microseconds. It must not inherit the timer slack of
+	// 1 ms that an agent keeps when it was upgraded in place from an earlier release.
 	if err := unix.Prctl(unix.PR_SET_TIMERSLACK, uintptr(defaultSlack), 0, 0, 0); err != nil {
 		g.log.Warn("reset the timer slack", "err", err)
 	}
