@@ -82,7 +82,7 @@ func TestARollbackToTheLatestReleaseLeavesTheClusterWhole(t *testing.T) {
 		c.sh(upgrade + "--wait --set image=$IMAGE,dynamicConfig.ttl=40\n" + c.section("Change the members' passwords"))
 		r.logsIn()
 	})
-	r.step("the release is rolled back", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "1") })
+	r.step("the release is rolled back", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "1 --force-conflicts") })
 	if r.logsIn(); c.generatedPassword() != first {
 		t.Error("the Secret does not have that revision's password, as the reference says")
 	}
