@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -374,6 +375,24 @@ func TestTheUsersOwnAuthoritySigns(t *testing.T) {
 func TestAStoredDirectoryStillOpens(t *testing.T) { directoryOpens(t, "testdata/0.5.0") }
 
 func TestTheDirectoryOfA7e6c35Opens(t *testing.T) { directoryOpens(t, "testdata/a7e6c35") }
+
+// A release refuses a key that it doesn't know, and a host may still have the former package.
+func TestAPlainArchiveHasOnlyKeysThatA7e6c35Wrote(t *testing.T) {
+	keys := func(archive []byte) []string {
+		return regexp.MustCompile(`(?m)^[ -]+\w+:`).FindAllString(string(archive), -1)
+	}
+	former, err := os.ReadFile("testdata/a7e6c35/pg1.tar")
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := newAdmin(t)
+	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24")
+	for _, key := range keys(a.archive("pg1").Archive()) {
+		if !slices.Contains(keys(former), key) {
+			t.Errorf("the archive has %q", key)
+		}
+	}
+}
 
 func directoryOpens(t *testing.T, sample string) {
 	a := newAdmin(t)

@@ -63,6 +63,9 @@ func (j *join) baseOf(s *step, own document.Document) (text []byte) {
 			break
 		}
 	}
+	if found("regent.limit_member_slots") == "" { // a former release has written the file, so this is no edit
+		return render.WithoutSlotLimit(text)
+	}
 	return text
 }
 

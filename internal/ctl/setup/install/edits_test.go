@@ -3,6 +3,7 @@ package install
 import (
 	"errors"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -94,6 +95,24 @@ func TestEditsHoldBesideThePlanAndCanBeMoved(t *testing.T) {
 	}
 	m.has(render.MemberFile, "1GB # mine")
 	m.has(stanza, "from cluster.yml", "full=30\n")
+}
+
+func TestTheLimitOfSlotsReachesAFormerMemberAndCanBeTurnedOff(t *testing.T) {
+	for _, size := range []string{"6025MB", "1GB"} {
+		m := newMember(t)
+		m.edit(render.MemberFile, "6025MB", size)
+		for _, step := range []struct {
+			planned *bool
+			want    string
+		}{{nil, "true"}, {new(false), "false"}, {nil, "true"}} {
+			m.Cluster.LimitMemberSlots = step.planned
+			_, err := m.rejoin()
+			m.expect(err)
+			if !regexp.MustCompile(`(?s)` + size + `.*limit_member_slots"?: ` + step.want).MatchString(m.read(render.MemberFile)) {
+				t.Fatalf("want %s and %s in\n%s", size, step.want, m.read(render.MemberFile))
+			}
+		}
+	}
 }
 
 func TestAPasswordThatAnEarlierReleaseLeftBesideTheFileArrives(t *testing.T) {

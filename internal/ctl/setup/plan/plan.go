@@ -171,7 +171,6 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		return s, turn, err
 	}
 	r.Options(c)
-	c.LimitMemberSlots = cmp.Or(c.LimitMemberSlots, new(true))
 	if err := c.Check(); err != nil {
 		return s, turn, err
 	}

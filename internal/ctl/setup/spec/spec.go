@@ -44,7 +44,7 @@ type Cluster struct {
 	Etcd   []string `yaml:"etcd,omitempty,flow"`
 	Consul string   `yaml:"consul,omitempty"`
 
-	// LimitMemberSlots is the members' regent.limit_member_slots. It is nil in the plans of releases without that.
+	// LimitMemberSlots is the members' regent.limit_member_slots. Nil means true, so that former releases can read the plan.
 	LimitMemberSlots *bool `yaml:"limit_member_slots,omitempty"`
 
 	CertificateDays int `yaml:"certificate_days"`
