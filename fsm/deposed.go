@@ -21,6 +21,7 @@ type Deposed struct {
 const tellDeposedFor = 24 * time.Hour
 
 // noteDeposed takes a view with a leader, before that is remembered. Every member does, because any may lead later.
+// A former leader is forgotten when its member key shows another role, when it leads again, or after tellDeposedFor.
 func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
 	all := slices.Clone(m.Deposed)
 	if m.Version != 0 && v.Leader.Version > m.Version { // a stale copy or a backup of the store deposes nobody

@@ -11,7 +11,8 @@ import (
 
 // The sync key vouches for data, not for a name (S36). With each name the leader records the identity of that member's
 // data directory, and a position that its WAL has reached. A restore, a new copy or a rewind changes the identity. A
-// restored volume snapshot keeps the identity, but is behind the position.
+// restored volume snapshot keeps the identity, but is behind the position if it is older than that. The position also shows
+// pg_resetwal, or a disk that forgets what it flushed, if the WAL goes back.
 //
 // Such a member neither leads nor votes. With another identity, that lasts until a leader names it again, or its WAL ends at
 // the final LSN of a clean shutdown. Behind the position, it lasts until its WAL has got there.

@@ -9,7 +9,7 @@ import (
 // In every world, each rewind or replacement of data is checked against the true state of the servers, not against what
 // the state machine knows (S45).
 
-// removal is a row of the table in SAFETY.md, by its first column.
+// removal is a row of the table in docs/dev/guarantee-tests.md, by its first column.
 type removal string
 
 const (

@@ -156,9 +156,9 @@ func TestDataIsRemovedOnlyOnEvidence(t *testing.T) {
 	}
 }
 
-// The table in SAFETY.md names the test above for exactly the rows that its stories reach.
+// The table in guarantee-tests.md names the test above for exactly the rows that its stories reach.
 func TestEachRowOfTheRemovalTableIsReached(t *testing.T) {
-	page, err := os.ReadFile("../docs/dev/SAFETY.md")
+	page, err := os.ReadFile("../docs/dev/guarantee-tests.md")
 	if err != nil {
 		t.Fatal(err)
 	}

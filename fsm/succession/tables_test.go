@@ -65,7 +65,7 @@ func checkRules[Check any](t *testing.T, page string, table []row[Check]) {
 	t.Helper()
 	for _, r := range table {
 		for rule := range strings.SplitSeq(r.rules, " ") {
-			if rule == "" || !strings.Contains(page, "\n| "+rule+" | **") {
+			if rule == "" || !strings.Contains(page, "\n### "+rule+": ") {
 				t.Errorf("the row %q names the rule %q, which SAFETY.md doesn't have", r.name, rule)
 			}
 		}

@@ -11,6 +11,9 @@ import (
 // A standby that can't reach the leader may be the broken one, or only their link is. So it asks through the store (S67): its
 // member key names the current version of the sync key, and a leader that is alive answers by writing a new one. A takeover is
 // guarded by that version, so even a late answer defeats one that is under way.
+//
+// The wait for the answer begins when the store has the question. A read and a write follow it, so a slow store delays the takeover
+// as much as the answer.
 
 // answerWithin is how long a leader that refuses connections gets for its first answer.
 const answerWithin = 1400 * time.Millisecond

@@ -193,7 +193,8 @@ func (s *Situation) unreached(d time.Duration) []events.NodeName {
 	return slices.DeleteFunc(s.unreachableFor(d), func(n events.NodeName) bool { return !quorum.Has(s.Sync.Standbys, n) })
 }
 
-// replaceable reports whether those standbys are enough to take over.
+// replaceable reports whether those standbys are enough to take over. Those that could not commit count too: a firewall may
+// refuse them while the primary hears nothing (S67), and those of 0.4.0 don't wait for the lease.
 func (s *Situation) replaceable(d time.Duration) bool {
 	silent := s.unreached(d)
 	if len(silent) == 0 || s.Holds == 0 {

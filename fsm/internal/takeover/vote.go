@@ -52,7 +52,8 @@ func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 	}
 }
 
-// Review ends a vote that is over, or was never given. The store must have been read.
+// Review ends a vote that is over, or was never given. It is over if the sync key has another version, or is gone with the mode. One
+// that was only assumed was never given if the standby's files still name the primary. The store must have been read.
 func (v *Vote) Review(s *Situation) {
 	leader, _ := s.View.Member(s.View.Leader.Name)
 	up, known := leader.Upstream()

@@ -3,6 +3,10 @@
 //
 // PostgreSQL ignores the file's content, so that tells it from the empty file of a real standby. If the content is lost,
 // as on a full disk, the agent starts the data as a standby too, and promotes it if it leads.
+//
+// A start with a grant removes the file, and so do a major upgrade and the exit of the cluster's last agent. It can't be there
+// while the primary runs, because backups would copy it. A rewind leaves it too, except while postgres --single starts and
+// while pg_rewind writes.
 package formerprimary
 
 import (

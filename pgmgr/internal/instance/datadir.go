@@ -91,7 +91,7 @@ func LooksLikeCluster(dir string) bool {
 }
 
 // MustBeDown refuses if any process of a server is left, whether or not the keeper knows it. It kills tools
-// left over from a killed agent.
+// left over from a killed agent, and programs that the server has started and that still work in the data directory (S1).
 func (in *Instance) MustBeDown(ctx context.Context, op string) error {
 	st, err := in.Keeper.Status(ctx)
 	if err != nil {

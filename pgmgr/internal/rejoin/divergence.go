@@ -38,6 +38,7 @@ type localPosition struct {
 
 // Judge checks whether this host has diverged from the upstream. It compares the timelines' ancestry, and does not rely
 // on pg_rewind (S23). The server may be up or down. The check changes nothing and takes some tens of milliseconds.
+// The comparison needs only the replication login.
 //
 //   - VerdictFollow: the upstream has all local WAL, so streaming is enough.
 //   - VerdictRewind or VerdictClone: there is local WAL that the upstream lacks, or there are timelines that would

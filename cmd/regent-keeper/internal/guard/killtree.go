@@ -20,7 +20,8 @@ const loggerGrace = time.Second
 // program keeps its pipe open.
 const loggerIdle = 25 * time.Millisecond
 
-// kill starts killing the process tree, which continues until the server is down. Called with mu held.
+// kill starts killing the process tree, which continues until the server is down (S1). The postmaster gets SIGSTOP. Then its
+// descendants and the server's other processes get SIGKILL, and then the postmaster does. Called with mu held.
 func (g *guard) kill() {
 	g.killing = true
 	g.setTimer(0)

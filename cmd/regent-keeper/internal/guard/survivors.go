@@ -17,7 +17,8 @@ const startPrecision = 10 * time.Millisecond
 func (g *guard) exitedCleanly() bool { return g.exit.Code == 0 && g.exit.Signal == 0 }
 
 // sparesPrograms reports whether other programs outlive the server that has ended. They do after a clean stop. They also do
-// if the keeper did not start the server, because one of them may have. Called with mu held.
+// if the keeper did not start the server, because one of them may have. Otherwise they are killed, and always after a fence
+// or an immediate stop. Called with mu held.
 func (g *guard) sparesPrograms() bool {
 	forced := g.killing || g.immediate || g.fence != nil
 	return !forced && (g.exitedCleanly() || g.pidfd >= 0 || g.orphaned)
