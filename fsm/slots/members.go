@@ -97,9 +97,9 @@ func (e *planner) planPhysical(name string, members memberSlots, reader events.L
 	if have != nil && have.Type == events.SlotPhysical {
 		// Only a reader advances a slot's xmin. Through hot_standby_feedback, an old one would block vacuum on the primary
 		// for ever.
-		blocksVacuum := spare && have.HoldsRows && !e.awaitsReader(name, reader)
-		retainsNothing := spare && have.RestartLSN == 0
-		useless := have.Lost || blocksVacuum || retainsNothing
+		blocksVacuum := have.HoldsRows && !e.awaitsReader(name, reader)
+		uselessSpare := spare && (blocksVacuum || have.RestartLSN == 0)
+		useless := have.Lost || uselessSpare
 		if have.Lost {
 			e.note(Lost, name, "")
 		}
