@@ -35,6 +35,11 @@ func operate(t *testing.T, endpoints bool) {
 	r.step("two pods are evicted", r.evictTwo)
 	c.refuses(upgrade+otherKind, "useEndpoints must stay .* each elect a primary")
 	c.refuses(upgrade+"--set storage.size=20Gi", `storage.size must stay "10Gi"`)
+	c.sh(`kubectl create secret generic other --from-literal restapi-password=a --from-literal superuser-password=` + r.password +
+		` --from-literal replication-password=b`)
+	c.refuses(upgrade+"--set existingSecret=other", "has another replication-password than shop-passwords")
+	c.sh(`kubectl patch secret other -p "{\"data\": $(kubectl get secret shop-passwords -o 'jsonpath={.data}')}"
+		` + upgrade + "--dry-run=server --set existingSecret=other")
 	r.step("an upgrade changes no pod", r.upgradeNothing)
 	r.step("an upgrade replaces the pods", r.upgradePods)
 	r.step("all pods are deleted", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {

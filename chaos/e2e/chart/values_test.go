@@ -121,3 +121,16 @@ func TestAReleaseWithItsOwnValuesShrinksAndIsRemoved(t *testing.T) {
 	c.sh("kubectl delete -n default configmap -l cluster-name=shop")
 	c.sh(install + "--set members=1 --wait")
 }
+
+func TestHelmWarnsOfRulesThatMakeTheAgentsNeedTheirPassword(t *testing.T) {
+	c := offline(t)
+	for rule, warns := range map[string]bool{
+		"local all all scram-sha-256": true, "local all app peer": true, "host all all all md5": true,
+		"local all all peer": false, "local\tall  postgres peer map=mine": false, "local all all trust": false,
+	} {
+		notes := c.sh(install + "--dry-run=client --set 'config.postgresql.pg_hba={" + rule + "}' | sed -n '/^NOTES/,$p'")
+		if strings.Contains(notes, "can lock the agents out") != warns {
+			t.Errorf("%s:\n%s", rule, notes)
+		}
+	}
+}

@@ -47,6 +47,11 @@ storage.size has no effect on the existing claim {{ $claim }}, which asks for {{
     {{- end }}
   {{- end }}
 {{- end }}
+{{- range $key, $rules := $local }}
+  {{- if and (hasPrefix "pg_hba" $key) $rules (not (regexMatch `"\s*local\s+\S+\s+(all|postgres)\s+(peer|trust)\b` (toJson $rules | replace "\\t" " "))) }}
+config.postgresql.{{ $key }} lacks `local all postgres peer`, so new passwords can lock the agents out.
+  {{- end }}
+{{- end }}
 {{- if eq (toString .Values.enabled) "false" }}
 enabled has no effect, unless it is the condition of a dependency.
 {{- end }}

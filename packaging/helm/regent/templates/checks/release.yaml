@@ -37,6 +37,24 @@
   {{- end }}
 {{- end }}
 
+{{- /* The roles have the passwords of the primary's Secret, so a new pod with others could not join. */}}
+{{- $next := lookup "v1" "Secret" $namespace (include "regent.secret" .) | dig "data" dict }}
+{{- range until 9 }}
+  {{- $pod := lookup "v1" "Pod" $namespace (printf "%s-%d" $name .) }}
+  {{- if and $next (gt (int $.Values.members) 1) (eq (dig "metadata" "labels" "role" "" $pod) "primary") }}
+    {{- range $pod.spec.volumes }}
+      {{- if eq .name "regent-passwords" }}
+        {{- $secret := .secret.secretName }}
+        {{- range $key, $old := pick (lookup "v1" "Secret" $namespace $secret | dig "data" dict) "superuser-password" "replication-password" }}
+          {{- if ne $old (get $next $key) }}
+            {{- fail (printf "existingSecret: the Secret %s has another %s than %s, so new pods could not join; first give both Secrets the same passwords" (include "regent.secret" $) $key $secret) }}
+          {{- end }}
+        {{- end }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
 {{- /* The cluster's state outlives `helm uninstall`. */}}
 {{- range $kind, $endpoints := dict "ConfigMap" false "Endpoints" true }}
   {{- if lookup "v1" $kind $namespace (print $name "-config") | dig "metadata" "annotations" "initialize" "" }}
