@@ -39,7 +39,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 			switch {
 			case b.asks() && !slices.ContainsFunc(followed, b.in):
 				t.Errorf("%s: no tour comes by %s#%s", b, b.page, b.part)
-			case name == "helm" && b.lang == "sh": // chaos/e2e/chart runs them all
+			case (name == "helm" || name == "helm-changes") && b.lang == "sh": // chaos/e2e/chart runs them all
 			case name == "lost-rows" && b.lang == "sh": // chaos/e2e/lostrows does
 			case name == "large-databases" && b.lang == "sh": // pgmgr does
 			case slices.ContainsFunc(driverParts, b.in):
