@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# Runs every test, in parts. Parts run one at a time, because they check limits on outages. A skipped test fails its
-# part, as in CI. The exit status is 1 if the last result of a chosen part is a failure, even one of an earlier run.
+# Runs every test, in parts. Most parts mostly wait, so LANES of them (default 2) run at a time. One that checks a limit on
+# speed, or keeps all cores busy, runs alone. A skipped test fails its part, as in CI. The exit status is 1 if the last result of
+# a chosen part is a failure, even one of an earlier run.
 #
 # Each part's last pass, and a failure since then, are kept in .git/test-all, so they outlive edits and `make clean`.
 # Without git they are in bin/test-all, where the logs always are. An interrupted part keeps the results that it had.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-readonly USAGE='usage: scripts/test-all.sh [--again] [--stalest MINUTES] [NAME…]
-       scripts/test-all.sh --list [NAME…]
+readonly USAGE='usage: scripts/test-all.sh [--again] [--stalest MINUTES] [--shard I/N] [NAME…]
+       scripts/test-all.sh [--again] --qualify
+       scripts/test-all.sh --list [--shard I/N] [--qualify | NAME…]
 
 Runs the parts that have no result on this very tree: failed ones, then those that never ran, then the oldest passes.
 
@@ -16,12 +18,16 @@ Runs the parts that have no result on this very tree: failed ones, then those th
   --again            also the parts that have passed or failed on this tree
   --stalest MINUTES  for about that long, plus the build. A part that last took longer than what is left is skipped and named.
                      A part of unknown length starts if any time is left. No part is cut short.
+  --shard I/N        every Nth part, from the Ith on, so that N hosts can share a run
+  --qualify          the parts in scripts/qualify.txt. It fails unless each has passed on this commit, without uncommitted changes.
   --list             when and on which commit each part last passed, and whether it has failed since.
                      COMMIT+HASH had uncommitted changes, and COMMIT+edited changed while the part ran.'
 
 # These packages take so long that each of their tests is a part.
 readonly SPLIT='^chaos/(live|e2e/(archive|chart|cli|cutover|interop|manual|runbooks|setups|synchronous))$'
-readonly LOGS=bin/test-all
+# These run alone, and so does each part whose source asks testset.Timed.
+readonly BUSY='^(architecture|generated|lint|mutants|unit|pure|race|internal/cutover|chaos/live/.*)$'
+readonly LOGS=bin/test-all LANES=${LANES:-2}
 
 export REGENT_TEST_ALL=yes CI=1
 
@@ -67,6 +73,14 @@ parts() {
 		fi
 	done
 	for name in 12 13 14 15 16 17 18 19; do echo "versions/$name versions REGENT_TEST_VERSION=$name"; done
+}
+
+# alone tells whether a part needs the host for itself.
+alone() { # alone NAME
+	if [[ $1 =~ $BUSY ]]; then return; fi
+	local -a files=("$1"/*_test.go)
+	if [[ ${1%/*} =~ $SPLIT ]]; then mapfile -t files < <(grep -l "^func ${1##*/}(" "${1%/*}"/*_test.go); fi
+	grep -qs 'testset\.Timed(' /dev/null "${files[@]}"
 }
 
 # choose passes on the parts that the names choose, and fails if a name chooses none.
@@ -125,24 +139,27 @@ list() {
 	done
 }
 
-# summarize fails if a part's last result is a failure.
-summarize() {
-	survey | awk -v tree="$(tree)" '
+# summarize fails if a part's last result is a failure. For a release, it also fails if a part has not passed on this tree.
+summarize() { # summarize [QUALIFY]
+	survey | awk -v tree="$(tree)" -v qualify="${1:-}" '
 		{ count[$1]++ }
 		$1 == "FAILED" { failed = failed " " $4 }
 		END {
 			printf "\nparts: %d passed on this tree (%s), %d on an older one, %d never ran, %d failed\n",
 				count["passed"], tree, count["older"], count["new"], count["FAILED"]
 			if (failed) { print "FAILED:" failed; exit 1 }
+			if (qualify && (count["passed"] < NR || tree ~ /\+/)) { print "NOT QUALIFIED: the tree has changed meanwhile"; exit 1 }
+			if (qualify) print "qualified: " tree
 		}'
 }
 
-# stop ends the running command with its process group. scripts/test.sh gets 30 s to remove servers, which leave that group.
+# stop ends the running commands with their process groups. scripts/test.sh gets 30 s to remove servers, which leave its group.
 stop() { # stop STATUS
-	local group tries
+	local groups group tries
 	trap '' HUP INT QUIT TERM
-	for group in $(jobs -p); do
-		kill -TERM -- "-$group" 2>/dev/null || continue
+	groups=$(jobs -p)
+	for group in $groups; do kill -TERM -- "-$group" 2>/dev/null || true; done
+	for group in $groups; do
 		for ((tries = 0; tries < 300; tries++)); do
 			kill -0 "$group" 2>/dev/null || break
 			sleep 0.1
@@ -153,15 +170,18 @@ stop() { # stop STATUS
 	exit "$1"
 }
 
-# logged runs a command as a background job, because bash delays traps until a foreground command ends. Job control
-# gives it a process group, and keeps it from ignoring SIGINT.
-logged() { # logged LOG COMMAND…
-	local code=0
+# launch starts a command as a background job. Job control gives it a process group, and keeps it from ignoring SIGINT.
+launch() { # launch LOG COMMAND…
 	mkdir -p "$LOGS"
 	set -m
 	"${@:2}" >"$1" 2>&1 </dev/null &
 	set +m
-	wait $! || code=$?
+}
+
+# succeeded waits for a job. Bash would delay traps until a foreground command ends.
+succeeded() { # succeeded PID
+	local code=0
+	wait "$1" || code=$?
 	if ((code == 130 || code == 143)); then stop "$code"; fi
 	return "$code"
 }
@@ -171,66 +191,101 @@ explain() { # explain LOG
 	echo "the log: $1"
 }
 
+# running has the name, the start and the tree of each running part, by its process.
+declare -A running=()
+
+finish_part() { # finish_part PID
+	local name begun on took result=passed
+	read -r name begun on <<<"${running[$1]}"
+	unset "running[$1]"
+	succeeded "$1" || result=FAILED
+	took=$(($(date +%s) - begun))
+	if [[ "$(tree)" != "$on" ]]; then on=${on%+*}+edited; fi
+	remember "$name" "$result" "$begun" "$took" "$on"
+	echo "$name: $result, $took s"
+	if [[ $result == FAILED ]]; then explain "$LOGS/${name//\//.}.log"; fi
+}
+
+# await returns when at most so many parts are running.
+await() { # await COUNT
+	local pid
+	while :; do
+		for pid in "${!running[@]}"; do kill -0 "$pid" 2>/dev/null || finish_part "$pid"; done
+		if ((${#running[@]} <= $1)); then return; fi
+		sleep 0.1
+	done
+}
+
 # build builds again after an edit, so that a result is that of the tree which it names. A broken build is no part's failure.
 built=
 build() {
-	local now
-	now=$(tree)
-	if [[ $now == "$built" ]]; then return; fi
-	echo "setting up and building $now"
-	if ! logged "$LOGS/build.log" scripts/test.sh setup build; then
+	local begun
+	if [[ "$(tree)" == "$built" ]]; then return; fi
+	await 0
+	built=$(tree) begun=$(date +%s)
+	echo "setting up and building $built"
+	launch "$LOGS/build.log" scripts/test.sh setup build
+	if ! succeeded $!; then
 		explain "$LOGS/build.log"
 		exit 1
 	fi
-	built=$now
-	export REGENT_TEST_PROGRAMS=$PWD/bin
+	# The parts share what the first of them links or packages.
+	export REGENT_TEST_PROGRAMS=$PWD/bin REGENT_TEST_SHARED=$PWD/$LOGS/shared
+	rm -rf "$REGENT_TEST_SHARED"
+	mkdir "$REGENT_TEST_SHARED"
+	started=$((started + $(date +%s) - begun)) # the build is not counted
 }
 
-spent=0
-run_part() { # run_part NAME SECTION VARIABLES…
-	local name=$1 log=$LOGS/${1//\//.}.log result=passed begun took on
+start_part() { # start_part NAME SECTION VARIABLES…
+	local begun
 	build
-	printf '%s: ' "$name"
-	begun=$(date +%s) on=$built
-	logged "$log" env "${@:3}" scripts/test.sh "$2" || result=FAILED
-	took=$(($(date +%s) - begun))
-	spent=$((spent + took))
-	if [[ "$(tree)" != "$on" ]]; then on=${on%+*}+edited; fi
-	remember "$name" "$result" "$begun" "$took" "$on"
-	echo "$result, $took s"
-	if [[ $result == FAILED ]]; then explain "$log"; fi
+	begun=$(date +%s)
+	launch "$LOGS/${1//\//.}.log" env "${@:3}" scripts/test.sh "$2"
+	running[$!]="$1 $begun $built"
 }
 
 # run_parts names each part that a fresher one may have overtaken, or that never fits, so that none starves unnoticed.
 run_parts() { # run_parts AGAIN MINUTES
-	local again=$1 budget=$(($2 * 60)) queue state length name rest when took on skipped=
+	local again=$1 budget=$(($2 * 60)) queue state length name rest when took on started spent beside skipped=
 	local -a how
-	queue=$(survey | LC_ALL=C sort -s -k 1,1 -k 2,2n)
+	queue=$(survey | LC_ALL=C sort -s -k 1,1 -k 2,2n) started=$(date +%s)
 	while read -r state _ length name rest; do
 		if [[ $state == passed && -z $again ]]; then continue; fi
 		if [[ -z $again ]] && recall "$name" FAILED && [[ $on == "$(tree)" ]]; then
 			echo "$name has failed on this very tree: fix it, or use --again"
 			continue
 		fi
+		beside=$((LANES - 1))
+		if alone "$name"; then beside=0; fi
+		await "$beside"
+		spent=$(($(date +%s) - started))
 		if ((budget == 0 || (spent < budget && spent + length <= budget))); then
 			if ((budget > 0)) && [[ $state == new ]]; then echo "the next part is of unknown length, and may overrun the time"; fi
 			read -ra how <<<"$rest"
-			run_part "$name" "${how[@]}"
+			start_part "$name" "${how[@]}"
+			await "$beside"
 		elif ((spent < budget || length > budget)); then
 			skipped+="  $name needs $(((length + 59) / 60)) min"$'\n'
 		fi
 	done <<<"$queue"
+	await 0
 	if [[ -n $skipped ]]; then printf '\nThese did not fit, stalest first. Allow more minutes, or run them by name:\n%s' "$skipped"; fi
 }
 
 main() {
-	local listing='' again='' minutes=0 all chosen
+	local listing='' again='' qualify='' minutes=0 shard=1/1 all chosen
 	local -a names=()
 	while (($# > 0)); do
 		case $1 in
 		-h | --help) echo "$USAGE" && exit ;;
 		--list) listing=yes ;;
 		--again) again=yes ;;
+		--qualify) qualify=yes ;;
+		--shard)
+			if [[ ! ${2:-} =~ ^[1-9][0-9]?/[1-9][0-9]?$ ]] || ((${2%/*} > ${2#*/})); then refuse "--shard needs I/N, such as 1/3, not '${2:-}'"; fi
+			shard=$2
+			shift
+			;;
 		--stalest)
 			[[ ${2:-} =~ ^[1-9][0-9]{0,5}$ ]] || refuse "--stalest needs a whole number of minutes from 1 on, not '${2:-}'"
 			minutes=$2
@@ -241,12 +296,19 @@ main() {
 		esac
 		shift
 	done
-	if [[ -n $listing && (-n $again || $minutes != 0) ]]; then refuse '--list takes no other option'; fi
+	if [[ -n $listing && (-n $again || $minutes != 0) ]]; then refuse '--list takes neither --again nor --stalest'; fi
+	[[ $LANES =~ ^[1-9][0-9]?$ ]] || refuse "LANES must be a whole number from 1 on, not '$LANES'"
+	if [[ -n $qualify ]]; then
+		if [[ ${#names[@]} != 0 || $minutes != 0 || $shard != 1/1 ]]; then refuse '--qualify chooses the parts itself'; fi
+		if [[ -z $listing && "$(tree)" == *+* ]]; then refuse '--qualify needs a commit, without uncommitted changes'; fi
+		mapfile -t names < <(grep -v '^\(#\|$\)' scripts/qualify.txt)
+	fi
 
 	MEMORY=$LOGS
 	if has_git; then MEMORY=$(git rev-parse --git-common-dir)/test-all; fi
 	all=$(parts)
-	chosen=$(choose "${names[@]}" <<<"$all")
+	chosen=$(choose "${names[@]}" <<<"$all" | awk -v i="${shard%/*}" -v n="${shard#*/}" 'NR % n == i % n')
+	[[ -n $chosen ]] || refuse "the shard $shard has no part"
 	if [[ -n $listing ]]; then
 		list <<<"$chosen"
 		summarize <<<"$chosen" || true
@@ -263,7 +325,7 @@ main() {
 	chmod 1777 "$REGENT_TEST_REPEATS"
 	run_parts "$again" "$minutes" <<<"$chosen"
 	find "$REGENT_TEST_REPEATS" -type f -exec cut -c 1-400 {} +
-	summarize <<<"$chosen"
+	summarize "$qualify" <<<"$chosen"
 	exit # bash would read on in this file, which may have been edited by now
 }
 

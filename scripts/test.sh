@@ -205,7 +205,14 @@ trap 'exit 143' TERM
 # tier prints the variables that a test needs to run as it does here.
 tier() { env | sed -nE '/^(CI|RAPID_SEED|REGENT_TEST_ALL|REGENT_TEST_STRESS|REGENT_POSTGRES)=./p' | sort | tr '\n' ' '; }
 
-build_tools() { [[ -x "$NOTES/testreport" ]] || CGO_ENABLED=0 go build -o "$NOTES/" ./scripts/testreport ./scripts/testwatch; }
+# The parts of scripts/test-all.sh have one directory for what they link, and two of them may run at once.
+readonly LINKED=${REGENT_TEST_SHARED:-$NOTES}
+
+link_once() { # link_once FILE COMMAND…
+	{ flock 9 && { [[ -x $1 ]] || "${@:2}"; }; } 9>"$LINKED/lock"
+}
+
+build_tools() { CGO_ENABLED=0 link_once "$LINKED/testreport" go build -o "$LINKED/" ./scripts/testreport ./scripts/testwatch; }
 
 tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	local skips=$1 repeat flag
@@ -214,8 +221,8 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
-	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $NOTES/testwatch $SILENCE" "$@" |
-		"$NOTES/testreport" -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat"
+	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $LINKED/testwatch $SILENCE" "$@" |
+		"$LINKED/testreport" -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat"
 }
 
 # concurrent prints the packages that have concurrent code.
@@ -365,7 +372,10 @@ section_live() {
 		mapfile -t raced < <(grep -xF "$(go list "${RACED[@]}")" <<<"$chosen")
 		mapfile -t packages < <(except "${RACED[@]}" <<<"$chosen")
 	fi
-	build_tools # before two runs need them at once
+	if [[ -n "${REGENT_TEST_NAME:-}" ]]; then # go test links a package only if the file of its -o is stale
+		load+=(-o "$LINKED/${packages[0]##*/}.test")
+		link_once "${load[-1]}" go test -vet=off -c -o "${load[-1]}" "${packages[0]}"
+	fi
 	if ((${#raced[@]} > 0)); then
 		CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$LIVE_TIMEOUT" "${raced[@]}" &
 		detector=$!

@@ -33,9 +33,13 @@ mkdir -m 777 "$work/rows" # the tests run as another user when root starts them,
 go build -o "$work/testreport" ./scripts/testreport
 code=0
 
+# go test links a package only if the file in its -o is stale. The parts of scripts/test-all.sh share these files.
+readonly linked=${REGENT_TEST_SHARED:-$work}
+flock "$linked/lock" go test -vet=off -c -o "$linked/" "$package" ./pgmgr ./chaos/e2e/{lostrows,archive} ./cmd/regent-keeper/internal/guard
+
 # run_tests runs go test, says which tests were skipped, and keeps why others failed for scripts/test.sh.
 run_tests() {
-	go test -json -vet=off -exec 'env -u GOGC' -count=1 -timeout 60m "$@" |
+	go test -json -vet=off -o "$linked/" -exec 'env -u GOGC' -count=1 -timeout 60m "$@" |
 		"$work/testreport" -skips "$(if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi)" -failures "${REASONS:-}"
 }
 

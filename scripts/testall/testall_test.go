@@ -59,7 +59,7 @@ func (r repo) write(name, text string) {
 // command inherits no variables: those of git or of an outer test-all would change what it does.
 func (r repo) command(line string) *exec.Cmd {
 	cmd := exec.CommandContext(r.Context(), "bash", "-c", line)
-	cmd.Dir, cmd.Env = r.dir, []string{"PATH=" + r.dir + "/bin:" + os.Getenv("PATH"), "TZ=UTC", "GIT_CONFIG_NOSYSTEM=1"}
+	cmd.Dir, cmd.Env = r.dir, []string{"PATH=" + r.dir + "/bin:" + os.Getenv("PATH"), "TZ=UTC", "GIT_CONFIG_NOSYSTEM=1", "LANES=1"}
 	return cmd
 }
 
@@ -140,6 +140,43 @@ func TestTheStalestPartsFillTheTime(t *testing.T) {
 	r.expect("--again --stalest 11 chaos", 0, "setup TestA TestD")
 }
 
+func TestShardsShareTheParts(t *testing.T) {
+	r := newRepo(t)
+	r.expect("--shard 1/3 chaos", 0, "setup TestA TestD")
+	r.expect("--shard 2/3 chaos", 0, "setup TestB")
+	r.expect("--shard 3/3 chaos", 0, "setup TestC")
+}
+
+func TestOnlyOneWholeCommitQualifies(t *testing.T) {
+	r := newRepo(t)
+	r.write("scripts/qualify.txt", "# a reason\nlint\n\nchaos/live/TestB\n")
+	r.expect("--qualify", 2, "", "needs a commit")
+	r.sh("git add . && git commit -qm second")
+	r.write("bin/TestB.sh", "exit 1")
+	r.expect("--qualify", 1, "setup lint TestB", "FAILED: chaos/live/TestB")
+	r.write("bin/TestB.sh", "git commit -q --allow-empty -m third")
+	r.expect("--again --qualify", 1, "setup TestB setup lint", "NOT QUALIFIED")
+	r.write("bin/TestB.sh", "")
+	r.expect("--qualify", 0, "setup TestB", "qualified: "+r.sh("git rev-parse --short=10 HEAD"))
+}
+
+func TestPartsShareTheHostUnlessTheyAreTimed(t *testing.T) {
+	r := newRepo(t)
+	r.write("bin/live-packages.sh", "echo m/chaos/e2e/cli")
+	r.write("chaos/e2e/cli/a_test.go", "func TestE(\nfunc TestF(\n")
+	r.write("chaos/e2e/cli/b_test.go", "func TestG(\ntestset.Timed()\n")
+	r.write("chaos/e2e/cli/c_test.go", "func TestH(\n")
+	r.write("bin/date", "#!/bin/sh\necho 1000000000\n") // two parts would set the clock at once
+	r.write("bin/TestE.sh", "timeout 60 sh -c 'until [ -e bin/F ]; do sleep 0.05; done' && echo E >>bin/ended")
+	r.write("bin/TestF.sh", "touch bin/F; timeout 60 sh -c 'until [ -s bin/ended ]; do sleep 0.05; done'; sleep 0.5; echo F >>bin/ended")
+	r.write("bin/TestG.sh", "echo G >>bin/ended; sleep 0.5; echo G >>bin/ended")
+	r.write("bin/TestH.sh", "echo H >>bin/ended")
+	r.sh("LANES=2 scripts/test-all.sh chaos/e2e")
+	if got := r.sh("cat bin/ended"); got != "E F G G H" {
+		t.Errorf("the order is %s", got)
+	}
+}
+
 func TestWithoutGit(t *testing.T) {
 	r := newRepo(t)
 	r.sh("rm -rf .git")
@@ -155,7 +192,12 @@ func TestBadArgumentsRunNothing(t *testing.T) {
 		r.expect("--stalest "+minutes, 2, "", "number of minutes")
 	}
 	r.expect("lint --agian", 2, "", "no option '--agian'")
-	r.expect("--list --again", 2, "", "no other option")
+	r.expect("--list --again", 2, "", "neither --again")
+	for _, shard := range []string{"", "2", "0/2", "3/2", "1/0"} {
+		r.expect("--shard "+shard, 2, "", "needs I/N")
+	}
+	r.expect("--shard 2/2 lint", 2, "", "has no part")
+	r.expect("--qualify lint", 2, "", "chooses the parts itself")
 	r.expect("lint chaos/li", 2, "", "no part chaos/li")
 }
 

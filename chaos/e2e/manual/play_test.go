@@ -112,7 +112,7 @@ func (n *network) download(what string, m *machines.Machine) error {
 	return m.Copy(n.ctx, path, "/root/"+program)
 }
 
-// built is the directory of the packages, once they have been built.
+// built is the temporary directory for building the packages.
 var built string
 
 func TestMain(m *testing.M) {
@@ -127,7 +127,10 @@ var build = sync.OnceValue(func() (err error) {
 	if built, err = os.MkdirTemp("", "packages"); err != nil {
 		return err
 	}
-	if out, err := exec.Command("../../../scripts/packages.sh", "0.1.0-test", built).CombinedOutput(); err != nil {
+	// The parts of `make test-all` share one build, and two of them may ask for it at once.
+	*dist = filepath.Join(cmp.Or(os.Getenv("REGENT_TEST_SHARED"), built), "dist")
+	const once = `[ -d "$0" ] || { ../../../scripts/packages.sh 0.1.0-test "$0.new" && mv "$0.new" "$0"; }`
+	if out, err := exec.Command("flock", *dist+".lock", "sh", "-c", once, *dist).CombinedOutput(); err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
 	return nil
@@ -139,7 +142,7 @@ func packages(t *testing.T, format string) string {
 	if err := build(); err != nil {
 		t.Fatalf("build the packages: %v", err)
 	}
-	files, err := filepath.Glob(filepath.Join(cmp.Or(*dist, built), "*."+format))
+	files, err := filepath.Glob(filepath.Join(*dist, "*."+format))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("packages: %v %v", files, err)
 	}
