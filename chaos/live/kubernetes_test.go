@@ -17,7 +17,8 @@ var endpointsRows = []string{
 }
 
 func TestTheFailureTableOnConfigMaps(t *testing.T) {
-	replayOnKubernetes(t, sandbox.ConfigMapsStore, gateRows[sandbox.Etcd3Store])
+	rows := slices.DeleteFunc(slices.Clone(gateRows[sandbox.Etcd3Store]), func(row string) bool { return !storeRows.MatchString(row) })
+	replayOnKubernetes(t, sandbox.ConfigMapsStore, rows)
 }
 
 func TestTheFailureTableOnEndpoints(t *testing.T) {

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// gateRows are the scripts that `make test` and a plain `go test` replay. The other tiers replay all.
+// gateRows are the scripts that `make test` and a plain `go test` replay. The other tiers replay all, on Consul all storeRows.
 var gateRows = map[sandbox.StoreKind][]string{
 	sandbox.Etcd3Store: {
 		"01-replica-postgres-stopped", "02-replica-agent-stopped", "03-replica-agent-killed", "04-replica-without-store",
@@ -21,6 +22,10 @@ var gateRows = map[sandbox.StoreKind][]string{
 	sandbox.RaftStore:   {"09-primary-without-store"},
 	sandbox.ConsulStore: {"09-primary-without-store"},
 }
+
+// storeRows are the rows whose course depends on the store: on its leases, its outages, or keys that members hand to each other.
+// `make chaos` plays every row on every store.
+var storeRows = regexp.MustCompile(`^(03|04|07-primary|08|09|10|11|12-(switchover|failover|pause)|21|22|26|27|28|30|31|32)\b`)
 
 // gateSetups make the gate's clusters as strict as those of users. The other tiers keep the set-up for which the table's
 // limits on outages hold, and whose leases are too short for a watchdog.
@@ -42,6 +47,9 @@ func replayOn(t *testing.T, k sandbox.StoreKind) {
 	o := testOptions(t)
 	var names []string
 	for _, s := range scripts(t) {
+		if k == sandbox.ConsulStore && !storeRows.MatchString(s.Name) {
+			continue
+		}
 		if slices.Contains(s.Stores, k) && (slices.Contains(gateRows[k], s.Name) || testset.Stress() || testset.Extra(t, s.Name)) {
 			names = append(names, s.Name)
 		}
@@ -65,6 +73,15 @@ func TestTheGateHasTheTwelveRowsAndEveryStore(t *testing.T) {
 	for row := 1; row <= 12; row++ {
 		if !replayed[strconv.Itoa(row)] {
 			t.Errorf("row %d isn't replayed", row)
+		}
+	}
+}
+
+func TestARowThatTouchesTheStoreIsPlayedOnConsul(t *testing.T) {
+	for _, s := range scripts(t) {
+		touches := slices.ContainsFunc(s.Steps, func(step Step) bool { return step.Kind == Do && strings.Contains(step.verb.Form, "store") })
+		if touches && slices.Contains(s.Stores, sandbox.ConsulStore) && !storeRows.MatchString(s.Name) {
+			t.Errorf("%s is not among the storeRows", s.Name)
 		}
 	}
 }
