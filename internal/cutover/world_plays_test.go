@@ -274,16 +274,14 @@ func TestEachPlayEndsWhereItShould(t *testing.T) {
 
 // The strides have no divisor in common with the number of troubles, so every trouble has its turn.
 func TestOldOrNewDataServesAfterTrouble(t *testing.T) {
-	if testing.Short() {
+	switch {
+	case testing.Short():
 		tryFaults(t, 211)
-	} else {
+	case testset.Extra(t, "every trouble at every effect"):
+		tryFaults(t, 1)
+	default:
 		tryFaults(t, 7)
 	}
-}
-
-func TestOldOrNewDataServesAfterEveryTroubleAtEveryEffect(t *testing.T) {
-	testset.OnlyAll(t)
-	tryFaults(t, 1)
 }
 
 func tryFaults(t *testing.T, stride int) {

@@ -16,10 +16,13 @@ const Skipped = "only `make test-all` runs this (REGENT_TEST_ALL=yes)"
 // All reports whether every test is to run.
 func All() bool { return os.Getenv("REGENT_TEST_ALL") != "" }
 
-// OnlyAll skips the test unless every test is to run.
+// long reports whether the tests that only `make test-all` runs are to run now. It runs each package once with -short, too.
+func long() bool { return All() && !testing.Short() }
+
+// OnlyAll skips the test unless every test is to run. It also skips it under -short.
 func OnlyAll(tb testing.TB) {
 	tb.Helper()
-	if !All() {
+	if !long() {
 		tb.Skip(Skipped)
 	}
 }
@@ -28,10 +31,10 @@ func OnlyAll(tb testing.TB) {
 // skipped subtest of that name. A part that is already a subtest calls OnlyAll instead.
 func Extra(t *testing.T, name string) bool {
 	t.Helper()
-	if !All() {
+	if !long() {
 		t.Run(name, func(t *testing.T) { t.Skip(Skipped) })
 	}
-	return All()
+	return long()
 }
 
 // Stress reports whether the host is overloaded on purpose, as in `make stress`. Only safety is judged then.
