@@ -65,7 +65,7 @@ func unpackImage(t testing.TB) kubelet.Image {
 func TestTheBuiltImageRunsAsAnyUser(t *testing.T) {
 	offline(t) // skips what can't run
 	if _, err := os.Stat(filepath.Join(pgtest.Root(t), "bin", builtImage)); err != nil {
-		t.Skip("building the image takes root and buildah")
+		pgtest.Need(t, "building the image takes root and buildah")
 	}
 	c := start(t)
 	c.withBucket()
