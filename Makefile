@@ -83,6 +83,10 @@ test: ## the gate, which CI runs: lint, the fast tests, and some real clusters, 
 test-all: ## every test, for hours, in parts whose results are remembered (ARGS=part…, ARGS="--stalest MINUTES", ARGS=--list)
 	@P=$(P) scripts/test-all.sh $(ARGS)
 
+.PHONY: qualify
+qualify: ## the parts of test-all that a release must pass on one commit; resumable (ARGS=--list)
+	@P=$(P) scripts/test-all.sh --qualify $(ARGS)
+
 .PHONY: stress
 stress: ## search for races with overload and random seeds; judges only safety (ARGS=package…)
 	@P=$(P) scripts/test.sh --stress $(ARGS)
