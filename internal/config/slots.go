@@ -9,7 +9,7 @@ import (
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// slotKeys are the shared settings about replication slots.
+// slotKeys are the dynamic configuration's settings for replication slots.
 func slotKeys() []key {
 	return []key{
 		{path: "slots", typ: tFree, doc: "Permanent replication slots, which survive a failover, by name. " +

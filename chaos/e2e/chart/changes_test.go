@@ -81,7 +81,9 @@ func TestAReleaseIsChangedInEveryWay(t *testing.T) {
 			c.sh(c.section("Change the members' passwords"))
 			r.logsIn()
 		})
-		c.sh(strings.Replace(c.section("Change the application's password"), "sleep 120", "sleep 5", 1))
+		const mounted = `until [ "$(kubectl exec shop-0 -- cat /etc/regent-secrets/application/password | base64)" = \
+			"$(kubectl get secret shop-app -o jsonpath={.data.password})" ]; do sleep 0.2; done`
+		c.sh(strings.Replace(c.section("Change the application's password"), "sleep 120", mounted, 1))
 	})
 	changed := c.sh(passwords)
 	r.step("a rollback goes back before that", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "2") })

@@ -346,8 +346,8 @@ This copy becomes the whole store. That is right only if the other voters are lo
 * If a majority of the old voters still runs, or comes back together with its old raft directories while this node can't
   be reached, there are two stores, and each elects a primary: two primaries, whose histories part. Stop the others and
   move their raft directories away first.
-* What the others decided after this copy's last entry is forgotten: who leads, the shared settings, and in synchronous
-  mode which standby has everything. A standby that was synchronous by the old list may be promoted without
+* What the others decided after this copy's last entry is forgotten: who leads, the dynamic configuration, and in
+  synchronous mode which standby has everything. A standby that was synchronous by the old list may be promoted without
   transactions that were acknowledged since. PostgreSQL's own data is not touched.
 * Entries at the end of this copy that were never decided count as decided from now on.
 `

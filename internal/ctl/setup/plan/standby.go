@@ -68,8 +68,8 @@ func resolve(dir, path string) string {
 	return absolute
 }
 
-// copyInto gives a new plan all options and shared settings of the first cluster, except for its hosts, its DCS and the
-// authority's key.
+// copyInto gives a new plan all options and the dynamic configuration of the first cluster, except for its hosts, its DCS
+// and the authority's key.
 func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 	name, id := c.Name, c.ID
 	*c, *s = f.cluster, spec.Secrets{}
