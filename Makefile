@@ -61,6 +61,10 @@ build: $(COMMANDS:%=$(BIN)/%) ## static, stripped binaries into bin/
 packages: ## a deb and an rpm into dist/ (GOARCH=arm64: for that architecture)
 	@scripts/packages.sh '$(VERSION)' dist
 
+.PHONY: release
+release: ## debs, rpms and archives for amd64 and arm64, the Helm chart and their checksums, into dist/release/
+	@scripts/release.sh '$(VERSION)' dist/release
+
 # The go command knows what is stale, so every binary is asked for each time.
 $(BIN)/%: FORCE
 	@mkdir -p $(BIN)
@@ -123,6 +127,11 @@ staticcheck: ## staticcheck, at the version pinned in internal/tools/go.mod
 actionlint:
 	@scripts/build-foreign.sh internal/tools/actionlint -mod=readonly -o '$(abspath $(BIN))/tools/' tool
 	@$(BIN)/tools/actionlint -shellcheck= -pyflakes= .github/workflows/*.yml
+
+.PHONY: govulncheck
+govulncheck: ## known vulnerabilities that the programs can reach; it asks Go's database (ARGS=-db=URL: another)
+	@scripts/build-foreign.sh internal/tools/govulncheck -mod=readonly -o '$(abspath $(BIN))/tools/' tool
+	@CGO_ENABLED=0 $(BIN)/tools/govulncheck $(ARGS) ./cmd/...
 
 .PHONY: archtest
 archtest: ## the rules of the architecture: who may import what, purity, size, documentation

@@ -10,6 +10,7 @@
 #
 # Any user may run it. Root downloads to /var/cache/regent, because PostgreSQL runs as another user, who can't read
 # root's home. Other users download to $XDG_CACHE_HOME/regent or ~/.cache/regent.
+# shellcheck disable=SC2317 # the sources are called by their names
 set -euo pipefail
 
 readonly oldest=12
@@ -27,7 +28,7 @@ is_it() {
 	for program in initdb postgres pg_ctl psql pg_basebackup pg_rewind pg_controldata pg_waldump; do
 		[[ -x "$1/$program" ]] || return 1
 	done
-	[[ "$("$1/postgres" --version 2>/dev/null)" =~ ^postgres\ \(PostgreSQL\)\ $version[^0-9] ]]
+	[[ "$("$1/postgres" --version 2>/dev/null)" =~ ^postgres\ \(PostgreSQL\)\ ${version}[^0-9] ]]
 }
 
 in_path() { dirname "$(readlink -f "$(command -v initdb)")" 2>/dev/null; }

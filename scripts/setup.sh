@@ -156,6 +156,8 @@ has_cpio() { command -v rpm2cpio >/dev/null && command -v cpio >/dev/null; }
 # has_address_tools tests for ip and arping, with which docs/examples/vip.sh moves a virtual IP.
 has_address_tools() { command -v ip >/dev/null && command -v arping >/dev/null; }
 
+has_iptables() { [[ -x /usr/sbin/iptables ]]; }
+
 has_tmux() { command -v tmux >/dev/null; }
 
 has_shells() { command -v zsh >/dev/null && command -v fish >/dev/null && [[ -e /usr/share/bash-completion/bash_completion ]]; }
@@ -180,6 +182,7 @@ readonly beyond_the_gate=(
 	'has_barman|barman barman-cli|Barman, which streams WAL and makes backups'
 	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
+	'has_iptables|iptables|iptables, which puts a firewall between members'
 	'has_curl|curl|curl, for machines on which the manual is followed'
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
@@ -265,17 +268,17 @@ report() {
 
 # plan says what this run will install, download and build. The times are those of two cores.
 plan() { # plan MAY-INSTALL SCOPE
-	local packages='' seconds=0 list=''
+	local wanted='' seconds=0 list=''
 	step() { list+="  $2"$'\n' seconds=$((seconds + $1)); }
-	name() { packages+=" $1"; }
+	name() { wanted+=" $1"; }
 	if [[ -n $1 ]]; then
-		packages=$(missing | awk -F '\t' '$1 != "-" { printf " %s", $1 }')
+		wanted=$(missing | awk -F '\t' '$1 != "-" { printf " %s", $1 }')
 		if [[ -n $2 ]]; then lacking name; fi
 		if ! has_locale zh_CN || ! has_locale de_DE; then
 			if ! has_locale_source zh_CN; then name locales; fi
 			step 10 'generate the locales zh_CN and de_DE'
 		fi
-		if [[ -n $packages ]]; then step $((20 + 5 * $(wc -w <<<"$packages"))) "install Debian's packages:$packages"; fi
+		if [[ -n $wanted ]]; then step $((20 + 5 * $(wc -w <<<"$wanted"))) "install Debian's packages:$wanted"; fi
 	fi
 	if [[ -n $2 ]]; then
 		local -x FIND_ONLY=yes

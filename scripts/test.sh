@@ -448,7 +448,7 @@ run_section() {
 # announce says what the whole gate costs. CONTRIBUTING.md is the one place that has the figures.
 announce() {
 	local takes
-	takes=$(grep -m 1 '^`make test` takes ' CONTRIBUTING.md)
+	takes=$(grep -m 1 '^.make test. takes ' CONTRIBUTING.md)
 	printf '%s\nIt has %d sections. Their output is in %s; VERBOSE=1 prints it.\n' "$takes" "${#GATE[@]}" "$LOGS"
 }
 

@@ -1,4 +1,4 @@
-# Every night, the stalest parts of `make test-all`. The cache carries their results to the next night.
+# Every night, all of `make test-all`, shared among four runners.
 name: test-all
 
 on:
@@ -11,8 +11,12 @@ permissions:
 
 jobs:
   test-all:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4]
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 300
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
       image: golang:1.26-bookworm
@@ -21,24 +25,14 @@ jobs:
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0 # some tests build an earlier release from the history
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/cache/restore@v4
-        with:
-          path: .git/test-all
-          key: test-all-${{ github.run_id }}-${{ github.run_attempt }}
-          restore-keys: test-all-
-      - run: make test-all ARGS="--stalest 240"
-        timeout-minutes: 345 # leaves time to save results and logs
-      - if: always()
-        uses: actions/cache/save@v4
-        with:
-          path: .git/test-all
-          key: test-all-${{ github.run_id }}-${{ github.run_attempt }}
+      - uses: ./.github/actions/prepare
+      - run: make test-all ARGS="--shard ${{ matrix.shard }}/${{ strategy.job-total }}"
+        timeout-minutes: 285 # leaves time to save logs
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: failed
+          name: failed-${{ matrix.shard }}
           path: |
             bin/failed/
-            bin/test-all/
+            bin/test-all/*.log
           if-no-files-found: ignore

@@ -1,0 +1,22 @@
+# `make govulncheck`. Its result changes without a commit, so it is no part of the gate.
+name: vulnerabilities
+
+on:
+  schedule:
+    - cron: '47 0 * * *'
+  pull_request:
+    paths: [go.mod]
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  govulncheck:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    container: golang:1.26-bookworm
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: make govulncheck
