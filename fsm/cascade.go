@@ -92,6 +92,29 @@ func (s *State) bypassed() string {
 	return "; ignoring replicatefrom: " + why
 }
 
+// standIn returns the upstream that a cascading standby may compare its history with, or nil. A firewall or pg_hba.conf may keep
+// it from the leader for good. Data that may have WAL of its own waits for the leader.
+func (s *State) standIn() *events.Upstream {
+	leader, _ := s.view().Member(s.leader().Name)
+	m, cascades := s.view().Member(s.cascadedFrom())
+	neverPrimary := !s.Postgres.Wrote && !s.pg().Data.WasPrimary()
+	if !cascades || !neverPrimary || s.ReadOnly() || m.Timeline != leader.Timeline {
+		return nil
+	}
+	return s.upstream()
+}
+
+// fromStandIn returns what counts of a comparison. A standby's answer shows that it can be followed, but is no evidence
+// against the data (S45).
+func (s *State) fromStandIn(d *events.Divergence) (_ *events.Divergence, counts bool) {
+	if d == nil || !d.UpstreamRecovering || s.ReadOnly() || d.Verdict == events.VerdictWait {
+		return d, true
+	}
+	follows := *d
+	follows.Gone = false
+	return &follows, d.Verdict == events.VerdictFollow
+}
+
 // With regent.site_cascade a standby outside the leader's site streams from a member of its own site. It publishes its choice
 // as its replicatefrom tag. So slots, switchovers and older members treat it like any other cascade (ADR 0038).
 

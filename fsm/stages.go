@@ -73,7 +73,7 @@ const (
 	rejoinClone   RejoinStage = "clone"  // a new copy
 	rejoinCloned  RejoinStage = "cloned" // it is there, and not started yet
 	rejoinStart   RejoinStage = "start"  // as a standby of the leader
-	// rejoinStartAlone starts a standby without an upstream, because there is no leader.
+	// rejoinStartAlone starts a standby without an upstream, because there is no leader to compare with.
 	rejoinStartAlone RejoinStage = "start-alone"
 )
 

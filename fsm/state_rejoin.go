@@ -173,6 +173,9 @@ func (r *RejoinWork) beginStart(via events.NodeName) {
 // beginStartAlone counts a start as a standby without an upstream.
 func (r *RejoinWork) beginStartAlone() { r.Stage, r.Starts = rejoinStartAlone, r.Starts+1 }
 
+// startCancelled takes back a start that the agent has ended itself.
+func (r *RejoinWork) startCancelled() { r.Stage, r.Starts = rejoinStop, max(r.Starts-1, 0) }
+
 func (r *RejoinWork) started() { r.Stage, r.Starts = "", 0 }
 
 // excuseStart keeps a failed start from being the one that condemns the data.

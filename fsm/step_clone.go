@@ -81,9 +81,6 @@ func cloneFailedStatus(s *State) string {
 	return "failed to bootstrap " + source(s)
 }
 
-// aloneGrace is how long a standby that was started without an upstream may take to answer, once there is a leader.
-const aloneGrace = 3 * time.Second
-
 func startingRules() []rule {
 	return []rule{
 		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), reinitRule(),
@@ -98,26 +95,7 @@ func startingRules() []rule {
 			do:     func(e *effects) { e.Rejoin.started() },
 			status: secondaryStatus,
 		},
-		{
-			// A standby that needs WAL to become consistent never answers without an upstream, and it can't be pointed at one
-			// while it doesn't answer.
-			id: "leader-appeared", when: func(s *State) (bool, string) {
-				switch {
-				case s.Rejoin.Stage != rejoinStartAlone || !s.otherLeads():
-					return false, "PostgreSQL was not started without an upstream, or there is no leader"
-				case !s.pg().Running || s.pg().Ready || s.phaseAge() < aloneGrace:
-					return false, "PostgreSQL was started without an upstream, and may still come up"
-				default:
-					return true, "PostgreSQL was started without an upstream and does not answer, and " + string(s.leader().Name) + " leads"
-				}
-			},
-			do: func(e *effects) {
-				e.Rejoin.enter(rejoinStop)
-				e.Rejoin.explain("it was started without an upstream")
-				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
-			},
-			status: says("starting as a secondary"),
-		},
+		leaderAppearedRule(),
 		wrongUpstreamRule(),
 		{
 			id: "coming-up", when: func(s *State) (bool, string) {

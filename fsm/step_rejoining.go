@@ -127,31 +127,7 @@ func rejoiningRules() []rule {
 		id: "restore", trigger: CloneNeeded, only: empty, when: (*State).restorable,
 		do:     func(e *effects) { e.beginRestore() },
 		status: cloneStatus,
-	}, {
-		id: "start-alone", trigger: StandbyStartNeeded,
-		when: func(s *State) (bool, string) {
-			switch {
-			case empty(s):
-				return false, "there is no data to start"
-			case s.pg().Running:
-				return false, "PostgreSQL runs"
-			case s.otherLeads() && !s.Settings.Tags.NoStream:
-				return false, string(s.leader().Name) + " leads"
-			case s.pg().Data.Content == events.DataBroken:
-				return false, "the data directory can't be used: " + s.pg().Data.Problem
-			case s.Store.DownSince != 0:
-				return true, "the DCS does not answer; starting as a standby, so that reads are possible"
-			default:
-				return true, "there is no leader to follow"
-			}
-		},
-		do: func(e *effects) {
-			e.Rejoin.beginStartAlone()
-			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary()
-			e.operate(StartStandby{})
-		},
-		status: says("starting as a secondary"),
-	}, {
+	}, startAloneRule(), {
 		id: "still-starting", when: func(s *State) (bool, string) {
 			if s.Rejoin.Reinit {
 				return false, "an operator asked for a reinitialization"
@@ -339,8 +315,8 @@ func (s *State) awaitsCheckpoint() bool {
 	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
 }
 
-// compareHistory starts a comparison. It is always with the leader, since a cascading upstream may itself still be
-// rejoining.
+// compareHistory starts a comparison. It is with the leader, since a cascading upstream may itself still be rejoining.
+// While that fails, every other attempt goes to the member that can answer in its place.
 func (e *effects) compareHistory() {
 	up := e.primary()
 	if up == nil {
@@ -349,6 +325,9 @@ func (e *effects) compareHistory() {
 	m, _ := e.view().Member(e.leader().Name)
 	e.Rejoin.beginComparison(e.leader().Name, e.Store.LeaderSince, m.Timeline)
 	up.Recovering = e.ReadOnly()
+	if other := e.standIn(); other != nil && e.Rejoin.Unanswered%2 == 1 {
+		up, other.Recovering = other, true
+	}
 	e.operate(Judge{Upstream: *up})
 }
 
@@ -364,9 +343,9 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 	}
 	switch ev.Action {
 	case Judge{}.Kind():
-		if done {
+		if d, counts := e.fromStandIn(ev.Result.Divergence); done && counts {
 			e.Rejoin.comparisonAnswered()
-			e.Rejoin.setVerdict(e.Now, e.adjustVerdict(ev.Result.Divergence))
+			e.Rejoin.setVerdict(e.Now, e.adjustVerdict(d))
 			switch e.verdict() {
 			case events.VerdictWait:
 				if !e.awaitsCheckpoint() {
@@ -454,7 +433,7 @@ func (s *State) unanswered() string {
 func rejoinStatus(s *State) string {
 	onlyCompares := s.Op == nil || s.doing(Judge{})
 	switch {
-	case s.Rejoin.Unanswered > 0 && s.sameLeadership() && onlyCompares:
+	case s.comparisonsFail() && onlyCompares:
 		return s.unanswered()
 	case s.doing(Rewind{}):
 		return rewindStatus(s)

@@ -33,7 +33,7 @@ func Table() []Edge {
 		{ReviveNeeded, []Phase{Joining}, Reviving,
 			"The leader lock is still this member's, and its PostgreSQL, a primary, is down."},
 		{StandbyStartNeeded, []Phase{Joining, Rejoining}, Starting,
-			"No other member leads. Before any race PostgreSQL is started as a standby, which is always safe."},
+			"No other member leads, or the leader's PostgreSQL does not answer. PostgreSQL is started as a standby without an upstream."},
 
 		// A new cluster, a new copy.
 		{Bootstrapped, []Phase{Bootstrapping}, Leading,

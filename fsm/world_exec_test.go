@@ -119,7 +119,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		p.point(a.Upstream)
 		p.start(true)
 	case StartPrimary:
-		if p.running || !p.data || past(a.Fence) || a.Data != "" && a.Data != p.id {
+		if p.running || !p.data || p.noStart || past(a.Fence) || a.Data != "" && a.Data != p.id {
 			return refused()
 		}
 		if p.lsn < a.Reach {

@@ -1,0 +1,88 @@
+package fsm
+
+import (
+	"time"
+
+	"github.com/pgregent/regent/events"
+)
+
+// A stopped member compares its history with the leader's before it starts (S23). If it can't, it starts without an upstream.
+// That lets it serve reads, and take over: a leader whose PostgreSQL is broken keeps the lock until a standby runs.
+
+const (
+	// leaderGrace is how long a stopped member waits for the leader's PostgreSQL. It outlasts an ordinary promotion, because a
+	// former primary would have to be stopped again for its rewind.
+	leaderGrace = 10 * time.Second
+	// aloneGrace is how long a standby that was started without an upstream may take to answer, once there is a leader.
+	aloneGrace = 3 * time.Second
+)
+
+func startAloneRule() rule {
+	return rule{
+		id: "start-alone", trigger: StandbyStartNeeded,
+		when: func(s *State) (bool, string) {
+			switch {
+			case empty(s):
+				return false, "there is no data to start"
+			case s.pg().Running:
+				return false, "PostgreSQL runs"
+			case s.otherLeads() && !s.waitsInVain():
+				return false, string(s.leader().Name) + " leads"
+			case s.pg().Data.Content == events.DataBroken:
+				return false, "the data directory can't be used: " + s.pg().Data.Problem
+			case s.Store.DownSince != 0:
+				return true, "the DCS does not answer; starting as a standby, so that reads are possible"
+			case s.otherLeads():
+				return true, "the timeline history can't be compared with that of " + string(s.leader().Name) + "; starting without an upstream"
+			default:
+				return true, "there is no leader to follow"
+			}
+		},
+		do: func(e *effects) {
+			e.Rejoin.beginStartAlone()
+			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary()
+			e.operate(StartStandby{})
+		},
+		status: says("starting as a secondary"),
+	}
+}
+
+// waitsInVain reports whether this member should stop waiting for a comparison with the leader. One that is tagged nostream
+// needs no upstream, so it makes a single attempt.
+func (s *State) waitsInVain() bool {
+	waited := s.Now.Sub(max(s.Since, s.Store.LeaderSince)) >= leaderGrace
+	justFailed := s.comparisonsFail() && s.Now < s.Rejoin.JudgeAfter // so that starts which fail can't keep it from the next one
+	return (waited || s.Settings.Tags.NoStream) && (justFailed || !s.leaderRuns())
+}
+
+// leaderRuns reports whether the leader's member key shows a server that this member can compare with.
+func (s *State) leaderRuns() bool {
+	m, _ := s.view().Member(s.leader().Name)
+	return s.primary() != nil && s.serves(m) && m.State == "running"
+}
+
+// comparisonsFail reports whether the last comparison with the current leader has failed.
+func (s *State) comparisonsFail() bool { return s.Rejoin.Unanswered > 0 && s.sameLeadership() }
+
+// leaderAppearedRule stops a standby that was started without an upstream. One that needs WAL to become consistent never answers,
+// and it can't be pointed at an upstream while it doesn't answer.
+func leaderAppearedRule() rule {
+	return rule{
+		id: "leader-appeared", when: func(s *State) (bool, string) {
+			switch {
+			case s.Rejoin.Stage != rejoinStartAlone || !s.leaderRuns() || s.Settings.Tags.NoStream:
+				return false, "PostgreSQL was not started without an upstream, or there is no leader"
+			case !s.pg().Running || s.pg().Ready || s.phaseAge() < aloneGrace, s.comparisonsFail() && !s.pg().AwaitsWAL:
+				return false, "PostgreSQL was started without an upstream, and may still come up"
+			default:
+				return true, "PostgreSQL was started without an upstream and does not answer, and " + string(s.leader().Name) + " leads"
+			}
+		},
+		do: func(e *effects) {
+			e.Rejoin.startCancelled()
+			e.Rejoin.explain("it was started without an upstream")
+			e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+		},
+		status: says("starting as a secondary"),
+	}
+}
