@@ -218,7 +218,7 @@ func crashedBeside(t *testing.T) (primary, crashed *node) {
 	return b, c
 }
 
-func TestInterruptedRecoveryOfAStandbyIsNeverStartedAndCanBeRewound(t *testing.T) {
+func TestInterruptedRecoveryOfAStandbyFollowsOnlyAfterARewind(t *testing.T) {
 	t.Parallel()
 	b, c := crashedBeside(t)
 	began := filepath.Join(c.config().RunDir, "recovery-began")
@@ -230,9 +230,10 @@ func TestInterruptedRecoveryOfAStandbyIsNeverStartedAndCanBeRewound(t *testing.T
 	c.wantClass("start", c.Start(c.ctx(), StartOptions{Grant: longGrant()}), ErrRefused)
 	up := b.upstream()
 	c.wantClass("start", c.Start(c.ctx(), StartOptions{Standby: true, Upstream: &up}), ErrRefused)
-	if st := c.observe(); st.Data.Content != events.DataBroken {
-		t.Errorf("observed as %+v", st.Data)
-	}
+	c.must("start without an upstream", c.Start(c.ctx(), StartOptions{Standby: true}))
+	c.wantClass("follow", c.Follow(c.ctx(), &up), ErrRefused)
+	c.wantVerdict(b, events.VerdictRewind)
+	c.stop()
 	c.must("rewind", c.Rewind(c.ctx(), b.upstream()))
 	c.rejoin(b)
 }

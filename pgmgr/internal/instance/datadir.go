@@ -27,7 +27,7 @@ func (in *Instance) ObserveData(ctx context.Context) events.DataDir {
 	case empty, isNewVolume(cfg.DataDir):
 		return events.DataDir{Content: events.DataEmpty}
 	}
-	if k, ok := in.Marked(); ok {
+	if k, ok := in.Marked(); ok && !k.MayLead() {
 		d.Problem = k.Describe()
 		if k.Disposable() {
 			d.Content = events.DataEmpty

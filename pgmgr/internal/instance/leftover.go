@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -112,12 +113,25 @@ func (k Marker) originAfterChange(dir string, now Fingerprint) origin {
 		return originOther
 	case now.Control == "":
 		return originUnknown
+	case k.Timeline != 0 && timelineOf(dir) > k.Timeline: // it was promoted
+		return originOther
 	case k.Left == nil, now.Control == then.Control:
 		return originOperation
 	case now.Sum == then.Sum: // a copy of this data, from before the operation or from after it
 		return originUnknown
 	}
 	return originOther
+}
+
+// timelineOf returns the newest timeline in the control file, or 0 if that can't be read.
+func timelineOf(dir string) events.Timeline {
+	f, err := pgdata.ReadControlFile(filepath.Join(dir, spec.LiveControl), spec.Config{DataDir: dir}.DataVersion())
+	if err != nil {
+		return 0
+	}
+	_, checkpointed := f.Checkpoint()
+	_, recovered := f.MinRecovery()
+	return max(checkpointed, recovered)
 }
 
 // lacksItsLabel reports whether dir may be a copy of a running server that has no backup_label.

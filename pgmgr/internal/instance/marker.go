@@ -19,8 +19,8 @@ import (
 
 // Marker records that an operation is working on the data directory, or was when it was interrupted. It is a file in
 // the run directory, because base backup and rewind copy or delete what is in the data directory. Without a marker, the
-// data directory holds what PostgreSQL left there. With a marker, it is never started. The stored format calls the
-// operation a verb.
+// data directory holds what PostgreSQL left there. With a marker, it is not started, unless that says Whole or MayLead.
+// The stored format calls the operation a verb.
 type Marker struct {
 	Verb    string    `json:"verb"`
 	DataDir string    `json:"data_dir"`
@@ -42,6 +42,8 @@ type Marker struct {
 	Before  *Marker `json:"before,omitempty"`
 	// Source is the server that pg_rewind copies from.
 	Source *events.Upstream `json:"source,omitempty"`
+	// Timeline is the one on which a standby has ended its recovery, for VerbRecover. Older releases don't record it.
+	Timeline events.Timeline `json:"timeline,omitempty"`
 	// Boot identifies the host's boot. After another one, writes that were not synced may be lost.
 	Boot string `json:"boot,omitempty"`
 
@@ -59,7 +61,7 @@ const (
 	VerbRewind    = "rewind"
 	verbRemove    = "remove"
 	// VerbRecover means that a standby was recovered in single-user mode, for a rewind that has not happened yet. It has
-	// ended recovery without a new timeline, so it may be rewound or replaced, but never started.
+	// ended recovery without a new timeline, so it may be rewound, replaced or promoted, but never get more WAL.
 	VerbRecover = "recovery"
 	// VerbMethod means that a custom method creates the cluster. What a failed one leaves is renamed, not deleted.
 	VerbMethod = "custom bootstrap"
@@ -70,6 +72,10 @@ const (
 // Disposable reports whether the directory holds only the worthless leftovers of the operation, and may be wiped
 // without asking.
 func (k Marker) Disposable() bool { return k.remakes() && !k.Foreign }
+
+// MayLead reports whether the data is whole, and only unfit to follow. It may be all that is left of the cluster, so it can be
+// started without any source of WAL. Its promotion ends the marker.
+func (k Marker) MayLead() bool { return k.Verb == VerbRecover && k.Timeline != 0 && !k.Foreign }
 
 // remakes reports whether the operation, if it is interrupted, leaves nothing worth keeping.
 func (k Marker) remakes() bool {
@@ -86,6 +92,8 @@ func (k Marker) Describe() string {
 	case k.Foreign:
 		return "found with files that an interrupted " + k.Verb + " may not have left (if they are a complete cluster, delete " + k.path +
 			"; otherwise run `regent reinit`)"
+	case k.MayLead():
+		return "recovered in single-user mode, and must be rewound before it can follow"
 	case k.Disposable():
 		return "left incomplete by an interrupted " + k.Verb + "; it will be re-created"
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/internal/base/formerprimary"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -25,8 +26,8 @@ import (
 // RecoverAlone runs crash recovery in single-user mode, without network and archiving, and leaves the directory cleanly
 // shut down on its newest timeline. It keeps all WAL, because pg_rewind needs it back to the fork. It leaves standby.signal (S65).
 //
-// For a standby's directory this ends recovery without a new timeline. The directory can then only be rewound or
-// replaced, and Start refuses it.
+// For a standby's directory this ends recovery without a new timeline. The directory can then be rewound, replaced or
+// promoted, but it can't follow.
 func (m *Manager) RecoverAlone(ctx context.Context) error {
 	const op = "recover in single-user mode"
 	if err := m.MustBeDown(ctx, op); err != nil {
@@ -42,11 +43,30 @@ func (m *Manager) RecoverAlone(ctx context.Context) error {
 	if c.State == pgdata.StateShutDown {
 		return nil
 	}
+	if err := m.mustBecomeConsistent(ctx, c); err != nil {
+		return fail.Refused(op, err)
+	}
 	out, err := m.singleUser(ctx, "template1", nil, instance.Tool{Stdin: strings.NewReader("")})
 	if err != nil {
 		return fail.OrClassed(fail.ErrRefused, op, blameData(err, out, cannotRecover))
 	}
 	return nil
+}
+
+// mustBecomeConsistent fails if a rewind or a copy has left pages that are newer than the end of the local WAL. Crash recovery
+// doesn't check that. The next pg_rewind would find no record of those changes, and keep them.
+func (m *Manager) mustBecomeConsistent(ctx context.Context, c pgdata.Control) error {
+	if c.BackupStartLSN == 0 && !instance.HasRewindLabel(m.Config().DataPath(spec.BackupLabel)) {
+		return nil
+	}
+	end := m.WALEnd(ctx, c, 0)
+	switch {
+	case end+events.LSN(pgdata.WALLongHeader) >= c.MinRecoveryLSN: // pg_rewind may record the position after a page's header
+		return nil
+	case end == 0:
+		return errors.New("the end of the WAL was not found")
+	}
+	return unusable{fmt.Errorf("the data is consistent only at %s, and its WAL ends at %s", c.MinRecoveryLSN, end)}
 }
 
 // singleUser runs postgres --single on the stopped server, with t's streams and further settings. It archives and removes no
@@ -69,7 +89,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 		return "", fail.Unavailable(op, err)
 	}
 	if c.WasStandby() || m.IsStandbyDir() {
-		if err := m.Mark(instance.VerbRecover); err != nil {
+		if err := m.MarkAs(instance.Marker{Verb: instance.VerbRecover, Timeline: c.Timeline()}); err != nil {
 			return "", err
 		}
 	}

@@ -38,6 +38,9 @@ func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 // follow is Follow with a custom function that waits until the given primary_conninfo has taken effect.
 func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
 	const op = "follow"
+	if k, _ := m.Marked(); k.MayLead() && upstream != nil {
+		return fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
+	}
 	ks, err := m.ServerStatus(ctx)
 	if err != nil {
 		return fail.FromKeeper(op, err)

@@ -94,6 +94,9 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 	if ks.Alive {
 		return m.startRunning(ctx, ks, o)
 	}
+	if k, _ := m.Marked(); k.MayLead() { // the archive may have other WAL under the names of the local files
+		return m.launch(ctx, o, k.Timeline, "--restore_command=")
+	}
 	if m.mustShunArchive(ctx, o) {
 		m.Log.Warn("this data has diverged from the remote's, and starts without restore_command")
 		return m.launch(ctx, o, m.KnownControl().Timeline(), "--restore_command=")
@@ -193,7 +196,8 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	}
 	m.DropEndedMarker()
 	k, marked := m.Marked()
-	if marked && (o.Standby || !k.Whole) {
+	firstStart, detached := k.Whole && !o.Standby, o.Standby && o.Upstream == nil
+	if marked && !firstStart && !(k.MayLead() && detached) {
 		return none, fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
 	}
 	if err := m.CheckDataVersion(ctx); err != nil {
@@ -240,7 +244,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 			string(raised.Document()))
 	}
 	m.SetRaised(raised)
-	if marked {
+	if firstStart {
 		if err := m.Unmark(); err != nil { // from here on clients may write
 			return none, err
 		}
