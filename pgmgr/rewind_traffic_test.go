@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -76,6 +77,10 @@ func TestASourceThatCannotDeliverItsFilesCostsNoData(t *testing.T) {
 	unreadable := b.config().DataPath("base/notes")
 	b.must("leave a file", os.WriteFile(unreadable, []byte("x"), 0))
 	a.wantObstacle("an unreadable file", b)
+	if b.config().DataVersion() >= 15 {
+		b.must("empty it", errors.Join(os.Remove(unreadable), os.WriteFile(unreadable, nil, 0)))
+		a.wantObstacle("an empty one", b)
+	}
 	b.must("move it where pg_rewind copies nothing", os.Rename(unreadable, b.config().DataPath("pg_stat_tmp/notes")))
 	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
 	a.rejoin(b)

@@ -74,14 +74,15 @@ func (end endWhenPlanned) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// openEveryFile reads no byte. It uses the functions that pg_rewind first calls when it has begun to write.
-const openEveryFile = `WITH RECURSIVE tree(path, isdir, size) AS (
-	SELECT '.', true, 0::int8
+// openEveryFile reads no byte. It uses the functions that pg_rewind first calls when it has begun to write. Since
+// PostgreSQL 15, that opens empty files too.
+const openEveryFile = `WITH RECURSIVE tree(path, isdir) AS (
+	SELECT '.', true
 	UNION ALL
-	SELECT d.path || '/' || name, s.isdir, s.size
+	SELECT d.path || '/' || name, s.isdir
 	FROM (SELECT path FROM tree WHERE isdir OFFSET 0) d, pg_ls_dir(d.path, true, false) name, pg_stat_file(d.path || '/' || name, true) s
 ) SELECT count(pg_read_binary_file(path, 0, 0, true)), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END
-FROM tree WHERE NOT isdir AND size > 0`
+FROM tree WHERE NOT isdir`
 
 // probeFiles fails unless pg_rewind's role can fetch every file of the upstream. pg_rewind may not need them all.
 func (m *Manager) probeFiles(ctx context.Context, upstream events.Upstream) error {
