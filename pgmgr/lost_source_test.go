@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
@@ -13,6 +14,7 @@ import (
 // In these tests the source of a rewind is lost before the rewound member has streamed from it.
 
 func TestAStandbyThatWasRecoveredForARewindCanBePromoted(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	b, c := crashedBeside(t)
 	c.must("recover", c.RecoverAlone(c.ctx()))
@@ -38,6 +40,7 @@ func TestAStandbyThatWasRecoveredForARewindCanBePromoted(t *testing.T) {
 
 // pg_rewind copies the WAL before the pages, so those may have changes of which the rewound data has no record.
 func TestRewoundDataThatIsNotConsistentYetIsNotRewoundAgain(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	for _, whole := range []bool{true, false} {
 		a := newNode(t, "a").startPrimary()
