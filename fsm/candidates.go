@@ -19,8 +19,18 @@ func (s *State) situation() succession.Situation {
 		Request: s.request(), Sync: s.syncActive(), SyncData: s.syncKey().Data, StandbyCluster: s.standby(),
 		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(), Restarted: s.restartsPrimary(),
 		Misconfigured: s.Configuration.Willing, RanAsPrimary: s.Postgres.Wrote, WonUnder: s.Store.Final,
-		Doubted: s.Store.View.Status.Final != nil && s.behind(),
+		Doubted: s.Store.View.Status.Final != nil && s.behind(), PatroniLed: s.patroniLed(),
 	}
+}
+
+// patroniLed reports whether the last leader ran Patroni. Each Regent that leads begins a term. So none has led since if the
+// store has the term that this member remembers, and none ever has if it has no term.
+func (s *State) patroniLed() bool {
+	m, term := &s.Memory, s.view().Term.Number
+	if i := slices.IndexFunc(m.Members, func(x events.Member) bool { return x.Name == m.Leader }); i >= 0 {
+		return m.Members[i].Regent == "" && term == m.Term
+	}
+	return m.Leader == "" && term == 0
 }
 
 // candidate gathers what the table of all ways to leadership reads. That is many facts, so call it only when this member

@@ -243,17 +243,30 @@ func TestWhenFailsafeModeKeepsAMemberFromLeading(t *testing.T) {
 			s.Store.View.Failover = events.FailoverRequest{Version: 9, Leader: from, Candidate: "b"}
 		}
 	}
+	// The mode is off, and the key of the last leader, a, is gone.
+	turnedOff := func(version string, remembered, stored uint64) func(*State) {
+		return func(s *State) {
+			outside(s)
+			s.Settings.Failsafe, s.Store.View.Members, s.Store.View.Term.Number = false, nil, stored
+			s.Memory.Leader, s.Memory.Members, s.Memory.Term = "a", []events.Member{{Name: "a", Regent: version}}, remembered
+		}
+	}
 	leasedCases[string]{
-		"for a ttl":                           {func(s *State) { s.Now = leasedAt.Add(leasedTTL - 1) }, unproven},
-		"and no longer":                       {func(s *State) { s.Now = leasedAt.Add(leasedTTL) }, free},
-		"not if only its agent was restarted": {func(s *State) { s.Failsafe.Unproven = false }, free},
-		"also without a failsafe key":         {func(s *State) { s.Store.View.Failsafe = events.Failsafe{} }, unproven},
-		"not if the key names it alone":       {func(s *State) { s.Store.View.Failsafe = failsafeNaming("b") }, free},
-		"but if the key names another alone":  {func(s *State) { s.Store.View.Failsafe = failsafeNaming("a") }, unproven},
-		"later, if the key lacks it":          {outside, unnamed},
-		"the same beside a Patroni":           {func(s *State) { outside(s); s.Store.View.Members[0].Regent = "" }, unnamed},
-		"a switchover does not override that": {asked("a"), unnamed},
-		"an operator's failover does":         {asked(""), free},
+		"a Regent may not know that it is off": {turnedOff("test", 5, 5), unnamed},
+		"a Patroni has left the key behind":    {turnedOff("", 5, 5), free},
+		"but a Regent may have led since":      {turnedOff("", 5, 6), unnamed},
+		"none ever has":                        {func(s *State) { turnedOff("", 0, 0)(s); s.Memory = Memory{} }, free},
+		"one has, unknown to this member":      {func(s *State) { turnedOff("", 0, 5)(s); s.Memory = Memory{} }, unnamed},
+		"for a ttl":                            {func(s *State) { s.Now = leasedAt.Add(leasedTTL - 1) }, unproven},
+		"and no longer":                        {func(s *State) { s.Now = leasedAt.Add(leasedTTL) }, free},
+		"not if only its agent was restarted":  {func(s *State) { s.Failsafe.Unproven = false }, free},
+		"also without a failsafe key":          {func(s *State) { s.Store.View.Failsafe = events.Failsafe{} }, unproven},
+		"not if the key names it alone":        {func(s *State) { s.Store.View.Failsafe = failsafeNaming("b") }, free},
+		"but if the key names another alone":   {func(s *State) { s.Store.View.Failsafe = failsafeNaming("a") }, unproven},
+		"later, if the key lacks it":           {outside, unnamed},
+		"the same beside a Patroni":            {func(s *State) { outside(s); s.Store.View.Members[0].Regent = "" }, unnamed},
+		"a switchover does not override that":  {asked("a"), unnamed},
+		"an operator's failover does":          {asked(""), free},
 	}.check(t, start, func(e *effects) string { return e.situation().FailsafeBars(e.promises()) })
 }
 

@@ -36,6 +36,8 @@ type Situation struct {
 	Doubted bool
 	// Restarted is set while an operator waits for the start of the last leader's stopped primary in maintenance mode (S11).
 	Restarted bool
+	// PatroniLed is set if the last leader is known to have run Patroni.
+	PatroniLed bool
 }
 
 // row is one line of a table. Its check reports whether the row applies, and if so the reason, for the journal and the operator.
@@ -96,10 +98,10 @@ func (s Situation) TooFarBehind(n events.NodeName, at events.LSN) bool {
 }
 
 // leftOut reports whether the failsafe key keeps the member from leading until a leader adds it. A Patroni that leads leaves the
-// key behind when failsafe mode ends.
+// key behind when failsafe mode ends, so it may be years old.
 func (s Situation) leftOut(n events.NodeName) bool {
 	k := s.View.Failsafe
-	patroni := slices.ContainsFunc(s.View.Members, func(m events.Member) bool { return m.Regent == "" })
+	patroni := s.PatroniLed || slices.ContainsFunc(s.View.Members, func(m events.Member) bool { return m.Regent == "" })
 	binds := len(k.Members) > 0 && (s.Settings.Failsafe || !patroni)
 	return binds && !k.Has(n)
 }
