@@ -130,17 +130,16 @@ func TestHowLongAMemberThatDoesNotAnswerIsWaitedFor(t *testing.T) {
 	forgotten := func(s *State) { s.Store.View.Initialize = events.Initialize{} }
 	registered := func(s *State) { s.Store.View.Members = append(s.Store.View.Members, trioMember("a", "replica")) }
 	trioCases[time.Duration]{
-		"it was a member":                       {trioAsIs, trioTTL},
-		"it had left before":                    {func(s *State) { s.Memory.Members = s.Memory.Members[1:] }, trioNoWait},
-		"it has registered since":               {func(s *State) { s.Memory.Members = s.Memory.Members[1:]; registered(s) }, trioStartTime},
-		"its agent lives, and answered before":  {func(s *State) { registered(s); s.Race.Awaited = []events.NodeName{"a"} }, trioStartTime},
-		"it has the last leader's final WAL":    {final("a"), trioStartTime},
-		"another member has that":               {final("c"), trioTTL},
-		"the store has forgotten the cluster":   {forgotten, trioStartTime},
-		"the same, and it had left before":      {func(s *State) { forgotten(s); s.Memory.Members = s.Memory.Members[1:] }, trioNoWait},
-		"it is tagged nofailover":               {tagged(events.Tags{NoFailover: true, FailoverPriority: 1}), trioNoWait},
-		"its failover_priority is negative":     {tagged(events.Tags{FailoverPriority: -1}), trioNoWait},
-		"that is 0, beside 'nofailover: false'": {tagged(events.Tags{FailoverPriority: 0}), trioTTL},
+		"it was a member":                        {trioAsIs, trioTTL},
+		"it had left before":                     {func(s *State) { s.Memory.Members = s.Memory.Members[1:] }, trioNoWait},
+		"it has registered since":                {func(s *State) { s.Memory.Members = s.Memory.Members[1:]; registered(s) }, trioStartTime},
+		"its agent lives, and answered before":   {func(s *State) { registered(s); s.Race.Awaited = []events.NodeName{"a"} }, trioStartTime},
+		"it has the last leader's final WAL":     {final("a"), trioStartTime},
+		"another member has that":                {final("c"), trioTTL},
+		"the store has forgotten the cluster":    {forgotten, trioStartTime},
+		"the same, and it had left before":       {func(s *State) { forgotten(s); s.Memory.Members = s.Memory.Members[1:] }, trioNoWait},
+		"it is tagged nofailover":                {tagged(events.Tags{NoFailover: true, FailoverPriority: 1}), trioNoWait},
+		"'nofailover: false' beats its priority": {tagged(events.Tags{FailoverPriority: -1}), trioTTL},
 	}.check(t, trioWith(trioRacing, trioRestarted, trioAnswer(events.Peer{Name: "a"})), trioTimeout)
 }
 

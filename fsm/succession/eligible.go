@@ -79,10 +79,6 @@ var bars = []waitRow[bar]{
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.Postgres.Hidden) }}},
 	{"watchdog", "S54", remedy("Fix the watchdog of SELF."),
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.lacksWatchdog()) }}},
-	{"negative priority", "S53", remedy("Start a member that may lead. Or raise it in the file of SELF, and run `regent reload`."),
-		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-			return c.Settings.Tags.FailoverPriority < 0, "failover_priority is negative"
-		}}},
 	{"maintenance mode", "S11 S56", remedy("End maintenance mode: `regent resume`."),
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
 			return c.Settings.Pause && c.Request.Candidate != c.Self && !c.Restarted, "maintenance mode is on"

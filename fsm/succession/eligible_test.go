@@ -20,7 +20,6 @@ func barCases() []rowCase[func(*Candidate)] {
 		{"nofailover", func(c *Candidate) { c.Settings.Tags.NoFailover = true }, "tagged nofailover"},
 		{"hidden data", func(c *Candidate) { c.Postgres.Hidden = "mounted over" }, "mounted over"},
 		{"watchdog", func(c *Candidate) { c.Postgres.Watchdog = "why" }, "doesn't work: why"},
-		{"negative priority", func(c *Candidate) { c.Settings.Tags.FailoverPriority = -1 }, "failover_priority"},
 		{"maintenance mode", func(c *Candidate) { c.Settings.Pause = true }, "maintenance mode is on"},
 		{"failed promotion", func(c *Candidate) { c.FailedUntil, c.FailedWhy = now+1, "disk full" }, "promotion failed (disk full)"},
 		{"sync key", func(c *Candidate) { c.synchronous("c") }, "only a or c may lead"},

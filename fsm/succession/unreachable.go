@@ -174,7 +174,7 @@ func (r *Race) registered(n events.NodeName) bool {
 // barredByTags reports whether the tags that the member last published keep it from leading.
 func (r *Race) barredByTags(n events.NodeName) bool {
 	m, _ := r.member(n)
-	return m.Tags.NoFailover || m.Tags.FailoverPriority < 0
+	return m.Tags.NoFailover
 }
 
 // LacksPlannedEnd reports whether the last leader had a planned stop, and this member lacks the end of its WAL. It can
