@@ -257,6 +257,8 @@ type PulseChanged struct {
 	Refused bool `json:"refused,omitempty"`
 	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
 	Leads Revision `json:"leads,omitempty"`
+	// Elects is the version of the sync key, if they say that the leader key is free and that member needs votes to take it.
+	Elects Revision `json:"elects,omitempty"`
 }
 
 // FailsafeAsked says that a primary which can't reach the store asks this member to promise not to lead for a while

@@ -46,7 +46,7 @@ func (s *State) assumeVote() {
 
 func (s *State) reviewVote() {
 	if s.abstains() && s.Store.Read != 0 {
-		s.Vote.Review(s.takeover())
+		s.Vote.Review(s.takeover(), s.Peers())
 	}
 }
 
@@ -57,8 +57,24 @@ func (s *State) voteNeeded() bool {
 		promised := s.Settings.Failsafe && s.Failsafe.Binds(s.Now) // a primary without the store could not end the vote
 		return may || s.voter() && !promised
 	}
-	elects := s.Settings.Sync && s.unlocked() && s.Store.DownSince == 0
-	return elects && s.voter() && !s.primaryMayServe()
+	elects := s.unlocked() && s.Store.DownSince == 0 || s.askedToVote()
+	return s.Settings.Sync && elects && s.voter() && !s.primaryMayServe()
+}
+
+// Elects returns the version of the sync key under which this member needs votes for a free leader lock, or 0. Its heartbeats
+// carry that, because a standby without the store can't see that the lock is free.
+func (s *State) Elects() events.Revision {
+	races := s.Phase == Racing && s.unlocked() && s.Store.DownSince == 0
+	if !races || s.Vote.Stage != takeover.Given || !s.voter() {
+		return 0
+	}
+	return s.Vote.Sync
+}
+
+// askedToVote reports whether this member lacks the store, and another needs votes under the sync key that this one saw last.
+func (s *State) askedToVote() bool {
+	asks := func(h Heard) bool { return h.Last.Elects == s.view().Sync.Version }
+	return s.Store.DownSince != 0 && s.view().Sync.Version != 0 && slices.ContainsFunc(s.Takeover.Heard, asks)
 }
 
 // primaryMayServe reports whether a primary may rightly keep running without the leader key. It needs its standbys then.

@@ -271,6 +271,9 @@ func (p *server) observe() events.PostgresState {
 		return st
 	}
 	st.Data = events.DataDir{Content: events.DataCluster, SystemID: p.system, ID: p.id, Standby: p.signal, CanRewind: true}
+	if p.signal && p.upstream != nil {
+		st.Data.Upstream = p.upstream.Addr()
+	}
 	if p.halfRewound {
 		st.Data.Content = events.DataBroken
 	}

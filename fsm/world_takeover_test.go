@@ -101,7 +101,7 @@ func (n *node) listen() {
 			}
 			ev.Pulse = events.PulseSilent
 		case o.up:
-			ev.Pulse, ev.Misses, ev.Refused = events.PulseBeats, o.s.Misses(), o.s.Refused()
+			ev.Pulse, ev.Misses, ev.Refused, ev.Elects = events.PulseBeats, o.s.Misses(), o.s.Refused(), o.s.Elects()
 		case o.pg.running:
 			ev.Pulse = events.PulseServes
 		}

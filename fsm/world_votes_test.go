@@ -201,3 +201,45 @@ func TestCommitsWaitForAStandbyAllThroughAMove(t *testing.T) {
 		})
 	}
 }
+
+// A new run assumes that it has voted, and a primary without the store can't end that. Its member key has expired by then.
+func TestRestartedVotersFollowAPrimaryThatRunsOnPromises(t *testing.T) {
+	w := bothModes(t, 1, 3, modes{count: 1, quorum: true}, "4s")
+	p := w.primary()
+	w.setOffline(p, true)
+	w.expect("the end of the lease", func() bool { return !w.keys().Leader.Locked() })
+	for _, n := range []*node{w.nodes[(p.index+1)%3], w.nodes[(p.index+2)%3]} {
+		n.kill()
+		n.pg.die(false, false)
+		n.start()
+		w.expect("a stream", func() bool { return n.s.pg().Streaming })
+	}
+	if !p.pg.writable() {
+		w.fail("%s has stopped", p.name)
+	}
+}
+
+func TestAStandbyWithoutTheStoreVotes(t *testing.T) {
+	for _, cutOff := range []string{"ahead", "behind"} {
+		t.Run(cutOff, func(t *testing.T) {
+			w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "4s", 2*time.Second)
+			var winner *node
+			behind := w.laggingQuorum(func(ahead *node) { winner = ahead })
+			if cutOff == "ahead" {
+				behind, winner = winner, behind
+			}
+			w.setOffline(behind, true)
+			w.expect("a successor", winner.pg.writable)
+		})
+	}
+}
+
+// The settings have NoFailover for a priority below 1, unless the file says "nofailover: false".
+func TestAStandbyWithANegativePriorityLeadsIfItMay(t *testing.T) {
+	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
+	standby := w.nodes[1-w.primary().index]
+	standby.set.Tags = events.Tags{FailoverPriority: -1}
+	standby.take(events.ConfigChanged{Settings: standby.set})
+	w.primary().powerOff()
+	w.expect("a successor", standby.pg.writable)
+}

@@ -133,7 +133,8 @@ var endpoints = []endpoint{
 		answers: []answer{{202, "noted"}, {400, "a field is missing"}}},
 	{route: "GET pulse", does: "Heartbeats for other agents, four lines of JSON a second. `name` is this member. " +
 		"`misses` names a leader that it cannot reach, and `refused` says that " +
-		"this leader refuses its connections. `leads` is the version of the leader key, if this member holds it.",
+		"this leader refuses its connections. `leads` is the version of the leader key, if this member holds it. " +
+		"`elects` is the version of the sync key, while this member needs votes to take a free leader key.",
 		answers: []answer{{200, "the stream"}, {503, "too many clients"}}},
 	{route: "POST demote-cluster", does: "Make this a standby cluster.", body: []field{{"…", "object", "the section `standby_cluster`"}},
 		query: []field{{"drop_slots", "string", "`true` drops the logical slots"}, {"ignore_remote", "string", "`true` skips the login check"}},

@@ -73,15 +73,24 @@ func TestWhyAStandbyTakesOverOrWaits(t *testing.T) {
 }
 
 func TestWhatEndsAVote(t *testing.T) {
-	follows := func(s *Situation) { s.Postgres.ConfiguredUpstream = "a:5432" }
+	follows := func(s *Situation) { s.Postgres.Running, s.Postgres.ConfiguredUpstream = true, "a:5432" }
+	stopped := func(upstream string) func(*Situation) {
+		return func(s *Situation) {
+			s.View.Leader, *s.Postgres = events.Leader{}, events.PostgresState{Data: events.DataDir{Upstream: upstream}}
+		}
+	}
 	cases[[2]Stage]{
-		"time does not":                        {func(s *Situation) { s.Now = s.Now.Add(time.Hour) }, [2]Stage{Assumed, Given}},
-		"another version of the key ends both": {func(s *Situation) { s.View.Sync.Version++ }, [2]Stage{}},
-		"an upstream ends only an assumed one": {follows, [2]Stage{"", Given}},
+		"time does not":                         {func(s *Situation) { s.Now = s.Now.Add(time.Hour) }, [2]Stage{Assumed, Given}},
+		"another version of the key ends both":  {func(s *Situation) { s.View.Sync.Version++ }, [2]Stage{}},
+		"an upstream ends only an assumed one":  {follows, [2]Stage{"", Given}},
+		"also without a leader lock":            {func(s *Situation) { follows(s); s.View.Leader = events.Leader{} }, [2]Stage{"", Given}},
+		"also in the files of a stopped server": {stopped("a:5432"), [2]Stage{"", Given}},
+		"not if they name another standby":      {stopped("c:5432"), [2]Stage{Assumed, Given}},
+		"not if they name none":                 {stopped(""), [2]Stage{Assumed, Given}},
 	}.check(t, abandonedStandby, func(s *Situation) [2]Stage {
 		assumed, given := Vote{Stage: Assumed, Sync: 8}, Vote{Stage: Given, Sync: 8}
-		assumed.Review(s)
-		given.Review(s)
+		assumed.Review(s, s.View.Members)
+		given.Review(s, s.View.Members)
 		return [2]Stage{assumed.Stage, given.Stage}
 	})
 }

@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/pgregent/regent/events"
@@ -54,12 +55,20 @@ func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 
 // Review ends a vote that is over, or was never given. It is over if the sync key has another version, or is gone with the mode. One
 // that was only assumed was never given if the standby's files still name the primary. The store must have been read.
-func (v *Vote) Review(s *Situation) {
-	leader, _ := s.View.Member(s.View.Leader.Name)
-	up, known := leader.Upstream()
+//
+// peers include the members that are only remembered: in failsafe mode and in maintenance mode, a primary outlives its keys.
+func (v *Vote) Review(s *Situation, peers []events.Member) {
+	primary, upstream := cmp.Or(s.View.Leader.Name, s.View.Sync.Leader), s.Postgres.ConfiguredUpstream
+	if !s.Postgres.Running && !s.View.Leader.Locked() { // a start without a leader removes the upstream
+		upstream = s.Postgres.Data.Upstream
+	}
+	attached := slices.ContainsFunc(peers, func(m events.Member) bool {
+		up, known := m.Upstream()
+		return m.Name == primary && known && upstream == up.Addr()
+	})
 	off := !s.Settings.Sync && s.View.Sync.Leader == "" // a key that the store has lost gets no new version then
 	// A standby that votes has no upstream in its files (S31).
-	neverGiven := v.Stage == Assumed && known && s.Postgres.ConfiguredUpstream == up.Addr()
+	neverGiven := v.Stage == Assumed && attached
 	if off || v.Sync != s.View.Sync.Version || neverGiven {
 		v.Reset()
 	}

@@ -26,9 +26,9 @@ type peerTarget struct {
 
 // heartbeat is a line of GET /pulse.
 type heartbeat struct {
-	Name, Misses events.NodeName
-	Refused      bool
-	Leads        events.Revision
+	Name, Misses  events.NodeName
+	Refused       bool
+	Leads, Elects events.Revision
 }
 
 // watchHeartbeats monitors the members whose heartbeats the state machine asks for.
@@ -56,7 +56,7 @@ func (a *Agent) heard(ev events.PulseChanged) {
 func listen(ctx context.Context, client *http.Client, far *distances, t peerTarget, tell func(events.PulseChanged)) {
 	say := func(p events.Pulse, said heartbeat) {
 		if ctx.Err() == nil {
-			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Refused: said.Refused, Leads: said.Leads})
+			tell(events.PulseChanged{Member: t.name, Pulse: p, Misses: said.Misses, Refused: said.Refused, Leads: said.Leads, Elects: said.Elects})
 		}
 	}
 	const soon = 5 * time.Millisecond // the processes on a failing host don't all end at the same instant

@@ -32,6 +32,9 @@ func (s *Server) pulse(context.Context, *request) *reply {
 			if leads := state.Holder.Revision; leads != 0 {
 				o.unsigned("leads", uint64(leads))
 			}
+			if elects := state.Elects(); elects != 0 {
+				o.unsigned("elects", uint64(elects))
+			}
 			if _, err := conn.Write(append(o.bytes(), '\n')); err != nil {
 				return
 			}

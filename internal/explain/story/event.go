@@ -320,6 +320,8 @@ func heartbeatSentence(e events.PulseChanged) string {
 		return fmt.Sprintf("%s is unreachable", e.Member)
 	case e.Pulse == events.PulseServes:
 		return fmt.Sprintf("%s's agent sends no heartbeats, and its PostgreSQL answers", e.Member)
+	case e.Elects != 0:
+		return fmt.Sprintf("%s reports that the leader lock is free, and asks for votes", e.Member)
 	case e.Misses != "":
 		return fmt.Sprintf("%s reports that %s is unreachable", e.Member, e.Misses)
 	default:
