@@ -33,6 +33,8 @@ type Peer struct {
 	Detached *Revision `json:"detached,omitempty"`
 	// OwnTimeline is set if it has voted, but may have begun its timeline itself, whatever the number. It gets no votes.
 	OwnTimeline bool `json:"own_timeline,omitempty"`
+	// LeftHistoryAt is where its data forks from the cluster's last timeline, if it was promoted while another member led.
+	LeftHistoryAt LSN `json:"left_history_at,omitempty"`
 	// DataID identifies its data directory.
 	DataID DataID `json:"data_id,omitempty"`
 	// System is the system identifier of its data, if it has reported one.

@@ -128,6 +128,10 @@ func (s *State) race() *succession.Race {
 	}
 }
 
+// LeftHistoryAt returns where the local data forks from the cluster's last timeline, if it was promoted while another member led.
+// The others would take its timeline for the latest.
+func (s *State) LeftHistoryAt() events.LSN { return s.race().LeftHistoryAt() }
+
 // lastCluster returns what a race may use of the memory. If the data has a new system identifier, as after pg_upgrade,
 // the former members can't have more of its WAL. They are asked, but not waited for.
 func (s *State) lastCluster() succession.LastCluster {

@@ -37,7 +37,7 @@ func (n *node) answer(name events.NodeName, askServer bool) events.Peer {
 			return out
 		}
 		out.Timeline, out.Position, out.Detached, out.DataID, out.System = p.branch.number, p.lsn, other.s.Detached(), p.id, p.system
-		out.OwnTimeline = other.s.VotesFromOwnTimeline()
+		out.OwnTimeline, out.LeftHistoryAt = other.s.VotesFromOwnTimeline(), other.s.LeftHistoryAt()
 		switch {
 		case p.muted(), n.w.busy && n.w.pick(3) == 0: // its server was too slow to answer
 			out.Position, out.Timeline, out.AtLeast = 0, 0, true

@@ -11,7 +11,7 @@
 //	rolling.go   To whom does a rolling restart switch over?
 //
 // The longer conditions of the rows are in sync.go (the sync key and votes), unreachable.go (members whose position isn't known),
-// restored.go (replaced data that has all commits),
+// restored.go (replaced data that has all commits), rogue_timeline.go (a standby that was promoted by hand),
 // store_loss.go (a store that has lost its keys) and catchup.go (members that are ahead and don't lead). request.go checks a
 // switchover or failover request, and remote.go the promotion of a standby cluster.
 //

@@ -117,7 +117,7 @@ var bars = []waitRow[bar]{
 		return mine < known, fmt.Sprintf("its timeline %d is behind the cluster's, %d", mine, known)
 	}}},
 	{"older WAL", "S55", racesAsStandby, bar{Refuse, foundPrimariesOnly, func(c *Candidate) (bool, string) {
-		sameTimeline := c.Postgres.Timeline == max(c.View.History.Timeline(), 1)
+		sameTimeline := c.Postgres.Timeline == c.clustersTimeline()
 		lacksWAL := sameTimeline && c.lag(c.Position) > 0
 		return lacksWAL && !c.Armed && !c.Settings.Pause,
 			fmt.Sprintf("the last leader wrote WAL up to %s, and this primary has only %s", c.View.Status.Optime, c.Position)
@@ -223,7 +223,7 @@ func reasonIf(applies bool, why string) string {
 // PromotedByHand returns another member that is in maintenance mode, and a primary on a timeline after the last leader's, or "".
 func (s Situation) PromotedByHand() events.NodeName {
 	for _, m := range s.View.Members {
-		promoted := m.IsPrimary() && m.Timeline > max(s.View.History.Timeline(), 1)
+		promoted := m.IsPrimary() && m.Timeline > s.clustersTimeline()
 		if m.Name != s.Self && m.Pause && promoted {
 			return m.Name
 		}

@@ -153,6 +153,8 @@ var betterPeer = []peerRow{
 	// The peer's lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode
 	// it may lead, but has no further acknowledged commits.
 	{"lagging", "S53", noWait, func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},
+	{"promoted by hand", "S55", noWait, (*Race).passesFork},
+	{"beyond this member's fork", "S55", failoverOr(thatPeer), (*Race).forkedBefore},
 	{"later timeline", "S55", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		return p.Timeline > r.Postgres.Timeline && r.Postgres.Timeline != 0,
 			fmt.Sprintf("%s is on timeline %d, this member on %d", p.Name, p.Timeline, r.Postgres.Timeline)

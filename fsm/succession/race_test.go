@@ -121,6 +121,8 @@ func TestEachRowAboutAPeer(t *testing.T) {
 		{"switchover from this member", []raceChange{func(r *Race, _ *events.Peer) { r.switchover("b", "") }}, "c can take over"},
 		{"waited for long enough", []raceChange{ahead, waited}, ""},
 		{"lagging", []raceChange{laterTimeline, cLags}, ""},
+		{"promoted by hand", []raceChange{cPromotedByHand}, ""},
+		{"beyond this member's fork", []raceChange{promotedByHand}, "c has the cluster's WAL up to"},
 		{"later timeline", []raceChange{laterTimeline}, "c is on timeline 2, this member on 1"},
 		{"ahead", []raceChange{ahead}, "Wal position of c is ahead"},
 	}}} {

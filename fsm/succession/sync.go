@@ -136,7 +136,7 @@ func (r *Race) OnOwnTimeline() bool {
 	h, timeline := r.View.Sync.History, r.Postgres.Timeline
 	mayShareNumber := timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0
 	namesake := h.Timeline != 0 && mayShareNumber && r.Postgres.Received == 0
-	return r.Wrote && (namesake || timeline > max(r.View.History.Timeline(), 1))
+	return r.Wrote && (namesake || timeline > r.clustersTimeline())
 }
 
 // Contains reports whether all of the peer's WAL is a part of this member's.

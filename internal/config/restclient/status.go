@@ -65,6 +65,7 @@ type RegentStatus struct {
 	BlockedBy     string            `json:"replay_blocked_by"`
 	Detached      *events.Revision  `json:"detached"`
 	OwnTimeline   bool              `json:"own_timeline"`
+	LeftHistoryAt events.LSN        `json:"left_history_at"`
 	DataID        events.DataID     `json:"data_id"`
 	Term          uint64            `json:"term"`
 	SyncSeen      events.Revision   `json:"sync_seen"`

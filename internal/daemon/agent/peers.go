@@ -63,6 +63,7 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 	}
 	p.Reachable, p.AtLeast, p.Detached, p.OwnTimeline = true, st.Regent.Replaying, st.Regent.Detached, st.Regent.OwnTimeline
 	p.Position, p.Replayed, p.ReplayBlocked = st.Position(), st.WAL.Replayed, st.Regent.BlockedBy != ""
+	p.LeftHistoryAt = st.Regent.LeftHistoryAt
 	p.Primary = st.Writes() || st.Role == "primary" || st.Role == "master"
 	return p, st
 }

@@ -143,6 +143,9 @@ func (s *Server) describeSelf(c *condition) object {
 		o.unsigned("detached", uint64(*at))
 		o.flag("own_timeline", st.VotesFromOwnTimeline())
 	}
+	if fork := st.LeftHistoryAt(); fork != 0 {
+		o.unsigned("left_history_at", uint64(fork))
+	}
 	describeTrust(&o, st)
 	o.flag("restart_due", st.RestartDue())
 	o.textIfAny("reinit_refused", st.ReinitRefused)
