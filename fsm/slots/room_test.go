@@ -66,3 +66,34 @@ func TestAStandbyKeepsTheWALForAMissingCopyEvenWithoutRoom(t *testing.T) {
 		"the consumer keeps up": {[]change{told("cdc", 9*mb)}, "drop:c fetch:cdc"},
 	}.check(t, standby, crowded, wantsCDC)
 }
+
+func TestOnlyAnIdleMembersPhysicalSlotIsCrowding(t *testing.T) {
+	for name, c := range map[string]struct {
+		change change
+		want   bool
+	}{
+		"as it is":                      {func(*Situation) {}, true},
+		"it was a permanent slot":       {func(s *Situation) { s.Seen[0].Permanent = true }, false},
+		"it has become a permanent one": {func(s *Situation) { s.Settings.Slots = []events.PermanentSlot{{Name: "c"}} }, false},
+		"it is ignored":                 {func(s *Situation) { s.Settings.IgnoreSlots = []events.SlotMatch{{Name: "c"}} }, false},
+		"it is logical":                 {slot("c", func(have *events.SlotState) { have.Type = events.SlotLogical }), false},
+		"it is in use":                  {slot("c", func(have *events.SlotState) { have.Active = true }), false},
+		"another slot is lost":          {lost("other"), true},
+		"another retains no WAL":        {standsAt("other", 0), true},
+	} {
+		s := leader()
+		crowded(s)
+		seen("c", 0)(s)
+		if c.change(s); slices.Contains(s.crowding(), "c") != c.want {
+			t.Errorf("%s: crowding are %v", name, s.crowding())
+		}
+	}
+}
+
+func TestASlotThatMayNotBeDroppedIsNotReportedAsGivenUp(t *testing.T) {
+	s := leader()
+	crowded(s)
+	if paused(s); len(s.Plan().Keep.Crowding) > 0 {
+		t.Errorf("the work is %+v", s.Plan().Keep)
+	}
+}

@@ -84,3 +84,20 @@ func TestALivingPrimarysAgentIsToBeStartedOnlyIfItIsSilent(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceNamesTheMembersThatMayHaveMoreWAL(t *testing.T) {
+	for name, c := range map[string]struct {
+		change raceChange
+		want   bool
+	}{
+		"it has as much":      {func(r *Race, p *events.Peer) { p.Position = r.Position }, false},
+		"it has more":         {func(r *Race, p *events.Peer) { p.Position = r.Position + 1 }, true},
+		"it does not answer":  {func(_ *Race, p *events.Peer) { p.Reachable, p.Position = false, 0 }, true},
+		"it has no data":      {func(_ *Race, p *events.Peer) { p.Reachable, p.NoData = false, true }, false},
+		"it is not of theirs": {func(_ *Race, p *events.Peer) { p.Reachable, p.Name = false, "stranger" }, false},
+	} {
+		if names := maybeAhead(changed(c.change), events.Peer{}); (len(names) > 0) != c.want {
+			t.Errorf("%s: %v", name, names)
+		}
+	}
+}
