@@ -270,3 +270,31 @@ func TestWhenASynchronousStandbyLetsTheLastLeaderGoFirst(t *testing.T) {
 		return defers
 	})
 }
+
+func TestOnlyTheLeaderThatTheSyncKeyRecordsVouchesForItsFinalLSN(t *testing.T) {
+	stopped := func() *effects {
+		e := namedInSync()
+		e.Demote.End, e.Demote.Planned, e.Postgres.Led, e.Postgres.State.Data.ID = 100, true, 1, "data"
+		e.Store.View.Sync.Data = []events.SyncData{{Member: "a", ID: "data"}}
+		return e
+	}
+	leasedCases[bool]{
+		"the key records its data":     {func(*State) {}, true},
+		"the key records other data":   {func(s *State) { s.Postgres.State.Data.ID = "older" }, false},
+		"the key names another leader": {func(s *State) { s.Store.View.Sync.Leader = "b" }, false},
+		"the key is from a backup":     {func(s *State) { s.Store.View.Term.Behind = true }, false},
+	}.check(t, stopped, func(e *effects) bool { return e.final().Vouched })
+}
+
+func TestOnlyAStreamingStandbyBacksOff(t *testing.T) {
+	streaming := func() *effects {
+		e := leasedPrimary()
+		e.Phase, e.Postgres.State.Streaming, e.Settings.RaceBackoff, e.Memory.Free = Following, true, time.Minute, e.Now
+		return e
+	}
+	leasedCases[bool]{
+		"it streams":           {func(*State) {}, true},
+		"its stream has ended": {func(s *State) { s.Postgres.State.Streaming = false }, false},
+		"it races already":     {func(s *State) { s.Phase = Racing }, false},
+	}.check(t, streaming, (*effects).backsOff)
+}

@@ -65,3 +65,22 @@ func TestWhenAStoppedAgentLeavesItsServerRunning(t *testing.T) {
 		"during a promotion":     {func(s *State, _ *events.Peer) { s.Phase = Promoting; raceUnderWay(s, Promote{}) }, false},
 	}.check(t, base, "it leaves it", func(s *State) bool { return s.mayLeave(s.Phase) })
 }
+
+func TestWhichAnswerShowsThatACandidateHasAllWAL(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeline events.Timeline
+		answer   events.Peer
+		want     bool
+	}{
+		"a standby that has it":    {2, events.Peer{Reachable: true, Timeline: 2, Position: 100}, true},
+		"one that lags":            {2, events.Peer{Reachable: true, Timeline: 2, Position: 99}, false},
+		"one on another timeline":  {2, events.Peer{Reachable: true, Timeline: 3, Position: 100}, false},
+		"if any timeline will do":  {0, events.Peer{Reachable: true, Timeline: 3, Position: 100}, true},
+		"one promoted by hand":     {2, events.Peer{Reachable: true, Primary: true, Timeline: 2, Position: 100}, false},
+		"one that has not replied": {2, events.Peer{Timeline: 2, Position: 100}, false},
+	} {
+		if got := (AskPosition{At: 100, Timeline: c.timeline}).Met(c.answer); got != c.want {
+			t.Errorf("%s: %t", name, got)
+		}
+	}
+}
