@@ -106,8 +106,7 @@ func (m *Manager) WriteFiles(
 		}
 		changed = changed || wrote
 	}
-	m.logChanges(string(before), content)
-	m.createDirectories(cfg)
+	m.afterWrite(cfg, string(before), content)
 	if signal {
 		m.warnOfDroppedTarget(cfg)
 		if err := DropRecoverySignal(cfg); err != nil {
@@ -119,6 +118,15 @@ func (m *Manager) WriteFiles(
 		m.Wrote(given)
 	}
 	return changed || wrote, fail.Unavailable(op, err)
+}
+
+// afterWrite does what follows from the new content of postgresql.conf, and may fail.
+func (m *Manager) afterWrite(cfg spec.Config, before, content string) {
+	if !strings.Contains(content, filepath.Base(UsableConf(cfg))) {
+		_ = os.Remove(UsableConf(cfg)) // it seldom exists
+	}
+	m.logChanges(before, content)
+	m.createDirectories(cfg)
 }
 
 // fileText is a file with the content that it is to have.
@@ -173,6 +181,9 @@ func (m *Manager) generateConf(
 	}
 	m.dropLocations(cfg)
 	m.addLocations(cfg, params)
+	if m.usableInclude(ctx, cfg, role == spec.RoleReplica && up == nil) {
+		cfg.CustomConf = filepath.Base(UsableConf(cfg))
+	}
 	return RenderConf(cfg, params, version, role, up) + guard.Include(cfg) + held.lines(), nil
 }
 

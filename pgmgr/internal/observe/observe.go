@@ -89,7 +89,7 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 		st.Why, st.Hung = "the postmaster "+still.Why, true
 		return r
 	}
-	if m.observeRecovery(st) {
+	if m.observeRecovery(ctx, st) {
 		return r
 	}
 	cfg := m.Config()

@@ -36,7 +36,7 @@ type Admission struct {
 // ProbeSession opens a new session. Only ctx limits the wait: a busy server may take long, and still work. The wait
 // ends early if the server shows another sign of work.
 func (m *Manager) ProbeSession(ctx context.Context) Admission {
-	if refusal := session.Closed(m.Config()); refusal != nil {
+	if refusal := session.Closed(ctx, m.Config()); refusal != nil {
 		return Admission{Fault: refusal.Message, Closed: true}
 	}
 	s := session.Local(m.Config(), session.AppMonitor)

@@ -2,6 +2,7 @@ package observe
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -41,11 +43,12 @@ type recoveryWatch struct {
 
 // observeRecovery reports whether the server is starting, or is recovering from the crash of a backend. If so, it fills
 // in st.
-func (m *Manager) observeRecovery(st *events.PostgresState) bool {
+func (m *Manager) observeRecovery(ctx context.Context, st *events.PostgresState) bool {
 	w, dir := &m.recovery, m.Config().DataDir
+	starting := spec.Starting(dir, st.PID) && !session.OpenDespiteStatus(ctx, m.Config())
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !spec.Starting(dir, st.PID) && st.Data.ControlState != pgdata.StateCrashRecovery || st.PID == 0 {
+	if !starting && st.Data.ControlState != pgdata.StateCrashRecovery || st.PID == 0 {
 		w.work, w.progress = nil, nil
 		return false
 	}

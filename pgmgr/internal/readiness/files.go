@@ -129,6 +129,10 @@ func (c *readyCheck) files(ctx context.Context, s *serverFiles) {
 			fmt.Sprintf("%s cannot archive WAL: archive_library names %s, which is not installed", c.cfg.Name, library),
 			fmt.Sprintf("Install the library on %s, or correct archive_library", c.cfg.Name))
 	}
+	if disk.Exists(conffile.UsableConf(c.cfg)) {
+		c.wouldNotStart("included files", "it runs without the invalid lines of "+c.cfg.IncludedConf()+" and of what that includes",
+			"Correct them, and run `regent reload`")
+	}
 	if slices.ContainsFunc(s.Lines, func(l confLine) bool { return l.Error != "" }) {
 		c.badLines(ctx, s)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// A changed password or an expired certificate locks all agents out at once. A failover must still work, so its steps fall
-// back on the monitoring session.
+// A changed password or an expired certificate locks all agents out at once. So do clients that log in as a superuser and use
+// up max_connections. A failover must still work, so its steps fall back on the monitoring session.
 
 // withAnySession is WithLocal with that fallback. f must be brief.
 func (m *Manager) withAnySession(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
@@ -20,7 +20,7 @@ func (m *Manager) withAnySession(ctx context.Context, op string, f func(*pgconn.
 		connected = true
 		return f(conn)
 	})
-	if !connected && fail.WrongLogin(err) {
+	if !connected && fail.RefusesAgent(err) {
 		m.Monitor.Lend(ctx, func(conn *pgconn.PgConn) { err = fail.OrClassed(fail.ErrUnknown, op, f(conn)) })
 	}
 	return err

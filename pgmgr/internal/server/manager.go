@@ -2,6 +2,8 @@
 package server
 
 import (
+	"sync/atomic"
+
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
@@ -22,4 +24,6 @@ type Manager struct {
 	Guard guard.Guard
 
 	followTimeout, loadTimeout, proofTimeout, releaseTimeout routines.Timeout
+	// formerLimits is set if the next start of a primary is to use the control file's values where those are higher.
+	formerLimits atomic.Bool
 }

@@ -26,7 +26,7 @@ const (
 	promotePoll, replayPoll = 2 * time.Millisecond, 20 * time.Millisecond
 	// connectPause is the delay before retrying a server that accepted no connection.
 	connectPause = 10 * time.Millisecond
-	// refusedPause is the same for a wrong login, which the server logs each time.
+	// refusedPause is the same for a refused login, which the server logs each time.
 	refusedPause = 250 * time.Millisecond
 	// firstWake is how long recovery may take before the startup process is woken. The interval then doubles, up to
 	// lastWake.
@@ -126,7 +126,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 			return err
 		})
 		pause := connectPause
-		if !connected && fail.WrongLogin(err) {
+		if !connected && fail.RefusesAgent(err) {
 			if tl = m.seenPromoted(ctx); tl != 0 {
 				return tl, nil
 			}

@@ -146,7 +146,11 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 		return fail.FromKeeper(op, err)
 	}
 	m.Log.Info("started PostgreSQL; its log is in this file, unless logging_collector is on", "file", req.LogFile)
-	if err := m.awaitReady(ctx, op, said); err != nil {
+	err = m.awaitReady(ctx, op, said)
+	// The data may need more than is configured, as prepared transactions do. But the lower value may also be the cure for a start
+	// that fails, so the two are tried in turn.
+	m.formerLimits.Store(!o.Standby && errors.Is(err, fail.ErrUnavailable) && !m.formerLimits.Load())
+	if err != nil {
 		return err
 	}
 	m.EndNotesOfCopy()
@@ -237,7 +241,7 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	}
 	instance.ShareWithGroup(cfg)
 	held := m.Conf.HoldWorkers(ctx, params, control, o.Standby)
-	args, raised := cfg.CommandLine(params, control, o.Standby)
+	args, raised := cfg.CommandLine(params, control, o.Standby || m.formerLimits.Load() && !cfg.Held)
 	args = append(args, held...)
 	if len(raised) > 0 {
 		m.Log.Warn("the control file requires higher parameter values than are configured; a restart is pending", "raised",
@@ -349,7 +353,8 @@ func (m *Manager) awaitReady(ctx context.Context, op string, said func() string)
 
 // tryConnect doesn't try at a postmaster that has written no status yet. That may listen already, and would log a refusal.
 func (m *Manager) tryConnect(ctx context.Context) error {
-	if pid, status := spec.Status(m.Config().DataDir); status == "" && pid != 0 && pid == m.ForeignPostmaster() {
+	pid, status := spec.Status(m.Config().DataDir)
+	if status == "" && pid != 0 && pid == m.ForeignPostmaster() && !session.OpenDespiteStatus(ctx, m.Config()) {
 		return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is starting up"}
 	}
 	conn, err := m.Connect(ctx)

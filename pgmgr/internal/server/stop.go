@@ -29,7 +29,7 @@ type StopOptions struct {
 	Checkpoint, Prepared bool
 	CheckpointTimeout    time.Duration
 	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
-	// archiver, which get the rest after the start.
+	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived, up to ImmediateAfter.
 	Restart bool
 	// Resumable are logical slots that the successor has too. A planned stop waits only briefly for their consumers, which
 	// get the rest from the successor.
@@ -96,6 +96,8 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	s := &shutdown{m: m, o: o, mode: cmp.Or(o.Mode, keeper.StopFast), dir: m.Config().DataDir, silent: silentClients{postmaster: ks.PID}}
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		s.knownSenders = m.beforePlannedStop(ctx, o)
+	} else if o.Restart && !ks.Fencing {
+		m.finishArchiving(ctx, o.ImmediateAfter)
 	}
 	if !o.Deadline.IsZero() {
 		left := max(time.Until(o.Deadline), time.Second)
@@ -135,12 +137,7 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 		}
 	}
 	if o.Restart {
-		// The shutdown would wait for the file that is being archived.
-		began := time.Now()
-		for _, archiver := range dismissArchiver(pgproc.OfServer(m.Config().DataDir)) {
-			for archiver.HasChildren() && time.Since(began) < o.ImmediateAfter && routines.Wait(ctx, 10*time.Millisecond) == nil {
-			}
-		}
+		m.finishArchiving(ctx, o.ImmediateAfter) // the shutdown would wait for that
 	}
 	ctx, cancel := o.halfOfRest(ctx)
 	defer cancel()
@@ -149,6 +146,15 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 		o.LastCall(ctx)
 	}
 	return known
+}
+
+// finishArchiving dismisses the archiver, and waits for the file that it is archiving.
+func (m *Manager) finishArchiving(ctx context.Context, within time.Duration) {
+	began := time.Now()
+	for _, archiver := range dismissArchiver(pgproc.OfServer(m.Config().DataDir)) {
+		for archiver.HasChildren() && time.Since(began) < within && routines.Wait(ctx, 10*time.Millisecond) == nil {
+		}
+	}
 }
 
 // halfOfRest ends a context halfway to the Deadline, if there is one.

@@ -257,7 +257,7 @@ func withPasswordHint(err error, cfg *pgconn.Config) error {
 // ConnectLocal opens a session on this host's server, and verifies that it serves this member's data directory. If
 // another server has taken the port, that one would answer instead.
 func ConnectLocal(ctx context.Context, c spec.Config, s Target) (*pgconn.PgConn, error) {
-	if refusal := Closed(c); refusal != nil {
+	if refusal := Closed(ctx, c); refusal != nil {
 		return nil, refusal
 	}
 	conn, err := s.Connect(ctx)
@@ -274,20 +274,6 @@ func ConnectLocal(ctx context.Context, c spec.Config, s Target) (*pgconn.PgConn,
 			fmt.Errorf("%s port %d is served from %s, not from %s", s.Host, s.Port, cwd, dir))
 	}
 	return conn, nil
-}
-
-// Closed returns the answer that a login would get from this host's server while it starts or shuts down, or else nil. It reads
-// postmaster.pid, because each refused login is a FATAL line in the server's log.
-func Closed(c spec.Config) *pgconn.PgError {
-	pid, status := spec.Status(c.DataDir)
-	doing := map[string]string{"starting": "starting up", "stopping": "shutting down"}[status]
-	if doing == "" {
-		return nil
-	}
-	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != disk.RealPath(c.DataDir) {
-		return nil // a postmaster that is gone has left the file
-	}
-	return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is " + doing}
 }
 
 // HangUp closes a connection without waiting long for the server.

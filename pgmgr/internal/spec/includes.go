@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -15,20 +16,23 @@ import (
 type ConfTree struct {
 	// Files are those that could be read.
 	Files []string
-	text  []byte
+	// Incomplete is set if a file or directory that has to be included could not be read.
+	Incomplete bool
+	text       []byte
 }
 
 // ReadConfTree follows the includes of these files. It skips what it cannot read, because PostgreSQL reports that.
 func ReadConfTree(paths ...string) ConfTree {
 	var t ConfTree
 	for _, path := range paths {
-		t.read(path)
+		t.read(path, true)
 	}
 	return t
 }
 
-func (t *ConfTree) read(path string) {
+func (t *ConfTree) read(path string, required bool) {
 	b, err := os.ReadFile(path)
+	t.Incomplete = t.Incomplete || err != nil && required
 	if err != nil || slices.Contains(t.Files, path) {
 		return
 	}
@@ -37,23 +41,32 @@ func (t *ConfTree) read(path string) {
 		if strings.HasPrefix(strings.TrimSpace(line), "#") {
 			continue
 		}
-		t.text = append(t.text, line...)
+		if !includeLine.MatchString(line) {
+			t.text = append(t.text, line...)
+			continue
+		}
 		for _, directive := range []string{"include", "include_if_exists"} {
 			if name, ok := pgconf.LastSetting(line, directive); ok {
-				t.read(pgconf.RelativeTo(filepath.Dir(path), name))
+				t.read(pgconf.RelativeTo(filepath.Dir(path), name), directive == "include")
 			}
 		}
 		if name, ok := pgconf.LastSetting(line, "include_dir"); ok {
 			dir := pgconf.RelativeTo(filepath.Dir(path), name)
-			entries, _ := os.ReadDir(dir)
+			entries, err := os.ReadDir(dir)
+			t.Incomplete = t.Incomplete || err != nil
 			for _, e := range entries {
 				if strings.HasSuffix(e.Name(), ".conf") && e.Name()[0] != '.' {
-					t.read(filepath.Join(dir, e.Name()))
+					t.read(filepath.Join(dir, e.Name()), !e.IsDir())
 				}
 			}
 		}
 	}
 }
+
+var includeLine = regexp.MustCompile(`(?i)^\s*include(_if_exists|_dir)?[ \t=]`)
+
+// Flat returns the settings of all files as the text of one.
+func (t ConfTree) Flat() string { return string(t.text) }
 
 // Setting returns the value that wins, or "" if no file sets the parameter.
 func (t ConfTree) Setting(name string) string {

@@ -1,0 +1,94 @@
+package session
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
+)
+
+// Each login that a starting or stopping server refuses is a FATAL line in its log, so the agent reads the status in
+// postmaster.pid instead. That status is only a hint: a postmaster that cannot write the file goes on all the same.
+
+// TrustStatusFor is how long the status is believed without a login.
+const TrustStatusFor = 10 * time.Second
+
+// Closed returns the answer that a login would get from this host's server while it starts or shuts down, or else nil.
+func Closed(ctx context.Context, c spec.Config) *pgconn.PgError {
+	pid, status := spec.Status(c.DataDir)
+	doing := map[string]string{"starting": "starting up", "stopping": "shutting down"}[status]
+	if doing == "" {
+		return nil
+	}
+	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != disk.RealPath(c.DataDir) {
+		return nil // a postmaster that is gone has left the file
+	}
+	if OpenDespiteStatus(ctx, c) {
+		return nil
+	}
+	return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is " + doing}
+}
+
+// statusChecks has a statusCheck for each data directory.
+var statusChecks sync.Map
+
+// statusOf is one status of one postmaster. Its pid alone may be reused.
+type statusOf struct {
+	pid    int
+	began  int64
+	status string
+}
+
+// statusCheck is what logins have shown of the latest status.
+type statusCheck struct {
+	mu    sync.Mutex
+	of    statusOf
+	next  time.Time
+	wrong bool
+}
+
+// OpenDespiteStatus is called while postmaster.pid says that the server accepts no connections. It reports whether a login has
+// shown otherwise, and tries one every TrustStatusFor.
+func OpenDespiteStatus(ctx context.Context, c spec.Config) bool {
+	pid, status := spec.Status(c.DataDir)
+	now := statusOf{pid, pgproc.StatOf(pid).Began, status}
+	known, _ := statusChecks.LoadOrStore(c.DataDir, new(statusCheck))
+	check := known.(*statusCheck)
+	if wrong, due := check.see(now); !due {
+		return wrong
+	}
+	conn, err := Local(c, AppMonitor).Connect(ctx)
+	HangUp(conn)
+	code := fail.SQLCode(err)
+	open := err == nil || code != "" && code != fail.CodeCannotConnectNow // any other refusal comes after that one
+	check.mu.Lock()
+	defer check.mu.Unlock()
+	if check.of == now && open {
+		check.wrong = true
+	}
+	return open
+}
+
+// see notes the current status. If a login is due, it is the caller's turn.
+func (s *statusCheck) see(now statusOf) (wrong, due bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.of != now:
+		s.of, s.wrong = now, false
+	case s.wrong || time.Now().Before(s.next):
+		return s.wrong, false
+	default:
+		due = true
+	}
+	s.next = time.Now().Add(TrustStatusFor)
+	return false, due
+}

@@ -1,0 +1,151 @@
+package pgmgr
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/keeper"
+)
+
+// failOver takes a standby through the steps of a failover in quorum mode.
+func (n *node) failOver() {
+	n.t.Helper()
+	names := events.SyncNames{Any: 1, Names: []events.NodeName{"c"}}
+	n.must("detach", n.Detach(n.ctx()))
+	n.must("set the synchronous standbys", n.HoldBefore(n.ctx(), names))
+	n.must("verify them", n.VerifyNames(n.ctx()))
+	_, err := n.Promote(n.ctx(), *longGrant(), nil)
+	n.must("promote", err)
+	if st := n.observe(); !st.Ready || st.InRecovery || st.SyncNames != names.Text() {
+		n.t.Errorf("observed %+v", st)
+	}
+}
+
+func TestAStandbyWithoutAFreeConnectionIsPromoted(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	if b.restartsToFollow() {
+		t.Skip("this version leaves its upstream by a restart")
+	}
+	b.observe()
+	for full := 0; full < 100; { // a session of the agent may still be ending
+		client, err := b.session()
+		if fail.SQLCode(err) == fail.CodeTooManyConnections {
+			full++
+			continue
+		}
+		b.must("connect", err)
+		defer session.HangUp(client)
+	}
+	a.kill()
+	b.failOver()
+}
+
+func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	if b.restartsToFollow() {
+		t.Skip("this version leaves its upstream by a restart")
+	}
+	cfg := b.config()
+	edit := func(path, text string) { b.must("edit", os.WriteFile(path, []byte(text), 0o600)) }
+	reload := func() { _, err := b.Configure(b.ctx()); b.must("reload", err) }
+	has := func(workMem string) {
+		t.Helper()
+		b.eventually("work_mem is "+workMem, func() error {
+			if got := b.sql("SHOW work_mem"); got != workMem {
+				return errors.New(got)
+			}
+			return nil
+		})
+	}
+	base, err := os.ReadFile(cfg.BaseConf())
+	b.must("read", err)
+	own, usable := cfg.ConfPath("own.conf"), cfg.ConfPath("postgresql.usable.conf")
+	edit(cfg.BaseConf(), string(base)+"include 'own.conf'\n")
+	edit(own, "work_mme = 1MB\nsearch_path = a b\nwork_mem = 7MB\nlog_line_prefix = 'open")
+	if reload(); disk.Exists(usable) {
+		t.Error("a standby that streams does without the lines")
+	}
+	a.kill()
+	b.failOver()
+	has("7MB")
+	if reload(); !disk.Exists(usable) || !strings.Contains(b.logs.String(), "an included configuration file is invalid") {
+		t.Error("the new primary ignores reloads again, or nothing was logged")
+	}
+	if !slices.ContainsFunc(b.CheckReady(b.ctx(), nil), func(f Flaw) bool { return f.Kind == FlawStart }) {
+		t.Error("the readiness check misses that the next start fails")
+	}
+	edit(own, "work_mem = 9MB\n")
+	reload()
+	if has("9MB"); disk.Exists(usable) {
+		t.Error("the copy is left")
+	}
+}
+
+func TestAPrimaryStartsWithTheLimitThatItsPreparedTransactionsNeed(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("max_prepared_transactions", "2")
+	a.startPrimary().sql("BEGIN; CREATE TABLE prepared (i int); PREPARE TRANSACTION 'x'")
+	a.param("max_prepared_transactions", "0")
+	a.stop()
+	a.wantClass("the start as configured", a.Start(a.ctx(), StartOptions{Grant: longGrant()}), ErrUnavailable)
+	if st := a.startPrimary().observe(); !strings.Contains(string(st.PendingReason), "max_prepared_transactions") {
+		t.Errorf("pending: %s", st.PendingReason)
+	}
+	a.sql("COMMIT PREPARED 'x'")
+	a.stop()
+	if got := a.startPrimary().sql("SHOW max_prepared_transactions"); got != "0" {
+		t.Errorf("max_prepared_transactions is still %s", got)
+	}
+}
+
+func TestAServerThatCouldNotWriteItsStatusIsFoundOpen(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	file := a.config().DataPath("postmaster.pid")
+	text, err := os.ReadFile(file)
+	a.must("read", err)
+	a.must("write", os.WriteFile(file, []byte(strings.Replace(string(text), "\nready   \n", "\nstarting\n", 1)), 0o600))
+	if st := a.observe(); st.Ready {
+		t.Fatal("the status is not believed at first")
+	}
+	a.eventually("it is ready", func() error {
+		if st := a.observe(); !st.Ready {
+			return fmt.Errorf("observed %s", st.Why)
+		}
+		return nil
+	})
+	if got := a.ProbeSession(a.ctx()); got.Fault != "" {
+		t.Errorf("the probe found %+v", got)
+	}
+	a.must("log in", a.Checkpoint(a.ctx()))
+}
+
+func TestAnImmediateStopBeforeARestartLeavesNoHalfSegmentInTheArchive(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	begun, ended := a.config().RunDir+"/begun", a.config().RunDir+"/ended"
+	a.param("archive_mode", "on")
+	a.param("archive_command", "touch "+begun+" && sleep 2 && touch "+ended)
+	a.startPrimary().insert(1)
+	a.sql("SELECT pg_switch_wal()")
+	a.eventually("archive_command runs", func() error { _, err := os.Stat(begun); return err })
+	a.signal(syscall.SIGINT)
+	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: waitLimit}))
+	if !disk.Exists(ended) {
+		t.Error("archive_command was killed")
+	}
+}
