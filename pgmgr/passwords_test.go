@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -59,4 +60,51 @@ func TestPasswordsAreFoundWhereLibpqFindsThem(t *testing.T) {
 			}
 		})
 	}
+}
+
+// PostgreSQL applies SASLprep to a password unless that fails. The agent's driver has to do just the same.
+var unusualPasswords = map[string]string{
+	"full-width mark": "secret\uff01", "no-break space": "a\u00a0b", "soft hyphen": "a\u00adb", "only a soft hyphen": "\u00ad",
+	"zero-width space": "a\u200bb", "ligature": "\ufb01sh", "combining accent": "e\u0301", "Roman numeral": "\u2168",
+	"right to left": "\u05d0\ufb21\u05d1", "both directions": "a\u05d0\uff01", "right to left, then a digit": "\u0627\u00a01",
+	"emoji": "\U0001f511\uff01", "private use": "\ue000\u00a0", "control character": "a\u0085\uff01", "tab": "a\t\uff01",
+	"many combining marks": "a" + strings.Repeat("\u0301", 40), "Hangul letters": "\u1112\u1161\u11ab",
+}
+
+func TestUnusualPasswordsLogIn(t *testing.T) {
+	t.Parallel()
+	a := secured(t, "a")
+	a.must("bootstrap", a.Bootstrap(a.ctx()))
+	a.startPrimary().must("create roles", a.PostBootstrap(a.ctx()))
+	for name, password := range unusualPasswords {
+		who := Credentials{Username: "Rewind", Password: password}
+		if changed, err := a.SetPasswords(a.ctx(), who); err != nil || len(changed) != 1 {
+			t.Fatalf("%s: changed %v: %v", name, changed, err)
+		}
+		conn, err := session.UpstreamSession(a.config(), a.upstream(), who, false).Connect(a.ctx())
+		if session.HangUp(conn); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// initdb, the agent, pg_basebackup, the walreceiver and pg_rewind each get their password in another way.
+func TestAllRolesWorkWithPasswordsThatPostgreSQLNormalizes(t *testing.T) {
+	t.Parallel()
+	a, b := secured(t, "a"), secured(t, "b")
+	for _, n := range []*node{a, b} {
+		cfg := n.config()
+		cfg.Superuser.Password, cfg.Replication.Password, cfg.Rewind.Password = "secret\uff01", "\ufb01\u00ad:\u00a0", "\U0001f511\u05d0\uff01"
+		n.must("reconfigure", n.Reconfigure(Config(cfg)))
+	}
+	a.must("bootstrap", a.Bootstrap(a.ctx()))
+	a.startPrimary().must("create roles", a.PostBootstrap(a.ctx()))
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	a.sqlSlots(b)
+	b.startReplica(a).awaitStreaming(a)
+	diverge(t, a, b)
+	a.kill()
+	b.promote()
+	a.wantVerdict(b.checkpointed(), events.VerdictRewind)
+	a.must("rewind", a.Rewind(a.ctx(), b.upstream()))
 }
