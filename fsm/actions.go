@@ -291,8 +291,8 @@ type Stop struct {
 	// Checkpoint marks a planned stop. It begins with a checkpoint, unless Prepared says that PrepareStop has run one.
 	Checkpoint bool `json:"checkpoint,omitempty"`
 	Prepared   bool `json:"prepared,omitempty"`
-	// Restart is set if the same primary is started again at once. The stop then waits for neither standbys nor the
-	// archiver.
+	// Restart is set if the same primary is started again at once. The stop then waits for no standby, and for the
+	// archiver only until its current file is done.
 	Restart bool `json:"restart,omitempty"`
 	// Patience is the timeout of each shutdown mode: after that long without progress, the next harsher mode is used.
 	// Limit, unless it is 0, ends a fast shutdown even if it makes progress.

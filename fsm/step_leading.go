@@ -136,7 +136,7 @@ func lingeringRule() rule {
 					"archiver; stopping it immediately, to start it again"
 			}
 		},
-		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: 5 * time.Second}) },
+		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Restart: true, Patience: e.stopTimeout(true)}) },
 		status: says("starting primary after failure"),
 	}
 }

@@ -42,26 +42,7 @@ func revivingRules() []rule {
 			do: func(e *effects) { e.Revive.reset() },
 		},
 		dataLostRule(), crashFailoverRule(), switchoverRule(), checkRequestRule(), refuseSwitchoverRule(), startedByHandRule(),
-		rule{
-			id: "failing", trigger: StartFailed,
-			when: func(s *State) (bool, string) {
-				allFailed := s.Revive.Tries >= reviveTries && s.Revive.Why != ""
-				switch {
-				case !allFailed || s.busy() || s.pg().Running:
-					return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
-				case s.Settings.Pause:
-					return false, "PostgreSQL doesn't start, but the cluster is paused"
-				case len(s.handover(nil).Candidates()) == 0:
-					return false, "PostgreSQL doesn't start, but no replica can take over"
-				default:
-					return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
-				}
-			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "the primary can't be started", Mode: "kill"})
-			},
-			status: says("released leader key after trying and failing to start postgres"),
-		},
+		failingRule(),
 		rule{
 			id: "timed-out", trigger: StartTimedOut,
 			when: func(s *State) (bool, string) {
@@ -109,6 +90,44 @@ func revivingRules() []rule {
 			},
 		},
 	)
+}
+
+// failingRule gives up the leader lock if the primary doesn't start. Without a successor the starts go on, unless the data can
+// only be promoted. This member then starts as a standby, and races like any other.
+func failingRule() rule {
+	return rule{
+		id: "failing", trigger: StartFailed,
+		when: func(s *State) (bool, string) {
+			allFailed := s.Revive.Tries >= reviveTries && s.Revive.Why != ""
+			switch {
+			case !allFailed || s.busy() || s.pg().Running:
+				return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
+			case s.Settings.Pause:
+				return false, "PostgreSQL doesn't start, but the cluster is paused"
+			case len(s.handover(nil).Candidates()) > 0:
+				return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
+			case s.needsPromotion():
+				return true, "this data can only be started as a standby: " + s.Revive.Why
+			default:
+				return false, "PostgreSQL doesn't start, but no replica can take over"
+			}
+		},
+		do: func(e *effects) {
+			w := DemoteWork{Why: "the primary can't be started", Mode: "kill"}
+			if len(e.handover(nil).Candidates()) == 0 {
+				w.Mode = "fast" // the others are to wait for this member
+			}
+			e.beginDemotion(w)
+		},
+		status: says("released leader key after trying and failing to start postgres"),
+	}
+}
+
+// needsPromotion reports whether the data has a backup_label, or was last in recovery, as after a start by hand that failed (S65).
+// No start as a primary is allowed then.
+func (s *State) needsPromotion() bool {
+	d := s.pg().Data
+	return d.Content == events.DataCluster && (d.Restored || !d.WasPrimary())
 }
 
 // startedByHandRule stops a server that `pg_ctl restart` has started as a standby (S65), if the archive hangs. Its recovery has not

@@ -95,7 +95,7 @@ func Table() []Edge {
 		{PrimaryStalled, []Phase{Promoting, Leading, Reviving, Restarting}, Demoting,
 			"A volume of the primary hangs, or it takes no new session, for regent.stall_timeout, and a replica can take over."},
 		{StartFailed, []Phase{Reviving}, Demoting,
-			"The primary has exited at each start (for example on a full disk), and a replica can take over."},
+			"The primary has exited at each start (for example on a full disk). A replica can take over, or the data has to be promoted."},
 		{PrimaryCutOff, []Phase{Leading}, Demoting,
 			"The primary has reached neither the DCS nor its synchronous standbys for as long as they wait before they take over."},
 		{DataLost, []Phase{Following, Leading, Reviving}, Demoting,
