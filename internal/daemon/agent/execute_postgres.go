@@ -149,7 +149,7 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 			return err
 		}
 	}
-	if err := pg.MayPromote(ctx, a.Snapshot().Settings.TTL); err != nil {
+	if err := pg.MayPromote(ctx, prePromoteTimeout(a.Snapshot())); err != nil {
 		return err
 	}
 	if err := errors.Join(pg.ReserveTimelines(act.Taken), pg.ReserveUpTo(own, act.Above)); err != nil {
@@ -163,6 +163,15 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), nil)
 	r.Timeline = tl
 	return err
+}
+
+// prePromoteTimeout is short at first, so that a script that hangs lets another member take over. After a failed promotion it is
+// long, or a script that is only slow would prevent every failover.
+func prePromoteTimeout(s *fsm.State) time.Duration {
+	if s.Unfit.Count == 0 {
+		return s.Settings.TTL
+	}
+	return max(s.Settings.TTL, s.Settings.PrimaryStartTimeout)
 }
 
 // historyTimeout is the timeout for reading a new upstream's timeline history. An upstream that doesn't answer is
