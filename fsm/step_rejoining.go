@@ -148,7 +148,7 @@ func rejoiningRules() []rule {
 		},
 		status: says("waiting for the leader to become a primary"),
 	}}
-	rules = append(append(rules, pausedRunningRule()), rejoinStepRules()...)
+	rules = append(append(rules, pausedJudgeRule(), pausedRunningRule()), rejoinStepRules()...)
 	return append(rules, rule{
 		id: "retry", only: func(s *State) bool { return s.Now.Sub(s.Rejoin.VerdictAt) >= stuckRetry },
 		when: always("checking whether this member can rejoin by now"),

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -92,7 +93,7 @@ func restartingRules() []rule {
 					e.startPrimary()
 				} else if e.standbyLeader() {
 					e.operate(StartStandby{Upstream: e.relayUpstream()})
-				} else if up := e.upstream(); !e.needsComparison() {
+				} else if up := cmp.Or(e.upstream(), e.keptUpstream()); !e.needsComparison() {
 					e.operate(StartStandby{Upstream: up})
 				} else {
 					e.operate(StartStandby{})

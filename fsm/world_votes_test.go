@@ -243,3 +243,30 @@ func TestAStandbyWithANegativePriorityLeadsIfItMay(t *testing.T) {
 	w.primary().powerOff()
 	w.expect("a successor", standby.pg.writable)
 }
+
+// Such a primary can't change synchronous_standby_names, so its commits would hang.
+func TestRestartedStandbysKeepFollowingAPrimaryWithoutItsAgent(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "2s", 0)
+	n := w.nodes[(w.orphan().index+1)%3]
+	n.kill()
+	n.start()
+	w.expect("the agent", func() bool { return n.s.Phase == Following })
+	pid := n.pg.pid
+	n.take(events.RestartRequested{ID: "r"})
+	w.expect("a stream after the restart", func() bool { return n.pg.pid != pid && n.pg.streaming })
+}
+
+func TestInMaintenanceModeAStandbyWithoutAnUpstreamFollowsTheLeader(t *testing.T) {
+	w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "2s", 0)
+	p := w.orphan()
+	n := w.nodes[(p.index+1)%3]
+	n.pg.die(false, false)
+	w.expect("a stopped standby", func() bool { return n.s.Startable() })
+	n.take(events.RestartRequested{ID: "r"})
+	w.expect("its start", func() bool { return n.s.Phase == Following && n.pg.ready })
+	pid := n.pg.pid
+	p.start()
+	if w.expect("a stream", func() bool { return n.pg.streaming }); n.pg.pid != pid {
+		w.fail("%s was restarted", n.name)
+	}
+}
