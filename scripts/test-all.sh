@@ -240,6 +240,7 @@ start_part() { # start_part NAME SECTION VARIABLES…
 	local begun
 	build
 	begun=$(date +%s)
+	echo "$1 …"
 	launch "$LOGS/${1//\//.}.log" env "${@:3}" scripts/test.sh "$2"
 	running[$!]="$1 $begun $built"
 }
