@@ -7,7 +7,7 @@ import (
 
 // Maintenance mode stops no server, and commits may wait for a standby all through it. So a standby keeps its upstream, or gets one.
 
-// keptUpstream returns the member that this standby's files name, for a restart in maintenance mode without a leader. The primary
+// keptUpstream returns the member that this standby's files name, for a start in maintenance mode without a leader. The primary
 // may be running without its agent, and then can't stop waiting for this standby.
 func (s *State) keptUpstream() *events.Upstream {
 	if !s.Settings.Pause || s.otherLeads() {

@@ -41,7 +41,7 @@ func startAloneRule() rule {
 		do: func(e *effects) {
 			e.Rejoin.beginStartAlone()
 			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary()
-			e.operate(StartStandby{})
+			e.operate(StartStandby{Upstream: e.keptUpstream()})
 		},
 		status: says("starting as a secondary"),
 	}

@@ -333,7 +333,7 @@ func joiningStoppedRules() []rule {
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinStartAlone)
 				e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && !e.pg().Data.Standby
-				e.operate(StartStandby{})
+				e.operate(StartStandby{Upstream: e.keptUpstream()})
 			},
 			status: says("starting as a secondary"),
 		},

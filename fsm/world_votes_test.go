@@ -254,6 +254,10 @@ func TestRestartedStandbysKeepFollowingAPrimaryWithoutItsAgent(t *testing.T) {
 	pid := n.pg.pid
 	n.take(events.RestartRequested{ID: "r"})
 	w.expect("a stream after the restart", func() bool { return n.pg.pid != pid && n.pg.streaming })
+	n.pg.die(false, false)
+	w.expect("a stopped standby", func() bool { return n.s.Startable() })
+	n.take(events.RestartRequested{ID: "s"})
+	w.expect("a stream after its start", func() bool { return n.pg.streaming })
 }
 
 func TestInMaintenanceModeAStandbyWithoutAnUpstreamFollowsTheLeader(t *testing.T) {
@@ -261,6 +265,7 @@ func TestInMaintenanceModeAStandbyWithoutAnUpstreamFollowsTheLeader(t *testing.T
 	p := w.orphan()
 	n := w.nodes[(p.index+1)%3]
 	n.pg.die(false, false)
+	n.pg.upstream = nil
 	w.expect("a stopped standby", func() bool { return n.s.Startable() })
 	n.take(events.RestartRequested{ID: "r"})
 	w.expect("its start", func() bool { return n.s.Phase == Following && n.pg.ready })

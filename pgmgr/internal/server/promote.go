@@ -143,7 +143,7 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 
 // HoldBefore sets the standbys that commits will wait for, while the server is still a standby.
 func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
-	const tries = 4 // a promotion is not repeated, so this is a slow server's only chance to get longer timeouts
+	const tries = 4 // each has longer timeouts, so that a slow server does not cost the promotion
 	for try := 1; ; try++ {
 		err := m.withAnySession(ctx, "promote", func(conn *pgconn.PgConn) error {
 			recovering, err := session.IsRecovering(ctx, conn)
