@@ -25,6 +25,8 @@ Runs the parts that have no result on this very tree: failed ones, then those th
 
 # These packages take so long that each of their tests is a part.
 readonly SPLIT='^chaos/(live|e2e/(archive|chart|cli|cutover|interop|manual|runbooks|setups|synchronous))$'
+# Each of these simulations of fsm is a part too. They play every combination of their faults.
+readonly ENUMERATIONS='TestEveryCutOfLinksHeals|TestEveryChangeOfThePrimaryEnds|TestEveryWaitHasAWayOut'
 # These run alone, and so does each part whose source asks testset.Timed.
 readonly BUSY='^(architecture|generated|lint|mutants|unit|pure|race|internal/cutover|chaos/live/.*)$'
 readonly LOGS=bin/test-all LANES=${LANES:-2}
@@ -54,7 +56,9 @@ tree() {
 # parts prints a line for each part: its name, its section of scripts/test.sh, and the variables that narrow the section.
 parts() {
 	local module packages package name
-	for name in architecture generated lint mutants unit pure race; do echo "$name $name"; done
+	for name in architecture generated lint mutants unit race; do echo "$name $name"; done
+	echo "pure pure REGENT_TEST_ENUMERATIONS=$ENUMERATIONS"
+	for name in ${ENUMERATIONS//|/ }; do echo "fsm/$name enumeration REGENT_TEST_NAME=$name"; done
 	module=$(sed -n 's/^module //p' go.mod)
 	packages=$(scripts/test.sh --live-packages) || return
 	for package in $packages; do

@@ -263,10 +263,13 @@ section_unit() {
 	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
 section_pure() {
-	WRAPPER="env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" "${PURE[@]}"
+	WRAPPER="env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" -skip "^(${REGENT_TEST_ENUMERATIONS:-})\$" "${PURE[@]}"
 	# The section race plays only a sample of these.
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run BrokenLink ./dcs/embedded; fi
 }
+
+# scripts/test-all.sh takes each long enumeration of fsm out of the section pure. Here it keeps one core busy, beside another part.
+section_enumeration() { WRAPPER="env GOGC=$GOGC" clusters ./fsm "$REGENT_TEST_NAME"; }
 
 # base prints the commit on which the work began.
 base() {
