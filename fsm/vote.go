@@ -46,7 +46,7 @@ func (s *State) assumeVote() {
 
 func (s *State) reviewVote() {
 	if s.abstains() && s.Store.Read != 0 {
-		s.Vote.Review(s.takeover(), s.Peers())
+		s.Vote.ReviewAmong(s.takeover(), s.Peers())
 	}
 }
 

@@ -89,8 +89,8 @@ func TestWhatEndsAVote(t *testing.T) {
 		"not if they name none":                 {stopped(""), [2]Stage{Assumed, Given}},
 	}.check(t, abandonedStandby, func(s *Situation) [2]Stage {
 		assumed, given := Vote{Stage: Assumed, Sync: 8}, Vote{Stage: Given, Sync: 8}
-		assumed.Review(s, s.View.Members)
-		given.Review(s, s.View.Members)
+		assumed.Review(s)
+		given.Review(s)
 		return [2]Stage{assumed.Stage, given.Stage}
 	})
 }

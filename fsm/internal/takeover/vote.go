@@ -55,9 +55,10 @@ func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 
 // Review ends a vote that is over, or was never given. It is over if the sync key has another version, or is gone with the mode. One
 // that was only assumed was never given if the standby's files still name the primary. The store must have been read.
-//
-// peers include the members that are only remembered: in failsafe mode and in maintenance mode, a primary outlives its keys.
-func (v *Vote) Review(s *Situation, peers []events.Member) {
+func (v *Vote) Review(s *Situation) { v.ReviewAmong(s, s.View.Members) }
+
+// ReviewAmong is Review with peers that may be only remembered: in failsafe mode and in maintenance mode, a primary outlives its keys.
+func (v *Vote) ReviewAmong(s *Situation, peers []events.Member) {
 	primary, upstream := cmp.Or(s.View.Leader.Name, s.View.Sync.Leader), s.Postgres.ConfiguredUpstream
 	if !s.Postgres.Running && !s.View.Leader.Locked() { // a start without a leader removes the upstream
 		upstream = s.Postgres.Data.Upstream
