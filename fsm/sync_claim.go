@@ -73,7 +73,11 @@ func (s *State) heirs() (h quorum.Heirs) {
 		}
 		h.Related = append(h.Related, n)
 		m, _ := s.view().Member(n)
-		likely := s.Store.Handed != 0 || m.State == "running" && !m.IsPrimary()
+		runsAsStandby := m.State == "running" && !m.IsPrimary()
+		if s.Store.Handed != 0 && (!runsAsStandby || m.Role == "demoted") {
+			h.Stopped = append(h.Stopped, n)
+		}
+		likely := s.Store.Handed != 0 || runsAsStandby
 		// A deposed leader may still send WAL to a standby that has not voted.
 		final := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
 		certain := follows && final

@@ -86,10 +86,21 @@ func TestWhatASuccessorInheritsInAHandover(t *testing.T) {
 		trioPublishes("a", func(m *events.Member) { m.Role, m.State = "demoted", "stopped" }))
 	remoteOnly := trioInTurn(func(s *State) { s.Settings.Site, s.Settings.CrossSite = "x", events.CrossSiteRemoteOnly },
 		trioPublishes("a", func(m *events.Member) { m.Site = "y" }), trioPublishes("c", func(m *events.Member) { m.Site = "x" }))
+	strict := func(s *State) { s.Settings.SyncStrict = true }
+	waitsForBoth := func(s *State) { s.Settings.SyncCount, s.Store.View.Sync.Quorum = 2, 0 }
+	leaderIs := func(role string) func(*State) {
+		return trioInTurn(strict, trioPublishes("a", func(m *events.Member) { m.Role, m.State = role, "running" }))
+	}
+	const blocked = "any 1 of a,c | " + events.SyncHolder
 	trioCases[string]{
-		"both others":              {trioAsIs, "any 1 of a,c | ANY 1 (a,c)"},
-		"the leader has left":      {trioWithout("a"), "any 1 of c,a | ANY 1 (c)"},
-		"one is in the wrong site": {remoteOnly, " | ANY 1 (a)"},
+		"strict mode would need the leader's vote": {strict, blocked},
+		"it would, and the leader's key is old":    {leaderIs("primary"), blocked},
+		"it would, and the key is less old":        {leaderIs("demoted"), blocked},
+		"it would, and the leader is a standby":    {leaderIs("replica"), "any 1 of a,c | ANY 1 (a,c)"},
+		"strict mode needs no vote":                {trioInTurn(strict, waitsForBoth), "a,c | ANY 2 (a,c)"},
+		"both others":                              {trioAsIs, "any 1 of a,c | ANY 1 (a,c)"},
+		"the leader has left":                      {trioWithout("a"), "any 1 of c,a | ANY 1 (c)"},
+		"one is in the wrong site":                 {remoteOnly, " | ANY 1 (a)"},
 		"the names may not apply in time": {func(s *State) {
 			s.Sync.Unverified, s.Sync.First = true, events.SyncNames{Names: []events.NodeName{"c"}, Any: 1}
 		}, " | ANY 1 (c)"},

@@ -12,6 +12,8 @@ type Heirs struct {
 	Related []events.NodeName
 	// Expected are those of them that seem able to follow without a rewind. Level have all of the successor's WAL.
 	Expected, Level []events.NodeName
+	// Stopped don't run as standbys yet, and may never: the agent of a leader that has handed over may be leaving.
+	Stopped []events.NodeName
 }
 
 // Inherit returns the sync key for this member's promotion, and the setting that keeps it true from the first commit on. Outside
@@ -30,7 +32,10 @@ func (s Situation) Inherit(h Heirs) (events.Sync, events.SyncNames) {
 	}
 	// Such a key elects nobody without a member that is away. In strict mode a primary that has acknowledged a commit must have a
 	// successor, so commits stay blocked until nameFirst has narrowed the key.
-	if s.Strict && len(key.Standbys) != len(want.Standbys) {
+	stopped, _ := among(key.Standbys, h.Stopped)
+	hasUnexpected := len(key.Standbys) != len(want.Standbys)
+	needsStoppedVoter := len(stopped) >= key.Need && key.quorum() > 0
+	if s.Strict && (hasUnexpected || needsStoppedVoter) {
 		names = events.SyncNames{Hold: true}
 	}
 	return events.Sync{Leader: s.Self, Standbys: key.Standbys, Quorum: key.quorum()}, names
