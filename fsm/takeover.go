@@ -138,7 +138,10 @@ func leaderDeadRule() rule {
 
 // avoidsLeader reports whether this member should not follow the leader or compare histories with it now, because a
 // successor may be needed.
-func (s *State) avoidsLeader() bool { return s.abstains() || s.Misses() != "" && s.inSync(s.Self) }
+func (s *State) avoidsLeader() bool {
+	maySucceed := s.inSync(s.Self) && s.Misses() != ""
+	return s.abstains() || s.askedToVote() || maySucceed
+}
 
 // seize sends the takeover. If its outcome is unknown, it can take effect for as long as the sync key keeps its
 // version. This member's vote keeps its data unchanged for just as long.

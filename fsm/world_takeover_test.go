@@ -80,7 +80,8 @@ func (n *node) deposed() bool {
 
 // listen sends the state machine the changes in the heartbeats that it listens to.
 func (n *node) listen() {
-	if !n.up || n.frozen || n.set.TakeoverAfter == 0 && !n.set.SiteCascade || n.w.pace == worldTick && n.w.pick(3) > 0 {
+	hearsNobody := n.set.TakeoverAfter == 0 && !n.set.SiteCascade && len(n.s.Listens()) == 0
+	if !n.up || n.frozen || hearsNobody || n.w.pace == worldTick && n.w.pick(3) > 0 {
 		return
 	}
 	before := n.heardAt

@@ -221,16 +221,18 @@ func TestRestartedVotersFollowAPrimaryThatRunsOnPromises(t *testing.T) {
 
 func TestAStandbyWithoutTheStoreVotes(t *testing.T) {
 	for _, cutOff := range []string{"ahead", "behind"} {
-		t.Run(cutOff, func(t *testing.T) {
-			w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "4s", 2*time.Second)
-			var winner *node
-			behind := w.laggingQuorum(func(ahead *node) { winner = ahead })
-			if cutOff == "ahead" {
-				behind, winner = winner, behind
-			}
-			w.setOffline(behind, true)
-			w.expect("a successor", winner.pg.writable)
-		})
+		for takeover, after := range map[string]time.Duration{"early": 2 * time.Second, "lease": 0} {
+			t.Run(cutOff+"/"+takeover, func(t *testing.T) {
+				w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "4s", after)
+				var winner *node
+				behind := w.laggingQuorum(func(ahead *node) { winner = ahead })
+				if cutOff == "ahead" {
+					behind, winner = winner, behind
+				}
+				w.setOffline(behind, true)
+				w.expect("a successor", winner.pg.writable)
+			})
+		}
 	}
 }
 

@@ -38,14 +38,18 @@ func Hears(heard []Heard, n events.NodeName) Heard {
 }
 
 // Listens returns the members whose heartbeats this one needs. For takeovers, a member in the sync key listens to all others,
-// and any other member only to the leader. A standby also listens to the member of its site that it streams from.
-func (s *Situation) Listens() (out []events.Member) {
+// and any other member only to the leader. A standby also listens to the member of its site that it streams from. A voter
+// without the store listens to the other voters, because only their heartbeats can tell it of an election.
+func (s *Situation) Listens() (out []*events.Member) {
 	takeovers, inSync := s.Settings.Sync && s.Settings.TakeoverAfter != 0, quorum.Names(s.View.Sync, s.Self)
-	for _, m := range s.View.Members {
+	votesBlind := s.StoreDown && Needed(s.View.Sync, s.Self)
+	for i := range s.View.Members {
+		m := &s.View.Members[i]
 		matters := inSync || m.Name == s.View.Leader.Name
 		forTakeover := takeovers && m.Takeover && matters
 		forCascade := m.Name == s.SiteUpstream && m.Regent != ""
-		if m.Name == s.Self || !forTakeover && !forCascade {
+		forVote := votesBlind && Needed(s.View.Sync, m.Name) && m.Name != s.View.Leader.Name
+		if needed := forTakeover || forCascade || forVote; m.Name == s.Self || !needed {
 			continue
 		}
 		if _, ok := m.Upstream(); ok {
@@ -95,7 +99,7 @@ func (s *Situation) Review() {
 	wanted := s.Listens()
 	var kept []Heard
 	for _, h := range s.Heard {
-		if slices.ContainsFunc(wanted, func(p events.Member) bool { return p.Name == h.Last.Member }) {
+		if slices.ContainsFunc(wanted, func(p *events.Member) bool { return p.Name == h.Last.Member }) {
 			kept = append(kept, h)
 		}
 	}

@@ -10,7 +10,15 @@ import (
 
 func TestWhomAStandbyListensTo(t *testing.T) {
 	outsider := func(s *Situation) { s.View.Sync.Standbys = nil }
+	voter := func(s *Situation) {
+		s.Settings.TakeoverAfter, s.View.Sync.Standbys, s.View.Sync.Quorum = 0, []events.NodeName{"b", "c"}, 1
+	}
+	blind := func(s *Situation) { voter(s); s.StoreDown = true }
 	cases[string]{
+		"a voter, without takeovers":   {voter, ""},
+		"the same, without the store":  {blind, "c"},
+		"the same, and c has the lock": {func(s *Situation) { blind(s); s.View.Leader.Name = "c" }, ""},
+		"the same, and nobody votes":   {func(s *Situation) { blind(s); s.View.Sync.Quorum = 0 }, ""},
 		"in the sync key":              {func(*Situation) {}, "ac"},
 		"outside of it":                {outsider, "a"},
 		"c takes no part":              {func(s *Situation) { s.View.Members[2].Takeover = false }, "a"},
