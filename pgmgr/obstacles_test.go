@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
@@ -34,9 +35,6 @@ func TestAStandbyWithoutAFreeConnectionIsPromoted(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
-	if b.restartsToFollow() {
-		t.Skip("this version leaves its upstream by a restart")
-	}
 	b.observe()
 	for full := 0; full < 100; { // a session of the agent may still be ending
 		client, err := b.session()
@@ -55,9 +53,6 @@ func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
-	if b.restartsToFollow() {
-		t.Skip("this version leaves its upstream by a restart")
-	}
 	cfg := b.config()
 	edit := func(path, text string) { b.must("edit", os.WriteFile(path, []byte(text), 0o600)) }
 	reload := func() { _, err := b.Configure(b.ctx()); b.must("reload", err) }
@@ -91,6 +86,33 @@ func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
 	reload()
 	if has("9MB"); disk.Exists(usable) {
 		t.Error("the copy is left")
+	}
+}
+
+func TestAStandbyWithALostIncludeAndAnInvalidAutoConfIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	cfg := b.config()
+	edit := func(path, text string) { b.must("edit", os.WriteFile(path, []byte(text), 0o600)) }
+	base, err := os.ReadFile(cfg.BaseConf())
+	b.must("read", err)
+	own, auto := cfg.ConfPath("own.conf"), cfg.DataPath("postgresql.auto.conf")
+	edit(own, "work_mem = 7MB\n")
+	edit(cfg.BaseConf(), string(base)+"include 'own.conf'\n")
+	_, err = b.Configure(b.ctx())
+	b.must("reload", err)
+	b.must("remove", os.Remove(own))
+	edit(auto, "work_mme = 1MB\ntemp_buffers = 9MB\nsearch_path = 'open")
+	a.kill()
+	b.failOver()
+	if got := b.sql("SELECT current_setting('work_mem') || current_setting('temp_buffers')"); got != "7MB9MB" {
+		t.Errorf("the valid settings are %s", got)
+	}
+	const want = "# invalid: work_mme = 1MB\ntemp_buffers = 9MB\n# invalid: search_path = 'open"
+	if text, err := os.ReadFile(auto); err != nil || string(text) != want {
+		t.Errorf("postgresql.auto.conf has %q: %v", text, err)
 	}
 }
 

@@ -7,39 +7,51 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync/atomic"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
-// One unknown name or syntax error in the user's files makes PostgreSQL ignore every reload. Such a line often reaches all members
-// at once, and goes unnoticed until the primary is restarted. A standby could then neither leave its upstream nor set its
-// synchronous standbys, so none could be promoted. Its postgresql.conf then includes a copy of those files without the line.
+// One unknown name, syntax error or missing include in the user's files makes PostgreSQL ignore every reload. Such a line often
+// reaches all members at once, and goes unnoticed until the primary is restarted. A standby could then neither leave its upstream nor
+// set its synchronous standbys, so none could be promoted. Its postgresql.conf then includes a copy of those files without the line.
+//
+// Leaving a line out may reset a setting, so only a running standby that loses its upstream begins to do so.
 
 // UsableConf is the path of that copy.
 func UsableConf(c spec.Config) string { return c.ConfPath(c.ConfName() + ".usable.conf") }
 
-// includeCheck is the result of withoutBrokenLines for the settings of the user's files.
-type includeCheck struct{ settings, usable, complaint string }
+// lineCheck is the result of withoutBrokenLines for a text.
+type lineCheck struct{ settings, usable, complaint string }
 
-// usableInclude writes the copy if it is needed, and reports whether it is to be included.
-//
-// Leaving a line out may reset a setting, so only a standby that loses its upstream begins to use the copy. That lasts until the
-// files are corrected, or the server stops. The check runs at other writes too, so that a failover need not wait for it.
+// usableInclude writes the copy if it is needed, and reports whether it is to be included. That lasts until the files are corrected, or
+// the server stops. It outlasts only the restart by which PostgreSQL 12 leaves its upstream.
 func (m *Manager) usableInclude(ctx context.Context, cfg spec.Config, detached bool) bool {
-	tree := spec.ReadConfTree(cfg.IncludedConf())
-	settings, check := tree.Flat(), m.includes.Load()
-	if check == nil || check.settings != settings {
-		var err error
-		if check, err = m.withoutBrokenLines(ctx, cfg, settings); err != nil {
-			m.Log.Debug("the included files could not be checked", "err", err)
-			return disk.Exists(UsableConf(cfg)) && m.ForeignPostmaster() != 0
-		}
-		m.includes.Store(check)
+	inUse := disk.Exists(UsableConf(cfg))
+	allowed := detached && inUse
+	if m.ForeignPostmaster() != 0 {
+		allowed = detached || inUse
 	}
-	needed := detached || disk.Exists(UsableConf(cfg))
-	if check.complaint == "" || !needed || tree.Incomplete || m.ForeignPostmaster() == 0 {
+	tree := spec.ReadConfTree(cfg.IncludedConf())
+	settings, missing := tree.Flat(), ""
+	if tree.Incomplete {
+		if inUse {
+			return allowed
+		}
+		missing = "an included file or directory cannot be read"
+		if last := m.includes.Load(); last != nil { // it has the settings of what is gone
+			settings = last.settings
+		}
+	}
+	check, err := m.checkLines(ctx, cfg, &m.includes, settings)
+	if err != nil {
+		m.Log.Debug("the included files could not be checked", "err", err)
+		return allowed && inUse
+	}
+	complaint := cmp.Or(missing, check.complaint)
+	if complaint == "" || !allowed {
 		return false
 	}
 	wrote, err := instance.UpdateFile(cfg, UsableConf(cfg), []byte(Header+check.usable))
@@ -48,29 +60,70 @@ func (m *Manager) usableInclude(ctx context.Context, cfg spec.Config, detached b
 	} else if wrote {
 		m.Log.Error("an included configuration file is invalid, and PostgreSQL would not start; until you correct it and run "+
 			"`regent reload`, PostgreSQL reads a copy without the invalid lines",
-			"included", cfg.IncludedConf(), "copy", UsableConf(cfg), "first_error", check.complaint)
+			"included", cfg.IncludedConf(), "copy", UsableConf(cfg), "first_error", complaint)
 	}
 	return err == nil
 }
 
+// usableAutoConf turns the invalid lines of postgresql.auto.conf into comments, because PostgreSQL can't be given a copy of that file.
+func (m *Manager) usableAutoConf(ctx context.Context, cfg spec.Config, detached bool) (changed bool) {
+	path := cfg.DataPath(spec.AutoConf)
+	text, _ := disk.ReadIfThere(path) // CleanAutoConf reports the error
+	if !activeLine.Match(text) {
+		return false
+	}
+	check, err := m.checkLines(ctx, cfg, &m.autoConf, string(text))
+	if err != nil {
+		m.Log.Debug(spec.AutoConf+" could not be checked", "err", err)
+		return false
+	}
+	if check.complaint == "" || !detached || m.ForeignPostmaster() == 0 {
+		return false
+	}
+	if changed, err = instance.UpdateFile(cfg, path, []byte(check.usable)); err != nil {
+		m.Log.Warn("cannot comment out the invalid lines of "+spec.AutoConf, "err", err)
+		return changed
+	}
+	m.Log.Error("commented out the invalid lines of "+spec.AutoConf+", for which PostgreSQL ignored every reload",
+		"path", path, "first_error", check.complaint)
+	return changed
+}
+
+// checkLines is withoutBrokenLines with a cache. It is called at every write, so that a failover need not wait for it.
+func (m *Manager) checkLines(ctx context.Context, cfg spec.Config, last *atomic.Pointer[lineCheck], settings string) (*lineCheck, error) {
+	if check := last.Load(); check != nil && check.settings == settings {
+		return check, nil
+	}
+	check, err := m.withoutBrokenLines(ctx, cfg, settings)
+	if err == nil {
+		last.Store(check)
+	}
+	return check, err
+}
+
+// activeLine matches a line that is neither empty nor a comment.
+var activeLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
+
 // brokenLine matches the errors for which PostgreSQL applies nothing of a reload. An invalid value only costs its own setting.
 var brokenLine = regexp.MustCompile(`(unrecognized configuration parameter "[^"]*"|syntax error) in file "([^"]*)" line (\d+)`)
 
-// withoutBrokenLines has postgres read the settings, and removes the lines with such errors until it finds no more.
-func (m *Manager) withoutBrokenLines(ctx context.Context, cfg spec.Config, settings string) (*includeCheck, error) {
-	check, lines := &includeCheck{settings: settings}, strings.Split(settings, "\n")
+// withoutBrokenLines has postgres read the settings, and comments out the lines with such errors until it finds no more.
+func (m *Manager) withoutBrokenLines(ctx context.Context, cfg spec.Config, settings string) (*lineCheck, error) {
+	check, lines := &lineCheck{settings: settings}, strings.Split(settings, "\n")
 	for removed := true; removed; {
 		check.usable, removed = strings.Join(lines, "\n"), false
-		file, remove, err := disk.Temporary(filepath.Join(cfg.RunDir, "check-"+rand.Text()+".conf"), []byte(check.usable))
+		file, remove, err := disk.Temporary(filepath.Join(cfg.RunDir, "check-"+rand.Text()+".conf"), []byte(check.usable+"\n"))
 		if err != nil {
 			return nil, err
 		}
-		args := []string{"-D", cfg.DataDir, "--config-file=" + file, "-C", "config_file"}
+		// With the real data directory, an error in its postgresql.auto.conf would hide those of this file.
+		args := []string{"-D", "/", "--data-directory=/", "--config-file=" + file, "-C", "config_file"}
 		out, _ := m.Run(ctx, instance.Tool{Name: "postgres", Args: args}) // only its messages count
 		remove()
 		for _, found := range brokenLine.FindAllStringSubmatch(out, -1) {
-			if i := spec.Atoi(found[3]) - 1; found[2] == file && i >= 0 && i < len(lines) && lines[i] != "" {
-				lines[i], removed, check.complaint = "", true, cmp.Or(check.complaint, found[1])
+			i := spec.Atoi(found[3]) - 1
+			if inFile := found[2] == file && i >= 0 && i < len(lines); inFile && activeLine.MatchString(lines[i]) {
+				lines[i], removed, check.complaint = "# invalid: "+lines[i], true, cmp.Or(check.complaint, found[1])
 			}
 		}
 	}

@@ -18,8 +18,8 @@ type Manager struct {
 
 	// rejections are those of the configuration that was written last.
 	rejections atomic.Pointer[[]Rejection]
-	// includes is the last check of the user's own files.
-	includes atomic.Pointer[includeCheck]
+	// includes and autoConf are the last checks of the user's own files.
+	includes, autoConf atomic.Pointer[lineCheck]
 	// mu guards what follows.
 	mu sync.Mutex
 	// warnedOtherFiles is the start time of the last server that was reported to read other configuration files.

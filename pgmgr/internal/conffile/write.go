@@ -114,6 +114,7 @@ func (m *Manager) WriteFiles(
 		}
 	}
 	wrote, err := CleanAutoConf(cfg, held)
+	wrote = m.usableAutoConf(ctx, cfg, role == spec.RoleReplica && upstream == nil) || wrote
 	if err = errors.Join(err, keepCopies(cfg)); err == nil {
 		m.Wrote(given)
 	}

@@ -29,10 +29,14 @@ import (
 // it delivers no valid record. The reload then ends that one at once.
 func (m *Manager) Detach(ctx context.Context) error {
 	err := m.follow(ctx, nil, m.awaitNoStream)
-	if errors.Is(err, errNeedsRestart) {
-		return m.RestartFollowing(ctx, nil)
+	if !errors.Is(err, errNeedsRestart) {
+		return err
 	}
-	return err
+	// Only a write for a running server leaves out the invalid lines, on which the start would fail.
+	if _, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, nil); err != nil {
+		return err
+	}
+	return m.RestartFollowing(ctx, nil)
 }
 
 func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ string) error {
