@@ -30,9 +30,9 @@ type ClusterView struct {
 
 // Member returns the member of that name.
 func (v ClusterView) Member(name NodeName) (Member, bool) {
-	for _, m := range v.Members {
-		if m.Name == name {
-			return m, true
+	for i := range v.Members {
+		if v.Members[i].Name == name {
+			return v.Members[i], true
 		}
 	}
 	return Member{}, false

@@ -18,10 +18,12 @@ type SystemID string
 // Valid reports whether s is a system identifier as the store's initialize key
 // holds it: at least ten characters, digits only.
 func (s SystemID) Valid() bool {
-	if len(s) < 10 {
-		return false
+	for i := range len(s) {
+		if s[i] < '0' || s[i] > '9' {
+			return false
+		}
 	}
-	return strings.Trim(string(s), "0123456789") == ""
+	return len(s) >= 10
 }
 
 // LSN is a byte position in the write-ahead log. In JSON it is the decimal

@@ -336,11 +336,14 @@ func (s *State) unlocked() bool { return s.Store.Known && !s.leader().Locked() }
 
 func (s *State) pg() events.PostgresState { return s.Postgres.State }
 
+// answers reports whether the local server runs and answers the agent.
+func (s *State) answers() bool { return s.Postgres.State.Running && s.Postgres.State.Ready }
+
 // primaryUp reports whether the local server accepts writes.
-func (s *State) primaryUp() bool { return s.pg().Running && s.pg().Ready && !s.pg().InRecovery }
+func (s *State) primaryUp() bool { return s.answers() && !s.Postgres.State.InRecovery }
 
 // standbyUp reports whether the local server runs in recovery and answers.
-func (s *State) standbyUp() bool { return s.pg().Running && s.pg().Ready && s.pg().InRecovery }
+func (s *State) standbyUp() bool { return s.answers() && s.Postgres.State.InRecovery }
 
 // position is how far the local WAL goes, for ranking.
 func (s *State) position() events.LSN {

@@ -88,10 +88,10 @@ func (w *SyncWork) leaveBy(at events.Instant) { w.LeaveUntil = at }
 
 // syncKey returns the latest known sync key. This member's own write counts until a view has caught up with it.
 func (s *State) syncKey() events.Sync {
-	if s.Sync.At > s.view().Revision {
+	if s.Sync.At > s.Store.View.Revision {
 		return s.Sync.Wrote
 	}
-	return s.view().Sync
+	return s.Store.View.Sync
 }
 
 // syncActive reports whether only the members in the sync key may lead.

@@ -131,7 +131,6 @@ func (n *node) see() {
 
 // take steps the machine, and carries out what it orders.
 func (n *node) take(ev events.Event) {
-	n.w.t.Helper()
 	if seen, ok := ev.(events.ClusterObserved); ok {
 		n.configure(seen.View)
 	}

@@ -173,7 +173,6 @@ func (w *world) tick() {
 
 // checkOnePrimary checks the main guarantee: at most one member accepts writes at any time.
 func (w *world) checkOnePrimary() {
-	w.t.Helper()
 	var writable []string
 	for _, n := range w.nodes {
 		switch p := n.pg; {

@@ -269,7 +269,8 @@ section_pure() {
 }
 
 # scripts/test-all.sh takes each long enumeration of fsm out of the section pure. Here it keeps one core busy, beside another part.
-section_enumeration() { WRAPPER="env GOGC=$GOGC" clusters ./fsm "$REGENT_TEST_NAME"; }
+# Its heap is so small that the garbage collector would hardly ever rest.
+section_enumeration() { WRAPPER='env GOGC=2000' clusters ./fsm "$REGENT_TEST_NAME"; }
 
 # base prints the commit on which the work began.
 base() {
