@@ -317,6 +317,9 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 		return
 	}
 	e.Lease.Renewed(ev, e.Settings.TTL)
+	if !slices.Contains(ev.Keys, "members/"+string(e.Self)) && !e.InFlight(PublishMember{}) {
+		e.Publish.forgetMember() // the key was deleted or overwritten
+	}
 	switch {
 	case leads:
 		e.Lease.Leads = true

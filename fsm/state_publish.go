@@ -28,6 +28,9 @@ func (p *Published) wroteMember(m events.Member, lease events.LeaseID) {
 	p.Member, p.Lease, p.Position = m, lease, true
 }
 
+// forgetMember has the member key written again, although nothing in it has changed.
+func (p *Published) forgetMember() { p.Lease = "" }
+
 func (p *Published) wroteStatus() { p.Status = true }
 
 // hurryStatus allows another write of the status key before the next Tick.

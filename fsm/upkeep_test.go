@@ -24,3 +24,23 @@ func TestAStandbyIsPolledUntilItIsOnTheLeadersTimeline(t *testing.T) {
 		}
 	}
 }
+
+// On an idle cluster nothing else would cause a write, and a member without a key can't become a synchronous standby.
+func TestAMemberKeyThatTheStoreHasLostIsWrittenAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys  []string
+		again bool
+	}{
+		"the lease has the key": {[]string{"leader", "members/a"}, false},
+		"the lease has lost it": {[]string{"leader"}, true},
+	} {
+		e := leasedPrimary()
+		e.Publish.wroteMember(e.Member(), "L")
+		e.Now = e.Now.Add(time.Second)
+		absorbRenewal(e, events.LeaseRenewed{Lease: "L", TTL: leasedTTL, SentAt: e.Now, Keys: c.keys})
+		e.keepMember()
+		if got := e.InFlight(PublishMember{}); got != c.again {
+			t.Errorf("%s: written again: %v", name, got)
+		}
+	}
+}
