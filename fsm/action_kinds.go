@@ -90,6 +90,7 @@ func everyKind() []Action {
 		ReleaseLeader{},
 		HandOver{},
 		RetakeLeader{},
+		ClearLeader{},
 		AskPosition{},
 		ProbePeers{},
 		PublishMember{},

@@ -25,7 +25,7 @@ func allActions() []Action {
 		RetakeLeader{Lease: "l", Version: 2},
 		ReleaseLeader{Lease: "l", Optime: 1}, HandOver{To: "a", ToLease: "m", Lease: "l", Optime: 1},
 		AskPosition{Name: "a", APIURL: "u", At: 1, Timeout: 1}, ProbePeers{Peers: []PeerAddr{{Name: "a", APIURL: "u"}}, Timeout: 1},
-		PublishMember{Member: events.Member{Name: "a"}}, ClaimInitialize{}, ClearInitialize{Version: 1},
+		PublishMember{Member: events.Member{Name: "a"}}, ClaimInitialize{}, ClearInitialize{Version: 1}, ClearLeader{Version: 1},
 		WriteInitialize{SystemID: "1", Version: 1}, WriteConfig{JSON: "{}"},
 		WriteStatus{Optime: 1, Slots: []SlotPosition{{Name: "s", LSN: 1}}, RetainSlots: []string{"s"}, Lease: "l"},
 		Call{On: OnStart, Role: rolePrimary, After: &PeerAddr{Name: "a", APIURL: "u"}, Patience: 1},

@@ -64,6 +64,7 @@ func (s *State) reconcileLeadership() {
 		s.lose(events.LossTaken)
 	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
 		s.lose(events.LossRefused)
+	case s.unleased(): // it is deleted and taken back, and until then the lease deadline does not move
 	case s.holds() && onOtherLease && !s.outlivedLease():
 		s.lose(events.LossRefused)
 	}
@@ -114,6 +115,8 @@ func (s *State) lockUnconfirmed() (bool, string) {
 		return false, "the DCS does not answer, so the leader lock can't be confirmed"
 	case s.Store.View.Revision < s.Store.Floor:
 		return true, "the leader lock was released; reading who holds it now"
+	case s.unleased():
+		return true, "the leader lock names this member, but has no lease; deleting it"
 	case s.claimed() && !s.remembered():
 		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; " +
 			"waiting for the end of that lease"

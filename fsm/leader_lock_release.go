@@ -96,3 +96,27 @@ func (e *effects) retake(version events.Revision) {
 		e.once(RetakeLeader{Lease: e.Lease.ID, Version: version})
 	}
 }
+
+// ClearLeader deletes a leader key that has no lease, if it is still at Version.
+type ClearLeader struct {
+	Version events.Revision `json:"version"`
+}
+
+func (ClearLeader) Kind() string   { return "clear-leader" }
+func (ClearLeader) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
+
+// unleased reports whether the leader key names this member, and has no lease. It was copied from another store or written
+// by hand, and would never expire.
+func (s *State) unleased() bool {
+	l := s.leader()
+	return l.Name == s.Self && l.Lease == "" && s.Store.Read != 0
+}
+
+// clearUnleased deletes such a key, which grants nothing. The free lock is then taken with all the usual checks. Other members
+// leave the key alone, because the member that it names may still lead in the store from which it was copied.
+func (e *effects) clearUnleased() {
+	ownCluster := e.Postgres.Known && !e.foreign()
+	if e.unleased() && ownCluster && e.Lease.ID != "" {
+		e.once(ClearLeader{Version: e.leader().Version})
+	}
+}

@@ -108,6 +108,9 @@ func leaseRows() []upkeepRow {
 			{RetakeLeader{}, "a release or handover of the leader lock may still be in transit, and must fail"},
 			{ExtendFence{}, "no release of the leader lock can arrive any more"},
 		}},
+		{"unleased-lock", anyState(), (*effects).clearUnleased, "deletes a leader lock that was copied or written by hand", []because{
+			{ClearLeader{}, "the leader lock names this member, but has no lease and would never expire"},
+		}},
 		{"found-lock", anyState(), (*effects).checkLock, "checks a leader lock that is found on this member's lease", []because{
 			{ProbePeers{}, "the leader lock is on this member's lease, and the other members must show whether it may lead"},
 			{ReleaseLeader{}, "the leader lock is on this member's lease, but this member must not lead"},

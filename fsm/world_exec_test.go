@@ -355,6 +355,8 @@ func (n *node) transaction(action Action) dcs.Txn {
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:
 		return dcs.ClaimInitialize(string(n.name))
+	case ClearLeader:
+		return one(same(dcs.KeyLeader, a.Version), dcs.Write{Key: dcs.KeyLeader, Delete: true})
 	case ClearInitialize:
 		return one(same(dcs.KeyInitialize, a.Version), dcs.Write{Key: dcs.KeyInitialize, Delete: true})
 	case WriteInitialize:

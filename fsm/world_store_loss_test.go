@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/dcs"
 )
 
 // Worlds whose store is lost while the members remember different versions of the sync key (S29).
@@ -113,6 +115,45 @@ func TestNothingAcknowledgedIsLostWithTheStore(t *testing.T) {
 				w.run(12*time.Second, nil)
 				w.keepsAll()
 			}
+		})
+	}
+}
+
+// A tool that copies keys leaves their leases behind, and so does an operator who writes one.
+func TestALeaderKeyWithoutALeaseIsReplaced(t *testing.T) {
+	for name, play := range map[string]func(w *world, primary *node){
+		"under the running primary": func(w *world, primary *node) {
+			if w.run(5*time.Second, func() bool { return !primary.pg.writable() }) {
+				w.fail("the primary was stopped")
+			}
+		},
+		"after a restart of its agent": func(w *world, primary *node) {
+			primary.kill()
+			primary.start()
+			if w.run(5*time.Second, func() bool { return !primary.pg.writable() }) {
+				w.fail("the primary was stopped")
+			}
+		},
+		"while all members are down": func(w *world, _ *node) {
+			for _, n := range w.nodes {
+				n.powerOff()
+			}
+			w.run(5*time.Second, nil)
+			for _, n := range w.nodes {
+				n.start()
+			}
+		},
+		"in the name of a standby": func(w *world, _ *node) {
+			w.write(dcs.Put(dcs.KeyLeader, []byte(w.named()[0].name)))
+			w.run(5*time.Second, nil)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := syncWorld(t, 1, 3, modes{count: 1}, "2s", 0)
+			primary := w.primary()
+			w.write(dcs.Put(dcs.KeyLeader, []byte(primary.name)))
+			play(w, primary)
+			w.keepsAll()
 		})
 	}
 }

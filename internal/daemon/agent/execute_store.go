@@ -290,6 +290,8 @@ func (a *Agent) transaction(action fsm.Action) (dcs.Txn, error) {
 	case fsm.RetakeLeader:
 		return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, act.Version)},
 			Writes: []dcs.Write{{Key: dcs.KeyLeader, Value: []byte(self), Lease: act.Lease}}}, nil
+	case fsm.ClearLeader:
+		return dcs.Txn{Guards: []dcs.Guard{a.mine("", act.Version)}, Writes: []dcs.Write{{Key: dcs.KeyLeader, Delete: true}}}, nil
 	case fsm.HandOver:
 		return dcs.Txn{
 			Guards: []dcs.Guard{a.mine(act.Lease, act.Version), versionGuard(dcs.KeyConfig, act.Config)},
