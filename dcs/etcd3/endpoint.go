@@ -68,12 +68,13 @@ func newEndpoint(raw string, secured *tls.Config, caFile string) (*endpoint, err
 	if u, err := url.Parse(raw); err == nil && u.Hostname() != "" {
 		secured = tlsconf.TrustingFile(secured, caFile, u.Hostname())
 	}
+	e := &endpoint{url: raw, authenticating: make(chan struct{}, 1)}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{raw}, TLS: secured, Logger: zap.NewNop(),
 		DialKeepAliveTime: probeEvery, DialKeepAliveTimeout: probeMax,
 		MaxUnaryRetries: 1, // by default it retries requests that may have taken effect
 		DialOptions: append(eager(),
-			grpc.WithStatsHandler(wireTap{}),
+			grpc.WithStatsHandler(wireTap{e}),
 			grpc.WithDisableServiceConfig(),
 			grpc.WithDisableRetry(),
 			grpc.WithUserAgent("regent"),
@@ -89,7 +90,8 @@ func newEndpoint(raw string, secured *tls.Config, caFile string) (*endpoint, err
 	if err != nil {
 		return nil, fmt.Errorf("endpoint %s: %w", raw, err)
 	}
-	return &endpoint{url: raw, client: client, authenticating: make(chan struct{}, 1)}, nil
+	e.client = client
+	return e, nil
 }
 
 // prepared returns the context for a request. It carries the token, and tells a server without a leader to fail the

@@ -31,13 +31,21 @@ func withWire(ctx context.Context) (context.Context, *wire) {
 	return context.WithValue(ctx, wireKey{}, w), w
 }
 
-// wireTap marks a wire as sent. It implements stats.Handler.
-type wireTap struct{}
+// wireTap follows the requests and connections of an endpoint. It implements stats.Handler.
+type wireTap struct{ of *endpoint }
 
 func (wireTap) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context   { return ctx }
 func (wireTap) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (wireTap) HandleConn(context.Context, stats.ConnStats)                       {}
 
+// HandleConn ends the login with its connection. A token names a position in etcd's log. A server that was restored or set up
+// again does not refuse such a token, but holds the request until its own log is that long.
+func (t wireTap) HandleConn(_ context.Context, s stats.ConnStats) {
+	if _, ended := s.(*stats.ConnEnd); ended {
+		t.of.ticket.Store(nil)
+	}
+}
+
+// HandleRPC marks a wire as sent.
 func (wireTap) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	switch s.(type) {
 	case *stats.OutHeader, *stats.OutPayload:
