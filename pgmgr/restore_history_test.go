@@ -160,3 +160,23 @@ func TestARestoreStopsBeforeATransactionAndARevertCountsAsHistory(t *testing.T) 
 	_, err = restore.RestoreInto(d.ctx(), d.config(), o, &Gauge{}, d.instance.Log)
 	wantFinding(t, []string{fmt.Sprint(err)}, "the archive lacks segment "+segment, "timeline 1 went on")
 }
+
+func TestARevertKeepsTheWALThatWaitsForTheArchive(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	p := newNode(t, "p")
+	p.param("archive_mode", "on")
+	p.param("archive_command", "false")
+	p.param("wal_keep_size", "16MB")
+	p.startPrimary()
+	first := p.sql("SELECT pg_walfile_name(pg_current_wal_insert_lsn())")
+	p.sql("SELECT count(pg_logical_emit_message(true, '', repeat('x', 1 << 20))) FROM generate_series(1, 50)")
+	p.stop()
+	control, err := p.Control(p.ctx())
+	p.must("read the control file", err)
+	p.must("branch", p.PrepareToLead(p.ctx(), control.SystemID, 2))
+	for _, name := range []string{first, "archive_status/" + first + ".ready"} {
+		_, err := os.Stat(p.config().WALPath(name))
+		p.must("find the backlog", err)
+	}
+}

@@ -251,16 +251,37 @@ func settleSuperuser(ctx context.Context, conn *pgconn.PgConn, who spec.Credenti
 	return EnsureRole(ctx, conn, who, "SUPERUSER LOGIN")
 }
 
-// tidyRestored removes what only the recovery needed. It marks the new timeline's history file as ready for archiving,
-// because archiving was off when it was written. Otherwise the next restore would reuse the number.
+// tidyRestored removes what only the recovery needed. It hands what the private server has written to the archiver.
 func (m *Manager) tidyRestored(cfg spec.Config, control pgdata.Control) error {
 	if _, err := conffile.CleanAutoConf(cfg, conffile.HeldNames{}); err != nil {
 		return err
 	}
-	if history := pgdata.HistoryFile(control.Timeline()); disk.Exists(cfg.DataPath(filepath.Join("pg_wal", history))) {
-		if err := disk.WritePrivate(cfg.DataPath(filepath.Join("pg_wal", "archive_status", history+".ready")), nil); err != nil {
-			return err
-		}
+	if err := markForArchive(cfg, control); err != nil {
+		return err
 	}
 	return disk.Remove(cfg.DataPath(instance.PostmasterOpts)) // without this file the data counts as never started; see instance/leftover.go
+}
+
+// checkpointRecordSize is the room that a checkpoint takes in the WAL, at least.
+const checkpointRecordSize = 120
+
+// markForArchive marks the timeline's history file and its full segments as ready, because archiving was off when they were
+// written. Otherwise the next restore would reuse the timeline's number, or end at its fork.
+func markForArchive(cfg spec.Config, control pgdata.Control) error {
+	names, err := archive.ArchivableIn(cfg.DataPath("pg_wal"))
+	if err != nil {
+		return err
+	}
+	tl := control.Timeline()
+	first, open := control.WALFile(tl, 0), control.WALFile(tl, control.CheckpointLSN+checkpointRecordSize)
+	for _, name := range names {
+		status := cfg.WALPath(filepath.Join("archive_status", name))
+		full := pgdata.SegmentName.MatchString(name) && first <= name && name < open
+		if name == pgdata.HistoryFile(tl) || full && !disk.Exists(status+".done") {
+			if err := disk.WritePrivate(status+".ready", nil); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

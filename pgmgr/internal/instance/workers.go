@@ -21,6 +21,15 @@ func NoWorkers() map[string]string {
 	return map[string]string{spec.GUCWorkers: "0", "max_logical_replication_workers": "0"}
 }
 
+// KeepAllWAL returns the setting for a private server on data that may have unarchived WAL. Archiving is off there, so its
+// checkpoints would remove that WAL (S40).
+func KeepAllWAL(major int) string {
+	if major < 13 {
+		return "wal_keep_segments=2147483647"
+	}
+	return "wal_keep_size=2147483647"
+}
+
 // PauseAtTarget is the setting of a bootstrap's server that the operator inspects. As a hot standby it must keep
 // max_worker_processes. So it may preload only libraries that start no worker (S62).
 const PauseAtTarget = "recovery_target_action=pause"

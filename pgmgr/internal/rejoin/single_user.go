@@ -101,10 +101,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 	}
 	params, _ := cfg.ServerParameters(version)
 	line, _ := cfg.CommandLine(params, c, true)
-	keep := "wal_keep_size=2147483647"
-	if version < 130000 {
-		keep = "wal_keep_segments=2147483647"
-	}
+	keep := instance.KeepAllWAL(version / 10000)
 	args := append([]string{"--single"}, line[1:]...)
 	always := []string{keep, "archive_mode=off", "logging_collector=off", "log_destination=stderr", "restart_after_crash=off"}
 	for _, set := range append(always, settings...) {

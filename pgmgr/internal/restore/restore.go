@@ -236,7 +236,7 @@ func (m *Manager) branchBeyond(ctx context.Context, cfg spec.Config, beyond even
 			return err
 		}
 	}
-	err := m.Create.Settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"})
+	err := m.Create.Settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"}, instance.KeepAllWAL(cfg.DataVersion()))
 	if err == nil {
 		err = m.recordRestore(ctx, cfg, beyond, ownData{})
 	}
