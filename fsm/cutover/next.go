@@ -24,6 +24,7 @@ const (
 
 // The steps while the member's state machine runs.
 const (
+	Recognize      Step = "note that the data is current"
 	Check          Step = "check"
 	Checkpoint     Step = "run a checkpoint"
 	Suspend        Step = "suspend the state machine"
@@ -119,6 +120,8 @@ func (s *Situation) whileRunning() Decision {
 	switch {
 	case s.Barred():
 		return Decision{Suspend, c.Progress()}
+	case s.otherGeneration(&s.Record):
+		return Decision{Recognize, "this member leads, and has no note of the last upgrade or restore"}
 	case s.Note.Failure != "":
 		return Decision{Suspend, s.Note.Failure}
 	case m.Ends:

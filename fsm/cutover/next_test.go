@@ -256,3 +256,33 @@ func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 		t.Error("the archive counts as prepared for the old data")
 	}
 }
+
+// A host that was rebuilt from a backup has no note, and the backup may be older than the generation's stamp.
+func TestALeaderWithoutItsNoteKeepsItsData(t *testing.T) {
+	for _, c := range []struct {
+		name         string
+		phase        Phase
+		self, leader events.NodeName
+		want         Step
+	}{
+		{"the leader", Finished, "a", "a", Recognize},
+		{"a leader with a new name", Finished, "d", "d", Recognize},
+		{"a member that has finished, without a leader", Finished, "b", "", Suspend},
+		{"a member that can copy the leader", Finished, "b", "a", Suspend},
+		{"a member that has missed the change", Finished, "d", "", Suspend},
+		{"a leader that took part, before --finish", Serving, "a", "a", Recognize},
+		{"a leader that has missed the stop", Serving, "c", "c", Suspend},
+		{"a member that may not have exchanged its data", Serving, "a", "", Suspend},
+		{"the leader during the outage", Starting, "a", "a", Suspend},
+	} {
+		s := restoring(c.self, c.phase)
+		s.Cluster.Leader = c.leader
+		s.Record.Change.Tell("a", func(r *Report) { r.Stopped = 1 })
+		if got := Next(s).Step; got != c.want {
+			t.Errorf("%s: the next step is %q", c.name, got)
+		}
+		if s.Note = (Note{}); s.Barred() != (c.want == Suspend) {
+			t.Errorf("%s: barred before it has noted the record: %t", c.name, s.Barred())
+		}
+	}
+}

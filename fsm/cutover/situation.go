@@ -38,6 +38,8 @@ type Note struct {
 	// Next is the generation that is replacing Has. Shelved is set once Has has been moved to its retained data directory.
 	Next    *Generation `json:"next,omitempty"`
 	Shelved bool        `json:"shelved,omitempty"`
+	// Exchanged is the serial of the record under which that last began.
+	Exchanged int64 `json:"exchanged,omitempty"`
 	// Draft is the generation of an upgrade that has never run, and that may be thrown away.
 	Draft string `json:"draft,omitempty"`
 	// Programs are the directories of PostgreSQL's binaries, by major version.
@@ -171,9 +173,39 @@ func (s *Situation) StaleSystem() bool {
 	return mine.Serial > s.Record.Serial && leftBehind
 }
 
-// outdated reports whether the data directory is of another generation than the record's. A record that an earlier
-// cluster of the same name has left in the store doesn't count.
+// outdated reports whether the data has to make way for the record's generation.
 func (s *Situation) outdated(r *Record) bool {
+	return s.otherGeneration(r) && !s.leadsWithoutNote(&r.Change)
+}
+
+// leadsWithoutNote reports whether the leader's data counts as current whatever its note says (S48). A host that was rebuilt from
+// a backup has no note, and so looks like one that has missed the change.
+func (s *Situation) leadsWithoutNote(c *Change) bool {
+	leads := s.Cluster.Leader == s.Self && !s.Note.Suspended
+	tookPart := c.Phase == Serving && !c.Back && c.Reports[s.Self].Stopped != 0 // it has resumed only with the new data
+	return leads && (c.Phase == Finished || tookPart)
+}
+
+// PassedRestore reports whether data that reaches so far has come after a restore that this member has finished. Such data lacks
+// the generation's stamp if it is from an earlier backup, and has followed the restore's timeline through the archive.
+func (s *Situation) PassedRestore(reach func() Reach) bool {
+	c := &s.Record.Change
+	restored := c.Kind == Restore && !c.Back && c.From.System == c.To.System
+	return restored && s.hasFinished() && reach().Timeline >= max(c.Timeline, 1)
+}
+
+// MayDeleteRetained reports whether --finish covers the retained data (S51). It does not if data was retained after that command.
+func (s *Situation) MayDeleteRetained() bool {
+	return s.hasFinished() && s.Note.Exchanged != s.Record.Serial
+}
+
+func (s *Situation) hasFinished() bool {
+	return s.Record.Change.Phase == Finished && slices.Contains(s.Record.Change.Members, s.Self)
+}
+
+// otherGeneration reports whether the note names another generation than the record. A record that an earlier
+// cluster of the same name has left in the store doesn't count.
+func (s *Situation) otherGeneration(r *Record) bool {
 	ofEarlierCluster := r.Change.Phase == Finished && s.Cluster.System != r.Generation.System
 	return r.Serial != 0 && s.Note.Has.ID != r.Generation.ID && !ofEarlierCluster
 }

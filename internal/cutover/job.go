@@ -60,7 +60,7 @@ func (j *job) do(ctx context.Context) (err error) {
 	if do := (steps{
 		cutover.Remember: j.remember, cutover.Remind: j.remind, cutover.Forget: j.forget, cutover.Settle: j.settle, cutover.Suspend: j.suspend,
 		cutover.AwaitStart: j.awaitStart, cutover.GiveUp: j.giveUp, cutover.Leave: j.leave, cutover.Proceed: j.proceed, cutover.Adopt: j.adopt,
-		cutover.GoBack: j.goBack, cutover.Resume: j.resume,
+		cutover.GoBack: j.goBack, cutover.Resume: j.resume, cutover.Recognize: j.recognize,
 	})[j.Step]; do != nil {
 		return do(ctx)
 	}
@@ -181,6 +181,11 @@ func (j *job) remind(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+func (j *job) recognize(context.Context) error {
+	defer j.agent.Reload() // see Adjust
+	return j.keep(func(n *cutover.Note) { n.Has = j.situation.Record.Generation })
 }
 
 func (j *job) forget(context.Context) error {

@@ -3,7 +3,6 @@ package cutover
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -132,7 +131,7 @@ func (j *job) announce(ctx context.Context) error {
 // tidy reports the retained data directories. It deletes them if the operator has finished the change, and this member
 // took part in it (S51).
 func (j *job) tidy(ctx context.Context) error {
-	if j.change.Phase == cutover.Finished && slices.Contains(j.change.Members, j.Name) {
+	if j.situation.MayDeleteRetained() {
 		if err := errors.Join(j.pg.ClearShelves(), j.pg.DropSeed()); err != nil {
 			return err
 		}

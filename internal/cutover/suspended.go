@@ -130,8 +130,10 @@ func (j *job) exchangeFor(ctx context.Context, g cutover.Generation) error {
 			return err
 		}
 		there := g.ID != "" && j.pg.Stamp() == g.ID // the member has lost its note, or the data was copied by hand
+		there = there || j.situation.PassedRestore(func() cutover.Reach { return j.pg.Reach(ctx) })
 		err = j.keep(func(n *cutover.Note) {
 			n.Next, n.Shelved, n.Draft, n.Reusing = &g, there, "", !there && j.situation.MayReuse()
+			n.Exchanged = j.situation.Record.Serial
 			maps.Copy(n.Programs, programs)
 		})
 		if err != nil {
