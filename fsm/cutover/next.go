@@ -122,6 +122,8 @@ func (s *Situation) whileRunning() Decision {
 		return Decision{Suspend, c.Progress()}
 	case s.otherGeneration(&s.Record):
 		return Decision{Recognize, "this member leads, and has no note of the last upgrade or restore"}
+	case s.replacedByHand() && s.Note.Has.ID != "":
+		return Decision{Recognize, "the cluster was upgraded or created again by hand since the last upgrade or restore"}
 	case s.Note.Failure != "":
 		return Decision{Suspend, s.Note.Failure}
 	case m.Ends:

@@ -286,3 +286,18 @@ func TestALeaderWithoutItsNoteKeepsItsData(t *testing.T) {
 		}
 	}
 }
+
+// A change begins at the first generation then. Data of any other would be moved away by a rollback.
+func TestAnUpgradeByHandBeginsWithTheFirstGeneration(t *testing.T) {
+	s := restoring("a", Finished)
+	s.Note.Has, s.Cluster.System, s.Machine.System = s.Record.Generation, "7000000000000000001", system
+	if Next(s).Step == Recognize {
+		t.Error("the store alone has changed, and the member gives up its generation")
+	}
+	if s.Machine.System = s.Cluster.System; Next(s).Step != Recognize || s.Current().ID != "" {
+		t.Errorf("next: %v, generation: %v", Next(s), s.Current())
+	}
+	if s.Note.Has = s.Current(); Next(s).Step != Tidy {
+		t.Errorf("afterwards: %v", Next(s))
+	}
+}

@@ -210,6 +210,20 @@ func (s *Situation) otherGeneration(r *Record) bool {
 	return r.Serial != 0 && s.Note.Has.ID != r.Generation.ID && !ofEarlierCluster
 }
 
+// replacedByHand reports whether the store and the data are of another system than the finished change, as after a manual pg_upgrade.
+func (s *Situation) replacedByHand() bool {
+	agree := s.Machine.System.Valid() && s.Machine.System == s.Cluster.System
+	return agree && s.Record.Change.Phase == Finished && s.Cluster.System != s.Record.Generation.System
+}
+
+// Current returns the generation from which the next change would begin.
+func (s *Situation) Current() Generation {
+	if s.replacedByHand() {
+		return Generation{System: s.Cluster.System}
+	}
+	return s.Record.Generation
+}
+
 // neverRan reports, on the member that built the new data, whether that is not in place yet or is still exactly as it
 // was built.
 func (s *Situation) neverRan() bool {

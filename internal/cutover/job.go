@@ -185,7 +185,7 @@ func (j *job) remind(ctx context.Context) error {
 
 func (j *job) recognize(context.Context) error {
 	defer j.agent.Reload() // see Adjust
-	return j.keep(func(n *cutover.Note) { n.Has = j.situation.Record.Generation })
+	return j.keep(func(n *cutover.Note) { n.Has = j.situation.Current() })
 }
 
 func (j *job) forget(context.Context) error {
