@@ -170,12 +170,14 @@ func (d *disk) DeleteRange(low, high uint64) error {
 }
 
 // Set implements raft.StableStore.
-func (d *disk) Set(key, value []byte) error { return d.note(d.logAndTerms.Set(key, value), false) }
+func (d *disk) Set(key, value []byte) error {
+	return d.note(d.speed.timed(func() error { return d.logAndTerms.Set(key, value) }), false)
+}
 
 // SetUint64 implements raft.StableStore. For the term it returns only when that is stored.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	for {
-		err := d.note(d.logAndTerms.SetUint64(key, value), false)
+		err := d.note(d.speed.timed(func() error { return d.logAndTerms.SetUint64(key, value) }), false)
 		if err == nil || string(key) != termKey {
 			return err
 		}

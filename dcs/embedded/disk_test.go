@@ -167,7 +167,7 @@ func TestATermWaitsUntilItIsStored(t *testing.T) {
 	c := newCluster(t, 1).startAll()
 	inner := &failingDisk{InmemStore: raft.NewInmemStore()}
 	inner.failing.Store(true)
-	d := &disk{logAndTerms: inner, speed: newSpeed(Timings{}, c.nodes[0].cfg.now), queued: &queued{}, dir: "x", log: c.nodes[0].store.quiet,
+	d := &disk{logAndTerms: inner, speed: newSpeed(Timings{}, mono.Now), queued: &queued{}, dir: "x", log: c.nodes[0].store.quiet,
 		ctx: c.nodes[0].store.life}
 	if err := d.SetUint64([]byte("LastVoteTerm"), 1); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a vote that can't be stored: %v", err)

@@ -53,6 +53,8 @@ func (o *leadershipTracker) follow(ctx context.Context) {
 		case <-resited:
 			resited = o.store.sites.changed.Next()
 			o.store.pace(o.store.raft.State() == raft.Leader)
+		case <-o.store.transport.ballots.measured:
+			o.store.pace(o.store.raft.State() == raft.Leader)
 		case leader := <-o.notices:
 			o.store.tenure.Add(1)
 			if !leader {
@@ -70,10 +72,11 @@ func (o *leadershipTracker) follow(ctx context.Context) {
 // detect a lost leader, and still get at least two heartbeats within it.
 const leaderPace = 2
 
-// pace sets the time-out that suits this node's role and site.
+// pace sets the time-out that suits this node's role and site, and the speed of the disks.
 func (s *Store) pace(leader bool) {
 	rc := s.raft.ReloadableConfig()
 	rc.HeartbeatTimeout, rc.ElectionTimeout = s.allow(s.cfg.Timings.Heartbeat, siteMargin), s.allow(s.cfg.Timings.Election, siteMargin)
+	rc.ElectionTimeout = max(rc.ElectionTimeout, s.electionTime())
 	if leader {
 		rc.HeartbeatTimeout = max(rc.HeartbeatTimeout, leaderPace*s.cfg.Timings.Heartbeat)
 		rc.ElectionTimeout = max(rc.ElectionTimeout, rc.HeartbeatTimeout) // raft requires this

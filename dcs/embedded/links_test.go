@@ -210,6 +210,7 @@ type linkRun struct {
 	linkCase
 	*sited
 	cables *cabling
+	disks  []*slowDisk
 	work   sync.WaitGroup
 
 	state   sync.Mutex  // guards the rest
@@ -243,12 +244,13 @@ func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
 			}
 		}()
 		for i, site := range c.sites {
+			r.disks = append(r.disks, &slowDisk{logAndTerms: raft.NewInmemStore()})
 			r.cfgs = append(r.cfgs, Config{
 				Name: events.NodeName(fmt.Sprint("n", i)), Site: site, SelfAddr: r.cables.addrs[i], PartnerAddrs: r.cables.addrs,
 				DataDir: filepath.Join(t.TempDir(), "raft"), network: plug{r.cables, i},
 				Logger: slog.New(slog.NewTextHandler(r.said, nil)).With("on", i),
 				now:    func() events.Instant { return events.Instant(time.Since(began)) + 1 },
-				diskOf: func(logAndTerms) logAndTerms { return raft.NewInmemStore() },
+				diskOf: func(logAndTerms) logAndTerms { return r.disks[i] },
 			})
 			r.open(i)
 			r.work.Go(func() { r.watch(ctx, i) })

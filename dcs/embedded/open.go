@@ -104,7 +104,7 @@ func assemble(cfg Config, quiet *throttle, raftDir *raftDir, inner net.Listener)
 	}
 	s.disk = &disk{logAndTerms: cfg.diskOf(raftDir.logs), speed: newSpeed(cfg.Timings, cfg.now), queued: &s.replica.queued,
 		dir: cfg.DataDir, log: quiet, ctx: s.life}
-	s.transport.muted, s.transport.fit = s.disk.muted, s.disk.fit
+	s.transport.useDisk(s.disk)
 	recent, err := raft.NewLogCache(recentEntries, s.disk)
 	if err != nil {
 		s.end()

@@ -148,6 +148,10 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 			"dir", s.cfg.DataDir, "write", s.disk.speed.usual().Round(time.Millisecond))
 	}
 	voters := s.otherVoters()
+	if from == slowNode && !fastMajority(s.askStatus(ctx, voters, false)) {
+		s.quiet.info("the raft leader stays on "+from+": no majority of the voters is faster", "")
+		return false
+	}
 	target, ok := s.healthiest(from, voters, s.askReach(ctx, voters))
 	if !ok && from == slowNode { // a detour costs less than a slow disk
 		target, ok = s.healthiest(from, voters, s.askStatus(ctx, voters, false))
@@ -173,6 +177,18 @@ func (s *Store) moveAway(ctx context.Context, from string) bool {
 	return true
 }
 
+// fastMajority reports whether those of the other voters whose disks are not slow are a majority of all. Otherwise every
+// commit waits for a slow disk under any leader, and an election would stop the store for seconds.
+func fastMajority(others []*Status) bool {
+	fast := 0
+	for _, st := range others {
+		if st != nil && !st.Slow {
+			fast++
+		}
+	}
+	return 2*fast > len(others)+1
+}
+
 // healthiest returns the voter with the longest log among those that answer now, follow this leader, have heard from it
 // recently, are close behind, and write fast enough. Ties are broken by name. A better site comes before all that.
 func (s *Store) healthiest(from string, voters []raft.Server, answers []*Status) (best raft.Server, found bool) {
@@ -195,7 +211,7 @@ type leaderDisk struct {
 }
 
 // successor chooses the next leader. A leader with a slow disk considers the lock holder's node last, because
-// leadership could not stay there. If all disks are slow, that is no reason to stay on the lock holder's node.
+// leadership could not stay there. If no disk is much faster, that is no reason to stay on the lock holder's node.
 func successor(voters []raft.Server, answers []*Status, h health, own leaderDisk) (best raft.Server, found bool) {
 	if own.usual >= own.slow {
 		h.write = own.usual / 2

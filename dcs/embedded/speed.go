@@ -27,6 +27,7 @@ type speed struct {
 	// counts as stalled.
 	slow, stall time.Duration
 	turned      routines.Signal // signals that the disk has become slow, or fast again
+	recorded    func()          // is called after each write
 
 	mu    sync.Mutex     // guards the rest
 	began events.Instant // the start of the running write; 0 if there is none
@@ -36,7 +37,7 @@ type speed struct {
 // newSpeed derives the thresholds from the leader lease. Half of it is slow, because a renewal needs the other half for
 // the network and the followers. All of it is a stall, because a leader may not be out of contact for longer.
 func newSpeed(t Timings, now func() events.Instant) *speed {
-	return &speed{now: now, slow: t.LeaderLease / 2, stall: t.LeaderLease}
+	return &speed{now: now, slow: t.LeaderLease / 2, stall: t.LeaderLease, recorded: func() {}}
 }
 
 func (s *speed) begin() {
@@ -48,19 +49,32 @@ func (s *speed) begin() {
 // end returns how long the write took.
 func (s *speed) end() (took time.Duration) {
 	s.mu.Lock()
+	took, s.began = s.now().Sub(s.began), 0
+	s.mu.Unlock()
+	s.record(took)
+	return took
+}
+
+// timed measures a write of the term or the vote. Without a leader there are no others. It may run beside a write of the log.
+func (s *speed) timed(write func() error) error {
+	began := s.now()
+	defer func() { s.record(s.now().Sub(began)) }()
+	return write()
+}
+
+func (s *speed) record(took time.Duration) {
+	s.mu.Lock()
 	before := s.usualLocked() >= s.slow
 	if len(s.took) == recentWrites {
 		s.took = s.took[1:]
 	}
-	took = s.now().Sub(s.began)
 	s.took = append(s.took, took)
-	s.began = 0
 	after := s.usualLocked() >= s.slow
 	s.mu.Unlock()
 	if before != after {
 		s.turned.Raise()
 	}
-	return took
+	s.recorded()
 }
 
 // usual is the median of the recent writes; 0 until there were enough.
@@ -78,14 +92,15 @@ func (s *speed) usualLocked() time.Duration {
 	return sorted[len(sorted)/2]
 }
 
-// stalledFor returns how long the running write has taken if it is stalled, and 0 otherwise.
+// stalledFor returns how long the running write has taken if it is stalled, and 0 otherwise. A write that takes its usual time is
+// not, or else no leader would last while all disks are slow.
 func (s *speed) stalledFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.began == 0 {
 		return 0
 	}
-	if under := s.now().Sub(s.began); under >= s.stall {
+	if under := s.now().Sub(s.began); under >= max(s.stall, 2*s.usualLocked()) {
 		return under
 	}
 	return 0

@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -26,6 +27,21 @@ type slowDisk struct {
 func (l *slowDisk) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
 func (l *slowDisk) StoreLogs(entries []*raft.Log) error {
+	l.wait()
+	return l.logAndTerms.StoreLogs(entries)
+}
+
+func (l *slowDisk) Set(key, value []byte) error {
+	l.wait()
+	return l.logAndTerms.Set(key, value)
+}
+
+func (l *slowDisk) SetUint64(key []byte, value uint64) error {
+	l.wait()
+	return l.logAndTerms.SetUint64(key, value)
+}
+
+func (l *slowDisk) wait() {
 	l.mu.Lock()
 	by, gate := l.by, l.gate
 	l.mu.Unlock()
@@ -33,7 +49,6 @@ func (l *slowDisk) StoreLogs(entries []*raft.Log) error {
 		<-gate
 	}
 	routines.Pause(context.Background(), by)
-	return l.logAndTerms.StoreLogs(entries)
 }
 
 func (l *slowDisk) slowDown(by time.Duration) {
@@ -225,5 +240,40 @@ func TestADiskIsJudgedByItsRecentWrites(t *testing.T) {
 	s.end()
 	if s.stalledFor() != 0 {
 		t.Error("it has ended")
+	}
+}
+
+// Disks are often slow together, because the members share their storage or replay the same WAL. No other leader would do better.
+// With the slowest disks, split votes can outlast a lease.
+func TestAMajorityWithSlowDisksElectsALeader(t *testing.T) {
+	testset.OnlyAll(t)
+	const ms = time.Millisecond
+	for _, write := range []time.Duration{100 * ms, 200 * ms, 600 * ms} {
+		for _, fast := range []int{-1, 0, 1, 2} {
+			for _, leaderLost := range []bool{false, true} {
+				t.Run(fmt.Sprintf("%v,fast=%d,lost=%t", write, fast, leaderLost), func(t *testing.T) {
+					c := linkCase{leaseTimings: usualTimings, members: 3, sites: make([]events.Site, 3), leader: 2}
+					c.withCables(t, func(r *linkRun) {
+						for i, disk := range r.disks {
+							if i != fast {
+								disk.slowDown(write)
+								defer disk.slowDown(0)
+							}
+						}
+						if leaderLost {
+							r.cables.broken.Store(new(breaking(3, 0b110, dropping)))
+						}
+						r.pass(4 * c.ttl)
+						term := r.term()
+						if r.pass(c.ttl); r.leading() < 0 || r.term() != term {
+							r.t.Errorf("no leader lasts: raft's term went from %d to %d", term, r.term())
+						}
+						if write <= 200*ms && !r.stayed() {
+							r.t.Error("the holder has lost its lease")
+						}
+					})
+				})
+			}
+		}
 	}
 }

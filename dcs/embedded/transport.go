@@ -146,6 +146,7 @@ type transport struct {
 	arrivals   arrivals
 	pacing     pacing
 	watermarks watermarks
+	ballots    ballots
 	// muted reports whether this node's disk is stalled. See speed.go.
 	muted func() bool
 	// fit returns why this node could not lead, or nil. See disk.go.
@@ -175,6 +176,7 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 	return &transport{
 		layer:   layer,
 		recheck: cfg.Timings.Election,
+		ballots: ballots{limit: requestLimit(cfg.Timings), measured: make(chan struct{}, 1)},
 		pacing:  pacing{every: min(cfg.Timings.Heartbeat, cfg.Timings.LeaderLease) * 2 / 5},
 		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream:                layer,
@@ -186,6 +188,12 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 		}),
 		requests: make(chan raft.RPC),
 	}
+}
+
+// useDisk makes requests and elections depend on the state of the disk. Call it before raft runs.
+func (t *transport) useDisk(d *disk) {
+	t.muted, t.fit = d.muted, d.fit
+	d.speed.recorded = t.ballots.review
 }
 
 // RequestPreVote implements raft.WithPreVote. A node that could not lead does not stand for election.

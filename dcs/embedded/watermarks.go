@@ -77,7 +77,7 @@ func stored(req *raft.AppendEntriesRequest) uint64 {
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest,
 	resp *raft.RequestVoteResponse,
 ) error {
-	err := t.NetworkTransport.RequestVote(id, target, args, resp)
+	err := t.ballots.await(func() error { return t.NetworkTransport.RequestVote(id, target, args, resp) })
 	if err == nil && resp.Granted {
 		t.watermarks.note(watermark{ID: id, Term: args.Term})
 	}
