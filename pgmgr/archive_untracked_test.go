@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -66,5 +67,26 @@ func TestAPromotedStandbyClusterArchivesWhatTheRemoteDidNot(t *testing.T) {
 				c.archivesAll(b)
 			}
 		})
+	}
+}
+
+func TestAStandbyLeaderKeepsTheRemotesArchiveUntilItIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a, b := newNode(t, "a").startPrimary(), emptyNode(t, "b")
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	reads := func(standby *spec.StandbyCluster, command string) {
+		b.with(func(cfg *spec.Config) {
+			cfg.Standby, cfg.RecoveryConf = standby, map[string]string{"restore_command": command}
+		})
+	}
+	reads(&spec.StandbyCluster{}, "false remote")
+	b.startReplica(a)
+	reads(nil, "false own")
+	for _, name := range []events.NodeName{"c", "d"} { // a promotion may be tried again
+		b.must("hold", b.HoldBefore(b.ctx(), events.SyncNames{Names: []events.NodeName{name}}))
+		if got := b.sql("SHOW restore_command"); got != "false remote" {
+			t.Fatalf("the promotion would read the archive with %q", got)
+		}
 	}
 }

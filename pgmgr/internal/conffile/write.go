@@ -53,13 +53,41 @@ func (m *Manager) WriteWithNames(ctx context.Context, role spec.Role, upstream *
 func (m *Manager) WriteFiles(
 	ctx context.Context, role spec.Role, upstream *events.Upstream, held HeldNames, signal bool,
 ) (changed bool, err error) {
+	return m.write(ctx, role, upstream, held, signal, func(c spec.Config) spec.Config { return c })
+}
+
+// WriteNames sets the synchronous standbys of a running primary, or of a standby that is about to be promoted.
+func (m *Manager) WriteNames(ctx context.Context, role spec.Role, held HeldNames) (changed bool, err error) {
+	if role == spec.RolePrimary {
+		return m.WriteFiles(ctx, role, nil, held, false)
+	}
+	return m.write(ctx, role, nil, held, false, withRemoteArchive)
+}
+
+// withRemoteArchive keeps the restore_command of a standby cluster that is being promoted. The dynamic configuration has lost it
+// already, and the remote's archive may have commits that are not replayed yet.
+func withRemoteArchive(c spec.Config) spec.Config {
+	const name = "restore_command"
+	if !c.WrittenForStandbyCluster() {
+		return c
+	}
+	if command, _ := c.WrittenSetting(name); command != "" && command != c.StandbyRestoreCommand() { // the files have just been read
+		c.Standby, c.RecoveryConf = &spec.StandbyCluster{}, c.Recovery(0, spec.RoleReplica, nil)
+		c.RecoveryConf[name] = command
+	}
+	return c
+}
+
+func (m *Manager) write(
+	ctx context.Context, role spec.Role, upstream *events.Upstream, held HeldNames, signal bool, adjust func(spec.Config) spec.Config,
+) (changed bool, err error) {
 	const op = "write configuration"
 	if err := m.Hidden(); err != nil {
 		return false, fail.Refused(op, err)
 	}
 	given, _ := m.Counts()
 	all := m.ConfigFor(upstream)
-	cfg := all.OfRole(role)
+	cfg := adjust(all.OfRole(role))
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
 		return false, err

@@ -112,7 +112,7 @@ func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
 // loadNames writes the setting, signals a reload, and waits until the setting is in effect. It never writes standby.signal, which
 // a promotion may have just removed.
 func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role spec.Role, want events.SyncNames) error {
-	changed, err := m.Conf.WriteFiles(ctx, role, nil, conffile.HeldNames{On: !want.Own, Text: want.Text()}, false)
+	changed, err := m.Conf.WriteNames(ctx, role, conffile.HeldNames{On: !want.Own, Text: want.Text()})
 	if err != nil {
 		return err
 	}
