@@ -166,12 +166,26 @@ func (e *planner) seeSlots(members memberSlots) {
 			used = used || have.RestartLSN != s.LSN || !LaterSegment(e.releasable(), have.RestartLSN)
 			seen[i].LSN = have.RestartLSN
 		}
+		if seen[i].Replayed = e.replayedBefore(have, members); seen[i].Replayed > s.Replayed {
+			used = true
+		}
 		if used || e.Settings.Pause { // a member that is stopped in maintenance mode returns afterwards
 			seen[i].At = e.Now
 		}
 	}
 	slices.SortFunc(seen, func(a, b Seen) int { return strings.Compare(a.Name, b.Name) })
 	e.Seen = seen
+}
+
+// replayedBefore returns how far a member that should stream from here has come towards its idle slot. PostgreSQL asks for a
+// stream only when it has replayed all WAL that it has, which can take long. The result never falls while the slot is idle, so that a
+// member which keeps crashing makes no progress.
+func (s *Situation) replayedBefore(have *events.SlotState, members memberSlots) events.LSN {
+	if !unread(have) || !slices.Contains(members.fed, have.Name) {
+		return 0
+	}
+	m, _ := s.SlotMember(have.Name)
+	return max(s.SeenSlot(have.Name).Replayed, min(m.ReplayLSN, have.RestartLSN))
 }
 
 // isStarting reports whether the slot's member is being cloned or started, or waits for its recovery_min_apply_delay.

@@ -30,6 +30,8 @@ type Seen struct {
 	Database string `json:"database,omitempty"`
 	// Removed is set if its member is gone for good. The slot is then dropped without waiting for member_slots_ttl.
 	Removed bool `json:"removed,omitempty"`
+	// Replayed is how far its member has replayed the WAL before the slot, since it last streamed.
+	Replayed events.LSN `json:"replayed,omitempty"`
 	// Read is set once a permanent physical slot has had a reader. Until then, Stood is its position while this member leads.
 	Read  bool       `json:"read,omitempty"`
 	Stood events.LSN `json:"stood,omitempty"`

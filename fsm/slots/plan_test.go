@@ -182,6 +182,22 @@ func TestTheSlotsOfMembersOnTheLeader(t *testing.T) {
 	}.check(t, leader)
 }
 
+func TestAMemberKeepsItsSlotWhileItReplaysWhatItHasReceived(t *testing.T) {
+	replays := func(from, to events.LSN) []change {
+		return []change{seen("c", ttl), func(s *Situation) {
+			s.View.Members[2].ReplayLSN = from
+			s.Memory = s.Plan().Memory
+			s.View.Members[2].ReplayLSN, s.Now = to, s.Now.Add(ttl+1)
+		}}
+	}
+	cases{
+		"replay advances":                {replays(100, 200), ""},
+		"it stands still":                {replays(100, 100), "drop:c"},
+		"it begins again after a crash":  {replays(200, 100), "drop:c"},
+		"its WAL comes from the archive": {replays(2*mb, 3*mb), "drop:c"},
+	}.check(t, leader, idle("c"))
+}
+
 func TestTheSlotsOfMembersOnAStandby(t *testing.T) {
 	cases{
 		"nothing has moved":             {nil, ""},
