@@ -188,8 +188,9 @@ type shutdown struct {
 	checkpointed time.Time
 	knownSenders
 	// ended are the walsenders that have been terminated.
-	ended  []int
-	silent silentClients
+	ended    []int
+	silent   silentClients
+	archiver archiverProgress
 }
 
 // await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
@@ -274,7 +275,8 @@ func (s *shutdown) stalls() bool {
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
 	s.insist(senders)
 	s.silent.end(s.m.Log, all)
-	if s.work.Note(s.workers(all)) {
+	if archives := s.finishesFile(all); s.work.Note(s.workers(all)) || archives {
+		s.work.Moved = time.Now()
 		s.m.Gauge.Show("shutdown", s.work.Written)
 		if s.o.OnProgress != nil {
 			s.o.OnProgress()
@@ -305,9 +307,16 @@ func (s *shutdown) stalls() bool {
 	return false
 }
 
+// finishesFile reports whether the dismissed archiver has advanced in its last file. That counts only if a successor can serve meanwhile.
+func (s *shutdown) finishesFile(all []pgproc.Process) bool {
+	dismissed := !s.checkpointed.IsZero() && time.Since(s.checkpointed) >= archiverGrace
+	handsOver := s.o.Checkpoint && !s.o.Restart
+	return dismissed && handsOver && s.archiver.advanced(pgproc.OfKind(all, pgproc.KindArchiver))
+}
+
 // workers returns the processes whose I/O counts as progress. The purpose of an unplanned stop is to end client
-// sessions, so nothing counts while one is left. The archiver never counts, because a command that retries forever
-// looks busy too. Nor does a logical walsender, which rereads the same page while it waits for its client to confirm.
+// sessions, so nothing counts while one is left. The archiver's doesn't, because a command that retries forever
+// looks busy too. Nor does that of a logical walsender, which rereads the same page while it waits for its client to confirm.
 // No logical walsender is left after the shutdown checkpoint.
 func (s *shutdown) workers(all []pgproc.Process) []pgproc.Process {
 	clients := pgproc.OfKind(all, pgproc.KindClient)
