@@ -48,11 +48,19 @@ func startAloneRule() rule {
 }
 
 // waitsInVain reports whether this member should stop waiting for a comparison with the leader. One that is tagged nostream
-// needs no upstream, so it makes a single attempt.
+// needs no upstream, so it makes a single attempt. A former primary waits for that attempt, to save its backlog first (S40).
 func (s *State) waitsInVain() bool {
 	waited := s.Now.Sub(max(s.Since, s.Store.LeaderSince)) >= leaderGrace
 	justFailed := s.comparisonsFail() && s.Now < s.Rejoin.JudgeAfter // so that starts which fail can't keep it from the next one
-	return (waited || s.Settings.Tags.NoStream) && (justFailed || !s.leaderRuns())
+	hurries := s.Settings.Tags.NoStream && (justFailed || !s.pg().Data.WasPrimary())
+	impossible := justFailed || !s.leaderRuns()
+	return impossible && (waited || hurries)
+}
+
+// FollowsByArchive reports whether this member follows the leader without an upstream, and all its WAL is known to be the cluster's.
+func (s *State) FollowsByArchive() bool {
+	compared := s.Postgres.Compared != 0 && !s.Postgres.Wrote
+	return s.Settings.Tags.NoStream && s.otherLeads() && compared
 }
 
 // leaderRuns reports whether the leader's member key shows a server that this member can compare with.

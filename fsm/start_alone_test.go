@@ -15,6 +15,16 @@ func trioUnanswered(s *State) { s.Rejoin.comparisonFailed(s.Now, s.Settings.Loop
 
 func trioTaggedNoStream(s *State) { s.Settings.Tags.NoStream = true }
 
+func TestOnlyAComparedMemberFollowsByTheArchive(t *testing.T) {
+	trioCases[bool]{
+		"it was compared":         {trioAsIs, true},
+		"it never was":            {func(s *State) { s.Postgres.Compared = 0 }, false},
+		"it has written since":    {func(s *State) { s.Postgres.Wrote = true }, false},
+		"it may be the successor": {trioNoLeader, false},
+		"it is to stream":         {func(s *State) { s.Settings.Tags.NoStream = false }, false},
+	}.check(t, trioWith(trioTaggedNoStream, func(s *State) { s.Postgres.Compared = s.Now }), (*State).FollowsByArchive)
+}
+
 func TestUnderALeaderAServerIsStartedAloneOnlyIfItCannotBeCompared(t *testing.T) {
 	justStopped := func(s *State) { s.Since = s.Now }
 	trioCases[bool]{
@@ -32,6 +42,12 @@ func TestUnderALeaderAServerIsStartedAloneOnlyIfItCannotBeCompared(t *testing.T)
 		"nostream, stopped for a reinit":     {trioInTurn(trioTaggedNoStream, trioReinit), false},
 		"nostream, stopped for a rewind":     {trioInTurn(trioTaggedNoStream, trioVerdict(events.VerdictRewind)), false},
 	}.check(t, trioWith(trioRejoining, trioStopped), trioApplies("start-alone"))
+
+	controlSays := func(state string) func(*State) { return func(s *State) { s.Postgres.State.Data.ControlState = state } }
+	trioCases[bool]{
+		"a standby tagged nostream needs no leader": {controlSays("shut down in recovery"), true},
+		"a former primary waits for its successor":  {controlSays("shut down"), false},
+	}.check(t, trioWith(trioRejoining, trioStopped, trioTaggedNoStream, trioLeaderDown, justStopped), trioApplies("start-alone"))
 }
 
 func TestASlowStartWithoutAnUpstreamGoesOnIfThereIsNoneToGet(t *testing.T) {

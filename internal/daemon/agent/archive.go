@@ -167,8 +167,8 @@ func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
 	return !now.Before(t.from)
 }
 
-// protectBacklog saves unarchived WAL before an operation that makes this member a standby. A start without an upstream
-// leaves it alone: that server may be the next primary, and it removes no WAL until it receives more.
+// protectBacklog saves unarchived WAL before an operation that makes this member a standby. A start that follows nobody
+// leaves it alone: that server may have diverged, or be the next primary. It removes no WAL until it replays another's.
 func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 	pg := a.opt.Postgres
 	switch act := action.(type) {
@@ -176,7 +176,7 @@ func (a *Agent) protectBacklog(ctx context.Context, action fsm.Action) error {
 		if err := pg.HoldLastSegment(ctx); err != nil {
 			a.log.Error("the shutdown checkpoint will not be archived, so a standby cluster that reads the archive will miss it", "err", err)
 		}
-		if act.Upstream != nil {
+		if act.Upstream != nil || a.Snapshot().FollowsByArchive() {
 			return pg.SaveBacklog(ctx)
 		}
 	case fsm.Follow:

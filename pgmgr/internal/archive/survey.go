@@ -212,12 +212,18 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 			return err
 		}
 	}
-	if fork, ended := s.history.Lineage.ForkOf(l.Led); ended && l.Saved {
+	fork, ended := s.history.Lineage.ForkOf(l.Led)
+	if ended && !always && s.cfg.Standby == nil { // a standby cluster may have diverged as a whole
+		if err := s.queueBeforeFork(ctx); err != nil {
+			return err
+		}
+	}
+	if ended && l.Saved {
 		if err := s.advance(s.history.Floor(fork), l.Led); err != nil {
 			return err
 		}
 	}
-	if err := s.learn(peers.Known); err != nil {
+	if err := s.learn(peers.Known, always); err != nil {
 		return err
 	}
 	known := s.history.within(l.Known)
@@ -233,6 +239,20 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 		return nil // after a start the standby may not have reached that timeline yet
 	}
 	return errors.Join(s.dropReceived(known.To), s.keepReceived(ctx, known.To))
+}
+
+// queueBeforeFork is for a former primary that restore_command has taken onto a later timeline, without a comparison. Its next
+// restartpoint removes the backlog. The new history tells which of those files have survived (S41).
+func (s *survey) queueBeforeFork(ctx context.Context) error {
+	_, ready, err := s.waiting.files(s.cfg)
+	if err != nil {
+		return err
+	}
+	return s.queue(ctx, s.cfg, slices.DeleteFunc(slices.Clone(ready), func(name string) bool {
+		_, ancestor := s.history.Lineage.ForkOf(pgdata.ParseTimelineHex(name[:8]))
+		at, isSegment := s.history.Start(name)
+		return !ancestor || isSegment && name != s.history.Segment(at)
+	}))
 }
 
 // queueLeftovers queues the unarchived WAL of a former primary that was started without an upstream.
@@ -264,8 +284,10 @@ func (s *survey) queueLeftovers(ctx context.Context, always bool) error {
 	return atomicfile.SyncDir(SpoolPath(s.cfg, SpoolQueue))
 }
 
-// learn adds what other members know to be archived, and removes those files from the queue.
-func (s *survey) learn(others []events.Archived) error {
+// learn adds what other members know to be archived, and removes those files from the queue. It removes none if the range
+// may be that of another archive: the remote's in a standby cluster, or a member's own with archive_mode=always.
+func (s *survey) learn(others []events.Archived, always bool) error {
+	sameArchive := s.cfg.Standby == nil && !always
 	queued, err := QueuedFiles(s.cfg)
 	if err != nil {
 		return err
@@ -283,7 +305,7 @@ func (s *survey) learn(others []events.Archived) error {
 			s.ledger.Known = other // only with an empty queue, since queued files may still close the gap
 		}
 		for _, name := range queued {
-			if s.history.covers(other, name) && s.cfg.Standby == nil { // there the range may be that of the remote's archive
+			if sameArchive && s.history.covers(other, name) {
 				err = errors.Join(err, dequeue(s.cfg, name))
 			}
 		}
@@ -324,7 +346,7 @@ func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 }
 
 func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool) error {
-	if err := s.learn(peers.Known); err != nil {
+	if err := s.learn(peers.Known, always); err != nil {
 		return err
 	}
 	_, ready, err := s.waiting.files(s.cfg)
@@ -334,9 +356,9 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 	l, h := &s.ledger, s.history
 	l.Last, l.LastQueued = "", ""
 	switch known := s.owed(); {
-	case known.Timeline == 0:
+	case known.Timeline == 0, always && l.Led != h.Timeline: // a standby's archiver never sees the WAL from before its copy or rewind
 		l.Known = s.firstKnown(ready)
-	case l.Led != h.Timeline && !always:
+	case l.Led != h.Timeline:
 		if h.within(l.Known).Timeline == 0 {
 			s.Log.Warn("the archive is not known to have any earlier WAL; this member archives what it has, but take a new base backup",
 				"from", h.Segment(known.To))

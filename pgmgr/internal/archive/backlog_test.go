@@ -1,0 +1,79 @@
+package archive
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+const (
+	segmentSize = 1 << 20
+	beforeFork  = "000000010000000000000004"
+	withFork    = "000000010000000000000005"
+)
+
+// afterFork is a survey on timeline 2, which began in segment 5. Only the segments before 2 are known to be archived.
+func afterFork(t *testing.T, ready ...string) *survey {
+	t.Helper()
+	cfg := spec.Config{DataDir: t.TempDir() + "/data", RunDir: t.TempDir()}
+	err := errors.Join(MakeSpool(cfg), os.MkdirAll(cfg.WALPath("archive_status"), 0o700))
+	for _, name := range ready {
+		err = errors.Join(err, os.WriteFile(cfg.WALPath(name), nil, 0o600), os.WriteFile(statusPath(cfg, name, statusReady), nil, 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &survey{
+		Manager: &Manager{Instance: instance.Offline(cfg, slog.New(slog.DiscardHandler))}, cfg: cfg, at: 7 * segmentSize, waiting: &listing{},
+		history: WALHistory{Timeline: 2, Size: segmentSize, Lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*segmentSize + 80}}},
+		ledger:  ledger{Known: events.Archived{Timeline: 1, To: 2 * segmentSize}},
+	}
+}
+
+func TestAFormerPrimaryWithoutAStreamQueuesWhatItsSuccessorBuiltOn(t *testing.T) {
+	const label = beforeFork + ".00000028.backup"
+	for name, c := range map[string]struct {
+		led    events.Timeline
+		always bool
+		want   []string
+	}{
+		"it has reached a later timeline": {led: 1, want: []string{beforeFork, label}},
+		"it is still on its own":          {led: 2},
+		"its own archiver goes on":        {led: 1, always: true},
+	} {
+		s := afterFork(t, beforeFork, label, withFork, "00000003.history")
+		s.ledger.Led = c.led
+		err := s.asStandby(t.Context(), ArchivePeers{}, c.always)
+		if got, _ := QueuedFiles(s.cfg); err != nil || !slices.Equal(got, c.want) {
+			t.Errorf("%s: %v are queued, want %v: %v", name, got, c.want, err)
+		}
+	}
+}
+
+func TestWithArchiveModeAlwaysNoMemberArchivesForAnother(t *testing.T) {
+	peers := ArchivePeers{Known: []events.Archived{{Timeline: 2, To: 7 * segmentSize}}}
+	for _, always := range []bool{true, false} {
+		s := afterFork(t)
+		err := errors.Join(os.WriteFile(SpoolPath(s.cfg, SpoolQueue, beforeFork), nil, 0o600), s.asStandby(t.Context(), peers, always))
+		if kept := QueuedPath(s.cfg, beforeFork) != ""; err != nil || kept != always {
+			t.Errorf("always=%t: the file is still queued: %t, %v", always, kept, err)
+		}
+	}
+}
+
+func TestWithArchiveModeAlwaysANewPrimaryVouchesOnlyForItsOwnWAL(t *testing.T) {
+	s := afterFork(t)
+	peers := ArchivePeers{Known: []events.Archived{s.ledger.Known}}
+	for range 2 {
+		if err := s.asPrimary(t.Context(), peers, true); err != nil || s.history.covers(s.ledger.Known, beforeFork) {
+			t.Errorf("%+v counts as archived: %v", s.ledger.Known, err)
+		}
+	}
+}
