@@ -228,8 +228,7 @@ func (r *reader) record(ctx context.Context) (Record, error) {
 		}
 	}
 	previous := events.LSN(order.Uint64(header[previousAt:]))
-	linked := previous == r.previous || r.previous == 0 && previous < start // a torn page may have old records with right sums
-	if !linked || crc32.Update(sum, table, header[:sumAt]) != order.Uint32(header[sumAt:]) {
+	if crc32.Update(sum, table, header[:sumAt]) != order.Uint32(header[sumAt:]) || !r.linked(previous, start) {
 		return Record{}, errEnd
 	}
 	record := Record{Start: start, End: roundUp(r.at, alignment), manager: header[managerAt], info: header[infoAt]}
@@ -239,6 +238,26 @@ func (r *reader) record(ctx context.Context) (Record, error) {
 	r.content = Content{record.manager, record.info, order.Uint32(header[xidAt:]), body, total - len(header)}
 	r.at, r.previous = record.End, start
 	return record, nil
+}
+
+// linked reports whether the record at start, which names previous as the one before it, is part of this WAL. A standby writes
+// only the bytes that it receives, so in a recycled segment old records with right checksums follow its last one. They name a
+// position that is more than a segment back. If the record before was not read, only a very long one explains that.
+func (r *reader) linked(previous, start events.LSN) bool {
+	size := events.LSN(r.Control.WALSegmentSize)
+	switch {
+	case r.previous != 0:
+		return previous == r.previous
+	case previous >= start:
+		return false
+	case start-previous <= size, start%events.LSN(len(r.page)) == pgdata.WALShortHeader: // that one came with its page's header
+		return true
+	}
+	begins, header := start-start%size, make([]byte, pgdata.WALShortHeader)
+	if pgdata.ReadAt(filepath.Join(r.Dir, r.Segment(begins)), header, 0) != nil {
+		return false
+	}
+	return r.Control.RecordEnd(begins+pgdata.WALLongHeader, uint64(order.Uint32(header[remainingAt:]))) == start
 }
 
 // take returns as much as one page has of the bytes that are left of a record.
