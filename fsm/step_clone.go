@@ -178,15 +178,19 @@ func (s *State) cloneable() (bool, string) {
 }
 
 // restorable reports whether a backup should be restored, because there is no member to copy from. It first waits a ttl
-// for another member to become the leader.
+// for another member to become the leader. If the DCS has no cluster either, a bootstrap section decides how one is created.
 func (s *State) restorable() (bool, string) {
+	i := s.view().Initialize
+	onlyBackupLeft := i.Version == 0 && !s.Settings.MayBootstrap && s.memberWithData() == ""
 	switch {
 	case !empty(s):
 		return false, "there is data"
 	case !s.Settings.Restores:
 		return false, "no replica method is configured that works without a leader"
-	case !s.unlocked() || !s.view().Initialize.SystemID.Valid():
-		return false, "there is a leader, or no cluster"
+	case !s.unlocked():
+		return false, "there is a leader"
+	case !i.SystemID.Valid() && !onlyBackupLeft:
+		return false, "the DCS has no cluster, and a bootstrap or another member's data may begin one"
 	case s.Settings.Pause:
 		return false, "maintenance mode is on"
 	case s.freeFor() < s.Settings.TTL:

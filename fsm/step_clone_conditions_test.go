@@ -68,11 +68,23 @@ func TestAPrimaryThatTheAgentPromotedIsStoppedWithoutAValidLease(t *testing.T) {
 }
 
 func TestABackupIsRestoredOnlyIntoAClusterWithoutALeader(t *testing.T) {
+	noCluster := func(bootstraps, alone bool, claim events.Revision) func(*State) {
+		return func(s *State) {
+			trioNoLeader(s)
+			s.Store.View.Initialize, s.Settings.MayBootstrap = events.Initialize{Version: claim}, bootstraps
+			if alone {
+				s.Store.View.Members = nil
+			}
+		}
+	}
 	restores := func(s *State) { s.Settings.Restores, s.Memory.Free = true, s.Now.Add(-time.Hour) }
 	trioCases[bool]{
 		"nobody has led for an hour": {trioNoLeader, true},
 		"there is a leader again":    {trioAsIs, false},
-		"there is no cluster":        {func(s *State) { trioNoLeader(s); s.Store.View.Initialize = events.Initialize{} }, false},
+		"only the backup is left":    {noCluster(false, true, 0), true},
+		"it can create a cluster":    {noCluster(true, true, 0), false},
+		"another member has data":    {noCluster(false, false, 0), false},
+		"a cluster is being created": {noCluster(false, true, 7), false},
 	}.check(t, trioWith(trioEmptied, restores), trioYes((*State).restorable))
 }
 
