@@ -232,7 +232,7 @@ type Divergence struct {
 	// Gone is set if the upstream has removed the WAL that is needed next. Only an archive may still have it.
 	Gone bool `json:"gone,omitempty"`
 	// Unreplayed is set if a delayed replica has received the WAL beyond the fork, but not replayed it. Its rewind only
-	// removes that WAL, and needs no pg_rewind.
+	// removes that WAL, and needs no pg_rewind. The same holds for an abandoned timeline of which only pg_wal has files.
 	Unreplayed bool `json:"unreplayed,omitempty"`
 	// ForkUnsure is set if both sides wrote a timeline of the same number, so ForkLSN may not be where their WAL parts.
 	ForkUnsure bool `json:"fork_unsure,omitempty"`

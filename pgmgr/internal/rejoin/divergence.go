@@ -103,9 +103,25 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (compar
 		return comparison{}, err
 	}
 	up, err := m.UpstreamPosition(ctx, upstream)
-	if err != nil {
-		return comparison{}, fail.Unavailable(op, err)
+	if err == nil {
+		return m.compareWith(ctx, local, up, upstream)
 	}
+	// A primary whose history file was deleted still streams to a standby on its timeline. The local file may then show that this
+	// member can follow, but is no evidence against its data (S45).
+	if own, ok, _ := pgdata.ReadLineage(m.Config().DataDir, local.timeline); ok && up.Timeline == local.timeline &&
+		fail.SQLCode(err) == fail.CodeUndefinedFile {
+		up.Lineage = own
+		if c, err := m.compareWith(ctx, local, up, upstream); err == nil && c.Why == "" {
+			return c, nil
+		}
+	}
+	return comparison{}, fail.Unavailable(op, err)
+}
+
+func (m *Manager) compareWith(
+	ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream,
+) (_ comparison, err error) {
+	const op = "check for divergence"
 	if local.control.SystemID != up.SystemID {
 		return comparison{}, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s",
 			local.control.SystemID, up.SystemID, upstream.Name))
@@ -191,12 +207,8 @@ func lineageConflict(cfg spec.Config, local localPosition, up instance.UpstreamP
 	if own, ok, err := pgdata.ReadLineage(cfg.DataDir, t); err == nil && ok && !pgdata.SameSwitches(own, up.Lineage.Before(t)) {
 		return fmt.Sprintf("timeline %d branched off at another position here than in the upstream's history", t)
 	}
-	for otherTimeline, l := range local.newerHistories {
-		_, ancestor := up.Lineage.ForkOf(otherTimeline)
-		upstreamHasIt := otherTimeline == up.Timeline || otherTimeline < up.Timeline && ancestor
-		if !upstreamHasIt || !pgdata.SameSwitches(l, up.Lineage.Before(otherTimeline)) {
-			return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(otherTimeline))
-		}
+	if stray := strayTimelines(local, up); len(stray) > 0 {
+		return fmt.Sprintf("the local %s belongs to a timeline that the upstream's history doesn't have", pgdata.HistoryFile(stray[0]))
 	}
 	return ""
 }
@@ -242,7 +254,13 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 // remedy chooses how to repair a divergence.
 func (m *Manager) remedy(ctx context.Context, c comparison, upstream events.Upstream) (events.Divergence, error) {
 	cfg, d, local, up := m.Config(), c.Divergence, c.local, c.up
+	onlyFiles, err := m.onlyStrayHistories(ctx, c, upstream)
 	switch {
+	case err != nil:
+		return d, fail.OrUnavailable("check for divergence", err)
+	case onlyFiles:
+		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; the data has no change of that timeline"
+		return d, nil
 	case c.hidden, local.timeline == up.Timeline && c.fork.timeline != up.Timeline:
 		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind can't tell two timelines of one number apart"
 		return d, nil

@@ -3,16 +3,13 @@ package rejoin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // nothingToDo is what pg_rewind says when it sees no divergence.
@@ -20,7 +17,7 @@ const nothingToDo = "no rewind required"
 
 // Rewind runs pg_rewind on a diverged data directory, so that it can follow upstream. It succeeds at once if the
 // directory can follow already. The server must be down, and must be started as a standby afterwards. A delayed replica
-// that has replayed nothing beyond the fork only loses its WAL after the fork.
+// that has replayed nothing beyond the fork only loses its WAL after the fork. If only history files are in the way, they are renamed.
 //
 // A directory is first recovered in single-user mode if it was not shut down cleanly, or if its checkpoint is not on
 // its newest timeline. In the latter case pg_rewind before PostgreSQL 16 would see no divergence (S23). A dry run
@@ -57,8 +54,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowle
 		return err
 	}
 	if d.Unreplayed {
-		m.KeepDiverged(ctx, d)
-		return fail.OrUnavailable(op, m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
+		return m.rewindOnlyWAL(ctx, d, upstream)
 	}
 	if err := m.mustHaveFork(ctx, upstream); err != nil {
 		return err
@@ -97,6 +93,15 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowle
 		return err
 	}
 	return m.rewindForReal(ctx, rewind, upstream)
+}
+
+// rewindOnlyWAL is the rewind of data whose pages have not diverged.
+func (m *Manager) rewindOnlyWAL(ctx context.Context, d events.Divergence, upstream events.Upstream) error {
+	if renamed, err := m.dropUnusedHistories(ctx, upstream); renamed || err != nil {
+		return err
+	}
+	m.KeepDiverged(ctx, d)
+	return fail.OrUnavailable("rewind", m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
 }
 
 var rewindsFrom = regexp.MustCompile(`last common checkpoint at ([0-9A-F]+/[0-9A-F]+)`)
@@ -150,48 +155,6 @@ func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (ins
 	// The planner overestimates the query that lists the source's files, and JIT compilation would take most of a second.
 	env := append([]string{"PGOPTIONS=-c statement_timeout=0 -c jit=off"}, login.Env...)
 	return instance.Tool{Name: "pg_rewind", Args: args, Env: env, Writes: true}, nil
-}
-
-// rewound removes the marker of a recovery once the directory can follow.
-func (m *Manager) rewound() error {
-	if _, ok := m.Marked(); ok {
-		return m.Unmark()
-	}
-	return nil
-}
-
-// dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
-// be history files of timelines without any changes, from a promotion that died before its first record. Those files
-// are renamed, and the directory can then follow. With any other cause pg_rewind is wrong, and the call is refused.
-func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstream) error {
-	const op = "rewind"
-	local, err := m.localPosition(ctx)
-	if err != nil {
-		return err
-	}
-	up, err := m.UpstreamPosition(ctx, upstream)
-	if err != nil {
-		return fail.Unavailable(op, err)
-	}
-	newerHistories := local.newerHistories
-	local.newerHistories = nil
-	why, err := m.divergence(ctx, local, up, upstream)
-	if err != nil {
-		return fail.OrUnavailable(op, err)
-	}
-	if why != "" {
-		return fail.Refused(op, unusable{fmt.Errorf("pg_rewind finds nothing to do, but %s", why)})
-	}
-	for tl, l := range newerHistories {
-		if _, ok := up.Lineage.ForkOf(tl); (ok || tl == up.Timeline) && pgdata.SameSwitches(l, up.Lineage.Before(tl)) {
-			continue
-		}
-		m.Log.Warn("renaming the history file of a timeline that was never used", "file", pgdata.HistoryFile(tl))
-		if err := server.SetAsideHistory(m.Config(), tl); err != nil {
-			return fail.Unavailable(op, err)
-		}
-	}
-	return m.rewound()
 }
 
 // recoverForRewind makes the directory fit for pg_rewind: stopped cleanly, with its
