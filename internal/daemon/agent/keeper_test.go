@@ -1,6 +1,7 @@
 package agent_test
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -139,6 +140,24 @@ func TestServerStartedByHandIsTakenInCharge(t *testing.T) {
 		t.Errorf("the keeper's status: %+v, %v", st, err)
 	}
 	w.allReplay()
+}
+
+// An operator moves the data to a larger volume, and leaves a symbolic link.
+func TestTheKeeperFollowsAMovedDataDirectory(t *testing.T) {
+	testset.OnlyAll(t)
+	needsPostgres(t)
+	w := newWorld(t)
+	n := w.add("pg01")
+	n.await("bootstrap", leading)
+	before, moved := n.agent.Snapshot().Postgres.State.PID, n.data+"-moved"
+	if err := errors.Join(os.Rename(n.data, moved), os.Symlink(moved, n.data)); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { pgtest.KillIn(t, moved) })
+	signal(t, before, syscall.SIGINT)
+	n.await("another primary that is guarded", func(s *fsm.State) bool {
+		return leading(s) && s.Keeper.Armed && s.Postgres.State.Ready && s.Postgres.State.PID != before
+	})
 }
 
 // startByHand does what an operator does who knows nothing of the agent.

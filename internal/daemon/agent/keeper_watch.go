@@ -212,6 +212,22 @@ func (a *Agent) adoptForeign(ctx context.Context) {
 	}
 }
 
+// dismissMisplacedKeeper ends an idle keeper if the data directory has been moved behind a symbolic link, and watchKeeper starts the
+// next. A keeper knows its directory by the path that /proc shows, so this one could neither start nor adopt a server any more.
+func (a *Agent) dismissMisplacedKeeper(ctx context.Context) {
+	told := a.opt.Keeper.lastStatus()
+	if told.Alive || told.DataDir == "" {
+		return
+	}
+	dir := a.opt.Keeper.launch.DataDir
+	if _, err := os.Stat(dir); err != nil { // it may be on its way
+		return
+	}
+	if now, err := keeper.Resolve(dir); err == nil && now != told.DataDir && a.opt.Keeper.Shutdown(ctx) == nil {
+		a.log.Info("the data directory has been moved; replacing the keeper", "from", told.DataDir, "to", now)
+	}
+}
+
 func keeperFound(st keeper.Status) events.KeeperFound {
 	found := events.KeeperFound{PID: st.PID, Adopted: st.Adopted}
 	if st.Armed != nil {

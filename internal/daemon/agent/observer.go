@@ -18,12 +18,14 @@ type observer struct {
 	// commanded reports whether the state machine has ordered the server's promotion.
 	commanded func() bool
 	// adopt makes the keeper adopt a server that it doesn't know about (S5).
-	adopt  func(context.Context)
-	mail   *mailbox
-	log    *slog.Logger
-	asked  chan struct{}
-	probed chan events.PostgresState // for the recovery watch; latest only
-	last   events.PostgresState      // owned by run
+	adopt func(context.Context)
+	// dismiss ends a keeper that guards the directory's former place.
+	dismiss func(context.Context)
+	mail    *mailbox
+	log     *slog.Logger
+	asked   chan struct{}
+	probed  chan events.PostgresState // for the recovery watch; latest only
+	last    events.PostgresState      // owned by run
 	// up is the pid of the last server that was seen answering. It is unseen before the first probe, when the server may
 	// already have been up for a long time.
 	up int
@@ -35,7 +37,7 @@ const unseen = -1
 
 func (a *Agent) newObserver() *observer {
 	return &observer{
-		pg: a.opt.Postgres, commanded: a.promotes, adopt: a.adoptForeign, mail: a.mail, log: a.log,
+		pg: a.opt.Postgres, commanded: a.promotes, adopt: a.adoptForeign, dismiss: a.dismissMisplacedKeeper, mail: a.mail, log: a.log,
 		asked: make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
 		up: unseen,
 	}
@@ -88,6 +90,7 @@ func (o *observer) probe(ctx context.Context) {
 		o.kick()
 		return
 	}
+	o.dismiss(ctx)
 	if st.Running {
 		o.adopt(ctx)
 	}
