@@ -98,6 +98,9 @@ func (w *probes) checkSessions(ctx context.Context, s *fsm.State) {
 		}
 	default:
 	}
+	if pg.PID == 0 { // a login would only find no listener, which is no fault of the server
+		w.admission = pgmgr.Admission{Fault: "its postmaster has exited, and its last processes cannot be killed"}
+	}
 	if pg.Advancing || s.Op != nil && s.Op.Kind == (fsm.Stop{}).Kind() {
 		w.admission, w.sessionTicks = pgmgr.Admission{}, 0
 		return

@@ -47,6 +47,7 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 		walGrows   bool
 		login      func(context.Context) pgmgr.Admission
 		starting   bool
+		orphaned   bool
 		off        bool
 		want       events.StallCause
 	}{
@@ -70,6 +71,7 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 		"a smart shutdown waits for its sessions": {login: answers(pgmgr.Admission{Fault: "shutting down", Closed: true}),
 			want: events.StallSessions},
 		"a start has primary_start_timeout for it": {login: answers(pgmgr.Admission{Fault: "starting up", Closed: true}), starting: true},
+		"a backend outlives its postmaster":        {orphaned: true, want: events.StallSessions},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -82,6 +84,9 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 				defer func() { cancel(); time.Sleep(2 * time.Hour) }() // until the last probe is over
 				s := &fsm.State{Settings: events.Settings{StallTimeout: 25 * time.Second}}
 				s.Postgres.State = events.PostgresState{Running: true, Ready: !tc.starting, PID: 1}
+				if tc.orphaned {
+					s.Postgres.State = events.PostgresState{Running: true}
+				}
 				if tc.off {
 					s.Settings.StallTimeout = 0
 				}

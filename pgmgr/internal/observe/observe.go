@@ -168,7 +168,7 @@ func walFree(cfg spec.Config, ready bool) uint64 {
 
 // observeFailure says why the monitoring query has failed, and whether the server works for others.
 func (m *Manager) observeFailure(ctx context.Context, st *events.PostgresState, failure error) {
-	st.Why, st.Refused, st.Hung = fail.WhyNotReady(failure), fail.RefusesAgent(failure), fail.Hangs(failure)
+	st.Why, st.Refused, st.Hung = fail.WhyNotReady(failure), fail.RefusesAgent(failure), fail.Hangs(failure) || st.PID == 0
 	st.Port = spec.ListensAt(m.Config().DataDir).Port // or clients would be sent to a port that awaits a restart
 	st.Stopping = spec.Stopping(m.Config().DataDir, st.PID)
 	if !mayBeBlocked(failure) || StandstillOf(st.PID).Why != "" {

@@ -115,8 +115,8 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 //   - the keeper's descendants, because as a subreaper it inherits the orphans of a postmaster that it started;
 //   - any PostgreSQL process whose working directory is the data directory.
 //
-// It leaves out the stop callback with its jobs, and processes of other users, such as a command that the server ran through sudo.
-// Those cannot commit, and the keeper cannot kill them.
+// It leaves out the stop callback with its jobs, abandoned programs, and processes of other users, such as a command that the server
+// ran through sudo. Those cannot commit, and the keeper cannot end them.
 func (g *guard) members() ([]proc.Process, error) {
 	procs, err := proc.List()
 	if err != nil {
@@ -133,7 +133,7 @@ func (g *guard) members() ([]proc.Process, error) {
 	var members []proc.Process
 	pick := func(p proc.Process) {
 		own := script != 0 && p.Session == script || isJob(p)
-		if p.State != 'Z' && p.PID != postmaster && !own && !picked[p.PID] && !proc.OwnedByOtherUser(p.PID) {
+		if p.State != 'Z' && p.PID != postmaster && !own && !picked[p.PID] && !p.Abandoned() && !proc.OwnedByOtherUser(p.PID) {
 			picked[p.PID] = true
 			members = append(members, p)
 		}

@@ -150,11 +150,11 @@ func (g *guard) provenDown(own, spares bool) bool {
 	return err == nil && len(left) == 0
 }
 
-// hasSparedChild reports whether a child of the keeper belongs to another user, or is a job of the stop callback.
+// hasSparedChild reports whether a child of the keeper belongs to another user, is abandoned, or is a job of the stop callback.
 func (g *guard) hasSparedChild() bool {
 	isJob := g.callbackJobs()
 	procs, err := proc.List()
 	return err == nil && slices.ContainsFunc(procs, func(p proc.Process) bool {
-		return p.Parent == os.Getpid() && (proc.OwnedByOtherUser(p.PID) || isJob(p))
+		return p.Parent == os.Getpid() && (proc.OwnedByOtherUser(p.PID) || p.Abandoned() || isJob(p))
 	})
 }

@@ -44,7 +44,7 @@ func findUnmanaged(dir string) unmanaged {
 	}
 	inDir := map[int]bool{}
 	for _, p := range procs {
-		if p.State != 'Z' && proc.RunsIn(p.PID, dir) {
+		if p.State != 'Z' && !p.Abandoned() && proc.RunsIn(p.PID, dir) {
 			inDir[p.PID] = true
 		}
 	}

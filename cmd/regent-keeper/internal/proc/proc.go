@@ -20,6 +20,8 @@ type Process struct {
 	Session     int            // the pid of the session leader
 	State       byte           // 'Z' is a zombie: it can't run any more
 	Started     events.Instant // since boot, to a hundredth of a second
+	// KilledProgram is set if the process is not PostgreSQL's, and has been killed or is exiting.
+	KilledProgram bool
 }
 
 // List lists all processes. It reads only /proc/PID/stat, which the
@@ -53,9 +55,10 @@ func Read(pid int) (Process, bool) {
 		return Process{}, false
 	}
 	// The name in parentheses may contain anything, so parse from the last parenthesis. Field 3 is the state, 4 the
-	// parent, 6 the session, and 22 the start time in 1/100 s.
-	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) < 20 {
+	// parent, 6 the session, 9 the flags, 22 the start time in 1/100 s, and 31 the pending signals.
+	end := bytes.LastIndexByte(b, ')')
+	fields := bytes.Fields(b[end+1:])
+	if end < 0 || len(fields) < 29 {
 		return Process{}, false
 	}
 	ppid, err1 := strconv.Atoi(string(fields[1]))
@@ -67,8 +70,30 @@ func Read(pid int) (Process, bool) {
 	const tick = 10_000_000 // USER_HZ is 100 on every Linux that Go runs on
 	return Process{
 		PID: pid, Parent: ppid, Session: session, State: fields[0][0], Started: events.Instant(ticks * tick),
+		KilledProgram: killed(fields[6], fields[28]) && isOtherProgram(pid, string(b[bytes.IndexByte(b, '(')+1:end])),
 	}, true
 }
+
+// killed reports whether a process with these flags and pending signals will never run its own code again.
+func killed(flags, pending []byte) bool {
+	const exiting = 0x4 // PF_EXITING
+	set, _ := strconv.ParseUint(string(flags), 10, 64)
+	signals, _ := strconv.ParseUint(string(pending), 10, 64)
+	return set&exiting != 0 || signals&(1<<(unix.SIGKILL-1)) != 0
+}
+
+// isOtherProgram goes by the name if the process has lost its exe link. The kernel cuts a long name, which then tells nothing.
+func isOtherProgram(pid int, name string) bool {
+	const longestName = 15
+	if exe := Link(pid, "exe"); exe != "" {
+		return !keeper.IsServer(exe)
+	}
+	return len(name) < longestName && !keeper.IsServer(name)
+}
+
+// Abandoned reports whether the process is a killed program that waits in the kernel, as archive_command does on a hung volume.
+// It may stay for ever, and holds nothing that the next server needs.
+func (p Process) Abandoned() bool { return p.KilledProgram && (p.State == 'D' || p.State == 'Z') }
 
 // Children returns the direct children of a process, as the kernel lists them. It returns none if the process is gone,
 // or if the kernel lacks CONFIG_PROC_CHILDREN.

@@ -3,6 +3,7 @@ package livetest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -75,6 +77,42 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 				t.Errorf("%s leads after the volume is back", c.primary.Name())
 			}
 			w.lostNothing(standby)
+		})
+	}
+}
+
+// The volume holds no data, like that of the archive.
+func TestAProcessThatCannotBeKilledDoesNotKeepACrashedPrimaryDown(t *testing.T) {
+	testset.OnlyAll(t)
+	for name, tc := range map[string]struct {
+		target   string
+		replaced bool
+	}{"program": {"PROGRAM 'touch %s/file'", false}, "backend": {"'%s/file'", true}} {
+		t.Run(name, func(t *testing.T) {
+			c := start(t, watchful())
+			mounted := filepath.Join(pgtest.Root(t), "volume-"+name)
+			v, err := volume.Mount(pgtest.Root(t), mounted)
+			if err != nil {
+				pgtest.Need(t, err.Error())
+			}
+			defer func() { _ = v.Close() }() // else at the end of the run
+			old, next := c.primary, c.primary
+			if tc.replaced {
+				next = c.standbys()[0]
+			}
+
+			c.must(v.Freeze())
+			client := c.connect(old).PgConn()
+			client.Exec(c.ctx, "COPY (SELECT 1) TO "+fmt.Sprintf(tc.target, mounted))
+			c.await("the write hangs", func() bool {
+				return c.holds(old, "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'COPY%' AND query_start < now() - interval '1 s'")
+			})
+			c.must(old.KillPostmaster())
+			c.await("there is a primary again", func() bool {
+				return c.holds(next, "SELECT NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'COPY%')")
+			})
+			c.must(v.Thaw())
+			c.whole()
 		})
 	}
 }
