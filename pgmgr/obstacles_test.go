@@ -116,6 +116,37 @@ func TestAStandbyWithALostIncludeAndAnInvalidAutoConfIsPromoted(t *testing.T) {
 	}
 }
 
+func TestAStandbyIsRestartedToFollowDespiteAChangeThatPreventsItsStart(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	b.param("shared_preload_libraries", "not_installed")
+	_, err := b.Configure(b.ctx())
+	b.must("reload", err)
+	up := a.upstream()
+	for _, upstream := range []*events.Upstream{&up, nil} {
+		b.must("restart", b.server.RestartFollowing(b.ctx(), upstream))
+		if st := b.observe(); !st.Ready || !strings.Contains(string(st.PendingReason), "not_installed") {
+			t.Fatalf("observed %+v", st)
+		}
+	}
+}
+
+func TestAStandbyWithInvalidValuesInItsFilesIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	cfg := b.config()
+	base, err := os.ReadFile(cfg.BaseConf())
+	b.must("read", err)
+	b.must("edit", os.WriteFile(cfg.BaseConf(), append(base, "work_mem = lots\nenable_sort = maybe\n"...), 0o600))
+	b.must("edit", os.WriteFile(cfg.DataPath("postgresql.auto.conf"), []byte("temp_buffers = 1\n"), 0o600))
+	a.kill()
+	b.failOver()
+}
+
 func TestAPrimaryStartsWithTheLimitThatItsPreparedTransactionsNeed(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")

@@ -6,12 +6,14 @@ import (
 	"crypto/rand"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // One unknown name, syntax error or missing include in the user's files makes PostgreSQL ignore every reload. Such a line often
@@ -126,6 +128,26 @@ func (m *Manager) withoutBrokenLines(ctx context.Context, cfg spec.Config, setti
 				lines[i], removed, check.complaint = "# invalid: "+lines[i], true, cmp.Or(check.complaint, found[1])
 			}
 		}
+		if name, i := invalidValue(out, lines); i >= 0 && cfg.DataVersion() < 13 {
+			lines[i], removed, check.complaint = "# invalid: "+lines[i], true, cmp.Or(check.complaint, "invalid value for "+name)
+		}
 	}
 	return check, ctx.Err()
+}
+
+// badValue matches the errors for a value. They name no line.
+var badValue = regexp.MustCompile(`(?:value for|valid range for) parameter "([^"]+)"|parameter "([^"]+)" requires a`)
+
+// invalidValue returns a parameter whose value postgres has refused, and the line that sets it, or -1. Such a line prevents only a
+// start, but PostgreSQL 12 needs one to leave its upstream.
+func invalidValue(out string, lines []string) (name string, line int) {
+	if found := badValue.FindStringSubmatch(out); found != nil {
+		name = found[1] + found[2]
+		for i, text := range slices.Backward(lines) {
+			if _, sets := pgconf.LastSetting(text, name); sets {
+				return name, i
+			}
+		}
+	}
+	return "", -1
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 const (
@@ -95,11 +97,44 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 }
 
 // RestartFollowing is Follow for a server on which a reload is not enough.
+//
+// A change that awaits a restart may be what keeps the primary from starting, and would now take all standbys down too. So if the
+// start fails, the server gets the values that it ran with.
 func (m *Manager) RestartFollowing(ctx context.Context, upstream *events.Upstream) error {
+	pending := m.pendingChanges(ctx)
 	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout}); err != nil {
 		return err
 	}
-	return m.Start(ctx, StartOptions{Standby: true, Upstream: upstream, Timeline: m.KnownControl().Timeline()})
+	o := StartOptions{Standby: true, Upstream: upstream, Timeline: m.KnownControl().Timeline()}
+	err := m.Start(ctx, o)
+	if !errors.Is(err, fail.ErrUnavailable) || len(pending) == 0 {
+		return err
+	}
+	m.Log.Warn("PostgreSQL does not start with its changed parameters; starting it with the former values", "err", err)
+	return m.start(ctx, o, pending)
+}
+
+// pendingChanges returns the parameters that the next start would change, except those of recovery. It is empty if the server
+// can't be asked. PostgreSQL reports such a line as an error, even if no reload has shown it the line yet.
+func (m *Manager) pendingChanges(ctx context.Context) spec.Changes {
+	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
+	defer cancel()
+	pending := spec.Changes{}
+	err := m.withAnySession(ctx, "list the pending changes", func(conn *pgconn.PgConn) error {
+		res := conn.ExecParams(ctx, `SELECT s.name, pg_catalog.current_setting(s.name), f.setting
+			FROM pg_catalog.pg_file_settings f JOIN pg_catalog.pg_settings s ON pg_catalog.lower(s.name) = pg_catalog.lower(f.name)
+			WHERE f.error IS NOT NULL AND s.context = 'postmaster'`, nil, nil, nil, nil).Read()
+		for _, r := range res.Rows {
+			if name := string(r[0]); !slices.Contains(pgconf.RecoveryGUCs(), name) {
+				pending[name] = spec.Change{Old: string(r[1]), New: string(r[2])}
+			}
+		}
+		return res.Err
+	})
+	if err != nil {
+		m.Log.Debug("cannot list the changes that await a restart", "err", err)
+	}
+	return pending
 }
 
 // awaitUpstream returns when the setting is in effect and no walreceiver of another upstream is left.

@@ -69,7 +69,10 @@ type StartOptions struct {
 //
 // ErrUnavailable means that the server exited while starting, and the error has its last log lines. ErrUnknown means
 // that it runs but was not ready when the timeout or ctx ended.
-func (m *Manager) Start(ctx context.Context, o StartOptions) error {
+func (m *Manager) Start(ctx context.Context, o StartOptions) error { return m.start(ctx, o, nil) }
+
+// start is Start with changes of the configuration that are not to take effect yet.
+func (m *Manager) start(ctx context.Context, o StartOptions, deferred spec.Changes) error {
 	const op = "start PostgreSQL"
 	cfg := m.Config()
 	ks, err := m.Keeper.Status(ctx)
@@ -80,7 +83,7 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 		if !routines.Pause(ctx, left) {
 			return fail.Unavailable(op, context.Cause(ctx))
 		}
-		return m.Start(ctx, o)
+		return m.start(ctx, o, deferred)
 	}
 	timeout := o.Timeout
 	if timeout <= 0 {
@@ -95,19 +98,19 @@ func (m *Manager) Start(ctx context.Context, o StartOptions) error {
 		return m.startRunning(ctx, ks, o)
 	}
 	if k, _ := m.Marked(); k.MayLead() { // the archive may have other WAL under the names of the local files
-		return m.launch(ctx, o, k.Timeline, "--restore_command=")
+		return m.launch(ctx, o, deferred, k.Timeline, "--restore_command=")
 	}
 	if m.mustShunArchive(ctx, o) {
 		m.Log.Warn("this data has diverged from the remote's, and starts without restore_command")
-		return m.launch(ctx, o, m.KnownControl().Timeline(), "--restore_command=")
+		return m.launch(ctx, o, deferred, m.KnownControl().Timeline(), "--restore_command=")
 	}
 	first := m.PinBeforeStart(ctx, o)
-	if err = m.launch(ctx, o, first); errors.Is(err, fail.ErrUnavailable) {
+	if err = m.launch(ctx, o, deferred, first); errors.Is(err, fail.ErrUnavailable) {
 		if known := lastWithHistory(cfg, first); known != first && known >= m.KnownControl().Timeline() {
-			return m.launch(ctx, o, known) // the archive has not delivered that history
+			return m.launch(ctx, o, deferred, known) // the archive has not delivered that history
 		}
 		if pin := m.timelineToPin(ctx, o); pin != 0 {
-			return m.launch(ctx, o, pin)
+			return m.launch(ctx, o, deferred, pin)
 		}
 	}
 	return err
@@ -124,7 +127,7 @@ func pgCtlNeeds(ks keeper.Status, now events.Instant) time.Duration {
 }
 
 // launch is Start when no server runs. A standby is pinned to a timeline, unless that is 0.
-func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timeline, args ...string) error {
+func (m *Manager) launch(ctx context.Context, o StartOptions, deferred spec.Changes, pin events.Timeline, args ...string) error {
 	const op = "start PostgreSQL"
 	if err := m.Guard.BeforeStart(m.Config(), o.Standby, pin); err != nil {
 		m.Log.Warn("cannot limit the calls of restore_command", "err", err)
@@ -141,6 +144,10 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, pin events.Timelin
 	if req.Args = append(req.Args, args...); pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}
+	for name, change := range deferred {
+		req.Args = append(req.Args, "--"+name+"="+change.Old)
+	}
+	m.SetRaised(deferred.And(m.RaisedNow()))
 	said := watchLogs(m.Config())
 	if _, err := m.Keeper.Start(ctx, req); err != nil {
 		return fail.FromKeeper(op, err)
