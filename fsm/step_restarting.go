@@ -52,8 +52,9 @@ func (e *effects) beginRestart() {
 	e.Restart = w
 	stop := Stop{Mode: "fast", Checkpoint: true, Patience: time.Minute}
 	if w.Primary {
+		// primary_stop_timeout makes way for a successor. Here it would only add a crash recovery, and empty the unlogged tables.
 		stop = e.stop("fast", true)
-		stop.Restart = true
+		stop.Restart, stop.Limit, stop.Patience = true, 0, max(stop.Patience, e.Settings.StopWait)
 	}
 	e.operate(stop)
 }
@@ -110,6 +111,8 @@ func restartingRules() []rule {
 				case s.refusing():
 					_, why := s.hanging()
 					return false, why
+				case s.Settings.Pause:
+					return false, "the restart has timed out, but maintenance mode is on"
 				case len(s.handover(nil).Candidates()) == 0:
 					return false, "no replica can take over"
 				default:
