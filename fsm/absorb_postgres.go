@@ -233,7 +233,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		if ev.Action == (StartPrimary{}).Kind() {
 			e.noteMadeWritable(ev.Class)
 		}
-		e.outcomeStartPrimary(ev)
+		e.outcomeRevival(ev)
 		e.outcomeBootstrap(ev)
 	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
 		e.outcomeStandby(ev)
@@ -286,6 +286,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 
 // outcomeStandby handles the operations that make or keep this member a standby.
 func (e *effects) outcomeStandby(ev events.ActionFinished) {
+	e.outcomeRevival(ev)
 	e.outcomeRejoin(ev)
 	e.Vote.Finish(ev, e.Now.Add(raceRetry))
 	if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {

@@ -76,6 +76,7 @@ func (e *env) postgres(d *datadriven.TestData, what string, a args) events.Postg
 			p.Data.SystemID, p.Data.Problem = testSystemID, "left unusable by an interrupted rewind"
 		}
 	case "stopped":
+		p.Data.Restored = a.has("backup_label")
 		if a.has("standby_data") {
 			p.Data.Standby, p.Data.ControlState = true, "shut down in recovery"
 			if u := a["upstream"]; u != "" {

@@ -16,6 +16,17 @@ func (e *effects) beginRevival() {
 	e.startPrimary()
 }
 
+// retryRevival follows a start that failed. Data that was last in recovery can't be started as a primary. That is so after a crash
+// recovery that was shut down, or a start by hand (S65). It may have commits that no standby has, so it is promoted under the lock.
+func (e *effects) retryRevival() {
+	e.Revive.retry()
+	if d := e.pg().Data; d.Content == events.DataCluster && !d.WasPrimary() && !d.Restored {
+		e.operate(StartStandby{})
+		return
+	}
+	e.startPrimary()
+}
+
 // reviveTries is how many consecutive starts may fail before a replica takes over. Most causes, such as a full disk or
 // a broken configuration, don't go away by themselves. Those that do, such as memory or a port that is not free yet, go
 // away within these attempts.
@@ -73,10 +84,7 @@ func revivingRules() []rule {
 				}
 				return true, fmt.Sprintf("start %d failed: %s", s.Revive.Tries, s.Revive.Why)
 			},
-			do: func(e *effects) {
-				e.Revive.retry()
-				e.startPrimary()
-			},
+			do:     (*effects).retryRevival,
 			status: says("starting primary after failure"),
 		},
 		keyMissingRule(),
@@ -92,8 +100,8 @@ func revivingRules() []rule {
 	)
 }
 
-// failingRule gives up the leader lock if the primary doesn't start. Without a successor the starts go on, unless the data can
-// only be promoted. This member then starts as a standby, and races like any other.
+// failingRule gives up the leader lock if the primary doesn't start. Without a successor the starts go on, unless the data has
+// a backup_label, and can only be promoted. This member then starts as a standby, and races like any other.
 func failingRule() rule {
 	return rule{
 		id: "failing", trigger: StartFailed,
@@ -106,7 +114,7 @@ func failingRule() rule {
 				return false, "PostgreSQL doesn't start, but the cluster is paused"
 			case len(s.handover(nil).Candidates()) > 0:
 				return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
-			case s.needsPromotion():
+			case s.pg().Data.Restored:
 				return true, "this data can only be started as a standby: " + s.Revive.Why
 			default:
 				return false, "PostgreSQL doesn't start, but no replica can take over"
@@ -121,13 +129,6 @@ func failingRule() rule {
 		},
 		status: says("released leader key after trying and failing to start postgres"),
 	}
-}
-
-// needsPromotion reports whether the data has a backup_label, or was last in recovery, as after a start by hand that failed (S65).
-// No start as a primary is allowed then.
-func (s *State) needsPromotion() bool {
-	d := s.pg().Data
-	return d.Content == events.DataCluster && (d.Restored || !d.WasPrimary())
 }
 
 // startedByHandRule stops a server that `pg_ctl restart` has started as a standby (S65), if the archive hangs. Its recovery has not
@@ -152,11 +153,9 @@ func startedByHandRule() rule {
 	}
 }
 
-func (e *effects) outcomeStartPrimary(ev events.ActionFinished) {
-	if ev.Action != (StartPrimary{}).Kind() || ev.Class == events.Done {
-		return
-	}
-	if e.Phase == Reviving {
+func (e *effects) outcomeRevival(ev events.ActionFinished) {
+	starts := ev.Action == (StartPrimary{}).Kind() || ev.Action == (StartStandby{}).Kind()
+	if starts && ev.Class != events.Done && e.Phase == Reviving {
 		e.Revive.startFailed(e.Now, ev)
 	}
 }
