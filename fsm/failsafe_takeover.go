@@ -37,9 +37,14 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 // votedOutLeader reports whether this member has voted against the leader, and the store is there to elect another. The leader
 // can't end that vote without the store, so a promise could keep a primary running whose commits all hang.
 func (s *State) votedOutLeader() bool {
-	voted := s.abstains() && (s.Vote.Stage != takeover.Assumed || s.pg().ConfiguredUpstream == "")
-	canElect := s.Settings.TakeoverInFailsafe && s.Store.DownSince == 0
-	return voted && s.otherLeads() && canElect
+	switch {
+	case !s.abstains() || s.Store.DownSince != 0:
+		return false
+	case s.unlocked():
+		return s.Vote.Stage != takeover.Assumed
+	}
+	voted := s.Vote.Stage != takeover.Assumed || s.pg().ConfiguredUpstream == ""
+	return voted && s.otherLeads() && s.Settings.TakeoverInFailsafe
 }
 
 // takeoverMayBeRecent reports whether a leader may still rely on its lease that was deposed before this run began, or by another

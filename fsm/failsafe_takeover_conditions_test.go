@@ -67,7 +67,8 @@ func TestWhenATakeoverRulesOutAPromise(t *testing.T) {
 		"its last run has voted":      {func(s *State, _ peer) { vote(s, takeover.Assumed, "") }, true},
 		"its last run has not":        {func(s *State, _ peer) { vote(s, takeover.Assumed, "a:5432") }, false},
 		"a vote, and no store":        {func(s *State, _ peer) { vote(s, takeover.Given, ""); s.Store.DownSince = s.Now }, false},
-		"a vote, and no leader":       {func(s *State, _ peer) { vote(s, takeover.Given, ""); s.Store.View.Leader = events.Leader{} }, false},
+		"a vote, and no leader":       {func(s *State, _ peer) { vote(s, takeover.Given, ""); s.Store.View.Leader = events.Leader{} }, true},
+		"an assumed one, no leader":   {func(s *State, _ peer) { vote(s, takeover.Assumed, ""); s.Store.View.Leader = events.Leader{} }, false},
 		"a vote without the setting":  {func(s *State, _ peer) { vote(s, takeover.Given, ""); s.Settings.TakeoverInFailsafe = false }, false},
 	}.check(t, takeoverDueInFailsafe, "b refuses", func(s *State) bool {
 		return s.takeoverBarsPromise(events.FailsafeAsked{From: "a", Timeline: 1}) != ""

@@ -87,8 +87,21 @@ func (s *State) primaryMayServe() bool {
 	case succession.MoveBars(s.view().Move) != "": // no member races during a DCS migration (S59)
 		return true
 	default:
-		return s.backsOff() || s.orphanMayLive()
+		return s.backsOff() || s.orphanMayLive() || s.leaderMayAsk()
 	}
+}
+
+// leaderMayAsk reports whether the last leader may yet ask for promises, because this member's race has not found its primary
+// gone. A leader key can vanish before its lease would end, as when Consul's agent leaves. Without the store that primary
+// could not end a vote.
+func (s *State) leaderMayAsk() bool {
+	last := s.view().Sync.Leader
+	known := slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == last })
+	if !s.Settings.Failsafe || !known || s.Vote.Stage == takeover.Given {
+		return false
+	}
+	may, _ := s.mayRace() // no other member asks it
+	return may && !slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == last && !p.Primary })
 }
 
 // orphanMayLive reports whether maintenance mode has left a primary without its agent, and this member's race has not

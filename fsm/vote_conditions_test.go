@@ -82,6 +82,22 @@ func TestNobodyVotesWhileAPrimaryMayServeWithoutTheLeaderKey(t *testing.T) {
 	}.check(t, voteNotGiven, "b's vote is called for", (*State).voteNeeded)
 }
 
+func TestInFailsafeModeACandidateAsksTheLastLeaderBeforeItVotes(t *testing.T) {
+	base := func() *State {
+		s := voteNotGiven()
+		s.Settings.Failsafe = true
+		return s
+	}
+	raceCases{
+		"a has not been asked":   {raceUnchanged, false},
+		"it is a primary":        {func(_ *State, p *events.Peer) { *p = events.Peer{Name: "a", Reachable: true, Primary: true} }, false},
+		"it does not answer":     {func(_ *State, p *events.Peer) { *p = events.Peer{Name: "a"} }, true},
+		"its address is unknown": {func(s *State, _ *events.Peer) { s.Store.View.Members = s.Store.View.Members[1:] }, true},
+		"b does not race":        {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover = true }, true},
+		"b has voted before":     {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Given }, true},
+	}.check(t, base, "b's vote is called for", (*State).voteNeeded)
+}
+
 func TestAStandbyThatMayNotLeadVotesInATakeoverOnlyForAQuorum(t *testing.T) {
 	raceCases{
 		"commits wait for any of b and c": {func(s *State, _ *events.Peer) { s.Settings.Tags.NoFailover = true }, true},

@@ -215,6 +215,33 @@ func TestEachRuleOfATakeoverInFailsafeModeIsNeeded(t *testing.T) {
 	}
 }
 
+// The leader's lease is ended early, as when its Consul agent leaves, and the leader can't learn of that.
+func TestCommitsResumeWhenALeaderWithoutTheStoreLosesItsKeyEarly(t *testing.T) {
+	t.Parallel()
+	for name, mayRace := range map[string]bool{"the standbys ask the primary": true, "they can't, and vote": false} {
+		t.Run(name, func(t *testing.T) {
+			w := bothModes(t, 1, 3, modes{count: 1, quorum: true}, "8s")
+			p, standbys := w.primary(), w.named()
+			if !mayRace {
+				for _, n := range standbys {
+					n.s.Failsafe.Started = w.now
+				}
+			}
+			w.setOffline(p, true)
+			if err := standbys[0].client.Revoke(t.Context(), p.s.Lease.ID); err != nil {
+				t.Fatal(err)
+			}
+			w.run(time.Second, nil)
+			if !w.run(20*time.Second, w.commitsAfterNow()) {
+				w.fail("commits hang")
+			}
+			if p.pg.writable() != mayRace {
+				w.fail("the primary goes on: %t", p.pg.writable())
+			}
+		})
+	}
+}
+
 // A silent primary is replaced when the standby has said that it would be.
 func TestWhenALeaderInFailsafeModeIsTakenOverFrom(t *testing.T) {
 	t.Parallel()
