@@ -140,5 +140,5 @@ func voteRule() rule {
 
 func (e *effects) leaveForVote() {
 	e.operate(Follow{Certain: true})
-	e.Vote = Vote{Stage: takeover.Leaving, Sync: e.view().Sync.Version, By: e.Op.ID}
+	e.Vote = Vote{Stage: takeover.Leaving, Sync: e.view().Sync.Version, Lock: e.leader().Version, By: e.Op.ID}
 }

@@ -46,6 +46,23 @@ func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
 	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
 }
 
+// In strict mode a Patroni keeps the sync key as it is until a standby streams, so its commits would wait for the voters for ever.
+func TestAVoteEndsWhenAPatroniTakesItsLeaderLockBack(t *testing.T) {
+	base := func() *State {
+		s := raceQuorum()
+		s.Store.View.Leader, s.Store.View.Members[0].Regent = events.Leader{Name: "a", Version: 10}, ""
+		return s
+	}
+	raceCases{
+		"the last leader has it again": {raceUnchanged, false},
+		"it is a Regent":               {func(s *State, _ *events.Peer) { s.Store.View.Members[0].Regent = "test" }, true},
+		"it has no member key":         {func(s *State, _ *events.Peer) { s.Store.View.Members = nil }, true},
+		"the sync key is another's":    {func(s *State, _ *events.Peer) { s.Store.View.Sync.Leader = "d" }, true},
+		"it is free":                   {func(s *State, _ *events.Peer) { s.Store.View.Leader = events.Leader{} }, true},
+		"b has voted without the DCS":  {func(s *State, _ *events.Peer) { (&effects{State: s}).leaveForVote() }, true},
+	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
+}
+
 func TestWhenAStrictLeaderRewritesTheSyncKeyToEndVotes(t *testing.T) {
 	base := func() *State {
 		s := voteNotGiven()

@@ -13,11 +13,14 @@ import (
 // with a commitment: the peer confirms nothing more to the leader, which may be alive, for as long as the sync key is
 // unchanged (S31).
 
-// Vote is this member's commitment. It has no timeout, and ends only with a new version of the sync key. A successor
-// writes that before its promotion. A leader that is alive writes it because the standby has disconnected.
+// Vote is this member's commitment. It has no timeout, and ends with a new version of the sync key. A successor
+// writes that before its promotion. A leader that is alive writes it because the standby has disconnected. A Patroni in strict
+// mode does not, so the vote also ends when the key's leader is a Patroni, and has taken the leader lock again.
 type Vote struct {
 	Stage Stage           `json:"stage,omitempty"`
 	Sync  events.Revision `json:"sync,omitempty"`
+	// Lock is the version of the leader key that was last seen before the vote, or 0 if there was none.
+	Lock events.Revision `json:"lock,omitempty"`
 	// By is the action that detaches; Again holds back the next one after it failed.
 	By    events.ActionID `json:"by,omitzero"`
 	Again events.Instant  `json:"again,omitempty"`
@@ -53,8 +56,9 @@ func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 	}
 }
 
-// Review ends a vote that is over, or was never given. It is over if the sync key has another version, or is gone with the mode. One
-// that was only assumed was never given if the standby's files still name the primary. The store must have been read.
+// Review ends a vote that is over, or was never given. It is over if the sync key has another version, or is gone with the mode, or
+// if a Patroni has taken its leader lock back. One that was only assumed was never given if the standby's files still name the
+// primary. The store must have been read.
 func (v *Vote) Review(s *Situation) { v.ReviewAmong(s, s.View.Members) }
 
 // ReviewAmong is Review with peers that may be only remembered: in failsafe mode and in maintenance mode, a primary outlives its keys.
@@ -70,7 +74,9 @@ func (v *Vote) ReviewAmong(s *Situation, peers []events.Member) {
 	off := !s.Settings.Sync && s.View.Sync.Leader == "" // a key that the store has lost gets no new version then
 	// A standby that votes has no upstream in its files (S31).
 	neverGiven := v.Stage == Assumed && attached
-	if off || v.Sync != s.View.Sync.Version || neverGiven {
+	leader, registered := s.View.Member(s.View.Leader.Name)
+	patroniIsBack := registered && leader.Regent == "" && leader.Name == s.View.Sync.Leader && s.View.Leader.Version != v.Lock
+	if off || v.Sync != s.View.Sync.Version || neverGiven || patroniIsBack {
 		v.Reset()
 	}
 }
