@@ -91,7 +91,7 @@ func absorbJump(e *effects) {
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
-	ev.Peer = e.withoutCopies(e.withinCluster(ev.Peer))
+	ev.Peer = e.withTimeline(e.withoutCopies(e.withinCluster(ev.Peer)))
 	if ev.ID == e.Race.Probe && !ev.ID.Zero() {
 		e.Race.addAnswer(ev.Peer)
 	}

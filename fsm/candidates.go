@@ -128,6 +128,19 @@ func (s *State) race() *succession.Race {
 	}
 }
 
+// withTimeline puts a Patroni's standby that reports no timeline on this member's, so that positions decide, as among Patronis.
+// Patroni learns a standby's timeline by a local replication connection, which pg_hba.conf may refuse. Its WAL would otherwise
+// count for nothing, and it could not vote.
+func (s *State) withTimeline(p events.Peer) events.Peer {
+	if !p.Reachable || p.Primary || p.Timeline != 0 {
+		return p
+	}
+	if slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == p.Name && m.Regent == "" }) {
+		p.Timeline = s.pg().Timeline
+	}
+	return p
+}
+
 // LeftHistoryAt returns where the local data forks from the cluster's last timeline, if it was promoted while another member led.
 // The others would take its timeline for the latest.
 func (s *State) LeftHistoryAt() events.LSN { return s.race().LeftHistoryAt() }

@@ -205,6 +205,30 @@ func TestAFreeLeaderKeyDoesNotReplaceVotes(t *testing.T) {
 	}.check(t, raceQuorum, "b lacks votes", raceVerdict((*succession.Race).LacksVotes))
 }
 
+func TestAPatroniWithoutATimelineIsComparedByItsPosition(t *testing.T) {
+	for name, c := range map[string]struct {
+		race   func() *State
+		regent string
+		at     events.LSN
+		defers bool
+	}{
+		"it is ahead":            {raceAsync, "", 101, true},
+		"it is behind":           {raceAsync, "", 99, false},
+		"it is ahead in quorum":  {raceQuorum, "", 101, true},
+		"it is behind in quorum": {raceQuorum, "", 99, false},
+		"a Regent gives no vote": {raceQuorum, "test", 99, true},
+	} {
+		s := c.race()
+		p := s.Race.Peers[0]
+		p.Timeline, p.Position = 0, c.at
+		s.Store.View.Members[1].Regent, s.Race.Peers, s.Race.Probe = c.regent, nil, events.ActionID{Seq: 1}
+		absorbPeer(&effects{State: s}, events.PeerObserved{ID: s.Race.Probe, Peer: p})
+		if defers, why := s.race().MustDefer(); defers != c.defers {
+			t.Errorf("%s: b defers: %t (%s)", name, defers, why)
+		}
+	}
+}
+
 func TestOnlyAQuorumOverrulesAPeerOnAnotherTimeline(t *testing.T) {
 	d := raceStandby("d", 100)
 	d.Timeline = 2
