@@ -47,15 +47,25 @@ func startAloneRule() rule {
 	}
 }
 
-// waitsInVain reports whether this member should stop waiting for a comparison with the leader. One that is tagged nostream
-// needs no upstream, so it makes a single attempt. A former primary waits for that attempt, to save its backlog first (S40).
+// waitsInVain reports whether this member should stop waiting for a comparison with the leader.
 func (s *State) waitsInVain() bool {
 	waited := s.Now.Sub(max(s.Since, s.Store.LeaderSince)) >= leaderGrace
 	justFailed := s.comparisonsFail() && s.Now < s.Rejoin.JudgeAfter // so that starts which fail can't keep it from the next one
-	hurries := s.Settings.Tags.NoStream && (justFailed || !s.pg().Data.WasPrimary())
-	impossible := justFailed || !s.leaderRuns()
-	return impossible && (waited || hurries)
+	noStream := s.Settings.Tags.NoStream
+	switch {
+	case noStream && justFailed: // it needs no upstream, so it makes a single attempt
+		return true
+	case !s.leaderRuns(): // a former primary hopes for that attempt, to save its backlog first (S40)
+		return waited || noStream && !s.pg().Data.WasPrimary()
+	case s.hasBeenPrimary(): // it would send its diverged WAL to standbys that have not learnt of the new leader
+		return false
+	default:
+		return justFailed && waited
+	}
 }
+
+// hasBeenPrimary reports whether the data may have WAL that this member wrote itself, and that was not compared since.
+func (s *State) hasBeenPrimary() bool { return s.Postgres.Wrote || s.pg().Data.WasPrimary() }
 
 // FollowsByArchive reports whether this member follows the leader without an upstream, and all its WAL is known to be the cluster's.
 func (s *State) FollowsByArchive() bool {

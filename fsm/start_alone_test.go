@@ -48,6 +48,12 @@ func TestUnderALeaderAServerIsStartedAloneOnlyIfItCannotBeCompared(t *testing.T)
 		"a standby tagged nostream needs no leader": {controlSays("shut down in recovery"), true},
 		"a former primary waits for its successor":  {controlSays("shut down"), false},
 	}.check(t, trioWith(trioRejoining, trioStopped, trioTaggedNoStream, trioLeaderDown, justStopped), trioApplies("start-alone"))
+
+	trioCases[bool]{
+		"a former primary stays down beside a running leader": {trioAsIs, false},
+		"but not if the leader's PostgreSQL is down":          {trioLeaderDown, true},
+		"nor if it is tagged nostream":                        {trioTaggedNoStream, true},
+	}.check(t, trioWith(trioRejoining, trioStopped, trioUnanswered, controlSays("shut down")), trioApplies("start-alone"))
 }
 
 func TestASlowStartWithoutAnUpstreamGoesOnIfThereIsNoneToGet(t *testing.T) {

@@ -299,6 +299,7 @@ func (c cutCase) killAt(t *testing.T, at events.Instant) {
 var quickCuts = []string{
 	"2/strict/p-a=dropped/22s", "2/strict/p-a=rejected/22s", "2/sync/a>p=dropped/22s",
 	"3/strict/p-a=dropped,p-b=dropped-later/22s", "3/strict/p-a=dropped,p-b=dropped,b-store=dropped/22s",
+	"3/strict-two/p-a=rejected,p-b=rejected,a-store=rejected/65s",
 }
 
 var cutsAsked = flag.Uint("cuts", 0, "play one in that many of the cuts of links")
