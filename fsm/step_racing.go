@@ -16,6 +16,8 @@ const (
 	probeTimeout = 300 * time.Millisecond
 	// slowProbeTimeout replaces it for a member that can't lead without the answers.
 	slowProbeTimeout = time.Second
+	// slowestProbeTimeout is how far that grows while votes are missing. Patroni gives a peer as much.
+	slowestProbeTimeout = 2 * time.Second
 	// orphanProbeTimeout replaces it if maintenance mode has left a primary without an agent and a deadline. To mistake a
 	// slow answer for its death would make a second primary.
 	orphanProbeTimeout = 3 * time.Second
@@ -220,14 +222,23 @@ func (e *effects) staleRace() {
 	}
 }
 
+// answerTimeout returns how long the peers get in a round that has no answers yet.
+func (s *State) answerTimeout() time.Duration {
+	timeout := s.forDistance(probeTimeout)
+	if !s.streamedToEnd() && !s.race().Complete() {
+		timeout = slowProbeTimeout // without an answer it would have to wait longer
+	}
+	if lacks, _ := s.race().LacksVotes(); lacks { // a voter that is always slow must count in the end
+		timeout = max(timeout, min(s.phaseAge()/4, slowestProbeTimeout))
+	}
+	return timeout
+}
+
 // probe asks all peers, and reads the store linearizably at the same time (S17).
 func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
 	e.refresh()
-	left, timeout := e.Pause.Left, e.forDistance(probeTimeout)
-	if !e.streamedToEnd() && !e.race().Complete() {
-		timeout = slowProbeTimeout // without an answer it would have to wait longer
-	}
+	left, timeout := e.Pause.Left, e.answerTimeout()
 	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
 		addr := PeerAddr{Name: left.Name, APIURL: left.APIURL}

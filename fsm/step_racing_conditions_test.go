@@ -253,6 +253,14 @@ func TestASynchronousStandbyDoesNotWaitLongForAnswers(t *testing.T) {
 	}
 }
 
+func TestALongRaceWaitsForASlowVoter(t *testing.T) {
+	s := raceQuorum()
+	s.Now = s.Since.Add(time.Minute)
+	if got := raceOrders[ProbePeers](s, (*effects).probe)[0].Timeout; got != slowestProbeTimeout {
+		t.Errorf("after a minute, the peers get %s", got)
+	}
+}
+
 func TestAStandbyThatCatchesUpChecksItsOwnPositionInEachRound(t *testing.T) {
 	raceCases{
 		"it is detached":    {raceUnchanged, false},
