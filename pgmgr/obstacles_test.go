@@ -32,6 +32,7 @@ func (n *node) failOver() {
 }
 
 func TestAStandbyWithoutAFreeConnectionIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
@@ -50,6 +51,7 @@ func TestAStandbyWithoutAFreeConnectionIsPromoted(t *testing.T) {
 }
 
 func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
@@ -148,6 +150,7 @@ func TestAStandbyWithInvalidValuesInItsFilesIsPromoted(t *testing.T) {
 }
 
 func TestAPrimaryStartsWithTheLimitThatItsPreparedTransactionsNeed(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("max_prepared_transactions", "2")
@@ -166,6 +169,7 @@ func TestAPrimaryStartsWithTheLimitThatItsPreparedTransactionsNeed(t *testing.T)
 }
 
 func TestAServerThatCouldNotWriteItsStatusIsFoundOpen(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	file := a.config().DataPath("postmaster.pid")
@@ -188,6 +192,7 @@ func TestAServerThatCouldNotWriteItsStatusIsFoundOpen(t *testing.T) {
 }
 
 func TestAnImmediateStopBeforeARestartLeavesNoHalfSegmentInTheArchive(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	begun, ended := a.config().RunDir+"/begun", a.config().RunDir+"/ended"

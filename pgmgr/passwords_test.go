@@ -72,6 +72,7 @@ var unusualPasswords = map[string]string{
 }
 
 func TestUnusualPasswordsLogIn(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := secured(t, "a")
 	a.must("bootstrap", a.Bootstrap(a.ctx()))
