@@ -97,8 +97,8 @@ func (s *State) bypassed() string {
 func (s *State) standIn() *events.Upstream {
 	leader, _ := s.view().Member(s.leader().Name)
 	m, cascades := s.view().Member(s.cascadedFrom())
-	neverPrimary := !s.Postgres.Wrote && !s.pg().Data.WasPrimary()
-	if !cascades || !neverPrimary || s.ReadOnly() || m.Timeline != leader.Timeline {
+	hasLeadersHistory := cascades && m.Timeline == leader.Timeline
+	if !hasLeadersHistory || s.hasBeenPrimary() || s.ReadOnly() {
 		return nil
 	}
 	return s.upstream()
@@ -107,7 +107,8 @@ func (s *State) standIn() *events.Upstream {
 // fromStandIn returns what counts of a comparison. A standby's answer shows that it can be followed, but is no evidence
 // against the data (S45).
 func (s *State) fromStandIn(d *events.Divergence) (_ *events.Divergence, counts bool) {
-	if d == nil || !d.UpstreamRecovering || s.ReadOnly() || d.Verdict == events.VerdictWait {
+	byStandIn := d != nil && d.UpstreamRecovering && !s.ReadOnly() // a standby cluster's leader is in recovery too
+	if !byStandIn || d.Verdict == events.VerdictWait {
 		return d, true
 	}
 	follows := *d

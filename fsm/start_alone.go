@@ -87,10 +87,12 @@ func (s *State) comparisonsFail() bool { return s.Rejoin.Unanswered > 0 && s.sam
 func leaderAppearedRule() rule {
 	return rule{
 		id: "leader-appeared", when: func(s *State) (bool, string) {
+			overdue := s.pg().Running && !s.pg().Ready && s.phaseAge() >= aloneGrace
+			nothingToGain := s.comparisonsFail() && !s.pg().AwaitsWAL // it still replays, and would get no upstream
 			switch {
 			case s.Rejoin.Stage != rejoinStartAlone || !s.leaderRuns() || s.Settings.Tags.NoStream:
 				return false, "PostgreSQL was not started without an upstream, or there is no leader"
-			case !s.pg().Running || s.pg().Ready || s.phaseAge() < aloneGrace, s.comparisonsFail() && !s.pg().AwaitsWAL:
+			case !overdue, nothingToGain:
 				return false, "PostgreSQL was started without an upstream, and may still come up"
 			default:
 				return true, "PostgreSQL was started without an upstream and does not answer, and " + string(s.leader().Name) + " leads"

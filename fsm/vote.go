@@ -58,7 +58,10 @@ func (s *State) voteNeeded() bool {
 		return may || s.voter() && !promised
 	}
 	elects := s.unlocked() && s.Store.DownSince == 0 || s.askedToVote()
-	return s.Settings.Sync && elects && s.voter() && !s.primaryMayServe()
+	if !s.Settings.Sync || !elects {
+		return false
+	}
+	return s.voter() && !s.primaryMayServe()
 }
 
 // Elects returns the version of the sync key under which this member needs votes for a free leader lock, or 0. Its heartbeats

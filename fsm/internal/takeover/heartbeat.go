@@ -49,7 +49,8 @@ func (s *Situation) Listens() (out []*events.Member) {
 		forTakeover := takeovers && m.Takeover && matters
 		forCascade := m.Name == s.SiteUpstream && m.Regent != ""
 		forVote := votesBlind && Needed(s.View.Sync, m.Name) && m.Name != s.View.Leader.Name
-		if needed := forTakeover || forCascade || forVote; m.Name == s.Self || !needed {
+		needed := forTakeover || forCascade || forVote
+		if m.Name == s.Self || !needed {
 			continue
 		}
 		if _, ok := m.Upstream(); ok {

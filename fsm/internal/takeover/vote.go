@@ -75,8 +75,10 @@ func (v *Vote) ReviewAmong(s *Situation, peers []events.Member) {
 	// A standby that votes has no upstream in its files (S31).
 	neverGiven := v.Stage == Assumed && attached
 	leader, registered := s.View.Member(s.View.Leader.Name)
-	patroniIsBack := registered && leader.Regent == "" && leader.Name == s.View.Sync.Leader && s.View.Leader.Version != v.Lock
-	if off || v.Sync != s.View.Sync.Version || neverGiven || patroniIsBack {
+	patroniOwnsKey := registered && leader.Regent == "" && leader.Name == s.View.Sync.Leader
+	patroniIsBack := patroniOwnsKey && s.View.Leader.Version != v.Lock
+	over := v.Sync != s.View.Sync.Version || off || patroniIsBack
+	if over || neverGiven {
 		v.Reset()
 	}
 }

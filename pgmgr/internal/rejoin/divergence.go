@@ -108,8 +108,8 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (compar
 	}
 	// A primary whose history file was deleted still streams to a standby on its timeline. The local file may then show that this
 	// member can follow, but is no evidence against its data (S45).
-	if own, ok, _ := pgdata.ReadLineage(m.Config().DataDir, local.timeline); ok && up.Timeline == local.timeline &&
-		fail.SQLCode(err) == fail.CodeUndefinedFile {
+	lacksOurHistory := fail.SQLCode(err) == fail.CodeUndefinedFile && up.Timeline == local.timeline
+	if own, ok, _ := pgdata.ReadLineage(m.Config().DataDir, local.timeline); ok && lacksOurHistory {
 		up.Lineage = own
 		if c, err := m.compareWith(ctx, local, up, upstream); err == nil && c.Why == "" {
 			return c, nil
