@@ -7,7 +7,8 @@ import (
 )
 
 // A stopped member compares its history with the leader's before it starts (S23). If it can't, it starts without an upstream.
-// That lets it serve reads, and take over: a leader whose PostgreSQL is broken keeps the lock until a standby runs.
+// That lets it serve reads, and take over: a leader whose PostgreSQL is broken keeps the lock until a standby runs. Only a former
+// primary stays down, as long as the leader's PostgreSQL runs.
 
 const (
 	// leaderGrace is how long a stopped member waits for the leader's PostgreSQL. It outlasts an ordinary promotion, because a

@@ -131,7 +131,7 @@ func failingRule() rule {
 	}
 }
 
-// startedByHandRule stops a server that `pg_ctl restart` has started as a standby (S65), if the archive hangs. Its recovery has not
+// startedByHandRule stops a server that an operator has started as a standby (S65), if the archive hangs. Its recovery has not
 // begun, so the data can still be started as a primary, which needs no archive.
 func startedByHandRule() rule {
 	return rule{

@@ -131,6 +131,8 @@ type Exit struct {
 	Ours bool `json:"ours"`
 	// Fenced is true if the server was fenced because its deadline was not extended.
 	Fenced bool `json:"fenced"`
+	// Awaited is true if the keeper has waited for someone else to start the server again (S65).
+	Awaited bool `json:"awaited,omitempty"`
 }
 
 // EventKind names an event that the keeper sends without being asked.
@@ -140,6 +142,8 @@ type EventKind string
 const (
 	// PostmasterExited means that the postmaster is gone. Some of its children may still run.
 	PostmasterExited EventKind = "postmaster_exited"
+	// PostmasterReplaced means that the server was restarted from outside, and runs on under its deadline (S65).
+	PostmasterReplaced EventKind = "postmaster_replaced"
 	// ServerDown means that no process of the data directory is left. Only this counts as down (S1).
 	ServerDown EventKind = "server_down"
 	// FenceBegun means that the deadline was not extended, and the keeper is stopping the server.

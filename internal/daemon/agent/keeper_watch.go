@@ -214,6 +214,7 @@ func (a *Agent) adoptForeign(ctx context.Context) {
 
 // dismissMisplacedKeeper ends an idle keeper if the data directory has been moved behind a symbolic link, and watchKeeper starts the
 // next. A keeper knows its directory by the path that /proc shows, so this one could neither start nor adopt a server any more.
+// That is also why its last status can't be outdated.
 func (a *Agent) dismissMisplacedKeeper(ctx context.Context) {
 	told := a.opt.Keeper.lastStatus()
 	if told.Alive || told.DataDir == "" {
@@ -332,6 +333,9 @@ func (a *Agent) keeperEvent(ev keeper.Event) {
 		a.mail.put(down)
 	case keeper.FenceBegun:
 		a.mail.put(events.FenceBegun{Why: ev.Note})
+	case keeper.PostmasterReplaced:
+		a.log.Warn("PostgreSQL was restarted from outside, and keeps its deadline")
+		a.observe.kick()
 	case keeper.PostmasterExited:
 		a.observe.kick()
 	}

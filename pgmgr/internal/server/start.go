@@ -120,7 +120,7 @@ func (m *Manager) start(ctx context.Context, o StartOptions, deferred spec.Chang
 // 100 ms. If it finds the next server's, it waits until its timeout, and fails. An adopted server's exit code is unknown.
 func pgCtlNeeds(ks keeper.Status, now events.Instant) time.Duration {
 	x := ks.LastExit
-	if ks.Alive || x == nil || x.Ours || x.Signal != 0 || x.Code > 0 || x.At > now {
+	if ks.Alive || x == nil || x.Ours || x.Awaited || x.Signal != 0 || x.Code > 0 || x.At > now {
 		return 0
 	}
 	return 300*time.Millisecond - now.Sub(x.At)

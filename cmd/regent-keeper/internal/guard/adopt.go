@@ -83,11 +83,16 @@ func (g *guard) takeCharge(pid, fd int, started events.Instant) error {
 	if err := g.aliveRefusalLocked(); err != nil {
 		return err
 	}
+	g.guardAdopted(pid, fd, started)
+	return nil
+}
+
+// guardAdopted makes a verified postmaster the running one. Called with mu held.
+func (g *guard) guardAdopted(pid, fd int, started events.Instant) {
 	g.phase, g.pid, g.pidfd, g.started = running, pid, fd, started
 	g.exit = keeper.Exit{}
 	g.log.Info("postgres adopted", "pid", pid)
 	g.watch <- fd // does not block: the buffer holds one, and there is one server at a time
-	return nil
 }
 
 // runWatch waits for adopted postmasters to exit. Only their parent can learn their exit status.

@@ -72,7 +72,7 @@ func (g *guard) extendLocked(gr keeper.Grant) error {
 	switch {
 	case g.phase == down:
 		return refuse("no server is running")
-	case g.phase == ending:
+	case g.phase == ending && !g.awaitsRestart():
 		return refuse("the postmaster has exited")
 	case g.fence != nil:
 		return refuse("fencing has begun")

@@ -68,6 +68,7 @@ func (g *guard) beginFenceIfDue(now events.Instant) {
 func (g *guard) beginFence(now, deadline events.Instant, budget time.Duration, why string) {
 	f := &fence{begun: now, deadline: deadline, budget: budget}
 	g.fence = f
+	notify(g.reaped)
 	late := !now.Before(f.killAt())
 	if late {
 		// This process was frozen or starved until after the graceful stages (S24). It kills first and reports afterwards.

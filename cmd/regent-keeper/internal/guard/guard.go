@@ -42,7 +42,7 @@ type guard struct {
 	spawns   chan spawnRequest  // to the thread that lives as long as the keeper (S4)
 	watch    chan int           // pidfds of adopted postmasters to wait on
 	kick     chan struct{}      // wakes the killer
-	reaped   chan struct{}      // a child ended; wakes the killer while it works
+	reaped   chan struct{}      // a child ended, or a stop began; wakes the killer while it works
 	scans    sync.WaitGroup     // title scans that may outlive the fence step that asked
 	reads    sync.WaitGroup     // reads and writes for which the killer stopped waiting
 	lock     *os.File           // on the data directory; owned by the slow commands
@@ -66,6 +66,7 @@ type guard struct {
 	immediate    bool            // it was an immediate one
 	orphaned     bool            // the processes being killed were never in this keeper's charge
 	agentLeft    bool            // the agent has shut down; see exitWithServer
+	restartable  bool            // the postmaster has exited, and another may take its place; see awaitsRestart
 	killing      bool            // the process tree is being killed, until the server is down
 	pending      syscall.Signal  // a stop that came while starting
 	early        map[int]unix.WaitStatus
@@ -201,6 +202,7 @@ func (g *guard) postmasterEnded(code, sig int) {
 		Ours: g.asked || g.fence != nil, Fenced: g.fence != nil,
 	}
 	g.phase = ending
+	g.expectRestart()
 	g.log.Info("postmaster exited", "pid", g.pid, "code", code, "signal", sig, "ours", g.exit.Ours)
 	g.pid = 0
 	g.emit(keeper.Event{Kind: keeper.PostmasterExited, At: g.exit.At, Exit: new(g.exit)})
@@ -215,6 +217,7 @@ func (g *guard) postmasterEnded(code, sig int) {
 func (g *guard) resetServerState() {
 	g.armed, g.highest, g.waived, g.config, g.fence = nil, 0, nil, 0, nil
 	g.asked, g.immediate, g.orphaned, g.killing, g.pending, g.stopCallback.started = false, false, false, false, 0, false
+	g.restartable = false
 	g.setTimer(0)
 	g.watchdog.Release()
 }

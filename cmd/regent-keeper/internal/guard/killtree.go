@@ -87,7 +87,7 @@ func (g *guard) clearOut(ctx context.Context) {
 func (g *guard) clearOnce(began time.Time) bool {
 	g.mu.Lock()
 	ph, killing, own := g.phase, g.killing, g.pidfd < 0 && !g.orphaned && !g.stopCallback.runs()
-	clean, spares := g.exitedCleanly(), g.sparesPrograms()
+	clean, spares, awaits := g.exitedCleanly(), g.sparesPrograms(), g.awaitsRestart()
 	known := g.stopCallback.pid != 0
 	if killing {
 		g.signal(syscall.SIGSTOP)
@@ -110,6 +110,10 @@ func (g *guard) clearOnce(began time.Time) bool {
 		return true
 	}
 	if ph == ending && len(left) == 0 && g.provenDown(own, spares) {
+		if awaits { // the scan has left out the next server
+			g.lookForRestart()
+			return true
+		}
 		g.markFormerPrimary()
 		g.mu.Lock()
 		defer g.mu.Unlock()

@@ -251,6 +251,7 @@ func (g *guard) stop(mode keeper.StopMode) error {
 		return nil
 	}
 	g.asked, g.immediate = true, g.immediate || mode == keeper.StopImmediate
+	notify(g.reaped)
 	g.log.Info("stop requested", "pid", g.pid, "mode", string(mode))
 	switch {
 	case sig == syscall.SIGKILL:

@@ -28,7 +28,7 @@ func (g *guard) sparesPrograms() bool {
 func (g *guard) remains() ([]proc.Process, error) {
 	left, err := g.members()
 	g.mu.Lock()
-	spares, mayRestart, exited := g.sparesPrograms(), g.exitedCleanly() && g.armed == nil, g.exit.At
+	spares, mayRestart, exited := g.sparesPrograms(), g.exitedCleanly() && g.armed == nil || g.awaitsRestart(), g.exit.At
 	g.mu.Unlock()
 	if !spares {
 		return left, err
