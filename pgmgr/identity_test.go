@@ -1,7 +1,10 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
+	"os/exec"
+	"path/filepath"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -42,17 +45,22 @@ func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 	file, err := os.ReadFile(instance.IdentityPath(b.config()))
 	b.must("read the file", err)
 
-	b.must("remove the file", os.Remove(instance.IdentityPath(b.config())))
-	b.wantIdentity("without the file", id)
+	status := filepath.Dir(instance.IdentityPath(b.config()))
+	spare := filepath.Join(status, ".regent.id")
+	b.must("remove the files", errors.Join(os.Remove(instance.IdentityPath(b.config())), os.Remove(spare)))
+	b.wantIdentity("without the files", id)
 	b.kill()
 	b.wantIdentity("after a crash", id)
+	b.must("clear archive_status", exec.Command("sh", "-c", `rm "$0"/*`, status).Run())
+	b.wantIdentity("after rm archive_status/*", id)
 	b.must("ask for its own identity", b.MustHaveIdentity(id))
 	b.wantClass("ask for another", b.MustHaveIdentity("other"), ErrRefused)
 
 	b.emptied()
 	b.restored(a)
 	b.wantIdentity("after a restore", "")
-	b.must("restore the file, as a snapshot does", os.WriteFile(instance.IdentityPath(b.config()), file, 0o600))
+	b.must("restore the files, as a snapshot does",
+		errors.Join(os.WriteFile(instance.IdentityPath(b.config()), file, 0o600), os.WriteFile(spare, file, 0o600)))
 	b.wantIdentity("after the restore of a snapshot", "")
 	b.wantClass("ask for the former identity", b.MustHaveIdentity(id), ErrRefused)
 	b.startReplica(a)

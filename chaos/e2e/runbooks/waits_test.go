@@ -126,7 +126,8 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 					c.must(c.standby.StopAgent(c.ctx))
 				} else if c.stopAgents(); source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)
-					c.must(os.Remove(backup + "/pg_wal/archive_status/regent.id"))
+					status := backup + "/pg_wal/archive_status/"
+					c.must(errors.Join(os.Remove(status+"regent.id"), os.Remove(status+".regent.id")))
 				}
 				c.mustHaveShutdownTime()
 				script := "#!/bin/sh\nfor a; do case $a in --datadir=*) cp -aT " + backup + " \"${a#*=}\" || exit;; esac; done\n"

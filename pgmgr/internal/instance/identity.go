@@ -25,11 +25,17 @@ import (
 // is emptied for a new copy. An unknown file directly in pg_wal would stop the copy, also under an older release.
 const identityFile = "archive_status/regent.id"
 
+// spareIdentityFile counts if identityFile is missing. An operator who frees a full disk by `rm archive_status/*` has not replaced
+// the data, and the shell leaves this name out.
+const spareIdentityFile = "archive_status/.regent.id"
+
 // servedData caches the identity of the data on which the server with that pid runs.
 type servedData struct {
 	mu  sync.Mutex
 	pid int
 	id  events.DataID
+	// saved is the identity that both files were last seen to hold.
+	saved events.DataID
 }
 
 // IdentityPath returns the file that holds the data's identity.
@@ -44,7 +50,7 @@ func (in *Instance) Identify(d events.DataDir, pid int) events.DataID {
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	if pid == 0 || pid != known.pid {
-		known.pid, known.id = pid, ""
+		known.pid, known.id, known.saved = pid, "", ""
 	}
 	if d.Content != events.DataCluster || d.Restored && pid == 0 || hiddenFrom(cfg, pid) {
 		return known.id
@@ -57,12 +63,26 @@ func (in *Instance) Identify(d events.DataDir, pid int) events.DataID {
 		if id = known.id; id == "" {
 			id = events.DataID(rand.Text()[:16])
 		}
-		_, err = UpdateFile(cfg, IdentityPath(cfg), []byte(string(id)+" "+cfg.Name+"\n"))
+		known.saved, err = "", saveIdentity(cfg, IdentityPath(cfg), id)
+	}
+	if err == nil && pid != 0 && id != known.saved && servedBy(cfg, pid) {
+		if saveIdentity(cfg, IdentityPath(cfg), id) == nil && saveIdentity(cfg, spareIdentityPath(cfg), id) == nil {
+			known.saved = id
+		}
 	}
 	if err == nil { // otherwise the next probe retries, and no new identity is reported until then
 		known.id = id
 	}
 	return known.id
+}
+
+func spareIdentityPath(c spec.Config) string {
+	return filepath.Join(c.DataDir, "pg_wal", spareIdentityFile)
+}
+
+func saveIdentity(c spec.Config, path string, id events.DataID) error {
+	_, err := UpdateFile(c, path, []byte(string(id)+" "+c.Name+"\n"))
+	return err
 }
 
 // servedBy reports whether the postmaster's working directory is the data directory. It returns true if this user may
@@ -103,9 +123,12 @@ func (in *Instance) MustReach(ctx context.Context, want events.LSN) (events.LSN,
 		cmp.Or(err, fmt.Errorf("the sync key records WAL up to %s for this member, and it has only %s", want, held.End)))
 }
 
-// ReadIdentity returns "" if the file is missing, or belongs to another member.
+// ReadIdentity returns "" if both files are missing, or the one that counts belongs to another member.
 func ReadIdentity(c spec.Config) (events.DataID, error) {
 	text, err := disk.ReadIfThere(IdentityPath(c))
+	if len(text) == 0 && err == nil {
+		text, err = disk.ReadIfThere(spareIdentityPath(c))
+	}
 	id, name, _ := strings.Cut(strings.TrimSuffix(string(text), "\n"), " ")
 	if name != c.Name {
 		return "", err
@@ -114,12 +137,12 @@ func ReadIdentity(c spec.Config) (events.DataID, error) {
 }
 
 // DropIdentityOfBackup runs before a start. A backup that was made by a volume snapshot still has the original's
-// identity file.
+// identity files.
 func DropIdentityOfBackup(c spec.Config) error {
 	if !disk.Exists(c.DataPath(spec.BackupLabel)) {
 		return nil
 	}
-	if err := disk.Remove(IdentityPath(c)); err != nil {
+	if err := errors.Join(disk.Remove(spareIdentityPath(c)), disk.Remove(IdentityPath(c))); err != nil {
 		return fmt.Errorf("remove the identity of the data that was backed up: %w", err)
 	}
 	return nil
