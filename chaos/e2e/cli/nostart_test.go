@@ -84,11 +84,12 @@ exec %[1]s/postgres "$@"
 	l.allRun(15)
 }
 
-// The backup's configuration names a socket directory that no longer exists. Recovery uses its own, so it does not
+// The backup's configuration names a socket directory that can't be created. Recovery uses its own, so it does not
 // notice.
 func TestRestoredDataThatDoesNotStartCostsNothing(t *testing.T) {
 	l, dir := backedUp(t, sandbox.RaftStore)
-	l.must(os.WriteFile(dir+"/backup/postgresql.auto.conf", []byte("unix_socket_directories = '"+dir+"/gone'\n"), 0o600))
+	l.must(os.WriteFile(dir+"/gone", nil, 0o600))
+	l.must(os.WriteFile(dir+"/backup/postgresql.auto.conf", []byte("unix_socket_directories = '"+dir+"/gone/sockets'\n"), 0o600))
 	l.must(os.WriteFile(dir+"/backup/restored", nil, 0o600))
 	l.goesBackByItself("restored", `could not create lock file "`+dir+"/gone", "restore", "--force")
 	l.allAnswer(sumOfRows, "1")
