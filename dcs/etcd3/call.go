@@ -55,8 +55,12 @@ func (s *Store) bound(ctx context.Context) (context.Context, context.CancelFunc,
 
 // ask sends one request to one server, and retries if the server only wanted a fresh token, or an election has
 // interrupted a read. Its error has a class, which for a read is never ErrUnknown.
-func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) (R, error) {
-	var none R
+func ask[R headed](ctx context.Context, s *Store, e *endpoint, send request[R]) (none R, err error) {
+	if !e.inUse.TryRLock() {
+		return none, fmt.Errorf("etcd server %s: %w: %w", e.url, dcs.ErrUnavailable, unsent{errReconnected})
+	}
+	defer e.inUse.RUnlock()
+	defer func() { s.reconnect(ctx, e, err) }()
 	for try := 0; ; try++ {
 		who := s.login.Load()
 		prepared, err := e.prepared(ctx, who)
@@ -167,7 +171,9 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 		case o := <-results:
 			pending--
 			if settled(o.err) {
-				s.pool.answered(o.from, began, s.cfg.now())
+				if s.pool.answered(o.from, began, s.cfg.now()) {
+					s.noticeTrouble()
+				}
 				s.latency.Store(int64(s.cfg.now().Sub(began)))
 				s.noticeLatency(s.cfg.now().Sub(began))
 				return o.value, o.from, o.err
@@ -175,28 +181,31 @@ func round[R headed](ctx context.Context, s *Store, send request[R]) (R, *endpoi
 			if ctx.Err() == nil {
 				s.pool.failed(o.from, s.cfg.now())
 			}
-			worst = worse(worst, o.err)
+			if weight(o.err) > weight(worst) {
+				worst = o.err
+			}
 			next()
 		}
 	}
 	return none, nil, cmp.Or(worst, errClosed)
 }
 
-// worse picks the error that represents a round. It is ErrUnknown if any is, and ErrBroken only if all are. A server's
-// answer, such as "no leader", is preferred to the error of an unreachable server.
-func worse(a, b error) error {
-	var none unsent
-	switch {
-	case a == nil:
-		return b
-	case errors.Is(a, dcs.ErrUnknown):
-		return a
-	case errors.Is(b, dcs.ErrUnknown), errors.Is(a, dcs.ErrBroken):
-		return b
-	case errors.As(a, &none) && !errors.Is(b, dcs.ErrBroken) && !errors.As(b, &none):
-		return b
-	default:
-		return a
+// weight ranks the errors of a round, and the first of the heaviest represents it. So the round is ErrUnknown if any request is.
+func weight(err error) int {
+	_, unreachable := errors.AsType[unsent](err)
+	switch broken := errors.Is(err, dcs.ErrBroken); {
+	case err == nil:
+		return 0
+	case errors.Is(err, dcs.ErrUnknown):
+		return 5
+	case !broken && !unreachable: // such as "no leader": this etcd may work again soon
+		return 4
+	case errors.Is(err, dcs.ErrReplaced): // a restored etcd may have fewer servers, so the others never answer again
+		return 3
+	case unreachable:
+		return 2
+	default: // one server's settings say nothing about the others
+		return 1
 	}
 }
 

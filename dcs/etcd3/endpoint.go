@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,10 @@ import (
 type endpoint struct {
 	url    string
 	client *clientv3.Client
+	// opened is when the client was created.
+	opened time.Time
+	// inUse is read-locked during each request, and locked to close the client without interrupting one.
+	inUse sync.RWMutex
 
 	// goodAt and badAt are when it last answered and failed; guarded by the pool.
 	goodAt, badAt events.Instant
@@ -68,7 +73,7 @@ func newEndpoint(raw string, secured *tls.Config, caFile string) (*endpoint, err
 	if u, err := url.Parse(raw); err == nil && u.Hostname() != "" {
 		secured = tlsconf.TrustingFile(secured, caFile, u.Hostname())
 	}
-	e := &endpoint{url: raw, authenticating: make(chan struct{}, 1)}
+	e := &endpoint{url: raw, opened: time.Now(), authenticating: make(chan struct{}, 1)}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{raw}, TLS: secured, Logger: zap.NewNop(),
 		DialKeepAliveTime: probeEvery, DialKeepAliveTimeout: probeMax,
@@ -117,14 +122,18 @@ func (e *endpoint) tokenOf(ctx context.Context, who *login) (string, error) {
 	case e.authenticating <- struct{}{}:
 		defer func() { <-e.authenticating }()
 	case <-ctx.Done():
-		return "", fmt.Errorf("log in: %w: %w", dcs.ErrUnavailable, ctx.Err())
+		return "", fmt.Errorf("log in: %w: %w", dcs.ErrUnavailable, unsent{ctx.Err()})
 	}
 	if t := e.ticket.Load(); t != nil && t.of == who {
 		return t.token, nil
 	}
+	ctx, wire := withWire(ctx)
+	defer wire.end(nil)
 	r, err := pb.NewAuthClient(e.client.ActiveConnection()).
 		Authenticate(ctx, &pb.AuthenticateRequest{Name: who.username, Password: who.password})
 	switch {
+	case err != nil && !wire.sent.Load():
+		return "", fmt.Errorf("log in to etcd: %w: %w", dcs.ErrUnavailable, unsent{err})
 	case anyOf(err, rpctypes.ErrAuthFailed):
 		return "", fmt.Errorf("log in to etcd as %s: %w: %w", who.username, dcs.ErrBroken, err)
 	case err != nil && !anyOf(err, rpctypes.ErrAuthNotEnabled):

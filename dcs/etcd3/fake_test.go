@@ -20,6 +20,7 @@ import (
 
 // fake is a scripted etcd server. Its answers come from functions that get the number of the request, starting at 0.
 type fake struct {
+	pb.UnimplementedAuthServer
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer
 	pb.UnimplementedClusterServer
@@ -74,6 +75,7 @@ func listen(t *testing.T, f *fake, options ...grpc.ServerOption) string {
 		t.Fatal(err)
 	}
 	server := grpc.NewServer(options...)
+	pb.RegisterAuthServer(server, f)
 	pb.RegisterKVServer(server, f)
 	pb.RegisterLeaseServer(server, f)
 	pb.RegisterClusterServer(server, f)

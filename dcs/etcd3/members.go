@@ -13,7 +13,7 @@ import (
 
 // These are the intervals and the timeout for reading etcd's member list.
 const (
-	membersEvery = 5 * time.Minute
+	membersEvery = time.Minute
 	membersMax   = 3 * time.Second
 	// membersPause is the least time between two reads.
 	membersPause = 5 * time.Second
@@ -23,7 +23,7 @@ const (
 func (s *Store) noticeTrouble() { routines.Notify(s.trouble) }
 
 // keepMembers adds the servers in etcd's member list to the configured ones. It does so at the start, periodically, and
-// whenever no server answered.
+// whenever no server answered, or another one than before. The former one may have been removed, and the others may follow.
 func (s *Store) keepMembers() {
 	for {
 		known := s.refreshMembers()

@@ -21,6 +21,8 @@ type pool struct {
 	mu   sync.Mutex // guards the rest, and the endpoints' times
 	ends []*endpoint
 	best *endpoint
+	// last is the address of the server that answered last.
+	last string
 	// preferredAt is when a nearer server was last made the best.
 	preferredAt events.Instant
 }
@@ -59,6 +61,25 @@ func (p *pool) set(urls []string) error {
 	return errors.Join(errs...)
 }
 
+// renew gives the place of e to a new endpoint with the same address, and reports whether it did. The caller must close e.
+func (p *pool) renew(e *endpoint, now events.Instant) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.Index(p.ends, e)
+	if i < 0 {
+		return false
+	}
+	next, err := newEndpoint(e.url, p.tls, p.caFile)
+	if err != nil {
+		return false // it can't fail for an address that it has accepted before
+	}
+	next.badAt, next.avoidUntil = now, e.avoidUntil
+	if p.ends[i] = next; p.best == e {
+		p.best = nil
+	}
+	return true
+}
+
 // order returns the servers in the order in which to ask them: first the one that answered last, then those with no
 // failure since their last answer, then the others, oldest failure first.
 func (p *pool) order() []*endpoint {
@@ -79,14 +100,17 @@ func (p *pool) order() []*endpoint {
 	return out
 }
 
-// answered makes e the first to be asked, unless a nearer server was found while the call was under way.
-func (p *pool) answered(e *endpoint, began, now events.Instant) {
+// answered makes e the first to be asked, unless a nearer server was found while the call was under way. It reports whether
+// the answer before came from another server.
+func (p *pool) answered(e *endpoint, began, now events.Instant) (another bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	another, p.last = p.last != "" && p.last != e.url, e.url
 	e.goodAt = now
-	if p.best == nil || began >= p.preferredAt {
+	if slices.Contains(p.ends, e) && (p.best == nil || began >= p.preferredAt) {
 		p.setBest(e)
 	}
+	return another
 }
 
 func (p *pool) setBest(e *endpoint) {
