@@ -189,7 +189,8 @@ func (s *Store) borrowViews(d *detour) {
 	}
 }
 
-// borrowedView is the newest view that came over a detour. It outlasts the detour, so that revisions never go backwards.
+// borrowedView is the newest view that came over a detour, or was read for a lagging copy. It outlasts both, so that revisions
+// never go backwards.
 type borrowedView struct {
 	mu   sync.Mutex // guards view
 	view dcs.View

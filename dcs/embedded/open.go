@@ -159,6 +159,7 @@ func (s *Store) start() {
 	s.run.Go(func() { (&announcer{store: s, busy: map[raft.ServerID]bool{}}).run(s.life) })
 	s.run.Go(func() { s.place(s.life) })
 	s.run.Go(func() { s.keepDetour(s.life) })
+	s.run.Go(func() { s.readWhileLagging(s.life) })
 	s.run.Go(func() { s.learnSites(s.life) })
 	s.run.Go(func() { s.membership(s.life) })
 	s.run.Go(func() {

@@ -277,3 +277,29 @@ func TestAMajorityWithSlowDisksElectsALeader(t *testing.T) {
 		}
 	}
 }
+
+// The calls of a node that stores no entries still succeed, so only its watch can tell its agent of changes.
+func TestANodeWhoseDiskStandsStillSeesChanges(t *testing.T) {
+	slow(t)
+	for _, role := range []string{RoleVoter, RoleLeader} {
+		t.Run(role, func(t *testing.T) {
+			c, disks := slowDiskCluster(t)
+			ill := c.leader()
+			if role == RoleVoter {
+				ill = c.follower(ill)
+			}
+			views, err := c.nodes[ill].store.Watch(c.ctx())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer disks[ill].stop()()
+			written := c.put(c.nodes[c.follower(ill)].store, "k", "1", "")
+			for v := range views {
+				if v.Revision >= written {
+					return
+				}
+			}
+			t.Error("the watch never showed the change")
+		})
+	}
+}
