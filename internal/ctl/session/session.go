@@ -88,10 +88,12 @@ func (s *Session) storeTimeout() time.Duration {
 }
 
 // View reads the cluster as it is now.
-func (s *Session) View(ctx context.Context) (Cluster, error) {
+func (s *Session) View(ctx context.Context) (Cluster, error) { return s.view(ctx, dcs.Linearizable) }
+
+func (s *Session) view(ctx context.Context, how dcs.Consistency) (Cluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.storeTimeout())
 	defer cancel()
-	v, err := s.Store.View(ctx, dcs.Linearizable)
+	v, err := s.Store.View(ctx, how)
 	if err != nil {
 		return Cluster{}, fmt.Errorf("read cluster %s: %w", s.Name, err)
 	}
@@ -142,6 +144,9 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 		}
 	})
 	c, err := s.View(ctx)
+	if errors.Is(err, dcs.ErrBroken) && s.Config != nil && s.Config.Store == "consul" {
+		return s.view(ctx, dcs.Local) // the token may be read-only, and a linearizable view includes a write
+	}
 	if err == nil || ctx.Err() != nil || !errors.Is(err, dcs.ErrUnavailable) {
 		return c, err
 	}
