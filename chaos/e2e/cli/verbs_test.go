@@ -52,6 +52,9 @@ func (l *live) powerOn() {
 	l.t.Helper()
 	l.must(l.c.PowerOn())
 	l.whole()
+	if len(l.c.Nodes()) == 1 { // no standby shows that the bootstrap has ended
+		l.await("the primary serves", func() bool { return l.health(l.primary, "/primary") == http.StatusOK })
+	}
 }
 
 func (l *live) must(err error) {
