@@ -38,7 +38,7 @@ func testedPath(c spec.Config, command, name string) string {
 }
 
 // archivedAlready reports whether the archive has an identical file. It checks the path that archive_command tests, and
-// then asks restore_command.
+// then asks restore_command. Either sees only one of the command's destinations: see duplicate.go.
 func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path string) bool {
 	name := filepath.Base(path)
 	command, _ := m.archiveSetting(ctx, cfg, "archive_command") // if it is unknown, restore_command is still tried
@@ -60,6 +60,14 @@ func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path str
 // ReservedMark begins a history file that only keeps a timeline's number from being used again. The cluster has given that timeline
 // up, so in the archive this file and the real one stand in for each other.
 const ReservedMark = "# begun by another member, as the store says\n"
+
+func reservesTimeline(path string) bool {
+	if !pgdata.IsHistory(path) {
+		return false
+	}
+	content, _ := os.ReadFile(path) // the command reports an unreadable file
+	return bytes.HasPrefix(content, []byte(ReservedMark))
+}
 
 // sameWALFile compares a file with its copy in the archive. For a partial segment any copy will do. Recovery never
 // reads one, and two members that were promoted within the same segment have different ones.

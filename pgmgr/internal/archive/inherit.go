@@ -155,6 +155,8 @@ func (s *survey) supply(ctx context.Context, name string) (bool, error) {
 		return false, nil
 	case ctx.Err() != nil:
 		return true, context.Cause(ctx)
+	case err != nil && s.archivedAlready(ctx, s.cfg, s.cfg.WALPath(name)): // the archiver could get stuck on a refusal
+		return true, MarkDone(s.cfg, name)
 	case err != nil:
 		err = errors.Join(os.RemoveAll(statusPath(s.cfg, name, statusDone)), os.WriteFile(statusPath(s.cfg, name, statusReady), nil, 0o600))
 		return disk.Exists(s.cfg.WALPath(name)), err

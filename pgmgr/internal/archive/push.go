@@ -96,7 +96,7 @@ func (m *Manager) pushQueued(ctx context.Context, cfg spec.Config, name string, 
 	return dequeue(cfg, name)
 }
 
-// push archives one file. It succeeds if archive_command does, or if the archive already has the same file (S42).
+// push archives one file. It succeeds if archive_command does, or if it refuses a file that the archive has already (S42).
 func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLimit time.Duration) error {
 	name := filepath.Base(path)
 	if recycled(path) {
@@ -110,10 +110,13 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 	if err != nil {
 		return fmt.Errorf("archive %s: %w", name, err)
 	}
-	// The archiver must not get a duplicate. A history file that was rebuilt from the DCS differs in its comments.
-	archiver := m.hasArchiver()
-	if (archiver || command == "" || pgdata.IsHistory(name)) && m.archivedAlready(ctx, cfg, path) {
+	// A library gives no reason for a failure. And a history file that only reserves a number must not replace the real one.
+	if (command == "" || reservesTimeline(path)) && m.archivedAlready(ctx, cfg, path) {
 		return nil
+	}
+	archiver := m.hasArchiver()
+	if archiver && m.atTestedPath(ctx, cfg, command, path) {
+		return nil // the archiver would fail at it
 	}
 	switch {
 	case archiver:
@@ -123,10 +126,11 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 	default:
 		err = m.staged(ctx, cfg, path, func() error { return m.runArchiveCommand(ctx, cfg, command, name) })
 	}
-	if err != nil && !m.archivedAlready(ctx, cfg, path) {
-		return fmt.Errorf("archive %s: %w", name, err)
+	shared := !m.archive.finishing.Load() // a stopped primary may have no successor, and can keep its files
+	if err == nil || m.atTestedPath(ctx, cfg, command, path) || meansDuplicate(err, shared) && m.archivedAlready(ctx, cfg, path) {
+		return nil
 	}
-	return nil
+	return fmt.Errorf("archive %s: %w", name, err)
 }
 
 func (m *Manager) runsAsPrimary() bool { return m.ForeignPostmaster() != 0 && !m.IsStandbyDir() }

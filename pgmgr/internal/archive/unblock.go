@@ -53,27 +53,41 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 		return nil
 	}
 	defer s.Pushing.Unlock()
-	for _, name := range ready[slices.Index(ready, failed):] {
-		if s.archivedAlready(ctx, s.cfg, s.cfg.WALPath(name)) {
+	return s.skipDuplicates(ctx, ready[slices.Index(ready, failed):])
+}
+
+// skipDuplicates marks the files as archived that archive_command refuses as duplicates. The archiver has failed at the first.
+func (s *survey) skipDuplicates(ctx context.Context, names []string) error {
+	command, _ := s.archiveCommand(ctx, s.cfg) // explainFailure reports why there is none
+	refuses := false
+	for i, name := range names {
+		path := s.cfg.WALPath(name)
+		var archived bool
+		duplicate := s.atTestedPath(ctx, s.cfg, command, path)
+		if i == 0 && !duplicate {
+			err := s.explainFailure(ctx, name)
+			archived, refuses = err == nil, meansDuplicate(err, false)
+		}
+		if duplicate || refuses && s.archivedAlready(ctx, s.cfg, path) {
 			s.Log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
-		} else if name != failed || !s.explainFailure(ctx, name) {
+		} else if !archived {
 			break
 		}
 		if err := MarkDone(s.cfg, name); err != nil {
 			return err
 		}
-		w.failing = ""
+		s.archive.watch.failing = ""
 		instance.SignalProcess(s.cfg, pgproc.KindArchiver, syscall.SIGUSR1) // after three failures it sleeps for a minute
 	}
 	return nil
 }
 
-// explainFailure gets the tool's own error for the file at which the archiver fails, at most once a minute. It reports
-// whether that attempt has archived the file.
-func (s *survey) explainFailure(ctx context.Context, name string) (archived bool) {
+// explainFailure gets the tool's own error for the file at which the archiver fails, at most once a minute. It returns nil
+// if that attempt has archived the file.
+func (s *survey) explainFailure(ctx context.Context, name string) error {
 	w := &s.archive.watch
 	if time.Since(w.explained) < time.Minute {
-		return false
+		return errArchiverFails
 	}
 	command, err := s.archiveCommand(ctx, s.cfg)
 	if err == nil {
@@ -82,7 +96,7 @@ func (s *survey) explainFailure(ctx context.Context, name string) (archived bool
 	if err != nil && !errors.Is(err, errArchiverFails) {
 		w.failing, w.explained = s.archiverFailure(ctx, name, err), time.Now()
 	}
-	return err == nil
+	return err
 }
 
 // archiverFailure describes the archiver's failure at a file, with the path of PostgreSQL's log. If the agent has no
