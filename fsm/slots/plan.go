@@ -69,7 +69,7 @@ func (s *Situation) Plan() Plan {
 	e.seePermanent()
 	e.plan.Keep = Work{Want: []string{}, Stuck: e.stuckSlots()}
 	e.planMembers(members)
-	e.planLeftovers(s.Stuck)
+	e.planLeftovers(s.Stuck, members)
 	e.planPermanent(members)
 	e.planCopies()
 	e.planTouches()

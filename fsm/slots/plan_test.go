@@ -377,3 +377,21 @@ func TestAPhysicalSlotCountsOnceItWasRead(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyDropsTheSlotsOfADiskSnapshot(t *testing.T) {
+	later := func(s *Situation) {
+		s.Memory = s.Plan().Memory
+		s.Now, s.Seen = s.Now.Add(ttl+1), nil
+		without("b")(s)
+	}
+	cases{
+		"its own name":                   {[]change{idle("b")}, "drop:b"},
+		"something reads it":             {[]change{slot("b", func(have *events.SlotState) { have.Active = true })}, ""},
+		"in maintenance mode":            {[]change{idle("b"), paused}, ""},
+		"ignore_slots may be unknown":    {[]change{idle("b"), func(s *Situation) { s.Shared = false }}, ""},
+		"a consumer's slot, at first":    {[]change{idle("b"), idle("other")}, "drop:b"},
+		"after member_slots_ttl":         {[]change{idle("b"), idle("other"), later}, "drop:other"},
+		"one that was made on a standby": {[]change{idle("other"), later}, ""},
+	}.check(t, standby)
+	cases{"on the leader": {[]change{idle("a")}, ""}}.check(t, leader)
+}

@@ -46,7 +46,9 @@ func (s *Situation) expired(slot Stuck) bool {
 
 // planLeftovers does the same for physical slots that are neither a member's nor permanent. A consumer may read from a standby on
 // purpose, and may pause for any time. So a slot expires only if it was there while this member led, and nobody has read it since.
-func (e *planner) planLeftovers(before []Stuck) {
+// The slots in a copy of another member's disk count as such too.
+func (e *planner) planLeftovers(before []Stuck, members memberSlots) {
+	copied := e.planOwnSlot(members)
 	for _, have := range e.Postgres.Slots {
 		managed := e.OfMember(have.Name) || e.SeenSlot(have.Name).Name != "" || Named(e.Settings.Slots, have.Name)
 		holds := have.Type == events.SlotPhysical && have.RestartLSN != 0
@@ -57,16 +59,19 @@ func (e *planner) planLeftovers(before []Stuck) {
 		now := Stuck{Name: have.Name, Physical: true}
 		if !e.Holds {
 			i := slices.IndexFunc(before, func(s Stuck) bool { return s.Name == have.Name && s.Physical })
-			if i < 0 { // it was not there while this member led
+			var old Stuck
+			if i >= 0 {
+				old = before[i]
+			} else if !copied { // it was not there while this member led
 				continue
 			}
-			moved := before[i].LSN != 0 && before[i].LSN != have.RestartLSN
+			moved := old.LSN != 0 && old.LSN != have.RestartLSN
 			if have.Active || moved {
 				continue
 			}
 			now.LSN, now.At = have.RestartLSN, e.Now
-			if before[i].LSN != 0 && e.Shared && !e.Settings.Pause {
-				now.At = before[i].At
+			if old.LSN != 0 && e.Shared && !e.Settings.Pause {
+				now.At = old.At
 			}
 			if e.expired(now) {
 				e.planDrop(have)
@@ -74,6 +79,15 @@ func (e *planner) planLeftovers(before []Stuck) {
 		}
 		e.Stuck = append(e.Stuck, now)
 	}
+}
+
+// planOwnSlot drops the slot that has this standby's own name, and reports whether it does. That slot comes with a snapshot of
+// another member's disk, and nothing would ever advance it.
+func (e *planner) planOwnSlot(members memberSlots) bool {
+	have := e.Slot(events.SlotName(e.Self))
+	unwanted := have != nil && have.Type == events.SlotPhysical && !members.wants(have.Name)
+	manages := e.Settings.UseSlots && e.Shared
+	return unwanted && manages && !e.Holds && e.planDrop(*have)
 }
 
 // Restarted returns what an agent keeps of its stuck slots when it starts: which physical ones are left from its time as the leader.
