@@ -77,3 +77,16 @@ func TestWithArchiveModeAlwaysANewPrimaryVouchesOnlyForItsOwnWAL(t *testing.T) {
 		}
 	}
 }
+
+func TestAStandbyArchivesWhatTheNewPrimaryLacks(t *testing.T) {
+	const archived, kept, inPlace = "000000010000000000000001", "000000010000000000000002", "000000010000000000000003"
+	for from, want := range map[events.LSN][]string{0: nil, 4 * segmentSize: {kept, inPlace}} {
+		s := afterFork(t, archived, inPlace, beforeFork)
+		err := errors.Join(MarkDone(s.cfg, archived), MarkDone(s.cfg, inPlace), MarkDone(s.cfg, beforeFork),
+			os.WriteFile(SpoolPath(s.cfg, SpoolReceived, kept), nil, 0o600),
+			s.asStandby(t.Context(), ArchivePeers{Known: []events.Archived{{Timeline: 2, From: from, To: 7 * segmentSize}}}, false))
+		if got, _ := QueuedFiles(s.cfg); err != nil || !slices.Equal(got, want) {
+			t.Errorf("with a range from %s, %v are queued, want %v: %v", from, got, want, err)
+		}
+	}
+}

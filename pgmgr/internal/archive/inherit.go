@@ -145,6 +145,24 @@ func (s *survey) inherit(ctx context.Context, known events.Archived) error {
 	return writeSpooled(s.cfg, spoolGap, missing)
 }
 
+// queueSkipped queues what this standby has of the WAL that the published range has skipped. The new primary lacked that WAL, so
+// these may be the last copies.
+func (s *survey) queueSkipped(ctx context.Context, from, to events.LSN) error {
+	kept, err := ArchivableIn(SpoolPath(s.cfg, SpoolReceived))
+	complete, unlisted := listWAL(s.cfg.DataPath("pg_wal/archive_status"), statusDone)
+	if err = errors.Join(err, unlisted); err != nil {
+		return err
+	}
+	for _, name := range append(kept, complete...) {
+		if at, ok := s.history.Start(name); ok && at >= from && at < to && name == s.history.Segment(at) {
+			if _, err := s.supply(ctx, name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // supply queues a file, and reports whether this member has it. Without room for a copy, PostgreSQL's archiver gets it.
 func (s *survey) supply(ctx context.Context, name string) (bool, error) {
 	if QueuedPath(s.cfg, name) != "" || os.Rename(SpoolPath(s.cfg, SpoolReceived, name), SpoolPath(s.cfg, SpoolQueue, name)) == nil {

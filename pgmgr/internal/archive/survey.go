@@ -223,10 +223,17 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 			return err
 		}
 	}
+	before := l.Known
 	if err := s.learn(peers.Known, always); err != nil {
 		return err
 	}
 	known := s.history.within(l.Known)
+	if was := s.history.within(before); was.Timeline != 0 && was.To < known.From && !always && s.cfg.Standby == nil {
+		if err := s.queueSkipped(ctx, was.To, known.From); err != nil {
+			l.Known = before // the segments are kept until they are queued
+			return err
+		}
+	}
 	switch untracked := s.cfg.Standby != nil || peers.Untracked; {
 	case always:
 		if untracked {
