@@ -140,7 +140,8 @@ func translateSlots(d config.Dynamic, set *events.Settings, server *pgmgr.Config
 	}
 	set.HoldConsumers = d.HoldConsumers && set.UseSlots
 	server.HoldConsumers = set.HoldConsumers
-	server.SyncsSlots = syncsSlots(server) && set.UseSlots && set.Tags.ReplicateFrom == "" && !set.Tags.NoStream
+	server.MaySyncSlots = set.UseSlots && set.Tags.ReplicateFrom == "" && !set.Tags.NoStream
+	server.SyncsSlots = syncsSlots(server) && server.MaySyncSlots
 	return problems
 }
 

@@ -243,8 +243,8 @@ func (m *Manager) prepareStart(ctx context.Context, o StartOptions) (keeper.Star
 	if o.Standby && control.WasStandby() {
 		m.Slots.InstallSlots(control, params)
 	}
-	if o.Standby && cfg.SyncsSlots && cfg.Standby == nil {
-		m.Slots.YieldSlots()
+	if o.Standby && cfg.Standby == nil {
+		m.Slots.YieldSlots(ctx)
 	}
 	instance.ShareWithGroup(cfg)
 	held := m.Conf.HoldWorkers(ctx, params, control, o.Standby)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -152,14 +154,19 @@ func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events
 
 // YieldSlots hands the failover slots of a stopped former primary over to PostgreSQL's slot synchronization. Left as
 // they are, they would stop the synchronization of all slots, even if they are invalid. Dropping them would lose them,
-// because PostgreSQL cannot re-create a slot whose consumer is behind.
-func (m *Manager) YieldSlots() {
-	dir := m.Config().DataPath(slotsDir)
+// because PostgreSQL cannot re-create a slot whose consumer is behind. It does nothing if PostgreSQL will synchronize no slots.
+func (m *Manager) YieldSlots(ctx context.Context) {
+	cfg := m.Config()
+	if !cfg.SyncsSlots && !cfg.MaySyncSlots {
+		return
+	}
+	syncs := sync.OnceValue(func() bool { return cfg.SyncsSlots || m.syncsByFiles(ctx, cfg) })
+	dir := cfg.DataPath(slotsDir)
 	slots, _ := os.ReadDir(dir) // PostgreSQL reports an unreadable directory itself
 	for _, slot := range slots {
 		path := filepath.Join(dir, slot.Name(), "state")
 		content, err := os.ReadFile(path)
-		if f := pgdata.SlotFile(content); err == nil && f.UnsyncedFailover() {
+		if f := pgdata.SlotFile(content); err == nil && f.UnsyncedFailover() && syncs() {
 			if err = f.SetSynced(true); err == nil {
 				_, err = atomicfile.Update(path, f, 0o600)
 			}
@@ -168,4 +175,10 @@ func (m *Manager) YieldSlots() {
 			m.Log.Warn("a slot can't be handed to PostgreSQL's slot synchronization", "slot", slot.Name(), "err", err)
 		}
 	}
+}
+
+// syncsByFiles reports whether PostgreSQL's own files turn its slot synchronization on.
+func (m *Manager) syncsByFiles(ctx context.Context, cfg spec.Config) bool {
+	value, _ := m.SettingInFiles(ctx, cfg, "sync_replication_slots") // the start reports what is wrong with them
+	return value == "on"
 }

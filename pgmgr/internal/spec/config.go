@@ -63,6 +63,8 @@ type Config struct {
 	Standby *StandbyCluster
 	// SyncsSlots is true if, as a standby, the server streams directly from the primary and sync_replication_slots is on.
 	SyncsSlots bool
+	// MaySyncSlots is SyncsSlots without that parameter, which ALTER SYSTEM or the base configuration can set too.
+	MaySyncSlots bool
 	// HoldConsumers makes synchronized_standby_slots follow synchronous_standby_names while the agent manages the latter.
 	HoldConsumers bool
 	// MeasureWALSpace makes each observation of a running server report the free space for WAL.
