@@ -54,14 +54,8 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 		}
 	}
 	recovery = map[string]string{}
-	switch {
-	case recovered: // a second recovery would never reach the target
-	case len(method.RecoveryConf) > 0:
-		maps.Copy(recovery, method.RecoveryConf)
-	case method.KeepRecoveryConf || served:
-		if recovery, err = leftRecovery(cfg); err != nil {
-			return nil, err
-		}
+	if !recovered { // a second recovery would never reach the target
+		recovery = recoveryOf(cfg, served)
 	}
 	if err := disk.Remove(cfg.DataPath(spec.RecoveryConf)); err != nil {
 		return nil, err
@@ -69,21 +63,32 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 	return recovery, nil
 }
 
-// leftRecovery returns the recovery settings that a method has written to any of the configuration files.
-func leftRecovery(c spec.Config) (map[string]string, error) {
-	found := map[string]string{}
-	for _, file := range []string{c.BaseConf(), c.ConfFile(), c.DataPath(spec.AutoConf), c.DataPath(spec.RecoveryConf)} {
-		b, err := disk.ReadIfThere(file)
-		if err != nil {
-			return nil, fmt.Errorf("find the settings for recovery: %w", err)
-		}
-		for _, name := range pgconf.RecoveryGUCs() {
-			if value, ok := pgconf.LastSetting(string(b), name); ok {
+// recoveryOf combines the method's recovery_conf with the settings that its command has written, if those count. As under Patroni,
+// recovery_conf takes the place of postgresql.conf: it overrides the included files, and postgresql.auto.conf overrides it.
+func recoveryOf(c spec.Config, served bool) map[string]string {
+	const restoreCommand = "restore_command"
+	method, found := c.Bootstrap, map[string]string{}
+	take := func(files spec.ConfTree, names ...string) {
+		for _, name := range names {
+			if value, ok := pgconf.LastSetting(files.Flat(), name); ok {
 				found[name] = value
 			}
 		}
 	}
-	return found, nil
+	keeps := method.KeepRecoveryConf || served && len(method.RecoveryConf) == 0
+	switch conf := spec.ReadConfTree(c.IncludedConf(), c.ConfFile()); {
+	case keeps:
+		take(conf, pgconf.RecoveryGUCs()...)
+	case len(method.RecoveryConf) > 0 && RestoreCommand(c, 0, nil) == "":
+		take(conf, restoreCommand)
+	}
+	for name, value := range method.RecoveryConf {
+		found[strings.ToLower(name)] = value
+	}
+	if keeps {
+		take(spec.ReadConfTree(c.DataPath(spec.AutoConf), c.DataPath(spec.RecoveryConf)), pgconf.RecoveryGUCs()...)
+	}
+	return found
 }
 
 // Settle recovers the directory up to its target, promotes it to a new timeline, and shuts it down. The superuser gets

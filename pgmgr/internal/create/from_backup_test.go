@@ -1,7 +1,9 @@
 package create
 
 import (
+	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -36,6 +38,48 @@ func TestASegmentThatThePrivateServerHasFilledIsArchived(t *testing.T) {
 		}
 		if got, err := archive.ReadyFiles(cfg); err != nil || !slices.Equal(got, want) {
 			t.Errorf("with the checkpoint at %s, %v are ready (%v)", checkpoint, got, err)
+		}
+	}
+}
+
+func TestRecoveryConfIsCombinedWithWhatTheCommandWrote(t *testing.T) {
+	type set = map[string]string
+	const command, target = "restore_command", "recovery_target_name"
+	const both = "restore_command = 'written'\nrecovery_target_name = 'written'\n"
+	for _, c := range []struct {
+		name               string
+		keep               bool
+		files, given, want set
+	}{
+		{
+			"the command has the target", true, set{spec.AutoConf: target + " = 'written'\n"},
+			set{command: "given"}, set{command: "given", target: "written"},
+		},
+		{
+			"recovery_conf has the target", true, set{spec.AutoConf: command + " = 'written'\n"},
+			set{target: "given"}, set{command: "written", target: "given"},
+		},
+		{"postgresql.auto.conf wins", true, set{spec.AutoConf: both}, set{target: "given"}, set{command: "written", target: "written"}},
+		{"postgresql.conf loses", true, set{"postgresql.conf": both}, set{target: "given"}, set{command: "written", target: "given"}},
+		{
+			"an included file", true, set{"postgresql.conf": "include 'pitr.conf'\n", "pitr.conf": both},
+			nil, set{command: "written", target: "written"},
+		},
+		{"nothing is kept", false, set{spec.AutoConf: both}, set{command: "given"}, set{command: "given"}},
+		{
+			"the only restore_command", false, set{"postgresql.conf": both},
+			set{"recovery_target": "immediate"}, set{command: "written", "recovery_target": "immediate"},
+		},
+		{"no recovery is asked for", false, set{"postgresql.conf": both}, nil, nil},
+	} {
+		cfg := spec.Config{DataDir: t.TempDir(), Bootstrap: spec.Method{KeepRecoveryConf: c.keep, RecoveryConf: c.given}}
+		for name, text := range c.files {
+			if err := os.WriteFile(filepath.Join(cfg.DataDir, name), []byte(text), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := recoveryOf(cfg, false); !maps.Equal(got, c.want) {
+			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
 }

@@ -334,7 +334,7 @@ type Method struct {
 	// NoLeader means that the method can create a replica without a member to copy from.
 	NoLeader bool
 	// RecoveryConf are the settings with which a restored cluster recovers. With KeepRecoveryConf, the settings that the
-	// command wrote are used.
+	// command wrote are used too.
 	RecoveryConf     map[string]string
 	KeepRecoveryConf bool
 }
