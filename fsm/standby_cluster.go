@@ -288,8 +288,7 @@ func seedRule() rule {
 
 // seeded reports whether the cluster is still being created, and begins with this member's data.
 func (s *State) seeded() bool {
-	neverPrimary := !s.pg().Data.WasPrimary() && !s.Postgres.Wrote
-	return s.view().Initialize.By == s.Self && (s.standby() || neverPrimary)
+	return s.view().Initialize.By == s.Self && (s.standby() || !s.hasBeenPrimary())
 }
 
 // firstUpstream returns the upstream with which a new copy is started. A copy of the remote may need the remote's WAL

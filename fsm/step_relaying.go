@@ -231,8 +231,7 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 		w.Diverged = d.Verdict != events.VerdictFollow
 	}
 	divergedFromStandby := d != nil && w.Diverged && d.UpstreamRecovering
-	wasPrimary := e.Postgres.Wrote || e.pg().Data.WasPrimary()
-	if divergedFromStandby && wasPrimary {
+	if divergedFromStandby && e.hasBeenPrimary() {
 		// In a planned swap, it is the other cluster that has diverged, and this one has the acknowledged commits.
 		w.Verdict, w.Why = events.VerdictClone, d.Why+"; a former primary is rewound only to a primary, and the remote is a standby"
 		return
