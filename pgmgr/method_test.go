@@ -328,6 +328,29 @@ func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
 	r.wantClass("restore over data", r.Restore(r.ctx(), cluster), ErrRefused)
 }
 
+// A standby cluster may be created from a backup because the remote is lost.
+func TestAStandbyClusterIsSeededWhileTheRemoteIsDown(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	p, archive, backup := archived(t)
+	remote, told := p.upstream(), filepath.Join(archive, "told")
+	p.stop()
+	for _, remote := range []events.Upstream{remote, remote.Or("localhost", remote.Port)} {
+		r := emptyNode(t, "r").with(func(c *spec.Config) { c.Standby = &spec.StandbyCluster{Copies: []Method{{Name: "basebackup"}}} })
+		r.wantClass("copy it by pg_basebackup", r.Seed(r.ctx(), remote, ""), ErrUnavailable)
+		r.with(func(c *spec.Config) {
+			fetch := Method{Name: "fetch", Command: shellScript(t, `echo "$@" >`+told+"; cp -a "+backup+"/. "+c.DataDir)}
+			c.Standby = &spec.StandbyCluster{Copies: []Method{{Name: "basebackup"}, fetch}}
+		})
+		r.wantClass("restore without a host", r.Seed(r.ctx(), events.Upstream{}, ""), ErrUnavailable)
+		r.wantClass("restore another cluster's backup", r.Seed(r.ctx(), remote, "7000000000000000000"), ErrUnavailable)
+		r.must("restore", r.Seed(r.ctx(), remote, ""))
+		if said, err := os.ReadFile(told); err != nil || !strings.Contains(string(said), fmt.Sprintf("port=%d", remote.Port)) {
+			t.Errorf("the method was told %q, %v", said, err)
+		}
+	}
+}
+
 // With keep_data a method finds the existing data, including what a failed attempt left. A base backup after it starts
 // with an empty directory.
 func TestAMethodMayKeepTheData(t *testing.T) {

@@ -37,7 +37,8 @@ func standbyKeys() []key {
 		{path: "standby_cluster.port", typ: tScalar, def: "5432", fatal: true, doc: "Its port, or one for each host with commas."},
 		{
 			path: "standby_cluster.primary_slot_name",
-			typ:  tString, fatal: true, doc: "The slot to stream through. The remote has to have it.",
+			typ:  tString, fatal: true,
+			doc: "The slot to stream through. The remote has to have it. The name is converted like a member's, so `DC-2` means `dc_2`.",
 		},
 		{
 			path: "standby_cluster.restore_command",
@@ -50,7 +51,7 @@ func standbyKeys() []key {
 		},
 		{
 			path: "standby_cluster.create_replica_methods", typ: tStrings, def: "basebackup",
-			doc: "Methods for the first copy, tried in order. Their sections are under `postgresql`.",
+			doc: "Methods for the first copy, tried in order. Other members try them after their own. Their sections are under `postgresql`.",
 		},
 	}
 }
@@ -67,7 +68,8 @@ func decodeStandby(shared, pg *yamltree.Node) (*Standby, []Problem) {
 		return nil, nil
 	}
 	t := shared.Get("standby_cluster")
-	s := &Standby{Slot: scalarText(t.Get("primary_slot_name")), Recovery: map[string]string{}}
+	slot := events.SlotName(events.NodeName(scalarText(t.Get("primary_slot_name")))) // Patroni converts it like a member's name
+	s := &Standby{Slot: slot, Recovery: map[string]string{}}
 	s.Remote, _ = readRemote(t, "") // checkStandby has reported the problems
 	for _, name := range []string{"restore_command", "archive_cleanup_command", "recovery_min_apply_delay"} {
 		if v := scalarText(t.Get(name)); v != "" {
@@ -99,7 +101,6 @@ func scalarText(t *yamltree.Node) string {
 
 var (
 	remoteHost = regexp.MustCompile(`^([\pL\pN_.-]+|/[^\n:]*)$`)
-	remoteSlot = regexp.MustCompile(`^[a-z0-9_]{0,63}$`)
 	applyDelay = regexp.MustCompile(`^(\d+(?:\.\d+)?) *(|us|ms|s|min|h|d)$`)
 )
 
@@ -148,10 +149,6 @@ func checkStandby(shared *yamltree.Node, prefix string) []Problem {
 			"name what it is to follow, or remove the section")}
 	}
 	_, problems := readRemote(t, prefix)
-	if !remoteSlot.MatchString(scalarText(t.Get("primary_slot_name"))) {
-		problems = append(problems,
-			standbyError(t, prefix, "primary_slot_name", "is not a slot's name", "use up to 63 of a-z, 0-9 and _")...)
-	}
 	if delay := scalarText(t.Get("recovery_min_apply_delay")); delay != "" && !isApplyDelay(delay) {
 		problems = append(problems, standbyError(t, prefix, "recovery_min_apply_delay", "is not a time of at most 24 days",
 			"write milliseconds, or a number with ms, s, min, h, d")...)

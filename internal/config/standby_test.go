@@ -19,7 +19,6 @@ func TestTheRemoteIsReadOrRefusedWithAReason(t *testing.T) {
 		`{"host":["a"]}`:                                  "not a single value",
 		`{"host":"a","port":"1,2"}`:                       "names 2 ports, and host names 1",
 		`{"host":"a","port":70000}`:                       "is not a port",
-		`{"host":"a","primary_slot_name":"Far-1"}`:        "is not a slot's name",
 		`{"host":"a","recovery_min_apply_delay":"25d"}`:   "is not a time",
 		`{"hosts":"a"}`:                                   "so this cluster takes writes",
 		`"a"`:                                             "not a mapping",
@@ -31,6 +30,15 @@ func TestTheRemoteIsReadOrRefusedWithAReason(t *testing.T) {
 		}
 		if !strings.Contains(got, want) || strings.HasPrefix(got, "follows") != strings.HasPrefix(want, "follows") {
 			t.Errorf("%s: %s, want %s", section, got, want)
+		}
+	}
+}
+
+func TestTheRemotesSlotIsNamedAsPatroniNamesIt(t *testing.T) {
+	for given, want := range map[string]string{"": "", "far_1": "far_1", "Far-1.dc": "far_1_dc"} {
+		d, problems := ParseDynamic([]byte(`{"standby_cluster":{"host":"a","primary_slot_name":"` + given + `"}}`))
+		if s, _ := decodeStandby(d.root, yamltree.NewMap(yamltree.Pos{})); s == nil || s.Slot != want || len(problems) > 0 {
+			t.Errorf("%q: %+v, %v", given, s, problems)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (m *Manager) Restore(ctx context.Context, cluster events.SystemID) error {
 		return err
 	}
 	c := Copying{systemID: cluster}
-	c.wal, c.noRoom = m.WALOutside(empty)
+	c.wal, c.noBasebackup = m.WALOutside(empty)
 	return m.Fill(ctx, m.Config(), c)
 }
 
@@ -186,9 +186,9 @@ func (m *Manager) copyInPlace(ctx context.Context, t instance.Tool, up events.Up
 	return nil
 }
 
-// Seed fills an empty data directory from the remote, with the standby cluster's methods. If the remote has no address
-// or does not answer, only methods that need no server are tried. The data must have the system identifier cluster,
-// unless that is empty.
+// Seed fills an empty data directory from the remote, with the standby cluster's methods. Custom methods are tried even if the
+// remote does not answer, because they may restore a backup. If it has no address, only those with no_leader are. The data must
+// have the system identifier cluster, unless that is empty.
 func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster events.SystemID) error {
 	const op = "copy the remote"
 	cfg := m.Config()
@@ -201,25 +201,28 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	}
 	cfg.Copies = cfg.Standby.Copies
 	c, err := m.remoteCopying(ctx, cfg, remote)
-	switch {
-	case err != nil && !slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.NoLeader }):
-		return fail.OrUnavailable(op, err)
-	case err != nil:
-		m.Log.Info("only methods that need no server are tried", "reason", err)
-		c = Copying{systemID: cluster}
-	case cluster != "" && c.systemID != cluster:
+	if cluster != "" && c.systemID != "" && c.systemID != cluster {
 		return fail.Broken(op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
 	}
-	c.wal, c.noRoom = m.WALOutside(empty)
+	c.systemID = cmp.Or(c.systemID, cluster)
+	if c.wal, c.noBasebackup = m.WALOutside(empty); err != nil {
+		c.noBasebackup = fail.OrUnavailable(op, err)
+		mayWork := func(way spec.Method) bool { return way.Command != "" && (way.NoLeader || remote.Host != "") }
+		if !slices.ContainsFunc(cfg.Copies, mayWork) {
+			return c.noBasebackup
+		}
+		m.Log.Info("pg_basebackup can't copy the remote, so only the custom methods are tried", "reason", err)
+	}
 	return m.Fill(ctx, cfg, c)
 }
 
+// remoteCopying returns what it has found out, also with an error.
 func (m *Manager) remoteCopying(ctx context.Context, cfg spec.Config, remote events.Upstream) (c Copying, err error) {
 	if remote.Host == "" {
 		return c, errors.New("standby_cluster names no host, so the copy needs a method with no_leader")
 	}
 	if c.Upstream, err = m.OneOf(ctx, remote); err != nil {
-		return c, err
+		return Copying{Upstream: remote.Each()[0]}, err
 	}
 	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
 	if err != nil {

@@ -41,10 +41,7 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 	if c.Upstream, err = m.OneOf(ctx, upstream); err != nil {
 		return cfg, c, err
 	}
-	if c.Upstream.Remote && cfg.Standby != nil {
-		cfg.Copies = cfg.Standby.Copies
-	}
-	if o.Direct {
+	if cfg.Copies = methodsFor(cfg, c.Upstream); o.Direct {
 		cfg.Copies = nil
 	}
 	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
@@ -56,14 +53,32 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 	if here.SystemID != "" && here.SystemID != id.SystemID && o.Cause != events.ReplaceOtherCluster {
 		return cfg, c, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", here.SystemID, id.SystemID, upstream.Name))
 	}
-	c.tablespaces, c.noRoom = m.RoomForTablespaces(ctx, cfg, c.Upstream)
+	c.tablespaces, c.noBasebackup = m.RoomForTablespaces(ctx, cfg, c.Upstream)
 	c.wal, err = m.WALOutside(here.Content == events.DataEmpty)
-	if c.noRoom = cmp.Or(c.noRoom, err); c.noRoom == nil {
+	if c.noBasebackup = cmp.Or(c.noBasebackup, err); c.noBasebackup == nil {
 		return cfg, c, nil
 	}
-	c.noRoom = fail.OrUnavailable(op, c.noRoom)
+	c.noBasebackup = fail.OrUnavailable(op, c.noBasebackup)
 	if slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.Command != "" }) {
 		return cfg, c, nil // a custom method has its own rules for such places
 	}
-	return cfg, c, c.noRoom
+	return cfg, c, c.noBasebackup
+}
+
+// methodsFor returns the methods that copy the upstream. In a standby cluster, Patroni makes every member with the methods of
+// standby_cluster. So those are tried after the member's own, which may have no backup until the promotion.
+func methodsFor(cfg spec.Config, up events.Upstream) []spec.Method {
+	switch {
+	case cfg.Standby == nil || len(cfg.Copies) == 0 && !up.Remote:
+		return cfg.Copies
+	case up.Remote:
+		return cfg.Standby.Copies
+	}
+	methods := slices.Clone(cfg.Copies)
+	for _, way := range cfg.Standby.Copies {
+		if !slices.ContainsFunc(methods, func(own spec.Method) bool { return own.Name == way.Name }) {
+			methods = append(methods, way)
+		}
+	}
+	return methods
 }

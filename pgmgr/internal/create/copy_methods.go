@@ -16,12 +16,12 @@ import (
 
 // Copying holds the inputs for a method that creates a replica.
 type Copying struct {
-	Upstream    events.Upstream  // if zero, only methods that need no upstream are tried
-	systemID    events.SystemID  // empty: any
-	tablespaces []string         // the locations of the copy's tablespaces
-	wal         string           // the WAL directory outside the data directory, or ""
-	noRoom      error            // why pg_basebackup would refuse those places
-	warrant     instance.Warrant // for deleting what the data directory holds
+	Upstream     events.Upstream  // if zero, only methods that need no upstream are tried
+	systemID     events.SystemID  // empty: any
+	tablespaces  []string         // the locations of the copy's tablespaces
+	wal          string           // the WAL directory outside the data directory, or ""
+	noBasebackup error            // why pg_basebackup would fail, as for files in those places
+	warrant      instance.Warrant // for deleting what the data directory holds
 }
 
 // copyByAnyMethod tries the configured methods in order, until one succeeds.
@@ -37,7 +37,7 @@ func (m *Manager) copyByAnyMethod(ctx context.Context, cfg spec.Config, c Copyin
 		return fail.Refused("clone", errors.New("no replica method is configured that works without a leader"))
 	}
 	for i, method := range methods {
-		err := c.noRoom
+		err := c.noBasebackup
 		if err == nil || method.Command != "" {
 			if err := m.makeRoom(ctx, method, c); err != nil {
 				return err
