@@ -15,7 +15,7 @@ import (
 //
 // PostgreSQL reports the position without it. The control file learns of a new timeline only when pages are flushed, a
 // walreceiver may not run, and pg_hba may refuse a local replication login. But a standby has WAL of a later timeline only
-// if it has switched to it.
+// if it heads for that one.
 func (in *Instance) TimelineAt(ctx context.Context, known events.Timeline, at events.LSN) (events.Timeline, error) {
 	control, err := in.Control(ctx)
 	if err != nil {

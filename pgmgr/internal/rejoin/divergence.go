@@ -27,6 +27,8 @@ type localPosition struct {
 	// applied is lsn without what a running standby has only received. That part may end inside a record, which is no part
 	// of any history, or be left from the timeline before.
 	applied events.LSN
+	// replaying is the timeline of a running standby's last replayed record, read after applied. It is 0 if that is unknown.
+	replaying events.Timeline
 	// writable is true if the server runs or last ran as a primary, so it wrote the end of its WAL itself.
 	writable bool
 	running  bool
@@ -313,6 +315,7 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 		if p.timeline, err = m.TimelineAt(ctx, p.timeline, p.lsn); err != nil {
 			return p, err
 		}
+		p.noteMissedFork(m.Config().DataDir)
 	}
 	p.newerHistories, err = pgdata.NewerHistories(m.Config().DataDir, p.timeline)
 	if cfg := m.Config(); cfg.Standby != nil && cfg.StandbyRestoreCommand() != "" {
@@ -323,6 +326,18 @@ func (m *Manager) localPosition(ctx context.Context) (localPosition, error) {
 		})
 	}
 	return p, fail.Broken(op, err)
+}
+
+// noteMissedFork puts a standby back on the timeline that it replays, if it has gone beyond that one's fork. PostgreSQL does so when
+// it heads for a later timeline, and has only the earlier one's segment. It then fetches the later one's WAL, but can never replay it.
+func (p *localPosition) noteMissedFork(dataDir string) {
+	if p.replaying == 0 || p.replaying >= p.timeline {
+		return
+	}
+	history, _, _ := pgdata.ReadLineage(dataDir, p.timeline) // an unreadable one is no evidence (S45)
+	if fork, descends := history.ForkOf(p.replaying); descends && p.applied > fork {
+		p.timeline, p.lsn = p.replaying, p.applied
+	}
 }
 
 // fromControl fills in what the control file says of a server that is down. A base backup or a finished rewind is followed
@@ -357,7 +372,7 @@ func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 		} else {
 			p.timeline = max(p.timeline, events.Timeline(spec.Atoi(r[3])))
 			if id, err := m.IdentifyLocal(ctx, cfg); err == nil {
-				p.timeline = max(p.timeline, id.Timeline)
+				p.timeline, p.replaying = max(p.timeline, id.Timeline), id.Timeline
 			}
 		}
 		if p.lsn, err = events.ParseLSN(at); err == nil {
