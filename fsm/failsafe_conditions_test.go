@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // failsafeNaming is version 8 of the failsafe key, with these members.
@@ -268,6 +269,25 @@ func TestWhenFailsafeModeKeepsAMemberFromLeading(t *testing.T) {
 		"a switchover does not override that":  {asked("a"), unnamed},
 		"an operator's failover does":          {asked(""), free},
 	}.check(t, start, func(e *effects) string { return e.situation().FailsafeBars(e.promises()) })
+}
+
+// After a manual upgrade the journal is new, the DCS is empty, and maintenance mode is known from patroni.dynamic.json.
+func TestAnUnprovenPromiseStopsNoPrimaryInMaintenanceMode(t *testing.T) {
+	start := func() *effects {
+		e := failsafeReplica()
+		e.Failsafe = FailsafeWork{Started: leasedAt, OffSince: leasedAt, Unproven: true}
+		e.Now, e.Store.View, e.Memory, e.Settings.Pause = leasedAt, events.ClusterView{}, Memory{}, true
+		return e
+	}
+	leasedCases[succession.Verdict]{
+		"it waits for the leader lock": {func(*State) {}, succession.Wait},
+		"for a ttl":                    {func(s *State) { s.Now = leasedAt.Add(leasedTTL) }, succession.Admit},
+		"not without the mode":         {func(s *State) { s.Settings.Pause = false }, succession.Refuse},
+		"nor with a known promise":     {func(s *State) { s.Failsafe.Promise.Until = s.Now + 1 }, succession.Refuse},
+	}.check(t, start, func(e *effects) succession.Verdict {
+		verdict, _ := e.mayLead(succession.Adopting)
+		return verdict
+	})
 }
 
 func TestWhenFailsafeModeIsReportedAsActive(t *testing.T) {

@@ -129,6 +129,15 @@ var bars = []waitRow[bar]{
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
 			return c.FailsafeBars(c.Promises) == notInFailsafeKey && !c.Holds && !c.Armed, notInFailsafeKey
 		}}},
+	// The DCS can't confirm maintenance mode after `regent remove`, which is a step of a manual upgrade. A stopped primary would
+	// stay a standby until the mode ends.
+	{"unproven promise in maintenance mode", "S11 S12", until("a ttl after the agent's start"), bar{Wait, spared{
+		everyWay &^ Adopting: "it has no primary that an operator has started, and the next row decides",
+	}, func(c *Candidate) (bool, string) {
+		pausedByMemory := c.Settings.Pause && c.View.Config.Stored() == 0
+		found := !c.Holds && !c.Armed
+		return pausedByMemory && found && c.FailsafeBars(c.Promises) == mayHavePromised, mayHavePromised
+	}}},
 	{"failsafe mode", "S12", until("a ttl after the primary's last request"),
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
 			why := c.FailsafeBars(c.Promises)
@@ -258,7 +267,10 @@ type Promises struct {
 	OffSince events.Instant
 }
 
-const notInFailsafeKey = "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
+const (
+	notInFailsafeKey = "it is not in the failsafe key, so a primary may be running without the DCS and without its promise"
+	mayHavePromised  = "it may have promised not to lead (failsafe mode) before the agent started"
+)
 
 // FailsafeBars says why failsafe mode keeps this member from taking the leader lock; empty: it doesn't.
 func (s Situation) FailsafeBars(p Promises) string {
@@ -269,7 +281,7 @@ func (s Situation) FailsafeBars(p Promises) string {
 	case s.Now < p.Until:
 		return fmt.Sprintf("it promised %s not to lead (failsafe mode)", p.To)
 	case p.Unproven && asked && !alone:
-		return "it may have promised not to lead (failsafe mode) before the agent started"
+		return mayHavePromised
 	case len(k.Members) == 0 || k.Has(s.Self) || s.Chosen():
 		return ""
 	case s.leftOut(s.Self):
