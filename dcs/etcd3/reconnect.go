@@ -3,9 +3,11 @@ package etcd3
 import (
 	"context"
 	"errors"
+	"net/url"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/internal/base/dial"
 )
 
 // reconnectAfter is how old a connection must be before a failure replaces it. It limits how often a client connects and logs in.
@@ -24,6 +26,9 @@ func (s *Store) reconnect(ctx context.Context, e *endpoint, err error) {
 	}
 	s.calls.Start(func() {
 		if s.pool.renew(e, s.cfg.now()) {
+			if u, err := url.Parse(e.url); err == nil {
+				dial.Rotate(u.Hostname()) // the name may stand for several servers
+			}
 			e.inUse.Lock()
 			defer e.inUse.Unlock()
 			_ = e.client.Close() // nothing is under way but the watch, which starts over

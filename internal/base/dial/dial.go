@@ -33,6 +33,10 @@ var shared = &book{resolve: net.DefaultResolver.LookupHost}
 // Lookup returns the addresses of a host, first the one that was last connected to.
 func Lookup(ctx context.Context, host string) ([]string, error) { return shared.lookup(ctx, host) }
 
+// Rotate makes the next connection to a host try another of its addresses first. It is for a server that accepts connections,
+// but doesn't work.
+func Rotate(host string) { shared.rotate(host) }
+
 // With returns a replacement for d.DialContext. The Timeout of d applies to each address, and not to the look-up.
 func With(d net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -123,6 +127,14 @@ func (b *book) prefer(host, address string) {
 	defer b.mu.Unlock()
 	if e := b.names[host]; e != nil {
 		e.addresses = preferring(e.addresses, address)
+	}
+}
+
+func (b *book) rotate(host string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if e := b.names[host]; e != nil && len(e.addresses) > 1 {
+		e.addresses = slices.Concat(e.addresses[1:], e.addresses[:1])
 	}
 }
 
