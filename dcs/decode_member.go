@@ -33,7 +33,7 @@ func decodeMember(name events.NodeName, kv KV) events.Member {
 		m.Move, m.GivenUp, m.Lost = doc.Get(fieldMemberMove).Str(), doc.Get(fieldGivenUp).Str(), doc.Get(fieldLost).Str()
 		m.StuckSlots, m.Slots = doc.Get(fieldStuckSlots).Str(), listOf[events.SlotReport](doc, fieldSlots)
 		m.AwaitsDelay, m.RestartDue = doc.Get(fieldAwaits).Truthy(), doc.Get(fieldRestartDue).Truthy()
-		m.AwaitsArchive = doc.Get(fieldArchiveWait).Truthy()
+		m.AwaitsArchive, m.Rewinds = doc.Get(fieldArchiveWait).Truthy(), doc.Get(fieldRewinds).Truthy()
 		m.PlannedStop, m.ArchiveBypass = doc.Get(fieldPlannedStop).Str(), doc.Get(fieldBypass).Str()
 		m.ApplyDelay, _ = time.ParseDuration(doc.Get(fieldApplyDelay).Str())
 		m.Outage, _ = time.ParseDuration(doc.Get(fieldOutage).Str()) // unreadable: none

@@ -72,9 +72,9 @@ type MemberData struct {
 	StuckSlots string
 	// RestartDue is true if the standby is about to be restarted to install its copies of logical slots.
 	RestartDue bool
-	// PlannedStop, ArchiveBypass and AwaitsArchive are those of events.Member.
+	// PlannedStop, ArchiveBypass, AwaitsArchive and Rewinds are those of events.Member.
 	PlannedStop, ArchiveBypass string
-	AwaitsArchive              bool
+	AwaitsArchive, Rewinds     bool
 	// Slots are the permanent slots, as the member has them.
 	Slots []events.SlotReport
 	// ApplyDelay is recovery_min_apply_delay. AwaitsDelay is true if the member is not streaming because of that delay.
@@ -152,6 +152,7 @@ func EncodeMember(m MemberData) []byte {
 	v.SetText(fieldPlannedStop, m.PlannedStop)
 	v.SetText(fieldBypass, m.ArchiveBypass)
 	v.SetFlag(fieldArchiveWait, m.AwaitsArchive)
+	v.SetFlag(fieldRewinds, m.Rewinds)
 	v.SetFlag(fieldAwaits, m.AwaitsDelay)
 	if m.Outage > 0 {
 		v.SetText(fieldOutage, m.Outage.String())
@@ -196,6 +197,7 @@ const (
 	fieldRestartDue  = "regent_restart_due"
 	fieldPlannedStop = "regent_planned_stop"
 	fieldArchiveWait = "regent_awaits_archive"
+	fieldRewinds     = "regent_rewinds"
 	fieldBypass      = "regent_archive_bypass"
 	fieldAwaits      = "regent_awaits_delay"
 	fieldArchive     = "regent_archive"

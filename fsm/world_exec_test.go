@@ -350,7 +350,7 @@ func (n *node) transaction(action Action) dcs.Txn {
 			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
 			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site, TakeoverInFailsafe: m.TakeoverInFailsafe,
 			Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
-			AwaitsArchive: m.AwaitsArchive,
+			AwaitsArchive: m.AwaitsArchive, Rewinds: m.Rewinds,
 		})
 		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
 	case ClaimInitialize:

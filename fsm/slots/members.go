@@ -188,11 +188,12 @@ func (s *Situation) replayedBefore(have *events.SlotState, members memberSlots) 
 	return max(s.SeenSlot(have.Name).Replayed, min(m.ReplayLSN, have.RestartLSN))
 }
 
-// isStarting reports whether the slot's member is being cloned or started, or waits for its recovery_min_apply_delay.
+// isStarting reports whether the slot's member is being cloned, rewound or started, or waits for its recovery_min_apply_delay.
 // It will need the WAL that is written meanwhile.
 func (s *Situation) isStarting(slot string) bool {
 	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
-		starting := m.State == "creating replica" || m.State == "starting" || m.AwaitsDelay
+		rebuilt := m.State == "creating replica" || m.Rewinds
+		starting := rebuilt || m.State == "starting" || m.AwaitsDelay
 		return starting && events.SlotName(m.Name) == slot
 	})
 }

@@ -168,6 +168,7 @@ func TestTheSlotsOfMembersOnTheLeader(t *testing.T) {
 		"it is being cloned": {
 			[]change{idle("c"), seen("c", ttl+1), func(s *Situation) { s.View.Members[2].State = "creating replica" }}, "",
 		},
+		"it is being rewound":           {[]change{idle("c"), seen("c", ttl+1), func(s *Situation) { s.View.Members[2].Rewinds = true }}, ""},
 		"PostgreSQL has invalidated it": {[]change{lost("c")}, "drop:c lost:c"},
 		"use_slots is off": {
 			[]change{idle("c"), seen("b", 0), seen("c", 0), func(s *Situation) { s.Settings.UseSlots = false }}, "drop:c",

@@ -424,7 +424,7 @@ func memberData(m events.Member) dcs.MemberData {
 		Regent: m.Regent, HandOff: m.HandOff, Takeover: m.Takeover, Archive: m.Archive, ScheduledRestart: m.ScheduledRestart, Unfit: m.Unfit,
 		Unfenced: m.Unfenced,
 		DataID:   m.DataID, Impostors: m.Impostors, LeaderCheck: m.LeaderCheck, TakeoverInFailsafe: m.TakeoverInFailsafe,
-		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay, LocalCommit: m.LocalCommit,
+		Slots: m.Slots, ApplyDelay: m.ApplyDelay, AwaitsDelay: m.AwaitsDelay, LocalCommit: m.LocalCommit, Rewinds: m.Rewinds,
 		Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder,
 		RestartDue: m.RestartDue, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass, AwaitsArchive: m.AwaitsArchive,
 		Move: m.Move, Outage: m.Outage, GivenUp: m.GivenUp, Stranded: m.Stranded, Relay: m.Relay, StandbyCluster: m.StandbyCluster,
