@@ -127,6 +127,14 @@ func EncodeMember(m MemberData) []byte {
 	withRaw(v, "scheduled_restart", m.ScheduledRestart)
 	v.SetFlag("pause", m.Pause)
 	v.SetText("site", string(m.Site))
+	withRegentsFields(v, m)
+	for _, f := range m.Extra {
+		withRaw(v, f.Name, f.Value)
+	}
+	return v.Compact()
+}
+
+func withRegentsFields(v *pyjson.Value, m MemberData) {
 	v.SetText(fieldRegent, m.Regent)
 	v.SetText(fieldHandOff, string(m.HandOff))
 	v.SetFlag(fieldTakeover, m.Takeover)
@@ -167,10 +175,6 @@ func EncodeMember(m MemberData) []byte {
 		v.SetText(fieldCluster, "standby")
 	}
 	v.SetText(fieldMemberMove, m.Move)
-	for _, f := range m.Extra {
-		withRaw(v, f.Name, f.Value)
-	}
-	return v.Compact()
 }
 
 // These are Regent's own fields of a member.
