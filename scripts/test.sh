@@ -221,7 +221,7 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
 	# The section lint has go vet look at everything.
-	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $LINKED/testwatch $SILENCE" "$@" |
+	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $LINKED/testwatch ${WATCH:-} $SILENCE" "$@" |
 		"$LINKED/testreport" -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat"
 }
 
@@ -363,10 +363,8 @@ section_live() {
 	fi
 	local code=0 later=$ALONE chosen detector=''
 	if [[ -n "${REGENT_TEST_NAME:-}" ]] || ! grep -q '/chaos/live$' < <(printf '%s\n' "${packages[@]}"); then later=''; fi
-	# Linux shares CPU time between sessions. Each package gets its own session, so that it does not share the compiler's,
-	# unless that would keep a terminal's Ctrl-C from reaching it.
-	local WRAPPER='setsid --wait'
-	if (: </dev/tty) 2>/dev/null; then WRAPPER=''; fi
+	# Linux shares CPU time between sessions. Each package gets its own session, so that it does not share the compiler's.
+	local WATCH=-session
 	local -a load=(-p 1 -parallel 1)
 	local -x REGENT_CONFORMANCE=$TABLES/conformance REGENT_INTEROP_TABLE=$TABLES/interop
 	if [[ -n "${REGENT_TEST_STRESS:-}" ]]; then

@@ -2,6 +2,9 @@
 // go test's -timeout, that finds a hang soon in a package that needs hours. Under -json, every subtest prints a line.
 //
 //	go test -json -exec 'testwatch 14m' ./...
+//
+// With -session, the binary gets a session of its own, and so its own share of CPU time. testwatch stays in the caller's
+// process group, and passes on the signals that interrupt it.
 package main
 
 import (
@@ -17,13 +20,7 @@ import (
 )
 
 func main() {
-	err := errors.New("usage: testwatch SILENCE PROGRAM [ARGUMENT…]")
-	if len(os.Args) > 2 {
-		var silence time.Duration
-		if silence, err = time.ParseDuration(os.Args[1]); err == nil {
-			err = watch(exec.Command(os.Args[2], os.Args[3:]...), silence, os.Stdout)
-		}
-	}
+	err := run(os.Args[1:], os.Stdout)
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.Exited() {
 		os.Exit(exit.ExitCode())
 	}
@@ -31,6 +28,23 @@ func main() {
 		fmt.Println("testwatch:", err)
 		os.Exit(1)
 	}
+}
+
+func run(args []string, out io.Writer) error {
+	session := len(args) > 0 && args[0] == "-session"
+	if session {
+		args = args[1:]
+	}
+	if len(args) < 2 {
+		return errors.New("usage: testwatch [-session] SILENCE PROGRAM [ARGUMENT…]")
+	}
+	silence, err := time.ParseDuration(args[0])
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(args[1], args[2:]...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: session}
+	return watch(cmd, silence, out)
 }
 
 // watched restarts the alarm at each write.

@@ -30,3 +30,13 @@ func TestAProgramThatPrintsRunsToItsEnd(t *testing.T) {
 		t.Errorf("%v\n%s", err, &out)
 	}
 }
+
+// Not parallel: the signal reaches every watch of this process.
+func TestAProgramInItsOwnSessionIsInterrupted(t *testing.T) {
+	const script = `trap 'exit 7' TERM; [ "$(cut -d ' ' -f 6 /proc/$$/stat)" = $$ ] || exit 8; kill $PPID; while sleep 0.1; do :; done`
+	var out strings.Builder
+	err := run([]string{"-session", "30s", "sh", "-c", script}, &out)
+	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 7 {
+		t.Errorf("%v\n%s", err, &out)
+	}
+}
