@@ -127,7 +127,10 @@ var bars = []waitRow[bar]{
 	}, func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }}},
 	{"failsafe key", "S12", ending{ByFailover, "If you are sure that the old primary is down, " + forceIt, failsafeMembers},
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
-			return c.FailsafeBars(c.Promises) == notInFailsafeKey && !c.Holds && !c.Armed, notInFailsafeKey
+			promised := c.Now < c.Promises.Until || c.mayHaveForgotten(c.Promises) // a failover doesn't end that wait
+			found := !c.Holds && !c.Armed
+			unnamed := c.leftOut(c.Self) && !c.Chosen()
+			return found && unnamed && !promised, notInFailsafeKey
 		}}},
 	// The DCS can't confirm maintenance mode after `regent remove`, which is a step of a manual upgrade. A stopped primary would
 	// stay a standby until the mode ends.
@@ -136,7 +139,7 @@ var bars = []waitRow[bar]{
 	}, func(c *Candidate) (bool, string) {
 		pausedByMemory := c.Settings.Pause && c.View.Config.Stored() == 0
 		found := !c.Holds && !c.Armed
-		return pausedByMemory && found && c.FailsafeBars(c.Promises) == mayHavePromised, mayHavePromised
+		return pausedByMemory && found && c.mayHaveForgotten(c.Promises), mayHavePromised
 	}}},
 	{"failsafe mode", "S12", until("a ttl after the primary's last request"),
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
@@ -272,15 +275,21 @@ const (
 	mayHavePromised  = "it may have promised not to lead (failsafe mode) before the agent started"
 )
 
-// FailsafeBars says why failsafe mode keeps this member from taking the leader lock; empty: it doesn't.
-func (s Situation) FailsafeBars(p Promises) string {
+// mayHaveForgotten reports whether no promise is known to bind this member, but one from before the agent's start may.
+func (s Situation) mayHaveForgotten(p Promises) bool {
 	k := s.View.Failsafe
 	alone := len(k.Members) == 1 && k.Has(s.Self)
 	asked := s.Settings.Failsafe || len(k.Members) > 0
-	switch {
+	unknown := p.Unproven && s.Now >= p.Until
+	return unknown && asked && !alone
+}
+
+// FailsafeBars says why failsafe mode keeps this member from taking the leader lock; empty: it doesn't.
+func (s Situation) FailsafeBars(p Promises) string {
+	switch k := s.View.Failsafe; {
 	case s.Now < p.Until:
 		return fmt.Sprintf("it promised %s not to lead (failsafe mode)", p.To)
-	case p.Unproven && asked && !alone:
+	case s.mayHaveForgotten(p):
 		return mayHavePromised
 	case len(k.Members) == 0 || k.Has(s.Self) || s.Chosen():
 		return ""
