@@ -145,10 +145,12 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 		word, able[0], s.wouldLoseSlots(able[0])), ""
 }
 
-// narrowsQuorum reports whether this leader keeps standbys out of the quorum only because a member runs Patroni (S31).
+// narrowsQuorum reports whether this leader may keep standbys out of the quorum only because a failover can't rely on their votes.
+// That is so if a member runs Patroni (S31), or is a delayed replica.
 func (s *State) narrowsQuorum() bool {
 	leads := s.Phase == Leading && s.primaryUp()
-	return s.Settings.SyncQuorum && leads && s.besidePatroni()
+	delayed := slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.ApplyDelay > 0 })
+	return s.Settings.SyncQuorum && leads && (s.besidePatroni() || delayed)
 }
 
 // requestedStandby returns the candidate of a due switchover, if a narrowed quorum has to include it.
@@ -169,10 +171,10 @@ func (s *State) SuccessorsOnRequest() []events.NodeName {
 		return nil
 	}
 	q := s.quorum()
-	q.Any = true
-	whole, _ := q.Pick()
 	return slices.DeleteFunc(s.handover(s.pg().Standbys).Able(), func(n events.NodeName) bool {
-		return s.inSync(n) || !quorum.Has(whole.Names, n)
+		q.Requested = n
+		picked, _ := q.Pick()
+		return s.inSync(n) || !quorum.Has(picked.Names, n)
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-func TestWhenACandidateJoinsAQuorumBesideAPatroni(t *testing.T) {
+func TestWhenACandidateJoinsANarrowedQuorum(t *testing.T) {
 	asked := func(s *State) {
 		s.Settings.SyncQuorum = true
 		s.Store.View.Members = []events.Member{trioMember("a", "replica"), trioMember("b", "primary"), trioMember("c", "replica")}
@@ -22,9 +22,12 @@ func TestWhenACandidateJoinsAQuorumBesideAPatroni(t *testing.T) {
 	scheduled := func(in time.Duration) func(*State) {
 		return func(s *State) { s.Store.View.Failover.ScheduledAt = time.Unix(0, s.Wall).Add(in).Format(time.RFC3339) }
 	}
+	delayed := trioPublishes("a", func(m *events.Member) { m.Regent, m.ApplyDelay = "0.6.0", time.Hour })
 	const joins, unchanged = "[a c], waits: true", "[c], waits: false"
 	trioCases[string]{
 		"it is asked for":          {trioAsIs, joins},
+		"it is a delayed replica":  {delayed, joins},
+		"delayed, and not due":     {func(s *State) { delayed(s); scheduled(time.Hour)(s) }, unchanged},
 		"the schedule is due":      {scheduled(0), joins},
 		"it is not due":            {scheduled(time.Hour), unchanged},
 		"it was missed":            {scheduled(-time.Hour), unchanged},

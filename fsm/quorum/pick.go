@@ -5,15 +5,22 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
+
+// longDelay is the recovery_min_apply_delay from which a failover must not depend on a standby's vote.
+const longDelay = 10 * time.Second
 
 // candidate is a member that streams from the primary.
 type candidate struct {
 	name events.NodeName
 	site events.Site
 	tags events.Tags
+	// votesLate is set for a delayed replica in quorum mode. After a restart it can't tell where its WAL ends until the delay has
+	// passed, and PostgreSQL 12 is restarted for each vote (S25, S31). So it is picked only for the count, or for a switchover.
+	votesLate bool
 	// rank is 2 if the member is in the sync key, 1 if commits wait for it, and 0 otherwise.
 	rank int
 	// state is PostgreSQL's sync_state.
@@ -54,7 +61,7 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	}
 	count := min(max(s.Count, 1), len(able))
 	for i, c := range able {
-		welcome := s.Any || c.name == s.Requested
+		welcome := s.Any && !c.votesLate || c.name == s.Requested
 		extra := welcome && !c.tags.NoFailover && !s.secondChoice(c.site)
 		if i < count || extra {
 			picked.Names = append(picked.Names, c.name)
@@ -90,7 +97,7 @@ func (s *Situation) mayAwaitReturn() bool {
 // no standby can take over alone.
 func preferred(a, b candidate) int {
 	return cmp.Or(
-		cmp.Compare(yes(a.tags.NoFailover), yes(b.tags.NoFailover)),
+		cmp.Compare(yes(a.tags.NoFailover), yes(b.tags.NoFailover)), cmp.Compare(yes(a.votesLate), yes(b.votesLate)),
 		cmp.Compare(max(b.tags.SyncPriority, 1), max(a.tags.SyncPriority, 1)),
 		cmp.Compare(b.rank, a.rank), strings.Compare(b.state, a.state), cmp.Compare(b.at, a.at), cmp.Compare(a.name, b.name),
 	)
@@ -137,6 +144,7 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 				c.at = st.Replayed
 			}
 			c.tags.NoFailover = m.Tags.NoFailover || m.Barred != "" // it couldn't take over either
+			c.votesLate = s.Any && m.ApplyDelay >= longDelay
 			if Has(s.Key.Standbys, m.Name) {
 				c.rank = 2
 			} else if Has(waited, m.Name) {

@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -12,12 +13,28 @@ func TestWhomCommitsWaitFor(t *testing.T) {
 		change     func(*Situation)
 		on, quorum string
 	}{
-		"the nearest":             {func(*Situation) {}, "2 (a,b)", "ANY 2 (a,b,c)"},
-		"who is named":            {func(s *Situation) { s.Key.Standbys = names[1:] }, "2 (b,c)", "ANY 2 (a,b,c)"},
-		"sync_priority":           {func(s *Situation) { s.Members[2].Tags.SyncPriority = 2 }, "2 (a,c)", "ANY 2 (a,b,c)"},
-		"nosync":                  {func(s *Situation) { s.Members[0].Tags.NoSync = true }, "2 (b,c)", "ANY 2 (b,c)"},
-		"nofailover":              {func(s *Situation) { s.Members[0].Tags.NoFailover = true }, "2 (b,c)", "ANY 2 (b,c)"},
-		"nofailover, and needed":  {func(s *Situation) { s.Members[0].Tags.NoFailover, s.Silent = true, names[2:] }, "2 (a,b)", "ANY 2 (a,b)"},
+		"the nearest":            {func(*Situation) {}, "2 (a,b)", "ANY 2 (a,b,c)"},
+		"who is named":           {func(s *Situation) { s.Key.Standbys = names[1:] }, "2 (b,c)", "ANY 2 (a,b,c)"},
+		"sync_priority":          {func(s *Situation) { s.Members[2].Tags.SyncPriority = 2 }, "2 (a,c)", "ANY 2 (a,b,c)"},
+		"nosync":                 {func(s *Situation) { s.Members[0].Tags.NoSync = true }, "2 (b,c)", "ANY 2 (b,c)"},
+		"nofailover":             {func(s *Situation) { s.Members[0].Tags.NoFailover = true }, "2 (b,c)", "ANY 2 (b,c)"},
+		"nofailover, and needed": {func(s *Situation) { s.Members[0].Tags.NoFailover, s.Silent = true, names[2:] }, "2 (a,b)", "ANY 2 (a,b)"},
+		"a delayed replica":      {func(s *Situation) { s.Members[0].ApplyDelay = time.Hour }, "2 (a,b)", "ANY 2 (b,c)"},
+		"a short delay":          {func(s *Situation) { s.Members[0].ApplyDelay = time.Second }, "2 (a,b)", "ANY 2 (a,b,c)"},
+		"delayed, with a priority": {
+			func(s *Situation) { s.Members[2].ApplyDelay, s.Members[2].Tags.SyncPriority = time.Hour, 2 }, "2 (a,c)", "ANY 2 (a,b)",
+		},
+		"delayed, and requested": {
+			func(s *Situation) { s.Members[2].ApplyDelay, s.Requested = time.Hour, "c" }, "3 (a,b,c)", "ANY 2 (a,b,c)",
+		},
+		"delayed, in a site of its own": {
+			func(s *Situation) {
+				s.CrossSite, s.Site, s.Members[2].Site, s.Members[2].ApplyDelay = events.CrossSiteBalanced, "x", "y", time.Hour
+			}, "2 (a,c)", "ANY 2 (a,b)",
+		},
+		"delayed, or nofailover": {
+			func(s *Situation) { s.Members[0].Tags.NoFailover, s.Members[2].ApplyDelay = true, time.Hour }, "2 (b,c)", "ANY 2 (b,c)",
+		},
 		"maximum_lag_on_syncnode": {func(s *Situation) { s.MaxLag = 5 }, "a", "ANY 1 (a)"},
 		"another timeline":        {func(s *Situation) { s.Members[0].Timeline = 1 }, "2 (b,c)", "ANY 2 (b,c)"},
 		"nobody":                  {func(s *Situation) { s.Silent = names }, "", ""},

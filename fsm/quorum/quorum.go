@@ -41,7 +41,7 @@ type Situation struct {
 	// will do.
 	Count int
 	Any   bool
-	// Requested is picked beyond Count, if Any would pick it. It replaces no standby, so the leader keeps its successors meanwhile.
+	// Requested is picked beyond Count, if its tags and site allow. It replaces no standby, so the leader keeps its successors meanwhile.
 	Requested events.NodeName
 	// Timeline and Site are the primary's. CrossSite says from which sites standbys are chosen.
 	Timeline  events.Timeline

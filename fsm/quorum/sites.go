@@ -38,7 +38,7 @@ func (s *Situation) secondChoice(site events.Site) bool {
 // orderBySite sorts candidates that are already in the preferred order. Within a site they keep that order.
 func (s *Situation) orderBySite(able []candidate) {
 	slices.SortStableFunc(able, func(a, b candidate) int { return cmp.Compare(yes(s.secondChoice(a.site)), yes(s.secondChoice(b.site))) })
-	if s.CrossSite != events.CrossSiteBalanced || s.Site == "" {
+	if s.CrossSite != events.CrossSiteBalanced || s.Site == "" || s.Any { // any standby may confirm a commit, so no site is sure of it
 		return
 	}
 	// Each round takes one standby from each remote site, and then a local one.
