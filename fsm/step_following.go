@@ -183,7 +183,8 @@ func upstreamRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Rejoin.follow(e.leader().Name)
-				e.operate(Follow{Upstream: e.upstream(), Timeline: e.pg().Timeline})
+				needsRestart := e.Settings.Tags.NoStream && e.pg().ServerVersion/10000 == 12 // no reload removes its upstream
+				e.operate(Follow{Upstream: e.upstream(), Timeline: e.pg().Timeline, Certain: needsRestart && !e.Settings.Pause})
 			},
 			status: secondaryStatus,
 		},

@@ -268,6 +268,18 @@ func TestWhenAStandbyGetsAnotherUpstream(t *testing.T) {
 	}.check(t, trioWith(func(s *State) { s.Postgres.State.ConfiguredUpstream = "c:5432" }), trioApplies("leader-changed"))
 }
 
+func TestTheTagNostreamRestartsOnlyAServerThatCannotReloadItsUpstream(t *testing.T) {
+	version := func(v int, nostream bool) func(*State) {
+		return func(s *State) { s.Postgres.State.ServerVersion, s.Settings.Tags.NoStream = v, nostream }
+	}
+	trioCases[bool]{
+		"PostgreSQL 12":                  {version(120022, true), true},
+		"PostgreSQL 13":                  {version(130000, true), false},
+		"PostgreSQL 12, without the tag": {version(120022, false), false},
+		"PostgreSQL 12, in maintenance":  {func(s *State) { version(120022, true)(s); s.Settings.Pause = true }, false},
+	}.check(t, trioReplica, func(s *State) bool { return trioCarryOut(s, "leader-changed")[0].Action.(Follow).Certain })
+}
+
 func TestWhenAMissingStreamIsLookedInto(t *testing.T) {
 	trioCases[bool]{
 		"no stream for a minute":         {trioAsIs, true},
