@@ -131,6 +131,9 @@ type SiteStall struct {
 func (s *State) reviewSiteUpstream() {
 	s.noteSiteStall()
 	current := s.SiteUpstream
+	if s.followsPromise() && s.choosesUpstream() && s.Hears(current).Since == 0 {
+		return // a primary without the store would create no slot for this member
+	}
 	s.SiteUpstream = ""
 	if !s.choosesUpstream() || !s.otherLeads() || s.neededAsSynchronous() {
 		return

@@ -83,6 +83,23 @@ func TestWhenAStandbyBeginsToStreamFromItsSite(t *testing.T) {
 	})
 }
 
+// The primary has no slot for a standby that streams from its site, and without the store it doesn't learn that one is needed.
+func TestAStandbyKeepsItsUpstreamWhileThePrimaryRunsOnPromises(t *testing.T) {
+	promised := func(s *State) {
+		s.Settings.SiteCascade, s.SiteUpstream, s.Store.View.Sync.Standbys = true, "c", []events.NodeName{"c"}
+		s.Failsafe.Give("a", s.Now, s.Settings.TTL)
+	}
+	trioCases[events.NodeName]{
+		"the leader lock has expired": {trioAsIs, "c"},
+		"the promise has too":         {func(s *State) { s.Failsafe.EndPromise() }, ""},
+		"the option is off":           {func(s *State) { s.Settings.SiteCascade = false }, ""},
+		"c has become unreachable":    {func(s *State) { s.absorbHeartbeat(events.PulseChanged{Member: "c", Pulse: events.PulseSilent}) }, ""},
+	}.check(t, trioWith(trioInSites, trioSynchronous, trioNoLeader, promised), func(s *State) events.NodeName {
+		s.reviewSiteUpstream()
+		return s.SiteUpstream
+	})
+}
+
 // c is the synchronous standby and b's upstream. Its key says that it streams, and its heartbeats arrive.
 func TestAStandbyLeavesAnUpstreamThatSendsNothing(t *testing.T) {
 	behind := func(s *State) {
