@@ -119,6 +119,10 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 	peers := pgmgr.ArchivePeers{Ready: p.Ready && configured(s), Sound: s.RelaysSoundly() ||
 		s.Phase == fsm.Following && s.Postgres.Lasts}
 	peers.Untracked = s.Phase == fsm.Relaying
+	if l, _ := v.Member(v.Leader.Name); l.Name != s.Self && l.Role != events.RoleStandbyLeader {
+		unproven := l.Timeline == 0 || l.Archive.Known.Timeline < l.Timeline
+		peers.LeaderFails = !l.IsPrimary() || l.Archive.On && (unproven || l.Archive.Failing != "")
+	}
 	for _, m := range v.Members {
 		leads := m.Name == v.Leader.Name
 		switch {

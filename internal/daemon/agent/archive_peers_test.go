@@ -17,3 +17,26 @@ func TestWhatAnotherSystemHasArchivedDoesNotCount(t *testing.T) {
 		}
 	}
 }
+
+func TestALeaderHasToShowThatItArchives(t *testing.T) {
+	before, since := events.Archived{Timeline: 1, To: 100}, events.Archived{Timeline: 2, To: 100}
+	for name, c := range map[string]struct {
+		role    string
+		archive events.Archiving
+		fails   bool
+	}{
+		"it is yet to be promoted":       {"replica", events.Archiving{On: true, Known: since}, true},
+		"its history file waits":         {"primary", events.Archiving{On: true, Known: before}, true},
+		"it has archived that":           {"primary", events.Archiving{On: true, Known: since}, false},
+		"it has begun to fail":           {"primary", events.Archiving{On: true, Known: since, Failing: "timeout"}, true},
+		"it runs Patroni":                {"primary", events.Archiving{}, false},
+		"it leads a cluster of standbys": {events.RoleStandbyLeader, events.Archiving{On: true}, false},
+	} {
+		s := &fsm.State{Self: "a"}
+		s.Store.View.Leader.Name = "b"
+		s.Store.View.Members = []events.Member{{Name: "b", Role: c.role, Timeline: 2, Archive: c.archive}}
+		if got := archivePeers(s).LeaderFails; got != c.fails {
+			t.Errorf("%s: LeaderFails is %t", name, got)
+		}
+	}
+}

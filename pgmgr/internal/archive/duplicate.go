@@ -13,17 +13,17 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
-// A copy in the archive does not show that archive_command has done its work. A command with two destinations, such as pgBackRest
-// with two repositories, delivers to the first and fails at the second. So a copy counts only if the command refuses the file
-// because of it (S42).
+// A copy in the archive does not show that archive_command has done its work. A command with two destinations may have delivered to
+// the first and failed at the second, and what it prints doesn't tell that from the refusal of a duplicate (S42).
+//
+// So a file of PostgreSQL's archiver is skipped only if the command's text proves that nothing is left to do. The queue can't do with
+// that, because the agents cause duplicates themselves. There a copy counts while the command works for the primary's own WAL.
 
 var (
 	stepSeparator = regexp.MustCompile(`&&|;`)
 	tidiesUp      = regexp.MustCompile(`^\s*(\S*/)?(mv|sync|chmod|chown|chgrp)\b`)
-
-	saysDuplicate = regexp.MustCompile(`(?i)already (exist|archived)|file exists|cannot overwrite existing`)
-	// goesOn matches a remark that is not the reason for a failure. pgBackRest names the repository, and refuses no equal file.
-	goesOn = regexp.MustCompile(`(?i)warn|skip|\brepo\d+\b`)
+	// failedRepository is in the errors of pgBackRest, which refuses no equal file.
+	failedRepository = regexp.MustCompile(`\brepo\d+: `)
 )
 
 // endsAtTestedPath reports whether a command delivers the file nowhere else after the path that it tests.
@@ -40,20 +40,23 @@ func endsAtTestedPath(command string) bool {
 	return writes >= 0 && !slices.ContainsFunc(steps[writes+1:], func(step string) bool { return !tidiesUp.MatchString(step) })
 }
 
-// meansDuplicate reports whether a failure of archive_command says that the archive has a file of that name. If shared is set,
-// another member may have archived the file, and a failure that names no error counts too.
-func meansDuplicate(err error, shared bool) bool {
+// mayMeanDuplicate reports whether a failure of archive_command can be its refusal of a file that the archive has.
+func mayMeanDuplicate(cfg spec.Config, command, name string, err error) bool {
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) || !exit.Exited() {
 		return false
 	}
+	if endsAtTestedPath(command) && !disk.Exists(testedPath(cfg, command, name)) {
+		return false // restore_command may read another archive
+	}
 	var failed commandError
 	_ = errors.As(err, &failed) // else it has printed nothing
-	refuses := func(line string) bool { return saysDuplicate.MatchString(line) && !goesOn.MatchString(line) }
-	return slices.ContainsFunc(strings.Split(failed.output, "\n"), refuses) || shared && !saysFailed.MatchString(failed.output)
+	return !failedRepository.MatchString(failed.output)
 }
 
-// atTestedPath reports whether the text of a command shows that it has nothing left to do for a file.
-func (m *Manager) atTestedPath(ctx context.Context, cfg spec.Config, command, path string) bool {
-	return endsAtTestedPath(command) && disk.Exists(testedPath(cfg, command, filepath.Base(path))) && m.archivedAlready(ctx, cfg, path)
+// needsNoCommand reports whether the archive has a file, and archive_command has nothing left to do for it. Either its text shows
+// that, or the file is a partial segment, which no recovery reads.
+func (m *Manager) needsNoCommand(ctx context.Context, cfg spec.Config, command, path string) bool {
+	atLastDestination := endsAtTestedPath(command) && disk.Exists(testedPath(cfg, command, filepath.Base(path)))
+	return (atLastDestination || strings.HasSuffix(path, ".partial")) && m.archivedAlready(ctx, cfg, path)
 }

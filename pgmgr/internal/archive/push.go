@@ -115,9 +115,11 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 		return nil
 	}
 	archiver := m.hasArchiver()
-	if archiver && m.atTestedPath(ctx, cfg, command, path) {
+	if archiver && m.needsNoCommand(ctx, cfg, command, path) {
 		return nil // the archiver would fail at it
 	}
+	// This is read first, because a destination may come back after the command has failed at it.
+	copyCounts := !m.archive.doubted.Load() && !m.archive.finishing.Load() // a stopped primary can keep its files
 	switch {
 	case archiver:
 		err = m.staged(ctx, cfg, path, func() error { return m.awaitArchiver(ctx, cfg, command, name) })
@@ -126,9 +128,15 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 	default:
 		err = m.staged(ctx, cfg, path, func() error { return m.runArchiveCommand(ctx, cfg, command, name) })
 	}
-	shared := !m.archive.finishing.Load() // a stopped primary may have no successor, and can keep its files
-	if err == nil || m.atTestedPath(ctx, cfg, command, path) || meansDuplicate(err, shared) && m.archivedAlready(ctx, cfg, path) {
+	switch {
+	case err == nil, m.needsNoCommand(ctx, cfg, command, path):
 		return nil
+	case !copyCounts || !mayMeanDuplicate(cfg, command, name, err):
+	case m.archivedAlready(ctx, cfg, path):
+		m.Log.Info("archive_command failed for a file that is already in the archive; it counts as archived", "file", name, "err", err)
+		return nil
+	case ownRestoreCommand(cfg) == "" && !endsAtTestedPath(command):
+		err = fmt.Errorf("%w; if the archive has this file already, set a restore_command, so that the agent can compare the two", err)
 	}
 	return fmt.Errorf("archive %s: %w", name, err)
 }

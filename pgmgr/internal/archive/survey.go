@@ -29,6 +29,8 @@ type ArchivePeers struct {
 	// Untracked is true if this member's leader does not publish what is archived, because it runs Patroni or an earlier
 	// release, or if this member is the standby leader. It then asks the archive itself.
 	Untracked bool
+	// LeaderFails is true while another member that leads fails at archiving, or has yet to archive its timeline's history file.
+	LeaderFails bool
 }
 
 // archiveWatch is what one survey remembers for the next.
@@ -141,6 +143,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	if mode == "off" {
 		ready = nil
 	}
+	m.archive.doubted.Store(peers.LeaderFails || m.runsAsPrimary() && (stuck != "" || slices.ContainsFunc(ready, pgdata.IsHistory)))
 	r := events.Archiving{Known: l.Known, Of: l.Cluster, Waiting: len(names) + len(ready), Gap: g.Segments}
 	if r.Waiting == 0 {
 		m.archive.failure.Store(nil)

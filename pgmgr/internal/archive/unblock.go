@@ -56,21 +56,13 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 	return s.skipDuplicates(ctx, ready[slices.Index(ready, failed):])
 }
 
-// skipDuplicates marks the files as archived that archive_command refuses as duplicates. The archiver has failed at the first.
+// skipDuplicates marks the files as archived for which archive_command has nothing left to do. The archiver has failed at the first.
 func (s *survey) skipDuplicates(ctx context.Context, names []string) error {
 	command, _ := s.archiveCommand(ctx, s.cfg) // explainFailure reports why there is none
-	refuses := false
 	for i, name := range names {
-		path := s.cfg.WALPath(name)
-		var archived bool
-		duplicate := s.atTestedPath(ctx, s.cfg, command, path)
-		if i == 0 && !duplicate {
-			err := s.explainFailure(ctx, name)
-			archived, refuses = err == nil, meansDuplicate(err, false)
-		}
-		if duplicate || refuses && s.archivedAlready(ctx, s.cfg, path) {
+		if s.needsNoCommand(ctx, s.cfg, command, s.cfg.WALPath(name)) {
 			s.Log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
-		} else if !archived {
+		} else if i > 0 || s.explainFailure(ctx, name) != nil {
 			break
 		}
 		if err := MarkDone(s.cfg, name); err != nil {
