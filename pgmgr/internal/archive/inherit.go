@@ -34,7 +34,7 @@ func (s *survey) dropReceived(before events.LSN) error {
 // most Config.ArchiveKeep. PostgreSQL retains wal_keep_size anyway, so nothing is copied while the archive lags by less
 // than half of that.
 func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
-	safe := keptAnyway(s.cfg)
+	safe := keptAnyway(s.cfg, s.history.Size)
 	if s.at <= from+safe {
 		s.archive.watch.full = false
 		return nil
@@ -70,8 +70,11 @@ func (s *survey) keepReceived(ctx context.Context, from events.LSN) error {
 }
 
 // keptAnyway is how far the archive may lag while PostgreSQL alone keeps a standby's WAL for long enough.
-func keptAnyway(c spec.Config) events.LSN {
-	params, _ := c.ServerParameters(130000)
+func keptAnyway(c spec.Config, segment events.LSN) events.LSN {
+	params, _ := c.ServerParameters(c.DataVersion() * 10000)
+	if count, counts := params["wal_keep_segments"]; counts {
+		return events.LSN(spec.Atoi(count)) * segment / 2
+	}
 	mb, _ := pgconf.ParseMB(params["wal_keep_size"])
 	return events.LSN(mb) << 20 / 2
 }
@@ -96,7 +99,7 @@ func (m *Manager) KeepThroughPromotion() (marked []string) {
 	for disk.Exists(statusPath(cfg, h.Segment(end), statusDone)) {
 		end += h.Size
 	}
-	for at, safe := owed.To, h.Floor(keptAnyway(cfg)); at+safe < end; at += h.Size {
+	for at, safe := owed.To, h.Floor(keptAnyway(cfg, h.Size)); at+safe < end; at += h.Size {
 		name := h.Segment(at)
 		if pgdata.ParseTimelineHex(name[:8]) != l.Led && !disk.Exists(SpoolPath(cfg, SpoolReceived, name)) && QueuedPath(cfg, name) == "" {
 			if os.Rename(statusPath(cfg, name, statusDone), statusPath(cfg, name, statusReady)) == nil { // else it is reported as a gap

@@ -28,7 +28,7 @@ func (s *survey) owed() events.Archived {
 	if !s.IsStandbyDir() {
 		end = h.Begins()
 	}
-	at, most := end, 2*keptAnyway(s.cfg)+events.LSN(s.cfg.ArchiveKeep)
+	at, most := end, 2*keptAnyway(s.cfg, s.history.Size)+events.LSN(s.cfg.ArchiveKeep)
 	for at > 0 && end-at < most && s.held(h.Segment(at-h.Size)) != "" {
 		at -= h.Size
 	}
@@ -49,7 +49,7 @@ func (s *survey) held(name string) string {
 // archive may never confirm it, for example because it is this cluster's own, and is not written yet.
 func (s *survey) keepUntracked(ctx context.Context, asks bool) error {
 	s.ledger.Untracked = true
-	oldest := s.history.Floor(s.at - min(s.at, keptAnyway(s.cfg)+s.history.Floor(events.LSN(s.cfg.ArchiveKeep))))
+	oldest := s.history.Floor(s.at - min(s.at, keptAnyway(s.cfg, s.history.Size)+s.history.Floor(events.LSN(s.cfg.ArchiveKeep))))
 	from := max(s.owed().To, oldest)
 	err := errors.Join(s.dropReceived(from), s.keepReceived(ctx, from))
 	w := &s.archive.watch
