@@ -149,6 +149,10 @@ func checkStandby(shared *yamltree.Node, prefix string) []Problem {
 			"name what it is to follow, or remove the section")}
 	}
 	_, problems := readRemote(t, prefix)
+	if scalarText(t.Get("primary_slot_name")) != "" && !decodeDynamic(shared).UseSlots {
+		problems = append(problems, problemAt(t.KeyPos("primary_slot_name"), Notice, prefix+"standby_cluster.primary_slot_name",
+			"is used although postgresql.use_slots is false, unlike with Patroni", "remove it unless the remote has that slot"))
+	}
 	if delay := scalarText(t.Get("recovery_min_apply_delay")); delay != "" && !isApplyDelay(delay) {
 		problems = append(problems, standbyError(t, prefix, "recovery_min_apply_delay", "is not a time of at most 24 days",
 			"write milliseconds, or a number with ms, s, min, h, d")...)

@@ -42,3 +42,11 @@ func TestTheRemotesSlotIsNamedAsPatroniNamesIt(t *testing.T) {
 		}
 	}
 }
+
+func TestWithoutSlotsTheRemotesSlotIsUsedWithANotice(t *testing.T) {
+	d, problems := ParseDynamic([]byte(`{"standby_cluster":{"host":"a","primary_slot_name":"far"},"postgresql":{"use_slots":false}}`))
+	s, _ := decodeStandby(d.root, yamltree.NewMap(yamltree.Pos{}))
+	if s == nil || s.Slot != "far" || len(problems) != 1 || problems[0].Severity != Notice {
+		t.Errorf("%+v, %v", s, problems)
+	}
+}
