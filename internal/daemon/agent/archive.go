@@ -120,8 +120,7 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 		s.Phase == fsm.Following && s.Postgres.Lasts}
 	peers.Untracked = s.Phase == fsm.Relaying
 	if l, _ := v.Member(v.Leader.Name); l.Name != s.Self && l.Role != events.RoleStandbyLeader {
-		unproven := l.Timeline == 0 || l.Archive.Known.Timeline < l.Timeline
-		peers.LeaderFails = !l.IsPrimary() || l.Archive.On && (unproven || l.Archive.Failing != "")
+		peers.LeaderBehind = !l.IsPrimary() || l.Archive.On && (l.Archive.Failing != "" || !archivedToFork(l, v.History, p.Data.SegmentBytes))
 	}
 	for _, m := range v.Members {
 		leads := m.Name == v.Leader.Name
@@ -137,6 +136,15 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 		}
 	}
 	return peers
+}
+
+// archivedToFork reports whether a leader has archived its history file, and all that it has of the WAL before its timeline.
+func archivedToFork(leader events.Member, h events.History, segmentBytes int) bool {
+	known := leader.Archive.Known
+	if leader.Timeline == 0 || min(known.Timeline, max(h.Timeline(), 1)) < leader.Timeline {
+		return false
+	}
+	return len(h.Lines) == 0 || known.To+events.LSN(segmentBytes) > h.Lines[len(h.Lines)-1].LSN
 }
 
 // archiveTurn keeps a new primary from archiving the files that the former primary is still archiving.

@@ -39,7 +39,7 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 		always, queued  bool
 	}{
 		"it tests its only destination":          {"test ! -f FIRST/%f && cp %p FIRST/%f", "", true, true},
-		"it renames the file":                    {"test ! -f FIRST/%f && cp %p FIRST/%f.tmp && mv FIRST/%f.tmp FIRST/%f && sync", "", true, true},
+		"it renames the file":                    {"test ! -f FIRST/%f && cp %p FIRST/%f.t && mv FIRST/%f.t FIRST/%f && sync", "", true, true},
 		"it names only the directory":            {"test ! -f FIRST/%f && cp %p FIRST/", "", true, true},
 		"no recovery reads the file":             {"echo 'repo1: [ArchiveDuplicateError] another checksum'; exit 45", ".partial", true, true},
 		"it gives no reason":                     {"exit 1", "", false, true},
@@ -51,7 +51,7 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 		"the copy is in another archive":         {"test ! -f FIRST/far/%f && cp %p FIRST/far/%f", "", false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			file := beforeFork + c.suffix
+			file := "000000020000000000000006" + c.suffix
 			s := withCopy(t, c.command, file)
 			push := func(what string, want bool) {
 				if err := s.push(t.Context(), s.cfg, s.cfg.WALPath(file), time.Minute); (err == nil) != want {
@@ -63,7 +63,7 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			survey(ArchivePeers{LeaderFails: true})
+			survey(ArchivePeers{LeaderBehind: true})
 			push("a queued file while the leader fails too", c.always)
 			survey(ArchivePeers{})
 			push("a queued file", c.queued)
@@ -74,5 +74,16 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 				t.Errorf("PostgreSQL's archiver skips the file: %t, %v", skipped, err)
 			}
 		})
+	}
+}
+
+// KeepThroughPromotion marks such files, and the former primary may have archived them.
+func TestADuplicateOfAnEarlierTimelineDoesNotBlockTheArchiver(t *testing.T) {
+	s := withCopy(t, "test -e FIRST/%f && exit 1; cp %p FIRST/", beforeFork)
+	if err := s.skipDuplicates(t.Context(), []string{beforeFork}); err != nil {
+		t.Fatal(err)
+	}
+	if ready, _ := ReadyFiles(s.cfg); len(ready) > 0 || QueuedPath(s.cfg, beforeFork) == "" {
+		t.Errorf("the archiver has %v, and the queue %q", ready, QueuedPath(s.cfg, beforeFork))
 	}
 }

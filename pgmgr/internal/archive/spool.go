@@ -73,7 +73,7 @@ type archiving struct {
 	replacing atomic.Bool
 	// finishing is set while the backlog of a stopped primary is archived. A tool may then take many files in parallel.
 	finishing atomic.Bool
-	// doubted is set while archive_command is not known to work for the primary's own WAL. One of its destinations may be down.
+	// doubted is set while a failure of archive_command may mean that one of its destinations is down. See duplicate.go.
 	doubted atomic.Bool
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.

@@ -29,8 +29,9 @@ type ArchivePeers struct {
 	// Untracked is true if this member's leader does not publish what is archived, because it runs Patroni or an earlier
 	// release, or if this member is the standby leader. It then asks the archive itself.
 	Untracked bool
-	// LeaderFails is true while another member that leads fails at archiving, or has yet to archive its timeline's history file.
-	LeaderFails bool
+	// LeaderBehind is true while another member that leads fails at archiving, or has yet to archive up to its own timeline. A file
+	// at which the command fails here is then left to that member, because a destination may be down for this host alone.
+	LeaderBehind bool
 }
 
 // archiveWatch is what one survey remembers for the next.
@@ -143,7 +144,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	if mode == "off" {
 		ready = nil
 	}
-	m.archive.doubted.Store(peers.LeaderFails || m.runsAsPrimary() && (stuck != "" || slices.ContainsFunc(ready, pgdata.IsHistory)))
+	m.archive.doubted.Store(peers.LeaderBehind || m.runsAsPrimary() && (stuck != "" || slices.ContainsFunc(ready, pgdata.IsHistory)))
 	r := events.Archiving{Known: l.Known, Of: l.Cluster, Waiting: len(names) + len(ready), Gap: g.Segments}
 	if r.Waiting == 0 {
 		m.archive.failure.Store(nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
@@ -57,13 +58,20 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 }
 
 // skipDuplicates marks the files as archived for which archive_command has nothing left to do. The archiver has failed at the first.
+// A primary queues the other duplicates of earlier timelines, because another member's agent may have caused them.
 func (s *survey) skipDuplicates(ctx context.Context, names []string) error {
 	command, _ := s.archiveCommand(ctx, s.cfg) // explainFailure reports why there is none
 	for i, name := range names {
-		if s.needsNoCommand(ctx, s.cfg, command, s.cfg.WALPath(name)) {
+		path, inherited := s.cfg.WALPath(name), !s.IsStandbyDir() && pgdata.ParseTimelineHex(name[:8]) < s.history.Timeline
+		switch {
+		case s.needsNoCommand(ctx, s.cfg, command, path):
 			s.Log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
-		} else if i > 0 || s.explainFailure(ctx, name) != nil {
-			break
+		case inherited && s.archivedAlready(ctx, s.cfg, path):
+			if _, err := s.supply(ctx, name); err != nil || QueuedPath(s.cfg, name) == "" {
+				return err
+			}
+		case i > 0 || s.explainFailure(ctx, name) != nil:
+			return nil
 		}
 		if err := MarkDone(s.cfg, name); err != nil {
 			return err
