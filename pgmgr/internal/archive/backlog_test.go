@@ -90,3 +90,17 @@ func TestAStandbyArchivesWhatTheNewPrimaryLacks(t *testing.T) {
 		}
 	}
 }
+
+// Otherwise the new primary archives the whole backlog again.
+func TestAFormerPrimaryPublishesItsProgressAfterItsSuccessorsHistoryIsArchived(t *testing.T) {
+	s := afterFork(t)
+	s.ledger.Led, s.ledger.Saved = 1, true
+	s.ledger.Known.Timeline = 2
+	err := os.WriteFile(SpoolPath(s.cfg, SpoolQueue, beforeFork), nil, 0o600)
+	for _, to := range []events.LSN{4 * segmentSize, 5 * segmentSize} {
+		err = errors.Join(err, s.asStandby(t.Context(), ArchivePeers{}, false), dequeue(s.cfg, beforeFork))
+		if want := (events.Archived{Timeline: 2, To: to}); err != nil || s.ledger.Known != want {
+			t.Errorf("%+v counts as archived, want %+v: %v", s.ledger.Known, want, err)
+		}
+	}
+}

@@ -330,7 +330,7 @@ func (s *survey) learn(others []events.Archived, always bool) error {
 func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 	known := s.history.within(s.ledger.Known)
 	queued, err := QueuedFiles(s.cfg)
-	if err != nil || known.Timeline == 0 || known.Timeline > led {
+	if err != nil || known.Timeline == 0 {
 		return err
 	}
 	if slices.ContainsFunc(queued, pgdata.IsHistory) || disk.Exists(statusPath(s.cfg, pgdata.HistoryFile(led), statusReady)) {
@@ -351,7 +351,7 @@ func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 			break
 		}
 	}
-	known.Timeline = led
+	known.Timeline = max(known.Timeline, led)
 	s.ledger.Known = known
 	return nil
 }
