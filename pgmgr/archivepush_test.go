@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -131,6 +132,14 @@ func (c backlogged) archivesAll(n *node) {
 	n.t.Helper()
 	n.must("open the archive", os.Remove(c.dir+"/closed"))
 	n.with(func(cfg *spec.Config) { cfg.RecoveryConf = map[string]string{"restore_command": c.fetch(n)} })
+	if st := n.observe(); !st.InRecovery { // until then a refused duplicate looks like a destination that is down
+		n.archive.WakeArchiver()
+		n.eventually("the history file is archived", func() error {
+			_, err := os.Stat(n.config().WALPath("archive_status/" + pgdata.HistoryFile(st.Timeline) + ".done"))
+			return err
+		})
+		n.surveyed()
+	}
 	_, err := n.ArchiveQueued(n.ctx(), n.observe().Data.SystemID)
 	n.must("archive the queue", err)
 	for name, want := range c.segments {
