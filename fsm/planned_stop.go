@@ -41,6 +41,8 @@ type PrepareWork struct {
 	Gained   events.Instant `json:"gained,omitempty"`
 	// Before is the primary's position at the observation before the last.
 	Before events.LSN `json:"before,omitempty"`
+	// Scheduled is the time of a scheduled stop that has begun. It outlasts an interruption of the other work.
+	Scheduled string `json:"scheduled,omitempty"`
 }
 
 const (
@@ -170,10 +172,11 @@ func (s *State) checkpointed() bool {
 func (e *effects) keepPreparing() {
 	due, successor := e.plannedStop()
 	w := &e.Prepare
+	w.Scheduled = e.scheduledStop()
 	switch lag := e.replayLag(successor); {
 	case !due && e.awaitsSuccessor():
 	case !due || e.pg().Data.RedoLSN == 0:
-		*w = PrepareWork{}
+		*w = PrepareWork{Scheduled: w.Scheduled}
 	case w.Since == 0:
 		w.Since = e.Now
 		e.order(ObservePostgres{})

@@ -18,6 +18,31 @@ func (s *State) late() time.Duration {
 	return max(s.Settings.LoopWait+s.Settings.LoopWait/2, 10*time.Second)
 }
 
+// tooLate reports whether an action that was scheduled for that time has not begun, and may no longer.
+func (s *State) tooLate(at string, wall int64) bool {
+	begun := at != "" && at == s.Prepare.Scheduled
+	return !begun && s.Wall-wall > int64(s.late())
+}
+
+// scheduledStop returns the time of the scheduled switchover or restart that this leader has begun, or "". Its preparation may take
+// an hour, and may be interrupted. So from then on it is treated like a request without a time.
+func (s *State) scheduledStop() string {
+	f := s.view().Failover
+	switchover := f.Pending() && f.ScheduledAt != "" && f.Version != s.Store.Answered
+	later, _ := s.postponed()
+	restart, _, _ := s.scheduledRestart()
+	switch {
+	case s.Phase != Leading:
+		return ""
+	case switchover && !later && s.missed() == "":
+		return f.ScheduledAt
+	case restart && s.restartable():
+		return s.Schedule.At
+	default:
+		return ""
+	}
+}
+
 // instantOf is when the wall clock will show that time.
 func (s *State) instantOf(wall int64) events.Instant {
 	return s.Now.Add(time.Duration(wall - s.Wall))
@@ -50,7 +75,7 @@ func (s *State) missed() string {
 	switch {
 	case err != nil:
 		return "Incorrect value of scheduled_at: " + at
-	case s.Wall-t.UnixNano() > int64(s.late()):
+	case s.tooLate(at, t.UnixNano()):
 		return "Found a stale switchover value, cleaning up: " + at
 	default:
 		return ""
@@ -71,13 +96,13 @@ func (s *State) scheduledRestart() (due, drop bool, text string) {
 		return false, true, "postgres restart has already happened at " + p.StartedAt
 	case s.Wall < r.Wall:
 		return false, false, "a restart is scheduled for " + r.At
-	case s.Wall-r.Wall > int64(s.late()):
+	case s.tooLate(r.At, r.Wall):
 		return false, true, "the agent missed the restart that was scheduled for " + r.At
 	case r.Role != "" && r.Role != s.Role():
 		return false, true, "host role mismatch: " + s.Role() + ", not " + r.Role
 	case r.OlderThan != 0 && p.ServerVersion >= r.OlderThan:
 		return false, true, "postgres version mismatch: not older than " + r.Version
-	case r.Pending && !p.PendingRestart:
+	case r.Pending && p.Ready && !p.PendingRestart:
 		return false, true, "pending restart flag is not set"
 	case p.LoginFails != "":
 		return false, true, "the agent could not log in after the restart: " + p.LoginFails
@@ -93,11 +118,8 @@ func dropScheduleRule() rule {
 			_, drop, text := s.scheduledRestart()
 			return drop, text
 		},
-		do: func(e *effects) { e.Schedule = nil },
-		status: func(s *State) string {
-			_, _, text := s.scheduledRestart()
-			return "Cancelling scheduled restart: " + text
-		},
+		do:     func(e *effects) { e.Schedule = nil },
+		status: says("Cancelling scheduled restart"),
 	}
 }
 
