@@ -15,6 +15,8 @@ type PostgresState struct {
 	Running bool `json:"running"`
 	// PID of the postmaster, 0 if none.
 	PID int `json:"pid,omitempty"`
+	// Adopted is set if the keeper guards this server, but has not started it (S5).
+	Adopted bool `json:"adopted,omitempty"`
 	// Ended is how the keeper's last server ended, nil while one runs or if none ended under
 	// this keeper: an observation may come before the event that tells the same.
 	Ended *PostgresDown `json:"ended,omitempty"`

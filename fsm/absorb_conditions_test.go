@@ -23,3 +23,23 @@ func TestWhoseVanishedKeysMeanThatALivingLeaderWasOusted(t *testing.T) {
 		return e.Store.Ousted != nil
 	})
 }
+
+func TestWhetherTheServerIsAdoptedFollowsTheObservations(t *testing.T) {
+	e := leasedPrimary()
+	for _, adopted := range []bool{true, false} { // after pg_ctl restart, and after the agent's own restart
+		p := e.pg()
+		p.PID, p.Adopted = p.PID+1, adopted
+		if e.observe(p); e.Keeper.Adopted != adopted {
+			t.Errorf("adopted: %t, want %t", e.Keeper.Adopted, adopted)
+		}
+	}
+}
+
+func TestAProbeThatFailsDoesNotCancelAScheduledRestart(t *testing.T) {
+	e := leasedPrimary()
+	e.Schedule = &events.RestartSchedule{At: "now", Wall: e.Wall, Pending: true}
+	e.Postgres.State.Ready, e.Postgres.State.PendingRestart = false, false
+	if _, drop, why := e.scheduledRestart(); drop {
+		t.Error(why)
+	}
+}

@@ -41,6 +41,7 @@ func absorbPostgres(e *effects) {
 func (s *State) observe(p events.PostgresState) {
 	was, seenAt := s.pg(), s.Postgres.At
 	s.Postgres.Known, s.Postgres.At, s.Postgres.State = true, s.Now, p
+	s.Keeper.Adopted = p.Adopted
 	s.recallForNewData(was.Data.SystemID)
 	if p.Running {
 		s.Postgres.Down = nil // the previous server's exit says nothing about the next one

@@ -37,7 +37,7 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 		return st, nil
 	}
 	ks, err := m.ServerStatus(ctx)
-	st.Running, st.PID = ks.Alive, ks.PID
+	st.Running, st.PID, st.Adopted = ks.Alive, ks.PID, ks.Adopted
 	if w := ks.Watchdog; w != nil && w.Mode == keeper.WatchdogRequired && !w.Active {
 		st.Watchdog = w.Problem
 	}
