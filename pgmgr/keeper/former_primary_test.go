@@ -84,6 +84,37 @@ func TestAPrimaryThatIsRestartedByHandKeepsItsRowsAndItsDeadline(t *testing.T) {
 	}
 }
 
+func TestTheCrashOfAnAdoptedPrimaryIsReportedAtOnce(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	w := newWorld(t)
+	w.start(new(longGrant()))
+	w.session().close()
+	if said, err := w.pgCtl("restart").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, said)
+	}
+	w.next(keeper.PostmasterReplaced)
+	st, err := w.k.Status(w.ctx())
+	if err != nil {
+		t.Fatal(err)
+	}
+	// A pg_ctl that runs would stretch a wait to 5 s. This one blocks while it opens its pid file.
+	other := t.TempDir()
+	if err := errors.Join(os.WriteFile(other+"/PG_VERSION", nil, 0o600), syscall.Mkfifo(other+"/postmaster.pid", 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	bystander := exec.Command(filepath.Join(pgtest.BinDir(t), "pg_ctl"), "status", "-D", other)
+	if err := bystander.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = bystander.Process.Kill(), bystander.Wait() }()
+	signalPID(t, st.PID, syscall.SIGKILL)
+	exited, _ := w.next(keeper.PostmasterExited)
+	if down, _ := w.next(keeper.ServerDown); down.At.Sub(exited.At) >= 5*time.Second {
+		t.Errorf("it was down only %s after its crash", down.At.Sub(exited.At))
+	}
+}
+
 func TestAStopOrAFenceEndsTheWaitForARestart(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()

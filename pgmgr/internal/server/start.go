@@ -118,6 +118,7 @@ func (m *Manager) start(ctx context.Context, o StartOptions, deferred spec.Chang
 
 // pgCtlNeeds returns how much longer a server that was stopped from outside must stay down. pg_ctl looks for postmaster.pid every
 // 100 ms. If it finds the next server's, it waits until its timeout, and fails. An adopted server's exit code is unknown.
+// This is for standbys and older keepers. For an armed server the keeper has waited already (S65), so the two waits never add up.
 func pgCtlNeeds(ks keeper.Status, now events.Instant) time.Duration {
 	x := ks.LastExit
 	if ks.Alive || x == nil || x.Ours || x.Awaited || x.Signal != 0 || x.Code > 0 || x.At > now {

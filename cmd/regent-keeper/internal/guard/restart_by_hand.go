@@ -27,7 +27,8 @@ const (
 	verifyWithin = 50 * time.Millisecond
 )
 
-// expectRestart begins the wait, unless the postmaster has crashed. An adopted one's exit code is unknown. Called with mu held.
+// expectRestart begins the wait, unless the postmaster has crashed. An adopted one's exit code is unknown, so lookForRestart checks
+// that. Called with mu held.
 func (g *guard) expectRestart() {
 	g.restartable = g.armed != nil && (g.exitedCleanly() || g.pidfd >= 0)
 	g.exit.Awaited = g.awaitsRestart()
@@ -40,31 +41,31 @@ func (g *guard) awaitsRestart() bool {
 }
 
 // lookForRestart adopts the next postmaster, or ends the wait if its time is over. The killer calls it when no process of the last
-// server is left.
+// server is left. A postmaster that was killed has left its pid file, and nobody is about to start another.
 func (g *guard) lookForRestart() {
 	g.mu.Lock()
-	waited := mono.Now().Sub(g.exit.At)
+	last, waited := g.exit.PID, mono.Now().Sub(g.exit.At)
 	g.mu.Unlock()
-	if next, _ := within(context.Background(), g, verifyWithin, g.nextPostmaster); next.PID != 0 && g.continueWith(next) {
+	next, _ := within(context.Background(), g, verifyWithin, g.nextPostmaster)
+	if next.Started != 0 && g.continueWith(next) {
 		return
 	}
-	if waited >= slowRestartWithin || waited >= restartWithin && !pgCtlRuns() {
+	if killed := next.PID == last; killed || waited >= slowRestartWithin || waited >= restartWithin && !pgCtlRuns() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.restartable = false
 	}
 }
 
-// nextPostmaster returns the postmaster that runs in the last one's directory, or the zero value. It may hang.
+// nextPostmaster returns the process that the pid file in the last server's directory names, or the zero value. It has a start time
+// only if it is a running postmaster. This may hang.
 func (g *guard) nextPostmaster() (next proc.Process) {
 	file, err := readPIDFile(g.dataDir)
 	if err != nil || !g.signalFile.isFor(g.dataDir) {
 		return next
 	}
-	if started, err := verify(file.pid, file, g.dataDir); err == nil {
-		next = proc.Process{PID: file.pid, Started: started}
-	}
-	return next
+	started, _ := verify(file.pid, file, g.dataDir) // 0 after an error
+	return proc.Process{PID: file.pid, Started: started}
 }
 
 // continueWith puts a verified postmaster in the last one's place, and reports whether it did.
