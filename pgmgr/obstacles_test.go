@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -205,5 +207,36 @@ func TestAnImmediateStopBeforeARestartLeavesNoHalfSegmentInTheArchive(t *testing
 	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: waitLimit}))
 	if !disk.Exists(ended) {
 		t.Error("archive_command was killed")
+	}
+}
+
+func TestEndingAStuckShutdownLetsPgCtlFinishItsRestart(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a)
+	a.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
+	cfg := a.config()
+	var receiver int
+	b.eventually("it streams", func() error {
+		if receiver = spec.Atoi(b.sql("SELECT max(pid) FROM pg_stat_wal_receiver WHERE status = 'streaming'")); receiver == 0 {
+			return errors.New("there is no stream")
+		}
+		return nil
+	})
+	b.must("stop the walreceiver", syscall.Kill(receiver, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(receiver, syscall.SIGCONT) }()
+	restart := exec.CommandContext(a.ctx(), cfg.BinaryPath("pg_ctl"), "restart", "-D", cfg.DataDir, "-l", cfg.RunDir+"/by-hand.log")
+	restart.Dir = cfg.DataDir
+	a.must("run pg_ctl", restart.Start())
+	a.eventually("it has shut down", func() error { _, _, err := a.ShutdownLSN(a.ctx()); return err })
+	err := a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: waitLimit})
+	a.must("wait for pg_ctl", restart.Wait())
+	if st := a.observe(); st.InRecovery || !st.Adopted {
+		t.Fatalf("in recovery: %t, adopted: %t", st.InRecovery, st.Adopted)
+	}
+	a.wantClass("stop", err, ErrRefused)
+	if rows := a.sql("SELECT count(*) FROM u"); rows != "1" {
+		t.Errorf("the unlogged table has %s rows", rows)
 	}
 }

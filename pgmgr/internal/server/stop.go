@@ -30,6 +30,7 @@ type StopOptions struct {
 	CheckpointTimeout    time.Duration
 	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
 	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived, up to ImmediateAfter.
+	// An immediate one ends somebody else's shutdown, and is refused if they start the server again.
 	Restart bool
 	// Resumable are logical slots that the successor has too. A planned stop waits only briefly for their consumers, which
 	// get the rest from the successor.
@@ -69,6 +70,8 @@ const (
 	restartGrace = 500 * time.Millisecond
 	// killGrace is how long killed processes get to exit before they count as hung in the kernel.
 	killGrace = 500 * time.Millisecond
+	// hurryWithin covers the 5 s that a postmaster gives a stuck process, and the keeper's wait for a pg_ctl.
+	hurryWithin = 10 * time.Second
 )
 
 var errEscalate = errors.New("the stop takes too long")
@@ -98,6 +101,11 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 		s.knownSenders = m.beforePlannedStop(ctx, o)
 	} else if o.Restart && !ks.Fencing {
 		m.finishArchiving(ctx, o.ImmediateAfter)
+		if s.mode == keeper.StopImmediate {
+			if ended, err := m.hurry(ctx, ks.PID); ended || err != nil {
+				return err
+			}
+		}
 	}
 	if !o.Deadline.IsZero() {
 		left := max(time.Until(o.Deadline), time.Second)
@@ -155,6 +163,30 @@ func (m *Manager) finishArchiving(ctx context.Context, within time.Duration) {
 		for archiver.HasChildren() && time.Since(began) < within && routines.Wait(ctx, 10*time.Millisecond) == nil {
 		}
 	}
+}
+
+// hurry stops a postmaster immediately, as an operator would, and reports whether the server is down within hurryWithin. The shutdown
+// may be that of a pg_ctl restart. An order to the keeper would end its wait for that, and so empty the unlogged tables (S65).
+func (m *Manager) hurry(ctx context.Context, pid int) (down bool, err error) {
+	const op = "stop PostgreSQL"
+	for began, signaled := time.Now(), false; time.Since(began) < hurryWithin; {
+		switch ks, err := m.Keeper.Status(ctx); {
+		case err != nil:
+			return false, fail.FromKeeper(op, err)
+		case !ks.Alive || ks.Fencing:
+			return !ks.Alive, nil
+		case ks.PID == 0:
+		case ks.PID != pid:
+			return false, fail.Refused(op, errors.New("it has been restarted from outside"))
+		case !signaled:
+			signaled = true
+			_ = syscall.Kill(pid, syscall.SIGQUIT) // fine if it is gone
+		}
+		if err := routines.Wait(ctx, 10*time.Millisecond); err != nil {
+			return false, fail.Unknown(op, err)
+		}
+	}
+	return false, nil
 }
 
 // halfOfRest ends a context halfway to the Deadline, if there is one.
