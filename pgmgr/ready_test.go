@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"maps"
 	"os"
 	"path/filepath"
@@ -102,6 +103,15 @@ func TestFilesThatWouldNotStartAreFoundWhileTheServerRuns(t *testing.T) {
 	write("shared_preload_libraries", "plpgsql,not_installed")
 	a.wantSaid(a.wantFlaws(nil, FlawStart), "names not_installed", "Do not restart a")
 	write("shared_preload_libraries", "")
+
+	write("ssl", "on")
+	key := a.config().DataPath("server.key")
+	a.wantSaid(a.wantFlaws(nil, FlawStart), "server.key: no such file")
+	a.must("write", errors.Join(os.WriteFile(key, nil, 0o600), os.Chmod(key, 0o644)))
+	a.wantSaid(a.wantFlaws(nil, FlawStart), "server.key has the mode 0644")
+	a.must("close the key", os.Chmod(key, 0o600))
+	a.wantFlaws(nil)
+	write("ssl", "off")
 
 	auto := a.config().DataPath(spec.AutoConf)
 	for _, line := range []string{"work_mem = 1 hush", "shared_buffers = 'hush'", "work_mem = 'hush'", "no_such = 'hush'"} {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -117,6 +118,9 @@ func (c *readyCheck) files(ctx context.Context, s *serverFiles) {
 		c.wouldNotStart("pg_hba.conf", fmt.Sprintf("%s has an error in line %d", s.HBAFile, s.BadRules[0]),
 			"Correct the rule and reload; SELECT line_number, error FROM pg_hba_file_rules shows the error")
 	}
+	if err := c.refusedKey(s); err != nil {
+		c.wouldNotStart("ssl_key_file", "it can't use its TLS key: "+err.Error(), "Give the file to PostgreSQL's user, with the mode 0600")
+	}
 	preload := s.last("shared_preload_libraries")
 	for _, library := range pgconf.LibraryList(preload.Value) {
 		if c.lacks(s, library) {
@@ -136,6 +140,23 @@ func (c *readyCheck) files(ctx context.Context, s *serverFiles) {
 	if slices.ContainsFunc(s.Lines, func(l confLine) bool { return l.Error != "" }) {
 		c.badLines(ctx, s)
 	}
+}
+
+// refusedKey returns why PostgreSQL would not open its TLS key. A running server keeps the one that it has.
+func (c *readyCheck) refusedKey(s *serverFiles) error {
+	on, _ := pgconf.ParseBool(s.value("ssl"))
+	if perHost, _ := pgconf.ParseBool(s.value("ssl_sni")); !on || perHost {
+		return nil
+	}
+	path := pgconf.RelativeTo(c.cfg.DataDir, cmp.Or(s.value("ssl_key_file"), "server.key"))
+	var key unix.Stat_t
+	if err := cmp.Or(unix.Stat(path, &key), unix.Access(path, unix.R_OK)); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	if own := int(key.Uid) == os.Geteuid(); own && key.Mode&0o077 != 0 || key.Uid == 0 && key.Mode&0o037 != 0 {
+		return fmt.Errorf("%s has the mode %#o", path, key.Mode&0o777)
+	}
+	return nil
 }
 
 // badLines lets the binary decide: the server reports the same error for an invalid value as for one that waits for a restart.
