@@ -84,6 +84,35 @@ func TestAPrimaryThatIsRestartedByHandKeepsItsRowsAndItsDeadline(t *testing.T) {
 	}
 }
 
+func TestAKeeperThatNoticesARestartLateKillsNothing(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	w := newWorld(t)
+	st := w.start(new(longGrant()))
+	w.session().must("create unlogged table u as select 1")
+	restart := func(then keeper.EventKind) {
+		t.Helper()
+		signalPID(t, st.KeeperPID, syscall.SIGSTOP)
+		said, err := w.pgCtl("restart").CombinedOutput()
+		if signalPID(t, st.KeeperPID, syscall.SIGCONT); err != nil {
+			t.Fatalf("%v: %s", err, said)
+		}
+		w.next(keeper.PostmasterExited)
+		if ev := <-w.k.Events(); ev.Kind != then {
+			t.Fatalf("the exit is followed by %s, want %s", ev.Kind, then)
+		}
+		if rows := w.session().must("select count(*) from u"); rows != "1" {
+			t.Fatalf("the unlogged table has %s rows", rows)
+		}
+	}
+	defer pgtest.KillIn(t, w.data)
+	restart(keeper.PostmasterReplaced)
+	if err := w.k.Disarm(w.ctx(), keeper.Waiver{Reason: keeper.WaivedPause, Config: 1}); err != nil {
+		t.Fatal(err)
+	}
+	restart(keeper.ServerDown) // without a deadline, the agent has the next server adopted
+}
+
 func TestTheCrashOfAnAdoptedPrimaryIsReportedAtOnce(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()

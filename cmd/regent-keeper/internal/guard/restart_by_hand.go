@@ -94,8 +94,10 @@ func (g *guard) continueWith(next proc.Process) bool {
 // pgCtlRuns reports whether this user runs a pg_ctl. One of another data directory only prolongs the wait.
 func pgCtlRuns() bool {
 	procs, _ := proc.List()
-	return slices.ContainsFunc(procs, func(p proc.Process) bool { return filepath.Base(proc.Link(p.PID, "exe")) == "pg_ctl" })
+	return slices.ContainsFunc(procs, func(p proc.Process) bool { return isPgCtl(p.PID) })
 }
+
+func isPgCtl(pid int) bool { return filepath.Base(proc.Link(pid, "exe")) == "pg_ctl" }
 
 // isFor reports whether the last server ran in that directory, and not in one that it has replaced.
 func (s *signalFile) isFor(dataDir string) bool {

@@ -28,13 +28,30 @@ func (g *guard) sparesPrograms() bool {
 func (g *guard) remains() ([]proc.Process, error) {
 	left, err := g.members()
 	g.mu.Lock()
-	spares, mayRestart, exited := g.sparesPrograms(), g.exitedCleanly() && g.armed == nil || g.awaitsRestart(), g.exit.At
+	spares, exited := g.sparesPrograms(), g.exit.At
+	mayRestart := g.exitedCleanly() && g.armed == nil || g.awaitsRestart()
+	mayHaveRestarted := mayRestart || g.pidfd >= 0 && g.armed == nil && g.phase == ending // its exit code is unknown
 	g.mu.Unlock()
 	if !spares {
 		return left, err
 	}
-	return slices.DeleteFunc(left, func(p proc.Process) bool {
-		ofNextServer := mayRestart && exited.Before(p.Started.Add(startPrecision))
-		return ofNextServer || !proc.RunsIn(p.PID, g.dataDir)
-	}), err
+	left = slices.DeleteFunc(left, func(p proc.Process) bool { return !proc.RunsIn(p.PID, g.dataDir) })
+	if mayHaveRestarted {
+		left = withoutNextServer(left)
+	}
+	return slices.DeleteFunc(left, func(p proc.Process) bool { return mayRestart && exited.Before(p.Started.Add(startPrecision)) }), err
+}
+
+// withoutNextServer leaves out a postmaster and its children. The last one has exited, so they are the next server. Their age can't tell
+// that: pg_ctl starts them once the pid file is gone, which may be well before the keeper learns of the exit. A postmaster is pg_ctl's
+// child, or has children that are session leaders. A process that a backend forks is none.
+func withoutNextServer(procs []proc.Process) []proc.Process {
+	hasLeaders, postmasters := map[int]bool{}, map[int]bool{}
+	for _, p := range procs {
+		hasLeaders[p.Parent] = hasLeaders[p.Parent] || p.Session == p.PID
+	}
+	for _, p := range procs {
+		postmasters[p.PID] = hasLeaders[p.PID] || isPgCtl(p.Parent)
+	}
+	return slices.DeleteFunc(procs, func(p proc.Process) bool { return postmasters[p.PID] || postmasters[p.Parent] })
 }
