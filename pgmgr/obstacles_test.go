@@ -216,7 +216,7 @@ func TestEndingAStuckShutdownLetsPgCtlFinishItsRestart(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
 	a.sql("CREATE UNLOGGED TABLE u AS SELECT 1")
-	cfg := a.config()
+	cfg, stop := a.config(), StopOptions{Mode: keeper.StopImmediate, Restart: true, Postmaster: a.observe().PID, ImmediateAfter: waitLimit}
 	var receiver int
 	b.eventually("it streams", func() error {
 		if receiver = spec.Atoi(b.sql("SELECT max(pid) FROM pg_stat_wal_receiver WHERE status = 'streaming'")); receiver == 0 {
@@ -230,12 +230,13 @@ func TestEndingAStuckShutdownLetsPgCtlFinishItsRestart(t *testing.T) {
 	restart.Dir = cfg.DataDir
 	a.must("run pg_ctl", restart.Start())
 	a.eventually("it has shut down", func() error { _, _, err := a.ShutdownLSN(a.ctx()); return err })
-	err := a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: waitLimit})
+	err := a.Stop(a.ctx(), stop)
 	a.must("wait for pg_ctl", restart.Wait())
 	if st := a.observe(); st.InRecovery || !st.Adopted {
 		t.Fatalf("in recovery: %t, adopted: %t", st.InRecovery, st.Adopted)
 	}
 	a.wantClass("stop", err, ErrRefused)
+	a.wantClass("stop too late", a.Stop(a.ctx(), stop), ErrRefused)
 	if rows := a.sql("SELECT count(*) FROM u"); rows != "1" {
 		t.Errorf("the unlogged table has %s rows", rows)
 	}

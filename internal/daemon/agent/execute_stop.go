@@ -26,6 +26,9 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 	primary := fast && before.Ready && !before.InRecovery
 	// A promotion may have finished since the last probe, or may finish before the server gets the stop signal.
 	promoted := fast && before.Ready && before.InRecovery && known.Promoted
+	if act.Restart && !fast { // it ends somebody else's shutdown, who may have started the next server just now
+		opt.Postmaster = known.Served
+	}
 	if primary {
 		opt.Successor, opt.Resumable = a.Snapshot().HandsOverTo(), a.Snapshot().ResumableSlots()
 		opt.OnShutDown = func(end, idle events.LSN) {

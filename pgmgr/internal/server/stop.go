@@ -32,6 +32,8 @@ type StopOptions struct {
 	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived, up to ImmediateAfter.
 	// An immediate one ends somebody else's shutdown, and is refused if they start the server again.
 	Restart bool
+	// Postmaster, unless 0, is the pid of the server that is meant. The stop is refused if another one runs.
+	Postmaster int
 	// Resumable are logical slots that the successor has too. A planned stop waits only briefly for their consumers, which
 	// get the rest from the successor.
 	Resumable []string
@@ -74,7 +76,10 @@ const (
 	hurryWithin = 10 * time.Second
 )
 
-var errEscalate = errors.New("the stop takes too long")
+var (
+	errEscalate = errors.New("the stop takes too long")
+	errReplaced = errors.New("it has been restarted from outside")
+)
 
 // Stop stops the server, and returns nil only when no process of the data directory is left (S1). It succeeds if the
 // server is already down. ErrUnknown means that ctx ended first, and the server continues to stop.
@@ -89,6 +94,9 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	}
 	if !ks.Alive {
 		return nil
+	}
+	if o.Postmaster != 0 && ks.PID != 0 && ks.PID != o.Postmaster {
+		return fail.Refused(op, errReplaced)
 	}
 	if m.Hidden() != nil {
 		o.OnShutDown = nil // the visible control file says nothing about this server
@@ -177,7 +185,7 @@ func (m *Manager) hurry(ctx context.Context, pid int) (down bool, err error) {
 			return !ks.Alive, nil
 		case ks.PID == 0:
 		case ks.PID != pid:
-			return false, fail.Refused(op, errors.New("it has been restarted from outside"))
+			return false, fail.Refused(op, errReplaced)
 		case !signaled:
 			signaled = true
 			_ = syscall.Kill(pid, syscall.SIGQUIT) // fine if it is gone
