@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/guard"
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
@@ -145,13 +146,32 @@ func (m *Manager) observeServer(ctx context.Context, st *events.PostgresState) (
 		st.PendingRestart, st.PendingReason = true, pending.And(spec.Changes{"slots": {New: strings.Join(st.SlotCopies, ",")}}).Document()
 	}
 	st.PinnedTo = events.Timeline(spec.Atoi(r.TargetTimeline)) // "latest" gives 0, meaning not pinned
+	m.observeStream(ctx, cfg, r, st)
+	return r
+}
+
+// observeStream fills in where a standby gets its WAL from, and how far that has come.
+func (m *Manager) observeStream(ctx context.Context, cfg spec.Config, r monitor.Row, st *events.PostgresState) {
 	st.ConfiguredUpstream = spec.HostPort(r.Conninfo)
 	if w := r.Receiver; w != nil {
 		st.Upstream, st.Streaming, st.UpstreamEnd = spec.HostPort(w.Conninfo), w.Status == "streaming", events.LSN(w.LatestEnd)
 	}
 	st.Timeline = m.standbyTimeline(ctx, cfg, r)
+	st.Received = received(cfg, m.KnownControl(), *st)
 	m.noteDetached(cfg, st)
-	return r
+}
+
+// received returns how far a standby has received WAL. Until some arrives on a timeline, PostgreSQL reports the start of the segment
+// that it has asked for. Old versions ask for one far ahead if the former timeline ended within a long record, and get nothing. Such a
+// standby would win the next race, and lack all commits of the new timeline.
+func received(cfg spec.Config, c pgdata.Control, st events.PostgresState) events.LSN {
+	size := events.LSN(c.WALSegmentSize)
+	startsSegment := size != 0 && st.Received%size == 0
+	mayBeRequest := startsSegment && st.Received > st.Replayed && st.Timeline != 0
+	if mayBeRequest && !disk.Exists(cfg.WALPath(c.WALFile(st.Timeline, st.Received-1))) {
+		return st.Replayed
+	}
+	return st.Received
 }
 
 // walFree returns PostgresState.WALFree.
