@@ -26,7 +26,10 @@ func (d *daemon) declare(ctx context.Context, storeAnswers bool) {
 }
 
 // followContainer starts the parts that the section regent.container asks for.
-func (d *daemon) followContainer(ctx context.Context, parts *sync.WaitGroup, a *agent.Agent, local *config.Config) {
+func (d *daemon) followContainer(ctx context.Context, parts *sync.WaitGroup, a *agent.Agent) {
+	d.mu.Lock()
+	dir := d.local.Regent.Container.PasswordsDir
+	d.mu.Unlock()
 	reload := func() error { return d.reload(a) }
 	if d.mounted != nil {
 		parts.Go(func() { d.mounted.Follow(ctx, reload) })
@@ -34,7 +37,7 @@ func (d *daemon) followContainer(ctx context.Context, parts *sync.WaitGroup, a *
 	if d.declared != nil {
 		parts.Go(func() { d.declared.Finish(ctx) })
 	}
-	if dir := local.Regent.Container.PasswordsDir; dir != "" {
+	if dir != "" {
 		passwords := container.Passwords{Dir: dir, Log: d.log, Reload: reload, SetRoles: d.setRoles, InUse: d.usesPasswords}
 		passwords.Term = func() (uint64, bool) {
 			s := a.Snapshot()

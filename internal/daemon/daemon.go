@@ -351,6 +351,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	d.startChores(partsCtx, &parts, a)
 	apiCtx, stopAPI := context.WithCancel(partsCtx)
 	defer stopAPI()
+	d.followContainer(apiCtx, &parts, a) // a reload needs the API
 	parts.Go(func() {
 		if err := server.Run(apiCtx); err != nil {
 			d.log.Error("the REST API ended", "err", err)
@@ -379,7 +380,6 @@ func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agen
 	parts.Go(func() { d.servers.Run(ctx) })
 	d.backups.Watch(backups.Member{Name: local.Name, DataDir: local.Postgres.DataDir, Store: d.store})
 	parts.Go(func() { d.backups.Run(ctx) })
-	d.followContainer(ctx, parts, a, local)
 	parts.Go(func() {
 		if err := d.journal.Run(ctx); err != nil {
 			d.log.Error("the journal ended", "err", err)
