@@ -90,7 +90,7 @@ func TestTheBuiltImageRunsAsAnyUser(t *testing.T) {
 	c.sh(everything + numbers("null") + `--set image=regent:missing,restore.release=shop,restore.namespace=default
 		kubectl patch statefulset shop -p 'spec: {template: {spec: {securityContext: {runAsUser: 1000630000, fsGroup: 1000630000}}}}'
 		kubectl set image statefulset/shop '*=regent:built-cri-o'
-		kubectl delete pods --all`)
+		kubectl delete pods --all --wait=false`)
 	c.says("kubectl exec shop-0 -- psql -Atc 'TABLE words' english", "^a A b B$")
 	c.await("there is a primary", func() bool { return len(c.addresses(t.Context(), "shop")) == 1 })
 	c.sh(`kubectl exec $(kubectl get pods -l role=primary -o name) -- psql -c 'DROP TABLE ` + workload.Table + "'") // of the first writer

@@ -155,9 +155,15 @@ func TestPasswordsSurviveRenderingsAndFollowTheirSecret(t *testing.T) {
 	}
 	c.asApplication("SELECT 1")
 
-	for _, which := range []string{"-l role=replica", "-l cluster-name=shop"} {
-		r.step("the Secret changes as pods are deleted", func(*kubelet.Pod, []*kubelet.Pod) {
-			c.sh(c.section("Change the members' passwords") + "kubectl delete pods " + which)
+	const replicas = "-l role=replica"
+	for _, which := range []string{replicas, "-l cluster-name=shop"} {
+		r.step("the Secret changes as pods are deleted", func(primary *kubelet.Pod, deleted []*kubelet.Pod) {
+			if which != replicas {
+				deleted = append(deleted, primary)
+			}
+			// kubectl 1.34 waits forever if the StatefulSet has replaced one of several pods before it looks.
+			c.sh(c.section("Change the members' passwords") + "kubectl delete pods --wait=false " + which)
+			c.endInTime(deleted...)
 		})
 		r.logsIn()
 	}
