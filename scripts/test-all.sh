@@ -87,6 +87,15 @@ alone() { # alone NAME
 	grep -qs 'testset\.Timed(' /dev/null "${files[@]}"
 }
 
+# alone_first moves the parts that run alone to the front. Between the others, each would leave a lane idle until a long part has ended.
+alone_first() {
+	local name rest others=
+	while read -r name rest; do
+		if alone "$name"; then echo "$name $rest"; else others+="$name $rest"$'\n'; fi
+	done
+	printf %s "$others"
+}
+
 # choose passes on the parts that the names choose, and fails if a name chooses none.
 choose() {
 	awk -v names="$*" '
@@ -253,7 +262,7 @@ start_part() { # start_part NAME SECTION VARIABLES…
 run_parts() { # run_parts AGAIN MINUTES
 	local again=$1 budget=$(($2 * 60)) queue state length name rest when took on started spent beside skipped=
 	local -a how
-	queue=$(survey | LC_ALL=C sort -s -k 1,1 -k 2,2n) started=$(date +%s)
+	queue=$(alone_first | survey | LC_ALL=C sort -s -k 1,1 -k 2,2n) started=$(date +%s)
 	while read -r state _ length name rest; do
 		if [[ $state == passed && -z $again ]]; then continue; fi
 		if [[ -z $again ]] && recall "$name" FAILED && [[ $on == "$(tree)" ]]; then

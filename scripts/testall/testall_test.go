@@ -167,6 +167,9 @@ func TestPartsShareTheHostUnlessTheyAreTimed(t *testing.T) {
 	r.write("chaos/e2e/cli/b_test.go", "func TestG(\ntestset.Timed()\n")
 	r.write("chaos/e2e/cli/c_test.go", "func TestH(\n")
 	r.write("bin/date", "#!/bin/sh\necho 1000000000\n") // two parts would set the clock at once
+	// Among equally urgent parts, the timed one is first.
+	r.expect("chaos/e2e", 0, "setup TestG TestE TestF TestH")
+	r.sh("rm .git/test-all/*.Test[EF].passed && touch new")
 	r.write("bin/TestE.sh", "timeout 60 sh -c 'until [ -e bin/F ]; do sleep 0.05; done' && echo E >>bin/ended")
 	r.write("bin/TestF.sh", "touch bin/F; timeout 60 sh -c 'until [ -s bin/ended ]; do sleep 0.05; done'; sleep 0.5; echo F >>bin/ended")
 	r.write("bin/TestG.sh", "echo G >>bin/ended; sleep 0.5; echo G >>bin/ended")
