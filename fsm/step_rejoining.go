@@ -446,7 +446,7 @@ func rejoinStatus(s *State) string {
 
 func rewindStatus(s *State) string {
 	if v := s.Rejoin.Verdict; v != nil && v.Unreplayed {
-		return "removing unreplayed WAL that " + string(s.Rejoin.Leader) + " doesn't have"
+		return "removing unreplayed WAL or history files that " + string(s.Rejoin.Leader) + " doesn't have"
 	}
 	return "running pg_rewind from " + string(s.Rejoin.Leader)
 }
