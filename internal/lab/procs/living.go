@@ -53,14 +53,12 @@ func In(dir string) []int {
 // End kills the processes that list returns, and repeats until none is left, because one may fork before it is killed.
 // It stops all of them before it kills the first, so that none can see another one die and report it.
 func End(ctx context.Context, list func() []int) error {
-	for _, pid := range list() {
+	stopped := list()
+	for _, pid := range stopped {
 		_ = unix.Kill(pid, unix.SIGSTOP) // it may have exited already
 	}
-	for {
-		left := list()
-		if len(left) == 0 {
-			return nil
-		}
+	// A child that was listed between its fork and its exec may not be listed again, and would stay stopped for ever.
+	for left := append(stopped, list()...); len(left) > 0; left = list() {
 		for _, pid := range left {
 			_ = unix.Kill(pid, unix.SIGKILL)
 		}
@@ -68,6 +66,7 @@ func End(ctx context.Context, list func() []int) error {
 			return fmt.Errorf("end processes %v: %w", left, err)
 		}
 	}
+	return nil
 }
 
 // Pause waits for d. If ctx ends first, it returns the cause.
