@@ -246,15 +246,7 @@ func (n *network) follow(b block) error {
 			return len(step.on) != 3 || !slices.ContainsFunc(strings.Fields(what), step.in)
 		}), on)
 	case "unplug":
-		for _, name := range b.args {
-			if m := n.all[name]; m != nil {
-				if err := m.Unplug(); err != nil {
-					return err
-				}
-			}
-			delete(n.all, name)
-		}
-		return nil
+		return n.unplug(b.args)
 	case "again": // again PAGE on MACHINE…, or again PAGE NUMBER on MACHINE… for its first steps
 		page, some, _ := strings.Cut(what, " ")
 		steps := 3
@@ -265,6 +257,20 @@ func (n *network) follow(b block) error {
 	default:
 		return fmt.Errorf("what does %q mean?", b.do)
 	}
+}
+
+// unplug cuts the machines' power at once. One after the other would leave enough time for a failover in between.
+func (n *network) unplug(names []string) error {
+	var all sync.WaitGroup
+	errs := make([]error, len(names))
+	for i, name := range names {
+		if m := n.all[name]; m != nil {
+			all.Go(func() { errs[i] = m.Unplug() })
+		}
+		delete(n.all, name)
+	}
+	all.Wait()
+	return errors.Join(errs...)
 }
 
 // oldServer has a database to import: with another owner, a grant to a role that the cluster lacks, and an extension that
