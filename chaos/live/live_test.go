@@ -107,7 +107,8 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 		askConditions(t, "testdata/conditions-witness", header+"layouts 2+2+witness\n", asked)
 	})
 	for _, v := range Verbs() {
-		if v.holds != nil && v.Form != routesTo && len(asked[v.Form]) != 2 { // package hosts tests that one
+		elsewhere := v.Form == routesTo || v.Needs == withApplication // in the packages hosts and e2e/connect
+		if v.holds != nil && !elsewhere && len(asked[v.Form]) != 2 {
 			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
 		}
 	}

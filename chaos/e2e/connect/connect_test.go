@@ -94,3 +94,23 @@ func TestProxiesLeaveAnIsolatedPrimaryThatStillRuns(t *testing.T) {
 		}
 	}
 }
+
+// The tests above need these conditions to hold, which proves nothing unless they can fail.
+func TestTheConditionsAboutTheApplicationCanFail(t *testing.T) {
+	s := newSession(t)
+	for _, c := range []struct{ steps, why string }{
+		{"freeze node of primary; wait for the application writes within 2s", "no write by"},
+		{"wait for the long statements have ended within 2s", "these still wait"},
+		{"wait for the proxies have moved on within 2s", "the long statement through"},
+		{"switchover from primary to replica" + moved + "; expect the router has ended no session", "a client of the router got an error"},
+	} {
+		script, err := live.Compose("wrong", "begin long statements; "+c.steps)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := s.Play(t.Context(), script, sandbox.RaftStore, sandbox.Regent)
+		if why := strings.Join(r.Why, "\n"); r.Outcome == live.Kept || !strings.Contains(why, c.why) {
+			t.Errorf("%s: %s, want a failure with %q:\n%s", c.steps, r.Outcome, c.why, why)
+		}
+	}
+}
