@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/bits"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"sync"
@@ -221,6 +222,10 @@ type linkRun struct {
 
 // withCables runs a test on a cluster whose members compete for the leader key. Its links are still whole.
 func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
+	// In Go 1.26 a bubble's timers share one context of the race detector, which can crash if two threads fire timers at once.
+	if raced {
+		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		n, began := len(c.sites), time.Now()
