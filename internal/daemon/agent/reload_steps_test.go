@@ -40,6 +40,7 @@ func untouched() []string {
 		"regent.save_lost_rows",        // it takes a failover: TestAcknowledgedRowsAreOnThePrimaryOrSaved changes it on a running cluster
 		"regent.reinit_if_wal_removed", // TestTheFileAllowsToReplaceOnlyOldData
 		"regent.limit_member_slots",    // it takes a small disk: TestABrokenMemberFillsNoDisk
+		"regent.declared",              // the agents' own record: TestADeclarationAppliesOnlyWhatHasChanged
 		"postgresql.pg_ctl_timeout",
 		"regent.verify_members",   // TestMembersAreVerifiedOnlyIfTheFileSaysSo
 		"regent.members_tls_name", // the same
