@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,6 +64,7 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
+			push("a queued file before the first survey", c.always)
 			survey(ArchivePeers{LeaderBehind: true})
 			push("a queued file while the leader fails too", c.always)
 			survey(ArchivePeers{})
@@ -85,5 +87,63 @@ func TestADuplicateOfAnEarlierTimelineDoesNotBlockTheArchiver(t *testing.T) {
 	}
 	if ready, _ := ReadyFiles(s.cfg); len(ready) > 0 || QueuedPath(s.cfg, beforeFork) == "" {
 		t.Errorf("the archiver has %v, and the queue %q", ready, QueuedPath(s.cfg, beforeFork))
+	}
+}
+
+func TestAnArchiverThatAnotherMemberHasOvertakenSkipsItsCopies(t *testing.T) {
+	const refuses = "test -e FIRST/%f && exit 1; cp %p FIRST/"
+	segment := func(n byte) string { return "00000002000000000000000" + string(n) }
+	// Each round has the segments that have become ready, those that have reached the archive, and those that are left waiting.
+	type round struct{ ready, copies, left string }
+	for name, c := range map[string]struct {
+		mode, command string
+		rounds        []round
+	}{
+		"it stays behind":                  {"always", refuses, []round{{"5", "5", "5"}, {"6", "6", ""}, {"7", "7", ""}}},
+		"it has archived one by itself":    {"always", refuses, []round{{"56", "56", ""}, {"8", "8", "8"}}},
+		"it is ahead again":                {"always", refuses, []round{{"567", "56", "7"}}},
+		"its second destination is down":   {"always", "cp %p FIRST/ && exit 1", []round{{"567", "5", "567"}}},
+		"the archive lacks the first file": {"always", "exit 1", []round{{"56", "6", "56"}}},
+		"its tool archives ahead":          {"always", ": wal-g wal-push %p && exit 1", []round{{"56", "56", "56"}}},
+		"a repository is down":             {"always", "echo 'repo2: [HostConnectError] timeout'; exit 104", []round{{"56", "56", "56"}}},
+		"no other member archives":         {"on", refuses, []round{{"56", "56", "56"}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := withCopy(t, c.command, beforeFork)
+			first := strings.TrimSuffix(strings.Fields(s.cfg.RecoveryConf["restore_command"])[1], "%f")
+			s.archive.seen.Store(&archiveInput{mode: c.mode})
+			err := MarkDone(s.cfg, beforeFork)
+			for i, r := range c.rounds {
+				var want []string
+				for _, n := range []byte(r.ready) {
+					err = errors.Join(err, os.WriteFile(s.cfg.WALPath(segment(n)), []byte{n}, 0o600),
+						os.WriteFile(statusPath(s.cfg, segment(n), statusReady), nil, 0o600))
+				}
+				for _, n := range []byte(r.copies) {
+					err = errors.Join(err, os.WriteFile(first+segment(n), []byte{n}, 0o600))
+				}
+				for _, n := range []byte(r.left) {
+					want = append(want, segment(n))
+				}
+				ready, unlisted := ReadyFiles(s.cfg)
+				if err = errors.Join(err, unlisted, s.skipDuplicates(t.Context(), ready)); err != nil {
+					t.Fatal(err)
+				}
+				if left, _ := ReadyFiles(s.cfg); !slices.Equal(left, want) {
+					t.Errorf("round %d leaves %v, not %v", i+1, left, want)
+				}
+			}
+		})
+	}
+}
+
+func TestTheArchiverIsNotKnownToWorkUntilItLeavesItsFirstFile(t *testing.T) {
+	var busy, idle archiving
+	got := []bool{
+		busy.archiverMoved([]string{"a"}), busy.archiverMoved([]string{"a", "b"}), busy.archiverMoved([]string{"b"}),
+		idle.archiverMoved(nil), idle.archiverMoved([]string{"a"}),
+	}
+	if want := []bool{false, false, true, true, true}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -119,7 +119,7 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 		return nil // the archiver would fail at it
 	}
 	// This is read first, because a destination may come back after the command has failed at it.
-	copyCounts := !m.archive.doubted.Load() && !m.archive.finishing.Load() // a stopped primary can keep its files
+	copyCounts := m.archive.trusted.Load() && !m.archive.finishing.Load() // a stopped primary can keep its files
 	switch {
 	case archiver:
 		err = m.staged(ctx, cfg, path, func() error { return m.awaitArchiver(ctx, cfg, command, name) })

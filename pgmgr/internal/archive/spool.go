@@ -73,8 +73,10 @@ type archiving struct {
 	replacing atomic.Bool
 	// finishing is set while the backlog of a stopped primary is archived. A tool may then take many files in parallel.
 	finishing atomic.Bool
-	// doubted is set while a failure of archive_command may mean that one of its destinations is down. See duplicate.go.
-	doubted atomic.Bool
+	// trusted is false while a failure of archive_command may mean that one of its destinations is down. See duplicate.go.
+	trusted atomic.Bool
+	// firstWaiting is the file that the archiver was at in the agent's first survey.
+	firstWaiting atomic.Pointer[string]
 
 	// seen is the last observation in which the server answered. report is the result of the last survey.
 	seen   atomic.Pointer[archiveInput]
