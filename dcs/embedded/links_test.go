@@ -222,7 +222,7 @@ type linkRun struct {
 
 // withCables runs a test on a cluster whose members compete for the leader key. Its links are still whole.
 func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
-	// In Go 1.26 a bubble's timers share one context of the race detector, which can crash if two threads fire timers at once.
+	// Go 1.26's race detector can crash in runtime.maybeRunChan here. The likely cause is that two threads fire a bubble's timers at once.
 	if raced {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
