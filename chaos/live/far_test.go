@@ -16,6 +16,10 @@ func farAway(member string, roundTrip time.Duration) string {
 	return fmt.Sprintf("slow the link of %s by %s losing 0 percent; wait 11s; ", member, roundTrip/2)
 }
 
+// attachTrips is how many round trips a standby may take to stream from a new primary. Its agent logs in twice to compare the
+// timelines, and then its walreceiver logs in and changes the timeline. In quorum mode the first commit waits for that.
+const attachTrips = 30
+
 // playFar returns a function that plays steps, on one cluster for as long as they pass.
 func playFar(t *testing.T) func(t *testing.T, steps string) Result {
 	t.Helper()
@@ -48,7 +52,8 @@ func TestAFarStandbyTakesPartInAFailover(t *testing.T) {
 	for _, roundTrip := range []time.Duration{120 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(fmt.Sprint("its vote is needed/", roundTrip), func(t *testing.T) {
 			play(t, "settings synchronous_mode=quorum; "+farAway("other", roundTrip)+"kill node of primary; "+
-				"wait for a member beside primary is primary within ttl; wait for writes are acknowledged within 5s; heal other")
+				"wait for a member beside primary is primary within ttl; "+
+				fmt.Sprintf("wait for writes are acknowledged within %s; heal other", 2*time.Second+attachTrips*roundTrip))
 		})
 		t.Run(fmt.Sprint("only it has the last rows/", roundTrip), func(t *testing.T) {
 			play(t, "allow lost rows; "+farAway("other", roundTrip)+"cut what primary sends to replica; write 47 rows at primary; wait 1s; "+
