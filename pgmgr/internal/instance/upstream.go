@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgregent/regent/events"
@@ -99,10 +100,25 @@ type UpstreamPosition struct {
 	session.Identity
 	Recovering bool
 	Lineage    pgdata.Lineage
+	// conn is the session of OpenUpstream, which can serve one TimelineCollision.
+	conn *pgconn.PgConn
+}
+
+// Close ends the session of OpenUpstream.
+func (up *UpstreamPosition) Close() {
+	session.HangUp(up.conn)
+	up.conn = nil
 }
 
 // UpstreamPosition reads the upstream's identity and history over a replication connection, and whether it is in recovery.
 func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstream) (UpstreamPosition, error) {
+	up, err := in.OpenUpstream(ctx, upstream)
+	up.Close()
+	return up, err
+}
+
+// OpenUpstream is UpstreamPosition, but keeps the session, because a login takes many round trips. Close it even after an error.
+func (in *Instance) OpenUpstream(ctx context.Context, upstream events.Upstream) (UpstreamPosition, error) {
 	var up UpstreamPosition
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
@@ -111,7 +127,7 @@ func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstre
 	if err != nil {
 		return up, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
 	}
-	defer session.HangUp(conn)
+	up.conn = conn
 	if up.Identity, err = session.IdentifySystem(ctx, conn); err != nil {
 		return up, err
 	}
@@ -190,7 +206,7 @@ func (in *Instance) TimelineCollision(
 	if err != nil {
 		return "", err
 	}
-	same, there, err := in.SameWAL(ctx, c, tl, r, upstream)
+	same, there, err := in.sameWAL(ctx, c, tl, r, upstream, up.conn)
 	if err != nil || same || !there {
 		return "", err
 	}
@@ -203,11 +219,17 @@ func (in *Instance) TimelineCollision(
 func (in *Instance) SameWAL(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream,
 ) (same, there bool, err error) {
+	return in.sameWAL(ctx, c, tl, r, upstream, nil)
+}
+
+func (in *Instance) sameWAL(
+	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream, conn *pgconn.PgConn,
+) (same, there bool, err error) {
 	from, ours, err := in.LocalWAL(c, tl, r.Start, r.End)
 	if err != nil {
 		return false, false, err
 	}
-	theirs, there, err := in.UpstreamWAL(ctx, upstream, tl, from, len(ours))
+	theirs, there, err := in.upstreamWAL(ctx, upstream, conn, tl, from, len(ours))
 	return there && bytes.Equal(theirs, ours), there, err
 }
 
@@ -223,14 +245,22 @@ func (in *Instance) LocalWAL(c pgdata.Control, tl events.Timeline, start, end ev
 func (in *Instance) UpstreamWAL(
 	ctx context.Context, upstream events.Upstream, tl events.Timeline, from events.LSN, length int,
 ) (wal []byte, there bool, err error) {
+	return in.upstreamWAL(ctx, upstream, nil, tl, from, length)
+}
+
+// upstreamWAL logs in if conn is nil.
+func (in *Instance) upstreamWAL(
+	ctx context.Context, upstream events.Upstream, conn *pgconn.PgConn, tl events.Timeline, from events.LSN, length int,
+) (wal []byte, there bool, err error) {
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
-	if err != nil {
-		return nil, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+	if conn == nil {
+		if conn, err = session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx); err != nil {
+			return nil, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+		}
+		defer session.HangUp(conn)
 	}
-	defer session.HangUp(conn)
 	if wal, there, err = session.StreamWAL(ctx, conn, from, length, tl); err != nil {
 		return nil, false, fmt.Errorf("read WAL of %s: %w", upstream.Name, err)
 	}

@@ -458,7 +458,8 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 	if tl <= 1 {
 		return "", nil
 	}
-	up, err := m.UpstreamPosition(ctx, upstream)
+	up, err := m.OpenUpstream(ctx, upstream)
+	defer up.Close()
 	if _, ancestor := up.Lineage.ForkOf(tl); err != nil || !ancestor && up.Timeline != tl {
 		return "", err
 	}
