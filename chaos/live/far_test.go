@@ -16,7 +16,7 @@ func farAway(member string, roundTrip time.Duration) string {
 	return fmt.Sprintf("slow the link of %s by %s losing 0 percent; wait 11s; ", member, roundTrip/2)
 }
 
-// attachTrips is how many round trips a standby may take to stream from a new primary. Its agent logs in twice to compare the
+// attachTrips is how many round trips a standby may take to stream from a new primary. Its agent logs in to compare the
 // timelines, and then its walreceiver logs in and changes the timeline. In quorum mode the first commit waits for that.
 const attachTrips = 30
 
@@ -63,17 +63,22 @@ func TestAFarStandbyTakesPartInAFailover(t *testing.T) {
 	}
 }
 
-func TestDistanceCostsAFailoverAtMostTwoSeconds(t *testing.T) {
+func TestWhatDistanceCostsAFailover(t *testing.T) {
 	const dies = "kill node of primary; wait for a member beside primary is primary within ttl; wait for writes are acknowledged within 10s"
 	play := playFar(t)
 	for _, mode := range []string{"true", "quorum"} {
 		t.Run("synchronous_mode="+mode, func(t *testing.T) {
 			settings := "settings synchronous_mode=" + mode + "; "
 			near := play(t, settings+dies+"; wait 2s").Outage
+			const roundTrip = 200 * time.Millisecond
+			limit := 2 * time.Second
+			if mode == "quorum" {
+				limit += attachTrips * roundTrip
+			}
 			for _, member := range map[string][]string{"true": {"replica", "other"}, "quorum": {"other"}}[mode] {
-				far := play(t, settings+farAway(member, 200*time.Millisecond)+dies+"; wait 2s; heal "+member).Outage
-				if t.Logf("%s, and %s with %s far away", near, far, member); testset.Timed() && far > near+2*time.Second {
-					t.Error("that is more than 2 s longer")
+				far := play(t, settings+farAway(member, roundTrip)+dies+"; wait 2s; heal "+member).Outage
+				if t.Logf("%s, and %s with %s far away", near, far, member); testset.Timed() && far > near+limit {
+					t.Errorf("that is more than %s longer", limit)
 				}
 			}
 		})
