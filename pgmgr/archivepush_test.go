@@ -172,6 +172,8 @@ func TestAFormerPrimaryArchivesWithAnyTool(t *testing.T) {
 			t.Parallel()
 			c := withBacklog(t, tool(t), 3)
 			c.a.stop()
+			c.b.param("archive_command", "false") // its archiver would compete for the same files
+			c.b.must("reload", first(c.b.Configure(c.b.ctx())))
 			c.b.promote()
 			c.a.must("save the backlog", c.a.SaveBacklog(c.a.ctx()))
 			for name := range c.segments {
