@@ -117,9 +117,13 @@ func (in *Instance) UpstreamPosition(ctx context.Context, upstream events.Upstre
 	return up, err
 }
 
-// OpenUpstream is UpstreamPosition, but keeps the session, because a login takes many round trips. Close it even after an error.
-func (in *Instance) OpenUpstream(ctx context.Context, upstream events.Upstream) (UpstreamPosition, error) {
-	var up UpstreamPosition
+// OpenUpstream is UpstreamPosition, but keeps the session, because a login takes many round trips.
+func (in *Instance) OpenUpstream(ctx context.Context, upstream events.Upstream) (up UpstreamPosition, err error) {
+	defer func() {
+		if err != nil {
+			up.Close()
+		}
+	}()
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()

@@ -459,9 +459,12 @@ func (m *Manager) Namesake(ctx context.Context, tl events.Timeline, upstream eve
 		return "", nil
 	}
 	up, err := m.OpenUpstream(ctx, upstream)
-	defer up.Close()
-	if _, ancestor := up.Lineage.ForkOf(tl); err != nil || !ancestor && up.Timeline != tl {
+	if err != nil {
 		return "", err
+	}
+	defer up.Close()
+	if _, ancestor := up.Lineage.ForkOf(tl); !ancestor && up.Timeline != tl {
+		return "", nil
 	}
 	if own, ok, err := pgdata.ReadLineage(m.Config().DataDir, tl); err == nil && ok && !pgdata.SameSwitches(own, up.Lineage.Before(tl)) {
 		return fmt.Sprintf("timeline %d branched off at another position here than at %s", tl, upstream.Name), nil
