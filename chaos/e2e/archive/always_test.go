@@ -1,7 +1,6 @@
 package archive
 
 import (
-	"os"
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -31,33 +30,5 @@ func TestWithArchiveModeAlwaysNoMemberIsBlockedByAnothersCopy(t *testing.T) {
 	a.whole()
 	a.settles()
 	a.gets(backlog...)
-	a.restoresAll()
-}
-
-// The agent cannot tell from this command's text that it refuses duplicates.
-func TestWithArchiveModeAlwaysAScriptMayRefuseDuplicates(t *testing.T) {
-	testset.OnlyAll(t)
-	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1})
-	script := "#!/bin/sh\n[ ! -e $2 ] || exec test ! -e " + a.dir + "/refuses\ncp $1 $2.$MEMBER && mv $2.$MEMBER $2\n"
-	a.must(os.WriteFile(a.dir+"/copy", []byte(script), 0o700))
-	for _, n := range a.Nodes() {
-		a.must(n.AmendConfig("archive_mode: 'on'", "archive_mode: always"))
-		a.must(n.AmendConfig("test ! -f "+a.dir+"/wal/%f && cp ", a.dir+"/copy "))
-	}
-	a.start()
-	a.settles()
-	a.touch("refuses")
-	for _, behind := range []*sandbox.Node{a.standbys()[0], a.primary} {
-		a.close(behind)
-		files := a.write(3)
-		a.gets(files...)
-		a.open(behind)
-		a.await("it is past the other's copies", func() error {
-			return holds(logged(behind, "marked as archived file="+files[2]), "it is not")
-		})
-		for _, n := range a.Nodes() {
-			a.metric(n, "regent_archive_backlog_files", 0)
-		}
-	}
 	a.restoresAll()
 }

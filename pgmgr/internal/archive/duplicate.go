@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A copy in the archive does not show that archive_command has done its work. A command with two destinations may have delivered to
@@ -20,16 +19,12 @@ import (
 // So a file of PostgreSQL's archiver is skipped only if the command's text proves that nothing is left to do. The queue can't do with
 // that, because the agents cause duplicates themselves. There a copy counts while the command works for the primary's own WAL.
 // That proves nothing for another host, so a standby first lets the primary archive what it has.
-//
-// With archive_mode=always and a shared archive, all members but one meet a duplicate at every file. See overtaken.
 
 var (
 	stepSeparator = regexp.MustCompile(`&&|;`)
 	tidiesUp      = regexp.MustCompile(`^\s*(\S*/)?(mv|sync|chmod|chown|chgrp)\b`)
 	// failedRepository is in the errors of pgBackRest, which refuses no equal file.
 	failedRepository = regexp.MustCompile(`\brepo\d+: `)
-	// archivesAhead finds tools that take later files along. They refuse no equal file either.
-	archivesAhead = regexp.MustCompile(`\b(pgbackrest|wal-g)\b`)
 )
 
 // endsAtTestedPath reports whether a command delivers the file nowhere else after the path that it tests.
@@ -65,21 +60,6 @@ func mayMeanDuplicate(cfg spec.Config, command, name string, err error) bool {
 func (m *Manager) needsNoCommand(ctx context.Context, cfg spec.Config, command, path string) bool {
 	atLastDestination := endsAtTestedPath(command) && disk.Exists(testedPath(cfg, command, filepath.Base(path)))
 	return (atLastDestination || strings.HasSuffix(path, ".partial")) && m.archivedAlready(ctx, cfg, path)
-}
-
-// overtaken reports whether another member's archiver has got past names[0], at which this one fails. Archivers go in order, so a copy
-// of the next segment is another member's work, and shows that the command has succeeded there. This member then stays behind, and the
-// newest segment has no such witness. So the finding holds until the archiver has archived a segment by itself.
-func (s *survey) overtaken(ctx context.Context, command string, names []string) bool {
-	segments := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !pgdata.SegmentName.MatchString(name) })
-	if Deref(s.archive.seen.Load()).mode != "always" || len(segments) == 0 || archivesAhead.MatchString(command) {
-		return false
-	}
-	at, _ := s.history.Start(segments[0]) // the name has been matched
-	if at != s.archive.watch.skippedTo && (len(segments) == 1 || !s.archivedAlready(ctx, s.cfg, s.cfg.WALPath(segments[1]))) {
-		return false
-	}
-	return mayMeanDuplicate(s.cfg, command, names[0], s.afterArchiver(ctx, s.cfg, command, names[0]))
 }
 
 // archiverMoved is false while the archiver is at the file at which the agent first saw it. It may have been failing for days.

@@ -67,6 +67,10 @@ func TestACopyCountsOnlyIfNoDestinationCanLackTheFile(t *testing.T) {
 			push("a queued file before the first survey", c.always)
 			survey(ArchivePeers{LeaderBehind: true})
 			push("a queued file while the leader fails too", c.always)
+			s.archive.seen.Store(&archiveInput{mode: "always"})
+			survey(ArchivePeers{})
+			push("a queued file of a member that may have its own archive", c.always)
+			s.archive.seen.Store(&archiveInput{mode: "on"})
 			survey(ArchivePeers{})
 			push("a queued file", c.queued)
 			s.archive.finishing.Store(true)
@@ -90,50 +94,20 @@ func TestADuplicateOfAnEarlierTimelineDoesNotBlockTheArchiver(t *testing.T) {
 	}
 }
 
-func TestAnArchiverThatAnotherMemberHasOvertakenSkipsItsCopies(t *testing.T) {
-	const refuses = "test -e FIRST/%f && exit 1; cp %p FIRST/"
-	segment := func(n byte) string { return "00000002000000000000000" + string(n) }
-	// Each round has the segments that have become ready, those that have reached the archive, and those that are left waiting.
-	type round struct{ ready, copies, left string }
-	for name, c := range map[string]struct {
-		mode, command string
-		rounds        []round
-	}{
-		"it stays behind":                  {"always", refuses, []round{{"5", "5", "5"}, {"6", "6", ""}, {"7", "7", ""}}},
-		"it has archived one by itself":    {"always", refuses, []round{{"56", "56", ""}, {"8", "8", "8"}}},
-		"it is ahead again":                {"always", refuses, []round{{"567", "56", "7"}}},
-		"its second destination is down":   {"always", "cp %p FIRST/ && exit 1", []round{{"567", "5", "567"}}},
-		"the archive lacks the first file": {"always", "exit 1", []round{{"56", "6", "56"}}},
-		"its tool archives ahead":          {"always", ": wal-g wal-push %p && exit 1", []round{{"56", "56", "56"}}},
-		"a repository is down":             {"always", "echo 'repo2: [HostConnectError] timeout'; exit 104", []round{{"56", "56", "56"}}},
-		"no other member archives":         {"on", refuses, []round{{"56", "56", "56"}}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := withCopy(t, c.command, beforeFork)
-			first := strings.TrimSuffix(strings.Fields(s.cfg.RecoveryConf["restore_command"])[1], "%f")
-			s.archive.seen.Store(&archiveInput{mode: c.mode})
-			err := MarkDone(s.cfg, beforeFork)
-			for i, r := range c.rounds {
-				var want []string
-				for _, n := range []byte(r.ready) {
-					err = errors.Join(err, os.WriteFile(s.cfg.WALPath(segment(n)), []byte{n}, 0o600),
-						os.WriteFile(statusPath(s.cfg, segment(n), statusReady), nil, 0o600))
-				}
-				for _, n := range []byte(r.copies) {
-					err = errors.Join(err, os.WriteFile(first+segment(n), []byte{n}, 0o600))
-				}
-				for _, n := range []byte(r.left) {
-					want = append(want, segment(n))
-				}
-				ready, unlisted := ReadyFiles(s.cfg)
-				if err = errors.Join(err, unlisted, s.skipDuplicates(t.Context(), ready)); err != nil {
-					t.Fatal(err)
-				}
-				if left, _ := ReadyFiles(s.cfg); !slices.Equal(left, want) {
-					t.Errorf("round %d leaves %v, not %v", i+1, left, want)
-				}
-			}
-		})
+// With archive_mode=always, restore_command may read another member's archive, while this member's own is down.
+func TestCopiesOfLaterSegmentsLetTheArchiverSkipNothing(t *testing.T) {
+	names := []string{"000000020000000000000005", "000000020000000000000006"}
+	s := withCopy(t, "cp %p FIRST/own/%f", names[0])
+	s.archive.seen.Store(&archiveInput{mode: "always"})
+	first := strings.TrimSuffix(strings.Fields(s.cfg.RecoveryConf["restore_command"])[1], "%f")
+	for _, path := range []string{s.cfg.WALPath(names[1]), statusPath(s.cfg, names[1], statusReady), first + names[1]} {
+		if err := os.WriteFile(path, []byte("WAL"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	err := s.skipDuplicates(t.Context(), names)
+	if left, _ := ReadyFiles(s.cfg); err != nil || !slices.Equal(left, names) {
+		t.Errorf("only %v still wait: %v", left, err)
 	}
 }
 

@@ -42,8 +42,6 @@ type archiveWatch struct {
 	failing string
 	// explained is when the agent last ran archive_command on it.
 	explained time.Time
-	// skippedTo is the end of the last segment that was skipped because another member had overtaken this one.
-	skippedTo events.LSN
 	// gapAt is when to ask the archive for a gap again.
 	gapAt time.Time
 	// askAt is when a standby asks the archive again, askPause after an answer that brought nothing new.
@@ -134,7 +132,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 		if peers.Ready && m.Hidden() == nil {
 			err = m.surveyServer(ctx, cfg, peers, &waiting)
 		} else {
-			m.archive.watch.failing = ""
+			m.archive.watch.failing, m.archive.watch.explained = "", time.Time{}
 		}
 		stuck = m.archive.watch.failing
 		m.archive.mu.Unlock()
@@ -147,7 +145,8 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 		ready = nil
 	}
 	works := m.archive.archiverMoved(ready) && peers.Ready && stuck == "" && !slices.ContainsFunc(ready, pgdata.IsHistory)
-	m.archive.trusted.Store(!peers.LeaderBehind && (works || !m.runsAsPrimary()))
+	ownArchive := mode == "always" // restore_command may read another member's
+	m.archive.trusted.Store(!ownArchive && !peers.LeaderBehind && (works || !m.runsAsPrimary()))
 	r := events.Archiving{Known: l.Known, Of: l.Cluster, Waiting: len(names) + len(ready), Gap: g.Segments}
 	if r.Waiting == 0 {
 		m.archive.failure.Store(nil)

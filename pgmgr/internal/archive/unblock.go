@@ -61,17 +61,11 @@ func (s *survey) unblock(ctx context.Context, ready []string) error {
 // A primary queues the other duplicates of earlier timelines, because another member's agent may have caused them.
 func (s *survey) skipDuplicates(ctx context.Context, names []string) error {
 	command, _ := s.archiveCommand(ctx, s.cfg) // explainFailure reports why there is none
-	overtaken := s.overtaken(ctx, command, names)
 	for i, name := range names {
 		path, inherited := s.cfg.WALPath(name), !s.IsStandbyDir() && pgdata.ParseTimelineHex(name[:8]) < s.history.Timeline
 		switch {
 		case s.needsNoCommand(ctx, s.cfg, command, path):
 			s.Log.Warn("archive_command refused a file that is already in the archive; it is marked as archived", "file", name)
-		case overtaken && s.archivedAlready(ctx, s.cfg, path):
-			s.Log.Warn("archive_command refused a file that another member has archived; it is marked as archived", "file", name)
-			if at, isSegment := s.history.Start(name); isSegment {
-				s.archive.watch.skippedTo = at + s.history.Size
-			}
 		case inherited && s.archivedAlready(ctx, s.cfg, path):
 			if _, err := s.supply(ctx, name); err != nil || QueuedPath(s.cfg, name) == "" {
 				return err
