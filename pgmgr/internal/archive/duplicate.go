@@ -18,7 +18,8 @@ import (
 //
 // So a file of PostgreSQL's archiver is skipped only if the command's text proves that nothing is left to do. The queue can't do with
 // that, because the agents cause duplicates themselves. There a copy counts while the command works for the primary's own WAL.
-// That proves nothing for another host, so a standby first lets the primary archive what it has.
+// That proves nothing for another host, so a standby first lets the primary archive what it has. With archive_mode=always no such copy
+// counts, because it may be in another member's archive.
 
 var (
 	stepSeparator = regexp.MustCompile(`&&|;`)

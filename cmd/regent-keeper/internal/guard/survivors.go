@@ -44,8 +44,7 @@ func (g *guard) remains() ([]proc.Process, error) {
 
 // withoutNextServer leaves out a postmaster and its children. The last one has exited, so they are the next server. Their age can't tell
 // that: pg_ctl starts them once the pid file is gone, which may be well before the keeper learns of the exit. A postmaster is pg_ctl's
-// child, or has children that are session leaders. A process that a backend forks is none, unless it calls setsid. Such a
-// backend is spared too.
+// child, or has children that are session leaders. A backend passes for one only if it has forked a process that calls setsid.
 func withoutNextServer(procs []proc.Process) []proc.Process {
 	hasLeaders, postmasters := map[int]bool{}, map[int]bool{}
 	for _, p := range procs {
