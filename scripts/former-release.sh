@@ -9,8 +9,9 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 release=
-for commit in a7e6c35dc11b1920555665b7837ae1e5ca4266fc d22623a184fc4056174f4ed792217f38b4f81f55 \
-	567c7564bc50a350b29813f06eb9e3d68c434cbe 722baba9967d95ad07ac3001912f5d2f472ba9ab c631cde0ee3e1107475c8a59dd7faf4024dbd825; do
+for commit in 0eb5a2f5ffc563cec595c82b3a286c2b1d02f4b0 a7e6c35dc11b1920555665b7837ae1e5ca4266fc \
+	d22623a184fc4056174f4ed792217f38b4f81f55 567c7564bc50a350b29813f06eb9e3d68c434cbe \
+	722baba9967d95ad07ac3001912f5d2f472ba9ab c631cde0ee3e1107475c8a59dd7faf4024dbd825; do
 	if [[ -z $release && $commit == "${1:-}"* ]]; then release=$commit; fi
 done
 if [[ -z $release ]]; then

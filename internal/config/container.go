@@ -60,7 +60,7 @@ func decodeContainer(root *yamltree.Node, wrong func(key, message, hint string))
 }
 
 // MountedPasswords reads regent.container.passwords_dir. The keys are the variables that the files override, without their
-// prefix. A missing or empty file overrides nothing. The content counts whole, as in a variable from the same Secret.
+// prefix. A missing or empty file overrides nothing. As in a variable, white space at the ends will not count.
 func MountedPasswords(dir string) (map[string]string, error) {
 	passwords := map[string]string{}
 	for _, f := range []struct{ name, variable string }{

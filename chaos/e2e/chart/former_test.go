@@ -73,9 +73,9 @@ func TestTheSecretsAndBackupsOfTheLatestReleaseStay(t *testing.T) {
 }
 
 // Its manifest has the passwords, and its agents don't follow them. So the agents of today must, before the last one goes.
-func TestARollbackToTheLatestReleaseLeavesTheClusterWhole(t *testing.T) {
+func TestARollbackToAChartWithoutHooksLeavesTheClusterWhole(t *testing.T) {
 	c := start(t)
-	c.sh("helm install shop " + latestChart + " --wait --set application.database=shop,image=regent:" + latestRelease)
+	c.sh("helm install shop " + manifestChart + " --wait --set application.database=shop,image=regent:" + manifestRelease)
 	r := c.connectAsDBA()
 	first := c.generatedPassword()
 	r.step("the chart and the passwords are new", func(*kubelet.Pod, []*kubelet.Pod) {

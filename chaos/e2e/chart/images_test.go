@@ -54,11 +54,12 @@ func images(t testing.TB) map[string]kubelet.Image {
 	}
 	today := filepath.Dir(pgtest.Binary(t, "regent"))
 	all := map[string]kubelet.Image{
-		"regent:test":             image(today, debians, 15),
-		"regent:15-17":            image(today, newer, 15, 17),
-		"regent:17":               image(today, newer, 17),
-		"regent:" + formerRelease: image(pgtest.Binary(t, "release-"+formerRelease), os.DevNull, 15),
-		"regent:" + latestRelease: image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
+		"regent:test":               image(today, debians, 15),
+		"regent:15-17":              image(today, newer, 15, 17),
+		"regent:17":                 image(today, newer, 17),
+		"regent:" + formerRelease:   image(pgtest.Binary(t, "release-"+formerRelease), os.DevNull, 15),
+		"regent:" + manifestRelease: image(pgtest.Binary(t, "release-"+manifestRelease), debians, 15),
+		"regent:" + latestRelease:   image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
 	}
 	if t.Name() == imageTest {
 		built := unpackImage(t)

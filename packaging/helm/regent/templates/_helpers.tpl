@@ -57,7 +57,7 @@ annotations: {{ toJson . }}
 {{- with and .secret (lookup "v1" "Secret" .root.Release.Namespace .secret) }}
   {{- $data := .data | default dict }}
   {{- range $.keys }}
-    {{- if not (get $data .) }}{{ fail (printf "%s: the Secret %s lacks the key %s" $.value $.secret .) }}{{ end }}
+    {{- if not (get $data . | b64dec | trim) }}{{ fail (printf "%s: the Secret %s lacks the key %s" $.value $.secret .) }}{{ end }}
   {{- end }}
 {{- end }}
 {{- end }}

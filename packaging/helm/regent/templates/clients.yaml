@@ -54,6 +54,26 @@ metadata:
   name: {{ $tls }}
   {{- include "regent.metadata" (dict "root" . "annotations" (dict "regent/request" $request "regent/renew-after" $renew)) | nindent 2 }}
 data: {{ toJson $data }}
+{{- else }}
+  {{- /* Helm would delete the generated certificate at once. A pod that is not replaced yet needs it if the rollout gets stuck. */}}
+  {{- $old := lookup "v1" "Secret" $namespace (print $name "-server-tls") }}
+  {{- $annotations := pick (dig "metadata" "annotations" dict $old) "regent/request" "regent/renew-after" }}
+  {{- $mounted := false }}
+  {{- range until 9 }}
+    {{- range lookup "v1" "Pod" $namespace (printf "%s-%d" $name .) | dig "spec" "volumes" list }}
+      {{- $mounted = or $mounted (eq (dig "secret" "secretName" "" .) (print $name "-server-tls")) }}
+    {{- end }}
+  {{- end }}
+  {{- if and $mounted $annotations (eq $name (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $old)) }}
+---
+apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+metadata:
+  name: {{ $name }}-server-tls
+  {{- include "regent.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
+data: {{ toJson $old.data }}
+  {{- end }}
 {{- end }}
 
 {{- with .Values.application.database }}
@@ -61,10 +81,14 @@ data: {{ toJson $data }}
   {{- $data := dict "host" (include "regent.serverName" $) "port" "5432" "dbname" . "username" $user }}
   {{- with $authority }}{{ $_ := set $data "ca.crt" .Cert }}{{ end }}
   {{- $old := lookup "v1" "Secret" $namespace (print $name "-app") }}
+  {{- $previous := lookup "v1" "Secret" $namespace (print $name "-app-previous") }}
+  {{- $inOld := dig "data" "password" "" $old }}
+  {{- $inPrevious := dig "data" "password" "" $previous }}
   {{- if $.Values.application.existingSecret }}
     {{- $_ := include "regent.uris" (dict "root" $ "login" $user) | fromYaml | merge $data }}
   {{- else if include "regent.canRead" $ }}
-    {{- $password := dig "data" "password" "" $old | b64dec | default (randAlphaNum 32) }}
+    {{- /* As in create-application, line breaks at the end don't count. */}}
+    {{- $password := regexReplaceAll "[\r\n]+$" ($inOld | default $inPrevious | b64dec) "" | default (randAlphaNum 32) }}
     {{- $login := print $user ":" (urlquery $password | replace "+" "%20") }}
     {{- $_ := include "regent.uris" (dict "root" $ "login" $login) | fromYaml | merge $data (dict "password" $password) }}
   {{- end }}
@@ -72,14 +96,31 @@ data: {{ toJson $data }}
   {{- $annotations := include "regent.passwordAnnotations" $ | fromYaml }}
   {{- $metadata := include "regent.metadata" (dict "root" $ "annotations" $annotations) | fromYaml }}
 
-  {{- /* A hook deletes the Secret before it creates it. So it runs only for a change, and keeps what others have added. */}}
+  {{- /* The hook replaces the Secret. So it runs only for a change, and keeps what others have added. */}}
   {{- $current := not (empty $old) }}
+  {{- $last := $old | default $previous }}
   {{- range $kind, $wanted := dict "labels" $metadata.labels "annotations" (omit $metadata.annotations "helm.sh/hook") "data" $data }}
-    {{- $has := eq $kind "data" | ternary $old $old.metadata | default dict | dig $kind dict }}
+    {{- $has := eq $kind "data" | ternary $last $last.metadata | default dict | dig $kind dict }}
     {{- range $key, $value := $wanted }}{{ $current = and $current (eq $value (get $has $key)) }}{{ end }}
-    {{- $_ := merge (eq $kind "data" | ternary $data (get $metadata $kind)) (omit $has "password" "ca.crt" "kubectl.kubernetes.io/last-applied-configuration") }}
+    {{- $added := omit $has "password" "ca.crt" "helm.sh/hook-weight" "kubectl.kubernetes.io/last-applied-configuration" }}
+    {{- $_ := merge (eq $kind "data" | ternary $data (get $metadata $kind)) $added }}
   {{- end }}
-  {{- if or (not $current) (and $.Values.application.existingSecret (hasKey ($old.data | default dict) "password")) }}
+  {{- if or (not $current) (and $.Values.application.existingSecret $inOld) }}
+    {{- /*
+    Helm deletes a hook's object before it creates it, and no rollback undoes that. So a Secret that exists is replaced only after the
+    rest of the upgrade has succeeded, and after Kubernetes has accepted a copy of it with the new metadata. If the Secret is then
+    lost all the same, the next upgrade finds the password in the copy. So a copy that alone has the password stays as it is.
+    */}}
+    {{- if $old }}
+      {{- $_ := set $metadata.annotations "helm.sh/hook" "pre-install,post-upgrade" }}
+      {{- if or $inOld (not $inPrevious) }}
+---
+apiVersion: v1
+kind: Secret
+metadata: {{ merge (dict "name" (print $name "-app-previous") "annotations" (dict "helm.sh/hook-weight" "-1")) (deepCopy $metadata) | toJson }}
+data: {{ toJson $old.data }}
+      {{- end }}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Secret

@@ -46,7 +46,7 @@
       {{- if eq .name "regent-passwords" }}
         {{- $secret := .secret.secretName }}
         {{- range $key, $old := pick (lookup "v1" "Secret" $namespace $secret | dig "data" dict) "superuser-password" "replication-password" }}
-          {{- if ne $old (get $next $key) }}
+          {{- if ne (b64dec $old | trim) (get $next $key | b64dec | trim) }}
             {{- fail (printf "existingSecret: the Secret %s has another %s than %s, so new pods could not join; first give both Secrets the same passwords" (include "regent.secret" $) $key $secret) }}
           {{- end }}
         {{- end }}
