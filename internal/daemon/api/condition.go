@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 )
 
 // condition is the member's state as one request sees it.
@@ -21,8 +22,10 @@ type condition struct {
 	// state is the state machine's state, plus this request's own observation of PostgreSQL.
 	state fsm.State
 	now   events.Instant
-	// recalled is the snapshot that the condition was derived from. It is nil if a live probe was used as well.
+	// recalled is the snapshot that the condition was derived from. It is nil if the request has made a probe of its own.
+	// taken is an earlier request's probe, if that was used as well.
 	recalled *fsm.State
+	taken    *vitals.Query
 	// live is set if PostgreSQL answered. Its answer is in state.
 	live bool
 	// stale is set if the state machine's last observation of PostgreSQL is overdue, or predates the last operation.
@@ -143,15 +146,29 @@ func (s *Server) lookWithin(ctx context.Context, timeout time.Duration) conditio
 		c.unknownIfRunning()
 		return c
 	}
+	c.take(seen)
+	return c
+}
+
+// takeIfNewer uses a probe that was made for an earlier request, unless the state machine knows something newer. seen may be nil.
+func (c *condition) takeIfNewer(seen *vitals.Query) {
+	if p := &c.state.Postgres; seen != nil && seen.Ended > p.At && seen.Began >= p.After {
+		c.take(seen)
+		c.taken, p.At = seen, seen.Ended
+	}
+}
+
+// take replaces the state machine's observation of PostgreSQL by a probe's.
+func (c *condition) take(seen *vitals.Query) {
 	before := c.state.Postgres
 	c.state.Postgres.Known, c.state.Postgres.State = true, seen.State
 	if !seen.State.Ready && seen.State.Running && c.word == "running" && before.State.PID == seen.State.PID {
 		c.unknownIfRunning()
-		return c
+		c.live = false
+		return
 	}
 	c.word, c.role = c.state.PostgresState(), c.state.Role()
 	c.goLive()
-	return c
 }
 
 // goLive uses the server's own answer, if there is one.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/daemon/vitals"
 )
 
 // documentMaxAge is how old the times in a health check's body may be. The status code is computed for each request.
@@ -22,6 +23,7 @@ type document struct {
 // documentKey is equal for two conditions that have the same body.
 type documentKey struct {
 	snapshot     *fsm.State
+	taken        *vitals.Query
 	moment       events.Instant
 	leads, stale bool
 }
@@ -31,7 +33,7 @@ func (s *Server) document(c *condition) []byte {
 	if c.recalled == nil {
 		return s.describe(c)
 	}
-	now, last := documentKey{c.recalled, c.now / events.Instant(documentMaxAge), c.leads(), c.stale}, s.documents.last.Load()
+	now, last := documentKey{c.recalled, c.taken, c.now / events.Instant(documentMaxAge), c.leads(), c.stale}, s.documents.last.Load()
 	if last == nil || last.documentKey != now {
 		last = &document{now, s.describe(c)}
 		s.documents.last.Store(last)

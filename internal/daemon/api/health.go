@@ -30,6 +30,10 @@ const (
 	checkReadOnlyQuorum
 )
 
+// lagRecheck is how old a replica's position may be if it fails a lag check. The leader's position may be newer, so an older
+// one could raise a false alarm. A flood of such checks still costs only one query in this time.
+const lagRecheck = 20 * time.Millisecond
+
 // checkOf returns the check that a path asks for. Most names match anywhere in the path, because clients send //leader,
 // /primary/ and the like. The first match in this order wins.
 func checkOf(path string) check {
@@ -71,6 +75,9 @@ func (k check) byLease() bool {
 	return k == checkStandbyLeader || k == checkLeader || k == checkPrimary
 }
 
+// takesLag reports whether the parameter lag can fail the check.
+func (k check) takesLag() bool { return !k.byLease() && k != checkNothing && k != checkHealth }
+
 // health answers a health check with the member's document.
 func (s *Server) health(ctx context.Context, r *request) *reply {
 	c, ok := s.examine(ctx, r)
@@ -96,20 +103,29 @@ func (s *Server) examine(ctx context.Context, r *request) (c condition, ok bool)
 		return c, false
 	}
 	c = s.recall()
+	byLag := k.takesLag() && c.measuresLag(r)
+	if byLag {
+		c.takeIfNewer(s.opt.Vitals.Last())
+	}
 	ok = c.passes(k, r)
 	byLease := k.byLease() && !c.goesByRole()
-	if k == checkNothing || byLease || !(c.stale || !ok && c.seemsBehind(r)) {
+	if k == checkNothing || byLease || !(c.stale || byLag && c.oldForLag(ok)) {
 		return c, ok
 	}
 	c = s.look(ctx)
 	return c, c.passes(k, r)
 }
 
-// seemsBehind reports whether a failed lag check may be a false alarm. The replica's position is from the last probe,
-// and the leader's may be newer.
-func (c *condition) seemsBehind(r *request) bool {
+// measuresLag reports whether the request has a lag limit, and this is a running replica.
+func (c *condition) measuresLag(r *request) bool {
 	_, asked := r.param("lag")
 	return asked && c.word == "running" && c.role == "replica"
+}
+
+// oldForLag reports whether the replica's position is too old to decide that a lag check has passed, or that it has failed.
+func (c *condition) oldForLag(passed bool) bool {
+	age := c.now.Sub(c.state.Postgres.At)
+	return age >= vitals.AnswerMaxAge || !passed && age >= lagRecheck
 }
 
 // passes decides a check.
@@ -268,8 +284,12 @@ func (s *Server) readiness(ctx context.Context, r *request) *reply {
 		return verdict(false)
 	}
 	c := s.recall()
+	byLag := !c.leads() && c.measuresLag(r)
+	if byLag {
+		c.takeIfNewer(s.opt.Vitals.Last())
+	}
 	ok := c.leads() || c.readyToRead(r)
-	if !ok && (c.stale || c.word == "running") {
+	if byLag && c.oldForLag(ok) || !byLag && !ok && (c.stale || c.word == "running") {
 		c = s.look(ctx) // streaming may have started, or the lag may have gone, since the last probe
 		ok = c.leads() || c.readyToRead(r)
 	}

@@ -185,21 +185,80 @@ func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
 	}
 }
 
+// replica makes the member a replica that has replayed all, and lets the bubble's clock run.
+func (w *world) replica() {
+	began, s := time.Now(), replicaState()
+	w.server.mono = func() events.Instant { return nowMono.Add(time.Since(began)) }
+	s.Store = w.agent.Snapshot().Store
+	s.Store.Known, s.Store.View.Status.Optime = true, s.Postgres.State.Replayed
+	w.agent.change(func(old *fsm.State) { *old = s })
+	w.agent.server = s.Postgres.State
+}
+
+// The state machine looks at a replica only once per loop_wait.
+func TestLagShowsWithinASecondAndCostsFewQueries(t *testing.T) {
+	for _, path := range []string{"/replica?lag=10MB", "/read-only?lag=10MB", "/async?lag=10MB", "/readiness?lag=10MB"} {
+		bubble(t, func(w *world) {
+			w.replica()
+			flood := func(want, queries int) {
+				w.t.Helper()
+				before := w.agent.observed
+				for range 1000 {
+					if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
+						w.t.Fatalf("%s: %d, want %d", path, out.code, want)
+					}
+					time.Sleep(time.Millisecond) // of the bubble's clock, like those below
+				}
+				synctest.Wait()
+				if n := w.agent.observed - before; n > queries {
+					w.t.Errorf("%s: %d queries in a second of %d", path, n, want)
+				}
+			}
+			flood(200, 2)
+			flood(200, 2)
+			w.agent.server.Received += 30 << 20
+			idle := w.agent.observed
+			if time.Sleep(time.Second); w.agent.observed != idle {
+				w.t.Errorf("%s: a query without a request", path)
+			}
+			flood(503, 50)
+			w.agent.server.Replayed = w.agent.server.Received
+			time.Sleep(lagRecheck)
+			flood(200, 2)
+		})
+	}
+}
+
+// A lock holds up the agent's own query. The replica works, but nobody knows how far behind it is.
+func TestAnUnknownLagFailsOnlyTheChecksThatAskForIt(t *testing.T) {
+	bubble(t, func(w *world) {
+		w.replica()
+		w.agent.serves = true
+		defer w.agent.hang()()
+		time.Sleep(time.Second) // of the bubble's clock
+		for path, want := range map[string]int{"/replica": 200, "/health?lag=1MB": 200, "/replica?lag=1MB": 503, "/readiness?lag=1MB": 503} {
+			asked := time.Now()
+			if out := w.do(w.t.Context(), "GET", path, ""); out.code != want || time.Since(asked) > vitals.HangsAfter {
+				w.t.Errorf("%s: %d after %s", path, out.code, time.Since(asked))
+			}
+		}
+	})
+}
+
 // The leader's position is newer than the replica's last probe, and the replica has long caught up.
 func TestOldPositionIsNoLag(t *testing.T) {
 	bubble(t, func(w *world) {
-		s := replicaState()
-		s.Store = w.agent.Snapshot().Store
-		s.Store.Known, s.Store.View.Status.Optime = true, s.Postgres.State.Replayed+2<<20
-		w.agent.change(func(old *fsm.State) { *old = s })
-		w.agent.server = s.Postgres.State
+		w.replica()
+		w.agent.change(func(s *fsm.State) { s.Store.View.Status.Optime += 2 << 20 })
 		w.agent.server.Replayed += 2 << 20
+		time.Sleep(lagRecheck) // of the bubble's clock, like the next
 		for _, path := range []string{"/replica?lag=1MB", "/readiness"} {
 			if out := w.do(w.t.Context(), "GET", path, ""); out.code != 200 {
 				w.t.Errorf("%s: %d %s", path, out.code, out.body)
 			}
 		}
-		w.agent.server = s.Postgres.State
+		w.agent.change(func(s *fsm.State) { s.Store.View.Status.Optime += 2 << 20 })
+		time.Sleep(lagRecheck)
 		for _, path := range []string{"/replica?lag=1MB", "/readiness"} {
 			if out := w.do(w.t.Context(), "GET", path, ""); out.code != 503 {
 				w.t.Errorf("%s of one that is behind: %d %s", path, out.code, out.body)

@@ -22,8 +22,8 @@ const (
 
 // Query is an observation of the server that was made for requests.
 type Query struct {
-	Began events.Instant
-	State events.PostgresState
+	Began, Ended events.Instant
+	State        events.PostgresState
 
 	done chan struct{}
 	ok   bool
@@ -41,6 +41,9 @@ func (s *Sensor) Fresh(ctx context.Context) *Query {
 	}
 	return nil
 }
+
+// Last returns the latest observation that was made for requests, or nil. It causes no query.
+func (s *Sensor) Last() *Query { return s.last.Load() }
 
 // ask returns the query that begins next.
 func (s *Sensor) ask() *Query {
@@ -80,6 +83,9 @@ func (s *Sensor) run(q *Query) {
 	st, err := s.opt.Server.Observe(ctx)
 	cancel()
 	q.State, q.ok = st, err == nil || st.Ready // the server's own answer counts even if the keeper didn't answer
+	if q.Ended = s.opt.Now(); q.ok {
+		s.last.Store(q)
+	}
 	close(q.done)
 	if st.Ready || st.Blocked || err == nil && s.opt.Now().Sub(q.Began) < HangsAfter {
 		s.noteAnswer()

@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -45,6 +46,8 @@ type Sensor struct {
 	queries routines.Group
 	life    context.Context
 	end     context.CancelFunc
+	// last is the latest query that got an answer.
+	last atomic.Pointer[Query]
 
 	mu  sync.Mutex // guards the rest
 	rec record
