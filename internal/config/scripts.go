@@ -60,3 +60,15 @@ func patronisProgramsIn(section *yamltree.Node, prefix string) (found []Problem)
 	}
 	return found
 }
+
+// StopCallbackNotice returns a notice for each on_stop callback. A script for Patroni may not know the role that it gets here.
+func StopCallbackNotice(c *Config) (found []Problem) {
+	for _, path := range []string{"postgresql.callbacks.on_stop", "bootstrap.dcs.postgresql.callbacks.on_stop"} {
+		if t := c.root.At(path); str(t, "") != "" {
+			found = append(found, problemAt(t.Pos, Notice, path,
+				"gets the role demoted in a switchover or failover, where Patroni usually passes primary or master",
+				"make sure that the script treats demoted like those, or a virtual IP stays on the former primary"))
+		}
+	}
+	return found
+}

@@ -27,7 +27,8 @@ func Command(a *session.App) *cobra.Command {
 		Long: "Print all problems of a configuration file, or of a directory of files, each with its position and its fix.\n" +
 			"PATRONI_* variables apply as they do for the agent.\n\n" +
 			"An error means that the agent would not start. A warning means that it would not do what the file asks for.\n" +
-			"Both make the command exit with 1. A notice names a setting that is ignored, or something that this host lacks.\n\n" +
+			"Both make the command exit with 1. A notice names a setting that is ignored or that works differently\n" +
+			"than in Patroni, or something that this host lacks.\n\n" +
 			"If bootstrap.dcs has a problem, the command reads the DCS to find out whether the cluster exists already.",
 		Args: session.ExactlyOneArg("FILE"),
 		RunE: a.Run(func(ctx context.Context, args []string) error { return validate(ctx, a, args[0]) }),
@@ -45,7 +46,8 @@ func validate(ctx context.Context, a *session.App, path string) error {
 		return err
 	default:
 		problems = append(dropNewClusterProblems(ctx, a, c, config.Validate(c, stores.Support())), config.Unread(c)...)
-		problems = slices.Concat(problems, config.CheckOwnDirectories(c), config.RunDirNotice(c), config.PatronisPrograms(c))
+		problems = slices.Concat(problems, config.CheckOwnDirectories(c), config.RunDirNotice(c), config.PatronisPrograms(c),
+			config.StopCallbackNotice(c))
 		for _, p := range config.CheckWALDump(ctx, c, a.Variable("PATH")) {
 			p.Severity = config.Notice // the file is right, and must not fail a deployment
 			problems = append(problems, p)

@@ -53,3 +53,20 @@ func TestConfigValidateIsContentWithAGoodFile(t *testing.T) {
 		t.Errorf("exit %d:\n%s%s", code, out, errs)
 	}
 }
+
+func TestConfigValidateTellsOfTheRoleThatOnStopGets(t *testing.T) {
+	const member = "scope: demo\nname: pg00\nrestapi: {listen: '10.0.0.1:8008'}\netcd3: {hosts: 'h:2379'}\n" +
+		"regent: {run_dir: /var/lib/regent}\npostgresql:\n  listen: 10.0.0.1:5432\n  data_dir: /srv/data\n  authentication:\n" +
+		"    superuser: {username: postgres, password: a}\n    replication: {username: repl, password: b}\n"
+	for more, told := range map[string]bool{
+		"  callbacks: {on_stop: vip.sh}\n":                                 true,
+		"bootstrap: {dcs: {postgresql: {callbacks: {on_stop: vip.sh}}}}\n": true,
+		"  callbacks: {on_stop: '', on_role_change: vip.sh}\n":             false,
+	} {
+		w := ctltest.New(t)
+		w.Write(member + more)
+		if out, errs, code := w.Run("config", "validate", w.File()); code != 0 || strings.Contains(out, "gets the role demoted") != told {
+			t.Errorf("%sexit %d:\n%s%s", more, code, out, errs)
+		}
+	}
+}
