@@ -3,6 +3,7 @@ package consul
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/pgregent/regent/dcs"
 )
@@ -49,4 +50,23 @@ func (s *Store) LeavesOnStop(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("read the Consul agent's configuration: %w: it doesn't show these settings", dcs.ErrUnavailable)
 	}
 	return *c.LeaveOnTerm || !*c.SkipLeaveOnInt, nil
+}
+
+// ElectionTimeout returns the Raft election timeout of the Consul agent, which is a second for each unit of its raft_multiplier.
+// It fails if that agent is no server: Consul doesn't show the settings of other nodes. Asking needs a token with agent:read.
+func (s *Store) ElectionTimeout(ctx context.Context) (time.Duration, error) {
+	var self struct {
+		DebugConfig struct {
+			ServerMode                bool
+			ConsulRaftElectionTimeout string
+		}
+	}
+	if _, err := s.client.Raw().Query("/v1/agent/self", &self, s.query(ctx)); err != nil {
+		return 0, fmt.Errorf("read the Consul agent's configuration: %w: %w", dcs.ErrUnavailable, err)
+	}
+	timeout, err := time.ParseDuration(self.DebugConfig.ConsulRaftElectionTimeout)
+	if err != nil || !self.DebugConfig.ServerMode {
+		return 0, fmt.Errorf("read the Consul agent's configuration: %w: it doesn't show a server's timings", dcs.ErrUnavailable)
+	}
+	return timeout, nil
 }

@@ -121,6 +121,7 @@ func (e *exam) storeHealth() string {
 		e.say(Warning, "its servers are not known: %v", e.serversErr).then("look at them with the store's own tools")
 	}
 	e.consulSessions()
+	e.consulElections()
 	gone, fix := "replace it as the store's manual says", "upgrade it (docs/stores.md)"
 	if e.Config.Store == "raft" {
 		gone, fix = "regent remove --member NAME", "move raft.data_dir to a faster disk"
@@ -164,6 +165,23 @@ func (e *exam) consulSessions() {
 	if checks := e.Config.Consul.Checks; len(checks) > 0 {
 		e.say(Warning, "this member's session ends when %s fails, also during a restart of the Consul agent. %s",
 			strings.Join(checks, " or "), cost).then("set consul.checks to []")
+	}
+}
+
+// consulElections tells that Consul may need longer for a new leader than the primary's lease lasts. It is only a note,
+// because the cluster is healthy, and monitoring goes by the exit code.
+func (e *exam) consulElections() {
+	if e.Config.Store != "consul" || e.StoreErr != nil || e.shared.FailsafeMode {
+		return
+	}
+	const cure = "set raft_multiplier = 1 on all Consul servers, or turn on failsafe mode (docs/stores.md)"
+	switch {
+	case e.election == 0:
+		e.say(Note, "if Consul's servers have the default timings, the loss of their leader is likely to stop the primary. "+
+			"Their timings can be read only through an agent that is a server, with agent:read").then(cure)
+	case e.election > time.Second:
+		e.say(Note, "this Consul server has an election timeout of %s, so the loss of Consul's leader may stop the primary. "+
+			"The other servers' timings can't be read from here", e.election).then(cure)
 	}
 }
 

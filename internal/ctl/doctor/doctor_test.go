@@ -341,6 +341,28 @@ func TestWhatEndsAConsulSessionIsAWarning(t *testing.T) {
 	}
 }
 
+func TestSlowElectionsOfConsulAreNamedAndLeaveTheExitCode(t *testing.T) {
+	for _, c := range []struct {
+		election time.Duration
+		failsafe bool
+		want     string
+	}{
+		{5 * time.Second, false, "has an election timeout of 5s"},
+		{0, false, "if Consul's servers have the default timings"},
+		{time.Second, false, ""},
+		{5 * time.Second, true, ""},
+		{0, true, ""},
+	} {
+		w := newFixture(t)
+		w.Config.Store, w.election, w.shared.FailsafeMode = "consul", c.election, c.failsafe
+		r := w.runChecks(nil)
+		said := r.String()
+		if r.ExitCode() != 0 || !strings.Contains(said, c.want) || strings.Contains(said, "raft_multiplier") != (c.want != "") {
+			t.Errorf("%+v:\n%s", c, r)
+		}
+	}
+}
+
 // Packages protect the configuration by its directory.
 func TestAClosedDirectoryHidesAReadableFile(t *testing.T) {
 	w := newFixture(t)

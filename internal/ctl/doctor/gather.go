@@ -51,6 +51,8 @@ type facts struct {
 	// leaves is set if a stop of the Consul agent ends its sessions. leavesErr says why that isn't known.
 	leaves    bool
 	leavesErr error
+	// election is the Raft election timeout of the Consul agent, or 0 if that is no server or does not tell.
+	election time.Duration
 	// addresses are what the names of hosts resolve to.
 	addresses map[string][]string
 	shared    config.Dynamic
@@ -62,6 +64,12 @@ type facts struct {
 	// verdict is the assessment. agentsVerdict is that of this host's agent, which is asked if the store can't be read.
 	verdict, agentsVerdict health.Assessment
 	host                   host
+}
+
+// consulAgent is a store that is reached through a Consul agent.
+type consulAgent interface {
+	LeavesOnStop(context.Context) (bool, error)
+	ElectionTimeout(context.Context) (time.Duration, error)
 }
 
 type member struct {
@@ -101,13 +109,14 @@ func gather(ctx context.Context, p Patient) *facts {
 	} else if !f.onKubernetes() {
 		f.serversErr = errors.New("the store doesn't tell")
 	}
-	if s, ok := p.Store.(interface {
-		LeavesOnStop(context.Context) (bool, error)
-	}); ok && f.isMember() {
+	if s, ok := p.Store.(consulAgent); ok {
 		work.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			f.leaves, f.leavesErr = s.LeavesOnStop(ctx)
+			if f.isMember() {
+				f.leaves, f.leavesErr = s.LeavesOnStop(ctx)
+			}
+			f.election, _ = s.ElectionTimeout(ctx) // the finding says that it is not known
 		})
 	}
 	if p.Store != nil {
