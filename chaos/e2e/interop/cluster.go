@@ -92,7 +92,7 @@ func Start(tb testing.TB, o Options) *Cluster {
 }
 
 // releases are the released commits, the latest first.
-var releases = []string{"a7e6c35", "d22623a", "567c756", "722baba", "c631cde"}
+var releases = []string{"0eb5a2f", "a7e6c35", "d22623a", "567c756", "722baba", "c631cde"}
 
 // former returns the directory of the earlier release's binaries, if a member runs them.
 func former(tb testing.TB, bin string, o Options) string {

@@ -13,7 +13,7 @@ import (
 )
 
 // latest is the release that wins where two releases conflict.
-const latest = "testdata/a7e6c35"
+const latest = "testdata/0eb5a2f"
 
 // A program that imports any package of a release still compiles. The exceptions are in conflicts.txt.
 func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
