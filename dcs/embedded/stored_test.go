@@ -1,6 +1,8 @@
 package embedded
 
 import (
+	"bytes"
+	"encoding/json"
 	"io"
 	"log/slog"
 	"path/filepath"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
@@ -132,6 +135,35 @@ func TestTheKeysOfA7e6c35AreRead(t *testing.T) {
 			t.Errorf("%s: %+v", what, c)
 		}
 	}
+	backup, _ := v.Get(backups.Key)
+	recorded.Whole(t, backup.Value, backups.Stored(v))
+}
+
+func TestTheKeysOf0eb5a2fAreRead(t *testing.T) {
+	dir := recorded.QuorumMember(t)
+	if _, err := Recover(filepath.Join(dir, "raft"), recorded.QuorumName, recorded.QuorumAddr); err != nil {
+		t.Fatal(err)
+	}
+	v, err := openStored(t, dir, recorded.QuorumName, recorded.QuorumAddr).View(t.Context(), dcs.Linearizable)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := dcs.Decode(v)
+	var record cutover.Record
+	change, _ := v.Get("regent/changeover")
+	err = json.Unmarshal(change.Value, &record)
+	sync, _ := v.Get(dcs.KeySync)
+	for what, read := range map[string]bool{
+		"cluster": c.Initialize.SystemID == recorded.QuorumSystem && c.Leader.Name == recorded.QuorumLeader && c.History.Timeline() == 2,
+		"sync":    c.Sync.History.Timeline == 2 && bytes.Equal(dcs.EncodeSyncKey(c.Sync), sync.Value),
+		"upgrade": err == nil && record.Change.Archive == "ready" && record.Change.BacksUp,
+		"backup":  backups.Stored(v).Good.Of(c),
+	} {
+		if !read {
+			t.Errorf("%s: %+v", what, c)
+		}
+	}
+	recorded.Whole(t, change.Value, record)
 	backup, _ := v.Get(backups.Key)
 	recorded.Whole(t, backup.Value, backups.Stored(v))
 }

@@ -222,6 +222,16 @@ func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) {
 	recorded.WholeFile(t, filepath.Join(from.RunDir, noteName), n)
 }
 
+func TestTheRecordOf0eb5a2fOpensWhole(t *testing.T) {
+	from := Postgres{RunDir: filepath.Join(recorded.QuorumMember(t), "run")}
+	n, err := from.ReadNote()
+	must(t, err)
+	recorded.WholeFile(t, filepath.Join(from.RunDir, noteName), n)
+	if c := n.Record.Change; c.Reports[recorded.QuorumName].Format != cutover.ArchiveFormat || c.To.Major != 17 {
+		t.Errorf("%+v", c)
+	}
+}
+
 func TestPaceTellsPercentRateAndTimeLeft(t *testing.T) {
 	var p pace
 	p.measure(pgmgr.Headway{Step: "copying"}, time.Unix(0, 0))

@@ -11,7 +11,7 @@ import (
 
 const secondYearParts = "hosts#if-the-directory-is-lost hosts#replace-the-certificate-authority"
 
-// formerPackage builds the package of the latest release, with a version below this tree's.
+// formerPackage builds the package of the last release without settings in cluster.yml, with a version below this tree's.
 func formerPackage(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -41,7 +41,7 @@ func (n *network) backups(host string) []string {
 	return strings.Fields(n.say(host, "runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full backup: //p'"))
 }
 
-// A cluster that the latest release has set up goes through all later changes under a writer. Nobody edits a host's file,
+// A cluster that a former release has set up goes through all later changes under a writer. Nobody edits a host's file,
 // and no acknowledged row or backup is lost.
 func TestTheSecondYear(t *testing.T) {
 	long(t)

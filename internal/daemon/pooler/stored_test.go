@@ -8,8 +8,10 @@ import (
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
 
-func TestTheRosterOfA7e6c35OpensWhole(t *testing.T) {
-	h, path := NewHub(slog.New(slog.DiscardHandler)), filepath.Join(recorded.JoinedMember(t), "run/poolers.json")
-	h.Remember(path)
-	recorded.WholeFile(t, path, h.roster)
+func TestTheRostersOfFormerReleasesOpenWhole(t *testing.T) {
+	for _, member := range []string{recorded.JoinedMember(t), recorded.QuorumMember(t)} {
+		h, path := NewHub(slog.New(slog.DiscardHandler)), filepath.Join(member, "run/poolers.json")
+		h.Remember(path)
+		recorded.WholeFile(t, path, h.roster)
+	}
 }

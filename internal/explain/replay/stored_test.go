@@ -2,6 +2,7 @@ package replay
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
 
@@ -60,6 +62,56 @@ func TestTheJournalsOfA7e6c35OpenWhole(t *testing.T) {
 	journalsOpenWhole(t, recorded.JoinedMember(t), recorded.JoinedLeader, recorded.JoinedSystem)
 }
 
+func TestTheJournalsOf0eb5a2fOpenWhole(t *testing.T) {
+	journalsOpenWhole(t, recorded.QuorumMember(t), recorded.QuorumLeader, recorded.QuorumSystem)
+}
+
+// An upgrade can come at any moment. The state may have lost fields since, but what it remembers of the cluster is used.
+func TestEverySnapshotOf0eb5a2fIsResumed(t *testing.T) {
+	phases, stretches := map[fsm.Phase]bool{}, 0
+	for _, dir := range []string{"run/journal", "leader/run/journal"} {
+		var parts []journal.Recovered
+		for e, err := range journal.Read(filepath.Join(recorded.QuorumMember(t), dir)) {
+			switch r := e.Record; {
+			case err != nil:
+				t.Fatal(err)
+			case r.Kind == journal.KindSnapshot:
+				parts = append(parts, journal.Recovered{Snapshot: &r})
+			case len(parts) > 0:
+				parts[len(parts)-1].Records = append(parts[len(parts)-1].Records, r)
+				if r.Kind == KindQuiet {
+					stretches++
+				}
+			}
+		}
+		for _, part := range parts {
+			var stored struct {
+				State struct{ Memory json.RawMessage }
+			}
+			if err := json.Unmarshal(part.Snapshot.Payload, &stored); err != nil {
+				t.Fatal(err)
+			}
+			state := resumed(t, journal.Recovered{Snapshot: part.Snapshot})
+			recorded.Whole(t, stored.State.Memory, state.Memory)
+			phases[state.Phase] = true
+			resumed(t, part)
+		}
+	}
+	if !phases[fsm.Leading] || !phases[fsm.Following] || stretches == 0 {
+		t.Errorf("the snapshots have the phases %v, and %d quiet stretches follow", phases, stretches)
+	}
+}
+
+// resumed accepts that the release has had other rules.
+func resumed(t *testing.T, found journal.Recovered) fsm.State {
+	t.Helper()
+	state, err := Resume(found)
+	if err != nil && !errors.Is(err, ErrOtherRules) {
+		t.Fatalf("from record %d: %v", found.Snapshot.Seq, err)
+	}
+	return state
+}
+
 func journalsOpenWhole(t *testing.T, member string, leader events.NodeName, system events.SystemID) {
 	dir := filepath.Join(member, "run/journal")
 	kinds := map[events.Kind]bool{}
@@ -100,8 +152,8 @@ func journalsOpenWhole(t *testing.T, member string, leader events.NodeName, syst
 	stop()
 	defer func() { _ = j.Run(ctx) }()
 	state, err := Resume(found)
-	resumed := errors.Is(err, ErrOtherRules) || err == nil && system == recorded.JoinedSystem // the latest release may have today's table
-	if m := state.Memory; !resumed || m.Leader != leader || m.System != system || len(m.Members) != 2 {
+	usable := errors.Is(err, ErrOtherRules) || err == nil && system == recorded.QuorumSystem // the latest release may have today's table
+	if m := state.Memory; !usable || m.Leader != leader || m.System != system || len(m.Members) != 2 {
 		t.Errorf("%v; remembered is %+v", err, m)
 	}
 }

@@ -71,6 +71,27 @@ func JoinedMember(tb testing.TB) string {
 	return unpackBytes(tb, joinedMember)
 }
 
+//go:embed testdata/member-0eb5a2f.tar.gz
+var quorumMember []byte
+
+// Name, Addr and System of QuorumMember, and the leader that it followed.
+const (
+	QuorumName   = "pg1"
+	QuorumAddr   = "10.0.0.11:2222"
+	QuorumSystem = "7727017291369133176"
+	QuorumLeader = "pg2"
+)
+
+// QuorumMember is Member for an agent of 0eb5a2f5. It also has the end of the leader's journal, in leader/run/journal.
+//
+// The member is one of three from `regent init --backups`, in quorum mode, after two rounds of a rotation. As the primary it went
+// through `pg-upgrade --link` from 15 to 17, and switched over. The agents were re-executed as the leader and as a standby, so the
+// journals have snapshots of both states.
+func QuorumMember(tb testing.TB) string {
+	tb.Helper()
+	return unpackBytes(tb, quorumMember)
+}
+
 // WholeFile is Whole for a file.
 func WholeFile(tb testing.TB, path string, read any) {
 	tb.Helper()

@@ -94,6 +94,10 @@ func TestTheFilesOfA7e6c35OpenWhole(t *testing.T) {
 	filesOpenWhole(t, recorded.JoinedMember(t), recorded.JoinedName, recorded.JoinedSystem, "4OHBGINAWCDALZIN")
 }
 
+func TestTheFilesOf0eb5a2fOpenWhole(t *testing.T) {
+	filesOpenWhole(t, recorded.QuorumMember(t), recorded.QuorumName, recorded.QuorumSystem, "4VDVGFP4UFXZCC3L")
+}
+
 func filesOpenWhole(t *testing.T, dir, name string, system events.SystemID, data events.DataID, want ...string) {
 	c := spec.Config{Name: name, DataDir: filepath.Join(dir, "data"), RunDir: filepath.Join(dir, "run")}
 	if id, err := instance.ReadIdentity(c); id != data || err != nil {

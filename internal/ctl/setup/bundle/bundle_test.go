@@ -52,9 +52,12 @@ func TestAnArchiveWithRightChecksumsIsStillChecked(t *testing.T) {
 	}
 }
 
-func TestTheArchivesOfA7e6c35OpenWhole(t *testing.T) {
-	for _, name := range []string{"pg1.tar", "clients.tar"} {
-		text, err := os.ReadFile("../testdata/a7e6c35/" + name)
+func TestTheArchivesOfFormerReleasesOpenWhole(t *testing.T) {
+	for _, name := range []string{
+		"a7e6c35/pg1.tar", "a7e6c35/clients.tar",
+		"0eb5a2f/shop/pg1.tar", "0eb5a2f/shop/clients.tar", "0eb5a2f/shop/monitoring.tar", "0eb5a2f/shop-dr/pg4.tar",
+	} {
+		text, err := os.ReadFile("../testdata/" + name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -133,8 +133,13 @@ func TestAStoredRecordStillOpens(t *testing.T) {
 }
 
 // The host is a member and a client, with a router.
-func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) {
-	text, err := os.ReadFile("testdata/joined-a7e6c35")
+func TestTheRecordOfA7e6c35OpensWhole(t *testing.T) { recordOpensWhole(t, "testdata/joined-a7e6c35") }
+
+// Such a host also has settings from cluster.yml, and has joined in two rounds of a rotation.
+func TestTheRecordOf0eb5a2fOpensWhole(t *testing.T) { recordOpensWhole(t, "testdata/joined-0eb5a2f") }
+
+func recordOpensWhole(t *testing.T, sample string) {
+	text, err := os.ReadFile(sample)
 	if err != nil {
 		t.Fatal(err)
 	}

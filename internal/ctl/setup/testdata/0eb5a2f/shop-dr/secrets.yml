@@ -1,0 +1,2 @@
+# The cluster's passwords. `regent init` copies them into the hosts' archives.
+{}
