@@ -300,6 +300,8 @@ type Stop struct {
 	Limit    time.Duration `json:"limit,omitempty"`
 	// Within is like Limit, but includes the steps before the fast shutdown. It comes from the host's grace period.
 	Within time.Duration `json:"within,omitempty"`
+	// Urgent is set for a standby that a failover is waiting for. No other fast shutdown is forced while it only waits for its archiver.
+	Urgent bool `json:"urgent,omitempty"`
 }
 
 // Promote arms the keeper, and then ends recovery (S3). In synchronous mode it first sets synchronous_standby_names to

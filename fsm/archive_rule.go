@@ -157,7 +157,7 @@ func archiveHangsRule() rule {
 		do: func(e *effects) {
 			e.Bypass.Restarted = true
 			e.Restart = RestartWork{Stage: restartStop, ID: "scheduled"}
-			e.operate(Stop{Mode: "fast", Patience: time.Second})
+			e.operate(Stop{Mode: "fast", Patience: time.Second, Urgent: true})
 		},
 		status: says("restart initiated"),
 	}

@@ -97,9 +97,9 @@ func Forbids(before, after *State, action Action) []string {
 		// The key may go to this member's own next lease, or when only the server's last processes are left (S15). A standby
 		// may release a key that it has not used.
 		lastProcesses := after.Demote.Shut && after.doing(Stop{})
-		safeHandOver := handsOver && (h.To == after.Self || lastProcesses)
+		keepsKey := handsOver && h.To == after.Self
 		unusedKey := after.lockOutdated() != "" && !after.primaryUp()
-		harmless := safeHandOver || unusedKey
+		harmless := keepsKey || lastProcesses || unusedKey
 		mayWrite := after.pg().Running && !after.Demote.Killed && !empty(after) // a killed process never runs again (S1)
 		if mayWrite && !harmless && !after.paused() {
 			bad("%s is ordered while PostgreSQL runs", action.Kind())

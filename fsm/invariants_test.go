@@ -79,7 +79,8 @@ func TestTheLeaderLockMayNotGoWhilePostgreSQLMayWrite(t *testing.T) {
 			"it runs":                          {func(*State) {}, true},
 			"it is down":                       {func(s *State) { s.Postgres.State.Running = false }, false},
 			"it was killed":                    {func(s *State) { s.Demote.Killed = true }, false},
-			"only its last processes are left": {lastProcesses, a == ReleaseLeader{}},
+			"it is being stopped":              {func(s *State) { s.Op = &Flight{Kind: Stop{}.Kind()} }, true},
+			"only its last processes are left": {lastProcesses, false},
 		}.check(t, leasedPrimary, forbidden(a, runs))
 	}
 	if forbidden(HandOver{To: "a"}, runs)(leasedPrimary()) {

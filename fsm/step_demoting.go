@@ -304,8 +304,8 @@ func giveUpRules() []rule {
 		},
 		{
 			id: "last-processes", when: func(s *State) (bool, string) {
-				free := s.Demote.Killed && s.Demote.Stage == demoteRelease
-				return reasonFor(s.doing(Stop{}) && !free, "the last processes of PostgreSQL are ending", "no stop is under way")
+				releases := s.Demote.Stage == demoteRelease && s.stopAllowsRelease()
+				return reasonFor(s.doing(Stop{}) && !releases, "the last processes of PostgreSQL are ending", "no stop is under way")
 			},
 		},
 		unclaimRule(),
@@ -414,11 +414,18 @@ func (s *State) expectedLoss() string {
 	}
 }
 
-// release releases the leader key without a successor. That must wait until all of the server's processes are gone
-// (S1). If they are not yet, a rule orders it later.
+// stopAllowsRelease reports whether the server has stopped far enough for the leader key to go (S1). After the shutdown checkpoint
+// that is so once a candidate has all WAL, because the archiver may stay for as long as its command hangs. Until then the
+// walsenders are still needed, and a race would end their streams.
+func (s *State) stopAllowsRelease() bool {
+	candidateHasAll := s.Demote.Shut && s.Demote.To != ""
+	return !s.doing(Stop{}) || s.Demote.Killed || candidateHasAll
+}
+
+// release releases the leader key without naming a successor. If the stop doesn't allow that yet, a rule orders it later.
 func (e *effects) release() {
 	e.Demote.Stage, e.Demote.StageAt = demoteRelease, e.Now
-	if !e.doing(Stop{}) {
+	if e.stopAllowsRelease() {
 		e.releaseKey(e.Demote.End, e.final())
 	}
 }

@@ -3,12 +3,15 @@ package pgmgr
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
@@ -17,6 +20,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // failOver takes a standby through the steps of a failover in quorum mode.
@@ -204,9 +208,85 @@ func TestAnImmediateStopBeforeARestartLeavesNoHalfSegmentInTheArchive(t *testing
 	a.sql("SELECT pg_switch_wal()")
 	a.eventually("archive_command runs", func() error { _, err := os.Stat(begun); return err })
 	a.signal(syscall.SIGINT)
-	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: waitLimit}))
+	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: time.Millisecond}))
 	if !disk.Exists(ended) {
 		t.Error("archive_command was killed")
+	}
+}
+
+// The command pauses for longer than every timeout of the stop.
+func TestAStopThatOnlyWaitsForTheArchiverIsNotForced(t *testing.T) {
+	const timeout = 1500 * time.Millisecond
+	for name, c := range map[string]struct {
+		stop    StopOptions
+		standby bool
+	}{
+		"a switchover":         {stop: StopOptions{Checkpoint: true, OnShutDown: func(_, _ events.LSN) {}}},
+		"a restart":            {stop: StopOptions{Checkpoint: true, Restart: true}},
+		"primary_stop_timeout": {stop: StopOptions{Limit: 2 * timeout}},
+		"a standby":            {standby: true},
+		"an urgent standby":    {stop: StopOptions{Urgent: true}, standby: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if name != "a switchover" {
+				testset.OnlyAll(t)
+			}
+			t.Parallel()
+			a := newNode(t, "a")
+			files := a.config().RunDir
+			a.param("archive_mode", "always")
+			a.param("archive_command", "true")
+			n := a.startPrimary()
+			if c.standby {
+				n = replicaOf(t, "b", a)
+				n.param("archive_mode", "always")
+				n.stop()
+				up := a.upstream()
+				n.must("start", n.Start(n.ctx(), StartOptions{Standby: true, Upstream: &up}))
+			}
+			n.sql("ALTER SYSTEM SET archive_command = 'touch " + files + "/begun && sleep 6 && touch " + files + "/ended'")
+			n.sql("SELECT pg_reload_conf()")
+			n.eventually("archive_command runs", func() error {
+				a.insert(1)
+				a.sql("SELECT pg_switch_wal()")
+				_, err := os.Stat(files + "/begun")
+				return err
+			})
+			c.stop.ImmediateAfter, c.stop.KillAfter = timeout, timeout
+			n.must("stop", n.Stop(n.ctx(), c.stop))
+			if ended := disk.Exists(files + "/ended"); ended == c.stop.Urgent {
+				t.Errorf("archive_command has come to its end: %t", ended)
+			}
+		})
+	}
+}
+
+func TestTheCommandInTheLogEndsAStopThatWaitsForTheArchiver(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("archive_mode", "on")
+	a.param("archive_command", "sleep 3600")
+	a.startPrimary().insert(1)
+	a.sql("SELECT pg_switch_wal()")
+	log := a.config().RunDir + "/stop.log"
+	file, err := os.Create(log)
+	a.must("create the log", err)
+	defer func() { a.must("close the log", file.Close()) }()
+	a.instance.Log = slog.New(slog.NewTextHandler(file, nil))
+	stopped := make(chan error, 1)
+	go func() { stopped <- a.Stop(a.ctx(), StopOptions{ImmediateAfter: time.Second}) }()
+	a.eventually("the log names a command", func() error {
+		text, _ := os.ReadFile(log)
+		found := regexp.MustCompile(`command="(kill [^"]+)"`).FindSubmatch(text)
+		if found == nil {
+			return fmt.Errorf("the log has %q", text)
+		}
+		return exec.Command("bash", "-c", string(found[1])).Run()
+	})
+	a.must("stop", <-stopped)
+	if state := a.observe().Data.ControlState; state != pgdata.StateShutDown {
+		t.Errorf("the control file says %q", state)
 	}
 }
 

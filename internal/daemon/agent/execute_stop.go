@@ -75,7 +75,7 @@ func (a *Agent) stopOptions(id events.ActionID, act fsm.Stop) pgmgr.StopOptions 
 	return pgmgr.StopOptions{
 		Mode: keeper.StopMode(act.Mode), Restart: act.Restart, LastCall: a.holdClients,
 		Checkpoint: act.Checkpoint, Prepared: act.Prepared, CheckpointTimeout: max(a.Snapshot().Settings.StopWait, time.Second),
-		ImmediateAfter: act.Patience, KillAfter: act.Patience, Limit: act.Limit,
+		ImmediateAfter: act.Patience, KillAfter: act.Patience, Limit: act.Limit, Urgent: act.Urgent,
 		OnKilled: func() { a.mail.put(events.StopAdvanced{ID: id, Killed: true}) },
 		OnProgress: func() {
 			if time.Since(told) >= every {

@@ -28,7 +28,7 @@ const (
 	// CommandMark is in the environment, for processes that a command leaves behind without the lock.
 	CommandMark = "REGENT_WAL_COMMAND=1"
 	// commandGrace is how long an operation lets a command finish. A killed one may leave half a file in the archive.
-	commandGrace = 5 * time.Second
+	commandGrace = 30 * time.Second
 )
 
 const workLock, methodLock = "work.lock", "method.lock"

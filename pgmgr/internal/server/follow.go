@@ -102,7 +102,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 // start fails, the server gets the values that it ran with.
 func (m *Manager) RestartFollowing(ctx context.Context, upstream *events.Upstream) error {
 	pending := m.pendingChanges(ctx)
-	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout}); err != nil {
+	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout, Urgent: true}); err != nil {
 		return err
 	}
 	o := StartOptions{Standby: true, Upstream: upstream, Timeline: m.KnownControl().Timeline()}

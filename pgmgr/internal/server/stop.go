@@ -29,7 +29,7 @@ type StopOptions struct {
 	Checkpoint, Prepared bool
 	CheckpointTimeout    time.Duration
 	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
-	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived, up to ImmediateAfter.
+	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived.
 	// An immediate one ends somebody else's shutdown, and is refused if they start the server again.
 	Restart bool
 	// Postmaster, unless 0, is the pid of the server that is meant. The stop is refused if another one runs.
@@ -47,6 +47,9 @@ type StopOptions struct {
 	ImmediateAfter, KillAfter time.Duration
 	// Limit escalates a fast stop after that long, even if it makes progress. 0 means never.
 	Limit time.Duration
+	// Urgent is for a standby that a failover is waiting for. Without it, no timeout escalates a fast stop that only waits for the
+	// archiver: that would kill archive_command, and could leave half a segment in the archive.
+	Urgent bool
 	// Deadline, unless zero, is when a fast stop is escalated at the latest. The checkpoint, LastCall, and walsenders
 	// that block the stop each get half of the time that is left.
 	Deadline time.Time
@@ -108,7 +111,7 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		s.knownSenders = m.beforePlannedStop(ctx, o)
 	} else if o.Restart && !ks.Fencing {
-		m.finishArchiving(ctx, o.ImmediateAfter)
+		m.finishArchiving(ctx)
 		if s.mode == keeper.StopImmediate {
 			if ended, err := m.hurry(ctx, ks.PID); ended || err != nil {
 				return err
@@ -152,8 +155,10 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 			m.Log.Warn("the checkpoint before the stop failed", "err", err)
 		}
 	}
-	if o.Restart {
-		m.finishArchiving(ctx, o.ImmediateAfter) // the shutdown would wait for that
+	if o.Restart { // the shutdown would wait for the same file, but without serving
+		serving, cancel := context.WithTimeout(ctx, o.ImmediateAfter)
+		defer cancel()
+		m.finishArchiving(serving)
 	}
 	ctx, cancel := o.halfOfRest(ctx)
 	defer cancel()
@@ -165,10 +170,9 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 }
 
 // finishArchiving dismisses the archiver, and waits for the file that it is archiving.
-func (m *Manager) finishArchiving(ctx context.Context, within time.Duration) {
-	began := time.Now()
+func (m *Manager) finishArchiving(ctx context.Context) {
 	for _, archiver := range dismissArchiver(pgproc.OfServer(m.Config().DataDir)) {
-		for archiver.HasChildren() && time.Since(began) < within && routines.Wait(ctx, 10*time.Millisecond) == nil {
+		for archiver.HasChildren() && routines.Pause(ctx, 10*time.Millisecond) {
 		}
 	}
 }
@@ -228,9 +232,10 @@ type shutdown struct {
 	checkpointed time.Time
 	knownSenders
 	// ended are the walsenders that have been terminated.
-	ended    []int
-	silent   silentClients
-	archiver archiverProgress
+	ended  []int
+	silent silentClients
+	// warned is set once the wait for the archiver has been logged.
+	warned bool
 }
 
 // await waits until the whole server is down. It returns errEscalate when the next harsher mode is due.
@@ -262,7 +267,7 @@ func (s *shutdown) await(ctx context.Context) error {
 				s.reportShutDown(ctx)
 			}
 		case <-review.C:
-			if s.overdue() {
+			if s.overdue(ctx) {
 				return errEscalate
 			}
 		}
@@ -284,11 +289,12 @@ func (s *shutdown) reportShutDown(ctx context.Context) {
 }
 
 // overdue checks the server's processes, and reports whether the current mode has timed out.
-func (s *shutdown) overdue() bool {
+func (s *shutdown) overdue(ctx context.Context) bool {
 	took := time.Since(s.began)
 	switch s.mode {
 	case keeper.StopFast:
-		return s.stalls() || s.o.Limit > 0 && took >= s.o.Limit
+		timedOut := s.stalls() || s.o.Limit > 0 && took >= s.o.Limit
+		return timedOut && (s.o.Urgent || !s.awaitsArchiver(ctx))
 	case keeper.StopImmediate:
 		s.silent.end(s.m.Log, pgproc.OfServer(s.dir))
 		return s.o.KillAfter > 0 && took >= s.o.KillAfter
@@ -315,8 +321,7 @@ func (s *shutdown) stalls() bool {
 	senders := pgproc.OfKind(all, pgproc.KindWALSender)
 	s.insist(senders)
 	s.silent.end(s.m.Log, all)
-	if archives := s.finishesFile(all); s.work.Note(s.workers(all)) || archives {
-		s.work.Moved = time.Now()
+	if s.work.Note(s.workers(all)) {
 		s.m.Gauge.Show("shutdown", s.work.Written)
 		if s.o.OnProgress != nil {
 			s.o.OnProgress()
@@ -347,11 +352,19 @@ func (s *shutdown) stalls() bool {
 	return false
 }
 
-// finishesFile reports whether the dismissed archiver has advanced in its last file. That counts only if a successor can serve meanwhile.
-func (s *shutdown) finishesFile(all []pgproc.Process) bool {
-	dismissed := !s.checkpointed.IsZero() && time.Since(s.checkpointed) >= archiverGrace
-	handsOver := s.o.Checkpoint && !s.o.Restart
-	return dismissed && handsOver && s.archiver.advanced(pgproc.OfKind(all, pgproc.KindArchiver))
+// awaitsArchiver reports whether the server has shut down cleanly, and its archiver is still at work. It lets that one begin no
+// other file.
+func (s *shutdown) awaitsArchiver(ctx context.Context) bool {
+	if control, err := s.m.Control(ctx); err != nil || !control.Clean() {
+		return false
+	}
+	archivers := dismissArchiver(pgproc.OfServer(s.dir))
+	if len(archivers) > 0 && !s.warned {
+		s.warned = true
+		s.m.Log.Warn("the shutdown waits for archive_command; if that hangs, end it, and delete its partial file from the archive",
+			"command", fmt.Sprintf("kill -- -%d", archivers[0].PID))
+	}
+	return len(archivers) > 0
 }
 
 // workers returns the processes whose I/O counts as progress. The purpose of an unplanned stop is to end client
