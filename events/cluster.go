@@ -158,7 +158,7 @@ type Member struct {
 	ArchiveBypass string `json:"archive_bypass,omitempty"`
 	// AwaitsArchive is set while a slow restore_command holds up its recovery.
 	AwaitsArchive bool `json:"awaits_archive,omitempty"`
-	// Rewinds is set while it is being rewound. It will need the WAL that is written meanwhile.
+	// Rewinds is set while it is being rewound, or waits with that for the leader's first checkpoint. The leader then hastens that.
 	Rewinds bool `json:"rewinds,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay is set if it doesn't stream because it has
 	// yet to replay the WAL that it has.

@@ -34,7 +34,7 @@ func (s *State) Member() events.Member {
 	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
 	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
-	m.RestartDue, m.LocalCommit, m.Rewinds = s.RestartDue(), p.LocalCommit && s.Settings.Sync, s.doing(Rewind{})
+	m.RestartDue, m.LocalCommit, m.Rewinds = s.RestartDue(), p.LocalCommit && s.Settings.Sync, s.doing(Rewind{}) || s.awaitsCheckpoint()
 	m.PlannedStop, m.ArchiveBypass, m.AwaitsArchive = s.announcement(), s.bypassAnswer(), s.ArchiveWait() != ""
 	m.Misconfigured, m.ExactUnder = s.Configuration.Willing && p.Hidden == "", s.exactUnder()
 	if s.Move.Reached {

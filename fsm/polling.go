@@ -47,8 +47,6 @@ func (s *State) expectsChange() bool {
 		return true
 	case yetToFollow && s.otherLeads():
 		return true
-	case !p.InRecovery && p.CheckpointTimeline < p.Timeline: // the first checkpoint after a promotion
-		return true
 	case s.Phase == Leading && s.Shutdown != "": // the leader delays its shutdown until a standby streams
 		return true
 	default:

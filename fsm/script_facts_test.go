@@ -263,6 +263,8 @@ func member(spec string, a args) events.Member {
 			m.Tags.SyncPriority = int(n)
 		case "unchecked":
 			m.CheckpointPending = true
+		case "rewinds":
+			m.Rewinds = true
 		case "paused":
 			m.Pause = true
 		case "move":

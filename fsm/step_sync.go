@@ -76,31 +76,6 @@ func (s *State) awaitsArrival() bool {
 	return justMigrated && slices.ContainsFunc(named, absent) && !slices.ContainsFunc(named, gone)
 }
 
-// syncFirstFor is how long a new primary waits for a synchronous standby before it requests its first checkpoint.
-const syncFirstFor = 5 * time.Second
-
-// syncComesFirst reports whether the first checkpoint should wait. The checkpointer reads no configuration during an
-// immediate checkpoint, and no commit waits for a standby until it has. On a large database commits would be
-// unprotected for an hour, or wait that long for standbys that don't come.
-func (s *State) syncComesFirst() bool {
-	mayBeNamed := func(m events.Member) bool {
-		runningStandby := m.Name != s.Self && m.State == "running" && !m.IsPrimary()
-		return runningStandby && !m.Tags.NoSync && s.Settings.CrossSite.Allows(s.Settings.Site, m.Site)
-	}
-	if awaited := events.ReadSyncNames(s.pg().SyncNames).Names; len(awaited) > 0 && !s.Settings.SyncStrict {
-		confirms := func(st events.StandbyState) bool {
-			m, _ := s.view().Member(st.Name)
-			onOtherTimeline := m.Timeline != 0 && m.Timeline != s.pg().Timeline
-			return quorum.Has(awaited, st.Name) && st.State == "streaming" && !onOtherTimeline
-		}
-		if !slices.ContainsFunc(s.pg().Standbys, confirms) {
-			return s.Settings.Sync && s.phaseAge() < s.reconnectLimit()+syncFirstFor
-		}
-	}
-	unprotected := s.Settings.Sync && len(s.syncKey().Standbys) == 0
-	return unprotected && s.phaseAge() < syncFirstFor && slices.ContainsFunc(s.view().Members, mayBeNamed)
-}
-
 // fastPoll is the interval at which a leader polls its standbys. Commits may wait that long for a standby that was
 // killed.
 const fastPoll = 250 * time.Millisecond

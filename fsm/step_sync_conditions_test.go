@@ -102,16 +102,6 @@ func TestAStandbyThatIsDownAsksForNoRelease(t *testing.T) {
 		check(t, trioWith(trioSynchronous, func(s *State) { s.Shutdown = "SIGTERM" }), trioYes((*State).leavesSync))
 }
 
-func TestTheFirstCheckpointWaitsForAStandbyOfAnAllowedSite(t *testing.T) {
-	for site, want := range map[events.Site]bool{"here": false, "there": true} {
-		s := trioWith(trioSyncPrimary, trioNoSyncKey)()
-		s.Since, s.Settings.Site, s.Settings.CrossSite, s.Store.View.Members[1].Site = s.Now, "here", events.CrossSiteRemoteOnly, site
-		if s.syncComesFirst() != want {
-			t.Errorf("with a standby %s: %t", site, !want)
-		}
-	}
-}
-
 func TestAStandbyThatHasLeftKeepsItsRecord(t *testing.T) {
 	s := trioWith(trioSyncPrimary, trioWithout("c"))()
 	if s.Postgres.State.Standbys = nil; !slices.Contains(s.currentSyncData(), events.SyncData{Member: "c", ID: "C", LSN: 80}) {

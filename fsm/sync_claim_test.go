@@ -173,7 +173,7 @@ func TestTheSyncKeyIsWeakenedOnlyOnFreshFacts(t *testing.T) {
 			absorbPostgres(&effects{State: s, entry: events.Entry{Event: events.PostgresObserved{State: s.pg(), Began: s.Now.Add(after)}}})
 		}
 	}
-	overdue := func(s *State) { crashed(s); s.Now = s.Now.Add(s.reconnectLimit()) }
+	overdue := func(s *State) { crashed(s); s.Now, s.Settings.RetryTimeout = s.Now.Add(10*time.Second), time.Minute }
 	trioCases[string]{
 		"the stream has ended under a working primary": {noStream(func(*events.PostgresState) {}), emptied},
 		"the primary gives no answer":                  {noStream(func(p *events.PostgresState) { p.Ready = false }), kept},
@@ -193,15 +193,20 @@ func TestTheSyncKeyIsWeakenedOnlyOnFreshFacts(t *testing.T) {
 	}.check(t, trioWith(trioSyncPrimary, served), trioSyncStep)
 }
 
-func TestTheFirstCheckpointWaitsWhileCommitsMayHaveToBeReleased(t *testing.T) {
-	gone := func(s *State) { s.Postgres.State.Standbys = nil }
-	trioCases[bool]{
-		"the standby streams":   {trioAsIs, false},
-		"it has yet to connect": {gone, true},
-		"it is catching up":     {func(s *State) { s.Postgres.State.Standbys[0].State = "catchup" }, true},
-		"it is before the fork": {func(s *State) { s.Postgres.State.Timeline++ }, true},
-		"that takes too long":   {func(s *State) { gone(s); s.Now = s.Now.Add(time.Minute) }, false},
-	}.check(t, trioWith(trioSyncPrimary, func(s *State) { s.Since = s.Now }), (*State).syncComesFirst)
+func TestALeaderThatIsStoppingReleasesNobody(t *testing.T) {
+	for how, leaves := range map[string]func(*State){
+		"asks to be released": trioPublishes("c", func(m *events.Member) { m.Tags.NoSync = true }),
+		"has no stream":       func(s *State) { s.Postgres.State.Standbys = nil },
+		"has left":            trioWithout("c"),
+	} {
+		stops := func(s *State) { s.Shutdown = "SIGTERM" }
+		trioCases[string]{
+			"the standby " + how:                       {trioAsIs, "write []"},
+			"the leader stops, and the standby " + how: {stops, "nothing"},
+			"commits don't wait, and the standby " + how: {
+				func(s *State) { stops(s); s.Postgres.State.SyncNames = "" }, "write []"},
+		}.check(t, trioWith(trioSyncPrimary, leaves), trioSyncStep)
+	}
 }
 
 func TestAPromotionHasFailedOnlyOnAPositiveFact(t *testing.T) {

@@ -152,20 +152,6 @@ func TestAfterAMigrationStreamingStandbysAreKeptForATTL(t *testing.T) {
 	}.check(t, trioWith(trioSyncPrimary, secondStandby, trioJustMigrated), (*State).awaitsArrival)
 }
 
-func TestTheFirstCheckpointWaitsOnlyForAPossibleSynchronousStandby(t *testing.T) {
-	justPromoted := func(s *State) {
-		s.Since, s.Store.View.Sync.Standbys, s.Store.View.Members[0].Role = s.Now, nil, "replica"
-	}
-	trioCases[bool]{
-		"a replica runs":           {trioAsIs, true},
-		"there is no other member": {trioWithout("c"), false},
-		"it is stopped":            {func(s *State) { s.Store.View.Members[1].State = "stopped" }, false},
-		"it is the former primary": {func(s *State) { s.Store.View.Members[1].Role = "primary" }, false},
-		"it is tagged nosync":      {func(s *State) { s.Store.View.Members[1].Tags.NoSync = true }, false},
-		"its site is not allowed":  {func(s *State) { s.Settings.Site, s.Settings.CrossSite = "east", events.CrossSiteRemoteOnly }, false},
-	}.check(t, trioWith(trioSyncPrimary, justPromoted), (*State).syncComesFirst)
-}
-
 func TestOnlyALeadingSynchronousPrimaryPollsItsStandbys(t *testing.T) {
 	trioCases[bool]{
 		"it leads":                   {trioAsIs, true},

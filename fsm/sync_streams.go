@@ -12,16 +12,14 @@ import (
 // it has seen its own server work since, and the standbys have had the time to connect again (S73).
 
 const (
-	// reconnectAtLeast covers two of PostgreSQL's pauses between attempts to connect.
-	reconnectAtLeast = 10 * time.Second
+	// reconnectLimit is how long commits wait for the standbys after a start, crash or promotion. It covers two of PostgreSQL's
+	// pauses between attempts to connect.
+	reconnectLimit = 10 * time.Second
 	// reportWithin is how much longer a standby that has connected may take to say that the stream is its own.
 	reportWithin = time.Second
 	// endVotesEvery is how often the sync key gets a new version meanwhile.
 	endVotesEvery = time.Second
 )
-
-// reconnectLimit is how long commits wait for the standbys after a start, crash or promotion.
-func (s *State) reconnectLimit() time.Duration { return max(reconnectAtLeast, s.Settings.RetryTimeout) }
 
 // noteReconnecting takes an observation of a primary, before that is recorded as served.
 func (s *State) noteReconnecting() {
@@ -41,7 +39,7 @@ func (s *State) noteReconnecting() {
 // reconnecting returns the standbys that commits wait for, and that still have the time to connect. Only an observation
 // after that time ends it.
 func (s *State) reconnecting() (out []events.NodeName) {
-	overdue := s.Postgres.At.Sub(s.Sync.Reconnecting) - s.reconnectLimit()
+	overdue := s.Postgres.At.Sub(s.Sync.Reconnecting) - reconnectLimit
 	if s.Sync.Reconnecting == 0 || overdue >= reportWithin {
 		return nil
 	}

@@ -154,7 +154,7 @@ func sameMember(a, b events.Member) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// keepCluster maintains the keys that the primary writes, and runs the first checkpoint on a new timeline.
+// keepCluster maintains the keys that the primary writes, and requests a checkpoint that a rewind waits for.
 func (e *effects) keepCluster() {
 	v, p := e.view(), e.pg()
 	if e.ahead() {
@@ -172,8 +172,7 @@ func (e *effects) keepCluster() {
 	if p.Timeline > 1 && v.History.Timeline() != p.Timeline {
 		e.once(WriteHistory{Timeline: p.Timeline, Version: v.History.Version})
 	}
-	firstCheckpointDue := p.Timeline > 1 && p.CheckpointTimeline < p.Timeline
-	if firstCheckpointDue && e.Now >= e.Postgres.CheckpointAgain && !e.syncComesFirst() {
+	if e.firstCheckpointDue() {
 		e.once(Checkpoint{})
 	}
 	// The request that made this member the leader has been answered. Keep clearing it until it is gone.

@@ -217,7 +217,7 @@ func clusterRows() []upkeepRow {
 		{"leader-keys", primary, (*effects).keepCluster, "maintains the leader's keys", []because{
 			initialize, config, status,
 			{WriteHistory{}, "the history key lacks the current timeline"},
-			{Checkpoint{}, "pg_rewind needs a checkpoint on the new timeline"},
+			{Checkpoint{}, "a member may need a checkpoint on the new timeline for pg_rewind"},
 			answered,
 		}},
 		{"standby-leader-keys", standbyLeader, (*effects).keepRelay, "maintains the leader's keys in a standby cluster", []because{

@@ -51,6 +51,8 @@ type Situation struct {
 	Silent []events.NodeName
 	// Returning are the synchronous standbys whose streams the primary's own start, crash or promotion has just ended.
 	Returning []events.NodeName
+	// Stopping is set once the leader's agent has been asked to shut down.
+	Stopping bool
 	// Strict is set if commits block when there is no synchronous standby.
 	Strict bool
 	// MaxLag is how far a standby may be behind to be chosen, in bytes; 0: any distance.
