@@ -24,6 +24,7 @@ func TestALockThatHoldsUpTheAgentIsNoFaultOfTheServer(t *testing.T) {
 			}
 			t.Parallel()
 			a := newNode(t, "a").startPrimary()
+			a.Close(a.ctx()) // sessions that are open already would work
 			holder, err := a.session()
 			a.must("log in", err)
 			defer session.HangUp(holder)

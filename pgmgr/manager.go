@@ -66,6 +66,7 @@ func assemble(in *instance.Instance) *Manager {
 // Close closes the Manager's connections. The server is left alone.
 func (m *Manager) Close(ctx context.Context) {
 	m.monitor.Close(ctx)
+	m.instance.CloseKept(ctx)
 	m.slots.Close()
 }
 

@@ -24,7 +24,11 @@ func (m *Manager) TryLogin(ctx context.Context) string { return m.observe.TryLog
 
 // Observe checks the data directory and the keeper.
 func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
-	return m.observe.Observe(ctx)
+	st, err := m.observe.Observe(ctx)
+	if st.Ready {
+		m.server.KeepSession(ctx)
+	}
+	return st, err
 }
 
 // ObserveAndWatch is Observe. It never sets Watched and never calls wake, so the caller polls.

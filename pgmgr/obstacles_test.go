@@ -37,21 +37,14 @@ func (n *node) failOver() {
 	}
 }
 
+// The monitoring session is all that the agent has.
 func TestAStandbyWithoutAFreeConnectionIsPromoted(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
-	b.observe()
-	for full := 0; full < 100; { // a session of the agent may still be ending
-		client, err := b.session()
-		if fail.SQLCode(err) == fail.CodeTooManyConnections {
-			full++
-			continue
-		}
-		b.must("connect", err)
-		defer session.HangUp(client)
-	}
+	b.instance.CloseKept(b.ctx())
+	b.useUpConnections()
 	a.kill()
 	b.failOver()
 }
@@ -320,4 +313,71 @@ func TestEndingAStuckShutdownLetsPgCtlFinishItsRestart(t *testing.T) {
 	if rows := a.sql("SELECT count(*) FROM u"); rows != "1" {
 		t.Errorf("the unlogged table has %s rows", rows)
 	}
+}
+
+// useUpConnections logs in as a superuser until no connection is left.
+func (n *node) useUpConnections() {
+	for full := 0; full < 100; { // a session of the agent may still be ending
+		client, err := n.session()
+		if fail.SQLCode(err) == fail.CodeTooManyConnections {
+			full++
+			continue
+		}
+		n.must("connect", err)
+		n.t.Cleanup(func() { session.HangUp(client) })
+	}
+}
+
+// lockCatalog takes the lock that VACUUM FULL takes, and returns once the standby has it too.
+func (n *node) lockCatalog(catalog string, standby *node) {
+	holder, err := n.session()
+	n.must("log in", err)
+	n.t.Cleanup(func() { session.HangUp(holder) })
+	done, err := holder.Exec(n.ctx(), "BEGIN; SELECT pg_switch_wal(), pg_current_wal_insert_lsn(); LOCK pg_catalog."+catalog+
+		"; SELECT pg_switch_wal(), pg_current_wal_insert_lsn()").ReadAll()
+	n.must("lock", err)
+	locked, err := events.ParseLSN(string(done[3].Rows[0][0]))
+	n.must("read the position", err)
+	n.eventually("the standby has replayed the lock", func() error {
+		if st := standby.observe(); st.Replayed < locked {
+			return fmt.Errorf("it is at %s: %s", st.Replayed, st.Why)
+		}
+		return nil
+	})
+}
+
+func TestNeitherAPromotionNorAChangeOfSynchronousStandbysNeedsALogin(t *testing.T) {
+	obstacles := map[string]func(a, b *node){"no connection": func(a, b *node) { a.useUpConnections(); b.useUpConnections() }}
+	for _, catalog := range []string{"pg_class", "pg_attribute", "pg_type", "pg_proc", "pg_namespace", "pg_statistic", "pg_authid"} {
+		obstacles[catalog] = func(a, b *node) { a.lockCatalog(catalog, b) }
+	}
+	for name, obstruct := range obstacles {
+		t.Run(name, func(t *testing.T) {
+			if name != "pg_class" {
+				testset.OnlyAll(t)
+			}
+			t.Parallel()
+			a := newNode(t, "a").startPrimary().synced(false)
+			b := replicaOf(t, "b", a).synced(false)
+			b.awaitStreaming(a)
+			obstruct(a, b)
+			for _, names := range []events.SyncNames{named("b"), {}, named("gone"), named("b", "gone"), named("b")} {
+				a.eventually("commits wait for "+names.Text(), func() error { _, err := a.SetSyncNames(a.ctx(), names); return err })
+			}
+			a.kill()
+			b.failOver()
+		})
+	}
+}
+
+func TestATerminatedKeptSessionIsOpenedAgain(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary().synced(false)
+	a.sql("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE application_name = '" + session.AppOperation +
+		"' AND pid <> pg_backend_pid()")
+	a.observe()
+	a.useUpConnections()
+	_, err := a.SetSyncNames(a.ctx(), named("gone"))
+	a.must("set the names", err)
 }

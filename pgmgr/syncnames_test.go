@@ -216,6 +216,7 @@ func TestNobodyIsNamedWithoutAConnectionLeft(t *testing.T) {
 	a.sql("CREATE TABLE t (n int)")
 	_, err := a.SetSyncNames(a.ctx(), named("gone"))
 	a.must("set the names", err)
+	a.Close(a.ctx()) // as if the agent had restarted
 	var clients sync.WaitGroup
 	for {
 		conn, err := a.session()

@@ -141,12 +141,13 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 		return err
 	}
 	if act.Verify { // first, so that pre_promote doesn't run twice
-		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
-			return err
+		err := pg.HoldBefore(ctx, *act.Sync)
+		if err == nil {
+			err = pg.VerifyNames(ctx)
 		}
-		if err := pg.VerifyNames(ctx); err != nil {
+		if err != nil {
 			r.Obstacle = true
-			return err
+			return fmt.Errorf("promote: %w: %v", pgmgr.ErrRefused, err) // whatever its class, nothing was signaled
 		}
 	}
 	if err := pg.MayPromote(ctx, prePromoteTimeout(a.Snapshot())); err != nil {
@@ -156,8 +157,11 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
 	}
 	if act.Sync != nil && !act.Verify {
-		if err := pg.HoldBefore(ctx, *act.Sync); err != nil {
+		// Outside strict mode, the sync key names no standby here, and so is true whatever commits wait for.
+		if err := pg.HoldBefore(ctx, *act.Sync); err != nil && act.Sync.Hold {
 			return err
+		} else if err != nil {
+			a.log.Warn("cannot set synchronous_standby_names before the promotion; it is set afterwards", "err", err)
 		}
 	}
 	tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), nil)

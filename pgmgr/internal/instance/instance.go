@@ -81,6 +81,7 @@ type Instance struct {
 	Pushing       sync.Mutex
 	Interruptions atomic.Int64
 
+	kept    chan keptSession
 	held    heldFiles
 	control controlCache
 	served  servedData
@@ -101,7 +102,9 @@ func New(cfg spec.Config, pm Postmaster, log *slog.Logger) (*Instance, error) {
 		return nil, fail.Broken("create run directory", err)
 	}
 	createLocks(cfg.RunDir)
-	return &Instance{Keeper: pm, Log: log, Scripts: openLanes(cfg.RunDir, log), cfg: cfg, given: 1}, nil
+	in := &Instance{Keeper: pm, Log: log, Scripts: openLanes(cfg.RunDir, log), cfg: cfg, given: 1, kept: make(chan keptSession, 1)}
+	in.kept <- keptSession{}
+	return in, nil
 }
 
 // Offline returns an Instance without a keeper, for data that no agent serves. It runs tools and reads files.

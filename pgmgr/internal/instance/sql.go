@@ -20,7 +20,8 @@ func (in *Instance) WithLocal(ctx context.Context, op string, f func(*pgconn.PgC
 	if err != nil {
 		return fail.OrUnavailable(op, fmt.Errorf("connect to the local server: %w", err))
 	}
-	return useSession(ctx, op, conn, f)
+	defer session.HangUp(conn)
+	return classed(ctx, op, f(conn))
 }
 
 // WithDatabase is WithLocal in another database. An empty name means the agent's usual database.
@@ -29,13 +30,12 @@ func (in *Instance) WithDatabase(ctx context.Context, op, database string, f fun
 	if err != nil {
 		return fail.OrUnavailable(op, err)
 	}
-	return useSession(ctx, op, conn, f)
+	defer session.HangUp(conn)
+	return classed(ctx, op, f(conn))
 }
 
-// useSession runs f, closes the session, and gives the error its class.
-func useSession(ctx context.Context, op string, conn *pgconn.PgConn, f func(*pgconn.PgConn) error) error {
-	defer session.HangUp(conn)
-	err := f(conn)
+// classed gives the error of a session's work its class.
+func classed(ctx context.Context, op string, err error) error {
 	if ctx.Err() != nil || fail.IsConnLost(err) {
 		return fail.OrClassed(fail.ErrUnknown, op, err)
 	}

@@ -51,7 +51,7 @@ type Processes struct {
 	StartupWaits string `json:"startup_waits"`
 	StartupPID   int    `json:"startup_pid"`
 	Checkpointer int    `json:"checkpointer"`
-	// OtherSessions counts the client sessions beside the monitor's.
+	// OtherSessions counts the client sessions beside the monitor's. The agent's kept session is among them.
 	OtherSessions int `json:"other_sessions"`
 	// UsedUp is true if max_connections leaves no room for an ordinary role.
 	UsedUp bool `json:"used_up"`

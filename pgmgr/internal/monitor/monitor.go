@@ -256,7 +256,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 	}
 	ctx, cancel := mo.prepareTimeout.Begin(ctx, session.AnswerTimeout+statementTimeout+time.Second)
 	defer cancel()
-	for name, sql := range map[string]string{monitorStatement: monitorSQL(), activityStatement: activitySQL} {
+	for name, sql := range map[string]string{monitorStatement: monitorSQL(), activityStatement: activitySQL, syncWaitStatement: syncWaitSQL} {
 		_, err = conn.Prepare(ctx, name, sql, nil)
 		for end, _ := ctx.Deadline(); fail.SQLCode(err) == codeCanceled && time.Until(end) > session.AnswerTimeout; {
 			_, err = conn.Prepare(ctx, name, sql, nil) // it is faster each time, because the session's caches fill
@@ -266,6 +266,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 			return err
 		}
 	}
+	conn.ExecPrepared(ctx, syncWaitStatement, [][]byte{nil}, nil, nil).Read() // plans it, which needs catalogs that may be locked later
 	mo.Conn, mo.by, mo.loadTime, mo.activity = conn, loginOf(cfg), "", activity{}
 	return nil
 }

@@ -357,7 +357,7 @@ func (p *localPosition) fromControl(cfg spec.Config) {
 // askPosition asks the running server.
 func (m *Manager) askPosition(ctx context.Context, p *localPosition) error {
 	cfg := m.Config()
-	return m.WithLocal(ctx, "find the local position", func(conn *pgconn.PgConn) error {
+	return m.WithKept(ctx, "find the local position", func(conn *pgconn.PgConn) error {
 		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_wal_flush_lsn() END,
 			CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END,
 			GREATEST(pg_catalog.pg_last_wal_receive_lsn(), pg_catalog.pg_last_wal_replay_lsn(), '0/0'),

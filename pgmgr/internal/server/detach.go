@@ -39,6 +39,12 @@ func (m *Manager) Detach(ctx context.Context) error {
 	return m.RestartFollowing(ctx, nil)
 }
 
+// detachedSQL yields the configured upstream, the version, the walreceiver's pid, and where replay waits and stands.
+const detachedSQL = `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
+  pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup'),
+  pg_catalog.pg_last_wal_replay_lsn()
+  FROM ` + monitor.Auxiliaries
+
 func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ string) error {
 	startup, err := StartupProcess(ctx, conn)
 	if err != nil {
@@ -49,10 +55,7 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 	positions, last, unblocked := 0, "", time.Now()
 	for {
 		inCall := len(pgproc.Children(startup)) > 0 // restore_command has no wait event before PostgreSQL 15
-		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
-				pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup'),
-				pg_catalog.pg_last_wal_replay_lsn()
-				FROM `+monitor.Auxiliaries)
+		r, err := session.Row(ctx, conn, detachedSQL)
 		if err != nil {
 			return fmt.Errorf("check for a walreceiver: %w", err)
 		}

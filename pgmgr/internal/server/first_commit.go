@@ -20,18 +20,20 @@ import (
 // checkpointerLoad is how long a promotion waits for a busy checkpointer.
 const checkpointerLoad = time.Second
 
+// checkpointerSQL yields the checkpointer's pid, and whether it sleeps.
+const checkpointerSQL = `SELECT pid, wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')
+  FROM ` + monitor.Auxiliaries + ` WHERE backend_type = 'checkpointer'`
+
 // VerifyNames follows HoldBefore. It returns nil once the checkpointer has read the configuration, because no commit waits for a
 // standby before that. Any failure is ErrRefused.
 //
 // A standby can't show that by a commit. But the checkpointer handles a SIGHUP before it next sleeps, between two restartpoints or
 // two writes. Before PostgreSQL 14 the latter has no wait event.
 func (m *Manager) VerifyNames(ctx context.Context) error {
-	const sql = `SELECT pid, wait_event IN ('CheckpointerMain', 'CheckpointWriteDelay')
-		FROM ` + monitor.Auxiliaries + ` WHERE backend_type = 'checkpointer'`
 	err := m.withAnySession(ctx, "promote", func(conn *pgconn.PgConn) error {
 		signaled, slept := 0, false
 		for began := time.Now(); ; {
-			r, err := session.Row(ctx, conn, sql)
+			r, err := session.Row(ctx, conn, checkpointerSQL)
 			if err != nil {
 				return fmt.Errorf("find the checkpointer: %w", err)
 			}

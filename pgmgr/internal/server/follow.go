@@ -37,6 +37,11 @@ func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
 	return m.follow(ctx, upstream, awaitUpstream)
 }
 
+// upstreamSQL yields the role, the version, the upstream, whether the server was started at the time $1, and whether it is pinned.
+const upstreamSQL = `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
+  pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
+  pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, ` + pinnedSQL
+
 // follow is Follow with a custom function that waits until the given primary_conninfo has taken effect.
 func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
 	const op = "follow"
@@ -55,9 +60,7 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 	whole := ctx
 	ctx, cancel := m.followTimeout.Begin(ctx, reloadTimeout)
 	err = m.withAnySession(ctx, op, func(conn *pgconn.PgConn) error {
-		r, err := session.Row(ctx, conn, `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
-			pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
-			pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, `+pinnedSQL, m.Conf.OthersSince())
+		r, err := session.Row(ctx, conn, upstreamSQL, m.Conf.OthersSince())
 		if err != nil {
 			return fmt.Errorf("query the role: %w", err)
 		}
@@ -137,13 +140,16 @@ func (m *Manager) pendingChanges(ctx context.Context) spec.Changes {
 	return pending
 }
 
+// receiverSQL yields the configured upstream, and the walreceiver's upstream and pid.
+const receiverSQL = `SELECT pg_catalog.current_setting('primary_conninfo'),
+  COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), ''),
+  (SELECT pid FROM pg_catalog.pg_stat_get_wal_receiver())`
+
 // awaitUpstream returns when the setting is in effect and no walreceiver of another upstream is left.
 func awaitUpstream(ctx context.Context, conn *pgconn.PgConn, want string) error {
 	target := spec.HostPort(want)
 	for {
-		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'),
-			COALESCE((SELECT COALESCE(conninfo, 'starting') FROM pg_catalog.pg_stat_get_wal_receiver() WHERE pid IS NOT NULL), ''),
-			(SELECT pid FROM pg_catalog.pg_stat_get_wal_receiver())`)
+		r, err := session.Row(ctx, conn, receiverSQL)
 		if err != nil {
 			return fmt.Errorf("query the walreceiver: %w", err)
 		}

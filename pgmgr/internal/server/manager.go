@@ -23,7 +23,7 @@ type Manager struct {
 
 	Guard guard.Guard
 
-	followTimeout, loadTimeout, proofTimeout, releaseTimeout routines.Timeout
+	followTimeout, loadTimeout, proofTimeout routines.Timeout
 	// formerLimits is set if the next start of a primary is to use the control file's values where those are higher.
 	formerLimits atomic.Bool
 }

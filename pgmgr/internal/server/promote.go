@@ -32,8 +32,6 @@ const (
 	// lastWake.
 	firstWake = 5 * time.Millisecond
 	lastWake  = time.Second
-	// shortPromotion is how long a promotion is awaited without a session of its own.
-	shortPromotion = 500 * time.Millisecond
 )
 
 // Promote makes a standby the primary, and returns its new timeline once it accepts writes. The keeper is armed with
@@ -85,9 +83,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		}
 		return 0, fail.FromKeeper("ask the keeper", err)
 	}
-	if tl := m.promotedSoon(ctx, before); tl != 0 {
-		return tl, nil
-	}
+	wake(before.StartupPID)
 	tl, err := m.promoted(ctx)
 	if err != nil {
 		return 0, fail.Unknown("wait for the end of recovery", err)
@@ -95,32 +91,12 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	return tl, nil
 }
 
-// promotedSoon wakes the startup process, and waits briefly for a promotion that has no WAL left to replay. It spares the
-// server a login while writers wait. It returns the new timeline, or 0 if recovery has not ended yet.
-func (m *Manager) promotedSoon(ctx context.Context, before monitor.Row) events.Timeline {
-	wake(before.StartupPID)
-	if before.StartupPID == 0 || before.ReplayPaused || before.Received == 0 || before.Replayed < before.Received {
-		return 0
-	}
-	for began, next := time.Now(), firstWake; time.Since(began) < shortPromotion && routines.Wait(ctx, firstWake) == nil; {
-		if !m.IsStandbyDir() {
-			if r, err := m.Monitor.Ask(ctx, m.Config()); err != nil || !r.Recovering {
-				return pgdata.ParseTimelineHex(r.TimelineHex)
-			}
-		} else if time.Since(began) >= next {
-			wake(before.StartupPID)
-			next *= 2
-		}
-	}
-	return 0
-}
-
 // promoted waits until the signaled server has left recovery. If the server accepts no connection yet, it retries as
 // long as the server runs.
 func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) {
 	for {
 		connected := false
-		err = m.WithLocal(ctx, "promote", func(conn *pgconn.PgConn) (err error) {
+		err = m.WithKept(ctx, "promote", func(conn *pgconn.PgConn) (err error) {
 			connected = true
 			tl, err = m.AwaitPromotion(ctx, conn)
 			return err
@@ -141,9 +117,10 @@ func (m *Manager) promoted(ctx context.Context) (tl events.Timeline, err error) 
 	}
 }
 
-// HoldBefore sets the standbys that commits will wait for, while the server is still a standby.
+// HoldBefore sets the standbys that commits will wait for, while the server is still a standby. Strict mode can't be promoted
+// without that, so a slow server then gets more tries, each with a longer timeout.
 func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error {
-	const tries = 4 // each has longer timeouts, so that a slow server does not cost the promotion
+	const tries = 4
 	for try := 1; ; try++ {
 		err := m.withAnySession(ctx, "promote", func(conn *pgconn.PgConn) error {
 			recovering, err := session.IsRecovering(ctx, conn)
@@ -152,10 +129,7 @@ func (m *Manager) HoldBefore(ctx context.Context, names events.SyncNames) error 
 			}
 			return m.holdNames(ctx, conn, names)
 		})
-		if try == tries || ctx.Err() != nil || !fail.Hangs(err) {
-			return err
-		}
-		if _, silent := m.Monitor.Ask(ctx, m.Config()); silent != nil {
+		if !names.Hold || try == tries || ctx.Err() != nil || !fail.Hangs(err) {
 			return err
 		}
 	}
@@ -193,9 +167,12 @@ func (m *Manager) askPromotion(ctx context.Context, grant keeper.Grant, recoveri
 	return m.Keeper.Extend(ctx, grant)
 }
 
+// startupSQL yields the startup process's pid.
+const startupSQL = `SELECT max(pid) FROM ` + monitor.Auxiliaries + ` WHERE backend_type = 'startup'`
+
 // StartupProcess returns the pid of the process that replays WAL, or 0 if there is none or it is not visible.
 func StartupProcess(ctx context.Context, conn *pgconn.PgConn) (pid int, err error) {
-	r, err := session.Row(ctx, conn, `SELECT max(pid) FROM `+monitor.Auxiliaries+` WHERE backend_type = 'startup'`)
+	r, err := session.Row(ctx, conn, startupSQL)
 	if err != nil {
 		return 0, fmt.Errorf("find the startup process: %w", err)
 	}
@@ -210,13 +187,16 @@ func wake(startup int) {
 	}
 }
 
+// promotedSQL yields the timeline in hexadecimal, or null during recovery.
+const promotedSQL = `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
+  THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 1, 8) END`
+
 // AwaitPromotion returns the timeline as soon as the server has left recovery. Queries that block the replay of the
 // remaining WAL are terminated, and a pause is ended.
 func (m *Manager) AwaitPromotion(ctx context.Context, conn *pgconn.PgConn) (events.Timeline, error) {
 	startup, waitLimit, woken, unblocked := 0, firstWake, time.Now(), time.Now()
 	for {
-		r, err := session.Row(ctx, conn, `SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery()
-			THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_insert_lsn()), 1, 8) END`)
+		r, err := session.Row(ctx, conn, promotedSQL)
 		if err != nil {
 			return 0, fmt.Errorf("query the role: %w", err)
 		}

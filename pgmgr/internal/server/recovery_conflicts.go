@@ -21,7 +21,7 @@ const unblockEvery = 30 * time.Millisecond
 
 // UnblockReplay terminates the sessions on a standby that replay waits for at this moment, if there are any.
 func (m *Manager) UnblockReplay(ctx context.Context) error {
-	return m.WithLocal(ctx, "unblock replay", func(conn *pgconn.PgConn) error {
+	return m.WithKept(ctx, "unblock replay", func(conn *pgconn.PgConn) error {
 		startup, err := StartupProcess(ctx, conn)
 		if err != nil {
 			return err
@@ -30,10 +30,11 @@ func (m *Manager) UnblockReplay(ctx context.Context) error {
 	})
 }
 
+const endBlockersSQL = "SELECT " + monitor.BlockerWords + ", pg_catalog.pg_terminate_backend(a.pid)" + monitor.BlockersSQL
+
 func (m *Manager) endBlockers(ctx context.Context, conn *pgconn.PgConn, startup int) error {
 	waits := strings.HasSuffix(pgproc.TitleOf(startup), " waiting")
-	ended, err := session.Column(ctx, conn, "SELECT "+monitor.BlockerWords+", pg_catalog.pg_terminate_backend(a.pid)"+monitor.BlockersSQL,
-		fmt.Sprint(waits))
+	ended, err := session.Column(ctx, conn, endBlockersSQL, fmt.Sprint(waits))
 	if err != nil {
 		return fmt.Errorf("terminate the sessions that block replay: %w", err)
 	}

@@ -177,7 +177,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	if err := m.awaitReady(ctx, op, watchLogs(m.Config())); err != nil {
 		return err
 	}
-	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+	err := m.WithKept(ctx, op, func(conn *pgconn.PgConn) error {
 		recovering, err := session.IsRecovering(ctx, conn)
 		if err == nil && recovering != o.Standby {
 			return fail.Refused("check the role", fmt.Errorf("it is already running, in recovery: %t", recovering))
@@ -359,14 +359,17 @@ func (m *Manager) awaitReady(ctx context.Context, op string, said func() string)
 	}
 }
 
-// tryConnect doesn't try at a postmaster that has written no status yet. That may listen already, and would log a refusal.
+// tryConnect opens the agent's sessions, before clients can take all connections.
+// It doesn't try at a postmaster that has written no status yet. That may listen already, and would log a refusal.
 func (m *Manager) tryConnect(ctx context.Context) error {
 	pid, status := spec.Status(m.Config().DataDir)
 	if status == "" && pid != 0 && pid == m.ForeignPostmaster() && !session.OpenDespiteStatus(ctx, m.Config()) {
 		return &pgconn.PgError{Severity: "FATAL", Code: fail.CodeCannotConnectNow, Message: "the database system is starting up"}
 	}
-	conn, err := m.Connect(ctx)
-	session.HangUp(conn)
+	_, err := m.Monitor.Ask(ctx, m.Config())
+	if err == nil {
+		m.KeepSession(ctx)
+	}
 	return err
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -29,6 +28,9 @@ const (
 	syncPoll  = time.Millisecond
 )
 
+// flushedSQL yields the position up to which WAL is flushed.
+const flushedSQL = "SELECT pg_catalog.pg_current_wal_flush_lsn()"
+
 // SetSyncNames applies synchronous_standby_names to the running primary. It returns a WAL position beyond which every
 // commit waits as the names require. If they make no commit wait, or with the user's own setting,
 // it returns once the setting is
@@ -43,7 +45,9 @@ const (
 func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (events.LSN, error) {
 	const op = "set " + spec.GUCSyncNames
 	var at events.LSN
-	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+	connected := false
+	err := m.WithKept(ctx, op, func(conn *pgconn.PgConn) error {
+		connected = true
 		recovering, err := session.IsRecovering(ctx, conn)
 		if err != nil {
 			return err
@@ -52,24 +56,24 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 			return fail.Refused("check the role", errors.New("the server is a standby"))
 		}
 		// Load the names even if the first step failed, so that commits are not left waiting for the placeholder name.
-		if err := errors.Join(m.suspendSyncStandbys(ctx, want), m.loadNames(ctx, conn, spec.RolePrimary, want)); err != nil {
+		if err := errors.Join(m.suspendSyncStandbys(ctx, conn, want), m.loadNames(ctx, conn, spec.RolePrimary, want)); err != nil {
 			return err
 		}
 		if want.Text() == "" {
 			return nil
 		}
-		if err := m.seeCommitWait(ctx, conn, len(want.Names) > 0); err != nil {
+		if err := m.seeCommitWait(ctx, conn); err != nil {
 			return err
 		}
 		// Everything that was acknowledged without the names was flushed before this.
-		r, err := session.Row(ctx, conn, "SELECT pg_catalog.pg_current_wal_flush_lsn()")
+		r, err := session.Row(ctx, conn, flushedSQL)
 		if err != nil {
 			return fmt.Errorf("query the position: %w", err)
 		}
 		at, err = events.ParseLSN(r[0])
 		return err
 	})
-	if fail.RefusesAgent(err) {
+	if !connected {
 		err = errors.Join(err, m.pushNames(ctx, want))
 	}
 	return at, err
@@ -79,22 +83,18 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 // A walsender releases commits based on the number that it has read and the names that the other walsenders have read.
 // A mix of two settings can therefore wait for fewer standbys than either, and nothing shows which number a walsender
 // uses. After a moment in which none counts, every walsender that counts again has read the new setting.
-//
-// It uses its own session, because a timeout may close the session.
-func (m *Manager) suspendSyncStandbys(ctx context.Context, next events.SyncNames) error {
+func (m *Manager) suspendSyncStandbys(ctx context.Context, conn *pgconn.PgConn, next events.SyncNames) error {
 	if len(next.Names) == 0 {
 		return nil
 	}
-	return m.WithLocal(ctx, "hold commits", func(conn *pgconn.PgConn) error {
-		r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('`+spec.GUCSyncNames+`')`)
-		if err != nil {
-			return fmt.Errorf("query the setting: %w", err)
-		}
-		if r[0] == "" || len(next.Names) == 1 && len(events.ReadSyncNames(r[0]).Names) <= 1 {
-			return nil
-		}
-		return m.loadNames(ctx, conn, spec.RolePrimary, events.SyncNames{Hold: true})
-	})
+	r, err := session.Row(ctx, conn, namesSQL)
+	if err != nil {
+		return fmt.Errorf("query the setting: %w", err)
+	}
+	if r[0] == "" || len(next.Names) == 1 && len(events.ReadSyncNames(r[0]).Names) <= 1 {
+		return nil
+	}
+	return m.loadNames(ctx, conn, spec.RolePrimary, events.SyncNames{Hold: true})
 }
 
 // pushNames writes the setting and signals a reload, without a session. Commits that wait for a lost standby keep their
@@ -134,13 +134,16 @@ func (m *Manager) loadNames(ctx context.Context, conn *pgconn.PgConn, role spec.
 	}
 }
 
+// namesSQL yields the setting, whether the agent manages it, and the names of the walsenders that count.
+const namesSQL = `SELECT pg_catalog.current_setting('` + spec.GUCSyncNames + `'),
+  COALESCE(pg_catalog.current_setting('` + spec.GUCSyncHeld + `', true), ''),
+  (SELECT COALESCE(pg_catalog.json_agg(application_name ORDER BY application_name), '[]')::pg_catalog.text
+  FROM ` + monitor.Senders + ` WHERE sync_priority > 0)`
+
 // namesLoaded reports whether the setting is in effect for this session and for every walsender. If not, what says
 // where it is not.
 func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) (loaded bool, what string, err error) {
-	r, err := session.Row(ctx, conn, `SELECT pg_catalog.current_setting('`+spec.GUCSyncNames+`'),
-		COALESCE(pg_catalog.current_setting('`+spec.GUCSyncHeld+`', true), ''),
-		(SELECT COALESCE(pg_catalog.json_agg(application_name ORDER BY application_name), '[]')::pg_catalog.text
-			FROM `+monitor.Senders+` WHERE sync_priority > 0)`)
+	r, err := session.Row(ctx, conn, namesSQL)
 	if err != nil {
 		return false, "", fmt.Errorf("query the setting: %w", err)
 	}
@@ -163,82 +166,33 @@ func namesLoaded(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames
 	return true, "", nil
 }
 
+// commitSQL is a transaction that changes nothing. PostgreSQL waits only for transactions that have written WAL, so it locks a
+// row that is never otherwise touched.
+const commitSQL = "SELECT 1 FROM pg_catalog.pg_am WHERE amname = 'heap' FOR KEY SHARE"
+
 // seeCommitWait returns once a new commit was seen to wait for a standby. With a nearby standby the wait takes a
-// fraction of a millisecond, so one session commits repeatedly while another watches. mayEnd says whether a standby may answer.
-func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn, mayEnd bool) error {
-	const op = "verify that commits wait for a standby"
-	probe, err := m.Connect(ctx)
-	if err != nil {
-		return fmt.Errorf("%s: connect: %w", op, err)
-	}
-	defer session.HangUp(probe)
-	pid := strconv.Itoa(int(probe.PID()))
+// fraction of a millisecond, so conn commits repeatedly while the monitoring session watches.
+func (m *Manager) seeCommitWait(ctx context.Context, conn *pgconn.PgConn) error {
+	// The log would have every commit, and a warning that the last one may not have been replicated.
+	const quietly = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_duration = off;
+		SET log_min_messages = 'log'; SET synchronous_commit = 'on'`
 	ctx, cancel := m.proofTimeout.Begin(ctx, syncProof)
 	defer cancel()
-	enough, ended := make(chan struct{}), make(chan error, 1)
-	go func() { ended <- commitUntil(ctx, probe, enough) }()
-	seen, asked := false, error(nil)
-	for !seen && asked == nil && ctx.Err() == nil {
-		var r []string
-		r, asked = session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_get_activity($1)
-			WHERE wait_event = 'SyncRep'`, pid)
-		seen = asked == nil && r[0] != "0"
+	seen, pid := make(chan error, 1), conn.PID()
+	go func() {
+		defer cancel() // which ends the wait of a commit that no standby confirms
+		seen <- m.Monitor.SeeSyncWait(ctx, m.Config(), pid)
+	}()
+	err := conn.Exec(ctx, quietly).Close()
+	for err == nil {
+		err = conn.Exec(ctx, commitSQL).Close()
 	}
-	if close(enough); !mayEnd {
-		cancel()
-	}
-	select {
-	case err = <-ended: // the standby is answering
-	case <-time.After(session.CloseTimeout / 2):
-		cancel()
-		err = <-ended
-	}
-	if !seen {
-		return fail.Unavailable(op, errors.Join(asked, err))
-	}
-	if errors.Is(err, errNoWait) {
-		return nil
-	}
-	return m.release(context.WithoutCancel(ctx), conn, pid)
-}
-
-// release terminates the probe's session, which would block while the standby is down. A cancel is not enough: it ends
-// the wait of only one commit, and the session goes on to the next one of its batch.
-func (m *Manager) release(ctx context.Context, conn *pgconn.PgConn, pid string) error {
-	ctx, cancel := m.releaseTimeout.Begin(ctx, session.CloseTimeout)
-	defer cancel()
-	_, err := session.Row(ctx, conn, `SELECT pg_catalog.count(pg_catalog.pg_terminate_backend(pid))
-		FROM pg_catalog.pg_stat_get_activity($1) WHERE pid = $1::pg_catalog.int4 AND application_name = $2`, pid, session.AppOperation)
-	if err != nil {
-		return fmt.Errorf("end the session of the probe: %w", err)
+	cancel()
+	if unseen := <-seen; unseen != nil {
+		return fail.Unavailable("verify that commits wait for a standby", errors.Join(unseen, err))
 	}
 	return nil
 }
-
-// commitUntil commits transactions that change nothing, until enough is closed. PostgreSQL waits only for transactions
-// that have written WAL, so each one locks a row that is never otherwise touched.
-func commitUntil(ctx context.Context, conn *pgconn.PgConn, enough <-chan struct{}) error {
-	const (
-		quietly = `SET log_statement = 'none'; SET log_min_duration_statement = -1; SET log_duration = off;
-			SET default_transaction_read_only = off; SET synchronous_commit = 'on'`
-		commit = "BEGIN; SELECT 1 FROM pg_catalog.pg_am WHERE amname = 'heap' FOR KEY SHARE; COMMIT;"
-	)
-	if _, err := conn.Exec(ctx, quietly).ReadAll(); err != nil {
-		return err
-	}
-	for {
-		if _, err := conn.Exec(ctx, strings.Repeat(commit, 8)).ReadAll(); err != nil {
-			return err
-		}
-		select {
-		case <-enough:
-			return errNoWait
-		case <-time.After(syncPoll): // leave room for other commits
-		}
-	}
-}
-
-var errNoWait = errors.New("commits don't wait yet")
 
 // holdNames sets the standbys that commits will wait for, on a standby that is about to be promoted.
 func (m *Manager) holdNames(ctx context.Context, conn *pgconn.PgConn, want events.SyncNames) error {

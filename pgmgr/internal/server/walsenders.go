@@ -20,7 +20,7 @@ import (
 // their clients have confirmed everything, and for any whose socket is full. After the checkpoint the physical ones send the rest of
 // the WAL, which a successor needs.
 
-// sendersWithin limits the login and the query for the walsenders before a planned stop.
+// sendersWithin limits the query for the walsenders before a planned stop.
 const sendersWithin = 2 * time.Second
 
 // sendersSQL yields three lists of pids: the physical walsenders, the readers of the slots that $1 names, and the standby $2.
@@ -38,7 +38,6 @@ type knownSenders struct{ standbys, resumable, successor []int }
 var streamingTitle = regexp.MustCompile(` streaming [0-9A-F]+/[0-9A-F]+$`)
 
 // findSenders asks the server which walsender is which, unless the titles show that all are physical, and none has data waiting.
-// It logs in for that, because the monitoring session may be stuck or busy with a slow observation.
 func (m *Manager) findSenders(ctx context.Context, o StopOptions) (known knownSenders) {
 	senders := pgproc.OfKind(pgproc.OfServer(m.Config().DataDir), pgproc.KindWALSender)
 	if !slices.ContainsFunc(senders, func(p pgproc.Process) bool { return !streamingTitle.MatchString(p.Title) || p.HasUnsent() }) {
@@ -46,7 +45,7 @@ func (m *Manager) findSenders(ctx context.Context, o StopOptions) (known knownSe
 	}
 	ctx, cancel := context.WithTimeout(ctx, sendersWithin)
 	defer cancel()
-	err := m.WithLocal(ctx, "list the walsenders", func(conn *pgconn.PgConn) error {
+	err := m.WithKept(ctx, "list the walsenders", func(conn *pgconn.PgConn) error {
 		r, err := session.Row(ctx, conn, sendersSQL, strings.Join(o.Resumable, ","), events.StandbyName(o.Successor))
 		if err == nil {
 			known = knownSenders{parsePIDs(r[0]), parsePIDs(r[1]), parsePIDs(r[2])}
@@ -114,7 +113,7 @@ func (s *shutdown) insist(senders []pgproc.Process) {
 
 // EndStream terminates the physical walsender under a member's name, if it has confirmed just that position.
 func (m *Manager) EndStream(ctx context.Context, name events.NodeName, flushed events.LSN) error {
-	return m.WithLocal(ctx, "end an abandoned stream", func(conn *pgconn.PgConn) error {
+	return m.WithKept(ctx, "end an abandoned stream", func(conn *pgconn.PgConn) error {
 		pids, err := session.Column(ctx, conn, `SELECT a.pid, pg_catalog.pg_terminate_backend(a.pid)
 			FROM `+monitor.Senders+`
 			WHERE a.datid IS NULL AND a.application_name = $1 AND w.flush_lsn = $2::pg_catalog.pg_lsn`, events.StandbyName(name), flushed.String())

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
@@ -57,6 +58,8 @@ type Target struct {
 	Port                int
 	As                  spec.Credentials
 	Replication         bool
+	// Kept is for a local session that must outlast a timeout, because no other may be had.
+	Kept bool
 	// local is true for this host's server.
 	local bool
 	// aliases are other names of Host, for which the server's certificate may be.
@@ -229,8 +232,24 @@ func (s Target) PgConfig() (*pgconn.Config, error) {
 		cfg.RuntimeParams["replication"] = "true"
 	}
 	maps.Copy(cfg.RuntimeParams, s.Params)
+	if s.Kept {
+		cfg.BuildContextWatcherHandler = func(conn *pgconn.PgConn) ctxwatch.Handler { return interrupter{conn} }
+	}
 	return cfg, nil
 }
+
+// interrupter cancels the statement of a local session when its context ends. pgconn would close the session instead. That still
+// happens if the backend doesn't react.
+type interrupter struct{ conn *pgconn.PgConn }
+
+func (i interrupter) HandleCancel(context.Context) {
+	if pid := int(i.conn.PID()); pid > 0 { // it is 0 during the login
+		_ = unix.Kill(pid, unix.SIGINT) // fine if it is gone
+	}
+	_ = i.conn.Conn().SetDeadline(time.Now().Add(CloseTimeout)) // fails only if it is closed
+}
+
+func (i interrupter) HandleUnwatchAfterCancel() { _ = i.conn.Conn().SetDeadline(time.Time{}) }
 
 func (s Target) password() string {
 	if s.Replication {

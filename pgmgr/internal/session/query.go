@@ -144,9 +144,12 @@ func StreamWAL(
 	return wal[:length], true, nil
 }
 
+// RecoveringSQL is the statement of IsRecovering.
+const RecoveringSQL = "SELECT pg_catalog.pg_is_in_recovery()"
+
 // IsRecovering asks whether the server is a standby.
 func IsRecovering(ctx context.Context, conn *pgconn.PgConn) (bool, error) {
-	r, err := Row(ctx, conn, "SELECT pg_catalog.pg_is_in_recovery()")
+	r, err := Row(ctx, conn, RecoveringSQL)
 	if err != nil {
 		return false, fmt.Errorf("query the role: %w", err)
 	}

@@ -27,7 +27,7 @@ import (
 // It continues after a slot fails, and returns all errors joined.
 func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, dropped []string, err error) {
 	const op = "synchronize slots"
-	err = m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+	err = m.WithKept(ctx, op, func(conn *pgconn.PgConn) error {
 		have, err := session.Column(ctx, conn, "SELECT slot_name FROM pg_catalog.pg_replication_slots")
 		if err != nil {
 			return fmt.Errorf("list slots: %w", err)

@@ -7,16 +7,27 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A changed password or an expired certificate locks all agents out at once. So do clients that log in as a superuser and use
-// up max_connections. A failover must still work, so its steps fall back on the monitoring session.
+// up max_connections, and a locked catalog. A failover must still work, so its steps use sessions that are open already.
 
-// withAnySession is WithLocal with that fallback. f must be brief.
+// keptStatements are those of a failover and of a change of the synchronous standbys. Those that have an effect, or fail on a
+// standby, are only planned.
+var keptStatements = []string{
+	session.RecoveringSQL, upstreamSQL, receiverSQL, detachedSQL, startupSQL, checkpointerSQL, promotedSQL, namesSQL,
+	"EXPLAIN " + endBlockersSQL, "EXPLAIN " + commitSQL, "EXPLAIN " + flushedSQL,
+}
+
+// KeepSession makes sure of the session for those statements. The server must accept connections.
+func (m *Manager) KeepSession(ctx context.Context) { m.Instance.KeepSession(ctx, keptStatements) }
+
+// withAnySession is WithKept. If that gets no session, it falls back on the monitoring session, so f must be brief.
 func (m *Manager) withAnySession(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
 	connected := false
-	err := m.WithLocal(ctx, op, func(conn *pgconn.PgConn) error {
+	err := m.WithKept(ctx, op, func(conn *pgconn.PgConn) error {
 		connected = true
 		return f(conn)
 	})
