@@ -21,6 +21,8 @@ const (
 	// plainCopy is the command of PostgreSQL's manual, and backRest is pgBackRest with archive-async.
 	plainCopy tool = "cp"
 	backRest  tool = "pgBackRest"
+	// inPlace writes under the final name, and takes an existing file for done.
+	inPlace tool = "in place"
 	// library is basic_archive.
 	library tool = "archive_library"
 )
@@ -52,6 +54,7 @@ func archived(t testing.TB, with tool, restores bool, o sandbox.Options) *archiv
 	setting := map[tool]string{
 		plainCopy: fmt.Sprintf("archive_command: '%[1]s/gate && test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir),
 		backRest:  fmt.Sprintf("archive_command: '%s/gate && %s archive-push %%p'", a.dir, a.backRest()),
+		inPlace:   fmt.Sprintf("archive_command: '%[1]s/gate && %[1]s/in-place %%p %%f'", a.dir),
 		library:   "archive_library: basic_archive\n        basic_archive.archive_directory: " + a.dir + "/wal",
 	}[with]
 	a.cluster = prepare(t, o, "archive_mode: 'on'", setting)

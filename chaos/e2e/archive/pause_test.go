@@ -1,0 +1,105 @@
+package archive
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+)
+
+// copyInPlace pauses in the middle of a file if the FIFO "pause" exists. It then does nothing until it can read a line.
+const copyInPlace = `#!/bin/sh
+dir=$(dirname "$0")
+[ ! -e "$dir/wal/$2" ] || exit 0
+exec >"$dir/wal/$2"
+head -c 524288 "$1"
+if mv "$dir/pause" "$dir/paused" 2>/dev/null; then read -r _ <"$dir/paused"; fi
+tail -c +524289 "$1"
+`
+
+// If this command is killed, the archive keeps half a segment for ever, and nothing warns of it.
+func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
+	testset.OnlyAll(t)
+	const pause = 18 * time.Second // longer than a shutdown may go without progress
+	for _, tc := range []struct {
+		name      string
+		command   func(a *archive) []string // nil: the agent is stopped
+		handsOver bool
+	}{
+		{"a switchover", func(*archive) []string { return []string{"switchover", "--force"} }, true},
+		{"a restart", func(a *archive) []string { return []string{"restart", "demo", a.primary.Name(), "--force"} }, false},
+		{"a stop of the agent", nil, true},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			a := archived(t, inPlace, false, sandbox.Options{Nodes: 2, Witnesses: 1})
+			a.must(os.WriteFile(a.dir+"/in-place", []byte(copyInPlace), 0o700))
+			a.start()
+			former := a.primary
+			segment, content, resume := a.pauseInAFile()
+			before := len(a.serverLog(former))
+
+			stopped := make(chan error, 1)
+			if tc.command == nil {
+				go func() { stopped <- former.StopAgent(a.ctx) }()
+			} else {
+				asked, args := *a.cluster, tc.command(a)
+				go func() { out, err := asked.regent(args...); stopped <- holds(err == nil, out) }()
+			}
+			a.await("the shutdown begins", func() error {
+				return holds(strings.Contains(a.serverLog(former)[before:], "received fast shutdown request"), "it has not")
+			})
+			began := time.Now()
+			if tc.handsOver {
+				a.failsOver()
+				a.write(1)
+			}
+			a.await("the pause is over", func() error { return holds(time.Since(began) > pause, "it is not") })
+			if strings.Contains(a.serverLog(former)[before:], "immediate shutdown") {
+				t.Error("the shutdown was forced")
+			}
+			a.lacksAll(segment)
+			resume()
+
+			a.gets(segment)
+			if got, err := os.ReadFile(a.dir + "/wal/" + segment); err != nil || !bytes.Equal(got, content) {
+				t.Errorf("the archive's %s differs from the primary's: %v", segment, err)
+			}
+			a.must(<-stopped)
+			a.must(former.PowerOn())
+			a.whole()
+			a.settles()
+			a.haveAll(a.Nodes()...)
+		})
+	}
+}
+
+// pauseInAFile completes a segment, and returns when archive_command has written half of it.
+func (a *archive) pauseInAFile() (segment string, content []byte, resume func()) {
+	a.t.Helper()
+	a.must(syscall.Mkfifo(a.dir+"/pause", 0o600))
+	fifo, err := os.OpenFile(a.dir+"/pause", os.O_RDWR, 0)
+	a.must(err)
+	a.t.Cleanup(func() { _ = fifo.Close() }) // nothing is buffered
+	segment = a.write(1)[0]
+	a.await("archive_command pauses", func() error { _, err := os.Stat(a.dir + "/paused"); return err })
+	content, err = os.ReadFile(filepath.Join(a.primary.DataDir(), "pg_wal", segment))
+	a.must(err)
+	a.haveAll(a.Nodes()...)
+	return segment, content, func() {
+		_, err := fifo.WriteString("\n")
+		a.must(err)
+	}
+}
+
+func (c *cluster) serverLog(n *sandbox.Node) string {
+	c.t.Helper()
+	log, err := os.ReadFile(filepath.Join(n.RunDir(), "postgresql.log"))
+	c.must(err)
+	return string(log)
+}
