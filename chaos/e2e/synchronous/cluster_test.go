@@ -186,10 +186,6 @@ func dial(ctx context.Context, cfg *config.Config) (dcs.Store, error) {
 // whole waits until all members stream, and the sync key records the data of as many standbys as the mode requires.
 func (c *cluster) whole() {
 	c.t.Helper()
-	want := 1
-	if !c.Synchronous() {
-		want = len(c.Nodes()) - 1
-	}
 	c.await("all members stream, and the sync key names their data", func() bool {
 		p, err := c.StreamingNow(c.ctx)
 		if err != nil || !c.SolePrimary(c.ctx, p) {
@@ -197,10 +193,19 @@ func (c *cluster) whole() {
 		}
 		v := c.view()
 		c.primary, c.key = p, v.Sync
-		other := func(d events.SyncData) bool { m, _ := v.Member(d.Member); return m.DataID != d.ID }
-		return string(c.key.Leader) == p.Name() && len(c.key.Standbys) == want && c.key.Quorum == want-1 &&
-			len(c.key.Data) == want+1 && !slices.ContainsFunc(c.key.Data, other)
+		return c.keyIsWhole(v)
 	})
+}
+
+// keyIsWhole reports whether the sync key is the primary's, and records the data of as many standbys as the mode requires.
+func (c *cluster) keyIsWhole(v events.ClusterView) bool {
+	want, key := 1, v.Sync
+	if !c.Synchronous() {
+		want = len(c.Nodes()) - 1
+	}
+	other := func(d events.SyncData) bool { m, _ := v.Member(d.Member); return m.DataID != d.ID }
+	return string(key.Leader) == c.primary.Name() && len(key.Standbys) == want && key.Quorum == want-1 &&
+		len(key.Data) == want+1 && !slices.ContainsFunc(key.Data, other)
 }
 
 // roles returns the primary, the first standby of the sync key, and the third member if there is one.
