@@ -124,7 +124,7 @@ type PostgresState struct {
 	// not the server runs. It is not set for a running primary. BypassesArchive is set while such a rule is installed.
 	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
 	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
-	// ClientBackends counts the client sessions, without the agent's monitoring session. It may be five seconds old.
+	// ClientBackends counts the client sessions, without the two that the agent keeps. It may be five seconds old.
 	ClientBackends int `json:"client_backends,omitempty"`
 	// Hidden is set, to an explanation, if the server's directory was mounted over or replaced. Data then describes the other one.
 	Hidden string `json:"hidden,omitempty"`

@@ -66,15 +66,8 @@ func (n *node) freezeMonitor(during func()) {
 func TestObserveOutOfConnections(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
-	a.startPrimary()
-	for {
-		conn, err := a.session()
-		if fail.SQLCode(err) == fail.CodeTooManyConnections {
-			break
-		}
-		a.must("take a connection", err)
-		defer session.HangUp(conn)
-	}
+	a.startPrimary().Close(a.ctx()) // as if the agent had restarted
+	a.useUpConnections()
 	st := a.observe()
 	if st.Ready || !st.Running || !st.Refused || st.Hung || !strings.Contains(st.Why, "out of connections") {
 		t.Errorf("observed as %+v", st)

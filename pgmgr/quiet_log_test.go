@@ -46,6 +46,7 @@ func TestAReplicationLoginThatIsRefusedIsNotRepeated(t *testing.T) {
 func TestTheAgentDoesNotLogInAtAServerThatShutsDown(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
+	a.Close(a.ctx()) // as if the agent had restarted
 	client, err := a.session()
 	a.must("connect", err)
 	defer session.HangUp(client)

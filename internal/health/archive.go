@@ -27,7 +27,8 @@ func (a *assessor) checkArchive(r Report) {
 	}
 	if archive.Failing != "" {
 		a.add(ArchiveFailing, Critical, name, fmt.Sprintf("Archiving fails on %s.", name), archive.Failing,
-			"Fix archive_command or its destination."+keep)
+			"Fix archive_command or its destination. If it refuses a file that its only destination has already, "+
+				"append `|| cmp -s %p ARCHIVE/%f` to it."+keep)
 	} else if r.ArchiveWait > archiveLate {
 		a.add(ArchiveBacklog, Warning, name, fmt.Sprintf("Archiving is late on %s.", name),
 			fmt.Sprintf("%d files wait, the oldest for %s", archive.Waiting, r.ArchiveWait.Round(time.Second)),

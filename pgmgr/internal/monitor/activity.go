@@ -39,7 +39,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   pg_catalog.max(a.pid) FILTER (WHERE a.backend_type = 'checkpointer') AS checkpointer,
   pg_catalog.json_object_agg(a.pid, pg_catalog.json_build_object('user', pg_catalog.pg_get_userbyid(a.usesysid),
     'name', a.application_name, 'addr', a.client_addr)) FILTER (WHERE a.usesysid IS NOT NULL) AS clients,
-  (TABLE sessions) - 1 AS other_sessions,
+  GREATEST((TABLE sessions) - 2, 0) AS other_sessions,
   (TABLE sessions) >= pg_catalog.current_setting('max_connections')::pg_catalog.int4
     - pg_catalog.current_setting('superuser_reserved_connections')::pg_catalog.int4
     - COALESCE(pg_catalog.current_setting('reserved_connections', true), '0')::pg_catalog.int4 AS used_up
@@ -51,7 +51,7 @@ type Processes struct {
 	StartupWaits string `json:"startup_waits"`
 	StartupPID   int    `json:"startup_pid"`
 	Checkpointer int    `json:"checkpointer"`
-	// OtherSessions counts the client sessions beside the monitor's. The agent's kept session is among them.
+	// OtherSessions counts the client sessions beside the two that the agent keeps.
 	OtherSessions int `json:"other_sessions"`
 	// UsedUp is true if max_connections leaves no room for an ordinary role.
 	UsedUp bool `json:"used_up"`
