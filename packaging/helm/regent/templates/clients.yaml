@@ -73,6 +73,16 @@ metadata:
   name: {{ $name }}-server-tls
   {{- include "regent.metadata" (dict "root" . "annotations" $annotations) | nindent 2 }}
 data: {{ toJson $old.data }}
+    {{- /* Helm keeps this anyway, but Helm 3 can't roll back to an object that exists and that the last revision lacks. */}}
+    {{- with (lookup "v1" "Secret" $namespace (print $name "-authority")).data }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $name }}-authority
+  {{- include "regent.metadata" $keep | nindent 2 }}
+data: {{ toJson . }}
+    {{- end }}
   {{- end }}
 {{- end }}
 
