@@ -149,18 +149,13 @@ func TestWhoseSlotAMemberKeeps(t *testing.T) {
 }
 
 func TestWhenAMembersSlotCountsAsUsed(t *testing.T) {
-	starting := func(i int) change { return func(s *Situation) { s.View.Members[i].State = "starting" } }
-	old, still := seen("c", time.Minute), remembered(Seen{Name: "c", At: now - 1, LSN: mb})
-	expect(t, "it is active", leader(), "used:c", old)
-	expect(t, "it is missing", leader(), "used:c", old, without("c"))
-	expect(t, "its member starts", leader(), "used:c", old, idle("c"), starting(2))
-	expect(t, "another member starts", leader(), "-used:c", old, idle("c"), starting(1))
-	expect(t, "its member is delayed", leader(), "used:c", old, idle("c"), cDelayed)
-	expect(t, "a standby's slot stands still", standby(), "-used:c", still)
-	expect(t, "it has moved", standby(), "used:c", old)
-	expect(t, "it has nowhere to move", standby(), "used:c", still, func(s *Situation) { s.Postgres.Replayed = mb })
-	expect(t, "it is active on the standby", standby(), "used:c", still, active("c"))
-	expect(t, "maintenance mode is on", standby(), "used:c", still, paused)
+	gone := seen("d", time.Minute)
+	expect(t, "its member is present", leader(), "used:c", seen("c", time.Minute), idle("c"))
+	expect(t, "its member is absent", leader(), "-used:d", gone, idle("d"))
+	expect(t, "it has this member's own name", leader(), "-used:a", seen("a", time.Minute), idle("a"))
+	expect(t, "it is active all the same", leader(), "used:d", gone, active("d"))
+	expect(t, "the leader retains it", standby(), "-used:d", gone, idle("d"), retained("d"))
+	expect(t, "maintenance mode is on", leader(), "used:d", gone, idle("d"), paused)
 }
 
 func TestWhenAPhysicalSlotIsAdvanced(t *testing.T) {
@@ -221,7 +216,7 @@ func TestHowLongAPermanentSlotIsRemembered(t *testing.T) {
 	expect(t, "it is only a member's now", leader(), "-permanent:c", wasPermanent("c"))
 	expect(t, "the same, but logical", leader(), "remove:c", wasPermanent("c"), logicalC)
 	expect(t, "the same without use_slots", leader(), "permanent:c", wasPermanent("c"), noSlots)
-	expect(t, "a member's slot that is not permanent here", standby(), "-permanent:c -used:c", wantsC, noFailover, wasPermanent("c"), aged)
+	expect(t, "a member's slot that is not permanent here", standby(), "-permanent:c", wantsC, noFailover, wasPermanent("c"))
 	expect(t, "it is not wanted here, and gone", standby(), "-seen:cdc", wantsCDC, noFailover, wasPermanent("cdc"))
 	expect(t, "it is not wanted here, and left over", standby(), "discard:cdc", wantsCDC, noFailover, idle("cdc"))
 	expect(t, "it is wanted, and gone", leader(), "anew:cdc", wantsCDC, remembered(Seen{Name: "cdc", Permanent: true, LSN: mb}))

@@ -3,7 +3,6 @@ package slots
 import (
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/topology"
@@ -43,21 +42,16 @@ func (m memberSlots) wants(name string) bool {
 }
 
 // planMembers maintains the members' slots. The slot of a member that has vanished is kept for member_slots_ttl, so
-// that the member finds its WAL when it returns. The slot of a member that is present but does not advance would retain
-// WAL until the disk is full. So it is re-created whenever it has not moved for that long, or when room runs out
-// (room.go). With use_slots off, the remembered slots are dropped.
+// that the member finds its WAL when it returns. A member that is present keeps its slot, unless room runs out (room.go).
+// With use_slots off, the remembered slots are dropped.
 func (e *planner) planMembers(members memberSlots) {
 	if e.Settings.UseSlots {
 		e.seeSlots(members)
 	}
 	over := func(s Seen) bool {
-		keep := e.Settings.MemberSlotsTTL
-		if members.wants(s.Name) {
-			keep = max(keep, time.Minute) // time enough to connect
-		} else if s.Removed {
-			return true
-		}
-		return !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name) || e.Now.Sub(s.At) > keep
+		removed := s.Removed && !members.wants(s.Name)
+		expired := e.Now.Sub(s.At) > e.Settings.MemberSlotsTTL
+		return removed || expired || !e.Settings.UseSlots || slices.Contains(members.unwanted, s.Name)
 	}
 	unneeded := func(s Seen) bool { return over(s) || !e.Holds && !members.wants(s.Name) }
 	// An expired slot is remembered until it is seen to be gone.
@@ -140,7 +134,7 @@ func (s *Situation) feeds(m events.Member) bool {
 	return topology.Feeds(*s.View, s.Self, m, leader)
 }
 
-// seeSlots records which of the members' slots exist, and which are in use now.
+// seeSlots records which of the members' slots exist, and which members are present.
 func (e *planner) seeSlots(members memberSlots) {
 	seen := slices.Clone(e.Seen)
 	for _, name := range slices.Concat(members.fed, members.spare, members.unwanted, e.View.Status.RetainSlots) {
@@ -155,45 +149,14 @@ func (e *planner) seeSlots(members memberSlots) {
 		if s.Permanent {
 			continue
 		}
-		if s.Removed {
-			_, back := e.SlotMember(s.Name)
-			seen[i].Removed = !back
-		}
-		have := e.Slot(s.Name)
-		awaited := members.wants(s.Name) && (have == nil || e.isStarting(s.Name))
-		used := have != nil && have.Active || awaited
-		if have != nil && slices.Contains(members.spare, s.Name) {
-			used = used || have.RestartLSN != s.LSN || !LaterSegment(e.releasable(), have.RestartLSN)
-			seen[i].LSN = have.RestartLSN
-		}
-		if seen[i].Replayed = e.replayedBefore(have, members); seen[i].Replayed > s.Replayed {
-			used = true
-		}
-		if used || e.Settings.Pause { // a member that is stopped in maintenance mode returns afterwards
+		m, registered := e.SlotMember(s.Name)
+		present, have := registered && m.Name != e.Self, e.Slot(s.Name)
+		streams := have != nil && have.Active // its PostgreSQL may outlive its agent
+		seen[i].Removed = s.Removed && !present
+		if present || streams || e.Settings.Pause { // a member that is stopped in maintenance mode returns afterwards
 			seen[i].At = e.Now
 		}
 	}
 	slices.SortFunc(seen, func(a, b Seen) int { return strings.Compare(a.Name, b.Name) })
 	e.Seen = seen
-}
-
-// replayedBefore returns how far a member that should stream from here has come towards its idle slot. PostgreSQL asks for a
-// stream only when it has replayed all WAL that it has, which can take long. The result never falls while the slot is idle, so that a
-// member which keeps crashing makes no progress.
-func (s *Situation) replayedBefore(have *events.SlotState, members memberSlots) events.LSN {
-	if !unread(have) || !slices.Contains(members.fed, have.Name) {
-		return 0
-	}
-	m, _ := s.SlotMember(have.Name)
-	return max(s.SeenSlot(have.Name).Replayed, min(m.ReplayLSN, have.RestartLSN))
-}
-
-// isStarting reports whether the slot's member is being cloned, rewound or started, or waits for its recovery_min_apply_delay.
-// It will need the WAL that is written meanwhile.
-func (s *Situation) isStarting(slot string) bool {
-	return slices.ContainsFunc(s.View.Members, func(m events.Member) bool {
-		rebuilt := m.State == "creating replica" || m.Rewinds
-		starting := rebuilt || m.State == "starting" || m.AwaitsDelay
-		return starting && events.SlotName(m.Name) == slot
-	})
 }

@@ -18,19 +18,19 @@ type Memory struct {
 	RestartAfter events.Instant
 }
 
-// Seen is a slot that the agent manages, also after its restart. For a member's slot, At is when it was last in use.
+// Seen is a slot that the agent manages, also after its restart. For a member's slot, At is when that member was last present.
 // For a Permanent slot, At is when a leader last had it.
 type Seen struct {
 	Name string         `json:"name"`
 	At   events.Instant `json:"at"`
-	// LSN is its last known position. For a permanent slot, 0 means that no member is known to have had it.
+	// LSN is the last known position of a permanent slot. 0 means that no member is known to have had it.
 	LSN       events.LSN `json:"lsn,omitempty"`
 	Permanent bool       `json:"permanent,omitempty"`
 	// Database is that of the entry in "slots" when the slot last agreed with it.
 	Database string `json:"database,omitempty"`
 	// Removed is set if its member is gone for good. The slot is then dropped without waiting for member_slots_ttl.
 	Removed bool `json:"removed,omitempty"`
-	// Replayed is how far its member has replayed the WAL before the slot, since it last streamed.
+	// Replayed is no longer used.
 	Replayed events.LSN `json:"replayed,omitempty"`
 	// Read is set once a permanent physical slot has had a reader. Until then, Stood is its position while this member leads.
 	Read  bool       `json:"read,omitempty"`

@@ -97,7 +97,7 @@ func (s *Situation) Follow(told events.SlotPositions) map[string][]events.SlotAt
 
 // planTouches advances idle slots to where they are. Otherwise idle_replication_slot_timeout would invalidate the copy of a slot whose
 // consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary is left to that timeout, and a member's
-// slot ends by member_slots_ttl.
+// slot ends as planMembers says.
 func (e *planner) planTouches() {
 	e.plan.TouchAt = e.Touched.Add(e.Postgres.SlotTimeout / 3)
 	if e.Postgres.SlotTimeout == 0 || e.Now < e.plan.TouchAt {

@@ -156,19 +156,16 @@ func (all cases) check(t *testing.T, base func() *Situation, common ...change) {
 func TestTheSlotsOfMembersOnTheLeader(t *testing.T) {
 	left := []change{idle("d"), seen("d", ttl+1)}
 	cases{
-		"all stream":                   {nil, ""},
-		"one has no slot":              {[]change{without("c")}, "create:c"},
-		"somebody else's slot":         {[]change{idle("other")}, ""},
-		"a member has left":            {[]change{idle("d"), seen("d", ttl)}, ""},
-		"member_slots_ttl is over":     {left, "drop:d"},
-		"the same in maintenance mode": {append(left, paused), ""},
-		"the same with ignore_slots":   {append(left, func(s *Situation) { s.Settings.IgnoreSlots = []events.SlotMatch{{Name: "d"}} }), ""},
-		"a member was removed":         {[]change{idle("d"), seen("d", 0), func(s *Situation) { s.Seen[0].Removed = true }}, "drop:d"},
-		"a member gets no further":     {[]change{idle("c"), seen("c", ttl+1)}, "drop:c"},
-		"it is being cloned": {
-			[]change{idle("c"), seen("c", ttl+1), func(s *Situation) { s.View.Members[2].State = "creating replica" }}, "",
-		},
-		"it is being rewound":           {[]change{idle("c"), seen("c", ttl+1), func(s *Situation) { s.View.Members[2].Rewinds = true }}, ""},
+		"all stream":                    {nil, ""},
+		"one has no slot":               {[]change{without("c")}, "create:c"},
+		"somebody else's slot":          {[]change{idle("other")}, ""},
+		"a member has left":             {[]change{idle("d"), seen("d", ttl)}, ""},
+		"member_slots_ttl is over":      {left, "drop:d"},
+		"the same in maintenance mode":  {append(left, paused), ""},
+		"the same with ignore_slots":    {append(left, func(s *Situation) { s.Settings.IgnoreSlots = []events.SlotMatch{{Name: "d"}} }), ""},
+		"a member was removed":          {[]change{idle("d"), seen("d", 0), func(s *Situation) { s.Seen[0].Removed = true }}, "drop:d"},
+		"a member does not stream":      {[]change{idle("c"), seen("c", ttl+1)}, ""},
+		"only its agent is gone":        {[]change{active("d"), seen("d", ttl+1)}, ""},
 		"PostgreSQL has invalidated it": {[]change{lost("c")}, "drop:c lost:c"},
 		"use_slots is off": {
 			[]change{idle("c"), seen("b", 0), seen("c", 0), func(s *Situation) { s.Settings.UseSlots = false }}, "drop:c",
@@ -183,34 +180,20 @@ func TestTheSlotsOfMembersOnTheLeader(t *testing.T) {
 	}.check(t, leader)
 }
 
-func TestAMemberKeepsItsSlotWhileItReplaysWhatItHasReceived(t *testing.T) {
-	replays := func(from, to events.LSN) []change {
-		return []change{seen("c", ttl), func(s *Situation) {
-			s.View.Members[2].ReplayLSN = from
-			s.Memory = s.Plan().Memory
-			s.View.Members[2].ReplayLSN, s.Now = to, s.Now.Add(ttl+1)
-		}}
-	}
-	cases{
-		"replay advances":                {replays(100, 200), ""},
-		"it stands still":                {replays(100, 100), "drop:c"},
-		"it begins again after a crash":  {replays(200, 100), "drop:c"},
-		"its WAL comes from the archive": {replays(2*mb, 3*mb), "drop:c"},
-	}.check(t, leader, idle("c"))
-}
-
 func TestTheSlotsOfMembersOnAStandby(t *testing.T) {
 	cases{
-		"nothing has moved":             {nil, ""},
-		"the leader tells a position":   {[]change{told("c", 5*mb)}, "advance:c@5"},
-		"it is within the same segment": {[]change{told("c", 2*mb-1)}, ""},
-		"it is beyond what is replayed": {[]change{told("c", 20*mb)}, "advance:c@9"},
-		"a former leader told it":       {[]change{told("c", 5*mb), func(s *Situation) { s.View.Leader.Version = 3 }}, ""},
-		"a missing copy needs the WAL":  {[]change{told("c", 5*mb), wantsCDC, told("cdc", 3*mb)}, "advance:c@3 fetch:cdc"},
-		"the slot holds back vacuum":    {[]change{slot("c", func(have *events.SlotState) { have.HoldsRows = true })}, "drop:c"},
-		"the leader retains another":    {[]change{func(s *Situation) { s.View.Status.RetainSlots = []string{"b", "d"} }}, "create:d"},
-		"it is tagged nofailover":       {[]change{func(s *Situation) { s.Settings.Tags.NoFailover = true }}, "drop:a drop:c"},
-		"idle slots would time out":     {[]change{func(s *Situation) { s.Postgres.SlotTimeout = time.Minute }}, "advance:a@1 advance:c@1"},
+		"nothing has moved":                 {nil, ""},
+		"a member has stood still for long": {[]change{seen("c", ttl+1)}, ""},
+		"a member has been absent for long": {[]change{idle("d"), seen("d", ttl+1), retained("d")}, "drop:d"},
+		"the leader tells a position":       {[]change{told("c", 5*mb)}, "advance:c@5"},
+		"it is within the same segment":     {[]change{told("c", 2*mb-1)}, ""},
+		"it is beyond what is replayed":     {[]change{told("c", 20*mb)}, "advance:c@9"},
+		"a former leader told it":           {[]change{told("c", 5*mb), func(s *Situation) { s.View.Leader.Version = 3 }}, ""},
+		"a missing copy needs the WAL":      {[]change{told("c", 5*mb), wantsCDC, told("cdc", 3*mb)}, "advance:c@3 fetch:cdc"},
+		"the slot holds back vacuum":        {[]change{slot("c", func(have *events.SlotState) { have.HoldsRows = true })}, "drop:c"},
+		"the leader retains another":        {[]change{func(s *Situation) { s.View.Status.RetainSlots = []string{"b", "d"} }}, "create:d"},
+		"it is tagged nofailover":           {[]change{func(s *Situation) { s.Settings.Tags.NoFailover = true }}, "drop:a drop:c"},
+		"idle slots would time out":         {[]change{func(s *Situation) { s.Postgres.SlotTimeout = time.Minute }}, "advance:a@1 advance:c@1"},
 	}.check(t, standby)
 }
 

@@ -23,7 +23,7 @@ func slotKeys() []key {
 			doc: "In synchronous mode, consumers of logical `slots` get a change only when all synchronous standbys have it. " +
 				"Needs PostgreSQL 17.7, 18.1 or later."},
 		{path: "member_slots_ttl", typ: tSeconds, def: "1800", limits: atLeast(0), status: honoured,
-			doc: "How long WAL is retained for a member that does not stream. With 0, only the server that it streams from has a slot for it. " +
+			doc: "How long WAL is retained for a member whose key is gone. With 0, only the server that it streams from has a slot for it. " +
 				"A logical slot that nobody reads on a standby is reported at once, and dropped after this time, but not before a minute. " +
 				"So is a physical slot that is left from the member's time as the leader."},
 	}
