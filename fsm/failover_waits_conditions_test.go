@@ -152,6 +152,31 @@ func TestAMemberWithoutDataIsWaitedForNoLongerThanADeadHost(t *testing.T) {
 	}.check(t, trioWith(trioRacing, trioRestarted, empty), trioTimeout)
 }
 
+func TestAMemberThatIsBeingCopiedIsNotWaitedFor(t *testing.T) {
+	copying := trioAnswer(events.Peer{Name: "c", Answered: true, AtLeast: true, Timeline: 1, State: stateCopying})
+	trioCases[time.Duration]{
+		"it says so":                        {trioAsIs, trioNoWait},
+		"its directory is empty":            {func(s *State) { s.Race.Peers[0].NoData = true }, trioNoWait},
+		"it still has data, which is ahead": {func(s *State) { s.Race.Peers[0].Position = 101 }, trioStartTime},
+	}.check(t, trioWith(trioRacing, trioRestarted, copying), trioTimeout)
+
+	failed := trioAnswer(events.Peer{Name: "c", Answered: true, AtLeast: true, NoData: true, State: "stopped"})
+	promoted := events.History{Version: 1, Lines: []events.HistoryLine{{Timeline: 1}}}
+	underThisLeader := func(s *State) {
+		s.Memory.Leader, s.Memory.Members[1].Role, s.Memory.Members[1].State = s.Self, "uninitialized", stateCopying
+		s.Store.View.Members = nil
+	}
+	trioCases[time.Duration]{
+		"its copy has failed":         {trioAsIs, trioNoWait},
+		"its host is down too":        {func(s *State) { s.Race.Peers[0] = events.Peer{Name: "c"} }, trioNoWait},
+		"its copy was finished":       {func(s *State) { s.Race.Peers[0].NoData = false }, trioTTL},
+		"it had data":                 {func(s *State) { s.Memory.Members[1].Role = "replica" }, trioTTL},
+		"another member led":          {func(s *State) { s.Memory.Leader = "a" }, trioTTL},
+		"another was promoted since":  {func(s *State) { s.Store.View.History = promoted }, trioTTL},
+		"the store has lost its keys": {func(s *State) { s.Store.View.Initialize = events.Initialize{} }, trioTTL},
+	}.check(t, trioWith(trioRacing, trioRestarted, failed, underThisLeader), trioTimeout)
+}
+
 func TestHowLongARestartedStandbyWaitsForAPeerWhoseServerIsDown(t *testing.T) {
 	wasDown := func(s *State) { s.Memory.Members[1].State = "stopped" }
 	crashed := trioAnswer(events.Peer{Name: "c", Answered: true, AtLeast: true, Timeline: 1, Position: 90})

@@ -80,7 +80,7 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name), r.sawHandOver(p):
 		return 0, ""
-	case !p.Answered && r.keyShowsNoMore(p.Name):
+	case !p.Answered && r.keyShowsNoMore(p.Name), r.beingCopied(p):
 		return 0, ""
 	case r.Restarted && !r.Behind(p): // in maintenance mode a stopped peer stays so
 		return 0, ""
@@ -119,6 +119,14 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	default:
 		return r.ComebackWait(), "can't say yet how far its WAL goes"
 	}
+}
+
+// beingCopied reports whether the peer is waiting for a copy of the data, and so has no WAL of its own. It says so, or it had no
+// data when this member led, and nobody has been promoted since.
+func (r *Race) beingCopied(p events.Peer) bool {
+	hadNoData := slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == p.Name && m.Role == "uninitialized" })
+	ledLast := r.Last.Leader == r.Self && r.View.History.Timeline() <= r.Postgres.Timeline && !r.storeBehind()
+	return p.State == "creating replica" && !r.Behind(p) || hadNoData && ledLast && (p.NoData || !p.Answered)
 }
 
 // sawHandOver reports whether the peer has shut down for a switchover, and this member has streamed all its WAL. That stands in for
