@@ -6,8 +6,11 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
+// nearlyFullRatio is the retained WAL per free byte when nine tenths of the room are used.
+const nearlyFullRatio = 9
+
 // crowding returns the members' slots that regent.limit_member_slots gives up: those that are not in use, and retain more WAL
-// than there is free space.
+// than there is free space. Without an archive that costs the member its data, so the disk must also be about to fill.
 //
 // Only the WAL counts that nothing else needs. So a member is not sacrificed in vain while a consumer lags as far, and that
 // includes a consumer that synchronized_standby_slots holds behind the member. A new slot begins at the last checkpoint, and so
@@ -28,8 +31,11 @@ func (s *Situation) crowding() (names []string) {
 			needed = min(needed, have.RestartLSN)
 		}
 	}
+	fillsFast := s.Postgres.Data.RedoLSN+free < s.Position // another checkpoint cycle like this one would not fit
 	for _, have := range idle {
-		if have.RestartLSN+free < needed && LaterSegment(needed, have.RestartLSN) {
+		exceeds := have.RestartLSN+free < needed && LaterSegment(needed, have.RestartLSN)
+		nearlyFull := have.RestartLSN+nearlyFullRatio*free < needed
+		if exceeds && (s.Settings.Archive || nearlyFull || fillsFast) {
 			names = append(names, have.Name)
 		}
 	}

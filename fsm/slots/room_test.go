@@ -17,7 +17,7 @@ func standsAt(name string, at events.LSN) change {
 
 // crowded makes the slot of c retain 7 MB before the last checkpoint, while 6 MB are free.
 func crowded(s *Situation) {
-	s.Settings.LimitMemberSlots, s.Postgres.Data.RedoLSN = true, 8*mb
+	s.Settings.LimitMemberSlots, s.Settings.Archive, s.Postgres.Data.RedoLSN = true, true, 8*mb
 	for i := range s.Postgres.Slots {
 		s.Postgres.Slots[i].RestartLSN = 9 * mb
 	}
@@ -58,6 +58,23 @@ func TestAMembersSlotIsGivenUpBeforeTheDiskIsFull(t *testing.T) {
 	if keep := s.Plan().Keep; !slices.Equal(keep.Crowding, []string{"c"}) || slices.Contains(keep.Want, "c") {
 		t.Errorf("the work is %+v", keep)
 	}
+}
+
+func TestWithoutAnArchiveASlotIsKeptUntilTheDiskIsAboutToFill(t *testing.T) {
+	written := func(bytes events.LSN) change {
+		return func(s *Situation) { s.Position = s.Postgres.Data.RedoLSN + bytes }
+	}
+	all := cases{
+		"half of the room is used":             {nil, ""},
+		"almost nine tenths are":               {[]change{free(7*mb/9 + 1)}, ""},
+		"more than that":                       {[]change{free(7 * mb / 9)}, "drop:c"},
+		"another checkpoint cycle fits":        {[]change{written(6 * mb)}, ""},
+		"it does not":                          {[]change{written(6*mb + 1)}, "drop:c"},
+		"the slot retains less than that room": {[]change{written(8 * mb), free(7 * mb)}, ""},
+	}
+	noArchive := func(s *Situation) { s.Settings.Archive = false }
+	all.check(t, leader, crowded, noArchive, written(0))
+	all.check(t, standby, crowded, noArchive, written(0))
 }
 
 func TestAStandbyKeepsTheWALForAMissingCopyEvenWithoutRoom(t *testing.T) {
