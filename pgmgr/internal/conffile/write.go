@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -224,8 +225,20 @@ func RenderConf(c spec.Config, params map[string]string, version int, role spec.
 	b.WriteString(pgconf.Format(params))
 	b.WriteString(archive.IncludeSpool(c))
 	b.WriteString(recoverySection)
-	b.WriteString(pgconf.Format(c.Recovery(version, role, up)))
+	b.WriteString(pgconf.Format(recoveryLines(c, version, role, up)))
 	return b.String()
+}
+
+// recoveryLines leaves out what would get into a base backup, and disturb its recovery by hand. PostgreSQL counts even a blank
+// target as a second one. So a target is written only to override the included file, for either role: it can't change at a promotion.
+func recoveryLines(c spec.Config, version int, role spec.Role, up *events.Upstream) map[string]string {
+	lines, included := c.Recovery(version, role, up), spec.ReadConfTree(c.IncludedConf())
+	maps.DeleteFunc(lines, func(name, _ string) bool {
+		onlyForStandbys := name == ApplyDelay || name == "archive_cleanup_command"
+		overridesNothing := strings.HasPrefix(name, "recovery_target") && included.Setting(name) == ""
+		return overridesNothing || onlyForStandbys && role == spec.RolePrimary
+	})
+	return lines
 }
 
 // CleanAutoConf removes the recovery settings from postgresql.auto.conf. PostgreSQL reads that file last, so ALTER

@@ -1,7 +1,9 @@
 package conffile
 
 import (
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -62,12 +64,6 @@ work_mem = '1MB'
 # recovery.conf
 primary_conninfo = 'dbname=postgres user=repl passfile=/r/pgpass host=10.0.0.2 port=5433 sslmode=prefer application_name=pg-01 gssencmode=prefer channel_binding=prefer connect_timeout=5'
 primary_slot_name = 'pg_01'
-recovery_target = ''
-recovery_target_lsn = ''
-recovery_target_name = ''
-recovery_target_time = ''
-recovery_target_timeline = 'latest'
-recovery_target_xid = ''
 restore_command = 'get "%f"'
 `
 	if got != want {
@@ -76,5 +72,23 @@ restore_command = 'get "%f"'
 	if primary := RenderConf(cfg, params, 150000, spec.RolePrimary,
 		nil); !strings.Contains(primary, "primary_conninfo = ''\nprimary_slot_name = ''\n") {
 		t.Errorf("a primary's postgresql.conf is\n%s", primary)
+	}
+}
+
+func TestNothingIsWrittenThatDisturbsARecoveryByHand(t *testing.T) {
+	t.Parallel()
+	cfg := spec.Config{DataDir: t.TempDir(), RecoveryConf: map[string]string{ApplyDelay: "1h", "archive_cleanup_command": "clean"}}
+	if err := os.WriteFile(cfg.BaseConf(), []byte("recovery_target_time = 'noon'\nrecovery_target_timeline = 2\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const always = "primary_conninfo primary_slot_name "
+	const overrides = "recovery_target_time recovery_target_timeline"
+	for role, want := range map[spec.Role]string{
+		spec.RolePrimary: always + overrides,
+		spec.RoleReplica: "archive_cleanup_command " + always + ApplyDelay + " " + overrides,
+	} {
+		if got := strings.Join(slices.Sorted(maps.Keys(recoveryLines(cfg, 150000, role, nil))), " "); got != want {
+			t.Errorf("as %v it writes %s", role, got)
+		}
 	}
 }
