@@ -60,8 +60,6 @@ func cloneAndRewind(t *testing.T, major int, apart bool) {
 	for _, name := range segments[:len(segments)-2] {
 		a.must("remove WAL", errors.Join(disk.CopyFile(a.config().WALPath(name), away+"/"+name), os.Remove(a.config().WALPath(name))))
 	}
-	later := b.sql("SELECT pg_walfile_name(pg_switch_wal())") // an archive that delivers nothing may only be unreachable
-	b.must("archive a segment", disk.CopyFile(b.config().WALPath(later), archived+"/"+later))
 	began := time.Now()
 	a.with(func(c *spec.Config) { c.StallTimeout = 2 * time.Second })
 	a.eventually("WAL that stays missing is blamed on the data", func() error {

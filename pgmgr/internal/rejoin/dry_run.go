@@ -150,11 +150,8 @@ func (m *Manager) dryRunFailure(ctx context.Context, upstream events.Upstream, o
 	if ctx.Err() != nil || fail.HasClass(err) || !m.answers(ctx, upstream) {
 		return fail.OrUnavailable(op, err)
 	}
-	if missing := missingSegment.FindStringSubmatch(out); missing != nil {
-		at, _ := m.KnownControl().SegmentStart(missing[1])
-		if m.mayArrive(missing[1]) || m.mustReachArchive(ctx, m.KnownControl(), at, upstream) != nil {
-			return fail.Unavailable(op, fmt.Errorf("restore_command does not deliver %s (fix that, or run `regent reinit`): %w", missing[1], err))
-		}
+	if missing := missingSegment.FindStringSubmatch(out); missing != nil && m.mayArrive(missing[1]) {
+		return fail.Unavailable(op, fmt.Errorf("restore_command does not deliver %s (fix that, or run `regent reinit`): %w", missing[1], err))
 	}
 	return fail.Refused(op, blameData(err, out, cannotRewind))
 }

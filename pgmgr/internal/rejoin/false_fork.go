@@ -118,8 +118,5 @@ func (m *Manager) mustHaveFork(ctx context.Context, upstream events.Upstream) er
 	if m.mayArrive(name) {
 		return fail.Unavailable("rewind", fmt.Errorf("%w, and restore_command does not deliver it", err))
 	}
-	if unknown := m.mustReachArchive(ctx, c.local.control, at, upstream); unknown != nil {
-		return fail.Unavailable("rewind", fmt.Errorf("%w, and %w", err, unknown))
-	}
 	return fail.Refused("rewind", unusable{err})
 }

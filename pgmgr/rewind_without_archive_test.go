@@ -1,0 +1,62 @@
+package pgmgr
+
+import (
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+func TestDivergedDataIsReplacedAlthoughTheArchiveDeliversNothing(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	for name, loseWAL := range map[string]func(old, now *node){
+		"the new primary lacks WAL": func(_, now *node) {
+			for range 12 { // more than wal_keep_size
+				now.insert(1)
+				now.sql("SELECT pg_switch_wal()")
+			}
+			now.sql("CHECKPOINT")
+		},
+		"the former primary lacks WAL": func(old, _ *node) {
+			old.must("recover", old.RecoverAlone(old.ctx()))
+			control, err := old.Control(old.ctx())
+			old.must("read the control file", err)
+			segments, err := instance.WALFrom(old.config(), control, 0)
+			old.must("list the WAL", err)
+			for _, segment := range segments {
+				if segment < control.WALFile(control.CheckpointTL, control.RedoLSN) {
+					old.must("remove WAL", os.Remove(old.config().WALPath(segment)))
+				}
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a := newNode(t, "a").startPrimary()
+			b := replicaOf(t, "b", a)
+			diverge(t, a, b)
+			a.sql("SELECT pg_switch_wal()")
+			a.insert(1)
+			a.kill()
+			b.promote()
+			loseWAL(a, b.checkpointed())
+			a.restoresBy("false")
+			a.wantClass("rewind while the WAL may still arrive", a.Rewind(a.ctx(), b.upstream()), ErrUnavailable)
+			a.with(func(c *spec.Config) { c.StallTimeout = 2 * time.Second })
+			a.eventually("the data is blamed", func() error {
+				if err := a.Rewind(a.ctx(), b.upstream()); !errors.Is(err, ErrUnusable) {
+					return errors.Join(err, errors.New("not yet"))
+				}
+				return nil
+			})
+			a.with(func(c *spec.Config) { c.StallTimeout = 0 })
+			a.must("replace", a.replacing(events.ReplaceDiverged)(b.upstream()))
+			a.rejoin(b)
+		})
+	}
+}
