@@ -9,7 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -112,6 +114,36 @@ func TestTablespacesOfOthersAreNeverEmptied(t *testing.T) {
 	b.refusesToReplace(a, shared)
 	if got := a.sql("CHECKPOINT; SELECT count(*) FROM common"); got != "1" {
 		t.Errorf("the primary has %s rows in the shared tablespace", got)
+	}
+}
+
+func TestAStandbyIsKeptIfItsCopyWouldHaveNoPlaceForATablespace(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	from := a.withTablespace()
+	b := emptyNode(t, "b")
+	b.mapped(from)
+	b.must("clone", b.Clone(b.ctx(), a.upstream(), CloneOptions{}))
+	closed, working := b.short("closed"), b.config().Basebackup
+	b.must("make a directory", os.Mkdir(closed, 0o500))
+	for _, to := range []string{b.config().DataPath("inside"), closed, closed + "/missing"} {
+		b.with(func(c *spec.Config) { c.Basebackup = []Option{{Name: "tablespace-mapping", Value: from + "=" + to}} })
+		b.keepsDataFor(a, to)
+	}
+	b.with(func(c *spec.Config) { c.Basebackup = append(working, Option{Name: "waldir", Value: closed + "/wal"}) })
+	b.keepsDataFor(a, closed+"/wal")
+}
+
+// keepsDataFor fails unless both the check and the reinitialization are refused, name the culprit, and delete nothing.
+func (n *node) keepsDataFor(of *node, culprit string) {
+	n.t.Helper()
+	for _, act := range []func(context.Context, events.Upstream, CloneOptions) error{n.CheckClone, n.Clone} {
+		if err := act(n.ctx(), of.upstream(), CloneOptions{Replace: true}); err == nil || !strings.Contains(err.Error(), culprit) {
+			n.t.Fatalf("want a refusal that names %s: %v", culprit, err)
+		}
+	}
+	if !disk.Exists(n.config().DataPath(spec.LiveControl)) {
+		n.t.Fatal("the data directory was wiped")
 	}
 }
 

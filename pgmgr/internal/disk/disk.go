@@ -2,6 +2,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -157,10 +158,11 @@ func RemoveEach(ctx context.Context, dir string, pick func(name string) bool) er
 		return nil
 	}
 	for _, e := range entries {
-		if err == nil && pick(e.Name()) {
-			if err = context.Cause(ctx); err == nil {
-				err = os.RemoveAll(filepath.Join(dir, e.Name()))
-			}
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if pick(e.Name()) {
+			err = cmp.Or(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	return err

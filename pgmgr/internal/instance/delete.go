@@ -90,6 +90,9 @@ func hasClusterFiles(dir string) bool {
 
 // wipe removes the control file first, under a marker. So an interrupted removal leaves nothing startable, and the next one completes it.
 func (in *Instance) wipe(ctx context.Context, op string) error {
+	if err := in.MayWipe(op); err != nil {
+		return err
+	}
 	dir := in.Config().DataDir
 	tablespaces := in.OwnTablespaces()
 	if k, ok := in.Marked(); !ok || !k.Disposable() {
@@ -111,13 +114,17 @@ func (in *Instance) wipe(ctx context.Context, op string) error {
 	if err := wipeWAL(in.Config(), wal); err != nil {
 		return fail.Unavailable(op, err)
 	}
+	defer in.ForgetControl()
 	if err := disk.RemoveEach(ctx, dir, func(name string) bool { return name != removedName }); err != nil {
-		return fail.Unavailable(op, err)
+		if ctx.Err() != nil || !renamable(in.Config().Home()) {
+			return fail.Unavailable(op, err)
+		}
+		in.Log.Warn("cannot delete all of the data directory", "err", err)
+		return in.MoveAside(op)
 	}
 	if err := os.RemoveAll(filepath.Join(dir, removedName)); err != nil {
 		return fail.Unavailable(op, err)
 	}
-	in.ForgetControl()
 	return in.Unmark()
 }
 

@@ -4,13 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -145,13 +146,14 @@ func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up 
 	}
 	own := in.OwnTablespaces()
 	for _, dir := range locations {
-		if spec.Within(dir, cfg.DataDir) {
-			continue // it is removed with the data directory
+		err := mayFill(dir)
+		if spec.Within(dir, cfg.DataDir) || cfg.InDataDir(dir) {
+			err = fmt.Errorf("%s is inside the data directory, where pg_basebackup can't create it", dir)
 		}
-		entries, err := os.ReadDir(dir)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, fail.Broken("read the tablespace directory", err)
+		if err != nil {
+			return nil, fail.Broken("make room for a tablespace", fmt.Errorf("%w: basebackup's tablespace-mapping can name another place", err))
 		}
+		entries, _ := os.ReadDir(dir) // it may be missing
 		for _, e := range entries {
 			if slices.Contains(own, dir) && dirName.MatchString(e.Name()) {
 				continue
@@ -162,6 +164,18 @@ func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up 
 		}
 	}
 	return locations, nil
+}
+
+// mayFill says why pg_basebackup could not put a tablespace or the WAL into a directory, even if that were empty.
+func mayFill(dir string) error {
+	existing := dir
+	for !disk.Exists(existing) && existing != filepath.Dir(existing) {
+		existing = filepath.Dir(existing)
+	}
+	if err := unix.Access(existing, fullAccess); err != nil {
+		return fmt.Errorf("%s can't be filled: %s: %w", dir, existing, err)
+	}
+	return nil
 }
 
 // upstreamTablespaces are the places on this host where base backup will put the upstream's tablespaces.

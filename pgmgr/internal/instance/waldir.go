@@ -2,7 +2,6 @@ package instance
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -125,13 +124,10 @@ func LinkedWAL(c spec.Config) string {
 // mayEmptyWAL says why a directory can't be emptied for a copy's WAL: it holds something else, or another server
 // that runs on this host uses it.
 func mayEmptyWAL(c spec.Config, dir string) error {
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+	if err := mayFill(dir); err != nil {
 		return err
 	}
+	entries, _ := os.ReadDir(dir) // it may be missing
 	names, own := regexp.MustCompile(walName), disk.SameFile(ownWALDir(c), dir)
 	stays := func(e os.DirEntry) bool { return e.Name() == lostAndFound || !own && !names.MatchString(e.Name()) }
 	if i := slices.IndexFunc(entries, stays); i >= 0 {
