@@ -351,6 +351,23 @@ func TestAStandbyClusterIsSeededWhileTheRemoteIsDown(t *testing.T) {
 	}
 }
 
+// A member's own method may have a backup from when its site led, which could never follow the remote.
+func TestAStandbyClusterUsesOnlyItsOwnMethods(t *testing.T) {
+	t.Parallel()
+	p := newNode(t, "p").startPrimary()
+	ran := p.short("ran")
+	r := emptyNode(t, "r").with(func(c *spec.Config) {
+		c.Copies = []Method{{Name: "own", Command: shellScript(t, "touch "+ran+"; exit 1")}}
+		c.Standby = &spec.StandbyCluster{Copies: []Method{{Name: "broken", Command: "false"}}}
+	})
+	r.wantClass("copy by a method that fails", r.Clone(r.ctx(), p.upstream(), CloneOptions{}), ErrUnavailable)
+	r.with(func(c *spec.Config) { c.Standby = &spec.StandbyCluster{} })
+	r.must("copy by the default method", r.Clone(r.ctx(), p.upstream(), CloneOptions{}))
+	if _, err := os.Stat(ran); err == nil {
+		t.Error("the member's own method has run")
+	}
+}
+
 // With keep_data a method finds the existing data, including what a failed attempt left. A base backup after it starts
 // with an empty directory.
 func TestAMethodMayKeepTheData(t *testing.T) {

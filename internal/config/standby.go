@@ -51,7 +51,7 @@ func standbyKeys() []key {
 		},
 		{
 			path: "standby_cluster.create_replica_methods", typ: tStrings, def: "basebackup",
-			doc: "Methods for the first copy, tried in order. Other members try them after their own. Their sections are under `postgresql`.",
+			doc: "Methods to create any member, tried in order. They replace the members' own. Their sections are under `postgresql`.",
 		},
 	}
 }

@@ -13,6 +13,7 @@ import (
 func translateStandby(s config.Settings, set *events.Settings, server *pgmgr.Config) {
 	if c := s.Standby; c != nil {
 		set.Standby = &events.StandbyCluster{Remote: c.Remote}
+		set.Restores = false // without a leader, the standby cluster's own methods are used
 		set.Sync, set.SyncStrict, server.Sync, server.SyncStrict = false, false, false, false
 		server.Standby = &pgmgr.StandbyCluster{Remote: c.Remote, Slot: c.Slot, Leader: s.Postgres.StandbyLeader, Copies: c.Methods}
 		server.Standby.OwnRestoreCommand = server.StandbyRestoreCommand()

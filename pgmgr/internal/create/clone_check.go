@@ -41,8 +41,10 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 	if c.Upstream, err = m.OneOf(ctx, upstream); err != nil {
 		return cfg, c, err
 	}
-	if cfg.Copies = methodsFor(cfg, c.Upstream); o.Direct {
+	if o.Direct {
 		cfg.Copies = nil
+	} else if cfg.Standby != nil { // the member's own methods may restore a backup from when this site led
+		cfg.Copies = cfg.Standby.Copies
 	}
 	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
 	if err != nil {
@@ -52,6 +54,11 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 	here := m.ObserveData(ctx)
 	if here.SystemID != "" && here.SystemID != id.SystemID && o.Cause != events.ReplaceOtherCluster {
 		return cfg, c, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", here.SystemID, id.SystemID, upstream.Name))
+	}
+	if !slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.KeepData }) {
+		if err := m.MayWipe(op); err != nil {
+			return cfg, c, err
+		}
 	}
 	c.tablespaces, c.noBasebackup = m.RoomForTablespaces(ctx, cfg, c.Upstream)
 	c.wal, err = m.WALOutside(here.Content == events.DataEmpty)
@@ -63,22 +70,4 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 		return cfg, c, nil // a custom method has its own rules for such places
 	}
 	return cfg, c, c.noBasebackup
-}
-
-// methodsFor returns the methods that copy the upstream. In a standby cluster, Patroni makes every member with the methods of
-// standby_cluster. So those are tried after the member's own, which may have no backup until the promotion.
-func methodsFor(cfg spec.Config, up events.Upstream) []spec.Method {
-	switch {
-	case cfg.Standby == nil || len(cfg.Copies) == 0 && !up.Remote:
-		return cfg.Copies
-	case up.Remote:
-		return cfg.Standby.Copies
-	}
-	methods := slices.Clone(cfg.Copies)
-	for _, way := range cfg.Standby.Copies {
-		if !slices.ContainsFunc(methods, func(own spec.Method) bool { return own.Name == way.Name }) {
-			methods = append(methods, way)
-		}
-	}
-	return methods
 }

@@ -355,7 +355,7 @@ type StandbyCluster struct {
 	Slot string
 	// Leader takes the place of Config.Replica on the standby leader.
 	Leader Own
-	// Copies are the methods for the cluster's first copy. Config.Copies create the others.
+	// Copies take the place of Config.Copies for every copy that a member makes.
 	Copies []Method
 	// OwnRestoreCommand is the restore_command that the member has without the section standby_cluster.
 	OwnRestoreCommand string
