@@ -11,7 +11,7 @@ import (
 // createDirectories makes the directories that PostgreSQL needs and does not create. They are often below /run or /tmp,
 // which a reboot empties.
 func (m *Manager) createDirectories(c spec.Config) {
-	tree := spec.ReadConfTree(c.ConfFile(), c.DataPath(spec.AutoConf))
+	tree := c.AllConf()
 	for _, dir := range append(strings.Split(tree.Setting("unix_socket_directories"), ","), tree.Setting("stats_temp_directory")) {
 		if dir = strings.Trim(dir, ` "`); dir == "" || dir[0] == '@' { // an abstract socket has no directory
 			continue

@@ -200,11 +200,15 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 		return err
 	}
 	cfg.Copies = cfg.Standby.Copies
-	c, err := m.remoteCopying(ctx, cfg, remote)
+	c, err := Copying{}, errors.New("standby_cluster names no host, so the copy needs a method with no_leader")
+	if remote.Host != "" {
+		c, err = m.askSource(ctx, cfg, remote)
+	}
 	if cluster != "" && c.systemID != "" && c.systemID != cluster {
 		return fail.Broken(op, fmt.Errorf("its system identifier is %s, and this cluster's is %s", c.systemID, cluster))
 	}
 	c.systemID = cmp.Or(c.systemID, cluster)
+	err = cmp.Or(err, c.noBasebackup)
 	if c.wal, c.noBasebackup = m.WALOutside(empty); err != nil {
 		c.noBasebackup = fail.OrUnavailable(op, err)
 		mayWork := func(way spec.Method) bool { return way.Command != "" && (way.NoLeader || remote.Host != "") }
@@ -214,21 +218,4 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 		m.Log.Info("pg_basebackup can't copy the remote, so only the custom methods are tried", "reason", err)
 	}
 	return m.Fill(ctx, cfg, c)
-}
-
-// remoteCopying returns what it has found out, also with an error.
-func (m *Manager) remoteCopying(ctx context.Context, cfg spec.Config, remote events.Upstream) (c Copying, err error) {
-	if remote.Host == "" {
-		return c, errors.New("standby_cluster names no host, so the copy needs a method with no_leader")
-	}
-	if c.Upstream, err = m.OneOf(ctx, remote); err != nil {
-		return Copying{Upstream: remote.Each()[0]}, err
-	}
-	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
-	if err != nil {
-		return c, err
-	}
-	c.systemID = id.SystemID
-	c.tablespaces, err = m.RoomForTablespaces(ctx, cfg, c.Upstream)
-	return c, err
 }

@@ -38,29 +38,23 @@ func (m *Manager) warrant(upstream events.Upstream, o CloneOptions) instance.War
 func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o CloneOptions) (cfg spec.Config, c Copying, err error) {
 	const op = "clone"
 	cfg = m.Config()
-	if c.Upstream, err = m.OneOf(ctx, upstream); err != nil {
-		return cfg, c, err
+	if c, err = m.askSource(ctx, cfg, upstream); err != nil {
+		return cfg, c, fail.OrUnavailable(op, err)
 	}
 	if o.Direct {
 		cfg.Copies = nil
 	} else if cfg.Standby != nil { // the member's own methods may restore a backup from when this site led
 		cfg.Copies = cfg.Standby.Copies
 	}
-	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
-	if err != nil {
-		return cfg, c, fail.Unavailable(op, err)
-	}
-	c.systemID = id.SystemID
 	here := m.ObserveData(ctx)
-	if here.SystemID != "" && here.SystemID != id.SystemID && o.Cause != events.ReplaceOtherCluster {
-		return cfg, c, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", here.SystemID, id.SystemID, upstream.Name))
+	if here.SystemID != "" && here.SystemID != c.systemID && o.Cause != events.ReplaceOtherCluster {
+		return cfg, c, fail.Broken(op, fmt.Errorf("system identifier is %s here and %s at %s", here.SystemID, c.systemID, upstream.Name))
 	}
 	if !slices.ContainsFunc(cfg.Copies, func(way spec.Method) bool { return way.KeepData }) {
 		if err := m.MayWipe(op); err != nil {
 			return cfg, c, err
 		}
 	}
-	c.tablespaces, c.noBasebackup = m.RoomForTablespaces(ctx, cfg, c.Upstream)
 	c.wal, err = m.WALOutside(here.Content == events.DataEmpty)
 	if c.noBasebackup = cmp.Or(c.noBasebackup, err); c.noBasebackup == nil {
 		return cfg, c, nil
@@ -70,4 +64,17 @@ func (m *Manager) planClone(ctx context.Context, upstream events.Upstream, o Clo
 		return cfg, c, nil // a custom method has its own rules for such places
 	}
 	return cfg, c, c.noBasebackup
+}
+
+// askSource picks the server to copy, and finds out its cluster and its tablespaces. It returns a server also with an error.
+func (m *Manager) askSource(ctx context.Context, cfg spec.Config, source events.Upstream) (c Copying, err error) {
+	if c.Upstream, err = m.OneOf(ctx, source); err != nil {
+		return Copying{Upstream: source.Each()[0]}, err
+	}
+	id, err := m.IdentifyUpstream(ctx, cfg, c.Upstream)
+	if err == nil {
+		c.systemID = id.SystemID
+		c.tablespaces, c.noBasebackup = m.RoomForTablespaces(ctx, cfg, c.Upstream)
+	}
+	return c, err
 }

@@ -141,7 +141,7 @@ func (m *Manager) copyByMethod(ctx context.Context, cfg spec.Config, method spec
 	var login instance.ToolLogin
 	var size int64
 	if c.Upstream.Name != "" {
-		size = sizeAt(ctx, cfg, c.Upstream)
+		size = m.sizeAt(ctx, c.Upstream)
 		var err error
 		if login, err = m.ToolLogin(ctx, instance.VerbClone, c.Upstream, cfg.Replication); err != nil {
 			return err

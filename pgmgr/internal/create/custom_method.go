@@ -58,15 +58,11 @@ func withComplaint(err error, said string) error {
 }
 
 // sizeAt estimates the size of a copy of a member. It returns 0 if the member does not answer.
-func sizeAt(ctx context.Context, c spec.Config, up events.Upstream) int64 {
+func (m *Manager) sizeAt(ctx context.Context, up events.Upstream) int64 {
 	ctx, cancel := context.WithTimeout(ctx, session.AnswerTimeout)
 	defer cancel()
-	conn, err := session.UpstreamSession(c, up, c.Superuser, false).Connect(ctx)
-	if err != nil {
-		return 0
-	}
-	defer session.HangUp(conn)
-	size, err := session.Row(ctx, conn, "SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database")
+	size, err := m.AskUpstream(ctx, up, m.Config().Superuser,
+		"SELECT pg_catalog.sum(pg_catalog.pg_database_size(oid)) FROM pg_catalog.pg_database")
 	if err != nil {
 		return 0
 	}

@@ -23,9 +23,6 @@ const FailedEnd = ".failed"
 // directory.
 func (in *Instance) renameFailed(op string, k Marker) error {
 	dir := in.Config().DataDir
-	if empty, err := disk.IsEmpty(dir); err == nil && empty {
-		return in.Unmark()
-	}
 	to, err := placeAside(in.Config(), strings.TrimPrefix(FailedEnd, "."))
 	if err == nil {
 		err = os.RemoveAll(to)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 
@@ -39,7 +38,7 @@ type servedData struct {
 }
 
 // IdentityPath returns the file that holds the data's identity.
-func IdentityPath(c spec.Config) string { return filepath.Join(c.DataDir, "pg_wal", identityFile) }
+func IdentityPath(c spec.Config) string { return c.WALPath(identityFile) }
 
 // Identify returns the identity of the data. pid is the postmaster that runs on it, or 0 if none does. Data gets an
 // identity when a server first runs on it. It keeps it while that server runs, even if the file is removed. A backup
@@ -77,7 +76,7 @@ func (in *Instance) Identify(d events.DataDir, pid int) events.DataID {
 }
 
 func spareIdentityPath(c spec.Config) string {
-	return filepath.Join(c.DataDir, "pg_wal", spareIdentityFile)
+	return c.WALPath(spareIdentityFile)
 }
 
 func saveIdentity(c spec.Config, path string, id events.DataID) error {

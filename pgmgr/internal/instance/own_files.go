@@ -31,7 +31,7 @@ func (in *Instance) SaveOwnFiles(conf bool) (err error) {
 	if k, marked := in.Marked(); marked && k.Verb != VerbRecover {
 		return nil
 	}
-	tree := spec.ReadConfTree(c.ConfFile(), c.DataPath(spec.AutoConf))
+	tree := c.AllConf()
 	paths := []string{"server.crt", "server.key"}
 	for _, name := range []string{"ssl_cert_file", "ssl_key_file", "ssl_ca_file", "ssl_crl_file", "ssl_crl_dir", "krb_server_keyfile"} {
 		paths = append(paths, strings.TrimPrefix(tree.Setting(name), "FILE:"))

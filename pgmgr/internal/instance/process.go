@@ -49,14 +49,16 @@ func SignalProcess(c spec.Config, kind string, signal syscall.Signal) {
 // returns 0 if there is none, or if the pid in postmaster.pid has been reused.
 func (in *Instance) ForeignPostmaster() int {
 	pid := spec.PIDFile(in.Config().DataDir)
-	if pid <= 0 {
-		return 0
-	}
-	dir := disk.RealPath(in.Config().DataDir)
-	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
+	if pid <= 0 || workingDir(pid) != disk.RealPath(in.Config().DataDir) {
 		return 0
 	}
 	return pid
+}
+
+// workingDir returns "" if the process is gone, or may not be inspected.
+func workingDir(pid int) string {
+	dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+	return dir
 }
 
 // SignalReload sends SIGHUP to the postmaster. The process is held by a pidfd while

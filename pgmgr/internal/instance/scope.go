@@ -35,7 +35,7 @@ func ranUnderOtherScope(cfg spec.Config) bool {
 // OtherClusterName returns a server's cluster_name in quotes if that is known to differ from this member's scope, and otherwise "".
 func (in *Instance) OtherClusterName(ctx context.Context, of events.Upstream) string {
 	cfg := in.Config()
-	conn, err := session.UpstreamSession(cfg, of, cfg.Replication, true).Connect(ctx)
+	conn, err := connectForReplication(ctx, cfg, of)
 	if err != nil {
 		return ""
 	}

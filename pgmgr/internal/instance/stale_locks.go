@@ -109,7 +109,7 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 // serves reports whether a process belongs to a server in that data directory. A shell in that directory does not. A
 // server with an unusual binary name is recognized by its System V shared memory.
 func serves(pid int, dir string) bool {
-	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != dir {
+	if workingDir(pid) != dir {
 		return false
 	}
 	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))

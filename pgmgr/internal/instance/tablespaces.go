@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
@@ -49,7 +50,7 @@ func (in *Instance) OwnTablespaces() []string {
 // RanOrCopiedHere reports whether the data directory is where its server last ran, or where the agent's base backup or
 // pg_rewind filled it. A copy made by hand still records the original's path.
 func RanOrCopiedHere(c spec.Config) bool {
-	opts, err := os.ReadFile(filepath.Join(c.DataDir, PostmasterOpts))
+	opts, err := os.ReadFile(c.DataPath(PostmasterOpts))
 	if err == nil {
 		ran := regexp.MustCompile(` "-D" "([^"]+)"`).FindSubmatch(opts)
 		return ran != nil && disk.RealPath(string(ran[1])) == disk.RealPath(c.DataDir)
@@ -81,8 +82,8 @@ func OthersTablespaces(c spec.Config) []string {
 	seen := map[string]bool{disk.RealPath(c.DataDir): true}
 	var found []string
 	for _, pid := range pgproc.All() {
-		cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-		if err != nil || seen[cwd] {
+		cwd := workingDir(pid)
+		if cwd == "" || seen[cwd] {
 			continue
 		}
 		seen[cwd] = true
@@ -132,7 +133,7 @@ func (in *Instance) emptyTablespaces(ctx context.Context, locations []string) er
 // the data directory is wiped. pg_basebackup would refuse them only after the wipe, and after a checkpoint on the
 // upstream.
 func (in *Instance) RoomForTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
-	locations, err := upstreamTablespaces(ctx, cfg, up)
+	locations, err := in.upstreamTablespaces(ctx, cfg, up)
 	if err != nil {
 		in.Log.Info("cannot query the upstream's tablespaces; checking those of the local data directory instead", "err", err)
 		locations = TablespacesOf(cfg.DataDir)
@@ -179,24 +180,19 @@ func mayFill(dir string) error {
 }
 
 // upstreamTablespaces are the places on this host where base backup will put the upstream's tablespaces.
-func upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) ([]string, error) {
-	conn, err := session.UpstreamSession(cfg, up, cfg.RewindCredentials(), false).Connect(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", up.Name, err)
-	}
-	defer session.HangUp(conn)
-	all, err := session.Column(ctx, conn, "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace")
-	if err != nil {
-		return nil, fmt.Errorf("ask %s for its tablespaces: %w", up.Name, err)
-	}
-	var locations []string
+func (in *Instance) upstreamTablespaces(ctx context.Context, cfg spec.Config, up events.Upstream) (locations []string, err error) {
+	var all []string
+	err = in.WithUpstream(ctx, up, cfg.RewindCredentials(), func(ctx context.Context, conn *pgconn.PgConn) error {
+		all, err = session.Column(ctx, conn, "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace")
+		return err
+	})
 	for _, dir := range all {
 		// The built-in tablespaces have no location, and in-place ones (for tests) are in the data directory.
 		if filepath.IsAbs(dir) {
 			locations = append(locations, MapTablespace(cfg, filepath.Clean(dir)))
 		}
 	}
-	return locations, nil
+	return locations, err
 }
 
 // MapTablespace applies base backup's options "tablespace-mapping", OLD=NEW with "\=" for an equals sign in a path.

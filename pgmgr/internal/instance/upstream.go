@@ -83,13 +83,44 @@ func (in *Instance) OneOf(ctx context.Context, up events.Upstream) (events.Upstr
 	return best.At, nil
 }
 
+// AskUpstream returns the first row of a query, for which it logs in to another server.
+func (in *Instance) AskUpstream(ctx context.Context, up events.Upstream, who spec.Credentials, sql string) (row []string, err error) {
+	err = in.WithUpstream(ctx, up, who, func(ctx context.Context, conn *pgconn.PgConn) error {
+		row, err = session.Row(ctx, conn, sql)
+		return err
+	})
+	return row, err
+}
+
+// WithUpstream runs f on a new session at another server, for at most the stall limit.
+func (in *Instance) WithUpstream(
+	ctx context.Context, up events.Upstream, who spec.Credentials, f func(context.Context, *pgconn.PgConn) error,
+) error {
+	ctx, cancel := context.WithTimeout(ctx, in.Config().StallLimit())
+	defer cancel()
+	conn, err := session.UpstreamSession(in.Config(), up, who, false).Connect(ctx)
+	if err != nil {
+		return fmt.Errorf("connect to %s: %w", up.Name, err)
+	}
+	defer session.HangUp(conn)
+	return f(ctx, conn)
+}
+
+func connectForReplication(ctx context.Context, cfg spec.Config, up events.Upstream) (*pgconn.PgConn, error) {
+	conn, err := session.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("connect to %s for replication: %w", up.Name, err)
+	}
+	return conn, nil
+}
+
 // IdentifyUpstream runs IDENTIFY_SYSTEM on the upstream.
 func (in *Instance) IdentifyUpstream(ctx context.Context, cfg spec.Config, up events.Upstream) (session.Identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
+	conn, err := connectForReplication(ctx, cfg, up)
 	if err != nil {
-		return session.Identity{}, fmt.Errorf("connect to %s for replication: %w", up.Name, err)
+		return session.Identity{}, err
 	}
 	defer session.HangUp(conn)
 	return session.IdentifySystem(ctx, conn)
@@ -127,9 +158,9 @@ func (in *Instance) OpenUpstream(ctx context.Context, upstream events.Upstream) 
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
+	conn, err := connectForReplication(ctx, cfg, upstream)
 	if err != nil {
-		return up, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+		return up, err
 	}
 	up.conn = conn
 	if up.Identity, err = session.IdentifySystem(ctx, conn); err != nil {
@@ -166,7 +197,7 @@ func (in *Instance) WALRemoved(ctx context.Context, upstream events.Upstream, fr
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx)
+	conn, err := connectForReplication(ctx, cfg, upstream)
 	if err != nil {
 		return false
 	}
@@ -210,7 +241,7 @@ func (in *Instance) TimelineCollision(
 	if err != nil {
 		return "", err
 	}
-	same, there, err := in.sameWAL(ctx, c, tl, r, upstream, up.conn)
+	same, there, err := in.SameWAL(ctx, c, tl, r, upstream, up.conn)
 	if err != nil || same || !there {
 		return "", err
 	}
@@ -220,20 +251,15 @@ func (in *Instance) TimelineCollision(
 
 // SameWAL compares a record, with what is before it on its page, with the upstream's
 // WAL of that timeline. there is false when the upstream does not have that WAL. It needs only the replication login.
+// conn is as for UpstreamWAL.
 func (in *Instance) SameWAL(
-	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream,
-) (same, there bool, err error) {
-	return in.sameWAL(ctx, c, tl, r, upstream, nil)
-}
-
-func (in *Instance) sameWAL(
 	ctx context.Context, c pgdata.Control, tl events.Timeline, r walRecord, upstream events.Upstream, conn *pgconn.PgConn,
 ) (same, there bool, err error) {
 	from, ours, err := in.LocalWAL(c, tl, r.Start, r.End)
 	if err != nil {
 		return false, false, err
 	}
-	theirs, there, err := in.upstreamWAL(ctx, upstream, conn, tl, from, len(ours))
+	theirs, there, err := in.UpstreamWAL(ctx, upstream, conn, tl, from, len(ours))
 	return there && bytes.Equal(theirs, ours), there, err
 }
 
@@ -246,22 +272,16 @@ func (in *Instance) LocalWAL(c pgdata.Control, tl events.Timeline, start, end ev
 }
 
 // UpstreamWAL reads up to length bytes of the upstream's WAL. there is false if it does not have that WAL.
+// It logs in if conn is nil.
 func (in *Instance) UpstreamWAL(
-	ctx context.Context, upstream events.Upstream, tl events.Timeline, from events.LSN, length int,
-) (wal []byte, there bool, err error) {
-	return in.upstreamWAL(ctx, upstream, nil, tl, from, length)
-}
-
-// upstreamWAL logs in if conn is nil.
-func (in *Instance) upstreamWAL(
 	ctx context.Context, upstream events.Upstream, conn *pgconn.PgConn, tl events.Timeline, from events.LSN, length int,
 ) (wal []byte, there bool, err error) {
 	cfg := in.Config()
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
 	if conn == nil {
-		if conn, err = session.UpstreamSession(cfg, upstream, cfg.Replication, true).Connect(ctx); err != nil {
-			return nil, false, fmt.Errorf("connect to %s for replication: %w", upstream.Name, err)
+		if conn, err = connectForReplication(ctx, cfg, upstream); err != nil {
+			return nil, false, err
 		}
 		defer session.HangUp(conn)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -73,7 +72,7 @@ func (in *Instance) CheckDataVersion(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b, err := os.ReadFile(filepath.Join(in.Config().DataDir, "PG_VERSION"))
+	b, err := os.ReadFile(in.Config().DataPath("PG_VERSION"))
 	if err != nil {
 		return fail.Broken("read PG_VERSION", err)
 	}

@@ -142,8 +142,8 @@ func mayEmptyWAL(c spec.Config, dir string) error {
 // otherUserOfWAL returns the data directory of another running server that has its WAL in dir, or "".
 func otherUserOfWAL(c spec.Config, dir string) string {
 	for _, pid := range pgproc.All() {
-		cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-		if err != nil || cwd == disk.RealPath(c.DataDir) {
+		cwd := workingDir(pid)
+		if cwd == "" || cwd == disk.RealPath(c.DataDir) {
 			continue
 		}
 		if disk.RealPath(filepath.Join(cwd, "pg_wal")) == disk.RealPath(dir) && LooksLikeCluster(cwd) {

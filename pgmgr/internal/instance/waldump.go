@@ -63,7 +63,7 @@ func (in *Instance) dump(ctx context.Context, c pgdata.Control, args ...string) 
 
 // dumpRecordAt is WALRecordAt by pg_waldump.
 func (in *Instance) dumpRecordAt(ctx context.Context, c pgdata.Control, tl events.Timeline, at events.LSN) (walRecord, error) {
-	wal := filepath.Join(in.Config().DataDir, "pg_wal")
+	wal := in.Config().DataPath("pg_wal")
 	segment := c.WALFile(tl, at)
 	if !disk.Exists(filepath.Join(wal, segment)) {
 		return walRecord{}, ErrNoRecord

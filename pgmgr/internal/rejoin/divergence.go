@@ -276,10 +276,11 @@ func (m *Manager) remedy(ctx context.Context, c comparison, upstream events.Upst
 		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind needs wal_log_hints or data checksums"
 		return d, nil
 	}
-	tl, err := m.upstreamCheckpoint(ctx, upstream)
+	checkpoint, err := m.AskUpstream(ctx, upstream, cfg.RewindCredentials(), "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()")
 	if err != nil {
 		return d, fail.Unavailable("this member has diverged ("+d.Why+"), and pg_rewind's login fails", err)
 	}
+	tl := events.Timeline(spec.Atoi(checkpoint[0]))
 	if tl != up.Timeline && (!up.Recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
 		d.Verdict, d.Why = events.VerdictWait, d.Why+
 			fmt.Sprintf("; %s hasn't had its first checkpoint on timeline %d", upstream.Name, up.Timeline)
@@ -401,23 +402,6 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 		return 0, 0, fail.Broken(op, fmt.Errorf("%s belongs to cluster %s, and this member to %s", of.Name, up.SystemID, control.SystemID))
 	}
 	return up.LSN, up.Timeline, nil
-}
-
-// upstreamCheckpoint is the timeline of the upstream's last checkpoint.
-func (m *Manager) upstreamCheckpoint(ctx context.Context, upstream events.Upstream) (events.Timeline, error) {
-	cfg := m.Config()
-	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
-	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("connect to %s: %w", upstream.Name, err)
-	}
-	defer session.HangUp(conn)
-	r, err := session.Row(ctx, conn, "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()")
-	if err != nil {
-		return 0, fmt.Errorf("ask %s for its checkpoint: %w", upstream.Name, err)
-	}
-	return events.Timeline(spec.Atoi(r[0])), nil
 }
 
 // walGone reports whether the upstream has removed the WAL that a running standby needs next. It requests that WAL as a

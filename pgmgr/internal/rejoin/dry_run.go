@@ -10,12 +10,13 @@ import (
 	"slices"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -86,20 +87,18 @@ FROM tree WHERE NOT isdir`
 
 // probeFiles fails unless pg_rewind's role can fetch every file of the upstream. pg_rewind may not need them all.
 func (m *Manager) probeFiles(ctx context.Context, upstream events.Upstream) error {
-	cfg := m.Config()
-	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
-	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if err != nil {
-		return err
-	}
-	defer session.HangUp(conn)
 	probe := "BEGIN; SET LOCAL search_path = pg_catalog; SET LOCAL statement_timeout = 0; SET LOCAL jit = off; " + openEveryFile
-	if cfg.DataVersion() < 14 { // pg_rewind lists its requests in such a table
+	if m.Config().DataVersion() < 14 { // pg_rewind lists its requests in such a table
 		probe += "; CREATE TEMPORARY TABLE regent_probe ()"
 	}
-	_, err = conn.Exec(ctx, probe+"; ROLLBACK").ReadAll()
-	return err
+	return m.execAt(ctx, upstream, probe+"; ROLLBACK")
+}
+
+// execAt runs statements on the upstream as pg_rewind's role.
+func (m *Manager) execAt(ctx context.Context, upstream events.Upstream, sql string) error {
+	return m.WithUpstream(ctx, upstream, m.Config().RewindCredentials(), func(ctx context.Context, conn *pgconn.PgConn) error {
+		return conn.Exec(ctx, sql).Close()
+	})
 }
 
 // fetchWAL restores up to count missing segments, from the named one on. It reports whether it got the first.

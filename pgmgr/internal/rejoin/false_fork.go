@@ -90,7 +90,7 @@ func (m *Manager) lastPageDiffers(ctx context.Context, c comparison, upstream ev
 	if ours == nil {
 		return false, nil
 	}
-	theirs, there, err := m.UpstreamWAL(ctx, upstream, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
+	theirs, there, err := m.UpstreamWAL(ctx, upstream, nil, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
 	if err == nil && !there && c.Why != "" {
 		path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
 		if fetched {

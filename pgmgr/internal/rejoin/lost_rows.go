@@ -83,7 +83,7 @@ func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Diverg
 // commitsLocally reports whether the files set synchronous_commit so that commits wait for no standby, despite synchronous mode.
 // They also show a change that the agent had no time to publish.
 func commitsLocally(c spec.Config) bool {
-	value := spec.ReadConfTree(c.ConfFile(), c.DataPath(spec.AutoConf)).Setting("synchronous_commit")
+	value := c.AllConf().Setting("synchronous_commit")
 	return c.Sync && slices.Contains([]string{"local", "off", "false", "no", "0"}, strings.ToLower(value))
 }
 

@@ -265,7 +265,7 @@ func awaitsReview(k events.GivenUp) bool {
 }
 
 func copyWAL(ctx context.Context, c spec.Config, g events.GivenUp, names []string) error {
-	dir := filepath.Join(c.DataDir, "pg_wal")
+	dir := c.DataPath("pg_wal")
 	histories, err := filepath.Glob(filepath.Join(dir, "*.history"))
 	if err != nil {
 		return err

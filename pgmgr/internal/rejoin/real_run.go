@@ -14,7 +14,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
@@ -67,15 +66,9 @@ func (m *Manager) leavePageStart(ctx context.Context, upstream events.Upstream) 
 	const commitIfAtPageStart = `SET synchronous_commit = off; SET search_path = pg_catalog;
 		SELECT CASE WHEN pg_is_in_recovery() THEN 0
 			WHEN (pg_current_wal_insert_lsn() - '0/0'::pg_lsn) % current_setting('wal_block_size')::int <= 40 THEN txid_current() END`
-	cfg := m.Config()
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if err == nil {
-		defer session.HangUp(conn)
-		_, err = conn.Exec(ctx, commitIfAtPageStart).ReadAll()
-	}
-	if err != nil {
+	if err := m.execAt(ctx, upstream, commitIfAtPageStart); err != nil {
 		m.Log.Warn("the rewound server may accept connections only after the primary's next write", "err", err)
 	}
 }

@@ -158,16 +158,9 @@ func (m *Manager) beyondReach(ctx context.Context, up instance.UpstreamPosition,
 
 // askSource finds out where a standby gets its WAL. PostgreSQL shows that to the superuser, but not to the replication user.
 func (m *Manager) askSource(ctx context.Context, one *events.RemoteServer) ([]events.Upstream, error) {
-	cfg := m.Config()
-	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
-	defer cancel()
-	var r []string
-	conn, err := session.UpstreamSession(cfg, one.At, cfg.Superuser, false).Connect(ctx)
-	if err == nil {
-		defer session.HangUp(conn)
-		r, err = session.Row(ctx, conn, `SELECT pg_catalog.current_setting('primary_conninfo'), max(sender_host), max(sender_port),
-			pg_catalog.current_setting('regent.standby_cluster', true) FROM pg_catalog.pg_stat_wal_receiver WHERE status = 'streaming'`)
-	}
+	r, err := m.AskUpstream(ctx, one.At, m.Config().Superuser, `SELECT pg_catalog.current_setting('primary_conninfo'),
+		max(sender_host), max(sender_port), pg_catalog.current_setting('regent.standby_cluster', true)
+		FROM pg_catalog.pg_stat_wal_receiver WHERE status = 'streaming'`)
 	if err != nil {
 		return nil, fmt.Errorf("%s is a standby, and its primary is unknown: %w", one.At.Addr(), err)
 	}
@@ -188,12 +181,7 @@ func (m *Manager) followsRunningServer(ctx context.Context, one events.RemoteSer
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
 	streams := func(who spec.Credentials) bool {
-		conn, err := session.UpstreamSession(cfg, one.At, who, false).Connect(ctx)
-		if err != nil {
-			return false
-		}
-		defer session.HangUp(conn)
-		r, err := session.Row(ctx, conn, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_wal_receiver
+		r, err := m.AskUpstream(ctx, one.At, who, `SELECT pg_catalog.count(*) FROM pg_catalog.pg_stat_wal_receiver
 			WHERE pg_catalog.current_setting('regent.standby_cluster', true) IS DISTINCT FROM 'on'`)
 		return err == nil && r[0] != "0"
 	}
@@ -201,6 +189,6 @@ func (m *Manager) followsRunningServer(ctx context.Context, one events.RemoteSer
 		return false
 	}
 	const tail = walread.TailSize
-	wal, _, err := m.UpstreamWAL(ctx, one.At, one.Timeline, one.Position-tail, tail)
+	wal, _, err := m.UpstreamWAL(ctx, one.At, nil, one.Timeline, one.Position-tail, tail)
 	return err != nil || len(wal) != tail || !walread.EndsInShutdown(wal, one.Position, control)
 }

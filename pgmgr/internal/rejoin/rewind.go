@@ -143,7 +143,7 @@ func (m *Manager) rewindTool(ctx context.Context, login instance.ToolLogin) (ins
 	}
 	// pg_rewind asks postgres for restore_command. Before PostgreSQL 15 it cannot be pointed to another configuration file.
 	switch {
-	case spec.ReadConfTree(cfg.ConfFile(), cfg.DataPath(spec.AutoConf)).Setting("restore_command") == "":
+	case cfg.AllConf().Setting("restore_command") == "":
 	case version >= 150000:
 		args = append(args, restoreOption, "--config-file="+cfg.ConfFile())
 	case version >= 130000 && cfg.ConfFile() == cfg.DataPath("postgresql.conf"):

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -46,7 +45,7 @@ func (m *Manager) isAhead(ctx context.Context, local localPosition, up instance.
 		if err != nil {
 			return false, err
 		}
-		same, _, err := m.SameWAL(ctx, local.control, local.timeline, r, upstream) // it may have been streamed since
+		same, _, err := m.SameWAL(ctx, local.control, local.timeline, r, upstream, nil) // it may have been streamed since
 		return !same, err
 	case local.answered || local.writable:
 		return true, nil
@@ -65,15 +64,7 @@ func (m *Manager) isAhead(ctx context.Context, local localPosition, up instance.
 
 // insertPosition asks a primary how far it has written WAL, flushed or not.
 func (m *Manager) insertPosition(ctx context.Context, upstream events.Upstream) (events.LSN, error) {
-	cfg := m.Config()
-	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
-	defer cancel()
-	conn, err := session.UpstreamSession(cfg, upstream, cfg.RewindCredentials(), false).Connect(ctx)
-	if err != nil {
-		return 0, fmt.Errorf("connect to %s: %w", upstream.Name, err)
-	}
-	defer session.HangUp(conn)
-	r, err := session.Row(ctx, conn, "SELECT pg_catalog.pg_current_wal_insert_lsn()")
+	r, err := m.AskUpstream(ctx, upstream, m.Config().RewindCredentials(), "SELECT pg_catalog.pg_current_wal_insert_lsn()")
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its position: %w", upstream.Name, err)
 	}
@@ -147,7 +138,7 @@ var errNotKept = errors.New("the upstream has removed that WAL, and the archive 
 // readTheirs reads the upstream's WAL of the local checkpoint's timeline, from the archive if the upstream has removed it.
 func (m *Manager) readTheirs(ctx context.Context, c pgdata.Control, from events.LSN, length int, upstream events.Upstream) ([]byte, error) {
 	cfg, offset := m.Config(), from%events.LSN(max(c.WALSegmentSize, 1))
-	wal, there, err := m.UpstreamWAL(ctx, upstream, c.CheckpointTL, from, length)
+	wal, there, err := m.UpstreamWAL(ctx, upstream, nil, c.CheckpointTL, from, length)
 	if err != nil || there {
 		return wal, err
 	}

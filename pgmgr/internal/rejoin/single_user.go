@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -95,7 +94,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 	}
 	defer m.signalOnceStarted(ctx)()
 	for _, name := range []string{spec.StandbySignal, spec.RecoverySignal} { // single-user mode refuses them
-		if err := disk.Remove(filepath.Join(cfg.DataDir, name)); err != nil {
+		if err := disk.Remove(cfg.DataPath(name)); err != nil {
 			return "", fail.Unavailable(op, err)
 		}
 	}
@@ -110,7 +109,7 @@ func (m *Manager) singleUser(ctx context.Context, database string, settings []st
 	run, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	// The process counts as hung if it has not written postmaster.pid in time, as at a start.
-	lock := filepath.Join(cfg.DataDir, "postmaster.pid")
+	lock := cfg.DataPath("postmaster.pid")
 	before := disk.Modified(lock)
 	defer time.AfterFunc(server.LockWithin, func() {
 		if disk.Modified(lock).Equal(before) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -61,7 +60,7 @@ func (m *Manager) dropUnreplayed(ctx context.Context, timeline events.Timeline, 
 				return err
 			}
 		}
-		path := filepath.Join(cfg.DataDir, "pg_wal", name)
+		path := cfg.WALPath(name)
 		if kept := int64(fork) % size; name == control.WALFile(timeline, fork) && kept > 0 {
 			err = zeroFrom(path, kept, size)
 		} else {

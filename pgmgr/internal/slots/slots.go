@@ -48,18 +48,27 @@ func (m *Manager) SyncSlots(ctx context.Context, want, drop []string) (created, 
 			if slices.Contains(want, name) || !slices.Contains(have, name) {
 				continue
 			}
-			gone, err := session.Column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots
-				WHERE slot_name = $1 AND slot_type = 'physical' AND NOT active`, name)
-			switch {
-			case err != nil && fail.SQLCode(err) != fail.CodeObjectInUse && fail.SQLCode(err) != fail.CodeUndefinedObject:
-				errs = append(errs, fmt.Errorf("drop slot %s: %w", name, err))
-			case err == nil && len(gone) > 0:
-				dropped = append(dropped, name)
-			}
+			gone, err := dropIdle(ctx, conn, "slot_type = 'physical'", name)
+			dropped, errs = append(dropped, gone...), append(errs, err)
 		}
 		return errors.Join(errs...)
 	})
 	return created, dropped, err
+}
+
+// dropIdle drops the slot that the first argument names, if it is idle and meets the condition. It then returns that name.
+func dropIdle(ctx context.Context, conn *pgconn.PgConn, condition string, args ...string) ([]string, error) {
+	gone, err := session.Column(ctx, conn, `SELECT slot_name, pg_catalog.pg_drop_replication_slot(slot_name)
+		FROM pg_catalog.pg_replication_slots r WHERE slot_name = $1 AND NOT active AND `+condition, args...)
+	if err == nil || takenOrGone(err) {
+		return gone, nil
+	}
+	return nil, fmt.Errorf("drop slot %s: %w", args[0], err)
+}
+
+// takenOrGone reports whether somebody else has got to a slot first.
+func takenOrGone(err error) bool {
+	return fail.SQLCode(err) == fail.CodeObjectInUse || fail.SQLCode(err) == fail.CodeUndefinedObject
 }
 
 // slotSynced reads the column synced of pg_replication_slots r, which exists since PostgreSQL 17.
@@ -74,15 +83,9 @@ func (m *Manager) DropLogicalSlots(ctx context.Context, names []string, standby 
 		for _, name := range names {
 			m.hold.release(name)
 			errs = append(errs, os.RemoveAll(FetchedPath(m.Config(), name)))
-			gone, err := session.Column(ctx, conn, `SELECT pg_catalog.pg_drop_replication_slot(slot_name) FROM pg_catalog.pg_replication_slots r
-				WHERE slot_name = $1 AND slot_type = 'logical' AND NOT active AND pg_catalog.pg_is_in_recovery() = $2
-				AND NOT ($2 AND `+slotSynced+`)`, name, strconv.FormatBool(standby))
-			switch {
-			case err != nil && fail.SQLCode(err) != fail.CodeObjectInUse && fail.SQLCode(err) != fail.CodeUndefinedObject:
-				errs = append(errs, fmt.Errorf("drop slot %s: %w", name, err))
-			case err == nil && len(gone) > 0:
-				dropped = append(dropped, name)
-			}
+			gone, err := dropIdle(ctx, conn, "slot_type = 'logical' AND pg_catalog.pg_is_in_recovery() = $2 AND NOT ($2 AND "+slotSynced+")",
+				name, strconv.FormatBool(standby))
+			dropped, errs = append(dropped, gone...), append(errs, err)
 		}
 		return errors.Join(errs...)
 	})
@@ -138,12 +141,11 @@ func (m *Manager) AdvanceSlots(ctx context.Context, database string, to []events
 			_, err := session.Column(ctx, conn, `SELECT pg_catalog.pg_replication_slot_advance(slot_name, $2) FROM pg_catalog.pg_replication_slots
 				WHERE slot_name = $1 AND NOT active AND COALESCE(confirmed_flush_lsn, restart_lsn) <= $2
 				AND (slot_type = 'physical' OR pg_catalog.pg_is_in_recovery())`, at.Name, at.LSN.String())
-			code := fail.SQLCode(err)
-			if err == nil || code == fail.CodeObjectInUse || code == fail.CodeUndefinedObject {
+			if err == nil || takenOrGone(err) {
 				continue
 			}
 			errs = append(errs, fmt.Errorf("slot %s: %w", at.Name, err))
-			if code == fail.CodeUndefinedFile {
+			if fail.SQLCode(err) == fail.CodeUndefinedFile {
 				_, err = m.DropLogicalSlots(ctx, []string{at.Name}, true)
 				errs = append(errs, err)
 			}

@@ -30,6 +30,9 @@ func ReadConfTree(paths ...string) ConfTree {
 	return t
 }
 
+// AllConf reads the files that the server reads at its start.
+func (c Config) AllConf() ConfTree { return ReadConfTree(c.ConfFile(), c.DataPath(AutoConf)) }
+
 func (t *ConfTree) read(path string, required bool) {
 	b, err := os.ReadFile(path)
 	t.Incomplete = t.Incomplete || err != nil && required
