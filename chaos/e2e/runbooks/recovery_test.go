@@ -79,6 +79,25 @@ func TestRecoveryAsInPigstyOnAFormerStandby(t *testing.T) {
 	})
 }
 
+// PostgreSQL would refuse this target beside any other in the backup's files, even a blank one.
+func TestRecoveryWithATargetOnTheCommandLine(t *testing.T) {
+	inModes(t, 2, "asynchronous", func(c *cluster) {
+		c.startPrimary()
+		c.sql(c.primary, createRows)
+		c.startStandby()
+		c.switchOver()
+		c.backUpAndErr()
+		c.stopAgents()
+		c.must(os.RemoveAll(c.primary.DataDir()))
+		c.run("", "cp", "-a", c.backupDir(), c.primary.DataDir())
+		c.appendTo(filepath.Join(c.primary.DataDir(), "recovery.signal"), "")
+		c.startByHand(c.primary, "-c recovery_target_name=good -c restore_command='cp "+c.archive+"/%f %p'")
+		defer c.stopByHand(c.primary)
+		c.awaitAnswer(c.primary, "SELECT pg_is_wal_replay_paused()", "t")
+		c.awaitAnswer(c.primary, allRows, "kept")
+	})
+}
+
 // autobase keeps the backup's patroni.dynamic.json by default, and lets every member end its own recovery.
 func TestRecoveryAsInAutobase(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
