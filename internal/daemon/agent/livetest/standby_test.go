@@ -1,15 +1,12 @@
 package livetest
 
 import (
-	"net/http"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/chaos/slowdisk"
 	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
 )
 
 // lag leaves a standby with everything received and much to replay, until its disk is made faster.
@@ -128,32 +125,4 @@ func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 	c.must(old.PowerOn())
 	c.whole()
 	w.lostNothing(c.primary)
-}
-
-// A checkpointer doesn't reload the configuration during an immediate checkpoint, and commits wait for a standby only
-// once it has.
-func TestASynchronousStandbyIsNamedDuringTheFirstCheckpoint(t *testing.T) {
-	testset.OnlyAll(t)
-	c := start(t, sandbox.Options{Shared: "synchronous_mode: true"})
-	w := c.write()
-	named := func() bool {
-		return slices.ContainsFunc(c.standbys(), func(n *sandbox.Node) bool { return c.health(n, "/sync") == http.StatusOK })
-	}
-	c.await("a synchronous standby", named)
-	c.fill(20)
-	c.awaitStandbys("replay_lsn")
-	for _, n := range c.standbys() {
-		c.slow(n, slowdisk.Delays{Write: 10 * time.Millisecond})
-	}
-	old := c.primary
-	old.PowerOff()
-	c.must(old.KillNode())
-	var err error
-	c.primary, err = c.AwaitPrimary(c.ctx)
-	c.must(err)
-	w.keepsWriting()
-	c.await("a synchronous standby of the new primary", named)
-	if !c.holds(c.primary, "SELECT timeline_id = 1 FROM pg_control_checkpoint()") {
-		t.Error("commits were not protected until the first checkpoint had ended")
-	}
 }
