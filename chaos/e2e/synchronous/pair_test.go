@@ -1,6 +1,7 @@
 package synchronous
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +25,8 @@ func TestTwoMembersOnABadDay(t *testing.T) {
 	}{
 		{"switchover", (*pair).switchover, all},
 		{"restart", (*pair).restart, all},
-		{"both stop", (*pair).bothStop, all},
+		{"both stop and boot", func(p *pair) { p.bothStop(); p.bothBoot() }, all},
+		{"both stop and the standby boots", func(p *pair) { p.bothStop(); p.standbyBootsAlone() }, all},
 		{"failover", (*pair).failover, all},
 		{"standby restarts", (*pair).standbyRestarts, []trouble{noFreeConnection}},
 		{"former primary leaves", (*pair).formerPrimaryLeaves, []trouble{longCheckpoint}},
@@ -146,7 +148,7 @@ func (p *pair) restart() {
 	}
 }
 
-// Both agents get SIGTERM, as from a UPS. At first, only the standby's host boots again.
+// bothStop sends both agents SIGTERM, as a UPS does.
 func (p *pair) bothStop() {
 	p.stopsPrimary(func() {
 		p.must(p.primary.TellAgentToEnd())
@@ -154,6 +156,20 @@ func (p *pair) bothStop() {
 		p.must(p.primary.AwaitAgentEnd(p.ctx))
 	})
 	p.must(p.standby.AwaitAgentEnd(p.ctx))
+}
+
+// Either member may lead afterwards.
+func (p *pair) bothBoot() {
+	p.must(p.PowerOn())
+	leads := func(n *sandbox.Node) bool { return p.health(n, "/primary") == http.StatusOK }
+	p.await("a member leads", func() bool { return leads(p.primary) || leads(p.standby) })
+	if leads(p.standby) {
+		p.tookOver()
+		p.formerPrimaryReturns()
+	}
+}
+
+func (p *pair) standbyBootsAlone() {
 	p.step("the standby's host boots")
 	p.must(p.standby.PowerOn())
 	p.tookOver()
@@ -170,7 +186,7 @@ func (p *pair) failover() {
 func (p *pair) formerPrimaryReturns() {
 	p.must(p.standby.PowerOn())
 	p.blocksAtMost(5*time.Second, func() {
-		p.throughout(4*time.Second, "the successor leads", func() bool { return p.health(p.primary, "/primary") == 200 })
+		p.throughout(4*time.Second, "the successor leads", func() bool { return p.health(p.primary, "/primary") == http.StatusOK })
 	})
 	p.easeTrouble()
 }
