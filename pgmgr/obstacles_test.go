@@ -370,6 +370,21 @@ func TestNeitherAPromotionNorAChangeOfSynchronousStandbysNeedsALogin(t *testing.
 	}
 }
 
+func TestAServerThatStartsUnderItsOwnLockIsPromoted(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary().synced(false)
+	a.lockCatalog("pg_class", replicaOf(t, "b", a))
+	a.kill()
+	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	a.eventually("it answers", func() error { return wants(fmt.Sprint(a.observe().Ready), "true") })
+	a.failOver()
+	a.eventually("the agent has left template1", func() error {
+		a.observe()
+		return wants(a.sql("SELECT count(*) FROM pg_stat_activity WHERE datname = 'template1'"), "0")
+	})
+}
+
 func TestATerminatedKeptSessionIsOpenedAgain(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()

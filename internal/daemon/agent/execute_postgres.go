@@ -140,14 +140,20 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	if err := pg.AwaitArchiveGuard(ctx); err != nil {
 		return err
 	}
-	if act.Verify { // first, so that pre_promote doesn't run twice
+	if act.Sync != nil { // first, so that pre_promote doesn't run twice
 		err := pg.HoldBefore(ctx, *act.Sync)
-		if err == nil {
+		if err == nil && act.Verify {
 			err = pg.VerifyNames(ctx)
 		}
-		if err != nil {
+		switch {
+		case err == nil:
+		case act.Verify:
 			r.Obstacle = true
 			return fmt.Errorf("promote: %w: %v", pgmgr.ErrRefused, err) // whatever its class, nothing was signaled
+		case act.Sync.Hold:
+			return err
+		default: // the sync key names no standby, and so is true whatever commits wait for
+			a.log.Warn("cannot set synchronous_standby_names before the promotion; it is set afterwards", "err", err)
 		}
 	}
 	if err := pg.MayPromote(ctx, prePromoteTimeout(a.Snapshot())); err != nil {
@@ -155,14 +161,6 @@ func (a *Agent) promote(ctx context.Context, act fsm.Promote, r *events.Result) 
 	}
 	if err := errors.Join(pg.ReserveTimelines(act.Taken), pg.ReserveUpTo(own, act.Above)); err != nil {
 		a.log.Warn("the new timeline's number may already be in use by another member", "err", err)
-	}
-	if act.Sync != nil && !act.Verify {
-		// Outside strict mode, the sync key names no standby here, and so is true whatever commits wait for.
-		if err := pg.HoldBefore(ctx, *act.Sync); err != nil && act.Sync.Hold {
-			return err
-		} else if err != nil {
-			a.log.Warn("cannot set synchronous_standby_names before the promotion; it is set afterwards", "err", err)
-		}
 	}
 	tl, err := pg.Promote(ctx, grantOf(a.Snapshot().Freshest(act.Fence)), nil)
 	r.Timeline = tl

@@ -34,7 +34,7 @@ func (k keptSession) alive() bool {
 
 // KeepSession opens the kept session, unless it is open with the configured login, or in use. It runs the statements once, with
 // null parameters, so that the session has cached what they need of the catalogs. If the login fails, WithKept logs in itself.
-func (in *Instance) KeepSession(ctx context.Context, statements []string) {
+func (in *Instance) KeepSession(ctx context.Context, cfg spec.Config, statements []string) {
 	var k keptSession
 	select {
 	case k = <-in.kept:
@@ -42,7 +42,6 @@ func (in *Instance) KeepSession(ctx context.Context, statements []string) {
 	default:
 		return
 	}
-	cfg := in.Config()
 	login := fmt.Sprintln(cfg.Superuser.Username, cfg.AgentDatabase(), spec.PIDFile(cfg.DataDir))
 	if k.login == login && (k.alive() || time.Since(k.failed) < keepRetry) {
 		return

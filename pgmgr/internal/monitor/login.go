@@ -6,6 +6,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -50,6 +51,20 @@ func (mo *Monitor) LoginFails() string {
 		return failed.why
 	}
 	return ""
+}
+
+// WithDetour returns the configuration with the database in which the agent opens its two sessions.
+//
+// A server that has crashed with a lock on a catalog takes that lock again when it starts as a standby. Only a promotion ends
+// it, and that needs a session. So a standby whose login hangs is tried in template1. A primary never is, because a session
+// there blocks CREATE DATABASE.
+func (mo *Monitor) WithDetour(cfg spec.Config) spec.Config {
+	if mo.detour.Load() && disk.Exists(cfg.DataPath(spec.StandbySignal)) {
+		cfg.Database = "template1"
+	} else {
+		mo.detour.Store(false)
+	}
+	return cfg
 }
 
 // renew replaces the session if the configured login has changed. If the new login fails, the old session stays,

@@ -43,6 +43,7 @@ type Monitor struct {
 	activity activity
 
 	failed atomic.Pointer[failedLogin]
+	detour atomic.Bool
 
 	mu      sync.Mutex // guards what follows
 	pending spec.Changes
@@ -222,7 +223,7 @@ func (l *lsnText) UnmarshalJSON(b []byte) error {
 // Ask performs the round trip, connecting first if need be. A kept connection
 // that turns out to be dead (the server was restarted) is replaced once.
 func (mo *Monitor) Ask(ctx context.Context, cfg spec.Config) (Row, error) {
-	return inTurn(ctx, &mo.turn, func(ctx context.Context) (Row, error) { return mo.ask(ctx, cfg) })
+	return inTurn(ctx, &mo.turn, func(ctx context.Context) (Row, error) { return mo.ask(ctx, mo.WithDetour(cfg)) })
 }
 
 func (mo *Monitor) ask(ctx context.Context, cfg spec.Config) (Row, error) {
@@ -252,6 +253,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 	conn, err := session.ConnectLocal(ctx, cfg, s)
 	mo.NoteLogin(err)
 	if err != nil {
+		mo.detour.Store(errors.Is(err, context.DeadlineExceeded) && !mo.detour.Load()) // the two databases are tried in turn
 		return err
 	}
 	ctx, cancel := mo.prepareTimeout.Begin(ctx, session.AnswerTimeout+statementTimeout+time.Second)

@@ -22,7 +22,9 @@ var keptStatements = []string{
 }
 
 // KeepSession makes sure of the session for those statements. The server must accept connections.
-func (m *Manager) KeepSession(ctx context.Context) { m.Instance.KeepSession(ctx, keptStatements) }
+func (m *Manager) KeepSession(ctx context.Context) {
+	m.Instance.KeepSession(ctx, m.Monitor.WithDetour(m.Config()), keptStatements)
+}
 
 // withAnySession is WithKept. If that gets no session, it falls back on the monitoring session, so f must be brief.
 func (m *Manager) withAnySession(ctx context.Context, op string, f func(*pgconn.PgConn) error) error {
