@@ -83,7 +83,7 @@ func (s *State) announcement() string {
 // announcedStop returns the announcement of the member that leads, if that is another one. A standby that has yet to reach the
 // leader's timeline ignores it, because it would ask the archive for the wrong number.
 func (s *State) announcedStop() string {
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	if !s.otherLeads() || s.pg().Timeline < m.Timeline {
 		return ""
 	}

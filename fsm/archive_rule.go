@@ -62,13 +62,13 @@ func (s *State) wantsStream() bool { return !s.Settings.Tags.NoStream && s.pg().
 
 // beforeFork reports whether the leader is on a later timeline than this member.
 func (s *State) beforeFork() bool {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	return leader.Timeline > s.ownTimeline()
 }
 
 // leaderPromotes reports whether the holder of the leader lock is still a standby.
 func (s *State) leaderPromotes() bool {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	return leader.Role == "replica"
 }
 
@@ -134,7 +134,7 @@ func archiveHangsRule() rule {
 		id: "archive-hangs", trigger: ParametersOutgrown, only: func(s *State) bool { return s.pg().ArchiveCall.For > 0 },
 		when: func(s *State) (bool, string) {
 			p, patience := s.pg(), s.ArchiveRule().Patience
-			leader, _ := s.view().Member(s.leader().Name)
+			leader := s.leaderMember()
 			maySync := s.Settings.Sync && !s.Settings.Tags.NoSync
 			hasLeader := leader.State != "" && s.otherLeads() && !s.seeksLeader()
 			confirms := maySync && hasLeader && !s.busy()

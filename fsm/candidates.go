@@ -156,6 +156,9 @@ func (s *State) lastCluster() succession.LastCluster {
 	return succession.LastCluster{Known: m.System.Valid(), Leader: m.Leader, Position: m.Position, Members: m.Members, Departed: m.Departed}
 }
 
+// hasCandidate reports whether a member could take over from this leader.
+func (s *State) hasCandidate() bool { return len(s.handover(nil).Candidates()) > 0 }
+
 // handover returns what this leader knows of its successors, with these standbys connected.
 func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 	return succession.Handover{
@@ -168,7 +171,7 @@ func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 // their member keys and the sync key. Two more kinds of members count: the previous leader, which waits with its
 // PostgreSQL stopped, and those that the sync key named before it was claimed for this promotion.
 func (s *State) othersCanLead() bool {
-	return len(s.handover(nil).Candidates()) > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+	return s.hasCandidate() || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		waits := m.State == "stopped" && !s.situation().Outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)
 		mayLead := !m.Tags.NoFailover && m.Barred == ""
 		return waits && m.Name != s.Self && mayLead

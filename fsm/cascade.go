@@ -95,7 +95,7 @@ func (s *State) bypassed() string {
 // standIn returns the upstream that a cascading standby may compare its history with, or nil. A firewall or pg_hba.conf may keep
 // it from the leader for good. Data that may have WAL of its own waits for the leader.
 func (s *State) standIn() *events.Upstream {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	m, cascades := s.view().Member(s.cascadedFrom())
 	hasLeadersHistory := cascades && m.Timeline == leader.Timeline
 	if !hasLeadersHistory || s.hasBeenPrimary() || s.ReadOnly() {
@@ -151,7 +151,7 @@ func (s *State) reviewSiteUpstream() {
 // noteSiteStall watches for an upstream that has stopped receiving, as on a hung disk. It goes on sending keepalives, and its key
 // says that it streams. In strict mode commits would wait for ever, because only this member can replace it.
 func (s *State) noteSiteStall() {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	switch {
 	case s.SiteUpstream == "" || !s.pg().Streaming || leader.XLogLocation <= s.position():
 		s.SiteStall = SiteStall{}
@@ -172,7 +172,7 @@ func (s *State) neededAsSynchronous() bool {
 	if !s.Settings.Sync {
 		return false
 	}
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	q := s.quorum()
 	q.Self, q.Site, q.Timeline, q.InForce = leader.Name, leader.Site, leader.Timeline, ""
 	return quorum.Has(q.Key.Standbys, s.Self) || q.WouldPick(s.Member())

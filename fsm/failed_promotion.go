@@ -28,7 +28,7 @@ func (e *effects) promotionFailed() {
 		e.Unfit.Why = "PostgreSQL did not leave recovery"
 	}
 	wait := 2 * e.situation().ComebackWait()
-	if len(e.handover(nil).Candidates()) == 0 {
+	if !e.hasCandidate() {
 		wait = backoff(e.Unfit.Count)
 	}
 	e.Unfit.Until, e.Unfit.Retry = e.Now.Add(wait), e.Now.Add(backoff(e.Unfit.Count))

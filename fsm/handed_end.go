@@ -19,7 +19,7 @@ func (s *State) noteHandedEnd(next events.ClusterView) {
 		s.Store.Handed = 0
 		return
 	}
-	from, _ := s.view().Member(s.leader().Name)
+	from := s.leaderMember()
 	if !s.otherLeads() || next.Status.Version != next.Leader.Version || !quorum.Same(next.Sync.Leader, from.Name) {
 		return
 	}

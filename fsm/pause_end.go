@@ -15,7 +15,7 @@ func (s *State) awaitsLock() bool {
 	if s.holds() {
 		return !s.primaryUp() && s.situation().PromotedByHand() != ""
 	}
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	return s.Postgres.Led > max(s.view().History.Timeline(), 1) && (leader.Pause || !leader.IsPrimary())
 }
 

@@ -39,7 +39,7 @@ func (s *State) pollsFast() bool {
 // expectsChange reports whether the running server is on its way to another state.
 func (s *State) expectsChange() bool {
 	p := s.pg()
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	// A standby that still streams the end of the previous timeline counts too: its timeline decides whether it can lead next.
 	yetToFollow := p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline)
 	switch {

@@ -161,7 +161,7 @@ func reinitLeaderRule() rule {
 func awaitLeadersCopyRule() rule {
 	return rule{
 		id: "leader-reinitializes", only: func(s *State) bool {
-			m, _ := s.view().Member(s.leader().Name)
+			m := s.leaderMember()
 			return m.State == stateCopying && m.StandbyCluster
 		},
 		when: always("the standby leader is being reinitialized"),

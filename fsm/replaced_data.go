@@ -49,7 +49,7 @@ func replacedRule() rule {
 			open := s.unseen() || s.positionPredatesRecord() || s.replaysToRecord()
 			return reasonFor(replaced && !open, why, "the data directory is not known to be replaced")
 		},
-		do: func(e *effects) { e.beginDemotion(DemoteWork{Why: "the data directory was replaced", Mode: "kill"}) },
+		do: demotes("kill", "the data directory was replaced"),
 	}
 }
 

@@ -160,7 +160,7 @@ func (s *State) rewindSource() events.Upstream {
 // leftBehind is forked for a standby cluster, which has no history key. It reports whether the standby leader is on a
 // later timeline while replay here makes no progress.
 func (s *State) leftBehind() (bool, string) {
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(waitLimit, s.Settings.LoopWait))
 	leaderIsAhead := s.otherLeads() && s.serves(m) && m.Timeline > s.pg().Timeline
 	shouldStream := s.standbyUp() && !s.Settings.Tags.NoStream
@@ -178,7 +178,7 @@ func (e *effects) adjustVerdict(d *events.Divergence) *events.Divergence {
 		return d
 	}
 	e.Relay.ComparedAt = e.Now
-	m, _ := e.view().Member(e.leader().Name)
+	m := e.leaderMember()
 	if m.XLogLocation <= e.position() || d.UpstreamTimeline < d.LocalTimeline {
 		e.Rejoin.limitStalls(maxStalls)
 	}

@@ -76,7 +76,7 @@ func (s *State) FollowsByArchive() bool {
 
 // leaderRuns reports whether the leader's member key shows a server that this member can compare with.
 func (s *State) leaderRuns() bool {
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	return s.primary() != nil && s.serves(m) && m.State == "running"
 }
 

@@ -326,6 +326,12 @@ func (s *State) view() events.ClusterView { return s.Store.View }
 
 func (s *State) leader() events.Leader { return s.Store.View.Leader }
 
+// leaderMember returns the leader's member key, which is empty if there is none.
+func (s *State) leaderMember() events.Member {
+	m, _ := s.view().Member(s.leader().Name)
+	return m
+}
+
 func (s *State) otherLeads() bool {
 	l := s.leader()
 	return s.Store.Known && l.Locked() && l.Name != s.Self

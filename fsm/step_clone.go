@@ -210,7 +210,7 @@ func (e *effects) beginRestore() {
 // promoted, and a replica may lack acknowledged commits. The same holds in synchronous mode while the leader has not
 // been promoted yet.
 func (s *State) cloneSource() *events.Upstream {
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	me := events.Member{Name: s.Self, Site: s.Settings.Site}
 	needsAllCommits := s.inSync(s.Self) || s.syncActive() && !m.IsPrimary()

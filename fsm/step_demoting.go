@@ -43,6 +43,11 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	e.operate(e.stop(w.Mode, w.HandOff))
 }
 
+// demotes is the effect of a rule that begins an unplanned demotion, with that mode of shutdown.
+func demotes(mode, why string) func(*effects) {
+	return func(e *effects) { e.beginDemotion(DemoteWork{Why: why, Mode: mode}) }
+}
+
 // beginStop is beginDemotion for an agent that is shutting down.
 func (e *effects) beginStop(code int, text string) {
 	claim := e.Boots.Claim

@@ -257,7 +257,7 @@ func (s *State) needsComparison() bool {
 	case !s.otherLeads(), s.Postgres.Judged != 0 && s.Postgres.Judged == s.Store.LeaderSince, s.fromLeader():
 		return false
 	}
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	ours := s.pg().Timeline
 	switch {
 	case s.Postgres.Wrote || ours > m.Timeline:

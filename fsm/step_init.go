@@ -42,9 +42,7 @@ func initRules() []rule {
 					return true, "PostgreSQL accepts writes, and for a whole ttl the DCS has not confirmed that this member leads"
 				}
 			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "the DCS has not confirmed that this primary leads", Mode: "fast"})
-			},
+			do:     demotes("fast", "the DCS has not confirmed that this primary leads"),
 			status: says("demoted self because DCS is not accessible and I was a leader"),
 		},
 		{

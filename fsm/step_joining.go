@@ -247,9 +247,7 @@ func joiningRunningRules() []rule {
 				}
 				return true, "PostgreSQL accepts writes, but this member does not hold the leader lock"
 			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "this primary does not hold the leader lock", Mode: "fast"})
-			},
+			do:     demotes("fast", "this primary does not hold the leader lock"),
 			status: says("demoting self because I do not have the lock and I was a leader"),
 		},
 		unfinishedStopRule(), wrongUpstreamRule(),
@@ -271,15 +269,13 @@ func joiningRunningRules() []rule {
 					return false, text + ", but maintenance mode is on"
 				case s.phaseAge() < s.Settings.PrimaryStartTimeout:
 					return false, text + fmt.Sprintf(", %d seconds until timeout", int((s.Settings.PrimaryStartTimeout-s.phaseAge())/time.Second))
-				case len(s.handover(nil).Candidates()) == 0:
+				case !s.hasCandidate():
 					return false, text + ", but no replica can take over"
 				default:
 					return true, "this member holds the leader lock, PostgreSQL has not answered within primary_start_timeout, and a replica can take over"
 				}
 			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "the primary did not answer in time", Mode: "kill"})
-			},
+			do:     demotes("kill", "the primary did not answer in time"),
 			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		{

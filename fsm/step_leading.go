@@ -79,15 +79,13 @@ func hungRule() rule {
 				return false, fmt.Sprintf("%s, %d seconds until timeout", text, int(left/time.Second))
 			case s.Settings.Pause:
 				return false, text + ", but maintenance mode is on"
-			case len(s.handover(nil).Candidates()) == 0:
+			case !s.hasCandidate():
 				return false, text + ", but no replica can take over"
 			default:
 				return true, text + ", for longer than primary_start_timeout, and a replica can take over"
 			}
 		},
-		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: "the primary does not answer", Mode: "kill"})
-		},
+		do:     demotes("kill", "the primary does not answer"),
 		status: says("stopped PostgreSQL because of startup timeout"),
 	}
 }
@@ -146,16 +144,14 @@ func dataLostRule() rule {
 		id: "data-lost", trigger: DataLost,
 		when: func(s *State) (bool, string) {
 			// Without a successor it keeps running: its open files may be all that is left.
-			replaceable := s.runsWithoutData() && !s.Settings.Pause && len(s.handover(nil).Candidates()) > 0
+			replaceable := s.runsWithoutData() && !s.Settings.Pause && s.hasCandidate()
 			keepsRunning := s.pg().Running && !replaceable
 			if keepsRunning || s.unseen() || !empty(s) {
 				return false, "there is a server, or data to start one from"
 			}
 			return true, "this member holds the leader lock, but its data directory is empty"
 		},
-		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: "the data directory is empty", Mode: "kill"})
-		},
+		do:     demotes("kill", "the data directory is empty"),
 		status: says("released leader key voluntarily as data dir empty and currently leader"),
 	}
 }
@@ -173,15 +169,13 @@ func crashFailoverRule() rule {
 				return false, "maintenance mode is on"
 			case s.Settings.PrimaryStartTimeout > 0:
 				return false, "primary_start_timeout is not 0"
-			case len(s.handover(nil).Candidates()) == 0:
+			case !s.hasCandidate():
 				return false, "no replica can take over"
 			default:
 				return true, "PostgreSQL is down, and primary_start_timeout is 0"
 			}
 		},
-		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: "the primary crashed, primary_start_timeout is 0", Mode: "kill"})
-		},
+		do:     demotes("kill", "the primary crashed, primary_start_timeout is 0"),
 		status: says("stopped PostgreSQL to fail over after a crash"),
 	}
 }

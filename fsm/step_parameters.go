@@ -76,7 +76,7 @@ func (s *State) staleRecovery() string {
 // replicatesUndisturbed reports whether a restart of this standby would neither delay a change of the leader, nor end an
 // operator's pause.
 func (s *State) replicatesUndisturbed() bool {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	leaderServes := s.otherLeads() && s.serves(leader) && !s.avoidsLeader()
 	replicates := s.Phase == Following && leaderServes || s.Phase == Relaying
 	paused := s.Settings.Pause || s.pg().ReplayPaused

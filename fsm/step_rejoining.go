@@ -311,7 +311,7 @@ func (s *State) rewindable() bool {
 // awaitsCheckpoint reports that a rewind must wait for the leader's first checkpoint, which can take an hour. The leader's
 // member key tells when it is over, so the histories need not be compared again and again.
 func (s *State) awaitsCheckpoint() bool {
-	m, _ := s.view().Member(s.leader().Name)
+	m := s.leaderMember()
 	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
 }
 
@@ -322,7 +322,7 @@ func (e *effects) compareHistory() {
 	if up == nil {
 		return
 	}
-	m, _ := e.view().Member(e.leader().Name)
+	m := e.leaderMember()
 	e.Rejoin.beginComparison(e.leader().Name, e.Store.LeaderSince, m.Timeline)
 	up.Recovering = e.ReadOnly()
 	if other := e.standIn(); other != nil && e.Rejoin.Unanswered%2 == 1 {

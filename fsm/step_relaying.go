@@ -187,7 +187,7 @@ func (s *State) cannotRelay() (bool, string) {
 		return true, "there is no data to start PostgreSQL from"
 	case down && s.Settings.Pause && !s.finishing():
 		return true, "maintenance mode is on, and PostgreSQL is down: it is not started"
-	case s.Settings.Pause || len(s.handover(nil).Candidates()) == 0:
+	case s.Settings.Pause || !s.hasCandidate():
 		return false, "maintenance mode is on, or no replica can take over"
 	case down && s.Relay.Starts >= reviveTries:
 		return true, fmt.Sprintf("PostgreSQL was started %d times and doesn't stay up, and a replica can take over", s.Relay.Starts)

@@ -113,15 +113,13 @@ func restartingRules() []rule {
 					return false, why
 				case s.Settings.Pause:
 					return false, "the restart has timed out, but maintenance mode is on"
-				case len(s.handover(nil).Candidates()) == 0:
+				case !s.hasCandidate():
 					return false, "no replica can take over"
 				default:
 					return true, "the restart takes longer than primary_start_timeout, and a replica can take over"
 				}
 			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "the restarted primary did not come up in time", Mode: "kill"})
-			},
+			do:     demotes("kill", "the restarted primary did not come up in time"),
 			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		keyMissingRule(),

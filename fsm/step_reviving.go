@@ -66,15 +66,13 @@ func revivingRules() []rule {
 					return false, why
 				case s.Settings.Pause:
 					return false, "primary start has timed out, but maintenance mode is on"
-				case len(s.handover(nil).Candidates()) == 0:
+				case !s.hasCandidate():
 					return false, "primary start has timed out, but no replica can take over"
 				default:
 					return true, "primary_start_timeout is over, and a replica can take over"
 				}
 			},
-			do: func(e *effects) {
-				e.beginDemotion(DemoteWork{Why: "the primary did not start in time", Mode: "kill"})
-			},
+			do:     demotes("kill", "the primary did not start in time"),
 			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		rule{
@@ -112,7 +110,7 @@ func failingRule() rule {
 				return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
 			case s.Settings.Pause:
 				return false, "PostgreSQL doesn't start, but the cluster is paused"
-			case len(s.handover(nil).Candidates()) > 0:
+			case s.hasCandidate():
 				return true, fmt.Sprintf("%d starts in a row have failed, and a replica can take over: %s", s.Revive.Tries, s.Revive.Why)
 			case s.pg().Data.Restored:
 				return true, "this data can only be started as a standby: " + s.Revive.Why
@@ -122,7 +120,7 @@ func failingRule() rule {
 		},
 		do: func(e *effects) {
 			w := DemoteWork{Why: "the primary can't be started", Mode: "kill"}
-			if len(e.handover(nil).Candidates()) == 0 {
+			if !e.hasCandidate() {
 				w.Mode = "fast" // the others are to wait for this member
 			}
 			e.beginDemotion(w)

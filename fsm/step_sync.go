@@ -169,7 +169,7 @@ func (s *State) leavesSync() (bool, string) {
 // acknowledged one. That isn't so for data that is about to be deleted. A Patroni leader would notice the stop only in
 // its next loop.
 func (s *State) staysNamed() bool {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	return s.Settings.SyncStrict && !s.Rejoin.Reinit && leader.Regent != ""
 }
 

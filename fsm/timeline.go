@@ -33,7 +33,7 @@ func (s *State) LastTimeline() events.Timeline {
 
 // outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
 func (s *State) outlivedPin() bool {
-	leader, _ := s.view().Member(s.leader().Name)
+	leader := s.leaderMember()
 	p, up, serves, timeline := s.pg(), s.upstream(), s.serves(leader), leader.Timeline
 	if s.Phase == Relaying {
 		up, serves, timeline = s.relaySource(), s.remoteVerdict() == events.VerdictFollow, s.Relay.Timeline
@@ -92,7 +92,7 @@ func (s *State) usedTimeline() events.Timeline {
 // keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
 func (e *effects) keepUnheard() {
 	var successor events.NodeName
-	leader, _ := e.view().Member(e.leader().Name)
+	leader := e.leaderMember()
 	published := leader.IsPrimary() && leader.Timeline != 0
 	switch {
 	case e.primaryUp() || published || e.ReadOnly():
