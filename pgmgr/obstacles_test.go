@@ -201,6 +201,7 @@ func TestAnImmediateStopBeforeARestartLeavesNoHalfSegmentInTheArchive(t *testing
 	a.sql("SELECT pg_switch_wal()")
 	a.eventually("archive_command runs", func() error { _, err := os.Stat(begun); return err })
 	a.signal(syscall.SIGINT)
+	a.eventually("it has shut down", func() error { _, _, err := a.ShutdownLSN(a.ctx()); return err })
 	a.must("stop", a.Stop(a.ctx(), StopOptions{Mode: keeper.StopImmediate, Restart: true, ImmediateAfter: time.Millisecond}))
 	if !disk.Exists(ended) {
 		t.Error("archive_command was killed")
@@ -376,13 +377,32 @@ func TestAServerThatStartsUnderItsOwnLockIsPromoted(t *testing.T) {
 	a := newNode(t, "a").startPrimary().synced(false)
 	a.lockCatalog("pg_class", replicaOf(t, "b", a))
 	a.kill()
-	a.must("start as a standby", a.Start(a.ctx(), StartOptions{Standby: true}))
+	started := make(chan error, 1)
+	go func() { started <- a.Start(a.ctx(), StartOptions{Standby: true}) }()
 	a.eventually("it answers", func() error { return wants(fmt.Sprint(a.observe().Ready), "true") })
+	a.must("start as a standby", <-started)
 	a.failOver()
 	a.eventually("the agent has left template1", func() error {
 		a.observe()
 		return wants(a.sql("SELECT count(*) FROM pg_stat_activity WHERE datname = 'template1'"), "0")
 	})
+}
+
+// The sessions have lost what they had cached of the catalogs.
+func TestAStandbyIsPromotedUnderALockAfterTheCatalogsWereRewritten(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b := replicaOf(t, "b", a).synced(false)
+	b.awaitStreaming(a)
+	a.sql("VACUUM FULL ANALYZE")
+	a.lockCatalog("pg_class", b)
+	a.kill()
+	if got := b.ProbeSession(b.ctx()); got.Blocked == "" {
+		t.Errorf("the login probe says %+v", got)
+	}
+	b.eventually("it answers", func() error { return wants(fmt.Sprint(b.observe().Ready), "true") })
+	b.failOver()
 }
 
 func TestATerminatedKeptSessionIsOpenedAgain(t *testing.T) {

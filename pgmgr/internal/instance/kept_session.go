@@ -43,7 +43,7 @@ func (in *Instance) KeepSession(ctx context.Context, cfg spec.Config, statements
 		return
 	}
 	login := fmt.Sprintln(cfg.Superuser.Username, cfg.AgentDatabase(), spec.PIDFile(cfg.DataDir))
-	if k.login == login && (k.alive() || time.Since(k.failed) < keepRetry) {
+	if k.login == login && (k.failed.IsZero() && k.alive() || time.Since(k.failed) < keepRetry) {
 		return
 	}
 	s := session.Local(cfg, session.AppOperation)

@@ -28,39 +28,37 @@ func loginOf(c spec.Config) login {
 	return login{as: c.Superuser, host: c.LocalAddress(), database: c.AgentDatabase()}
 }
 
-type failedLogin struct {
-	why string
-	at  time.Time
-}
-
 // NoteLogin records the result of a login of the superuser on this host.
 func (mo *Monitor) NoteLogin(err error) {
-	switch why := mo.LoginFails(); {
-	case err == nil:
+	if err == nil {
 		mo.failed.Store(nil)
-	case fail.WrongLogin(err):
-		mo.failed.Store(&failedLogin{fail.WhyNotReady(session.OneLine(err)), time.Now()})
-	case why != "": // this attempt proves nothing
-		mo.failed.Store(&failedLogin{why, time.Now()})
+	} else if fail.WrongLogin(err) { // any other failure proves nothing
+		mo.failed.Store(new(fail.WhyNotReady(session.OneLine(err))))
 	}
 }
 
 // LoginFails returns why the login is known to be wrong, or "".
 func (mo *Monitor) LoginFails() string {
 	if failed := mo.failed.Load(); failed != nil {
-		return failed.why
+		return *failed
 	}
 	return ""
 }
 
-// WithDetour returns the configuration with the database in which the agent opens its two sessions.
+// SpareDatabase is where the agent logs in when it is held up in its own.
+const SpareDatabase = "template1"
+
+// Detour records that the agent is held up in its own database, and gets an answer in template1.
+func (mo *Monitor) Detour() { mo.detour.Store(true) }
+
+// WithDetour returns the configuration with the database in which the agent keeps its two sessions.
 //
-// A server that has crashed with a lock on a catalog takes that lock again when it starts as a standby. Only a promotion ends
-// it, and that needs a session. So a standby whose login hangs is tried in template1. A primary never is, because a session
-// there blocks CREATE DATABASE.
+// A standby holds the locks of a primary that has crashed, and so does that primary when it starts as a standby. Only a promotion
+// ends them, and that needs sessions that work. So after Detour, a standby is asked in template1. A primary never is, because a
+// session there blocks CREATE DATABASE.
 func (mo *Monitor) WithDetour(cfg spec.Config) spec.Config {
 	if mo.detour.Load() && disk.Exists(cfg.DataPath(spec.StandbySignal)) {
-		cfg.Database = "template1"
+		cfg.Database = SpareDatabase
 	} else {
 		mo.detour.Store(false)
 	}
@@ -70,11 +68,11 @@ func (mo *Monitor) WithDetour(cfg spec.Config) spec.Config {
 // renew replaces the session if the configured login has changed. If the new login fails, the old session stays,
 // because the error is in a setting and not in the server. The login is then tried again until it works.
 func (mo *Monitor) renew(ctx context.Context, cfg spec.Config) {
-	now, former, failed := loginOf(cfg), mo.Conn, mo.failed.Load()
-	if mo.by == now && (failed == nil || time.Since(failed.at) < loginRetry) {
+	now, former := loginOf(cfg), mo.Conn
+	current := mo.by == now && mo.LoginFails() == ""
+	if current || mo.tried == now && time.Since(mo.triedAt) < loginRetry {
 		return
 	}
-	mo.by = now
 	if mo.connect(ctx, cfg) == nil {
 		session.HangUp(former)
 	}

@@ -36,13 +36,15 @@ type Monitor struct {
 	turn                         turn
 	prepareTimeout, queryTimeout routines.Timeout
 	Conn                         *pgconn.PgConn
-	by                           login // the login that opened conn, or a newer one that was refused
+	// by is the login that opened Conn. tried is the last one that was tried.
+	by, tried login
+	triedAt   time.Time
 	// loadTime is the last configuration load whose pending restarts are known. pg_settings is the expensive part of the
 	// query, and changes only with a load.
 	loadTime string
 	activity activity
 
-	failed atomic.Pointer[failedLogin]
+	failed atomic.Pointer[string]
 	detour atomic.Bool
 
 	mu      sync.Mutex // guards what follows
@@ -251,9 +253,12 @@ func (mo *Monitor) connect(ctx context.Context, cfg spec.Config) error {
 		"search_path":       "pg_catalog", "plan_cache_mode": "force_generic_plan", "jit": "off", "datestyle": "ISO",
 	}
 	conn, err := session.ConnectLocal(ctx, cfg, s)
+	mo.tried, mo.triedAt = loginOf(cfg), time.Now()
 	mo.NoteLogin(err)
 	if err != nil {
-		mo.detour.Store(errors.Is(err, context.DeadlineExceeded) && !mo.detour.Load()) // the two databases are tried in turn
+		if cfg.Database == SpareDatabase {
+			mo.detour.Store(false)
+		}
 		return err
 	}
 	ctx, cancel := mo.prepareTimeout.Begin(ctx, session.AnswerTimeout+statementTimeout+time.Second)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/pgmgr/internal/fail"
+	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -44,13 +45,14 @@ func (m *Manager) blocked(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), secondOpinionWithin)
 	defer cancel()
 	other := session.Local(cfg, session.AppMonitor)
-	if other.Database = "template1"; cfg.AgentDatabase() == other.Database {
+	if other.Database = monitor.SpareDatabase; cfg.AgentDatabase() == other.Database {
 		other.Database = "postgres"
 	}
 	conn, err := session.ConnectLocal(ctx, cfg, other)
 	if err == nil {
 		defer session.HangUp(conn)
 		if r, err := session.Row(ctx, conn, lockSQL, cfg.AgentDatabase()); err == nil {
+			m.Monitor.Detour()
 			return fmt.Sprintf("in database %s, %s", cfg.AgentDatabase(), r[0])
 		}
 	}

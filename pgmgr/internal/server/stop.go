@@ -111,7 +111,8 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	if o.Checkpoint && ks.PID != 0 && !ks.Fencing {
 		s.knownSenders = m.beforePlannedStop(ctx, o)
 	} else if o.Restart && !ks.Fencing {
-		m.finishArchiving(ctx)
+		for s.awaitsArchiver(ctx) && routines.Pause(ctx, instance.ActivityPoll) {
+		}
 		if s.mode == keeper.StopImmediate {
 			if ended, err := m.hurry(ctx, ks.PID); ended || err != nil {
 				return err
@@ -155,10 +156,8 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 			m.Log.Warn("the checkpoint before the stop failed", "err", err)
 		}
 	}
-	if o.Restart { // the shutdown would wait for the same file, but without serving
-		serving, cancel := context.WithTimeout(ctx, o.ImmediateAfter)
-		defer cancel()
-		m.finishArchiving(serving)
+	if o.Restart {
+		m.finishArchiving(ctx, o.ImmediateAfter) // the shutdown would wait for the same file, but without serving
 	}
 	ctx, cancel := o.halfOfRest(ctx)
 	defer cancel()
@@ -170,9 +169,10 @@ func (m *Manager) beforePlannedStop(ctx context.Context, o StopOptions) knownSen
 }
 
 // finishArchiving dismisses the archiver, and waits for the file that it is archiving.
-func (m *Manager) finishArchiving(ctx context.Context) {
+func (m *Manager) finishArchiving(ctx context.Context, within time.Duration) {
+	began := time.Now()
 	for _, archiver := range dismissArchiver(pgproc.OfServer(m.Config().DataDir)) {
-		for archiver.HasChildren() && routines.Pause(ctx, 10*time.Millisecond) {
+		for archiver.HasChildren() && time.Since(began) < within && routines.Pause(ctx, 10*time.Millisecond) {
 		}
 	}
 }
