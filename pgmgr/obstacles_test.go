@@ -389,14 +389,22 @@ func TestAServerThatStartsUnderItsOwnLockIsPromoted(t *testing.T) {
 }
 
 // The sessions have lost what they had cached of the catalogs.
-func TestAStandbyIsPromotedUnderALockAfterTheCatalogsWereRewritten(t *testing.T) {
+func TestCommitsAreReleasedAndAStandbyIsPromotedUnderALockAfterAMigration(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a).synced(false)
 	b.awaitStreaming(a)
-	a.sql("VACUUM FULL ANALYZE")
+	a.synced(false)
+	a.eventually("commits wait", func() error { _, err := a.SetSyncNames(a.ctx(), named("b")); return err })
+	a.sql("DO $$ BEGIN FOR i IN 1..500 LOOP EXECUTE format('CREATE TABLE t%s (n serial PRIMARY KEY, t text)', i); END LOOP; END $$")
+	a.observe()
 	a.lockCatalog("pg_class", b)
+	a.eventually("commits wait for nobody", func() error {
+		_, _ = a.SetSyncNames(a.ctx(), events.SyncNames{}) // it may be unable to verify that
+		st := a.observe()
+		return wants(fmt.Sprintf("%t %q", st.Ready, st.SyncNames), `true ""`)
+	})
 	a.kill()
 	if got := b.ProbeSession(b.ctx()); got.Blocked == "" {
 		t.Errorf("the login probe says %+v", got)

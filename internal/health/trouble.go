@@ -159,6 +159,9 @@ func memberTrouble(s *fsm.State) Trouble {
 		return trouble(NotStreaming, s.ArchiveWait(), archiveRemedy(s))
 	case pg.Advancing:
 		return Trouble{}
+	case pg.Hung && pg.Stopping:
+		return trouble(PostgresStalled, pg.Why, "PostgreSQL has not finished its shutdown. If that waits for archive_command, the agent's log "+
+			"has the `kill` command that ends the wait. Otherwise look at the host's disks and memory.")
 	case rule == "unresponsive" || pg.Hung:
 		return trouble(PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory.")
 	case rule == "pause-after-failure" || rule == "again":

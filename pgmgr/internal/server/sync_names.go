@@ -45,9 +45,8 @@ const flushedSQL = "SELECT pg_catalog.pg_current_wal_flush_lsn()"
 func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (events.LSN, error) {
 	const op = "set " + spec.GUCSyncNames
 	var at events.LSN
-	connected := false
+	loaded := false
 	err := m.WithKept(ctx, op, func(conn *pgconn.PgConn) error {
-		connected = true
 		recovering, err := session.IsRecovering(ctx, conn)
 		if err != nil {
 			return err
@@ -59,6 +58,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		if err := errors.Join(m.suspendSyncStandbys(ctx, conn, want), m.loadNames(ctx, conn, spec.RolePrimary, want)); err != nil {
 			return err
 		}
+		loaded = true
 		if want.Text() == "" {
 			return nil
 		}
@@ -73,7 +73,7 @@ func (m *Manager) SetSyncNames(ctx context.Context, want events.SyncNames) (even
 		at, err = events.ParseLSN(r[0])
 		return err
 	})
-	if !connected {
+	if !loaded {
 		err = errors.Join(err, m.pushNames(ctx, want))
 	}
 	return at, err
@@ -98,7 +98,8 @@ func (m *Manager) suspendSyncStandbys(ctx context.Context, conn *pgconn.PgConn, 
 }
 
 // pushNames writes the setting and signals a reload, without a session. Commits that wait for a lost standby keep their
-// connections, and could use up the connection that is needed to release them. A wrong login must not leave them waiting either.
+// connections, and could use up the connection that is needed to release them. Nor may a wrong login or a locked
+// catalog leave them waiting.
 func (m *Manager) pushNames(ctx context.Context, want events.SyncNames) error {
 	if m.IsStandbyDir() {
 		return nil
