@@ -28,6 +28,8 @@ func TestTwoMembersOnABadDay(t *testing.T) {
 		{"both stop and boot", func(p *pair) { p.bothStop(); p.bothBoot() }, all},
 		{"both stop and the standby boots", func(p *pair) { p.bothStop(); p.standbyBootsAlone() }, all},
 		{"failover", (*pair).failover, all},
+		{"power fails and both boot", func(p *pair) { p.powerFails(); p.bothBoot(); p.freesTemplate() }, []trouble{lockedCatalog}},
+		{"power fails and the standby boots", func(p *pair) { p.powerFails(); p.standbyBootsAlone() }, []trouble{lockedCatalog}},
 		{"standby restarts", (*pair).standbyRestarts, []trouble{noFreeConnection}},
 		{"former primary leaves", (*pair).formerPrimaryLeaves, []trouble{longCheckpoint}},
 	} {
@@ -156,6 +158,19 @@ func (p *pair) bothStop() {
 		p.must(p.primary.AwaitAgentEnd(p.ctx))
 	})
 	p.must(p.standby.AwaitAgentEnd(p.ctx))
+}
+
+// powerFails returns when the leader lock has expired. So each server will start as a standby, and replay a lock on a catalog
+// before its agent has a session.
+func (p *pair) powerFails() {
+	p.kill(p.Nodes()...)
+	p.await("the leader lock expires", func() bool { v := p.view(); return v.Revision != 0 && !v.Leader.Locked() })
+}
+
+// freesTemplate checks that the agent, which has evaded such a lock in template1, keeps no session there on the primary.
+func (p *pair) freesTemplate() {
+	p.goesOn(p.primary)
+	p.must(p.exec(p.primary, "CREATE DATABASE another"))
 }
 
 // Either member may lead afterwards.
