@@ -145,7 +145,8 @@ func memberTrouble(s *fsm.State) Trouble {
 	case s.Stall.Cause == events.StallBlocked:
 		return trouble(AgentBlocked, s.Stall.Why, endTheLock)
 	case s.Stall.Cause == events.StallFull, pg.OutOfConnections():
-		return trouble(OutOfConnections, "max_connections is used up", "End idle sessions, or raise max_connections. This causes no failover.")
+		return trouble(OutOfConnections, "max_connections is used up",
+			"End idle sessions, except the agent's own (`Patroni …`), or raise max_connections. This causes no failover.")
 	case pg.Refused || pg.LoginFails != "":
 		return trouble(AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
 			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self))

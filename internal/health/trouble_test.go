@@ -35,11 +35,14 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 		s.Postgres.State = events.PostgresState{Running: true, Refused: true, Why: why}
 		return s
 	}
+	lingers := fsm.State{Phase: fsm.Demoting}
+	lingers.Postgres.State = events.PostgresState{Running: true, Hung: true, Stopping: true, Why: "shutting down"}
 	for _, c := range []struct {
 		state  fsm.State
 		want   Code
 		remedy string
 	}{
+		{lingers, PostgresStalled, "PostgreSQL has not finished its shutdown. If that waits for archive_command"},
 		{refused("out of connections: sorry, too many clients already"), OutOfConnections, "End idle sessions"},
 		{refused("the superuser's connection is refused: wrong password"), AgentLoginRefused, "Make postgresql.authentication"},
 		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "not promoting yet: a vote is missing"}}, NoPrimary, "Wait"},

@@ -54,8 +54,8 @@ func (mo *Monitor) Detour() { mo.detour.Store(true) }
 // WithDetour returns the configuration with the database in which the agent keeps its two sessions.
 //
 // A standby holds the locks of a primary that has crashed, and so does that primary when it starts as a standby. Only a promotion
-// ends them, and that needs sessions that work. So after Detour, a standby is asked in template1. A primary never is, because a
-// session there blocks CREATE DATABASE.
+// ends them, and that needs sessions that work. So after Detour, a standby is asked in template1. A primary leaves it as soon as
+// a login succeeds, because a session there blocks CREATE DATABASE.
 func (mo *Monitor) WithDetour(cfg spec.Config) spec.Config {
 	if mo.detour.Load() && disk.Exists(cfg.DataPath(spec.StandbySignal)) {
 		cfg.Database = SpareDatabase
