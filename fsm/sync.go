@@ -190,7 +190,8 @@ func (s *State) quorum() *quorum.Situation {
 		// A Patroni's vote is not binding (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !s.besidePatroni(),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
-		Failed: s.Sync.Why != "", Returning: s.reconnecting(), Requested: s.requestedStandby(), Stopping: s.Shutdown != "",
+		Failed: s.Sync.Why != "", Returning: s.reconnecting(), Requested: s.requestedStandby(),
+		Stopping: s.Shutdown != "", AllMayStop: s.Now.Sub(s.ShutdownAt) < stopsKnownWithin,
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

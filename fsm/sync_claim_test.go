@@ -209,6 +209,24 @@ func TestALeaderThatIsStoppingReleasesNobody(t *testing.T) {
 	}
 }
 
+func TestALeaderThatIsStoppingReplacesItsStandbyByOneThatStays(t *testing.T) {
+	replaceable := func(s *State) {
+		s.Store.View.Members = append(s.Store.View.Members, trioMember("d", "replica"))
+		other := s.Postgres.State.Standbys[0]
+		other.Name, other.SyncState = "d", "async"
+		s.Postgres.State.Standbys = []events.StandbyState{other}
+	}
+	stoppingFor := func(d time.Duration) func(*State) {
+		return func(s *State) { s.Shutdown, s.ShutdownAt = "SIGTERM", s.Now.Add(-d) }
+	}
+	otherStops := trioPublishes("d", func(m *events.Member) { m.State = "stopping" })
+	trioCases[string]{
+		"the other one may be stopping too": {stoppingFor(stopsKnownWithin - 1), "nothing"},
+		"it has not said so":                {stoppingFor(stopsKnownWithin), "write [d,c]"},
+		"it has":                            {trioInTurn(stoppingFor(time.Minute), otherStops), "nothing"},
+	}.check(t, trioWith(trioSyncPrimary, replaceable), trioSyncStep)
+}
+
 func TestAPromotionHasFailedOnlyOnAPositiveFact(t *testing.T) {
 	ended := func(class events.Class, then ...func(*State)) func(*State) {
 		return func(s *State) {

@@ -60,8 +60,9 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 	if want.Implies(key) && (key.Need > 0 || len(key.Standbys) == 0) {
 		return Step{}, false
 	}
-	// The standby may be shutting down for the same reason, and be the only member that returns. It must keep its right to lead.
-	if s.Stopping {
+	// The standby may be shutting down for the same reason, and be the only member that returns. It must keep its right to lead,
+	// unless a standby that stays takes its place.
+	if s.Stopping && (none != "" || s.AllMayStop) {
 		return Step{Why: fmt.Sprintf("the agent is shutting down, so commits keep waiting for %s", key)}, true
 	}
 	// Where one standby replaces another, the key says "any one of old and new", so that the leader always has a successor.

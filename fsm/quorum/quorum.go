@@ -51,8 +51,9 @@ type Situation struct {
 	Silent []events.NodeName
 	// Returning are the synchronous standbys whose streams the primary's own start, crash or promotion has just ended.
 	Returning []events.NodeName
-	// Stopping is set once the leader's agent has been asked to shut down.
-	Stopping bool
+	// Stopping is set once the leader's agent has been asked to shut down. AllMayStop is set while the other agents may have been
+	// asked at the same moment, and have yet to say so.
+	Stopping, AllMayStop bool
 	// Strict is set if commits block when there is no synchronous standby.
 	Strict bool
 	// MaxLag is how far a standby may be behind to be chosen, in bytes; 0: any distance.

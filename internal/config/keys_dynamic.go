@@ -35,7 +35,8 @@ func dynamicKeys() []key {
 				"and 10 seconds."},
 		{path: "primary_stop_timeout", typ: tSeconds, def: "0", limits: atLeast(0), doc: "Time limit for a fast shutdown of the primary, " +
 			"even if it makes progress. An immediate shutdown follows, and after the same time a kill. With 0, a shutdown that makes progress is " +
-			"never cut short. It does not apply to a restart. Patroni uses this only in synchronous mode."},
+			"never cut short. It applies neither to a restart, nor to the wait for a running `archive_command`. " +
+			"Patroni uses this only in synchronous mode."},
 	}, syncKeys(), []key{
 		{path: "failsafe_mode", typ: tBool, def: "false",
 			doc: "The primary keeps running while the DCS is down, as long as all members answer. It needs a `ttl` of at least 5 s."},

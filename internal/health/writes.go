@@ -234,7 +234,7 @@ func (a *assessor) releaseCommits() string {
 	case a.Rules.Strict:
 		return "The leader takes another standby if there is one. If not, bring one back, or switch synchronous_mode_strict off."
 	default:
-		return "Wait: the leader takes another standby, or continues without one."
+		return "Wait: the leader takes another standby, or continues without one unless it is shutting down."
 	}
 }
 

@@ -29,7 +29,7 @@ type StopOptions struct {
 	Checkpoint, Prepared bool
 	CheckpointTimeout    time.Duration
 	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
-	// archiver, which get the rest after the start. In any mode it first waits for the file that is being archived.
+	// archiver, which get the rest after the start. It first waits for the file that is being archived.
 	// An immediate one ends somebody else's shutdown, and is refused if they start the server again.
 	Restart bool
 	// Postmaster, unless 0, is the pid of the server that is meant. The stop is refused if another one runs.
@@ -50,7 +50,7 @@ type StopOptions struct {
 	// Urgent is for a standby that a failover is waiting for. Without it, no timeout escalates a fast stop that only waits for the
 	// archiver: that would kill archive_command, and could leave half a segment in the archive.
 	Urgent bool
-	// Deadline, unless zero, is when a fast stop is escalated at the latest. The checkpoint, LastCall, and walsenders
+	// Deadline, unless zero, is when a fast stop is escalated at the latest, but see Urgent. The checkpoint, LastCall, and walsenders
 	// that block the stop each get half of the time that is left.
 	Deadline time.Time
 	// OnShutDown is called once, on the caller's goroutine, as soon as a primary's control file says "shut down". No
