@@ -122,18 +122,21 @@ func syncRules() []rule {
 }
 
 // leavingSyncRule makes a synchronous standby ask to be removed from synchronous_standby_names before it is stopped, so
-// that commits don't block.
+// that commits don't block. An agent that is shutting down waits a moment first: the leader may be about to get the same signal, and
+// then keeps its standby (S73).
 func leavingSyncRule() rule {
 	return rule{
 		id: "leaving-sync", when: (*State).leavesSync,
 		do: func(e *effects) {
-			if e.Sync.LeaveUntil == 0 {
+			if e.Sync.LeaveUntil == 0 && e.Now >= e.mayAskToLeaveAt() {
 				e.Sync.leaveBy(e.Now.Add(2 * e.Settings.LoopWait))
 			}
 		},
 		status: says("Waiting for primary to release us from synchronous standby"),
 	}
 }
+
+func (s *State) mayAskToLeaveAt() events.Instant { return s.ShutdownAt.Add(stopsTogetherWithin) }
 
 // stopAsked reports whether PostgreSQL is about to be stopped, at an operator's request or because it needs a restart.
 func (s *State) stopAsked() bool {

@@ -191,7 +191,7 @@ func (s *State) quorum() *quorum.Situation {
 		Any:    s.Settings.SyncQuorum && !s.besidePatroni(),
 		Silent: s.takeover().LostStandbys(), Site: s.Settings.Site, CrossSite: s.Settings.CrossSite, Stale: s.Postgres.At < s.Store.At,
 		Failed: s.Sync.Why != "", Returning: s.reconnecting(), Requested: s.requestedStandby(),
-		Stopping: s.Shutdown != "", AllMayStop: s.Now.Sub(s.ShutdownAt) < stopsKnownWithin,
+		Stopping: s.Shutdown != "", AllMayStop: s.Now.Sub(s.ShutdownAt) < stopsTogetherWithin,
 	}
 	if s.Sync.PID == s.pg().PID {
 		q.Since = s.Sync.Since

@@ -221,8 +221,8 @@ func TestALeaderThatIsStoppingReplacesItsStandbyByOneThatStays(t *testing.T) {
 	}
 	otherStops := trioPublishes("d", func(m *events.Member) { m.State = "stopping" })
 	trioCases[string]{
-		"the other one may be stopping too": {stoppingFor(stopsKnownWithin - 1), "nothing"},
-		"it has not said so":                {stoppingFor(stopsKnownWithin), "write [d,c]"},
+		"the other one may be stopping too": {stoppingFor(stopsTogetherWithin - 1), "nothing"},
+		"it has not said so":                {stoppingFor(stopsTogetherWithin), "write [d,c]"},
 		"it has":                            {trioInTurn(stoppingFor(time.Minute), otherStops), "nothing"},
 	}.check(t, trioWith(trioSyncPrimary, replaceable), trioSyncStep)
 }

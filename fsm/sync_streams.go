@@ -17,8 +17,8 @@ const (
 	reconnectLimit = 10 * time.Second
 	// reportWithin is how much longer a standby that has connected may take to say that the stream is its own.
 	reportWithin = time.Second
-	// stopsKnownWithin is how soon the member keys show which other agents were asked to shut down together with this one.
-	stopsKnownWithin = 2 * time.Second
+	// stopsTogetherWithin is how far apart the signals may arrive that shut all agents down at once, as from a UPS.
+	stopsTogetherWithin = time.Second
 	// endVotesEvery is how often the sync key gets a new version meanwhile.
 	endVotesEvery = time.Second
 )

@@ -228,7 +228,7 @@ func (s *State) deadlines() []SetTimer {
 		{"unfit", s.Unfit.Until}, {"unfit", s.Unfit.Retry},
 		{"sync", s.Sync.Again},
 		{"configure", s.Configuration.Again},
-		{"bypass", s.Bypass.Until}, {"leave_sync", s.Sync.LeaveUntil},
+		{"bypass", s.Bypass.Until}, {"leave_sync", s.Sync.LeaveUntil}, {"leave_sync", s.mayAskToLeaveAt()},
 		{"move", s.Move.RetryAt},
 		{"target", s.Move.RenewAt()},
 	}

@@ -27,7 +27,12 @@ import (
 func (n *node) failOver() {
 	n.t.Helper()
 	names := events.SyncNames{Any: 1, Names: []events.NodeName{"c"}}
-	n.must("detach", n.Detach(n.ctx()))
+	detached := make(chan error, 1)
+	go func() { detached <- n.Detach(n.ctx()) }()
+	for len(detached) == 0 { // as the agent does; PostgreSQL 12 is restarted, and may then need the detour
+		n.observe()
+	}
+	n.must("detach", <-detached)
 	n.must("set the synchronous standbys", n.HoldBefore(n.ctx(), names))
 	n.must("verify them", n.VerifyNames(n.ctx()))
 	_, err := n.Promote(n.ctx(), *longGrant(), nil)
