@@ -162,7 +162,9 @@ func TestARewindAndACommandDoNotHarmEachOther(t *testing.T) {
 					found, _ := filepath.Glob(c.dir + "/[0b]*")
 					return wants(fmt.Sprint(len(found) > 0), "true")
 				})
-				return c.a.Rewind(c.a.ctx(), up)
+				ctx, cancel := context.WithTimeout(t.Context(), 2*waitLimit) // a command that hangs gets half a minute
+				defer cancel()
+				return c.a.Rewind(ctx, up)
 			}))
 			c.a.rejoin(c.b)
 			c.a.must("close the archive", os.WriteFile(c.dir+"/closed", nil, 0o600))

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 )
@@ -13,8 +14,7 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "a")
 	for name, value := range map[string]string{
-		"work_mem": "9MB", "max_connections": "30", "log_statement": "ddl", conffile.ApplyDelay: "3s",
-		"shared_preload_libraries": "pg_stat_statements",
+		"work_mem": "9MB", "max_connections": "30", "log_statement": "ddl", "shared_preload_libraries": "pg_stat_statements",
 	} {
 		a.param(name, value)
 	}
@@ -34,7 +34,6 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 		{"log_statement", "some", `log_statement|some|ddl|invalid value for parameter "log_statement": "some". Available values: none, ddl`},
 		{"temp_buffers", "-1", "temp_buffers|-1|8MB|-1 "},
 		{"wrok_mem", "hush", `wrok_mem|||unrecognized configuration parameter "wrok_mem"` + "\n"},
-		{conffile.ApplyDelay, "long", conffile.ApplyDelay + "|long|3s|invalid value"},
 		{"pg_stat_statements.track", "some", "pg_stat_statements.track|some||"}, // the agent's sessions have a value of their own
 		{"pg_stat_statements.max", "1", "pg_stat_statements.max|1|5000|"},
 	} {
@@ -45,11 +44,28 @@ func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
 	a.startPrimary()
 	a.shows("work_mem", "9MB")
 	a.shows("max_connections", "30")
-	a.shows(conffile.ApplyDelay, "3s")
 
 	a.param("work_mem", "64MB")
 	a.param("pg_stat_statements.max", "200") // it waits for a restart
 	if text := configure(); strings.Contains(text, "work_mem") || strings.Contains(text, "statements.max") {
 		t.Errorf("valid values are reported:\n%s", text)
 	}
+}
+
+func TestARejectedDelayKeepsItsValueAndIsReported(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	a := newNode(t, "a").startPrimary()
+	b, up := replicaOf(t, "b", a), a.upstream()
+	for _, delay := range []string{"3s", "long"} {
+		b.param(conffile.ApplyDelay, delay)
+		_, err := b.Configure(b.ctx())
+		b.must("configure", err)
+	}
+	if r := b.Rejections(); len(r) != 1 || r[0].Name != conffile.ApplyDelay || archive.Deref(r[0].Instead) != "3s" {
+		t.Errorf("rejected: %+v", r)
+	}
+	b.stop()
+	b.must("start", b.Start(b.ctx(), StartOptions{Standby: true, Upstream: &up}))
+	b.shows(conffile.ApplyDelay, "3s")
 }
