@@ -50,7 +50,7 @@ func TestUpgradeWithTheInitializeKeyDeleted(t *testing.T) {
 func TestUpgradeOfAPrimaryThatWasStoppedFirst(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
 		c.must(c.primary.StopAgent(c.ctx))
-		c.awaitCheck(c.standby, "/primary")
+		c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f") // the health check passes during the promotion already
 		c.must(c.standby.StopAgent(c.ctx))
 		c.pgUpgrade()
 		c.deleteKeys("initialize")

@@ -32,7 +32,7 @@ func TestThePlansOf0eb5a2fOpenWhole(t *testing.T) {
 	if said := a.init("shop") + dr.init("shop-dr"); !maps.Equal(before, a.files()) {
 		t.Errorf("a run without options has changed something: %s", said)
 	}
-	a.init("shop pg5=10.0.0.15") // which writes cluster.yml anew
+	a.init("shop pg5=10.0.0.15") // which rewrites cluster.yml
 	all := strings.Join(slices.Collect(maps.Values(a.rendered("pg1", facts))), "")
 	for _, setting := range []string{
 		`shared_buffers: "64MB"`, `work_mem: "8MB"`, "%m [%p] ", "10.8.0.0/16 reject", "reports 10.9.0.0/16", "noloadbalance:", "clonefrom:",
