@@ -328,7 +328,8 @@ func (a *Arena) Try(ctx context.Context, f Fault) (Trial, error) {
 		return t, fmt.Errorf("%s: %w", f.Name, err)
 	}
 	primary, trouble := a.Settle(ctx)
-	if t.Whole, t.Healed = a.load.Now()-from, a.load.Now()-over; trouble == nil {
+	t.Whole, t.Healed = a.load.Now()-from, a.load.Now()-over
+	if trouble == nil {
 		t.Primary = primary.Name()
 	}
 	t.Strike.MayLose = (t.Strike.MayLose || f.MayLose) && !a.Cluster.Synchronous()

@@ -32,7 +32,8 @@ func TestALossIsWordedByWhatIsKnownOfIt(t *testing.T) {
 		"2 prepared transactions, in 2.0 kB of WAL; a copy is in /f":            {commits: LostCommits{Known: true, Prepared: 2}},
 		one + ", and 1 prepared transaction, in 2.0 kB of WAL; a copy is in /f": {commits: LostCommits{true, 1, 60, 60, 1}},
 	} {
-		if g.Commits, g.Rows = c.commits, c.rows; g.Loss() != want || g.String() != identity {
+		g.Commits, g.Rows = c.commits, c.rows
+		if g.Loss() != want || g.String() != identity {
 			t.Errorf("got %q, identified as %q; want %q", g.Loss(), g, want)
 		}
 	}

@@ -123,7 +123,8 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	s.begunAfter(&old)
 	s.enterNamespace(ev.Namespace)
 	s.enterPath(&old, ev.Cache)
-	if s.Takeover.Sent = old.Takeover.Sent; old.abstains() {
+	s.Takeover.Sent = old.Takeover.Sent
+	if old.abstains() {
 		s.Vote.Assume(old.Vote.Sync)
 	}
 	s.StandbyData = ev.Settings.StandbyData
@@ -154,7 +155,8 @@ func absorbStart(s *State, ev events.AgentStarted) {
 }
 
 func absorbCluster(e *effects, ev events.ClusterObserved) {
-	if known := e.view().History.Lines; ev.KnownHistory > 0 {
+	known := e.view().History.Lines
+	if ev.KnownHistory > 0 {
 		ev.View.History.Lines = slices.Concat(known[:min(ev.KnownHistory, len(known))], ev.View.History.Lines)
 	}
 	v := ev.View

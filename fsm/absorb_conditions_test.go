@@ -29,7 +29,8 @@ func TestWhetherTheServerIsAdoptedFollowsTheObservations(t *testing.T) {
 	for _, adopted := range []bool{true, false} { // after pg_ctl restart, and after the agent's own restart
 		p := e.pg()
 		p.PID, p.Adopted = p.PID+1, adopted
-		if e.observe(p); e.Keeper.Adopted != adopted {
+		e.observe(p)
+		if e.Keeper.Adopted != adopted {
 			t.Errorf("adopted: %t, want %t", e.Keeper.Adopted, adopted)
 		}
 	}

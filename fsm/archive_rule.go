@@ -42,7 +42,8 @@ func (s *State) ArchiveRule() events.ArchiveRule {
 	default:
 		r.Optional = early && s.wantsStream() && !w.Needed
 		r.SkipHistory = s.Now < w.StreamBy && !w.Needed
-		if r.SkipWAL = r.SkipWAL || r.SkipHistory; s.beforeFork() {
+		r.SkipWAL = r.SkipWAL || r.SkipHistory
+		if s.beforeFork() {
 			r.Forks = s.switchesFrom(s.ownTimeline())
 		}
 	}

@@ -28,7 +28,8 @@ func TestALeaderThatCannotBeStartedIsToldItsNewRoleAfterOnStop(t *testing.T) {
 			for _, o := range e.out {
 				got += o.Action.(Call).On + " " + o.Action.(Call).Role
 			}
-			if got += ";"; scriptEnds {
+			got += ";"
+			if scriptEnds {
 				s.Flight = nil
 			}
 		}

@@ -116,7 +116,8 @@ func TestWhoCouldLeadInThePlaceOfAMemberThatIsNotPromoted(t *testing.T) {
 		s.Store.View.Members = []events.Member{raceMember("a")}
 		a := &s.Store.View.Members[0]
 		a.State = "stopped"
-		if c.change(s, a); s.othersCanLead() != c.could {
+		c.change(s, a)
+		if s.othersCanLead() != c.could {
 			t.Errorf("%s: could lead: %v", name, s.othersCanLead())
 		}
 	}

@@ -102,7 +102,8 @@ func TestWhichMembersAreRememberedAsDeparted(t *testing.T) {
 	if gone := departed(many, nil); len(gone) != maxDeparted || gone[0].Name == gone[1].Name {
 		t.Errorf("of many, each known twice: %v", gone)
 	}
-	if s.Memory.Departed[0].APIURL = ""; len(s.Peers()) != 2 {
+	s.Memory.Departed[0].APIURL = ""
+	if len(s.Peers()) != 2 {
 		t.Errorf("a member without an address is asked: %v", s.Peers())
 	}
 }

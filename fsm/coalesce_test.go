@@ -114,7 +114,8 @@ func TestAnIdleClusterIsQuiet(t *testing.T) {
 	f := &folding{t: t, base: map[*node]State{}}
 	w.stepped = func(n *node, before, after State, entry events.Entry, d Decision) {
 		loud := f.loud
-		if f.stepped(n, before, after, entry, d); f.loud > loud {
+		f.stepped(n, before, after, entry, d)
+		if f.loud > loud {
 			t.Errorf("%s: %s is told: %s", n.name, entry.Event.Kind(), d.Reason.Text)
 			eachChange(reflect.ValueOf(before), reflect.ValueOf(after), nil, func(path []string, to reflect.Value) bool {
 				if !varies(path) {
@@ -231,7 +232,8 @@ func TestWhatMattersIsNotQuiet(t *testing.T) {
 		"shutdown":   func(s *State) { s.Shutdown = "SIGTERM" },
 	} {
 		after := base
-		if change(&after); Quiet(base, after, events.Tick{}, ordered(SetTimer{})) {
+		change(&after)
+		if Quiet(base, after, events.Tick{}, ordered(SetTimer{})) {
 			t.Errorf("%s may change in silence", name)
 		}
 	}

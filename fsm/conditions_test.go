@@ -26,7 +26,8 @@ func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 		s := election()
 		s.Store.Read = 1
 		c.change(s)
-		if s.reviewVote(); s.abstains() == c.ends {
+		s.reviewVote()
+		if s.abstains() == c.ends {
 			t.Errorf("%s: the vote stands: %v", name, s.abstains())
 		}
 	}
@@ -39,7 +40,8 @@ func TestWhoDoesNotRaceVotesWithoutAskingAnOrphan(t *testing.T) {
 	if s.voteNeeded() {
 		t.Error("a candidate votes before it has asked the former primary")
 	}
-	if s.Settings.Tags.NoFailover = true; !s.voteNeeded() {
+	s.Settings.Tags.NoFailover = true
+	if !s.voteNeeded() {
 		t.Error("a member that is tagged nofailover gives no vote")
 	}
 }
@@ -91,7 +93,8 @@ func TestCatchingUpInterruptsNoOperation(t *testing.T) {
 		if busy {
 			e.operate(Follow{Certain: true})
 		}
-		if e.catchUp(); (e.Race.Source == "") != busy {
+		e.catchUp()
+		if (e.Race.Source == "") != busy {
 			t.Errorf("with an operation under way (%v) it streams from %q", busy, e.Race.Source)
 		}
 	}
@@ -114,11 +117,13 @@ func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
 	s := election()
 	s.gain(12)
 	s.Store.View.Revision, s.Store.View.Leader = 11, events.Leader{Name: "a", Version: 2}
-	if s.reconcileLeadership(); !s.holds() {
+	s.reconcileLeadership()
+	if !s.holds() {
 		t.Error("an older view has ended it")
 	}
 	s.Store.View.Revision = 13
-	if s.reconcileLeadership(); s.holds() {
+	s.reconcileLeadership()
+	if s.holds() {
 		t.Error("a newer view has not")
 	}
 }
@@ -126,7 +131,8 @@ func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
 func TestOnlyAPrimaryAsksForPromises(t *testing.T) {
 	s := &State{Phase: Restarting, Settings: events.Settings{Failsafe: true}, Holder: Holder{Revision: 2}}
 	for _, primary := range []bool{false, true} {
-		if s.Restart.Primary = primary; s.mayAsk() != primary {
+		s.Restart.Primary = primary
+		if s.mayAsk() != primary {
 			t.Errorf("in the restart of a primary (%v) it asks: %v", primary, s.mayAsk())
 		}
 	}
@@ -144,7 +150,8 @@ func TestOnlyALeaderStaysForItsStandbys(t *testing.T) {
 func TestOnlyDataWithHintsOrChecksumsIsRewound(t *testing.T) {
 	s := &State{Settings: events.Settings{UsePgRewind: true}, Rejoin: RejoinWork{Verdict: &events.Divergence{Verdict: events.VerdictRewind}}}
 	for _, can := range []bool{false, true} {
-		if s.Postgres.State.Data.CanRewind = can; s.rewindable() != can {
+		s.Postgres.State.Data.CanRewind = can
+		if s.rewindable() != can {
 			t.Errorf("with wal_log_hints %v it is rewound: %v", can, s.rewindable())
 		}
 	}
@@ -225,7 +232,8 @@ func TestALeaseThatMayCarryTheLeaderKeyIsNotReplaced(t *testing.T) {
 	for leader, want := range map[events.NodeName]events.LeaseID{"a": "new", "b": "old"} {
 		e := &effects{State: election()}
 		e.Lease, e.Store.View.Leader = Lease{ID: "old", Next: &Lease{ID: "new"}}, events.Leader{Name: leader, Lease: "old", Version: 2}
-		if e.moveLease(); e.Lease.ID != want {
+		e.moveLease()
+		if e.Lease.ID != want {
 			t.Errorf("while the leader key names %s, b has the %s lease", leader, e.Lease.ID)
 		}
 	}
@@ -261,7 +269,8 @@ func TestAStreamThatLastsShowsThatNoWALIsMissing(t *testing.T) {
 	s := election()
 	s.Store.View.Leader, s.Rejoin = events.Leader{Name: "a", Version: 2}, RejoinWork{Leader: "a", Gone: true}
 	for _, lasts := range []bool{false, true} {
-		if s.Postgres.Lasts = lasts; s.stranded() == lasts {
+		s.Postgres.Lasts = lasts
+		if s.stranded() == lasts {
 			t.Errorf("the stream lasts: %v; the WAL counts as gone: %v", lasts, s.stranded())
 		}
 	}

@@ -70,16 +70,19 @@ func TestAnInvalidConfigurationReplacesNeitherTheLastValidOneNorTheKindOfCluster
 		s.Store.View, s.Configuration.Unusable = v, unusable
 		s.remember(v)
 	}
-	if see(`{"standby_cluster":"far"}`, "no mapping"); !s.ReadOnly() {
+	see(`{"standby_cluster":"far"}`, "no mapping")
+	if !s.ReadOnly() {
 		t.Error("a member that remembers nothing takes it for a cluster with a primary")
 	}
 	see(good, "")
 	for _, bad := range []string{`{"standby_cluster":"far"}`, `{"standby_cluster":true}`} {
-		if see(bad, "no mapping"); string(s.Memory.Usable) != good || !s.ReadOnly() {
+		see(bad, "no mapping")
+		if string(s.Memory.Usable) != good || !s.ReadOnly() {
 			t.Errorf("after %s: the last valid one is %s, read-only: %v", bad, s.Memory.Usable, s.ReadOnly())
 		}
 	}
-	if see(`{}`, ""); s.Memory.Usable != nil || s.ReadOnly() {
+	see(`{}`, "")
+	if s.Memory.Usable != nil || s.ReadOnly() {
 		t.Errorf("after the repair: the last valid one is %s, read-only: %v", s.Memory.Usable, s.ReadOnly())
 	}
 }
@@ -101,7 +104,8 @@ func TestAnInvalidConfigurationIsNotCached(t *testing.T) {
 	if s.ToCache() == nil {
 		t.Error("a valid one is not cached")
 	}
-	if s.Configuration.Unusable = "no mode"; s.ToCache() != nil {
+	s.Configuration.Unusable = "no mode"
+	if s.ToCache() != nil {
 		t.Error("it replaces the last valid one")
 	}
 }
@@ -148,7 +152,8 @@ func TestTheFilesConfigurationIsRememberedWhileTheStoredOneIsInvalid(t *testing.
 		Config: events.DynamicConfig{Version: 2, Raw: []byte(`{"synchronous_mode":"some"}`)},
 	}
 	for range 2 {
-		if s.remember(s.Store.View); string(s.Memory.Usable) != `{"ttl":43}` {
+		s.remember(s.Store.View)
+		if string(s.Memory.Usable) != `{"ttl":43}` {
 			t.Errorf("the last valid one is %s", s.Memory.Usable)
 		}
 	}

@@ -83,7 +83,8 @@ func (m *Memory) noteCached(d events.DataDir) {
 }
 
 func (m *Memory) takeCache(config json.RawMessage) {
-	if m.Cache.Config = config; events.SaysStandby(config) {
+	m.Cache.Config = config
+	if events.SaysStandby(config) {
 		m.Kind = kindStandby
 	}
 }

@@ -131,7 +131,8 @@ func TestTheFileOfAnotherClusterOrABackupLeavesTheMemoryAlone(t *testing.T) {
 		m := Memory{
 			System: testSystemID, Config: json.RawMessage(inJournal), Cache: Cache{File: events.CacheFile{System: testSystemID, Sum: "written"}},
 		}
-		if m.readCache(&found); string(m.Config) != inJournal {
+		m.readCache(&found)
+		if string(m.Config) != inJournal {
 			t.Errorf("after %+v it remembers %q", found, m.Config)
 		}
 	}
@@ -139,7 +140,8 @@ func TestTheFileOfAnotherClusterOrABackupLeavesTheMemoryAlone(t *testing.T) {
 
 func TestTheFileCountsUntilTheStoreHasAConfiguration(t *testing.T) {
 	s := startedWithCache(cacheNoJournal)
-	if s.Postgres = (Postgres{}); s.Recall(events.ClusterView{}) == nil {
+	s.Postgres = (Postgres{})
+	if s.Recall(events.ClusterView{}) == nil {
 		t.Error("it does not count before the first observation")
 	}
 	s.Postgres.Known, s.Postgres.State.Data.Content = true, events.DataEmpty
@@ -154,7 +156,8 @@ func TestTheFileCountsUntilTheStoreHasAConfiguration(t *testing.T) {
 	if s.Recall(v) != nil {
 		t.Error("it counts beside a config key")
 	}
-	if s.remember(v); string(s.Recall(events.ClusterView{})) != `{"ttl":30}` {
+	s.remember(v)
+	if string(s.Recall(events.ClusterView{})) != `{"ttl":30}` {
 		t.Errorf("after another loss of the store %s counts", s.Recall(events.ClusterView{}))
 	}
 }

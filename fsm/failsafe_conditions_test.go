@@ -119,7 +119,8 @@ func TestWhichAnswerCompletesARoundOfPromises(t *testing.T) {
 		}
 		answer := events.FailsafeAnswered{ID: round, Member: "c", Accepted: true}
 		c.change(e.State, &answer)
-		if e.absorbAnswer(answer); (e.leaseDeadline() > e.leaseEnd()) != c.completes {
+		e.absorbAnswer(answer)
+		if (e.leaseDeadline() > e.leaseEnd()) != c.completes {
 			t.Errorf("%s: the deadline is extended: %v", name, !c.completes)
 		}
 	}
@@ -147,7 +148,8 @@ func TestWhatIsWrittenToTheFailsafeKey(t *testing.T) {
 		"it is off, and the key is unreadable":  {func(s *State) { off(s); s.Store.View.Failsafe.Members = nil }, deletion},
 		"it is off, and there is no key":        {func(s *State) { off(s); s.Store.View.Failsafe = events.Failsafe{} }, nothing},
 	}.check(t, failsafePrimary, func(e *effects) string {
-		if e.keepFailsafeKey(); len(e.out) == 0 {
+		e.keepFailsafeKey()
+		if len(e.out) == 0 {
 			return nothing
 		}
 		return failsafeNames(e.out[0].Action.(WriteFailsafe).Members)
@@ -329,7 +331,8 @@ func TestWhichTimersFailsafeModeNeeds(t *testing.T) {
 
 func TestNoPromiseIsGivenToANamesake(t *testing.T) {
 	e := failsafeReplica()
-	if e.Store.DownSince = e.Now; e.refusesPromise("a") != "" || e.refusesPromise("b") == "" {
+	e.Store.DownSince = e.Now
+	if e.refusesPromise("a") != "" || e.refusesPromise("b") == "" {
 		t.Errorf("to a: %q; to b: %q", e.refusesPromise("a"), e.refusesPromise("b"))
 	}
 }

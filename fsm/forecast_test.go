@@ -15,7 +15,8 @@ func predict(s fsm.Inquiry) fsm.Prediction {
 	c := health.Cluster{View: s.View}
 	for _, state := range s.States {
 		r := health.ReportOf(&state, state.Postgres.State.Ready)
-		if r.Trouble, r.Leads = health.TroubleOf(&state), state.Self == s.View.Leader.Name; r.Leads {
+		r.Trouble, r.Leads = health.TroubleOf(&state), state.Self == s.View.Leader.Name
+		if r.Leads {
 			for _, name := range s.Voters {
 				r.StoreVoters = append(r.StoreVoters, health.StoreVoter{Name: string(name), Embedded: true})
 				if slices.Contains(s.CutOff, name) {

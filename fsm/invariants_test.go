@@ -114,7 +114,8 @@ func TestAPromotionMustKeepTheSyncKeyTrue(t *testing.T) {
 		"the mode is off":                  {Promote{}, func(s *State) { s.Settings.Sync = false }, false},
 	} {
 		e := namedInSync()
-		if c.change(e.State); forbidden(c.promote, lets)(e) != c.want {
+		c.change(e.State)
+		if forbidden(c.promote, lets)(e) != c.want {
 			t.Errorf("%s: %q", name, Forbids(e.State, e.State, c.promote))
 		}
 	}

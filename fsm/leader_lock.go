@@ -78,7 +78,8 @@ func (s *State) useLock() {
 	if verdict, _ := s.lockVerdict(); verdict != succession.Admit {
 		return
 	}
-	if s.gain(s.leader().Version); s.Lease.Inherited {
+	s.gain(s.leader().Version)
+	if s.Lease.Inherited {
 		s.Store.Given = s.leader().Version // S33
 	}
 }

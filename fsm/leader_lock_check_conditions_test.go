@@ -32,7 +32,8 @@ func TestWhenAMemberAsksAboutALeaderKey(t *testing.T) {
 func TestALeaderKeyInUseIsNotChecked(t *testing.T) {
 	s := lockFinder()
 	s.gain(20)
-	if s.Memory.Term++; s.lockOutdated() != "" || s.lockUnchecked() {
+	s.Memory.Term++
+	if s.lockOutdated() != "" || s.lockUnchecked() {
 		t.Errorf("outdated: %q, unchecked: %t", s.lockOutdated(), s.lockUnchecked())
 	}
 }
@@ -52,7 +53,8 @@ func TestWhichAnswerOutdatesALeaderKey(t *testing.T) {
 	} {
 		s := lockFinder()
 		s.Check.Probe, c.peer.Name = c.probe, "c"
-		if s.absorbLockAnswer(events.PeerObserved{ID: c.answer, Peer: c.peer}); s.Check.Later == "c" != c.outdates {
+		s.absorbLockAnswer(events.PeerObserved{ID: c.answer, Peer: c.peer})
+		if s.Check.Later == "c" != c.outdates {
 			t.Errorf("%s: %+v", name, s.Check)
 		}
 	}

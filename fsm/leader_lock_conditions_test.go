@@ -82,11 +82,13 @@ func TestWhoIsReportedAsTheLeader(t *testing.T) {
 func TestFailsafePromisesBelongToOneLeadership(t *testing.T) {
 	e := leasedPrimary()
 	e.Failsafe = FailsafeWork{From: 7, Until: leasedAt.Add(time.Second)}
-	if e.gain(12); e.Failsafe.From != 7 || e.Failsafe.Until == 0 {
+	e.gain(12)
+	if e.Failsafe.From != 7 || e.Failsafe.Until == 0 {
 		t.Errorf("after the key has moved to another lease of the same leader: %+v", e.Failsafe)
 	}
 	e.Holder = Holder{}
-	if e.gain(15); e.Failsafe.From != 15 || e.Failsafe.Until != 0 {
+	e.gain(15)
+	if e.Failsafe.From != 15 || e.Failsafe.Until != 0 {
 		t.Errorf("in a new leadership: %+v", e.Failsafe)
 	}
 }
@@ -94,7 +96,8 @@ func TestFailsafePromisesBelongToOneLeadership(t *testing.T) {
 func TestOnlyANewerWriteOfTheLeaderKeyMakesViewsStale(t *testing.T) {
 	for rev, newer := range map[events.Revision]bool{6: false, 7: false, 8: true} {
 		e := leasedPrimary()
-		if e.floor(rev); e.Store.Floor != max(rev, 7) || (e.Store.FloorAt == e.Now) != newer {
+		e.floor(rev)
+		if e.Store.Floor != max(rev, 7) || (e.Store.FloorAt == e.Now) != newer {
 			t.Errorf("after revision %d: views before %d are stale, since %d", rev, e.Store.Floor, e.Store.FloorAt)
 		}
 	}
@@ -291,7 +294,8 @@ func TestASecondConfirmationBeginsNoNewLeadership(t *testing.T) {
 	e := leasedPrimary()
 	want := Holder{Revision: 7, Since: e.Holder.Since, Outage: time.Second}
 	e.Holder.noteOutage(time.Second)
-	if e.gain(7); e.Holder != want {
+	e.gain(7)
+	if e.Holder != want {
 		t.Errorf("%+v", e.Holder)
 	}
 }

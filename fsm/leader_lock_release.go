@@ -77,7 +77,8 @@ func (e *effects) orderRelease(a Action) {
 // keepKey rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
 func (e *effects) keepKey() {
 	if e.Store.Given != 0 && e.keepsLock() && e.keyVersion() > e.Store.Given {
-		if e.Store.Given = 0; e.mayActAsLeader() {
+		e.Store.Given = 0
+		if e.mayActAsLeader() {
 			e.extendFence() // the last renewal could not extend it
 		}
 	}

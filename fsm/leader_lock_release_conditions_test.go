@@ -94,7 +94,8 @@ func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 func TestAKeyThatMovesToANewLeaseIsNotRewrittenToo(t *testing.T) {
 	e := leasedByTheRunBefore()
 	e.Store.Given = 7
-	if e.keepKey(); leasedOrders(e) != "" {
+	e.keepKey()
+	if leasedOrders(e) != "" {
 		t.Error(leasedOrders(e))
 	}
 }

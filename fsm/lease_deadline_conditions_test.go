@@ -99,7 +99,8 @@ func TestWhatTheKeeperIsGranted(t *testing.T) {
 func TestOnlyARefusedDeadlineHasPostgreSQLObserved(t *testing.T) {
 	for class, observes := range map[events.Class]bool{events.Done: false, events.Unknown: false, events.Refused: true} {
 		e := leasedPrimary()
-		if e.outcomeFence(events.ActionFinished{Class: class}); (len(e.out) > 0) != observes {
+		e.outcomeFence(events.ActionFinished{Class: class})
+		if (len(e.out) > 0) != observes {
 			t.Errorf("%s: %q", class, leasedOrders(e))
 		}
 	}

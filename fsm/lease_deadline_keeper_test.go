@@ -46,7 +46,8 @@ func TestALeaderWhoseAgentIsBlockedStillRuns(t *testing.T) {
 	if word, why := s.PostgresState(), s.cannotWork(); word != "running" || why != "" {
 		t.Errorf("the leader is %s, and can't work: %q", word, why)
 	}
-	if s.Phase = Following; s.PostgresState() == "running" {
+	s.Phase = Following
+	if s.PostgresState() == "running" {
 		t.Error("a standby whose position is unknown counts as running")
 	}
 }

@@ -22,7 +22,8 @@ func TestALeaseIsCountedFromItsRequest(t *testing.T) {
 		},
 	} {
 		e := &effects{State: &State{Seq: 1, Now: sent.Add(5 * time.Second), Settings: events.Settings{TTL: ttl}}}
-		if answer(e); e.leaseDeadline() != sent.Add(events.Belief(ttl)) {
+		answer(e)
+		if e.leaseDeadline() != sent.Add(events.Belief(ttl)) {
 			t.Errorf("%s: it is believed until %s after the request", name, e.leaseDeadline().Sub(sent))
 		}
 	}

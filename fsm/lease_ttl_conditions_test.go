@@ -93,7 +93,8 @@ func TestWhenAViewPutsTheNewLeaseInPlace(t *testing.T) {
 		"the key there names another member":   {func(s *State) { moved(s); s.Holder, s.Store.View.Leader.Name = Holder{}, "b" }, held{"N", 0}},
 		"the holder's key was deleted by hand": {func(s *State) { s.Store.View.Leader = events.Leader{} }, held{"L", 7}},
 	}.check(t, leasedTwice, func(e *effects) held {
-		if e.moveLease(); e.Lease.ID == "N" && e.Lease.Leads != e.holds() {
+		e.moveLease()
+		if e.Lease.ID == "N" && e.Lease.Leads != e.holds() {
 			t.Errorf("the new lease counts as carrying the leader key: %v", e.Lease.Leads)
 		}
 		return held{e.Lease.ID, e.Holder.Revision}

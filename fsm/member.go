@@ -27,7 +27,8 @@ func (s *State) Member() events.Member {
 		m.Tags = ineligibleTags(m.Tags) // so that no member of any release waits for it in a race
 	}
 	if g := p.Data.GivenUp; g != nil {
-		if m.GivenUp = g.String(); g.Commits.Known {
+		m.GivenUp = g.String()
+		if g.Commits.Known {
 			m.Lost = g.Loss()
 		}
 	}

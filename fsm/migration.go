@@ -133,7 +133,8 @@ func (e *effects) advanceMigration() {
 	case migration.Acquire:
 		e.once(AcquireTarget{Lease: m.Lease, Config: m.Copied})
 	case migration.Switch: // until its outcome is known, both leases limit the deadline
-		if e.once(SwitchStore{Lease: e.Lease.ID, Config: m.Config, Sync: m.Sync}); e.InFlight(SwitchStore{}) {
+		e.once(SwitchStore{Lease: e.Lease.ID, Config: m.Config, Sync: m.Sync})
+		if e.InFlight(SwitchStore{}) {
 			m.Switch = m.Config
 		}
 	}

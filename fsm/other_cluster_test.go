@@ -79,7 +79,8 @@ func TestACopyForgetsItsPrimaryOnlyWithANewPathAndWithoutTheFile(t *testing.T) {
 		absorbStart(&s, events.AgentStarted{Path: c.path, Cache: c.found})
 		s.Memory.Cache.Deleted = c.forgets
 		deposes := s.Memory.Version != 0
-		if s.heedRemoval(s.view()); s.Memory.Copied != c.forgets || (s.Pause.Left == nil) != c.forgets || deposes != c.deposes {
+		s.heedRemoval(s.view())
+		if s.Memory.Copied != c.forgets || (s.Pause.Left == nil) != c.forgets || deposes != c.deposes {
 			t.Errorf("%s, %+v: copied %v, suspects %v, deposes %v", c.path, c.found, s.Memory.Copied, s.Pause.Left, deposes)
 		}
 	}
@@ -90,7 +91,8 @@ func TestEachMemberIsForgottenADayAfterItLeft(t *testing.T) {
 	v := events.ClusterView{Leader: events.Leader{Name: "a"}, Members: []events.Member{{Name: "d"}}}
 	for half, want := range []int{1, 2, 1, 0} {
 		s.Wall, s.Memory = int64(half)*int64(departedFor)/2, s.Memory.begun(false, true)
-		if s.remember(v); len(s.Memory.Departed) != want {
+		s.remember(v)
+		if len(s.Memory.Departed) != want {
 			t.Errorf("after %d hours it remembers %v", 12*half, s.Memory.Departures)
 		}
 		v.Members = nil

@@ -44,7 +44,8 @@ func (e *effects) reviewResume() {
 	leader, registered := e.view().Member(e.leader().Name)
 	due := (e.Pause.Probe.Zero() || e.Now >= e.NextTick) && !e.InFlight(ProbePeers{})
 	otherLeads := registered && leader.Name != e.Self
-	if up, _ := leader.Upstream(); e.Pause.Until != 0 && otherLeads && due {
+	up, _ := leader.Upstream()
+	if e.Pause.Until != 0 && otherLeads && due {
 		peer := PeerAddr{Name: leader.Name, APIURL: leader.APIURL, Postgres: &up}
 		e.Pause.Probe = e.order(ProbePeers{Peers: []PeerAddr{peer}, Timeout: e.Settings.RetryTimeout})
 	}

@@ -51,7 +51,8 @@ func TestAKnownLossOutlastsTheRemote(t *testing.T) {
 func TestAPinnedStandbyLeaderRestartsForTheRemotesNextTimeline(t *testing.T) {
 	s := relayingState(t)
 	for pin, want := range map[events.Timeline]bool{s.Relay.Timeline: false, s.Relay.Timeline - 1: true} {
-		if s.Postgres.State.PinnedTo = pin; s.outlivedPin() != want {
+		s.Postgres.State.PinnedTo = pin
+		if s.outlivedPin() != want {
 			t.Errorf("pinned to %d: %t", pin, !want)
 		}
 	}
@@ -90,7 +91,8 @@ func TestAStandbyClusterStaysOneWhileItsConfigurationIsUnknown(t *testing.T) {
 		c := &s.Store.View.Config
 		c.Raw, c.Version, s.Settings.Standby = []byte(`{}`), c.Version+1, nil
 		change(&s, c)
-		if s.remember(s.Store.View); s.ReadOnly() != (name != "") {
+		s.remember(s.Store.View)
+		if s.ReadOnly() != (name != "") {
 			t.Errorf("%q: read-only: %t", name, s.ReadOnly())
 		}
 	}

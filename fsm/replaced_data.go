@@ -100,7 +100,8 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 		case s.primaryUp() && !s.registered(n): // it must have all commits that were confirmed under its name
 			d.LSN = max(d.LSN, s.reachedBy(n))
 		}
-		if d.Member = n; d.ID != "" {
+		d.Member = n
+		if d.ID != "" {
 			out = append(out, d)
 		}
 	}

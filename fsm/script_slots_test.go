@@ -21,7 +21,8 @@ func (a args) slots(lsn events.LSN) (out []events.SlotState) {
 	for _, kind := range []string{"slots", "idle", "lost"} {
 		for _, spec := range a.list(kind) {
 			s := scriptedSlot(spec, lsn)
-			if s.Active, s.Lost = kind == "slots", kind == "lost"; s.Lost {
+			s.Active, s.Lost = kind == "slots", kind == "lost"
+			if s.Lost {
 				s.RestartLSN = 0
 			}
 			out = append(out, s)

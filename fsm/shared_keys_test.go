@@ -25,7 +25,8 @@ func TestTheNextWriteOfASharedKeyWaitsOnlyUntilAViewShowsTheLast(t *testing.T) {
 		e := &effects{State: &State{Now: 3, Settings: events.Settings{LoopWait: 10 * time.Second}}}
 		e.Store.TendedAt, e.Store.Tended, e.Store.At, e.Store.View.Revision = 1, earlier, 2, shown
 		e.calledStore(events.ActionFinished{Action: WriteHistory{}.Kind(), Class: c.class, Result: events.Result{Revision: c.revision}})
-		if e.once(WriteSync{}); (len(e.out) == 0) != c.waits {
+		e.once(WriteSync{})
+		if (len(e.out) == 0) != c.waits {
 			t.Errorf("%s: the actions are %v", name, e.out)
 		}
 	}

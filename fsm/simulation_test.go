@@ -50,7 +50,8 @@ func TestTheClusterSurvives(t *testing.T) {
 				w.fail("no healthy cluster within a minute of peace")
 			}
 			since := w.now
-			if w.run(5*time.Second, nil); !w.healthy() || w.now.Sub(since) != 5*time.Second {
+			w.run(5*time.Second, nil)
+			if !w.healthy() || w.now.Sub(since) != 5*time.Second {
 				w.fail("the cluster did not stay healthy")
 			}
 		})

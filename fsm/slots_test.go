@@ -275,7 +275,8 @@ func TestIdleSlotsAreKeptFromTimingOut(t *testing.T) {
 		plan := s.slotSituation().Plan()
 		var got []string
 		for _, at := range slices.Concat(plan.Advance[""], plan.Advance["shop"]) {
-			if got = append(got, at.Name); at.LSN != s.slotSituation().Slot(at.Name).Position() {
+			got = append(got, at.Name)
+			if at.LSN != s.slotSituation().Slot(at.Name).Position() {
 				t.Errorf("%s: %s is moved to %s", name, at.Name, at.LSN)
 			}
 		}
@@ -289,7 +290,8 @@ func TestADelayedReplicaThatIsPausedStillAwaitsItsDelay(t *testing.T) {
 	s := played(t, "replica").s
 	s.Postgres.State.Streaming, s.Postgres.State.ReplayPaused = false, true
 	for _, delay := range []time.Duration{0, time.Hour} {
-		if s.Postgres.State.ApplyDelay = delay; s.Member().AwaitsDelay != (delay > 0) {
+		s.Postgres.State.ApplyDelay = delay
+		if s.Member().AwaitsDelay != (delay > 0) {
 			t.Errorf("with a delay of %s: %+v", delay, s.Member())
 		}
 	}
@@ -324,7 +326,8 @@ func TestTheLossOfAPhysicalSlotIsRecorded(t *testing.T) {
 		{"it is a member's", "pg03", "redo=5000000", false},
 	} {
 		s := played(t, "replica slots permanent="+c.slot+" positions="+c.slot+":800; postgres standby upstream=pg01 lsn=9000000 "+c.has).s
-		if s.inheritSlots(); len(s.SlotLosses()) > 0 {
+		s.inheritSlots()
+		if len(s.SlotLosses()) > 0 {
 			t.Errorf("%s, and nobody has read the slot: %+v", c.name, s.SlotLosses())
 		}
 		s.Store.View.Members[0].Slots = []events.SlotReport{{Name: c.slot, Read: true}}

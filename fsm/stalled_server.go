@@ -20,7 +20,8 @@ func stalledRule() rule {
 			return s.cannotWork() != "" && s.mayActAsLeader() && !restartsStandby
 		},
 		when: func(s *State) (bool, string) {
-			switch why := s.Stall.Why; {
+			why := s.Stall.Why
+			switch {
 			case !s.Stall.Failed:
 				return false, why + ", for less than regent.stall_timeout"
 			case s.Settings.Pause:

@@ -38,7 +38,8 @@ func leavesOf(typ reflect.Type, parent stateLeaf, outer []reflect.Type) (leaves 
 				below.path += ".*"
 			}
 		}
-		if leaf.instant = inner == reflect.TypeFor[events.Instant](); field.Type.Kind() != reflect.Struct {
+		leaf.instant = inner == reflect.TypeFor[events.Instant]()
+		if field.Type.Kind() != reflect.Struct {
 			leaves = append(leaves, leaf)
 		}
 		if inner.Kind() == reflect.Struct && !slices.Contains(outer, inner) {
@@ -101,7 +102,8 @@ func TestAllThatAMemberRemembersHasAnEnd(t *testing.T) {
 	unused := slices.Clone(ended)
 	for _, leaf := range stateLeaves {
 		covers := func(path string) bool { return strings.HasPrefix(leaf.path+".", path) }
-		if unused = slices.DeleteFunc(unused, covers); covers("memory.") && !slices.ContainsFunc(ended, covers) {
+		unused = slices.DeleteFunc(unused, covers)
+		if covers("memory.") && !slices.ContainsFunc(ended, covers) {
 			t.Errorf(`state_fields.txt lacks the line "# %s ends: HOW"`, leaf.path)
 		}
 	}
@@ -269,7 +271,8 @@ func TestAWaitEndsWithItsTimer(t *testing.T) {
 		if slices.ContainsFunc(s.deadlines(), isIt) {
 			t.Errorf("%s is set without a wait", name)
 		}
-		if c.change(&s); !slices.Contains(s.deadlines(), SetTimer{name, since.Add(c.after)}) {
+		c.change(&s)
+		if !slices.Contains(s.deadlines(), SetTimer{name, since.Add(c.after)}) {
 			t.Errorf("%s is not due after %s: %v", name, c.after, s.deadlines())
 		}
 	}

@@ -154,7 +154,8 @@ func TestAReinitLooksForTheServerOfAStartThatItInterrupts(t *testing.T) {
 	e := effects{State: trioWith(trioRejoining, trioStopped)()}
 	e.Now++
 	e.operate(StartStandby{})
-	if e.absorbReinit(events.ReinitRequested{Force: true}); !e.Rejoin.Reinit || e.busy() || !e.unseen() {
+	e.absorbReinit(events.ReinitRequested{Force: true})
+	if !e.Rejoin.Reinit || e.busy() || !e.unseen() {
 		t.Errorf("accepted: %t, the start goes on: %t, an observation is awaited: %t", e.Rejoin.Reinit, e.busy(), e.unseen())
 	}
 }

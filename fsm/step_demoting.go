@@ -83,7 +83,8 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 		case e.Demote.Stage != demoteStop: // the key is already being handed over or released
 		case done:
 			// A server that was stopped right after its promotion may never have been observed as a primary.
-			if _, tl := e.pg().Data.End(); ev.Result.EndLSN != 0 {
+			_, tl := e.pg().Data.End()
+			if ev.Result.EndLSN != 0 {
 				e.Postgres.Led = max(e.Postgres.Led, tl)
 			}
 			e.afterStop(ev.Result.EndLSN, ev.Result.CheckpointLSN)

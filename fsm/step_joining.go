@@ -99,7 +99,8 @@ func joiningEmptyRules() []rule {
 		{
 			id: "waiting-for-primary", when: func(s *State) (bool, string) {
 				text := "no data here, and no primary to copy from yet"
-				if _, why := claimable(s); s.view().Initialize.Version == 0 && s.unlocked() && s.Lease.ID != "" {
+				_, why := claimable(s)
+				if s.view().Initialize.Version == 0 && s.unlocked() && s.Lease.ID != "" {
 					text += "; not creating a cluster: " + why
 				}
 				return reasonFor(empty(s), text, "there is data here")

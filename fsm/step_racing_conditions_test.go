@@ -160,13 +160,15 @@ func TestTheTimeBehindAPeerCountsOnlyWhileNothingElseIsWaitedFor(t *testing.T) {
 	s.Race.Peers[0].Position = 150
 	first := s.Now
 	for range 2 {
-		if raceRule("defer").do(&effects{State: s}); s.Race.Waits || s.Race.Ahead != first {
+		raceRule("defer").do(&effects{State: s})
+		if s.Race.Waits || s.Race.Ahead != first {
 			t.Errorf("behind c since %d, want %d; it waits for somebody else: %v", s.Race.Ahead, first, s.Race.Waits)
 		}
 		s.Now = s.Now.Add(time.Second)
 	}
 	s.Store.View.Status.Final = plannedStop().Store.View.Status.Final
-	if raceRule("defer").do(&effects{State: s}); !s.Race.Waits || s.Race.Ahead != 0 {
+	raceRule("defer").do(&effects{State: s})
+	if !s.Race.Waits || s.Race.Ahead != 0 {
 		t.Errorf("without the end of a planned stop it waits: %v, and counts from %d", s.Race.Waits, s.Race.Ahead)
 	}
 }
@@ -182,7 +184,8 @@ func TestARaceRemembersTheUpstreamThatItFirstLeft(t *testing.T) {
 	} {
 		e := &effects{State: raceAsync()}
 		e.Race, e.Postgres.State.ConfiguredUpstream = c.race, c.upstream
-		if e.beginRace(); e.Race.Former != "a:5432" {
+		e.beginRace()
+		if e.Race.Former != "a:5432" {
 			t.Errorf("%s: it has left %q", name, e.Race.Former)
 		}
 	}
@@ -207,7 +210,8 @@ func TestOnlyItsOwnLivingPrimaryIsFollowedAgainAfterMaintenanceMode(t *testing.T
 func TestAFreezeBeginsNoRace(t *testing.T) {
 	e := &effects{State: raceAsync()}
 	e.Phase, e.Race = Following, RaceWork{}
-	if e.staleRace(); !reflect.DeepEqual(e.Race, RaceWork{}) {
+	e.staleRace()
+	if !reflect.DeepEqual(e.Race, RaceWork{}) {
 		t.Errorf("a following standby has the race %+v", e.Race)
 	}
 }

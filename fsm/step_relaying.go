@@ -205,7 +205,8 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 		e.comparedWithRemote(ev)
 		return
 	case Clone{}.Kind():
-		if w.Judgements++; done {
+		w.Judgements++
+		if done {
 			e.Relay, e.Postgres.Wrote = RelayWork{}, false
 		}
 	case Rewind{}.Kind():
@@ -216,7 +217,8 @@ func (e *effects) outcomeRelay(ev events.ActionFinished) {
 			w.Rewinds++
 		}
 	}
-	if w.Failed = ev.Why; done {
+	w.Failed = ev.Why
+	if done {
 		w.Failed = ""
 	} else {
 		w.RetryAt = e.Now.Add(backoff(max(w.Starts, min(w.Judgements, 4))))
@@ -227,7 +229,8 @@ func (e *effects) comparedWithRemote(ev events.ActionFinished) {
 	w, d := &e.Relay, ev.Result.Divergence
 	w.Judgements++
 	w.JudgeAt = e.Now.Add(min(backoff(w.Judgements), max(e.Settings.LoopWait, waitLimit)))
-	if w.Foreign = ev.Class == events.Refused; d != nil {
+	w.Foreign = ev.Class == events.Refused
+	if d != nil {
 		w.Diverged = d.Verdict != events.VerdictFollow
 	}
 	divergedFromStandby := d != nil && w.Diverged && d.UpstreamRecovering

@@ -94,8 +94,8 @@ func restartingRules() []rule {
 					e.startPrimary()
 				} else if e.standbyLeader() {
 					e.operate(StartStandby{Upstream: e.relayUpstream()})
-				} else if up := cmp.Or(e.upstream(), e.keptUpstream()); !e.needsComparison() {
-					e.operate(StartStandby{Upstream: up})
+				} else if !e.needsComparison() {
+					e.operate(StartStandby{Upstream: cmp.Or(e.upstream(), e.keptUpstream())})
 				} else {
 					e.operate(StartStandby{})
 				}

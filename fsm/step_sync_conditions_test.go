@@ -40,17 +40,20 @@ func TestAKeyThatIsWrittenAgainKeepsItsQuorum(t *testing.T) {
 	e.Store.View.Sync.Standbys, e.Store.View.Sync.Quorum = []events.NodeName{"a", "c"}, 1
 	e.Settings.SyncStrict, e.Postgres.State.Standbys, e.Postgres.State.SyncNames, e.Sync.Lost = true, nil, "ANY 1 (a,c)", syncRefused
 	want := e.syncKey()
-	if trioCarryOut(e.State, "sync-key"); e.settled() || e.Sync.TriedAt != e.Now {
+	trioCarryOut(e.State, "sync-key")
+	if e.settled() || e.Sync.TriedAt != e.Now {
 		t.Errorf("during the write: %+v", e.Sync)
 	}
 	e.writeSync(WriteSync{}) // not sent
 	e.outcomeWriteSync(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 11}})
-	if want.Version = 11; !reflect.DeepEqual(e.syncKey(), want) || e.Sync.Lost != "" {
+	want.Version = 11
+	if !reflect.DeepEqual(e.syncKey(), want) || e.Sync.Lost != "" {
 		t.Errorf("after it: %+v", e.Sync)
 	}
 	e.Flight, e.Store.View.Revision = nil, 11
 	e.writeSync(WriteSync{Delete: true})
-	if e.outcomeWriteSync(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}}); e.syncKey().Leader != "" {
+	e.outcomeWriteSync(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}})
+	if e.syncKey().Leader != "" {
 		t.Errorf("after its deletion: %+v", e.syncKey())
 	}
 }
@@ -59,7 +62,8 @@ func TestAfterAFailedWriteOnlyTheStoreKnowsTheSyncKey(t *testing.T) {
 	for class, orders := range map[events.Class]string{events.Refused: "refresh-view", events.Unavailable: ""} {
 		e := &effects{State: trioWith(trioSyncPrimary)()}
 		e.Sync.At, e.Sync.Wrote.Version, e.Store.RetryAt = 11, 11, e.Now+1
-		if e.outcomeWriteSync(events.ActionFinished{Class: class}); e.syncKey().Version != 9 || e.Sync.Lost == "" || leasedOrders(e) != orders {
+		e.outcomeWriteSync(events.ActionFinished{Class: class})
+		if e.syncKey().Version != 9 || e.Sync.Lost == "" || leasedOrders(e) != orders {
 			t.Errorf("%s: %q, %+v", class, leasedOrders(e), e.Sync)
 		}
 	}
@@ -68,10 +72,12 @@ func TestAfterAFailedWriteOnlyTheStoreKnowsTheSyncKey(t *testing.T) {
 func TestANewSettingIsUnprovenUntilItsOutcome(t *testing.T) {
 	e := &effects{State: trioWith(trioSyncPrimary)()}
 	for _, class := range []events.Class{events.Unknown, events.Done} {
-		if e.setSyncNames(events.SyncNames{}); e.quorum().Since != 0 {
+		e.setSyncNames(events.SyncNames{})
+		if e.quorum().Since != 0 {
 			t.Error("the proof of the former setting counts")
 		}
-		if e.outcomeSyncNames(events.ActionFinished{Class: class, Why: "why"}); e.quorum().Failed != (class != events.Done) {
+		e.outcomeSyncNames(events.ActionFinished{Class: class, Why: "why"})
+		if e.quorum().Failed != (class != events.Done) {
 			t.Errorf("%s: %+v", class, e.Sync)
 		}
 	}
@@ -83,7 +89,8 @@ func TestAFailedPromotionGivesTheWholeSyncKeyBack(t *testing.T) {
 	k := &s.Store.View.Sync
 	k.Leader, k.Standbys, k.Quorum = "b", []events.NodeName{"a", "c"}, 1
 	before := *k
-	if s.Sync.Settled, s.Sync.Wrote = true, before; !trioApplies("claim-sync")(s) {
+	s.Sync.Settled, s.Sync.Wrote = true, before
+	if !trioApplies("claim-sync")(s) {
 		t.Fatal("the key is not claimed")
 	}
 	trioCarryOut(s, "claim-sync")
@@ -92,7 +99,8 @@ func TestAFailedPromotionGivesTheWholeSyncKeyBack(t *testing.T) {
 	if !slices.Equal(w.Standbys, before.Standbys) || w.Quorum != 1 || !slices.Contains(w.Data, before.Data[0]) {
 		t.Errorf("%+v", w)
 	}
-	if trioCarryOut(s, "demoted"); s.Sync.Before != nil {
+	trioCarryOut(s, "demoted")
+	if s.Sync.Before != nil {
 		t.Error("a later demotion would give it back too")
 	}
 }
@@ -104,7 +112,8 @@ func TestAStandbyThatIsDownAsksForNoRelease(t *testing.T) {
 
 func TestAStandbyThatHasLeftKeepsItsRecord(t *testing.T) {
 	s := trioWith(trioSyncPrimary, trioWithout("c"))()
-	if s.Postgres.State.Standbys = nil; !slices.Contains(s.currentSyncData(), events.SyncData{Member: "c", ID: "C", LSN: 80}) {
+	s.Postgres.State.Standbys = nil
+	if !slices.Contains(s.currentSyncData(), events.SyncData{Member: "c", ID: "C", LSN: 80}) {
 		t.Error(s.currentSyncData())
 	}
 }
@@ -113,7 +122,8 @@ func TestReplacedDataIsKilledAndNotShutDown(t *testing.T) {
 	s := trioWith(trioSynchronous, trioLocked)()
 	s.Postgres.State.Data.ID = "restored"
 	why := trioReason("data-replaced")(s)
-	if trioCarryOut(s, "data-replaced"); s.Demote.Mode != "kill" || s.Yields == "" || !strings.Contains(why, "was replaced") {
+	trioCarryOut(s, "data-replaced")
+	if s.Demote.Mode != "kill" || s.Yields == "" || !strings.Contains(why, "was replaced") {
 		t.Errorf("%s: %+v", why, s.Demote)
 	}
 }
@@ -121,7 +131,8 @@ func TestReplacedDataIsKilledAndNotShutDown(t *testing.T) {
 func TestAPromiseHoldsAVoteBackUntilItEnds(t *testing.T) {
 	for left, want := range map[time.Duration]bool{1: false, 0: true} {
 		s := raceQuorum()
-		if s.Failsafe.Give("a", s.Now, left); s.voteNeeded() != want {
+		s.Failsafe.Give("a", s.Now, left)
+		if s.voteNeeded() != want {
 			t.Errorf("with %s left: %t", left, !want)
 		}
 	}
@@ -131,7 +142,8 @@ func TestAnImpostorIsPublishedOnlyIfItStays(t *testing.T) {
 	s := trioWith(trioSyncPrimary)()
 	s.Store.View.Members[1].ReplicationState = ""
 	for want := range 2 {
-		if s.noteImpostors(); len(s.impostors()) != want {
+		s.noteImpostors()
+		if len(s.impostors()) != want {
 			t.Errorf("after %d minutes: %v", want, s.impostors())
 		}
 		s.Now = s.Now.Add(time.Minute)

@@ -65,7 +65,8 @@ func TestASyncKeysVersionIsNotReportedInAnotherStore(t *testing.T) {
 	if got := s.SyncSeen(); got != 9 {
 		t.Errorf("in the same store it reports %d", got)
 	}
-	if s.Memory = s.Memory.begun(true, false); s.SyncSeen() != 0 {
+	s.Memory = s.Memory.begun(true, false)
+	if s.SyncSeen() != 0 {
 		t.Errorf("in another store it reports %d", s.SyncSeen())
 	}
 }
@@ -262,7 +263,8 @@ func TestWhichWritesIntoARestoredStoreCount(t *testing.T) {
 		}
 		now := s.view()
 		c.write(&now)
-		if s.noteWrites(s.view(), now); s.Memory.Config != nil != c.config || s.Store.Published != 0 != c.position {
+		s.noteWrites(s.view(), now)
+		if s.Memory.Config != nil != c.config || s.Store.Published != 0 != c.position {
 			t.Errorf("%s: it remembers %s, and a position at %d", name, s.Memory.Config, s.Store.Published)
 		}
 	}
@@ -321,7 +323,8 @@ func TestWhatARaceLearnsFromAPeerThatKnowsBetter(t *testing.T) {
 		"its term is not later":  {func(s *State, c *events.Peer) { c.Position++; s.Store.View.Term.Number, c.SyncSeen = 6, 99 }, false},
 	}.check(t, base, "the sync key bars b", raceVerdict((*succession.Race).OutdatedKey))
 	s := base()
-	if s.Pause.Origin = originUnnamed; !raceVerdict((*succession.Race).Stray)(s) {
+	s.Pause.Origin = originUnnamed
+	if !raceVerdict((*succession.Race).Stray)(s) {
 		t.Error("the backup's initialize key vouches for a standby of an unknown server")
 	}
 }

@@ -160,7 +160,8 @@ func TestALateConfirmationOfASupersededTakeoverMakesNoLeader(t *testing.T) {
 	e.seize()
 	e.Store.View.Leader, e.Store.View.Sync = events.Leader{Name: "c", Version: 14}, events.Sync{Version: 15, Leader: "c"}
 	e.keepTakeover()
-	if e.outcomeSeize(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}}); e.holds() {
+	e.outcomeSeize(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}})
+	if e.holds() {
 		t.Error("b holds the leader key that c has taken since")
 	}
 }
@@ -195,7 +196,8 @@ func TestTheDeposedLeadersLeaseIsRevokedUntilItIsOver(t *testing.T) {
 func TestOnlyAConfirmedRevocationEndsATakeover(t *testing.T) {
 	for _, class := range []events.Class{events.Done, events.Refused, events.Unavailable, events.Unknown} {
 		e := &effects{State: takeoverDone()}
-		if e.outcomeRevokeDeposed(events.ActionFinished{Class: class}); e.unrevoked() == (class == events.Done) {
+		e.outcomeRevokeDeposed(events.ActionFinished{Class: class})
+		if e.unrevoked() == (class == events.Done) {
 			t.Errorf("after the outcome %q the deposed leader may have its lease: %v", class, e.unrevoked())
 		}
 		if pauses := e.Takeover.Again > e.Now; pauses == (class == events.Done) {
@@ -218,7 +220,8 @@ func TestATakeoverBeginsWithADetachment(t *testing.T) {
 func TestAStandbyWakesUpWhenATakeoverIsDue(t *testing.T) {
 	s := takeoverDue()
 	due := SetTimer{"takeover", s.Now}
-	if s.Now = s.Now.Add(-time.Second); !slices.Contains(s.takeoverDeadlines(), due) {
+	s.Now = s.Now.Add(-time.Second)
+	if !slices.Contains(s.takeoverDeadlines(), due) {
 		t.Errorf("the deadlines %v lack %v", s.takeoverDeadlines(), due)
 	}
 }
@@ -244,7 +247,8 @@ func TestWhereAStandbyListens(t *testing.T) {
 func TestAStandbySaysWhetherTheLeaderRefusesIt(t *testing.T) {
 	for refuses, want := range map[events.NodeName]bool{"a": true, "c": false} {
 		s := takeoverDue()
-		if s.absorbHeartbeat(events.PulseChanged{Member: refuses, Pulse: events.PulseGone}); s.Refused() != want {
+		s.absorbHeartbeat(events.PulseChanged{Member: refuses, Pulse: events.PulseGone})
+		if s.Refused() != want {
 			t.Errorf("when %s does: %t", refuses, !want)
 		}
 	}

@@ -150,7 +150,8 @@ func TestAnObservationShowsWhichStreamsWork(t *testing.T) {
 	e.Postgres.State.Standbys = append(e.pg().Standbys, events.StandbyState{Name: "c", Flushed: 100, Replayed: 1})
 	e.Postgres.State.Standbys[0].Replayed = 1
 	e.entry.Event = events.PostgresObserved{State: e.Postgres.State, Began: e.Now}
-	if absorb(e); len(e.Takeover.Stalls) != 1 || e.Hears("b").Confirmed != 0 || e.Hears("c").Confirmed != e.Now {
+	absorb(e)
+	if len(e.Takeover.Stalls) != 1 || e.Hears("b").Confirmed != 0 || e.Hears("c").Confirmed != e.Now {
 		t.Errorf("%+v", e.Takeover)
 	}
 }

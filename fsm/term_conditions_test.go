@@ -88,14 +88,17 @@ func TestWhenTheLeaderBeginsATerm(t *testing.T) {
 func TestEachWriteOfTheSyncKeyBeginsATermUnlessTheStoreIsBehind(t *testing.T) {
 	s := termLeader()
 	write := func() []WriteSync { return raceOrders[WriteSync](s, func(e *effects) { e.writeSync(WriteSync{}) }) }
-	if beginsTerm(s); len(write()) > 0 {
+	beginsTerm(s)
+	if len(write()) > 0 {
 		t.Error("it is sent beside a write of the term key, and one of them would be refused")
 	}
-	if s.Flight = nil; write()[0].Term != (WriteTerm{Term: 6, Version: 19}) {
+	s.Flight = nil
+	if write()[0].Term != (WriteTerm{Term: 6, Version: 19}) {
 		t.Error("it doesn't begin the next term")
 	}
 	s.Flight = nil
-	if termMarked(s, nil); write()[0].Term != (WriteTerm{}) {
+	termMarked(s, nil)
+	if write()[0].Term != (WriteTerm{}) {
 		t.Error("the write would end the mark")
 	}
 }
@@ -106,10 +109,12 @@ func TestAMemberThatJoinedAfterAMigrationComparesTermsWithTheOthers(t *testing.T
 	if defers, _ := s.race().MustDefer(); s.StoreEpoch() != "e" || !defers {
 		t.Errorf("its store is %q, and it waits for the peer: %v", s.StoreEpoch(), defers)
 	}
-	if s.Store.View.Move.Phase = events.MoveBoth; s.StoreEpoch() != "" {
+	s.Store.View.Move.Phase = events.MoveBoth
+	if s.StoreEpoch() != "" {
 		t.Error("the store that is being left counts as the target")
 	}
-	if s.Store.View.Move.Phase, s.Arrived = events.MoveSettled, "own"; s.StoreEpoch() != "own" {
+	s.Store.View.Move.Phase, s.Arrived = events.MoveSettled, "own"
+	if s.StoreEpoch() != "own" {
 		t.Error("a backup's record of a migration counts for a member that has made a later one")
 	}
 }
@@ -191,7 +196,8 @@ func TestWhenAMemberAcceptsALowerTerm(t *testing.T) {
 
 	s := base()
 	s.Memory.Term = 5
-	if raceOrders[WriteBack](s, (*effects).keepMemory); s.Store.AheadSince != 0 {
+	raceOrders[WriteBack](s, (*effects).keepMemory)
+	if s.Store.AheadSince != 0 {
 		t.Error("the next wait would count from this one's beginning")
 	}
 }
@@ -224,7 +230,8 @@ func TestWhatALeaderKeyThatAMemberFindsIsWorth(t *testing.T) {
 		if got, why := s.lockVerdict(); got != c.want {
 			t.Errorf("%s: verdict %d (%s), want %d", name, got, why, c.want)
 		}
-		if s.useLock(); s.holds() != (c.want == succession.Admit) {
+		s.useLock()
+		if s.holds() != (c.want == succession.Admit) {
 			t.Errorf("%s: it leads: %v", name, s.holds())
 		}
 	}
@@ -262,7 +269,8 @@ func TestWhenAStandbyFollowsThePrimaryThatHasItsPromise(t *testing.T) {
 
 func TestATermIsOfTheClusterWhoseDataIsHere(t *testing.T) {
 	s := termFollower()
-	if forgottenOtherData(s, nil); s.Term() != 0 {
+	forgottenOtherData(s, nil)
+	if s.Term() != 0 {
 		t.Errorf("with other data it reports %d", s.Term())
 	}
 	if (&Memory{}).aheadOf(events.ClusterView{}) {

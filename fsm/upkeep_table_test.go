@@ -86,7 +86,8 @@ func TestEachUpkeepRowHasAReasonForExactlyWhatItCanOrder(t *testing.T) {
 		} else if methods[method] != nil { // else it is a method of State
 			can = orderable(methods, method)
 		}
-		if slices.Sort(explained); !slices.Equal(explained, can) {
+		slices.Sort(explained)
+		if !slices.Equal(explained, can) {
 			t.Errorf("row %s has reasons for %v, but can order %v", row.id, explained, can)
 		}
 	}

@@ -19,7 +19,8 @@ func voteNotGiven() *State {
 func TestOnlyADetachedStandbyReportsAVote(t *testing.T) {
 	for _, stage := range []VoteStage{"", takeover.Assumed, takeover.Leaving, takeover.Given} {
 		s := election()
-		if s.Vote.Stage = stage; (s.Detached() != nil) != (stage == takeover.Given) {
+		s.Vote.Stage = stage
+		if (s.Detached() != nil) != (stage == takeover.Given) {
 			t.Errorf("at the stage %q it reports a vote: %v", stage, s.Detached() != nil)
 		}
 	}
@@ -174,7 +175,8 @@ func TestOnlyTheOutcomeOfItsOwnDetachingGivesAVote(t *testing.T) {
 	} {
 		e := &effects{State: raceQuorum()}
 		e.Vote = c.before
-		if e.Vote.Finish(c.outcome, e.Now.Add(raceRetry)); e.Vote != c.after {
+		e.Vote.Finish(c.outcome, e.Now.Add(raceRetry))
+		if e.Vote != c.after {
 			t.Errorf("%s: the vote is %+v, want %+v", name, e.Vote, c.after)
 		}
 	}

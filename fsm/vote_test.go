@@ -65,7 +65,8 @@ func TestWhatCountsAsAVote(t *testing.T) {
 		}, true},
 	} {
 		s := election()
-		if c.change(s, &s.Race.Peers[0]); s.race().Complete() != c.leads {
+		c.change(s, &s.Race.Peers[0])
+		if s.race().Complete() != c.leads {
 			t.Errorf("%s: has all that was acknowledged: %v, by the votes of %v", name, s.race().Complete(), s.race().Votes())
 		}
 	}
@@ -77,7 +78,8 @@ func TestReplacedDataGivesNoVote(t *testing.T) {
 	if s.Detached() == nil {
 		t.Fatal("a detached standby gives no vote")
 	}
-	if s.Postgres.State.Data.ID = "restored"; s.Detached() != nil {
+	s.Postgres.State.Data.ID = "restored"
+	if s.Detached() != nil {
 		t.Error("restored data gives a vote")
 	}
 }

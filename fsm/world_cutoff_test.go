@@ -111,7 +111,8 @@ func TestFlowingWALIsASignOfLife(t *testing.T) {
 				w.fail("the primary was replaced, or a standby dropped")
 			}
 			w.muted = false
-			if w.unplug(p, true); w.successor(p, after+time.Second) == nil {
+			w.unplug(p, true)
+			if w.successor(p, after+time.Second) == nil {
 				w.fail("no takeover")
 			}
 		})
@@ -153,7 +154,8 @@ func TestAPrimaryCannotTellWhetherItsOnlyStrictStandbyWaits(t *testing.T) {
 		cut := []cutLink{{to: theStore, how: dropped}, {to: 1, how: dropped, oneWay: true}, {from: 1, how: how, oneWay: true}}
 		w := cutCase{members: 2, cutMode: cutMode{count: 1, strict: true}, links: cut, length: time.Minute}.begin(t)
 		p, s := w.primary(), w.named()[0]
-		if w.run(18*time.Second, nil); p.pg.writable() || s.pg.writable() != replaced {
+		w.run(18*time.Second, nil)
+		if p.pg.writable() || s.pg.writable() != replaced {
 			w.fail("%s: the old primary serves: %t, and the standby: %t", how, p.pg.writable(), s.pg.writable())
 		}
 	}

@@ -78,11 +78,13 @@ func allCuts(members int) (out [][]cutLink) {
 		for _, how := range []damage{dropped, rejected} {
 			var cut []cutLink
 			for i, l := range all {
-				if l.how = how; set&(1<<i) != 0 {
+				l.how = how
+				if set&(1<<i) != 0 {
 					cut = append(cut, l)
 				}
 			}
-			if out = append(out, cut); len(cut) != 2 || how != dropped {
+			out = append(out, cut)
+			if len(cut) != 2 || how != dropped {
 				continue
 			}
 			for i := range cut {
@@ -176,7 +178,8 @@ func (c cutCase) begin(t *testing.T) *world {
 				w.breakLink(roles[l.from], theStore, l.how)
 				return
 			}
-			if w.breakLink(roles[l.from], roles[l.to].index, l.how); !l.oneWay {
+			w.breakLink(roles[l.from], roles[l.to].index, l.how)
+			if !l.oneWay {
 				w.breakLink(roles[l.to], roles[l.from].index, l.how)
 			}
 		})
@@ -259,7 +262,8 @@ func (c cutCase) play(t *testing.T) (promoted bool, turns []events.Instant) {
 	const aftermath = 5 * time.Second // a lease may yet end
 	p.run(restored.Add(aftermath).Sub(w.now), nil)
 	resumed := p.run(resumesWithin-aftermath, w.commitsAfterNow())
-	if p.run(resumesWithin, p.healed); w.primary() == nil {
+	p.run(resumesWithin, p.healed)
+	if w.primary() == nil {
 		w.fail("there is no primary")
 	}
 	primary, left := w.primary(), 0
@@ -290,7 +294,8 @@ func (c cutCase) killAt(t *testing.T, at events.Instant) {
 	}
 	p.powerOff()
 	w.restoreLinks()
-	if w.isolate(p, true); w.successor(p, succeededWithin) == nil {
+	w.isolate(p, true)
+	if w.successor(p, succeededWithin) == nil {
 		w.fail("%s has died, and no standby takes over", p.name)
 	}
 }
@@ -355,7 +360,8 @@ func TestAStandbyThatWasRestartedBehindABrokenLinkGetsItsSlot(t *testing.T) {
 		w := c.begin(t)
 		p := &cutPlay{cutCase: c, w: w, first: w.primary()}
 		w.after(3*time.Second, func() { w.byRole()[1].pg.die(false, false) })
-		if p.run(c.length, nil); !p.run(15*time.Second, p.healed) || !p.run(2*time.Second, w.commitsAfterNow()) {
+		p.run(c.length, nil)
+		if !p.run(15*time.Second, p.healed) || !p.run(2*time.Second, w.commitsAfterNow()) {
 			w.fail("%s: the standby is kept out", mode.name)
 		}
 	}

@@ -56,23 +56,26 @@ func TestAPrimaryWhoseClockStoodStillStopsWhenItResumes(t *testing.T) {
 				resume := old.suspend()
 				w.expect("a successor", func() bool { return w.primary() != nil })
 				w.run(3*time.Second, nil)
-				switch next := w.primary(); meanwhile {
+				successor := w.primary()
+				switch meanwhile {
 				case "it loses the store":
 					w.setOffline(old, true)
 				case "the successor's agent restarts":
-					next.kill()
-					next.start()
+					successor.kill()
+					successor.start()
 				case "a switchover":
-					third := w.third(old, next)
-					next.take(events.SwitchoverRequested{ID: "r", From: next.name, To: third.name})
+					third := w.third(old, successor)
+					successor.take(events.SwitchoverRequested{ID: "r", From: successor.name, To: third.name})
 					w.expect("the switchover", third.pg.writable)
 				}
 				w.run(2*time.Second, nil)
 				next := w.primary()
-				if resume(); !old.s.Serves(w.now) {
+				resume()
+				if !old.s.Serves(w.now) {
 					w.fail("its lease does not look valid")
 				}
-				if w.run(400*time.Millisecond, nil); old.pg.writable() {
+				w.run(400*time.Millisecond, nil)
+				if old.pg.writable() {
 					w.fail("it still accepts writes")
 				}
 				w.setOffline(old, false)
@@ -96,7 +99,8 @@ func TestNewsOfAnotherLeadershipStopsNoPrimary(t *testing.T) {
 		ev.Cause, ev.By = events.LossTaken, "pg09"
 		told := w.now
 		p.take(ev)
-		if w.run(200*time.Millisecond, nil); p.pg.pid != pid || p.s.Store.Read < told {
+		w.run(200*time.Millisecond, nil)
+		if p.pg.pid != pid || p.s.Store.Read < told {
 			w.fail("after %+v, the primary was stopped or the store was not read", ev)
 		}
 	}

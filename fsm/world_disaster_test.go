@@ -59,7 +59,8 @@ func TestTheFirstSiteReturnsFromADisaster(t *testing.T) {
 				w.perform(n, "k")
 			}
 			far.lsn -= lag
-			if far.promote(); !sameNumber {
+			far.promote()
+			if !sameNumber {
 				far.branch.number += 10
 			}
 			far.running = true
@@ -81,7 +82,8 @@ func TestTheFirstSiteReturnsFromADisaster(t *testing.T) {
 			far.recovery = true
 			w.run(time.Second, nil)
 			w.turn(false)
-			if w.expect("a cluster of its own", w.healthy); !far.contained(w.primary().pg) {
+			w.expect("a cluster of its own", w.healthy)
+			if !far.contained(w.primary().pg) {
 				w.fail("the first site lacks what the second wrote")
 			}
 		})
@@ -109,7 +111,8 @@ func TestADemotedClusterIsNotRewoundToAStandby(t *testing.T) {
 	far.running, far.recovery = true, true
 	w.run(time.Second, nil)
 	leader := w.demoted()
-	if w.keepsItsData(); leader.rewindsTried > 0 {
+	w.keepsItsData()
+	if leader.rewindsTried > 0 {
 		w.fail("%s has tried pg_rewind", leader.name)
 	}
 }

@@ -162,7 +162,8 @@ func (n *node) rewind(up *server) events.Class {
 	n.removes(rowRewind)
 	p.copyFrom(up)
 	p.harm, n.nextRewind = n.nextRewind, harm{}
-	if p.rewound, p.rewoundTo = true, p.lsn; p.halfRewound {
+	p.rewound, p.rewoundTo = true, p.lsn
+	if p.halfRewound {
 		return events.Refused
 	}
 	return events.Done

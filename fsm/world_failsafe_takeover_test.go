@@ -35,13 +35,15 @@ func (n *node) asked(ev events.FailsafeAsked) {
 	case ruleVoted:
 		n.s.Settings.TakeoverInFailsafe = false
 	}
-	if n.take(ev); n.w.without == ruleBound {
+	n.take(ev)
+	if n.w.without == ruleBound {
 		n.s.Failsafe.EndPromise()
 	}
 }
 
 func (n *node) allowTakeovers(on bool) {
-	if n.set.TakeoverInFailsafe = on; n.up {
+	n.set.TakeoverInFailsafe = on
+	if n.up {
 		n.later(0, func() { n.take(events.ConfigChanged{Settings: n.set}) })
 	}
 }
@@ -56,7 +58,8 @@ func bothModes(t testing.TB, seed, members int, m modes, ttl string) *world {
 	pace := w.pace
 	w.pace = 100 * time.Millisecond
 	w.run(w.nodes[0].set.TTL, nil)
-	if w.pace = pace; len(w.keys().Failsafe.Members) != members {
+	w.pace = pace
+	if len(w.keys().Failsafe.Members) != members {
 		w.fail("the failsafe key does not name all members")
 	}
 	return w
@@ -103,7 +106,8 @@ func arrivesAfterAPromise(w *world, old *node) {
 	w.run(5*time.Second, nil)
 	sender.s.Failsafe.Landing = 0 // as after a delay of more than a ttl
 	w.run(12*time.Second, nil)
-	if w.store.Deliver(); w.keys().Leader.Name != sender.name {
+	w.store.Deliver()
+	if w.keys().Leader.Name != sender.name {
 		w.fail("the takeover does not arrive")
 	}
 	if old.s.onPromises() {
@@ -149,7 +153,8 @@ func outageAfterATakeover(w *world, old *node) {
 	next := w.replace(old)
 	w.run(2*time.Second, nil)
 	w.stepped = nil
-	if w.outage(time.Minute); w.run(35*time.Second, func() bool { return !next.pg.writable() }) {
+	w.outage(time.Minute)
+	if w.run(35*time.Second, func() bool { return !next.pg.writable() }) {
 		w.fail("the primary does not go on")
 	}
 }
@@ -161,7 +166,8 @@ func votesInVain(w *world, p *node) {
 	}
 	w.unplug(p, true)
 	w.run(4*time.Second, nil)
-	if w.isolate(p, false); !w.run(40*time.Second, w.commitsAfterNow()) {
+	w.isolate(p, false)
+	if !w.run(40*time.Second, w.commitsAfterNow()) {
 		w.fail("commits hang")
 	}
 }
@@ -264,13 +270,15 @@ func TestWhenALeaderInFailsafeModeIsTakenOverFrom(t *testing.T) {
 			if said, _ := standby.s.TakeoverWaits(); said != c.after {
 				w.fail("the forecast is %s", said)
 			}
-			if w.unplug(old, true); w.successor(old, cmp.Or(c.after, 10*time.Second)-events.PulseEvery) != nil {
+			w.unplug(old, true)
+			if w.successor(old, cmp.Or(c.after, 10*time.Second)-events.PulseEvery) != nil {
 				w.fail("taken over too soon")
 			}
 			if c.after != 0 && w.successor(old, time.Second) == nil {
 				w.fail("not taken over in time")
 			}
-			if w.run(events.PulseLate, nil); c.after != 0 && !old.s.CutOff(w.now) {
+			w.run(events.PulseLate, nil)
+			if c.after != 0 && !old.s.CutOff(w.now) {
 				w.fail("balancers still send clients to %s", old.name)
 			}
 		})

@@ -75,7 +75,8 @@ func forecastWorld(t *testing.T, seed int) *world {
 	}
 	if w.pick(5) > 1 {
 		w.modes, w.strict, w.lastPromoted = modes{count: 1 + w.pick(2), quorum: w.pick(2) == 0}, w.pick(3) == 0, w.primary().pg.branch
-		if w.synchronous(true); !w.run(20*time.Second, w.inSync) {
+		w.synchronous(true)
+		if !w.run(20*time.Second, w.inSync) {
 			w.fail("the sync key is not as the mode asks")
 		}
 	}

@@ -63,7 +63,8 @@ func TestARequestThatArrivesLateDeposesNobody(t *testing.T) {
 			races()
 			old.kill()
 			w.store.Deliver()
-			if w.run(2*time.Second, nil); w.keys().Leader.Name != old.name {
+			w.run(2*time.Second, nil)
+			if w.keys().Leader.Name != old.name {
 				w.fail("the leader key has gone from under a primary")
 			}
 		})
@@ -90,7 +91,8 @@ func TestAJournalThatLacksItsEndCostsNoKey(t *testing.T) {
 	w.expect("the old leader", func() bool { return w.healthy() && w.primary() == old })
 	old.kill()
 	w.store.Deliver()
-	if w.run(2*time.Second, nil); w.keys().Leader.Name != old.name {
+	w.run(2*time.Second, nil)
+	if w.keys().Leader.Name != old.name {
 		w.fail("the leader key has gone from under a primary")
 	}
 	if w.keys().Leader.Lease == journal.Lease.ID {
@@ -137,7 +139,8 @@ func TestTheClusterSurvivesLateRequests(t *testing.T) {
 					w.after(w.between(0, 3*time.Second), p.start)
 				}
 			}
-			if w.peace(); !w.heals() {
+			w.peace()
+			if !w.heals() {
 				w.fail("no healthy cluster within a minute of peace")
 			}
 		})
@@ -166,7 +169,8 @@ func TestATTLThatShrankWhileTheAgentWasDown(t *testing.T) {
 	long := w.keys().Leader.Lease
 	old.start()
 	w.expect("a shorter lease", func() bool { return w.keys().Leader.Lease != long })
-	if old.kill(); w.successor(old, time.Minute) == nil {
+	old.kill()
+	if w.successor(old, time.Minute) == nil {
 		w.fail("nobody takes over")
 	}
 }
@@ -188,13 +192,15 @@ func TestAMoveToAnotherLeaseThatArrivesLate(t *testing.T) {
 			w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpRevoke, Kind: mem.Delay, Times: -1})
 			old.set.TTL = 11 * time.Second
 			old.take(events.ConfigChanged{Settings: old.set})
-			if w.run(7*time.Second, nil); old.s.Lease.Doubt == 0 {
+			w.run(7*time.Second, nil)
+			if old.s.Lease.Doubt == 0 {
 				w.fail("no move is in doubt")
 			}
 			if c.restart {
 				old.kill()
 				endFault()
-				if old.set.TTL = 10 * time.Second; c.forgets {
+				old.set.TTL = 10 * time.Second
+				if c.forgets {
 					old.s = journal
 				}
 				old.start()
@@ -204,7 +210,8 @@ func TestAMoveToAnotherLeaseThatArrivesLate(t *testing.T) {
 				w.fail("the primary was stopped")
 			}
 			old.kill()
-			if w.store.Deliver(); w.successor(old, time.Minute) == nil {
+			w.store.Deliver()
+			if w.successor(old, time.Minute) == nil {
 				w.fail("nobody takes over")
 			}
 		})
@@ -276,7 +283,8 @@ func (n *node) promoteByHand() {
 	p := n.pg
 	n.w.note("%s promoted behind its agent's back", n.name)
 	p.promote()
-	if p.branch.byHand = true; p.armed.Revision == 0 { // else its agent was about to
+	p.branch.byHand = true
+	if p.armed.Revision == 0 { // else its agent was about to
 		p.rogue = n.w.now
 	}
 	timeline := p.branch.number

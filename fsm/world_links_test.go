@@ -73,7 +73,8 @@ func (w *world) restoreLinks() {
 		if n.offline {
 			n.deaf = w.now.Add(w.between(0, time.Second))
 		}
-		if w.setOffline(n, false); !n.pg.streaming {
+		w.setOffline(n, false)
+		if !n.pg.streaming {
 			n.pg.redials = w.now.Add(w.between(0, walRetryInterval))
 		}
 	}
@@ -159,7 +160,8 @@ func TestAStreamSurvivesAShortStallWhileItsMemberKeyIsStale(t *testing.T) {
 	w.run(time.Second, nil)
 	w.breakLink(s, p.index, dropped)
 	w.after(5*time.Second, restore)
-	if w.run(8*time.Second, nil); !s.pg.streamsFrom(p.pg) || len(w.links.hung) > 0 {
+	w.run(8*time.Second, nil)
+	if !s.pg.streamsFrom(p.pg) || len(w.links.hung) > 0 {
 		w.fail("the stream has not resumed")
 	}
 }

@@ -40,7 +40,8 @@ func (n *node) changeStore(a ChangeStore) {
 func (n *node) executeMove(o Ordered, sent events.Instant, way time.Duration) bool {
 	class, r, why := events.Done, events.Result{}, ""
 	end := func(err error) {
-		if class = dcs.ClassOf(err); err != nil {
+		class = dcs.ClassOf(err)
+		if err != nil {
 			why = err.Error()
 		}
 	}

@@ -59,7 +59,8 @@ func TestAMemberThatMissedAMigrationJoinsAndChangesNothing(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, its file has %s", migration, file), func(t *testing.T) {
 				w := newWorld(t, 1, 3, args{})
 				w.calm, w.twoStores = true, true
-				if w.run(20*time.Second, w.healthy); migration == "the second" {
+				w.run(20*time.Second, w.healthy)
+				if migration == "the second" {
 					w.command()
 					w.expect("the first migration", func() bool { return w.arrivedAt(1) })
 				}
@@ -113,7 +114,8 @@ func TestWhenAMemberFollowsTheClusterToItsTarget(t *testing.T) {
 	} {
 		s, a := termFollower(), &events.Arrival{Epoch: "e2", System: testSystemID, Term: 5}
 		s.Settings.HasTarget, s.Store.DownSince, s.Memory.Epoch = true, s.Now, "e1"
-		if c.change(s, a); s.missedMove(a) != c.want {
+		c.change(s, a)
+		if s.missedMove(a) != c.want {
 			t.Errorf("%s: it follows: %v", name, !c.want)
 		}
 	}

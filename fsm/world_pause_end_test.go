@@ -32,13 +32,15 @@ func TestTheEndOfMaintenanceModeKeepsTheOnlyPrimary(t *testing.T) {
 				stays := w.primary()
 				old, promoted := stays, w.nodes[(stays.index+1+seed%2)%3]
 				c.leader(old)
-				if promoted.promoteByHand(); c.kept {
+				promoted.promoteByHand()
+				if c.kept {
 					stays, w.safe = promoted, nil // the operator has chosen
 				}
 				pid := stays.pg.pid
 				w.run(c.resume, nil)
 				w.maintenance(false)
-				if w.run(time.Second, nil); promoted.pg.writable() != c.kept {
+				w.run(time.Second, nil)
+				if promoted.pg.writable() != c.kept {
 					w.fail("the promoted server accepts writes: %t", !c.kept)
 				}
 				if c.kept && w.run(expired, old.pg.writable) {
@@ -46,7 +48,8 @@ func TestTheEndOfMaintenanceModeKeepsTheOnlyPrimary(t *testing.T) {
 				}
 				old.start()
 				w.expect("a healthy cluster", func() bool { return w.healthy() && (!w.syncOn || w.inSync()) })
-				if w.run(time.Second, nil); stays.pg.pid != pid || stays.pg.armed.Revision == 0 || stays.s.Settings.Pause {
+				w.run(time.Second, nil)
+				if stays.pg.pid != pid || stays.pg.armed.Revision == 0 || stays.s.Settings.Pause {
 					w.fail("%s was restarted, or has no deadline", stays.name)
 				}
 			})
@@ -67,7 +70,8 @@ func TestMaintenanceModeEndsThoughTheLockNeverPasses(t *testing.T) {
 	w.run(time.Second, nil)
 	w.setOffline(promoted, true)
 	promoted.pg.rogue = 0 // no other primary may run beside it
-	if w.run(2*promoted.set.TTL, nil); promoted.pg.writable() {
+	w.run(2*promoted.set.TTL, nil)
+	if promoted.pg.writable() {
 		w.fail("it still accepts writes")
 	}
 }

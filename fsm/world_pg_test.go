@@ -184,7 +184,8 @@ func (p *server) point(to *events.Upstream) {
 
 // arm gives a running server a deadline. A rogue primary counts as its agent's from then on.
 func (p *server) arm(f Fence) {
-	if p.armed, p.waived = f, nil; p.rogue != 0 {
+	p.armed, p.waived = f, nil
+	if p.rogue != 0 {
 		p.rogue, p.node.w.lastPromoted = 0, p.branch
 		p.node.w.checkPromotion(p)
 	}
@@ -212,7 +213,8 @@ func (p *server) start(standby bool) {
 	if p.id == "" {
 		p.id = events.DataID(fmt.Sprint("data-", w.pids))
 	}
-	if p.connections = w.connections; standby {
+	p.connections = w.connections
+	if standby {
 		p.connections = max(p.connections, p.asked)
 	} else {
 		p.asked = p.connections
@@ -228,7 +230,8 @@ func (p *server) start(standby bool) {
 
 func (p *server) signalPromotion(a Promote) {
 	p.armed = p.node.s.Freshest(a.Fence)
-	if p.names = (events.SyncNames{Own: true}); a.Sync != nil {
+	p.names = (events.SyncNames{Own: true})
+	if a.Sync != nil {
 		p.names = *a.Sync
 	}
 }

@@ -148,7 +148,8 @@ func TestDataIsRemovedOnlyOnEvidence(t *testing.T) {
 				w := calmWorld(t, seed, story.args)
 				n := story.play(w)
 				w.run(time.Second, nil)
-				if w.expect("a healthy cluster", w.healthy); !slices.Equal(n.removed, story.want) {
+				w.expect("a healthy cluster", w.healthy)
+				if !slices.Equal(n.removed, story.want) {
 					w.fail("seed %d: %s %q, want %q", seed, n.name, n.removed, story.want)
 				}
 			}
@@ -172,7 +173,8 @@ func TestEachRowOfTheRemovalTableIsReached(t *testing.T) {
 		reached = append(reached, story.want...)
 	}
 	slices.Sort(listed)
-	if slices.Sort(reached); !slices.Equal(listed, slices.Compact(reached)) {
+	slices.Sort(reached)
+	if !slices.Equal(listed, slices.Compact(reached)) {
 		t.Errorf("the table lists %q, and the worlds reach %q", listed, slices.Compact(reached))
 	}
 }
@@ -209,7 +211,8 @@ func TestADelayedReplicaKeepsItsData(t *testing.T) {
 			if late.pg.streaming {
 				w.fail("%s streams before its delay has passed", late.name)
 			}
-			if w.expect("the end of the delay", w.healthy); late.pg.id != data || len(late.removed) > 0 {
+			w.expect("the end of the delay", w.healthy)
+			if late.pg.id != data || len(late.removed) > 0 {
 				w.fail("%s %q", late.name, late.removed)
 			}
 		})

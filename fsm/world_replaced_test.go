@@ -181,7 +181,8 @@ func TestAnOperatorMayPromoteReplacedData(t *testing.T) {
 			if !w.run(10*time.Second, old.pg.writable) {
 				w.fail("%s is not promoted", old.name)
 			}
-			if w.run(5*time.Second, nil); !old.pg.writable() {
+			w.run(5*time.Second, nil)
+			if !old.pg.writable() {
 				w.fail("%s does not stay the primary", old.name)
 			}
 		})
@@ -224,7 +225,8 @@ func TestNothingAcknowledgedIsLostWhenDataIsReplaced(t *testing.T) {
 			for range 4 {
 				w.calm = false
 				w.powerCut()
-				if n := w.nodes[w.pick(len(w.nodes))]; len(w.keys().Sync.Standbys) > 0 {
+				n := w.nodes[w.pick(len(w.nodes))]
+				if len(w.keys().Sync.Standbys) > 0 {
 					n.powerOff()
 					n.replace(waysToReplace[w.pick(len(waysToReplace))], snapshots[n.index])
 					w.after(w.between(0, time.Second), n.start)

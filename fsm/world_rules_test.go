@@ -60,7 +60,8 @@ func lateAfter(change func(w *world, old *node)) func(*world, *node) {
 		w.onItsWay(old)
 		change(w, old)
 		w.store.Deliver()
-		if w.run(2*time.Second, nil); w.keys().Leader.Name != old.name {
+		w.run(2*time.Second, nil)
+		if w.keys().Leader.Name != old.name {
 			w.fail("the leader key was taken")
 		}
 	}
@@ -102,7 +103,8 @@ func successorDiesAtOnce(w *world, old *node) {
 	old.powerOff()
 	w.run(2*time.Second, func() bool { return w.keys().Leader.Name != old.name })
 	w.node(w.keys().Leader.Name).powerOff()
-	if old.start(); !w.run(40*time.Second, old.pg.writable) {
+	old.start()
+	if !w.run(40*time.Second, old.pg.writable) {
 		w.fail("nobody leads again")
 	}
 }
@@ -116,7 +118,8 @@ func copiedAnewMeanwhile(w *world, old *node) {
 	if w.run(8*time.Second, func() bool { return !sender.pg.running }) {
 		w.fail("data is given up to which the leader key may still come")
 	}
-	if w.setOffline(old, false); !w.run(8*time.Second, func() bool { return sender.s.Phase == Cloning }) {
+	w.setOffline(old, false)
+	if !w.run(8*time.Second, func() bool { return sender.s.Phase == Cloning }) {
 		w.fail("the copy is never made")
 	}
 }

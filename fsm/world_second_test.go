@@ -183,7 +183,8 @@ func (p *storyPlay) finish(each func()) {
 	w := p.w
 	var since events.Instant
 	steady := func() bool {
-		if each(); !p.settled() || since == 0 {
+		each()
+		if !p.settled() || since == 0 {
 			since = w.now
 		}
 		return w.now.Sub(since) >= 7*time.Second // which is longer than the preparation of a stop
@@ -193,7 +194,8 @@ func (p *storyPlay) finish(each func()) {
 		w.run(40*time.Second, steady)
 		w.note("the dead return, because %s", why)
 		for _, n := range p.roles {
-			if n.off = false; !n.up { // a standby that starts under a running primary waits for its archive, as under Patroni
+			n.off = false
+			if !n.up { // a standby that starts under a running primary waits for its archive, as under Patroni
 				n.pg.archiveCall = usualCall
 			}
 			w.isolate(n, false)

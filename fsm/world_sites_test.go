@@ -181,7 +181,8 @@ func (w *world) crosses(want int, within time.Duration) {
 	if !w.run(within, func() bool { return w.crossings() == want }) {
 		w.fail("%d streams cross between sites, want %d", w.crossings(), want)
 	}
-	if w.run(3*time.Second, nil); w.run(5*time.Second, func() bool { return w.crossings() != want }) {
+	w.run(3*time.Second, nil)
+	if w.run(5*time.Second, func() bool { return w.crossings() != want }) {
 		w.fail("the streams don't stay as they are")
 	}
 }

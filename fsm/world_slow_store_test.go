@@ -40,7 +40,8 @@ func TestASlowStoreStopsNoPrimary(t *testing.T) {
 			}
 			w.slowStore = 2 * ttl // answers come after the lease has ended, and the world checks that they do no harm
 			w.run(4*ttl, nil)
-			if w.slowStore = 0; !w.run(10*ttl, w.healthy) {
+			w.slowStore = 0
+			if !w.run(10*ttl, w.healthy) {
 				w.fail("the cluster has not recovered")
 			}
 		})

@@ -48,7 +48,8 @@ func (n *node) takeKind(config []byte) {
 	} else {
 		n.set.StandbyData = events.SaysStandby(config)
 	}
-	if n.set.Standby = nil; events.SaysStandby(config) {
+	n.set.Standby = nil
+	if events.SaysStandby(config) {
 		n.set.Standby, n.set.Sync = remoteAt("far"), false
 	}
 }
@@ -78,9 +79,11 @@ func farWorld(t testing.TB, seed, members int, demoted bool) *world {
 // standbyWorld is a standby cluster that follows: made as one, or demoted while the remote takes its place.
 func standbyWorld(t testing.TB, seed, members int, demoted bool) *world {
 	w := farWorld(t, seed, members, demoted)
-	if far := w.far; demoted {
+	far := w.far
+	if demoted {
 		w.expect("a cluster of its own", w.healthy)
-		if w.synchronous(seed%4 == 1); w.syncOn && members > 1 {
+		w.synchronous(seed%4 == 1)
+		if w.syncOn && members > 1 {
 			w.expect("a synchronous standby", w.inSync)
 		}
 		old := w.primary()
@@ -161,7 +164,8 @@ func TestAStandbyClusterSurvives(t *testing.T) {
 			far.recovery = true
 			w.run(time.Second, nil)
 			w.turn(false)
-			if w.expect("a cluster of its own", w.healthy); !far.contained(w.primary().pg) {
+			w.expect("a cluster of its own", w.healthy)
+			if !far.contained(w.primary().pg) {
 				w.fail("the promoted cluster lacks what the remote wrote")
 			}
 		})
@@ -192,7 +196,8 @@ func TestAStandbyClusterIsNotPromotedByALoss(t *testing.T) {
 				}
 			}
 			for _, n := range w.nodes[:3*min(restart, 1)] {
-				if n.kill(); restart == 2 {
+				n.kill()
+				if restart == 2 {
 					n.s = State{}
 				}
 				w.after(w.between(0, 4*time.Second), n.start)

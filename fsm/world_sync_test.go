@@ -211,7 +211,8 @@ func TestAFailedPromotionLeavesTheLeadToTheOldPrimary(t *testing.T) {
 			}
 			old := w.primary()
 			var to events.NodeName
-			if v, _ := w.view(old.watch); seed < 4 {
+			v, _ := w.view(old.watch)
+			if seed < 4 {
 				to = v.Sync.Standbys[0]
 			}
 			for _, n := range w.nodes {

@@ -89,7 +89,8 @@ func (n *node) listen() {
 	for _, p := range n.s.Listens() {
 		o, ev := n.w.node(p.Name), events.PulseChanged{Member: p.Name, Pulse: events.PulseGone}
 		n.heardAt[p.Name] = n.w.now
-		switch last := before[p.Name]; {
+		last := before[p.Name]
+		switch {
 		case o.slandered, n.w.damage(n, o.index) == rejected:
 		case n.trusting:
 			ev.Pulse = events.PulseBeats
@@ -147,7 +148,8 @@ func syncWorld(t testing.TB, seed, members int, m modes, ttl string, after time.
 	}
 	w.run(30*time.Second, w.healthy)
 	w.modes, w.lastPromoted = m, w.primary().pg.branch
-	if w.synchronous(true); !w.run(20*time.Second, w.inSync) {
+	w.synchronous(true)
+	if !w.run(20*time.Second, w.inSync) {
 		w.fail("the sync key is not as the mode asks")
 	}
 	w.run(300*time.Millisecond, nil)
@@ -300,7 +302,8 @@ func TestWhenALeaderIsTakenOverFrom(t *testing.T) {
 				if c.after != never && w.successor(old, 800*time.Millisecond) == nil {
 					w.fail("not taken over in time")
 				}
-				if w.run(events.PulseEvery, nil); c.after != never && old.pg.writable() && !old.s.CutOff(w.now) {
+				w.run(events.PulseEvery, nil)
+				if c.after != never && old.pg.writable() && !old.s.CutOff(w.now) {
 					w.fail("balancers still send clients to %s", old.name)
 				}
 			})
@@ -322,7 +325,8 @@ func TestATakeoverDoesNotWaitForTheNextObservation(t *testing.T) {
 			return replaced && standby.s.Postgres.Look == 0 && standby.s.NextTick.Sub(w.now) > 5*time.Second
 		})
 		old.slandered = true
-		if w.setOffline(old, true); w.successor(old, 800*time.Millisecond) == nil {
+		w.setOffline(old, true)
+		if w.successor(old, 800*time.Millisecond) == nil {
 			w.fail("not taken over in time")
 		}
 	}
@@ -361,7 +365,8 @@ func TestAStandbyBehindAFirewallIsWaitedFor(t *testing.T) {
 	}
 	leader.kill()
 	leader.start()
-	if w.run(10*time.Second, nil); !w.inSync() {
+	w.run(10*time.Second, nil)
+	if !w.inSync() {
 		w.fail("commits don't wait for a standby that streams, and was never heard")
 	}
 }

@@ -142,7 +142,8 @@ func TestAMemberOfAFormerClusterBlocksNoFailover(t *testing.T) {
 	r[2].start()
 	w.run(3*time.Second, nil)
 	old := w.primary()
-	if old.powerOff(); w.successor(old, 20*time.Second) == nil {
+	old.powerOff()
+	if w.successor(old, 20*time.Second) == nil {
 		w.fail("no failover")
 	}
 }
@@ -244,7 +245,8 @@ func TestAMemberThatKnewBetterJoinsTheClusterThatWentOn(t *testing.T) {
 	late.s.Memory.Term += 100
 	late.start()
 	w.expect("its stream", w.healthy)
-	if w.run(2*late.set.LoopWait, nil); late.s.behind() {
+	w.run(2*late.set.LoopWait, nil)
+	if late.s.behind() {
 		w.fail("it keeps its doubt")
 	}
 }

@@ -39,7 +39,8 @@ func TestNothingAcknowledgedIsLostWhenMaintenanceEndsInAFault(t *testing.T) {
 			w.maintenance(false)
 			w.run(6*time.Second, nil)
 			acked := old.pg.acked
-			if w.run(time.Second, nil); w.quorum && old.pg.acked == acked {
+			w.run(time.Second, nil)
+			if w.quorum && old.pg.acked == acked {
 				w.fail("the primary's commits wait, though a standby reaches it")
 			}
 			old.powerOff()
@@ -171,10 +172,12 @@ func TestInStrictModeAMemberDoesNotLeadOnWhatItsCopyHasConfirmed(t *testing.T) {
 	w.isolate(standby, true)
 	w.run(time.Second, nil)
 	w.impostor, w.impostorReplayed = standby.name, standby.pg.lsn
-	if w.run(500*time.Millisecond, nil); old.pg.acked <= standby.pg.lsn || len(w.named()) != 1 || w.run(time.Second, w.commitsAfterNow()) {
+	w.run(500*time.Millisecond, nil)
+	if old.pg.acked <= standby.pg.lsn || len(w.named()) != 1 || w.run(time.Second, w.commitsAfterNow()) {
 		w.fail("the copy has confirmed nothing, or goes on confirming, or the member has left the sync key")
 	}
-	if old.powerOff(); w.successor(old, 20*time.Second) != nil {
+	old.powerOff()
+	if w.successor(old, 20*time.Second) != nil {
 		w.fail("the standby takes over")
 	}
 	w.impostor = ""
@@ -273,7 +276,8 @@ func TestInMaintenanceModeAStandbyWithoutAnUpstreamFollowsTheLeader(t *testing.T
 	w.expect("its start", func() bool { return n.s.Phase == Following && n.pg.ready })
 	pid := n.pg.pid
 	p.start()
-	if w.expect("a stream", func() bool { return n.pg.streaming }); n.pg.pid != pid {
+	w.expect("a stream", func() bool { return n.pg.streaming })
+	if n.pg.pid != pid {
 		w.fail("%s was restarted", n.name)
 	}
 }

@@ -52,7 +52,8 @@ func TestANamedFailoverPassesAnInvalidConfiguration(t *testing.T) {
 		n := w.byRole()
 		w.invalid = true
 		w.maintenance(false)
-		if w.run(2*time.Second, nil); leaderDies {
+		w.run(2*time.Second, nil)
+		if leaderDies {
 			w.perform(n[0], "k")
 			w.staysLeaderless(10 * time.Second)
 		}
@@ -118,7 +119,8 @@ func TestMemberKeysDecideARaceWithoutTheRESTAPI(t *testing.T) {
 		w.perform(n[1], "s")
 		w.run(time.Second, nil)
 		w.perform(n[0], "s")
-		if w.soon("a cluster", w.healthy); gain > 0 && w.primary() != n[0] {
+		w.soon("a cluster", w.healthy)
+		if gain > 0 && w.primary() != n[0] {
 			w.fail("the member with less WAL leads")
 		}
 	}

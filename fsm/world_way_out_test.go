@@ -156,7 +156,8 @@ func soleSurvivor(t *testing.T, seed uint64, c []string) (*world, *node) {
 	}
 	w.backup, w.copy = new(*old.pg), w.store.Backup()
 	before := n.snapshot()
-	if w.run(2*time.Second, nil); who == "absent" {
+	w.run(2*time.Second, nil)
+	if who == "absent" {
 		w.perform(n, "k")
 		w.run(10*time.Second, nil)
 	}

@@ -121,7 +121,8 @@ func (c backlogged) churn() {
 	for i := range 2 * (len(c.segments) + 2) {
 		c.b.sql("BEGIN; INSERT INTO t VALUES (1); COMMIT; SELECT pg_switch_wal()")
 		c.b.checkpointed().insert(1)
-		if c.a.awaitReplayed(c.b); i <= len(c.segments)+1 {
+		c.a.awaitReplayed(c.b)
+		if i <= len(c.segments)+1 {
 			c.a.checkpointed()
 		}
 	}

@@ -90,7 +90,8 @@ func TestNoToolSeesDivergedWAL(t *testing.T) {
 			if _, err := c.a.ArchiveQueued(c.a.ctx(), id); !errors.Is(err, archive.ErrUnchecked) {
 				t.Errorf("between two attempts to rewind: %v", err)
 			}
-			if queue := archive.SpoolPath(c.a.config(), archive.SpoolQueue); !room {
+			queue := archive.SpoolPath(c.a.config(), archive.SpoolQueue)
+			if !room {
 				c.a.must("make a spool that takes nothing", os.Chmod(queue, 0o500))
 				defer func() { c.a.must("open the spool", os.Chmod(queue, 0o700)) }()
 			}

@@ -75,7 +75,8 @@ func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
 		tc.as.Username, tc.as.SSLRootCert = cmp.Or(tc.as.Username, "postgres"), cmp.Or(tc.as.SSLRootCert, in("root.crt"))
 		s := session.Target{Host: cmp.Or(tc.host, "localhost"), Port: a.config().Port, Database: cmp.Or(tc.database, "postgres"), As: tc.as}
 		conn, err := s.Connect(a.ctx())
-		if session.HangUp(conn); (err == nil) != tc.want || fail.WrongLogin(err) == tc.want {
+		session.HangUp(conn)
+		if (err == nil) != tc.want || fail.WrongLogin(err) == tc.want {
 			t.Errorf("%s: %v", name, err)
 		}
 		if version < 140000 {

@@ -47,7 +47,8 @@ func TestNoRewindBeginsAtAFalseFork(t *testing.T) {
 			next.startsAlone()
 			next.promote()
 			next.checkpointed()
-			if a.stop(); strings.HasSuffix(name, "gone") {
+			a.stop()
+			if strings.HasSuffix(name, "gone") {
 				a.must("recycle", os.Remove(a.config().WALPath(first)))
 			}
 			history, err := a.TimelineHistory(2)

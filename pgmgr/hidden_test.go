@@ -74,7 +74,8 @@ func TestDataWhoseControlFileAHiddenServerHasWrittenIsNotStarted(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	swap := b.swapIn(pgtest.DataDir(t))
 	before := b.listing()
-	if b.stop(); b.listing() != before {
+	b.stop()
+	if b.listing() != before {
 		t.Fatal("the agent's stop has changed the other directory")
 	}
 	swap()

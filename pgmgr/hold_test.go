@@ -50,7 +50,8 @@ func TestNothingLeavesAHeldServer(t *testing.T) {
 		t.Errorf("the parameters are %v", p)
 	}
 	var found events.Findings
-	if withoutKeeper(cfg).CheckHold(&found); len(found.Problems) > 0 {
+	withoutKeeper(cfg).CheckHold(&found)
+	if len(found.Problems) > 0 {
 		t.Errorf("the check finds %q", found.Problems)
 	}
 }

@@ -51,11 +51,13 @@ func TestSmallChangesAreSavedWhenRoomRunsOut(t *testing.T) {
 	whole := b.sql("SELECT count(*) FROM lost_rows.facts WHERE length(v) = 300")
 	wantIn(t, summaryOf(t, g), "loaded as facts (INCOMPLETE)", "shop.public.wide: any rows beyond the 0", "too much disk space",
 		"postgres.public.facts: any rows beyond the "+whole+" that are saved, of 40000")
-	if a.Manager.rejoin.RecallDiverged(); g.Folder != "" || *a.Manager.rejoin.LastDiverged() != g {
+	a.Manager.rejoin.RecallDiverged()
+	if g.Folder != "" || *a.Manager.rejoin.LastDiverged() != g {
 		t.Errorf("without a copy of the WAL: %#v, and later %#v", g, a.Manager.rejoin.LastDiverged())
 	}
 	a.must("acknowledge", a.AcknowledgeGivenUp())
-	if a.Manager.rejoin.RecallDiverged(); a.Manager.rejoin.LastDiverged() != nil {
+	a.Manager.rejoin.RecallDiverged()
+	if a.Manager.rejoin.LastDiverged() != nil {
 		t.Error("the next agent reports an acknowledged loss")
 	}
 }

@@ -108,7 +108,8 @@ func TestCommitsAreCountedWhereNoRowsAreSaved(t *testing.T) {
 			t.Parallel()
 			a, b := lostOneCommit(t, "1")
 			g := a.with(change).lose(b)
-			if wantIn(t, g.Loss(), "1 commit, made at", why); disk.Exists(filepath.Join(g.Folder, "rows")) {
+			wantIn(t, g.Loss(), "1 commit, made at", why)
+			if disk.Exists(filepath.Join(g.Folder, "rows")) {
 				t.Error("rows were saved")
 			}
 		})
@@ -129,7 +130,8 @@ func TestAcknowledgedRowsAreSavedInSynchronousMode(t *testing.T) {
 				rewind = a.RewindAcknowledged
 			}
 			g := a.loseBy(rewind, b)
-			if wantIn(t, g.Loss(), "1 row saved"); g.LocalCommit != (commit != "on") {
+			wantIn(t, g.Loss(), "1 row saved")
+			if g.LocalCommit != (commit != "on") {
 				t.Errorf("%#v", g)
 			}
 		})
@@ -310,7 +312,8 @@ func TestASecondFailoverDoesNotHideLostCommits(t *testing.T) {
 	a.stop()
 	g := a.lose(b)
 	wantIn(t, g.Loss(), "no committed transaction", "earlier rejoins lost 1 commit")
-	if a.Manager.rejoin.RecallDiverged(); *a.Manager.rejoin.LastDiverged() != g {
+	a.Manager.rejoin.RecallDiverged()
+	if *a.Manager.rejoin.LastDiverged() != g {
 		t.Errorf("the next agent reports %s", a.Manager.rejoin.LastDiverged().Loss())
 	}
 	a.must("acknowledge", a.AcknowledgeGivenUp())
@@ -357,7 +360,8 @@ func TestARolledBackPrimaryIsToldFromAnIntactOne(t *testing.T) {
 				t.Errorf("rolled back: %t, running: %t: %+v", rolledBack, running, d)
 			}
 		}
-		if a.stop(); !rolledBack {
+		a.stop()
+		if !rolledBack {
 			a.shell("rm -r " + data + " && mv " + data + ".snapshot " + data)
 		}
 	}

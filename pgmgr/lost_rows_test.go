@@ -277,7 +277,8 @@ func TestTheSavedRowsAreTheDifferenceBetweenTheServers(t *testing.T) {
 	}
 
 	out, err := b.tryPsql(g.Rows.Folder, "postgres", "", "-f", "load.sql")
-	if wantIn(t, out, "The database newborn does not exist"); err == nil {
+	wantIn(t, out, "The database newborn does not exist")
+	if err == nil {
 		t.Error("the script succeeds although it has left out a database")
 	}
 	for _, s := range sources {

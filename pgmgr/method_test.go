@@ -459,7 +459,8 @@ func TestANewClusterBeginsWithTheOperatorsUsersAndScript(t *testing.T) {
 	if said, err := os.ReadFile(out); err != nil || string(said) != "x\n" {
 		t.Errorf("the script ran %q, %v", said, err)
 	}
-	if n.stop(); !disk.Exists(create.PostBootstrapNote(n.config())) {
+	n.stop()
+	if !disk.Exists(create.PostBootstrapNote(n.config())) {
 		t.Error("nothing says that the script has succeeded")
 	}
 	n.must("remove the cluster", n.RemoveDataDir(n.ctx()))

@@ -241,7 +241,8 @@ func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
 	r, err := session.Row(a.ctx(), conn,
 		"SELECT current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int")
 	a.must("read the limit", err)
-	if a.observe(); a.ProbeSession(a.ctx()).Full {
+	a.observe()
+	if a.ProbeSession(a.ctx()).Full {
 		t.Error("an idle server is full")
 	}
 	for range spec.Atoi(r[0]) - 2 { // this session and the agent's are open
@@ -250,7 +251,8 @@ func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
 		defer session.HangUp(conn)
 	}
 	a.eventually("is full", func() error {
-		if a.observe(); !a.ProbeSession(a.ctx()).Full {
+		a.observe()
+		if !a.ProbeSession(a.ctx()).Full {
 			return errors.New("it has room")
 		}
 		return nil
@@ -280,7 +282,8 @@ func TestAServerAnswersThroughoutItsPromotion(t *testing.T) {
 	b.sql("SELECT pg_promote(false)")
 	for recovering := true; recovering; {
 		st := b.observe()
-		if recovering = st.InRecovery; !st.Ready {
+		recovering = st.InRecovery
+		if !st.Ready {
 			t.Fatalf("no answer: %s", st.Why)
 		}
 	}

@@ -76,13 +76,15 @@ func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
 	own, usable := cfg.ConfPath("own.conf"), cfg.ConfPath("postgresql.usable.conf")
 	edit(cfg.BaseConf(), string(base)+"include 'own.conf'\n")
 	edit(own, "work_mme = 1MB\nsearch_path = a b\nwork_mem = 7MB\nlog_line_prefix = 'open")
-	if reload(); disk.Exists(usable) {
+	reload()
+	if disk.Exists(usable) {
 		t.Error("a standby that streams does without the lines")
 	}
 	a.kill()
 	b.failOver()
 	has("7MB")
-	if reload(); !disk.Exists(usable) || !strings.Contains(b.logs.String(), "an included configuration file is invalid") {
+	reload()
+	if !disk.Exists(usable) || !strings.Contains(b.logs.String(), "an included configuration file is invalid") {
 		t.Error("the new primary ignores reloads again, or nothing was logged")
 	}
 	if !slices.ContainsFunc(b.CheckReady(b.ctx(), nil), func(f Flaw) bool { return f.Kind == FlawStart }) {
@@ -90,7 +92,8 @@ func TestAStandbyWithInvalidLinesInItsFilesIsPromoted(t *testing.T) {
 	}
 	edit(own, "work_mem = 9MB\n")
 	reload()
-	if has("9MB"); disk.Exists(usable) {
+	has("9MB")
+	if disk.Exists(usable) {
 		t.Error("the copy is left")
 	}
 }

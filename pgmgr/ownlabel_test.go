@@ -26,7 +26,8 @@ func TestOnlyTheServersOwnBackupLabelIsSetAside(t *testing.T) {
 	}
 	for _, observed := range []bool{true, false} {
 		id := a.observe().Data.ID
-		if begin(); observed && a.observe().Data.Restored {
+		begin()
+		if observed && a.observe().Data.Restored {
 			t.Error("a running primary counts as a restored backup")
 		}
 		a.kill()

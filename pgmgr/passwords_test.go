@@ -83,7 +83,8 @@ func TestUnusualPasswordsLogIn(t *testing.T) {
 			t.Fatalf("%s: changed %v: %v", name, changed, err)
 		}
 		conn, err := session.UpstreamSession(a.config(), a.upstream(), who, false).Connect(a.ctx())
-		if session.HangUp(conn); err != nil {
+		session.HangUp(conn)
+		if err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

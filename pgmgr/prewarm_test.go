@@ -43,7 +43,8 @@ func TestTheManualsRecipePrewarmsASuccessor(t *testing.T) {
 		if said, err := os.ReadFile(errs); err != nil || len(said) > 0 {
 			t.Errorf("%s (%v)", said, err)
 		}
-		if b.awaitReplayed(a); i == 0 {
+		b.awaitReplayed(a)
+		if i == 0 {
 			before = b.psql("postgres", cached)
 		}
 	}

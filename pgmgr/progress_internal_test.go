@@ -18,7 +18,8 @@ func TestProgressOfToolsAndMethods(t *testing.T) {
 		is := func(after time.Duration, want string) {
 			t.Helper()
 			time.Sleep(after) // of the bubble's clock
-			if synctest.Wait(); m.Progress().String() != want {
+			synctest.Wait()
+			if m.Progress().String() != want {
 				t.Errorf("%s, want %s", m.Progress(), want)
 			}
 		}
@@ -35,7 +36,8 @@ func TestProgressOfToolsAndMethods(t *testing.T) {
 		is(0, "rewind: 97% of 8.0 MB, finishing")
 		_, _ = out.Write([]byte("8000/8192 kB (97%), 1/1 tablespace\n"))
 		is(15*time.Second, "rewind: 7.8 MB copied, syncing to disk")
-		if end(); m.Progress() != nil || rest.String() != "error: full\n" {
+		end()
+		if m.Progress() != nil || rest.String() != "error: full\n" {
 			t.Errorf("%v, %q", m.Progress(), &rest)
 		}
 

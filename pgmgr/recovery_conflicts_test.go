@@ -35,7 +35,8 @@ func TestOnEachVersionOnlyASessionThatBlocksReplayIsEnded(t *testing.T) {
 		_, bystander := open(c.bystander)
 		pid, blocker := open("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE public.report")
 		_, younger := open("BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE public.report")
-		if b.must("unblock", b.UnblockReplay(b.ctx())); !blocker() {
+		b.must("unblock", b.UnblockReplay(b.ctx()))
+		if !blocker() {
 			t.Fatal("a session was ended without a conflict")
 		}
 		a.sql("DELETE FROM report")
@@ -49,12 +50,14 @@ func TestOnEachVersionOnlyASessionThatBlocksReplayIsEnded(t *testing.T) {
 			return nil
 		})
 		b.eventually("ends both", func() error {
-			if b.must("unblock", b.UnblockReplay(b.ctx())); blocker() || younger() {
+			b.must("unblock", b.UnblockReplay(b.ctx()))
+			if blocker() || younger() {
 				return errors.New("one is still there")
 			}
 			return nil
 		})
-		if b.awaitReplayed(a); showsWaits && !bystander() {
+		b.awaitReplayed(a)
+		if showsWaits && !bystander() {
 			t.Errorf("%s: a bystander was ended", c.conflict)
 		}
 	}

@@ -146,8 +146,9 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 	s.sql("CREATE TABLE later AS SELECT generate_series(1, 300000)")
 	f = s.CheckRestore(s.ctx(),
 		events.RestoreOptions{By: "time", Target: time.Now().Add(time.Hour).UTC().Format(events.TargetTimeLayout)}, true)
-	if wantFinding(t, f.Notes, "will be restored",
-		"not checked"); len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > retained.DataBytes(s.config())-5<<20 {
+	wantFinding(t, f.Notes, "will be restored",
+		"not checked")
+	if len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > retained.DataBytes(s.config())-5<<20 {
 		t.Errorf("with %d bytes of data: %+v", retained.DataBytes(s.config()), f)
 	}
 	wantFinding(t, f.Notes, "the recovery will follow timeline 1")

@@ -104,7 +104,8 @@ func TestARestoreRunsNoSubscriptionBeforeItsDataCounts(t *testing.T) {
 	_, err = p.RestoreBackup(p.ctx(), "new", events.RestoreOptions{}, &Gauge{})
 	p.must("restore", err)
 	p.must("close", publisher.Close())
-	if <-ended; calls.Load() > 0 {
+	<-ended
+	if calls.Load() > 0 {
 		t.Errorf("the subscription has called its publisher %d times", calls.Load())
 	}
 }

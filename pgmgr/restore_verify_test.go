@@ -136,7 +136,8 @@ func TestVerifyRemovesOnlyItsOwnFilesAfterAFailureOrAnInterrupt(t *testing.T) {
 		_, err := os.Stat(hangs)
 		return err
 	})
-	if cancel(); <-ended == nil {
+	cancel()
+	if <-ended == nil {
 		t.Error("an interrupted verification has passed")
 	}
 

@@ -53,7 +53,8 @@ func TestARewindFetchesTheDataOnce(t *testing.T) {
 			a.config().DataDir, a.config().Tool("pg_rewind"), up.Host, up.Port))
 	})
 	own := b.sentDuring(func(up events.Upstream) { a.must("rewind", a.Rewind(a.ctx(), up)) })
-	if t.Logf("%d bytes, and %d for pg_rewind alone", own, plain); own > plain*11/10 {
+	t.Logf("%d bytes, and %d for pg_rewind alone", own, plain)
+	if own > plain*11/10 {
 		t.Error("the source has sent too much")
 	}
 	a.rejoin(b)

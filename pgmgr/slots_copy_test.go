@@ -130,7 +130,8 @@ func TestACopyOfACopyCanBeAdvanced(t *testing.T) {
 		b.eventually("PostgreSQL synchronizes the slot", func() error {
 			a.sql("CHECKPOINT")
 			a.sql(readCDC)
-			if _, err := b.trySQL("SELECT pg_sync_replication_slots()"); len(b.observe().Slots) == 0 {
+			_, err := b.trySQL("SELECT pg_sync_replication_slots()")
+			if len(b.observe().Slots) == 0 {
 				return fmt.Errorf("it isn't there: %v", err)
 			}
 			return nil

@@ -39,7 +39,8 @@ func TestACopyIsEndedOnlyWhenItStandsStill(t *testing.T) {
 	a.must("stop the sender", syscall.Kill(sender, syscall.SIGSTOP))
 	err := <-ended
 	a.must("let the sender go on", syscall.Kill(sender, syscall.SIGCONT))
-	if b.wantClass("clone", err, ErrUnavailable); !strings.Contains(err.Error(), "nothing has been received from a") {
+	b.wantClass("clone", err, ErrUnavailable)
+	if !strings.Contains(err.Error(), "nothing has been received from a") {
 		t.Errorf("the error doesn't say why: %v", err)
 	}
 }

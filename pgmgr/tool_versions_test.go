@@ -89,12 +89,14 @@ func TestEveryVersionsToolsUpgradeToTheNext(t *testing.T) {
 				c.BinDir, c.InitDB = pgtest.BinDirOf(t, major), []Option{{Name: "wal-segsize", Value: "1"}}
 			})
 			n.must("bootstrap", n.Bootstrap(n.ctx()))
-			if n.startPrimary(); major > 12 { // no upgrade ends at 12
+			n.startPrimary()
+			if major > 12 { // no upgrade ends at 12
 				n.must("analyze", n.Analyze(n.ctx(), &Gauge{}))
 			}
 			o := events.UpgradeOptions{BinDir: pgtest.BinDirOf(t, major+1), Transfer: events.TransferCopy}
 			f := n.CheckUpgrade(t.Context(), "new", o, true)
-			if o.InitDB = f.InitDB; len(f.Problems) > 0 {
+			o.InitDB = f.InitDB
+			if len(f.Problems) > 0 {
 				t.Fatal(f.Problems)
 			}
 			n.stop()

@@ -53,8 +53,9 @@ func TestTheCheckOfAnUpgradeStartsTheNewVersionWithTheRealConfiguration(t *testi
 	n.sql("ALTER SYSTEM SET archive_command = 'touch " + cfg.RunDir + "/archived'")
 	n.param("max_locks_per_transaction", "100")
 	f := n.checkUpgradeTo(19, true)
-	if wantFinding(t, f.Notes, "max_locks_per_transaction is set to 100",
-		"set it to 200"); len(f.Problems) > 0 || disk.Exists(cfg.RunDir+"/archived") {
+	wantFinding(t, f.Notes, "max_locks_per_transaction is set to 100",
+		"set it to 200")
+	if len(f.Problems) > 0 || disk.Exists(cfg.RunDir+"/archived") {
 		t.Fatalf("a sound member: %+v; archived: %t", f, disk.Exists(cfg.RunDir+"/archived"))
 	}
 
@@ -126,7 +127,8 @@ func TestTheCheckOfAnUpgradeReadsEveryFile(t *testing.T) {
 	// pg_upgrade keeps the extension's old view, which the trial doesn't have.
 	n.sql("DROP VIEW gone; CREATE EXTENSION pg_stat_statements; CREATE VIEW kept AS SELECT blk_read_time FROM pg_stat_statements")
 	f := n.checkUpgradeTo(17, true)
-	if wantFinding(t, f.Notes, "LIKELY TO FAIL", "blk_read_time"); len(f.Problems) > 0 {
+	wantFinding(t, f.Notes, "LIKELY TO FAIL", "blk_read_time")
+	if len(f.Problems) > 0 {
 		t.Errorf("a view of an extension's view: %q", f.Problems)
 	}
 }

@@ -18,7 +18,8 @@ func TestTheCheckOfAnUpgradeTellsWhichStandbysNeedACopy(t *testing.T) {
 	b := a.standby("b")
 	notes := func() []string {
 		f := b.CheckUpgrade(b.ctx(), upgraded, events.UpgradeOptions{BinDir: a.next, Transfer: events.TransferLink}, false)
-		if b.must("scrap", b.ScrapUpgrade(b.ctx(), upgraded)); len(f.Problems) > 0 {
+		b.must("scrap", b.ScrapUpgrade(b.ctx(), upgraded))
+		if len(f.Problems) > 0 {
 			t.Fatal(f.Problems)
 		}
 		return f.Notes
@@ -27,7 +28,8 @@ func TestTheCheckOfAnUpgradeTellsWhichStandbysNeedACopy(t *testing.T) {
 	a.sql("CREATE ROLE weak LOGIN PASSWORD 'weak'")
 	b.with(func(c *spec.Config) { c.Rewind = Credentials{Username: "weak", Password: "weak"} })
 	found := notes()
-	if wantFinding(t, found, "FULL COPY", "as weak", "permission denied"); len(found) != usual+1 {
+	wantFinding(t, found, "FULL COPY", "as weak", "permission denied")
+	if len(found) != usual+1 {
 		t.Errorf("%d notes before, and now %q", usual, found)
 	}
 	b.stop()
@@ -55,7 +57,8 @@ func TestAStandbyThatReusesItsFilesKeepsItsOwnCertificate(t *testing.T) {
 	own, err := os.ReadFile(b.config().DataPath("server.crt"))
 	b.must("read", err)
 	f := b.checkUpgradeTo(17, false)
-	if wantFinding(t, f.Notes, "server.key is in the data directory"); len(f.Problems) > 0 {
+	wantFinding(t, f.Notes, "server.key is in the data directory")
+	if len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
 	a.stopAll(b)

@@ -80,7 +80,8 @@ func (n *node) subscribe(p publisher) {
 	n.sql("CREATE TABLE " + feedTable + " (i int)")
 	n.sql("CREATE SUBSCRIPTION feed CONNECTION " + p.conninfo() + " PUBLICATION p")
 	n.eventually("has copied the table", func() error {
-		if p.publish(); n.sql("SELECT srsubstate FROM pg_subscription_rel") != "r" {
+		p.publish()
+		if n.sql("SELECT srsubstate FROM pg_subscription_rel") != "r" {
 			return errors.New("not yet")
 		}
 		return nil
@@ -124,7 +125,8 @@ func upgradeASubscriber(t *testing.T, from, to int) {
 	streams := p.streams()
 
 	a.upgrade()
-	if a.wantNoWorkerRan(a.config().RetainedDir(""), a.config().DataDir); p.streams() != streams {
+	a.wantNoWorkerRan(a.config().RetainedDir(""), a.config().DataDir)
+	if p.streams() != streams {
 		t.Error("the subscription has run during the upgrade")
 	}
 	a.with(func(c *spec.Config) { c.Held = true }).startPrimary()
@@ -132,7 +134,8 @@ func upgradeASubscriber(t *testing.T, from, to int) {
 	b.must("reuse", b.ReuseFiles(b.ctx(), a.options(false), &Gauge{}))
 	b.startReplica(a.node).awaitStreaming(a.node)
 	a.stop()
-	if a.wantNoWorkerRan(a.config().DataDir); p.streams() != streams {
+	a.wantNoWorkerRan(a.config().DataDir)
+	if p.streams() != streams {
 		t.Error("the subscription has run during the hold")
 	}
 
@@ -155,7 +158,8 @@ func TestTheCheckOfAnUpgradeRunsNoWorkerAndRefusesAnUnfinishedTableCopy(t *testi
 	defer cancel()
 	o := events.UpgradeOptions{BinDir: pgtest.BinDirOf(t, 17)}
 	f := n.CheckUpgrade(ctx, upgraded, o, true)
-	if n.wantNoWorkerRan(n.config().RetainedDir(upgraded)); len(f.Problems) > 0 {
+	n.wantNoWorkerRan(n.config().RetainedDir(upgraded))
+	if len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
 
@@ -209,7 +213,8 @@ func TestAHeldClusterRunsNoWorkerUntilItIsOpenedAndRestarted(t *testing.T) {
 	const workers = "SELECT count(*) FROM pg_stat_activity WHERE backend_type ~ 'logical replication launcher'"
 	a, b := newNode(t, "a"), emptyNode(t, "b")
 	a.param("shared_preload_libraries", `pg_stat_statements, "$libdir/auto_explain"`)
-	if a.hold(true).startPrimary(); a.observe().PendingRestart {
+	a.hold(true).startPrimary()
+	if a.observe().PendingRestart {
 		t.Error("a library without workers costs a restart")
 	}
 	a.stop()

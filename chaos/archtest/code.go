@@ -46,6 +46,11 @@ func codeRules() []Rule {
 			Check:  errorWords,
 		},
 		{
+			Name:   "hidden-statement",
+			Reason: "a reader takes the head of an if or a switch for part of its condition; put the statement on its own line",
+			Check:  hiddenStatements,
+		},
+		{
 			Name:   "vocabulary",
 			Reason: "the roles are primary and replica, the lease has a holder (docs/dev/glossary.md); the old words stay in Patroni's formats",
 			Check:  vocabulary,

@@ -189,7 +189,8 @@ func Run(ctx context.Context, o Options) ([]Line, error) {
 	var out []Line
 	for _, part := range []func(context.Context) ([]Line, error){o.benchStart, o.benchIdle, o.benchWitness} {
 		lines, err := part(ctx)
-		if out = append(out, lines...); err != nil {
+		out = append(out, lines...)
+		if err != nil {
 			return out, err
 		}
 	}
@@ -240,7 +241,8 @@ func (l outageLine) result(all []trials.Trial) (line Line, err error) {
 	var redo int64
 	var steps trials.Breakdown
 	for i, t := range all {
-		if err = errors.Join(err, t.Err); t.Err != nil {
+		err = errors.Join(err, t.Err)
+		if t.Err != nil {
 			continue
 		}
 		line.add(millis(t.Outage))

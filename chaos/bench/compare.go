@@ -220,7 +220,8 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 // take adds the trials, and returns why some have no figures.
 func (c *Cell) take(all []trials.Trial) (err error) {
 	for _, t := range all {
-		if err = errors.Join(err, t.Err); t.Err == nil {
+		err = errors.Join(err, t.Err)
+		if t.Err == nil {
 			c.add(t.Result)
 		}
 	}

@@ -66,7 +66,8 @@ func Speed(ctx context.Context, o SpeedOptions) ([]SpeedResult, error) {
 					return nil
 				},
 			}
-			if c.On.CleanPages = !row.dirty; row.faultless {
+			c.On.CleanPages = !row.dirty
+			if row.faultless {
 				c.Trials = 1
 			}
 			cases = append(cases, c)

@@ -39,7 +39,8 @@ func TestSpeedIsComparedWithItsGoal(t *testing.T) {
 			results = slices.Insert(results, 1, SpeedResult{Row: c.regent.Row, Program: sandbox.Patroni, Stopped: c.patroni})
 		}
 		var table strings.Builder
-		if SpeedTable(&table, results); !strings.Contains(table.String(), c.want) {
+		SpeedTable(&table, results)
+		if !strings.Contains(table.String(), c.want) {
 			t.Errorf("no %q in\n%s", c.want, table.String())
 		}
 	}

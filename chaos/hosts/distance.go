@@ -27,7 +27,8 @@ func (n *Net) Separate(s Sites, q Quality) error {
 	flows := map[[2]string][]Flow{}
 	for from, here := range s {
 		for to, there := range s {
-			if way := [2]string{here, there}; here != there {
+			way := [2]string{here, there}
+			if here != there {
 				flows[way] = append(flows[way], Flow{From: from, To: to})
 			}
 		}

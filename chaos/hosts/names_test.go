@@ -37,7 +37,8 @@ func TestHostsResolveNamesUntilTheServersAreSilent(t *testing.T) {
 		t.Error("an unknown name resolves")
 	}
 	for silent, want := range []bool{true, true, false} {
-		if servers.Silence(silent); resolves(b.Name()) != want {
+		servers.Silence(silent)
+		if resolves(b.Name()) != want {
 			t.Errorf("with %d silent servers, the name resolves: %t", silent, !want)
 		}
 	}

@@ -28,7 +28,8 @@ func (s *Script) playableBy(p sandbox.Program, k sandbox.StoreKind) bool {
 func (o Options) byEachAgent(pairs []pair) (out []pair) {
 	for _, program := range o.Agents {
 		for _, p := range pairs {
-			if p.key.program = program; p.script.playableBy(program, p.key.store) {
+			p.key.program = program
+			if p.script.playableBy(program, p.key.store) {
 				out = append(out, p)
 			}
 		}

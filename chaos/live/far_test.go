@@ -39,7 +39,8 @@ func playFar(t *testing.T) func(t *testing.T, steps string) Result {
 			t.Fatal(err)
 		}
 		r := session.Play(ctx, s, sandbox.Etcd3Store, sandbox.Regent)
-		if r.line(t.Output()); r.Outcome != Kept {
+		r.line(t.Output())
+		if r.Outcome != Kept {
 			tails(t, r)
 			t.Fatal(r.Outcome)
 		}
@@ -77,7 +78,8 @@ func TestWhatDistanceCostsAFailover(t *testing.T) {
 			}
 			for _, member := range map[string][]string{"true": {"replica", "other"}, "quorum": {"other"}}[mode] {
 				far := play(t, settings+farAway(member, roundTrip)+dies+"; wait 2s; heal "+member).Outage
-				if t.Logf("%s, and %s with %s far away", near, far, member); testset.Timed() && far > near+limit {
+				t.Logf("%s, and %s with %s far away", near, far, member)
+				if testset.Timed() && far > near+limit {
 					t.Errorf("that is more than %s longer", limit)
 				}
 			}

@@ -128,7 +128,8 @@ func playBesidePatroni(t *testing.T, script *Script, k sandbox.StoreKind) {
 		n.RunAs(sandbox.Regent) // from its next start on
 	}
 	r := session.play(t.Context(), pair{script, key})
-	if r.line(t.Output()); r.Outcome != Kept {
+	r.line(t.Output())
+	if r.Outcome != Kept {
 		r.Folder = session.dir
 		tails(t, r)
 		t.Error(r.Outcome, testset.Keep(t.Name(), o.Dir))

@@ -100,7 +100,8 @@ func (p *parser) header(word string) func(string) {
 		return text(&p.s.outage)
 	case "fencing":
 		return func(v string) {
-			if p.s.Fencing = v; v != "keeper" && v != "off" {
+			p.s.Fencing = v
+			if v != "keeper" && v != "off" {
 				p.wrong("fencing is keeper or off, not %q", v)
 			}
 		}

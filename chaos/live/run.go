@@ -265,7 +265,8 @@ func (r *run) play(ctx context.Context) {
 	}
 	for _, s := range steps {
 		err := r.step(ctx, s)
-		switch text := fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err); {
+		text := fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err)
+		switch {
 		case err == nil:
 		case r.lab.o.grace > 0 && s.Kind == Expect && s.aboutProgress():
 			r.tolerate(disturbed, text)
@@ -274,7 +275,8 @@ func (r *run) play(ctx context.Context) {
 			return
 		}
 	}
-	if r.whole(ctx); len(r.broken) == len(r.severities) {
+	r.whole(ctx)
+	if len(r.broken) == len(r.severities) {
 		r.checkNoFalseProblems(ctx)
 	}
 }

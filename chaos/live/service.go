@@ -47,7 +47,8 @@ type serviceTimer struct {
 func (t *serviceTimer) see(nodes []string, at time.Duration, ended error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ended = ended; !slices.Equal(nodes, t.nodes) {
+	t.ended = ended
+	if !slices.Equal(nodes, t.nodes) {
 		t.nodes, t.since = nodes, at
 	}
 }

@@ -175,7 +175,8 @@ func (g *scriptBuilder) addRandomFault(lacks func(Need) error) {
 			if g.storeHit || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
 				continue
 			}
-			if g.storeHit = true; g.store == sandbox.RaftStore {
+			g.storeHit = true
+			if g.store == sandbox.RaftStore {
 				g.closed = true
 			}
 			g.add(s, "", "")

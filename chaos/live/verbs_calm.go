@@ -130,7 +130,8 @@ func nothingHasHappened(_ context.Context, r *run, _ []string) error {
 	var details []string
 	r.happened = nil
 	note := func(what, format string, args ...any) {
-		if details = append(details, fmt.Sprintf(format, args...)); !slices.Contains(r.happened, what) {
+		details = append(details, fmt.Sprintf(format, args...))
+		if !slices.Contains(r.happened, what) {
 			r.happened = append(r.happened, what)
 		}
 	}

@@ -334,7 +334,8 @@ func standbys(ctx context.Context, r *run) (names []string, asked int) {
 		if err != nil {
 			continue
 		}
-		if asked++; s.SyncStandby || s.QuorumStandby {
+		asked++
+		if s.SyncStandby || s.QuorumStandby {
 			names = append(names, n.Name())
 		}
 	}

@@ -177,7 +177,8 @@ func logIn(ctx context.Context, r *run, a []string) error {
 					}
 				})
 			}
-			if clients.Wait(); !admitted.Load() {
+			clients.Wait()
+			if !admitted.Load() {
 				return errors.New("no client has logged in")
 			}
 			return nil

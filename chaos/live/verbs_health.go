@@ -72,7 +72,8 @@ func (r *run) reports(code health.Code, member string) error {
 	}
 	var said []string
 	for n, a := range all {
-		if said = append(said, told(n, a)); a.Severity < health.Warning {
+		said = append(said, told(n, a))
+		if a.Severity < health.Warning {
 			return errors.New(told(n, a))
 		}
 	}

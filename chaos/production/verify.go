@@ -193,7 +193,8 @@ func (p *Profile) checkRestore(ctx context.Context, e ending, r *Report) (err er
 		return err
 	}
 	missing := without(e.keys, restored)
-	if r.Restored = len(e.keys) - len(missing); len(missing) > 0 {
+	r.Restored = len(e.keys) - len(missing)
+	if len(missing) > 0 {
 		return fmt.Errorf("%d of the primary's %d rows are missing, from row %d on; its log is %s", len(missing), len(e.keys), missing[0],
 			s.process.Log)
 	}

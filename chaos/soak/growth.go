@@ -60,7 +60,8 @@ func (g *growth) sample(ctx context.Context, c *sandbox.Cluster) {
 	most := map[string]float64{}
 	for _, n := range c.Nodes() {
 		values, err := usageOfNode(ctx, n)
-		if g.trouble = err; err != nil {
+		g.trouble = err
+		if err != nil {
 			return // half a sample would be compared with whole ones
 		}
 		for name, v := range values {

@@ -41,7 +41,8 @@ func (r *Result) add(x live.Result) {
 // overBudget names the first budget that was exceeded, or never measured.
 func (r Result) overBudget() error {
 	for _, u := range r.Usage {
-		switch q := func(v float64) string { return reporting.Quantity(v, u.Unit) }; {
+		q := func(v float64) string { return reporting.Quantity(v, u.Unit) }
+		switch {
 		case u.Samples == 0:
 			return fmt.Errorf("%w: %s was never measured (last error: %v)", reporting.ErrViolation, u.Name, r.unmeasured)
 		case !u.OK():

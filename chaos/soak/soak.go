@@ -87,7 +87,8 @@ func (o Options) strikes(ctx context.Context, session *live.Session, result *Res
 			return context.Cause(ctx)
 		}
 		reporting.Printf(o.Out, "%4d  %s  %s\n", result.Strikes+1, clock(time.Since(result.Began)), describe(f, r))
-		switch why := strings.Join(r.Why, "\n"); {
+		why := strings.Join(r.Why, "\n")
+		switch {
 		case r.Outcome == live.Kept:
 			result.add(r)
 			f = next()

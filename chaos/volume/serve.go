@@ -114,7 +114,8 @@ func (m *mount) mount(dir string) error {
 		{"mount", "-o", "loop,nosuid,nodev,noinit_itable", image.Name(), dir}} {
 		// The supervisor reaps all children, so it may take the exit status. The result is checked below.
 		out, err := exec.Command(command[0], command[1:]...).CombinedOutput()
-		if said = append(said, out...); err != nil && !errors.Is(err, unix.ECHILD) {
+		said = append(said, out...)
+		if err != nil && !errors.Is(err, unix.ECHILD) {
 			return fmt.Errorf("%s: %w: %s", command[0], err, out)
 		}
 	}

@@ -98,7 +98,8 @@ func newTestbed(ctx context.Context, o Options, members int, dir string) (*testb
 	if f.arena, err = arena.New(ctx, arena.Options{Dir: dir, Cluster: set, Store: o.Store, Server: o.Server, Profile: o.Profile}); err != nil {
 		return f, err
 	}
-	if f.cluster, f.profile = f.arena.Cluster, f.arena.Profile; f.arena.Stores != nil {
+	f.cluster, f.profile = f.arena.Cluster, f.arena.Profile
+	if f.arena.Stores != nil {
 		f.store = f.arena.Stores.Members[0]
 	}
 	for _, n := range f.cluster.Nodes() {

@@ -253,7 +253,8 @@ func (f *liveFlags) live(ctx context.Context, b *sandbox.Base, kinds []sandbox.S
 	}
 	machine := thisMachine(ctx, b)
 	report, err := live.Run(ctx, o)
-	if report.Machine = machine; o.Earlier != nil && report.Again == 0 {
+	report.Machine = machine
+	if o.Earlier != nil && report.Again == 0 {
 		report.Machine = o.Earlier.Machine // nothing was measured now
 	}
 	report.Text(os.Stdout)

@@ -138,7 +138,8 @@ func saveFigures(r bench.Figures, file string) error {
 func (f *figuresFlags) publish(text []byte) error {
 	var r bench.Figures
 	err := json.Unmarshal(text, &r)
-	if later := r; err == nil && f.again != "" {
+	later := r
+	if err == nil && f.again != "" {
 		r, err = f.kept()
 		r.Replace(later)
 	}
@@ -206,7 +207,8 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 		Save:   func() error { return saveFigures(r, filepath.Join(b.Dir, filepath.Base(resultsFile))) },
 	}
 	o.Patroni, o.Programs = patroni, f.binaries(b)
-	if err = r.Measure(ctx, o); len(r.Cells) == 0 {
+	err = r.Measure(ctx, o)
+	if len(r.Cells) == 0 {
 		return errors.Join(err, errors.New("no cell was measured"))
 	}
 	for _, s := range r.Sections() {

@@ -93,7 +93,8 @@ func (f *speedFlags) measure(ctx context.Context, b *sandbox.Base, o bench.Speed
 // x-production.md, and the section x becomes x-production.
 func (f *speedFlags) report(flag, title string) report {
 	r := newReport(flag, title)
-	switch ending := filepath.Ext(r.file); {
+	ending := filepath.Ext(r.file)
+	switch {
 	case f.profile.sizes == nil || r.file == "":
 	case r.section != "":
 		r.section += "-production"

@@ -127,7 +127,8 @@ func (c Config) endpoint() (scheme, address string, err error) {
 	}
 	host = cmp.Or(host, defaultHost)
 	if h, p, err := net.SplitHostPort(host); err == nil {
-		if host = h; p != "" {
+		host = h
+		if p != "" {
 			if port, err = strconv.Atoi(p); err != nil {
 				return "", "", unusable("host %q: %w", c.Host, err)
 			}

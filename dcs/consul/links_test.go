@@ -97,7 +97,8 @@ func (l *link) ask(ctx context.Context, r *http.Request, body []byte) (*http.Res
 	out := r.Clone(ctx)
 	out.URL.Scheme, out.URL.Host, out.RequestURI = "http", l.to, ""
 	out.Body = http.NoBody
-	if out.ContentLength = int64(len(body)); len(body) > 0 {
+	out.ContentLength = int64(len(body))
+	if len(body) > 0 {
 		out.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	return l.back.RoundTrip(out)

@@ -82,7 +82,8 @@ func (s *Store) list(ctx context.Context, op string, q *api.QueryOptions) (dcs.V
 	v := s.viewOf(pairs, max(events.Revision(meta.LastIndex), floor))
 	// A change wakes a server that waits, which confirms its leadership before it answers. So that answer was current when
 	// it was sent. An answer that came without a change may be as old as the request.
-	if v.At = s.cfg.Now(); q.WaitIndex == 0 || meta.LastIndex <= q.WaitIndex {
+	v.At = s.cfg.Now()
+	if q.WaitIndex == 0 || meta.LastIndex <= q.WaitIndex {
 		v.Age = v.At.Sub(sent)
 	}
 	s.seen.note(v.Revision)

@@ -253,7 +253,8 @@ func (s *suite) injectOne(ctx context.Context, rng *rand.Rand, k Kind) bool {
 		if err != nil {
 			return false
 		}
-		if target = found; rng.Intn(3) == 0 {
+		target = found
+		if rng.Intn(3) == 0 {
 			target = rng.Intn(s.Faults.Servers())
 		}
 	}

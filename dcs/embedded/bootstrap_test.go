@@ -279,7 +279,8 @@ func TestAMessageThatRepeatsIsToldLessAndLess(t *testing.T) {
 	}
 	now = now.Add(2 * throttleQuiet)
 	before := said.buf.Len()
-	if log.warn("refused", "10.0.0.1"); said.buf.Len() == before {
+	log.warn("refused", "10.0.0.1")
+	if said.buf.Len() == before {
 		t.Error("when it began again, nothing was told")
 	}
 }

@@ -97,7 +97,8 @@ func (s *Store) chooseWay(ctx context.Context, leader raft.Server) {
 	case old == nil || old.via != via || old.over.Err() != nil:
 		d := &detour{via: via}
 		d.over, d.end = context.WithCancel(ctx)
-		if s.detour.Store(d); old != nil {
+		s.detour.Store(d)
+		if old != nil {
 			old.end()
 		}
 		s.run.Go(func() { s.borrowViews(d) })
@@ -139,7 +140,8 @@ func (s *Store) findWay(ctx context.Context, leader raft.Server, present *detour
 		})
 		routines.Pause(answered, headStart)
 	}
-	if ask(leader, s.answerTime()); present != nil {
+	ask(leader, s.answerTime())
+	if present != nil {
 		ask(present.via, s.answerTime())
 	}
 	for _, server := range s.configuration().Servers {

@@ -93,7 +93,8 @@ func (e distantEnd) carry(link [2]string, from, to net.Conn) {
 	e.copying.Go(func() {
 		defer to.Close()
 		for p := range packets {
-			if routines.Pause(context.Background(), time.Until(p.due)); !e.isCut(link) {
+			routines.Pause(context.Background(), time.Until(p.due))
+			if !e.isCut(link) {
 				_ = to.SetWriteDeadline(time.Now().Add(time.Minute))
 				_, _ = to.Write(p.data) // the other direction notices a closed connection
 			}

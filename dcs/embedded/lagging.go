@@ -16,7 +16,8 @@ func (s *Store) readWhileLagging(ctx context.Context) {
 		}
 		limited, cancel := context.WithTimeout(ctx, searchLimit)
 		v, err := s.View(limited, dcs.Linearizable)
-		if cancel(); err == nil {
+		cancel()
+		if err == nil {
 			s.borrowed.keep(v)
 			s.replica.changed.Raise()
 		}

@@ -81,7 +81,8 @@ func (c *cabling) carry(from, to net.Conn, state func() damage) {
 		defer close(packets)
 		for buf := make([]byte, 1<<12); ; {
 			n, err := from.Read(buf)
-			if packets <- (packet{slices.Clone(buf[:n]), time.Now().Add(c.delay)}); err != nil {
+			packets <- (packet{slices.Clone(buf[:n]), time.Now().Add(c.delay)})
+			if err != nil {
 				return
 			}
 		}

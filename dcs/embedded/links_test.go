@@ -234,7 +234,8 @@ func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
 			cables: &cabling{pipes: &pipes{listeners: map[string]*pipeListener{}}, ctx: ctx, delay: time.Millisecond},
 			until:  make([]time.Time, n), watched: make([]events.Revision, n),
 		}
-		if r.cables.broken.Store(&damages{}); c.sites[0] != "" {
+		r.cables.broken.Store(&damages{})
+		if c.sites[0] != "" {
 			r.cables.delay = 20 * time.Millisecond
 		}
 		for i := range n {
@@ -244,7 +245,8 @@ func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
 			cancel()
 			r.work.Wait()
 			r.closeAll()
-			if r.cables.copying.Wait(); t.Failed() {
+			r.cables.copying.Wait()
+			if t.Failed() {
 				t.Log(r.said.buf.String())
 			}
 		}()
@@ -278,14 +280,16 @@ func (c linkCase) play(t *testing.T) {
 		connected := slices.DeleteFunc(slices.Clone(all), func(i int) bool { return !c.hasMajority(i) })
 		term, end := r.term(), time.Now().Add(c.lasts)
 		r.cables.broken.Store(&c.broken)
-		if r.pass(min(c.lasts, servedAfterCut)); r.unelectable(connected) {
+		r.pass(min(c.lasts, servedAfterCut))
+		if r.unelectable(connected) {
 			r.t.Log("no voter that reaches a majority may be elected")
 			connected = nil
 		}
 		if c.lasts > servedAfterCut {
 			r.served("after the cut", connected)
 		}
-		if r.pass(time.Until(end)); c.lasts > c.ttl && len(connected) > 0 {
+		r.pass(time.Until(end))
+		if c.lasts > c.ttl && len(connected) > 0 {
 			r.served("at the end of the cut", connected)
 			switch holder := r.holder(); {
 			case holder < 0 && connected[0] < c.members:
@@ -414,7 +418,8 @@ func (r *linkRun) compete(ctx context.Context, i int) {
 		}
 		switch lease, err := s.Renew(call, id); {
 		case err != nil:
-			if pause = span / 16; dcs.ClassOf(err) == events.Refused {
+			pause = span / 16
+			if dcs.ClassOf(err) == events.Refused {
 				id = ""
 			}
 		case slices.Contains(lease.Keys, dcs.KeyLeader):

@@ -90,7 +90,8 @@ func TestMovesAreSettledAndRateLimited(t *testing.T) {
 	if got := m.wait(true, 131); got != 399 {
 		t.Errorf("after two failures: wait %d, want 399", got)
 	}
-	if m.moved(); m.wait(true, 1000) != 20 {
+	m.moved()
+	if m.wait(true, 1000) != 20 {
 		t.Error("after a move, a new misplacement doesn't settle first")
 	}
 }

@@ -81,7 +81,8 @@ func queueTime(ctx context.Context) time.Duration {
 // serveProposal carries out a proposal that came from another node. It takes at most one detour, and is passed to a leader
 // at most once.
 func (s *Store) serveProposal(ctx context.Context, req request) (kv.Result, fate, error) {
-	switch c := *req.Command; {
+	c := *req.Command
+	switch {
 	case !req.Relay || !s.participating():
 		return s.applyHere(ctx, c)
 	case req.Detour:

@@ -162,7 +162,8 @@ func TestAnInterruptedRecoveryIsRepeated(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if again(); rev != old.Revision {
+	again()
+	if rev != old.Revision {
 		t.Fatal(rev, old.Revision)
 	}
 	c.start(0)

@@ -231,10 +231,12 @@ func TestADiskIsJudgedByItsRecentWrites(t *testing.T) {
 		t.Errorf("usual is %d, want 10: one stall among fast writes is none", s.usual())
 	}
 	s.begin()
-	if now = now.Add(299); s.stalledFor() != 0 {
+	now = now.Add(299)
+	if s.stalledFor() != 0 {
 		t.Errorf("after 299: %d", s.stalledFor())
 	}
-	if now = now.Add(1); s.stalledFor() != 300 {
+	now = now.Add(1)
+	if s.stalledFor() != 300 {
 		t.Errorf("after 300: %d", s.stalledFor())
 	}
 	s.end()
@@ -265,7 +267,8 @@ func TestAMajorityWithSlowDisksElectsALeader(t *testing.T) {
 						}
 						r.pass(4 * c.ttl)
 						term := r.term()
-						if r.pass(c.ttl); r.leading() < 0 || r.term() != term {
+						r.pass(c.ttl)
+						if r.leading() < 0 || r.term() != term {
 							r.t.Errorf("no leader lasts: raft's term went from %d to %d", term, r.term())
 						}
 						if write <= 200*ms && !r.stayed() {

@@ -124,7 +124,8 @@ func (s *Store) apply(ctx context.Context, e *endpoint, watcher clientv3.Watcher
 				return fmt.Errorf("%w: %w", errNoKeepalive, err)
 			}
 		}
-		if quiet.Reset(idle); asked {
+		quiet.Reset(idle)
+		if asked {
 			quiet.Reset(s.allow(s.cfg.quiet))
 		}
 	}

@@ -57,7 +57,8 @@ func TestWithoutASiteASlowServerGetsNoExtraRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = s.Close() }()
-	if s.noticeLatency(time.Second); len(s.slow) > 0 {
+	s.noticeLatency(time.Second)
+	if len(s.slow) > 0 {
 		t.Error("a search was requested")
 	}
 	write, cancel := s.whileAnswerable(t.Context(), s.pool.ends[0])
@@ -74,7 +75,8 @@ func TestCallsDoNotMoveToANearServerThatIsUnwell(t *testing.T) {
 			far := listen(t, &fake{read: readsAt(10)}, inAnotherSite())
 			s := open(t, "/service/fake/", far, listen(t, near))
 			s.guard.note(header(5, 10))
-			if s.preferNearest(); s.pool.order()[0].url != far {
+			s.preferNearest()
+			if s.pool.order()[0].url != far {
 				t.Error("the near server is asked first")
 			}
 		})
@@ -90,7 +92,8 @@ func TestCallsDoNotReturnToAServerThatLeftAWriteUnanswered(t *testing.T) {
 		t.Fatalf("the write ended with %v", err)
 	}
 	s.pool.answered(s.pool.ends[1], 0, s.cfg.now())
-	if s.preferNearest(); s.pool.order()[0].url != far {
+	s.preferNearest()
+	if s.pool.order()[0].url != far {
 		t.Error("the near server is asked first")
 	}
 }

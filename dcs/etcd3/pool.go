@@ -74,7 +74,8 @@ func (p *pool) renew(e *endpoint, now events.Instant) bool {
 		return false // it can't fail for an address that it has accepted before
 	}
 	next.badAt, next.avoidUntil = now, e.avoidUntil
-	if p.ends[i] = next; p.best == e {
+	p.ends[i] = next
+	if p.best == e {
 		p.best = nil
 	}
 	return true

@@ -45,7 +45,8 @@ func TestAProxyGetsANewConnectionWhenCallsFail(t *testing.T) {
 			var first atomic.Pointer[string]
 			s := open(t, "/service/fake/", answering(t, func(ctx context.Context, _ any) (any, error) {
 				from, _ := peer.FromContext(ctx)
-				if first.CompareAndSwap(nil, new(from.Addr.String())); *first.Load() == from.Addr.String() {
+				first.CompareAndSwap(nil, new(from.Addr.String()))
+				if *first.Load() == from.Addr.String() {
 					return nil, fail(ctx)
 				}
 				return held(5, 0xaa), nil

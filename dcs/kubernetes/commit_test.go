@@ -87,7 +87,8 @@ func (w *world) killCommit(before, arrives string, step int) bool {
 	arrive("at once")
 	first := w.agreed(other)
 	arrive("after a read")
-	switch second := w.agreed(other); {
+	second := w.agreed(other)
+	switch {
 	case err == nil || first == "new":
 		w.equal("a commit that has happened", []any{second, err == nil || errors.Is(err, dcs.ErrUnknown)}, "[new true]")
 	case !errors.Is(err, dcs.ErrUnknown):
@@ -175,7 +176,8 @@ func TestHistoriesOverAllObjectsAreLinearizable(t *testing.T) {
 					mu.Lock()
 					delay, lost := time.Duration(rng.Int64N(int64(10*time.Millisecond))), rng.IntN(100) == 0
 					mu.Unlock()
-					if routines.Pause(w.Context(), delay); !lost {
+					routines.Pause(w.Context(), delay)
+					if !lost {
 						return send()
 					}
 					late.Go(func() { routines.Pause(w.Context(), 5*delay); _ = send() })

@@ -49,7 +49,8 @@ func (s *Store) self(ctx context.Context) (owner layout.Owner, err error) {
 		return owner, s.noPod(s.cfg.Pod)
 	}
 	own := s.pod.Load()
-	if owner = (layout.Owner{Pod: own.Name, UID: own.UID}); s.cfg.UseEndpoints {
+	owner = (layout.Owner{Pod: own.Name, UID: own.UID})
+	if s.cfg.UseEndpoints {
 		owner.Subsets = s.cfg.subsets(*own)
 	}
 	return owner, err

@@ -55,11 +55,13 @@ func (m *mirror) load(list layout.List, sent events.Instant) {
 func (m *mirror) apply(o layout.Object, gone bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.watched = o.Version; o.Version <= m.list.Revision {
+	m.watched = o.Version
+	if o.Version <= m.list.Revision {
 		return
 	}
 	m.list = layout.List{Revision: o.Version, Items: maps.Clone(m.list.Items)}
-	if m.list.Items[o.Name] = o; gone {
+	m.list.Items[o.Name] = o
+	if gone {
 		delete(m.list.Items, o.Name)
 	}
 	m.changes.Raise()
@@ -76,7 +78,8 @@ func (m *mirror) expect(version events.Revision, opening time.Duration) {
 	time.AfterFunc(maxLag+opening, func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if m.timed = false; m.watched < version {
+		m.timed = false
+		if m.watched < version {
 			m.restart()
 		}
 	})

@@ -41,7 +41,8 @@ func (m *model) record(c change) layout.Object {
 	c.Version = events.Revision(len(m.log) + 2)
 	m.log = append(m.log, c)
 	key := [2]string{c.resource, c.Name}
-	if m.objects[key] = c.Object; c.gone {
+	m.objects[key] = c.Object
+	if c.gone {
 		delete(m.objects, key)
 	}
 	m.changes.Raise()
@@ -75,7 +76,8 @@ func (m *model) Watch(ctx context.Context, s api.Selection, after events.Revisio
 		next, fresh := m.changes.Next(), m.log[after-1:]
 		m.mu.Unlock()
 		for _, c := range fresh {
-			if after = c.Version; c.in(s) {
+			after = c.Version
+			if c.in(s) {
 				changed(c.Object, c.gone)
 			}
 		}
@@ -120,7 +122,8 @@ func edited(old map[string]string, edits layout.Edits) map[string]string {
 	out := map[string]string{}
 	maps.Copy(out, old)
 	for name, value := range edits {
-		if delete(out, name); value != nil {
+		delete(out, name)
+		if value != nil {
 			out[name] = *value
 		}
 	}

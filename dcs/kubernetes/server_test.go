@@ -58,7 +58,8 @@ func (w *world) logsInAsAPod(k *kubetest.Server) {
 	w.commit(s, lock("n1"))
 	w.routes("10.98.0.9")
 	w.must(s.Revoke(w.Context(), "n1"))
-	if c.Ports = []Port{{Name: "Not Valid"}}; w.Endpoints {
+	c.Ports = []Port{{Name: "Not Valid"}}
+	if w.Endpoints {
 		grant(open(w.T, c), "Not Valid")
 	}
 	c.UseEndpoints = !c.UseEndpoints

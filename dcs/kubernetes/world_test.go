@@ -116,7 +116,8 @@ func (l *link) Watch(ctx context.Context, s api.Selection, after events.Revision
 func (*link) Close() {}
 
 func tamper(s *Store, f func(writes bool, send func() error) error) {
-	if s.server.(*link).tamper.Store(nil); f != nil {
+	s.server.(*link).tamper.Store(nil)
+	if f != nil {
 		s.server.(*link).tamper.Store(&f)
 	}
 }
@@ -220,7 +221,8 @@ func (w *world) annotate(resource, name string, pairs ...string) {
 	p := layout.Swap(name, w.get(resource, name))
 	p.Version, p.Labels["cluster-name"] = 0, &w.Scope
 	for i := 0; i < len(pairs); i += 2 {
-		if p.Annotations[pairs[i]] = nil; pairs[i+1] != "" {
+		p.Annotations[pairs[i]] = nil
+		if pairs[i+1] != "" {
 			p.Annotations[pairs[i]] = &pairs[i+1]
 		}
 	}

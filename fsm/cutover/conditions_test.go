@@ -115,10 +115,12 @@ func TestOnlyTheNewPrimaryActsWhileItStarts(t *testing.T) {
 func TestAnotherSystemInTheStoreExcusesOldDataOnlyAfterTheChange(t *testing.T) {
 	const foreign = "7000000000000000001"
 	s := restoring("b", Serving)
-	if s.Cluster.System = foreign; !s.Barred() {
+	s.Cluster.System = foreign
+	if !s.Barred() {
 		t.Error("old data may act while the change serves")
 	}
-	if s.Record = (Record{}); s.StaleSystem() {
+	s.Record = (Record{})
+	if s.StaleSystem() {
 		t.Error("a system that has no part in the change counts as left behind by it")
 	}
 }

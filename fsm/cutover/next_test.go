@@ -39,7 +39,8 @@ func TestOldDataIsBarredAlsoWhenTheStoreForgets(t *testing.T) {
 
 func TestAnEarlierClustersRecordBarsNobody(t *testing.T) {
 	s := restoring("b", Finished)
-	if s.Cluster.System = "7000000000000000001"; s.Barred() {
+	s.Cluster.System = "7000000000000000001"
+	if s.Barred() {
 		t.Error("it is barred")
 	}
 }
@@ -53,7 +54,8 @@ func TestAStoreFromBeforeAnUpgradeIsCorrectedBeforeAnybodyActs(t *testing.T) {
 			t.Errorf("%s: barred: %t, next: %v", phase, s.Barred(), Next(s))
 		}
 		// An operator has put data from before the upgrade back, together with the store.
-		if s.Machine.System = s.Cluster.System; phase == Finished && (s.Barred() || Next(s).Step != Forget) {
+		s.Machine.System = s.Cluster.System
+		if phase == Finished && (s.Barred() || Next(s).Step != Forget) {
 			t.Errorf("with the old data: barred: %t, next: %v", s.Barred(), Next(s))
 		}
 	}
@@ -81,7 +83,8 @@ func TestNothingIsBuiltWhileAPrimaryMayRun(t *testing.T) {
 	} {
 		s := restoring("a", Stopping)
 		s.Record.Change.Last, s.Note.Suspended, s.Cluster = "b", true, c.cluster
-		if c.more(&s); Next(s).Step != c.want {
+		c.more(&s)
+		if Next(s).Step != c.want {
 			t.Errorf("%s: %q, want %q", name, Next(s), c.want)
 		}
 	}
@@ -118,7 +121,8 @@ func linked(p Phase, whole ...events.NodeName) Situation {
 	c.Kind, c.Upgrade.Transfer, c.Reuse, c.Preferred, c.Fallback = Upgrade, events.TransferLink, true, []events.NodeName{"c", "b"}, "c"
 	for _, name := range c.Members {
 		c.Tell(name, func(r *Report) {
-			if r.Reached = (&Reach{Timeline: 1, End: 8}); name == "a" || slices.Contains(whole, name) {
+			r.Reached = (&Reach{Timeline: 1, End: 8})
+			if name == "a" || slices.Contains(whole, name) {
 				r.Reached.End = 16
 			}
 		})
@@ -129,7 +133,8 @@ func linked(p Phase, whole ...events.NodeName) Situation {
 
 func TestLinksLeaveAWayBack(t *testing.T) {
 	s := linked(Building)
-	if s.Memory.Awaits, s.Memory.Waited = Next(s).Why, reportsWithin; Next(s).Step != GoBack {
+	s.Memory.Awaits, s.Memory.Waited = Next(s).Why, reportsWithin
+	if Next(s).Step != GoBack {
 		t.Errorf("without a whole standby: %v", Next(s))
 	}
 	for want, whole := range map[events.NodeName][]events.NodeName{"c": {"b", "c"}, "b": {"b"}} {
@@ -145,7 +150,8 @@ func TestLinksLeaveAWayBack(t *testing.T) {
 	}
 	for name, want := range map[events.NodeName]bool{"a": false, "b": true, "c": false} {
 		s := linked(Serving, "b")
-		if s.Self = name; s.MayReuse() != want {
+		s.Self = name
+		if s.MayReuse() != want {
 			t.Errorf("%s reuses its files: %t", name, !want)
 		}
 	}
@@ -185,7 +191,8 @@ func TestNoStandbyLinksItsFilesBeforeTheWayBackIsConfirmed(t *testing.T) {
 	s := linked(Serving, "b", "c")
 	s.Self, s.Note.Has, s.Note.Reusing = "b", s.Record.Generation, true
 	first := Next(s)
-	if s.Memory.Awaits, s.Memory.Waited = first.Why, time.Minute; first.Step != Wait || Next(s).Step != AbandonReuse {
+	s.Memory.Awaits, s.Memory.Waited = first.Why, time.Minute
+	if first.Step != Wait || Next(s).Step != AbandonReuse {
 		t.Errorf("without a word from c: %v, then %v", first, Next(s))
 	}
 	s.Record.Change.Tell("c", func(r *Report) { r.Tidied = s.Record.Serial })
@@ -201,7 +208,8 @@ func TestAnOlderAgentThatJoinsAHoldEndsItsGuarantee(t *testing.T) {
 		r.Change.Tell("late", func(report *Report) { report.Format = format })
 		in := Cluster{Leader: "a", Members: []Member{{Name: "a"}}}
 		_, losses, err := r.Change.WayBack(in, "")
-		if r.Revert(in, "a", false, time.Time{}); err != nil || (len(losses) == 0) != lossless || (r.Change.GivenUp() == 0) != lossless {
+		r.Revert(in, "a", false, time.Time{})
+		if err != nil || (len(losses) == 0) != lossless || (r.Change.GivenUp() == 0) != lossless {
 			t.Errorf("with format %d: losses %q, %v; it branches beyond %d", format, losses, err, r.Change.GivenUp())
 		}
 	}
@@ -246,13 +254,15 @@ func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 		change := &s.Record.Change
 		change.Kind, change.Served, s.Note.Has, s.Machine.Serves = Upgrade, true, s.Record.Generation, true
 		change.Tell("a", func(r *Report) { r.Format, r.Tidied = ArchiveFormat, s.Record.Serial })
-		if c.edit(&s, change); Next(s).Step != c.want {
+		c.edit(&s, change)
+		if Next(s).Step != c.want {
 			t.Errorf("%s: %q, want %q", name, Next(s), c.want)
 		}
 	}
 	r := restoring("a", Serving).Record
 	r.Change.Archive = events.ArchiveReady
-	if r.Revert(Cluster{}, "a", false, time.Now()); r.Change.Archive != "" {
+	r.Revert(Cluster{}, "a", false, time.Now())
+	if r.Change.Archive != "" {
 		t.Error("the archive counts as prepared for the old data")
 	}
 }
@@ -281,7 +291,8 @@ func TestALeaderWithoutItsNoteKeepsItsData(t *testing.T) {
 		if got := Next(s).Step; got != c.want {
 			t.Errorf("%s: the next step is %q", c.name, got)
 		}
-		if s.Note = (Note{}); s.Barred() != (c.want == Suspend) {
+		s.Note = (Note{})
+		if s.Barred() != (c.want == Suspend) {
 			t.Errorf("%s: barred before it has noted the record: %t", c.name, s.Barred())
 		}
 	}
@@ -294,10 +305,12 @@ func TestAnUpgradeByHandBeginsWithTheFirstGeneration(t *testing.T) {
 	if Next(s).Step == Recognize {
 		t.Error("the store alone has changed, and the member gives up its generation")
 	}
-	if s.Machine.System = s.Cluster.System; Next(s).Step != Recognize || s.Current().ID != "" {
+	s.Machine.System = s.Cluster.System
+	if Next(s).Step != Recognize || s.Current().ID != "" {
 		t.Errorf("next: %v, generation: %v", Next(s), s.Current())
 	}
-	if s.Note.Has = s.Current(); Next(s).Step != Tidy {
+	s.Note.Has = s.Current()
+	if Next(s).Step != Tidy {
 		t.Errorf("afterwards: %v", Next(s))
 	}
 }

@@ -51,7 +51,8 @@ func (c *Change) PlanReuse(in Cluster) {
 	})
 	c.Reuse, c.Fallback = true, slices.Concat(c.Preferred, roomy, standbys)[0]
 	for _, name := range standbys {
-		if f := c.Reports[name].Findings; name != c.Fallback {
+		f := c.Reports[name].Findings
+		if name != c.Fallback {
 			for _, tight := range f.Tight {
 				f.Problems = slices.DeleteFunc(f.Problems, func(p string) bool { return p == tight })
 				f.Note("%s: if this standby can't reuse its files, there is no room for a copy until you delete its DATA_DIR.kept-*", tight)

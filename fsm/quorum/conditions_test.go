@@ -164,7 +164,8 @@ func TestWhoseReturnStrictModeMayAwait(t *testing.T) {
 		s := waitingFor("a")
 		s.Strict, s.Members = true, nil
 		s.Key.Standbys, s.Key.Data = names[:1], []events.SyncData{{Member: "a", ID: "data"}}
-		if c.change(s); s.mayAwaitReturn() != c.awaits {
+		c.change(s)
+		if s.mayAwaitReturn() != c.awaits {
 			t.Errorf("%s: commits go on waiting: %v", name, !c.awaits)
 		}
 	}

@@ -162,7 +162,8 @@ func (w world) take(m move) []world {
 // happens returns the worlds that follow from events outside the leader's control.
 func (w world) happens(z size) (out []world) {
 	with := func(possible bool, change func(*world)) {
-		if n := w; possible {
+		n := w
+		if possible {
 			change(&n)
 			out = append(out, n)
 		}
@@ -209,7 +210,8 @@ func explore(z size, next func(*Situation) Step) (moves map[known]map[move]bool,
 			after = append(after, w.take(m)...)
 		}
 		for _, n := range after {
-			if n.whole = n.having(n.since) & set(1<<z.standbys-1); !n.waits.hold {
+			n.whole = n.having(n.since) & set(1<<z.standbys-1)
+			if !n.waits.hold {
 				n.whole &= n.waits.of
 			}
 			if !visited[n] {
@@ -235,7 +237,8 @@ func TestWhoeverMayLeadHasAllThatWasAcknowledgedAfterACrashAtAnyStep(t *testing.
 		for k := range moves {
 			seen[k.key] = true
 		}
-		if t.Logf("%+v: %d worlds", z, worlds); len(seen) != keys {
+		t.Logf("%+v: %d worlds", z, worlds)
+		if len(seen) != keys {
 			t.Errorf("%+v: %d of %d possible keys are reached", z, len(seen), keys)
 		}
 	}

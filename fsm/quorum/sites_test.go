@@ -76,7 +76,8 @@ func TestTheSiteCountsAfterTheTagsAndBeforeTheLag(t *testing.T) {
 		"no site comes after the local one": {"balanced", func(s *Situation) { s.Members[1].Site, s.Members[2].Site = "", "" }, "a1"},
 	} {
 		s := inSites(c.cross, 1, false, "a1", "b1", "b2")
-		if c.change(s); picked(s) != c.want {
+		c.change(s)
+		if picked(s) != c.want {
 			t.Errorf("%s: %q, want %q", name, picked(s), c.want)
 		}
 	}
@@ -187,7 +188,8 @@ func TestRemoteOnlySurvivesTheLossOfAnySite(t *testing.T) {
 		for _, layout := range layouts() {
 			for variant := range 3 * 2 * 2 {
 				s := inSites(events.CrossSiteLocalOnly, 1+variant/4, variant&1 != 0, layout...)
-				if s.Strict = true; variant&2 != 0 {
+				s.Strict = true
+				if variant&2 != 0 {
 					settle(t, s)
 				}
 				s.CrossSite = cross
@@ -249,7 +251,8 @@ func TestWhetherACascadingStandbyWouldBePicked(t *testing.T) {
 		s := inSites(events.CrossSiteRemoteOnly, 1, false, "a1", "b1", "b2")
 		s.Key.Standbys, s.Standbys, s.Members[2].Tags.ReplicateFrom = []events.NodeName{"b1"}, nil, "b1"
 		me := s.Members[2]
-		if c.change(s, &me); s.WouldPick(me) != c.want {
+		c.change(s, &me)
+		if s.WouldPick(me) != c.want {
 			t.Errorf("%s: want %v", name, c.want)
 		}
 	}

@@ -31,7 +31,8 @@ func TestAReturningStandbyStaysInTheKeyAndConfirmsNothingUntilItIsKnown(t *testi
 		{"it says that it streams", func() { s.Members[0].ReplicationState = "streaming" }, release},
 		{"a client that replays nothing", func() { s.Members[0].ReplicationState, s.Standbys[0].Replayed = "", 0 }, move{write: true}},
 	} {
-		if step.change(); moveOf(s.Next()) != step.want {
+		step.change()
+		if moveOf(s.Next()) != step.want {
 			t.Errorf("%s: %+v", step.what, s.Next())
 		}
 	}

@@ -135,7 +135,8 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 		ask.fetch, ask.seed = append(ask.fetch, p), true
 		return why
 	}
-	switch c.From = from; {
+	c.From = from
+	switch {
 	case from == 0:
 		ask.check = append(ask.check, p.Name)
 		return "the primary is not known to retain the catalog rows that the copy needs: hot_standby_feedback must be on here, " +

@@ -15,7 +15,8 @@ type memberSlots struct{ fed, spare, unwanted []string }
 func (s *Situation) memberSlots() (out memberSlots) {
 	spares := s.Settings.MemberSlotsTTL > 0 && (s.Holds || !s.Settings.Tags.NoFailover)
 	for _, m := range s.View.Members {
-		switch name := events.SlotName(m.Name); {
+		name := events.SlotName(m.Name)
+		switch {
 		case m.Name == s.Self:
 		case s.feeds(m):
 			out.fed = append(out.fed, name)

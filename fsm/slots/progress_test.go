@@ -72,7 +72,8 @@ func TestWhenAConsumerLosesChangesByAFailover(t *testing.T) {
 func TestANewLeaderKeepsSlotsForTheSameMembers(t *testing.T) {
 	s := standby()
 	s.View.Status.RetainSlots, s.Seen = []string{"a", "b", "c"}, []Seen{{Name: "c", At: 1}}
-	if new(Progress).Inherit(s); !slices.Equal(s.Seen, []Seen{{Name: "a", At: now}, {Name: "c", At: now}}) {
+	new(Progress).Inherit(s)
+	if !slices.Equal(s.Seen, []Seen{{Name: "a", At: now}, {Name: "c", At: now}}) {
 		t.Errorf("it keeps %+v", s.Seen)
 	}
 }
@@ -92,7 +93,8 @@ func TestRestartsForOneSlotDoNotDelayAnother(t *testing.T) {
 	plan("cdc")
 	w.CountRestart(s)
 	w.CountRestart(s)
-	if plan(); w.RestartDue(s) {
+	plan()
+	if w.RestartDue(s) {
 		t.Error("commands wait for a restart that is two minutes away")
 	}
 	s.Settings.Slots = append(s.Settings.Slots, events.PermanentSlot{Name: "new", Database: "shop", Plugin: "pgoutput"})

@@ -18,10 +18,12 @@ func TestWhenAStandbyMayRestartForItsCopies(t *testing.T) {
 		"the leader starts, however long": {starting(0), true, false},
 	} {
 		s, w := standby(), Progress{Fetched: now}
-		if s.Following = true; c.overdue {
+		s.Following = true
+		if c.overdue {
 			w.Fetched = now.Add(-copyTimeout)
 		}
-		if c.change(s); (w.restartBlocked(s) == "") != c.may {
+		c.change(s)
+		if (w.restartBlocked(s) == "") != c.may {
 			t.Errorf("%s: %q", name, w.restartBlocked(s))
 		}
 	}

@@ -101,7 +101,8 @@ func TestOnlyAnIdleMembersPhysicalSlotIsCrowding(t *testing.T) {
 		s := leader()
 		crowded(s)
 		seen("c", 0)(s)
-		if c.change(s); slices.Contains(s.crowding(), "c") != c.want {
+		c.change(s)
+		if slices.Contains(s.crowding(), "c") != c.want {
 			t.Errorf("%s: crowding are %v", name, s.crowding())
 		}
 	}
@@ -110,7 +111,8 @@ func TestOnlyAnIdleMembersPhysicalSlotIsCrowding(t *testing.T) {
 func TestASlotThatMayNotBeDroppedIsNotReportedAsGivenUp(t *testing.T) {
 	s := leader()
 	crowded(s)
-	if paused(s); len(s.Plan().Keep.Crowding) > 0 {
+	paused(s)
+	if len(s.Plan().Keep.Crowding) > 0 {
 		t.Errorf("the work is %+v", s.Plan().Keep)
 	}
 }

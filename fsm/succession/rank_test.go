@@ -110,7 +110,8 @@ func TestEachObstacleKeepsALeaderFromHandingOverAndComesBeforeThoseBelowIt(t *te
 	withLater := fit
 	for _, c := range slices.Backward(cases) {
 		for _, m := range []*events.Member{new(fit), &withLater} {
-			if c.change(m); !says(h.Obstacle(*m), c.want) {
+			c.change(m)
+			if !says(h.Obstacle(*m), c.want) {
 				t.Errorf("%s: %q", c.row, h.Obstacle(*m))
 			}
 		}
@@ -125,7 +126,8 @@ func TestAMembersOwnStreamIsNewerThanItsKey(t *testing.T) {
 	if h.Flushed(c) != 160 || h.replayed(c) != 150 || h.Obstacle(c) != "" {
 		t.Errorf("c has flushed %d, replayed %d, and %q", h.Flushed(c), h.replayed(c), h.Obstacle(c))
 	}
-	if c.Name = "e"; h.Obstacle(c) == "" {
+	c.Name = "e"
+	if h.Obstacle(c) == "" {
 		t.Error("the streams of others make a member run")
 	}
 }

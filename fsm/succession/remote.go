@@ -30,7 +30,8 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 		case !one.Indirect:
 			newest = max(newest, one.Timeline)
 		}
-		if ours = append(ours, one); one.Position > end.LSN && one.Timeline >= leader.Timeline && one.Forked == "" {
+		ours = append(ours, one)
+		if one.Position > end.LSN && one.Timeline >= leader.Timeline && one.Forked == "" {
 			end = RemoteEnd{one.Position, one.At.Addr()}
 		}
 	}
@@ -39,7 +40,8 @@ func CheckRemote(servers []RemoteServer, leader events.PostgresState) (end Remot
 	for _, one := range servers {
 		answered := slices.ContainsFunc(ours, func(other RemoteServer) bool { return other.At.Addr() == one.StreamsFrom })
 		mayBeRemote := !one.Indirect || !demoted && one.System == ""
-		switch at := one.At.Addr(); {
+		at := one.At.Addr()
+		switch {
 		case one.Forked != "" && !one.Indirect && one.Timeline == newest:
 			return RemoteEnd{}, at + " has WAL that this cluster can't receive (" + one.Forked + "): " +
 				"if the remote has the right data, reinitialize this cluster; if this one has, give --ignore-remote"

@@ -61,7 +61,8 @@ func TestWhoPassesWALOnInARemoteSite(t *testing.T) {
 		"the leader has none":   {change: func(m []events.Member) { m[0].Site = "" }, want: "- - - - "},
 	} {
 		v, got := twoSites(), ""
-		if v.Sync.Standbys = c.sync; c.change != nil {
+		v.Sync.Standbys = c.sync
+		if c.change != nil {
 			c.change(v.Members)
 		}
 		for _, m := range v.Members[1:] {

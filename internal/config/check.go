@@ -245,7 +245,8 @@ func conformAddress(row key, t *yamltree.Node) (message, hint string) {
 		if row.typ == tConnect {
 			port = 1 // a placeholder; the port of listen will be used
 		}
-		if _, ok = readAddress(s, port); row.typ == tListen {
+		_, ok = readAddress(s, port)
+		if row.typ == tListen {
 			_, ok = readListen(s)
 		}
 	}

@@ -37,7 +37,8 @@ func decodeCreation(root *yamltree.Node, wrong func(key, message, hint string)) 
 	if str(root.At("bootstrap.method"), "initdb") == "initdb" {
 		wrong("restore_to", "needs a bootstrap.method that restores a backup", "add one, or remove this key")
 	}
-	if c.Restore = new(events.RestoreOptions); to == "latest" {
+	c.Restore = new(events.RestoreOptions)
+	if to == "latest" {
 		return c
 	}
 	c.Restore.By = "time"

@@ -54,7 +54,8 @@ func declare(t, values *yamltree.Node) (changed bool) {
 		} else if samePrinted(value, getPath(last, path)) {
 			continue
 		}
-		if changed = true; value.Kind != yamltree.Map || current.IsNull() { // an empty mapping erases nothing
+		changed = true
+		if value.Kind != yamltree.Map || current.IsNull() { // an empty mapping erases nothing
 			putPath(t, path, value)
 		}
 	}
@@ -113,7 +114,8 @@ func putPath(t *yamltree.Node, path []string, value *yamltree.Node) {
 		if parent.Get(path[len(path)-1]) == nil {
 			return
 		}
-		if parent.Remove(path[len(path)-1]); len(parent.Keys) > 0 {
+		parent.Remove(path[len(path)-1])
+		if len(parent.Keys) > 0 {
 			return
 		}
 	}

@@ -46,7 +46,8 @@ func TestADeclarationAppliesOnlyWhatHasChanged(t *testing.T) {
 				now = next
 			}
 			settings, _ := parseMapping(now)
-			if putPath(settings, []string{"regent", "declared"}, nil); string(settings.JSON()) != step[1] {
+			putPath(settings, []string{"regent", "declared"}, nil)
+			if string(settings.JSON()) != step[1] {
 				t.Errorf("%s: after %s it is %s, want %s", name, step[0], now, step[1])
 			}
 		}

@@ -142,7 +142,8 @@ func findSetting(path string) (setting, error) {
 			parent, name = inner[:i], inner[i+1:]
 		}
 		hint := c.suggest(parent, &yamltree.Entry{Key: name})
-		if c = (checker{index: dynamicIndex}); hint == "" {
+		c = (checker{index: dynamicIndex})
+		if hint == "" {
 			hint = c.suggest(parent, &yamltree.Entry{Key: name})
 		}
 		return s, fmt.Errorf("explain %s: %w; %s", path, ErrNoSetting, cmp.Or(hint, "docs/reference/configuration.md has them all"))

@@ -36,7 +36,8 @@ func TestUnsafeSettingsAreNoticesThatNameNoSecret(t *testing.T) {
 			if !p.Unsafe() {
 				continue
 			}
-			if got += p.Path; p.Severity != Notice || len(StartLines([]Problem{p})) != 1 ||
+			got += p.Path
+			if p.Severity != Notice || len(StartLines([]Problem{p})) != 1 ||
 				strings.HasSuffix(p.Path, "password") && p.Value != "" {
 				t.Errorf("%s: %s", p.Severity, p)
 			}

@@ -130,7 +130,8 @@ func (v *validator) programs(searchPath string) {
 			name = other
 		}
 		if path := executableIn(folders, name); path == "" {
-			if missing = append(missing, name); program != "pg_ctl" && program != "pg_rewind" {
+			missing = append(missing, name)
+			if program != "pg_ctl" && program != "pg_rewind" {
 				severity = Error
 			}
 		} else if real, err := filepath.EvalSymlinks(path); program == "postgres" &&

@@ -33,7 +33,8 @@ func runningWith(conf, dir string, key events.Sync) json.RawMessage {
 	for line := range strings.Lines(conf) {
 		name, _, _ := strings.Cut(line, " ")
 		text, found := pgconf.LastSetting(line, name)
-		switch value := yamltree.NewString(text, yamltree.Pos{}); {
+		value := yamltree.NewString(text, yamltree.Pos{})
+		switch {
 		case !found, name == "regent.synchronous_mode":
 		case name == "include" && !strings.HasSuffix(text, ".base.conf"):
 			set(value, "postgresql", "custom_conf")

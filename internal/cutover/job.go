@@ -129,7 +129,8 @@ func (j *job) report(ctx context.Context, edit func(*cutover.Report)) error {
 	return j.update(ctx, func(r *cutover.Record) {
 		c := &r.Change
 		if j.forProposal() {
-			if c = r.Proposed; r.Proposal() != j.situation.Record.Proposal() {
+			c = r.Proposed
+			if r.Proposal() != j.situation.Record.Proposal() {
 				return
 			}
 		}
@@ -148,7 +149,8 @@ func (j *job) remember(context.Context) error {
 			n.Made, n.Failure = nil, ""
 		}
 		n.Record, n.Config = j.situation.Record, ""
-		if n.Record.Proposed = nil; j.change.Halts() {
+		n.Record.Proposed = nil
+		if j.change.Halts() {
 			n.Config = string(j.config(j.view))
 		}
 	})

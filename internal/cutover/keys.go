@@ -48,7 +48,8 @@ func openingStatus(c *cutover.Change, old []byte, slots []events.PermanentSlot) 
 		}
 	}
 	if c.Back && len(old) > 0 {
-		if next.Optime = was.Optime; c.Races() {
+		next.Optime = was.Optime
+		if c.Races() {
 			next.Final = was.Final // without a leader race, the key must not have a final LSN (S27)
 		}
 		return dcs.EncodeStatus(old, next)

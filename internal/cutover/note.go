@@ -73,7 +73,8 @@ func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error)
 // backups or archived WAL of the old data. During a --hold, applications are kept out.
 func Adjust(n cutover.Note, cfg *pgmgr.Config) {
 	c := n.Record.Change
-	if cfg.Held = n.Held(); c.Back || !c.Open() || n.Has.ID != c.To.ID {
+	cfg.Held = n.Held()
+	if c.Back || !c.Open() || n.Has.ID != c.To.ID {
 		return
 	}
 	cfg.Copies = nil

@@ -75,7 +75,8 @@ func (j *job) withProgress(ctx context.Context, look func() pgmgr.Headway, work 
 			began := time.Now()
 			h := look()
 			text, progress, took := h.Step, p.measure(h, began), time.Since(began)
-			if j.progress.Store(progress); progress != nil {
+			j.progress.Store(progress)
+			if progress != nil {
 				text = progress.String()
 			}
 			if text != said && j.report(ctx, func(r *cutover.Report) { r.Doing = text }) == nil {

@@ -80,9 +80,12 @@ func (j *job) build(ctx context.Context) error {
 		if err := j.keep(func(n *cutover.Note) { n.Draft = c.To.ID }); err != nil {
 			return err
 		}
-	} else if work = Server.Restore; j.Note().Has.ID != c.To.ID { // restore methods are configured to write to the data directory itself
-		if err := j.exchangeFor(ctx, c.To); err != nil {
-			return err
+	} else {
+		work = Server.Restore
+		if j.Note().Has.ID != c.To.ID { // restore methods are configured to write to the data directory itself
+			if err := j.exchangeFor(ctx, c.To); err != nil {
+				return err
+			}
 		}
 	}
 	var g pgmgr.Gauge

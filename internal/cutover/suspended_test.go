@@ -36,10 +36,12 @@ func TestAFinishedRestoreMovesOnlyOlderDataAndDoesNotDeleteIt(t *testing.T) {
 		m, _ := member(t, r, cutover.Note{Record: r, Suspended: true})
 		s, data := cutover.Situation{Self: "a", Record: r, Note: m.Note()}, &unstamped{timeline: timeline}
 		must(t, (&job{Member: m, situation: s, change: &r.Change, pg: data}).exchange(t.Context()))
-		if s.Note = m.Note(); data.shelved != moved || s.MayDeleteRetained() {
+		s.Note = m.Note()
+		if data.shelved != moved || s.MayDeleteRetained() {
 			t.Errorf("on timeline %d: moved: %t, may be deleted: %t", timeline, data.shelved, s.MayDeleteRetained())
 		}
-		if s.Record.Serial++; !s.MayDeleteRetained() {
+		s.Record.Serial++
+		if !s.MayDeleteRetained() {
 			t.Errorf("on timeline %d: another --finish does not delete it", timeline)
 		}
 	}

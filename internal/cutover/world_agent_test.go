@@ -73,7 +73,8 @@ func (a *agent) step(ctx context.Context, raw dcs.View) {
 	v, sent := dcs.Decode(raw), time.Now()
 	if v.Leader.Name == a.name && v.Leader.Lease != a.lease { // of its last run, or from a backup of the store
 		var primary bool
-		if a.w.locked(func() { primary = a.dir != nil && !a.dir.standby }); !primary {
+		a.w.locked(func() { primary = a.dir != nil && !a.dir.standby })
+		if !primary {
 			return
 		}
 		a.lease = v.Leader.Lease
@@ -95,8 +96,10 @@ func (a *agent) step(ctx context.Context, raw dcs.View) {
 	a.w.locked(func() {
 		a.act(v, sent)
 		state, stream := "stopped", ""
-		if p := a.w.primary(); a.running {
-			if state = "running"; p != nil && p.name == v.Leader.Name && p != a.node {
+		p := a.w.primary()
+		if a.running {
+			state = "running"
+			if p != nil && p.name == v.Leader.Name && p != a.node {
 				stream = "streaming"
 			}
 		}
@@ -136,7 +139,8 @@ func (a *agent) act(v events.ClusterView, renewed time.Time) {
 	switch leads := v.Leader.Name == a.name; {
 	case leads:
 		a.fence = renewed.Add(ttl - tick)
-		if a.machine.Trouble = ""; !a.running || a.dir.standby {
+		a.machine.Trouble = ""
+		if !a.running || a.dir.standby {
 			if err := a.start(false); err != nil {
 				a.machine.Trouble = err.Error()
 			}

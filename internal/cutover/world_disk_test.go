@@ -57,7 +57,8 @@ func (n *node) do(ctx context.Context, name string, parts ...func() error) error
 func always(f func()) func() error { return func() error { f(); return nil } }
 
 func (n *node) mustBeDown() error {
-	if n.w.primary(); n.running {
+	n.w.primary()
+	if n.running {
 		return errors.New("a server runs")
 	}
 	return nil
@@ -132,7 +133,8 @@ func (n *node) Upgrade(ctx context.Context, c *cutover.Change, _ *pgmgr.Gauge) (
 		if n.dir == nil || n.dir.standby || n.dir.generation != "" {
 			return errors.New("this is not the old primary's data")
 		}
-		if n.shelves[c.To.ID], next.rows = next, n.dir.rows; c.Links() {
+		n.shelves[c.To.ID], next.rows = next, n.dir.rows
+		if c.Links() {
 			n.dir.disabled, next.files = true, n.dir.files
 		}
 		return nil

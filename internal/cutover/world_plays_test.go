@@ -123,7 +123,8 @@ func (w *world) settled(r cutover.Record, in cutover.Cluster) bool {
 func (w *world) settle() (last cutover.Record, ok bool) {
 	ok = w.until("the cluster is whole", func(r cutover.Record, in cutover.Cluster) bool {
 		var asked bool
-		if w.locked(func() { asked = w.revert }); asked && !r.Change.Back && r.Change.Open() {
+		w.locked(func() { asked = w.revert })
+		if asked && !r.Change.Back && r.Change.Open() {
 			w.tryToGoBack(r, in)
 			return false
 		}
@@ -155,16 +156,20 @@ func (w *world) begin() bool {
 	await(func(p *cutover.Change) bool {
 		return !slices.ContainsFunc(everybody, func(n events.NodeName) bool { return p.Reports[n].Findings == nil })
 	})
-	if _, in := w.readStore(); !gone {
-		if p.PlanReuse(in); p.Reuse {
+	if !gone {
+		_, in := w.readStore()
+		p.PlanReuse(in)
+		if p.Reuse {
 			await(func(p *cutover.Change) bool { return p.Reports[p.Fallback].Mirrored })
 		}
 	}
-	if p.Imminent = true; !gone {
+	p.Imminent = true
+	if !gone {
 		await(func(p *cutover.Change) bool { return p.Reports["a"].Checkpointed })
 	}
 	return w.decide(0, "begin", func(r *cutover.Record, _ cutover.Cluster) error {
-		if r.Proposed = nil; !gone {
+		r.Proposed = nil
+		if !gone {
 			r.Begin(p, time.Now())
 		}
 		return nil
@@ -292,7 +297,8 @@ func tryFaults(t *testing.T, stride int) {
 				if i%stride != 0 {
 					continue
 				}
-				if perform(t, p, f); t.Failed() {
+				perform(t, p, f)
+				if t.Failed() {
 					return
 				}
 				runs++

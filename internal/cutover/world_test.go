@@ -347,7 +347,8 @@ func (n *node) live() {
 		if err == nil && ctx.Err() == nil {
 			back, err = m.Suspended(ctx)
 		}
-		if lease = back.Lease; err != nil || ctx.Err() != nil {
+		lease = back.Lease
+		if err != nil || ctx.Err() != nil {
 			lease = ""
 			routines.Pause(w.ctx, time.Second)
 		}

@@ -134,7 +134,8 @@ func (d *daemon) configure() error {
 	if d.local, err = d.activeConfig(local); err != nil {
 		return err
 	}
-	if d.started = d.local; d.cutoverDone != nil {
+	d.started = d.local
+	if d.cutoverDone != nil {
 		d.started = d.cutoverDone.started
 	}
 	if d.logs == nil {

@@ -100,7 +100,8 @@ func TestReloadSaysWhatComesOfEachChange(t *testing.T) {
 		}
 	}
 	log.Reset()
-	if d.log.Debug("seen"); log.Len() == 0 {
+	d.log.Debug("seen")
+	if log.Len() == 0 {
 		t.Error("the level is what it was")
 	}
 }

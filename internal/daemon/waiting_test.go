@@ -86,7 +86,8 @@ func TestEveryReloadNamesWhatStillWaits(t *testing.T) {
 	if first, second := warns(), warns(); !first || !second {
 		t.Errorf("the first reload warns: %v, the second: %v", first, second)
 	}
-	if edit(t, d, "site: east\n", ""); warns() {
+	edit(t, d, "site: east\n", "")
+	if warns() {
 		t.Errorf("the change is undone: %s", log)
 	}
 }

@@ -81,7 +81,8 @@ func (a *assessor) checkBackups() {
 	if a.Rules.Standby {
 		a.Backups.MaxAge, a.Backups.Summary = 0, "A standby cluster makes no backups."
 	}
-	if a.checkDamage(b.BackupRecord); a.Backups.MaxAge == 0 {
+	a.checkDamage(b.BackupRecord)
+	if a.Backups.MaxAge == 0 {
 		return
 	}
 	if f := b.Failed; f.Ended.After(b.Good.Ended) && f.Of(a.View) {

@@ -58,7 +58,8 @@ func TestAMembersOwnCauseStaysVisibleWithoutALeader(t *testing.T) {
 				t.Errorf("%s, with %d members: no %s among %+v", cause, len(reports), c.code, problems)
 			}
 		}
-		if s.Store.DownSince = 1; ReportOf(&s, false).Own.Code != c.code {
+		s.Store.DownSince = 1
+		if ReportOf(&s, false).Own.Code != c.code {
 			t.Errorf("%s is hidden by an outage of the DCS", cause)
 		}
 	}

@@ -46,7 +46,8 @@ func (d Disk) problem(member events.NodeName, primary bool) (Problem, bool) {
 		severity = Critical
 	}
 	left := fmt.Sprintf("%s of %s are free", events.Size(d.Free), events.Size(d.Size))
-	switch title := fmt.Sprintf("The disk of %s on %s", d.Dir, member); {
+	title := fmt.Sprintf("The disk of %s on %s", d.Dir, member)
+	switch {
 	case d.ReadOnly:
 		return Problem{Code: DiskReadOnly, Severity: severity, Member: member, Title: title + " is read-only.", Cause: "",
 			Remedy: "Look for its errors in `dmesg`, repair it, and mount it for writing."}, true
@@ -91,7 +92,8 @@ func (d HostDisk) Diagnose(member events.NodeName, s Server) Diagnosis {
 		return say(Warning, fmt.Sprintf("can't be looked at: %v", d.Err), "run this as root, or as PostgreSQL's user")
 	case found && d.Size > 0:
 		worst := p.Diagnosis()
-		if worst.Severity = Critical; !d.Postgres { // an assessment's problem would be about another disk
+		worst.Severity = Critical
+		if !d.Postgres { // an assessment's problem would be about another disk
 			worst.Fault = Fault{}
 		}
 		return worst

@@ -94,7 +94,8 @@ func (a *assessor) checkFailover() {
 		}
 	case majorityLost:
 		f.Obstacle = "the store would lose its majority together with " + string(a.Leader)
-		if remedy = repair; repair == "" && !a.has(SiteStoreMajority, "") { // which says the same
+		remedy = repair
+		if repair == "" && !a.has(SiteStoreMajority, "") { // which says the same
 			remedy = "Give the store three voters on three hosts. A witness can be one of them."
 		}
 	default:

@@ -53,7 +53,8 @@ func (bad Rejection) problem(reports []Report, same func(Rejection) bool) Proble
 		setting += " = '" + bad.Value + "'"
 	}
 	for i, value := range values {
-		if values[i] = "'" + value + "'"; len(values) > 1 {
+		values[i] = "'" + value + "'"
+		if len(values) > 1 {
 			values[i] += " on " + join(where[value])
 		}
 		effect = strings.Join(values[:i+1], " and ") + " applies instead"

@@ -109,7 +109,8 @@ func (a *assessor) checkPooler(name string) {
 		_, listed := a.View.Member(r.Member) // otherwise no sidecar learns its address
 		switch {
 		case p.Connected:
-			if linked = append(linked, r.Member); p.For >= poolerGrace {
+			linked = append(linked, r.Member)
+			if p.For >= poolerGrace {
 				trouble = p.Trouble
 			}
 		case r.Poolers.Full && IsRouter(name): // it may be polling

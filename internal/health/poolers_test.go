@@ -31,7 +31,8 @@ func TestAPoolerThatWouldStayBehindIsAProblem(t *testing.T) {
 	} {
 		w := newTrio()
 		for i, p := range c.seen {
-			if w.Reports[i].Poolers.Listening = time.Hour; p != nil {
+			w.Reports[i].Poolers.Listening = time.Hour
+			if p != nil {
 				p.Name = "app 6432"
 				w.Reports[i].Poolers.Known = []Pooler{*p}
 			}

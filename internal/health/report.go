@@ -156,7 +156,8 @@ func ReportOf(s *fsm.State, answers bool) Report {
 		Synchronous: set.Sync && set.Standby == nil, Strict: set.SyncStrict, Paused: set.Pause, Standby: set.Standby != nil,
 		CrossSite: set.CrossSite, StartTimeout: set.PrimaryStartTimeout, Failsafe: set.Failsafe, CheckTimeline: set.CheckTimeline,
 	}}
-	if r.Applied = new(events.Revision); s.Configuration.Done == s.Configuration.Ready {
+	r.Applied = new(events.Revision)
+	if s.Configuration.Done == s.Configuration.Ready {
 		r.Applied = &set.ConfigVersion
 	}
 	r.Path, r.Standstill, r.Own = s.Path, Standstill(s), hiddenTrouble(s)

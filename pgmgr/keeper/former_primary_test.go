@@ -27,7 +27,8 @@ func TestAFormerPrimaryStartsByHandAsAStandby(t *testing.T) {
 		if err := end(st.PID); err != nil {
 			t.Fatal(err)
 		}
-		if w.next(keeper.ServerDown); formerprimary.Marked(w.data) != marked {
+		w.next(keeper.ServerDown)
+		if formerprimary.Marked(w.data) != marked {
 			t.Fatalf("after %s: standby.signal is there: %t", how, !marked)
 		}
 	}
@@ -94,7 +95,8 @@ func TestAKeeperThatNoticesARestartLateKillsNothing(t *testing.T) {
 		t.Helper()
 		signalPID(t, st.KeeperPID, syscall.SIGSTOP)
 		said, err := w.pgCtl("restart").CombinedOutput()
-		if signalPID(t, st.KeeperPID, syscall.SIGCONT); err != nil {
+		signalPID(t, st.KeeperPID, syscall.SIGCONT)
+		if err != nil {
 			t.Fatalf("%v: %s", err, said)
 		}
 		w.next(keeper.PostmasterExited)

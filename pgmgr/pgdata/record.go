@@ -24,7 +24,8 @@ const RecordHeaderSize = 24
 // for hint bit changes.
 func (h RecordHeader) Idle() bool {
 	const xlog, standby = 0, 8 // resource managers
-	switch kind := h.info & 0xF0; h.manager {
+	kind := h.info & 0xF0
+	switch h.manager {
 	case xlog:
 		return slices.Contains([]byte{0x00, 0x10, 0x60, 0x80, 0x90, 0xA0, 0xE0}, kind)
 	case standby:

@@ -65,7 +65,8 @@ func (f SlotFile) SetSynced(synced bool) error {
 	if !f.hasSyncFlags() {
 		return errors.New("PostgreSQL synchronizes it, and its file has an unknown format")
 	}
-	if f[slotSyncedAt] = 0; synced {
+	f[slotSyncedAt] = 0
+	if synced {
 		f[slotSyncedAt] = 1
 	}
 	binary.NativeEndian.PutUint32(f[slotChecksumAt:], f.sum())

@@ -121,7 +121,8 @@ func (w *WALFilter) Rewrite(segment []byte) (changed bool) {
 					break
 				}
 			}
-			if at = r.take(segment, at, end); r.read == r.size {
+			at = r.take(segment, at, end)
+			if r.read == r.size {
 				changed = r.mayCreateTablespace() && w.defuse(segment, r) || changed
 				r = nil
 			}

@@ -118,7 +118,8 @@ func makeRoot(who procs.Account) (string, error) {
 		err = os.Mkdir(filepath.Join(dir, "bin"), 0o755)
 	}
 	for _, sub := range []string{"home", "tmp", "s", "out", diskName} {
-		if path := filepath.Join(dir, sub); err == nil {
+		path := filepath.Join(dir, sub)
+		if err == nil {
 			err = errors.Join(os.Mkdir(path, 0o755), who.Own(path))
 		}
 	}

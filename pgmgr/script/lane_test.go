@@ -69,7 +69,8 @@ func agentOf(t *testing.T, line string) *exec.Cmd {
 }
 
 func isAgent(t *testing.T, c Command) bool {
-	if c.Line, c.Lane = os.Getenv(lineEnv), openLane(); c.Line == "" {
+	c.Line, c.Lane = os.Getenv(lineEnv), openLane()
+	if c.Line == "" {
 		return false
 	}
 	if _, err := c.Run(t.Context()); err != nil {

@@ -158,7 +158,8 @@ func pidIn(t *testing.T, file string) int {
 func TestTheEndOfLongOutputBeginsWithAWholeWord(t *testing.T) {
 	var out tail
 	rest := strings.Repeat("x", kept-5)
-	if fmt.Fprint(&out, "--key=secret "+rest); out.String() != rest {
+	fmt.Fprint(&out, "--key=secret "+rest)
+	if out.String() != rest {
 		t.Errorf("it begins with %.20q", out.String())
 	}
 }

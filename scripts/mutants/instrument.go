@@ -136,7 +136,8 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 		for _, d := range r.tree.Decls {
 			r.declaration(d)
 		}
-		if all = r.mutants; len(r.edits) > 0 {
+		all = r.mutants
+		if len(r.edits) > 0 {
 			overlay[r.file], names[path.Dir(r.file)] = r.result(), r.tree.Name.Name
 		}
 	}
@@ -270,7 +271,8 @@ func literalType(path []ast.Node) ast.Expr {
 	case *ast.ArrayType:
 		element = t.Elt
 	case *ast.MapType:
-		if element = t.Value; pair.Key == literal {
+		element = t.Value
+		if pair.Key == literal {
 			element = t.Key
 		}
 	}

@@ -227,7 +227,8 @@ func TestAnInterruptionIsNoFailureAndLeavesNoProcess(t *testing.T) {
 		if _, err := io.ReadAll(reader); err != nil {
 			t.Fatalf("%v: a process is left: %v", sig, err)
 		}
-		if err := cmd.Wait(); cmd.ProcessState.ExitCode() != 128+int(sig) {
+		err = cmd.Wait()
+		if cmd.ProcessState.ExitCode() != 128+int(sig) {
 			t.Fatalf("%v: %v", sig, err)
 		}
 		r.sh("rm bin/swept")

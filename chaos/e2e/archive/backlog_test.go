@@ -56,7 +56,8 @@ func TestALargeBacklogCostsTheAgentLittle(t *testing.T) {
 	before := pgproc.StatOf(pid).Ticks
 	a.must(sandbox.Pause(a.ctx, time.Minute))
 	used := time.Duration(pgproc.StatOf(pid).Ticks-before) * 10 * time.Millisecond
-	if t.Logf("the agent used %s of CPU in a minute", used); used <= 0 || used > time.Second {
+	t.Logf("the agent used %s of CPU in a minute", used)
+	if used <= 0 || used > time.Second {
 		t.Error("that is not between nothing and a second")
 	}
 }

@@ -31,7 +31,8 @@ func BenchmarkQuorum(b *testing.B) {
 				defer a.fault("")
 				outage := make(chan time.Duration, 1)
 				go func() { outage <- a.longestUnprotected() }()
-				if from := a.primary; change == "switchover" {
+				from := a.primary
+				if change == "switchover" {
 					_, _ = from.Switchover(a.ctx, from.Name(), a.standbys()[0].Name()) // the request can time out before the change ends
 				} else {
 					a.must(from.KillNode())
@@ -69,7 +70,8 @@ func (a *archive) longestUnprotected() (longest time.Duration) {
 		if i < 0 {
 			continue
 		}
-		if longest, last = max(longest, time.Since(last)), time.Now(); a.Nodes()[i] != a.primary {
+		longest, last = max(longest, time.Since(last)), time.Now()
+		if a.Nodes()[i] != a.primary {
 			return longest
 		}
 	}

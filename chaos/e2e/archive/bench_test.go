@@ -88,7 +88,8 @@ func (a *archive) longestPause(from, to *sandbox.Node) (longest time.Duration) {
 			if _, err := n.Ask(ctx, "INSERT INTO t VALUES (0)"); err != nil {
 				continue
 			}
-			if longest, last = max(longest, time.Since(last)), time.Now(); n == to {
+			longest, last = max(longest, time.Since(last)), time.Now()
+			if n == to {
 				return longest
 			}
 		}

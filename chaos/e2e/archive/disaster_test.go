@@ -38,11 +38,13 @@ func TestADisasterDrill(t *testing.T) {
 
 			a.open(a.Nodes()...)
 			a.must(a.PowerOn())
-			if a.whole(); c.switches {
+			a.whole()
+			if c.switches {
 				a.switchover(a.standbys()[0])
 				a.whole()
 			}
-			if written := a.write(6); c.restores {
+			written := a.write(6)
+			if c.restores {
 				a.gets(written...)
 			}
 			b.isRestorable()

@@ -129,7 +129,8 @@ func (c *cluster) interruptRecovery(n *sandbox.Node, disk *slowdisk.Disk) {
 	})
 	c.must(errors.Join(server.Process.Signal(syscall.SIGINT), server.Wait()))
 	control, err := exec.CommandContext(c.ctx, pgtest.BinDir(c.t)+"/pg_controldata", n.DataDir()).Output()
-	if c.must(err); !strings.Contains(string(control), "shut down in recovery") {
+	c.must(err)
+	if !strings.Contains(string(control), "shut down in recovery") {
 		c.t.Fatalf("the recovery was not interrupted:\n%s", control)
 	}
 }

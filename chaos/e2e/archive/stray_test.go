@@ -20,7 +20,8 @@ func TestAStrayTimelineInTheArchiveKeepsNoStandbyFromStarting(t *testing.T) {
 
 	for _, n := range a.standbys() {
 		a.mustRegent("restart", "demo", n.Name(), "--force")
-		if a.answers(n, "SHOW recovery_target_timeline", "1"); !logged(n, "00000002.history") {
+		a.answers(n, "SHOW recovery_target_timeline", "1")
+		if !logged(n, "00000002.history") {
 			t.Errorf("%s does not name the file", n.Name())
 		}
 	}

@@ -83,7 +83,8 @@ func TestARollbackToAChartWithoutHooksLeavesTheClusterWhole(t *testing.T) {
 		r.logsIn()
 	})
 	r.step("the release is rolled back", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "1 --force-conflicts") })
-	if r.logsIn(); c.generatedPassword() != first {
+	r.logsIn()
+	if c.generatedPassword() != first {
 		t.Error("the Secret does not have that revision's password, as the reference says")
 	}
 }

@@ -139,7 +139,8 @@ func start(t testing.TB) *cluster {
 	c.env = append(c.env, "PATH="+shim+":"+c.sh("echo $PATH"))
 	t.Cleanup(func() {
 		testset.KeepIfFailed(t, dir)
-		if logs, _ := filepath.Glob(dir + "/*.log"); t.Failed() {
+		logs, _ := filepath.Glob(dir + "/*.log")
+		if t.Failed() {
 			for _, log := range logs {
 				t.Logf("%s:\n%s", filepath.Base(log), procs.Tail(log, 60))
 			}

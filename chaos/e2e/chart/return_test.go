@@ -24,7 +24,8 @@ func TestMembersThatReturnAfterTheirWALIsGoneRecover(t *testing.T) {
 			r.healthy()
 			c.await("the standbys are synchronous", func() bool { return strings.Count(c.in(pods[0], "regent list"), "Sync Standby") == n })
 		}
-		if synchronous(2); primary != pods[1] {
+		synchronous(2)
+		if primary != pods[1] {
 			c.in(primary, "regent switchover --force --candidate "+pods[1].Name)
 		}
 		for _, n := range []int{2, 1} {

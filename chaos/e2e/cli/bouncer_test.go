@@ -221,7 +221,8 @@ func (c *crowd) join(ctx context.Context, dsn string, clients int) {
 func (c *crowd) note(took time.Duration, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.longest = max(c.longest, took); err != nil {
+	c.longest = max(c.longest, took)
+	if err != nil {
 		c.errors = append(c.errors, err)
 	} else {
 		c.committed++

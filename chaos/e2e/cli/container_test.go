@@ -92,7 +92,8 @@ func (c *container) signal(name string, sig syscall.Signal) {
 
 func (c *container) endsWith(code int) {
 	c.t.Helper()
-	if _ = c.unshare.Wait(); c.unshare.ProcessState.ExitCode() != code {
+	_ = c.unshare.Wait()
+	if c.unshare.ProcessState.ExitCode() != code {
 		c.t.Fatalf("the container ended with %s, want exit code %d", c.unshare.ProcessState, code)
 	}
 }

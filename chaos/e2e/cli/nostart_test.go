@@ -24,7 +24,8 @@ func (l *live) neverPrimaryWith(file string, do func()) {
 		for {
 			for _, n := range l.c.Nodes() {
 				if there := fileHas(filepath.Join(n.DataDir(), file), ""); there() {
-					if looks++; l.health(n, "/primary") == http.StatusOK && there() {
+					looks++
+					if l.health(n, "/primary") == http.StatusOK && there() {
 						l.t.Errorf("%s answers 200 to /primary with data that doesn't start", n.Name())
 						return
 					}
@@ -39,7 +40,8 @@ func (l *live) neverPrimaryWith(file string, do func()) {
 	})
 	defer func() {
 		close(done)
-		if watching.Wait(); looks == 0 {
+		watching.Wait()
+		if looks == 0 {
 			l.t.Errorf("no data directory has ever had the file %s", file)
 		}
 	}()
@@ -107,7 +109,8 @@ func TestAStepThatKeepsFailingIsReportedAndGoesOnOnceFixed(t *testing.T) {
 	l.dialogue("", 1, "--resume watches again\n"+n.Name()+" has failed\ntimes to exchange the data\npermission denied\nFix the cause",
 		"restore", "--force")
 	why := l.regentOn(n, "permission denied", "why")
-	if t.Log(why); strings.Contains(why, "Wait") {
+	t.Log(why)
+	if strings.Contains(why, "Wait") {
 		t.Error("`regent why` says to wait")
 	}
 	l.says(0, "restore on "+n.Name()+": failed to exchange the data…permission denied", "list")

@@ -63,7 +63,8 @@ func TestVerifyExitsWithOneOnAFaultAndLeavesNothing(t *testing.T) {
 	l.atOnceWhen(fileHas(dir+"/hold", "held"))
 	l.must(cmd.Process.Signal(syscall.SIGTERM))
 	err := cmd.Wait()
-	if t.Log(&out); cmd.ProcessState.ExitCode() != 1 || !strings.Contains(out.String(), "terminated") {
+	t.Log(&out)
+	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(out.String(), "terminated") {
 		t.Errorf("after SIGTERM: %v", err)
 	}
 	l.must(os.Remove(dir + "/hold"))

@@ -109,7 +109,8 @@ Success: all agents of cluster demo run their installed binaries`)
 	if out := l.regent("Nothing to do", "upgrade", "--rolling"); strings.Count(out, "already") != 3 {
 		t.Errorf("once more: %s", out)
 	}
-	if l.whole(); l.primary != leader || l.postmasters() != before {
+	l.whole()
+	if l.primary != leader || l.postmasters() != before {
 		t.Errorf("%s leads, %s did; the postmasters are %v, and were %v", l.primary.Name(), leader.Name(), l.postmasters(), before)
 	}
 }
@@ -135,7 +136,8 @@ Upgrading $L
 $L is healthy again after … s
 Success: …`)
 	l.regent("Nothing to do", "upgrade", "--rolling")
-	if l.whole(); l.primary != leader || l.postmasters() != before {
+	l.whole()
+	if l.primary != leader || l.postmasters() != before {
 		t.Errorf("%s leads, %s did; the postmasters are %v, and were %v", l.primary.Name(), leader.Name(), l.postmasters(), before)
 	}
 }

@@ -63,7 +63,8 @@ func (l *live) get(n *sandbox.Node, path, until string) string {
 	var all strings.Builder
 	for part := make([]byte, 1<<16); until == "" || !strings.Contains(all.String(), until); {
 		size, err := resp.Body.Read(part)
-		if all.Write(part[:size]); errors.Is(err, io.EOF) && until == "" {
+		all.Write(part[:size])
+		if errors.Is(err, io.EOF) && until == "" {
 			break
 		} else if err != nil {
 			l.t.Fatalf("GET %s of %s: %v before %q", path, n.Name(), err, until)
@@ -135,7 +136,8 @@ func (l *live) searchRoutes(n *sandbox.Node) {
 	marker := "marker-" + n.Name()
 	l.regent("", "edit-config", "--force", "-q", "-s", "note="+marker)
 	stream := l.get(n, "/events?after=0", marker)
-	if l.hasNoSecret(n.Name()+" GET events", stream); !strings.Contains(stream, `"archive_command":"***"`) {
+	l.hasNoSecret(n.Name()+" GET events", stream)
+	if !strings.Contains(stream, `"archive_command":"***"`) {
 		l.t.Errorf("the events of %s lack the dynamic configuration", n.Name())
 	}
 }
@@ -150,7 +152,8 @@ func (l *live) searchCommands(n *sandbox.Node) {
 		"config explain postgresql.recovery_conf": "***", "config explain postgresql.callbacks.on_start": "***",
 	} {
 		out, _ := l.typed(n, "", strings.Fields(command)...) // some report the faults by their exit code
-		if l.hasNoSecret(n.Name()+" regent "+command, out); !strings.Contains(out, want) {
+		l.hasNoSecret(n.Name()+" regent "+command, out)
+		if !strings.Contains(out, want) {
 			l.t.Errorf("regent %s lacks %q:\n%s", command, want, out)
 		}
 	}

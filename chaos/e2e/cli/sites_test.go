@@ -33,7 +33,8 @@ func TestSwitchoverToASite(t *testing.T) {
 	})
 
 	l.regent(`Successfully switched over to "`+far.Name()+`"`, "switchover", "--site", "west", "--force")
-	if l.whole(); l.primary != far {
+	l.whole()
+	if l.primary != far {
 		t.Fatalf("%s is the primary", l.primary.Name())
 	}
 	l.dialogue("", 1, "No candidates found to switchover to in site west", "switchover", "--site", "west", "--force")

@@ -228,7 +228,8 @@ func TestWithoutASynchronousStandby(t *testing.T) {
 	if err := alone.PowerOn(); err != nil {
 		t.Fatal(err)
 	}
-	if l.whole(); l.primary != alone {
+	l.whole()
+	if l.primary != alone {
 		t.Fatalf("%s leads now", l.primary.Name())
 	}
 	if err := w.Await(l.ctx, 50, time.Since(origin)); err != nil {

@@ -295,7 +295,8 @@ func TestRestartReinitializeAndSchedules(t *testing.T) {
 		t.Error("the primary was not restarted")
 	}
 	l.await("it is pending no more", func() bool { return l.member(p)["pending_restart"] == nil })
-	if l.whole(); l.primary != p {
+	l.whole()
+	if l.primary != p {
 		t.Errorf("the restart cost the leadership: %s leads", l.primary.Name())
 	}
 

@@ -26,7 +26,8 @@ func BenchmarkStandbysAfterAnUpgradeByLinks(b *testing.B) {
 		b.Run(size+"MB", func(b *testing.B) {
 			s, c := newSite(b, 2*time.Hour), cell{store: sandbox.RaftStore}
 			var disk unix.Statfs_t
-			if s.must(unix.Statfs(s.dir, &disk)); disk.Type == unix.TMPFS_MAGIC || b.N != 1 {
+			s.must(unix.Statfs(s.dir, &disk))
+			if disk.Type == unix.TMPFS_MAGIC || b.N != 1 {
 				b.Fatal("set TMPDIR to a directory on a disk, and give -benchtime 1x")
 			}
 			mb, err := strconv.Atoi(size)

@@ -42,7 +42,8 @@ func TestABrokenMemberFillsNoDisk(t *testing.T) {
 	}
 	must(nil, c.PowerOn())
 	primary, err := c.AwaitStreaming(ctx)
-	if must(nil, err); primary == broken {
+	must(nil, err)
+	if primary == broken {
 		must(broken.Switchover(ctx, broken.Name(), healthy[0].Name()))
 		primary, err = c.AwaitStreaming(ctx)
 		must(nil, err)

@@ -151,7 +151,8 @@ func (c *cluster) settled() (primary, standby *sandbox.Node) {
 	c.exec(primary, "SET synchronous_commit = remote_apply; CREATE TABLE IF NOT EXISTS t (n int); INSERT INTO t VALUES (1)")
 	c.commits++
 	var sum int
-	if c.must(standby.Look(c.ctx, &sum, "SELECT sum(n) FROM t")); sum != c.commits {
+	c.must(standby.Look(c.ctx, &sum, "SELECT sum(n) FROM t"))
+	if sum != c.commits {
 		c.t.Fatalf("the rows add up to %d after %d commits", sum, c.commits)
 	}
 	return primary, standby

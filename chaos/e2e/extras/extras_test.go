@@ -33,7 +33,8 @@ type fault struct {
 func TestWithoutPgWaldump(t *testing.T) {
 	script := func(text string) func(*cluster, *sandbox.Node) {
 		return func(c *cluster, _ *sandbox.Node) {
-			if c.must(os.RemoveAll(c.bin + "/pg_waldump")); text != "" {
+			c.must(os.RemoveAll(c.bin + "/pg_waldump"))
+			if text != "" {
 				c.must(os.WriteFile(c.bin+"/pg_waldump", []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 			}
 		}
@@ -156,7 +157,8 @@ func (f fault) play(c *cluster) {
 	next := func(operation string) (primary, standby *sandbox.Node) {
 		primary, standby = c.settled()
 		c.t.Log(operation)
-		if onBoth(f.inflict); f.once {
+		onBoth(f.inflict)
+		if f.once {
 			f.inflict = nil
 		}
 		return primary, standby

@@ -25,7 +25,8 @@ func TestBackupsAreRecordedBesidePatroniAndAnEarlierRelease(t *testing.T) {
 			r.must(r.PowerOn())
 			for _, n := range r.Nodes() {
 				for r.streaming() != n {
-					if _, err := r.Regent(ctx, n, "switchover", "demo", "--candidate", n.Name(), "--force"); !wait(ctx) {
+					_, err := r.Regent(ctx, n, "switchover", "demo", "--candidate", n.Name(), "--force")
+					if !wait(ctx) {
 						t.Fatal(err)
 					}
 				}

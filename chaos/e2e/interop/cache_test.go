@@ -181,7 +181,8 @@ func TestDeletingTheFileForgetsTheSettings(t *testing.T) {
 		}))
 		w.must(nil, n.PowerOn())
 		keys, err := w.AwaitKeys(w.ctx, has("config", `"ttl"`))
-		if w.must(nil, err); strings.Contains(keys["config"], "7MB") == deleted {
+		w.must(nil, err)
+		if strings.Contains(keys["config"], "7MB") == deleted {
 			t.Fatalf("the file was deleted: %v; the store has %s", deleted, keys["config"])
 		}
 	}

@@ -109,7 +109,8 @@ func TestEarlyFailoverInFailsafeModeWaitsForAllMembers(t *testing.T) {
 			r.must(old.PatchConfig(ctx, `{"failsafe_mode":true,"synchronous_mode":true}`))
 			synchronous(current)
 			r.load = r.Load(ctx)
-			if r.written(); r.takesOverEarly(current) {
+			r.written()
+			if r.takesOverEarly(current) {
 				t.Error("the standby would take over from a primary that ignores the setting")
 			}
 			_, err = r.Regent(ctx, current, "switchover", "demo", "--candidate", "n2", "--force")

@@ -79,7 +79,8 @@ func TestASlotBeyondMaxSlotWALKeepSizeRaisesALastingAlarm(t *testing.T) {
 	w.must(leader.PatchConfig(w.ctx,
 		`{"slots":{"backup":null},"postgresql":{"parameters":{"max_slot_wal_keep_size":"64MB","wal_keep_size":"16MB"}}}`))
 	w.await("the slot is invalidated", func() error {
-		if w.recycleWAL(leader, 1, w.others(leader)...); w.said(leader,
+		w.recycleWAL(leader, 1, w.others(leader)...)
+		if w.said(leader,
 			"has to be re-created: its consumer misses the changes that it had not read, and must copy its data again slot=cdc") == 0 {
 			return fmt.Errorf("%s doesn't say so", leader.Name())
 		}

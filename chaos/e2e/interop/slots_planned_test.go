@@ -224,7 +224,8 @@ func TestAMajorUpgradeLosesNoChange(t *testing.T) {
 	// PostgreSQL 17.12 gives columns an option that 18.6 doesn't know.
 	w.run(leader.DSN(), "UPDATE pg_attribute SET attoptions = NULL WHERE attoptions::text ~ 'pg_attver'", "INSERT INTO changes DEFAULT VALUES")
 	out, err := w.Regent(w.ctx, leader, upgrade...)
-	if t.Log(out); err == nil || !strings.Contains(out, "WAL") {
+	t.Log(out)
+	if err == nil || !strings.Contains(out, "WAL") {
 		t.Fatal("the upgrade was not taken back for the unread WAL")
 	}
 	leader = w.ready()
@@ -264,7 +265,8 @@ func TestRandomPlannedChangesLoseNoChange(t *testing.T) {
 				leader := w.ready()
 				standby, pace := w.others(leader)[random.IntN(2)].Name(), random.IntN(3)
 				w.slow.Store(pace == 1)
-				if w.stopped.Store(false); pace == 2 {
+				w.stopped.Store(false)
+				if pace == 2 {
 					w.fallBehind(leader)
 				}
 				command := [][]string{

@@ -168,14 +168,16 @@ func (c cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
 	told := c.sh(n, "regent list; regent journal") + n.Tail(100_000)
 	for _, command := range []string{"regent why", "regent incident"} {
 		out := c.sh(n, command)
-		if told += out; !strings.Contains(strings.Join(strings.Fields(out), " "), commits) {
+		told += out
+		if !strings.Contains(strings.Join(strings.Fields(out), " "), commits) {
 			c.t.Errorf("%s doesn't say %q:\n%s", command, commits, out)
 		}
 	}
 	for _, path := range strings.Fields("/ui /patroni /cluster /metrics /why /assessment /report /chronicle") {
 		_, body, err := n.Get(c.ctx, path)
 		c.must(err)
-		if told += string(body); path == "/ui" && !strings.Contains(string(body), commits) {
+		told += string(body)
+		if path == "/ui" && !strings.Contains(string(body), commits) {
 			c.t.Errorf("the web page doesn't say %q:\n%s", commits, body)
 		}
 	}

@@ -86,7 +86,8 @@ func (n *network) atOnce(script string) (said string, failed int) {
 			out, err := m.Run(n.ctx, script)
 			mu.Lock()
 			defer mu.Unlock()
-			if said += out; err != nil {
+			said += out
+			if err != nil {
 				failed++
 			}
 		})

@@ -171,7 +171,8 @@ func TestOnlyDevelopersPagesNameTests(t *testing.T) {
 	err := filepath.WalkDir("../../..", func(path string, _ os.DirEntry, err error) error {
 		if manual := filepath.Dir(path) == "../../../docs"; err == nil && (manual || strings.HasSuffix(path, "_test.go")) {
 			text, _ := os.ReadFile(path) // a directory has none
-			if source.Write(text); manual && name.Match(text) {
+			source.Write(text)
+			if manual && name.Match(text) {
 				t.Errorf("%s names %s", path, name.Find(text))
 			}
 		}

@@ -145,14 +145,16 @@ func TestEveryDifferenceBetweenVersionsIsKnown(t *testing.T) {
 		head := fmt.Sprintf("%s | %.70s | %s |", f.kind, strings.Join(strings.Fields(f.name), " "), span(on))
 		same := len(on) == asked || f.kind == "reloadable" && slices.Equal(on, holdsOn[fact{"parameter", f.name}])
 		missing := slices.DeleteFunc(users[f], func(pkg string) bool { return same || listed(head, pkg) })
-		if slices.Sort(missing); len(missing) > 0 {
+		slices.Sort(missing)
+		if len(missing) > 0 {
 			t.Errorf("make the code cope with this, and add it to differences.txt:\n%s %s", head, strings.Join(missing, " "))
 		} else if testing.Verbose() {
 			t.Log(head)
 		}
 	}
 	for _, kind := range []string{"query", "parameter", "reloadable", "relation", "function", "column", "event", "option", "message"} {
-		if t.Logf("%s: %d", kind, counts[kind]); counts[kind] == 0 {
+		t.Logf("%s: %d", kind, counts[kind])
+		if counts[kind] == 0 {
 			t.Errorf("no %s was found in the source", kind)
 		}
 	}

@@ -24,7 +24,8 @@ func TestARebootedPrimaryDoesNotWaitForAStandbyThatIsBeingCopied(t *testing.T) {
 		c.deleteKeys("leader") // as after a reboot that takes longer than the ttl
 		c.startPrimary()
 		log, err := os.ReadFile(c.primary.LogFile())
-		if c.must(err); strings.Contains(string(log), "waiting for it until") {
+		c.must(err)
+		if strings.Contains(string(log), "waiting for it until") {
 			c.t.Errorf("it has waited:\n%s", c.primary.Tail(30))
 		}
 	})

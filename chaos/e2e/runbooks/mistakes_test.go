@@ -70,7 +70,8 @@ func TestResumeRightAfterAPromotionByHand(t *testing.T) {
 		c.pg("pg_ctl", "promote", "-D", c.standby.DataDir())
 		before := c.sql(c.standby, started)
 		c.t.Log(c.ctl("resume", "--wait", c.scope))
-		if c.awaitFailover(); c.sql(c.primary, started) != before {
+		c.awaitFailover()
+		if c.sql(c.primary, started) != before {
 			c.t.Fatal("the only primary was stopped")
 		}
 		c.startStandby()

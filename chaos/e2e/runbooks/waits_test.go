@@ -83,7 +83,8 @@ func TestAStandbysDiskUnderANewScope(t *testing.T) {
 				if file == "deleted" {
 					c.must(os.Remove(dynamicFile(copied.DataDir())))
 				}
-				if c.must(copied.PowerOn()); file == "kept" {
+				c.must(copied.PowerOn())
+				if file == "kept" {
 					c.awaitListOn(copied, `its cluster_name is "demo"`)
 					c.failOverAsAdvised(copied)
 				}
@@ -124,7 +125,10 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 					c.must(c.primary.StopAgent(c.ctx))
 					c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f")
 					c.must(c.standby.StopAgent(c.ctx))
-				} else if c.stopAgents(); source == "cold copy" {
+				} else {
+					c.stopAgents()
+				}
+				if source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)
 					status := backup + "/pg_wal/archive_status/"
 					c.must(errors.Join(os.Remove(status+"regent.id"), os.Remove(status+".regent.id")))

@@ -152,7 +152,8 @@ func (s *story) switchOver() {
 	old := s.primary
 	s.regent(s.standby(), "Successfully switched over", "switchover", "--force")
 	s.allowed.newPrimary = true
-	if s.settle(); s.primary == old {
+	s.settle()
+	if s.primary == old {
 		s.t.Errorf("%s still leads", old.Name())
 	}
 }
@@ -312,7 +313,8 @@ func (s *story) restartAgentsInPause() {
 		s.await(patience, func() error { return s.answersChecks(n) })
 	}
 	s.regent(s.primary, "Success: cluster management is resumed", "resume", "--wait")
-	if s.settle(); !slices.Equal(before, postmasters()) {
+	s.settle()
+	if !slices.Equal(before, postmasters()) {
 		s.t.Errorf("the postmasters were %v and are %v", before, postmasters())
 	}
 }

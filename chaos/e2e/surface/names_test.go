@@ -34,7 +34,8 @@ func TestTheGoNamesOfEveryReleaseAreCompatible(t *testing.T) {
 		inLatest := sync.OnceValue(func() []string { return breaks(release, latest) }) // most releases need no such comparison
 		for _, change := range breaks(release, today) {
 			name, _, _ := strings.Cut(change, ": ")
-			if delete(unused, name); !conflicts[name] || !slices.Contains(inLatest(), change) {
+			delete(unused, name)
+			if !conflicts[name] || !slices.Contains(inLatest(), change) {
 				t.Errorf("since %s: %s", filepath.Base(release), change)
 			}
 		}

@@ -32,7 +32,8 @@ func TestAPrimaryThatRejectsConnectionsStopsServing(t *testing.T) {
 		return !c.serves(old)
 	})
 	overlap := time.Since(promoted)
-	if t.Logf("two primaries served for %v, and the old one answered /primary with 200 for %v", overlap, healthy); overlap > c.TTL()/2 {
+	t.Logf("two primaries served for %v, and the old one answered /primary with 200 for %v", overlap, healthy)
+	if overlap > c.TTL()/2 {
 		t.Error("the old primary waited for the end of its lease")
 	}
 	c.goesOn(named)

@@ -167,7 +167,8 @@ func (c *cluster) outlastsEmptiedStore() {
 	c.await("the keys are rebuilt", func() bool { v := c.view(); return v.Leader.Locked() && v.Term.Number > 0 && !v.Term.Behind })
 	c.lostNothing()
 	pause := c.longestPause()
-	if c.t.Logf("no writes for %s, at a ttl of %s", pause, c.TTL()); testset.Timed() && pause > c.TTL() {
+	c.t.Logf("no writes for %s, at a ttl of %s", pause, c.TTL())
+	if testset.Timed() && pause > c.TTL() {
 		c.t.Error("that is more than a ttl")
 	}
 	old, next, _ := c.roles()

@@ -55,7 +55,8 @@ func TestListAnswersSoonWithoutTheStore(t *testing.T) {
 				began := time.Now()
 				out, err := exec.CommandContext(l.ctx, pgtest.Binary(t, "regent"), "-c", here.ConfigFile(), "list").CombinedOutput()
 				took := time.Since(began)
-				if t.Logf("%s, %v:\n%s", took, err, out); took > 3*time.Second && testset.Timed() {
+				t.Logf("%s, %v:\n%s", took, err, out)
+				if took > 3*time.Second && testset.Timed() {
 					t.Errorf("list took %s", took)
 				}
 				says(t, string(out), here.Name()+` .*Leader`)

@@ -86,7 +86,8 @@ func (r Results) growthGoals() []goal {
 	for _, d := range dimensions() {
 		usual, tenfold := d.events()
 		what, c := "CPU time with "+tenfold.title, r.cell(regent, grown, tenfold.name)
-		if files := c.value(rig.TempFiles); d.name == sessions {
+		files := c.value(rig.TempFiles)
+		if d.name == sessions {
 			goals = append(goals, beside(what, 3, grown, tenfold.name, Cell.cpu),
 				goal{"Temporary files with " + tenfold.title, "none", fmt.Sprint(files), files == 0, []Cell{c}})
 		} else {

@@ -135,7 +135,8 @@ func (r Results) installedTable(short bool) []byte {
 	for _, e := range installedEvents() {
 		text = fmt.Appendf(text, "| %s | %s |\n", e.title, r.cell(regent, installed, e.name).text(ways.MultiHost, short))
 	}
-	if c := r.cell(regent, installed, cost); short {
+	c := r.cell(regent, installed, cost)
+	if short {
 		text = fmt.Appendf(text, "\nThe cost of the leader's agent, with PostgreSQL's work for it, is %s.\n",
 			c.figure("%.1f%% of a core. The agent and its keeper have %.0f MiB of anonymous memory", c.cpu()/10, c.value(rig.Anonymous)))
 	}

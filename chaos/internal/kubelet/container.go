@@ -127,7 +127,8 @@ func (c *Container) awaitEnd(ctx context.Context) error {
 	for told := false; c.Process.PID() != 0 && procs.Pause(ctx, lookEvery) == nil; {
 		var killAt time.Time
 		c.pod.locked(func() {
-			if killAt = c.killAt; !c.sidecar() {
+			killAt = c.killAt
+			if !c.sidecar() {
 				killAt = sooner(killAt, c.pod.killAt)
 			}
 		})

@@ -61,7 +61,8 @@ func (c *Container) repeat(ctx context.Context, pr *probe, result func(failures 
 	}
 	failures := 0
 	for wait := pr.InitialDelaySeconds; procs.Pause(ctx, seconds(wait)) == nil; wait = pr.PeriodSeconds {
-		if failures++; c.answers(ctx, pr) {
+		failures++
+		if c.answers(ctx, pr) {
 			failures = 0
 		}
 		if ctx.Err() != nil || !result(failures, failures == pr.FailureThreshold) {

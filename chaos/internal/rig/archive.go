@@ -62,7 +62,8 @@ func (c *cluster) longestUnprotected(ctx context.Context) (longest time.Duration
 		if i < 0 {
 			continue
 		}
-		if longest, last = max(longest, time.Since(last)), time.Now(); nodes[i] != c.leader {
+		longest, last = max(longest, time.Since(last)), time.Now()
+		if nodes[i] != c.leader {
 			return longest, nil
 		}
 	}

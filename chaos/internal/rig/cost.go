@@ -139,7 +139,8 @@ func (m *meter) read(n *sandbox.Node) reading {
 	all, servers := n.Find(sandbox.Whole), n.Find(sandbox.Server)
 	r := reading{at: time.Now()}
 	for _, pid := range all {
-		switch used := 1000 * reporting.FamilyCPU([]int{pid}).Seconds(); {
+		used := 1000 * reporting.FamilyCPU([]int{pid}).Seconds()
+		switch {
 		case slices.Contains(m.others, pid):
 			r.other += used
 		case slices.Contains(servers, pid): // the postmaster's time includes the sessions that have ended

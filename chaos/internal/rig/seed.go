@@ -138,7 +138,8 @@ func (s seed) plant(ctx context.Context, c *sandbox.Cluster) error {
 
 func (s seed) copyTo(dir string) error {
 	return fs.WalkDir(os.DirFS(s.dir), ".", func(path string, entry fs.DirEntry, err error) error {
-		switch from, to := filepath.Join(s.dir, path), filepath.Join(dir, path); {
+		from, to := filepath.Join(s.dir, path), filepath.Join(dir, path)
+		switch {
 		case err != nil:
 			return err
 		case entry.Type() == fs.ModeSymlink: // the tablespace

@@ -90,7 +90,8 @@ func (a *Application) RouterMemory(ctx context.Context, sessions int) (rss float
 			defer conn.Close()
 			err = exchange(conn, payload)
 		}
-		if open++; err != nil {
+		open++
+		if err != nil {
 			return 0, fmt.Errorf("open session %d: %w; the router logged: %s", open, err, router.Tail(3))
 		}
 	}

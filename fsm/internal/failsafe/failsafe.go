@@ -130,7 +130,8 @@ func (f *Work) Carries(now events.Instant, ttl time.Duration) bool {
 // AskAt returns when the members are to be asked next, or 0 during a round. Until half of the lease has passed without a
 // renewal, the lease is enough. alone is set if the promises have outlived it.
 func (f *Work) AskAt(s Situation, half events.Instant, alone bool) events.Instant {
-	switch ttl := events.Belief(s.Settings.TTL); {
+	ttl := events.Belief(s.Settings.TTL)
+	switch {
 	case !f.Round.ID.Zero():
 		return 0
 	case f.Why != "" && alone:
@@ -195,7 +196,8 @@ func (f *Work) EndRound(id events.ActionID) {
 	if r.ID != id {
 		return
 	}
-	if r.ID = (events.ActionID{}); !r.Refused && len(r.Accepted) != len(r.Asked) {
+	r.ID = (events.ActionID{})
+	if !r.Refused && len(r.Accepted) != len(r.Asked) {
 		missing := slices.DeleteFunc(slices.Clone(r.Asked), func(n events.NodeName) bool { return quorum.Has(r.Accepted, n) })
 		f.Why = quorum.Join(missing, ", ") + " did not answer"
 	}
@@ -222,7 +224,8 @@ func (f *Work) NextKey(s Situation, writing bool) (want []events.FailsafeMember,
 	if s.Settings.Failsafe { // a key would bar unnamed members even with the mode off
 		want, gone = f.wanted(s)
 	}
-	if f.GoneSince = cmp.Or(f.GoneSince, s.Now); !gone {
+	f.GoneSince = cmp.Or(f.GoneSince, s.Now)
+	if !gone {
 		f.GoneSince = 0
 	}
 	differs := !slices.Equal(want, k.Members) || want == nil && k.Version != 0
@@ -245,7 +248,8 @@ func (f *Work) wanted(s Situation) (want []events.FailsafeMember, gone bool) {
 		if slices.ContainsFunc(want, func(w events.FailsafeMember) bool { return w.Name == m.Name }) || f.JustDeposed(m.Name, s.Now) {
 			continue
 		}
-		if gone = true; f.GoneSince == 0 || s.Now < f.GoneSince.Add(s.Settings.TTL) {
+		gone = true
+		if f.GoneSince == 0 || s.Now < f.GoneSince.Add(s.Settings.TTL) {
 			want = append(want, m)
 		}
 	}

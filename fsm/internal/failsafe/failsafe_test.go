@@ -125,7 +125,8 @@ func TestWhichPromisesBindAfterARestart(t *testing.T) {
 
 func TestALaterRoundShortensNoPromise(t *testing.T) {
 	f := Work{Since: at, Until: at.Add(ttl), Why: "b did not answer", Round: Round{Sent: at + 1, TTL: ttl / 2}}
-	if f.Accept(at + 2); f.Since != at || f.Until != at.Add(ttl) || f.Why != "" {
+	f.Accept(at + 2)
+	if f.Since != at || f.Until != at.Add(ttl) || f.Why != "" {
 		t.Errorf("%+v", f)
 	}
 }
@@ -133,11 +134,13 @@ func TestALaterRoundShortensNoPromise(t *testing.T) {
 func TestANewLeadershipInheritsNoRound(t *testing.T) {
 	old := events.ActionID{Seq: 1}
 	f := Work{Since: at, Until: at, GoneSince: at, Why: "b did not answer", Round: Round{ID: old}}
-	if f.Reset(12); !reflect.DeepEqual(f, Work{From: 12}) {
+	f.Reset(12)
+	if !reflect.DeepEqual(f, Work{From: 12}) {
 		t.Errorf("%+v", f)
 	}
 	f.Round.ID = events.ActionID{Seq: 2}
-	if f.EndRound(old); f.Round.ID.Zero() {
+	f.EndRound(old)
+	if f.Round.ID.Zero() {
 		t.Error("the end of the old round has ended the new one")
 	}
 }
@@ -148,7 +151,8 @@ func TestARestartEndsNoWait(t *testing.T) {
 		if f.Landing != landing || f.OffSince != at {
 			t.Errorf("in the same boot (%t): %+v", sameBoot, f)
 		}
-		if f.TurnedOff(at + 1); f.OffSince != at+1 {
+		f.TurnedOff(at + 1)
+		if f.OffSince != at+1 {
 			t.Error("the wait does not begin again when the mode is turned off")
 		}
 	}
@@ -161,11 +165,13 @@ func TestWritesStayInDoubtUntilTheKeyHasAnotherVersion(t *testing.T) {
 	f.Writes(members("ae"), 8)
 	other.Writes(members("x"), 8) // states share no memory
 	f.Writes(nil, 8)
-	if f.NextKey(s, false); names(f.Doubt) != "abde" || !f.Deleted {
+	f.NextKey(s, false)
+	if names(f.Doubt) != "abde" || !f.Deleted {
 		t.Errorf("under the same version: %+v", f)
 	}
 	s.View.Failsafe.Version++
-	if f.NextKey(s, false); !reflect.DeepEqual(*f, Work{From: 7}) {
+	f.NextKey(s, false)
+	if !reflect.DeepEqual(*f, Work{From: 7}) {
 		t.Errorf("under another version: %+v", f)
 	}
 }

@@ -36,7 +36,8 @@ func TestUntilWhenALeaseIsReliedOn(t *testing.T) {
 		"one that may carry the key by now counts":   {func(l *Lease) { l.Next, l.Moving = shorter, true }, short, 3 * time.Second},
 	} {
 		l := granted("L", ttl)
-		if c.change(l); l.End() != c.end || l.Budget(20*time.Second) != c.budget {
+		c.change(l)
+		if l.End() != c.end || l.Budget(20*time.Second) != c.budget {
 			t.Errorf("%s: it ends after %s, with a budget of %s", name, l.End().Sub(now), l.Budget(20*time.Second))
 		}
 	}
@@ -82,7 +83,8 @@ func TestTheNextStepTowardsANewLease(t *testing.T) {
 	} {
 		l, s := granted("L", 2*ttl), Situation{Now: now, Read: now, KeeperUntil: now.Add(span), Seen: 7, Held: 7}
 		l.Next = granted("N", ttl)
-		if c.change(l, &s); l.Replace(s) != c.want {
+		c.change(l, &s)
+		if l.Replace(s) != c.want {
 			t.Errorf("%s: got %s, want %s", name, l.Replace(s), c.want)
 		}
 	}
@@ -141,7 +143,8 @@ func TestALeaseIsTrustedForTheShorterOfTheAskedAndTheGrantedTTL(t *testing.T) {
 			t.Errorf("granted for %s: %+v", got, l)
 		}
 		l := Lease{ID: "L", Asked: ttl, Tried: now, Failures: 3}
-		if l.Renewed(events.LeaseRenewed{TTL: got, SentAt: now}, ttl); !reflect.DeepEqual(l, want) {
+		l.Renewed(events.LeaseRenewed{TTL: got, SentAt: now}, ttl)
+		if !reflect.DeepEqual(l, want) {
 			t.Errorf("renewed for %s: %+v", got, l)
 		}
 	}
@@ -167,10 +170,12 @@ func TestWhichLeasesTheNextRunMayAdopt(t *testing.T) {
 func TestNothingOfAMoveOutlivesIt(t *testing.T) {
 	adopted := Lease{ID: "L", Void: "V", Next: &Lease{ID: "N"}, Moving: true, From: 7, Doubt: now}
 	dropped := adopted
-	if adopted.AdoptNext(true); !reflect.DeepEqual(adopted, Lease{ID: "N", Void: "V", Leads: true}) {
+	adopted.AdoptNext(true)
+	if !reflect.DeepEqual(adopted, Lease{ID: "N", Void: "V", Leads: true}) {
 		t.Errorf("adopted: %+v", adopted)
 	}
-	if dropped.DropNext(now); !reflect.DeepEqual(dropped, Lease{ID: "L", Void: "V", GrantAfter: now}) {
+	dropped.DropNext(now)
+	if !reflect.DeepEqual(dropped, Lease{ID: "L", Void: "V", GrantAfter: now}) {
 		t.Errorf("dropped: %+v", dropped)
 	}
 }

@@ -176,7 +176,8 @@ func (s Situation) Waits() string {
 // whether the lease in the target has ceased to limit the deadline.
 func (m *Work) Finish(s Situation, ev events.ActionFinished) (reread, freed bool) {
 	done, retry := ev.Class == events.Done, s.Now.Add(s.Settings.LoopWait/2)
-	if m.Why = ""; !done {
+	m.Why = ""
+	if !done {
 		m.Why = ev.Why
 	}
 	if !done && ev.Action != Renew {
@@ -187,7 +188,8 @@ func (m *Work) Finish(s Situation, ev events.ActionFinished) (reread, freed bool
 		if done && ev.Result.Held {
 			m.Switched = true
 		} else if done {
-			if m.Reached = true; s.StoreDown {
+			m.Reached = true
+			if s.StoreDown {
 				m.RetryAt = retry
 			}
 		}

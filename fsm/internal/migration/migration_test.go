@@ -50,7 +50,8 @@ func TestTheLeadersNextStep(t *testing.T) {
 		"the keeper's deadline is too late": {func(m *Work, s *Situation) { s.KeeperUntil = m.end() + 1 }, ""},
 	} {
 		m, s := ready()
-		if c.change(m, &s); m.Next(s) != c.want {
+		c.change(m, &s)
+		if m.Next(s) != c.want {
 			t.Errorf("%s: got %q, want %q", name, m.Next(s), c.want)
 		}
 	}
@@ -98,7 +99,8 @@ func TestWhatShowsThatASwitchHasNotHappened(t *testing.T) {
 			}
 		}
 		s.View.Config.Version, s.View.Sync.Version = c.config, c.sync
-		if m.Review(s.View); m.MayHaveSwitched() != c.may {
+		m.Review(s.View)
+		if m.MayHaveSwitched() != c.may {
 			t.Errorf("%s: %+v", name, m)
 		}
 	}

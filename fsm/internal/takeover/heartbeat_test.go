@@ -31,7 +31,8 @@ func TestWhomAStandbyListensTo(t *testing.T) {
 		s.View.Members[1].ConnURL, s.View.Members[2].Regent = "postgres://b:5432/postgres", "test"
 		return s
 	}, func(s *Situation) (names string) {
-		if s.Review(); len(s.Heard) != len(s.Listens()) {
+		s.Review()
+		if len(s.Heard) != len(s.Listens()) {
 			t.Errorf("it listens to %v, and remembers %v", s.Listens(), s.Heard)
 		}
 		for _, h := range s.Heard {
@@ -56,7 +57,8 @@ func TestWhatAChangeOfHeartbeatsLeaves(t *testing.T) {
 	} {
 		s := Situation{Now: now, Heard: []Heard{c.before}}
 		c.want.Last.Pulse = c.pulse
-		if s.Absorb(c.want.Last); s.Heard[0] != c.want {
+		s.Absorb(c.want.Last)
+		if s.Heard[0] != c.want {
 			t.Errorf("%s: %+v", name, s.Heard)
 		}
 	}
@@ -64,7 +66,8 @@ func TestWhatAChangeOfHeartbeatsLeaves(t *testing.T) {
 
 func TestAFreezeLeavesOnlyWhoWasEverReached(t *testing.T) {
 	s := cutOffPrimary()
-	if s.AfterFreeze(); Hears(s.Heard, "b") != (Heard{Last: events.PulseChanged{Member: "b"}, Once: true}) {
+	s.AfterFreeze()
+	if Hears(s.Heard, "b") != (Heard{Last: events.PulseChanged{Member: "b"}, Once: true}) {
 		t.Errorf("%+v", s.Heard)
 	}
 }
@@ -78,7 +81,8 @@ func TestAnEarlierStateKeepsWhatItHasHeard(t *testing.T) {
 	} {
 		s := streamingStandby()
 		earlier, want := s.Heard, slices.Clone(s.Heard)
-		if change(s); !slices.Equal(earlier, want) || slices.Equal(s.Heard, want) {
+		change(s)
+		if !slices.Equal(earlier, want) || slices.Equal(s.Heard, want) {
 			t.Errorf("%s: from %+v to %+v", name, earlier, s.Heard)
 		}
 	}

@@ -13,7 +13,8 @@ func deadAfter(s *Situation, answers int) time.Duration {
 	s.Settings.TakeoverAfter, s.Heard[0].Question, s.View.Members[1].LeaderCheck = 12*time.Second, Question{}, 0
 	for s.Now = then; s.Now < then.Add(time.Minute); s.Now = s.Now.Add(100 * time.Millisecond) {
 		s.Review()
-		if s.View.Members[1].LeaderCheck = s.LeaderCheck(); s.LeaderCheck() == s.View.Sync.Version && answers > 0 {
+		s.View.Members[1].LeaderCheck = s.LeaderCheck()
+		if s.LeaderCheck() == s.View.Sync.Version && answers > 0 {
 			s.View.Sync.Version++
 			answers--
 		}

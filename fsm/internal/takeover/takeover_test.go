@@ -139,7 +139,8 @@ func TestWhatShowsThatAnUnreachableStandbyStillStreams(t *testing.T) {
 		s.Heard = []Heard{c.heard}
 		s.Postgres.Position, s.Postgres.Standbys = 100, c.after
 		s.PrimaryUp = true
-		if s.NoteFlow(events.PostgresState{Standbys: c.before}, s.Now); (s.Heard[0].Confirmed == s.Now) != c.noted {
+		s.NoteFlow(events.PostgresState{Standbys: c.before}, s.Now)
+		if (s.Heard[0].Confirmed == s.Now) != c.noted {
 			t.Errorf("%s: a confirmation is noted: %v", name, !c.noted)
 		}
 	}

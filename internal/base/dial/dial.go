@@ -110,7 +110,8 @@ func (b *book) refresh(host string, e *entry) {
 	found, err := b.resolve(ctx, host)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch e.err = err; {
+	e.err = err
+	switch {
 	case err != nil:
 	case len(e.addresses) > 0:
 		e.addresses = preferring(found, e.addresses[0])

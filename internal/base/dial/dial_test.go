@@ -96,7 +96,8 @@ func TestTheLastGoodAddressOutlastsTheNameServer(t *testing.T) {
 		n.answers(time.Hour)
 		n.reaches(t, "10.0.0.1", freshWithin)
 		n.reaches(t, "10.0.0.1", 0)
-		if time.Sleep(lookupLimit + 1); n.lookups.Load() != 3 {
+		time.Sleep(lookupLimit + 1)
+		if n.lookups.Load() != 3 {
 			t.Errorf("%d look-ups, although one was still running", n.lookups.Load())
 		}
 		n.answers(time.Millisecond, "10.0.0.2")

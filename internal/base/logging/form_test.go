@@ -115,7 +115,8 @@ func TestDurationsAreRoundedInPlainLines(t *testing.T) {
 		var out bytes.Buffer
 		l := logging.Open(&out, logging.Options{Level: "INFO"})
 		l.Info("done", "took", d)
-		if l.Close(); !strings.HasSuffix(out.String(), " took="+want+"\n") {
+		l.Close()
+		if !strings.HasSuffix(out.String(), " took="+want+"\n") {
 			t.Errorf("%s is logged as %s", d, &out)
 		}
 	}

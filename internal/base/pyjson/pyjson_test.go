@@ -36,7 +36,8 @@ func TestATextIsMeasuredWithoutBeingRead(t *testing.T) {
 		` `: {}, `1`: {}, `[ ]`: {}, `[1, [2, 3], {}]`: {Depth: 2}, `"[,:\"{"`: {},
 		`{"a": {"b": 1}, "c:": "\\", "d": []}`: {Keys: 3, Depth: 2}, `]]:"\`: {},
 	} {
-		if want.Bytes = len(text); Measure([]byte(text)) != want {
+		want.Bytes = len(text)
+		if Measure([]byte(text)) != want {
 			t.Errorf("%s: %+v, want %+v", text, Measure([]byte(text)), want)
 		}
 	}

@@ -24,7 +24,8 @@ func (v Value) JSON() string {
 func (v Value) Python(scalar func(Value) string) string {
 	parts := make([]string, len(v.items))
 	for i, item := range v.items {
-		if parts[i] = item.Python(scalar); item.IsString() {
+		parts[i] = item.Python(scalar)
+		if item.IsString() {
 			parts[i] = scalar(item)
 		}
 		if v.IsObject() {

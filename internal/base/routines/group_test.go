@@ -17,7 +17,8 @@ func TestNobodyStartsAfterCloseAndWaitWaitsForTheOthers(t *testing.T) {
 		t.Error("a closed group says that it has started somebody")
 	}
 	close(hold)
-	if g.Wait(); !ended.Load() {
+	g.Wait()
+	if !ended.Load() {
 		t.Error("it did not wait")
 	}
 }

@@ -41,7 +41,8 @@ func words(name string) []string {
 		if start < i {
 			out = append(out, strings.ToLower(name[start:i]))
 		}
-		if start = i; !capital {
+		start = i
+		if !capital {
 			start++
 		}
 	}

@@ -22,7 +22,8 @@ func TestASecretsNameIsRecognizedInAnySpelling(t *testing.T) {
 		for _, settings := range []string{`{"tape":{"%s":"%s"}}`, `{"tape":[{"%s":"%s"}]}`, `{"tape":{"command":"get --%s %s"}}`} {
 			var s Scrubber
 			raw := fmt.Appendf(nil, settings, name, value)
-			if s.Study(raw); s.Text("got "+value) != "got ***" {
+			s.Study(raw)
+			if s.Text("got "+value) != "got ***" {
 				t.Errorf("%s taught nothing", raw)
 			}
 			if got := new(Scrubber).Answer(fmt.Appendf(nil, `{"raw":%s}`, raw)); strings.Contains(string(got), "Zq7") {

@@ -55,7 +55,8 @@ func TestMessagesOfOtherProgramsStayReadable(t *testing.T) {
 		`sudo -u postgres psql`, `docker run -u 1000:1000`, `fetch -u https://host/wal`,
 	} {
 		var s Scrubber
-		if s.Learn("test"); s.Text(text) != text {
+		s.Learn("test")
+		if s.Text(text) != text {
 			t.Errorf("%s became %s", text, s.Text(text))
 		}
 	}

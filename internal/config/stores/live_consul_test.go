@@ -135,7 +135,8 @@ func (w *trial) key(client *api.Client, name string) api.KVPair {
 func (w *trial) until(what string, is func() bool) {
 	w.Helper()
 	for !is() {
-		if w.wait(20 * time.Millisecond); w.ctx.Err() != nil {
+		w.wait(20 * time.Millisecond)
+		if w.ctx.Err() != nil {
 			w.Fatalf("it never came about: %s", what)
 		}
 	}

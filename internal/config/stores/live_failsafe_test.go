@@ -120,7 +120,8 @@ func (w *failsafeTrial) failsafeKey(n *sandbox.Node) map[string]string {
 func (w *failsafeTrial) until(what string, holds func() bool) {
 	w.Helper()
 	for !holds() {
-		if w.wait(50 * time.Millisecond); w.ctx.Err() != nil {
+		w.wait(50 * time.Millisecond)
+		if w.ctx.Err() != nil {
 			w.Fatalf("wait for %s: %v", what, w.ctx.Err())
 		}
 	}

@@ -52,7 +52,8 @@ func (c *counter) token() {
 		if b != ':' || c.column >= 0 { // a colon without a key belongs to a question mark
 			c.count++
 		}
-		if c.parent = c.column; c.column < 0 {
+		c.parent = c.column
+		if c.column < 0 {
 			c.parent = c.at - c.lineStart
 		}
 		c.at, c.column = c.at+1, -1
@@ -66,10 +67,12 @@ func (c *counter) content(b byte) {
 	if c.due {
 		c.count++
 	}
-	if c.due = false; c.column < 0 {
+	c.due = false
+	if c.column < 0 {
 		c.column = c.at - c.lineStart
 	}
-	switch c.at++; {
+	c.at++
+	switch {
 	case b == '[' || b == '{':
 		c.flow, c.due = c.flow+1, true
 	case b == '"' || b == '\'':

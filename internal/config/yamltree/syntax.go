@@ -59,7 +59,8 @@ func encodingProblem(source string, text []byte) (Problem, bool) {
 		if r == utf8.RuneError && size == 1 {
 			break
 		}
-		if column++; r == '\n' {
+		column++
+		if r == '\n' {
 			line, column = line+1, 1
 		}
 		text = text[size:]

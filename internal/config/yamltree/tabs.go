@@ -17,7 +17,8 @@ func (s Schema) tabProblem(source string, text []byte) (Problem, bool) {
 			continue
 		}
 		if at := bytes.IndexByte(indent, '\t'); at >= 0 {
-			if count++; first == 0 {
+			count++
+			if first == 0 {
 				first, column = i+1, at+1
 			}
 		}

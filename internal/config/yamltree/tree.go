@@ -92,7 +92,8 @@ func (t *Node) place(key string) int {
 }
 
 func (t *Node) findPlaces() {
-	if t.places = nil; len(t.Keys) >= manyKeys {
+	t.places = nil
+	if len(t.Keys) >= manyKeys {
 		t.places = make(map[string]int, len(t.Keys))
 		for i := range t.Keys {
 			t.places[t.Keys[i].Key] = i
@@ -195,7 +196,8 @@ func (t *Node) Set(key string, at Pos, val *Node) {
 		t.Keys[i].Value, t.Keys[i].Pos = val, at
 		return
 	}
-	if t.Keys = append(t.Keys, Entry{Key: key, Pos: at, Value: val}); t.places == nil {
+	t.Keys = append(t.Keys, Entry{Key: key, Pos: at, Value: val})
+	if t.places == nil {
 		t.findPlaces()
 	} else {
 		t.places[key] = len(t.Keys) - 1

@@ -124,7 +124,8 @@ func (c *converter) convert(n *yaml.Node) *Node {
 		}
 		t := &Node{Kind: List, Pos: c.at(n), List: make([]*Node, 0, len(n.Content))}
 		for _, item := range n.Content {
-			if t.List = append(t.List, c.convert(item)); c.failed {
+			t.List = append(t.List, c.convert(item))
+			if c.failed {
 				break
 			}
 		}

@@ -316,7 +316,8 @@ func TestDamagedPagesAreRecordedWhateverTheToolExitsWith(t *testing.T) {
 		t.Errorf("recorded: %+v", got)
 	}
 	m.configure("echo checksum-page=y")
-	if m.begin().ends(0, "is done", 3); m.stored().Good.Damage != "" || !m.stored().DamageOf("pg00").Over {
+	m.begin().ends(0, "is done", 3)
+	if m.stored().Good.Damage != "" || !m.stored().DamageOf("pg00").Over {
 		t.Errorf("recorded: %+v", m.stored())
 	}
 }
@@ -336,7 +337,8 @@ func TestKnownPagesOutlastABackupThatMayNotHaveReadThem(t *testing.T) {
 			t.Errorf("%s: %+v", line, d)
 		}
 		m.configure("echo --type=full")
-		if m.begin().ends(0, "is done", 3*i+3); !m.stored().DamageOf("pg00").Over {
+		m.begin().ends(0, "is done", 3*i+3)
+		if !m.stored().DamageOf("pg00").Over {
 			t.Errorf("after a full backup: %+v", m.stored())
 		}
 	}

@@ -37,13 +37,15 @@ func parseSchedule(text string) (cron.Schedule, error) {
 func (j *job) keepSchedule(ctx context.Context) {
 	for pause, retry, said := time.Duration(0), duePoll, ""; session.Wait(ctx, pause) == nil; {
 		status, due, err := j.scheduled(ctx)
-		if pause = duePoll; err != nil {
+		pause = duePoll
+		if err != nil {
 			status, pause = "Waiting for the cluster: "+j.scrubbed(err.Error()), startPoll
 		}
 		if status != said && ctx.Err() == nil {
 			j.app.Println(status)
 		}
-		if said = status; !due {
+		said = status
+		if !due {
 			continue
 		}
 		if err := j.backUp(ctx); err != nil {

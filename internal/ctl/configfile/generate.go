@@ -122,7 +122,8 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 		if askErr != nil {
 			return askErr
 		}
-		if cfg.Password = password; asked {
+		cfg.Password = password
+		if asked {
 			conn, err = connect(ctx, cfg)
 		}
 	}

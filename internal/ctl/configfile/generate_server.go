@@ -79,7 +79,8 @@ func (d *draft) readServer(ctx context.Context, conn *pgconn.PgConn) error {
 
 // takeListen picks the address to publish from those that the server listens on.
 func (d *draft) takeListen(addresses string) {
-	if d.listen = addresses; addresses == "" {
+	d.listen = addresses
+	if addresses == "" {
 		d.listen = "localhost"
 	}
 	for address := range strings.SplitSeq(d.listen, ",") {
@@ -135,7 +136,8 @@ func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) er
 		return err
 	}
 	if users := slices.Concat(got...); len(users) > 0 {
-		if d.replication = users[0]; len(users) > 1 {
+		d.replication = users[0]
+		if len(users) > 1 {
 			d.note("the standbys stream as different users (%s). All members must use one; this file has %s", strings.Join(users, ", "), users[0])
 		}
 		return nil
@@ -161,7 +163,8 @@ func (d *draft) readSlots(ctx context.Context, conn *pgconn.PgConn) error {
 	}
 	d.slots = pyjson.Object()
 	for _, s := range got {
-		switch name, kind, active, standby := s[0], s[1], s[4] == "t", s[5]; {
+		name, kind, active, standby := s[0], s[1], s[4] == "t", s[5]
+		switch {
 		case s[6] == "lost":
 			d.note("slot %s is not declared, because PostgreSQL has invalidated it", name)
 		case standby != "":
@@ -170,7 +173,8 @@ func (d *draft) readSlots(ctx context.Context, conn *pgconn.PgConn) error {
 		case kind == "logical":
 			d.slots.Set(name, object("type", pyjson.String(kind), "database", pyjson.String(s[2]), "plugin", pyjson.String(s[3])))
 		default:
-			if d.slots.Set(name, object("type", pyjson.String(kind))); !active {
+			d.slots.Set(name, object("type", pyjson.String(kind)))
+			if !active {
 				d.note("slot %s is declared, but is not in use now. If nothing reads it, remove it from bootstrap.dcs.slots: "+
 					"it would retain WAL on every member", name)
 			}
@@ -241,7 +245,8 @@ func (d *draft) takeSynchronous(names string) {
 	}
 	d.sync = object("synchronous_mode", pyjson.Bool(true), "synchronous_mode_strict", pyjson.Bool(true))
 	if part := standbyCount.FindStringSubmatch(names); part != nil {
-		if d.sync.Set("synchronous_node_count", settingValue(part[2])); strings.EqualFold(part[1], "any") {
+		d.sync.Set("synchronous_node_count", settingValue(part[2]))
+		if strings.EqualFold(part[1], "any") {
 			d.sync.Set("synchronous_mode", pyjson.String("quorum"))
 		}
 	}

@@ -69,7 +69,8 @@ func restoreCommand(a *session.App) *cobra.Command {
 		return readTarget(a, cmd, r)
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if side.RestoreOptions = *r; side.Dir != "" {
+		side.RestoreOptions = *r
+		if side.Dir != "" {
 			return a.Run(func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
 		}
 		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })(cmd, args)

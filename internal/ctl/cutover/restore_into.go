@@ -77,7 +77,8 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
 	s, err := cfg.RestoreInto(ctx, o, &g, a.Env.Log)
-	switch stop(); {
+	stop()
+	switch {
 	case err != nil && s.DataDir == "":
 		return session.Fail("Nothing was restored: %v", err)
 	case err != nil:

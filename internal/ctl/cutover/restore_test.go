@@ -45,7 +45,8 @@ func TestARestoreSaysWhatAnOlderAgentCannotDo(t *testing.T) {
 		})
 		out, errs, code := w.Run("restore", "--check", c.option)
 		cancel()
-		if agent.Wait(); code != c.code || !strings.Contains(out+errs, c.told) {
+		agent.Wait()
+		if code != c.code || !strings.Contains(out+errs, c.told) {
 			t.Errorf("%s with format %d: exit %d:\n%s%s", c.option, c.format, code, out, errs)
 		}
 	}

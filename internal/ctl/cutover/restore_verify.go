@@ -22,7 +22,8 @@ func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr
 	stop := reportProgress(ctx, a, &g)
 	v, err := cfg.VerifyBackup(ctx, o, &g, a.Env.Log)
 	stop()
-	if result, _, _ := strings.Cut(v.Result, events.ResultWarning); !v.Recent.IsZero() {
+	result, _, _ := strings.Cut(v.Result, events.ResultWarning)
+	if !v.Recent.IsZero() {
 		a.Printf("%s was restored in %s: %s.\nThe restored data is %s old.\n", strings.TrimSpace("Backup "+v.Backup),
 			v.Restoring.Round(100*time.Millisecond), result, max(0, began.Sub(v.Recent)).Round(time.Second))
 	}

@@ -98,7 +98,8 @@ func (e *exam) storeHealth() string {
 	try := (events.Belief(e.timings.TTL) / 8).Round(time.Millisecond) // the timeout of a renewal (safety rule S7)
 	took := e.latency.Round(10 * time.Microsecond)
 	const faster = "give the store faster disks or a faster network, or raise ttl"
-	switch unreachable := health.FaultOf("", health.StoreUnreachable); {
+	unreachable := health.FaultOf("", health.StoreUnreachable)
+	switch {
 	case e.StoreErr != nil && e.onKubernetes():
 		e.report(unreachable, Critical, "the store can't be read: %v", e.StoreErr).
 			then("check the API server and the service account (docs/kubernetes.md)")

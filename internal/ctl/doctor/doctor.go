@@ -132,7 +132,8 @@ func (f *facts) runChecks(skip []string) Report {
 	e.assessed()
 	fine := map[string]string{}
 	for _, c := range checks {
-		switch e.running = c.name; {
+		e.running = c.name
+		switch {
 		case slices.Contains(skip, c.name):
 		case c.local && !f.isMember():
 			e.say(Note, "not checked: the file names no PostgreSQL of this host").then("run `regent doctor` on each member")

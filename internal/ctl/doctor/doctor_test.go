@@ -443,7 +443,8 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 			want = append(want, oneLine(fmt.Sprintf("[%s] %s", p.Code, p.Finding())))
 		}
 		slices.Sort(got)
-		if slices.Sort(want); !slices.Equal(got, want) || !slices.ContainsFunc(w.verdict.Problems, func(p health.Problem) bool {
+		slices.Sort(want)
+		if !slices.Equal(got, want) || !slices.ContainsFunc(w.verdict.Problems, func(p health.Problem) bool {
 			return p.Code == code
 		}) {
 			t.Errorf("%s:\ndoctor says %q\nlist says   %q", code, got, want)

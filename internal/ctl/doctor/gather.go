@@ -177,7 +177,8 @@ func (f *facts) derive() {
 	for _, m := range f.view.Members {
 		f.members = append(f.members, &member{Member: m, local: f.isMember() && m.Name == c.Name})
 	}
-	if f.postgres = c.Postgres; !f.isMember() {
+	f.postgres = c.Postgres
+	if !f.isMember() {
 		return
 	}
 	settings, _ := config.Effective(c, f.shared, 0) // its problems are reported with the file's and the dynamic configuration's

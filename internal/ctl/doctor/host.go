@@ -113,7 +113,8 @@ func (e *exam) programs() string {
 		for _, p := range [][3]string{{"PostgreSQL", running, versionIn(m.server.Settings["server_version"])}, {
 			"Regent", self.Regent, m.Regent,
 		}} {
-			if what, here, there := p[0], p[1], p[2]; here != "" && there != "" && here != there {
+			what, here, there := p[0], p[1], p[2]
+			if here != "" && there != "" && here != there {
 				e.say(Note, "%s runs %s %s, this member %s", m.Name, what, there, here).then("finish the upgrade (docs/upgrade.md)")
 			}
 		}

@@ -156,12 +156,14 @@ func TestRewordedProblemsAreStillReportedOnce(t *testing.T) {
 	for _, f := range sharedFaults() {
 		findings := func(reword bool) (levels []Level) {
 			w := newFixture(t)
-			if f.doctor(w); w.host.disks[0].Postgres { // an agent reports no other disk
+			f.doctor(w)
+			if w.host.disks[0].Postgres { // an agent reports no other disk
 				f.agent(w)
 			}
 			w.agentsVerdict, w.StoreErr = w.assess(), errNoAnswer
 			for i := range w.agentsVerdict.Problems {
-				if p := &w.agentsVerdict.Problems[i]; reword {
+				p := &w.agentsVerdict.Problems[i]
+				if reword {
 					p.Title, p.Cause, p.Remedy = fmt.Sprintf("Other words %d.", i), "", "Other advice."
 				}
 			}

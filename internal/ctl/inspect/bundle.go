@@ -53,7 +53,8 @@ func supportBundleCommand(a *session.App) *cobra.Command {
 			return err
 		}
 		var b bundle
-		if b.collect(ctx, w, q, since); ctx.Err() != nil {
+		b.collect(ctx, w, q, since)
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if output == "" {
@@ -105,7 +106,8 @@ func (b *bundle) collect(ctx context.Context, w *sources, q inquiry, since time.
 	for _, m := range w.members {
 		for _, name := range []string{"patroni.json", "why.json", "metrics.txt"} {
 			answer, err := w.get(ctx, m, strings.TrimSuffix(name, filepath.Ext(name)), "")
-			if b.add("members/"+url.PathEscape(string(m.Name))+"-"+name, answer, err); err != nil {
+			b.add("members/"+url.PathEscape(string(m.Name))+"-"+name, answer, err)
+			if err != nil {
 				break
 			}
 		}

@@ -103,7 +103,8 @@ func diagnose(ctx context.Context, a *session.App, skip []string) doctor.Report 
 	opening, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 	defer cancel()
 	s, err := a.Open(opening, "")
-	if p.StoreErr = err; err == nil {
+	p.StoreErr = err
+	if err == nil {
 		defer s.Close()
 		p.Store = s.Store
 	}

@@ -104,7 +104,8 @@ func findSources(ctx context.Context, a *session.App, scope string) (*sources, e
 		return nil, err
 	}
 	s, err := a.Open(ctx, scope)
-	if w.noView = err; err == nil {
+	w.noView = err
+	if err == nil {
 		defer s.Close()
 		found, err := s.Look(ctx)
 		w.view, w.members, w.noView = found.ClusterView, slices.Clone(found.Members), err

@@ -72,7 +72,8 @@ func (l *listing) show(ctx context.Context) error {
 		stop()
 		return l.showHearsay(said, stale.Load() != nil, nil)
 	}
-	switch reading.Wait(); {
+	reading.Wait()
+	switch {
 	case ctx.Err() != nil:
 		return cmp.Or(err, ctx.Err())
 	case said != nil && (errors.Is(err, dcs.ErrUnavailable) || errors.Is(err, context.DeadlineExceeded)):
@@ -91,7 +92,10 @@ func (l *listing) show(ctx context.Context) error {
 	if said != nil && said.covers(c) && said.missesSome() { // asking again would take as long again
 		c.Status.Optime = min(c.Status.Optime, said.cluster().Status.Optime) // a position newer than the reports would show a lag
 		tellHealth(l.app, c, health.Assess(c.With(said.reports)))
-	} else if verdict := health.Assess(l.session.Surveyed(ctx, c)); ctx.Err() == nil {
+		return nil
+	}
+	verdict := health.Assess(l.session.Surveyed(ctx, c))
+	if ctx.Err() == nil {
 		tellHealth(l.app, c, verdict)
 	}
 	return nil

@@ -188,7 +188,8 @@ func queryFailed(a *session.App, o queryOptions, err error) {
 		row = words
 	case errors.As(err, &server) && !errors.As(err, new(*pgconn.ConnectError)):
 		row = "ERROR, SQLSTATE: " + server.Code
-		if sql := []rune(o.sql); o.file != "" && server.Position > 0 {
+		sql := []rune(o.sql)
+		if o.file != "" && server.Position > 0 {
 			before := string(sql[:min(int(server.Position)-1, len(sql))])
 			words = o.file + ":" + strconv.Itoa(strings.Count(before, "\n")+1) + ": " + words
 			if strings.HasPrefix(o.sql[len(before):], `\`) {

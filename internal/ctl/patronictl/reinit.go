@@ -105,7 +105,8 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				refused = errors.Join(refused, fmt.Errorf("%s keeps its data, because no copy could be made: %s", m.Name, session.Printable(why)))
 				continue
 			}
-			if state, why := st.State, st.Regent.Reason; !ok || state != "running" {
+			state, why := st.State, st.Regent.Reason
+			if !ok || state != "running" {
 				rest = append(rest, m)
 				showProgress(s.App, m.Name, st.Regent.Progress, progress)
 				failed := state == "stopped" || state == "crashed" || st.Regent.Retrying

@@ -135,7 +135,8 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 	defer func() { stop(); hurry() }()
 	store := s.Store // View may follow a migration
 	copying.Go(func() {
-		if _ = Wait(waiting, copyAfter); reading.Err() != nil {
+		_ = Wait(waiting, copyAfter)
+		if reading.Err() != nil {
 			return
 		}
 		if v, err := store.View(reading, dcs.Local); err == nil {
@@ -151,7 +152,8 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 		return c, err
 	}
 	hurry()
-	if copying.Wait(); stale == nil {
+	copying.Wait()
+	if stale == nil {
 		return Cluster{}, err
 	}
 	age := "of unknown age"

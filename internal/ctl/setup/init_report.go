@@ -77,7 +77,8 @@ func nextSteps(r plan.Result) (text string) {
 				other[0], shellquote.Join(other[1]))
 		}
 	}
-	switch next := fmt.Sprintf("`regent init %s --rotate %d`", r.Cluster.Name, r.Round+1); {
+	next := fmt.Sprintf("`regent init %s --rotate %d`", r.Cluster.Name, r.Round+1)
+	switch {
 	case r.Cluster.StandbyOf != nil:
 	case r.Round == plan.RoundTrust:
 		text += "\nThis is round 1 of 3. Join on ALL hosts, and give the new ca.crt of an archive to every other client. A client that\n" +

@@ -157,7 +157,8 @@ func TestEachLayoutGivesAFileWithoutRemarks(t *testing.T) {
 				t.Errorf("%s: %q is there: %v\n%s", line, text, absent, all)
 			}
 		}
-		if restoring := facts; files["shop.conf"] != "" {
+		restoring := facts
+		if files["shop.conf"] != "" {
 			restoring.Restore = true
 			if b := a.member("pg1", restoring).Bootstrap; b.Method.Name != "pgbackrest" || len(b.Users) > 0 || b.PostBootstrap != "" {
 				t.Errorf("a restore would change the data: %+v", b)

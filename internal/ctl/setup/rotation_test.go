@@ -32,7 +32,8 @@ func (a *admin) joined(name string, was hostState) hostState {
 	a.Helper()
 	files := a.archive(name).Files
 	was.rest = a.archive(name).Secrets.REST
-	if was.roots, was.config = files[bundle.CA], a.member(name, facts); files[bundle.Cert] != nil {
+	was.roots, was.config = files[bundle.CA], a.member(name, facts)
+	if files[bundle.Cert] != nil {
 		was.cert, was.key = files[bundle.Cert], files[bundle.Key]
 	}
 	return was
@@ -78,7 +79,8 @@ func TestARotationCutsNoHostOffAndShutsOutTheFormerSecrets(t *testing.T) {
 				t.Errorf("round %s: %s", round, said)
 			}
 			before := a.files()
-			if a.init("shop --rotate " + round); !maps.Equal(before, a.files()) {
+			a.init("shop --rotate " + round)
+			if !maps.Equal(before, a.files()) {
 				t.Errorf("a repeat of round %s has changed something", round)
 			}
 			witness, err := config.Parse("witness.yml", []byte(a.rendered("w", facts)["witness.yml"]))
@@ -176,7 +178,8 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 		t.Errorf("%s\n%s", files["patroni.yml"], files["dr.conf"])
 	}
 	restoring := facts
-	if restoring.Restore = true; strings.Contains(dr.rendered("pg4", restoring)["patroni.yml"], "standby_cluster") {
+	restoring.Restore = true
+	if strings.Contains(dr.rendered("pg4", restoring)["patroni.yml"], "standby_cluster") {
 		t.Error("a restore would make a standby cluster")
 	}
 
@@ -220,7 +223,8 @@ func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
 			}
 		}
 		second := dr.joined("pg4", hostState{})
-		if lose(dr, "pg4"); firstToo {
+		lose(dr, "pg4")
+		if firstToo {
 			lose(a, "pg1")
 			a.init("shop --rotate 1")
 		}

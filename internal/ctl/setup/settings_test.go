@@ -87,7 +87,8 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 	} {
 		line, before := a.add(setting), a.files()
 		said, code := a.try("shop")
-		if expectIn(t, said, cause, fmt.Sprintf("line %d:", line)); code != 1 || !maps.Equal(before, a.files()) {
+		expectIn(t, said, cause, fmt.Sprintf("line %d:", line))
+		if code != 1 || !maps.Equal(before, a.files()) {
 			t.Errorf("%s: exit code %d, or files have changed", setting, code)
 		}
 		a.edit("cluster.yml", setting+"\n", "")
@@ -109,7 +110,8 @@ func TestARepeatSaysWhatChanges(t *testing.T) {
 	a := newAdmin(t)
 	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.1.0.0/16 --backups /srv/backup --certificate-days 0730")
 	expectIn(t, a.init("shop --clients 10.2.0.0/16"), "Changes for pg1, pg2:", "takes away", "--clients 10.1.0.0/16,10.2.0.0/16")
-	if a.init("shop w=10.0.0.23"); a.archive("w").Secrets.Superuser != "" {
+	a.init("shop w=10.0.0.23")
+	if a.archive("w").Secrets.Superuser != "" {
 		t.Error("the witness has become a member")
 	}
 	old := a.archive("pg1").Secrets.Superuser

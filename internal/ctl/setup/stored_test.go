@@ -29,7 +29,8 @@ func storedBy0eb5a2f(t *testing.T) (a, dr *admin) {
 func TestThePlansOf0eb5a2fOpenWhole(t *testing.T) {
 	a, dr := storedBy0eb5a2f(t)
 	before := a.files()
-	if said := a.init("shop") + dr.init("shop-dr"); !maps.Equal(before, a.files()) {
+	said := a.init("shop") + dr.init("shop-dr")
+	if !maps.Equal(before, a.files()) {
 		t.Errorf("a run without options has changed something: %s", said)
 	}
 	a.init("shop pg5=10.0.0.15") // which rewrites cluster.yml

@@ -81,7 +81,8 @@ func (p *surveyPace) differs(s *fsm.State) bool {
 }
 
 func (p *surveyPace) due(s *fsm.State, waiting int, now time.Time) bool {
-	if pg := s.Postgres.State; p.differs(s) {
+	pg := s.Postgres.State
+	if p.differs(s) {
 		p.changed, p.pid, p.timeline, p.phase = now, pg.PID, pg.Timeline, s.Phase
 	}
 	if now.Sub(p.changed) > 3*surveyEvery && now.Sub(p.last) < min(time.Duration(waiting)*surveyPerFile, longestSurvey) {
@@ -102,7 +103,8 @@ func (a *Agent) archiveQueued(ctx context.Context, due <-chan struct{}) {
 		if archived > 0 {
 			a.log.Info("archived WAL of an earlier primary", "files", archived)
 		}
-		if wait = min(2*wait+time.Second, longestRetry); err == nil || ctx.Err() != nil {
+		wait = min(2*wait+time.Second, longestRetry)
+		if err == nil || ctx.Err() != nil {
 			wait = 0
 			continue
 		}
@@ -259,11 +261,13 @@ func (a *Agent) hurryStandby(ctx context.Context) {
 			(!s.Postgres.Lasts || p.Upstream != now.upstream || p.Timeline < leader.Timeline)
 		if now != last {
 			last, wait = now, firstRetry
-			if lasting.Reset(slowAfter); slowed && !now.seeks {
+			lasting.Reset(slowAfter)
+			if slowed && !now.seeks {
 				slowed = false
 				a.slowRetries(false)
 			}
-			if timer.Stop(); now.seeks && (slowed || a.opt.Postgres.PollsSlowly()) {
+			timer.Stop()
+			if now.seeks && (slowed || a.opt.Postgres.PollsSlowly()) {
 				timer.Reset(wait)
 			}
 		}

@@ -19,7 +19,8 @@ func TestSurveysAreRareWhileTheBacklogIsLarge(t *testing.T) {
 		if surveys != want {
 			t.Errorf("%d files: %d surveys a minute, want %d", waiting, surveys, want)
 		}
-		if s.Postgres.State.Timeline++; !pace.due(s, waiting, now) {
+		s.Postgres.State.Timeline++
+		if !pace.due(s, waiting, now) {
 			t.Errorf("%d files: no survey after a promotion", waiting)
 		}
 	}

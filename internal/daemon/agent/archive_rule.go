@@ -29,7 +29,8 @@ func (a *Agent) guardArchive(ctx context.Context) {
 			if err != nil && !failing && ctx.Err() == nil {
 				a.log.Warn("cannot limit the calls of restore_command; a slow WAL archive can delay a change of the primary", "err", err)
 			}
-			if dirty, failing = on || err != nil, err != nil; on {
+			dirty, failing = on || err != nil, err != nil
+			if on {
 				again, changed = time.After(archivePoll), nil
 			}
 			if waits && time.Since(reported) >= archiveReport {

@@ -92,7 +92,8 @@ func (a *Agent) keepCache(ctx context.Context) {
 			if failed && !failing {
 				a.log.Warn("cannot save the dynamic configuration in patroni.dynamic.json; trying again", "err", err)
 			}
-			if failing = failed; err != nil {
+			failing = failed
+			if err != nil {
 				routines.Pause(ctx, max(s.Settings.LoopWait, cacheRetry))
 			}
 		}

@@ -156,7 +156,8 @@ func (a *Agent) applyConfig(ctx context.Context, v events.ClusterView) {
 			a.prepareConfig(pg) // for the next start; a running server is not reloaded
 		}
 		on, unread := r.Pauses()
-		if changed.Unread = unread; !unread {
+		changed.Unread = unread
+		if !unread {
 			changed.Settings.Pause = on
 		}
 	}

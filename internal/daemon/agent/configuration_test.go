@@ -52,7 +52,8 @@ func TestWhichConfigurationCounts(t *testing.T) {
 		}
 		for i, stored := range c.stored {
 			var v events.ClusterView
-			switch version := events.Revision(i + 1); stored {
+			version := events.Revision(i + 1)
+			switch stored {
 			case "":
 			case rubbish:
 				v.Config.Broken = version

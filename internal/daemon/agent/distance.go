@@ -62,7 +62,8 @@ func (d *distances) expect(name events.NodeName) {
 func (d *distances) note(name events.NodeName, took time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if delete(d.unknown, name); took > 0 {
+	delete(d.unknown, name)
+	if took > 0 {
 		d.last[name] = [2]time.Duration{took, d.last[name][0]}
 	}
 }
@@ -99,7 +100,8 @@ func (a *Agent) forEachPeer(ctx context.Context, wanted func() []peerTarget, wat
 	for ctx.Err() == nil {
 		changed, stays := a.Changed(), map[peerTarget]bool{}
 		for _, t := range wanted() {
-			if stays[t] = true; running[t] == nil {
+			stays[t] = true
+			if running[t] == nil {
 				ctx, stop := context.WithCancel(ctx)
 				running[t] = stop
 				watchers.Go(func() { a.guarded(func() { watch(ctx, t) }) })

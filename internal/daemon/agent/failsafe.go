@@ -48,7 +48,8 @@ func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFails
 				Name: a.opt.Name, ConnURL: act.ConnURL, APIURL: act.APIURL, Slots: slots,
 				Regent: &FailsafeDetails{Scope: a.opt.Scope, Member: m.Name, TTLms: act.TTL.Milliseconds(), Instance: instance, Timeline: act.Timeline},
 			})
-			if ev.Accepted, ev.Position = err == nil, position; err != nil {
+			ev.Accepted, ev.Position = err == nil, position
+			if err != nil {
 				ev.Why = err.Error()
 			}
 			a.mail.put(ev)

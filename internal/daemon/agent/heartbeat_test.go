@@ -56,7 +56,8 @@ func TestAMemberIsGoneOnlyWhenAgentAndServerAre(t *testing.T) {
 		{func() { _ = server.SetDeadline(time.Now()) }, events.PulseSilent}, // the kernel goes on accepting
 		{func() { _ = server.Close() }, events.PulseGone},
 	} {
-		if step.end(); first("pg02").Pulse != step.want {
+		step.end()
+		if first("pg02").Pulse != step.want {
 			t.Errorf("it is not heard as %s", step.want)
 		}
 	}
@@ -79,7 +80,8 @@ func TestADistantMemberIsWaitedForOnAKeptConnection(t *testing.T) {
 	peer.StartTLS()
 	defer peer.Close()
 	a, target := &Agent{opt: Options{Peers: peer.Client()}}, peerTarget{"far", peer.URL + "/patroni", peer.Listener.Addr().String()}
-	if a.distances.expect("far"); a.distances.roundTrip("far") != farthest {
+	a.distances.expect("far")
+	if a.distances.roundTrip("far") != farthest {
 		t.Error("a member that is being measured counts as near")
 	}
 	a.distances.note("far", measure(t.Context(), a.opt.Peers, target))
@@ -90,7 +92,8 @@ func TestADistantMemberIsWaitedForOnAKeptConnection(t *testing.T) {
 		t.Errorf("after %d connections: %+v", opened.Load(), p)
 	}
 	a.distances.expect("dead")
-	if a.distances.note("dead", 0); a.distances.roundTrip("dead") != 0 {
+	a.distances.note("dead", 0)
+	if a.distances.roundTrip("dead") != 0 {
 		t.Error("a member that has never answered delays a race")
 	}
 }

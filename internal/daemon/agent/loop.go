@@ -245,7 +245,8 @@ func (a *Agent) logDecision(before fsm.State, d fsm.Decision) {
 			}
 		}
 		attrs := []any{"phase", string(d.To), "reason", d.Reason.Text, "seq", d.Seq}
-		if h, _ := a.state.Holdup(); line.holdup == slog.LevelError {
+		h, _ := a.state.Holdup()
+		if line.holdup == slog.LevelError {
 			attrs = append(attrs, "advice", h.Advice)
 		}
 		a.log.Log(ctx, level, d.Status, attrs...)

@@ -52,9 +52,13 @@ func TestMailboxKeepsEveryRead(t *testing.T) {
 	m.put(events.ClusterObserved{View: events.ClusterView{Revision: 2}, Read: 6})
 	var reads, pushed int
 	for _, ev := range m.take() {
-		if o := ev.(events.ClusterObserved); o.Read != 0 {
+		o := ev.(events.ClusterObserved)
+		if o.Read != 0 {
 			reads++
-		} else if pushed++; o.View.Revision != 2 {
+			continue
+		}
+		pushed++
+		if o.View.Revision != 2 {
 			t.Errorf("the pushed view that stayed has revision %d", o.View.Revision)
 		}
 	}

@@ -79,7 +79,8 @@ func (l *primaryTracker) seeOther(s *fsm.State) {
 // suspended, and the agent's first request afterwards may fail.
 func (l *primaryTracker) noteStoreGap(now events.Instant, ttl time.Duration) {
 	if l.probed != 0 && now.Sub(l.probed) > ttl/2 {
-		if l.doubted = now.Add(2 * ttl); l.seems {
+		l.doubted = now.Add(2 * ttl)
+		if l.seems {
 			l.seems, l.sure = false, l.probed
 		}
 	}

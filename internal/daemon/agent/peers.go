@@ -43,7 +43,8 @@ func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Pe
 	answer, err := a.askAgent(ctx, addr)
 	st := answer.Status
 	if err != nil {
-		if p.Why = err.Error(); anotherPod(err) {
+		p.Why = err.Error()
+		if anotherPod(err) {
 			return p, st
 		}
 		return a.askPostgres(ctx, addr, p), st

@@ -226,7 +226,8 @@ func TestTheTimeForTheWayToAPeerIsNotOfferedToItsPostgres(t *testing.T) {
 			t.Errorf("a probe of %s: want a request whose hurry is %t", timeout, want)
 		}
 	}
-	if a.awaitFormer(t.Context(), fsm.Call{After: &addr, Patience: time.Minute}); len(hurried) == 0 || !<-hurried {
+	a.awaitFormer(t.Context(), fsm.Call{After: &addr, Patience: time.Minute})
+	if len(hurried) == 0 || !<-hurried {
 		t.Error("the question about a callback waits for PostgreSQL")
 	}
 }

@@ -75,7 +75,8 @@ func (r renewer) renew(ctx context.Context, id events.ActionID, act fsm.RenewLea
 		case <-overdue:
 			fail(events.Unknown, "the DCS is slow, and its answer is still awaited")
 		case result := <-results:
-			if open--; r.settles(id, act, result) {
+			open--
+			if r.settles(id, act, result) {
 				return
 			}
 			fail(dcs.ClassOf(result.err), result.err.Error())
@@ -86,7 +87,8 @@ func (r renewer) renew(ctx context.Context, id events.ActionID, act fsm.RenewLea
 // settles reports a call's result if it is an answer, and returns whether it is.
 func (r renewer) settles(id events.ActionID, act fsm.RenewLease, result renewal) bool {
 	r.health.noteTimed(result.err, result.sent, r.now())
-	switch l := result.lease; {
+	l := result.lease
+	switch {
 	case result.err == nil:
 		r.health.recognized()
 		r.tell(events.LeaseRenewed{ID: id, Lease: l.ID, TTL: l.TTL, SentAt: result.sent, Keys: l.Keys})

@@ -15,7 +15,8 @@ func (a *Agent) tellStall(ev events.StallChanged) {
 	if ev.Hangs != was.Hangs && ev.Hangs != "" {
 		a.log.Warn("health checks fail; this alone causes no failover", "reason", ev.Hangs)
 	}
-	if was.Hangs = ev.Hangs; was == ev {
+	was.Hangs = ev.Hangs
+	if was == ev {
 		return
 	}
 	switch ev.Cause {

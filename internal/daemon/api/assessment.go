@@ -157,7 +157,8 @@ func (s *Server) staysStuck(ctx context.Context, pg events.PostgresState, stuck 
 		}
 		routines.Pause(ctx, confirmWithin/20)
 		c := s.look(ctx)
-		if pg = c.state.Postgres.State; !c.live {
+		pg = c.state.Postgres.State
+		if !c.live {
 			return seenAgain && ctx.Err() != nil // otherwise the next report shows that PostgreSQL doesn't answer
 		}
 	}

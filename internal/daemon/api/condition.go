@@ -213,7 +213,8 @@ func (c *condition) seeCluster(known *modes) {
 		c.view = st.View
 	}
 	c.mode = known.of(c.view.Config.Raw)
-	if set := c.state.Settings; c.state.Configuration.Unusable != "" && !c.mode.standby { // the stored mode is not in effect
+	set := c.state.Settings
+	if c.state.Configuration.Unusable != "" && !c.mode.standby { // the stored mode is not in effect
 		c.mode.sync, c.mode.quorum = set.Sync, set.SyncQuorum
 	}
 	c.mode.standby = c.mode.standby || c.state.Phase == fsm.Relaying

@@ -48,7 +48,8 @@ func TestOnlyOneRequestAtATimeComputes(t *testing.T) {
 	for i := range 20 {
 		clients.Go(func() { w.send("PATCH", "/config", fmt.Sprintf(`{"n":%d}`, i)) })
 	}
-	if clients.Wait(); overlaps.Load() > 0 || checks.Load() != 20 {
+	clients.Wait()
+	if overlaps.Load() > 0 || checks.Load() != 20 {
 		t.Errorf("%d checks, which overlapped %d times", checks.Load(), overlaps.Load())
 	}
 }

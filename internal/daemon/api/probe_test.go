@@ -218,7 +218,8 @@ func TestLagShowsWithinASecondAndCostsFewQueries(t *testing.T) {
 			flood(200, 2)
 			w.agent.server.Received += 30 << 20
 			idle := w.agent.observed
-			if time.Sleep(time.Second); w.agent.observed != idle {
+			time.Sleep(time.Second)
+			if w.agent.observed != idle {
 				w.t.Errorf("%s: a query without a request", path)
 			}
 			flood(503, 50)

@@ -53,7 +53,8 @@ func TestAFailedRestartIsNotRepeated(t *testing.T) {
 			w.agent.change(func(s *fsm.State) { s.Phase, s.Op = fsm.Starting, &fsm.Flight{Kind: fsm.StartStandby{}.Kind()} })
 			return false, "restart failed", nil
 		}
-		if wantReply(w.t, w.do(w.t.Context(), "POST", "/restart", ""), 503, "restart failed"); asked != 1 {
+		wantReply(w.t, w.do(w.t.Context(), "POST", "/restart", ""), 503, "restart failed")
+		if asked != 1 {
 			w.t.Errorf("restarted %d times", asked)
 		}
 	})

@@ -180,7 +180,8 @@ func TestADemotionChecksItsLoginFirst(t *testing.T) {
 			if w.isStandbyCluster() == c.refused || !strings.Contains(got, c.says) || strings.Contains(got, "--ignore-remote") != c.refused {
 				w.t.Errorf("%s: %s", name, got)
 			}
-			if w.do(w.t.Context(), "POST", "/demote-cluster?ignore_remote=true", `{"host":"far"}`); !w.isStandbyCluster() {
+			w.do(w.t.Context(), "POST", "/demote-cluster?ignore_remote=true", `{"host":"far"}`)
+			if !w.isStandbyCluster() {
 				w.t.Errorf("%s: ignore_remote does not demote", name)
 			}
 		})

@@ -33,7 +33,8 @@ type Certificate struct {
 // Prepare makes the copy. Call it before PostgreSQL starts. If that fails, an earlier copy stays.
 func (c *Certificate) Prepare() {
 	content, changed, err := c.renew()
-	if c.report(err); err == nil && !changed {
+	c.report(err)
+	if err == nil && !changed {
 		c.taken = content
 	}
 }

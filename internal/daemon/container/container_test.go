@@ -53,7 +53,8 @@ func TestEachNewLineIsEchoedOnceAndWhole(t *testing.T) {
 		defer out.Close()
 		stop := Echo(path, out)
 		write(t, path, "old\none\ntw")
-		if pass(t, 2*echoEvery); read(t, out.Name()) != "one\n" {
+		pass(t, 2*echoEvery)
+		if read(t, out.Name()) != "one\n" {
 			t.Errorf("echoed %q", read(t, out.Name()))
 		}
 		write(t, path+".1", "old\none\ntwo\n"+long)
@@ -74,7 +75,8 @@ func TestAReaderThatHangsDoesNotHoldUpTheEnd(t *testing.T) {
 		defer r.Close()
 		stop, began := Echo(path, w), time.Now()
 		write(t, path, "one\n")
-		if stop(); time.Since(began) != time.Second {
+		stop()
+		if time.Since(began) != time.Second {
 			t.Errorf("the end took %s", time.Since(began))
 		}
 	})
@@ -101,7 +103,8 @@ func TestOnlyAUsableCertificateIsTakenUp(t *testing.T) {
 			t.Fatalf("the copy: %v, %v", info, err)
 		}
 		go c.Follow(t.Context(), func() error {
-			if reloads.Add(1); failures.Add(-1) >= 0 {
+			reloads.Add(1)
+			if failures.Add(-1) >= 0 {
 				return errors.New("not now")
 			}
 			return nil

@@ -116,7 +116,8 @@ func (b *Board) Amend(change func(*Report)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := b.report
-	if change(&b.report); b.report != before {
+	change(&b.report)
+	if b.report != before {
 		b.amended.Raise()
 	}
 }

@@ -39,7 +39,8 @@ func TestClientsNeverGoBackToADeposedPrimary(t *testing.T) {
 		b := NewBoard(Report{})
 		for i, step := range strings.Split(story, ", ") {
 			word := strings.Fields(step)
-			if who, says := word[0], word[1]; says == "?" {
+			who, says := word[0], word[1]
+			if says == "?" {
 				b.Lost(who)
 			} else {
 				b.Post(who, Notice{Name: events.NodeName(who), Serves: says != "0", Timeline: events.Timeline(says[0] - '0'), Started: says[1:]})

@@ -132,7 +132,8 @@ func TestOutageIsTheGapBetweenTwoPrimaries(t *testing.T) {
 		{follower("a", 21*time.Second), time.Second, 2},
 	}
 	for i, st := range steps {
-		if o.see(st.s); o.last != st.last || o.changes != st.changes {
+		o.see(st.s)
+		if o.last != st.last || o.changes != st.changes {
 			t.Errorf("step %d: outage %s, %d changes; want %s, %d", i, o.last, o.changes, st.last, st.changes)
 		}
 	}
@@ -149,7 +150,8 @@ func TestCrashThatTheStreamDoesNotShow(t *testing.T) {
 	o.see(says("a", "running", time.Second))
 	o.see(says("a", "crashed", 2*time.Second))
 	o.see(says("a", "starting", 3*time.Second))
-	if o.see(says("c", "running", 4*time.Second)); o.last != 3*time.Second {
+	o.see(says("c", "running", 4*time.Second))
+	if o.last != 3*time.Second {
 		t.Errorf("outage %s", o.last)
 	}
 }
@@ -159,12 +161,14 @@ func TestOwnPromotionEndsTheOutage(t *testing.T) {
 	o.see(follower("a", time.Second))
 	own := follower("b", 4*time.Second)
 	own.Phase, own.Postgres.State.InRecovery = fsm.Leading, false
-	if o.see(own); o.changes != 0 {
+	o.see(own)
+	if o.changes != 0 {
 		t.Error("a member without the lease counts as a primary")
 	}
 	own.Holder = fsm.Holder{Revision: 1}
 	own.Lease = fsm.Lease{ID: "l", TTL: 30 * time.Second, Sent: own.Now, Leads: true}
-	if o.see(own); o.changes != 1 || o.last != 3*time.Second {
+	o.see(own)
+	if o.changes != 1 || o.last != 3*time.Second {
 		t.Errorf("outage %s, %d changes", o.last, o.changes)
 	}
 	m := New("", nil)

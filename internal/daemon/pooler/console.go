@@ -104,7 +104,8 @@ func (c *console) exchange(ctx context.Context, command string) (rows []map[stri
 			}
 			rows = append(rows, row)
 		case *pgproto3.ErrorResponse:
-			if refusal = pgconn.ErrorResponseToPgError(m); m.Severity != "ERROR" {
+			refusal = pgconn.ErrorResponseToPgError(m)
+			if m.Severity != "ERROR" {
 				c.close()
 				return nil, refusal
 			}

@@ -141,7 +141,8 @@ func (h *Hub) serve(conn io.ReadWriteCloser, m Member, router bool) {
 		ours := r.Name != "" && (r.Scope == "" || r.Scope == m.Snapshot().Scope)
 		h.change(func() {
 			before := *last
-			if *last = r; ours && h.enroll(before, r) {
+			*last = r
+			if ours && h.enroll(before, r) {
 				telling.Go(func() { _ = h.save() }) // save logs its error
 			}
 		})
@@ -166,7 +167,8 @@ func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
 			n.Namespace = h.Namespace()
 		}
 		if !reflect.DeepEqual(&n, said) {
-			if said = &n; json.NewEncoder(to).Encode(n) != nil {
+			said = &n
+			if json.NewEncoder(to).Encode(n) != nil {
 				return
 			}
 		}
@@ -187,7 +189,8 @@ func noticeOf(s *fsm.State, hold string, delayed bool) link.Notice {
 		n.Members = append(n.Members, m.APIURL)
 	}
 	at, ok := s.Member().Upstream()
-	if n.Host, n.Port = at.Host, at.Port; !ok || hold != "" {
+	n.Host, n.Port = at.Host, at.Port
+	if !ok || hold != "" {
 		return n
 	}
 	if n.Serves = s.Serves(mono.Now()) || delayed && s.AtLeisure(mono.Now()); n.Serves {
@@ -212,7 +215,8 @@ func (h *Hub) Prepare(ctx context.Context) (done func()) {
 		h.change(func() { h.delayed = true })
 		<-preparing.Done()
 		linked := false
-		if h.change(func() { h.delayed, linked = false, len(h.sidecars) > 0 }); linked {
+		h.change(func() { h.delayed, linked = false, len(h.sidecars) > 0 })
+		if linked {
 			routines.Pause(ctx, hearWithin)
 		}
 	})

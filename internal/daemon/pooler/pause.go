@@ -33,7 +33,8 @@ func (s *sidecar) inherit(ctx context.Context) {
 		s.Log.Warn("it is unknown which pools were paused, so all are resumed", "err", err)
 		n = &note{Databases: s.names(), Boot: mono.BootID()}
 	}
-	if s.paused = n; n != nil {
+	s.paused = n
+	if n != nil {
 		if err := s.protectPause(ctx, n); err != nil {
 			s.Log.Warn("cannot start the watchdog for a pause of an earlier sidecar", "err", err)
 		}

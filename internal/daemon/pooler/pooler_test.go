@@ -57,7 +57,8 @@ func TestAHoldIsBounded(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.limit)
 			defer cancel()
 			began := time.Now()
-			if h.Hold(ctx); time.Since(began) != c.want {
+			h.Hold(ctx)
+			if time.Since(began) != c.want {
 				t.Errorf("%s: the hold took %s, not %s", name, time.Since(began), c.want)
 			}
 		})

@@ -114,7 +114,8 @@ func (h *Hub) Known() health.Poolers {
 	for name, e := range h.roster {
 		p := health.Pooler{Name: name, Retired: e.Retired, At: e.At, For: min(time.Since(e.since), all.Listening)}
 		if r := h.connected(name); r != nil {
-			if p.Connected, p.Retired, p.Trouble = true, false, r.Trouble; r.Trouble == "" {
+			p.Connected, p.Retired, p.Trouble = true, false, r.Trouble
+			if r.Trouble == "" {
 				p.For = 0
 			}
 		}

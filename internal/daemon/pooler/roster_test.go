@@ -61,7 +61,8 @@ func TestAHubRemembersSidecarsUntilTheyRetire(t *testing.T) {
 		restart()
 		began := time.Now()
 		h.Hold(t.Context())
-		if expect("app connected=false retired=false for=0s"); time.Since(began) > 0 {
+		expect("app connected=false retired=false for=0s")
+		if time.Since(began) > 0 {
 			t.Error("a hold has waited for the missing one")
 		}
 		if err, other := h.Retire("app"), h.Retire("other"); err != nil || !errors.Is(other, ErrUnknown) {

@@ -49,12 +49,14 @@ func TestARouterCanOnlyNameItself(t *testing.T) {
 			t.Errorf("the roster, and who is retired: %s", got)
 		}
 		began := time.Now()
-		if h.Hold(t.Context()); time.Since(began) > 0 {
+		h.Hold(t.Context())
+		if time.Since(began) > 0 {
 			t.Error("a hold has waited for a router")
 		}
 		<-time.After(time.Second)
 		for i := range maxRoster {
-			if hangUp := connect(h.ServeRouter, link.Report{Name: fmt.Sprint("many :", i)}); i >= maxRouters-2 {
+			hangUp := connect(h.ServeRouter, link.Report{Name: fmt.Sprint("many :", i)})
+			if i >= maxRouters-2 {
 				hangUp()
 			}
 		}
@@ -79,7 +81,8 @@ func TestInMaintenanceModeAPrimaryServesWithoutItsLease(t *testing.T) {
 		s := &fsm.State{Self: "a", Phase: fsm.Stopping}
 		s.Settings.Pause, s.Store.Known, s.Store.DownSince, s.Store.View.Leader.Name = true, true, 1, "a"
 		s.Postgres.State = events.PostgresState{Running: true, Ready: true}
-		if c.change(s); s.Serves(2) != c.serves {
+		c.change(s)
+		if s.Serves(2) != c.serves {
 			t.Errorf("%s: it serves: %t", name, !c.serves)
 		}
 	}

@@ -50,7 +50,8 @@ func Run(ctx context.Context, o Options, finish *Finish) {
 		running.Go(func() { links.Run(ctx) })
 		running.Go(func() {
 			defer end()
-			if s.run(ctx, finish.asked); ctx.Err() == nil {
+			s.run(ctx, finish.asked)
+			if ctx.Err() == nil {
 				s.retireIfMeant(ctx, finish, o.Admin[i])
 			}
 		})
@@ -158,7 +159,8 @@ func (s *sidecar) publishStatus(err error) {
 	if trouble != "" && trouble != s.trouble {
 		s.Log.Warn("cannot manage the pools", "err", err)
 	}
-	if s.trouble = trouble; trouble == "" && s.leader == "" && s.paused == nil {
+	s.trouble = trouble
+	if trouble == "" && s.leader == "" && s.paused == nil {
 		trouble = "no primary is known yet"
 	}
 	s.board.Amend(func(r *link.Report) { r.Held, r.Trouble = s.held, trouble })

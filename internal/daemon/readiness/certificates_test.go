@@ -63,12 +63,14 @@ func TestReportsRarelyProbePostgreSQLAndHardlyWaitForIt(t *testing.T) {
 		}}
 		for range 50 {
 			began := time.Now()
-			if c.InUse(); time.Since(began) > certificatesWait {
+			c.InUse()
+			if time.Since(began) > certificatesWait {
 				t.Fatalf("a report waited for %s", time.Since(began))
 			}
 			<-time.After(time.Second)
 		}
-		if synctest.Wait(); probes != 1 {
+		synctest.Wait()
+		if probes != 1 {
 			t.Errorf("%d probes in less than a minute", probes)
 		}
 	})

@@ -42,7 +42,8 @@ func TestAgentsFindNothingUntilAStandbyLocksTheOthersOut(t *testing.T) {
 	await := func(n *sandbox.Node, text string, times int) {
 		t.Helper()
 		for count(n, text) < times {
-			if routines.Pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+			routines.Pause(ctx, 100*time.Millisecond)
+			if ctx.Err() != nil {
 				t.Fatalf("%s never logged %q:\n%s", n.Name(), text, n.Tail(30))
 			}
 		}
@@ -68,7 +69,8 @@ func TestAgentsFindNothingUntilAStandbyLocksTheOthersOut(t *testing.T) {
 	primary, err := c.AwaitStreaming(ctx)
 	must(err)
 	for _, n := range c.Nodes() {
-		if await(n, clean, before[n]+1); count(n, problem) > 0 {
+		await(n, clean, before[n]+1)
+		if count(n, problem) > 0 {
 			t.Fatalf("%s found a problem in a healthy cluster:\n%s", n.Name(), n.Tail(200))
 		}
 	}

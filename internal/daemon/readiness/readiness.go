@@ -217,7 +217,8 @@ func (c *Checker) publishAges(s *fsm.State, ages events.Ages) bool {
 		if p.Severity == health.Critical {
 			level = slog.LevelError
 		}
-		if c.wraparound[p.Code] = p.Severity; logged[p.Code] != p.Severity {
+		c.wraparound[p.Code] = p.Severity
+		if logged[p.Code] != p.Severity {
 			c.log.Log(context.Background(), level, "the primary is running out of IDs", "code", string(p.Code), "problem", p.Finding(),
 				"remedy", p.Remedy)
 		}

@@ -60,7 +60,8 @@ func TestAStandbyChecksTheServersToo(t *testing.T) {
 	state := &fsm.State{Phase: fsm.Following}
 	c := NewStoreChecker(&surveyed{down: "timeout"}, func() *fsm.State { return state })
 	for want := range 2 {
-		if c.check(t.Context()); len(c.Down()) != want {
+		c.check(t.Context())
+		if len(c.Down()) != want {
 			t.Errorf("after %d failed checks, down are %v", want+1, c.Down())
 		}
 	}
@@ -88,7 +89,8 @@ func TestTheLeaderReportsTheVotersOfAWorkingStore(t *testing.T) {
 		state := &fsm.State{Phase: fsm.Leading}
 		state.Store.View.Members = []events.Member{{Name: "pg1", Site: tc.member}}
 		c := NewStoreChecker(tc.store, func() *fsm.State { return state })
-		if c.check(t.Context()); !slices.Equal(c.Voters(), tc.want) {
+		c.check(t.Context())
+		if !slices.Equal(c.Voters(), tc.want) {
 			t.Errorf("%s: %v", tc.name, c.Voters())
 		}
 	}
@@ -116,7 +118,8 @@ func TestTheStoreIsCheckedSoonAfterAMemberHasComeOrGone(t *testing.T) {
 func TestANewLeaderChecksTheStoreAtOnce(t *testing.T) {
 	state := &fsm.State{Phase: fsm.Leading}
 	c := NewStoreChecker(&sited{}, func() *fsm.State { return state })
-	if state.Store.View.Leader.Name = "a"; !c.membersChanged() {
+	state.Store.View.Leader.Name = "a"
+	if !c.membersChanged() {
 		t.Error("it waits as long as a standby")
 	}
 }

@@ -39,7 +39,8 @@ func (r *Router) serveMetrics(ctx context.Context) {
 		}),
 	}
 	defer s.Close()
-	if err := s.Serve(r.listeners[scrapes]); ctx.Err() == nil {
+	err := s.Serve(r.listeners[scrapes])
+	if ctx.Err() == nil {
 		r.log.Error("the metrics are no longer served", "err", err)
 	}
 }

@@ -147,10 +147,12 @@ func TestTheLimitCountsWaitingClientsAndSparesCancelRequests(t *testing.T) {
 		w.session(writes, "nothing")
 
 		set := *w.settings.Load()
-		if set.MaxConnections = 11; w.Reload(set) != nil {
+		set.MaxConnections = 11
+		if w.Reload(set) != nil {
 			t.Error("a new limit is refused")
 		}
-		if set.Listen.Port, set.MaxConnections = 1, 1; w.Reload(set) == nil {
+		set.Listen.Port, set.MaxConnections = 1, 1
+		if w.Reload(set) == nil {
 			t.Error("a new address is accepted")
 		}
 		w.session(writes, "nothing")

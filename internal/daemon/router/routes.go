@@ -134,7 +134,8 @@ const (
 // closeAll ends the routes to a server, and returns how many of them were sessions.
 func (t *routes) closeAll(on server, reason string) (sessions uint64) {
 	for r := range t.active[on] {
-		if t.drop(r); r.answered {
+		t.drop(r)
+		if r.answered {
 			sessions++
 		}
 	}
@@ -153,7 +154,8 @@ func (t *routes) abandon(s server) {
 
 func (t *routes) drop(r *route) {
 	r.end()
-	if delete(t.active[r.to], r); len(t.active[r.to]) == 0 {
+	delete(t.active[r.to], r)
+	if len(t.active[r.to]) == 0 {
 		delete(t.active, r.to)
 	}
 }

@@ -52,7 +52,8 @@ func (s server) Serves(context.Context) bool { return false }
 
 func (s server) Standstill(int) (still pgmgr.Standstill, lasts time.Duration) {
 	s.do(func() {
-		if s.still.Naps += s.naps; s.naps > 0 || s.since.IsZero() {
+		s.still.Naps += s.naps
+		if s.naps > 0 || s.since.IsZero() {
 			s.since = time.Now()
 		}
 		still, lasts = s.still, time.Since(s.since)
@@ -61,7 +62,8 @@ func (s server) Standstill(int) (still pgmgr.Standstill, lasts time.Duration) {
 }
 
 func (s server) Observe(ctx context.Context) (st events.PostgresState, _ error) {
-	if s.do(func() { st.Ready = !s.mute }); !st.Ready {
+	s.do(func() { st.Ready = !s.mute })
+	if !st.Ready {
 		<-ctx.Done()
 	}
 	return st, nil

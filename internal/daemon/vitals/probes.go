@@ -105,7 +105,8 @@ func (w *probes) checkSessions(ctx context.Context, s *fsm.State) {
 		w.admission, w.sessionTicks = pgmgr.Admission{}, 0
 		return
 	}
-	if w.sessionTicks++; w.admitted == nil && w.admission.Fault == "" || w.admission.Blocked != "" {
+	w.sessionTicks++
+	if w.admitted == nil && w.admission.Fault == "" || w.admission.Blocked != "" {
 		w.sessionTicks = 0
 	}
 	w.quietTicks = min(w.quietTicks+1, w.sessionTicks)

@@ -98,7 +98,8 @@ func TestOnlyWhatStandsStillIsAStall(t *testing.T) {
 					if tc.walGrows {
 						s.Postgres.State.Position++
 					}
-					if w.tick(ctx, s); w.stall().Failed {
+					w.tick(ctx, s)
+					if w.stall().Failed {
 						failed = w.stall().Cause
 					}
 				}

@@ -83,7 +83,8 @@ func (s *Sensor) run(q *Query) {
 	st, err := s.opt.Server.Observe(ctx)
 	cancel()
 	q.State, q.ok = st, err == nil || st.Ready // the server's own answer counts even if the keeper didn't answer
-	if q.Ended = s.opt.Now(); q.ok {
+	q.Ended = s.opt.Now()
+	if q.ok {
 		s.last.Store(q)
 	}
 	close(q.done)

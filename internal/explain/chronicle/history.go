@@ -66,7 +66,8 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h := History{Since: since, Until: until, Accounts: slices.Clone(accounts)}
 	for _, a := range accounts {
 		for _, e := range a.Entries {
-			if e.Member = a.Member; !e.Time.Before(since) {
+			e.Member = a.Member
+			if !e.Time.Before(since) {
 				h.Entries = append(h.Entries, e)
 			}
 		}
@@ -140,7 +141,8 @@ func (h *History) findOutages() {
 	for _, e := range h.Entries {
 		if m := e.Outage; m != nil {
 			o := Outage{Began: time.Unix(0, m.Began), From: m.From, To: e.Member, Basis: "from the last heartbeat until writes were possible again"}
-			if o.Ended = o.Began.Add(m.Length()); m.Written != 0 {
+			o.Ended = o.Began.Add(m.Length())
+			if m.Written != 0 {
 				o.Basis = byWrites
 			}
 			// A member that is promoted by hand in maintenance mode accepts writes alongside the leader, so that is no outage.
@@ -195,7 +197,8 @@ func (h *History) findRestarts() {
 			continue
 		}
 		down := found[e.Member]
-		if found[e.Member] = e; down.Phase != fsm.Reviving || e.Phase != fsm.Leading {
+		found[e.Member] = e
+		if down.Phase != fsm.Reviving || e.Phase != fsm.Leading {
 			continue
 		}
 		led := slices.ContainsFunc(h.Account(e.Member).Spans, func(s Span) bool { return s.Phase == fsm.Leading && s.From.Before(down.Time) })

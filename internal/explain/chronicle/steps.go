@@ -160,7 +160,8 @@ func (h History) replacements() (found []Outage) {
 		case r.RevertsHold:
 			o.AtLeast, o.Basis = true, "from the revert until applications were let in again. It is not known when the hold began"
 		}
-		if down, heldAt = r.Down, o.Ended; o.Held {
+		down, heldAt = r.Down, o.Ended
+		if o.Held {
 			o.Ended, o.Basis = h.Until, "since the stop of the primary; applications are kept out until --open"
 		}
 		found = append(found, o)

@@ -71,7 +71,8 @@ func journalOf(t *testing.T, records map[int]cutover.Change) *Book {
 func TestUpgradesAreToldApartWithoutThePrimarysAccount(t *testing.T) {
 	record := func(phase cutover.Phase, down, up int, hold, back bool) cutover.Change {
 		c := cutover.Change{Kind: cutover.Upgrade, Phase: phase, Primary: "a", Last: "a", Former: "a", Served: true, Down: at(down), Back: back}
-		if c.Hold = hold; up > 0 {
+		c.Hold = hold
+		if up > 0 {
 			c.Up = at(up)
 		}
 		return c

@@ -20,7 +20,8 @@ func TestFactThatPanicsMakesTheJournalUnusable(t *testing.T) {
 	}
 	steps := 0
 	step := func(s fsm.State, e events.Entry) (fsm.State, fsm.Decision) {
-		if steps++; e.Seq == 5 {
+		steps++
+		if e.Seq == 5 {
 			panic("broken rule")
 		}
 		return s, fsm.Decision{}

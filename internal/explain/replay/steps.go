@@ -80,7 +80,8 @@ func Steps(journalDir string) ([]Taken, error) {
 	var all []Taken
 	for e, err := range journal.Read(dir) {
 		var damage *journal.Damage
-		switch at := time.Unix(0, e.Wall); {
+		at := time.Unix(0, e.Wall)
+		switch {
 		case errors.As(err, &damage):
 		case err != nil:
 			return nil, fmt.Errorf("read journal %s: %w", dir, err)

@@ -101,7 +101,8 @@ func (b Brief) withHang(s *fsm.State) Brief {
 		return b
 	}
 	b.What, b.whoLeads = b.What+" Its health checks fail.", ""
-	if b.Why = s.Stall.Hangs + "; " + b.Why; !b.Trouble {
+	b.Why = s.Stall.Hangs + "; " + b.Why
+	if !b.Trouble {
 		b.Urgency, b.Trouble, b.Code = "", true, health.PostgresStalled
 		b.Do = "Check that host's load, disks and memory, and PostgreSQL's log."
 	}

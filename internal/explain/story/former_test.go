@@ -53,7 +53,8 @@ func TestWhyHasNameAndSummaryAfterAStretchThatDoesNotFit(t *testing.T) {
 	r.state.Self = "n1"
 	r.take(journal.Record{Seq: 7, Kind: replay.KindQuiet, Payload: []byte(
 		`{"count":2,"phase":"leading","rule":"leading/steady","text":"the leader key is ours","changes":{"flight.3.since":1}}`)})
-	if s.conclude(); r.known || s.answer.Member != "n1" || s.answer.Brief.What != "n1 is the primary." {
+	s.conclude()
+	if r.known || s.answer.Member != "n1" || s.answer.Brief.What != "n1 is the primary." {
 		t.Errorf("the state is known: %v; the answer: %+v", r.known, s.answer)
 	}
 }

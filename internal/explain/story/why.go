@@ -335,7 +335,8 @@ func (s *search) conclude() {
 	a, c := &s.answer, s.last
 	a.Known, a.Seq, a.Time, a.Hole = true, c.Seq, c.Wall, s.hole
 	a.Ends = !s.later && c.Wall.Before(s.at)
-	if a.Member = c.Member; c.Known {
+	a.Member = c.Member
+	if c.Known {
 		if c.Agrees() {
 			a.Brief = BriefOf(&c.State).withHang(&c.State)
 		}

@@ -59,7 +59,8 @@ func (p past) Machine() (m machine) {
 	}
 	for _, phase := range fsm.Phases() {
 		b := box{Phase: phase, Title: "A member " + story.Doing(phase), Names: strings.Join(names[phase], " ")}
-		if b.X, b.Y = corner(phase); b.Names != "" {
+		b.X, b.Y = corner(phase)
+		if b.Names != "" {
 			b.Class, b.Title = classOf(phase), b.Title+": "+b.Names
 		}
 		if name := []rune(b.Names); len(name) > 14 {

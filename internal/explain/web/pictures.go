@@ -81,7 +81,8 @@ type bar struct {
 func (p past) bar(from, to time.Time, class, word, title string) bar {
 	const least, forWord = 0.4, 7
 	b := bar{X: min(p.x(from), 100-least), Width: max(math.Round(100*(p.x(to)-p.x(from)))/100, least), Class: class}
-	if b.Title = fmt.Sprintf("%s, %s to %s", title, p.Exact(from), p.Exact(to)); b.Width >= forWord {
+	b.Title = fmt.Sprintf("%s, %s to %s", title, p.Exact(from), p.Exact(to))
+	if b.Width >= forWord {
 		b.Word = word
 	}
 	return b
@@ -207,7 +208,8 @@ func (p past) plot(title, unit string, points map[events.NodeName][]point) plot 
 			if pt.alone {
 				l.Path += "M" + place
 			}
-			if l.Path += "L" + place; pt.at.After(latest) {
+			l.Path += "L" + place
+			if pt.at.After(latest) {
 				latest, l.Last = pt.at, events.Size(pt.value)+unit
 			}
 		}

@@ -31,7 +31,8 @@ func good(ago time.Duration) health.BackupRecord {
 // viewOf has a cluster, and the record unless its version is 0.
 func viewOf(version events.Revision, r health.BackupRecord) dcs.View {
 	v := dcs.View{KVs: []dcs.KV{{Key: dcs.KeyInitialize, Value: []byte("7000000000000000001"), Version: 1}}}
-	if value, _ := json.Marshal(r); version != 0 {
+	value, _ := json.Marshal(r)
+	if version != 0 {
 		v.KVs = append(v.KVs, dcs.KV{Key: Key, Value: value, Version: version})
 	}
 	return v
@@ -88,10 +89,12 @@ func TestAViewWithoutNewsWakesNobody(t *testing.T) {
 	tracker := started(t, t.TempDir(), time.Hour, viewOf(5, r))
 	<-tracker.wake
 	tracker.Expect(time.Hour)
-	if tracker.Observe(viewOf(5, r)); len(tracker.wake) > 0 {
+	tracker.Observe(viewOf(5, r))
+	if len(tracker.wake) > 0 {
 		t.Error("it was woken")
 	}
-	if tracker.Observe(viewOf(6, good(0))); len(tracker.wake) == 0 {
+	tracker.Observe(viewOf(6, good(0)))
+	if len(tracker.wake) == 0 {
 		t.Error("a new backup is not saved")
 	}
 }

@@ -19,7 +19,8 @@ func TestEndKillsAProcessThatItStoppedAndIsNoLongerListed(t *testing.T) {
 		pids, listed = listed, nil
 		return pids
 	})
-	if _ = child.Wait(); err != nil || ctx.Err() != nil { // its status is that of a kill in any case
+	_ = child.Wait()
+	if err != nil || ctx.Err() != nil { // its status is that of a kill in any case
 		t.Errorf("the process was left: %v, %v", err, ctx.Err())
 	}
 }

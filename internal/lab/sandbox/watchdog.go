@@ -66,7 +66,8 @@ func (w *watchdog) serve(pipe io.Reader) {
 		if seconds, err := strconv.Atoi(strings.TrimPrefix(strings.TrimSpace(argument), "timeout=")); err == nil {
 			w.timeout = time.Duration(seconds) * time.Second
 		}
-		if w.due = time.Now().Add(w.timeout); order == 'V' || w.timeout == 0 {
+		w.due = time.Now().Add(w.timeout)
+		if order == 'V' || w.timeout == 0 {
 			w.due = time.Time{}
 		}
 		w.mu.Unlock()

@@ -27,7 +27,8 @@ func (s *survey) checkGap(ctx context.Context) error {
 		defer cancel()
 		for ; g.From < g.To; g.From += s.history.Size {
 			path, there := s.FetchArchived(ctx, s.cfg, s.history.Segment(g.From))
-			if _ = os.Remove(path); !there {
+			_ = os.Remove(path)
+			if !there {
 				break
 			}
 		}

@@ -88,7 +88,8 @@ func (m *Manager) KeepThroughPromotion() (marked []string) {
 		return nil
 	}
 	h, err := HistoryOf(cfg, seen.timeline, m.KnownControl())
-	if h.Lineage = instance.Straightened(h.Lineage); err != nil {
+	h.Lineage = instance.Straightened(h.Lineage)
+	if err != nil {
 		return nil
 	}
 	owed := (&survey{Manager: m, cfg: cfg, history: h, ledger: l, at: seen.flushed}).owed()

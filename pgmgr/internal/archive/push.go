@@ -258,7 +258,8 @@ func (m *Manager) awaitArchiver(ctx context.Context, cfg spec.Config, command, n
 			break // a checkpoint removed the mark, so it is unknown whether the file was archived
 		}
 		if time.Since(asked) >= archiverPoll {
-			if asked = time.Now(); m.archiverFailed(ctx, cfg, time.Since(began)) != "" {
+			asked = time.Now()
+			if m.archiverFailed(ctx, cfg, time.Since(began)) != "" {
 				return m.afterArchiver(ctx, cfg, command, name)
 			}
 		}

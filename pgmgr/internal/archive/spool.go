@@ -163,7 +163,8 @@ func (m *Manager) openLedger(cfg spec.Config, c pgdata.Control) (l ledger, err e
 		} else if err == nil {
 			err = os.RemoveAll(SpoolPath(cfg))
 		}
-		if l = (ledger{}); err != nil {
+		l = (ledger{})
+		if err != nil {
 			return l, err
 		}
 	}

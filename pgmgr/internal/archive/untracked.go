@@ -66,7 +66,8 @@ func (s *survey) keepUntracked(ctx context.Context, asks bool) error {
 	case has != nil && asks:
 		s.askArchive(has, from)
 	}
-	if w.askPause = min(2*w.askPause+askFor, gapEvery/2); s.ledger.Known != was {
+	w.askPause = min(2*w.askPause+askFor, gapEvery/2)
+	if s.ledger.Known != was {
 		w.askPause = 0
 	}
 	w.askAt = time.Now().Add(w.askPause)

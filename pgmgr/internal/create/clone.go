@@ -209,7 +209,8 @@ func (m *Manager) Seed(ctx context.Context, remote events.Upstream, cluster even
 	}
 	c.systemID = cmp.Or(c.systemID, cluster)
 	err = cmp.Or(err, c.noBasebackup)
-	if c.wal, c.noBasebackup = m.WALOutside(empty); err != nil {
+	c.wal, c.noBasebackup = m.WALOutside(empty)
+	if err != nil {
 		c.noBasebackup = fail.OrUnavailable(op, err)
 		mayWork := func(way spec.Method) bool { return way.Command != "" && (way.NoLeader || remote.Host != "") }
 		if !slices.ContainsFunc(cfg.Copies, mayWork) {

@@ -40,7 +40,8 @@ func (m *Manager) FillByMethod(ctx context.Context, cfg spec.Config, env ...stri
 	}
 	end := m.Weigh(ctx, 0)
 	served, err := m.runMethod(ctx, method, append(args, method.Args...), env)
-	if end(); err != nil {
+	end()
+	if err != nil {
 		return nil, err
 	}
 	m.ForgetControl()
@@ -76,7 +77,8 @@ func recoveryOf(c spec.Config, served bool) map[string]string {
 		}
 	}
 	keeps := method.KeepRecoveryConf || served && len(method.RecoveryConf) == 0
-	switch conf := spec.ReadConfTree(c.IncludedConf(), c.ConfFile()); {
+	conf := spec.ReadConfTree(c.IncludedConf(), c.ConfFile())
+	switch {
 	case keeps:
 		take(conf, pgconf.RecoveryGUCs()...)
 	case len(method.RecoveryConf) > 0 && RestoreCommand(c, 0, nil) == "":

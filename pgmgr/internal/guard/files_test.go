@@ -72,7 +72,8 @@ func TestWhichCallsReachTheArchive(t *testing.T) {
 		for _, shell := range []string{"/bin/sh", "/bin/bash"} {
 			cfg, g := standby(t, c.command), Guard{limit: time.Hour}
 			c.rule.On = true
-			if g.adopt(cfg, c.rule, pgdata.Control{WALSegmentSize: 16 << 20}); c.state != nil {
+			g.adopt(cfg, c.rule, pgdata.Control{WALSegmentSize: 16 << 20})
+			if c.state != nil {
 				c.state(&g)
 			}
 			if err := g.write(cfg); err != nil {

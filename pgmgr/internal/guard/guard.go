@@ -63,7 +63,8 @@ func (g *Guard) Apply(in *instance.Instance, current func() events.ArchiveRule, 
 	running, skipped := postmaster > 0, g.rule.SkipWAL
 	g.adopt(c, current(), in.KnownControl())
 	var now call
-	if g.limit = limit; g.rule.On && running {
+	g.limit = limit
+	if g.rule.On && running {
 		now = callOf(c, g.startupPID(c))
 	}
 	overdue := g.rule.Patience > 0 && now.For >= g.rule.Patience
@@ -82,7 +83,8 @@ func (g *Guard) Apply(in *instance.Instance, current func() events.ArchiveRule, 
 	}
 	if reloads(c) || !running && !g.rule.On {
 		changed, failed := g.configure(c, g.rule.On && err == nil)
-		if err = errors.Join(err, failed); changed && running {
+		err = errors.Join(err, failed)
+		if changed && running {
 			_ = syscall.Kill(postmaster, syscall.SIGHUP) // fine if it is gone
 		}
 	}

@@ -55,7 +55,8 @@ func (a *Activity) Note(workers []pgproc.Process) (advanced bool) {
 		if known && !worked && (now.inKernel == "" || now.inKernel == was.inKernel) {
 			continue
 		}
-		if a.last[p.PID] = now; known {
+		a.last[p.PID] = now
+		if known {
 			a.Written += now.written - was.written
 			advanced = true
 		}

@@ -20,7 +20,8 @@ func (in *Instance) EndNotesOfCopy() {
 	if disk.Exists(WALLinkPath(c)) {
 		err = disk.Remove(WALLinkPath(c))
 	}
-	if left := filepath.Join(c.RunDir, "own-files.left"); disk.Exists(ownFilesDir(c)) {
+	left := filepath.Join(c.RunDir, "own-files.left")
+	if disk.Exists(ownFilesDir(c)) {
 		err = errors.Join(err, os.RemoveAll(left), os.Rename(ownFilesDir(c), left))
 		in.Log.Warn("files that were saved before an interrupted copy or rewind are not put back; take what you need", "from", left)
 	}

@@ -169,7 +169,8 @@ func copyOwn(from, to string) error {
 	partial := to + partialEnd
 	defer func() { _ = os.Remove(partial) }()
 	target, err := os.Readlink(from)
-	if _ = os.Remove(partial); err == nil {
+	_ = os.Remove(partial)
+	if err == nil {
 		err = os.Symlink(target, partial)
 	} else if err = disk.Room(filepath.Dir(to), disk.Size(from)); err == nil {
 		err = cmp.Or(disk.CopyFile(from, partial), os.Chmod(partial, modeOfCopy(from)))

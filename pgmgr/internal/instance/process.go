@@ -97,7 +97,8 @@ func (in *Instance) ServerStatus(ctx context.Context) (keeper.Status, error) {
 	defer cancel()
 	ks, err := in.Keeper.Status(try)
 	slow := err != nil && try.Err() != nil && ctx.Err() == nil
-	if in.keeperSlow.Store(slow); !slow {
+	in.keeperSlow.Store(slow)
+	if !slow {
 		return ks, err
 	}
 	if pid := in.ForeignPostmaster(); pid != 0 {

@@ -71,10 +71,12 @@ func (in *Instance) IdentifyLocal(ctx context.Context, cfg spec.Config) (session
 			defer session.HangUp(conn)
 			return session.IdentifySystem(ctx, conn)
 		}
-		if failed = err; fail.SQLCode(err) == fail.CodeCannotConnectNow {
+		failed = err
+		if fail.SQLCode(err) == fail.CodeCannotConnectNow {
 			break
 		}
-		if in.replicationLogin.Store(int32(turn + 1)); ctx.Err() != nil {
+		in.replicationLogin.Store(int32(turn + 1))
+		if ctx.Err() != nil {
 			break
 		}
 	}

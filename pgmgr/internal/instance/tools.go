@@ -110,7 +110,8 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 		defer in.Gauge.Begin(t.Reports)()
 		cmd.Stdout = &Reports{Gauge: &in.Gauge, Rest: cmd.Stdout}
 	}
-	if cmd.Stderr = cmd.Stdout; t.Stdout != nil {
+	cmd.Stderr = cmd.Stdout
+	if t.Stdout != nil {
 		cmd.Stdout, cmd.Stderr = t.Stdout, t.Stderr
 	}
 	cmd.WaitDelay = ReapDelay

@@ -111,7 +111,8 @@ type lineStarts struct {
 func (s *lineStarts) Write(p []byte) (int, error) {
 	const longest = 256
 	for part := range bytes.Lines(p) {
-		if s.line = append(s.line, part[:min(len(part), longest-len(s.line))]...); part[len(part)-1] == '\n' {
+		s.line = append(s.line, part[:min(len(part), longest-len(s.line))]...)
+		if part[len(part)-1] == '\n' {
 			s.visit(string(s.line))
 			s.line = s.line[:0]
 		}
@@ -142,7 +143,8 @@ func parseWALRecord(out string, c pgdata.Control) (walRecord, error) {
 		return walRecord{}, fail.Broken("read WAL", err)
 	}
 	end := c.RecordEnd(start, total)
-	if size := events.LSN(c.WALSegmentSize); match[1] == "XLOG" && match[4] == "SWITCH" { // it takes the rest of its segment
+	size := events.LSN(c.WALSegmentSize)
+	if match[1] == "XLOG" && match[4] == "SWITCH" { // it takes the rest of its segment
 		end = (end + size - 1) / size * size
 	}
 	return walRecord{

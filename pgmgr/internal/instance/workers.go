@@ -42,7 +42,8 @@ func withoutWorkers(tool string, args []string) []string {
 		delete(settings, spec.GUCWorkers)
 	}
 	options := append(spec.AsOptions(settings), "-c", "autovacuum=off")
-	switch line := strings.Join(options, " "); {
+	line := strings.Join(options, " ")
+	switch {
 	case tool == "pg_upgrade":
 		return slices.Concat(args, []string{"--old-options=" + line, "--new-options=" + line})
 	case tool == "pg_ctl" && args[0] == "start":

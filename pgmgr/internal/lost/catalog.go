@@ -125,7 +125,8 @@ func (p *portion) statements(emit func(string) bool) {
 		var blocks, xids []uint32
 		for block := rest[0].block; len(rest) > 0 && (rest[0].block == block || len(tids)+perBlock*len(blocks) < perStatement); rest = rest[1:] {
 			at := rest[0]
-			if block, xids = at.block, append(xids, at.xid); at.offset == 0 {
+			block, xids = at.block, append(xids, at.xid)
+			if at.offset == 0 {
 				blocks = append(blocks, at.block)
 			} else {
 				tids = append(tids, fmt.Sprintf(`"(%d,%d)"`, at.block, at.offset))

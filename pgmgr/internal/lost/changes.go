@@ -137,7 +137,8 @@ func (c *changes) add(r *Record) {
 		c.of(r.file).unread = true
 	default:
 		p := c.of(r.file).portion(bulk)
-		if p.rows += r.rows; p.cut != nil {
+		p.rows += r.rows
+		if p.cut != nil {
 			return
 		}
 		before := len(p.places)

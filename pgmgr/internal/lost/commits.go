@@ -116,7 +116,8 @@ func (c *Commits) commit(r *Record) {
 	if n.Count++; n.Count == 1 {
 		n.First, c.oldest = at, r.xid
 	}
-	if n.First, n.Last = min(n.First, at), max(n.Last, at); precedes(r.xid, c.oldest) {
+	n.First, n.Last = min(n.First, at), max(n.Last, at)
+	if precedes(r.xid, c.oldest) {
 		c.oldest = r.xid
 	}
 	xids, rows := append([]uint32{r.xid}, r.subxacts...), uint(0)

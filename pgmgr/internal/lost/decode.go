@@ -25,7 +25,8 @@ func (f *fields) skip(n int) *fields {
 
 // number reads an unsigned number of 1, 2 or 4 bytes.
 func (f *fields) number(size int) uint32 {
-	switch b := f.rest; {
+	b := f.rest
+	switch {
 	case f.skip(size).short:
 		return 0
 	case size == 1:
@@ -80,7 +81,8 @@ func (r *Record) decode(c walread.Content, version int) error {
 	if rm == rmHeap || rm == rmHeap2 || rm == rmTransaction { // they use the top bit as a flag
 		op &= 0x70
 	}
-	if r.xid, r.effect = c.XID, effectOf(rm, op); r.effect == noEffect || r.effect == prepares {
+	r.xid, r.effect = c.XID, effectOf(rm, op)
+	if r.effect == noEffect || r.effect == prepares {
 		return nil
 	}
 	f := fields{rest: c.Body}
@@ -100,7 +102,8 @@ func (r *Record) decode(c walread.Content, version int) error {
 	case rm == rmTransaction:
 		r.decodeEnd(&f, c.Info&0x80 != 0, version)
 	case rm == rmStorage:
-		if r.file = f.file(); f.number(4) != 0 { // another fork
+		r.file = f.file()
+		if f.number(4) != 0 { // another fork
 			r.effect = noEffect
 		}
 	case rm == rmStandby:
@@ -117,7 +120,8 @@ func (r *Record) decode(c walread.Content, version int) error {
 }
 
 func (f *fields) long() uint64 {
-	if b := f.rest; !f.skip(8).short {
+	b := f.rest
+	if !f.skip(8).short {
 		return binary.NativeEndian.Uint64(b)
 	}
 	return 0
@@ -148,7 +152,8 @@ func (r *Record) decodeBlocks(f *fields, length, version int) (mainFork bool, be
 			f.skip(4)
 		default:
 			flags := f.number(1)
-			if before += int(f.number(2)); flags&hasImage != 0 {
+			before += int(f.number(2))
+			if flags&hasImage != 0 {
 				before += int(f.number(2))
 				if image := f.skip(2).number(1); image&hasHole != 0 && image&compressed != 0 {
 					f.skip(2)
@@ -158,7 +163,8 @@ func (r *Record) decodeBlocks(f *fields, length, version int) (mainFork bool, be
 			if flags&sameFile == 0 {
 				of = f.file()
 			}
-			if block := f.number(4); id == 0 {
+			block := f.number(4)
+			if id == 0 {
 				r.file, r.block, mainFork = of, block, flags&forkBits == 0
 			}
 		}
@@ -172,7 +178,8 @@ func (r *Record) decodeEnd(f *fields, hasParts bool, version int) {
 		database, subxacts, files, invalidations, twoPhase, statistics = 1, 2, 4, 8, 16, 256
 		year2000                                                       = 946684800e6
 	)
-	if r.micros = int64(f.long()) + year2000; !hasParts {
+	r.micros = int64(f.long()) + year2000
+	if !hasParts {
 		return
 	}
 	parts := f.number(4)

@@ -45,7 +45,8 @@ func (s *Saver) describe() error {
 func (s *Saver) listCommits() error {
 	const longestLine = 52
 	list := s.Commits.list[:min(int64(len(s.Commits.list)), s.Bytes/4/longestLine)]
-	if s.Bytes -= int64(len(list)) * longestLine; len(list) < s.Commits.ids {
+	s.Bytes -= int64(len(list)) * longestLine
+	if len(list) < s.Commits.ids {
 		s.miss("the commit times of the last %d transactions and subtransactions: there are too many", s.Commits.ids-len(list))
 	}
 	f, err := os.OpenFile(filepath.Join(s.Dir, commitsFile), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -103,7 +103,8 @@ func (r *records) Write(p []byte) (int, error) {
 		if line, ok := strings.CutPrefix(string(r.line), "rmgr: "); ok {
 			r.err = r.take(line)
 		}
-		if r.line = r.line[:0]; r.err != nil {
+		r.line = r.line[:0]
+		if r.err != nil {
 			return 0, r.err
 		}
 	}
@@ -118,7 +119,8 @@ func (r *records) take(line string) error {
 	if quotes && (err != nil || !follows) {
 		return nil
 	}
-	if r.last = p; err != nil {
+	r.last = p
+	if err != nil {
 		return err
 	}
 	record, ok := p.meaning()

@@ -108,7 +108,8 @@ func TestOnlyTheBulkJobPaysForItsMemoryAndItsPages(t *testing.T) {
 	all.add(&Record{effect: commits, xid: order})
 	c := changes{&all, map[file]*change{}, 1000}
 	for block := range uint32(100_000) {
-		if c.add(&Record{effect: writesRows, xid: job, block: block, rows: 1}); block%1000 == 0 {
+		c.add(&Record{effect: writesRows, xid: job, block: block, rows: 1})
+		if block%1000 == 0 {
 			c.add(&Record{effect: writesRows, xid: order, block: block, rows: 1})
 		}
 	}
@@ -118,7 +119,8 @@ func TestOnlyTheBulkJobPaysForItsMemoryAndItsPages(t *testing.T) {
 	}
 	pages := 150
 	orders.fit(&pages)
-	if bulk.fit(&pages); len(orders.places) != 100 || orders.cut != nil || len(bulk.places) != 50 || !errors.Is(bulk.cut, errNoWALRoom) {
+	bulk.fit(&pages)
+	if len(orders.places) != 100 || orders.cut != nil || len(bulk.places) != 50 || !errors.Is(bulk.cut, errNoWALRoom) {
 		t.Errorf("read are %d orders (%v), and %d others (%v)", len(orders.places), orders.cut, len(bulk.places), bulk.cut)
 	}
 }

@@ -63,7 +63,8 @@ func (s *Saver) Save(ctx context.Context) (events.SavedRows, error) {
 func (s *Saver) takeStock() (count int) {
 	for _, d := range s.databases {
 		for _, t := range d.tables {
-			if count += t.rows; t.cut != nil {
+			count += t.rows
+			if t.cut != nil {
 				s.miss("%s: any rows beyond the %d that are saved, of %d writes found: %v", d.title(t), t.rows, t.written, t.cut)
 			}
 		}
@@ -138,7 +139,8 @@ func (s *Saver) ask(ctx context.Context, database, statement string) (string, er
 	}
 	var out strings.Builder
 	q := &query{statements: slices.Values([]string{statement}), to: &out}
-	if err := s.SingleUser.run(ctx, database, &s.messages, q); !q.done {
+	err := s.SingleUser.run(ctx, database, &s.messages, q)
+	if !q.done {
 		return "", cmp.Or(err, errQuery)
 	}
 	return out.String(), nil
@@ -166,7 +168,8 @@ func (s *Saver) saveSmall(ctx context.Context, d *database, files []file, c *cha
 			if toast := byOID[t.toast]; toast != nil {
 				p.chunks = toast.portion(p.bulk).rows
 			}
-			if p.table, t.written = t, t.written+p.rows; p.cost() <= smallCost {
+			p.table, t.written = t, t.written+p.rows
+			if p.cost() <= smallCost {
 				small = append(small, p)
 			} else {
 				large = append(large, p)
@@ -219,7 +222,8 @@ func (s *Saver) sortOut(d *database, files []file, tables map[file]*table, c *ch
 	if largeObjects {
 		s.miss("%s: changes of large objects", shown(d.name))
 	}
-	if slices.Sort(catalogs); len(catalogs) > 0 {
+	slices.Sort(catalogs)
+	if len(catalogs) > 0 {
 		s.miss("%s: changes of the schema (DDL), in %s", shown(d.name), strings.Join(catalogs, ", "))
 	}
 	return wanted

@@ -101,7 +101,8 @@ func (w *withoutLog) Write(p []byte) (int, error) {
 			part, w.start = w.start, nil
 			w.drops = bytes.HasPrefix(part, []byte(level)) || w.drops && part[0] == '\t' // a message's further lines are indented
 		}
-		if w.inLine = !ends; w.drops {
+		w.inLine = !ends
+		if w.drops {
 			continue
 		}
 		if _, err := w.to.Write(part); err != nil {
@@ -135,7 +136,8 @@ func (a *answers) Write(p []byte) (int, error) {
 		if _, a.err = a.current.to.Write(rest[:n]); a.err != nil {
 			return 0, a.err
 		}
-		if a.row += int64(n); rest[n-1] == '\n' {
+		a.row += int64(n)
+		if rest[n-1] == '\n' {
 			a.current.rows++
 			a.current.size, a.row = a.current.size+a.row, 0
 		}

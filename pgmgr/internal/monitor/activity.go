@@ -111,7 +111,8 @@ func (mo *Monitor) readWithActivity(ctx context.Context) (Row, error) {
 	if err := mo.run(ctx, &fresh, activityStatement); err != nil {
 		return r, err
 	}
-	if mo.activity = fresh; r.Recovering { // a wait for WAL proves only a position that is read after it (S25)
+	mo.activity = fresh
+	if r.Recovering { // a wait for WAL proves only a position that is read after it (S25)
 		r, err = mo.read(ctx)
 	}
 	return fresh.complete(r), err

@@ -87,7 +87,8 @@ func (mo *Monitor) Lend(ctx context.Context, use func(*pgconn.PgConn)) {
 	if mo.Conn == nil {
 		return
 	}
-	if use(mo.Conn); mo.Conn.IsClosed() {
+	use(mo.Conn)
+	if mo.Conn.IsClosed() {
 		mo.Conn = nil
 	}
 }

@@ -74,7 +74,8 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	case x != nil:
 		st.Ended = &events.PostgresDown{PID: x.PID, Code: x.Code, Signal: x.Signal, Ours: x.Ours, Fenced: x.Fenced}
 	}
-	if cfg := m.Config(); !st.Ready || st.InRecovery {
+	cfg := m.Config()
+	if !st.Ready || st.InRecovery {
 		st.CanBypassArchive = guard.Applies(cfg)
 		if st.Running && !st.Streaming && cfg.StandbyRestoreCommand() != "" {
 			st.ArchiveCall = guard.SlowCall(cfg, answer.StartupPID)

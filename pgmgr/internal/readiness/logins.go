@@ -118,7 +118,8 @@ func (c *loginCheck) logIn(ctx context.Context, servers []events.Upstream, key s
 	}
 	for _, at := range servers {
 		conn, err := session.UpstreamSession(c.cfg, at, who, replication).Connect(ctx)
-		if session.HangUp(conn); err != nil {
+		session.HangUp(conn)
+		if err != nil {
 			c.failed(fmt.Errorf(
 				"members cannot log in to %s as %s (postgresql.authentication.%s) for %s. Check the password, and that pg_hba.conf admits "+
 					"every member's address, this one's too: %w",

@@ -42,7 +42,8 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
 	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
 	for i := 0; i < min(len(ours), len(theirs)) && ours[i].Timeline == theirs[i].Timeline; i++ {
-		if f.at, f.timeline = min(ours[i].LSN, theirs[i].LSN), ours[i].Timeline; ours[i].LSN != theirs[i].LSN {
+		f.at, f.timeline = min(ours[i].LSN, theirs[i].LSN), ours[i].Timeline
+		if ours[i].LSN != theirs[i].LSN {
 			break
 		}
 	}
@@ -54,7 +55,8 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 func (m *Manager) falseFork(ctx context.Context, c comparison, upstream events.Upstream) (why string, from events.LSN, err error) {
 	for i, line := range c.up.Lineage.Before(c.fork.timeline) {
 		tl, empty := c.up.Timeline, false // the upstream's is empty if it only saw the history file before its promotion
-		if from = line.LSN; i+1 < len(c.up.Lineage) {
+		from = line.LSN
+		if i+1 < len(c.up.Lineage) {
 			tl, empty = c.up.Lineage[i+1].Timeline, c.fork.theirs.Lineage[i+1].LSN <= from
 		}
 		if empty || from >= c.fork.at && tl < c.local.timeline {

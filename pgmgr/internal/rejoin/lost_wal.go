@@ -58,7 +58,8 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRow
 	mayHaveRows := l.Folder != "" && l.commits.Found() > 0
 	// A repeated attempt reads the rows again only if the first has saved none, or was interrupted.
 	if saveRows != nil && mayHaveRows && l.Rows.Folder == "" {
-		if rows := saveRows(l); ctx.Err() == nil {
+		rows := saveRows(l)
+		if ctx.Err() == nil {
 			l.Rows = rows
 			if err := writeNote(l.GivenUp); err != nil {
 				m.Log.Warn("cannot record which lost rows are saved", "err", err)
@@ -71,7 +72,8 @@ func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRow
 		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
 		return
 	}
-	if args = append(args, "folder", g.Folder); err != nil {
+	args = append(args, "folder", g.Folder)
+	if err != nil {
 		args = append(args, "err", err)
 	}
 	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", args...)

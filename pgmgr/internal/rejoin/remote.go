@@ -54,7 +54,8 @@ func (m *Manager) ExamineRemote(ctx context.Context, remote events.Upstream) ([]
 				}
 				mu.Lock()
 				defer mu.Unlock()
-				if unknown, sources = append(unknown, err), append(sources, more...); one.System != "" || one.Refuses != "" {
+				unknown, sources = append(unknown, err), append(sources, more...)
+				if one.System != "" || one.Refuses != "" {
 					all = append(all, one)
 				}
 			})
@@ -94,7 +95,8 @@ func (m *Manager) examine(ctx context.Context, one *events.RemoteServer) ([]even
 	default:
 		routines.Pause(ctx, watchFor)
 		later, failed := m.IdentifyUpstream(ctx, m.Config(), one.At)
-		if one.Later = later.LSN; failed != nil {
+		one.Later = later.LSN
+		if failed != nil {
 			unchecked(one, failed)
 		}
 	}
@@ -165,7 +167,8 @@ func (m *Manager) askSource(ctx context.Context, one *events.RemoteServer) ([]ev
 		return nil, fmt.Errorf("%s is a standby, and its primary is unknown: %w", one.At.Addr(), err)
 	}
 	var sources []events.Upstream
-	if one.Demoted = r[3] == "on"; r[1] != "" {
+	one.Demoted = r[3] == "on"
+	if r[1] != "" {
 		sources = []events.Upstream{{Host: r[1], Port: spec.Atoi(r[2])}}
 		one.StreamsFrom = sources[0].Addr()
 	} else if configured := spec.UpstreamOf(r[0]); configured != nil {

@@ -30,7 +30,8 @@ func TestOnlyAServerThatCannotBeReachedIsAbsent(t *testing.T) {
 		serving.Go(func() {
 			if conn, err := l.Accept(); err == nil {
 				defer conn.Close()
-				if _, _ = io.WriteString(conn, c.answer); !c.closes {
+				_, _ = io.WriteString(conn, c.answer)
+				if !c.closes {
 					_, _ = io.Copy(io.Discard, conn)
 				}
 			}

@@ -42,7 +42,8 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 	if !restores {
 		return f
 	}
-	switch f.Way = plan.method.Name; {
+	f.Way = plan.method.Name
+	switch {
 	case err != nil:
 		f.Refuse("%v", err)
 	case plan.Backup.Label == "":

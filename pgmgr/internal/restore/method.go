@@ -29,7 +29,8 @@ func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) 
 		if !m.NoParams {
 			m.Args = append(slices.Clone(m.Args), "--role=replica", "--connstring=")
 		}
-		if m.KeepRecoveryConf = true; m.NoLeader || m.NoParams {
+		m.KeepRecoveryConf = true
+		if m.NoLeader || m.NoParams {
 			methods = append(methods, m)
 		}
 	}

@@ -204,7 +204,8 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 				k.Major, k.system = spec.Atoi(db.Version), events.SystemID(db.System)
 				k.archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
 			} else if db.ID > k.Database.ID && db.Repo == k.Database.Repo { // they are in order, and an upgrade may have been reverted
-				if k.successor = 0; events.SystemID(db.System) != k.system {
+				k.successor = 0
+				if events.SystemID(db.System) != k.system {
 					k.successor = spec.Atoi(db.Version)
 				}
 			}
@@ -341,7 +342,8 @@ func (b backRestLine) placed(cfg spec.Config, k backup, had []retained.ExternalD
 			continue
 		}
 		to := cmp.Or(own[oid], instance.MapTablespace(cfg, filepath.Clean(space.Destination)))
-		if locations = append(locations, to); to != disk.RealPath(space.Destination) {
+		locations = append(locations, to)
+		if to != disk.RealPath(space.Destination) {
 			b.options = append(b.options, "--tablespace-map="+oid+"="+to)
 		}
 	}

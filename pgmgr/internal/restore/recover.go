@@ -189,7 +189,8 @@ func (m *Manager) recoveryEnd(ctx context.Context, cfg spec.Config) (text string
 
 // describe adds how recent the data is, and the warnings. taken is the time of the backup.
 func (r *recoveryResult) describe(o events.RestoreOptions, taken, lastCommit time.Time) {
-	if r.recent = lastCommit; lastCommit.IsZero() {
+	r.recent = lastCommit
+	if lastCommit.IsZero() {
 		r.recent = taken
 		r.text += "; no commit was replayed after the backup of " + LogTime(taken)
 	} else {

@@ -104,7 +104,8 @@ func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logge
 	if err == nil {
 		var f events.Findings
 		plan.Locations = nil
-		if CheckRoom(side, plan, &f, true); len(f.Problems) > 0 {
+		CheckRoom(side, plan, &f, true)
+		if len(f.Problems) > 0 {
 			err = errors.New(f.Problems[0])
 		}
 	}

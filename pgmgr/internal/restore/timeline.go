@@ -164,7 +164,8 @@ func (h chronology) choose(o events.RestoreOptions, named string) (course, error
 // before returns the course that the cluster was on until a departure from c. It reports whether its history is known.
 func (h chronology) before(c course, d departure) (course, bool) {
 	_, known := c.lineage.ForkOf(d.left)
-	if c.timeline, c.ended = d.left, &d; known {
+	c.timeline, c.ended = d.left, &d
+	if known {
 		c.lineage = c.lineage.Before(d.left)
 	} else if c.lineage, known = h.inArchive(d.left); !known {
 		c.lineage, known = h.own.lineage(d.left)

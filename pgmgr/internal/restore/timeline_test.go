@@ -90,7 +90,8 @@ func TestTheTimelineIsChosenByTheClustersHistory(t *testing.T) {
 			got = "refused: " + err.Error()
 		}
 		parts := strings.Split(c.want, "…")
-		if wantFinding(t, []string{got}, parts...); !strings.HasPrefix(got, parts[0]) || len(parts) == 1 && got != c.want {
+		wantFinding(t, []string{got}, parts...)
+		if !strings.HasPrefix(got, parts[0]) || len(parts) == 1 && got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

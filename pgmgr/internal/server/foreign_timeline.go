@@ -40,7 +40,8 @@ func (m *Manager) PinBeforeStart(ctx context.Context, o StartOptions) events.Tim
 		return 0
 	}
 	for last := max(f.Cluster, f.Local); ; last = f.Upstream {
-		if m.probeArchive(ctx, last, &f); f.Archived || f.TimedOut {
+		m.probeArchive(ctx, last, &f)
+		if f.Archived || f.TimedOut {
 			f.Upstream = max(f.Upstream, m.upstreamTimeline(ctx, o.Upstream))
 		}
 		if f.Upstream <= last {
@@ -66,8 +67,9 @@ func (m *Manager) knownTimelines(ctx context.Context, o StartOptions) events.Pin
 	cfg := m.Config()
 	f := events.PinFacts{Cluster: o.Timeline, Position: o.Position, Follows: o.Upstream != nil}
 	if cfg.Standby != nil {
-		control, _ := m.Control(ctx)                                                   // the start reports what is wrong
-		if f.Cluster, f.Local = 0, control.Timeline(); cfg.Standby.Remote.Host != "" { // else the upstream knows only the archive too
+		control, _ := m.Control(ctx) // the start reports what is wrong
+		f.Cluster, f.Local = 0, control.Timeline()
+		if cfg.Standby.Remote.Host != "" { // else the upstream knows only the archive too
 			f.Cluster = m.upstreamTimeline(ctx, o.Upstream)
 		}
 		return f

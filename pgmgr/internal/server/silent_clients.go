@@ -36,7 +36,8 @@ func (s *silentClients) end(log *slog.Logger, all []pgproc.Process) {
 		if stat := pgproc.StatOf(p.PID); stat.Parent != s.postmaster || stat.State == "R" || stat.State == "D" {
 			continue
 		}
-		if s.untitled = append(s.untitled, p.PID); last && slices.Contains(before, p.PID) {
+		s.untitled = append(s.untitled, p.PID)
+		if last && slices.Contains(before, p.PID) {
 			log.Debug("terminating a backend whose client has not logged in", "pid", p.PID)
 			p.Terminate()
 		}

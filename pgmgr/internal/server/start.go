@@ -142,7 +142,8 @@ func (m *Manager) launch(ctx context.Context, o StartOptions, deferred spec.Chan
 	if err := instance.DropIdentityOfBackup(m.Config()); err != nil {
 		return fail.Unavailable(op, err)
 	}
-	if req.Args = append(req.Args, args...); pin != 0 {
+	req.Args = append(req.Args, args...)
+	if pin != 0 {
 		req.Args = append(req.Args, fmt.Sprintf("--recovery_target_timeline=%d", pin))
 	}
 	for name, change := range deferred {

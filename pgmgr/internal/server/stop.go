@@ -327,7 +327,8 @@ func (s *shutdown) stalls() bool {
 			s.o.OnProgress()
 		}
 	}
-	if since := time.Since(s.checkpointed); !s.checkpointed.IsZero() {
+	since := time.Since(s.checkpointed)
+	if !s.checkpointed.IsZero() {
 		if since >= archiverGrace {
 			dismissArchiver(all)
 		}

@@ -156,7 +156,8 @@ func (s Target) Connect(ctx context.Context) (*pgconn.PgConn, error) {
 	}
 	// A server whose version wasn't known may have more parameters to pin.
 	pinned, reported := len(s.own()), conn.ParameterStatus("server_version")
-	if _, _ = fmt.Sscanf(reported, "%d", &s.Version); len(s.own()) > pinned {
+	_, _ = fmt.Sscanf(reported, "%d", &s.Version)
+	if len(s.own()) > pinned {
 		HangUp(conn)
 		return s.Connect(ctx)
 	}
@@ -187,7 +188,8 @@ func (u *unconnected) Error() string {
 		}
 	}
 	// With sslmode=prefer, a server without TLS is no part of the failure.
-	if noTLS := func(line string) bool { return strings.HasSuffix(line, "server refused TLS connection") }; !fail.NeedsTLS(u.err) {
+	noTLS := func(line string) bool { return strings.HasSuffix(line, "server refused TLS connection") }
+	if !fail.NeedsTLS(u.err) {
 		parts = slices.DeleteFunc(parts, noTLS)
 	}
 	return strings.Join(parts, " ")

@@ -68,7 +68,8 @@ func (h *catalogHold) release(slot string) {
 func (h *catalogHold) replace(conn *pgconn.PgConn) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.hangUp(); conn != nil {
+	h.hangUp()
+	if conn != nil {
 		h.conn, h.timer = conn, time.AfterFunc(holdAtMost, func() { session.HangUp(conn) })
 	}
 }

@@ -68,7 +68,8 @@ func (m *Manager) estimate(
 		return events.UpgradeEstimate{}, fmt.Errorf("measure the disk: %w", err)
 	}
 	e.Copy = time.Duration(float64(perSample) * float64(bytes) / float64(sample))
-	if e.Files = perFile * time.Duration(files); o.Transfer == events.TransferCopy {
+	e.Files = perFile * time.Duration(files)
+	if o.Transfer == events.TransferCopy {
 		e.Files += e.Copy
 	}
 	return e, nil

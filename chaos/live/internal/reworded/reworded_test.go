@@ -107,7 +107,8 @@ func TestEveryTextThatAScriptWaitsForIsStillSaid(t *testing.T) {
 			if m == nil {
 				continue
 			}
-			if checked++; !reworded.Mentions(said, m[1]+m[2]) {
+			checked++
+			if !reworded.Mentions(said, m[1]+m[2]) {
 				t.Errorf("%s, line %d: Regent no longer says %q; add today's words to reworded.go", s.Name, step.Line, m[1]+m[2])
 			}
 		}

@@ -88,7 +88,8 @@ func TestTheTimeoutFollowsTheDeadline(t *testing.T) {
 	c, w := k.use(countdown{longest: time.Hour, grain: time.Second}), k.request(25*time.Second)
 	reboots := func(what string, now, want events.Instant) {
 		t.Helper()
-		if k.step(now); c.reboot != want {
+		k.step(now)
+		if c.reboot != want {
 			t.Errorf("%s: the host reboots at %s, want %s", what, time.Duration(c.reboot), time.Duration(want))
 		}
 	}
@@ -118,12 +119,14 @@ func TestTheAutomaticModeNeverRebootsSoonerThanItsTimeout(t *testing.T) {
 		device, w := k.use(countdown{longest: c.longest, grain: s}), k.request(c.timeout)
 		w.Mode = keeper.WatchdogAutomatic
 		k.Watch(w, second.Add(c.left))
-		if k.step(second); k.State().Timeout != c.want || (device.reboot == 0) != (c.want == 0) {
+		k.step(second)
+		if k.State().Timeout != c.want || (device.reboot == 0) != (c.want == 0) {
 			t.Errorf("%s: %+v, want a timeout of %s", name, k.State(), c.want)
 		}
 		for now := second; now < second.Add(c.left); now = now.Add(s * 7 / 10) { // a starved keeper misses its last keepalive
 			before := device.reboot
-			if k.step(now); device.reboot < before || device.reboot > second.Add(c.left) {
+			k.step(now)
+			if device.reboot < before || device.reboot > second.Add(c.left) {
 				t.Errorf("%s: the reboot moved from %s to %s", name, time.Duration(before), time.Duration(device.reboot))
 			}
 		}

@@ -263,7 +263,8 @@ func (d *Watchdog) setTimeout(limit, left time.Duration) (err error) {
 			}
 			continue
 		}
-		if d.actual, d.petted = actual, now; actual <= left {
+		d.actual, d.petted = actual, now
+		if actual <= left {
 			return nil
 		}
 		err = fmt.Errorf("the shortest timeout of %s is %s, which would outlast the lease: raise ttl", d.opened.Device, actual)

@@ -51,7 +51,8 @@ func TestAWriteIsRepeatedOnlyIfItHadNoEffect(t *testing.T) {
 	} {
 		var requests atomic.Int32
 		c, _ := serve(t, func(w http.ResponseWriter, _ *http.Request) {
-			if requests.Add(1); tc.code == hangUp {
+			requests.Add(1)
+			if tc.code == hangUp {
 				panic(http.ErrAbortHandler)
 			}
 			w.WriteHeader(tc.code)

@@ -56,7 +56,8 @@ func (c *Client) locate(ctx context.Context) (string, error) {
 			return c.keep(other), nil
 		}
 	}
-	switch sign := c.search.Signs[0]; {
+	sign := c.search.Signs[0]
+	switch {
 	case c.search.Required:
 		return "", errors.Join(fmt.Errorf("%w: found no %s named %s with the labels %s in the namespaces %s and %s",
 			dcs.ErrUnavailable, sign.Resource, sign.Name, sign.Selector(), first, other), errFirst, errOther)

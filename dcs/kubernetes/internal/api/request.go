@@ -111,7 +111,8 @@ func (c *Client) send(ctx context.Context, r request) (body io.ReadCloser, wait 
 	turn := c.turn.Load()
 	resp, err := c.http.Do(req)
 	if err != nil {
-		if c.turn.CompareAndSwap(turn, turn+1); reused.Load() {
+		c.turn.CompareAndSwap(turn, turn+1)
+		if reused.Load() {
 			c.Close() // the idle connections are probably dead too
 		}
 		class := dcs.ErrUnavailable

@@ -74,7 +74,8 @@ func (c *Change) writeLock(holder string) {
 	acquired := cmp.Or(was[lockAcquired], now)
 	transitions, err := strconv.Atoi(was[lockTransitions])
 	if holder != was[lockHolder] {
-		if acquired = now; err == nil {
+		acquired = now
+		if err == nil {
 			transitions++
 		}
 	}

@@ -111,7 +111,8 @@ func (s *State) labels(pod, status string, r Roles) Edits {
 	_ = json.Unmarshal([]byte(status), &m) // what is unreadable has no role
 	e := Edits{}
 	for name, value := range r.Bootstrap {
-		if e[name] = nil; m.State == "initializing new cluster" || m.State == "creating replica" {
+		e[name] = nil
+		if m.State == "initializing new cluster" || m.State == "creating replica" {
 			e[name] = &value
 		}
 	}

@@ -83,7 +83,8 @@ func (s *State) Get(key string, pods List) (dcs.KV, bool) {
 	}
 	e, ok := s.Keys[key]
 	kv := dcs.KV{Key: key, Lease: e.Lease, Created: e.Created, Version: e.Version}
-	switch p := places[key]; {
+	p := places[key]
+	switch {
 	case !ok:
 		return dcs.KV{}, false
 	case e.Text != nil:

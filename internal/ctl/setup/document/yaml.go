@@ -45,7 +45,8 @@ func (f *yamlFile) index(path []string, n *yaml.Node) error {
 	if n.Anchor != "" || n.Alias != nil || f.paths[key] != nil {
 		return fmt.Errorf("line %d has an anchor, or repeats a key", n.Line)
 	}
-	if f.paths[key] = path; n.Kind != yaml.MappingNode {
+	f.paths[key] = path
+	if n.Kind != yaml.MappingNode {
 		f.leaves[key] = n
 		return nil
 	}

@@ -121,7 +121,8 @@ func parseInfo(text []byte) (r repository, err error) {
 			return r, errors.New(repo.Status.Message)
 		}
 	}
-	if r.used, r.backups = len(s.DB) > 0, len(s.Backup); r.backups == 0 {
+	r.used, r.backups = len(s.DB) > 0, len(s.Backup)
+	if r.backups == 0 {
 		return r, nil
 	}
 	for _, backup := range s.Backup {

@@ -31,7 +31,8 @@ func newMember(t *testing.T) *member {
 	m.expect(err)
 	for _, f := range files {
 		text := render.WithFormerComments(f.Text)
-		if m.put(f.Path, string(text)); checksum(text) != r.Files[f.Path][0] {
+		m.put(f.Path, string(text))
+		if checksum(text) != r.Files[f.Path][0] {
 			t.Fatalf("%s is not as a7e6c35 wrote it, so a merge can't tell who has changed a password:\n%s", f.Path, text)
 		}
 	}

@@ -65,7 +65,8 @@ func (j *join) findFacts(ctx context.Context) error {
 
 // resized ignores a small change of the memory, as after a new kernel, because that would ask for a restart.
 func resized(f render.Facts, memoryMB, cpus int) render.Facts {
-	if f.CPUs = cpus; max(memoryMB-f.MemoryMB, f.MemoryMB-memoryMB) > f.MemoryMB/20 {
+	f.CPUs = cpus
+	if max(memoryMB-f.MemoryMB, f.MemoryMB-memoryMB) > f.MemoryMB/20 {
 		f.MemoryMB = memoryMB
 	}
 	return f

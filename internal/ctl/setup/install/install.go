@@ -156,7 +156,8 @@ func (j *join) check(ctx context.Context) (err error) {
 		return fmt.Errorf("systemd is not running, or its unit %s is missing or masked: install Regent's package", j.unit())
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(trialDir)) }()
-	if j.voters = j.askVoters(ctx); j.IsMember() {
+	j.voters = j.askVoters(ctx)
+	if j.IsMember() {
 		return j.checkMember(ctx)
 	}
 	if _, err := j.askPeers(ctx); err != nil {

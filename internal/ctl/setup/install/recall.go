@@ -82,7 +82,8 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 	for key, secret := range secretsByKey(&b) {
 		*secret = strings.Join(values[key], "")
 	}
-	if b.Secrets.RaftAccepted = ""; b.Cluster.Store() != "raft" {
+	b.Secrets.RaftAccepted = ""
+	if b.Cluster.Store() != "raft" {
 		b.Secrets.Raft = rand.Text() // no host has it
 	}
 	for _, name := range []string{bundle.CA, bundle.Cert, bundle.S3CA, bundle.StoreCA, bundle.StoreCert, bundle.StoreKey} {
@@ -116,7 +117,8 @@ func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.
 		}
 		c.Hosts[i].Address, c.Hosts[i].Site = at.Host, string(m.Site)
 		p, err := plannedOn(m)
-		switch c.Hosts[i].Settings = p.Own; {
+		c.Hosts[i].Settings = p.Own
+		switch {
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("cluster.yml lacks the settings that only %s has (%v). `regent join --check` shows them there.",
 				m.Name, err))

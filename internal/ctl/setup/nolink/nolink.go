@@ -61,7 +61,8 @@ func walk(from *os.File, path string, links *int) (at *os.File, err error) {
 		at, err = openAt(from, ".", unix.O_PATH)
 	}
 	for name := range strings.SplitSeq(path, "/") {
-		if dir := at; err == nil && name != "" {
+		dir := at
+		if err == nil && name != "" {
 			at, err = step(dir, name, links)
 			_ = dir.Close() // nothing was written
 		}

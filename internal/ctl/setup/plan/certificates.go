@@ -185,7 +185,8 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	if !b.IsMember() {
 		return files, nil
 	}
-	if maps.Copy(files, c.shared); c.rotation.Round == RoundTrust {
+	maps.Copy(files, c.shared)
+	if c.rotation.Round == RoundTrust {
 		return files, nil
 	}
 	h, now := b.Host(), c.request.Now

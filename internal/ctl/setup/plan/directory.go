@@ -157,7 +157,8 @@ func makeDir(path string) error {
 func (d *directory) writeInto(dir string) error {
 	err := makeDir(filepath.Join(dir, certificatesDir))
 	for _, c := range d.changes {
-		switch path := filepath.Join(dir, c.name); {
+		path := filepath.Join(dir, c.name)
+		switch {
 		case err != nil:
 		case c.text == nil:
 			err = nolink.Remove(path)

@@ -249,7 +249,8 @@ func changeHosts(c *spec.Cluster, r Request) error {
 		case i < 0:
 			c.Hosts = append(c.Hosts, h)
 		default:
-			if h.Voter = c.Hosts[i].Voter; h.Site == "" {
+			h.Voter = c.Hosts[i].Voter
+			if h.Site == "" {
 				h.Site = c.Hosts[i].Site
 			}
 			h.Witness, h.Settings = h.Witness || c.Hosts[i].Witness, c.Hosts[i].Settings
@@ -299,7 +300,8 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 	name := b.For + ".tar"
 	text, _ := dir.read(name) // a missing or damaged archive is made again
 	old, err := bundle.Read(text)
-	if b.Made = old.Made; err == nil && bytes.Equal(b.Archive(), text) {
+	b.Made = old.Made
+	if err == nil && bytes.Equal(b.Archive(), text) {
 		return false
 	}
 	if b.Made = now.UTC().Truncate(time.Second); !b.Made.After(old.Made) {

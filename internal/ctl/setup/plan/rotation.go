@@ -54,7 +54,8 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 	if r, err = readRotation(dir); err != nil {
 		return r, 0, err
 	}
-	switch was = r.Round; {
+	was = r.Round
+	switch {
 	case request.Rotate == 0:
 	case request.Rotate == RoundTrust && !r.underWay():
 		text, err := dir.need(caCert)

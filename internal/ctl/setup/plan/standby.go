@@ -90,7 +90,8 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 	s, theirs := *own, f.secrets
 	s.Application, s.Superuser, s.Replication = theirs.Application, theirs.Superuser, theirs.Replication
 	s.REST, s.Raft = theirs.REST, theirs.Raft
-	if c.Backups.Stanza = ""; f.sharesRepository(*c) {
+	c.Backups.Stanza = ""
+	if f.sharesRepository(*c) {
 		c.Backups.Stanza = f.cluster.Stanza()
 		if own.S3KeyID == theirs.S3KeyID && own.S3Key == theirs.S3Key { // a copy would miss the next change
 			own.S3KeyID, own.S3Key = "", ""
@@ -146,7 +147,8 @@ func (f *first) checkRepositoryOptions(dir *directory, c spec.Cluster) error {
 	}
 	ours, theirs := options(c), options(f.cluster)
 	for _, option := range slices.Concat(theirs, ours) {
-		if name, _, _ := strings.Cut(option, "\n"); f.sharesRepository(c) && slices.Contains(ours, option) != slices.Contains(theirs, option) {
+		name, _, _ := strings.Cut(option, "\n")
+		if f.sharesRepository(c) && slices.Contains(ours, option) != slices.Contains(theirs, option) {
 			return fmt.Errorf("the clusters share their backups, so pgbackrest.%s must be the same in %s and %s",
 				name, f.dir.file(clusterFile), dir.file(clusterFile))
 		}

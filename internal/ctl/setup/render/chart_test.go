@@ -92,7 +92,8 @@ func pick(t *testing.T, text string, paths ...string) string {
 			from, _ = from[keys[0]].(map[string]any)
 			to = to[keys[0]].(map[string]any)
 		}
-		if to[keys[0]] = from[keys[0]]; from[keys[0]] == nil {
+		to[keys[0]] = from[keys[0]]
+		if from[keys[0]] == nil {
 			t.Fatalf("there is no %s", path)
 		}
 	}

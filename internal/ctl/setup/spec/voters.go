@@ -27,9 +27,11 @@ func (c *Cluster) ChooseVoters() error {
 		return fmt.Errorf("%d voters survive no more failures than %d: add or remove a host", len(c.Hosts), want-2)
 	}
 	c.addVoters(want)
-	if more := *c; isNew && len(c.Hosts) >= 5 {
+	more := *c
+	if isNew && len(c.Hosts) >= 5 {
 		more.Hosts = slices.Clone(c.Hosts)
-		if more.addVoters(5); more.DecisiveSite() == "" || c.DecisiveSite() != "" {
+		more.addVoters(5)
+		if more.DecisiveSite() == "" || c.DecisiveSite() != "" {
 			c.Hosts = more.Hosts
 		}
 	}

@@ -48,7 +48,8 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 				return dir
 			}
 			c := start(t, o, func(c *cluster) {
-				if run := c.Nodes()[0].RunDir(); on == sandbox.DataDisk { // by default it lies beside the data, like the journal
+				run := c.Nodes()[0].RunDir()
+				if on == sandbox.DataDisk { // by default it lies beside the data, like the journal
 					c.must(errors.Join(os.Mkdir(mounted+"/run", 0o700), os.RemoveAll(run), os.Symlink(mounted+"/run", run)))
 				}
 			})
