@@ -13,6 +13,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
+// Shipped is the agent's own code, which the worlds run in place of a copy. shipped_test.go fills it in.
+var Shipped struct {
+	Transaction func(s *State, status []byte, a Action) (dcs.Txn, error)
+	History     func(s *State, a WriteHistory, local []events.HistoryLine, now time.Time) dcs.Txn
+	OnTarget    func(self events.NodeName, source, target dcs.Store, id func() events.LeaseID, a Action) (events.Result, error)
+}
+
+// wall is the world's wall clock.
+func (w *world) wall() time.Time { return time.Unix(0, int64(w.now)).UTC() }
+
 // view reads the store as it is.
 func (w *world) view(c *mem.Client) (events.ClusterView, bool) {
 	v, err := c.View(context.Background(), dcs.Linearizable)
@@ -157,111 +167,38 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 	case RevokeLease:
 		return end(n.client.Revoke(ctx, a.Lease), events.Result{Lease: a.Lease})
 	}
-	rev, err := n.client.Commit(ctx, n.transaction(o.Action))
+	t, err := n.transaction(o.Action)
+	if err != nil {
+		return end(err, events.Result{})
+	}
+	rev, err := n.client.Commit(ctx, t)
 	if _, ok := o.Action.(AcquireLeader); ok && err == nil {
 		return []events.Event{events.LeaseAcquired{ID: o.ID, Revision: rev}}
 	}
 	return end(err, events.Result{Revision: rev})
 }
 
-// transaction puts an action into the store's terms.
-func (n *node) transaction(action Action) dcs.Txn {
-	mine := func(lease events.LeaseID) dcs.Guard { return n.asHeld(lease, 0) }
-	same := func(key string, v events.Revision) dcs.Guard { return dcs.Guard{Key: key, Absent: v == 0, Version: v} }
-	status := func(lsn events.LSN, final *events.FinalPosition) dcs.Write {
-		old := n.s.view().Status
-		return dcs.Put(dcs.KeyStatus,
-			dcs.EncodeStatus(nil, dcs.StatusData{Optime: lsn, Final: final, SyncData: old.SyncData, CurrentSite: &old.CurrentSite}))
-	}
-	if t, ok := n.markMove(action); ok {
-		return t
-	}
-	one := func(g dcs.Guard, w ...dcs.Write) dcs.Txn { return dcs.Txn{Guards: []dcs.Guard{g}, Writes: w} }
+// transaction builds the action's transaction as the agent does. The only error that a world allows is a refusal.
+func (n *node) transaction(action Action) (dcs.Txn, error) {
 	switch a := action.(type) {
-	case AcquireLeader:
-		t := one(dcs.Guard{Key: dcs.KeyLeader, Absent: true}, dcs.Write{Key: dcs.KeyLeader, Value: []byte(n.name), Lease: a.Lease})
-		t.Guards = append(t.Guards, same(dcs.KeySync, a.Sync), same(dcs.KeyConfig, a.Config), same(dcs.KeyFailsafe, a.Failsafe))
-		if a.Optime != 0 {
-			t.Writes = append(t.Writes, status(a.Optime, nil))
-		}
-		return t
+	case WriteHistory:
+		return Shipped.History(&n.s, a, n.pg.branch.historyFile(), n.w.wall()), nil
 	case SeizeLeader:
 		return n.seizure(a)
-	case ReleaseLeader:
-		if a.Forgotten {
-			t := one(dcs.Guard{Key: dcs.KeyLeader, Absent: true}, status(a.Optime, a.Final))
-			t.Guards = append(t.Guards, dcs.Guard{Key: dcs.KeyStatus, Absent: true})
-			return t
-		}
-		t := one(n.asHeld(a.Lease, a.Version), dcs.Write{Key: dcs.KeyLeader, Delete: true})
-		if a.Optime != 0 {
-			t.Writes = append(t.Writes, status(a.Optime, a.Final))
-		}
-		return t
-	case RetakeLeader:
-		return one(n.asHeld(a.Lease, a.Version), dcs.Write{Key: dcs.KeyLeader, Value: []byte(n.name), Lease: a.Lease})
-	case HandOver:
-		t := one(n.asHeld(a.Lease, a.Version), status(a.Optime, nil), dcs.Write{Key: dcs.KeyLeader, Value: []byte(a.To), Lease: a.ToLease})
-		t.Guards = append(t.Guards, same(dcs.KeyConfig, a.Config))
-		return t
-	case PublishMember:
-		m := a.Member
-		data := dcs.EncodeMember(dcs.MemberData{
-			ConnURL: m.ConnURL, APIURL: m.APIURL, State: m.State, Role: m.Role, Version: m.Version, Pause: m.Pause,
-			CheckpointPending: m.CheckpointPending, XLogLocation: m.XLogLocation, Timeline: m.Timeline, Regent: m.Regent, HandOff: m.HandOff,
-			Unfit: m.Unfit, Tags: m.Tags.Raw, Move: m.Move, Takeover: m.Takeover, ReplicationState: m.ReplicationState,
-			StandbyCluster: m.StandbyCluster, DataID: m.DataID, LeaderCheck: m.LeaderCheck, Site: m.Site, TakeoverInFailsafe: m.TakeoverInFailsafe,
-			Misconfigured: m.Misconfigured, ExactUnder: m.ExactUnder, PlannedStop: m.PlannedStop, ArchiveBypass: m.ArchiveBypass,
-			AwaitsArchive: m.AwaitsArchive, Rewinds: m.Rewinds,
-		})
-		return dcs.Txn{Writes: []dcs.Write{{Key: dcs.MemberKey(n.name), Value: data, Lease: m.HandOff}}}
-	case ClaimInitialize:
-		return dcs.ClaimInitialize(string(n.name))
-	case ClearLeader:
-		return one(same(dcs.KeyLeader, a.Version), dcs.Write{Key: dcs.KeyLeader, Delete: true})
-	case ClearInitialize:
-		return one(same(dcs.KeyInitialize, a.Version), dcs.Write{Key: dcs.KeyInitialize, Delete: true})
-	case WriteInitialize:
-		return one(same(dcs.KeyInitialize, a.Version), dcs.Put(dcs.KeyInitialize, dcs.EncodeInitialize(a.SystemID)))
-	case WriteConfig:
-		return one(same(dcs.KeyConfig, a.Version), dcs.Put(dcs.KeyConfig, []byte(a.JSON)))
-	case WriteStatus:
-		return one(mine(a.Lease), dcs.Put(dcs.KeyStatus,
-			dcs.EncodeStatus(nil, dcs.StatusData{Optime: a.Optime, SyncData: a.SyncData, CurrentSite: &a.Site})))
-	case WriteHistory:
-		var lines []events.HistoryLine
-		for b := n.pg.branch; b != nil && b.parent != nil; b = b.parent {
-			for tl := b.number - 1; tl >= b.parent.number; tl-- { // those between were others'
-				lines = append([]events.HistoryLine{{Timeline: tl, LSN: b.fork}}, lines...)
-			}
-		}
-		return one(same(dcs.KeyHistory, a.Version), dcs.Put(dcs.KeyHistory, dcs.EncodeHistory(lines)))
-	case ClearFailover:
-		return one(same(dcs.KeyFailover, a.Version), dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{})))
-	case WriteSync:
-		w := dcs.Write{Key: dcs.KeySync, Delete: true}
-		if !a.Delete {
-			w = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(a.Key(n.name)))
-		}
-		t := one(mine(a.Lease), w)
-		t.Guards = append(t.Guards, same(dcs.KeySync, a.Version))
-		if a.Term.Term != 0 {
-			t = dcs.BeginTerm(t, a.Term.Term, a.Term.Version)
-		}
-		return t
-	case WriteTerm:
-		return dcs.BeginTerm(dcs.Txn{}, a.Term, a.Version)
-	case WriteBack:
-		return dcs.WriteBack(a.Term, a.Initialize, a.JSON, a.Config, a.Leader)
-	case WriteFailsafe:
-		return n.failsafeWrite(a)
-	case RequestFailover:
-		return dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailover,
-			dcs.EncodeFailover(events.FailoverRequest{Leader: a.From, Candidate: a.To, Site: a.Site, ScheduledAt: a.At}))}}
-	default:
-		n.w.fail("no executor for %s", action.Kind())
-		return dcs.Txn{}
 	}
+	t, err := Shipped.Transaction(&n.s, n.status, action)
+	if err != nil && !errors.Is(err, dcs.ErrRefused) {
+		n.w.fail("%s: %v", action.Kind(), err)
+	}
+	return t, err
+}
+
+// historyFile returns the lines of the timeline's history file.
+func (b *branch) historyFile() (lines []events.HistoryLine) {
+	for ; b != nil && b.parent != nil; b = b.parent {
+		lines = slices.Insert(lines, 0, events.HistoryLine{Timeline: b.parent.number, LSN: b.fork})
+	}
+	return lines
 }
 
 // restoreInitialize writes into the current store, whichever one this run has opened.

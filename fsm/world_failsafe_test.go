@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 )
 
@@ -34,20 +33,6 @@ func (n *node) askOne(o Ordered, name events.NodeName, id string, a AskFailsafe)
 		ev := events.FailsafeAnswered{ID: o.ID, Member: name, Accepted: said.OK, Why: said.Text}
 		n.later(n.w.between(0, 20*time.Millisecond), func() { n.take(ev) })
 	}
-}
-
-func (n *node) failsafeWrite(a WriteFailsafe) dcs.Txn {
-	mine := dcs.ValueIs(dcs.KeyLeader, string(n.name))
-	mine.Lease = a.Lease
-	urls := map[events.NodeName]string{}
-	for _, m := range a.Members {
-		urls[m.Name] = m.APIURL
-	}
-	w := dcs.Write{Key: dcs.KeyFailsafe, Delete: true}
-	if len(urls) > 0 {
-		w = dcs.Put(dcs.KeyFailsafe, dcs.EncodeFailsafe(urls))
-	}
-	return dcs.Txn{Guards: []dcs.Guard{mine, {Key: dcs.KeyFailsafe, Absent: a.Version == 0, Version: a.Version}}, Writes: []dcs.Write{w}}
 }
 
 // outage cuts all members off from the store. Their leases expire meanwhile.

@@ -11,13 +11,6 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-func (n *node) asHeld(lease events.LeaseID, version events.Revision) dcs.Guard {
-	if version != 0 {
-		return dcs.Guard{Key: dcs.KeyLeader, Version: version, Lease: lease}
-	}
-	return dcs.Guard{Key: dcs.KeyLeader, Value: new(string(n.name)), Lease: lease}
-}
-
 // checkLease fails if a member leads under, or moves to, a lease whose revocation it has requested.
 func (n *node) checkLease(d Decision) {
 	for _, o := range d.Actions {

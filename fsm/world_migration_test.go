@@ -38,109 +38,20 @@ func (n *node) changeStore(a ChangeStore) {
 
 // executeMove carries out a part of a move; false: the action is none.
 func (n *node) executeMove(o Ordered, sent events.Instant, way time.Duration) bool {
-	class, r, why := events.Done, events.Result{}, ""
-	end := func(err error) {
-		class = dcs.ClassOf(err)
-		if err != nil {
-			why = err.Error()
-		}
-	}
-	ctx := context.Background()
-	switch a := o.Action.(type) {
-	case OpenTarget:
-		v, err := n.other.View(ctx, dcs.Linearizable)
-		r = a.Result(dcs.Decode(v))
-		end(err)
-	case GrantTarget:
-		l, err := n.other.Grant(ctx, events.LeaseID(fmt.Sprintf("%s-t%d", n.name, n.w.pick(1e9))), a.TTL)
-		r = events.Result{Lease: l.ID, TTL: l.TTL, SentAt: sent}
-		end(err)
-	case RenewTarget:
-		l, err := n.other.Renew(ctx, a.Lease)
-		r = events.Result{Lease: a.Lease, TTL: l.TTL, SentAt: sent, Held: slices.Contains(l.Keys, dcs.KeyLeader)}
-		end(err)
-	case CopyTarget:
-		rev, err := n.copyTarget(ctx, a)
-		r.Revision = rev
-		end(err)
-	case AcquireTarget:
-		_, err := n.other.Commit(ctx, dcs.Txn{
-			Guards: []dcs.Guard{{Key: dcs.KeyLeader, Absent: true}, {Key: dcs.KeyConfig, Version: a.Config}},
-			Writes: []dcs.Write{{Key: dcs.KeyLeader, Value: []byte(n.name), Lease: a.Lease}},
-		})
-		end(err)
+	switch o.Action.(type) {
+	case OpenTarget, GrantTarget, RenewTarget, CopyTarget, AcquireTarget:
 	default:
 		return false
 	}
-	n.later(way, func() {
-		n.take(events.ActionFinished{ID: o.ID, Action: o.Action.Kind(), Class: class, Why: why, Result: r})
-	})
+	newLeaseID := func() events.LeaseID { return events.LeaseID(fmt.Sprintf("%s-t%d", n.name, n.w.pick(1e9))) }
+	r, err := Shipped.OnTarget(n.name, n.client, n.other, newLeaseID, o.Action)
+	r.SentAt = sent
+	ev := events.ActionFinished{ID: o.ID, Action: o.Action.Kind(), Class: dcs.ClassOf(err), Result: r}
+	if err != nil {
+		ev.Why = err.Error()
+	}
+	n.later(way, func() { n.take(ev) })
 	return true
-}
-
-func (n *node) copyTarget(ctx context.Context, a CopyTarget) (events.Revision, error) {
-	from, err := n.client.View(ctx, dcs.Linearizable)
-	if err != nil {
-		return 0, err
-	}
-	if v := dcs.Decode(from); v.Config.Stored() != a.Config || v.Sync.Version != a.Sync {
-		return 0, fmt.Errorf("%w: changed meanwhile", dcs.ErrRefused)
-	}
-	to, err := n.other.View(ctx, dcs.Linearizable)
-	if err != nil {
-		return 0, err
-	}
-	t, err := dcs.CopyMove(from, to, a.Epoch)
-	if err != nil {
-		return 0, err
-	}
-	rev, err := n.other.Commit(ctx, t)
-	if err != nil {
-		return 0, err
-	}
-	if _, err := n.other.Commit(ctx, dcs.CopyRest(from, rev)); err != nil {
-		return 0, err
-	}
-	_, err = n.other.Commit(ctx, dcs.CopyTerm(from, rev))
-	return rev, err
-}
-
-// markMove is the transaction of the actions that change what the config key says.
-func (n *node) markMove(action Action) (dcs.Txn, bool) {
-	v := n.s.Store.View
-	m := events.StoreMove{}
-	if v.Move != nil {
-		m = *v.Move
-	}
-	mine := func(t dcs.Txn, at events.Revision, lease events.LeaseID) (dcs.Txn, bool) {
-		g := dcs.ValueIs(dcs.KeyLeader, string(n.name))
-		g.Lease = lease
-		t.Guards[0].Version = at
-		t.Guards = append(t.Guards, g)
-		return t, true
-	}
-	switch a := action.(type) {
-	case ClaimMove:
-		m.By, m.Run = n.name, n.s.Run
-		return mine(dcs.MarkMove(v.Config, &m), a.Config, a.Lease)
-	case SwitchStore:
-		m.Phase = events.MoveTarget
-		t, ok := mine(dcs.MarkMove(v.Config, &m), a.Config, a.Lease)
-		t.Guards = append(t.Guards, dcs.Guard{Key: dcs.KeySync, Absent: a.Sync == 0, Version: a.Sync})
-		return t, ok
-	case WithdrawMove:
-		t := dcs.MarkMove(v.Config, nil)
-		t.Guards[0].Version = a.Config
-		t.Guards = append(t.Guards, dcs.Guard{Key: dcs.KeyLeader, Absent: true})
-		return t, true
-	case SettleMove:
-		m.Phase = events.MoveSettled
-		t := dcs.MarkMove(v.Config, &m)
-		t.Guards[0].Version = a.Config
-		return t, true
-	default:
-		return dcs.Txn{}, false
-	}
 }
 
 // deciding returns the store that is authoritative by its config key, or -1 if neither is.

@@ -1,11 +1,13 @@
 package fsm
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/internal/takeover"
@@ -47,6 +49,7 @@ type node struct {
 	deaf     events.Instant // its watch brings nothing until then
 	distance time.Duration  // how much longer each call to the store takes
 	seen     events.Revision
+	status   []byte // the last value of the status key that this run's watch has brought
 	lane     []Ordered
 	busy     bool
 	aborted  events.ActionID
@@ -78,6 +81,7 @@ func (n *node) start() {
 	}
 	n.up, n.seen, n.lane, n.busy, n.down, n.opened, n.replaced = true, 0, nil, false, false, n.w.generation, false
 	n.run++
+	n.status = nil
 	n.awake, n.aborted = n.w.now, events.ActionID{}                // with a lost journal ids start over
 	n.set.Pause, n.set.ConfigVersion, n.recalled = false, 0, false // what the file says
 	n.takeKind(nil)
@@ -122,11 +126,17 @@ func (n *node) see() {
 	if !n.up || n.frozen || n.offline || n.w.now < n.deaf || n.opened != n.w.generation || n.home().Revision() <= n.seen {
 		return
 	}
-	v, ok := n.w.view(n.watch)
-	if ok && v.Revision > n.seen {
-		n.seen = v.Revision
-		n.later(n.distance/2+n.w.between(time.Millisecond, 20*time.Millisecond), func() { n.take(events.ClusterObserved{View: v}) })
+	v, err := n.watch.View(context.Background(), dcs.Linearizable)
+	if err != nil || v.Revision <= n.seen {
+		return
 	}
+	n.seen = v.Revision
+	n.later(n.distance/2+n.w.between(time.Millisecond, 20*time.Millisecond), func() {
+		if kv, ok := v.Get(dcs.KeyStatus); ok {
+			n.status = kv.Value
+		}
+		n.take(events.ClusterObserved{View: n.w.decode(v)})
+	})
 }
 
 // take steps the machine, and carries out what it orders.

@@ -113,15 +113,15 @@ func (n *node) listen() {
 	}
 }
 
-func (n *node) seizure(a SeizeLeader) dcs.Txn {
+func (n *node) seizure(a SeizeLeader) (dcs.Txn, error) {
 	n.w.note("%s sends a takeover from %s", n.name, a.From.Name)
 	n.w.seized = append(n.w.seized, a.From)
 	if n.w.without == ruleWayBack {
 		a.Sync.Standbys, a.Sync.Quorum = nil, 0
 	}
-	t := dcs.SeizeInFailsafe(a.From, a.Lease, a.Sync, a.Config, a.Failsafe)
+	t, err := Shipped.Transaction(&n.s, n.status, a)
 	t.Guards = slices.DeleteFunc(t.Guards, func(g dcs.Guard) bool { return n.w.without == ruleGuard+brokenRule(g.Key) })
-	return t
+	return t, err
 }
 
 // isolate cuts a member off from all others, or fixes that.

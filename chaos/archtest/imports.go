@@ -28,7 +28,7 @@ type arrow struct {
 var pure = []string{
 	"events", "fsm", "fsm/choice", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover",
-	"dcs/kubernetes/internal/layout", "internal/health", "internal/base/pyjson",
+	"dcs/kubernetes/internal/layout", "internal/health", "internal/base/pyjson", "internal/daemon/agent/wire",
 }
 
 // testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/daemon/agent/wire"
 )
 
 // FailsafeRequest is the body of POST /failsafe. It has Patroni's fields, and one more that Patroni ignores.
@@ -37,7 +38,7 @@ type FailsafeDetails struct {
 
 // askFailsafe asks all members in parallel, once each (S12). Retries are up to the state machine.
 func (a *Agent) askFailsafe(ctx context.Context, o fsm.Ordered, act fsm.AskFailsafe) {
-	slots, instance := positionsByName(act.Slots), dcs.InstanceOf(a.opt.Store, a.opt.Name)
+	slots, instance := wire.PositionsByName(act.Slots), dcs.InstanceOf(a.opt.Store, a.opt.Name)
 	var asked sync.WaitGroup
 	for _, m := range act.Members {
 		asked.Go(func() {
@@ -93,18 +94,4 @@ func (a *Agent) giveDurably(ctx context.Context, act fsm.Respond) {
 		ans = Answer{Text: "the promise can't be written to disk: " + err.Error()}
 	}
 	a.answers.give(act.ID, ans)
-}
-
-// failsafeWrite returns the transaction that writes the failsafe key. This member must hold the leader key, and the
-// failsafe key must be unchanged since it was read.
-func (a *Agent) failsafeWrite(act fsm.WriteFailsafe) dcs.Txn {
-	w := dcs.Write{Key: dcs.KeyFailsafe, Delete: true}
-	if len(act.Members) > 0 {
-		urls := map[events.NodeName]string{}
-		for _, m := range act.Members {
-			urls[m.Name] = m.APIURL
-		}
-		w = dcs.Put(dcs.KeyFailsafe, dcs.EncodeFailsafe(urls))
-	}
-	return dcs.Txn{Guards: []dcs.Guard{a.mine(act.Lease, 0), versionGuard(dcs.KeyFailsafe, act.Version)}, Writes: []dcs.Write{w}}
 }

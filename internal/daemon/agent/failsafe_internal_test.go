@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
@@ -74,50 +72,6 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 	if len(want) != 0 {
 		t.Errorf("no answer noted for %v", want)
 	}
-}
-
-// Only the leader writes the failsafe key, only if it is unchanged, and in Patroni's format. Taking the leader key
-// requires an unchanged failsafe key (S12).
-func TestTheFailsafeKeyGuardsTheLeaderKey(t *testing.T) {
-	now := events.Instant(time.Second)
-	c := mem.New(func() events.Instant { return now }).Client("pg01")
-	defer func() { _ = c.Close() }()
-	ctx, a := context.Background(), &Agent{opt: Options{Name: "pg01"}}
-	if _, err := c.Grant(ctx, "L1", time.Minute); err != nil {
-		t.Fatal(err)
-	}
-	commit := func(what string, txn dcs.Txn, want events.Class) events.Revision {
-		t.Helper()
-		rev, err := c.Commit(ctx, txn)
-		if class := dcs.ClassOf(err); class != want {
-			t.Fatalf("%s: %s (%v), want %s", what, class, err, want)
-		}
-		return rev
-	}
-	members := []events.FailsafeMember{{Name: "pg02", APIURL: "http://b"}, {Name: "pg01", APIURL: "http://a"}}
-	commit("written by nobody", a.failsafeWrite(fsm.WriteFailsafe{Members: members, Lease: "L1"}), events.Refused)
-	commit("the leader key", acquisition("pg01", fsm.AcquireLeader{Lease: "L1"}), events.Done)
-	rev := commit("written", a.failsafeWrite(fsm.WriteFailsafe{Members: members, Lease: "L1"}), events.Done)
-	v, err := c.View(ctx, dcs.Linearizable)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if kv, _ := v.Get(dcs.KeyFailsafe); string(kv.Value) != `{"pg01":"http://a","pg02":"http://b"}` || kv.Lease != "" {
-		t.Errorf("the key is %s, on lease %q", kv.Value, kv.Lease)
-	}
-	if k := dcs.Decode(v).Failsafe; k.Version != rev || len(k.Members) != 2 || !k.Has("pg02") || k.Has("pg03") {
-		t.Errorf("read back: %+v", k)
-	}
-	commit("written over what wasn't read", a.failsafeWrite(fsm.WriteFailsafe{Members: members, Version: rev - 1, Lease: "L1"}),
-		events.Refused)
-	release, err := a.transaction(fsm.ReleaseLeader{Lease: "L1"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit("released", release, events.Done)
-	commit("taken without having read the key", acquisition("pg01", fsm.AcquireLeader{Lease: "L1"}), events.Refused)
-	commit("taken", acquisition("pg01", fsm.AcquireLeader{Lease: "L1", Failsafe: rev}), events.Done)
-	commit("deleted", a.failsafeWrite(fsm.WriteFailsafe{Version: rev, Lease: "L1"}), events.Done)
 }
 
 // A promise that can't be written to disk is not sent, even though the state machine has accepted it.

@@ -41,14 +41,3 @@ func TestMaintenanceModeAppliesUnderAnInvalidConfiguration(t *testing.T) {
 		}
 	}
 }
-
-// Patroni before 2.1 has no status key. An invalid version doesn't count as one of those.
-func TestOldPatronisReadOptime(t *testing.T) {
-	for version, want := range map[string]bool{
-		"1.6.5": true, "2.0.2": true, "2.1.0": false, "3.0.2": false, "4.1.4": false, "": false, "x": false,
-	} {
-		if got := readsOptime(events.Member{Version: version}); got != want {
-			t.Errorf("%q: %v", version, got)
-		}
-	}
-}

@@ -81,14 +81,6 @@ func (a *Agent) freeWAL(ctx context.Context, givenUp []string) {
 	}
 }
 
-func positionsByName(slots []fsm.SlotPosition) map[string]events.LSN {
-	out := map[string]events.LSN{}
-	for _, s := range slots {
-		out[s.Name] = s.LSN
-	}
-	return out
-}
-
 func failoverSlots(act fsm.SyncSlots) pgmgr.FailoverSlots {
 	switch {
 	case act.Seed:

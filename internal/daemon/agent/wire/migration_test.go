@@ -1,4 +1,4 @@
-package agent
+package wire
 
 import (
 	"errors"
@@ -57,15 +57,24 @@ func (w *twoStores) view(store int) events.ClusterView {
 	return dcs.Decode(v)
 }
 
-// agent returns an agent whose state machine has seen the first store's current content.
-func (w *twoStores) agent(name events.NodeName) *Agent {
-	a := &Agent{opt: Options{
-		Name: name, Store: w.store[0], Target: func(string) (dcs.Store, error) { return w.store[1], nil },
-	}}
+// member returns the state of a member that has seen the first store's current content.
+func (w *twoStores) member(name events.NodeName) *fsm.State {
 	s := fsm.State{Self: name, Run: "r1"}
 	s.Store.View, s.Store.Known = w.view(0), true
-	a.published.Store(&s)
-	return a
+	return &s
+}
+
+func (w *twoStores) transaction(s *fsm.State, action fsm.Action) dcs.Txn {
+	w.Helper()
+	t, err := Transaction(s, nil, action)
+	if err != nil {
+		w.Fatal(err)
+	}
+	return t
+}
+
+func (w *twoStores) migration() Migration {
+	return Migration{Self: "pg01", Source: w.store[0], Target: w.store[1], NewLeaseID: func() events.LeaseID { return "T1" }}
 }
 
 func (w *twoStores) begin() {
@@ -76,8 +85,8 @@ func (w *twoStores) begin() {
 // A member that hasn't seen the migration marker can neither take the leader key nor hand it over.
 func TestWhoMissedTheTombstoneIsRefused(t *testing.T) {
 	w := newTwoStores(t)
-	a, before := w.agent("pg01"), w.view(0)
-	over, err := a.transaction(fsm.HandOver{To: "pg02", ToLease: "L2", Lease: "L1", Optime: 9, Config: before.Config.Stored()})
+	a, before := w.member("pg01"), w.view(0)
+	over, err := Transaction(a, nil, fsm.HandOver{To: "pg02", ToLease: "L2", Lease: "L1", Optime: 9, Config: before.Config.Stored()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +95,7 @@ func TestWhoMissedTheTombstoneIsRefused(t *testing.T) {
 		t.Errorf("the leader key was handed over: %v", err)
 	}
 	w.commit(0, dcs.Txn{Writes: []dcs.Write{{Key: dcs.KeyLeader, Delete: true}}})
-	take := acquisition("pg02", fsm.AcquireLeader{Lease: "L2", Sync: before.Sync.Version, Config: before.Config.Stored()})
+	take := w.transaction(w.member("pg02"), fsm.AcquireLeader{Lease: "L2", Sync: before.Sync.Version, Config: before.Config.Stored()})
 	if _, err := w.store[0].Commit(t.Context(), take); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("the leader key was taken: %v", err)
 	}
@@ -96,41 +105,32 @@ func TestWhoMissedTheTombstoneIsRefused(t *testing.T) {
 func TestTheSwitchIsTheHoldersAlone(t *testing.T) {
 	w := newTwoStores(t)
 	w.begin()
-	a, v := w.agent("pg01"), w.view(0)
-	claim := w.move(a, fsm.ClaimMove{Config: v.Config.Stored(), Lease: "L1"})
-	early := w.move(a, fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L1"})
+	a, v := w.member("pg01"), w.view(0)
+	claim := w.transaction(a, fsm.ClaimMove{Config: v.Config.Stored(), Lease: "L1"})
+	early := w.transaction(a, fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L1"})
 	w.commit(0, claim)
 	if _, err := w.store[0].Commit(t.Context(), early); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("a switch from before the claim was taken: %v", err)
 	}
-	if _, err := a.moveTransaction(fsm.SwitchStore{Config: v.Config.Stored() + 1, Lease: "L1"}); !errors.Is(err, dcs.ErrRefused) {
+	if _, err := Transaction(a, nil, fsm.SwitchStore{Config: v.Config.Stored() + 1, Lease: "L1"}); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("a switch on another configuration than the one seen: %v", err)
 	}
-	a, v = w.agent("pg01"), w.view(0)
+	a, v = w.member("pg01"), w.view(0)
 	if m := v.Move; m.By != "pg01" || m.Run != "r1" || m.Phase != events.MoveBoth {
 		t.Fatalf("the claim reads %+v", m)
 	}
-	withdraw := w.move(a, fsm.WithdrawMove{Config: v.Config.Stored()})
+	withdraw := w.transaction(a, fsm.WithdrawMove{Config: v.Config.Stored()})
 	if _, err := w.store[0].Commit(t.Context(), withdraw); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("the move was taken back while somebody leads: %v", err)
 	}
-	others := w.move(w.agent("pg02"), fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L2"})
+	others := w.transaction(w.member("pg02"), fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L2"})
 	if _, err := w.store[0].Commit(t.Context(), others); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("the switch of one who doesn't lead was taken: %v", err)
 	}
-	w.commit(0, w.move(a, fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L1"}))
+	w.commit(0, w.transaction(a, fsm.SwitchStore{Config: v.Config.Stored(), Lease: "L1"}))
 	if m := w.view(0).Move; m.Phase != events.MoveTarget || m.To != "there" {
 		t.Errorf("after the switch: %+v", m)
 	}
-}
-
-func (w *twoStores) move(a *Agent, action fsm.Action) dcs.Txn {
-	w.Helper()
-	t, err := a.moveTransaction(action)
-	if err != nil {
-		w.Fatal(err)
-	}
-	return t
 }
 
 func TestTheCopyDoesNotDecide(t *testing.T) {
@@ -141,9 +141,9 @@ func TestTheCopyDoesNotDecide(t *testing.T) {
 		dcs.Put(dcs.KeyConfig, dcs.EncodeMove(nil, &events.StoreMove{Epoch: "e0", Phase: events.MoveTarget})),
 		dcs.Put(dcs.KeyFailover, []byte(`{"leader":"pg01"}`)), dcs.Put(dcs.KeySync, []byte(`{"leader":"pg01","sync_standby":"pg03"}`)),
 	}})
-	a, v := w.agent("pg01"), w.view(0)
+	v := w.view(0)
 	act := fsm.CopyTarget{Epoch: "e1", Config: v.Config.Stored(), Sync: v.Sync.Version}
-	rev, err := a.copyTarget(t.Context(), w.store[1], act)
+	rev, err := w.migration().copyKeys(t.Context(), act)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,11 +153,11 @@ func TestTheCopyDoesNotDecide(t *testing.T) {
 		t.Errorf("the copy reads %+v, written at %d", there, rev)
 	}
 	// Again, as after an answer that didn't come; then under a configuration that has changed.
-	if _, err := a.copyTarget(t.Context(), w.store[1], act); err != nil {
+	if _, err := w.migration().copyKeys(t.Context(), act); err != nil {
 		t.Errorf("the same copy again: %v", err)
 	}
 	act.Config++
-	if _, err := a.copyTarget(t.Context(), w.store[1], act); !errors.Is(err, dcs.ErrRefused) {
+	if _, err := w.migration().copyKeys(t.Context(), act); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("a copy of what has changed: %v", err)
 	}
 }
@@ -171,14 +171,14 @@ func TestTheSynchronousStandbyComesAlong(t *testing.T) {
 	w.begin()
 	v := w.view(0)
 	act := fsm.CopyTarget{Epoch: "e1", Config: v.Config.Stored(), Sync: v.Sync.Version}
-	if _, err := w.agent("pg01").copyTarget(t.Context(), w.store[1], act); err != nil {
+	if _, err := w.migration().copyKeys(t.Context(), act); err != nil {
 		t.Fatal(err)
 	}
 	if k := w.view(1).Sync; k.Leader != "pg01" || !slices.Equal(k.Standbys, []events.NodeName{"pg02"}) {
 		t.Errorf("the copy names %+v", k)
 	}
 	w.commit(0, dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeySync, []byte(`{"leader":"pg01","sync_standby":null}`))}})
-	if _, err := w.agent("pg01").copyTarget(t.Context(), w.store[1], act); !errors.Is(err, dcs.ErrRefused) {
+	if _, err := w.migration().copyKeys(t.Context(), act); !errors.Is(err, dcs.ErrRefused) {
 		t.Errorf("a copy of a sync key that has changed: %v", err)
 	}
 }
@@ -192,7 +192,7 @@ func TestTheTermAndTheFailsafeKeyReplaceThoseOfAnEarlierStay(t *testing.T) {
 		}
 		w.commit(1, dcs.BeginTerm(dcs.Txn{Writes: []dcs.Write{dcs.Put(dcs.KeyFailsafe, []byte(`{"gone":"http://gone"}`))}}, 2, 0))
 		w.begin()
-		if _, err := w.agent("pg01").copyTarget(t.Context(), w.store[1], fsm.CopyTarget{Config: w.view(0).Config.Stored()}); err != nil {
+		if _, err := w.migration().copyKeys(t.Context(), fsm.CopyTarget{Config: w.view(0).Config.Stored()}); err != nil {
 			t.Fatal(err)
 		}
 		if v := w.view(1); v.Term.Number != 8 || len(v.Failsafe.Members) != len(members) || v.Failsafe.Has("gone") {
@@ -213,8 +213,7 @@ func TestACopyReplacesNoOtherCluster(t *testing.T) {
 		w.begin()
 		w.commit(1, dcs.Txn{Writes: put})
 		v := w.view(0)
-		_, err := w.agent("pg01").
-			copyTarget(t.Context(), w.store[1], fsm.CopyTarget{Epoch: "e1", Config: v.Config.Stored(), Sync: v.Sync.Version})
+		_, err := w.migration().copyKeys(t.Context(), fsm.CopyTarget{Epoch: "e1", Config: v.Config.Stored(), Sync: v.Sync.Version})
 		if !errors.Is(err, dcs.ErrRefused) {
 			t.Errorf("%s was replaced: %v", name, err)
 		}
