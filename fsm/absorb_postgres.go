@@ -236,8 +236,10 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 		}
 		e.outcomeRevival(ev)
 		e.outcomeBootstrap(ev)
-	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind(), Follow{}.Kind():
+	case Judge{}.Kind(), Rewind{}.Kind(), Clone{}.Kind(), StartStandby{}.Kind():
 		e.outcomeStandby(ev)
+	case Follow{}.Kind(), RestartStandby{}.Kind():
+		e.outcomeFollow(ev)
 	case SeizeLeader{}.Kind():
 		e.outcomeSeize(ev)
 	case RetakeLeader{}.Kind():
@@ -289,10 +291,6 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 func (e *effects) outcomeStandby(ev events.ActionFinished) {
 	e.outcomeRevival(ev)
 	e.outcomeRejoin(ev)
-	e.Vote.Finish(ev, e.Now.Add(raceRetry))
-	if ev.Action == (Follow{}).Kind() && ev.Class == events.Done && e.Phase == Following {
-		e.callReloaded()
-	}
 }
 
 // outcomePublish has the member key and the status key written again after a failure.

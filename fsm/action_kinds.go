@@ -58,6 +58,8 @@ func (SetSyncNames) Kind() string      { return "set-sync-names" }
 func (SetSyncNames) traits() traits    { return traits{lanePostgres, leaderOnly, noStore} }
 func (Follow) Kind() string            { return "follow" }
 func (Follow) traits() traits          { return traits{lanePostgres, anyMember, noStore} }
+func (RestartStandby) Kind() string    { return "restart-standby" }
+func (RestartStandby) traits() traits  { return traits{lanePostgres, anyMember, noStore} }
 func (Judge) Kind() string             { return "judge" }
 func (Judge) traits() traits           { return traits{lanePostgres, anyMember, noStore} }
 func (Rewind) Kind() string            { return "rewind" }
@@ -114,6 +116,7 @@ func everyKind() []Action {
 		Promote{},
 		SetSyncNames{},
 		Follow{},
+		RestartStandby{},
 		Judge{},
 		Rewind{},
 		Checkpoint{},

@@ -327,15 +327,23 @@ type SetSyncNames struct {
 	Sync events.SyncNames `json:"sync"`
 }
 
-// Follow points the running standby at another upstream by a reload. A nil Upstream detaches it.
+// Follow points the running standby at another upstream by a reload. A nil Upstream detaches it. If the server
+// needs a restart for that, the action is refused, and its result says so.
 type Follow struct {
 	Upstream *events.Upstream `json:"upstream,omitempty"`
 	// Timeline is the one on which the standby's history was compared, or 0 for any. The action is refused if the server
 	// is on another one by now, because its previous upstream may have been promoted. It is also refused, with a
 	// Divergence, if the new upstream has a different timeline of that number.
 	Timeline events.Timeline `json:"timeline,omitempty"`
-	// Certain requires that afterwards no walreceiver is left and none can start, even if that takes a restart (S31).
+	// Certain requires that afterwards no walreceiver is left and none can start (S31). A detachment without it is not worth a
+	// restart, and its refusal asks for none.
 	Certain bool `json:"certain,omitempty"`
+}
+
+// RestartStandby stops the standby, and starts it with another upstream, or with none. If a pending parameter change prevents the
+// start, the server gets the values that it ran with.
+type RestartStandby struct {
+	Upstream *events.Upstream `json:"upstream,omitempty"`
 }
 
 // Judge compares the local timeline history with the upstream's (S23).

@@ -34,7 +34,7 @@ func allActions() []Action {
 		Bootstrap{}, PostBootstrap{}, Clone{From: up, Replace: true},
 		StartStandby{Upstream: &up}, StartPrimary{Fence: fence}, Stop{Mode: "fast", Checkpoint: true, Patience: 1},
 		Promote{Fence: fence, Sync: &events.SyncNames{Hold: true}}, SetSyncNames{Sync: events.SyncNames{Names: []events.NodeName{"a"}}},
-		Follow{Upstream: &up}, Judge{Upstream: up}, Rewind{Upstream: up}, Checkpoint{},
+		Follow{Upstream: &up}, RestartStandby{Upstream: &up}, Judge{Upstream: up}, Rewind{Upstream: up}, Checkpoint{},
 		PrepareStop{Timeout: 1}, UnblockReplay{}, BypassArchive{Timeline: 1}, EndBypass{}, EndStream{Name: "a", Flushed: 1},
 		SyncSlots{Want: []string{"a"}, Drop: []string{"b"}}, ExtendFence{Fence: fence}, Disarm{Reason: "pause", Config: 1},
 		Cancel{ID: events.ActionID{Seq: 1, Index: 2}}, SetTimer{Name: "n", At: 1}, Respond{ID: "i", OK: true, Text: "t", Durable: true},

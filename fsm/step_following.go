@@ -218,6 +218,28 @@ func upstreamRules() []rule {
 	}
 }
 
+// outcomeFollow handles the end of a change of the upstream, by a reload or by a restart.
+func (e *effects) outcomeFollow(ev events.ActionFinished) {
+	// The restart keeps the phase, or a leader race would forget the member that it fetches WAL from. A vote is given only
+	// after it, when another Follow has confirmed that no walreceiver is left (S31).
+	if ev.Result.NeedsRestart && e.standbyUp() && e.Shutdown == "" {
+		e.operate(RestartStandby{Upstream: ev.Result.Upstream})
+		return
+	}
+	e.outcomeRejoin(ev)
+	e.Vote.Finish(ev, e.Now.Add(raceRetry))
+	switch {
+	case e.Phase != Following:
+	case ev.Class == events.Done:
+		e.callReloaded()
+	default:
+		e.Rejoin.holdUntil(e.Now.Add(e.pollPause(backoff(1), max(e.Since, e.Store.LeaderSince))))
+		if ev.Result.Divergence != nil {
+			e.Postgres.Wrote, e.Postgres.Judged = true, 0
+		}
+	}
+}
+
 // seeksUpstream reports whether the standby has an upstream and no stream. WAL may then begin to arrive at any time.
 func (s *State) seeksUpstream() bool { return s.pg().ConfiguredUpstream != "" && !s.pg().Streaming }
 

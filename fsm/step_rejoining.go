@@ -381,13 +381,6 @@ func (e *effects) outcomeRejoin(ev events.ActionFinished) {
 			e.Rejoin.endStage()
 			e.startFailed(ev.Result)
 		}
-	case Follow{}.Kind():
-		if !done && e.Phase == Following {
-			e.Rejoin.holdUntil(e.Now.Add(e.pollPause(backoff(1), max(e.Since, e.Store.LeaderSince))))
-			if ev.Result.Divergence != nil {
-				e.Postgres.Wrote, e.Postgres.Judged = true, 0
-			}
-		}
 	}
 }
 

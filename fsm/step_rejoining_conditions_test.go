@@ -203,7 +203,12 @@ func TestWhichFailuresANewComparisonForgets(t *testing.T) {
 
 func trioOutcome(a Action, class events.Class, result events.Result) func(*State) {
 	return func(s *State) {
-		(&effects{State: s}).outcomeRejoin(events.ActionFinished{Action: a.Kind(), Class: class, Why: string(class), Result: result})
+		e, ev := &effects{State: s}, events.ActionFinished{Action: a.Kind(), Class: class, Why: string(class), Result: result}
+		if _, follows := a.(Follow); follows {
+			e.outcomeFollow(ev)
+		} else {
+			e.outcomeRejoin(ev)
+		}
 	}
 }
 

@@ -43,6 +43,12 @@ func (n *node) operate() {
 			n.later(n.w.between(time.Millisecond, 3*time.Second), end)
 			return
 		}
+		if _, restarts := o.Action.(RestartStandby); restarts && n.aborted != o.ID {
+			// The server is down for a while, and stays so if the action is cancelled or the agent dies meanwhile.
+			n.pg.die(true, false)
+			n.later(n.w.between(20*time.Millisecond, 300*time.Millisecond), end)
+			return
+		}
 		end()
 	})
 }
@@ -87,6 +93,10 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		}
 		p.point(a.Upstream)
 		p.start(true)
+	case RestartStandby:
+		if n.aborted != o.ID {
+			return n.effect(Ordered{Action: StartStandby(a)})
+		}
 	case StartPrimary:
 		if p.running || !p.data || p.noStart || past(a.Fence) || a.Data != "" && a.Data != p.id {
 			return refused()
@@ -122,6 +132,9 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		}
 		if a.Timeline != 0 && p.namesake(a.Upstream) {
 			return events.Refused, events.Result{Divergence: &events.Divergence{}}
+		}
+		if p.ignoresReload(a.Upstream) {
+			return events.Refused, events.Result{NeedsRestart: a.Upstream != nil || a.Certain, Upstream: a.Upstream}
 		}
 		if !a.Certain || n.w.without != ruleReceiver {
 			p.point(a.Upstream)

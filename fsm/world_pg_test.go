@@ -51,6 +51,9 @@ type server struct {
 	connections, asked int
 	// oldest is where the WAL begins that it can send.
 	oldest events.LSN
+	// readsUpstreamAtStart is set if no reload changes its upstream, as on PostgreSQL 12. pinned is set while a reload can only
+	// detach it, which lasts until its next start.
+	readsUpstreamAtStart, pinned bool
 	harm
 	applyDelay
 	slowness
@@ -182,6 +185,12 @@ func (p *server) point(to *events.Upstream) {
 	p.upstream, p.unlooked = to, p.namesake(to)
 }
 
+// ignoresReload reports whether only a restart gives the server that upstream.
+func (p *server) ignoresReload(to *events.Upstream) bool {
+	same := to == p.upstream || to != nil && p.upstream != nil && to.Name == p.upstream.Name && to.NoSlot == p.upstream.NoSlot
+	return p.recovery && !same && (p.readsUpstreamAtStart || p.pinned && to != nil)
+}
+
 // arm gives a running server a deadline. A rogue primary counts as its agent's from then on.
 func (p *server) arm(f Fence) {
 	p.armed, p.waived = f, nil
@@ -209,7 +218,7 @@ func (p *server) start(standby bool) {
 	w := p.node.w
 	w.pids++
 	p.running, p.ready, p.recovery, p.pid, p.rogue = true, p.vouched == p.lsn, standby, w.pids, 0
-	p.signal, p.caughtUp, p.received = standby, 0, false
+	p.signal, p.caughtUp, p.received, p.pinned = standby, 0, false, false
 	if p.id == "" {
 		p.id = events.DataID(fmt.Sprint("data-", w.pids))
 	}

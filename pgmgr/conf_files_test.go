@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -123,7 +124,16 @@ func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
 	b.adoptOn(other)
 	b.awaitStreaming(a)
 	up := c.upstream()
-	b.wantClass("detach", b.Follow(b.ctx(), nil), ErrRefused)
+	pid := b.pid()
+	for _, c := range []struct {
+		upstream              *events.Upstream
+		certain, needsRestart bool
+	}{{nil, false, false}, {nil, true, true}, {&up, false, true}} {
+		err := b.Repoint(b.ctx(), c.upstream, c.certain)
+		if ClassOf(err) != events.Refused || errors.Is(err, ErrNeedsRestart) != c.needsRestart || b.pid() != pid {
+			t.Fatalf("%+v: %v; the pid was %d, and is %d", c, err, pid, b.pid())
+		}
+	}
 	b.must("follow", b.Follow(b.ctx(), &up))
 	b.awaitStreaming(c)
 	if st := b.observe(); st.PendingRestart {

@@ -172,6 +172,6 @@ func TestAReplicaIsRestartedToFollowWhereAReloadDoesNotDo(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
 	up := b.upstream()
-	c.must("follow b", c.server.RestartFollowing(c.ctx(), &up))
+	c.must("follow b", c.RestartStandby(c.ctx(), &up))
 	c.awaitStreaming(b)
 }

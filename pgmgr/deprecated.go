@@ -2,6 +2,7 @@ package pgmgr
 
 import (
 	"context"
+	"errors"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -61,6 +62,28 @@ func SlotName(member events.NodeName) string { return events.SlotName(member) }
 // Deprecated: Use [Manager.Configure].
 func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) {
 	return m.server.Configure(ctx)
+}
+
+// Follow makes a standby stream from upstream, or stop streaming if upstream is nil.
+//
+// Deprecated: It may restart the server. Use [Manager.Repoint], and [Manager.RestartStandby] after [ErrNeedsRestart].
+func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
+	return m.restartIfNeeded(ctx, upstream, m.Repoint(ctx, upstream, false))
+}
+
+// Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31).
+//
+// Deprecated: It may restart the server. Use [Manager.Repoint], and [Manager.RestartStandby] after [ErrNeedsRestart].
+func (m *Manager) Detach(ctx context.Context) error {
+	return m.restartIfNeeded(ctx, nil, m.Repoint(ctx, nil, true))
+}
+
+// restartIfNeeded is for callers that have no state machine to order the restart.
+func (m *Manager) restartIfNeeded(ctx context.Context, upstream *events.Upstream, err error) error {
+	if errors.Is(err, ErrNeedsRestart) {
+		return m.RestartStandby(ctx, upstream)
+	}
+	return err
 }
 
 // WriteDurably replaces a private file in one step.

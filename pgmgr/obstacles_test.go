@@ -135,7 +135,7 @@ func TestAStandbyIsRestartedToFollowDespiteAChangeThatPreventsItsStart(t *testin
 	b.must("reload", err)
 	up := a.upstream()
 	for _, upstream := range []*events.Upstream{&up, nil} {
-		b.must("restart", b.server.RestartFollowing(b.ctx(), upstream))
+		b.must("restart", b.RestartStandby(b.ctx(), upstream))
 		if st := b.observe(); !st.Ready || !strings.Contains(string(st.PendingReason), "not_installed") {
 			t.Fatalf("observed %+v", st)
 		}

@@ -65,12 +65,19 @@ func (m *Manager) EndStream(ctx context.Context, name events.NodeName, flushed e
 // UnblockReplay terminates the sessions on a standby that replay waits for at this moment, if there are any.
 func (m *Manager) UnblockReplay(ctx context.Context) error { return m.server.UnblockReplay(ctx) }
 
-// Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31).
-func (m *Manager) Detach(ctx context.Context) error { return m.server.Detach(ctx) }
+// ErrNeedsRestart marks the refusal of a change of the upstream that only RestartStandby can make.
+var ErrNeedsRestart = server.ErrNeedsRestart
 
-// Follow makes a standby stream from upstream by a reload, or stop streaming if upstream is nil.
-func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
-	return m.server.Follow(ctx, upstream)
+// Repoint makes a standby stream from upstream by a reload, or stop streaming if upstream is nil. certain is for nil, and also
+// ensures that no walreceiver can start later (S31). Repoint never restarts the server.
+func (m *Manager) Repoint(ctx context.Context, upstream *events.Upstream, certain bool) error {
+	return m.server.Follow(ctx, upstream, certain)
+}
+
+// RestartStandby stops a standby, and starts it with that upstream, or with none. If a pending parameter change prevents the
+// start, the server gets the values that it ran with.
+func (m *Manager) RestartStandby(ctx context.Context, upstream *events.Upstream) error {
+	return m.server.RestartStandby(ctx, upstream)
 }
 
 // TimelineHistory reads the history of a timeline from this host's pg_wal, for the history key in the DCS. It returns one line per switch,
@@ -127,7 +134,9 @@ func (m *Manager) BeforeStop(ctx context.Context, within time.Duration) {
 func (m *Manager) KeepLogShort(ctx context.Context) { m.server.KeepLogShort(ctx) }
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections.
-func (m *Manager) Start(ctx context.Context, o StartOptions) error { return m.server.Start(ctx, o) }
+func (m *Manager) Start(ctx context.Context, o StartOptions) error {
+	return m.restartIfNeeded(ctx, o.Upstream, m.server.Start(ctx, o))
+}
 
 // Stop stops the server, and returns nil only when no process of the data directory is left (S1).
 func (m *Manager) Stop(ctx context.Context, o StopOptions) error { return m.server.Stop(ctx, o) }

@@ -25,7 +25,7 @@ func (a *Agent) operate(ctx context.Context, o fsm.Ordered) {
 	var r events.Result
 	before := a.Snapshot().Postgres.State.Data.GivenUp
 	switch o.Action.(type) {
-	case fsm.Follow, fsm.StartStandby:
+	case fsm.Follow, fsm.StartStandby, fsm.RestartStandby:
 		a.applyArchiveRule()
 	case fsm.Stop:
 		// The guard must see the overdue call, or the start would ask again. No other stop may wait for the run directory.
@@ -103,6 +103,8 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		return err
 	case fsm.Follow:
 		return a.follow(ctx, act, r)
+	case fsm.RestartStandby:
+		return pg.RestartStandby(ctx, act.Upstream)
 	case fsm.Judge:
 		return a.compare(ctx, act, r)
 	case fsm.Rewind:
@@ -180,16 +182,23 @@ func prePromoteTimeout(s *fsm.State) time.Duration {
 // followed anyway, because it may only be busy.
 const historyTimeout = 500 * time.Millisecond
 
-// follow points the standby to another upstream. It refuses if the standby's timeline is not the one that the state
-// machine assumed.
+// follow points the standby to another upstream by a reload, or reports that this needs a restart.
 func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) error {
+	if act.Upstream != nil && act.Timeline != 0 {
+		if err := a.mustBeOnTimeline(ctx, act, r); err != nil {
+			return err
+		}
+	}
+	err := a.opt.Postgres.Repoint(ctx, act.Upstream, act.Certain)
+	if errors.Is(err, pgmgr.ErrNeedsRestart) {
+		r.NeedsRestart, r.Upstream = true, act.Upstream
+	}
+	return err
+}
+
+// mustBeOnTimeline refuses if the standby's timeline is not the one that the state machine assumed.
+func (a *Agent) mustBeOnTimeline(ctx context.Context, act fsm.Follow, r *events.Result) error {
 	pg := a.opt.Postgres
-	if act.Certain {
-		return pg.Detach(ctx)
-	}
-	if act.Upstream == nil || act.Timeline == 0 {
-		return pg.Follow(ctx, act.Upstream)
-	}
 	probeCtx, cancel := a.allowing(ctx, historyTimeout, loginTrips, act.Upstream.Name)
 	defer cancel()
 	if why, err := pg.Namesake(probeCtx, act.Timeline, *act.Upstream); err == nil && why != "" {
@@ -200,7 +209,7 @@ func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) er
 		return fmt.Errorf("follow %s: %w: the server is on timeline %d, but its history was checked for timeline %d", act.Upstream.Name,
 			pgmgr.ErrRefused, st.Timeline, act.Timeline)
 	}
-	return pg.Follow(ctx, act.Upstream)
+	return nil
 }
 
 func stillGranted(f fsm.Fence) error {

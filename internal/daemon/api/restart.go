@@ -169,7 +169,8 @@ func brieflyBusy(st *fsm.State) bool {
 		return found && !st.Postgres.Known || (found || st.Phase == fsm.Rejoining && !st.Rejoin.Reinit) && st.Postgres.State.Ready
 	}
 	switch st.Op.Kind {
-	case (fsm.Judge{}).Kind(), (fsm.Follow{}).Kind(), (fsm.Configure{}).Kind(), (fsm.SetSyncNames{}).Kind(), (fsm.StartStandby{}).Kind():
+	case (fsm.Judge{}).Kind(), (fsm.Follow{}).Kind(), (fsm.Configure{}).Kind(), (fsm.SetSyncNames{}).Kind(),
+		(fsm.StartStandby{}).Kind(), (fsm.RestartStandby{}).Kind():
 		return st.Phase != fsm.Restarting
 	default:
 		return false

@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"syscall"
 	"time"
@@ -17,35 +16,23 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
-// Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31). When it returns, the standby
-// confirms no more WAL to any server, and the position that it reports covers all that it has confirmed. A server that
-// cannot detach on a reload is restarted.
-//
-// Follow misses a walreceiver that is still connecting, and one that the startup process is about to request with the
-// old setting. So Detach wakes the startup process, and waits until that process cannot request a walreceiver without
-// first reading the new setting. That holds once it is in a wait that ends with a reload, or has replayed two more
-// records, because it checks for signals before each record. Detach does not wait for replay to catch up, and it
-// terminates queries that block replay. A restore_command counts as such a wait, although a walreceiver can be requested if
-// it delivers no valid record. The reload then ends that one at once.
-func (m *Manager) Detach(ctx context.Context) error {
-	err := m.follow(ctx, nil, m.awaitNoStream)
-	if !errors.Is(err, errNeedsRestart) {
-		return err
-	}
-	// Only a write for a running server leaves out the invalid lines, on which the start would fail.
-	if _, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, nil); err != nil {
-		return err
-	}
-	return m.RestartFollowing(ctx, nil)
-}
-
 // detachedSQL yields the configured upstream, the version, the walreceiver's pid, and where replay waits and stands.
 const detachedSQL = `SELECT pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('server_version_num'),
   pg_catalog.max(pid) FILTER (WHERE backend_type = 'walreceiver'), pg_catalog.max(wait_event) FILTER (WHERE backend_type = 'startup'),
   pg_catalog.pg_last_wal_replay_lsn()
   FROM ` + monitor.Auxiliaries
 
-func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ string) error {
+// awaitNoStream returns when a standby without primary_conninfo confirms no more WAL to any server (S31). The position that it
+// then reports covers all that it has confirmed.
+//
+// awaitUpstream misses a walreceiver that is still connecting, and one that the startup process is about to request with the
+// old setting. So awaitNoStream wakes the startup process, and waits until that process cannot request a walreceiver without
+// first reading the new setting. That holds once it is in a wait that ends with a reload, or has replayed two more
+// records, because it checks for signals before each record. A restore_command counts as such a wait. A walreceiver can be
+// requested if it delivers no valid record, but the reload ends that one at once.
+//
+// It does not wait for replay to catch up, and it terminates queries that block replay.
+func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn) error {
 	startup, err := StartupProcess(ctx, conn)
 	if err != nil {
 		return err
@@ -78,8 +65,6 @@ func (m *Manager) awaitNoStream(ctx context.Context, conn *pgconn.PgConn, _ stri
 		}
 	}
 }
-
-var errNeedsRestart = errors.New("this needs a restart of the server")
 
 func restsWithoutStream(waitEvent string) bool {
 	switch waitEvent {

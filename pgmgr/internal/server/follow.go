@@ -25,25 +25,28 @@ const (
 	reloadTimeout = 5 * time.Second
 )
 
-// Follow makes a standby stream from upstream by a reload, or stop streaming if upstream is nil. It returns when the
-// change has taken effect: the walreceiver of the former upstream is gone. For nil no walreceiver is left, so no more
-// WAL arrives (S16) and a promotion does not wait for a retry. Follow does not wait for the new stream. If the server
-// is down, it only writes the files.
-//
-// Three kinds of server are restarted to change their upstream: PostgreSQL 12, which reads the setting only at its
-// start; a server that was started with other configuration files; and a server that is pinned to a timeline. Follow
-// returns ErrRefused if the server is a primary, or if upstream is nil and the server is of one of the first two kinds.
-func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
-	return m.follow(ctx, upstream, awaitUpstream)
-}
+// ErrNeedsRestart marks the refusal of a change of the upstream that only RestartStandby can make.
+var ErrNeedsRestart = errors.New("this needs a restart of the server")
 
 // upstreamSQL yields the role, the version, the upstream, whether the server was started at the time $1, and whether it is pinned.
 const upstreamSQL = `SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('server_version_num'),
   pg_catalog.current_setting('primary_conninfo'), pg_catalog.current_setting('primary_slot_name'),
   pg_catalog.pg_postmaster_start_time() = NULLIF($1::pg_catalog.text, '')::pg_catalog.timestamptz, ` + pinnedSQL
 
-// follow is Follow with a custom function that waits until the given primary_conninfo has taken effect.
-func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await func(context.Context, *pgconn.PgConn, string) error) error {
+// Follow makes a standby stream from upstream by a reload, or stop streaming if upstream is nil. It returns when the
+// change has taken effect: the walreceiver of the former upstream is gone. For nil no walreceiver is left, so no more
+// WAL arrives (S16) and a promotion does not wait for a retry. With certain, none can start later either (S31; see
+// awaitNoStream). Follow does not wait for the new stream. If the server is down, it only writes the files.
+//
+// Follow never restarts the server. It returns ErrRefused for a primary, and if a reload is not enough:
+//
+//   - PostgreSQL 12 reads primary_conninfo only at its start;
+//   - a server that was started with other configuration files does not read those that the agent writes;
+//   - a server that is pinned to a timeline can leave its upstream, but might not be able to follow the new one.
+//
+// The error is then also ErrNeedsRestart, unless upstream is nil and certain is false. A leader race that needs no
+// vote is not worth a restart.
+func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream, certain bool) error {
 	const op = "follow"
 	if k, _ := m.Marked(); k.MayLead() && upstream != nil {
 		return fail.Refused(op, fmt.Errorf("the data directory was %s", k.Describe()))
@@ -56,10 +59,9 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		_, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, upstream)
 		return err
 	}
-	restart := false
-	whole := ctx
 	ctx, cancel := m.followTimeout.Begin(ctx, reloadTimeout)
-	err = m.withAnySession(ctx, op, func(conn *pgconn.PgConn) error {
+	defer cancel()
+	return m.withAnySession(ctx, op, func(conn *pgconn.PgConn) error {
 		r, err := session.Row(ctx, conn, upstreamSQL, m.Conf.OthersSince())
 		if err != nil {
 			return fmt.Errorf("query the role: %w", err)
@@ -70,11 +72,12 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 		}
 		want := m.ConfigFor(upstream).OfRole(spec.RoleReplica).Recovery(version, spec.RoleReplica, upstream)
 		same := r[2] == want["primary_conninfo"] && r[3] == want["primary_slot_name"]
-		if (version < 130000 || r[4] == "t" || r[5] == "t" && upstream != nil) && !same {
-			if restart = upstream != nil; restart {
-				return nil
+		ignoresReload := version < 130000 || r[4] == "t" || r[5] == "t" && upstream != nil
+		if ignoresReload && !same {
+			if upstream == nil && !certain {
+				return fail.Refused("leave the upstream", errors.New("a reload does not detach this server"))
 			}
-			return fail.Refused("leave the upstream", errNeedsRestart)
+			return fail.Refused("change the upstream", ErrNeedsRestart)
 		}
 		held, err := m.Conf.HeldWhileRunning(m.Config(), spec.RoleReplica, upstream == nil)
 		if err != nil {
@@ -90,20 +93,24 @@ func (m *Manager) follow(ctx context.Context, upstream *events.Upstream, await f
 				return err
 			}
 		}
-		return await(ctx, conn, want["primary_conninfo"])
+		if certain {
+			return m.awaitNoStream(ctx, conn)
+		}
+		return awaitUpstream(ctx, conn, want["primary_conninfo"])
 	})
-	cancel()
-	if err == nil && restart {
-		return m.RestartFollowing(whole, upstream)
-	}
-	return err
 }
 
-// RestartFollowing is Follow for a server on which a reload is not enough.
+// RestartStandby stops a standby, and starts it with that upstream, or with none.
 //
-// A change that awaits a restart may be what keeps the primary from starting, and would now take all standbys down too. So if the
-// start fails, the server gets the values that it ran with.
-func (m *Manager) RestartFollowing(ctx context.Context, upstream *events.Upstream) error {
+// A parameter change that awaits a restart may be what keeps the primary from starting. It would now take all standbys down too.
+// So if the start fails, the server is started with the values that it ran with.
+func (m *Manager) RestartStandby(ctx context.Context, upstream *events.Upstream) error {
+	if upstream == nil {
+		// A failover waits for this start. Only a write for a running server leaves out the invalid lines, on which it would fail.
+		if _, err := m.Conf.WriteConfig(ctx, spec.RoleReplica, nil); err != nil {
+			return err
+		}
+	}
 	pending := m.pendingChanges(ctx)
 	if err := m.Stop(ctx, StopOptions{ImmediateAfter: reloadTimeout, KillAfter: reloadTimeout, Urgent: true}); err != nil {
 		return err

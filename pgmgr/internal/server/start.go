@@ -57,8 +57,7 @@ type StartOptions struct {
 }
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections. If
-// a server with the wanted role is already running, Start waits for it, and extends its grant or makes it follow the
-// upstream.
+// a server with the wanted role is already running, Start waits for it, and extends its grant or calls Follow.
 //
 // Start returns ErrRefused if:
 //
@@ -188,7 +187,7 @@ func (m *Manager) startRunning(ctx context.Context, ks keeper.Status, o StartOpt
 	if err != nil || !o.Standby {
 		return err
 	}
-	return m.Follow(ctx, o.Upstream)
+	return m.Follow(ctx, o.Upstream, false)
 }
 
 // permit extends a running primary's deadline to the grant in the start options.

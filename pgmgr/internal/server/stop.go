@@ -29,8 +29,9 @@ type StopOptions struct {
 	Checkpoint, Prepared bool
 	CheckpointTimeout    time.Duration
 	// Restart means that the same primary is started again at once. The stop does not wait for its standbys and its
-	// archiver, which get the rest after the start. It first waits for the file that is being archived.
-	// An immediate one ends somebody else's shutdown, and is refused if they start the server again.
+	// archiver, which get the rest after the start. A planned stop first waits for the file that is being archived.
+	// An immediate stop ends a shutdown that somebody else has begun, and is refused if they start the server again. It
+	// waits for the archiver only if that shutdown has written its checkpoint.
 	Restart bool
 	// Postmaster, unless 0, is the pid of the server that is meant. The stop is refused if another one runs.
 	Postmaster int
