@@ -68,9 +68,9 @@ func absorb(e *effects) {
 	case events.PauseChanged:
 		set := e.Settings
 		set.Pause, set.ConfigVersion = ev.Paused, max(set.ConfigVersion, ev.Revision)
-		e.adjust(set)
+		e.applySettings(set)
 	case events.ConfigChanged:
-		e.configured(ev)
+		e.absorbConfig(ev)
 	case events.ActionFinished:
 		absorbOutcome(e, ev)
 	default:
@@ -87,7 +87,7 @@ func absorbJump(e *effects) {
 	e.order(RefreshView{})
 	e.NextTick = e.Now
 	e.staleRace()
-	e.hear((*takeover.Situation).AfterFreeze)
+	e.updateHeartbeats((*takeover.Situation).AfterFreeze)
 }
 
 func absorbPeer(e *effects, ev events.PeerObserved) {
@@ -120,11 +120,11 @@ func absorbStart(s *State, ev events.AgentStarted) {
 	if old.Move.Epoch != ev.Arrived {
 		s.Move.Epoch = old.Move.Epoch
 	}
-	s.begunAfter(&old)
+	s.carryPause(&old)
 	s.enterNamespace(ev.Namespace)
 	s.enterPath(&old, ev.Cache)
 	s.Takeover.Sent = old.Takeover.Sent
-	if old.abstains() {
+	if old.mayHaveVoted() {
 		s.Vote.Assume(old.Vote.Sync)
 	}
 	s.StandbyData = ev.Settings.StandbyData
@@ -176,12 +176,12 @@ func absorbCluster(e *effects, ev events.ClusterObserved) {
 	e.noteWrites(e.view(), v)
 	v = e.recalled(v)
 	old := e.leader()
-	e.noteLeft(e.view(), v)
+	e.noteOrphan(e.view(), v)
 	e.noteOusted(e.view(), v)
 	e.keepFinal(v)
 	e.noteHandedEnd(v)
 	e.noteStreamReports(v)
-	if !e.Store.Known && e.stayedOff(v) {
+	if !e.Store.Known && e.pauseStayedOff(v) {
 		e.Pause.Left = nil
 	}
 	if f := v.Failover; f.Pending() && f.Version != e.view().Failover.Version {
@@ -251,7 +251,7 @@ func absorbLease(e *effects) {
 	switch ev := e.entry.Event.(type) {
 	case events.LeaseAcquired:
 		if e.completed(ev.ID, AcquireLeader{}.Kind()) {
-			e.acquired(ev.Revision)
+			e.lockAcquired(ev.Revision)
 		}
 	case events.LeaseRenewed:
 		absorbRenewal(e, ev)
@@ -275,8 +275,8 @@ func absorbLease(e *effects) {
 func absorbLeaseGone(e *effects, gone events.LeaseID) {
 	e.forgetRenewal()
 	if gone == e.Lease.ID {
-		if !e.onPromises() {
-			e.lose(events.LossRefused)
+		if !e.leadsOnPromises() {
+			e.loseLock(events.LossRefused)
 		}
 		e.Lease = Lease{Void: gone}
 		e.Publish.reset()
@@ -290,15 +290,15 @@ func (e *effects) forgetRenewal() {
 	e.Flight = slices.DeleteFunc(slices.Clone(e.Flight), func(f Flight) bool { return f.Kind == RenewLease{}.Kind() })
 }
 
-// countsLate reports whether a renewal counts although its action has timed out (S7). It must be the newest one, of the lease
+// lateRenewalCounts reports whether a renewal counts although its action has timed out (S7). It must be the newest one, of the lease
 // that would be renewed now.
-func (s *State) countsLate(ev events.LeaseRenewed) bool {
-	current := ev.Lease == s.Lease.ID || s.orphaned() && ev.Lease == s.leader().Lease
+func (s *State) lateRenewalCounts(ev events.LeaseRenewed) bool {
+	current := ev.Lease == s.Lease.ID || s.lockOnFormerLease() && ev.Lease == s.leader().Lease
 	return current && ev.Lease != s.Lease.Revoked && ev.SentAt > s.Lease.Sent
 }
 
 func absorbRenewal(e *effects, ev events.LeaseRenewed) {
-	if !e.completed(ev.ID, RenewLease{}.Kind()) && !e.countsLate(ev) {
+	if !e.completed(ev.ID, RenewLease{}.Kind()) && !e.lateRenewalCounts(ev) {
 		return
 	}
 	e.Store.ReplacedAt = 0 // a replaced store would not know the lease
@@ -311,11 +311,11 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	}
 	leads := slices.Contains(ev.Keys, "leader")
 	misses := !leads && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
-	contradicted := e.holds() && e.leader().Locked() && !e.outlivedLease()
+	contradicted := e.holdsLock() && e.leader().Locked() && !e.outlivedLease()
 	if misses && contradicted {
 		// The next view will show whether the key was deleted or taken. Until then the lease deadline does not move.
 		e.Lease.Failures++
-		e.refresh()
+		e.readStore()
 		return
 	}
 	e.Lease.Renewed(ev, e.Settings.TTL)
@@ -330,7 +330,7 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 		e.Lease.Leads = false
 	}
 	e.reconcileLeadership()
-	if leads && !e.holds() {
+	if leads && !e.holdsLock() {
 		e.once(RefreshView{})
 	}
 	if e.mayActAsLeader() {
@@ -345,7 +345,7 @@ func absorbKeeper(e *effects) {
 		e.order(ObservePostgres{})
 	case events.KeeperFound:
 		e.Keeper = Keeper{Base: e.Keeper.Base, Up: true, Armed: ev.Armed, Adopted: ev.Adopted, Sent: ev.Deadline}
-		e.waived(ev)
+		e.absorbWaiver(ev)
 		if ev.Armed {
 			// Only this member's agent arms the keeper, so it was this agent that made the server writable.
 			e.Postgres.Promoted = true

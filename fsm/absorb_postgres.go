@@ -56,7 +56,7 @@ func (s *State) observe(p events.PostgresState) {
 		s.Race.gainedWAL(s.Now)
 	}
 	s.noticeLingering()
-	s.hear(func(t *takeover.Situation) { t.NoteFlow(was, seenAt); t.NoteStalls(was) })
+	s.updateHeartbeats(func(t *takeover.Situation) { t.NoteFlow(was, seenAt); t.NoteStalls(was) })
 	s.noteImpostors()
 	s.expireHandedEnd()
 	switch { // any other failure of the probe proves neither
@@ -94,7 +94,7 @@ func (s *State) observe(p events.PostgresState) {
 	s.checkStream(was)
 	s.seeRelay()
 	if p.Running && p.Streaming {
-		if s.fromLeader() {
+		if s.streamsFromLeader() {
 			s.Postgres.Judged = s.Store.LeaderSince
 		}
 		if s.Phase == Following {
@@ -243,7 +243,7 @@ func absorbOutcome(e *effects, ev events.ActionFinished) {
 	case SeizeLeader{}.Kind():
 		e.outcomeSeize(ev)
 	case RetakeLeader{}.Kind():
-		e.refresh()
+		e.readStore()
 	case WriteTerm{}.Kind(), WriteBack{}.Kind():
 		e.outcomeTerm(ev)
 	case ProbePeers{}.Kind():
@@ -356,7 +356,7 @@ func (e *effects) outcomeGrant(ev events.ActionFinished) {
 	switch {
 	case ev.Class != events.Done:
 		e.Lease.GrantAfter = e.Now.Add(e.Settings.LoopWait / 4)
-	case e.Lease.ID != "" && (!e.outdated() || e.Lease.Next != nil):
+	case e.Lease.ID != "" && (!e.leaseOutdated() || e.Lease.Next != nil):
 		e.order(RevokeLease{Lease: ev.Result.Lease})
 	case e.Lease.ID != "":
 		e.Lease.Next = new(e.Lease.Granted(ev.Result, e.Settings.TTL))

@@ -175,6 +175,6 @@ func (s *State) bypassServes() bool {
 		return false
 	}
 	arrived := s.pg().Streaming && s.pg().Timeline != s.Bypass.Timeline
-	failsOver := s.unlocked() || s.avoidsLeader()
+	failsOver := s.lockFree() || s.avoidsLeader()
 	return !arrived && !failsOver
 }

@@ -35,10 +35,10 @@ func (s *State) ArchiveRule() events.ArchiveRule {
 	}
 	r, early := events.ArchiveRule{On: true, SkipWAL: w.Until != 0}, s.Now.Sub(w.Since) < briefFor
 	switch {
-	case s.succeeds():
+	case s.isSuccessor():
 		r.Once, r.Optional, r.Patience = true, w.Complete, max(s.hungTimeout(), longWait)
 	case s.seeksLeader():
-		r.Optional = early && s.Settings.Sync && s.inSync(s.Self)
+		r.Optional = early && s.Settings.Sync && s.inSyncKey(s.Self)
 	default:
 		r.Optional = early && s.wantsStream() && !w.Needed
 		r.SkipHistory = s.Now < w.StreamBy && !w.Needed
@@ -53,10 +53,10 @@ func (s *State) ArchiveRule() events.ArchiveRule {
 	return r
 }
 
-// succeeds reports whether this standby has the leader lock, and so is to be promoted.
-func (s *State) succeeds() bool { return s.holds() || s.leader().Name == s.Self }
+// isSuccessor reports whether this standby has the leader lock, and so is to be promoted.
+func (s *State) isSuccessor() bool { return s.holdsLock() || s.leader().Name == s.Self }
 
-func (s *State) seeksLeader() bool { return s.unlocked() || s.avoidsLeader() || s.Phase == Racing }
+func (s *State) seeksLeader() bool { return s.lockFree() || s.avoidsLeader() || s.Phase == Racing }
 
 // wantsStream is false for a standby whose regular source is the archive.
 func (s *State) wantsStream() bool { return !s.Settings.Tags.NoStream && s.pg().ApplyDelay == 0 }
@@ -73,8 +73,9 @@ func (s *State) leaderPromotes() bool {
 	return leader.Role == "replica"
 }
 
-// inChange reports whether this member is a standby whose primary may be changing. That lasts until it streams on the leader's timeline.
-func (s *State) inChange() bool {
+// primaryMayBeChanging reports whether this member is a standby whose primary may be changing. That lasts until it streams on the
+// leader's timeline.
+func (s *State) primaryMayBeChanging() bool {
 	switch p := s.pg(); {
 	case !p.CanBypassArchive || p.Data.Restored || p.Data.Recovering: // a backup gets its WAL from the archive
 		return false
@@ -82,7 +83,7 @@ func (s *State) inChange() bool {
 		return false
 	case s.Bypass.Until != 0: // the leader has announced its stop
 		return true
-	case s.succeeds() && (s.holds() || !s.Settings.Pause):
+	case s.isSuccessor() && (s.holdsLock() || !s.Settings.Pause):
 		return true
 	case s.Settings.Pause:
 		return false
@@ -100,19 +101,19 @@ func (e *effects) keepArchiveRule() {
 	switch {
 	case !p.CanBypassArchive:
 		w.Complete = false
-	case e.succeeds(): // the lock has changed the keys that showed it
+	case e.isSuccessor(): // the lock has changed the keys that showed it
 	case e.Phase == Racing:
 		w.Complete = e.race().Complete() && !e.lastLeader().LocalCommit
 	default:
 		w.Complete = e.otherLeads() // only a member with all WAL is handed the lock
 	}
-	if !e.inChange() {
+	if !e.primaryMayBeChanging() {
 		w.Since, w.StreamBy, w.Restarted, w.Needed = 0, 0, false, false
 		return
 	}
 	// Each replayed segment withdraws the finding that the WAL is gone, but the next one has to come from the archive too.
 	stillNeeded := w.Needed && w.Since >= e.Store.LeaderSince && !e.Postgres.Lasts
-	w.Needed = e.stranded() || stillNeeded
+	w.Needed = e.neededWALGone() || stillNeeded
 	// The wait for the new stream begins when PostgreSQL can ask for one.
 	inUnguardedCall := p.ArchiveCall.For > 0 && !p.ArchiveCall.Guarded
 	changeBegins := w.Since == 0 || e.seeksLeader()
@@ -138,7 +139,7 @@ func archiveHangsRule() rule {
 			leader := s.leaderMember()
 			maySync := s.Settings.Sync && !s.Settings.Tags.NoSync
 			hasLeader := leader.State != "" && s.otherLeads() && !s.seeksLeader()
-			confirms := maySync && hasLeader && !s.busy()
+			confirms := maySync && hasLeader && !s.operationRuns()
 			replay := time.Duration((p.Replayed-min(p.Replayed, p.Data.RedoLSN))/replayRate) * time.Second
 			switch {
 			case p.ArchiveCall.Guarded || !p.BypassesArchive || s.Bypass.Restarted:
@@ -167,7 +168,7 @@ func archiveHangsRule() rule {
 // anotherConfirms reports whether another synchronous standby streams, and the primary has not changed.
 func (s *State) anotherConfirms() bool {
 	return !s.beforeFork() && !s.leaderPromotes() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
-		return m.Name != s.Self && m.ReplicationState == "streaming" && s.inSync(m.Name)
+		return m.Name != s.Self && m.ReplicationState == "streaming" && s.inSyncKey(m.Name)
 	})
 }
 

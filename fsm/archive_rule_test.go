@@ -36,7 +36,7 @@ func trioInTurn(changes ...func(*State)) func(*State) {
 		for _, change := range changes {
 			change(s)
 			(&effects{State: s}).keepArchiveRule()
-			(&effects{State: s}).keepUnheard()
+			(&effects{State: s}).noteUnheardSuccessor()
 		}
 	}
 }

@@ -104,7 +104,7 @@ func (e *effects) callStopped() {
 	if role == rolePrimary && e.Phase != Stopping {
 		role = roleDemoted
 	}
-	if w.Role == rolePrimary && !e.calls(OnStop) {
+	if w.Role == rolePrimary && !e.hasCallback(OnStop) {
 		on, role = OnRoleChange, roleDemoted
 	}
 	w.Failed = on == OnStop && w.Role != roleReplica && e.Demote.Mode == "kill"
@@ -131,10 +131,10 @@ func (e *effects) callReloaded() {
 	}
 }
 
-func (s *State) calls(on string) bool { return slices.Contains(s.Settings.Callbacks, on) }
+func (s *State) hasCallback(on string) bool { return slices.Contains(s.Settings.Callbacks, on) }
 
 func (e *effects) call(on, role string) {
-	if !e.calls(on) {
+	if !e.hasCallback(on) {
 		return
 	}
 	c := Call{On: on, Role: role}

@@ -16,10 +16,10 @@ import (
 func (s *State) situation() succession.Situation {
 	return succession.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Position: s.position(),
-		Request: s.request(), Sync: s.syncActive(), SyncData: s.syncKey().Data, StandbyCluster: s.standby(),
+		Request: s.request(), Sync: s.syncKeyBinds(), SyncData: s.syncKey().Data, StandbyCluster: s.inStandbyCluster(),
 		Resumes: s.Configuration.Unusable != "" && s.resumesUnderInvalidConfig(), Restarted: s.restartsPrimary(),
 		Misconfigured: s.Configuration.Willing, RanAsPrimary: s.Postgres.Wrote, WonUnder: s.Store.Final,
-		Doubted: s.Store.View.Status.Final != nil && s.behind(), PatroniLed: s.patroniLed(),
+		Doubted: s.Store.View.Status.Final != nil && s.storeOutdated(), PatroniLed: s.patroniLed(),
 	}
 }
 
@@ -38,15 +38,15 @@ func (s *State) patroniLed() bool {
 func (s *State) candidate() *succession.Candidate {
 	c := &succession.Candidate{
 		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.unfitUntil(), FailedWhy: s.Unfit.Why,
-		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.backsOff(),
-		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replaying(),
-		Seeded: s.seeded(), Ending: s.Shutdown != "", Holds: s.holds(), Armed: s.Keeper.Armed && s.primaryUp(),
-		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(), StoreBehind: s.behind(),
+		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.raceBacksOff(),
+		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replayUnfinished(),
+		Seeded: s.dataSeedsCluster(), Ending: s.Shutdown != "", Holds: s.holdsLock(), Armed: s.Keeper.Armed && s.primaryUp(),
+		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(), StoreBehind: s.storeOutdated(),
 	}
-	if s.kindUnknown() {
-		c.KindUnknown = s.readOnly()
+	if s.clusterKindUnknown() {
+		c.KindUnknown = s.whyReadOnly()
 	}
-	if i := slices.IndexFunc(s.Memory.Members, func(m events.Member) bool { return !s.registered(m.Name) }); i >= 0 && c.StoreBehind {
+	if i := slices.IndexFunc(s.Memory.Members, func(m events.Member) bool { return !s.hasMemberKey(m.Name) }); i >= 0 && c.StoreBehind {
 		c.Absent = s.Memory.Members[i].Name
 	}
 	return c
@@ -57,8 +57,8 @@ func (s *State) mayLead(way succession.Way) (succession.Verdict, string) {
 	return s.candidate().MayLead(way)
 }
 
-// admits reports whether the table lets this member lead in that way now.
-func (s *State) admits(way succession.Way) bool {
+// mayLeadBy reports whether the table lets this member lead in that way now.
+func (s *State) mayLeadBy(way succession.Way) bool {
 	verdict, _ := s.mayLead(way)
 	return verdict == succession.Admit
 }
@@ -72,7 +72,7 @@ func (s *State) Holdup() (succession.Holdup, time.Duration) {
 	switch {
 	case s.Phase == Racing:
 		return s.Race.Holdup, s.freeFor()
-	case !s.unlocked() || s.Settings.Pause || s.holds():
+	case !s.lockFree() || s.Settings.Pause || s.holdsLock():
 		return succession.Holdup{}, 0
 	default:
 		return s.candidate().Holdup(), s.freeFor()
@@ -84,7 +84,7 @@ func (s *State) wayToLock() succession.Way {
 	switch {
 	case s.Phase == Bootstrapping:
 		return succession.Creating
-	case s.holds():
+	case s.holdsLock():
 		return succession.Keeping
 	case s.Phase == Racing:
 		return succession.Racing
@@ -105,8 +105,8 @@ func (s *State) wayToServe() succession.Way {
 	}
 }
 
-// standsAside returns why this member never leads, whatever happens in the cluster, or "" if it may lead.
-func (s *State) standsAside() string { return s.situation().StandsAside(s.Configuration.Unusable) }
+// whyNeverLeads returns why this member never leads, whatever happens in the cluster, or "" if it may lead.
+func (s *State) whyNeverLeads() string { return s.situation().StandsAside(s.Configuration.Unusable) }
 
 func (s *State) promises() succession.Promises {
 	f := s.Failsafe
@@ -119,11 +119,11 @@ func (s *State) race() *succession.Race {
 	m := &s.Memory
 	return &succession.Race{
 		Situation: s.situation(), Peers: s.Race.Peers, AskedUnder: s.Race.Sync, Awaited: s.Race.Awaited,
-		Unlocked: s.unlocked(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
+		Unlocked: s.lockFree(), FreeFor: s.freeFor(), FreeWall: m.FreeWall, LeaderSince: s.Store.LeaderSince, RequestedAt: s.Store.AskedAt,
 		BehindSince: s.Race.Ahead, GainedAt: s.Race.Gained,
 		Since:  s.Since,
 		Lasted: s.streamedToEnd() || s.ledToEnd(), Wrote: s.Postgres.Wrote, Voted: s.Vote.Stage == takeover.Given, Failures: s.Unfit.Count,
-		Last: s.lastCluster(), Forgotten: s.behind(), Arrived: s.StoreEpoch(),
+		Last: s.lastCluster(), Forgotten: s.storeOutdated(), Arrived: s.StoreEpoch(),
 		Orphan: s.Pause.Left, UnnamedUpstream: s.Pause.Origin == originUnnamed, FromBackup: s.Pause.Origin == originBackup,
 	}
 }

@@ -29,16 +29,16 @@ type Detour struct {
 	Until events.Instant `json:"until,omitempty"`
 }
 
-// stalled records that the standby follows this upstream and receives nothing.
-func (s *State) stalled(up events.NodeName) {
+// noteIdleUpstream records that the standby follows this upstream and receives nothing.
+func (s *State) noteIdleUpstream(up events.NodeName) {
 	s.Rejoin.countStall()
 	if up != s.leader().Name && s.Rejoin.Stalls >= detourStalls && !s.Postgres.Lasts {
-		s.bypass(up)
+		s.beginDetour(up)
 		s.Rejoin.limitStalls(0)
 	}
 }
 
-func (s *State) bypass(up events.NodeName) {
+func (s *State) beginDetour(up events.NodeName) {
 	m, _ := s.view().Member(up)
 	s.Detour = Detour{Around: up, Lease: m.Lease, Until: s.Now.Add(detourFor)}
 }
@@ -54,8 +54,8 @@ func (s *State) endDetour() {
 	}
 }
 
-// routed returns the tags with the replicatefrom that is in effect: the chosen member of this site, or none during a detour.
-func (s *State) routed(tags events.Tags) events.Tags {
+// tagsInEffect returns the tags with the replicatefrom that is in effect: the chosen member of this site, or none during a detour.
+func (s *State) tagsInEffect(tags events.Tags) events.Tags {
 	if s.Detour.Around == "" && s.SiteUpstream == "" {
 		return tags
 	}
@@ -80,8 +80,8 @@ func withTag(tags events.Tags, name string, value any) events.Tags {
 	return tags
 }
 
-// bypassed returns the end of a sentence that says why replicatefrom is ignored, or "" if it is obeyed or not set.
-func (s *State) bypassed() string {
+// whyReplicateFromIgnored returns the end of a sentence that says why replicatefrom is ignored, or "" if it is obeyed or not set.
+func (s *State) whyReplicateFromIgnored() string {
 	why := topology.Bypassed(s.view(), events.Member{Name: s.Self, Tags: s.Settings.Tags}, s.leader().Name)
 	if why == "" && s.Detour.Around != "" && s.Settings.Tags.ReplicateFrom != "" {
 		why = "no stream came from " + string(s.Detour.Around) + ", which is tried again later"
@@ -140,10 +140,10 @@ func (s *State) reviewSiteUpstream() {
 	}
 	stalled := s.SiteStall.Since != 0 && s.Postgres.At.Sub(s.SiteStall.Since) >= siteStallLimit
 	if current != "" && (s.Hears(current).Since != 0 || stalled) {
-		s.bypass(current) // its key lasts for a ttl, and a stream that has fallen silent for wal_receiver_timeout
+		s.beginDetour(current) // its key lasts for a ttl, and a stream that has fallen silent for wal_receiver_timeout
 	}
 	me := events.Member{Name: s.Self, Site: s.Settings.Site, Tags: s.Settings.Tags}
-	if next := topology.SiteUpstream(s.view(), me, current, s.Detour.Around); next == current || s.levelWith(next) {
+	if next := topology.SiteUpstream(s.view(), me, current, s.Detour.Around); next == current || s.levelWithUpstream(next) {
 		s.SiteUpstream = next
 	}
 }
@@ -178,12 +178,12 @@ func (s *State) neededAsSynchronous() bool {
 	return quorum.Has(q.Key.Standbys, s.Self) || q.WouldPick(s.Member())
 }
 
-// levelWith reports whether this standby can change to that member without a pause. The member must not lag behind this one,
+// levelWithUpstream reports whether this standby can change to that member without a pause. The member must not lag behind this one,
 // nor be so far ahead that it may have removed the next WAL. Its key is up to a loop_wait old, and so is this member's own.
 //
 // Replay must be level too. PostgreSQL changes its upstream only while replay goes on, and then asks for the WAL from the replayed
 // position, which the other member's slot doesn't retain.
-func (s *State) levelWith(n events.NodeName) bool {
+func (s *State) levelWithUpstream(n events.NodeName) bool {
 	up := topology.Address(s.view(), n)
 	if up == nil || !s.pg().Streaming {
 		return false

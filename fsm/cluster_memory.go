@@ -93,7 +93,7 @@ func (s *State) remember(v events.ClusterView) {
 	if v.Initialize.By == s.Self { // a new cluster may begin with a copy of the former one
 		m.System, m.Term = "", 0
 	}
-	if m.predates(v) {
+	if m.predatesMigrationTo(v) {
 		m.changeStore(v.Move.Epoch)
 	}
 	switch {
@@ -103,7 +103,7 @@ func (s *State) remember(v events.ClusterView) {
 		m.Free, m.FreeWall, m.Status = s.Now, s.Wall, v.Status.Version
 	}
 	mayBeOwn := s.remembersData() || !s.Postgres.Known
-	if !s.kindUnreadable(v.Config) && !(mayBeOwn && m.outdates(v)) {
+	if !s.clusterKindUnreadable(v.Config) && !(mayBeOwn && m.outdatesConfigIn(v)) {
 		m.rememberKind(v.Config)
 	}
 	knowsBetter := mayBeOwn && (m.aheadOf(v) || m.displacedIn(v))
@@ -139,7 +139,7 @@ func (s *State) rememberLeadership(v events.ClusterView) {
 	}
 	if !v.Term.Behind || m.System != v.Initialize.SystemID { // otherwise the leader has yet to rewrite the sync key
 		if v.Sync.Leader != m.Sync.Leader {
-			m.Vouched = s.vouched(m.Sync, v)
+			m.Vouched = s.vouchedLeader(m.Sync, v)
 		}
 		m.System, m.Sync, m.Term = v.Initialize.SystemID, v.Sync, v.Term.Number
 	}

@@ -28,7 +28,7 @@ func (f *folding) stepped(n *node, before, after State, entry events.Entry, d De
 			f.base[n] = before
 		}
 		if d.From != d.To || before.Phase != after.Phase || before.Last.Reason.Rule != d.Reason.Rule ||
-			before.holds() != after.holds() || before.Store.View.Leader != after.Store.View.Leader || before.Op != after.Op {
+			before.holdsLock() != after.holdsLock() || before.Store.View.Leader != after.Store.View.Leader || before.Op != after.Op {
 			f.t.Fatalf("%s changed something and counts as quiet: %+v", entry.Event.Kind(), d)
 		}
 		return

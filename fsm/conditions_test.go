@@ -27,8 +27,8 @@ func TestAVoteEndsWithItsSyncKeyOnly(t *testing.T) {
 		s.Store.Read = 1
 		c.change(s)
 		s.reviewVote()
-		if s.abstains() == c.ends {
-			t.Errorf("%s: the vote stands: %v", name, s.abstains())
+		if s.mayHaveVoted() == c.ends {
+			t.Errorf("%s: the vote stands: %v", name, s.mayHaveVoted())
 		}
 	}
 }
@@ -104,26 +104,26 @@ func TestAComparisonHoldsForOneLeadership(t *testing.T) {
 	s := election()
 	s.Store.View.Leader, s.Store.View.History.Lines = events.Leader{Name: "a", Version: 2}, []events.HistoryLine{{Timeline: 1, LSN: 90}}
 	s.Postgres.Compared, s.Store.LeaderSince = 5, 5
-	if forked, why := s.forked(); forked {
+	if forked, why := s.leaderForkedEarlier(); forked {
 		t.Errorf("against the judgement: %s", why)
 	}
 	s.Store.LeaderSince = 6
-	if forked, _ := s.forked(); !forked {
+	if forked, _ := s.leaderForkedEarlier(); !forked {
 		t.Error("the judgement against a former leader counts")
 	}
 }
 
 func TestAViewFromBeforeTheLeadershipEndsNone(t *testing.T) {
 	s := election()
-	s.gain(12)
+	s.gainLock(12)
 	s.Store.View.Revision, s.Store.View.Leader = 11, events.Leader{Name: "a", Version: 2}
 	s.reconcileLeadership()
-	if !s.holds() {
+	if !s.holdsLock() {
 		t.Error("an older view has ended it")
 	}
 	s.Store.View.Revision = 13
 	s.reconcileLeadership()
-	if s.holds() {
+	if s.holdsLock() {
 		t.Error("a newer view has not")
 	}
 }
@@ -132,8 +132,8 @@ func TestOnlyAPrimaryAsksForPromises(t *testing.T) {
 	s := &State{Phase: Restarting, Settings: events.Settings{Failsafe: true}, Holder: Holder{Revision: 2}}
 	for _, primary := range []bool{false, true} {
 		s.Restart.Primary = primary
-		if s.mayAsk() != primary {
-			t.Errorf("in the restart of a primary (%v) it asks: %v", primary, s.mayAsk())
+		if s.mayAskForPromises() != primary {
+			t.Errorf("in the restart of a primary (%v) it asks: %v", primary, s.mayAskForPromises())
 		}
 	}
 }
@@ -151,8 +151,8 @@ func TestOnlyDataWithHintsOrChecksumsIsRewound(t *testing.T) {
 	s := &State{Settings: events.Settings{UsePgRewind: true}, Rejoin: RejoinWork{Verdict: &events.Divergence{Verdict: events.VerdictRewind}}}
 	for _, can := range []bool{false, true} {
 		s.Postgres.State.Data.CanRewind = can
-		if s.rewindable() != can {
-			t.Errorf("with wal_log_hints %v it is rewound: %v", can, s.rewindable())
+		if s.rewindMayHelp() != can {
+			t.Errorf("with wal_log_hints %v it is rewound: %v", can, s.rewindMayHelp())
 		}
 	}
 }
@@ -187,7 +187,7 @@ func TestABackupIsRestoredAfterATTLWithoutALeader(t *testing.T) {
 	s.Store.Known, s.Store.View.Initialize.SystemID, s.Postgres.State.Data.Content = true, "7000000000000000001", events.DataEmpty
 	for free, want := range map[time.Duration]bool{time.Second - 1: false, time.Second: true} {
 		s.Now = s.Memory.Free.Add(free)
-		if got, why := s.restorable(); got != want {
+		if got, why := s.backupRestorable(); got != want {
 			t.Errorf("after %s: %s", free, why)
 		}
 	}
@@ -270,8 +270,8 @@ func TestAStreamThatLastsShowsThatNoWALIsMissing(t *testing.T) {
 	s.Store.View.Leader, s.Rejoin = events.Leader{Name: "a", Version: 2}, RejoinWork{Leader: "a", Gone: true}
 	for _, lasts := range []bool{false, true} {
 		s.Postgres.Lasts = lasts
-		if s.stranded() == lasts {
-			t.Errorf("the stream lasts: %v; the WAL counts as gone: %v", lasts, s.stranded())
+		if s.neededWALGone() == lasts {
+			t.Errorf("the stream lasts: %v; the WAL counts as gone: %v", lasts, s.neededWALGone())
 		}
 	}
 }

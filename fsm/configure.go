@@ -35,9 +35,9 @@ type ConfigureWork struct {
 	Willing bool `json:"willing,omitempty"`
 }
 
-// configured puts new settings into effect. If this member can't apply them, it keeps its current settings, except for
+// absorbConfig puts new settings into effect. If this member can't apply them, it keeps its current settings, except for
 // maintenance mode, and becomes ineligible to lead.
-func (e *effects) configured(ev events.ConfigChanged) {
+func (e *effects) absorbConfig(ev events.ConfigChanged) {
 	set := ev.Settings
 	w := &e.Configuration
 	if ev.Unusable == "" {
@@ -61,7 +61,7 @@ func (e *effects) configured(ev events.ConfigChanged) {
 		set.Pause = set.Pause || e.Settings.Pause
 	}
 	w.Ready, w.Unusable = max(w.Ready, ev.Server), ev.Unusable
-	e.adjust(set)
+	e.applySettings(set)
 }
 
 // resumesUnderInvalidConfig reports whether this member may race although it can't apply the dynamic configuration. The
@@ -75,7 +75,7 @@ func (s *State) resumesUnderInvalidConfig() bool {
 		latest = max(latest, m.Timeline)
 	}
 	noLaterLeader := last && s.pg().Timeline >= latest
-	return s.Configuration.Willing && noLaterLeader && !s.kindUnreadable(v.Config)
+	return s.Configuration.Willing && noLaterLeader && !s.clusterKindUnreadable(v.Config)
 }
 
 // ineligibleTags adds nofailover for a member that can't apply the dynamic configuration. Both Regent and Patroni obey
@@ -101,17 +101,17 @@ func (w *ConfigureWork) roleChanged(p events.PostgresState) bool {
 // gets it too, because the change may be the fix. A server that is down gets it at its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
-	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.standbyLeader()
+	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.isStandbyLeader()
 	outdated := w.Ready != w.Done || turned || w.Failed != ""
 	switch {
 	case !outdated || !e.pg().Running:
 		return
-	case e.busy() || e.Now < w.Again || e.InFlight(Configure{}):
+	case e.operationRuns() || e.Now < w.Again || e.InFlight(Configure{}):
 		return
 	case e.Phase == Stopping || e.keepsRecovery():
 		return
 	}
-	w.Sent, w.StandbyLeader = w.Ready, e.standbyLeader()
+	w.Sent, w.StandbyLeader = w.Ready, e.isStandbyLeader()
 	e.order(Configure{Number: w.Ready, StandbyLeader: w.StandbyLeader})
 }
 

@@ -26,21 +26,21 @@ func TestStandingAsideKeepsTheOtherTags(t *testing.T) {
 func TestAConfigurationThatCannotBeKeptLeavesTheMemberAsideAndSaysWhy(t *testing.T) {
 	mine := events.Settings{TTL: 30 * time.Second, Tags: events.Tags{CloneFrom: true}, ConfigVersion: 1}
 	e := &effects{State: &State{Self: "pg01", Settings: mine}}
-	e.configured(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 2, Pause: true}, Unusable: "slots: not implemented"})
+	e.absorbConfig(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 2, Pause: true}, Unusable: "slots: not implemented"})
 	if set := e.Settings; set.TTL != mine.TTL || !set.Tags.NoFailover || !set.Tags.CloneFrom || !set.Pause || set.ConfigVersion != 2 {
 		t.Errorf("settings became %+v", set)
 	}
 	if ok, why := e.mayRace(); ok || !strings.Contains(why, "slots: not implemented") {
 		t.Errorf("may it race: %v, %s", ok, why)
 	}
-	e.configured(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 3}, Unusable: "no JSON", Unread: true})
+	e.absorbConfig(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 3}, Unusable: "no JSON", Unread: true})
 	if !e.Settings.Pause {
 		t.Error("a text that can't be read has ended maintenance mode")
 	}
 	mine.ConfigVersion = 4
-	e.configured(events.ConfigChanged{Settings: mine})
-	if set := e.Settings; set.Pause || set.Tags.NoFailover || e.standsAside() != "" {
-		t.Errorf("with one that it can keep: %+v, %s", set, e.standsAside())
+	e.absorbConfig(events.ConfigChanged{Settings: mine})
+	if set := e.Settings; set.Pause || set.Tags.NoFailover || e.whyNeverLeads() != "" {
+		t.Errorf("with one that it can keep: %+v, %s", set, e.whyNeverLeads())
 	}
 }
 
@@ -89,10 +89,10 @@ func TestAnInvalidConfigurationReplacesNeitherTheLastValidOneNorTheKindOfCluster
 
 func TestAFallbackReplacesTheSettingsOfTheFile(t *testing.T) {
 	e := &effects{State: &State{Self: "pg01", Settings: events.Settings{TTL: 30 * time.Second}}}
-	e.configured(events.ConfigChanged{
+	e.absorbConfig(events.ConfigChanged{
 		Settings: events.Settings{TTL: time.Minute, Sync: true, ConfigVersion: 2}, Unusable: "no mode", Fallback: true,
 	})
-	if set := e.Settings; set.TTL != time.Minute || !set.Sync || !set.Tags.NoFailover || e.standsAside() == "" {
+	if set := e.Settings; set.TTL != time.Minute || !set.Sync || !set.Tags.NoFailover || e.whyNeverLeads() == "" {
 		t.Errorf("settings became %+v", set)
 	}
 }
@@ -137,8 +137,8 @@ func TestOnlyTheLastLeaderRacesUnderAnInvalidConfiguration(t *testing.T) {
 		e.Store.View.Sync, e.Postgres.State.Timeline = events.Sync{Version: 1, Leader: "a"}, 1
 		c.change(e.State)
 		for range 2 { // the second time it has the tag already
-			e.configured(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 2}, Unusable: "no mode"})
-			if why := e.standsAside(); (why == "") != c.races {
+			e.absorbConfig(events.ConfigChanged{Settings: events.Settings{ConfigVersion: 2}, Unusable: "no mode"})
+			if why := e.whyNeverLeads(); (why == "") != c.races {
 				t.Errorf("%s: it stands aside for %q", name, why)
 			}
 		}

@@ -20,7 +20,7 @@ func stayRule() rule {
 			if missing, _ := e.keyMissing(); missing {
 				e.takeBack()
 			}
-			askAgain := !e.InFlight(ProbePeers{}) && !e.returning() && e.Now >= e.Race.RetryAt
+			askAgain := !e.InFlight(ProbePeers{}) && !e.successorReturning() && e.Now >= e.Race.RetryAt
 			if e.Race.Probe.Zero() || askAgain {
 				e.Race.survey(e.order(ProbePeers{Peers: addresses(e.Peers()), Timeout: probeTimeout}), e.Now.Add(raceRetry))
 			}
@@ -59,7 +59,7 @@ func (s *State) delaysShutdown() (bool, string) {
 		return true, "checking whether a replica is starting, before PostgreSQL is stopped"
 	case s.successorStreams():
 		return false, "a replica is streaming, and can take over"
-	case s.returning():
+	case s.successorReturning():
 		return true, "a replica is starting; PostgreSQL is stopped once it streams, or after stop_wait"
 	case s.Memory.LeftAt != 0 && s.Now.Sub(s.Memory.LeftAt) < justLeft && s.Now < s.ShutdownAt.Add(justLeft):
 		return true, "a member has left a moment ago, and may be about to come back"
@@ -71,8 +71,8 @@ func (s *State) delaysShutdown() (bool, string) {
 // justLeft is how long a restarted agent may take until it answers again.
 const justLeft = 2 * time.Second
 
-// returning reports whether a member that could take over answers, although it doesn't stream yet.
-func (s *State) returning() bool {
+// successorReturning reports whether a member that could take over answers, although it doesn't stream yet.
+func (s *State) successorReturning() bool {
 	return slices.ContainsFunc(s.Race.Peers, func(p events.Peer) bool {
 		barred := slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == p.Name && m.Barred != "" })
 		comesBack := p.Answered && p.Yields == ""

@@ -52,9 +52,9 @@ func (s *State) Tells() []Deposed {
 
 // absorbDeposed ends the leadership that another leader has named. The message may be late, so for any other the store decides.
 func (e *effects) absorbDeposed(ev events.LeaseLost) {
-	if e.holds() && ev.Lease == e.leader().Lease && ev.Version == e.keyVersion() {
+	if e.holdsLock() && ev.Lease == e.leader().Lease && ev.Version == e.keyVersion() {
 		e.forgetRenewal() // its answer may be from before the pause
-		e.lose(events.LossTaken)
+		e.loseLock(events.LossTaken)
 	}
-	e.refresh()
+	e.readStore()
 }

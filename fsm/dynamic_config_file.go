@@ -104,7 +104,7 @@ func (s *State) Cached(v events.ClusterView) json.RawMessage {
 // one.
 func (s *State) ToCache() json.RawMessage {
 	hasRun := s.pg().Data.Content == events.DataCluster && s.pg().Data.ID != ""
-	if !hasRun || s.Store.Read == 0 || s.foreign() {
+	if !hasRun || s.Store.Read == 0 || s.dataOfOtherCluster() {
 		return nil
 	}
 	if s.Configuration.Unusable != "" { // the file keeps the last one that could be applied

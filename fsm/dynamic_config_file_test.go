@@ -119,8 +119,8 @@ func TestAClusterWhoseKeysAndFileWereDeletedIsForgotten(t *testing.T) {
 		if !c.forgotten && s.Memory.Cache.File.Data == "" && string(s.Recall(s.view())) != inJournal {
 			t.Errorf("%s: the backup's configuration counts", name)
 		}
-		if s.behind() == c.forgotten || len(s.Peers()) == 0 != c.forgotten {
-			t.Errorf("%s: the store counts as behind: %t, and its peers are %v", name, s.behind(), s.Peers())
+		if s.storeOutdated() == c.forgotten || len(s.Peers()) == 0 != c.forgotten {
+			t.Errorf("%s: the store counts as behind: %t, and its peers are %v", name, s.storeOutdated(), s.Peers())
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestTheFileMayNameAStandbyCluster(t *testing.T) {
 	if startedWithCache(cacheNoJournal).ReadOnly() {
 		t.Error("a member of an ordinary cluster may not be promoted")
 	}
-	if !startedWithCache(cacheMissing, inBootstrap).standby() || startedWithCache(inBootstrap).standby() {
+	if !startedWithCache(cacheMissing, inBootstrap).inStandbyCluster() || startedWithCache(inBootstrap).inStandbyCluster() {
 		t.Error("bootstrap.dcs must count if the file was deleted, and only then")
 	}
 }

@@ -76,7 +76,7 @@ func stuckRule() rule {
 			hangs := s.pg().Hung && s.Postgres.Silent != 0 && s.Now.Sub(s.Postgres.Silent) >= s.hungTimeout()
 			failed := s.Unfit.Count > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Unfit != "" })
 			switch {
-			case !s.busy():
+			case !s.operationRuns():
 				return false, "the promotion has ended"
 			case s.Now.Sub(moved) < s.hungTimeout():
 				return false, "recovery is making progress"

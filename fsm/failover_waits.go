@@ -29,21 +29,21 @@ func (s *State) ledToEnd() bool {
 	v, led := s.view(), s.Postgres.Led
 	unsurpassed := v.History.Timeline() <= led && max(v.Status.Optime, s.Memory.Position) <= s.position()
 	onOwnTimeline := led != 0 && s.pg().Timeline == led
-	storeWouldKnow := !s.behind() && !s.standby() // a standby cluster has no history key
+	storeWouldKnow := !s.storeOutdated() && !s.inStandbyCluster() // a standby cluster has no history key
 	return onOwnTimeline && unsurpassed && storeWouldKnow
 }
 
 // noteFailingStarts tells a race to wait no longer for a server that doesn't start than for a host that doesn't answer.
 func (s *State) noteFailingStarts() {
-	startsFail := s.Rejoin.Starts >= reviveTries && !s.unseen() && !s.pg().Running
+	startsFail := s.Rejoin.Starts >= reviveTries && !s.observationOutdated() && !s.pg().Running
 	if startsFail && s.freeFor() >= s.situation().ComebackWait() {
 		s.Yields = "its PostgreSQL doesn't start"
 	}
 }
 
-// replaying reports whether this member can't say yet how far its own WAL goes. Only a promotion ends a replay that is
+// replayUnfinished reports whether this member can't say yet how far its own WAL goes. Only a promotion ends a replay that is
 // stuck, so the member waits only while replay advances.
-func (s *State) replaying() bool {
+func (s *State) replayUnfinished() bool {
 	return s.pg().Replaying && s.Now < s.replayTimeout()
 }
 
@@ -52,11 +52,11 @@ func (s *State) replayTimeout() events.Instant {
 	return min(max(s.Postgres.ReplayedAt, up).Add(s.situation().ComebackWait()), up.Add(s.situation().RecoveryWait()))
 }
 
-// exactUnder returns the mark by which this member's key shows the end of its WAL to peers that can't ask it (S26), or 0. In
+// exactPositionMark returns the mark by which this member's key shows the end of its WAL to peers that can't ask it (S26), or 0. In
 // synchronous mode the sync key or the votes decide instead.
-func (s *State) exactUnder() events.Revision {
-	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.unlocked()
-	if !waits || s.syncActive() {
+func (s *State) exactPositionMark() events.Revision {
+	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.lockFree()
+	if !waits || s.syncKeyBinds() {
 		return 0
 	}
 	replayedAll := s.standbyUp() && !s.pg().Replaying
@@ -77,25 +77,25 @@ func (s *State) noteAwaited() {
 	}
 }
 
-// registered reports whether the member's key is in the store, so that its agent is alive or died within the ttl. On a
+// hasMemberKey reports whether the member's key is in the store, so that its agent is alive or died within the ttl. On a
 // busy host a living agent may miss any timeout.
-func (s *State) registered(n events.NodeName) bool {
+func (s *State) hasMemberKey(n events.NodeName) bool {
 	_, there := s.view().Member(n)
 	return there
 }
 
-// final returns this leader's final LSN for its successor, or nil if the end of its WAL isn't known.
-func (s *State) final() *events.FinalPosition {
+// finalPosition returns this leader's final LSN for its successor, or nil if the end of its WAL isn't known.
+func (s *State) finalPosition() *events.FinalPosition {
 	d := s.Demote
 	// Older data that was started by hand ends before the cluster's WAL, and would make any standby seem complete (S36).
 	named := s.situation().Recorded(s.Self)
-	recorded := s.syncActive() && named.ID != ""
+	recorded := s.syncKeyBinds() && named.ID != ""
 	replaced := recorded && (named.ID != s.pg().Data.ID || d.End < named.LSN)
 	endKnown := d.End != 0 && s.Postgres.Led != 0
 	if !endKnown || replaced && !d.Planned {
 		return nil
 	}
-	ownKey := quorum.Same(s.syncKey().Leader, s.Self) && !s.behind()
+	ownKey := quorum.Same(s.syncKey().Leader, s.Self) && !s.storeOutdated()
 	f := &events.FinalPosition{
 		LSN: d.End, End: d.End, Timeline: s.Postgres.Led, Holders: []events.NodeName{s.Self}, Planned: d.Planned, Open: d.Open,
 		Vouched: ownKey && recorded && !replaced,
@@ -131,7 +131,7 @@ func (s *State) timelineAt(at events.LSN) events.Timeline {
 // patroniMayRace reports whether this agent is shutting down, and a Patroni could lead. Patroni doesn't read the final
 // LSN. It can only be held back by letting the leader key expire, and this member may be back before that.
 func (s *State) patroniMayRace() bool {
-	return s.Phase == Stopping && !s.syncActive() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+	return s.Phase == Stopping && !s.syncKeyBinds() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
 		patroni := m.Name != s.Self && m.Regent == ""
 		return patroni && m.APIURL != "" && !m.Tags.NoFailover
 	})
@@ -157,10 +157,10 @@ func (s *State) waitDeadlines() []SetTimer {
 	if s.Phase == Joining && s.Memory.Free != 0 {
 		d = append(d, SetTimer{"claim", s.Memory.Free.Add(s.situation().ComebackWait())})
 	}
-	if s.holds() && (s.Phase == Demoting || s.Phase == Stopping) {
+	if s.holdsLock() && (s.Phase == Demoting || s.Phase == Stopping) {
 		d = append(d, SetTimer{"lease_over", s.leaseDeadline()})
 	}
-	if s.Memory.Free != 0 && s.Settings.Restores && empty(s) {
+	if s.Memory.Free != 0 && s.Settings.Restores && dataDirEmpty(s) {
 		d = append(d, SetTimer{"restore", s.Memory.Free.Add(s.Settings.TTL)})
 	}
 	for _, r := range s.Requests {
@@ -180,10 +180,10 @@ func (s *State) backoffEnd() events.Instant {
 		return 0
 	}
 	streams := s.Phase == Following && s.pg().Streaming
-	if !streams || s.request().Candidate != "" || s.standby() {
+	if !streams || s.request().Candidate != "" || s.inStandbyCluster() {
 		return 0
 	}
 	return min(free.Add(s.Settings.RaceBackoff), max(free, s.Postgres.ReplayedAt).Add(s.Settings.LoopWait))
 }
 
-func (s *State) backsOff() bool { return s.Now < s.backoffEnd() }
+func (s *State) raceBacksOff() bool { return s.Now < s.backoffEnd() }

@@ -50,7 +50,7 @@ func TestAReplayThatStandsStillIsWaitedForATTL(t *testing.T) {
 	trioCases[bool]{
 		"the ttl is nearly over": {func(s *State) { s.Postgres.ReplayedAt = s.Now.Add(1 - s.Settings.TTL) }, true},
 		"the ttl is over":        {func(s *State) { s.Postgres.ReplayedAt = s.Now.Add(-s.Settings.TTL) }, false},
-	}.check(t, trioWith(trioRacing, func(s *State) { s.Postgres.State.Replaying = true }), (*State).replaying)
+	}.check(t, trioWith(trioRacing, func(s *State) { s.Postgres.State.Replaying = true }), (*State).replayUnfinished)
 }
 
 func TestWhoHasAllThatAStoppedLeaderWrote(t *testing.T) {
@@ -222,7 +222,7 @@ func TestAnEarlierAnswerCountsOnlyUntilThePeerAnswersAgain(t *testing.T) {
 func TestAStreamUnderTheLeadersOwnNameIsNoSecondLeaderOfItsWAL(t *testing.T) {
 	s := trioWith(trioSyncPrimary)()
 	s.Postgres.Led, s.Demote = 1, DemoteWork{End: 100, Standbys: []events.StandbyState{{Name: "b", Flushed: 100}, {Name: "c", Flushed: 100}}}
-	if got := s.final().Holders; !slices.Equal(got, []events.NodeName{"b", "c"}) {
+	if got := s.finalPosition().Holders; !slices.Equal(got, []events.NodeName{"b", "c"}) {
 		t.Errorf("the final WAL is said to be on %v", got)
 	}
 }
@@ -308,7 +308,7 @@ func TestOnlyTheLeaderThatTheSyncKeyRecordsVouchesForItsFinalLSN(t *testing.T) {
 		"the key records other data":   {func(s *State) { s.Postgres.State.Data.ID = "older" }, false},
 		"the key names another leader": {func(s *State) { s.Store.View.Sync.Leader = "b" }, false},
 		"the key is from a backup":     {func(s *State) { s.Store.View.Term.Behind = true }, false},
-	}.check(t, stopped, func(e *effects) bool { return e.final().Vouched })
+	}.check(t, stopped, func(e *effects) bool { return e.finalPosition().Vouched })
 }
 
 func TestOnlyAStreamingStandbyBacksOff(t *testing.T) {
@@ -321,5 +321,5 @@ func TestOnlyAStreamingStandbyBacksOff(t *testing.T) {
 		"it streams":           {func(*State) {}, true},
 		"its stream has ended": {func(s *State) { s.Postgres.State.Streaming = false }, false},
 		"it races already":     {func(s *State) { s.Phase = Racing }, false},
-	}.check(t, streaming, (*effects).backsOff)
+	}.check(t, streaming, (*effects).raceBacksOff)
 }

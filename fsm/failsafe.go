@@ -50,32 +50,34 @@ func (s *State) failsafe() failsafe.Situation {
 // leaderAlready is Patroni's answer of a member that is a primary itself.
 const leaderAlready = "Running as a leader"
 
-// onPromises reports whether the leadership rests on promises, and these last beyond the stop budget.
-func (s *State) onPromises() bool { return s.holds() && s.Failsafe.Carries(s.Now, s.Settings.TTL) }
+// leadsOnPromises reports whether the leadership rests on promises, and these last beyond the stop budget.
+func (s *State) leadsOnPromises() bool {
+	return s.holdsLock() && s.Failsafe.Carries(s.Now, s.Settings.TTL)
+}
 
-// promisedOnly reports whether the promises have outlived the lease that carried the leader key. A new lease does not
+// leadsOnPromisesOnly reports whether the promises have outlived the lease that carried the leader key. A new lease does not
 // count until the key is attached to it.
-func (s *State) promisedOnly() bool { return s.Failsafe.Since != 0 && !s.Lease.Leads }
+func (s *State) leadsOnPromisesOnly() bool { return s.Failsafe.Since != 0 && !s.Lease.Leads }
 
-// mayAsk reports whether this member is a primary that may keep running without the store.
-func (s *State) mayAsk() bool {
+// mayAskForPromises reports whether this member is a primary that may keep running without the store.
+func (s *State) mayAskForPromises() bool {
 	if !s.Settings.Failsafe || s.Settings.Pause || s.Shutdown != "" {
 		return false
 	}
-	return s.holds() && s.keepsPrimary()
+	return s.holdsLock() && s.keepsPrimary()
 }
 
-// askAt returns when the members are to be asked next, or 0 for never.
-func (s *State) askAt() events.Instant {
-	if !s.mayAsk() {
+// promisesDueAt returns when the members are to be asked next, or 0 for never.
+func (s *State) promisesDueAt() events.Instant {
+	if !s.mayAskForPromises() {
 		return 0
 	}
-	return s.Failsafe.AskAt(s.failsafe(), s.Lease.Half(), s.promisedOnly())
+	return s.Failsafe.AskAt(s.failsafe(), s.Lease.Half(), s.leadsOnPromisesOnly())
 }
 
 // keepFailsafe asks the members for promises when the store has been unreachable for too long.
 func (e *effects) keepFailsafe() {
-	if at := e.askAt(); at == 0 || e.Now < at || e.InFlight(AskFailsafe{}) {
+	if at := e.promisesDueAt(); at == 0 || e.Now < at || e.InFlight(AskFailsafe{}) {
 		return
 	}
 	switch members, known := e.Failsafe.Begin(e.failsafe()); {
@@ -95,7 +97,7 @@ func (e *effects) keepFailsafe() {
 }
 
 func (e *effects) absorbAnswer(ev events.FailsafeAnswered) {
-	if e.Failsafe.Answer(ev) && e.mayAsk() && e.mayActAsLeader() {
+	if e.Failsafe.Answer(ev) && e.mayAskForPromises() && e.mayActAsLeader() {
 		e.acceptPromises()
 	}
 }
@@ -133,10 +135,10 @@ func failsafeRule() rule {
 	}
 }
 
-// unconfirmed explains why the lease deadline is about to pass.
-func (s *State) unconfirmed() string {
+// whyLeaseUnconfirmed explains why the lease deadline is about to pass.
+func (s *State) whyLeaseUnconfirmed() string {
 	text := "no renewal was confirmed for " + s.Now.Sub(s.Lease.Sent).Round(time.Millisecond).String()
-	if s.Lease.ID == "" || s.promisedOnly() {
+	if s.Lease.ID == "" || s.leadsOnPromisesOnly() {
 		text = "the lease has expired, and the members' promises not to lead are about to"
 	}
 	switch f := &s.Failsafe; {
@@ -182,11 +184,11 @@ func (s *State) refusesPromise(from events.NodeName) string {
 		return "failsafe mode is off"
 	case from == s.Self:
 		return "that is this member's own name"
-	case s.holds() || s.primaryUp() || becomesPrimary:
+	case s.holdsLock() || s.primaryUp() || becomesPrimary:
 		return leaderAlready
 	case !s.Postgres.Known:
 		return "PostgreSQL has not been observed yet"
-	case s.claimed():
+	case s.lockAwaitsRenewal():
 		return "the leader lock names this member"
 	case s.InFlight(AcquireLeader{}) || s.Now < s.Failsafe.Landing:
 		return "this member is taking the leader lock"
@@ -202,26 +204,26 @@ func (s *State) refusesPromise(from events.NodeName) string {
 // followsPromise reports whether the primary that has this member's promise takes the place of the leader, whose key
 // has expired. No histories are compared then, so this is only for a standby that can't have WAL of its own.
 func (s *State) followsPromise() bool {
-	return s.unlocked() && s.Failsafe.Binds(s.Now) && !s.Postgres.Wrote
+	return s.lockFree() && s.Failsafe.Binds(s.Now) && !s.Postgres.Wrote
 }
 
 // FailsafeActive reports whether failsafe mode keeps a primary running: this member's, or one that has its promise.
 func (s *State) FailsafeActive(now events.Instant) bool {
 	f := &s.Failsafe
-	reliesOnPromises := f.Since != 0 && s.mayAsk() && now < f.Until
+	reliesOnPromises := f.Since != 0 && s.mayAskForPromises() && now < f.Until
 	return reliesOnPromises || f.Binds(now)
 }
 
 func (s *State) failsafeDeadlines() []SetTimer {
 	f := &s.Failsafe
-	d := []SetTimer{{"failsafe", s.askAt()}, {"promise", f.Promise.Until}}
-	if s.unlocked() && !s.holds() {
+	d := []SetTimer{{"failsafe", s.promisesDueAt()}, {"promise", f.Promise.Until}}
+	if s.lockFree() && !s.holdsLock() {
 		d = append(d, SetTimer{"unproven", f.UnprovenEnd(s.Settings.TTL)}, SetTimer{"failsafe_off", f.OffSince.Add(s.Settings.TTL)})
 	}
 	if s.Settings.TakeoverInFailsafe && s.Misses() != "" {
 		d = append(d, SetTimer{"unproven", f.UnprovenEnd(s.Settings.TTL)})
 	}
-	if s.holds() {
+	if s.holdsLock() {
 		d = append(d, SetTimer{"promises", f.Until})
 	}
 	if f.GoneSince != 0 {

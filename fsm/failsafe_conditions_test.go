@@ -60,7 +60,7 @@ func TestWhenPromisesCarryTheLeadership(t *testing.T) {
 		"only the stop budget is left":        {func(s *State) { s.Now = s.Failsafe.Until.Add(-budget) }, false},
 		"the store has confirmed the lease":   {func(s *State) { s.Failsafe.LeaseConfirmed() }, false},
 		"the leader key has been handed over": {func(s *State) { s.Holder = Holder{} }, false},
-	}.check(t, failsafeCarried, (*effects).onPromises)
+	}.check(t, failsafeCarried, (*effects).leadsOnPromises)
 }
 
 // Half of the lease has passed without a renewal.
@@ -73,7 +73,7 @@ func TestWhoAsksTheMembersInFailsafeMode(t *testing.T) {
 		"not one that is demoted during that":     {func(s *State) { s.Phase, s.Restart.Primary = Demoting, true }, ""},
 		"not with the mode off":                   {func(s *State) { s.Settings.Failsafe = false }, ""},
 		"not one whose agent is to end":           {func(s *State) { s.Shutdown = "SIGTERM" }, ""},
-		"not one that has lost the leader key":    {func(s *State) { s.lose(events.LossTaken) }, ""},
+		"not one that has lost the leader key":    {func(s *State) { s.loseLock(events.LossTaken) }, ""},
 		"not while an earlier round is under way": {leasedInFlight(AskFailsafe{}), ""},
 		"one whose view is of its own takeover":   {func(s *State) { s.Store.View.Revision, s.Store.View.Failsafe.Version = 7, 4 }, asks},
 		"not one whose view is older":             {func(s *State) { s.Store.View.Revision, s.Store.View.Failsafe.Version = 6, 4 }, ""},
@@ -93,7 +93,7 @@ func TestWhenTheMembersAreAskedAgain(t *testing.T) {
 		"the lease is gone, and all have promised": {func(s *State) { s.Lease = Lease{} }, whole / 4},
 		"the lease is gone, and the round failed":  {func(s *State) { s.Lease, s.Failsafe.Why = Lease{}, failed }, whole / 16},
 		"it failed, but the lease is fresh":        {func(s *State) { s.Lease.Sent, s.Failsafe.Why = leasedAt, failed }, whole / 2},
-	}.check(t, failsafeCarried, func(e *effects) time.Duration { return e.askAt().Sub(leasedAt) })
+	}.check(t, failsafeCarried, func(e *effects) time.Duration { return e.promisesDueAt().Sub(leasedAt) })
 }
 
 // The primary has asked b and c, and b has accepted.
@@ -113,7 +113,7 @@ func TestWhichAnswerCompletesARoundOfPromises(t *testing.T) {
 		"one after fencing has begun":  {func(s *State, _ *events.FailsafeAnswered) { s.Now = s.fenceAt() }, false},
 	} {
 		e := failsafePrimary()
-		e.Now = e.askAt()
+		e.Now = e.promisesDueAt()
 		e.Failsafe.Round = FailsafeRound{
 			ID: round, Sent: e.Now, TTL: leasedTTL, Asked: []events.NodeName{"b", "c"}, Accepted: []events.NodeName{"b"},
 		}
@@ -189,7 +189,7 @@ func TestWhyAPrimaryInFailsafeModeIsDemoted(t *testing.T) {
 			"the lease has expired, and the members' promises not to lead are about to" + unasked},
 	}.check(t, failsafePrimary, func(e *effects) string {
 		e.Now = leasedAt.Add(27 * time.Second)
-		return e.unconfirmed()
+		return e.whyLeaseUnconfirmed()
 	})
 }
 
@@ -199,7 +199,7 @@ func TestWhoPromisesNotToLead(t *testing.T) {
 	unread := func(s *State) { s.Settings.Failsafe, s.Store.Read = false, 0 }
 	leasedCases[string]{
 		"a replica":                           {func(*State) {}, accepted},
-		"not the holder of the leader key":    {func(s *State) { s.gain(12) }, leaderAlready},
+		"not the holder of the leader key":    {func(s *State) { s.gainLock(12) }, leaderAlready},
 		"not a primary":                       {func(s *State) { s.Postgres.State.InRecovery = false }, leaderAlready},
 		"not during a promotion":              {func(s *State) { s.Op = &Flight{Kind: Promote{}.Kind()} }, leaderAlready},
 		"not during a start as a primary":     {func(s *State) { s.serverGone(); s.Op = &Flight{Kind: StartPrimary{}.Kind()} }, leaderAlready},

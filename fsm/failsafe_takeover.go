@@ -38,9 +38,9 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 // can't end that vote without the store, so a promise could keep a primary running whose commits all hang.
 func (s *State) votedOutLeader() bool {
 	switch {
-	case !s.abstains() || s.Store.DownSince != 0:
+	case !s.mayHaveVoted() || s.Store.DownSince != 0:
 		return false
-	case s.unlocked():
+	case s.lockFree():
 		return s.Vote.Stage != takeover.Assumed
 	}
 	voted := s.Vote.Stage != takeover.Assumed || s.pg().ConfiguredUpstream == ""
@@ -64,14 +64,14 @@ func (s *State) latestTimeline() events.Timeline {
 // Nobody can while it has the promises of all.
 func (s *State) timelineToCheck() events.Timeline {
 	applied := func(m events.Member) bool { return m.TakeoverInFailsafe }
-	if s.onPromises() || !s.Settings.TakeoverInFailsafe && !slices.ContainsFunc(s.view().Members, applied) {
+	if s.leadsOnPromises() || !s.Settings.TakeoverInFailsafe && !slices.ContainsFunc(s.view().Members, applied) {
 		return 0
 	}
 	return max(s.latestTimeline(), s.Postgres.Led, 1)
 }
 
-// boundFor returns for how much longer a promise, given or possibly forgotten, keeps this member from taking over.
-func (s *State) boundFor() time.Duration {
+// promiseBindsFor returns for how much longer a promise, given or possibly forgotten, keeps this member from taking over.
+func (s *State) promiseBindsFor() time.Duration {
 	p := s.promises()
 	if s.situation().FailsafeBars(p) == "" {
 		return 0

@@ -59,7 +59,7 @@ func TestWhenATakeoverRulesOutAPromise(t *testing.T) {
 		"against another leader":      {func(s *State, _ peer) { s.Store.View.Leader.Name = "c"; seize(s) }, false},
 		"the failsafe key defeats it": {func(s *State, _ peer) { seize(s); s.Takeover.Sent.Failsafe = 0 }, false},
 		"a has defeated it":           {func(s *State, _ peer) { ended(s, "a", 0) }, false},
-		"won, and not read yet":       {func(s *State, _ peer) { s.gain(12); ended(s, "a", 0) }, true},
+		"won, and not read yet":       {func(s *State, _ peer) { s.gainLock(12); ended(s, "a", 0) }, true},
 		"another has led since":       {func(s *State, _ peer) { ended(s, "c", s.Settings.TTL-1) }, true},
 		"a ttl ago":                   {func(s *State, _ peer) { ended(s, "c", s.Settings.TTL) }, false},
 		"before failsafe mode":        {func(s *State, _ peer) { s.Store.View.Failsafe.Version = 0; ended(s, "c", 0) }, false},

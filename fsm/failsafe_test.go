@@ -56,7 +56,7 @@ func TestPromisesOutliveWhatIsBelievedByThem(t *testing.T) {
 		member.Postgres.State = events.PostgresState{Running: true, Ready: true, InRecovery: true}
 
 		e := &effects{State: &holder, entry: events.Entry{Seq: 1}}
-		holder.Now = holder.askAt()
+		holder.Now = holder.promisesDueAt()
 		e.keepFailsafe()
 		ask, ok := e.out[0].Action.(AskFailsafe)
 		if !ok {

@@ -56,5 +56,5 @@ func TestALeaderDoesNotStayForAMemberThatIsTerminating(t *testing.T) {
 		"it was, and has left": {func(s *State) {
 			s.Store.View.Members, s.Memory.Members = nil, terminating
 		}, false},
-	}.check(t, start, func(e *effects) bool { return e.returning() })
+	}.check(t, start, func(e *effects) bool { return e.successorReturning() })
 }

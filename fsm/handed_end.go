@@ -26,7 +26,7 @@ func (s *State) noteHandedEnd(next events.ClusterView) {
 	end := next.Status.Optime
 	ownData := from.DataID != "" && from.DataID == quorum.DataOf(next.Sync.Data, from.Name).ID
 	short := slices.ContainsFunc(slices.Concat(next.Sync.Data, s.view().Status.SyncData), func(d events.SyncData) bool { return end < d.LSN })
-	if ownData && !short && !s.behind() {
+	if ownData && !short && !s.storeOutdated() {
 		s.Store.Handed = end
 	}
 }
@@ -47,11 +47,11 @@ func (s *State) handedFinal() *events.FinalPosition {
 	lastRecordIsCheckpoint := data.CheckpointLSN < end && end-data.CheckpointLSN <= longestCheckpoint
 	endsThere := data.ShutdownAt != 0 && lastRecordIsCheckpoint && reached <= end
 	switch {
-	case !endsThere || !s.unpromoted():
+	case !endsThere || !s.stoppedUnpromoted():
 		return nil
-	case !s.syncActive() || s.Settings.Pause || s.standby():
+	case !s.syncKeyBinds() || s.Settings.Pause || s.inStandbyCluster():
 		return nil
-	case s.behind(): // another member may have led since (S29)
+	case s.storeOutdated(): // another member may have led since (S29)
 		return nil
 	}
 	return &events.FinalPosition{LSN: data.CheckpointLSN, End: end, Timeline: timeline, Vouched: true, ShutdownAt: data.ShutdownAt}

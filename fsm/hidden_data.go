@@ -10,7 +10,7 @@ import (
 // the only copy of some commits.
 func hiddenRule() rule {
 	return rule{
-		id: "data-hidden", only: func(s *State) bool { return (s.pg().Hidden != "" || s.runsWithoutData()) && !s.unseen() },
+		id: "data-hidden", only: func(s *State) bool { return (s.pg().Hidden != "" || s.runsWithoutData()) && !s.observationOutdated() },
 		when: func(s *State) (bool, string) {
 			why := cmp.Or(s.pg().Hidden, "the data directory was deleted while PostgreSQL ran")
 			return reasonFor(s.otherLeads() && !s.Settings.Pause, why, "there is no leader, or maintenance mode is on")
@@ -24,6 +24,6 @@ func hiddenRule() rule {
 // a minute to notice that.
 func (s *State) runsWithoutData() bool {
 	p := s.pg()
-	deleted := empty(s) && p.Hidden == "" && p.Data.Problem == ""
+	deleted := dataDirEmpty(s) && p.Hidden == "" && p.Data.Problem == ""
 	return p.Running && !p.Ready && deleted
 }

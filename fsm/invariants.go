@@ -49,16 +49,16 @@ func Violations(before, after State, d Decision) []string {
 func demotedEarly(before, after *State, at events.Instant) bool {
 	sameLease := before.Lease.ID == after.Lease.ID && before.Lease.Trust == after.Lease.Trust
 	sameInTarget := before.Move.Sent <= after.Move.Sent && before.Move.Lease == after.Move.Lease
-	couldRely := before.holds() && !before.lockAtRisk() && at.Before(before.fenceAt())
+	couldRely := before.holdsLock() && !before.lockAtRisk() && at.Before(before.fenceAt())
 	return couldRely && sameLease && sameInTarget
 }
 
 // unarmedLeader reports whether the leader's primary needs a fence deadline, and its keeper has none (S3).
 func unarmedLeader(s *State) bool {
-	if !s.worksAsPrimary() || s.unseen() {
+	if !s.worksAsPrimary() || s.observationOutdated() {
 		return false
 	}
-	needsDeadline := s.unfenced() == "" && !s.InFlight(Disarm{})
+	needsDeadline := s.whyUnfenced() == "" && !s.InFlight(Disarm{})
 	return needsDeadline && s.Keeper.Up && !s.Keeper.Armed
 }
 
@@ -71,18 +71,18 @@ func Forbids(before, after *State, action Action) []string {
 		if !after.mayActAsLeader() {
 			bad("%s is ordered without a valid lease", action.Kind())
 		}
-		if why := after.readOnly(); why != "" {
+		if why := after.whyReadOnly(); why != "" {
 			bad("%s is ordered although %s", action.Kind(), why)
 		}
 	}
 	switch a := action.(type) {
 	case StartPrimary, Promote:
-		if after.Postgres.Known && after.foreign() {
+		if after.Postgres.Known && after.dataOfOtherCluster() {
 			bad("%s is ordered on another cluster's data", action.Kind())
 		}
 	case AcquireLeader:
-		out = append(out, acquiredUnderMove(after, a)...)
-		if p := after.Failsafe.Promise; after.Now < p.Until && !after.holds() {
+		out = append(out, acquiredDuringMigration(after, a)...)
+		if p := after.Failsafe.Promise; after.Now < p.Until && !after.holdsLock() {
 			bad("acquire-leader is ordered although %s has this member's promise", p.To)
 		}
 	case SeizeLeader:
@@ -100,24 +100,24 @@ func Forbids(before, after *State, action Action) []string {
 		keepsKey := handsOver && h.To == after.Self
 		unusedKey := after.lockOutdated() != "" && !after.primaryUp()
 		harmless := keepsKey || lastProcesses || unusedKey
-		mayWrite := after.pg().Running && !after.Demote.Killed && !empty(after) // a killed process never runs again (S1)
-		if mayWrite && !harmless && !after.paused() {
+		mayWrite := after.pg().Running && !after.Demote.Killed && !dataDirEmpty(after) // a killed process never runs again (S1)
+		if mayWrite && !harmless && !after.pauseConfirmed() {
 			bad("%s is ordered while PostgreSQL runs", action.Kind())
 		}
 	}
 	return out
 }
 
-// acquiredUnderMove checks an AcquireLeader against ADR 0024. It must not be ordered while a DCS migration bars it, and
+// acquiredDuringMigration checks an AcquireLeader against ADR 0024. It must not be ordered while a DCS migration bars it, and
 // must be guarded by the config key that was read. If it relies on synchronous mode being off, the guard may instead be
 // the version that says so. If the two differ, the store refuses it.
-func acquiredUnderMove(s *State, a AcquireLeader) []string {
+func acquiredDuringMigration(s *State, a AcquireLeader) []string {
 	var out []string
 	off := s.view().Sync.Leader != "" && !s.Settings.Sync && a.Config == s.Settings.ConfigVersion
 	if a.Config != s.view().Config.Stored() && !off {
 		out = append(out, "acquire-leader is not guarded by the config key that was read")
 	}
-	if why := succession.MoveBars(s.view().Move); why != "" && !s.holds() {
+	if why := succession.MoveBars(s.view().Move); why != "" && !s.holdsLock() {
 		out = append(out, "acquire-leader is ordered although "+why)
 	}
 	return out
@@ -126,10 +126,10 @@ func acquiredUnderMove(s *State, a AcquireLeader) []string {
 // unprotectedPrimary reports whether PostgreSQL accepts writes without a valid lease, and is not being stopped. A
 // primary that the agent finds at its start is exempt until everything has been observed.
 func unprotectedPrimary(s *State) bool {
-	if !s.primaryUp() || s.unseen() {
+	if !s.primaryUp() || s.observationOutdated() {
 		return false
 	}
-	if s.mayActAsLeader() || s.paused() { // in maintenance mode a primary outlives its lease (S11)
+	if s.mayActAsLeader() || s.pauseConfirmed() { // in maintenance mode a primary outlives its lease (S11)
 		return false
 	}
 	switch s.Phase {
@@ -139,7 +139,7 @@ func unprotectedPrimary(s *State) bool {
 		return false
 	case Joining:
 		waits, _ := s.lockUnconfirmed()
-		mayTakeLock := s.unlocked() && s.Store.DownSince == 0
+		mayTakeLock := s.lockFree() && s.Store.DownSince == 0
 		return !waits && !mayTakeLock && s.pg().Data.SystemID == s.view().Initialize.SystemID
 	case Demoting, Stopping:
 		return s.Demote.Stage != demoteStop
@@ -166,7 +166,7 @@ func syncViolations(before, after *State, action Action) (out []string) {
 			}
 		case leading && !after.quorum().Bears(c):
 			bad("the sync key is to name %s, which commits are not known to wait for", c)
-		case !leading && len(a.Standbys) > 0 && !after.unpromoted():
+		case !leading && len(a.Standbys) > 0 && !after.stoppedUnpromoted():
 			bad("in phase %s the sync key is to name %v", before.Phase, a.Standbys)
 		}
 	case SetSyncNames:
@@ -175,7 +175,7 @@ func syncViolations(before, after *State, action Action) (out []string) {
 		if key := quorum.OfKey(after.syncKey()); !next.Implies(key) && !blocks {
 			bad("commits are not to wait for %s any more, which the sync key names", key)
 		}
-		if waits := quorum.OfNames(events.ReadSyncNames(after.pg().SyncNames)); !after.settled() && !next.Implies(waits) {
+		if waits := quorum.OfNames(events.ReadSyncNames(after.pg().SyncNames)); !after.syncKeySettled() && !next.Implies(waits) {
 			bad("commits are not to wait for %s any more, which a write under way may name", waits)
 		}
 	case SeizeLeader:
@@ -185,7 +185,7 @@ func syncViolations(before, after *State, action Action) (out []string) {
 	case Follow:
 		l, _ := after.view().Member(after.leader().Name)
 		followsPrimary := a.Upstream != nil && a.Upstream.Name == l.Name && l.IsPrimary()
-		if after.abstains() && followsPrimary {
+		if after.mayHaveVoted() && followsPrimary {
 			bad("%s is to be followed against a promise", l.Name)
 		}
 	case Promote:
@@ -199,11 +199,11 @@ func syncViolations(before, after *State, action Action) (out []string) {
 			bad("PostgreSQL is to be promoted while the sync key lets %v lead", append(k.Standbys, k.Leader))
 		}
 	case AcquireLeader:
-		operatorDecides := after.paused() || after.request().Candidate == after.Self
-		if !after.syncActive() || operatorDecides || after.Phase == Bootstrapping {
+		operatorDecides := after.pauseConfirmed() || after.request().Candidate == after.Self
+		if !after.syncKeyBinds() || operatorDecides || after.Phase == Bootstrapping {
 			break
 		}
-		if hasAll := after.inSync(after.Self) && (after.race().Complete() || after.race().Elected()); !hasAll {
+		if hasAll := after.inSyncKey(after.Self) && (after.race().Complete() || after.race().Elected()); !hasAll {
 			bad("the leader lock is to be taken, and by the sync key this member may lack what was acknowledged")
 		}
 	}

@@ -7,37 +7,37 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// holds reports whether the leader key is this member's, by the store's last answer. That alone does not allow it to
+// holdsLock reports whether the leader key is this member's, by the store's last answer. That alone does not allow it to
 // act as the leader: see mayActAsLeader.
-func (s *State) holds() bool { return s.Holder.Revision != 0 }
+func (s *State) holdsLock() bool { return s.Holder.Revision != 0 }
 
 // mayActAsLeader reports whether this member holds the leader key, and can rely on that now.
 func (s *State) mayActAsLeader() bool {
-	return s.holds() && s.Now.Before(s.fenceAt()) && !s.lockAtRisk()
+	return s.holdsLock() && s.Now.Before(s.fenceAt()) && !s.lockAtRisk()
 }
 
-func (s *State) gain(rev events.Revision) {
+func (s *State) gainLock(rev events.Revision) {
 	if s.Holder.Revision == rev {
 		return
 	}
-	if !s.holds() {
+	if !s.holdsLock() {
 		s.Failsafe.Reset(rev)
 		s.inheritSlots()
 	}
 	s.Holder = Holder{Revision: rev, Since: s.Now}
-	s.floor(rev)
+	s.discardViewsBefore(rev)
 }
 
-// floor marks all views as stale that are older than this member's own write to the leader key.
-func (s *State) floor(rev events.Revision) {
+// discardViewsBefore marks all views as stale that are older than this member's own write to the leader key.
+func (s *State) discardViewsBefore(rev events.Revision) {
 	if rev > s.Store.Floor {
 		s.Store.Floor, s.Store.FloorAt = rev, s.Now
 	}
 }
 
-func (s *State) lose(cause events.LossCause) {
+func (s *State) loseLock(cause events.LossCause) {
 	s.Lease.Leads = false
-	if s.holds() {
+	if s.holdsLock() {
 		s.Check = LockCheck{Lost: s.keyVersion()}
 		s.Holder = Holder{Lost: cause}
 		s.Failsafe.Reset(0)
@@ -53,32 +53,32 @@ func (h *Holder) noteOutage(length time.Duration) { h.Outage = length }
 // it the leader only after a renewal has confirmed, linearizably, that the key is attached to its lease (S8, S15).
 func (s *State) reconcileLeadership() {
 	l := s.leader()
-	taken, _ := s.syncTaken()
+	taken, _ := s.syncKeyOfOtherLeader()
 	// While the lease is being replaced, the key may rightly be on the next one.
 	onOtherLease := l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil
 	switch {
 	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor: // the view is older than this member's own write
 	case s.foundLock():
 		s.useLock()
-	case s.holds() && l.Locked() && l.Name != s.Self:
-		s.lose(events.LossTaken)
-	case s.holds() && !l.Locked() && taken: // deleted by hand, and another member has led since
-		s.lose(events.LossRefused)
-	case s.unleased(): // it is deleted and taken back, and until then the lease deadline does not move
-	case s.holds() && onOtherLease && !s.outlivedLease():
-		s.lose(events.LossRefused)
+	case s.holdsLock() && l.Locked() && l.Name != s.Self:
+		s.loseLock(events.LossTaken)
+	case s.holdsLock() && !l.Locked() && taken: // deleted by hand, and another member has led since
+		s.loseLock(events.LossRefused)
+	case s.lockWithoutLease(): // it is deleted and taken back, and until then the lease deadline does not move
+	case s.holdsLock() && onOtherLease && !s.outlivedLease():
+		s.loseLock(events.LossRefused)
 	}
 }
 
 // useLock makes this member the leader, if the leader key is on its lease and nothing speaks against that key.
 func (s *State) useLock() {
-	if !s.foundLock() || s.unclaimedMove() {
+	if !s.foundLock() || s.migrationUnclaimed() {
 		return
 	}
 	if verdict, _ := s.lockVerdict(); verdict != succession.Admit {
 		return
 	}
-	s.gain(s.leader().Version)
+	s.gainLock(s.leader().Version)
 	if s.Lease.Inherited {
 		s.Store.Given = s.leader().Version // S33
 	}
@@ -88,15 +88,15 @@ func (s *State) useLock() {
 // still leads by the promises of failsafe mode. The key is then gone as well, and will be taken back (S12).
 func (s *State) outlivedLease() bool {
 	l := s.leader()
-	return s.onPromises() && l.Name == s.Self && l.Lease == s.Lease.Void
+	return s.leadsOnPromises() && l.Name == s.Self && l.Lease == s.Lease.Void
 }
 
-// claimed reports whether the leader key names this member under a lease that may
+// lockAwaitsRenewal reports whether the leader key names this member under a lease that may
 // still exist, and that remains to be confirmed by a renewal.
-func (s *State) claimed() bool {
+func (s *State) lockAwaitsRenewal() bool {
 	l := s.leader()
 	leaseMayExist := l.Lease != "" && l.Lease != s.Lease.Void
-	return l.Name == s.Self && leaseMayExist && !s.holds()
+	return l.Name == s.Self && leaseMayExist && !s.holdsLock()
 }
 
 // lockUnconfirmed reports whether the leader key names this member, and the agent is still finding out whether that
@@ -104,24 +104,24 @@ func (s *State) claimed() bool {
 func (s *State) lockUnconfirmed() (bool, string) {
 	l := s.leader()
 	switch {
-	case s.lockAtRisk() && s.awaitsRewrite():
+	case s.lockAtRisk() && s.lockAwaitsRewrite():
 		return true, "this member holds the leader lock, but an earlier request to release it may still arrive; rewriting the lock first"
 	case s.rereadsAfterResume():
 		return true, "maintenance mode has just ended, and a call to the DCS has failed; reading the leader lock again"
-	case l.Name != s.Self || s.holds():
+	case l.Name != s.Self || s.holdsLock():
 		return false, "the leader lock does not name this member, or is already confirmed"
-	case s.adoptable():
+	case s.primaryAdoptable():
 		return true, "the leader lock names this member; confirming its lease while the keeper's deadline is still valid"
 	case s.Store.DownSince != 0:
 		return false, "the DCS does not answer, so the leader lock can't be confirmed"
 	case s.Store.View.Revision < s.Store.Floor:
 		return true, "the leader lock was released; reading who holds it now"
-	case s.unleased():
+	case s.lockWithoutLease():
 		return true, "the leader lock names this member, but has no lease; deleting it"
-	case s.claimed() && !s.remembered():
+	case s.lockAwaitsRenewal() && !s.lockLeaseIsOwn():
 		return true, "the leader lock names this member under a lease that this agent never had: another host may have the same name; " +
 			"waiting for the end of that lease"
-	case s.claimed():
+	case s.lockAwaitsRenewal():
 		if verdict, why := s.lockVerdict(); s.foundLock() && verdict != succession.Admit {
 			return true, "the leader lock names this member; " + why
 		}
@@ -133,27 +133,27 @@ func (s *State) lockUnconfirmed() (bool, string) {
 	}
 }
 
-// awaitsRewrite reports whether a leader key that is at risk is worth waiting for, until it is rewritten (S33).
-func (s *State) awaitsRewrite() bool {
-	if s.InFlight(ReleaseLeader{}) || empty(s) { // a member without data releases the key
+// lockAwaitsRewrite reports whether a leader key that is at risk is worth waiting for, until it is rewritten (S33).
+func (s *State) lockAwaitsRewrite() bool {
+	if s.InFlight(ReleaseLeader{}) || dataDirEmpty(s) { // a member without data releases the key
 		return false
 	}
-	return s.Store.DownSince == 0 || s.adoptable()
+	return s.Store.DownSince == 0 || s.primaryAdoptable()
 }
 
-// adoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
+// primaryAdoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
 // deadline there is time to confirm the lease and rewrite the leader key, even if calls to the store fail (S10).
-func (s *State) adoptable() bool {
+func (s *State) primaryAdoptable() bool {
 	beforeDeadline := s.Keeper.Armed && s.Now < s.Keeper.Sent
 	if s.Phase != Joining || !beforeDeadline {
 		return false
 	}
-	return s.claimed() || s.lockAtRisk()
+	return s.lockAwaitsRenewal() || s.lockAtRisk()
 }
 
 func (e *effects) rereadLock() {
 	if e.Store.View.Revision < e.Store.Floor || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
-		e.refresh()
+		e.readStore()
 	}
 }
 
@@ -166,7 +166,7 @@ func mustHold(applies func(s *State) bool) []rule {
 				switch {
 				case !applies(s):
 					return false, "the lease isn't needed yet"
-				case s.holds():
+				case s.holdsLock():
 					return false, "this member holds the leader lock"
 				case s.Holder.Lost == "":
 					return true, "this member does not hold the leader lock"
@@ -195,9 +195,9 @@ func mustHold(applies func(s *State) bool) []rule {
 					return false, "the local lease deadline is not near"
 				}
 				if s.Now.Before(s.fenceAt()) {
-					return !s.paused(), "the leader lock was being released in maintenance mode, and may be lost at any time"
+					return !s.pauseConfirmed(), "the leader lock was being released in maintenance mode, and may be lost at any time"
 				}
-				return true, s.unconfirmed()
+				return true, s.whyLeaseUnconfirmed()
 			},
 			do: func(e *effects) {
 				mode := "fast"
@@ -216,7 +216,7 @@ func mustHold(applies func(s *State) bool) []rule {
 // The guard on the config key stops a member that has not yet heard of a migration (M1) or of synchronous mode. For the
 // latter, a member that considers the mode off uses the version of its current settings.
 func (e *effects) acquire() {
-	if !e.admits(e.wayToLock()) {
+	if !e.mayLeadBy(e.wayToLock()) {
 		return
 	}
 	config := e.view().Config.Stored()
@@ -230,9 +230,9 @@ func (e *effects) acquire() {
 	e.once(a)
 }
 
-// acquired records that a write of this member has attached the leader key to its lease.
-func (e *effects) acquired(rev events.Revision) {
-	e.gain(rev)
+// lockAcquired records that a write of this member has attached the leader key to its lease.
+func (e *effects) lockAcquired(rev events.Revision) {
+	e.gainLock(rev)
 	e.Failsafe.LeaseConfirmed()
 	e.Lease.Leads = true
 	e.once(RefreshView{})
@@ -242,7 +242,7 @@ func (e *effects) acquired(rev events.Revision) {
 func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	if ev.Class != events.Done {
 		e.Store.RetryAt = 0
-		e.refresh()
+		e.readStore()
 	}
 	if ev.Class == events.Unknown {
 		e.Failsafe.MayAcquireUntil(e.Now.Add(e.Settings.TTL))

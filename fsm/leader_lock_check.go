@@ -27,7 +27,7 @@ func (s *State) foundLock() bool {
 		return false // the view may show a key that is gone, or that this member has released since
 	}
 	confirmed := s.leader().Lease == s.Lease.ID && s.Lease.Leads // by the last renewal (S8)
-	return s.claimed() && confirmed
+	return s.lockAwaitsRenewal() && confirmed
 }
 
 // lockOutdated returns why that key comes from a backup of the store, or "".
@@ -36,7 +36,7 @@ func (s *State) lockOutdated() string {
 	switch {
 	case !s.foundLock():
 		return ""
-	case s.ahead():
+	case s.knowsMoreThanStore():
 		return from + "this member remembers a later term"
 	case s.Check.Version == s.leader().Version && s.Check.Later != "":
 		return from + string(s.Check.Later) + " remembers a later term"

@@ -31,7 +31,7 @@ func TestWhenAMemberAsksAboutALeaderKey(t *testing.T) {
 
 func TestALeaderKeyInUseIsNotChecked(t *testing.T) {
 	s := lockFinder()
-	s.gain(20)
+	s.gainLock(20)
 	s.Memory.Term++
 	if s.lockOutdated() != "" || s.lockUnchecked() {
 		t.Errorf("outdated: %q, unchecked: %t", s.lockOutdated(), s.lockUnchecked())

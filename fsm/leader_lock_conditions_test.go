@@ -75,19 +75,19 @@ func TestWhoIsReportedAsTheLeader(t *testing.T) {
 	leasedCases[bool]{
 		"the holder just before its deadline": {func(s *State) { s.Now = s.leaseDeadline() - 1 }, true},
 		"the holder at its deadline":          {func(s *State) { s.Now = s.leaseDeadline() }, false},
-		"a member with a lease but no key":    {func(s *State) { s.lose(events.LossTaken) }, false},
+		"a member with a lease but no key":    {func(s *State) { s.loseLock(events.LossTaken) }, false},
 	}.check(t, leasedPrimary, func(e *effects) bool { return e.Leads(e.Now) })
 }
 
 func TestFailsafePromisesBelongToOneLeadership(t *testing.T) {
 	e := leasedPrimary()
 	e.Failsafe = FailsafeWork{From: 7, Until: leasedAt.Add(time.Second)}
-	e.gain(12)
+	e.gainLock(12)
 	if e.Failsafe.From != 7 || e.Failsafe.Until == 0 {
 		t.Errorf("after the key has moved to another lease of the same leader: %+v", e.Failsafe)
 	}
 	e.Holder = Holder{}
-	e.gain(15)
+	e.gainLock(15)
 	if e.Failsafe.From != 15 || e.Failsafe.Until != 0 {
 		t.Errorf("in a new leadership: %+v", e.Failsafe)
 	}
@@ -96,7 +96,7 @@ func TestFailsafePromisesBelongToOneLeadership(t *testing.T) {
 func TestOnlyANewerWriteOfTheLeaderKeyMakesViewsStale(t *testing.T) {
 	for rev, newer := range map[events.Revision]bool{6: false, 7: false, 8: true} {
 		e := leasedPrimary()
-		e.floor(rev)
+		e.discardViewsBefore(rev)
 		if e.Store.Floor != max(rev, 7) || (e.Store.FloorAt == e.Now) != newer {
 			t.Errorf("after revision %d: views before %d are stale, since %d", rev, e.Store.Floor, e.Store.FloorAt)
 		}
@@ -115,7 +115,7 @@ func TestWhenAViewMakesAMemberTheLeader(t *testing.T) {
 	}.check(t, leasedPrimary, func(e *effects) bool {
 		e.Holder = Holder{}
 		e.reconcileLeadership()
-		return e.holds()
+		return e.holdsLock()
 	})
 }
 
@@ -182,7 +182,7 @@ func TestWhichLeaderKeyRemainsToBeConfirmed(t *testing.T) {
 		"one with this member's name": {func(*State) {}, true},
 		"another member's":            {func(s *State) { s.Store.View.Leader.Name = "b" }, false},
 		"one without a lease":         {func(s *State) { s.Store.View.Leader.Lease, s.Lease.Void = "", "L" }, false},
-	}.check(t, leasedAfterRestart, (*effects).claimed)
+	}.check(t, leasedAfterRestart, (*effects).lockAwaitsRenewal)
 }
 
 func TestWhenARestartedAgentHasTimeToAdoptItsPrimary(t *testing.T) {
@@ -192,7 +192,7 @@ func TestWhenARestartedAgentHasTimeToAdoptItsPrimary(t *testing.T) {
 		"another member leads":                 {func(s *State) { s.Store.View.Leader.Name = "b" }, false},
 		"the server has stopped":               {func(s *State) { s.serverGone() }, false},
 		"the agent has found its place":        {func(s *State) { s.Phase = Following }, false},
-	}.check(t, leasedAfterRestart, (*effects).adoptable)
+	}.check(t, leasedAfterRestart, (*effects).primaryAdoptable)
 }
 
 func TestWhenDecisionsWaitForTheLeaderKeyToBeConfirmed(t *testing.T) {
@@ -253,8 +253,8 @@ func leasedStep(e *effects) (State, Decision) {
 
 func TestPatronisStatusLineSaysHowTheLeaderKeyWasLost(t *testing.T) {
 	leasedCases[string]{
-		"to another member": {func(s *State) { s.lose(events.LossTaken) }, "demoting self because I do not have the lock and I was a leader"},
-		"with the lease":    {func(s *State) { s.lose(events.LossRefused) }, "demoted self because failed to update leader lock in DCS"},
+		"to another member": {func(s *State) { s.loseLock(events.LossTaken) }, "demoting self because I do not have the lock and I was a leader"},
+		"with the lease":    {func(s *State) { s.loseLock(events.LossRefused) }, "demoted self because failed to update leader lock in DCS"},
 	}.check(t, leasedPrimary, func(e *effects) string {
 		_, d := leasedStep(e)
 		return d.Status
@@ -294,7 +294,7 @@ func TestASecondConfirmationBeginsNoNewLeadership(t *testing.T) {
 	e := leasedPrimary()
 	want := Holder{Revision: 7, Since: e.Holder.Since, Outage: time.Second}
 	e.Holder.noteOutage(time.Second)
-	e.gain(7)
+	e.gainLock(7)
 	if e.Holder != want {
 		t.Errorf("%+v", e.Holder)
 	}
@@ -307,7 +307,7 @@ func TestWhyALeaderWithoutItsLeaseStops(t *testing.T) {
 		"the deadline is near": {func(s *State) { s.Now = s.fenceAt() }, said{"no renewal was confirmed for 26.1s", noStore}},
 		"a release may arrive": {func(s *State) { s.Store.Given = 7 },
 			said{"the leader lock was being released in maintenance mode, and may be lost at any time", noStore}},
-		"its successor has called": {func(s *State) { s.lose(events.LossTaken) },
+		"its successor has called": {func(s *State) { s.loseLock(events.LossTaken) },
 			said{"another member says that it has taken the leader lock", "demoting self because I do not have the lock and I was a leader"}},
 	}.check(t, leasedPrimary, func(e *effects) said {
 		_, d := New().Step(*e.State, events.Entry{Event: events.Reconsider{}})

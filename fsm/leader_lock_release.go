@@ -44,22 +44,22 @@ func (s *State) releasePending() bool {
 // extended.
 func (s *State) onInheritedLease() bool { return s.Lease.Inherited && s.keepsLock() && !s.Keeper.Armed }
 
-func (s *State) keepsLock() bool { return s.holds() && !s.stepsDown() }
+func (s *State) keepsLock() bool { return s.holdsLock() && !s.stepsDown() }
 
 // reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
 // mode, which guarantees nothing, and on a standby leader, which takes no writes.
 func (s *State) reviewInherited() {
-	if !s.holds() {
+	if !s.holdsLock() {
 		return
 	}
-	if s.primaryUp() || s.paused() || s.standby() {
+	if s.primaryUp() || s.pauseConfirmed() || s.inStandbyCluster() {
 		s.Lease.Inherited = false
 	}
 }
 
 // releaseKey releases the leader key. end and final say where the WAL ends, if that is known.
 func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
-	if e.unrevoked() { // the deposed leader would take it back (S32)
+	if e.deposedLeaseMayLive() { // the deposed leader would take it back (S32)
 		return
 	}
 	if handed := e.handedFinal(); end == 0 && handed != nil {
@@ -74,8 +74,8 @@ func (e *effects) orderRelease(a Action) {
 	}
 }
 
-// keepKey rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
-func (e *effects) keepKey() {
+// keepUnreleasedLock rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
+func (e *effects) keepUnreleasedLock() {
 	if e.Store.Given != 0 && e.keepsLock() && e.keyVersion() > e.Store.Given {
 		e.Store.Given = 0
 		if e.mayActAsLeader() {
@@ -106,9 +106,9 @@ type ClearLeader struct {
 func (ClearLeader) Kind() string   { return "clear-leader" }
 func (ClearLeader) traits() traits { return traits{laneFree, anyMember, maintainsKey} }
 
-// unleased reports whether the leader key names this member, and has no lease. It was copied from another store or written
+// lockWithoutLease reports whether the leader key names this member, and has no lease. It was copied from another store or written
 // by hand, and would never expire.
-func (s *State) unleased() bool {
+func (s *State) lockWithoutLease() bool {
 	l := s.leader()
 	return l.Name == s.Self && l.Lease == "" && s.Store.Read != 0
 }
@@ -116,8 +116,8 @@ func (s *State) unleased() bool {
 // clearUnleased deletes such a key, which grants nothing. The free lock is then taken with all the usual checks. Other members
 // leave the key alone, because the member that it names may still lead in the store from which it was copied.
 func (e *effects) clearUnleased() {
-	ownCluster := e.Postgres.Known && !e.foreign()
-	if e.unleased() && ownCluster && e.Lease.ID != "" {
+	ownCluster := e.Postgres.Known && !e.dataOfOtherCluster()
+	if e.lockWithoutLease() && ownCluster && e.Lease.ID != "" {
 		e.once(ClearLeader{Version: e.leader().Version})
 	}
 }

@@ -19,7 +19,7 @@ func TestWhichVersionOfTheLeaderKeyGuardsARequest(t *testing.T) {
 		"its own write, if the view is older": {func(s *State) { s.Store.View.Revision, s.Store.View.Leader.Version = 6, 2 }, 7},
 		"its own, if the key was deleted":     {func(s *State) { s.Store.View.Leader = events.Leader{} }, 7},
 		"the view's, if that is newer":        {func(s *State) { s.Store.View.Leader.Version = 9 }, 9},
-		"the view's, if that shows its write": {func(s *State) { s.Store.View.Revision = 7; s.lose(events.LossExpired) }, 7},
+		"the view's, if that shows its write": {func(s *State) { s.Store.View.Revision = 7; s.loseLock(events.LossExpired) }, 7},
 	}.check(t, leasedPrimary, (*effects).keyVersion)
 }
 
@@ -34,7 +34,7 @@ func TestWhoMustProtectTheLeaderKeyFromALateRequest(t *testing.T) {
 		"a holder that means to stay": {func(*State) {}, true},
 		"not one that is demoting":    {func(s *State) { s.Phase = Demoting }, false},
 		"not one whose agent ends":    {func(s *State) { s.Phase = Stopping }, false},
-		"not one that has lost it":    {func(s *State) { s.lose(events.LossRefused) }, false},
+		"not one that has lost it":    {func(s *State) { s.loseLock(events.LossRefused) }, false},
 	}
 	t.Run("sent by this run", func(t *testing.T) { cases.check(t, sentAway, (*effects).lockAtRisk) })
 	t.Run("sent by the run before", func(t *testing.T) { cases.check(t, leasedByTheRunBefore, (*effects).lockAtRisk) })
@@ -86,7 +86,7 @@ func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 		"the same, during a demotion":     {func(s *State) { rewritten(s); s.Phase = Demoting }, result{"", 7}},
 		"nothing was sent away after all": {func(s *State) { s.Store.Given = 0 }, result{"", 0}},
 	}.check(t, start, func(e *effects) result {
-		e.keepKey()
+		e.keepUnreleasedLock()
 		return result{leasedOrders(e), e.Store.Given}
 	})
 }
@@ -94,7 +94,7 @@ func TestAKeyThatWasReleasedIsWrittenAgainBeforeItIsReliedOn(t *testing.T) {
 func TestAKeyThatMovesToANewLeaseIsNotRewrittenToo(t *testing.T) {
 	e := leasedByTheRunBefore()
 	e.Store.Given = 7
-	e.keepKey()
+	e.keepUnreleasedLock()
 	if leasedOrders(e) != "" {
 		t.Error(leasedOrders(e))
 	}

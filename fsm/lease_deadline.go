@@ -17,7 +17,7 @@ type (
 // by its lease or by the promises of failsafe mode (S12). It is 0 if there is neither.
 func (s *State) leaseDeadline() events.Instant {
 	end := s.leaseEnd()
-	if s.holds() {
+	if s.holdsLock() {
 		end = max(end, s.Failsafe.Until)
 	}
 	return s.Move.Limit(s.Now, end)
@@ -25,19 +25,19 @@ func (s *State) leaseDeadline() events.Instant {
 
 // leaseEnd returns until when the lease keeps other members from leading, or 0 if it doesn't.
 func (s *State) leaseEnd() events.Instant {
-	if s.promisedOnly() {
+	if s.leadsOnPromisesOnly() {
 		return 0
 	}
 	return s.Lease.End()
 }
 
-func (s *State) budget() time.Duration { return s.Lease.Budget(s.Settings.TTL) }
+func (s *State) stopBudget() time.Duration { return s.Lease.Budget(s.Settings.TTL) }
 
 // fenceAt returns D−B, after which this member must no longer act as the leader.
-func (s *State) fenceAt() events.Instant { return s.leaseDeadline().Add(-s.budget()) }
+func (s *State) fenceAt() events.Instant { return s.leaseDeadline().Add(-s.stopBudget()) }
 
 // Leads reports whether this member holds the leader key at that time, and its lease deadline has not passed.
-func (s *State) Leads(now events.Instant) bool { return s.holds() && now.Before(s.leaseDeadline()) }
+func (s *State) Leads(now events.Instant) bool { return s.holdsLock() && now.Before(s.leaseDeadline()) }
 
 // BeliefEnd returns the local lease deadline. Exported and stored names call the time up to it the "belief".
 func (s *State) BeliefEnd() events.Instant { return s.leaseDeadline() }
@@ -46,8 +46,8 @@ func (s *State) BeliefEnd() events.Instant { return s.leaseDeadline() }
 func (s *State) renewAt() events.Instant {
 	switch {
 	case s.Lease.ID != "":
-		return s.Lease.RenewAt(s.Settings.LoopWait, s.holds() || s.leader().Name == s.Self)
-	case s.orphaned() && s.Lease.Tried != 0:
+		return s.Lease.RenewAt(s.Settings.LoopWait, s.holdsLock() || s.leader().Name == s.Self)
+	case s.lockOnFormerLease() && s.Lease.Tried != 0:
 		return s.Lease.Tried.Add(events.Belief(s.Settings.TTL) / 16)
 	}
 	return 0
@@ -56,7 +56,8 @@ func (s *State) renewAt() events.Instant {
 // fence returns the local lease deadline in the form that the keeper takes.
 func (s *State) fence() Fence {
 	k := &s.Keeper
-	return Fence{Revision: k.ToKeeper(s.Holder.Revision), Deadline: s.leaseDeadline(), Budget: s.budget(), Config: k.ToKeeper(s.Pause.Armable)}
+	return Fence{Revision: k.ToKeeper(s.Holder.Revision), Deadline: s.leaseDeadline(), Budget: s.stopBudget(),
+		Config: k.ToKeeper(s.Pause.Armable)}
 }
 
 // Freshest updates a fence to the current lease deadline. Renewals go on while an operation waits for its turn.
@@ -88,10 +89,10 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 
 func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 	f := e.fence()
-	if m == nil || e.Store.Read == 0 || !e.holds() {
+	if m == nil || e.Store.Read == 0 || !e.holdsLock() {
 		return false
 	}
-	needsDeadline := m.Armed || e.unfenced() == ""
+	needsDeadline := m.Armed || e.whyUnfenced() == ""
 	return needsDeadline && e.Keeper.Rebase(f.Revision, f.Config, *m)
 }
 
@@ -116,7 +117,7 @@ func (s *State) Serves(now events.Instant) bool {
 	case Leading:
 		return primary && s.Leads(now)
 	case Reviving, Restarting: // these phases last until the agent gets in
-		return s.refusing() && primary && s.Leads(now)
+		return s.postgresRefusesAgent() && primary && s.Leads(now)
 	case Relaying:
 		return standby && s.Leads(now)
 	default:
@@ -132,7 +133,7 @@ func (s *State) failsOnlyAgent() bool {
 	serversFault := p.Hung || p.Advancing
 	hasServed := p.PID != 0 && p.PID == s.Postgres.Served
 	onlyProbeFails := probeFails && !serversFault && hasServed
-	return s.refusing() || onlyProbeFails
+	return s.postgresRefusesAgent() || onlyProbeFails
 }
 
 // ServesReads reports whether this member's server is up as a standby, and no stop has been ordered.
@@ -143,7 +144,7 @@ func (s *State) ServesReads() bool { return s.standbyUp() && !s.doing(Stop{}) }
 func (s *State) AtLeisure(now events.Instant) bool {
 	works := s.pg().Running && s.pg().Ready
 	fenceDue := s.Keeper.Fencing || !now.Before(s.fenceAt())
-	return s.holds() && works && !fenceDue
+	return s.holdsLock() && works && !fenceDue
 }
 
 // KeeperNeed says whether a keeper that doesn't answer can be waited for. Replacing it stops PostgreSQL (S4).
@@ -168,7 +169,7 @@ func (s *State) KeeperNeed() KeeperNeed {
 		return KeeperNeededToFence
 	case s.Keeper.Armed: // its role is not settled
 		return KeeperNeededNow
-	case s.unfenced() != "" || s.Phase == Following || s.Phase == Relaying:
+	case s.whyUnfenced() != "" || s.Phase == Following || s.Phase == Relaying:
 		return KeeperNotNeeded
 	default:
 		return KeeperNeededNow

@@ -12,7 +12,7 @@ func TestAWaitingOperationGetsLaterDeadlinesOfItsOwnLeadershipOnly(t *testing.T)
 	ordered := leasedPrimary().fence()
 	leasedCases[events.Instant]{
 		"the same leadership":    {func(*State) {}, ordered.Deadline.Add(time.Second)},
-		"a later leadership":     {func(s *State) { s.gain(12) }, ordered.Deadline},
+		"a later leadership":     {func(s *State) { s.gainLock(12) }, ordered.Deadline},
 		"a ttl that was lowered": {func(s *State) { s.Lease.Trust = time.Second }, ordered.Deadline},
 	}.check(t, leasedPrimary, func(e *effects) events.Instant {
 		e.Now, e.Lease.Sent = leasedAt.Add(time.Second), leasedAt.Add(time.Second)
@@ -25,7 +25,7 @@ func TestWhenTheKeeperIsSentADeadline(t *testing.T) {
 	leasedCases[string]{
 		"it has this one already":        {func(*State) {}, ""},
 		"after a renewal":                {renewed, "extend-fence"},
-		"the key has a new revision":     {func(s *State) { s.gain(12) }, "extend-fence"},
+		"the key has a new revision":     {func(s *State) { s.gainLock(12) }, "extend-fence"},
 		"not when it is not armed":       {func(s *State) { renewed(s); s.Keeper.Armed = false }, ""},
 		"not while it is being disarmed": {func(s *State) { renewed(s); leasedInFlight(Disarm{})(s) }, ""},
 	}.check(t, leasedPrimary, func(e *effects) string {
@@ -45,7 +45,7 @@ func TestWhichRefusalOfTheKeeperMeansThatTheStoreWasReplaced(t *testing.T) {
 		"it knows a later leadership":             {func(*State) {}, ahead, true},
 		"the store has not been read":             {func(s *State) { s.Store.Read = 0 }, ahead, false},
 		"the leadership has ended since":          {func(s *State) { s.Holder, s.Keeper.Revision = Holder{}, 0 }, ahead, false},
-		"another leadership has begun since":      {func(s *State) { s.gain(12) }, ahead, false},
+		"another leadership has begun since":      {func(s *State) { s.gainLock(12) }, ahead, false},
 		"maintenance mode, and it is still armed": {leasedPause, ahead, true},
 		"maintenance mode, and it is disarmed":    {leasedPause, events.KeeperMarks{Leader: 7, Waived: 8}, false},
 		"there is no config key, and no waiver":   {func(s *State) { s.Pause.Armable = 0 }, events.KeeperMarks{Leader: 7, Armed: true}, false},
@@ -72,7 +72,7 @@ func TestWhenALeaderTakesClientsAndMayWaitForThem(t *testing.T) {
 		"the stop budget has begun":  {func(s *State) { s.Now = s.fenceAt() }, may{true, false}},
 		"the keeper fences":          {func(s *State) { s.Keeper.Fencing = true }, may{true, false}},
 		"the deadline has come":      {func(s *State) { s.Now = s.leaseDeadline() }, may{}},
-		"the lock is lost":           {func(s *State) { s.lose(events.LossTaken) }, may{}},
+		"the lock is lost":           {func(s *State) { s.loseLock(events.LossTaken) }, may{}},
 		"PostgreSQL does not answer": {func(s *State) { s.Postgres.State.Ready = false }, may{}},
 		"PostgreSQL is down":         {func(s *State) { s.Postgres.State.Running = false }, may{}},
 	}.check(t, leasedPrimary, func(e *effects) may { return may{e.Serves(e.Now), e.AtLeisure(e.Now)} })
@@ -122,7 +122,7 @@ func TestALeaderTakesClientsAlthoughItsAgentCannotLogIn(t *testing.T) {
 		"it hangs":                 {func(s *State) { s.Postgres.State.Refused, s.Postgres.State.Hung = false, true }, false},
 		"it recovers":              {func(s *State) { s.Postgres.State.Refused, s.Postgres.State.Advancing = false, true }, false},
 		"it is yet to be promoted": {func(s *State) { s.Phase, s.Postgres.State.Data.Standby = Reviving, true }, false},
-		"the lock is lost":         {func(s *State) { s.lose(events.LossTaken) }, false},
+		"the lock is lost":         {func(s *State) { s.loseLock(events.LossTaken) }, false},
 	}.check(t, lockedOut, func(e *effects) bool { return e.Serves(e.Now) })
 }
 

@@ -43,7 +43,7 @@ func TestWhatDependsOnTheKeeper(t *testing.T) {
 func TestALeaderWhoseAgentIsBlockedStillRuns(t *testing.T) {
 	s := &State{Phase: Leading, Stall: events.StallChanged{Cause: events.StallBlocked, Why: "a lock"}}
 	s.Postgres.State = events.PostgresState{Running: true, Refused: true, Blocked: true}
-	if word, why := s.PostgresState(), s.cannotWork(); word != "running" || why != "" {
+	if word, why := s.PostgresState(), s.whyServerCannotWork(); word != "running" || why != "" {
 		t.Errorf("the leader is %s, and can't work: %q", word, why)
 	}
 	s.Phase = Following

@@ -11,7 +11,7 @@ func (e *effects) changeTTL() {
 		e.moveLease()
 		return
 	}
-	if !e.outdated() || e.Now < e.Lease.GrantAfter || e.leader().Name == "" {
+	if !e.leaseOutdated() || e.Now < e.Lease.GrantAfter || e.leader().Name == "" {
 		return
 	}
 	leads := e.Phase == Leading || e.Phase == Relaying
@@ -23,12 +23,12 @@ func (e *effects) changeTTL() {
 	}
 }
 
-func (s *State) outdated() bool { return s.Lease.Asked != s.Settings.TTL || s.onInheritedLease() }
+func (s *State) leaseOutdated() bool { return s.Lease.Asked != s.Settings.TTL || s.onInheritedLease() }
 
 // mayReplaceInherited reports whether an inherited lease can be replaced now. That is so as soon as it is known that no
 // primary runs under it, unless the leader key is about to be released.
 func (s *State) mayReplaceInherited() bool {
-	return s.onInheritedLease() && s.Phase != Init && !empty(s)
+	return s.onInheritedLease() && s.Phase != Init && !dataDirEmpty(s)
 }
 
 func (e *effects) moveLease() {
@@ -38,11 +38,11 @@ func (e *effects) moveLease() {
 	case l.Name == e.Self && l.Lease == e.Lease.Next.ID && e.Store.View.Revision >= e.Store.Floor:
 		e.adoptNext(l.Version)
 	case e.InFlight(AcquireLeader{}), e.InFlight(SeizeLeader{}): // the key is being attached to the old lease
-	case !e.holds() && l.Name != e.Self:
+	case !e.holdsLock() && l.Name != e.Self:
 		e.adoptNext(0)
 	case e.InFlight(HandOver{}):
 	case step == lease.Read:
-		e.refresh()
+		e.readStore()
 	case step == lease.Rewrite:
 		e.retake(l.Version)
 	case step == lease.Drop:
@@ -68,7 +68,7 @@ func (e *effects) adoptNext(rev events.Revision) {
 	e.Lease.AdoptNext(rev != 0)
 	e.forgetRenewal() // its answer would bring the old lease back
 	if rev != 0 {
-		e.gain(rev)
+		e.gainLock(rev)
 		e.extendFence()
 	}
 	e.Publish.reset()
@@ -82,10 +82,10 @@ func (e *effects) dropNext() {
 	e.Lease.DropNext(e.Now.Add(e.Settings.LoopWait))
 }
 
-// outcomeMove handles the outcome of moving the leader key to the new lease. After an unknown outcome the store is
+// outcomeLeaseMove handles the outcome of moving the leader key to the new lease. After an unknown outcome the store is
 // read, and moveLease continues from there. Until then the new lease must not be revoked, because the key may be on it.
 // The same holds for a refusal that follows an unknown outcome, since the earlier attempt may have caused it.
-func (e *effects) outcomeMove(ev events.ActionFinished) {
+func (e *effects) outcomeLeaseMove(ev events.ActionFinished) {
 	if e.Lease.Next == nil {
 		return
 	}
@@ -95,9 +95,9 @@ func (e *effects) outcomeMove(ev events.ActionFinished) {
 	case ev.Class == events.Refused && e.Lease.Doubt == 0:
 		e.dropNext()
 	case ev.Class == events.Unavailable:
-		e.refresh()
+		e.readStore()
 	default:
 		e.Lease.Doubt, e.Store.RetryAt = e.Now, 0
-		e.refresh()
+		e.readStore()
 	}
 }

@@ -94,7 +94,7 @@ func TestWhenAViewPutsTheNewLeaseInPlace(t *testing.T) {
 		"the holder's key was deleted by hand": {func(s *State) { s.Store.View.Leader = events.Leader{} }, held{"L", 7}},
 	}.check(t, leasedTwice, func(e *effects) held {
 		e.moveLease()
-		if e.Lease.ID == "N" && e.Lease.Leads != e.holds() {
+		if e.Lease.ID == "N" && e.Lease.Leads != e.holdsLock() {
 			t.Errorf("the new lease counts as carrying the leader key: %v", e.Lease.Leads)
 		}
 		return held{e.Lease.ID, e.Holder.Revision}
@@ -121,7 +121,7 @@ func TestWhatFollowsAMoveThatDidNotSucceed(t *testing.T) {
 		e.moveLease()
 		e.out = nil
 		c.change(&e.Lease)
-		e.outcomeMove(events.ActionFinished{Class: c.class})
+		e.outcomeLeaseMove(events.ActionFinished{Class: c.class})
 		if got := (next{leasedOrders(e), e.Lease.Moving, e.Lease.Doubt != 0}); got != c.want {
 			t.Errorf("%s: %+v", name, got)
 		}

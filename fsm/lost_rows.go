@@ -8,11 +8,11 @@ import (
 // After an ordinary failover in synchronous mode, no client has seen the diverged commits acknowledged, and a rewind saves no
 // rows. It does if the member doesn't know that the failover was an ordinary one.
 
-// vouched returns the leader of the view's sync key, or "" if the key before doesn't vouch for it.
+// vouchedLeader returns the leader of the view's sync key, or "" if the key before doesn't vouch for it.
 //
 // A quorum's key names standbys that may lack commits, and an operator can force one of those. Only the successor knows of that.
 // The commits are then on another of those standbys, so that one trusts no successor.
-func (s *State) vouched(before events.Sync, v events.ClusterView) events.NodeName {
+func (s *State) vouchedLeader(before events.Sync, v events.ClusterView) events.NodeName {
 	heir, _ := v.Member(v.Sync.Leader)
 	named := quorum.DataOf(before.Data, heir.Name).ID
 	otherData := named != "" && named != heir.DataID

@@ -19,8 +19,8 @@ func (s *State) Member() events.Member {
 		Name: s.Self, Site: s.Settings.Site, ConnURL: s.connURL(), ProxyURL: s.Settings.ProxyURL, APIURL: s.Settings.APIURL,
 		State: s.PostgresState(), Role: s.Role(), Version: PatroniVersion, Regent: s.Version,
 		HandOff: s.Lease.ID, PendingRestart: p.PendingRestart, PendingReason: p.PendingReason, Pause: s.HeedsPause(),
-		Tags:     s.routed(s.syncTags()),
-		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Hidden, p.Watchdog, s.cannotWork()), Orphan: s.Race.Orphan, Unfit: s.Unfit.published(),
+		Tags:     s.tagsInEffect(s.syncTags()),
+		Unfenced: s.Unfenced(), Barred: cmp.Or(p.Hidden, p.Watchdog, s.whyServerCannotWork()), Orphan: s.Race.Orphan, Unfit: s.Unfit.published(),
 		ScheduledRestart: s.ScheduledRestart(),
 	}
 	if p.Hidden != "" {
@@ -32,12 +32,12 @@ func (s *State) Member() events.Member {
 			m.Lost = g.Loss()
 		}
 	}
-	m.Takeover, m.LeaderCheck, m.Archive = s.takesPart(), s.takeover().LeaderCheck(), p.Archive
+	m.Takeover, m.LeaderCheck, m.Archive = s.supportsTakeover(), s.takeover().LeaderCheck(), p.Archive
 	m.DataID, m.Impostors, m.TakeoverInFailsafe = p.Data.ID, s.impostors(), s.Settings.TakeoverInFailsafe
 	m.StuckSlots, m.Slots, m.Outage = s.StuckSlots(), s.SlotReports(), s.Holder.Outage
 	m.RestartDue, m.LocalCommit, m.Rewinds = s.RestartDue(), p.LocalCommit && s.Settings.Sync, s.doing(Rewind{}) || s.awaitsCheckpoint()
 	m.PlannedStop, m.ArchiveBypass, m.AwaitsArchive = s.announcement(), s.bypassAnswer(), s.ArchiveWait() != ""
-	m.Misconfigured, m.ExactUnder = s.Configuration.Willing && p.Hidden == "", s.exactUnder()
+	m.Misconfigured, m.ExactUnder = s.Configuration.Willing && p.Hidden == "", s.exactPositionMark()
 	if s.Move.Reached {
 		m.Move = s.Move.Epoch
 	}
@@ -50,10 +50,10 @@ func (s *State) Member() events.Member {
 		}
 	}
 	m.Stranded, m.Relay, m.StandbyCluster = s.relayTrouble(), s.relayProgress(), s.Memory.Kind == kindStandby
-	if s.stranded() {
+	if s.neededWALGone() {
 		m.Stranded = walGone
 	}
-	if s.displaced() && !s.holds() {
+	if s.storeHasOtherCluster() && !s.holdsLock() {
 		m.Barred, m.Stranded = s.displacement(), s.displacement()
 	}
 	if m.Stranded == "" || !p.Streaming {
@@ -112,7 +112,7 @@ func (s *State) Role() string {
 		return "demoted"
 	case p.Running && p.Ready && !p.InRecovery:
 		return "primary"
-	case s.standbyLeader():
+	case s.isStandbyLeader():
 		return events.RoleStandbyLeader
 	case s.keepsPrimary():
 		return "primary"
@@ -129,7 +129,7 @@ func (s *State) keepsPrimary() bool {
 
 // absorbOutage keeps the length of the outage for the member key, so that all members report the same figure.
 func (s *State) absorbOutage(ev events.OutageMeasured) {
-	if s.holds() && ev.From != s.Self {
+	if s.holdsLock() && ev.From != s.Self {
 		s.Holder.noteOutage(ev.Length())
 	}
 }

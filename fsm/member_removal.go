@@ -58,7 +58,7 @@ func (s *State) RemainsOf(name events.NodeName) (r Remains) {
 		r.Foreign = !ours || local.Ignores(*have) || have.Type != events.SlotPhysical
 		r.InUse = have.Active
 	}
-	keptOnStandbys := s.holds() && slices.Contains(s.view().Status.RetainSlots, slot)
+	keptOnStandbys := s.holdsLock() && slices.Contains(s.view().Status.RetainSlots, slot)
 	r.Slot = !r.Foreign && (ours || keptOnStandbys)
 	return r
 }

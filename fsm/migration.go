@@ -13,7 +13,7 @@ type MoveWork = migration.Work
 
 func (s *State) migration() migration.Situation {
 	at := migration.Situation{
-		Self: s.Self, Run: s.Run, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Holds: s.holds(), StoreDown: s.Store.DownSince != 0,
+		Self: s.Self, Run: s.Run, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Holds: s.holdsLock(), StoreDown: s.Store.DownSince != 0,
 		ChangesTTL: s.Lease.Next != nil, Copying: s.InFlight(CopyTarget{}), Acquiring: s.InFlight(AcquireTarget{}),
 	}
 	if s.Keeper.Armed {
@@ -22,9 +22,9 @@ func (s *State) migration() migration.Situation {
 	return at
 }
 
-// unclaimedMove reports whether a previous run of this agent may have sent SwitchStore. This run does not rely on the
+// migrationUnclaimed reports whether a previous run of this agent may have sent SwitchStore. This run does not rely on the
 // leader key until its own claim has changed the config key, which makes that request fail.
-func (s *State) unclaimedMove() bool {
+func (s *State) migrationUnclaimed() bool {
 	m := s.view().Move
 	ofFormerRun := m.Is(events.MoveBoth) && m.By == s.Self && m.Run != s.Run
 	return m.Is(events.MoveTarget) || ofFormerRun
@@ -36,7 +36,7 @@ func (s *State) Newest() events.Revision {
 	return max(s.Store.View.Revision, s.Store.Floor, s.Settings.ConfigVersion, s.Pause.Armable, s.Holder.Revision)
 }
 
-func (e *effects) keepMove() {
+func (e *effects) keepMigration() {
 	t := e.view().Move
 	switch {
 	case e.Move.Changed:
@@ -46,8 +46,8 @@ func (e *effects) keepMove() {
 		e.Move.Epoch, e.Move.Switched = t.Epoch, true
 		e.leaveStore()
 	case t.Is(events.MoveBoth):
-		e.keepBoth()
-	case e.mayHaveMissedMove():
+		e.keepBothStores()
+	case e.mayHaveMissedMigration():
 		if e.Now >= e.Move.RetryAt {
 			e.once(OpenTarget{Epoch: e.Move.Epoch})
 		}
@@ -59,16 +59,16 @@ func (e *effects) keepMove() {
 	}
 }
 
-// mayHaveMissedMove reports whether the store may be silent because the cluster has left it. Only the target can tell.
-func (s *State) mayHaveMissedMove() bool {
+// mayHaveMissedMigration reports whether the store may be silent because the cluster has left it. Only the target can tell.
+func (s *State) mayHaveMissedMigration() bool {
 	knowsTarget := s.Settings.HasTarget || s.Move.Epoch != "" && !s.Store.Known
-	return s.Store.DownSince != 0 && !s.holds() && knowsTarget
+	return s.Store.DownSince != 0 && !s.holdsLock() && knowsTarget
 }
 
-// missedMove reports whether the cluster has arrived in the target since this member last saw it. A target that the
+// missedMigration reports whether the cluster has arrived in the target since this member last saw it. A target that the
 // cluster has left is no longer settled, unless it was abandoned by hand or restored from a backup.
-func (s *State) missedMove(a *events.Arrival) bool {
-	if a == nil || !s.mayHaveMissedMove() {
+func (s *State) missedMigration(a *events.Arrival) bool {
+	if a == nil || !s.mayHaveMissedMigration() {
 		return false
 	}
 	m := &s.Memory
@@ -77,20 +77,20 @@ func (s *State) missedMove(a *events.Arrival) bool {
 	return sameCluster && later
 }
 
-// keepBoth does what the phase "both" asks of this member.
-func (e *effects) keepBoth() {
+// keepBothStores does what the phase "both" asks of this member.
+func (e *effects) keepBothStores() {
 	m := &e.Move
 	m.Review(&e.Store.View)
 	switch {
 	case m.Switched: // the view is older than the outcome
 		e.leaveStore()
 		return
-	case e.unlocked() && !e.holds() && e.Store.View.Revision >= e.Store.Floor:
+	case e.lockFree() && !e.holdsLock() && e.Store.View.Revision >= e.Store.Floor:
 		e.once(WithdrawMove{Config: e.view().Config.Stored()})
-	case e.unclaimedMove() && e.Lease.ID != "" && e.leader().Lease == e.Lease.ID:
+	case e.migrationUnclaimed() && e.Lease.ID != "" && e.leader().Lease == e.Lease.ID:
 		e.once(ClaimMove{Config: e.view().Config.Stored(), Lease: e.Lease.ID})
 	}
-	if e.holds() {
+	if e.holdsLock() {
 		e.keepTarget()
 	} else {
 		m.Leads = false // PostgreSQL is no longer a primary, or is being stopped
@@ -103,7 +103,7 @@ func (e *effects) keepBoth() {
 	case !m.Reached || e.Store.DownSince != 0:
 		// While the old store is unreachable, the target may show that the migration has ended.
 		e.once(OpenTarget{Epoch: m.Epoch})
-	case leads && !e.busy() && e.Shutdown == "":
+	case leads && !e.operationRuns() && e.Shutdown == "":
 		e.advanceMigration()
 	}
 }
@@ -144,7 +144,7 @@ func (e *effects) advanceMigration() {
 // recovery of a crashed primary, this run continues and relies on the lease in the target.
 func (e *effects) leaveStore() {
 	e.changeStore()
-	if !e.Move.Changed && e.holds() {
+	if !e.Move.Changed && e.holdsLock() {
 		e.keepTarget()
 	}
 }
@@ -152,7 +152,7 @@ func (e *effects) leaveStore() {
 // changeStore ends this run, so that the next one uses the target. It waits until that interrupts no operation.
 func (e *effects) changeStore() {
 	switch {
-	case e.Move.Changed || e.busy() || e.Shutdown != "":
+	case e.Move.Changed || e.operationRuns() || e.Shutdown != "":
 	case slices.Contains([]Phase{Demoting, Stopping, Stopped, Promoting}, e.Phase):
 	default:
 		e.Move.Changed = true
@@ -162,10 +162,10 @@ func (e *effects) changeStore() {
 
 func (e *effects) outcomeMigration(ev events.ActionFinished) {
 	switch reread, freed := e.Move.Finish(e.migration(), ev); {
-	case e.missedMove(ev.Result.Arrival):
+	case e.missedMigration(ev.Result.Arrival):
 		e.Move.Epoch, e.Move.Missed = ev.Result.Arrival.Epoch, true
 	case reread:
-		e.refresh()
+		e.readStore()
 	case freed:
 		e.extendFence()
 	}

@@ -20,9 +20,9 @@ func TestWhichPeersMigrationThisMemberHasMissed(t *testing.T) {
 		"the one it has made": {func(s *State) { s.Memory.Epoch = "second" }, false},
 		"an earlier one":      {func(s *State) { s.Memory.Term = 7 }, false},
 	}.check(t, cutOff, func(e *effects) bool {
-		return e.missedMove(&events.Arrival{System: "7711118317991320207", Epoch: "second", Term: 6})
+		return e.missedMigration(&events.Arrival{System: "7711118317991320207", Epoch: "second", Term: 6})
 	})
-	if cutOff().missedMove(nil) {
+	if cutOff().missedMigration(nil) {
 		t.Error("a peer that reports no migration counts")
 	}
 }

@@ -50,9 +50,9 @@ const (
 	originBackup  = "backup" // it had recovery.signal, which the start as a standby removes
 )
 
-// noteLeft detects that a member without a fence deadline has lost the leader key. Its agent may have died before
+// noteOrphan detects that a member without a fence deadline has lost the leader key. Its agent may have died before
 // maintenance mode ended, and its lease may have expired much later.
-func (s *State) noteLeft(before, now events.ClusterView) {
+func (s *State) noteOrphan(before, now events.ClusterView) {
 	switch m, ok := before.Member(before.Leader.Name); {
 	case now.Leader.Locked():
 		s.Pause.Left, s.Pause.Origin = nil, originOwn
@@ -62,10 +62,10 @@ func (s *State) noteLeft(before, now events.ClusterView) {
 	}
 }
 
-// begunAfter initializes Pause for a new run. While no agent ran here, the leader key may have expired in maintenance
+// carryPause initializes Pause for a new run. While no agent ran here, the leader key may have expired in maintenance
 // mode, and the mode may have ended. So the last leader is suspected to be a primary still. That ends when the first
 // view shows a leader, or shows that the mode was off all the time.
-func (s *State) begunAfter(old *State) {
+func (s *State) carryPause(old *State) {
 	s.Pause.Left, s.Pause.Origin = old.Pause.Left, old.Pause.Origin
 	m, ok := old.view().Member(old.leader().Name)
 	if !ok || m.Name == s.Self {
@@ -77,8 +77,8 @@ func (s *State) begunAfter(old *State) {
 	}
 }
 
-// stayedOff reports whether the first view of this run shows that the mode has been off since the previous run.
-func (s *State) stayedOff(v events.ClusterView) bool {
+// pauseStayedOff reports whether the first view of this run shows that the mode has been off since the previous run.
+func (s *State) pauseStayedOff(v events.ClusterView) bool {
 	return s.Pause.Off != 0 && v.Config.Version == s.Pause.Off
 }
 
@@ -101,14 +101,14 @@ func (e *effects) suspectUpstream() {
 		}
 	}
 	stranger := ok && !known && !e.Memory.Copied // a copy's upstream may be the original's primary (S63)
-	noLastLeader := e.unlocked() && e.Pause.Left == nil
-	if stranger && noLastLeader && !e.stayedOff(e.view()) {
+	noLastLeader := e.lockFree() && e.Pause.Left == nil
+	if stranger && noLastLeader && !e.pauseStayedOff(e.view()) {
 		e.Pause.Left = &m
 	}
 }
 
-// paused reports whether maintenance mode is on, as confirmed by a linearizable read.
-func (s *State) paused() bool { return s.Settings.Pause && s.Pause.Revision != 0 }
+// pauseConfirmed reports whether maintenance mode is on, as confirmed by a linearizable read.
+func (s *State) pauseConfirmed() bool { return s.Settings.Pause && s.Pause.Revision != 0 }
 
 // HeedsPause reports whether maintenance mode is on, and only an operator can stop PostgreSQL here: the keeper of a
 // primary has dropped its deadline. The member publishes this, and an operator who has waited for it may kill the
@@ -117,10 +117,10 @@ func (s *State) HeedsPause() bool {
 	return s.Settings.Pause && !(s.pg().Running && s.Keeper.Armed)
 }
 
-// unfenced returns why a primary here should run without a deadline, or "" if it needs one.
-func (s *State) unfenced() string {
+// whyUnfenced returns why a primary here should run without a deadline, or "" if it needs one.
+func (s *State) whyUnfenced() string {
 	switch {
-	case s.paused():
+	case s.pauseConfirmed():
 		return events.WaivedPause
 	case s.Settings.FencingOff && s.Store.Read != 0:
 		return events.WaivedFencingOff
@@ -135,13 +135,13 @@ func (s *State) Unfenced() string {
 	if !s.primaryUp() || s.Keeper.Armed {
 		return ""
 	}
-	return s.unfenced()
+	return s.whyUnfenced()
 }
 
-// adjust puts new settings into effect. If the primary needs a deadline again, the leader arms its keeper in the same
+// applySettings puts new settings into effect. If the primary needs a deadline again, the leader arms its keeper in the same
 // step (S11).
-func (e *effects) adjust(set events.Settings) {
-	was, before := e.unfenced(), e.Settings
+func (e *effects) applySettings(set events.Settings) {
+	was, before := e.whyUnfenced(), e.Settings
 	e.Pause.Denied = !set.Pause && set.ConfigVersion < e.Pause.Kept && e.Store.Read == 0
 	if e.Pause.Denied || e.delaysResume(set.Pause) {
 		set.Pause = true
@@ -164,7 +164,7 @@ func (e *effects) adjust(set events.Settings) {
 	if !set.Pause && !set.FencingOff {
 		e.Pause.Armable = max(e.Pause.Armable, set.ConfigVersion)
 	}
-	if was != "" && e.unfenced() == "" {
+	if was != "" && e.whyUnfenced() == "" {
 		e.rearm()
 	}
 }
@@ -180,7 +180,7 @@ func (e *effects) rearm() {
 // arm records that this agent is responsible for the primary, and sends the keeper a deadline.
 func (e *effects) arm() {
 	e.Postgres.Promoted = true
-	if e.unfenced() == "" {
+	if e.whyUnfenced() == "" {
 		e.Keeper.Armed = true
 	}
 	if e.Keeper.Armed {
@@ -199,24 +199,24 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 	if e.Pause.Denied {
 		set := e.Settings
 		set.Pause = false
-		e.adjust(set)
+		e.applySettings(set)
 	}
 	if e.Settings.Pause && v.Config.Version != 0 && e.Pause.Until == 0 {
 		e.Pause.Revision = v.Config.Version
 	}
 }
 
-// waived records that a previous run disarmed the keeper for maintenance mode. The mode counts as on until the store
+// absorbWaiver records that a previous run disarmed the keeper for maintenance mode. The mode counts as on until the store
 // has answered a linearizable read (S11). Older settings are ignored: without a quorum, the first view of the embedded
 // store is this node's own stale copy.
-func (e *effects) waived(ev events.KeeperFound) {
+func (e *effects) absorbWaiver(ev events.KeeperFound) {
 	at := max(e.Keeper.FromKeeper(ev.WaivedAt), 1)
 	resumedSince := !e.Settings.Pause && e.Settings.ConfigVersion >= at
 	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || resumedSince {
 		return
 	}
 	e.Pause.Since, e.Pause.Revision, e.Pause.Kept = e.Now, at, at
-	e.adjust(e.Settings)
+	e.applySettings(e.Settings)
 }
 
 // keepPause confirms maintenance mode by a read, disarms the keeper of a primary that should have no deadline, and arms
@@ -224,17 +224,17 @@ func (e *effects) waived(ev events.KeeperFound) {
 // again.
 func (e *effects) keepPause() {
 	if e.Settings.Pause && e.Pause.Revision == 0 && e.Store.Read <= e.Pause.Since {
-		e.refresh()
+		e.readStore()
 	}
-	why := e.unfenced()
+	why := e.whyUnfenced()
 	if why == "" {
-		if e.Keeper.Up && !e.Keeper.Armed && !e.unseen() {
+		if e.Keeper.Up && !e.Keeper.Armed && !e.observationOutdated() {
 			e.rearm()
 		}
 		return
 	}
 	hasDeadline := e.Keeper.Up && e.Keeper.Armed && !e.Keeper.Fencing // a fence that has begun is never cancelled (S3)
-	mayAsk := !e.busy() && e.Now >= e.Keeper.DisarmAfter
+	mayAsk := !e.operationRuns() && e.Now >= e.Keeper.DisarmAfter
 	if !hasDeadline || !mayAsk || !e.pg().Running {
 		return
 	}
@@ -250,7 +250,7 @@ func (e *effects) keepPause() {
 func (e *effects) outcomeDisarm(ev events.ActionFinished) {
 	e.Keeper.DisarmAfter = e.Now.Add(min(e.Settings.LoopWait, time.Second))
 	switch {
-	case e.unfenced() == "":
+	case e.whyUnfenced() == "":
 		e.rearm()
 	case ev.Class == events.Done:
 		e.Keeper.Armed, e.Keeper.Sent, e.Keeper.Revision, e.Keeper.DisarmAfter = false, 0, 0, 0

@@ -6,13 +6,13 @@ import "github.com/pgregent/regent/events"
 // has yet to expire, or the leader is still shutting down. Ending the mode then would stop the only primary, or restart
 // the old one. So these two members stay in the mode until the lock has passed, for at most two ttl (S11).
 
-// awaitsLock reports whether this member is one of those two.
-func (s *State) awaitsLock() bool {
-	leadsUnfenced := s.paused() && s.Phase == Leading && !s.Keeper.Armed
+// pauseEndAwaitsLock reports whether this member is one of those two.
+func (s *State) pauseEndAwaitsLock() bool {
+	leadsUnfenced := s.pauseConfirmed() && s.Phase == Leading && !s.Keeper.Armed
 	if !leadsUnfenced || s.ReadOnly() {
 		return false
 	}
-	if s.holds() {
+	if s.holdsLock() {
 		return !s.primaryUp() && s.situation().PromotedByHand() != ""
 	}
 	leader := s.leaderMember()
@@ -24,7 +24,7 @@ func (s *State) delaysResume(on bool) bool {
 	p := &s.Pause
 	expired := p.Until != 0 && s.Now >= p.Until
 	switch {
-	case on || !s.awaitsLock() || expired:
+	case on || !s.pauseEndAwaitsLock() || expired:
 		p.Until, p.Probe = 0, events.ActionID{}
 	case p.Until == 0:
 		p.Until = s.Now.Add(2 * s.Settings.TTL)
@@ -40,7 +40,7 @@ func (e *effects) reviewResume() {
 	}
 	set := e.Settings
 	set.Pause = false
-	e.adjust(set)
+	e.applySettings(set)
 	leader, registered := e.view().Member(e.leader().Name)
 	due := (e.Pause.Probe.Zero() || e.Now >= e.NextTick) && !e.InFlight(ProbePeers{})
 	otherLeads := registered && leader.Name != e.Self

@@ -13,7 +13,7 @@ func (s *State) keptUpstream() *events.Upstream {
 	if !s.Settings.Pause || s.otherLeads() {
 		return nil
 	}
-	if s.abstains() || s.Postgres.Wrote {
+	if s.mayHaveVoted() || s.Postgres.Wrote {
 		return nil
 	}
 	v := s.view()
@@ -26,13 +26,13 @@ func (s *State) keptUpstream() *events.Upstream {
 	return nil
 }
 
-// pausedJudgeRule compares the history of a running standby with the leader's. That changes nothing, and the standby follows only
+// pausedComparisonRule compares the history of a running standby with the leader's. That changes nothing, and the standby follows only
 // if it needs no rewind.
-func pausedJudgeRule() rule {
+func pausedComparisonRule() rule {
 	return rule{
 		id: "paused-judge", only: func(s *State) bool { return s.Settings.Pause && s.standbyUp() && !s.Rejoin.Reinit },
 		when: func(s *State) (bool, string) {
-			justFailed := s.sameLeadership() && s.Now < s.Rejoin.JudgeAfter
+			justFailed := s.comparedWithThisLeader() && s.Now < s.Rejoin.JudgeAfter
 			return reasonFor(s.verdict() == "" && !justFailed, "comparing the timeline history with that of "+string(s.leader().Name),
 				"the histories have been compared, or that has just failed")
 		},

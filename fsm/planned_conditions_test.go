@@ -63,7 +63,7 @@ func TestWhenAStoppedAgentLeavesItsServerRunning(t *testing.T) {
 		"a standby is repointed": {func(s *State, _ *events.Peer) { s.Phase = Following; raceUnderWay(s, Follow{}) }, true},
 		"during a stop":          {func(s *State, _ *events.Peer) { raceUnderWay(s, Stop{}) }, false},
 		"during a promotion":     {func(s *State, _ *events.Peer) { s.Phase = Promoting; raceUnderWay(s, Promote{}) }, false},
-	}.check(t, base, "it leaves it", func(s *State) bool { return s.mayLeave(s.Phase) })
+	}.check(t, base, "it leaves it", func(s *State) bool { return s.mayLeaveServer(s.Phase) })
 }
 
 func TestWhichAnswerShowsThatACandidateHasAllWAL(t *testing.T) {

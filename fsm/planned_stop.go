@@ -61,7 +61,7 @@ func (s *State) plannedStop() (due bool, successor events.NodeName) {
 		if able := s.handover(s.pg().Standbys).Candidates(); len(able) > 0 {
 			successor = able[0]
 		}
-		return !s.mayLeave(s.Phase), successor
+		return !s.mayLeaveServer(s.Phase), successor
 	}
 	if s.view().Failover.Pending() {
 		if ok, _, to := s.checkSwitchover(); ok {
@@ -88,7 +88,7 @@ func (s *State) Preparing() (bool, string) {
 		return true, "checking PostgreSQL and its standbys before the stop"
 	case s.InFlight(PrepareStop{}):
 		return true, "running a checkpoint while PostgreSQL still serves, to keep the shutdown short"
-	case s.catchingUp(lag):
+	case s.successorCatchingUp(lag):
 		return true, fmt.Sprintf("waiting for %s to replay %s of WAL while PostgreSQL still serves", successor, events.Size(lag))
 	case s.needsCheckpoint():
 		return true, "running a checkpoint while PostgreSQL still serves, to keep the shutdown short"
@@ -149,9 +149,9 @@ func (s *State) replayLag(name events.NodeName) int64 {
 	return lag
 }
 
-// catchingUp reports whether the lag is still shrinking, and so is worth waiting for. A standby of an idle primary
+// successorCatchingUp reports whether the lag is still shrinking, and so is worth waiting for. A standby of an idle primary
 // reports its replay position only once per loop_wait.
-func (s *State) catchingUp(lag int64) bool {
+func (s *State) successorCatchingUp(lag int64) bool {
 	w := s.Prepare
 	shrinks := w.LeastLag == 0 || lag < w.LeastLag
 	mayReportYet := s.Now.Sub(w.Gained) < s.Settings.StopWait+s.Settings.LoopWait
@@ -160,11 +160,11 @@ func (s *State) catchingUp(lag int64) bool {
 
 func (s *State) needsCheckpoint() bool {
 	p := s.pg()
-	return int64(p.Position)-int64(p.Data.RedoLSN) > succession.LittleWAL && !s.checkpointed() && s.Prepare.Rounds < prepareRounds
+	return int64(p.Position)-int64(p.Data.RedoLSN) > succession.LittleWAL && !s.stopCheckpointed() && s.Prepare.Rounds < prepareRounds
 }
 
-// checkpointed reports whether the stop can skip its checkpoint, because one has just been run or has failed.
-func (s *State) checkpointed() bool {
+// stopCheckpointed reports whether the stop can skip its checkpoint, because one has just been run or has failed.
+func (s *State) stopCheckpointed() bool {
 	return s.Prepare.Failed || s.Prepare.Done != 0 && s.Now.Sub(s.Prepare.Done) < checkpointCounts
 }
 
@@ -181,7 +181,7 @@ func (e *effects) keepPreparing() {
 		w.Since = e.Now
 		e.order(ObservePostgres{})
 	case e.Postgres.At <= w.Since:
-	case e.catchingUp(lag):
+	case e.successorCatchingUp(lag):
 		if w.LeastLag == 0 || lag < w.LeastLag {
 			w.LeastLag, w.Gained = lag, e.Now
 		}
@@ -203,6 +203,6 @@ func (s *State) namedSuccessor() bool {
 	if f := s.view().Failover; s.Phase != Following || !f.Pending() || f.Candidate != s.Self {
 		return false
 	}
-	later, _ := s.postponed()
+	later, _ := s.requestPostponed()
 	return !later
 }

@@ -4,7 +4,7 @@ import "time"
 
 // keepPolling observes PostgreSQL more often than once per loop_wait, which may be ten seconds, while a change is expected.
 func (e *effects) keepPolling() {
-	observable := e.Postgres.Known && e.pg().Running && !e.busy()
+	observable := e.Postgres.Known && e.pg().Running && !e.operationRuns()
 	urgent := observable && e.pollsFast()
 	waiting := urgent || observable && e.expectsChange()
 	switch {
@@ -27,7 +27,7 @@ func (s *State) pollsFast() bool {
 	switch {
 	case s.pollsStandbys(): // commits would block on a synchronous standby that is gone
 		return true
-	case s.backsOff(): // the race begins when the stream ends
+	case s.raceBacksOff(): // the race begins when the stream ends
 		return true
 	case s.awaitsSuccessor(), s.namedSuccessor(): // a switchover waits for its candidate
 		return true
@@ -43,7 +43,7 @@ func (s *State) expectsChange() bool {
 	// A standby that still streams the end of the previous timeline counts too: its timeline decides whether it can lead next.
 	yetToFollow := p.InRecovery && (!p.Streaming || p.Timeline < leader.Timeline)
 	switch {
-	case !p.Ready, s.replaying():
+	case !p.Ready, s.replayUnfinished():
 		return true
 	case yetToFollow && s.otherLeads():
 		return true

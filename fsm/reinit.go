@@ -52,15 +52,15 @@ func (s *State) refuseReinit(force bool) string {
 		return "I am the standby leader, and standby_cluster has no host to copy from"
 	case relays && s.Settings.Pause:
 		return "I am the standby leader, can not reinitialize in maintenance mode"
-	case !relays && (s.holds() || s.leader().Name == s.Self):
+	case !relays && (s.holdsLock() || s.leader().Name == s.Self):
 		return "I am the leader, can not reinitialize"
 	case !relays && !s.otherLeads():
 		return "Cluster has no leader, can not reinitialize"
 	case s.Phase == Restarting:
 		return "restart already in progress"
-	case !reinitable(s.Phase):
+	case !phaseAllowsReinit(s.Phase):
 		return fmt.Sprintf("PostgreSQL can't be reinitialized while the member is %s", s.Phase)
-	case s.foreign() && !s.paused():
+	case s.dataOfOtherCluster() && !s.pauseConfirmed():
 		return "the data directory holds another cluster; if that is to be deleted, run `regent pause` first"
 	case force:
 		return ""
@@ -83,13 +83,13 @@ func (s *State) replacesOtherCluster() bool {
 
 // ReinitCause returns the cause of a reinitialization that an operator requests now.
 func (s *State) ReinitCause() events.ReplaceCause {
-	if s.paused() && s.foreign() {
+	if s.pauseConfirmed() && s.dataOfOtherCluster() {
 		return events.ReplaceOtherCluster
 	}
 	return events.ReplaceRequested
 }
 
-func reinitable(p Phase) bool {
+func phaseAllowsReinit(p Phase) bool {
 	switch p {
 	case Joining, Cloning, Starting, Following, Rejoining, Relaying:
 		return true
@@ -123,7 +123,7 @@ func reinitWaitingRule() rule {
 			if !s.Rejoin.Reinit {
 				return false, "no reinitialization was requested"
 			}
-			_, text := s.cloneable()
+			_, text := s.cloneSourceReady()
 			return true, "an operator asked for a reinitialization: " + text
 		},
 		status: says("reinitialize in progress"),

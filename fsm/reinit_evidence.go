@@ -21,17 +21,17 @@ func (s *State) needsClone() (bool, string) {
 	switch {
 	case r.Reinit:
 		return true, "an operator asked for a reinitialization"
-	case empty(s):
+	case dataDirEmpty(s):
 		return true, "no data here"
 	case s.verdict() == events.VerdictClone:
 		text = "pg_rewind can't help: " + r.Verdict.Why
 	case s.pg().Data.Content == events.DataBroken && !s.pg().Data.SystemID.Valid():
 		return false, "the control file can't be read: " + s.pg().Data.Problem
-	case s.verdict() == events.VerdictRewind && !s.rewindable():
+	case s.verdict() == events.VerdictRewind && !s.rewindMayHelp():
 		text = "the histories have diverged, and pg_rewind failed or is not possible: " + orNone(r.Why)
 	case r.Copied:
 		return false, "this member has been reinitialized once, and doing it again would not help: " + orNone(r.Why)
-	case !s.sameLeadership(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
+	case !s.comparedWithThisLeader(): // another leader may have the WAL, and an operator may have replaced the data while the agent was down
 		return false, "other ways to rejoin have not been tried yet"
 	case s.cannotStream() && s.Settings.ReinitIfWALRemoved && s.Postgres.Compared == s.Store.LeaderSince:
 		return true, walGone + ", which has all that this replica has"

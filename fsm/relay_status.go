@@ -10,12 +10,12 @@ import (
 
 // This file has what a standby leader tells operators, scripts and the rest of the agent about following its remote.
 
-// cannotFollow says why the standby leader's data will not follow the remote without an operator; empty: it may.
-func (s *State) cannotFollow() string {
+// whyCannotFollowRemote says why the standby leader's data will not follow the remote without an operator; empty: it may.
+func (s *State) whyCannotFollowRemote() string {
 	v, w := s.remoteVerdict(), s.Relay
 	noOtherSource := !s.Settings.Archive && !s.Postgres.Lasts
 	switch {
-	case s.standby() && s.remote() == nil && s.pg().PinnedTo != 0:
+	case s.inStandbyCluster() && s.remote() == nil && s.pg().PinnedTo != 0:
 		return fmt.Sprintf("the archive's latest timeline has diverged from the local timeline %d", s.pg().PinnedTo)
 	case !s.relayCompared() || s.relayRewinds():
 		return ""
@@ -39,20 +39,20 @@ func (s *State) relayCompared() bool {
 
 // RelaysSoundly reports whether this member is the standby leader, and may archive the WAL that it wrote as a primary (S41).
 func (s *State) RelaysSoundly() bool {
-	if s.Phase != Relaying || !s.standby() {
+	if s.Phase != Relaying || !s.inStandbyCluster() {
 		return false
 	}
 	if s.relaySource() == nil { // there is only an archive, and no history to compare with
-		return s.cannotFollow() == ""
+		return s.whyCannotFollowRemote() == ""
 	}
 	return s.relayCompared() && !s.Relay.Diverged
 }
 
 func (s *State) relayProgress() events.Relay {
 	switch {
-	case !s.standbyLeader() || !s.ReadOnly():
+	case !s.isStandbyLeader() || !s.ReadOnly():
 		return ""
-	case s.Phase == Relaying && !s.Relay.Reinit && s.cannotFollow() != "":
+	case s.Phase == Relaying && !s.Relay.Reinit && s.whyCannotFollowRemote() != "":
 		return events.RelayImpossible
 	case !s.RelaysSoundly():
 		return events.RelayPending
@@ -64,7 +64,7 @@ func (s *State) relayProgress() events.Relay {
 // awaitsArchive says why the demotion of a cluster that shares only an archive with the other one is not complete. The
 // other cluster is promoted when this one shows a standby leader, and would lack the last commits.
 func (s *State) awaitsArchive() string {
-	if !s.standbyLeader() || !s.standby() || s.remote() != nil {
+	if !s.isStandbyLeader() || !s.inStandbyCluster() || s.remote() != nil {
 		return ""
 	}
 	p := s.pg()
@@ -93,14 +93,14 @@ func (s *State) relayTrouble() string {
 	objection := s.relaySource() != nil && s.remoteVerdict() != events.VerdictFollow && w.Why != ""
 	streams := s.pg().Streaming || s.Postgres.Lasts
 	switch {
-	case s.kindUnknown():
-		return s.readOnly()
+	case s.clusterKindUnknown():
+		return s.whyReadOnly()
 	case !s.pg().Running && w.Failed != "":
 		return "PostgreSQL is down: " + w.Failed
 	case w.Reinit || s.relayRewinds():
 		return ""
-	case s.cannotFollow() != "":
-		return s.cannotFollow()
+	case s.whyCannotFollowRemote() != "":
+		return s.whyCannotFollowRemote()
 	case objection && !streams:
 		return "the remote can't be followed now: " + w.Why
 	default:
@@ -134,7 +134,7 @@ func (s *State) CheckRemote(servers []events.RemoteServer) (succession.RemoteEnd
 	case len(servers) == 0 && s.Postgres.Wrote && s.relaySource() != nil:
 		return succession.RemoteEnd{}, "this cluster has not followed the remote since its demotion, and can't reach it: " +
 			"--ignore-remote accepts the loss of all that was written there"
-	case len(servers) == 0 && (diverged || s.cannotFollow() != ""):
+	case len(servers) == 0 && (diverged || s.whyCannotFollowRemote() != ""):
 		return succession.RemoteEnd{}, "this cluster could not follow the remote, and lacks its later commits: --ignore-remote accepts their loss"
 	}
 	return succession.CheckRemote(servers, s.Postgres.State)

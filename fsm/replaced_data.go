@@ -24,9 +24,9 @@ const longRecord = 16 << 20
 // keepFinal takes a new view. Restored data may have won the race by the final LSN, and needs it until the sync key names that data.
 func (s *State) keepFinal(next events.ClusterView) {
 	switch {
-	case next.Leader.Name != s.Self || next.Sync.Version != s.view().Sync.Version || s.behind():
+	case next.Leader.Name != s.Self || next.Sync.Version != s.view().Sync.Version || s.storeOutdated():
 		s.Store.Final = nil
-	case s.Phase == Racing && s.unlocked():
+	case s.Phase == Racing && s.lockFree():
 		s.Store.Final = s.view().Status.Final
 	}
 }
@@ -40,13 +40,13 @@ func (s *State) mustNotServe() (bool, string) {
 // replacedRule releases the leader key if the data was replaced, before that data is started as a primary or promoted.
 func replacedRule() rule {
 	return rule{
-		id: "data-replaced", trigger: DataLost, only: func(s *State) bool { return s.holds() && s.syncActive() && !empty(s) },
+		id: "data-replaced", trigger: DataLost, only: func(s *State) bool { return s.holdsLock() && s.syncKeyBinds() && !dataDirEmpty(s) },
 		when: func(s *State) (bool, string) {
 			if s.Revive.Short && !s.Settings.Pause {
 				return true, s.Revive.Why
 			}
 			replaced, why := s.mustNotServe()
-			open := s.unseen() || s.positionPredatesRecord() || s.replaysToRecord()
+			open := s.observationOutdated() || s.positionPredatesRecord() || s.replaysToRecord()
 			return reasonFor(replaced && !open, why, "the data directory is not known to be replaced")
 		},
 		do: demotes("kill", "the data directory was replaced"),
@@ -78,7 +78,7 @@ func (e *effects) keepPositionFresh() {
 // unconfirmedDataRule delays the promotion until it is known whether the standby reaches that position.
 func unconfirmedDataRule() rule {
 	return rule{
-		id: "data-unconfirmed", only: func(s *State) bool { return s.holds() && s.syncActive() },
+		id: "data-unconfirmed", only: func(s *State) bool { return s.holdsLock() && s.syncKeyBinds() },
 		when: func(s *State) (bool, string) {
 			replaced, why := s.mustNotServe()
 			return reasonFor(replaced, why+" so far", "the data directory is the one that the sync key records for this member")
@@ -97,7 +97,7 @@ func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 			d = s.ownData()
 		case s.primaryUp() && (d.ID == "" || d.ID == m.DataID):
 			d.ID, d.LSN = m.DataID, max(d.LSN, s.reachedBy(n), s.quorum().ConfirmedAs(m))
-		case s.primaryUp() && !s.registered(n): // it must have all commits that were confirmed under its name
+		case s.primaryUp() && !s.hasMemberKey(n): // it must have all commits that were confirmed under its name
 			d.LSN = max(d.LSN, s.reachedBy(n))
 		}
 		d.Member = n
@@ -141,9 +141,9 @@ func (s *State) reachedBy(n events.NodeName) events.LSN {
 
 func completeBefore(flushed events.LSN) events.LSN { return max(flushed, longRecord) - longRecord }
 
-// unrecorded reports whether the sync key lacks an identity, or has an outdated one for the primary. That happens if an
+// syncKeyLacksDataID reports whether the sync key lacks an identity, or has an outdated one for the primary. That happens if an
 // older agent wrote the key, or an operator replaced the data.
-func (s *State) unrecorded() bool {
+func (s *State) syncKeyLacksDataID() bool {
 	k := s.syncKey()
 	return slices.ContainsFunc(s.syncData(k), func(d events.SyncData) bool { return quorum.DataOf(k.Data, d.Member).ID != d.ID })
 }

@@ -48,7 +48,7 @@ func (k *stateSample) add(s *State) {
 		kinds = append(kinds, f.Kind)
 	}
 	slices.Sort(kinds)
-	key := fmt.Sprint(s.Phase, s.Last.Reason.Rule, s.holds(), s.Store.DownSince != 0, slices.Compact(kinds))
+	key := fmt.Sprint(s.Phase, s.Last.Reason.Rule, s.holdsLock(), s.Store.DownSince != 0, slices.Compact(kinds))
 	if k.seen == nil {
 		k.seen = map[string]int{}
 	}

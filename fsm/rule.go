@@ -145,28 +145,28 @@ func reasonFor(applies bool, why, whyNot string) (bool, string) {
 	return false, whyNot
 }
 
-// unresponsive reports whether the server runs and has not answered the monitoring query.
-func (s *State) unresponsive() (bool, string) {
+// postgresUnresponsive reports whether the server runs and has not answered the monitoring query.
+func (s *State) postgresUnresponsive() (bool, string) {
 	return reasonFor(s.pg().Running && !s.pg().Ready, "PostgreSQL is running but does not answer: "+orNone(s.pg().Why),
 		"PostgreSQL answers, or is down")
 }
 
-// hanging is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a
+// postgresHangs is like unresponsive, but false if the server refuses the agent, for example for a wrong password. Such a
 // server may be serving all other clients, and another member's server would refuse its agent too.
-func (s *State) hanging() (bool, string) {
-	if s.refusing() {
+func (s *State) postgresHangs() (bool, string) {
+	if s.postgresRefusesAgent() {
 		return false, "PostgreSQL is running but refuses the agent: " + s.pg().Why
 	}
-	return s.unresponsive()
+	return s.postgresUnresponsive()
 }
 
-func (s *State) refusing() bool { return s.pg().Running && s.pg().Refused }
+func (s *State) postgresRefusesAgent() bool { return s.pg().Running && s.pg().Refused }
 
 // unresponsiveStatus returns the log line for a server that runs and doesn't answer: the cause if it is known, and
 // otherwise Patroni's words.
 func unresponsiveStatus(words string) func(*State) string {
 	return func(s *State) string {
-		if s.refusing() {
+		if s.postgresRefusesAgent() {
 			return "PostgreSQL refuses the agent: " + s.pg().Why
 		}
 		return words
@@ -183,7 +183,7 @@ func says(text string) func(*State) string { return func(*State) string { return
 
 func unresponsiveRule() rule {
 	status := unresponsiveStatus("Error communicating with PostgreSQL. Will try again later")
-	return rule{id: "unresponsive", when: (*State).unresponsive, status: status}
+	return rule{id: "unresponsive", when: (*State).postgresUnresponsive, status: status}
 }
 
 func (s *State) downText() string {

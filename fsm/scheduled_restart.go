@@ -12,16 +12,16 @@ import (
 // failover key. Both are checked when their time has come by the wall clock, since that is the clock the operator
 // meant.
 
-// late returns how long after its time a scheduled action may still begin. If it is later, no agent was running at that
+// scheduleGrace returns how long after its time a scheduled action may still begin. If it is later, no agent was running at that
 // time, and the operator no longer expects the action.
-func (s *State) late() time.Duration {
+func (s *State) scheduleGrace() time.Duration {
 	return max(s.Settings.LoopWait+s.Settings.LoopWait/2, 10*time.Second)
 }
 
-// tooLate reports whether an action that was scheduled for that time has not begun, and may no longer.
-func (s *State) tooLate(at string, wall int64) bool {
+// scheduleMissed reports whether an action that was scheduled for that time has not begun, and may no longer.
+func (s *State) scheduleMissed(at string, wall int64) bool {
 	begun := at != "" && at == s.Prepare.Scheduled
-	return !begun && s.Wall-wall > int64(s.late())
+	return !begun && s.Wall-wall > int64(s.scheduleGrace())
 }
 
 // scheduledStop returns the time of the scheduled switchover or restart that this leader has begun, or "". Its preparation may take
@@ -29,14 +29,14 @@ func (s *State) tooLate(at string, wall int64) bool {
 func (s *State) scheduledStop() string {
 	f := s.view().Failover
 	switchover := f.Pending() && f.ScheduledAt != "" && f.Version != s.Store.Answered
-	later, _ := s.postponed()
+	later, _ := s.requestPostponed()
 	restart, _, _ := s.scheduledRestart()
 	switch {
 	case s.Phase != Leading:
 		return ""
-	case switchover && !later && s.missed() == "":
+	case switchover && !later && s.whyRequestMissed() == "":
 		return f.ScheduledAt
-	case restart && s.restartable():
+	case restart && s.serverRestartable():
 		return s.Schedule.At
 	default:
 		return ""
@@ -48,9 +48,9 @@ func (s *State) instantOf(wall int64) events.Instant {
 	return s.Now.Add(time.Duration(wall - s.Wall))
 }
 
-// postponed reports whether the request in the failover key is scheduled for later, and says for when. A request with
+// requestPostponed reports whether the request in the failover key is scheduled for later, and says for when. A request with
 // an invalid time, or one long past, is not postponed but refused.
-func (s *State) postponed() (bool, string) {
+func (s *State) requestPostponed() (bool, string) {
 	at := s.view().Failover.ScheduledAt
 	t, err := time.Parse(time.RFC3339, at)
 	switch left := time.Duration(t.UnixNano() - s.Wall); {
@@ -65,8 +65,8 @@ func (s *State) postponed() (bool, string) {
 	}
 }
 
-// missed returns why a scheduled request can no longer be granted. It is empty if it can, or is not scheduled.
-func (s *State) missed() string {
+// whyRequestMissed returns why a scheduled request can no longer be granted. It is empty if it can, or is not scheduled.
+func (s *State) whyRequestMissed() string {
 	at := s.view().Failover.ScheduledAt
 	if at == "" {
 		return ""
@@ -75,7 +75,7 @@ func (s *State) missed() string {
 	switch {
 	case err != nil:
 		return "Incorrect value of scheduled_at: " + at
-	case s.tooLate(at, t.UnixNano()):
+	case s.scheduleMissed(at, t.UnixNano()):
 		return "Found a stale switchover value, cleaning up: " + at
 	default:
 		return ""
@@ -96,7 +96,7 @@ func (s *State) scheduledRestart() (due, drop bool, text string) {
 		return false, true, "postgres restart has already happened at " + p.StartedAt
 	case s.Wall < r.Wall:
 		return false, false, "a restart is scheduled for " + r.At
-	case s.tooLate(r.At, r.Wall):
+	case s.scheduleMissed(r.At, r.Wall):
 		return false, true, "the agent missed the restart that was scheduled for " + r.At
 	case r.Role != "" && r.Role != s.Role():
 		return false, true, "host role mismatch: " + s.Role() + ", not " + r.Role

@@ -482,7 +482,7 @@ func (e *env) advance(a args) {
 		e.step(TimerEvent(e.s.Timer.Name))
 		switch {
 		case a.has("renewing") && e.s.InFlight(RenewLease{}):
-			e.renewed(e.s.holds(), 0)
+			e.renewed(e.s.holdsLock(), 0)
 		case a.has("failing") && e.s.InFlight(RenewLease{}):
 			e.step(events.RenewalFailed{ID: e.last["renew-lease"], Class: events.Unavailable, Why: "timeout"})
 		}

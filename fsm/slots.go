@@ -28,18 +28,18 @@ func (s *State) slotSituation() *slots.Situation {
 	creating := slices.ContainsFunc(s.Flight, func(f Flight) bool { return f.ID == w.Keep.ID || f.ID == w.Logical.ID })
 	at := &slots.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, Shared: s.Settings.ConfigVersion != 0 && s.Configuration.Unusable == "",
-		View: &s.Store.View, Holds: s.holds(), OtherLeads: s.otherLeads(), LeaderSince: s.Store.LeaderSince,
+		View: &s.Store.View, Holds: s.holdsLock(), OtherLeads: s.otherLeads(), LeaderSince: s.Store.LeaderSince,
 		Postgres: &s.Postgres.State, Position: s.position(), PrimaryUp: s.primaryUp(), Stale: creating || w.Unseen != 0,
-		Voted: s.abstains(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched, Memory: w.Memory(s.Slots, s.Stuck),
+		Voted: s.mayHaveVoted(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched, Memory: w.Memory(s.Slots, s.Stuck),
 		Wall: s.Wall, MayAct: s.mayActAsLeader(), Promoted: s.Postgres.Promoted, Following: s.Phase == Following,
 		StoreDown: s.Store.DownSince != 0,
 	}
 	if s.SiteUpstream != "" || s.Detour.Around != "" {
 		routed := s.Settings
-		routed.Tags = s.routed(routed.Tags)
+		routed.Tags = s.tagsInEffect(routed.Tags)
 		at.Settings = &routed
 	}
-	if s.onPromises() {
+	if s.leadsOnPromises() {
 		at.Readers = w.Failsafe.Readers
 	}
 	return at

@@ -2,8 +2,8 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// cannotWork returns why this member's server can't work although it runs, or "" if no such cause is known.
-func (s *State) cannotWork() string {
+// whyServerCannotWork returns why this member's server can't work although it runs, or "" if no such cause is known.
+func (s *State) whyServerCannotWork() string {
 	if s.Stall.Cause == events.StallFull || s.Stall.Cause == events.StallBlocked {
 		return ""
 	}
@@ -17,7 +17,7 @@ func stalledRule() rule {
 		id: "stalled", trigger: PrimaryStalled,
 		only: func(s *State) bool {
 			restartsStandby := s.Phase == Restarting && !s.Restart.Primary
-			return s.cannotWork() != "" && s.mayActAsLeader() && !restartsStandby
+			return s.whyServerCannotWork() != "" && s.mayActAsLeader() && !restartsStandby
 		},
 		when: func(s *State) (bool, string) {
 			why := s.Stall.Why
@@ -45,7 +45,7 @@ func stalledRule() rule {
 
 func stallingRule() rule {
 	return rule{
-		id: "stalling", only: func(s *State) bool { return s.cannotWork() != "" },
+		id: "stalling", only: func(s *State) bool { return s.whyServerCannotWork() != "" },
 		when: func(s *State) (bool, string) {
 			_, text := stalledRule().when(s)
 			return true, text

@@ -9,7 +9,7 @@ import (
 )
 
 // A standby cluster has no primary. Its leader follows a server elsewhere, the remote (ADR 0029). There are two levels
-// of certainty. Any sign of a standby cluster is enough to make nothing writable (readOnly). To follow the remote or be
+// of certainty. Any sign of a standby cluster is enough to make nothing writable (whyReadOnly). To follow the remote or be
 // rewound to it (standby), the settings must name it, and the dynamic configuration must not be known to say otherwise.
 // The reason is that bootstrap.dcs in the file still names the remote years after a promotion.
 
@@ -29,44 +29,44 @@ func (m *Memory) rememberKind(c events.DynamicConfig) {
 	}
 }
 
-// kindUnreadable reports whether the configuration can't be applied, and has a standby_cluster section without a
+// clusterKindUnreadable reports whether the configuration can't be applied, and has a standby_cluster section without a
 // remote. The operator may have meant a standby cluster.
-func (s *State) kindUnreadable(c events.DynamicConfig) bool {
+func (s *State) clusterKindUnreadable(c events.DynamicConfig) bool {
 	return s.Configuration.Unusable != "" && bytes.Contains(c.Raw, []byte(`"standby_cluster"`)) && !events.SaysStandby(c.Raw)
 }
 
-// noteKind takes the kind of cluster from the data directory if there is no other source. It forgets the kind when
+// noteClusterKind takes the kind of cluster from the data directory if there is no other source. It forgets the kind when
 // neither data nor keys are left.
-func (s *State) noteKind() {
+func (s *State) noteClusterKind() {
 	v, d := s.view(), s.pg().Data
-	hasOwnData := s.Postgres.Known && !empty(s) && !d.Restored
+	hasOwnData := s.Postgres.Known && !dataDirEmpty(s) && !d.Restored
 	noKeys := s.Store.Read != 0 && v.Initialize.Version == 0 && v.Config.Stored() == 0
 	switch {
 	case s.Memory.Kind == "" && s.StandbyData && hasOwnData:
 		s.Memory.Kind = kindStandby
-	case empty(s) && noKeys:
+	case dataDirEmpty(s) && noKeys:
 		s.Memory.Kind, s.StandbyData = "", false
 	}
-	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.standby() {
+	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.inStandbyCluster() {
 		s.Pause.Left = nil // the remote has no agent, and is no reason not to lead here
 	}
 }
 
-// standby reports whether this is a standby cluster, and what it follows is known.
-func (s *State) standby() bool { return s.Settings.Standby != nil && s.Memory.Kind != kindOwn }
+// inStandbyCluster reports whether this is a standby cluster, and what it follows is known.
+func (s *State) inStandbyCluster() bool { return s.Settings.Standby != nil && s.Memory.Kind != kindOwn }
 
-// readOnly returns why nothing may be promoted or started as a primary, or "" if it may.
-func (s *State) readOnly() string {
+// whyReadOnly returns why nothing may be promoted or started as a primary, or "" if it may.
+func (s *State) whyReadOnly() string {
 	c := s.view().Config
 	neverRead := c.Broken != 0 && s.Memory.Config == nil
 	switch {
-	case s.standby():
+	case s.inStandbyCluster():
 		return "this is a standby cluster"
 	case s.Memory.Kind == kindStandby:
 		return "this is a standby cluster as far as is known, and no usable dynamic configuration says what it follows"
 	case s.Settings.Standby != nil && s.Settings.ConfigVersion != 0:
 		return "the current settings are those of a standby cluster"
-	case s.Memory.Kind == "" && (neverRead || s.kindUnreadable(c)):
+	case s.Memory.Kind == "" && (neverRead || s.clusterKindUnreadable(c)):
 		return "the dynamic configuration can't be read, and may be that of a standby cluster"
 	case s.configOutdated():
 		return s.standbyByPeers()
@@ -89,22 +89,22 @@ func (s *State) standbyByPeers() string {
 }
 
 // ReadOnly reports whether this member makes nothing writable, because its cluster is a standby cluster, or may be.
-func (s *State) ReadOnly() bool { return s.readOnly() != "" }
+func (s *State) ReadOnly() bool { return s.whyReadOnly() != "" }
 
-// kindUnknown reports whether this member can lead neither as a primary nor as a standby leader.
-func (s *State) kindUnknown() bool { return s.ReadOnly() && !s.standby() }
+// clusterKindUnknown reports whether this member can lead neither as a primary nor as a standby leader.
+func (s *State) clusterKindUnknown() bool { return s.ReadOnly() && !s.inStandbyCluster() }
 
 // remote is what a standby leader streams from; nil: nothing.
 func (s *State) remote() *events.Upstream {
-	if !s.standby() || s.Settings.Standby.Remote.Host == "" {
+	if !s.inStandbyCluster() || s.Settings.Standby.Remote.Host == "" {
 		return nil
 	}
 	return new(s.Settings.Standby.Remote)
 }
 
-// standbyLeader reports whether this member is the standby leader. It stays one until its promotion has ended.
-func (s *State) standbyLeader() bool {
-	named := s.holds() || s.Phase == Joining && s.claimed()
+// isStandbyLeader reports whether this member is the standby leader. It stays one until its promotion has ended.
+func (s *State) isStandbyLeader() bool {
+	named := s.holdsLock() || s.Phase == Joining && s.lockAwaitsRenewal()
 	if !named || s.primaryUp() {
 		return false
 	}
@@ -115,15 +115,15 @@ func (s *State) standbyLeader() bool {
 // keepsRecovery reports whether the server keeps its recovery settings, although the dynamic configuration no longer
 // names the remote. That way a promotion still reads the remote's archive to its end.
 func (s *State) keepsRecovery() bool {
-	if s.standby() || !s.standbyUp() {
+	if s.inStandbyCluster() || !s.standbyUp() {
 		return false
 	}
-	return s.Memory.Kind == kindStandby || s.standbyLeader()
+	return s.Memory.Kind == kindStandby || s.isStandbyLeader()
 }
 
 // toldRole returns the running server's role, as it is passed to callbacks.
 func (s *State) toldRole() string {
-	if s.standbyLeader() {
+	if s.isStandbyLeader() {
 		return events.RoleStandbyLeader
 	}
 	return servedRole(s.pg())
@@ -144,25 +144,25 @@ func (s *State) ReplicationState() string {
 	}
 }
 
-// serves reports whether the leader's PostgreSQL has its final role, so that histories can be compared with it.
-func (s *State) serves(leader events.Member) bool {
+// leaderServes reports whether the leader's PostgreSQL has its final role, so that histories can be compared with it.
+func (s *State) leaderServes(leader events.Member) bool {
 	return leader.IsPrimary() || s.ReadOnly() && leader.Role == events.RoleStandbyLeader
 }
 
 // rewindSource returns the remote if there is one, and the leader otherwise. A primary is preferable: pg_rewind accepts
 // no standby before PostgreSQL 14, and before 16 only one that has had a restartpoint on its timeline.
 func (s *State) rewindSource() events.Upstream {
-	up := *s.primary()
+	up := *s.leaderAddress()
 	up.Recovering = s.ReadOnly()
 	return *cmp.Or(s.remote(), &up)
 }
 
-// leftBehind is forked for a standby cluster, which has no history key. It reports whether the standby leader is on a
+// standbyLeaderForked is forked for a standby cluster, which has no history key. It reports whether the standby leader is on a
 // later timeline while replay here makes no progress.
-func (s *State) leftBehind() (bool, string) {
+func (s *State) standbyLeaderForked() (bool, string) {
 	m := s.leaderMember()
 	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(waitLimit, s.Settings.LoopWait))
-	leaderIsAhead := s.otherLeads() && s.serves(m) && m.Timeline > s.pg().Timeline
+	leaderIsAhead := s.otherLeads() && s.leaderServes(m) && m.Timeline > s.pg().Timeline
 	shouldStream := s.standbyUp() && !s.Settings.Tags.NoStream
 	if !leaderIsAhead || !shouldStream || s.Now < due {
 		return false, ""
@@ -205,14 +205,14 @@ func standByRule(applies func(*State) bool) rule {
 				return false, "PostgreSQL is not a primary, and is not about to become one"
 			case serves && s.Settings.Pause:
 				return false, "maintenance mode is on"
-			case serves && !s.standby() && s.Memory.Kind != kindStandby:
+			case serves && !s.inStandbyCluster() && s.Memory.Kind != kindStandby:
 				return false, "this may not be a standby cluster, so the running primary is not stopped"
 			default:
-				return true, s.readOnly()
+				return true, s.whyReadOnly()
 			}
 		},
 		do: func(e *effects) {
-			e.beginDemotion(DemoteWork{Why: e.readOnly(), Mode: "fast", HandOff: e.primaryUp(), Keep: true})
+			e.beginDemotion(DemoteWork{Why: e.whyReadOnly(), Mode: "fast", HandOff: e.primaryUp(), Keep: true})
 		},
 		status: says("demoting to a standby cluster"),
 	}
@@ -223,7 +223,7 @@ func relayRule() rule {
 	return rule{
 		id: "relay", trigger: StandbyLeaderChosen, only: (*State).ReadOnly,
 		when: func(s *State) (bool, string) {
-			return reasonFor(s.holds(), "this member holds the leader lock, and "+s.readOnly(), "this member does not hold the leader lock")
+			return reasonFor(s.holdsLock(), "this member holds the leader lock, and "+s.whyReadOnly(), "this member does not hold the leader lock")
 		},
 		do: func(e *effects) {
 			if e.view().Failover.Leader != e.Self || e.Race.Stage != "" {
@@ -245,9 +245,9 @@ func relayRule() rule {
 // independent cluster.
 func shareRule() rule {
 	return rule{
-		id: "share-standby", only: (*State).standby,
+		id: "share-standby", only: (*State).inStandbyCluster,
 		when: func(s *State) (bool, string) {
-			return reasonFor(s.mayCreate() && s.view().Config.Stored() == 0, "first recording in the DCS that this is a standby cluster",
+			return reasonFor(s.mayCreateCluster() && s.view().Config.Stored() == 0, "first recording in the DCS that this is a standby cluster",
 				"there is no dynamic configuration to write")
 		},
 		do:     func(e *effects) { e.once(WriteConfig{JSON: e.Settings.BootstrapConfig}) },
@@ -255,21 +255,23 @@ func shareRule() rule {
 	}
 }
 
-func (s *State) mayCreate() bool { return empty(s) && s.Boots.Stage == bootClaim && s.Boots.Claim != 0 }
+func (s *State) mayCreateCluster() bool {
+	return dataDirEmpty(s) && s.Boots.Stage == bootClaim && s.Boots.Claim != 0
+}
 
 func seedStatus(*State) string { return "trying to bootstrap a new standby leader" }
 
 // seedRule copies the remote, for a new standby cluster or for one in which no member has data any more.
 func seedRule() rule {
 	return rule{
-		id: "seed", trigger: CloneNeeded, only: (*State).standby,
+		id: "seed", trigger: CloneNeeded, only: (*State).inStandbyCluster,
 		when: func(s *State) (bool, string) {
-			leaderless := s.unlocked() && s.view().Initialize.SystemID.Valid()
-			mayLead := !s.Settings.Pause && s.standsAside() == ""
+			leaderless := s.lockFree() && s.view().Initialize.SystemID.Valid()
+			mayLead := !s.Settings.Pause && s.whyNeverLeads() == ""
 			switch {
-			case s.mayCreate():
+			case s.mayCreateCluster():
 				return true, "this member has won the right to create the cluster, and copies the remote"
-			case !empty(s) || !leaderless || !mayLead:
+			case !dataDirEmpty(s) || !leaderless || !mayLead:
 				return false, "there is data, a leader or no cluster, or this member may not lead"
 			case s.freeFor() < s.situation().ComebackWait():
 				return false, "another member may lead soon"
@@ -286,9 +288,9 @@ func seedRule() rule {
 	}
 }
 
-// seeded reports whether the cluster is still being created, and begins with this member's data.
-func (s *State) seeded() bool {
-	return s.view().Initialize.By == s.Self && (s.standby() || !s.hasBeenPrimary())
+// dataSeedsCluster reports whether the cluster is still being created, and begins with this member's data.
+func (s *State) dataSeedsCluster() bool {
+	return s.view().Initialize.By == s.Self && (s.inStandbyCluster() || !s.hasBeenPrimary())
 }
 
 // firstUpstream returns the upstream with which a new copy is started. A copy of the remote may need the remote's WAL

@@ -32,7 +32,7 @@ func TestWhichStandbyIsLeftBehindByItsStandbyLeader(t *testing.T) {
 		"its server is down":              {func(s *State) { s.Postgres.State.Running = false }, false},
 		"it is not to stream":             {func(s *State) { s.Settings.Tags.NoStream = true }, false},
 	}.check(t, standbyMember, func(e *effects) bool {
-		behind, _ := e.leftBehind()
+		behind, _ := e.standbyLeaderForked()
 		return behind
 	})
 }
@@ -71,7 +71,7 @@ func TestWhenTheKindOfClusterComesFromTheDataOrIsForgotten(t *testing.T) {
 		"data and keys are gone":   {wiped, false},
 		"the keys were never read": {func(s *State) { wiped(s); s.Store.Read = 0 }, true},
 	}.check(t, marked, func(e *effects) bool {
-		e.noteKind()
+		e.noteClusterKind()
 		return e.Memory.Kind == kindStandby
 	})
 }
@@ -87,7 +87,7 @@ func TestWhichDataMayBeginANewCluster(t *testing.T) {
 		"a standby's":                   {func(*State) {}, true},
 		"a former primary's":            {func(s *State) { s.Postgres.State.Data.ControlState = "shut down" }, false},
 		"data that has taken any write": {func(s *State) { s.Postgres.Wrote = true }, false},
-	}.check(t, creator, (*effects).seeded)
+	}.check(t, creator, (*effects).dataSeedsCluster)
 }
 
 func TestWhenAStandbyLeaderWithOnlyAnArchiveRelaysSoundly(t *testing.T) {

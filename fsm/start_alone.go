@@ -23,11 +23,11 @@ func startAloneRule() rule {
 		id: "start-alone", trigger: StandbyStartNeeded,
 		when: func(s *State) (bool, string) {
 			switch {
-			case empty(s):
+			case dataDirEmpty(s):
 				return false, "there is no data to start"
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
-			case s.otherLeads() && !s.waitsInVain():
+			case s.otherLeads() && !s.comparisonWaitOver():
 				return false, string(s.leader().Name) + " leads"
 			case s.pg().Data.Content == events.DataBroken:
 				return false, "the data directory can't be used: " + s.pg().Data.Problem
@@ -48,8 +48,8 @@ func startAloneRule() rule {
 	}
 }
 
-// waitsInVain reports whether this member should stop waiting for a comparison with the leader.
-func (s *State) waitsInVain() bool {
+// comparisonWaitOver reports whether this member should stop waiting for a comparison with the leader.
+func (s *State) comparisonWaitOver() bool {
 	waited := s.Now.Sub(max(s.Since, s.Store.LeaderSince)) >= leaderGrace
 	justFailed := s.comparisonsFail() && s.Now < s.Rejoin.JudgeAfter // so that starts which fail can't keep it from the next one
 	noStream := s.Settings.Tags.NoStream
@@ -77,11 +77,11 @@ func (s *State) FollowsByArchive() bool {
 // leaderRuns reports whether the leader's member key shows a server that this member can compare with.
 func (s *State) leaderRuns() bool {
 	m := s.leaderMember()
-	return s.primary() != nil && s.serves(m) && m.State == "running"
+	return s.leaderAddress() != nil && s.leaderServes(m) && m.State == "running"
 }
 
 // comparisonsFail reports whether the last comparison with the current leader has failed.
-func (s *State) comparisonsFail() bool { return s.Rejoin.Unanswered > 0 && s.sameLeadership() }
+func (s *State) comparisonsFail() bool { return s.Rejoin.Unanswered > 0 && s.comparedWithThisLeader() }
 
 // leaderAppearedRule stops a standby that was started without an upstream. One that needs WAL to become consistent never answers,
 // and it can't be pointed at an upstream while it doesn't answer.

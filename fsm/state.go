@@ -313,12 +313,14 @@ func (s *State) InFlight(a Action) bool {
 	return slices.ContainsFunc(s.Flight, func(f Flight) bool { return f.Kind == a.Kind() })
 }
 
-// busy reports whether a PostgreSQL operation is under way.
-func (s *State) busy() bool { return s.Op != nil }
+// operationRuns reports whether a PostgreSQL operation is under way.
+func (s *State) operationRuns() bool { return s.Op != nil }
 
-// unseen reports whether an operation is under way, or the server has not been
+// observationOutdated reports whether an operation is under way, or the server has not been
 // observed since the last one ended: what is known of it is from before.
-func (s *State) unseen() bool { return s.busy() || s.Postgres.At < s.Postgres.After }
+func (s *State) observationOutdated() bool {
+	return s.operationRuns() || s.Postgres.At < s.Postgres.After
+}
 
 func (s *State) doing(a Action) bool { return s.Op != nil && s.Op.Kind == a.Kind() }
 
@@ -337,19 +339,19 @@ func (s *State) otherLeads() bool {
 	return s.Store.Known && l.Locked() && l.Name != s.Self
 }
 
-// unlocked reports whether the leader key is known to be free.
-func (s *State) unlocked() bool { return s.Store.Known && !s.leader().Locked() }
+// lockFree reports whether the leader key is known to be free.
+func (s *State) lockFree() bool { return s.Store.Known && !s.leader().Locked() }
 
 func (s *State) pg() events.PostgresState { return s.Postgres.State }
 
-// answers reports whether the local server runs and answers the agent.
-func (s *State) answers() bool { return s.Postgres.State.Running && s.Postgres.State.Ready }
+// postgresAnswers reports whether the local server runs and answers the agent.
+func (s *State) postgresAnswers() bool { return s.Postgres.State.Running && s.Postgres.State.Ready }
 
 // primaryUp reports whether the local server accepts writes.
-func (s *State) primaryUp() bool { return s.answers() && !s.Postgres.State.InRecovery }
+func (s *State) primaryUp() bool { return s.postgresAnswers() && !s.Postgres.State.InRecovery }
 
 // standbyUp reports whether the local server runs in recovery and answers.
-func (s *State) standbyUp() bool { return s.answers() && s.Postgres.State.InRecovery }
+func (s *State) standbyUp() bool { return s.postgresAnswers() && s.Postgres.State.InRecovery }
 
 // position is how far the local WAL goes, for ranking.
 func (s *State) position() events.LSN {

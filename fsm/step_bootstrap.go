@@ -33,7 +33,7 @@ func bootstrappingRules() []rule {
 				switch {
 				case s.Boots.Why == "":
 					return false, "no step has failed"
-				case s.unseen():
+				case s.observationOutdated():
 					return false, "checking the state of PostgreSQL after the failed step"
 				}
 				return true, s.Boots.Stage.words() + " failed: " + s.Boots.Why
@@ -42,7 +42,7 @@ func bootstrappingRules() []rule {
 				e.beginStop(1, "Failed to bootstrap cluster: "+e.Boots.Stage.words()+": "+e.Boots.Why)
 			},
 			status: func(s *State) string {
-				if !empty(s) {
+				if !dataDirEmpty(s) {
 					return "failed to bootstrap the cluster; the next start goes on with the data that is there"
 				}
 				return "removing initialize key after failed attempt to bootstrap the cluster"
@@ -106,33 +106,33 @@ func (e *effects) advanceBootstrap() {
 	case bootAcquire:
 		switch {
 		case e.ReadOnly():
-			e.Boots.Why = e.readOnly()
-		case e.mayActAsLeader() && e.unclaimed():
+			e.Boots.Why = e.whyReadOnly()
+		case e.mayActAsLeader() && e.syncKeyUnclaimed():
 			e.writeSync(WriteSync{})
 		case e.mayActAsLeader():
 			e.Boots.Stage = bootStart
 			e.startPrimary()
 		case e.Store.Read < e.Boots.ReadFirst:
-			e.refresh()
+			e.readStore()
 		case e.otherLeads():
 			e.Boots.Why = "the leader lock was taken by " + string(e.leader().Name)
-		case !e.holds() && !e.claimed() && !e.shared():
+		case !e.holdsLock() && !e.lockAwaitsRenewal() && !e.configShared():
 			// As with Patroni, the config key must exist before there is a leader.
 			e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
-		case e.Lease.ID != "" && !e.holds() && !e.claimed():
+		case e.Lease.ID != "" && !e.holdsLock() && !e.lockAwaitsRenewal():
 			e.acquire()
 		}
 	case bootRoles:
-		if !e.busy() {
+		if !e.operationRuns() {
 			e.operate(PostBootstrap{})
 		}
 	case bootRecord:
 		if sys := e.pg().Data.SystemID; sys.Valid() {
-			if !e.shared() {
+			if !e.configShared() {
 				e.once(WriteConfig{JSON: e.Settings.BootstrapConfig})
 			}
 			if e.Store.Read < e.Boots.ReadFirst {
-				e.refresh()
+				e.readStore()
 			} else {
 				e.once(WriteInitialize{SystemID: sys, Version: e.Boots.Claim})
 			}
@@ -142,8 +142,8 @@ func (e *effects) advanceBootstrap() {
 	}
 }
 
-// shared reports whether the dynamic configuration no longer has to be written.
-func (s *State) shared() bool {
+// configShared reports whether the dynamic configuration no longer has to be written.
+func (s *State) configShared() bool {
 	return s.Boots.Shared || s.view().Config.Version != 0 || s.Settings.BootstrapConfig == ""
 }
 
@@ -166,7 +166,7 @@ func (e *effects) outcomeConfig(ev events.ActionFinished) {
 // startPrimary starts PostgreSQL writable under the lease, if this member may lead (S61). If not, the phase sees a start
 // that failed.
 func (e *effects) startPrimary() {
-	if !e.admits(e.wayToServe()) {
+	if !e.mayLeadBy(e.wayToServe()) {
 		return
 	}
 	e.Postgres.Promoted, e.Keeper.Armed = true, true
@@ -184,7 +184,7 @@ func (e *effects) outcomeBootstrap(ev events.ActionFinished) {
 			e.Boots = BootstrapWork{}
 			e.Rejoin.holdUntil(e.Now.Add(e.Settings.LoopWait / 2))
 			e.Rejoin.explain(claimFailed)
-			e.refresh()
+			e.readStore()
 		}
 		return
 	}

@@ -47,7 +47,7 @@ func cloningRules() []rule {
 				}
 				return true, "copying from " + string(s.Rejoin.Source)
 			},
-			status: func(s *State) string { return "bootstrap " + source(s) + " in progress" },
+			status: func(s *State) string { return "bootstrap " + cloneSourceText(s) + " in progress" },
 		},
 		{
 			id: "cloned", trigger: Cloned,
@@ -78,7 +78,7 @@ func cloningRules() []rule {
 }
 
 func cloneFailedStatus(s *State) string {
-	return "failed to bootstrap " + source(s)
+	return "failed to bootstrap " + cloneSourceText(s)
 }
 
 func startingRules() []rule {
@@ -87,7 +87,7 @@ func startingRules() []rule {
 		{
 			id: "up", trigger: ReplicaStarted,
 			when: func(s *State) (bool, string) {
-				if !s.standbyUp() || s.unseen() {
+				if !s.standbyUp() || s.observationOutdated() {
 					return false, "PostgreSQL does not answer in recovery yet"
 				}
 				return true, "PostgreSQL answers, in recovery"
@@ -99,7 +99,7 @@ func startingRules() []rule {
 		wrongUpstreamRule(),
 		{
 			id: "coming-up", when: func(s *State) (bool, string) {
-				return reasonFor(s.unseen() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
+				return reasonFor(s.observationOutdated() || s.pg().Running, "PostgreSQL is starting", "PostgreSQL is down, and no start is under way")
 			},
 			status: says("starting as a secondary"),
 		},
@@ -124,7 +124,7 @@ func wrongUpstreamRule() rule {
 			switch {
 			case s.Settings.Pause || s.upstream() == nil || !s.otherLeads():
 				return false, "maintenance mode is on, or there is no leader to stream from"
-			case s.unseen() && !s.doing(StartStandby{}):
+			case s.observationOutdated() && !s.doing(StartStandby{}):
 				return false, "an operation is under way, or its result has not been observed yet"
 			case s.Phase != Joining && s.Rejoin.Leader == s.leader().Name:
 				return false, "PostgreSQL was started under the current leader"
@@ -164,11 +164,11 @@ func rogueRule() rule {
 	}
 }
 
-func (s *State) cloneable() (bool, string) {
+func (s *State) cloneSourceReady() (bool, string) {
 	if !s.otherLeads() {
 		return false, "there is no leader"
 	}
-	if s.abstains() {
+	if s.mayHaveVoted() {
 		return false, "this member has voted for a successor, and must keep its data until the sync key changes"
 	}
 	if s.cloneSource() == nil {
@@ -177,17 +177,17 @@ func (s *State) cloneable() (bool, string) {
 	return true, "no usable data here, and " + string(s.leader().Name) + " leads"
 }
 
-// restorable reports whether a backup should be restored, because there is no member to copy from. It first waits a ttl
+// backupRestorable reports whether a backup should be restored, because there is no member to copy from. It first waits a ttl
 // for another member to become the leader. If the DCS has no cluster either, a bootstrap section decides how one is created.
-func (s *State) restorable() (bool, string) {
+func (s *State) backupRestorable() (bool, string) {
 	i := s.view().Initialize
 	onlyBackupLeft := i.Version == 0 && !s.Settings.MayBootstrap && s.memberWithData() == ""
 	switch {
-	case !empty(s):
+	case !dataDirEmpty(s):
 		return false, "there is data"
 	case !s.Settings.Restores:
 		return false, "no replica method is configured that works without a leader"
-	case !s.unlocked():
+	case !s.lockFree():
 		return false, "there is a leader"
 	case !i.SystemID.Valid() && !onlyBackupLeft:
 		return false, "the DCS has no cluster, and a bootstrap or another member's data may begin one"
@@ -213,7 +213,7 @@ func (s *State) cloneSource() *events.Upstream {
 	m := s.leaderMember()
 	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	me := events.Member{Name: s.Self, Site: s.Settings.Site}
-	needsAllCommits := s.inSync(s.Self) || s.syncActive() && !m.IsPrimary()
+	needsAllCommits := s.inSyncKey(s.Self) || s.syncKeyBinds() && !m.IsPrimary()
 	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || third || needsAllCommits)
 }
 
@@ -223,7 +223,7 @@ func (e *effects) beginClone() {
 	e.Rejoin.beginClone(e.leader().Name, from.Name)
 	e.Permanent.ForgetCopies()
 	clone := Clone{From: *from, Direct: e.Rejoin.Reinit && e.Rejoin.FromLeader}
-	if !empty(e.State) { // a directory that was seen empty may have data by now: its volume may have been mounted since
+	if !dataDirEmpty(e.State) { // a directory that was seen empty may have data by now: its volume may have been mounted since
 		clone.Replace, clone.Cause = true, e.replaceCause()
 	}
 	e.operate(clone)
@@ -233,32 +233,32 @@ func (e *effects) beginClone() {
 func (s *State) upstream() *events.Upstream {
 	v, leader := s.view(), s.leader().Name
 	switch {
-	case s.abstains():
+	case s.mayHaveVoted():
 		return nil
 	case s.followsPromise():
 		v.Members, leader = s.Peers(), s.Failsafe.Promise.To
 	case !s.otherLeads():
 		return nil
 	}
-	me := events.Member{Name: s.Self, Tags: s.routed(s.Settings.Tags)}
+	me := events.Member{Name: s.Self, Tags: s.tagsInEffect(s.Settings.Tags)}
 	return topology.Address(v, topology.Follows(v, me, leader))
 }
 
-// primary returns the address of the leader's PostgreSQL. It is nil unless another member leads and has published one,
+// leaderAddress returns the address of the leader's PostgreSQL. It is nil unless another member leads and has published one,
 // and while this member has voted.
-func (s *State) primary() *events.Upstream {
-	if !s.otherLeads() || s.abstains() {
+func (s *State) leaderAddress() *events.Upstream {
+	if !s.otherLeads() || s.mayHaveVoted() {
 		return nil
 	}
 	return topology.Address(s.view(), s.leader().Name)
 }
 
 func cloneStatus(s *State) string {
-	return "trying to bootstrap " + source(s)
+	return "trying to bootstrap " + cloneSourceText(s)
 }
 
-// source is where the data comes from, in Patroni's words.
-func source(s *State) string {
+// cloneSourceText is where the data comes from, in Patroni's words.
+func cloneSourceText(s *State) string {
 	switch s.Rejoin.Source {
 	case "":
 		return "(without leader)"
@@ -282,7 +282,7 @@ func secondaryStatus(s *State) string {
 	if s.Store.DownSince != 0 {
 		return "DCS is not accessible"
 	}
-	if s.standby() && s.otherLeads() {
+	if s.inStandbyCluster() && s.otherLeads() {
 		return fmt.Sprintf("no action. I am (%s), a secondary, and following a standby leader (%s)", s.Self, s.leader().Name)
 	}
 	if l := s.leader().Name; l != "" && l != s.Self {

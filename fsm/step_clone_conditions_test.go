@@ -85,7 +85,7 @@ func TestABackupIsRestoredOnlyIntoAClusterWithoutALeader(t *testing.T) {
 		"it can create a cluster":    {noCluster(true, true, 0), false},
 		"another member has data":    {noCluster(false, false, 0), false},
 		"a cluster is being created": {noCluster(false, true, 7), false},
-	}.check(t, trioWith(trioEmptied, restores), trioYes((*State).restorable))
+	}.check(t, trioWith(trioEmptied, restores), trioYes((*State).backupRestorable))
 }
 
 func TestWhenACopyIsTakenFromAReplicaTaggedClonefrom(t *testing.T) {
@@ -128,7 +128,7 @@ func TestACascadingStandbyHasAnUpstreamOnlyUnderAnotherLeader(t *testing.T) {
 		"it leads itself":          {trioLocked, servers{}},
 		"it voted for a successor": {trioVoted, servers{}},
 	}.check(t, trioWith(func(s *State) { s.Settings.Tags.ReplicateFrom = "c" }), func(s *State) servers {
-		return servers{trioNameOf(s.upstream()), trioNameOf(s.primary())}
+		return servers{trioNameOf(s.upstream()), trioNameOf(s.leaderAddress())}
 	})
 }
 
@@ -144,7 +144,7 @@ func TestWhyAReinitIsRefused(t *testing.T) {
 	const leads = "I am the leader, can not reinitialize"
 	trioCases[string]{
 		"a replica is not refused":            {trioAsIs, ""},
-		"b took the lock after the last view": {func(s *State) { trioNoLeader(s); s.gain(11) }, leads},
+		"b took the lock after the last view": {func(s *State) { trioNoLeader(s); s.gainLock(11) }, leads},
 		"b's lock is not confirmed yet":       {func(s *State) { s.Store.View.Leader.Name = "b" }, leads},
 		"the first copy is under way":         {func(s *State) { trioEmptied(s); s.Phase = Cloning }, "reinitialize already in progress"},
 	}.check(t, trioReplica, func(s *State) string { return s.refuseReinit(false) })
@@ -155,8 +155,9 @@ func TestAReinitLooksForTheServerOfAStartThatItInterrupts(t *testing.T) {
 	e.Now++
 	e.operate(StartStandby{})
 	e.absorbReinit(events.ReinitRequested{Force: true})
-	if !e.Rejoin.Reinit || e.busy() || !e.unseen() {
-		t.Errorf("accepted: %t, the start goes on: %t, an observation is awaited: %t", e.Rejoin.Reinit, e.busy(), e.unseen())
+	if !e.Rejoin.Reinit || e.operationRuns() || !e.observationOutdated() {
+		t.Errorf("accepted: %t, the start goes on: %t, an observation is awaited: %t", e.Rejoin.Reinit, e.operationRuns(),
+			e.observationOutdated())
 	}
 }
 

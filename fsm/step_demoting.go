@@ -15,7 +15,7 @@ const offerWait = 300 * time.Millisecond
 // beginDemotion starts a demotion. PostgreSQL is stopped first (S1), and the leader key is released afterwards.
 func (e *effects) beginDemotion(w DemoteWork) {
 	w.Standbys = e.pg().Standbys
-	if w.HandOff && e.standbyLeader() {
+	if w.HandOff && e.isStandbyLeader() {
 		w.Relayed = e.position()
 	}
 	if w.Planned {
@@ -32,7 +32,7 @@ func (e *effects) beginDemotion(w DemoteWork) {
 	e.Race.reset()
 	e.Rejoin.endStage()
 	e.Revive.reset()
-	if !e.pg().Running && !e.busy() && e.Postgres.Known {
+	if !e.pg().Running && !e.operationRuns() && e.Postgres.Known {
 		e.afterStop(0, 0)
 		return
 	}
@@ -56,17 +56,17 @@ func (e *effects) beginStop(code int, text string) {
 		e.Demote.Exit, e.Demote.ExitText = code, text
 		return
 	}
-	if e.Shutdown != "" && e.mayLeave(e.from) {
+	if e.Shutdown != "" && e.mayLeaveServer(e.from) {
 		e.Demote = DemoteWork{Stage: demoteDone, StageAt: e.Now, Why: "maintenance mode is on", Leave: true, Exit: code, ExitText: text}
 		return
 	}
-	leadsAsPrimary := e.holds() && e.primaryUp()
-	leadsAsStandby := e.standbyLeader() && e.standbyUp()
+	leadsAsPrimary := e.holdsLock() && e.primaryUp()
+	leadsAsStandby := e.isStandbyLeader() && e.standbyUp()
 	byOperator := e.Shutdown != "" && e.Shutdown != events.ByChangeover
 	w := DemoteWork{Why: "the agent is shutting down", Mode: "fast", HandOff: leadsAsPrimary || leadsAsStandby, Exit: code, ExitText: text}
 	w.Planned = w.HandOff && e.primaryUp() && byOperator
 	e.beginDemotion(w)
-	if claim != 0 && !e.view().Initialize.SystemID.Valid() && empty(e.State) {
+	if claim != 0 && !e.view().Initialize.SystemID.Valid() && dataDirEmpty(e.State) {
 		e.order(ClearInitialize{Version: claim})
 	}
 }
@@ -107,12 +107,12 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 		if e.Demote.Stage == demoteMove {
 			e.outcomeHandOver(ev)
 		} else {
-			e.outcomeMove(ev) // began before the demotion
+			e.outcomeLeaseMove(ev) // began before the demotion
 		}
 	case ReleaseLeader{}.Kind():
 		if done || ev.Class == events.Refused || e.Demote.Stage == demotePublish {
-			word := e.Demote.Stage != demotePublish && !done && e.final() != nil
-			e.released(ev)
+			word := e.Demote.Stage != demotePublish && !done && e.finalPosition() != nil
+			e.lockReleased(ev)
 			if word {
 				e.Demote.Stage = demotePublish
 			}
@@ -125,10 +125,10 @@ func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 	done := ev.Class == events.Done
 	switch ev.Action {
 	case HandOver{}.Kind():
-		e.outcomeMove(ev)
+		e.outcomeLeaseMove(ev)
 	case ReleaseLeader{}.Kind():
 		if done || ev.Class == events.Refused { // an attempt whose answer was lost may have released it
-			e.released(ev)
+			e.lockReleased(ev)
 		}
 	case Stop{}.Kind():
 		if e.Phase == Restarting {
@@ -144,7 +144,7 @@ func (e *effects) outcomeElsewhere(ev events.ActionFinished) {
 func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	switch ev.Class {
 	case events.Done:
-		e.released(ev)
+		e.lockReleased(ev)
 	case events.Refused:
 		// The candidate's lease is gone, or the key is no longer this member's. The next read shows which.
 		e.Demote.Failed = append(append([]events.NodeName(nil), e.Demote.Failed...), e.Demote.To)
@@ -155,16 +155,16 @@ func (e *effects) outcomeHandOver(ev events.ActionFinished) {
 	}
 }
 
-// released records that the leader key is no longer this member's, and that older views are stale.
-func (e *effects) released(ev events.ActionFinished) {
+// lockReleased records that the leader key is no longer this member's, and that older views are stale.
+func (e *effects) lockReleased(ev events.ActionFinished) {
 	e.Lease.Leads = false
 	e.Holder.reset()
 	if ev.Class == events.Done {
 		e.Store.Given = 0
 	}
-	e.floor(ev.Result.Revision)
+	e.discardViewsBefore(ev.Result.Revision)
 	e.Demote.Stage, e.Demote.StageAt = demoteDone, e.Now
-	e.refresh()
+	e.readStore()
 }
 
 // demotingRules carry a demotion out. The phase Rejoining decides what comes next.
@@ -172,7 +172,7 @@ func demotingRules() []rule {
 	return append(append([]rule{shutdownRule()}, giveUpRules()...), rule{
 		id: "demoted", trigger: Demoted,
 		when: func(s *State) (bool, string) {
-			if s.Demote.Keep && s.holds() {
+			if s.Demote.Keep && s.holdsLock() {
 				return true, "PostgreSQL is down, and the leader lock is kept"
 			}
 			return true, "PostgreSQL is down, and this member no longer holds the leader lock"
@@ -203,7 +203,7 @@ func giveUpRules() []rule {
 				switch {
 				case s.Demote.Leave:
 					return false, "PostgreSQL is left as it is"
-				case !s.pg().Running || s.busy():
+				case !s.pg().Running || s.operationRuns():
 					return false, "PostgreSQL is down"
 				case s.Demote.Stage == demoteDone && s.Phase != Stopping:
 					return false, "the leader lock is no longer held" // the phase Rejoining stops a rogue
@@ -228,9 +228,9 @@ func giveUpRules() []rule {
 				case e.Phase == Demoting && e.Store.DownSince != 0:
 					e.Demote.Stage = demoteDone // PostgreSQL is to serve reads again, whatever becomes of the store
 				case e.Store.Read <= e.Demote.StageAt:
-					e.refresh()
-				case e.unlocked() && e.view().Status.Version == 0:
-					e.once(ReleaseLeader{Optime: e.Demote.End, Final: e.final(), Forgotten: true})
+					e.readStore()
+				case e.lockFree() && e.view().Status.Version == 0:
+					e.once(ReleaseLeader{Optime: e.Demote.End, Final: e.finalPosition(), Forgotten: true})
 				default:
 					e.Demote.Stage = demoteDone // another member has led since
 				}
@@ -241,7 +241,7 @@ func giveUpRules() []rule {
 				switch {
 				case s.Demote.Stage == demoteDone:
 					return false, "the leader lock is no longer held"
-				case !s.holds():
+				case !s.holdsLock():
 					return true, "this member no longer holds the leader lock"
 				case s.Now < s.leaseDeadline():
 					return false, "the lease is still valid"
@@ -251,7 +251,7 @@ func giveUpRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Demote.Stage = demoteDone
-				e.lose(events.LossExpired)
+				e.loseLock(events.LossExpired)
 				e.order(ObservePostgres{})
 			},
 		},
@@ -299,12 +299,12 @@ func giveUpRules() []rule {
 			do: func(e *effects) {
 				switch {
 				case e.Store.Read <= e.Demote.StageAt:
-					e.refresh()
+					e.readStore()
 				case e.leader().Name == e.Self:
 					e.release()
 				default:
 					e.Demote.Stage = demoteDone
-					e.lose(events.LossTaken)
+					e.loseLock(events.LossTaken)
 				}
 			},
 		},
@@ -319,7 +319,7 @@ func giveUpRules() []rule {
 			id: "releasing", when: func(s *State) (bool, string) {
 				return reasonFor(s.Demote.Stage == demoteRelease, "releasing the leader lock", "the leader lock is not being released now")
 			},
-			do: func(e *effects) { e.releaseKey(e.Demote.End, e.final()) },
+			do: func(e *effects) { e.releaseKey(e.Demote.End, e.finalPosition()) },
 		},
 	}
 }
@@ -432,7 +432,7 @@ func (s *State) stopAllowsRelease() bool {
 func (e *effects) release() {
 	e.Demote.Stage, e.Demote.StageAt = demoteRelease, e.Now
 	if e.stopAllowsRelease() {
-		e.releaseKey(e.Demote.End, e.final())
+		e.releaseKey(e.Demote.End, e.finalPosition())
 	}
 }
 

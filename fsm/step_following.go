@@ -15,7 +15,7 @@ const waitLimit = 2 * time.Second
 func followingRules() []rule {
 	rules := []rule{leavingSyncRule(), shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(),
 		rogueRule(), adoptRule(), postgresLostRule(), hiddenRule(), outgrownRule(), archiveHangsRule(), relayRule(),
-		replacedRule(), unconfirmedDataRule(), claimRule(needed), {
+		replacedRule(), unconfirmedDataRule(), claimRule(fromTheStart), {
 			id: "handed-over", trigger: HandedOver,
 			when: func(s *State) (bool, string) {
 				if !s.mayActAsLeader() {
@@ -46,7 +46,7 @@ func followingRules() []rule {
 		rule{
 			id: "leader-gone", trigger: LeaderGone,
 			when: func(s *State) (bool, string) {
-				if !s.unlocked() {
+				if !s.lockFree() {
 					return false, "leader is " + orNone(string(s.leader().Name))
 				}
 				if ok, text := s.mayRace(); !ok {
@@ -57,42 +57,42 @@ func followingRules() []rule {
 			do:     func(e *effects) { e.beginRace() },
 			status: says("the leader lock is free, comparing with the other members"),
 		},
-		voteRule(), deadClaimRule(func(s *State) bool { return s.unlocked() && len(s.Gone) > 0 }),
+		voteRule(), deadClaimRule(func(s *State) bool { return s.lockFree() && len(s.Gone) > 0 }),
 		unresponsiveRule(),
 		rule{
 			id: "following", when: func(s *State) (bool, string) {
-				if s.unlocked() {
+				if s.lockFree() {
 					if ok, text := s.mayRace(); !ok {
 						return true, "there is no leader, and this member may not lead: " + text
 					}
 				}
-				if s.stranded() && s.Rejoin.NoCopy != "" {
+				if s.neededWALGone() && s.Rejoin.NoCopy != "" {
 					return true, "not streaming: " + walGone + "; the data is not replaced: " + s.Rejoin.NoCopy
 				}
-				if s.stranded() {
+				if s.neededWALGone() {
 					return true, "not streaming: " + walGone
 				}
 				if !s.pg().Streaming {
 					return true, s.withArchiveWait("not streaming, configured upstream: " + orNone(s.pg().ConfiguredUpstream))
 				}
-				return true, "streaming from " + orNone(s.pg().Upstream) + s.bypassed()
+				return true, "streaming from " + orNone(s.pg().Upstream) + s.whyReplicateFromIgnored()
 			},
 			status: func(s *State) string {
-				if s.stranded() {
+				if s.neededWALGone() {
 					return "not streaming from the leader (" + string(s.leader().Name) + "): " + walGone
 				}
-				if s.unlocked() && s.standsAside() != "" {
+				if s.lockFree() && s.whyNeverLeads() != "" {
 					return "following a different leader because I am not allowed to promote"
 				}
-				if s.unlocked() {
+				if s.lockFree() {
 					if barred, _ := s.situation().SyncBars(); barred {
 						return "following a different leader because i am not the healthiest node"
 					}
 				}
-				if s.unlocked() && s.kindUnknown() {
-					return "not promoting: " + s.readOnly()
+				if s.lockFree() && s.clusterKindUnknown() {
+					return "not promoting: " + s.whyReadOnly()
 				}
-				return secondaryStatus(s) + s.bypassed()
+				return secondaryStatus(s) + s.whyReplicateFromIgnored()
 			},
 		},
 	)
@@ -102,7 +102,7 @@ func postgresLostRule() rule {
 	return rule{
 		id: "postgres-lost", trigger: PostgresLost,
 		when: func(s *State) (bool, string) {
-			if s.pg().Running || s.busy() {
+			if s.pg().Running || s.operationRuns() {
 				return false, "PostgreSQL runs"
 			}
 			return true, s.downText()
@@ -141,7 +141,7 @@ func upstreamRules() []rule {
 			id: "history-unsure", trigger: HistoryUnsure,
 			when: func(s *State) (bool, string) {
 				up := s.upstream()
-				forked, where := s.forked()
+				forked, where := s.leaderForkedEarlier()
 				mayFollow := s.standbyUp() && !s.avoidsLeader()
 				switch {
 				case forked && mayFollow && !s.Settings.Pause:
@@ -201,7 +201,7 @@ func upstreamRules() []rule {
 					return false, "PostgreSQL is streaming"
 				case !s.standbyUp():
 					return false, "PostgreSQL does not answer"
-				case !known || !s.serves(m):
+				case !known || !s.leaderServes(m):
 					return false, "the leader's PostgreSQL is not a primary yet"
 				case s.avoidsLeader():
 					return false, "the leader may be dead, and a successor may be needed"
@@ -243,12 +243,12 @@ func (e *effects) outcomeFollow(ev events.ActionFinished) {
 // seeksUpstream reports whether the standby has an upstream and no stream. WAL may then begin to arrive at any time.
 func (s *State) seeksUpstream() bool { return s.pg().ConfiguredUpstream != "" && !s.pg().Streaming }
 
-// forked reports whether the history key shows that the leader left this standby's timeline before its position. The
+// leaderForkedEarlier reports whether the history key shows that the leader left this standby's timeline before its position. The
 // walreceiver then gets the WAL up to the fork, exits, and is restarted. That looks like a stream most of the time, but
 // makes no progress. A comparison with the current leader overrules the history key.
-func (s *State) forked() (bool, string) {
+func (s *State) leaderForkedEarlier() (bool, string) {
 	if s.ReadOnly() {
-		return s.leftBehind()
+		return s.standbyLeaderForked()
 	}
 	if !s.otherLeads() || s.Postgres.Compared != 0 && s.Postgres.Compared == s.Store.LeaderSince {
 		return false, ""
@@ -272,11 +272,11 @@ func (s *State) forked() (bool, string) {
 // is higher. Or the leader is still a standby on the same timeline, and this server has streamed since its start;
 // before that it may have been promoted unnoticed.
 func (s *State) needsComparison() bool {
-	forked, _ := s.forked()
+	forked, _ := s.leaderForkedEarlier()
 	switch {
 	case forked:
 		return true
-	case !s.otherLeads(), s.Postgres.Judged != 0 && s.Postgres.Judged == s.Store.LeaderSince, s.fromLeader():
+	case !s.otherLeads(), s.Postgres.Judged != 0 && s.Postgres.Judged == s.Store.LeaderSince, s.streamsFromLeader():
 		return false
 	}
 	m := s.leaderMember()
@@ -291,9 +291,9 @@ func (s *State) needsComparison() bool {
 	}
 }
 
-// fromLeader reports whether this member streams from the leader, and can't have WAL of its own.
-func (s *State) fromLeader() bool {
-	up := s.primary()
+// streamsFromLeader reports whether this member streams from the leader, and can't have WAL of its own.
+func (s *State) streamsFromLeader() bool {
+	up := s.leaderAddress()
 	streams := up != nil && s.pg().Streaming && s.pg().Upstream == up.Addr()
 	return streams && !s.Postgres.Wrote
 }
@@ -303,9 +303,9 @@ func (s *State) timeoutEnd() events.Instant {
 	return s.lastProgress().Add(waitLimit * time.Duration(1<<min(s.Rejoin.Stalls, 5)))
 }
 
-// stranded reports whether the leader has removed the WAL that this standby needs next. A stream that ends again at
+// neededWALGone reports whether the leader has removed the WAL that this standby needs next. A stream that ends again at
 // once does not disprove that.
-func (s *State) stranded() bool {
+func (s *State) neededWALGone() bool {
 	goneFromLeader := s.Rejoin.Gone && s.Rejoin.Leader == s.leader().Name
 	return goneFromLeader && s.standbyUp() && !s.Postgres.Lasts
 }

@@ -303,7 +303,7 @@ func TestWhenAStreamFromTheLeaderSparesAComparison(t *testing.T) {
 		"the walreceiver is only starting": {func(s *State) { s.Postgres.State.Streaming = false }, false},
 		"it streams from another member":   {func(s *State) { s.Postgres.State.Upstream = "c:5432" }, false},
 		"it has been a primary":            {func(s *State) { s.Postgres.Wrote = true }, false},
-	}.check(t, trioReplica, (*State).fromLeader)
+	}.check(t, trioReplica, (*State).streamsFromLeader)
 }
 
 func TestRemovedWALIsReportedOfARunningStandbyAndItsLeader(t *testing.T) {
@@ -311,7 +311,7 @@ func TestRemovedWALIsReportedOfARunningStandbyAndItsLeader(t *testing.T) {
 		"the leader has removed it": {trioAsIs, true},
 		"a former leader had":       {func(s *State) { s.Rejoin.Leader = "c" }, false},
 		"PostgreSQL is down":        {trioStopped, false},
-	}.check(t, trioWith(trioNoStream, func(s *State) { s.Rejoin = RejoinWork{Gone: true, Leader: "a"} }), (*State).stranded)
+	}.check(t, trioWith(trioNoStream, func(s *State) { s.Rejoin = RejoinWork{Gone: true, Leader: "a"} }), (*State).neededWALGone)
 }
 
 func TestNoRaceForATTLWhileAnotherMemberMayStillBePaused(t *testing.T) {
@@ -331,7 +331,7 @@ func TestAPromotionAvoidsTheTimelinesThatOthersHaveBegun(t *testing.T) {
 	for timeline, want := range map[events.Timeline][]events.HistoryLine{1: lines, 2: lines[1:], 3: nil} {
 		s := trioReplica()
 		s.Store.View.History, s.Postgres.State.Timeline = events.History{Version: 5, Lines: lines}, timeline
-		if got := s.taken(); !slices.Equal(got, want) {
+		if got := s.takenTimelines(); !slices.Equal(got, want) {
 			t.Errorf("from timeline %d: got %v, want %v", timeline, got, want)
 		}
 	}

@@ -32,7 +32,7 @@ func initRules() []rule {
 				switch {
 				case !s.Postgres.Known || !s.Keeper.Up || !s.primaryUp():
 					return false, "no primary is known to run here"
-				case s.paused():
+				case s.pauseConfirmed():
 					return false, "the keeper was disarmed for maintenance mode"
 				case s.Keeper.Armed:
 					return false, "the keeper has a deadline"
@@ -54,7 +54,7 @@ func initRules() []rule {
 			},
 			do: func(e *effects) {
 				if e.Store.Read == 0 {
-					e.refresh() // no read is needed while only PostgreSQL or the keeper is missing
+					e.readStore() // no read is needed while only PostgreSQL or the keeper is missing
 				}
 			},
 			status: says("waiting for the DCS"),

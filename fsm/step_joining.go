@@ -44,13 +44,13 @@ func joiningRules() []rule {
 	})
 }
 
-func empty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
+func dataDirEmpty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
 
 func joiningEmptyRules() []rule {
 	return []rule{
 		{
 			id: "release-without-data", when: func(s *State) (bool, string) {
-				if !empty(s) || !s.holds() {
+				if !dataDirEmpty(s) || !s.holdsLock() {
 					return false, "the data directory is not empty, or this member does not hold the leader lock"
 				}
 				return true, "this member holds the leader lock, but its data directory is empty"
@@ -61,10 +61,10 @@ func joiningEmptyRules() []rule {
 		{
 			id: "clone", trigger: CloneNeeded,
 			when: func(s *State) (bool, string) {
-				if !empty(s) {
+				if !dataDirEmpty(s) {
 					return false, "there is data"
 				}
-				return s.cloneable()
+				return s.cloneSourceReady()
 			},
 			do:     func(e *effects) { e.beginClone() },
 			status: cloneStatus,
@@ -72,7 +72,7 @@ func joiningEmptyRules() []rule {
 		shareRule(), seedRule(),
 		{
 			id: "restore", trigger: CloneNeeded,
-			when:   func(s *State) (bool, string) { return s.restorable() },
+			when:   func(s *State) (bool, string) { return s.backupRestorable() },
 			do:     func(e *effects) { e.beginRestore() },
 			status: cloneStatus,
 		},
@@ -88,7 +88,7 @@ func joiningEmptyRules() []rule {
 			status: says("trying to bootstrap a new cluster"),
 		},
 		{
-			id: "claim", when: claimable,
+			id: "claim", when: mayClaimInitialize,
 			do: func(e *effects) {
 				e.Boots.beginClaim()
 				e.once(ClaimInitialize{})
@@ -99,11 +99,11 @@ func joiningEmptyRules() []rule {
 		{
 			id: "waiting-for-primary", when: func(s *State) (bool, string) {
 				text := "no data here, and no primary to copy from yet"
-				_, why := claimable(s)
-				if s.view().Initialize.Version == 0 && s.unlocked() && s.Lease.ID != "" {
+				_, why := mayClaimInitialize(s)
+				if s.view().Initialize.Version == 0 && s.lockFree() && s.Lease.ID != "" {
 					text += "; not creating a cluster: " + why
 				}
-				return reasonFor(empty(s), text, "there is data here")
+				return reasonFor(dataDirEmpty(s), text, "there is data here")
 			},
 			status: says("waiting for leader to bootstrap"),
 		},
@@ -112,10 +112,10 @@ func joiningEmptyRules() []rule {
 
 func orNone(s string) string { return cmp.Or(s, "none") }
 
-func claimable(s *State) (bool, string) {
+func mayClaimInitialize(s *State) (bool, string) {
 	v := s.view()
 	switch {
-	case !empty(s):
+	case !dataDirEmpty(s):
 		return false, "there is data"
 	case v.Leader.Locked():
 		return false, "a leader exists"
@@ -127,10 +127,10 @@ func claimable(s *State) (bool, string) {
 		return false, "the DCS has no cluster, but this member remembers one: a member with its data may lead first"
 	case !s.Settings.MayBootstrap:
 		return false, "the configuration has no bootstrap section"
-	case s.kindUnknown():
-		return false, s.readOnly()
-	case s.standsAside() != "":
-		return false, s.standsAside()
+	case s.clusterKindUnknown():
+		return false, s.whyReadOnly()
+	case s.whyNeverLeads() != "":
+		return false, s.whyNeverLeads()
 	case s.Lease.ID == "":
 		return false, "no lease yet"
 	case s.Settings.Pause:
@@ -152,18 +152,18 @@ func (s *State) memberWithData() events.NodeName {
 
 func deadClaimRule(only func(*State) bool) rule {
 	return rule{
-		id: "clear-dead-claim", only: only, when: deadClaim,
+		id: "clear-dead-claim", only: only, when: initializeClaimDead,
 		do: func(e *effects) { e.once(ClearInitialize{Version: e.view().Initialize.Version}) },
 	}
 }
 
-// deadClaim reports whether the initialize key is an empty claim whose writer is gone for good (S17).
-func deadClaim(s *State) (bool, string) {
+// initializeClaimDead reports whether the initialize key is an empty claim whose writer is gone for good (S17).
+func initializeClaimDead(s *State) (bool, string) {
 	i := s.view().Initialize
 	switch {
 	case i.Version == 0 || i.SystemID != "":
 		return false, "no member has claimed the right to create the cluster"
-	case i.By == s.Self && s.Boots.Stage == "" && empty(s):
+	case i.By == s.Self && s.Boots.Stage == "" && dataDirEmpty(s):
 		return true, "this member's own claim to create the cluster is left from an earlier attempt"
 	}
 	for _, g := range s.Gone {
@@ -181,7 +181,7 @@ func adoptRule() rule {
 		id: "adopt-primary", trigger: PrimaryAdopted,
 		when: func(s *State) (bool, string) {
 			switch {
-			case !s.primaryUp() || s.unseen():
+			case !s.primaryUp() || s.observationOutdated():
 				return false, "no primary runs here"
 			case !s.mayActAsLeader():
 				return false, "this member does not hold a confirmed leader lock"
@@ -216,7 +216,7 @@ func joiningRunningRules() []rule {
 				switch {
 				case !s.primaryUp():
 					return false, "no primary runs here"
-				case !s.unlocked() || s.Store.DownSince != 0:
+				case !s.lockFree() || s.Store.DownSince != 0:
 					return false, "the leader lock is taken, or the DCS doesn't answer"
 				}
 				switch verdict, why := s.mayLead(succession.Adopting); {
@@ -262,7 +262,7 @@ func joiningRunningRules() []rule {
 		{
 			id: "holder-unresponsive", trigger: StartTimedOut,
 			when: func(s *State) (bool, string) {
-				silent, text := s.hanging()
+				silent, text := s.postgresHangs()
 				switch {
 				case !s.mayActAsLeader() || !silent:
 					return false, "this member does not hold the leader lock, or " + text
@@ -281,7 +281,7 @@ func joiningRunningRules() []rule {
 		},
 		{
 			id: "still-starting", when: func(s *State) (bool, string) {
-				return s.unresponsive()
+				return s.postgresUnresponsive()
 			},
 			status: unresponsiveStatus("PostgreSQL is still starting up"),
 		},
@@ -297,7 +297,7 @@ func unfinishedStopRule() rule {
 		only: func(s *State) bool {
 			p := s.pg()
 			primaryShutsDown := p.Running && p.Stopping && !p.Data.Standby
-			return primaryShutsDown && !s.holds() && !s.Settings.Pause
+			return primaryShutsDown && !s.holdsLock() && !s.Settings.Pause
 		},
 		do:     func(e *effects) { e.beginDemotion(DemoteWork{Why: why, Mode: "fast"}) },
 		status: says("demoting self because I do not have the lock and I was a leader"),

@@ -7,12 +7,12 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// needed is for mustHold in a phase that needs the lease from its first moment.
-func needed(*State) bool { return true }
+// fromTheStart is for mustHold in a phase that needs the lease from its first moment.
+func fromTheStart(*State) bool { return true }
 
 func leadingRules() []rule {
 	rules := append([]rule{stalledRule(), stayRule(), whenPrepared(shutdownRule()), foreignRule()}, pausedLeadingRules()...)
-	rules = append(append(rules, resumedRule()), mustHold(needed)...)
+	rules = append(append(rules, resumedRule()), mustHold(fromTheStart)...)
 	rules = append(rules,
 		cutOffRule(), dataLostRule(), crashFailoverRule(),
 		rule{
@@ -26,11 +26,11 @@ func leadingRules() []rule {
 			do:     func(e *effects) { e.beginRevival() },
 			status: says("starting primary after failure"),
 		},
-		claimRule(func(s *State) bool { return s.standbyUp() && !s.busy() }),
+		claimRule(func(s *State) bool { return s.standbyUp() && !s.operationRuns() }),
 		rule{
 			id: "not-primary", trigger: NotPrimary,
 			when: func(s *State) (bool, string) {
-				if !s.standbyUp() || s.busy() {
+				if !s.standbyUp() || s.operationRuns() {
 					return false, "PostgreSQL is not a standby"
 				}
 				return true, "PostgreSQL is in recovery, and this member holds the leader lock"
@@ -69,7 +69,7 @@ func hungRule() rule {
 	return rule{
 		id: "hung", trigger: StartTimedOut,
 		when: func(s *State) (bool, string) {
-			silent, text := s.hanging()
+			silent, text := s.postgresHangs()
 			if !silent || s.Postgres.Silent == 0 {
 				return false, text
 			}
@@ -97,7 +97,7 @@ func keyMissingRule() rule {
 }
 
 func (s *State) keyMissing() (bool, string) {
-	if !s.holds() || !s.unlocked() || s.Store.View.Revision < s.Store.Floor {
+	if !s.holdsLock() || !s.lockFree() || s.Store.View.Revision < s.Store.Floor {
 		return false, "the leader lock exists"
 	}
 	if verdict, why := s.mayLead(succession.Keeping); verdict == succession.Refuse {
@@ -125,7 +125,7 @@ func lingeringRule() rule {
 	return rule{
 		id: "lingering", when: func(s *State) (bool, string) {
 			switch {
-			case s.Postgres.Lingers == 0 || s.busy() || s.Settings.Pause:
+			case s.Postgres.Lingers == 0 || s.operationRuns() || s.Settings.Pause:
 				return false, "PostgreSQL is not stuck in a shutdown"
 			case s.Now < s.Postgres.Lingers.Add(lingerLimit):
 				return false, "PostgreSQL is shutting down, and may finish by itself"
@@ -146,7 +146,7 @@ func dataLostRule() rule {
 			// Without a successor it keeps running: its open files may be all that is left.
 			replaceable := s.runsWithoutData() && !s.Settings.Pause && s.hasCandidate()
 			keepsRunning := s.pg().Running && !replaceable
-			if keepsRunning || s.unseen() || !empty(s) {
+			if keepsRunning || s.observationOutdated() || !dataDirEmpty(s) {
 				return false, "there is a server, or data to start one from"
 			}
 			return true, "this member holds the leader lock, but its data directory is empty"

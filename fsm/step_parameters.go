@@ -16,11 +16,11 @@ func outgrownRule() rule {
 	return rule{
 		id: "outgrown", trigger: ParametersOutgrown,
 		when: func(s *State) (bool, string) {
-			outgrown, text := s.outgrown()
+			outgrown, text := s.standbyNeedsRestart()
 			switch {
 			case !outgrown:
 				return false, text
-			case s.busy() || s.unseen():
+			case s.operationRuns() || s.observationOutdated():
 				return false, "an operation is under way, or its result has not been observed yet"
 			default:
 				return true, text
@@ -34,7 +34,7 @@ func outgrownRule() rule {
 	}
 }
 
-func (s *State) outgrown() (bool, string) {
+func (s *State) standbyNeedsRestart() (bool, string) {
 	switch why := s.pg().Outgrown; {
 	case s.outlivedPin():
 		return true, "PostgreSQL was pinned to a timeline, and follows the leader's later one only after a restart"
@@ -77,7 +77,7 @@ func (s *State) staleRecovery() string {
 // operator's pause.
 func (s *State) replicatesUndisturbed() bool {
 	leader := s.leaderMember()
-	leaderServes := s.otherLeads() && s.serves(leader) && !s.avoidsLeader()
+	leaderServes := s.otherLeads() && s.leaderServes(leader) && !s.avoidsLeader()
 	replicates := s.Phase == Following && leaderServes || s.Phase == Relaying
 	paused := s.Settings.Pause || s.pg().ReplayPaused
 	if !replicates || !s.standbyUp() || paused {

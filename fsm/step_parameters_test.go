@@ -32,7 +32,7 @@ func TestWhenAStandbyIsRestartedForARecoverySetting(t *testing.T) {
 		s := played(t, "replica").s
 		s.Postgres.State.PendingReason = []byte(`{"` + c.pending + `":{"old_value":"?","new_value":"?"}}`)
 		c.change(&s)
-		if got, why := s.outgrown(); got != c.want {
+		if got, why := s.standbyNeedsRestart(); got != c.want {
 			t.Errorf("%s: %t: %s", name, got, why)
 		}
 	}

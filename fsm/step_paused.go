@@ -19,11 +19,11 @@ func pausedLeadingRules() []rule {
 		{
 			id: "paused-without-lease", when: func(s *State) (bool, string) {
 				switch {
-				case !s.paused():
+				case !s.pauseConfirmed():
 					return false, "maintenance mode is off"
 				case s.mayActAsLeader():
 					return false, "this member holds the leader lock"
-				case s.holds():
+				case s.holdsLock():
 					return true, "maintenance mode is on: PostgreSQL stays a primary, although the lease is not confirmed"
 				default:
 					_, text := s.mayTakeKey()
@@ -42,7 +42,7 @@ func pausedLeadingRules() []rule {
 				switch {
 				case s.Store.DownSince != 0:
 					return "DCS is not accessible"
-				case s.holds():
+				case s.holdsLock():
 					return "continue to run as primary after failing to update leader lock in DCS"
 				default:
 					return "continue to run as primary without lock"
@@ -64,7 +64,7 @@ func resumedRule() rule {
 				return false, "maintenance mode has not ended just now"
 			case s.mayActAsLeader():
 				return false, "this member holds the leader lock"
-			case s.Keeper.Armed || !s.primaryUp() || s.unseen():
+			case s.Keeper.Armed || !s.primaryUp() || s.observationOutdated():
 				return false, "the keeper has a deadline, or PostgreSQL is no primary"
 			case s.otherLeads():
 				return false, "another member leads"
@@ -73,8 +73,8 @@ func resumedRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			e.lose(events.LossExpired)
-			e.refresh()
+			e.loseLock(events.LossExpired)
+			e.readStore()
 		},
 		status: leaderStatus,
 	}
@@ -84,12 +84,12 @@ func resumedRule() rule {
 // stopped for a failed call. Calls that were in flight while the agent hung have timed out, even if the store is
 // healthy.
 func (s *State) rereadsAfterResume() bool {
-	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.unlocked()
+	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.lockFree()
 	if !failed || s.Now >= s.rereadDeadline() {
 		return false
 	}
 	unfencedPrimary := s.primaryUp() && !s.Keeper.Armed
-	lockUnknown := !s.holds() && !s.otherLeads()
+	lockUnknown := !s.holdsLock() && !s.otherLeads()
 	return unfencedPrimary && lockUnknown
 }
 
@@ -119,7 +119,7 @@ func pausedForeignRule() rule {
 	return rule{
 		id: "paused-foreign", only: func(s *State) bool { return !s.replacesOtherCluster() },
 		when: func(s *State) (bool, string) {
-			if !s.paused() || !s.foreign() || s.busy() {
+			if !s.pauseConfirmed() || !s.dataOfOtherCluster() || s.operationRuns() {
 				return false, "maintenance mode is off, or the data is the cluster's"
 			}
 			return true, "maintenance mode is on, and the data directory belongs to another cluster than the DCS's"
@@ -129,12 +129,12 @@ func pausedForeignRule() rule {
 	}
 }
 
-// noPrimary reports whether maintenance mode is on, and the server is down or a standby.
-func (s *State) noPrimary() (bool, string) {
+// pausedWithoutPrimary reports whether maintenance mode is on, and the server is down or a standby.
+func (s *State) pausedWithoutPrimary() (bool, string) {
 	switch {
-	case !s.paused():
+	case !s.pauseConfirmed():
 		return false, "maintenance mode is off"
-	case s.unseen() || !s.Postgres.Known:
+	case s.observationOutdated() || !s.Postgres.Known:
 		return false, "an operation is under way, or its result has not been observed yet"
 	case !s.pg().Running:
 		return true, "maintenance mode is on, and PostgreSQL is down: it is not started"
@@ -149,8 +149,8 @@ func (s *State) noPrimary() (bool, string) {
 func givingUpRule() rule {
 	return rule{
 		id: "paused-giving-up", when: func(s *State) (bool, string) {
-			ok, text := s.noPrimary()
-			if ok && !s.holds() {
+			ok, text := s.pausedWithoutPrimary()
+			if ok && !s.holdsLock() {
 				return false, "this member does not hold the leader lock"
 			}
 			if ok {
@@ -174,7 +174,7 @@ func letGoStatus(s *State) string {
 func letGoRule() rule {
 	return rule{
 		id: "paused-not-primary", trigger: LetGo,
-		when:   func(s *State) (bool, string) { return s.noPrimary() },
+		when:   func(s *State) (bool, string) { return s.pausedWithoutPrimary() },
 		do:     func(e *effects) { e.Revive.reset() },
 		status: letGoStatus,
 	}
@@ -182,7 +182,7 @@ func letGoRule() rule {
 
 // letGo releases the leader key, and does nothing else.
 func (e *effects) letGo() {
-	if e.holds() {
+	if e.holdsLock() {
 		e.releaseKey(0, nil)
 	}
 }
@@ -197,11 +197,11 @@ func (s *State) mayTakeKey() (bool, string) {
 		return false, "the DCS doesn't answer"
 	case s.Store.View.Revision < s.Store.Floor || s.leader().Name == s.Self:
 		return false, "the leader lock is being read again"
-	case !s.unlocked():
+	case !s.lockFree():
 		return false, "leader is " + orNone(string(s.leader().Name))
 	case s.Lease.ID == "":
 		return false, "there is no lease to take the leader lock under yet"
-	case !s.primaryUp() || s.foreign():
+	case !s.primaryUp() || s.dataOfOtherCluster():
 		return false, "PostgreSQL does not answer, or belongs to another cluster"
 	case s.pg().Timeline < known:
 		return false, fmt.Sprintf("its timeline %d is behind the cluster's, %d", s.pg().Timeline, known)
@@ -219,9 +219,9 @@ func toleratedRule() rule {
 		id: "paused-primary", trigger: PrimaryTolerated,
 		when: func(s *State) (bool, string) {
 			switch {
-			case !s.paused():
+			case !s.pauseConfirmed():
 				return false, "maintenance mode is off"
-			case !s.primaryUp() || s.unseen():
+			case !s.primaryUp() || s.observationOutdated():
 				return false, "PostgreSQL is not a primary"
 			default:
 				return true, "maintenance mode is on, and PostgreSQL is a primary: it is left alone"
@@ -237,9 +237,9 @@ func toleratedRule() rule {
 	}
 }
 
-// finishing reports whether the agent itself stopped the server, for an operator's request that is not complete yet,
+// stoppedForRequest reports whether the agent itself stopped the server, for an operator's request that is not complete yet,
 // such as a switchover or a reinitialization.
-func (s *State) finishing() bool {
+func (s *State) stoppedForRequest() bool {
 	d := s.Postgres.Down
 	return d != nil && d.Ours && !d.Fenced
 }
@@ -252,7 +252,7 @@ func pausedStoppedRule() rule {
 				return false, "maintenance mode is off"
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
-			case s.finishing() || s.Rejoin.Reinit:
+			case s.stoppedForRequest() || s.Rejoin.Reinit:
 				return false, "the agent stopped PostgreSQL for an operation that is not finished"
 			case slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Kind == "start" }):
 				return false, "an operator asked for it to be started"
@@ -262,7 +262,7 @@ func pausedStoppedRule() rule {
 		},
 		do: func(e *effects) { e.letGo() },
 		status: func(s *State) string {
-			if empty(s) {
+			if dataDirEmpty(s) {
 				return "running with empty data directory"
 			}
 			return "postgres is not running"
@@ -273,7 +273,7 @@ func pausedStoppedRule() rule {
 // Startable reports whether maintenance mode keeps PostgreSQL down, so that an operator's restart starts it. It is
 // started as a standby. Only the last leader's primary then races for the leader lock.
 func (s *State) Startable() bool {
-	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.busy()
+	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.operationRuns()
 	stopped := s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
 	return s.Settings.Pause && rests && stopped
 }
@@ -285,9 +285,9 @@ func (s *State) restartsPrimary() bool {
 		return false
 	}
 	_, timeline := s.pg().Data.End()
-	latest := s.view().History.Timeline() <= timeline && !s.behind()
+	latest := s.view().History.Timeline() <= timeline && !s.storeOutdated()
 	ledLast := s.Memory.Leader == s.Self || s.Memory.Leader == "" // one that remembers no leader counts as the last (S11)
-	return s.holds() || latest && ledLast
+	return s.holdsLock() || latest && ledLast
 }
 
 // startAnswerAt returns when an operator's start is answered at the latest.
@@ -301,9 +301,9 @@ func (s *State) startAnswerAt(r Request) events.Instant {
 // settleStart answers an operator's start when PostgreSQL is up, or will not be in time.
 func (e *effects) settleStart(r Request) {
 	// A former primary that doesn't win the leader lock soon stays a standby.
-	mayStillLead := e.holds() || e.phaseAge() < e.situation().ComebackWait()
+	mayStillLead := e.holdsLock() || e.phaseAge() < e.situation().ComebackWait()
 	races := e.restartsPrimary() && e.standbyUp() && mayStillLead
-	up := e.pg().Ready && !e.busy()
+	up := e.pg().Ready && !e.operationRuns()
 	hasRole := e.Phase == Following || e.Phase == Racing || e.Phase == Leading
 	switch {
 	case up && hasRole && !races:
@@ -326,16 +326,16 @@ func pausedRunningRule() rule {
 	}
 }
 
-// mayLeave reports whether an agent that shuts down can leave its server as it is. It can in maintenance mode, unless
+// mayLeaveServer reports whether an agent that shuts down can leave its server as it is. It can in maintenance mode, unless
 // it is in the middle of an operation, a restart or a bootstrap. A server in a settled role is only being reconfigured,
 // which may end at any point. in is the phase that the shutdown interrupts.
-func (s *State) mayLeave(in Phase) bool {
+func (s *State) mayLeaveServer(in Phase) bool {
 	hasRole := in == Leading || in == Following || in == Relaying
 	settled := hasRole && s.pg().Running && !s.doing(Stop{})
-	operates := s.busy() && !settled
+	operates := s.operationRuns() && !settled
 	bootstraps := s.Boots.Stage != "" && s.Boots.Stage != bootDone
 	halfway := operates || s.Restart.ID != "" || bootstraps
-	return s.paused() && !halfway
+	return s.pauseConfirmed() && !halfway
 }
 
 // leavingRule disarms the keeper before the agent exits, since the keeper would otherwise stop the primary. If the

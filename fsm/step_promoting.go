@@ -8,7 +8,7 @@ func (e *effects) promote() {
 		e.Promotion = PromotionWork{}
 	}
 	e.Promotion.Outcome, e.Promotion.Again = "", false
-	if !e.admits(e.wayToServe()) {
+	if !e.mayLeadBy(e.wayToServe()) {
 		return
 	}
 	e.resetWork()
@@ -16,7 +16,7 @@ func (e *effects) promote() {
 	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
 	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
 	names, verify := e.beforePromotion()
-	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.taken(), Above: e.usedTimeline()})
+	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.takenTimelines(), Above: e.usedTimeline()})
 }
 
 // resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
@@ -28,7 +28,7 @@ func (s *State) resetWork() {
 
 // promotingRules wait until the server has left recovery, or the promotion has failed.
 func promotingRules() []rule {
-	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(needed)...)
+	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(fromTheStart)...)
 	rules = append(rules,
 		rule{
 			id: "promoted", trigger: Promoted,
@@ -42,7 +42,7 @@ func promotingRules() []rule {
 				e.Race.reset()
 				e.Unfit.reset()
 				e.extendFence() // in case it was promoted by hand
-				e.refresh()
+				e.readStore()
 			},
 			status: leaderStatus,
 		},
@@ -50,7 +50,7 @@ func promotingRules() []rule {
 		archiveHangsRule(), stuckRule(),
 		rule{
 			id: "promoting", when: func(s *State) (bool, string) {
-				if !s.unseen() {
+				if !s.observationOutdated() {
 					return false, "the promotion has ended"
 				}
 				return true, s.withArchiveWait("PostgreSQL is leaving recovery")
@@ -103,7 +103,7 @@ func (e *effects) outcomePromote(ev events.ActionFinished) {
 // leftRecovery reports whether the server is known to have become a primary.
 func (s *State) leftRecovery() bool {
 	unanswered := s.pg().Running && !s.pg().Ready && s.Promotion.Outcome == events.Done
-	return !s.unseen() && (s.primaryUp() || unanswered)
+	return !s.observationOutdated() && (s.primaryUp() || unanswered)
 }
 
 // openPromotionRules go on with a promotion whose call has ended without deciding it.
@@ -126,7 +126,7 @@ func openPromotionRules() []rule {
 			when: func(s *State) (bool, string) {
 				const text = "PostgreSQL may have left recovery, and does not answer"
 				// One that refuses the agent may well serve clients.
-				hung := s.Now.Sub(s.Postgres.After) >= s.hungTimeout() && (!s.refusing() || s.pg().Data.Standby)
+				hung := s.Now.Sub(s.Postgres.After) >= s.hungTimeout() && (!s.postgresRefusesAgent() || s.pg().Data.Standby)
 				return reasonFor(!hung || s.Settings.Pause || !s.othersCanLead(), text, text+" within primary_start_timeout")
 			},
 		},

@@ -37,7 +37,7 @@ const (
 func racingRules() []rule {
 	return []rule{
 		shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(),
-		postgresLostRule(), outgrownRule(), relayRule(), claimRule(needed),
+		postgresLostRule(), outgrownRule(), relayRule(), claimRule(fromTheStart),
 		{
 			id: "won", trigger: RaceWon,
 			when: func(s *State) (bool, string) {
@@ -65,7 +65,7 @@ func racingRules() []rule {
 			id: "abandoned", trigger: RaceAbandoned,
 			when: func(s *State) (bool, string) {
 				ok, text := s.mayRace()
-				if ok || s.busy() {
+				if ok || s.operationRuns() {
 					return false, "this member may lead"
 				}
 				return true, text
@@ -76,11 +76,11 @@ func racingRules() []rule {
 		{
 			id: "asking", when: func(s *State) (bool, string) {
 				switch {
-				case s.busy() && s.Race.Kept:
+				case s.operationRuns() && s.Race.Kept:
 					return true, "following the former primary again, which is still running"
-				case s.busy() && s.Race.Source != "":
+				case s.operationRuns() && s.Race.Source != "":
 					return true, "connecting to " + string(s.Race.Source) + " for the WAL that this member lacks"
-				case s.busy():
+				case s.operationRuns():
 					return true, "detaching from the old upstream before voting"
 				case s.InFlight(ProbePeers{}):
 					return true, "asking the peers for their positions"
@@ -96,7 +96,7 @@ func racingRules() []rule {
 			},
 			do: func(e *effects) {
 				if e.Race.Stage == raceCompare && e.Store.Read < e.Race.Began {
-					e.refresh()
+					e.readStore()
 				}
 			},
 			status: raceStatus,
@@ -204,7 +204,7 @@ func (e *effects) keepOrphan() {
 	up, ok := left.Upstream()
 	switch {
 	case !ok || e.Race.Former != up.Addr():
-	case e.abstains() && e.Vote.Stage != takeover.Assumed: // only another version of the sync key ends a vote (S31)
+	case e.mayHaveVoted() && e.Vote.Stage != takeover.Assumed: // only another version of the sync key ends a vote (S31)
 	case e.Race.Kept:
 		e.Race.postpone(e.Now.Add(keptRetry))
 	default:
@@ -237,7 +237,7 @@ func (s *State) answerTimeout() time.Duration {
 // probe asks all peers, and reads the store linearizably at the same time (S17).
 func (e *effects) probe() {
 	e.Race.beginRound(e.Now, e.view().Sync.Version)
-	e.refresh()
+	e.readStore()
 	left, timeout := e.Pause.Left, e.answerTimeout()
 	peers := slices.DeleteFunc(addresses(e.Peers()), func(p PeerAddr) bool { return left != nil && p.Name == left.Name })
 	if left != nil {
@@ -251,7 +251,7 @@ func (e *effects) probe() {
 		peers = append(peers, PeerAddr{Name: o.Name, APIURL: o.APIURL})
 	}
 	if e.otherLeads() { // a takeover doesn't wait for members that are known to be unreachable
-		peers = slices.DeleteFunc(peers, func(p PeerAddr) bool { return e.Hears(p.Name).Since != 0 || !e.registered(p.Name) })
+		peers = slices.DeleteFunc(peers, func(p PeerAddr) bool { return e.Hears(p.Name).Since != 0 || !e.hasMemberKey(p.Name) })
 	}
 	if e.Race.Source != "" {
 		e.order(ObservePostgres{}) // the local position is advancing
@@ -297,7 +297,7 @@ func raceStatus(s *State) string {
 func (e *effects) catchUp() {
 	from, up := e.race().Source()
 	newSource := from != "" && from != e.Race.Source
-	if !newSource || e.Race.Kept || e.busy() {
+	if !newSource || e.Race.Kept || e.operationRuns() {
 		return
 	}
 	e.Race.streamFrom(from)

@@ -45,7 +45,7 @@ func rejoiningRules() []rule {
 			switch {
 			case s.Op != nil:
 				return true, s.Op.Kind + " is under way"
-			case s.unseen():
+			case s.observationOutdated():
 				return true, "observing PostgreSQL after the last operation"
 			default:
 				return false, "no operation is under way"
@@ -55,7 +55,7 @@ func rejoiningRules() []rule {
 	}, hiddenRule(), pausedStoppedRule(), {
 		id: "release-without-server", when: func(s *State) (bool, string) {
 			switch {
-			case !s.holds():
+			case !s.holdsLock():
 				return false, "this member does not hold the leader lock"
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
@@ -69,7 +69,7 @@ func rejoiningRules() []rule {
 		},
 		do: func(e *effects) { e.releaseKey(0, nil) },
 		status: func(s *State) string {
-			if empty(s) {
+			if dataDirEmpty(s) {
 				return "released leader key voluntarily as data dir empty and currently leader"
 			}
 			return "removed leader key after trying and failing to start postgres"
@@ -95,7 +95,7 @@ func rejoiningRules() []rule {
 				return false, "an operator asked for a reinitialization"
 			case s.Rejoin.Stage == rejoinStart:
 				return true, "PostgreSQL runs as a standby of " + string(s.Rejoin.Leader)
-			case s.holds():
+			case s.holdsLock():
 				return true, "this member holds the leader lock, and PostgreSQL runs as a standby"
 			case s.otherLeads() && s.avoidsLeader():
 				return true, "a successor may be needed, and PostgreSQL runs as a standby"
@@ -113,7 +113,7 @@ func rejoiningRules() []rule {
 		},
 		do: func(e *effects) {
 			if up := e.upstream(); e.Rejoin.Stage != rejoinStart && up != nil && e.pg().ConfiguredUpstream == up.Addr() {
-				e.stalled(up.Name) // it follows already, and doesn't stream
+				e.noteIdleUpstream(up.Name) // it follows already, and doesn't stream
 			}
 			e.Rejoin.started()
 			e.Rejoin.dropVerdict()
@@ -124,7 +124,7 @@ func rejoiningRules() []rule {
 		do:     func(e *effects) { e.rereadLock() },
 		status: says("starting as a secondary"),
 	}, resumeRule(), seedRule(), {
-		id: "restore", trigger: CloneNeeded, only: empty, when: (*State).restorable,
+		id: "restore", trigger: CloneNeeded, only: dataDirEmpty, when: (*State).backupRestorable,
 		do:     func(e *effects) { e.beginRestore() },
 		status: cloneStatus,
 	}, startAloneRule(), {
@@ -132,13 +132,13 @@ func rejoiningRules() []rule {
 			if s.Rejoin.Reinit {
 				return false, "an operator asked for a reinitialization"
 			}
-			return s.unresponsive()
+			return s.postgresUnresponsive()
 		},
 		status: unresponsiveStatus("PostgreSQL is still starting up"),
 	}, {
 		id: "wait-for-primary", when: func(s *State) (bool, string) {
 			m, ok := s.view().Member(s.leader().Name)
-			if ok && s.serves(m) && s.primary() != nil {
+			if ok && s.leaderServes(m) && s.leaderAddress() != nil {
 				return false, string(m.Name) + " is a primary"
 			}
 			if s.leader().Name == "" {
@@ -148,7 +148,7 @@ func rejoiningRules() []rule {
 		},
 		status: says("waiting for the leader to become a primary"),
 	}}
-	rules = append(append(rules, pausedJudgeRule(), pausedRunningRule()), rejoinStepRules()...)
+	rules = append(append(rules, pausedComparisonRule(), pausedRunningRule()), rejoinStepRules()...)
 	return append(rules, rule{
 		id: "retry", only: func(s *State) bool { return s.Now.Sub(s.Rejoin.VerdictAt) >= stuckRetry },
 		when: always("checking whether this member can rejoin by now"),
@@ -185,7 +185,7 @@ func (s *State) streamsSoundly() bool {
 // verdict returns the result of the last comparison, if that was with the current leader since it last took the leader
 // lock.
 func (s *State) verdict() events.Verdict {
-	if s.Rejoin.Verdict == nil || !s.sameLeadership() {
+	if s.Rejoin.Verdict == nil || !s.comparedWithThisLeader() {
 		return ""
 	}
 	return s.Rejoin.Verdict.Verdict
@@ -196,7 +196,7 @@ func rejoinStepRules() []rule {
 		{
 			id: "stop-to-clone", when: func(s *State) (bool, string) {
 				need, text := s.needsClone()
-				ok, _ := s.cloneable()
+				ok, _ := s.cloneSourceReady()
 				if !need || !ok || !s.pg().Running {
 					return false, "PostgreSQL does not have to be stopped for a reinitialization"
 				}
@@ -218,7 +218,7 @@ func rejoinStepRules() []rule {
 				if !need {
 					return false, text
 				}
-				ok, source := s.cloneable()
+				ok, source := s.cloneSourceReady()
 				if !ok {
 					return false, source
 				}
@@ -235,10 +235,10 @@ func rejoinStepRules() []rule {
 		reinitWaitingRule(),
 		{
 			id: "judge-later", when: func(s *State) (bool, string) {
-				if s.Now >= s.Rejoin.JudgeAfter || !s.sameLeadership() {
+				if s.Now >= s.Rejoin.JudgeAfter || !s.comparedWithThisLeader() {
 					return false, "no comparison has just failed"
 				}
-				return true, s.unanswered()
+				return true, s.whyComparisonFails()
 			},
 			status: rejoinStatus,
 		},
@@ -264,7 +264,7 @@ func rejoinStepRules() []rule {
 		},
 		{
 			id: "stop-to-rewind", when: func(s *State) (bool, string) {
-				return s.rewindable() && s.pg().Running, "PostgreSQL runs: " + fmt.Sprint(s.pg().Running)
+				return s.rewindMayHelp() && s.pg().Running, "PostgreSQL runs: " + fmt.Sprint(s.pg().Running)
 			},
 			do: func(e *effects) {
 				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
@@ -284,7 +284,7 @@ func rejoinStepRules() []rule {
 		},
 		{
 			id: "rewind", when: func(s *State) (bool, string) {
-				if !s.rewindable() {
+				if !s.rewindMayHelp() {
 					return false, "pg_rewind is not needed, or not possible"
 				}
 				return true, "the local history has diverged: " + s.Rejoin.Verdict.Why
@@ -298,9 +298,9 @@ func rejoinStepRules() []rule {
 	}
 }
 
-// rewindable reports whether the verdict asks for a rewind, and one may still help. A delayed replica that has not
+// rewindMayHelp reports whether the verdict asks for a rewind, and one may still help. A delayed replica that has not
 // replayed the diverged WAL is always rewound, never replaced.
-func (s *State) rewindable() bool {
+func (s *State) rewindMayHelp() bool {
 	if s.verdict() != events.VerdictRewind {
 		return false
 	}
@@ -312,13 +312,13 @@ func (s *State) rewindable() bool {
 // member key tells when it is over, so the histories need not be compared again and again.
 func (s *State) awaitsCheckpoint() bool {
 	m := s.leaderMember()
-	return m.CheckpointPending && (s.rewindable() || s.verdict() == events.VerdictWait)
+	return m.CheckpointPending && (s.rewindMayHelp() || s.verdict() == events.VerdictWait)
 }
 
 // compareHistory starts a comparison. It is with the leader, since a cascading upstream may itself still be rejoining.
 // While that fails, every other attempt goes to the member that can answer in its place.
 func (e *effects) compareHistory() {
-	up := e.primary()
+	up := e.leaderAddress()
 	if up == nil {
 		return
 	}
@@ -395,7 +395,7 @@ func (e *effects) startFailed(result events.Result) {
 	case result.Backlog:
 		e.Rejoin.startPutOff(e.Now)
 	case result.Stalled && e.Rejoin.Via != "":
-		e.stalled(e.Rejoin.Via) // the leader may have the WAL that this member lacks
+		e.noteIdleUpstream(e.Rejoin.Via) // the leader may have the WAL that this member lacks
 	case result.Gone:
 		e.Rejoin.walRemoved()
 	case result.Stalled:
@@ -413,13 +413,13 @@ func (s *State) pollPause(least time.Duration, since events.Instant) time.Durati
 	return max(least, min(s.Now.Sub(since)/20, s.Settings.LoopWait))
 }
 
-// sameLeadership reports whether the last comparison was with the current leader, since it last took the leader lock.
-func (s *State) sameLeadership() bool {
+// comparedWithThisLeader reports whether the last comparison was with the current leader, since it last took the leader lock.
+func (s *State) comparedWithThisLeader() bool {
 	return s.Rejoin.isAgainst(s.leader().Name, s.Store.LeaderSince)
 }
 
-// unanswered says that comparisons fail. The text does not change from one attempt to the next.
-func (s *State) unanswered() string {
+// whyComparisonFails says that comparisons fail. The text does not change from one attempt to the next.
+func (s *State) whyComparisonFails() string {
 	return fmt.Sprintf("comparing the timeline history with that of %s failed, and is being retried: %s", s.Rejoin.Leader, s.Rejoin.Why)
 }
 
@@ -427,7 +427,7 @@ func rejoinStatus(s *State) string {
 	onlyCompares := s.Op == nil || s.doing(Judge{})
 	switch {
 	case s.comparisonsFail() && onlyCompares:
-		return s.unanswered()
+		return s.whyComparisonFails()
 	case s.doing(Rewind{}):
 		return rewindStatus(s)
 	case s.doing(Clone{}):

@@ -45,10 +45,10 @@ func relayingRules() []rule {
 	rules := []rule{shutdownRule(), foreignRule(), displacedRule(), toleratedRule(), pausedForeignRule(), rogueRule(), adoptRule(), {
 		id: "over", trigger: RelayEnded,
 		when: func(s *State) (bool, string) {
-			if !s.holds() {
+			if !s.holdsLock() {
 				return true, "this member no longer holds the leader lock"
 			}
-			return reasonFor(!s.ReadOnly(), "this is no longer a standby cluster", s.readOnly())
+			return reasonFor(!s.ReadOnly(), "this is no longer a standby cluster", s.whyReadOnly())
 		},
 		do: func(e *effects) {
 			if e.doing(Judge{}) {
@@ -65,7 +65,7 @@ func relayingRules() []rule {
 		status: says("removed leader lock because postgres is not running"),
 	}, keyMissingRule(), {
 		id: "busy", when: func(s *State) (bool, string) {
-			return reasonFor(s.unseen() && !s.doing(Judge{}), "an operation is under way, or its result has not been observed yet",
+			return reasonFor(s.observationOutdated() && !s.doing(Judge{}), "an operation is under way, or its result has not been observed yet",
 				"no operation on PostgreSQL is under way")
 		},
 		status: relayStatus,
@@ -90,7 +90,7 @@ func relayingRules() []rule {
 // remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not.
 // Only an operator has its data replaced by a new copy, because it may be the last one left.
 func remoteRules() []rule {
-	free := func(s *State) bool { return !s.busy() && s.Now >= s.Relay.RetryAt }
+	free := func(s *State) bool { return !s.operationRuns() && s.Now >= s.Relay.RetryAt }
 	return []rule{{
 		id: "rewind", when: func(s *State) (bool, string) {
 			return reasonFor(free(s) && s.relayRewinds(), "the local history has diverged from the remote's: "+s.Relay.Why, "no rewind is due")
@@ -110,7 +110,7 @@ func remoteRules() []rule {
 				want = up.Addr()
 			}
 			has := s.pg().ConfiguredUpstream
-			mayFollow := free(s) && s.standby() && s.standbyUp()
+			mayFollow := free(s) && s.inStandbyCluster() && s.standbyUp()
 			return reasonFor(mayFollow && has != want, "upstream should be "+orNone(want)+", is "+orNone(has), "no other upstream is due")
 		},
 		do:     func(e *effects) { e.operate(Follow{Upstream: e.relayUpstream()}) },
@@ -120,7 +120,7 @@ func remoteRules() []rule {
 			up, w := s.relaySource(), s.Relay
 			again := !w.Sound && s.Now >= w.JudgeAt
 			wanted := up != nil && (w.Of != up.Addr() || again)
-			due := wanted && !s.busy()
+			due := wanted && !s.operationRuns()
 			return reasonFor(due, "comparing the timeline history with the remote's", "no comparison is due")
 		},
 		do: func(e *effects) {
@@ -181,11 +181,11 @@ func (s *State) relayRewinds() bool {
 
 // cannotRelay reports whether the standby leader should release the leader key.
 func (s *State) cannotRelay() (bool, string) {
-	down := !s.pg().Running && !s.unseen()
+	down := !s.pg().Running && !s.observationOutdated()
 	switch {
 	case down && s.pg().Data.Content != events.DataCluster:
 		return true, "there is no data to start PostgreSQL from"
-	case down && s.Settings.Pause && !s.finishing():
+	case down && s.Settings.Pause && !s.stoppedForRequest():
 		return true, "maintenance mode is on, and PostgreSQL is down: it is not started"
 	case s.Settings.Pause || !s.hasCandidate():
 		return false, "maintenance mode is on, or no replica can take over"
@@ -280,7 +280,7 @@ func (e *effects) keepRelay() {
 	if f := v.Failover; f.Pending() && f.Version == e.Store.Answered {
 		e.once(ClearFailover{Version: f.Version})
 	}
-	if e.standby() && e.syncKey().Leader != "" { // after a promotion it would name members that lack later WAL
+	if e.inStandbyCluster() && e.syncKey().Leader != "" { // after a promotion it would name members that lack later WAL
 		e.writeSync(WriteSync{Delete: true})
 	}
 	e.keepStatus()

@@ -15,7 +15,7 @@ func restartRule() rule {
 }
 
 func (s *State) restartAsked() (bool, string) {
-	if s.busy() || !s.pg().Ready || !s.restartable() {
+	if s.operationRuns() || !s.pg().Ready || !s.serverRestartable() {
 		return false, "PostgreSQL can't be restarted now"
 	}
 	for _, r := range s.Requests {
@@ -29,12 +29,12 @@ func (s *State) restartAsked() (bool, string) {
 	return false, "no restart was requested"
 }
 
-// restartable is false for a primary that could not be started again, for example without the lease (S3).
-func (s *State) restartable() bool {
+// serverRestartable is false for a primary that could not be started again, for example without the lease (S3).
+func (s *State) serverRestartable() bool {
 	if !s.primaryUp() {
 		return true
 	}
-	return s.mayActAsLeader() && !s.foreign() && !s.ReadOnly()
+	return s.mayActAsLeader() && !s.dataOfOtherCluster() && !s.ReadOnly()
 }
 
 // beginRestart stops PostgreSQL, checkpoint first.
@@ -63,7 +63,7 @@ func (e *effects) beginRestart() {
 func restartingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(func(s *State) bool { return s.Restart.Primary })...)
 	up := func(s *State) bool {
-		return (s.Restart.Stage == restartStarted || s.Restart.Stage == restartStopFailed) && !s.unseen()
+		return (s.Restart.Stage == restartStarted || s.Restart.Stage == restartStopFailed) && !s.observationOutdated()
 	}
 	return append(rules,
 		rule{
@@ -84,7 +84,7 @@ func restartingRules() []rule {
 		},
 		rule{
 			id: "start", when: func(s *State) (bool, string) {
-				down := s.Restart.Stage == restartStopFailed && !s.unseen() && !s.pg().Running
+				down := s.Restart.Stage == restartStopFailed && !s.observationOutdated() && !s.pg().Running
 				return reasonFor(s.Restart.Stage == restartStart || down, "PostgreSQL is down, and is to be started again",
 					"PostgreSQL is not to be started now")
 			},
@@ -92,7 +92,7 @@ func restartingRules() []rule {
 				e.Restart.Stage, e.Restart.Started = restartStarted, e.Now
 				if e.Restart.Primary {
 					e.startPrimary()
-				} else if e.standbyLeader() {
+				} else if e.isStandbyLeader() {
 					e.operate(StartStandby{Upstream: e.relayUpstream()})
 				} else if !e.needsComparison() {
 					e.operate(StartStandby{Upstream: cmp.Or(e.upstream(), e.keptUpstream())})
@@ -108,8 +108,8 @@ func restartingRules() []rule {
 				switch {
 				case !s.Restart.Primary || s.restartLimit() <= 0 || s.Now < s.restartDeadline():
 					return false, "there is time left"
-				case s.refusing():
-					_, why := s.hanging()
+				case s.postgresRefusesAgent():
+					_, why := s.postgresHangs()
 					return false, why
 				case s.Settings.Pause:
 					return false, "the restart has timed out, but maintenance mode is on"
@@ -125,7 +125,7 @@ func restartingRules() []rule {
 		keyMissingRule(),
 		rule{
 			id: "working", when: func(s *State) (bool, string) {
-				return reasonFor(s.unseen() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
+				return reasonFor(s.observationOutdated() || s.pg().Running, "a step of the restart is under way", "no step of the restart is under way")
 			},
 			status: func(s *State) string {
 				if s.Restart.Primary {

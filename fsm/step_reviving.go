@@ -34,13 +34,13 @@ const reviveTries = 3
 
 // revivingRules restart a crashed primary while the lease is kept.
 func revivingRules() []rule {
-	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(needed)...)
+	rules := append([]rule{stalledRule(), shutdownRule(), foreignRule()}, mustHold(fromTheStart)...)
 	return append(rules,
 		givingUpRule(), letGoRule(), replacedRule(),
 		rule{
 			id: "revived", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return reasonFor(s.primaryUp() && !s.busy(), "PostgreSQL is up", "PostgreSQL is not a primary yet")
+				return reasonFor(s.primaryUp() && !s.operationRuns(), "PostgreSQL is up", "PostgreSQL is not a primary yet")
 			},
 			do:     func(e *effects) { e.Revive.reset() },
 			status: leaderStatus,
@@ -48,7 +48,7 @@ func revivingRules() []rule {
 		rule{
 			id: "standby-up", trigger: Revived,
 			when: func(s *State) (bool, string) {
-				return reasonFor(s.standbyUp() && !s.busy(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
+				return reasonFor(s.standbyUp() && !s.operationRuns(), "PostgreSQL came up in recovery", "PostgreSQL is not up in recovery")
 			},
 			do: func(e *effects) { e.Revive.reset() },
 		},
@@ -61,8 +61,8 @@ func revivingRules() []rule {
 				case !s.Revive.TimedOut && s.Now < s.Revive.Deadline:
 					return false, fmt.Sprintf("PostgreSQL is still starting up, %d seconds until timeout",
 						int(s.Revive.Deadline.Sub(s.Now)/time.Second))
-				case s.refusing():
-					_, why := s.hanging()
+				case s.postgresRefusesAgent():
+					_, why := s.postgresHangs()
 					return false, why
 				case s.Settings.Pause:
 					return false, "primary start has timed out, but maintenance mode is on"
@@ -77,7 +77,7 @@ func revivingRules() []rule {
 		},
 		rule{
 			id: "again", when: func(s *State) (bool, string) {
-				if s.unseen() || s.pg().Running || s.Now < s.Revive.RetryAt {
+				if s.observationOutdated() || s.pg().Running || s.Now < s.Revive.RetryAt {
 					return false, "a start is under way, or the pause after a failed one is not over"
 				}
 				return true, fmt.Sprintf("start %d failed: %s", s.Revive.Tries, s.Revive.Why)
@@ -106,7 +106,7 @@ func failingRule() rule {
 		when: func(s *State) (bool, string) {
 			allFailed := s.Revive.Tries >= reviveTries && s.Revive.Why != ""
 			switch {
-			case !allFailed || s.busy() || s.pg().Running:
+			case !allFailed || s.operationRuns() || s.pg().Running:
 				return false, fmt.Sprintf("fewer than %d starts have failed", reviveTries)
 			case s.Settings.Pause:
 				return false, "PostgreSQL doesn't start, but the cluster is paused"
@@ -138,7 +138,7 @@ func startedByHandRule() rule {
 			switch p := s.pg(); {
 			case s.Settings.Pause:
 				return false, "maintenance mode is on"
-			case s.unseen() && !s.doing(StartPrimary{}):
+			case s.observationOutdated() && !s.doing(StartPrimary{}):
 				return false, "an operation is under way, or its result has not been observed yet"
 			case !p.Running || p.Ready || p.Data.Standby:
 				return false, "PostgreSQL is not waiting to begin its recovery"

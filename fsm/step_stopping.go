@@ -17,7 +17,7 @@ func stoppingRules() []rule {
 					return false, "the lease is left to expire"
 				case s.Demote.Expire:
 					return false, "the lease is left to expire: a Patroni would lead at once, and no member has all WAL"
-				case s.Lease.ID == "" && !s.orphaned():
+				case s.Lease.ID == "" && !s.lockOnFormerLease():
 					return false, "there is no lease to revoke"
 				case s.Store.DownSince != 0 || s.Now < s.Store.RetryAt:
 					return false, "the DCS does not answer; the lease will expire by itself"
@@ -92,7 +92,7 @@ func storeDownRule() rule {
 				return false, "the leader lock can be released, or the DCS may still answer"
 			}
 			why := "the DCS does not answer; the leader lock is left to expire"
-			if f := s.final(); f != nil && len(f.Holders) == 1 {
+			if f := s.finalPosition(); f != nil && len(f.Holders) == 1 {
 				why += ". No standby is known to have this member's last WAL: start this member first, or its last commits may be lost"
 			}
 			return true, why
@@ -107,7 +107,7 @@ func storeDownRule() rule {
 // leaveAt returns when an exiting agent stops trying to release the leader key, or 0.
 func (s *State) leaveAt() events.Instant {
 	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
-	down := !s.pg().Running && !s.busy()
+	down := !s.pg().Running && !s.operationRuns()
 	onlyReleaseLeft := s.Phase == Stopping && waits && down
 	if !onlyReleaseLeft || s.Store.DownSince == 0 {
 		return 0

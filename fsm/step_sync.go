@@ -16,7 +16,7 @@ func (s *State) nextSyncStep() quorum.Step {
 	switch {
 	case !s.Settings.Sync && k.Leader == "" && !s.pg().SyncHeld:
 		return quorum.Step{Why: "synchronous mode is off"}
-	case !s.primaryUp() || s.unseen():
+	case !s.primaryUp() || s.observationOutdated():
 		return quorum.Step{Why: "the primary has not been observed since the last operation"}
 	case s.InFlight(WriteSync{}):
 		return quorum.Step{Why: "the sync key is being written"}
@@ -32,15 +32,15 @@ func (s *State) nextSyncStep() quorum.Step {
 		step := q.Next()
 		again := quorum.Step{Write: true, Standbys: k.Standbys, Quorum: k.Quorum}
 		switch {
-		case s.Sync.Reported != 0 && weakens(step, k):
+		case s.Sync.Reported != 0 && stepWeakensKey(step, k):
 			return quorum.Step{Why: "a standby's stream has changed, perhaps because the primary has crashed: observing that first"}
 		case step.Write || step.Set != nil:
 			return step
-		case s.unrecorded():
+		case s.syncKeyLacksDataID():
 			again.Why = "recording in the sync key which data directories its members have"
 		case len(k.Standbys) > 0 && k.History != s.syncHistory():
 			again.Why = "recording the primary's timeline in the sync key"
-		case s.syncOutdated():
+		case s.syncKeyOutdated():
 			again.Why = "the DCS was emptied or restored: writing the sync key back"
 		case s.takeover().EndsVotes(s.Sync.TriedAt):
 			again.Why = "strict mode: a standby may have voted for a successor, and streams again only when the sync key has a new version"
@@ -50,7 +50,7 @@ func (s *State) nextSyncStep() quorum.Step {
 			return step
 		}
 		return again
-	case s.unrevoked():
+	case s.deposedLeaseMayLive():
 		return quorum.Step{Why: "the deposed leader may still have its lease"}
 	case k.Leader != "":
 		return quorum.Step{Write: true, Remove: true,
@@ -68,7 +68,7 @@ func (s *State) nextSyncStep() quorum.Step {
 // them.
 func (s *State) awaitsArrival() bool {
 	named := s.syncKey().Standbys
-	absent := func(n events.NodeName) bool { return !s.registered(n) }
+	absent := func(n events.NodeName) bool { return !s.hasMemberKey(n) }
 	gone := func(n events.NodeName) bool {
 		return len(quorum.Streams(s.pg().Standbys, n)) == 0 || quorum.Has(s.takeover().LostStandbys(), n)
 	}
@@ -141,8 +141,8 @@ func (s *State) mayAskToLeaveAt() events.Instant { return s.ShutdownAt.Add(stops
 // stopAsked reports whether PostgreSQL is about to be stopped, at an operator's request or because it needs a restart.
 func (s *State) stopAsked() bool {
 	restart, _ := s.restartAsked()
-	outgrown, _ := s.outgrown()
-	shutsDown := s.Shutdown != "" && !s.paused() // in maintenance mode the agent leaves PostgreSQL running
+	outgrown, _ := s.standbyNeedsRestart()
+	shutsDown := s.Shutdown != "" && !s.pauseConfirmed() // in maintenance mode the agent leaves PostgreSQL running
 	restarts := restart || outgrown
 	return shutsDown || restarts || s.Rejoin.Reinit
 }
@@ -157,7 +157,7 @@ func (s *State) leavesSync() (bool, string) {
 		return false, "no leader can remove this member from synchronous_standby_names"
 	case !s.standbyUp():
 		return false, "PostgreSQL is not up as a standby"
-	case s.staysNamed():
+	case s.staysInSyncKey():
 		return false, "strict mode: this member stays in the sync key unless another standby replaces it, so that it may take over"
 	case s.Sync.LeaveUntil != 0 && s.Now >= s.Sync.LeaveUntil:
 		return false, fmt.Sprintf("%s did not remove this member from synchronous_standby_names in time", s.leader().Name)
@@ -167,11 +167,11 @@ func (s *State) leavesSync() (bool, string) {
 	}
 }
 
-// staysNamed reports whether this standby stops without asking to be removed. In strict mode the leader replaces it as
+// staysInSyncKey reports whether this standby stops without asking to be removed. In strict mode the leader replaces it as
 // soon as its key says that it stops. If no standby can replace it, commits block anyway, and it keeps every
 // acknowledged one. That isn't so for data that is about to be deleted. A Patroni leader would notice the stop only in
 // its next loop.
-func (s *State) staysNamed() bool {
+func (s *State) staysInSyncKey() bool {
 	leader := s.leaderMember()
 	return s.Settings.SyncStrict && !s.Rejoin.Reinit && leader.Regent != ""
 }

@@ -41,7 +41,7 @@ func TestAKeyThatIsWrittenAgainKeepsItsQuorum(t *testing.T) {
 	e.Settings.SyncStrict, e.Postgres.State.Standbys, e.Postgres.State.SyncNames, e.Sync.Lost = true, nil, "ANY 1 (a,c)", syncRefused
 	want := e.syncKey()
 	trioCarryOut(e.State, "sync-key")
-	if e.settled() || e.Sync.TriedAt != e.Now {
+	if e.syncKeySettled() || e.Sync.TriedAt != e.Now {
 		t.Errorf("during the write: %+v", e.Sync)
 	}
 	e.writeSync(WriteSync{}) // not sent

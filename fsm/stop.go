@@ -9,7 +9,7 @@ import (
 // stop is the action that stops a primary. A planned one begins with a checkpoint.
 func (s *State) stop(mode string, planned bool) Stop {
 	return s.withinGrace(Stop{
-		Mode: mode, Checkpoint: planned, Prepared: planned && s.checkpointed(),
+		Mode: mode, Checkpoint: planned, Prepared: planned && s.stopCheckpointed(),
 		Patience: s.stopTimeout(planned), Limit: s.Settings.PrimaryStopTimeout,
 	})
 }
@@ -78,7 +78,7 @@ func (e *effects) afterStop(end, checkpoint events.LSN) {
 	end = max(end, d.Relayed)
 	d.StageAt, d.End, d.Checkpoint, d.Open = e.Now, end, checkpoint, false
 	switch {
-	case !e.holds(), d.Keep && e.Phase == Demoting:
+	case !e.holdsLock(), d.Keep && e.Phase == Demoting:
 		d.Stage = demoteDone
 	case end != 0 && d.HandOff:
 		d.Stage, d.Until = demoteAsk, e.askUntil()
@@ -107,7 +107,7 @@ func (e *effects) keepStopping() {
 	case e.Stall.Cause == events.StallVolume && e.Stall.Failed && d.Mode != "kill":
 		d.Mode = "kill" // no shutdown checkpoint will be written
 		e.operate(e.stop(d.Mode, false))
-	case e.busy():
+	case e.operationRuns():
 	case !e.pg().Running:
 		e.afterStop(0, 0)
 	case e.Now < d.RetryAt:

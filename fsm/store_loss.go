@@ -41,7 +41,7 @@ func (RestoreInitialize) traits() traits { return traits{laneFree, anyMember, no
 func (e *effects) keepMemory() {
 	v := e.view()
 	switch {
-	case !e.ahead() || e.Store.Read == 0:
+	case !e.knowsMoreThanStore() || e.Store.Read == 0:
 		e.Store.AheadSince = 0
 	case e.writesBack():
 		e.once(WriteBack{
@@ -53,7 +53,7 @@ func (e *effects) keepMemory() {
 		e.Store.AheadSince = e.Now
 	case e.acceptsLeader():
 		e.Memory.Term = v.Term.Number
-		e.refresh()
+		e.readStore()
 	}
 }
 
@@ -65,7 +65,7 @@ func (s *State) writesBack() bool {
 	case v.Revision < s.Store.Floor:
 		return false
 	case v.Leader.Locked():
-		return s.holds() && v.Leader.Name == s.Self || v.Initialize.By != ""
+		return s.holdsLock() && v.Leader.Name == s.Self || v.Initialize.By != ""
 	default:
 		return !s.Settings.Pause || v.Initialize.Version != 0
 	}
@@ -86,9 +86,9 @@ func (s *State) acceptsLeader() bool {
 // without terms compare it with the store's.
 func (s *State) SyncSeen() events.Revision { return s.Memory.Sync.Version }
 
-// outdates reports whether the remembered configuration counts instead of the config key. It doesn't if an operator has
+// outdatesConfigIn reports whether the remembered configuration counts instead of the config key. It doesn't if an operator has
 // written that key into an empty store, for example by `regent resume`. A backup would have an initialize key too.
-func (m *Memory) outdates(v events.ClusterView) bool {
+func (m *Memory) outdatesConfigIn(v events.ClusterView) bool {
 	writtenIntoEmptyStore := v.Initialize.Version == 0 && v.Config.Version != 0
 	return m.displacedIn(v) || m.aheadOf(v) && !writtenIntoEmptyStore
 }
@@ -110,7 +110,7 @@ func (s *State) noteWrites(before, now events.ClusterView) {
 
 // configOutdated reports whether the config key is gone, or older than what this member remembers.
 func (s *State) configOutdated() bool {
-	return s.view().Config.Version == 0 || s.remembersData() && s.Memory.outdates(s.view())
+	return s.view().Config.Version == 0 || s.remembersData() && s.Memory.outdatesConfigIn(s.view())
 }
 
 // Recall returns the remembered dynamic configuration, if the config key is gone or was restored from a backup. It
@@ -124,7 +124,7 @@ func (s *State) Recall(v events.ClusterView) json.RawMessage {
 	}
 	m := &s.Memory
 	deleted := v.Config.Version == 0 && v.Leader.Name == s.Self // until it is written back
-	lost := m.outdates(v) || deleted
+	lost := m.outdatesConfigIn(v) || deleted
 	if !lost || bytes.Equal(m.Config, v.Config.Raw) {
 		return nil
 	}
@@ -154,7 +154,7 @@ func predatesMark(v events.ClusterView) bool {
 
 // rememberOwnSync remembers this leader's write of the sync key, since no view of a store that is behind will show it.
 func (s *State) rememberOwnSync() {
-	if s.behind() && s.remembersData() {
+	if s.storeOutdated() && s.remembersData() {
 		s.Memory.Sync = s.Sync.Wrote
 		s.Store.View = s.recalled(s.view())
 	}
@@ -179,10 +179,10 @@ func (e *effects) guardReplacement() {
 // failsafe mode. These must be fresh, since the keeper's deadline is all the time that the next run has.
 func (e *effects) keepStore() {
 	due := e.Store.ReplacedAt != 0 && e.Now >= e.replacedUntil()
-	if !due || e.busy() || e.Shutdown != "" {
+	if !due || e.operationRuns() || e.Shutdown != "" {
 		return
 	}
-	freshPromises := e.onPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
+	freshPromises := e.leadsOnPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
 	promised := e.Phase == Leading && e.primaryUp() && freshPromises
 	restsOnOldLease := e.mayActAsLeader() || e.primaryUp() && !e.HeedsPause()
 	if restsOnOldLease && !promised {

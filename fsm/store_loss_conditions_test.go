@@ -57,7 +57,7 @@ func TestWhenAStoreIsBehind(t *testing.T) {
 		"it has not been read":       {func(s *State, _ *events.Peer) { s.Store = StoreState{} }, false},
 		"b's data is another's":      {func(s *State, _ *events.Peer) { s.Postgres.State.Data.SystemID = "7000000000000000002" }, false},
 		"it has another cluster":     {copyWith(func(v *events.ClusterView) { v.Initialize.SystemID = "7000000000000000002" }), false},
-	}.check(t, forgottenStore, "it is behind", (*State).behind)
+	}.check(t, forgottenStore, "it is behind", (*State).storeOutdated)
 }
 
 func TestASyncKeysVersionIsNotReportedInAnotherStore(t *testing.T) {
@@ -190,7 +190,7 @@ func TestWhenAnAgentStartsOverWithAReplacedStore(t *testing.T) {
 	raceCases{
 		"after a ttl":                   {raceUnchanged, true},
 		"just before":                   {func(s *State, _ *events.Peer) { s.Now-- }, false},
-		"its lease is still valid":      {func(s *State, _ *events.Peer) { s.gain(12) }, false},
+		"its lease is still valid":      {func(s *State, _ *events.Peer) { s.gainLock(12) }, false},
 		"its primary still runs":        {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery = false }, false},
 		"the same, in maintenance mode": {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery, s.Settings.Pause = false, true }, true},
 		"an operation is under way":     {func(s *State, _ *events.Peer) { raceUnderWay(s, Follow{}) }, false},

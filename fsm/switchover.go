@@ -46,10 +46,10 @@ func checkRequestRule() rule {
 	return rule{
 		id: "check-request", when: func(s *State) (bool, string) {
 			f := s.view().Failover
-			if wait, text := s.postponed(); wait {
+			if wait, text := s.requestPostponed(); wait {
 				return false, text
 			}
-			open := f.Pending() && s.missed() == "" && f.Version != s.Store.Answered
+			open := f.Pending() && s.whyRequestMissed() == "" && f.Version != s.Store.Answered
 			checked := s.Postgres.At > s.Store.AskedAt && s.Store.Read > s.Store.AskedAt
 			if !open || checked {
 				return false, "the DCS and PostgreSQL have been read since the request"
@@ -58,7 +58,7 @@ func checkRequestRule() rule {
 		},
 		do: func(e *effects) {
 			if e.Store.Read <= e.Store.AskedAt {
-				e.refresh()
+				e.readStore()
 			}
 			if e.Postgres.At <= e.Store.AskedAt {
 				e.order(ObservePostgres{})
@@ -73,7 +73,7 @@ func refuseSwitchoverRule() rule {
 		id: "refuse-switchover", when: func(s *State) (bool, string) {
 			f := s.view().Failover
 			_, text, to := s.checkSwitchover()
-			if wait, text := s.postponed(); wait {
+			if wait, text := s.requestPostponed(); wait {
 				return false, text
 			}
 			if to != "" || !f.Pending() || f.Version == s.Store.Answered {
@@ -103,17 +103,17 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	if f.Leader == "" && f.Candidate != "" {
 		able = s.handover(s.pg().Standbys).Able() // the operator knows that it isn't synchronous
 	}
-	later, until := s.postponed()
+	later, until := s.requestPostponed()
 	v := s.view()
 	v.Leader.Name = s.Self // only the leader calls this, even if the view doesn't show it yet
-	_, no := succession.Judge(v, succession.Rules{Sync: s.syncActive(), Paused: s.Settings.Pause}, f)
+	_, no := succession.Judge(v, succession.Rules{Sync: s.syncKeyBinds(), Paused: s.Settings.Pause}, f)
 	switch {
 	case f.Version == s.Store.Answered:
 		return false, "the request has been answered", ""
 	case later:
 		return false, until, ""
-	case s.missed() != "":
-		return false, s.missed(), ""
+	case s.whyRequestMissed() != "":
+		return false, s.whyRequestMissed(), ""
 	case no == succession.WrongLeader:
 		return false, fmt.Sprintf("%s: leader name does not match: %s != %s", word, f.Leader, s.Self), ""
 	case no == succession.LeadsAlready:
@@ -132,7 +132,7 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 	case no == succession.NobodyInSite:
 		return false, fmt.Sprintf("%s to the site %s: %s", word, f.Site, no), ""
 	}
-	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return !s.requested(n) })
+	able = slices.DeleteFunc(able, func(n events.NodeName) bool { return !s.requestAllows(n) })
 	keeping := slices.DeleteFunc(slices.Clone(able), func(n events.NodeName) bool { return s.wouldLoseSlots(n) != "" })
 	switch {
 	case len(keeping) > 0 || len(able) == 0:
@@ -159,7 +159,8 @@ func (s *State) requestedStandby() events.NodeName {
 	if f.Leader != s.Self || f.Version == s.Store.Answered || !s.narrowsQuorum() {
 		return ""
 	}
-	if later, _ := s.postponed(); later || s.missed() != "" || !slices.Contains(s.handover(s.pg().Standbys).Able(), f.Candidate) {
+	if later, _ := s.requestPostponed(); later || s.whyRequestMissed() != "" ||
+		!slices.Contains(s.handover(s.pg().Standbys).Able(), f.Candidate) {
 		return ""
 	}
 	return f.Candidate
@@ -174,12 +175,12 @@ func (s *State) SuccessorsOnRequest() []events.NodeName {
 	return slices.DeleteFunc(s.handover(s.pg().Standbys).Able(), func(n events.NodeName) bool {
 		q.Requested = n
 		picked, _ := q.Pick()
-		return s.inSync(n) || !quorum.Has(picked.Names, n)
+		return s.inSyncKey(n) || !quorum.Has(picked.Names, n)
 	})
 }
 
-// requested reports whether the request allows that member as the successor.
-func (s *State) requested(n events.NodeName) bool {
+// requestAllows reports whether the request allows that member as the successor.
+func (s *State) requestAllows(n events.NodeName) bool {
 	f := s.view().Failover
 	m, _ := s.view().Member(n)
 	byName := f.Candidate == "" || f.Candidate == n
@@ -234,7 +235,7 @@ func (s *State) chooseSuccessor(able []events.NodeName) (ok bool, text string, t
 	}
 	text = word + ": no healthy members found, " + strings.TrimPrefix(word, "manual ") + " is not possible"
 	for _, m := range s.view().Members {
-		if m.Name == s.Self || !s.requested(m.Name) {
+		if m.Name == s.Self || !s.requestAllows(m.Name) {
 			continue
 		}
 		// Standbys lag behind a busy primary while they reconnect, and for moments during a long checkpoint.

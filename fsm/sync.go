@@ -94,22 +94,22 @@ func (s *State) syncKey() events.Sync {
 	return s.Store.View.Sync
 }
 
-// syncActive reports whether only the members in the sync key may lead.
-func (s *State) syncActive() bool { return s.Settings.Sync && s.view().Sync.Leader != "" }
+// syncKeyBinds reports whether only the members in the sync key may lead.
+func (s *State) syncKeyBinds() bool { return s.Settings.Sync && s.view().Sync.Leader != "" }
 
-func (s *State) inSync(n events.NodeName) bool { return quorum.Names(s.view().Sync, n) }
+func (s *State) inSyncKey(n events.NodeName) bool { return quorum.Names(s.view().Sync, n) }
 
-// syncTaken reports whether another member wrote the sync key, which means that it has led since this one did.
-func (s *State) syncTaken() (bool, string) {
-	if k := s.view().Sync; s.syncActive() && !quorum.Same(k.Leader, s.Self) {
+// syncKeyOfOtherLeader reports whether another member wrote the sync key, which means that it has led since this one did.
+func (s *State) syncKeyOfOtherLeader() (bool, string) {
+	if k := s.view().Sync; s.syncKeyBinds() && !quorum.Same(k.Leader, s.Self) {
 		return true, fmt.Sprintf("synchronous mode is on, and %s was the last leader", k.Leader)
 	}
 	return false, ""
 }
 
-// settled reports whether no pending write of this member can still add a standby to the sync key. An absent key is
+// syncKeySettled reports whether no pending write of this member can still add a standby to the sync key. An absent key is
 // safe, because the write that creates it names no standby.
-func (s *State) settled() bool {
+func (s *State) syncKeySettled() bool {
 	k := s.syncKey()
 	return k.Version == 0 || s.Sync.Settled && s.Sync.Wrote.Version == k.Version
 }
@@ -125,7 +125,7 @@ func (e *effects) writeSync(w WriteSync) {
 	if len(w.Standbys) > 0 && w.History.Timeline == 0 {
 		w.History = e.syncHistory()
 	}
-	if !e.behind() {
+	if !e.storeOutdated() {
 		w.Term = WriteTerm{Term: e.view().Term.Number + 1, Version: e.view().Term.Version}
 	}
 	if !e.once(w) {
@@ -162,7 +162,7 @@ func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 	default:
 		e.Sync.Lost = "whether the sync key was written is not known: " + ev.Why
 	}
-	e.refresh()
+	e.readStore()
 }
 
 func (e *effects) outcomeSyncNames(ev events.ActionFinished) {
@@ -185,7 +185,7 @@ func (s *State) besidePatroni() bool {
 func (s *State) quorum() *quorum.Situation {
 	q := &quorum.Situation{
 		Self: s.Self, Members: s.view().Members, Standbys: s.pg().Standbys, Position: s.pg().Position, Applied: s.pg().RemoteApply,
-		Key: s.syncKey(), Settled: s.settled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
+		Key: s.syncKey(), Settled: s.syncKeySettled(), InForce: s.pg().SyncNames, Asked: s.Sync.Asked,
 		Strict: s.Settings.SyncStrict, MaxLag: s.Settings.MaximumLagOnSync, Count: s.Settings.SyncCount, Timeline: s.pg().Timeline,
 		// A Patroni's vote is not binding (S31). So in a cluster with one, each commit waits for all named standbys.
 		Any:    s.Settings.SyncQuorum && !s.besidePatroni(),

@@ -11,13 +11,13 @@ import (
 // Before a promotion, the successor claims the sync key: it writes one that stays true when its server accepts writes. In quorum mode
 // the first commits wait for the other members of the key, which so stay in it (S72). Otherwise the key names no standby.
 
-// unclaimed reports whether the sync key has to be claimed before this member's server becomes writable.
-func (s *State) unclaimed() bool {
+// syncKeyUnclaimed reports whether the sync key has to be claimed before this member's server becomes writable.
+func (s *State) syncKeyUnclaimed() bool {
 	if !s.Settings.Sync {
 		return false
 	}
 	k := s.syncKey()
-	if !quorum.Same(k.Leader, s.Self) || !s.settled() {
+	if !quorum.Same(k.Leader, s.Self) || !s.syncKeySettled() {
 		return true
 	}
 	// Standbys may stay in the key only if it records the fork, and the first commits are known to keep its claim true (S72).
@@ -38,13 +38,13 @@ func (s *State) beforePromotion() (names *events.SyncNames, verify bool) {
 	return names, len(s.syncKey().Standbys) > 0 && !names.Hold
 }
 
-// claim returns the sync key for this member's promotion, and what its first commits wait for.
-func (s *State) claim() (events.Sync, events.SyncNames) {
+// syncKeyClaim returns the sync key for this member's promotion, and what its first commits wait for.
+func (s *State) syncKeyClaim() (events.Sync, events.SyncNames) {
 	empty := events.Sync{Leader: s.Self}
 	switch forced := s.situation().Chosen() && s.Store.Handed == 0 && !s.race().Complete(); {
 	case s.Sync.Unverified:
 		return empty, s.Sync.First
-	case forced, s.behind(), !s.standbyUp():
+	case forced, s.storeOutdated(), !s.standbyUp():
 		return empty, events.SyncNames{}
 	}
 	k, first := s.quorum().Inherit(s.heirs())
@@ -81,8 +81,8 @@ func (s *State) heirs() (h quorum.Heirs) {
 		// A deposed leader may still send WAL to a standby that has not voted.
 		final := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
 		certain := follows && final
-		presumed := !exact && likely && s.noneAhead()
-		if certain || presumed && !s.fellSilent(n) {
+		presumed := !exact && likely && s.noStandbyAhead()
+		if certain || presumed && !s.heartbeatsStopped(n) {
 			h.Expected = append(h.Expected, n)
 		}
 		if follows && p.Timeline == timeline && p.Position == s.position() {
@@ -92,18 +92,20 @@ func (s *State) heirs() (h quorum.Heirs) {
 	return h
 }
 
-// noneAhead reports whether no standby of the sync key can have WAL that this member lacks. Commits must not wait for one that
+// noStandbyAhead reports whether no standby of the sync key can have WAL that this member lacks. Commits must not wait for one that
 // has: once pointed at the new primary, it confirms all of them up to its own position, and gets none. A race needs the answers of
 // all standbys only if commits wait for just one.
-func (s *State) noneAhead() bool {
+func (s *State) noStandbyAhead() bool {
 	k := s.syncKey()
 	ledLast := quorum.Same(k.Leader, s.Self) && k.History.Fork == 0
 	oneStandbyConfirms := s.Phase != Racing && s.Settings.SyncCount <= 1
 	return s.Store.Handed != 0 || ledLast || oneStandbyConfirms
 }
 
-// fellSilent reports whether the member's heartbeats have arrived before, and don't now.
-func (s *State) fellSilent(n events.NodeName) bool { return s.Hears(n).Since != 0 && s.Hears(n).Once }
+// heartbeatsStopped reports whether the member's heartbeats have arrived before, and don't now.
+func (s *State) heartbeatsStopped(n events.NodeName) bool {
+	return s.Hears(n).Since != 0 && s.Hears(n).Once
+}
 
 // syncHistory returns what a sync key with standbys has to say of this leader's history.
 func (s *State) syncHistory() events.SyncHistory {
@@ -128,7 +130,7 @@ func claimRule(due func(*State) bool) rule {
 				return false, "synchronous mode is off"
 			case !due(s) || !s.mayActAsLeader():
 				return false, "no promotion is due"
-			case !s.unclaimed():
+			case !s.syncKeyUnclaimed():
 				return false, "the sync key is claimed"
 			case s.Sync.Lost != "":
 				return true, "this member holds the leader lock, and the promotion waits for the sync key: " + s.Sync.Lost
@@ -144,7 +146,7 @@ func claimRule(due func(*State) bool) rule {
 			if e.InFlight(WriteSync{}) {
 				return
 			}
-			k, first := e.claim()
+			k, first := e.syncKeyClaim()
 			e.Sync.waitFirstFor(first)
 			e.writeSync(WriteSync{Standbys: k.Standbys, Quorum: k.Quorum, History: k.History})
 		},
@@ -176,7 +178,7 @@ func unclaimRule() rule {
 				return false, "the sync key could not be restored in time"
 			case s.Postgres.At <= d.StageAt:
 				return true, "finding out whether PostgreSQL has left recovery"
-			case !s.unpromoted():
+			case !s.stoppedUnpromoted():
 				return false, "PostgreSQL may have accepted writes that no other member has"
 			case len(s.syncKey().Standbys) > 0:
 				return false, "the sync key names the members that had all commits before the promotion"
@@ -198,10 +200,10 @@ func unclaimRule() rule {
 	}
 }
 
-// unpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
+// stoppedUnpromoted reports whether the server is down and has never accepted a write. PostgreSQL removes standby.signal
 // before it accepts writes, and updates the control file at about the same time. Both are checked, because a reload in
 // between may put the signal file back.
-func (s *State) unpromoted() bool {
+func (s *State) stoppedUnpromoted() bool {
 	p := s.pg()
 	return !p.Running && p.Data.Standby && !p.Data.WasPrimary()
 }

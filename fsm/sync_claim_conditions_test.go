@@ -25,7 +25,7 @@ func TestWhenStandbysMayStayInTheKeyThroughAPromotion(t *testing.T) {
 		"the same in strict mode":           {func(s *State) { s.Sync.First, s.Settings.SyncStrict = events.SyncNames{}, true }, false},
 		"strict mode blocks them":           {func(s *State) { held(s); s.Settings.SyncStrict = true }, true},
 		"strict mode was turned off since":  {held, false},
-	}.check(t, claimant, func(e *effects) bool { return !e.unclaimed() })
+	}.check(t, claimant, func(e *effects) bool { return !e.syncKeyUnclaimed() })
 }
 
 func TestWhatTheSyncKeySaysOfTheLeadersHistory(t *testing.T) {

@@ -34,7 +34,7 @@ func trioPublishes(name events.NodeName, change func(*events.Member)) func(*Stat
 }
 
 func trioClaim(s *State) string {
-	k, first := s.claim()
+	k, first := s.syncKeyClaim()
 	return fmt.Sprintf("%s | %s", quorum.OfKey(k), first.Text())
 }
 

@@ -37,7 +37,7 @@ func TestTheSyncKeyShowsThatAnotherMemberHasLed(t *testing.T) {
 		"it names this member":    {func(s *State) { s.Store.View.Sync = events.Sync{Version: 9, Leader: "B"} }, false},
 		"there is no key":         {trioNoSyncKey, false},
 		"synchronous mode is off": {trioSyncOff, false},
-	}.check(t, trioWith(trioSynchronous), trioYes((*State).syncTaken))
+	}.check(t, trioWith(trioSynchronous), trioYes((*State).syncKeyOfOtherLeader))
 }
 
 func TestWhenNoEarlierWriteCanChangeTheSyncKey(t *testing.T) {
@@ -46,7 +46,7 @@ func TestWhenNoEarlierWriteCanChangeTheSyncKey(t *testing.T) {
 		"its outcome is not known":          {func(s *State) { s.Sync.Settled = false }, false},
 		"the key was written by another":    {func(s *State) { s.Store.View.Sync.Version++ }, false},
 		"there is no key, and was no write": {func(s *State) { trioNoSyncKey(s); s.Sync = SyncWork{} }, true},
-	}.check(t, trioWith(trioSyncPrimary), (*State).settled)
+	}.check(t, trioWith(trioSyncPrimary), (*State).syncKeySettled)
 }
 
 func TestWhatAWriteOfTheSyncKeyLeaves(t *testing.T) {

@@ -47,7 +47,7 @@ func (s *State) reconnecting() (out []events.NodeName) {
 	}
 	for _, n := range slices.Concat(s.syncKey().Standbys, events.ReadSyncNames(s.pg().SyncNames).Names) {
 		inTime := overdue < 0 || len(quorum.Streams(s.pg().Standbys, n)) > 0
-		if killed := s.fellSilent(n) && s.Hears(n).Last.Pulse == events.PulseGone; inTime && !killed {
+		if killed := s.heartbeatsStopped(n) && s.Hears(n).Last.Pulse == events.PulseGone; inTime && !killed {
 			out = append(out, n)
 		}
 	}
@@ -67,7 +67,7 @@ func (e *effects) noteStreamReports(next events.ClusterView) {
 	}
 }
 
-// weakens reports whether the step makes the key claim less.
-func weakens(step quorum.Step, k events.Sync) bool {
+// stepWeakensKey reports whether the step makes the key claim less.
+func stepWeakensKey(step quorum.Step, k events.Sync) bool {
 	return step.Write && !quorum.OfKey(events.Sync{Standbys: step.Standbys, Quorum: step.Quorum}).Implies(quorum.OfKey(k))
 }

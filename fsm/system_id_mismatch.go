@@ -8,8 +8,8 @@ import (
 
 // This file handles a data directory that belongs to another cluster than the one in the store.
 
-// foreign reports whether the data directory belongs to another cluster than the one in the store.
-func (s *State) foreign() bool {
+// dataOfOtherCluster reports whether the data directory belongs to another cluster than the one in the store.
+func (s *State) dataOfOtherCluster() bool {
 	mine, theirs := s.pg().Data.SystemID, s.view().Initialize.SystemID
 	return mine.Valid() && theirs.Valid() && mine != theirs
 }
@@ -55,11 +55,11 @@ func foreignRule() rule {
 		id: "foreign-cluster", trigger: ForeignCluster,
 		when: func(s *State) (bool, string) {
 			switch {
-			case s.paused() && idlePhase(s.Phase):
+			case s.pauseConfirmed() && idlePhase(s.Phase):
 				return false, "maintenance mode is on"
-			case !s.foreign():
+			case !s.dataOfOtherCluster():
 				return false, "the data directory's system identifier does not conflict with the one in the DCS"
-			case s.displaced() && !s.holds():
+			case s.storeHasOtherCluster() && !s.holdsLock():
 				return false, "it is the DCS that has changed its cluster, not the data directory"
 			case s.primaryUp() && s.mayActAsLeader() && s.Phase != Joining:
 				return false, "the initialize key has another system identifier, but the leader's primary is left running"
@@ -76,9 +76,9 @@ func (m *Memory) displacedIn(v events.ClusterView) bool {
 	return m.System.Valid() && v.Initialize.SystemID.Valid() && v.Initialize.SystemID != m.System
 }
 
-// displaced reports whether this member has the data of its cluster, and the store has another one in its place. That
+// storeHasOtherCluster reports whether this member has the data of its cluster, and the store has another one in its place. That
 // happens if an empty member creates a cluster in a store that was emptied.
-func (s *State) displaced() bool { return s.remembersData() && s.foreign() }
+func (s *State) storeHasOtherCluster() bool { return s.remembersData() && s.dataOfOtherCluster() }
 
 func (s *State) displacement() string {
 	return fmt.Sprintf("system ID mismatch: the DCS has the cluster %s in place of %s, whose data this member has",
@@ -89,7 +89,7 @@ func (s *State) displacement() string {
 // stop it.
 func displacedRule() rule {
 	return rule{
-		id: "displaced", only: func(s *State) bool { return s.displaced() && !s.holds() && !s.replacesOtherCluster() },
+		id: "displaced", only: func(s *State) bool { return s.storeHasOtherCluster() && !s.holdsLock() && !s.replacesOtherCluster() },
 		when: func(s *State) (bool, string) {
 			return reasonFor(!s.primaryUp(), s.displacement()+". If that cluster was created by mistake, stop its agents, empty their "+
 				"data directories and run `regent remove`. If the DCS was restored from a backup, keep this data and run "+
@@ -107,8 +107,8 @@ func overtakenRule() rule {
 		when: func(s *State) (bool, string) {
 			i := s.view().Initialize
 			early := s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire
-			unstarted := early && empty(s) && !s.pg().Running
-			noCluster := !i.SystemID.Valid() && s.unlocked()
+			unstarted := early && dataDirEmpty(s) && !s.pg().Running
+			noCluster := !i.SystemID.Valid() && s.lockFree()
 			if n := s.memberWithData(); unstarted && noCluster && n != "" {
 				return true, string(n) + " has registered, and has data"
 			}
@@ -117,7 +117,7 @@ func overtakenRule() rule {
 				"no other cluster has replaced the claim")
 		},
 		do: func(e *effects) {
-			if e.busy() {
+			if e.operationRuns() {
 				e.abandon()
 			}
 			e.Boots.reset()

@@ -22,7 +22,7 @@ func TestWhenAnotherClustersKeyEndsTheAgent(t *testing.T) {
 		"its server is down":            {down, true},
 		"the same, in maintenance mode": {paused, false},
 		"the same, during a restart":    {func(s *State, c *events.Peer) { paused(s, c); s.Phase = Restarting }, true},
-		"it has lost the leader key":    {func(s *State, _ *events.Peer) { s.lose(events.LossTaken) }, false},
+		"it has lost the leader key":    {func(s *State, _ *events.Peer) { s.loseLock(events.LossTaken) }, false},
 	}.check(t, foreignLeader, "it ends", raceAnswer(foreignRule().when))
 	if displacedRule().only(foreignLeader()) {
 		t.Error("the leader counts as displaced")

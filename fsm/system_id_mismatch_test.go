@@ -21,7 +21,7 @@ func TestNoClusterIsCreatedBesideAMemberWithData(t *testing.T) {
 		"another member has data":        {trioRegistered("a", "replica"), false},
 		"its own key is of a former run": {trioRegistered("b", "replica"), true},
 	}
-	cases.check(t, trioWith(trioEmptied, trioNoCluster, func(s *State) { s.Settings.MayBootstrap = true }), trioYes(claimable))
+	cases.check(t, trioWith(trioEmptied, trioNoCluster, func(s *State) { s.Settings.MayBootstrap = true }), trioYes(mayClaimInitialize))
 	cases.check(t, trioWith(trioEmptied, trioNoCluster, func(s *State) {
 		s.Phase, s.Boots = Bootstrapping, BootstrapWork{Stage: bootInitdb, Claim: 4}
 	}), func(s *State) bool { return !trioApplies("overtaken")(s) })

@@ -58,21 +58,21 @@ func (w *TakeoverWork) endAgainAt(at events.Instant) { w.EndAgain = at }
 func (s *State) takeover() *takeover.Situation {
 	return &takeover.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Heard: s.Takeover.Heard,
-		Sync: s.syncKey(), Behind: s.behind(), StoreDown: s.Store.DownSince != 0, Contact: s.storeContact(),
+		Sync: s.syncKey(), Behind: s.storeOutdated(), StoreDown: s.Store.DownSince != 0, Contact: s.storeContact(),
 		Holds: s.Holder.Revision, Leading: s.Phase == Leading, PrimaryUp: s.primaryUp(), SiteUpstream: s.SiteUpstream, Stalls: s.Takeover.Stalls,
 	}
 }
 
 func (s *State) storeContact() events.Instant { return max(s.Store.Read, s.Lease.Sent) }
 
-func (s *State) hear(change func(*takeover.Situation)) {
+func (s *State) updateHeartbeats(change func(*takeover.Situation)) {
 	at := s.takeover()
 	change(at)
 	s.Takeover.Heard, s.Takeover.Stalls = at.Heard, at.Stalls
 }
 
 func (s *State) absorbHeartbeat(ev events.PulseChanged) {
-	s.hear(func(at *takeover.Situation) { at.Absorb(ev) })
+	s.updateHeartbeats(func(at *takeover.Situation) { at.Absorb(ev) })
 }
 
 // Listens returns the members whose heartbeats this one needs.
@@ -102,8 +102,8 @@ func (s *State) CutOff(now events.Instant) bool {
 	return cutOff && !s.Failsafe.Carries(now, s.Settings.TTL)
 }
 
-// takesPart reports whether this member supports early takeovers. It publishes that in its key.
-func (s *State) takesPart() bool {
+// supportsTakeover reports whether this member supports early takeovers. It publishes that in its key.
+func (s *State) supportsTakeover() bool {
 	enabled := s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff
 	// There is no takeover from a primary whose first commits after a start don't wait for standbys (S32).
 	return enabled && (s.Takeover.Waits || s.Role() != "primary")
@@ -115,7 +115,7 @@ func (s *State) TakeoverWaits() (confirmed, alone time.Duration) {
 	if confirmed, alone = s.takeover().Waits(); confirmed == 0 {
 		return 0, 0
 	}
-	return max(confirmed, s.boundFor()), max(alone, s.boundFor())
+	return max(confirmed, s.promiseBindsFor()), max(alone, s.promiseBindsFor())
 }
 
 // leaderDeadRule begins a race for a leader key that is still held. It first checks everything that could keep this
@@ -139,8 +139,8 @@ func leaderDeadRule() rule {
 // avoidsLeader reports whether this member should not follow the leader or compare histories with it now, because a
 // successor may be needed.
 func (s *State) avoidsLeader() bool {
-	maySucceed := s.inSync(s.Self) && s.Misses() != ""
-	return s.abstains() || s.askedToVote() || maySucceed
+	maySucceed := s.inSyncKey(s.Self) && s.Misses() != ""
+	return s.mayHaveVoted() || s.askedToVote() || maySucceed
 }
 
 // seize sends the takeover. If its outcome is unknown, it can take effect for as long as the sync key keeps its
@@ -148,7 +148,7 @@ func (s *State) avoidsLeader() bool {
 func (e *effects) seize() {
 	v := e.view()
 	a := SeizeLeader{From: v.Leader, Lease: e.Lease.ID, Sync: quorum.Passed(v.Sync, e.Self), Config: v.Config.Stored()}
-	if claimed, _ := e.claim(); len(claimed.Standbys) > 0 {
+	if claimed, _ := e.syncKeyClaim(); len(claimed.Standbys) > 0 {
 		a.Sync = claimed
 	}
 	a.Sync.Version, a.Sync.Data, a.Failsafe = v.Sync.Version, e.syncData(a.Sync), v.Failsafe.Version
@@ -162,16 +162,16 @@ func (e *effects) outcomeSeize(ev events.ActionFinished) {
 	if sent := e.Takeover.Sent; ev.Class == events.Done && sent != nil {
 		e.Sync.expect(sent.Sync)
 		e.outcomeWriteSync(ev)
-		e.acquired(ev.Result.Revision)
+		e.lockAcquired(ev.Result.Revision)
 		return
 	}
 	e.outcomeAcquire(ev)
 }
 
-// unrevoked reports whether the deposed leader may still rely on its lease. Both keys must stay until then. It would
+// deposedLeaseMayLive reports whether the deposed leader may still rely on its lease. Both keys must stay until then. It would
 // take a free leader key back, and without a sync key it would release its waiting commits.
-func (s *State) unrevoked() bool {
-	return s.Takeover.Sent != nil && s.holds() && s.Now < s.Holder.Since.Add(s.Settings.TTL)
+func (s *State) deposedLeaseMayLive() bool {
+	return s.Takeover.Sent != nil && s.holdsLock() && s.Now < s.Holder.Since.Add(s.Settings.TTL)
 }
 
 // keepTakeover revokes the deposed leader's lease, and forgets a takeover that no longer matters.
@@ -179,11 +179,11 @@ func (e *effects) keepTakeover() {
 	w, k := &e.Takeover, e.syncKey()
 	switch {
 	case w.Sent == nil || e.Store.Read == 0:
-	case e.unrevoked():
+	case e.deposedLeaseMayLive():
 		if e.mayActAsLeader() && e.Now >= w.Again {
 			e.once(RevokeDeposed{Lease: w.Sent.From.Lease})
 		}
-	case e.holds(), k.Version != w.Sent.Sync.Version && !quorum.Same(k.Leader, e.Self):
+	case e.holdsLock(), k.Version != w.Sent.Sync.Version && !quorum.Same(k.Leader, e.Self):
 		e.forgetTakeover()
 	}
 }
@@ -191,7 +191,7 @@ func (e *effects) keepTakeover() {
 // forgetTakeover ends the work on a takeover. Unless the leader has defeated it, that one gets no promise for another ttl.
 func (s *State) forgetTakeover() {
 	if sent := s.Takeover.Sent; sent != nil && sent.Failsafe != 0 {
-		defeated := !s.holds() && quorum.Same(s.syncKey().Leader, sent.From.Name)
+		defeated := !s.holdsLock() && quorum.Same(s.syncKey().Leader, sent.From.Name)
 		if !defeated {
 			s.Failsafe.TookOver(sent.From.Name, s.Now.Add(s.Settings.TTL))
 		}
@@ -214,7 +214,7 @@ func cutOffRule() rule {
 		id: "cut-off", trigger: PrimaryCutOff, only: func(s *State) bool { return s.takeover().AtRisk() },
 		when: func(s *State) (bool, string) { return s.takeover().CutOff() },
 		do: func(e *effects) {
-			e.lose(events.LossExpired)
+			e.loseLock(events.LossExpired)
 			e.beginDemotion(DemoteWork{Why: "this primary is cut off, and another member may have taken over", Mode: "fast", Keep: true,
 				CutOff: true})
 		},
@@ -226,7 +226,7 @@ func cutOffRule() rule {
 func (e *effects) keepContact() {
 	at := e.takeover()
 	if due := at.ContactDue(); at.CheckOwnLink() || due != 0 && e.Now >= due {
-		e.refresh()
+		e.readStore()
 	}
 	e.Takeover.Heard = at.Heard
 	if due := at.FlowCheckDue(e.Takeover.Checked); due != 0 && e.Now >= due {

@@ -30,7 +30,7 @@ func takeoverDue() *State {
 func takeoverDone() *State {
 	e := &effects{State: takeoverDue()}
 	e.seize()
-	e.gain(12)
+	e.gainLock(12)
 	v := &e.Store.View
 	v.Revision, v.Leader = 12, events.Leader{Name: "b", Version: 12, Lease: "L"}
 	v.Sync = events.Sync{Version: 12, Leader: "b", Standbys: []events.NodeName{"a", "c"}, Quorum: 1}
@@ -46,7 +46,7 @@ func TestWhoTakesPartInTakeovers(t *testing.T) {
 		"synchronous mode is off":  {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
 		"takeovers are off":        {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, false},
 		"fencing is off":           {func(s *State, _ *events.Peer) { s.Settings.FencingOff = true }, false},
-	}.check(t, takeoverDue, "b takes part", (*State).takesPart)
+	}.check(t, takeoverDue, "b takes part", (*State).supportsTakeover)
 }
 
 func TestWhenASilentLeaderIsGivenUpBeforeItsLeaseEnds(t *testing.T) {
@@ -161,7 +161,7 @@ func TestALateConfirmationOfASupersededTakeoverMakesNoLeader(t *testing.T) {
 	e.Store.View.Leader, e.Store.View.Sync = events.Leader{Name: "c", Version: 14}, events.Sync{Version: 15, Leader: "c"}
 	e.keepTakeover()
 	e.outcomeSeize(events.ActionFinished{Class: events.Done, Result: events.Result{Revision: 12}})
-	if e.holds() {
+	if e.holdsLock() {
 		t.Error("b holds the leader key that c has taken since")
 	}
 }
@@ -197,8 +197,8 @@ func TestOnlyAConfirmedRevocationEndsATakeover(t *testing.T) {
 	for _, class := range []events.Class{events.Done, events.Refused, events.Unavailable, events.Unknown} {
 		e := &effects{State: takeoverDone()}
 		e.outcomeRevokeDeposed(events.ActionFinished{Class: class})
-		if e.unrevoked() == (class == events.Done) {
-			t.Errorf("after the outcome %q the deposed leader may have its lease: %v", class, e.unrevoked())
+		if e.deposedLeaseMayLive() == (class == events.Done) {
+			t.Errorf("after the outcome %q the deposed leader may have its lease: %v", class, e.deposedLeaseMayLive())
 		}
 		if pauses := e.Takeover.Again > e.Now; pauses == (class == events.Done) {
 			t.Errorf("after the outcome %q the next revocation is delayed: %v", class, pauses)

@@ -38,7 +38,7 @@ func TestWhenAPrimaryMayHaveBeenReplaced(t *testing.T) {
 		"c confirmed WAL a moment later":         {func(s *State) { s.Takeover.Heard[1].Confirmed = leasedAt + 1 }, false},
 		"c answers, and b alone is no quorum":    {func(s *State) { cutOffHearsC(s); s.Now = leasedAt.Add(10 * time.Second) }, false},
 		"maintenance mode allows no takeover":    {leasedPause, false},
-		"it does not lead any more":              {func(s *State) { s.lose(events.LossExpired) }, false},
+		"it does not lead any more":              {func(s *State) { s.loseLock(events.LossExpired) }, false},
 	}.check(t, cutOffPrimary, func(e *effects) bool { return e.CutOff(e.Now) })
 }
 
@@ -66,7 +66,7 @@ func TestAPrimaryStopsWhenItHearsOfASuccessor(t *testing.T) {
 		"b still believes in an earlier key":    {leads(5), ""},
 		"the same revision is of another store": {leads(7), ""},
 		"maintenance mode allows no takeover":   {func(s *State) { leads(12)(s); leasedPause(s) }, ""},
-		"it has given the key up itself":        {func(s *State) { leads(12)(s); s.lose(events.LossTaken) }, ""},
+		"it has given the key up itself":        {func(s *State) { leads(12)(s); s.loseLock(events.LossTaken) }, ""},
 	}.check(t, cutOffPrimary, func(e *effects) string {
 		cutOffHearsC(e.State)
 		rule := cutOffRule()

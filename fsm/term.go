@@ -51,13 +51,13 @@ func (m *Memory) aheadOf(v events.ClusterView) bool {
 	case !theirs.Valid():
 		return true
 	default:
-		return theirs == m.System && v.Term.Number < m.Term && !m.predates(v)
+		return theirs == m.System && v.Term.Number < m.Term && !m.predatesMigrationTo(v)
 	}
 }
 
-// predates reports whether all that is remembered is from before the DCS migration that led to this store. Terms don't
+// predatesMigrationTo reports whether all that is remembered is from before the DCS migration that led to this store. Terms don't
 // always show that, because earlier releases started counting them again in the target.
-func (m *Memory) predates(v events.ClusterView) bool {
+func (m *Memory) predatesMigrationTo(v events.ClusterView) bool {
 	return v.Move.Is(events.MoveSettled) && v.Initialize.SystemID == m.System && m.neverMigrated()
 }
 
@@ -73,11 +73,13 @@ func (m *Memory) neverMigrated() bool {
 	return !config.Regent.Move.Is(events.MoveSettled)
 }
 
-// ahead reports whether this member knows more of its cluster than the store does.
-func (s *State) ahead() bool { return s.Store.Known && s.remembersData() && s.Memory.aheadOf(s.view()) }
+// knowsMoreThanStore reports whether this member knows more of its cluster than the store does.
+func (s *State) knowsMoreThanStore() bool {
+	return s.Store.Known && s.remembersData() && s.Memory.aheadOf(s.view())
+}
 
-// behind reports whether the store's keys are known to be outdated, to this member or to one that has marked them.
-func (s *State) behind() bool { return s.ahead() || s.view().Term.Behind }
+// storeOutdated reports whether the store's keys are known to be outdated, to this member or to one that has marked them.
+func (s *State) storeOutdated() bool { return s.knowsMoreThanStore() || s.view().Term.Behind }
 
 // keepTerm begins a new term once the keys have changed. The leader's writes of the sync key include one.
 func (e *effects) keepTerm() {
@@ -87,7 +89,7 @@ func (e *effects) keepTerm() {
 		return
 	}
 	storeHasCluster := e.Store.Read != 0 && v.Initialize.SystemID.Valid()
-	if !storeHasCluster || e.ahead() || e.foreign() {
+	if !storeHasCluster || e.knowsMoreThanStore() || e.dataOfOtherCluster() {
 		return
 	}
 	switch {
@@ -101,7 +103,7 @@ func (e *effects) keepTerm() {
 // outcomeTerm reads the store after a write of the term key was refused, since the view is outdated then.
 func (e *effects) outcomeTerm(ev events.ActionFinished) {
 	if ev.Class == events.Refused {
-		e.refresh()
+		e.readStore()
 	}
 }
 
@@ -113,21 +115,21 @@ func (s *State) leadsTerm() bool {
 		return false
 	case s.InFlight(WriteSync{}): // that write begins a term itself
 		return false
-	case !s.behind():
+	case !s.storeOutdated():
 		return true
 	case s.Phase == Relaying:
 		return true
 	default:
-		return s.Phase == Leading && s.primaryUp() && !s.syncOutdated()
+		return s.Phase == Leading && s.primaryUp() && !s.syncKeyOutdated()
 	}
 }
 
-// syncOutdated reports whether the store is behind, and this leader has not written the sync key since.
-func (s *State) syncOutdated() bool {
-	if !s.Settings.Sync || !s.behind() {
+// syncKeyOutdated reports whether the store is behind, and this leader has not written the sync key since.
+func (s *State) syncKeyOutdated() bool {
+	if !s.Settings.Sync || !s.storeOutdated() {
 		return false
 	}
-	return s.syncKey().Version == 0 || !s.settled()
+	return s.syncKey().Version == 0 || !s.syncKeySettled()
 }
 
 // standsInForLeader reports whether this standby begins the term for a leader that keeps none: a Patroni, or an earlier
@@ -136,7 +138,7 @@ func (s *State) standsInForLeader() bool {
 	v := s.view()
 	leader, _ := v.Member(v.Leader.Name)
 	switch {
-	case !s.otherLeads() || !s.serves(leader):
+	case !s.otherLeads() || !s.leaderServes(leader):
 		return false
 	case leader.Regent != "" && s.Now < s.NextTick: // it may yet begin the term itself
 		return false

@@ -29,7 +29,7 @@ func termLeader() *State {
 	s.Phase, s.Postgres.State.InRecovery, s.Postgres.State.Streaming = Leading, false, false
 	s.Lease = Lease{ID: "B", TTL: time.Hour, Sent: s.Now, Leads: true}
 	s.Store.View.Leader = events.Leader{Name: "b", Lease: "B", Version: 20}
-	s.gain(20)
+	s.gainLock(20)
 	return s
 }
 
@@ -231,8 +231,8 @@ func TestWhatALeaderKeyThatAMemberFindsIsWorth(t *testing.T) {
 			t.Errorf("%s: verdict %d (%s), want %d", name, got, why, c.want)
 		}
 		s.useLock()
-		if s.holds() != (c.want == succession.Admit) {
-			t.Errorf("%s: it leads: %v", name, s.holds())
+		if s.holdsLock() != (c.want == succession.Admit) {
+			t.Errorf("%s: it leads: %v", name, s.holdsLock())
 		}
 	}
 }
@@ -283,8 +283,8 @@ func TestOnlyTheLeaderClearsABackupsRequest(t *testing.T) {
 		termMarked(s, nil)
 		raceRequest(s, "", "c")
 		got := raceOrders[ClearFailover](s, (*effects).keepTerm)
-		if len(got) > 0 != s.holds() || s.holds() && got[0].Version != 3 {
-			t.Errorf("leader: %t: it orders %v", s.holds(), got)
+		if len(got) > 0 != s.holdsLock() || s.holdsLock() && got[0].Version != 3 {
+			t.Errorf("leader: %t: it orders %v", s.holdsLock(), got)
 		}
 	}
 }

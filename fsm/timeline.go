@@ -24,7 +24,7 @@ func (s *State) LastTimeline() events.Timeline {
 	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
 	// anyway, since a member is not promoted without that timeline's commits.
 	storeHasCluster := v.Initialize.SystemID.Valid() && v.Status.Version != 0
-	confirmed := s.Store.Read != 0 && storeHasCluster && !s.behind()
+	confirmed := s.Store.Read != 0 && storeHasCluster && !s.storeOutdated()
 	if !confirmed && s.Memory.Sync.Leader == "" {
 		return 0
 	}
@@ -34,7 +34,7 @@ func (s *State) LastTimeline() events.Timeline {
 // outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
 func (s *State) outlivedPin() bool {
 	leader := s.leaderMember()
-	p, up, serves, timeline := s.pg(), s.upstream(), s.serves(leader), leader.Timeline
+	p, up, serves, timeline := s.pg(), s.upstream(), s.leaderServes(leader), leader.Timeline
 	if s.Phase == Relaying {
 		up, serves, timeline = s.relaySource(), s.remoteVerdict() == events.VerdictFollow, s.Relay.Timeline
 	}
@@ -56,8 +56,8 @@ func (s *State) ownTimeline() events.Timeline {
 	return max(stored, s.pg().Timeline)
 }
 
-// taken returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
-func (s *State) taken() []events.HistoryLine { return s.switchesFrom(s.pg().Timeline) }
+// takenTimelines returns the cluster's timeline switches from this member's timeline on. It lacks the WAL after them.
+func (s *State) takenTimelines() []events.HistoryLine { return s.switchesFrom(s.pg().Timeline) }
 
 func (s *State) switchesFrom(tl events.Timeline) []events.HistoryLine {
 	lines := s.view().History.Lines
@@ -89,8 +89,8 @@ func (s *State) usedTimeline() events.Timeline {
 	return last
 }
 
-// keepUnheard notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
-func (e *effects) keepUnheard() {
+// noteUnheardSuccessor notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
+func (e *effects) noteUnheardSuccessor() {
 	var successor events.NodeName
 	leader := e.leaderMember()
 	published := leader.IsPrimary() && leader.Timeline != 0

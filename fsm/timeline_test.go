@@ -32,7 +32,7 @@ func TestAPinnedStandbyIsRestartedWhenItsUpstreamIsPromotedAgain(t *testing.T) {
 	for timeline, restarts := range map[events.Timeline]bool{1: false, 3: true} {
 		s := played(t, "replica").s
 		s.Postgres.State.PinnedTo, s.Store.View.Members[0].Timeline = 1, timeline
-		if got, why := s.outgrown(); got != restarts {
+		if got, why := s.standbyNeedsRestart(); got != restarts {
 			t.Errorf("the leader is on timeline %d: %s", timeline, why)
 		}
 	}

@@ -22,13 +22,13 @@ func (e *effects) refuseRestarts() {
 		case r.Kind == "start":
 			e.settleStart(r)
 		case r.Kind != "restart" || r.ID == e.Restart.ID:
-		case e.displaced() && !e.holds():
+		case e.storeHasOtherCluster() && !e.holdsLock():
 			e.settle(r.ID, false, events.WhyNoRestart+": "+e.displacement())
 		case e.Phase == Restarting:
 			e.settle(r.ID, false, "restart already in progress")
 		case e.Phase == Leading && e.ReadOnly():
-			e.settle(r.ID, false, events.WhyNoRestart+" as a primary: "+e.readOnly())
-		case e.Phase == Leading && !e.restartable():
+			e.settle(r.ID, false, events.WhyNoRestart+" as a primary: "+e.whyReadOnly())
+		case e.Phase == Leading && !e.serverRestartable():
 			e.settle(r.ID, false, events.WhyNoRestart+" as a primary without the leader lock")
 		case e.Phase == Rejoining && e.pg().Running && e.Now < r.At.Add(rejoinedWithin):
 			// It will follow again in a moment, for example after a restart of the leader.
@@ -38,38 +38,38 @@ func (e *effects) refuseRestarts() {
 	}
 }
 
-// heartbeat runs once per loop_wait. It has PostgreSQL observed. It also reads the store until a read has been
+// tick runs once per loop_wait. It has PostgreSQL observed. It also reads the store until a read has been
 // answered, since no lease is requested before that.
-func (e *effects) heartbeat() {
+func (e *effects) tick() {
 	e.NextTick = e.Now.Add(e.Settings.LoopWait)
 	e.order(ObservePostgres{})
 	if e.Store.Read == 0 || e.Settings.Pause && e.Pause.Revision == 0 {
-		e.refresh()
+		e.readStore()
 	}
 	e.guardReplacement()
 	e.Publish.tick()
 }
 
-// refresh reads the store, unless a read is under way or has just failed.
-func (e *effects) refresh() { e.once(RefreshView{}) }
+// readStore reads the store, unless a read is under way or has just failed.
+func (e *effects) readStore() { e.once(RefreshView{}) }
 
-// orphaned reports whether the leader key is attached to a previous run's lease. That lease is adopted before a new one
+// lockOnFormerLease reports whether the leader key is attached to a previous run's lease. That lease is adopted before a new one
 // is requested (S10).
-func (s *State) orphaned() bool {
+func (s *State) lockOnFormerLease() bool {
 	needsLease := s.Store.Known && s.Lease.ID == ""
-	return needsLease && s.claimed() && s.remembered()
+	return needsLease && s.lockAwaitsRenewal() && s.lockLeaseIsOwn()
 }
 
-// remembered reports whether it was this host that got the leader key's lease, and not another host with the same name,
+// lockLeaseIsOwn reports whether it was this host that got the leader key's lease, and not another host with the same name,
 // such as a clone. The evidence is an armed keeper or the journal. After a switch from Patroni, it is the primary that
 // Patroni has left running.
-func (s *State) remembered() bool {
+func (s *State) lockLeaseIsOwn() bool {
 	l := s.leader()
 	if s.Keeper.Armed || slices.Contains(s.Lease.Former, l.Lease) || l.Lease == s.Lease.ID {
 		return true
 	}
 	m, ok := s.view().Member(s.Self)
-	runsAsLeader := s.primaryUp() || s.standby() && s.standbyUp()
+	runsAsLeader := s.primaryUp() || s.inStandbyCluster() && s.standbyUp()
 	leftByPatroni := ok && m.Regent == ""
 	return runsAsLeader && (s.Settings.Pause || leftByPatroni)
 }
@@ -77,15 +77,15 @@ func (s *State) remembered() bool {
 // keepLease gets a lease, adopts that of a former run, and renews it in time.
 func (e *effects) keepLease() {
 	switch {
-	case (e.Shutdown != "" || e.Phase == Stopping) && !e.holds():
+	case (e.Shutdown != "" || e.Phase == Stopping) && !e.holdsLock():
 		// The lease is about to be revoked.
 	case e.Unkillable():
 		// Let the lease end, so that another member may lead.
-	case e.orphaned():
+	case e.lockOnFormerLease():
 		if !e.InFlight(RenewLease{}) && e.Now >= e.renewAt() {
 			e.renew(e.leader().Lease, e.Settings.TTL)
 		}
-	case e.Lease.ID == "" && e.claimed() && !e.Postgres.Known:
+	case e.Lease.ID == "" && e.lockAwaitsRenewal() && !e.Postgres.Known:
 		// Whether the leader key's lease is this host's shows once PostgreSQL has been observed.
 	case e.Lease.ID == "" && e.Store.Read == 0:
 		// The first view may be empty, or this node's own stale copy. Once this run has a lease of its own, it would no
@@ -104,8 +104,8 @@ func (e *effects) keepLease() {
 // the lease.
 func (s *State) renewDue() bool {
 	l := s.leader()
-	unconfirmed := s.claimed() && l.Lease == s.Lease.ID
-	vanished := s.holds() && s.unlocked()
+	unconfirmed := s.lockAwaitsRenewal() && l.Lease == s.Lease.ID
+	vanished := s.holdsLock() && s.lockFree()
 	changed := unconfirmed || vanished
 	// Renew only once for each change of the key. A view and a renewal may contradict each other for a while, and the
 	// regular schedule is enough then.
@@ -125,7 +125,7 @@ func (e *effects) keepMember() {
 		return
 	case e.InFlight(PublishMember{}) || e.Now < e.Publish.Again:
 		return
-	case e.claimed() && !e.remembered(): // another host may have the same name
+	case e.lockAwaitsRenewal() && !e.lockLeaseIsOwn(): // another host may have the same name
 		return
 	}
 	m := e.Member()
@@ -154,10 +154,10 @@ func sameMember(a, b events.Member) bool {
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// keepCluster maintains the keys that the primary writes, and requests a checkpoint that a rewind waits for.
-func (e *effects) keepCluster() {
+// keepLeaderKeys maintains the keys that the primary writes, and requests a checkpoint that a rewind waits for.
+func (e *effects) keepLeaderKeys() {
 	v, p := e.view(), e.pg()
-	if e.ahead() {
+	if e.knowsMoreThanStore() {
 		return // keepMemory comes first
 	}
 	if !v.Initialize.SystemID.Valid() && p.Data.SystemID.Valid() {
@@ -236,7 +236,7 @@ func (s *State) deadlines() []SetTimer {
 	if s.Phase == Starting && s.Rejoin.Stage == rejoinStartAlone {
 		d = append(d, SetTimer{"alone", s.Since.Add(aloneGrace)})
 	}
-	if s.holds() {
+	if s.holdsLock() {
 		d = append(d, SetTimer{TimerBelief, s.fenceAt()})
 	}
 	if s.Move.Leads {
@@ -248,7 +248,7 @@ func (s *State) deadlines() []SetTimer {
 	if s.Phase == Init {
 		d = append(d, SetTimer{"init", s.Since.Add(s.Settings.TTL)})
 	}
-	if s.adoptable() {
+	if s.primaryAdoptable() {
 		d = append(d, SetTimer{"keeper", s.Keeper.Sent})
 	}
 	if s.Postgres.Lingers != 0 {
@@ -266,7 +266,7 @@ func (s *State) deadlines() []SetTimer {
 	if s.Schedule != nil {
 		d = append(d, SetTimer{"scheduled_restart", s.instantOf(s.Schedule.Wall)})
 	}
-	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil && s.holds() {
+	if t, err := time.Parse(time.RFC3339, s.view().Failover.ScheduledAt); err == nil && s.holdsLock() {
 		d = append(d, SetTimer{"scheduled_switchover", s.instantOf(t.UnixNano())})
 	}
 	for _, g := range s.Gone {

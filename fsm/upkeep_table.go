@@ -87,7 +87,7 @@ func leaseRows() []upkeepRow {
 			{ClearFailover{}, "the failover request dates from before the DCS was restored"},
 			{WriteTerm{}, "the keys have changed since the term began"},
 		}},
-		{"tick", tickDue, (*effects).heartbeat, "catches what no event has reported", []because{
+		{"tick", tickDue, (*effects).tick, "catches what no event has reported", []because{
 			{ObservePostgres{}, "loop_wait has passed"},
 			{RefreshView{}, "no read of the DCS has been answered yet, or none has confirmed maintenance mode"},
 			{RestoreInitialize{}, "the DCS was replaced, and an empty member must not create a second cluster in it"},
@@ -104,7 +104,7 @@ func leaseRows() []upkeepRow {
 			{ExtendFence{}, "the leader lock is on the new lease, which has a new deadline"},
 			{RevokeLease{}, "one of this member's two leases is no longer needed"},
 		}},
-		{"unreleased-lock", anyState(), (*effects).keepKey, "secures a leader lock that was to be released, and is kept", []because{
+		{"unreleased-lock", anyState(), (*effects).keepUnreleasedLock, "secures a leader lock that was to be released, and is kept", []because{
 			{RetakeLeader{}, "a release or handover of the leader lock may still be in transit, and must fail"},
 			{ExtendFence{}, "no release of the leader lock can arrive any more"},
 		}},
@@ -126,7 +126,7 @@ func leaseRows() []upkeepRow {
 // storeRows deal with a store that is migrated, replaced or unreachable.
 func storeRows() []upkeepRow {
 	return []upkeepRow{
-		{"migration", anyState(), (*effects).keepMove, "takes this member's next step in a DCS migration", []because{
+		{"migration", anyState(), (*effects).keepMigration, "takes this member's next step in a DCS migration", []because{
 			{OpenTarget{}, "the new DCS must be reachable, and may show that the migration has ended"},
 			{WithdrawMove{}, "a DCS migration can't go on without a leader"},
 			{ClaimMove{}, "the leader has not claimed the DCS migration yet"},
@@ -190,7 +190,7 @@ func memberRows() []upkeepRow {
 			{BypassArchive{}, "the leader has announced a planned stop"},
 		}},
 		{"archive-rule", anyState(), (*effects).keepArchiveRule, "limits the calls of `restore_command` while the primary changes", nil},
-		{"unheard", anyState(), (*effects).keepUnheard, "remembers who may have begun a timeline without publishing it", nil},
+		{"unheard", anyState(), (*effects).noteUnheardSuccessor, "remembers who may have begun a timeline without publishing it", nil},
 		{"member-key", running, (*effects).keepMember, "publishes the member key", []because{
 			{PublishMember{}, "the member key is missing or out of date"},
 		}},
@@ -214,7 +214,7 @@ func clusterRows() []upkeepRow {
 		answered   = because{ClearFailover{}, "the switchover or failover request has been dealt with"}
 	)
 	return []upkeepRow{
-		{"leader-keys", primary, (*effects).keepCluster, "maintains the leader's keys", []because{
+		{"leader-keys", primary, (*effects).keepLeaderKeys, "maintains the leader's keys", []because{
 			initialize, config, status,
 			{WriteHistory{}, "the history key lacks the current timeline"},
 			{Checkpoint{}, "a member may need a checkpoint on the new timeline for pg_rewind"},
@@ -249,7 +249,9 @@ func clusterRows() []upkeepRow {
 func (s *State) steppedDown() bool { return s.Phase == Stopping && s.Demote.Stage == demoteDone }
 
 // atWork reports whether this member is still at work, and the cluster in the store is its own or is led by it.
-func (s *State) atWork() bool { return !s.steppedDown() && (s.holds() || !s.displaced()) }
+func (s *State) atWork() bool {
+	return !s.steppedDown() && (s.holdsLock() || !s.storeHasOtherCluster())
+}
 
 func (s *State) worksAsPrimary() bool {
 	return s.Phase == Leading && s.mayActAsLeader() && s.primaryUp()
@@ -258,7 +260,7 @@ func (s *State) worksAsPrimary() bool {
 // worksAsStandbyLeader is false while the store lacks what this member remembers, because keepMemory comes first.
 func (s *State) worksAsStandbyLeader() bool {
 	relays := s.Phase == Relaying && s.standbyUp()
-	return relays && s.mayActAsLeader() && !s.ahead()
+	return relays && s.mayActAsLeader() && !s.knowsMoreThanStore()
 }
 
 func (s *State) worksAsLeader() bool { return s.worksAsPrimary() || s.worksAsStandbyLeader() }

@@ -19,8 +19,8 @@ type (
 // voteRetry is when the others are asked again at the beginning of a race: they are detaching too.
 const voteRetry = 25 * time.Millisecond
 
-// abstains reports whether this member has voted or may have. It then follows no leader, and keeps its data unchanged.
-func (s *State) abstains() bool { return s.Vote.Stage != "" }
+// mayHaveVoted reports whether this member has voted or may have. It then follows no leader, and keeps its data unchanged.
+func (s *State) mayHaveVoted() bool { return s.Vote.Stage != "" }
 
 // Detached returns the version of the sync key under which this member's position is a vote, or nil if it is not one.
 func (s *State) Detached() *events.Revision {
@@ -34,18 +34,18 @@ func (s *State) Detached() *events.Revision {
 // by its number, and would wait for a member that gets no votes.
 func (s *State) VotesFromOwnTimeline() bool { return s.Detached() != nil && s.race().OnOwnTimeline() }
 
-func (s *State) voter() bool { return takeover.Needed(s.view().Sync, s.Self) }
+func (s *State) isVoter() bool { return takeover.Needed(s.view().Sync, s.Self) }
 
 // assumeVote makes a new run assume that it has voted. That way a vote need not be stored: the missing upstream in
 // PostgreSQL's files is its only record.
 func (s *State) assumeVote() {
-	if s.voter() {
+	if s.isVoter() {
 		s.Vote.Assume(s.view().Sync.Version)
 	}
 }
 
 func (s *State) reviewVote() {
-	if s.abstains() && s.Store.Read != 0 {
+	if s.mayHaveVoted() && s.Store.Read != 0 {
 		s.Vote.ReviewAmong(s.takeover(), s.Peers())
 	}
 }
@@ -55,20 +55,20 @@ func (s *State) voteNeeded() bool {
 	if dead, _ := s.takeover().LeaderDead(); dead {
 		may, _ := s.mayRace()
 		promised := s.Settings.Failsafe && s.Failsafe.Binds(s.Now) // a primary without the store could not end the vote
-		return may || s.voter() && !promised
+		return may || s.isVoter() && !promised
 	}
-	elects := s.unlocked() && s.Store.DownSince == 0 || s.askedToVote()
+	elects := s.lockFree() && s.Store.DownSince == 0 || s.askedToVote()
 	if !s.Settings.Sync || !elects {
 		return false
 	}
-	return s.voter() && !s.primaryMayServe()
+	return s.isVoter() && !s.primaryMayServe()
 }
 
 // Elects returns the version of the sync key under which this member needs votes for a free leader lock, or 0. Its heartbeats
 // carry that, because a standby without the store can't see that the lock is free.
 func (s *State) Elects() events.Revision {
-	races := s.Phase == Racing && s.unlocked() && s.Store.DownSince == 0
-	if !races || s.Vote.Stage != takeover.Given || !s.voter() {
+	races := s.Phase == Racing && s.lockFree() && s.Store.DownSince == 0
+	if !races || s.Vote.Stage != takeover.Given || !s.isVoter() {
 		return 0
 	}
 	return s.Vote.Sync
@@ -90,7 +90,7 @@ func (s *State) primaryMayServe() bool {
 	case succession.MoveBars(s.view().Move) != "": // no member races during a DCS migration (S59)
 		return true
 	default:
-		return s.backsOff() || s.orphanMayLive() || s.leaderMayAsk()
+		return s.raceBacksOff() || s.orphanMayLive() || s.leaderMayAsk()
 	}
 }
 
@@ -126,7 +126,7 @@ func voteRule() rule {
 				return false, "this member has already voted"
 			case v.Stage != takeover.Leaving && !s.voteNeeded():
 				return false, "no successor needs this member's vote"
-			case s.busy() || !s.standbyUp() || s.Now < v.Again:
+			case s.operationRuns() || !s.standbyUp() || s.Now < v.Again:
 				return false, "PostgreSQL can't be detached now"
 			default:
 				return true, fmt.Sprintf("detaching from %s until the sync key changes, so that a successor can rely on this member's WAL position",

@@ -31,7 +31,7 @@ func TestOnlyAMemberOfAQuorumAssumesAVoteAfterAStart(t *testing.T) {
 		"commits wait for any of b and c": {raceUnchanged, true},
 		"they wait for both":              {func(s *State, _ *events.Peer) { s.Store.View.Sync.Quorum = 0 }, false},
 		"they wait for any of two others": {func(s *State, _ *events.Peer) { s.Store.View.Sync.Standbys[0] = "d" }, false},
-	}.check(t, voteNotGiven, "b assumes a vote", func(s *State) bool { s.assumeVote(); s.reviewVote(); return s.abstains() })
+	}.check(t, voteNotGiven, "b assumes a vote", func(s *State) bool { s.assumeVote(); s.reviewVote(); return s.mayHaveVoted() })
 }
 
 func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
@@ -44,7 +44,7 @@ func TestAnUpstreamInTheFilesEndsOnlyAnAssumedVote(t *testing.T) {
 		"the files name the leader":     {raceUnchanged, false},
 		"they name nobody":              {func(s *State, _ *events.Peer) { s.Postgres.State.ConfiguredUpstream = "" }, true},
 		"the standby is just detaching": {func(s *State, _ *events.Peer) { s.Vote.Stage = takeover.Leaving }, true},
-	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
+	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.mayHaveVoted() })
 }
 
 // In strict mode a Patroni keeps the sync key as it is until a standby streams, so its commits would wait for the voters for ever.
@@ -61,7 +61,7 @@ func TestAVoteEndsWhenAPatroniTakesItsLeaderLockBack(t *testing.T) {
 		"the sync key is another's":    {func(s *State, _ *events.Peer) { s.Store.View.Sync.Leader = "d" }, true},
 		"it is free":                   {func(s *State, _ *events.Peer) { s.Store.View.Leader = events.Leader{} }, true},
 		"b has voted without the DCS":  {func(s *State, _ *events.Peer) { (&effects{State: s}).leaveForVote() }, true},
-	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.abstains() })
+	}.check(t, base, "the vote stands", func(s *State) bool { s.reviewVote(); return s.mayHaveVoted() })
 }
 
 func TestWhenAStrictLeaderRewritesTheSyncKeyToEndVotes(t *testing.T) {

@@ -90,8 +90,8 @@ func TestOnlyAConfirmedTakeoverMakesALeader(t *testing.T) {
 		e.Takeover.Sent = &SeizeLeader{Sync: events.Sync{Leader: "b"}}
 		e.outcomeSeize(events.ActionFinished{Class: class, Result: events.Result{Revision: 12}})
 		reads := slices.ContainsFunc(e.out, func(o Ordered) bool { return o.Action == RefreshView{} })
-		if e.holds() != (class == events.Done) || !reads {
-			t.Errorf("after the outcome %q it holds the leader key: %v, and reads the store: %v", class, e.holds(), reads)
+		if e.holdsLock() != (class == events.Done) || !reads {
+			t.Errorf("after the outcome %q it holds the leader key: %v, and reads the store: %v", class, e.holdsLock(), reads)
 		}
 	}
 }

@@ -15,7 +15,7 @@ func (n *node) tell() {
 		return
 	}
 	for _, d := range n.s.Tells() {
-		if o := n.w.node(d.Leader.Name); o.up && !o.frozen && o.s.holds() && !n.w.apart(n, o) && !n.w.muted && !o.trusting {
+		if o := n.w.node(d.Leader.Name); o.up && !o.frozen && o.s.holdsLock() && !n.w.apart(n, o) && !n.w.muted && !o.trusting {
 			o.take(events.LeaseLost{Cause: events.LossTaken, By: n.name, Lease: d.Leader.Lease, Version: d.Leader.Version})
 		}
 	}

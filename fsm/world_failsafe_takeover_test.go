@@ -90,7 +90,7 @@ func backOnPromises(meanwhile func(old, next *node)) func(*world, *node) {
 		next.off = false
 		next.start()
 		w.isolate(old, false)
-		w.run(25*time.Second, func() bool { return old.s.onPromises() })
+		w.run(25*time.Second, func() bool { return old.s.leadsOnPromises() })
 		acked, pid := old.pg.acked, old.pg.pid
 		w.setOffline(old, false)
 		if w.run(5*time.Second, func() bool { return old.pg.pid == pid && old.pg.acked > acked }) {
@@ -110,7 +110,7 @@ func arrivesAfterAPromise(w *world, old *node) {
 	if w.keys().Leader.Name != sender.name {
 		w.fail("the takeover does not arrive")
 	}
-	if old.s.onPromises() {
+	if old.s.leadsOnPromises() {
 		w.fail("the deposed leader has promises")
 	}
 }
@@ -119,7 +119,7 @@ func arrivesAfterAPromise(w *world, old *node) {
 func (w *world) blip(p *node) {
 	w.isolate(p, true)
 	w.run(5*time.Second, nil)
-	if p.s.onPromises() && p.s.CutOff(w.now) {
+	if p.s.leadsOnPromises() && p.s.CutOff(w.now) {
 		w.fail("balancers drop a primary that has all promises")
 	}
 	w.isolate(p, false)
@@ -130,7 +130,7 @@ func (w *world) blip(p *node) {
 
 func blipUnderPromises(w *world, p *node) {
 	w.setOffline(p, true)
-	w.expect("promises", func() bool { return p.s.onPromises() })
+	w.expect("promises", func() bool { return p.s.leadsOnPromises() })
 	w.blip(p)
 }
 

@@ -19,7 +19,7 @@ func (n *node) checkLease(d Decision) {
 		}
 	}
 	l := &n.s.Lease
-	if n.s.Phase == Leading && n.s.holds() && slices.Contains(n.revoked, l.ID) || l.Next != nil && slices.Contains(n.revoked, l.Next.ID) {
+	if n.s.Phase == Leading && n.s.holdsLock() && slices.Contains(n.revoked, l.ID) || l.Next != nil && slices.Contains(n.revoked, l.Next.ID) {
 		n.w.fail("%s counts on a lease that it has revoked", n.name)
 	}
 }
@@ -221,7 +221,7 @@ func TestAFailedRetakeStopsNoPrimaryBeforeItsDeadline(t *testing.T) {
 	old.kill()
 	endFault := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpCommit, Key: dcs.KeyLeader, Kind: mem.Refuse, Times: -1})
 	old.start()
-	w.expect("a lease", old.s.holds)
+	w.expect("a lease", old.s.holdsLock)
 	unread := w.store.Inject(mem.Fault{Client: string(old.name), Op: mem.OpView, Kind: mem.Refuse, Times: -1})
 	w.run(6*time.Second, func() bool { return !old.pg.ready })
 	if !old.pg.ready || old.s.Phase != Joining {

@@ -103,7 +103,7 @@ func TestWhenAMemberFollowsTheClusterToItsTarget(t *testing.T) {
 	}{
 		"a later migration":          {func(*State, *events.Arrival) {}, true},
 		"its store answers":          {func(s *State, _ *events.Arrival) { s.Store.DownSince = 0 }, false},
-		"it is the leader":           {func(s *State, _ *events.Arrival) { s.gain(20) }, false},
+		"it is the leader":           {func(s *State, _ *events.Arrival) { s.gainLock(20) }, false},
 		"another cluster":            {func(_ *State, a *events.Arrival) { a.System = "7000000000000000002" }, false},
 		"it remembers no cluster":    {func(s *State, _ *events.Arrival) { s.Memory = Memory{} }, true},
 		"a target abandoned by hand": {func(_ *State, a *events.Arrival) { a.Epoch = "e1" }, false},
@@ -115,7 +115,7 @@ func TestWhenAMemberFollowsTheClusterToItsTarget(t *testing.T) {
 		s, a := termFollower(), &events.Arrival{Epoch: "e2", System: testSystemID, Term: 5}
 		s.Settings.HasTarget, s.Store.DownSince, s.Memory.Epoch = true, s.Now, "e1"
 		c.change(s, a)
-		if s.missedMove(a) != c.want {
+		if s.missedMigration(a) != c.want {
 			t.Errorf("%s: it follows: %v", name, !c.want)
 		}
 	}

@@ -36,7 +36,7 @@ func (w *world) diverged(before func(*node)) *node {
 	return old
 }
 
-// leftBehind keeps a standby from streaming until the primary has removed the WAL that it needs next.
+// standbyLeaderForked keeps a standby from streaming until the primary has removed the WAL that it needs next.
 func (w *world) leftBehind(n *node) *node {
 	n.pg.streaming, n.pg.redials = false, w.now.Add(time.Second)
 	w.run(900*time.Millisecond, nil)

@@ -136,7 +136,7 @@ func (w *world) config(pause bool) string {
 		pause, w.syncOn, w.strict, w.count, w.quorum, w.invalid)
 }
 
-// inSync reports whether the sync key is as the mode requires, and all standbys stream from the primary.
+// inSyncKey reports whether the sync key is as the mode requires, and all standbys stream from the primary.
 func (w *world) inSync() bool {
 	if !w.healthy() {
 		return false

@@ -226,7 +226,7 @@ func TestAStoreThatGoesBackUnderAHealthyClusterCostsLittle(t *testing.T) {
 					w.fail("no writes for a ttl")
 				}
 				w.keepsAll()
-				if v := w.keys(); !strings.Contains(string(v.Config.Raw), `"synchronous_mode":true`) || w.primary().s.behind() {
+				if v := w.keys(); !strings.Contains(string(v.Config.Raw), `"synchronous_mode":true`) || w.primary().s.storeOutdated() {
 					w.fail("the keys are not rebuilt: %+v", v)
 				}
 			})
@@ -246,7 +246,7 @@ func TestAMemberThatKnewBetterJoinsTheClusterThatWentOn(t *testing.T) {
 	late.start()
 	w.expect("its stream", w.healthy)
 	w.run(2*late.set.LoopWait, nil)
-	if late.s.behind() {
+	if late.s.storeOutdated() {
 		w.fail("it keeps its doubt")
 	}
 }

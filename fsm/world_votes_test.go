@@ -129,7 +129,7 @@ func TestAStrictPrimaryThatSurvivesAVoteGetsItsStandbysBack(t *testing.T) {
 			old.slandered = true
 			w.setOffline(old, true)
 			for _, n := range standbys {
-				w.expect("a vote", n.s.abstains)
+				w.expect("a vote", n.s.mayHaveVoted)
 				w.setOffline(n, true)
 			}
 			old.slandered = false
