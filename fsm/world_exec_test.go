@@ -18,6 +18,10 @@ var Shipped struct {
 	Transaction func(s *State, status []byte, a Action) (dcs.Txn, error)
 	History     func(s *State, a WriteHistory, local []events.HistoryLine, now time.Time) dcs.Txn
 	OnTarget    func(self events.NodeName, source, target dcs.Store, id func() events.LeaseID, a Action) (events.Result, error)
+	// Ask returns what a member with that ttl learns from a peer in state s, and the digest of its lease. probe is nil if its
+	// server is too slow to answer.
+	Ask       func(s *State, probe *events.PostgresState, now events.Instant, wall time.Time, ttl time.Duration) (events.Peer, string, error)
+	Candidate func(s *State, p events.Peer, leaseDigest string) events.Peer
 }
 
 // wall is the world's wall clock.

@@ -101,7 +101,7 @@ func (w *world) lastingFault() {
 	case 3:
 		w.setOffline(n, true)
 	case 4, 5:
-		n.set.Tags = events.Tags{NoFailover: kind == 4, FailoverPriority: (kind - 4) * 5}
+		n.set.Tags = tags([]string{`{"nofailover":true}`, `{"failover_priority":5}`}[kind-4])
 		n.take(events.ConfigChanged{Settings: n.set})
 	case 6, 7: // its stream stands still
 		n.pg.slow = w.now.Add(time.Hour)

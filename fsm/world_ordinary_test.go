@@ -218,7 +218,7 @@ func TestWhatOthersHaveIsGotFromThem(t *testing.T) {
 				members := w.byRole()
 				a, b, c := members[0], members[1], members[2]
 				if i == 0 {
-					b.set.Tags = events.Tags{NoFailover: true}
+					b.set.Tags = tags(`{"nofailover":true}`)
 					b.later(0, func() { b.take(events.ConfigChanged{Settings: b.set}) })
 				}
 				w.run(time.Second, nil)

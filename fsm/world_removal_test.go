@@ -46,7 +46,7 @@ func (w *world) leftBehind(n *node) *node {
 
 // delayed makes a standby a delayed replica.
 func (w *world) delayed(n *node, delay time.Duration) *node {
-	n.set.Tags = ineligibleTags(events.Tags{})
+	n.set.Tags = tags(`{"nofailover":true}`)
 	n.take(events.ConfigChanged{Settings: n.set})
 	n.pg.delay, n.pg.applied = delay, n.pg.lsn
 	w.run(time.Second, nil)

@@ -82,7 +82,7 @@ func TestInStrictModeWhoIsNotToBeWaitedForLeavesTheSyncKey(t *testing.T) {
 	for name, change := range map[string]func(*node){
 		"it is reinitialized": func(n *node) { n.take(events.ReinitRequested{ID: "i"}) },
 		"it is tagged nosync": func(n *node) {
-			n.set.Tags = events.Tags{NoSync: true, Raw: []byte(`{"nosync":true}`)}
+			n.set.Tags = tags(`{"nosync":true}`)
 			n.take(events.ConfigChanged{Settings: n.set})
 			n.take(events.ShutdownRequested{By: "SIGTERM"})
 		},

@@ -69,7 +69,7 @@ func (w *world) laggingQuorum(prepare func(ahead *node)) (behind *node) {
 func TestAQuorumCatchesUpFromAStandbyThatMayNotLead(t *testing.T) {
 	w := syncWorld(t, 1, 3, modes{count: 1, quorum: true}, "2s", 0)
 	behind := w.laggingQuorum(func(ahead *node) {
-		ahead.set.Tags = events.Tags{NoFailover: true}
+		ahead.set.Tags = tags(`{"nofailover":true}`)
 		ahead.take(events.ConfigChanged{Settings: ahead.set})
 	})
 	w.expect("a successor", behind.pg.writable)
@@ -243,7 +243,7 @@ func TestAStandbyWithoutTheStoreVotes(t *testing.T) {
 func TestAStandbyWithANegativePriorityLeadsIfItMay(t *testing.T) {
 	w := syncWorld(t, 1, 2, modes{count: 1}, "2s", 0)
 	standby := w.nodes[1-w.primary().index]
-	standby.set.Tags = events.Tags{FailoverPriority: -1}
+	standby.set.Tags = tags(`{"failover_priority":-1,"nofailover":false}`)
 	standby.take(events.ConfigChanged{Settings: standby.set})
 	w.primary().powerOff()
 	w.expect("a successor", standby.pg.writable)

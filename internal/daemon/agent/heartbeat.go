@@ -67,7 +67,7 @@ func listen(ctx context.Context, client *http.Client, far *distances, t peerTarg
 			say(events.PulseBeats, said)
 		})
 		switch server := probePostmaster(ctx, t.postgres, far.roundTrip(t.name)); {
-		case server == nil && !anotherPod(agent):
+		case server == nil && !reachedAnotherPod(agent):
 			last = time.Now()
 			say(events.PulseServes, heartbeat{})
 		case errors.Is(agent, syscall.ECONNREFUSED) && errors.Is(server, syscall.ECONNREFUSED):

@@ -80,6 +80,7 @@ func TestADistantMemberIsWaitedForOnAKeptConnection(t *testing.T) {
 	peer.StartTLS()
 	defer peer.Close()
 	a, target := &Agent{opt: Options{Peers: peer.Client()}}, peerTarget{"far", peer.URL + "/patroni", peer.Listener.Addr().String()}
+	a.published.Store(&fsm.State{})
 	a.distances.expect("far")
 	if a.distances.roundTrip("far") != farthest {
 		t.Error("a member that is being measured counts as near")
@@ -88,7 +89,7 @@ func TestADistantMemberIsWaitedForOnAKeptConnection(t *testing.T) {
 	a.distances.note("far", 0) // a request without an answer
 	ctx, cancel := a.allowing(t.Context(), away/2, loginTrips, "far")
 	defer cancel()
-	if p := a.ask(ctx, fsm.PeerAddr{Name: "far", APIURL: target.apiURL}); p.Position != 7 || p.RoundTrip < away || opened.Load() != 1 {
+	if p, _ := a.ask(ctx, fsm.PeerAddr{Name: "far", APIURL: target.apiURL}); p.Position != 7 || p.RoundTrip < away || opened.Load() != 1 {
 		t.Errorf("after %d connections: %+v", opened.Load(), p)
 	}
 	a.distances.expect("dead")
@@ -108,7 +109,8 @@ func TestAnotherMemberAtAnAddressIsNoAnswer(t *testing.T) {
 			_, _ = fmt.Fprintf(w, `{"role": "primary", "xlog": {"location": 9}, "patroni": %s}`, sender)
 		}))
 		a := &Agent{opt: Options{Scope: "shop", Peers: patroni.Client()}}
-		if p := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: patroni.URL}); p.Answered != counts || p.Primary != counts {
+		a.published.Store(&fsm.State{})
+		if p, _ := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: patroni.URL}); p.Answered != counts || p.Primary != counts {
 			t.Errorf("%s: %+v", sender, p)
 		}
 		patroni.Close()

@@ -22,7 +22,7 @@ func TestAPrimaryLivesThoughItsAgentDoesNotKnow(t *testing.T) {
 	}))
 	defer dazed.Close()
 	server, _ := events.Member{Name: n.name, ConnURL: fmt.Sprintf("postgres://127.0.0.1:%d/postgres", n.port)}.Upstream()
-	p := agent.Ask(n.agent, t.Context(), fsm.PeerAddr{Name: n.name, APIURL: dazed.URL, Postgres: &server})
+	p, _ := agent.Ask(n.agent, t.Context(), fsm.PeerAddr{Name: n.name, APIURL: dazed.URL, Postgres: &server})
 	if !p.Reachable || !p.Primary || p.AtLeast {
 		t.Errorf("it isn't taken for a living primary: %+v", p)
 	}

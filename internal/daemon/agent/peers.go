@@ -14,8 +14,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config/restclient"
+	"github.com/pgregent/regent/internal/daemon/agent/wire"
 )
 
 // to returns a context whose requests only that member of this cluster answers (S69).
@@ -23,50 +23,26 @@ func (a *Agent) to(ctx context.Context, name events.NodeName) context.Context {
 	return restclient.ToMember(restclient.ToCluster(ctx, a.opt.Scope, a.opt.Store), name)
 }
 
-// anotherPod reports whether a request has reached another member's pod. The PostgreSQL at that address is then that member's
-// too. A host, unlike a pod, may run several members.
-func anotherPod(err error) bool {
+// reachedAnotherPod reports whether a request has reached another member's pod. The PostgreSQL at that address is then that
+// member's too. A host, unlike a pod, may run several members.
+func reachedAnotherPod(err error) bool {
 	other, is := errors.AsType[restclient.MisdirectedError](err)
 	return is && other.Reached.Namespace != ""
 }
 
-// ask requests a member's status. A member whose PostgreSQL is down counts as unreachable even if its agent answers.
-// The agent may still report where the WAL ends.
-func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) events.Peer {
-	p, _ := a.askWithStatus(ctx, addr)
-	return p
-}
-
-// askWithStatus is ask, and also returns the agent's whole answer.
-func (a *Agent) askWithStatus(ctx context.Context, addr fsm.PeerAddr) (events.Peer, restclient.Status) {
-	p := events.Peer{Name: addr.Name}
+// ask requests a member's status. It also returns the digest of the member's lease, if that was reported.
+func (a *Agent) ask(ctx context.Context, addr fsm.PeerAddr) (p events.Peer, leaseDigest string) {
 	answer, err := a.askAgent(ctx, addr)
-	st := answer.Status
 	if err != nil {
-		p.Why = err.Error()
-		if anotherPod(err) {
-			return p, st
-		}
-		return a.askPostgres(ctx, addr, p), st
+		p = events.Peer{Name: addr.Name, Why: err.Error()}
+	} else {
+		p = wire.Peer(addr.Name, answer, a.Snapshot().Settings.TTL)
+		p.RoundTrip = a.distances.roundTrip(addr.Name).Truncate(time.Millisecond)
 	}
-	p.Answered, p.RoundTrip = true, a.distances.roundTrip(addr.Name).Truncate(time.Millisecond)
-	p.State, p.Timeline, p.Barred = st.State, st.Timeline, st.WatchdogFailed
-	p.System, p.DataID, p.NoData = st.System, st.Regent.DataID, st.Role == "uninitialized"
-	p.Term, p.SyncSeen, p.Arrived = st.Regent.Term, st.Regent.SyncSeen, st.Regent.Arrived
-	p.HasStore = st.StoreSeen > 0 && answer.HeardStoreWithin(a.Snapshot().Settings.TTL)
-	p.Path, p.Tags = st.Regent.Path, st.Tags
-	p.Tags.Raw = nil // no decision reads it
-	if st.WAL == nil {
-		p.Why = "its PostgreSQL does not answer (" + st.State + ")"
-		p.Position, p.Timeline = st.Regent.DownAt, max(st.Timeline, st.Regent.DownTimeline)
-		p.AtLeast, p.Yields = !st.Regent.DownExact, st.Regent.Yields
-		return a.askPostgres(ctx, addr, p), st
+	if !p.Reachable && !reachedAnotherPod(err) {
+		p = a.askPostgres(ctx, addr, p)
 	}
-	p.Reachable, p.AtLeast, p.Detached, p.OwnTimeline = true, st.Regent.Replaying, st.Regent.Detached, st.Regent.OwnTimeline
-	p.Position, p.Replayed, p.ReplayBlocked = st.Position(), st.WAL.Replayed, st.Regent.BlockedBy != ""
-	p.LeftHistoryAt = st.Regent.LeftHistoryAt
-	p.Primary = st.Writes() || st.Role == "primary" || st.Role == "master"
-	return p, st
+	return p, answer.Regent.LeaseDigest
 }
 
 // askAgent asks a member's agent. It leaves enough time to ask the member's PostgreSQL if the agent hangs.
@@ -152,7 +128,8 @@ func (a *Agent) probePeers(ctx context.Context, o fsm.Ordered, act fsm.ProbePeer
 			}
 			ctx, cancel := a.allowing(ctx, act.Timeout, trips, addr.Name)
 			defer cancel()
-			a.mail.put(events.PeerObserved{ID: o.ID, Peer: a.ask(ctx, addr)})
+			p, _ := a.ask(ctx, addr)
+			a.mail.put(events.PeerObserved{ID: o.ID, Peer: p})
 		})
 	}
 	asked.Wait()
@@ -164,27 +141,15 @@ var (
 	errOtherTimeline = errors.New("the candidate is on another timeline")
 )
 
-// knowsLease reports whether a hand-over would go to the lease that the member renews. Just after a restart of its agent, its key
-// still has the former run's, under which the lock would lie unused for up to a ttl. Patroni and earlier releases send no digest.
-func (a *Agent) knowsLease(name events.NodeName, digest string) bool {
-	if digest == "" {
-		return true
-	}
-	m, _ := a.Snapshot().Store.View.Member(name)
-	return scrub.Digest(m.HandOff) == digest
-}
-
 // askPosition polls the candidate until it has all the WAL, or has made no progress for the timeout.
 func (a *Agent) askPosition(ctx context.Context, o fsm.Ordered, act fsm.AskPosition) {
 	var last events.Peer
 	deadline := time.Now().Add(act.Timeout)
 	for {
 		try, done := a.allowing(ctx, min(time.Second, time.Until(deadline)), requestTrips, act.Name)
-		p, st := a.askWithStatus(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL})
+		p, leaseDigest := a.ask(try, fsm.PeerAddr{Name: act.Name, APIURL: act.APIURL})
 		done()
-		if p.Reachable && !a.knowsLease(act.Name, st.Regent.LeaseDigest) {
-			p.Reachable, p.Why = false, "its member key does not have its current lease yet"
-		}
+		p = wire.Candidate(a.Snapshot(), p, leaseDigest)
 		if p.Reachable {
 			if last.Reachable && !p.Primary && p.Position > last.Position && last.Position < act.At {
 				deadline = time.Now().Add(act.Timeout)

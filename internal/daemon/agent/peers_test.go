@@ -20,7 +20,9 @@ import (
 func asker(t *testing.T) *Agent {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	t.Cleanup(client.CloseIdleConnections)
-	return &Agent{opt: Options{Name: "pg01", Peers: client}, mail: newMailbox()}
+	a := &Agent{opt: Options{Name: "pg01", Peers: client}, mail: newMailbox()}
+	a.published.Store(&fsm.State{})
+	return a
 }
 
 func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
@@ -84,7 +86,7 @@ func TestAskUnderstandsPatroniAndRegent(t *testing.T) {
 			}))
 			defer srv.Close()
 			tc.want.Name = "pg02"
-			got := asker(t).ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: srv.URL + "/patroni"})
+			got, _ := asker(t).ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: srv.URL + "/patroni"})
 			if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", tc.want) {
 				t.Errorf("%+v\nwant %+v", got, tc.want)
 			}
@@ -101,7 +103,7 @@ func TestAskJudgesAPeersContactWithItsStoreByThePeersClock(t *testing.T) {
 			fmt.Fprintf(rw, `{"state":"running","role":"replica","dcs_last_seen":%d}`, seen)
 		}))
 		t.Cleanup(srv.Close)
-		if p := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: srv.URL}); p.HasStore != want {
+		if p, _ := a.ask(t.Context(), fsm.PeerAddr{Name: "pg02", APIURL: srv.URL}); p.HasStore != want {
 			t.Errorf("last seen at %d: %+v", seen, p)
 		}
 	}
@@ -111,11 +113,11 @@ func TestAskOfNobodyAndOfNonsense(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, "<html>") }))
 	url := srv.URL
 	a := asker(t)
-	if p := a.ask(t.Context(), fsm.PeerAddr{Name: "x", APIURL: url}); p.Reachable || !strings.Contains(p.Why, "read the answer") {
+	if p, _ := a.ask(t.Context(), fsm.PeerAddr{Name: "x", APIURL: url}); p.Reachable || !strings.Contains(p.Why, "read the answer") {
 		t.Errorf("%+v", p)
 	}
 	srv.Close()
-	if p := a.ask(t.Context(), fsm.PeerAddr{Name: "x", APIURL: url}); p.Reachable || !strings.Contains(p.Why, "refused") {
+	if p, _ := a.ask(t.Context(), fsm.PeerAddr{Name: "x", APIURL: url}); p.Reachable || !strings.Contains(p.Why, "refused") {
 		t.Errorf("%+v", p)
 	}
 }

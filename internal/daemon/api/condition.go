@@ -86,15 +86,14 @@ func (m *modes) of(raw json.RawMessage) mode {
 
 // fromSnapshot returns the member's condition as the state machine knows it, without asking PostgreSQL.
 func (s *Server) fromSnapshot() (c condition) {
-	s.fill(&c, s.agent.Snapshot())
+	c.fill(s.agent.Snapshot(), s.mono(), &s.modes)
 	return c
 }
 
-func (s *Server) fill(c *condition, snapshot *fsm.State) {
-	c.state = *snapshot
-	c.now = s.mono()
+func (c *condition) fill(snapshot *fsm.State, now events.Instant, known *modes) {
+	c.state, c.now = *snapshot, now
 	c.word, c.role = c.state.PostgresState(), c.state.Role()
-	c.seeCluster(&s.modes)
+	c.seeCluster(known)
 }
 
 // staleAfter is how much older than loop_wait the last probe of PostgreSQL may be. A probe of a hanging server takes
@@ -104,7 +103,7 @@ const staleAfter = 2 * time.Second
 // recall returns the member's condition according to the state machine's last probe of PostgreSQL.
 func (s *Server) recall() (c condition) {
 	c.recalled = s.agent.Snapshot()
-	s.fill(&c, c.recalled)
+	c.fill(c.recalled, s.mono(), &s.modes)
 	p := &c.state.Postgres
 	c.stale = !p.Known || p.At < p.After || c.now.Sub(p.At) > c.state.Settings.LoopWait+staleAfter
 	if c.stale {
@@ -126,28 +125,40 @@ const (
 // look returns the member's condition from a new probe of PostgreSQL. If the server doesn't answer in time, the condition
 // lacks its details.
 func (s *Server) look(ctx context.Context) condition {
-	if state := s.agent.Snapshot(); state.Postgres.State.Ready && state.Stall.Hangs == "" {
-		return s.lookWithin(ctx, busyTimeout)
-	}
-	return s.lookWithin(ctx, probeTimeout)
+	seen := s.probe(ctx, s.patientTimeout())
+	c := s.fromSnapshot() // after the wait, because the lease may have expired meanwhile
+	c.takeIfCurrent(seen)
+	return c
 }
 
-func (s *Server) lookWithin(ctx context.Context, timeout time.Duration) condition {
+// patientTimeout is how long a request waits for PostgreSQL if its sender is in no hurry.
+func (s *Server) patientTimeout() time.Duration {
+	if state := s.agent.Snapshot(); state.Postgres.State.Ready && state.Stall.Hangs == "" {
+		return busyTimeout
+	}
+	return probeTimeout
+}
+
+// probe returns a new observation of PostgreSQL, or nil if there is none in time.
+func (s *Server) probe(ctx context.Context, timeout time.Duration) *vitals.Query {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	seen := s.opt.Vitals.Fresh(ctx)
-	c := s.fromSnapshot() // after the wait, because the lease may have expired meanwhile
-	if seen != nil && seen.Began < c.state.Postgres.After && c.word == "running" {
+	if state := s.agent.Snapshot(); seen != nil && seen.Began < state.Postgres.After && state.PostgresState() == "running" {
 		// An operation has ended meanwhile (leaving the old upstream, for example), and the server is running.
-		seen, c = s.opt.Vitals.Fresh(ctx), s.fromSnapshot()
+		return s.opt.Vitals.Fresh(ctx)
 	}
+	return seen
+}
+
+// takeIfCurrent uses this request's probe, unless it predates an operation or a crash that the state machine knows
+// about. seen may be nil.
+func (c *condition) takeIfCurrent(seen *vitals.Query) {
 	if seen == nil || seen.Began < c.state.Postgres.After {
-		// There is no answer, or it predates an operation or a crash that the state machine knows about.
 		c.unknownIfRunning()
-		return c
+		return
 	}
 	c.take(seen)
-	return c
 }
 
 // takeIfNewer uses a probe that was made for an earlier request, unless the state machine knows something newer. seen may be nil.

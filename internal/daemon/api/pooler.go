@@ -98,11 +98,7 @@ func (cs *connections) spare(conn net.Conn) {
 	maps.DeleteFunc(cs.open, func(c *connection, _ struct{}) bool { return c.conn == conn })
 }
 
-func (s *Server) describePoolers(o *object) {
-	if s.opt.Poolers == nil {
-		return
-	}
-	all := s.opt.Poolers.Poolers()
+func describePoolers(o *object, all map[string]string) {
 	var each object
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		each.text(name, all[name])

@@ -12,6 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/config/restclient"
+	"github.com/pgregent/regent/internal/daemon/vitals"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // member answers GET /patroni, which always succeeds.
@@ -19,49 +21,85 @@ func (s *Server) member(ctx context.Context, r *request) *reply {
 	if s.opt.Electing != nil && r.header.Get(restclient.HeaderElection) != "" {
 		s.opt.Electing()
 	}
-	if restclient.InHurry(r.header) {
-		return inJSON(200, s.describe(new(s.lookWithin(ctx, probeTimeout))))
+	timeout := probeTimeout
+	if !restclient.InHurry(r.header) {
+		timeout = s.patientTimeout()
 	}
-	c := s.look(ctx)
-	return inJSON(200, s.describe(&c))
+	seen := s.probe(ctx, timeout)
+	return inJSON(200, Status(s.agent.Snapshot(), s.mono(), seen, s.surroundings()))
 }
+
+// Surroundings are the facts in a member's status that come neither from the state machine nor from PostgreSQL.
+type Surroundings struct {
+	// Name, Scope, Version and Compat are those of Options.
+	Name                   events.NodeName
+	Scope, Version, Compat string
+	Wall                   time.Time
+	Progress               *pgmgr.Progress
+	// Poolers has the state of each linked PgBouncer sidecar.
+	Poolers map[string]string
+
+	modes *modes // a cache; it may be nil
+}
+
+func (s *Server) surroundings() Surroundings {
+	around := Surroundings{
+		Name: s.opt.Name, Scope: s.opt.Scope, Version: s.opt.Version, Compat: s.opt.Compat,
+		Wall: s.wall(), Progress: s.opt.Progress(), modes: &s.modes,
+	}
+	if s.opt.Poolers != nil {
+		around.Poolers = s.opt.Poolers.Poolers()
+	}
+	return around
+}
+
+// Status returns the body of GET /patroni. seen is the probe of PostgreSQL that was made for the request, or nil if it took
+// too long. Status is pure, and the members of the simulator in package fsm answer each other with it.
+func Status(state *fsm.State, now events.Instant, seen *vitals.Query, around Surroundings) []byte {
+	var c condition
+	c.fill(state, now, cmp.Or(around.modes, new(modes)))
+	c.takeIfCurrent(seen)
+	return c.describe(around)
+}
+
+func (s *Server) describe(c *condition) []byte { return c.describe(s.surroundings()) }
 
 // describe returns the body of GET /patroni and of the health checks. Other members compare WAL positions by it, so its
 // keys and their order are Patroni's. Regent's own fields come last, under a key that Patroni ignores.
-func (s *Server) describe(c *condition) []byte {
+func (c *condition) describe(around Surroundings) []byte {
 	var o object
 	o.text("state", c.word)
 	p := c.state.Postgres.State
 	if c.live {
 		o.textOrNull("postmaster_start_time", events.PythonTime(p.StartedAt))
 	}
-	o.text("role", config.Spell(c.role, s.opt.Compat))
+	o.text("role", config.Spell(c.role, around.Compat))
 	if c.live {
-		s.describeServer(&o, c)
+		c.describeServer(&o)
 	}
 	o.flag("pause", c.state.HeedsPause())
 	o.flag("cluster_unlocked", c.unlocked())
 	o.flag("failsafe_mode_is_active", c.state.FailsafeActive(c.now))
-	o.integer("dcs_last_seen", c.lastSeen(s.wall()))
+	o.integer("dcs_last_seen", c.lastSeen(around.Wall))
 	if tags := c.tags(); tags != nil {
 		o.stored("tags", tags)
 	}
 	o.textIfAny("site", string(c.state.Settings.Site))
 	o.textIfAny("database_system_identifier", string(p.Data.SystemID))
 	o.flag("pending_restart", p.PendingRestart)
-	if p.PendingRestart && p.PendingReason != nil && !s.old() {
+	if p.PendingRestart && p.PendingReason != nil && !config.OldWords(around.Compat) {
 		o.stored("pending_restart_reason", p.PendingReason)
 	}
 	var who object
 	who.text("version", fsm.PatroniVersion)
-	who.text("scope", s.opt.Scope)
-	who.text("name", string(s.opt.Name))
+	who.text("scope", around.Scope)
+	who.text("name", string(around.Name))
 	o.mapping("patroni", &who)
 	if r := scheduledRestart(&c.state); r != nil {
 		o.mapping("scheduled_restart", r)
 	}
 	o.flag("watchdog_failed", p.Watchdog != "")
-	own := s.describeSelf(c)
+	own := c.describeSelf(around)
 	o.mapping("regent", &own)
 	return o.bytes()
 }
@@ -70,7 +108,7 @@ func (s *Server) describe(c *condition) []byte {
 func (s *Server) old() bool { return config.OldWords(s.opt.Compat) }
 
 // describeServer adds what only an answering PostgreSQL knows.
-func (s *Server) describeServer(o *object, c *condition) {
+func (c *condition) describeServer(o *object) {
 	p := c.state.Postgres.State
 	o.integer("server_version", int64(p.ServerVersion))
 	var xlog object
@@ -112,10 +150,10 @@ func describeStandby(row events.StandbyState) []byte {
 }
 
 // describeSelf returns Regent's own fields.
-func (s *Server) describeSelf(c *condition) object {
+func (c *condition) describeSelf(around Surroundings) object {
 	var o object
 	st := &c.state
-	o.text("version", s.opt.Version)
+	o.text("version", around.Version)
 	o.text("phase", string(st.Phase))
 	o.text("status", st.Last.Status)
 	o.text("rule", st.Last.Reason.Rule)
@@ -151,14 +189,14 @@ func (s *Server) describeSelf(c *condition) object {
 	o.textIfAny("reinit_refused", st.ReinitRefused)
 	o.flag("retrying", retrying(st))
 	o.flag("calling", st.Calling())
-	if p := s.opt.Progress(); p != nil {
+	if p := around.Progress; p != nil {
 		raw, _ := json.Marshal(p) // it has only strings and numbers
 		o.stored("progress", raw)
 	}
-	o.text("fencing", s.fencing(st))
-	s.describePoolers(&o)
+	o.text("fencing", fencing(st))
+	describePoolers(&o, around.Poolers)
 	if since := st.Store.DownSince; since != 0 {
-		o.integer("store_unreachable_since", s.wall().Add(since.Sub(c.now)).Unix())
+		o.integer("store_unreachable_since", around.Wall.Add(since.Sub(c.now)).Unix())
 	}
 	o.textIfAny("watchdog", st.Postgres.State.Watchdog)
 	o.textIfAny("login_fails", st.Postgres.State.LoginFails)
@@ -211,7 +249,7 @@ func scheduledRestart(st *fsm.State) *object {
 //   - "lost": nothing, because there is no keeper at the moment.
 //   - "paused": nothing, because maintenance mode is on (S11).
 //   - "off": nothing, because fencing is turned off.
-func (s *Server) fencing(st *fsm.State) string {
+func fencing(st *fsm.State) string {
 	switch {
 	case st.Settings.FencingOff:
 		return "off"
