@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"go/ast"
 	"go/importer"
+	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
@@ -15,11 +16,21 @@ import (
 	"strings"
 )
 
-// typesOf returns the types of the files' expressions. Type errors are ignored: they come from the files that are not mutated, or
-// the compiler reports them.
+// typesOf returns the types of the files' expressions. Type errors are ignored, because the compiler reports them.
 func typesOf(set *token.FileSet, files []*rewriter) (*types.Info, error) {
 	packages := map[string][]*ast.File{}
 	list := []string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "unsafe"}
+	var names, dirs []string
+	for _, r := range files {
+		names, dirs = append(names, r.file), append(dirs, path.Dir(r.file))
+	}
+	for _, file := range sources(slices.Compact(dirs), names) { // the mutated files use their declarations
+		tree, err := parser.ParseFile(set, file, nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, err
+		}
+		files = append(slices.Clip(files), &rewriter{file: file, tree: tree})
+	}
 	for _, r := range files {
 		packages[path.Dir(r.file)] = append(packages[path.Dir(r.file)], r.tree)
 		list = append(list, r.imports()...)
@@ -56,6 +67,9 @@ func (r *rewriter) imports() (paths []string) {
 func (r *rewriter) argument(e ast.Expr, parents []ast.Node) {
 	call, ok := parents[len(parents)-1].(*ast.CallExpr)
 	if !ok || call.Fun == e || !r.takesValues(call) || isLogical(e) || !r.mayDifferFromZero(e) || r.inMessage(e, parents) {
+		return
+	}
+	if r.effects && !r.isQuantity(e) {
 		return
 	}
 	r.add(e, fmt.Sprintf("zero %s in %s", r.source(e), r.brief(call.Fun)), "mutantZero"+r.typeArgument(e), "", ")")

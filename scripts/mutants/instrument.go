@@ -15,14 +15,23 @@ import (
 
 // target is what is mutated, and what tests it. Paths are relative to the module's directory.
 type target struct {
+	name     string
 	files    []string
 	packages []string
+	// except names the functions of those files that are not mutated.
+	except []string
+	// effects is true for code that sends signals or changes files: see effects.go and confine.go.
+	effects bool
+	// testFiles are patterns for the files whose tests are used; empty: all.
+	testFiles []string
 	// skip is a pattern of tests that are not used.
 	skip string
 	// expected has, for some mutants, the package and the name of a test that should kill them.
 	expected map[string]string
 	// only has the files whose mutants are tried; empty: all.
 	only []string
+	// survivors leaves out the mutants that an earlier run has killed.
+	survivors bool
 }
 
 func (t target) chosen(m mutant) bool {
@@ -117,6 +126,7 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 			return nil, nil, err
 		}
 		r := &rewriter{file: file, text: string(text), set: set, types: named, seen: map[string]int{}, chosen: t.chosen}
+		r.except, r.effects = t.except, t.effects
 		if r.tree, err = parser.ParseFile(r.set, file, text, parser.SkipObjectResolution); err != nil {
 			return nil, nil, err
 		}
@@ -160,6 +170,9 @@ type rewriter struct {
 	info  *types.Info
 	// chosen says which mutants are put into the file.
 	chosen func(mutant) bool
+	// except and effects are the target's.
+	except  []string
+	effects bool
 }
 
 // edit replaces length bytes at an offset. Edits at the same offset are made by their rank.
@@ -173,7 +186,9 @@ func (r *rewriter) declaration(d ast.Decl) {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
 		r.function = d.Name.Name
-		ast.PreorderStack(d.Body, nil, r.visit)
+		if !slices.Contains(r.except, r.function) {
+			ast.PreorderStack(d.Body, nil, r.visit)
+		}
 	case *ast.GenDecl:
 		for _, spec := range d.Specs {
 			if v, ok := spec.(*ast.ValueSpec); ok && d.Tok == token.VAR {
@@ -185,7 +200,12 @@ func (r *rewriter) declaration(d ast.Decl) {
 }
 
 func (r *rewriter) visit(n ast.Node, parents []ast.Node) bool {
+	if r.effects && (r.onlyReports(n) || r.decidesAReport(n, parents)) {
+		return false
+	}
 	switch n := n.(type) {
+	case *ast.ExprStmt:
+		r.call(n, n.X, parents)
 	case *ast.AssignStmt:
 		r.assignment(n, parents)
 	case *ast.IncDecStmt:
@@ -219,8 +239,11 @@ func (r *rewriter) expression(e ast.Expr, parents []ast.Node) {
 
 // assignment omits each variable of an assignment by itself, if it has a value of its own. Declarations stay.
 func (r *rewriter) assignment(a *ast.AssignStmt, parents []ast.Node) {
+	clause, inSelect := parents[len(parents)-1].(*ast.CommClause)
 	switch {
-	case a.Tok == token.DEFINE:
+	case a.Tok == token.DEFINE, inSelect && clause.Comm == a:
+	case len(a.Lhs) == 1 && r.source(a.Lhs[0]) == "_":
+		r.call(a, a.Rhs[0], parents)
 	case a.Tok != token.ASSIGN || len(a.Lhs) != len(a.Rhs):
 		r.statement(a, parents)
 	default:

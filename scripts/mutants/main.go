@@ -1,22 +1,23 @@
 // Mutants checks that the short tests notice a mistake in the code that decides who may lead, when a lease ends, which
-// standbys commits wait for, and when data or a slot is removed. It fails if a mutant survives that is not listed as
-// equivalent. These are the kinds of mutants:
+// standbys commits wait for, when a server is fenced, which WAL is archived, and when data or a slot is removed. It fails if a
+// mutant survives that is not listed as equivalent. These are the kinds of mutants:
 //
 //	negate   a condition is negated
 //	remove   a condition is never true, so that the branch that it guards is never taken
 //	drop     an operand of && or || is left out
 //	shift    < becomes <=, and so on
-//	omit     an assignment, or a named field of a struct literal, is left out
+//	omit     an assignment, or a named field of a struct literal, is left out; in code with effects, a call too
 //	zero     an argument of a call is replaced by its zero value, unless it only goes into a message
 //
-// All mutants are compiled into one test binary, through Go's -overlay, and an environment variable chooses one. A
+// All mutants of an area are compiled into its test binaries, through Go's -overlay, and an environment variable chooses one. A
 // mutant is tried only with the tests in which it changes a value, the quickest first. Results are kept in bin/mutants
 // for as long as the test binaries stay the same, so an interrupted run continues where it ended.
 //
-// usage, in the module's directory: go run ./scripts/mutants [-sample] [-quick] [-list] [-j N] [FILE…]
+// usage, in the module's directory: go run ./scripts/mutants [-sample] [-quick] [-survivors] [-list] [-j N] [AREA or FILE…]
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -40,7 +41,7 @@ const samples = "scripts/mutants/sample.txt"
 // generated page.
 const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
 
-// deciding are the packages whose files are mutated. A new file there needs no entry.
+// deciding are the packages of the state machine, whose files are mutated. A new file there needs no entry.
 var deciding = []string{
 	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover", "fsm/choice",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover", "fsm",
@@ -54,7 +55,8 @@ var simulations = []string{"fsm/world*_test.go", "fsm/simulation_test.go", "fsm/
 
 func project() target {
 	// The simulated upgrades and restores test fsm/cutover too.
-	return target{files: sources(deciding, describing), packages: append(slices.Clone(deciding), "internal/cutover"), skip: unused}
+	packages := append(slices.Clone(deciding), "internal/cutover")
+	return target{name: "state-machine", files: sources(deciding, describing), packages: packages, skip: unused}
 }
 
 // sources returns the files of the packages, without tests and without the exceptions.
@@ -68,22 +70,30 @@ func sources(packages, except []string) (files []string) {
 
 // skipTestsIn leaves out the tests in the files that match the patterns.
 func (t *target) skipTestsIn(patterns []string) error {
+	names, err := testsIn(patterns)
+	t.skip = strings.Join(append(names, cmp.Or(t.skip, "^$")), "|")
+	return err
+}
+
+// testsIn returns a regular expression for each test in the files that match the patterns.
+func testsIn(patterns []string) (names []string, err error) {
 	for _, pattern := range patterns {
 		files, _ := filepath.Glob(pattern) // the pattern is valid
 		for _, file := range files {
 			text, err := os.ReadFile(file)
 			if err != nil {
-				return err
+				return nil, err
 			}
 			for _, name := range regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)`).FindAllSubmatch(text, -1) {
-				t.skip += fmt.Sprintf("|^%s$", name[1])
+				names = append(names, fmt.Sprintf("^%s$", name[1]))
 			}
 		}
 	}
-	return nil
+	return names, nil
 }
 
 func main() {
+	serveAsInit()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	err := run(ctx)
 	stop()
@@ -97,57 +107,82 @@ func run(ctx context.Context) error {
 	sample := flag.Bool("sample", false, "try only the fixed sample")
 	quick := flag.Bool("quick", false, "leave out the simulations, all of which a survivor would run")
 	list := flag.Bool("list", false, "print the mutants, and try none")
+	survivors := flag.Bool("survivors", false, "leave out the mutants that an earlier run has killed")
 	jobs := flag.Int("j", runtime.NumCPU(), "how many tests run at once")
 	flag.Parse()
-	t := project()
-	t.only = flag.Args()
-	for _, file := range t.only {
-		if !slices.Contains(t.files, file) {
-			return fmt.Errorf("%s is not among the files that are mutated: %s", file, strings.Join(t.files, " "))
+	targets, err := named(flag.Args())
+	var expected map[string]string
+	if err == nil && *sample {
+		expected, err = readList(samples)
+	}
+	if err != nil {
+		return err
+	}
+	for _, t := range targets {
+		t.expected, t.survivors = expected, *survivors
+		if *quick {
+			err = errors.Join(err, t.skipTestsIn(simulations))
+		}
+		if ctx.Err() == nil {
+			err = errors.Join(err, t.check(ctx, *list, max(*jobs, 1)))
 		}
 	}
-	var err error
-	if *quick {
-		if err := t.skipTestsIn(simulations); err != nil {
-			return err
+	return cmp.Or(err, ctx.Err())
+}
+
+// named returns the areas that the arguments name, or whose files they name. Without arguments it returns all.
+func named(args []string) ([]target, error) {
+	targets := areas()
+	for _, arg := range args {
+		i := slices.IndexFunc(targets, func(t target) bool { return t.name == arg || slices.Contains(t.files, arg) })
+		switch {
+		case i < 0:
+			return nil, fmt.Errorf("%s is no area, and no file of one: see scripts/mutants/areas.go", arg)
+		case targets[i].name == arg:
+			targets[i].only = slices.Clone(targets[i].files)
+		default:
+			targets[i].only = append(targets[i].only, arg)
 		}
 	}
-	if *sample {
-		if t.expected, err = readList(samples); err != nil {
-			return err
-		}
-	}
+	return slices.DeleteFunc(targets, func(t target) bool { return len(args) > 0 && len(t.only) == 0 }), nil
+}
+
+// check tries the chosen mutants of one area, or only lists them.
+func (t target) check(ctx context.Context, list bool, jobs int) error {
 	all, overlay, err := t.instrument()
 	if err != nil {
 		return err
 	}
-	reasons, err := readEquivalents(equivalents, all)
+	reasons, err := t.readEquivalents(equivalents, all)
 	if err != nil {
 		return err
 	}
 	chosen := slices.DeleteFunc(slices.Clone(all), func(m mutant) bool { return !t.chosen(m) })
 	if len(chosen) == 0 {
-		return errors.New("there is no mutant to try")
+		return fmt.Errorf("%s has no mutant to try", t.name)
 	}
-	if *list {
+	if list {
 		for _, m := range chosen {
 			fmt.Println(m.name)
 		}
 		return nil
 	}
-	killers, err := t.try(ctx, "bin/mutants", overlay, chosen, max(*jobs, 1))
+	killers, err := t.try(ctx, filepath.Join("bin/mutants", t.name), overlay, chosen, jobs)
 	if err != nil {
 		return err
 	}
 	return report(chosen, killers, reasons, len(all))
 }
 
-// readEquivalents reads a list in which every mutant must exist.
-func readEquivalents(path string, all []mutant) (map[string]string, error) {
+// readEquivalents reads a list in which every mutant must exist, unless its file belongs to another area.
+func (t target) readEquivalents(path string, all []mutant) (map[string]string, error) {
 	reasons, err := readList(path)
+	others := slices.DeleteFunc(areas(), func(other target) bool { return other.name == t.name })
 	for name := range reasons {
-		if !slices.ContainsFunc(all, func(m mutant) bool { return m.name == name }) {
-			return nil, fmt.Errorf("%s lists a mutant that does not exist: %s", path, name)
+		file, _, _ := strings.Cut(name, " ")
+		elsewhere := slices.ContainsFunc(others, func(other target) bool { return slices.Contains(other.files, file) })
+		if !elsewhere && !slices.ContainsFunc(all, func(m mutant) bool { return m.name == name }) {
+			err = errors.Join(err, fmt.Errorf("%s lists a mutant that does not exist: %s", path, name))
 		}
 	}
 	return reasons, err

@@ -4,10 +4,16 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
 )
+
+func TestMain(m *testing.M) {
+	serveAsInit()
+	os.Exit(m.Run())
+}
 
 func write(t *testing.T, files map[string]string) {
 	t.Helper()
@@ -220,15 +226,17 @@ func TestFence(t *testing.T) {
 // The sample compiles only its own mutants.
 func TestAllMutantsCompile(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it compiles the state machine and its tests")
+		t.Skip("it compiles the tests of all areas")
 	}
 	t.Chdir("../..")
-	_, overlay, err := project().instrument()
-	if err == nil {
-		_, err = build(t.Context(), t.TempDir(), overlay, project().packages)
-	}
-	if err != nil {
-		t.Error(err)
+	for _, area := range areas() {
+		_, overlay, err := area.instrument()
+		if err == nil {
+			_, err = area.build(t.Context(), t.TempDir(), overlay, area.packages)
+		}
+		if err != nil {
+			t.Error(err)
+		}
 	}
 }
 
@@ -272,12 +280,98 @@ var bars = []func(member) (bool, string){
 func TestTheListOfEquivalentsIsChecked(t *testing.T) {
 	all := []mutant{{name: "a"}, {name: "b"}}
 	write(t, map[string]string{"good": "# words\na\nb\n    why\n", "no reason": "a\n", "does not exist": "c\n    why\n"})
-	if reasons, err := readEquivalents("good", all); err != nil || reasons["a"] != "why" || reasons["b"] != "why" {
+	if reasons, err := project().readEquivalents("good", all); err != nil || reasons["a"] != "why" || reasons["b"] != "why" {
 		t.Errorf("%v, %v", reasons, err)
 	}
 	for _, file := range []string{"no reason", "does not exist"} {
-		if _, err := readEquivalents(file, all); err == nil || strings.Count(err.Error(), file) != 2 {
+		if _, err := project().readEquivalents(file, all); err == nil || strings.Count(err.Error(), file) != 2 {
 			t.Errorf("%s: %v", file, err)
 		}
+	}
+}
+
+const cleaner = `package cleaner
+
+import (
+	"log/slog"
+	"os"
+	"syscall"
+)
+
+func clean(log *slog.Logger, dir string, pid int) {
+	if dir == "" {
+		log.Warn("nothing to clean", "pid", pid)
+	}
+	_ = os.RemoveAll(dir)
+	syscall.Kill(pid, 0)
+	os.Chmod(dir, 0o700)
+}
+
+func plumbing(n int) bool { return n > 0 }
+`
+
+func TestCodeWithEffectsLosesCallsAndReachesNothingOutsideItsTest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it compiles a test program")
+	}
+	outside := t.TempDir()
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "cleaner/cleaner.go": cleaner, "cleaner/cleaner_test.go": `package cleaner
+
+import (
+	"os"
+	"testing"
+)
+
+func TestClean(t *testing.T) {
+	dir := t.TempDir()
+	clean(nil, dir, os.Getpid())
+	_, left := os.Stat(dir)
+	_, seen := os.Stat("` + outside + `")
+	if left == nil || seen == nil || os.Getppid() != 1 || os.WriteFile("beside", nil, 0o600) == nil {
+		t.Fail()
+	}
+}
+`})
+	example := target{files: []string{"cleaner/cleaner.go"}, packages: []string{"cleaner"}, effects: true, except: []string{"plumbing"}}
+	all, overlay, err := example.instrument()
+	if err != nil {
+		t.Fatal(err)
+	}
+	killers, err := example.try(t.Context(), "out", overlay, all, 2)
+	if errors.Is(err, os.ErrPermission) {
+		t.Skip("this user may not create namespaces")
+	}
+	var got []string
+	for _, m := range all {
+		got = append(got, strings.TrimPrefix(m.name, "cleaner/cleaner.go clean: ")+map[bool]string{true: ": survives"}[killers[m.name] == ""])
+	}
+	want := []string{
+		"omit _ = os.RemoveAll(dir)", "omit syscall.Kill(pid, 0): survives", "zero pid in syscall.Kill: survives",
+		"omit os.Chmod(dir, 0o700): survives",
+	}
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestTheAreasNameWhatExists(t *testing.T) {
+	t.Chdir("../..")
+	for _, area := range areas() {
+		var code []byte
+		for _, file := range area.files {
+			text, err := os.ReadFile(file)
+			if err != nil {
+				t.Error(err)
+			}
+			code = append(code, text...)
+		}
+		for _, name := range area.except {
+			if !regexp.MustCompile(`(?m)^func (\(.*?\) )?` + name + `\b`).Match(code) {
+				t.Errorf("%s has no function %s", area.name, name)
+			}
+		}
+	}
+	if got, err := named([]string{"fsm/stop.go", "deletion"}); err != nil || len(got) != 2 || len(got[0].only) != 1 || len(got[1].only) < 2 {
+		t.Errorf("a file and an area give %+v, %v", got, err)
 	}
 }

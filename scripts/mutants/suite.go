@@ -30,6 +30,8 @@ type suite struct {
 	dir string
 	// hash identifies these binaries.
 	hash string
+	// confined is true if the tests run in namespaces of their own.
+	confined bool
 }
 
 func (s suite) program(pkg string) string {
@@ -37,7 +39,8 @@ func (s suite) program(pkg string) string {
 }
 
 // build compiles the test binaries of the packages into dir.
-func build(ctx context.Context, dir string, overlay map[string]string, packages []string) (s suite, err error) {
+func (t target) build(ctx context.Context, dir string, overlay map[string]string, packages []string) (s suite, err error) {
+	s.confined = t.effects
 	if s.dir, err = filepath.Abs(dir); err != nil {
 		return s, err
 	}
@@ -76,20 +79,32 @@ func (s suite) command(ctx context.Context, tests []test, variable string, flags
 	for _, t := range tests {
 		names = append(names, "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name), "/", "$/^")+"$")
 	}
-	cmd := exec.CommandContext(ctx, s.program(tests[0].Package), append(flags, "-test.short", "-test.run", strings.Join(names, "|"))...)
-	cmd.Dir, cmd.Env = tests[0].Package, append(os.Environ(), "MUTANT=0", variable, "GOMAXPROCS=1")
+	cmd := s.run(ctx, tests[0].Package, append(flags, "-test.run", strings.Join(names, "|"))...)
+	cmd.Env = append(cmd.Env, variable, "GOMAXPROCS=1")
+	return cmd
+}
+
+// run runs a package's short tests without a mutant.
+func (s suite) run(ctx context.Context, pkg string, flags ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, s.program(pkg), append(flags, "-test.short")...)
+	cmd.Dir, cmd.Env = pkg, append(os.Environ(), "MUTANT=0")
+	if s.confined {
+		confine(cmd)
+	}
 	return cmd
 }
 
 // tests finds all tests and what each reaches, the quickest first. They must pass without a mutant.
 func (s suite) tests(ctx context.Context, t target, jobs int) ([]test, error) {
 	var all []test
+	used, err := testsIn(t.testFiles)
+	if err != nil {
+		return nil, err
+	}
 	for _, pkg := range t.packages {
-		cmd := exec.CommandContext(ctx, s.program(pkg), "-test.short", "-test.v", "-test.skip", t.skip)
-		cmd.Dir, cmd.Env = pkg, append(os.Environ(), "MUTANT=0")
-		out, err := cmd.CombinedOutput()
+		out, err := s.run(ctx, pkg, "-test.v", "-test.run", strings.Join(used, "|"), "-test.skip", t.skip).CombinedOutput()
 		if err != nil {
-			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w", pkg, err)
+			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w\n%s", pkg, err, out[max(len(out)-2000, 0):])
 		}
 		for _, passed := range regexp.MustCompile(`(?m)^\s*--- PASS: (\S+)`).FindAllStringSubmatch(string(out), -1) {
 			if !strings.Contains(string(out), "--- PASS: "+passed[1]+"/") {
@@ -97,7 +112,7 @@ func (s suite) tests(ctx context.Context, t target, jobs int) ([]test, error) {
 			}
 		}
 	}
-	err := each(ctx, len(all), jobs, func(i int) error { return s.trace(ctx, &all[i]) })
+	err = each(ctx, len(all), jobs, func(i int) error { return s.trace(ctx, &all[i]) })
 	slices.SortStableFunc(all, func(a, b test) int { return cmp.Compare(a.Took, b.Took) })
 	return all, err
 }
@@ -110,6 +125,9 @@ func (s suite) trace(ctx context.Context, t *test) error {
 	}
 	defer func() { _ = errors.Join(log.Close(), os.Remove(log.Name())) }()
 	cmd := s.command(ctx, []test{*t}, "MUTANTS_REACHED="+log.Name())
+	if s.confined { // the file's own path is read-only there
+		cmd.ExtraFiles, cmd.Env = []*os.File{log}, append(cmd.Env, "MUTANTS_REACHED=/proc/1/fd/3")
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s fails by itself, without a mutant: %w\n%s", t.Name, err, out)
 	}
@@ -125,12 +143,18 @@ func (s suite) trace(ctx context.Context, t *test) error {
 // firstToFail returns the name of a test that fails with the mutant, or "". One that does not end has failed.
 func (s suite) firstToFail(ctx context.Context, tests []test, m mutant) (string, error) {
 	limit := time.Minute
+	if s.confined { // many of these mutants wait for ever, and these tests are short
+		limit /= 6
+	}
 	for _, t := range tests {
 		limit += 30 * t.Took
 	}
 	out, err := s.command(ctx, tests, fmt.Sprint("MUTANT=", m.number), "-test.failfast", "-test.timeout", limit.String()).Output()
-	if exit, failed := errors.AsType[*exec.ExitError](err); !failed || !exit.Exited() {
+	switch exit, failed := errors.AsType[*exec.ExitError](err); {
+	case !failed || !exit.Exited():
 		return "", err
+	case s.confined && exit.ExitCode() == notConfined:
+		return "", fmt.Errorf("%w: %s", err, exit.Stderr)
 	}
 	named := slices.IndexFunc(tests, func(t test) bool { return strings.Contains(string(out), "--- FAIL: "+t.Name+" ") })
 	return tests[max(named, 0)].Name, nil // a crash names no test

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 )
 
 // progress is what is kept between runs.
@@ -26,14 +27,14 @@ type progress struct {
 
 // try returns the killers of the mutants. It keeps its files in dir.
 func (t target) try(ctx context.Context, dir string, overlay map[string]string, mutants []mutant, jobs int) (map[string]string, error) {
-	s, err := build(ctx, dir, overlay, t.expectedIn())
+	s, err := t.build(ctx, dir, overlay, t.expectedIn())
 	if err != nil {
 		return nil, err
 	}
 	if killers, ok := s.asExpected(ctx, t.expected, mutants); ok {
 		return killers, nil
 	}
-	if s, err = build(ctx, dir, overlay, t.packages); err != nil {
+	if s, err = t.build(ctx, dir, overlay, t.packages); err != nil {
 		return nil, err
 	}
 	file, p := filepath.Join(dir, "progress.json"), progress{Hints: map[string]string{}}
@@ -48,12 +49,18 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 	}
 	var left []mutant
 	var hints []string
+	earlier := map[string]string{}
 	for _, m := range mutants {
-		if _, tried := p.Killers[m.name]; !tried {
+		switch _, tried := p.Killers[m.name]; {
+		case tried:
+		case t.survivors && p.Hints[m.name] != "":
+			earlier[m.name] = p.Hints[m.name]
+		default:
 			left, hints = append(left, m), append(hints, p.Hints[m.name])
 		}
 	}
 	var mu sync.Mutex
+	var saved time.Time
 	err = each(ctx, len(left), jobs, func(i int) error {
 		by, err := s.killer(ctx, p.Tests, left[i], hints[i])
 		if err != nil {
@@ -62,9 +69,15 @@ func (t target) try(ctx context.Context, dir string, overlay map[string]string, 
 		mu.Lock()
 		defer mu.Unlock()
 		p.Killers[left[i].name], p.Hints[left[i].name] = by, by
+		if time.Since(saved) < time.Second {
+			return nil
+		}
+		saved = time.Now()
 		return writeJSON(file, p)
 	})
-	return p.Killers, err
+	err = errors.Join(err, writeJSON(file, p))
+	maps.Copy(earlier, p.Killers)
+	return earlier, err
 }
 
 // expectedIn returns the packages of the expected tests.

@@ -1,0 +1,61 @@
+package main
+
+import "slices"
+
+// areas are the parts of the code that can lose data. Each is compiled and tested by itself.
+func areas() []target {
+	return []target{project(), fencing(), archiving(), archivePeers(), deletion(), retention()}
+}
+
+// fencing is what keeps a server from accepting writes after its deadline.
+func fencing() target {
+	const guard, watchdog = "cmd/regent-keeper/internal/guard", "cmd/regent-keeper/internal/watchdog"
+	plumbing := slices.Concat(
+		in(guard, "conn.go", "detach.go", "lock.go", "logging.go", "main.go", "run.go"),
+		in(watchdog, "device.go"))
+	return target{
+		name: "fencing", effects: true, packages: []string{guard, watchdog}, files: sources([]string{guard, watchdog}, plumbing),
+		except: []string{
+			"newFrontend", "run", "stayReachable", "accept", "admit", "serve", "emit", // the socket
+			"runCallbacks", "runCallback", "childEnded", // running on_stop, once that is decided
+		},
+	}
+}
+
+// archiving is the choice of the WAL that is archived, kept, or counted as archived.
+func archiving() target {
+	const archive = "pgmgr/internal/archive"
+	return target{name: "archiving", effects: true, packages: []string{archive}, files: sources([]string{archive}, nil)}
+}
+
+// archivePeers is what the agent tells that code about the cluster, and when it calls it.
+func archivePeers() target {
+	const agent = "internal/daemon/agent"
+	return target{
+		name: "archive-peers", effects: true, packages: []string{agent}, files: in(agent, "archive.go"), testFiles: in(agent, "archive*_test.go"),
+		except: []string{"watchArchive", "awaitSurvey", "differs", "due", "archiveQueued", "slowRetries", "hurryStandby"},
+	}
+}
+
+// deletion is the choice of what is removed of a data directory, its WAL and its tablespaces.
+func deletion() target {
+	const instance = "pgmgr/internal/instance"
+	return target{
+		name: "deletion", effects: true, packages: []string{instance},
+		files: in(instance, "delete.go", "failed_bootstrap.go", "fingerprint.go", "leftover.go", "marker.go", "move_data.go",
+			"tablespaces.go", "waldir.go", "whole_backup.go"),
+	}
+}
+
+// retention is the choice of what is removed of the data that a major upgrade or a restore has replaced.
+func retention() target {
+	const retained = "pgmgr/internal/retained"
+	return target{name: "retention", effects: true, packages: []string{retained}, files: sources([]string{retained}, nil)}
+}
+
+func in(dir string, names ...string) (paths []string) {
+	for _, name := range names {
+		paths = append(paths, dir+"/"+name)
+	}
+	return paths
+}
