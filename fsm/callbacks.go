@@ -55,7 +55,7 @@ type CallWork struct {
 func (e *effects) keepCalls() {
 	w, p := &e.Calls, e.pg()
 	if l := e.leader().Name; e.otherLeads() && w.Leader.Name != l {
-		m, _ := e.view().Member(l)
+		m := e.memberKey(l)
 		w.Leader = PeerAddr{Name: l, APIURL: m.APIURL}
 	}
 	w.Restarts = w.Restarts || e.Phase == Restarting && e.Restart.Stage == restartStop

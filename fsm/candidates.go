@@ -39,7 +39,7 @@ func (s *State) candidate() *succession.Candidate {
 	c := &succession.Candidate{
 		Situation: s.situation(), Unusable: s.Configuration.Unusable, FailedUntil: s.unfitUntil(), FailedWhy: s.Unfit.Why,
 		Promises: s.promises(), ResumedUntil: s.resumedEnd(), Orphan: s.Pause.Left, BacksOff: s.raceBacksOff(),
-		HasLease: s.Lease.ID != "", StoreDown: s.Store.DownSince != 0, StandbyUp: s.standbyUp(), Replaying: s.replayUnfinished(),
+		HasLease: s.Lease.ID != "", StoreDown: s.storeDown(), StandbyUp: s.standbyUp(), Replaying: s.replayUnfinished(),
 		Seeded: s.dataSeedsCluster(), Ending: s.Shutdown != "", Holds: s.holdsLock(), Armed: s.Keeper.Armed && s.primaryUp(),
 		Outdated: s.lockOutdated(), Unchecked: s.lockUnchecked(), StoreBehind: s.storeOutdated(),
 	}
@@ -171,7 +171,7 @@ func (s *State) handover(standbys []events.StandbyState) succession.Handover {
 // their member keys and the sync key. Two more kinds of members count: the previous leader, which waits with its
 // PostgreSQL stopped, and those that the sync key named before it was claimed for this promotion.
 func (s *State) othersCanLead() bool {
-	return s.hasCandidate() || slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+	return s.hasCandidate() || s.someMember(func(m events.Member) bool {
 		waits := m.State == "stopped" && !s.situation().Outsider(m.Name) || quorum.Has(s.Sync.Before, m.Name)
 		mayLead := !m.Tags.NoFailover && m.Barred == ""
 		return waits && m.Name != s.Self && mayLead
@@ -207,7 +207,7 @@ func (s *State) ResumableSlots() (names []string) {
 	if !s.Demote.HandOff {
 		return nil
 	}
-	successor, _ := s.view().Member(s.HandsOverTo())
+	successor := s.memberKey(s.HandsOverTo())
 	for _, slot := range s.pg().Slots {
 		why, known := succession.Lacks(successor, events.SlotReport{Name: slot.Name, TwoPhase: slot.TwoPhase})
 		if slot.Type == "logical" && known && why == "" {

@@ -39,14 +39,14 @@ func (s *State) noteIdleUpstream(up events.NodeName) {
 }
 
 func (s *State) beginDetour(up events.NodeName) {
-	m, _ := s.view().Member(up)
+	m := s.memberKey(up)
 	s.Detour = Detour{Around: up, Lease: m.Lease, Until: s.Now.Add(detourFor)}
 }
 
 // endDetour ends a detour that has expired or is not needed. A member that isn't running is not followed anyway.
 func (s *State) endDetour() {
 	d := s.Detour
-	m, _ := s.view().Member(d.Around)
+	m := s.memberKey(d.Around)
 	wentDown := m.State != "running" || m.Lease != d.Lease
 	unneeded := d.Around != s.Settings.Tags.ReplicateFrom && !s.choosesUpstream()
 	if s.Now >= d.Until || wentDown || unneeded {
@@ -191,8 +191,8 @@ func (s *State) levelWithUpstream(n events.NodeName) bool {
 	if s.pg().Upstream == up.Addr() { // the agent was restarted
 		return true
 	}
-	mine, _ := s.view().Member(s.Self)
-	other, _ := s.view().Member(n)
+	mine := s.memberKey(s.Self)
+	other := s.memberKey(n)
 	replays := s.replayHeld() == "" && s.pg().ApplyDelay == 0
 	level := mine.XLogLocation <= other.XLogLocation && other.XLogLocation <= s.pg().Replayed
 	return !s.Settings.Pause && replays && level

@@ -213,3 +213,135 @@ func (s *State) freeFor() time.Duration {
 	}
 	return s.Now.Sub(s.Memory.Free)
 }
+
+// noteDeposed takes a view with a leader, before that is remembered. Every member does, because any may lead later.
+// A former leader is forgotten when its member key shows another role, when it leads again, or after tellDeposedFor.
+func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
+	all := slices.Clone(m.Deposed)
+	if m.Version != 0 && v.Leader.Version > m.Version { // a stale copy or a backup of the store deposes nobody
+		for _, x := range slices.Concat(m.Members, m.Departed) {
+			if x.Name == m.Leader && x.Regent != "" {
+				all = append(all, Deposed{events.Leader{Name: m.Leader, Lease: m.Lease, Version: m.Version}, x.APIURL, now})
+			}
+		}
+	}
+	m.Deposed = nil
+	for _, d := range all {
+		x, registered := v.Member(d.Leader.Name)
+		leadsAgain := d.Leader.Name == v.Leader.Name
+		steppedDown := registered && !x.IsPrimary()
+		if !leadsAgain && !steppedDown && now < d.At.Add(tellDeposedFor) {
+			m.Deposed = append(m.Deposed, d)
+		}
+	}
+}
+
+func (m *Memory) readCache(found *events.ConfigCache) {
+	if found == nil {
+		return
+	}
+	known, file := m.Cache.File, found.File
+	m.Cache.File, m.Cache.Restored = file, found.Restored || m.Cache.Restored && known.Sum == file.Sum
+	if known.System != file.System {
+		m.Cache.Config = nil
+	}
+	// No file is known after the agent's own clone or rewind, nor after a release that never wrote one.
+	sameCluster := known.Sum != "" && known.System == file.System
+	sameData := sameCluster && known.Data == file.Data
+	remembered := m.System == file.System && m.Config != nil
+	switch {
+	case m.Cache.Restored:
+	case sameData && known.Sum != file.Sum: // it was edited or deleted, or Patroni has run here since
+		m.Config, m.Kind, m.Cache.Deleted = found.Config, "", file.Sum == ""
+		m.takeCache(found.Config)
+	case sameCluster && !sameData && remembered: // an operator has restored a backup, and recovered it
+		m.Cache.Deleted, m.Cache.Config = true, found.Config
+	case !remembered && found.Config != nil:
+		m.takeCache(found.Config)
+	}
+}
+
+// heedRemoval forgets the cluster then. It needs a linearizable view, because the embedded store's first one may be
+// empty or stale.
+func (s *State) heedRemoval(v events.ClusterView) {
+	switch m := &s.Memory; {
+	case s.startsOver(v):
+		*m = Memory{Cache: m.Cache, Namespace: m.Namespace, Copied: m.Copied}
+		m.takeCache(m.Cache.Config)
+	case m.Cache.Deleted && m.Config != nil: // the cluster goes on, so a backup's file doesn't count
+		m.Cache.Config = nil
+	}
+	s.Memory.Cache.Deleted = false
+}
+
+// noteOwnCopy keeps the next run from taking this agent's clone or rewind for an operator's restore.
+func (s *State) noteOwnCopy() {
+	if s.doing(Clone{}) || s.doing(Rewind{}) {
+		s.Memory.Cache.File.Sum = ""
+	}
+}
+
+func (m *Memory) noteCached(d events.DataDir) {
+	if d.CacheSum != "" {
+		m.Cache.File = events.CacheFile{System: d.SystemID, Data: d.ID, Sum: d.CacheSum}
+		m.Cache.Restored = false
+	}
+}
+
+func (m *Memory) takeCache(config json.RawMessage) {
+	m.Cache.Config = config
+	if events.SaysStandby(config) {
+		m.Kind = kindStandby
+	}
+}
+
+func (m *Memory) rememberKind(c events.DynamicConfig) {
+	switch {
+	case c.Version == 0:
+	case events.SaysStandby(c.Raw):
+		m.Kind = kindStandby
+	default:
+		m.Kind = kindOwn
+	}
+}
+
+// noteClusterKind takes the kind of cluster from the data directory if there is no other source. It forgets the kind when
+// neither data nor keys are left.
+func (s *State) noteClusterKind() {
+	v, d := s.view(), s.pg().Data
+	hasOwnData := s.Postgres.Known && !dataDirEmpty(s) && !d.Restored
+	noKeys := s.storeWasRead() && v.Initialize.Version == 0 && v.Config.Stored() == 0
+	switch {
+	case s.Memory.Kind == "" && s.StandbyData && hasOwnData:
+		s.Memory.Kind = kindStandby
+	case dataDirEmpty(s) && noKeys:
+		s.Memory.Kind, s.StandbyData = "", false
+	}
+	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.inStandbyCluster() {
+		s.Pause.forgetOrphan() // the remote has no agent, and is no reason not to lead here
+	}
+}
+
+// rememberOwnSync remembers this leader's write of the sync key, since no view of a store that is behind will show it.
+func (s *State) rememberOwnSync() {
+	if s.storeOutdated() && s.remembersData() {
+		s.Memory.Sync = s.Sync.Wrote
+		s.recallView()
+	}
+}
+
+// forgetForBackup forgets the cluster, because an operator has restored a backup on purpose.
+func (m *Memory) forgetForBackup() { *m = Memory{Cache: Cache{File: m.Cache.File, Restored: true}} }
+
+func (m *Memory) forgetDeparted(name events.NodeName) {
+	m.Departed = slices.DeleteFunc(slices.Clone(m.Departed), func(x events.Member) bool { return x.Name == name })
+}
+
+// acceptTerm takes the store's term, although this member remembers a later one.
+func (m *Memory) acceptTerm(term uint64) { m.Term = term }
+
+// acceptConfig takes a dynamic configuration that an operator has written into an outdated store.
+func (m *Memory) acceptConfig(c events.DynamicConfig) {
+	m.Config = c.Raw
+	m.rememberKind(c)
+}

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -19,28 +18,6 @@ type Deposed struct {
 
 // tellDeposedFor limits the calls to a host that may be gone for good.
 const tellDeposedFor = 24 * time.Hour
-
-// noteDeposed takes a view with a leader, before that is remembered. Every member does, because any may lead later.
-// A former leader is forgotten when its member key shows another role, when it leads again, or after tellDeposedFor.
-func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
-	all := slices.Clone(m.Deposed)
-	if m.Version != 0 && v.Leader.Version > m.Version { // a stale copy or a backup of the store deposes nobody
-		for _, x := range slices.Concat(m.Members, m.Departed) {
-			if x.Name == m.Leader && x.Regent != "" {
-				all = append(all, Deposed{events.Leader{Name: m.Leader, Lease: m.Lease, Version: m.Version}, x.APIURL, now})
-			}
-		}
-	}
-	m.Deposed = nil
-	for _, d := range all {
-		x, registered := v.Member(d.Leader.Name)
-		leadsAgain := d.Leader.Name == v.Leader.Name
-		steppedDown := registered && !x.IsPrimary()
-		if !leadsAgain && !steppedDown && now < d.At.Add(tellDeposedFor) {
-			m.Deposed = append(m.Deposed, d)
-		}
-	}
-}
 
 // Tells returns the former leaders that this member has to tell.
 func (s *State) Tells() []Deposed {

@@ -23,70 +23,11 @@ type Cache struct {
 	Config json.RawMessage `json:"config,omitempty"`
 }
 
-func (m *Memory) readCache(found *events.ConfigCache) {
-	if found == nil {
-		return
-	}
-	known, file := m.Cache.File, found.File
-	m.Cache.File, m.Cache.Restored = file, found.Restored || m.Cache.Restored && known.Sum == file.Sum
-	if known.System != file.System {
-		m.Cache.Config = nil
-	}
-	// No file is known after the agent's own clone or rewind, nor after a release that never wrote one.
-	sameCluster := known.Sum != "" && known.System == file.System
-	sameData := sameCluster && known.Data == file.Data
-	remembered := m.System == file.System && m.Config != nil
-	switch {
-	case m.Cache.Restored:
-	case sameData && known.Sum != file.Sum: // it was edited or deleted, or Patroni has run here since
-		m.Config, m.Kind, m.Cache.Deleted = found.Config, "", file.Sum == ""
-		m.takeCache(found.Config)
-	case sameCluster && !sameData && remembered: // an operator has restored a backup, and recovered it
-		m.Cache.Deleted, m.Cache.Config = true, found.Config
-	case !remembered && found.Config != nil:
-		m.takeCache(found.Config)
-	}
-}
-
 // startsOver reports whether the cluster's keys were deleted as well as the file or the data. That is how runbooks start
 // over, and no loss of the store. Another member may have begun the new cluster already, with a lower term (S64).
 func (s *State) startsOver(v events.ClusterView) bool {
 	begun := s.Memory.aheadOf(v) && v.Leader.Locked() && v.Leader.Name != s.Self
 	return s.Memory.Cache.Deleted && (v.Initialize.Version == 0 || begun)
-}
-
-// heedRemoval forgets the cluster then. It needs a linearizable view, because the embedded store's first one may be
-// empty or stale.
-func (s *State) heedRemoval(v events.ClusterView) {
-	switch m := &s.Memory; {
-	case s.startsOver(v):
-		*m = Memory{Cache: m.Cache, Namespace: m.Namespace, Copied: m.Copied}
-		m.takeCache(m.Cache.Config)
-	case m.Cache.Deleted && m.Config != nil: // the cluster goes on, so a backup's file doesn't count
-		m.Cache.Config = nil
-	}
-	s.Memory.Cache.Deleted = false
-}
-
-// noteOwnCopy keeps the next run from taking this agent's clone or rewind for an operator's restore.
-func (s *State) noteOwnCopy() {
-	if s.doing(Clone{}) || s.doing(Rewind{}) {
-		s.Memory.Cache.File.Sum = ""
-	}
-}
-
-func (m *Memory) noteCached(d events.DataDir) {
-	if d.CacheSum != "" {
-		m.Cache.File = events.CacheFile{System: d.SystemID, Data: d.ID, Sum: d.CacheSum}
-		m.Cache.Restored = false
-	}
-}
-
-func (m *Memory) takeCache(config json.RawMessage) {
-	m.Cache.Config = config
-	if events.SaysStandby(config) {
-		m.Kind = kindStandby
-	}
 }
 
 // Cached returns the configuration from patroni.dynamic.json if that counts in place of the config key, and nil
@@ -104,7 +45,7 @@ func (s *State) Cached(v events.ClusterView) json.RawMessage {
 // one.
 func (s *State) ToCache() json.RawMessage {
 	hasRun := s.pg().Data.Content == events.DataCluster && s.pg().Data.ID != ""
-	if !hasRun || s.Store.Read == 0 || s.dataOfOtherCluster() {
+	if !hasRun || !s.storeWasRead() || s.dataOfOtherCluster() {
 		return nil
 	}
 	if s.Configuration.Unusable != "" { // the file keeps the last one that could be applied

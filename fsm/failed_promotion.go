@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -44,7 +43,7 @@ func (s *State) unfitUntil() events.Instant {
 		hasTurn := m.Unfit == "" || behind && s.Unfit.Count >= reviveTries
 		return m.Name != s.Self && able && hasTurn
 	}
-	if slices.ContainsFunc(s.view().Members, mayGoFirst) {
+	if s.someMember(mayGoFirst) {
 		return s.Unfit.Until
 	}
 	return min(s.Unfit.Until, s.Unfit.Retry)
@@ -74,7 +73,7 @@ func stuckRule() rule {
 			text := fmt.Sprintf("PostgreSQL is leaving recovery, and has replayed nothing for %d seconds", int(s.Now.Sub(moved)/time.Second))
 			// A server that answers nothing for that long is given up like a primary that hangs.
 			hangs := s.pg().Hung && s.Postgres.Silent != 0 && s.Now.Sub(s.Postgres.Silent) >= s.hungTimeout()
-			failed := s.Unfit.Count > 0 || slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Unfit != "" })
+			failed := s.Unfit.Count > 0 || s.someMember(func(m events.Member) bool { return m.Unfit != "" })
 			switch {
 			case !s.operationRuns():
 				return false, "the promotion has ended"
@@ -99,19 +98,5 @@ func stuckRule() rule {
 			e.beginDemotion(DemoteWork{Why: "the promotion hangs", Mode: "kill"})
 		},
 		status: says("not promoting because failed to promote"),
-	}
-}
-
-// noteArchiveCall takes an observation. Each new call of restore_command is a step of the promotion. Nor does the wait for one count
-// against it if the archive rule will end that wait, or if another member waits for the archive too.
-func (s *State) noteArchiveCall() {
-	call := s.pg().ArchiveCall
-	switch {
-	case s.Phase != Promoting || call.For == 0:
-	case call.Guarded, slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.AwaitsArchive && m.Name != s.Self }),
-		s.pg().BypassesArchive && s.pg().Data.Standby && !s.Bypass.Restarted:
-		s.Bypass.Called = s.Now
-	default:
-		s.Bypass.Called = max(s.Bypass.Called, s.Now.Add(-call.For))
 	}
 }

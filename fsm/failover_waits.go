@@ -33,11 +33,14 @@ func (s *State) ledToEnd() bool {
 	return onOwnTimeline && unsurpassed && storeWouldKnow
 }
 
+// yield tells the other members why they should not wait for this one's server. An empty reason withdraws that.
+func (s *State) yield(why string) { s.Yields = why }
+
 // noteFailingStarts tells a race to wait no longer for a server that doesn't start than for a host that doesn't answer.
 func (s *State) noteFailingStarts() {
 	startsFail := s.Rejoin.Starts >= reviveTries && !s.observationOutdated() && !s.pg().Running
 	if startsFail && s.freeFor() >= s.situation().ComebackWait() {
-		s.Yields = "its PostgreSQL doesn't start"
+		s.yield("its PostgreSQL doesn't start")
 	}
 }
 
@@ -131,44 +134,10 @@ func (s *State) timelineAt(at events.LSN) events.Timeline {
 // patroniMayRace reports whether this agent is shutting down, and a Patroni could lead. Patroni doesn't read the final
 // LSN. It can only be held back by letting the leader key expire, and this member may be back before that.
 func (s *State) patroniMayRace() bool {
-	return s.Phase == Stopping && !s.syncKeyBinds() && slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+	return s.Phase == Stopping && !s.syncKeyBinds() && s.someMember(func(m events.Member) bool {
 		patroni := m.Name != s.Self && m.Regent == ""
 		return patroni && m.APIURL != "" && !m.Tags.NoFailover
 	})
-}
-
-// waitDeadlines returns the ends of these waits: those in this file, a leader's delayed shutdown, a standby leader's
-// retries, a demotion that outlasts the lease, and an operator's start. Two more give other members the time to lead: in a cluster
-// that the store has lost, and before a backup is restored.
-func (s *State) waitDeadlines() []SetTimer {
-	d := []SetTimer{{"remote", s.Relay.JudgeAt}, {"relay", s.Relay.RetryAt}}
-	if s.Phase == Leading && s.Shutdown != "" {
-		d = append(d, SetTimer{"stay", s.stayEnd()}, SetTimer{"grace", s.graceAt(graceServing)})
-	}
-	if s.pg().Replaying {
-		d = append(d, SetTimer{"replay", s.replayTimeout()})
-	}
-	if s.Store.ReplacedAt != 0 {
-		d = append(d, SetTimer{"replaced", s.replacedUntil()})
-	}
-	if s.Phase == Rejoining && len(s.Requests) > 0 {
-		d = append(d, SetTimer{"asked", s.Requests[0].At.Add(rejoinedWithin)})
-	}
-	if s.Phase == Joining && s.Memory.Free != 0 {
-		d = append(d, SetTimer{"claim", s.Memory.Free.Add(s.situation().ComebackWait())})
-	}
-	if s.holdsLock() && (s.Phase == Demoting || s.Phase == Stopping) {
-		d = append(d, SetTimer{"lease_over", s.leaseDeadline()})
-	}
-	if s.Memory.Free != 0 && s.Settings.Restores && dataDirEmpty(s) {
-		d = append(d, SetTimer{"restore", s.Memory.Free.Add(s.Settings.TTL)})
-	}
-	for _, r := range s.Requests {
-		if r.Kind == "start" {
-			d = append(d, SetTimer{"start", s.startAnswerAt(r)})
-		}
-	}
-	return d
 }
 
 // backoffEnd returns until when primary_race_backoff keeps this standby out of a race, or 0 if it doesn't. A primary

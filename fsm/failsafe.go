@@ -173,7 +173,7 @@ func ReplacedSender(ev events.FailsafeAsked) string {
 
 // Vouches reports whether failsafe mode is on, as far as this member knows. The store may have been unreachable since
 // before the agent started.
-func (s *State) Vouches() bool { return s.Settings.Failsafe || s.Failsafe.WasOn && s.Store.Read == 0 }
+func (s *State) Vouches() bool { return s.Settings.Failsafe || s.Failsafe.WasOn && !s.storeWasRead() }
 
 // refusesPromise returns why this member can't promise not to lead, or "" if it can.
 func (s *State) refusesPromise(from events.NodeName) string {
@@ -192,7 +192,7 @@ func (s *State) refusesPromise(from events.NodeName) string {
 		return "the leader lock names this member"
 	case s.InFlight(AcquireLeader{}) || s.Now < s.Failsafe.Landing:
 		return "this member is taking the leader lock"
-	case s.otherLeads() && l.Name != from && s.Store.DownSince == 0:
+	case s.otherLeads() && l.Name != from && !s.storeDown():
 		return string(l.Name) + " leads"
 	case s.Journal != "":
 		return "the promise can't be written to disk: " + s.Journal

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -24,7 +23,7 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 		return "this member has detached to vote for a successor"
 	case ev.Timeline == 0 || !s.takeoverMayBeRecent():
 		return ""
-	case s.latestTimeline() == 0 && (s.Store.Read == 0 || s.leader().Name != ev.From):
+	case s.latestTimeline() == 0 && (!s.storeWasRead() || s.leader().Name != ev.From):
 		// Else this run has seen that primary hold the lock, so no forgotten takeover had deposed it.
 		return "this member has no data to show that it has not just taken over"
 	case s.latestTimeline() > ev.Timeline:
@@ -38,7 +37,7 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 // can't end that vote without the store, so a promise could keep a primary running whose commits all hang.
 func (s *State) votedOutLeader() bool {
 	switch {
-	case !s.mayHaveVoted() || s.Store.DownSince != 0:
+	case !s.mayHaveVoted() || s.storeDown():
 		return false
 	case s.lockFree():
 		return s.Vote.Stage != takeover.Assumed
@@ -64,7 +63,7 @@ func (s *State) latestTimeline() events.Timeline {
 // Nobody can while it has the promises of all.
 func (s *State) timelineToCheck() events.Timeline {
 	applied := func(m events.Member) bool { return m.TakeoverInFailsafe }
-	if s.leadsOnPromises() || !s.Settings.TakeoverInFailsafe && !slices.ContainsFunc(s.view().Members, applied) {
+	if s.leadsOnPromises() || !s.Settings.TakeoverInFailsafe && !s.someMember(applied) {
 		return 0
 	}
 	return max(s.latestTimeline(), s.Postgres.Led, 1)

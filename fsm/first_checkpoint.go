@@ -34,7 +34,7 @@ func (s *State) syncComesFirst() bool {
 	}
 	awaited := events.ReadSyncNames(s.pg().SyncNames).Names
 	confirms := func(st events.StandbyState) bool {
-		m, _ := s.view().Member(st.Name)
+		m := s.memberKey(st.Name)
 		onOtherTimeline := m.Timeline != 0 && m.Timeline != s.pg().Timeline
 		return quorum.Has(awaited, st.Name) && st.State == "streaming" && !onOtherTimeline
 	}
@@ -42,4 +42,10 @@ func (s *State) syncComesFirst() bool {
 		return s.phaseAge() < syncFirstFor
 	}
 	return !slices.ContainsFunc(s.pg().Standbys, confirms) || len(s.syncKey().Standbys) == 0
+}
+
+// outcomeCheckpoint has the result observed before another checkpoint is requested.
+func (e *effects) outcomeCheckpoint() {
+	e.Postgres.CheckpointAgain = e.Now.Add(e.Settings.LoopWait)
+	e.order(ObservePostgres{})
 }

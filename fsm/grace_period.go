@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -21,7 +20,7 @@ func (s *State) graceAt(percent time.Duration) events.Instant {
 	if s.Shutdown == "" || s.Shutdown == events.ByChangeover {
 		return 0
 	}
-	if m, _ := s.view().Member(s.Self); m.Grace > 0 {
+	if m := s.memberKey(s.Self); m.Grace > 0 {
 		return s.ShutdownAt.Add(m.Grace / 100 * percent)
 	}
 	return 0
@@ -43,7 +42,7 @@ func (s *State) withinGrace(stop Stop) Stop {
 	}
 	stop.Prepared = stop.Prepared || s.mustStopServing()
 	// Lag doesn't count here, because it shrinks once the clients are gone.
-	if slices.ContainsFunc(s.view().Members, func(m events.Member) bool {
+	if s.someMember(func(m events.Member) bool {
 		mayLead := m.Barred == "" && !m.Tags.NoFailover
 		return m.Name != s.Self && m.State == "running" && mayLead
 	}) {

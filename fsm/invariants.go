@@ -139,7 +139,7 @@ func unprotectedPrimary(s *State) bool {
 		return false
 	case Joining:
 		waits, _ := s.lockUnconfirmed()
-		mayTakeLock := s.lockFree() && s.Store.DownSince == 0
+		mayTakeLock := s.lockFree() && !s.storeDown()
 		return !waits && !mayTakeLock && s.pg().Data.SystemID == s.view().Initialize.SystemID
 	case Demoting, Stopping:
 		return s.Demote.Stage != demoteStop

@@ -28,17 +28,10 @@ func (s *State) gainLock(rev events.Revision) {
 	s.discardViewsBefore(rev)
 }
 
-// discardViewsBefore marks all views as stale that are older than this member's own write to the leader key.
-func (s *State) discardViewsBefore(rev events.Revision) {
-	if rev > s.Store.Floor {
-		s.Store.Floor, s.Store.FloorAt = rev, s.Now
-	}
-}
-
 func (s *State) loseLock(cause events.LossCause) {
-	s.Lease.Leads = false
+	s.noteLockOnLease(false)
 	if s.holdsLock() {
-		s.Check = LockCheck{Lost: s.keyVersion()}
+		s.noteLostVersion()
 		s.Holder = Holder{Lost: cause}
 		s.Failsafe.Reset(0)
 	}
@@ -57,7 +50,7 @@ func (s *State) reconcileLeadership() {
 	// While the lease is being replaced, the key may rightly be on the next one.
 	onOtherLease := l.Name == s.Self && l.Lease != s.Lease.ID && s.Lease.Next == nil
 	switch {
-	case !s.Store.Known || s.Store.View.Revision < s.Store.Floor: // the view is older than this member's own write
+	case !s.Store.Known || s.viewPredatesOwnWrite(): // the view is older than this member's own write
 	case s.foundLock():
 		s.useLock()
 	case s.holdsLock() && l.Locked() && l.Name != s.Self:
@@ -79,9 +72,7 @@ func (s *State) useLock() {
 		return
 	}
 	s.gainLock(s.leader().Version)
-	if s.Lease.Inherited {
-		s.Store.Given = s.leader().Version // S33
-	}
+	s.suspectFormerRelease()
 }
 
 // outlivedLease reports whether the view shows the leader key on a lease that is known to be gone, while this member
@@ -112,9 +103,9 @@ func (s *State) lockUnconfirmed() (bool, string) {
 		return false, "the leader lock does not name this member, or is already confirmed"
 	case s.primaryAdoptable():
 		return true, "the leader lock names this member; confirming its lease while the keeper's deadline is still valid"
-	case s.Store.DownSince != 0:
+	case s.storeDown():
 		return false, "the DCS does not answer, so the leader lock can't be confirmed"
-	case s.Store.View.Revision < s.Store.Floor:
+	case s.viewPredatesOwnWrite():
 		return true, "the leader lock was released; reading who holds it now"
 	case s.lockWithoutLease():
 		return true, "the leader lock names this member, but has no lease; deleting it"
@@ -138,7 +129,7 @@ func (s *State) lockAwaitsRewrite() bool {
 	if s.InFlight(ReleaseLeader{}) || dataDirEmpty(s) { // a member without data releases the key
 		return false
 	}
-	return s.Store.DownSince == 0 || s.primaryAdoptable()
+	return !s.storeDown() || s.primaryAdoptable()
 }
 
 // primaryAdoptable reports whether a restarted agent has found the primary that its previous run armed. Until the keeper's
@@ -152,7 +143,7 @@ func (s *State) primaryAdoptable() bool {
 }
 
 func (e *effects) rereadLock() {
-	if e.Store.View.Revision < e.Store.Floor || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
+	if e.viewPredatesOwnWrite() || e.rereadsAfterResume() && e.Now >= e.Store.RetryAt {
 		e.readStore()
 	}
 }
@@ -173,7 +164,7 @@ func mustHold(applies func(s *State) bool) []rule {
 				case s.Holder.Lost == events.LossTaken && !s.otherLeads():
 					return true, "another member says that it has taken the leader lock"
 				case s.Holder.Lost == events.LossTaken:
-					return true, "another member holds the leader lock: " + string(s.leader().Name)
+					return true, "another member holds the leader lock: " + s.leaderName()
 				default:
 					return true, "the DCS says that this member has lost its lease (" + string(s.Holder.Lost) + ")"
 				}
@@ -234,14 +225,14 @@ func (e *effects) acquire() {
 func (e *effects) lockAcquired(rev events.Revision) {
 	e.gainLock(rev)
 	e.Failsafe.LeaseConfirmed()
-	e.Lease.Leads = true
-	e.once(RefreshView{})
+	e.noteLockOnLease(true)
+	e.readStore()
 }
 
 // outcomeAcquire handles an attempt to take the leader key that failed, or whose outcome is unknown.
 func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	if ev.Class != events.Done {
-		e.Store.RetryAt = 0
+		e.retryStoreNow()
 		e.readStore()
 	}
 	if ev.Class == events.Unknown {
@@ -254,4 +245,46 @@ func (e *effects) outcomeAcquire(ev events.ActionFinished) {
 	if e.Phase == Racing {
 		e.Race.wait("could not take the leader lock: "+ev.Why, e.Now.Add(raceRetry))
 	}
+}
+
+// Holder says since which revision this member holds the leader key. Revision is 0 if it doesn't.
+type Holder struct {
+	Revision events.Revision `json:"revision,omitempty"`
+	Since    events.Instant  `json:"since,omitempty"`
+	// Outage is how long clients could not write during the change to this leader.
+	Outage time.Duration `json:"outage,omitempty"`
+	// Lost tells why the leadership ended last.
+	Lost events.LossCause `json:"lost,omitempty"`
+}
+
+// fromTheStart is for mustHold in a phase that needs the lease from its first moment.
+func fromTheStart(*State) bool { return true }
+
+// keyMissingRule takes the leader key back when it has gone and no other member leads: it was deleted,
+// or promises carried the leadership beyond the end of its lease (S12).
+func keyMissingRule() rule {
+	return rule{id: "key-missing", when: (*State).keyMissing, do: (*effects).takeBack}
+}
+
+func (s *State) keyMissing() (bool, string) {
+	if !s.holdsLock() || !s.lockFree() || s.viewPredatesOwnWrite() {
+		return false, "the leader lock exists"
+	}
+	if verdict, why := s.mayLead(succession.Keeping); verdict == succession.Refuse {
+		return false, "the leader lock is not taken back: " + why
+	}
+	if s.Lease.ID == "" {
+		return true, "the leader lock has expired with its lease, and no other member leads; waiting for a new lease"
+	}
+	return true, "the leader lock is gone, and no other member leads; taking it back"
+}
+
+func (e *effects) takeBack() {
+	if e.Lease.ID != "" && !e.InFlight(RefreshView{}) { // a refused attempt is followed by a read
+		e.acquire()
+	}
+}
+
+func (s *State) worksAsPrimary() bool {
+	return s.Phase == Leading && s.mayActAsLeader() && s.primaryUp()
 }

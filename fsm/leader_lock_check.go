@@ -23,7 +23,7 @@ type LockCheck struct {
 
 // foundLock reports whether the leader key is on this member's lease, and this member has not made use of that yet.
 func (s *State) foundLock() bool {
-	if s.Store.Read == 0 || s.view().Revision < s.Store.Floor {
+	if !s.storeWasRead() || s.viewPredatesOwnWrite() {
 		return false // the view may show a key that is gone, or that this member has released since
 	}
 	confirmed := s.leader().Lease == s.Lease.ID && s.Lease.Leads // by the last renewal (S8)
@@ -96,3 +96,6 @@ func (s *State) outcomeLockCheck(ev events.ActionFinished) {
 		s.Check.Probe = events.ActionID{}
 	}
 }
+
+// noteLostVersion remembers the leader key that this member is losing. If that key comes back, a backup of the store has brought it.
+func (s *State) noteLostVersion() { s.Check = LockCheck{Lost: s.keyVersion()} }

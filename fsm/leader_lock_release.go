@@ -25,7 +25,7 @@ func (RetakeLeader) Kind() string   { return "retake-leader" }
 func (RetakeLeader) traits() traits { return traits{laneFree, anyMember, callsStore} }
 
 func (s *State) keyVersion() events.Revision {
-	if s.Store.View.Revision < s.Store.Floor {
+	if s.viewPredatesOwnWrite() {
 		return s.Holder.Revision
 	}
 	return cmp.Or(s.Store.View.Leader.Version, s.Holder.Revision)
@@ -45,17 +45,6 @@ func (s *State) releasePending() bool {
 func (s *State) onInheritedLease() bool { return s.Lease.Inherited && s.keepsLock() && !s.Keeper.Armed }
 
 func (s *State) keepsLock() bool { return s.holdsLock() && !s.stepsDown() }
-
-// reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
-// mode, which guarantees nothing, and on a standby leader, which takes no writes.
-func (s *State) reviewInherited() {
-	if !s.holdsLock() {
-		return
-	}
-	if s.primaryUp() || s.pauseConfirmed() || s.inStandbyCluster() {
-		s.Lease.Inherited = false
-	}
-}
 
 // releaseKey releases the leader key. end and final say where the WAL ends, if that is known.
 func (e *effects) releaseKey(end events.LSN, final *events.FinalPosition) {
@@ -110,7 +99,7 @@ func (ClearLeader) traits() traits { return traits{laneFree, anyMember, maintain
 // by hand, and would never expire.
 func (s *State) lockWithoutLease() bool {
 	l := s.leader()
-	return l.Name == s.Self && l.Lease == "" && s.Store.Read != 0
+	return l.Name == s.Self && l.Lease == "" && s.storeWasRead()
 }
 
 // clearUnleased deletes such a key, which grants nothing. The free lock is then taken with all the usual checks. Other members
@@ -119,5 +108,24 @@ func (e *effects) clearUnleased() {
 	ownCluster := e.Postgres.Known && !e.dataOfOtherCluster()
 	if e.lockWithoutLease() && ownCluster && e.Lease.ID != "" {
 		e.once(ClearLeader{Version: e.leader().Version})
+	}
+}
+
+// lockReleased records that the leader key is no longer this member's, and that older views are stale.
+func (e *effects) lockReleased(ev events.ActionFinished) {
+	e.noteLockOnLease(false)
+	e.Holder.reset()
+	if ev.Class == events.Done {
+		e.Store.Given = 0
+	}
+	e.discardViewsBefore(ev.Result.Revision)
+	e.enterDemoteStage(demoteDone)
+	e.readStore()
+}
+
+// suspectFormerRelease treats a leader key on the previous run's lease as one that this member has tried to release.
+func (s *State) suspectFormerRelease() {
+	if s.Lease.Inherited {
+		s.Store.Given = s.leader().Version
 	}
 }

@@ -42,60 +42,6 @@ func (s *State) Leads(now events.Instant) bool { return s.holdsLock() && now.Bef
 // BeliefEnd returns the local lease deadline. Exported and stored names call the time up to it the "belief".
 func (s *State) BeliefEnd() events.Instant { return s.leaseDeadline() }
 
-// renewAt is when the next renewal is due, of this run's lease or of a previous run's.
-func (s *State) renewAt() events.Instant {
-	switch {
-	case s.Lease.ID != "":
-		return s.Lease.RenewAt(s.Settings.LoopWait, s.holdsLock() || s.leader().Name == s.Self)
-	case s.lockOnFormerLease() && s.Lease.Tried != 0:
-		return s.Lease.Tried.Add(events.Belief(s.Settings.TTL) / 16)
-	}
-	return 0
-}
-
-// fence returns the local lease deadline in the form that the keeper takes.
-func (s *State) fence() Fence {
-	k := &s.Keeper
-	return Fence{Revision: k.ToKeeper(s.Holder.Revision), Deadline: s.leaseDeadline(), Budget: s.stopBudget(),
-		Config: k.ToKeeper(s.Pause.Armable)}
-}
-
-// Freshest updates a fence to the current lease deadline. Renewals go on while an operation waits for its turn.
-func (s *State) Freshest(f Fence) Fence {
-	if now := s.fence(); now.Revision == f.Revision {
-		f.Deadline = max(f.Deadline, now.Deadline)
-	}
-	return f
-}
-
-// extendFence sends the keeper the new lease deadline, if there is one. It sends nothing while a Disarm is in flight.
-func (e *effects) extendFence() {
-	if f := e.fence(); !e.InFlight(Disarm{}) && e.Keeper.Extend(f.Revision, f.Deadline) {
-		e.order(ExtendFence{Fence: f})
-	}
-}
-
-// outcomeFence handles a refused deadline. Other outcomes don't matter.
-func (e *effects) outcomeFence(ev events.ActionFinished) {
-	switch {
-	case ev.Class != events.Refused:
-	case e.rebaseKeeper(ev.Result.Keeper):
-		e.extendFence()
-	default:
-		e.Keeper.Why = ev.Why
-		e.order(ObservePostgres{})
-	}
-}
-
-func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
-	f := e.fence()
-	if m == nil || e.Store.Read == 0 || !e.holdsLock() {
-		return false
-	}
-	needsDeadline := m.Armed || e.whyUnfenced() == ""
-	return needsDeadline && e.Keeper.Rebase(f.Revision, f.Config, *m)
-}
-
 // Serves reports whether clients should connect to this member at that time: it leads, its server is up in the leader's
 // role, and no stop has been ordered. In maintenance mode a primary outlives its lease and its agent, so there it is enough
 // that the member last saw its own name in the leader key, or has not reached the store.
@@ -108,8 +54,8 @@ func (s *State) Serves(now events.Instant) bool {
 		return false
 	}
 	if s.Settings.Pause && primary {
-		storeUnreached := !s.Store.Known && s.Store.DownSince != 0
-		if s.leader().Name == s.Self || storeUnreached {
+		storeUnreached := !s.Store.Known && s.storeDown()
+		if s.lockNamesSelf() || storeUnreached {
 			return true
 		}
 	}

@@ -1,8 +1,11 @@
 package fsm
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -146,4 +149,40 @@ func (s *State) ReinitSource(ev events.ReinitRequested) *events.Upstream {
 	asked := *s
 	asked.Rejoin.askReinit(ev.FromLeader, "")
 	return asked.cloneSource()
+}
+
+// keepMember publishes the member key when it has changed. Changed positions alone are published once per loop_wait.
+func (e *effects) keepMember() {
+	switch {
+	case e.Lease.ID == "" || e.Phase == Init:
+		return
+	case e.InFlight(PublishMember{}) || e.Now < e.Publish.Again:
+		return
+	case e.lockAwaitsRenewal() && !e.lockLeaseIsOwn(): // another host may have the same name
+		return
+	}
+	m := e.Member()
+	last := e.Publish.Member
+	compare := m
+	if e.Publish.Position {
+		// Ignore the positions until the next loop_wait.
+		compare.XLogLocation, compare.ReceiveLSN, compare.ReplayLSN = last.XLogLocation, last.ReceiveLSN, last.ReplayLSN
+		if !m.Archive.News(last.Archive) {
+			compare.Archive, compare.Archive.On = last.Archive, m.Archive.On
+		}
+	}
+	if e.Publish.Lease == e.Lease.ID && sameMember(compare, last) {
+		return
+	}
+	e.Publish.wroteMember(m, e.Lease.ID)
+	e.order(PublishMember{Member: m})
+}
+
+func sameMember(a, b events.Member) bool {
+	if reflect.DeepEqual(a, b) {
+		return true
+	}
+	x, errX := json.Marshal(a)
+	y, errY := json.Marshal(b)
+	return errX == nil && errY == nil && bytes.Equal(x, y)
 }

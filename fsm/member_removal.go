@@ -26,13 +26,8 @@ func (e *effects) absorbRemoval(ev events.RemovalRequested) {
 	if refusal != "" {
 		return
 	}
-	e.Memory.Departed = slices.DeleteFunc(slices.Clone(e.Memory.Departed), func(m events.Member) bool { return m.Name == ev.Member })
-	e.Slots = slices.Clone(e.Slots)
-	for i, seen := range e.Slots {
-		if seen.Name == slot && !seen.Permanent {
-			e.Slots[i].Removed = true
-		}
-	}
+	e.Memory.forgetDeparted(ev.Member)
+	e.markSlotRemoved(slot)
 }
 
 // Remains is what one member still keeps of another.

@@ -13,7 +13,7 @@ type MoveWork = migration.Work
 
 func (s *State) migration() migration.Situation {
 	at := migration.Situation{
-		Self: s.Self, Run: s.Run, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Holds: s.holdsLock(), StoreDown: s.Store.DownSince != 0,
+		Self: s.Self, Run: s.Run, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Holds: s.holdsLock(), StoreDown: s.storeDown(),
 		ChangesTTL: s.Lease.Next != nil, Copying: s.InFlight(CopyTarget{}), Acquiring: s.InFlight(AcquireTarget{}),
 	}
 	if s.Keeper.Armed {
@@ -62,7 +62,7 @@ func (e *effects) keepMigration() {
 // mayHaveMissedMigration reports whether the store may be silent because the cluster has left it. Only the target can tell.
 func (s *State) mayHaveMissedMigration() bool {
 	knowsTarget := s.Settings.HasTarget || s.Move.Epoch != "" && !s.Store.Known
-	return s.Store.DownSince != 0 && !s.holdsLock() && knowsTarget
+	return s.storeDown() && !s.holdsLock() && knowsTarget
 }
 
 // missedMigration reports whether the cluster has arrived in the target since this member last saw it. A target that the
@@ -80,12 +80,12 @@ func (s *State) missedMigration(a *events.Arrival) bool {
 // keepBothStores does what the phase "both" asks of this member.
 func (e *effects) keepBothStores() {
 	m := &e.Move
-	m.Review(&e.Store.View)
+	m.Review(new(e.view()))
 	switch {
 	case m.Switched: // the view is older than the outcome
 		e.leaveStore()
 		return
-	case e.lockFree() && !e.holdsLock() && e.Store.View.Revision >= e.Store.Floor:
+	case e.lockFree() && !e.holdsLock() && !e.viewPredatesOwnWrite():
 		e.once(WithdrawMove{Config: e.view().Config.Stored()})
 	case e.migrationUnclaimed() && e.Lease.ID != "" && e.leader().Lease == e.Lease.ID:
 		e.once(ClaimMove{Config: e.view().Config.Stored(), Lease: e.Lease.ID})
@@ -100,7 +100,7 @@ func (e *effects) keepBothStores() {
 	leads := (asPrimary || asStandbyLeader) && e.mayActAsLeader()
 	switch {
 	case e.Now < m.RetryAt:
-	case !m.Reached || e.Store.DownSince != 0:
+	case !m.Reached || e.storeDown():
 		// While the old store is unreachable, the target may show that the migration has ended.
 		e.once(OpenTarget{Epoch: m.Epoch})
 	case leads && !e.operationRuns() && e.Shutdown == "":

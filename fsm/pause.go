@@ -2,8 +2,6 @@ package fsm
 
 import (
 	"cmp"
-	"slices"
-	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -50,6 +48,8 @@ const (
 	originBackup  = "backup" // it had recovery.signal, which the start as a standby removes
 )
 
+func (p *Pause) forgetOrphan() { p.Left = nil }
+
 // noteOrphan detects that a member without a fence deadline has lost the leader key. Its agent may have died before
 // maintenance mode ended, and its lease may have expired much later.
 func (s *State) noteOrphan(before, now events.ClusterView) {
@@ -88,7 +88,7 @@ func (e *effects) suspectUpstream() {
 	addr := cmp.Or(e.pg().ConfiguredUpstream, e.pg().Data.Upstream)
 	m := events.Member{Name: events.NodeName(addr), ConnURL: "postgres://" + addr}
 	up, ok := m.Upstream()
-	known := slices.ContainsFunc(e.view().Members, func(m events.Member) bool {
+	known := e.someMember(func(m events.Member) bool {
 		other, ok := m.Upstream()
 		return ok && other.Addr() == up.Addr()
 	})
@@ -122,7 +122,7 @@ func (s *State) whyUnfenced() string {
 	switch {
 	case s.pauseConfirmed():
 		return events.WaivedPause
-	case s.Settings.FencingOff && s.Store.Read != 0:
+	case s.Settings.FencingOff && s.storeWasRead():
 		return events.WaivedFencingOff
 	default:
 		return ""
@@ -142,7 +142,7 @@ func (s *State) Unfenced() string {
 // step (S11).
 func (e *effects) applySettings(set events.Settings) {
 	was, before := e.whyUnfenced(), e.Settings
-	e.Pause.Denied = !set.Pause && set.ConfigVersion < e.Pause.Kept && e.Store.Read == 0
+	e.Pause.Denied = !set.Pause && set.ConfigVersion < e.Pause.Kept && !e.storeWasRead()
 	if e.Pause.Denied || e.delaysResume(set.Pause) {
 		set.Pause = true
 	} else if !set.Pause {
@@ -166,25 +166,6 @@ func (e *effects) applySettings(set events.Settings) {
 	}
 	if was != "" && e.whyUnfenced() == "" {
 		e.rearm()
-	}
-}
-
-// rearm gives the leader's primary its deadline back, also if this agent did not promote it (S3).
-func (e *effects) rearm() {
-	if e.Phase == Leading && e.mayActAsLeader() && e.primaryUp() {
-		e.Keeper.Sent = 0
-		e.arm()
-	}
-}
-
-// arm records that this agent is responsible for the primary, and sends the keeper a deadline.
-func (e *effects) arm() {
-	e.Postgres.Promoted = true
-	if e.whyUnfenced() == "" {
-		e.Keeper.Armed = true
-	}
-	if e.Keeper.Armed {
-		e.extendFence()
 	}
 }
 
@@ -212,7 +193,7 @@ func (e *effects) confirmPause(v events.ClusterView, read events.Instant) {
 func (e *effects) absorbWaiver(ev events.KeeperFound) {
 	at := max(e.Keeper.FromKeeper(ev.WaivedAt), 1)
 	resumedSince := !e.Settings.Pause && e.Settings.ConfigVersion >= at
-	if ev.Waived != events.WaivedPause || e.Store.Read != 0 || resumedSince {
+	if ev.Waived != events.WaivedPause || e.storeWasRead() || resumedSince {
 		return
 	}
 	e.Pause.Since, e.Pause.Revision, e.Pause.Kept = e.Now, at, at
@@ -245,17 +226,57 @@ func (e *effects) keepPause() {
 	e.once(Disarm{Reason: why, Config: e.Keeper.ToKeeper(at)})
 }
 
-// outcomeDisarm applies the outcome of a Disarm. If a deadline is needed again by now, the keeper is armed whatever the
-// outcome.
-func (e *effects) outcomeDisarm(ev events.ActionFinished) {
-	e.Keeper.DisarmAfter = e.Now.Add(min(e.Settings.LoopWait, time.Second))
+// An operator may end maintenance mode before a standby that was promoted by hand has the leader lock: a dead leader's
+// has yet to expire, or the leader is still shutting down. Ending the mode then would stop the only primary, or restart
+// the old one. So these two members stay in the mode until the lock has passed, for at most two ttl (S11).
+
+// pauseEndAwaitsLock reports whether this member is one of those two.
+func (s *State) pauseEndAwaitsLock() bool {
+	leadsUnfenced := s.pauseConfirmed() && s.Phase == Leading && !s.Keeper.Armed
+	if !leadsUnfenced || s.ReadOnly() {
+		return false
+	}
+	if s.holdsLock() {
+		return !s.primaryUp() && s.situation().PromotedByHand() != ""
+	}
+	leader := s.leaderMember()
+	return s.Postgres.Led > max(s.view().History.Timeline(), 1) && (leader.Pause || !leader.IsPrimary())
+}
+
+// delaysResume is called with each setting of the mode, and reports whether it stays on here although it was turned off.
+func (s *State) delaysResume(on bool) bool {
+	p := &s.Pause
+	expired := p.Until != 0 && s.Now >= p.Until
 	switch {
-	case e.whyUnfenced() == "":
-		e.rearm()
-	case ev.Class == events.Done:
-		e.Keeper.Armed, e.Keeper.Sent, e.Keeper.Revision, e.Keeper.DisarmAfter = false, 0, 0, 0
-	default:
-		e.Keeper.Why = ev.Why
-		e.Keeper.Refuses = ev.Class == events.Refused
+	case on || !s.pauseEndAwaitsLock() || expired:
+		p.Until, p.Probe = 0, events.ActionID{}
+	case p.Until == 0:
+		p.Until = s.Now.Add(2 * s.Settings.TTL)
+	}
+	return s.Pause.Until != 0
+}
+
+// reviewResume ends a delayed maintenance mode when its time has come. Until then the leader is asked once per loop_wait,
+// because its primary may be running without an agent.
+func (e *effects) reviewResume() {
+	if e.Pause.Until == 0 {
+		return
+	}
+	set := e.Settings
+	set.Pause = false
+	e.applySettings(set)
+	leader, registered := e.view().Member(e.leader().Name)
+	due := (e.Pause.Probe.Zero() || e.Now >= e.NextTick) && !e.InFlight(ProbePeers{})
+	otherLeads := registered && leader.Name != e.Self
+	up, _ := leader.Upstream()
+	if e.Pause.Until != 0 && otherLeads && due {
+		peer := PeerAddr{Name: leader.Name, APIURL: leader.APIURL, Postgres: &up}
+		e.Pause.Probe = e.order(ProbePeers{Peers: []PeerAddr{peer}, Timeout: e.Settings.RetryTimeout})
+	}
+}
+
+func (s *State) absorbResumeAnswer(ev events.PeerObserved) {
+	if s.Pause.Until != 0 && ev.ID == s.Pause.Probe && ev.Peer.Primary {
+		s.Pause.Until = s.Now
 	}
 }

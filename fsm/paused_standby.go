@@ -33,10 +33,10 @@ func pausedComparisonRule() rule {
 		id: "paused-judge", only: func(s *State) bool { return s.Settings.Pause && s.standbyUp() && !s.Rejoin.Reinit },
 		when: func(s *State) (bool, string) {
 			justFailed := s.comparedWithThisLeader() && s.Now < s.Rejoin.JudgeAfter
-			return reasonFor(s.verdict() == "" && !justFailed, "comparing the timeline history with that of "+string(s.leader().Name),
+			return reasonFor(s.verdict() == "" && !justFailed, "comparing the timeline history with that of "+s.leaderName(),
 				"the histories have been compared, or that has just failed")
 		},
-		do:     func(e *effects) { e.compareHistory() },
+		do:     (*effects).compareHistory,
 		status: secondaryStatus,
 	}
 }

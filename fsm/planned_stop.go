@@ -119,7 +119,7 @@ func whenPrepared(r rule) rule {
 func preparingRule() rule {
 	return rule{
 		id: "preparing", only: func(s *State) bool { due, _ := s.plannedStop(); return due },
-		when: func(s *State) (bool, string) { return s.Preparing() },
+		when: (*State).Preparing,
 		status: func(s *State) string {
 			switch _, successor := s.plannedStop(); {
 			case s.InFlight(PrepareStop{}):
@@ -140,7 +140,7 @@ func (s *State) replayLag(name events.NodeName) int64 {
 	if name == "" || i < 0 || s.pg().Standbys[i].Replayed == 0 {
 		return 0
 	}
-	m, _ := s.view().Member(name)
+	m := s.memberKey(name)
 	replayed := max(s.pg().Standbys[i].Replayed, m.ReplayLSN)
 	lag := int64(s.pg().Position) - int64(replayed)
 	if lag <= succession.LittleWAL || s.Prepare.Before != 0 && replayed >= s.Prepare.Before {
@@ -205,4 +205,11 @@ func (s *State) namedSuccessor() bool {
 	}
 	later, _ := s.requestPostponed()
 	return !later
+}
+
+// notePosition takes the primary's position from the observation before the last, if that was made during the preparation.
+func (w *PrepareWork) notePosition(at events.LSN, observed events.Instant) {
+	if w.Since != 0 && observed > w.Since {
+		w.Before = at
+	}
 }

@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -17,14 +16,14 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 		return
 	}
 	if e.doing(StartStandby{}) { // its server may run without having been observed
-		e.Postgres.After = e.Now
+		e.outdateObservation()
 	}
 	if e.Op != nil {
 		e.abandon()
 	}
 	e.ReinitRefused = ""
 	if e.Phase == Relaying {
-		e.Relay.Reinit, e.Relay.RetryAt, e.Relay.Starts, e.Relay.Failed = true, 0, 0, ""
+		e.Relay.askReinit()
 	} else {
 		e.Rejoin.askReinit(ev.FromLeader, e.pg().Data.ID)
 	}
@@ -39,7 +38,8 @@ func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 	requested := e.Rejoin.Reinit || e.Relay.Reinit
 	leftStopped := whole && !ev.Result.Postgres.Running
 	if requested && refused && leftStopped {
-		e.ReinitRefused, e.Relay.Reinit = ev.Why, false
+		e.ReinitRefused = ev.Why
+		e.Relay.dropReinit()
 		e.Rejoin.dropReinit()
 	}
 }
@@ -52,7 +52,7 @@ func (s *State) refuseReinit(force bool) string {
 		return "I am the standby leader, and standby_cluster has no host to copy from"
 	case relays && s.Settings.Pause:
 		return "I am the standby leader, can not reinitialize in maintenance mode"
-	case !relays && (s.holdsLock() || s.leader().Name == s.Self):
+	case !relays && (s.holdsLock() || s.lockNamesSelf()):
 		return "I am the leader, can not reinitialize"
 	case !relays && !s.otherLeads():
 		return "Cluster has no leader, can not reinitialize"
@@ -144,10 +144,10 @@ func reinitLeaderRule() rule {
 		do: func(e *effects) {
 			switch {
 			case e.remote() == nil:
-				e.Relay.Reinit = false
+				e.Relay.dropReinit()
 			case e.Now < e.Relay.RetryAt:
 			case e.pg().Running:
-				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+				e.stopStandby()
 			default:
 				e.operate(Clone{From: *e.remote(), Replace: true})
 			}
@@ -166,7 +166,7 @@ func awaitLeadersCopyRule() rule {
 		},
 		when: always("the standby leader is being reinitialized"),
 		do: func(e *effects) {
-			e.Postgres.Wrote, e.Postgres.Judged = true, 0
+			e.Postgres.doubtHistory()
 			if e.pg().ConfiguredUpstream != "" && e.Now >= e.Rejoin.NotBefore {
 				e.operate(Follow{})
 			}

@@ -118,7 +118,7 @@ func relayStatus(s *State) string {
 		return trouble
 	case !s.pg().Ready:
 		return unresponsiveStatus("starting as a standby leader because i had the session lock")(s)
-	case s.Store.DownSince != 0:
+	case s.storeDown():
 		return "DCS is not accessible"
 	default:
 		return leaderStatus(s)

@@ -91,7 +91,7 @@ func unconfirmedDataRule() rule {
 func (s *State) syncData(k events.Sync) (out []events.SyncData) {
 	for _, n := range append([]events.NodeName{s.Self}, k.Standbys...) {
 		d := s.situation().Recorded(n)
-		m, _ := s.view().Member(n)
+		m := s.memberKey(n)
 		switch {
 		case n == s.Self:
 			d = s.ownData()
@@ -120,7 +120,7 @@ func (s *State) ownData() events.SyncData {
 		at = max(at, p.Data.CheckpointLSN)
 	}
 	for _, st := range p.Standbys {
-		if m, _ := s.view().Member(st.Name); m.Timeline == p.Timeline {
+		if m := s.memberKey(st.Name); m.Timeline == p.Timeline {
 			at = max(at, s.reachedBy(st.Name))
 		}
 	}

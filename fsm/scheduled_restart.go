@@ -118,7 +118,7 @@ func dropScheduleRule() rule {
 			_, drop, text := s.scheduledRestart()
 			return drop, text
 		},
-		do:     func(e *effects) { e.Schedule = nil },
+		do:     (*effects).dropSchedule,
 		status: says("Cancelling scheduled restart"),
 	}
 }
@@ -170,3 +170,5 @@ func (s *State) ScheduledRestart() json.RawMessage {
 	}
 	return b
 }
+
+func (s *State) dropSchedule() { s.Schedule = nil }

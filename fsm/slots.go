@@ -32,7 +32,7 @@ func (s *State) slotSituation() *slots.Situation {
 		Postgres: &s.Postgres.State, Position: s.position(), PrimaryUp: s.primaryUp(), Stale: creating || w.Unseen != 0,
 		Voted: s.mayHaveVoted(), HoldsConsumers: s.holdsConsumers(), Touched: w.Touched, Memory: w.Memory(s.Slots, s.Stuck),
 		Wall: s.Wall, MayAct: s.mayActAsLeader(), Promoted: s.Postgres.Promoted, Following: s.Phase == Following,
-		StoreDown: s.Store.DownSince != 0,
+		StoreDown: s.storeDown(),
 	}
 	if s.SiteUpstream != "" || s.Detour.Around != "" {
 		routed := s.Settings
@@ -109,30 +109,6 @@ func (e *effects) outcomeSlots(ev events.ActionFinished) {
 	e.order(ObservePostgres{})
 }
 
-// keepStatus publishes the leader's position and those of its slots, once per loop_wait.
-func (e *effects) keepStatus() {
-	v, at := e.view(), e.position()
-	due := !e.Publish.Status && e.Now >= e.Publish.Again && !e.InFlight(WriteStatus{})
-	if !due || e.Lease.ID == "" || at == 0 {
-		return
-	}
-	local := e.slotSituation()
-	positions, data := local.Positions(), e.currentSyncData()
-	slotsChanged := local.Outdated(positions) || len(e.Permanent.Unrecorded) > 0
-	advanced := at != v.Status.Optime || !slices.Equal(data, v.Status.SyncData)
-	if slotsChanged || advanced || e.Settings.Site != v.Status.CurrentSite {
-		e.Publish.wroteStatus()
-		write := WriteStatus{
-			Optime: at, Lease: e.Lease.ID, Slots: positions, RetainSlots: local.Retained(), SyncData: data, SlotLosses: e.SlotLosses(),
-			Site: e.Settings.Site,
-		}
-		if len(v.Status.SlotLosses) > 0 {
-			write.Version = v.Status.Version
-		}
-		e.order(write)
-	}
-}
-
 // notePrimarySlots records a primary's slot positions, but only if this member gives it a promise.
 func (s *State) notePrimarySlots(ev events.FailsafeAsked) {
 	if ReplacedSender(ev) != "" || s.refusesPromise(ev.From) != "" {
@@ -201,4 +177,21 @@ func (s *State) StuckSlots() string {
 		}
 	}
 	return strings.Join(names, ", ")
+}
+
+// noteSlotsObserved takes the time at which an observation began. One from before the last work on slots doesn't show its result.
+func (s *State) noteSlotsObserved(began events.Instant) {
+	if began >= s.Permanent.Unseen {
+		s.Permanent.Unseen = 0
+	}
+}
+
+// markSlotRemoved has a member's slot dropped without the usual wait for that member.
+func (s *State) markSlotRemoved(name string) {
+	s.Slots = slices.Clone(s.Slots)
+	for i, seen := range s.Slots {
+		if seen.Name == name && !seen.Permanent {
+			s.Slots[i].Removed = true
+		}
+	}
 }

@@ -19,37 +19,10 @@ const (
 	kindStandby = "standby"
 )
 
-func (m *Memory) rememberKind(c events.DynamicConfig) {
-	switch {
-	case c.Version == 0:
-	case events.SaysStandby(c.Raw):
-		m.Kind = kindStandby
-	default:
-		m.Kind = kindOwn
-	}
-}
-
 // clusterKindUnreadable reports whether the configuration can't be applied, and has a standby_cluster section without a
 // remote. The operator may have meant a standby cluster.
 func (s *State) clusterKindUnreadable(c events.DynamicConfig) bool {
 	return s.Configuration.Unusable != "" && bytes.Contains(c.Raw, []byte(`"standby_cluster"`)) && !events.SaysStandby(c.Raw)
-}
-
-// noteClusterKind takes the kind of cluster from the data directory if there is no other source. It forgets the kind when
-// neither data nor keys are left.
-func (s *State) noteClusterKind() {
-	v, d := s.view(), s.pg().Data
-	hasOwnData := s.Postgres.Known && !dataDirEmpty(s) && !d.Restored
-	noKeys := s.Store.Read != 0 && v.Initialize.Version == 0 && v.Config.Stored() == 0
-	switch {
-	case s.Memory.Kind == "" && s.StandbyData && hasOwnData:
-		s.Memory.Kind = kindStandby
-	case dataDirEmpty(s) && noKeys:
-		s.Memory.Kind, s.StandbyData = "", false
-	}
-	if left := s.Pause.Left; left != nil && left.APIURL == "" && s.inStandbyCluster() {
-		s.Pause.Left = nil // the remote has no agent, and is no reason not to lead here
-	}
 }
 
 // inStandbyCluster reports whether this is a standby cluster, and what it follows is known.
@@ -177,7 +150,7 @@ func (e *effects) adjustVerdict(d *events.Divergence) *events.Divergence {
 	if d == nil || !e.ReadOnly() {
 		return d
 	}
-	e.Relay.ComparedAt = e.Now
+	e.noteComparisonWithStandbyLeader()
 	m := e.leaderMember()
 	if m.XLogLocation <= e.position() || d.UpstreamTimeline < d.LocalTimeline {
 		e.Rejoin.limitStalls(maxStalls)
@@ -233,7 +206,8 @@ func relayRule() rule {
 				e.abandon()
 			}
 			e.resetWork()
-			e.Relay, e.Postgres.Led = RelayWork{}, 0
+			e.Relay.reset()
+			e.Postgres.ledOn(0)
 			e.Unfit.reset()
 			e.Failsafe.EndPromise()
 		},

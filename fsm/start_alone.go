@@ -28,20 +28,20 @@ func startAloneRule() rule {
 			case s.pg().Running:
 				return false, "PostgreSQL runs"
 			case s.otherLeads() && !s.comparisonWaitOver():
-				return false, string(s.leader().Name) + " leads"
+				return false, s.leaderName() + " leads"
 			case s.pg().Data.Content == events.DataBroken:
 				return false, "the data directory can't be used: " + s.pg().Data.Problem
-			case s.Store.DownSince != 0:
+			case s.storeDown():
 				return true, "the DCS does not answer; starting as a standby, so that reads are possible"
 			case s.otherLeads():
-				return true, "the timeline history can't be compared with that of " + string(s.leader().Name) + "; starting without an upstream"
+				return true, "the timeline history can't be compared with that of " + s.leaderName() + "; starting without an upstream"
 			default:
 				return true, "there is no leader to follow"
 			}
 		},
 		do: func(e *effects) {
 			e.Rejoin.beginStartAlone()
-			e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary()
+			e.Postgres.mayHaveOwnWAL(e.pg().Data.WasPrimary())
 			e.operate(StartStandby{Upstream: e.keptUpstream()})
 		},
 		status: says("starting as a secondary"),
@@ -96,13 +96,13 @@ func leaderAppearedRule() rule {
 			case !overdue, nothingToGain:
 				return false, "PostgreSQL was started without an upstream, and may still come up"
 			default:
-				return true, "PostgreSQL was started without an upstream and does not answer, and " + string(s.leader().Name) + " leads"
+				return true, "PostgreSQL was started without an upstream and does not answer, and " + s.leaderName() + " leads"
 			}
 		},
 		do: func(e *effects) {
 			e.Rejoin.startCancelled()
 			e.Rejoin.explain("it was started without an upstream")
-			e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+			e.stopStandby()
 		},
 		status: says("starting as a secondary"),
 	}

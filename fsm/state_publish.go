@@ -35,3 +35,14 @@ func (p *Published) wroteStatus() { p.Status = true }
 
 // hurryStatus allows another write of the status key before the next Tick.
 func (p *Published) hurryStatus() { p.Status = false }
+
+// outcomePublish has the member key and the status key written again after a failure.
+func (e *effects) outcomePublish(ev events.ActionFinished) {
+	switch {
+	case ev.Class == events.Done:
+	case e.takeover().LeaderCheck() != 0: // a takeover waits for the member key
+		e.Publish.failed(e.Now.Add(raceRetry))
+	default:
+		e.Publish.failed(e.Now.Add(e.Settings.LoopWait))
+	}
+}

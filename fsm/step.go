@@ -25,12 +25,11 @@ func New() *Machine {
 	return &Machine{arbiter: newArbiter(), rules: map[Phase][]rule{}, upkeep: upkeepTable()}
 }
 
-// Step absorbs one entry, decides at most one trigger, fires it, and keeps leases
-// and published facts fresh. It is total: every state and every entry have a
+// Step takes one entry through the stages that the package's comment shows. It is total: every state and every entry have a
 // result. The given state is not changed.
 //
-// When the decision fired, the caller must step a Reconsider next, before
-// anything else, so that the machine comes to rest (S22).
+// When the decision fired a trigger, the caller must step a Reconsider next, before anything else, so that the machine comes to
+// rest (S22).
 func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	e := &effects{State: &s, entry: entry}
 	e.Seq, e.Wall = entry.Seq, entry.Wall
@@ -44,14 +43,7 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 		e.Chain = 0
 	}
 	absorb(e)
-	e.useLock()
-	e.reviewResume()
-	e.reviewInherited()
-	e.reviewVote()
-	e.updateHeartbeats((*takeover.Situation).Review)
-	e.noteClusterKind()
-	e.endDetour()
-	e.reviewSiteUpstream()
+	review(e)
 	d := m.decide(e)
 	e.runUpkeep(m.upkeep)
 	e.wake()
@@ -60,6 +52,20 @@ func (m *Machine) Step(s State, entry events.Entry) (State, Decision) {
 	s.Last.Actions = nil
 	return s, d
 }
+
+// review updates what follows from several facts together, or from time alone. Any event may change that.
+func review(e *effects) {
+	e.useLock()                                      // a leader key that names this member may be confirmed by now
+	e.reviewResume()                                 // a delayed end of maintenance mode may be due
+	e.reviewInherited()                              // the previous run's lease may have become trustworthy
+	e.reviewVote()                                   // this member's vote may be over
+	e.updateHeartbeats((*takeover.Situation).Review) // it may have to listen to other members, or to question the leader
+	e.noteClusterKind()                              // the data directory may show that this is a standby cluster
+	e.endDetour()                                    // replicatefrom may apply again
+	e.reviewSiteUpstream()                           // another member of the site may be the better upstream
+}
+
+func (s *State) countDefect() { s.Defects++ }
 
 // decide checks the phase's rules, and fires the trigger of the first that applies.
 func (m *Machine) decide(e *effects) Decision {
@@ -118,39 +124,39 @@ func (m *Machine) fire(e *effects, d *Decision, r rule) {
 	}
 }
 
-// Reason explains a decision, "no action" included. The log line, the journal,
-// `regent why` and the REST API show the same words.
-type Reason struct {
-	// Rule that decided, as "phase/rule".
-	Rule string `json:"rule"`
-	// Text says in one sentence what was found, with the values it was read from.
-	Text string `json:"text"`
-	// Rejected are the rules that were checked before, and why they did not apply.
-	Rejected []Rejected `json:"rejected,omitempty"`
+func phaseRules(p Phase) []rule {
+	switch p {
+	case Init:
+		return initRules()
+	case Joining:
+		return joiningRules()
+	case Bootstrapping:
+		return bootstrappingRules()
+	case Cloning:
+		return cloningRules()
+	case Starting:
+		return startingRules()
+	case Following:
+		return followingRules()
+	case Rejoining:
+		return rejoiningRules()
+	case Racing:
+		return racingRules()
+	case Promoting:
+		return promotingRules()
+	case Leading:
+		return leadingRules()
+	case Relaying:
+		return relayingRules()
+	case Reviving:
+		return revivingRules()
+	case Demoting:
+		return demotingRules()
+	case Restarting:
+		return restartingRules()
+	case Stopping:
+		return stoppingRules()
+	default:
+		return stoppedRules()
+	}
 }
-
-// Rejected is an alternative that was considered.
-type Rejected struct {
-	Rule string `json:"rule"`
-	Why  string `json:"why"`
-}
-
-// Decision is the result of one step.
-type Decision struct {
-	Seq     uint64         `json:"seq"`
-	At      events.Instant `json:"at"`
-	Event   events.Kind    `json:"event"`
-	From    Phase          `json:"from"`
-	To      Phase          `json:"to"`
-	Trigger Trigger        `json:"trigger,omitempty"`
-	// Refused is set if a rule chose a trigger for which the table has no edge. That is a defect in the rules, and the
-	// phase does not change.
-	Refused bool   `json:"refused,omitempty"`
-	Reason  Reason `json:"reason"`
-	// Status is the Patroni-compatible line for logs.
-	Status  string    `json:"status"`
-	Actions []Ordered `json:"-"`
-}
-
-// Fired reports whether the decision fired a trigger.
-func (d Decision) Fired() bool { return d.Trigger != "" && !d.Refused }

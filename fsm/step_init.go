@@ -11,7 +11,7 @@ func initRules() []rule {
 					return false, "PostgreSQL has not been observed yet"
 				case !s.Keeper.Up:
 					return false, "the keeper is not connected yet"
-				case s.Store.Read == 0:
+				case !s.storeWasRead():
 					// A watch's first view may be this node's own stale copy of the store. The member's role must follow from the
 					// current state.
 					return false, "the DCS has not answered a linearizable read yet"
@@ -53,7 +53,7 @@ func initRules() []rule {
 				return true, "waiting for the first observations"
 			},
 			do: func(e *effects) {
-				if e.Store.Read == 0 {
+				if !e.storeWasRead() {
 					e.readStore() // no read is needed while only PostgreSQL or the keeper is missing
 				}
 			},

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -21,7 +20,7 @@ func joiningRules() []rule {
 			case d.SystemID.Valid() && s.otherLeads():
 				// The control file is readable, so an operation of this agent was interrupted. The phase Rejoining decides whether
 				// a copy may replace the data.
-				return false, "the data directory is this cluster's, " + d.Problem + ", and " + string(s.leader().Name) + " leads"
+				return false, "the data directory is this cluster's, " + d.Problem + ", and " + s.leaderName() + " leads"
 			default:
 				return true, "the data directory can't be used: " + d.Problem
 			}
@@ -44,8 +43,6 @@ func joiningRules() []rule {
 	})
 }
 
-func dataDirEmpty(s *State) bool { return s.pg().Data.Content == events.DataEmpty }
-
 func joiningEmptyRules() []rule {
 	return []rule{
 		{
@@ -66,14 +63,14 @@ func joiningEmptyRules() []rule {
 				}
 				return s.cloneSourceReady()
 			},
-			do:     func(e *effects) { e.beginClone() },
+			do:     (*effects).beginClone,
 			status: cloneStatus,
 		},
 		shareRule(), seedRule(),
 		{
 			id: "restore", trigger: CloneNeeded,
-			when:   func(s *State) (bool, string) { return s.backupRestorable() },
-			do:     func(e *effects) { e.beginRestore() },
+			when:   (*State).backupRestorable,
+			do:     (*effects).beginRestore,
 			status: cloneStatus,
 		},
 		{
@@ -110,8 +107,6 @@ func joiningEmptyRules() []rule {
 	}
 }
 
-func orNone(s string) string { return cmp.Or(s, "none") }
-
 func mayClaimInitialize(s *State) (bool, string) {
 	v := s.view()
 	switch {
@@ -140,74 +135,12 @@ func mayClaimInitialize(s *State) (bool, string) {
 	}
 }
 
-// memberWithData returns another member whose key shows a data directory that is not empty, or "".
-func (s *State) memberWithData() events.NodeName {
-	for _, m := range s.view().Members {
-		if m.Name != s.Self && m.Role != "" && m.Role != "uninitialized" {
-			return m.Name
-		}
-	}
-	return ""
-}
-
-func deadClaimRule(only func(*State) bool) rule {
-	return rule{
-		id: "clear-dead-claim", only: only, when: initializeClaimDead,
-		do: func(e *effects) { e.once(ClearInitialize{Version: e.view().Initialize.Version}) },
-	}
-}
-
-// initializeClaimDead reports whether the initialize key is an empty claim whose writer is gone for good (S17).
-func initializeClaimDead(s *State) (bool, string) {
-	i := s.view().Initialize
-	switch {
-	case i.Version == 0 || i.SystemID != "":
-		return false, "no member has claimed the right to create the cluster"
-	case i.By == s.Self && s.Boots.Stage == "" && dataDirEmpty(s):
-		return true, "this member's own claim to create the cluster is left from an earlier attempt"
-	}
-	for _, g := range s.Gone {
-		if g.Name == i.By && s.Now >= g.At.Add(2*s.Settings.TTL) {
-			return true, string(i.By) + ", which claimed the right to create the cluster, has been gone for two ttl"
-		}
-	}
-	return false, "the member that is creating the cluster may still be running"
-}
-
-// adoptRule applies when a primary runs here and this member holds the lease. An agent finds its primary like that when
-// it starts, or after an operation with an unknown outcome.
-func adoptRule() rule {
-	return rule{
-		id: "adopt-primary", trigger: PrimaryAdopted,
-		when: func(s *State) (bool, string) {
-			switch {
-			case !s.primaryUp() || s.observationOutdated():
-				return false, "no primary runs here"
-			case !s.mayActAsLeader():
-				return false, "this member does not hold a confirmed leader lock"
-			case s.Phase != Joining && !s.Postgres.Promoted:
-				return false, "this agent did not promote it"
-			}
-			// An armed primary was admitted when its agent made it writable.
-			if verdict, why := s.mayLead(succession.Adopting); verdict != succession.Admit && !s.Keeper.Armed {
-				return false, why
-			}
-			return true, "a primary is running here, and this member holds the confirmed leader lock"
-		},
-		do: func(e *effects) {
-			e.resetWork()
-			e.arm()
-		},
-		status: leaderStatus,
-	}
-}
-
 // joiningRunningRules handle a PostgreSQL that is already running, as after a restart of the agent.
 func joiningRunningRules() []rule {
 	return []rule{
 		{
 			id: "confirm", when: (*State).lockUnconfirmed,
-			do: func(e *effects) { e.rereadLock() },
+			do: (*effects).rereadLock,
 		},
 		resumeRule(),
 		adoptRule(),
@@ -216,7 +149,7 @@ func joiningRunningRules() []rule {
 				switch {
 				case !s.primaryUp():
 					return false, "no primary runs here"
-				case !s.lockFree() || s.Store.DownSince != 0:
+				case !s.lockFree() || s.storeDown():
 					return false, "the leader lock is taken, or the DCS doesn't answer"
 				}
 				switch verdict, why := s.mayLead(succession.Adopting); {
@@ -280,9 +213,7 @@ func joiningRunningRules() []rule {
 			status: says("stopped PostgreSQL because of startup timeout"),
 		},
 		{
-			id: "still-starting", when: func(s *State) (bool, string) {
-				return s.postgresUnresponsive()
-			},
+			id: "still-starting", when: (*State).postgresUnresponsive,
 			status: unresponsiveStatus("PostgreSQL is still starting up"),
 		},
 	}
@@ -313,12 +244,12 @@ func joiningStoppedRules() []rule {
 				return reasonFor(s.mayActAsLeader() && !s.pg().Data.Standby, "this member holds the leader lock, and has a primary's data directory",
 					"this member does not hold the leader lock, or has a standby's data directory")
 			},
-			do: func(e *effects) { e.beginRevival() },
+			do: (*effects).beginRevival,
 		},
 		{
 			id: "rejoin", trigger: RejoinNeeded,
 			when: func(s *State) (bool, string) {
-				return s.otherLeads(), "leader is " + orNone(string(s.leader().Name))
+				return s.otherLeads(), "leader is " + orNone(s.leaderName())
 			},
 			status: says("starting as a secondary"),
 		},
@@ -329,7 +260,7 @@ func joiningStoppedRules() []rule {
 			},
 			do: func(e *effects) {
 				e.Rejoin.enter(rejoinStartAlone)
-				e.Postgres.Wrote = e.Postgres.Wrote || e.pg().Data.WasPrimary() && !e.pg().Data.Standby
+				e.Postgres.mayHaveOwnWAL(e.pg().Data.WasPrimary() && !e.pg().Data.Standby)
 				e.operate(StartStandby{Upstream: e.keptUpstream()})
 			},
 			status: says("starting as a secondary"),

@@ -2,30 +2,6 @@ package fsm
 
 import "github.com/pgregent/regent/events"
 
-// promote leaves recovery under the lease, if this member may lead (S61). If not, the phase sees a promotion that failed.
-func (e *effects) promote() {
-	if e.from != Promoting {
-		e.Promotion = PromotionWork{}
-	}
-	e.Promotion.Outcome, e.Promotion.Again = "", false
-	if !e.mayLeadBy(e.wayToServe()) {
-		return
-	}
-	e.resetWork()
-	e.Failsafe.EndPromise() // it has expired, or the leader that got it has handed over
-	e.Postgres.Promoted, e.Postgres.Wrote, e.Keeper.Armed = true, true, true
-	e.Keeper.Sent, e.Keeper.Revision = e.leaseDeadline(), e.fence().Revision
-	names, verify := e.beforePromotion()
-	e.operate(Promote{Fence: e.fence(), Sync: names, Verify: verify, Taken: e.takenTimelines(), Above: e.usedTimeline()})
-}
-
-// resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
-func (s *State) resetWork() {
-	s.Race.reset()
-	s.Rejoin.reset()
-	s.Revive.reset()
-}
-
 // promotingRules wait until the server has left recovery, or the promotion has failed.
 func promotingRules() []rule {
 	rules := append([]rule{stalledRule(), shutdownRule()}, mustHold(fromTheStart)...)
@@ -73,32 +49,6 @@ func promotingRules() []rule {
 
 // A promotion has failed only if PostgreSQL is down, or is known to stay in recovery. Clients can overrun a new primary so that it
 // gives its agent no answer, and the call that awaits the promotion can fail while that goes on.
-
-// PromotionWork is what came of the calls for the current promotion.
-type PromotionWork struct {
-	// Outcome is that of the last call. Again is set if another call may do better.
-	Outcome events.Class `json:"outcome,omitempty"`
-	Again   bool         `json:"again,omitempty"`
-	Calls   int          `json:"calls,omitempty"`
-	// Signaled is set if one of them may have reached PostgreSQL, and has not seen the end.
-	Signaled bool `json:"signaled,omitempty"`
-}
-
-// promoteCalls limits the calls for one promotion.
-const promoteCalls = 4
-
-func (e *effects) outcomePromote(ev events.ActionFinished) {
-	unverified := ev.Class == events.Refused && ev.Result.Obstacle
-	if unverified {
-		e.Sync.failVerification()
-	}
-	w := &e.Promotion
-	w.Outcome, w.Calls, w.Signaled = ev.Class, w.Calls+1, w.Signaled || ev.Class == events.Unknown
-	undecided := w.Signaled && ev.Class != events.Refused
-	w.Again = (unverified || undecided) && w.Calls < promoteCalls
-	e.Unfit.explain(ev.Why)
-	e.noteMadeWritable(ev.Class)
-}
 
 // leftRecovery reports whether the server is known to have become a primary.
 func (s *State) leftRecovery() bool {

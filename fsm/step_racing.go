@@ -2,34 +2,10 @@ package fsm
 
 import (
 	"slices"
-	"strings"
 	"time"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/internal/takeover"
 	"github.com/pgregent/regent/fsm/succession"
-)
-
-const (
-	// probeTimeout limits the probes of the peers, so that a dead host does not delay the race (S16). The agent adds
-	// some round trips for each peer.
-	probeTimeout = 300 * time.Millisecond
-	// slowProbeTimeout replaces it for a member that can't lead without the answers.
-	slowProbeTimeout = time.Second
-	// slowestProbeTimeout is how far that grows while votes are missing. Patroni gives a peer as much.
-	slowestProbeTimeout = 2 * time.Second
-	// orphanProbeTimeout replaces it if maintenance mode has left a primary without an agent and a deadline. To mistake a
-	// slow answer for its death would make a second primary.
-	orphanProbeTimeout = 3 * time.Second
-	// raceRetry is the pause before an undecided race is run again.
-	raceRetry = 200 * time.Millisecond
-	// keptRetry replaces it while a primary without an agent is followed, which may go on for hours.
-	keptRetry = time.Second
-	// headStart is how long this member waits for a peer with the same position and a better rank.
-	headStart = 300 * time.Millisecond
-	// distantWait replaces probeTimeout and headStart in a cluster with several sites. Their links may lose
-	// packets, and TCP needs at least 200 ms to repair that.
-	distantWait = time.Second
 )
 
 // racingRules detach from the old primary, ask the peers, and take the leader key if no peer is better. Rank decides
@@ -56,9 +32,9 @@ func racingRules() []rule {
 			id: "lost", trigger: RaceLost,
 			when: func(s *State) (bool, string) {
 				dead, _ := s.takeover().LeaderDead()
-				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(string(s.leader().Name))
+				return s.otherLeads() && !dead && !s.InFlight(SeizeLeader{}), "leader is " + orNone(s.leaderName())
 			},
-			do:     func(e *effects) { e.endRace() },
+			do:     (*effects).endRace,
 			status: says("following new leader after trying and failing to obtain lock"),
 		},
 		{
@@ -70,7 +46,7 @@ func racingRules() []rule {
 				}
 				return true, text
 			},
-			do: func(e *effects) { e.endRace() },
+			do: (*effects).endRace,
 		},
 		voteRule(),
 		{
@@ -106,7 +82,7 @@ func racingRules() []rule {
 				return reasonFor(s.Race.Stage == raceDetach || s.Race.Stage == raceWait, "asking all members for their current WAL positions",
 					"all members have been asked")
 			},
-			do:     func(e *effects) { e.probe() },
+			do:     (*effects).probe,
 			status: raceStatus,
 		},
 		{
@@ -114,12 +90,12 @@ func racingRules() []rule {
 				return reasonFor(s.Race.Kept && succession.LivingPrimary(s.Race.Peers) == "",
 					"the former primary that this member was following is gone", "no former primary is being followed, or it is still running")
 			},
-			do:     func(e *effects) { e.beginRace() },
+			do:     (*effects).beginRace,
 			status: raceStatus,
 		},
 		{
 			id: "defer", when: func(s *State) (bool, string) { return s.race().MustDefer() },
-			do:     func(e *effects) { e.deferRace() },
+			do:     (*effects).deferRace,
 			status: raceStatus,
 		},
 		caughtUpRule(),
@@ -159,25 +135,6 @@ func (s *State) headStart() time.Duration {
 	return max(s.forDistance(headStart), headStart+8*far)
 }
 
-// forDistance returns a wait that is meant for a LAN, or distantWait if a peer is in another site.
-func (s *State) forDistance(wait time.Duration) time.Duration {
-	if slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Site.Apart(s.Settings.Site) }) {
-		return distantWait
-	}
-	return wait
-}
-
-// beginRace detaches from the old primary first. WAL that it might still send must not change this member's position
-// after the vote.
-func (e *effects) beginRace() {
-	e.Race.begin(e.Now, e.pg().ConfiguredUpstream)
-	if e.voteNeeded() {
-		e.leaveForVote()
-	} else {
-		e.operate(Follow{})
-	}
-}
-
 // deferRace ends a round in which this member must leave the leader lock to another, or to nobody.
 func (e *effects) deferRace() {
 	race := e.race()
@@ -211,14 +168,6 @@ func (e *effects) keepOrphan() {
 		e.Race.keepFormer()
 		e.Vote.Reset() // a standby that had an upstream had not voted
 		e.operate(Follow{Upstream: &up})
-	}
-}
-
-// staleRace discards the answers of a race after a freeze. Another primary may have come and gone meanwhile (S16, S24).
-func (e *effects) staleRace() {
-	if e.Phase == Racing && e.Race.Stage != raceDetach {
-		e.Race.dropAnswers()
-		e.Race.wait("the agent was frozen or the host suspended, so the peers' answers are stale", e.Now)
 	}
 }
 
@@ -259,40 +208,6 @@ func (e *effects) probe() {
 	e.Race.expect(e.order(ProbePeers{Peers: peers, Timeout: timeout}))
 }
 
-// answerRequest empties the failover key after a race, whichever candidate it names. Otherwise the request would demote
-// the winner as soon as it leads.
-func (e *effects) answerRequest() {
-	f := e.view().Failover
-	if !f.Pending() || f.ScheduledAt != "" {
-		return
-	}
-	e.Store.Answered = f.Version
-	e.once(ClearFailover{Version: f.Version})
-}
-
-const notPromotingYet = "not promoting yet: "
-
-// PostponesPromotion reports whether the leader race waits for another member's answer, WAL or vote.
-func (d Decision) PostponesPromotion() bool { return strings.HasPrefix(d.Status, notPromotingYet) }
-
-func raceStatus(s *State) string {
-	lacks, _ := s.race().LacksVotes()
-	switch {
-	case s.Race.Waits, lacks && s.Race.Verdict != "" && !slices.ContainsFunc(s.Race.Peers, s.situation().Behind):
-		return notPromotingYet + s.Race.Verdict
-	case s.Race.Verdict == "":
-		return "comparing with the other members"
-	}
-	from, _ := s.race().Source()
-	if defers, _ := s.race().MustDefer(); !defers { // the WAL has arrived since the verdict
-		from = s.Race.Source
-	}
-	if from != "" {
-		return "fetching WAL from " + string(from) + ", which is ahead"
-	}
-	return "following a different leader because i am not the healthiest node"
-}
-
 // catchUp streams from a member that is ahead and doesn't take the leader lock (S28).
 func (e *effects) catchUp() {
 	from, up := e.race().Source()
@@ -322,7 +237,7 @@ func caughtUpRule() rule {
 			return reasonFor(s.Race.Source != "", "the WAL that "+string(s.Race.Source)+" had has been received; detaching from it before the vote",
 				"this member is not catching up from a peer")
 		},
-		do:     func(e *effects) { e.beginRace() },
+		do:     (*effects).beginRace,
 		status: raceStatus,
 	}
 }

@@ -2,26 +2,13 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
 )
 
-// These limits say how often a step of rejoining is tried against one timeline of the upstream, before the next step
-// is. A server may fail to start because of its configuration, which a new copy doesn't fix, so the starts are spread
-// over two minutes. Failing to start or to stream is never enough for a new copy: the data must have diverged, or its
-// WAL must be gone (S45).
-const (
-	maxStarts  = 8
-	maxRewinds = 2
-	maxStalls  = 3
-)
-
 // stuckRetry is how often a member that waits for an operator checks whether the cause has gone.
 const stuckRetry = time.Minute
-
-const walGone = "the WAL that this replica needs is gone from the primary"
 
 // rejoiningRules bring a member whose PostgreSQL is down, or doesn't stream, back onto the leader's history. They
 // compare the timeline histories (S23), and then follow, rewind or clone. If the standby does not stream after a step,
@@ -121,11 +108,11 @@ func rejoiningRules() []rule {
 		status: secondaryStatus,
 	}, {
 		id: "confirm", when: (*State).lockUnconfirmed,
-		do:     func(e *effects) { e.rereadLock() },
+		do:     (*effects).rereadLock,
 		status: says("starting as a secondary"),
 	}, resumeRule(), seedRule(), {
 		id: "restore", trigger: CloneNeeded, only: dataDirEmpty, when: (*State).backupRestorable,
-		do:     func(e *effects) { e.beginRestore() },
+		do:     (*effects).beginRestore,
 		status: cloneStatus,
 	}, startAloneRule(), {
 		id: "still-starting", when: func(s *State) (bool, string) {
@@ -144,7 +131,7 @@ func rejoiningRules() []rule {
 			if s.leader().Name == "" {
 				return true, "waiting for a leader"
 			}
-			return true, "waiting until " + string(s.leader().Name) + " is a primary"
+			return true, "waiting until " + s.leaderName() + " is a primary"
 		},
 		status: says("waiting for the leader to become a primary"),
 	}}
@@ -182,15 +169,6 @@ func (s *State) streamsSoundly() bool {
 	return s.Postgres.Lasts || !s.cannotStream() // a walreceiver whose request is refused also streams for a moment
 }
 
-// verdict returns the result of the last comparison, if that was with the current leader since it last took the leader
-// lock.
-func (s *State) verdict() events.Verdict {
-	if s.Rejoin.Verdict == nil || !s.comparedWithThisLeader() {
-		return ""
-	}
-	return s.Rejoin.Verdict.Verdict
-}
-
 func rejoinStepRules() []rule {
 	return []rule{
 		{
@@ -224,7 +202,7 @@ func rejoinStepRules() []rule {
 				}
 				return true, text
 			},
-			do: func(e *effects) { e.beginClone() },
+			do: (*effects).beginClone,
 			status: func(s *State) string {
 				if s.Rejoin.Reinit {
 					return cloneStatus(s)
@@ -245,11 +223,11 @@ func rejoinStepRules() []rule {
 		{
 			id: "judge", when: func(s *State) (bool, string) {
 				if v := s.verdict(); v == "" || v == events.VerdictWait && !s.awaitsCheckpoint() {
-					return true, "comparing the timeline history with that of " + string(s.leader().Name)
+					return true, "comparing the timeline history with that of " + s.leaderName()
 				}
 				return false, "the comparison found: " + s.Rejoin.Verdict.Why
 			},
-			do:     func(e *effects) { e.compareHistory() },
+			do:     (*effects).compareHistory,
 			status: rejoinStatus,
 		},
 		{
@@ -267,7 +245,7 @@ func rejoinStepRules() []rule {
 				return s.rewindMayHelp() && s.pg().Running, "PostgreSQL runs: " + fmt.Sprint(s.pg().Running)
 			},
 			do: func(e *effects) {
-				e.operate(Stop{Mode: "fast", Patience: 5 * time.Second})
+				e.stopStandby()
 			},
 			status: rejoinStatus,
 		},
@@ -276,10 +254,10 @@ func rejoinStepRules() []rule {
 				if !s.awaitsCheckpoint() {
 					return false, "no rewind waits for a checkpoint"
 				}
-				return true, "waiting for the first checkpoint of " + string(s.leader().Name) + " on its new timeline"
+				return true, "waiting for the first checkpoint of " + s.leaderName() + " on its new timeline"
 			},
 			status: func(s *State) string {
-				return "Waiting for checkpoint on " + string(s.leader().Name) + " before rewind"
+				return "Waiting for checkpoint on " + s.leaderName() + " before rewind"
 			},
 		},
 		{
@@ -296,126 +274,6 @@ func rejoinStepRules() []rule {
 			status: rewindStatus,
 		},
 	}
-}
-
-// rewindMayHelp reports whether the verdict asks for a rewind, and one may still help. A delayed replica that has not
-// replayed the diverged WAL is always rewound, never replaced.
-func (s *State) rewindMayHelp() bool {
-	if s.verdict() != events.VerdictRewind {
-		return false
-	}
-	mayRunPgRewind := s.Settings.UsePgRewind && s.pg().Data.CanRewind && s.Rejoin.Rewinds < maxRewinds
-	return s.Rejoin.Verdict.Unreplayed || mayRunPgRewind
-}
-
-// awaitsCheckpoint reports that a rewind must wait for the leader's first checkpoint, which can take an hour. The leader's
-// member key tells when it is over, so the histories need not be compared again and again.
-func (s *State) awaitsCheckpoint() bool {
-	m := s.leaderMember()
-	return m.CheckpointPending && (s.rewindMayHelp() || s.verdict() == events.VerdictWait)
-}
-
-// compareHistory starts a comparison. It is with the leader, since a cascading upstream may itself still be rejoining.
-// While that fails, every other attempt goes to the member that can answer in its place.
-func (e *effects) compareHistory() {
-	up := e.leaderAddress()
-	if up == nil {
-		return
-	}
-	m := e.leaderMember()
-	e.Rejoin.beginComparison(e.leader().Name, e.Store.LeaderSince, m.Timeline)
-	up.Recovering = e.ReadOnly()
-	if other := e.standIn(); other != nil && e.Rejoin.Unanswered%2 == 1 {
-		up, other.Recovering = other, true
-	}
-	e.operate(Judge{Upstream: *up})
-}
-
-func (e *effects) outcomeRejoin(ev events.ActionFinished) {
-	e.endRefusedReinit(ev)
-	if e.Phase == Relaying {
-		e.outcomeRelay(ev)
-		return
-	}
-	done := ev.Class == events.Done
-	if !done {
-		e.Rejoin.explain(ev.Why)
-	}
-	switch ev.Action {
-	case Judge{}.Kind():
-		if d, counts := e.fromStandIn(ev.Result.Divergence); done && counts {
-			e.Rejoin.comparisonAnswered()
-			e.Rejoin.setVerdict(e.Now, e.adjustVerdict(d))
-			switch e.verdict() {
-			case events.VerdictWait:
-				if !e.awaitsCheckpoint() {
-					e.Rejoin.holdUntil(e.Now.Add(e.pollPause(200*time.Millisecond, e.Since)))
-					e.Rejoin.explain(e.Rejoin.Verdict.Why)
-				}
-			case events.VerdictFollow:
-				e.Postgres.Wrote, e.Postgres.Judged, e.Postgres.Compared = false, e.Rejoin.Since, e.Rejoin.Since
-			}
-		} else {
-			e.Rejoin.comparisonFailed(e.Now, e.Settings.LoopWait)
-		}
-	case Rewind{}.Kind():
-		// Whatever pg_rewind says, the histories are compared again (S23).
-		e.Rejoin.endStage()
-		if done {
-			e.Rejoin.rewound()
-		} else {
-			e.Rejoin.rewindFailed(e.Now, ev)
-		}
-		if e.Phase == Stopping && e.Demote.Stage == demoteStop {
-			e.afterStop(0, 0) // the shutdown has waited for it in place of a stop
-		}
-	case Clone{}.Kind():
-		if done {
-			e.Rejoin.cloned(ev.Result.Method)
-			e.Postgres.Wrote = false
-		} else {
-			e.Rejoin.cloneFailed()
-		}
-	case StartStandby{}.Kind():
-		if !done {
-			e.Rejoin.endStage()
-			e.startFailed(ev.Result)
-		}
-	}
-}
-
-// startFailed counts a standby that waited in vain for WAL like one that doesn't stream. A start that the archive's
-// backlog prevented doesn't count, since a new copy would not help.
-func (e *effects) startFailed(result events.Result) {
-	e.Rejoin.holdUntil(e.Now.Add(backoff(e.Rejoin.Starts)))
-	if result.Obstacle {
-		e.Rejoin.excuseStart()
-	}
-	switch {
-	case result.Backlog:
-		e.Rejoin.startPutOff(e.Now)
-	case result.Stalled && e.Rejoin.Via != "":
-		e.noteIdleUpstream(e.Rejoin.Via) // the leader may have the WAL that this member lacks
-	case result.Gone:
-		e.Rejoin.walRemoved()
-	case result.Stalled:
-		e.Rejoin.countStall()
-	}
-}
-
-// backoff grows with the number of failures, up to a minute.
-func backoff(failures int) time.Duration {
-	return min(500*time.Millisecond<<min(max(failures-1, 0), 7), time.Minute)
-}
-
-// pollPause is the pause between attempts that each cost a login. It grows with the length of the wait, up to loop_wait.
-func (s *State) pollPause(least time.Duration, since events.Instant) time.Duration {
-	return max(least, min(s.Now.Sub(since)/20, s.Settings.LoopWait))
-}
-
-// comparedWithThisLeader reports whether the last comparison was with the current leader, since it last took the leader lock.
-func (s *State) comparedWithThisLeader() bool {
-	return s.Rejoin.isAgainst(s.leader().Name, s.Store.LeaderSince)
 }
 
 // whyComparisonFails says that comparisons fail. The text does not change from one attempt to the next.
@@ -442,8 +300,4 @@ func rewindStatus(s *State) string {
 		return "removing unreplayed WAL or history files that " + string(s.Rejoin.Leader) + " doesn't have"
 	}
 	return "running pg_rewind from " + string(s.Rejoin.Leader)
-}
-
-func dropFailed(list []events.NodeName, failed []events.NodeName) []events.NodeName {
-	return slices.DeleteFunc(slices.Clone(list), func(n events.NodeName) bool { return slices.Contains(failed, n) })
 }

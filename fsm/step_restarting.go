@@ -2,62 +2,10 @@ package fsm
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
 )
-
-func restartRule() rule {
-	return rule{
-		id: "restart", trigger: RestartAccepted, when: (*State).restartAsked, do: (*effects).beginRestart, status: says("restart initiated"),
-	}
-}
-
-func (s *State) restartAsked() (bool, string) {
-	if s.operationRuns() || !s.pg().Ready || !s.serverRestartable() {
-		return false, "PostgreSQL can't be restarted now"
-	}
-	for _, r := range s.Requests {
-		if r.Kind == "restart" {
-			return true, "an operator asked for a restart"
-		}
-	}
-	if due, _, text := s.scheduledRestart(); due || s.Schedule != nil {
-		return due, text
-	}
-	return false, "no restart was requested"
-}
-
-// serverRestartable is false for a primary that could not be started again, for example without the lease (S3).
-func (s *State) serverRestartable() bool {
-	if !s.primaryUp() {
-		return true
-	}
-	return s.mayActAsLeader() && !s.dataOfOtherCluster() && !s.ReadOnly()
-}
-
-// beginRestart stops PostgreSQL, checkpoint first.
-func (e *effects) beginRestart() {
-	w := RestartWork{Stage: restartStop, ID: "scheduled", Primary: e.primaryUp()}
-	if due, _, _ := e.scheduledRestart(); due {
-		w.Timeout = e.Schedule.Timeout
-		e.Schedule = nil
-	}
-	for _, r := range e.Requests {
-		if r.Kind == "restart" {
-			w.ID, w.Timeout = r.ID, r.Timeout
-		}
-	}
-	e.Restart = w
-	stop := Stop{Mode: "fast", Checkpoint: true, Patience: time.Minute}
-	if w.Primary {
-		// primary_stop_timeout makes way for a successor. Here it would only add a crash recovery, and empty the unlogged tables.
-		stop = e.stop("fast", true)
-		stop.Restart, stop.Limit, stop.Patience = true, 0, max(stop.Patience, e.Settings.StopWait)
-	}
-	e.operate(stop)
-}
 
 // restartingRules stop PostgreSQL, and start it in the same role.
 func restartingRules() []rule {
@@ -71,7 +19,7 @@ func restartingRules() []rule {
 			when: func(s *State) (bool, string) {
 				return reasonFor(up(s) && s.primaryUp(), "the restarted primary is up", "no restarted primary is up")
 			},
-			do:     func(e *effects) { e.restarted() },
+			do:     (*effects).restarted,
 			status: leaderStatus,
 		},
 		rule{
@@ -79,7 +27,7 @@ func restartingRules() []rule {
 			when: func(s *State) (bool, string) {
 				return reasonFor(up(s) && s.standbyUp(), "the restarted standby is up", "no restarted standby is up")
 			},
-			do:     func(e *effects) { e.restarted() },
+			do:     (*effects).restarted,
 			status: secondaryStatus,
 		},
 		rule{
@@ -89,7 +37,7 @@ func restartingRules() []rule {
 					"PostgreSQL is not to be started now")
 			},
 			do: func(e *effects) {
-				e.Restart.Stage, e.Restart.Started = restartStarted, e.Now
+				e.Restart.startOrdered(e.Now)
 				if e.Restart.Primary {
 					e.startPrimary()
 				} else if e.isStandbyLeader() {
@@ -167,42 +115,5 @@ func (e *effects) restarted() {
 		e.answerRestart(true, "restarted successfully")
 	} else {
 		e.answerRestart(false, "restart failed")
-	}
-}
-
-func (e *effects) answerRestart(ok bool, text string) {
-	id := e.Restart.ID
-	e.Restart = RestartWork{}
-	e.settle(id, ok, text)
-}
-
-// settle answers one request and forgets it.
-func (e *effects) settle(id string, ok bool, text string) {
-	var rest []Request
-	for _, r := range e.Requests {
-		if r.ID != id {
-			rest = append(rest, r)
-		}
-	}
-	e.Requests = rest
-	e.order(Respond{ID: id, OK: ok, Text: text})
-}
-
-// outcomeRequest tells the operator whether a request was written to the failover key.
-func (e *effects) outcomeRequest(ev events.ActionFinished) {
-	for _, r := range e.Requests {
-		if r.Written != ev.ID || r.Kind == "restart" {
-			continue
-		}
-		text := "requested"
-		switch ev.Class {
-		case events.Done:
-		case events.Unknown:
-			text = strings.ToUpper(r.Kind[:1]) + r.Kind[1:] + " status unknown"
-		default:
-			text = "failed to write " + r.Kind + " key into DCS"
-		}
-		e.settle(r.ID, ev.Class == events.Done, text)
-		return
 	}
 }

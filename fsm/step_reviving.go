@@ -7,15 +7,6 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-func (e *effects) beginRevival() {
-	limit := e.Settings.PrimaryStartTimeout
-	if limit <= 0 {
-		limit = 24 * time.Hour // no replica can take over: keep trying
-	}
-	e.Revive.begin(e.Now, e.Now.Add(limit))
-	e.startPrimary()
-}
-
 // retryRevival follows a start that failed. Data that was last in recovery can't be started as a primary. That is so after a crash
 // recovery that was shut down, or a start by hand (S65). It may have commits that no standby has, so it is promoted under the lock.
 func (e *effects) retryRevival() {
@@ -26,11 +17,6 @@ func (e *effects) retryRevival() {
 	}
 	e.startPrimary()
 }
-
-// reviveTries is how many consecutive starts may fail before a replica takes over. Most causes, such as a full disk or
-// a broken configuration, don't go away by themselves. Those that do, such as memory or a port that is not free yet, go
-// away within these attempts.
-const reviveTries = 3
 
 // revivingRules restart a crashed primary while the lease is kept.
 func revivingRules() []rule {
@@ -148,12 +134,5 @@ func startedByHandRule() rule {
 		},
 		do:     func(e *effects) { e.operate(Stop{Mode: "immediate", Patience: time.Second}) },
 		status: says("starting primary after failure"),
-	}
-}
-
-func (e *effects) outcomeRevival(ev events.ActionFinished) {
-	starts := ev.Action == (StartPrimary{}).Kind() || ev.Action == (StartStandby{}).Kind()
-	if starts && ev.Class != events.Done && e.Phase == Reviving {
-		e.Revive.startFailed(e.Now, ev)
 	}
 }

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"slices"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -19,20 +18,13 @@ func stoppingRules() []rule {
 					return false, "the lease is left to expire: a Patroni would lead at once, and no member has all WAL"
 				case s.Lease.ID == "" && !s.lockOnFormerLease():
 					return false, "there is no lease to revoke"
-				case s.Store.DownSince != 0 || s.Now < s.Store.RetryAt:
+				case s.storeDown() || s.Now < s.Store.RetryAt:
 					return false, "the DCS does not answer; the lease will expire by itself"
 				default:
 					return true, "revoking the lease, and the member key with it"
 				}
 			},
-			do: func(e *effects) {
-				id := e.Lease.ID
-				if id == "" {
-					id = e.leader().Lease // the previous run's lease, which this run has not adopted yet
-				}
-				e.Lease.Revoked = id
-				e.once(RevokeLease{Lease: id})
-			},
+			do: (*effects).revokeLease,
 		},
 		callingRule(),
 		rule{
@@ -72,7 +64,7 @@ func rewindEndingRule() rule {
 // stopsLast reports whether this member has shut its primary down by plan, and no other member is there to succeed it.
 func (s *State) stopsLast() bool {
 	stays := func(m events.Member) bool { return m.Name != s.Self && m.State != "stopping" && m.State != "stopped" }
-	return s.Demote.Planned && !s.otherLeads() && !slices.ContainsFunc(s.view().Members, stays)
+	return s.Demote.Planned && !s.otherLeads() && !s.someMember(stays)
 }
 
 func stoppedRules() []rule {
@@ -98,7 +90,7 @@ func storeDownRule() rule {
 			return true, why
 		},
 		do: func(e *effects) {
-			e.Demote.Stage = demoteDone
+			e.Demote.finish()
 			e.order(ObservePostgres{})
 		},
 	}
@@ -109,7 +101,7 @@ func (s *State) leaveAt() events.Instant {
 	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
 	down := !s.pg().Running && !s.operationRuns()
 	onlyReleaseLeft := s.Phase == Stopping && waits && down
-	if !onlyReleaseLeft || s.Store.DownSince == 0 {
+	if !onlyReleaseLeft || !s.storeDown() {
 		return 0
 	}
 	return max(s.Store.DownSince, s.Demote.StageAt).Add(leaveAfter)

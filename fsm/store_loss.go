@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 
 	"github.com/pgregent/regent/events"
@@ -41,7 +40,7 @@ func (RestoreInitialize) traits() traits { return traits{laneFree, anyMember, no
 func (e *effects) keepMemory() {
 	v := e.view()
 	switch {
-	case !e.knowsMoreThanStore() || e.Store.Read == 0:
+	case !e.knowsMoreThanStore() || !e.storeWasRead():
 		e.Store.AheadSince = 0
 	case e.writesBack():
 		e.once(WriteBack{
@@ -52,7 +51,7 @@ func (e *effects) keepMemory() {
 	case e.Store.AheadSince == 0:
 		e.Store.AheadSince = e.Now
 	case e.acceptsLeader():
-		e.Memory.Term = v.Term.Number
+		e.Memory.acceptTerm(v.Term.Number)
 		e.readStore()
 	}
 }
@@ -100,8 +99,7 @@ func (s *State) noteWrites(before, now events.ClusterView) {
 		return
 	}
 	if before.Config.Version != 0 && now.Config.Version > before.Config.Version {
-		s.Memory.Config = now.Config.Raw
-		s.Memory.rememberKind(now.Config)
+		s.Memory.acceptConfig(now.Config)
 	}
 	if now.Leader == before.Leader && now.Status.Version > before.Status.Version {
 		s.Store.Published = s.Now
@@ -152,20 +150,7 @@ func predatesMark(v events.ClusterView) bool {
 	return v.Term.Behind && v.Failover.Version != 0 && v.Failover.Version < v.Term.Version
 }
 
-// rememberOwnSync remembers this leader's write of the sync key, since no view of a store that is behind will show it.
-func (s *State) rememberOwnSync() {
-	if s.storeOutdated() && s.remembersData() {
-		s.Memory.Sync = s.Sync.Wrote
-		s.Store.View = s.recalled(s.view())
-	}
-}
-
 func (s *State) replacedUntil() events.Instant { return s.Store.ReplacedAt.Add(s.Settings.TTL) }
-
-func (e *effects) noticeReplacement() {
-	e.Store.ReplacedAt = cmp.Or(e.Store.ReplacedAt, e.Now)
-	e.guardReplacement()
-}
 
 // guardReplacement keeps an empty member from creating a second cluster in that store, while this run waits.
 func (e *effects) guardReplacement() {
@@ -188,6 +173,6 @@ func (e *effects) keepStore() {
 	if restsOnOldLease && !promised {
 		return
 	}
-	e.Store.ReplacedAt = 0
+	e.forgetReplacement()
 	e.order(BeginAnew{})
 }

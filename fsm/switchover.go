@@ -149,7 +149,7 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 // That is so if a member runs Patroni (S31), or is a delayed replica.
 func (s *State) narrowsQuorum() bool {
 	leads := s.Phase == Leading && s.primaryUp()
-	delayed := slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.ApplyDelay > 0 })
+	delayed := s.someMember(func(m events.Member) bool { return m.ApplyDelay > 0 })
 	return s.Settings.SyncQuorum && leads && (s.besidePatroni() || delayed)
 }
 
@@ -182,7 +182,7 @@ func (s *State) SuccessorsOnRequest() []events.NodeName {
 // requestAllows reports whether the request allows that member as the successor.
 func (s *State) requestAllows(n events.NodeName) bool {
 	f := s.view().Failover
-	m, _ := s.view().Member(n)
+	m := s.memberKey(n)
 	byName := f.Candidate == "" || f.Candidate == n
 	bySite := f.Site == "" || f.Site.Same(m.Site)
 	return byName && bySite
@@ -194,7 +194,7 @@ func (s *State) wouldLoseSlots(n events.NodeName) string {
 	if f := s.view().Failover; f.DropSlots || f.Leader == "" {
 		return ""
 	}
-	m, _ := s.view().Member(n)
+	m := s.memberKey(n)
 	originals := s.SlotReports()
 	if !s.pg().Ready { // which slots it has is unknown, so each one counts that the member reports on
 		originals = slices.Clone(m.Slots)
@@ -226,7 +226,7 @@ func (s *State) chooseSuccessor(able []events.NodeName) (ok bool, text string, t
 		// A failover may lose commits. An archive may supply the remaining WAL, and not every Patroni publishes that it uses
 		// one.
 		i = slices.IndexFunc(able, func(n events.NodeName) bool {
-			m, _ := s.view().Member(n)
+			m := s.memberKey(n)
 			return f.Leader == "" || m.ReplicationState != "" || m.Regent == ""
 		})
 	}
@@ -255,7 +255,7 @@ func (s *State) receivesWAL(n events.NodeName) bool {
 		return true
 	}
 	for range s.view().Members { // replicatefrom tags may form a cycle
-		m, _ := s.view().Member(n)
+		m := s.memberKey(n)
 		if m.Tags.NoStream || slices.ContainsFunc(s.pg().Standbys, func(st events.StandbyState) bool {
 			return quorum.Same(st.Name, n) && (st.State == "streaming" || st.State == "catchup")
 		}) {
@@ -303,4 +303,24 @@ func (s *State) obstacle(m events.Member) string {
 		return "is not a synchronous standby"
 	}
 	return "does not stream from " + string(s.Self)
+}
+
+// request returns the switchover or failover request that is due now. A scheduled one doesn't count.
+func (s *State) request() events.FailoverRequest {
+	f := s.view().Failover
+	if !f.Pending() || f.ScheduledAt != "" || f.Version == s.Store.Answered {
+		return events.FailoverRequest{}
+	}
+	return f
+}
+
+// answerRequest empties the failover key after a race, whichever candidate it names. Otherwise the request would demote
+// the winner as soon as it leads.
+func (e *effects) answerRequest() {
+	f := e.view().Failover
+	if !f.Pending() || f.ScheduledAt != "" {
+		return
+	}
+	e.Store.Answered = f.Version
+	e.once(ClearFailover{Version: f.Version})
 }

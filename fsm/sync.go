@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
@@ -156,7 +155,7 @@ func (e *effects) outcomeWriteSync(ev events.ActionFinished) {
 	switch ev.Class {
 	case events.Refused:
 		e.Sync.Lost = syncRefused
-		e.Store.RetryAt = 0
+		e.retryStoreNow()
 	case events.Unavailable:
 		e.Sync.Lost = "the sync key could not be written: " + ev.Why
 	default:
@@ -178,7 +177,7 @@ func (e *effects) setSyncNames(n events.SyncNames) {
 }
 
 func (s *State) besidePatroni() bool {
-	return slices.ContainsFunc(s.view().Members, func(m events.Member) bool { return m.Regent == "" })
+	return s.someMember(func(m events.Member) bool { return m.Regent == "" })
 }
 
 // quorum is what the next step of synchronous mode depends on.

@@ -72,7 +72,7 @@ func (s *State) heirs() (h quorum.Heirs) {
 			continue
 		}
 		h.Related = append(h.Related, n)
-		m, _ := s.view().Member(n)
+		m := s.memberKey(n)
 		runsAsStandby := m.State == "running" && !m.IsPrimary()
 		if s.Store.Handed != 0 && (!runsAsStandby || m.Role == "demoted") {
 			h.Stopped = append(h.Stopped, n)
@@ -188,9 +188,7 @@ func unclaimRule() rule {
 			}
 		},
 		do: func(e *effects) {
-			if e.Demote.Until == 0 {
-				e.Demote.Until = e.Now.Add(unclaimWait)
-			}
+			e.Demote.limitWait(e.Now.Add(unclaimWait))
 			if e.Postgres.At <= e.Demote.StageAt {
 				e.order(ObservePostgres{})
 			} else {

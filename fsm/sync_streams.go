@@ -33,7 +33,7 @@ func (s *State) noteReconnecting() {
 		s.Sync.forgetFailure()
 	}
 	s.Sync.awaitStandbys(since, p.Checkpointer)
-	if since != 0 && s.Store.Read != 0 && !s.quorum().AwaitsReturn() {
+	if since != 0 && s.storeWasRead() && !s.quorum().AwaitsReturn() {
 		s.Sync.awaitStandbys(0, p.Checkpointer)
 	}
 }
@@ -57,7 +57,7 @@ func (s *State) reconnecting() (out []events.NodeName) {
 // noteStreamReports takes a new view. A standby often learns of the primary's crash before the primary's agent does.
 func (e *effects) noteStreamReports(next events.ClusterView) {
 	changed := func(n events.NodeName) bool {
-		was, _ := e.view().Member(n)
+		was := e.memberKey(n)
 		is, registered := next.Member(n)
 		return registered && is.ReplicationState != was.ReplicationState
 	}

@@ -52,13 +52,15 @@ type TakeoverWork struct {
 	Again events.Instant `json:"again,omitempty"`
 }
 
+func (w *TakeoverWork) noteVersion(postgres int) { w.Waits = takeover.WaitsFromTheStart(postgres) }
+
 func (w *TakeoverWork) endAgainAt(at events.Instant) { w.EndAgain = at }
 
 // takeover returns what package takeover needs to know. The result is invalid once the state changes.
 func (s *State) takeover() *takeover.Situation {
 	return &takeover.Situation{
 		Self: s.Self, Now: s.Now, Settings: &s.Settings, View: &s.Store.View, Postgres: &s.Postgres.State, Heard: s.Takeover.Heard,
-		Sync: s.syncKey(), Behind: s.storeOutdated(), StoreDown: s.Store.DownSince != 0, Contact: s.storeContact(),
+		Sync: s.syncKey(), Behind: s.storeOutdated(), StoreDown: s.storeDown(), Contact: s.storeContact(),
 		Holds: s.Holder.Revision, Leading: s.Phase == Leading, PrimaryUp: s.primaryUp(), SiteUpstream: s.SiteUpstream, Stalls: s.Takeover.Stalls,
 	}
 }
@@ -131,7 +133,7 @@ func leaderDeadRule() rule {
 			may, whyNot := s.mayRace()
 			return reasonFor(may, why+", and it can acknowledge no commit without its synchronous standbys", whyNot)
 		},
-		do:     func(e *effects) { e.beginRace() },
+		do:     (*effects).beginRace,
 		status: says("the leader is dead, taking over before its lease ends"),
 	}
 }
@@ -178,7 +180,7 @@ func (s *State) deposedLeaseMayLive() bool {
 func (e *effects) keepTakeover() {
 	w, k := &e.Takeover, e.syncKey()
 	switch {
-	case w.Sent == nil || e.Store.Read == 0:
+	case w.Sent == nil || !e.storeWasRead():
 	case e.deposedLeaseMayLive():
 		if e.mayActAsLeader() && e.Now >= w.Again {
 			e.once(RevokeDeposed{Lease: w.Sent.From.Lease})
@@ -240,7 +242,7 @@ func (e *effects) keepContact() {
 func (e *effects) keepAnswering() {
 	if due := e.takeover().AnswerDue(e.Sync.TriedAt); due != 0 && e.Now >= due && e.mayActAsLeader() {
 		k := e.syncKey()
-		e.Store.RetryAt = 0
+		e.retryStoreNow()
 		e.writeSync(WriteSync{Standbys: k.Standbys, Quorum: k.Quorum, Data: k.Data})
 	}
 }

@@ -88,7 +88,7 @@ func (e *effects) keepTerm() {
 	if !changed && !v.Term.Behind {
 		return
 	}
-	storeHasCluster := e.Store.Read != 0 && v.Initialize.SystemID.Valid()
+	storeHasCluster := e.storeWasRead() && v.Initialize.SystemID.Valid()
 	if !storeHasCluster || e.knowsMoreThanStore() || e.dataOfOtherCluster() {
 		return
 	}
@@ -111,7 +111,7 @@ func (e *effects) outcomeTerm(ev events.ActionFinished) {
 // the leader serves, and has rewritten the sync key.
 func (s *State) leadsTerm() bool {
 	switch {
-	case !s.mayActAsLeader() || !s.keepsLock() || s.leader().Name != s.Self:
+	case !s.mayActAsLeader() || !s.keepsLock() || !s.lockNamesSelf():
 		return false
 	case s.InFlight(WriteSync{}): // that write begins a term itself
 		return false

@@ -24,7 +24,7 @@ func (s *State) LastTimeline() events.Timeline {
 	// Unless the store confirms otherwise, a later timeline may be the cluster's. In synchronous mode pinning is safe
 	// anyway, since a member is not promoted without that timeline's commits.
 	storeHasCluster := v.Initialize.SystemID.Valid() && v.Status.Version != 0
-	confirmed := s.Store.Read != 0 && storeHasCluster && !s.storeOutdated()
+	confirmed := s.storeWasRead() && storeHasCluster && !s.storeOutdated()
 	if !confirmed && s.Memory.Sync.Leader == "" {
 		return 0
 	}
@@ -79,7 +79,7 @@ func (s *State) usedTimeline() events.Timeline {
 		}
 	}
 	for _, name := range s.Unheard {
-		if m, _ := s.view().Member(name); m.Unfit == "" || m.Timeline == 0 { // else it has said since where it is
+		if m := s.memberKey(name); m.Unfit == "" || m.Timeline == 0 { // else it has said since where it is
 			last++
 		}
 	}

@@ -6,16 +6,6 @@ import "slices"
 // Unlike those rules, the rows don't exclude each other, and none changes the phase. A row sees what the rows above it have
 // changed and ordered, so their order matters.
 
-// UpkeepReason says why a row of the upkeep table has ordered an action.
-type UpkeepReason struct {
-	// Index is the action's position among all actions of its decision, and Action is its kind.
-	Index  int    `json:"index"`
-	Action string `json:"action"`
-	// Rule is the row, as "upkeep/row".
-	Rule string `json:"rule"`
-	Text string `json:"text"`
-}
-
 // upkeepRow is one row of the upkeep table.
 type upkeepRow struct {
 	id   string
@@ -251,10 +241,6 @@ func (s *State) steppedDown() bool { return s.Phase == Stopping && s.Demote.Stag
 // atWork reports whether this member is still at work, and the cluster in the store is its own or is led by it.
 func (s *State) atWork() bool {
 	return !s.steppedDown() && (s.holdsLock() || !s.storeHasOtherCluster())
-}
-
-func (s *State) worksAsPrimary() bool {
-	return s.Phase == Leading && s.mayActAsLeader() && s.primaryUp()
 }
 
 // worksAsStandbyLeader is false while the store lacks what this member remembers, because keepMemory comes first.

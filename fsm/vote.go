@@ -45,7 +45,7 @@ func (s *State) assumeVote() {
 }
 
 func (s *State) reviewVote() {
-	if s.mayHaveVoted() && s.Store.Read != 0 {
+	if s.mayHaveVoted() && s.storeWasRead() {
 		s.Vote.ReviewAmong(s.takeover(), s.Peers())
 	}
 }
@@ -57,7 +57,7 @@ func (s *State) voteNeeded() bool {
 		promised := s.Settings.Failsafe && s.Failsafe.Binds(s.Now) // a primary without the store could not end the vote
 		return may || s.isVoter() && !promised
 	}
-	elects := s.lockFree() && s.Store.DownSince == 0 || s.askedToVote()
+	elects := s.lockFree() && !s.storeDown() || s.askedToVote()
 	if !s.Settings.Sync || !elects {
 		return false
 	}
@@ -67,7 +67,7 @@ func (s *State) voteNeeded() bool {
 // Elects returns the version of the sync key under which this member needs votes for a free leader lock, or 0. Its heartbeats
 // carry that, because a standby without the store can't see that the lock is free.
 func (s *State) Elects() events.Revision {
-	races := s.Phase == Racing && s.lockFree() && s.Store.DownSince == 0
+	races := s.Phase == Racing && s.lockFree() && !s.storeDown()
 	if !races || s.Vote.Stage != takeover.Given || !s.isVoter() {
 		return 0
 	}
@@ -77,7 +77,7 @@ func (s *State) Elects() events.Revision {
 // askedToVote reports whether this member lacks the store, and another needs votes under the sync key that this one saw last.
 func (s *State) askedToVote() bool {
 	asks := func(h Heard) bool { return h.Last.Elects == s.view().Sync.Version }
-	return s.Store.DownSince != 0 && s.view().Sync.Version != 0 && slices.ContainsFunc(s.Takeover.Heard, asks)
+	return s.storeDown() && s.view().Sync.Version != 0 && slices.ContainsFunc(s.Takeover.Heard, asks)
 }
 
 // primaryMayServe reports whether a primary may rightly keep running without the leader key. It needs its standbys then.

@@ -80,7 +80,7 @@ func TestEveryTextThatAScriptWaitsForIsStillSaid(t *testing.T) {
 	said := productStrings(t) + strings.Join([]string{
 		"Read-only file system",    // from the operating system
 		": by_hand",                // the name of the script's slot
-		"bytes of WAL may be lost", // put together in fsm/step_demoting.go, like the next
+		"bytes of WAL may be lost", // put together in fsm/handover.go, like the next
 		"bytes of WAL are on this member alone",
 		"(outage): The store would lose its majority. Nobody would take over.", // put together in internal/health/site_loss.go
 	}, "\n")

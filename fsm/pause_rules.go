@@ -3,7 +3,6 @@ package fsm
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -40,7 +39,7 @@ func pausedLeadingRules() []rule {
 			},
 			status: func(s *State) string {
 				switch {
-				case s.Store.DownSince != 0:
+				case s.storeDown():
 					return "DCS is not accessible"
 				case s.holdsLock():
 					return "continue to run as primary after failing to update leader lock in DCS"
@@ -84,7 +83,7 @@ func resumedRule() rule {
 // stopped for a failed call. Calls that were in flight while the agent hung have timed out, even if the store is
 // healthy.
 func (s *State) rereadsAfterResume() bool {
-	failed := s.Store.DownSince != 0 || s.Store.RetryAt != 0 && !s.lockFree()
+	failed := s.storeDown() || s.Store.RetryAt != 0 && !s.lockFree()
 	if !failed || s.Now >= s.rereadDeadline() {
 		return false
 	}
@@ -124,7 +123,7 @@ func pausedForeignRule() rule {
 			}
 			return true, "maintenance mode is on, and the data directory belongs to another cluster than the DCS's"
 		},
-		do:     func(e *effects) { e.letGo() },
+		do:     (*effects).letGo,
 		status: says("released leader lock because the system identifier has changed"),
 	}
 }
@@ -158,7 +157,7 @@ func givingUpRule() rule {
 			}
 			return ok, text
 		},
-		do:     func(e *effects) { e.letGo() },
+		do:     (*effects).letGo,
 		status: letGoStatus,
 	}
 }
@@ -174,7 +173,7 @@ func letGoStatus(s *State) string {
 func letGoRule() rule {
 	return rule{
 		id: "paused-not-primary", trigger: LetGo,
-		when:   func(s *State) (bool, string) { return s.pausedWithoutPrimary() },
+		when:   (*State).pausedWithoutPrimary,
 		do:     func(e *effects) { e.Revive.reset() },
 		status: letGoStatus,
 	}
@@ -193,12 +192,12 @@ func (s *State) mayTakeKey() (bool, string) {
 	f, known := s.request(), s.view().History.Timeline()
 	_, alive := s.view().Member(f.Candidate)
 	switch {
-	case s.Store.DownSince != 0 || !s.Store.Known:
+	case s.storeDown() || !s.Store.Known:
 		return false, "the DCS doesn't answer"
-	case s.Store.View.Revision < s.Store.Floor || s.leader().Name == s.Self:
+	case s.viewPredatesOwnWrite() || s.lockNamesSelf():
 		return false, "the leader lock is being read again"
 	case !s.lockFree():
-		return false, "leader is " + orNone(string(s.leader().Name))
+		return false, "leader is " + orNone(s.leaderName())
 	case s.Lease.ID == "":
 		return false, "there is no lease to take the leader lock under yet"
 	case !s.primaryUp() || s.dataOfOtherCluster():
@@ -227,7 +226,7 @@ func toleratedRule() rule {
 				return true, "maintenance mode is on, and PostgreSQL is a primary: it is left alone"
 			}
 		},
-		do: func(e *effects) { e.resetWork() },
+		do: (*effects).resetWork,
 		status: func(s *State) string {
 			if s.mayActAsLeader() {
 				return leaderStatus(s)
@@ -260,56 +259,13 @@ func pausedStoppedRule() rule {
 				return true, "maintenance mode is on: PostgreSQL is down, and is not started"
 			}
 		},
-		do: func(e *effects) { e.letGo() },
+		do: (*effects).letGo,
 		status: func(s *State) string {
 			if dataDirEmpty(s) {
 				return "running with empty data directory"
 			}
 			return "postgres is not running"
 		},
-	}
-}
-
-// Startable reports whether maintenance mode keeps PostgreSQL down, so that an operator's restart starts it. It is
-// started as a standby. Only the last leader's primary then races for the leader lock.
-func (s *State) Startable() bool {
-	rests := (s.Phase == Joining || s.Phase == Rejoining) && !s.operationRuns()
-	stopped := s.Postgres.Known && !s.pg().Running && s.pg().Data.Content == events.DataCluster
-	return s.Settings.Pause && rests && stopped
-}
-
-// restartsPrimary reports whether an operator waits for the start of a primary's data, and no other member is known to
-// have led since. That is not decided when the request comes, because the data may have been upgraded a moment before.
-func (s *State) restartsPrimary() bool {
-	if !slices.ContainsFunc(s.Requests, func(r Request) bool { return r.Primary }) {
-		return false
-	}
-	_, timeline := s.pg().Data.End()
-	latest := s.view().History.Timeline() <= timeline && !s.storeOutdated()
-	ledLast := s.Memory.Leader == s.Self || s.Memory.Leader == "" // one that remembers no leader counts as the last (S11)
-	return s.holdsLock() || latest && ledLast
-}
-
-// startAnswerAt returns when an operator's start is answered at the latest.
-func (s *State) startAnswerAt(r Request) events.Instant {
-	if r.Timeout > 0 {
-		return r.At.Add(r.Timeout)
-	}
-	return r.At.Add(max(s.Settings.PrimaryStartTimeout, time.Minute))
-}
-
-// settleStart answers an operator's start when PostgreSQL is up, or will not be in time.
-func (e *effects) settleStart(r Request) {
-	// A former primary that doesn't win the leader lock soon stays a standby.
-	mayStillLead := e.holdsLock() || e.phaseAge() < e.situation().ComebackWait()
-	races := e.restartsPrimary() && e.standbyUp() && mayStillLead
-	up := e.pg().Ready && !e.operationRuns()
-	hasRole := e.Phase == Following || e.Phase == Racing || e.Phase == Leading
-	switch {
-	case up && hasRole && !races:
-		e.settle(r.ID, true, "restarted successfully")
-	case e.Phase == Stopping || e.Phase == Stopped || e.Now >= e.startAnswerAt(r):
-		e.settle(r.ID, false, "postgres is still starting")
 	}
 }
 
@@ -364,11 +320,13 @@ func leavingRule() rule {
 	}
 }
 
-// request returns the switchover or failover request that is due now. A scheduled one doesn't count.
-func (s *State) request() events.FailoverRequest {
-	f := s.view().Failover
-	if !f.Pending() || f.ScheduledAt != "" || f.Version == s.Store.Answered {
-		return events.FailoverRequest{}
+// resumedEnd returns until when no member races after maintenance mode. A member that has not heard of the mode's end
+// keeps its primary running without a lease (S11).
+func (s *State) resumedEnd() events.Instant {
+	paused := s.someMember(func(m events.Member) bool { return m.Pause && m.Name != s.Self })
+	paused = paused && !s.Settings.Pause                           // while the mode is on, no member has its end to hear of
+	if s.Store.ResumedAt != 0 && (paused || s.Pause.Left != nil) { // the agent that left may be about to take charge again
+		return s.Store.ResumedAt.Add(s.Settings.TTL)
 	}
-	return f
+	return 0
 }

@@ -83,7 +83,7 @@ func (s *State) replicatesUndisturbed() bool {
 	if !replicates || !s.standbyUp() || paused {
 		return false
 	}
-	return s.Store.DownSince == 0 && !s.request().Pending() // or a change of the leader may be near
+	return !s.storeDown() && !s.request().Pending() // or a change of the leader may be near
 }
 
 // outgrownWithin is how long standbys are polled more often after the primary has started. Whether they are outgrown
@@ -93,10 +93,4 @@ const outgrownWithin = 5 * time.Second
 // mayOutgrow reports whether the primary was restarted just now.
 func (s *State) mayOutgrow() bool {
 	return s.standbyUp() && s.Postgres.Absent != 0 && s.Now < s.Postgres.Absent.Add(outgrownWithin)
-}
-
-func (s *State) noteAbsence() {
-	if m, ok := s.view().Member(s.leader().Name); ok && s.otherLeads() && m.State != "running" {
-		s.Postgres.Absent = s.Now
-	}
 }

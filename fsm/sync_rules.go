@@ -24,7 +24,7 @@ func (s *State) nextSyncStep() quorum.Step {
 		// The target's copy of the sync key may be authoritative by now, so commits must keep waiting for the standbys that
 		// it names.
 		return quorum.Step{Why: "the synchronous standbys don't change while the cluster switches to another DCS"}
-	case s.Store.DownSince != 0:
+	case s.storeDown():
 		return quorum.Step{Why: "the DCS doesn't answer"}
 	case s.Settings.Sync && s.awaitsArrival():
 		return quorum.Step{Why: "the synchronous standbys stream, and their agents are about to arrive in this DCS"}
@@ -153,7 +153,7 @@ func (s *State) leavesSync() (bool, string) {
 		return false, "PostgreSQL is not about to be stopped"
 	case !s.Settings.Sync || !quorum.Has(k.Standbys, s.Self):
 		return false, "commits don't wait for this member"
-	case !s.otherLeads() || s.Store.DownSince != 0:
+	case !s.otherLeads() || s.storeDown():
 		return false, "no leader can remove this member from synchronous_standby_names"
 	case !s.standbyUp():
 		return false, "PostgreSQL is not up as a standby"
