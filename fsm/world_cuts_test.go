@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -169,7 +168,7 @@ func (c cutCase) begin(t *testing.T) *world {
 	}
 	w.run(w.between(time.Second, 11*time.Second), nil) // any moment of the renewals and loops
 	roles := w.byRole()
-	if c.count > 0 && !quorum.Has(w.keys().Sync.Standbys, roles[1].name) {
+	if c.count > 0 && !slices.Contains(w.keys().Sync.Standbys, roles[1].name) {
 		slices.Reverse(roles[1:])
 	}
 	for _, l := range c.links {
@@ -232,11 +231,11 @@ func (c *cutPlay) run(d time.Duration, until func() bool) bool {
 			w.fail("%s does not stay the primary", c.first.name)
 		}
 		if p := w.committing(); c.strict && p != nil {
-			key := quorum.OfKey(w.keys().Sync)
-			if key.Need == 0 {
+			key := w.keys().Sync
+			if needed(key) == 0 {
 				w.fail("if %s died now, no standby could take over", p.name)
 			}
-			if now := string(p.name) + key.String() + p.pg.names.Text(); now != c.last {
+			if now := fmt.Sprint(p.name, key.Standbys, key.Quorum, p.pg.names.Text()); now != c.last {
 				c.turns, c.last = append(c.turns, w.now), now
 			}
 		}

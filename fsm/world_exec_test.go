@@ -151,10 +151,12 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 	case GrantLease:
 		id := events.LeaseID(fmt.Sprintf("%s-%d", n.name, n.w.pick(1e9)))
 		l, err := n.client.Grant(ctx, id, a.TTL)
+		n.cover(l.TTL)
 		n.granted = max(n.granted, a.TTL)
 		return end(err, events.Result{Lease: l.ID, TTL: l.TTL, SentAt: sent})
 	case RenewLease:
 		l, err := n.client.Renew(ctx, a.Lease)
+		n.cover(l.TTL)
 		switch {
 		case err == nil:
 			return []events.Event{events.LeaseRenewed{ID: o.ID, Lease: l.ID, TTL: l.TTL, SentAt: sent, Keys: l.Keys}}
@@ -176,6 +178,9 @@ func (n *node) call(o Ordered, sent events.Instant) []events.Event {
 		return end(err, events.Result{})
 	}
 	rev, err := n.client.Commit(ctx, t)
+	if err == nil {
+		n.checkWritten(o.Action)
+	}
 	if _, ok := o.Action.(AcquireLeader); ok && err == nil {
 		return []events.Event{events.LeaseAcquired{ID: o.ID, Revision: rev}}
 	}

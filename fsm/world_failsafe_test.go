@@ -27,6 +27,10 @@ func (n *node) askOne(o Ordered, name events.NodeName, id string, a AskFailsafe)
 		}
 		other.asked(events.FailsafeAsked{ID: id, From: n.name, TTL: a.TTL, Timeline: a.Timeline})
 		said, answered := other.said[id]
+		if said.OK {
+			n.cover(a.TTL)
+			other.promised = max(other.promised, n.w.now.Add(a.TTL))
+		}
 		if !answered || !n.w.calm && n.w.pick(15) == 0 {
 			continue
 		}

@@ -19,7 +19,9 @@ func (n *node) checkLease(d Decision) {
 		}
 	}
 	l := &n.s.Lease
-	if n.s.Phase == Leading && n.s.holdsLock() && slices.Contains(n.revoked, l.ID) || l.Next != nil && slices.Contains(n.revoked, l.Next.ID) {
+	primaryGoesOn := n.pg.writable() && n.pg.armed.Revision != 0 && !d.Fired()
+	leads := n.s.Phase == Leading && (primaryGoesOn || n.s.holdsLock())
+	if leads && slices.Contains(n.revoked, l.ID) || l.Next != nil && slices.Contains(n.revoked, l.Next.ID) {
 		n.w.fail("%s counts on a lease that it has revoked", n.name)
 	}
 }

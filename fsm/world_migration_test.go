@@ -46,6 +46,7 @@ func (n *node) executeMove(o Ordered, sent events.Instant, way time.Duration) bo
 	newLeaseID := func() events.LeaseID { return events.LeaseID(fmt.Sprintf("%s-t%d", n.name, n.w.pick(1e9))) }
 	r, err := Shipped.OnTarget(n.name, n.client, n.other, newLeaseID, o.Action)
 	r.SentAt = sent
+	n.cover(r.TTL)
 	ev := events.ActionFinished{ID: o.ID, Action: o.Action.Kind(), Class: dcs.ClassOf(err), Result: r}
 	if err != nil {
 		ev.Why = err.Error()

@@ -60,6 +60,7 @@ type node struct {
 	lockedOut bool // its server refuses the agent's login
 	broken    bool // its server can't be promoted
 	removals
+	record
 }
 
 // waitLimit returns how long a rogue primary may run beside an agent. One that has just started must first ask the
@@ -172,6 +173,7 @@ func (n *node) take(ev events.Event) {
 			n.w.fail("%s counted a defect: %+v", n.name, d)
 		}
 		for _, o := range d.Actions {
+			n.checkOrdered(o.Action)
 			n.carryOut(o)
 		}
 		if !d.Fired() {

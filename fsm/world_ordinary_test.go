@@ -97,6 +97,7 @@ func (w *world) perform(n *node, verb string) {
 		w.note("an older copy of the store takes its place")
 		w.generation++
 		w.store.Restore(w.copy)
+		w.wentBack = true
 	case "s":
 		n.off = false
 		n.start()

@@ -88,7 +88,7 @@ func (s story) begin(t *testing.T) *storyPlay {
 	mode.name = s.String() // for the seed
 	w := cutCase{members: s.members, cutMode: mode, length: forever, rewind: true}.begin(t)
 	p := &storyPlay{story: s, w: w, roles: w.byRole(), key: w.keys().Sync}
-	if s.mode.count > 0 && !quorum.Has(p.key.Standbys, p.roles[1].name) {
+	if s.mode.count > 0 && !slices.Contains(p.key.Standbys, p.roles[1].name) {
 		slices.Reverse(p.roles[1:])
 	}
 	for i, n := range p.roles {
@@ -127,12 +127,12 @@ func (p *storyPlay) checkStep(n *node, before, _ State, _ events.Entry, d Decisi
 	}
 	for _, o := range d.Actions {
 		a, writes := o.Action.(WriteSync)
-		was := quorum.OfKey(before.syncKey())
+		was := before.syncKey()
 		mustLeave := func(name events.NodeName) bool { // because the key names it for the data that it had before a rewind (S36)
 			id := quorum.DataOf(before.syncKey().Data, name).ID
 			return id != "" && id != p.w.node(name).pg.id
 		}
-		weakens := writes && d.From == Leading && len(a.Standbys)-a.Quorum < was.Need
+		weakens := writes && d.From == Leading && len(a.Standbys)-a.Quorum < needed(was)
 		if weakens && !slices.ContainsFunc(was.Standbys, p.mayBeDropped) && !slices.ContainsFunc(was.Standbys, mustLeave) {
 			p.w.fail("%s weakens the sync key, although its standbys are healthy: %s", n.name, d.Reason.Text)
 		}

@@ -119,7 +119,7 @@ func (w *world) relayed() bool {
 		switch {
 		case !n.up || !n.pg.streaming || n.pg.upstream == nil || n.pg.branch != w.far.pg.branch:
 			return false
-		case n.s.Phase == Relaying && n.pg.upstream.Remote && n.s.mayActAsLeader():
+		case n.s.Phase == Relaying && n.pg.upstream.Remote && n.s.mayActAsLeader() && n.stored().Leader.Name == n.name:
 			leaders++
 		case n.s.Phase != Following || n.pg.upstream.Remote:
 			return false

@@ -2,11 +2,11 @@ package fsm
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // These worlds stop standbys on purpose, and then lose the primary. Every promotion is checked against what was acknowledged.
@@ -92,7 +92,7 @@ func TestInStrictModeWhoIsNotToBeWaitedForLeavesTheSyncKey(t *testing.T) {
 			standby := w.named()[0]
 			change(standby)
 			w.expect("the stop", func() bool { return !standby.pg.running })
-			if quorum.Has(w.keys().Sync.Standbys, standby.name) {
+			if slices.Contains(w.keys().Sync.Standbys, standby.name) {
 				w.fail("the sync key still names %s", standby.name)
 			}
 		})

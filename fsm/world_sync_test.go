@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/fsm/quorum"
 )
 
 // written is a place in the history of writes.
@@ -77,8 +76,15 @@ func (p *server) tell(upTo events.LSN) {
 	if successor := (server{branch: w.lastPromoted, lsn: math.MaxUint64}); p.node.deposed() && w.lastPromoted != nil && !successor.has(ack) {
 		w.fail("%s was deposed, and acknowledges what its successor lacks", ack.by)
 	}
-	if w.syncOn && w.keys().Sync.Leader != "" {
+	if !w.syncOn {
+		return
+	}
+	key := w.keys().Sync
+	if key.Leader != "" {
 		w.safe = append(slices.DeleteFunc(w.safe, func(x written) bool { return x.branch == p.branch }), ack)
+	}
+	if key.Leader == p.node.name && !w.wentBack { // a backup of the store brings an outdated key back (S29)
+		w.checkClaim(key, ack)
 	}
 }
 
@@ -127,7 +133,7 @@ func (w *world) powerCut() {
 // sole reports whether only that member, and perhaps one other, has all acknowledged commits.
 func (w *world) sole(n *node) bool {
 	v, ok := w.view(n.watch)
-	return !ok || w.syncOn && (quorum.Same(v.Sync.Leader, n.name) || quorum.Has(v.Sync.Standbys, n.name))
+	return !ok || w.syncOn && (v.Sync.Leader == n.name || slices.Contains(v.Sync.Standbys, n.name))
 }
 
 // config is the config key's content.
@@ -141,18 +147,18 @@ func (w *world) inSync() bool {
 	if !w.healthy() {
 		return false
 	}
-	key, all, p := quorum.OfKey(w.keys().Sync), 0, w.primary()
+	key, all, p := w.keys().Sync, 0, w.primary()
 	for _, n := range w.nodes {
 		switch {
 		case n == p:
 		case p.set.CrossSite.Allows(p.set.Site, n.set.Site):
 			all++
-		case quorum.Has(key.Standbys, n.name):
+		case slices.Contains(key.Standbys, n.name):
 			return false
 		}
 	}
 	need := min(max(w.count, 1), all)
-	return key.Need == need && len(key.Standbys) == map[bool]int{true: all, false: need}[w.quorum]
+	return needed(key) == need && len(key.Standbys) == map[bool]int{true: all, false: need}[w.quorum]
 }
 
 // In synchronous mode no acknowledged commit is lost, except by an operator's failover. Members, servers and the store

@@ -34,6 +34,7 @@ func (w *world) goBack(way string, to mem.Backup) {
 		w.generation++
 	}
 	w.store.RestoreAt(to, at)
+	w.wentBack = true
 	clear(w.decoded)
 	for _, n := range w.nodes {
 		n.seen, n.watch = 0, w.store.Client("watch-"+string(n.name)) // a client never goes back

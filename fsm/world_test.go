@@ -30,6 +30,7 @@ type world struct {
 	// current one.
 	generation int
 	copy       mem.Backup
+	wentBack   bool // the store was restored from a backup
 	// connections is max_connections as it is set for the cluster; a server has it from its next start on.
 	connections int
 	restarts    int
@@ -164,6 +165,7 @@ func (w *world) tick() {
 		n.pg.flow()
 	}
 	for _, n := range w.nodes {
+		n.notePosition()
 		n.see()
 		n.listen()
 		n.tell()

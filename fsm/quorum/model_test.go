@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"fmt"
 	"math/bits"
 	"testing"
@@ -30,6 +31,8 @@ func (s set) list() (out []events.NodeName) {
 	return out
 }
 
+func (s set) size() int { return bits.OnesCount8(uint8(s)) }
+
 func setOf(list []events.NodeName) (s set) {
 	for i, n := range names {
 		if Has(list, n) {
@@ -54,6 +57,17 @@ type (
 
 func (k key) sync() events.Sync {
 	return events.Sync{Leader: "p", Standbys: k.of.list(), Quorum: k.quorum}
+}
+
+// need is on how many standbys the key says that each commit is.
+func (k key) need() int { return k.of.size() - k.quorum }
+
+// need is for how many standbys a commit waits.
+func (s setting) need() int { return cmp.Or(s.any, s.of.size()) }
+
+// keepsTrue reports whether a commit that is acknowledged under the setting is on as many standbys as the key says.
+func (s setting) keepsTrue(k key) bool {
+	return s.hold || max(s.need()-(s.of&^k.of).size(), 0) >= k.need()
 }
 
 // known is what the leader knows, apart from the request.
@@ -168,12 +182,8 @@ func (w world) happens(z size) (out []world) {
 			out = append(out, n)
 		}
 	}
-	need := w.waits.any
-	if need == 0 {
-		need = bits.OnesCount8(uint8(w.waits.of))
-	}
 	with(w.wal < z.depth, func(n *world) { n.wal++ })
-	with(w.acked < w.wal && !w.waits.hold && bits.OnesCount8(uint8(w.having(w.acked+1)&w.waits.of)) >= need, func(n *world) { n.acked++ })
+	with(w.acked < w.wal && !w.waits.hold && (w.having(w.acked+1)&w.waits.of).size() >= w.waits.need(), func(n *world) { n.acked++ })
 	with(w.pending, func(n *world) { n.key, n.pending, n.late = w.late, false, key{} })
 	with(true, func(n *world) { n.proven, n.since, n.settled = false, 0, false }) // its agent is restarted
 	for i := range z.standbys {
@@ -185,8 +195,11 @@ func (w world) happens(z size) (out []world) {
 // lost describes what would be lost if the leader crashed now, and the standbys that lack commits elected one of
 // themselves.
 func (w world) lost() string {
-	if lacking := (^w.having(w.acked)).list(); Elects(w.key.sync(), lacking) {
-		return fmt.Sprintf("one of %s may lead and lacks what was acknowledged: %+v", lacking, w)
+	lacking := ^w.having(w.acked)
+	// The key is false if more of its standbys lack a commit than its quorum allows. That is counted here too, because a
+	// mistake in Elects could hide a loss.
+	if (lacking&w.key.of).size() > w.key.quorum || Elects(w.key.sync(), lacking.list()) {
+		return fmt.Sprintf("one of %s may lead and lacks what was acknowledged: %+v", lacking.list(), w)
 	}
 	return ""
 }
@@ -298,10 +311,10 @@ func TestKeyAndSettingComeToWhatIsAskedFor(t *testing.T) {
 				w = w.take(m)[0]
 			}
 			there := len(x.streams.list())
-			if there == 0 && x.strict && w.key == from.key && OfNames(w.situation(x).awaited()).Implies(OfKey(w.key.sync())) {
+			if there == 0 && x.strict && w.key == from.key && w.waits.keepsTrue(w.key) {
 				continue // strict mode goes on waiting for the standbys that it had
 			}
-			if c := OfKey(w.key.sync()); c.Need != min(x.count, there) || w.key.of != w.waits.of || x.any && w.key.of != x.streams {
+			if w.key.need() != min(x.count, there) || w.key.of != w.waits.of || x.any && w.key.of != x.streams {
 				t.Fatalf("from %+v to %+v it comes to %+v only", from, x, w.known)
 			}
 		}
