@@ -77,7 +77,7 @@ func (n *node) effect(o Ordered) (events.Class, events.Result) {
 		if p.data && !p.fresh {
 			return refused()
 		}
-		n.checkReplacement(nil)
+		n.replaces(n.evidenceAgainstData(nil))
 		p.fresh, p.harm = true, harm{}
 		p.id, p.data, p.branch, p.lsn, p.vouched = "", true, &branch{number: 1}, 100, 100
 		p.system = events.SystemID(fmt.Sprintf("70000000000%08d", n.w.pick(1e8)))

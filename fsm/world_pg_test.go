@@ -276,6 +276,14 @@ func (p *server) copyFrom(up *server) {
 	p.data, p.system, p.branch, p.lsn, p.signal, p.vouched, p.asked = true, up.system, up.branch, up.lsn, true, up.lsn, up.asked
 }
 
+// checkpointTimeline is that of the last checkpoint. A new primary takes a moment for its first.
+func (p *server) checkpointTimeline() events.Timeline {
+	if !p.recovery && p.node.w.now.Sub(p.promoted) < 100*time.Millisecond && p.branch.parent != nil {
+		return p.branch.parent.number
+	}
+	return p.branch.number
+}
+
 // observe is what the sensor says.
 func (p *server) observe() events.PostgresState {
 	st := events.PostgresState{ServerVersion: p.node.w.version(), Data: events.DataDir{Content: events.DataEmpty}}
@@ -332,9 +340,7 @@ func (p *server) observe() events.PostgresState {
 		return st
 	}
 	st.Position = p.lsn
-	if p.node.w.now.Sub(p.promoted) < 100*time.Millisecond && p.branch.parent != nil {
-		st.CheckpointTimeline = p.branch.parent.number
-	}
+	st.CheckpointTimeline = p.checkpointTimeline()
 	for _, n := range p.node.w.nodes {
 		if at, listed := p.confirmedBy(n.pg); listed {
 			state := events.StandbyState{Name: n.name, State: "streaming", Flushed: at, Replayed: at, SyncState: "async"}

@@ -60,6 +60,8 @@ func TestDivergedDataIsKeptWhileAnInputIsUnknown(t *testing.T) {
 	a.keepsDataDespite(commonUnknowns(), b, a.replacing(events.ReplaceDiverged))
 	a.keepsDataDespite(asItIs, b, a.replacing(events.ReplaceWALRemoved))
 	a.keepsDataDespite(asItIs, b, a.replacing("a cause of another release"))
+	a.keepsDataDespite(unknowns{"the verdict is to wait": func(*node, *events.Upstream) {}}, replicaOf(t, "c", b),
+		a.replacing(events.ReplaceDiverged))
 	a.must("check", a.CheckClone(a.ctx(), b.upstream(), CloneOptions{Replace: true, Cause: events.ReplaceDiverged}))
 
 	a.must("rewind", rewinding(b.upstream()))

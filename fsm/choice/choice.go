@@ -1,5 +1,5 @@
 // Package choice has the rules that apply while an action runs, because only the action finds their facts. It is the only
-// package below fsm that pgmgr imports. The agent journals the facts and the choice with the action's outcome.
+// package below fsm that pgmgr imports. The agent journals each choice with the action's outcome.
 package choice
 
 import "github.com/pgregent/regent/events"

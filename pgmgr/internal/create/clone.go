@@ -56,7 +56,7 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 		return err
 	}
 	if !empty && (!marked || k.Foreign || k.Verb == instance.VerbRecover) {
-		m.KeepBeforeClone(ctx, cmp.Or(o.Primary, &upstream))
+		m.Rejoin.KeepBeforeClone(ctx, *cmp.Or(o.Primary, &upstream))
 	}
 	keep := ^events.LSN(0)
 	if c, err := m.Control(ctx); err == nil {
@@ -102,21 +102,6 @@ func (m *Manager) Fill(ctx context.Context, cfg spec.Config, c Copying) error {
 		}
 	}
 	return m.Unmark()
-}
-
-// KeepBeforeClone saves this directory's diverged WAL. If the comparison with the primary is inconclusive, nothing is
-// saved.
-func (m *Manager) KeepBeforeClone(ctx context.Context, primary *events.Upstream) {
-	d, err := m.Rejoin.Compare(ctx, *primary)
-	if err == nil && d.Verdict != "" {
-		err = errors.New(d.Why)
-	}
-	switch {
-	case err != nil:
-		m.Log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "err", err)
-	case d.Why != "":
-		m.Rejoin.KeepDiverged(ctx, d)
-	}
 }
 
 // basebackup runs pg_basebackup. The checkpoint is fast unless an option says otherwise: a spread one makes a new member

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/choice"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -40,7 +41,7 @@ type localPosition struct {
 
 // Judge checks whether this host has diverged from the upstream. It compares the timelines' ancestry, and does not rely
 // on pg_rewind (S23). The server may be up or down. The check changes nothing and takes some tens of milliseconds.
-// The comparison needs only the replication login.
+// The comparison needs only the replication login. Judge gathers the facts, and choice.Rejoin decides.
 //
 //   - VerdictFollow: the upstream has all local WAL, so streaming is enough.
 //   - VerdictRewind or VerdictClone: there is local WAL that the upstream lacks, or there are timelines that would
@@ -57,33 +58,30 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 	case k.Foreign || k.Unread != "": // nothing shows that this data is damaged (S45)
 		return events.Divergence{}, fail.Broken("check for divergence", fmt.Errorf("the data directory was %s", k.Describe()))
 	case marked && k.Verb != instance.VerbRecover:
-		return events.Divergence{Verdict: events.VerdictClone, Why: "the data directory was " + k.Describe()}, nil
+		return choice.Rejoin(choice.Comparison{Interrupted: k.Describe()}), nil
 	}
 	upstream, err := m.OneOf(ctx, upstream)
 	if err != nil {
 		return events.Divergence{}, err
 	}
 	c, err := m.compare(ctx, upstream)
-	if err != nil || c.Verdict != "" {
+	if err == nil && c.Why != "" {
+		err = m.examineRemedies(ctx, &c)
+	}
+	if err != nil {
 		return c.Divergence, err
 	}
-	d := c.Divergence
-	switch {
-	case d.Why != "":
-		return m.remedy(ctx, c, upstream)
-	case marked: // it has WAL of its own before this fork, where pg_rewind doesn't look
-		d.Verdict, d.Why = events.VerdictClone, "this standby has ended its recovery for a rewind from an earlier primary, and can't follow "+
-			string(upstream.Name)
-	default:
-		d.Verdict, d.Why, d.Gone = events.VerdictFollow, followWhy(d), m.walGone(ctx, c.local, c.up, upstream)
-		d.Behind = m.endsBefore(ctx, c.local, d.ForkLSN)
+	c.EndedRecovery = marked
+	d := choice.Rejoin(c.Comparison)
+	if d.Verdict == events.VerdictFollow && !c.Trails {
+		d.Gone, d.Behind = m.walGone(ctx, c.local, c.up, upstream), m.endsBefore(ctx, c.local, d.ForkLSN)
 	}
 	return d, nil
 }
 
-// comparison is a Divergence with the facts behind it.
+// comparison adds what was read from both servers to the facts that follow from it.
 type comparison struct {
-	events.Divergence
+	choice.Comparison
 	local localPosition
 	up    instance.UpstreamPosition
 	fork  fork
@@ -91,13 +89,17 @@ type comparison struct {
 	hidden bool
 }
 
-// Compare finds out why the histories differ, and where they fork. Why is empty if the local history is part of the
-// upstream's. The verdict is left open, unless the upstream is a standby that cannot be compared with yet.
-func (m *Manager) Compare(ctx context.Context, upstream events.Upstream) (events.Divergence, error) {
-	c, err := m.compare(ctx, upstream)
-	return c.Divergence, err
+// KeepBeforeClone saves this directory's diverged WAL. If the comparison with the primary is inconclusive, nothing is saved.
+func (m *Manager) KeepBeforeClone(ctx context.Context, primary events.Upstream) {
+	switch c, err := m.compare(ctx, primary); {
+	case err == nil && c.Why != "":
+		m.KeepDiverged(ctx, c.Divergence)
+	case err != nil || c.Trails:
+		m.Log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "in_recovery", c.Trails, "err", err)
+	}
 }
 
+// compare finds out why the histories differ, and where they fork. Why is empty if no difference was found.
 func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (comparison, error) {
 	const op = "check for divergence"
 	local, err := m.localPosition(ctx)
@@ -113,7 +115,7 @@ func (m *Manager) compare(ctx context.Context, upstream events.Upstream) (compar
 	lacksOurHistory := fail.SQLCode(err) == fail.CodeUndefinedFile && up.Timeline == local.timeline
 	if own, ok, _ := pgdata.ReadLineage(m.Config().DataDir, local.timeline); ok && lacksOurHistory {
 		up.Lineage = own
-		if c, err := m.compareWith(ctx, local, up, upstream); err == nil && c.Why == "" {
+		if c, err := m.compareWith(ctx, local, up, upstream); err == nil && c.Why == "" && !c.Trails {
 			return c, nil
 		}
 	}
@@ -130,12 +132,12 @@ func (m *Manager) compareWith(
 	}
 	c := comparison{local: local, up: up, fork: forkOf(m.Config(), local, up)}
 	c.LocalTimeline, c.LocalLSN, c.UpstreamTimeline, c.UpstreamRecovering = local.timeline, local.lsn, up.Timeline, up.Recovering
-	if up.Recovering && !upstream.Recovering {
-		c.Verdict, c.Why = events.VerdictWait, fmt.Sprintf("%s is still in recovery", upstream.Name)
-		return c, nil
+	unpromoted := up.Recovering && !upstream.Recovering
+	c.Upstream, c.Trails = upstream, unpromoted || trails(m.Config(), up, local)
+	if unpromoted {
+		return c, nil // its history is not final yet
 	}
-	behind := trails(m.Config(), up, local)
-	if !behind {
+	if !c.Trails {
 		c.ForkLSN, _ = up.Lineage.ForkOf(local.timeline)
 		if c.Why, err = m.divergence(ctx, local, up, upstream); err != nil {
 			return c, fail.OrUnavailable(op, err)
@@ -145,28 +147,16 @@ func (m *Manager) compareWith(
 		c.ForkLSN = c.fork.at
 	}
 	if c.Why != "" || upstream.Recovering { // within a cluster, the history key keeps most numbers from being used twice
-		switch why, from, err := m.falseFork(ctx, c, upstream); {
+		switch why, from, err := m.falseFork(ctx, c); {
 		case err != nil:
 			return c, fail.OrUnavailable(op, err)
 		case why != "":
 			c.Why, c.ForkLSN, c.hidden = why, from, true
-		case behind:
-			c.Verdict, c.Why = events.VerdictFollow,
-				fmt.Sprintf("%s is a standby that has not yet received the WAL that this member has", upstream.Name)
 		}
 	}
-	diverged := c.Why != "" && c.Verdict == ""
 	onOneTimeline := local.timeline == up.Timeline && c.fork.timeline == up.Timeline // so no history file records the fork
-	c.ForkUnsure = diverged && (c.hidden || onOneTimeline)
+	c.ForkUnsure = c.Why != "" && (c.hidden || onOneTimeline)
 	return c, nil
-}
-
-func followWhy(d events.Divergence) string {
-	if d.LocalTimeline == d.UpstreamTimeline {
-		return fmt.Sprintf("both are on timeline %d", d.LocalTimeline)
-	}
-	return fmt.Sprintf("the local WAL on timeline %d doesn't go beyond %s, where the upstream's history left that timeline",
-		d.LocalTimeline, d.ForkLSN)
 }
 
 // divergence returns why the histories differ, or "" if the local one is part of the upstream's.
@@ -253,41 +243,23 @@ func (m *Manager) reachesBeyond(ctx context.Context, local localPosition, fork e
 	return "", nil
 }
 
-// remedy chooses how to repair a divergence.
-func (m *Manager) remedy(ctx context.Context, c comparison, upstream events.Upstream) (events.Divergence, error) {
-	cfg, d, local, up := m.Config(), c.Divergence, c.local, c.up
-	onlyFiles, err := m.onlyStrayHistories(ctx, c, upstream)
-	switch {
-	case err != nil:
-		return d, fail.OrUnavailable("check for divergence", err)
-	case onlyFiles:
-		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; the data has no change of that timeline"
-		return d, nil
-	case c.hidden, local.timeline == up.Timeline && c.fork.timeline != up.Timeline:
-		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind can't tell two timelines of one number apart"
-		return d, nil
-	case onlyUnreplayed(cfg, local, up):
-		d.Verdict, d.Unreplayed, d.Why = events.VerdictRewind, true, d.Why+"; this delayed replica has replayed none of that"
-		return d, nil
-	case !cfg.UsePgRewind:
-		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind isn't allowed (use_pg_rewind)"
-		return d, nil
-	case !local.control.CanRewind():
-		d.Verdict, d.Why = events.VerdictClone, d.Why+"; pg_rewind needs wal_log_hints or data checksums"
-		return d, nil
+// examineRemedies gathers the facts that say how a divergence can be repaired.
+func (m *Manager) examineRemedies(ctx context.Context, c *comparison) (err error) {
+	cfg := m.Config()
+	if c.OnlyHistoryFiles, err = m.onlyStrayHistories(ctx, *c); err != nil {
+		return fail.OrUnavailable("check for divergence", err)
 	}
-	checkpoint, err := m.AskUpstream(ctx, upstream, cfg.RewindCredentials(), "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()")
+	c.SameNumber = c.hidden || c.local.timeline == c.up.Timeline && c.fork.timeline != c.up.Timeline
+	c.OnlyUnreplayed, c.UsePgRewind, c.CanRewind = onlyUnreplayed(cfg, c.local, c.up), cfg.UsePgRewind, c.local.control.CanRewind()
+	if d := choice.Rejoin(c.Comparison); d.Verdict != events.VerdictRewind || d.Unreplayed {
+		return nil // pg_rewind won't run, so its login need not work
+	}
+	checkpoint, err := m.AskUpstream(ctx, c.Upstream, cfg.RewindCredentials(), "SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()")
 	if err != nil {
-		return d, fail.Unavailable("this member has diverged ("+d.Why+"), and pg_rewind's login fails", err)
+		return fail.Unavailable("this member has diverged ("+c.Why+"), and pg_rewind's login fails", err)
 	}
-	tl := events.Timeline(spec.Atoi(checkpoint[0]))
-	if tl != up.Timeline && (!up.Recovering || upstream.Remote) { // a standby leader's replicas are rewound from the remote
-		d.Verdict, d.Why = events.VerdictWait, d.Why+
-			fmt.Sprintf("; %s hasn't had its first checkpoint on timeline %d", upstream.Name, up.Timeline)
-		return d, nil
-	}
-	d.Verdict = events.VerdictRewind
-	return d, nil
+	c.CheckpointPending = events.Timeline(spec.Atoi(checkpoint[0])) != c.up.Timeline
+	return nil
 }
 
 // localPosition reads the local position from the server if it answers, and otherwise from the files.

@@ -3,10 +3,10 @@ package rejoin
 import (
 	"context"
 	"errors"
-	"fmt"
 	"regexp"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/choice"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -50,19 +50,14 @@ func blameData(err error, output string, reasons *regexp.Regexp) error {
 // Confirm fails unless the data, as it is now, shows the cause for which it is to be replaced (S45).
 func (m *Manager) Confirm(ctx context.Context, cause events.ReplaceCause, primary events.Upstream) error {
 	d, err := m.Judge(ctx, primary)
+	walGone := false
+	if err == nil && cause == events.ReplaceWALRemoved && d.Verdict == events.VerdictFollow {
+		walGone, err = m.nobodyHasNextWAL(ctx, primary)
+	}
 	if err != nil {
 		return err
 	}
-	diverged := d.Verdict == events.VerdictClone || d.Verdict == events.VerdictRewind && !d.Unreplayed
-	switch follows := d.Verdict == events.VerdictFollow; {
-	case cause == events.ReplaceDiverged && diverged:
-		return nil
-	case cause == events.ReplaceRewound && follows && m.holdsRewound():
-		return nil
-	case cause == events.ReplaceWALRemoved && follows:
-		return m.mustLackWAL(ctx, primary)
-	}
-	return fail.Refused("keep the data", fmt.Errorf("a new check does not confirm the cause %q: %s", cause, d.Why))
+	return fail.Refused("keep the data", choice.ConfirmDeletion(cause, d, m.holdsRewound(), walGone))
 }
 
 // holdsRewound reports whether pg_rewind has made this data. A start renames its label.

@@ -52,7 +52,7 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 
 // falseFork returns why the WAL before the fork is not the same on both sides, and from where on it may differ. why is
 // empty if the WAL that is left shows no difference.
-func (m *Manager) falseFork(ctx context.Context, c comparison, upstream events.Upstream) (why string, from events.LSN, err error) {
+func (m *Manager) falseFork(ctx context.Context, c comparison) (why string, from events.LSN, err error) {
 	for i, line := range c.up.Lineage.Before(c.fork.timeline) {
 		tl, empty := c.up.Timeline, false // the upstream's is empty if it only saw the history file before its promotion
 		from = line.LSN
@@ -62,20 +62,20 @@ func (m *Manager) falseFork(ctx context.Context, c comparison, upstream events.U
 		if empty || from >= c.fork.at && tl < c.local.timeline {
 			continue // nothing of that timeline is part of both histories
 		}
-		if why, err = m.TimelineCollision(ctx, c.local.control, tl, c.up, upstream); why != "" || err != nil {
+		if why, err = m.TimelineCollision(ctx, c.local.control, tl, c.up, c.Upstream); why != "" || err != nil {
 			return why, from, err
 		}
 	}
-	if differs, err := m.lastPageDiffers(ctx, c, upstream); !differs {
+	if differs, err := m.lastPageDiffers(ctx, c); !differs {
 		return "", 0, err
 	}
 	return fmt.Sprintf("the local timeline %d differs from %s's timeline of that number: their WAL before %s is not the same",
-		c.fork.timeline, upstream.Name, c.fork.at), from, nil
+		c.fork.timeline, c.Upstream.Name, c.fork.at), from, nil
 }
 
 // lastPageDiffers compares the page before the fork. The first record of a timeline is soon recycled, whereas a rewound
 // server needs this WAL, from the upstream or from the archive.
-func (m *Manager) lastPageDiffers(ctx context.Context, c comparison, upstream events.Upstream) (bool, error) {
+func (m *Manager) lastPageDiffers(ctx context.Context, c comparison) (bool, error) {
 	cfg, f := m.Config(), c.fork
 	if f.at == 0 {
 		return false, nil
@@ -92,7 +92,7 @@ func (m *Manager) lastPageDiffers(ctx context.Context, c comparison, upstream ev
 	if ours == nil {
 		return false, nil
 	}
-	theirs, there, err := m.UpstreamWAL(ctx, upstream, nil, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
+	theirs, there, err := m.UpstreamWAL(ctx, c.Upstream, nil, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
 	if err == nil && !there && c.Why != "" {
 		path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
 		if fetched {

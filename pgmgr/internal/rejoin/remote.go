@@ -151,10 +151,11 @@ func (m *Manager) beyondReach(ctx context.Context, up instance.UpstreamPosition,
 		return "", err
 	}
 	c := comparison{local: local, up: up, fork: forkOf(m.Config(), local, up)}
+	c.Upstream = at
 	if c.fork.at < min(local.lsn, up.LSN) {
 		return fmt.Sprintf("the histories fork at %s", c.fork.at), nil
 	}
-	why, _, err := m.falseFork(ctx, c, at)
+	why, _, err := m.falseFork(ctx, c)
 	return why, err
 }
 

@@ -14,30 +14,30 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// mustLackWAL fails unless both the upstream and the archive are known to lack the WAL that recovery needs next.
-func (m *Manager) mustLackWAL(ctx context.Context, upstream events.Upstream) error {
+// nobodyHasNextWAL reports whether both the upstream and the archive are known to lack the WAL that recovery needs next.
+func (m *Manager) nobodyHasNextWAL(ctx context.Context, upstream events.Upstream) (bool, error) {
 	const op = "keep the data"
 	local, err := m.localPosition(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	up, err := m.UpstreamPosition(ctx, upstream)
 	if err != nil {
-		return fail.Unavailable(op, err)
+		return false, fail.Unavailable(op, err)
 	}
 	h := historyOf(local.control, up)
 	for _, at := range m.neededNext(local, h) {
 		name := h.Segment(at)
 		if m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) && !m.archiveDelivers(ctx, name) {
 			if err := m.mustReachArchive(ctx, local.control, at, upstream); err != nil {
-				return fail.Unavailable(op, err)
+				return false, fail.Unavailable(op, err)
 			}
-			if !m.archiveDelivers(ctx, name) { // it may only just have come back
-				return nil
+			if !m.archiveDelivers(ctx, name) { // the archive may only just have come back
+				return true, nil
 			}
 		}
 	}
-	return fail.Refused(op, fmt.Errorf("%s or the archive may have the WAL that it needs next", upstream.Name))
+	return false, nil
 }
 
 var backupStart = regexp.MustCompile(`START WAL LOCATION: ([0-9A-F]+/[0-9A-F]+)`)

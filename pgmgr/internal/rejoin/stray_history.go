@@ -29,7 +29,7 @@ func strayTimelines(local localPosition, up instance.UpstreamPosition) []events.
 
 // onlyStrayHistories reports whether the data could follow but for those files. No page on its disk has a change of such a
 // timeline, or the control file would name it.
-func (m *Manager) onlyStrayHistories(ctx context.Context, c comparison, upstream events.Upstream) (bool, error) {
+func (m *Manager) onlyStrayHistories(ctx context.Context, c comparison) (bool, error) {
 	local, stray := c.local, strayTimelines(c.local, c.up)
 	if _, marked := m.Marked(); marked || c.hidden || len(stray) == 0 {
 		return false, nil
@@ -43,7 +43,7 @@ func (m *Manager) onlyStrayHistories(ctx context.Context, c comparison, upstream
 		}
 		delete(local.newerHistories, tl)
 	}
-	why, err := m.divergence(ctx, local, c.up, upstream)
+	why, err := m.divergence(ctx, local, c.up, c.Upstream)
 	return why == "" && err == nil, err
 }
 
@@ -69,7 +69,7 @@ func (m *Manager) dropUnusedHistories(ctx context.Context, upstream events.Upstr
 	if err != nil || len(stray) == 0 {
 		return false, err
 	}
-	if only, err := m.onlyStrayHistories(ctx, c, upstream); !only {
+	if only, err := m.onlyStrayHistories(ctx, c); !only {
 		return false, fail.OrUnavailable("rewind", cmp.Or(err, errors.New(c.Why)))
 	}
 	for _, tl := range stray {
