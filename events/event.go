@@ -441,9 +441,9 @@ type Result struct {
 	// removed that WAL.
 	Stalled bool `json:"stalled,omitempty"`
 	Gone    bool `json:"gone,omitempty"`
-	// NeedsRestart is set if a standby can be pointed at Upstream only by a restart. A nil Upstream means that it is to be detached.
-	NeedsRestart bool      `json:"needs_restart,omitempty"`
+	// Upstream is what a standby was to follow, or nil if it was to be detached. NeedsRestart is set if only a restart can do that.
 	Upstream     *Upstream `json:"upstream,omitempty"`
+	NeedsRestart bool      `json:"needs_restart,omitempty"`
 	// Reloaded is set if PostgreSQL was told to reload its configuration.
 	Reloaded bool `json:"reloaded,omitempty"`
 	// Keeper has the keeper's revisions, if it refused a deadline.

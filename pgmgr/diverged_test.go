@@ -71,10 +71,10 @@ func TestANewCopyKeepsWhatARewindWouldWaitFor(t *testing.T) {
 	defer func() { b.must("let it go on", syscall.Kill(checkpointer, syscall.SIGCONT)) }()
 	b.promote()
 	d, up := a.wantVerdict(b, events.VerdictWait), b.upstream()
-	a.rejoin.KeepBeforeClone(a.ctx(), up)
+	a.Manager.rejoin.KeepBeforeClone(a.ctx(), up)
 	a.wantDiverged(d.ForkLSN)
 	first := *a.Manager.rejoin.LastDiverged()
-	a.rejoin.KeepBeforeClone(a.ctx(), up)
+	a.Manager.rejoin.KeepBeforeClone(a.ctx(), up)
 	if kept, broken, err := rejoin.KeptWAL(a.config()); err != nil || len(kept) != 1 || len(broken) != 0 || kept[0] != first {
 		t.Errorf("kept %v and %v (%v), not %v alone", kept, broken, err, first)
 	}

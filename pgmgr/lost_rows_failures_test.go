@@ -171,7 +171,7 @@ func TestUncountedCommitsAreNotReportedAsNone(t *testing.T) {
 	d := a.wantVerdict(b, events.VerdictRewind)
 	count := func(d events.Divergence) events.GivenUp {
 		a.must("forget", os.RemoveAll(a.config().DataDir+".given-up"))
-		a.Manager.rejoin.KeepDiverged(a.ctx(), d)
+		a.Manager.rejoin.KeepDiverged(a.ctx(), d, nil)
 		return *a.Manager.rejoin.LastDiverged()
 	}
 	wantIn(t, count(d).Loss(), "no committed transaction")

@@ -182,34 +182,25 @@ func prePromoteTimeout(s *fsm.State) time.Duration {
 // followed anyway, because it may only be busy.
 const historyTimeout = 500 * time.Millisecond
 
-// follow points the standby to another upstream by a reload, or reports that this needs a restart.
+// follow points the standby to another upstream by a reload, or reports that this needs a restart. It refuses if the standby's
+// timeline is not the one that the state machine assumed.
 func (a *Agent) follow(ctx context.Context, act fsm.Follow, r *events.Result) error {
+	pg := a.opt.Postgres
 	if act.Upstream != nil && act.Timeline != 0 {
-		if err := a.mustBeOnTimeline(ctx, act, r); err != nil {
-			return err
+		probeCtx, cancel := a.allowing(ctx, historyTimeout, loginTrips, act.Upstream.Name)
+		defer cancel()
+		if why, err := pg.Namesake(probeCtx, act.Timeline, *act.Upstream); err == nil && why != "" {
+			r.Divergence = &events.Divergence{Why: why, LocalTimeline: act.Timeline}
+			return fmt.Errorf("follow %s: %w: %s", act.Upstream.Name, pgmgr.ErrRefused, why)
+		}
+		if st, err := pg.Observe(ctx); err == nil && st.Ready && st.Timeline != act.Timeline {
+			return fmt.Errorf("follow %s: %w: the server is on timeline %d, but its history was checked for timeline %d", act.Upstream.Name,
+				pgmgr.ErrRefused, st.Timeline, act.Timeline)
 		}
 	}
-	err := a.opt.Postgres.Repoint(ctx, act.Upstream, act.Certain)
-	if errors.Is(err, pgmgr.ErrNeedsRestart) {
-		r.NeedsRestart, r.Upstream = true, act.Upstream
-	}
+	err := pg.Repoint(ctx, act.Upstream, act.Certain)
+	r.Upstream, r.NeedsRestart = act.Upstream, errors.Is(err, pgmgr.ErrNeedsRestart)
 	return err
-}
-
-// mustBeOnTimeline refuses if the standby's timeline is not the one that the state machine assumed.
-func (a *Agent) mustBeOnTimeline(ctx context.Context, act fsm.Follow, r *events.Result) error {
-	pg := a.opt.Postgres
-	probeCtx, cancel := a.allowing(ctx, historyTimeout, loginTrips, act.Upstream.Name)
-	defer cancel()
-	if why, err := pg.Namesake(probeCtx, act.Timeline, *act.Upstream); err == nil && why != "" {
-		r.Divergence = &events.Divergence{Why: why, LocalTimeline: act.Timeline}
-		return fmt.Errorf("follow %s: %w: %s", act.Upstream.Name, pgmgr.ErrRefused, why)
-	}
-	if st, err := pg.Observe(ctx); err == nil && st.Ready && st.Timeline != act.Timeline {
-		return fmt.Errorf("follow %s: %w: the server is on timeline %d, but its history was checked for timeline %d", act.Upstream.Name,
-			pgmgr.ErrRefused, st.Timeline, act.Timeline)
-	}
-	return nil
 }
 
 func stillGranted(f fsm.Fence) error {

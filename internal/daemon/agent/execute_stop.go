@@ -16,21 +16,21 @@ const tellProgressEvery = 2 * time.Second
 // stop stops the server. In a fast shutdown of a primary, it reports the final LSN as soon as the shutdown checkpoint
 // is written, before the last processes have exited.
 func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *events.Result) error {
-	opt := a.stopOptions(id, act)
-	scriptTimeout := a.Snapshot().Settings.StopWait
+	s, opt := a.Snapshot(), a.stopOptions(id, act)
+	scriptTimeout := s.Settings.StopWait
 	if act.Within > 0 {
 		opt.Deadline, scriptTimeout = time.Now().Add(act.Within), min(scriptTimeout, act.Within/2)
 	}
-	known := a.Snapshot().Postgres
+	known := s.Postgres
 	before, fast := known.State, opt.Mode == keeper.StopFast
-	primary := fast && before.Ready && !before.InRecovery
+	wasPrimary := fast && before.Ready && !before.InRecovery
 	// A promotion may have finished since the last probe, or may finish before the server gets the stop signal.
-	promoted := fast && before.Ready && before.InRecovery && known.Promoted
-	if act.Restart && !fast { // it ends somebody else's shutdown, who may have started the next server just now
+	mayBePromoted := fast && before.Ready && before.InRecovery && known.Promoted
+	if act.Restart && !fast { // whoever began the shutdown may have started the next server already, which must not be stopped
 		opt.Postmaster = known.Served
 	}
-	if primary {
-		opt.Successor, opt.Resumable = a.Snapshot().HandsOverTo(), a.Snapshot().ResumableSlots()
+	if wasPrimary {
+		opt.Successor, opt.Resumable = s.HandsOverTo(), s.ResumableSlots()
 		opt.OnShutDown = func(end, idle events.LSN) {
 			r.EndLSN, r.CheckpointLSN = end, idle
 			a.mail.put(events.CleanShutdown{ID: id, End: end, Checkpoint: idle})
@@ -41,14 +41,15 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 		defer prepared()
 		opt.LastCall = func(ctx context.Context) { prepared(); a.holdClients(ctx) }
 	}
-	if fast && (act.Checkpoint || before.InRecovery && !promoted) { // all other stops are urgent
+	// before_stop must not delay the unplanned stop of a server that may accept writes.
+	if fast && (act.Checkpoint || before.InRecovery && !mayBePromoted) {
 		a.opt.Postgres.BeforeStop(ctx, scriptTimeout)
 	}
 	if err := a.opt.Postgres.Stop(ctx, opt); err != nil {
 		return err
 	}
-	crashed := fast && !before.Ready && !before.Data.Standby
-	if r.EndLSN != 0 || !primary && !promoted && !crashed {
+	primaryUnanswered := fast && !before.Ready && !before.Data.Standby
+	if r.EndLSN != 0 || !wasPrimary && !mayBePromoted && !primaryUnanswered {
 		return nil
 	}
 	// The leader publishes the end of the WAL whether the shutdown was clean or not (S27).

@@ -52,11 +52,12 @@ func (m *Manager) Clone(ctx context.Context, upstream events.Upstream, o CloneOp
 	}
 	upstream, c.warrant = c.Upstream, warrant
 	k, marked := m.Marked()
-	if err := m.Archive.SaveBacklogFor(ctx, cmp.Or(o.Primary, &upstream)); err != nil {
+	primary := cmp.Or(o.Primary, &upstream)
+	if err := m.Archive.SaveBacklogFor(ctx, primary); err != nil {
 		return err
 	}
 	if !empty && (!marked || k.Foreign || k.Verb == instance.VerbRecover) {
-		m.Rejoin.KeepBeforeClone(ctx, *cmp.Or(o.Primary, &upstream))
+		m.Rejoin.KeepBeforeClone(ctx, *primary)
 	}
 	keep := ^events.LSN(0)
 	if c, err := m.Control(ctx); err == nil {

@@ -29,7 +29,7 @@ func halfRewound(t *testing.T) *Manager {
 	root, login := t.TempDir(), spec.Credentials{Username: "postgres"}
 	cfg := spec.Config{
 		BinDir: root, DataDir: root + "/data", RunDir: root + "/run", Name: "n", Port: 1, Superuser: login, Replication: login,
-		Parameters: map[string]string{"unix_socket_directories": "/nowhere"},
+		Parameters: map[string]string{"unix_socket_directories": root}, UseUnixSocket: true,
 	}
 	in, err := instance.New(cfg, noServer{}, slog.New(slog.DiscardHandler))
 	for _, name := range []string{"PG_VERSION", spec.LiveControl, "base/1/1"} {
@@ -43,7 +43,7 @@ func halfRewound(t *testing.T) *Manager {
 }
 
 func TestEachWayToADeletionObeysTheLastCheck(t *testing.T) {
-	var source events.Upstream // it is never reached
+	source := events.Upstream{Name: "b", Host: t.TempDir(), Port: 1} // no server has its socket there
 	makesRoom := func(method spec.Method) func(*Manager, CloneOptions) error {
 		return func(m *Manager, o CloneOptions) error {
 			return m.makeRoom(t.Context(), method, Copying{warrant: m.warrant(source, o)})

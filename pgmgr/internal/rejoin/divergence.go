@@ -74,7 +74,7 @@ func (m *Manager) Judge(ctx context.Context, upstream events.Upstream) (events.D
 	c.EndedRecovery = marked
 	d := choice.Rejoin(c.Comparison)
 	if d.Verdict == events.VerdictFollow && !c.Trails {
-		d.Gone, d.Behind = m.walGone(ctx, c.local, c.up, upstream), m.endsBefore(ctx, c.local, d.ForkLSN)
+		d.Gone, d.Behind = m.walGone(ctx, c), m.endsBefore(ctx, c.local, d.ForkLSN)
 	}
 	return d, nil
 }
@@ -93,7 +93,7 @@ type comparison struct {
 func (m *Manager) KeepBeforeClone(ctx context.Context, primary events.Upstream) {
 	switch c, err := m.compare(ctx, primary); {
 	case err == nil && c.Why != "":
-		m.KeepDiverged(ctx, c.Divergence)
+		m.KeepDiverged(ctx, c.Divergence, nil)
 	case err != nil || c.Trails:
 		m.Log.Warn("cannot tell whether reinitializing discards WAL that only this member has", "in_recovery", c.Trails, "err", err)
 	}
@@ -378,16 +378,15 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 
 // walGone reports whether the upstream has removed the WAL that a running standby needs next. It requests that WAL as a
 // walreceiver would, without a slot. If in doubt, it returns false.
-func (m *Manager) walGone(ctx context.Context, local localPosition, up instance.UpstreamPosition, upstream events.Upstream) bool {
-	size := events.LSN(max(local.control.WALSegmentSize, 1))
-	from := local.lsn - local.lsn%size
+func (m *Manager) walGone(ctx context.Context, c comparison) bool {
+	local, from := c.local, c.fork.ours.Floor(c.local.lsn)
 	if !local.answered || local.writable || local.lsn == 0 {
 		return false // only a running standby knows which WAL it needs next
 	}
-	if from == up.LSN-up.LSN%size {
+	if from == c.fork.theirs.Floor(c.up.LSN) {
 		return false // the current segment is never removed
 	}
-	return m.WALRemoved(ctx, upstream, from, local.timeline)
+	return m.WALRemoved(ctx, c.Upstream, from, local.timeline)
 }
 
 // trails reports whether the upstream is a standby whose history is a prefix of the local one. A primary never gets WAL

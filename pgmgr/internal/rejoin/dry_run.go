@@ -119,7 +119,7 @@ func (m *Manager) fetchWAL(ctx context.Context, name string, count int) bool {
 		if disk.Exists(cfg.WALPath(name)) {
 			return i > 0
 		}
-		path, ok := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+		path, ok := m.Server.FetchArchived(ctx, name)
 		whole := ok && disk.Size(path) == size
 		if !whole || archive.MarkDone(cfg, name) != nil || os.Rename(path, cfg.WALPath(name)) != nil {
 			_ = os.Remove(path) // there may be none

@@ -34,11 +34,8 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 	if !known {
 		own = up.Lineage.Before(local.timeline)
 	}
-	size := events.LSN(max(local.control.WALSegmentSize, 1))
-	f := fork{
-		ours:   archive.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: size},
-		theirs: historyOf(local.control, up),
-	}
+	f := fork{theirs: historyOf(local.control, up)}
+	f.ours = archive.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: f.theirs.Size}
 	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
 	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
 	for i := 0; i < min(len(ours), len(theirs)) && ours[i].Timeline == theirs[i].Timeline; i++ {
@@ -76,7 +73,7 @@ func (m *Manager) falseFork(ctx context.Context, c comparison) (why string, from
 // lastPageDiffers compares the page before the fork. The first record of a timeline is soon recycled, whereas a rewound
 // server needs this WAL, from the upstream or from the archive.
 func (m *Manager) lastPageDiffers(ctx context.Context, c comparison) (bool, error) {
-	cfg, f := m.Config(), c.fork
+	f := c.fork
 	if f.at == 0 {
 		return false, nil
 	}
@@ -88,13 +85,13 @@ func (m *Manager) lastPageDiffers(ctx context.Context, c comparison) (bool, erro
 		}
 		return bytes.TrimRight(wal, "\x00") // the control file of a copy can be ahead of its WAL
 	}
-	ours, name := read(cfg.WALPath(f.ours.Segment(page))), f.theirs.Segment(page)
+	ours, name := read(m.Config().WALPath(f.ours.Segment(page))), f.theirs.Segment(page)
 	if ours == nil {
 		return false, nil
 	}
 	theirs, there, err := m.UpstreamWAL(ctx, c.Upstream, nil, pgdata.ParseTimelineHex(name[:8]), page, len(ours))
 	if err == nil && !there && c.Why != "" {
-		path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+		path, fetched := m.Server.FetchArchived(ctx, name)
 		if fetched {
 			theirs = read(path)
 		}

@@ -123,14 +123,12 @@ func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) event
 		return events.SavedRows{Why: "the agent died twice while it read them"}
 	}
 	if err := disk.Room(cfg.WALPath(""), readerSegments/2*int64(l.wal.History.Size)); err != nil {
-		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
-		return events.SavedRows{Why: "pg_wal has too little free space"}
+		return m.rowsNotSaved(err, "pg_wal has too little free space")
 	}
 	// A primary that was cut off has run as a standby since. Killing its recovery would only make it start again.
 	err := m.RecoverAlone(ctx)
 	if err != nil {
-		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
-		return events.SavedRows{Why: "PostgreSQL could not be run to read them"}
+		return m.rowsNotSaved(err, "PostgreSQL could not be run to read them")
 	}
 	m.Log.Info("saving the rows of the lost commits", "commits", l.commits.Found(), "limit", cfg.SaveLostRows)
 	s := lost.Saver{
@@ -147,8 +145,12 @@ func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) event
 		_ = os.Remove(reading) // else it counts as a death
 	}
 	if err != nil {
-		m.Log.Warn("cannot save the rows of the lost commits", "err", err)
-		return events.SavedRows{Why: "their files could not be written"}
+		return m.rowsNotSaved(err, "their files could not be written")
 	}
 	return rows
+}
+
+func (m *Manager) rowsNotSaved(err error, why string) events.SavedRows {
+	m.Log.Warn("cannot save the rows of the lost commits", "err", err)
+	return events.SavedRows{Why: why}
 }

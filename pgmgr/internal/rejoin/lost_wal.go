@@ -38,12 +38,9 @@ const (
 // counts its commits. The copy starts at the segment of the fork, and goes next to the data directory. An operator
 // who misses rows can read it with pg_waldump. A failure to copy is only logged, because getting the member back
 // matters more. d must be a result that calls for a rewind or a clone.
-func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence) {
-	m.keepDiverged(ctx, d, nil)
-}
-
-// keepDiverged also has the rows of the lost commits saved, unless saveRows is nil.
-func (m *Manager) keepDiverged(ctx context.Context, d events.Divergence, saveRows func(loss) events.SavedRows) {
+//
+// The rows of the lost commits are saved too, unless saveRows is nil.
+func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence, saveRows func(loss) events.SavedRows) {
 	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
 	c, err := m.Control(ctx)
 	var names []string

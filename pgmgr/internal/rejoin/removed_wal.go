@@ -71,8 +71,7 @@ func (m *Manager) neededNext(local localPosition, h archive.WALHistory) []events
 
 // archiveDelivers reports whether restore_command delivers a segment now.
 func (m *Manager) archiveDelivers(ctx context.Context, name string) bool {
-	cfg := m.Config()
-	path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+	path, fetched := m.Server.FetchArchived(ctx, name)
 	_ = os.Remove(path) // there may be none
 	return fetched
 }

@@ -85,7 +85,7 @@ func (m *Manager) Rewind(ctx context.Context, upstream events.Upstream, acknowle
 	case strings.Contains(out, nothingToDo):
 		return m.dropStaleHistories(ctx, upstream)
 	}
-	m.keepDiverged(ctx, d, func(l loss) events.SavedRows { return m.saveRows(ctx, l, acknowledged) })
+	m.KeepDiverged(ctx, d, func(l loss) events.SavedRows { return m.saveRows(ctx, l, acknowledged) })
 	if err := m.recoverForRewind(ctx); err != nil { // the reader of the lost rows may have been killed
 		return err
 	}
@@ -100,7 +100,7 @@ func (m *Manager) rewindOnlyWAL(ctx context.Context, d events.Divergence, upstre
 	if renamed, err := m.dropUnusedHistories(ctx, upstream); renamed || err != nil {
 		return err
 	}
-	m.KeepDiverged(ctx, d)
+	m.KeepDiverged(ctx, d, nil)
 	return fail.OrUnavailable("rewind", m.dropUnreplayed(ctx, d.LocalTimeline, d.ForkLSN))
 }
 

@@ -137,7 +137,7 @@ var errNotKept = errors.New("the upstream has removed that WAL, and the archive 
 
 // readTheirs reads the upstream's WAL of the local checkpoint's timeline, from the archive if the upstream has removed it.
 func (m *Manager) readTheirs(ctx context.Context, c pgdata.Control, from events.LSN, length int, upstream events.Upstream) ([]byte, error) {
-	cfg, offset := m.Config(), from%events.LSN(max(c.WALSegmentSize, 1))
+	offset := from % events.LSN(max(c.WALSegmentSize, 1))
 	wal, there, err := m.UpstreamWAL(ctx, upstream, nil, c.CheckpointTL, from, length)
 	if err != nil || there {
 		return wal, err
@@ -145,7 +145,7 @@ func (m *Manager) readTheirs(ctx context.Context, c pgdata.Control, from events.
 	if !m.WALRemoved(ctx, upstream, from-offset, c.CheckpointTL) {
 		return nil, fmt.Errorf("%s did not send its WAL at %s to compare", upstream.Name, from) // a timeout proves nothing (S45)
 	}
-	path, fetched := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), c.WALFile(c.CheckpointTL, from))
+	path, fetched := m.Server.FetchArchived(ctx, c.WALFile(c.CheckpointTL, from))
 	defer func() { _ = os.Remove(path) }() // there may be none
 	if !fetched {
 		return nil, errNotKept

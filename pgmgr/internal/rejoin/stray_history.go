@@ -74,18 +74,10 @@ func (m *Manager) dropUnusedHistories(ctx context.Context, upstream events.Upstr
 	}
 	for _, tl := range stray {
 		if fork, _ := m.strayWAL(ctx, c.local, tl); fork != 0 { // it has just been read without an error
-			m.KeepDiverged(ctx, events.Divergence{LocalTimeline: tl, ForkLSN: fork, UpstreamTimeline: c.up.Timeline})
+			m.KeepDiverged(ctx, events.Divergence{LocalTimeline: tl, ForkLSN: fork, UpstreamTimeline: c.up.Timeline}, nil)
 		}
 	}
 	return true, m.setAsideHistories(stray)
-}
-
-// rewound removes the marker of a recovery once the directory can follow.
-func (m *Manager) rewound() error {
-	if _, ok := m.Marked(); ok {
-		return m.Unmark()
-	}
-	return nil
 }
 
 // dropStaleHistories handles a directory that cannot follow although pg_rewind finds nothing to do. The only cause may
@@ -113,7 +105,7 @@ func (m *Manager) dropStaleHistories(ctx context.Context, upstream events.Upstre
 	if err := m.setAsideHistories(stray); err != nil {
 		return err
 	}
-	return m.rewound()
+	return m.Unmark() // a recovery in single-user mode no longer keeps it from following
 }
 
 func (m *Manager) setAsideHistories(timelines []events.Timeline) error {

@@ -124,9 +124,15 @@ func canFollow(c pgdata.Control, l pgdata.Lineage) bool {
 	return descends && fork > c.CheckpointLSN && fork >= c.MinRecoveryLSN
 }
 
+// FetchArchived runs the standby's restore_command for a file, and reports whether that has delivered it. The caller removes path.
+func (m *Manager) FetchArchived(ctx context.Context, name string) (path string, there bool) {
+	cfg := m.Config()
+	return m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+}
+
 // archivedLineage reads a history file with the standby's restore_command. One that can't be parsed is empty.
 func (m *Manager) archivedLineage(ctx context.Context, tl events.Timeline) (l pgdata.Lineage, there bool) {
-	path, there := m.Archive.FetchWith(ctx, m.Config(), m.Config().StandbyRestoreCommand(), pgdata.HistoryFile(tl))
+	path, there := m.FetchArchived(ctx, pgdata.HistoryFile(tl))
 	defer func() { _ = os.Remove(path) }()
 	history, _ := os.ReadFile(path)
 	l, _ = pgdata.ParseHistory(string(history))

@@ -44,11 +44,11 @@ func (m *Manager) archiveDiffers(ctx context.Context, c pgdata.Control, at event
 	if err != nil {
 		return false
 	}
-	cfg, name, size := m.Config(), c.WALFile(c.CheckpointTL, r.Start), events.LSN(c.WALSegmentSize)
-	path, there := m.Archive.FetchWith(ctx, cfg, cfg.StandbyRestoreCommand(), name)
+	name, size := c.WALFile(c.CheckpointTL, r.Start), events.LSN(c.WALSegmentSize)
+	path, there := m.FetchArchived(ctx, name)
 	defer func() { _ = os.Remove(path) }()
 	length, offset := min(r.End-r.Start, size-r.Start%size), int64(r.Start%size)
 	ours, theirs := make([]byte, length), make([]byte, length)
-	return there && pgdata.ReadAt(cfg.WALPath(name), ours, offset) == nil && pgdata.ReadAt(path, theirs, offset) == nil &&
+	return there && pgdata.ReadAt(m.Config().WALPath(name), ours, offset) == nil && pgdata.ReadAt(path, theirs, offset) == nil &&
 		!bytes.HasPrefix(ours, bytes.TrimRight(theirs, "\x00")) // a tool may return a segment that it is still receiving
 }

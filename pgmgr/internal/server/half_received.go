@@ -43,7 +43,7 @@ func (m *Manager) dropHalfReceived(ctx context.Context, c pgdata.Control) {
 		name := c.WALFile(tl, forkLSN)
 		_, err := m.WALRecordAt(ctx, c, tl, forkLSN)
 		if errors.Is(err, instance.ErrNoRecord) {
-			err = RemoveSegment(filepath.Join(cfg.DataDir, "pg_wal", name))
+			err = RemoveSegment(cfg.WALPath(name))
 			if err == nil {
 				m.Log.Warn("removed the half-received first segment of a timeline", "timeline", uint32(tl), "file", name)
 			}
@@ -66,7 +66,7 @@ func begun(c spec.Config, tl events.Timeline, forkLSN events.LSN, control pgdata
 	if within < pgdata.WALLongHeader { // the record follows the page header, whose length varies
 		return false
 	}
-	f, err := os.Open(filepath.Join(c.DataDir, "pg_wal", control.WALFile(tl, forkLSN)))
+	f, err := os.Open(c.WALPath(control.WALFile(tl, forkLSN)))
 	if err != nil {
 		return false
 	}

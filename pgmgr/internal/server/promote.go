@@ -85,10 +85,7 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 	}
 	wake(before.StartupPID)
 	tl, err := m.promoted(ctx)
-	if err != nil {
-		return 0, fail.Unknown("wait for the end of recovery", err)
-	}
-	return tl, nil
+	return tl, fail.Unknown("wait for the end of recovery", err)
 }
 
 // promoted waits until the signaled server has left recovery. If the server accepts no connection yet, it retries as

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +25,7 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 	if tl <= 1 {
 		return nil, nil
 	}
-	path := filepath.Join(m.Config().DataDir, "pg_wal", pgdata.HistoryFile(tl))
+	path := m.Config().WALPath(pgdata.HistoryFile(tl))
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return nil, fail.Unavailable("read timeline history", err)
@@ -43,13 +42,12 @@ func (m *Manager) TimelineHistory(tl events.Timeline) ([]events.HistoryLine, err
 
 // SetAsideHistory renames a history file, so that recovery does not see it but an operator still can.
 func SetAsideHistory(c spec.Config, tl events.Timeline) error {
-	dir := filepath.Join(c.DataDir, "pg_wal")
 	name := pgdata.HistoryFile(tl)
 	aside := fmt.Sprintf("%s.set-aside-%d", name, time.Now().UnixNano())
-	if err := os.Rename(filepath.Join(dir, name), filepath.Join(dir, aside)); err != nil {
+	if err := os.Rename(c.WALPath(name), c.WALPath(aside)); err != nil {
 		return fmt.Errorf("set %s aside: %w", name, err)
 	}
-	return atomicfile.SyncDir(dir)
+	return atomicfile.SyncDir(c.WALPath(""))
 }
 
 // PostgreSQL numbers a new timeline after the highest one for which it finds a history file. Two members that branch
@@ -81,10 +79,9 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 	for _, l := range own {
 		fmt.Fprintf(&b, "%d\t%s\t%s\n", l.Timeline, l.LSN, l.Reason)
 	}
-	dir := filepath.Join(cfg.DataDir, "pg_wal")
 	for _, l := range lines {
 		fmt.Fprintf(&b, "%d\t%s\t%s\n", l.Timeline, l.LSN, strings.Join(strings.Fields(l.Reason), " "))
-		path := filepath.Join(dir, pgdata.HistoryFile(l.Timeline+1))
+		path := cfg.WALPath(pgdata.HistoryFile(l.Timeline + 1))
 		if _, err := os.Lstat(path); err == nil {
 			continue
 		}
@@ -93,10 +90,7 @@ func (m *Manager) ReserveTimelines(lines []events.HistoryLine) error {
 			return fail.Unavailable(op, err)
 		}
 	}
-	if err := atomicfile.SyncDir(dir); err != nil { // for the files of an interrupted call
-		return fail.Unavailable(op, err)
-	}
-	return nil
+	return fail.Unavailable(op, atomicfile.SyncDir(cfg.WALPath(""))) // for the files of an interrupted call
 }
 
 // ReserveUpTo reserves all numbers after the server's own timeline, up to last. Where those timelines begin is not known. Their files
