@@ -88,7 +88,7 @@ func TestWhichFreshFactsConfirmADeletion(t *testing.T) {
 		{cause: events.ReplaceRewound, verdict: events.VerdictFollow}:    {"r", "ur", "rg", "urg"},
 		{cause: events.ReplaceWALRemoved, verdict: events.VerdictFollow}: {"g", "ug", "rg", "urg"},
 	}
-	causes := []events.ReplaceCause{events.ReplaceDiverged, events.ReplaceRewound, events.ReplaceWALRemoved, events.ReplaceRequested, "unknown"}
+	causes := []events.ReplaceCause{events.ReplaceDiverged, events.ReplaceRewound, events.ReplaceWALRemoved, events.ReplaceRequested, "new"}
 	verdicts := []events.Verdict{events.VerdictFollow, events.VerdictRewind, events.VerdictClone, events.VerdictWait, ""}
 	for _, cause := range causes {
 		for _, verdict := range verdicts {
