@@ -96,13 +96,13 @@ func (s *State) primaryMayBeChanging() bool {
 	}
 }
 
-// keepArchiveRule maintains what ArchiveRule goes by.
+// keepArchiveRule updates the facts from which ArchiveRule is computed.
 func (e *effects) keepArchiveRule() {
 	w, p := &e.Bypass, e.pg()
 	switch {
 	case !p.CanBypassArchive:
 		w.Complete = false
-	case e.isSuccessor(): // the lock has changed the keys that showed it
+	case e.isSuccessor(): // taking the lock has changed the keys that showed whether it is complete, so the value stays
 	case e.Phase == Racing:
 		w.Complete = e.race().Complete() && !e.lastLeader().LocalCommit
 	default:
@@ -115,7 +115,8 @@ func (e *effects) keepArchiveRule() {
 	// Each replayed segment withdraws the finding that the WAL is gone, but the next one has to come from the archive too.
 	stillNeeded := w.Needed && w.Since >= e.Store.LeaderSince && !e.Postgres.Lasts
 	w.Needed = e.neededWALGone() || stillNeeded
-	// The wait for the new stream begins when PostgreSQL can ask for one.
+	// A standby on its way to the new leader leaves the archive alone until StreamBy, because a slow call would delay its stream.
+	// That time must not run out before PostgreSQL can ask for the stream.
 	inUnguardedCall := p.ArchiveCall.For > 0 && !p.ArchiveCall.Guarded
 	changeBegins := w.Since == 0 || e.seeksLeader()
 	cannotAsk := !p.Running || inUnguardedCall || changeBegins
@@ -123,6 +124,7 @@ func (e *effects) keepArchiveRule() {
 	if e.wantsStream() && (e.leaderPromotes() || nearsFork) {
 		w.StreamBy = e.Now.Add(bypassLingers)
 	}
+	// The time for brief waits starts again with each new leader, and does not run while a stream is expected.
 	newChange := w.Since == 0 || w.Since < e.Store.LeaderSince
 	awaitsStream := w.Until != 0 || e.Now < w.StreamBy
 	if newChange || awaitsStream {
@@ -138,6 +140,7 @@ func archiveHangsRule() rule {
 		when: func(s *State) (bool, string) {
 			p, patience := s.pg(), s.ArchiveRule().Patience
 			leader := s.leaderMember()
+			// A restart ends all sessions, so it is worth it only if a promotion or commits wait for this standby.
 			maySync := s.Settings.Sync && !s.Settings.Tags.NoSync
 			hasLeader := leader.State != "" && s.otherLeads() && !s.seeksLeader()
 			confirms := maySync && hasLeader && !s.operationRuns()
@@ -173,8 +176,8 @@ func (s *State) anotherConfirms() bool {
 	})
 }
 
-// ArchiveWait says which call of restore_command holds this member up, or is empty. Outside a change of the primary, a standby
-// that reads the archive is nearly always in some call, and only a long one counts.
+// ArchiveWait says which call of restore_command this member is waiting for, or is empty. A standby that reads the archive is
+// nearly always in some call. So outside a change of the primary, only a long call counts.
 func (s *State) ArchiveWait() string {
 	call := s.pg().ArchiveCall
 	ordinary := s.Bypass.Since == 0 && call.For < briefFor
@@ -193,8 +196,8 @@ func (s *State) withArchiveWait(reason string) string {
 	return reason
 }
 
-// noteArchiveCall takes an observation. Each new call of restore_command is a step of the promotion. Nor does the wait for one count
-// against it if the archive rule will end that wait, or if another member waits for the archive too.
+// noteArchiveCall keeps a promotion that waits for restore_command from counting as stuck. Each new call counts as progress. So
+// does a call that lasts, if the archive rule will end it, or if another member waits for the archive too and would do no better.
 func (s *State) noteArchiveCall() {
 	call := s.pg().ArchiveCall
 	switch {
@@ -207,9 +210,9 @@ func (s *State) noteArchiveCall() {
 	}
 }
 
-// In a planned change a standby gets all WAL by the stream, and only one answer of the archive matters: whether it has a later
-// timeline. So the leader announces its stop while it still serves. Each standby asks that question ahead, and says in its member key
-// when it is done (S68).
+// In a planned change of the primary, a standby gets all WAL by its stream. It needs only one answer from the archive: whether
+// that has a later timeline. So the leader announces its stop while it still serves. Each standby then asks the archive in
+// advance, and says in its member key when it is done (S68). The code calls this the bypass.
 
 // BypassArchive asks the archive for the timeline after Timeline. Unless it delivers that within Timeout, PostgreSQL doesn't
 // repeat the question until For has passed.
@@ -232,8 +235,8 @@ func (EndBypass) traits() traits { return traits{laneFree, anyMember, noStore} }
 type BypassWork struct {
 	// Announced is when this leader announced its planned stop, or 0.
 	Announced events.Instant `json:"announced,omitempty"`
-	// Stop is the announcement for which this standby last asked the archive, at Asked and on Timeline. Answered is the last one for
-	// which it has an answer, good or bad.
+	// Stop is the last announcement of a planned stop for which this standby asked the archive. Asked is when, and Timeline is the
+	// standby's timeline then. Answered is the last announcement for which that question has ended, successfully or not.
 	Stop     string          `json:"stop,omitempty"`
 	Answered string          `json:"answered,omitempty"`
 	Asked    events.Instant  `json:"asked,omitempty"`
@@ -243,17 +246,18 @@ type BypassWork struct {
 	// On and Again are only in journals of earlier releases.
 	On    bool           `json:"on,omitempty"`
 	Again events.Instant `json:"again,omitempty"`
-	// Since is when the change last made a step, or 0 if there is none.
+	// Since is when the change of the primary last made progress, or 0 if no change is under way.
 	Since events.Instant `json:"since,omitempty"`
 	// StreamBy is until when this standby counts on a stream from the new leader, and leaves the archive alone.
 	StreamBy events.Instant `json:"stream_by,omitempty"`
-	// Complete is set if this member has every acknowledged commit, should it get the leader lock now.
+	// Complete is set if this member has every acknowledged commit. If it gets the leader lock, it then needs nothing from the
+	// archive.
 	Complete bool `json:"complete,omitempty"`
 	// Needed is set once the leader has been found to lack WAL that this standby needs. Only the archive can bring that.
 	Needed bool `json:"needed,omitempty"`
 	// Restarted is set once the standby has been restarted to end a call.
 	Restarted bool `json:"restarted,omitempty"`
-	// Called is when a wait for the archive last excused a promotion that replays nothing.
+	// Called is when a promotion was last seen to wait for restore_command. That wait does not count as a promotion that is stuck.
 	Called events.Instant `json:"called,omitempty"`
 }
 
@@ -271,7 +275,7 @@ const (
 	canBypass = "able"
 )
 
-// announcement identifies this leader's planned stop. It is empty if there is none.
+// announcement returns the text by which this leader's member key announces its planned stop, or "" if it plans none.
 func (s *State) announcement() string {
 	if s.Bypass.Announced == 0 {
 		return ""
@@ -289,13 +293,13 @@ func (s *State) announcedStop() string {
 	return m.PlannedStop
 }
 
-// willBypass reports whether this member will act on an announcement once it follows and streams. That is published ahead, because the
-// leader can see a new stream before the standby's own agent does.
+// willBypass reports whether this member will answer an announcement once it streams. It publishes that in advance, because the
+// leader may see the new stream before this agent does, and would not wait for it.
 func (s *State) willBypass() bool {
 	return s.pg().CanBypassArchive && !s.avoidsLeader() && s.Role() == "replica"
 }
 
-// bypassAnswer is for the member key.
+// bypassAnswer returns for the member key which announcement this standby has answered, or that it is able to answer one.
 func (s *State) bypassAnswer() string {
 	switch {
 	case !s.willBypass():
@@ -312,13 +316,13 @@ func (s *State) bypassAnswer() string {
 func (s *State) yetToBypass(successor events.NodeName) events.NodeName {
 	members := s.view().Members
 	i := slices.IndexFunc(members, func(m events.Member) bool {
-		primaryFollows := successor != "" || s.Shutdown == ""
-		mayConfirm := s.Settings.Sync && !m.Tags.NoSync && primaryFollows
-		needed := m.Name == successor || mayConfirm
+		// After a shutdown without a successor there are no commits to hold up.
+		commitsResume := successor != "" || s.Shutdown == ""
+		holdsUpWrites := m.Name == successor || s.Settings.Sync && !m.Tags.NoSync && commitsResume
 		unanswered := m.ArchiveBypass != "" && m.ArchiveBypass != s.announcement()
 		connected := s.receivesWAL(m.Name) || m.XLogLocation > s.pg().Position // it may have begun since the last observation
-		streams := connected && !m.Tags.NoStream
-		return needed && unanswered && streams
+		// A standby that doesn't stream never answers, and would only delay the stop.
+		return holdsUpWrites && unanswered && connected && !m.Tags.NoStream
 	})
 	if i < 0 {
 		return ""

@@ -67,7 +67,7 @@ func (e *effects) keepCalls() {
 		w.Role, w.Failed = roleDemoted, false
 		e.call(OnRoleChange, roleDemoted)
 	case !p.Running || !p.Ready:
-	case e.Demote.Shut || e.Demote.CutOff: // it counts as stopped
+	case e.Demote.Shut || e.Demote.CutOff: // no client can write any more, so the callbacks have been told that it stopped
 	case p.PID == w.PID && w.Role == e.toldRole(): // they have been told
 	case p.PID == 0 && w.PID != 0: // the postmaster is dead, and a leftover backend has answered
 	case !p.InRecovery && !e.Postgres.Promoted && !e.Settings.Pause: // promoted by hand, about to be stopped

@@ -52,12 +52,12 @@ func (s *State) candidate() *succession.Candidate {
 	return c
 }
 
-// mayLead asks that table (S61).
+// mayLead asks the table in succession/eligible.go whether this member may lead in that way, and why not (S61).
 func (s *State) mayLead(way succession.Way) (succession.Verdict, string) {
 	return s.candidate().MayLead(way)
 }
 
-// mayLeadBy reports whether the table lets this member lead in that way now.
+// mayLeadBy is mayLead without the reason.
 func (s *State) mayLeadBy(way succession.Way) bool {
 	verdict, _ := s.mayLead(way)
 	return verdict == succession.Admit
@@ -93,7 +93,7 @@ func (s *State) wayToLock() succession.Way {
 	}
 }
 
-// wayToServe returns the way in which this member would make its server writable under the leader lock.
+// wayToServe returns the way in which this member would make its server writable, now that it has the leader lock.
 func (s *State) wayToServe() succession.Way {
 	switch {
 	case s.Phase == Bootstrapping:

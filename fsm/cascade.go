@@ -97,6 +97,7 @@ func (s *State) whyReplicateFromIgnored() string {
 func (s *State) standIn() *events.Upstream {
 	leader := s.leaderMember()
 	m, cascades := s.view().Member(s.cascadedFrom())
+	// An upstream on another timeline may itself have diverged, and would prove nothing.
 	hasLeadersHistory := cascades && m.Timeline == leader.Timeline
 	if !hasLeadersHistory || s.hasBeenPrimary() || s.ReadOnly() {
 		return nil

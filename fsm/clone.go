@@ -26,6 +26,7 @@ func (s *State) cloneSourceReady() (bool, string) {
 // for another member to become the leader. If the DCS has no cluster either, a bootstrap section decides how one is created.
 func (s *State) backupRestorable() (bool, string) {
 	i := s.view().Initialize
+	// A backup must not begin a second cluster beside another member's data, or in place of a configured bootstrap.
 	onlyBackupLeft := i.Version == 0 && !s.Settings.MayBootstrap && s.memberWithData() == ""
 	switch {
 	case !dataDirEmpty(s):
@@ -56,10 +57,10 @@ func (e *effects) beginRestore() {
 // been promoted yet.
 func (s *State) cloneSource() *events.Upstream {
 	m := s.leaderMember()
-	third := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
+	thirdAttempt := s.Rejoin.Clones%3 == 2 // the replica may be why two copies have failed
 	me := events.Member{Name: s.Self, Site: s.Settings.Site}
 	needsAllCommits := s.inSyncKey(s.Self) || s.syncKeyBinds() && !m.IsPrimary()
-	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || third || needsAllCommits)
+	return topology.SourceFor(s.view(), me, s.Rejoin.FromLeader || thirdAttempt || needsAllCommits)
 }
 
 // beginClone starts a copy. The attempt is counted before it is made (S21).

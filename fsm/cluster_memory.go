@@ -49,11 +49,12 @@ type Memory struct {
 	Config json.RawMessage `json:"config,omitempty"`
 	Sync   events.Sync     `json:"sync"`
 	System events.SystemID `json:"system,omitempty"`
-	// Vouched is the leader of Sync, if the key before its own showed that it had all acknowledged commits.
+	// Vouched names the leader of Sync if the previous sync key listed it as a standby, so that it had all acknowledged commits when
+	// it took over. It is empty otherwise.
 	Vouched events.NodeName `json:"vouched,omitempty"`
 	// Usable is the last Config that this member could apply, for as long as it can't apply the present one.
 	Usable json.RawMessage `json:"usable,omitempty"`
-	// Kind says whether this is a standby cluster, by the latest information. It is empty if there was none.
+	// Kind says whether this is a standby cluster or an independent one, by the latest information. It is empty if there was none.
 	Kind string `json:"kind,omitempty"`
 	// Cache is what is known of patroni.dynamic.json.
 	Cache Cache `json:"cache,omitzero"`
@@ -102,6 +103,8 @@ func (s *State) remember(v events.ClusterView) {
 	case m.Free == 0 || m.Status != v.Status.Version:
 		m.Free, m.FreeWall, m.Status = s.Now, s.Wall, v.Status.Version
 	}
+	// An outdated store, or one with another cluster, must not overwrite what this member remembers of its own. Until PostgreSQL has
+	// been observed, the data is assumed to be that of the remembered cluster.
 	mayBeOwn := s.remembersData() || !s.Postgres.Known
 	if !s.clusterKindUnreadable(v.Config) && !(mayBeOwn && m.outdatesConfigIn(v)) {
 		m.rememberKind(v.Config)
@@ -214,8 +217,9 @@ func (s *State) freeFor() time.Duration {
 	return s.Now.Sub(s.Memory.Free)
 }
 
-// noteDeposed takes a view with a leader, before that is remembered. Every member does, because any may lead later.
-// A former leader is forgotten when its member key shows another role, when it leads again, or after tellDeposedFor.
+// noteDeposed updates the list of former leaders. Call it with a view that has a leader, before that view is remembered. Every
+// member keeps the list, because any may lead later. A former leader is dropped when its member key shows another role, when it
+// leads again, or after tellDeposedFor.
 func (m *Memory) noteDeposed(v events.ClusterView, now events.Instant) {
 	all := slices.Clone(m.Deposed)
 	if m.Version != 0 && v.Leader.Version > m.Version { // a stale copy or a backup of the store deposes nobody
@@ -261,8 +265,8 @@ func (m *Memory) readCache(found *events.ConfigCache) {
 	}
 }
 
-// heedRemoval forgets the cluster then. It needs a linearizable view, because the embedded store's first one may be
-// empty or stale.
+// heedRemoval forgets the cluster if an operator has started over (see startsOver). It needs a linearizable view, because the
+// embedded store's first one may be empty or stale.
 func (s *State) heedRemoval(v events.ClusterView) {
 	switch m := &s.Memory; {
 	case s.startsOver(v):

@@ -31,7 +31,7 @@ type ConfigureWork struct {
 	StandbyLeader bool `json:"standby_leader,omitempty"`
 	// Unusable is why this member can't apply the dynamic configuration. It does not take over then.
 	Unusable string `json:"unusable,omitempty"`
-	// Willing is set if only that has given this member the tag nofailover.
+	// Willing is set if this member has the tag nofailover only because of Unusable, and not by its own file.
 	Willing bool `json:"willing,omitempty"`
 }
 
@@ -68,6 +68,7 @@ func (e *effects) absorbConfig(ev events.ConfigChanged) {
 // last leader may: the cluster is then as it would be had that leader never stopped.
 func (s *State) resumesUnderInvalidConfig() bool {
 	v, k := s.view(), s.syncKey()
+	// If another member has led since, this one may lack commits, and gets no exception.
 	keyAgrees := k.Leader == "" || k.Leader == s.Self && s.Settings.Sync
 	last := cmp.Or(s.Memory.Leader, k.Leader) == s.Self && keyAgrees
 	latest := max(v.History.Timeline(), 1)
@@ -101,8 +102,8 @@ func (w *ConfigureWork) roleChanged(p events.PostgresState) bool {
 // gets it too, because the change may be the fix. A server that is down gets it at its next start.
 func (e *effects) keepConfigured() {
 	w := &e.Configuration
-	turned := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.isStandbyLeader()
-	outdated := w.Ready != w.Done || turned || w.Failed != ""
+	otherRole := w.roleChanged(e.pg()) && e.Settings.ByRole || w.StandbyLeader != e.isStandbyLeader()
+	outdated := w.Ready != w.Done || otherRole || w.Failed != ""
 	switch {
 	case !outdated || !e.pg().Running:
 		return

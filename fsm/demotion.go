@@ -107,9 +107,10 @@ func (e *effects) outcomeDemotion(ev events.ActionFinished) {
 		}
 	case ReleaseLeader{}.Kind():
 		if done || ev.Class == events.Refused || e.Demote.Stage == demotePublish {
-			word := e.Demote.Stage != demotePublish && !done && e.finalPosition() != nil
+			// A refused release has not published the final LSN. Without that, a standby that lacks WAL could lead.
+			mustPublish := e.Demote.Stage != demotePublish && !done && e.finalPosition() != nil
 			e.lockReleased(ev)
-			if word {
+			if mustPublish {
 				e.Demote.Stage = demotePublish
 			}
 		}
@@ -199,7 +200,7 @@ type DemoteWork struct {
 	Why     string         `json:"why,omitempty"`
 	Mode    string         `json:"mode,omitempty"`
 	HandOff bool           `json:"hand_off,omitempty"` // try to hand the leader key to a candidate
-	// Offer is like HandOff, for a stop that had another cause. It applies if the lease outlives the stop.
+	// Offer asks for a brief attempt at a hand-over after an unplanned stop. That is possible only if the lease outlives the stop.
 	Offer bool `json:"offer,omitempty"`
 	// Keep is set if the leader key is not released: this member becomes the standby leader, or waits to learn whether it
 	// was replaced.
@@ -207,8 +208,8 @@ type DemoteWork struct {
 	// CutOff is set if another member may be the primary by now. Callbacks then release the virtual IP before the shutdown
 	// is complete.
 	CutOff bool `json:"cut_off,omitempty"`
-	// Relayed is the last known position of a standby leader. Its successor needs that much, and gets the rest from the
-	// remote.
+	// Relayed is the last known WAL position of a standby leader that steps down. Its successor must have that much, and gets the
+	// rest from the remote.
 	Relayed events.LSN `json:"relayed,omitempty"`
 	// Planned is set if an operator stops a working primary, so that nothing may be lost (S34). Written is its last known
 	// position before the stop. Open is set if the real end of the WAL could not be found, so that End is only Written.
@@ -223,10 +224,11 @@ type DemoteWork struct {
 	Asked events.NodeName `json:"asked,omitempty"` // by an operator
 	// Site is the one that an operator asked for, in place of a candidate.
 	Site events.Site `json:"site,omitempty"`
-	// Anyone is set if the operator's candidate need not be a synchronous standby.
+	// Anyone is set for a failover, whose candidate need not be a synchronous standby.
 	Anyone bool       `json:"anyone,omitempty"`
 	End    events.LSN `json:"end,omitempty"`
-	// Checkpoint is the position after which the WAL up to End has no client's data, or 0 if that isn't known.
+	// Checkpoint is where the last WAL begins that holds no client's data, such as the shutdown checkpoint. It is 0 if that isn't
+	// known.
 	Checkpoint events.LSN        `json:"checkpoint,omitempty"`
 	Until      events.Instant    `json:"until,omitempty"`  // of waiting for the candidate
 	Failed     []events.NodeName `json:"failed,omitempty"` // candidates that did not answer

@@ -9,7 +9,7 @@ import (
 // The clock of a paused virtual machine stands still, so its primary resumes with a lease that looks valid. The leader
 // therefore keeps telling former leaders that they were replaced (S66).
 
-// Deposed is a leadership that another member's has followed, and whose member may not know that.
+// Deposed is a former leader that may not know that another member has replaced it.
 type Deposed struct {
 	Leader events.Leader  `json:"leader"`
 	APIURL string         `json:"api_url"`
@@ -19,7 +19,7 @@ type Deposed struct {
 // tellDeposedFor limits the calls to a host that may be gone for good.
 const tellDeposedFor = 24 * time.Hour
 
-// Tells returns the former leaders that this member has to tell.
+// Tells returns the former leaders that this leader has to tell that they were replaced.
 func (s *State) Tells() []Deposed {
 	if !s.mayActAsLeader() {
 		return nil
@@ -27,7 +27,8 @@ func (s *State) Tells() []Deposed {
 	return s.Memory.Deposed
 }
 
-// absorbDeposed ends the leadership that another leader has named. The message may be late, so for any other the store decides.
+// absorbDeposed ends this member's leadership when a successor says that it has taken over. The message may be late, so it counts
+// only if it names the current lease and version of the leader key. Otherwise the store decides.
 func (e *effects) absorbDeposed(ev events.LeaseLost) {
 	if e.holdsLock() && ev.Lease == e.leader().Lease && ev.Version == e.keyVersion() {
 		e.forgetRenewal() // its answer may be from before the pause

@@ -36,8 +36,8 @@ func (e *effects) once(a Action) bool {
 	if e.InFlight(a) || (Stored(a) && e.Now < e.Store.RetryAt) {
 		return false
 	}
-	old := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended
-	if a.traits().store == maintainsKey && old && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
+	viewLacksWrite := e.Store.At <= e.Store.TendedAt || e.Store.View.Revision < e.Store.Tended
+	if a.traits().store == maintainsKey && viewLacksWrite && e.Now < e.Store.TendedAt.Add(e.Settings.LoopWait) {
 		return false
 	}
 	e.order(a)

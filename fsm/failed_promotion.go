@@ -33,9 +33,11 @@ func (e *effects) promotionFailed() {
 	e.Unfit.Until, e.Unfit.Retry = e.Now.Add(wait), e.Now.Add(backoff(e.Unfit.Count))
 }
 
-// unfitUntil returns until when this member stays out of races. It doesn't stand back for members that have gone, or
-// have failed too. The exception is one with less WAL, after several failures here: that member gets its turn only when
-// the leader lock has stayed free for ComebackWait.
+// unfitUntil returns until when this member stays out of leader races after a failed promotion. The long wait applies only if
+// another member could lead instead, or the cluster would be without a primary for nothing.
+//
+// A member whose promotion has failed too does not count, with one exception: it has less WAL, and this member has failed several
+// times. It can lead only after the lock has stayed free for ComebackWait, so it needs the long wait to get its turn.
 func (s *State) unfitUntil() events.Instant {
 	mayGoFirst := func(m events.Member) bool {
 		able := !m.Tags.NoFailover && m.Barred == "" && !s.situation().Outsider(m.Name)

@@ -27,6 +27,7 @@ func (s *State) streamedToEnd() bool {
 // whose candidate failed. A successor publishes its timeline and position as soon as it is promoted.
 func (s *State) ledToEnd() bool {
 	v, led := s.view(), s.Postgres.Led
+	// A later timeline or position in the store would be a successor's. An outdated store could hide one.
 	unsurpassed := v.History.Timeline() <= led && max(v.Status.Optime, s.Memory.Position) <= s.position()
 	onOwnTimeline := led != 0 && s.pg().Timeline == led
 	storeWouldKnow := !s.storeOutdated() && !s.inStandbyCluster() // a standby cluster has no history key
@@ -55,13 +56,15 @@ func (s *State) replayTimeout() events.Instant {
 	return min(max(s.Postgres.ReplayedAt, up).Add(s.situation().ComebackWait()), up.Add(s.situation().RecoveryWait()))
 }
 
-// exactPositionMark returns the mark by which this member's key shows the end of its WAL to peers that can't ask it (S26), or 0. In
-// synchronous mode the sync key or the votes decide instead.
+// exactPositionMark returns a number that marks the position in this member's key as the exact end of its WAL in this leader race,
+// or 0. A peer that can't reach its REST API then need not wait for it (S26). In synchronous mode the sync key or the votes decide
+// instead.
 func (s *State) exactPositionMark() events.Revision {
 	waits := s.Phase == Racing && s.Race.Holdup.Ends != "" && s.lockFree()
 	if !waits || s.syncKeyBinds() {
 		return 0
 	}
+	// A position that can still grow must not be marked, or a peer with less WAL would take itself for level, and lead.
 	replayedAll := s.standbyUp() && !s.pg().Replaying
 	mayGetMore := s.pg().Streaming || s.Race.Source != "" || s.Race.Kept
 	if !replayedAll || mayGetMore {

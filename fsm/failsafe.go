@@ -171,8 +171,8 @@ func ReplacedSender(ev events.FailsafeAsked) string {
 	return string(ev.From) + " has been replaced by another member of that name"
 }
 
-// Vouches reports whether failsafe mode is on, as far as this member knows. The store may have been unreachable since
-// before the agent started.
+// Vouches reports whether this member gives promises in failsafe mode, which it does if the mode is on as far as it knows. The
+// store may have been unreachable since before the agent started.
 func (s *State) Vouches() bool { return s.Settings.Failsafe || s.Failsafe.WasOn && !s.storeWasRead() }
 
 // refusesPromise returns why this member can't promise not to lead, or "" if it can.

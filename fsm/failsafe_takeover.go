@@ -24,7 +24,7 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 	case ev.Timeline == 0 || !s.takeoverMayBeRecent():
 		return ""
 	case s.latestTimeline() == 0 && (!s.storeWasRead() || s.leader().Name != ev.From):
-		// Else this run has seen that primary hold the lock, so no forgotten takeover had deposed it.
+		// If this run has seen that primary hold the lock, then no forgotten takeover has deposed it.
 		return "this member has no data to show that it has not just taken over"
 	case s.latestTimeline() > ev.Timeline:
 		return fmt.Sprintf("this member is on timeline %d, and %s only on %d", s.latestTimeline(), ev.From, ev.Timeline)
@@ -33,8 +33,9 @@ func (s *State) takeoverBarsPromise(ev events.FailsafeAsked) string {
 	}
 }
 
-// votedOutLeader reports whether this member has voted against the leader, and the store is there to elect another. The leader
-// can't end that vote without the store, so a promise could keep a primary running whose commits all hang.
+// votedOutLeader reports whether this member has detached to vote against the leader, and can reach the store to elect another. It
+// gives that leader no promise. The leader can't end the vote without the store, so it would keep running while all its commits
+// block.
 func (s *State) votedOutLeader() bool {
 	switch {
 	case !s.mayHaveVoted() || s.storeDown():
@@ -46,9 +47,12 @@ func (s *State) votedOutLeader() bool {
 	return voted && s.otherLeads() && s.Settings.TakeoverInFailsafe
 }
 
-// takeoverMayBeRecent reports whether a leader may still rely on its lease that was deposed before this run began, or by another
-// member. Only the data can tell then. At other times a later timeline is that of a standby which was promoted by hand, or has
-// missed an upgrade or a restore, and must not stop the rightful primary.
+// takeoverMayBeRecent reports whether a takeover that this run doesn't know of may have happened less than a ttl ago: before the
+// agent started, or by another member. The deposed leader may then still rely on its lease, and only this member's later timeline
+// shows that.
+//
+// At any other time a later timeline must not stop the rightful primary. It is that of a standby which was promoted by hand, or
+// which has missed an upgrade or a restore.
 func (s *State) takeoverMayBeRecent() bool {
 	return s.Now < max(s.Failsafe.OffSince, s.Memory.Since).Add(s.Settings.TTL)
 }
@@ -59,8 +63,9 @@ func (s *State) latestTimeline() events.Timeline {
 	return max(p.Timeline, p.Data.CheckpointTimeline, p.Data.MinRecoveryTL)
 }
 
-// timelineToCheck returns the timeline that this leader sends with its request for promises, or 0 if nobody can have taken over.
-// Nobody can while it has the promises of all.
+// timelineToCheck returns the timeline that this leader sends with its request for promises, so that a member on a later one
+// refuses. It is 0 if no takeover can have happened: the leader still has the promises of all, or no member allows takeovers in
+// failsafe mode.
 func (s *State) timelineToCheck() events.Timeline {
 	applied := func(m events.Member) bool { return m.TakeoverInFailsafe }
 	if s.leadsOnPromises() || !s.Settings.TakeoverInFailsafe && !s.someMember(applied) {

@@ -13,7 +13,8 @@ import (
 // longestCheckpoint is the most that a checkpoint's record takes, with a page header in it. A commit doesn't fit in beside it.
 const longestCheckpoint = 120 + 24
 
-// noteHandedEnd takes a new view. Only a hand-over writes the status key in the transaction that replaces another member's lock.
+// noteHandedEnd records where the previous leader's WAL ends, if the new view shows a hand-over to this member. A hand-over is
+// recognized by the status key and the leader key having been written in one transaction.
 func (s *State) noteHandedEnd(next events.ClusterView) {
 	if next.Leader.Name != s.Self {
 		s.Store.Handed = 0
@@ -24,6 +25,8 @@ func (s *State) noteHandedEnd(next events.ClusterView) {
 		return
 	}
 	end := next.Status.Optime
+	// If the previous leader ran on older data, its WAL ends before the cluster's. That end would make any standby seem complete
+	// (S36).
 	ownData := from.DataID != "" && from.DataID == quorum.DataOf(next.Sync.Data, from.Name).ID
 	short := slices.ContainsFunc(slices.Concat(next.Sync.Data, s.view().Status.SyncData), func(d events.SyncData) bool { return end < d.LSN })
 	if ownData && !short && !s.storeOutdated() {
@@ -31,7 +34,8 @@ func (s *State) noteHandedEnd(next events.ClusterView) {
 	}
 }
 
-// expireHandedEnd takes an observation. In any other phase the server may have been a primary, and have become a standby again.
+// expireHandedEnd forgets that position once this server may have been a primary. Outside the phases below it may have been one
+// between two observations.
 func (s *State) expireHandedEnd() {
 	stillStandby := s.Phase == Following || s.Phase == Promoting || s.Phase == Stopping
 	if s.primaryUp() || !stillStandby {
@@ -44,6 +48,7 @@ func (s *State) expireHandedEnd() {
 func (s *State) handedFinal() *events.FinalPosition {
 	end, data := s.Store.Handed, s.pg().Data
 	reached, timeline := data.End()
+	// If this server has WAL after that checkpoint, a restored copy without it would be taken for complete.
 	lastRecordIsCheckpoint := data.CheckpointLSN < end && end-data.CheckpointLSN <= longestCheckpoint
 	endsThere := data.ShutdownAt != 0 && lastRecordIsCheckpoint && reached <= end
 	switch {

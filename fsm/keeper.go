@@ -85,6 +85,8 @@ func (e *effects) outcomeFence(ev events.ActionFinished) {
 	}
 }
 
+// rebaseKeeper reports whether the keeper has refused a deadline only because the store's revisions have started again from a
+// lower number. The next deadline is then sent with an offset.
 func (e *effects) rebaseKeeper(m *events.KeeperMarks) bool {
 	f := e.fence()
 	if m == nil || !e.storeWasRead() || !e.holdsLock() {

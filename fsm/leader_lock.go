@@ -63,7 +63,7 @@ func (s *State) reconcileLeadership() {
 	}
 }
 
-// useLock makes this member the leader, if the leader key is on its lease and nothing speaks against that key.
+// useLock makes this member the leader if the leader key is on its lease, unless that key may come from a backup of the store.
 func (s *State) useLock() {
 	if !s.foundLock() || s.migrationUnclaimed() {
 		return
@@ -148,7 +148,8 @@ func (e *effects) rereadLock() {
 	}
 }
 
-// mustHold returns the rules that every phase needs which is safe only under the lease.
+// mustHold returns the rules that stop the server when the leader lock is lost, or can no longer be relied on. applies says in
+// which states of the phase the lock is needed.
 func mustHold(applies func(s *State) bool) []rule {
 	return []rule{
 		{
@@ -257,7 +258,7 @@ type Holder struct {
 	Lost events.LossCause `json:"lost,omitempty"`
 }
 
-// fromTheStart is for mustHold in a phase that needs the lease from its first moment.
+// fromTheStart is the argument of mustHold or claimRule for a phase in which the rule applies at all times.
 func fromTheStart(*State) bool { return true }
 
 // keyMissingRule takes the leader key back when it has gone and no other member leads: it was deleted,

@@ -10,7 +10,7 @@ import (
 // member that has been in touch with the store knows that itself. One that has lost the key or was restarted since may
 // have missed a leader, and asks the others once.
 
-// LockCheck is that question to the other members.
+// LockCheck is the state of the question to the other members whether one of them has led since.
 type LockCheck struct {
 	// Lost is the version of the leader key that this member last held and lost.
 	Lost events.Revision `json:"lost,omitempty"`
@@ -30,7 +30,7 @@ func (s *State) foundLock() bool {
 	return s.lockAwaitsRenewal() && confirmed
 }
 
-// lockOutdated returns why that key comes from a backup of the store, or "".
+// lockOutdated returns why a leader key that this member has found on its lease comes from a backup of the store, or "".
 func (s *State) lockOutdated() string {
 	const from = "the leader lock comes from a backup of the DCS: "
 	switch {
@@ -45,7 +45,8 @@ func (s *State) lockOutdated() string {
 	}
 }
 
-// lockUnchecked reports whether the other members have yet to answer about that key.
+// lockUnchecked reports whether a leader key that this member has found on its lease may be a backup's, and the other members have
+// yet to say whether one of them has led since.
 func (s *State) lockUnchecked() bool {
 	if !s.foundLock() {
 		return false
@@ -56,8 +57,8 @@ func (s *State) lockUnchecked() bool {
 	return mayHaveMissedLeader && !answered && len(s.Peers()) > 0
 }
 
-// lockVerdict says whether this member may use that key. A primary that runs is checked when it is adopted, and data
-// that must not serve when it is about to.
+// lockVerdict says whether this member may use a leader key that it has found on its lease. Two checks are left to later rules: a
+// running primary is checked when it is adopted, and replaced data just before it would be made writable.
 func (s *State) lockVerdict() (succession.Verdict, string) {
 	switch {
 	case s.Keeper.Armed || s.primaryUp():
@@ -71,7 +72,7 @@ func (s *State) lockVerdict() (succession.Verdict, string) {
 	return succession.Admit, ""
 }
 
-// checkLock asks the other members about that key, or releases it.
+// checkLock asks the other members about a leader key that this member has found on its lease, or releases it.
 func (e *effects) checkLock() {
 	if !e.foundLock() || e.stepsDown() {
 		return

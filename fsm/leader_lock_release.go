@@ -63,7 +63,8 @@ func (e *effects) orderRelease(a Action) {
 	}
 }
 
-// keepUnreleasedLock rewrites the leader key once no rule is releasing it, so that a request which is still in transit fails.
+// keepUnreleasedLock rewrites a leader key that this member had tried to release, and now keeps. The new version makes the release
+// fail, should it still arrive.
 func (e *effects) keepUnreleasedLock() {
 	if e.Store.Given != 0 && e.keepsLock() && e.keyVersion() > e.Store.Given {
 		e.Store.Given = 0
@@ -105,6 +106,7 @@ func (s *State) lockWithoutLease() bool {
 // clearUnleased deletes such a key, which grants nothing. The free lock is then taken with all the usual checks. Other members
 // leave the key alone, because the member that it names may still lead in the store from which it was copied.
 func (e *effects) clearUnleased() {
+	// A member with another cluster's data may only have the leader's name, and must not delete its lock.
 	ownCluster := e.Postgres.Known && !e.dataOfOtherCluster()
 	if e.lockWithoutLease() && ownCluster && e.Lease.ID != "" {
 		e.once(ClearLeader{Version: e.leader().Version})

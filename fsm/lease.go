@@ -9,7 +9,8 @@ import (
 	"github.com/pgregent/regent/fsm/internal/lease"
 )
 
-// changeTTL gets a lease of the new ttl, when nothing else is going on.
+// changeTTL replaces a lease that has another ttl than the settings, or was a previous run's. It waits for a settled role, so that
+// it does not interfere with a change of the leader.
 func (e *effects) changeTTL() {
 	if e.Lease.Next != nil {
 		e.moveLease()
@@ -21,8 +22,7 @@ func (e *effects) changeTTL() {
 	leads := e.Phase == Leading || e.Phase == Relaying
 	// The keeper never moves its deadline back. So a leader waits until no deadline rests on a longer ttl any more.
 	withinNewTTL := e.Lease.Trusted() <= e.Settings.TTL && e.Keeper.Latest() <= e.leaseDeadline()
-	calm := e.Phase == Following || leads && withinNewTTL
-	if calm || e.mayReplaceInherited() {
+	if e.Phase == Following || leads && withinNewTTL || e.mayReplaceInherited() {
 		e.once(GrantLease{TTL: e.Settings.TTL})
 	}
 }
@@ -164,11 +164,11 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 	if ev.SentAt < e.Lease.Sent {
 		return
 	}
-	leads := slices.Contains(ev.Keys, "leader")
-	misses := !leads && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
-	contradicted := e.holdsLock() && e.leader().Locked() && !e.outlivedLease()
-	if misses && contradicted {
-		// The next view will show whether the key was deleted or taken. Until then the lease deadline does not move.
+	hasLock := slices.Contains(ev.Keys, "leader")
+	// The lock is rightly missing if the renewal was sent before this member took it, or if it is being moved to the next lease.
+	lacksLock := !hasLock && ev.SentAt >= e.Holder.Since && e.Lease.Next == nil
+	if lacksLock && e.holdsLock() && e.leader().Locked() && !e.outlivedLease() {
+		// Another member may have taken the lock, so this renewal must not move the lease deadline. The next view will tell.
 		e.Lease.Failures++
 		e.readStore()
 		return
@@ -178,14 +178,14 @@ func absorbRenewal(e *effects, ev events.LeaseRenewed) {
 		e.Publish.forgetMember() // the key was deleted or overwritten
 	}
 	switch {
-	case leads:
+	case hasLock:
 		e.noteLockOnLease(true)
 		e.Failsafe.LeaseConfirmed()
-	case misses:
+	case lacksLock:
 		e.noteLockOnLease(false)
 	}
 	e.reconcileLeadership()
-	if leads && !e.holdsLock() {
+	if hasLock && !e.holdsLock() {
 		e.readStore()
 	}
 	if e.mayActAsLeader() {
@@ -226,9 +226,9 @@ func (s *State) lockOnFormerLease() bool {
 	return needsLease && s.lockAwaitsRenewal() && s.lockLeaseIsOwn()
 }
 
-// lockLeaseIsOwn reports whether it was this host that got the leader key's lease, and not another host with the same name,
-// such as a clone. The evidence is an armed keeper or the journal. After a switch from Patroni, it is the primary that
-// Patroni has left running.
+// lockLeaseIsOwn reports whether this host got the lease of the leader key, and not another host with the same name, such as a
+// clone. The evidence is an armed keeper or the journal. After a switch from Patroni, or in maintenance mode, a server that runs
+// as the leader is evidence too.
 func (s *State) lockLeaseIsOwn() bool {
 	l := s.leader()
 	if s.Keeper.Armed || slices.Contains(s.Lease.Former, l.Lease) || l.Lease == s.Lease.ID {
@@ -270,13 +270,12 @@ func (e *effects) keepLease() {
 // the lease.
 func (s *State) renewDue() bool {
 	l := s.leader()
-	unconfirmed := s.lockAwaitsRenewal() && l.Lease == s.Lease.ID
-	vanished := s.holdsLock() && s.lockFree()
-	changed := unconfirmed || vanished
+	lockGained := s.lockAwaitsRenewal() && l.Lease == s.Lease.ID
+	lockVanished := s.holdsLock() && s.lockFree()
 	// Renew only once for each change of the key. A view and a renewal may contradict each other for a while, and the
 	// regular schedule is enough then.
 	untried := !s.viewPredatesOwnWrite() && s.Lease.Tried < s.Store.LeaderSince
-	return changed && untried || s.Now >= s.renewAt()
+	return (lockGained || lockVanished) && untried || s.Now >= s.renewAt()
 }
 
 func (e *effects) renew(id events.LeaseID, ttl time.Duration) {
@@ -295,8 +294,9 @@ func (s *State) renewAt() events.Instant {
 	return 0
 }
 
-// reviewInherited trusts a previous run's lease if that run has left its primary running. It also does in maintenance
-// mode, which guarantees nothing, and on a standby leader, which takes no writes.
+// reviewInherited decides whether this run may keep the previous run's lease. That run may have asked for its revocation, but only
+// after it had stopped its primary. So a running primary makes the lease trustworthy. It is also kept in maintenance mode, which
+// guarantees nothing, and on a standby leader, which takes no writes.
 func (s *State) reviewInherited() {
 	if !s.holdsLock() {
 		return

@@ -75,18 +75,16 @@ func (s *State) Serves(now events.Instant) bool {
 // password, a locked catalog or a deleted socket file. No failover follows (S35), so clients have no other server.
 func (s *State) failsOnlyAgent() bool {
 	p := s.pg()
-	probeFails := p.Running && !p.Ready
-	serversFault := p.Hung || p.Advancing
-	hasServed := p.PID != 0 && p.PID == s.Postgres.Served
-	onlyProbeFails := probeFails && !serversFault && hasServed
-	return s.postgresRefusesAgent() || onlyProbeFails
+	// Clients must not be sent to a server that hangs or is recovering, nor to one that has never answered as a primary.
+	mayServeClients := !p.Hung && !p.Advancing && p.PID != 0 && p.PID == s.Postgres.Served
+	return s.postgresRefusesAgent() || p.Running && !p.Ready && mayServeClients
 }
 
 // ServesReads reports whether this member's server is up as a standby, and no stop has been ordered.
 func (s *State) ServesReads() bool { return s.standbyUp() && !s.doing(Stop{}) }
 
-// AtLeisure reports whether a stop of the leader's server may wait for its clients at that time. That is so while the
-// server works and does not have to be fenced (S2).
+// AtLeisure reports whether a stop of the leader's server may take the time to wait for its clients. It may while the server
+// works, and its lease deadline is not near (S2).
 func (s *State) AtLeisure(now events.Instant) bool {
 	works := s.pg().Running && s.pg().Ready
 	fenceDue := s.Keeper.Fencing || !now.Before(s.fenceAt())

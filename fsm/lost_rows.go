@@ -8,10 +8,11 @@ import (
 // After an ordinary failover in synchronous mode, no client has seen the diverged commits acknowledged, and a rewind saves no
 // rows. It does if the member doesn't know that the failover was an ordinary one.
 
-// vouchedLeader returns the leader of the view's sync key, or "" if the key before doesn't vouch for it.
+// vouchedLeader returns the new leader if the previous sync key shows that it had all acknowledged commits, and "" otherwise.
 //
-// A quorum's key names standbys that may lack commits, and an operator can force one of those. Only the successor knows of that.
-// The commits are then on another of those standbys, so that one trusts no successor.
+// In quorum mode the key names standbys that may lack commits, and an operator can force the promotion of one. Only that successor
+// knows whether it was forced. The missing commits would be on another standby of the key, so such a standby vouches for no
+// successor.
 func (s *State) vouchedLeader(before events.Sync, v events.ClusterView) events.NodeName {
 	heir, _ := v.Member(v.Sync.Leader)
 	named := quorum.DataOf(before.Data, heir.Name).ID
@@ -23,7 +24,7 @@ func (s *State) vouchedLeader(before events.Sync, v events.ClusterView) events.N
 	return heir.Name
 }
 
-// rewind returns the action for the verdict.
+// rewind returns the Rewind action. It asks for the diverged rows to be saved if they may have been acknowledged.
 func (s *State) rewind() Rewind {
 	d := s.Rejoin.Verdict
 	// A member that was away may have missed a promotion in between.

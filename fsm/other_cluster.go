@@ -9,8 +9,9 @@ import (
 // A copy of a cluster has the original's system identifier, and often its names and passwords. Either one may remember an address
 // at which the other answers (S71).
 
-// withoutCopies returns no answer in place of that of another cluster's server. If the server may still be this cluster's
-// primary, as after a typing error in a member's file, the answer is marked, and counts until an operator fails over by name.
+// withoutCopies discards a peer's answer if it comes from a server of another cluster. Sometimes that is not certain, as after a
+// typing error in a member's scope. The server may then still be this cluster's primary, so its answer is only marked. It blocks a
+// promotion until an operator fails over to a named member.
 func (s *State) withoutCopies(p events.Peer) events.Peer {
 	if s.hasMemberKey(p.Name) {
 		return p

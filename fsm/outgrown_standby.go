@@ -59,6 +59,7 @@ func (s *State) staleRecovery() string {
 	if len(p.PendingReason) == 0 || json.Unmarshal(p.PendingReason, &pending) != nil {
 		return ""
 	}
+	// A restart for a changed login helps only if the upstream is known to be up, and there is still no stream.
 	remoteAnswers := s.Phase == Relaying && s.Relay.Judgements > 1 && s.relaySeeks()
 	upstreamAnswers := s.Rejoin.Stalls > 0 || remoteAnswers
 	switch {

@@ -18,24 +18,26 @@ type Pause struct {
 	// Revision is the version of the config key at which a linearizable read showed
 	// it; 0: none did yet.
 	Revision events.Revision `json:"revision,omitempty"`
-	// Armable is the latest version of the config key that asked for a fence deadline.
+	// Armable is the latest version of the config key under which a primary needs a fence deadline. The keeper compares it with the
+	// version at which it was disarmed.
 	Armable events.Revision `json:"armable,omitempty"`
 	// Kept is the version of the config key at which a previous run told the keeper of the mode. It is 0 if none did, or
 	// if a linearizable read has been answered since.
 	Kept events.Revision `json:"kept,omitempty"`
-	// Denied is set if settings that are older than Kept say that the mode is off.
+	// Denied is set if the current settings say that the mode is off, but are older than Kept. The mode then stays on.
 	Denied bool `json:"denied,omitempty"`
-	// Until is set while the mode is off in the store, and this member stays in it: it is when that ends at the latest.
-	// Probe is the last question to the leader meanwhile.
+	// Until is set while this member stays in maintenance mode although the store has it off. It is when that ends at the latest.
+	// Probe is the last probe of the leader during that time.
 	Until events.Instant  `json:"until,omitempty"`
 	Probe events.ActionID `json:"probe,omitzero"`
-	// Left is the last published key of a former leader whose PostgreSQL may still be a primary, whatever became of its
-	// agent. That member lost the leader key in maintenance mode, or afterwards but before it had published that its
-	// deadline is back. If this run began with a free leader key, Left is the last known leader, because the mode may have
-	// been on in between.
+	// Left is the last member key of a former leader whose PostgreSQL may still be a primary, with or without its agent. The code
+	// calls such a primary an orphan. Its member lost the leader key while it had no fence deadline: in maintenance mode, or just
+	// after it.
+	//
+	// If this run began with a free leader key, Left is the last known leader, because the mode may have been on in between.
 	Left *events.Member `json:"left,omitempty"`
-	// Off is the version of the config key at which the previous run last saw the mode off, under a leader that knew it.
-	// If the version is unchanged, the mode has not been on in between. It is 0 if that isn't known.
+	// Off is the version of the config key at which the previous run last saw the mode off, and the leader knew it too. If that
+	// version is still current, the mode has not been on in between. It is 0 if that isn't known.
 	Off events.Revision `json:"off,omitempty"`
 	// Origin says what the data was when an agent first found it here. It is empty until then.
 	Origin string `json:"origin,omitempty"`
@@ -100,7 +102,9 @@ func (e *effects) suspectUpstream() {
 			e.Pause.Origin = originUnnamed
 		}
 	}
-	stranger := ok && !known && !e.Memory.Copied // a copy's upstream may be the original's primary (S63)
+	// That server may still be a primary, so a promotion here would make a second one. But a copy's upstream may be the original
+	// cluster's primary, which is no reason to wait (S63).
+	stranger := ok && !known && !e.Memory.Copied
 	noLastLeader := e.lockFree() && e.Pause.Left == nil
 	if stranger && noLastLeader && !e.pauseStayedOff(e.view()) {
 		e.Pause.Left = &m

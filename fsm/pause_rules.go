@@ -287,10 +287,10 @@ func pausedRunningRule() rule {
 // which may end at any point. in is the phase that the shutdown interrupts.
 func (s *State) mayLeaveServer(in Phase) bool {
 	hasRole := in == Leading || in == Following || in == Relaying
-	settled := hasRole && s.pg().Running && !s.doing(Stop{})
-	operates := s.operationRuns() && !settled
+	onlyReconfigures := hasRole && s.pg().Running && !s.doing(Stop{})
 	bootstraps := s.Boots.Stage != "" && s.Boots.Stage != bootDone
-	halfway := operates || s.Restart.ID != "" || bootstraps
+	// Leaving halfway could keep PostgreSQL down, or its data incomplete, and maintenance mode would not repair that.
+	halfway := s.operationRuns() && !onlyReconfigures || s.Restart.ID != "" || bootstraps
 	return s.pauseConfirmed() && !halfway
 }
 

@@ -42,12 +42,14 @@ type PromotionWork struct {
 const promoteCalls = 4
 
 func (e *effects) outcomePromote(ev events.ActionFinished) {
+	// PostgreSQL could not prove that its first commits will wait for standbys. The next call is made under a sync key without any.
 	unverified := ev.Class == events.Refused && ev.Result.Obstacle
 	if unverified {
 		e.Sync.failVerification()
 	}
 	w := &e.Promotion
 	w.Outcome, w.Calls, w.Signaled = ev.Class, w.Calls+1, w.Signaled || ev.Class == events.Unknown
+	// PostgreSQL may be leaving recovery. Giving up now would stop a new primary that may already have commits.
 	undecided := w.Signaled && ev.Class != events.Refused
 	w.Again = (unverified || undecided) && w.Calls < promoteCalls
 	e.Unfit.explain(ev.Why)

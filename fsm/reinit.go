@@ -33,11 +33,9 @@ func (e *effects) absorbReinit(ev events.ReinitRequested) {
 // endRefusedReinit gives the request up if the copy was refused and has left the data whole. Another attempt would be refused
 // too, and the server would stay down meanwhile. A server that was still running is stopped for the next attempt.
 func (e *effects) endRefusedReinit(ev events.ActionFinished) {
-	refused := ev.Action == (Clone{}).Kind() && ev.Class == events.Refused
-	whole := ev.Result.Postgres != nil && ev.Result.Postgres.Data.Content == events.DataCluster
-	requested := e.Rejoin.Reinit || e.Relay.Reinit
-	leftStopped := whole && !ev.Result.Postgres.Running
-	if requested && refused && leftStopped {
+	copyRefused, p := ev.Action == (Clone{}).Kind() && ev.Class == events.Refused, ev.Result.Postgres
+	stoppedWithData := p != nil && p.Data.Content == events.DataCluster && !p.Running
+	if (e.Rejoin.Reinit || e.Relay.Reinit) && copyRefused && stoppedWithData {
 		e.ReinitRefused = ev.Why
 		e.Relay.dropReinit()
 		e.Rejoin.dropReinit()

@@ -10,8 +10,8 @@ type RelayWork struct {
 	Of      string         `json:"of,omitempty"`
 	Verdict events.Verdict `json:"verdict,omitempty"`
 	Why     string         `json:"why,omitempty"`
-	// Sound is set if the stream has not broken since a comparison found nothing wrong. A stream alone proves nothing,
-	// because after a fork the walreceiver keeps reconnecting.
+	// Sound is set if a comparison found no divergence, and the stream has not broken since. A stream alone proves nothing, because
+	// a diverged standby's walreceiver keeps reconnecting.
 	Sound bool `json:"sound,omitempty"`
 	// Diverged is set from a comparison that found WAL here which the remote lacks, until one finds none. Foreign is set if
 	// the data can't be compared with the remote's at all.
@@ -21,8 +21,8 @@ type RelayWork struct {
 	Reinit bool `json:"reinit,omitempty"`
 	// Gone is set if the remote has removed the WAL that is needed next.
 	Gone bool `json:"gone,omitempty"`
-	// Judgements counts the comparisons since the stream was Sound. Rewinds counts those that ran or were refused against
-	// the remote's Timeline, and Starts the consecutive failed starts.
+	// Judgements counts the comparisons since the stream was last Sound. Rewinds counts the rewinds that ran or were refused while
+	// the remote was on Timeline. Starts counts the failed starts in a row.
 	Judgements int             `json:"judgements,omitempty"`
 	Timeline   events.Timeline `json:"timeline,omitempty"`
 	Rewinds    int             `json:"rewinds,omitempty"`

@@ -21,7 +21,8 @@ import (
 // inside a record, and a restarted server then reports the end of the previous record.
 const longRecord = 16 << 20
 
-// keepFinal takes a new view. Restored data may have won the race by the final LSN, and needs it until the sync key names that data.
+// keepFinal keeps a copy of the last leader's final LSN when this member takes the lock. A restored backup may have won the race
+// because it ends there. It needs that proof until the sync key names its data.
 func (s *State) keepFinal(next events.ClusterView) {
 	switch {
 	case next.Leader.Name != s.Self || next.Sync.Version != s.view().Sync.Version || s.storeOutdated():
@@ -46,8 +47,9 @@ func replacedRule() rule {
 				return true, s.Revive.Why
 			}
 			replaced, why := s.mustNotServe()
-			open := s.observationOutdated() || s.positionPredatesRecord() || s.replaysToRecord()
-			return reasonFor(replaced && !open, why, "the data directory is not known to be replaced")
+			// A standby that only seems to be behind its record must not lose the lock over it.
+			mayCatchUp := s.observationOutdated() || s.positionPredatesRecord() || s.replaysToRecord()
+			return reasonFor(replaced && !mayCatchUp, why, "the data directory is not known to be replaced")
 		},
 		do: demotes("kill", "the data directory was replaced"),
 	}
@@ -56,8 +58,8 @@ func replacedRule() rule {
 // replaysToRecord reports whether the standby is still replaying its own WAL, and so may yet reach the recorded
 // position.
 func (s *State) replaysToRecord() bool {
-	still := s.Now.Sub(max(s.Postgres.ReplayedAt, s.Postgres.UpAt))
-	return s.pg().Replaying && s.pg().Data.ID == s.situation().Recorded(s.Self).ID && still < s.hungTimeout()
+	idle := s.Now.Sub(max(s.Postgres.ReplayedAt, s.Postgres.UpAt))
+	return s.pg().Replaying && s.pg().Data.ID == s.situation().Recorded(s.Self).ID && idle < s.hungTimeout()
 }
 
 // positionPredatesRecord reports whether the standby seems to be behind its record, which may only be newer than the

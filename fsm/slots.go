@@ -133,6 +133,8 @@ func (e *effects) followFailsafeSlots() {
 	if len(f.Told) == 0 {
 		return
 	}
+	// Positions from a primary that was replaced, or is on another timeline, would advance a slot past changes that its consumer has
+	// not had.
 	promised := f.From == promise.To && e.Now < promise.Until
 	replaced := e.otherLeads() && e.leader().Name != f.From
 	streams := e.Phase == Following && e.standbyUp() && e.pg().Streaming

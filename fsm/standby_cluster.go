@@ -8,9 +8,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// A standby cluster has no primary. Its leader follows a server elsewhere, the remote (ADR 0029). There are two levels
-// of certainty. Any sign of a standby cluster is enough to make nothing writable (whyReadOnly). To follow the remote or be
-// rewound to it (standby), the settings must name it, and the dynamic configuration must not be known to say otherwise.
+// A standby cluster has no primary. Its leader follows a server elsewhere, the remote (ADR 0029). There are two levels of
+// certainty. Any sign of a standby cluster is enough to make nothing writable (ReadOnly). Following the remote, or rewinding to
+// it, needs more (inStandbyCluster): the settings must name it, and the dynamic configuration must not be known to say otherwise.
 // The reason is that bootstrap.dcs in the file still names the remote years after a promotion.
 
 // The values of Memory.Kind.
@@ -130,8 +130,8 @@ func (s *State) rewindSource() events.Upstream {
 	return *cmp.Or(s.remote(), &up)
 }
 
-// standbyLeaderForked is forked for a standby cluster, which has no history key. It reports whether the standby leader is on a
-// later timeline while replay here makes no progress.
+// standbyLeaderForked replaces leaderForkedEarlier in a standby cluster, which has no history key. It reports whether the standby
+// leader is on a later timeline while replay here makes no progress.
 func (s *State) standbyLeaderForked() (bool, string) {
 	m := s.leaderMember()
 	due := max(s.Postgres.ReplayedAt, s.Relay.ComparedAt).Add(max(waitLimit, s.Settings.LoopWait))
@@ -262,7 +262,7 @@ func seedRule() rule {
 	}
 }
 
-// dataSeedsCluster reports whether the cluster is still being created, and begins with this member's data.
+// dataSeedsCluster reports whether the cluster is still being created, and this member has claimed to create it from its own copy.
 func (s *State) dataSeedsCluster() bool {
 	return s.view().Initialize.By == s.Self && (s.inStandbyCluster() || !s.hasBeenPrimary())
 }

@@ -41,8 +41,8 @@ type State struct {
 	Journal    string         `json:"journal,omitempty"` // why the journal is degraded
 	// StandbyData is set if PostgreSQL's files were those of a standby cluster when the agent started.
 	StandbyData bool `json:"standby_data,omitempty"`
-	// Yields is why other members should not wait for this one's server, although it may have more WAL: it is not about to
-	// come back. It is empty if the server may come back.
+	// Yields tells the other members why a leader race should not wait for this one, although it may have more WAL: its PostgreSQL
+	// will not be back soon. It is empty while PostgreSQL may come back.
 	Yields string `json:"yields,omitempty"`
 	// ReinitRefused is why the last requested reinitialization was given up. It ends with the next request, or with the agent.
 	ReinitRefused string `json:"reinit_refused,omitempty"`
@@ -64,15 +64,16 @@ type State struct {
 	Relay    RelayWork     `json:"relay,omitzero"`
 	Prepare  PrepareWork   `json:"prepare,omitzero"`
 	Bypass   BypassWork    `json:"archive_bypass,omitzero"`
-	// Unheard got the leader lock as standbys since a primary was last seen. Each may have begun a timeline.
+	// Unheard are the standbys that have taken the leader lock since this member last saw a primary. Each may have been promoted and
+	// have archived a new timeline, without living to publish that. The next promotion must not reuse such a timeline's number.
 	Unheard []events.NodeName `json:"unheard,omitempty"`
-	// Stall is what keeps the running server from working.
+	// Stall says why the running server cannot work, for example because its volume hangs.
 	Stall  events.StallChanged `json:"stall,omitzero"`
 	Detour Detour              `json:"detour,omitzero"`
 	// SiteUpstream is the member of its own site from which this standby has chosen to stream.
 	SiteUpstream events.NodeName `json:"site_upstream,omitempty"`
 	SiteStall    SiteStall       `json:"site_stall,omitzero"`
-	// Schedule is a restart to come; nil: none.
+	// Schedule is the restart that an operator has scheduled, or nil.
 	Schedule  *events.RestartSchedule `json:"schedule,omitempty"`
 	Unfit     Unfit                   `json:"unfit"`
 	Promotion PromotionWork           `json:"promotion,omitzero"`
@@ -83,7 +84,7 @@ type State struct {
 	Publish   Published               `json:"publish"`
 	Memory    Memory                  `json:"memory"`
 	Calls     CallWork                `json:"calls,omitzero"`
-	// Configuration is PostgreSQL's.
+	// Configuration tracks whether PostgreSQL has the latest configuration.
 	Configuration ConfigureWork `json:"configuration,omitzero"`
 	Slots         []slots.Seen  `json:"slots,omitempty"`
 	Stuck         []slots.Stuck `json:"stuck_slots,omitempty"`
@@ -109,8 +110,7 @@ func (s *State) InFlight(a Action) bool {
 // operationRuns reports whether a PostgreSQL operation is under way.
 func (s *State) operationRuns() bool { return s.Op != nil }
 
-// observationOutdated reports whether an operation is under way, or the server has not been
-// observed since the last one ended: what is known of it is from before.
+// observationOutdated reports whether the last observation may no longer be true: an operation is under way, or has ended since.
 func (s *State) observationOutdated() bool {
 	return s.operationRuns() || s.Postgres.At < s.Postgres.After
 }

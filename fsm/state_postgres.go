@@ -127,8 +127,8 @@ func (s *State) noteStreamEnd(was events.PostgresState) {
 // streamSilent reports whether the leader has published WAL that hasn't come for a loop_wait. PostgreSQL goes on calling a
 // connection over a broken link a stream, until wal_receiver_timeout.
 func (s *State) streamSilent(was events.PostgresState) bool {
-	stands := s.Postgres.StreamEnd != 0 && s.pg().Received == was.Received && s.Now.Sub(s.Postgres.ReplayedAt) >= s.Settings.LoopWait
-	return stands && s.position() < s.Memory.Position
+	receivesNothing := s.Postgres.StreamEnd != 0 && s.pg().Received == was.Received && s.Now.Sub(s.Postgres.ReplayedAt) >= s.Settings.LoopWait
+	return receivesNothing && s.position() < s.Memory.Position
 }
 
 // checkStream finds out whether the stream is a real one, or only a walreceiver that connects and is refused.
@@ -199,13 +199,15 @@ type Postgres struct {
 	State events.PostgresState `json:"state"`
 	// Down is the last exit of a whole server, until one is seen to run again.
 	Down *events.PostgresDown `json:"down,omitempty"`
-	// Promoted is set if this agent promoted the running server, or started it as a primary. Any other primary is a rogue.
+	// Promoted is set if this agent promoted the running server, or started it as a primary. Any other primary was promoted by hand,
+	// and is called a rogue.
 	Promoted bool `json:"promoted,omitempty"`
 	// Wrote is set if the server may have WAL that no other member has. Since its history was last compared it was a
 	// primary, or streamed from a rogue one. An upstream that lacks this WAL would overwrite it, and a later comparison
 	// would find nothing (S23).
 	Wrote bool `json:"wrote,omitempty"`
-	// Judged is the LeaderSince of the last leader whose history was found to contain the local one.
+	// Judged identifies the last leader that was found to have all local WAL, by a comparison of the histories or by a stream from
+	// it. The value is that leader's Store.LeaderSince.
 	Judged events.Instant `json:"judged,omitempty"`
 	// Compared is like Judged, but is set only by a comparison. A stream from the leader is not enough.
 	Compared events.Instant `json:"compared,omitempty"`
@@ -216,15 +218,15 @@ type Postgres struct {
 	// SlotsAgain and CheckpointAgain delay the next attempt, so that the result of the last one is observed first.
 	SlotsAgain      events.Instant `json:"slots_again,omitempty"`
 	CheckpointAgain events.Instant `json:"checkpoint_again,omitempty"`
-	// Served is the process id of the server that last answered as a primary.
+	// Served is the postmaster's process id when the server last answered as a primary.
 	Served int `json:"served,omitempty"`
-	// Led is the timeline on which it did.
+	// Led is the timeline on which the server last answered as a primary.
 	Led events.Timeline `json:"led,omitempty"`
 	// Lingers is since when a primary that was stopped from outside has kept running after its shutdown checkpoint, or 0.
 	Lingers events.Instant `json:"lingers,omitempty"`
 	// Silent is since when the server has been seen to hang, or 0.
 	Silent events.Instant `json:"silent,omitempty"`
-	// StreamedAt is when a stream that Lasts was last seen.
+	// StreamedAt is when the standby was last seen with a lasting stream, as the field Lasts defines it.
 	StreamedAt events.Instant `json:"streamed_at,omitempty"`
 	// StreamSince is since when every observation has shown a stream, or 0. Lasts is set once that has gone on for a
 	// while, or has brought WAL. A walreceiver whose request is refused also streams for a moment, every few seconds.
@@ -235,13 +237,13 @@ type Postgres struct {
 	StreamEnd events.Instant `json:"stream_end,omitempty"`
 	// UpAt is when the server that runs was first seen.
 	UpAt events.Instant `json:"up_at,omitempty"`
-	// Absent is when another leader's PostgreSQL was last seen not to run.
+	// Absent is when the leader's member key last said that its PostgreSQL does not run. It is kept only for another leader.
 	Absent events.Instant `json:"absent,omitempty"`
 	// Advanced is when a stop last reported progress.
 	Advanced events.Instant `json:"advanced,omitempty"`
 	// ReplayedAt is when the replay of WAL was last seen to go on.
 	ReplayedAt events.Instant `json:"replayed_at,omitempty"`
-	// HeldAt is when replay was last seen to be held up while there was no stream.
+	// HeldAt is when the standby was last seen without a stream while a query, a delay or a pause held up its replay.
 	HeldAt events.Instant `json:"held_at,omitempty"`
 }
 

@@ -32,7 +32,7 @@ type RaceWork struct {
 	Sync events.Revision `json:"sync,omitempty"`
 	// Former is the upstream that was left for the race.
 	Former string `json:"former,omitempty"`
-	// Kept is set if that upstream is still a primary, and is followed again until it stops.
+	// Kept is set if the former upstream turned out to be a primary still. The standby then follows it again, until it stops.
 	Kept bool `json:"kept,omitempty"`
 }
 

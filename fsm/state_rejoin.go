@@ -40,8 +40,8 @@ type RejoinWork struct {
 	// Reinit is set if an operator has requested a reinitialization. FromLeader requires the leader as its source.
 	Reinit     bool `json:"reinit,omitempty"`
 	FromLeader bool `json:"from_leader,omitempty"`
-	// Unwanted is the data that the request is about, while it is there and has an identity. Recheck is set if other data may
-	// have taken its place, which ends the request.
+	// Unwanted identifies the data directory that the operator wants replaced, while that is still there. Recheck is set if other
+	// data may have taken its place. The request ends then, so that such data is not deleted.
 	Unwanted events.DataID `json:"unwanted,omitempty"`
 	Recheck  bool          `json:"recheck,omitempty"`
 	// NoCopy is why, according to the last comparison, the data can't be replaced.

@@ -19,16 +19,18 @@ type StoreState struct {
 	// Floor is the revision of this member's own last write to the leader key. Older views are stale.
 	Floor   events.Revision `json:"floor,omitempty"`
 	FloorAt events.Instant  `json:"floor_at,omitempty"`
-	// Given is the version of the leader key that this member last tried to release or hand over, or that a previous run
-	// may have (S33).
+	// Given is the version of the leader key that this member last tried to release or hand over. That request may still arrive, so
+	// the member must not lead under that version (S33). A key that a previous run of the agent has left counts too.
 	Given events.Revision `json:"given,omitempty"`
 	// LeaderSince is when the leader key was first seen as it is.
 	LeaderSince events.Instant `json:"leader_since,omitempty"`
 	// HeardAt is when the leader's position in the store was last seen to grow.
 	HeardAt events.Instant `json:"heard_at,omitempty"`
-	// Final is the last leader's final LSN. The store loses it when this member takes the lock, and it is kept until the lock changes.
+	// Final is the last leader's final LSN. Taking the leader lock removes it from the store, so this member keeps a copy until the
+	// lock or the sync key changes.
 	Final *events.FinalPosition `json:"final,omitempty"`
-	// Handed is where the WAL of the leader ends that has handed the lock to this member, until this one may have written any.
+	// Handed is the end of the previous leader's WAL, if that leader has handed the lock to this member. It is 0 again once this
+	// member may have written WAL itself.
 	Handed events.LSN `json:"handed,omitempty"`
 	// Ousted is the last published key of a leader whose keys vanished too early for an expiry. Its lease was ended by
 	// someone else, and its primary may still be running.
@@ -41,8 +43,8 @@ type StoreState struct {
 	Refusal Refusal `json:"refusal,omitzero"`
 	// ResumedAt is when maintenance mode was seen to be over.
 	ResumedAt events.Instant `json:"resumed_at,omitempty"`
-	// TendedAt is when the last write of a shared key ended that no view had shown yet. Tended is the revision of the last
-	// successful one. The next write waits for a newer view.
+	// TendedAt and Tended keep this member from repeating a write of a shared key before a view shows the result. TendedAt is when
+	// such a write last ended, and Tended is the revision of the last one that succeeded.
 	TendedAt events.Instant  `json:"tended_at,omitempty"`
 	Tended   events.Revision `json:"tended,omitempty"`
 	// RetryAt holds back the next read after one that failed.
@@ -53,9 +55,9 @@ type StoreState struct {
 	// ReplacedAt is since when only a different store, or a backup of this one, has answered. It is 0 while the original
 	// does.
 	ReplacedAt events.Instant `json:"replaced_at,omitempty"`
-	// AheadSince is since when this member has known more than the store, and has not written it back.
+	// AheadSince is since when this member has remembered a later term than the store has, without having written it back.
 	AheadSince events.Instant `json:"ahead_since,omitempty"`
-	// Published is when the leader last wrote its position into a store of which this member knew more.
+	// Published is when the leader last wrote its WAL position during that time, which shows that it is alive.
 	Published events.Instant `json:"published,omitempty"`
 }
 

@@ -58,10 +58,10 @@ func relayingRules() []rule {
 // remoteRules keep the server running, and on the remote's history. It serves reads whether the remote answers or not.
 // Only an operator has its data replaced by a new copy, because it may be the last one left.
 func remoteRules() []rule {
-	free := func(s *State) bool { return !s.operationRuns() && s.Now >= s.Relay.RetryAt }
+	mayOperate := func(s *State) bool { return !s.operationRuns() && s.Now >= s.Relay.RetryAt }
 	return []rule{{
 		id: "rewind", when: func(s *State) (bool, string) {
-			return reasonFor(free(s) && s.relayRewinds(), "the local history has diverged from the remote's: "+s.Relay.Why, "no rewind is due")
+			return reasonFor(mayOperate(s) && s.relayRewinds(), "the local history has diverged from the remote's: "+s.Relay.Why, "no rewind is due")
 		},
 		do: func(e *effects) {
 			if e.pg().Running {
@@ -78,7 +78,7 @@ func remoteRules() []rule {
 				want = up.Addr()
 			}
 			has := s.pg().ConfiguredUpstream
-			mayFollow := free(s) && s.inStandbyCluster() && s.standbyUp()
+			mayFollow := mayOperate(s) && s.inStandbyCluster() && s.standbyUp()
 			return reasonFor(mayFollow && has != want, "upstream should be "+orNone(want)+", is "+orNone(has), "no other upstream is due")
 		},
 		do:     func(e *effects) { e.operate(Follow{Upstream: e.relayUpstream()}) },
@@ -86,16 +86,16 @@ func remoteRules() []rule {
 	}, {
 		id: "judge", when: func(s *State) (bool, string) {
 			up, w := s.relaySource(), s.Relay
-			again := !w.Sound && s.Now >= w.JudgeAt
-			wanted := up != nil && (w.Of != up.Addr() || again)
-			due := wanted && !s.operationRuns()
+			// A new remote is compared at once, because its WAL could overwrite the local one. The same remote is compared again
+			// until the stream holds: it may have failed over to another history, and the walreceiver would then retry for ever.
+			due := up != nil && !s.operationRuns() && (w.Of != up.Addr() || !w.Sound && s.Now >= w.JudgeAt)
 			return reasonFor(due, "comparing the timeline history with the remote's", "no comparison is due")
 		},
 		do:     (*effects).compareWithRemote,
 		status: relayStatus,
 	}, {
 		id: "start", when: func(s *State) (bool, string) {
-			return reasonFor(free(s) && !s.pg().Running, "PostgreSQL is down", "no start is due")
+			return reasonFor(mayOperate(s) && !s.pg().Running, "PostgreSQL is down", "no start is due")
 		},
 		do:     (*effects).startStandbyLeader,
 		status: relayStatus,

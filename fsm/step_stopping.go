@@ -98,10 +98,9 @@ func storeDownRule() rule {
 
 // leaveAt returns when an exiting agent stops trying to release the leader key, or 0.
 func (s *State) leaveAt() events.Instant {
-	waits := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone
-	down := !s.pg().Running && !s.operationRuns()
-	onlyReleaseLeft := s.Phase == Stopping && waits && down
-	if !onlyReleaseLeft || !s.storeDown() {
+	// The agent must not leave while PostgreSQL may still run.
+	onlyLockLeft := s.Demote.Stage != demoteStop && s.Demote.Stage != demoteDone && !s.pg().Running && !s.operationRuns()
+	if s.Phase != Stopping || !onlyLockLeft || !s.storeDown() {
 		return 0
 	}
 	return max(s.Store.DownSince, s.Demote.StageAt).Add(leaveAfter)

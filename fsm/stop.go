@@ -27,7 +27,7 @@ func (s *State) stopTimeout(planned bool) time.Duration {
 	}
 }
 
-// stopOverdue is when a stop that reports no more progress must have gone through all its modes.
+// stopOverdue returns when a stop without progress must have gone through all shutdown modes, up to the kill.
 func (s *State) stopOverdue(mode string, planned bool) events.Instant {
 	long := s.stopTimeout(planned)
 	if mode != "kill" {

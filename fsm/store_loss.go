@@ -7,9 +7,9 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The keys of a store that is behind decide nothing (S29). A member that knows more goes by what it remembers. It
-// writes back at once what keeps a second cluster from being created, and marks the store as behind for those that
-// don't know. The next leader rewrites the rest, and ends the mark.
+// The keys of a store that was emptied or restored decide nothing (S29). A member that remembers a later term goes by its memory.
+// It at once writes back the initialize key and the config key, so that no second cluster is created. It also marks the store as
+// behind, for the members that don't know. The next leader rewrites the other keys, and removes the mark.
 
 // WriteBack marks the store as behind, and restores the initialize key and the config key, in one transaction. None of
 // the three may have changed since they were read, nor may the leader key.
@@ -36,7 +36,8 @@ type RestoreInitialize struct {
 func (RestoreInitialize) Kind() string   { return "restore-initialize" }
 func (RestoreInitialize) traits() traits { return traits{laneFree, anyMember, noStore} }
 
-// keepMemory writes back what this member remembers, or gives it up for a leader that is alive.
+// keepMemory repairs an outdated store from what this member remembers. Under another leader that is alive, it accepts the store's
+// term instead.
 func (e *effects) keepMemory() {
 	v := e.view()
 	switch {
@@ -75,6 +76,7 @@ func (s *State) writesBack() bool {
 // its doubt, since it may have commits that this leader lacks.
 func (s *State) acceptsLeader() bool {
 	since := max(s.Store.AheadSince, s.Store.LeaderSince)
+	// A leader key alone may be a backup's, on a lease that nobody renews. Accepting its term would forget the later one.
 	alive := s.Store.Published >= since || s.storeContact().Sub(since) >= 2*s.situation().ComebackWait()
 	cutOff := s.standbyUp() && !s.pg().Streaming && !s.Settings.Tags.NoStream
 	clusterHasLeader := s.otherLeads() && s.view().Initialize.SystemID.Valid()
@@ -167,6 +169,7 @@ func (e *effects) keepStore() {
 	if !due || e.operationRuns() || e.Shutdown != "" {
 		return
 	}
+	// A member of the new store could take the lock there, while this primary still relies on its lease in the old one.
 	freshPromises := e.leadsOnPromises() && e.Failsafe.Until.Sub(e.Now) > e.Settings.TTL*3/4
 	promised := e.Phase == Leading && e.primaryUp() && freshPromises
 	restsOnOldLease := e.mayActAsLeader() || e.primaryUp() && !e.HeedsPause()

@@ -23,20 +23,21 @@ type SyncWork struct {
 	Settled bool `json:"settled,omitempty"`
 	// Lost says why the last write failed, or that its outcome is unknown.
 	Lost string `json:"lost,omitempty"`
-	// Before are the other members that the key named when it was claimed for a promotion. Until the promotion happens,
-	// all but BeforeQuorum of them have every commit.
+	// Before are the other members that the sync key named before this member claimed it for a promotion. Until that promotion, at
+	// most BeforeQuorum of them lack a commit. So the key can be restored if the promotion fails.
 	Before       []events.NodeName `json:"before,omitempty"`
 	BeforeQuorum int               `json:"before_quorum,omitempty"`
 	BeforeData   []events.SyncData `json:"before_data,omitempty"`
-	// First is what commits wait for after the promotion for which the key was last claimed. Unverified is set if PostgreSQL
-	// may not apply that in time, so that the key can't rely on it.
+	// First is synchronous_standby_names for the first commits after that promotion. Unverified is set if PostgreSQL may not apply
+	// it in time. The sync key must then name no standby.
 	First      events.SyncNames `json:"first,omitzero"`
 	Unverified bool             `json:"unverified,omitempty"`
-	// Reconnecting is since when the standbys are awaited after a start, crash or promotion, or 0 once they are back.
-	// Checkpointer is the last one that the primary was seen with.
+	// Reconnecting is since when the primary has waited for its standbys to connect again after its start, crash or promotion. It is
+	// 0 once they are back. Checkpointer is the process id of the primary's checkpointer, which changes with a crash recovery.
 	Reconnecting events.Instant `json:"reconnecting,omitempty"`
 	Checkpointer int            `json:"checkpointer,omitempty"`
-	// Reported is when a standby last reported a change of its stream, until an observation has begun after that.
+	// Reported is when a synchronous standby last published a change of its stream. It is 0 once the primary has been observed
+	// since.
 	Reported events.Instant `json:"reported,omitempty"`
 	// Asked is the last synchronous_standby_names that was set, on the server with that PID. Every commit beyond the
 	// position Since waits for those standbys. Since is 0 if that isn't known.
@@ -48,7 +49,7 @@ type SyncWork struct {
 	Why   string         `json:"why,omitempty"`
 	// Suspect is since when another program seems to stream under a member's name, or 0.
 	Suspect events.Instant `json:"suspect,omitempty"`
-	// Said is Patroni's line for the last step.
+	// Said is Patroni's log line for the last change of the sync key or of synchronous_standby_names.
 	Said string `json:"said,omitempty"`
 	// LeaveUntil is until when this standby waits to be removed from the sync key, or 0 if it has not asked for that.
 	LeaveUntil events.Instant `json:"leave_until,omitempty"`

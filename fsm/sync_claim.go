@@ -20,11 +20,12 @@ func (s *State) syncKeyUnclaimed() bool {
 	if !quorum.Same(k.Leader, s.Self) || !s.syncKeySettled() {
 		return true
 	}
-	// Standbys may stay in the key only if it records the fork, and the first commits are known to keep its claim true (S72).
-	blocked := s.Sync.First.Hold && s.Settings.SyncStrict
-	keptTrue := blocked || quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
-	borne := k.History.Fork != 0 && !s.Sync.Unverified && keptTrue
-	return len(k.Standbys) > 0 && !borne
+	// A standby that stays in the key may lead next. It would lose the new primary's first commits, unless those are blocked or
+	// are known to wait for it. The key must also record the fork, to tell that standby's WAL from diverged WAL (S72).
+	commitsBlocked := s.Sync.First.Hold && s.Settings.SyncStrict
+	commitsKeepKeyTrue := commitsBlocked || quorum.OfNames(s.Sync.First).Implies(quorum.OfKey(k))
+	standbysMayStay := k.History.Fork != 0 && !s.Sync.Unverified && commitsKeepKeyTrue
+	return len(k.Standbys) > 0 && !standbysMayStay
 }
 
 // beforePromotion returns synchronous_standby_names for the moment when the server leaves recovery, and whether it has to be
@@ -41,6 +42,8 @@ func (s *State) beforePromotion() (names *events.SyncNames, verify bool) {
 // syncKeyClaim returns the sync key for this member's promotion, and what its first commits wait for.
 func (s *State) syncKeyClaim() (events.Sync, events.SyncNames) {
 	empty := events.Sync{Leader: s.Self}
+	// After a forced failover, or with a sync key from an outdated store, the other members may have commits that this one lacks.
+	// The new key then names none of them.
 	switch forced := s.situation().Chosen() && s.Store.Handed == 0 && !s.race().Complete(); {
 	case s.Sync.Unverified:
 		return empty, s.Sync.First
@@ -54,47 +57,55 @@ func (s *State) syncKeyClaim() (events.Sync, events.SyncNames) {
 	return k, first
 }
 
-// heirs sorts the other members of the sync key by what the key, their own keys and their answers in a race say of them.
+// heirs sorts the other members of the sync key for this member's promotion: which may stay in the key, and which the first
+// commits may wait for (S72). It goes by the sync key, their member keys, and their answers in the leader race.
 func (s *State) heirs() (h quorum.Heirs) {
-	k, timeline := s.syncKey(), s.pg().Timeline
+	k, timeline, handedOver := s.syncKey(), s.pg().Timeline, s.Store.Handed != 0
+	// The last leader may have begun a timeline that has the number which this promotion will get. A standby that followed it
+	// would later seem to have this member's history. That is ruled out if that leader has handed over, or has led on this timeline.
 	ledOnThisTimeline := quorum.Same(k.Leader, s.Self) || k.History == events.SyncHistory{Timeline: timeline}
-	// Otherwise the last leader may have begun a timeline with the number that this promotion will get.
-	noneLater := s.Store.Handed != 0 || k.History.Timeline != 0 && ledOnThisTimeline
+	noLaterTimeline := handedOver || k.History.Timeline != 0 && ledOnThisTimeline
 	for _, n := range quorum.Passed(k, s.Self).Standbys {
-		var p events.Peer
-		if i := slices.IndexFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == n }); i >= 0 && s.Phase == Racing {
-			p = s.Race.Peers[i]
-		}
-		exact := p.Reachable && !p.Primary && !p.AtLeast
-		follows := exact && s.situation().Contains(p)
-		mayBeOnLaterTimeline := p.Timeline > timeline || !noneLater && !follows
-		if mayBeOnLaterTimeline || s.situation().PeerReplaced(p) {
+		p := s.raceAnswer(n)
+		hasPosition := p.Reachable && !p.Primary && !p.AtLeast
+		hasNoOtherWAL := hasPosition && s.situation().Contains(p)
+		if p.Timeline > timeline || !noLaterTimeline && !hasNoOtherWAL || s.situation().PeerReplaced(p) {
 			continue
 		}
 		h.Related = append(h.Related, n)
 		m := s.memberKey(n)
 		runsAsStandby := m.State == "running" && !m.IsPrimary()
-		if s.Store.Handed != 0 && (!runsAsStandby || m.Role == "demoted") {
+		if handedOver && (!runsAsStandby || m.Role == "demoted") {
 			h.Stopped = append(h.Stopped, n)
 		}
-		likely := s.Store.Handed != 0 || runsAsStandby
-		// A deposed leader may still send WAL to a standby that has not voted.
-		final := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
-		certain := follows && final
-		presumed := !exact && likely && s.noStandbyAhead()
-		if certain || presumed && !s.heartbeatsStopped(n) {
+		// Commits must not wait for a standby that is beyond the fork, because it would confirm them without having them. An
+		// answer rules that out only if no more WAL can arrive there. A deposed leader may still send some to one that has not voted.
+		getsNoMoreWAL := p.Detached != nil || !s.otherLeads() && s.Takeover.Sent == nil
+		// Without an answer, no standby at all may be ahead. This one must also seem alive, or the first commits would block on it.
+		seemsAlive := (handedOver || runsAsStandby) && !s.heartbeatsStopped(n)
+		if hasNoOtherWAL && getsNoMoreWAL || !hasPosition && s.noStandbyAhead() && seemsAlive {
 			h.Expected = append(h.Expected, n)
 		}
-		if follows && p.Timeline == timeline && p.Position == s.position() {
+		if hasNoOtherWAL && p.Timeline == timeline && p.Position == s.position() {
 			h.Level = append(h.Level, n)
 		}
 	}
 	return h
 }
 
-// noStandbyAhead reports whether no standby of the sync key can have WAL that this member lacks. Commits must not wait for one that
-// has: once pointed at the new primary, it confirms all of them up to its own position, and gets none. A race needs the answers of
-// all standbys only if commits wait for just one.
+// raceAnswer returns a peer's answer in the current leader race, which is empty if there is none.
+func (s *State) raceAnswer(n events.NodeName) events.Peer {
+	if i := slices.IndexFunc(s.Race.Peers, func(p events.Peer) bool { return p.Name == n }); i >= 0 && s.Phase == Racing {
+		return s.Race.Peers[i]
+	}
+	return events.Peer{}
+}
+
+// noStandbyAhead reports whether no standby of the sync key can have WAL that this member lacks. Commits must not wait for a
+// standby that has such WAL. Once it is pointed at the new primary, it confirms every commit up to its own position, without
+// receiving any.
+//
+// Outside a leader race it is enough that commits wait for only one standby. In a race, the standbys' answers have to show it.
 func (s *State) noStandbyAhead() bool {
 	k := s.syncKey()
 	ledLast := quorum.Same(k.Leader, s.Self) && k.History.Fork == 0
@@ -107,7 +118,8 @@ func (s *State) heartbeatsStopped(n events.NodeName) bool {
 	return s.Hears(n).Since != 0 && s.Hears(n).Once
 }
 
-// syncHistory returns what a sync key with standbys has to say of this leader's history.
+// syncHistory returns the timeline that this leader records in a sync key with standbys. Voters need it to tell this leader's WAL
+// from diverged WAL (S72), so it is empty without a quorum.
 func (s *State) syncHistory() events.SyncHistory {
 	k := s.syncKey()
 	hasQuorum := s.Settings.SyncQuorum || k.History.Timeline != 0 && k.Quorum > 0

@@ -143,8 +143,7 @@ func (s *State) stopAsked() bool {
 	restart, _ := s.restartAsked()
 	outgrown, _ := s.standbyNeedsRestart()
 	shutsDown := s.Shutdown != "" && !s.pauseConfirmed() // in maintenance mode the agent leaves PostgreSQL running
-	restarts := restart || outgrown
-	return shutsDown || restarts || s.Rejoin.Reinit
+	return shutsDown || restart || outgrown || s.Rejoin.Reinit
 }
 
 func (s *State) leavesSync() (bool, string) {

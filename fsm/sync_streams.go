@@ -23,7 +23,8 @@ const (
 	endVotesEvery = time.Second
 )
 
-// noteReconnecting takes an observation of a primary, before that is recorded as served.
+// noteReconnecting starts or ends the time in which the standbys may connect again. Call it with each observation of a primary,
+// before Postgres.Served is updated.
 func (s *State) noteReconnecting() {
 	p, since := s.pg(), s.Sync.Reconnecting
 	startedOrPromoted := p.PID != s.Postgres.Served || p.Timeline != s.Postgres.Led
@@ -54,7 +55,8 @@ func (s *State) reconnecting() (out []events.NodeName) {
 	return out
 }
 
-// noteStreamReports takes a new view. A standby often learns of the primary's crash before the primary's agent does.
+// noteStreamReports has the primary observed when a synchronous standby publishes a change of its stream. The cause may be a crash
+// of the primary, which a standby often notices before this agent does.
 func (e *effects) noteStreamReports(next events.ClusterView) {
 	changed := func(n events.NodeName) bool {
 		was := e.memberKey(n)
@@ -67,7 +69,7 @@ func (e *effects) noteStreamReports(next events.ClusterView) {
 	}
 }
 
-// stepWeakensKey reports whether the step makes the key claim less.
+// stepWeakensKey reports whether the step writes a sync key that guarantees less than the current one.
 func stepWeakensKey(step quorum.Step, k events.Sync) bool {
 	return step.Write && !quorum.OfKey(events.Sync{Standbys: step.Standbys, Quorum: step.Quorum}).Implies(quorum.OfKey(k))
 }

@@ -14,9 +14,9 @@ func (s *State) dataOfOtherCluster() bool {
 	return mine.Valid() && theirs.Valid() && mine != theirs
 }
 
-// withoutFormerData returns the view without what it records of the members' former data, if an operator has deleted the
-// initialize key to begin with other data, as after pg_upgrade. The names in the sync key still bind, because the data
-// may have been made from a member that lacked commits (S64).
+// withoutFormerData handles a store whose initialize key an operator has deleted to begin with other data, as after pg_upgrade. It
+// removes from the view the identities, positions and timelines of the former data. The names in the sync key still bind, because
+// the new data may have been made from a member that lacked commits (S64).
 func (s *State) withoutFormerData(v events.ClusterView) events.ClusterView {
 	if v.Initialize.Version != 0 || !s.pg().Data.SystemID.Valid() || s.remembersData() {
 		return v
@@ -28,9 +28,12 @@ func (s *State) withoutFormerData(v events.ClusterView) events.ClusterView {
 	return v
 }
 
-// withinCluster returns a peer's answer without what it says of another cluster's data, whose positions and terms
-// compare with nothing here. If the store confirms this member's data and the peer has no member key, a namesake from another
-// cluster has its address (S69). Otherwise a running primary still counts: it may be this cluster's, before or after pg_upgrade.
+// withinCluster corrects the answer of a peer that has another system identifier. Its positions and terms can't be compared with
+// this cluster's, so it counts as a member without data. There are two exceptions.
+//
+// If the peer has no member key, and the store has this member's cluster, then another cluster's member has taken over its
+// address. It counts as unreachable (S69). Otherwise a running primary still counts, because it may be this cluster's, before or
+// after pg_upgrade.
 func (s *State) withinCluster(p events.Peer) events.Peer {
 	mine := s.pg().Data.SystemID
 	switch _, listed := s.view().Member(p.Name); {
@@ -107,6 +110,7 @@ func overtakenRule() rule {
 		when: func(s *State) (bool, string) {
 			i := s.view().Initialize
 			early := s.Boots.Stage == bootInitdb || s.Boots.Stage == bootAcquire
+			// Once the new server has run, it may have a client's data, and must not be replaced.
 			unstarted := early && dataDirEmpty(s) && !s.pg().Running
 			noCluster := !i.SystemID.Valid() && s.lockFree()
 			if n := s.memberWithData(); unstarted && noCluster && n != "" {

@@ -42,9 +42,9 @@ type TakeoverWork struct {
 	Stalls []takeover.Stall `json:"stalls,omitempty"`
 	// EndAgain delays the next attempt to end one that was abandoned.
 	EndAgain events.Instant `json:"end_again,omitempty"`
-	// Checked is when PostgreSQL was last observed for a flow of WAL to or from an unreachable member.
+	// Checked is when PostgreSQL was last observed to see whether WAL still flows to or from an unreachable member.
 	Checked events.Instant `json:"checked,omitempty"`
-	// Waits is set if even the first commits after a start wait for standbys, in the local server's version.
+	// Waits is set if this version of PostgreSQL makes even the first commits after a start wait for the synchronous standbys.
 	Waits bool `json:"waits,omitempty"`
 	// Sent is a takeover that may have happened. It is kept until the deposed leader's lease is known to be over.
 	Sent *SeizeLeader `json:"sent,omitempty"`

@@ -41,8 +41,8 @@ func (s *State) StoreEpoch() string {
 	return s.Arrived
 }
 
-// aheadOf reports whether the store has lost the remembered cluster, or its later terms. A claim to create a cluster
-// counts as none.
+// aheadOf reports whether the store has lost the remembered cluster, or its later terms. An initialize key that only claims the
+// right to create a cluster does not count as a cluster.
 func (m *Memory) aheadOf(v events.ClusterView) bool {
 	theirs := v.Initialize.SystemID
 	switch {
@@ -73,15 +73,17 @@ func (m *Memory) neverMigrated() bool {
 	return !config.Regent.Move.Is(events.MoveSettled)
 }
 
-// knowsMoreThanStore reports whether this member knows more of its cluster than the store does.
+// knowsMoreThanStore reports whether the store has lost this member's cluster, or has an earlier term than this member remembers.
 func (s *State) knowsMoreThanStore() bool {
 	return s.Store.Known && s.remembersData() && s.Memory.aheadOf(s.view())
 }
 
-// storeOutdated reports whether the store's keys are known to be outdated, to this member or to one that has marked them.
+// storeOutdated reports whether the store's keys are known to be outdated: by this member's own memory, or by the mark that
+// another member has written into the term key.
 func (s *State) storeOutdated() bool { return s.knowsMoreThanStore() || s.view().Term.Behind }
 
-// keepTerm begins a new term once the keys have changed. The leader's writes of the sync key include one.
+// keepTerm begins a new term whenever the leader key, the sync key or the config key has changed. A write of the sync key includes
+// a new term itself.
 func (e *effects) keepTerm() {
 	v := e.view()
 	changed := max(v.Leader.Version, v.Sync.Version, v.Config.Version) > v.Term.Version

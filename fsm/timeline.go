@@ -31,17 +31,16 @@ func (s *State) LastTimeline() events.Timeline {
 	return last
 }
 
-// outlivedPin reports that this standby is pinned to a timeline which its upstream has left. For another upstream it is restarted anyway.
+// outlivedPin reports whether this standby is pinned to a timeline that its upstream has left. It would never get more WAL without
+// a restart. A change of the upstream restarts it anyway.
 func (s *State) outlivedPin() bool {
 	leader := s.leaderMember()
 	p, up, serves, timeline := s.pg(), s.upstream(), s.leaderServes(leader), leader.Timeline
 	if s.Phase == Relaying {
 		up, serves, timeline = s.relaySource(), s.remoteVerdict() == events.VerdictFollow, s.Relay.Timeline
 	}
-	pinned := p.PinnedTo != 0 && s.standbyUp()
-	sameUpstream := up != nil && up.Addr() == p.ConfiguredUpstream
-	upstreamHasLeft := sameUpstream && serves && timeline > p.PinnedTo
-	return pinned && upstreamHasLeft && !s.Settings.Pause
+	upstreamOnLaterTimeline := up != nil && up.Addr() == p.ConfiguredUpstream && serves && timeline > p.PinnedTo
+	return p.PinnedTo != 0 && s.standbyUp() && upstreamOnLaterTimeline && !s.Settings.Pause
 }
 
 // lastLeader returns the remembered key of the last leader, if that is another member.
@@ -89,7 +88,8 @@ func (s *State) usedTimeline() events.Timeline {
 	return last
 }
 
-// noteUnheardSuccessor notes each standby that gets the leader lock. It can archive its new timeline, and die before it has published it.
+// noteUnheardSuccessor maintains State.Unheard. A standby that gets the leader lock can archive its new timeline, and die before
+// it has published that.
 func (e *effects) noteUnheardSuccessor() {
 	var successor events.NodeName
 	leader := e.leaderMember()

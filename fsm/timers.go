@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/fsm/internal/takeover"
 )
 
-// tick runs once per loop_wait. It has PostgreSQL observed. It also reads the store until a read has been
-// answered, since no lease is requested before that.
+// tick runs once per loop_wait, and has PostgreSQL observed. It also reads the store until a read has been answered, since no
+// lease is requested before that.
 func (e *effects) tick() {
 	e.NextTick = e.Now.Add(e.Settings.LoopWait)
 	e.order(ObservePostgres{})

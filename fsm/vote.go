@@ -94,9 +94,9 @@ func (s *State) primaryMayServe() bool {
 	}
 }
 
-// leaderMayAsk reports whether the last leader may yet ask for promises, because this member's race has not found its primary
-// gone. A leader key can vanish before its lease would end, as when Consul's agent leaves. Without the store that primary
-// could not end a vote.
+// leaderMayAsk reports whether the last leader's primary may still run in failsafe mode, and ask this member for a promise. Its
+// leader key can vanish before its lease would end, as when Consul's agent leaves. This member must not vote before its race has
+// found that primary gone, because a primary without the store can't end a vote.
 func (s *State) leaderMayAsk() bool {
 	last := s.view().Sync.Leader
 	known := slices.ContainsFunc(s.Peers(), func(m events.Member) bool { return m.Name == last })

@@ -47,7 +47,7 @@ func TestWhenAStandbyIsConfirmedAsSynchronous(t *testing.T) {
 	} {
 		s := waitingFor("a")
 		c.change(s)
-		if got, why := s.confirmed("a"); got != c.confirmed {
+		if got, why := s.standbyHasAllCommits("a"); got != c.confirmed {
 			t.Errorf("%s: confirmed: %v (%s)", name, got, why)
 		}
 	}

@@ -29,7 +29,7 @@ func (s *Situation) AtRest() bool {
 	awaited := slices.Concat(s.Key.Standbys, events.ReadSyncNames(s.InForce).Names)
 	// Until it streams, a connection can still take a member's name.
 	undecided := slices.ContainsFunc(s.Standbys, func(st events.StandbyState) bool { return st.State == "startup" })
-	if s.Stale || s.blocked() || undecided {
+	if s.Stale || s.commitsBlocked() || undecided {
 		return false
 	}
 	return !slices.ContainsFunc(s.Members, unsettled) && !slices.ContainsFunc(awaited, func(n events.NodeName) bool { return !caughtUp(n) })

@@ -19,29 +19,33 @@ type Heirs struct {
 // Inherit returns the sync key for this member's promotion, and the setting that keeps it true from the first commit on. Outside
 // of quorum mode, neither names a standby.
 func (s Situation) Inherit(h Heirs) (events.Sync, events.SyncNames) {
-	passed := OfKey(Passed(s.Key, s.Self))
-	if !s.Any || !s.allVote(passed.Standbys) {
+	inherited := OfKey(Passed(s.Key, s.Self))
+	if !s.Any || !s.allHeedQuorum(inherited.Standbys) {
 		return events.Sync{Leader: s.Self}, events.SyncNames{}
 	}
-	related := slices.DeleteFunc(slices.Clone(h.Related), func(n events.NodeName) bool { return s.wrongSite(s.member(n)) != "" })
+	mayStay := slices.DeleteFunc(slices.Clone(h.Related), func(n events.NodeName) bool { return s.wrongSite(s.member(n)) != "" })
 	names := s.pickAmong(h.Expected)
-	want := OfNames(names)
-	key := overBoth(Claim{related, passed.on(related)}, want)
-	if level, _ := among(want.Standbys, h.Level); len(level) >= want.Need {
-		key = want
+	newCommits := OfNames(names)
+	// The key must be true for the last leader's commits too. Each standby that leaves the key may have been one of those that
+	// confirmed them, so it lowers W by one.
+	oldCommits := Claim{mayStay, inherited.certainAmong(mayStay)}
+	key := impliedByBoth(oldCommits, newCommits)
+	// Standbys that have all of this member's WAL have all old commits, whatever the last key guaranteed.
+	if level, _ := among(newCommits.Standbys, h.Level); len(level) >= newCommits.Need {
+		key = newCommits
 	}
-	// Such a key elects nobody without a member that is away. In strict mode a primary that has acknowledged a commit must have a
-	// successor, so commits stay blocked until nameFirst has narrowed the key.
+	// The next election needs R > N − W votes. It may not get them if the key names a member that is away. In strict mode a primary
+	// that has acknowledged a commit must have a successor, so commits stay blocked until nameFirst has narrowed the key.
 	stopped, _ := among(key.Standbys, h.Stopped)
-	hasUnexpected := len(key.Standbys) != len(want.Standbys)
-	needsStoppedVoter := len(stopped) >= key.Need && key.quorum() > 0
+	hasUnexpected := len(key.Standbys) != len(newCommits.Standbys)
+	needsStoppedVoter := len(stopped) >= key.Need && key.mayLack() > 0
 	if s.Strict && (hasUnexpected || needsStoppedVoter) {
 		names = events.SyncNames{Hold: true}
 	}
-	return events.Sync{Leader: s.Self, Standbys: key.Standbys, Quorum: key.quorum()}, names
+	return events.Sync{Leader: s.Self, Standbys: key.Standbys, Quorum: key.mayLack()}, names
 }
 
-// pickAmong is Pick for when just these members stream, so far as they may connect.
+// pickAmong returns what Pick would choose if exactly these members streamed. It leaves out those that are known not to connect.
 func (s Situation) pickAmong(names []events.NodeName) events.SyncNames {
 	then := s
 	then.Members, then.Standbys, then.MaxLag, then.Strict = nil, nil, 0, false
@@ -61,7 +65,7 @@ func (s *Situation) mayConnect(m events.Member) bool {
 	streams := Streams(s.Standbys, m.Name)
 	elsewhere := m.Tags.NoStream || m.Tags.ReplicateFrom != "" && !Same(events.NodeName(m.Tags.ReplicateFrom), s.Self)
 	broken := m.State == "crashed" || m.State == "creating replica" || m.Stranded != ""
-	alone := len(streams) < 2 && !foreign(streams)
+	alone := len(streams) < 2 && !hasForeignStream(streams)
 	willStream := !elsewhere && !broken && !m.AwaitsDelay
 	return willStream && alone
 }
@@ -72,7 +76,7 @@ func (s *Situation) AwaitsReturn() bool {
 		return false
 	}
 	able, _ := s.candidates()
-	return len(able) < min(OfNames(s.pickAmong(s.Returning)).Need, max(OfNames(s.awaited()).Need, OfKey(s.Key).Need))
+	return len(able) < min(OfNames(s.pickAmong(s.Returning)).Need, max(OfNames(s.awaitedSetting()).Need, OfKey(s.Key).Need))
 }
 
 // member returns a member's key, which is empty if it has none.

@@ -21,13 +21,13 @@ func (s *Situation) Next() Step {
 	want, none := s.Pick()
 	strictWithoutStandby := s.Strict && none != ""
 	// The primary has ended these streams itself, which says nothing against the standbys (S73).
-	if s.AwaitsReturn() && OfNames(s.awaited()).Implies(OfKey(s.Key)) && !strictWithoutStandby {
-		return Step{Why: fmt.Sprintf("commits wait for %s to connect", OfNames(s.awaited()))}
+	if s.AwaitsReturn() && OfNames(s.awaitedSetting()).Implies(OfKey(s.Key)) && !strictWithoutStandby {
+		return Step{Why: fmt.Sprintf("commits wait for %s to connect", OfNames(s.awaitedSetting()))}
 	}
 	if step, due := s.weaken(want, none); due {
 		return step
 	}
-	if step, due := s.guard(); due && none != "" {
+	if step, due := s.blockSuspects(); due && none != "" {
 		return step
 	}
 	if step, due := s.nameFirst(OfNames(want), none); due {
@@ -42,16 +42,17 @@ func (s *Situation) Next() Step {
 // write returns the step that writes the claim to the key. status is Patroni's log line outside of quorum mode.
 func (s *Situation) write(c Claim, why, status string) Step {
 	if s.Any {
-		status = fmt.Sprintf("Setting leader to %s, quorum to %d of %d (%s)", s.Self, c.quorum(), len(c.Standbys), Join(c.Standbys, ", "))
+		status = fmt.Sprintf("Setting leader to %s, quorum to %d of %d (%s)", s.Self, c.mayLack(), len(c.Standbys), Join(c.Standbys, ", "))
 	}
-	return Step{Write: true, Standbys: c.Standbys, Quorum: c.quorum(), Why: why, Status: status}
+	return Step{Write: true, Standbys: c.Standbys, Quorum: c.mayLack(), Why: why, Status: status}
 }
 
-// weaken comes first. It reduces the key's claim to what is true under both the current setting and the next one.
+// weaken is the first step of a change. It reduces the key's claim to what is true under both the current setting and the next
+// one. If the setting changed first, a standby that commits no longer wait for could still lead.
 func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
-	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(s.awaited())
+	key, want, waits := OfKey(s.Key), OfNames(names), OfNames(s.awaitedSetting())
 	if !waits.Implies(key) {
-		return s.write(inBoth(key, waits),
+		return s.write(commonStandbys(key, waits),
 			fmt.Sprintf("the sync key says that commits wait for %s, but they don't (synchronous_standby_names is %q)", key, s.InForce),
 			fmt.Sprintf("Inconsistent state between synchronous_standby_names = %s and /sync = %s key detected, updating synchronous "+
 				"replication key...",
@@ -66,10 +67,10 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 		return Step{Why: fmt.Sprintf("the agent is shutting down, so commits keep waiting for %s", key)}, true
 	}
 	// Where one standby replaces another, the key says "any one of old and new", so that the leader always has a successor.
-	keep := inBoth(key, want)
-	hasQuorum := s.Any || key.quorum() > 0
-	if hasQuorum || keep.Need == 0 && s.allVote(slices.Concat(key.Standbys, want.Standbys)) {
-		keep = overBoth(key, want)
+	keep := commonStandbys(key, want)
+	hasQuorum := s.Any || key.mayLack() > 0
+	if hasQuorum || keep.Need == 0 && s.allHeedQuorum(slices.Concat(key.Standbys, want.Standbys)) {
+		keep = impliedByBoth(key, want)
 	}
 	why := fmt.Sprintf("%s takes the place of %s", want, key)
 	if none != "" {
@@ -79,9 +80,10 @@ func (s *Situation) weaken(names events.SyncNames, none string) (Step, bool) {
 		fmt.Sprintf("Updating synchronous privilege temporarily from %s to %s", list(key.Standbys), list(keep.Standbys))), true
 }
 
-// allVote reports whether these standbys heed a quorum in the key whatever the mode. A Patroni would lead without votes.
-// Agents that identify their data do heed it, and the key tells that of one that is gone.
-func (s *Situation) allVote(standbys []events.NodeName) bool {
+// allHeedQuorum reports whether each of these standbys would collect votes under a sync key with a quorum, even outside quorum
+// mode. A Patroni would not, and would lead without commits that only another standby has. An agent that publishes a DataID does.
+// For a member without a key, the sync key's record shows that.
+func (s *Situation) allHeedQuorum(standbys []events.NodeName) bool {
 	return !slices.ContainsFunc(standbys, func(n events.NodeName) bool {
 		if i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) }); i >= 0 {
 			return s.Members[i].DataID == ""
@@ -90,40 +92,46 @@ func (s *Situation) allVote(standbys []events.NodeName) bool {
 	})
 }
 
-// inBoth claims those standbys that have every commit by either claim.
-func inBoth(a, b Claim) Claim {
-	if a.quorum() > 0 || b.quorum() > 0 {
+// commonStandbys returns the claim about the standbys that have every commit under both claims. It is empty if either is a quorum,
+// because no single standby has every commit then.
+func commonStandbys(a, b Claim) Claim {
+	if a.mayLack() > 0 || b.mayLack() > 0 {
 		return Claim{}
 	}
 	both, _ := among(a.Standbys, b.Standbys)
 	return Claim{both, len(both)}
 }
 
-// overBoth returns a claim that follows from each of the two. It names only the standbys that stay, unless that claim
-// would be empty.
-func overBoth(key, want Claim) Claim {
+// impliedByBoth returns a claim that is true under the current key and under the wanted setting, so that the sync key may make it
+// while the setting changes. For standbys S its Need is
+//
+//	min(key.certainAmong(S), want.Need)
+//
+// S is the wanted standbys if that is above 0. Otherwise it includes those that are leaving.
+func impliedByBoth(key, want Claim) Claim {
 	_, leaving := among(key.Standbys, want.Standbys)
 	for _, standbys := range [][]events.NodeName{want.Standbys, slices.Concat(want.Standbys, leaving)} {
-		if need := min(key.on(standbys), want.Need); need > 0 {
+		if need := min(key.certainAmong(standbys), want.Need); need > 0 {
 			return Claim{standbys, need}
 		}
 	}
 	return Claim{}
 }
 
-// nameFirst has the key name the first standbys while strict mode still blocks commits, as after a promotion. So a primary that has
-// acknowledged a commit always has a successor. If the block can't be proven, the usual order applies, so that commits resume.
+// nameFirst writes the first standbys into the sync key while strict mode still blocks commits, as after a promotion. That way a
+// primary that has acknowledged a commit always has a successor. If it can't be proven from which position commits are blocked,
+// the usual order applies, so that commits resume.
 func (s *Situation) nameFirst(want Claim, none string) (Step, bool) {
 	key := OfKey(s.Key)
 	// An inherited quorum may have members that are away, or that commits must not wait for because they are beyond the fork (S72).
-	tooWide := key.quorum() > 0 && (none != "" || !key.Implies(want))
+	tooWide := key.mayLack() > 0 && (none != "" || !key.Implies(want))
 	named := len(key.Standbys) > 0 && !tooWide
 	switch {
-	case !s.Strict || !s.blocked() || named:
+	case !s.Strict || !s.commitsBlocked() || named:
 		return Step{}, false
 	case s.Failed:
 		return s.strengthen(want, none), tooWide && none != ""
-	case !s.proven():
+	case !s.settingProven():
 		return Step{Set: &events.SyncNames{Hold: true}, Why: "strict mode: finding the WAL position from which commits are blocked"}, true
 	default:
 		return s.strengthen(want, none), want.Need > 0
@@ -134,7 +142,7 @@ func (s *Situation) nameFirst(want Claim, none string) (Step, bool) {
 func (s *Situation) assign(names events.SyncNames, none string) (Step, bool) {
 	want, inForce := OfNames(names), s.InForce == names.Text()
 	switch {
-	case inForce && (s.proven() || OfKey(s.Key).Implies(want)):
+	case inForce && (s.settingProven() || OfKey(s.Key).Implies(want)):
 		return Step{}, false
 	case !inForce && s.InForce != "" && !s.Settled:
 		return Step{
@@ -172,7 +180,7 @@ func (s *Situation) strengthen(want Claim, none string) Step {
 	case key.same(want):
 		return Step{Why: fmt.Sprintf("commits wait for %s, which may lead", want)}
 	}
-	whole, lacking := s.whole(want.Standbys)
+	whole, lacking := s.standbysWithAllCommits(want.Standbys)
 	for _, c := range []Claim{want, {whole, len(whole)}} { // or only those that have caught up
 		progress := c.Need > 0 && !key.same(c) && want.Implies(c)
 		if progress && s.Bears(c) {

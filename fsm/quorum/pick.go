@@ -51,7 +51,7 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	})
 	if len(able) == 0 {
 		if s.Strict && s.mayAwaitReturn() {
-			picked = s.awaited()
+			picked = s.awaitedSetting()
 			picked.Hold = true
 		}
 		if not == nil {
@@ -61,9 +61,10 @@ func (s *Situation) Pick() (picked events.SyncNames, why string) {
 	}
 	count := min(max(s.Count, 1), len(able))
 	for i, c := range able {
-		welcome := s.Any && !c.votesLate || c.name == s.Requested
-		extra := welcome && !c.tags.NoFailover && !s.secondChoice(c.site)
-		if i < count || extra {
+		// A quorum takes further standbys beyond the count. But each may be the only one to confirm a commit, so it must be able to
+		// lead, and be in a preferred site.
+		wanted := s.Any && !c.votesLate || c.name == s.Requested
+		if i < count || wanted && !c.tags.NoFailover && !s.secondChoice(c.site) {
 			picked.Names = append(picked.Names, c.name)
 		}
 	}
@@ -80,16 +81,17 @@ func (s *Situation) mayAwaitReturn() bool {
 	unwanted := func(n events.NodeName) bool {
 		i := slices.IndexFunc(s.Members, func(m events.Member) bool { return Same(m.Name, n) })
 		if i < 0 { // its PostgreSQL may keep streaming without the agent
-			return len(Streams(s.Standbys, n)) > 1 || foreign(Streams(s.Standbys, n))
+			return len(Streams(s.Standbys, n)) > 1 || hasForeignStream(Streams(s.Standbys, n))
 		}
 		m := s.Members[i]
 		barred := m.Tags.NoSync || s.wrongSite(m) != ""
-		otherData := m.State == "running" && s.replaced(m)
-		unguarded := foreign(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == "" // guard handles the other suspects
-		impostor := s.suspected(m) && unguarded
+		otherData := m.State == "running" && s.dataReplaced(m)
+		// An impostor would acknowledge commits that the standby lacks. blockSuspects prevents that, except in these cases.
+		unguarded := hasForeignStream(Streams(s.Standbys, n)) || s.Failed || DataOf(s.Key.Data, n).ID == ""
+		impostor := s.mayBeImpersonated(m) && unguarded
 		return barred || otherData || impostor
 	}
-	return len(s.Key.Standbys) > 0 && OfNames(s.awaited()).Implies(OfKey(s.Key)) &&
+	return len(s.Key.Standbys) > 0 && OfNames(s.awaitedSetting()).Implies(OfKey(s.Key)) &&
 		!slices.ContainsFunc(s.Key.Standbys, unwanted)
 }
 
@@ -110,9 +112,11 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 		i := slices.IndexFunc(s.Standbys, func(st events.StandbyState) bool {
 			return Same(st.Name, m.Name) && st.State == "streaming" && st.Flushed != 0
 		})
-		if i >= 0 && s.unobserved(m) {
+		if i >= 0 && s.streamsUnobserved(m) {
 			m.State, m.ReplicationState = "running", "streaming"
 		}
+		// A standby that the key names need not publish its timeline again. That is different if the key records a timeline, because
+		// an inherited key may name standbys that have yet to follow (S72).
 		vouched := Has(s.Key.Standbys, m.Name) && (m.Timeline == 0 || s.Key.History.Timeline == 0)
 		switch {
 		case Same(m.Name, s.Self):
@@ -130,7 +134,7 @@ func (s *Situation) candidates() (able []candidate, not []string) {
 			not = append(not, string(m.Name)+" has not yet said that the stream under its name is its own")
 		case Impersonated(s.Standbys, m):
 			not = append(not, "another program streams under the name "+string(m.Name))
-		case s.replaced(m):
+		case s.dataReplaced(m):
 			not = append(not, fmt.Sprintf("the data of %s was replaced", m.Name))
 		case m.Timeline != s.Timeline && !vouched:
 			// A diverged standby also streams for moments, and confirms positions of another history.

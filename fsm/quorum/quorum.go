@@ -1,11 +1,26 @@
-// Package quorum computes which standbys commits wait for in synchronous mode. It also computes the order in which two
-// things change: the sync key, which names the members that may lead, and synchronous_standby_names ("the setting"). It
-// is pure, so that tests can try every small case.
+// Package quorum computes which standbys commits wait for in synchronous mode. It also computes the order in which two things
+// change: the sync key, which names the members that may lead, and synchronous_standby_names ("the setting"). It is pure, so that
+// tests can try every small case.
 //
-// The key makes a claim: its leader has every acknowledged commit, and at most Quorum of its standbys lack one. The
-// claim is true at every instant (S30). It is weakened before commits wait for fewer standbys. It is strengthened only
-// when the matching setting is proven to be in effect, and enough standbys have all earlier commits. A crash between
-// two steps leaves a key that claims less than it could.
+// # The arithmetic
+//
+//	N  is the number of standbys in the sync key.
+//	W  is how many of them have each acknowledged commit, at least (Claim.Need).
+//	R  is how many of them a successor has compared its WAL with, itself included (the votes).
+//
+// The successor has every acknowledged commit if none of those R is ahead of it, and
+//
+//	R + W > N
+//
+// because the R and the W then have a standby in common. The sync key stores N − W as "quorum": how many standbys may lack a
+// commit. So the same condition reads R > quorum. Outside quorum mode W = N, and any one standby is enough. The key's leader
+// always has every commit.
+//
+// # The order of changes
+//
+// What the key says is called its claim. The claim is true at every instant (S30). It is weakened before commits wait for fewer
+// standbys. It is strengthened only when the matching setting is proven to be in effect, and enough standbys have all earlier
+// commits. A crash between two steps leaves a key that claims less than it could.
 package quorum
 
 import (
@@ -122,22 +137,23 @@ func among(names, list []events.NodeName) (in, beside []events.NodeName) {
 	return in, beside
 }
 
-// proven reports whether each commit beyond Since is known to wait as the current setting says.
-func (s *Situation) proven() bool { return s.Since != 0 && s.Asked.Text() == s.InForce }
+// settingProven reports whether each commit beyond Since is known to wait as the current setting says.
+func (s *Situation) settingProven() bool { return s.Since != 0 && s.Asked.Text() == s.InForce }
 
-// blocked reports whether the setting is strict mode's placeholder, under which no commit is acknowledged.
-func (s *Situation) blocked() bool { return s.InForce == events.SyncHolder }
+// commitsBlocked reports whether the setting is strict mode's placeholder, under which no commit is acknowledged.
+func (s *Situation) commitsBlocked() bool { return s.InForce == events.SyncHolder }
 
-// confirmed reports whether no commit is acknowledged without the standby, and it has all that was acknowledged before that was so.
-func (s *Situation) confirmed(n events.NodeName) (bool, string) {
-	if !s.proven() || !Has(s.Asked.Names, n) && !s.blocked() {
+// standbyHasAllCommits reports whether the standby has every commit from before the current setting took effect, and new commits
+// wait for it or are blocked. If not, it says why.
+func (s *Situation) standbyHasAllCommits(n events.NodeName) (bool, string) {
+	if !s.settingProven() || !Has(s.Asked.Names, n) && !s.commitsBlocked() {
 		return false, fmt.Sprintf("the WAL position from which commits wait for %s is not known", n)
 	}
 	for _, st := range s.Standbys {
 		if !Same(st.Name, n) {
 			continue
 		}
-		awaited := st.SyncState == "sync" || st.SyncState == "quorum" || s.blocked()
+		awaited := st.SyncState == "sync" || st.SyncState == "quorum" || s.commitsBlocked()
 		if awaited && st.Flushed >= s.Since {
 			return true, ""
 		}

@@ -171,7 +171,7 @@ func harm(s *Situation) string {
 		return "commits are acknowledged, and there is no standby in another site"
 	case len(survivors) == 0:
 		return ""
-	case waits.on(survivors) == 0:
+	case waits.certainAmong(survivors) == 0:
 		return "a commit may be in the primary's site alone"
 	case !Elects(s.Key, survivors):
 		return "the survivors can't gather their votes"

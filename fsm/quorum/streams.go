@@ -35,20 +35,21 @@ func Impersonated(all []events.StandbyState, m events.Member) bool {
 	return len(streams) > 1 || oneStream && deniesStream
 }
 
-// foreign reports whether one of the connections is no standby's, because it confirms WAL and replays none.
-func foreign(streams []events.StandbyState) bool {
+// hasForeignStream reports whether one of the connections is no standby's, because it confirms WAL and replays none.
+func hasForeignStream(streams []events.StandbyState) bool {
 	return slices.ContainsFunc(streams, func(st events.StandbyState) bool { return st.Flushed != 0 && st.Replayed == 0 })
 }
 
-// suspected is Impersonated, except that a stale observation blocks no commits. It doesn't release them either.
-func (s *Situation) suspected(m events.Member) bool {
-	return (!s.Stale || s.blocked()) && Impersonated(s.Standbys, m)
+// mayBeImpersonated is Impersonated, except with a stale observation of the primary. That does not begin to block commits, and
+// does not release blocked ones.
+func (s *Situation) mayBeImpersonated(m events.Member) bool {
+	return (!s.Stale || s.commitsBlocked()) && Impersonated(s.Standbys, m)
 }
 
 // ConfirmedAs returns how far WAL was confirmed under the member's name by what may be another program, or 0. The sync key has to
 // record that position, so that the member can't lead unless it was the one (S36).
 func (s *Situation) ConfirmedAs(m events.Member) (at events.LSN) {
-	if !s.suspected(m) {
+	if !s.mayBeImpersonated(m) {
 		return 0
 	}
 	for _, st := range Streams(s.Standbys, m.Name) {
@@ -57,17 +58,18 @@ func (s *Situation) ConfirmedAs(m events.Member) (at events.LSN) {
 	return min(at, s.Position)
 }
 
-// guard is for a standby whose return strict mode awaits. It looks like an impostor from when it connects until its agent has
-// published that, and while the primary still lists a connection that it has given up. Commits are blocked meanwhile, and the key
-// goes on naming it, with the position that was confirmed.
-func (s *Situation) guard() (step Step, due bool) {
+// blockSuspects handles a synchronous standby that returns in strict mode. Its stream looks like an impostor's until its agent has
+// published that it streams, and while the primary still lists its previous connection. If it is an impostor, its confirmations
+// must acknowledge nothing, so commits are blocked meanwhile. The key goes on naming the standby, with the position that was
+// confirmed under its name.
+func (s *Situation) blockSuspects() (step Step, due bool) {
 	for _, m := range s.Members {
-		if !Has(s.Key.Standbys, m.Name) || !s.suspected(m) {
+		if !Has(s.Key.Standbys, m.Name) || !s.mayBeImpersonated(m) {
 			continue
 		}
 		step, due = Step{Why: "strict mode: commits wait until " + string(m.Name) + " says that the stream under its name is its own"}, true
 		switch {
-		case s.Settled && !(s.blocked() && s.proven()):
+		case s.Settled && !(s.commitsBlocked() && s.settingProven()):
 			step.Set = &events.SyncNames{Hold: true}
 			return step, true
 		case !s.Settled || DataOf(s.Key.Data, m.Name).LSN < min(s.ConfirmedAs(m), s.Since):
@@ -78,15 +80,15 @@ func (s *Situation) guard() (step Step, due bool) {
 	return step, due
 }
 
-// replaced reports that the key names the member for other data than it has now (S36). It has to leave the key, and join it again
+// dataReplaced reports that the key names the member for other data than it has now (S36). It has to leave the key, and join it again
 // as a new standby does.
-func (s *Situation) replaced(m events.Member) bool {
+func (s *Situation) dataReplaced(m events.Member) bool {
 	id := DataOf(s.Key.Data, m.Name).ID
 	return id != "" && id != m.DataID
 }
 
-// unobserved reports whether a synchronous standby's server doesn't answer its own agent, which then can't say whether it
+// streamsUnobserved reports whether a synchronous standby's server doesn't answer its own agent, which then can't say whether it
 // streams. The primary sees that it does.
-func (s *Situation) unobserved(m events.Member) bool {
-	return m.State == "starting" && Has(s.Key.Standbys, m.Name) && !foreign(Streams(s.Standbys, m.Name))
+func (s *Situation) streamsUnobserved(m events.Member) bool {
+	return m.State == "starting" && Has(s.Key.Standbys, m.Name) && !hasForeignStream(Streams(s.Standbys, m.Name))
 }

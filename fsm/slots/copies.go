@@ -34,9 +34,9 @@ func (s *Situation) OnLeadersTimeline() bool {
 	return s.OtherLeads && m.IsPrimary() && m.Timeline == s.Postgres.Timeline
 }
 
-// releasable returns the position up to which physical slots may be advanced here. While a copy is missing, they retain
+// advanceLimit returns the position up to which physical slots may be advanced here. While a copy is missing, they retain
 // the WAL that it will need. Otherwise the slot of a consumer that always lags could never be copied.
-func (s *Situation) releasable() events.LSN {
+func (s *Situation) advanceLimit() events.LSN {
 	if !s.Postgres.InRecovery {
 		return s.Position
 	}
@@ -59,11 +59,13 @@ func (e *planner) advanceCopy(have events.SlotState) {
 	}
 }
 
-// planCopies brings each copy a step nearer to being safe.
+// planCopies plans the next step for each copy that is not safe yet. A copy is safe when its consumer could continue on it after a
+// failover.
 func (e *planner) planCopies() {
 	wanted := e.Copied()
 	if len(wanted) > 0 {
-		// A new primary has retained nothing for them yet. Nor has the slot that the feedback reaches by another way.
+		// The checks start again under a new primary, which has retained no catalog rows for the copies yet. They also do when this
+		// standby's feedback reaches the primary through another slot.
 		if e.Under != e.LeaderSince || e.Through != "" && e.Through != e.slotOnLeader() {
 			e.Under, e.Copies, e.Checked = e.LeaderSince, nil, ""
 		}
@@ -120,7 +122,7 @@ func (e *planner) planCopy(ask *copyQuestions, p events.PermanentSlot, c *Copy) 
 		}
 		ask.fetch, ask.seed = append(ask.fetch, p), ask.seed || !c.Safe && e.Now.Sub(c.Since) > CopyGrace
 		return "there is no copy here yet"
-	case !e.fits(p, *have):
+	case !e.slotFitsEntry(p, *have):
 		return "another slot with the same name exists here"
 	case have.Lost:
 		e.note(Lost, p.Name, "")

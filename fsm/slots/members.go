@@ -8,8 +8,9 @@ import (
 	"github.com/pgregent/regent/fsm/topology"
 )
 
-// memberSlots sorts the other members' slots by their purpose here. Members stream through the fed ones. Spare ones
-// retain WAL for the day when they do. Unwanted ones are left over from an earlier topology.
+// memberSlots sorts the other members' slots by their purpose on this server. A member streams through a fed slot. A spare slot
+// retains WAL in case its member streams from here later, as after a failover. An unwanted slot is left over from an earlier
+// topology.
 type memberSlots struct{ fed, spare, unwanted []string }
 
 func (s *Situation) memberSlots() (out memberSlots) {
@@ -56,8 +57,8 @@ func (e *planner) planMembers(members memberSlots) {
 	}
 	unneeded := func(s Seen) bool { return over(s) || !e.Holds && !members.wants(s.Name) }
 	// An expired slot is remembered until it is seen to be gone.
-	e.Seen = slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool { return !s.Permanent && e.absent(s.Name) && unneeded(s) })
-	crowding := e.crowding()
+	e.Seen = slices.DeleteFunc(slices.Clone(e.Seen), func(s Seen) bool { return !s.Permanent && e.slotAbsent(s.Name) && unneeded(s) })
+	crowding := e.crowdingSlots()
 	for _, s := range e.Seen {
 		switch have := e.Slot(s.Name); {
 		case s.Permanent, have == nil && unneeded(s):
@@ -74,15 +75,17 @@ func (e *planner) planMembers(members memberSlots) {
 // followDelayed advances the slot of a delayed replica that doesn't stream yet. With a restore_command it may never.
 func (e *planner) followDelayed(name string, members memberSlots) {
 	m, _ := e.SlotMember(name)
-	have, to := e.Slot(name), min(m.ReplayLSN, e.releasable())
+	have, to := e.Slot(name), min(m.ReplayLSN, e.advanceLimit())
 	delayed := m.AwaitsDelay && slices.Contains(members.fed, name)
-	if delayed && unread(have) && LaterSegment(to, have.RestartLSN) {
+	if delayed && slotHasNoReader(have) && LaterSegment(to, have.RestartLSN) {
 		e.move(*have, to)
 	}
 }
 
-// unread reports whether a slot exists, has a position, and has no reader now.
-func unread(have *events.SlotState) bool { return have != nil && !have.Active && have.Position() != 0 }
+// slotHasNoReader reports whether a slot exists, has a position, and has no reader now.
+func slotHasNoReader(have *events.SlotState) bool {
+	return have != nil && !have.Active && have.Position() != 0
+}
 
 // planPhysical keeps a physical slot. One whose reader streams from another member follows that reader's position.
 func (e *planner) planPhysical(name string, members memberSlots, reader events.LSN) {
@@ -101,7 +104,7 @@ func (e *planner) planPhysical(name string, members memberSlots, reader events.L
 		if useless && e.planDrop(*have) {
 			return // it is re-created once it is gone
 		}
-		if to := min(reader, e.releasable()); spare && unread(have) && LaterSegment(to, have.RestartLSN) {
+		if to := min(reader, e.advanceLimit()); spare && slotHasNoReader(have) && LaterSegment(to, have.RestartLSN) {
 			e.move(*have, to)
 		}
 	}
@@ -109,7 +112,8 @@ func (e *planner) planPhysical(name string, members memberSlots, reader events.L
 	e.plan.Missing = e.plan.Missing || have == nil
 }
 
-// awaitsReader reports whether a permanent slot keeps WAL for its reader that a new slot would not: that begins at the last restartpoint.
+// awaitsReader reports whether a permanent slot retains WAL that its reader still needs, and that a re-created slot would lose. A
+// new slot begins at the last restartpoint.
 func (s *Situation) awaitsReader(slot string, reader events.LSN) bool {
 	return s.SeenSlot(slot).Permanent && reader <= s.Postgres.Data.RedoLSN
 }

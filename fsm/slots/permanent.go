@@ -22,22 +22,22 @@ func (s *Situation) Permanent() []events.PermanentSlot {
 			return false
 		}
 		// A standby's copy is protected by its feedback, which has to reach the leader.
-		return s.clashes(p) || !s.Holds && s.slotOnLeader() == ""
+		return s.nameClashes(p) || !s.Holds && s.slotOnLeader() == ""
 	})
 }
 
-// clashes reports whether a logical slot would take the name of a member's slot. An existing logical slot stays: a new
+// nameClashes reports whether a logical slot would take the name of a member's slot. An existing logical slot stays: a new
 // member's name must not make a consumer miss changes.
-func (s *Situation) clashes(p events.PermanentSlot) bool {
+func (s *Situation) nameClashes(p events.PermanentSlot) bool {
 	_, taken := s.SlotMember(p.Name)
 	have := s.Slot(p.Name)
-	exists := have != nil && s.fits(p, *have)
+	exists := have != nil && s.slotFitsEntry(p, *have)
 	return p.Logical() && taken && !exists
 }
 
-// fits reports whether a slot is the one that an entry means. It still is when its database was renamed: only a change
+// slotFitsEntry reports whether a slot is the one that an entry means. It still is when its database was renamed: only a change
 // of the entry asks for a slot in another database.
-func (s *Situation) fits(p events.PermanentSlot, have events.SlotState) bool {
+func (s *Situation) slotFitsEntry(p events.PermanentSlot, have events.SlotState) bool {
 	agreed := s.SeenSlot(p.Name).Database
 	sameEntry := agreed == "" || agreed == p.Database
 	renamed := p.Logical() && p.Plugin == have.Plugin && sameEntry
@@ -111,13 +111,13 @@ func (e *planner) seePermanent() {
 		_, member := e.SlotMember(s.Name)
 		physical := have != nil && have.Type == events.SlotPhysical
 		ofMember := member && physical && e.Settings.UseSlots
-		return e.absent(s.Name) || ofMember
+		return e.slotAbsent(s.Name) || ofMember
 	})
 	for _, p := range e.Settings.Slots {
 		i := slices.IndexFunc(seen, func(s Seen) bool { return s.Name == p.Name })
 		_, member := e.SlotMember(p.Name)
 		switch wanted := Named(permanent, p.Name); {
-		case e.clashes(p):
+		case e.nameClashes(p):
 			e.note(Failed, p.Name, "the logical slot "+p.Name+" has the name of a member's slot: rename it")
 			fallthrough
 		case !wanted && member:
@@ -189,7 +189,7 @@ func (e *planner) planPermanent(members memberSlots) {
 			e.noteRecreated(p, have)
 		}
 		switch {
-		case have != nil && !e.fits(p, *have):
+		case have != nil && !e.slotFitsEntry(p, *have):
 			e.planDrop(*have)
 		case have != nil && have.Lost && e.Holds: // a standby's lost slot is left to planPhysical and planCopies
 			e.planDrop(*have)
@@ -204,7 +204,7 @@ func (e *planner) planPermanent(members memberSlots) {
 	}
 }
 
-// planOriginal gives a primary the logical slot.
+// planOriginal creates a permanent logical slot on the primary, and gives it the failover property if that is needed.
 func (e *planner) planOriginal(p events.PermanentSlot, have *events.SlotState) {
 	held := e.HoldsConsumers
 	switch {
@@ -239,7 +239,7 @@ func (e *planner) noteRecreated(p events.PermanentSlot, have *events.SlotState) 
 	case have == nil:
 	case have.Lost:
 		e.note(Recreated, p.Name, "PostgreSQL has invalidated it, usually for max_slot_wal_keep_size")
-	case !e.fits(p, *have):
+	case !e.slotFitsEntry(p, *have):
 		e.note(Recreated, p.Name, "its type, database or plugin isn't what slots says")
 	case !p.Fits(*have):
 		e.note(Failed, p.Name, "the slot "+p.Name+" is in the database "+have.Database+", and slots says "+p.Database+

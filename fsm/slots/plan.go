@@ -83,7 +83,7 @@ func (s *Situation) Follow(told events.SlotPositions) map[string][]events.SlotAt
 	e := planner{Situation: *s}
 	for _, seen := range e.Seen {
 		have, to := e.Slot(seen.Name), min(positionOf(told, seen.Name), e.Postgres.Replayed)
-		if !unread(have) || have.Synced {
+		if !slotHasNoReader(have) || have.Synced {
 			continue
 		}
 		logicalLags := have.Type == events.SlotLogical && to > have.Confirmed
@@ -95,9 +95,9 @@ func (s *Situation) Follow(told events.SlotPositions) map[string][]events.SlotAt
 	return e.plan.Advance
 }
 
-// planTouches advances idle slots to where they are. Otherwise idle_replication_slot_timeout would invalidate the copy of a slot whose
-// consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary is left to that timeout, and a member's
-// slot ends as planMembers says.
+// planTouches advances idle slots to their own position, which counts as a use. Otherwise idle_replication_slot_timeout would
+// invalidate the copy of a slot whose consumer confirms nothing, or the slot of a delayed replica. A permanent slot on the primary
+// is left to that timeout, and a member's slot ends as planMembers says.
 func (e *planner) planTouches() {
 	e.plan.TouchAt = e.Touched.Add(e.Postgres.SlotTimeout / 3)
 	if e.Postgres.SlotTimeout == 0 || e.Now < e.plan.TouchAt {
@@ -107,7 +107,7 @@ func (e *planner) planTouches() {
 	for _, seen := range e.Seen {
 		have := e.Slot(seen.Name)
 		leftToTimeout := seen.Permanent && !e.Postgres.InRecovery
-		if !unread(have) || have.Synced || leftToTimeout {
+		if !slotHasNoReader(have) || have.Synced || leftToTimeout {
 			continue
 		}
 		if !slices.ContainsFunc(e.plan.Advance[have.Database], func(at events.SlotAt) bool { return at.Name == have.Name }) {

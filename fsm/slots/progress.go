@@ -25,8 +25,8 @@ type Progress struct {
 	Touched events.Instant `json:"touched,omitempty"`
 	// Checked is the copy that was last asked about.
 	Checked string `json:"checked,omitempty"`
-	// Fetched is since when copies have waited for a restart, and Calm since when no other member has been restarting.
-	// Each is 0 if that isn't so.
+	// Fetched is since when fetched copies have waited for a restart. Calm is since when nothing has kept this standby from
+	// restarting. Each is 0 if that isn't so.
 	Fetched events.Instant `json:"fetched,omitempty"`
 	Calm    events.Instant `json:"calm,omitempty"`
 	// Restarts and RestartAfter are no longer used, because each Copy has its own.

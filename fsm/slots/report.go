@@ -37,7 +37,7 @@ func (s *Situation) report(p events.PermanentSlot) events.SlotReport {
 		r.Lacks = "a member tagged nofailover or nostream keeps no copy"
 	case have != nil && have.Lost:
 		r.Lacks = "PostgreSQL has invalidated it"
-	case have == nil || have.Position() == 0 || !s.fits(p, *have):
+	case have == nil || have.Position() == 0 || !s.slotFitsEntry(p, *have):
 		r.Lacks = "it has no copy yet"
 	case !p.Logical() && !s.Holds && s.Gap(p.Name):
 		r.Lacks = "its copy begins after the position of the reader"

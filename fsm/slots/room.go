@@ -9,23 +9,23 @@ import (
 // nearlyFullRatio is the retained WAL per free byte when nine tenths of the room are used.
 const nearlyFullRatio = 9
 
-// crowding returns the members' slots that regent.limit_member_slots gives up: those that are not in use, and retain more WAL
+// crowdingSlots returns the members' slots that regent.limit_member_slots gives up: those that are not in use, and retain more WAL
 // than there is free space. Without an archive that costs the member its data, so the disk must also be about to fill.
 //
 // Only the WAL counts that nothing else needs. So a member is not sacrificed in vain while a consumer lags as far, and that
 // includes a consumer that synchronized_standby_slots holds behind the member. A new slot begins at the last checkpoint, and so
 // retains nothing by this measure. Idle members don't count for each other, or two that are broken would keep both slots.
-func (s *Situation) crowding() (names []string) {
+func (s *Situation) crowdingSlots() (names []string) {
 	free := events.LSN(s.Postgres.WALFree)
 	if !s.Settings.LimitMemberSlots || free == 0 || !s.Shared { // without the dynamic configuration, any slot may be permanent
 		return nil
 	}
-	needed := min(s.Postgres.Data.RedoLSN, s.releasable()) // 0 if either is unknown
+	needed := min(s.Postgres.Data.RedoLSN, s.advanceLimit()) // 0 if either is unknown
 	var idle []events.SlotState
 	for _, have := range s.Postgres.Slots {
 		switch {
 		case have.RestartLSN == 0 || have.Lost:
-		case s.expendable(have):
+		case s.slotExpendable(have):
 			idle = append(idle, have)
 		default:
 			needed = min(needed, have.RestartLSN)
@@ -42,8 +42,8 @@ func (s *Situation) crowding() (names []string) {
 	return names
 }
 
-// expendable reports whether a slot is only a member's, and that member does not stream through it.
-func (s *Situation) expendable(have events.SlotState) bool {
+// slotExpendable reports whether a slot is only a member's, and that member does not stream through it.
+func (s *Situation) slotExpendable(have events.SlotState) bool {
 	managed := slices.ContainsFunc(s.Seen, func(seen Seen) bool { return seen.Name == have.Name && !seen.Permanent })
 	onlyMembers := managed && !Named(s.Settings.Slots, have.Name) && !s.Ignores(have)
 	return onlyMembers && have.Type == events.SlotPhysical && !have.Active

@@ -102,8 +102,8 @@ func TestOnlyAnIdleMembersPhysicalSlotIsCrowding(t *testing.T) {
 		crowded(s)
 		seen("c", 0)(s)
 		c.change(s)
-		if slices.Contains(s.crowding(), "c") != c.want {
-			t.Errorf("%s: crowding are %v", name, s.crowding())
+		if slices.Contains(s.crowdingSlots(), "c") != c.want {
+			t.Errorf("%s: crowding are %v", name, s.crowdingSlots())
 		}
 	}
 }

@@ -20,8 +20,8 @@ type Situation struct {
 	Now      events.Instant
 	Wall     int64 // nanoseconds since the Unix epoch
 	Settings *events.Settings
-	// Shared is set if the settings are the cluster's dynamic configuration. The file's bootstrap.dcs may be years old, and no
-	// permanent slot is created or dropped because of it.
+	// Shared is set if the settings come from the cluster's dynamic configuration. Otherwise they come from bootstrap.dcs in the
+	// file, which may be years old. No permanent slot is created or dropped because of that.
 	Shared bool
 	View   *events.ClusterView
 	// Holds is set if this member has the leader lock, and OtherLeads if another has. LeaderSince is when that was first seen.
@@ -103,5 +103,5 @@ func positionOf(all events.SlotPositions, slot string) events.LSN {
 	return 0
 }
 
-// absent reports whether a slot is known not to exist.
-func (s *Situation) absent(name string) bool { return s.Slot(name) == nil && !s.Stale }
+// slotAbsent reports whether a slot is known not to exist.
+func (s *Situation) slotAbsent(name string) bool { return s.Slot(name) == nil && !s.Stale }

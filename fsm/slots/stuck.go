@@ -20,7 +20,7 @@ func (e *planner) stuckSlots() (over []string) {
 		if !e.Postgres.InRecovery || !holds || !unused {
 			continue
 		}
-		if e.Ignores(have) || e.maintained(have.Name) {
+		if e.Ignores(have) || e.slotIsMaintained(have.Name) {
 			continue
 		}
 		now := Stuck{Name: have.Name, LSN: have.RestartLSN, At: e.Now}
@@ -32,7 +32,7 @@ func (e *planner) stuckSlots() (over []string) {
 			}
 		}
 		stuck = append(stuck, now)
-		if e.expired(now) {
+		if e.stuckSlotExpired(now) {
 			over = append(over, now.Name)
 		}
 	}
@@ -40,7 +40,7 @@ func (e *planner) stuckSlots() (over []string) {
 	return over
 }
 
-func (s *Situation) expired(slot Stuck) bool {
+func (s *Situation) stuckSlotExpired(slot Stuck) bool {
 	return s.Now.Sub(slot.At) > max(s.Settings.MemberSlotsTTL, time.Minute)
 }
 
@@ -73,7 +73,7 @@ func (e *planner) planLeftovers(before []Stuck, members memberSlots) {
 			if old.LSN != 0 && e.Shared && !e.Settings.Pause {
 				now.At = old.At
 			}
-			if e.expired(now) {
+			if e.stuckSlotExpired(now) {
 				e.planDrop(have)
 			}
 		}
@@ -101,9 +101,9 @@ func Restarted(stuck []Stuck, now events.Instant) (kept []Stuck) {
 	return kept
 }
 
-// maintained reports whether a logical slot is a permanent one that the agent advances. That ends when no leader has
+// slotIsMaintained reports whether a logical slot is a permanent one that the agent advances. That ends when no leader has
 // published its position for CopyGrace.
-func (s *Situation) maintained(name string) bool {
+func (s *Situation) slotIsMaintained(name string) bool {
 	seen := s.SeenSlot(name)
 	return seen.Permanent && (s.LeaderSlot(name) != 0 || s.Now.Sub(seen.At) < CopyGrace)
 }

@@ -12,9 +12,9 @@ import (
 
 // CanFetch reports whether the peer has WAL that this member lacks and can get from it. Both are standbys on one timeline, so the
 // peer's WAL goes on where this member's ends.
-func (r *Race) CanFetch(p events.Peer) bool { return r.continues(p) && !r.Complete() }
+func (r *Race) CanFetch(p events.Peer) bool { return r.peerContinuesWAL(p) && !r.Complete() }
 
-func (r *Race) continues(p events.Peer) bool {
+func (r *Race) peerContinuesWAL(p events.Peer) bool {
 	_, known := r.upstream(p.Name)
 	ahead := p.Timeline == r.Postgres.Timeline && p.Position > r.Position
 	sameHistory := ahead && !r.Wrote // WAL of its own would not be continued by the peer's
@@ -24,11 +24,11 @@ func (r *Race) continues(p events.Peer) bool {
 // levelWithin is for how long from the beginning of its race a member tries to spare a peer the rewind.
 const levelWithin = 3 * time.Second
 
-// levelsWith reports whether this member first fetches WAL that nobody needs, because an asynchronous standby has it. That one would
-// have diverged otherwise, and in strict mode commits would block until it is rewound.
+// levelsWith reports whether this member first fetches unacknowledged WAL that an asynchronous standby has. Without that WAL the
+// standby would diverge, and in strict mode commits would block until it is rewound.
 func (r *Race) levelsWith(p events.Peer) (bool, string) {
 	justBegun := r.Since != 0 && r.Now.Sub(r.Since) < levelWithin
-	wouldDiverge := r.Outsider(p.Name) && r.continues(p) && r.Complete()
+	wouldDiverge := r.Outsider(p.Name) && r.peerContinuesWAL(p) && r.Complete()
 	return r.Settings.SyncStrict && justBegun && wouldDiverge,
 		fmt.Sprintf("%s has WAL up to %s, which this member fetches first, so that it can follow without a rewind", p.Name, p.Position)
 }
@@ -62,10 +62,9 @@ func (r *Race) FetchesFirst(p events.Peer) (bool, string) {
 func (r *Race) Source() (events.NodeName, events.Upstream) {
 	var from events.Peer
 	for _, p := range r.Peers {
-		idle := r.PassedOver(p) || r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()/4
+		willNotLead := r.PassedOver(p) || r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()/4
 		levels, _ := r.levelsWith(p)
-		wanted := levels || idle && r.CanFetch(p)
-		if wanted && p.Position > from.Position {
+		if (levels || willNotLead && r.CanFetch(p)) && p.Position > from.Position {
 			from = p
 		}
 	}
@@ -73,12 +72,12 @@ func (r *Race) Source() (events.NodeName, events.Upstream) {
 	return from.Name, up
 }
 
-// waitedOut reports whether the peer has been waited for long enough, and its additional WAL is within
+// peerWaitedOut reports whether the peer has been waited for long enough, and its additional WAL is within
 // maximum_lag_on_failover. Its promotion has failed, or it doesn't take the leader lock for another reason. It may be
 // cut off from the store.
-func (r *Race) waitedOut(p events.Peer) bool {
+func (r *Race) peerWaitedOut(p events.Peer) bool {
 	lost := int64(p.Position) - int64(r.Position)
 	idle := r.BehindSince != 0 && r.Now.Sub(r.BehindSince) >= r.ComebackWait()
-	failed := r.unfit(p.Name) && r.Now.Sub(r.LeaderSince) >= r.ComebackWait()
+	failed := r.promotionFailed(p.Name) && r.Now.Sub(r.LeaderSince) >= r.ComebackWait()
 	return lost <= r.Settings.MaximumLagOnFailover && (idle || failed)
 }

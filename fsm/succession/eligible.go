@@ -71,10 +71,10 @@ var bars = []waitRow[bar]{
 		}}},
 	{"invalid configuration", "S54", failoverIf("Correct that setting with `regent edit-config`, or in the file of SELF. Otherwise"),
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) {
-			return barred(c.misconfigured(c.Unusable))
+			return barred(c.whyMisconfigured(c.Unusable))
 		}}},
 	{"nofailover", "S53", remedy("Start a member that may lead. Or remove that tag from the file of SELF, and run `regent reload`."),
-		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.tagged()) }}},
+		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.whyTagBars()) }}},
 	{"hidden data", "S54", remedy("Undo the mount or move, or restart the agent of SELF."),
 		bar{Refuse, choiceOfSuccessor, func(c *Candidate) (bool, string) { return barred(c.Postgres.Hidden) }}},
 	{"watchdog", "S54", remedy("Fix the watchdog of SELF."),
@@ -127,9 +127,9 @@ var bars = []waitRow[bar]{
 	}, func(c *Candidate) (bool, string) { return barred(c.KindUnknown) }}},
 	{"failsafe key", "S12", ending{ByFailover, "If you are sure that the old primary is down, " + forceIt, failsafeMembers},
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
-			promised := c.Now < c.Promises.Until || c.mayHaveForgotten(c.Promises) // a failover doesn't end that wait
+			promised := c.Now < c.Promises.Until || c.mayHaveForgottenPromise(c.Promises) // a failover doesn't end that wait
 			found := !c.Holds && !c.Armed
-			unnamed := c.leftOut(c.Self) && !c.Chosen()
+			unnamed := c.leftOutOfFailsafe(c.Self) && !c.Chosen()
 			return found && unnamed && !promised, notInFailsafeKey
 		}}},
 	// The DCS can't confirm maintenance mode after `regent remove`, which is a step of a manual upgrade. A stopped primary would
@@ -139,7 +139,7 @@ var bars = []waitRow[bar]{
 	}, func(c *Candidate) (bool, string) {
 		pausedByMemory := c.Settings.Pause && c.View.Config.Stored() == 0
 		found := !c.Holds && !c.Armed
-		return pausedByMemory && found && c.mayHaveForgotten(c.Promises), mayHavePromised
+		return pausedByMemory && found && c.mayHaveForgottenPromise(c.Promises), mayHavePromised
 	}}},
 	{"failsafe mode", "S12", until("a ttl after the primary's last request"),
 		bar{Refuse, promisedPrimary, func(c *Candidate) (bool, string) {
@@ -208,14 +208,14 @@ func barred(why string) (bool, string) { return why != "", why }
 // is why it can't apply the dynamic configuration. A broken watchdog bars it here, because its keeper would refuse only
 // after it has won the race.
 func (s Situation) StandsAside(unusable string) string {
-	return cmp.Or(s.misconfigured(unusable), s.tagged(), s.Postgres.Hidden, s.lacksWatchdog())
+	return cmp.Or(s.whyMisconfigured(unusable), s.whyTagBars(), s.Postgres.Hidden, s.lacksWatchdog())
 }
 
-func (s Situation) misconfigured(unusable string) string {
+func (s Situation) whyMisconfigured(unusable string) string {
 	return reasonIf(unusable != "" && !s.Resumes && !s.Chosen(), "it can't apply the dynamic configuration: "+unusable)
 }
 
-func (s Situation) tagged() string {
+func (s Situation) whyTagBars() string {
 	// A tag that only stands for a configuration that it can't apply yields to the last leader (S54), and to a failover (S56).
 	overridden := s.Resumes || s.Misconfigured && s.Chosen()
 	return reasonIf(s.Settings.Tags.NoFailover && !overridden, "tagged nofailover")
@@ -275,8 +275,8 @@ const (
 	mayHavePromised  = "it may have promised not to lead (failsafe mode) before the agent started"
 )
 
-// mayHaveForgotten reports whether no promise is known to bind this member, but one from before the agent's start may.
-func (s Situation) mayHaveForgotten(p Promises) bool {
+// mayHaveForgottenPromise reports whether no promise is known to bind this member, but one from before the agent's start may.
+func (s Situation) mayHaveForgottenPromise(p Promises) bool {
 	k := s.View.Failsafe
 	alone := len(k.Members) == 1 && k.Has(s.Self)
 	asked := s.Settings.Failsafe || len(k.Members) > 0
@@ -289,11 +289,11 @@ func (s Situation) FailsafeBars(p Promises) string {
 	switch k := s.View.Failsafe; {
 	case s.Now < p.Until:
 		return fmt.Sprintf("it promised %s not to lead (failsafe mode)", p.To)
-	case s.mayHaveForgotten(p):
+	case s.mayHaveForgottenPromise(p):
 		return mayHavePromised
 	case len(k.Members) == 0 || k.Has(s.Self) || s.Chosen():
 		return ""
-	case s.leftOut(s.Self):
+	case s.leftOutOfFailsafe(s.Self):
 		return notInFailsafeKey
 	case s.Now < p.OffSince.Add(s.Settings.TTL):
 		return "failsafe mode has just ended, and a primary may still rely on it"

@@ -94,8 +94,8 @@ func failsafeMembers(r *Race, _ events.Peer) (names []events.NodeName) {
 // maybeAhead returns the members that have more WAL than this one, or have not shown the opposite.
 func maybeAhead(r *Race, _ events.Peer) (names []events.NodeName) {
 	for _, p := range r.Peers {
-		mayHaveMore := !exact(p) || r.Behind(p)
-		if r.known(p.Name) && !p.NoData && mayHaveMore {
+		mayHaveMore := !hasExactPosition(p) || r.Behind(p)
+		if r.isKnownMember(p.Name) && !p.NoData && mayHaveMore {
 			names = append(names, p.Name)
 		}
 	}
@@ -124,7 +124,7 @@ func (r *Race) bringBack(names []events.NodeName) (advice string) {
 		i := slices.IndexFunc(r.Peers, func(p events.Peer) bool { return p.Name == n })
 		switch answered := i >= 0 && r.Peers[i].Answered; {
 		case n == r.Self || n == "":
-		case !answered && !r.registered(n):
+		case !answered && !r.hasMemberKey(n):
 			down = append(down, string(n))
 		case !answered && i >= 0:
 			advice += fmt.Sprintf("Check the network from %s to the REST API of %s. ", r.Self, n)

@@ -30,7 +30,8 @@ type Race struct {
 	// Since is when this member began to race, or 0 in a forecast.
 	Since events.Instant
 
-	// Lasted is set if the local server streamed until the last leader's end, or was the last primary.
+	// Lasted is set if the local server streamed until the last leader stopped, or was the last primary itself. It then lacks at
+	// most the WAL that was in transit.
 	Lasted bool
 	// Wrote is set if it may have WAL that no leader has written.
 	Wrote bool
@@ -40,7 +41,7 @@ type Race struct {
 	Failures int
 
 	Last LastCluster
-	// Forgotten is set if this member knows that the store is behind: it has lost the cluster, or its later terms.
+	// Forgotten is set if this member knows that the store is outdated: it has lost the cluster, or its later terms.
 	Forgotten bool
 	// Arrived is the DCS migration that led to this store. Versions of keys compare only within one store.
 	Arrived string
@@ -94,15 +95,16 @@ var requestedPeer = []peerRow{
 		if r.Request.Leader == "" { // a failover overrides these (S56)
 			return false, noObjection
 		}
-		return r.excluded(p.Name) || r.Outvoted(p) || r.PeerReplaced(p), noObjection
+		return r.barredByKeys(p.Name) || r.Outvoted(p) || r.PeerReplaced(p), noObjection
 	}},
-	{"its promotion failed", "S54", noWait, func(r *Race, p events.Peer) (bool, string) { return r.unfit(p.Name), noObjection }},
+	{"its promotion failed", "S54", noWait, func(r *Race, p events.Peer) (bool, string) { return r.promotionFailed(p.Name), noObjection }},
 	{"requested", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		m, _ := r.View.Member(p.Name)
 		excused := m.Misconfigured && !p.Barred && r.failsOverTo(p.Name)
 		healthy := p.Reachable && (p.MayLead() || excused)
 		requested := r.Request.Candidate == p.Name && p.Name != r.Self
-		mayGoFirst := r.Request.Leader == "" || r.hasAll(p)
+		// A switchover must lose nothing, so its candidate goes first only with all WAL.
+		mayGoFirst := r.Request.Leader == "" || r.peerHasAllWAL(p)
 		return requested && healthy && mayGoFirst, "an operator asked for " + string(p.Name) + ", which is healthy"
 	}},
 }
@@ -120,7 +122,7 @@ var betterPeer = []peerRow{
 		if p.Primary { // it bars every promotion, whatever the keys say (S55)
 			return false, noObjection
 		}
-		cannotLead := r.excluded(p.Name) || r.PeerReplaced(p) || r.Outvoted(p)
+		cannotLead := r.barredByKeys(p.Name) || r.PeerReplaced(p) || r.Outvoted(p)
 		return cannotLead || r.FormerLeader(p), noObjection
 	}},
 	{"awaited", "S25 S26", deadlineOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
@@ -145,14 +147,14 @@ var betterPeer = []peerRow{
 	{"may not lead", "S53 S54", noWait, func(_ *Race, p events.Peer) (bool, string) { return !p.MayLead(), noObjection }},
 	{"switchover from this member", "S56", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {
 		toAnyOther := r.Request.Leader == r.Self && r.Request.Candidate == ""
-		return toAnyOther && !r.unfit(p.Name) && r.hasAll(p),
+		return toAnyOther && !r.promotionFailed(p.Name) && r.peerHasAllWAL(p),
 			fmt.Sprintf("an operator asked for another leader than %s, and %s can take over", r.Self, p.Name)
 	}},
 	// The peer's additional WAL is lost, within the limit that the operator has set.
-	{"waited for long enough", "S55", noWait, func(r *Race, p events.Peer) (bool, string) { return r.waitedOut(p), noObjection }},
+	{"waited for long enough", "S55", noWait, func(r *Race, p events.Peer) (bool, string) { return r.peerWaitedOut(p), noObjection }},
 	// The peer's lag keeps it from leading, whatever its timeline, so a wait for it would never end. In synchronous mode
 	// it may lead, but has no further acknowledged commits.
-	{"lagging", "S53", noWait, func(r *Race, p events.Peer) (bool, string) { return r.lagging(p.Position), noObjection }},
+	{"lagging", "S53", noWait, func(r *Race, p events.Peer) (bool, string) { return r.exceedsMaximumLag(p.Position), noObjection }},
 	{"promoted by hand", "S55", noWait, (*Race).passesFork},
 	{"beyond this member's fork", "S55", failoverOr(thatPeer), (*Race).forkedBefore},
 	{"later timeline", "S55", failoverOr(thatPeer), func(r *Race, p events.Peer) (bool, string) {

@@ -33,21 +33,21 @@ var headStarts = []row[func(*Race, events.Peer) int]{
 // Outranked reports whether a peer with the same WAL gets a head start. The member that an operator asked for gives none.
 func (r *Race) Outranked() (bool, string) {
 	for _, p := range r.Peers {
-		if r.Request.Candidate != r.Self && r.equal(p) && firstDifference(headStarts, r, p) > 0 {
+		if r.Request.Candidate != r.Self && r.peerIsEqual(p) && firstDifference(headStarts, r, p) > 0 {
 			return true, string(p.Name) + " has the same position and goes first"
 		}
 	}
 	return false, "no peer of equal position goes first"
 }
 
-// equal reports whether the peer could lead just as well as this member.
-func (r *Race) equal(p events.Peer) bool {
+// peerIsEqual reports whether the peer could lead just as well as this member.
+func (r *Race) peerIsEqual(p events.Peer) bool {
 	level := p.Position == r.Position && p.Timeline == r.Postgres.Timeline
 	if !p.Reachable || p.Primary || !level {
 		return false
 	}
-	mayLead := p.MayLead() && !r.excluded(p.Name) && !r.PeerReplaced(p)
-	standsBack := r.unfit(p.Name) && r.Failures == 0 // after a failed promotion, unless this member's has failed too (S54)
+	mayLead := p.MayLead() && !r.barredByKeys(p.Name) && !r.PeerReplaced(p)
+	standsBack := r.promotionFailed(p.Name) && r.Failures == 0 // after a failed promotion, unless this member's has failed too (S54)
 	return mayLead && !standsBack
 }
 

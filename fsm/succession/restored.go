@@ -46,6 +46,7 @@ func (s Situation) restoredWhole() bool {
 		return true
 	}
 	f := s.final()
+	// A backup that was started and shut down by itself may end at the same position by chance. Its checkpoint has another time.
 	otherTime := p.Data.ShutdownAt != 0 && f.ShutdownAt != 0 && p.Data.ShutdownAt != f.ShutdownAt
 	otherShutdown := p.Data.CheckpointLSN >= f.LSN && otherTime
 	return s.Position == f.End && !otherShutdown

@@ -25,13 +25,13 @@ func (r *Race) LeftHistoryAt() events.LSN {
 // clustersTimeline is the last one that a leader has recorded. The first has no history.
 func (s Situation) clustersTimeline() events.Timeline { return max(s.View.History.Timeline(), 1) }
 
-// passesFork reports whether the peer is such a member, and lacks WAL of the cluster that this one has.
+// passesFork reports whether the peer was promoted by hand, and lacks WAL of the cluster that this member has.
 func (r *Race) passesFork(p events.Peer) (bool, string) {
 	onClustersTimeline := r.Postgres.Timeline == r.clustersTimeline()
 	return p.LeftHistoryAt != 0 && onClustersTimeline && r.Position > p.LeftHistoryAt, noObjection
 }
 
-// forkedBefore is the same the other way round.
+// forkedBefore reports whether this member was promoted by hand, and the peer has WAL of the cluster from beyond that fork.
 func (r *Race) forkedBefore(p events.Peer) (bool, string) {
 	fork := r.LeftHistoryAt()
 	return fork != 0 && p.Timeline == r.clustersTimeline() && p.Position > fork,

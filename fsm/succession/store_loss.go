@@ -14,20 +14,20 @@ func (s Situation) KnowsLater(p events.Peer, arrived string) bool {
 	return p.Arrived == arrived && p.Term > s.View.Term.Number
 }
 
-// storeBehind reports whether the store's keys are outdated, as this member or a peer knows. A member that was down
+// storeOutdated reports whether the store's keys are outdated, as this member or a peer knows. A member that was down
 // before the store was restored can learn that only from the others.
-func (r *Race) storeBehind() bool {
+func (r *Race) storeOutdated() bool {
 	return r.Forgotten || slices.ContainsFunc(r.Peers, func(p events.Peer) bool { return r.KnowsLater(p, r.Arrived) })
 }
 
-// keyDoubted reports whether the sync key is a remembered one, or comes from a backup of the store. There may have been
+// syncKeyDoubted reports whether the sync key is a remembered one, or comes from a backup of the store. There may have been
 // a newer one. So the key can bar a member, but proves nothing for those that it names. A peer that keeps no terms
 // reports the key's version instead.
-func (r *Race) keyDoubted() bool {
+func (r *Race) syncKeyDoubted() bool {
 	sawNewer := func(p events.Peer) bool {
 		return p.Term == 0 && p.Arrived == r.Arrived && p.SyncSeen > r.View.Sync.Version
 	}
-	return r.Settings.Sync && (r.storeBehind() || slices.ContainsFunc(r.Peers, sawNewer))
+	return r.Settings.Sync && (r.storeOutdated() || slices.ContainsFunc(r.Peers, sawNewer))
 }
 
 // awaitsWriteBack reports whether a peer has yet to write back what it remembers. That may say that synchronous mode or
@@ -44,8 +44,8 @@ func (r *Race) awaitsWriteBack() (bool, string) {
 // would take this member for a copy, and be promoted beside it (S71).
 func (r *Race) clusterElsewhere() (bool, string) {
 	for _, p := range r.Peers {
-		couldLead := r.known(p.Name) && p.MayLead() && !p.NoData
-		usesOtherStore := p.HasStore && !r.registered(p.Name)
+		couldLead := r.isKnownMember(p.Name) && p.MayLead() && !p.NoData
+		usesOtherStore := p.HasStore && !r.hasMemberKey(p.Name)
 		if r.Forgotten && couldLead && usesOtherStore {
 			return true, string(p.Name) + " has no key here, and may lead under another DCS or namespace"
 		}
@@ -55,14 +55,14 @@ func (r *Race) clusterElsewhere() (bool, string) {
 
 // knowsCluster reports whether the store or this member knows the cluster and its members.
 func (r *Race) knowsCluster() bool {
-	return r.Last.Known || r.View.Initialize.Version != 0 && !r.storeBehind()
+	return r.Last.Known || r.View.Initialize.Version != 0 && !r.storeOutdated()
 }
 
-// OutdatedKey keeps a member from leading under such a key until every other member has reported its exact position,
-// and none is ahead. There is no timeout, since any of them may have been the last synchronous standby or the last
+// OutdatedKey keeps a member from leading while the sync key may be outdated. It may lead once every other member has reported its
+// exact position, and none is ahead. There is no timeout, since any of them may have been the last synchronous standby or the last
 // leader.
 func (r *Race) OutdatedKey() (bool, string) {
-	if !r.keyDoubted() || r.Chosen() {
+	if !r.syncKeyDoubted() || r.Chosen() {
 		return false, ""
 	}
 	const lost = "the DCS has lost the newest sync key, and "
@@ -84,13 +84,13 @@ func (r *Race) OutdatedKey() (bool, string) {
 func (r *Race) UnheardOf(p events.Peer) bool {
 	answered := p.Reachable || p.Answered
 	told := p.NoData || answered && !p.AtLeast
-	return r.keyDoubted() && !told && r.known(p.Name)
+	return r.syncKeyDoubted() && !told && r.isKnownMember(p.Name)
 }
 
 // TooFewAnswer reports that the store has forgotten the cluster, and fewer than half of its members answer. The others may have
 // a primary.
 func (r *Race) TooFewAnswer() (bool, string) {
-	if !r.storeBehind() {
+	if !r.storeOutdated() {
 		return false, ""
 	}
 	there, all := 1, len(r.Last.Members)+1
@@ -121,8 +121,9 @@ func (r *Race) Unproven(p events.Peer) (bool, string) {
 		"if that is gone for good, fail over to this member by name", p.Name, orNone(p.Why))
 }
 
-// Stray is the same where not even the upstream's name is known: the standby lives on an archive, or the agent's directory was
-// lost after the agent had detached it.
+// Stray reports whether neither the store nor this member knows a cluster, and the data is a standby's whose files name no
+// upstream. It may follow a running primary through an archive. Or the agent had detached it, and the agent's directory was lost
+// since.
 func (r *Race) Stray() (bool, string) {
 	if !r.UnnamedUpstream || r.StandbyCluster || r.knowsCluster() {
 		return false, ""

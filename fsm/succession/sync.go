@@ -11,10 +11,10 @@ import (
 // In synchronous mode the sync key says who has all acknowledged commits (S30). It vouches for data, not for a name (S36). Where
 // commits wait for any of several standbys, a standby needs votes to know that it has everything (S31).
 
-func (s Situation) inSync(n events.NodeName) bool { return quorum.Names(s.View.Sync, n) }
+func (s Situation) inSyncKey(n events.NodeName) bool { return quorum.Names(s.View.Sync, n) }
 
 // Outsider reports whether synchronous mode keeps the member from leading.
-func (s Situation) Outsider(n events.NodeName) bool { return s.Sync && !s.inSync(n) }
+func (s Situation) Outsider(n events.NodeName) bool { return s.Sync && !s.inSyncKey(n) }
 
 // SyncBars reports whether synchronous mode keeps this member from leading. An operator's failover to it overrides that, and may
 // lose acknowledged commits.
@@ -25,7 +25,7 @@ func (s Situation) SyncBars() (bool, string) {
 	if replaced, why := s.Replaced(); replaced {
 		return true, why + "; it waits for a leader, or for an operator's failover to it"
 	}
-	if s.inSync(s.Self) {
+	if s.inSyncKey(s.Self) {
 		return false, ""
 	}
 	k := s.View.Sync
@@ -58,7 +58,7 @@ func (s Situation) Replaced() (bool, string) {
 	}
 }
 
-// PeerReplaced is the same of a peer, by its answer.
+// PeerReplaced reports whether a peer's answer shows other data than the sync key names it for.
 func (s Situation) PeerReplaced(p events.Peer) bool {
 	d := s.Recorded(p.Name)
 	if !s.Settings.Sync || d.ID == "" || !p.Reachable {
@@ -82,32 +82,33 @@ func (s Situation) FormerLeader(p events.Peer) bool {
 // after a stop of the whole cluster. No commit would be lost without it, but it would have to be rewound. A standby that
 // saw that leader end doesn't wait.
 func (r *Race) leaderReturns(p events.Peer) (bool, string) {
-	last := r.Sync && quorum.Same(r.View.Sync.Leader, p.Name) && !r.PeerReplaced(p)
-	returning := p.Answered && p.Yields == "" && p.State != "stopping"
-	fit := p.MayLead() && !p.NoData && !r.unfit(p.Name)
-	able := returning && fit && !p.Primary
+	wasLeader := r.Sync && quorum.Same(r.View.Sync.Leader, p.Name) && !r.PeerReplaced(p)
+	// The cluster has no primary while this member waits, so the peer must be on its way back, and able to lead.
+	returning := p.Answered && p.Yields == "" && p.State != "stopping" && !p.Primary
+	able := p.MayLead() && !p.NoData && !r.promotionFailed(p.Name)
 	// While it starts, it reports no position, and then where its shutdown checkpoint begins.
-	mayBeAhead := p.AtLeast && (p.Position == 0 || r.hasAll(p))
-	ahead := r.Behind(p) || mayBeAhead
-	inTime := r.Unlocked && r.FreeFor < r.ComebackWait()
-	waits := inTime && !r.Lasted && !r.Request.Pending()
-	goesFirst := last && able && ahead
-	return goesFirst && waits, string(p.Name) + " was the last leader, and goes first so that it needs no rewind"
+	mayBeAhead := r.Behind(p) || p.AtLeast && (p.Position == 0 || r.peerHasAllWAL(p))
+	// The wait only spares a rewind. It must not delay a failover after a crash, nor an operator's request.
+	mayWait := r.Unlocked && r.FreeFor < r.ComebackWait() && !r.Lasted && !r.Request.Pending()
+	return wasLeader && returning && able && mayBeAhead && mayWait,
+		string(p.Name) + " was the last leader, and goes first so that it needs no rewind"
 }
 
-// Elected reports whether this member has all that was acknowledged, by the sync key and the peers' answers.
+// Elected reports whether this member has all acknowledged commits, by the sync key and the peers' answers. Under a quorum that
+// takes more votes than standbys may lack a commit: R + W > N (see package quorum).
 func (r *Race) Elected() bool {
 	k := r.View.Sync
 	if replaced, _ := r.Replaced(); replaced {
 		return false
 	}
 	if k.Quorum == 0 || quorum.Same(k.Leader, r.Self) {
-		return r.inSync(r.Self)
+		return r.inSyncKey(r.Self)
 	}
-	return r.inSync(r.Self) && quorum.Elects(k, r.Votes())
+	return r.inSyncKey(r.Self) && quorum.Elects(k, r.Votes())
 }
 
-// Votes returns the members that have confirmed no WAL that this one lacks, and have committed themselves not to.
+// Votes returns the members that vote for this one, itself included. A voter has no acknowledged commit that this member lacks,
+// and can confirm no further one.
 func (r *Race) Votes() (out []events.NodeName) {
 	k := r.View.Sync
 	if !r.Voted || r.OnOwnTimeline() {
@@ -131,9 +132,12 @@ func (r *Race) Votes() (out []events.NodeName) {
 	return append(out, r.Self)
 }
 
-// OnOwnTimeline reports whether this server may have begun its timeline itself. Such a one compares with no other.
+// OnOwnTimeline reports whether this server may have begun its timeline itself. Its WAL position then can't be compared with any
+// other member's.
 func (r *Race) OnOwnTimeline() bool {
 	h, timeline := r.View.Sync.History, r.Postgres.Timeline
+	// A server that was promoted by hand may have given its timeline the same number as the leader did. Only a stream shows that its
+	// timeline is the leader's.
 	mayShareNumber := timeline > h.Timeline || timeline == h.Timeline && h.Fork == 0
 	namesake := h.Timeline != 0 && mayShareNumber && r.Postgres.Received == 0
 	return r.Wrote && (namesake || timeline > r.clustersTimeline())
@@ -180,7 +184,8 @@ func (r *Race) LacksVotes() (bool, string) {
 		quorum.OfKey(k), k.Quorum+1, orNone(quorum.Join(r.Votes(), ",")), k.Leader)
 }
 
-// Outvoted reports whether the peer is on a timeline for which it gets no votes.
+// Outvoted reports whether the peer can't be elected under a quorum, because it is on another timeline, while this member has all
+// commits. Waiting for it would never end.
 func (r *Race) Outvoted(p events.Peer) bool {
 	underQuorum := r.Sync && r.View.Sync.Quorum > 0
 	otherTimeline := p.Timeline != r.Postgres.Timeline || p.OwnTimeline

@@ -18,15 +18,15 @@ import (
 // leader wrote before its clean shutdown, or all WAL that the leader's commits waited for. A store that is behind
 // proves neither, since another member may have led since.
 func (r *Race) Complete() bool {
-	if r.hasFinal() && !r.storeBehind() {
+	if r.hasFinalLSN() && !r.storeOutdated() {
 		return true
 	}
-	return r.Sync && r.Elected() && !r.keyDoubted()
+	return r.Sync && r.Elected() && !r.syncKeyDoubted()
 }
 
-// hasFinal reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
+// hasFinalLSN reports whether this member has the last leader's final LSN. Its position proves that only on that leader's
 // history. A server that was promoted by hand gets beyond the LSN with WAL of its own.
-func (r *Race) hasFinal() bool {
+func (r *Race) hasFinalLSN() bool {
 	f, timeline := r.View.Status.Final, r.Postgres.Timeline
 	if f == nil {
 		return false
@@ -50,8 +50,8 @@ func (r *Race) Awaits(p events.Peer) (bool, string) {
 	return true, fmt.Sprintf("%s %s: waiting for it until %s UTC, or until an operator fails over to a named member", p.Name, why, until)
 }
 
-// WaitsForSilence reports whether this member waits because the positions of others are unknown, and not because they
-// are ahead.
+// WaitsForSilence reports whether this member waits because the positions of others are unknown, and not because they are known to
+// be ahead.
 func (r *Race) WaitsForSilence() bool {
 	few, _ := r.TooFewAnswer()
 	stray, _ := r.Stray()
@@ -73,10 +73,10 @@ func (r *Race) WaitsForSilence() bool {
 // TimeoutFor is how long the peer is waited for, counted from when the leader lock became free, and why (S26).
 func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 	f := r.View.Status.Final
-	known, yields := r.known(p.Name), r.yields(p)
+	known, yields := r.isKnownMember(p.Name), r.peerYields(p)
 	silent := !p.Reachable && !p.Answered
 	noCluster := !r.Last.Known && r.View.Initialize.Version == 0
-	wasStarting := r.registered(p.Name) && slices.Contains(r.Awaited, p.Name)
+	wasStarting := r.hasMemberKey(p.Name) && slices.Contains(r.Awaited, p.Name)
 	switch {
 	case p.Reachable && !p.AtLeast, r.Complete(), !p.MayLead(), r.barredByTags(p.Name), r.sawHandOver(p):
 		return 0, ""
@@ -92,7 +92,7 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 		return r.ComebackWait(), "has no data of this cluster, perhaps because its volume is not mounted yet"
 	case f != nil && quorum.Has(f.Holders, p.Name):
 		return r.RecoveryWait(), fmt.Sprintf("has all WAL of the last leader, up to %s, and this member doesn't", f.LSN)
-	case known && r.storeBehind():
+	case known && r.storeOutdated():
 		return r.RecoveryWait(), "has not reported its WAL position, and the DCS has lost the cluster's keys"
 	case silent && r.Lasted && wasStarting:
 		return r.ComebackWait(), "was starting a moment ago, and still has its key in the DCS"
@@ -125,26 +125,27 @@ func (r *Race) TimeoutFor(p events.Peer) (time.Duration, string) {
 // data when this member led, and nobody has been promoted since.
 func (r *Race) beingCopied(p events.Peer) bool {
 	hadNoData := slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == p.Name && m.Role == "uninitialized" })
-	ledLast := r.Last.Leader == r.Self && r.View.History.Timeline() <= r.Postgres.Timeline && !r.storeBehind()
+	ledLast := r.Last.Leader == r.Self && r.View.History.Timeline() <= r.Postgres.Timeline && !r.storeOutdated()
 	return p.State == "creating replica" && !r.Behind(p) || hadNoData && ledLast && (p.NoData || !p.Answered)
 }
 
-// sawHandOver reports whether the peer has shut down for a switchover, and this member has streamed all its WAL. That stands in for
-// the final LSN, which a Patroni doesn't publish. It publishes its position before it begins a switchover, so that position would not
-// be before the end of an earlier shutdown checkpoint.
+// sawHandOver reports whether the peer has shut down for a switchover, and this member has streamed all its WAL, up to the
+// shutdown checkpoint. That stands in for the final LSN, which a Patroni doesn't publish.
 func (r *Race) sawHandOver(p events.Peer) bool {
-	asked := r.Request.Leader == p.Name && r.Last.Leader == p.Name
+	switchesOver := r.Request.Leader == p.Name && r.Last.Leader == p.Name
+	streamedShutdown := r.Lasted && r.Postgres.AtShutdown
+	// That could be an earlier shutdown, after which the peer wrote more. But a leader publishes its position before it begins a
+	// switchover, and that position would then lie beyond this member's.
 	st := r.View.Status
-	pastPublished := st.Optime != 0 && st.Optime < r.Position
-	latest := pastPublished && st.Final == nil && !r.Behind(p)
-	streamedShutdown := r.Lasted && r.Postgres.AtShutdown && latest
-	return asked && streamedShutdown && !r.storeBehind()
+	isLastShutdown := st.Optime != 0 && st.Optime < r.Position && st.Final == nil && !r.Behind(p)
+	return switchesOver && streamedShutdown && isLastShutdown && !r.storeOutdated()
 }
 
 // keyShowsNoMore reports whether the member's key has its exact position in this race, and that is not ahead.
 func (r *Race) keyShowsNoMore(n events.NodeName) bool {
 	m, _ := r.View.Member(n)
-	ofThisRace := m.ExactUnder == r.View.Status.Version+1 && !r.storeBehind()
+	// A mark from before the last leader's writes would show a position that has grown since.
+	ofThisRace := m.ExactUnder == r.View.Status.Version+1 && !r.storeOutdated()
 	hasPosition := m.XLogLocation != 0 && m.Timeline != 0
 	ahead := m.Timeline > r.Postgres.Timeline || r.Behind(events.Peer{Position: m.XLogLocation, Timeline: m.Timeline})
 	return ofThisRace && hasPosition && !ahead
@@ -156,9 +157,9 @@ func (r *Race) keyMayLead(n events.NodeName) bool {
 	return there && m.Role != "uninitialized" && m.Barred == ""
 }
 
-// yields reports that the peer's server is not about to come back: it says so, or it is down after a failed promotion.
-func (r *Race) yields(p events.Peer) bool {
-	downAfterFailure := r.unfit(p.Name) && !p.Reachable
+// peerYields reports that the peer's server is not about to come back: it says so, or it is down after a failed promotion.
+func (r *Race) peerYields(p events.Peer) bool {
+	downAfterFailure := r.promotionFailed(p.Name) && !p.Reachable
 	return p.Yields != "" || downAfterFailure && r.Lasted
 }
 
@@ -168,13 +169,13 @@ func (r *Race) ranUntilTheEnd(n events.NodeName) bool {
 	return n == r.Last.Leader || slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == n && m.State == "running" })
 }
 
-// known reports whether this is a member now, or was one when the cluster last had a leader.
-func (r *Race) known(n events.NodeName) bool {
-	return r.registered(n) || slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == n })
+// isKnownMember reports whether this is a member now, or was one when the cluster last had a leader.
+func (r *Race) isKnownMember(n events.NodeName) bool {
+	return r.hasMemberKey(n) || slices.ContainsFunc(r.Last.Members, func(m events.Member) bool { return m.Name == n })
 }
 
-// registered reports whether the member's key is in the store, so that its agent lives, or has died within the ttl.
-func (r *Race) registered(n events.NodeName) bool {
+// hasMemberKey reports whether the member's key is in the store, so that its agent lives, or has died within the ttl.
+func (r *Race) hasMemberKey(n events.NodeName) bool {
 	_, there := r.View.Member(n)
 	return there
 }
@@ -192,7 +193,7 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 	if f == nil || !f.Planned || r.Chosen() {
 		return false, ""
 	}
-	if r.hasFinal() || r.Complete() || quorum.Has(f.Holders, r.Self) {
+	if r.hasFinalLSN() || r.Complete() || quorum.Has(f.Holders, r.Self) {
 		return false, ""
 	}
 	if slices.ContainsFunc(r.AnsweringHolders(), func(p events.Peer) bool { return !r.Behind(p) }) {
@@ -210,7 +211,7 @@ func (r *Race) LacksPlannedEnd() (bool, string) {
 func (r *Race) AnsweringHolders() []events.Peer {
 	f := r.View.Status.Final
 	return slices.DeleteFunc(slices.Clone(r.Peers), func(p events.Peer) bool {
-		return f == nil || !quorum.Has(f.Holders, p.Name) || !exact(p)
+		return f == nil || !quorum.Has(f.Holders, p.Name) || !hasExactPosition(p)
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// Heard is the state of another member's heartbeats. Since is when it became unreachable, or 0 while it is reachable.
+// Heard is the state of another member's heartbeats. Since is when that member became unreachable, or 0 while it is reachable.
 type Heard struct {
 	Last  events.PulseChanged `json:"last"`
 	Since events.Instant      `json:"since,omitempty"`
@@ -16,8 +16,8 @@ type Heard struct {
 	Once bool `json:"once,omitempty"`
 	// Confirmed is when WAL was last seen to flow between it and this member while it was unreachable.
 	Confirmed events.Instant `json:"confirmed,omitempty"`
-	// Unsure is set on the leader while the store has answered nothing since this member fell silent. The leader's own
-	// link may be down then. Sure is when that ended.
+	// Unsure is set on the leader while the store has answered nothing since that member became unreachable. It may then be the
+	// leader's own link that is down. Sure is when that doubt ended.
 	Unsure bool           `json:"unsure,omitempty"`
 	Sure   events.Instant `json:"sure,omitempty"`
 	// Question is the question that this standby has asked since that member, as its leader, became unreachable.
@@ -42,15 +42,13 @@ func Hears(heard []Heard, n events.NodeName) Heard {
 // without the store listens to the other voters, because only their heartbeats can tell it of an election.
 func (s *Situation) Listens() (out []*events.Member) {
 	takeovers, inSync := s.Settings.Sync && s.Settings.TakeoverAfter != 0, quorum.Names(s.View.Sync, s.Self)
-	votesBlind := s.StoreDown && Needed(s.View.Sync, s.Self)
+	votesWithoutStore := s.StoreDown && Needed(s.View.Sync, s.Self)
 	for i := range s.View.Members {
 		m := &s.View.Members[i]
-		matters := inSync || m.Name == s.View.Leader.Name
-		forTakeover := takeovers && m.Takeover && matters
+		forTakeover := takeovers && m.Takeover && (inSync || m.Name == s.View.Leader.Name)
 		forCascade := m.Name == s.SiteUpstream && m.Regent != ""
-		forVote := votesBlind && Needed(s.View.Sync, m.Name) && m.Name != s.View.Leader.Name
-		needed := forTakeover || forCascade || forVote
-		if m.Name == s.Self || !needed {
+		forVote := votesWithoutStore && Needed(s.View.Sync, m.Name) && m.Name != s.View.Leader.Name
+		if m.Name == s.Self || !(forTakeover || forCascade || forVote) {
 			continue
 		}
 		if _, ok := m.Upstream(); ok {
@@ -126,7 +124,7 @@ func (s *Situation) LostStandbys() []events.NodeName {
 		h := Hears(s.Heard, n)
 		return !h.Once || h.Unsure || s.Now.Sub(h.Sure) < min(wait-events.PulseLate, reconnectWithin)
 	})
-	return append(unreachable, s.stalled()...)
+	return append(unreachable, s.stalledStandbys()...)
 }
 
 // lostAfter is after how long both ends of a link act on its silence. That leaves the time to see WAL flow.

@@ -56,9 +56,9 @@ func (s *Situation) askDue() events.Instant {
 	}
 }
 
-// silenceWouldDecide reports whether it depends on the leader's next answer that this standby takes over, or doesn't.
+// silenceWouldDecide reports whether this standby takes over unless the leader answers its next question.
 func (s *Situation) silenceWouldDecide() bool {
-	return s.objection() == "" && !s.couldNotCommit() && !s.doesBetter()
+	return s.objection() == "" && !s.couldNotCommit() && !s.couldCommitWithPartner()
 }
 
 // reviewQuestion takes note of the store's keys, and asks when that is due.

@@ -58,9 +58,9 @@ func (s *Situation) Abandoned() (Stall, bool) {
 	return Stall{}, false
 }
 
-// stalled returns the standbys whose connections are of no use now. After the leader's own link was down, one that commits
+// stalledStandbys returns the standbys whose connections are of no use now. After the leader's own link was down, one that commits
 // wait for gets its time again, because TCP pauses between its attempts.
-func (s *Situation) stalled() (out []events.NodeName) {
+func (s *Situation) stalledStandbys() (out []events.NodeName) {
 	for _, st := range s.Stalls {
 		h, lost := Hears(s.Heard, st.Name), s.Now.Sub(st.Since) >= stallNoticed
 		if quorum.Has(events.ReadSyncNames(s.Postgres.SyncNames).Names, st.Name) {

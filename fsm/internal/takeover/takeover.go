@@ -118,9 +118,10 @@ func (s *Situation) partners() []events.Member {
 // leader would have to be rewound before they resume.
 func (s *Situation) couldNotCommit() bool { return s.Settings.SyncStrict && len(s.partners()) == 0 }
 
-// doesBetter reports whether this member could commit where a living leader without its standbys can't. A partner's
-// question shows that it misses the leader too, and would learn of a successor.
-func (s *Situation) doesBetter() bool {
+// couldCommitWithPartner reports whether, in strict mode, this member could commit as a primary while the leader can't, even if
+// that is alive. It could if a partner has asked for the leader too: that one has lost the leader as well, and would follow a
+// successor.
+func (s *Situation) couldCommitWithPartner() bool {
 	return s.Settings.SyncStrict && slices.ContainsFunc(s.partners(), func(m events.Member) bool { return m.LeaderCheck != 0 })
 }
 
@@ -155,6 +156,7 @@ func (s *Situation) deadAt() (events.Instant, string) {
 	if slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Misses == leader }) {
 		wait = s.Settings.TakeoverAfter
 	}
+	// One refused connection may come from a firewall. If a second member is refused too, the leader's processes are gone.
 	refusesTwo := h.Last.Pulse == events.PulseGone && slices.ContainsFunc(s.Heard, func(o Heard) bool { return o.Last.Refused })
 	switch d := h.Question; {
 	case refusesTwo && !s.couldNotCommit():
@@ -163,7 +165,7 @@ func (s *Situation) deadAt() (events.Instant, string) {
 		return d.Posted.Add(answerWithin), fmt.Sprintf("%s refuses connections, and doesn't answer through the DCS", leader)
 	case s.couldNotCommit():
 		return 0, "waiting for the leader's lease to expire: no member that could be synchronous is reachable, so commits would block here too"
-	case s.doesBetter():
+	case s.couldCommitWithPartner():
 		return h.lastSign().Add(wait), fmt.Sprintf("no member has heard of %s for %s", leader, wait.Round(100*time.Millisecond))
 	case !d.Open || d.Posted == 0:
 		return 0, fmt.Sprintf("%s is unreachable, but has left no question in the DCS unanswered", leader)
@@ -188,15 +190,16 @@ func (s *Situation) Due() []events.Instant {
 	return []events.Instant{s.askDue(), dead}
 }
 
-// unreached returns the standbys in the sync key that this leader has not reached for that long.
-func (s *Situation) unreached(d time.Duration) []events.NodeName {
+// unreachedStandbys returns the standbys in the sync key that this leader has not reached for that long.
+func (s *Situation) unreachedStandbys(d time.Duration) []events.NodeName {
 	return slices.DeleteFunc(s.unreachableFor(d), func(n events.NodeName) bool { return !quorum.Has(s.Sync.Standbys, n) })
 }
 
-// replaceable reports whether those standbys are enough to take over. Those that could not commit count too: a firewall may
-// refuse them while the primary hears nothing (S67), and those of 0.4.0 don't wait for the lease.
-func (s *Situation) replaceable(d time.Duration) bool {
-	silent := s.unreached(d)
+// leaderReplaceable reports whether the standbys that this leader has not reached for that long are enough to elect a successor (R
+// + W > N). A standby counts even if it could not commit as a primary. A firewall may refuse its connections while the primary
+// hears nothing (S67), and release 0.4.0 takes over in any case.
+func (s *Situation) leaderReplaceable(d time.Duration) bool {
+	silent := s.unreachedStandbys(d)
 	if len(silent) == 0 || s.Holds == 0 {
 		return false
 	}
@@ -225,7 +228,7 @@ func (s *Situation) successor() events.NodeName {
 
 // silenceStops reports whether this leader stops if the present silence lasts. In failsafe mode it doesn't: the store may be
 // down for all members, and a primary that has stopped can't be promoted again without it.
-func (s *Situation) silenceStops() bool { return !s.Settings.Failsafe && s.replaceable(0) }
+func (s *Situation) silenceStops() bool { return !s.Settings.Failsafe && s.leaderReplaceable(0) }
 
 // AtRisk reports whether this leader has to stop once it is CutOff.
 func (s *Situation) AtRisk() bool { return s.silenceStops() || s.successor() != "" }
@@ -237,9 +240,9 @@ func (s *Situation) CutOff() (bool, string) {
 	if next := s.successor(); next != "" {
 		return true, "the heartbeats of " + string(next) + " say that it has taken over"
 	}
-	if wait := s.wait(); s.replaceable(wait) && s.Now.Sub(s.Contact) >= wait {
+	if wait := s.wait(); s.leaderReplaceable(wait) && s.Now.Sub(s.Contact) >= wait {
 		return true, fmt.Sprintf("neither the DCS nor %s has answered for %s, so another member may have taken over",
-			quorum.Join(s.unreached(0), " nor "), wait.Round(100*time.Millisecond))
+			quorum.Join(s.unreachedStandbys(0), " nor "), wait.Round(100*time.Millisecond))
 	}
 	return false, "the DCS or the synchronous standbys answered a moment ago"
 }
@@ -263,11 +266,11 @@ func (s *Situation) CutOffDue() []events.Instant {
 func (s *Situation) ContactDue() events.Instant {
 	justRefused := func(h Heard) bool { return h.Last.Pulse == events.PulseGone && s.Now.Sub(h.Since) < 2*answerWithin }
 	switch {
-	case !s.Leading || !s.replaceable(0):
+	case !s.Leading || !s.leaderReplaceable(0):
 		return 0
 	case slices.ContainsFunc(s.Heard, justRefused):
 		return s.Contact.Add(answerRetry)
-	case s.replaceable(s.Settings.TakeoverAfter / 6):
+	case s.leaderReplaceable(s.Settings.TakeoverAfter / 6):
 		return s.Contact.Add(s.Settings.TakeoverAfter / 3)
 	default:
 		return 0

@@ -110,7 +110,7 @@ func TestWhichServersWaitForStandbysFromTheirStart(t *testing.T) {
 func TestOnlySynchronousStandbysCountAsUnreachable(t *testing.T) {
 	s := cutOffPrimary()
 	s.Sync.Standbys, s.Sync.Quorum = []events.NodeName{"b"}, 0
-	if got := s.unreached(0); !slices.Equal(got, []events.NodeName{"b"}) {
+	if got := s.unreachedStandbys(0); !slices.Equal(got, []events.NodeName{"b"}) {
 		t.Errorf("the sync key names b, and %v count", got)
 	}
 }

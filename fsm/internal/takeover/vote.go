@@ -75,6 +75,7 @@ func (v *Vote) ReviewAmong(s *Situation, peers []events.Member) {
 	// A standby that votes has no upstream in its files (S31).
 	neverGiven := v.Stage == Assumed && attached
 	leader, registered := s.View.Member(s.View.Leader.Name)
+	// A Patroni in strict mode never rewrites the sync key for a missing standby, so the vote would block its commits for ever.
 	patroniOwnsKey := registered && leader.Regent == "" && leader.Name == s.View.Sync.Leader
 	patroniIsBack := patroniOwnsKey && s.View.Leader.Version != v.Lock
 	over := v.Sync != s.View.Sync.Version || off || patroniIsBack
