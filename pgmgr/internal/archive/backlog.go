@@ -156,7 +156,7 @@ func backlogOf(c spec.Config, control pgdata.Control, l ledger) ([]string, error
 	}
 	written, err := instance.WALFrom(c, control, l.Known.To)
 	for _, name := range written[:max(len(written)-1, 0)] {
-		if pgdata.ParseTimelineHex(name[:8]) == l.Led && !disk.Exists(statusPath(c, name, statusDone)) &&
+		if pgdata.ParseTimelineHex(name[:8]) == l.Led && !isDone(c, name) &&
 			!disk.Exists(statusPath(c, name, statusReady)) {
 			names = append(names, name)
 		}

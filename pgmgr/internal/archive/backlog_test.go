@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	segmentSize = 1 << 20
+	segmentSize = 16 << 20
 	beforeFork  = "000000010000000000000004"
 	withFork    = "000000010000000000000005"
 )

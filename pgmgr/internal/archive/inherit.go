@@ -97,7 +97,7 @@ func (m *Manager) KeepThroughPromotion() (marked []string) {
 		return nil
 	}
 	end := h.Floor(seen.flushed)
-	for disk.Exists(statusPath(cfg, h.Segment(end), statusDone)) {
+	for isDone(cfg, h.Segment(end)) {
 		end += h.Size
 	}
 	for at, safe := owed.To, h.Floor(keptAnyway(cfg, h.Size)); at+safe < end; at += h.Size {

@@ -252,7 +252,7 @@ func (m *Manager) awaitArchiver(ctx context.Context, cfg spec.Config, command, n
 	instance.SignalProcess(cfg, pgproc.KindArchiver, syscall.SIGUSR1)
 	began := time.Now()
 	for asked := began; m.hasArchiver() && routines.Pause(ctx, 20*time.Millisecond); {
-		if ready := disk.Exists(statusPath(cfg, name, statusReady)); !ready && disk.Exists(statusPath(cfg, name, statusDone)) {
+		if ready := disk.Exists(statusPath(cfg, name, statusReady)); !ready && isDone(cfg, name) {
 			return nil
 		} else if !ready {
 			break // a checkpoint removed the mark, so it is unknown whether the file was archived

@@ -231,6 +231,11 @@ func statusPath(c spec.Config, name, status string) string {
 	return c.DataPath("pg_wal/archive_status/" + name + status)
 }
 
+// isDone reports whether a file is marked as done. A mark that can't be read proves nothing.
+func isDone(c spec.Config, name string) bool {
+	return !disk.Modified(statusPath(c, name, statusDone)).IsZero()
+}
+
 // MarkDone tells PostgreSQL's archiver to skip a file, because it is in the archive or in the spool.
 func MarkDone(c spec.Config, name string) error {
 	err := os.Rename(statusPath(c, name, statusReady), statusPath(c, name, statusDone))

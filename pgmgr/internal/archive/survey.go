@@ -184,7 +184,7 @@ func (m *Manager) surveyServer(ctx context.Context, cfg spec.Config, peers Archi
 		return err
 	}
 	s.history.Lineage = instance.Straightened(s.history.Lineage)
-	for disk.Exists(statusPath(cfg, s.history.Segment(s.at), statusDone)) { // segments that were completed since
+	for isDone(cfg, s.history.Segment(s.at)) { // segments that were completed since
 		s.at = s.history.Floor(s.at) + s.history.Size
 	}
 	if s.ledger, err = m.openLedger(cfg, c); err != nil {
@@ -348,7 +348,7 @@ func (s *survey) advance(limit events.LSN, led events.Timeline) error {
 			continue
 		}
 		name := s.history.Segment(known.To)
-		waits := disk.Exists(s.cfg.WALPath(name)) && !disk.Exists(statusPath(s.cfg, name, statusDone))
+		waits := disk.Exists(s.cfg.WALPath(name)) && !isDone(s.cfg, name)
 		if waits && !s.ledger.Saved || slices.Contains(queued, name) {
 			break
 		}

@@ -1,0 +1,294 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+)
+
+func archives(m *member) error {
+	before, _ := QueuedFiles(m.cfg)
+	count, err := m.ArchiveQueued(m.t.Context(), system)
+	if after, _ := QueuedFiles(m.cfg); err == nil && count != len(before)-len(after) {
+		return errors.New("the count is wrong")
+	}
+	return err
+}
+
+func TestAFileLeavesTheQueueOnlyOnceItIsArchived(t *testing.T) {
+	play(t, "", archives, []row{
+		{"history files go first", "1.3=queue 1.4=done+link h3=queue h2=link 1.2=link+queue failure",
+			"calls=h2,h3,1.2,1.3,1.4 1.2-3=archive 1.4=done+archive h2=done+archive h3=archive -failure"},
+		{"a refused file holds up no other", "1.3=queue+refused 1.4=queue", "calls=1.3,1.4 1.4=archive failure ! archive 0000"},
+		{"three do", "1.1-3=queue+refused 1.4=queue", "calls=1.1,1.2,1.3 failure ! " + fileName("1.1")},
+		{"and one in a standby cluster", "remote 1.3=queue+refused 1.4=queue", "calls=1.3 failure ! archive 0000"},
+		{"nothing beside files that may have diverged", "1.3=queue 2.6=ready", "! has been compared"},
+		{"those alone are no trouble", "2.6=ready", ""},
+		{"nothing of another cluster", "cluster=6001 1.3=queue", "failure ! not known to be of"},
+		{"nothing of an unknown one", "damaged=ledger 1.3=queue", "failure ! state.json"},
+		{"nothing of a part of the queue", "damaged=link 1.3=queue", "! list WAL"},
+		{"nothing during a hold", "held 1.3=queue", "failure ! during a hold"},
+		{"nothing during a rewind", "marker=rewind 1.3=queue", "! waits for an operation"},
+		{"the same in pg_wal", "marker=rewind 1.3=done+link", "! waits for an operation"},
+		{"also beside data that may be another's", "marker=clone 1.3=queue", "calls=1.3 1.3=archive"},
+		{"without a command", "archive_command= 1.3=queue", "failure ! is empty"},
+		{"with an unknown command", "unknown=archive_command 1.3=queue", "failure ! read archive_command"},
+		{"with an unknown library", "unknown=archive_library 1.3=queue", "failure ! read archive_library"},
+		{"before PostgreSQL 15 there is none", "unknown=archive_library no=PG_VERSION 1.3=queue", "calls=1.3 1.3=archive"},
+		{"ALTER SYSTEM's command counts", "system=archive_command=false 1.3=queue", "failure ! exit status 1"},
+		{"a library needs a primary", "archive_library=x 1.3=queue", "failure ! only a running primary"},
+		{"unless the archive has the file", "archive_library=x restores 1.3=queue+archive", "1.3=archive"},
+		{"a refused duplicate", "tests 1.3=queue+archive", "calls=1.3 1.3=archive"},
+		{"half of a copy is completed", "tests 1.3=queue+archive/", "calls=1.3 1.3=archive"},
+		{"another file of that name", "tests trusted 1.3=queue+archive*", "calls=1.3 failure ! exit status 1"},
+		{"another history of that number", "tests h3=queue+archive*", "calls=h3 failure ! exit status 1"},
+		{"any partial segment will do", "tests 1.3p=queue+archive*", "calls=1.3p 1.3p=archive*"},
+		{"a copy that restore_command finds", "restores trusted 1.3=queue+archive+refused", "calls=1.3 1.3=archive"},
+		{"none that it can't find", "trusted 1.3=queue+archive+refused", "calls=1.3 failure ! set a restore_command"},
+		{"an overwritten segment is a gap", "1.3-4=link*", "-1.3-4 gap=3-5 failure ! overwrote it"},
+		{"that joins an earlier one", "1.3=link* gap=5-6", "-1.3 gap=3-6 failure ! overwrote it"},
+		{"or stays, if that can't be recorded", "1.3=link* damaged=gap", "failure ! gap.json"},
+		{"an equal file in pg_wal serves", "1.3=wal+queue", "calls=1.3 1.3=done+archive"},
+		{"another one does not", "1.3=wal*+queue", "failure ! has received"},
+		{"a segment before the last checkpoint is removed again", "2.5=queue", "calls=2.5 2.5=archive"},
+		{"a later one stays for recovery", "2.6=queue", "calls=2.6 2.6=done+archive"},
+		{"unless it is being streamed", "standby streaming 2.5-6=queue", "calls=2.5 2.5=archive failure ! has received"},
+		{"a standby without a stream gets it", "standby 2.6=queue", "calls=2.6 2.6=done+archive"},
+		{"and a stopped one", "streaming 2.6=link", "calls=2.6 2.6=done+archive"},
+		{"not without the control file", "damaged=control 2.6=queue", "failure ! control data"},
+		{"a primary's archiver takes it", "primary archiver=works 2.6=queue", "2.6=archive"},
+		{"also with a library", "primary archive_library=x archiver=works 1.3=done+link", "1.3=done+archive"},
+		{"and a standby's, if it has one", "standby archive_mode=always archiver=works 1.3=queue", "1.3=archive"},
+		{"with archive_mode=off it has none", "primary archive_mode=off 1.3=queue", "calls=1.3 1.3=archive"},
+		{"a mark that vanishes proves nothing", "primary archiver=loses 1.3=queue", "failure ! has not archived it"},
+		{"it gets no duplicate", "primary tests 1.3=queue+archive 2.6=ready", "1.3=archive"},
+		{"the agent steps in when it fails", "primary answers=1.3 1.3=queue", "calls=1.3 1.3=archive"},
+	})
+}
+
+func TestEveryQueuedFileGetsItsTurn(t *testing.T) {
+	m := newMember(t, "1.1-3=queue+refused 1.4=queue")
+	m.expect(archives, "calls=1.1,1.2,1.3 failure ! exit status")
+	m.expect(archives, "calls=1.1,1.2,1.3,1.4,1.1,1.2,1.3 1.4=archive ! exit status")
+	resume := m.PauseArchiving()
+	m.expect(archives, "! waits for an operation")
+	resume()
+	m.must(os.RemoveAll(m.places()["refused"]))
+	m.expect(archives, "calls=1.1,1.2,1.3,1.4,1.1,1.2,1.3,1.1,1.2,1.3 1.1-3=archive -failure")
+}
+
+func TestAReservedNumberDoesNotReplaceARealHistoryFile(t *testing.T) {
+	m := newMember(t, "restores h3=archive")
+	m.write(SpoolPath(m.cfg, SpoolQueue, fileName("h3")), ReservedMark+"1\t0/1\treserved\n")
+	m.expect(archives, "h3=archive")
+}
+
+func TestWhatAStoppingAgentArchives(t *testing.T) {
+	finishes := func(led bool) func(*member) error {
+		return func(m *member) error {
+			err := m.FinishArchiving(m.t.Context(), led)
+			if m.archive.finishing.Load() {
+				return errors.New("it is still finishing")
+			}
+			return err
+		}
+	}
+	play(t, "", finishes(true), []row{
+		{"the queue and the backlog", "shutdown 1.3=queue 2.5-6=ready", "calls=1.3,2.5,2.6 1.3=archive 2.5-6=done+archive"},
+		{"nothing after a crash", "1.3=queue 2.6=ready", ""},
+		{"but a queue alone", "1.3=queue", "calls=1.3 1.3=archive"},
+		{"nothing beside a server", "primary shutdown 1.3=queue", ""},
+		{"not another cluster's queue", "shutdown cluster=6001 1.3=queue 2.6=ready", "calls=2.6 2.6=done+archive"},
+		{"up to the first failure", "shutdown 2.5=ready+refused 2.6=ready", "calls=2.5 ! exit status"},
+		{"also in the queue", "shutdown 1.3=queue+refused 2.6=ready", "calls=1.3 ! exit status"},
+		{"a copy does not count", "shutdown trusted restores 2.6=ready+archive+refused", "calls=2.6 ! exit status"},
+		{"a mark that can't be changed", "shutdown 2.6=ready blocked=2.6", "calls=2.6 2.6=ready+archive ! rename"},
+		{"nothing without the control file", "damaged=control 1.3=queue", "! control data"},
+		{"which an empty queue doesn't need", "damaged=control", ""},
+		{"nothing of a part of the queue", "damaged=link 1.3=queue", "! list WAL"},
+	})
+	play(t, "shutdown", finishes(false), []row{{"nothing if another member has led since", "1.3=queue 2.6=ready", ""}})
+}
+
+func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
+	const saved = " saved linked recycling=off"
+	play(t, "known=2:0-5", func(m *member) error { return m.SaveBacklog(m.t.Context()) }, []row{
+		{"as links", "led=2 2.5=done 2.6=ready 2.7=wal", "2.6=done+link" + saved},
+		{"with a segment that has lost its mark", "led=2 1.5=wal 2.4-5=wal 2.6=ready 2.7=wal", "2.5-6=done+link" + saved},
+		{"also if no other waits", "led=2 2.6-7=wal", "2.6=done+link" + saved},
+		{"only once", "led=2 saved 2.5=wal 2.6=ready 2.7=wal", "2.6=done+link linked recycling=off"},
+		{"an empty backlog is recorded", "led=2", "saved"},
+		{"a standby has none", "damaged=control 2.6-7=wal", ""},
+		{"a copy has only its marked files", "led=2 file=backup_label 2.5=wal 2.6=ready 2.7=wal", "2.6=done+link -led linked recycling=off"},
+		{"data on another timeline too", "led=1 1.5=wal 2.7=wal", "-led"},
+		{"but what was saved still counts", "led=1 saved 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"a running server is reloaded", "standby 2.6=ready", "2.6=done+link" + linksQueued},
+		{"as copies, if WAL is recycled", "system=wal_recycle=on 2.5-6=ready", "2.5-6=done+queue recycling=off"},
+		{"ALTER SYSTEM may turn that off", "system=wal_recycle=off 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"or if recycling can't be stopped", "blocked=conf 2.6=ready", "2.6=done+queue"},
+		{"or without room for links", "full=link 2.6=ready", "2.6=done+queue recycling=off"},
+		{"without any room it is archived", "blocked=conf full=queue 2.5-6=ready", "calls=2.5,2.6 2.5-6=done+archive"},
+		{"also without a spool", "full=spool 2.6=ready", "calls=2.6 2.6=done+archive"},
+		{"or the operation does not start", "blocked=conf full=queue 2.6=ready+refused", "calls=2.6 failure ! would be lost"},
+		{"nor with a mark that can't be changed", "2.5-6=ready blocked=2.5", "2.5-6=ready+link recycling=off failure ! would be lost"},
+		{"nor with unreadable marks", "damaged=status", "failure ! would be lost"},
+		{"nor with another cluster's spool in the way", "cluster=6001 1.3=queue 1.2=aside 2.6=ready", "failure ! would be lost"},
+		{"an unreadable queue stops nothing", "led=2 damaged=link", "-led"},
+		{"an unreadable record is replaced", "damaged=ledger", "cluster=own"},
+		{"not without an archive", "archive_mode=off led=2 2.6=ready", "-led"},
+		{"nor beside an archiver", "archive_mode=always led=2 saved 2.6=ready", ""},
+		{"but if the mode is unknown", "unknown=archive_mode 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"not what pg_rewind has copied", "marker=rewind led=2 2.6=ready", "-led"},
+		{"but after a recovery", "marker=recovery 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"not of data that can't start", "damaged=control led=2 2.6=ready", "-led"},
+	})
+}
+
+func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
+	before := func(remote bool) func(*member) error {
+		return func(m *member) error {
+			return m.SaveBacklogFor(m.t.Context(), &events.Upstream{Name: "b", Host: m.dir, Port: 5432, Remote: remote})
+		}
+	}
+	const linked = " linked recycling=off"
+	play(t, "known=1:0-4", before(false), []row{
+		{"up to the fork", "answers led=2 1.4-5=ready 2.7-8=ready h2=ready", "1.4=done+link 2.7=done+link h2=done+link saved" + linked},
+		{"also with archive_mode=always", "answers archive_mode=always 2.7=ready", "2.7=done+link" + linked},
+		{"not a timeline that was given up", "answers upstream=2 timeline=3 led=3 h3=ready 3.8=ready 2.6=ready 1.4=ready",
+			"1.4=done+link -led -known" + linked},
+		{"nor one of the same number", "answers upstream=2 led=2 h2=ready 2.6=ready", "-led -known"},
+		{"nor one with another beginning", "answers led=2 h2=ready* 2.6=ready", "-led -known"},
+		{"nor one whose beginning is unknown", "answers led=2 no=pg_wal/00000002.history 2.6=ready", "-led -known"},
+		{"nothing for another cluster", "answers upstream-system=6001 led=2 h2=ready 1.4=ready", "-led -known"},
+		{"what it has kept as a standby goes", "last=2.7 2.7=kept", "-last -2.7"},
+		{"a member without a record has nothing", "cluster= 2.7=kept", ""},
+		{"the queue stays", "answers led=2 2.8=queue", "saved"},
+		{"the upstream must answer", "2.6=ready", "failure ! would be lost"},
+		{"unless nothing waits", "led=2", "-led"},
+		{"a segment's header stands for the control file", "answers damaged=control h2=ready 1.4=ready", "1.4=done+link h2=done+link" + linked},
+		{"without one there is no WAL", "damaged=control led=2 h2=ready", "-led"},
+		{"no file that may have diverged is offered", "answers blocked=conf full=queue 2.7-8=ready " +
+			`system=archive_command='cd${IFS}pg_wal/archive_status;[${IFS}*.ready${IFS}=${IFS}%f.ready${IFS}]'`, "2.7=done"},
+	})
+	play(t, "answers known=1:0-4 led=2", before(true), []row{
+		{"a remote's history prunes the queue", "2.7-8=queue", "-2.8 saved 2.7=queue+mark.done recycling=off"},
+		{"one that is not promoted yet has no fork", "upstream=2 recovering-upstream 2.6-7=ready", "2.6=done+link -led -known" + linked},
+		{"a promoted one has", "upstream=2 2.6=ready", "-led -known"},
+		{"an earlier timeline ends at its fork", "upstream=2 recovering-upstream 1.4-6=ready", "1.4=done+link -led -known" + linked},
+	})
+	play(t, "answers upstream=2 recovering-upstream", before(false), []row{{"a standby of this cluster ends no timeline", "2.6=ready", ""}})
+}
+
+func TestTheLinksMoveOutBeforeTheDataIsReplaced(t *testing.T) {
+	play(t, "linked", func(m *member) error { return m.MoveQueueOut(m.t.Context(), 5*segmentSize) }, []row{
+		{"pg_wal keeps what a recovery reads", "1.4=done+link 2.5=done+link h2=link 1.3p=wal+link",
+			"1.4=queue+mark.done 2.5=done+queue h2=wal+queue 1.3p=wal+queue -linked"},
+		{"and a segment without a header", "1.4=wal+link damaged=ledger no=spool", "1.4=queue"},
+		{"an interrupted move goes on", "1.4=wal+link+queue", "1.4=queue -linked"},
+		{"without room they are archived", "full=queue 1.4=done+link", "calls=1.4 1.4=done+archive -linked"},
+		{"or stay", "full=queue 1.4=done+link+refused", "calls=1.4 failure ! would be lost"},
+		{"an unreadable queue stops the operation", "damaged=link", "failure ! would be lost"},
+		{"without links no spool is made", "no=spool damaged=spool", ""},
+	})
+	play(t, "", func(m *member) error { return DisownBacklog(m.cfg) }, []row{
+		{"what pg_rewind has copied is its source's to archive", "2.5=done+link 2.6=ready 1.3=queue", "2.5-6=done"},
+		{"a failure is reported", "2.6=ready blocked=2.6", "! rename"},
+	})
+}
+
+func TestLinksAreProtectedBeforeAStart(t *testing.T) {
+	play(t, "", func(m *member) error { return m.ProtectLinks(m.t.Context(), m.cfg) }, []row{
+		{"data that has lost its spool", "1.4=done+link no=spool", "recycling=off"},
+		{"no links", "recycling=on", ""},
+		{"none any more", "1.4=link no=pg_wal/unarchived/" + fileName("1.4"), ""},
+		{"a running server", "standby 1.4=link", ""},
+		{"a damaged file", "damaged=conf", "recycling=off"},
+	})
+	for given, want := range map[string]bool{"no=spool": true, "archive_mode=off": true, "archive_mode=off no=spool": false, "archive_mode= no=spool": false} {
+		if line := IncludeSpool(newMember(t, given).cfg); (line != "") != want {
+			t.Errorf("%s: postgresql.conf gets %q", given, line)
+		}
+	}
+}
+
+func TestADemotedClusterKeepsItsShutdownCheckpoint(t *testing.T) {
+	holds := func(m *member) error {
+		var l ledger
+		err := errors.Join(m.HoldLastSegment(m.t.Context()), readSpooled(m.cfg, spoolLedger, &l))
+		if l.Last != "" && l.End != 7*segmentSize+160 {
+			return errors.New("its WAL ends at " + l.End.String())
+		}
+		return err
+	}
+	play(t, "", holds, []row{
+		{"it does", "remote shutdown 2.7=wal+kept*", "2.7=wal+kept last=2.7"},
+		{"not in another cluster", "shutdown 2.7=wal", ""},
+		{"nor after a crash", "remote 2.7=wal", ""},
+		{"nor without an archive", "remote shutdown archive_mode=off 2.7=wal", ""},
+		{"but with archive_mode=always", "remote shutdown archive_mode=always 2.7=wal", "2.7=wal+kept last=2.7"},
+		{"the mode must be known", "remote shutdown unknown=archive_mode 2.7=wal", "! archive_mode"},
+		{"the checkpoint too", "remote shutdown", "! end of WAL"},
+		{"it needs room", "remote shutdown 2.7=wal full=kept", "! are free"},
+		{"and its own spool", "remote shutdown 2.7=wal cluster=6001 1.3=queue 1.2=aside", "! rename"},
+	})
+}
+
+func TestTheArchiverIsHelpedOnlyPastWhatIsArchived(t *testing.T) {
+	stuck := func(m *member) error {
+		err := surveys(m)
+		m.archive.watch.ask = time.Time{}
+		return errors.Join(err, surveys(m))
+	}
+	play(t, "primary known=2:0-3 led=2 1.3=queue", stuck, []row{
+		{"duplicates", "tests answers=2.5 2.5-6=ready+archive 2.7=ready", "2.5-6=done+archive"},
+		{"from the file at which it fails", "tests answers=2.6 2.5-6=ready+archive", "2.6=done+archive"},
+		{"not while it works", "tests answers 2.5=ready+archive", ""},
+		{"another file of that name", "tests answers=2.5 2.5=ready+archive*", "calls=2.5"},
+		{"a file that the agent can archive", "answers=2.5 2.5-6=ready", "calls=2.5 2.5=done+archive"},
+		{"none with a library", "archive_library=x answers=2.5 2.5=ready", ""},
+		{"an inherited duplicate is queued", "restores answers=1.4 1.4=ready+archive", "1.4=done+queue+archive"},
+		{"its own is not", "restores answers=2.5 2.5=ready+archive+refused", "calls=2.5"},
+		{"nor one that the archive lacks", "restores answers=1.4 1.4=ready+refused", "calls=1.4"},
+		{"a mark that can't be changed", "tests answers=2.5 2.5=ready+archive blocked=2.5", "! rename"},
+	})
+	play(t, "standby", stuck, []row{
+		{"a standby's archiver", "archive_mode=always tests answers=2.5 2.5=ready+archive", "2.5=done+archive"},
+		{"inherits nothing", "archive_mode=always restores answers=1.4 1.4=ready+archive+refused", "calls=1.4"},
+		{"other standbys have none", "tests answers=2.5 2.5=ready+archive", ""},
+	})
+}
+
+func TestMissingHistoryFilesAreBridged(t *testing.T) {
+	bridges := func(m *member) error {
+		return m.BridgeGaps(m.t.Context(), m.cfg, "cp "+m.dir+"/archive/%f %p && [ ! -e "+m.dir+"/refused/%f ]", 2)
+	}
+	play(t, "", bridges, []row{
+		{"before a later one", "h4=archive h6=archive", "h3=wal* h5=wal*"},
+		{"three in a row", "h6=archive", "h3=wal* h4=wal* h5=wal*"},
+		{"not four", "h7=archive", ""},
+		{"a real one stays", "h3=wal h4=archive", ""},
+		{"a failed command has found nothing", "h4=archive+refused", ""},
+	})
+	m := newMember(t, "h3=wal")
+	m.must(errors.Join(os.Truncate(m.cfg.WALPath(fileName("h2")), 0), WriteBridge(m.cfg, 5), WriteBridge(m.cfg, 6)))
+	m.expect(func(m *member) error { return DropBridges(m.cfg, 5) }, "-h2 -h5")
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	m.expect(func(m *member) error { return m.BridgeGaps(ended, m.cfg, "true", 2) }, "! canceled")
+}
+
+func TestOnlyAnAnswerShowsThatTheArchiveLacksAFile(t *testing.T) {
+	for _, given := range []string{"", "marker=" + instance.VerbRewind} { // the command then runs in the spool
+		for command, want := range map[string]string{
+			"true": "", "exit 1": "", "touch %p": "! the archive has it", "touch %p; exit 1": "", "exit 2": "! ask the archive",
+			"echo %f not found; exit 125": "", "echo %f not found; exit 126": "! ask the archive",
+		} {
+			newMember(t, given).expect(func(m *member) error { return m.MustLack(t.Context(), m.cfg, command, fileName("h3")) }, want)
+		}
+	}
+}
