@@ -43,7 +43,7 @@ func (g *guard) waive(w keeper.Waiver) {
 	g.log.Info("fencing deadline removed", "pid", g.pid, "was_armed", g.armed != nil, "why", string(w.Reason), "config_revision",
 		uint64(w.Config))
 	g.armed, g.waived = nil, &w
-	g.config = max(g.config, w.Config)
+	g.config = w.Config
 	g.setTimer(0)
 	g.watchdog.Release()
 }

@@ -62,7 +62,7 @@ func (g *guard) setCallback(c *keeper.Command) error {
 // deadline pass without requesting a stop. Called with mu held.
 func (g *guard) triggerCallback() {
 	c, hangs := g.stopCallback.command, g.fence != nil && !g.asked
-	if c == nil || g.stopCallback.started || g.fence == nil && g.armed == nil || g.attended() && !hangs {
+	if c == nil || g.stopCallback.started || g.armed == nil || g.attended() && !hangs {
 		return
 	}
 	g.stopCallback.started = true

@@ -17,16 +17,10 @@ type fence struct {
 	begun    events.Instant
 	deadline events.Instant // D
 	budget   time.Duration  // B
-	stage    stage
-	// urgent is set once client backends have survived a stage. Later scans allow no settling time.
-	urgent bool
-	// last holds the backends that survived the previous stage.
-	last clients
-	// lastScanEmpty is set if the last scan found no client backend. The next scan may then take twice as long.
-	lastScanEmpty bool
-	// clear is set if no client backend was left after D−B/4. No new session can start, so later scans get a long timeout,
-	// which an overloaded host needs.
-	clear bool
+
+	// Only the fence's goroutine uses what follows.
+	stage stage
+	last  clients // the backends that survived SIGINT; later scans allow them no settling time
 }
 
 type stage int
@@ -72,7 +66,6 @@ func (g *guard) beginFence(now, deadline events.Instant, budget time.Duration, w
 	late := !now.Before(f.killAt())
 	if late {
 		// This process was frozen or starved until after the graceful stages (S24). It kills first and reports afterwards.
-		f.stage = watching
 		g.kill()
 	}
 	g.log.Warn("fence begun", "pid", g.pid, "why", why, "until_deadline", deadline.Sub(now).Round(time.Millisecond))
@@ -95,76 +88,81 @@ func (g *guard) runFence() {
 
 // fenceStep does what is due and sets the timer for what comes next.
 func (g *guard) fenceStep(now events.Instant) {
-	g.mu.Lock()
-	g.beginFenceIfDue(now)
-	f, skip := g.fence, g.fence == nil || g.killing || g.phase != running
-	var due stage
-	settling, waitLimit := settle, scanTimeout
-	var last clients
-	if !skip {
-		last = f.last
-		due, waitLimit = f.stage, max(scanTimeout, f.budget/16)
-		if f.urgent {
-			settling = 0
-		}
-		switch {
-		case f.clear:
-			waitLimit = watchTimeout
-		case f.lastScanEmpty:
-			waitLimit *= 2
-		}
-		switch {
-		case due == askedFast && now.Before(f.quitAt()):
-			g.setTimer(f.quitAt())
-			skip = true
-		case due == askedImmediate && now.Before(f.killAt()):
-			g.setTimer(f.killAt())
-			skip = true
-		}
-		if !now.Before(f.killAt()) {
-			due = watching // a keeper that runs late skips the stages that it missed
-		}
+	f := g.dueFence(now)
+	if f == nil {
+		return
 	}
-	g.mu.Unlock()
-	if skip {
-		return // nothing is due, or the killer has taken over and needs no timer
+	due := f.stage
+	if !now.Before(f.killAt()) {
+		due = watching // a keeper that runs late skips the stages that it missed
 	}
 	// If a backend that survived the previous stage is still alive, no full scan is needed.
-	remain := last.stillAlive()
+	remain := f.last.stillAlive()
 	if !remain.any() {
-		remain = g.clientsRemain(f.begun, settling, settling+waitLimit)
+		settling, timeout := f.scanTimes()
+		remain = g.clientsRemain(f.begun, settling, settling+timeout)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.fence != f || g.phase != running {
-		return
-	}
 	g.fenceVerdict(f, due, remain)
+}
+
+// dueFence returns the fence if its next stage is due. If the timer has fired early, it sets the timer again.
+func (g *guard) dueFence(now events.Instant) *fence {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.beginFenceIfDue(now)
+	switch f := g.fence; {
+	case f == nil, g.killing, g.phase != running: // the killer needs no timer
+	case f.stage == askedFast && now.Before(f.quitAt()):
+		g.setTimer(f.quitAt())
+	case f.stage == askedImmediate && now.Before(f.killAt()):
+		g.setTimer(f.killAt())
+	default:
+		return f
+	}
+	return nil
+}
+
+// scanTimes returns how long the next scan lets exiting backends settle, and how much longer it may take. A scan that
+// times out counts as "clients remain".
+func (f *fence) scanTimes() (settling, timeout time.Duration) {
+	if !f.last.any() {
+		settling = settle
+	}
+	timeout = max(scanTimeout, f.budget/16)
+	switch f.stage {
+	case askedImmediate:
+		timeout *= 2
+	case watching: // no client backend was left, and no session can start; an overloaded host needs this time
+		timeout = watchTimeout
+	}
+	return settling, timeout
 }
 
 // fenceVerdict escalates as far as the remaining clients require. Called with mu held.
 func (g *guard) fenceVerdict(f *fence, due stage, remain clients) {
+	if g.fence != f || g.phase != running {
+		return // the server has ended during the scan, and the verdict must not hit the next one
+	}
 	g.triggerCallback() // the virtual IP must be gone before another member leads; remaining clients are ended next
-	if remain.any() {
-		f.urgent, f.last = true, remain
-		if due == askedFast {
-			g.escalate("immediate", remain.String())
-			g.signal(syscall.SIGQUIT)
-		} else {
-			g.kill()
-			// The killer does its own scan. Kill the known backends without waiting for it.
-			for pid := range remain.seen {
-				_ = unix.Kill(pid, unix.SIGKILL) // the killer reports what can't be killed
-			}
-			g.escalate("kill", remain.String())
-			return
+	switch {
+	case !remain.any():
+		g.watchdog.NoClients()
+	case due == askedFast:
+		f.last = remain
+		g.escalate("immediate", remain.String())
+		g.signal(syscall.SIGQUIT)
+	default:
+		g.kill()
+		// The killer does its own scan. Kill the known backends without waiting for it.
+		for pid := range remain.seen {
+			_ = unix.Kill(pid, unix.SIGKILL) // the killer reports what can't be killed
 		}
+		g.escalate("kill", remain.String())
+		return
 	}
 	now := mono.Now()
-	f.lastScanEmpty, f.clear = true, due == watching
-	if !remain.any() {
-		g.watchdog.NoClients()
-	}
 	switch {
 	case due == askedFast:
 		f.stage = askedImmediate

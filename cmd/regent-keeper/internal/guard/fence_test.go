@@ -17,7 +17,7 @@ import (
 func TestOnlyAFenceWithoutClientsPutsTheRebootOff(t *testing.T) {
 	for name, remain := range map[string]clients{"no clients": {}, "clients may remain": {unknown: "the scan failed"}} {
 		t.Run(name, func(t *testing.T) {
-			g := lateGuard(t, down) // so that no signal is sent
+			g := newRig(t, "running")
 			w := keeper.Watchdog{
 				Mode: keeper.WatchdogRequired, Driver: keeper.DriverTesting, Device: filepath.Join(t.TempDir(), "device"), Timeout: time.Hour,
 			}
@@ -25,6 +25,7 @@ func TestOnlyAFenceWithoutClientsPutsTheRebootOff(t *testing.T) {
 				t.Fatal(err)
 			}
 			f := &fence{deadline: mono.Now().Add(time.Minute), budget: time.Minute}
+			g.fence = f
 			g.watchdog.Watch(w, f.deadline)
 			g.fenceVerdict(f, askedFast, remain)
 
