@@ -1,6 +1,9 @@
 package main
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // areas are the parts of the code that can lose data. Each is compiled and tested by itself.
 func areas() []target {
@@ -25,7 +28,13 @@ func fencing() target {
 // archiving is the choice of the WAL that is archived, kept, or counted as archived.
 func archiving() target {
 	const archive = "pgmgr/internal/archive"
-	return target{name: "archiving", effects: true, packages: []string{archive}, files: sources([]string{archive}, nil)}
+	return target{
+		name: "archiving", effects: true, packages: []string{archive}, files: sources([]string{archive}, nil),
+		except: []string{
+			"toolsError", "archiverFailure", "lastArchiveError", "oldestOf", "Command", // they only report
+			"WakeArchiver", "files", // they only save time
+		},
+	}
 }
 
 // archivePeers is what the agent tells that code about the cluster, and when it calls it.
@@ -40,17 +49,30 @@ func archivePeers() target {
 // deletion is the choice of what is removed of a data directory, its WAL and its tablespaces.
 func deletion() target {
 	const instance = "pgmgr/internal/instance"
+	parts := map[string][]string{
+		instance + "/datadir.go":      {"IsDataDirEmpty", "LooksLikeCluster", "MustBeDown"},
+		"pgmgr/internal/disk/disk.go": {"Exists", "SameFile", "IsEmpty", "RemoveEach"},
+	}
+	whole := in(instance, "delete.go", "failed_bootstrap.go", "fingerprint.go", "leftover.go", "marker.go", "move_data.go",
+		"tablespaces.go", "waldir.go", "whole_backup.go")
 	return target{
-		name: "deletion", effects: true, packages: []string{instance},
-		files: in(instance, "delete.go", "failed_bootstrap.go", "fingerprint.go", "leftover.go", "marker.go", "move_data.go",
-			"tablespaces.go", "waldir.go", "whole_backup.go"),
+		name: "deletion", effects: true, packages: []string{instance}, files: append(whole, slices.Sorted(maps.Keys(parts))...), parts: parts,
+		except: []string{"Describe", "upstreamTablespaces"}, // a text, and a query
 	}
 }
 
 // retention is the choice of what is removed of the data that a major upgrade or a restore has replaced.
 func retention() target {
 	const retained = "pgmgr/internal/retained"
-	return target{name: "retention", effects: true, packages: []string{retained}, files: sources([]string{retained}, nil)}
+	parts := map[string][]string{
+		"pgmgr/internal/restore/restore.go": {"ClearForRestore"},
+		"pgmgr/internal/upgrade/upgrade.go": {"ScrapUpgrade", "removeDraft"},
+	}
+	return target{
+		name: "retention", effects: true, packages: []string{"pgmgr"}, testFiles: []string{"pgmgr/retained*_test.go"},
+		files: append(sources([]string{retained}, nil), slices.Sorted(maps.Keys(parts))...), parts: parts,
+		except: []string{"CheckRetention", "sizesOf", "DataBytes", "Describe"}, // they only measure
+	}
 }
 
 func in(dir string, names ...string) (paths []string) {

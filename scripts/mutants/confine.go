@@ -56,8 +56,8 @@ func serveAsInit() {
 	for err == nil || errors.Is(err, syscall.EINTR) {
 		var ended int
 		var status syscall.WaitStatus
-		if ended, err = syscall.Wait4(-1, &status, 0, nil); ended == tests {
-			os.Exit(status.ExitStatus())
+		if ended, err = syscall.Wait4(-1, &status, syscall.WUNTRACED, nil); ended == tests {
+			os.Exit(status.ExitStatus()) // not 0 if a mutant has killed or stopped its own tests
 		}
 	}
 	fmt.Fprintln(os.Stderr, "confine the tests:", err)

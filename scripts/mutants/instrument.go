@@ -20,6 +20,8 @@ type target struct {
 	packages []string
 	// except names the functions of those files that are not mutated.
 	except []string
+	// parts names, for some of those files, the only functions that are mutated.
+	parts map[string][]string
 	// effects is true for code that sends signals or changes files: see effects.go and confine.go.
 	effects bool
 	// testFiles are patterns for the files whose tests are used; empty: all.
@@ -126,7 +128,7 @@ func (t target) instrument() (all []mutant, overlay map[string]string, err error
 			return nil, nil, err
 		}
 		r := &rewriter{file: file, text: string(text), set: set, types: named, seen: map[string]int{}, chosen: t.chosen}
-		r.except, r.effects = t.except, t.effects
+		r.except, r.part, r.effects = t.except, t.parts[file], t.effects
 		if r.tree, err = parser.ParseFile(r.set, file, text, parser.SkipObjectResolution); err != nil {
 			return nil, nil, err
 		}
@@ -170,9 +172,9 @@ type rewriter struct {
 	info  *types.Info
 	// chosen says which mutants are put into the file.
 	chosen func(mutant) bool
-	// except and effects are the target's.
-	except  []string
-	effects bool
+	// except, part and effects come from the target.
+	except, part []string
+	effects      bool
 }
 
 // edit replaces length bytes at an offset. Edits at the same offset are made by their rank.
@@ -186,7 +188,7 @@ func (r *rewriter) declaration(d ast.Decl) {
 	switch d := d.(type) {
 	case *ast.FuncDecl:
 		r.function = d.Name.Name
-		if !slices.Contains(r.except, r.function) {
+		if !slices.Contains(r.except, r.function) && (r.part == nil || slices.Contains(r.part, r.function)) {
 			ast.PreorderStack(d.Body, nil, r.visit)
 		}
 	case *ast.GenDecl:

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -365,7 +366,7 @@ func TestTheAreasNameWhatExists(t *testing.T) {
 			}
 			code = append(code, text...)
 		}
-		for _, name := range area.except {
+		for _, name := range slices.Concat(append(slices.Collect(maps.Values(area.parts)), area.except)...) {
 			if !regexp.MustCompile(`(?m)^func (\(.*?\) )?` + name + `\b`).Match(code) {
 				t.Errorf("%s has no function %s", area.name, name)
 			}
