@@ -177,7 +177,8 @@ func (m *member) set(word string) bool {
 		"saved": &m.ledger.Saved, "linked": &m.ledger.Linked, "untracked": &m.ledger.Untracked, "held": &m.cfg.Held, "sound": &m.peers.Sound,
 		"patroni": &m.peers.Untracked, "streaming": &m.seen.Streaming, "recovering-upstream": &m.server.recovering,
 	}
-	switch number := spec.Atoi(value); name {
+	number := spec.Atoi(value)
+	switch name {
 	case "primary", "standby": // the test's own process stands for the postmaster
 		m.seen.PID, m.seen.InRecovery = os.Getpid(), name == "standby"
 		m.write(m.cfg.DataPath("postmaster.pid"), strconv.Itoa(os.Getpid()))
@@ -237,7 +238,8 @@ func (m *member) set(word string) bool {
 func (m *member) disturb(word string) {
 	name, value, _ := strings.Cut(word, "=")
 	path := cmp.Or(m.places()[value], map[string]string{
-		"ledger": SpoolPath(m.cfg, spoolLedger), "gap": SpoolPath(m.cfg, spoolGap), "conf": SpoolPath(m.cfg, spoolConf), "spool": SpoolPath(m.cfg),
+		"ledger": SpoolPath(m.cfg, spoolLedger), "gap": SpoolPath(m.cfg, spoolGap), "conf": SpoolPath(m.cfg, spoolConf),
+		"spool":  SpoolPath(m.cfg),
 		"status": m.cfg.WALPath("archive_status"), "control": m.dir + "/control",
 	}[value])
 	switch name {
@@ -422,8 +424,10 @@ func (m *member) facts() map[string]string {
 	}
 	segments := func(at events.LSN) float64 { return float64(at) / segmentSize }
 	all := map[string]any{
-		"cluster": whose(l.Cluster), "led": uint32(l.Led), "saved": l.Saved, "linked": l.Linked, "untracked": l.Untracked, "last": shortName(l.Last),
-		"lastQueued": shortName(l.LastQueued), "calls": strings.Join(called, ","), "reload": m.reloaded, "failure": m.archive.failure.Load() != nil,
+		"cluster": whose(l.Cluster), "led": uint32(l.Led), "saved": l.Saved, "linked": l.Linked, "untracked": l.Untracked,
+		"last":       shortName(l.Last),
+		"lastQueued": shortName(l.LastQueued), "calls": strings.Join(called, ","), "reload": m.reloaded,
+		"failure": m.archive.failure.Load() != nil,
 	}
 	if l.Known != (events.Archived{}) {
 		all["known"] = fmt.Sprintf("%d:%v-%v", l.Known.Timeline, segments(l.Known.From), segments(l.Known.To))

@@ -209,7 +209,9 @@ func TestLinksAreProtectedBeforeAStart(t *testing.T) {
 		{"a running server", "standby 1.4=link", ""},
 		{"a damaged file", "damaged=conf", "recycling=off"},
 	})
-	for given, want := range map[string]bool{"no=spool": true, "archive_mode=off": true, "archive_mode=off no=spool": false, "archive_mode= no=spool": false} {
+	for given, want := range map[string]bool{
+		"no=spool": true, "archive_mode=off": true, "archive_mode=off no=spool": false, "archive_mode= no=spool": false,
+	} {
 		if line := IncludeSpool(newMember(t, given).cfg); (line != "") != want {
 			t.Errorf("%s: postgresql.conf gets %q", given, line)
 		}

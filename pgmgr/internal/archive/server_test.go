@@ -61,7 +61,8 @@ func (s server) serve(conn net.Conn) {
 
 func (s server) answer(client *pgproto3.Backend, sql string) {
 	var row [][]byte
-	switch history := pgdata.HistoryFile(s.timeline); {
+	history := pgdata.HistoryFile(s.timeline)
+	switch {
 	case sql == "IDENTIFY_SYSTEM":
 		row = [][]byte{[]byte(s.system), []byte(strconv.Itoa(int(s.timeline))), []byte("0/7000050")}
 	case strings.HasPrefix(sql, "TIMELINE_HISTORY"):

@@ -188,9 +188,10 @@ func TestTheSpoolOfAnotherClusterIsKeptIfItHoldsWAL(t *testing.T) {
 }
 
 func TestWhatASurveyReports(t *testing.T) {
+	lost := fileName("2.9")
 	for given, want := range map[string]string{
 		"primary known=2:0-5 led=2 2.5=ready 1.1=queue h2=link+ready failure": "2 queued, 3 waiting, own to 5, earlier, trusted",
-		"primary known=2:0-7 led=2 failure gap=9-10":                          "own to 7, " + fileName("2.9") + " to " + fileName("2.9") + ", trusted",
+		"primary known=2:0-7 led=2 failure gap=9-10":                          "own to 7, " + lost + " to " + lost + ", trusted",
 		"primary known=2:0-5 led=2 2.5=ready":                                 "1 waiting, own to 5",
 		"standby archive_mode=off 2.5=ready":                                  "own to 0, trusted",
 		"standby remote last=2.7":                                             "own to 0, last 2, trusted",
@@ -205,7 +206,8 @@ func TestWhatASurveyReports(t *testing.T) {
 			r := m.ArchiveReport()
 			var parts []string
 			for _, part := range []string{
-				fmt.Sprint(queued, " queued"), fmt.Sprint(r.Waiting, " waiting"), fmt.Sprint(whose(r.Of), " to ", int(r.Known.To/segmentSize)), r.Failing, r.Gap,
+				fmt.Sprint(queued, " queued"), fmt.Sprint(r.Waiting, " waiting"), fmt.Sprint(whose(r.Of), " to ", int(r.Known.To/segmentSize)),
+				r.Failing, r.Gap,
 				fmt.Sprint("last ", uint32(r.Last)), map[bool]string{true: "trusted"}[m.archive.trusted.Load()],
 			} {
 				if part != "" && !strings.HasPrefix(part, "0 ") && part != "last 0" {

@@ -49,7 +49,8 @@ func TestWhatTheKillerKillsAndWhenAServerIsDown(t *testing.T) {
 		"a job of on_stop":        {"crashed job", clearOnce, isDown + "lastExit=(1): no"},
 		"a server in its session": {"crashed single-user", clearOnce, "single-user=KILL"},
 		"a killed program":        {"crashed program", ended("program"), isDown + "program=KILL lastExit=(1): no"},
-		"another keeper's child":  {"crashed orphaned killing client", ended("client"), isDown + "client=KILL lastExit=(1) -orphaned -killing: no"},
+		"another keeper's child": {"crashed orphaned killing client", ended("client"),
+			isDown + "client=KILL lastExit=(1) -orphaned -killing: no"},
 		"on_stop hangs in its fork": {"crashed client", func(r *rig) error {
 			r.stopCallback.begun = time.Now().Add(-forkGrace)
 			return ended("client")(r)
@@ -192,8 +193,9 @@ func TestBackendsWithoutAPostmasterAreKilledAndAServerIsNot(t *testing.T) {
 	unproven := func(r *rig) error { return is(r.unproven()) }
 	const found = "phase=ending orphaned postmaster_exited killer "
 	play(t, map[string]step{
-		"a backend":                   {"client", orphans, found + "exit=(-1,nopid)"},
-		"one with a pid file":         {"client", func(r *rig) error { r.writePIDFile(9, "", time.Now(), ""); return orphans(r) }, found + "exit=(-1)"},
+		"a backend": {"client", orphans, found + "exit=(-1,nopid)"},
+		"one with a pid file": {"client", func(r *rig) error { r.writePIDFile(9, "", time.Now(), ""); return orphans(r) },
+			found + "exit=(-1)"},
 		"a server":                    {"foreign client", orphans, "killer: no"},
 		"a postmaster that starts":    {"untitled", orphans, "killer: no"},
 		"an operator's shell":         {"program", orphans, ": no"},
@@ -236,18 +238,19 @@ func TestOnlyAServerThatMayHaveBeenRestartedIsSpared(t *testing.T) {
 		}
 	}
 	play(t, map[string]step{
-		"a server after a clean stop":     {"stopped foreign", exited(false), ""},
-		"a postmaster that has no child":  {"stopped", byPgCtl, ""},
-		"a newer process":                 {"stopped untitled", exited(true), ""},
-		"an older process":                {"stopped untitled", exited(false), ": no"},
-		"a server after a crash":          {"crashed foreign", exited(true), ": no"},
-		"the same among orphans":          {"crashed orphaned foreign", exited(true), ": no"},
-		"a primary that is awaited":       {"stopped armed restartable foreign", exited(false), ""},
-		"one that is no longer":           {"stopped armed foreign", exited(true), ": no"},
-		"after an adopted standby":        {"crashed foreign", adopted(exited(false)), ""},
-		"a newer process after that":      {"crashed untitled", adopted(exited(true)), ": no"},
-		"after an adopted primary":        {"crashed armed foreign", adopted(exited(false)), ": no"},
-		"a process of the exit's instant": {"stopped untitled", func(r *rig) error { r.exit.At = r.startOf("untitled"); return exited(false)(r) }, ""},
+		"a server after a clean stop":    {"stopped foreign", exited(false), ""},
+		"a postmaster that has no child": {"stopped", byPgCtl, ""},
+		"a newer process":                {"stopped untitled", exited(true), ""},
+		"an older process":               {"stopped untitled", exited(false), ": no"},
+		"a server after a crash":         {"crashed foreign", exited(true), ": no"},
+		"the same among orphans":         {"crashed orphaned foreign", exited(true), ": no"},
+		"a primary that is awaited":      {"stopped armed restartable foreign", exited(false), ""},
+		"one that is no longer":          {"stopped armed foreign", exited(true), ": no"},
+		"after an adopted standby":       {"crashed foreign", adopted(exited(false)), ""},
+		"a newer process after that":     {"crashed untitled", adopted(exited(true)), ": no"},
+		"after an adopted primary":       {"crashed armed foreign", adopted(exited(false)), ": no"},
+		"a process of the exit's instant": {"stopped untitled",
+			func(r *rig) error { r.exit.At = r.startOf("untitled"); return exited(false)(r) }, ""},
 	})
 }
 
@@ -271,22 +274,24 @@ func TestARestartByHandKeepsTheDeadline(t *testing.T) {
 			return is(r.continueWith(p))
 		}
 	}
-	const awaited, continues = "stopped armed restartable ", "phase=running pid=foreign adopted started -exit -restartable watch postmaster_replaced"
+	const awaited = "stopped armed restartable "
+	const continues = "phase=running pid=foreign adopted started -exit -restartable watch postmaster_replaced"
 	play(t, map[string]step{
 		"the next postmaster": {awaited + "foreign", looks, continues},
 		"by the killer": {awaited + "foreign", func(r *rig) error {
 			r.await("it", func() bool { return clearOnce(r) == nil && r.pid != 0 })
 			return nil
 		}, continues},
-		"none yet":                  {awaited, early, ""},
-		"none in time":              {awaited, after(300 * time.Millisecond), "-restartable"},
-		"pg_ctl is slow":            {awaited + "pg_ctl", after(time.Second), ""},
-		"pg_ctl hangs":              {awaited + "pg_ctl", after(5 * time.Second), "-restartable"},
-		"the pid is reused":         {awaited + "foreign", next(1), ": no"},
-		"a stop was ordered":        {awaited + "foreign asked", next(0), ": no"},
-		"the deadline is due":       {awaited + "foreign due", next(0), "fence=fast timer=16 fence_begun rescan: no"},
-		"the cluster was paused":    {awaited + "foreign paused", next(0), ": no"},
-		"in a directory of its own": {awaited + "foreign", func(r *rig) error { return errors.Join(r.signalFile.beforeServer(r.bin), next(0)(r)) }, ": no"},
+		"none yet":               {awaited, early, ""},
+		"none in time":           {awaited, after(300 * time.Millisecond), "-restartable"},
+		"pg_ctl is slow":         {awaited + "pg_ctl", after(time.Second), ""},
+		"pg_ctl hangs":           {awaited + "pg_ctl", after(5 * time.Second), "-restartable"},
+		"the pid is reused":      {awaited + "foreign", next(1), ": no"},
+		"a stop was ordered":     {awaited + "foreign asked", next(0), ": no"},
+		"the deadline is due":    {awaited + "foreign due", next(0), "fence=fast timer=16 fence_begun rescan: no"},
+		"the cluster was paused": {awaited + "foreign paused", next(0), ": no"},
+		"in a directory of its own": {awaited + "foreign",
+			func(r *rig) error { return errors.Join(r.signalFile.beforeServer(r.bin), next(0)(r)) }, ": no"},
 		"the last one was killed": {awaited, func(r *rig) error {
 			r.writePIDFile(r.exit.PID, r.dataDir, time.Now(), "ready")
 			r.await("the end of the wait", func() bool { return early(r) == nil && !r.restartable })

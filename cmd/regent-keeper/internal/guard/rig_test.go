@@ -305,7 +305,8 @@ func (r *rig) facts() map[string]string {
 		"standby.signal": noSignalFile == nil, "promote": noPromoteFile == nil && promote.Mode().IsRegular(),
 		"exit": describeExit(&r.exit), "lastExit": describeExit(r.lastExit), "pid": r.pid,
 	}
-	if info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", r.pidfd)); r.pidfd == 0 || len(info) > 0 && !strings.Contains(string(info), "Pid:") {
+	info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", r.pidfd))
+	if r.pidfd == 0 || len(info) > 0 && !strings.Contains(string(info), "Pid:") {
 		all["adopted"] = "without a pidfd"
 	}
 	for name, flag := range r.flags() {
@@ -348,7 +349,10 @@ func describeExit(e *keeper.Exit) string {
 	for _, part := range []struct {
 		is   bool
 		name string
-	}{{e.Signal != 0, unix.SignalName(syscall.Signal(e.Signal))}, {e.PID == 0, "nopid"}, {e.Ours, "ours"}, {e.Fenced, "fenced"}, {e.Awaited, "awaited"}} {
+	}{
+		{e.Signal != 0, unix.SignalName(syscall.Signal(e.Signal))}, {e.PID == 0, "nopid"},
+		{e.Ours, "ours"}, {e.Fenced, "fenced"}, {e.Awaited, "awaited"},
+	} {
 		if part.is {
 			text += "," + part.name
 		}
@@ -360,7 +364,8 @@ func describeExit(e *keeper.Exit) string {
 func (r *rig) notices() (names []string) {
 	for _, e := range r.events {
 		name := string(e.Kind)
-		if stage, _, _ := strings.Cut(e.Note, ":"); e.Kind == keeper.FenceEscalated {
+		if e.Kind == keeper.FenceEscalated {
+			stage, _, _ := strings.Cut(e.Note, ":")
 			name = "escalated=" + stage
 		}
 		if e.At == 0 || e.Exit == nil && (e.Kind == keeper.ServerDown || e.Kind == keeper.PostmasterExited) {

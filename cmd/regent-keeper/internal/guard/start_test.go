@@ -287,7 +287,8 @@ func TestOnlyTheAttachedAgentCommands(t *testing.T) {
 		"shutdown during a start":  {"starting", by(1, request{Op: keeper.OpShutdown}), ": is running"},
 		"an unknown request":       {"", by(1, request{Op: "other", Grant: some, Start: &keeper.StartRequest{}}), ": doesn't know"},
 		"on_stop": {"", func(r *rig) error {
-			return errors.Join(by(1, request{Op: keeper.OpPromise, Command: &keeper.Command{Args: []string{"a"}}})(r), is(r.stopCallback.command != nil))
+			return errors.Join(by(1, request{Op: keeper.OpPromise, Command: &keeper.Command{Args: []string{"a"}}})(r),
+				is(r.stopCallback.command != nil))
 		}, ""},
 		"no on_stop": {"on_stop", func(r *rig) error {
 			return errors.Join(by(1, request{Op: keeper.OpPromise})(r), is(r.stopCallback.command == nil))
