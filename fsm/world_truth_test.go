@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 )
 
@@ -160,4 +162,26 @@ func TestTheSuccessorsKeyVouchesForNoStandbyThatLags(t *testing.T) {
 			w.expect("a successor", roles[1].pg.writable)
 		})
 	}
+}
+
+// The primary loses the store, and later the other members too. They see a free lock, and must wait for their promises to end.
+func TestAPromiseBindsUntilItsEnd(t *testing.T) {
+	w, primary, others := w3(t, 1)
+	w.setOffline(primary, true)
+	w.run(6*time.Second, nil)
+	primary.powerOff()
+	w.expect("a successor", func() bool { return others[0].pg.writable() || others[1].pg.writable() })
+}
+
+// The leader dies when a DCS migration has just been asked for. The others must not race until they could cancel the migration.
+func TestNobodyLeadsUnderTheMarkerOfAMigration(t *testing.T) {
+	w := newWorld(t, 1, 3, args{})
+	w.calm = true
+	w.expect("a cluster", w.healthy)
+	w.primary().powerOff()
+	w.command()
+	writable := w.store.Inject(mem.Fault{Op: mem.OpCommit, Key: dcs.KeyConfig, Kind: mem.Refuse, Times: 1e6})
+	w.run(10*time.Second, nil)
+	writable()
+	w.expect("a successor", func() bool { return w.primary() != nil })
 }

@@ -61,7 +61,8 @@ type Options struct {
 	// Hold makes the poolers pause their clients. It returns at the latest when its context ends. It is nil if there are
 	// no poolers.
 	Hold func(context.Context)
-	// Prepare is called when a planned stop begins, and done before Hold and when the stop has ended.
+	// Prepare is called when a planned stop begins. The function that it returns is called before Hold, and again when the
+	// stop has ended.
 	Prepare func(context.Context) (done func())
 	// Meter is notified of each step. It may be nil.
 	Meter Meter
@@ -112,7 +113,7 @@ type Agent struct {
 	// state is owned by the loop in Run; published is its latest copy for readers.
 	state     fsm.State
 	published atomic.Pointer[fsm.State]
-	changed   atomic.Pointer[chan struct{}]
+	changed   routines.Signal
 
 	// timer is owned by the loop.
 	timer     *time.Timer
@@ -127,7 +128,9 @@ type Agent struct {
 	primaries primaryTracker
 	failover  failoverLog
 	config    configWatch
-	reload    atomic.Bool // the local configuration changed
+	// lastStatus has the last value of the status key, as []byte. A write of that key must preserve its other fields.
+	lastStatus atomic.Value
+	reload     atomic.Bool // the local configuration changed
 	// due is when the event that the loop is handling arrived. The loop owns it.
 	due       events.Instant
 	fatal     chan error    // the first panic of a goroutine, or the error from Admit
@@ -179,7 +182,6 @@ func New(o Options) *Agent {
 	a.health = &storeHealth{mail: a.mail, log: o.Log}
 	a.journal.j, a.journal.boot, a.journal.log = o.Journal, mono.BootID(), o.Log
 	o.Snapshots.state = &a.state
-	a.changed.Store(new(make(chan struct{})))
 	// Don't publish the previous run's state: its leases are no longer valid (S10).
 	a.published.Store(&fsm.State{
 		Schema: fsm.StateSchema, Self: o.Name, Scope: o.Scope, Path: o.Path, Version: o.Version, Settings: o.Resume.Settings, Phase: fsm.Init,
@@ -192,7 +194,7 @@ func (a *Agent) Snapshot() *fsm.State { return a.published.Load() }
 
 // Changed returns a channel that is closed at the next change of the snapshot. Take
 // the channel first, then the snapshot.
-func (a *Agent) Changed() <-chan struct{} { return *a.changed.Load() }
+func (a *Agent) Changed() <-chan struct{} { return a.changed.Next() }
 
 // Wait returns when until is true of a snapshot, or ctx ends.
 func (a *Agent) Wait(ctx context.Context, until func(*fsm.State) bool) error {
@@ -201,11 +203,19 @@ func (a *Agent) Wait(ctx context.Context, until func(*fsm.State) bool) error {
 		if until(a.Snapshot()) {
 			return nil
 		}
-		select {
-		case <-ch:
-		case <-ctx.Done():
+		if !notified(ctx, ch) {
 			return fmt.Errorf("wait for the agent: %w", context.Cause(ctx))
 		}
+	}
+}
+
+// notified waits for a notification on ch. It returns false if ctx ends first.
+func notified(ctx context.Context, ch <-chan struct{}) bool {
+	select {
+	case <-ch:
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }
 
@@ -215,8 +225,8 @@ func (a *Agent) Submit(ev events.Event) error { return a.mail.request(ev) }
 // AcknowledgeLostWAL ends the report of the WAL that this member lost when it rejoined, from the next observation on.
 func (a *Agent) AcknowledgeLostWAL() error { return a.opt.Postgres.AcknowledgeGivenUp() }
 
-// promotes reports whether this agent has promoted the server, or is promoting it.
-func (a *Agent) promotes() bool {
+// orderedPromotion reports whether this agent has promoted the server, or is promoting it.
+func (a *Agent) orderedPromotion() bool {
 	s := a.Snapshot()
 	return s.Postgres.Promoted || s.Op != nil && s.Op.Kind == (fsm.Promote{}).Kind()
 }
@@ -224,8 +234,7 @@ func (a *Agent) promotes() bool {
 // publish makes the loop's state visible.
 func (a *Agent) publish() {
 	a.published.Store(new(a.state))
-	next := make(chan struct{})
-	close(*a.changed.Swap(&next))
+	a.changed.Raise()
 }
 
 // Answer is the result of an operator's request.

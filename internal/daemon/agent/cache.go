@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -97,37 +98,15 @@ func (a *Agent) keepCache(ctx context.Context) {
 				routines.Pause(ctx, max(s.Settings.LoopWait, cacheRetry))
 			}
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		notified(ctx, changed)
 	}
 }
 
-// writeCache writes the file without the DCS migration marker, which is not a setting.
+// writeCache writes the file as Python's json.dump does, but without the DCS migration marker, which is not a setting.
 func (a *Agent) writeCache(data events.DataID, config []byte) error {
-	compact, err := dcs.CompactJSON(dcs.KeepMove(nil, config))
+	doc, err := pyjson.Parse(dcs.KeepMove(nil, config), pyjson.Limits{Depth: pyjson.StoredDepth})
 	if err != nil {
 		return fmt.Errorf("encode the dynamic configuration: %w", err)
 	}
-	return a.opt.Postgres.WriteCache(data, spaced(compact))
-}
-
-// spaced turns compact JSON into what Python's json.dump writes: a space follows each comma and colon.
-func spaced(compact []byte) (out []byte) {
-	quoted, escaped := false, false
-	for _, c := range compact {
-		out = append(out, c)
-		switch {
-		case escaped:
-			escaped = false
-		case c == '\\':
-			escaped = true
-		case c == '"':
-			quoted = !quoted
-		case !quoted && (c == ',' || c == ':'):
-			out = append(out, ' ')
-		}
-	}
-	return out
+	return a.opt.Postgres.WriteCache(data, doc.Spaced())
 }

@@ -5,17 +5,7 @@ import (
 	"errors"
 	"testing"
 	"testing/synctest"
-
-	"github.com/pgregent/regent/dcs"
 )
-
-func TestTheDynamicConfigurationIsWrittenAsPythonDoes(t *testing.T) {
-	compact, err := dcs.CompactJSON([]byte(`{"ttl":30,"b":{"c":["x:y,\"z\\",null,{}],"é":true}}`))
-	const want = `{"ttl": 30, "b": {"c": ["x:y,\"z\\", null, {}], "\u00e9": true}}`
-	if got := string(spaced(compact)); got != want || err != nil {
-		t.Errorf("got %s, %v; want %s", got, err, want)
-	}
-}
 
 func TestAVolumeThatHangsDoesNotHoldUpTheAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

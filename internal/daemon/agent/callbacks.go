@@ -118,7 +118,7 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, this, 
 	began := mono.Now()
 	said, err := script.Command{
 		Line: line, Args: []string{act.On, config.Spell(act.Role, a.opt.Compat), a.opt.Scope}, Lane: lane,
-		Outlives: act.On == fsm.OnStop || act.Role == "demoted", // what it says stays true without an agent
+		Outlives: act.On == fsm.OnStop || act.Role == "demoted", // a stop or a demotion remains a fact when the agent ends
 	}.Run(ctx)
 	took := mono.Now().Sub(began).Round(time.Millisecond)
 	switch {
@@ -138,8 +138,9 @@ func (a *Agent) runCall(ctx context.Context, o fsm.Ordered, act fsm.Call, this, 
 	a.finished(o, class, err, events.Result{})
 }
 
-// keepersCallbacks returns the processes of the Farewell that still run. They could remove a virtual IP after a new primary's
-// callback has added it. The keeper inherits the command of a sudo that it has killed.
+// keepersCallbacks returns the callbacks that the keeper has started (see Farewell) and that still run. One of them could remove
+// a virtual IP after the new primary's callback has added it. If the keeper has killed a sudo, sudo's command has become the
+// keeper's child, and is found too.
 func keepersCallbacks(st keeper.Status, scope string) []int {
 	return slices.DeleteFunc(pgproc.Children(st.KeeperPID), func(pid int) bool {
 		session, _ := unix.Getsid(pid) // if it is gone, it has no title either
@@ -148,7 +149,7 @@ func keepersCallbacks(st keeper.Status, scope string) []int {
 	})
 }
 
-// finish waits for a replaced callback to end, and cancels it when it has had its turn for the given time.
+// finish waits for a replaced callback to end. It cancels the callback once that has been running for the given time.
 func (c *callback) finish(within time.Duration) {
 	select {
 	case <-c.turn:

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,37 +34,22 @@ type configWatch struct {
 	conf, confDir string
 	// prepared counts the configurations that pgmgr has accepted.
 	prepared int
-	// requested is the number of the configuration with which an operator's reload is done, or 0. Files that the agent
-	// does not write may have changed, so on_reload runs in any case.
+	// requested is 0 unless an operator has asked for a reload. Then it is the number of the configuration that completes
+	// that reload. on_reload runs even if that configuration changes nothing, because the operator may have edited other files.
 	requested atomic.Int64
-
-	mu     sync.Mutex // guards status, the key's last value
-	status []byte
 }
 
-func (c *configWatch) lastStatus() []byte {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.status
-}
-
-func (c *configWatch) keepStatus(b []byte) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.status = b
-}
-
-// changed reports whether the view has a new configuration, or the first Patroni member has joined, or the last one has
+// configChanged reports whether the view has a new configuration, or the first Patroni member has joined, or the last one has
 // left. Patroni members restrict the timings (S7).
-func (c *configWatch) changed(v events.ClusterView) bool {
+func (c *configWatch) configChanged(v events.ClusterView) bool {
 	patroni := slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Regent == "" })
 	changed := !c.known || c.version != v.Config.Stored() || c.patroni != patroni
 	c.known, c.version, c.patroni = true, v.Config.Stored(), patroni
 	return changed
 }
 
-// recallFor applies the remembered configuration if the store has lost it and the data is that cluster's. It comes
-// before the state machine learns of the data, so that no decision is made under the wrong settings.
+// recallFor applies the remembered dynamic configuration if the store has lost it, and the data directory belongs to that
+// cluster. It runs before the state machine learns of the data directory, so that no decision uses the wrong settings.
 func (a *Agent) recallFor(ctx context.Context, data events.DataDir) {
 	s := a.state
 	s.Postgres.Known, s.Postgres.State.Data = true, data
@@ -74,11 +58,11 @@ func (a *Agent) recallFor(ctx context.Context, data events.DataDir) {
 	}
 }
 
-// noticeConfig applies a changed dynamic configuration: that of the view, or the one that s remembers in its place. Only
-// the loop may call it, so that an older one is never applied after a newer one.
+// noticeConfig applies the view's dynamic configuration if it has changed. If the store has lost it, the one that s remembers
+// is applied. Only the loop may call noticeConfig, so that an older configuration is never applied after a newer one.
 func (a *Agent) noticeConfig(ctx context.Context, s *fsm.State, v events.ClusterView) {
 	switch raw := s.Recall(v); {
-	case raw == nil && v.Config.Stored() != 0 && a.config.changed(v):
+	case raw == nil && v.Config.Stored() != 0 && a.config.configChanged(v):
 		a.config.recalled = nil
 		if err := config.KeptByAll(v.Config.Raw, v.Members, a.opt.Name); err != nil {
 			a.log.Error("acknowledged writes may be lost in a failover", "err", err)

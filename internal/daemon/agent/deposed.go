@@ -31,8 +31,9 @@ func (a *Agent) tellDeposed(ctx context.Context) {
 	})
 }
 
-// postDeposed reports whether the answer is final. An earlier release answers that it doesn't know the request. The timeout is
-// short, because the kernel repeats an unanswered attempt to connect ever more rarely.
+// postDeposed tells a former leader that it was replaced, and reports whether no retry is needed. That is also so if an earlier
+// release answers that it doesn't know the request. The timeout is short, because the kernel waits longer and longer before it
+// repeats an unanswered attempt to connect.
 func (a *Agent) postDeposed(ctx context.Context, d fsm.Deposed) bool {
 	ctx, cancel := a.allowing(ctx, events.PulseLate/2, requestTrips, d.Leader.Name)
 	defer cancel()

@@ -16,8 +16,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// The timeouts for other members are meant for a LAN, and each is extended by some round trips to that member. They are
-// measured by a request every few seconds, which also keeps a connection open and the member's addresses known.
+// The timeouts for other members are meant for a LAN, so each is extended by some round trips to that member. A request every
+// few seconds measures the round trip. It also keeps a connection open, and the member's IP addresses in the DNS cache.
 
 const (
 	// farthest is the longest round trip that is allowed for. It is assumed until a member's first request has ended.
@@ -113,10 +113,7 @@ func (a *Agent) forEachPeer(ctx context.Context, wanted func() []peerTarget, wat
 				delete(running, t)
 			}
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		notified(ctx, changed)
 	}
 }
 

@@ -32,7 +32,8 @@ type storeHealth struct {
 	took time.Duration
 }
 
-// noteTimed is note for a read or a renewal. A call that a later one has overtaken says nothing about the store as it is now.
+// noteTimed records the result of a read or a renewal, and how long it took. A failure is ignored if a call that began later
+// has already succeeded: it says nothing about the store as it is now.
 func (h *storeHealth) noteTimed(err error, sent, now events.Instant) {
 	h.mu.Lock()
 	overtaken := sent < h.sent
@@ -158,15 +159,12 @@ func marksOf(st keeper.Status) *events.KeeperMarks {
 // timeout is how long an action may take.
 func (a *Agent) timeout(action fsm.Action) time.Duration {
 	switch act := action.(type) {
-	case fsm.RenewLease: // each call has its own timeout
-		return forever
 	case fsm.RenewTarget:
 		return act.Timeout
 	case fsm.BypassArchive:
 		return act.Timeout
-	case fsm.ProbePeers, fsm.AskFailsafe: // each member has its own timeout
-		return forever
-	case fsm.Checkpoint, fsm.PrepareStop, fsm.AskPosition, fsm.SyncSlots:
+	case fsm.RenewLease, fsm.ProbePeers, fsm.AskFailsafe, // each of their requests has its own timeout
+		fsm.Checkpoint, fsm.PrepareStop, fsm.AskPosition, fsm.SyncSlots:
 		return forever
 	default:
 		return max(a.Snapshot().Settings.RetryTimeout, time.Second)
@@ -223,7 +221,8 @@ func newLeaseID() events.LeaseID {
 
 // commit carries out the actions that are one transaction.
 func (a *Agent) commit(ctx context.Context, o fsm.Ordered) {
-	t, err := wire.Transaction(a.Snapshot(), a.config.lastStatus(), o.Action)
+	status, _ := a.lastStatus.Load().([]byte) // nil until the key has been seen
+	t, err := wire.Transaction(a.Snapshot(), status, o.Action)
 	if err != nil {
 		a.finished(o, events.Refused, err, events.Result{})
 		return

@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
-// failoverLog remembers how this member comes to lead, for the log.
+// failoverLog follows the events that lead to this member's promotion, so that the log can explain a failover.
 type failoverLog struct {
 	tracker story.SuccessionTracker
 	// promoting is set from the beginning of a promotion to its end.

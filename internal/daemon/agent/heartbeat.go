@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -82,7 +81,7 @@ func listen(ctx context.Context, client *http.Client, far *distances, t peerTarg
 }
 
 // heartbeats reads heartbeats from one connection until one is overdue. The first may take longer, because of the
-// handshakes.
+// handshakes. The error only tells the caller how the connection has failed, and is not shown to anybody.
 func heartbeats(ctx context.Context, client *http.Client, t peerTarget, roundTrip time.Duration, beat func(heartbeat)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -90,16 +89,16 @@ func heartbeats(ctx context.Context, client *http.Client, t peerTarget, roundTri
 	defer overdue.Stop()
 	to, err := url.Parse(t.apiURL)
 	if err != nil {
-		return fmt.Errorf("listen to %s: %w", t.name, err)
+		return err
 	}
 	to.Path = "/pulse"
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, to.String(), nil)
 	if err != nil {
-		return fmt.Errorf("listen to %s: %w", t.name, err)
+		return err
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("listen to %s: %w", t.name, err)
+		return err
 	}
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
@@ -110,7 +109,7 @@ func heartbeats(ctx context.Context, client *http.Client, t peerTarget, roundTri
 		overdue.Reset(events.PulseLate / 2)
 		beat(said)
 	}
-	return fmt.Errorf("listen to %s: %w", t.name, io.ErrUnexpectedEOF)
+	return io.ErrUnexpectedEOF
 }
 
 // probePostmaster checks that a postmaster is working, without logging in or causing a line in its log. A working
@@ -128,8 +127,5 @@ func probePostmaster(ctx context.Context, addr string, roundTrip time.Duration) 
 	if err == nil {
 		_, err = io.Copy(io.Discard, conn)
 	}
-	if err != nil {
-		return fmt.Errorf("probe PostgreSQL at %s: %w", addr, err)
-	}
-	return nil
+	return err
 }

@@ -63,7 +63,7 @@ func (h *Holder) Close() error { return h.conn.Close() }
 // Waiting accepts and returns the connections of the processes that wait in Holder.Wait. A process that signals the
 // agent connects first, so its connection is pending when the signal arrives.
 func (l *Lock) Waiting() (all []net.Conn) {
-	for l.pending() && l.l.SetDeadline(time.Now().Add(tellWithin)) == nil {
+	for l.connectionWaits() && l.l.SetDeadline(time.Now().Add(tellWithin)) == nil {
 		conn, err := l.l.Accept()
 		if err != nil {
 			break
@@ -76,8 +76,8 @@ func (l *Lock) Waiting() (all []net.Conn) {
 // tellWithin limits calls that should not block at all. On a slow host a short deadline would pass before the call.
 const tellWithin = 5 * time.Second
 
-// pending reports whether a connection waits to be accepted.
-func (l *Lock) pending() (waits bool) {
+// connectionWaits reports whether a connection waits to be accepted.
+func (l *Lock) connectionWaits() (waits bool) {
 	if raw, err := l.l.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { // it fails only once the listener is closed
 			n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)

@@ -59,8 +59,8 @@ func snapshotOf(state fsm.State, binary string) json.RawMessage {
 	return b
 }
 
-// withoutKnownHistory keeps a view's record from growing with the timelines. The last line stays, so that a reader of the record alone
-// knows the cluster's timeline.
+// withoutKnownHistory removes the lines of the history key that the state already has. Otherwise each journaled view would
+// grow with every failover. The last line stays, so that the record alone shows the cluster's timeline.
 func withoutKnownHistory(seen events.ClusterObserved, known events.History) events.ClusterObserved {
 	h, n := &seen.View.History, 0
 	for n < min(len(known.Lines), len(h.Lines)-1) && known.Lines[n] == h.Lines[n] {
@@ -195,16 +195,11 @@ func (a *Agent) Quiet() (under fsm.Stretch, last time.Time) {
 
 // watchJournal turns the journal's degradation into events.
 func (a *Agent) watchJournal(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-a.opt.Journal.Changed():
-			d, bad := a.opt.Journal.Degraded()
-			if !bad {
-				d.Reason = ""
-			}
-			a.mail.put(events.JournalDegraded{Why: d.Reason})
+	for notified(ctx, a.opt.Journal.Changed()) {
+		d, bad := a.opt.Journal.Degraded()
+		if !bad {
+			d.Reason = ""
 		}
+		a.mail.put(events.JournalDegraded{Why: d.Reason})
 	}
 }

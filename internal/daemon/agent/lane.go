@@ -68,12 +68,7 @@ func (l *lane) interrupt(id events.ActionID, cause error) {
 }
 
 func (l *lane) run(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-l.wake:
-		}
+	for notified(ctx, l.wake) {
 		for l.next(ctx) {
 		}
 	}

@@ -51,15 +51,15 @@ func (m *mailbox) request(ev events.Event) error {
 }
 
 func (m *mailbox) add(ev events.Event) {
-	if i := slices.IndexFunc(m.waiting, func(old events.Event) bool { return replaces(ev, old) }); i >= 0 {
+	if i := slices.IndexFunc(m.waiting, func(old events.Event) bool { return observationSupersedes(ev, old) }); i >= 0 {
 		// The newer observation goes to the end of the queue, because the events behind the older one happened before it.
 		m.waiting = slices.Delete(m.waiting, i, i+1)
 	}
 	m.waiting = append(m.waiting, ev)
 }
 
-// replaces reports whether the newer observation supersedes the older one.
-func replaces(newer, older events.Event) bool {
+// observationSupersedes reports whether the newer observation supersedes the older one.
+func observationSupersedes(newer, older events.Event) bool {
 	switch n := newer.(type) {
 	case events.PostgresObserved:
 		_, ok := older.(events.PostgresObserved)

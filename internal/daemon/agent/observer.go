@@ -19,7 +19,7 @@ type observer struct {
 	commanded func() bool
 	// adopt makes the keeper adopt a server that it doesn't know about (S5).
 	adopt func(context.Context)
-	// dismiss ends a keeper that guards the directory's former place.
+	// dismiss ends a keeper that still guards the path where the data directory was before it was moved.
 	dismiss func(context.Context)
 	mail    *mailbox
 	log     *slog.Logger
@@ -37,7 +37,7 @@ const unseen = -1
 
 func (a *Agent) newObserver() *observer {
 	return &observer{
-		pg: a.opt.Postgres, commanded: a.promotes, adopt: a.adoptForeign, dismiss: a.dismissMisplacedKeeper, mail: a.mail, log: a.log,
+		pg: a.opt.Postgres, commanded: a.orderedPromotion, adopt: a.adoptForeign, dismiss: a.dismissMisplacedKeeper, mail: a.mail, log: a.log,
 		asked: make(chan struct{}, 1), probed: make(chan events.PostgresState, 1),
 		up: unseen,
 	}
@@ -54,13 +54,8 @@ func (o *observer) run(ctx context.Context) {
 		defer cancel()
 		o.pg.Close(polite)
 	}()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-o.asked:
-			o.probe(ctx)
-		}
+	for notified(ctx, o.asked) {
+		o.probe(ctx)
 	}
 }
 

@@ -18,14 +18,14 @@ const (
 
 // primaryTracker tracks until when a primary is known to have been working. It is used only to measure outages.
 type primaryTracker struct {
-	primary events.NodeName
-	sure    events.Instant
-	// seems is set while the DCS shows the primary as running. A dead primary's key remains for one ttl.
-	seems bool
-	// serves is set while this member is the primary.
-	serves bool
-	// probed is when the store last answered. Until doubted, the store's information about that primary proves nothing.
-	probed, doubted events.Instant
+	primary  events.NodeName
+	workedAt events.Instant
+	// shownRunning is set while the DCS shows the primary as running. A dead primary's key remains for one ttl.
+	shownRunning bool
+	// selfIsPrimary is set while this member is the primary.
+	selfIsPrimary bool
+	// storeSeenAt is when the store last answered. Before distrustUntil, the store may still show a primary that has stopped.
+	storeSeenAt, distrustUntil events.Instant
 }
 
 // see updates the tracker from a state. If that ends an outage, it returns the former primary and when that was last
@@ -33,17 +33,17 @@ type primaryTracker struct {
 func (l *primaryTracker) see(s *fsm.State) (from events.NodeName, until events.Instant) {
 	pg := &s.Postgres.State
 	switch was := *l; {
-	case pg.Running && (was.serves || s.Phase == fsm.Leading && pg.Ready && !pg.InRecovery):
-		if !was.serves || pg.Ready {
-			*l = primaryTracker{primary: s.Self, sure: s.Now, serves: !pg.InRecovery}
+	case pg.Running && (was.selfIsPrimary || s.Phase == fsm.Leading && pg.Ready && !pg.InRecovery):
+		if !was.selfIsPrimary || pg.Ready {
+			*l = primaryTracker{primary: s.Self, workedAt: s.Now, selfIsPrimary: !pg.InRecovery}
 		}
-		if !was.serves {
-			return was.primary, was.sure
+		if !was.selfIsPrimary {
+			return was.primary, was.workedAt
 		}
-	case was.serves:
-		l.serves = false
+	case was.selfIsPrimary:
+		l.selfIsPrimary = false
 		if d := s.Postgres.Down; d != nil && !d.Ours {
-			l.sure = s.Now // a crash is noticed at once
+			l.workedAt = s.Now // a crash is noticed at once
 		}
 	case s.Store.Known:
 		l.seeOther(s)
@@ -55,21 +55,21 @@ func (l *primaryTracker) seeOther(s *fsm.State) {
 	view := &s.Store.View
 	l.noteStoreGap(s.Now, s.Settings.TTL)
 	if s.Store.DownSince == 0 {
-		l.probed = s.Now
+		l.storeSeenAt = s.Now
 	}
 	switch leader, _ := view.Member(view.Leader.Name); {
 	case leader.Role == events.RoleStandbyLeader:
 		*l = primaryTracker{} // a standby cluster accepts no writes
-	case leader.Name == l.primary && s.Now < l.doubted:
+	case leader.Name == l.primary && s.Now < l.distrustUntil:
 	case s.Store.DownSince == 0 && leader.Name != s.Self && leader.IsPrimary() && leader.State == "running":
-		*l = primaryTracker{primary: leader.Name, seems: true, sure: s.Now.Add(-s.Settings.TTL), probed: s.Now}
+		*l = primaryTracker{primary: leader.Name, shownRunning: true, workedAt: s.Now.Add(-s.Settings.TTL), storeSeenAt: s.Now}
 		if silent := s.Hears(leader.Name).Since; silent != 0 {
-			l.seems, l.sure = false, silent
+			l.shownRunning, l.workedAt = false, silent
 		}
-	case l.seems: // the first view without the primary: it has stepped down, or all its keys have expired
-		l.seems, l.sure = false, s.Now
+	case l.shownRunning: // the first view without the primary: it has stepped down, or all its keys have expired
+		l.shownRunning, l.workedAt = false, s.Now
 		if _, there := view.Member(l.primary); !there && !view.Leader.Locked() && view.Status.Final == nil {
-			l.sure = s.Now.Add(-s.Settings.TTL)
+			l.workedAt = s.Now.Add(-s.Settings.TTL)
 		}
 	}
 }
@@ -78,10 +78,10 @@ func (l *primaryTracker) seeOther(s *fsm.State) {
 // ttl again, and so it may show a primary that stopped long ago. The same can happen unnoticed while the agent is
 // suspended, and the agent's first request afterwards may fail.
 func (l *primaryTracker) noteStoreGap(now events.Instant, ttl time.Duration) {
-	if l.probed != 0 && now.Sub(l.probed) > ttl/2 {
-		l.doubted = now.Add(2 * ttl)
-		if l.seems {
-			l.seems, l.sure = false, l.probed
+	if l.storeSeenAt != 0 && now.Sub(l.storeSeenAt) > ttl/2 {
+		l.distrustUntil = now.Add(2 * ttl)
+		if l.shownRunning {
+			l.shownRunning, l.workedAt = false, l.storeSeenAt
 		}
 	}
 }

@@ -54,15 +54,15 @@ func (a *Agent) awaitSignalFile(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		if removed(buf[:n]) {
+		if signalFileRemoved(buf[:n]) {
 			a.probeUntilPrimary(ctx)
 			return
 		}
 	}
 }
 
-// removed reports whether the signal file, or the directory, was deleted.
-func removed(buf []byte) bool {
+// signalFileRemoved reports whether the inotify events say that standby.signal or the data directory was deleted.
+func signalFileRemoved(buf []byte) bool {
 	for len(buf) >= unix.SizeofInotifyEvent {
 		ev := (*unix.InotifyEvent)(unsafe.Pointer(&buf[0]))
 		end := unix.SizeofInotifyEvent + int(ev.Len)

@@ -15,7 +15,7 @@ import (
 // timeoutsPerLease is how many times the timeout of a RenewLease fits into its lease (S7).
 const timeoutsPerLease = 8
 
-// A renewer renews a lease. It can't tell a dead server or connection from a slow store, so it provides for both.
+// A renewer renews a lease. It can't tell a dead DCS server or connection from a slow one, so it must handle both.
 type renewer struct {
 	store  dcs.Store
 	health *storeHealth
@@ -35,9 +35,10 @@ func (a *Agent) renewLease(ctx context.Context, o fsm.Ordered, act fsm.RenewLeas
 	r.renew(ctx, o.ID, act, a.guarded)
 }
 
-// renew makes up to two calls. The first has a short timeout, at which the store's client leaves a dead server or connection.
-// If half of that passes, a second one may take as long as the lease lasts. After act.Timeout the state machine is told
-// that the renewal has failed, so that the next one begins. An answer that comes later is still reported.
+// renew makes up to two calls. The first has a short timeout, which makes the store's client abandon a dead server or connection.
+// After half of that timeout a second call begins, for the case that the store is only slow. It may take a whole ttl.
+// After act.Timeout the state machine is told that the renewal has failed, so that it orders the next one. An answer that comes
+// later is still reported.
 func (r renewer) renew(ctx context.Context, id events.ActionID, act fsm.RenewLease, guarded func(func())) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -76,7 +77,7 @@ func (r renewer) renew(ctx context.Context, id events.ActionID, act fsm.RenewLea
 			fail(events.Unknown, "the DCS is slow, and its answer is still awaited")
 		case result := <-results:
 			open--
-			if r.settles(id, act, result) {
+			if r.reportAnswer(id, act, result) {
 				return
 			}
 			fail(dcs.ClassOf(result.err), result.err.Error())
@@ -84,8 +85,9 @@ func (r renewer) renew(ctx context.Context, id events.ActionID, act fsm.RenewLea
 	}
 }
 
-// settles reports a call's result if it is an answer, and returns whether it is.
-func (r renewer) settles(id events.ActionID, act fsm.RenewLease, result renewal) bool {
+// reportAnswer tells the state machine that the store has renewed the lease, or has refused to. It returns false if the call
+// has got no answer.
+func (r renewer) reportAnswer(id events.ActionID, act fsm.RenewLease, result renewal) bool {
 	r.health.noteTimed(result.err, result.sent, r.now())
 	l := result.lease
 	switch {

@@ -31,8 +31,8 @@ func severity(d fsm.Decision) slog.Level {
 	return slog.LevelInfo
 }
 
-// holdupSeverity returns the log level of a standby that doesn't take the free leader lock. It follows from how the wait ends.
-// For a ttl, another member may be about to lead.
+// holdupSeverity returns the log level of a standby that doesn't take the free leader lock. It is an error only if an operator must
+// act. During the first ttl it is at most a warning, because another member may be about to lead.
 func holdupSeverity(s *fsm.State) slog.Level {
 	switch h, freeFor := s.Holdup(); {
 	case h.Ends == "" || s.Phase != fsm.Racing && s.Phase != fsm.Following:

@@ -242,11 +242,8 @@ func TestTheEndOfTheKeepersRestIsNotSleptThrough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &Agent{}
 		publish := func(s *fsm.State) {
-			next := make(chan struct{})
 			a.published.Store(s)
-			if old := a.changed.Swap(&next); old != nil {
-				close(*old)
-			}
+			a.changed.Raise()
 		}
 		publish(&fsm.State{Settings: events.Settings{TTL: 2 * time.Second}})
 		rest, began := a.keeperPingInterval(), time.Now()
@@ -278,7 +275,7 @@ func TestNewConfigurationIsNoticedOnce(t *testing.T) {
 		{view(1, "0.1.0"), true}, {view(1, "0.1.0"), false}, {view(2, "0.1.0"), true},
 		{view(2, ""), true}, {view(2, ""), false}, {view(2, "0.1.0"), true},
 	} {
-		if got := c.changed(tc.v); got != tc.want {
+		if got := c.configChanged(tc.v); got != tc.want {
 			t.Errorf("view %d: news %t", i, got)
 		}
 	}

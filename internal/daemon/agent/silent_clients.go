@@ -2,17 +2,13 @@ package agent
 
 import "context"
 
-// watchSilentClients has each server watched for clients that would hold up its recovery from a crash.
+// watchSilentClients watches each new postmaster for unreachable clients, whose backends would delay its crash recovery.
 func (a *Agent) watchSilentClients(ctx context.Context) {
-	for {
+	for ctx.Err() == nil {
 		changed := a.Changed()
 		if pid := a.Snapshot().Postgres.State.PID; pid != 0 {
 			a.opt.Postgres.WatchSilentClients(ctx, pid)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		}
+		notified(ctx, changed)
 	}
 }

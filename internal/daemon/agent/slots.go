@@ -67,7 +67,7 @@ func (a *Agent) syncSlots(ctx context.Context, o fsm.Ordered, act fsm.SyncSlots)
 // freeWALWait is how long other work on slots waits for freeWAL. PostgreSQL finishes the checkpoint in any case.
 const freeWALWait = 5 * time.Second
 
-// freeWAL has PostgreSQL remove the WAL of slots that were given up. The next regular checkpoint could come too late.
+// freeWAL requests a checkpoint, which removes the WAL that dropped slots have retained. The next regular one could come too late.
 func (a *Agent) freeWAL(ctx context.Context, givenUp []string) {
 	if len(givenUp) == 0 {
 		return

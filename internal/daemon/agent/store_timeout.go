@@ -13,8 +13,8 @@ import (
 // four times the requests of a renewal, and may meet conflicts.
 func (a *Agent) SlowestStoreCall() time.Duration { return 8 * a.health.latency() }
 
-// limit returns the context of an action that isn't a PostgreSQL operation. Only answers make it longer, so a store that hangs
-// is noticed after retry_timeout.
+// limit returns the context of an action that isn't a PostgreSQL operation. The timeout grows only if the store has answered
+// slowly before. So a store that hangs is noticed after retry_timeout.
 func (a *Agent) limit(ctx context.Context, o fsm.Ordered) (context.Context, context.CancelFunc) {
 	usual, slow := a.timeout(o.Action), a.SlowestStoreCall()
 	switch o.Action.(type) {
@@ -30,7 +30,7 @@ func (a *Agent) limit(ctx context.Context, o fsm.Ordered) (context.Context, cont
 		return bounded(ctx, o, usual)
 	}
 	ctx, cancel := context.WithTimeout(ctx, slow)
-	if o.Until != 0 { // it still ends at the local lease deadline, which renewals move meanwhile
+	if o.Until != 0 { // the call still ends at the local lease deadline, but each renewal extends that
 		a.work.Go(func() {
 			defer cancel()
 			for end := o.Until; routines.Pause(ctx, end.Sub(mono.Now())) && a.Snapshot().Leads(mono.Now()); {

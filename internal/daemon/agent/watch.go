@@ -23,7 +23,7 @@ func (a *Agent) watchStore(ctx context.Context) {
 		for v := range views {
 			pause = 20 * time.Millisecond
 			if kv, ok := v.Get(dcs.KeyStatus); ok {
-				a.config.keepStatus(kv.Value)
+				a.lastStatus.Store(kv.Value)
 			}
 			if a.opt.Passes(v) {
 				a.mail.put(events.ClusterObserved{View: a.decode(v)})
@@ -33,8 +33,8 @@ func (a *Agent) watchStore(ctx context.Context) {
 	}
 }
 
-// decode prepares a view for the loop. It does the work that takes long for a large configuration, and the loop then
-// finds that done.
+// decode prepares a view for the loop. It parses the dynamic configuration in advance, so that a large one doesn't delay
+// the loop.
 func (a *Agent) decode(v dcs.View) events.ClusterView {
 	view := dcs.Decode(v)
 	a.opt.Secrets.Study(view.Config.Raw)
@@ -45,15 +45,11 @@ func (a *Agent) decode(v dcs.View) events.ClusterView {
 // ExpectChange says that another member is about to change the store. It never blocks.
 func (a *Agent) ExpectChange() { routines.Notify(a.expected) }
 
-// checkWatch reads the store when a change is expected. An idle watch may be on a server that has died silently, and would stay
-// there until the next renewal. The read moves it, and the view arrives by the watch.
+// checkWatch reads the store when a change is expected. An idle watch doesn't notice that its DCS server has become
+// unreachable, and would stay with that server until the next renewal. The read makes the client change to another server. The
+// view then arrives through the watch.
 func (a *Agent) checkWatch(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-a.expected:
-		}
+	for notified(ctx, a.expected) {
 		limited, cancel := context.WithTimeout(ctx, time.Second)
 		_, _ = a.opt.Store.View(limited, dcs.Linearizable) // the renewals report a store that fails
 		cancel()
