@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/workload"
 )
 
@@ -27,7 +28,7 @@ func TestSmallDisks(t *testing.T) {
 	}
 	for _, n := range w.Cluster.Nodes() {
 		wal, err := filepath.EvalSymlinks(filepath.Join(n.DataDir(), "pg_wal"))
-		must(t, err)
+		testcluster.Must(t, err)
 		for d, dir := range map[sandbox.Disk]string{
 			sandbox.DataDisk: n.DataDir(), sandbox.WALDisk: wal, sandbox.JournalDisk: n.JournalDir(), sandbox.RaftDisk: n.RaftDir(),
 		} {
@@ -39,11 +40,11 @@ func TestSmallDisks(t *testing.T) {
 	}
 	full(t, w, replica)
 
-	must(t, w.ReadOnly(replica.Name(), sandbox.DataDisk))
+	testcluster.Must(t, w.ReadOnly(replica.Name(), sandbox.DataDisk))
 	if err := os.WriteFile(filepath.Join(replica.DataDir(), "base", "new"), nil, 0o600); !errors.Is(err, unix.EROFS) {
 		t.Errorf("a new file on a read-only disk: %v", err)
 	}
-	must(t, replica.KillPostmaster())
+	testcluster.Must(t, replica.KillPostmaster())
 	for log := ""; !strings.Contains(log, "Read-only file system"); log = replica.Tail(400) {
 		if !wait(w.ctx) {
 			t.Fatal("the replica's server doesn't complain")
@@ -52,7 +53,7 @@ func TestSmallDisks(t *testing.T) {
 	if _, runs := replica.PostmasterPID(); runs {
 		t.Error("PostgreSQL runs on a read-only disk")
 	}
-	must(t, w.Writable(replica.Name(), sandbox.DataDisk))
+	testcluster.Must(t, w.Writable(replica.Name(), sandbox.DataDisk))
 	w.whole()
 	fromInside(t, w, replica)
 }
@@ -62,12 +63,12 @@ func full(t *testing.T, w *world, replica *sandbox.Node) {
 	t.Helper()
 	filler := filepath.Join(mountPoint(w.Cluster.Dir(), replica.Name(), sandbox.JournalDisk), "filler")
 	page := []byte(strings.Repeat("x", 64<<10))
-	must(t, w.Fill(replica.Name(), sandbox.JournalDisk))
+	testcluster.Must(t, w.Fill(replica.Name(), sandbox.JournalDisk))
 	if err := os.WriteFile(filler, page, 0o600); !errors.Is(err, unix.ENOSPC) {
 		t.Errorf("writing to a full disk: %v", err)
 	}
 	w.whole()
-	must(t, w.Free(replica.Name(), sandbox.JournalDisk), os.WriteFile(filler, page, 0o600), os.Remove(filler))
+	testcluster.Must(t, w.Free(replica.Name(), sandbox.JournalDisk), os.WriteFile(filler, page, 0o600), os.Remove(filler))
 	if err := w.Fill("s1", sandbox.JournalDisk); err == nil {
 		t.Error("a disk was filled that isn't there")
 	}
@@ -82,7 +83,7 @@ func fromInside(t *testing.T, w *world, replica *sandbox.Node) {
 	ctx, stop := context.WithCancel(w.ctx)
 	done := make(chan error, 1)
 	go func() { done <- inner.Run(ctx) }()
-	must(t, inner.Await(ctx, 10, 0))
+	testcluster.Must(t, inner.Await(ctx, 10, 0))
 	l := w.cut(Partition{Hosts: []string{replica.Name()}, Traffic: Members})
 	before := inner.Acked()
 	short, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -92,7 +93,7 @@ func fromInside(t *testing.T, w *world, replica *sandbox.Node) {
 	}
 	cancel()
 	w.heal(l)
-	must(t, inner.Await(ctx, before+10, 0))
+	testcluster.Must(t, inner.Await(ctx, before+10, 0))
 	stop()
-	must(t, <-done)
+	testcluster.Must(t, <-done)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/kube/kubetest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -28,12 +29,12 @@ func TestTheFaultsOfKubernetesReachAMember(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	s, err := Raise(ctx, Options{Dir: filepath.Join(pgtest.SocketDir(t), "bed"), Store: sandbox.EndpointsStore, Program: etcd})
-	must(t, err)
-	defer func() { must(t, s.Close()) }()
+	testcluster.Must(t, err)
+	defer func() { testcluster.Must(t, s.Close()) }()
 	k, n := s.Stores.Kubernetes, s.Cluster.Node("n1")
 	token := func() string {
 		text, err := os.ReadFile(filepath.Join(filepath.Dir(n.ConfigFile()), "kubeconfig.token"))
-		must(t, err)
+		testcluster.Must(t, err)
 		return string(text)
 	}
 	list := func() error {
@@ -42,24 +43,24 @@ func TestTheFaultsOfKubernetesReachAMember(t *testing.T) {
 	}
 	checkRouting(t, s, token())
 
-	must(t, k.RotateTokens(ctx))
-	must(t, list())
+	testcluster.Must(t, k.RotateTokens(ctx))
+	testcluster.Must(t, list())
 
-	must(t, k.ReplacePod(ctx, n))
-	must(t, k.AwaitRefusal(ctx, sandbox.Namespace, token(), http.StatusUnauthorized))
-	must(t, k.MoveInto(ctx, n, "n2"))
-	must(t, list())
+	testcluster.Must(t, k.ReplacePod(ctx, n))
+	testcluster.Must(t, k.AwaitRefusal(ctx, sandbox.Namespace, token(), http.StatusUnauthorized))
+	testcluster.Must(t, k.MoveInto(ctx, n, "n2"))
+	testcluster.Must(t, list())
 
 	end, err := k.Throttle(ctx, sandbox.Namespace)
-	must(t, err)
+	testcluster.Must(t, err)
 	for range 100 {
 		if err := list(); !kube.HasStatus(err, http.StatusTooManyRequests) {
 			t.Errorf("while it throttles: %v", err)
 		}
 	}
-	must(t, end())
+	testcluster.Must(t, end())
 	for list() != nil {
-		must(t, sandbox.Pause(ctx, 50*time.Millisecond))
+		testcluster.Must(t, sandbox.Pause(ctx, 50*time.Millisecond))
 	}
 }
 
@@ -83,7 +84,7 @@ func checkRouting(t *testing.T, s *Site, token string) {
 		{http.MethodPatch, pod("n2"), label, false},
 	} {
 		_, err := k.Send(t.Context(), token, step.method, step.path, step.body)
-		must(t, err)
+		testcluster.Must(t, err)
 		if err := k.RoutesTo(t.Context(), s.Cluster.Node("n1")); (err == nil) != step.routed {
 			t.Errorf("after %+v: %v", step, err)
 		}

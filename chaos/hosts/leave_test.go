@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -70,13 +71,15 @@ func runChild(base *sandbox.Base) (err error) {
 func TestNothingIsLeft(t *testing.T) {
 	need(t)
 	for name, end := range map[string]func(t *testing.T, supervisor int, dir string){
-		"at SIGTERM": func(t *testing.T, supervisor int, _ string) { must(t, unix.Kill(supervisor, unix.SIGTERM)) },
+		"at SIGTERM": func(t *testing.T, supervisor int, _ string) { testcluster.Must(t, unix.Kill(supervisor, unix.SIGTERM)) },
 		"at SIGKILL of the program": func(t *testing.T, _ int, dir string) {
-			must(t, unix.Kill(stage(t, dir, stageInside), unix.SIGKILL))
+			testcluster.Must(t, unix.Kill(stage(t, dir, stageInside), unix.SIGKILL))
 		},
-		"at SIGKILL of its init": func(t *testing.T, _ int, dir string) { must(t, unix.Kill(stage(t, dir, stageInit), unix.SIGKILL)) },
+		"at SIGKILL of its init": func(t *testing.T, _ int, dir string) {
+			testcluster.Must(t, unix.Kill(stage(t, dir, stageInit), unix.SIGKILL))
+		},
 		"at SIGKILL of its supervisor": func(t *testing.T, supervisor int, _ string) {
-			must(t, unix.Kill(supervisor, unix.SIGKILL))
+			testcluster.Must(t, unix.Kill(supervisor, unix.SIGKILL))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -108,7 +111,7 @@ func TestNothingIsLeft(t *testing.T) {
 func startChild(t *testing.T, dir string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
-	must(t, err)
+	testcluster.Must(t, err)
 	cmd := exec.Command(self)
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, stageEnv+"=") {
@@ -119,8 +122,8 @@ func startChild(t *testing.T, dir string) *exec.Cmd {
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	must(t, cmd.Start())
+	testcluster.Must(t, err)
+	testcluster.Must(t, cmd.Start())
 	t.Cleanup(func() { _ = cmd.Process.Kill() }) // it has ended, unless the test failed
 	lines := bufio.NewScanner(out)
 	if !lines.Scan() || lines.Text() != "ready" {

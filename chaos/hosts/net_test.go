@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 func newNet(t *testing.T, names ...string) *Net {
@@ -295,13 +297,13 @@ func TestARejectingLinkResetsAndRefusesConnections(t *testing.T) {
 	addr := echo(t, h[1])
 	open := dial(t, h[0], addr)
 	l, err := n.Slow(Quality{Reject: true}, Flow{From: "a", To: "b"}, Flow{From: "b", To: "a"})
-	must(t, err)
+	testcluster.Must(t, err)
 	if _, err := ask(open, 10*time.Second); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("an open connection: %v", err)
 	}
 	if _, err := h[0].DialContext(t.Context(), "tcp", addr); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a new connection: %v", err)
 	}
-	must(t, l.Heal())
+	testcluster.Must(t, l.Heal())
 	heard(t, "healed", dial(t, h[0], addr))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -62,14 +63,14 @@ func threeServers(t *testing.T, kind sandbox.StoreKind, program string) {
 	}
 	next := newLeader(ctx, t, s, now)
 	t.Logf("%s was cut off, and %s leads", now.Name(), next.Name())
-	must(t, l.Heal(), s.Await(ctx))
+	testcluster.Must(t, l.Heal(), s.Await(ctx))
 
-	must(t, next.Freeze())
+	testcluster.Must(t, next.Freeze())
 	third := newLeader(ctx, t, s, next)
 	t.Logf("%s was frozen, and %s leads", next.Name(), third.Name())
-	must(t, next.Thaw(), s.Await(ctx))
+	testcluster.Must(t, next.Thaw(), s.Await(ctx))
 
-	must(t, next.Kill(), third.Kill())
+	testcluster.Must(t, next.Kill(), third.Kill())
 	if err := third.Thaw(); err == nil {
 		t.Error("a killed server was thawed")
 	}
@@ -84,7 +85,7 @@ func threeServers(t *testing.T, kind sandbox.StoreKind, program string) {
 			}
 		}
 	}
-	must(t, next.Start(), third.Start(), s.Await(ctx))
+	testcluster.Must(t, next.Start(), third.Start(), s.Await(ctx))
 	if _, err := s.Leader(ctx); err != nil {
 		t.Error(err)
 	}
@@ -116,14 +117,5 @@ func wait(ctx context.Context) bool {
 		return true
 	case <-ctx.Done():
 		return false
-	}
-}
-
-func must(t *testing.T, errs ...error) {
-	t.Helper()
-	for _, err := range errs {
-		if err != nil {
-			t.Fatal(err)
-		}
 	}
 }

@@ -48,7 +48,8 @@ func raise(t *testing.T, o Options) (w *world, primary *sandbox.Node) {
 	if o.Segment { // PostgreSQL must also listen on the virtual IP
 		for _, n := range s.Cluster.Nodes() {
 			port, _, _ := n.Ports()
-			must(t, n.AmendConfig(fmt.Sprintf("  listen: %s:%d\n", n.Machine().Addr(), port), fmt.Sprintf("  listen: 0.0.0.0:%d\n", port)))
+			testcluster.Must(t, n.AmendConfig(fmt.Sprintf("  listen: %s:%d\n", n.Machine().Addr(), port),
+				fmt.Sprintf("  listen: 0.0.0.0:%d\n", port)))
 		}
 	}
 	if err := s.Cluster.PowerOn(); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -66,7 +67,7 @@ func moves(t *testing.T, callbacks ...string) {
 	defer stop()
 	a.await(old)
 
-	must(t, old.PatchConfig(w.ctx, `{"primary_start_timeout": 0}`))
+	testcluster.Must(t, old.PatchConfig(w.ctx, `{"primary_start_timeout": 0}`))
 	old = a.move("switchover", old, func() error {
 		_, err := old.Switchover(w.ctx, old.Name(), "")
 		return err
@@ -110,7 +111,7 @@ func (a *address) move(what string, old *sandbox.Node, do func() error) *sandbox
 	if late > tooLate {
 		a.w.Errorf("%s: the address answered %v after the promotion", what, late)
 	}
-	must(a.w.T, a.w.Net.HealAll(), old.PowerOn())
+	testcluster.Must(a.w.T, a.w.Net.HealAll(), old.PowerOn())
 	if a.frozen != nil {
 		a.frozen.Thaw()
 	}
@@ -149,7 +150,7 @@ func (a *address) await(n *sandbox.Node) time.Time {
 			if err != nil {
 				a.w.Fatalf("%s at the address: %v", n.Name(), err)
 			}
-			must(a.w.T, conn.Close(a.w.ctx))
+			testcluster.Must(a.w.T, conn.Close(a.w.ctx))
 			return at
 		}
 		if !wait(a.w.ctx) {

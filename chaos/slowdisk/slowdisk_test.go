@@ -16,13 +16,6 @@ import (
 
 func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper") }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // The table has 400 pages. Only lower bounds are asserted, which hold on any machine.
 func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 	if testing.Short() {
@@ -33,21 +26,21 @@ func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 	defer cancel()
 	dir := pgtest.SocketDir(t)
 	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
-	must(t, err)
+	testcluster.Must(t, err)
 	c := testcluster.New(t, sandbox.Options{
 		Nodes: 1, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second, Env: disk.Env(),
 	})
 	run := func(sql string) {
 		t.Helper()
 		conn, err := pgx.Connect(ctx, c.DSN())
-		must(t, err)
+		testcluster.Must(t, err)
 		defer func() { _ = conn.Close(ctx) }()
 		_, err = conn.Exec(ctx, sql)
-		must(t, err)
+		testcluster.Must(t, err)
 	}
 	start := func() {
 		t.Helper()
-		must(t, c.PowerOn())
+		testcluster.Must(t, c.PowerOn())
 		if _, err := c.AwaitStreaming(ctx); err != nil {
 			t.Fatalf("%v\n%s", err, c.Nodes()[0].Tail(20))
 		}
@@ -55,7 +48,7 @@ func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 	delayed := func() slowdisk.Pages {
 		t.Helper()
 		p, err := disk.Delayed()
-		must(t, err)
+		testcluster.Must(t, err)
 		return p
 	}
 
@@ -67,7 +60,7 @@ func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 		t.Fatalf("without delays, %+v were delayed", got)
 	}
 
-	must(t, disk.Set(slowdisk.Delays{Write: each}))
+	testcluster.Must(t, disk.Set(slowdisk.Delays{Write: each}))
 	began := time.Now()
 	run(`UPDATE t SET v = repeat('y', 8000)`)
 	run(`CHECKPOINT`)
@@ -75,9 +68,9 @@ func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 		t.Fatalf("the checkpoint took %v, and %+v were delayed", took, got)
 	}
 
-	must(t, disk.Set(slowdisk.Delays{Replay: each}))
+	testcluster.Must(t, disk.Set(slowdisk.Delays{Replay: each}))
 	run(`INSERT INTO t SELECT repeat('z', 8000) FROM generate_series(1, 400)`)
-	must(t, c.Nodes()[0].KillNode())
+	testcluster.Must(t, c.Nodes()[0].KillNode())
 	began = time.Now()
 	start()
 	if took, got := time.Since(began), delayed(); got.Replayed < pages*9/10 || took < pages*each*9/10 {

@@ -13,13 +13,13 @@ func TestWithArchiveModeAlwaysNoMemberIsBlockedByAnothersCopy(t *testing.T) {
 	testset.OnlyAll(t)
 	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1})
 	for _, n := range a.Nodes() {
-		a.must(n.AmendConfig("archive_mode: 'on'", "archive_mode: always"))
+		a.Must(n.AmendConfig("archive_mode: 'on'", "archive_mode: always"))
 	}
 	a.start()
-	standby := a.standbys()[0]
+	standby := a.Standbys()[0]
 	a.close(standby)
 	last := a.write(3)[2]
-	a.await("the standby is past the primary's copies", func() error {
+	a.Eventually("the standby is past the primary's copies", func() error {
 		return holds(logged(standby, "marked as archived file="+last), "it is not")
 	})
 	a.settles()
@@ -27,7 +27,7 @@ func TestWithArchiveModeAlwaysNoMemberIsBlockedByAnothersCopy(t *testing.T) {
 	a.close(a.Nodes()...)
 	backlog := a.write(5)
 	a.switchover(standby)
-	a.whole()
+	a.Whole()
 	a.settles()
 	a.gets(backlog...)
 	a.restoresAll()

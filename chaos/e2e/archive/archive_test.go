@@ -22,10 +22,10 @@ func TestNoChangeOfThePrimaryLeavesAGap(t *testing.T) {
 			a.switchoverWithBacklog()
 			a.crashWithUnsentWAL()
 			a.primaryIsLost()
-			a.close(a.primary) // WAL that is unarchived at the shutdown must be in the restore too
+			a.close(a.Leader) // WAL that is unarchived at the shutdown must be in the restore too
 			a.write(3)
 			a.touch("closed.servers")
-			a.open(a.primary)
+			a.open(a.Leader)
 			a.restoresAll()
 		})
 	}
@@ -34,9 +34,9 @@ func TestNoChangeOfThePrimaryLeavesAGap(t *testing.T) {
 // The archive stays closed to the new primary, so it is the former one that archives.
 func (a *archive) switchoverWithBacklog() {
 	a.close(a.Nodes()...)
-	backlog, former := a.write(6), a.primary
-	a.switchover(a.standbys()[0])
-	a.whole()
+	backlog, former := a.write(6), a.Leader
+	a.switchover(a.Standbys()[0])
+	a.Whole()
 	a.lacksAll(backlog...)
 	a.metric(former, "regent_archive_failing", 1)
 	a.doctorSays("critical +archiving .*" + former.Name() + ".*the archive is closed")
@@ -48,18 +48,18 @@ func (a *archive) switchoverWithBacklog() {
 // The primary has complete segments that no standby got. It is rewound, and they must never be archived.
 func (a *archive) crashWithUnsentWAL() {
 	a.close(a.Nodes()...)
-	backlog, former := a.write(4), a.primary
+	backlog, former := a.write(4), a.Leader
 	a.write(1) // the standby may lack the end of the last one
-	a.haveAll(a.standbys()...)
+	a.haveAll(a.Standbys()...)
 	a.holdSenders()
 	unsent := a.write(3)
 	a.rows -= len(unsent)
-	a.must(former.KillNode())
+	a.Must(former.KillNode())
 	a.failsOver()
-	a.must(former.PowerOn())
-	a.whole()
+	a.Must(former.PowerOn())
+	a.Whole()
 	if !logged(former, "rewinding") {
-		a.t.Fatal("the former primary was not rewound")
+		a.T.Fatal("the former primary was not rewound")
 	}
 	a.lacksAll(backlog...)
 	a.open(former)
@@ -71,24 +71,24 @@ func (a *archive) crashWithUnsentWAL() {
 // The backlog is more than PostgreSQL keeps on a standby. When the former primary is back, it has the same files again.
 func (a *archive) primaryIsLost() {
 	a.close(a.Nodes()...)
-	backlog, former, next := a.write(12), a.primary, a.standbys()[0]
+	backlog, former, next := a.write(12), a.Leader, a.Standbys()[0]
 	a.keeps(next, backlog[0])
 	a.write(12)
 	a.keeps(next, backlog[len(backlog)-1])
 	a.removes(next, backlog[0])
 	a.haveAll(next)
-	a.must(former.KillNode())
+	a.Must(former.KillNode())
 	a.failsOver()
 	a.open(a.Nodes()...)
 	a.gets(backlog...)
-	a.must(former.PowerOn())
-	a.whole()
+	a.Must(former.PowerOn())
+	a.Whole()
 	a.settles()
 }
 
 func (a *archive) keeps(n *sandbox.Node, segment string) {
-	a.t.Helper()
-	a.await(n.Name()+" keeps "+segment, func() error {
+	a.T.Helper()
+	a.Eventually(n.Name()+" keeps "+segment, func() error {
 		_, err := os.Stat(n.DataDir() + ".unarchived/received/" + segment)
 		return err
 	})
@@ -98,15 +98,15 @@ func (a *archive) keeps(n *sandbox.Node, segment string) {
 func TestALonePrimaryArchivesAllThatItHas(t *testing.T) {
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
 	a.start()
-	p := a.primary
+	p := a.Leader
 
 	// An archiver was killed after one copy, and in the middle of the next.
 	a.close(p)
 	names := a.write(3)
 	for i, size := range []int{1 << 20, 1 << 10} {
 		content, err := os.ReadFile(filepath.Join(p.DataDir(), "pg_wal", names[i]))
-		a.must(err)
-		a.must(os.WriteFile(a.dir+"/wal/"+names[i], content[:size], 0o600))
+		a.Must(err)
+		a.Must(os.WriteFile(a.dir+"/wal/"+names[i], content[:size], 0o600))
 	}
 	a.open(p)
 	a.gets(names...)
@@ -114,23 +114,23 @@ func TestALonePrimaryArchivesAllThatItHas(t *testing.T) {
 	// A different file of the same name does not count as archived, and is not overwritten.
 	a.close(p)
 	name := a.write(1)[0]
-	a.must(os.WriteFile(a.dir+"/wal/"+name, []byte("another"), 0o600))
+	a.Must(os.WriteFile(a.dir+"/wal/"+name, []byte("another"), 0o600))
 	a.open(p)
 	a.metric(p, "regent_archive_failing", 1)
 	a.lacksAll(name)
-	a.must(os.Remove(a.dir + "/wal/" + name))
+	a.Must(os.Remove(a.dir + "/wal/" + name))
 	a.settles()
 
 	// The server goes on with the segment of its shutdown checkpoint, so that one stays out of the archive.
 	a.touch("closed.servers")
 	names = a.write(4)
-	a.must(p.StopAgent(a.ctx))
+	a.Must(p.StopAgent(a.Ctx))
 	if lacking := a.lacking(names); len(lacking) > 0 {
 		t.Fatalf("the agent has ended, and the archive lacks %v", lacking)
 	}
-	a.must(os.Remove(a.dir + "/closed.servers"))
-	a.must(p.PowerOn())
-	a.whole()
+	a.Must(os.Remove(a.dir + "/closed.servers"))
+	a.Must(p.PowerOn())
+	a.Whole()
 	a.settles()
 }
 
@@ -139,16 +139,16 @@ func TestAHangingArchiveKeepsNoMemberOut(t *testing.T) {
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 2, Witnesses: 1})
 	a.start()
 	a.close(a.Nodes()...)
-	backlog, former := a.write(5), a.primary
-	a.haveAll(a.standbys()...)
-	a.must(former.KillNode())
+	backlog, former := a.write(5), a.Leader
+	a.haveAll(a.Standbys()...)
+	a.Must(former.KillNode())
 	a.failsOver()
 	a.touch("hangs." + former.Name())
-	a.must(former.PowerOn())
-	a.whole()
-	a.await("archive_command hangs", func() error { _, err := os.Stat(a.dir + "/hung." + former.Name()); return err })
+	a.Must(former.PowerOn())
+	a.Whole()
+	a.Eventually("archive_command hangs", func() error { _, err := os.Stat(a.dir + "/hung." + former.Name()); return err })
 	a.mustRegent("reinit", "demo", former.Name(), "--force", "--wait")
-	a.whole()
+	a.Whole()
 	a.lacksAll(backlog...)
 	a.doctorSays("archiving .*WAL files on " + former.Name())
 	a.open(former)
@@ -161,11 +161,11 @@ func TestTheHistoryOfAShortTimelineIsArchived(t *testing.T) {
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 2, Witnesses: 1})
 	a.start()
 	a.close(a.Nodes()...)
-	a.switchover(a.standbys()[0])
-	a.whole()
+	a.switchover(a.Standbys()[0])
+	a.Whole()
 	a.write(1)
-	a.haveAll(a.standbys()...)
-	a.must(a.primary.KillNode())
+	a.haveAll(a.Standbys()...)
+	a.Must(a.Leader.KillNode())
 	a.failsOver()
 	a.open(a.Nodes()...)
 	a.gets(append(a.write(1), "00000002.history", "00000003.history")...)
@@ -176,23 +176,23 @@ func TestAGapIsReportedUntilItIsClosed(t *testing.T) {
 	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1, Shared: "regent: {archive_keep_size: 0}"})
 	a.start()
 	a.close(a.Nodes()...)
-	backlog, former, next := a.write(24), a.primary, a.standbys()[0]
+	backlog, former, next := a.write(24), a.Leader, a.Standbys()[0]
 	a.doctorSays("(critical|warning) +archiving .*" + former.Name())
 	a.removes(next, backlog[0])
-	a.must(former.KillNode())
+	a.Must(former.KillNode())
 	a.failsOver()
 	a.open(next)
 	a.metric(next, "regent_archive_gap", 1)
 	a.doctorSays("critical +archiving .*gap.*" + backlog[0])
 	a.open(former)
-	a.must(former.PowerOn())
-	a.whole()
+	a.Must(former.PowerOn())
+	a.Whole()
 	a.gets(backlog...)
 	a.settles()
 
 	lost := a.write(3)
 	a.gets(lost...)
-	a.must(os.Remove(a.dir + "/wal/" + lost[1]))
+	a.Must(os.Remove(a.dir + "/wal/" + lost[1]))
 	if out, err := a.regent("restore", "--force"); err == nil || !strings.Contains(out, "the archive lacks segment "+lost[1]) {
 		t.Errorf("a restore that stops at a gap: %v\n%s", err, out)
 	}
@@ -206,9 +206,9 @@ func TestClustersChangeRolesByTheArchiveAlone(t *testing.T) {
 		Nodes: 1, Scope: "far", Twin: a.Cluster, Postgres: "tape: {command: " + a.dir + "/tape, no_leader: true}",
 		Shared: "standby_cluster: {restore_command: '" + a.restoreCommand() + "', create_replica_methods: [tape]}",
 	}, "archive_mode: 'on'", "archive_command: 'cp %p "+a.dir+"/wal/new && mv "+a.dir+"/wal/new "+a.dir+"/wal/%f'")
-	b.must(b.PowerOn())
-	b.primary, b.rows = b.Nodes()[0], a.rows
-	b.haveAll(b.primary)
+	b.Must(b.PowerOn())
+	b.Leader, b.rows = b.Nodes()[0], a.rows
+	b.haveAll(b.Leader)
 
 	a.touch("closed.servers")
 	a.write(3)
@@ -216,7 +216,7 @@ func TestClustersChangeRolesByTheArchiveAlone(t *testing.T) {
 	b.mustRegent("promote-cluster", "--force")
 	b.rows = a.rows
 	b.write(2)
-	b.haveAll(b.primary, a.primary)
+	b.haveAll(b.Leader, a.Leader)
 }
 
 // Only PostgreSQL can call a library, so the new primary hands the files to its archiver.
@@ -224,12 +224,12 @@ func TestWithAnArchiveLibraryTheNewPrimaryArchives(t *testing.T) {
 	testset.OnlyAll(t)
 	a := archived(t, library, false, sandbox.Options{Nodes: 2, Witnesses: 1})
 	a.start()
-	a.must(os.Chmod(a.dir+"/wal", 0o500))
+	a.Must(os.Chmod(a.dir+"/wal", 0o500))
 	backlog := a.write(5)
-	a.switchover(a.standbys()[0])
-	a.whole()
+	a.switchover(a.Standbys()[0])
+	a.Whole()
 	a.lacksAll(backlog...)
-	a.must(os.Chmod(a.dir+"/wal", 0o700))
+	a.Must(os.Chmod(a.dir+"/wal", 0o700))
 	a.settles()
 	a.gets(backlog...)
 }

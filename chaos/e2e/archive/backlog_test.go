@@ -20,19 +20,19 @@ func TestABacklogOfMoreThanHalfTheDiskKeepsNoMemberOut(t *testing.T) {
 	disk, _ := pgtest.SmallDisk(t)
 	a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1, Sync: true, Shared: "synchronous_mode_strict: true"})
 	for _, n := range a.Nodes() { // only the member that runs initdb uses it
-		a.must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - waldir: "+disk+"/wal\n"))
+		a.Must(n.AmendConfig("  - data-checksums\n", "  - data-checksums\n  - waldir: "+disk+"/wal\n"))
 	}
 	a.start()
-	former := a.primary
-	a.must(os.Mkdir(disk+"/spool", 0o700))
-	a.await("the spool is on the same disk", func() error {
+	former := a.Leader
+	a.Must(os.Mkdir(disk+"/spool", 0o700))
+	a.Eventually("the spool is on the same disk", func() error {
 		return errors.Join(os.RemoveAll(former.DataDir()+".unarchived"), os.Symlink(disk+"/spool", former.DataDir()+".unarchived"))
 	})
 	a.knowsArchived(former)
 	a.close(a.Nodes()...)
 	backlog := a.write(14)
-	a.switchover(a.standbys()[0])
-	a.whole()
+	a.switchover(a.Standbys()[0])
+	a.Whole()
 	a.write(2)
 	a.lacksAll(backlog...)
 	a.open(former)
@@ -45,16 +45,16 @@ func TestALargeBacklogCostsTheAgentLittle(t *testing.T) {
 	testset.OnlyAll(t)
 	a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
 	a.start()
-	a.close(a.primary)
+	a.close(a.Leader)
 	const files = 10_000
 	for i := range files { // empty, and far ahead of the server
-		wal, name := a.primary.DataDir()+"/pg_wal", fmt.Sprintf("00000001%08X%08X", 1+i/4096, i%4096)
-		a.must(errors.Join(os.WriteFile(filepath.Join(wal, name), nil, 0o600), os.WriteFile(wal+"/archive_status/"+name+".ready", nil, 0o600)))
+		wal, name := a.Leader.DataDir()+"/pg_wal", fmt.Sprintf("00000001%08X%08X", 1+i/4096, i%4096)
+		a.Must(errors.Join(os.WriteFile(filepath.Join(wal, name), nil, 0o600), os.WriteFile(wal+"/archive_status/"+name+".ready", nil, 0o600)))
 	}
-	a.metric(a.primary, "regent_archive_backlog_files", files)
-	pid, _ := a.primary.AgentPID()
+	a.metric(a.Leader, "regent_archive_backlog_files", files)
+	pid, _ := a.Leader.AgentPID()
 	before := pgproc.StatOf(pid).Ticks
-	a.must(sandbox.Pause(a.ctx, time.Minute))
+	a.Must(sandbox.Pause(a.Ctx, time.Minute))
 	used := time.Duration(pgproc.StatOf(pid).Ticks-before) * 10 * time.Millisecond
 	t.Logf("the agent used %s of CPU in a minute", used)
 	if used <= 0 || used > time.Second {

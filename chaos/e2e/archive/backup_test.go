@@ -33,7 +33,7 @@ func newBackedUp(t *testing.T) *backedUp {
 		"archive_mode: 'on'", "archive_command: '"+call+" archive-push %p'")
 	section := fmt.Sprintf("\nregent:\n  backup: {command: '%[1]s stanza-create && %[1]s backup --type=full'}\n", call)
 	for _, n := range b.Nodes() {
-		b.must(n.AmendConfig("\nregent:\n", section))
+		b.Must(n.AmendConfig("\nregent:\n", section))
 	}
 	return b
 }
@@ -43,15 +43,15 @@ func (b *backedUp) repository(settings string) {
 	for _, n := range b.Nodes() {
 		own := filepath.Join(b.dir, n.Name())
 		port, _, _ := n.Ports()
-		b.must(os.MkdirAll(own, 0o700))
-		b.must(os.WriteFile(own+".conf", fmt.Appendf(nil, "[global]\n%s\nlog-path=%[2]s\nlock-path=%[2]s\nstart-fast=y\nrepo1-bundle=y\n"+
+		b.Must(os.MkdirAll(own, 0o700))
+		b.Must(os.WriteFile(own+".conf", fmt.Appendf(nil, "[global]\n%s\nlog-path=%[2]s\nlock-path=%[2]s\nstart-fast=y\nrepo1-bundle=y\n"+
 			"compress-type=lz4\nrepo1-retention-full=7\n[demo]\npg1-path=%s\npg1-port=%d\npg1-user=postgres\npg1-socket-path=%s\n",
 			settings, own, n.DataDir(), port, n.RunDir()), 0o600))
 	}
 }
 
 func (b *backedUp) backup(n *sandbox.Node, args ...string) (string, error) {
-	cmd := exec.CommandContext(b.ctx, pgtest.Binary(b.t, "regent"), append([]string{"backup", n.ConfigFile()}, args...)...)
+	cmd := exec.CommandContext(b.Ctx, pgtest.Binary(b.T, "regent"), append([]string{"backup", n.ConfigFile()}, args...)...)
 	cmd.Env = append(os.Environ(), "MEMBER="+n.Name(), "PGPASSWORD="+b.Password())
 	out, err := cmd.CombinedOutput()
 	return b.Printed(out), err
@@ -59,21 +59,21 @@ func (b *backedUp) backup(n *sandbox.Node, args ...string) (string, error) {
 
 // night runs the command on the members, as the timers do. Only the primary has work.
 func (b *backedUp) night(nodes ...*sandbox.Node) {
-	b.t.Helper()
+	b.T.Helper()
 	for _, n := range nodes {
-		want := map[bool]string{true: "The backup of demo is done", false: "is a standby"}[n == b.primary]
+		want := map[bool]string{true: "The backup of demo is done", false: "is a standby"}[n == b.Leader]
 		if out, err := b.backup(n); err != nil || !strings.Contains(out, want) {
-			b.t.Fatalf("on %s: %v\n%s", n.Name(), err, out)
+			b.T.Fatalf("on %s: %v\n%s", n.Name(), err, out)
 		}
 	}
 }
 
 // serves waits until each member's answer on a path matches.
 func (b *backedUp) serves(path, pattern string, nodes ...*sandbox.Node) {
-	b.t.Helper()
+	b.T.Helper()
 	for _, n := range nodes {
-		b.await(n.Name()+" serves "+pattern, func() error {
-			_, body, err := n.Get(b.ctx, path)
+		b.Eventually(n.Name()+" serves "+pattern, func() error {
+			_, body, err := n.Get(b.Ctx, path)
 			return holds(regexp.MustCompile(pattern).Match(body), fmt.Sprintf("%v: %.3000s", err, body))
 		})
 	}
@@ -89,7 +89,7 @@ func TestBackupsToS3DoNotEndSilently(t *testing.T) {
 	testset.OnlyAll(t)
 	b := newBackedUp(t)
 	s := s3server.Start(t)
-	b.must(os.WriteFile(b.dir+"/s3.pem", []byte(s.Authority), 0o600))
+	b.Must(os.WriteFile(b.dir+"/s3.pem", []byte(s.Authority), 0o600))
 	bucket := fmt.Sprintf("repo1-type=s3\nrepo1-path=/demo\nrepo1-s3-endpoint=%s\nrepo1-storage-port=%d\nrepo1-storage-ca-file=%s/s3.pem\n"+
 		"repo1-s3-uri-style=path\nrepo1-s3-bucket=%s\nrepo1-s3-region=%s\nrepo1-s3-key=%s\nrepo1-s3-key-secret=",
 		s.Host, s.Port, b.dir, s3server.Bucket, s3server.Region, s3server.Key)
@@ -108,46 +108,46 @@ func (b *backedUp) story(works, broken, cause string) {
 	}
 	b.start()
 	for range b.Nodes() {
-		b.must(<-firsts)
+		b.Must(<-firsts)
 	}
-	b.doctorSays(`ok +backups +the last good backup ended \d+ s ago on ` + b.primary.Name())
+	b.doctorSays(`ok +backups +the last good backup ended \d+ s ago on ` + b.Leader.Name())
 
-	b.t.Log("the new primary makes the next backup")
+	b.T.Log("the new primary makes the next backup")
 	b.mustRegent("edit-config", "--force", "-p", "work_mem=4711kB")
-	b.switchover(b.standbys()[0])
-	b.whole()
+	b.switchover(b.Standbys()[0])
+	b.Whole()
 	b.night(b.Nodes()...)
-	maker := b.primary
+	maker := b.Leader
 	b.serves("/ui", `<dt>Backup</dt><dd>The last good backup ended \d+ s ago on `+maker.Name(), b.Nodes()...)
 
-	b.t.Log("a broken repository raises the alarm, which outlives that member")
+	b.T.Log("a broken repository raises the alarm, which outlives that member")
 	b.repository(broken)
 	if out, err := b.backup(maker); err == nil || !strings.Contains(out, "The backup has failed") {
-		b.t.Fatalf("%v\n%s", err, out)
+		b.T.Fatalf("%v\n%s", err, out)
 	}
 	b.repository(works)
 	b.serves("/metrics", `regent_cluster_problem{.*code="backup-failed"`, b.Nodes()...)
-	survivors := b.standbys()
-	b.must(maker.KillNode())
+	survivors := b.Standbys()
+	b.Must(maker.KillNode())
 	b.failsOver()
 	b.serves("/metrics", `regent_cluster_backup_age_seconds{.*} \d`, survivors...)
 	if out, _ := b.regent("list"); !regexp.MustCompile(`WARNING \[backup-failed\] .* on ` + maker.Name() + `.*` + cause).MatchString(out) {
-		b.t.Fatal(out)
+		b.T.Fatal(out)
 	}
 	b.night(survivors...)
-	b.doctorSays(`ok +backups +the last good backup ended \d+ s ago on ` + b.primary.Name())
+	b.doctorSays(`ok +backups +the last good backup ended \d+ s ago on ` + b.Leader.Name())
 
-	b.t.Log("the backup has the dynamic configuration")
-	b.must(maker.PowerOn())
-	b.whole()
+	b.T.Log("the backup has the dynamic configuration")
+	b.Must(maker.PowerOn())
+	b.Whole()
 	b.mustRegent("edit-config", "--force", "-p", "work_mem=null")
 	b.write(1)
 	b.knowsArchived(b.Nodes()...)
 	b.mustRegent("restore", "--method", "restore", "--force")
-	b.whole()
+	b.Whole()
 	b.haveAll(b.Nodes()...)
-	b.mustRegent("edit-config", "--force", "--replace", filepath.Join(b.primary.RunDir(), "restored.dynamic.json"))
-	b.answers(b.primary, "SHOW work_mem", "4711kB")
+	b.mustRegent("edit-config", "--force", "--replace", filepath.Join(b.Leader.RunDir(), "restored.dynamic.json"))
+	b.Answers(b.Leader, "SHOW work_mem", "4711kB")
 }
 
 func TestABackupOfADamagedPageRaisesAnAlarm(t *testing.T) {
@@ -155,25 +155,25 @@ func TestABackupOfADamagedPageRaisesAnAlarm(t *testing.T) {
 	b := newBackedUp(t)
 	b.repository("repo1-path=" + b.dir + "/repo")
 	b.start()
-	b.sql(b.primary, "CREATE TABLE rotten WITH (autovacuum_enabled = off) AS SELECT 1 AS n")
-	b.sql(b.primary, "CHECKPOINT")
-	file := filepath.Join(b.primary.DataDir(), b.sql(b.primary, "SELECT pg_relation_filepath('rotten')"))
+	b.SQL(b.Leader, "CREATE TABLE rotten WITH (autovacuum_enabled = off) AS SELECT 1 AS n")
+	b.SQL(b.Leader, "CHECKPOINT")
+	file := filepath.Join(b.Leader.DataDir(), b.SQL(b.Leader, "SELECT pg_relation_filepath('rotten')"))
 	page, err := os.ReadFile(file)
-	b.must(err)
+	b.Must(err)
 	copy(page[4000:], "rust")
-	b.must(os.WriteFile(file, page, 0o600))
-	b.night(b.primary)
+	b.Must(os.WriteFile(file, page, 0o600))
+	b.night(b.Leader)
 	b.serves("/metrics", `regent_cluster_problem{.*code="data-damaged"`, b.Nodes()...)
-	b.doctorSays(`backups .*damaged pages on ` + b.primary.Name() + `.*invalid page checksum`)
+	b.doctorSays(`backups .*damaged pages on ` + b.Leader.Name() + `.*invalid page checksum`)
 
-	damaged := b.primary
-	b.switchover(b.standbys()[0])
-	b.whole()
-	b.night(b.primary)
+	damaged := b.Leader
+	b.switchover(b.Standbys()[0])
+	b.Whole()
+	b.night(b.Leader)
 	b.doctorSays(`backups .*damaged pages on ` + damaged.Name())
 	b.mustRegent("reinit", "demo", damaged.Name(), "--force", "--wait")
-	b.whole()
+	b.Whole()
 	b.doctorSays(`ok +backups +the last good backup`)
-	b.must(damaged.StopAgent(b.ctx))
+	b.Must(damaged.StopAgent(b.Ctx))
 	b.doctorSays(`ok +backups +the last good backup`)
 }

@@ -31,11 +31,11 @@ func BenchmarkQuorum(b *testing.B) {
 				defer a.fault("")
 				outage := make(chan time.Duration, 1)
 				go func() { outage <- a.longestUnprotected() }()
-				from := a.primary
+				from := a.Leader
 				if change == "switchover" {
-					_, _ = from.Switchover(a.ctx, from.Name(), a.standbys()[0].Name()) // the request can time out before the change ends
+					_, _ = from.Switchover(a.Ctx, from.Name(), a.Standbys()[0].Name()) // the request can time out before the change ends
 				} else {
-					a.must(from.KillNode())
+					a.Must(from.KillNode())
 				}
 				b.ReportMetric((<-outage).Seconds(), "s-outage")
 				b.ReportMetric(0, "ns/op")
@@ -46,7 +46,7 @@ func BenchmarkQuorum(b *testing.B) {
 
 func measuredQuorum(b *testing.B, program sandbox.Program, restores bool) *archive {
 	a := startedAs(b, program, restores, sandbox.Options{Shared: inQuorum, Patroni: *patroni4})
-	a.await("both standbys are in the quorum", func() error {
+	a.Eventually("both standbys are in the quorum", func() error {
 		out, _ := a.regent("list") // only the output matters
 		return holds(strings.Count(out, "Quorum Standby") == 2, out)
 	})
@@ -56,7 +56,7 @@ func measuredQuorum(b *testing.B, program sandbox.Program, restores bool) *archi
 // longestUnprotected writes to all members, until a new primary has acknowledged a commit and a standby has flushed it.
 func (a *archive) longestUnprotected() (longest time.Duration) {
 	const flushed = "SELECT count(*) FROM pg_stat_replication WHERE flush_lsn > '%s'"
-	ctx, cancel := context.WithTimeout(a.ctx, noEnd)
+	ctx, cancel := context.WithTimeout(a.Ctx, noEnd)
 	defer cancel()
 	for last := time.Now(); sandbox.Pause(ctx, 20*time.Millisecond) == nil; {
 		i := slices.IndexFunc(a.Nodes(), func(n *sandbox.Node) bool {
@@ -71,7 +71,7 @@ func (a *archive) longestUnprotected() (longest time.Duration) {
 			continue
 		}
 		longest, last = max(longest, time.Since(last)), time.Now()
-		if a.Nodes()[i] != a.primary {
+		if a.Nodes()[i] != a.Leader {
 			return longest
 		}
 	}

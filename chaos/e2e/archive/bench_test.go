@@ -29,13 +29,13 @@ func BenchmarkSickArchive(b *testing.B) {
 				a := measured(b, program, change == "synchronous", fault != "none")
 				a.fault(faults[fault])
 				defer a.fault("")
-				from, to := a.primary, a.standbys()[0]
+				from, to := a.Leader, a.Standbys()[0]
 				outage := make(chan time.Duration, 1)
 				go func() { outage <- a.longestPause(from, to) }()
 				if change == "switchover" {
-					_, _ = from.Switchover(a.ctx, from.Name(), to.Name()) // the request can time out before the change ends
+					_, _ = from.Switchover(a.Ctx, from.Name(), to.Name()) // the request can time out before the change ends
 				} else {
-					a.must(from.KillNode())
+					a.Must(from.KillNode())
 				}
 				b.ReportMetric((<-outage).Seconds(), "s-outage")
 				calls, _ := os.ReadFile(a.dir + "/calls." + to.Name()) // there may have been none
@@ -71,7 +71,7 @@ func startedAs(b *testing.B, program sandbox.Program, restores bool, o sandbox.O
 // measured starts two members.
 func measured(b *testing.B, program sandbox.Program, synchronous, restores bool) *archive {
 	a := startedAs(b, program, restores, sandbox.Options{Nodes: 2, Sync: synchronous, Patroni: pgtest.Tool(b, "patroni", "/usr/bin/patroni")})
-	a.await("the standby can take over", func() error {
+	a.Eventually("the standby can take over", func() error {
 		out, _ := a.regent("list") // only the output matters
 		up := strings.Count(out, "| running") + strings.Count(out, "| streaming")
 		return holds(up == 2 && strings.Contains(out, "Sync Standby") == synchronous, out)
@@ -81,7 +81,7 @@ func measured(b *testing.B, program sandbox.Program, synchronous, restores bool)
 
 // longestPause writes to either member until the second has acknowledged a commit.
 func (a *archive) longestPause(from, to *sandbox.Node) (longest time.Duration) {
-	ctx, cancel := context.WithTimeout(a.ctx, noEnd)
+	ctx, cancel := context.WithTimeout(a.Ctx, noEnd)
 	defer cancel()
 	for last := time.Now(); sandbox.Pause(ctx, 50*time.Millisecond) == nil; {
 		for _, n := range []*sandbox.Node{from, to} {

@@ -24,24 +24,24 @@ func TestADisasterDrill(t *testing.T) {
 			b := a.secondSite("on")
 			a.close(a.Nodes()...)
 			backlog := a.write(3)
-			b.mustRegent("switchover", "--leader", b.primary.Name(), "--candidate", b.standbys()[0].Name(), "--force")
+			b.mustRegent("switchover", "--leader", b.Leader.Name(), "--candidate", b.Standbys()[0].Name(), "--force")
 			b.follows(a)
 			for _, n := range a.Nodes() {
 				n.PowerOff()
-				a.must(n.KillNode())
+				a.Must(n.KillNode())
 			}
 			a.lacksAll(backlog...)
 			b.mustRegent("promote-cluster", "--force")
-			b.whole()
+			b.Whole()
 			b.gets(backlog...)
 			b.isRestorable()
 
 			a.open(a.Nodes()...)
-			a.must(a.PowerOn())
-			a.whole()
+			a.Must(a.PowerOn())
+			a.Whole()
 			if c.switches {
-				a.switchover(a.standbys()[0])
-				a.whole()
+				a.switchover(a.Standbys()[0])
+				a.Whole()
 			}
 			written := a.write(6)
 			if c.restores {
@@ -52,13 +52,13 @@ func TestADisasterDrill(t *testing.T) {
 			host, port := b.AsRemote()
 			out, err := a.regent("demote-cluster", "--host", host, "--port", port, "--restore-command", a.restoreCommand(), "--force")
 			stuck := c.switches && !c.restores
-			if (err != nil) != stuck || stuck && !strings.Contains(out, "regent reinit demo "+a.primary.Name()) {
+			if (err != nil) != stuck || stuck && !strings.Contains(out, "regent reinit demo "+a.Leader.Name()) {
 				t.Fatalf("demote-cluster: %v\n%s", err, out)
 			}
 			if stuck {
-				a.haveAll(a.primary)
-				a.mustRegent("reinit", "demo", a.primary.Name(), "--force", "--wait")
-				a.mustRegent("reinit", "demo", a.standbys()[0].Name(), "--force", "--wait")
+				a.haveAll(a.Leader)
+				a.mustRegent("reinit", "demo", a.Leader.Name(), "--force", "--wait")
+				a.mustRegent("reinit", "demo", a.Standbys()[0].Name(), "--force", "--wait")
 			}
 			b.write(6)
 			b.isRestorable()
@@ -67,7 +67,7 @@ func TestADisasterDrill(t *testing.T) {
 			host, port = a.AsRemote()
 			b.mustRegent("demote-cluster", "--host", host, "--port", port, "--force", "--timeout", "60")
 			a.mustRegent("promote-cluster", "--force")
-			a.whole()
+			a.Whole()
 			a.settles()
 			b.follows(a)
 			b.restoreHasAll()
@@ -78,41 +78,41 @@ func TestADisasterDrill(t *testing.T) {
 // secondSite starts a standby cluster for which the archive is never closed.
 func (a *archive) secondSite(mode string) *archive {
 	host, port := a.AsRemote()
-	b := &archive{tool: a.tool, dir: a.dir, cluster: prepare(a.t, sandbox.Options{
+	b := &archive{tool: a.tool, dir: a.dir, cluster: prepare(a.T, sandbox.Options{
 		Nodes: 2, Scope: "far", Twin: a.Cluster, Postgres: a.restoreSettings(),
 		Shared: fmt.Sprintf("standby_cluster: {host: %q, port: %q}", host, port),
 	}, "archive_mode: '"+mode+"'", fmt.Sprintf("archive_command: 'test ! -f %[1]s/wal/%%f && cp %%p %[1]s/wal/%%f'", a.dir))}
-	b.must(b.PowerOn())
+	b.Must(b.PowerOn())
 	b.follows(a)
 	return b
 }
 
 // follows waits until all members stream, and have exactly the remote's rows.
 func (a *archive) follows(remote *archive) {
-	a.t.Helper()
+	a.T.Helper()
 	a.rows = remote.rows
 	a.haveAll(a.Nodes()...)
-	leader, err := sandbox.AwaitStandbyLeader(a.ctx, a.Nodes()...)
-	a.must(err)
-	a.primary = leader
+	leader, err := sandbox.AwaitStandbyLeader(a.Ctx, a.Nodes()...)
+	a.Must(err)
+	a.Leader = leader
 }
 
 func (a *archive) isRestorable() {
-	a.t.Helper()
+	a.T.Helper()
 	a.gets(a.write(1)...)
 	a.restoreHasAll()
 }
 
 // restoreHasAll restores the first backup beside the cluster, and counts its rows.
 func (a *archive) restoreHasAll() {
-	a.t.Helper()
-	dir, bin := pgtest.SocketDir(a.t)+"/copy", pgtest.BinDir(a.t)
+	a.T.Helper()
+	dir, bin := pgtest.SocketDir(a.T)+"/copy", pgtest.BinDir(a.T)
 	defer func() { _ = exec.Command(bin+"/pg_ctl", "stop", "-m", "immediate", "-D", dir+"/data").Run() }()
 	a.mustRegent("restore", "--into", dir, "--port", "5433")
-	out, err := exec.CommandContext(a.ctx, bin+"/psql", "-XAt", "-h", dir+"/run", "-p", "5433", "-U", "postgres",
+	out, err := exec.CommandContext(a.Ctx, bin+"/psql", "-XAt", "-h", dir+"/run", "-p", "5433", "-U", "postgres",
 		"-c", "SELECT count(*) FROM t").CombinedOutput()
 	if strings.TrimSpace(string(out)) != fmt.Sprint(a.rows) {
-		a.t.Fatalf("of %d rows the restore has %s (%v)", a.rows, out, err)
+		a.T.Fatalf("of %d rows the restore has %s (%v)", a.rows, out, err)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestADemotionToAnArchiveThatHasDivergedFails(t *testing.T) {
 	if err == nil || !strings.Contains(out, "has diverged") {
 		t.Fatalf("demote-cluster: %v\n%s", err, out)
 	}
-	a.haveAll(a.primary)
+	a.haveAll(a.Leader)
 	b.isRestorable()
 }
 
@@ -140,13 +140,13 @@ func TestAPromotionThroughTheConfigurationLeavesNoGap(t *testing.T) {
 			a := archived(t, plainCopy, false, sandbox.Options{Nodes: 1})
 			a.start()
 			b := a.secondSite(mode)
-			a.close(a.primary)
+			a.close(a.Leader)
 			backlog := a.write(3)
 			b.follows(a)
-			a.primary.PowerOff()
-			a.must(a.primary.KillNode())
-			b.must(b.primary.PatchConfig(b.ctx, `{"standby_cluster": null}`))
-			b.whole()
+			a.Leader.PowerOff()
+			a.Must(a.Leader.KillNode())
+			b.Must(b.Leader.PatchConfig(b.Ctx, `{"standby_cluster": null}`))
+			b.Whole()
 			b.gets(backlog...)
 			b.settles()
 			b.restoreHasAll()

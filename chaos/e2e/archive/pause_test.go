@@ -33,34 +33,34 @@ func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
 		handsOver bool
 	}{
 		{"a switchover", func(*archive) []string { return []string{"switchover", "--force"} }, true},
-		{"a restart", func(a *archive) []string { return []string{"restart", "demo", a.primary.Name(), "--force"} }, false},
+		{"a restart", func(a *archive) []string { return []string{"restart", "demo", a.Leader.Name(), "--force"} }, false},
 		{"a stop of the agent", nil, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			a := archived(t, inPlace, false, sandbox.Options{Nodes: 2, Witnesses: 1})
-			a.must(os.WriteFile(a.dir+"/in-place", []byte(copyInPlace), 0o700))
+			a.Must(os.WriteFile(a.dir+"/in-place", []byte(copyInPlace), 0o700))
 			a.start()
-			former := a.primary
+			former := a.Leader
 			segment, content, resume := a.pauseInAFile()
-			before := len(a.serverLog(former))
+			before := len(a.ServerLog(former))
 
 			stopped := make(chan error, 1)
 			if tc.command == nil {
-				go func() { stopped <- former.StopAgent(a.ctx) }()
+				go func() { stopped <- former.StopAgent(a.Ctx) }()
 			} else {
 				asked, args := *a.cluster, tc.command(a)
 				go func() { out, err := asked.regent(args...); stopped <- holds(err == nil, out) }()
 			}
-			a.await("the shutdown begins", func() error {
-				return holds(strings.Contains(a.serverLog(former)[before:], "received fast shutdown request"), "it has not")
+			a.Eventually("the shutdown begins", func() error {
+				return holds(strings.Contains(a.ServerLog(former)[before:], "received fast shutdown request"), "it has not")
 			})
 			began := time.Now()
 			if tc.handsOver {
 				a.failsOver()
 				a.write(1)
 			}
-			a.await("the pause is over", func() error { return holds(time.Since(began) > pause, "it is not") })
-			if strings.Contains(a.serverLog(former)[before:], "immediate shutdown") {
+			a.Eventually("the pause is over", func() error { return holds(time.Since(began) > pause, "it is not") })
+			if strings.Contains(a.ServerLog(former)[before:], "immediate shutdown") {
 				t.Error("the shutdown was forced")
 			}
 			a.lacksAll(segment)
@@ -70,9 +70,9 @@ func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
 			if got, err := os.ReadFile(a.dir + "/wal/" + segment); err != nil || !bytes.Equal(got, content) {
 				t.Errorf("the archive's %s differs from the primary's: %v", segment, err)
 			}
-			a.must(<-stopped)
-			a.must(former.PowerOn())
-			a.whole()
+			a.Must(<-stopped)
+			a.Must(former.PowerOn())
+			a.Whole()
 			a.settles()
 			a.haveAll(a.Nodes()...)
 		})
@@ -81,25 +81,18 @@ func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
 
 // pauseInAFile completes a segment, and returns when archive_command has written half of it.
 func (a *archive) pauseInAFile() (segment string, content []byte, resume func()) {
-	a.t.Helper()
-	a.must(syscall.Mkfifo(a.dir+"/pause", 0o600))
+	a.T.Helper()
+	a.Must(syscall.Mkfifo(a.dir+"/pause", 0o600))
 	fifo, err := os.OpenFile(a.dir+"/pause", os.O_RDWR, 0)
-	a.must(err)
-	a.t.Cleanup(func() { _ = fifo.Close() }) // nothing is buffered
+	a.Must(err)
+	a.T.Cleanup(func() { _ = fifo.Close() }) // nothing is buffered
 	segment = a.write(1)[0]
-	a.await("archive_command pauses", func() error { _, err := os.Stat(a.dir + "/paused"); return err })
-	content, err = os.ReadFile(filepath.Join(a.primary.DataDir(), "pg_wal", segment))
-	a.must(err)
+	a.Eventually("archive_command pauses", func() error { _, err := os.Stat(a.dir + "/paused"); return err })
+	content, err = os.ReadFile(filepath.Join(a.Leader.DataDir(), "pg_wal", segment))
+	a.Must(err)
 	a.haveAll(a.Nodes()...)
 	return segment, content, func() {
 		_, err := fifo.WriteString("\n")
-		a.must(err)
+		a.Must(err)
 	}
-}
-
-func (c *cluster) serverLog(n *sandbox.Node) string {
-	c.t.Helper()
-	log, err := os.ReadFile(filepath.Join(n.RunDir(), "postgresql.log"))
-	c.must(err)
-	return string(log)
 }

@@ -19,19 +19,19 @@ import (
 // holdSenders freezes the primary's walsenders, so that its new WAL reaches no standby. They die when the primary is
 // killed.
 func (c *cluster) holdSenders() {
-	c.t.Helper()
-	for pid := range strings.FieldsSeq(c.sql(c.primary, "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication")) {
+	c.T.Helper()
+	for pid := range strings.FieldsSeq(c.SQL(c.Leader, "SELECT string_agg(pid::text, ' ') FROM pg_stat_replication")) {
 		n, err := strconv.Atoi(pid)
-		c.must(errors.Join(err, syscall.Kill(n, syscall.SIGSTOP)))
+		c.Must(errors.Join(err, syscall.Kill(n, syscall.SIGSTOP)))
 	}
 }
 
 // removes runs checkpoints until a member no longer has the segment.
 func (c *cluster) removes(n *sandbox.Node, segment string) {
-	c.t.Helper()
-	c.await(n.Name()+" removes "+segment, func() error {
-		c.sql(c.primary, "CHECKPOINT")
-		c.sql(n, "CHECKPOINT")
+	c.T.Helper()
+	c.Eventually(n.Name()+" removes "+segment, func() error {
+		c.SQL(c.Leader, "CHECKPOINT")
+		c.SQL(n, "CHECKPOINT")
 		_, err := os.Stat(filepath.Join(n.DataDir(), "pg_wal", segment))
 		return holds(errors.Is(err, os.ErrNotExist), err)
 	})
@@ -45,51 +45,51 @@ func TestAFruitlessRestoreCommandHoldsUpNoElection(t *testing.T) {
 	})
 	c.start()
 	for _, interval := range []string{"5s", "100ms"} {
-		c.answers(c.standbys()[0], "SHOW wal_retrieve_retry_interval", interval)
+		c.Answers(c.Standbys()[0], "SHOW wal_retrieve_retry_interval", interval)
 		c.write(2)
 		c.haveAll(c.Nodes()...)
 		for _, n := range c.Nodes() {
-			c.must(n.Signal(sandbox.Agent, syscall.SIGSTOP))
+			c.Must(n.Signal(sandbox.Agent, syscall.SIGSTOP))
 		}
 		for _, n := range c.Nodes() {
-			c.must(n.KillNode())
+			c.Must(n.KillNode())
 		}
 		began := time.Now()
-		c.must(c.PowerOn())
-		c.whole()
+		c.Must(c.PowerOn())
+		c.Whole()
 		t.Logf("wal_retrieve_retry_interval = %s: whole after %s", interval, time.Since(began).Round(100*time.Millisecond))
 		c.haveAll(c.Nodes()...)
 		// The user's own short interval leaves the startup process no pause at all.
-		c.must(c.primary.PatchConfig(c.ctx, `{"postgresql": {"parameters": {"wal_retrieve_retry_interval": "100ms"}}}`))
+		c.Must(c.Leader.PatchConfig(c.Ctx, `{"postgresql": {"parameters": {"wal_retrieve_retry_interval": "100ms"}}}`))
 	}
 }
 
 func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 	c := prepare(t, sandbox.Options{Nodes: 2, Witnesses: 1})
-	disk, err := slowdisk.New(c.ctx, pgtest.SocketDir(t))
-	c.must(err)
+	disk, err := slowdisk.New(c.Ctx, pgtest.SocketDir(t))
+	c.Must(err)
 	for _, n := range c.Nodes() {
 		n.SetEnv(disk.Env()...)
-		c.must(n.AmendConfig(
+		c.Must(n.AmendConfig(
 			"      remove_data_directory_on_rewind_failure: true\n      remove_data_directory_on_diverged_timelines: true\n", ""))
 	}
 	c.start()
-	former := c.primary
-	c.sql(former, "CHECKPOINT")
-	c.sql(former, "CREATE TABLE filler AS SELECT generate_series(1, 200000)")
+	former := c.Leader
+	c.SQL(former, "CHECKPOINT")
+	c.SQL(former, "CREATE TABLE filler AS SELECT generate_series(1, 200000)")
 	c.write(1)
 	c.haveAll(c.Nodes()...)
 	c.holdSenders()
-	c.sql(former, "INSERT INTO t VALUES (2)")
-	c.must(former.KillNode())
+	c.SQL(former, "INSERT INTO t VALUES (2)")
+	c.Must(former.KillNode())
 	c.failsOver()
 
 	// Do what a leader's agent does after primary_start_timeout. The slow replay avoids a race with the recovery.
-	c.must(disk.Set(slowdisk.Delays{Replay: 50 * time.Millisecond}))
+	c.Must(disk.Set(slowdisk.Delays{Replay: 50 * time.Millisecond}))
 	c.interruptRecovery(former, disk)
-	c.must(disk.Set(slowdisk.Delays{}))
-	c.must(former.PowerOn())
-	c.whole()
+	c.Must(disk.Set(slowdisk.Delays{}))
+	c.Must(former.PowerOn())
+	c.Whole()
 	c.write(1)
 	c.haveAll(c.Nodes()...)
 }
@@ -98,16 +98,16 @@ func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 func TestAMemberThatWouldLackWALAfterARewindIsReinitialized(t *testing.T) {
 	c := prepare(t, sandbox.Options{Nodes: 2, Witnesses: 1, Shared: "member_slots_ttl: 0"})
 	c.start()
-	former := c.primary
+	former := c.Leader
 	c.write(1)
 	c.haveAll(c.Nodes()...)
 	c.holdSenders()
-	c.sql(former, "INSERT INTO t VALUES (2)")
-	c.must(former.KillNode())
+	c.SQL(former, "INSERT INTO t VALUES (2)")
+	c.Must(former.KillNode())
 	c.failsOver()
-	c.removes(c.primary, c.write(24)[2])
-	c.must(former.PowerOn())
-	c.whole()
+	c.removes(c.Leader, c.write(24)[2])
+	c.Must(former.PowerOn())
+	c.Whole()
 	c.haveAll(former)
 	if !logged(former, "which the data would need after pg_rewind") || !logged(former, "replica has been created") {
 		t.Error("the former primary was not reinitialized, or doesn't say why it could not be rewound")
@@ -116,21 +116,21 @@ func TestAMemberThatWouldLackWALAfterARewindIsReinitialized(t *testing.T) {
 
 // interruptRecovery starts a crashed primary by hand, and shuts it down while it replays.
 func (c *cluster) interruptRecovery(n *sandbox.Node, disk *slowdisk.Disk) {
-	c.t.Helper()
+	c.T.Helper()
 	before, err := disk.Delayed()
-	c.must(errors.Join(err, os.RemoveAll(n.DataDir()+"/postmaster.pid")))
-	server := exec.CommandContext(c.ctx, pgtest.BinDir(c.t)+"/postgres", "-D", n.DataDir(), "-c", "listen_addresses=", "-c",
-		"unix_socket_directories="+pgtest.SocketDir(c.t))
+	c.Must(errors.Join(err, os.RemoveAll(n.DataDir()+"/postmaster.pid")))
+	server := exec.CommandContext(c.Ctx, pgtest.BinDir(c.T)+"/postgres", "-D", n.DataDir(), "-c", "listen_addresses=", "-c",
+		"unix_socket_directories="+pgtest.SocketDir(c.T))
 	server.Env = disk.Env()
-	c.must(server.Start())
-	c.await("recovery is under way", func() error {
+	c.Must(server.Start())
+	c.Eventually("recovery is under way", func() error {
 		now, err := disk.Delayed()
 		return errors.Join(err, holds(now.Replayed > before.Replayed+20, now))
 	})
-	c.must(errors.Join(server.Process.Signal(syscall.SIGINT), server.Wait()))
-	control, err := exec.CommandContext(c.ctx, pgtest.BinDir(c.t)+"/pg_controldata", n.DataDir()).Output()
-	c.must(err)
+	c.Must(errors.Join(server.Process.Signal(syscall.SIGINT), server.Wait()))
+	control, err := exec.CommandContext(c.Ctx, pgtest.BinDir(c.T)+"/pg_controldata", n.DataDir()).Output()
+	c.Must(err)
 	if !strings.Contains(string(control), "shut down in recovery") {
-		c.t.Fatalf("the recovery was not interrupted:\n%s", control)
+		c.T.Fatalf("the recovery was not interrupted:\n%s", control)
 	}
 }

@@ -40,9 +40,9 @@ func sickly(t *testing.T, with tool, o sandbox.Options) *archive {
 	a.allowFaults()
 	a.start()
 	if strings.Contains(o.Shared, inQuorum) {
-		a.await("all standbys are in the quorum", func() error {
+		a.Eventually("all standbys are in the quorum", func() error {
 			out, _ := a.regent("list") // only the output matters
-			return holds(strings.Count(out, "Quorum Standby") == len(a.standbys()), out)
+			return holds(strings.Count(out, "Quorum Standby") == len(a.Standbys()), out)
 		})
 	}
 	a.write(2)
@@ -52,26 +52,26 @@ func sickly(t *testing.T, with tool, o sandbox.Options) *archive {
 }
 
 func (a *archive) allowFaults() {
-	a.must(os.WriteFile(a.dir+"/restore", []byte(sickRestore), 0o700))
+	a.Must(os.WriteFile(a.dir+"/restore", []byte(sickRestore), 0o700))
 	a.fault("")
 	for _, n := range a.Nodes() {
-		a.must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f && "+a.restoreCommand()))
+		a.Must(n.AmendConfig(a.restoreCommand(), a.dir+"/restore %f && "+a.restoreCommand()))
 	}
 }
 
 func (a *archive) fault(shell string) {
 	for _, n := range a.Nodes() {
-		a.must(os.RemoveAll(a.dir + "/calls." + n.Name()))
+		a.Must(os.RemoveAll(a.dir + "/calls." + n.Name()))
 	}
-	a.must(os.WriteFile(a.dir+"/fault", []byte(shell), 0o600))
+	a.Must(os.WriteFile(a.dir+"/fault", []byte(shell), 0o600))
 }
 
 // commit adds one row, however long the primary waits for a standby.
 func (a *archive) commit() {
-	a.t.Helper()
+	a.T.Helper()
 	a.rows++
-	a.await("a commit is acknowledged", func() error {
-		_, err := a.primary.Ask(a.ctx, fmt.Sprintf("BEGIN; LOCK t IN EXCLUSIVE MODE; DELETE FROM t WHERE id = -%d; "+
+	a.Eventually("a commit is acknowledged", func() error {
+		_, err := a.Leader.Ask(a.Ctx, fmt.Sprintf("BEGIN; LOCK t IN EXCLUSIVE MODE; DELETE FROM t WHERE id = -%d; "+
 			"INSERT INTO t VALUES (-%[1]d); COMMIT", a.rows))
 		return err
 	})
@@ -79,30 +79,30 @@ func (a *archive) commit() {
 
 // recovers heals the archive, and checks that a restore from it has every acknowledged row.
 func (a *archive) recovers(down ...*sandbox.Node) {
-	a.t.Helper()
-	a.haveAll(a.primary)
+	a.T.Helper()
+	a.haveAll(a.Leader)
 	a.fault("")
 	for _, n := range down {
-		a.must(n.PowerOn())
+		a.Must(n.PowerOn())
 	}
-	a.whole()
+	a.Whole()
 	a.settles()
 	a.restoresAll()
 }
 
 func (a *archive) isOnTimeline(tl int) {
-	a.t.Helper()
-	if got := a.sql(a.primary, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"); got != fmt.Sprintf("%08X", tl) {
-		a.t.Errorf("the primary is on timeline %s, want %d", got, tl)
+	a.T.Helper()
+	if got := a.SQL(a.Leader, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)"); got != fmt.Sprintf("%08X", tl) {
+		a.T.Errorf("the primary is on timeline %s, want %d", got, tl)
 	}
 }
 
 // The fault lasts until the new primary has acknowledged a commit. In strict mode that takes a standby with a new stream.
 func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 	testset.OnlyAll(t)
-	dies := func(a *archive) []*sandbox.Node { a.must(a.primary.KillNode()); return a.replaced() }
-	evicted := func(a *archive) []*sandbox.Node { a.must(a.primary.StopAgent(a.ctx)); return a.replaced() }
-	switches := func(a *archive) []*sandbox.Node { a.switchover(a.standbys()[0]); return nil }
+	dies := func(a *archive) []*sandbox.Node { a.Must(a.Leader.KillNode()); return a.replaced() }
+	evicted := func(a *archive) []*sandbox.Node { a.Must(a.Leader.StopAgent(a.Ctx)); return a.replaced() }
+	switches := func(a *archive) []*sandbox.Node { a.switchover(a.Standbys()[0]); return nil }
 	for _, c := range []struct {
 		name, fault, shared string
 		version, witnesses  int
@@ -131,7 +131,7 @@ func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 			down := c.change(a)
 			promoted := time.Since(began)
 			a.commit()
-			calls, _ := os.ReadFile(a.dir + "/calls." + a.primary.Name()) // there may have been none
+			calls, _ := os.ReadFile(a.dir + "/calls." + a.Leader.Name()) // there may have been none
 			t.Logf("promoted after %s, committed after %s; the successor asked for %s", promoted, time.Since(began), strings.Fields(string(calls)))
 			a.isOnTimeline(2)
 			for _, n := range a.Nodes() {
@@ -146,8 +146,8 @@ func TestAChangeOfThePrimaryEndsWithASickArchive(t *testing.T) {
 
 // replaced waits for another primary, and returns the former one.
 func (a *archive) replaced() []*sandbox.Node {
-	a.t.Helper()
-	former := a.primary
+	a.T.Helper()
+	former := a.Leader
 	a.failsOver()
 	return []*sandbox.Node{former}
 }
@@ -161,15 +161,15 @@ func TestWALThatOnlyASlowArchiveHasIsAwaited(t *testing.T) {
 	a.holdSenders()
 	a.gets(a.write(2)...)
 	a.fault(hangs)
-	former := a.primary
-	a.must(former.KillNode())
-	a.primary = a.standbys()[0] // for its configuration
-	a.await("list and why name the archive", func() error {
+	former := a.Leader
+	a.Must(former.KillNode())
+	a.Leader = a.Standbys()[0] // for its configuration
+	a.Eventually("list and why name the archive", func() error {
 		list, _ := a.regent("list") // only the output matters
 		why, _ := a.regent("why")
 		return holds(strings.Contains(list, "Waiting for the WAL archive") && longWait.MatchString(why), list+why)
 	})
-	a.primary = former
+	a.Leader = former
 	a.fault("")
 	a.failsOver()
 	a.isOnTimeline(2)
@@ -180,19 +180,19 @@ func TestWALThatOnlyASlowArchiveHasIsAwaited(t *testing.T) {
 func TestNoStandbyReplaysAnAbandonedSegment(t *testing.T) {
 	testset.OnlyAll(t)
 	a := sickly(t, plainCopy, sandbox.Options{Witnesses: 2})
-	late := a.standbys()[0]
-	a.must(late.StopAgent(a.ctx))
+	late := a.Standbys()[0]
+	a.Must(late.StopAgent(a.Ctx))
 	a.holdSenders()
 	a.gets(a.write(1)...)
 	a.rows--
 	a.fault("exit 1")
-	a.must(a.primary.KillNode())
+	a.Must(a.Leader.KillNode())
 	down := a.replaced()
 	a.gets("00000002.history")
 	a.fault("")
-	a.must(late.PowerOn())
+	a.Must(late.PowerOn())
 	a.commit()
-	a.answers(late, fmt.Sprint("SELECT count(*) FROM t WHERE id = -", a.rows), "1")
+	a.Answers(late, fmt.Sprint("SELECT count(*) FROM t WHERE id = -", a.rows), "1")
 	if logged(late, "rewinding") {
 		t.Errorf("%s had to be rewound", late.Name())
 	}
@@ -204,11 +204,11 @@ func TestAQuorumFailsOverWithASlowArchive(t *testing.T) {
 	testset.OnlyAll(t)
 	a := sickly(t, plainCopy, sandbox.Options{Shared: inQuorum + strict})
 	a.fault(slow)
-	a.must(a.primary.KillNode())
+	a.Must(a.Leader.KillNode())
 	a.failsOver()
 	a.commit()
 	a.isOnTimeline(2)
-	a.haveAll(a.primary)
+	a.haveAll(a.Leader)
 }
 
 // Nobody can tell whether the dead successor has archived timeline 2.
@@ -216,17 +216,17 @@ func TestTheTimelineOfASuccessorThatDiesIsNotUsedAgain(t *testing.T) {
 	testset.OnlyAll(t)
 	a := sickly(t, plainCopy, sandbox.Options{Witnesses: 2, Shared: impatient})
 	a.fault(hangs)
-	down := []*sandbox.Node{a.primary}
-	a.must(a.primary.KillNode())
-	a.await("a standby has the leader lock", func() error {
-		for i, n := range a.standbys() {
-			if logged(n, "trigger=race_won") && logged(a.standbys()[1-i], "following a leader ("+n.Name()) {
+	down := []*sandbox.Node{a.Leader}
+	a.Must(a.Leader.KillNode())
+	a.Eventually("a standby has the leader lock", func() error {
+		for i, n := range a.Standbys() {
+			if logged(n, "trigger=race_won") && logged(a.Standbys()[1-i], "following a leader ("+n.Name()) {
 				down = append(down, n)
 			}
 		}
 		return holds(len(down) == 2, "none")
 	})
-	a.must(down[1].KillNode())
+	a.Must(down[1].KillNode())
 	a.fault("exit 2")
 	a.failsOver()
 	a.isOnTimeline(3)

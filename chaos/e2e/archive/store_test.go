@@ -58,14 +58,14 @@ func archived(t testing.TB, with tool, restores bool, o sandbox.Options) *archiv
 		library:   "archive_library: basic_archive\n        basic_archive.archive_directory: " + a.dir + "/wal",
 	}[with]
 	a.cluster = prepare(t, o, "archive_mode: 'on'", setting)
-	a.must(os.Mkdir(a.dir+"/wal", 0o700))
-	a.must(os.WriteFile(a.dir+"/gate", []byte(gate), 0o700))
-	a.must(os.WriteFile(a.dir+"/tape",
+	a.Must(os.Mkdir(a.dir+"/wal", 0o700))
+	a.Must(os.WriteFile(a.dir+"/gate", []byte(gate), 0o700))
+	a.Must(os.WriteFile(a.dir+"/tape",
 		[]byte("#!/bin/sh\nfor a; do case $a in --datadir=*) cp -a "+a.dir+`/backup/. "${a#*=}" || exit;; esac; done`), 0o700))
 	for _, n := range a.Nodes() {
 		own := filepath.Join(a.dir, n.Name())
-		a.must(os.Mkdir(own, 0o700))
-		a.must(os.WriteFile(own+".conf",
+		a.Must(os.Mkdir(own, 0o700))
+		a.Must(os.WriteFile(own+".conf",
 			fmt.Appendf(nil, "[global]\nrepo1-path=%s/wal\nlog-path=%[2]s\nlock-path=%[2]s\nspool-path=%[2]s\ncompress-type=none\n"+
 				"[global:archive-push]\narchive-async=y\n[demo]\npg1-path=%s\n", a.dir, own, n.DataDir()), 0o600))
 	}
@@ -90,27 +90,27 @@ func (a *archive) restoreCommand() string {
 
 // start returns when a base backup exists and all members know that the archive is complete.
 func (a *archive) start() {
-	a.t.Helper()
+	a.T.Helper()
 	a.close(a.Nodes()...)
 	a.cluster.start()
 	if a.tool == backRest {
-		a.run(pgtest.Tool(a.t, "pgbackrest", "/usr/bin/pgbackrest"), "--config="+a.dir+"/"+a.primary.Name()+".conf", "--stanza=demo",
+		a.run(pgtest.Tool(a.T, "pgbackrest", "/usr/bin/pgbackrest"), "--config="+a.dir+"/"+a.Leader.Name()+".conf", "--stanza=demo",
 			"--no-online", "stanza-create")
 	}
 	a.open(a.Nodes()...)
-	a.run(a.bin+"/pg_basebackup", "-d", a.primary.DSN(), "-D", a.dir+"/backup", "-c", "fast", "--no-sync")
+	a.run(a.bin+"/pg_basebackup", "-d", a.Leader.DSN(), "-D", a.dir+"/backup", "-c", "fast", "--no-sync")
 	a.gets(a.write(1)...)
 	a.knowsArchived(a.Nodes()...)
 }
 
 func (a *archive) run(program string, args ...string) {
-	a.t.Helper()
-	if out, err := exec.CommandContext(a.ctx, program, args...).CombinedOutput(); err != nil {
-		a.t.Fatalf("%s: %v: %s", program, err, out)
+	a.T.Helper()
+	if out, err := exec.CommandContext(a.Ctx, program, args...).CombinedOutput(); err != nil {
+		a.T.Fatalf("%s: %v: %s", program, err, out)
 	}
 }
 
-func (a *archive) touch(name string) { a.must(os.WriteFile(filepath.Join(a.dir, name), nil, 0o600)) }
+func (a *archive) touch(name string) { a.Must(os.WriteFile(filepath.Join(a.dir, name), nil, 0o600)) }
 
 func (a *archive) close(nodes ...*sandbox.Node) {
 	for _, n := range nodes {
@@ -120,7 +120,7 @@ func (a *archive) close(nodes ...*sandbox.Node) {
 
 func (a *archive) open(nodes ...*sandbox.Node) {
 	for _, n := range nodes {
-		a.must(errors.Join(os.RemoveAll(a.dir+"/closed."+n.Name()), os.RemoveAll(a.dir+"/hangs."+n.Name())))
+		a.Must(errors.Join(os.RemoveAll(a.dir+"/closed."+n.Name()), os.RemoveAll(a.dir+"/hangs."+n.Name())))
 	}
 }
 
@@ -145,20 +145,22 @@ func (a *archive) lacking(names []string) []string {
 }
 
 func (a *archive) gets(names ...string) {
-	a.t.Helper()
-	a.await("the archive is complete", func() error { return holds(len(a.lacking(names)) == 0, fmt.Sprint("it lacks ", a.lacking(names))) })
+	a.T.Helper()
+	a.Eventually("the archive is complete", func() error {
+		return holds(len(a.lacking(names)) == 0, fmt.Sprint("it lacks ", a.lacking(names)))
+	})
 }
 
 func (a *archive) lacksAll(names ...string) {
-	a.t.Helper()
+	a.T.Helper()
 	if lacking := a.lacking(names); len(lacking) != len(names) {
-		a.t.Fatalf("of %v the archive lacks only %v", names, lacking)
+		a.T.Fatalf("of %v the archive lacks only %v", names, lacking)
 	}
 }
 
 // settles makes the archive available to all members, and waits until none has WAL left to archive.
 func (a *archive) settles() {
-	a.t.Helper()
+	a.T.Helper()
 	a.open(a.Nodes()...)
 	a.gets(a.write(1)...)
 	a.knowsArchived(a.Nodes()...)
@@ -170,8 +172,8 @@ func (a *archive) settles() {
 
 // restoresAll restores the first backup to the end of the archive.
 func (a *archive) restoresAll() {
-	a.t.Helper()
+	a.T.Helper()
 	a.mustRegent("restore", "--force")
-	a.whole()
-	a.haveAll(a.primary)
+	a.Whole()
+	a.haveAll(a.Leader)
 }

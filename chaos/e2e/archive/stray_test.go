@@ -11,28 +11,28 @@ import (
 func TestAStrayTimelineInTheArchiveKeepsNoStandbyFromStarting(t *testing.T) {
 	a := archived(t, plainCopy, true, sandbox.Options{})
 	a.start()
-	fork := a.sql(a.primary, "SELECT pg_current_wal_lsn()")
+	fork := a.SQL(a.Leader, "SELECT pg_current_wal_lsn()")
 	a.write(2)
-	a.sql(a.primary, "CHECKPOINT")
+	a.SQL(a.Leader, "CHECKPOINT")
 	a.write(1)
 	a.haveAll(a.Nodes()...)
-	a.must(os.WriteFile(a.dir+"/wal/00000002.history", []byte("1\t"+fork+"\tno recovery target specified\n"), 0o600))
+	a.Must(os.WriteFile(a.dir+"/wal/00000002.history", []byte("1\t"+fork+"\tno recovery target specified\n"), 0o600))
 
-	for _, n := range a.standbys() {
+	for _, n := range a.Standbys() {
 		a.mustRegent("restart", "demo", n.Name(), "--force")
-		a.answers(n, "SHOW recovery_target_timeline", "1")
+		a.Answers(n, "SHOW recovery_target_timeline", "1")
 		if !logged(n, "00000002.history") {
 			t.Errorf("%s does not name the file", n.Name())
 		}
 	}
-	a.whole()
+	a.Whole()
 
 	// One pinned standby is promoted, and the other follows it.
-	other := a.standbys()[1]
-	a.switchover(a.standbys()[0])
-	a.whole()
+	other := a.Standbys()[1]
+	a.switchover(a.Standbys()[0])
+	a.Whole()
 	a.write(1)
 	a.haveAll(a.Nodes()...)
-	a.answers(other, "SHOW recovery_target_timeline", "latest")
-	a.answers(a.primary, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)", "00000003")
+	a.Answers(other, "SHOW recovery_target_timeline", "latest")
+	a.Answers(a.Leader, "SELECT substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8)", "00000003")
 }

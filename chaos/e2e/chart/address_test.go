@@ -26,11 +26,11 @@ func TestAnotherClustersPrimaryAtAFreedAddressBarsNoPromotion(t *testing.T) {
 	r.stop() // its clients take every pod for a member
 	old := c.node.Pods()
 	c.sh("helm install cart " + chart + " --set image=$IMAGE,members=1")
-	c.await("the other cluster has a primary", func() bool { return len(c.addresses(t.Context(), "cart")) == 1 })
+	c.Await("the other cluster has a primary", func() bool { return len(c.addresses(t.Context(), "cart")) == 1 })
 	asked := c.reassign(gone.IP, c.node.Pods()[0])
 	c.sh("kubectl delete pods shop-0 shop-1 --wait=false")
 	c.endInTime(old...)
-	c.await("there is a primary again", func() bool {
+	c.Await("there is a primary again", func() bool {
 		found := c.addresses(t.Context(), "shop")
 		return len(found) == 1 && found[0] != address(old[0]) && found[0] != address(old[1])
 	})
@@ -44,14 +44,14 @@ func (c *cluster) reassign(ip string, to *kubelet.Pod) (asked *atomic.Bool) {
 	c.Helper()
 	asked = new(atomic.Bool)
 	lo, err := netlink.LinkByName("lo")
-	c.must(err)
+	c.Must(err)
 	addr := &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(ip))}
-	c.must(netlink.AddrAdd(lo, addr))
-	c.Cleanup(func() { c.must(netlink.AddrDel(lo, addr)) })
+	c.Must(netlink.AddrAdd(lo, addr))
+	c.Cleanup(func() { c.Must(netlink.AddrDel(lo, addr)) })
 	pipe := func(to, from net.Conn) { _, _ = io.Copy(to, from); _ = to.Close() }
 	for _, port := range []string{":8008", ":5432"} {
 		l, err := net.Listen("tcp", ip+port)
-		c.must(err)
+		c.Must(err)
 		c.background(func(ctx context.Context) error {
 			context.AfterFunc(ctx, func() { _ = l.Close() })
 			for {

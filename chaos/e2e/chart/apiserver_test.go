@@ -19,7 +19,7 @@ const defaultTTL = 30 * time.Second
 func (c *cluster) queue() *kube.Queue {
 	c.Helper()
 	q, err := c.server.API().NewQueue()
-	c.must(err)
+	c.Must(err)
 	c.background(q.Run)
 	return q
 }
@@ -29,7 +29,7 @@ func (r *release) awaitSynchronous() *kubelet.Pod {
 	r.Helper()
 	_, replicas := r.healthy()
 	i := -1
-	r.await("a standby is synchronous", func() bool {
+	r.Await("a standby is synchronous", func() bool {
 		i = slices.IndexFunc(replicas, func(p *kubelet.Pod) bool {
 			_, err := r.try(fmt.Sprintf("curl -sf http://%[1]s:8008/sync || curl -sfk https://%[1]s:8008/sync", p.IP))
 			return err == nil
@@ -49,10 +49,10 @@ func (r *release) unnoticed(name string, lasts time.Duration, begin, end func())
 			Every: 50 * time.Millisecond, Patience: 5 * time.Second,
 		})
 		defer r.background(w.Run)()
-		r.await("a first write", func() bool { return w.Acked() > 0 })
+		r.Await("a first write", func() bool { return w.Acked() > 0 })
 		from := time.Since(r.origin)
 		watch := func(d time.Duration) {
-			for until := time.Now().Add(d); time.Now().Before(until); r.must(procs.Pause(r.Context(), time.Second)) {
+			for until := time.Now().Add(d); time.Now().Before(until); r.Must(procs.Pause(r.Context(), time.Second)) {
 				if log := w.Log(); len(log.Unknown) > 0 || log.Next > int64(len(log.Acks))+2 {
 					r.Fatalf("%s: a write has failed after %v", name, time.Since(r.origin)-from)
 				}
@@ -93,7 +93,7 @@ func TestASlowAPIServerStopsNothingEvenWithoutFailsafeMode(t *testing.T) {
 	r.unnoticed("each request takes 5 s, and then 2 s", 2*defaultTTL, func() { q.Delay(5 * time.Second) }, func() { q.Delay(2 * time.Second) })
 	r.step("the primary's agent is killed", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		c.in(primary, "kill -9 "+c.in(primary, "pgrep -P 1 -x regent"))
-		c.must(procs.Pause(t.Context(), defaultTTL))
+		c.Must(procs.Pause(t.Context(), defaultTTL))
 		if now, _ := r.healthy(); now != primary {
 			t.Errorf("%s has taken over", now.Name)
 		}
@@ -101,7 +101,7 @@ func TestASlowAPIServerStopsNothingEvenWithoutFailsafeMode(t *testing.T) {
 	r.step("a switchover", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		// If the primary had to restart, a write that empties the sync key may still be on its way. The refusal is right then.
 		var next *kubelet.Pod
-		c.await("the switchover is accepted", func() bool {
+		c.Await("the switchover is accepted", func() bool {
 			next = r.awaitSynchronous()
 			out, err := primary.Exec(t.Context(), "regent", "switchover", "--force", "--candidate", next.Name)
 			if err != nil && !strings.Contains(out, "412, candidate name does not match with sync_standby") {
@@ -109,12 +109,12 @@ func TestASlowAPIServerStopsNothingEvenWithoutFailsafeMode(t *testing.T) {
 			}
 			return err == nil
 		})
-		c.await(next.Name+" writes", func() bool { return r.writer.Last().Node == address(next) })
+		c.Await(next.Name+" writes", func() bool { return r.writer.Last().Node == address(next) })
 	})
 	r.step("a standby's container is killed, and each request takes 5 s", func(*kubelet.Pod, []*kubelet.Pod) {
 		standby := r.awaitSynchronous()
 		q.Delay(5 * time.Second)
-		c.must(standby.Process.Kill())
-		c.await("the container is restarted", func() bool { return standby.State().Starts > 1 })
+		c.Must(standby.Process.Kill())
+		c.Await("the container is restarted", func() bool { return standby.State().Starts > 1 })
 	})
 }

@@ -62,13 +62,13 @@ func TestAStandbyIsPromotedWhileS3Hangs(t *testing.T) {
 	c.says(listBackups, "full backup")
 	r.step("the primary's pod is deleted", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 		link, err := c.net.Cut(hosts.Flow{From: replicas[0].UID, To: "s3"}, hosts.Flow{From: replicas[1].UID, To: "s3"})
-		c.must(err)
+		c.Must(err)
 		c.sh("kubectl delete pod --wait=false " + primary.Name)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)
 		defer cancel()
 		for r.writer.Last().Node != address(replicas[0]) && r.writer.Last().Node != address(replicas[1]) {
-			c.must(procs.Pause(ctx, time.Second))
+			c.Must(procs.Pause(ctx, time.Second))
 		}
-		c.must(link.Heal())
+		c.Must(link.Heal())
 	})
 }

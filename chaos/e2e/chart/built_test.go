@@ -92,7 +92,7 @@ func TestTheBuiltImageRunsAsAnyUser(t *testing.T) {
 		kubectl set image statefulset/shop '*=regent:built-cri-o'
 		kubectl delete pods --all --wait=false`)
 	c.says("kubectl exec shop-0 -- psql -Atc 'TABLE words' english", "^a A b B$")
-	c.await("there is a primary", func() bool { return len(c.addresses(t.Context(), "shop")) == 1 })
+	c.Await("there is a primary", func() bool { return len(c.addresses(t.Context(), "shop")) == 1 })
 	c.sh(`kubectl exec $(kubectl get pods -l role=primary -o name) -- psql -c 'DROP TABLE ` + workload.Table + "'") // of the first writer
 	c.useImage("1000630000:0")
 }
@@ -149,20 +149,20 @@ func (c *cluster) editInTerminal(p *kubelet.Pod) {
 func (r *release) rewindPrimary(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 	r.says("kubectl exec "+primary.Name+" -- regent list", "Sync Standby")
 	session, err := pgconn.Connect(r.Context(), r.dsn(address(primary)))
-	r.must(err)
+	r.Must(err)
 	defer func() { _ = session.Close(r.Context()) }()
 	var flows []hosts.Flow
 	for _, other := range []string{"api", "s3", replicas[0].UID, replicas[1].UID} {
 		flows = append(flows, hosts.Flow{From: primary.UID, To: other}, hosts.Flow{From: other, To: primary.UID})
 	}
 	link, err := r.net.Cut(flows...)
-	r.must(err)
-	r.must(session.Exec(r.Context(), "SET synchronous_commit = local; CREATE TABLE diverged ()").Close())
-	r.await("a replica has taken over", func() bool {
+	r.Must(err)
+	r.Must(session.Exec(r.Context(), "SET synchronous_commit = local; CREATE TABLE diverged ()").Close())
+	r.Await("a replica has taken over", func() bool {
 		last := r.writer.Last().Node
 		return last == address(replicas[0]) || last == address(replicas[1])
 	})
-	r.must(link.Heal())
+	r.Must(link.Heal())
 	r.says("kubectl exec "+primary.Name+` -- psql -Atc "SELECT pg_is_in_recovery(), to_regclass('diverged') IS NULL"`, `^t\|t$`)
 	r.in(primary, "grep -x 'BACKUP METHOD: pg_rewind' data/backup_label*")
 }

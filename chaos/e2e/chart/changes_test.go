@@ -129,7 +129,7 @@ func (r *release) breakAndRollBack(*kubelet.Pod, []*kubelet.Pod) {
 	r.withoutFailedWrite(func() {
 		from := r.sh(primary + "psql -Atc 'SELECT pg_current_wal_lsn()'")
 		for r.sh(primary+`psql -Atc "SELECT pg_switch_wal() - '`+from+`' > 960 * 2^20"`) != "t" {
-			r.must(procs.Pause(r.Context(), time.Second))
+			r.Must(procs.Pause(r.Context(), time.Second))
 		}
 	})
 	r.Log(r.sh(primary + "regent list"))

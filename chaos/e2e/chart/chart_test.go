@@ -85,7 +85,7 @@ func (r *release) evictTwo(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 			fmt.Sprintf(`{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": %q}}`, p.Name))
 		return err
 	}
-	r.await("the budget allows one eviction", func() bool { return evict(primary) == nil })
+	r.Await("the budget allows one eviction", func() bool { return evict(primary) == nil })
 	if err := evict(replicas[0]); !kube.HasStatus(err, http.StatusTooManyRequests) {
 		r.Errorf("the second eviction: %v", err)
 	}

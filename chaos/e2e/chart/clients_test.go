@@ -105,7 +105,7 @@ func (r *release) watch(ctx context.Context) error {
 func (r *release) healthy() (primary *kubelet.Pod, replicas []*kubelet.Pod) {
 	r.Helper()
 	since := time.Since(r.origin)
-	r.await("the Services name a writable primary and its replicas", func() bool {
+	r.Await("the Services name a writable primary and its replicas", func() bool {
 		writes, reads, ack := r.addresses(r.Context(), "shop"), r.addresses(r.Context(), "shop-replicas"), r.writer.Last()
 		primary, replicas = nil, nil
 		for _, p := range r.pods() {
@@ -140,7 +140,7 @@ func (r *release) step(name string, do func(primary *kubelet.Pod, replicas []*ku
 	e.To = time.Since(r.origin)
 	var err error
 	e.Present, err = workload.Rows(ctx, r.dsn(address(primary)), workload.Table)
-	r.must(err)
+	r.Must(err)
 	e.Writes, e.WriterSpans = r.writer.Log(), r.writer.Spans()
 	r.mu.Lock()
 	for member, w := range r.watchers {
@@ -159,7 +159,7 @@ func (r *release) step(name string, do func(primary *kubelet.Pod, replicas []*ku
 func (c *cluster) endInTime(pods ...*kubelet.Pod) {
 	c.Helper()
 	for _, p := range pods {
-		c.await(p.Name+" has ended", func() bool { return p.State().Ended })
+		c.Await(p.Name+" has ended", func() bool { return p.State().Ended })
 		if p.State().Killed {
 			c.Errorf("%s at %s was killed at the end of its grace period", p.Name, p.IP)
 		}

@@ -30,7 +30,7 @@ func copyBesideOriginal(t *testing.T, endpoints bool, kinds string) {
 	r := c.connect(c.generatedPassword())
 	r.step("the release is copied", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		originals, other := c.node.Pods(), c.namespace("copy")
-		c.await("a standby is synchronous", func() bool { return strings.Contains(c.in(primary, "regent list"), "Sync Standby") })
+		c.Await("a standby is synchronous", func() bool { return strings.Contains(c.in(primary, "regent list"), "Sync Standby") })
 		c.in(primary, "psql -c 'CREATE TABLE copied AS SELECT 7'")
 		c.copyObjects(other, "serviceaccounts,roles,rolebindings,secrets,services,pvc")
 		for _, p := range originals {
@@ -38,7 +38,7 @@ func copyBesideOriginal(t *testing.T, endpoints bool, kinds string) {
 		}
 		const position = "kubectl get configmaps,endpoints -o 'jsonpath={..annotations.optime}' 2>/dev/null"
 		copied := c.sh(position)
-		c.await("the objects are newer than the volumes", func() bool { return c.sh(position) != copied })
+		c.Await("the objects are newer than the volumes", func() bool { return c.sh(position) != copied })
 		const streams = "psql -Atc 'SELECT pid, client_addr FROM pg_stat_replication ORDER BY 1'"
 		before := c.in(primary, streams)
 		c.copyObjects(other, kinds+",controllerrevisions,statefulsets")
@@ -47,7 +47,7 @@ func copyBesideOriginal(t *testing.T, endpoints bool, kinds string) {
 			return slices.ContainsFunc(originals, func(p *kubelet.Pod) bool { return address(p) == a })
 		}
 		var leader *kubelet.Pod
-		other.await("the copy has a primary and two replicas", func() bool {
+		other.Await("the copy has a primary and two replicas", func() bool {
 			pods, found := other.node.Pods(), other.addresses(t.Context(), "shop")
 			for _, p := range pods {
 				if peers := other.peersOf(p); slices.ContainsFunc(peers, func(ip string) bool { return isOriginal(ip + ":5432") }) {
@@ -60,11 +60,11 @@ func copyBesideOriginal(t *testing.T, endpoints bool, kinds string) {
 			replicas := slices.DeleteFunc(other.addresses(t.Context(), "shop-replicas"), isOriginal)
 			return leader != nil && len(replicas) == 2
 		})
-		other.await("the copy takes writes", func() bool {
+		other.Await("the copy takes writes", func() bool {
 			out, _ := leader.Exec(t.Context(), "psql", "-Atqc", "DELETE FROM copied RETURNING *")
 			return out == "7\n"
 		})
-		other.await("no object names an original", func() bool {
+		other.Await("no object names an original", func() bool {
 			objects := other.sh("kubectl get configmaps,endpoints,endpointslices,pods -o json")
 			return !slices.ContainsFunc(originals, func(p *kubelet.Pod) bool {
 				return strings.Contains(objects, p.IP+":") || strings.Contains(objects, p.IP+`"`)
@@ -93,7 +93,7 @@ func (c *cluster) peersOf(p *kubelet.Pod) (found []string) {
 func (c *cluster) copyObjects(to *cluster, kinds string) {
 	c.Helper()
 	var list struct{ Items []map[string]any }
-	c.must(json.Unmarshal([]byte(c.sh("kubectl get -l app.kubernetes.io/instance=shop -o json 2>/dev/null "+kinds)), &list))
+	c.Must(json.Unmarshal([]byte(c.sh("kubectl get -l app.kubernetes.io/instance=shop -o json 2>/dev/null "+kinds)), &list))
 	var stream strings.Builder
 	for _, o := range list.Items {
 		m := o["metadata"].(map[string]any)
@@ -108,10 +108,10 @@ func (c *cluster) copyObjects(to *cluster, kinds string) {
 		}
 		delete(o, "status")
 		if m["labels"].(map[string]any)["endpoints.kubernetes.io/managed-by"] == nil { // those exist with their Service
-			c.must(json.NewEncoder(&stream).Encode(o))
+			c.Must(json.NewEncoder(&stream).Encode(o))
 		}
 	}
-	c.must(os.WriteFile(filepath.Join(c.dir, "copy.json"), []byte(stream.String()), 0o600))
+	c.Must(os.WriteFile(filepath.Join(c.dir, "copy.json"), []byte(stream.String()), 0o600))
 	to.sh("kubectl create -f copy.json")
 }
 
@@ -119,9 +119,9 @@ func (c *cluster) copyObjects(to *cluster, kinds string) {
 func (c *cluster) copyVolume(to *cluster, p *kubelet.Pod) {
 	c.Helper()
 	source, err := c.node.Volume(c.Context(), c.node.namespace, "data-"+p.Name)
-	c.must(err)
+	c.Must(err)
 	target, err := c.node.Volume(c.Context(), to.node.namespace, "data-"+p.Name)
-	c.must(err)
+	c.Must(err)
 	update := fmt.Sprintf("cp -auT '%s' '%s'", source, target)
 	c.sh(update + " || true") // files may vanish meanwhile
 	processes := strings.Join(strings.Fields(c.in(p, "exec pgrep ^regent\\|^postgres")), " ")

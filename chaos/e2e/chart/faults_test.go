@@ -21,10 +21,10 @@ func TestAKilledAgentOrContainerIsRestarted(t *testing.T) {
 	r := c.connect(c.generatedPassword())
 	r.step("the primary's agent is killed", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		session, err := pgx.Connect(t.Context(), r.dsn(address(primary)))
-		c.must(err)
+		c.Must(err)
 		defer func() { _ = session.Close(t.Context()) }()
 		c.in(primary, "kill -9 "+c.in(primary, "pgrep -P 1 -x regent"))
-		c.await("another agent leads", func() bool {
+		c.Await("another agent leads", func() bool {
 			_, err := c.try("curl -sf http://" + primary.IP + ":8008/primary")
 			return err == nil || primary.State().Starts > 1
 		})
@@ -34,13 +34,13 @@ func TestAKilledAgentOrContainerIsRestarted(t *testing.T) {
 		}
 	})
 	r.step("the primary's container is killed", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
-		c.must(primary.Process.Kill())
-		c.await("the container is restarted", func() bool { return primary.State().Starts > 1 })
+		c.Must(primary.Process.Kill())
+		c.Await("the container is restarted", func() bool { return primary.State().Starts > 1 })
 	})
 	r.step("the primary's pod hangs and is force-deleted", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
-		c.must(primary.Process.Signal(syscall.SIGSTOP)) // so it passes no SIGTERM on
+		c.Must(primary.Process.Signal(syscall.SIGSTOP)) // so it passes no SIGTERM on
 		c.sh("kubectl delete pod --force --wait=false " + primary.Name)
-		c.await("the pod is killed", func() bool { return primary.State().Killed && primary.State().Ended })
+		c.Await("the pod is killed", func() bool { return primary.State().Killed && primary.State().Ended })
 	})
 }
 
@@ -52,7 +52,7 @@ func (c *cluster) stayAlive(probes int, pods ...*kubelet.Pod) {
 		before = append(before, p.State())
 	}
 	for i, p := range pods {
-		c.await("the liveness probes of "+p.Name, func() bool {
+		c.Await("the liveness probes of "+p.Name, func() bool {
 			if p.State().NotAlive > before[i].NotAlive+1 {
 				c.Fatalf("the liveness probe of %s fails", p.Name)
 			}
@@ -65,7 +65,7 @@ func TestPodsStayAliveDuringASlowCloneAndWithoutTheAPIServer(t *testing.T) {
 	c := start(t)
 	c.sh(install + shortLease + `--set 'config.postgresql.create_replica_methods={slow,basebackup}' ` +
 		`--set config.postgresql.slow.command="sh -c 'until [ -e /tmp/go ]; do sleep 1; done; false'"`)
-	c.await("there is a primary", func() bool { return len(c.addresses(t.Context(), "shop")) == 1 })
+	c.Await("there is a primary", func() bool { return len(c.addresses(t.Context(), "shop")) == 1 })
 	c.stayAlive(4, c.node.Pods()...)
 	if found := c.addresses(t.Context(), "shop-replicas"); len(found) > 0 {
 		t.Errorf("replicas without data get clients: %v", found)
@@ -75,9 +75,9 @@ func TestPodsStayAliveDuringASlowCloneAndWithoutTheAPIServer(t *testing.T) {
 	}
 	c.connect(c.generatedPassword()).step("the API server is away", func(_ *kubelet.Pod, replicas []*kubelet.Pod) {
 		c.server.Kill()
-		c.must(replicas[0].Process.Kill()) // its next agent starts without the API server
+		c.Must(replicas[0].Process.Kill()) // its next agent starts without the API server
 		c.stayAlive(8, c.node.Pods()...)   // a new agent counts as alive for a minute in any case
-		c.must(c.server.Run())
+		c.Must(c.server.Run())
 	})
 }
 
@@ -93,7 +93,7 @@ func TestEachMissingRightIsNamed(t *testing.T) {
 		c.sh("sed '/resources: .*" + rule + "/{n;s/" + verb + "/none/}' rbac.yaml >" + chart + "/templates/rbac.yaml")
 		c.sh(install + shortLease + "--set members=1")
 		message := regexp.MustCompile(`.*(WARN|ERROR).*` + right + `.*`)
-		c.await("the log names the right to "+right, func() bool {
+		c.Await("the log names the right to "+right, func() bool {
 			return slices.ContainsFunc(c.node.Pods(), func(p *kubelet.Pod) bool { return message.MatchString(p.Process.Tail(100)) })
 		})
 		t.Log(message.FindString(c.node.Pods()[0].Process.Tail(100)))

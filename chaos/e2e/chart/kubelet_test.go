@@ -60,7 +60,7 @@ func TestTheStandInRunsPodsAsAKubeletDoes(t *testing.T) {
 		sed 's/web/lost/g; s/regent:test/unknown/' pod.yaml | kubectl create -f -
 		kubectl wait --for condition=Ready --timeout 1m pod/web-0`)
 	web := other.node.Pods()[1]
-	c.await("the name resolves", func() bool { _, err := web.Exec(t.Context(), "getent", "hosts", "web"); return err == nil })
+	c.Await("the name resolves", func() bool { _, err := web.Exec(t.Context(), "getent", "hosts", "web"); return err == nil })
 	const exec = "kubectl exec -n other web-0 "
 	for script, want := range map[string]string{
 		"kubectl -n other logs web-0 -c side":                                          "1 2 unset",
@@ -89,6 +89,6 @@ func TestTheStandInRunsPodsAsAKubeletDoes(t *testing.T) {
 
 	other.sh(`kubectl patch secret one -p '{"stringData": {"a": "3"}}'; kubectl label --overwrite pod web-0 app=new
 		kubectl create secret generic later --from-literal c=4`)
-	c.await("the volumes are refreshed", func() bool { return c.in(web, "cd /secret; cat a all/c all/labels || true") == `34app="new"` })
+	c.Await("the volumes are refreshed", func() bool { return c.in(web, "cd /secret; cat a all/c all/labels || true") == `34app="new"` })
 	other.sh("kubectl delete pods --all --grace-period 1")
 }

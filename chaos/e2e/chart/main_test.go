@@ -23,6 +23,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/kube/kubetest"
 	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -73,6 +74,7 @@ func TestMain(m *testing.M) {
 
 // cluster is a Kubernetes cluster with one node, and a shell with helm and kubectl. The release is always named shop.
 type cluster struct {
+	testcluster.Kit
 	testing.TB
 	dir    string
 	env    []string
@@ -101,7 +103,11 @@ func offline(t testing.TB) *cluster {
 	if err != nil {
 		pgtest.Need(t, err.Error())
 	}
-	c := &cluster{TB: t, dir: t.TempDir()}
+	c := &cluster{TB: t, Kit: testcluster.Kit{T: t, Ctx: t.Context(), Timeout: timeout}, dir: t.TempDir()}
+	c.Explain = func() string {
+		pods, _ := c.try("kubectl get pods,endpointslices -o wide -L role")
+		return pods
+	}
 	c.env = []string{"PATH=" + clients + ":/usr/bin:/bin", "HOME=" + c.dir, "KUBECONFIG=" + os.DevNull, "IMAGE=regent:test"}
 	for _, path := range sources {
 		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
@@ -121,21 +127,21 @@ func start(t testing.TB) *cluster {
 	}
 	var err error
 	c.net, err = hosts.NewNet()
-	c.must(err)
-	t.Cleanup(func() { c.must(c.net.Close()) })
+	c.Must(err)
+	t.Cleanup(func() { c.Must(c.net.Close()) })
 	host, err := c.net.Host("api")
-	c.must(err)
+	c.Must(err)
 	c.server = kubetest.StartOn(t, host.Addr()+":6443", host.Start)
 	c.server.Controllers(t)
 	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
 	c.sh("kubectl label namespace default " + restricted)
 
 	uid, err := strconv.Atoi(c.sh("grep -oP '(?<=POSTGRES_UID=)[0-9]+' " + chart + "/values.yaml"))
-	c.must(err)
+	c.Must(err)
 	dir := t.TempDir()
 	c.node = node{kubelet.New(kubelet.Options{API: c.server.API(), Net: c.net, Dir: dir, Images: images(t), PostgresUID: uid}), "default"}
 	shim, err := c.node.Kubectl(c.sh("command -v kubectl"))
-	c.must(err)
+	c.Must(err)
 	c.env = append(c.env, "PATH="+shim+":"+c.sh("echo $PATH"))
 	t.Cleanup(func() {
 		testset.KeepIfFailed(t, dir)
@@ -167,9 +173,9 @@ type bucket struct{ Endpoint, Name, Region, Key, Secret, CAFile string }
 func (c *cluster) s3() bucket {
 	c.Helper()
 	host, err := c.net.Host("s3")
-	c.must(err)
+	c.Must(err)
 	s, ca := s3server.StartAt(c.TB, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
-	c.must(os.WriteFile(ca, []byte(s.Authority), 0o644))
+	c.Must(os.WriteFile(ca, []byte(s.Authority), 0o644))
 	return bucket{fmt.Sprintf("%s:%d", s.Host, s.Port), s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret, ca}
 }
 
@@ -185,13 +191,6 @@ func (c *cluster) background(run func(context.Context) error) (stop func()) {
 	stop = func() { cancel(); work.Wait() }
 	c.Cleanup(stop)
 	return stop
-}
-
-func (c *cluster) must(err error) {
-	c.Helper()
-	if err != nil {
-		c.Fatal(err)
-	}
 }
 
 func (c *cluster) try(script string) (string, error) {
@@ -229,18 +228,6 @@ func (c *cluster) in(p *kubelet.Pod, script string) string {
 		c.Fatalf("%s in %s: %v\n%s", script, p.Name, err, out)
 	}
 	return strings.TrimSpace(out)
-}
-
-func (c *cluster) await(what string, until func() bool) {
-	c.Helper()
-	ctx, cancel := context.WithTimeout(c.Context(), timeout)
-	defer cancel()
-	for !until() {
-		if procs.Pause(ctx, 200*time.Millisecond) != nil {
-			pods, _ := c.try("kubectl get pods,endpointslices -o wide -L role")
-			c.Fatalf("waited in vain: %s\n%s", what, pods)
-		}
-	}
 }
 
 // addresses returns the addresses and ports to which kube-proxy would send a Service's clients.

@@ -13,7 +13,7 @@ import (
 // blocks returns the fenced blocks of docs/helm.md in that language.
 func (c *cluster) blocks(language string) []string {
 	page, err := os.ReadFile(filepath.Join(c.dir, "docs/helm.md"))
-	c.must(err)
+	c.Must(err)
 	return fenced(string(page), language)
 }
 
@@ -53,7 +53,7 @@ func (c *cluster) says(script, pattern string) {
 			c.Log(out)
 		}
 	}()
-	c.await(script+" prints "+pattern, func() bool {
+	c.Await(script+" prints "+pattern, func() bool {
 		out, _ = c.try(script)
 		if found = regexp.MustCompile(pattern).MatchString(out); !found {
 			c.sh("sleep 1") // kubectl would keep a processor busy
@@ -106,9 +106,9 @@ func TestThePageIsFollowed(t *testing.T) {
 	}
 	r.step("the primary's node is lost", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		c.says("kubectl logs "+primary.Name, "FATAL: +pg_hba.conf rejects")
-		c.must(primary.Process.Kill())
+		c.Must(primary.Process.Kill())
 		c.sh("kubectl delete pod/" + primary.Name + " pvc/data-" + primary.Name + " --wait=false")
-		c.await("the pod has ended", func() bool { return primary.State().Ended })
+		c.Await("the pod has ended", func() bool { return primary.State().Ended })
 		c.says("kubectl logs "+primary.Name, "the method has finished.*pgbackrest")
 	})
 	c.asApplication("INSERT INTO orders VALUES ('after the failover')")

@@ -19,7 +19,7 @@ func TestArgoCDFindsNothingToPruneAfterAnUpgrade(t *testing.T) {
 	}
 	r.step("the release is upgraded", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 		c.sh(upgrade + "--set image=$IMAGE")
-		c.await("the first new agent has protected all", func() bool { return len(c.extraneous()) == 0 })
+		c.Await("the first new agent has protected all", func() bool { return len(c.extraneous()) == 0 })
 		c.endInTime(append(replicas, primary)...)
 	})
 	c.in(c.node.Pods()[0], "regent edit-config --force -p work_mem=7MB")
@@ -43,7 +43,7 @@ func (c *cluster) extraneous() (found []string) {
 			}
 		}
 	}
-	c.must(json.Unmarshal([]byte(c.sh("kubectl get all,pvc,secrets,configmaps -l app.kubernetes.io/instance=shop -o json")), &list))
+	c.Must(json.Unmarshal([]byte(c.sh("kubectl get all,pvc,secrets,configmaps -l app.kubernetes.io/instance=shop -o json")), &list))
 	for _, o := range list.Items {
 		a, name := o.Metadata.Annotations, o.Kind+"/"+o.Metadata.Name
 		owned := len(o.Metadata.OwnerReferences) > 0 || regexp.MustCompile(`^PersistentVolumeClaim/data-shop-\d+$`).MatchString(name)

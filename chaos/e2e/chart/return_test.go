@@ -22,7 +22,7 @@ func TestMembersThatReturnAfterTheirWALIsGoneRecover(t *testing.T) {
 	r.step("two members leave", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
 		synchronous := func(n int) {
 			r.healthy()
-			c.await("the standbys are synchronous", func() bool { return strings.Count(c.in(pods[0], "regent list"), "Sync Standby") == n })
+			c.Await("the standbys are synchronous", func() bool { return strings.Count(c.in(pods[0], "regent list"), "Sync Standby") == n })
 		}
 		synchronous(2)
 		if primary != pods[1] {
@@ -35,7 +35,7 @@ func TestMembersThatReturnAfterTheirWALIsGoneRecover(t *testing.T) {
 		}
 	})
 	r.step("they return", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
-		c.await("the slots have expired", func() bool { return c.in(primary, "psql -Atc 'TABLE pg_replication_slots'") == "" })
+		c.Await("the slots have expired", func() bool { return c.in(primary, "psql -Atc 'TABLE pg_replication_slots'") == "" })
 		c.in(primary, "for i in 1 2 3 4 5; do psql -c 'SELECT pg_switch_wal()' -c CHECKPOINT; done")
 		resize(3)
 	})

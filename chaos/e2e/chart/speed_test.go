@@ -33,7 +33,7 @@ func (c *cluster) measured() *release {
 func (r *release) settle() {
 	r.Helper()
 	r.awaitSynchronous()
-	r.must(procs.Pause(r.Context(), defaultTTL))
+	r.Must(procs.Pause(r.Context(), defaultTTL))
 }
 
 func report(b *testing.B, pauses []time.Duration) {
@@ -50,7 +50,7 @@ func BenchmarkTheAPIServerIsAway(b *testing.B) {
 	r := start(b).measured()
 	var pauses []time.Duration
 	for b.Loop() {
-		pauses = append(pauses, r.unnoticed("away", *faultLasts, r.server.Kill, func() { r.must(r.server.Run()) }))
+		pauses = append(pauses, r.unnoticed("away", *faultLasts, r.server.Kill, func() { r.Must(r.server.Run()) }))
 	}
 	report(b, pauses)
 }
@@ -71,8 +71,8 @@ func BenchmarkThePrimarysPodIsDeleted(b *testing.B) { losePrimary(b, (*release).
 func BenchmarkThePrimarysContainerIsKilled(b *testing.B) {
 	losePrimary(b, func(r *release, primary *kubelet.Pod, _ []*kubelet.Pod) {
 		starts := primary.State().Starts
-		r.must(primary.Process.Kill())
-		r.await("the container is restarted", func() bool { return primary.State().Starts > starts })
+		r.Must(primary.Process.Kill())
+		r.Await("the container is restarted", func() bool { return primary.State().Starts > starts })
 	})
 }
 

@@ -20,11 +20,11 @@ func (r *release) renews(name string, change func()) {
 	}
 	r.step("the certificate is renewed", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 		session, err := pgconn.Connect(r.Context(), r.dsn(address(primary)))
-		r.must(err)
+		r.Must(err)
 		defer func() { _ = session.Close(r.Context()) }()
 		change()
 		for _, p := range append(replicas, primary) {
-			r.await(p.Name+" has a certificate for "+name, func() bool {
+			r.Await(p.Name+" has a certificate for "+name, func() bool {
 				server, err := pgconn.Connect(r.Context(), r.dsn(address(p)))
 				if err != nil || !has(server.Conn()) {
 					return false
@@ -36,7 +36,7 @@ func (r *release) renews(name string, change func()) {
 				r.Errorf("%s was restarted", p.Name)
 			}
 		}
-		r.must(session.Ping(r.Context()))
+		r.Must(session.Ping(r.Context()))
 	})
 }
 

@@ -104,7 +104,7 @@ func TestAReleaseWithItsOwnValuesShrinksAndIsRemoved(t *testing.T) {
 		last := c.node.Pods()[2]
 		if last != primary {
 			c.in(last, "regent edit-config --force -s synchronous_node_count=2")
-			c.await("both standbys are synchronous", func() bool { return strings.Count(c.in(last, "regent list"), "Sync Standby") == 2 })
+			c.Await("both standbys are synchronous", func() bool { return strings.Count(c.in(last, "regent list"), "Sync Standby") == 2 })
 			c.in(last, "regent switchover --force --candidate "+last.Name)
 			r.healthy()
 		}

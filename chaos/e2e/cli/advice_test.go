@@ -18,9 +18,9 @@ func TestTheAdviceForTheLastMemberWorks(t *testing.T) {
 	testset.OnlyAll(t)
 	testcluster.Parallel(t)
 	l := startWith(t, unhurried(1))
-	n := l.primary
+	n := l.Leader
 	offline := func(tool string, args ...string) {
-		if out, err := n.Run(exec.CommandContext(l.ctx, filepath.Join(pgtest.BinDir(t), tool), args...)); err != nil {
+		if out, err := n.Run(exec.CommandContext(l.Ctx, filepath.Join(pgtest.BinDir(t), tool), args...)); err != nil {
 			t.Fatalf("%s: %v\n%s", tool, err, out)
 		}
 	}
@@ -32,22 +32,22 @@ func TestTheAdviceForTheLastMemberWorks(t *testing.T) {
 		}
 	}
 	l.comesToSay("is leading", "why") // the bootstrap has ended
-	l.must(n.StopAgent(l.ctx))
+	l.Must(n.StopAgent(l.Ctx))
 	offline("pg_resetwal", n.DataDir())
-	l.must(n.PowerOn())
+	l.Must(n.PowerOn())
 	advises("wal_level…postgres --single")
-	l.must(n.StopAgent(l.ctx))
-	l.must(os.Remove(filepath.Join(n.DataDir(), "standby.signal")))
+	l.Must(n.StopAgent(l.Ctx))
+	l.Must(os.Remove(filepath.Join(n.DataDir(), "standby.signal")))
 	offline("postgres", "--single", "-D", n.DataDir(), "postgres")
-	l.must(n.PowerOn())
+	l.Must(n.PowerOn())
 	l.answers("SELECT pg_is_in_recovery()", "f", n)
 
 	l.execute(n, "ALTER ROLE postgres PASSWORD 'rotated'")
-	l.must(n.StopAgent(l.ctx))
-	l.must(n.PowerOn())
+	l.Must(n.StopAgent(l.Ctx))
+	l.Must(n.PowerOn())
 	advises("authentication failed…regent reload")
 	l.comesToSay("[agent-login-refused]", "list")
-	l.must(n.AmendConfig(fmt.Sprintf("postgres, password: %q", l.c.Password()), "postgres, password: rotated"))
+	l.Must(n.AmendConfig(fmt.Sprintf("postgres, password: %q", l.Password()), "postgres, password: rotated"))
 	l.regent("Reload request received", "reload", "demo", n.Name(), "--force")
 	l.gauge(n, "patroni_primary")
 }

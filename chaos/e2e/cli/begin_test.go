@@ -14,25 +14,25 @@ import (
 // by then.
 func TestAClusterThatBeginsInMaintenanceMode(t *testing.T) {
 	l := prepare(t, sandbox.Options{TTL: 10 * time.Minute, LoopWait: time.Second, RetryTimeout: time.Second})
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		text, err := os.ReadFile(n.ConfigFile())
-		l.must(err)
+		l.Must(err)
 		paused := strings.Replace(string(text), "  dcs:\n", "  dcs:\n    pause: true\n    regent: {stop_wait: 2}\n", 1)
-		l.must(os.WriteFile(n.ConfigFile(), []byte(paused), 0o600))
+		l.Must(os.WriteFile(n.ConfigFile(), []byte(paused), 0o600))
 	}
-	l.must(l.c.PowerOn())
-	p, err := l.c.AwaitPrimary(l.ctx)
-	l.must(err)
-	l.primary = p
-	for _, n := range l.replicas() {
-		l.await("a replica waits", func() bool { return own(l.member(n), "status") == "PAUSE: running with empty data directory" })
+	l.Must(l.PowerOn())
+	p, err := l.AwaitPrimary(l.Ctx)
+	l.Must(err)
+	l.Leader = p
+	for _, n := range l.Standbys() {
+		l.Await("a replica waits", func() bool { return own(l.member(n), "status") == "PAUSE: running with empty data directory" })
 	}
 	l.regent("Maintenance mode: on", "list")
 	l.maintenance(false)
-	l.whole()
-	for _, n := range append(l.replicas(), l.primary) {
+	l.Whole()
+	for _, n := range append(l.Standbys(), l.Leader) {
 		began := time.Now()
-		l.must(n.StopAgent(l.ctx))
+		l.Must(n.StopAgent(l.Ctx))
 		if took := time.Since(began); took > time.Minute {
 			t.Errorf("%s ended after %s", n.Name(), took)
 		}

@@ -30,14 +30,14 @@ type bouncer struct {
 }
 
 func (l *live) newBouncer() *bouncer {
-	cfg, err := pgconn.ParseConfig(l.c.DSN())
-	l.must(err)
-	b := &bouncer{live: l, dir: pgtest.SocketDir(l.t), port: pgtest.FreePort(l.t), password: cfg.Password}
+	cfg, err := pgconn.ParseConfig(l.DSN())
+	l.Must(err)
+	b := &bouncer{live: l, dir: pgtest.SocketDir(l.T), port: pgtest.FreePort(l.T), password: cfg.Password}
 	b.write("databases.ini", "")
 	// Use the SCRAM secret, as the manual does. With a plain password, PgBouncer derives the keys at each server login and
 	// blocks all clients meanwhile.
-	secret, err := l.primary.Ask(l.ctx, "SELECT rolpassword FROM pg_authid WHERE rolname = 'postgres'")
-	l.must(err)
+	secret, err := l.Leader.Ask(l.Ctx, "SELECT rolpassword FROM pg_authid WHERE rolname = 'postgres'")
+	l.Must(err)
 	b.write("users", fmt.Sprintf("%q %q\n", "postgres", secret))
 	b.write("pgbouncer.ini", fmt.Sprintf(`[databases]
 %%include %[1]s/databases.ini
@@ -53,10 +53,10 @@ server_login_retry = 1
 log_connections = 0
 log_disconnections = 0
 `, b.dir, b.port))
-	l.t.Cleanup(func() {
-		pgtest.KillIn(l.t, b.dir) // the sidecars' watchdog processes
-		if log, err := os.ReadFile(filepath.Join(b.dir, "log")); err == nil && l.t.Failed() {
-			l.t.Logf("PgBouncer and its steward:\n%s", log[max(0, len(log)-6000):])
+	l.T.Cleanup(func() {
+		pgtest.KillIn(l.T, b.dir) // the sidecars' watchdog processes
+		if log, err := os.ReadFile(filepath.Join(b.dir, "log")); err == nil && l.T.Failed() {
+			l.T.Logf("PgBouncer and its steward:\n%s", log[max(0, len(log)-6000):])
 		}
 	})
 	b.start()
@@ -64,17 +64,17 @@ log_disconnections = 0
 }
 
 func (b *bouncer) write(name, text string) {
-	b.must(os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o600))
+	b.Must(os.WriteFile(filepath.Join(b.dir, name), []byte(text), 0o600))
 }
 
 func (b *bouncer) spawn(program string, args ...string) *exec.Cmd {
 	log, err := os.OpenFile(filepath.Join(b.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
-	b.must(err)
+	b.Must(err)
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stderr = b.dir, log
-	b.must(cmd.Start())
-	b.t.Cleanup(func() { slay(cmd) })
+	b.Must(cmd.Start())
+	b.T.Cleanup(func() { slay(cmd) })
 	return cmd
 }
 
@@ -85,7 +85,7 @@ func slay(cmd *exec.Cmd) {
 }
 
 func (b *bouncer) start() {
-	b.process = b.spawn(pgtest.Tool(b.t, "pgbouncer", "/usr/sbin/pgbouncer"), "pgbouncer.ini")
+	b.process = b.spawn(pgtest.Tool(b.T, "pgbouncer", "/usr/sbin/pgbouncer"), "pgbouncer.ini")
 }
 
 // section returns the start of a file's regent section.
@@ -98,14 +98,14 @@ func (b *bouncer) attend(timeouts string) {
 	b.write("regent.yml", "scope: demo\n"+b.section(fmt.Sprintf(
 		`admin: "%s:%d", databases: [postgres, other-one = dbname=postgres], members: ["%s"], %s`, b.dir, b.port, b.replica().
 			RESTURL(), timeouts)))
-	b.sidecar = b.spawn(pgtest.Binary(b.t, "regent"), "pgbouncer", "regent.yml")
+	b.sidecar = b.spawn(pgtest.Binary(b.T, "regent"), "pgbouncer", "regent.yml")
 }
 
 // known waits until the primary reports the pooler in that state.
 func (b *bouncer) known(as string) {
-	b.t.Helper()
-	b.await("the primary knows the pooler as "+as, func() bool {
-		poolers, _ := own(b.member(b.primary), "poolers").(map[string]any)
+	b.T.Helper()
+	b.Await("the primary knows the pooler as "+as, func() bool {
+		poolers, _ := own(b.member(b.Leader), "poolers").(map[string]any)
 		for name, state := range poolers {
 			if strings.HasSuffix(name, ":"+strconv.Itoa(b.port)) && strings.HasPrefix(fmt.Sprint(state), as) {
 				return true
@@ -121,7 +121,7 @@ func (b *bouncer) dsn(database string) string {
 
 // ask returns the result of one statement on a new connection.
 func (b *bouncer) ask(database, sql string) (*pgconn.Result, error) {
-	ctx, cancel := context.WithTimeout(b.ctx, 20*time.Second)
+	ctx, cancel := context.WithTimeout(b.Ctx, 20*time.Second)
 	defer cancel()
 	conn, err := pgconn.Connect(ctx, b.dsn(database))
 	if err != nil {
@@ -136,9 +136,9 @@ func (b *bouncer) ask(database, sql string) (*pgconn.Result, error) {
 }
 
 func (b *bouncer) tell(database, sql string) *pgconn.Result {
-	b.t.Helper()
+	b.T.Helper()
 	r, err := b.ask(database, sql)
-	b.must(err)
+	b.Must(err)
 	return r
 }
 
@@ -151,14 +151,14 @@ func (b *bouncer) paused(database string) bool {
 			}
 		}
 	}
-	b.t.Fatalf("PgBouncer has no database %s", database)
+	b.T.Fatalf("PgBouncer has no database %s", database)
 	return false
 }
 
 // writable waits until the pooler leads to a primary.
 func (b *bouncer) writable() {
-	b.t.Helper()
-	b.await("a write through the pooler", func() bool {
+	b.T.Helper()
+	b.Await("a write through the pooler", func() bool {
 		_, err := b.ask("postgres", "SELECT txid_current()")
 		return err == nil
 	})
@@ -166,10 +166,10 @@ func (b *bouncer) writable() {
 
 // linger opens a transaction and leaves it open.
 func (b *bouncer) linger() *pgconn.PgConn {
-	conn, err := pgconn.Connect(b.ctx, b.dsn("postgres"))
-	b.must(err)
-	b.t.Cleanup(func() { _ = conn.Conn().Close() })
-	b.must(conn.Exec(b.ctx, "BEGIN; SELECT 1").Close())
+	conn, err := pgconn.Connect(b.Ctx, b.dsn("postgres"))
+	b.Must(err)
+	b.T.Cleanup(func() { _ = conn.Conn().Close() })
+	b.Must(conn.Exec(b.Ctx, "BEGIN; SELECT 1").Close())
 	return conn
 }
 
@@ -231,9 +231,9 @@ func (c *crowd) note(took time.Duration, err error) {
 
 // goesOn waits for more transactions, and returns the longest transaction time since the previous call.
 func (c *crowd) goesOn(l *live) (longest time.Duration) {
-	l.t.Helper()
+	l.T.Helper()
 	from := -1
-	l.await("clients write", func() bool {
+	l.Await("clients write", func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if from < 0 {

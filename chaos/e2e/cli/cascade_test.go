@@ -11,11 +11,11 @@ import (
 )
 
 func (l *live) retag(n *sandbox.Node, tags string) {
-	l.t.Helper()
+	l.T.Helper()
 	text, err := os.ReadFile(n.ConfigFile())
-	l.must(err)
+	l.Must(err)
 	rest, _, _ := strings.Cut(string(text), "\ntags:")
-	l.must(os.WriteFile(n.ConfigFile(), []byte(rest+"\ntags: {"+tags+"}\n"), 0o600))
+	l.Must(os.WriteFile(n.ConfigFile(), []byte(rest+"\ntags: {"+tags+"}\n"), 0o600))
 	l.regent("Reload request received", "reload", "demo", n.Name(), "--force")
 }
 
@@ -25,39 +25,39 @@ func TestCascading(t *testing.T) {
 	o := unhurried(3)
 	o.Postgres = "recovery_conf: {restore_command: 'false'}"
 	l := startWith(t, o)
-	top, middle, leaf := l.primary, l.replicas()[0], l.replicas()[1]
+	top, middle, leaf := l.Leader, l.Standbys()[0], l.Standbys()[1]
 	l.execute(top, "CREATE TABLE t AS SELECT 0 AS n")
 	feeds := func(from, to *sandbox.Node) {
 		t.Helper()
 		l.answers(fmt.Sprintf("SELECT state FROM pg_stat_replication WHERE application_name = '%s'", to.Name()), "streaming", from)
-		l.answers("SELECT n FROM t", l.execute(l.primary, "UPDATE t SET n = n + 1 RETURNING n"), to)
+		l.answers("SELECT n FROM t", l.execute(l.Leader, "UPDATE t SET n = n + 1 RETURNING n"), to)
 	}
 	l.retag(leaf, "replicatefrom: "+middle.Name())
 	feeds(middle, leaf)
 	for _, end := range []func() error{
-		func() error { return middle.StopAgent(l.ctx) },
+		func() error { return middle.StopAgent(l.Ctx) },
 		func() error { middle.PowerOff(); return middle.KillNode() },
 	} {
-		l.must(end())
+		l.Must(end())
 		feeds(top, leaf)
-		l.must(middle.PowerOn())
+		l.Must(middle.PowerOn())
 		feeds(middle, leaf)
 	}
 
 	l.retag(middle, "replicatefrom: "+leaf.Name())
 	feeds(top, leaf)
 	feeds(top, middle)
-	l.await("the ring is named", func() bool {
+	l.Await("the ring is named", func() bool {
 		return strings.Contains(fmt.Sprint(own(l.member(leaf), "reason")), "the replicatefrom tags form a cycle")
 	})
 
 	l.regent("Successfully switched over", "switchover", "--leader", top.Name(), "--candidate", middle.Name(), "--force")
-	l.whole()
+	l.Whole()
 	feeds(middle, leaf)
 
 	l.retag(leaf, "nostream: true")
-	l.await("the store says where its WAL is from", func() bool {
-		states, _ := middle.Published(l.ctx)
+	l.Await("the store says where its WAL is from", func() bool {
+		states, _ := middle.Published(l.Ctx)
 		return states[leaf.Name()] == "in archive recovery"
 	})
 }

@@ -17,11 +17,11 @@ import (
 // One cluster serves all these commands; go test -v prints the transcript.
 func TestAnOperatorsSession(t *testing.T) {
 	l := prepare(t, sandbox.Options{TTL: 30 * time.Second, LoopWait: time.Second, RetryTimeout: 5 * time.Second})
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		text, err := os.ReadFile(n.ConfigFile())
-		l.must(err)
+		l.Must(err)
 		const line = "        shared_buffers:"
-		l.must(os.WriteFile(n.ConfigFile(),
+		l.Must(os.WriteFile(n.ConfigFile(),
 			[]byte(strings.Replace(string(text), line, "        archive_mode: 'on'\n        archive_command: /bin/true\n"+line, 1)), 0o600))
 	}
 	l.powerOn()
@@ -43,26 +43,26 @@ func shows(out, want string) bool {
 
 // says runs a command, which must exit with that code and print want.
 func (l *live) says(code int, want string, args ...string) string {
-	l.t.Helper()
-	out, err := l.typed(l.primary, "", args...)
+	l.T.Helper()
+	out, err := l.typed(l.Leader, "", args...)
 	got := 0
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) {
 		got, err = exit.ExitCode(), nil
 	}
-	l.t.Logf("$ regent %s\n%s[exit %d]", strings.Join(args, " "), out, got)
+	l.T.Logf("$ regent %s\n%s[exit %d]", strings.Join(args, " "), out, got)
 	if err != nil || got != code || !shows(out, want) {
-		l.t.Fatalf("want exit %d and %q (%v)", code, want, err)
+		l.T.Fatalf("want exit %d and %q (%v)", code, want, err)
 	}
 	return out
 }
 
 // comesToSay repeats a command until it prints want.
 func (l *live) comesToSay(want string, args ...string) {
-	l.t.Helper()
+	l.T.Helper()
 	out := ""
-	defer func() { l.t.Logf("$ regent %s\n%s", strings.Join(args, " "), out) }()
-	l.await(want, func() bool {
-		out, _ = l.typed(l.primary, "", args...) // only the output matters
+	defer func() { l.T.Logf("$ regent %s\n%s", strings.Join(args, " "), out) }()
+	l.Await(want, func() bool {
+		out, _ = l.typed(l.Leader, "", args...) // only the output matters
 		return shows(out, want)
 	})
 }
@@ -76,13 +76,13 @@ func (l *live) queries() {
 	l.says(0, "id\tname\n1\té\n2\tNone\n", "query", "-c", "TABLE t")
 	l.says(0, `[{"r": true, "n": 1.10}]`, "query", "-r", "replica", "--format", "json", "-c", "SELECT pg_is_in_recovery() r, 1.10 n")
 	l.says(1, `"nowhere" does not exist`, "query", "-d", "nowhere", "-c", "SELECT")
-	l.answering(l.primary, "-- two\r\nSELECT count(*) FROM t;\r\n", "count\n2\n", "query", "-f", "-")
+	l.answering(l.Leader, "-- two\r\nSELECT count(*) FROM t;\r\n", "count\n2\n", "query", "-f", "-")
 	l.says(1, "n9 is not a member", "version", "demo", "n9")
 	l.says(1, "Error:", "list", "other")
 }
 
 func (l *live) diagnoses() {
-	p := l.primary.Name()
+	p := l.Leader.Name()
 	l.comesToSay("leads, and all others follow…3 of its 3 voters", "doctor")
 	// The skipped checks depend on the host, or warn in every sandbox.
 	l.says(0, "OK: cluster demo, seen from "+p, "doctor", "--skip", "configuration,disks,store,layout")
@@ -98,27 +98,27 @@ func (l *live) diagnoses() {
 		Status   string
 		Findings []map[string]string
 	}
-	l.must(json.Unmarshal([]byte(l.says(2, "", "doctor", "-f", "json")), &report))
+	l.Must(json.Unmarshal([]byte(l.says(2, "", "doctor", "-f", "json")), &report))
 	if report.Status != "critical" || len(report.Findings[0]) != 4 {
-		l.t.Errorf("%+v", report)
+		l.T.Errorf("%+v", report)
 	}
 	l.says(0, "changed", "edit-config", "--force", "-q", "-p", "archive_command=/bin/true", "-s", "regent.fencing=null", "-s",
 		"synchronous_mode=on")
 }
 
 func (l *live) removesAMember() {
-	gone, other := l.replicas()[0], l.replicas()[1]
+	gone, other := l.Standbys()[0], l.Standbys()[1]
 	name := gone.Name()
 	slots := "SELECT count(*) AS n FROM pg_replication_slots WHERE slot_name = '" + name + "'"
 	l.says(1, "can be reached", "remove", "--member", name, "--force")
 	l.says(1, "forgotten is not a member", "remove", "--member", "forgotten", "--force")
 	l.comesToSay("n\n1\n", "query", "-m", other.Name(), "-c", slots)
 	gone.PowerOff()
-	l.must(gone.KillNode())
+	l.Must(gone.KillNode())
 	l.comesToSay(name+" is missing…2 of its 3 voters", "doctor")
 	l.comesToSay("n\n0\n", "query", "-c", slots+" AND active")
 	l.says(0, "no place in the store…is dropped…is dropped…Success", "remove", "--member", name, "--force")
-	for _, n := range []*sandbox.Node{l.primary, other} {
+	for _, n := range []*sandbox.Node{l.Leader, other} {
 		l.says(0, "n\n0\n", "query", "-m", n.Name(), "-c", slots)
 	}
 	l.says(0, "2 of 2 voters", "raft", "member", "list")
@@ -129,13 +129,13 @@ func (l *live) removesAMember() {
 // Running agents write their keys again, and the primary is not affected.
 func (l *live) removesALivingCluster() {
 	l.comesToSay("Sync Standby", "list")
-	before, _ := l.primary.PostmasterPID()
+	before, _ := l.Leader.PostmasterPID()
 	settings := l.regent("synchronous_mode", "show-config")
-	l.t.Log(l.answering(l.primary, "demo\nYes I am aware\n"+l.primary.Name()+"\n", "write the cluster back", "remove", "demo"))
+	l.T.Log(l.answering(l.Leader, "demo\nYes I am aware\n"+l.Leader.Name()+"\n", "write the cluster back", "remove", "demo"))
 	l.comesToSay(settings, "show-config")
 	l.comesToSay("Sync Standby", "list")
 	l.says(0, "INSERT 0 1", "query", "-c", "INSERT INTO t VALUES (4)")
-	if after, _ := l.primary.PostmasterPID(); after != before {
-		l.t.Errorf("the primary's postmaster was %d and is %d", before, after)
+	if after, _ := l.Leader.PostmasterPID(); after != before {
+		l.T.Errorf("the primary's postmaster was %d and is %d", before, after)
 	}
 }

@@ -18,12 +18,12 @@ import (
 // patiently is like await, but limited only by the test's deadline. It is for operations of several steps, each of
 // which a busy host may delay.
 func (l *live) patiently(what string, until func() bool) {
-	l.t.Helper()
+	l.T.Helper()
 	for !until() {
 		select {
 		case <-time.After(50 * time.Millisecond):
-		case <-l.ctx.Done():
-			l.t.Fatalf("waited in vain: %s", what)
+		case <-l.Ctx.Done():
+			l.T.Fatalf("waited in vain: %s", what)
 		}
 	}
 }
@@ -40,16 +40,16 @@ type container struct {
 
 // contain runs shell commands in a new container, and then replaces the shell with the agent.
 func (l *live) contain(n *sandbox.Node, first string) *container {
-	l.t.Helper()
+	l.T.Helper()
 	log, err := os.OpenFile(n.LogFile(), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
-	l.must(err)
+	l.Must(err)
 	defer func() { _ = log.Close() }()
-	args := append(namespaces, "sh", "-c", first+"\nexec \"$0\" agent \"$1\"", pgtest.Binary(l.t, "regent"), n.ConfigFile())
-	c := &container{live: l, node: n, unshare: exec.CommandContext(l.ctx, "unshare", args...)}
+	args := append(namespaces, "sh", "-c", first+"\nexec \"$0\" agent \"$1\"", pgtest.Binary(l.T, "regent"), n.ConfigFile())
+	c := &container{live: l, node: n, unshare: exec.CommandContext(l.Ctx, "unshare", args...)}
 	c.unshare.Stdout, c.unshare.Stderr = log, log
-	l.must(c.unshare.Start())
-	l.t.Cleanup(func() { _, _ = c.unshare.Process.Kill(), c.unshare.Wait() })
-	l.must(n.AwaitAnswer(l.ctx, "SELECT pg_is_in_recovery()::text", "false"))
+	l.Must(c.unshare.Start())
+	l.T.Cleanup(func() { _, _ = c.unshare.Process.Kill(), c.unshare.Wait() })
+	l.Must(n.AwaitAnswer(l.Ctx, "SELECT pg_is_in_recovery()::text", "false"))
 	l.patiently("it leads", func() bool { return own(l.member(n), "phase") == "leading" })
 	for pid := range childrenOf(c.unshare.Process.Pid) {
 		c.one = pid
@@ -82,25 +82,25 @@ func (c *container) child(name string) int {
 }
 
 func (c *container) signal(name string, sig syscall.Signal) {
-	c.t.Helper()
+	c.T.Helper()
 	pid := c.child(name)
 	if pid == 0 {
-		c.t.Fatalf("process 1 has no child %s: %v", name, childrenOf(c.one))
+		c.T.Fatalf("process 1 has no child %s: %v", name, childrenOf(c.one))
 	}
-	c.must(syscall.Kill(pid, sig))
+	c.Must(syscall.Kill(pid, sig))
 }
 
 func (c *container) endsWith(code int) {
-	c.t.Helper()
+	c.T.Helper()
 	_ = c.unshare.Wait()
 	if c.unshare.ProcessState.ExitCode() != code {
-		c.t.Fatalf("the container ended with %s, want exit code %d", c.unshare.ProcessState, code)
+		c.T.Fatalf("the container ended with %s, want exit code %d", c.unshare.ProcessState, code)
 	}
 }
 
 // reapsOrphans ends what the callback has left running, and waits until no zombie is left of it.
 func (c *container) reapsOrphans() {
-	c.t.Helper()
+	c.T.Helper()
 	c.patiently("process 1 has inherited what the callback left running", func() bool { return c.child("sleep") != 0 })
 	c.patiently("it has reaped that", func() bool {
 		if pid := c.child("sleep"); pid != 0 {
@@ -113,18 +113,18 @@ func (c *container) reapsOrphans() {
 
 func TestTheAgentAsProcessOneOfAContainer(t *testing.T) {
 	l := prepare(t, roomy(sandbox.Options{Nodes: 1, Postgres: `callbacks: {on_start: "sh -c 'setsid sleep 600 >/dev/null 2>&1 &'"}`}))
-	if out, err := exec.CommandContext(l.ctx, "unshare", append(namespaces, "true")...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(l.Ctx, "unshare", append(namespaces, "true")...).CombinedOutput(); err != nil {
 		pgtest.Need(t, fmt.Sprintf("no pid namespace: %v: %s", err, out))
 	}
-	n := l.c.Nodes()[0]
-	l.primary = n
+	n := l.Nodes()[0]
+	l.Leader = n
 	c := l.contain(n, "")
 	l.onPrimary("CREATE TABLE t AS SELECT 7 AS n")
 	c.reapsOrphans()
 
 	// An upgrade, by a signal to process 1.
 	started, agent := l.sql(n, "pg_postmaster_start_time()"), c.child("regent")
-	l.must(syscall.Kill(c.one, syscall.SIGUSR2))
+	l.Must(syscall.Kill(c.one, syscall.SIGUSR2))
 	l.patiently("the agent has re-executed itself", func() bool {
 		log, _ := os.ReadFile(n.LogFile())
 		return strings.Count(string(log), "agent started") == 2 && own(l.member(n), "phase") == "leading"
@@ -137,7 +137,7 @@ func TestTheAgentAsProcessOneOfAContainer(t *testing.T) {
 	keeper := c.child("regent-keeper")
 	c.signal("regent-keeper", syscall.SIGKILL)
 	l.patiently("another keeper has started PostgreSQL", func() bool {
-		now, err := n.Ask(l.ctx, "SELECT (pg_postmaster_start_time())::text")
+		now, err := n.Ask(l.Ctx, "SELECT (pg_postmaster_start_time())::text")
 		_, zombie := childrenOf(c.one)[keeper]
 		return err == nil && now != started && !zombie && c.child("postgres") == 0
 	})
@@ -146,18 +146,18 @@ func TestTheAgentAsProcessOneOfAContainer(t *testing.T) {
 	c.signal("regent", syscall.SIGKILL)
 	c.endsWith(128 + int(syscall.SIGKILL))
 	_, err := os.Stat(filepath.Join(n.DataDir(), "postmaster.pid"))
-	l.must(err)
+	l.Must(err)
 	c = l.contain(n, fmt.Sprintf(`cd %s; read old <postmaster.pid
 		while sleep 600 & [ $! -lt $old ]; do kill -KILL $!; done
 		[ $! = $old ] || echo "the pid is not in use"; cd /`, n.DataDir()))
 	if fileHas(n.LogFile(), "the pid is not in use")() {
 		t.Error("the test did not reuse the postmaster's pid")
 	}
-	l.must(n.AwaitAnswer(l.ctx, "SELECT n FROM t", "7"))
+	l.Must(n.AwaitAnswer(l.Ctx, "SELECT n FROM t", "7"))
 
-	l.must(syscall.Kill(c.one, syscall.SIGTERM))
+	l.Must(syscall.Kill(c.one, syscall.SIGTERM))
 	c.endsWith(0)
-	control, err := exec.CommandContext(l.ctx, filepath.Join(pgtest.BinDir(t), "pg_controldata"), n.DataDir()).Output()
+	control, err := exec.CommandContext(l.Ctx, filepath.Join(pgtest.BinDir(t), "pg_controldata"), n.DataDir()).Output()
 	if err != nil || !strings.Contains(string(control), " shut down\n") {
 		t.Errorf("PostgreSQL was not shut down cleanly: %v\n%s", err, control)
 	}

@@ -20,11 +20,11 @@ func twoMembers() sandbox.Options {
 
 // onData runs a shell command, in which $D is the member's data directory.
 func (l *live) onData(n *sandbox.Node, script string) {
-	l.t.Helper()
-	cmd := exec.CommandContext(l.ctx, "sh", "-ec", script)
-	cmd.Env = append(os.Environ(), "D="+n.DataDir(), "PATH="+pgtest.BinDir(l.t)+":"+os.Getenv("PATH"))
+	l.T.Helper()
+	cmd := exec.CommandContext(l.Ctx, "sh", "-ec", script)
+	cmd.Env = append(os.Environ(), "D="+n.DataDir(), "PATH="+pgtest.BinDir(l.T)+":"+os.Getenv("PATH"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		l.t.Fatalf("%s: %v\n%s", script, err, out)
+		l.T.Fatalf("%s: %v\n%s", script, err, out)
 	}
 }
 
@@ -34,14 +34,14 @@ func TestReinitWorksWhateverTheDataDirectoryHolds(t *testing.T) {
 	r := l.replica()
 	reinitAfter := func(damage string) {
 		t.Log(damage)
-		l.must(r.StopAgent(l.ctx))
+		l.Must(r.StopAgent(l.Ctx))
 		l.onData(r, damage)
-		l.must(r.PowerOn())
-		l.await("the agent takes the request", func() bool {
-			out, _ := l.typed(l.primary, "", "reinit", "demo", r.Name(), "--force")
+		l.Must(r.PowerOn())
+		l.Await("the agent takes the request", func() bool {
+			out, _ := l.typed(l.Leader, "", "reinit", "demo", r.Name(), "--force")
 			return strings.Contains(out, "Success")
 		})
-		l.whole()
+		l.Whole()
 	}
 	reinitAfter("rm $D/PG_VERSION $D/global/pg_control")
 	reinitAfter("echo garbage >$D/global/pg_control")
@@ -57,18 +57,18 @@ func TestABackupIsUsedInPlaceOfAReinitThatHangs(t *testing.T) {
 	testset.OnlyAll(t)
 	l := startWith(t, twoMembers())
 	r := l.replica()
-	l.must(r.StopAgent(l.ctx))
+	l.Must(r.StopAgent(l.Ctx))
 	l.onData(r, "cp -a $D $D.backup; rm $D.backup/postmaster.opts $D.backup/patroni.dynamic.json")
-	l.must(r.AmendConfig("  bin_dir:", "  create_replica_methods: [hangs]\n  hangs: {command: sleep 1000, no_params: true}\n  bin_dir:"))
-	l.must(r.PowerOn())
-	l.whole()
+	l.Must(r.AmendConfig("  bin_dir:", "  create_replica_methods: [hangs]\n  hangs: {command: sleep 1000, no_params: true}\n  bin_dir:"))
+	l.Must(r.PowerOn())
+	l.Whole()
 	l.says(0, "Success", "reinit", "demo", r.Name(), "--force")
-	l.await("the method runs", fileHas(r.LogFile(), "running a custom method"))
-	l.must(r.StopAgent(l.ctx))
+	l.Await("the method runs", fileHas(r.LogFile(), "running a custom method"))
+	l.Must(r.StopAgent(l.Ctx))
 	l.onData(r, "rm -r $D; mv $D.backup $D")
-	l.must(r.PowerOn())
-	l.await("it starts on the backup", func() bool { return l.member(r)["state"] == "running" })
-	l.whole()
+	l.Must(r.PowerOn())
+	l.Await("it starts on the backup", func() bool { return l.member(r)["state"] == "running" })
+	l.Whole()
 }
 
 func TestARewindSurvivesTheEndOfItsAgent(t *testing.T) {
@@ -81,24 +81,24 @@ halt() { echo halted >$D.$1; while [ -e $D.$1 ]; do sleep 0.1; done; }
 D=` + r.DataDir() + `
 case "$*" in *--dry-run*) ;; *--progress*) halt reading; echo need to copy; halt copying;; esac
 exec ` + pgtest.BinDir(t) + `/pg_rewind "$@"`
-	l.must(r.StopAgent(l.ctx))
+	l.Must(r.StopAgent(l.Ctx))
 	l.onData(r, "mkdir $D.bin; ln -s "+pgtest.BinDir(t)+"/* $D.bin; rm $D.bin/pg_rewind")
-	l.must(os.WriteFile(r.DataDir()+".bin/pg_rewind", []byte(script), 0o700))
-	l.must(r.AmendConfig("bin_dir: "+pgtest.BinDir(t), "bin_dir: "+r.DataDir()+".bin"))
-	l.must(r.PowerOn())
-	l.whole()
+	l.Must(os.WriteFile(r.DataDir()+".bin/pg_rewind", []byte(script), 0o700))
+	l.Must(r.AmendConfig("bin_dir: "+pgtest.BinDir(t), "bin_dir: "+r.DataDir()+".bin"))
+	l.Must(r.PowerOn())
+	l.Whole()
 
 	l.sql(r, "pg_promote(false)")
 	l.patiently("pg_rewind reads", fileHas(r.DataDir()+".reading", "halted"))
 	l.onData(r, ": >$D.reading")
-	l.must(r.KillAgent())
+	l.Must(r.KillAgent())
 	l.patiently("it is repeated", fileHas(r.DataDir()+".reading", "halted"))
 	l.onData(r, "rm $D.reading")
-	l.await("it copies", fileHas(r.DataDir()+".copying", "halted"))
-	l.must(r.TellAgentToEnd())
-	l.await("the agent waits", fileHas(r.LogFile(), "waiting for pg_rewind to end"))
+	l.Await("it copies", fileHas(r.DataDir()+".copying", "halted"))
+	l.Must(r.TellAgentToEnd())
+	l.Await("the agent waits", fileHas(r.LogFile(), "waiting for pg_rewind to end"))
 	l.onData(r, "rm $D.copying")
-	l.must(r.AwaitAgentEnd(l.ctx))
-	l.must(r.PowerOn())
-	l.whole()
+	l.Must(r.AwaitAgentEnd(l.Ctx))
+	l.Must(r.PowerOn())
+	l.Whole()
 }

@@ -13,20 +13,20 @@ import (
 // admits reports whether the role app can log in to a member.
 func (l *live) admits(n *sandbox.Node) bool {
 	cfg, err := pgx.ParseConfig(n.DSN())
-	l.must(err)
+	l.Must(err)
 	cfg.User, cfg.Password = "app", "secret"
-	conn, err := pgx.ConnectConfig(l.ctx, cfg)
+	conn, err := pgx.ConnectConfig(l.Ctx, cfg)
 	if err == nil {
-		l.must(conn.Close(l.ctx))
+		l.Must(conn.Close(l.Ctx))
 	}
 	return err == nil
 }
 
 func (l *live) keepsOut(nodes ...*sandbox.Node) {
-	l.t.Helper()
+	l.T.Helper()
 	for _, n := range nodes {
 		if l.admits(n) || l.health(n, "/primary") == 200 || l.health(n, "/replica") == 200 {
-			l.t.Errorf("%s is open: login %t, /primary %d, /replica %d", n.Name(), l.admits(n), l.health(n, "/primary"), l.health(n, "/replica"))
+			l.T.Errorf("%s is open: login %t, /primary %d, /replica %d", n.Name(), l.admits(n), l.health(n, "/primary"), l.health(n, "/replica"))
 		}
 	}
 }
@@ -34,7 +34,7 @@ func (l *live) keepsOut(nodes ...*sandbox.Node) {
 // laterTimelines are the archive's files of other timelines than the first.
 func (l *live) laterTimelines(archive string) []string {
 	all, err := filepath.Glob(archive + "/0000000[2-9]*")
-	l.must(err)
+	l.Must(err)
 	return all
 }
 
@@ -46,21 +46,21 @@ func heldAndMoved(t *testing.T) (l *live, archive string, first *sandbox.Node) {
 	write := func(sum string) {
 		l.onPrimary("INSERT INTO t VALUES (100)", "SELECT pg_switch_wal()", "CHECKPOINT")
 		l.allAnswer(sumOfRows, sum)
-		l.keepsOut(l.c.Nodes()...)
+		l.keepsOut(l.Nodes()...)
 	}
-	l.whole()
-	first = l.primary
+	l.Whole()
+	first = l.Leader
 	write("101")
 	l.switchOver()
-	l.whole()
+	l.Whole()
 	write("201")
-	lost := l.primary
+	lost := l.Leader
 	lost.PowerOff()
-	l.must(lost.KillNode())
-	_, err := l.c.AwaitPrimary(l.ctx)
-	l.must(err)
-	l.must(lost.PowerOn())
-	l.whole()
+	l.Must(lost.KillNode())
+	_, err := l.AwaitPrimary(l.Ctx)
+	l.Must(err)
+	l.Must(lost.PowerOn())
+	l.Whole()
 	write("301")
 	if found := l.laterTimelines(archive); len(found) > 0 {
 		t.Errorf("archived during the hold: %v", found)
@@ -73,10 +73,10 @@ func TestHeldDataThatChangedItsPrimaryIsRevertedWithoutATrace(t *testing.T) {
 	l, archive, _ := heldAndMoved(t)
 	l.dialogue("", 0, "is back at its data", "restore", "--revert", "--force")
 	l.allAnswer(sumOfRows, "11")
-	last := l.sql(l.primary, "pg_walfile_name(pg_switch_wal())")
-	l.await("the old data archives", fileHas(filepath.Join(archive, last), ""))
-	for _, n := range l.c.Nodes() {
-		l.await(n.Name()+" lets applications in", func() bool { return l.admits(n) })
+	last := l.sql(l.Leader, "pg_walfile_name(pg_switch_wal())")
+	l.Await("the old data archives", fileHas(filepath.Join(archive, last), ""))
+	for _, n := range l.Nodes() {
+		l.Await(n.Name()+" lets applications in", func() bool { return l.admits(n) })
 	}
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
 	if found := l.laterTimelines(archive); len(found) > 0 {
@@ -88,22 +88,22 @@ func TestHeldDataThatChangedItsPrimaryIsRevertedWithoutATrace(t *testing.T) {
 func TestHeldDataThatChangedItsPrimaryIsArchivedWhenItIsOpened(t *testing.T) {
 	testset.OnlyAll(t)
 	l, archive, late := heldAndMoved(t) // only late has the first segments
-	if late == l.primary {
+	if late == l.Leader {
 		l.switchOver()
-		l.whole()
+		l.Whole()
 	}
-	l.must(late.StopAgent(l.ctx))
+	l.Must(late.StopAgent(l.Ctx))
 	l.dialogue("", 0, "", "restore", "--open", "--force")
-	l.must(late.PowerOn())
+	l.Must(late.PowerOn())
 	l.allAnswer(sumOfRows, "301")
-	for _, n := range l.c.Nodes() {
-		l.await(n.Name()+" lets applications in", func() bool { return l.admits(n) })
+	for _, n := range l.Nodes() {
+		l.Await(n.Name()+" lets applications in", func() bool { return l.admits(n) })
 	}
-	last := l.sql(l.primary, "pg_walfile_name(pg_switch_wal())")
-	l.await("the new data archives", fileHas(filepath.Join(archive, last), ""))
-	l.await("the spools are empty", func() bool {
-		queued, _ := filepath.Glob(l.c.Dir() + "/*/data.unarchived/pg_wal/0*")
-		linked, _ := filepath.Glob(l.c.Dir() + "/*/data/pg_wal/unarchived/0*")
+	last := l.sql(l.Leader, "pg_walfile_name(pg_switch_wal())")
+	l.Await("the new data archives", fileHas(filepath.Join(archive, last), ""))
+	l.Await("the spools are empty", func() bool {
+		queued, _ := filepath.Glob(l.Dir() + "/*/data.unarchived/pg_wal/0*")
+		linked, _ := filepath.Glob(l.Dir() + "/*/data/pg_wal/unarchived/0*")
 		return len(queued)+len(linked) == 0
 	})
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")

@@ -27,16 +27,16 @@ func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
 	o := unhurried(2)
 	o.Witnesses, o.Parameters = 1, []string{"ssl: 'on'", "ssl_cert_file: " + dir + "/ours.crt", "ssl_key_file: " + dir + "/ours.key"}
 	l := startWith(t, o)
-	primary, standby := l.primary, l.replica()
+	primary, standby := l.Leader, l.replica()
 	amend := func(n *sandbox.Node, old, now string) {
-		l.must(n.AmendConfig(old, now))
+		l.Must(n.AmendConfig(old, now))
 		l.regent("", "reload", "demo", n.Name(), "--force")
 	}
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		amend(n, "superuser: {", "superuser: {sslmode: verify-full, sslrootcert: "+dir+"/ours.crt, ")
 	}
-	l.must(primary.RestartPostgres(l.ctx))
-	l.whole()
+	l.Must(primary.RestartPostgres(l.Ctx))
+	l.Whole()
 
 	const cause = "unknown authority"
 	for _, n := range []*sandbox.Node{standby, primary} {
@@ -46,19 +46,19 @@ func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
 			!strings.Contains(string(out), cause) {
 			t.Errorf("the check: %v: %s", err, out)
 		}
-		if err := n.RestartPostgres(l.ctx); err == nil || !strings.Contains(err.Error(), cause) {
+		if err := n.RestartPostgres(l.Ctx); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Fatalf("the restart: %v", err)
 		}
 	}
 	l.says(1, "can't log in", "switchover", "--candidate", standby.Name(), "--force")
-	l.must(primary.KillPostmaster())
+	l.Must(primary.KillPostmaster())
 	l.comesToSay("CRITICAL [agent-login-refused] The agent of "+primary.Name()+" can't log in", "list")
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		amend(n, "other.crt, ", "ours.crt, ")
 	}
-	l.await("the primary is healthy", func() bool { return l.health(primary, "/primary") == http.StatusOK })
-	l.await("the restart has ended", func() bool { return own(l.member(primary), "phase") == "leading" })
-	l.await("no login fails", func() bool { return !strings.Contains(l.regent("", "list"), "log in") })
+	l.Await("the primary is healthy", func() bool { return l.health(primary, "/primary") == http.StatusOK })
+	l.Await("the restart has ended", func() bool { return own(l.member(primary), "phase") == "leading" })
+	l.Await("no login fails", func() bool { return !strings.Contains(l.regent("", "list"), "log in") })
 }
 
 // The agent can't log in, and must still apply the pg_hba that lets it in again.
@@ -68,17 +68,17 @@ func TestAPeerRuleThatLocksTheAgentOutCanBeCorrected(t *testing.T) {
 	o.Postgres = "use_unix_socket: true"
 	l := startWith(t, o)
 	local := func(old, method string) {
-		l.must(l.primary.AmendConfig("local all all "+old, "local all all "+method))
+		l.Must(l.Leader.AmendConfig("local all all "+old, "local all all "+method))
 		l.regent("", "reload", "demo", "--force")
 	}
-	l.await("it leads", func() bool { return own(l.member(l.primary), "phase") == "leading" })
+	l.Await("it leads", func() bool { return own(l.member(l.Leader), "phase") == "leading" })
 	local("scram-sha-256", "peer map=nobody")
 	l.comesToSay("WARNING [agent-login-refused]…Peer authentication failed", "list")
 	l.says(1, "restart refused", "restart", "demo", "--force")
-	l.must(l.primary.KillPostmaster())
+	l.Must(l.Leader.KillPostmaster())
 	l.comesToSay("CRITICAL [agent-login-refused]", "list")
 	local("peer map=nobody", "md5")
-	l.await("the primary is healthy", func() bool { return l.health(l.primary, "/primary") == http.StatusOK })
+	l.Await("the primary is healthy", func() bool { return l.health(l.Leader, "/primary") == http.StatusOK })
 }
 
 func TestAFailoverWorksAfterThePasswordWasChangedBehindTheAgents(t *testing.T) {
@@ -91,23 +91,23 @@ func TestAFailoverWorksAfterThePasswordWasChangedBehindTheAgents(t *testing.T) {
 			if sync {
 				l.synchronous()
 			}
-			l.onPrimary("CREATE ROLE app SUPERUSER LOGIN PASSWORD '"+l.c.Password()+"'", "ALTER ROLE postgres PASSWORD 'rotated'")
-			left := l.replicas()
+			l.onPrimary("CREATE ROLE app SUPERUSER LOGIN PASSWORD '"+l.Password()+"'", "ALTER ROLE postgres PASSWORD 'rotated'")
+			left := l.Standbys()
 			for _, n := range left {
-				l.await(n.Name()+" notices", func() bool { return own(l.member(n), "login_fails") != nil })
+				l.Await(n.Name()+" notices", func() bool { return own(l.member(n), "login_fails") != nil })
 			}
-			l.primary.PowerOff()
-			l.must(l.primary.KillNode())
+			l.Leader.PowerOff()
+			l.Must(l.Leader.KillNode())
 			for _, n := range left {
-				l.await(n.Name()+" is on the next timeline", func() bool {
+				l.Await(n.Name()+" is on the next timeline", func() bool {
 					doc := l.member(n)
 					return doc["timeline"] == 2.0 && (own(doc, "phase") == "leading" || doc["replication_state"] == "streaming")
 				})
 			}
-			conn, err := pgconn.Connect(l.ctx, strings.Replace(l.c.DSN(), "//postgres:", "//app:", 1))
-			l.must(err)
-			defer func() { _ = conn.Close(l.ctx) }()
-			l.must(conn.Exec(l.ctx, "CREATE TABLE t ()").Close())
+			conn, err := pgconn.Connect(l.Ctx, strings.Replace(l.DSN(), "//postgres:", "//app:", 1))
+			l.Must(err)
+			defer func() { _ = conn.Close(l.Ctx) }()
+			l.Must(conn.Exec(l.Ctx, "CREATE TABLE t ()").Close())
 		})
 	}
 }
@@ -122,18 +122,18 @@ func TestAMemberWithSlowLoginsLeadsAndFollows(t *testing.T) {
 }
 
 func (l *live) withSlowLogins() {
-	first, slow := l.primary, l.replica()
+	first, slow := l.Leader, l.replica()
 	l.execute(slow, "ALTER SYSTEM SET pre_auth_delay = 3") // twice for each login, because the server has no TLS
 	l.execute(slow, "SELECT pg_reload_conf()")
 	leads := func(leader *sandbox.Node) {
-		for _, n := range l.c.Nodes() {
+		for _, n := range l.Nodes() {
 			l.patiently(n.Name()+" has its role", func() bool {
 				doc, ahead := l.member(n), l.member(leader)
 				return ahead["role"] == "primary" && own(ahead, "phase") == "leading" &&
 					(n == leader || doc["replication_state"] == "streaming" && doc["timeline"] == ahead["timeline"])
 			})
 			l.patiently(n.Name()+" is synchronous", func() bool {
-				return !l.c.Synchronous() || n == leader || l.health(n, "/sync") == http.StatusOK
+				return !l.Synchronous() || n == leader || l.health(n, "/sync") == http.StatusOK
 			})
 		}
 	}

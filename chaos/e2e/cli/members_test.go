@@ -26,13 +26,13 @@ func TestAMemberIsRemovedRightAfterItsStop(t *testing.T) {
 			l.comesToSay("max_files_per_process", "list")
 			gone := l.replica()
 			if role == "leader" {
-				gone, l.primary = l.primary, gone
+				gone, l.Leader = l.Leader, gone
 			}
 			if role == "killed" {
 				gone.PowerOff()
-				l.must(gone.KillNode())
+				l.Must(gone.KillNode())
 			} else {
-				l.must(gone.StopAgent(l.ctx))
+				l.Must(gone.StopAgent(l.Ctx))
 			}
 			l.says(0, "Success", "remove", "--member", gone.Name(), "--force")
 		})
@@ -44,18 +44,18 @@ func TestTheLeaseOfADeadLeaderIsEnded(t *testing.T) {
 	l := startWith(t, sandbox.Options{TTL: time.Hour, LoopWait: time.Second, RetryTimeout: 5 * time.Second})
 	l.onPrimary("CREATE TABLE t AS SELECT 7 AS id")
 	l.allAnswer(sumOfRows, "7")
-	dead := l.primary
-	l.primary = l.replica()
+	dead := l.Leader
+	l.Leader = l.replica()
 	l.says(1, "can be reached", "end-lease", "--leader", dead.Name(), "--force")
 	dead.PowerOff()
-	l.must(dead.KillNode())
+	l.Must(dead.KillNode())
 	l.says(0, "has ended", "end-lease", "--leader", dead.Name(), "--force")
-	l.await("a standby takes over", func() bool {
-		_, err := l.c.Primary(l.ctx)
+	l.Await("a standby takes over", func() bool {
+		_, err := l.Primary(l.Ctx)
 		return err == nil
 	})
-	l.must(dead.PowerOn())
-	l.whole()
+	l.Must(dead.PowerOn())
+	l.Whole()
 	l.allAnswer(sumOfRows, "7")
 }
 
@@ -69,33 +69,33 @@ func TestReinitProvesItsLoginAndWaitsForSlotCopies(t *testing.T) {
 		t.Fatalf("PostgreSQL was stopped: process %d, now %d", before, now)
 	}
 	regent := pgtest.Binary(t, "regent")
-	if out := command(t, 1, regent, "agent", "--check", l.primary.ConfigFile()); !strings.Contains(out,
+	if out := command(t, 1, regent, "agent", "--check", l.Leader.ConfigFile()); !strings.Contains(out,
 		`ALTER ROLE "replicator" LOGIN REPLICATION`) {
 		t.Errorf("agent --check: %s", out)
 	}
-	command(t, 0, regent, "upgrade", l.primary.ConfigFile()) // which runs that check too
+	command(t, 0, regent, "upgrade", l.Leader.ConfigFile()) // which runs that check too
 	l.onPrimary("ALTER ROLE replicator LOGIN")
-	l.whole()
+	l.Whole()
 	command(t, 0, regent, "agent", "--check", r.ConfigFile())
 
 	l.regent("", "edit-config", "--force", "-q", "-p", "wal_level=logical", "-s", "slots.cdc.database=postgres", "-s",
 		"slots.cdc.plugin=pgoutput")
-	l.await("the leader knows of its pending restart", func() bool { return l.member(l.primary)["pending_restart"] == true })
-	l.must(l.primary.RestartPostgres(l.ctx))
-	l.must(l.primary.AwaitAnswer(l.ctx,
+	l.Await("the leader knows of its pending restart", func() bool { return l.member(l.Leader)["pending_restart"] == true })
+	l.Must(l.Leader.RestartPostgres(l.Ctx))
+	l.Must(l.Leader.AwaitAnswer(l.Ctx,
 		"SELECT count(*)::text FROM pg_replication_slots WHERE slot_name = 'cdc' AND confirmed_flush_lsn IS NOT NULL", "1"))
-	l.whole()
+	l.Whole()
 	l.consuming(func() {
 		l.says(0, "waiting for the restart…is completed", "reinit", "demo", r.Name(), "--force", "--wait")
 	})
-	if has, err := r.Ask(l.ctx, "SELECT count(*)::text FROM pg_replication_slots WHERE slot_name = 'cdc'"); err != nil || has != "1" {
+	if has, err := r.Ask(l.Ctx, "SELECT count(*)::text FROM pg_replication_slots WHERE slot_name = 'cdc'"); err != nil || has != "1" {
 		t.Errorf("the command has ended before the restart for the slot: %q, %v", has, err)
 	}
 }
 
 // consuming keeps the slot cdc at the end of the WAL meanwhile.
 func (l *live) consuming(do func()) {
-	ctx, stop := context.WithCancel(l.ctx)
+	ctx, stop := context.WithCancel(l.Ctx)
 	var reader sync.WaitGroup
 	defer reader.Wait()
 	defer stop()
@@ -103,7 +103,7 @@ func (l *live) consuming(do func()) {
 		for tick := time.Tick(300 * time.Millisecond); ctx.Err() == nil; <-tick {
 			for _, sql := range []string{"SELECT txid_current()::text", "CHECKPOINT",
 				"SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())::text"} {
-				_, _ = l.primary.Ask(ctx, sql) // CHECKPOINT returns no row; a consumer that fails shows in the test
+				_, _ = l.Leader.Ask(ctx, sql) // CHECKPOINT returns no row; a consumer that fails shows in the test
 			}
 		}
 	})
@@ -117,7 +117,7 @@ func TestTheNoteOnLostWALIsDismissed(t *testing.T) {
 	l.sql(r, "pg_promote(false)")
 	l.comesToSay("Lost by "+r.Name()+"…regent list --acknowledge "+r.Name(), "list")
 	l.says(0, "is dismissed", "list", "--acknowledge", r.Name())
-	l.await("the note is gone", func() bool { return !strings.Contains(l.regent("", "list"), "Lost by") })
+	l.Await("the note is gone", func() bool { return !strings.Contains(l.regent("", "list"), "Lost by") })
 	if kept, err := filepath.Glob(r.DataDir() + ".given-up/*/0*"); err != nil || len(kept) == 0 {
 		t.Errorf("the copy of the WAL is gone: %v", err)
 	}

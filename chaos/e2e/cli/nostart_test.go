@@ -17,16 +17,16 @@ import (
 
 // neverPrimaryWith calls do. Meanwhile no member may answer 200 at /primary while its data directory contains the file.
 func (l *live) neverPrimaryWith(file string, do func()) {
-	l.t.Helper()
+	l.T.Helper()
 	done, looks := make(chan struct{}), 0
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		for {
-			for _, n := range l.c.Nodes() {
+			for _, n := range l.Nodes() {
 				if there := fileHas(filepath.Join(n.DataDir(), file), ""); there() {
 					looks++
 					if l.health(n, "/primary") == http.StatusOK && there() {
-						l.t.Errorf("%s answers 200 to /primary with data that doesn't start", n.Name())
+						l.T.Errorf("%s answers 200 to /primary with data that doesn't start", n.Name())
 						return
 					}
 				}
@@ -42,7 +42,7 @@ func (l *live) neverPrimaryWith(file string, do func()) {
 		close(done)
 		watching.Wait()
 		if looks == 0 {
-			l.t.Errorf("no data directory has ever had the file %s", file)
+			l.T.Errorf("no data directory has ever had the file %s", file)
 		}
 	}()
 	do()
@@ -51,19 +51,19 @@ func (l *live) neverPrimaryWith(file string, do func()) {
 // goesBackByItself runs a command whose new data directory fails to start, and expects an automatic revert. The file
 // identifies the new data.
 func (l *live) goesBackByItself(file, complaint string, args ...string) {
-	l.t.Helper()
-	former := l.primary
+	l.T.Helper()
+	former := l.Leader
 	l.onPrimary("CREATE UNLOGGED TABLE scratch AS SELECT generate_series(1, 40) AS id")
 	l.underWrites(func() {
 		l.neverPrimaryWith(file, func() {
 			l.dialogue("", 1, "the cluster goes back\nis back at its data\nwas rolled back: PostgreSQL doesn't start\n"+complaint, args...)
 		})
 	})
-	if l.primary != former {
-		l.t.Fatalf("%s was the primary, and %s is", former.Name(), l.primary.Name())
+	if l.Leader != former {
+		l.T.Fatalf("%s was the primary, and %s is", former.Name(), l.Leader.Name())
 	}
 	if rows := l.sql(former, "SELECT count(*) FROM scratch"); rows != "40" {
-		l.t.Errorf("the unlogged table has %s of its 40 rows", rows)
+		l.T.Errorf("the unlogged table has %s of its 40 rows", rows)
 	}
 	l.says(0, "One outage of…which failed and went back…"+complaint+"…Lost**: nothing", "incident")
 }
@@ -74,14 +74,14 @@ func TestUpgradedDataThatDoesNotStartCostsNothing(t *testing.T) {
 	to, then := l.hindered(bin)
 	then("true")
 	// It passes every check, and misses a library when it is started in the primary's data directory.
-	l.must(os.Remove(to + "/postgres"))
-	l.must(os.WriteFile(to+"/postgres", fmt.Appendf(nil, `#!/bin/sh
+	l.Must(os.Remove(to + "/postgres"))
+	l.Must(os.WriteFile(to+"/postgres", fmt.Appendf(nil, `#!/bin/sh
 case " $* " in
 *" -C "*) ;;
 *" %[2]s "*) echo > %[2]s/tried; exec %[1]s/postgres "$@" -c shared_preload_libraries=gone;;
 esac
 exec %[1]s/postgres "$@"
-`, bin, l.primary.DataDir()), 0o700))
+`, bin, l.Leader.DataDir()), 0o700))
 	l.goesBackByItself("tried", `could not access file "gone"`, "pg-upgrade", "--to-bin", to, "--link", "--force")
 	l.allRun(15)
 }
@@ -90,9 +90,9 @@ exec %[1]s/postgres "$@"
 // notice.
 func TestRestoredDataThatDoesNotStartCostsNothing(t *testing.T) {
 	l, dir := backedUp(t, sandbox.RaftStore)
-	l.must(os.WriteFile(dir+"/gone", nil, 0o600))
-	l.must(os.WriteFile(dir+"/backup/postgresql.auto.conf", []byte("unix_socket_directories = '"+dir+"/gone/sockets'\n"), 0o600))
-	l.must(os.WriteFile(dir+"/backup/restored", nil, 0o600))
+	l.Must(os.WriteFile(dir+"/gone", nil, 0o600))
+	l.Must(os.WriteFile(dir+"/backup/postgresql.auto.conf", []byte("unix_socket_directories = '"+dir+"/gone/sockets'\n"), 0o600))
+	l.Must(os.WriteFile(dir+"/backup/restored", nil, 0o600))
 	l.goesBackByItself("restored", `could not create lock file "`+dir+"/gone", "restore", "--force")
 	l.allAnswer(sumOfRows, "1")
 }
@@ -102,10 +102,10 @@ func TestAStepThatKeepsFailingIsReportedAndGoesOnOnceFixed(t *testing.T) {
 	l, dir := backedUp(t, sandbox.RaftStore)
 	n := l.replica()
 	home := filepath.Dir(n.DataDir())
-	t.Cleanup(func() { l.must(os.Chmod(home, 0o700)) })
+	t.Cleanup(func() { l.Must(os.Chmod(home, 0o700)) })
 	tape, err := os.ReadFile(dir + "/tape")
-	l.must(err)
-	l.must(os.WriteFile(dir+"/tape", fmt.Appendf(tape, "chmod 500 %s\n", home), 0o700))
+	l.Must(err)
+	l.Must(os.WriteFile(dir+"/tape", fmt.Appendf(tape, "chmod 500 %s\n", home), 0o700))
 	l.dialogue("", 1, "--resume watches again\n"+n.Name()+" has failed\ntimes to exchange the data\npermission denied\nFix the cause",
 		"restore", "--force")
 	why := l.regentOn(n, "permission denied", "why")
@@ -114,7 +114,7 @@ func TestAStepThatKeepsFailingIsReportedAndGoesOnOnceFixed(t *testing.T) {
 		t.Error("`regent why` says to wait")
 	}
 	l.says(0, "restore on "+n.Name()+": failed to exchange the data…permission denied", "list")
-	l.must(os.Chmod(home, 0o700))
+	l.Must(os.Chmod(home, 0o700))
 	l.dialogue("", 0, "is restored", "restore", "--resume")
 	l.allAnswer(sumOfRows, "1")
 }
@@ -122,8 +122,8 @@ func TestAStepThatKeepsFailingIsReportedAndGoesOnOnceFixed(t *testing.T) {
 func TestANewStoreSaysThatAMajorityIsNotEnough(t *testing.T) {
 	testset.OnlyAll(t)
 	l := prepare(t, unhurried(3))
-	for _, l.primary = range l.c.Nodes()[:2] {
-		l.must(l.primary.PowerOn())
+	for _, l.Leader = range l.Nodes()[:2] {
+		l.Must(l.Leader.PowerOn())
 	}
 	l.comesToSay("a new store needs all its members…Start every member and witness", "list")
 }

@@ -14,30 +14,30 @@ func TestAnOutageUnderASilentStoreIsToldWhole(t *testing.T) {
 	l := startWith(t, sandbox.Options{TTL: 4 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second})
 	began := time.Now()
 	w, _ := l.writes(began) // until the end: the successor measures up to the first write that it sees itself
-	l.must(w.Await(l.ctx, 100, 0))
+	l.Must(w.Await(l.Ctx, 100, 0))
 	var frozen []*sandbox.Frozen
-	for _, n := range l.replicas() {
+	for _, n := range l.Standbys() {
 		f, err := n.Freeze(sandbox.Agent)
-		l.must(err)
+		l.Must(err)
 		frozen = append(frozen, f)
 	}
 	silent := time.Now()
-	l.await("a long silence, in which the primary stops", func() bool {
-		return time.Since(silent) > 3*l.c.TTL() && l.health(l.primary, "/primary") != 200
+	l.Await("a long silence, in which the primary stops", func() bool {
+		return time.Since(silent) > 3*l.TTL() && l.health(l.Leader, "/primary") != 200
 	})
-	l.must(l.primary.KillNode())
+	l.Must(l.Leader.KillNode())
 	for _, f := range frozen {
 		f.Thaw()
 	}
-	l.must(w.Await(l.ctx, 20, time.Since(began)))
+	l.Must(w.Await(l.Ctx, 20, time.Since(began)))
 	saw := w.Log().LongestGap(0, time.Since(began)).Length()
-	next, err := l.c.AwaitPrimary(l.ctx)
-	l.must(err)
+	next, err := l.AwaitPrimary(l.Ctx)
+	l.Must(err)
 	var told time.Duration
 	defer func() { t.Logf("%s tells an outage of %s, the client saw %s", next.Name(), told, saw) }()
-	l.await("the metric", func() bool {
-		samples, err := next.Metrics(l.ctx)
-		l.must(err)
+	l.Await("the metric", func() bool {
+		samples, err := next.Metrics(l.Ctx)
+		l.Must(err)
 		if i := slices.IndexFunc(samples, func(s sandbox.Sample) bool { return s.Name == "regent_last_failover_outage_seconds" }); i >= 0 {
 			told = time.Duration(samples[i].Value * float64(time.Second))
 		}

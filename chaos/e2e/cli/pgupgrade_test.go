@@ -26,18 +26,18 @@ func roomy(o sandbox.Options) sandbox.Options {
 // dialogue runs a command that must exit with the code and print the transcript's lines in order. Parts of a line
 // that are joined by " & " may come in any order.
 func (l *live) dialogue(answers string, code int, transcript string, args ...string) {
-	l.t.Helper()
-	out, err := l.typed(l.primary, answers, args...)
-	l.t.Logf("$ regent %s\n%s", strings.Join(args, " "), out)
+	l.T.Helper()
+	out, err := l.typed(l.Leader, answers, args...)
+	l.T.Logf("$ regent %s\n%s", strings.Join(args, " "), out)
 	if (err != nil || code != 0) && fmt.Sprint(err) != "exit status "+strconv.Itoa(code) {
-		l.t.Fatalf("it ended with %v, and not with %d", err, code)
+		l.T.Fatalf("it ended with %v, and not with %d", err, code)
 	}
 	for line := range strings.Lines(transcript) {
 		end := 0
 		for part := range strings.SplitSeq(strings.TrimSpace(line), " & ") {
 			at := strings.Index(out, part)
 			if at < 0 {
-				l.t.Fatalf("it doesn't say, or not in its place: %s", part)
+				l.T.Fatalf("it doesn't say, or not in its place: %s", part)
 			}
 			end = max(end, at+len(part))
 		}
@@ -46,105 +46,105 @@ func (l *live) dialogue(answers string, code int, transcript string, args ...str
 }
 
 func (l *live) onPrimary(statements ...string) {
-	l.t.Helper()
+	l.T.Helper()
 	for _, sql := range statements {
-		_, err := l.primary.Ask(l.ctx, sql)
-		l.must(err)
+		_, err := l.Leader.Ask(l.Ctx, sql)
+		l.Must(err)
 	}
 }
 
 // allAnswer waits until the cluster is whole, and every member gives that answer.
 func (l *live) allAnswer(sql, want string) {
-	l.t.Helper()
-	l.whole()
-	for _, n := range l.c.Nodes() {
-		l.must(n.AwaitAnswer(l.ctx, sql, want))
+	l.T.Helper()
+	l.Whole()
+	for _, n := range l.Nodes() {
+		l.Must(n.AwaitAnswer(l.Ctx, sql, want))
 	}
-	l.await("the store knows", func() bool { return strings.Count(l.regent("", "list"), "| streaming ") == len(l.replicas()) })
+	l.Await("the store knows", func() bool { return strings.Count(l.regent("", "list"), "| streaming ") == len(l.Standbys()) })
 }
 
 func (l *live) allRun(major int) {
-	l.t.Helper()
+	l.T.Helper()
 	l.allAnswer("SELECT current_setting('server_version_num')::int / 10000", strconv.Itoa(major))
 }
 
 // amcheck checks the tables and indexes of all members with the pg_amcheck in bin.
 func (l *live) amcheck(bin string) {
-	l.t.Helper()
-	l.whole()
+	l.T.Helper()
+	l.Whole()
 	l.onPrimary("CREATE EXTENSION IF NOT EXISTS amcheck")
-	for _, n := range l.c.Nodes() {
-		l.must(n.AwaitAnswer(l.ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
-		if out, err := exec.CommandContext(l.ctx, bin+"/pg_amcheck", "--heapallindexed", n.DSN()).CombinedOutput(); err != nil {
-			l.t.Errorf("pg_amcheck on %s: %v\n%s", n.Name(), err, out)
+	for _, n := range l.Nodes() {
+		l.Must(n.AwaitAnswer(l.Ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
+		if out, err := exec.CommandContext(l.Ctx, bin+"/pg_amcheck", "--heapallindexed", n.DSN()).CombinedOutput(); err != nil {
+			l.T.Errorf("pg_amcheck on %s: %v\n%s", n.Name(), err, out)
 		}
 	}
 }
 
 func (l *live) keeps(folders int) {
-	l.t.Helper()
-	if found, err := filepath.Glob(filepath.Join(l.c.Dir(), "*", "*.kept-*")); err != nil || len(found) != folders {
-		l.t.Fatalf("%d directories should be kept: %v, %v", folders, found, err)
+	l.T.Helper()
+	if found, err := filepath.Glob(filepath.Join(l.Dir(), "*", "*.kept-*")); err != nil || len(found) != folders {
+		l.T.Fatalf("%d directories should be kept: %v, %v", folders, found, err)
 	}
 }
 
 // underWrites calls do while a writer runs, and checks that no acknowledged row is lost.
 func (l *live) underWrites(do func()) {
-	l.t.Helper()
+	l.T.Helper()
 	began := time.Now()
 	w, stop := l.writes(began)
-	l.must(w.Await(l.ctx, 100, 0))
+	l.Must(w.Await(l.Ctx, 100, 0))
 	do()
-	l.whole()
-	l.must(w.Await(l.ctx, 20, time.Since(began)))
+	l.Whole()
+	l.Must(w.Await(l.Ctx, 20, time.Since(began)))
 	stop()
-	l.t.Logf("the longest time without a commit: %s", w.Log().LongestGap(0, time.Since(began)).Length())
+	l.T.Logf("the longest time without a commit: %s", w.Log().LongestGap(0, time.Since(began)).Length())
 	if l.missing(w) > 0 {
-		l.t.Fatal("acknowledged rows are lost")
+		l.T.Fatal("acknowledged rows are lost")
 	}
 }
 
 // hindered returns a directory of binaries whose pg_upgrade runs a shell command after upgrading. The function then
 // sets that command.
 func (l *live) hindered(bin string) (dir string, then func(command string)) {
-	dir = filepath.Join(l.c.Dir(), "bin")
-	l.must(os.Mkdir(dir, 0o700))
+	dir = filepath.Join(l.Dir(), "bin")
+	l.Must(os.Mkdir(dir, 0o700))
 	programs, err := os.ReadDir(bin)
-	l.must(err)
+	l.Must(err)
 	for _, p := range programs {
 		if p.Name() != "pg_upgrade" {
-			l.must(os.Symlink(filepath.Join(bin, p.Name()), filepath.Join(dir, p.Name())))
+			l.Must(os.Symlink(filepath.Join(bin, p.Name()), filepath.Join(dir, p.Name())))
 		}
 	}
 	return dir, func(command string) {
 		text := fmt.Sprintf("#!/bin/sh\n%s/pg_upgrade \"$@\" || exit\n[ $1 = --check ] && exit\n%s\n", bin, command)
-		l.must(os.WriteFile(filepath.Join(dir, "pg_upgrade"), []byte(text), 0o700))
+		l.Must(os.WriteFile(filepath.Join(dir, "pg_upgrade"), []byte(text), 0o700))
 	}
 }
 
 // abandoned starts a command, and interrupts it when the condition holds.
 func (l *live) abandoned(when func() bool, args ...string) {
-	l.t.Helper()
+	l.T.Helper()
 	var out strings.Builder
-	cmd := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), append([]string{"-c", l.primary.ConfigFile()}, args...)...)
+	cmd := l.Command(l.Leader, args...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	l.must(cmd.Start())
+	l.Must(cmd.Start())
 	defer func() {
 		_ = cmd.Process.Signal(os.Interrupt) // it may have ended
 		err := cmd.Wait()
-		l.t.Logf("$ regent %s\n%s%v", strings.Join(args, " "), &out, err)
+		l.T.Logf("$ regent %s\n%s%v", strings.Join(args, " "), &out, err)
 	}()
 	l.atOnceWhen(when)
 }
 
 // atOnceWhen returns as soon as the condition holds.
 func (l *live) atOnceWhen(holds func() bool) {
-	l.t.Helper()
+	l.T.Helper()
 	for !holds() {
 		select {
 		case <-time.After(3 * time.Millisecond):
-		case <-l.ctx.Done():
-			l.t.Fatal("waited in vain")
+		case <-l.Ctx.Done():
+			l.T.Fatal("waited in vain")
 		}
 	}
 }
@@ -166,14 +166,14 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	l.onPrimary("CREATE TABLE t AS SELECT generate_series(1, 40) AS id", "ALTER SYSTEM SET work_mem = '7MB'", "CREATE EXTENSION adminpack",
 		"CREATE TABLE odd (p regproc)")
 	l.dialogue("", 1, "name a newer major version [n1, n2, n3]", "pg-upgrade", "--to-bin", from)
-	l.dialogue("", 1, "install the new version's server", "pg-upgrade", "--to-bin", l.c.Dir())
+	l.dialogue("", 1, "install the new version's server", "pg-upgrade", "--to-bin", l.Dir())
 	l.dialogue("", 1, "the extension adminpack, which PostgreSQL 17 lacks\npublic.odd.p\nNothing was changed", "pg-upgrade", "--to-bin",
 		to, "--force")
 	l.onPrimary("DROP EXTENSION adminpack", "DROP TABLE odd", "CREATE VIEW gone AS SELECT checkpoints_timed FROM pg_stat_bgwriter")
 	l.dialogue("", 1, "can't load the schema\ncheckpoints_timed does not exist\nNothing was changed", "pg-upgrade", "--to-bin", to)
 	l.onPrimary("DROP VIEW gone")
 	code, clones := 0, "(clone, "
-	if exec.CommandContext(l.ctx, "cp", "--reflink=always", l.primary.ConfigFile(), l.c.Dir()+"/cloned").Run() != nil {
+	if exec.CommandContext(l.Ctx, "cp", "--reflink=always", l.Leader.ConfigFile(), l.Dir()+"/cloned").Run() != nil {
 		code, clones = 1, "could not clone\nNothing was changed"
 	}
 	l.dialogue("", code, clones, "pg-upgrade", "--to-bin", to, "--clone", "--check")
@@ -189,7 +189,7 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 			Cluster demo runs PostgreSQL 17.
 			n3/data.kept-original`, "pg-upgrade", "--to-bin", to)
 	})
-	if starts, last := l.primary.Runs(); starts != 1 || l.sql(l.primary, "SELECT timeline_id FROM pg_control_checkpoint()") != "1" {
+	if starts, last := l.Leader.Runs(); starts != 1 || l.sql(l.Leader, "SELECT timeline_id FROM pg_control_checkpoint()") != "1" {
 		t.Errorf("the agent was started %d times (%s), or the new data went through a recovery", starts, last)
 	}
 	l.allAnswer("SELECT current_setting('work_mem') || count(*) FROM pg_stats WHERE tablename = 't'", "7MB1")
@@ -202,11 +202,11 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	l.dialogue("y\n", 0, "Finished on n1, n2, n3", "pg-upgrade", "--finish")
 	l.keeps(0)
 	l.dialogue("", 1, "was finished", "pg-upgrade", "--revert")
-	for _, n := range l.c.Nodes() { // whose files name 15
+	for _, n := range l.Nodes() { // whose files name 15
 		l.synchronous()
-		l.must(n.StopAgent(l.ctx))
+		l.Must(n.StopAgent(l.Ctx))
 		l.regentOn(n, "", "journal", "replay")
-		l.must(n.PowerOn())
+		l.Must(n.PowerOn())
 		l.allRun(17)
 	}
 	l.amcheck(to)
@@ -220,27 +220,27 @@ func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 		return map[sandbox.Disk]string{sandbox.WALDisk: filepath.Join(outside, "wal-"+name)}[d]
 	}}))
 	space := func(n *sandbox.Node) string { return filepath.Join(outside, "space-"+n.Name()) }
-	for _, n := range l.c.Nodes() {
-		for _, from := range l.c.Nodes() {
-			l.must(n.AmendConfig("  basebackup:\n", "  basebackup:\n  - tablespace-mapping: "+space(from)+"="+space(n)+"\n"))
+	for _, n := range l.Nodes() {
+		for _, from := range l.Nodes() {
+			l.Must(n.AmendConfig("  basebackup:\n", "  basebackup:\n  - tablespace-mapping: "+space(from)+"="+space(n)+"\n"))
 		}
 	}
 	l.powerOn()
-	old, whole, late := l.primary, l.replicas()[1], l.replicas()[0]
-	l.must(os.Mkdir(space(old), 0o700))
-	for _, n := range l.replicas() { // on one host they can't replay it, and need a copy
-		_, err := n.Ask(l.ctx, "SELECT pg_wal_replay_pause()")
-		l.must(err)
+	old, whole, late := l.Leader, l.Standbys()[1], l.Standbys()[0]
+	l.Must(os.Mkdir(space(old), 0o700))
+	for _, n := range l.Standbys() { // on one host they can't replay it, and need a copy
+		_, err := n.Ask(l.Ctx, "SELECT pg_wal_replay_pause()")
+		l.Must(err)
 	}
 	l.onPrimary("CREATE TABLE first ()", "CREATE TABLESPACE s LOCATION '"+space(old)+"'", "CREATE TABLE t TABLESPACE s AS SELECT 1 AS id")
 	l.regent("", "reinit", "demo", whole.Name(), late.Name(), "--force", "--wait")
 	l.allAnswer("SELECT sum(id) FROM t", "1")
-	l.must(late.StopAgent(l.ctx))
+	l.Must(late.StopAgent(l.Ctx))
 	l.onPrimary("INSERT INTO t VALUES (10)")
 	l.dialogue("", 0, "slot "+late.Name()+"\n--link uses up the old data of all members but "+whole.Name()+"\n"+whole.Name()+
 		" has reused its relation files\nruns PostgreSQL 15", "pg-upgrade", "--to-bin", to, "--link", "--force")
 	l.onPrimary("INSERT INTO t VALUES (100)")
-	l.must(late.PowerOn())
+	l.Must(late.PowerOn())
 	l.allAnswer("SELECT sum(id) FROM t", "111")
 	l.amcheck(to)
 	l.dialogue("", 1, "would lose all that was written since the pg-upgrade", "pg-upgrade", "--revert", "--force")
@@ -262,7 +262,7 @@ func TestPgUpgradeByLinksIsRevertedToAReplica(t *testing.T) {
 // install a newer 18.
 func (l *live) evenOut(to string) {
 	if !fileHas(filepath.Join(to, "postgres"), "pg_attver")() {
-		l.t.Logf("%s doesn't know pg_attver: the columns lose it", to)
+		l.T.Logf("%s doesn't know pg_attver: the columns lose it", to)
 		l.onPrimary("UPDATE pg_attribute SET attoptions = NULL WHERE attoptions::text ~ '^.pg_attver=[0-9]+.$'")
 	}
 }
@@ -271,11 +271,11 @@ func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
 	to := pgtest.BinDirOf(t, 18)
 	l := startWith(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 17)}))
 	l.allRun(17)
-	p, r := l.primary, l.replica()
+	p, r := l.Leader, l.replica()
 	kill := func(n *sandbox.Node, when func() bool) {
 		l.atOnceWhen(when)
 		starts, _ := n.Runs()
-		l.must(n.KillAgent())
+		l.Must(n.KillAgent())
 		l.atOnceWhen(func() bool { now, _ := n.Runs(); return now > starts })
 	}
 	l.underWrites(func() {
@@ -288,8 +288,8 @@ func TestPgUpgradeGoesOnAfterAKillAtEveryStep(t *testing.T) {
 		kill(p, fileHas(p.LogFile(), "stop the primary"))
 		kill(p, fileHas(p.LogFile(), "make the new data"))
 		l.atOnceWhen(fileHas(filepath.Join(p.DataDir(), "postmaster.opts"), `"-b"`)) // pg_upgrade has started the old server
-		l.must(p.KillNode())
-		l.must(p.PowerOn())
+		l.Must(p.KillNode())
+		l.Must(p.PowerOn())
 		kill(p, fileHas(filepath.Join(p.DataDir(), "global/pg_control.old"), ""))
 		for _, step := range []string{"exchange the data", "take the leader lock", "await the primary", "run ANALYZE"} {
 			kill(p, fileHas(p.LogFile(), step))
@@ -324,8 +324,8 @@ func TestPgUpgradeThatFailsOrIsStoppedCostsNothing(t *testing.T) {
 
 func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Shared: "ignore_slots: [{name: feed}]"}))
-	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("        shared_buffers:", "        wal_level: logical\n        shared_buffers:"))
+	for _, n := range l.Nodes() {
+		l.Must(n.AmendConfig("        shared_buffers:", "        wal_level: logical\n        shared_buffers:"))
 	}
 	l.powerOn()
 	l.allRun(15)
@@ -335,16 +335,16 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 	l.dialogue("", 1, "(feed)\ngive --drop-slots", "pg-upgrade", "--to-bin", to, "--force")
 	l.underWrites(func() {
 		l.abandoned(fileHas(to+"/hangs", ""), "pg-upgrade", "--to-bin", to, "--drop-slots", "--force")
-		lost := l.primary
-		l.must(lost.KillNode())
-		l.primary = l.replica()
-		l.await("the store answers", func() bool {
-			out, _ := l.typed(l.primary, "n\n", "pg-upgrade", "--revert")
+		lost := l.Leader
+		l.Must(lost.KillNode())
+		l.Leader = l.replica()
+		l.Await("the store answers", func() bool {
+			out, _ := l.typed(l.Leader, "n\n", "pg-upgrade", "--revert")
 			return strings.Contains(out, "Aborted")
 		})
 		l.dialogue("", 0, "It loses the rows of unlogged tables, because\nis back at its data",
-			"pg-upgrade", "--revert", "--member", l.primary.Name(), "--force")
-		l.must(lost.PowerOn())
+			"pg-upgrade", "--revert", "--member", l.Leader.Name(), "--force")
+		l.Must(lost.PowerOn())
 	})
 	l.allRun(15)
 	l.keeps(0)
@@ -356,47 +356,47 @@ func TestPgUpgradeWhosePrimaryIsLostCostsNothing(t *testing.T) {
 func TestAnUpgradeByHandIsTakenUp(t *testing.T) {
 	from, to := pgtest.BinDirOf(t, 13), pgtest.BinDirOf(t, 15)
 	l := startWith(t, roomy(sandbox.Options{PGBin: from}))
-	p := l.primary
+	p := l.Leader
 	l.onPrimary("CREATE TABLE t AS SELECT 7 AS id")
 	l.regent("", "edit-config", "--force", "-p", "work_mem=5MB")
-	for _, n := range append(l.replicas(), p) {
-		l.must(n.StopAgent(l.ctx))
+	for _, n := range append(l.Standbys(), p) {
+		l.Must(n.StopAgent(l.Ctx))
 	}
 	upgraded := p.DataDir() + ".new"
-	l.must(os.WriteFile(filepath.Join(p.DataDir(), "pg_hba.conf"), []byte("local all all trust\n"), 0o600))
+	l.Must(os.WriteFile(filepath.Join(p.DataDir(), "pg_hba.conf"), []byte("local all all trust\n"), 0o600))
 	for _, line := range [][]string{
 		{"initdb", "-D", upgraded, "-U", "postgres", "-E", "UTF8", "--locale=C", "--data-checksums", "--no-sync"},
 		{"pg_upgrade", "-b", from, "-B", to, "-d", p.DataDir(), "-D", upgraded, "-U", "postgres", "--no-sync"},
 	} {
-		cmd := exec.CommandContext(l.ctx, filepath.Join(to, line[0]), line[1:]...)
+		cmd := exec.CommandContext(l.Ctx, filepath.Join(to, line[0]), line[1:]...)
 		cmd.Dir = p.RunDir()
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", line[0], err, out)
 		}
 	}
-	l.must(os.Rename(p.DataDir(), p.DataDir()+".old"))
-	l.must(os.Rename(upgraded, p.DataDir()))
-	l.must(p.AmendConfig("bin_dir: "+from, "bin_dir: "+to))
+	l.Must(os.Rename(p.DataDir(), p.DataDir()+".old"))
+	l.Must(os.Rename(upgraded, p.DataDir()))
+	l.Must(p.AmendConfig("bin_dir: "+from, "bin_dir: "+to))
 	other := l.replica() // for the store's majority
-	l.must(other.PowerOn())
-	l.must(p.PowerOn())
-	l.await("the complaint", fileHas(p.LogFile(), "system ID mismatch, node "+p.Name()+" belongs to a different cluster"))
+	l.Must(other.PowerOn())
+	l.Must(p.PowerOn())
+	l.Await("the complaint", fileHas(p.LogFile(), "system ID mismatch, node "+p.Name()+" belongs to a different cluster"))
 
-	saved := filepath.Join(l.c.Dir(), "settings.yml")
-	l.await("the settings", func() bool {
+	saved := filepath.Join(l.Dir(), "settings.yml")
+	l.Await("the settings", func() bool {
 		out, err := l.typed(other, "", "show-config")
 		return err == nil && os.WriteFile(saved, []byte(out), 0o600) == nil
 	})
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		n.PowerOff()
-		l.must(n.KillNode())
-		l.must(os.Rename(n.RaftDir(), n.RaftDir()+".old"))
+		l.Must(n.KillNode())
+		l.Must(os.Rename(n.RaftDir(), n.RaftDir()+".old"))
 		if n != p {
-			l.must(os.Rename(n.DataDir(), n.DataDir()+".old"))
-			l.must(n.AmendConfig("bin_dir: "+from, "bin_dir: "+to))
+			l.Must(os.Rename(n.DataDir(), n.DataDir()+".old"))
+			l.Must(n.AmendConfig("bin_dir: "+from, "bin_dir: "+to))
 			text, err := os.ReadFile(n.ConfigFile())
-			l.must(err)
-			l.must(n.AmendConfig(regexp.MustCompile(`(?s)\nbootstrap:.*?\npostgresql:`).FindString(string(text)), "\npostgresql:"))
+			l.Must(err)
+			l.Must(n.AmendConfig(regexp.MustCompile(`(?s)\nbootstrap:.*?\npostgresql:`).FindString(string(text)), "\npostgresql:"))
 		}
 	}
 	l.powerOn()

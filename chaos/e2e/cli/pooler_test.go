@@ -23,7 +23,7 @@ var switchovers = flag.Int("switchovers", 0, "measure so many behind PgBouncer, 
 const patient = "drain_timeout: 100, pause_timeout: 200"
 
 func (l *live) switchOver() {
-	l.t.Helper()
+	l.T.Helper()
 	to := l.replica().Name()
 	l.regent(`Successfully switched over to "`+to+`"`, "switchover", "--force", "--candidate", to)
 }
@@ -35,11 +35,11 @@ func TestPlannedChangesFailNoTransaction(t *testing.T) {
 	b.known("ok")
 	b.tell("postgres", "CREATE TABLE orders (id bigserial)")
 	clients := &crowd{leave: make(chan struct{})}
-	clients.join(l.ctx, b.dsn("postgres"), 32)
+	clients.join(l.Ctx, b.dsn("postgres"), 32)
 	clients.goesOn(l)
 	var waits []time.Duration
 	after := func(what string) {
-		l.whole()
+		l.Whole()
 		waits = append(waits, clients.goesOn(l).Round(time.Millisecond))
 		t.Logf("%s: longest wait %s", what, waits[len(waits)-1])
 	}
@@ -48,7 +48,7 @@ func TestPlannedChangesFailNoTransaction(t *testing.T) {
 		after("switchover")
 	}
 	if *switchovers == 0 {
-		clients.join(l.ctx, b.dsn("other-one"), 2)
+		clients.join(l.Ctx, b.dsn("other-one"), 2)
 		l.otherPlannedChanges(clients, after)
 	}
 	close(clients.leave)
@@ -66,33 +66,33 @@ func TestPlannedChangesFailNoTransaction(t *testing.T) {
 
 // otherPlannedChanges adds a second PgBouncer for all databases. It is managed by the agent that is stopped at the end.
 func (l *live) otherPlannedChanges(clients *crowd, after func(what string)) {
-	host, b := l.primary, l.newBouncer()
-	l.must(host.AmendConfig("\nregent:\n", "\n"+b.section(fmt.Sprintf(
+	host, b := l.Leader, l.newBouncer()
+	l.Must(host.AmendConfig("\nregent:\n", "\n"+b.section(fmt.Sprintf(
 		`admin: "127.0.0.1:%d", username: postgres, password: "%s", databases: ["*"], %s`, b.port, b.password, patient))))
 	l.regent("Reload request received", "reload", "demo", host.Name(), "--force")
 	b.known("ok")
-	clients.join(l.ctx, b.dsn("postgres"), 4)
+	clients.join(l.Ctx, b.dsn("postgres"), 4)
 	clients.goesOn(l)
 
 	l.regent("Success: rolling restart", "restart", "demo", "--rolling", "--force")
 	after("rolling restart")
 
-	l.must(l.primary.RestartPostgres(l.ctx))
-	said, err := l.primary.Switchover(l.ctx, l.primary.Name(), host.Name())
+	l.Must(l.Leader.RestartPostgres(l.Ctx))
+	said, err := l.Leader.Switchover(l.Ctx, l.Leader.Name(), host.Name())
 	if err != nil || !strings.Contains(said, "Successfully") {
-		l.t.Fatalf("a switchover right after the restart: %s: %v", said, err)
+		l.T.Fatalf("a switchover right after the restart: %s: %v", said, err)
 	}
 	after("restart of the primary and a switchover at once, by REST")
 
-	l.must(host.StopAgent(l.ctx))
+	l.Must(host.StopAgent(l.Ctx))
 	b.writable()
-	l.must(host.PowerOn())
+	l.Must(host.PowerOn())
 	after("stop of the primary's agent")
 
-	if testset.Extra(l.t, "a scheduled switchover") {
+	if testset.Extra(l.T.(*testing.T), "a scheduled switchover") {
 		b.known("ok")
 		l.regent("Switchover scheduled", "switchover", "--force", "--candidate", host.Name(), "--scheduled", soon())
-		l.await("its time", func() bool { return own(l.member(host), "phase") == "leading" })
+		l.Await("its time", func() bool { return own(l.member(host), "phase") == "leading" })
 		after("scheduled switchover")
 	}
 }
@@ -105,7 +105,7 @@ func TestPausesEnd(t *testing.T) {
 	b.known("ok")
 	recovers := func() {
 		t.Helper()
-		l.whole()
+		l.Whole()
 		b.writable()
 		b.known("ok")
 	}
@@ -115,15 +115,15 @@ func TestPausesEnd(t *testing.T) {
 	long := b.linger()
 	l.switchOver()
 	recovers()
-	if long.Exec(l.ctx, "COMMIT").Close() == nil || !b.paused("other-one") {
+	if long.Exec(l.Ctx, "COMMIT").Close() == nil || !b.paused("other-one") {
 		t.Error("the transaction was to fail, and the operator's pause to stay")
 	}
 
 	t.Log("PgBouncer hangs, its steward hangs, PgBouncer is dead")
 	for _, p := range []*os.Process{b.process.Process, b.sidecar.Process} {
-		l.must(p.Signal(syscall.SIGSTOP))
+		l.Must(p.Signal(syscall.SIGSTOP))
 		l.switchOver()
-		l.must(p.Signal(syscall.SIGCONT))
+		l.Must(p.Signal(syscall.SIGCONT))
 		recovers()
 	}
 	slay(b.process)
@@ -135,13 +135,13 @@ func TestPausesEnd(t *testing.T) {
 	t.Log("the steward dies in a pause, for good")
 	b.pauseUnder("drain_timeout: 3, pause_timeout: 3.5")
 	slay(b.sidecar)
-	l.await("the guard resumes", func() bool { return !b.paused("postgres") })
-	l.await("the guard ends", func() bool { return len(pgtest.ProcessesIn(b.dir)) == 1 })
+	l.Await("the guard resumes", func() bool { return !b.paused("postgres") })
+	l.Await("the guard ends", func() bool { return len(pgtest.ProcessesIn(b.dir)) == 1 })
 
 	toBoth := func(sig syscall.Signal) {
 		for _, pid := range pgtest.ProcessesIn(b.dir) {
 			if pid != b.process.Process.Pid {
-				l.must(syscall.Kill(pid, sig))
+				l.Must(syscall.Kill(pid, sig))
 			}
 		}
 	}
@@ -149,8 +149,8 @@ func TestPausesEnd(t *testing.T) {
 	b.pauseUnder(patient)
 	toBoth(syscall.SIGTERM)
 	slay(b.sidecar)
-	l.await("the guard resumes", func() bool { return !b.paused("postgres") })
-	l.await("the guard ends", func() bool { return len(pgtest.ProcessesIn(b.dir)) == 1 })
+	l.Await("the guard resumes", func() bool { return !b.paused("postgres") })
+	l.Await("the guard ends", func() bool { return len(pgtest.ProcessesIn(b.dir)) == 1 })
 
 	t.Log("steward and guard die in a pause, and another steward comes")
 	b.pauseUnder(patient)
@@ -160,27 +160,27 @@ func TestPausesEnd(t *testing.T) {
 
 	t.Log("the agent that asked hangs, under a lease that outlasts the pause")
 	b.pauseUnder("drain_timeout: 3, pause_timeout: 3.5")
-	frozen, err := l.primary.Freeze(sandbox.Agent)
-	l.must(err)
+	frozen, err := l.Leader.Freeze(sandbox.Agent)
+	l.Must(err)
 	defer frozen.Thaw()
-	l.await("the steward resumes", func() bool { return !b.paused("postgres") })
-	l.await("no note is left", func() bool { notes, _ := filepath.Glob(b.dir + "/*.paused-*"); return len(notes) == 0 })
+	l.Await("the steward resumes", func() bool { return !b.paused("postgres") })
+	l.Await("no note is left", func() bool { notes, _ := filepath.Glob(b.dir + "/*.paused-*"); return len(notes) == 0 })
 }
 
 // pauseUnder restarts the primary, and returns while a new sidecar is waiting for a transaction to end.
 func (b *bouncer) pauseUnder(timeouts string) {
-	b.t.Helper()
+	b.T.Helper()
 	slay(b.sidecar)
-	b.await("the primary is at rest, without poolers", func() bool {
-		m := b.member(b.primary)
+	b.Await("the primary is at rest, without poolers", func() bool {
+		m := b.member(b.Leader)
 		return own(m, "phase") == "leading" && own(m, "poolers") == nil
 	})
 	b.attend(timeouts)
 	b.known("ok")
 	b.writable()
 	b.linger()
-	b.spawn(pgtest.Binary(b.t, "regent"), "-c", b.primary.ConfigFile(), "restart", "demo", b.primary.Name(), "--force")
-	b.await("the pools are paused", func() bool { return b.paused("postgres") })
+	b.spawn(pgtest.Binary(b.T, "regent"), "-c", b.Leader.ConfigFile(), "restart", "demo", b.Leader.Name(), "--force")
+	b.Await("the pools are paused", func() bool { return b.paused("postgres") })
 }
 
 // The poolers' timeouts are far longer here than the test waits.
@@ -192,29 +192,29 @@ func TestFailOversWaitForNoPooler(t *testing.T) {
 
 	t.Log("the primary's host stands still in a pause, and answers nothing on the pool's connections")
 	b.pauseUnder(patient)
-	frozen, err := l.primary.Freeze(sandbox.Whole)
-	l.must(err)
+	frozen, err := l.Leader.Freeze(sandbox.Whole)
+	l.Must(err)
 	defer frozen.Thaw()
 	b.writable()
-	l.await("no connection hangs on it", func() bool {
+	l.Await("no connection hangs on it", func() bool {
 		return !strings.Contains(fmt.Sprintf("%s", b.tell("pgbouncer", "SHOW SERVERS").Rows), " active ")
 	})
 	frozen.Thaw()
-	old := l.primary
-	l.await("it follows", func() bool { return own(l.member(old), "phase") == "following" })
-	l.whole()
+	old := l.Leader
+	l.Await("it follows", func() bool { return own(l.member(old), "phase") == "following" })
+	l.Whole()
 
 	t.Log("PostgreSQL crashes in a switchover, while PgBouncer hangs in its pause")
 	b.known("ok")
 	b.writable()
 	b.linger()
 	b.spawn(pgtest.Binary(t, "regent"), "-c", old.ConfigFile(), "switchover", "--force")
-	l.await("the pools are paused", func() bool { return b.paused("postgres") })
-	l.must(b.process.Process.Signal(syscall.SIGSTOP))
-	l.must(l.primary.KillPostmaster())
-	l.await("somebody leads", func() bool {
-		return slices.ContainsFunc(l.c.Nodes(), func(n *sandbox.Node) bool { return own(l.member(n), "phase") == "leading" })
+	l.Await("the pools are paused", func() bool { return b.paused("postgres") })
+	l.Must(b.process.Process.Signal(syscall.SIGSTOP))
+	l.Must(l.Leader.KillPostmaster())
+	l.Await("somebody leads", func() bool {
+		return slices.ContainsFunc(l.Nodes(), func(n *sandbox.Node) bool { return own(l.member(n), "phase") == "leading" })
 	})
-	l.must(b.process.Process.Signal(syscall.SIGCONT))
+	l.Must(b.process.Process.Signal(syscall.SIGCONT))
 	b.writable()
 }

@@ -15,33 +15,33 @@ import (
 
 // insert adds rows to a table of its own, at the primary.
 func (l *live) insert(rows int) {
-	l.t.Helper()
-	l.query(l.primary, nil, fmt.Sprintf("INSERT INTO kept SELECT FROM generate_series(1, %d)", rows))
+	l.T.Helper()
+	l.query(l.Leader, nil, fmt.Sprintf("INSERT INTO kept SELECT FROM generate_series(1, %d)", rows))
 }
 
 func (l *live) query(n *sandbox.Node, into any, sql string) {
-	l.t.Helper()
-	l.must(l.ask(n, into, sql))
+	l.T.Helper()
+	l.Must(l.ask(n, into, sql))
 }
 
 func (l *live) ask(n *sandbox.Node, into any, sql string) error {
-	conn, err := pgx.Connect(l.ctx, n.DSN())
+	conn, err := pgx.Connect(l.Ctx, n.DSN())
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(l.ctx) }() // it has answered
+	defer func() { _ = conn.Close(l.Ctx) }() // it has answered
 	if into != nil {
-		return conn.QueryRow(l.ctx, sql).Scan(into)
+		return conn.QueryRow(l.Ctx, sql).Scan(into)
 	}
-	_, err = conn.Exec(l.ctx, sql)
+	_, err = conn.Exec(l.Ctx, sql)
 	return err
 }
 
 func (l *live) has(n *sandbox.Node, rows int) {
-	l.t.Helper()
-	l.await(fmt.Sprintf("%s has %d rows", n.Name(), rows), func() bool {
+	l.T.Helper()
+	l.Await(fmt.Sprintf("%s has %d rows", n.Name(), rows), func() bool {
 		var found int
-		err := n.Look(l.ctx, &found, "SELECT count(*) FROM kept")
+		err := n.Look(l.Ctx, &found, "SELECT count(*) FROM kept")
 		return err == nil && found == rows
 	})
 }
@@ -51,18 +51,18 @@ func (l *live) has(n *sandbox.Node, rows int) {
 func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
 	l := prepare(t, roomy(sandbox.Options{Witnesses: 2}))
 	l.powerOn()
-	l.query(l.primary, nil, "CREATE TABLE kept ()")
+	l.query(l.Leader, nil, "CREATE TABLE kept ()")
 	l.insert(100)
-	less, most := l.replicas()[0], l.replicas()[1]
+	less, most := l.Standbys()[0], l.Standbys()[1]
 	l.has(less, 100)
-	l.must(less.StopAgent(l.ctx))
+	l.Must(less.StopAgent(l.Ctx))
 	l.insert(100)
 	l.has(most, 200)
-	l.must(l.primary.KillNode())
-	for _, w := range l.c.Witnesses() {
-		l.must(w.Signal(syscall.SIGKILL))
+	l.Must(l.Leader.KillNode())
+	for _, w := range l.Witnesses() {
+		l.Must(w.Signal(syscall.SIGKILL))
 	}
-	l.must(most.StopAgent(l.ctx))
+	l.Must(most.StopAgent(l.Ctx))
 
 	held := func(n *sandbox.Node) (timeline string, end events.LSN) {
 		out, _ := l.typed(n, "\n", "raft", "recover") // it exits as aborted
@@ -71,7 +71,7 @@ func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
 			t.Fatalf("%s doesn't say how much it has: %s", n.Name(), out)
 		}
 		end, err := events.ParseLSN(found[2])
-		l.must(err)
+		l.Must(err)
 		return found[1], end
 	}
 	lessOn, lessTo := held(less)
@@ -79,13 +79,13 @@ func TestAMajorityOfTheVotersIsLostForGood(t *testing.T) {
 		t.Fatalf("%s has WAL up to %s on timeline %s, %s up to %s on %s", most.Name(), to, on, less.Name(), lessTo, lessOn)
 	}
 	l.answering(most, "demo\n", "This node is the store now", "raft", "recover")
-	l.must(most.PowerOn())
-	l.await("the one with the most WAL leads", func() bool { return own(l.member(most), "phase") == "leading" })
-	l.primary = most
-	l.must(os.RemoveAll(less.RaftDir()))
-	l.must(less.PowerOn())
+	l.Must(most.PowerOn())
+	l.Await("the one with the most WAL leads", func() bool { return own(l.member(most), "phase") == "leading" })
+	l.Leader = most
+	l.Must(os.RemoveAll(less.RaftDir()))
+	l.Must(less.PowerOn())
 	self := regexp.MustCompile(`self_addr: (\S+)`).FindStringSubmatch(less.RaftSection())[1]
-	l.await("the other one is a member of the store again", func() bool { // its agent has yet to listen
+	l.Await("the other one is a member of the store again", func() bool { // its agent has yet to listen
 		_, err := l.typed(most, "", "raft", "member", "add", self)
 		return err == nil
 	})

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -16,18 +15,18 @@ func TestASecondRestoreGivesWhatTheClusterHeldAtItsTarget(t *testing.T) {
 	testset.OnlyAll(t)
 	l, _ := backedUp(t, sandbox.RaftStore)
 	l.onPrimary("INSERT INTO t VALUES (10)")
-	early := l.sql(l.primary, "clock_timestamp()")
+	early := l.sql(l.Leader, "clock_timestamp()")
 	l.switchOver()
-	l.whole()
+	l.Whole()
 	l.onPrimary("INSERT INTO t VALUES (100)")
-	right := l.sql(l.primary, "clock_timestamp()")
-	xid, err := l.primary.Ask(l.ctx, "INSERT INTO t VALUES (1000) RETURNING txid_current()")
-	l.must(err)
+	right := l.sql(l.Leader, "clock_timestamp()")
+	xid, err := l.Leader.Ask(l.Ctx, "INSERT INTO t VALUES (1000) RETURNING txid_current()")
+	l.Must(err)
 	l.dialogue("", 0, "will follow timeline 2\nUnlogged tables come back empty\nis restored", "restore", "--to-time", early, "--force")
 	l.allAnswer(sumOfRows, "11")
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
 	l.switchOver()
-	l.whole()
+	l.Whole()
 	l.onPrimary("INSERT INTO t VALUES (20000)")
 	l.dialogue("", 1, "give --timeline 4 (in use now) or --timeline 2\nNothing was changed", "restore", "--before-xid", xid, "--force")
 	l.dialogue("", 0, "will follow timeline 2, which the cluster was on at the target\nthe last replayed commit was at\nis restored",
@@ -51,25 +50,25 @@ func TestVerifyExitsWithOneOnAFaultAndLeavesNothing(t *testing.T) {
 	}
 	l.dialogue("", 2, "--verify goes with --into", "restore", "--verify")
 	l.onPrimary("INSERT INTO t VALUES (10)")
-	last := l.sql(l.primary, "pg_walfile_name(pg_switch_wal())")
-	l.must(l.primary.AwaitAnswer(l.ctx, "SELECT last_archived_wal >= '"+last+"' FROM pg_stat_archiver", "t"))
+	last := l.sql(l.Leader, "pg_walfile_name(pg_switch_wal())")
+	l.Must(l.Leader.AwaitAnswer(l.Ctx, "SELECT last_archived_wal >= '"+last+"' FROM pg_stat_archiver", "t"))
 	verifies(0, "the last replayed commit was at\nThe restored data is\nno corruption in 2 databases\nThe backup is verified")
 
-	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	l.Must(os.WriteFile(dir+"/hold", nil, 0o600))
 	var out strings.Builder
-	cmd := exec.CommandContext(l.ctx, pgtest.Binary(t, "regent"), "-c", l.primary.ConfigFile(), "restore", "--into", into, "--verify")
+	cmd := l.Command(l.Leader, "restore", "--into", into, "--verify")
 	cmd.Stdout, cmd.Stderr = &out, &out
-	l.must(cmd.Start())
+	l.Must(cmd.Start())
 	l.atOnceWhen(fileHas(dir+"/hold", "held"))
-	l.must(cmd.Process.Signal(syscall.SIGTERM))
+	l.Must(cmd.Process.Signal(syscall.SIGTERM))
 	err := cmd.Wait()
 	t.Log(&out)
 	if cmd.ProcessState.ExitCode() != 1 || !strings.Contains(out.String(), "terminated") {
 		t.Errorf("after SIGTERM: %v", err)
 	}
-	l.must(os.Remove(dir + "/hold"))
+	l.Must(os.Remove(dir + "/hold"))
 
 	// The directory must be gone, or this would be refused.
-	l.must(os.WriteFile(dir+"/backup/"+l.sql(l.primary, "pg_relation_filepath('pg_description')"), []byte(strings.Repeat("x", 8192)), 0o600))
+	l.Must(os.WriteFile(dir+"/backup/"+l.sql(l.Leader, "pg_relation_filepath('pg_description')"), []byte(strings.Repeat("x", 8192)), 0o600))
 	verifies(1, "The verification has failed\npg_checksums has failed\ninvalid page in block 0")
 }

@@ -39,12 +39,12 @@ func backedUpWith(t *testing.T, store sandbox.StoreKind, setup sandbox.Setup) (l
 	o.Postgres = fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %[1]s/tape, no_leader: true}\n"+
 		"recovery_conf: {restore_command: 'cp %[1]s/%%f %%p'}", dir)
 	l = prepare(t, o)
-	l.must(os.WriteFile(dir+"/tape", fmt.Appendf(nil, `#!/bin/sh
+	l.Must(os.WriteFile(dir+"/tape", fmt.Appendf(nil, `#!/bin/sh
 for a; do case $a in --datadir=*) cp -a %[1]s/backup/. "${a#*=}" || exit;; esac; done
 if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
 `, dir), 0o700))
-	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("        shared_buffers:", fmt.Sprintf(
+	for _, n := range l.Nodes() {
+		l.Must(n.AmendConfig("        shared_buffers:", fmt.Sprintf(
 			"        archive_mode: 'on'\n        archive_command: 'cp %%p %[1]s/%%f.new && mv %[1]s/%%f.new %[1]s/%%f'\n        shared_buffers:",
 			dir)))
 	}
@@ -57,24 +57,24 @@ if [ -e %[1]s/hold ]; then echo held > %[1]s/hold; exec tail -f /dev/null; fi
 
 // backUp replaces the backup in dir.
 func (l *live) backUp(dir string) {
-	l.t.Helper()
-	l.must(os.RemoveAll(dir + "/backup"))
-	cmd := exec.CommandContext(l.ctx, pgtest.BinDir(l.t)+"/pg_basebackup", "-d", l.primary.DSN(), "-D", dir+"/backup", "-c", "fast")
+	l.T.Helper()
+	l.Must(os.RemoveAll(dir + "/backup"))
+	cmd := exec.CommandContext(l.Ctx, pgtest.BinDir(l.T)+"/pg_basebackup", "-d", l.Leader.DSN(), "-D", dir+"/backup", "-c", "fast")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		l.t.Fatalf("%v: %s", err, out)
+		l.T.Fatalf("%v: %s", err, out)
 	}
 }
 
 func TestRestoreToAMomentAndBack(t *testing.T) {
 	l, _ := backedUpWith(t, sandbox.RaftStore, sandbox.Setup{Logins: sandbox.CertificateLogins, Debian: true})
 	l.onPrimary("INSERT INTO t VALUES (10)")
-	moment := l.sql(l.primary, "clock_timestamp()")
+	moment := l.sql(l.Leader, "clock_timestamp()")
 	l.onPrimary("INSERT INTO t VALUES (100)", "SELECT pg_create_restore_point('it''s here')", "INSERT INTO t VALUES (1000)")
 	l.dialogue("", 1, "no method disk is configured", "restore", "--method", "disk")
 	inTheWay := l.replica().DataDir() + ".kept-original"
-	l.must(os.Mkdir(inTheWay, 0o700))
+	l.Must(os.Mkdir(inTheWay, 0o700))
 	l.dialogue("", 1, inTheWay+", which already exists", "restore", "--force")
-	l.must(os.Remove(inTheWay))
+	l.Must(os.Remove(inTheWay))
 	l.dialogue("", 0, "up to the end of the archive\nAll checks have passed", "restore", "--check")
 	l.dialogue("n\n", 1, "Aborted restore", "restore")
 	l.keeps(0)
@@ -86,14 +86,14 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 		Cluster demo is restored.`, "restore", "--to-time", moment)
 	l.allAnswer(sumOfRows, "11")
 	// A revert must not choose a member whose old data was removed by hand.
-	former := l.primary
-	for _, n := range l.c.Nodes() {
-		l.must(os.Rename(n.DataDir()+".kept-original", n.DataDir()+".elsewhere"))
+	former := l.Leader
+	for _, n := range l.Nodes() {
+		l.Must(os.Rename(n.DataDir()+".kept-original", n.DataDir()+".elsewhere"))
 	}
 	l.dialogue("", 1, "No running member may lead", "restore", "--revert", "--discard-writes", "--force")
 	l.dialogue("", 1, "no longer has the old data", "restore", "--revert", "--discard-writes", "--force", "--member", former.Name())
-	for _, n := range l.c.Nodes() {
-		l.must(os.Rename(n.DataDir()+".elsewhere", n.DataDir()+".kept-original"))
+	for _, n := range l.Nodes() {
+		l.Must(os.Rename(n.DataDir()+".elsewhere", n.DataDir()+".kept-original"))
 	}
 	l.dialogue("", 0, "It loses all that was written since the restore, and the rows of unlogged tables\nis back at its data",
 		"restore", "--revert", "--discard-writes", "--force")
@@ -126,33 +126,33 @@ func TestDataFromBeforeARestoreNeverLeads(t *testing.T) {
 	l, dir := backedUp(t, sandbox.Etcd3Store)
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
 	l.allAnswer(sumOfRows, "11")
-	late, other := l.replicas()[0], l.replicas()[1]
-	l.must(late.StopAgent(l.ctx))
-	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	late, other := l.Standbys()[0], l.Standbys()[1]
+	l.Must(late.StopAgent(l.Ctx))
+	l.Must(os.WriteFile(dir+"/hold", nil, 0o600))
 	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
 	l.tellsOfTheRestore(other)
-	l.must(os.Remove(dir + "/hold"))
-	l.must(l.primary.KillAgent())
+	l.Must(os.Remove(dir + "/hold"))
+	l.Must(l.Leader.KillAgent())
 	l.dialogue("", 0, "is restored", "restore", "--resume")
 	l.dialogue("", 0, "Finished", "restore", "--finish", "--force")
-	l.must(other.StopAgent(l.ctx))
-	l.must(l.primary.StopAgent(l.ctx))
-	l.must(late.PowerOn())
-	l.await("it waits without data", func() bool { return own(l.member(late), "status") == "waiting for leader to bootstrap" })
+	l.Must(other.StopAgent(l.Ctx))
+	l.Must(l.Leader.StopAgent(l.Ctx))
+	l.Must(late.PowerOn())
+	l.Await("it waits without data", func() bool { return own(l.member(late), "status") == "waiting for leader to bootstrap" })
 	l.keeps(1)
 	// There is no leader and no member has data. The archive's latest timeline is the restored one.
-	l.await("it is a member", func() bool { _, err := l.typed(late, "", "restore", "--check"); return err == nil })
+	l.Await("it is a member", func() bool { _, err := l.typed(late, "", "restore", "--check"); return err == nil })
 	l.dialogue("", 0, late.Name()+" restores\nis restored", "restore", "--force")
-	l.must(l.c.PowerOn())
+	l.Must(l.PowerOn())
 	l.allAnswer(sumOfRows, "1")
 }
 
 func TestRestoreToAnLSNAndATransaction(t *testing.T) {
 	l, _ := backedUp(t, sandbox.RaftStore)
-	xid, err := l.primary.Ask(l.ctx, "INSERT INTO t VALUES (10) RETURNING txid_current()")
-	l.must(err)
+	xid, err := l.Leader.Ask(l.Ctx, "INSERT INTO t VALUES (10) RETURNING txid_current()")
+	l.Must(err)
 	l.onPrimary("INSERT INTO t VALUES (100)")
-	lsn := l.sql(l.primary, "pg_current_wal_insert_lsn()")
+	lsn := l.sql(l.Leader, "pg_current_wal_insert_lsn()")
 	l.onPrimary("INSERT INTO t VALUES (1000)")
 	l.dialogue("", 0, "after LSN\nis restored", "restore", "--to-lsn", lsn, "--force")
 	l.allAnswer(sumOfRows, "111")
@@ -168,25 +168,25 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 	l.onPrimary("SELECT pg_create_restore_point('mark')", "INSERT INTO t VALUES (10)")
 	l.regent("changed", "edit-config", "--force", "-s", "maximum_lag_on_failover=1000000000")
 	l.allAnswer(sumOfRows, "11")
-	late, other := l.replicas()[0], l.replicas()[1]
-	l.must(late.StopAgent(l.ctx))
+	late, other := l.Standbys()[0], l.Standbys()[1]
+	l.Must(late.StopAgent(l.Ctx))
 	late.RunAs(sandbox.Patroni)
-	l.must(late.AmendConfig("recovery_conf:", "# recovery_conf:")) // the archive would tell its PostgreSQL of the new timeline
+	l.Must(late.AmendConfig("recovery_conf:", "# recovery_conf:")) // the archive would tell its PostgreSQL of the new timeline
 	l.comesToSay("Down, and still with the current data: "+late.Name(), "restore", "--check")
-	l.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	l.Must(os.WriteFile(dir+"/hold", nil, 0o600))
 	l.abandoned(fileHas(dir+"/hold", "held"), "restore", "--to-name", "mark", "--force")
-	l.must(late.PowerOn())
-	l.await("Patroni ends", fileHas(late.LogFile(), "system ID mismatch"))
-	l.must(late.KillNode())
-	l.must(os.Remove(dir + "/hold"))
-	l.must(l.primary.KillAgent())
+	l.Must(late.PowerOn())
+	l.Await("Patroni ends", fileHas(late.LogFile(), "system ID mismatch"))
+	l.Must(late.KillNode())
+	l.Must(os.Remove(dir + "/hold"))
+	l.Must(l.Leader.KillAgent())
 	l.dialogue("", 0, "is restored", "restore", "--resume")
-	l.must(other.StopAgent(l.ctx))
-	l.must(l.primary.StopAgent(l.ctx))
-	l.must(late.PowerOn())
-	l.await("Patroni stays a replica", fileHas(late.LogFile(), "is behind last known cluster timeline"))
-	l.must(l.primary.PowerOn())
-	l.must(l.primary.AwaitAnswer(l.ctx, sumOfRows+" WHERE NOT pg_is_in_recovery()", "1"))
+	l.Must(other.StopAgent(l.Ctx))
+	l.Must(l.Leader.StopAgent(l.Ctx))
+	l.Must(late.PowerOn())
+	l.Await("Patroni stays a replica", fileHas(late.LogFile(), "is behind last known cluster timeline"))
+	l.Must(l.Leader.PowerOn())
+	l.Must(l.Leader.AwaitAnswer(l.Ctx, sumOfRows+" WHERE NOT pg_is_in_recovery()", "1"))
 }
 
 // tellsOfTheRestore checks the commands, the REST API and the web page while the restore method hangs.
@@ -194,10 +194,10 @@ func (l *live) tellsOfTheRestore(other *sandbox.Node) {
 	const progress = "method tape: …% of …/s, … left"
 	l.comesToSay("Stopped by `regent restore`…"+progress, "list")
 	l.comesToSay("stopped for regent restore…"+progress+"…--revert", "why")
-	if p, _ := own(l.member(l.primary), "progress").(map[string]any); p["percent"] == nil {
-		l.t.Errorf("the progress is %v", p)
+	if p, _ := own(l.member(l.Leader), "progress").(map[string]any); p["percent"] == nil {
+		l.T.Errorf("the progress is %v", p)
 	}
-	for _, n := range []*sandbox.Node{l.primary, other} {
+	for _, n := range []*sandbox.Node{l.Leader, other} {
 		for request, want := range map[string]string{
 			"GET /primary": "503", "GET /leader": "503", "GET /replica": "503", "GET /health": "503", "GET /readiness": "503", "GET /pulse": "503",
 			"GET /liveness": "200", "GET /cluster": "200", "GET /metrics": "200…patroni_postgres_running",
@@ -205,14 +205,14 @@ func (l *live) tellsOfTheRestore(other *sandbox.Node) {
 			"POST /restart": "503 The cluster is stopped", "POST /failsafe": "503",
 		} {
 			method, path, _ := strings.Cut(request, " ")
-			l.await(n.Name()+" answers "+request+" with "+want, func() bool {
-				req, err := http.NewRequestWithContext(l.ctx, method, n.RESTURL()+path, nil)
-				l.must(err)
+			l.Await(n.Name()+" answers "+request+" with "+want, func() bool {
+				req, err := http.NewRequestWithContext(l.Ctx, method, n.RESTURL()+path, nil)
+				l.Must(err)
 				resp, err := http.DefaultClient.Do(req)
-				l.must(err)
+				l.Must(err)
 				defer resp.Body.Close()
 				body, err := io.ReadAll(resp.Body)
-				l.must(err)
+				l.Must(err)
 				return shows(fmt.Sprintf("status %d %s", resp.StatusCode, body), "status "+want)
 			})
 		}

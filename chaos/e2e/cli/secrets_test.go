@@ -31,7 +31,7 @@ exit 1
 `
 
 func (l *live) plantSecrets(n *sandbox.Node, script string) {
-	password := `password: "` + l.c.Password() + `"`
+	password := `password: "` + l.Password() + `"`
 	for _, change := range [][2]string{
 		{"restapi:\n", "ctl:\n  authentication: {username: operator, password: Planted4Rest}\n  keyfile_password: Planted4KeyFile\n" +
 			"restapi:\n  authentication: {username: operator, password: Planted4Rest}\n"},
@@ -42,23 +42,24 @@ func (l *live) plantSecrets(n *sandbox.Node, script string) {
 		{"bootstrap:\n", "bootstrap:\n  users: {app: {password: Planted4User}}\n"},
 		{"  pg_hba:\n", fmt.Sprintf(`  callbacks: {on_start: %[1]s --token=Planted4Callback}
   recovery_conf: {restore_command: %[1]s --password=Planted4Restore}
-  leaky: {command: %[1]s, no_params: false, aws_secret_access_key: Planted4Method, apikey: Planted4APIKey, sas: Planted4SAS, url: "s3://me:Planted4URL@bucket"}
+  leaky: {command: %[1]s, no_params: false, aws_secret_access_key: Planted4Method, apikey: Planted4APIKey, sas: Planted4SAS,
+url: "s3://me:Planted4URL@bucket"}
   pg_hba:
   - host nothing nobody 127.0.0.1/32 ldap ldapserver=127.0.0.1 ldapbasedn=a ldapbinddn=b ldapbindpasswd=Planted4LDAP
 `, script)},
 	} {
-		l.must(n.AmendConfig(change[0], change[1]))
+		l.Must(n.AmendConfig(change[0], change[1]))
 	}
 }
 
 // get returns what a route answers; of a stream, what it sends up to the given text.
 func (l *live) get(n *sandbox.Node, path, until string) string {
-	ctx, cancel := context.WithTimeout(l.ctx, 30*time.Second)
+	ctx, cancel := context.WithTimeout(l.Ctx, 30*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, n.RESTURL()+path, nil)
-	l.must(err)
+	l.Must(err)
 	resp, err := http.DefaultClient.Do(req)
-	l.must(err)
+	l.Must(err)
 	defer func() { _ = resp.Body.Close() }() // it was only read
 	var all strings.Builder
 	for part := make([]byte, 1<<16); until == "" || !strings.Contains(all.String(), until); {
@@ -67,20 +68,20 @@ func (l *live) get(n *sandbox.Node, path, until string) string {
 		if errors.Is(err, io.EOF) && until == "" {
 			break
 		} else if err != nil {
-			l.t.Fatalf("GET %s of %s: %v before %q", path, n.Name(), err, until)
+			l.T.Fatalf("GET %s of %s: %v before %q", path, n.Name(), err, until)
 		}
 	}
 	return all.String()
 }
 
 func (l *live) hasNoSecret(where, text string) {
-	l.t.Helper()
+	l.T.Helper()
 	told := map[string]bool{}
-	text = strings.ReplaceAll(text, l.c.Password(), "Planted4Superuser")
+	text = strings.ReplaceAll(text, l.Password(), "Planted4Superuser")
 	for _, at := range planted.FindAllStringIndex(text, -1) {
 		if secret := text[at[0]:at[1]]; !told[secret] {
 			told[secret] = true
-			l.t.Errorf("%s has %s: %q", where, secret, text[max(at[0]-150, 0):at[1]])
+			l.T.Errorf("%s has %s: %q", where, secret, text[max(at[0]-150, 0):at[1]])
 		}
 	}
 }
@@ -91,35 +92,35 @@ func TestNoOutputHasASecret(t *testing.T) {
 		TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 5 * time.Second, SmallSegments: true,
 		Env: []string{"AWS_SESSION_TOKEN=Planted4Environment"}, Parameters: []string{"archive_mode: 'on'", "archive_command: 'true'"},
 	})
-	l.must(os.WriteFile(script, []byte(leaky), 0o700))
-	for _, n := range l.c.Nodes() {
+	l.Must(os.WriteFile(script, []byte(leaky), 0o700))
+	for _, n := range l.Nodes() {
 		l.plantSecrets(n, script)
 	}
 	l.powerOn()
-	p, noStart, noCopy := l.primary, l.replicas()[0], l.replicas()[1]
+	p, noStart, noCopy := l.Leader, l.Standbys()[0], l.Standbys()[1]
 	tells := func(n *sandbox.Node, path, want string) {
-		l.await(path+" tells "+want, func() bool { return strings.Contains(l.get(n, path, ""), want) })
+		l.Await(path+" tells "+want, func() bool { return strings.Contains(l.get(n, path, ""), want) })
 	}
 
 	l.regent("", "edit-config", "--force", "-q", "-p", "archive_command="+script+" Planted4SharedArchiveKey")
-	l.must(noStart.AmendConfig("ldapbindpasswd=Planted4LDAP", "ldapbindpasswd= Planted4StrayBlank"))
-	l.must(noCopy.AmendConfig("  pg_hba:\n", "  create_replica_methods: [leaky]\n  pg_hba:\n"))
+	l.Must(noStart.AmendConfig("ldapbindpasswd=Planted4LDAP", "ldapbindpasswd= Planted4StrayBlank"))
+	l.Must(noCopy.AmendConfig("  pg_hba:\n", "  create_replica_methods: [leaky]\n  pg_hba:\n"))
 	l.regent("", "reload", "demo", "--force")
 	out, _ := l.typed(p, "", "restart", "demo", noStart.Name(), "--force") // it fails
 	l.hasNoSecret("regent restart", out)
 	tells(noStart, "/chronicle", "name=value format: ***")
 	l.regent("", "reinit", "demo", noCopy.Name(), "--force")
 	tells(noCopy, "/chronicle", "method leaky")
-	l.must(p.AwaitSetting(l.ctx, "archive_command", script+" Planted4SharedArchiveKey"))
+	l.Must(p.AwaitSetting(l.Ctx, "archive_command", script+" Planted4SharedArchiveKey"))
 	l.onPrimary("CREATE TABLE some_wal ()", "SELECT pg_switch_wal()")
-	l.await("archiving fails", fileHas(filepath.Join(p.RunDir(), "postgresql.log"), "rejected  Planted4SharedArchiveKey"))
+	l.Await("archiving fails", fileHas(filepath.Join(p.RunDir(), "postgresql.log"), "rejected  Planted4SharedArchiveKey"))
 	if !strings.Contains(l.get(p, "/config", ""), "Planted4SharedArchiveKey") {
 		t.Error("GET /config does not serve the dynamic configuration as it is")
 	}
 	l.regent("", "edit-config", "--force", "-q", "-p", "archive_command=true the last change")
-	l.must(p.AwaitSetting(l.ctx, "archive_command", "true the last change"))
+	l.Must(p.AwaitSetting(l.Ctx, "archive_command", "true the last change"))
 
-	for _, n := range l.c.Nodes() {
+	for _, n := range l.Nodes() {
 		l.searchRoutes(n)
 		l.searchCommands(n)
 		l.searchFiles(n)
@@ -138,12 +139,12 @@ func (l *live) searchRoutes(n *sandbox.Node) {
 	stream := l.get(n, "/events?after=0", marker)
 	l.hasNoSecret(n.Name()+" GET events", stream)
 	if !strings.Contains(stream, `"archive_command":"***"`) {
-		l.t.Errorf("the events of %s lack the dynamic configuration", n.Name())
+		l.T.Errorf("the events of %s lack the dynamic configuration", n.Name())
 	}
 }
 
 func (l *live) searchCommands(n *sandbox.Node) {
-	bundle := filepath.Join(l.t.TempDir(), "bundle.tar.gz")
+	bundle := filepath.Join(l.T.TempDir(), "bundle.tar.gz")
 	for command, want := range map[string]string{
 		"list -e": n.Name(), "why": n.Name(), "why --dir " + n.JournalDir(): n.Name(), "doctor": "configuration", "incident": "What happened",
 		"journal show --all": "=>", "journal show -f json": `"seq"`, "journal replay": "compared and equal",
@@ -154,22 +155,22 @@ func (l *live) searchCommands(n *sandbox.Node) {
 		out, _ := l.typed(n, "", strings.Fields(command)...) // some report the faults by their exit code
 		l.hasNoSecret(n.Name()+" regent "+command, out)
 		if !strings.Contains(out, want) {
-			l.t.Errorf("regent %s lacks %q:\n%s", command, want, out)
+			l.T.Errorf("regent %s lacks %q:\n%s", command, want, out)
 		}
 	}
 	// It prints the problems instead of the settings where the test's directories are in memory. The bundle has the same settings.
-	out, _ := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), "agent", "--validate-config", "-i", "-p", n.ConfigFile()).
+	out, _ := exec.CommandContext(l.Ctx, pgtest.Binary(l.T, "regent"), "agent", "--validate-config", "-i", "-p", n.ConfigFile()).
 		CombinedOutput()
 	l.hasNoSecret(n.Name()+" --validate-config", string(out))
-	all, err := exec.CommandContext(l.ctx, "tar", "-xOzf", bundle).Output()
-	l.must(err)
+	all, err := exec.CommandContext(l.Ctx, "tar", "-xOzf", bundle).Output()
+	l.Must(err)
 	l.hasNoSecret(n.Name()+"'s support bundle", string(all))
 }
 
 // searchFiles looks at the logs, the journal and the store. The last two hold the dynamic configuration as it is.
 func (l *live) searchFiles(n *sandbox.Node) {
 	for _, root := range []string{n.LogFile(), filepath.Join(n.RunDir(), "keeper.log"), n.JournalDir(), n.RaftDir()} {
-		l.must(filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		l.Must(filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 			if err != nil || !entry.Type().IsRegular() {
 				return err
 			}

@@ -50,7 +50,7 @@ var hostile = []struct {
 // despiteSettings runs statements in a session that undoes the hostile settings, and returns the last one's first value.
 func (l *live) despiteSettings(n *sandbox.Node, major int, statements ...string) (value string, err error) {
 	cfg, err := pgconn.ParseConfig(n.DSN())
-	l.must(err)
+	l.Must(err)
 	for _, h := range hostile {
 		if major >= h.since {
 			cfg.RuntimeParams[h.name] = h.good
@@ -59,13 +59,13 @@ func (l *live) despiteSettings(n *sandbox.Node, major int, statements ...string)
 	if major >= 17 {
 		cfg.RuntimeParams["event_triggers"] = "off"
 	}
-	conn, err := pgconn.ConnectConfig(l.ctx, cfg)
+	conn, err := pgconn.ConnectConfig(l.Ctx, cfg)
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = conn.Close(l.ctx) }()
+	defer func() { _ = conn.Close(l.Ctx) }()
 	for _, sql := range statements {
-		result := conn.ExecParams(l.ctx, sql, nil, nil, nil, nil).Read()
+		result := conn.ExecParams(l.Ctx, sql, nil, nil, nil, nil).Read()
 		if result.Err != nil {
 			return "", fmt.Errorf("%s: %w", sql, result.Err)
 		}
@@ -78,7 +78,7 @@ func (l *live) despiteSettings(n *sandbox.Node, major int, statements ...string)
 
 // makeHostile sets them for the server, the database and the role.
 func (l *live) makeHostile(major int) {
-	l.t.Helper()
+	l.T.Helper()
 	var server, catalog []string
 	for _, h := range hostile {
 		set := fmt.Sprintf(" SET %s = '%s'", h.name, h.bad)
@@ -89,24 +89,24 @@ func (l *live) makeHostile(major int) {
 			server = append(server, "ALTER SYSTEM"+set)
 		}
 	}
-	_, err := l.despiteSettings(l.primary, major, catalog...)
-	l.must(err)
-	for _, n := range l.c.Nodes() {
+	_, err := l.despiteSettings(l.Leader, major, catalog...)
+	l.Must(err)
+	for _, n := range l.Nodes() {
 		_, err := l.despiteSettings(n, major, append(server, "SELECT pg_reload_conf()")...)
-		l.must(err)
+		l.Must(err)
 	}
 }
 
 // allHave waits until one member leads, the others stream, and all have so many rows. It asks the agents, because the
 // sandbox's own sessions don't work under these settings.
 func (l *live) allHave(major int, rows string) {
-	l.t.Helper()
+	l.T.Helper()
 	l.patiently("all members have "+rows+" rows", func() bool {
 		primaries := 0
-		for _, n := range l.c.Nodes() {
+		for _, n := range l.Nodes() {
 			doc := l.member(n)
 			if own(doc, "phase") == "leading" && doc["role"] == "primary" {
-				l.primary = n
+				l.Leader = n
 				primaries++
 			} else if doc["replication_state"] != "streaming" {
 				return false
@@ -133,14 +133,14 @@ func misleading(archive string) []string {
 func TestNeitherSettingsNorEnvironmentDisableTheAgent(t *testing.T) {
 	archive := pgtest.SocketDir(t)
 	l := prepare(t, roomy(sandbox.Options{PGBin: pgtest.BinDirOf(t, 15), Env: misleading(archive)}))
-	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("        shared_buffers:", "        archive_mode: 'on'\n"+
+	for _, n := range l.Nodes() {
+		l.Must(n.AmendConfig("        shared_buffers:", "        archive_mode: 'on'\n"+
 			"        archive_command: 'touch \"${PGBACKREST_REPO1_PATH:?}/%f\"'\n        shared_buffers:"))
 	}
 	l.powerOn()
 	l.onPrimary("CREATE TABLE t AS SELECT 'ß€' AS s", `CREATE TABLE "größe" ()`, "CREATE ROLE nobody", "CREATE SCHEMA trap",
 		"SELECT pg_switch_wal()")
-	l.await("the archive command has seen its variable", func() bool { files, _ := os.ReadDir(archive); return len(files) > 0 })
+	l.Await("the archive command has seen its variable", func() bool { files, _ := os.ReadDir(archive); return len(files) > 0 })
 	l.allAnswer("SELECT count(*) FROM t", "1")
 	l.makeHostile(15)
 	l.regent("", "pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 17), "--force")
@@ -148,35 +148,35 @@ func TestNeitherSettingsNorEnvironmentDisableTheAgent(t *testing.T) {
 	l.comesToSay("Finished", "pg-upgrade", "--finish", "--force") // it goes by the members' keys, which may be a heartbeat behind
 
 	l.makeHostile(17)
-	_, err := l.despiteSettings(l.primary, 17, `INSERT INTO t SELECT 'x' FROM "größe" UNION SELECT s FROM t WHERE s = 'ß€'`)
-	l.must(err)
+	_, err := l.despiteSettings(l.Leader, 17, `INSERT INTO t SELECT 'x' FROM "größe" UNION SELECT s FROM t WHERE s = 'ß€'`)
+	l.Must(err)
 	l.allHave(17, "2")
-	if out, _ := l.typed(l.primary, "", "doctor"); strings.Contains(out, "could not be asked") || !strings.Contains(out, "archiv") {
+	if out, _ := l.typed(l.Leader, "", "doctor"); strings.Contains(out, "could not be asked") || !strings.Contains(out, "archiv") {
 		t.Errorf("the doctor could not ask every server:\n%s", out)
 	}
-	_, err = l.despiteSettings(l.primary, 17,
+	_, err = l.despiteSettings(l.Leader, 17,
 		"CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''no''; END'",
 		"CREATE EVENT TRIGGER refuse ON login EXECUTE FUNCTION refuse()", "INSERT INTO t VALUES ('x')")
-	l.must(err)
+	l.Must(err)
 	l.allHave(17, "3")
 
-	old := l.primary
-	l.must(old.KillNode())
+	old := l.Leader
+	l.Must(old.KillNode())
 	l.patiently("a standby is promoted", func() bool {
-		for _, n := range l.replicas() {
+		for _, n := range l.Standbys() {
 			if _, err := l.despiteSettings(n, 17, "INSERT INTO t VALUES ('x')"); err == nil {
 				return true
 			}
 		}
 		return false
 	})
-	l.must(old.PowerOn())
+	l.Must(old.PowerOn())
 	l.allHave(17, "4")
 
 	// A standby that is promoted behind its agent's back has to be rewound.
 	before := l.tables(old)
 	_, err = l.despiteSettings(old, 17, "SELECT pg_promote(false)")
-	l.must(err)
+	l.Must(err)
 	l.patiently("it is rewound", fileHas(old.LogFile(), "INFO: rewinding "))
 	l.allHave(17, "4")
 	if !os.SameFile(before, l.tables(old)) {

@@ -16,18 +16,18 @@ import (
 
 // publisher starts a server outside the cluster, which publishes the table fed.
 func (l *live) publisher() (conn *pgx.Conn, conninfo string) {
-	data, socket := pgtest.DataDir(l.t), pgtest.SocketDir(l.t)
-	out, err := exec.CommandContext(l.ctx, pgtest.BinDir(l.t)+"/pg_ctl", "start", "-D", data, "-l", socket+"/log",
+	data, socket := pgtest.DataDir(l.T), pgtest.SocketDir(l.T)
+	out, err := exec.CommandContext(l.Ctx, pgtest.BinDir(l.T)+"/pg_ctl", "start", "-D", data, "-l", socket+"/log",
 		"-o", "-c wal_level=logical -p 5432 -k "+socket).CombinedOutput()
 	if err != nil {
-		l.t.Fatalf("%v: %s", err, out)
+		l.T.Fatalf("%v: %s", err, out)
 	}
 	conninfo = "host=" + socket + " port=5432 user=postgres dbname=postgres"
-	conn, err = pgx.Connect(l.ctx, conninfo)
-	l.must(err)
-	l.t.Cleanup(func() { _ = conn.Close(context.Background()) }) // its server is killed anyway
-	_, err = conn.Exec(l.ctx, "CREATE TABLE fed (id serial); CREATE PUBLICATION p FOR TABLE fed")
-	l.must(err)
+	conn, err = pgx.Connect(l.Ctx, conninfo)
+	l.Must(err)
+	l.T.Cleanup(func() { _ = conn.Close(context.Background()) }) // its server is killed anyway
+	_, err = conn.Exec(l.Ctx, "CREATE TABLE fed (id serial); CREATE PUBLICATION p FOR TABLE fed")
+	l.Must(err)
 	return conn, conninfo
 }
 
@@ -39,12 +39,12 @@ func TestASubscriberGetsEachRowOnceThroughARevertedAndAnOpenedUpgrade(t *testing
 	publisher, conninfo := l.publisher()
 	var writer sync.WaitGroup
 	defer writer.Wait()
-	writing, stop := context.WithCancel(l.ctx)
+	writing, stop := context.WithCancel(l.Ctx)
 	defer stop()
 	rows := 0
 	writer.Go(func() {
 		for ; writing.Err() == nil; rows++ {
-			if _, err := publisher.Exec(l.ctx, "INSERT INTO fed SELECT FROM pg_sleep(0.02)"); err != nil {
+			if _, err := publisher.Exec(l.Ctx, "INSERT INTO fed SELECT FROM pg_sleep(0.02)"); err != nil {
 				t.Error(err)
 				return
 			}
@@ -61,7 +61,7 @@ func TestASubscriberGetsEachRowOnceThroughARevertedAndAnOpenedUpgrade(t *testing
 
 	l.dialogue("", 0, "has reused its relation files\nhas reused its relation files",
 		"pg-upgrade", "--to-bin", to, "--link", "--hold", "--force")
-	held := l.sql(l.primary, "SELECT count(*) FROM fed")
+	held := l.sql(l.Leader, "SELECT count(*) FROM fed")
 	l.allRun(17)
 	l.switchOver()
 	l.allAnswer("SELECT count(*) FROM fed", held)

@@ -16,14 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func (l *live) read(file string) string {
-	l.t.Helper()
-	text, err := os.ReadFile(file)
-	l.must(err)
-	return string(text)
-}
-
-func (l *live) authority() string { return filepath.Join(l.c.Dir(), "ca.pem") }
+func (l *live) authority() string { return filepath.Join(l.Dir(), "ca.pem") }
 
 func certificateOf(n *sandbox.Node) string {
 	return filepath.Join(filepath.Dir(n.ConfigFile()), "rest.pem")
@@ -31,28 +24,28 @@ func certificateOf(n *sandbox.Node) string {
 
 // recipe returns the code of connect.md that has these words, for this cluster's authority.
 func (l *live) recipe(words string) string {
-	l.t.Helper()
-	for _, block := range regexp.MustCompile("(?s)```.*?\n(.*?)```|`(.*?)`").FindAllStringSubmatch(l.read("../../../docs/connect.md"), -1) {
+	l.T.Helper()
+	for _, block := range regexp.MustCompile("(?s)```.*?\n(.*?)```|`(.*?)`").FindAllStringSubmatch(l.Read("../../../docs/connect.md"), -1) {
 		if code := block[1] + block[2]; strings.Contains(code, words) {
 			return strings.ReplaceAll(code, "/etc/regent-clients/shop/ca.crt", l.authority())
 		}
 	}
-	l.t.Fatalf("connect.md has no code with %q", words)
+	l.T.Fatalf("connect.md has no code with %q", words)
 	return ""
 }
 
 // serves waits until a member's answer on a path has these words.
 func (l *live) serves(n *sandbox.Node, path, want string) {
-	l.t.Helper()
-	l.await(path+" has "+want, func() bool {
-		_, body, _ := n.Get(l.ctx, path) // an error leaves no body
+	l.T.Helper()
+	l.Await(path+" has "+want, func() bool {
+		_, body, _ := n.Get(l.Ctx, path) // an error leaves no body
 		return shows(string(body), want)
 	})
 }
 
 func (l *live) isWell() {
-	l.t.Helper()
-	for _, n := range l.c.Nodes() {
+	l.T.Helper()
+	for _, n := range l.Nodes() {
 		l.serves(n, "/assessment", "all is well")
 	}
 }
@@ -62,48 +55,48 @@ func TestCertificatesAreReportedUntilTheirRenewalIsLoaded(t *testing.T) {
 	o := longLease
 	o.Nodes, o.Witnesses, o.TLS, o.Logins = 2, 1, true, sandbox.CertificateLogins
 	l := prepare(t, o)
-	ending, witness := tlstest.New(t), l.c.Witnesses()[0]
+	ending, witness := tlstest.New(t), l.Witnesses()[0]
 	ending.Issue("witness", 30*time.Minute)
-	l.must(os.WriteFile(l.authority(), []byte(l.read(ending.Path("ca.pem"))+l.read(l.authority())), 0o600))
+	l.Must(os.WriteFile(l.authority(), []byte(l.Read(ending.Path("ca.pem"))+l.Read(l.authority())), 0o600))
 	raft := func(file string) string {
 		return fmt.Sprintf("\nregent:\n  raft: {certfile: %[1]s, keyfile: %[1]s, cafile: %s}\n", file, l.authority())
 	}
-	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("\nregent:\n", raft(certificateOf(n))))
+	for _, n := range l.Nodes() {
+		l.Must(n.AmendConfig("\nregent:\n", raft(certificateOf(n))))
 	}
-	file := filepath.Join(l.c.Dir(), witness.Name(), "witness.yml")
-	l.must(os.WriteFile(file, []byte(l.read(file)+raft(ending.Path("witness"))), 0o600))
+	file := filepath.Join(l.Dir(), witness.Name(), "witness.yml")
+	l.Must(os.WriteFile(file, []byte(l.Read(file)+raft(ending.Path("witness"))), 0o600))
 	l.powerOn()
 	standby := l.replica()
-	good := l.read(certificateOf(standby))
+	good := l.Read(certificateOf(standby))
 
 	l.comesToSay(`[certificate-expiring] The certificate "witness" on `+witness.Name()+"…systemctl reload regent-witness", "list")
-	l.must(os.WriteFile(ending.Path("witness"), []byte(good), 0o600))
+	l.Must(os.WriteFile(ending.Path("witness"), []byte(good), 0o600))
 	l.isWell() // the ending authority is still in the bundle
 
 	ending.Issue(certificateOf(standby), 30*time.Minute)
-	l.must(standby.Signal(sandbox.Agent, syscall.SIGHUP))
+	l.Must(standby.Signal(sandbox.Agent, syscall.SIGHUP))
 	problem := `[certificate-expiring] The certificate "rest.pem" on ` + standby.Name() + " expires at "
 	l.comesToSay(problem+"…restapi.certfile, regent.raft.certfile, ssl_cert_file…Renew it", "list")
 	l.says(2, "critical tls           "+problem, "doctor")
-	l.serves(l.primary, "/ui", "certificate-expiring")
-	l.serves(l.primary, "/metrics", `code="certificate-expiring",severity="warning",member="`+standby.Name())
-	l.serves(l.primary, "/metrics", `regent_certificate_expiry_timestamp_seconds{…setting="ssl_cert_file"}`)
+	l.serves(l.Leader, "/ui", "certificate-expiring")
+	l.serves(l.Leader, "/metrics", `code="certificate-expiring",severity="warning",member="`+standby.Name())
+	l.serves(l.Leader, "/metrics", `regent_certificate_expiry_timestamp_seconds{…setting="ssl_cert_file"}`)
 
-	l.must(os.WriteFile(certificateOf(standby), []byte(good), 0o600))
+	l.Must(os.WriteFile(certificateOf(standby), []byte(good), 0o600))
 	l.comesToSay(problem+"…restapi.certfile, ssl_cert_file…renewed, but not loaded", "list")
 	before, _ := standby.PostmasterPID()
-	l.must(standby.Signal(sandbox.Agent, syscall.SIGHUP))
+	l.Must(standby.Signal(sandbox.Agent, syscall.SIGHUP))
 	l.isWell()
 	if now, _ := standby.PostmasterPID(); now != before {
 		t.Error("PostgreSQL was restarted")
 	}
 
-	if log := l.read(filepath.Join(standby.RunDir(), "postgresql.log")); regexp.MustCompile(`SSL|startup packet`).MatchString(log) {
+	if log := l.Read(filepath.Join(standby.RunDir(), "postgresql.log")); regexp.MustCompile(`SSL|startup packet`).MatchString(log) {
 		t.Errorf("the probes of the certificate leave errors in PostgreSQL's log:\n%s", log)
 	}
 
-	l.must(l.primary.AmendConfig("  cacert: ", "  #cacert: "))
+	l.Must(l.Leader.AmendConfig("  cacert: ", "  #cacert: "))
 	const hidden = "[tls-failed] A TLS error keeps …not trusted here.…Set ctl.cacert"
 	said := l.says(0, hidden+"…It is not known who would take over", "list") + l.says(2, hidden, "doctor") +
 		l.says(0, "A TLS error keeps the agent…ctl.cacert", "why") + l.says(1, "TLS error…ctl.cacert", "why", "--member", standby.Name()) +
@@ -119,31 +112,31 @@ func startWithTLS(t *testing.T) *live {
 	o := longLease
 	o.TLS = true
 	l := prepare(t, o)
-	for _, n := range l.c.Nodes() {
-		l.must(n.AmendConfig("\nrestapi:\n", "\nrestapi:\n  authentication: {username: operator, password: change-me-1}\n"))
+	for _, n := range l.Nodes() {
+		l.Must(n.AmendConfig("\nrestapi:\n", "\nrestapi:\n  authentication: {username: operator, password: change-me-1}\n"))
 	}
 	l.powerOn()
-	file := certificateOf(l.primary) // all members have one address
+	file := certificateOf(l.Leader) // all members have one address
 	l.regent("", "edit-config", "--force", "-p", "ssl=on", "-p", "ssl_cert_file="+file, "-p", "ssl_key_file="+file)
-	for _, n := range l.c.Nodes() {
-		l.must(n.AwaitSetting(l.ctx, "ssl", "on"))
+	for _, n := range l.Nodes() {
+		l.Must(n.AwaitSetting(l.Ctx, "ssl", "on"))
 	}
 	return l
 }
 
 // haproxy starts HAProxy with the manual's file. The result's port leads to the primary.
 func (l *live) haproxy() *bouncer {
-	h := &bouncer{live: l, dir: l.t.TempDir(), port: pgtest.FreePort(l.t), password: l.c.Password()}
+	h := &bouncer{live: l, dir: l.T.TempDir(), port: pgtest.FreePort(l.T), password: l.Password()}
 	cfg := strings.NewReplacer(
-		"*:5000", fmt.Sprint("127.0.0.1:", h.port), "*:5001", fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.t)),
+		"*:5000", fmt.Sprint("127.0.0.1:", h.port), "*:5001", fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.T)),
 		"check port 8008", "check",
 	).Replace(l.recipe("listen writes"))
-	for i, n := range l.c.Nodes() {
+	for i, n := range l.Nodes() {
 		postgres, rest, _ := n.Ports()
 		cfg = strings.ReplaceAll(cfg, fmt.Sprintf("10.0.0.1%d:5432", i+1), fmt.Sprintf("127.0.0.1:%d port %d", postgres, rest))
 	}
 	h.write("haproxy.cfg", cfg)
-	h.spawn(pgtest.Tool(l.t, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", "haproxy.cfg")
+	h.spawn(pgtest.Tool(l.T, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", "haproxy.cfg")
 	return h
 }
 
@@ -152,7 +145,7 @@ func (b *bouncer) sidecarFile() string {
 	changes := []string{
 		"shop", "demo", "/var/run/postgresql:6432", fmt.Sprint(b.dir, ":", b.port), "/var/lib/regent", b.dir, "[app]", "[postgres]",
 	}
-	for i, n := range b.c.Nodes() {
+	for i, n := range b.Nodes() {
 		changes = append(changes, fmt.Sprintf("https://10.0.0.1%d:8008", i+1), n.RESTURL())
 	}
 	_, file, _ := strings.Cut(b.recipe("members: [https://"), "<<EOF\n")
@@ -164,19 +157,19 @@ func (b *bouncer) sidecarFile() string {
 func (b *bouncer) attendWith(file string) {
 	b.stopSidecar()
 	b.write("regent.yml", file)
-	b.sidecar = b.spawn(pgtest.Binary(b.t, "regent"), "pgbouncer", "regent.yml")
+	b.sidecar = b.spawn(pgtest.Binary(b.T, "regent"), "pgbouncer", "regent.yml")
 }
 
 func (b *bouncer) stopSidecar() {
 	if b.sidecar != nil && b.sidecar.ProcessState == nil {
-		b.must(b.sidecar.Process.Signal(syscall.SIGTERM))
-		b.must(b.sidecar.Wait())
+		b.Must(b.sidecar.Process.Signal(syscall.SIGTERM))
+		b.Must(b.sidecar.Wait())
 	}
 }
 
 func (b *bouncer) logs(want string) {
-	b.t.Helper()
-	b.await("the sidecar logs "+want, func() bool { return shows(b.read(filepath.Join(b.dir, "log")), want) })
+	b.T.Helper()
+	b.Await("the sidecar logs "+want, func() bool { return shows(b.Read(filepath.Join(b.dir, "log")), want) })
 }
 
 func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
@@ -184,14 +177,14 @@ func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
 	l := startWithTLS(t)
 	h, b := l.haproxy(), l.newBouncer()
 	slay(b.process)
-	b.write("pgbouncer.ini", l.read(filepath.Join(b.dir, "pgbouncer.ini"))+
+	b.write("pgbouncer.ini", l.Read(filepath.Join(b.dir, "pgbouncer.ini"))+
 		strings.Join(regexp.MustCompile(`(?m)^server_tls_.*\n`).FindAllString(l.recipe("server_tls_sslmode"), -1), ""))
 	b.start()
 	good := b.sidecarFile()
 	b.attendWith(good)
 	b.known("ok")
 	l.switchOver()
-	l.whole()
+	l.Whole()
 	h.writable()
 	b.writable()
 	if secured := b.tell("postgres", "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"); string(secured.Rows[0][0]) != "t" {
@@ -209,11 +202,11 @@ func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
 	b.attendWith(strings.Replace(good, "cacert", "#cacert", 1))
 	b.logs("no member can be reached…set ctl.cacert")
 	l.says(1, "warning  poolers       "+missing, "doctor", "--skip", "layout,watchdog,archiving,clock,configuration,disks,permissions")
-	l.serves(l.primary, "/ui", "pooler-missing")
+	l.serves(l.Leader, "/ui", "pooler-missing")
 	l.serves(l.replica(), "/metrics", fmt.Sprintf(`regent_cluster_pooler_follows{…:%d"} 0`, b.port))
 	l.says(0, "Warning: The sidecar of PgBouncer …Successfully switched over", "switchover", "--force")
-	l.whole()
-	l.must(l.c.StopAll(l.ctx))
+	l.Whole()
+	l.Must(l.StopAll(l.Ctx))
 	l.powerOn()
 	l.comesToSay(missing, "list")
 
@@ -235,7 +228,7 @@ func TestTheRecipesWorkWithTLSAndALostSidecarIsReported(t *testing.T) {
 	b.known("ok")
 	l.isWell()
 	b.stopSidecar()
-	l.serves(l.primary, "/report", `"retired":true`)
+	l.serves(l.Leader, "/report", `"retired":true`)
 	l.isWell()
 
 	t.Log("it is killed, and removed by hand")
@@ -256,18 +249,18 @@ func TestAnAgentsOwnPoolerIsMissedUntilItsSectionIsRemoved(t *testing.T) {
 	l := startWith(t, longLease)
 	host, b := l.replica(), l.newBouncer()
 	section := b.section(fmt.Sprintf(`admin: "%s:%d", databases: [postgres]`, b.dir, b.port))
-	l.must(host.AmendConfig("\nregent:\n", "\n"+section))
-	l.must(host.Signal(sandbox.Agent, syscall.SIGHUP))
+	l.Must(host.AmendConfig("\nregent:\n", "\n"+section))
+	l.Must(host.Signal(sandbox.Agent, syscall.SIGHUP))
 	b.known("ok")
-	l.must(host.StopAgent(l.ctx))
+	l.Must(host.StopAgent(l.Ctx))
 	l.comesToSay("[pooler-missing]", "list")
-	l.must(host.PowerOn())
-	l.whole()
+	l.Must(host.PowerOn())
+	l.Whole()
 	b.known("ok")
 	l.isWell()
-	l.must(host.AmendConfig(section, "regent:\n"))
-	l.must(host.Signal(sandbox.Agent, syscall.SIGHUP))
-	for _, n := range l.c.Nodes() {
+	l.Must(host.AmendConfig(section, "regent:\n"))
+	l.Must(host.Signal(sandbox.Agent, syscall.SIGHUP))
+	for _, n := range l.Nodes() {
 		l.serves(n, "/report", `"retired":true`)
 	}
 }

@@ -3,9 +3,9 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"io"
 	"net/http"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -20,10 +20,7 @@ func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keepe
 
 // live is a running cluster on which a test runs commands.
 type live struct {
-	t       *testing.T
-	c       *sandbox.Cluster
-	ctx     context.Context
-	primary *sandbox.Node
+	testcluster.Kit
 }
 
 func start(t *testing.T) *live {
@@ -40,76 +37,66 @@ func startWith(t *testing.T, o sandbox.Options) *live {
 }
 
 // prepare creates a cluster without starting it.
-func prepare(t *testing.T, o sandbox.Options) *live {
+func prepare(t testing.TB, o sandbox.Options) *live {
 	t.Helper()
 	c := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute) // a fast host needs one minute
 	t.Cleanup(cancel)
-	return &live{t: t, c: c, ctx: ctx}
+	l := &live{testcluster.Kit{Cluster: c, T: t, Ctx: ctx, Timeout: 30 * time.Second}}
+	l.Explain = func() (members string) {
+		for _, n := range l.Nodes() {
+			members += fmt.Sprintf("%s: %v\n", n.Name(), l.member(n))
+		}
+		return members
+	}
+	return l
 }
 
 func (l *live) powerOn() {
-	l.t.Helper()
-	l.must(l.c.PowerOn())
-	l.whole()
-	if len(l.c.Nodes()) == 1 { // no standby shows that the bootstrap has ended
-		l.await("the primary serves", func() bool { return l.health(l.primary, "/primary") == http.StatusOK })
+	l.T.Helper()
+	l.Must(l.PowerOn())
+	l.Whole()
+	if len(l.Nodes()) == 1 { // no standby shows that the bootstrap has ended
+		l.Await("the primary serves", func() bool { return l.health(l.Leader, "/primary") == http.StatusOK })
 	}
-}
-
-func (l *live) must(err error) {
-	l.t.Helper()
-	if err != nil {
-		l.t.Fatal(err)
-	}
-}
-
-// whole waits until one leads and all follow.
-func (l *live) whole() {
-	l.t.Helper()
-	p, err := l.c.AwaitStreaming(l.ctx)
-	if err != nil {
-		l.t.Fatal(err)
-	}
-	l.primary = p
 }
 
 // regent runs a command, which must succeed and print want.
 func (l *live) regent(want string, args ...string) string {
-	l.t.Helper()
-	return l.regentOn(l.primary, want, args...)
+	l.T.Helper()
+	return l.regentOn(l.Leader, want, args...)
 }
 
 // regentOn is the same with another node's configuration file.
 func (l *live) regentOn(n *sandbox.Node, want string, args ...string) string {
-	l.t.Helper()
+	l.T.Helper()
 	return l.answering(n, "", want, args...)
 }
 
 // answering types the answers to what the command asks.
 func (l *live) answering(n *sandbox.Node, answers, want string, args ...string) string {
-	l.t.Helper()
+	l.T.Helper()
 	out, err := l.typed(n, answers, args...)
 	if err != nil || !strings.Contains(out, want) {
-		l.t.Fatalf("regent %s: %v\n%s\nwant: %s", strings.Join(args, " "), err, out, want)
+		l.T.Fatalf("regent %s: %v\n%s\nwant: %s", strings.Join(args, " "), err, out, want)
 	}
 	return out
 }
 
 func (l *live) typed(n *sandbox.Node, answers string, args ...string) (string, error) {
-	cmd := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
+	cmd := l.Command(n, args...)
 	cmd.Stdin = strings.NewReader(answers)
 	out, err := cmd.CombinedOutput()
-	return l.c.Printed(out), err
+	return l.Printed(out), err
 }
 
 // member is GET /patroni of a node; nil when it doesn't answer.
 func (l *live) member(n *sandbox.Node) map[string]any {
-	req, err := http.NewRequestWithContext(l.ctx, http.MethodGet, n.RESTURL()+"/patroni", nil)
+	req, err := http.NewRequestWithContext(l.Ctx, http.MethodGet, n.RESTURL()+"/patroni", nil)
 	if err != nil {
-		l.t.Fatal(err)
+		l.T.Fatal(err)
 	}
-	resp, err := l.c.Client().Do(req)
+	resp, err := l.Client().Do(req)
 	if err != nil {
 		return nil
 	}
@@ -127,65 +114,45 @@ func own(doc map[string]any, key string) any {
 	return part[key]
 }
 
-// await waits for a condition. what describes it in the failure message.
-func (l *live) await(what string, until func() bool) {
-	l.t.Helper()
-	limit := time.After(30 * time.Second)
-	for !until() {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-limit:
-			for _, n := range l.c.Nodes() {
-				l.t.Logf("%s: %v", n.Name(), l.member(n))
-			}
-			l.t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // maintenance turns maintenance mode on or off, and returns when all members know. The command waits only loop_wait
 // plus a second, which a busy host can exceed, so the members are asked directly.
 func (l *live) maintenance(on bool) {
-	l.t.Helper()
+	l.T.Helper()
 	verb, done := "resume", "Success: cluster management is resumed"
 	if on {
 		verb, done = "pause", "Success: cluster management is paused"
 	}
-	if out, err := l.typed(l.primary, "", verb, "--wait"); (err != nil || !strings.Contains(out, done)) &&
+	if out, err := l.typed(l.Leader, "", verb, "--wait"); (err != nil || !strings.Contains(out, done)) &&
 		!strings.Contains(out, "didn't recognized") {
-		l.t.Fatalf("%s says no %q: %s", verb, done, out)
+		l.T.Fatalf("%s says no %q: %s", verb, done, out)
 	}
-	for _, n := range l.c.Nodes() {
-		if err := n.AwaitPause(l.ctx, on); err != nil {
-			l.t.Fatal(err)
+	for _, n := range l.Nodes() {
+		if err := n.AwaitPause(l.Ctx, on); err != nil {
+			l.T.Fatal(err)
 		}
 	}
 }
 
 // replays checks that replaying each journal gives the same decisions.
 func (l *live) replays() {
-	l.t.Helper()
-	for _, n := range l.c.Nodes() {
-		if err := n.StopAgent(l.ctx); err != nil {
-			l.t.Fatal(err)
+	l.T.Helper()
+	for _, n := range l.Nodes() {
+		if err := n.StopAgent(l.Ctx); err != nil {
+			l.T.Fatal(err)
 		}
 		l.regentOn(n, "", "journal", "replay")
 	}
 }
 
-func (l *live) replica() *sandbox.Node { return l.replicas()[0] }
-
-func (l *live) replicas() []*sandbox.Node {
-	return slices.DeleteFunc(slices.Clone(l.c.Nodes()), func(n *sandbox.Node) bool { return n == l.primary })
-}
+func (l *live) replica() *sandbox.Node { return l.Standbys()[0] }
 
 // Maintenance mode on a real cluster: a primary whose agent and store are gone stays up,
 // nothing that is down is started, and the end of the mode brings everything back.
 func TestMaintenanceMode(t *testing.T) {
 	l := start(t)
 	l.maintenance(true)
-	p := l.primary
-	l.await("the keeper's deadline is taken away", func() bool { return own(l.member(p), "fencing") == "paused" })
+	p := l.Leader
+	l.Await("the keeper's deadline is taken away", func() bool { return own(l.member(p), "fencing") == "paused" })
 	postmaster, _ := p.PostmasterPID()
 
 	// The primary's agent stays dead for longer than the lease. No member takes over, and PostgreSQL isn't fenced.
@@ -193,7 +160,7 @@ func TestMaintenanceMode(t *testing.T) {
 		t.Fatal(err)
 	}
 	gone := time.Now()
-	l.await("the agent is back", func() bool { return time.Since(gone) > l.c.TTL() && own(l.member(p), "phase") == "leading" })
+	l.Await("the agent is back", func() bool { return time.Since(gone) > l.TTL() && own(l.member(p), "phase") == "leading" })
 	if now, ok := p.PostmasterPID(); !ok || now != postmaster {
 		t.Errorf("the primary's postmaster was %d and is %d", postmaster, now)
 	}
@@ -203,11 +170,11 @@ func TestMaintenanceMode(t *testing.T) {
 	if err := r.KillPostmaster(); err != nil {
 		t.Fatal(err)
 	}
-	l.await("the standby is left down", func() bool { return own(l.member(r), "status") == "PAUSE: postgres is not running" })
+	l.Await("the standby is left down", func() bool { return own(l.member(r), "status") == "PAUSE: postgres is not running" })
 	l.regent("Maintenance mode: on", "list")
 
 	// An agent that ends leaves its server running.
-	if err := p.StopAgent(l.ctx); err != nil {
+	if err := p.StopAgent(l.Ctx); err != nil {
 		t.Fatal(err)
 	}
 	if now, ok := p.PostmasterPID(); !ok || now != postmaster {
@@ -216,13 +183,13 @@ func TestMaintenanceMode(t *testing.T) {
 	if err := p.PowerOn(); err != nil {
 		t.Fatal(err)
 	}
-	l.await("the agent is back", func() bool { return own(l.member(p), "phase") == "leading" })
+	l.Await("the agent is back", func() bool { return own(l.member(p), "phase") == "leading" })
 
 	l.maintenance(false)
-	l.await("the deadline stands again", func() bool { return own(l.member(p), "fencing") == "armed" })
-	l.whole()
-	if l.primary != p {
-		t.Errorf("%s leads now, %s did", l.primary.Name(), p.Name())
+	l.Await("the deadline stands again", func() bool { return own(l.member(p), "fencing") == "armed" })
+	l.Whole()
+	if l.Leader != p {
+		t.Errorf("%s leads now, %s did", l.Leader.Name(), p.Name())
 	}
 	if now, ok := p.PostmasterPID(); !ok || now != postmaster {
 		t.Errorf("the primary's postmaster was %d and is %d in the end", postmaster, now)
@@ -234,28 +201,28 @@ func TestMaintenanceMode(t *testing.T) {
 // the agent is back, list shows which member found the orphaned primary.
 func TestOrphanPrimaryIsListed(t *testing.T) {
 	l := start(t)
-	p, other := l.primary, l.replica()
+	p, other := l.Leader, l.replica()
 	l.maintenance(true)
-	l.await("the keeper's deadline is taken away", func() bool { return own(l.member(p), "fencing") == "paused" })
+	l.Await("the keeper's deadline is taken away", func() bool { return own(l.member(p), "fencing") == "paused" })
 	p.PowerOff() // or it would be started again
 	if err := p.KillAgent(); err != nil {
 		t.Fatal(err)
 	}
 	l.regentOn(other, "resumed", "resume")
-	l.await("the list names it", func() bool {
+	l.Await("the list names it", func() bool {
 		return strings.Contains(l.regentOn(other, "", "list"), "Primary without the leader key: "+p.Name()+", found by ")
 	})
 	l.refusedFor(other, p.Name()+" is still a primary", "failover", "--force", "--candidate", other.Name())
 	if _, runs := p.PostmasterPID(); !runs {
 		t.Error("its PostgreSQL has ended")
 	}
-	l.await("its agent has ended", func() bool { return p.PowerOn() == nil })
-	l.whole()
-	if l.primary != p {
-		t.Errorf("%s leads, %s did", l.primary.Name(), p.Name())
+	l.Await("its agent has ended", func() bool { return p.PowerOn() == nil })
+	l.Whole()
+	if l.Leader != p {
+		t.Errorf("%s leads, %s did", l.Leader.Name(), p.Name())
 	}
 	// Its replicas stream all the while, so the cluster may look whole before the agent has the key.
-	l.await("the list says so no more", func() bool {
+	l.Await("the list says so no more", func() bool {
 		out := l.regent("", "list")
 		return strings.Contains(out, "| Leader ") && !strings.Contains(out, "without the leader key")
 	})
@@ -265,16 +232,16 @@ func TestOrphanPrimaryIsListed(t *testing.T) {
 func TestSwitchoverInMaintenanceMode(t *testing.T) {
 	l := start(t)
 	l.maintenance(true)
-	old, next := l.primary, l.replica()
+	old, next := l.Leader, l.replica()
 	l.regent("Successfully switched over to", "switchover", "--force", "--candidate", next.Name())
-	l.whole()
-	if l.primary != next {
-		t.Errorf("%s leads, %s was asked for", l.primary.Name(), next.Name())
+	l.Whole()
+	if l.Leader != next {
+		t.Errorf("%s leads, %s was asked for", l.Leader.Name(), next.Name())
 	}
-	l.await("it runs without a deadline", func() bool { return own(l.member(next), "fencing") == "paused" })
+	l.Await("it runs without a deadline", func() bool { return own(l.member(next), "fencing") == "paused" })
 	l.maintenance(false)
-	l.await("it has one again", func() bool { return own(l.member(next), "fencing") == "armed" })
-	l.await("the old primary follows", func() bool { return own(l.member(old), "phase") == "following" })
+	l.Await("it has one again", func() bool { return own(l.member(next), "fencing") == "armed" })
+	l.Await("the old primary follows", func() bool { return own(l.member(old), "phase") == "following" })
 }
 
 // soon returns a time for a scheduled operation. It leaves room to schedule and list the operation, even if the host
@@ -287,38 +254,38 @@ func TestRestartReinitializeAndSchedules(t *testing.T) {
 	l := start(t)
 	scope := "demo"
 	l.regent("Configuration changed", "edit-config", "--force", "-p", "max_connections=77", "-s", "postgresql.parameters.work_mem=6MB")
-	l.await("a restart is pending everywhere", func() bool { return strings.Count(l.regent("", "list"), " | * ") == 3 })
-	p, r := l.primary, l.replica()
+	l.Await("a restart is pending everywhere", func() bool { return strings.Count(l.regent("", "list"), " | * ") == 3 })
+	p, r := l.Leader, l.replica()
 	before, _ := p.PostmasterPID()
 	l.regent("Success: restart on member "+p.Name(), "restart", scope, p.Name(), "--pending", "--force")
 	if after, _ := p.PostmasterPID(); after == before {
 		t.Error("the primary was not restarted")
 	}
-	l.await("it is pending no more", func() bool { return l.member(p)["pending_restart"] == nil })
-	l.whole()
-	if l.primary != p {
-		t.Errorf("the restart cost the leadership: %s leads", l.primary.Name())
+	l.Await("it is pending no more", func() bool { return l.member(p)["pending_restart"] == nil })
+	l.Whole()
+	if l.Leader != p {
+		t.Errorf("the restart cost the leadership: %s leads", l.Leader.Name())
 	}
 
 	before, _ = r.PostmasterPID()
 	l.regent("Success: restart scheduled", "restart", scope, r.Name(), "--scheduled", soon(), "--force")
-	l.await("the list tells it", func() bool { return strings.Contains(l.regent("", "list"), "Scheduled restart") })
-	l.await("the scheduled restart", func() bool { after, ok := r.PostmasterPID(); return ok && after != before })
-	l.await("it is forgotten", func() bool { return l.member(r)["scheduled_restart"] == nil })
-	l.await("it has ended", func() bool { return own(l.member(r), "phase") == "following" })
-	l.whole()
+	l.Await("the list tells it", func() bool { return strings.Contains(l.regent("", "list"), "Scheduled restart") })
+	l.Await("the scheduled restart", func() bool { after, ok := r.PostmasterPID(); return ok && after != before })
+	l.Await("it is forgotten", func() bool { return l.member(r)["scheduled_restart"] == nil })
+	l.Await("it has ended", func() bool { return own(l.member(r), "phase") == "following" })
+	l.Whole()
 
 	before, _ = r.PostmasterPID()
 	l.regent("Reinitialize is completed on: "+r.Name(), "reinit", scope, r.Name(), "--force", "--wait")
-	l.whole()
+	l.Whole()
 	if after, _ := r.PostmasterPID(); after == before {
 		t.Error("the replica was not built again")
 	}
 	l.regent("Reload request received", "reload", scope, r.Name(), "--force")
 
 	l.regent("Switchover scheduled", "switchover", scope, "--candidate", r.Name(), "--scheduled", soon(), "--force")
-	l.await("the scheduled switchover", func() bool { return own(l.member(r), "phase") == "leading" })
-	l.whole()
+	l.Await("the scheduled switchover", func() bool { return own(l.member(r), "phase") == "leading" })
+	l.Whole()
 	l.replays()
 }
 
@@ -326,23 +293,23 @@ func TestRestartReinitializeAndSchedules(t *testing.T) {
 // another member leads by then. When fencing is turned on again, primaries are fenced again.
 func TestFencingOff(t *testing.T) {
 	l := start(t)
-	p := l.primary
+	p := l.Leader
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "regent.fencing=off")
-	l.await("fencing is off", func() bool { return own(l.member(p), "fencing") == "off" })
-	l.await("the list says so", func() bool { return strings.Contains(l.regent("", "list"), "Fencing off") })
+	l.Await("fencing is off", func() bool { return own(l.member(p), "fencing") == "off" })
+	l.Await("the list says so", func() bool { return strings.Contains(l.regent("", "list"), "Fencing off") })
 	before, _ := p.PostmasterPID()
 	p.PowerOff() // or it would be started again
 	if err := p.KillAgent(); err != nil {
 		t.Fatal(err)
 	}
-	l.await("another one leads", func() bool {
-		return slices.ContainsFunc(l.c.Nodes(), func(n *sandbox.Node) bool { return n != p && own(l.member(n), "phase") == "leading" })
+	l.Await("another one leads", func() bool {
+		return slices.ContainsFunc(l.Nodes(), func(n *sandbox.Node) bool { return n != p && own(l.member(n), "phase") == "leading" })
 	})
 	if after, runs := p.PostmasterPID(); !runs || after != before {
 		t.Error("the old primary's server was stopped")
 	}
-	l.await("its agent has ended", func() bool { return p.PowerOn() == nil })
-	l.whole()
+	l.Await("its agent has ended", func() bool { return p.PowerOn() == nil })
+	l.Whole()
 	l.regent("Configuration changed", "edit-config", "--force", "-s", "regent.fencing=null")
-	l.await("the deadline stands again", func() bool { return own(l.member(l.primary), "fencing") == "armed" })
+	l.Await("the deadline stands again", func() bool { return own(l.member(l.Leader), "fencing") == "armed" })
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -53,7 +54,7 @@ func raise(t *testing.T) *stage {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	t.Cleanup(cancel)
-	s := &stage{world: &world{T: t, ctx: ctx, clients: map[string]database{}}, notes: t.TempDir()}
+	s := &stage{world: &world{T: t, Kit: testcluster.Kit{T: t, Ctx: ctx}, clients: map[string]database{}}, notes: t.TempDir()}
 	s.script = s.write("teller", teller)
 	run := s.write("hook", hook) + " " + s.notes
 	section := fmt.Sprintf("pre_promote: %s pre_promote\nbefore_stop: %s before_stop\ncallbacks:\n", run, run)
@@ -109,7 +110,7 @@ func (s *stage) wait(format string, args ...any) {
 	s.Helper()
 	select {
 	case <-time.After(10 * time.Millisecond):
-	case <-s.ctx.Done():
+	case <-s.Ctx.Done():
 		s.Fatalf(format, args...)
 	}
 }
@@ -117,21 +118,11 @@ func (s *stage) wait(format string, args ...any) {
 // done returns the two lines that one call records.
 func done(event string) []string { return []string{event, event + " done"} }
 
-func (s *stage) must(errs ...error) {
-	s.Helper()
-	for _, err := range errs {
-		if err != nil {
-			s.Fatal(err)
-		}
-	}
-}
-
 func (s *stage) whole() *sandbox.Node {
 	s.Helper()
-	n, err := s.cluster.AwaitStreaming(s.ctx)
-	s.must(err)
-	for _, member := range s.cluster.Nodes() { // a standby may stream before its agent can offer it as a candidate
-		s.must(member.AwaitHealthy(s.ctx))
+	n := s.Whole()
+	for _, member := range s.Nodes() { // a standby may stream before its agent can offer it as a candidate
+		s.Must(member.AwaitHealthy(s.Ctx))
 	}
 	return n
 }
@@ -139,13 +130,13 @@ func (s *stage) whole() *sandbox.Node {
 // mood sets how a node's script behaves. Empty means that it succeeds.
 func (s *stage) mood(n *sandbox.Node, file, how string) {
 	s.Helper()
-	s.must(os.WriteFile(filepath.Join(filepath.Dir(n.ConfigFile()), file), []byte(how), 0o644))
+	s.Must(os.WriteFile(filepath.Join(filepath.Dir(n.ConfigFile()), file), []byte(how), 0o644))
 }
 
 func TestScriptsAreToldWhatBecomesOfPostgreSQL(t *testing.T) {
 	s := raise(t)
 	first := s.whole()
-	for _, n := range s.cluster.Nodes() {
+	for _, n := range s.Nodes() {
 		role := "replica"
 		if n == first {
 			role = "primary"
@@ -154,34 +145,34 @@ func TestScriptsAreToldWhatBecomesOfPostgreSQL(t *testing.T) {
 	}
 
 	s.forget()
-	s.must(first.RestartPostgres(s.ctx))
+	s.Must(first.RestartPostgres(s.Ctx))
 	s.hears(first, append([]string{"before_stop"}, done("on_restart primary")...)...)
 	s.whole()
 
 	s.forget()
-	s.must(first.PatchConfig(s.ctx, `{"postgresql": {"parameters": {"work_mem": "5MB"}}}`))
-	for _, n := range s.cluster.Nodes() {
+	s.Must(first.PatchConfig(s.Ctx, `{"postgresql": {"parameters": {"work_mem": "5MB"}}}`))
+	for _, n := range s.Nodes() {
 		for !slices.ContainsFunc(s.told(n.Name()), func(l string) bool { return strings.HasPrefix(l, "on_reload") }) {
 			s.wait("%s isn't told of the reload", n.Name())
 		}
 	}
 
 	s.forget()
-	s.must(first.Signal(sandbox.Agent, syscall.SIGHUP))
+	s.Must(first.Signal(sandbox.Agent, syscall.SIGHUP))
 	for !slices.Contains(s.told(first.Name()), "on_reload primary") {
 		s.wait("%s isn't told of a reload that changes no setting", first.Name())
 	}
 
 	s.forget()
-	s.must(first.KillPostmaster())
+	s.Must(first.KillPostmaster())
 	s.hears(first, done("on_start primary")...)
 	s.whole()
 
 	s.forget()
 	second := s.other(first)
 	s.mood(first, "mood", "slow")
-	_, err := first.Switchover(s.ctx, first.Name(), second.Name())
-	s.must(err)
+	_, err := first.Switchover(s.Ctx, first.Name(), second.Name())
+	s.Must(err)
 	s.hears(first, append(append([]string{"before_stop"}, done("on_stop demoted")...), done("on_role_change replica")...)...)
 	s.hears(second, append([]string{"pre_promote"}, done("on_role_change primary")...)...)
 	all := s.told("")
@@ -192,16 +183,16 @@ func TestScriptsAreToldWhatBecomesOfPostgreSQL(t *testing.T) {
 
 	s.whole()
 	s.forget()
-	s.must(second.StopAgent(s.ctx))
+	s.Must(second.StopAgent(s.Ctx))
 	s.hears(second, append([]string{"before_stop"}, done("on_stop primary")...)...)
 }
 
 func TestScriptsThatMisbehave(t *testing.T) {
 	s := raise(t)
-	s.must(s.whole().PatchConfig(s.ctx, `{"regent": {"stop_wait": 2}}`))
+	s.Must(s.whole().PatchConfig(s.Ctx, `{"regent": {"stop_wait": 2}}`))
 	s.hooksAreHeeded()
 	s.anAgentEndsInTime(2 * time.Second)
-	s.must(s.whole().PatchConfig(s.ctx, `{"regent": {"stop_wait": null}}`))
+	s.Must(s.whole().PatchConfig(s.Ctx, `{"regent": {"stop_wait": null}}`))
 	s.callbacksDelayNoSwitchover()
 }
 
@@ -215,7 +206,7 @@ func (s *stage) hooksAreHeeded() {
 		s.mood(to, "pre_promote", how)
 		s.mood(primary, "before_stop", how)
 		began := time.Now()
-		_, err := primary.Switchover(s.ctx, primary.Name(), to.Name())
+		_, err := primary.Switchover(s.Ctx, primary.Name(), to.Name())
 		now := s.whole()
 		s.Logf("%s: after %v %s leads: %v", how, time.Since(began).Round(time.Millisecond), now.Name(), err)
 		if now == to || !slices.Contains(s.told(to.Name()), "pre_promote") {
@@ -232,20 +223,20 @@ func (s *stage) hooksAreHeeded() {
 // callbacksDelayNoSwitchover leaves the cluster without a script.
 func (s *stage) callbacksDelayNoSwitchover() {
 	primary := s.whole()
-	client := database{s.world, s.cluster.DSN()}
+	client := database{s.world, s.DSN()}
 	for _, how := range []string{"", "hang", "fail", "flood", "missing"} {
-		for _, n := range s.cluster.Nodes() {
+		for _, n := range s.Nodes() {
 			s.mood(n, "mood", how)
 		}
 		if how == "missing" {
-			s.must(os.Remove(s.script))
+			s.Must(os.Remove(s.script))
 		}
 		to := s.other(primary)
 		began := time.Now()
-		_, err := primary.Switchover(s.ctx, primary.Name(), to.Name())
-		s.must(err)
+		_, err := primary.Switchover(s.Ctx, primary.Name(), to.Name())
+		s.Must(err)
 		for {
-			if got, err := client.leadsTo(s.ctx); err == nil && got == to.Name() {
+			if got, err := client.leadsTo(s.Ctx); err == nil && got == to.Name() {
 				break
 			}
 			s.wait("%s doesn't take writes", to.Name())
@@ -256,7 +247,7 @@ func (s *stage) callbacksDelayNoSwitchover() {
 			s.Errorf("scripts that %s: the switchover took %v", how, took)
 		}
 		primary = s.whole()
-		for how == "hang" && time.Since(began) < 2*s.cluster.TTL() { // the lease must be renewed meanwhile
+		for how == "hang" && time.Since(began) < 2*s.TTL() { // the lease must be renewed meanwhile
 			s.wait("too late")
 		}
 		if now := s.whole(); now != to {
@@ -270,11 +261,11 @@ func (s *stage) anAgentEndsInTime(stopWait time.Duration) {
 	n := s.whole()
 	s.mood(n, "mood", "hang")
 	began := time.Now()
-	s.must(n.StopAgent(s.ctx))
+	s.Must(n.StopAgent(s.Ctx))
 	took := time.Since(began)
 	s.Logf("an agent whose script hangs ends after %v", took.Round(time.Millisecond))
 	if took < stopWait || took > stopWait+3*time.Second && !testset.Stress() {
 		s.Errorf("it took %v, want %v", took, stopWait)
 	}
-	s.must(n.PowerOn())
+	s.Must(n.PowerOn())
 }

@@ -27,9 +27,8 @@ func TestMain(m *testing.M) { storetest.Main(m) }
 
 // world is a cluster, with clients in front of it.
 type world struct {
+	testcluster.Kit
 	*testing.T
-	ctx     context.Context
-	cluster *sandbox.Cluster
 	clients map[string]database
 }
 
@@ -45,11 +44,11 @@ func TestClientsFollowThePrimary(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 			defer cancel()
-			w := &world{T: t, ctx: ctx, clients: map[string]database{}}
+			w := &world{T: t, Kit: testcluster.Kit{T: t, Ctx: ctx}, clients: map[string]database{}}
 			store := w.startStore(kind)
 			w.startCluster(kind, store, "")
-			w.clients["DSN with three hosts"] = database{w, w.cluster.DSN()}
-			w.clients["HAProxy"] = database{w, w.cluster.DSNAt(w.startHAProxy())}
+			w.clients["DSN with three hosts"] = database{w, w.DSN()}
+			w.clients["HAProxy"] = database{w, w.DSNAt(w.startHAProxy())}
 			w.follow()
 		})
 	}
@@ -66,7 +65,7 @@ func (w *world) startStore(kind sandbox.StoreKind) *sandbox.StoreServer {
 	} else {
 		program = consultest.Binary(w.T)
 	}
-	server, err := sandbox.StartStore(w.ctx, kind, program, filepath.Join(pgtest.SocketDir(w.T), "store"))
+	server, err := sandbox.StartStore(w.Ctx, kind, program, filepath.Join(pgtest.SocketDir(w.T), "store"))
 	if err != nil {
 		w.Fatal(err)
 	}
@@ -86,29 +85,29 @@ func (w *world) startCluster(kind sandbox.StoreKind, store *sandbox.StoreServer,
 		set.Store = store.Section()
 	}
 	cluster := testcluster.New(w.T, set)
-	w.cluster = cluster
+	w.Cluster = cluster
 	if err := cluster.PowerOn(); err != nil {
 		w.Fatal(err)
 	}
-	if _, err := cluster.AwaitStreaming(w.ctx); err != nil {
+	if _, err := cluster.AwaitStreaming(w.Ctx); err != nil {
 		w.Fatal(err)
 	}
 }
 
 // follow does a switchover and a failover, and waits for every client after each.
 func (w *world) follow() {
-	primary, err := w.cluster.AwaitPrimary(w.ctx) // a single query times out after a second
+	primary, err := w.AwaitPrimary(w.Ctx) // a single query times out after a second
 	if err != nil {
 		w.Fatal(err)
 	}
 	w.await("at first", primary.Name(), time.Now())
 	to := w.other(primary)
 	began := time.Now()
-	if answer, err := primary.Switchover(w.ctx, primary.Name(), to.Name()); err != nil {
+	if answer, err := primary.Switchover(w.Ctx, primary.Name(), to.Name()); err != nil {
 		w.Fatalf("switchover: %v: %s", err, answer)
 	}
 	w.await("switchover", to.Name(), began)
-	if _, err := w.cluster.AwaitStreaming(w.ctx); err != nil {
+	if _, err := w.AwaitStreaming(w.Ctx); err != nil {
 		w.Fatal(err)
 	}
 	began = time.Now()
@@ -120,7 +119,7 @@ func (w *world) follow() {
 }
 
 func (w *world) other(than *sandbox.Node) *sandbox.Node {
-	for _, n := range w.cluster.Nodes() {
+	for _, n := range w.Nodes() {
 		if n != than {
 			return n
 		}
@@ -132,7 +131,7 @@ func (w *world) other(than *sandbox.Node) *sandbox.Node {
 func (w *world) next(gone *sandbox.Node) *sandbox.Node {
 	w.Helper()
 	for {
-		n, err := w.cluster.AwaitPrimary(w.ctx)
+		n, err := w.AwaitPrimary(w.Ctx)
 		if err != nil {
 			w.Fatal(err)
 		}
@@ -147,14 +146,14 @@ func (w *world) await(what, member string, since time.Time) {
 	w.Helper()
 	for name, c := range w.clients {
 		for {
-			got, err := c.leadsTo(w.ctx)
+			got, err := c.leadsTo(w.Ctx)
 			if err == nil && got == member {
 				break
 			}
 			select {
 			case <-time.After(20 * time.Millisecond):
-			case <-w.ctx.Done():
-				w.Fatalf("%s: %s leads to %q, not to %s: %v", what, name, got, member, errors.Join(err, context.Cause(w.ctx)))
+			case <-w.Ctx.Done():
+				w.Fatalf("%s: %s leads to %q, not to %s: %v", what, name, got, member, errors.Join(err, context.Cause(w.Ctx)))
 			}
 		}
 		w.Logf("%-24s %-21s leads to %s after %.1f s", what+":", name, member, time.Since(since).Seconds())
@@ -179,7 +178,7 @@ func (d database) leadsTo(ctx context.Context) (string, error) {
 	var port int
 	err = conn.QueryRow(ctx,
 		"WITH w AS (SELECT pg_logical_emit_message(true, 'clients', 'a write')) SELECT inet_server_port() FROM w").Scan(&port)
-	return d.w.cluster.PortNames()[port], err
+	return d.w.PortNames()[port], err
 }
 
 // startHAProxy starts one as the example that comes with Patroni configures it, and returns the address
@@ -192,8 +191,8 @@ func (w *world) startHAProxy() string {
 	conf := "global\n    maxconn 100\n\ndefaults\n    log global\n    mode tcp\n    retries 2\n    timeout client 30m\n" +
 		"    timeout connect 4s\n    timeout server 30m\n    timeout check 5s\n\nlisten demo\n    bind " + addr + "\n" +
 		"    option httpchk\n    http-check expect status 200\n    default-server inter 3s fall 3 rise 2 on-marked-down shutdown-sessions\n"
-	for port, name := range w.cluster.PortNames() {
-		rest := strings.TrimPrefix(w.cluster.Node(name).RESTURL(), "http://127.0.0.1:")
+	for port, name := range w.PortNames() {
+		rest := strings.TrimPrefix(w.Node(name).RESTURL(), "http://127.0.0.1:")
 		conf += fmt.Sprintf("    server %s 127.0.0.1:%d maxconn 100 check port %s\n", name, port, rest)
 	}
 	file := filepath.Join(dir, "haproxy.cfg")

@@ -29,22 +29,22 @@ func BenchmarkUpgradeEstimate(b *testing.B) {
 			s, cell := newSite(b, time.Hour), cell{store: sandbox.RaftStore}
 			s.start(cell, s.options(cell, pgtest.BinDirOf(b, oldMajor)))
 			for i := 0; i < c.tables; i += 100 {
-				s.ask(s.primary, fmt.Sprintf(`DO $$ BEGIN FOR i IN %d..%d LOOP
+				s.SQL(s.Leader, fmt.Sprintf(`DO $$ BEGIN FOR i IN %d..%d LOOP
 					EXECUTE format('CREATE TABLE t%%s (id int PRIMARY KEY, note text)', i); END LOOP; END $$`, i, i+99))
 			}
-			s.ask(s.primary, fmt.Sprintf("SELECT count(lo_create(0)) FROM generate_series(1, %d)", c.objects))
+			s.SQL(s.Leader, fmt.Sprintf("SELECT count(lo_create(0)) FROM generate_series(1, %d)", c.objects))
 			s.fill(c.megabytes)
-			writer := workload.NewWriter(workload.WriterConfig{DSN: s.c.DSN(), Nodes: s.c.PortNames(), Origin: time.Now()})
+			writer := workload.NewWriter(workload.WriterConfig{DSN: s.DSN(), Nodes: s.PortNames(), Origin: time.Now()})
 			var writing sync.WaitGroup
 			b.Cleanup(writing.Wait)
 			began := time.Now()
 			writing.Go(func() { _ = writer.Run(b.Context()) }) // Await below fails if it does
-			s.must(writer.Await(s.ctx, 1, 0))
-			said := s.regent(s.primary, 0, "Estimated outage", "pg-upgrade", "--to-bin", pgtest.BinDirOf(b, newMajor), c.transfer, "--force")
-			s.must(writer.Await(s.ctx, 1, time.Since(began)))
+			s.Must(writer.Await(s.Ctx, 1, 0))
+			said := s.regent(s.Leader, 0, "Estimated outage", "pg-upgrade", "--to-bin", pgtest.BinDirOf(b, newMajor), c.transfer, "--force")
+			s.Must(writer.Await(s.Ctx, 1, time.Since(began)))
 			m := regexp.MustCompile(`Estimated outage: about (\d+) (s|min)`).FindStringSubmatch(said)
 			estimate, err := strconv.ParseFloat(m[1], 64)
-			s.must(err)
+			s.Must(err)
 			if m[2] == "min" {
 				estimate *= 60
 			}

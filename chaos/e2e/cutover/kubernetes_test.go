@@ -15,7 +15,7 @@ func onKubernetes(t *testing.T, c cell, major int) *site {
 	kubetest.Programs(t)
 	t.Setenv("KUBERNETES_SERVICE_HOST", "")
 	s := inProduction(t, c, major)
-	t.Setenv("KUBECONFIG", s.c.Kubeconfig())
+	t.Setenv("KUBECONFIG", s.Kubeconfig())
 	return s
 }
 

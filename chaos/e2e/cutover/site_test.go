@@ -10,7 +10,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -61,12 +60,9 @@ func inEveryCell(t *testing.T, usual cell, test func(*testing.T, cell)) {
 
 // site is a cluster whose members have a host each.
 type site struct {
-	t       testing.TB
-	ctx     context.Context
-	dir     string
-	c       *sandbox.Cluster
-	primary *sandbox.Node
-	began   time.Time
+	testcluster.Kit
+	dir   string
+	began time.Time
 
 	// These are nil without the production profile.
 	profile *production.Profile
@@ -83,13 +79,13 @@ func newSite(t testing.TB, within time.Duration) *site {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	t.Cleanup(cancel)
-	return &site{t: t, ctx: ctx, dir: pgtest.SocketDir(t), began: time.Now()}
+	return &site{Kit: testcluster.Kit{T: t, Ctx: ctx}, dir: pgtest.SocketDir(t), began: time.Now()}
 }
 
 // options returns timings under which a busy host does not lose a lease.
 func (s *site) options(c cell, pgBin string) sandbox.Options {
 	return sandbox.Options{
-		Bin: filepath.Dir(pgtest.Binary(s.t, "regent")), PGBin: pgBin, Sync: c.sync,
+		Bin: filepath.Dir(pgtest.Binary(s.T, "regent")), PGBin: pgBin, Sync: c.sync,
 		TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 5 * time.Second,
 	}
 }
@@ -100,34 +96,34 @@ func (s *site) start(c cell, o sandbox.Options) {
 	if c.store != sandbox.RaftStore {
 		place.Program = filepath.Join(o.Bin, c.store.Program())
 		if _, err := os.Stat(place.Program); err != nil {
-			pgtest.Need(s.t, "no etcd: scripts/etcd-server.sh builds one")
+			pgtest.Need(s.T, "no etcd: scripts/etcd-server.sh builds one")
 		}
 	}
-	raised, err := hosts.Raise(s.ctx, place)
-	s.must(err)
-	s.c = raised.Cluster
-	s.t.Cleanup(func() {
-		testcluster.Inspect(s.t, s.c)
-		s.must(raised.Close())
+	raised, err := hosts.Raise(s.Ctx, place)
+	s.Must(err)
+	s.Cluster = raised.Cluster
+	s.T.Cleanup(func() {
+		testcluster.Inspect(s.T, s.Cluster)
+		s.Must(raised.Close())
 	})
 	mount, empty := filepath.Join(s.dir, "volume"), filepath.Join(s.dir, "empty")
-	s.must(errors.Join(os.Mkdir(mount, 0o700), os.Mkdir(empty, 0o500)))
-	for _, n := range s.c.Nodes() {
-		s.must(os.MkdirAll(filepath.Join(volume(n), tablespace), 0o700))
-		s.must(raised.Host(n.Name()).Bind(volume(n), mount))
-		for _, other := range s.c.Nodes() {
+	s.Must(errors.Join(os.Mkdir(mount, 0o700), os.Mkdir(empty, 0o500)))
+	for _, n := range s.Nodes() {
+		s.Must(os.MkdirAll(filepath.Join(volume(n), tablespace), 0o700))
+		s.Must(raised.Host(n.Name()).Bind(volume(n), mount))
+		for _, other := range s.Nodes() {
 			if other != n { // hide the other members' files from this host
-				s.must(raised.Host(n.Name()).Bind(empty, home(other)))
+				s.Must(raised.Host(n.Name()).Bind(empty, home(other)))
 			}
 		}
 	}
 	if s.profile != nil {
-		s.profile.Attach(s.c)
+		s.profile.Attach(s.Cluster)
 	}
-	s.must(s.c.PowerOn())
+	s.Must(s.PowerOn())
 	s.whole()
-	s.ask(s.primary, fmt.Sprintf("CREATE TABLESPACE %s LOCATION '%s'", tablespace, filepath.Join(mount, tablespace)))
-	s.ask(s.primary, fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '%s' IN ROLE postgres", application, s.c.Password()))
+	s.SQL(s.Leader, fmt.Sprintf("CREATE TABLESPACE %s LOCATION '%s'", tablespace, filepath.Join(mount, tablespace)))
+	s.SQL(s.Leader, fmt.Sprintf("CREATE ROLE %s LOGIN REPLICATION PASSWORD '%s' IN ROLE postgres", application, s.Password()))
 }
 
 // home holds all files of a member, and volume those that its host has at the tablespace's path.
@@ -140,22 +136,22 @@ func inProduction(t *testing.T, c cell, major int) *site {
 	pgtest.Tool(t, "pgbackrest", "/usr/bin/pgbackrest")
 	o := s.options(c, pgtest.BinDirOf(t, major))
 	var err error
-	s.profile, err = production.New(s.ctx, production.Short(), filepath.Join(s.dir, "p"), o.PGBin)
-	t.Cleanup(func() { s.must(s.profile.Close(false)) })
-	s.must(err)
+	s.profile, err = production.New(s.Ctx, production.Short(), filepath.Join(s.dir, "p"), o.PGBin)
+	t.Cleanup(func() { s.Must(s.profile.Close(false)) })
+	s.Must(err)
 	s.profile.Tablespace, s.profile.Role = tablespace, application
 	o.Postgres = s.profile.RestoreMethod()
 	s.profile.Configure(&o)
 	s.start(c, o)
 
 	s.writer = workload.NewWriter(workload.WriterConfig{
-		DSN: asApplication(s.c.DSN()), Nodes: s.c.PortNames(), Origin: s.began, Every: 20 * time.Millisecond, Pause: 200 * time.Millisecond,
+		DSN: asApplication(s.DSN()), Nodes: s.PortNames(), Origin: s.began, Every: 20 * time.Millisecond, Pause: 200 * time.Millisecond,
 	})
-	ctx, stop := context.WithCancel(s.ctx)
+	ctx, stop := context.WithCancel(s.Ctx)
 	var load sync.WaitGroup
 	load.Go(func() { _ = s.writer.Run(ctx) }) // writes reports it if the writer has stopped
 	t.Cleanup(func() { stop(); load.Wait() })
-	s.must(s.profile.Start(s.ctx, production.Table{Name: workload.Table, Key: "seq"}))
+	s.Must(s.profile.Start(s.Ctx, production.Table{Name: workload.Table, Key: "seq"}))
 	s.note("the profile has started")
 	return s
 }
@@ -164,81 +160,61 @@ func asApplication(dsn string) string {
 	return strings.Replace(dsn, "//postgres:", "//"+application+":", 1)
 }
 
-func (s *site) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
-}
-
 func (s *site) note(format string, args ...any) {
-	s.t.Helper()
-	s.t.Logf("%4.0f s: %s", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
+	s.T.Helper()
+	s.T.Logf("%4.0f s: %s", time.Since(s.began).Seconds(), fmt.Sprintf(format, args...))
 }
 
 // whole waits until one member leads and all others stream, in synchronous mode one of them as the synchronous standby.
 func (s *site) whole() {
-	s.t.Helper()
-	var err error
-	s.primary, err = s.c.AwaitStreaming(s.ctx)
-	s.must(err)
-	if s.c.Synchronous() {
-		s.must(s.primary.AwaitAnswer(s.ctx, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'", "1"))
+	s.T.Helper()
+	s.Whole()
+	if s.Synchronous() {
+		s.Must(s.Leader.AwaitAnswer(s.Ctx, "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'", "1"))
 	}
 }
 
-func (s *site) standbys() []*sandbox.Node {
-	return slices.DeleteFunc(slices.Clone(s.c.Nodes()), func(n *sandbox.Node) bool { return n == s.primary })
-}
-
-func (s *site) ask(n *sandbox.Node, sql string) string {
-	s.t.Helper()
-	answer, err := n.Ask(s.ctx, sql)
-	s.must(err)
-	return answer
-}
-
 func (s *site) expect(n *sandbox.Node, sql, want string) {
-	s.t.Helper()
-	if got := s.ask(n, sql); got != want {
-		s.t.Errorf("%s answers %q to %s, want %q", n.Name(), got, sql, want)
+	s.T.Helper()
+	if got := s.SQL(n, sql); got != want {
+		s.T.Errorf("%s answers %q to %s, want %q", n.Name(), got, sql, want)
 	}
 }
 
 // run runs a program on a member's host, and returns its output and its exit code.
 func (s *site) run(n *sandbox.Node, program string, args ...string) (string, int) {
-	s.t.Helper()
+	s.T.Helper()
 	var out bytes.Buffer
-	cmd := exec.CommandContext(s.ctx, program, args...)
+	cmd := exec.CommandContext(s.Ctx, program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = s.dir, &out, &out
 	cmd.Env = append(os.Environ(), "PGBACKREST_PG1_PATH="+n.DataDir())
-	s.must(n.Machine().Start(cmd))
-	if err := cmd.Wait(); err != nil && (s.ctx.Err() != nil || !errors.As(err, new(*exec.ExitError))) {
-		s.t.Fatalf("%s %q: %v\n%s", program, args, err, &out)
+	s.Must(n.Machine().Start(cmd))
+	if err := cmd.Wait(); err != nil && (s.Ctx.Err() != nil || !errors.As(err, new(*exec.ExitError))) {
+		s.T.Fatalf("%s %q: %v\n%s", program, args, err, &out)
 	}
 	return out.String(), cmd.ProcessState.ExitCode()
 }
 
 // regent runs a command on a member's host. It has to exit with the code, and to print want, in which … stands for anything.
 func (s *site) regent(n *sandbox.Node, code int, want string, args ...string) string {
-	s.t.Helper()
-	out, got := s.run(n, pgtest.Binary(s.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
+	s.T.Helper()
+	out, got := s.run(n, pgtest.Binary(s.T, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
 	s.note("%s$ regent %s\n%s[exit %d]", n.Name(), strings.Join(args, " "), out, got)
 	if got != code {
-		s.t.Fatalf("want exit code %d", code)
+		s.T.Fatalf("want exit code %d", code)
 	}
 	if !regexp.MustCompile("(?s)" + strings.ReplaceAll(regexp.QuoteMeta(want), "…", ".*")).MatchString(out) {
-		s.t.Errorf("it does not say %q", want)
+		s.T.Errorf("it does not say %q", want)
 	}
 	return out
 }
 
 func (s *site) health(n *sandbox.Node, path string) int {
-	s.t.Helper()
-	req, err := http.NewRequestWithContext(s.ctx, http.MethodGet, n.RESTURL()+path, nil)
-	s.must(err)
+	s.T.Helper()
+	req, err := http.NewRequestWithContext(s.Ctx, http.MethodGet, n.RESTURL()+path, nil)
+	s.Must(err)
 	resp, err := http.DefaultClient.Do(req)
-	s.must(err)
-	s.must(resp.Body.Close())
+	s.Must(err)
+	s.Must(resp.Body.Close())
 	return resp.StatusCode
 }

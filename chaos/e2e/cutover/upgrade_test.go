@@ -28,14 +28,14 @@ func TestAnUpgradeByLinksIsHeldRevertedAndOpened(t *testing.T) {
 }
 
 func (s *site) revertsAnUpgrade(to string) {
-	former, since := s.primary, time.Now()
+	former, since := s.Leader, time.Now()
 	fallback, _ := s.upgradeAndHold(to)
 	held := time.Now()
-	s.regent(s.primary, 0, "It loses the rows of unlogged tables, because "+fallback.Name()+" leads with a replica's data…is back at its data",
+	s.regent(s.Leader, 0, "It loses the rows of unlogged tables, because "+fallback.Name()+" leads with a replica's data…is back at its data",
 		"pg-upgrade", "--revert", "--force")
 	s.lostNothing()
-	s.expect(s.primary, majorVersion, strconv.Itoa(oldMajor))
-	s.expect(s.primary, "SELECT to_regclass('during_the_hold') IS NULL", "t")
+	s.expect(s.Leader, majorVersion, strconv.Itoa(oldMajor))
+	s.expect(s.Leader, "SELECT to_regclass('during_the_hold') IS NULL", "t")
 	s.verify()
 	s.reportsOneOutage(former, since, held, "regent pg-upgrade --hold, and then --revert…Lost**: only the rows of unlogged tables")
 	s.finish("pg-upgrade")
@@ -44,14 +44,14 @@ func (s *site) revertsAnUpgrade(to string) {
 func (s *site) opensAnUpgrade(to string) {
 	since := time.Now()
 	_, linked := s.upgradeAndHold(to)
-	s.expect(s.primary, unloggedRows, "1000")
+	s.expect(s.Leader, unloggedRows, "1000")
 	held := time.Now()
 	s.open("pg-upgrade")
 	s.lostNothing()
-	s.reportsOneOutage(s.primary, since, held, "regent pg-upgrade --hold\n* **Lost**: nothing")
-	s.must(s.profile.Upgraded(s.ctx, to))
-	s.amcheck(s.primary, to)
-	for _, n := range s.standbys() {
+	s.reportsOneOutage(s.Leader, since, held, "regent pg-upgrade --hold\n* **Lost**: nothing")
+	s.Must(s.profile.Upgraded(s.Ctx, to))
+	s.amcheck(s.Leader, to)
+	for _, n := range s.Standbys() {
 		s.isSound(n, to)
 	}
 	s.switchOverTo(linked)
@@ -65,44 +65,44 @@ func (s *site) opensAnUpgrade(to string) {
 
 // switchOverTo makes the candidate the synchronous standby first, if there is to be one.
 func (s *site) switchOverTo(n *sandbox.Node) {
-	s.t.Helper()
-	for _, other := range s.standbys() {
-		if s.c.Synchronous() && other != n {
-			s.must(other.AmendConfig("\nregent:\n", "\ntags: {nosync: true}\nregent:\n"))
+	s.T.Helper()
+	for _, other := range s.Standbys() {
+		if s.Synchronous() && other != n {
+			s.Must(other.AmendConfig("\nregent:\n", "\ntags: {nosync: true}\nregent:\n"))
 			s.regent(other, 0, "", "reload", "demo", other.Name(), "--force")
 			s.awaitHealth(n, "/sync")
 		}
 	}
-	s.regent(s.primary, 0, "Successfully switched over", "switchover", "--candidate", n.Name(), "--force")
+	s.regent(s.Leader, 0, "Successfully switched over", "switchover", "--candidate", n.Name(), "--force")
 }
 
 // upgradeAndHold returns the standby that keeps its old data, and the one whose new data is made of its old files.
 func (s *site) upgradeAndHold(to string) (fallback, linked *sandbox.Node) {
-	s.t.Helper()
+	s.T.Helper()
 	// Open files keep their inodes, which therefore can't be given to copies.
 	before := map[*sandbox.Node][]*os.File{}
-	for _, n := range s.standbys() {
+	for _, n := range s.Standbys() {
 		for _, path := range s.tableFiles(n) {
 			f, err := os.Open(path)
-			s.must(err)
+			s.Must(err)
 			defer f.Close()
 			before[n] = append(before[n], f)
 		}
 	}
-	s.regent(s.primary, 0, "has reused its relation files…has reused its relation files…closed to applications",
+	s.regent(s.Leader, 0, "has reused its relation files…has reused its relation files…closed to applications",
 		"pg-upgrade", "--to-bin", to, "--link", "--hold", "--drop-slots", "--force")
 	for n, files := range before {
 		s.expect(n, logicalSlots, "1") // or it would still be restarted, after the command has returned
 		shared := 0
 		for i, path := range s.tableFiles(n) {
 			old, err := files[i].Stat()
-			s.must(err)
+			s.Must(err)
 			now, err := os.Stat(path)
-			s.must(err)
+			s.Must(err)
 			if os.SameFile(old, now) {
 				shared++
 			} else if old.Sys().(*syscall.Stat_t).Nlink == 0 {
-				s.t.Errorf("%s has neither reused nor kept %s", n.Name(), files[i].Name())
+				s.T.Errorf("%s has neither reused nor kept %s", n.Name(), files[i].Name())
 			}
 		}
 		if shared == 0 {
@@ -112,7 +112,7 @@ func (s *site) upgradeAndHold(to string) (fallback, linked *sandbox.Node) {
 		}
 	}
 	if fallback == nil || linked == nil {
-		s.t.Fatalf("one standby has to keep its files (found: %t), and the other to link them (found: %t)", fallback != nil, linked != nil)
+		s.T.Fatalf("one standby has to keep its files (found: %t), and the other to link them (found: %t)", fallback != nil, linked != nil)
 	}
 	s.isHeld("pg-upgrade")
 	s.explainsTheOutage("pg-upgrade")
@@ -121,32 +121,32 @@ func (s *site) upgradeAndHold(to string) (fallback, linked *sandbox.Node) {
 
 // tableFiles are a member's files of a table in the data directory, and of one in the tablespace.
 func (s *site) tableFiles(n *sandbox.Node) []string {
-	s.t.Helper()
+	s.T.Helper()
 	return []string{
-		filepath.Join(n.DataDir(), s.ask(n, "SELECT pg_relation_filepath('regent_writes')")),
-		filepath.Join(volume(n), tablespace, s.ask(n, `SELECT regexp_replace(pg_relation_filepath('pgbench_accounts'), '^pg_tblspc/\d+/', '')`)),
+		filepath.Join(n.DataDir(), s.SQL(n, "SELECT pg_relation_filepath('regent_writes')")),
+		filepath.Join(volume(n), tablespace, s.SQL(n, `SELECT regexp_replace(pg_relation_filepath('pgbench_accounts'), '^pg_tblspc/\d+/', '')`)),
 	}
 }
 
 func (s *site) amcheck(n *sandbox.Node, pgBin string) {
-	s.t.Helper()
-	s.ask(s.primary, "CREATE EXTENSION IF NOT EXISTS amcheck")
-	s.must(n.AwaitAnswer(s.ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
+	s.T.Helper()
+	s.SQL(s.Leader, "CREATE EXTENSION IF NOT EXISTS amcheck")
+	s.Must(n.AwaitAnswer(s.Ctx, "SELECT count(*) FROM pg_extension WHERE extname = 'amcheck'", "1"))
 	if out, code := s.run(n, filepath.Join(pgBin, "pg_amcheck"), "--heapallindexed", n.DSN()); code != 0 {
-		s.t.Errorf("pg_amcheck on %s: exit code %d\n%s", n.Name(), code, out)
+		s.T.Errorf("pg_amcheck on %s: exit code %d\n%s", n.Name(), code, out)
 	}
 }
 
 // isSound runs amcheck on a standby, and pg_checksums, for which it is stopped and started again.
 func (s *site) isSound(n *sandbox.Node, pgBin string) {
-	s.t.Helper()
+	s.T.Helper()
 	s.amcheck(n, pgBin)
-	s.must(n.StopAgent(s.ctx))
+	s.Must(n.StopAgent(s.Ctx))
 	out, code := s.run(n, filepath.Join(pgBin, "pg_checksums"), "--check", "-D", n.DataDir())
 	s.note("pg_checksums on %s:\n%s", n.Name(), out)
 	if code != 0 {
-		s.t.Errorf("its exit code is %d", code)
+		s.T.Errorf("its exit code is %d", code)
 	}
-	s.must(n.PowerOn())
+	s.Must(n.PowerOn())
 	s.whole()
 }

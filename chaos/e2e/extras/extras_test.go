@@ -33,9 +33,9 @@ type fault struct {
 func TestWithoutPgWaldump(t *testing.T) {
 	script := func(text string) func(*cluster, *sandbox.Node) {
 		return func(c *cluster, _ *sandbox.Node) {
-			c.must(os.RemoveAll(c.bin + "/pg_waldump"))
+			c.Must(os.RemoveAll(c.bin + "/pg_waldump"))
 			if text != "" {
-				c.must(os.WriteFile(c.bin+"/pg_waldump", []byte("#!/bin/sh\n"+text+"\n"), 0o700))
+				c.Must(os.WriteFile(c.bin+"/pg_waldump", []byte("#!/bin/sh\n"+text+"\n"), 0o700))
 			}
 		}
 	}
@@ -53,9 +53,9 @@ func TestWithABrokenRunDirectory(t *testing.T) {
 		{name: "full", once: true, inflict: func(c *cluster, n *sandbox.Node) { c.fill(n.RunDir()) }},
 		{name: "read-only", once: true, inflict: func(c *cluster, n *sandbox.Node) { c.protect(n.RunDir()) }},
 		{
-			name: "deleted", prepare: func(c *cluster, n *sandbox.Node) { c.must(unix.Unmount(n.RunDir(), 0)) },
+			name: "deleted", prepare: func(c *cluster, n *sandbox.Node) { c.Must(unix.Unmount(n.RunDir(), 0)) },
 			inflict: func(c *cluster, n *sandbox.Node) {
-				c.await("it is deleted", func() bool { return os.RemoveAll(n.RunDir()) == nil })
+				c.Await("it is deleted", func() bool { return os.RemoveAll(n.RunDir()) == nil })
 			},
 		},
 	})
@@ -81,11 +81,11 @@ func eachFile(harm func(path string) error) func(*cluster, *sandbox.Node) {
 	return func(c *cluster, n *sandbox.Node) {
 		for _, name := range occasionalFiles {
 			if path := filepath.Join(n.RunDir(), name); !exists(path) {
-				c.must(os.WriteFile(path, nil, 0o600))
+				c.Must(os.WriteFile(path, nil, 0o600))
 			}
 		}
 		for _, root := range []string{n.RunDir(), parentDisk(n)} {
-			c.must(filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+			c.Must(filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 				if path == n.DataDir() {
 					return fs.SkipDir
 				}
@@ -116,12 +116,12 @@ func TestWithABrokenParentDirectory(t *testing.T) {
 	play(t, []fault{
 		{name: "full", once: true, inflict: func(c *cluster, n *sandbox.Node) { c.fill(parentDisk(n)) }},
 		{name: "read-only", once: true, inflict: func(c *cluster, n *sandbox.Node) {
-			c.await("the disk is in use", func() bool { return exists(n.DataDir() + ".unarchived/state.json") })
+			c.Await("the disk is in use", func() bool { return exists(n.DataDir() + ".unarchived/state.json") })
 			c.protect(parentDisk(n))
 		}},
 		{
 			name: "never writable", prepare: onlyTheDataDirectory, logged: "a copy is kept", reported: "could not be created beside",
-			inflict: func(c *cluster, n *sandbox.Node) { c.must(os.Chmod(n.DataDir(), 0o755)) },
+			inflict: func(c *cluster, n *sandbox.Node) { c.Must(os.Chmod(n.DataDir(), 0o755)) },
 		},
 	})
 }
@@ -129,11 +129,11 @@ func TestWithABrokenParentDirectory(t *testing.T) {
 // onlyTheDataDirectory leaves the run directory to the agent. The places that it may choose are hidden behind empty disks.
 func onlyTheDataDirectory(c *cluster, n *sandbox.Node) {
 	c.edit(n, "  run_dir: "+n.RunDir()+"\n", "")
-	c.must(errors.Join(os.Chmod(n.DataDir(), 0o755), os.Chmod(parentDisk(n), 0o555)))
+	c.Must(errors.Join(os.Chmod(n.DataDir(), 0o755), os.Chmod(parentDisk(n), 0o555)))
 	me, err := user.LookupId(strconv.Itoa(os.Getuid()))
-	c.must(err)
+	c.Must(err)
 	for _, dir := range []string{me.HomeDir, "/var/lib/regent", "/var/tmp"} {
-		if exists(dir) && !strings.HasPrefix(c.Dir(), dir) && !strings.HasPrefix(pgtest.BinDir(c.t), dir) {
+		if exists(dir) && !strings.HasPrefix(c.Dir(), dir) && !strings.HasPrefix(pgtest.BinDir(c.T), dir) {
 			c.mount(dir) // until the namespace ends
 		}
 	}
@@ -156,7 +156,7 @@ func (f fault) play(c *cluster) {
 	}
 	next := func(operation string) (primary, standby *sandbox.Node) {
 		primary, standby = c.settled()
-		c.t.Log(operation)
+		c.T.Log(operation)
 		onBoth(f.inflict)
 		if f.once {
 			f.inflict = nil
@@ -164,7 +164,7 @@ func (f fault) play(c *cluster) {
 		return primary, standby
 	}
 	onBoth(f.prepare)
-	c.must(c.PowerOn())
+	c.Must(c.PowerOn())
 	c.switchover(next("switchover"))
 
 	primary, standby := next("failover")
@@ -176,18 +176,18 @@ func (f fault) play(c *cluster) {
 	primary, standby = next("reinit")
 	c.reinit(standby)
 	c.settled()
-	logs := c.read(primary.LogFile()) + c.read(standby.LogFile())
+	logs := c.Read(primary.LogFile()) + c.Read(standby.LogFile())
 	if !strings.Contains(logs, f.logged) || !strings.Contains(logs, f.reported) {
-		c.t.Errorf("the logs lack %q or %q", f.logged, f.reported)
+		c.T.Errorf("the logs lack %q or %q", f.logged, f.reported)
 	}
 	if f.reported == "" {
 		return
 	}
 	for _, args := range [][]string{{"doctor", "-c"}, {"config", "validate"}} {
-		cmd := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append(args, primary.ConfigFile())...)
+		cmd := exec.CommandContext(c.Ctx, pgtest.Binary(c.T, "regent"), append(args, primary.ConfigFile())...)
 		out, _ := cmd.CombinedOutput() // both also object to the loopback addresses
 		if !strings.Contains(strings.Join(strings.Fields(string(out)), " "), f.reported) {
-			c.t.Errorf("%v does not say %q:\n%s", args, f.reported, out)
+			c.T.Errorf("%v does not say %q:\n%s", args, f.reported, out)
 		}
 	}
 }

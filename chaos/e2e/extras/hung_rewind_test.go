@@ -19,21 +19,21 @@ func TestTheAdviceOfAnAgentThatWaitsForAHungRewindWorks(t *testing.T) {
 	hangs := `#!/bin/sh
 		case "$*" in *--dry-run*|*--version*|*--help*) exec ` + original + ` "$@";; esac
 		while kill -0 $PPID; do echo need to copy; sleep 1; done`
-	c.must(errors.Join(err, os.Remove(tool), os.WriteFile(tool, []byte(hangs), 0o700), c.PowerOn()))
+	c.Must(errors.Join(err, os.Remove(tool), os.WriteFile(tool, []byte(hangs), 0o700), c.PowerOn()))
 	former, standby := c.settled()
 	c.diverge(former)
-	c.must(former.KillNode())
+	c.Must(former.KillNode())
 	c.awaitPrimary(standby)
-	c.must(former.PowerOn())
-	c.await("pg_rewind changes the data", func() bool {
+	c.Must(former.PowerOn())
+	c.Await("pg_rewind changes the data", func() bool {
 		marker, _ := os.ReadFile(former.RunDir() + "/unfinished.json") // there is none at first
 		return bytes.Contains(marker, []byte(`"verb":"rewind"`)) && !bytes.Contains(marker, []byte("reading"))
 	})
-	c.must(former.TellAgentToEnd())
-	c.await("the way out is logged", func() bool { return strings.Contains(c.read(former.LogFile()), "`kill -9` the agent") })
-	c.must(former.KillAgent())
-	c.must(former.AwaitAgentEnd(c.ctx))
-	c.must(former.PowerOn())
-	c.await("reinit is accepted", func() bool { return former.Reinitialize(c.ctx) == nil })
+	c.Must(former.TellAgentToEnd())
+	c.Await("the way out is logged", func() bool { return strings.Contains(c.Read(former.LogFile()), "`kill -9` the agent") })
+	c.Must(former.KillAgent())
+	c.Must(former.AwaitAgentEnd(c.Ctx))
+	c.Must(former.PowerOn())
+	c.Await("reinit is accepted", func() bool { return former.Reinitialize(c.Ctx) == nil })
 	c.settled()
 }

@@ -51,12 +51,9 @@ func newMigration(t *testing.T, store string) *migration {
 	return &migration{Cluster: c, t: t, ctx: ctx, store: store, runs: map[string]int{}}
 }
 
-// must ends the test on an error.
-func (c *Cluster) must(err error) {
+func (c *Cluster) must(errs ...error) {
 	c.tb.Helper()
-	if err != nil {
-		c.tb.Fatal(err)
-	}
+	testcluster.Must(c.tb, errs...)
 }
 
 func (m *migration) play() {

@@ -45,13 +45,6 @@ func newTwins(t *testing.T, store string, members ...sandbox.Program) twins {
 	return w
 }
 
-func (w twins) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
-
 // run returns stdout and the exit code. What follows " < " are the answers, separated by commas.
 func (w twins) run(program, line string) string {
 	line, answers, _ := strings.Cut(line, " < ")

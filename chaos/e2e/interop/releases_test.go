@@ -59,13 +59,6 @@ type rolling struct {
 	load *Load
 }
 
-func (r *rolling) must(err error) {
-	r.t.Helper()
-	if err != nil {
-		r.t.Fatal(err)
-	}
-}
-
 func (r *rolling) streaming() *sandbox.Node {
 	r.t.Helper()
 	n, err := r.AwaitStreaming(r.ctx)

@@ -218,22 +218,10 @@ func (w *slotStory) count() int {
 	return len(w.seen)
 }
 
-func (w *slotStory) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
-
 func (w *slotStory) await(what string, check func() error) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.ctx, 150*time.Second) // a failed copy is retried after a minute
-	defer cancel()
-	for err := check(); err != nil; err = check() {
-		if !wait(ctx) {
-			w.t.Fatalf("%s: %v", what, err)
-		}
-	}
+	k := testcluster.Kit{T: w.t, Ctx: w.ctx, Timeout: 150 * time.Second} // a failed copy is retried after a minute
+	k.Eventually(what, check)
 }
 
 // ask returns the first column of the last statement.

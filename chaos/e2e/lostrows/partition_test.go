@@ -35,52 +35,35 @@ func TestMain(m *testing.M) {
 const table = "orders"
 
 type cluster struct {
-	*hosts.Site
-	t   *testing.T
-	ctx context.Context
-}
-
-func (c cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c cluster) await(what string, until func() bool) {
-	c.t.Helper()
-	for !until() {
-		if sandbox.Pause(c.ctx, 200*time.Millisecond) != nil {
-			c.t.Fatalf("waited in vain: %s", what)
-		}
-	}
+	testcluster.Kit
+	site *hosts.Site
 }
 
 // whole returns the primary when all other members stream from it.
-func (c cluster) whole() (primary *sandbox.Node) {
-	c.t.Helper()
-	c.await("all members stream", func() (ok bool) {
+func (c *cluster) whole() (primary *sandbox.Node) {
+	c.T.Helper()
+	c.Await("all members stream", func() (ok bool) {
 		var err error
-		primary, err = c.Cluster.StreamingNow(c.ctx)
-		return err == nil && c.Cluster.SolePrimary(c.ctx, primary)
+		primary, err = c.StreamingNow(c.Ctx)
+		return err == nil && c.SolePrimary(c.Ctx, primary)
 	})
 	return primary
 }
 
 // sh runs a script with a member's configuration.
-func (c cluster) sh(n *sandbox.Node, script string, env ...string) string {
-	c.t.Helper()
-	regent := fmt.Sprintf("regent() { %q -c %q \"$@\"; }\n", pgtest.Binary(c.t, "regent"), n.ConfigFile())
-	cmd := exec.CommandContext(c.ctx, "bash", "-ec", regent+script)
-	cmd.Env = append(append(os.Environ(), "PATH="+pgtest.BinDir(c.t)+":"+os.Getenv("PATH")), env...)
+func (c *cluster) sh(n *sandbox.Node, script string, env ...string) string {
+	c.T.Helper()
+	regent := fmt.Sprintf("regent() { %q -c %q \"$@\"; }\n", pgtest.Binary(c.T, "regent"), n.ConfigFile())
+	cmd := exec.CommandContext(c.Ctx, "bash", "-ec", regent+script)
+	cmd.Env = append(append(os.Environ(), "PATH="+pgtest.BinDir(c.T)+":"+os.Getenv("PATH")), env...)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		c.t.Fatalf("%s: %v\n%s", script, err, out)
+		c.T.Fatalf("%s: %v\n%s", script, err, out)
 	}
 	return string(out)
 }
 
-func start(t *testing.T) cluster {
+func start(t *testing.T) *cluster {
 	if err := hosts.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
@@ -90,13 +73,13 @@ func start(t *testing.T) cluster {
 		Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t), Shared: "regent: {save_lost_rows: 0}",
 		TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	}})
-	c := cluster{site, t, ctx}
-	c.must(err)
+	testcluster.Must(t, err)
+	c := &cluster{testcluster.Kit{Cluster: site.Cluster, T: t, Ctx: ctx}, site}
 	t.Cleanup(func() {
 		testcluster.Inspect(t, site.Cluster)
-		c.must(site.Close())
+		c.Must(site.Close())
 	})
-	c.must(site.Cluster.PowerOn())
+	c.Must(site.Cluster.PowerOn())
 	return c
 }
 
@@ -115,36 +98,36 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	c.sh(old, limit) // the cluster began with the saving turned off
 
 	origin := time.Now()
-	w := workload.NewWriter(workload.WriterConfig{DSN: old.DSN(), Nodes: c.Cluster.PortNames(), Origin: origin, Table: table, Own: true})
-	writing, stop := context.WithCancel(c.ctx)
+	w := workload.NewWriter(workload.WriterConfig{DSN: old.DSN(), Nodes: c.PortNames(), Origin: origin, Table: table, Own: true})
+	writing, stop := context.WithCancel(c.Ctx)
 	var writer sync.WaitGroup
 	writer.Go(func() { _ = w.Run(writing) }) // it ends with its context alone
 	defer writer.Wait()
 	defer stop()
-	c.must(w.Await(c.ctx, 300, 0))
-	link, err := c.Cut(hosts.Partition{Hosts: []string{old.Name()}})
-	c.must(err)
-	c.await("another member is the primary", func() bool {
-		return slices.ContainsFunc(c.Cluster.Nodes(), func(n *sandbox.Node) bool {
-			answer, _ := n.Ask(c.ctx, "SELECT pg_is_in_recovery()::text") // without one, it isn't
+	c.Must(w.Await(c.Ctx, 300, 0))
+	link, err := c.site.Cut(hosts.Partition{Hosts: []string{old.Name()}})
+	c.Must(err)
+	c.Await("another member is the primary", func() bool {
+		return slices.ContainsFunc(c.Nodes(), func(n *sandbox.Node) bool {
+			answer, _ := n.Ask(c.Ctx, "SELECT pg_is_in_recovery()::text") // without one, it isn't
 			return n != old && answer == "false"
 		})
 	})
-	c.must(link.Heal())
+	c.Must(link.Heal())
 	primary := c.whole()
 	stop()
 
 	var note []string
-	c.await("the list names the rows", func() bool {
+	c.Await("the list names the rows", func() bool {
 		note = regexp.MustCompile(`Lost by .*: ((\d+) commits, made .* UTC); (\d+) rows saved in (\S+)\. `).FindStringSubmatch(c.sh(primary, list))
 		return note != nil
 	})
 	env := []string{"ROWS=" + note[4], "PRIMARY=" + primary.DSN(), "MEMBER=" + old.Name()}
 	t.Log(note[0], "\n", c.sh(old, load, env...))
-	kept, err := workload.Rows(c.ctx, primary.DSN(), table)
-	c.must(err)
-	saved, err := workload.Rows(c.ctx, primary.DSN(), "lost_rows."+table)
-	c.must(err)
+	kept, err := workload.Rows(c.Ctx, primary.DSN(), table)
+	c.Must(err)
+	saved, err := workload.Rows(c.Ctx, primary.DSN(), "lost_rows."+table)
+	c.Must(err)
 	log := w.Log()
 	lost, all := log.Missing(kept), slices.Sorted(slices.Values(slices.Concat(kept, saved)))
 	t.Logf("%d inserts were acknowledged, the new primary lacks %d, and %d are saved", len(log.Acks), len(lost), len(saved))
@@ -157,38 +140,38 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	c.isToldWithoutNames(old, note[1])
 
 	c.sh(old, finish, env...)
-	c.await("the note is gone", func() bool { return !strings.Contains(c.sh(primary, list), "Lost by") })
+	c.Await("the note is gone", func() bool { return !strings.Contains(c.sh(primary, list), "Lost by") })
 	if _, err := os.Stat(filepath.Join(note[4], "summary.txt")); err != nil {
 		t.Errorf("the acknowledgement has removed the rows: %v", err)
 	}
 }
 
 // isToldWithoutNames checks that the commands and the page show the commits, and that the agent has told nobody the table's name.
-func (c cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
+func (c *cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
 	told := c.sh(n, "regent list; regent journal") + n.Tail(100_000)
 	for _, command := range []string{"regent why", "regent incident"} {
 		out := c.sh(n, command)
 		told += out
 		if !strings.Contains(strings.Join(strings.Fields(out), " "), commits) {
-			c.t.Errorf("%s doesn't say %q:\n%s", command, commits, out)
+			c.T.Errorf("%s doesn't say %q:\n%s", command, commits, out)
 		}
 	}
 	for _, path := range strings.Fields("/ui /patroni /cluster /metrics /why /assessment /report /chronicle") {
-		_, body, err := n.Get(c.ctx, path)
-		c.must(err)
+		_, body, err := n.Get(c.Ctx, path)
+		c.Must(err)
 		told += string(body)
 		if path == "/ui" && !strings.Contains(string(body), commits) {
-			c.t.Errorf("the web page doesn't say %q:\n%s", commits, body)
+			c.T.Errorf("the web page doesn't say %q:\n%s", commits, body)
 		}
 	}
 	for _, dir := range []string{n.RaftDir(), n.JournalDir()} {
-		c.must(filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+		c.Must(filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			b, _ := os.ReadFile(path) // a directory has no content
 			told += string(b)
 			return err
 		}))
 	}
 	if at := regexp.MustCompile(`.{0,80}\b` + table + `\b.{0,80}`).FindString(told); at != "" {
-		c.t.Errorf("the table is named: %s", at)
+		c.T.Errorf("the table is named: %s", at)
 	}
 }

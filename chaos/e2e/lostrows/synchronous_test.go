@@ -27,36 +27,36 @@ func forceAFailover(t *testing.T, strict string) {
 		Sync: true, Witnesses: 2, TLS: true, Setup: sandbox.Setup{Logins: sandbox.CertificateLogins},
 		TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second,
 	})
-	c := cluster{t: t, ctx: ctx}
-	c.must(members.PowerOn())
+	c := &cluster{Kit: testcluster.Kit{Cluster: members, T: t, Ctx: ctx}}
+	c.Must(members.PowerOn())
 	old, err := members.AwaitStreaming(ctx)
-	c.must(err)
+	c.Must(err)
 	c.sh(old, "regent edit-config --force -s synchronous_mode_strict="+strict)
 	synchronous, err := members.AwaitSyncStandby(ctx)
-	c.must(err)
+	c.Must(err)
 	heir := members.Nodes()[slices.IndexFunc(members.Nodes(), func(n *sandbox.Node) bool { return n != old && n != synchronous })]
 	kill := func(nodes ...*sandbox.Node) {
 		for _, n := range nodes {
 			n.PowerOff()
-			c.must(n.KillNode())
+			c.Must(n.KillNode())
 		}
 	}
 	kill(heir)
 	_, err = old.Ask(ctx, "CREATE TABLE "+table+" AS SELECT generate_series(1, 7) AS id")
-	c.must(err)
+	c.Must(err)
 	kill(old, synchronous)
 
-	c.must(heir.PowerOn())
-	c.await("the forced failover succeeds", func() bool {
+	c.Must(heir.PowerOn())
+	c.Await("the forced failover succeeds", func() bool {
 		_ = heir.Failover(ctx, heir.Name()) // it is refused until the member is up
 		answer, _ := heir.Ask(ctx, "SELECT pg_is_in_recovery()::text")
 		return answer == "false"
 	})
-	c.must(old.PowerOn())
-	c.must(synchronous.PowerOn())
+	c.Must(old.PowerOn())
+	c.Must(synchronous.PowerOn())
 	for _, n := range []*sandbox.Node{old, synchronous} {
 		var note string
-		c.await("the list has the loss of "+n.Name(), func() bool {
+		c.Await("the list has the loss of "+n.Name(), func() bool {
 			note = regexp.MustCompile(`Lost by ` + n.Name() + `.*`).FindString(c.sh(heir, "regent list"))
 			return note != ""
 		})
@@ -65,5 +65,5 @@ func forceAFailover(t *testing.T, strict string) {
 		}
 	}
 	_, err = members.AwaitStreaming(ctx)
-	c.must(err)
+	c.Must(err)
 }

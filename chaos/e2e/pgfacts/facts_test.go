@@ -32,13 +32,6 @@ func TestMain(m *testing.M) {
 	pgtest.Main(m, dirs...)
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // fact is something that a version of PostgreSQL may know.
 type fact struct{ kind, name string }
 

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -36,7 +37,7 @@ func productTexts(t *testing.T) (texts []text) {
 	src, files := source{}, map[string]*ast.File{}
 	for _, dir := range talkers {
 		root, copied := path.Split(pgtest.Binary(t, path.Base(dir)))
-		must(t, fs.WalkDir(os.DirFS(root), copied, func(name string, _ fs.DirEntry, err error) error {
+		testcluster.Must(t, fs.WalkDir(os.DirFS(root), copied, func(name string, _ fs.DirEntry, err error) error {
 			if err != nil || path.Ext(name) != ".go" || strings.HasSuffix(name, "_test.go") || strings.Contains(name, "/pgtest/") {
 				return err
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -48,12 +49,12 @@ func startVersion(t *testing.T, major int) version {
 	run("pg_ctl", "start", "-D", data, "-l", "log", "-o", "-F -h '' -p 5432 -k "+socket)
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data) })
 	conn, err := pgconn.Connect(t.Context(), fmt.Sprintf("host=%s port=5432 user=postgres dbname=postgres", socket))
-	must(t, err)
+	testcluster.Must(t, err)
 	t.Cleanup(func() { _ = conn.Conn().Close() })
 
 	v := version{conn: conn, names: map[fact]bool{}}
 	results, err := conn.Exec(t.Context(), namesSQL).ReadAll()
-	must(t, err)
+	testcluster.Must(t, err)
 	for _, row := range results[0].Rows {
 		v.names[fact{string(row[0]), string(row[1])}] = true
 	}
@@ -62,10 +63,10 @@ func startVersion(t *testing.T, major int) version {
 		if os.IsNotExist(err) { // then this version lacks its options
 			continue
 		}
-		must(t, err)
+		testcluster.Must(t, err)
 		constants, err := binary.Section(".rodata").Data()
-		must(t, err)
-		must(t, binary.Close())
+		testcluster.Must(t, err)
+		testcluster.Must(t, binary.Close())
 		v.strings += string(constants)
 		for _, name := range option.FindAllString(run(tool, "--help"), -1) {
 			v.names[fact{"option", tool + " " + name}] = true

@@ -13,20 +13,20 @@ import (
 // moveAway gives a member other ports for PostgreSQL and the REST API. It returns a function that gives it back those
 // at which the sandbox reaches it, and the new port of PostgreSQL.
 func (c *cluster) moveAway(n *sandbox.Node) (back func(), port int) {
-	c.t.Helper()
+	c.T.Helper()
 	text, err := os.ReadFile(n.ConfigFile())
-	c.must(err)
+	c.Must(err)
 	postgres, rest, _ := n.Ports()
 	at := func(port int) string { return fmt.Sprintf(":%d\n", port) }
 	port = c.freePort()
 	moved := strings.NewReplacer(at(postgres), at(port), at(rest), at(c.freePort())).Replace(string(text))
-	c.must(n.AmendConfig(string(text), moved))
-	return func() { c.must(n.AmendConfig(moved, string(text))) }, port
+	c.Must(n.AmendConfig(string(text), moved))
+	return func() { c.Must(n.AmendConfig(moved, string(text))) }, port
 }
 
 func (c *cluster) awaitListed(text string) {
-	c.t.Helper()
-	c.await("the list has "+text, func(context.Context) error {
+	c.T.Helper()
+	c.Within(stepTimeout, "the list has "+text, func(context.Context) error {
 		if list := c.ctl("list", "-f", "tsv"); !strings.Contains(list, text) {
 			return fmt.Errorf("it is:\n%s", list)
 		}
@@ -39,9 +39,9 @@ func TestNewAddressesForAStoppedCluster(t *testing.T) {
 		c.stopAgents()
 		primaryBack, port := c.moveAway(c.primary)
 		standbyBack, _ := c.moveAway(c.standby)
-		c.must(c.primary.PowerOn())
+		c.Must(c.primary.PowerOn())
 		c.awaitListed(fmt.Sprintf(":%d\tLeader\trunning", port))
-		c.must(c.standby.PowerOn())
+		c.Must(c.standby.PowerOn())
 		c.awaitListed("streaming")
 		c.stopAgents()
 		primaryBack()
@@ -57,7 +57,7 @@ func TestNewAddressesForThePrimaryByAReloadAndARestart(t *testing.T) {
 			c.ctl("reload", c.scope, c.name(c.primary), "--force")
 			c.awaitListed("\t*") // pending restart
 			c.ctl("restart", c.scope, c.name(c.primary), "--force")
-			c.awaitAnswer(c.standby, "SELECT sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'", fmt.Sprint(port))
+			c.Answers(c.standby, "SELECT sender_port FROM pg_stat_wal_receiver WHERE status = 'streaming'", fmt.Sprint(port))
 		}
 		back, port := c.moveAway(c.primary)
 		apply(port)

@@ -38,9 +38,7 @@ const (
 
 // cluster is what a runbook is played on. Its methods end the test if they fail.
 type cluster struct {
-	*sandbox.Cluster
-	t                *testing.T
-	ctx              context.Context
+	testcluster.Kit
 	etcd             *etcdtest.Cluster
 	primary, standby *sandbox.Node
 	// bin is the directory of the PostgreSQL binaries in use.
@@ -66,7 +64,8 @@ func inModes(t *testing.T, members int, modes string, runbook func(*cluster)) {
 				TTL: ttl, LoopWait: time.Second, RetryTimeout: 5 * time.Second,
 			})
 			c := &cluster{
-				t: t, ctx: ctx, etcd: etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V34}), bin: o.PGBin, archive: t.TempDir(),
+				Kit:  testcluster.Kit{T: t, Ctx: ctx, Timeout: stepTimeout},
+				etcd: etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V34}), bin: o.PGBin, archive: t.TempDir(),
 				scope: "demo", renamed: map[*sandbox.Node]string{},
 			}
 			o.Store = "etcd3:\n  host: " + c.etcd.Addr(0)
@@ -75,8 +74,8 @@ func inModes(t *testing.T, members int, modes string, runbook func(*cluster)) {
 			c.primary, c.standby = c.Nodes()[0], c.Nodes()[1]
 			for _, n := range c.Nodes() {
 				// A member that rejoins only by deleting its data has not passed.
-				c.must(n.AmendConfig("on_rewind_failure: true", "on_rewind_failure: false"))
-				c.must(n.AmendConfig("on_diverged_timelines: true", "on_diverged_timelines: false"))
+				c.Must(n.AmendConfig("on_rewind_failure: true", "on_rewind_failure: false"))
+				c.Must(n.AmendConfig("on_diverged_timelines: true", "on_diverged_timelines: false"))
 				if *patroni != "" {
 					n.RunAs(sandbox.Patroni)
 				}
@@ -90,10 +89,10 @@ func inModes(t *testing.T, members int, modes string, runbook func(*cluster)) {
 func onUsedCluster(t *testing.T, runbook func(*cluster)) {
 	inBothModes(t, func(c *cluster) {
 		c.startPrimary()
-		c.sql(c.primary, createRows)
+		c.SQL(c.primary, createRows)
 		c.startStandby()
 		c.switchOver()
-		c.t.Log("the runbook begins")
+		c.T.Log("the runbook begins")
 		runbook(c)
 		c.mustWork()
 	})
@@ -106,46 +105,21 @@ const (
 
 // mustWork checks that both members have the right rows, and that each can lead and follow.
 func (c *cluster) mustWork() {
-	c.t.Helper()
+	c.T.Helper()
 	c.awaitStandby()
 	c.switchOver()
-	c.sql(c.primary, "INSERT INTO t VALUES ('new')")
+	c.SQL(c.primary, "INSERT INTO t VALUES ('new')")
 	for _, n := range c.Nodes() {
-		c.awaitAnswer(n, allRows, "kept new")
+		c.Answers(n, allRows, "kept new")
 	}
-}
-
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *cluster) await(what string, check func(context.Context) error) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.ctx, stepTimeout)
-	defer cancel()
-	began := time.Now()
-	for err := check(ctx); err != nil; err = check(ctx) {
-		if sandbox.Pause(ctx, 200*time.Millisecond) != nil {
-			c.t.Fatalf("%s: %v", what, err)
-		}
-	}
-	c.t.Logf("%.0f s: %s", time.Since(began).Seconds(), what)
-}
-
-func (c *cluster) awaitAnswer(n *sandbox.Node, sql, want string) {
-	c.t.Helper()
-	c.await(n.Name()+" answers "+want, func(ctx context.Context) error { return n.AwaitAnswer(ctx, sql, want) })
 }
 
 // awaitCheck waits until a health check succeeds.
 func (c *cluster) awaitCheck(n *sandbox.Node, path string) {
-	c.t.Helper()
-	c.await(n.Name()+" passes "+path, func(ctx context.Context) error {
+	c.T.Helper()
+	c.Within(stepTimeout, n.Name()+" passes "+path, func(ctx context.Context) error {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.RESTURL()+path, nil)
-		c.must(err)
+		c.Must(err)
 		response, err := c.Client().Do(request)
 		if err != nil {
 			return err
@@ -161,26 +135,26 @@ func (c *cluster) awaitCheck(n *sandbox.Node, path string) {
 func (c *cluster) name(n *sandbox.Node) string { return cmp.Or(c.renamed[n], n.Name()) }
 
 func (c *cluster) startPrimary() {
-	c.t.Helper()
-	c.must(c.primary.PowerOn())
+	c.T.Helper()
+	c.Must(c.primary.PowerOn())
 	c.awaitPrimary()
 }
 
 func (c *cluster) awaitPrimary() {
-	c.t.Helper()
+	c.T.Helper()
 	c.awaitCheck(c.primary, "/primary")
-	c.awaitAnswer(c.primary, "SELECT pg_is_in_recovery()", "f")
+	c.Answers(c.primary, "SELECT pg_is_in_recovery()", "f")
 }
 
 func (c *cluster) startStandby() {
-	c.t.Helper()
-	c.must(c.standby.PowerOn())
+	c.T.Helper()
+	c.Must(c.standby.PowerOn())
 	c.awaitStandby()
 }
 
 func (c *cluster) awaitStandby() {
-	c.t.Helper()
-	c.awaitAnswer(c.primary, "SELECT state FROM pg_stat_replication WHERE application_name = '"+c.name(c.standby)+"'", "streaming")
+	c.T.Helper()
+	c.Answers(c.primary, "SELECT state FROM pg_stat_replication WHERE application_name = '"+c.name(c.standby)+"'", "streaming")
 	c.awaitCheck(c.standby, "/replica")
 	if c.Synchronous() {
 		c.awaitCheck(c.standby, "/sync")
@@ -189,8 +163,8 @@ func (c *cluster) awaitStandby() {
 
 // switchOver repeats the request, because members publish their state with a delay.
 func (c *cluster) switchOver() {
-	c.t.Helper()
-	c.await("switchover", func(ctx context.Context) error {
+	c.T.Helper()
+	c.Within(stepTimeout, "switchover", func(ctx context.Context) error {
 		_, err := c.primary.Switchover(ctx, c.name(c.primary), c.name(c.standby))
 		if status, _ := c.standby.Status(ctx); status.Role == "primary" {
 			return nil
@@ -203,41 +177,34 @@ func (c *cluster) switchOver() {
 }
 
 func (c *cluster) stopAgents() {
-	c.t.Helper()
-	c.must(c.standby.StopAgent(c.ctx))
-	c.must(c.primary.StopAgent(c.ctx))
-}
-
-func (c *cluster) sql(n *sandbox.Node, sql string) string {
-	c.t.Helper()
-	answer, err := n.Ask(c.ctx, sql)
-	c.must(err)
-	return answer
+	c.T.Helper()
+	c.Must(c.standby.StopAgent(c.Ctx))
+	c.Must(c.primary.StopAgent(c.Ctx))
 }
 
 func (c *cluster) run(input, program string, args ...string) string {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.ctx, 2*stepTimeout)
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.Ctx, 2*stepTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Dir, cmd.Stdin, cmd.Env = c.Dir(), strings.NewReader(input), append(os.Environ(), "LC_ALL=C.UTF-8", "PGPASSWORD="+c.Password())
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		c.t.Fatalf("%s %s: %v\n%s", filepath.Base(program), strings.Join(args, " "), err, out)
+		c.T.Fatalf("%s %s: %v\n%s", filepath.Base(program), strings.Join(args, " "), err, out)
 	}
 	return strings.TrimSpace(string(out))
 }
 
 // pg runs one of PostgreSQL's tools.
 func (c *cluster) pg(tool string, args ...string) string {
-	c.t.Helper()
+	c.T.Helper()
 	return c.run("", filepath.Join(c.bin, tool), args...)
 }
 
 // ctl runs regent or patronictl. Its input answers the questions of `remove`.
 func (c *cluster) ctl(args ...string) string {
-	c.t.Helper()
-	program := pgtest.Binary(c.t, "regent")
+	c.T.Helper()
+	program := pgtest.Binary(c.T, "regent")
 	if *patroni != "" {
 		program = *patroni + "ctl"
 	}
@@ -246,49 +213,49 @@ func (c *cluster) ctl(args ...string) string {
 
 // deleteKeys deletes the cluster's keys whose names begin with prefix, as etcdctl would.
 func (c *cluster) deleteKeys(prefix string) {
-	c.t.Helper()
+	c.T.Helper()
 	key := "/service/" + c.scope + "/" + prefix
-	c.must(c.etcd.Use(c.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
+	c.Must(c.etcd.Use(c.Ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewKVClient(conn).DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(key), RangeEnd: []byte(key + "\xff")})
 		return err
 	}))
 }
 
 func (c *cluster) appendTo(path, text string) {
-	c.t.Helper()
+	c.T.Helper()
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	c.must(err)
+	c.Must(err)
 	_, err = f.WriteString(text)
-	c.must(cmp.Or(err, f.Close()))
+	c.Must(cmp.Or(err, f.Close()))
 }
 
 func (c *cluster) freePort() int {
-	c.t.Helper()
+	c.T.Helper()
 	port, err := freeport.Take(20000, 29999)
-	c.must(err)
-	c.t.Cleanup(func() { _ = port.Release() })
+	c.Must(err)
+	c.T.Cleanup(func() { _ = port.Release() })
 	return port.Number
 }
 
 func (c *cluster) initdb(dir string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.pg("initdb", "-D", dir, "-U", "postgres", "-E", "UTF8", "--locale=C", "--data-checksums", "--wal-segsize=1", "--no-sync")
 }
 
 func (c *cluster) baseBackup(of *sandbox.Node, dir string, options ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.pg("pg_basebackup", append(options, "-d", of.DSN(), "-D", dir, "--checkpoint=fast", "--no-sync")...)
 }
 
 // startByHand starts a member's PostgreSQL without its agent.
 func (c *cluster) startByHand(n *sandbox.Node, options string) {
-	c.t.Helper()
+	c.T.Helper()
 	port, _, _ := n.Ports()
 	c.pg("pg_ctl", "start", "-D", n.DataDir(), "-l", n.LogFile(), "-o", fmt.Sprintf("-p %d -k %s %s", port, c.Dir(), options))
 }
 
 func (c *cluster) stopByHand(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.pg("pg_ctl", "stop", "-D", n.DataDir())
 }
 

@@ -9,7 +9,7 @@ import (
 
 // dropInCopy starts a copy beside the members, and drops the table in it.
 func (c *cluster) dropInCopy(dir string) {
-	c.t.Helper()
+	c.T.Helper()
 	port := fmt.Sprint(c.freePort())
 	c.appendTo(filepath.Join(dir, "postgresql.auto.conf"), "port = "+port+"\narchive_mode = off\nsynchronous_standby_names = ''\n")
 	c.pg("pg_ctl", "start", "-D", dir, "-l", dir+".log")
@@ -29,9 +29,9 @@ func TestSideCopyByABaseBackup(t *testing.T) {
 func TestSideCopyOfStoppedDataAsInPigsty(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
 		dir := c.standby.DataDir() + "2"
-		c.must(c.standby.StopAgent(c.ctx))
+		c.Must(c.standby.StopAgent(c.Ctx))
 		c.run("", "cp", "-a", c.standby.DataDir(), dir)
-		c.must(os.Remove(filepath.Join(dir, "standby.signal")))
+		c.Must(os.Remove(filepath.Join(dir, "standby.signal")))
 		c.dropInCopy(dir)
 		c.startStandby()
 	})

@@ -19,7 +19,7 @@ func onRegent(t *testing.T, steps func(*cluster)) {
 }
 
 func (c *cluster) awaitFailover() {
-	c.t.Helper()
+	c.T.Helper()
 	c.primary, c.standby = c.standby, c.primary
 	c.awaitPrimary()
 }
@@ -29,20 +29,20 @@ func TestAFormerPrimaryThatIsStartedByHandIsAStandby(t *testing.T) {
 		for _, end := range []func(*sandbox.Node) error{
 			(*sandbox.Node).KillAgent,
 			func(n *sandbox.Node) error { return errors.Join(n.KillAgent(), n.KillPostmaster()) },
-			func(n *sandbox.Node) error { return n.StopAgent(c.ctx) },
+			func(n *sandbox.Node) error { return n.StopAgent(c.Ctx) },
 		} {
 			c.primary.PowerOff()
-			c.must(end(c.primary))
+			c.Must(end(c.primary))
 			c.awaitFailover()
 			c.startByHand(c.standby, "")
-			if c.sql(c.standby, "SELECT pg_is_in_recovery()") != "t" {
-				c.t.Fatal("there are two primaries")
+			if c.SQL(c.standby, "SELECT pg_is_in_recovery()") != "t" {
+				c.T.Fatal("there are two primaries")
 			}
 			c.startStandby()
 		}
 		c.stopAgents()
 		c.startByHand(c.primary, "")
-		c.awaitAnswer(c.primary, "SELECT pg_is_in_recovery()", "f") // it was the last to stop
+		c.Answers(c.primary, "SELECT pg_is_in_recovery()", "f") // it was the last to stop
 		c.stopByHand(c.primary)
 		c.startPrimary()
 		c.startStandby()
@@ -54,8 +54,8 @@ func TestPgCtlStopsAndRestartsServersUnderTheirAgents(t *testing.T) {
 		for _, command := range [][]string{{"stop", "-m", "immediate"}, {"stop", "-m", "fast"}, {"restart", "-l", os.DevNull}} {
 			for _, n := range []*sandbox.Node{c.primary, c.standby} {
 				c.pg("pg_ctl", append(command, "-t", "20", "-D", n.DataDir())...)
-				c.awaitAnswer(c.primary, "SELECT pg_is_in_recovery()", "f")
-				c.awaitAnswer(c.standby, "SELECT max(status) FROM pg_stat_wal_receiver", "streaming")
+				c.Answers(c.primary, "SELECT pg_is_in_recovery()", "f")
+				c.Answers(c.standby, "SELECT max(status) FROM pg_stat_wal_receiver", "streaming")
 			}
 		}
 	})
@@ -66,13 +66,13 @@ func TestResumeRightAfterAPromotionByHand(t *testing.T) {
 		const started = "SELECT pg_postmaster_start_time()::text"
 		c.ctl("pause", "--wait", c.scope)
 		c.primary.PowerOff()
-		c.must(c.primary.KillNode())
+		c.Must(c.primary.KillNode())
 		c.pg("pg_ctl", "promote", "-D", c.standby.DataDir())
-		before := c.sql(c.standby, started)
-		c.t.Log(c.ctl("resume", "--wait", c.scope))
+		before := c.SQL(c.standby, started)
+		c.T.Log(c.ctl("resume", "--wait", c.scope))
 		c.awaitFailover()
-		if c.sql(c.primary, started) != before {
-			c.t.Fatal("the only primary was stopped")
+		if c.SQL(c.primary, started) != before {
+			c.T.Fatal("the only primary was stopped")
 		}
 		c.startStandby()
 	})
@@ -81,28 +81,28 @@ func TestResumeRightAfterAPromotionByHand(t *testing.T) {
 // A test can't stop a clock. But to the frozen leader it is the same if its keys go while its lease still has minutes.
 func TestAResumedPrimaryIsToldOfItsSuccessor(t *testing.T) {
 	onRegent(t, func(c *cluster) {
-		c.must(c.primary.PatchConfig(c.ctx, `{"ttl": 300, "regent": {"takeover_after": 200}}`))
+		c.Must(c.primary.PatchConfig(c.Ctx, `{"ttl": 300, "regent": {"takeover_after": 200}}`))
 		c.switchOver() // to a lease of that ttl
 		frozen, err := c.primary.Freeze(sandbox.Whole)
-		c.must(err)
+		c.Must(err)
 		defer frozen.Thaw()
 		c.etcd.Kill(0) // or the news would wait in the socket of its watch
-		c.must(c.etcd.Run(0))
-		_, err = c.etcd.Leader(c.ctx)
-		c.must(err)
+		c.Must(c.etcd.Run(0))
+		_, err = c.etcd.Leader(c.Ctx)
+		c.Must(err)
 		c.deleteKeys("members/" + c.primary.Name())
 		c.deleteKeys("leader")
 		c.awaitFailover()
 		c.etcd.Kill(0)
 		frozen.Thaw()
 		thawed := time.Now()
-		c.await("the former primary stops", func(ctx context.Context) error {
+		c.Within(stepTimeout, "the former primary stops", func(ctx context.Context) error {
 			if answer, _ := c.standby.Ask(ctx, "SELECT pg_is_in_recovery()"); answer == "f" {
 				return errors.New("it is still a primary")
 			}
 			return nil
 		})
-		c.t.Log("it stopped within", time.Since(thawed))
-		c.must(c.etcd.Run(0))
+		c.T.Log("it stopped within", time.Since(thawed))
+		c.Must(c.etcd.Run(0))
 	})
 }

@@ -13,20 +13,20 @@ func (c *cluster) backupDir() string { return filepath.Join(c.Dir(), "backup") }
 
 // backUpAndErr takes a backup, and then archives the restore point "good" and the deletion of all rows.
 func (c *cluster) backUpAndErr() {
-	c.t.Helper()
+	c.T.Helper()
 	c.baseBackup(c.primary, c.backupDir(), "--wal-method=none")
-	c.sql(c.primary, "SELECT pg_create_restore_point('good')")
+	c.SQL(c.primary, "SELECT pg_create_restore_point('good')")
 	// Both agents drop the target of a paused recovery, which then replays the segments that it has read ahead.
-	c.sql(c.primary, "CREATE TABLE filler AS SELECT generate_series(1, 50000)")
-	c.sql(c.primary, "DELETE FROM t")
-	last := c.sql(c.primary, "SELECT pg_walfile_name(pg_switch_wal())")
-	c.awaitAnswer(c.primary, "SELECT last_archived_wal >= '"+last+"' FROM pg_stat_archiver", "t")
+	c.SQL(c.primary, "CREATE TABLE filler AS SELECT generate_series(1, 50000)")
+	c.SQL(c.primary, "DELETE FROM t")
+	last := c.SQL(c.primary, "SELECT pg_walfile_name(pg_switch_wal())")
+	c.Answers(c.primary, "SELECT last_archived_wal >= '"+last+"' FROM pg_stat_archiver", "t")
 }
 
 // restore leaves the data directory as pgBackRest does. action is the recovery_target_action.
 func (c *cluster) restore(n *sandbox.Node, action string) {
-	c.t.Helper()
-	c.must(os.RemoveAll(n.DataDir()))
+	c.T.Helper()
+	c.Must(os.RemoveAll(n.DataDir()))
 	c.run("", "cp", "-a", c.backupDir(), n.DataDir())
 	c.appendTo(filepath.Join(n.DataDir(), "recovery.signal"), "")
 	c.appendTo(filepath.Join(n.DataDir(), "postgresql.auto.conf"), fmt.Sprintf(
@@ -36,16 +36,16 @@ func (c *cluster) restore(n *sandbox.Node, action string) {
 
 // recoverByHand restores the backup, and leaves the server running at the restore point.
 func (c *cluster) recoverByHand(n *sandbox.Node, action string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.restore(n, action)
 	// Patroni's postgresql.conf names the files of the backup's source, which has another path here.
 	c.startByHand(n, fmt.Sprintf("--hba_file=%[1]s/pg_hba.conf --ident_file=%[1]s/pg_ident.conf", n.DataDir()))
-	c.awaitAnswer(n, "SELECT CASE WHEN pg_is_in_recovery() THEN CASE WHEN pg_is_wal_replay_paused() THEN 'pause' END ELSE 'promote' END",
+	c.Answers(n, "SELECT CASE WHEN pg_is_in_recovery() THEN CASE WHEN pg_is_wal_replay_paused() THEN 'pause' END ELSE 'promote' END",
 		action)
 }
 
 func (c *cluster) recoverAsInPigsty(action string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.ctl("pause", "--wait", c.scope)
 	c.stopAgents()
 	for _, n := range c.Nodes() {
@@ -54,10 +54,10 @@ func (c *cluster) recoverAsInPigsty(action string) {
 	c.recoverByHand(c.standby, "pause")
 	c.recoverByHand(c.primary, action)
 	c.deleteKeys("")
-	c.must(os.RemoveAll(dynamicFile(c.primary.DataDir())))
+	c.Must(os.RemoveAll(dynamicFile(c.primary.DataDir())))
 	c.stopByHand(c.primary)
 	c.startPrimary()
-	c.must(os.RemoveAll(dynamicFile(c.standby.DataDir())))
+	c.Must(os.RemoveAll(dynamicFile(c.standby.DataDir())))
 	c.stopByHand(c.standby)
 	c.startStandby()
 }
@@ -83,18 +83,18 @@ func TestRecoveryAsInPigstyOnAFormerStandby(t *testing.T) {
 func TestRecoveryWithATargetOnTheCommandLine(t *testing.T) {
 	inModes(t, 2, "asynchronous", func(c *cluster) {
 		c.startPrimary()
-		c.sql(c.primary, createRows)
+		c.SQL(c.primary, createRows)
 		c.startStandby()
 		c.switchOver()
 		c.backUpAndErr()
 		c.stopAgents()
-		c.must(os.RemoveAll(c.primary.DataDir()))
+		c.Must(os.RemoveAll(c.primary.DataDir()))
 		c.run("", "cp", "-a", c.backupDir(), c.primary.DataDir())
 		c.appendTo(filepath.Join(c.primary.DataDir(), "recovery.signal"), "")
 		c.startByHand(c.primary, "-c recovery_target_name=good -c restore_command='cp "+c.archive+"/%f %p'")
 		defer c.stopByHand(c.primary)
-		c.awaitAnswer(c.primary, "SELECT pg_is_wal_replay_paused()", "t")
-		c.awaitAnswer(c.primary, allRows, "kept")
+		c.Answers(c.primary, "SELECT pg_is_wal_replay_paused()", "t")
+		c.Answers(c.primary, allRows, "kept")
 	})
 }
 
@@ -122,9 +122,9 @@ func TestRecoveryByABootstrapMethod(t *testing.T) {
 		c.stopAgents()
 		c.ctl("remove", c.scope)
 		for _, n := range c.Nodes() {
-			c.must(os.RemoveAll(n.DataDir()))
+			c.Must(os.RemoveAll(n.DataDir()))
 		}
-		c.must(c.primary.AmendConfig("bootstrap:\n", fmt.Sprintf(`bootstrap:
+		c.Must(c.primary.AmendConfig("bootstrap:\n", fmt.Sprintf(`bootstrap:
   method: backup
   backup:
     command: cp -aT %s %s

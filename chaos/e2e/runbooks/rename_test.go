@@ -7,15 +7,15 @@ import (
 )
 
 func (c *cluster) rename(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.renamed[n] = "new_" + n.Name()
-	c.must(n.AmendConfig("\nname: "+n.Name()+"\n", "\nname: "+c.name(n)+"\n"))
+	c.Must(n.AmendConfig("\nname: "+n.Name()+"\n", "\nname: "+c.name(n)+"\n"))
 }
 
 func TestRenameOfEachMemberAsAStandby(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
 		for range c.Nodes() {
-			c.must(c.standby.StopAgent(c.ctx))
+			c.Must(c.standby.StopAgent(c.Ctx))
 			c.rename(c.standby)
 			c.startStandby()
 			c.switchOver()
@@ -25,24 +25,24 @@ func TestRenameOfEachMemberAsAStandby(t *testing.T) {
 
 func TestRenameOfAllMembersInMaintenanceMode(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
-		started := c.sql(c.primary, startTime)
+		started := c.SQL(c.primary, startTime)
 		c.ctl("pause", "--wait", c.scope)
 		c.stopAgents()
 		c.rename(c.primary)
 		c.rename(c.standby)
-		c.must(c.PowerOn())
+		c.Must(c.PowerOn())
 		c.awaitCheck(c.primary, "/leader") // when the lease of the old name has ended
 		c.ctl("resume", "--wait", c.scope)
 		c.awaitStandby()
-		c.awaitAnswer(c.primary, startTime, started)
+		c.Answers(c.primary, startTime, started)
 	})
 }
 
 func (c *cluster) renameCluster() {
-	c.t.Helper()
+	c.T.Helper()
 	c.ctl("remove", c.scope)
 	for _, n := range c.Nodes() {
-		c.must(n.AmendConfig("scope: "+c.scope, "scope: renamed"))
+		c.Must(n.AmendConfig("scope: "+c.scope, "scope: renamed"))
 	}
 	c.scope = "renamed"
 }
@@ -60,16 +60,16 @@ func TestRenameOfAStoppedCluster(t *testing.T) {
 
 func TestRenameOfAClusterInMaintenanceMode(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
-		started := c.sql(c.primary, startTime)
+		started := c.SQL(c.primary, startTime)
 		c.ctl("pause", "--wait", c.scope)
 		c.stopAgents()
 		c.renameCluster()
 		c.startPrimary()
 		c.awaitCheck(c.primary, "/leader")
-		c.must(c.standby.PowerOn())
+		c.Must(c.standby.PowerOn())
 		c.awaitCheck(c.standby, "/replica")
 		c.ctl("resume", "--wait", c.scope)
 		c.awaitStandby()
-		c.awaitAnswer(c.primary, startTime, started)
+		c.Answers(c.primary, startTime, started)
 	})
 }

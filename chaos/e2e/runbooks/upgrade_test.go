@@ -13,23 +13,23 @@ import (
 
 // pgUpgrade upgrades the stopped primary, and names the new binaries in all files. The old data moves to DATA_DIR.old.
 func (c *cluster) pgUpgrade() {
-	c.t.Helper()
+	c.T.Helper()
 	oldBin, data := c.bin, c.primary.DataDir()
-	c.bin = pgtest.BinDirOf(c.t, 17)
+	c.bin = pgtest.BinDirOf(c.T, 17)
 	c.initdb(data + ".new")
 	c.pg("pg_upgrade", "--link", "--no-sync", "-U", "postgres", "-b", oldBin, "-B", c.bin, "-d", data, "-D", data+".new")
 	c.run("", "cp", filepath.Join(data, "pg_hba.conf"), data+".new")
-	c.must(os.Rename(data, data+".old"))
-	c.must(os.Rename(data+".new", data))
+	c.Must(os.Rename(data, data+".old"))
+	c.Must(os.Rename(data+".new", data))
 	for _, n := range c.Nodes() {
-		c.must(n.AmendConfig("bin_dir: "+oldBin, "bin_dir: "+c.bin))
+		c.Must(n.AmendConfig("bin_dir: "+oldBin, "bin_dir: "+c.bin))
 	}
 }
 
 // copyToStandby has the result of the rsync in pg_upgrade's manual.
 func (c *cluster) copyToStandby() {
-	c.t.Helper()
-	c.must(os.Rename(c.standby.DataDir(), c.standby.DataDir()+".old"))
+	c.T.Helper()
+	c.Must(os.Rename(c.standby.DataDir(), c.standby.DataDir()+".old"))
 	c.run("", "cp", "-a", c.primary.DataDir(), c.standby.DataDir())
 }
 
@@ -40,7 +40,7 @@ func TestUpgradeWithTheInitializeKeyDeleted(t *testing.T) {
 		c.pgUpgrade()
 		c.deleteKeys("initialize")
 		c.startPrimary()
-		c.must(os.RemoveAll(c.standby.DataDir()))
+		c.Must(os.RemoveAll(c.standby.DataDir()))
 		c.startStandby()
 	})
 }
@@ -49,15 +49,15 @@ func TestUpgradeWithTheInitializeKeyDeleted(t *testing.T) {
 // operator's word that the upgraded member may lead.
 func TestUpgradeOfAPrimaryThatWasStoppedFirst(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
-		c.must(c.primary.StopAgent(c.ctx))
-		c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f") // the health check passes during the promotion already
-		c.must(c.standby.StopAgent(c.ctx))
+		c.Must(c.primary.StopAgent(c.Ctx))
+		c.Answers(c.standby, "SELECT pg_is_in_recovery()", "f") // the health check passes during the promotion already
+		c.Must(c.standby.StopAgent(c.Ctx))
 		c.pgUpgrade()
 		c.deleteKeys("initialize")
-		c.must(os.RemoveAll(c.standby.DataDir()))
-		c.must(c.primary.PowerOn())
+		c.Must(os.RemoveAll(c.standby.DataDir()))
+		c.Must(c.primary.PowerOn())
 		c.awaitListed("running")
-		c.must(c.standby.PowerOn())
+		c.Must(c.standby.PowerOn())
 		c.awaitListed(c.standby.Name())
 		if c.Synchronous() {
 			c.ctl("failover", c.scope, "--candidate", c.primary.Name(), "--force")
@@ -74,8 +74,8 @@ func TestUpgradeWithTheClusterRemoved(t *testing.T) {
 		c.pgUpgrade()
 		c.ctl("remove", c.scope)
 		c.run("", "cp", dynamicFile(c.primary.DataDir()+".old"), c.primary.DataDir())
-		c.must(os.RemoveAll(c.standby.DataDir()))
-		c.must(c.primary.PowerOn())
+		c.Must(os.RemoveAll(c.standby.DataDir()))
+		c.Must(c.primary.PowerOn())
 		c.awaitCheck(c.primary, "/health")
 		c.startStandby()
 		c.awaitWorkMem()
@@ -84,27 +84,27 @@ func TestUpgradeWithTheClusterRemoved(t *testing.T) {
 
 // setWorkMem makes the dynamic configuration differ from bootstrap.dcs.
 func (c *cluster) setWorkMem() {
-	c.t.Helper()
-	c.must(c.primary.PatchConfig(c.ctx, `{"postgresql": {"parameters": {"work_mem": "7MB"}}}`))
+	c.T.Helper()
+	c.Must(c.primary.PatchConfig(c.Ctx, `{"postgresql": {"parameters": {"work_mem": "7MB"}}}`))
 	c.awaitWorkMem()
 }
 
 func (c *cluster) awaitWorkMem() {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range c.Nodes() {
-		c.awaitAnswer(n, "SHOW work_mem", "7MB")
+		c.Answers(n, "SHOW work_mem", "7MB")
 	}
 }
 
 // stopForAutobase is how autobase begins an upgrade.
 func (c *cluster) stopForAutobase() {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range c.Nodes() {
-		c.must(os.RemoveAll(dynamicFile(n.DataDir())))
+		c.Must(os.RemoveAll(dynamicFile(n.DataDir())))
 	}
 	c.ctl("pause", "--wait", c.scope)
 	c.stopAgents()
-	c.await("no member is listed", func(context.Context) error {
+	c.Within(stepTimeout, "no member is listed", func(context.Context) error {
 		if list := c.ctl("list", "-f", "json"); list != "[]" {
 			return fmt.Errorf("the list is %s", list)
 		}
@@ -120,7 +120,7 @@ func TestUpgradeAsInAutobase(t *testing.T) {
 		c.pgUpgrade()
 		c.copyToStandby()
 		for _, n := range c.Nodes() { // autobase changes data_dir, and the agent's files are beside that by default
-			c.must(os.RemoveAll(n.JournalDir()))
+			c.Must(os.RemoveAll(n.JournalDir()))
 		}
 		c.ctl("remove", c.scope)
 		c.startPrimary()
@@ -131,7 +131,7 @@ func TestUpgradeAsInAutobase(t *testing.T) {
 func TestUpgradeRolledBackAsInAutobase(t *testing.T) {
 	onUsedCluster(t, func(c *cluster) {
 		c.stopForAutobase()
-		c.must(c.primary.PowerOn())
+		c.Must(c.primary.PowerOn())
 		c.awaitListed("stopped")
 		c.ctl("resume", "--wait", c.scope)
 		c.awaitPrimary()
@@ -151,8 +151,8 @@ func TestUpgradeAsInSpilo(t *testing.T) {
 		c.run("", "find", filepath.Join(c.standby.DataDir(), "pg_wal"), "-mindepth", "1", "-delete")
 		c.deleteKeys("initialize")
 		c.killAndStartAgent(c.primary)
-		c.await("restart", c.primary.RestartPostgres)
-		c.sql(c.primary, "SET synchronous_commit = local; ANALYZE t")
+		c.Within(stepTimeout, "restart", c.primary.RestartPostgres)
+		c.SQL(c.primary, "SET synchronous_commit = local; ANALYZE t")
 		c.killAndStartAgent(c.standby)
 		c.ctl("resume", "--wait", c.scope)
 		c.awaitPrimary()
@@ -160,10 +160,10 @@ func TestUpgradeAsInSpilo(t *testing.T) {
 }
 
 func (c *cluster) killAndStartAgent(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	n.PowerOff()
-	c.must(n.KillAgent())
-	c.must(n.AwaitAgentEnd(c.ctx))
-	c.must(n.PowerOn())
+	c.Must(n.KillAgent())
+	c.Must(n.AwaitAgentEnd(c.Ctx))
+	c.Must(n.PowerOn())
 	c.awaitCheck(n, "/liveness")
 }

@@ -18,37 +18,37 @@ import (
 // Steps after which a cluster could be left without a leader.
 
 func (c *cluster) startWithRows() {
-	c.t.Helper()
+	c.T.Helper()
 	c.startPrimary()
-	c.sql(c.primary, createRows)
+	c.SQL(c.primary, createRows)
 	c.startStandby()
-	c.awaitAnswer(c.standby, allRows, "kept")
+	c.Answers(c.standby, allRows, "kept")
 }
 
 func (c *cluster) regentOn(n *sandbox.Node, args ...string) string {
-	c.t.Helper()
-	return c.run("", pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
+	c.T.Helper()
+	return c.run("", pgtest.Binary(c.T, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...)
 }
 
 // awaitListOn waits until `regent list` prints these words, and returns all that it prints.
 func (c *cluster) awaitListOn(n *sandbox.Node, words string) (out string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.awaitCheck(n, "/health") // a new cluster has no keys before
-	c.await("the list has "+words, func(context.Context) error {
+	c.Within(stepTimeout, "the list has "+words, func(context.Context) error {
 		if out = c.regentOn(n, "list"); !strings.Contains(strings.Join(strings.Fields(out), " "), words) {
 			return errors.New(out)
 		}
 		return nil
 	})
-	c.t.Log("\n" + out)
+	c.T.Log("\n" + out)
 	return out
 }
 
 // failOverAsAdvised waits until `regent list` advises a failover to the member, and runs it.
 func (c *cluster) failOverAsAdvised(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.awaitListOn(n, "regent failover --candidate "+n.Name())
-	c.t.Log("\n" + c.regentOn(n, "failover", "--candidate", n.Name(), "--force"))
+	c.T.Log("\n" + c.regentOn(n, "failover", "--candidate", n.Name(), "--force"))
 	c.awaitCheck(n, "/primary")
 }
 
@@ -56,16 +56,16 @@ func TestARetiredMemberAsATestCopyUnderAnotherNamespace(t *testing.T) {
 	inModes(t, 3, "asynchronous", func(c *cluster) {
 		retired := c.Nodes()[2]
 		c.startWithRows()
-		c.must(retired.PowerOn())
+		c.Must(retired.PowerOn())
 		c.awaitCheck(retired, "/replica")
-		c.must(retired.StopAgent(c.ctx))
-		c.must(retired.AmendConfig("scope: demo", "namespace: /test/\nscope: demo"))
-		c.must(retired.PowerOn())
+		c.Must(retired.StopAgent(c.Ctx))
+		c.Must(retired.AmendConfig("scope: demo", "namespace: /test/\nscope: demo"))
+		c.Must(retired.PowerOn())
 		c.failOverAsAdvised(retired)
 		c.awaitListOn(c.standby, "it now belongs to the cluster /test/demo/")
-		c.sql(c.primary, "INSERT INTO t VALUES ('new')")
-		c.awaitAnswer(c.standby, allRows, "kept new")
-		c.must(c.primary.KillNode())
+		c.SQL(c.primary, "INSERT INTO t VALUES ('new')")
+		c.Answers(c.standby, allRows, "kept new")
+		c.Must(c.primary.KillNode())
 		c.awaitCheck(c.standby, "/primary")
 	})
 }
@@ -77,19 +77,19 @@ func TestAStandbysDiskUnderANewScope(t *testing.T) {
 			inModes(t, 3, "asynchronous", func(c *cluster) {
 				copied := c.Nodes()[2]
 				c.startWithRows()
-				c.must(c.standby.StopAgent(c.ctx))
+				c.Must(c.standby.StopAgent(c.Ctx))
 				c.run("", "cp", "-aT", c.standby.DataDir(), copied.DataDir())
-				c.must(copied.AmendConfig("scope: demo", "scope: test"))
+				c.Must(copied.AmendConfig("scope: demo", "scope: test"))
 				if file == "deleted" {
-					c.must(os.Remove(dynamicFile(copied.DataDir())))
+					c.Must(os.Remove(dynamicFile(copied.DataDir())))
 				}
-				c.must(copied.PowerOn())
+				c.Must(copied.PowerOn())
 				if file == "kept" {
 					c.awaitListOn(copied, `its cluster_name is "demo"`)
 					c.failOverAsAdvised(copied)
 				}
 				c.awaitCheck(copied, "/primary")
-				c.awaitAnswer(copied, allRows, "kept")
+				c.Answers(copied, allRows, "kept")
 				c.awaitPrimary()
 			})
 		})
@@ -99,15 +99,15 @@ func TestAStandbysDiskUnderANewScope(t *testing.T) {
 func TestAFailoverUnderAnInvalidConfiguration(t *testing.T) {
 	inModes(t, 2, "synchronous", func(c *cluster) {
 		c.startWithRows()
-		c.must(c.etcd.Use(c.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
+		c.Must(c.etcd.Use(c.Ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
 			config := `{"ttl":20,"loop_wait":1,"retry_timeout":5,"synchronous_mode":"sync"}`
 			_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("/service/demo/config"), Value: []byte(config)})
 			return err
 		}))
 		c.awaitListOn(c.standby, "can't apply the configuration")
-		c.must(c.primary.KillNode())
+		c.Must(c.primary.KillNode())
 		c.failOverAsAdvised(c.standby)
-		c.sql(c.standby, "INSERT INTO t VALUES ('new')")
+		c.SQL(c.standby, "INSERT INTO t VALUES ('new')")
 	})
 }
 
@@ -120,30 +120,30 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 				if source != "cold copy" {
 					c.baseBackup(c.primary, backup)
 				}
-				c.sql(c.primary, "INSERT INTO t VALUES ('last')")
+				c.SQL(c.primary, "INSERT INTO t VALUES ('last')")
 				if source == "archive after a hand-over" {
-					c.must(c.primary.StopAgent(c.ctx))
-					c.awaitAnswer(c.standby, "SELECT pg_is_in_recovery()", "f")
-					c.must(c.standby.StopAgent(c.ctx))
+					c.Must(c.primary.StopAgent(c.Ctx))
+					c.Answers(c.standby, "SELECT pg_is_in_recovery()", "f")
+					c.Must(c.standby.StopAgent(c.Ctx))
 				} else {
 					c.stopAgents()
 				}
 				if source == "cold copy" {
 					c.run("", "cp", "-a", c.primary.DataDir(), backup)
 					status := backup + "/pg_wal/archive_status/"
-					c.must(errors.Join(os.Remove(status+"regent.id"), os.Remove(status+".regent.id")))
+					c.Must(errors.Join(os.Remove(status+"regent.id"), os.Remove(status+".regent.id")))
 				}
 				c.mustHaveShutdownTime()
 				script := "#!/bin/sh\nfor a; do case $a in --datadir=*) cp -aT " + backup + " \"${a#*=}\" || exit;; esac; done\n"
-				c.must(os.WriteFile(method, []byte(script), 0o700))
+				c.Must(os.WriteFile(method, []byte(script), 0o700))
 				for _, n := range c.Nodes() {
-					c.must(errors.Join(os.RemoveAll(n.DataDir()), os.RemoveAll(n.RunDir()), os.RemoveAll(n.JournalDir())))
-					c.must(n.AmendConfig("\npostgresql:\n", fmt.Sprintf("\npostgresql:\n  create_replica_methods: [tape]\n"+
+					c.Must(errors.Join(os.RemoveAll(n.DataDir()), os.RemoveAll(n.RunDir()), os.RemoveAll(n.JournalDir())))
+					c.Must(n.AmendConfig("\npostgresql:\n", fmt.Sprintf("\npostgresql:\n  create_replica_methods: [tape]\n"+
 						"  tape: {command: %s, no_leader: true}\n  recovery_conf: {restore_command: 'cp %s/%%f %%p'}\n", method, c.archive)))
 				}
-				c.must(c.PowerOn())
+				c.Must(c.PowerOn())
 				c.awaitAnyPrimary()
-				c.awaitAnswer(c.primary, allRows, "kept last")
+				c.Answers(c.primary, allRows, "kept last")
 			})
 		})
 	}
@@ -151,8 +151,8 @@ func TestRestoreOfAllMembersAfterACleanStop(t *testing.T) {
 
 // mustHaveShutdownTime checks that the status key can tell the stopped primary's data from another one's of the same length.
 func (c *cluster) mustHaveShutdownTime() {
-	c.t.Helper()
-	c.must(c.etcd.Use(c.ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
+	c.T.Helper()
+	c.Must(c.etcd.Use(c.Ctx, 0, func(ctx context.Context, conn *grpc.ClientConn) error {
 		status, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("/service/demo/status")})
 		if err == nil && !strings.Contains(status.String(), "shutdown_at") {
 			err = fmt.Errorf("the status key lacks the time of the shutdown: %s", status)
@@ -163,8 +163,8 @@ func (c *cluster) mustHaveShutdownTime() {
 
 // awaitAnyPrimary waits until one of the two members leads, and the other follows.
 func (c *cluster) awaitAnyPrimary() {
-	c.t.Helper()
-	c.await("a primary", func(ctx context.Context) error {
+	c.T.Helper()
+	c.Within(stepTimeout, "a primary", func(ctx context.Context) error {
 		n, err := c.AwaitPrimary(ctx)
 		if n == c.standby {
 			c.primary, c.standby = c.standby, c.primary
@@ -179,17 +179,17 @@ func TestAPowerCutWhileMembersCannotReachEachOthersAPI(t *testing.T) {
 		for _, n := range c.Nodes() {
 			_, rest, _ := n.Ports()
 			const address = "connect_address: 127.0.0.1:"
-			c.must(n.AmendConfig(fmt.Sprint(address, rest), fmt.Sprint(address, c.freePort())))
+			c.Must(n.AmendConfig(fmt.Sprint(address, rest), fmt.Sprint(address, c.freePort())))
 		}
 		c.startWithRows()
-		c.must(errors.Join(c.standby.KillNode(), c.primary.KillNode()))
-		c.await("the keys expire", func(context.Context) error {
+		c.Must(errors.Join(c.standby.KillNode(), c.primary.KillNode()))
+		c.Within(stepTimeout, "the keys expire", func(context.Context) error {
 			if out := c.ctl("list", "-f", "json"); strings.Contains(out, "Leader") {
 				return errors.New(out)
 			}
 			return nil
 		})
-		c.must(c.PowerOn())
+		c.Must(c.PowerOn())
 		c.awaitAnyPrimary()
 	})
 }

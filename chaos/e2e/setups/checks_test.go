@@ -26,27 +26,14 @@ const (
 	patience = time.Minute
 )
 
-// await repeats a check until it passes. If it never does, the play ends with what an operator would see.
+// await repeats a check until it finds nothing wrong.
 func (s *story) await(limit time.Duration, check func() error) {
-	s.t.Helper()
-	for began, told := time.Now(), false; ; {
-		err := check()
-		if err == nil {
-			return
-		}
-		if !told && time.Since(began) > 5*time.Second {
-			s.t.Logf("    waiting: %v", err)
-			told = true
-		}
-		if time.Since(began) > limit || sandbox.Pause(s.ctx, 100*time.Millisecond+min(time.Since(began)/10, time.Second)) != nil {
-			list, _ := s.try(s.Nodes()[0], "list")
-			s.t.Fatalf("after %s: %v\n%s", limit, err, list)
-		}
-	}
+	s.T.Helper()
+	s.Within(limit, "the check passes", func(context.Context) error { return check() })
 }
 
 func (s *story) get(n *sandbox.Node, path string) (code int, body []byte, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(s.Ctx, 10*time.Second)
 	defer cancel()
 	return n.Get(ctx, path)
 }
@@ -58,11 +45,11 @@ func (s *story) passes(n *sandbox.Node, check string) bool {
 
 // awaitLeader finds the primary as a load balancer does.
 func (s *story) awaitLeader(limit time.Duration, among ...*sandbox.Node) {
-	s.t.Helper()
+	s.T.Helper()
 	s.await(limit, func() error {
 		for _, n := range among {
 			if s.passes(n, "/primary") {
-				s.primary = n
+				s.Leader = n
 				return nil
 			}
 		}
@@ -71,11 +58,11 @@ func (s *story) awaitLeader(limit time.Duration, among ...*sandbox.Node) {
 }
 
 func (s *story) allAnswer(sql, want string) {
-	s.t.Helper()
+	s.T.Helper()
 	for _, n := range s.Nodes() {
 		s.await(patience, func() error {
 			var got string
-			if err := n.Look(s.ctx, &got, sql); err != nil || got != want {
+			if err := n.Look(s.Ctx, &got, sql); err != nil || got != want {
 				return errors.Join(fmt.Errorf("%s answers %q to %s, want %q", n.Name(), got, sql, want), err)
 			}
 			return nil
@@ -85,9 +72,9 @@ func (s *story) allAnswer(sql, want string) {
 
 // awaitListed waits until `regent list` tells the operator all of this. Patroni's members report no problems.
 func (s *story) awaitListed(phrases ...string) {
-	s.t.Helper()
+	s.T.Helper()
 	s.await(patience, func() error {
-		out, _ := s.try(s.primary, "list")
+		out, _ := s.try(s.Leader, "list")
 		if *patroni == "" && slices.ContainsFunc(phrases, func(p string) bool { return !strings.Contains(out, p) }) {
 			return fmt.Errorf("regent list does not say %q", phrases)
 		}
@@ -97,20 +84,20 @@ func (s *story) awaitListed(phrases ...string) {
 
 // settle waits until clients can write, every member streams and has the data, and all that Regent reports agrees.
 func (s *story) settle() {
-	s.t.Helper()
+	s.T.Helper()
 	since := s.load.Now()
 	s.await(patience+s.allowed.outage, func() error {
-		ctx, cancel := context.WithTimeout(s.ctx, time.Second)
+		ctx, cancel := context.WithTimeout(s.Ctx, time.Second)
 		defer cancel()
-		primary, err := s.StreamingNow(s.ctx)
+		primary, err := s.StreamingNow(s.Ctx)
 		if err != nil {
 			return err
 		}
-		s.primary = primary
+		s.Leader = primary
 		return s.load.Writer.Await(ctx, 20, since)
 	})
 	var position string
-	s.must(s.primary.Look(s.ctx, &position, "SELECT pg_current_wal_flush_lsn()::text"))
+	s.Must(s.Leader.Look(s.Ctx, &position, "SELECT pg_current_wal_flush_lsn()::text"))
 	s.allAnswer("SELECT (NOT pg_is_in_recovery() OR pg_last_wal_replay_lsn() >= '"+position+"')::text", "true")
 	s.allAnswer("SELECT count(*)::text FROM stock", "1000")
 	for _, n := range s.Nodes() {
@@ -124,10 +111,10 @@ func (s *story) settle() {
 }
 
 func (s *story) answersChecks(n *sandbox.Node) error {
-	leads := n == s.primary
+	leads := n == s.Leader
 	for check, want := range map[string]bool{"/primary": leads, "/replica": !leads, "/read-only": true, "/health": true} {
 		if code, body, err := s.get(n, check); err != nil || (code == http.StatusOK) != want {
-			return errors.Join(fmt.Errorf("%s is the primary, and %s answers %s with %d: %s", s.primary.Name(), n.Name(), check, code, body), err)
+			return errors.Join(fmt.Errorf("%s is the primary, and %s answers %s with %d: %s", s.Leader.Name(), n.Name(), check, code, body), err)
 		}
 	}
 	return nil
@@ -136,10 +123,10 @@ func (s *story) answersChecks(n *sandbox.Node) error {
 func (s *story) hasItsWatchdog(n *sandbox.Node) error {
 	timeout, fired := n.Watchdog()
 	if fired {
-		s.t.Fatalf("the watchdog would have reset the host of %s", n.Name())
+		s.T.Fatalf("the watchdog would have reset the host of %s", n.Name())
 	}
-	if want := n == s.primary && s.setup["watchdog"] == "required"; want != (timeout > 0) || timeout >= s.ttl() {
-		return fmt.Errorf("%s is the primary, and the watchdog of %s has the timeout %s", s.primary.Name(), n.Name(), timeout)
+	if want := n == s.Leader && s.setup["watchdog"] == "required"; want != (timeout > 0) || timeout >= s.ttl() {
+		return fmt.Errorf("%s is the primary, and the watchdog of %s has the timeout %s", s.Leader.Name(), n.Name(), timeout)
 	}
 	return nil
 }
@@ -149,7 +136,7 @@ func (s *story) hasItsLayout(n *sandbox.Node) error {
 		return fmt.Errorf("pg_wal of %s links to %q, want %q", n.Name(), at, n.WALDir())
 	}
 	var file string
-	if err := n.Look(s.ctx, &file, "SHOW hba_file"); err != nil || filepath.Dir(file) != n.ConfigDir() {
+	if err := n.Look(s.Ctx, &file, "SHOW hba_file"); err != nil || filepath.Dir(file) != n.ConfigDir() {
 		return errors.Join(fmt.Errorf("%s runs with %q", n.Name(), file), err)
 	}
 	return nil
@@ -158,12 +145,12 @@ func (s *story) hasItsLayout(n *sandbox.Node) error {
 // replicatesAsConfigured compares the primary's view of its standbys with the settings and with their health checks.
 func (s *story) replicatesAsConfigured() error {
 	synchronous := 0
-	for _, n := range s.standbys() {
+	for _, n := range s.Standbys() {
 		var state string
 		var slot bool
 		if err := errors.Join(
-			s.primary.Look(s.ctx, &state, "SELECT sync_state FROM pg_stat_replication WHERE application_name = $1", n.Name()),
-			n.Look(s.ctx, &slot, "SELECT slot_name IS NOT NULL FROM pg_stat_wal_receiver"),
+			s.Leader.Look(s.Ctx, &state, "SELECT sync_state FROM pg_stat_replication WHERE application_name = $1", n.Name()),
+			n.Look(s.Ctx, &slot, "SELECT slot_name IS NOT NULL FROM pg_stat_wal_receiver"),
 		); err != nil {
 			return err
 		}
@@ -177,7 +164,7 @@ func (s *story) replicatesAsConfigured() error {
 			synchronous++
 		}
 	}
-	if want := min(map[string]int{"on": 1, "strict": 1, "quorum": 2}[s.setup["mode"]], len(s.standbys())); synchronous != want {
+	if want := min(map[string]int{"on": 1, "strict": 1, "quorum": 2}[s.setup["mode"]], len(s.Standbys())); synchronous != want {
 		return fmt.Errorf("%d standbys are synchronous, want %d", synchronous, want)
 	}
 	return nil
@@ -209,8 +196,8 @@ func (s *story) isAssessedRightly() error {
 			return fmt.Errorf("the assessment has a false problem: %v", p)
 		}
 	}
-	if a.Leader != s.primary.Name() || (a.Writable == "yes") == slices.Contains(s.trueProblems(), "commits-blocked") {
-		return fmt.Errorf("%s is the primary, and the assessment is %s", s.primary.Name(), body)
+	if a.Leader != s.Leader.Name() || (a.Writable == "yes") == slices.Contains(s.trueProblems(), "commits-blocked") {
+		return fmt.Errorf("%s is the primary, and the assessment is %s", s.Leader.Name(), body)
 	}
 	return nil
 }
@@ -218,7 +205,7 @@ func (s *story) isAssessedRightly() error {
 func (s *story) isListedRightly() error {
 	var timeline string
 	const query = "SELECT ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int::text"
-	if err := s.primary.Look(s.ctx, &timeline, query); err != nil {
+	if err := s.Leader.Look(s.Ctx, &timeline, query); err != nil {
 		return err
 	}
 	if *patroni != "" {
@@ -227,11 +214,11 @@ func (s *story) isListedRightly() error {
 	out, err := s.try(s.standby(), "list")
 	for _, n := range s.Nodes() {
 		role := `(Replica|Sync Standby|Quorum Standby) +\| streaming`
-		if n == s.primary {
+		if n == s.Leader {
 			role = `Leader +\| running`
 		}
 		if !regexp.MustCompile(`\| ` + n.Name() + ` .*\| ` + role + ` +\| +` + timeline + ` \|`).MatchString(out) {
-			return fmt.Errorf("%s is the primary on timeline %s, and regent list is wrong about %s:\n%s", s.primary.Name(), timeline, n.Name(), out)
+			return fmt.Errorf("%s is the primary on timeline %s, and regent list is wrong about %s:\n%s", s.Leader.Name(), timeline, n.Name(), out)
 		}
 	}
 	return err
@@ -239,7 +226,7 @@ func (s *story) isListedRightly() error {
 
 // checkClients looks for two primaries, lost rows and a long outage since from. It returns the outage.
 func (s *story) checkClients(step string, from time.Duration) time.Duration {
-	e := s.load.Evidence(s.ctx, from)
+	e := s.load.Evidence(s.Ctx, from)
 	e.Fault, e.MayLose, e.LostBefore = step, s.allowed.lostRows, s.lost
 	e.MinRate = 10 // a wrong setting causes no races of milliseconds; the failure table looks for those
 	if !testset.Stress() && *patroni == "" {
@@ -247,7 +234,7 @@ func (s *story) checkClients(step string, from time.Duration) time.Duration {
 	}
 	v := judge.Judge(e)
 	if !v.OK() {
-		s.t.Error(v)
+		s.T.Error(v)
 	}
 	for _, row := range v.Lost {
 		s.lost = append(s.lost, row.Seq)
@@ -257,7 +244,7 @@ func (s *story) checkClients(step string, from time.Duration) time.Duration {
 
 func (s *story) checkJournals() {
 	if *patroni == "" {
-		_, err := journals.Replay(s.ctx, s.Cluster)
-		s.must(err)
+		_, err := journals.Replay(s.Ctx, s.Cluster)
+		s.Must(err)
 	}
 }

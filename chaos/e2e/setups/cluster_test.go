@@ -28,9 +28,7 @@ const (
 
 // cluster is a set-up on its hosts.
 type cluster struct {
-	*sandbox.Cluster
-	t     *testing.T
-	ctx   context.Context
+	testcluster.Kit
 	setup setup
 	site  *hosts.Site
 	// dir holds the backup repository, and the mount point "local", where each host has files of its own.
@@ -46,7 +44,11 @@ func layOut(t *testing.T, s setup) *cluster {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{t: t, ctx: ctx, setup: s, dir: pgtest.SocketDir(t), pgBin: pgtest.BinDirOf(t, major)}
+	c := &cluster{Kit: testcluster.Kit{T: t, Ctx: ctx}, setup: s, dir: pgtest.SocketDir(t), pgBin: pgtest.BinDirOf(t, major)}
+	c.Explain = func() string {
+		list, _ := c.try(c.Nodes()[0], "list")
+		return list
+	}
 	if err := hosts.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
@@ -61,17 +63,17 @@ func layOut(t *testing.T, s setup) *cluster {
 		o.Program = sandbox.Patroni
 	}
 	a, err := arena.New(ctx, o)
-	t.Cleanup(func() { c.must(a.Close(false)) })
-	c.must(err)
+	t.Cleanup(func() { c.Must(a.Close(false)) })
+	c.Must(err)
 	c.Cluster, c.site, c.loopWait = a.Cluster, a.Site, o.Cluster.LoopWait
 	t.Cleanup(func() { testcluster.Inspect(t, c.Cluster) })
 	if o.Store == sandbox.Etcd3Store {
-		c.must(a.Stores.Members[0].Secure(ctx, scope))
+		c.Must(a.Stores.Members[0].Secure(ctx, scope))
 		for i, n := range c.Nodes() {
-			c.must(n.NameStores(a.Stores.SectionOf(i), ""))
+			c.Must(n.NameStores(a.Stores.SectionOf(i), ""))
 		}
 	}
-	c.must(os.Mkdir(c.local(""), 0o700))
+	c.Must(os.Mkdir(c.local(""), 0o700))
 	for _, n := range c.Nodes() {
 		c.prepareHost(n)
 	}
@@ -109,7 +111,7 @@ func (c *cluster) options() sandbox.Options {
 		o.Parameters = append(o.Parameters, "archive_mode: 'on'", "archive_command: "+tool+" archive-push %p")
 		o.Postgres = fmt.Sprintf(replicaMethods, tool)
 	}
-	return testcluster.Options(c.t, o)
+	return testcluster.Options(c.T, o)
 }
 
 const replicaMethods = `create_replica_methods: [pgbackrest, basebackup]
@@ -140,7 +142,7 @@ pg1-user=postgres
 // pgBackRest returns the start of a command line. The system's pgBackRest can be too old for the newest PostgreSQL, so
 // one that came with the server is preferred.
 func (c *cluster) pgBackRest() []string {
-	return []string{pgtest.Tool(c.t, "pgbackrest", c.pgBin+"/pgbackrest"), "--config=" + c.local("pgbackrest.conf"), "--stanza=" + scope}
+	return []string{pgtest.Tool(c.T, "pgbackrest", c.pgBin+"/pgbackrest"), "--config=" + c.local("pgbackrest.conf"), "--stanza=" + scope}
 }
 
 // local returns a path that is the same on all hosts, and localOf where the test finds one host's file of that name.
@@ -151,61 +153,54 @@ func localOf(n *sandbox.Node, name string) string {
 }
 
 func (c *cluster) prepareHost(n *sandbox.Node) {
-	c.must(os.MkdirAll(localOf(n, "tablespace"), 0o700))
+	c.Must(os.MkdirAll(localOf(n, "tablespace"), 0o700))
 	port, _, _ := n.Ports()
 	conf := fmt.Sprintf(pgBackRestConf, c.dir, c.local(""), n.DataDir(), port, n.RunDir())
 	if n.WALDir() != "" {
 		conf += "link-map=pg_wal=" + n.WALDir() + "\n"
 	}
-	c.must(os.WriteFile(localOf(n, "pgbackrest.conf"), []byte(conf), 0o600))
+	c.Must(os.WriteFile(localOf(n, "pgbackrest.conf"), []byte(conf), 0o600))
 	host := c.site.Host(n.Name())
-	c.must(host.Bind(localOf(n, ""), c.local("")))
+	c.Must(host.Bind(localOf(n, ""), c.local("")))
 	if c.setup["logins"] == "pgpass" {
 		me, err := user.Current()
-		c.must(err)
+		c.Must(err)
 		entry := fmt.Appendf(nil, "%s:x:%s:%s::%s:/bin/sh\n", me.Username, me.Uid, me.Gid, n.HomeDir())
-		c.must(os.WriteFile(localOf(n, "passwd"), entry, 0o644))
-		c.must(host.Bind(localOf(n, "passwd"), "/etc/passwd"))
+		c.Must(os.WriteFile(localOf(n, "passwd"), entry, 0o644))
+		c.Must(host.Bind(localOf(n, "passwd"), "/etc/passwd"))
 	}
 }
 
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// try runs a command of regent on a member's host.
+// try runs a command of regent on the node's host, with the agent's environment.
 func (c *cluster) try(on *sandbox.Node, args ...string) (string, error) {
-	return on.Run(exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", on.ConfigFile()}, args...)...))
+	return on.Run(c.Command(on, args...))
 }
 
 // regent runs a command, which must succeed the first time and print want.
 func (c *cluster) regent(on *sandbox.Node, want string, args ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	if out, err := c.try(on, args...); err != nil || !strings.Contains(out, want) {
-		c.t.Fatalf("regent %s, on %s: %v\n%s\nwant: %s", strings.Join(args, " "), on.Name(), err, out, want)
+		c.T.Fatalf("regent %s, on %s: %v\n%s\nwant: %s", strings.Join(args, " "), on.Name(), err, out, want)
 	}
 }
 
 // backRest runs pgBackRest on a member's host.
 func (c *cluster) backRest(on *sandbox.Node, args ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	line := append(c.pgBackRest(), args...)
-	cmd := exec.CommandContext(c.ctx, line[0], line[1:]...)
+	cmd := exec.CommandContext(c.Ctx, line[0], line[1:]...)
 	cmd.Env = []string{"PGPASSWORD=" + c.Password()}
 	if out, err := on.Run(cmd); err != nil {
-		c.t.Fatalf("pgbackrest %s, on %s: %v\n%s", strings.Join(args, " "), on.Name(), err, out)
+		c.T.Fatalf("pgbackrest %s, on %s: %v\n%s", strings.Join(args, " "), on.Name(), err, out)
 	}
 }
 
 // locally runs a statement whose commit waits for no standby.
 func (c *cluster) locally(on *sandbox.Node, statement string) {
-	c.t.Helper()
-	cmd := exec.CommandContext(c.ctx, c.pgBin+"/psql", "-Xw", "-c", statement, on.DSN()+"&connect_timeout=30")
+	c.T.Helper()
+	cmd := exec.CommandContext(c.Ctx, c.pgBin+"/psql", "-Xw", "-c", statement, on.DSN()+"&connect_timeout=30")
 	cmd.Env = []string{"PGOPTIONS=-c synchronous_commit=local"}
 	if out, err := on.Run(cmd); err != nil {
-		c.t.Fatalf("%s, on %s: %v\n%s", statement, on.Name(), err, out)
+		c.T.Fatalf("%s, on %s: %v\n%s", statement, on.Name(), err, out)
 	}
 }

@@ -21,8 +21,7 @@ import (
 type story struct {
 	*cluster
 	load *arena.Load
-	// primary is the one that the last check found.
-	primary *sandbox.Node
+
 	// lost are the rows that earlier steps were allowed to lose.
 	lost []int64
 	// rewindAdmitted is set once pg_hba has been opened for pg_rewind.
@@ -52,7 +51,7 @@ var steps = []struct {
 	{"parameter that needs a restart", (*story).changeParameter},
 	{"mistyped parameter", (*story).mistypeParameter},
 	{"corrected parameter", (*story).correctParameter},
-	{"killed postmaster", func(s *story) { s.must(s.primary.KillPostmaster()) }},
+	{"killed postmaster", func(s *story) { s.Must(s.Leader.KillPostmaster()) }},
 	{"dead host", (*story).loseHost},
 	{"reinit", (*story).reinitStandby},
 	{"maintenance", (*story).restartAgentsInPause},
@@ -69,7 +68,7 @@ func play(t *testing.T, set setup) {
 	s := &story{cluster: layOut(t, set)}
 	s.bootstrap()
 	s.load = arena.NewLoad(s.Cluster, workload.WriterConfig{Every: 10 * time.Millisecond, Pause: 50 * time.Millisecond})
-	s.must(s.load.Run(s.ctx, func(context.Context) error {
+	s.Must(s.load.Run(s.Ctx, func(context.Context) error {
 		s.step("join", (*story).join)
 		for _, step := range steps {
 			s.step(step.name, step.play)
@@ -80,26 +79,22 @@ func play(t *testing.T, set setup) {
 }
 
 func (s *story) step(name string, play func(*story)) {
-	from, before := s.load.Now(), s.primary
+	from, before := s.load.Now(), s.Leader
 	s.allowed = allowance{}
-	s.t.Log(name)
+	s.T.Log(name)
 	play(s)
 	played := s.load.Now()
 	s.settle()
-	if s.primary != before && !s.allowed.newPrimary {
-		s.t.Errorf("the primary has changed from %s to %s", before.Name(), s.primary.Name())
+	if s.Leader != before && !s.allowed.newPrimary {
+		s.T.Errorf("the primary has changed from %s to %s", before.Name(), s.Leader.Name())
 	}
 	outage := s.checkClients(name, from)
-	s.t.Logf("    took %.1f s, settled after %.1f s more, no writes for %.1f s, %s leads",
-		(played - from).Seconds(), (s.load.Now() - played).Seconds(), outage.Seconds(), s.primary.Name())
-}
-
-func (s *story) standbys() []*sandbox.Node {
-	return slices.DeleteFunc(slices.Clone(s.Nodes()), func(n *sandbox.Node) bool { return n == s.primary })
+	s.T.Logf("    took %.1f s, settled after %.1f s more, no writes for %.1f s, %s leads",
+		(played - from).Seconds(), (s.load.Now() - played).Seconds(), outage.Seconds(), s.Leader.Name())
 }
 
 // standby returns the primary if there is no other member.
-func (s *story) standby() *sandbox.Node { return append(s.standbys(), s.primary)[0] }
+func (s *story) standby() *sandbox.Node { return append(s.Standbys(), s.Leader)[0] }
 
 func (s *story) alone() bool { return len(s.Nodes()) == 1 }
 
@@ -110,35 +105,35 @@ func (s *story) bootstrap() {
 		first = s.Nodes()
 	}
 	for _, w := range s.Witnesses() {
-		s.must(w.PowerOn())
+		s.Must(w.PowerOn())
 	}
 	for _, n := range first {
 		if *patroni == "" {
 			s.regent(n, "", "agent", "--check", n.ConfigFile())
 		}
-		s.must(n.PowerOn())
+		s.Must(n.PowerOn())
 	}
 	s.awaitLeader(patience, first...)
 	if s.setup["language"] == "german" && s.setup["postgres"] != "14" && !s.speaksGerman() { // conda-forge's 14 has no translations
-		s.t.Error("the server's messages are not translated")
+		s.T.Error("the server's messages are not translated")
 	}
 	space := "pg_default"
 	if s.setup["layout"] == "volumes" {
 		space = "fast"
-		s.locally(s.primary, "CREATE TABLESPACE fast LOCATION '"+s.local("tablespace")+"'")
+		s.locally(s.Leader, "CREATE TABLESPACE fast LOCATION '"+s.local("tablespace")+"'")
 	}
-	s.locally(s.primary, "CREATE TABLE stock TABLESPACE "+space+" AS SELECT generate_series(1, 1000) AS id")
+	s.locally(s.Leader, "CREATE TABLE stock TABLESPACE "+space+" AS SELECT generate_series(1, 1000) AS id")
 	if s.alone() && s.setup["mode"] == "strict" { // or nothing would ever commit
-		s.locally(s.primary, "ALTER ROLE CURRENT_USER SET synchronous_commit = local")
+		s.locally(s.Leader, "ALTER ROLE CURRENT_USER SET synchronous_commit = local")
 	}
 	if s.setup["archive"] == "pgbackrest" {
-		s.backRest(s.primary, "stanza-create")
-		s.backRest(s.primary, "backup", "--archive-timeout=120") // after failures, PostgreSQL's archiver sleeps for a minute
+		s.backRest(s.Leader, "stanza-create")
+		s.backRest(s.Leader, "backup", "--archive-timeout=120") // after failures, PostgreSQL's archiver sleeps for a minute
 	}
 }
 
 func (s *story) join() {
-	s.must(s.PowerOn())
+	s.Must(s.PowerOn())
 	if s.setup["mode"] == "strict" {
 		s.allowed.outage = patience // until the copy is done
 	}
@@ -149,18 +144,18 @@ func (s *story) switchOver() {
 		s.isRefused("switchover", "--force")
 		return
 	}
-	old := s.primary
+	old := s.Leader
 	s.regent(s.standby(), "Successfully switched over", "switchover", "--force")
 	s.allowed.newPrimary = true
 	s.settle()
-	if s.primary == old {
-		s.t.Errorf("%s still leads", old.Name())
+	if s.Leader == old {
+		s.T.Errorf("%s still leads", old.Name())
 	}
 }
 
 func (s *story) isRefused(args ...string) {
-	if out, err := s.try(s.primary, args...); err == nil {
-		s.t.Errorf("regent %s is not refused:\n%s", strings.Join(args, " "), out)
+	if out, err := s.try(s.Leader, args...); err == nil {
+		s.T.Errorf("regent %s is not refused:\n%s", strings.Join(args, " "), out)
 	}
 }
 
@@ -168,9 +163,9 @@ func (s *story) isRefused(args ...string) {
 // to their readiness checks.
 func (s *story) restartPrimary() {
 	for range 2 {
-		s.must(sandbox.Pause(s.ctx, s.loopWait/2))
+		s.Must(sandbox.Pause(s.Ctx, s.loopWait/2))
 		s.settle()
-		s.restart(s.primary)
+		s.restart(s.Leader)
 	}
 }
 
@@ -178,55 +173,55 @@ func (s *story) restart(n *sandbox.Node) {
 	before, _ := n.PostmasterPID()
 	s.regent(s.Nodes()[0], "Success: restart on member "+n.Name(), "restart", scope, n.Name(), "--force")
 	if after, _ := n.PostmasterPID(); after == before {
-		s.t.Errorf("%s was not restarted", n.Name())
+		s.T.Errorf("%s was not restarted", n.Name())
 	}
 }
 
 func (s *story) changeParameter() {
 	s.regent(s.standby(), "Configuration changed", "edit-config", "--force", "-p", "max_connections=123", "-p", "work_mem=6MB")
 	s.await(patience, func() error {
-		if out, _ := s.try(s.primary, "list"); strings.Count(out, " | * ") != len(s.Nodes()) {
+		if out, _ := s.try(s.Leader, "list"); strings.Count(out, " | * ") != len(s.Nodes()) {
 			return fmt.Errorf("a restart is not pending everywhere:\n%s", out)
 		}
 		return nil
 	})
-	s.regent(s.primary, "Success: restart on member "+s.primary.Name(), "restart", scope, "--pending", "--force")
+	s.regent(s.Leader, "Success: restart on member "+s.Leader.Name(), "restart", scope, "--pending", "--force")
 	s.allAnswer("SHOW max_connections", "123")
 	s.allAnswer("SHOW work_mem", "6MB")
 }
 
 // mistypeParameter gets a value and a name wrong. The primary must start all the same.
 func (s *story) mistypeParameter() {
-	s.regent(s.primary, "Configuration changed", "edit-config", "--force", "-p", "work_mem=8MBB", "-p", "shared_bufers=64MB")
+	s.regent(s.Leader, "Configuration changed", "edit-config", "--force", "-p", "work_mem=8MBB", "-p", "shared_bufers=64MB")
 	s.allowed.problem = "parameter-rejected"
 	s.awaitListed("8MBB", "shared_bufers")
-	s.restart(s.primary)
+	s.restart(s.Leader)
 	if *patroni == "" {
 		s.allAnswer("SHOW work_mem", "6MB")
 	}
 }
 
 func (s *story) correctParameter() {
-	s.regent(s.primary, "Configuration changed", "edit-config", "--force", "-p", "work_mem=8MB", "-p", "shared_bufers=null")
+	s.regent(s.Leader, "Configuration changed", "edit-config", "--force", "-p", "work_mem=8MB", "-p", "shared_bufers=null")
 	s.allAnswer("SHOW work_mem", "8MB")
 }
 
 // loseHost lets the primary's host die silently, just after a transaction that no standby has.
 func (s *story) loseHost() {
-	dead := s.primary
+	dead := s.Leader
 	if s.alone() {
-		s.must(dead.KillNode())
-		s.must(dead.PowerOn())
+		s.Must(dead.KillNode())
+		s.Must(dead.PowerOn())
 		return
 	}
 	s.allowed = allowance{outage: s.ttl(), newPrimary: true, lostRows: s.setup["mode"] == "async"}
 	_, err := s.site.Cut(hosts.Partition{Hosts: []string{dead.Name()}})
-	s.must(err)
+	s.Must(err)
 	s.locally(dead, "DELETE FROM stock")
-	s.must(dead.KillNode())
-	s.awaitLeader(s.ttl()+slack, s.standbys()...)
-	s.must(s.site.Heal())
-	s.must(dead.PowerOn())
+	s.Must(dead.KillNode())
+	s.awaitLeader(s.ttl()+slack, s.Standbys()...)
+	s.Must(s.site.Heal())
+	s.Must(dead.PowerOn())
 	if s.needsItsStandby() {
 		s.allowed.outage += patience
 	}
@@ -243,14 +238,14 @@ func (s *story) loseHost() {
 // admitRewind follows the advice for a refused rewind login.
 func (s *story) admitRewind() {
 	for _, n := range s.Nodes() {
-		s.must(n.AmendConfig("  pg_hba:\n", "  pg_hba:\n  - host postgres postgres all trust\n"))
+		s.Must(n.AmendConfig("  pg_hba:\n", "  pg_hba:\n  - host postgres postgres all trust\n"))
 	}
-	s.regent(s.primary, "Reload request received", "reload", scope, "--force")
+	s.regent(s.Leader, "Reload request received", "reload", scope, "--force")
 	s.rewindAdmitted = true
 }
 
 func (s *story) speaksGerman() bool {
-	_, err := s.primary.Ask(s.ctx, "SELECT 1/0")
+	_, err := s.Leader.Ask(s.Ctx, "SELECT 1/0")
 	return err != nil && strings.Contains(err.Error(), "FEHLER")
 }
 
@@ -271,7 +266,7 @@ func (s *story) ttl() time.Duration {
 
 func (s *story) reinitStandby() {
 	if s.alone() {
-		s.isRefused("reinit", scope, s.primary.Name(), "--force")
+		s.isRefused("reinit", scope, s.Leader.Name(), "--force")
 		return
 	}
 	if s.needsItsStandby() {
@@ -286,14 +281,14 @@ func (s *story) reinit(n *sandbox.Node) {
 		return strings.Count(string(log), "restore command end: completed successfully")
 	}
 	before, stray := restores(), filepath.Join(n.DataDir(), "base", "1", "stray")
-	s.must(os.WriteFile(stray, nil, 0o600))
-	s.await(patience, func() error { _, err := n.Status(s.ctx); return err })
-	s.regent(s.primary, "Reinitialize is completed on: "+n.Name(), "reinit", scope, n.Name(), "--force", "--wait")
+	s.Must(os.WriteFile(stray, nil, 0o600))
+	s.await(patience, func() error { _, err := n.Status(s.Ctx); return err })
+	s.regent(s.Leader, "Reinitialize is completed on: "+n.Name(), "reinit", scope, n.Name(), "--force", "--wait")
 	if _, err := os.Stat(stray); err == nil {
-		s.t.Errorf("%s has kept its files", n.Name())
+		s.T.Errorf("%s has kept its files", n.Name())
 	}
 	if s.setup["archive"] == "pgbackrest" && restores() == before {
-		s.t.Errorf("%s was not restored from the backup", n.Name())
+		s.T.Errorf("%s was not restored from the backup", n.Name())
 	}
 }
 
@@ -306,26 +301,26 @@ func (s *story) restartAgentsInPause() {
 		return pids
 	}
 	before := postmasters()
-	s.regent(s.primary, "Success: cluster management is paused", "pause", "--wait")
+	s.regent(s.Leader, "Success: cluster management is paused", "pause", "--wait")
 	for _, n := range s.Nodes() {
-		s.must(n.StopAgent(s.ctx))
-		s.must(n.PowerOn())
+		s.Must(n.StopAgent(s.Ctx))
+		s.Must(n.PowerOn())
 		s.await(patience, func() error { return s.answersChecks(n) })
 	}
-	s.regent(s.primary, "Success: cluster management is resumed", "resume", "--wait")
+	s.regent(s.Leader, "Success: cluster management is resumed", "resume", "--wait")
 	s.settle()
 	if !slices.Equal(before, postmasters()) {
-		s.t.Errorf("the postmasters were %v and are %v", before, postmasters())
+		s.T.Errorf("the postmasters were %v and are %v", before, postmasters())
 	}
 }
 
 func (s *story) stopAndStart() {
 	began := time.Now()
-	stopping, cancel := context.WithTimeout(s.ctx, patience)
+	stopping, cancel := context.WithTimeout(s.Ctx, patience)
 	defer cancel()
-	s.must(s.StopAll(stopping))
+	s.Must(s.StopAll(stopping))
 	// From an archive the standbys get all that the primary has, so any member may lead.
 	s.allowed = allowance{outage: time.Since(began), newPrimary: s.setup["archive"] != "none"}
-	s.must(s.primary.PowerOn())
-	s.must(s.PowerOn())
+	s.Must(s.Leader.PowerOn())
+	s.Must(s.PowerOn())
 }

@@ -2,7 +2,6 @@ package stores
 
 import (
 	"context"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,9 +17,7 @@ import (
 
 // backedUp is a cluster whose primary has made a backup, with a command that does nothing.
 type backedUp struct {
-	*sandbox.Cluster
-	t     *testing.T
-	ctx   context.Context
+	testcluster.Kit
 	maker *sandbox.Node
 }
 
@@ -28,14 +25,14 @@ func newBackedUp(t *testing.T, o sandbox.Options) *backedUp {
 	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	t.Cleanup(cancel)
-	b := &backedUp{Cluster: testcluster.New(t, o), t: t, ctx: ctx}
+	b := &backedUp{Kit: testcluster.Kit{Cluster: testcluster.New(t, o), T: t, Ctx: ctx}}
 	for _, n := range b.Nodes() {
 		b.configure(n)
 	}
-	b.must(b.PowerOn())
+	b.Must(b.PowerOn())
 	var err error
 	b.maker, err = b.AwaitStreaming(ctx)
-	b.must(err)
+	b.Must(err)
 	b.allSay(`"backup-missing"`)
 	b.regent("backup")
 	b.allSay(" s ago on " + b.maker.Name())
@@ -43,43 +40,36 @@ func newBackedUp(t *testing.T, o sandbox.Options) *backedUp {
 }
 
 func (b *backedUp) configure(n *sandbox.Node) {
-	b.must(n.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))
-}
-
-func (b *backedUp) must(err error) {
-	b.t.Helper()
-	if err != nil {
-		b.t.Fatal(err)
-	}
+	b.Must(n.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))
 }
 
 // regent repeats a command until it succeeds.
 func (b *backedUp) regent(args ...string) {
-	b.t.Helper()
+	b.T.Helper()
 	for {
-		cmd := exec.CommandContext(b.ctx, pgtest.Binary(b.t, "regent"), append([]string{"-c", b.maker.ConfigFile()}, args...)...)
+		cmd := b.Command(b.maker, args...)
 		cmd.Env = []string{"KUBECONFIG=" + b.Kubeconfig()}
 		out, err := b.maker.Run(cmd)
 		if err == nil {
 			return
 		}
-		if sandbox.Pause(b.ctx, time.Second) != nil {
-			b.t.Fatalf("%v: %v\n%s", args, err, out)
+		if sandbox.Pause(b.Ctx, time.Second) != nil {
+			b.T.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
 }
 
 // allSay waits until the assessment of each running agent has the text.
 func (b *backedUp) allSay(text string) {
-	b.t.Helper()
+	b.T.Helper()
 	for _, n := range b.Nodes() {
 		for _, runs := n.AgentPID(); runs; {
-			_, body, err := n.Get(b.ctx, "/assessment")
+			_, body, err := n.Get(b.Ctx, "/assessment")
 			if strings.Contains(string(body), text) {
 				break
 			}
-			if sandbox.Pause(b.ctx, 200*time.Millisecond) != nil {
-				b.t.Fatalf("%s does not say %s: %v\n%s", n.Name(), text, err, body)
+			if sandbox.Pause(b.Ctx, 200*time.Millisecond) != nil {
+				b.T.Fatalf("%s does not say %s: %v\n%s", n.Name(), text, err, body)
 			}
 		}
 	}
@@ -87,13 +77,13 @@ func (b *backedUp) allSay(text string) {
 
 // outlives loses the member that made the backup, and restarts the other agents.
 func (b *backedUp) outlives() {
-	b.t.Helper()
-	b.must(b.maker.KillNode())
+	b.T.Helper()
+	b.Must(b.maker.KillNode())
 	for _, n := range b.Nodes() {
 		if n != b.maker {
-			b.must(n.StopAgent(b.ctx))
-			b.must(n.PowerOn())
-			b.must(n.AwaitHealthy(b.ctx))
+			b.Must(n.StopAgent(b.Ctx))
+			b.Must(n.PowerOn())
+			b.Must(n.AwaitHealthy(b.Ctx))
 		}
 	}
 	b.allSay(" ago on " + b.maker.Name())
@@ -104,7 +94,7 @@ func TestTheLastBackupIsKnownAfterAMigration(t *testing.T) {
 	etcd := storeServer(t, sandbox.Etcd3Store, etcdtest.Binary(t, etcdtest.V34))
 	b := newBackedUp(t, sandbox.Options{})
 	for _, n := range b.Nodes() {
-		b.must(n.NameStores("", etcd.Section()))
+		b.Must(n.NameStores("", etcd.Section()))
 		b.configure(n)
 	}
 	b.regent("reload", "demo", "--force")

@@ -38,13 +38,10 @@ const quorumMode = "synchronous_mode: quorum"
 
 // cluster is a running site with a writer on each member.
 type cluster struct {
-	*sandbox.Cluster
+	testcluster.Kit
 	site *hosts.Site
-	t    *testing.T
-	ctx  context.Context
 	// primary and key are the values that whole last found.
-	primary *sandbox.Node
-	key     events.Sync
+	key events.Sync
 
 	origin      time.Time
 	writers     map[*sandbox.Node]*workload.Writer
@@ -84,12 +81,12 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{Cluster: site.Cluster, site: site, t: t, ctx: ctx, origin: time.Now()}
+	c := &cluster{Kit: testcluster.Kit{Cluster: site.Cluster, T: t, Ctx: ctx, Timeout: 90 * time.Second}, site: site, origin: time.Now()}
 	t.Cleanup(c.close)
 	for _, step := range prepare {
 		step(c)
 	}
-	c.must(c.PowerOn())
+	c.Must(c.PowerOn())
 	c.whole()
 	c.write()
 	return c
@@ -98,51 +95,25 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 func (c *cluster) close() {
 	for _, n := range c.Nodes() {
 		if os.Getenv("REGENT_HOSTS_LOGS") != "" {
-			c.t.Logf("%s:\n%s\n%s", n.Name(), n.Tail(40), procs.Tail(serverLog(n), 15))
+			c.T.Logf("%s:\n%s\n%s", n.Name(), n.Tail(40), procs.Tail(serverLog(n), 15))
 		}
 	}
-	testcluster.Inspect(c.t, c.Cluster)
+	testcluster.Inspect(c.T, c.Cluster)
 	if err := c.site.Close(); err != nil {
-		c.t.Error(err)
+		c.T.Error(err)
 	}
 }
 
 func serverLog(n *sandbox.Node) string { return filepath.Join(n.RunDir(), "postgresql.log") }
 
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-func (c *cluster) read(path string) string {
-	c.t.Helper()
-	text, err := os.ReadFile(path)
-	c.must(err)
-	return string(text)
-}
-
-func (c *cluster) await(what string, until func() bool) {
-	c.t.Helper()
-	limit := time.After(90 * time.Second)
-	for !until() {
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-limit:
-			c.t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
 // throughout checks that a condition keeps holding for d, which should exceed the timeouts that could end it.
 func (c *cluster) throughout(d time.Duration, what string, holds func() bool) {
-	c.t.Helper()
+	c.T.Helper()
 	end := time.Now().Add(d)
-	c.await(what, func() bool {
-		c.t.Helper()
+	c.Await(what, func() bool {
+		c.T.Helper()
 		if !holds() {
-			c.t.Fatalf("no longer true: %s", what)
+			c.T.Fatalf("no longer true: %s", what)
 		}
 		return time.Now().After(end)
 	})
@@ -150,10 +121,10 @@ func (c *cluster) throughout(d time.Duration, what string, holds func() bool) {
 
 // view reads the store that the first member's file names; it is empty if that can't be read.
 func (c *cluster) view() events.ClusterView {
-	c.t.Helper()
+	c.T.Helper()
 	cfg, err := config.Load(c.Nodes()[0].ConfigFile(), nil)
-	c.must(err)
-	ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+	c.Must(err)
+	ctx, cancel := context.WithTimeout(c.Ctx, 3*time.Second)
 	defer cancel()
 	store, err := dial(ctx, cfg)
 	if err != nil {
@@ -185,14 +156,14 @@ func dial(ctx context.Context, cfg *config.Config) (dcs.Store, error) {
 
 // whole waits until all members stream, and the sync key records the data of as many standbys as the mode requires.
 func (c *cluster) whole() {
-	c.t.Helper()
-	c.await("all members stream, and the sync key names their data", func() bool {
-		p, err := c.StreamingNow(c.ctx)
-		if err != nil || !c.SolePrimary(c.ctx, p) {
+	c.T.Helper()
+	c.Await("all members stream, and the sync key names their data", func() bool {
+		p, err := c.StreamingNow(c.Ctx)
+		if err != nil || !c.SolePrimary(c.Ctx, p) {
 			return false
 		}
 		v := c.view()
-		c.primary, c.key = p, v.Sync
+		c.Leader, c.key = p, v.Sync
 		return c.keyIsWhole(v)
 	})
 }
@@ -204,7 +175,7 @@ func (c *cluster) keyIsWhole(v events.ClusterView) bool {
 		want = len(c.Nodes()) - 1
 	}
 	other := func(d events.SyncData) bool { m, _ := v.Member(d.Member); return m.DataID != d.ID }
-	return string(key.Leader) == c.primary.Name() && len(key.Standbys) == want && key.Quorum == want-1 &&
+	return string(key.Leader) == c.Leader.Name() && len(key.Standbys) == want && key.Quorum == want-1 &&
 		len(key.Data) == want+1 && !slices.ContainsFunc(key.Data, other)
 }
 
@@ -212,33 +183,25 @@ func (c *cluster) keyIsWhole(v events.ClusterView) bool {
 func (c *cluster) roles() (primary, named, third *sandbox.Node) {
 	named = c.Node(string(c.key.Standbys[0]))
 	for _, n := range c.Nodes() {
-		if n != c.primary && n != named {
+		if n != c.Leader && n != named {
 			third = n
 		}
 	}
-	return c.primary, named, third
+	return c.Leader, named, third
 }
 
-// holds reports whether a query answers true on a member.
-func (c *cluster) holds(n *sandbox.Node, sql string) bool {
-	ctx, cancel := context.WithTimeout(c.ctx, 5*time.Second)
-	defer cancel()
-	var is bool
-	return n.Look(ctx, &is, sql) == nil && is
-}
-
-func (c *cluster) serves(n *sandbox.Node) bool { return c.holds(n, "SELECT NOT pg_is_in_recovery()") }
+func (c *cluster) serves(n *sandbox.Node) bool { return c.Holds(n, "SELECT NOT pg_is_in_recovery()") }
 
 func (c *cluster) nobodyServes() bool { return !slices.ContainsFunc(c.Nodes(), c.serves) }
 
 func (c *cluster) exec(n *sandbox.Node, statements ...string) error {
-	conn, err := pgx.Connect(c.ctx, n.DSN())
+	conn, err := pgx.Connect(c.Ctx, n.DSN())
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(c.ctx) }() // each statement was answered
+	defer func() { _ = conn.Close(c.Ctx) }() // each statement was answered
 	for _, sql := range statements {
-		if _, err := conn.Exec(c.ctx, sql); err != nil {
+		if _, err := conn.Exec(c.Ctx, sql); err != nil {
 			return err
 		}
 	}
@@ -247,34 +210,34 @@ func (c *cluster) exec(n *sandbox.Node, statements ...string) error {
 
 // position is the end of the primary's WAL.
 func (c *cluster) position() (at events.LSN) {
-	c.t.Helper()
-	c.must(c.primary.Look(c.ctx, &at, "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"))
+	c.T.Helper()
+	c.Must(c.Leader.Look(c.Ctx, &at, "SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint"))
 	return at
 }
 
 func (c *cluster) run(program string, args ...string) {
-	c.t.Helper()
-	if out, err := exec.CommandContext(c.ctx, program, args...).CombinedOutput(); err != nil {
-		c.t.Fatalf("%s: %v\n%s", program, err, out)
+	c.T.Helper()
+	if out, err := exec.CommandContext(c.Ctx, program, args...).CombinedOutput(); err != nil {
+		c.T.Fatalf("%s: %v\n%s", program, err, out)
 	}
 }
 
 // regent runs a command with a member's file, and returns all that it printed.
 func (c *cluster) regent(n *sandbox.Node, args ...string) string {
-	out, _ := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
+	out, _ := c.Command(n, args...).CombinedOutput()
 	return strings.Join(strings.Fields(c.Printed(out)), " ")
 }
 
 // awaitWords repeats a command until it prints the words.
 func (c *cluster) awaitWords(n *sandbox.Node, words string, args ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	var out string
 	defer func() {
-		if c.t.Failed() {
-			c.t.Logf("%s on %s: %s", args, n.Name(), out)
+		if c.T.Failed() {
+			c.T.Logf("%s on %s: %s", args, n.Name(), out)
 		}
 	}()
-	c.await(fmt.Sprintf("%s says %q", args, words), func() bool {
+	c.Await(fmt.Sprintf("%s says %q", args, words), func() bool {
 		out = c.regent(n, args...)
 		return strings.Contains(out, words)
 	})
@@ -282,8 +245,8 @@ func (c *cluster) awaitWords(n *sandbox.Node, words string, args ...string) {
 
 // health is the status code of a health check; 0 without an answer.
 func (c *cluster) health(n *sandbox.Node, path string) int {
-	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, n.RESTURL()+path, nil)
-	c.must(err)
+	req, err := http.NewRequestWithContext(c.Ctx, http.MethodGet, n.RESTURL()+path, nil)
+	c.Must(err)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0
@@ -294,38 +257,38 @@ func (c *cluster) health(n *sandbox.Node, path string) int {
 
 // kill is a power failure of several members at the same moment: none of them sees another one die.
 func (c *cluster) kill(nodes ...*sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	for _, n := range nodes {
 		_, err := n.Freeze(sandbox.Agent)
-		c.must(err)
+		c.Must(err)
 	}
 	for _, n := range nodes {
-		c.must(n.KillNode())
+		c.Must(n.KillNode())
 	}
 }
 
 func (c *cluster) cut(p hosts.Partition) *hosts.Link {
-	c.t.Helper()
+	c.T.Helper()
 	l, err := c.site.Cut(p)
-	c.must(err)
+	c.Must(err)
 	return l
 }
 
 // starve freezes a standby's walsender, and waits until rows are acknowledged that the standby lacks.
 func (c *cluster) starve(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	var pid int
-	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_replication WHERE application_name = $1", n.Name()))
-	c.must(syscall.Kill(pid, syscall.SIGSTOP))
-	c.goesOn(c.primary)
+	c.Must(c.Leader.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_replication WHERE application_name = $1", n.Name()))
+	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.goesOn(c.Leader)
 }
 
 func table(n *sandbox.Node) string { return "rows_of_" + n.Name() }
 
 // write starts one writer for each member. It connects only to that member, and reaches it in any partition.
 func (c *cluster) write() {
-	c.t.Helper()
-	ctx, cancel := context.WithCancel(c.ctx)
+	c.T.Helper()
+	ctx, cancel := context.WithCancel(c.Ctx)
 	var running sync.WaitGroup
 	c.writers = map[*sandbox.Node]*workload.Writer{}
 	for _, n := range c.Nodes() {
@@ -337,39 +300,39 @@ func (c *cluster) write() {
 		running.Go(func() { _ = w.Run(ctx) }) // it ends with ctx alone
 	}
 	c.stopWriters = func() { cancel(); running.Wait() }
-	c.t.Cleanup(c.stopWriters)
-	c.goesOn(c.primary)
+	c.T.Cleanup(c.stopWriters)
+	c.goesOn(c.Leader)
 }
 
 // goesOn waits until a member has acknowledged rows that are sent from now on.
 func (c *cluster) goesOn(n *sandbox.Node) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.ctx, 90*time.Second)
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.Ctx, 90*time.Second)
 	defer cancel()
-	c.must(c.writers[n].Await(ctx, 10, time.Since(c.origin)))
+	c.Must(c.writers[n].Await(ctx, 10, time.Since(c.origin)))
 }
 
 // lostNothing waits until the cluster is whole, and checks that its primary has every row that any member has acknowledged.
 func (c *cluster) lostNothing() {
-	c.t.Helper()
+	c.T.Helper()
 	c.whole()
-	c.goesOn(c.primary)
-	c.hasAllRows(c.primary)
+	c.goesOn(c.Leader)
+	c.hasAllRows(c.Leader)
 }
 
 func (c *cluster) hasAllRows(primary *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	for n, w := range c.writers {
 		log := w.Log()
 		if len(log.Acks) == 0 {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
+		ctx, cancel := context.WithTimeout(c.Ctx, 30*time.Second)
 		rows, err := workload.Rows(ctx, primary.DSN(), table(n))
 		cancel()
-		c.must(err)
+		c.Must(err)
 		if lost := log.Missing(rows); len(lost) > 0 {
-			c.t.Fatalf("%s lacks %d of the %d rows that %s acknowledged", primary.Name(), len(lost), len(log.Acks), n.Name())
+			c.T.Fatalf("%s lacks %d of the %d rows that %s acknowledged", primary.Name(), len(lost), len(log.Acks), n.Name())
 		}
 	}
 }

@@ -27,7 +27,7 @@ func startWithCalls(t *testing.T, o hosts.Options) (*cluster, calls) {
 	o.Cluster.TTL, o.Cluster.LoopWait, o.Cluster.RetryTimeout = 30*time.Second, 10*time.Second, 3*time.Second
 	o.Cluster.Postgres = fmt.Sprintf("callbacks: {on_start: %[1]s/note, on_stop: %[1]s/note, on_role_change: %[1]s/note}", dir)
 	return start(t, o, func(c *cluster) {
-		c.must(os.WriteFile(dir+"/note", fmt.Appendf(nil, "#!/bin/sh\necho \"$(date +%%s%%N) $NODE $1 $2\" >> %s/calls\n", dir), 0o700))
+		c.Must(os.WriteFile(dir+"/note", fmt.Appendf(nil, "#!/bin/sh\necho \"$(date +%%s%%N) $NODE $1 $2\" >> %s/calls\n", dir), 0o700))
 		for _, n := range c.Nodes() {
 			n.SetEnv("NODE=" + n.Name())
 		}
@@ -36,12 +36,12 @@ func startWithCalls(t *testing.T, o hosts.Options) (*cluster, calls) {
 
 // awaitCall returns the time of the member's first callback with that role after the given time.
 func (c *cluster) awaitCall(file calls, n *sandbox.Node, role string, after time.Time) (at time.Time) {
-	c.t.Helper()
-	c.await(fmt.Sprintf("the callback of %s is told %s", n.Name(), role), func() bool {
-		for line := range strings.Lines(c.read(string(file))) {
+	c.T.Helper()
+	c.Await(fmt.Sprintf("the callback of %s is told %s", n.Name(), role), func() bool {
+		for line := range strings.Lines(c.Read(string(file))) {
 			if f := strings.Fields(line); len(f) == 4 && f[1] == n.Name() && f[3] == role {
 				nanos, err := strconv.ParseInt(f[0], 10, 64)
-				c.must(err)
+				c.Must(err)
 				if at = time.Unix(0, nanos); at.After(after) {
 					return true
 				}
@@ -55,7 +55,7 @@ func (c *cluster) awaitCall(file calls, n *sandbox.Node, role string, after time
 // replaces cuts the primary off, and checks that it stops serving long before its lease ends.
 func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 	c, file := startWithCalls(t, o)
-	old := c.primary
+	old := c.Leader
 	began := time.Now()
 	link := c.cut(hosts.Partition{Hosts: []string{old.Name()}, Way: way})
 	var stopped, promoted time.Time
@@ -67,7 +67,7 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 		if i := slices.IndexFunc(c.Nodes(), func(n *sandbox.Node) bool { return next == nil && n != old && c.serves(n) }); i >= 0 {
 			next, promoted = c.Nodes()[i], time.Now()
 		}
-		c.must(sandbox.Pause(c.ctx, 20*time.Millisecond))
+		c.Must(sandbox.Pause(c.Ctx, 20*time.Millisecond))
 	}
 	released, taken := c.awaitCall(file, old, "demoted", began), c.awaitCall(file, next, "primary", began)
 	since := func(at time.Time) time.Duration { return at.Sub(began).Round(10 * time.Millisecond) }
@@ -86,7 +86,7 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 	if c.serves(old) || c.writers[old].Acked() != acked || c.health(old, "/primary") == http.StatusOK {
 		t.Error("the old primary serves again")
 	}
-	c.must(link.Heal())
+	c.Must(link.Heal())
 	c.lostNothing()
 }
 
@@ -114,30 +114,30 @@ func TestAReplacedPrimaryStopsServing(t *testing.T) {
 // All members are cut off from each other, so none takes over.
 func TestAPrimaryThatNobodyReplacedServesAgain(t *testing.T) {
 	c, file := startWithCalls(t, hosts.Options{})
-	old, began := c.primary, time.Now()
+	old, began := c.Leader, time.Now()
 	for _, n := range c.Nodes() {
 		c.cut(hosts.Partition{Hosts: []string{n.Name()}})
 	}
 	c.awaitCall(file, old, "demoted", began)
-	c.await("the primary stops serving", c.nobodyServes)
+	c.Await("the primary stops serving", c.nobodyServes)
 	healed := time.Now()
-	c.must(c.site.Heal())
-	c.await("somebody serves", func() bool { return !c.nobodyServes() })
+	c.Must(c.site.Heal())
+	c.Await("somebody serves", func() bool { return !c.nobodyServes() })
 	t.Logf("the network was down for %v, and a primary served %v later", healed.Sub(began), time.Since(healed))
 	c.lostNothing()
 	// The standbys have been without the primary just as long, and may reach the store first.
-	t.Logf("%s led before, and %s leads now", old.Name(), c.primary.Name())
-	c.awaitCall(file, c.primary, "primary", healed)
+	t.Logf("%s led before, and %s leads now", old.Name(), c.Leader.Name())
+	c.awaitCall(file, c.Leader, "primary", healed)
 }
 
 func TestAnOutageOfTheStoreAloneStopsNoPrimaryWithinItsLease(t *testing.T) {
 	testset.OnlyAll(t)
 	c, _ := startWithCalls(t, onEtcd(t, sandbox.Options{}))
-	old := c.primary
+	old := c.Leader
 	link := c.cut(hosts.Partition{Hosts: []string{c.site.Stores.Members[0].Name()}})
 	c.throughout(8*time.Second, "the primary serves", func() bool { return c.serves(old) && c.health(old, "/primary") == http.StatusOK })
 	c.goesOn(old)
-	c.must(link.Heal())
+	c.Must(link.Heal())
 	c.lostNothing()
 }
 
@@ -150,14 +150,14 @@ func TestAPrimaryServesStandbysBehindAFirewall(t *testing.T) {
 		postgres, rest, _ := n.Ports()
 		_, err := c.site.Net.Cut(hosts.Flow{From: leader.Name(), To: n.Name(), ToPort: postgres},
 			hosts.Flow{From: leader.Name(), To: n.Name(), ToPort: rest})
-		c.must(err)
+		c.Must(err)
 	}
 	healthy := func() bool { return c.serves(leader) && c.health(leader, "/primary") == http.StatusOK }
 	c.throughout(8*time.Second, "the primary is healthy", healthy)
 	// An agent that has never received their heartbeats still keeps one of them in the sync key.
 	runs, _ := leader.Runs()
-	c.must(leader.KillAgent())
-	c.await("the agent is back", func() bool { now, _ := leader.Runs(); return now > runs && healthy() })
+	c.Must(leader.KillAgent())
+	c.Await("the agent is back", func() bool { now, _ := leader.Runs(); return now > runs && healthy() })
 	c.whole()
 	c.throughout(8*time.Second, "the primary is healthy under a new agent", healthy)
 	c.lostNothing()

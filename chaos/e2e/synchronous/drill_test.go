@@ -19,16 +19,16 @@ import (
 // drill restores the last backup beside the cluster, and lets it archive into the cluster's repository: a timeline of its own,
 // with 16 MB of WAL, which is one segment of the usual size.
 func (c *cluster) drill(dir string) {
-	c.t.Helper()
+	c.T.Helper()
 	var now string
-	c.must(c.primary.Look(c.ctx, &now, "SELECT pg_walfile_name(pg_switch_wal() - 1)"))
-	c.await("the archiver has caught up", func() bool {
-		return c.holds(c.primary, "SELECT last_archived_wal >= '"+now+"' FROM pg_stat_archiver")
+	c.Must(c.Leader.Look(c.Ctx, &now, "SELECT pg_walfile_name(pg_switch_wal() - 1)"))
+	c.Await("the archiver has caught up", func() bool {
+		return c.Holds(c.Leader, "SELECT last_archived_wal >= '"+now+"' FROM pg_stat_archiver")
 	})
 	home := filepath.Join(dir, "drill")
 	data, config := filepath.Join(home, "data"), "--config="+filepath.Join(dir, "pgbackrest.conf")
-	c.must(os.MkdirAll(data, 0o700))
-	c.must(os.WriteFile(filepath.Join(home, "hba.conf"), []byte("local all all trust\n"), 0o600))
+	c.Must(os.MkdirAll(data, 0o700))
+	c.Must(os.WriteFile(filepath.Join(home, "hba.conf"), []byte("local all all trust\n"), 0o600))
 	c.run("pgbackrest", config, "--stanza=demo", "--pg1-path="+data, "restore")
 	args := []string{"-D", data}
 	for _, set := range []string{
@@ -38,27 +38,27 @@ func (c *cluster) drill(dir string) {
 	} {
 		args = append(args, "-c", set)
 	}
-	server := exec.Command(filepath.Join(pgtest.BinDir(c.t), "postgres"), args...)
-	c.must(server.Start())
+	server := exec.Command(filepath.Join(pgtest.BinDir(c.T), "postgres"), args...)
+	c.Must(server.Start())
 	defer func() {
 		_ = server.Process.Signal(syscall.SIGINT) // it may have ended
 		_ = server.Wait()
 	}()
 	ask := func(sql string) (is bool) {
-		conn, err := pgx.Connect(c.ctx, "user=postgres dbname=postgres port=5432 host="+home)
+		conn, err := pgx.Connect(c.Ctx, "user=postgres dbname=postgres port=5432 host="+home)
 		if err != nil {
 			return false
 		}
-		defer func() { _ = conn.Close(c.ctx) }() // the answer is in
-		return conn.QueryRow(c.ctx, sql).Scan(&is) == nil && is
+		defer func() { _ = conn.Close(c.Ctx) }() // the answer is in
+		return conn.QueryRow(c.Ctx, sql).Scan(&is) == nil && is
 	}
-	c.await("the restored server is promoted", func() bool { return ask("SELECT NOT pg_is_in_recovery()") })
+	c.Await("the restored server is promoted", func() bool { return ask("SELECT NOT pg_is_in_recovery()") })
 	for range 16 {
-		c.await("it writes WAL", func() bool {
+		c.Await("it writes WAL", func() bool {
 			return ask("SELECT pg_switch_wal() IS NOT NULL FROM pg_logical_emit_message(false, 'drill', '')")
 		})
 	}
-	c.await("it has archived that", func() bool {
+	c.Await("it has archived that", func() bool {
 		return ask("SELECT count(*) = 0 FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'")
 	})
 }
@@ -68,10 +68,10 @@ func TestARestoreThatArchivesCostsNoAcknowledgedWrite(t *testing.T) {
 	after := func(t *testing.T, o sandbox.Options, fault func(c *cluster)) {
 		c, dir := startInProduction(t, o)
 		c.drill(dir)
-		c.goesOn(c.primary)
-		c.hasAllRows(c.primary)
+		c.goesOn(c.Leader)
+		c.hasAllRows(c.Leader)
 		fault(c)
-		c.await("somebody serves", func() bool { return !c.nobodyServes() })
+		c.Await("somebody serves", func() bool { return !c.nobodyServes() })
 		next := c.Nodes()[slices.IndexFunc(c.Nodes(), c.serves)]
 		c.hasAllRows(next)
 	}
@@ -79,15 +79,15 @@ func TestARestoreThatArchivesCostsNoAcknowledgedWrite(t *testing.T) {
 		after(t, sandbox.Options{}, func(c *cluster) {
 			leader, named, _ := c.roles()
 			c.kill(leader, named)
-			c.must(named.PowerOn())
+			c.Must(named.PowerOn())
 		})
 	})
 	t.Run("all lose power in quorum mode", func(t *testing.T) {
 		testset.OnlyAll(t)
 		after(t, sandbox.Options{Shared: quorumMode}, func(c *cluster) {
 			c.kill(c.Nodes()...)
-			c.await("the leader key is gone", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
-			c.must(c.PowerOn())
+			c.Await("the leader key is gone", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+			c.Must(c.PowerOn())
 		})
 	})
 }

@@ -23,9 +23,9 @@ func TestAPrimaryThatRejectsConnectionsStopsServing(t *testing.T) {
 		c.run("/usr/sbin/iptables", "-A", "FORWARD", "-p", "tcp", "-d", c.site.Host(old.Name()).Addr(), "--dport", strconv.Itoa(port),
 			"-j", "REJECT", "--reject-with", "tcp-reset")
 	}
-	c.await("the standby serves", func() bool { return c.serves(named) })
+	c.Await("the standby serves", func() bool { return c.serves(named) })
 	promoted, healthy := time.Now(), time.Duration(0)
-	c.await("the old primary stops serving", func() bool {
+	c.Await("the old primary stops serving", func() bool {
 		if c.health(old, "/primary") == 200 {
 			healthy = time.Since(promoted)
 		}

@@ -17,20 +17,20 @@ func TestANameWithACommaIsRefusedOrNeverSynchronous(t *testing.T) {
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 3}))
 	leader, renamed, third := c.roles()
 	rename := func(from, to string) {
-		c.must(renamed.StopAgent(c.ctx))
-		c.must(renamed.AmendConfig("\nname: "+from+"\n", "\nname: "+to+"\n"))
+		c.Must(renamed.StopAgent(c.Ctx))
+		c.Must(renamed.AmendConfig("\nname: "+from+"\n", "\nname: "+to+"\n"))
 	}
 	name := renamed.Name() + ",dc1"
 	rename(renamed.Name(), name)
-	c.must(renamed.AmendConfig("\nregent:\n", "\ntags: {sync_priority: 9}\nregent:\n"))
-	c.must(renamed.PowerOn())
+	c.Must(renamed.AmendConfig("\nregent:\n", "\ntags: {sync_priority: 9}\nregent:\n"))
+	c.Must(renamed.PowerOn())
 	streams := func(from *sandbox.Node) bool {
 		m, _ := c.view().Member(events.NodeName(name))
 		return m.State == "running" &&
-			c.holds(from, "SELECT count(*) = 1 FROM pg_stat_replication WHERE state = 'streaming' AND application_name = '"+name+"'")
+			c.Holds(from, "SELECT count(*) = 1 FROM pg_stat_replication WHERE state = 'streaming' AND application_name = '"+name+"'")
 	}
-	c.await("the member with data starts and streams", func() bool { return streams(leader) })
-	if log := c.read(renamed.LogFile()); !strings.Contains(log, "contains a comma") {
+	c.Await("the member with data starts and streams", func() bool { return streams(leader) })
+	if log := c.Read(renamed.LogFile()); !strings.Contains(log, "contains a comma") {
 		t.Error("its log has no warning")
 	}
 	c.awaitNamed(third)
@@ -43,14 +43,14 @@ func TestANameWithACommaIsRefusedOrNeverSynchronous(t *testing.T) {
 	c.kill(leader)
 	c.goesOn(third)
 	c.hasAllRows(third)
-	c.await("it follows the new primary", func() bool { return streams(third) })
+	c.Await("it follows the new primary", func() bool { return streams(third) })
 
 	rename(name, "new,dc1")
-	c.must(os.RemoveAll(renamed.DataDir()))
-	c.must(renamed.PowerOn())
-	c.await("a new member is refused", func() bool {
+	c.Must(os.RemoveAll(renamed.DataDir()))
+	c.Must(renamed.PowerOn())
+	c.Await("a new member is refused", func() bool {
 		_, exit := renamed.Runs()
-		return strings.Contains(exit, "1") && strings.Contains(c.read(renamed.LogFile()), `the member's name "new,dc1" contains a comma`)
+		return strings.Contains(exit, "1") && strings.Contains(c.Read(renamed.LogFile()), `the member's name "new,dc1" contains a comma`)
 	})
 	if _, listed := c.view().Member("new,dc1"); listed {
 		t.Error("the refused member is in the DCS")

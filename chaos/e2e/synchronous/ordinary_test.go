@@ -23,14 +23,14 @@ func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
 		leader, named, _ := c.roles()
 		c.kill(leader)
 		c.goesOn(named)
-		c.must(leader.PowerOn())
+		c.Must(leader.PowerOn())
 		c.lostNothing()
 	}
 
 	_, named, _ := c.roles()
 	before := quorum.DataOf(c.key.Data, events.NodeName(named.Name())).ID
-	c.must(named.Reinitialize(c.ctx))
-	c.await("the new copy is named", func() bool {
+	c.Must(named.Reinitialize(c.Ctx))
+	c.Await("the new copy is named", func() bool {
 		id := quorum.DataOf(c.view().Sync.Data, events.NodeName(named.Name())).ID
 		return id != "" && id != before
 	})
@@ -43,14 +43,14 @@ func TestOrdinaryEventsKeepNobodyFromLeading(t *testing.T) {
 		c.kill(leader, named)
 		back := map[bool]*sandbox.Node{true: leader, false: named}[onlyLeader]
 		t.Logf("after a power failure %s comes back alone", back.Name())
-		c.must(back.PowerOn())
+		c.Must(back.PowerOn())
 		c.goesOn(back)
-		c.must(c.PowerOn())
+		c.Must(c.PowerOn())
 		c.lostNothing()
 	}
 
-	c.must(c.StopAll(c.ctx))
-	c.must(c.PowerOn())
+	c.Must(c.StopAll(c.Ctx))
+	c.Must(c.PowerOn())
 	c.lostNothing()
 	standbyTakesOver("a stop of all")
 }
@@ -61,9 +61,9 @@ func TestARestartOfAnAgentLeavesTheSyncKeyAlone(t *testing.T) {
 	leader, named, _ := c.roles()
 	for _, n := range []*sandbox.Node{named, leader} {
 		runs, _ := n.Runs()
-		c.must(n.KillAgent())
-		c.await("the agent is back", func() bool { now, _ := n.Runs(); return now > runs })
-		c.must(n.AwaitHealthy(c.ctx))
+		c.Must(n.KillAgent())
+		c.Await("the agent is back", func() bool { now, _ := n.Runs(); return now > runs })
+		c.Must(n.AwaitHealthy(c.Ctx))
 		c.throughout(c.TTL()/10, "the sync key is as it was", func() bool { return c.view().Sync.Version == c.key.Version })
 	}
 	c.lostNothing()
@@ -75,12 +75,12 @@ func TestStandbyNamesThatWereChangedByHandArePutBack(t *testing.T) {
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 3}))
 	for _, names := range []string{"", "nobody"} {
 		leader, _, _ := c.roles()
-		changes := func() int { return strings.Count(c.read(serverLog(leader)), `parameter "synchronous_standby_names"`) }
+		changes := func() int { return strings.Count(c.Read(serverLog(leader)), `parameter "synchronous_standby_names"`) }
 		before := changes()
-		c.must(c.exec(leader, "ALTER SYSTEM SET synchronous_standby_names = '"+names+"'", "SELECT pg_reload_conf()"))
-		c.await("the change takes effect", func() bool { return changes() > before })
-		c.await("commits wait for a standby again", func() bool {
-			return c.holds(leader, "SELECT count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
+		c.Must(c.exec(leader, "ALTER SYSTEM SET synchronous_standby_names = '"+names+"'", "SELECT pg_reload_conf()"))
+		c.Await("the change takes effect", func() bool { return changes() > before })
+		c.Await("commits wait for a standby again", func() bool {
+			return c.Holds(leader, "SELECT count(*) = 1 FROM pg_stat_replication WHERE sync_state = 'sync'")
 		})
 		c.lostNothing()
 	}

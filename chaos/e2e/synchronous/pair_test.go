@@ -53,7 +53,7 @@ func TestTwoMembersOnABadDay(t *testing.T) {
 					p.step("the primary's host dies")
 					p.primaryDies()
 					p.pool.drain() // reading the rows needs a login
-					p.hasAllRows(p.primary)
+					p.hasAllRows(p.Leader)
 				})
 			}
 		}
@@ -68,31 +68,31 @@ type pair struct {
 }
 
 func (p *pair) step(what string) {
-	p.t.Helper()
-	p.t.Logf("%s %s", time.Now().UTC().Format("15:04:05.000"), what)
+	p.T.Helper()
+	p.T.Logf("%s %s", time.Now().UTC().Format("15:04:05.000"), what)
 }
 
 // succeeds runs a command, which must print the words.
 func (p *pair) succeeds(words string, args ...string) {
-	p.t.Helper()
-	if out := p.regent(p.primary, args...); !strings.Contains(out, words) {
-		p.t.Fatalf("%s: %s", args, out)
+	p.T.Helper()
+	if out := p.regent(p.Leader, args...); !strings.Contains(out, words) {
+		p.T.Fatalf("%s: %s", args, out)
 	}
 }
 
 // protected waits until the standby streams, and is synchronous both before and after some commits.
 func (p *pair) protected() {
-	p.t.Helper()
+	p.T.Helper()
 	named := func() bool {
 		v := p.view()
 		m, _ := v.Member(events.NodeName(p.standby.Name()))
 		return p.keyIsWhole(v) && m.State == "running" && m.ReplicationState == "streaming"
 	}
-	p.await("the standby streams, and the sync key names it", func() bool {
+	p.Await("the standby streams, and the sync key names it", func() bool {
 		if !named() {
 			return false
 		}
-		p.goesOn(p.primary)
+		p.goesOn(p.Leader)
 		return named()
 	})
 	p.step("the standby is synchronous")
@@ -100,28 +100,28 @@ func (p *pair) protected() {
 
 // tookOver waits until the standby acknowledges commits, and exchanges the roles.
 func (p *pair) tookOver() {
-	p.t.Helper()
+	p.T.Helper()
 	p.goesOn(p.standby)
-	p.primary, p.standby = p.standby, p.primary
-	p.step(p.primary.Name() + " has taken over")
+	p.Leader, p.standby = p.standby, p.Leader
+	p.step(p.Leader.Name() + " has taken over")
 }
 
 // blocksAtMost checks for how long the primary acknowledges nothing, during an act and after it.
 func (p *pair) blocksAtMost(limit time.Duration, act func()) {
-	p.t.Helper()
+	p.T.Helper()
 	from := time.Since(p.origin)
 	act()
-	p.goesOn(p.primary)
-	gap := p.writers[p.primary].Log().LongestGap(from, time.Since(p.origin)).Length().Round(time.Millisecond)
-	p.t.Logf("no commit was acknowledged for %s", gap)
+	p.goesOn(p.Leader)
+	gap := p.writers[p.Leader].Log().LongestGap(from, time.Since(p.origin)).Length().Round(time.Millisecond)
+	p.T.Logf("no commit was acknowledged for %s", gap)
 	if testset.Timed() && gap > limit {
-		p.t.Errorf("that is longer than %s", limit)
+		p.T.Errorf("that is longer than %s", limit)
 	}
 }
 
 func (p *pair) primaryDies() {
-	p.t.Helper()
-	p.kill(p.primary)
+	p.T.Helper()
+	p.kill(p.Leader)
 	p.tookOver()
 	p.firstCheckpointLasts()
 }
@@ -139,12 +139,12 @@ func (p *pair) switchover() {
 func (p *pair) restart() {
 	const forStandby, forRestart = 10 * time.Second, 6 * time.Second
 	p.blocksAtMost(forStandby+forRestart, func() {
-		p.stopsPrimary(func() { p.succeeds("Success: restart", "restart", "demo", p.primary.Name(), "--force") })
+		p.stopsPrimary(func() { p.succeeds("Success: restart", "restart", "demo", p.Leader.Name(), "--force") })
 	})
 	if p.trouble == heldReplay {
 		// PostgreSQL connects again only when replay has caught up. Until then the primary commits alone.
 		if key := p.view().Sync; len(key.Standbys) > 0 {
-			p.t.Fatalf("the sync key names a standby that cannot stream: %+v", key)
+			p.T.Fatalf("the sync key names a standby that cannot stream: %+v", key)
 		}
 		p.easeTrouble()
 	}
@@ -153,31 +153,31 @@ func (p *pair) restart() {
 // bothStop sends both agents SIGTERM, as a UPS does.
 func (p *pair) bothStop() {
 	p.stopsPrimary(func() {
-		p.must(p.primary.TellAgentToEnd())
-		p.must(p.standby.TellAgentToEnd())
-		p.must(p.primary.AwaitAgentEnd(p.ctx))
+		p.Must(p.Leader.TellAgentToEnd())
+		p.Must(p.standby.TellAgentToEnd())
+		p.Must(p.Leader.AwaitAgentEnd(p.Ctx))
 	})
-	p.must(p.standby.AwaitAgentEnd(p.ctx))
+	p.Must(p.standby.AwaitAgentEnd(p.Ctx))
 }
 
 // powerFails returns when the leader lock has expired. So each server will start as a standby, and replay a lock on a catalog
 // before its agent has a session.
 func (p *pair) powerFails() {
 	p.kill(p.Nodes()...)
-	p.await("the leader lock expires", func() bool { v := p.view(); return v.Revision != 0 && !v.Leader.Locked() })
+	p.Await("the leader lock expires", func() bool { v := p.view(); return v.Revision != 0 && !v.Leader.Locked() })
 }
 
 // freesTemplate checks that the agent, which has evaded such a lock in template1, keeps no session there on the primary.
 func (p *pair) freesTemplate() {
-	p.goesOn(p.primary)
-	p.must(p.exec(p.primary, "CREATE DATABASE another"))
+	p.goesOn(p.Leader)
+	p.Must(p.exec(p.Leader, "CREATE DATABASE another"))
 }
 
 // Either member may lead afterwards.
 func (p *pair) bothBoot() {
-	p.must(p.PowerOn())
+	p.Must(p.PowerOn())
 	leads := func(n *sandbox.Node) bool { return p.health(n, "/primary") == http.StatusOK }
-	p.await("a member leads", func() bool { return leads(p.primary) || leads(p.standby) })
+	p.Await("a member leads", func() bool { return leads(p.Leader) || leads(p.standby) })
 	if leads(p.standby) {
 		p.tookOver()
 		p.formerPrimaryReturns()
@@ -186,7 +186,7 @@ func (p *pair) bothBoot() {
 
 func (p *pair) standbyBootsAlone() {
 	p.step("the standby's host boots")
-	p.must(p.standby.PowerOn())
+	p.Must(p.standby.PowerOn())
 	p.tookOver()
 	p.formerPrimaryReturns()
 }
@@ -199,9 +199,9 @@ func (p *pair) failover() {
 // The former primary may have WAL that its successor lacks. pg_rewind needs a login, and the end of the successor's first
 // checkpoint. So those two troubles have to ease, and commits must go on until they do.
 func (p *pair) formerPrimaryReturns() {
-	p.must(p.standby.PowerOn())
+	p.Must(p.standby.PowerOn())
 	p.blocksAtMost(5*time.Second, func() {
-		p.throughout(4*time.Second, "the successor leads", func() bool { return p.health(p.primary, "/primary") == http.StatusOK })
+		p.throughout(4*time.Second, "the successor leads", func() bool { return p.health(p.Leader, "/primary") == http.StatusOK })
 	})
 	p.easeTrouble()
 }
@@ -209,7 +209,7 @@ func (p *pair) formerPrimaryReturns() {
 // The sync key has to change twice.
 func (p *pair) standbyRestarts() {
 	p.standbyLeaves()
-	p.must(p.standby.PowerOn())
+	p.Must(p.standby.PowerOn())
 }
 
 // Commits can stop waiting for a standby only while the checkpointer reads its configuration.
@@ -217,12 +217,12 @@ func (p *pair) formerPrimaryLeaves() {
 	p.switchover()
 	p.standbyLeaves()
 	p.firstCheckpointLasts()
-	p.must(p.standby.PowerOn())
+	p.Must(p.standby.PowerOn())
 }
 
 func (p *pair) standbyLeaves() {
-	p.blocksAtMost(3*time.Second, func() { p.must(p.standby.StopAgent(p.ctx)) })
+	p.blocksAtMost(3*time.Second, func() { p.Must(p.standby.StopAgent(p.Ctx)) })
 	if key := p.view().Sync; len(key.Standbys) > 0 {
-		p.t.Fatalf("the sync key names a standby that is stopped: %+v", key)
+		p.T.Fatalf("the sync key names a standby that is stopped: %+v", key)
 	}
 }

@@ -25,9 +25,9 @@ func startInProduction(t *testing.T, options sandbox.Options) (c *cluster, dir s
 	}
 	p.Configure(&o.Cluster)
 	c = start(t, o, func(c *cluster) { p.Attach(c.Cluster) })
-	c.must(p.Start(c.ctx, production.Table{Name: table(c.primary), Key: "seq"}))
-	c.must(p.Prepare(c.ctx, true))
-	c.must(p.Begin(c.ctx))
+	c.Must(p.Start(c.Ctx, production.Table{Name: table(c.Leader), Key: "seq"}))
+	c.Must(p.Prepare(c.Ctx, true))
+	c.Must(p.Begin(c.Ctx))
 	c.whole()
 	return c, dir
 }

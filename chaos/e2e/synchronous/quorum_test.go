@@ -13,9 +13,9 @@ import (
 )
 
 func (c *cluster) awaitSlotsInUse() {
-	c.t.Helper()
-	c.await("every standby streams through its slot", func() bool {
-		return c.holds(c.primary, `SELECT count(*) = 2 FROM pg_stat_replication r JOIN pg_replication_slots s
+	c.T.Helper()
+	c.Await("every standby streams through its slot", func() bool {
+		return c.Holds(c.Leader, `SELECT count(*) = 2 FROM pg_stat_replication r JOIN pg_replication_slots s
 			ON s.active_pid = r.pid AND s.slot_name = r.application_name WHERE r.state = 'streaming'`)
 	})
 }
@@ -26,13 +26,13 @@ func TestWALIsFetchedFromAStandbyThatMayNotLead(t *testing.T) {
 	c.starve(behind)
 	// A living leader would take a standby with that tag out of the quorum.
 	c.kill(leader, ahead)
-	file := c.read(ahead.ConfigFile())
-	c.must(os.WriteFile(ahead.ConfigFile(), []byte(file+"tags: {nofailover: true}\n"), 0o600))
-	c.must(ahead.PowerOn())
+	file := c.Read(ahead.ConfigFile())
+	c.Must(os.WriteFile(ahead.ConfigFile(), []byte(file+"tags: {nofailover: true}\n"), 0o600))
+	c.Must(ahead.PowerOn())
 	c.goesOn(behind)
-	c.must(os.WriteFile(ahead.ConfigFile(), []byte(file), 0o600))
-	c.must(ahead.Signal(sandbox.Agent, syscall.SIGHUP))
-	c.must(leader.PowerOn())
+	c.Must(os.WriteFile(ahead.ConfigFile(), []byte(file), 0o600))
+	c.Must(ahead.Signal(sandbox.Agent, syscall.SIGHUP))
+	c.Must(leader.PowerOn())
 	c.lostNothing()
 	c.awaitSlotsInUse()
 }
@@ -44,7 +44,7 @@ func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 			Shared: quorumMode, TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 		}}, func(c *cluster) {
 			for _, n := range c.Nodes() { // or the other standby becomes leader before the operator's request
-				c.must(n.AmendConfig("    maximum_lag_on_failover:", "    regent: {takeover: lease}\n    maximum_lag_on_failover:"))
+				c.Must(n.AmendConfig("    maximum_lag_on_failover:", "    regent: {takeover: lease}\n    maximum_lag_on_failover:"))
 			}
 		})
 		leader, behind, _ := c.roles()
@@ -57,7 +57,7 @@ func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 			t.Errorf("the command gave no warning: %s", out)
 		}
 		c.goesOn(behind)
-		c.must(leader.PowerOn())
+		c.Must(leader.PowerOn())
 		c.lostNothing()
 		c.awaitSlotsInUse()
 	}
@@ -71,18 +71,18 @@ func TestAVoteIsNotTakenBackForAPrimaryWithoutItsAgent(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Shared: quorumMode}))
 	leader, far, near := c.roles()
-	c.must(leader.PatchConfig(c.ctx, `{"pause": true}`))
+	c.Must(leader.PatchConfig(c.Ctx, `{"pause": true}`))
 	for _, n := range c.Nodes() {
-		c.must(n.AwaitPause(c.ctx, true))
+		c.Must(n.AwaitPause(c.Ctx, true))
 	}
 	agent, err := leader.Freeze(sandbox.Agent)
-	c.must(err)
-	c.await("the leader key is gone", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+	c.Must(err)
+	c.Await("the leader key is gone", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
 	link := c.cut(hosts.Partition{Hosts: []string{leader.Name()}, Others: []string{far.Name()}})
 	late, err := far.Freeze(sandbox.Agent)
-	c.must(err)
-	c.must(near.PatchConfig(c.ctx, `{"pause": null}`))
-	c.must(near.AwaitPause(c.ctx, false))
+	c.Must(err)
+	c.Must(near.PatchConfig(c.Ctx, `{"pause": null}`))
+	c.Must(near.AwaitPause(c.Ctx, false))
 	late.Thaw()
 	c.throughout(3*c.TTL(), "no standby is promoted beside a primary that acknowledges", func() bool {
 		if c.serves(far) || c.serves(near) {
@@ -94,7 +94,7 @@ func TestAVoteIsNotTakenBackForAPrimaryWithoutItsAgent(t *testing.T) {
 	})
 	t.Logf("serving: the old primary %v, the far standby %v, the near one %v", c.serves(leader), c.serves(far), c.serves(near))
 	agent.Thaw()
-	c.must(link.Heal())
+	c.Must(link.Heal())
 	c.lostNothing()
 }
 
@@ -103,14 +103,14 @@ func TestAStandbyThatVotedInVainStreamsAgainInStrictMode(t *testing.T) {
 	c := start(t, onEtcd(t, sandbox.Options{Shared: quorumMode, TTL: 40 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}),
 		func(c *cluster) {
 			for _, n := range c.Nodes() {
-				c.must(n.AmendConfig("    maximum_lag_on_failover:", "    synchronous_mode_strict: true\n    maximum_lag_on_failover:"))
+				c.Must(n.AmendConfig("    maximum_lag_on_failover:", "    synchronous_mode_strict: true\n    maximum_lag_on_failover:"))
 			}
 		})
 	leader, voter, third := c.roles()
 	c.kill(leader, third)
 	c.awaitWords(voter, "must be detached", "why")
-	c.must(leader.PowerOn())
+	c.Must(leader.PowerOn())
 	c.goesOn(leader)
-	c.must(third.PowerOn())
+	c.Must(third.PowerOn())
 	c.lostNothing()
 }

@@ -24,54 +24,54 @@ func TestARestoredLeaderWaitsForItsSynchronousStandby(t *testing.T) {
 		Postgres: fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %s/tape, no_leader: true}", dir),
 	}})
 	script := fmt.Sprintf("#!/bin/sh\nfor a; do case $a in --datadir=*) cp -a %s/backup/. \"${a#*=}\" || exit;; esac; done\n", dir)
-	c.must(os.WriteFile(dir+"/tape", []byte(script), 0o700))
+	c.Must(os.WriteFile(dir+"/tape", []byte(script), 0o700))
 	leader, named, _ := c.roles()
 	c.run(pgtest.BinDir(t)+"/pg_basebackup", "-d", leader.DSN(), "-D", dir+"/backup", "-c", "fast")
 	c.goesOn(leader)
 
 	c.kill(leader, named)
-	c.must(os.RemoveAll(leader.DataDir()))
-	c.must(leader.PowerOn())
+	c.Must(os.RemoveAll(leader.DataDir()))
+	c.Must(leader.PowerOn())
 	c.awaitWords(leader, "the data directory was replaced", "why")
 	c.throughout(c.TTL(), "nobody leads", c.nobodyServes)
-	c.must(named.PowerOn())
+	c.Must(named.PowerOn())
 	c.lostNothing()
 }
 
 // snapshot copies a member's data directory, and returns when the store has a later position on record for it.
 func (c *cluster) snapshot(n *sandbox.Node) (putBack func()) {
-	c.t.Helper()
-	copied := filepath.Join(pgtest.SocketDir(c.t), "snapshot")
+	c.T.Helper()
+	copied := filepath.Join(pgtest.SocketDir(c.T), "snapshot")
 	frozen, err := n.Freeze(sandbox.Server)
-	c.must(err)
+	c.Must(err)
 	c.run("cp", "-a", n.DataDir(), copied)
 	frozen.Thaw()
-	c.goesOn(c.primary)
+	c.goesOn(c.Leader)
 	later := c.position()
-	c.await("the store records a position beyond the snapshot", func() bool {
+	c.Await("the store records a position beyond the snapshot", func() bool {
 		return quorum.DataOf(c.view().Status.SyncData, events.NodeName(n.Name())).LSN >= later
 	})
 	return func() {
-		c.must(os.RemoveAll(n.DataDir()))
-		c.must(os.Rename(copied, n.DataDir()))
+		c.Must(os.RemoveAll(n.DataDir()))
+		c.Must(os.Rename(copied, n.DataDir()))
 	}
 }
 
 // putBack kills the primary, and restarts its synchronous standby from an older snapshot of its disk.
 func (c *cluster) putBack() {
-	c.t.Helper()
+	c.T.Helper()
 	leader, named, third := c.roles()
 	putBack := c.snapshot(named)
 	c.stopWriters()
 	last := c.position()
-	c.await("the third member has every row", func() bool {
-		return c.holds(third, fmt.Sprintf("SELECT pg_last_wal_replay_lsn() >= '%s'", last))
+	c.Await("the third member has every row", func() bool {
+		return c.Holds(third, fmt.Sprintf("SELECT pg_last_wal_replay_lsn() >= '%s'", last))
 	})
 	c.kill(leader, named)
 	putBack()
-	c.must(named.PowerOn())
+	c.Must(named.PowerOn())
 	c.awaitWords(named, "and it has only", "why")
-	c.await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+	c.Await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
 	c.throughout(c.TTL(), "nobody leads", c.nobodyServes)
 }
 
@@ -83,9 +83,9 @@ func TestAStandbyFromASnapshotLeadsOnlyByAnOperatorsWord(t *testing.T) {
 	if !strings.Contains(out, "may lack acknowledged commits") {
 		t.Errorf("the command gave no warning: %s", out)
 	}
-	c.await("the chosen member leads", func() bool { return c.serves(named) })
+	c.Await("the chosen member leads", func() bool { return c.serves(named) })
 	c.hasAllRows(named) // from the third member
-	c.must(leader.PowerOn())
+	c.Must(leader.PowerOn())
 	c.whole()
 }
 
@@ -96,8 +96,8 @@ func TestALeaderFromASnapshotDoesNotServe(t *testing.T) {
 	putBack := c.snapshot(leader)
 	c.kill(leader, named)
 	putBack()
-	c.must(leader.PowerOn())
-	c.await("it gives the leader key up", func() bool {
+	c.Must(leader.PowerOn())
+	c.Await("it gives the leader key up", func() bool {
 		if c.serves(leader) {
 			t.Fatal("the old data is served")
 		}
@@ -106,7 +106,7 @@ func TestALeaderFromASnapshotDoesNotServe(t *testing.T) {
 	})
 	c.awaitWords(leader, "and it has only", "why")
 	c.throughout(3*time.Second, "nobody leads", c.nobodyServes)
-	c.must(named.PowerOn())
+	c.Must(named.PowerOn())
 	c.lostNothing()
 }
 
@@ -119,25 +119,25 @@ func TestAnOperatorMakesReplacedDataThePrimary(t *testing.T) {
 		putBack := copyOf(c)
 		c.kill(leader, named)
 		putBack()
-		c.must(leader.PowerOn())
-		c.await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+		c.Must(leader.PowerOn())
+		c.Await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
 		c.awaitWords(leader, "`regent failover --candidate", "why")
 		c.awaitWords(leader, "may lack acknowledged commits", "failover", "--candidate", leader.Name(), "--force")
 		c.goesOn(leader)
-		c.must(leader.KillPostmaster())
+		c.Must(leader.KillPostmaster())
 		c.goesOn(leader)
 		c.kill(leader)
-		c.must(leader.PowerOn())
+		c.Must(leader.PowerOn())
 		c.goesOn(leader)
 	}
-	t.Run("a snapshot", func(t *testing.T) { choose(t, func(c *cluster) func() { return c.snapshot(c.primary) }) })
+	t.Run("a snapshot", func(t *testing.T) { choose(t, func(c *cluster) func() { return c.snapshot(c.Leader) }) })
 	t.Run("a base backup", func(t *testing.T) {
 		choose(t, func(c *cluster) func() {
 			dir := filepath.Join(pgtest.SocketDir(t), "backup")
-			c.run(pgtest.BinDir(t)+"/pg_basebackup", "-d", c.primary.DSN(), "-D", dir, "-c", "fast")
+			c.run(pgtest.BinDir(t)+"/pg_basebackup", "-d", c.Leader.DSN(), "-D", dir, "-c", "fast")
 			return func() {
-				c.must(os.RemoveAll(c.primary.DataDir()))
-				c.must(os.Rename(dir, c.primary.DataDir()))
+				c.Must(os.RemoveAll(c.Leader.DataDir()))
+				c.Must(os.Rename(dir, c.Leader.DataDir()))
 			}
 		})
 	})

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,32 +24,32 @@ func TestAFormerPrimaryOnAnEmptyDiskIsNotWaitedForLong(t *testing.T) {
 	old, standby, _ := c.roles()
 	c.stopWriters()
 	c.regent(old, "edit-config", "--force", "-s", "synchronous_mode=false")
-	c.await("the mode is off", func() bool { return c.view().Sync.Leader == "" })
+	c.Await("the mode is off", func() bool { return c.view().Sync.Leader == "" })
 	c.kill(c.Nodes()...)
-	c.must(os.RemoveAll(old.DataDir()))
-	c.must(os.RemoveAll(old.JournalDir()))
-	c.must(c.PowerOn())
-	c.await("the standby is promoted", func() bool { return c.serves(standby) })
+	c.Must(os.RemoveAll(old.DataDir()))
+	c.Must(os.RemoveAll(old.JournalDir()))
+	c.Must(c.PowerOn())
+	c.Await("the standby is promoted", func() bool { return c.serves(standby) })
 	c.hasAllRows(standby)
 }
 
 func TestTheLastPrimaryStartsAloneAfterADeliberateRemove(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{}))
-	leader := c.primary
+	leader := c.Leader
 	c.stopWriters()
 	c.regent(leader, "pause", "--wait")
 	for _, n := range c.Nodes() {
-		c.must(n.StopAgent(c.ctx))
+		c.Must(n.StopAgent(c.Ctx))
 		c.run(pgtest.BinDir(t)+"/pg_ctl", "stop", "-D", n.DataDir())
-		c.must(os.Remove(filepath.Join(n.DataDir(), "patroni.dynamic.json")))
+		c.Must(os.Remove(filepath.Join(n.DataDir(), "patroni.dynamic.json")))
 	}
-	remove := exec.CommandContext(c.ctx, pgtest.Binary(t, "regent"), "-c", leader.ConfigFile(), "remove", "demo")
+	remove := c.Command(leader, "remove", "demo")
 	remove.Stdin = strings.NewReader("demo\nYes I am aware\n" + leader.Name() + "\n")
-	c.must(remove.Run())
-	c.must(leader.PowerOn())
-	c.await("it serves", func() bool { return c.serves(leader) })
-	c.must(c.PowerOn())
+	c.Must(remove.Run())
+	c.Must(leader.PowerOn())
+	c.Await("it serves", func() bool { return c.serves(leader) })
+	c.Must(c.PowerOn())
 	c.whole()
 	c.hasAllRows(leader)
 }
@@ -59,7 +58,7 @@ func TestTheLastPrimaryStartsAloneAfterADeliberateRemove(t *testing.T) {
 func TestALeaderThatCannotWriteItsKeyIsNoPrimaryForLoadBalancers(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2}))
-	leader := c.primary
+	leader := c.Leader
 	var status struct {
 		Header struct {
 			Member string `json:"member_id"`
@@ -67,15 +66,15 @@ func TestALeaderThatCannotWriteItsKeyIsNoPrimaryForLoadBalancers(t *testing.T) {
 	}
 	maintain := func(what, body string) {
 		resp, err := http.Post("http://"+c.store().Addr()+"/v3/maintenance/"+what, "application/json", strings.NewReader(body))
-		c.must(err)
+		c.Must(err)
 		defer resp.Body.Close()
-		c.must(json.NewDecoder(resp.Body).Decode(&status))
+		c.Must(json.NewDecoder(resp.Body).Decode(&status))
 	}
 	maintain("status", "{}")
 	const alarm = `{"action": %q, "alarm": "NOSPACE", "memberID": %q}`
 	maintain("alarm", fmt.Sprintf(alarm, "ACTIVATE", status.Header.Member))
-	c.must(leader.KillAgent())
-	c.await("its server is a standby", func() bool { return c.holds(leader, "SELECT pg_is_in_recovery()") })
+	c.Must(leader.KillAgent())
+	c.Await("its server is a standby", func() bool { return c.Holds(leader, "SELECT pg_is_in_recovery()") })
 	c.throughout(3*time.Second, "/primary fails", func() bool { return c.health(leader, "/primary") == http.StatusServiceUnavailable })
 	maintain("alarm", fmt.Sprintf(alarm, "DEACTIVATE", status.Header.Member))
 	c.lostNothing()

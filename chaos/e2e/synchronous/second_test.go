@@ -17,27 +17,27 @@ import (
 func withRecovery(more string) func(*cluster) {
 	return func(c *cluster) {
 		for _, n := range c.Nodes() {
-			c.must(n.AmendConfig("\npostgresql:\n", "\npostgresql:\n  recovery_conf: {restore_command: 'sleep 0.2; false'"+more+"}\n"))
+			c.Must(n.AmendConfig("\npostgresql:\n", "\npostgresql:\n  recovery_conf: {restore_command: 'sleep 0.2; false'"+more+"}\n"))
 		}
 	}
 }
 
 func (c *cluster) crashBackend() {
-	c.t.Helper()
+	c.T.Helper()
 	var pid int
-	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"))
-	c.must(syscall.Kill(pid, syscall.SIGKILL))
+	c.Must(c.Leader.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walwriter'"))
+	c.Must(syscall.Kill(pid, syscall.SIGKILL))
 }
 
 // survives kills a host, and requires another primary with every acknowledged row before that host is back.
 func (c *cluster) survives(dead *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.kill(dead)
 	var next int
-	c.await("another member takes over", func() bool { next = slices.IndexFunc(c.Nodes(), c.serves); return next >= 0 })
+	c.Await("another member takes over", func() bool { next = slices.IndexFunc(c.Nodes(), c.serves); return next >= 0 })
 	c.goesOn(c.Nodes()[next])
 	c.hasAllRows(c.Nodes()[next])
-	c.must(dead.PowerOn())
+	c.Must(dead.PowerOn())
 	c.lostNothing()
 }
 
@@ -47,39 +47,39 @@ func TestAQuorumSurvivesADeathDuringAChange(t *testing.T) {
 	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
 	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}}, withRecovery(holdUp))
 	switchover := func(from, to *sandbox.Node) {
-		_, _ = from.Switchover(c.ctx, from.Name(), to.Name()) // it fails if the successor dies first
+		_, _ = from.Switchover(c.Ctx, from.Name(), to.Name()) // it fails if the successor dies first
 	}
 
 	t.Log("the successor dies in its promotion")
 	leader, successor, _ := c.roles()
 	dir := filepath.Dir(successor.DataDir())
-	c.must(os.WriteFile(dir+"/hold", nil, 0o600))
+	c.Must(os.WriteFile(dir+"/hold", nil, 0o600))
 	go switchover(leader, successor)
-	c.await("its recovery is ending", func() bool { _, err := os.Stat(dir + "/held"); return err == nil })
+	c.Await("its recovery is ending", func() bool { _, err := os.Stat(dir + "/held"); return err == nil })
 	c.survives(successor)
-	c.must(os.Remove(dir + "/hold"))
+	c.Must(os.Remove(dir + "/hold"))
 
 	t.Log("the successor dies after its first commit")
 	leader, successor, _ = c.roles()
 	go switchover(leader, successor)
-	c.must(c.writers[successor].Await(c.ctx, 1, time.Since(c.origin)))
+	c.Must(c.writers[successor].Await(c.Ctx, 1, time.Since(c.origin)))
 	c.survives(successor)
 
 	t.Log("the primary dies after the first commit since a crash")
 	c.crashBackend()
-	c.must(c.writers[c.primary].Await(c.ctx, 2, time.Since(c.origin)))
-	c.survives(c.primary)
+	c.Must(c.writers[c.Leader].Await(c.Ctx, 2, time.Since(c.origin)))
+	c.survives(c.Leader)
 }
 
 func TestTheOnlyStandbyTakesOverFromAPrimaryInCrashRecovery(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode, Nodes: 2, Witnesses: 1}}, withRecovery(""))
 	var pid int // the postmaster waits some seconds for this one, before it recovers
-	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"))
-	c.must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.Must(c.Leader.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"))
+	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
 	c.crashBackend()
 	c.throughout(2*time.Second, "the sync key names the standby", func() bool { return len(c.view().Sync.Standbys) == 1 })
-	c.survives(c.primary)
+	c.survives(c.Leader)
 }
 
 // The leader that has left is in the inherited key, which must do without it by the first commit.
@@ -91,16 +91,16 @@ func TestAStrictQuorumHasASuccessorFromItsFirstCommit(t *testing.T) {
 	leader, a, b := c.roles()
 	beside := func(n *sandbox.Node, file string) string { return filepath.Join(filepath.Dir(n.DataDir()), file) }
 	for _, n := range []*sandbox.Node{a, b} {
-		c.must(os.WriteFile(beside(n, "hold"), nil, 0o600))
+		c.Must(os.WriteFile(beside(n, "hold"), nil, 0o600))
 	}
-	c.must(leader.StopAgent(c.ctx))
-	c.await("a successor's recovery is ending", func() bool { a, b = b, a; _, err := os.Stat(beside(a, "held")); return err == nil })
+	c.Must(leader.StopAgent(c.Ctx))
+	c.Await("a successor's recovery is ending", func() bool { a, b = b, a; _, err := os.Stat(beside(a, "held")); return err == nil })
 	if k := c.view().Sync; len(k.Standbys) == 0 {
 		t.Fatalf("nobody could succeed %s: %+v", a.Name(), k)
 	}
 	t.Logf("during the promotion: %+v", c.view().Sync)
-	c.must(os.Remove(beside(a, "hold")))
-	c.must(c.writers[a].Await(c.ctx, 1, time.Since(c.origin)))
+	c.Must(os.Remove(beside(a, "hold")))
+	c.Must(c.writers[a].Await(c.Ctx, 1, time.Since(c.origin)))
 	if k := c.view().Sync; len(k.Standbys) != 1 || string(k.Standbys[0]) != b.Name() {
 		t.Fatalf("%s can't succeed alone: %+v", b.Name(), k)
 	}

@@ -51,26 +51,26 @@ func (c *cluster) store() *sandbox.StoreServer { return c.site.Stores.Members[0]
 // backUpStore returns a function that restores the backup, while the server is down. etcd's revision is raised as its
 // manual advises.
 func (c *cluster) backUpStore() (restore func()) {
-	file := filepath.Join(pgtest.SocketDir(c.t), "snapshot")
-	c.goesOn(c.primary) // etcd writes its database in batches
-	c.must(c.store().Snapshot(c.ctx, file))
+	file := filepath.Join(pgtest.SocketDir(c.T), "snapshot")
+	c.goesOn(c.Leader) // etcd writes its database in batches
+	c.Must(c.store().Snapshot(c.Ctx, file))
 	return func() {
 		var links []*hosts.Link // Consul restores only while it runs, and would serve its current keys until then
 		for _, n := range c.Nodes() {
 			links = append(links, c.cut(hosts.Partition{Hosts: []string{n.Name()}, Traffic: hosts.Store}))
 		}
-		c.must(c.store().RestoreSnapshot(c.ctx, file, "--bump-revision", "1000000000", "--mark-compacted"))
+		c.Must(c.store().RestoreSnapshot(c.Ctx, file, "--bump-revision", "1000000000", "--mark-compacted"))
 		for _, link := range links {
-			c.must(link.Heal())
+			c.Must(link.Heal())
 		}
 	}
 }
 
 // emptyStore replaces the server by one without data.
 func (c *cluster) emptyStore() {
-	c.must(c.store().Kill())
-	c.must(c.store().Restore(""))
-	c.must(c.store().Start())
+	c.Must(c.store().Kill())
+	c.Must(c.store().Restore(""))
+	c.Must(c.store().Start())
 }
 
 // The host of the store and of the asynchronous standby is rebuilt, and both return empty.
@@ -79,17 +79,17 @@ func TestARebuiltHostCreatesNoSecondCluster(t *testing.T) {
 		_, _, rebuilt := c.roles()
 		system := c.view().Initialize.SystemID
 		c.kill(rebuilt)
-		c.must(c.store().Kill())
+		c.Must(c.store().Kill())
 		for _, dir := range []string{rebuilt.DataDir(), rebuilt.JournalDir()} {
-			c.must(os.RemoveAll(dir))
+			c.Must(os.RemoveAll(dir))
 		}
-		c.await("the primary steps down", c.nobodyServes)
-		c.must(c.store().Restore(""))
-		c.must(c.store().Start())
-		c.must(rebuilt.PowerOn())
-		c.await("the store has a cluster", func() bool { return c.view().Initialize.SystemID.Valid() })
+		c.Await("the primary steps down", c.nobodyServes)
+		c.Must(c.store().Restore(""))
+		c.Must(c.store().Start())
+		c.Must(rebuilt.PowerOn())
+		c.Await("the store has a cluster", func() bool { return c.view().Initialize.SystemID.Valid() })
 		if now := c.view().Initialize.SystemID; now != system {
-			c.t.Fatalf("the store has the cluster %s in place of %s", now, system)
+			c.T.Fatalf("the store has the cluster %s in place of %s", now, system)
 		}
 		c.lostNothing()
 	})
@@ -100,18 +100,18 @@ func TestARestoredLeaderKeyIsNoHandOver(t *testing.T) {
 	onEachStore(t, sandbox.Options{}, func(c *cluster) {
 		old, next, third := c.roles()
 		restore := c.backUpStore()
-		_, err := old.Switchover(c.ctx, old.Name(), next.Name())
-		c.must(err)
+		_, err := old.Switchover(c.Ctx, old.Name(), next.Name())
+		c.Must(err)
 		c.whole()
 		link := c.cut(hosts.Partition{Hosts: []string{old.Name()}, Others: []string{next.Name()}})
 		c.awaitNamed(third)
 		c.goesOn(next)
-		c.must(c.store().Kill())
+		c.Must(c.store().Kill())
 		c.kill(next)
-		c.must(link.Heal())
+		c.Must(link.Heal())
 		restore()
 		c.throughout(2*c.TTL(), "nobody leads", c.nobodyServes)
-		c.must(next.PowerOn())
+		c.Must(next.PowerOn())
 		c.lostNothing()
 	})
 }
@@ -124,19 +124,19 @@ func TestARestoreIsNoticedAtAnyRevision(t *testing.T) {
 		c.kill(stale)
 		c.awaitNamed(third)
 		c.goesOn(leader)
-		c.must(c.store().Kill())
+		c.Must(c.store().Kill())
 		c.kill(leader)
 		restore()
-		c.must(stale.PowerOn())
-		c.await("the store is marked as behind", func() bool {
+		c.Must(stale.PowerOn())
+		c.Await("the store is marked as behind", func() bool {
 			if !c.nobodyServes() {
-				c.t.Fatal("a member leads by the backup's sync key")
+				c.T.Fatal("a member leads by the backup's sync key")
 			}
 			return c.view().Term.Behind
 		})
 		c.awaitWords(third, leader.Name()+" has not reported its WAL position", "why")
 		c.throughout(3*time.Second, "nobody leads", c.nobodyServes)
-		c.must(leader.PowerOn())
+		c.Must(leader.PowerOn())
 		c.lostNothing()
 	})
 }
@@ -164,16 +164,16 @@ func TestAnEmptiedStoreCostsNoRowAndAtMostATTL(t *testing.T) {
 
 func (c *cluster) outlastsEmptiedStore() {
 	c.emptyStore()
-	c.await("the keys are rebuilt", func() bool { v := c.view(); return v.Leader.Locked() && v.Term.Number > 0 && !v.Term.Behind })
+	c.Await("the keys are rebuilt", func() bool { v := c.view(); return v.Leader.Locked() && v.Term.Number > 0 && !v.Term.Behind })
 	c.lostNothing()
 	pause := c.longestPause()
-	c.t.Logf("no writes for %s, at a ttl of %s", pause, c.TTL())
+	c.T.Logf("no writes for %s, at a ttl of %s", pause, c.TTL())
 	if testset.Timed() && pause > c.TTL() {
-		c.t.Error("that is more than a ttl")
+		c.T.Error("that is more than a ttl")
 	}
 	old, next, _ := c.roles()
-	_, err := old.Switchover(c.ctx, old.Name(), next.Name())
-	c.must(err)
+	_, err := old.Switchover(c.Ctx, old.Name(), next.Name())
+	c.Must(err)
 	c.lostNothing()
 }
 
@@ -183,14 +183,14 @@ func TestAConsulThatHasRunForLongIsEmptied(t *testing.T) {
 	need(t)
 	o := sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
 	c := start(t, hosts.Options{Store: sandbox.ConsulStore, Program: consultest.Binary(t), Cluster: o}, func(c *cluster) {
-		c.must(c.store().Await(c.ctx))
-		c.must(c.Nodes()[0].AmendConfig("consul:\n", "consul:\n  consistency: stale\n"))
+		c.Must(c.store().Await(c.Ctx))
+		c.Must(c.Nodes()[0].AmendConfig("consul:\n", "consul:\n  consistency: stale\n"))
 		for range 3000 {
-			req, err := http.NewRequestWithContext(c.ctx, http.MethodPut, "http://"+c.store().Addr()+"/v1/kv/other", nil)
-			c.must(err)
+			req, err := http.NewRequestWithContext(c.Ctx, http.MethodPut, "http://"+c.store().Addr()+"/v1/kv/other", nil)
+			c.Must(err)
 			resp, err := http.DefaultClient.Do(req)
-			c.must(err)
-			c.must(resp.Body.Close())
+			c.Must(err)
+			c.Must(resp.Body.Close())
 		}
 	})
 	c.outlastsEmptiedStore()
@@ -201,25 +201,25 @@ func TestTheStoreIsRestoredToBeforeAMajorUpgrade(t *testing.T) {
 	testset.OnlyAll(t)
 	c := start(t, onEtcd(t, sandbox.Options{Nodes: 2, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}))
 	backup := filepath.Join(pgtest.SocketDir(t), "backup")
-	c.must(c.store().Kill())
-	c.must(c.store().Save(backup))
-	c.must(c.store().Start())
+	c.Must(c.store().Kill())
+	c.Must(c.store().Save(backup))
+	c.Must(c.store().Start())
 	c.whole()
 	c.stopWriters()
-	c.regent(c.primary, "pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 17), "--force")
+	c.regent(c.Leader, "pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 17), "--force")
 	c.whole()
-	c.regent(c.primary, "pg-upgrade", "--finish", "--force")
+	c.regent(c.Leader, "pg-upgrade", "--finish", "--force")
 	c.whole()
 	system := c.view().Initialize.SystemID
-	c.must(c.store().Kill())
-	c.must(c.store().Restore(backup))
-	c.must(c.store().Start())
-	c.await("the keys are rebuilt", func() bool {
+	c.Must(c.store().Kill())
+	c.Must(c.store().Restore(backup))
+	c.Must(c.store().Start())
+	c.Await("the keys are rebuilt", func() bool {
 		v := c.view()
 		return v.Initialize.SystemID == system && v.Leader.Locked() && !v.Term.Behind
 	})
 	c.whole()
-	c.hasAllRows(c.primary)
+	c.hasAllRows(c.Leader)
 }
 
 func TestFailsafeModeOutlastsARestartedStandbyAndAnEmptiedStore(t *testing.T) {
@@ -227,17 +227,17 @@ func TestFailsafeModeOutlastsARestartedStandbyAndAnEmptiedStore(t *testing.T) {
 	onEachStore(t, o, func(c *cluster) {
 		leader, named, _ := c.roles()
 		pid, _ := leader.PostmasterPID()
-		c.await("the failsafe key names both", func() bool { return len(c.view().Failsafe.Members) == 2 })
+		c.Await("the failsafe key names both", func() bool { return len(c.view().Failsafe.Members) == 2 })
 		link := c.cut(hosts.Partition{Hosts: []string{leader.Name()}, Traffic: hosts.Store})
-		c.await("the leader key expires", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
-		c.must(named.KillPostmaster())
+		c.Await("the leader key expires", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+		c.Must(named.KillPostmaster())
 		c.goesOn(leader)
 		c.emptyStore()
-		c.must(link.Heal())
-		c.await("the keys are rebuilt", func() bool { v := c.view(); return len(v.Failsafe.Members) == 2 && !v.Term.Behind })
+		c.Must(link.Heal())
+		c.Await("the keys are rebuilt", func() bool { v := c.view(); return len(v.Failsafe.Members) == 2 && !v.Term.Behind })
 		c.lostNothing()
 		if now, _ := leader.PostmasterPID(); now != pid {
-			c.t.Error("the primary was stopped")
+			c.T.Error("the primary was stopped")
 		}
 	})
 }
@@ -252,14 +252,14 @@ func TestABackupThatIsStartedByHandDoesNotLead(t *testing.T) {
 	c.goesOn(leader)
 	c.stopWriters() // rows that a server without an agent accepts are the operator's own risk
 	c.kill(c.Nodes()...)
-	c.await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
-	c.must(os.RemoveAll(leader.DataDir()))
-	c.must(os.Rename(backup, leader.DataDir()))
-	byHand := exec.CommandContext(c.ctx, pgtest.BinDir(t)+"/pg_ctl", "start", "-D", leader.DataDir(), "-l", backup+".log")
-	c.must(leader.Machine().Start(byHand))
-	c.must(byHand.Wait())
-	c.must(c.PowerOn())
-	c.await("a standby leads", func() bool { return c.serves(named) })
+	c.Await("the lease is over", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
+	c.Must(os.RemoveAll(leader.DataDir()))
+	c.Must(os.Rename(backup, leader.DataDir()))
+	byHand := exec.CommandContext(c.Ctx, pgtest.BinDir(t)+"/pg_ctl", "start", "-D", leader.DataDir(), "-l", backup+".log")
+	c.Must(leader.Machine().Start(byHand))
+	c.Must(byHand.Wait())
+	c.Must(c.PowerOn())
+	c.Await("a standby leads", func() bool { return c.serves(named) })
 	c.hasAllRows(named)
 	c.awaitWords(leader, "Success", "reinit", "demo", leader.Name(), "--force") // its server has written WAL of its own
 	c.whole()

@@ -10,18 +10,18 @@ import (
 
 // beStrict turns strict mode on, and waits until the primary applies it.
 func (c *cluster) beStrict() {
-	c.t.Helper()
-	c.must(c.primary.PatchConfig(c.ctx, `{"synchronous_mode_strict": true}`))
+	c.T.Helper()
+	c.Must(c.Leader.PatchConfig(c.Ctx, `{"synchronous_mode_strict": true}`))
 	_, standby, _ := c.roles()
-	c.await("the setting has arrived", func() bool { return c.holds(standby, "SELECT current_setting('synchronous_standby_names') <> ''") })
+	c.Await("the setting has arrived", func() bool { return c.Holds(standby, "SELECT current_setting('synchronous_standby_names') <> ''") })
 }
 
 // holdWalreceiver makes a standby confirm nothing more, while its agent and its server answer.
 func (c *cluster) holdWalreceiver(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	var pid int
-	c.must(n.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_wal_receiver"))
-	c.must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.Must(n.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_wal_receiver"))
+	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
 }
 
 // Another standby has everything, and the operator has switched off the timeout that would end the wait.
@@ -40,8 +40,8 @@ func TestInStrictModeStandbysThatDiedOneAfterTheOtherMayLead(t *testing.T) {
 	leader, first, second := c.roles()
 	c.holdWalreceiver(second) // prolongs that state
 	c.kill(first)
-	c.await("commits wait for the second alone", func() bool {
-		return c.holds(leader, "SELECT current_setting('synchronous_standby_names') = 'ANY 1 ("+second.Name()+")'")
+	c.Await("commits wait for the second alone", func() bool {
+		return c.Holds(leader, "SELECT current_setting('synchronous_standby_names') = 'ANY 1 ("+second.Name()+")'")
 	})
 	c.kill(second)
 	c.throughout(3*time.Second, "the sync key names standbys", func() bool {
@@ -49,9 +49,9 @@ func TestInStrictModeStandbysThatDiedOneAfterTheOtherMayLead(t *testing.T) {
 		return v.Revision == 0 || len(v.Sync.Standbys) > 0
 	})
 	c.kill(leader)
-	c.must(first.PowerOn())
-	c.must(second.PowerOn())
-	c.await("somebody serves", func() bool { return !c.nobodyServes() })
-	c.must(leader.PowerOn())
+	c.Must(first.PowerOn())
+	c.Must(second.PowerOn())
+	c.Await("somebody serves", func() bool { return !c.nobodyServes() })
+	c.Must(leader.PowerOn())
 	c.lostNothing()
 }

@@ -56,21 +56,21 @@ func startPair(t *testing.T, o sandbox.Options, with trouble) *pair {
 		if with != longCheckpoint {
 			return
 		}
-		disk, err := slowdisk.New(c.ctx, pgtest.SocketDir(t))
-		c.must(err)
+		disk, err := slowdisk.New(c.Ctx, pgtest.SocketDir(t))
+		c.Must(err)
 		for _, n := range c.Nodes() {
 			p.disks[n], err = disk.Another()
-			c.must(err)
+			c.Must(err)
 			n.SetEnv(p.disks[n].Env()...)
 		}
 	})
 	t.Cleanup(p.pool.drain)
 	_, p.standby, _ = p.roles()
 	// With its table, the standby's writer keeps one session instead of logging in again and again.
-	p.must(p.exec(p.primary, "CREATE TABLE "+table(p.standby)+" (seq bigint PRIMARY KEY)",
+	p.Must(p.exec(p.Leader, "CREATE TABLE "+table(p.standby)+" (seq bigint PRIMARY KEY)",
 		"CREATE TABLE wide (n int, pad text) WITH (fillfactor = 10, autovacuum_enabled = off)"))
 	if with == longCheckpoint {
-		p.must(p.exec(p.primary, fmt.Sprintf("INSERT INTO wide SELECT 0, repeat('x', 500) FROM generate_series(1, %d)", dirtyPages)))
+		p.Must(p.exec(p.Leader, fmt.Sprintf("INSERT INTO wide SELECT 0, repeat('x', 500) FROM generate_series(1, %d)", dirtyPages)))
 	}
 	return p
 }
@@ -78,71 +78,71 @@ func startPair(t *testing.T, o sandbox.Options, with trouble) *pair {
 // beginTrouble returns when the trouble is seen to be in effect. For a long checkpoint, stopsPrimary and
 // firstCheckpointLasts see that later.
 func (p *pair) beginTrouble() {
-	p.t.Helper()
+	p.T.Helper()
 	switch p.trouble {
 	case longCheckpoint:
-		p.must(p.exec(p.primary, "UPDATE wide SET n = n + 1"))
+		p.Must(p.exec(p.Leader, "UPDATE wide SET n = n + 1"))
 		p.replayed()
-		p.slow(p.primary, slowestPage)
+		p.slow(p.Leader, slowestPage)
 		p.slow(p.standby, slowestPage)
 	case noFreeConnection:
 		p.pool.fill(p.cluster)
 		for _, n := range p.Nodes() {
-			p.await(n.Name()+" has no free connection", func() bool { return tooManyClients(p.logIn(n)) })
+			p.Await(n.Name()+" has no free connection", func() bool { return tooManyClients(p.logIn(n)) })
 		}
 	case lockedCatalog:
 		p.replayed()
-		p.session(p.primary, "BEGIN; LOCK pg_class IN ACCESS EXCLUSIVE MODE")
+		p.session(p.Leader, "BEGIN; LOCK pg_class IN ACCESS EXCLUSIVE MODE")
 		for _, n := range p.Nodes() {
-			p.await("logins to "+n.Name()+" hang", func() bool { return errors.Is(p.logIn(n), context.DeadlineExceeded) })
+			p.Await("logins to "+n.Name()+" hang", func() bool { return errors.Is(p.logIn(n), context.DeadlineExceeded) })
 		}
 	case heldReplay:
 		p.replayed()
 		p.report = p.session(p.standby, "BEGIN; SELECT count(*) FROM wide")
-		p.must(p.exec(p.primary, "BEGIN; LOCK wide; COMMIT"))
-		p.await("replay waits for the report", func() bool {
-			return p.holds(p.standby, "SELECT wait_event = 'relation' FROM pg_stat_activity WHERE backend_type = 'startup'")
+		p.Must(p.exec(p.Leader, "BEGIN; LOCK wide; COMMIT"))
+		p.Await("replay waits for the report", func() bool {
+			return p.Holds(p.standby, "SELECT wait_event = 'relation' FROM pg_stat_activity WHERE backend_type = 'startup'")
 		})
 	}
-	p.goesOn(p.primary)
+	p.goesOn(p.Leader)
 }
 
 // easeTrouble ends what can keep a standby from streaming.
 func (p *pair) easeTrouble() {
-	p.t.Helper()
+	p.T.Helper()
 	p.step("the trouble eases")
 	switch p.trouble {
 	case longCheckpoint:
-		p.slow(p.primary, slowPage)
+		p.slow(p.Leader, slowPage)
 		p.slow(p.standby, 0) // for its crash recovery
 	case noFreeConnection:
 		p.pool.drain()
 	case heldReplay:
-		_ = p.report.Close(p.ctx) // a promotion has ended it already
+		_ = p.report.Close(p.Ctx) // a promotion has ended it already
 	case lockedCatalog: // the lock has ended with the former primary
 	}
 }
 
 // replayed waits until the standby has replayed what the primary has written so far.
 func (p *pair) replayed() {
-	p.t.Helper()
+	p.T.Helper()
 	sql := fmt.Sprintf("SELECT pg_last_wal_replay_lsn() - '0/0' >= %d", uint64(p.position()))
-	p.await("the standby has replayed everything", func() bool { return p.holds(p.standby, sql) })
+	p.Await("the standby has replayed everything", func() bool { return p.Holds(p.standby, sql) })
 }
 
 // session runs statements in a session that stays open.
 func (p *pair) session(n *sandbox.Node, sql string) *pgx.Conn {
-	p.t.Helper()
-	conn, err := pgx.Connect(p.ctx, n.DSN())
-	p.must(err)
-	p.t.Cleanup(func() { _ = conn.Close(p.ctx) }) // its server is usually dead
-	_, err = conn.Exec(p.ctx, sql)
-	p.must(err)
+	p.T.Helper()
+	conn, err := pgx.Connect(p.Ctx, n.DSN())
+	p.Must(err)
+	p.T.Cleanup(func() { _ = conn.Close(p.Ctx) }) // its server is usually dead
+	_, err = conn.Exec(p.Ctx, sql)
+	p.Must(err)
 	return conn
 }
 
 func (p *pair) logIn(n *sandbox.Node) error {
-	ctx, cancel := context.WithTimeout(p.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(p.Ctx, time.Second)
 	defer cancel()
 	conn, err := pgx.Connect(ctx, n.DSN())
 	if err != nil {
@@ -157,43 +157,43 @@ func tooManyClients(err error) bool {
 }
 
 func (p *pair) slow(n *sandbox.Node, page time.Duration) {
-	p.t.Helper()
-	p.must(p.disks[n].Set(slowdisk.Delays{Write: page}))
+	p.T.Helper()
+	p.Must(p.disks[n].Set(slowdisk.Delays{Write: page}))
 }
 
 func (p *pair) slowWrites(n *sandbox.Node) int64 {
-	p.t.Helper()
+	p.T.Helper()
 	pages, err := p.disks[n].Delayed()
-	p.must(err)
+	p.Must(err)
 	return pages.Written
 }
 
 // stopsPrimary runs an act that shuts the primary down cleanly. A long checkpoint must end for that, and must have been long.
 func (p *pair) stopsPrimary(act func()) {
-	p.t.Helper()
+	p.T.Helper()
 	if p.trouble != longCheckpoint {
 		act()
 		return
 	}
-	p.slow(p.primary, slowPage)
-	before := p.slowWrites(p.primary)
+	p.slow(p.Leader, slowPage)
+	before := p.slowWrites(p.Leader)
 	act()
-	if pages := p.slowWrites(p.primary) - before; pages < dirtyPages*9/10 {
-		p.t.Fatalf("the primary wrote only %d pages to its slow disk", pages)
+	if pages := p.slowWrites(p.Leader) - before; pages < dirtyPages*9/10 {
+		p.T.Fatalf("the primary wrote only %d pages to its slow disk", pages)
 	}
 }
 
 // firstCheckpointLasts checks, in a case with a long checkpoint, that the one after the promotion is still writing.
 func (p *pair) firstCheckpointLasts() {
-	p.t.Helper()
+	p.T.Helper()
 	if p.trouble != longCheckpoint {
 		return
 	}
-	before := p.slowWrites(p.primary)
-	p.await("the new primary writes to its slow disk", func() bool { return p.slowWrites(p.primary) > before+3 })
-	if !p.holds(p.primary, `SELECT lpad(upper(to_hex(timeline_id)), 8, '0') < left(pg_walfile_name(pg_current_wal_lsn()), 8)
+	before := p.slowWrites(p.Leader)
+	p.Await("the new primary writes to its slow disk", func() bool { return p.slowWrites(p.Leader) > before+3 })
+	if !p.Holds(p.Leader, `SELECT lpad(upper(to_hex(timeline_id)), 8, '0') < left(pg_walfile_name(pg_current_wal_lsn()), 8)
 		FROM pg_control_checkpoint()`) {
-		p.t.Fatal("the first checkpoint after the promotion has ended already")
+		p.T.Fatal("the first checkpoint after the promotion has ended already")
 	}
 }
 
@@ -208,7 +208,7 @@ func (p *pool) fill(c *cluster) {
 	if p.stop != nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.Ctx)
 	p.stop = cancel
 	for _, n := range c.Nodes() {
 		p.running.Go(func() {

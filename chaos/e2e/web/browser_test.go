@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -44,18 +45,18 @@ func (b *browser) call(request string, with object, into any) {
 	b.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
 	body, err := json.Marshal(with)
-	must(b.t, err)
+	testcluster.Must(b.t, err)
 	req, err := http.NewRequest(method, b.session+path, bytes.NewReader(body))
-	must(b.t, err)
+	testcluster.Must(b.t, err)
 	answer, err := http.DefaultClient.Do(req)
-	must(b.t, err)
+	testcluster.Must(b.t, err)
 	defer answer.Body.Close()
 	var result struct{ Value json.RawMessage }
 	if err := json.NewDecoder(answer.Body).Decode(&result); err != nil || answer.StatusCode != http.StatusOK {
 		b.t.Fatalf("%s: %v %.600s", request, err, result.Value)
 	}
 	if into != nil {
-		must(b.t, json.Unmarshal(result.Value, into))
+		testcluster.Must(b.t, json.Unmarshal(result.Value, into))
 	}
 }
 
@@ -133,7 +134,7 @@ func (b *browser) fits(name string) {
 		if dir := os.Getenv("REGENT_SCREENSHOTS"); dir != "" {
 			var picture struct{ Data []byte }
 			b.call("POST /goog/cdp/execute", object{"cmd": "Page.captureScreenshot", "params": object{}}, &picture)
-			must(b.t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.png", name, width)), picture.Data, 0o644))
+			testcluster.Must(b.t, os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%d.png", name, width)), picture.Data, 0o644))
 		}
 	}
 	if len(grounds) != 2 {

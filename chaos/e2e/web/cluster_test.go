@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"os"
@@ -25,9 +26,7 @@ const password = "grüße-by-night"
 
 // live is a running cluster whose REST API wants a password.
 type live struct {
-	*sandbox.Cluster
-	t   testing.TB
-	ctx context.Context
+	testcluster.Kit
 }
 
 func start(t testing.TB, o sandbox.Options) *live {
@@ -36,42 +35,28 @@ func start(t testing.TB, o sandbox.Options) *live {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
 	for _, n := range c.Nodes() {
-		must(t, n.AmendConfig("restapi:\n", "restapi:\n  authentication: {username: dba, password: "+password+"}\n"))
+		testcluster.Must(t, n.AmendConfig("restapi:\n", "restapi:\n  authentication: {username: dba, password: "+password+"}\n"))
 	}
-	must(t, c.PowerOn())
-	return &live{c, t, ctx}
+	testcluster.Must(t, c.PowerOn())
+	return &live{testcluster.Kit{Cluster: c, T: t, Ctx: ctx}}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// await polls until wrong returns "".
+// await waits until wrong finds nothing to report. Some of these tests have no cluster.
 func await(t testing.TB, wrong func() string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	for what := wrong(); what != ""; what = wrong() {
-		if procs.Pause(ctx, 100*time.Millisecond) != nil {
-			t.Fatal(what)
+	k := testcluster.Kit{T: t, Ctx: t.Context(), Timeout: time.Minute}
+	k.Eventually("all is as expected", func() error {
+		if what := wrong(); what != "" {
+			return errors.New(what)
 		}
-	}
+		return nil
+	})
 }
 
-// whole waits until one leads and all follow.
 func (l *live) whole() (primary *sandbox.Node, replicas []*sandbox.Node) {
-	l.t.Helper()
-	primary, err := l.AwaitStreaming(l.ctx)
-	must(l.t, err)
-	for _, n := range l.Nodes() {
-		if n != primary {
-			replicas = append(replicas, n)
-		}
-	}
-	return primary, replicas
+	l.T.Helper()
+	primary = l.Whole()
+	return primary, l.Standbys()
 }
 
 // write keeps a client inserting; its times count from origin.
@@ -79,22 +64,13 @@ func (l *live) write(origin time.Time) *workload.Writer {
 	w := workload.NewWriter(workload.WriterConfig{DSN: l.DSN(), Nodes: l.PortNames(), Origin: origin})
 	var work sync.WaitGroup
 	work.Go(func() {
-		if err := w.Run(l.ctx); err != nil {
-			l.t.Error(err)
+		if err := w.Run(l.Ctx); err != nil {
+			l.T.Error(err)
 		}
 	})
-	l.t.Cleanup(work.Wait)
-	must(l.t, w.Await(l.ctx, 20, 0))
+	l.T.Cleanup(work.Wait)
+	l.Must(w.Await(l.Ctx, 20, 0))
 	return w
-}
-
-func (l *live) regent(n *sandbox.Node, args ...string) string {
-	l.t.Helper()
-	out, err := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
-	if err != nil {
-		l.t.Fatalf("regent %v: %v\n%s", args, err, out)
-	}
-	return string(out)
 }
 
 // serve runs a program in a directory until the test ends.
@@ -103,12 +79,12 @@ func serve(t testing.TB, dir, name string, args ...string) {
 	cmd := exec.Command(pgtest.Tool(t, name, "/usr/bin/"+name), args...)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), "HOME="+dir, "TMPDIR="+dir, "XDG_CONFIG_HOME="+dir, "XDG_CACHE_HOME="+dir)
 	server := &procs.Server{Log: filepath.Join(dir, "log")}
-	must(t, server.Start(cmd, (*exec.Cmd).Start))
+	testcluster.Must(t, server.Start(cmd, (*exec.Cmd).Start))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("%s:\n%s", name, server.Tail(10))
 		}
-		must(t, server.Kill())
+		testcluster.Must(t, server.Kill())
 		pgtest.KillIn(t, dir)
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -55,23 +56,23 @@ func TestEverySurfaceLeadsWithTheCauseAndTheLoss(t *testing.T) {
 			b.open(replicas[0].RESTURL() + "/ui")
 			b.shows("#now", old.Name()+" is the primary.*would take over")
 			if c.shared != "" {
-				must(t, old.AwaitAnswer(l.ctx, "SELECT count(*)::text FROM pg_stat_replication WHERE sync_state = 'quorum'", "2"))
+				testcluster.Must(t, old.AwaitAnswer(l.Ctx, "SELECT count(*)::text FROM pg_stat_replication WHERE sync_state = 'quorum'", "2"))
 			}
 			b.fits(name + "-healthy")
 			b.onOneScreen()
 			if c.alter != "" {
-				l.regent(old, "query", "-c", c.alter)
-				l.regent(old, "query", "-c", "SELECT pg_reload_conf()")
+				l.Regent(old, "", "query", "-c", c.alter)
+				l.Regent(old, "", "query", "-c", "SELECT pg_reload_conf()")
 				for _, n := range replicas {
 					await(t, func() string { return hasSeenLocalCommit(n) })
 				}
 			}
 
 			old.PowerOff()
-			must(t, old.KillNode())
-			heir, err := l.AwaitPrimary(l.ctx)
-			must(t, err)
-			must(t, writer.Await(l.ctx, 1, time.Since(origin)))
+			testcluster.Must(t, old.KillNode())
+			heir, err := l.AwaitPrimary(l.Ctx)
+			testcluster.Must(t, err)
+			testcluster.Must(t, writer.Await(l.Ctx, 1, time.Since(origin)))
 			told := "(?s)Failover from " + old.Name() + " to " + heir.Name() + ".*Cause.*" + c.cause + ".*Lost.*" + c.loss + ".*Bring " + old.Name()
 			b.shows("#now", "^"+told+".*"+old.Name()+" is missing")
 			if c.siteOfTheDead != "" {
@@ -80,16 +81,16 @@ func TestEverySurfaceLeadsWithTheCauseAndTheLoss(t *testing.T) {
 			b.fits(name + "-failed")
 			b.onOneScreen()
 			for _, n := range replicas {
-				says(t, l.regent(n, "why"), "^What: ", told)
-				says(t, l.regent(n, "incident"), told+".*\n## ")
+				says(t, l.Regent(n, "", "why"), "^What: ", told)
+				says(t, l.Regent(n, "", "incident"), told+".*\n## ")
 			}
 			says(t, l.onTerminal(heir, "why"), "^"+strings.ReplaceAll(told, " ", `\s+`)+".*--details")
 			l.onTerminal(heir, "why", "--at", "1s")
 			log, err := os.ReadFile(heir.LogFile())
-			must(t, err)
+			testcluster.Must(t, err)
 			says(t, string(log), "INFO.*promoted self to leader", "WARN.*failover.*"+c.cause+".*"+strings.Split(c.loss, ".*")[0])
 
-			must(t, old.PowerOn())
+			testcluster.Must(t, old.PowerOn())
 			l.whole()
 			b.shows("#failover", "has rejoined|Review what")
 			b.fits(name + "-rejoined")
@@ -99,14 +100,14 @@ func TestEverySurfaceLeadsWithTheCauseAndTheLoss(t *testing.T) {
 
 // onTerminal returns what a command prints on a terminal, and checks that it fits one screen.
 func (l *live) onTerminal(n *sandbox.Node, args ...string) string {
-	line := shellquote.Join(append([]string{pgtest.Binary(l.t, "regent"), "-c", n.ConfigFile()}, args...)...)
-	cmd := exec.CommandContext(l.ctx, pgtest.Tool(l.t, "script", "/usr/bin/script"), "-qec", line, os.DevNull)
+	line := shellquote.Join(append([]string{pgtest.Binary(l.T, "regent"), "-c", n.ConfigFile()}, args...)...)
+	cmd := exec.CommandContext(l.Ctx, pgtest.Tool(l.T, "script", "/usr/bin/script"), "-qec", line, os.DevNull)
 	cmd.Env = append(os.Environ(), "SHELL=/bin/sh")
 	out, err := cmd.Output()
-	must(l.t, err)
+	l.Must(err)
 	text := strings.ReplaceAll(string(out), "\r", "")
-	l.t.Log("\n" + text)
-	says(l.t, text, `^(.{0,80}\n)+$`, `^(.*\n){1,22}$`)
+	l.T.Log("\n" + text)
+	says(l.T, text, `^(.{0,80}\n)+$`, `^(.*\n){1,22}$`)
 	return text
 }
 

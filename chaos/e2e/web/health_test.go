@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
@@ -24,26 +25,26 @@ func TestAServerThatHangsFailsItsHealthChecks(t *testing.T) {
 	answers(t, primary.RESTURL()+"/primary", http.StatusOK)
 	for _, part := range []sandbox.Part{sandbox.Postmaster, sandbox.Server} {
 		frozen, err := primary.Freeze(part)
-		must(t, err)
-		says(t, l.regent(primary, "why"), "takes no new connections.\nWhy: .* is stopped by a signal")
+		testcluster.Must(t, err)
+		says(t, l.Regent(primary, "", "why"), "takes no new connections.\nWhy: .* is stopped by a signal")
 		answers(t, primary.RESTURL()+"/primary", http.StatusServiceUnavailable)
 		answers(t, primary.RESTURL()+"/health", http.StatusServiceUnavailable)
 		var then string
 		await(t, func() string { // the journal gets it a moment later
 			then = time.Now().Format(time.RFC3339Nano)
-			if said := l.regent(primary, "why", "--at", then); !strings.Contains(said, "Its health checks fail") {
+			if said := l.Regent(primary, "", "why", "--at", then); !strings.Contains(said, "Its health checks fail") {
 				return said
 			}
 			return ""
 		})
 		frozen.Thaw()
 		answers(t, primary.RESTURL()+"/primary", http.StatusOK)
-		says(t, l.regent(primary, "why", "--at", then), "Its health checks fail")
-		says(t, l.regent(primary, "incident"), "## .*"+primary.Name()+" failed its health checks")
+		says(t, l.Regent(primary, "", "why", "--at", then), "Its health checks fail")
+		says(t, l.Regent(primary, "", "incident"), "## .*"+primary.Name()+" failed its health checks")
 	}
 	// One that is full doesn't hang.
 	for {
-		conn, err := pgconn.Connect(l.ctx, l.DSN())
+		conn, err := pgconn.Connect(l.Ctx, l.DSN())
 		if err != nil {
 			says(t, err.Error(), "SQLSTATE 53300")
 			break
@@ -61,7 +62,7 @@ func flood(t testing.TB, n *sandbox.Node, path string, times int) []time.Duratio
 	var all sync.WaitGroup
 	for share := range slices.Chunk(took, times/clients+1) {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(n.RESTURL(), "http://"))
-		must(t, err)
+		testcluster.Must(t, err)
 		all.Go(func() {
 			defer conn.Close()
 			in := bufio.NewReader(conn)
@@ -85,7 +86,7 @@ func flood(t testing.TB, n *sandbox.Node, path string, times int) []time.Duratio
 // worked returns the CPU time of a member's agent, which other load on the host barely affects.
 func worked(t testing.TB, n *sandbox.Node) time.Duration {
 	var spent unix.Timespec
-	must(t, unix.ClockGettime(int32(^n.Find(sandbox.Agent)[0]<<3|2), &spent)) // as clock_getcpuclockid(3) makes it
+	testcluster.Must(t, unix.ClockGettime(int32(^n.Find(sandbox.Agent)[0]<<3|2), &spent)) // as clock_getcpuclockid(3) makes it
 	return time.Duration(spent.Nano())
 }
 

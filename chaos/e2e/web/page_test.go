@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -45,24 +46,24 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 
 	struck := time.Since(origin)
 	old.PowerOff()
-	must(t, old.KillNode())
+	testcluster.Must(t, old.KillNode())
 	b.shows("#now", "The leader "+old.Name()+" doesn't answer.*Wait")
 	b.fits("silent")
-	heir, err := l.AwaitPrimary(l.ctx)
-	must(t, err)
+	heir, err := l.AwaitPrimary(l.Ctx)
+	testcluster.Must(t, err)
 	change := heir.Name() + " took over from " + old.Name()
 	b.shows("#now", "^Failover from "+old.Name()+" to "+heir.Name()+".*"+old.Name()+" is missing")
 	b.shows("#outages", "from the last write to the first.*not known yet")
 	b.value(`document.getElementById("phases").click()`)
 	b.shows("#machine .primary", "leading"+heir.Name())
-	must(t, writer.Await(l.ctx, 1, time.Since(origin)))
+	testcluster.Must(t, writer.Await(l.Ctx, 1, time.Since(origin)))
 	saw := writer.Log().LongestGap(struck, time.Since(origin)).Length()
 	for _, n := range replicas {
 		l.measures(n, saw)
 	}
-	says(t, l.regent(old, "why"), "^What: The agent doesn't answer.*\nWhy: .*\nDo: +If it is down, start it")
-	says(t, l.regent(here, "incident"), change, old.Name()+" can't be asked: no agent listens")
-	says(t, l.regent(here, "incident", "--dir", old.JournalDir()), old.Name()+" became unreachable", old.Name()+` \| is creating the cluster`)
+	says(t, l.Regent(old, "", "why"), "^What: The agent doesn't answer.*\nWhy: .*\nDo: +If it is down, start it")
+	says(t, l.Regent(here, "", "incident"), change, old.Name()+" can't be asked: no agent listens")
+	says(t, l.Regent(here, "", "incident", "--dir", old.JournalDir()), old.Name()+" became unreachable", old.Name()+` \| is creating the cluster`)
 
 	// Write WAL that only the dead primary has.
 	if err := os.RemoveAll(filepath.Join(old.DataDir(), "standby.signal")); err != nil {
@@ -70,15 +71,15 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 	}
 	alone := exec.Command(filepath.Join(pgtest.BinDir(t), "postgres"), "--single", "-D", old.DataDir(), "-c", "wal_keep_size=1GB", "postgres")
 	alone.Stdin = strings.NewReader("CREATE TABLE lost ()\n")
-	must(t, alone.Run())
+	testcluster.Must(t, alone.Run())
 	l.rewindIsSeen(old, b)
 	b.shows("#now", "WAL was discarded.*all is well")
-	must(t, heir.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))
-	l.regent(heir, "backup")
-	l.regent(heir, "reload", "demo", heir.Name(), "--force")
+	testcluster.Must(t, heir.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))
+	l.Regent(heir, "", "backup")
+	l.Regent(heir, "", "reload", "demo", heir.Name(), "--force")
 	b.shows("#now", "The last good backup ended .* ago on "+heir.Name())
 	b.fits("healed")
-	says(t, l.regent(heir, "why"), "^What: "+heir.Name()+" is the primary.\nWhy: .+\nDo: +Nothing.\n\n")
+	says(t, l.Regent(heir, "", "why"), "^What: "+heir.Name()+" is the primary.\nWhy: .+\nDo: +Nothing.\n\n")
 	l.reportIsTrue(here, b, change)
 	l.bundleHasNoSecrets(heir)
 	dashboardHasData(t, prometheus)
@@ -87,15 +88,15 @@ func TestAFailOverIsUnderstoodWhileItHappensAndAfterwards(t *testing.T) {
 // rewindIsSeen starts a member that has diverged. Its pg_rewind would finish at once, so it is held after it has
 // reported some progress.
 func (l *live) rewindIsSeen(n *sandbox.Node, b *browser) {
-	own, usual := pgtest.SocketDir(l.t), pgtest.BinDir(l.t)
+	own, usual := pgtest.SocketDir(l.T), pgtest.BinDir(l.T)
 	programs, err := os.ReadDir(usual)
-	must(l.t, err)
+	l.Must(err)
 	for _, p := range programs {
 		if p.Name() != "pg_rewind" {
-			must(l.t, os.Symlink(filepath.Join(usual, p.Name()), filepath.Join(own, p.Name())))
+			l.Must(os.Symlink(filepath.Join(usual, p.Name()), filepath.Join(own, p.Name())))
 		}
 	}
-	must(l.t, os.WriteFile(filepath.Join(own, "pg_rewind"), []byte(`#!/bin/bash
+	l.Must(os.WriteFile(filepath.Join(own, "pg_rewind"), []byte(`#!/bin/bash
 set -o pipefail
 if [[ $* == *--dry-run* ]]; then exec `+usual+`/pg_rewind "$@"; fi
 `+usual+`/pg_rewind "$@" 2>&1 | while read -r line; do
@@ -104,23 +105,23 @@ if [[ $* == *--dry-run* ]]; then exec `+usual+`/pg_rewind "$@"; fi
 done
 `), 0o755))
 	held, err := os.Create(filepath.Join(own, "held"))
-	must(l.t, err)
-	must(l.t, unix.Flock(int(held.Fd()), unix.LOCK_EX))
-	must(l.t, n.AmendConfig("bin_dir: "+usual, "bin_dir: "+own))
-	must(l.t, n.PowerOn())
+	l.Must(err)
+	l.Must(unix.Flock(int(held.Fd()), unix.LOCK_EX))
+	l.Must(n.AmendConfig("bin_dir: "+usual, "bin_dir: "+own))
+	l.Must(n.PowerOn())
 	const progress = `rewind: \d+% of \d+\.\d MB, (.*B/s, \w+ left|finishing)`
 	b.shows("#members", "Progress "+progress)
-	says(l.t, l.regent(n, "why"), `\nWhy: .*\(`+progress)
+	says(l.T, l.Regent(n, "", "why"), `\nWhy: .*\(`+progress)
 	_, document := get(n.RESTURL() + "/patroni")
-	says(l.t, document, `"progress": ?\{"what": ?"rewind", ?"done_bytes": ?[1-9].*"percent"`)
-	must(l.t, held.Close())
+	says(l.T, document, `"progress": ?\{"what": ?"rewind", ?"done_bytes": ?[1-9].*"percent"`)
+	l.Must(held.Close())
 }
 
 // measures waits until a member's metric is what the client saw.
 func (l *live) measures(n *sandbox.Node, saw time.Duration) {
-	await(l.t, func() string {
-		samples, err := n.Metrics(l.ctx)
-		must(l.t, err)
+	await(l.T, func() string {
+		samples, err := n.Metrics(l.Ctx)
+		l.Must(err)
 		var told time.Duration
 		for _, s := range samples {
 			if s.Name == "regent_last_failover_outage_seconds" {
@@ -131,23 +132,23 @@ func (l *live) measures(n *sandbox.Node, saw time.Duration) {
 		if (told - saw).Abs() > 1500*time.Millisecond { // on a busy machine
 			return text
 		}
-		l.t.Log(text)
+		l.T.Log(text)
 		return ""
 	})
 }
 
 func (l *live) reportIsTrue(n *sandbox.Node, b *browser, change string) {
-	report := l.regent(n, "incident", "--since", "10m")
-	l.t.Log(report)
-	says(l.t, report, `\*\*One outage of .* WAL was discarded`, change, `\| is becoming the primary \| \w`)
+	report := l.Regent(n, "", "incident", "--since", "10m")
+	l.T.Log(report)
+	says(l.T, report, `\*\*One outage of .* WAL was discarded`, change, `\| is becoming the primary \| \w`)
 	advice := regexp.MustCompile(`rows? saved in ([^\s,]*/rows).*lost-rows.md`).FindStringSubmatch(report)
 	if advice == nil {
-		l.t.Fatal("the report doesn't say where the lost rows are")
+		l.T.Fatal("the report doesn't say where the lost rows are")
 	}
 	summary, _ := os.ReadFile(filepath.Join(advice[1], "summary.txt")) // the next line fails without it
-	says(l.t, string(summary), `lost \d+ commit`)
+	says(l.T, string(summary), `lost \d+ commit`)
 	file := filepath.Join(l.Dir(), "night.html")
-	l.regent(n, "incident", "-o", file)
+	l.Regent(n, "", "incident", "-o", file)
 	b.open("file://" + file)
 	b.shows(".lane .outage", "no writes for")
 	b.fits("report")
@@ -155,21 +156,21 @@ func (l *live) reportIsTrue(n *sandbox.Node, b *browser, change string) {
 
 func (l *live) bundleHasNoSecrets(n *sandbox.Node) {
 	file := filepath.Join(l.Dir(), "bundle.tar.gz")
-	says(l.t, l.regent(n, "support-bundle", "-o", file), "^The bundle is in")
+	says(l.T, l.Regent(n, "", "support-bundle", "-o", file), "^The bundle is in")
 	all, err := exec.Command("tar", "-xOzf", file).Output()
-	must(l.t, err)
+	l.Must(err)
 	settings, err := os.ReadFile(n.ConfigFile())
-	must(l.t, err)
+	l.Must(err)
 	secrets := regexp.MustCompile(`(?:password: "?|upload )([^\s,}"]+)`).FindAllStringSubmatch(string(settings), -1)
 	for _, secret := range secrets {
 		if strings.Contains(string(all), secret[1]) {
-			l.t.Errorf("the bundle has %s", secret[0])
+			l.T.Errorf("the bundle has %s", secret[0])
 		}
 	}
 	for _, needed := range []string{"# What happened", `"kind":"OutageMeasured"`, "patroni_primary{", `"archive_command":"***"`,
 		`"data_dir"`} {
 		if !strings.Contains(string(all), needed) || len(secrets) < 4 {
-			l.t.Errorf("the bundle lacks %s, or %d secrets are too few", needed, len(secrets))
+			l.T.Errorf("the bundle lacks %s, or %d secrets are too few", needed, len(secrets))
 		}
 	}
 }
@@ -183,35 +184,36 @@ func TestThePageChangesWhatIsConfirmedWithAPassword(t *testing.T) {
 	b.press("pause")
 	b.fits("question")
 	b.types(escape)
-	if shared := l.regent(here, "show-config"); strings.Contains(shared, "pause") {
+	if shared := l.Regent(here, "", "show-config"); strings.Contains(shared, "pause") {
 		t.Errorf("neither was to change anything:\n%s", shared)
 	}
 	b.order("pause", password, "Done")
 	b.shows("#now", "Maintenance mode is on")
 	b.order("pause", password, "Done")
-	l.regent(here, "edit-config", "--force", "-p", "shared_buffers=19MB")
+	l.Regent(here, "", "edit-config", "--force", "-p", "shared_buffers=19MB")
 	b.shows("#members", here.Name()+" replica restart pending")
 	b.open(replicas[1].RESTURL() + "/ui") // whose button leads here
 	b.order("restart-"+here.Name(), password, "Done: restarted successfully")
 	b.shows("#seen", "as "+here.Name())
 	b.shows(":focus", "^Restart$")
 
-	must(t, here.AmendConfig("\npostgresql:\n", "\npostgresql:\n  basebackup: {max-rate: 512k}\n")) // it lasts until it has been seen
-	l.regent(here, "reload", "demo", here.Name(), "--force")
+	// It lasts until it has been seen.
+	testcluster.Must(t, here.AmendConfig("\npostgresql:\n", "\npostgresql:\n  basebackup: {max-rate: 512k}\n"))
+	l.Regent(here, "", "reload", "demo", here.Name(), "--force")
 	const progress = `clone: \d+% of \d+\.\d MB, .*B/s, \w+ left`
 	b.order("reinitialize-"+here.Name(), password, "Done")
 	b.shows("#members", progress)
 	b.fits("copying")
-	must(t, here.AmendConfig("max-rate: 512k", "max-rate: 4M"))
-	l.regent(here, "reload", "demo", here.Name(), "--force")
-	says(t, l.regent(here, "reinit", "demo", here.Name(), "--force", "--wait"), here.Name()+": "+progress)
+	testcluster.Must(t, here.AmendConfig("max-rate: 512k", "max-rate: 4M"))
+	l.Regent(here, "", "reload", "demo", here.Name(), "--force")
+	says(t, l.Regent(here, "", "reinit", "demo", here.Name(), "--force", "--wait"), here.Name()+": "+progress)
 
 	l.whole()
 	b.shows("#now", "all is well")
 	b.order("switchover-"+here.Name(), password, "Successfully switched over")
 	b.shows("#outages", here.Name()+" took over.*nothing: the successor has all")
 	here.PowerOff()
-	must(t, here.KillNode())
+	testcluster.Must(t, here.KillNode())
 	b.shows("#lost", here.Name()+" doesn't answer.*Look at "+replicas[1].Name())
 
 	// The request must be refused before a password is asked for, because a browser might supply one.

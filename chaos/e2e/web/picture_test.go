@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
@@ -39,13 +40,13 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 		return ""
 	})
 	_, err := old.Freeze(sandbox.Whole) // a dead host is silent
-	must(t, err)
+	testcluster.Must(t, err)
 	b.shows("#outages", "took over from "+old.Name()+".*from the last write")
 	old.PowerOff()
-	must(t, old.KillNode())
-	must(t, old.PowerOn())
+	testcluster.Must(t, old.KillNode())
+	testcluster.Must(t, old.PowerOn())
 	l.whole()
-	must(t, writer.Await(l.ctx, 1000, time.Since(began)))
+	testcluster.Must(t, writer.Await(l.Ctx, 1000, time.Since(began)))
 	b.shows("#now", "^Failover from.*has rejoined.*all is well")
 	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
 		"params": object{"width": 1200, "height": 1200, "deviceScaleFactor": 1, "mobile": false}}, nil)
@@ -54,7 +55,7 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	text := b.value(`(document.body.innerHTML = document.body.innerHTML.replaceAll(arguments[0], "/var/lib/postgresql").
 		replaceAll("data-live", ""), document.body.innerText)`, l.Dir())
 	bottom, err := strconv.Atoi(b.value(`Math.ceil(document.getElementById("members").getBoundingClientRect().bottom)`))
-	must(t, err)
+	testcluster.Must(t, err)
 	var shot struct{ Data []byte }
 	b.call("POST /goog/cdp/execute", object{"cmd": "Page.captureScreenshot",
 		"params": object{"clip": object{"x": 0, "y": 0, "width": 1200, "height": bottom + 10, "scale": 1}}}, &shot)
@@ -65,14 +66,14 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	says(t, text, "all is well")
 	if *picture {
 		_, err := os.Stdout.WriteString("picture " + base64.StdEncoding.EncodeToString(small) + "\n")
-		must(t, err)
+		testcluster.Must(t, err)
 	}
 }
 
 // withPalette keeps the 256 most frequent colours of a PNG, which makes it much smaller.
 func withPalette(t *testing.T, file []byte) []byte {
 	full, err := png.Decode(bytes.NewReader(file))
-	must(t, err)
+	testcluster.Must(t, err)
 	area, pixels := full.Bounds(), map[color.Color]int{}
 	for y := range area.Dy() {
 		for x := range area.Dx() {
@@ -83,6 +84,6 @@ func withPalette(t *testing.T, file []byte) []byte {
 	small := image.NewPaletted(area, colours[:min(len(colours), 256)])
 	draw.Draw(small, area, full, image.Point{}, draw.Src)
 	var out bytes.Buffer
-	must(t, png.Encode(&out, small))
+	testcluster.Must(t, png.Encode(&out, small))
 	return out.Bytes()
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -21,19 +22,19 @@ const monitoring = "../../../packaging/monitoring/"
 
 func read(t testing.TB, file string) string {
 	text, err := os.ReadFile(file)
-	must(t, err)
+	testcluster.Must(t, err)
 	return string(text)
 }
 
 // scrape starts a Prometheus that scrapes the cluster, and returns its address.
 func (l *live) scrape() string {
-	dir, address := pgtest.SocketDir(l.t), fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.t))
+	dir, address := pgtest.SocketDir(l.T), fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.T))
 	settings := "scrape_configs:\n- job_name: regent\n  scrape_interval: 1s\n  static_configs:\n"
 	for _, n := range l.Nodes() {
 		settings += fmt.Sprintf("  - targets: [%q]\n", strings.TrimPrefix(n.RESTURL(), "http://"))
 	}
-	must(l.t, os.WriteFile(filepath.Join(dir, "settings"), []byte(settings), 0o600))
-	serve(l.t, dir, "prometheus", "--config.file=settings", "--storage.tsdb.path=data", "--web.listen-address="+address)
+	l.Must(os.WriteFile(filepath.Join(dir, "settings"), []byte(settings), 0o600))
+	serve(l.T, dir, "prometheus", "--config.file=settings", "--storage.tsdb.path=data", "--web.listen-address="+address)
 	return "http://" + address + "/api/v1/query?query="
 }
 
@@ -42,7 +43,7 @@ func dashboardHasData(t *testing.T, prometheus string) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	must(t, json.Unmarshal([]byte(read(t, monitoring+"dashboard.json")), &dashboard))
+	testcluster.Must(t, json.Unmarshal([]byte(read(t, monitoring+"dashboard.json")), &dashboard))
 	queries := regexp.MustCompile(`(patroni|regent)_\w+`).
 		FindAllString(strings.ReplaceAll(read(t, monitoring+"alerts.yml"), "patroni_master", ""), -1)
 	queries = slices.DeleteFunc(queries, func(name string) bool { // these have no sample without a problem, or a pooler

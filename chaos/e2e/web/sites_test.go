@@ -7,6 +7,7 @@ import (
 
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 )
 
 func TestEverySurfaceKnowsTheSites(t *testing.T) {
@@ -17,8 +18,8 @@ func TestEverySurfaceKnowsTheSites(t *testing.T) {
 	l.allName(primary, health.SiteMissing, "has no site")
 
 	reload := func(n *sandbox.Node, from, to string) {
-		must(t, n.AmendConfig(from, to))
-		l.regent(n, "reload", "demo", n.Name(), "--force")
+		testcluster.Must(t, n.AmendConfig(from, to))
+		l.Regent(n, "", "reload", "demo", n.Name(), "--force")
 	}
 	for n, site := range map[*sandbox.Node]string{primary: "east", replicas[0]: "north", replicas[1]: "west"} {
 		reload(n, "\npostgresql:\n", "\nsite: "+site+"\npostgresql:\n")
@@ -27,7 +28,7 @@ func TestEverySurfaceKnowsTheSites(t *testing.T) {
 		return a.Severity < health.Warning && len(a.Sites) == 3 &&
 			!slices.ContainsFunc(a.Sites, func(s health.SiteLoss) bool { return s.Verdict() != "survives" })
 	})
-	says(t, l.regent(primary, "raft", "member", "list"), `\| Site +\| Member`, `\| east +\| `+primary.Name())
+	says(t, l.Regent(primary, "", "raft", "member", "list"), `\| Site +\| Member`, `\| east +\| `+primary.Name())
 
 	reload(replicas[0], "site: north", "site: east")
 	l.allName(primary, health.SiteStoreMajority, "would not survive the loss of the site east")

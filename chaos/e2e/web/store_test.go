@@ -1,7 +1,6 @@
 package web
 
 import (
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -10,6 +9,7 @@ import (
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -23,12 +23,12 @@ func startOn(t *testing.T, kind sandbox.StoreKind) (l *live, here *sandbox.Node,
 			program = consultest.Binary(t)
 		}
 		server, err := sandbox.StartStore(t.Context(), kind, program, filepath.Join(pgtest.SocketDir(t), "store"))
-		must(t, err)
-		t.Cleanup(func() { must(t, server.Close()) })
+		testcluster.Must(t, err)
+		t.Cleanup(func() { testcluster.Must(t, server.Close()) })
 		o.Store = server.Section()
 		freeze = func() func() {
-			must(t, server.Freeze())
-			return func() { must(t, server.Thaw()) }
+			testcluster.Must(t, server.Freeze())
+			return func() { testcluster.Must(t, server.Thaw()) }
 		}
 	}
 	l = start(t, o)
@@ -36,9 +36,9 @@ func startOn(t *testing.T, kind sandbox.StoreKind) (l *live, here *sandbox.Node,
 	if kind == sandbox.RaftStore {
 		freeze = func() func() {
 			first, err := others[0].Freeze(sandbox.Agent)
-			must(t, err)
+			testcluster.Must(t, err)
 			second, err := others[1].Freeze(sandbox.Agent)
-			must(t, err)
+			testcluster.Must(t, err)
 			return func() { first.Thaw(); second.Thaw() }
 		}
 	}
@@ -53,7 +53,7 @@ func TestListAnswersSoonWithoutTheStore(t *testing.T) {
 			l.allIsWell(here)
 			list := func() (string, error) {
 				began := time.Now()
-				out, err := exec.CommandContext(l.ctx, pgtest.Binary(t, "regent"), "-c", here.ConfigFile(), "list").CombinedOutput()
+				out, err := l.Command(here, "list").CombinedOutput()
 				took := time.Since(began)
 				t.Logf("%s, %v:\n%s", took, err, out)
 				if took > 3*time.Second && testset.Timed() {
@@ -71,8 +71,8 @@ func TestListAnswersSoonWithoutTheStore(t *testing.T) {
 				<-thawed
 			}
 			defer freeze()()
-			script := exec.CommandContext(l.ctx, pgtest.Binary(t, "regent"), "-c", here.ConfigFile(), "list", "-f", "json")
-			must(t, script.Start())
+			script := l.Command(here, "list", "-f", "json")
+			testcluster.Must(t, script.Start())
 			out, _ := list()
 			if script.Wait() == nil && kind != sandbox.RaftStore { // whose remaining node sends its copy
 				t.Error("a script is told that it has read the store")

@@ -3,7 +3,6 @@ package web
 import (
 	"encoding/json"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,20 +12,20 @@ import (
 
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
-	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // typed is what a command prints, whatever its exit code.
 func (l *live) typed(n *sandbox.Node, args ...string) string {
-	out, _ := exec.CommandContext(l.ctx, pgtest.Binary(l.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
+	out, _ := l.Command(n, args...).CombinedOutput()
 	return string(out)
 }
 
 // assessed waits for a member's assessment to be as wanted.
 func (l *live) assessed(n *sandbox.Node, wanted func(health.Assessment) bool) (a health.Assessment) {
-	l.t.Helper()
-	await(l.t, func() string {
+	l.T.Helper()
+	await(l.T, func() string {
 		a = health.Assessment{}
 		if _, body := get(n.RESTURL() + "/assessment"); json.Unmarshal([]byte(body), &a) != nil || !wanted(a) {
 			return "the assessment of " + n.Name() + " is " + body
@@ -37,7 +36,7 @@ func (l *live) assessed(n *sandbox.Node, wanted func(health.Assessment) bool) (a
 }
 
 func (l *live) allIsWell(n *sandbox.Node) {
-	l.t.Helper()
+	l.T.Helper()
 	l.assessed(n, func(a health.Assessment) bool {
 		return a.Severity < health.Warning && a.Writable == health.Yes && a.Failover.Successor != ""
 	})
@@ -45,11 +44,11 @@ func (l *live) allIsWell(n *sandbox.Node) {
 
 // allName waits until every output of that member names the problem, and none says that all is well.
 func (l *live) allName(n *sandbox.Node, code health.Code, words string) {
-	l.t.Helper()
+	l.T.Helper()
 	l.assessed(n, func(a health.Assessment) bool {
 		return slices.ContainsFunc(a.Problems, func(p health.Problem) bool { return p.Code == code })
 	})
-	await(l.t, func() string {
+	await(l.T, func() string {
 		_, page := get(n.RESTURL() + "/ui")
 		_, metrics := get(n.RESTURL() + "/metrics")
 		if !strings.Contains(metrics, fmt.Sprintf("code=%q", code)) {
@@ -65,20 +64,20 @@ func (l *live) allName(n *sandbox.Node, code health.Code, words string) {
 		}
 		return ""
 	})
-	l.t.Log(l.typed(n, "list"))
+	l.T.Log(l.typed(n, "list"))
 }
 
 func (l *live) commitWaitsForFrozenReceivers(primary *sandbox.Node, replicas []*sandbox.Node) {
 	for _, n := range replicas {
-		text, err := n.Ask(l.ctx, "SELECT pid::text FROM pg_stat_wal_receiver")
-		must(l.t, err)
+		text, err := n.Ask(l.Ctx, "SELECT pid::text FROM pg_stat_wal_receiver")
+		l.Must(err)
 		pid, err := strconv.Atoi(text)
-		must(l.t, err)
-		must(l.t, unix.Kill(pid, unix.SIGSTOP))
-		defer func() { must(l.t, unix.Kill(pid, unix.SIGCONT)) }()
+		l.Must(err)
+		l.Must(unix.Kill(pid, unix.SIGSTOP))
+		defer func() { l.Must(unix.Kill(pid, unix.SIGCONT)) }()
 	}
-	_, err := primary.Ask(l.ctx, "SELECT pg_create_restore_point('unconfirmed')::text || pg_switch_wal()::text")
-	must(l.t, err)
+	_, err := primary.Ask(l.Ctx, "SELECT pg_create_restore_point('unconfirmed')::text || pg_switch_wal()::text")
+	l.Must(err)
 	l.assessed(primary, func(a health.Assessment) bool {
 		return a.Writable == health.No && strings.Contains(a.Headline, "confirms no WAL")
 	})
@@ -88,7 +87,7 @@ func TestEverySurfaceNamesWhatIsWrong(t *testing.T) {
 	l := start(t, unhurried())
 	primary, replicas := l.whole()
 	l.allIsWell(primary)
-	says(t, l.regent(primary, "switchover", "--dry-run"), primary.Name()+` would hand over to n\d: it comes first`, "Expected outage",
+	says(t, l.Regent(primary, "", "switchover", "--dry-run"), primary.Name()+` would hand over to n\d: it comes first`, "Expected outage",
 		"Nothing was changed")
 
 	onReplicas := func(do func(n *sandbox.Node)) {
@@ -99,8 +98,8 @@ func TestEverySurfaceNamesWhatIsWrong(t *testing.T) {
 	const tag = "\ntags: {nofailover: true}\npostgresql:\n"
 	amend := func(from, to string) {
 		onReplicas(func(n *sandbox.Node) {
-			must(t, n.AmendConfig(from, to))
-			l.regent(n, "reload", "demo", n.Name(), "--force")
+			testcluster.Must(t, n.AmendConfig(from, to))
+			l.Regent(n, "", "reload", "demo", n.Name(), "--force")
 		})
 	}
 	amend("\npostgresql:\n", tag)
@@ -117,8 +116,8 @@ func TestEverySurfaceNamesWhatIsWrong(t *testing.T) {
 
 	query := func(sql string) {
 		onReplicas(func(n *sandbox.Node) {
-			_, err := n.Ask(l.ctx, sql)
-			must(t, err)
+			_, err := n.Ask(l.Ctx, sql)
+			testcluster.Must(t, err)
 		})
 	}
 	query("SELECT pg_wal_replay_pause()::text")
@@ -126,18 +125,18 @@ func TestEverySurfaceNamesWhatIsWrong(t *testing.T) {
 	query("SELECT pg_wal_replay_resume()::text")
 	l.allIsWell(primary)
 
-	l.regent(primary, "edit-config", "--force", "-s", "synchronous_mode=true", "-s", "synchronous_mode_strict=true")
+	l.Regent(primary, "", "edit-config", "--force", "-s", "synchronous_mode=true", "-s", "synchronous_mode_strict=true")
 	l.assessed(primary, func(a health.Assessment) bool { return a.Failover.KeepsCommits && a.Severity < health.Warning })
-	l.regent(primary, "edit-config", "--force", "-p", "synchronous_commit=local")
+	l.Regent(primary, "", "edit-config", "--force", "-p", "synchronous_commit=local")
 	l.allName(primary, health.NotSynchronous, "synchronous_commit is local")
-	l.regent(primary, "edit-config", "--force", "-p", "synchronous_commit=on")
+	l.Regent(primary, "", "edit-config", "--force", "-p", "synchronous_commit=on")
 	l.allIsWell(primary)
 	l.commitWaitsForFrozenReceivers(primary, replicas)
 	l.allIsWell(primary)
 	amend("\npostgresql:\n", "\ntags: {nosync: true}\npostgresql:\n")
 	l.allName(replicas[0], health.CommitsBlocked, "synchronous_mode_strict")
 	l.assessed(replicas[0], func(a health.Assessment) bool { return a.Writable == health.No })
-	l.regent(primary, "edit-config", "--force", "-s", "synchronous_mode=false", "-s", "synchronous_mode_strict=false")
+	l.Regent(primary, "", "edit-config", "--force", "-s", "synchronous_mode=false", "-s", "synchronous_mode_strict=false")
 	l.allIsWell(primary)
 	if still, _ := l.whole(); still != primary {
 		t.Errorf("the primary has changed to %s", still.Name())
@@ -148,14 +147,14 @@ func TestARejectedParameterIsOneFindingEverywhere(t *testing.T) {
 	testset.OnlyAll(t)
 	l := start(t, unhurried())
 	primary, replicas := l.whole()
-	set := func(pair string) string { return l.regent(primary, "edit-config", "--force", "-q", "-p", pair) }
+	set := func(pair string) string { return l.Regent(primary, "", "edit-config", "--force", "-q", "-p", pair) }
 	if out := set("work_mem=9MB"); out != "Configuration changed\n" {
 		t.Error(out)
 	}
 	for _, value := range []string{"64mb", "lots"} {
 		says(t, set("work_mem="+value), "work_mem = '"+value+"' is rejected on n1, n2, n3: '9MB' applies instead. Cause: invalid value")
 		l.allName(replicas[0], health.ParameterRejected, "is rejected on n1, n2, n3")
-		must(t, primary.AwaitAnswer(l.ctx, "SHOW work_mem", "9MB"))
+		testcluster.Must(t, primary.AwaitAnswer(l.Ctx, "SHOW work_mem", "9MB"))
 	}
 	for _, command := range []string{"list", "why", "doctor"} {
 		if out := l.typed(primary, command); strings.Count(out, "is rejected") != 1 {
@@ -166,7 +165,7 @@ func TestARejectedParameterIsOneFindingEverywhere(t *testing.T) {
 	l.allIsWell(primary)
 	says(t, set("wal_level=logic"), "wal_level = 'logic' is rejected on n1, n2, n3: 'replica' applies")
 	set("wal_level=null")
-	must(t, primary.AmendConfig("\npostgresql:\n", "\npostgresql:\n  parameters_primary: {wrok_mem: 1MB}\n"))
-	l.regent(primary, "reload", "demo", primary.Name(), "--force")
+	testcluster.Must(t, primary.AmendConfig("\npostgresql:\n", "\npostgresql:\n  parameters_primary: {wrok_mem: 1MB}\n"))
+	l.Regent(primary, "", "reload", "demo", primary.Name(), "--force")
 	l.allName(replicas[0], health.ParameterRejected, "wrok_mem is rejected on "+primary.Name()+": it is ignored")
 }

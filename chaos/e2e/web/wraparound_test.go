@@ -10,14 +10,15 @@ import (
 
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func (l *live) tool(name string, args ...string) {
-	l.t.Helper()
-	if out, err := exec.CommandContext(l.ctx, filepath.Join(pgtest.BinDir(l.t), name), args...).CombinedOutput(); err != nil {
-		l.t.Fatalf("%s: %v: %s", name, err, out)
+	l.T.Helper()
+	if out, err := exec.CommandContext(l.Ctx, filepath.Join(pgtest.BinDir(l.T), name), args...).CombinedOutput(); err != nil {
+		l.T.Fatalf("%s: %v: %s", name, err, out)
 	}
 }
 
@@ -25,13 +26,13 @@ func (l *live) tool(name string, args ...string) {
 func (l *live) advanceTo(xid int) (primary *sandbox.Node, replicas []*sandbox.Node) {
 	const perSegment = 1 << 20
 	primary, replicas = l.whole()
-	must(l.t, l.StopAll(l.ctx))
-	must(l.t, os.WriteFile(filepath.Join(primary.DataDir(), fmt.Sprintf("pg_xact/%04X", xid/perSegment)), make([]byte, perSegment/4), 0o600))
+	l.Must(l.StopAll(l.Ctx))
+	l.Must(os.WriteFile(filepath.Join(primary.DataDir(), fmt.Sprintf("pg_xact/%04X", xid/perSegment)), make([]byte, perSegment/4), 0o600))
 	l.tool("pg_resetwal", "-x", fmt.Sprint(xid), primary.DataDir())
 	for _, n := range replicas {
-		must(l.t, os.RemoveAll(n.DataDir()))
+		l.Must(os.RemoveAll(n.DataDir()))
 	}
-	must(l.t, l.PowerOn())
+	l.Must(l.PowerOn())
 	return l.whole()
 }
 
@@ -42,26 +43,26 @@ func TestAForgottenSlotIsNamedBeforeAndAtWraparound(t *testing.T) {
 	o.Shared, o.Parameters = "ignore_slots: [{name: forgotten}]", []string{"wal_level: logical", "autovacuum_naptime: 1"}
 	l := start(t, o)
 	primary, _ := l.whole()
-	_, err := primary.Ask(l.ctx, "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')::text")
-	must(t, err)
+	_, err := primary.Ask(l.Ctx, "SELECT pg_create_logical_replication_slot('forgotten', 'pgoutput')::text")
+	testcluster.Must(t, err)
 
 	primary, replicas := l.advanceTo(600_000_000)
 	l.allName(replicas[0], health.XIDWraparound, "the slot forgotten on "+primary.Name()+" holds vacuum back")
 	l.assessed(primary, func(a health.Assessment) bool { return a.Severity == health.Warning && a.Writable == health.Yes })
 
 	primary, replicas = l.advanceTo(1<<31 - 500_000)
-	if _, err := primary.Ask(l.ctx, "SELECT txid_current()::text"); err == nil || !strings.Contains(err.Error(), "wraparound") {
+	if _, err := primary.Ask(l.Ctx, "SELECT txid_current()::text"); err == nil || !strings.Contains(err.Error(), "wraparound") {
 		t.Fatalf("a write: %v", err)
 	}
 	l.allName(replicas[0], health.XIDWraparound, "refuses writes")
-	says(t, l.regent(replicas[0], "why"), `in the database "postgres"`)
+	says(t, l.Regent(replicas[0], "", "why"), `in the database "postgres"`)
 	l.assessed(primary, func(a health.Assessment) bool { return a.Severity == health.Critical && a.Writable == health.No })
 	log, err := os.ReadFile(primary.LogFile())
-	must(t, err)
+	testcluster.Must(t, err)
 	says(t, string(log), "ERROR.*running out of IDs.*forgotten")
 
-	_, err = primary.Ask(l.ctx, "SELECT pg_drop_replication_slot('forgotten')::text")
-	must(t, err)
+	_, err = primary.Ask(l.Ctx, "SELECT pg_drop_replication_slot('forgotten')::text")
+	testcluster.Must(t, err)
 	l.tool("vacuumdb", "--all", "--maintenance-db", primary.DSN())
 	l.allIsWell(primary)
 	if now, _ := l.whole(); now != primary {

@@ -1,15 +1,16 @@
 package sandbox
 
 import (
-	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // Part selects the processes of a node that a fault applies to.
@@ -103,10 +104,5 @@ func (n *Node) pidsOf(part Part) ([]int, error) {
 
 // standsStill reports whether a process is stopped or gone.
 func standsStill(pid int) bool {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return true
-	}
-	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
-	return len(fields) > 0 && bytes.ContainsAny(fields[0], "TtZX")
+	return strings.Contains("TtZX", pgproc.StatOf(pid).State) // the state of a process that is gone is empty
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,11 +27,8 @@ func TestMain(m *testing.M) {
 
 // cluster is a running cluster, each member on a disk of its own that can be made slow.
 type cluster struct {
-	*sandbox.Cluster
-	t       *testing.T
-	ctx     context.Context
-	primary *sandbox.Node
-	disks   map[*sandbox.Node]*slowdisk.Disk
+	testcluster.Kit
+	disks map[*sandbox.Node]*slowdisk.Disk
 }
 
 func needClusters(t *testing.T) {
@@ -58,76 +53,28 @@ func start(t *testing.T, o sandbox.Options, prepare ...func(*cluster)) *cluster 
 	nodes := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodes, t: t, ctx: ctx, disks: map[*sandbox.Node]*slowdisk.Disk{}}
+	c := &cluster{Kit: testcluster.Kit{Cluster: nodes, T: t, Ctx: ctx, Timeout: 90 * time.Second}, disks: map[*sandbox.Node]*slowdisk.Disk{}}
 	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
-	c.must(err)
+	c.Must(err)
 	for _, n := range c.Nodes() {
 		c.disks[n], err = disk.Another()
-		c.must(err)
+		c.Must(err)
 		n.SetEnv(c.disks[n].Env()...)
 	}
 	for _, step := range prepare {
 		step(c)
 	}
-	c.must(c.PowerOn())
-	c.whole()
+	c.Must(c.PowerOn())
+	c.Whole()
 	return c
-}
-
-func (c *cluster) must(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
-// whole waits until one member leads and all others stream.
-func (c *cluster) whole() {
-	c.t.Helper()
-	var err error
-	c.primary, err = c.AwaitStreaming(c.ctx)
-	c.must(err)
-}
-
-func (c *cluster) standbys() []*sandbox.Node {
-	return slices.DeleteFunc(slices.Clone(c.Nodes()), func(n *sandbox.Node) bool { return n == c.primary })
-}
-
-// await waits for a condition.
-func (c *cluster) await(what string, until func() bool) {
-	c.t.Helper()
-	limit := time.After(90 * time.Second)
-	for !until() {
-		select {
-		case <-time.After(50 * time.Millisecond):
-		case <-limit:
-			c.t.Fatalf("waited in vain: %s", what)
-		}
-	}
-}
-
-// try runs a command with a node's configuration file.
-func (c *cluster) try(n *sandbox.Node, args ...string) (string, error) {
-	out, err := exec.CommandContext(c.ctx, pgtest.Binary(c.t, "regent"), append([]string{"-c", n.ConfigFile()}, args...)...).CombinedOutput()
-	return c.Printed(out), err
-}
-
-// regent runs a command that must succeed and say so.
-func (c *cluster) regent(want string, args ...string) string {
-	c.t.Helper()
-	out, err := c.try(c.primary, args...)
-	if err != nil || !strings.Contains(out, want) {
-		c.t.Fatalf("regent %s: %v\n%s\nwant: %s", strings.Join(args, " "), err, out, want)
-	}
-	return out
 }
 
 // awaitWhy waits until the summary of `regent why` on a node says all of these, and returns it.
 func (c *cluster) awaitWhy(n *sandbox.Node, words ...string) (out string) {
-	c.t.Helper()
-	defer func() { c.t.Logf("why on %s:\n%s", n.Name(), out) }()
-	c.await(fmt.Sprintf("why on %s says %q", n.Name(), words), func() bool {
-		out, _ = c.try(n, "why")
+	c.T.Helper()
+	defer func() { c.T.Logf("why on %s:\n%s", n.Name(), out) }()
+	c.Await(fmt.Sprintf("why on %s says %q", n.Name(), words), func() bool {
+		out, _ = c.Try(n, "why")
 		out, _, _ = strings.Cut(out, "\n\n")
 		flat := strings.Join(strings.Fields(out), " ")
 		return !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(flat, w) })
@@ -137,8 +84,8 @@ func (c *cluster) awaitWhy(n *sandbox.Node, words ...string) (out string) {
 
 // health is the status code of a health check; 0 without an answer.
 func (c *cluster) health(n *sandbox.Node, path string) int {
-	req, err := http.NewRequestWithContext(c.ctx, http.MethodGet, n.RESTURL()+path, nil)
-	c.must(err)
+	req, err := http.NewRequestWithContext(c.Ctx, http.MethodGet, n.RESTURL()+path, nil)
+	c.Must(err)
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0
@@ -148,57 +95,43 @@ func (c *cluster) health(n *sandbox.Node, path string) int {
 }
 
 func (c *cluster) connect(n *sandbox.Node) *pgx.Conn {
-	c.t.Helper()
-	conn, err := pgx.Connect(c.ctx, n.DSN())
-	c.must(err)
-	c.t.Cleanup(func() { _ = conn.Close(context.Background()) })
+	c.T.Helper()
+	conn, err := pgx.Connect(c.Ctx, n.DSN())
+	c.Must(err)
+	c.T.Cleanup(func() { _ = conn.Close(context.Background()) })
 	return conn
 }
 
 func (c *cluster) exec(n *sandbox.Node, statements ...string) {
-	c.t.Helper()
+	c.T.Helper()
 	conn := c.connect(n)
 	for _, sql := range statements {
-		_, err := conn.Exec(c.ctx, sql)
-		c.must(err)
+		_, err := conn.Exec(c.Ctx, sql)
+		c.Must(err)
 	}
-	c.must(conn.Close(c.ctx))
-}
-
-// holds reports whether a query answers true on a node.
-func (c *cluster) holds(n *sandbox.Node, sql string) bool {
-	var is bool
-	return n.Look(c.ctx, &is, sql) == nil && is
+	c.Must(conn.Close(c.Ctx))
 }
 
 // fill writes about so many megabytes of table, and as much WAL. They stay dirty in the primary's 32 MB of buffers.
 func (c *cluster) fill(megabytes int) {
-	c.t.Helper()
-	c.exec(c.primary, "CREATE TABLE IF NOT EXISTS filler (t text)",
+	c.T.Helper()
+	c.exec(c.Leader, "CREATE TABLE IF NOT EXISTS filler (t text)",
 		fmt.Sprintf("INSERT INTO filler SELECT repeat('x', 1000) FROM generate_series(1, %d)", megabytes*1000))
 }
 
 // awaitStandbys waits until all standbys have come to the primary's present position, by a column of pg_stat_replication.
 func (c *cluster) awaitStandbys(column string) {
-	c.t.Helper()
+	c.T.Helper()
 	var at string
-	c.must(c.primary.Look(c.ctx, &at, "SELECT pg_current_wal_flush_lsn()::text"))
-	c.await("the standbys reach "+at, func() bool {
-		return c.holds(c.primary, fmt.Sprintf("SELECT count(*) = %d FROM pg_stat_replication WHERE %s >= '%s'", len(c.standbys()), column, at))
+	c.Must(c.Leader.Look(c.Ctx, &at, "SELECT pg_current_wal_flush_lsn()::text"))
+	c.Await("the standbys reach "+at, func() bool {
+		return c.Holds(c.Leader, fmt.Sprintf("SELECT count(*) = %d FROM pg_stat_replication WHERE %s >= '%s'", len(c.Standbys()), column, at))
 	})
 }
 
 func (c *cluster) slow(n *sandbox.Node, delays slowdisk.Delays) {
-	c.t.Helper()
-	c.must(c.disks[n].Set(delays))
-}
-
-// serverLog is what a node's PostgreSQL has logged so far.
-func (c *cluster) serverLog(n *sandbox.Node) string {
-	c.t.Helper()
-	b, err := os.ReadFile(filepath.Join(n.RunDir(), "postgresql.log"))
-	c.must(err)
-	return string(b)
+	c.T.Helper()
+	c.Must(c.disks[n].Set(delays))
 }
 
 // writer inserts rows on whichever member takes them.
@@ -210,35 +143,35 @@ type writer struct {
 }
 
 func (c *cluster) write() *writer {
-	c.t.Helper()
+	c.T.Helper()
 	w := &writer{c: c, origin: time.Now()}
 	w.Writer = workload.NewWriter(workload.WriterConfig{DSN: c.DSN(), Nodes: c.PortNames(), Origin: w.origin, Every: 20 * time.Millisecond,
 		PerHost: time.Second})
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(c.Ctx)
 	var running sync.WaitGroup
 	running.Go(func() { _ = w.Run(ctx) }) // it ends with ctx alone
 	w.stop = func() { cancel(); running.Wait() }
-	c.t.Cleanup(w.stop)
+	c.T.Cleanup(w.stop)
 	w.keepsWriting()
 	return w
 }
 
 // keepsWriting waits until rows that are sent from now on are acknowledged.
 func (w *writer) keepsWriting() {
-	w.c.t.Helper()
-	w.c.must(w.Await(w.c.ctx, 5, time.Since(w.origin)))
+	w.c.T.Helper()
+	w.c.Must(w.Await(w.c.Ctx, 5, time.Since(w.origin)))
 }
 
 // lostNothing ends the writer, and checks that a node has every acknowledged row.
 func (w *writer) lostNothing(n *sandbox.Node) {
-	w.c.t.Helper()
+	w.c.T.Helper()
 	w.keepsWriting()
 	w.stop()
-	rows, err := workload.Rows(w.c.ctx, n.DSN(), workload.Table)
-	w.c.must(err)
+	rows, err := workload.Rows(w.c.Ctx, n.DSN(), workload.Table)
+	w.c.Must(err)
 	log := w.Log()
 	if lost := log.Missing(rows); len(lost) > 0 {
-		w.c.t.Errorf("%s lacks %d of %d acknowledged rows", n.Name(), len(lost), len(log.Acks))
+		w.c.T.Errorf("%s lacks %d of %d acknowledged rows", n.Name(), len(lost), len(log.Acks))
 	}
-	w.c.t.Logf("writes stopped for %s at most", log.LongestGap(log.Acks[0].Acked, w.Last().Acked).Length().Round(time.Millisecond))
+	w.c.T.Logf("writes stopped for %s at most", log.LongestGap(log.Acks[0].Acked, w.Last().Acked).Length().Round(time.Millisecond))
 }

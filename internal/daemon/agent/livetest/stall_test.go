@@ -50,32 +50,32 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 			c := start(t, o, func(c *cluster) {
 				run := c.Nodes()[0].RunDir()
 				if on == sandbox.DataDisk { // by default it lies beside the data, like the journal
-					c.must(errors.Join(os.Mkdir(mounted+"/run", 0o700), os.RemoveAll(run), os.Symlink(mounted+"/run", run)))
+					c.Must(errors.Join(os.Mkdir(mounted+"/run", 0o700), os.RemoveAll(run), os.Symlink(mounted+"/run", run)))
 				}
 			})
-			if first := c.Nodes()[0]; c.primary != first {
-				c.regent("Successfully switched over", "switchover", "--force", "--candidate", first.Name())
-				c.whole()
+			if first := c.Nodes()[0]; c.Leader != first {
+				c.Regent(c.Leader, "Successfully switched over", "switchover", "--force", "--candidate", first.Name())
+				c.Whole()
 			}
-			old, standby := c.primary, c.standbys()[0]
+			old, standby := c.Leader, c.Standbys()[0]
 			w := c.write()
 
-			c.must(v.Freeze())
+			c.Must(v.Freeze())
 			defer func() { _ = v.Thaw() }() // before the cluster is closed
-			c.await("/primary answers 503", func() bool { return c.health(old, "/primary") == http.StatusServiceUnavailable })
-			c.await("the standby is promoted", func() bool { return c.holds(standby, "SELECT NOT pg_is_in_recovery()") })
+			c.Await("/primary answers 503", func() bool { return c.health(old, "/primary") == http.StatusServiceUnavailable })
+			c.Await("the standby is promoted", func() bool { return c.Holds(standby, "SELECT NOT pg_is_in_recovery()") })
 			w.keepsWriting()
 			c.awaitWhy(old, "completes no write")
 			for _, command := range []string{"list", "doctor"} {
-				if out, _ := c.try(standby, command); !strings.Contains(out, "completes no write") && !strings.Contains(out, "n1 is stopping") {
+				if out, _ := c.Try(standby, command); !strings.Contains(out, "completes no write") && !strings.Contains(out, "n1 is stopping") {
 					t.Errorf("%s does not tell of the member:\n%s", command, out)
 				}
 			}
 
-			c.must(v.Thaw())
-			c.whole()
-			if c.primary != standby {
-				t.Errorf("%s leads after the volume is back", c.primary.Name())
+			c.Must(v.Thaw())
+			c.Whole()
+			if c.Leader != standby {
+				t.Errorf("%s leads after the volume is back", c.Leader.Name())
 			}
 			w.lostNothing(standby)
 		})
@@ -97,41 +97,41 @@ func TestAProcessThatCannotBeKilledDoesNotKeepACrashedPrimaryDown(t *testing.T) 
 				pgtest.Need(t, err.Error())
 			}
 			defer func() { _ = v.Close() }() // else at the end of the run
-			old, next := c.primary, c.primary
+			old, next := c.Leader, c.Leader
 			if tc.replaced {
-				next = c.standbys()[0]
+				next = c.Standbys()[0]
 			}
 
-			c.must(v.Freeze())
+			c.Must(v.Freeze())
 			client := c.connect(old).PgConn()
-			client.Exec(c.ctx, "COPY (SELECT 1) TO "+fmt.Sprintf(tc.target, mounted))
-			c.await("the write hangs", func() bool {
-				return c.holds(old, "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'COPY%' AND query_start < now() - interval '1 s'")
+			client.Exec(c.Ctx, "COPY (SELECT 1) TO "+fmt.Sprintf(tc.target, mounted))
+			c.Await("the write hangs", func() bool {
+				return c.Holds(old, "SELECT count(*) > 0 FROM pg_stat_activity WHERE query LIKE 'COPY%' AND query_start < now() - interval '1 s'")
 			})
-			c.must(old.KillPostmaster())
-			c.await("there is a primary again", func() bool {
-				return c.holds(next, "SELECT NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'COPY%')")
+			c.Must(old.KillPostmaster())
+			c.Await("there is a primary again", func() bool {
+				return c.Holds(next, "SELECT NOT pg_is_in_recovery() AND NOT EXISTS (SELECT FROM pg_stat_activity WHERE query LIKE 'COPY%')")
 			})
-			c.must(v.Thaw())
-			c.whole()
+			c.Must(v.Thaw())
+			c.Whole()
 		})
 	}
 }
 
 func TestAPrimaryThatTakesNoSessionIsReplacedUnlessItIsFull(t *testing.T) {
 	c := start(t, watchful())
-	old, standby := c.primary, c.standbys()[0]
+	old, standby := c.Leader, c.Standbys()[0]
 	w := c.write()
 
 	var sessions []*pgx.Conn
-	for conn, err := pgx.Connect(c.ctx, old.DSN()); err == nil; conn, err = pgx.Connect(c.ctx, old.DSN()) {
+	for conn, err := pgx.Connect(c.Ctx, old.DSN()); err == nil; conn, err = pgx.Connect(c.Ctx, old.DSN()) {
 		sessions = append(sessions, conn)
 	}
 	c.awaitWhy(old, "max_connections is used up")
 	for until := time.Now().Add(7 * time.Second); time.Now().Before(until); { // longer than stall_timeout
 		w.keepsWriting()
 	}
-	if err := sessions[0].Ping(c.ctx); err != nil {
+	if err := sessions[0].Ping(c.Ctx); err != nil {
 		t.Fatalf("a full server was stopped: %v", err)
 	}
 	defer func() { _ = sessions[0].Close(context.Background()) }()
@@ -140,15 +140,15 @@ func TestAPrimaryThatTakesNoSessionIsReplacedUnlessItIsFull(t *testing.T) {
 	}
 
 	pid, _ := old.PostmasterPID()
-	c.must(unix.Prlimit(pid, unix.RLIMIT_NPROC, &unix.Rlimit{Cur: 1, Max: 1}, nil))
+	c.Must(unix.Prlimit(pid, unix.RLIMIT_NPROC, &unix.Rlimit{Cur: 1, Max: 1}, nil))
 	c.awaitWhy(old, "could not fork", "counts from its last write")
 	w.keepsWriting()
-	_, err := sessions[0].Exec(c.ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+	_, err := sessions[0].Exec(c.Ctx, `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 		WHERE backend_type = 'client backend' AND pid <> pg_backend_pid() AND application_name NOT LIKE 'Patroni%'`)
-	c.must(err) // now the writer needs a new session
-	c.await("the standby is promoted", func() bool { return c.holds(standby, "SELECT NOT pg_is_in_recovery()") })
-	c.whole()
-	if story, _ := c.try(old, "journal", "show"); !strings.Contains(story, "could not fork") {
+	c.Must(err) // now the writer needs a new session
+	c.Await("the standby is promoted", func() bool { return c.Holds(standby, "SELECT NOT pg_is_in_recovery()") })
+	c.Whole()
+	if story, _ := c.Try(old, "journal", "show"); !strings.Contains(story, "could not fork") {
 		t.Errorf("the journal does not name the cause:\n%s", story)
 	}
 	w.lostNothing(standby)

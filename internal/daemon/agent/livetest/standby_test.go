@@ -11,7 +11,7 @@ import (
 
 // lag leaves a standby with everything received and much to replay, until its disk is made faster.
 func (c *cluster) lag(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.slow(n, slowdisk.Delays{Replay: 30 * time.Millisecond})
 	c.fill(20)
 	c.awaitStandbys("flush_lsn")
@@ -19,19 +19,19 @@ func (c *cluster) lag(n *sandbox.Node) {
 
 // takesWritesNow checks what a successful switchover guarantees: that the node accepts writes.
 func (c *cluster) takesWritesNow(n *sandbox.Node) {
-	c.t.Helper()
+	c.T.Helper()
 	c.exec(n, "INSERT INTO filler VALUES ('first')")
 }
 
 func TestASwitchoverMindsReplayLag(t *testing.T) {
 	c := start(t, sandbox.Options{})
-	behind, current := c.standbys()[0], c.standbys()[1] // by name, the one behind would be chosen
+	behind, current := c.Standbys()[0], c.Standbys()[1] // by name, the one behind would be chosen
 	c.lag(behind)
-	c.await("the other standby has replayed everything", func() bool { return c.holds(current, "SELECT count(*) = 20000 FROM filler") })
-	c.regent(`Successfully switched over to "`+current.Name()+`"`, "switchover", "--force")
+	c.Await("the other standby has replayed everything", func() bool { return c.Holds(current, "SELECT count(*) = 20000 FROM filler") })
+	c.Regent(c.Leader, `Successfully switched over to "`+current.Name()+`"`, "switchover", "--force")
 	c.takesWritesNow(current)
 	c.slow(behind, slowdisk.Delays{})
-	c.whole()
+	c.Whole()
 
 	w := c.write()
 	c.lag(behind)
@@ -56,17 +56,17 @@ var conflicts = map[string]struct{ onStandby, onPrimary []string }{
 
 // block makes a session on the standby hold up its replay for ever.
 func (c *cluster) block(n *sandbox.Node, conflict string) {
-	c.t.Helper()
+	c.T.Helper()
 	c.fill(1)
 	c.awaitStandbys("replay_lsn")
 	conn := c.connect(n)
 	for _, sql := range append([]string{"SET application_name = 'report'"}, conflicts[conflict].onStandby...) {
-		_, err := conn.Exec(c.ctx, sql)
-		c.must(err)
+		_, err := conn.Exec(c.Ctx, sql)
+		c.Must(err)
 	}
-	c.await("replay on "+n.Name()+" is blocked", func() bool {
-		c.exec(c.primary, conflicts[conflict].onPrimary...) // VACUUM removes nothing while an older transaction is open
-		return c.holds(n, "SELECT wait_event IN ('relation', 'RecoveryConflictSnapshot') FROM pg_stat_activity WHERE backend_type = 'startup'")
+	c.Await("replay on "+n.Name()+" is blocked", func() bool {
+		c.exec(c.Leader, conflicts[conflict].onPrimary...) // VACUUM removes nothing while an older transaction is open
+		return c.Holds(n, "SELECT wait_event IN ('relation', 'RecoveryConflictSnapshot') FROM pg_stat_activity WHERE backend_type = 'startup'")
 	})
 	c.awaitWhy(n, "replay waits for the query of pid", `application "report"`)
 }
@@ -74,17 +74,17 @@ func (c *cluster) block(n *sandbox.Node, conflict string) {
 func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 	c := start(t,
 		sandbox.Options{Shared: "synchronous_mode: quorum", TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second})
-	c.must(c.primary.PatchConfig(c.ctx,
+	c.Must(c.Leader.PatchConfig(c.Ctx,
 		`{"postgresql": {"parameters": {"max_standby_streaming_delay": -1, "max_standby_archive_delay": -1}}}`))
 	for _, n := range c.Nodes() {
-		c.must(n.AwaitSetting(c.ctx, "max_standby_streaming_delay", "-1"))
+		c.Must(n.AwaitSetting(c.Ctx, "max_standby_streaming_delay", "-1"))
 	}
 	w := c.write()
 	inQuorum := func() {
-		c.whole()
-		c.await("commits wait for any of both standbys", func() bool {
-			for _, n := range c.standbys() {
-				if st, err := n.Status(c.ctx); err != nil || !st.QuorumStandby {
+		c.Whole()
+		c.Await("commits wait for any of both standbys", func() bool {
+			for _, n := range c.Standbys() {
+				if st, err := n.Status(c.Ctx); err != nil || !st.QuorumStandby {
 					return false
 				}
 			}
@@ -92,37 +92,37 @@ func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 		})
 	}
 	failover := func() {
-		old := c.primary
+		old := c.Leader
 		old.PowerOff()
-		c.must(old.KillNode())
+		c.Must(old.KillNode())
 		w.keepsWriting()
-		c.must(old.PowerOn())
+		c.Must(old.PowerOn())
 	}
 
 	inQuorum()
-	c.block(c.standbys()[0], "lock") // its vote is needed
+	c.block(c.Standbys()[0], "lock") // its vote is needed
 	failover()
 
 	inQuorum()
-	candidate := c.standbys()[0]
+	candidate := c.Standbys()[0]
 	c.block(candidate, "snapshot") // it has to replay before its promotion
-	c.regent(`Successfully switched over to "`+candidate.Name()+`"`, "switchover", "--force", "--candidate", candidate.Name())
+	c.Regent(c.Leader, `Successfully switched over to "`+candidate.Name()+`"`, "switchover", "--force", "--candidate", candidate.Name())
 
 	inQuorum()
-	behind := c.standbys()[0]
+	behind := c.Standbys()[0]
 	c.lag(behind) // over a minute of replay, which its vote doesn't wait for
-	old := c.primary
+	old := c.Leader
 	old.PowerOff()
-	c.must(old.KillNode())
-	c.await("a standby is promoted", func() bool {
-		n, err := c.Primary(c.ctx)
+	c.Must(old.KillNode())
+	c.Await("a standby is promoted", func() bool {
+		n, err := c.Primary(c.Ctx)
 		return err == nil && n != old
 	})
-	if c.holds(behind, "SELECT pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND pg_is_in_recovery()") {
+	if c.Holds(behind, "SELECT pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND pg_is_in_recovery()") {
 		t.Error("the election waited until the standby had replayed everything")
 	}
 	c.slow(behind, slowdisk.Delays{})
-	c.must(old.PowerOn())
-	c.whole()
-	w.lostNothing(c.primary)
+	c.Must(old.PowerOn())
+	c.Whole()
+	w.lostNothing(c.Leader)
 }

@@ -20,9 +20,9 @@ const shortStopWait = "regent: {stop_wait: 2}"
 func (c *cluster) meanwhile(args ...string) (wait func() string) {
 	var out string
 	var running sync.WaitGroup
-	n := c.primary
-	running.Go(func() { out, _ = c.try(n, args...) })
-	c.t.Cleanup(running.Wait)
+	n := c.Leader
+	running.Go(func() { out, _ = c.Try(n, args...) })
+	c.T.Cleanup(running.Wait)
 	return func() string { running.Wait(); return out }
 }
 
@@ -32,11 +32,11 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait})
 	w := c.write()
 	dirty := func() {
-		c.slow(c.primary, slowdisk.Delays{})
-		c.exec(c.primary, "CHECKPOINT")
+		c.slow(c.Leader, slowdisk.Delays{})
+		c.exec(c.Leader, "CHECKPOINT")
 		c.fill(10)
 		c.awaitStandbys("replay_lsn")
-		c.slow(c.primary, slowdisk.Delays{Write: 5 * time.Millisecond})
+		c.slow(c.Leader, slowdisk.Delays{Write: 5 * time.Millisecond})
 	}
 	servesDuringTheCheckpoint := func(n *sandbox.Node) {
 		c.awaitWhy(n, "running a checkpoint while PostgreSQL still serves", "(checkpoint: ", "B/s")
@@ -45,7 +45,7 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 			t.Errorf("/primary answers %d during the checkpoint", code)
 		}
 	}
-	first := c.primary
+	first := c.Leader
 
 	dirty()
 	c.exec(first, "CREATE UNLOGGED TABLE sessions AS SELECT repeat('x', 1000) FROM generate_series(1, 5000)")
@@ -54,10 +54,10 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 	if out := restart(); !strings.Contains(out, "Success: restart") || !strings.Contains(out, "checkpoint: ") {
 		t.Fatalf("the restart failed, or showed no progress:\n%s", out)
 	}
-	if !c.holds(first, "SELECT count(*) = 5000 FROM sessions") {
+	if !c.Holds(first, "SELECT count(*) = 5000 FROM sessions") {
 		t.Error("the restart emptied an unlogged table")
 	}
-	c.whole()
+	c.Whole()
 
 	dirty()
 	switchover := c.meanwhile("switchover", "--force")
@@ -65,16 +65,16 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 	if out := switchover(); !strings.Contains(out, "Successfully switched over") {
 		t.Fatalf("switchover:\n%s", out)
 	}
-	c.whole()
+	c.Whole()
 
-	second := c.primary
+	second := c.Leader
 	dirty()
-	c.must(second.TellAgentToEnd())
+	c.Must(second.TellAgentToEnd())
 	servesDuringTheCheckpoint(second)
-	c.must(second.AwaitAgentEnd(c.ctx))
+	c.Must(second.AwaitAgentEnd(c.Ctx))
 	w.lostNothing(first)
 	for _, n := range c.Nodes() {
-		if log := c.serverLog(n); strings.Contains(log, "immediate shutdown") || strings.Contains(log, "not properly shut down") {
+		if log := c.ServerLog(n); strings.Contains(log, "immediate shutdown") || strings.Contains(log, "not properly shut down") {
 			t.Errorf("%s was not shut down cleanly:\n%s", n.Name(), log)
 		}
 	}
@@ -82,10 +82,10 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 
 // stopSender freezes the primary's walsender, and waits for rows that the standby lacks from then on.
 func (c *cluster) stopSender(w *writer) {
-	c.t.Helper()
+	c.T.Helper()
 	var pid int
-	c.must(c.primary.Look(c.ctx, &pid, "SELECT pid FROM pg_stat_replication"))
-	c.must(syscall.Kill(pid, syscall.SIGSTOP))
+	c.Must(c.Leader.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_replication"))
+	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
 	w.keepsWriting()
 }
 
@@ -95,65 +95,65 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 	c := start(t, sandbox.Options{
 		Nodes: 2, Shared: shortStopWait, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	})
-	c.must(c.primary.PatchConfig(c.ctx, `{"primary_start_timeout": 1}`))
+	c.Must(c.Leader.PatchConfig(c.Ctx, `{"primary_start_timeout": 1}`))
 	w := c.write()
 
-	old := c.primary
+	old := c.Leader
 	c.stopSender(w)
-	t.Log(c.try(old, "switchover", "--force"))
-	c.whole()
-	w.lostNothing(c.primary)
-	if log := c.serverLog(old); strings.Contains(log, "immediate shutdown") {
+	t.Log(c.Try(old, "switchover", "--force"))
+	c.Whole()
+	w.lostNothing(c.Leader)
+	if log := c.ServerLog(old); strings.Contains(log, "immediate shutdown") {
 		t.Errorf("one walsender made the shutdown a crash:\n%s", log)
 	}
 
-	old = c.primary
+	old = c.Leader
 	c.exec(old, "TRUNCATE regent_writes", "CHECKPOINT")
-	c.must(old.PatchConfig(c.ctx, `{"primary_stop_timeout": 1}`))
+	c.Must(old.PatchConfig(c.Ctx, `{"primary_stop_timeout": 1}`))
 	c.fill(1)
 	c.awaitStandbys("replay_lsn")
-	standby := c.standbys()[0]
+	standby := c.Standbys()[0]
 	w = c.write()
 	c.stopSender(w)
 	c.exec(old, "CREATE UNLOGGED TABLE sessions AS SELECT repeat('x', 1000) FROM generate_series(1, 5000)")
 	c.slow(old, slowdisk.Delays{Write: 10 * time.Millisecond})
-	c.must(old.StopAgent(c.ctx))
-	if !strings.Contains(c.serverLog(old), "immediate shutdown") {
+	c.Must(old.StopAgent(c.Ctx))
+	if !strings.Contains(c.ServerLog(old), "immediate shutdown") {
 		t.Error("primary_stop_timeout did not end the shutdown")
 	}
 	c.awaitWhy(standby, "had a planned shutdown", "waiting for "+old.Name())
 	// All timeouts of the leader race have passed after ttl.
 	until := time.Now().Add(c.TTL() + 2*time.Second)
-	c.await("the time is over", func() bool {
-		if c.holds(standby, "SELECT NOT pg_is_in_recovery()") {
+	c.Await("the time is over", func() bool {
+		if c.Holds(standby, "SELECT NOT pg_is_in_recovery()") {
 			t.Fatal("the standby was promoted without the last rows")
 		}
 		return time.Now().After(until)
 	})
 	c.slow(old, slowdisk.Delays{})
-	c.must(old.PowerOn())
-	c.whole()
-	w.lostNothing(c.primary)
+	c.Must(old.PowerOn())
+	c.Whole()
+	w.lostNothing(c.Leader)
 }
 
 // A crash recovery that makes progress is shown as such. It gets no clients, and no connection attempts from the agent.
 func TestCrashRecoveryIsShownAndLeftInPeace(t *testing.T) {
 	c := start(t, sandbox.Options{Nodes: 1})
-	n := c.primary
+	n := c.Leader
 	c.exec(n, "CHECKPOINT")
 	c.fill(20)
 	c.slow(n, slowdisk.Delays{Replay: 20 * time.Millisecond})
-	c.must(n.KillPostmaster())
+	c.Must(n.KillPostmaster())
 	if out := c.awaitWhy(n, "(recovery: ", "Wait: it continues by itself"); strings.Contains(out, "hangs") {
 		t.Errorf("a recovery that advances is said to hang:\n%s", out)
 	}
-	c.await("/primary answers 503", func() bool { return c.health(n, "/primary") == http.StatusServiceUnavailable })
+	c.Await("/primary answers 503", func() bool { return c.health(n, "/primary") == http.StatusServiceUnavailable })
 	c.slow(n, slowdisk.Delays{Replay: time.Millisecond})
-	c.await("/primary answers 200", func() bool { return c.health(n, "/primary") == http.StatusOK })
-	if refused := strings.Count(c.serverLog(n), "FATAL:  the database system is"); refused > 5 {
+	c.Await("/primary answers 200", func() bool { return c.health(n, "/primary") == http.StatusOK })
+	if refused := strings.Count(c.ServerLog(n), "FATAL:  the database system is"); refused > 5 {
 		t.Errorf("the agent left %d refused connections in PostgreSQL's log", refused)
 	}
-	if !c.holds(n, "SELECT count(*) = 20000 FROM filler") {
+	if !c.Holds(n, "SELECT count(*) = 20000 FROM filler") {
 		t.Error("/primary answers 200 before the data is there")
 	}
 }
