@@ -104,7 +104,7 @@ func TestEveryFieldOfAPeersAnswerReachesTheSimulator(t *testing.T) {
 		},
 	} {
 		s, server := State{Self: "pg02", Phase: Following, Path: "/service/demo/", Arrived: "e1"}, standby
-		s.Store.Read, s.Memory.System, s.Memory.Term, s.Memory.Sync.Version = now, testSystemID, 3, 4
+		s.Store.Read, s.Memory.System, s.Memory.Term, s.Memory.Sync.Version = now.Add(-ttl), testSystemID, 3, 4
 		want := events.Peer{
 			Name: "pg02", Answered: true, Reachable: true, State: "running", Timeline: 2, Position: 90, Replayed: 80, Tags: tags(""),
 			DataID: "data", System: testSystemID, Path: s.Path, HasStore: true, Term: 3, SyncSeen: 4, Arrived: "e1",

@@ -46,8 +46,8 @@ func mergeHistory(known, local []events.HistoryLine, self events.NodeName, now t
 		}
 		out = append(out, l)
 	}
-	if keep > 0 && len(out) > keep {
-		out = out[len(out)-keep:]
+	if keep > 0 {
+		out = out[max(len(out)-keep, 0):]
 	}
 	for len(dcs.EncodeHistory(out)) > historyMax {
 		out = out[(len(out)+9)/10:]

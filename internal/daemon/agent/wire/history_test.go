@@ -2,11 +2,13 @@ package wire
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 )
 
 func TestHistoryKeepsWhatTheStoreKnows(t *testing.T) {
@@ -53,13 +55,21 @@ func TestHistoryKeepsWhatTheStoreKnows(t *testing.T) {
 	}
 }
 
-// Patroni before 2.1 has no status key. An invalid version doesn't count as one of those.
-func TestOldPatronisReadOptime(t *testing.T) {
-	for version, want := range map[string]bool{
-		"1.6.5": true, "2.0.2": true, "2.1.0": false, "3.0.2": false, "4.1.4": false, "": false, "x": false,
-	} {
-		if got := readsOptimeKey(events.Member{Version: version}); got != want {
-			t.Errorf("%q: %v", version, got)
+func TestTheHistoryKeyIsMadeFromTheStoresLinesAndTheServers(t *testing.T) {
+	s := &fsm.State{Self: "pg01"}
+	s.Store.View.History.Lines = []events.HistoryLine{{Timeline: 1, LSN: 100, Timestamp: "then", NewLeader: "pg02"}}
+	local := []events.HistoryLine{{Timeline: 1, LSN: 100}, {Timeline: 2, LSN: 200, Timestamp: "later"}}
+	const first, gap = `[1,100,"","then","pg02"],[2,200,"","later"],`, `[3,200,"begun by another member, and given up","later"],`
+	const last = `[4,200,"begun by another member, and given up","0001-01-01T00:00:00.000000+00:00","pg01"]`
+	for keep, want := range map[int]string{0: first + gap + last, 9: first + gap + last, 2: gap + last} {
+		s.Settings.MaxTimelinesHistory = keep
+		if got := History(s, fsm.WriteHistory{Timeline: 5}, local, time.Time{}).Writes[0].Value; string(got) != "["+want+"]" {
+			t.Errorf("with max_timelines_history %d: %s", keep, got)
 		}
+	}
+	full := []events.HistoryLine{{Timeline: 1, NewLeader: "pg01"}}
+	full[0].Reason = strings.Repeat("x", historyMax-len(dcs.EncodeHistory(full)))
+	if len(mergeHistory(nil, full, "pg01", time.Time{}, 0)) != 1 {
+		t.Error("a history that just fits is cut")
 	}
 }

@@ -1,7 +1,9 @@
 package wire
 
 import (
+	"context"
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 	"time"
@@ -217,5 +219,98 @@ func TestACopyReplacesNoOtherCluster(t *testing.T) {
 		if !errors.Is(err, dcs.ErrRefused) {
 			t.Errorf("%s was replaced: %v", name, err)
 		}
+	}
+}
+
+// failing passes calls on to a store, except that the call with a certain number fails.
+type failing struct {
+	dcs.Store
+	calls *int
+	at    int
+}
+
+func (f failing) next(ctx context.Context) error {
+	*f.calls++
+	if *f.calls == f.at {
+		return dcs.ErrUnavailable
+	}
+	return ctx.Err()
+}
+
+func (f failing) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
+	if err := f.next(ctx); err != nil {
+		return dcs.View{}, err
+	}
+	return f.Store.View(ctx, c)
+}
+
+func (f failing) Commit(ctx context.Context, t dcs.Txn) (events.Revision, error) {
+	if err := f.next(ctx); err != nil {
+		return 0, err
+	}
+	return f.Store.Commit(ctx, t)
+}
+
+func (f failing) Grant(ctx context.Context, id events.LeaseID, ttl time.Duration) (dcs.Lease, error) {
+	if err := f.next(ctx); err != nil {
+		return dcs.Lease{}, err
+	}
+	return f.Store.Grant(ctx, id, ttl)
+}
+
+func (f failing) Renew(ctx context.Context, id events.LeaseID) (dcs.Lease, error) {
+	if err := f.next(ctx); err != nil {
+		return dcs.Lease{}, err
+	}
+	return f.Store.Renew(ctx, id)
+}
+
+// failingAt returns a migration whose call with that number fails, and the count of its calls.
+func (w *twoStores) failingAt(at int) (Migration, *int) {
+	m, calls := w.migration(), new(0)
+	m.Source, m.Target = failing{m.Source, calls, at}, failing{m.Target, calls, at}
+	return m, calls
+}
+
+func TestACopyEndsAtItsFirstFailure(t *testing.T) {
+	for at := 1; at <= 5; at++ {
+		w := newTwoStores(t)
+		w.begin()
+		m, calls := w.failingAt(at)
+		_, err := m.Execute(t.Context(), fsm.CopyTarget{Epoch: "e1", Config: w.view(0).Config.Stored()})
+		if !errors.Is(err, dcs.ErrUnavailable) || *calls != at {
+			t.Errorf("call %d fails: the copy ends after %d with %v", at, *calls, err)
+		}
+	}
+}
+
+func TestWhatTheStepsOnTheTargetReport(t *testing.T) {
+	w := newTwoStores(t)
+	w.begin()
+	m, _ := w.failingAt(0)
+	step := func(action fsm.Action, want func() events.Result) {
+		t.Helper()
+		if got, err := m.Execute(t.Context(), action); err != nil || !reflect.DeepEqual(got, want()) {
+			t.Fatalf("%s: %+v, %v; want %+v", action.Kind(), got, err, want())
+		}
+	}
+	is := func(r events.Result) func() events.Result { return func() events.Result { return r } }
+	step(fsm.OpenTarget{Epoch: "e1"}, is(events.Result{}))
+	step(fsm.GrantTarget{TTL: time.Minute}, is(events.Result{Lease: "T1", TTL: time.Minute}))
+	step(fsm.RenewTarget{Lease: "T1"}, is(events.Result{Lease: "T1", TTL: time.Minute}))
+	step(fsm.CopyTarget{Epoch: "e1", Config: w.view(0).Config.Stored()}, func() events.Result {
+		return events.Result{Revision: w.view(1).Config.Stored()}
+	})
+	step(fsm.AcquireTarget{Lease: "T1", Config: w.view(1).Config.Stored()}, is(events.Result{}))
+	step(fsm.RenewTarget{Lease: "T1"}, is(events.Result{Lease: "T1", TTL: time.Minute, Held: true}))
+	w.commit(1, dcs.MarkMove(w.view(1).Config, &events.StoreMove{Epoch: "e1", Phase: events.MoveSettled}))
+	arrival := &events.Arrival{Epoch: "e1", System: "7000000000000000001", Term: 1}
+	step(fsm.OpenTarget{Epoch: "e1"}, is(events.Result{Held: true, Arrival: arrival}))
+}
+
+func TestACancelledMigrationIsNotMarkedAgain(t *testing.T) {
+	w := newTwoStores(t)
+	if _, err := Transaction(w.member("pg01"), nil, fsm.SettleMove{Config: w.view(0).Config.Stored()}); !errors.Is(err, dcs.ErrRefused) {
+		t.Errorf("without a marker: %v", err)
 	}
 }

@@ -37,3 +37,10 @@ func TestTheLockIsHandedOverOnlyToTheLeaseThatTheCandidateRenews(t *testing.T) {
 		t.Errorf("an unreachable candidate: %+v", p)
 	}
 }
+
+func TestAPeerWhoseServerIsDownKeepsTheLaterOfItsTimelines(t *testing.T) {
+	answer := restclient.Answer{Status: restclient.Status{Timeline: 3, Regent: restclient.RegentStatus{DownTimeline: 2}}}
+	if p := Peer("pg02", answer, 0); p.Timeline != 3 {
+		t.Errorf("%+v", p)
+	}
+}
