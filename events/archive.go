@@ -13,7 +13,8 @@ type Archiving struct {
 	// On is set if archive_mode is on or always, and the member's agent keeps track of the archive.
 	On    bool     `json:"on,omitempty"`
 	Known Archived `json:"known,omitzero"`
-	// Of says whose WAL Known is. It begins with the system identifier. Earlier releases publish none.
+	// Of identifies the cluster whose WAL the field Known describes. It begins with the system identifier. Earlier releases publish
+	// none.
 	Of string `json:"of,omitempty"`
 	// Waiting counts the files that this member has yet to archive. The oldest was written at Since, in seconds since 1970.
 	Waiting int   `json:"waiting,omitempty"`
@@ -22,7 +23,8 @@ type Archiving struct {
 	Failing string `json:"failing,omitempty"`
 	// Gap names segments that are not known to be archived, and that this member doesn't have.
 	Gap string `json:"gap,omitempty"`
-	// Last is the timeline on which this member was demoted with its cluster, until it has archived its shutdown checkpoint.
+	// Last is set on a former primary whose cluster was demoted to a standby cluster, until it has archived its shutdown checkpoint.
+	// It is the timeline of that checkpoint.
 	Last Timeline `json:"last,omitempty"`
 }
 

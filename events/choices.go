@@ -22,8 +22,8 @@ type PinFacts struct {
 	// Follows is set if the standby has an upstream. Upstream is the timeline that it reported.
 	Follows  bool     `json:"follows,omitempty"`
 	Upstream Timeline `json:"upstream,omitempty"`
-	// Archived is set if the archive has the timeline after the highest of those three, and TimedOut if it did not answer.
-	// Fork is where that timeline's history leaves the one before it, or nil if it doesn't say.
+	// Archived is set if the archive has a timeline after the highest of Cluster, Local and Upstream. TimedOut is set if the archive
+	// did not answer. Fork is where that later timeline leaves its parent, or nil if its history file doesn't say.
 	Archived bool `json:"archived,omitempty"`
 	TimedOut bool `json:"timed_out,omitempty"`
 	Fork     *LSN `json:"fork,omitempty"`

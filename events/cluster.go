@@ -117,13 +117,13 @@ type Member struct {
 	Impostors string `json:"impostors,omitempty"`
 	// Misconfigured is set if it has the tag nofailover only because it can't apply the dynamic configuration.
 	Misconfigured bool `json:"misconfigured,omitempty"`
-	// ExactUnder is set while it waits in a leader race, and XLogLocation is the end of its WAL. It is one more than the version of
-	// the status key, so that it is void once a member has led.
+	// ExactUnder is set while the member waits in a leader race, and XLogLocation is the exact end of its WAL. Its value is the
+	// status key's version plus one. A new leader writes the status key, and so makes the value void.
 	ExactUnder Revision `json:"exact_under,omitempty"`
 	// LocalCommit is set if this primary's commits wait for no standby, although synchronous mode is on.
 	LocalCommit bool `json:"local_commit,omitempty"`
-	// LeaderCheck is set while this standby can't reach the leader. It is a version of the sync key, which the leader replaces to show
-	// that it is alive.
+	// LeaderCheck is set while this standby can't reach the leader. It names the current version of the sync key. A leader that is
+	// alive answers by writing a new version.
 	LeaderCheck Revision `json:"leader_check,omitempty"`
 	// Unfit says why the member's last promotion failed; empty: it did not. Others
 	// need not wait for it in a race.
@@ -152,13 +152,15 @@ type Member struct {
 	Slots []SlotReport `json:"slots,omitempty"`
 	// RestartDue is set if the standby is about to be restarted for its copies of logical slots.
 	RestartDue bool `json:"restart_due,omitempty"`
-	// PlannedStop identifies the stop that this leader is preparing or carrying out. ArchiveBypass is set by a standby that
-	// can bypass the WAL archive for it. It repeats the PlannedStop when the leader need not wait any longer.
+	// PlannedStop identifies the stop that this leader is preparing or carrying out. ArchiveBypass is set by a standby that can
+	// check the WAL archive in advance of such a stop. Once it has, it sets the field to the leader's PlannedStop, and the leader
+	// stops waiting for it.
 	PlannedStop   string `json:"planned_stop,omitempty"`
 	ArchiveBypass string `json:"archive_bypass,omitempty"`
 	// AwaitsArchive is set while a slow restore_command holds up its recovery.
 	AwaitsArchive bool `json:"awaits_archive,omitempty"`
-	// Rewinds is set while it is being rewound, or waits with that for the leader's first checkpoint. The leader then hastens that.
+	// Rewinds is set while the member is being rewound, or its rewind waits for the leader's first checkpoint. The leader then runs
+	// that checkpoint at full speed.
 	Rewinds bool `json:"rewinds,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a delayed replica. AwaitsDelay is set if it doesn't stream because it has
 	// yet to replay the WAL that it has.

@@ -156,7 +156,8 @@ type LeaseLost struct {
 	Cause LossCause `json:"cause"`
 	Lease LeaseID   `json:"lease,omitempty"`
 	By    NodeName  `json:"by,omitempty"` // the new leader, with LossTaken
-	// Version is that of the leader key which By has seen replaced. LossTaken ends no other leadership.
+	// Version is the version of the leader key that the member By has seen replaced. LossTaken ends only the leadership under that
+	// version.
 	Version Revision `json:"version,omitempty"`
 }
 
@@ -253,11 +254,12 @@ type PulseChanged struct {
 	Pulse  Pulse    `json:"pulse"`
 	// Misses is the leader that, by that member's heartbeats, it can't reach.
 	Misses NodeName `json:"misses,omitempty"`
-	// Refused is set if they also say that the leader refuses its connections.
+	// Refused is set if that member's heartbeats also say that the leader refuses its connections.
 	Refused bool `json:"refused,omitempty"`
 	// Leads is the version of the leader key, if that member's heartbeats say that it holds it.
 	Leads Revision `json:"leads,omitempty"`
-	// Elects is the version of the sync key, if they say that the leader key is free and that member needs votes to take it.
+	// Elects is set if that member's heartbeats say that the leader key is free, and that it needs votes to take it. It is the
+	// version of the sync key that the votes are for.
 	Elects Revision `json:"elects,omitempty"`
 }
 
@@ -425,7 +427,8 @@ type Result struct {
 	// if that isn't known.
 	CheckpointLSN LSN `json:"checkpoint_lsn,omitempty"`
 	Position      LSN `json:"position,omitempty"` // what a candidate has flushed, or where SetSyncNames took effect
-	// Held is set if the target's leader key is attached to the lease, or if the target is settled (ADR 0024).
+	// Held is for a DCS migration (ADR 0024). After a renewal, it is set if the leader key in the new store is attached to the
+	// lease. After a read of the new store, it is set if the migration has ended there.
 	Held bool `json:"held,omitempty"`
 	// GivenUp is the diverged WAL that this operation discarded.
 	GivenUp    *GivenUp       `json:"given_up,omitempty"`

@@ -29,9 +29,11 @@ type Peer struct {
 	Tags     Tags `json:"tags"`
 	// Barred is set if its host lacks something that a leader needs, such as a required watchdog.
 	Barred bool `json:"barred,omitempty"`
-	// Detached is the version of the sync key under which it has voted: it confirms nothing beyond Position (S31); nil: it hasn't.
+	// Detached is set if the peer has voted: it has left its upstream, and will confirm no WAL beyond Position (S31). It is the
+	// version of the sync key that the vote is for.
 	Detached *Revision `json:"detached,omitempty"`
-	// OwnTimeline is set if it has voted, but may have begun its timeline itself, whatever the number. It gets no votes.
+	// OwnTimeline is set if the peer has voted, but may have been promoted by hand. Its timeline may then differ from another of the
+	// same number, so it gets no votes.
 	OwnTimeline bool `json:"own_timeline,omitempty"`
 	// LeftHistoryAt is where its data forks from the cluster's last timeline, if it was promoted while another member led.
 	LeftHistoryAt LSN `json:"left_history_at,omitempty"`

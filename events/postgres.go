@@ -17,8 +17,8 @@ type PostgresState struct {
 	PID int `json:"pid,omitempty"`
 	// Adopted is set if the keeper guards this server, but has not started it (S5).
 	Adopted bool `json:"adopted,omitempty"`
-	// Ended is how the keeper's last server ended, nil while one runs or if none ended under
-	// this keeper: an observation may come before the event that tells the same.
+	// Ended says how the keeper's last server ended. It is nil while a server runs, and if none has ended under this keeper. The
+	// event PostgresDown says the same, but an observation may arrive first.
 	Ended *PostgresDown `json:"ended,omitempty"`
 	// Ready is set if the server answered the monitoring query. One that is Running and not Ready is starting, stopping,
 	// hung, or out of connections. Why says which, if that is known.
@@ -76,8 +76,8 @@ type PostgresState struct {
 	WALFree uint64 `json:"wal_free,omitempty"`
 	// ApplyDelay is recovery_min_apply_delay of a standby.
 	ApplyDelay time.Duration `json:"apply_delay,omitempty"`
-	// Outgrown names the parameters that were raised on the primary and are too low here: the standby
-	// replays nothing, and can't be promoted, until it is restarted. Empty: that isn't so.
+	// Outgrown names the parameters that were raised on the primary, and are now too low on this standby. It replays nothing, and
+	// can't be promoted, until it is restarted. The field is empty if there are none.
 	Outgrown string `json:"outgrown,omitempty"`
 	// Timeline is a primary's current timeline, or the one that a standby receives or replays.
 	Timeline Timeline `json:"timeline,omitempty"`
@@ -120,8 +120,8 @@ type PostgresState struct {
 	Archive Archiving `json:"archive,omitzero"`
 	// ArchiveCall is the slow run of restore_command that recovery waits for, if there is one.
 	ArchiveCall ArchiveCall `json:"archive_call,omitzero"`
-	// CanBypassArchive is set if this member has a restore_command as a standby to which an ArchiveRule can apply, whether or
-	// not the server runs. It is not set for a running primary. BypassesArchive is set while such a rule is installed.
+	// CanBypassArchive is set if this member has a restore_command whose calls the agent can limit by an ArchiveRule. That holds for
+	// a standby, whether or not it runs, and never for a running primary. BypassesArchive is set while such a rule is installed.
 	CanBypassArchive bool `json:"can_bypass_archive,omitempty"`
 	BypassesArchive  bool `json:"bypasses_archive,omitempty"`
 	// ClientBackends counts the client sessions, without the two that the agent keeps. It may be five seconds old.
@@ -143,8 +143,8 @@ type DataDir struct {
 	ID DataID `json:"id,omitempty"`
 	// CacheSum is the hash of the patroni.dynamic.json that this run of the agent last wrote into this data; empty: it wrote none.
 	CacheSum string `json:"cache_sum,omitempty"`
-	// Standby is set if standby.signal or recovery.signal exists. The file that the keeper leaves after a primary doesn't
-	// count until a server has run with it.
+	// Standby is set if standby.signal or recovery.signal exists. The keeper also leaves a standby.signal when a primary has
+	// stopped. That one counts only after a server has run with it.
 	Standby bool `json:"standby,omitempty"`
 	// Recovering is set if the server is to recover a restored backup, and then end recovery by itself.
 	Recovering bool `json:"recovering,omitempty"`
@@ -238,7 +238,8 @@ type Divergence struct {
 	Unreplayed bool `json:"unreplayed,omitempty"`
 	// ForkUnsure is set if both sides wrote a timeline of the same number, so ForkLSN may not be where their WAL parts.
 	ForkUnsure bool `json:"fork_unsure,omitempty"`
-	// Behind is set if the local WAL is known to end before ForkLSN. That is never so for the data on which that WAL was written.
+	// Behind is set if the local WAL is known to end before ForkLSN. The data is then not that of the server which wrote the WAL up
+	// to the fork.
 	Behind bool `json:"behind,omitempty"`
 	// NoCopy is why the data can't be replaced now, although this result and the settings would allow that.
 	NoCopy string `json:"no_copy,omitempty"`

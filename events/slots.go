@@ -25,7 +25,8 @@ type SlotState struct {
 	TwoPhase bool `json:"two_phase,omitempty"`
 	// Consumer is the application_name and address of the replication connection that reads from it, if one does.
 	Consumer string `json:"consumer,omitempty"`
-	// Confirmed is up to where the consumer of a logical slot has everything; 0 while the slot is being made.
+	// Confirmed is the position up to which the consumer of a logical slot has confirmed all changes. It is 0 while the slot is
+	// being created.
 	Confirmed LSN `json:"confirmed,omitempty"`
 	// HoldsRows is set if it has an xmin or a catalog_xmin, so that vacuum leaves rows for it.
 	HoldsRows bool `json:"holds_rows,omitempty"`

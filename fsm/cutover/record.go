@@ -99,8 +99,8 @@ type Change struct {
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`
-	// Archive is set once a primary has seen to the archive for the current generation. BacksUp is set if it has then
-	// started `regent backup`.
+	// Archive is set once a primary has prepared the WAL archive for the current generation. BacksUp is set if it has then started
+	// `regent backup`.
 	Archive events.ArchiveState `json:"archive,omitempty"`
 	BacksUp bool                `json:"backs_up,omitempty"`
 	// Gap says why a restore to the end of the archive lacks WAL.
@@ -139,7 +139,7 @@ type Report struct {
 	Mirrored bool `json:"mirrored,omitempty"`
 	// Checkpointed is set once it has run the checkpoint for an imminent stop.
 	Checkpointed bool `json:"checkpointed,omitempty"`
-	// Reached is the end of its old data's WAL, or nil until it has read that.
+	// Reached is the end of the WAL of this member's old data, or nil until the member has read that.
 	Reached *Reach `json:"reached,omitempty"`
 	// Stopped is the serial under which it last stopped its server, and Tidied that under which it last checked its
 	// retained data.
@@ -147,7 +147,7 @@ type Report struct {
 	Tidied  int64 `json:"tidied,omitempty"`
 	// Kept are its retained data directories.
 	Kept []string `json:"kept,omitempty"`
-	// Lacks is set if the old data is not among them. It was deleted or reused, or the host is a new one.
+	// Lacks is set if this member has not retained the old data. That was deleted or reused, or the host is a new one.
 	Lacks bool `json:"lacks,omitempty"`
 	// Warning is what the operator must know before removing the old version from its host.
 	Warning string `json:"warning,omitempty"`
@@ -195,7 +195,8 @@ func (c *Change) OwesArchive(primary events.NodeName) bool {
 // Links reports whether the new data shares its files with the old.
 func (c *Change) Links() bool { return c.Upgrade.Transfer == events.TransferLink }
 
-// Spent reports whether the member's old data shares its files with the new, which has run on them.
+// Spent reports whether the member's old data is unusable, because it shares its files with the new data, and PostgreSQL has run
+// on that.
 func (c *Change) Spent(name events.NodeName) bool { return c.Served && c.Links() && name == c.Former }
 
 // Whole reports whether the member's old data is known to have all that the former primary wrote.

@@ -35,10 +35,11 @@ type Note struct {
 	Left string `json:"left,omitempty"`
 	// Fresh is set if the journal is about other data, so that the next state machine starts without it.
 	Fresh bool `json:"fresh,omitempty"`
-	// Next is the generation that is replacing Has. Shelved is set once Has has been moved to its retained data directory.
+	// Next is the generation that is replacing Has. Shelved is set once the data of Has has been moved to its retained data
+	// directory.
 	Next    *Generation `json:"next,omitempty"`
 	Shelved bool        `json:"shelved,omitempty"`
-	// Exchanged is the serial of the record under which that last began.
+	// Exchanged is the serial of the record under which this member last began to replace its data.
 	Exchanged int64 `json:"exchanged,omitempty"`
 	// Draft is the generation of an upgrade that has never run, and that may be thrown away.
 	Draft string `json:"draft,omitempty"`
@@ -48,9 +49,9 @@ type Note struct {
 	Mirror string `json:"mirror,omitempty"`
 	// Reusing is set while the data directory is being built from the member's own files. It may be incomplete.
 	Reusing bool `json:"reusing,omitempty"`
-	// Made describes the new data once it is complete. It is never built again then, because other members may know a
-	// record that names it and that the store has lost. Failure is why it didn't start. Both are valid only under the
-	// serial of Record.
+	// Made describes the new data once it is complete. That data is never built again. Other members may already know a record that
+	// names it, even if the store has lost that record. Failure is why the new data didn't start. Both fields are valid only under
+	// the serial of Record.
 	Made    *Made  `json:"made,omitempty"`
 	Failure string `json:"failure,omitempty"`
 	// Config is the dynamic configuration, for a store that loses it while no state machine remembers it.
@@ -186,8 +187,9 @@ func (s *Situation) leadsWithoutNote(c *Change) bool {
 	return leads && (c.Phase == Finished || tookPart)
 }
 
-// PassedRestore reports whether data that reaches so far has come after a restore that this member has finished. Such data lacks
-// the generation's stamp if it is from an earlier backup, and has followed the restore's timeline through the archive.
+// PassedRestore reports whether data whose WAL ends there already continues the history of a restore that this member has
+// finished. Such data may lack the mark of that generation: it may come from an earlier backup, and have followed the restore's
+// timeline through the archive.
 func (s *Situation) PassedRestore(reach func() Reach) bool {
 	c := &s.Record.Change
 	restored := c.Kind == Restore && !c.Back && c.From.System == c.To.System
@@ -232,7 +234,7 @@ func (s *Situation) neverRan() bool {
 	return c.Phase == Starting && !c.Back && untouched
 }
 
-// MayReuse reports whether this member is to make its new data of its own files when it exchanges its data now (S51).
+// MayReuse reports whether this standby is to build its new data from its own relation files, instead of a full copy (S51).
 func (s *Situation) MayReuse() bool {
 	c := &s.Record.Change
 	upgradeServes := c.Phase == Serving && !c.Back
@@ -240,7 +242,8 @@ func (s *Situation) MayReuse() bool {
 	return c.Reuse && upgradeServes && wholeStandby
 }
 
-// UndoesLinks reports whether this member's old data is to be made usable again before it exchanges its data.
+// UndoesLinks reports whether this member's old data, which pg_upgrade --link has disabled, is to be made usable again before it
+// is put back.
 func (s *Situation) UndoesLinks() bool {
 	c := &s.Record.Change
 	revertedUnserved := c.Back && !c.Served

@@ -60,7 +60,8 @@ func (s Situation) pickAmong(names []events.NodeName) events.SyncNames {
 	return picked
 }
 
-// mayConnect reports whether nothing is known that keeps the member from streaming from this one soon, alone under its name.
+// mayConnect reports whether nothing is known that keeps the member from streaming from this one soon, alone under its name. The
+// first commits would otherwise block on it, or be confirmed by an impostor.
 func (s *Situation) mayConnect(m events.Member) bool {
 	streams := Streams(s.Standbys, m.Name)
 	elsewhere := m.Tags.NoStream || m.Tags.ReplicateFrom != "" && !Same(events.NodeName(m.Tags.ReplicateFrom), s.Self)

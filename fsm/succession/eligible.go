@@ -278,6 +278,8 @@ const (
 // mayHaveForgottenPromise reports whether no promise is known to bind this member, but one from before the agent's start may.
 func (s Situation) mayHaveForgottenPromise(p Promises) bool {
 	k := s.View.Failsafe
+	// A promotion against a forgotten promise would make a second primary. But no primary has asked for one if failsafe mode is not
+	// in use, or if the failsafe key names only this member.
 	alone := len(k.Members) == 1 && k.Has(s.Self)
 	asked := s.Settings.Failsafe || len(k.Members) > 0
 	unknown := p.Unproven && s.Now >= p.Until
