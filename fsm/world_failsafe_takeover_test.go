@@ -196,8 +196,8 @@ func TestEachRuleOfATakeoverInFailsafeModeIsNeeded(t *testing.T) {
 			w.write(dcs.Put(dcs.KeyFailsafe, dcs.EncodeFailsafe(map[events.NodeName]string{old.name: old.set.APIURL})))
 		}), "was taken"},
 		"a late takeover":            {ruleInFlight, false, arrivesAfterAPromise, "has promises"},
-		"a blip under promises":      {ruleBound, false, blipUnderPromises, stops},
-		"the same with a quorum":     {ruleBound, true, blipUnderPromises, stops},
+		"a blip under promises":      {ruleBound, false, blipUnderPromises, "against its promise"},
+		"the same with a quorum":     {ruleBound, true, blipUnderPromises, "against its promise"},
 		"a blip early in an outage":  {ruleSilence, false, blipInAnOutage(time.Second), stops},
 		"a blip late in an outage":   {ruleSilence, true, blipInAnOutage(35 * time.Second), stops},
 		"an outage after a takeover": {ruleDropped, false, outageAfterATakeover, stops},

@@ -97,9 +97,18 @@ func (n *node) checkMayWrite(f Fence) {
 
 // checkDeadline fails if the keeper would let a primary run when the store may have given the lock to another member (S6, S12).
 func (n *node) checkDeadline(f Fence) {
+	if f.Deadline > n.covered && n.aloneInFailsafeKey() {
+		n.cover(n.granted)
+	}
 	if f.Deadline > n.covered {
 		n.w.fail("the fence of %s is %s later than the end of its lease", n.name, f.Deadline.Sub(n.covered))
 	}
+}
+
+// aloneInFailsafeKey reports whether the failsafe key lets no other member lead. Then there is nobody to ask for a promise.
+func (n *node) aloneInFailsafeKey() bool {
+	members := n.stored().Failsafe.Members
+	return len(members) == 1 && members[0].Name == n.name
 }
 
 // checkWritten checks a transaction that the store has just accepted.
