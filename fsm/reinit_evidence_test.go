@@ -96,3 +96,16 @@ func TestAnUnfinishedReinitSparesDataThatWasPutThereSince(t *testing.T) {
 		}
 	}
 }
+
+// A new copy may not stream at first. It must then be compared itself, and not be stopped for what was found in the former data.
+func TestAVerdictEndsWithTheDataThatItWasAbout(t *testing.T) {
+	found := events.Result{Divergence: &events.Divergence{Verdict: events.VerdictClone}}
+	s := trioWith(trioRejoining, trioOutcome(Judge{}, events.Done, found))()
+	if s.verdict() != events.VerdictClone {
+		t.Fatalf("the comparison doesn't count: %+v", s.Rejoin)
+	}
+	trioOutcome(Clone{}, events.Done, events.Result{})(s)
+	if s.verdict() != "" {
+		t.Errorf("the new copy has the verdict %q", s.verdict())
+	}
+}

@@ -162,7 +162,7 @@ func (r *RejoinWork) cloneFailed() {
 // cloned forgets what was known of the former data.
 func (r *RejoinWork) cloned(method string) {
 	r.Stage, r.Why, r.Reinit, r.Method = rejoinCloned, "", false, method
-	r.Copied, r.Gone, r.Rewound, r.Via = true, false, false, ""
+	r.Copied, r.Gone, r.Rewound, r.Via, r.Verdict = true, false, false, "", nil
 }
 
 // beginStart counts a start as a standby that is to stream from via; empty: from the leader.

@@ -110,7 +110,7 @@ func (n *node) learn(o Ordered) (events.Class, events.Result) {
 // compare gathers the facts of a comparison from the model, as package rejoin does from the servers.
 func (n *node) compare(with events.Upstream) (events.Class, events.Result) {
 	p, up := n.pg, n.pg.reaches(&with)
-	if up == nil {
+	if up == nil || !p.data || p.fresh {
 		return events.Unavailable, events.Result{}
 	}
 	seen := p.observe()

@@ -34,7 +34,7 @@ type Comparison struct {
 	CheckpointPending bool
 }
 
-// Rejoin decides whether a member follows the upstream, is rewound, is copied anew, or waits (S23).
+// Rejoin decides whether a member follows the upstream, is rewound, is reinitialized, or waits (S23).
 func Rejoin(c Comparison) events.Divergence {
 	d := c.Divergence
 	verdict := func(v events.Verdict, format string, args ...any) events.Divergence {
@@ -42,14 +42,14 @@ func Rejoin(c Comparison) events.Divergence {
 		d.Why += fmt.Sprintf(format, args...)
 		return d
 	}
-	name, differs := c.Upstream.Name, c.Why != ""
+	name := c.Upstream.Name
 	switch {
 	case c.Interrupted != "":
 		return verdict(events.VerdictClone, "the data directory was %s", c.Interrupted)
 	case c.UpstreamRecovering && !c.Upstream.Recovering: // the fork is not known before its promotion
 		return verdict(events.VerdictWait, "%s is still in recovery", name)
 
-	case differs: // see below
+	case c.Why != "": // the histories differ, and the next switch chooses the remedy
 	case c.Trails:
 		return verdict(events.VerdictFollow, "%s is a standby that has not yet received the WAL that this member has", name)
 	case c.EndedRecovery: // it has WAL of its own before the fork, where pg_rewind doesn't look

@@ -379,7 +379,8 @@ func (m *Manager) AskPrimary(ctx context.Context, of events.Upstream) (events.LS
 // walGone reports whether the upstream has removed the WAL that a running standby needs next. It requests that WAL as a
 // walreceiver would, without a slot. If in doubt, it returns false.
 func (m *Manager) walGone(ctx context.Context, c comparison) bool {
-	local, from := c.local, c.fork.ours.Floor(c.local.lsn)
+	local := c.local
+	from := c.fork.ours.Floor(local.lsn)
 	if !local.answered || local.writable || local.lsn == 0 {
 		return false // only a running standby knows which WAL it needs next
 	}

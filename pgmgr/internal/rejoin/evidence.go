@@ -50,7 +50,7 @@ func blameData(err error, output string, reasons *regexp.Regexp) error {
 // Confirm fails unless the data, as it is now, shows the cause for which it is to be replaced (S45).
 func (m *Manager) Confirm(ctx context.Context, cause events.ReplaceCause, primary events.Upstream) error {
 	d, err := m.Judge(ctx, primary)
-	walGone := false
+	var walGone bool
 	if err == nil && cause == events.ReplaceWALRemoved && d.Verdict == events.VerdictFollow {
 		walGone, err = m.nobodyHasNextWAL(ctx, primary)
 	}
