@@ -134,7 +134,8 @@ func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
 			t.Fatalf("%+v: %v; the pid was %d, and is %d", c, err, pid, b.pid())
 		}
 	}
-	b.must("follow", b.Follow(b.ctx(), &up))
+	b.wantClass("start", b.StartFollowing(b.ctx(), StartOptions{Standby: true, Upstream: &up, NoRestart: true}), ErrNeedsRestart)
+	b.must("start with a restart", b.StartFollowing(b.ctx(), StartOptions{Standby: true, Upstream: &up}))
 	b.awaitStreaming(c)
 	if st := b.observe(); st.PendingRestart {
 		t.Errorf("a restart is pending: %s", st.PendingReason)

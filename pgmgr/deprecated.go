@@ -68,20 +68,20 @@ func (m *Manager) Reapply(ctx context.Context) (changed bool, err error) {
 //
 // Deprecated: It may restart the server. Use [Manager.Repoint], and [Manager.RestartStandby] after [ErrNeedsRestart].
 func (m *Manager) Follow(ctx context.Context, upstream *events.Upstream) error {
-	return m.restartIfNeeded(ctx, upstream, m.Repoint(ctx, upstream, false))
+	return m.restartIfNeeded(ctx, StartOptions{Upstream: upstream}, m.Repoint(ctx, upstream, false))
 }
 
 // Detach stops a standby from streaming, with a stronger guarantee than Follow(nil) (S31).
 //
 // Deprecated: It may restart the server. Use [Manager.Repoint], and [Manager.RestartStandby] after [ErrNeedsRestart].
 func (m *Manager) Detach(ctx context.Context) error {
-	return m.restartIfNeeded(ctx, nil, m.Repoint(ctx, nil, true))
+	return m.restartIfNeeded(ctx, StartOptions{}, m.Repoint(ctx, nil, true))
 }
 
 // restartIfNeeded is for callers that have no state machine to order the restart.
-func (m *Manager) restartIfNeeded(ctx context.Context, upstream *events.Upstream, err error) error {
-	if errors.Is(err, ErrNeedsRestart) {
-		return m.RestartStandby(ctx, upstream)
+func (m *Manager) restartIfNeeded(ctx context.Context, o StartOptions, err error) error {
+	if errors.Is(err, ErrNeedsRestart) && !o.NoRestart {
+		return m.RestartStandby(ctx, o.Upstream)
 	}
 	return err
 }

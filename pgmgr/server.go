@@ -135,7 +135,7 @@ func (m *Manager) KeepLogShort(ctx context.Context) { m.server.KeepLogShort(ctx)
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections.
 func (m *Manager) Start(ctx context.Context, o StartOptions) error {
-	return m.restartIfNeeded(ctx, o.Upstream, m.server.Start(ctx, o))
+	return m.restartIfNeeded(ctx, o, m.server.Start(ctx, o))
 }
 
 // Stop stops the server, and returns nil only when no process of the data directory is left (S1).
