@@ -57,7 +57,8 @@ func needed(key events.Sync) int { return max(len(key.Standbys)-key.Quorum, 0) }
 // checkClaim fails if more standbys of the sync key lack an acknowledged commit than its quorum allows (S30, S72). A
 // failover could then elect one of them.
 func (w *world) checkClaim(key events.Sync, commit written) {
-	if w.old { // that PostgreSQL acknowledges its first commits after a start without any standby
+	// No agent can make the first commits wait for a standby if PostgreSQL is too old, or if it was promoted by hand.
+	if w.old || commit.branch.byHand {
 		return
 	}
 	lacking := 0
