@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"compress/gzip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -50,6 +51,54 @@ func TestAReservedHistoryBlocksNoOtherOfItsName(t *testing.T) {
 		}
 		if got := sameWALFile(paths[0], paths[1]); got != want {
 			t.Errorf("%q counts as archived by %q: %t", texts[0], texts[1], got)
+		}
+	}
+}
+
+func TestOnlyAWholeAndEqualCopyCounts(t *testing.T) {
+	segment, history := contentOf(fileName("1.3")), contentOf(fileName("h2"))
+	packed := func(text string) string {
+		var b bytes.Buffer
+		w := gzip.NewWriter(&b)
+		if _, err := w.Write([]byte(text)); err != nil || w.Close() != nil {
+			t.Fatal(err)
+		}
+		return b.String()
+	}
+	const missing = "no file"
+	for name, c := range map[string]struct {
+		file, ours, suffix, theirs string
+		same                       bool
+	}{
+		"a compressed segment":       {"1.3", segment, ".gz", packed(segment), true},
+		"without its checksum":       {"1.3", segment, ".gz", packed(segment)[:len(packed(segment))-4], false},
+		"one that is not compressed": {"1.3", segment, ".gz", segment, false},
+		"a compressed history":       {"h2", history, ".gz", packed(history), true},
+		"two empty histories":        {"h2", "", "", "", false},
+		"an empty partial segment":   {"1.3p", segment, "", "", false},
+		"two missing files":          {"1.3", missing, "", missing, false},
+	} {
+		ours, theirs := filepath.Join(t.TempDir(), fileName(c.file)), filepath.Join(t.TempDir(), fileName(c.file)+c.suffix)
+		for path, content := range map[string]string{ours: c.ours, theirs: c.theirs} {
+			if content != missing && os.WriteFile(path, []byte(content), 0o600) != nil {
+				t.Fatal("cannot write", path)
+			}
+		}
+		if sameWALFile(ours, theirs) != c.same {
+			t.Errorf("%s counts as archived: %t", name, !c.same)
+		}
+	}
+}
+
+func TestWhichCommandsEndAtThePathThatTheyTest(t *testing.T) {
+	for command, want := range map[string]bool{
+		"test ! -f /a/%f && gzip </dev/stdin >/a/%f": true,
+		"test ! -f /a/%f && cp %p /b/%f":             false,
+		"test ! -f /a/%f && mv /b/x /a/":             false,
+		"test ! -f /a/%f && sync":                    false,
+	} {
+		if endsAtTestedPath(command) != want {
+			t.Errorf("%s: %t", command, !want)
 		}
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -40,6 +41,7 @@ type member struct {
 	*Manager
 	instance.Postmaster
 	t        *testing.T
+	ctx      context.Context
 	dir      string
 	cfg      spec.Config
 	ledger   ledger
@@ -48,6 +50,7 @@ type member struct {
 	peers    ArchivePeers
 	server   server
 	reloaded bool
+	failing  string
 }
 
 const system = "7000000001"
@@ -65,7 +68,12 @@ func play(t *testing.T, given string, do func(*member) error, rows []row) {
 func (m *member) expect(do func(*member) error, want string) {
 	m.t.Helper()
 	before := m.facts()
-	err := do(m)
+	var err error
+	if m.failing == "" {
+		err = do(m)
+	} else {
+		err = procs.Failing(m.failing, func() error { return do(m) })
+	}
 	want, failure, _ := strings.Cut(want, "! ")
 	if (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
 		m.t.Errorf("got the error %v, want %q", err, failure)
@@ -104,7 +112,7 @@ func words(text string) (all []string) {
 
 func newMember(t *testing.T, given string) *member {
 	dir, err := os.MkdirTemp("", "m") // short, because it holds a socket
-	m := &member{t: t, dir: disk.RealPath(dir), ledger: ledger{Cluster: system}, peers: ArchivePeers{Ready: true}}
+	m := &member{t: t, ctx: t.Context(), dir: disk.RealPath(dir), ledger: ledger{Cluster: system}, peers: ArchivePeers{Ready: true}}
 	m.must(err)
 	t.Cleanup(func() { m.must(os.RemoveAll(dir)) })
 	m.cfg = spec.Config{
@@ -176,6 +184,7 @@ func (m *member) set(word string) bool {
 	flags := map[string]*bool{
 		"saved": &m.ledger.Saved, "linked": &m.ledger.Linked, "untracked": &m.ledger.Untracked, "held": &m.cfg.Held, "sound": &m.peers.Sound,
 		"patroni": &m.peers.Untracked, "streaming": &m.seen.Streaming, "recovering-upstream": &m.server.recovering,
+		"skips": &m.server.skips,
 	}
 	number := spec.Atoi(value)
 	switch name {
@@ -202,6 +211,8 @@ func (m *member) set(word string) bool {
 		m.ledger.Cluster = value
 	case "last":
 		m.ledger.Last, m.ledger.End = fileName(value), position(value[2:])+160
+	case "end": // of the WAL, in bytes into the last segment
+		m.ledger.End += events.LSN(number) - 160
 	case "lastQueued":
 		m.ledger.LastQueued = fileName(value)
 	case "gap":
@@ -216,10 +227,12 @@ func (m *member) set(word string) bool {
 		m.cfg.ArchiveKeep = int64(number) * segmentSize
 	case "tests": // archive_command shows where the archive is
 		m.command("test ! -f DIR/archive/%f && cp %p DIR/archive/%f")
-	case "restores":
-		m.cfg.RecoveryConf = map[string]string{"restore_command": "cp " + m.dir + "/archive/%f %p"}
+	case "restores": // the value follows the copy in restore_command
+		m.cfg.RecoveryConf = map[string]string{"restore_command": "cp " + m.dir + "/archive/%f %p" + value}
 	case "remote": // it is in a standby cluster
 		m.cfg.Standby = &spec.StandbyCluster{}
+	case "forks": // of timeline 3, which a recovery has begun before it reached timeline 2
+		m.write(m.cfg.WALPath(fileName("h3")), "1\t0/5000050\tx\n2\t0/3000050\tx\n")
 	case "upstream":
 		m.server.timeline = events.Timeline(number)
 	case "upstream-system":
@@ -252,6 +265,8 @@ func (m *member) disturb(word string) {
 		path = cmp.Or(path, statusPath(m.cfg, fileName(value), statusDone))
 		m.must(os.RemoveAll(path))
 		m.write(path+"/file", "")
+	case "blocked-wal":
+		m.must(errors.Join(os.Remove(m.cfg.WALPath(fileName(value))), os.Mkdir(m.cfg.WALPath(fileName(value)), 0o700)))
 	case "no":
 		m.must(os.RemoveAll(cmp.Or(path, m.cfg.DataPath(value))))
 	case "file":
@@ -264,6 +279,24 @@ func (m *member) disturb(word string) {
 		m.must(m.Mark(value))
 	case "failure":
 		m.archive.failure.Store(new("earlier"))
+	case "failing": // a system call
+		m.failing = value
+	case "shared": // an interrupted move has linked the file into the spool
+		m.must(os.Link(m.cfg.WALPath(fileName(value)), SpoolPath(m.cfg, SpoolQueue, fileName(value))))
+	case "whole": // its copy in the archive has a segment's size
+		m.must(os.Truncate(m.dir+"/archive/"+fileName(value), segmentSize))
+	case "stuck":
+		m.archive.watch = archiveWatch{head: fileName(value), failing: "stuck", ask: time.Now().Add(time.Hour)}
+	case "moved": // the archiver has left the file at which the agent first saw it
+		m.archive.firstWaiting.Store(new(""))
+	case "unready":
+		m.peers.Ready = false
+	case "canceled":
+		ended, cancel := context.WithCancel(m.ctx)
+		cancel()
+		m.ctx = ended
+	case "busy": // another file is being archived
+		m.Pushing.Lock()
 	case "trusted":
 		m.archive.trusted.Store(true)
 	case "answers": // the value is the file at which the archiver fails
@@ -307,7 +340,7 @@ func shortName(name string) string {
 	return fmt.Sprintf("%d.%d%s", pgdata.ParseTimelineHex(name[:8]), segment, strings.Replace(name[24:], ".partial", "p", 1))
 }
 
-// put writes a WAL file to its places. A place with a star gets another file's content, and one with a slash half of its own.
+// put writes a WAL file to its places. After a place, * means another file's content, / half of its own, and _ none.
 func (m *member) put(short, places string) bool {
 	name := fileName(short)
 	if name == "" {
@@ -320,10 +353,12 @@ func (m *member) put(short, places string) bool {
 			content = strings.ReplaceAll(content, "50\t", "58\t")
 		case strings.HasSuffix(place, "*"):
 			content = contentOf(fileName("1.99"))
+		case strings.HasSuffix(place, "_"):
+			content = ""
 		case strings.HasSuffix(place, "/"):
 			content = content[:len(content)/2]
 		}
-		switch place = strings.TrimRight(place, "*/"); {
+		switch place = strings.TrimRight(place, "*/_"); {
 		case place == "ready", place == "done":
 			m.write(statusPath(m.cfg, name, "."+place), "")
 			m.write(m.cfg.WALPath(name), content)

@@ -4,6 +4,10 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -13,7 +17,7 @@ import (
 
 func archives(m *member) error {
 	before, _ := QueuedFiles(m.cfg)
-	count, err := m.ArchiveQueued(m.t.Context(), system)
+	count, err := m.ArchiveQueued(m.ctx, system)
 	if after, _ := QueuedFiles(m.cfg); err == nil && count != len(before)-len(after) {
 		return errors.New("the count is wrong")
 	}
@@ -44,11 +48,22 @@ func TestAFileLeavesTheQueueOnlyOnceItIsArchived(t *testing.T) {
 		{"a library needs a primary", "archive_library=x 1.3=queue", "failure ! only a running primary"},
 		{"unless the archive has the file", "archive_library=x restores 1.3=queue+archive", "1.3=archive"},
 		{"a refused duplicate", "tests 1.3=queue+archive", "calls=1.3 1.3=archive"},
+		{"not before it is on disk", "tests 1.3=wal+link+archive failing=fsync", "calls=1.3 1.3=done+link+archive failure ! exit status 1"},
+		{"no command runs beside a mark as done", "1.3=done+link failing=unlink", "failure ! input/output"},
+		{"a loss stays queued until it is recorded", "1.3=link* failing=fsync", "failure ! input/output"},
+		{"a file without a header is not overwritten", "1.3=queue_", "calls=1.3 1.3=archive*"},
 		{"half of a copy is completed", "tests 1.3=queue+archive/", "calls=1.3 1.3=archive"},
 		{"another file of that name", "tests trusted 1.3=queue+archive*", "calls=1.3 failure ! exit status 1"},
 		{"another history of that number", "tests h3=queue+archive*", "calls=h3 failure ! exit status 1"},
 		{"any partial segment will do", "tests 1.3p=queue+archive*", "calls=1.3p 1.3p=archive*"},
 		{"a copy that restore_command finds", "restores trusted 1.3=queue+archive+refused", "calls=1.3 1.3=archive"},
+		{"not another file that it finds", "restores trusted 1.3=queue+archive*+refused", "calls=1.3 failure ! exit status 1"},
+		{"nor one after which it fails", "restores=;false trusted 1.3=queue+archive+refused", "calls=1.3 failure ! exit status 1"},
+		{"nor one in the remote's archive", "remote restores trusted 1.3=queue+archive+refused", "calls=1.3 failure ! exit status 1"},
+		{"nor one beside a command that is killed", "restores trusted system=archive_command='kill${IFS}$$' 1.3=queue+archive",
+			"failure ! signal"},
+		{"a stop ends the round", "canceled 1.3-4=done+link", "failure ! canceled"},
+		{"a history file is never too new", "standby streaming h3=queue", "calls=h3 h3=archive"},
 		{"none that it can't find", "trusted 1.3=queue+archive+refused", "calls=1.3 failure ! set a restore_command"},
 		{"an overwritten segment is a gap", "1.3-4=link*", "-1.3-4 gap=3-5 failure ! overwrote it"},
 		{"that joins an earlier one", "1.3=link* gap=5-6", "-1.3 gap=3-6 failure ! overwrote it"},
@@ -91,7 +106,7 @@ func TestAReservedNumberDoesNotReplaceARealHistoryFile(t *testing.T) {
 func TestWhatAStoppingAgentArchives(t *testing.T) {
 	finishes := func(led bool) func(*member) error {
 		return func(m *member) error {
-			err := m.FinishArchiving(m.t.Context(), led)
+			err := m.FinishArchiving(m.ctx, led)
 			if m.archive.finishing.Load() {
 				return errors.New("it is still finishing")
 			}
@@ -117,7 +132,7 @@ func TestWhatAStoppingAgentArchives(t *testing.T) {
 
 func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 	const saved = " saved linked recycling=off"
-	play(t, "known=2:0-5", func(m *member) error { return m.SaveBacklog(m.t.Context()) }, []row{
+	play(t, "known=2:0-5", func(m *member) error { return m.SaveBacklog(m.ctx) }, []row{
 		{"as links", "led=2 2.5=done 2.6=ready 2.7=wal", "2.6=done+link" + saved},
 		{"with a segment that has lost its mark", "led=2 1.5=wal 2.4-5=wal 2.6=ready 2.7=wal", "2.5-6=done+link" + saved},
 		{"also if no other waits", "led=2 2.6-7=wal", "2.6=done+link" + saved},
@@ -136,6 +151,9 @@ func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 		{"also without a spool", "full=spool 2.6=ready", "calls=2.6 2.6=done+archive"},
 		{"or the operation does not start", "blocked=conf full=queue 2.6=ready+refused", "calls=2.6 failure ! would be lost"},
 		{"nor with a mark that can't be changed", "2.5-6=ready blocked=2.5", "2.5-6=ready+link recycling=off failure ! would be lost"},
+		{"nor before the links are on disk", "recycling=off 2.6=ready failing=fsync", "2.6=ready+link failure ! would be lost"},
+		{"or the copies", "blocked=conf 2.6=ready+refused failing=fsync", "calls=2.6 failure ! would be lost"},
+		{"or have their names", "blocked=conf 2.6=ready+refused failing=rename", "calls=2.6 failure ! would be lost"},
 		{"nor with unreadable marks", "damaged=status", "failure ! would be lost"},
 		{"nor with another cluster's spool in the way", "cluster=6001 1.3=queue 1.2=aside 2.6=ready", "failure ! would be lost"},
 		{"an unreadable queue stops nothing", "led=2 damaged=link", "-led"},
@@ -145,6 +163,13 @@ func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 		{"but if the mode is unknown", "unknown=archive_mode 2.6=ready", "2.6=done+link linked recycling=off"},
 		{"not what pg_rewind has copied", "marker=rewind led=2 2.6=ready", "-led"},
 		{"but after a recovery", "marker=recovery 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"and of files that may be another's", "marker=clone 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"whose they are is recorded first", "cluster= 2.6=ready blocked=2.6",
+			"cluster=own 2.6=ready+link recycling=off failure ! would be lost"},
+		{"a stop is no proof that nothing waits", "canceled led=2", "failure ! would be lost"},
+		{"nor is a failed read", "canceled 2.6=ready", "failure ! would be lost"},
+		{"a saved backlog needs no control file", "canceled led=2 saved", ""},
+		{"nor does a standby", "canceled", ""},
 		{"not of data that can't start", "damaged=control led=2 2.6=ready", "-led"},
 	})
 }
@@ -152,7 +177,7 @@ func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
 	before := func(remote bool) func(*member) error {
 		return func(m *member) error {
-			return m.SaveBacklogFor(m.t.Context(), &events.Upstream{Name: "b", Host: m.dir, Port: 5432, Remote: remote})
+			return m.SaveBacklogFor(m.ctx, &events.Upstream{Name: "b", Host: m.dir, Port: 5432, Remote: remote})
 		}
 	}
 	const linked = " linked recycling=off"
@@ -164,6 +189,12 @@ func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
 		{"nor one of the same number", "answers upstream=2 led=2 h2=ready 2.6=ready", "-led -known"},
 		{"nor one with another beginning", "answers led=2 h2=ready* 2.6=ready", "-led -known"},
 		{"nor one whose beginning is unknown", "answers led=2 no=pg_wal/00000002.history 2.6=ready", "-led -known"},
+		{"a history file that only holds a number", "answers upstream=4 skips h2=ready", "h2=done+link" + linked},
+		{"not another cluster's", "answers upstream=4 skips upstream-system=6001 h2=ready", ""},
+		{"but no WAL of that timeline", "answers upstream=4 skips led=2 2.6=ready", "-led -known"},
+		{"nothing that can't be compared", "answers led=2 2.5=done 2.6=ready blocked-wal=2.5", "failure ! would be lost"},
+		{"nothing if the kept WAL can't be removed", "answers damaged=kept 2.6=ready", "failure ! would be lost"},
+		{"a segment's header alone will do", "answers damaged=control 1.4=ready", "1.4=done+link" + linked},
 		{"nothing for another cluster", "answers upstream-system=6001 led=2 h2=ready 1.4=ready", "-led -known"},
 		{"what it has kept as a standby goes", "last=2.7 2.7=kept", "-last -2.7"},
 		{"a member without a record has nothing", "cluster= 2.7=kept", ""},
@@ -177,6 +208,7 @@ func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
 	})
 	play(t, "answers known=1:0-4 led=2", before(true), []row{
 		{"a remote's history prunes the queue", "2.7-8=queue", "-2.8 saved 2.7=queue+mark.done recycling=off"},
+		{"nothing starts if that fails", "2.8=queue 2.7=ready failing=unlink", "failure ! would be lost"},
 		{"one that is not promoted yet has no fork", "upstream=2 recovering-upstream 2.6-7=ready", "2.6=done+link -led -known" + linked},
 		{"a promoted one has", "upstream=2 2.6=ready", "-led -known"},
 		{"an earlier timeline ends at its fork", "upstream=2 recovering-upstream 1.4-6=ready", "1.4=done+link -led -known" + linked},
@@ -185,11 +217,16 @@ func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
 }
 
 func TestTheLinksMoveOutBeforeTheDataIsReplaced(t *testing.T) {
-	play(t, "linked", func(m *member) error { return m.MoveQueueOut(m.t.Context(), 5*segmentSize) }, []row{
+	play(t, "linked", func(m *member) error { return m.MoveQueueOut(m.ctx, 5*segmentSize) }, []row{
 		{"pg_wal keeps what a recovery reads", "1.4=done+link 2.5=done+link h2=link 1.3p=wal+link",
 			"1.4=queue+mark.done 2.5=done+queue h2=wal+queue 1.3p=wal+queue -linked"},
-		{"and a segment without a header", "1.4=wal+link damaged=ledger no=spool", "1.4=queue"},
+		{"a lost spool is re-created", "1.4=wal+link no=spool", "1.4=queue"},
 		{"an interrupted move goes on", "1.4=wal+link+queue", "1.4=queue -linked"},
+		{"the spool shares no file with pg_wal", "2.5=wal+link shared=2.5", "2.5=queue -linked"},
+		{"an unreadable segment stays in pg_wal", "1.4=wal_+link", "1.4=wal*+queue* -linked"},
+		{"on another volume they are copied", "1.4=wal+link failing=link", "1.4=queue -linked"},
+		{"pg_wal loses none before it is on disk", "1.4=done+link+refused failing=fsync",
+			"calls=1.4 1.4=done+link+queue(shared) failure ! would be lost"},
 		{"without room they are archived", "full=queue 1.4=done+link", "calls=1.4 1.4=done+archive -linked"},
 		{"or stay", "full=queue 1.4=done+link+refused", "calls=1.4 failure ! would be lost"},
 		{"an unreadable queue stops the operation", "damaged=link", "failure ! would be lost"},
@@ -202,7 +239,7 @@ func TestTheLinksMoveOutBeforeTheDataIsReplaced(t *testing.T) {
 }
 
 func TestLinksAreProtectedBeforeAStart(t *testing.T) {
-	play(t, "", func(m *member) error { return m.ProtectLinks(m.t.Context(), m.cfg) }, []row{
+	play(t, "", func(m *member) error { return m.ProtectLinks(m.ctx, m.cfg) }, []row{
 		{"data that has lost its spool", "1.4=done+link no=spool", "recycling=off"},
 		{"no links", "recycling=on", ""},
 		{"none any more", "1.4=link no=pg_wal/unarchived/" + fileName("1.4"), ""},
@@ -221,7 +258,7 @@ func TestLinksAreProtectedBeforeAStart(t *testing.T) {
 func TestADemotedClusterKeepsItsShutdownCheckpoint(t *testing.T) {
 	holds := func(m *member) error {
 		var l ledger
-		err := errors.Join(m.HoldLastSegment(m.t.Context()), readSpooled(m.cfg, spoolLedger, &l))
+		err := errors.Join(m.HoldLastSegment(m.ctx), readSpooled(m.cfg, spoolLedger, &l))
 		if l.Last != "" && l.End != 7*segmentSize+160 {
 			return errors.New("its WAL ends at " + l.End.String())
 		}
@@ -254,10 +291,25 @@ func TestTheArchiverIsHelpedOnlyPastWhatIsArchived(t *testing.T) {
 		{"a file that the agent can archive", "answers=2.5 2.5-6=ready", "calls=2.5 2.5=done+archive"},
 		{"none with a library", "archive_library=x answers=2.5 2.5=ready", ""},
 		{"an inherited duplicate is queued", "restores answers=1.4 1.4=ready+archive", "1.4=done+queue+archive"},
+		{"it is not skipped before that is on disk", "restores answers=1.4 1.4=ready+queue+archive failing=fsync", "! input/output"},
+		{"nothing beside another command", "tests answers=2.5 2.5=ready+archive busy", ""},
 		{"its own is not", "restores answers=2.5 2.5=ready+archive+refused", "calls=2.5"},
 		{"nor one that the archive lacks", "restores answers=1.4 1.4=ready+refused", "calls=1.4"},
 		{"a mark that can't be changed", "tests answers=2.5 2.5=ready+archive blocked=2.5", "! rename"},
 	})
+	m := newMember(t, "primary known=2:0-5 led=2 answers=2.5 2.5=ready+refused")
+	m.expect(func(m *member) error { return errors.Join(surveys(m), surveys(m)) }, "") // the archiver gets its time
+	m.expect(stuck, "calls=2.5")
+	m.expect(stuck, "") // the agent tries it once a minute
+	if failing := m.ArchiveReport().Failing; !strings.Contains(failing, "exit status 1") || m.archive.trusted.Load() {
+		t.Errorf("it reports %q, and may trust a copy in the archive", failing)
+	}
+	m.must(MarkDone(m.cfg, fileName("2.5")))
+	m.put("2.6", "ready")
+	m.expect(surveys, "known=2:0-6")
+	if failing := m.ArchiveReport().Failing; failing != "" {
+		t.Errorf("at the next file it reports %q", failing)
+	}
 	play(t, "standby", stuck, []row{
 		{"a standby's archiver", "archive_mode=always tests answers=2.5 2.5=ready+archive", "2.5=done+archive"},
 		{"inherits nothing", "archive_mode=always restores answers=1.4 1.4=ready+archive+refused", "calls=1.4"},
@@ -267,7 +319,7 @@ func TestTheArchiverIsHelpedOnlyPastWhatIsArchived(t *testing.T) {
 
 func TestMissingHistoryFilesAreBridged(t *testing.T) {
 	bridges := func(m *member) error {
-		return m.BridgeGaps(m.t.Context(), m.cfg, "cp "+m.dir+"/archive/%f %p && [ ! -e "+m.dir+"/refused/%f ]", 2)
+		return m.BridgeGaps(m.ctx, m.cfg, "cp "+m.dir+"/archive/%f %p && [ ! -e "+m.dir+"/refused/%f ]", 2)
 	}
 	play(t, "", bridges, []row{
 		{"before a later one", "h4=archive h6=archive", "h3=wal* h5=wal*"},
@@ -292,5 +344,91 @@ func TestOnlyAnAnswerShowsThatTheArchiveLacksAFile(t *testing.T) {
 		} {
 			newMember(t, given).expect(func(m *member) error { return m.MustLack(t.Context(), m.cfg, command, fileName("h3")) }, want)
 		}
+	}
+}
+
+// An operation ends the commands in the data directory by the lock that they inherit.
+func TestCommandsRunInTheDataDirectoryUnderItsLock(t *testing.T) {
+	const check = `[ -e PG_VERSION ] && [ -e /proc/self/fd/3 ]`
+	m := newMember(t, "1.3=queue")
+	m.command(check)
+	m.expect(archives, "calls=1.3 -1.3")
+	fetches := func(command string) func(*member) error {
+		return func(m *member) error { return m.MustLack(m.ctx, m.cfg, command+" && touch %p", fileName("h3")) }
+	}
+	m.expect(fetches(check), "! the archive has it")
+	m.expect(fetches("echo denied >&2; false"), "! denied")
+	m.expect(fetches("echo %f not found; kill $$"), "! signal")
+	m.disturb("marker=rewind")
+	m.disturb("no=spool")
+	m.expect(fetches("[ -e received ]"), "! the archive has it")
+	m.cfg.DataDir += " 2"
+	m.expect(fetches("true"), "! the archive has it")
+	m.disturb("canceled")
+	m.expect(fetches("true"), "! canceled")
+}
+
+// An operation may kill a command. That is no failure of the archive, and no later file may start.
+func TestAnOperationInterruptsTheQueue(t *testing.T) {
+	for name, interrupt := range map[string]func(*member){
+		"it ends the commands": func(m *member) { m.Interruptions.Add(1) },
+		"an archiver appears":  func(m *member) { m.archive.seen.Store(&archiveInput{mode: "on"}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMember(t, "primary archive_mode=off 1.3-4=queue")
+			m.command("cat DIR/pipe; false")
+			m.must(syscall.Mkfifo(m.dir+"/pipe", 0o600))
+			var operation sync.WaitGroup
+			defer operation.Wait()
+			operation.Go(func() {
+				pipe, _ := os.OpenFile(m.dir+"/pipe", os.O_WRONLY, 0) // it returns once the command runs
+				interrupt(m)
+				_, _ = os.Remove(m.dir+"/pipe"), pipe.Close() // else the test hangs
+			})
+			m.expect(archives, "calls=1.3 ! waits for an operation")
+		})
+	}
+}
+
+func TestNothingIsArchivedForAnUnknownCluster(t *testing.T) {
+	if spooledFor(newMember(t, "no=global").cfg, "") == nil {
+		t.Error("the spool counts as that cluster's")
+	}
+}
+
+func TestOnlyWALIsListedAndHistoryFilesComeFirst(t *testing.T) {
+	m := newMember(t, "h4=done h3=ready 1.4=ready 1.3p=ready h2=ready 1.5=done")
+	for _, name := range []string{"ABC", strings.Repeat("X", 24), fileName("1.6")} {
+		m.write(statusPath(m.cfg, name, map[bool]string{true: statusReady}[name != fileName("1.6")]), "")
+	}
+	got, err := listWAL(m.cfg.WALPath("archive_status"), statusReady)
+	if want := []string{fileName("h2"), fileName("h3"), fileName("1.3p"), fileName("1.4")}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("%v, want %v: %v", got, want, err)
+	}
+}
+
+func TestACopyIsWholeOrAbsent(t *testing.T) {
+	name := fileName("1.4")
+	copies := func(has int) func(*member) error {
+		return func(m *member) error { return copyToSpool(m.ctx, m.cfg, m.cfg.WALPath(name), SpoolQueue, has) }
+	}
+	play(t, "1.4=wal", copies(1<<50), []row{{"the spool has its share of the disk", "", "! are free"}, {"it has the file", "1.4=queue*", ""}})
+	// PostgreSQL recycles or removes the segment while it is read. A pipe lets the test choose that moment.
+	for _, recycled := range []bool{true, false} {
+		m := newMember(t, "")
+		m.must(syscall.Mkfifo(m.cfg.WALPath(name), 0o600))
+		var checkpoint sync.WaitGroup
+		checkpoint.Go(func() {
+			pipe, err := os.OpenFile(m.cfg.WALPath(name), os.O_WRONLY, 0)
+			err = errors.Join(err, os.Rename(m.cfg.WALPath(name), m.dir+"/old"))
+			if recycled {
+				err = errors.Join(err, os.Mkdir(m.cfg.WALPath(name), 0o700))
+			}
+			if err = errors.Join(err, pipe.Close()); err != nil {
+				t.Error(err)
+			}
+		})
+		m.expect(copies(0), "! does not exist")
+		checkpoint.Wait()
 	}
 }

@@ -18,6 +18,8 @@ type server struct {
 	system     string
 	timeline   events.Timeline
 	recovering bool
+	// skips is true if the upstream's timeline has forked from timeline 1.
+	skips bool
 	// failed is the file at which the archiver has failed.
 	failed string
 }
@@ -62,6 +64,9 @@ func (s server) serve(conn net.Conn) {
 func (s server) answer(client *pgproto3.Backend, sql string) {
 	var row [][]byte
 	history := pgdata.HistoryFile(s.timeline)
+	if s.skips {
+		history = pgdata.HistoryFile(2)
+	}
 	switch {
 	case sql == "IDENTIFY_SYSTEM":
 		row = [][]byte{[]byte(s.system), []byte(strconv.Itoa(int(s.timeline))), []byte("0/7000050")}
