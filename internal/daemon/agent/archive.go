@@ -50,7 +50,7 @@ func (a *Agent) watchArchive(ctx context.Context) {
 		if a.opt.Postgres.ArchiveReport().News(s.Postgres.State.Archive) {
 			a.observe.kick()
 		}
-		if turn.mine(s, time.Now()) && queued > 0 && configured(s) {
+		if turn.mayArchive(s, time.Now()) && queued > 0 && dynamicConfigRead(s) {
 			routines.Notify(due)
 		}
 	}
@@ -112,13 +112,15 @@ func (a *Agent) archiveQueued(ctx context.Context, due <-chan struct{}) {
 	}
 }
 
-// configured reports whether the dynamic configuration has been read. Until then bootstrap.dcs is used, and its
+// dynamicConfigRead reports whether the dynamic configuration has been read. Until then bootstrap.dcs is used, and its
 // archive_command may point to an archive that is long out of use.
-func configured(s *fsm.State) bool { return s.Phase != fsm.Init && s.Settings.ConfigVersion != 0 }
+func dynamicConfigRead(s *fsm.State) bool {
+	return s.Phase != fsm.Init && s.Settings.ConfigVersion != 0
+}
 
 func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 	p, v := s.Postgres.State, s.Store.View
-	peers := pgmgr.ArchivePeers{Ready: p.Ready && configured(s), Sound: s.RelaysSoundly() ||
+	peers := pgmgr.ArchivePeers{Ready: p.Ready && dynamicConfigRead(s), Sound: s.RelaysSoundly() ||
 		s.Phase == fsm.Following && s.Postgres.Lasts}
 	peers.Untracked = s.Phase == fsm.Relaying
 	if l, _ := v.Member(v.Leader.Name); l.Name != s.Self && l.Role != events.RoleStandbyLeader {
@@ -140,7 +142,7 @@ func archivePeers(s *fsm.State) pgmgr.ArchivePeers {
 	return peers
 }
 
-// archivedToFork reports whether a leader has archived its history file, and all that it has of the WAL before its timeline.
+// archivedToFork reports whether a leader has archived its history file, and all earlier timelines' WAL that it has.
 func archivedToFork(leader events.Member, h events.History, segmentBytes int) bool {
 	known := leader.Archive.Known
 	if leader.Timeline == 0 || min(known.Timeline, max(h.Timeline(), 1)) < leader.Timeline {
@@ -158,7 +160,8 @@ type archiveTurn struct {
 	relayed bool
 }
 
-func (t *archiveTurn) mine(s *fsm.State, now time.Time) bool {
+// mayArchive reports whether this member may archive its queue now. A new primary waits while another member's backlog shrinks.
+func (t *archiveTurn) mayArchive(s *fsm.State, now time.Time) bool {
 	p := s.Postgres.State
 	leads := s.Store.View.Leader.Name == s.Self
 	if t.relayed = leads && (t.relayed || s.Phase == fsm.Relaying); !leads || t.relayed {
@@ -210,7 +213,7 @@ func (a *Agent) noteShutdown(before *fsm.State) {
 
 // finishArchiving runs after the state machine has ended, so the leader key has already been handed over.
 func (a *Agent) finishArchiving(ctx context.Context) {
-	if !configured(&a.state) || a.exit.Code != 0 {
+	if !dynamicConfigRead(&a.state) || a.exit.Code != 0 {
 		return
 	}
 	if err := a.opt.Postgres.FinishArchiving(ctx, a.ledLast); err != nil {

@@ -97,7 +97,7 @@ func TestANewPrimaryLetsItsPredecessorArchiveFirst(t *testing.T) {
 	former := &s.Store.View.Members[1].Archive
 	mine := func(second int, want bool, when string) {
 		t.Helper()
-		if turn.mine(s, began.Add(time.Duration(second)*time.Second)) != want {
+		if turn.mayArchive(s, began.Add(time.Duration(second)*time.Second)) != want {
 			t.Errorf("%s, at second %d: its turn is %t", when, second, !want)
 		}
 	}

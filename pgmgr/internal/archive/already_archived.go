@@ -57,8 +57,8 @@ func (m *Manager) archivedAlready(ctx context.Context, cfg spec.Config, path str
 	return ok && sameWALFile(path, fetched)
 }
 
-// ReservedMark begins a history file that only keeps a timeline's number from being used again. The cluster has given that timeline
-// up, so in the archive this file and the real one stand in for each other.
+// ReservedMark begins a history file whose only purpose is to keep a timeline's number from being used again. The cluster has
+// abandoned that timeline, so it doesn't matter whether the archive has this file or the real one.
 const ReservedMark = "# begun by another member, as the store says\n"
 
 func reservesTimeline(path string) bool {

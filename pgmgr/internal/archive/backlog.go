@@ -35,6 +35,8 @@ func (m *Manager) SaveBacklogFor(ctx context.Context, survivor *events.Upstream)
 	cfg := m.Config()
 	var l ledger
 	_, ready, err := waitingFiles(cfg)
+	// With no file marked as ready, two tasks may be left. A former primary may have lost marks in a power failure. And before a
+	// rewind or a reinitialization, the segments that were kept as a standby must go, because they may have diverged.
 	if err == nil && readSpooled(cfg, spoolLedger, &l) == nil && len(ready) == 0 &&
 		(l.Led == 0 || l.Saved) && (survivor == nil || l.Cluster == "") {
 		return nil
@@ -136,8 +138,8 @@ func (m *Manager) controlForBacklog(ctx context.Context, survivor *events.Upstre
 	return pgdata.Control{}, err
 }
 
-// forgetUnsaved clears the record of the timeline that this member wrote. It is called when no local file shows any
-// more what was archived of it.
+// forgetUnsaved makes the ledger forget the timeline that this member wrote, unless its backlog was saved. The local files no
+// longer show which of its segments were archived, so this member must not publish them as archived.
 func forgetUnsaved(c spec.Config) error {
 	var l ledger
 	if err := readSpooled(c, spoolLedger, &l); err != nil || l.Led == 0 || l.Saved {
@@ -189,7 +191,7 @@ func (m *Manager) surviving(
 		}
 	}
 	if l.Led != 0 && (!shared[l.Led] || l.Led == up.Timeline) {
-		l.Led, l.Known = 0, events.Archived{}
+		l.Led, l.Known = 0, events.Archived{} // the survivor may write other WAL under these names, which is not archived yet
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
 		tl := pgdata.ParseTimelineHex(name[:8])

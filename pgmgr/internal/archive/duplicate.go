@@ -13,13 +13,15 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
-// A copy in the archive does not show that archive_command has done its work. A command with two destinations may have delivered to
-// the first and failed at the second, and what it prints doesn't tell that from the refusal of a duplicate (S42).
+// A copy in the archive does not prove that archive_command has done its work. A command with two destinations may have delivered
+// the file to the first and failed at the second. Its output doesn't tell that failure from the refusal of a duplicate (S42).
 //
-// So a file of PostgreSQL's archiver is skipped only if the command's text proves that nothing is left to do. The queue can't do with
-// that, because the agents cause duplicates themselves. There a copy counts while the command works for the primary's own WAL.
-// That proves nothing for another host, so a standby first lets the primary archive what it has. With archive_mode=always no such copy
-// counts, because it may be in another member's archive.
+// So a file that waits for PostgreSQL's archiver is skipped only if the command's text proves that nothing is left to do.
+//
+// That rule is too strict for the agent's queue, because the agents of two members may archive the same file. A queued file counts
+// as archived if the archive has a copy, and the command currently succeeds for the primary's own WAL. A destination may still be
+// down for a standby's host alone, so a standby first lets the primary archive what it has. With archive_mode=always a copy never
+// counts in this way, because it may be in another member's archive.
 
 var (
 	stepSeparator = regexp.MustCompile(`&&|;`)
@@ -63,7 +65,8 @@ func (m *Manager) needsNoCommand(ctx context.Context, cfg spec.Config, command, 
 	return (atLastDestination || strings.HasSuffix(path, ".partial")) && m.archivedAlready(ctx, cfg, path)
 }
 
-// archiverMoved is false while the archiver is at the file at which the agent first saw it. It may have been failing for days.
+// archiverMoved reports whether PostgreSQL's archiver has archived the file that waited first in the agent's first survey. Until
+// then archive_command is not known to work: it may have been failing for days.
 func (a *archiving) archiverMoved(ready []string) bool {
 	if len(ready) == 0 {
 		a.firstWaiting.Store(new(""))

@@ -99,7 +99,7 @@ func (m *Manager) pushQueued(ctx context.Context, cfg spec.Config, name string, 
 // push archives one file. It succeeds if archive_command does, or if it refuses a file that the archive has already (S42).
 func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLimit time.Duration) error {
 	name := filepath.Base(path)
-	if recycled(path) {
+	if segmentRecycled(path) {
 		return fmt.Errorf("archive %s: %w", name, errRecycled)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit, fmt.Errorf("no answer within %s", waitLimit.Round(100*time.Millisecond)))

@@ -213,8 +213,8 @@ func segmentPlace(path string) (header pgdata.Control, start events.LSN, err err
 
 var errRecycled = errors.New("PostgreSQL ran with wal_recycle on, and overwrote it")
 
-// recycled reports whether PostgreSQL has reused a linked segment. It writes the first page first.
-func recycled(path string) bool {
+// segmentRecycled reports whether PostgreSQL has reused a linked segment. It writes the first page first.
+func segmentRecycled(path string) bool {
 	name := filepath.Base(path)
 	header, start, err := segmentPlace(path)
 	if err != nil || !pgdata.SegmentName.MatchString(name) || header.WALSegmentSize <= 0 {

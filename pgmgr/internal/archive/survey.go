@@ -144,6 +144,7 @@ func (m *Manager) SurveyArchive(ctx context.Context, peers ArchivePeers) (queued
 	if mode == "off" {
 		ready = nil
 	}
+	// After a promotion the history file is archived first. While it waits, the command has not succeeded on this primary yet.
 	works := m.archive.archiverMoved(ready) && peers.Ready && stuck == "" && !slices.ContainsFunc(ready, pgdata.IsHistory)
 	ownArchive := mode == "always" // restore_command may read another member's
 	m.archive.trusted.Store(!ownArchive && !peers.LeaderBehind && (works || !m.runsAsPrimary()))
@@ -199,7 +200,8 @@ func (m *Manager) surveyServer(ctx context.Context, cfg spec.Config, peers Archi
 	default:
 		err = s.asPrimary(ctx, peers, seen.mode == "always")
 	}
-	// With an archiver, the .ready mark protects a file while it is archived.
+	// Recycling would overwrite a linked segment, or one that the agent has put into pg_wal for archive_command. The latter is
+	// safe if the server runs an archiver, because it then respects the .ready mark.
 	s.ledger.Linked = holdsWAL(linkPath(cfg, ""))
 	shared := s.ledger.Linked || !m.hasArchiver() && holdsWAL(SpoolPath(cfg, SpoolQueue))
 	return errors.Join(err, m.stopRecycling(ctx, cfg, shared), s.checkGap(ctx), writeSpooled(cfg, spoolLedger, s.ledger))
@@ -229,6 +231,7 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 			return err
 		}
 	}
+	// The new range may begin after the old one ended. The WAL between them is not archived, and must be queued before it is dropped.
 	before := l.Known
 	if err := s.learn(peers.Known, always); err != nil {
 		return err
@@ -310,7 +313,7 @@ func (s *survey) learn(others []events.Archived, always bool) error {
 		switch {
 		case other.Timeline == 0:
 			continue
-		case own.Timeline != 0 && other.From <= own.To && own.From <= other.To:
+		case own.Timeline != 0 && other.From <= own.To && own.From <= other.To: // the ranges touch, so their union has no gap
 			s.ledger.Known = events.Archived{
 				Timeline: max(own.Timeline, other.Timeline), From: min(own.From, other.From), To: max(own.To, other.To),
 			}

@@ -18,7 +18,8 @@ import (
 // askFor is how long one survey goes on to further segments. It is also the first pause after a missing one.
 const askFor = 2 * time.Second
 
-// owed returns the range at whose end this member's responsibility begins. Its timeline is 0 if there is none.
+// owed returns the range that needs no archiving. This member must keep or archive the WAL after its end. Without a known range,
+// the standby of an untracked primary is responsible for all WAL that it has. The timeline is 0 if there is no such range.
 func (s *survey) owed() events.Archived {
 	h := s.history
 	if known := h.within(s.ledger.Known); known.Timeline != 0 || !s.ledger.Untracked {

@@ -21,10 +21,13 @@ func TestWithoutAWarrantOnlyLeftoversAreDeleted(t *testing.T) {
 	playFates(t, deletes(Warrant{}), []fate{
 		{"a cluster", aCluster, "! isn't empty"},
 		{"nothing", "marker=rewind alive", ""},
+		{"no directory", "no=data", ""},
 		{"what can't be read", "no=data data", "! read data directory"},
 		{"a part of a copy", "marker=clone data/pg_wal/1", "-data"},
 		{"with the tablespaces that were empty before", "marker=clone data/pg_wal/1 ts2/PG_15_1/1 ts/PG_15_1/1", "-data -ts2"},
 		{"other files in its place", "marker=clone data/photos", "marked=clone ! isn't empty"},
+		{"nothing while a tool may write", "marker=clone data/pg_wal/1 run/work.lock>none/lock",
+			"marked=clone ! work lock"},
 		{"half-rewound data", aCluster + "marker=rewind", "marked=rewind ! isn't empty"},
 		{"a replica method's files", aCluster + "marker=replica-method", "-data"},
 		{"those that are no cluster's too", "data/base.tar marker=replica-method", "-data"},
@@ -67,6 +70,15 @@ func TestWhatAnOperatorsRequestDeletes(t *testing.T) {
 		{"which are copied from a volume", "data/photos/1 data/link>beside mount=data", "data>data.found"},
 		{"or to the run directory", "data/photos mount=data mount=run readonly=.", "data>run/found"},
 		{"or stay", "data/photos mount=data readonly=.", "! read-only"},
+		{"also without room for them", "data/photos big=data/big mount=data small=run readonly=.", "! can't be renamed"},
+		{"a cluster needs no room", aCluster + "big=data/big mount=data small=run readonly=.", "-data"},
+		{"nothing goes if they can't be moved", "data/photos mount=data mount=run marker=rewind readonly=. readonly=run",
+			"marked=rewind ! read-only"},
+		{"nor if the removal can't begin", ran + tablespace + "failing=rename", "! begin the removal"},
+		{"or is not on disk", ran + tablespace + "failing=fsync", "data/global/pg_control>data/regent.removed ! input/output"},
+		{"a tablespace that stays keeps the marker", ran + tablespace + "failing=unlink",
+			"marked=remove data/global/pg_control>data/regent.removed ! empty the tablespace"},
+		{"without tablespaces no binary is needed", ran + "no-binaries", "-data"},
 		{"a volume is emptied", aCluster + "mount=data", "-data"},
 		{"unless a part can't be", aCluster + "mount=data readonly=data/base", "! mount point"},
 		{"elsewhere that part is moved away", "data/base/1/1 data/pg_xact/1 readonly=data/base/1", "data/base>data.found/base -data"},
@@ -84,7 +96,7 @@ func TestWhatAnOperatorsRequestDeletes(t *testing.T) {
 		{"nor under that of other files", aCluster + tablespace + "ts2/PG_15_1/1 marker=rewind no=data/global", "-data"},
 		{"nor another server's", ran + tablespace + "other/pg_tblspc/1>ts process=other", "-data"},
 		{"a shell is no other server", ran + tablespace + "process=data", "-data -ts/PG_15_1"},
-		{"a relative link is no tablespace", ran + "data/pg_tblspc/1>./ts ts/PG_15_1/1", "-data"},
+		{"the same behind a link", ran + "data/pg_tblspc/1>link link>ts ts/PG_15_1/1 other/pg_tblspc/1>ts process=other", "-data"},
 		{"the version must be known", ran + tablespace + "no-binaries",
 			"marked=remove data/global/pg_control>data/regent.removed ! postgres binary"},
 
@@ -96,6 +108,8 @@ func TestWhatAnOperatorsRequestDeletes(t *testing.T) {
 		{"or the data directory", ran + "data/pg_wal>run/.. waldir=. notes " + segment, "-data -" + segment},
 		{"none that no option names", ran + outsideWAL + "waldir=other label-option=wal", "-data"},
 		{"nor one that it doesn't link to", ran + "wal/" + segment + " waldir=wal", "-data"},
+		{"but one that it names otherwise", ran + outsideWAL + "link>wal waldir=link", "-data -wal"},
+		{"not one beside it", ran + outsideWAL + "other/file waldir=other", "-data"},
 		{"nor another server's", ran + outsideWAL + "waldir=wal other/PG_VERSION other/pg_wal>wal process=other", "-data"},
 		{"a link alone makes no server", ran + outsideWAL + "waldir=wal other/pg_wal>wal process=other", "-data -wal"},
 		{"nor does a server with other WAL", ran + outsideWAL + "waldir=wal other/PG_VERSION process=other process=data", "-data -wal"},
@@ -179,15 +193,18 @@ func TestWhereACopyMayPutItsWAL(t *testing.T) {
 func TestACopyNeedsTablespacesThatHoldOnlyThisMembersFiles(t *testing.T) {
 	const own = aCluster + "ran=data data/pg_tblspc/1>ts ts/PG_15_1/1 "
 	for given, want := range map[string]string{
-		"no-binaries":                         "",
-		own:                                   "ts",
-		own + "ts/PG_14_1/1":                  "holds PG_14_1",
-		own + "ran=original":                  "holds PG_15_1",
-		own + "no-binaries":                   "postgres binary",
-		"data/pg_tblspc/1>ts":                 "ts",
-		"data/pg_tblspc/1>ts/below ts":        "can't be filled",
-		"data/pg_tblspc/1>data/ts":            "inside the data",
-		"data/pg_tblspc/1>l/pg_tblspc l>data": "inside the data",
+		"no-binaries":                  "",
+		own:                            "ts",
+		own + "ts/PG_14_1/1":           "holds PG_14_1",
+		own + "ran=original":           "holds PG_15_1",
+		own + "no-binaries":            "postgres binary",
+		"data/pg_tblspc/1>ts":          "ts",
+		"data/pg_tblspc/1>ts/below ts": "can't be filled",
+		"ts/1 no=ts/1 data/pg_tblspc/1>ts readonly=ts":      "can't be filled",
+		"data/pg_tblspc/1>./ts":                             "",
+		"no=data real/1 data>real data/pg_tblspc/1>data/ts": "inside the data",
+		"data/pg_tblspc/1>data/ts":                          "inside the data",
+		"data/pg_tblspc/1>l/pg_tblspc l>data":               "inside the data",
 	} {
 		t.Run(given, func(t *testing.T) {
 			h := newHost(t, given)
@@ -213,6 +230,7 @@ func TestWhatAFailedBootstrapMayRename(t *testing.T) {
 		{"nor an empty place", "data/pg_wal>wal wal/1 no=wal/1 wal.failed-pg_wal/older", moved},
 		{"nor another server's", ownTablespace + "other/pg_tblspc/1>ts process=other", moved},
 		{"nothing if the older one can't be deleted", aCluster + ownWAL + "data.failed/older readonly=data.failed", "! cannot rename"},
+		{"nor if it can't be moved", aCluster + "mount=data mount=run readonly=. readonly=run", "! cannot rename"},
 		{"the same outside", ownWAL + "wal.failed-pg_wal/older readonly=wal.failed-pg_wal", moved},
 	})
 	playFates(t, renames(Marker{Served: true, Restore: true}), []fate{{"a restore's rollback needs them", ownWAL + ownTablespace, moved}})
@@ -220,18 +238,20 @@ func TestWhatAFailedBootstrapMayRename(t *testing.T) {
 
 func TestAMarkerAppliesOnlyToItsOwnDirectoryAndFiles(t *testing.T) {
 	for given, want := range map[string]string{
-		aCluster:                              "",
-		aCluster + "run/unfinished.json":      "rewind unread unfinished",
-		aCluster + "marker=rewind":            "rewind unfinished",
-		aCluster + "marker=recovery":          "recovery unfinished",
-		"marker=clone data/photos":            "clone foreign unfinished",
-		"marker=clone data/pg_wal/1":          "clone disposable unfinished",
-		"marker=clone backup=x " + aCluster:   "",
-		"marker=bootstrap whole data/photos":  "unfinished",
-		"marker=bootstrap whole data/base/1":  "bootstrap disposable unfinished",
-		"marker=clone no=data data":           "clone foreign unfinished",
-		"marker=rewind data/photos":           "rewind foreign unfinished",
-		"marker=replica-method data/base.tar": "replica method foreign unfinished",
+		aCluster:                                        "",
+		aCluster + "run/unfinished.json":                "rewind unread unfinished",
+		aCluster + "marker=rewind":                      "rewind unfinished",
+		aCluster + "marker=recovery":                    "recovery unfinished",
+		"marker=clone data/photos":                      "clone foreign unfinished",
+		"marker=clone data/pg_wal/1":                    "clone disposable unfinished",
+		"marker=clone backup=x " + aCluster:             "",
+		"marker=bootstrap whole data/photos":            "unfinished",
+		"marker=bootstrap whole data/base/1":            "bootstrap disposable unfinished",
+		"marker=clone no=data data":                     "clone foreign unfinished",
+		aCluster + "marker=rewind no=data/global":       "rewind foreign unfinished",
+		"marker=clone backup=x " + aCluster + "restore": "clone foreign unfinished",
+		"marker=rewind data/photos":                     "rewind foreign unfinished",
+		"marker=replica-method data/base.tar":           "replica method foreign unfinished",
 	} {
 		h := newHost(t, given)
 		k, marked := h.Marked()
@@ -271,6 +291,9 @@ func TestAMarkerThatCannotBeWrittenHoldsUntilItIsRemoved(t *testing.T) {
 	}
 	h.WriteMarker(Marker{Verb: VerbRewind, DataDir: h.cfg.DataDir})
 	marked(VerbRewind)
+	if k, _ := h.Marked(); k.Unread != "" {
+		t.Errorf("the marker is %+v", k)
+	}
 	h.must(h.Unmark())
 	marked("")
 	h.WriteMarker(Marker{Verb: VerbRewind, DataDir: h.cfg.DataDir})

@@ -49,7 +49,7 @@ func (in *Instance) renameLinked(k Marker) {
 	links, _ := fs.Glob(os.DirFS(c.DataDir), "pg_tblspc/*") // the pattern is valid
 	for _, name := range append(links, "pg_wal") {
 		link := c.DataPath(name)
-		if !k.filled(c, link) {
+		if !k.bootstrapFilled(c, link) {
 			continue
 		}
 		outside := spec.Config{DataDir: disk.RealPath(link), RunDir: c.RunDir}
@@ -69,9 +69,9 @@ func (in *Instance) renameLinked(k Marker) {
 	}
 }
 
-// filled reports whether a link leads to an outside directory that holds only this bootstrap's files. The link is no proof,
+// bootstrapFilled reports whether a link leads to an outside directory that holds only this bootstrap's files. The link is no proof,
 // because a method may have copied it from the original.
-func (k Marker) filled(c spec.Config, link string) bool {
+func (k Marker) bootstrapFilled(c spec.Config, link string) bool {
 	dir := disk.RealPath(link)
 	entries, _ := os.ReadDir(dir) // an unreadable directory stays
 	switch {

@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -28,11 +29,12 @@ import (
 type host struct {
 	*Instance
 	Postmaster
-	t      *testing.T
-	root   string
-	alive  bool
-	silent error
-	mounts bool
+	t       *testing.T
+	root    string
+	alive   bool
+	silent  error
+	mounts  bool
+	failing string
 }
 
 // A fate starts from the words of given, which host.set explains. In want, -PATH says that all below that path is deleted, and
@@ -114,8 +116,14 @@ func (h *host) set(word string) {
 		h.must(os.RemoveAll(path))
 	case "no-binaries":
 		h.cfg.BinDir = h.root
-	case "mount", "readonly":
-		h.mount(path, name == "readonly")
+	case "mount", "readonly", "small": // small is an empty volume, which has no room for the file big
+		h.mount(path, name)
+	case "empty":
+		h.must(createWithDirs(path, ""))
+	case "big":
+		h.must(createWithDirs(path, strings.Repeat(" ", 1<<20)))
+	case "failing": // a system call
+		h.failing = value
 	default:
 		if !isLink {
 			h.must(createWithDirs(filepath.Join(h.root, word), word))
@@ -142,7 +150,7 @@ func (h *host) start(dir, binary string, env ...string) *exec.Cmd {
 func init() { runtime.LockOSThread() }
 
 // mount makes a directory a mount point that only the test's thread sees. The thread ends with the test.
-func (h *host) mount(dir string, readOnly bool) {
+func (h *host) mount(dir, kind string) {
 	if !h.mounts {
 		runtime.LockOSThread()
 		if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
@@ -151,13 +159,17 @@ func (h *host) mount(dir string, readOnly bool) {
 		h.must(unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 		h.mounts = true
 	}
-	h.must(unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""))
+	if kind == "small" {
+		h.must(unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"))
+	} else {
+		h.must(unix.Mount(dir, dir, "", unix.MS_BIND|unix.MS_REC, ""))
+	}
 	moved, err := os.Open(dir) // the test may rename its parent
 	h.must(err)
 	h.t.Cleanup(func() {
 		h.must(errors.Join(unix.Unmount(fmt.Sprint("/proc/self/fd/", moved.Fd()), unix.MNT_DETACH), moved.Close()))
 	})
-	if readOnly {
+	if kind == "readonly" {
 		h.must(unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_BIND|unix.MS_RDONLY, ""))
 	}
 }
@@ -191,7 +203,13 @@ func (h *host) expect(do func(*host) error, want string) {
 			}
 		}
 	}
-	if err := do(h); (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
+	var err error
+	if h.failing == "" {
+		err = do(h)
+	} else {
+		err = procs.Failing(h.failing, func() error { return do(h) })
+	}
+	if (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
 		h.t.Errorf("got the error %v, want %q", err, failure)
 	}
 	if got := h.files(); !maps.Equal(got, wanted) {

@@ -42,6 +42,7 @@ const (
 	originOther                   // it was put there since
 )
 
+// provided returns o if it is proven, and otherwise originUnknown.
 func (o origin) provided(proven bool) origin {
 	if proven {
 		return o
@@ -49,6 +50,7 @@ func (o origin) provided(proven bool) origin {
 	return originUnknown
 }
 
+// originOf decides who has written what a marked directory holds now. Only originOperation allows a deletion without a warrant.
 func (k Marker) originOf(dir string) origin {
 	switch empty, err := disk.IsEmpty(dir); {
 	case err != nil:
@@ -70,12 +72,13 @@ func (k Marker) originOf(dir string) origin {
 	case k.Verb == VerbRewind, k.Verb == VerbRecover:
 		found = k.originAfterChange(dir, now)
 	case k.Verb == VerbClone && k.Copied(dir) && served: // a server's files were copied over it
-	case k.Verb == VerbClone && k.Copied(dir), k.Verb == VerbBootstrap && k.created(dir):
+	case k.Verb == VerbClone && k.Copied(dir), k.Verb == VerbBootstrap && k.leftByInitdb(dir):
 		return originOperation
 	case k.Verb == VerbClone && !served && lacksItsLabel(dir): // pg_basebackup may have been removing its failed copy
-	case k.remakes():
+	case k.leavesWorthlessFiles():
 		found = originOther
 	}
+	// Other files end the marker only if they are a cluster. During `regent restore` they never do: the cluster awaits its result.
 	if found == originOther && (!hasControl || k.Restore) {
 		return originUnknown
 	}
@@ -87,8 +90,10 @@ func (k Marker) originAfterMethod(dir string, now Fingerprint) origin {
 	then := *cmp.Or(k.Left, &Fingerprint{})
 	kept := then.shared(now)
 	otherDir := then.Dir != "" && then.Dir != now.Dir
+	// None of the method's files is left. That means nothing if the agent was killed before it had seen any, in the same directory.
 	replaced := kept == 0 && (then.Final || len(then.Entries) > 0 || otherDir)
 	added := then.Final && kept < len(now.Entries)
+	// A method that had ended writes nothing more. So any new entry, or another control file, is an operator's.
 	sameControl := now.Control == then.Control && now.Sum == then.Sum
 	switch {
 	case replaced, then.Final && !sameControl:
@@ -170,8 +175,8 @@ func (k Marker) Copied(dir string) bool {
 	return err == nil && (len(bytes.Trim(b, "\x00")) == 0 || bytes.Contains(b, []byte(k.Label()+"\n")))
 }
 
-// created recognizes what initdb left: nothing but its own files, and no cluster that is older than the marker.
-func (k Marker) created(dir string) bool {
+// leftByInitdb recognizes what initdb left: nothing but its own files, and no cluster that is older than the marker.
+func (k Marker) leftByInitdb(dir string) bool {
 	if !holdsOnly(dir, initdbName) {
 		return false
 	}

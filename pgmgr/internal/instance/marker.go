@@ -71,14 +71,14 @@ const (
 
 // Disposable reports whether the directory holds only the worthless leftovers of the operation, and may be wiped
 // without asking.
-func (k Marker) Disposable() bool { return k.remakes() && !k.Foreign }
+func (k Marker) Disposable() bool { return k.leavesWorthlessFiles() && !k.Foreign }
 
 // MayLead reports whether the data is whole, and only unfit to follow. It may be all that is left of the cluster, so it can be
 // started without any source of WAL. Its promotion ends the marker.
 func (k Marker) MayLead() bool { return k.Verb == VerbRecover && k.Timeline != 0 && !k.Foreign }
 
-// remakes reports whether the operation, if it is interrupted, leaves nothing worth keeping.
-func (k Marker) remakes() bool {
+// leavesWorthlessFiles reports whether the operation, if it is interrupted, leaves nothing worth keeping.
+func (k Marker) leavesWorthlessFiles() bool {
 	return slices.Contains([]string{VerbBootstrap, VerbClone, verbRemove, VerbMethod, VerbCopy}, k.Verb)
 }
 
@@ -178,7 +178,7 @@ func (in *Instance) MarkDiscarded() error {
 func (in *Instance) MarkAs(k Marker) error {
 	return in.WithoutCommands(context.Background(), func() error {
 		k.DataDir, k.Started, k.Boot = in.Config().DataDir, time.Now().UTC(), mono.BootID()
-		if !k.remakes() || k.Verb == VerbCopy {
+		if !k.leavesWorthlessFiles() || k.Verb == VerbCopy {
 			k.Left = new(fingerprintOf(k.DataDir))
 		}
 		in.WriteMarker(k)

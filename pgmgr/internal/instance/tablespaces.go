@@ -35,7 +35,9 @@ func (in *Instance) OwnTablespaces() []string {
 	if marked && !k.Foreign {
 		own = k.Tablespaces
 	}
-	worked := marked && !k.remakes() && !k.Foreign && !k.Started.IsZero() // pg_rewind or recovery wrote there
+	// A link proves ownership only if this data has used it here. Otherwise the directory may be a copy that was made by hand, and
+	// emptying the location would destroy the original's tablespace.
+	worked := marked && !k.leavesWorthlessFiles() && !k.Foreign && !k.Started.IsZero() // pg_rewind or recovery wrote there
 	if worked || RanOrCopiedHere(c) {
 		own = slices.Concat(own, TablespacesOf(c.DataDir))
 	}

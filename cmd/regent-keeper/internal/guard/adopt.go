@@ -42,7 +42,7 @@ func (g *guard) adopt(pid int) error {
 		return refuse("read postmaster.pid: %v", err)
 	}
 	pid = cmp.Or(pid, file.pid)
-	if done, err := g.alreadyMine(pid); done || err != nil {
+	if done, err := g.alreadyGuards(pid); done || err != nil {
 		return err
 	}
 	if err := g.signalFile.beforeServer(g.dataDir); err != nil {
@@ -68,7 +68,7 @@ func (g *guard) adopt(pid int) error {
 	return err
 }
 
-func (g *guard) alreadyMine(pid int) (bool, error) {
+func (g *guard) alreadyGuards(pid int) (bool, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.phase == running && g.pid == pid {

@@ -90,16 +90,14 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 	}
 	found := map[int]events.Instant{}
 	for _, p := range members {
-		// Another binary (an archive command, COPY TO PROGRAM) cannot commit. A process without an exe link is either exiting
-		// or hidden from the keeper. Only an exiting one disappears during the settling time.
-		if exe := proc.Link(p.PID, "exe"); exe != "" && !keeper.IsServer(exe) {
+		if isOtherProgram(proc.Link(p.PID, "exe")) {
 			continue
 		}
 		name := proc.Title(p.PID)
 		// During shutdown the postmaster forks one process per connection attempt, only to reject it. Such a process never
 		// gets a title, whereas a session gets one before authentication. Clients that keep reconnecting must not turn every
 		// shutdown checkpoint into a crash.
-		if !titled(name) && !p.Started.Before(begun.Add(turnedAwayAfter)) {
+		if !hasTitle(name) && !p.Started.Before(begun.Add(turnedAwayAfter)) {
 			continue
 		}
 		if !servesNoClient(name) {
@@ -108,6 +106,10 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 	}
 	return found, nil
 }
+
+// isOtherProgram reports whether a process with that exe link cannot commit, like an archive command or COPY TO PROGRAM. A process
+// without the link is either exiting or hidden from the keeper. Only an exiting one disappears during the settling time.
+func isOtherProgram(exe string) bool { return exe != "" && !keeper.IsServer(exe) }
 
 // members lists the server's live processes, except the postmaster (S1):
 //

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"context"
 	"errors"
 	"os"
 	"sync"
@@ -190,17 +191,27 @@ func TestEachStopModeHasItsSignal(t *testing.T) {
 func TestBackendsWithoutAPostmasterAreKilledAndAServerIsNot(t *testing.T) {
 	orphans := func(r *rig) error { return is(r.clearOrphans(r.t.Context())) }
 	exit := func(r *rig) error { return r.guard.end() }
-	unproven := func(r *rig) error { return is(r.unproven()) }
+	unproven := func(r *rig) error { return is(r.formerServerMayRun()) }
 	const found = "phase=ending orphaned postmaster_exited killer "
 	play(t, map[string]step{
 		"a backend": {"client", orphans, found + "exit=(-1,nopid)"},
 		"one with a pid file": {"client", func(r *rig) error { r.writePIDFile(9, "", time.Now(), ""); return orphans(r) },
 			found + "exit=(-1)"},
-		"a server":                    {"foreign client", orphans, "killer: no"},
-		"a postmaster that starts":    {"untitled", orphans, "killer: no"},
-		"an operator's shell":         {"program", orphans, ": no"},
-		"the keeper's own server":     {"running client", orphans, ": no"},
-		"while the keeper exits":      {"client closed", orphans, "killer: no"},
+		"a server":                 {"foreign client", orphans, "killer: no"},
+		"a postmaster that starts": {"untitled", orphans, "killer: no"},
+		"an operator's shell":      {"program", orphans, ": no"},
+		"the keeper's own server":  {"running client", orphans, ": no"},
+		"while the keeper exits":   {"client closed", orphans, "killer: no"},
+		"a backend that runs a program": {"", func(r *rig) error {
+			r.family("backend", "postgres", "program")
+			return is(len(findUnmanaged(r.dataDir).alone) == 1)
+		}, ""},
+		"one whose title can't be read": {"untitled", func(r *rig) error {
+			late, cancel := context.WithCancel(r.t.Context())
+			cancel()
+			r.await("a read that is too late", func() bool { return r.clearOrphans(late) })
+			return nil
+		}, found + "exit=(-1,nopid)"},
 		"single-user mode":            {"single-user", orphans, ": no"},
 		"a zombie":                    {"client", func(r *rig) error { r.end("client"); return orphans(r) }, "client=KILL: no"},
 		"the keeper exits":            {"", exit, "closed"},
@@ -298,4 +309,29 @@ func TestARestartByHandKeepsTheDeadline(t *testing.T) {
 			return nil
 		}, "-restartable"},
 	})
+}
+
+func TestAServerThatStartsDuringTheSearchForOrphansIsNotKilled(t *testing.T) {
+	for range 10 { // on a busy host the search may not wait for the start
+		r := newRig(t, "client")
+		r.must(unix.Mkfifo(r.dataDir+"/postmaster.pid", 0o600))
+		r.reads.Go(func() {
+			pipe, _ := os.OpenFile(r.dataDir+"/postmaster.pid", os.O_WRONLY, 0) // it returns once the search reads the file
+			_, _ = locked(func(r *rig) { r.set("starting") })(r), pipe.Close()
+		})
+		if !r.clearOrphans(t.Context()) {
+			return
+		}
+		r.reads.Wait()
+		r.end("client")
+	}
+	t.Error("it is taken for an orphan")
+}
+
+func TestOneChildThatLeadsASessionShowsAPostmaster(t *testing.T) {
+	const pid = 1 << 30 // no process has it
+	procs := []proc.Process{{PID: pid}, {PID: pid + 1, Parent: pid, Session: pid + 1}, {PID: pid + 2, Parent: pid}}
+	if left := withoutNextServer(procs); len(left) > 0 {
+		t.Errorf("%v would be killed", left)
+	}
 }

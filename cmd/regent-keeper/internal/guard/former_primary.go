@@ -12,14 +12,14 @@ import (
 // markWithin is how long a hanging volume can delay the report that the server is down.
 const markWithin = 100 * time.Millisecond
 
-// signalFile orders the write of a former primary's standby.signal before the next server.
+// signalFile makes sure that a former primary's standby.signal is written before the next server starts.
 type signalFile struct {
 	mu  sync.Mutex  // held during the write, which may hang
 	dir os.FileInfo // the directory that the server runs in
 }
 
 // markFormerPrimary leaves standby.signal after a server that had a deadline (S65). The killer calls it when no process
-// is left, and before it says so, because the agent then goes to work on the directory.
+// is left. It reports the server as down only afterwards, because the agent then starts to change the directory.
 func (g *guard) markFormerPrimary() {
 	g.mu.Lock()
 	armed := g.armed != nil

@@ -76,8 +76,8 @@ func (f *frontend) stayReachable(ctx context.Context, serve func(*net.UnixListen
 			return
 		case <-f.left:
 		}
-		for since := time.Now(); ctx.Err() == nil && f.commands(nil); {
-			if f.guard.guards() {
+		for since := time.Now(); ctx.Err() == nil && f.isAttached(nil); {
+			if f.guard.hasServer() {
 				since = time.Now()
 			} else if time.Since(since) > f.linger && f.guard.end() == nil {
 				f.log.Info("exiting: no agent is attached and no server is running")
@@ -179,7 +179,7 @@ func (f *frontend) emit(e keeper.Event) {
 }
 
 // attended reports whether an agent is attached.
-func (f *frontend) attended() bool { return !f.commands(nil) }
+func (f *frontend) attended() bool { return !f.isAttached(nil) }
 
 // attach makes c the attached connection, and sends it the current status.
 func (f *frontend) attach(c *conn, id uint64) {
@@ -200,8 +200,8 @@ func (f *frontend) attach(c *conn, id uint64) {
 	})
 }
 
-// commands reports whether c is the attached connection. For nil it reports whether no connection is attached.
-func (f *frontend) commands(c *conn) bool {
+// isAttached reports whether c is the attached connection. For nil it reports whether no connection is attached.
+func (f *frontend) isAttached(c *conn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.current == c
@@ -223,7 +223,7 @@ func (f *frontend) command(c *conn, r keeper.Request) {
 	case r.Op == keeper.OpStatus:
 		f.answer(c, r, nil)
 		return
-	case !f.commands(c):
+	case !f.isAttached(c):
 		f.answer(c, r, refuse("this connection may not send commands: it has not attached, or a newer one took over"))
 		return
 	}

@@ -95,7 +95,7 @@ func newGuard(version, dataDir, runDir string, log *slog.Logger) (*guard, error)
 		reaped:       make(chan struct{}, 1),
 		pidfd:        -1,
 	}
-	g.watchdog = watchdog.New(log, runDir, g.unproven)
+	g.watchdog = watchdog.New(log, runDir, g.formerServerMayRun)
 	return g, nil
 }
 
@@ -155,8 +155,8 @@ func (g *guard) present(f func(keeper.Status, []keeper.Event)) {
 	f(st, past)
 }
 
-// guards reports whether a server is in the keeper's charge.
-func (g *guard) guards() bool {
+// hasServer reports whether a server is in the keeper's charge.
+func (g *guard) hasServer() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.phase != down

@@ -86,6 +86,7 @@ func (g *guard) clearOut(ctx context.Context) {
 // clearOnce makes one pass and reports whether another is needed.
 func (g *guard) clearOnce(began time.Time) bool {
 	g.mu.Lock()
+	// Only if this keeper started the server is each of its processes a child of the keeper, and each child one of them.
 	ph, killing, own := g.phase, g.killing, g.pidfd < 0 && !g.orphaned && !g.stopCallback.runs()
 	clean, spares, awaits := g.exitedCleanly(), g.sparesPrograms(), g.awaitsRestart()
 	known := g.stopCallback.pid != 0
@@ -107,7 +108,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 	forking := g.stopCallback.forking(known)
 	g.mu.Unlock()
 	if forking && !killing {
-		return true
+		return true // the stop callback can't be told from the server's processes yet, and must not be killed with them
 	}
 	if ph == ending && len(left) == 0 && g.provenDown(own, spares) {
 		if awaits { // the scan has left out the next server

@@ -16,7 +16,7 @@ import (
 
 // An operator may restart the primary with pg_ctl. The standby.signal of S65 would send it into recovery, which empties
 // unlogged tables. So an armed server that was stopped from outside is not down at once. If the next postmaster appears in time,
-// it is adopted under the same deadline, and the agent sees only a new pid. Meanwhile the fence works as ever.
+// it is adopted under the same deadline, and the agent sees only a new pid. Fencing is not suspended meanwhile.
 
 const (
 	// restartWithin is how long the next postmaster is awaited. pg_ctl looks for the end of the last one every 100 ms.
@@ -27,14 +27,14 @@ const (
 	verifyWithin = 50 * time.Millisecond
 )
 
-// expectRestart begins the wait, unless the postmaster has crashed. An adopted one's exit code is unknown, so lookForRestart checks
-// that. Called with mu held.
+// expectRestart begins the wait for the next postmaster, unless the last one has crashed. The exit code of an adopted postmaster
+// is unknown, so lookForRestart checks its pid file instead. Called with mu held.
 func (g *guard) expectRestart() {
 	g.restartable = g.armed != nil && (g.exitedCleanly() || g.pidfd >= 0)
 	g.exit.Awaited = g.awaitsRestart()
 }
 
-// awaitsRestart reports whether the wait goes on. Once it is false, it stays so for this server. Called with mu held.
+// awaitsRestart reports whether the next postmaster is still awaited. Once false, it stays false for this server. Called with mu held.
 func (g *guard) awaitsRestart() bool {
 	ordered := g.asked || g.killing || g.fence != nil
 	return g.restartable && g.armed != nil && !ordered

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -231,9 +232,10 @@ func (r *rig) spawn(name, binary, dir, title string) int {
 // family starts a process with one child, and returns the parent's pid.
 func (r *rig) family(name, binary, child string) int {
 	const script = `setsid bash -c 'exec -a "$0" "$1" 1000' "$0" "$1" & exec "$2" 1000`
-	parent := r.fork("/bin/bash", r.dataDir, "bash", "-c", script, titles[child], r.binary("postgres"), r.binary(binary))
+	own := map[bool]string{true: "program", false: "postgres"}[child == "program"]
+	parent := r.fork("/bin/bash", r.dataDir, "bash", "-c", script, cmp.Or(titles[child], child), r.binary(own), r.binary(binary))
 	r.note(name, parent, r.binary(binary))
-	r.note(child, proc.Children(parent)[0], titles[child])
+	r.note(child, proc.Children(parent)[0], cmp.Or(titles[child], child))
 	return parent
 }
 

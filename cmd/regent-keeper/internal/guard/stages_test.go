@@ -1,9 +1,12 @@
 package guard
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +18,7 @@ import (
 	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
 // The deadline is at minute 80, and the budget is 40 minutes (S2).
@@ -151,6 +155,9 @@ func (r *rig) end(name string) {
 
 func TestWhichProcessesMayAcknowledgeACommit(t *testing.T) {
 	r := newRig(t, "running orphan checkpointer program untitled")
+	if isOtherProgram("") {
+		t.Error("a process whose binary is hidden is taken for harmless")
+	}
 	forked := r.startOf("untitled")
 	for begun, want := range map[events.Instant]string{
 		forked.Add(-19 * time.Millisecond): "client untitled",
@@ -190,11 +197,13 @@ func TestABackendThatSurvivedSIGINTIsRemembered(t *testing.T) {
 	}
 }
 
-// withoutFiles runs do while this process can open no file, so that /proc can't be read.
-func (r *rig) withoutFiles(do func()) {
+// withFiles runs do while this process can open no file, or one. Then /proc can't be read.
+func (r *rig) withFiles(n uint64, do func()) {
+	free, err := unix.Dup(r.timer.fd)
+	r.must(errors.Join(err, unix.Close(free)))
 	var limit unix.Rlimit
 	r.must(unix.Getrlimit(unix.RLIMIT_NOFILE, &limit))
-	r.must(unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Max: limit.Max}))
+	r.must(unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n * uint64(free+1), Max: limit.Max}))
 	defer func() { r.must(unix.Setrlimit(unix.RLIMIT_NOFILE, &limit)) }()
 	do()
 }
@@ -202,7 +211,7 @@ func (r *rig) withoutFiles(do func()) {
 func TestAFailedScanProvesNothing(t *testing.T) {
 	blind := func(do func(*rig) error) func(*rig) error {
 		return func(r *rig) (err error) {
-			r.withoutFiles(func() { err = do(r) })
+			r.withFiles(0, func() { err = do(r) })
 			return err
 		}
 	}
@@ -215,7 +224,21 @@ func TestAFailedScanProvesNothing(t *testing.T) {
 		"a postmaster forks no more": {"running killing", blind(clearOnce), "postmaster=STOP"},
 		"nor after a second scan":    {"stopped", blind(func(r *rig) error { return is(r.provenDown(false, true)) }), ": no"},
 		"the keeper does not exit":   {"", blind(func(r *rig) error { return r.guard.end() }), "killer: scan failed"},
-		"a server may be alive":      {"", blind(func(r *rig) error { return is(r.status().Alive) }), "killer"},
+		"no server is started": {"standby", func(r *rig) (err error) {
+			r.withFiles(1, func() { err = r.checkStart(keeper.StartRequest{Args: []string{"/postgres"}, LogFile: "log"}) })
+			return err
+		}, ": cannot check"},
+		"no backend has settled": {"running client", func(r *rig) error {
+			found := make(chan clients)
+			r.mu.Lock() // it holds the first scan up, once that has read /proc
+			r.scans.Go(func() { found <- r.settledClients(r.at(1), waitLimit) })
+			stacks := make([]byte, 1<<20)
+			r.await("the scan", func() bool {
+				return regexp.MustCompile(`Mutex\).Lock.*\n.*\n.*\.members\(`).Match(stacks[:runtime.Stack(stacks, true)])
+			})
+			return blind(func(r *rig) error { r.mu.Unlock(); return is((<-found).any()) })(r)
+		}, ""},
+		"a server may be alive": {"", blind(func(r *rig) error { return is(r.status().Alive) }), "killer"},
 	})
 }
 

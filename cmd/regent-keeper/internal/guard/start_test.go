@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -72,14 +73,17 @@ func TestOnlyAnArmedServerOrAStandbyIsStarted(t *testing.T) {
 	}
 	const runs, armed = "phase=running pid=postmaster started ", "grant=5@80 highest=5 config=5 timer=40 watchdog=80 "
 	play(t, map[string]step{
-		"a standby":                  {"standby program", with(nil), runs},
-		"a former primary as one":    {"former", with(nil), runs},
-		"a primary":                  {"former", with(grant), runs + armed + "-standby.signal"},
-		"a standby with a grant":     {"standby", with(grant), runs + armed},
-		"a primary without a grant":  {"", with(nil), ": only a standby"},
-		"an expired grant":           {"former", with(func(r *rig, q *request) { q.Grant = new(r.grant(5, 39)) }), ": has expired"},
-		"with a watchdog":            {"", watchdog(true), runs + armed},
-		"whose watchdog fails":       {"former", watchdog(false), ": doesn't work"},
+		"a standby":                 {"standby program", with(nil), runs},
+		"a former primary as one":   {"former", with(nil), runs},
+		"a primary":                 {"former", with(grant), runs + armed + "-standby.signal"},
+		"a standby with a grant":    {"standby", with(grant), runs + armed},
+		"a primary without a grant": {"", with(nil), ": only a standby"},
+		"an expired grant":          {"former", with(func(r *rig, q *request) { q.Grant = new(r.grant(5, 39)) }), ": has expired"},
+		"with a watchdog":           {"", watchdog(true), runs + armed},
+		"whose watchdog fails":      {"former", watchdog(false), ": doesn't work"},
+		"whose signal file stays": {"former", func(r *rig) error {
+			return procs.Failing("unlink", func() error { return with(grant)(r) })
+		}, ": input/output"},
 		"no command":                 {"standby", args(), ": absolute path"},
 		"a relative one":             {"standby", args("postgres"), ": absolute path"},
 		"another program":            {"standby", args("/bin/sh"), ": absolute path"},
@@ -87,14 +91,18 @@ func TestOnlyAnArmedServerOrAStandbyIsStarted(t *testing.T) {
 		"a log that can't be opened": {"standby", with(func(r *rig, q *request) { q.LogFile = r.bin }), ": open PostgreSQL's log"},
 		"other data":                 {"standby", other(false, "PG_VERSION"), ": this keeper guards"},
 		"other data in one argument": {"standby", other(true, "PG_VERSION"), ": this keeper guards"},
-		"a directory of settings":    {"standby", other(false, "postgresql.conf"), runs},
-		"-D without a value":         {"standby", with(func(r *rig, q *request) { q.Args = []string{q.Args[0], "-D"} }), runs},
-		"beside its server":          {"running standby", with(nil), ": already running (pid"},
-		"beside what that has left":  {"crashed standby", with(nil), ": are left"},
-		"beside an unknown backend":  {"client standby", with(nil), "killer: not managed"},
-		"beside a zombie":            {"client standby", with(func(r *rig, _ *request) { r.end("client") }), runs + "client=KILL"},
-		"while the keeper exits":     {"closed standby", with(nil), ": is exiting"},
-		"beside another keeper":      {"standby", with(func(r *rig, _ *request) { r.lockElsewhere() }), ": has locked"},
+		"another argument": {"standby", with(func(r *rig, q *request) {
+			r.must(os.WriteFile(r.bin+"/PG_VERSION", nil, 0o600))
+			q.Args = append(q.Args, "-k", r.bin)
+		}), runs},
+		"a directory of settings":   {"standby", other(false, "postgresql.conf"), runs},
+		"-D without a value":        {"standby", with(func(r *rig, q *request) { q.Args = []string{q.Args[0], "-D"} }), runs},
+		"beside its server":         {"running standby", with(nil), ": already running (pid"},
+		"beside what that has left": {"crashed standby", with(nil), ": are left"},
+		"beside an unknown backend": {"client standby", with(nil), "killer: not managed"},
+		"beside a zombie":           {"client standby", with(func(r *rig, _ *request) { r.end("client") }), runs + "client=KILL"},
+		"while the keeper exits":    {"closed standby", with(nil), ": is exiting"},
+		"beside another keeper":     {"standby", with(func(r *rig, _ *request) { r.lockElsewhere() }), ": has locked"},
 		"behind a new link": {"standby", with(func(r *rig, _ *request) {
 			r.must(errors.Join(os.Rename(r.dataDir, r.dataDir+".old"), os.Symlink(r.dataDir+".old", r.dataDir)))
 		}), ": now resolves"},
@@ -311,5 +319,34 @@ func TestOneCommandAtATimeTouchesFiles(t *testing.T) {
 	f.wg.Wait()
 	if !bytes.Contains(c.queue[2], []byte("busy")) {
 		t.Errorf("the second command gets %s", c.queue[2])
+	}
+}
+
+func TestTheSpawnerReportsWhatItHasForked(t *testing.T) {
+	r := newRig(t, "")
+	var spawner sync.WaitGroup
+	spawner.Go(r.runSpawner)
+	defer spawner.Wait()
+	defer close(r.spawns)
+	reply := make(chan spawnReply, 1)
+	for binary, starts := range map[string]bool{r.binary("postgres"): true, r.bin + "/missing": false} {
+		r.spawns <- spawnRequest{args: []string{binary, "1000"}, attr: &syscall.ProcAttr{}, allow: r.mayStart, reply: reply}
+		got := <-reply
+		if (got.pid > 0) != starts || (got.err == nil) != starts {
+			t.Fatalf("%s: %+v", binary, got)
+		}
+		if starts {
+			r.note("postmaster", got.pid, binary)
+		}
+	}
+}
+
+func TestTheStatusHasTheWatchdogAndNoScanFromBeforeTheStart(t *testing.T) {
+	r := newRig(t, "running standby ready")
+	r.must(r.promote(r.withWatchdog(r.grant(5, 80), true)))
+	status := r.status()
+	r.addUnmanaged(&status, unmanaged{postmaster: 9})
+	if status.Watchdog == nil || status.Foreign != 0 {
+		t.Errorf("%+v", status)
 	}
 }

@@ -14,7 +14,7 @@ import "strings"
 // PostgreSQL sets the kind even with update_process_title off, but never updates the text after it. A walsender then
 // never shows "streaming", and counts as serving a client.
 func servesNoClient(title string) bool {
-	if !titled(title) {
+	if !hasTitle(title) {
 		return false
 	}
 	rest := strings.TrimPrefix(title, titlePrefix)
@@ -35,7 +35,7 @@ func servesNoClient(title string) bool {
 // shows its postmaster's command line.
 const titlePrefix = "postgres: "
 
-func titled(title string) bool { return strings.HasPrefix(title, titlePrefix) }
+func hasTitle(title string) bool { return strings.HasPrefix(title, titlePrefix) }
 
 // isBackgroundKind reports whether kind is a background process of PostgreSQL 12 to 19.
 func isBackgroundKind(kind string) bool {
@@ -97,5 +97,5 @@ func isLSN(s string) bool {
 // the postmaster does, when it has written the last lines. PostgreSQL 19 calls it syslogger.
 func isLogger(title string) bool {
 	kind := title[strings.LastIndex(title, ": ")+1:]
-	return titled(title) && (kind == " logger" || kind == " syslogger")
+	return hasTitle(title) && (kind == " logger" || kind == " syslogger")
 }

@@ -23,6 +23,7 @@ const waitLimit = 30 * time.Second
 func TestServesNoClient(t *testing.T) {
 	noClients := []string{
 		"checkpointer", "checkpointer performing shutdown checkpoint", "checkpointer performing end-of-recovery checkpoint",
+		"checkpointer performing shutdown restartpoint",
 		"background writer", "walwriter", "logger", "syslogger", "stats collector", "walsummarizer", "slotsync worker", "io worker 2",
 		"archiver", "archiver archiving 000000010000000000000003", "archiver last was 00000002.history",
 		"archiver failed on 000000010000000000000003.00000028.backup",
@@ -42,6 +43,12 @@ func TestServesNoClient(t *testing.T) {
 		"startup recovering [local] idle", "autovacuum worker [local] idle", "autovacuum worker [local]",
 		"archiver archiving [local] idle", "io worker [local] idle", "app: checkpointer [local] COMMIT",
 		"walreceiver streaming [local] BEGIN",
+		// Near misses, as an extension's worker may have.
+		"archiver 000000010000000000000003", "archiver archiving 00000001 [local] idle", "archiver archiving 0001",
+		"archiver archiving everything",
+		"startup 000000010000000000000003", "walreceiver 0/3000148", "walreceiver streaming /1", "walreceiver streaming 1/",
+		"walreceiver streaming x/1", "walreceiver streaming 1/x", "walsender rep streaming [local] COMMIT", "walsender 0123456789/A",
+		"walsender  streaming 0/1", "autovacuum helper", "autovacuum worker ", "io 2", "io worker ",
 	}
 	for _, name := range []string{"", "main: ", "a: b: c: ", "checkpointer: "} {
 		for _, kind := range noClients {
@@ -61,7 +68,7 @@ func TestServesNoClient(t *testing.T) {
 		}
 	}
 	if !isLogger("postgres: logger") || !isLogger("postgres: main: logger") || !isLogger("postgres: main: syslogger") ||
-		isLogger("postgres: logger app [local] idle") {
+		isLogger("postgres: logger app [local] idle") || isLogger("tee: logger") {
 		t.Error("the logger isn't told from the others")
 	}
 }

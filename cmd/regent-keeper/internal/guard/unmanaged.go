@@ -70,7 +70,7 @@ func findUnmanaged(dir string) unmanaged {
 // scanUnmanaged finds unmanaged processes if the keeper guards no server, and wakes the killer to check them. Called
 // without mu.
 func (g *guard) scanUnmanaged() unmanaged {
-	if g.guards() {
+	if g.hasServer() {
 		return unmanaged{}
 	}
 	s := findUnmanaged(g.dataDir)
@@ -102,7 +102,7 @@ func (g *guard) clearOrphans(ctx context.Context) bool {
 	for _, p := range s.alone {
 		// A process without a title is a postmaster that is just starting, or a backend that was just forked. The next scan
 		// will tell which.
-		if name, ok := g.titleWithin(ctx, p.PID, time.Second); !ok || titled(name) {
+		if name, ok := g.titleWithin(ctx, p.PID, time.Second); !ok || hasTitle(name) {
 			pids = append(pids, p.PID)
 		}
 	}
@@ -125,10 +125,10 @@ func (g *guard) clearOrphans(ctx context.Context) bool {
 	return true
 }
 
-// unproven reports whether a server that an earlier keeper guarded may still be running. That is not so if this keeper
+// formerServerMayRun reports whether a server that an earlier keeper guarded may still be running. That is not so if this keeper
 // started the current server, because nothing was running then. An adopted server is accounted for once it has a grant
 // or a waiver.
-func (g *guard) unproven() bool {
+func (g *guard) formerServerMayRun() bool {
 	s := g.scanUnmanaged()
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -225,11 +225,13 @@ func (d *Watchdog) keepAlive(now, until events.Instant, calm bool) time.Duration
 	if calm {
 		limit, left = d.opened.Timeout, math.MaxInt64
 	}
+	// The timeout is changed in two cases. A renewal allows a longer one again. Or the last keepalive was missed, and the current
+	// timeout no longer fits before the deadline: without a shorter one, the host would reboot before the keeper can fence.
 	reboot := d.petted.Add(d.actual)
 	lastSent := until.Add(-early) <= reboot && reboot <= until
 	retime := (limit > d.asked || d.actual > left && !lastSent) && limit >= max(d.shortest, time.Second)
 	if d.opened.Mode == keeper.WatchdogAutomatic && now.Add(limit) < reboot {
-		retime = false
+		retime = false // the new timeout would bring the reboot forward, which only the mode required may do
 	}
 	if retime {
 		if err := d.setTimeout(limit, left); err != nil {
@@ -237,6 +239,7 @@ func (d *Watchdog) keepAlive(now, until events.Instant, calm bool) time.Duration
 		}
 		now = d.clock()
 	}
+	// A keepalive after last would let a frozen host outlive its deadline. That is safe only if no client backend is left.
 	last := until.Add(-d.actual)
 	if now <= last || calm && (retime || now.Sub(d.petted) > d.actual/4) {
 		d.petNow(now)
