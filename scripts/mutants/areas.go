@@ -7,7 +7,7 @@ import (
 
 // areas are the parts of the code that can lose data. Each is compiled and tested by itself.
 func areas() []target {
-	return []target{project(), fencing(), archiving(), archivePeers(), deletion(), retention()}
+	return []target{project(), fencing(), archiving(), archivePeers(), deletion(), replacement(), retention()}
 }
 
 // fencing is what keeps a server from accepting writes after its deadline.
@@ -61,6 +61,24 @@ func deletion() target {
 	}
 }
 
+// replacement is what a copy and a rewind ask before they remove data or WAL. The state machine's area has the verdict.
+func replacement() target {
+	const create, rejoin, server = "pgmgr/internal/create", "pgmgr/internal/rejoin", "pgmgr/internal/server"
+	parts := map[string][]string{
+		create + "/bootstrap.go":     {"takeEmptyDir", "mustBeFillable", "discard"},
+		create + "/clone.go":         {"Clone"},
+		create + "/copy_methods.go":  {"makeRoom"},
+		server + "/half_received.go": {"dropHalfReceived", "RemoveSegment"},
+	}
+	whole := append(in(rejoin, "evidence.go", "unreplayed.go"), create+"/clone_check.go")
+	return target{
+		name: "replacement", effects: true, packages: []string{create, rejoin, server},
+		testFiles: slices.Concat(in(create, "clone_check_test.go", "replace_test.go"), in(rejoin, "evidence_test.go", "unreplayed_test.go"),
+			in(server, "*half_received_test.go")),
+		files: append(whole, slices.Sorted(maps.Keys(parts))...), parts: parts,
+	}
+}
+
 // retention is the choice of what is removed of the data that a major upgrade or a restore has replaced.
 func retention() target {
 	const retained = "pgmgr/internal/retained"
@@ -71,7 +89,7 @@ func retention() target {
 	return target{
 		name: "retention", effects: true, packages: []string{"pgmgr"}, testFiles: []string{"pgmgr/retained*_test.go"},
 		files: append(sources([]string{retained}, nil), slices.Sorted(maps.Keys(parts))...), parts: parts,
-		except: []string{"CheckRetention", "sizesOf", "DataBytes", "Describe"}, // they only measure
+		except: []string{"CheckRetention", "sizesOf", "DataBytes", "Describe", "step"}, // they measure, or serve the tests
 	}
 }
 

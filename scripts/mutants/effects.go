@@ -13,8 +13,8 @@ import (
 var (
 	// reporting matches the calls that only log, describe an error, or publish progress.
 	reporting = regexp.MustCompile(`\b([lL]og|Gauge)\.\w+$|^(refuse|fmt\.(Errorf|Sprintf)|errors\.New)$`)
-	// housekeeping matches the calls that lock or release something. The race detector and the linters look after those.
-	housekeeping = regexp.MustCompile(`\.(Lock|Unlock|Close|Stop)$|^cancel$`)
+	// housekeeping matches the calls that lock or release something, and those at which a test may interrupt.
+	housekeeping = regexp.MustCompile(`\.(Lock|Unlock|Close|Stop|step)$|^cancel$`)
 )
 
 // onlyReports reports whether the node is such a call, or an if statement that does nothing else.

@@ -104,7 +104,8 @@ func (s suite) tests(ctx context.Context, t target, jobs int) ([]test, error) {
 	for _, pkg := range t.packages {
 		out, err := s.run(ctx, pkg, "-test.v", "-test.run", strings.Join(used, "|"), "-test.skip", t.skip).CombinedOutput()
 		if err != nil {
-			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w\n%s", pkg, err, out[max(len(out)-2000, 0):])
+			said := regexp.MustCompile(`(?m)^\s*(=== |--- PASS).*\n`).ReplaceAll(out, nil)
+			return nil, fmt.Errorf("the tests of %s fail without a mutant (go test -short ./%[1]s): %w\n%.2000s", pkg, err, said)
 		}
 		for _, passed := range regexp.MustCompile(`(?m)^\s*--- PASS: (\S+)`).FindAllStringSubmatch(string(out), -1) {
 			if !strings.Contains(string(out), "--- PASS: "+passed[1]+"/") {

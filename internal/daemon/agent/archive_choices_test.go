@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"errors"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -12,7 +11,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/fakepg"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // followingB is member a, which streams on timeline 2 from the primary b. That has archived all its WAL.
@@ -128,23 +129,20 @@ func TestANewPrimaryLetsItsPredecessorArchiveFirst(t *testing.T) {
 	mine(203, false, "after another promotion")
 }
 
-// withBacklog returns an agent without a server, and with a file that waits for the archiver. reads reports whether the agent has
-// read the control file, with which it begins to save or archive that file, or to keep its shutdown checkpoint.
-func withBacklog(t *testing.T, standby *pgmgr.StandbyCluster) (a *Agent, reads func() int) {
-	dir := t.TempDir()
+// withBacklog returns an agent without a server, and with a file that waits for the archiver. reads counts the calls of
+// archive_command and of pg_controldata. With the latter the agent begins to save or archive WAL, or to keep its shutdown checkpoint.
+func withBacklog(t *testing.T, dir string, standby *pgmgr.StandbyCluster) (a *Agent, reads func() int) {
 	for name, content := range map[string]string{
 		"data/global/pg_control": "", "data/pg_wal/00000002.history": "", "data/pg_wal/archive_status/00000002.history.ready": "",
 		"pg_controldata": "echo >>" + dir + "/reads",
 	} {
-		path := filepath.Join(dir, name)
-		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte("#!/bin/sh\n"+content), 0o700)); err != nil {
-			t.Fatal(err)
-		}
+		fakepg.Write(t, filepath.Join(dir, name), "#!/bin/sh\n"+content)
 	}
 	a = &Agent{log: slog.New(slog.DiscardHandler), state: *followingB()}
 	who := pgmgr.Credentials{Username: "postgres"}
 	pg, err := pgmgr.New(pgmgr.Config{
 		BinDir: dir, DataDir: dir + "/data", RunDir: dir + "/run", Name: "a", Port: 1, Superuser: who, Replication: who, Standby: standby,
+		Parameters: map[string]string{"archive_command": "echo >>" + dir + "/reads"},
 	}, struct{ pgmgr.Postmaster }{}, a.log)
 	if err != nil {
 		t.Fatal(err)
@@ -171,7 +169,7 @@ func TestTheBacklogIsSavedBeforeAMemberReplaysAnothersWAL(t *testing.T) {
 		"it gets an upstream":            {action: fsm.Follow{Upstream: leader}, reads: 1},
 		"it leaves its upstream":         {action: fsm.Follow{}},
 	} {
-		a, reads := withBacklog(t, map[bool]*pgmgr.StandbyCluster{true: {}}[c.demoted])
+		a, reads := withBacklog(t, t.TempDir(), map[bool]*pgmgr.StandbyCluster{true: {}}[c.demoted])
 		a.state.Settings.Tags.NoStream, a.state.Postgres.Compared = c.byArchive, 1
 		if err := a.protectBacklog(t.Context(), c.action); err != nil || reads() != c.reads {
 			t.Errorf("%s: %d reads, want %d: %v", name, reads(), c.reads, err)
@@ -184,11 +182,24 @@ func TestOnlyACleanExitWithTheClustersSettingsArchivesTheRest(t *testing.T) {
 		version     events.Revision
 		code, reads int
 	}{{1, 0, 1}, {0, 0, 0}, {1, 1, 0}} {
-		a, reads := withBacklog(t, nil)
+		a, reads := withBacklog(t, t.TempDir(), nil)
 		a.state.Settings.ConfigVersion, a.exit = c.version, &fsm.Exit{Code: c.code}
 		a.finishArchiving(t.Context())
 		if reads() != c.reads {
 			t.Errorf("%+v: %d reads", c, reads())
+		}
+	}
+}
+
+func TestOnlyAMemberThatLedArchivesItsBacklogWhenItExits(t *testing.T) {
+	for led, want := range map[bool]int{true: 1, false: 0} {
+		dir := t.TempDir()
+		a, calls := withBacklog(t, dir, nil)
+		fakepg.Controldata(t, dir, pgdata.Control{State: pgdata.StateShutDown})
+		a.exit, a.ledLast = &fsm.Exit{}, led
+		a.finishArchiving(t.Context())
+		if calls() != want {
+			t.Errorf("it has led: %t, and archive_command ran %d times", led, calls())
 		}
 	}
 }

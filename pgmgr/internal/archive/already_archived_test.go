@@ -90,6 +90,12 @@ func TestOnlyAWholeAndEqualCopyCounts(t *testing.T) {
 	}
 }
 
+func TestAFileThatCannotBeReadEqualsNoCopy(t *testing.T) {
+	if sameWALFile(t.TempDir(), os.DevNull) {
+		t.Error("it equals an empty one")
+	}
+}
+
 func TestWhichCommandsEndAtThePathThatTheyTest(t *testing.T) {
 	for command, want := range map[string]bool{
 		"test ! -f /a/%f && gzip </dev/stdin >/a/%f": true,

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/fakepg"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -48,12 +49,13 @@ type member struct {
 	control  pgdata.Control
 	seen     events.PostgresState
 	peers    ArchivePeers
-	server   server
+	server   fakepg.Server
+	skips    bool // the upstream's timeline has forked from timeline 1
 	reloaded bool
 	failing  string
 }
 
-const system = "7000000001"
+const system = fakepg.System
 
 // A row starts from the words of given. Afterwards exactly the facts in want have changed, and -NAME says that one has ended. If
 // want has " ! ", the call fails with the words after that.
@@ -68,12 +70,7 @@ func play(t *testing.T, given string, do func(*member) error, rows []row) {
 func (m *member) expect(do func(*member) error, want string) {
 	m.t.Helper()
 	before := m.facts()
-	var err error
-	if m.failing == "" {
-		err = do(m)
-	} else {
-		err = procs.Failing(m.failing, func() error { return do(m) })
-	}
+	err := procs.Failing(m.failing, func() error { return do(m) })
 	want, failure, _ := strings.Cut(want, "! ")
 	if (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
 		m.t.Errorf("got the error %v, want %q", err, failure)
@@ -123,9 +120,9 @@ func newMember(t *testing.T, given string) *member {
 	m.command(`[ ! "$(ls DIR/refused/%f)" ] && ls pg_wal/archive_status/%f.ready && cp %p DIR/archive/%f`)
 	m.control = pgdata.Control{State: pgdata.StateInProduction, CheckpointTL: 2, RedoLSN: 6 * segmentSize, WALSegmentSize: segmentSize}
 	m.seen = events.PostgresState{Timeline: 2, Position: 7.75 * segmentSize, Received: 7.75 * segmentSize}
-	m.server = server{system: system, timeline: 3}
+	m.server = fakepg.Server{System: system, Timeline: 3, Position: 7*segmentSize + 80}
 	m.must(errors.Join(os.MkdirAll(m.cfg.WALPath("archive_status"), 0o700), os.Mkdir(m.cfg.RunDir, 0o700), os.Mkdir(m.dir+"/archive", 0o700),
-		MakeSpool(m.cfg), os.WriteFile(m.dir+"/pg_controldata", []byte("#!/bin/sh\nexec cat "+m.dir+"/control\n"), 0o700)))
+		MakeSpool(m.cfg)))
 	m.write(m.cfg.DataPath("PG_VERSION"), "15")
 	m.Manager = &Manager{}
 	var later []string
@@ -183,8 +180,8 @@ func (m *member) set(word string) bool {
 	name, value, _ := strings.Cut(word, "=")
 	flags := map[string]*bool{
 		"saved": &m.ledger.Saved, "linked": &m.ledger.Linked, "untracked": &m.ledger.Untracked, "held": &m.cfg.Held, "sound": &m.peers.Sound,
-		"patroni": &m.peers.Untracked, "streaming": &m.seen.Streaming, "recovering-upstream": &m.server.recovering,
-		"skips": &m.server.skips,
+		"patroni": &m.peers.Untracked, "streaming": &m.seen.Streaming, "recovering-upstream": &m.server.Recovering,
+		"skips": &m.skips,
 	}
 	number := spec.Atoi(value)
 	switch name {
@@ -197,6 +194,8 @@ func (m *member) set(word string) bool {
 		}
 	case "timeline":
 		m.seen.Timeline, m.control.CheckpointTL = events.Timeline(number), events.Timeline(number)
+	case "version":
+		m.write(m.cfg.DataPath("PG_VERSION"), value)
 	case "at":
 		m.seen.Position, m.seen.Received = position(value), position(value)
 	case "shutdown":
@@ -234,9 +233,9 @@ func (m *member) set(word string) bool {
 	case "forks": // of timeline 3, which a recovery has begun before it reached timeline 2
 		m.write(m.cfg.WALPath(fileName("h3")), "1\t0/5000050\tx\n2\t0/3000050\tx\n")
 	case "upstream":
-		m.server.timeline = events.Timeline(number)
+		m.server.Timeline = events.Timeline(number)
 	case "upstream-system":
-		m.server.system = value
+		m.server.System = events.SystemID(value)
 	default:
 		if flags[name] != nil {
 			*flags[name] = true
@@ -283,6 +282,8 @@ func (m *member) disturb(word string) {
 		m.failing = value
 	case "shared": // an interrupted move has linked the file into the spool
 		m.must(os.Link(m.cfg.WALPath(fileName(value)), SpoolPath(m.cfg, SpoolQueue, fileName(value))))
+	case "mistyped": // the ledger has a range, and a field that can't be read
+		m.write(path, `{"known": {"timeline": 1, "to": 83886080}, "led": "one"}`)
 	case "whole": // its copy in the archive has a segment's size
 		m.must(os.Truncate(m.dir+"/archive/"+fileName(value), segmentSize))
 	case "stuck":
@@ -300,8 +301,11 @@ func (m *member) disturb(word string) {
 	case "trusted":
 		m.archive.trusted.Store(true)
 	case "answers": // the value is the file at which the archiver fails
-		m.server.failed = fileName(value)
-		m.server.listen(m.t, m.dir)
+		m.server.Failed, m.server.History = fileName(value), contentOf(pgdata.HistoryFile(m.server.Timeline))
+		if m.skips {
+			m.server.History = contentOf(fileName("h2"))
+		}
+		m.server.Listen(m.t, m.dir)
 	case "archiver":
 		m.runArchiver(value)
 	default:
@@ -371,8 +375,6 @@ func (m *member) put(short, places string) bool {
 	return true
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // contentOf returns a history file, or the beginning of a segment: its header and a shutdown checkpoint.
 func contentOf(name string) string {
 	timeline := pgdata.ParseTimelineHex(name[:8])
@@ -380,15 +382,7 @@ func contentOf(name string) string {
 		return strings.Join([]string{"1\t0/5000050\tx\n", "2\t0/8000050\tx\n", "3\t0/B000050\tx\n"}[:min(timeline-1, 3)], "")
 	}
 	start, _ := pgdata.SegmentStart(name[:24], segmentSize)
-	b, order := make([]byte, 160), binary.NativeEndian
-	for at, value := range map[int]uint64{4: uint64(timeline), 32: segmentSize, 36: 8192, 40: 114} {
-		order.PutUint32(b[at:], uint32(value))
-	}
-	for at, value := range map[int]uint64{8: start, 24: 7000000001, 66: start + 40} {
-		order.PutUint64(b[at:], value)
-	}
-	order.PutUint32(b[60:], crc32.Checksum(slices.Concat(b[64:154], b[40:60]), castagnoli))
-	return string(b)
+	return fakepg.Segment(timeline, events.LSN(start))
 }
 
 // writeControl writes the control file, whose checkpoint is at the beginning of segment 7, and what pg_controldata says of it.
@@ -398,16 +392,10 @@ func (m *member) writeControl() {
 		order.PutUint32(b[at:], value)
 	}
 	order.PutUint64(b[208:], math.Float64bits(1234567))
-	order.PutUint32(b[256:], crc32.Checksum(b[:256], castagnoli))
+	order.PutUint32(b[256:], crc32.Checksum(b[:256], crc32.MakeTable(crc32.Castagnoli)))
 	m.write(m.cfg.DataPath(spec.LiveControl), string(b))
-	text := fmt.Sprintf("Database system identifier: 7000000001\nDatabase cluster state: %s\nLatest checkpoint location: 0/7000028\n"+
-		"Latest checkpoint's REDO location: %s\nLatest checkpoint's TimeLineID: %d\nMinimum recovery ending location: 0/0\n"+
-		"Min recovery ending loc's timeline: 0\nBackup start location: 0/0\nwal_log_hints setting: on\nData page checksum version: 0\n"+
-		"WAL block size: 8192\nBytes per WAL segment: %d\n", c.State, c.RedoLSN, c.CheckpointTL, c.WALSegmentSize)
-	for _, limit := range []string{"connections", "worker_processes", "wal_senders", "prepared_xacts", "locks_per_xact"} {
-		text += "max_" + limit + " setting: 1\n"
-	}
-	m.write(m.dir+"/control", text)
+	c.CheckpointLSN = 7*segmentSize + 40
+	fakepg.Controldata(m.t, m.dir, c)
 }
 
 // files returns the places of each file.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -39,7 +40,7 @@ func TestAFileLeavesTheQueueOnlyOnceItIsArchived(t *testing.T) {
 		{"nothing during a hold", "held 1.3=queue", "failure ! during a hold"},
 		{"nothing during a rewind", "marker=rewind 1.3=queue", "! waits for an operation"},
 		{"the same in pg_wal", "marker=rewind 1.3=done+link", "! waits for an operation"},
-		{"also beside data that may be another's", "marker=clone 1.3=queue", "calls=1.3 1.3=archive"},
+		{"also beside data that may be another's", "marker=clone file=regent.removed 1.3=queue", "calls=1.3 1.3=archive"},
 		{"without a command", "archive_command= 1.3=queue", "failure ! is empty"},
 		{"with an unknown command", "unknown=archive_command 1.3=queue", "failure ! read archive_command"},
 		{"with an unknown library", "unknown=archive_library 1.3=queue", "failure ! read archive_library"},
@@ -62,6 +63,10 @@ func TestAFileLeavesTheQueueOnlyOnceItIsArchived(t *testing.T) {
 		{"nor one in the remote's archive", "remote restores trusted 1.3=queue+archive+refused", "calls=1.3 failure ! exit status 1"},
 		{"nor one beside a command that is killed", "restores trusted system=archive_command='kill${IFS}$$' 1.3=queue+archive",
 			"failure ! signal"},
+		{"nor one beside a command that has not run", "restores trusted 1.3=wal*+queue+archive", "failure ! has received"},
+		{"the spool shares no file with pg_wal", "2.6=queue+refused", "calls=2.6 2.6=done+queue failure ! exit status 1"},
+		{"a stop ends the wait for the archiver", "primary canceled 1.3=done+link", "failure ! has not archived it"},
+		{"which gets no file during a rewind", "primary marker=rewind archiver=works 1.3=queue", "! waits for an operation"},
 		{"a stop ends the round", "canceled 1.3-4=done+link", "failure ! canceled"},
 		{"a history file is never too new", "standby streaming h3=queue", "calls=h3 h3=archive"},
 		{"none that it can't find", "trusted 1.3=queue+archive+refused", "calls=1.3 failure ! set a restore_command"},
@@ -121,6 +126,7 @@ func TestWhatAStoppingAgentArchives(t *testing.T) {
 		{"not another cluster's queue", "shutdown cluster=6001 1.3=queue 2.6=ready", "calls=2.6 2.6=done+archive"},
 		{"up to the first failure", "shutdown 2.5=ready+refused 2.6=ready", "calls=2.5 ! exit status"},
 		{"also in the queue", "shutdown 1.3=queue+refused 2.6=ready", "calls=1.3 ! exit status"},
+		{"nothing of half-rewound data", "shutdown marker=rewind 2.6=ready", "! waits for an operation"},
 		{"a copy does not count", "shutdown trusted restores 2.6=ready+archive+refused", "calls=2.6 ! exit status"},
 		{"a mark that can't be changed", "shutdown 2.6=ready blocked=2.6", "calls=2.6 2.6=ready+archive ! rename"},
 		{"nothing without the control file", "damaged=control 1.3=queue", "! control data"},
@@ -146,6 +152,7 @@ func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 		{"as copies, if WAL is recycled", "system=wal_recycle=on 2.5-6=ready", "2.5-6=done+queue recycling=off"},
 		{"ALTER SYSTEM may turn that off", "system=wal_recycle=off 2.6=ready", "2.6=done+link linked recycling=off"},
 		{"or if recycling can't be stopped", "blocked=conf 2.6=ready", "2.6=done+queue"},
+		{"also beside a server", "standby blocked=conf 2.6=ready", "2.6=done+queue"},
 		{"or without room for links", "full=link 2.6=ready", "2.6=done+queue recycling=off"},
 		{"without any room it is archived", "blocked=conf full=queue 2.5-6=ready", "calls=2.5,2.6 2.5-6=done+archive"},
 		{"also without a spool", "full=spool 2.6=ready", "calls=2.6 2.6=done+archive"},
@@ -163,7 +170,7 @@ func TestTheBacklogIsSavedBeforeAFormerPrimaryFollows(t *testing.T) {
 		{"but if the mode is unknown", "unknown=archive_mode 2.6=ready", "2.6=done+link linked recycling=off"},
 		{"not what pg_rewind has copied", "marker=rewind led=2 2.6=ready", "-led"},
 		{"but after a recovery", "marker=recovery 2.6=ready", "2.6=done+link linked recycling=off"},
-		{"and of files that may be another's", "marker=clone 2.6=ready", "2.6=done+link linked recycling=off"},
+		{"and of files that may be another's", "marker=clone file=regent.removed 2.6=ready", "2.6=done+link linked recycling=off"},
 		{"whose they are is recorded first", "cluster= 2.6=ready blocked=2.6",
 			"cluster=own 2.6=ready+link recycling=off failure ! would be lost"},
 		{"a stop is no proof that nothing waits", "canceled led=2", "failure ! would be lost"},
@@ -213,6 +220,7 @@ func TestOnlyTheSurvivingPartOfABacklogIsSaved(t *testing.T) {
 		{"a promoted one has", "upstream=2 2.6=ready", "-led -known"},
 		{"an earlier timeline ends at its fork", "upstream=2 recovering-upstream 1.4-6=ready", "1.4=done+link -led -known" + linked},
 	})
+	play(t, "", before(true), []row{{"a remote that is down prunes nothing", "2.7=queue 2.6=ready", "failure ! would be lost"}})
 	play(t, "answers upstream=2 recovering-upstream", before(false), []row{{"a standby of this cluster ends no timeline", "2.6=ready", ""}})
 }
 
@@ -326,11 +334,15 @@ func TestMissingHistoryFilesAreBridged(t *testing.T) {
 		{"three in a row", "h6=archive", "h3=wal* h4=wal* h5=wal*"},
 		{"not four", "h7=archive", ""},
 		{"a real one stays", "h3=wal h4=archive", ""},
+		{"a failed write is reported", "h4=archive failing=rename", "! input/output"},
 		{"a failed command has found nothing", "h4=archive+refused", ""},
 	})
 	m := newMember(t, "h3=wal")
 	m.must(errors.Join(os.Truncate(m.cfg.WALPath(fileName("h2")), 0), WriteBridge(m.cfg, 5), WriteBridge(m.cfg, 6)))
 	m.expect(func(m *member) error { return DropBridges(m.cfg, 5) }, "-h2 -h5")
+	if there, err := m.InArchive(t.Context(), m.cfg, "true", fileName("h4")); there || err != nil {
+		t.Errorf("a command that delivers nothing has found a file: %v", err)
+	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	m.expect(func(m *member) error { return m.BridgeGaps(ended, m.cfg, "true", 2) }, "! canceled")
@@ -397,12 +409,13 @@ func TestNothingIsArchivedForAnUnknownCluster(t *testing.T) {
 }
 
 func TestOnlyWALIsListedAndHistoryFilesComeFirst(t *testing.T) {
-	m := newMember(t, "h4=done h3=ready 1.4=ready 1.3p=ready h2=ready 1.5=done")
+	m := newMember(t, "h4=done h3=ready h5=ready 1.4=ready 1.3p=ready h2=ready 1.5=done")
 	for _, name := range []string{"ABC", strings.Repeat("X", 24), fileName("1.6")} {
 		m.write(statusPath(m.cfg, name, map[bool]string{true: statusReady}[name != fileName("1.6")]), "")
 	}
 	got, err := listWAL(m.cfg.WALPath("archive_status"), statusReady)
-	if want := []string{fileName("h2"), fileName("h3"), fileName("1.3p"), fileName("1.4")}; err != nil || !slices.Equal(got, want) {
+	want := []string{fileName("h2"), fileName("h3"), fileName("h5"), fileName("1.3p"), fileName("1.4")}
+	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, want %v: %v", got, want, err)
 	}
 }
@@ -431,4 +444,26 @@ func TestACopyIsWholeOrAbsent(t *testing.T) {
 		m.expect(copies(0), "! does not exist")
 		checkpoint.Wait()
 	}
+}
+
+// The survey may be waiting for a hanging archive. So the save ends its commands, and then waits for it.
+func TestABacklogIsNotSavedDuringASurvey(t *testing.T) {
+	m := newMember(t, "2.6=ready")
+	m.archive.mu.Lock()
+	var survey sync.WaitGroup
+	defer survey.Wait()
+	survey.Go(func() {
+		for m.Interruptions.Load() == 0 {
+			runtime.Gosched()
+		}
+		m.archive.mu.Unlock()
+	})
+	m.expect(func(m *member) error { return m.SaveBacklog(m.ctx) }, "2.6=done+link linked recycling=off")
+}
+
+func TestTheArchiverSkipsNoInheritedFileBeforeTheQueueIsOnDisk(t *testing.T) {
+	play(t, "restores 1.4=ready+kept+archive", func(m *member) error {
+		s := survey{Manager: m.Manager, cfg: m.cfg, history: WALHistory{Timeline: 2}}
+		return s.skipDuplicates(m.ctx, []string{fileName("1.4")})
+	}, []row{{"it is", "", "1.4=done+queue+archive"}, {"it is not", "failing=fsync", "1.4=ready+queue+archive ! input/output"}})
 }

@@ -29,6 +29,7 @@ func TestWhatAStandbyKeeps(t *testing.T) {
 		{"not what wal_keep_size covers", "wal_keep_size=4 known=1:0-3 1.3-4=done 2.5-6=done", "1.3-4=done+kept"},
 		{"the same at a segment's end", "wal_keep_size=4 at=7 known=1:0-3 1.3-4=done 2.5-6=done", "1.3-4=done+kept"},
 		{"the oldest that have room", "room=3 known=1:0-3 1.3=done+kept 1.4=done 2.5-6=done", "1.4=done+kept 2.5=done+kept"},
+		{"on PostgreSQL 12", "version=12 wal_keep_size=4 known=1:0-3 1.3-4=done 2.5-6=done", "1.3-4=done+kept"},
 		{"nothing without room", "room=0 known=1:0-3 1.3=done", ""},
 		{"a mark without a file is no trouble", "known=1:0-3 1.3-4=done no=pg_wal/" + fileName("1.3"), "1.4=done+kept"},
 		{"a full disk is", "known=1:0-3 1.3=done full=kept", "! keep 0000"},
@@ -40,6 +41,13 @@ func TestWhatAStandbyKeeps(t *testing.T) {
 		{"nor before the first observation", "archive_mode= no=spool", ""},
 		{"but one for an archive", "no=spool", "cluster=own"},
 	})
+}
+
+func TestAStandbyKeepsWALAgainOnceItHasRoom(t *testing.T) {
+	m := newMember(t, "standby room=1 known=1:0-3 1.3-4=done")
+	m.expect(surveys, "1.3=done+kept")
+	m.set("peer=1:0-4")
+	m.expect(surveys, "known=1:0-4 1.3=done 1.4=done+kept")
 }
 
 func TestWhatAMemberLearnsFromOthers(t *testing.T) {
@@ -89,6 +97,7 @@ func TestWhatAFormerPrimaryQueuesAndPublishes(t *testing.T) {
 		{"on the timeline that it wrote", "timeline=3 h3=wal at=9 led=2 saved", "known=2:0-8"},
 		{"nothing goes before that is queued", "led=1 1.4=ready blocked=1.4 1.1=kept", "1.4=ready+link" + linksQueued + " ! rename"},
 		{"or while the gap is unknown", "led=1 saved damaged=gap 1.1=kept", "! gap.json"},
+		{"nor with an unreadable queue", "remote led=1 saved damaged=link", "linked recycling=off reload ! list WAL"},
 		{"no range without a beginning", "known=0:0-0 led=1 saved", ""},
 		{"not before the backlog is saved", "led=1", ""},
 		{"nor while it is on its timeline", "led=2 saved", ""},
@@ -137,6 +146,8 @@ func TestWhatAPrimaryQueuesAndPublishes(t *testing.T) {
 		{"nothing is dropped before it is queued", "known=1:0-3 1.3=ready 1.4=kept blocked=1.3", "1.3=ready+queue ! former primary"},
 		{"all that it has, after Patroni", "untracked 1.3=kept 1.4=done", "known=2:3-3 led=2 -untracked 1.3=queue 1.4=done+queue"},
 		{"within its limits", "untracked room=1 wal_keep_size=1 1.2-4=done", "known=2:3-3 led=2 -untracked 1.3-4=done+queue"},
+		{"also on PostgreSQL 12", "version=12 untracked room=1 1.2-4=done", "known=2:3-3 led=2 -untracked 1.3-4=done+queue"},
+		{"not beyond a segment before the gap", "known=2:0-3 led=2 gap=4-5 1.3=ready", ""},
 		{"a range that skips a lost segment", "known=2:0-3 led=2 gap=4-5", "known=2:5-7"},
 		{"nothing with an unreadable gap", "known=2:0-3 led=2 damaged=gap", "! gap.json"},
 		{"or an unreadable queue", "known=2:0-3 1.3=kept damaged=link", "linked recycling=off reload ! list WAL"},
@@ -170,6 +181,7 @@ func TestWhatAStandbyOfAnUntrackedPrimaryKeeps(t *testing.T) {
 	play(t, "standby patroni untracked", surveys, []row{
 		{"all that it has", "1.4=done 2.5-6=done", "1.4=done+kept 2.5-6=done+kept"},
 		{"the newest that have room", "room=2 1.4=done+kept 2.5-6=done", "1.4=done 2.5-6=done+kept"},
+		{"beyond wal_keep_segments", "version=12 wal_keep_size=2 room=2 1.3-4=done 2.5-6=done", "1.4=done+kept 2.5=done+kept"},
 		{"a range that can't grow ends", "room=2 known=1:0-4", "-known"},
 		{"one within its room stays", "room=2 known=1:0-5", ""},
 		{"it asks the archive", "restores 2.5=kept+archive 2.6=kept", "known=2:5-6"},
@@ -227,6 +239,8 @@ func TestTheSpoolOfAnotherClusterIsKeptIfItHoldsWAL(t *testing.T) {
 		{"it does not", "1.3=kept", "cluster=own -known -led -1.3"},
 		{"it can't be read", "1.3=kept damaged=queue", "! list WAL"},
 		{"it can't be renamed", "1.3=queue 1.2=aside", "! rename"},
+		{"it can't be removed", "1.3=kept failing=unlink", "! input/output"},
+		{"a damaged record counts for nothing", "1.3=kept mistyped=ledger", "cluster=own -known"},
 		{"nothing says whose it is", "1.3=queue damaged=ledger recycling=off", "cluster=own"},
 	})
 }
@@ -283,6 +297,8 @@ func TestWhatIsMarkedForAPromotion(t *testing.T) {
 		{"and is another's", "known=1:0-3 led=1", "2.5-7=ready"},
 		{"and is beyond wal_keep_size", "known=1:0-3 wal_keep_size=4", "1.3-4=ready 2.5=ready"},
 		{"all that it has, after Patroni", "untracked", "1.2-4=ready 2.5-7=ready"},
+		{"within its limits", "untracked room=1", "2.5-7=ready"},
+		{"on PostgreSQL 12", "version=12 known=1:0-3 wal_keep_size=4", "1.3-4=ready 2.5=ready"},
 		{"only its own history", "timeline=3 forks known=1:0-2 at=4 3.3=done", "1.2=ready 3.3=ready"},
 		{"nothing without a range", "", ""},
 		{"nor with archive_mode=always", "known=1:0-3 archive_mode=always", ""},

@@ -79,6 +79,7 @@ func TestWhatAnOperatorsRequestDeletes(t *testing.T) {
 		{"a tablespace that stays keeps the marker", ran + tablespace + "failing=unlink",
 			"marked=remove data/global/pg_control>data/regent.removed ! empty the tablespace"},
 		{"without tablespaces no binary is needed", ran + "no-binaries", "-data"},
+		{"a rename that is not on disk is reported", "data/photos failing=fsync", "data>data.found ! input/output"},
 		{"a volume is emptied", aCluster + "mount=data", "-data"},
 		{"unless a part can't be", aCluster + "mount=data readonly=data/base", "! mount point"},
 		{"elsewhere that part is moved away", "data/base/1/1 data/pg_xact/1 readonly=data/base/1", "data/base>data.found/base -data"},
@@ -231,6 +232,7 @@ func TestWhatAFailedBootstrapMayRename(t *testing.T) {
 		{"nor another server's", ownTablespace + "other/pg_tblspc/1>ts process=other", moved},
 		{"nothing if the older one can't be deleted", aCluster + ownWAL + "data.failed/older readonly=data.failed", "! cannot rename"},
 		{"nor if it can't be moved", aCluster + "mount=data mount=run readonly=. readonly=run", "! cannot rename"},
+		{"a rename that is not on disk is reported", aCluster + "failing=fsync", moved + "! cannot rename"},
 		{"the same outside", ownWAL + "wal.failed-pg_wal/older readonly=wal.failed-pg_wal", moved},
 	})
 	playFates(t, renames(Marker{Served: true, Restore: true}), []fate{{"a restore's rollback needs them", ownWAL + ownTablespace, moved}})
@@ -295,6 +297,11 @@ func TestAMarkerThatCannotBeWrittenHoldsUntilItIsRemoved(t *testing.T) {
 		t.Errorf("the marker is %+v", k)
 	}
 	h.must(h.Unmark())
+	marked("")
+	h.WriteMarker(Marker{Verb: VerbRewind, DataDir: h.cfg.DataDir})
+	h.set("backup=x")
+	h.DropEndedMarker()
+	h.set("no=data/backup_label")
 	marked("")
 	h.WriteMarker(Marker{Verb: VerbRewind, DataDir: h.cfg.DataDir})
 	h.cfg.RunDir = h.root + "/run"

@@ -29,12 +29,13 @@ import (
 type host struct {
 	*Instance
 	Postmaster
-	t       *testing.T
-	root    string
-	alive   bool
-	silent  error
-	mounts  bool
-	failing string
+	t         *testing.T
+	root      string
+	alive     bool
+	silent    error
+	mounts    bool
+	failing   string
+	keeperPID int
 }
 
 // A fate starts from the words of given, which host.set explains. In want, -PATH says that all below that path is deleted, and
@@ -70,7 +71,7 @@ func newHost(t *testing.T, given string) *host {
 }
 
 func (h *host) Status(context.Context) (keeper.Status, error) {
-	return keeper.Status{Alive: h.alive}, h.silent
+	return keeper.Status{Alive: h.alive, KeeperPID: h.keeperPID}, h.silent
 }
 
 func (h *host) must(err error) {
@@ -137,10 +138,10 @@ func (h *host) set(word string) {
 	}
 }
 
-func (h *host) start(dir, binary string, env ...string) *exec.Cmd {
+func (h *host) start(dir, binary string) *exec.Cmd {
 	sleep, _ := exec.LookPath("sleep")
 	cmd := exec.Command(filepath.Join(h.t.TempDir(), binary), "1000")
-	cmd.Dir, cmd.Env = dir, env
+	cmd.Dir = dir
 	h.must(errors.Join(disk.CopyFile(sleep, cmd.Path), os.Chmod(cmd.Path, 0o700), cmd.Start()))
 	h.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // it is killed
 	return cmd
@@ -203,12 +204,7 @@ func (h *host) expect(do func(*host) error, want string) {
 			}
 		}
 	}
-	var err error
-	if h.failing == "" {
-		err = do(h)
-	} else {
-		err = procs.Failing(h.failing, func() error { return do(h) })
-	}
+	err := procs.Failing(h.failing, func() error { return do(h) })
 	if (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
 		h.t.Errorf("got the error %v, want %q", err, failure)
 	}

@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"math"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -16,7 +15,6 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // writeControl writes the control file of a cleanly stopped PostgreSQL 15. It changes an existing file in its place.
@@ -54,29 +52,35 @@ func TestWhoseFilesAMarkedDirectoryHolds(t *testing.T) {
 		since  func(*host)
 		want   origin
 	}{
-		"an empty directory":               {Marker{Verb: VerbRewind}, aCluster, words("no=data"), originOperation},
-		"an unreadable one":                {Marker{Verb: VerbMethod}, "none", words("no=data data"), originUnknown},
-		"a cluster over a removal":         {Marker{Verb: verbRemove}, "none", words(aCluster + "data/regent.removed"), originUnknown},
-		"WAL after a removal":              {Marker{Verb: verbRemove}, "none", words("data/pg_wal/1"), originUnknown},
-		"a server's files after a removal": {Marker{Verb: verbRemove}, "none", words(aCluster + "ran=data empty=data/backup_label"), originOther},
-		"a cluster after a bootstrap":      {Marker{Verb: VerbBootstrap}, "none", words(aCluster + "data/photos"), originOther},
-		"a stopped cluster after a clone":  {Marker{Verb: VerbClone}, "none", control(1, 0), originOther},
-		"a rewound one after a clone":      {Marker{Verb: VerbClone}, "none", words(aCluster + "rewound"), originUnknown},
-		"an unreadable label":              {Marker{Verb: VerbClone}, "none", words("data/backup_label/file"), originUnknown},
-		"an unreadable control file":       {Marker{Verb: VerbBootstrap}, "none", words("data/global/pg_control/file"), originOther},
-		"an empty one":                     {Marker{Verb: VerbBootstrap}, "none", words("empty=data/global/pg_control"), originOperation},
-		"a method without a fingerprint":   {Marker{Verb: VerbMethod}, "none", words(aCluster), originOperation},
-		"its first files":                  {Marker{Verb: VerbMethod}, "", words("data/base.tar"), originOperation},
-		"its own directory":                {Marker{Verb: VerbCopy}, "no=data", words("data/PG_VERSION"), originOperation},
-		"its finished cluster and more":    {Marker{Verb: VerbMethod, Whole: true, Left: ended}, aCluster, words("data/photos"), originUnknown},
-		"its control file after a kill":    {Marker{Verb: VerbCopy}, "data/PG_VERSION", words("data/pg_xact/1"), originOperation},
-		"a copy of its control file":       {Marker{Verb: VerbCopy, Left: ended}, aCluster, copiedControl, originOther},
-		"pg_rewind's label":                {Marker{Verb: VerbRewind}, aCluster, words("rewound"), originOperation},
-		"a rewind on a later timeline":     {Marker{Verb: VerbRewind}, aCluster, control(3, 0), originOperation},
-		"a recovery on its timeline":       {recovered, aCluster, control(2, 2), originOperation},
-		"its damaged control file":         {recovered, aCluster, words(""), originOperation},
-		"its promotion":                    {recovered, aCluster, control(2, 3), originOther},
-		"its first checkpoint after that":  {recovered, aCluster, control(3, 0), originOther},
+		"an empty directory":       {Marker{Verb: VerbRewind}, aCluster, words("no=data"), originOperation},
+		"an unreadable one":        {Marker{Verb: VerbMethod}, "none", words("no=data data"), originUnknown},
+		"a cluster over a removal": {Marker{Verb: verbRemove}, "none", words(aCluster + "data/regent.removed"), originUnknown},
+		"WAL after a removal":      {Marker{Verb: verbRemove}, "none", words("data/pg_wal/1"), originUnknown},
+		"a server's files after a removal": {Marker{Verb: verbRemove}, "none", words(aCluster + "ran=data empty=data/backup_label"),
+			originOther},
+		"a cluster after a bootstrap":         {Marker{Verb: VerbBootstrap}, "none", words(aCluster + "data/photos"), originOther},
+		"a stopped cluster after a clone":     {Marker{Verb: VerbClone}, "none", control(1, 0), originOther},
+		"a rewound one after a clone":         {Marker{Verb: VerbClone}, "none", words(aCluster + "rewound"), originUnknown},
+		"an unreadable label":                 {Marker{Verb: VerbClone}, "none", words("data/backup_label/file"), originUnknown},
+		"an unreadable control file":          {Marker{Verb: VerbBootstrap}, "none", words("data/global/pg_control/file"), originOther},
+		"an empty one":                        {Marker{Verb: VerbBootstrap}, "none", words("empty=data/global/pg_control"), originOperation},
+		"a method without a fingerprint":      {Marker{Verb: VerbMethod}, "none", words(aCluster), originOperation},
+		"files after a method that left none": {Marker{Verb: VerbMethod, Left: ended}, "", words("data/photos"), originUnknown},
+		"PostgreSQL 19 has another field there": {recovered, aCluster, func(h *host) {
+			h.must(createWithDirs(h.cfg.DataPath("PG_VERSION"), "19"))
+			h.writeControl(2, 3)
+		}, originOperation},
+		"its first files":                 {Marker{Verb: VerbMethod}, "", words("data/base.tar"), originOperation},
+		"its own directory":               {Marker{Verb: VerbCopy}, "no=data", words("data/PG_VERSION"), originOperation},
+		"its finished cluster and more":   {Marker{Verb: VerbMethod, Whole: true, Left: ended}, aCluster, words("data/photos"), originUnknown},
+		"its control file after a kill":   {Marker{Verb: VerbCopy}, "data/PG_VERSION", words("data/pg_xact/1"), originOperation},
+		"a copy of its control file":      {Marker{Verb: VerbCopy, Left: ended}, aCluster, copiedControl, originOther},
+		"pg_rewind's label":               {Marker{Verb: VerbRewind}, aCluster, words("rewound"), originOperation},
+		"a rewind on a later timeline":    {Marker{Verb: VerbRewind}, aCluster, control(3, 0), originOperation},
+		"a recovery on its timeline":      {recovered, aCluster, control(2, 2), originOperation},
+		"its damaged control file":        {recovered, aCluster, words(""), originOperation},
+		"its promotion":                   {recovered, aCluster, control(2, 3), originOther},
+		"its first checkpoint after that": {recovered, aCluster, control(3, 0), originOther},
 	} {
 		h, k := newHost(t, strings.TrimPrefix(c.left, "none")), c.marker
 		k.DataDir, k.Started = h.cfg.DataDir, time.Now()
@@ -139,6 +143,12 @@ func TestWhatAMarkerRecords(t *testing.T) {
 	if k, _ := h.Marked(); k.Left == nil || k.Boot != mono.BootID() || k.path != h.MarkerPath() {
 		t.Errorf("a replica method's: %+v", k)
 	}
+	h.must(h.Mark(VerbMethod))
+	done := h.TrackMethod(t.Context())
+	if k, _ := h.Marked(); k.Left == nil {
+		t.Errorf("a method's, when that begins: %+v", k)
+	}
+	done()
 	h.must(h.MarkDiscarded())
 	if k, _ := h.Marked(); !k.Left.Final || !k.Served {
 		t.Errorf("a discarded cluster's: %+v", k)
@@ -189,18 +199,23 @@ func TestAFileIsKnownByItsTimeOfBirth(t *testing.T) {
 	}
 }
 
+// A restore of the same backup would bring the same time again.
+func TestAControlFileThatCannotBeStampedHasNoTime(t *testing.T) {
+	if f := stamped(newHost(t, aCluster+"readonly=data").cfg.DataDir, Fingerprint{}); f.Modified != 0 {
+		t.Errorf("%+v", f)
+	}
+}
+
 func TestAProcessThatCannotBeInspectedMayUseTheTablespace(t *testing.T) {
 	if mountedApart(1<<30, t.TempDir()) {
 		t.Error("it counts as having another directory there")
 	}
 }
 
-func TestWhatACommandHasLeftIsKilledBeforeADeletion(t *testing.T) {
+func TestWhatTheServerHasLeftIsKilledBeforeADeletion(t *testing.T) {
 	h := newHost(t, "marker=clone data/pg_wal/1")
-	left := h.start(h.cfg.DataDir, "ssh", CommandMark)
-	for (pgproc.Process{PID: left.Process.Pid}).Read("environ") == "" { // the kernel is still loading it
-		runtime.Gosched()
-	}
+	h.keeperPID = os.Getpid()
+	left := h.start(h.cfg.DataDir, "ssh")
 	h.expect(deletes(Warrant{}), "-data")
 	_, _ = left.Process.Signal(unix.SIGTERM), left.Wait() // that ends it, unless it has been killed
 	if got := left.ProcessState.String(); got != "signal: killed" {

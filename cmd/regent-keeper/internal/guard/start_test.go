@@ -285,7 +285,7 @@ func TestOnlyTheAttachedAgentCommands(t *testing.T) {
 		"promote without a grant":  {"running", by(1, request{Op: keeper.OpPromote}), ": is missing"},
 		"start":                    {"", by(1, request{Op: keeper.OpStart, Start: &keeper.StartRequest{}}), ": absolute path"},
 		"start without a command":  {"", by(1, request{Op: keeper.OpStart}), ": is missing"},
-		"adopt":                    {"running ready", by(1, request{Op: keeper.OpAdopt, PID: 9}), ": already running"},
+		"adopt":                    {"running ready", by(1, request{Op: keeper.OpAdopt, PID: 1 << 30}), ": already running"},
 		"disarm":                   {"running armed", by(1, request{Op: keeper.OpDisarm, Waiver: pause}), "waiver=pause -grant -timer -watchdog"},
 		"stop":                     {"running", by(1, request{Op: keeper.OpStop, Mode: keeper.StopFast}), "asked rescan postmaster=INT"},
 		"an empty on_stop":         {"", by(1, request{Op: keeper.OpPromise, Command: &keeper.Command{}}), ": is empty"},

@@ -166,6 +166,16 @@ func TestATimeoutThatTheDeviceLacksIsNotAskedForAgain(t *testing.T) {
 	}
 }
 
+func TestAfterTheLastKeepaliveTheTimeoutStays(t *testing.T) {
+	k := newWatchdogRig(t)
+	d := k.useTroubled(time.Second)
+	k.Watch(k.request(8*time.Second), 30*second)
+	for _, now := range []events.Instant{second, 22*second - lastMoment, 23*second + second/2} {
+		k.step(now)
+	}
+	d.reboots(t, "a keeper that fences", 30*second-lastMoment)
+}
+
 func TestTheAutomaticModeShortensItsTimeoutOnlyToPostponeAReboot(t *testing.T) {
 	k := newWatchdogRig(t)
 	d, w := k.useTroubled(time.Second), k.request(25*time.Second)
