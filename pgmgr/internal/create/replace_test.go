@@ -207,11 +207,14 @@ func TestTheMarkerNamesTheWayOfTheCopy(t *testing.T) {
 }
 
 func TestDivergedWALIsSavedBeforeACopy(t *testing.T) {
-	for verb, want := range map[string]bool{"": true, instance.VerbRecover: true, instance.VerbRewind: false} {
+	for verb, want := range map[string]bool{"": true, instance.VerbRecover: true, instance.VerbRewind: false, instance.VerbClone: true} {
 		r := newReplaced(t, func(r *replaced) {
 			r.upstream.History = "1\t0/3000028\tx\n"
 			fakepg.Write(t, r.cfg.WALPath(unarchived), fakepg.Segment(1, 3*fakepg.SegmentSize)+string(make([]byte, fakepg.BlockSize)))
 		})
+		if verb == instance.VerbClone { // the files are not that clone's
+			fakepg.Write(t, r.cfg.DataPath("regent.removed"), "")
+		}
 		if verb != "" && r.Mark(verb) != nil {
 			t.Fatal("cannot write the marker")
 		}

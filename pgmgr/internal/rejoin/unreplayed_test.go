@@ -89,7 +89,8 @@ func TestOnlyTheWALAfterTheForkIsRemoved(t *testing.T) {
 		for _, path := range append(marks, files...) {
 			file := filepath.Base(path)
 			content, _ := os.ReadFile(path)
-			switch short := file[7:8] + file[23:]; string(content) {
+			short := file[7:8] + file[23:]
+			switch string(content) {
 			case wal[file]:
 				left = append(left, short)
 			case wal[file][:min(40, len(wal[file]))] + string(make([]byte, size-40)):
