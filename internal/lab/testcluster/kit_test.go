@@ -38,7 +38,9 @@ func TestAHelperFailsTheTestOnlyIfItsConditionIsNotMet(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := &failing{TB: t}
 			var test sync.WaitGroup
-			test.Go(func() { c.use(&Kit{T: f, Ctx: t.Context(), Timeout: time.Minute, Explain: func() string { return "the members" }}) })
+			test.Go(func() {
+				c.use(&Kit{T: f, Ctx: t.Context(), Timeout: time.Minute, Explain: func() string { return "the members" }})
+			})
 			test.Wait()
 			if !strings.Contains(f.failure, c.failure) || (f.failure == "") != (c.failure == "") {
 				t.Errorf("%s: %q", name, f.failure)
