@@ -48,11 +48,11 @@ func (v *Vote) Reset() { *v = Vote{} }
 // Finish completes the vote once the standby is detached, or schedules another attempt.
 func (v *Vote) Finish(ev events.ActionFinished, again events.Instant) {
 	switch {
-	case v.Stage != Leaving || ev.ID != v.By:
-	case ev.Class == events.Done:
-		v.Stage = Given
-	default:
+	case v.Stage != Leaving:
+	case ev.Class != events.Done: // also the restart that the detachment has asked for
 		v.Again = again
+	case ev.ID == v.By:
+		v.Stage = Given
 	}
 }
 
