@@ -139,6 +139,7 @@ func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString
 
 var jargon = strings.NewReplacer(
 	"judge is under way", "its history is being compared with the leader's", "start-standby is under way", "PostgreSQL is starting",
+	"restart-standby is under way", "PostgreSQL is being restarted to change its upstream",
 	"switchover: to ", "a switchover was asked for, to ",
 )
 
