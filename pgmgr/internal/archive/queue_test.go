@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"os"
 	"runtime"
@@ -11,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -466,4 +469,22 @@ func TestTheArchiverSkipsNoInheritedFileBeforeTheQueueIsOnDisk(t *testing.T) {
 		s := survey{Manager: m.Manager, cfg: m.cfg, history: WALHistory{Timeline: 2}}
 		return s.skipDuplicates(m.ctx, []string{fileName("1.4")})
 	}, []row{{"it is", "", "1.4=done+queue+archive"}, {"it is not", "failing=fsync", "1.4=ready+queue+archive ! input/output"}})
+}
+
+// A new name survives a power failure only if its directory is synced. That shows as an opening of the directory.
+func TestTheQueuesDirectoryIsSyncedAfterAFileHasEnteredIt(t *testing.T) {
+	for place, given := range map[string]string{"link": "", "queue": "system=wal_recycle=on"} {
+		m := newMember(t, "1.3=link+queue 2.6=ready "+given)
+		fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
+		m.must(err)
+		_, err = unix.InotifyAddWatch(fd, m.places()[place], unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_OPEN)
+		m.must(errors.Join(err, m.queue(m.ctx, m.cfg, []string{fileName("2.6")})))
+		seen := make([]byte, 1<<16)
+		n, err := unix.Read(fd, seen)
+		m.must(errors.Join(err, unix.Close(fd)))
+		// The directory's own event has no name, so its mask is 12 bytes from its end.
+		if binary.NativeEndian.Uint32(seen[n-12:]) != unix.IN_OPEN|unix.IN_ISDIR {
+			t.Errorf("%s is not synced", place)
+		}
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
@@ -67,6 +68,7 @@ func TestWhatAnOperatorsRequestDeletes(t *testing.T) {
 		{"files that may not be a method's", aCluster + "marker=custom-bootstrap whole data/more", "-data"},
 		{"the same during a restore", aCluster + "marker=custom-bootstrap restore no=data/global data/global/pg_control.new", "-data"},
 		{"no other files", "data/photos marker=rewind", "data>data.found"},
+		{"whatever their directories are called", "data/base/photos data/global/photos data/pg_wal/photos", "data>data.found"},
 		{"which are copied from a volume", "data/photos/1 data/link>beside mount=data", "data>data.found"},
 		{"or to the run directory", "data/photos mount=data mount=run readonly=.", "data>run/found"},
 		{"or stay", "data/photos mount=data readonly=.", "! read-only"},
@@ -307,6 +309,10 @@ func TestAMarkerThatCannotBeWrittenHoldsUntilItIsRemoved(t *testing.T) {
 	h.cfg.RunDir = h.root + "/run"
 	h.must(h.Mark(VerbRecover))
 	marked(VerbRecover)
+	if procs.Failing("fsync", h.Unmark) == nil {
+		t.Error("a marker that a power failure may bring back is reported as removed")
+	}
+	h.must(h.Mark(VerbRecover))
 	h.set("readonly=run")
 	if h.Unmark() == nil {
 		t.Error("a marker that stays is reported as removed")

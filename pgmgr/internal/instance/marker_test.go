@@ -21,7 +21,7 @@ func TestOnlyWhatAnInterruptedVerbLeftIsDisposable(t *testing.T) {
 	control := func(initdb time.Time) string {
 		return string(binary.NativeEndian.AppendUint64(nil, uint64(initdb.Unix())<<32|4711)) + "\x14\x05"
 	}
-	older, newer := control(began.Add(-time.Hour)), control(began)
+	older, newer := control(began.Add(-time.Second)), control(began)
 	label := func(of string) string { return "START WAL LOCATION: 0/2000028\nLABEL: " + of + "\nSTART TIMELINE: 1\n" }
 	type files map[string]string
 	for _, c := range []struct {

@@ -99,8 +99,8 @@ func (g *guard) fenceStep(now events.Instant) {
 	// If a backend that survived the previous stage is still alive, no full scan is needed.
 	remain := f.last.stillAlive()
 	if !remain.any() {
-		settling, timeout := f.scanTimes()
-		remain = g.clientsRemain(f.begun, settling, settling+timeout)
+		settling, limit := f.scanTimes()
+		remain = g.clientsRemain(f.begun, settling, limit)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -124,20 +124,20 @@ func (g *guard) dueFence(now events.Instant) *fence {
 	return nil
 }
 
-// scanTimes returns how long the next scan lets exiting backends settle, and how much longer it may take. A scan that
+// scanTimes returns how long the next scan lets exiting backends settle, and how long it may take in all. A scan that
 // times out counts as "clients remain".
-func (f *fence) scanTimes() (settling, timeout time.Duration) {
+func (f *fence) scanTimes() (settling, limit time.Duration) {
 	if !f.last.any() {
 		settling = settle
 	}
-	timeout = max(scanTimeout, f.budget/16)
+	timeout := max(scanTimeout, f.budget/16)
 	switch f.stage {
 	case askedImmediate:
 		timeout *= 2
 	case watching: // no client backend was left, and no session can start; an overloaded host needs this time
 		timeout = watchTimeout
 	}
-	return settling, timeout
+	return settling, settling + timeout
 }
 
 // fenceVerdict escalates as far as the remaining clients require. Called with mu held.

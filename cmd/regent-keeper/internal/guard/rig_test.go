@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -196,8 +197,13 @@ func (r *rig) await(what string, done func() bool) {
 
 func (r *rig) at(minute int) events.Instant { return r.zero.Add(time.Duration(minute) * time.Minute) }
 
-func (r *rig) minute(at events.Instant) int {
-	return int(at.Sub(r.zero).Round(time.Minute) / time.Minute)
+// minute names a time that lies between two others. One that is not a whole minute is never expected.
+func (r *rig) minute(from, to events.Instant) string {
+	minute := int(to.Sub(r.zero) / time.Minute)
+	if r.at(minute) < from {
+		return from.Sub(r.zero).String()
+	}
+	return strconv.Itoa(minute)
 }
 
 // grant has a budget of 40 minutes, and the same revision for the leader key and /config.
@@ -299,6 +305,9 @@ func (r *rig) timerLeft() time.Duration {
 // facts describes the guard, its data directory and its processes. It leaves out what is zero.
 func (r *rig) facts() map[string]string {
 	dog := reflect.ValueOf(r.watchdog).Elem()
+	mu := (*sync.Mutex)(dog.FieldByName("mu").Addr().UnsafePointer())
+	mu.Lock()
+	defer mu.Unlock()
 	_, noSignalFile := os.Stat(filepath.Join(r.dataDir, "standby.signal"))
 	promote, noPromoteFile := os.Lstat(filepath.Join(r.dataDir, promoteFile))
 	all := map[string]any{
@@ -320,14 +329,14 @@ func (r *rig) facts() map[string]string {
 			all["pid"] = name
 		}
 	}
-	if left := r.timerLeft(); left > time.Minute {
-		all["timer"] = r.minute(mono.Now().Add(left))
+	if before, left := mono.Now(), r.timerLeft(); left > time.Minute {
+		all["timer"] = r.minute(before.Add(left), mono.Now().Add(left))
 	}
-	if until := dog.FieldByName("until").Int(); until != 0 {
-		all["watchdog"] = r.minute(events.Instant(until))
+	if until := events.Instant(dog.FieldByName("until").Int()); until != 0 {
+		all["watchdog"] = r.minute(until, until)
 	}
 	if r.armed != nil {
-		all["grant"] = fmt.Sprintf("%d@%d", r.armed.Revision, r.minute(r.armed.Deadline))
+		all["grant"] = fmt.Sprintf("%d@%s", r.armed.Revision, r.minute(r.armed.Deadline, r.armed.Deadline))
 	}
 	if r.waived != nil {
 		all["waiver"] = r.waived.Reason

@@ -75,6 +75,10 @@ func TestEachStageOfTheFenceHasItsTimeAndItsSignal(t *testing.T) {
 
 func TestTheTimerStartsTheFence(t *testing.T) {
 	r := newRig(t, "running due")
+	info, _ := os.ReadFile(fmt.Sprint("/proc/self/fdinfo/", r.timer.fd))
+	if !strings.Contains(string(info), fmt.Sprintln("clockid:", unix.CLOCK_BOOTTIME)) {
+		t.Errorf("the timer stops while the host is suspended: %s", info)
+	}
 	before := r.facts()
 	var fence sync.WaitGroup
 	fence.Go(r.runFence)
@@ -109,17 +113,17 @@ func TestAFenceWithoutClientsGoesOnScanning(t *testing.T) {
 func TestHowLongAScanMayTake(t *testing.T) {
 	const ms = time.Millisecond
 	for _, c := range []struct {
-		fence             fence
-		settling, timeout time.Duration
+		fence           fence
+		settling, limit time.Duration
 	}{
-		{fence{budget: 1600 * ms}, 10 * ms, 100 * ms},
-		{fence{budget: 160 * ms}, 10 * ms, 25 * ms},
-		{fence{budget: 1600 * ms, stage: askedImmediate}, 10 * ms, 200 * ms},
+		{fence{budget: 1600 * ms}, 10 * ms, 110 * ms},
+		{fence{budget: 160 * ms}, 10 * ms, 35 * ms},
+		{fence{budget: 1600 * ms, stage: askedImmediate}, 10 * ms, 210 * ms},
 		{fence{budget: 1600 * ms, stage: askedImmediate, last: clients{unknown: "it failed"}}, 0, 200 * ms},
-		{fence{budget: 1600 * ms, stage: watching}, 10 * ms, time.Second},
+		{fence{budget: 1600 * ms, stage: watching}, 10 * ms, 1010 * ms},
 	} {
-		if settling, timeout := c.fence.scanTimes(); settling != c.settling || timeout != c.timeout {
-			t.Errorf("%+v: it settles for %s and may take %s more", c.fence, settling, timeout)
+		if settling, limit := c.fence.scanTimes(); settling != c.settling || limit != c.limit {
+			t.Errorf("%+v: it settles for %s and may take %s", c.fence, settling, limit)
 		}
 	}
 	r := newRig(t, "running")

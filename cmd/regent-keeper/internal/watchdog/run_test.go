@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,6 +21,7 @@ import (
 // troubled is a countdown with the faults of real devices.
 type troubled struct {
 	countdown
+	mu                 sync.Mutex // orders a test's look before a keepalive that only the time causes
 	clock              func() events.Instant
 	stuck              bool          // it can't be turned off
 	delay              time.Duration // of setTimeout's answer
@@ -39,7 +41,13 @@ func (d *troubled) setTimeout(want time.Duration) (time.Duration, error) {
 	return d.countdown.setTimeout(want)
 }
 
-func (d *troubled) pet() error     { *d.now = d.clock(); return d.countdown.pet() }
+func (d *troubled) pet() error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	*d.now = d.clock()
+	return d.countdown.pet()
+}
+
 func (d *troubled) abandon() error { d.abandons++; return nil }
 
 func (d *troubled) stop() error {
@@ -51,6 +59,8 @@ func (d *troubled) stop() error {
 
 func (d *troubled) reboots(t *testing.T, when string, want events.Instant) {
 	t.Helper()
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	if d.reboot != want {
 		t.Errorf("%s: the host reboots at %s, want %s", when, time.Duration(d.reboot), time.Duration(want))
 	}
