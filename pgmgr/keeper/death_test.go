@@ -1,6 +1,7 @@
 package keeper_test
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"os"
@@ -259,6 +260,10 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	output, err := single.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
 	if err := os.Remove(filepath.Join(w.data, "postmaster.pid")); err != nil {
 		t.Fatal(err)
 	}
@@ -271,10 +276,9 @@ func TestAdoptJudgesThePostmaster(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	w.eventually("it is in the data directory", func() error {
-		_, err := os.Stat(filepath.Join(w.data, "postmaster.pid"))
-		return err
-	})
+	if _, err := bufio.NewReader(output).ReadString('>'); err != nil { // at its prompt, it has finished writing the pid file
+		t.Fatal(err)
+	}
 	writePIDFile(t, w.data, single.Process.Pid, w.data, time.Now().Unix()-60)
 	_, err = w.k.Adopt(w.ctx(), 0)
 	refused(t, err, "another process has reused the pid")
