@@ -329,7 +329,8 @@ func (r *rig) facts() map[string]string {
 			all["pid"] = name
 		}
 	}
-	if before, left := mono.Now(), r.timerLeft(); left > time.Minute {
+	before, left := mono.Now(), r.timerLeft()
+	if left > time.Minute {
 		all["timer"] = r.minute(before.Add(left), mono.Now().Add(left))
 	}
 	if until := events.Instant(dog.FieldByName("until").Int()); until != 0 {
