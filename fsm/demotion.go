@@ -58,7 +58,7 @@ func (e *effects) beginStop(code int, text string) {
 	}
 	leadsAsPrimary := e.holdsLock() && e.primaryUp()
 	leadsAsStandby := e.isStandbyLeader() && e.standbyUp()
-	// After a planned stop the others wait for this member's last WAL without a limit (S34). So only an operator's stop of a working
+	// After a planned stop no timeout lets a member lead that may lack commits (S34). So only an operator's stop of a working
 	// primary counts as one.
 	byOperator := e.Shutdown != "" && e.Shutdown != events.ByChangeover
 	w := DemoteWork{Why: "the agent is shutting down", Mode: "fast", HandOff: leadsAsPrimary || leadsAsStandby, Exit: code, ExitText: text}

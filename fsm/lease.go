@@ -20,7 +20,8 @@ func (e *effects) changeTTL() {
 		return
 	}
 	leads := e.Phase == Leading || e.Phase == Relaying
-	// The keeper never moves its deadline back. So a leader waits until no deadline rests on a longer ttl any more.
+	// Within one leadership the keeper never moves its deadline back. So a leader waits until no deadline rests on a longer ttl any
+	// more.
 	withinNewTTL := e.Lease.Trusted() <= e.Settings.TTL && e.Keeper.Latest() <= e.leaseDeadline()
 	if e.Phase == Following || leads && withinNewTTL || e.mayReplaceInherited() {
 		e.once(GrantLease{TTL: e.Settings.TTL})

@@ -119,7 +119,7 @@ func (s *State) heartbeatsStopped(n events.NodeName) bool {
 }
 
 // syncHistory returns the timeline that this leader records in a sync key with standbys. Voters need it to tell this leader's WAL
-// from diverged WAL (S72), so it is empty without a quorum.
+// from diverged WAL (S72), so a primary records none without a quorum. Until its promotion, a successor keeps what it has written.
 func (s *State) syncHistory() events.SyncHistory {
 	k := s.syncKey()
 	hasQuorum := s.Settings.SyncQuorum || k.History.Timeline != 0 && k.Quorum > 0

@@ -13,8 +13,8 @@
 //	R + W > N
 //
 // because the R and the W then have a standby in common. The sync key stores N − W as "quorum": how many standbys may lack a
-// commit. So the same condition reads R > quorum. Outside quorum mode W = N, and any one standby is enough. The key's leader
-// always has every commit.
+// commit. So the same condition reads R > quorum. Outside quorum mode W = N, so that any one standby is enough, except while one
+// standby replaces another. The key's leader always has every commit.
 //
 // # The order of changes
 //

@@ -107,8 +107,8 @@ func (r *Race) Elected() bool {
 	return r.inSyncKey(r.Self) && quorum.Elects(k, r.Votes())
 }
 
-// Votes returns the members that vote for this one, itself included. A voter has no acknowledged commit that this member lacks,
-// and can confirm no further one.
+// Votes returns the members that vote for this one. A voter has no acknowledged commit that this member lacks, and can confirm no
+// further one. The list includes this member, and is empty until it has voted itself.
 func (r *Race) Votes() (out []events.NodeName) {
 	k := r.View.Sync
 	if !r.Voted || r.OnOwnTimeline() {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/choice"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/server"
@@ -70,7 +71,7 @@ func (m *Manager) dropUnusedHistories(ctx context.Context, upstream events.Upstr
 		return false, err
 	}
 	if only, err := m.onlyStrayHistories(ctx, c); !only {
-		return false, fail.OrUnavailable("rewind", cmp.Or(err, errors.New(c.Why)))
+		return false, fail.OrUnavailable("rewind", cmp.Or(err, errors.New(choice.Rejoin(c.Comparison).Why)))
 	}
 	for _, tl := range stray {
 		if fork, _ := m.strayWAL(ctx, c.local, tl); fork != 0 { // it has just been read without an error
