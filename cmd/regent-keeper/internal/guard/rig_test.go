@@ -39,8 +39,6 @@ type rig struct {
 	pids   map[string]int
 	events []keeper.Event
 	left   bool
-	// ownSession makes each new process a session leader, as PostgreSQL's are.
-	ownSession bool
 }
 
 // A step starts from the words of given, which rig.set explains. Afterwards exactly the facts in want have changed, and -NAME says
@@ -85,7 +83,7 @@ func (r *rig) expect(before map[string]string, err error, want string) {
 }
 
 func newRig(t *testing.T, given string) *rig {
-	r := &rig{t: t, zero: mono.Now(), bin: t.TempDir(), pids: map[string]int{}, ownSession: true}
+	r := &rig{t: t, zero: mono.Now(), bin: t.TempDir(), pids: map[string]int{}}
 	dir, err := keeper.Resolve(t.TempDir())
 	r.must(err)
 	r.guard, err = newGuard("test", dir, t.TempDir(), slog.New(slog.DiscardHandler))
@@ -155,11 +153,10 @@ func (r *rig) set(word string) {
 		r.spawn(word, word, r.dataDir, word)
 	case "client", "checkpointer", "logger", "untitled":
 		r.spawn(word, "postgres", r.dataDir, titles[word])
-	case "single-user", "job": // they lead no session
-		r.ownSession = false
-		r.spawn(word, map[string]string{"single-user": "postgres", "job": "job"}[word], r.dataDir, "postgres")
-		r.ownSession = true
-		r.stopCallback.session, _ = unix.Getsid(0) // as if on_stop had left them
+	case "single-user":
+		r.leaveJob(word, "postgres")
+	case "job":
+		r.leaveJob(word, word)
 	case "orphan": // a client backend that is no descendant of the keeper
 		parent := r.family("parent", "postgres", "client")
 		r.must(unix.Kill(parent, unix.SIGKILL))
@@ -245,14 +242,25 @@ func (r *rig) family(name, binary, child string) int {
 	return parent
 }
 
-// fork starts a process, which inherits the blocked signals of this thread.
+// leaveJob acts as an on_stop that leaves a process in the background. The keeper inherits it, and it leads no session.
+func (r *rig) leaveJob(name, binary string) {
+	const text = `(exec -a postgres "$0" 1000) & exec "$1" 1000`
+	script := r.note("script", r.fork("/bin/bash", r.dataDir, "bash", "-c", text, r.binary(binary), r.binary("script")), r.binary("script"))
+	r.note(name, proc.Children(script)[0], "postgres")
+	r.must(errors.Join(unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0), unix.Kill(script, unix.SIGKILL)))
+	_, err := unix.Wait4(script, nil, 0, nil)
+	r.must(errors.Join(err, unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)))
+	r.stopCallback.session = script
+}
+
+// fork starts a session leader, as PostgreSQL's processes are. It inherits the blocked signals of this thread.
 func (r *rig) fork(path, dir string, args ...string) int {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var blocked, before unix.Sigset_t
 	blocked.Val[0] = 1<<(unix.SIGHUP-1) | 1<<(unix.SIGINT-1) | 1<<(unix.SIGQUIT-1) | 1<<(unix.SIGUSR1-1) | 1<<(unix.SIGTERM-1)
 	r.must(unix.PthreadSigmask(unix.SIG_BLOCK, &blocked, &before))
-	pid, err := syscall.ForkExec(path, args, &syscall.ProcAttr{Dir: dir, Env: os.Environ(), Sys: &syscall.SysProcAttr{Setsid: r.ownSession}})
+	pid, err := syscall.ForkExec(path, args, &syscall.ProcAttr{Dir: dir, Env: os.Environ(), Sys: &syscall.SysProcAttr{Setsid: true}})
 	r.must(errors.Join(err, unix.PthreadSigmask(unix.SIG_SETMASK, &before, nil)))
 	return pid
 }
