@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,6 +29,20 @@ func (w *world) committing() *session {
 	w.t.Cleanup(func() { <-work })
 	w.active(s.pid, "do ")
 	return s
+}
+
+// ended reports whether an orphan is gone, or is exiting and has lost its working directory, after its memory and its files. The
+// keeper can't reap an orphan of another keeper, so the pid may last a little longer.
+func ended(pid int) bool {
+	const exiting = 0x4 // PF_EXITING, in field 9
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		return gone(pid)
+	}
+	_, fields, _ := strings.Cut(string(stat), ") ")
+	flags, _ := strconv.ParseUint(strings.Fields(fields)[6], 10, 64)
+	_, err = os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
+	return flags&exiting != 0 && err != nil
 }
 
 // killTogether kills the keeper and its postmaster so that neither lives to do
@@ -58,12 +73,12 @@ func TestBackendsThatOutliveTheirKeeperAreNotCalledDown(t *testing.T) {
 	stopped.must(`begin; insert into busy values (2)`)
 	signalPID(t, stopped.pid, syscall.SIGSTOP)
 	w.killTogether(st)
-	if gone(busy.pid) || gone(stopped.pid) {
+	if ended(busy.pid) || ended(stopped.pid) {
 		t.Fatal("the backends ended with their postmaster, so nothing is proven")
 	}
 	w.k = w.launch()
 	down, _ := w.next(keeper.ServerDown)
-	if !gone(busy.pid) || !gone(stopped.pid) {
+	if !ended(busy.pid) || !ended(stopped.pid) {
 		t.Error("the server was reported down while its backends were alive")
 	}
 	if left := pgtest.ProcessesIn(w.data); len(left) > 0 {
@@ -105,7 +120,7 @@ func TestOrphansAreKilledBesideADiskThatHangs(t *testing.T) {
 	w.killTogether(st)
 	w.k = w.launch()
 	w.next(keeper.ServerDown)
-	if !gone(busy.pid) {
+	if !ended(busy.pid) {
 		t.Error("the backend goes on committing")
 	}
 }
@@ -119,7 +134,7 @@ func TestStatusNeverDeniesALivingBackend(t *testing.T) {
 	st := w.start(&g)
 	busy := w.committing()
 	w.killTogether(st)
-	if gone(busy.pid) {
+	if ended(busy.pid) {
 		t.Fatal("the backend ended with its postmaster, so nothing is proven")
 	}
 	w.k = w.launch()
@@ -132,7 +147,7 @@ func TestStatusNeverDeniesALivingBackend(t *testing.T) {
 		if seen.Alive {
 			return fmt.Errorf("alive")
 		}
-		if !gone(busy.pid) {
+		if !ended(busy.pid) {
 			denied++
 		}
 		return nil
@@ -154,7 +169,7 @@ func TestOrphansOfAForeignServer(t *testing.T) {
 	}
 	_, err := w.k.Start(w.ctx(), w.startRequest(&keeper.Grant{}))
 	refused(t, err, "adopt or stop it")
-	if gone(pid) || gone(busy.pid) {
+	if gone(pid) || ended(busy.pid) {
 		t.Fatal("a foreign server's processes were killed")
 	}
 	signalPID(t, pid, syscall.SIGKILL)
@@ -164,7 +179,7 @@ func TestOrphansOfAForeignServer(t *testing.T) {
 		}
 		return nil
 	})
-	if !gone(busy.pid) {
+	if !ended(busy.pid) {
 		t.Error("the server was called down while a busy backend was alive")
 	}
 }
@@ -177,7 +192,7 @@ func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 	st := w.start(&g)
 	busy := w.committing()
 	w.killTogether(st)
-	if gone(busy.pid) {
+	if ended(busy.pid) {
 		t.Fatal("the backend ended with its postmaster, so nothing is proven")
 	}
 	w.k = w.launch()
@@ -188,7 +203,7 @@ func TestKeeperDoesNotEndBesideOrphans(t *testing.T) {
 		}
 		refused(t, err, "running")
 	}
-	if !gone(busy.pid) {
+	if !ended(busy.pid) {
 		t.Error("the keeper ended while a backend was alive")
 	}
 }
