@@ -74,11 +74,12 @@ func hideHost(module string) error {
 	if err != nil {
 		return err // any mount would change the host
 	}
-	// The module may be below /tmp, so it is mounted again.
+	// The module may be below one of them, so it is mounted again.
 	tree, err := unix.OpenTree(unix.AT_FDCWD, module, unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC|unix.AT_RECURSIVE)
 	return cmp.Or(err,
 		unix.Mount("proc", "/proc", "proc", unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""),
 		unix.Mount("tmpfs", "/run", "tmpfs", 0, "size=1m"),
+		unix.Mount("tmpfs", "/dev/shm", "tmpfs", 0, "size=1m"),
 		unix.Mount("tmpfs", "/tmp", "tmpfs", 0, "size=1g"),
 		os.MkdirAll(module, 0o755),
 		unix.MoveMount(tree, "", unix.AT_FDCWD, module, unix.MOVE_MOUNT_F_EMPTY_PATH),

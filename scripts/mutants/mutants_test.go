@@ -315,7 +315,14 @@ func TestCodeWithEffectsLosesCallsAndReachesNothingOutsideItsTest(t *testing.T) 
 	if testing.Short() {
 		t.Skip("it compiles a test program")
 	}
-	outside := t.TempDir()
+	outside := func(parent string) string { // where tests keep their servers' sockets
+		dir, err := os.MkdirTemp(parent, "regent-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = os.Remove(dir) })
+		return dir
+	}
 	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "cleaner/cleaner.go": cleaner, "cleaner/cleaner_test.go": `package cleaner
 
 import (
@@ -327,8 +334,9 @@ func TestClean(t *testing.T) {
 	dir := t.TempDir()
 	clean(nil, dir, os.Getpid())
 	_, left := os.Stat(dir)
-	_, seen := os.Stat("` + outside + `")
-	if left == nil || seen == nil || os.Getppid() != 1 || os.WriteFile("beside", nil, 0o600) == nil {
+	_, seen := os.Stat("` + outside("/tmp") + `")
+	_, shared := os.Stat("` + outside("/dev/shm") + `")
+	if left == nil || seen == nil || shared == nil || os.Getppid() != 1 || os.WriteFile("beside", nil, 0o600) == nil {
 		t.Fail()
 	}
 }
