@@ -12,7 +12,7 @@ import (
 )
 
 // A mutant may signal the wrong process or delete the wrong directory. So its tests run in namespaces of their own. They see no
-// other process and no network, and can write only to an empty /tmp. What they leave behind ends with them.
+// other process and no network, and can write only to their own /tmp, /run and /dev/shm. What they leave behind ends with them.
 
 // confinedEnv holds the module's directory. It tells this program that it is the first process of such namespaces.
 const confinedEnv = "MUTANTS_CONFINED"
