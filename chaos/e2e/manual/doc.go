@@ -17,7 +17,7 @@
 //
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
-//	<!-- carry pg3 app -->               copy the archives of `regent init` from admin to these hosts
+//	<!-- carry pg3 app -->               copy the bundles of `regent init` from admin to these hosts
 //	<!-- carry app-dr -->                the same for the standby cluster's clients.tar
 //	<!-- apply pg1 pg2 -->               run `regent init` again, and join on these members
 //	<!-- follow hosts#add-a-host -->     follow that place now

@@ -22,7 +22,7 @@ func withPackages(t *testing.T) *network {
 	return n
 }
 
-// plan runs a script on admin, and carries archives to some hosts.
+// plan runs a script on admin, and carries bundles to some hosts.
 func (n *network) plan(script string, hosts ...string) {
 	n.Helper()
 	n.say("admin", script)
@@ -139,7 +139,7 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 		"cp other/pg2.tar /srv/backup/other2.tar")
 	n.refused("pg2", "regent join /srv/backup/first.tar", "Use pg2.tar here")
 	n.refused("pg1", "head -c 3000 pg1.tar > cut; regent join cut", "is damaged")
-	n.refused("pg1", "regent join /etc/passwd", "is not an archive")
+	n.refused("pg1", "regent join /etc/passwd", "is not a bundle")
 	n.refused("pg1", "cp pg1.tar /tmp/a; chmod 644 /tmp/a; runuser -u postgres -- regent join /tmp/a", "as root")
 	n.refused("pg1", join+" --restore", "has no backup")
 	n.refused("pg1", join+" --bin-dir /usr/bin", "cannot run PostgreSQL")

@@ -16,7 +16,7 @@ func TestTheServiceFileAndTheJDBCURLHaveTheSameLogin(t *testing.T) {
 	const text = `a #b=c&d+e%20/'f' "密码" \`
 	a := newAdmin(t)
 	a.init("shop pg1=10.0.0.11 pg2=fd00::12 pg3=db3.example.com", "--user", text, "--database", text)
-	a.edit("secrets.yml", a.archive("pg1").Secrets.Application, "'"+strings.ReplaceAll(text, "'", "''")+"'")
+	a.edit("secrets.yml", a.bundleOf("pg1").Secrets.Application, "'"+strings.ReplaceAll(text, "'", "''")+"'")
 	a.init("shop")
 	for _, c := range []struct {
 		router                          render.RouterPort
@@ -53,7 +53,7 @@ func TestTheServiceFileAndTheJDBCURLHaveTheSameLogin(t *testing.T) {
 func TestOnlyRootReadsTheApplicationsPassword(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three)
-	b := a.archive("clients")
+	b := a.bundleOf("clients")
 	for _, router := range []render.RouterPort{render.DefaultRouter, render.NoRouter} {
 		files, err := render.Files(b, render.Facts{Router: router}, "/")
 		if err != nil {

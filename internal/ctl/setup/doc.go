@@ -3,8 +3,8 @@
 //
 //	spec        the description of a cluster, and its checks
 //	authority   certificates
-//	bundle      the archive for one host
-//	plan        the work of init: the cluster's directory, the archives, and rotations
+//	bundle      the bundle for one host
+//	plan        the work of init: the cluster's directory, the bundles, and rotations
 //	render      the files of one host
 //	document    such a file as settings, to compare and merge
 //	nolink      files in directories that another user may control

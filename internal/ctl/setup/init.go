@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-const initHelp = "Plan a cluster, and write one archive for each of its hosts into a private directory. Copy each archive to its\n" +
+const initHelp = "Plan a cluster, and write one bundle for each of its hosts into a private directory. Copy each bundle to its\n" +
 	"host, and run `regent join` there. This command contacts no host, and needs neither root nor PostgreSQL.\n\n" +
 	"Each HOST is NAME=ADDRESS, or NAME=ADDRESS@SITE. The cluster gets generated passwords, its own certificate\n" +
 	"authority, verified TLS, synchronous replication in quorum mode, and a database and user for the application.\n\n" +
@@ -137,7 +137,7 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 	f.StringSliceVar(&o.witnesses, "witness", nil, "a `HOST` that votes in the embedded store, and runs no PostgreSQL")
 	f.StringSliceVar(&o.Remove, "remove", nil, "forget the host of this `NAME`, after `regent remove --member`")
 	f.BoolVar(&o.Renew, "renew", false, "give all members new certificates")
-	f.Var((*decimal)(&o.Rotate), "rotate", "make the archives for this `ROUND` of replacing the authority: 1, 2 or 3")
+	f.Var((*decimal)(&o.Rotate), "rotate", "make the bundles for this `ROUND` of replacing the authority: 1, 2 or 3")
 	f.BoolVar(&o.fromMember, "from-member", false, "make a lost directory again, from the member on this host (as root)")
 	f.StringVar(&o.StandbyOf, "standby-of", "", "plan a standby cluster, with the authority and logins of the cluster in this `DIRECTORY`")
 	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")

@@ -30,9 +30,9 @@ func report(a *session.App, dir string, r plan.Result) {
 	}
 	switch {
 	case r.Before == nil:
-		a.Printf("\nInstall the packages on each host. Then copy its archive there, and join:\n\n")
+		a.Printf("\nInstall the packages on each host. Then copy its bundle there, and join:\n\n")
 	case slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }):
-		a.Printf("\nCopy these archives to their hosts, and join, one host after the other. PostgreSQL keeps running:\n\n")
+		a.Printf("\nCopy these bundles to their hosts, and join, one host after the other. PostgreSQL keeps running:\n\n")
 	default:
 		a.Printf("\nThis has changed nothing for the members.\n")
 	}
@@ -81,7 +81,7 @@ func nextSteps(r plan.Result) (text string) {
 	switch {
 	case r.Cluster.StandbyOf != nil:
 	case r.Round == plan.RoundTrust:
-		text += "\nThis is round 1 of 3. Join on ALL hosts, and give the new ca.crt of an archive to every other client. A client that\n" +
+		text += "\nThis is round 1 of 3. Join on ALL hosts, and give the new ca.crt of a bundle to every other client. A client that\n" +
 			"lacks it cannot connect after the next round. Then run " + next + ".\n"
 	case r.Round == plan.RoundSwitch:
 		text += "\nThis is round 2 of 3. The former authority and passwords still work. When all have joined, run " + next + ".\n"

@@ -82,7 +82,7 @@ func (a *admin) edit(name, old, with string) {
 	}
 }
 
-func (a *admin) archive(name string) bundle.Bundle {
+func (a *admin) bundleOf(name string) bundle.Bundle {
 	a.Helper()
 	b, err := bundle.Read([]byte(a.files()[name+".tar"]))
 	if err != nil {
@@ -94,7 +94,7 @@ func (a *admin) archive(name string) bundle.Bundle {
 // rendered returns the files of a host by their base names.
 func (a *admin) rendered(name string, facts render.Facts) map[string]string {
 	a.Helper()
-	files, err := render.Files(a.archive(name), facts, "/")
+	files, err := render.Files(a.bundleOf(name), facts, "/")
 	if err != nil {
 		a.Fatal(err)
 	}
@@ -123,8 +123,8 @@ func (a *admin) member(name string, facts render.Facts) *config.Config {
 
 func (a *admin) certificate(name string) *x509.Certificate {
 	a.Helper()
-	files := a.archive(name).Files
-	leaf, err := authority.Verify(a.archive("clients").Files[bundle.CA], files[bundle.Cert], files[bundle.Key], a.now)
+	files := a.bundleOf(name).Files
+	leaf, err := authority.Verify(a.bundleOf("clients").Files[bundle.CA], files[bundle.Cert], files[bundle.Key], a.now)
 	if err != nil {
 		a.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestNamesAndPasswordsStayText(t *testing.T) {
 	for _, name := range []string{"no", "ON", "null", "0123", "1e3", "1_000", "0x1F", "2027-01-01", "1.10", "y"} {
 		a := newAdmin(t)
 		a.init(name + " " + name + "=10.0.0.1@" + name)
-		secret := a.archive(name).Secrets.Superuser
+		secret := a.bundleOf(name).Secrets.Superuser
 		a.edit("secrets.yml", secret, "'"+name+"'")
 		a.init(name) // it reads the description back
 		c, err := config.Parse("patroni.yml", []byte(a.rendered(name, facts)["patroni.yml"]))
@@ -187,7 +187,7 @@ func TestNamesAndPasswordsStayText(t *testing.T) {
 	for _, text := range []string{`it's "so"`, `a\b\n`, "a: b #c", "{{.x}} %p $HOME `id`", "ключ 密码 🔑", "a@b/c?d&e=f+g", "*all", "<<", "="} {
 		a := newAdmin(t)
 		a.init(three, "--user", text, "--database", text)
-		a.edit("secrets.yml", a.archive("pg1").Secrets.Application, "'"+strings.ReplaceAll(text, "'", "''")+"'")
+		a.edit("secrets.yml", a.bundleOf("pg1").Secrets.Application, "'"+strings.ReplaceAll(text, "'", "''")+"'")
 		a.init("shop")
 		user := a.member("pg1", facts).Bootstrap.Users[0]
 		uri, _, _ := strings.Cut(a.rendered("clients", facts)["uri"], "?")
@@ -218,7 +218,7 @@ func TestBadInputChangesNothingAndNamesTheCause(t *testing.T) {
 		three + "PG1=10.0.0.14":                        "too much alike",
 		three + "pg1=10.0.0.14":                        "named twice",
 		three + "a/b=10.0.0.14":                        "is invalid",
-		three + "clients=10.0.0.14":                    "applications' archive",
+		three + "clients=10.0.0.14":                    "applications' bundle",
 		three + "pg4=10.0.0.14@east":                   "would have no site",
 		three + "pg4=root@10.0.0.14":                   "seems to name a user",
 		three + "--user --async":                       "lacks its value",
@@ -288,7 +288,7 @@ func TestADamagedDirectoryIsNeverFilledWithNewSecrets(t *testing.T) {
 func TestEachArchiveHasOnlyWhatItsHostNeeds(t *testing.T) {
 	a := newAdmin(t)
 	said := a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13")
-	files, s := a.files(), a.archive("pg1").Secrets
+	files, s := a.files(), a.bundleOf("pg1").Secrets
 	for secret, holders := range map[string]string{
 		files["ca.key"]: "", files["certificates/pg1.server.key"]: "pg1", s.Superuser: "pg1 pg2", s.Replication: "pg1 pg2", s.REST: "pg1 pg2",
 		s.Raft: "pg1 pg2 w", s.Application: "pg1 pg2 clients",
@@ -317,7 +317,7 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 	first := three + "--clients 10.0.0.0/24 --backups s3://bucket --s3-region eu --name db.example.com"
 	a.init(first)
 	a.edit("cluster.yml", "hosts:", "# my comment\r\nhosts:")
-	before, old, cert := a.files(), a.archive("pg1"), a.certificate("pg1")
+	before, old, cert := a.files(), a.bundleOf("pg1"), a.certificate("pg1")
 	a.environ, a.now = []string{"AWS_SECRET_ACCESS_KEY=somebody's own"}, a.now.Add(time.Hour)
 	if said := a.init(first) + a.init("shop"); !maps.Equal(before, a.files()) ||
 		strings.Contains(said, "scp") || !strings.Contains(said, "were kept") {
@@ -325,7 +325,7 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 	}
 
 	said := a.init("shop pg4=10.0.0.14")
-	added := a.archive("pg4")
+	added := a.bundleOf("pg4")
 	if strings.Count(said, "scp ") != 1 || !strings.Contains(said, "clients.tar") || added.Secrets != old.Secrets || added.Host().Voter ||
 		!a.certificate("pg1").Equal(cert) || !strings.Contains(a.rendered("clients", facts)["targets.yml"], "10.0.0.14:8008") {
 		t.Errorf("an added host: %s", said)
@@ -336,10 +336,10 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 		}
 	}
 
-	made := a.archive("pg1").Made
+	made := a.bundleOf("pg1").Made
 	a.now = a.now.Add(-time.Minute) // a clock may be put back
 	said = a.init("shop --renew")
-	renewed := a.archive("pg1")
+	renewed := a.bundleOf("pg1")
 	if strings.Count(said, "scp ") != 4 || strings.Contains(said, "clients.tar") || !a.certificate("pg1").NotAfter.After(cert.NotAfter) ||
 		!bytes.Equal(renewed.Files[bundle.Key], old.Files[bundle.Key]) || renewed.Secrets != old.Secrets || !renewed.Made.After(made) {
 		t.Errorf("a renewal: %s", said)
@@ -347,7 +347,7 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 
 	a.now = a.now.AddDate(3, 0, 0)
 	a.init("shop --remove pg1") // it also replaces the expired certificates
-	if _, there := a.files()["pg1.tar"]; there || !a.archive("pg4").Host().Voter || a.certificate("pg2").NotAfter.Before(a.now) {
+	if _, there := a.files()["pg1.tar"]; there || !a.bundleOf("pg4").Host().Voter || a.certificate("pg2").NotAfter.Before(a.now) {
 		t.Error("a removed voter is not replaced")
 	}
 }
@@ -388,9 +388,9 @@ func TestAPlainArchiveHasOnlyKeysThatA7e6c35Wrote(t *testing.T) {
 	}
 	a := newAdmin(t)
 	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24")
-	for _, key := range keys(a.archive("pg1").Archive()) {
+	for _, key := range keys(a.bundleOf("pg1").Tar()) {
 		if !slices.Contains(keys(former), key) {
-			t.Errorf("the archive has %q", key)
+			t.Errorf("the bundle has %q", key)
 		}
 	}
 }
@@ -400,11 +400,11 @@ func directoryOpens(t *testing.T, sample string) {
 	if err := os.CopyFS(a.dir, os.DirFS(sample)); err != nil {
 		t.Fatal(err)
 	}
-	old := a.archive("pg1")
+	old := a.bundleOf("pg1")
 	a.now = old.Made.Add(time.Hour)
 	a.init("shop pg4=10.0.0.14 --renew")
 	if c := a.member("pg4", facts); c.Postgres.Superuser.Password.Reveal() != old.Secrets.Superuser || len(c.Raft.PartnerAddrs) != 3 ||
-		!bytes.Equal(a.archive("pg4").Files[bundle.CA], old.Files[bundle.CA]) {
+		!bytes.Equal(a.bundleOf("pg4").Files[bundle.CA], old.Files[bundle.CA]) {
 		t.Errorf("the new member doesn't fit the old ones: %+v", c.Raft)
 	}
 }

@@ -9,24 +9,24 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/install"
 )
 
-const joinHelp = "Set up this host from its archive of `regent init`. Run it as root.\n\n" +
+const joinHelp = "Set up this host from its bundle of `regent init`. Run it as root.\n\n" +
 	"On a member, the command finds PostgreSQL, sizes its memory settings, and checks the host and the backups'\n" +
 	"repository. If a check fails, nothing is changed. It then installs the files, starts the agent and the backup\n" +
 	"timer, and waits until the member leads or streams. If voters have yet to join, it names them and returns.\n\n" +
 	"With clients.tar, it installs the authority's certificate, the application's connection string and Prometheus's\n" +
 	"configuration into /etc/regent-clients/CLUSTER. It also starts the router, through which that string leads.\n" +
 	"With monitoring.tar, it installs only what Prometheus needs.\n\n" +
-	"You can repeat the command, also after an interruption. With a newer archive, it applies the changes while\n" +
+	"You can repeat the command, also after an interruption. With a newer bundle, it applies the changes while\n" +
 	"PostgreSQL keeps running. It never overwrites data. A file that you have edited keeps your edits, and gets the\n" +
 	"plan's changes too. The command fails if an edit keeps the host from being as planned."
 
 func joinCommand(a *session.App) *cobra.Command {
 	var o install.Options
 	cmd := &cobra.Command{
-		Use:   "join [OPTIONS] ARCHIVE",
-		Short: "Set up this host from its archive, and start its member",
+		Use:   "join [OPTIONS] BUNDLE",
+		Short: "Set up this host from its bundle, and start its member",
 		Long:  joinHelp,
-		Args:  session.ExactlyOneArg("ARCHIVE"),
+		Args:  session.ExactlyOneArg("BUNDLE"),
 		RunE:  a.Run(func(ctx context.Context, args []string) error { return install.Join(ctx, a, args[0], o) }),
 	}
 	f := cmd.Flags()

@@ -27,11 +27,11 @@ type hostState struct {
 	rest             string
 }
 
-// joined returns the state after a join with the current archive.
+// joined returns the state after a join with the current bundle.
 func (a *admin) joined(name string, was hostState) hostState {
 	a.Helper()
-	files := a.archive(name).Files
-	was.rest = a.archive(name).Secrets.REST
+	files := a.bundleOf(name).Files
+	was.rest = a.bundleOf(name).Secrets.REST
 	was.roots, was.config = files[bundle.CA], a.member(name, facts)
 	if files[bundle.Cert] != nil {
 		was.cert, was.key = files[bundle.Cert], files[bundle.Key]
@@ -58,7 +58,7 @@ func (a *admin) rotates(name string, first hostState, round func(string)) {
 				a.Fatalf("round %s cuts a host off: certificate %v, store %v", number, cert, raft)
 			}
 		}
-		if !bytes.Equal(a.archive("clients").Files[bundle.CA], now.roots) {
+		if !bytes.Equal(a.bundleOf("clients").Files[bundle.CA], now.roots) {
 			a.Errorf("in round %s, clients trust other authorities", number)
 		}
 		was = now
@@ -75,7 +75,7 @@ func TestARotationCutsNoHostOffAndShutsOutTheFormerSecrets(t *testing.T) {
 	for range 2 {
 		a.rotates("pg1", a.joined("pg1", hostState{}), func(round string) {
 			said := a.init("shop --rotate " + round)
-			if strings.Count(said, "scp ") != 3 || strings.Contains(said, "takes away") || strings.Contains(said, a.archive("pg1").Secrets.Raft) {
+			if strings.Count(said, "scp ") != 3 || strings.Contains(said, "takes away") || strings.Contains(said, a.bundleOf("pg1").Secrets.Raft) {
 				t.Errorf("round %s: %s", round, said)
 			}
 			before := a.files()
@@ -138,7 +138,7 @@ func TestAnOwnAuthorityIsReplacedOnlyByAnother(t *testing.T) {
 func TestARecoveredDirectoryRotates(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three + "--clients 10.0.0.0/24")
-	own, other := a.archive("pg1"), a.joined("pg2", hostState{})
+	own, other := a.bundleOf("pg1"), a.joined("pg2", hostState{})
 	if err := plan.Recover(a.dir, own); err == nil {
 		t.Fatal("a directory was overwritten")
 	}
@@ -152,8 +152,8 @@ func TestARecoveredDirectoryRotates(t *testing.T) {
 		t.Errorf("without the authority's key: %s", said)
 	}
 	a.rotates("pg2", other, func(round string) { a.init("shop --rotate " + round) })
-	if now := a.archive("pg2"); now.Cluster.ID != own.Cluster.ID || now.Secrets.Superuser != own.Secrets.Superuser {
-		t.Error("the archives are of another cluster")
+	if now := a.bundleOf("pg2"); now.Cluster.ID != own.Cluster.ID || now.Secrets.Superuser != own.Secrets.Superuser {
+		t.Error("the bundles are of another cluster")
 	}
 }
 
@@ -188,7 +188,7 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 		t.Errorf("the standby cluster is not named: %s", said)
 	}
 	dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
-	if cert, _ := a.joined("pg1", first).accepts(dr.joined("pg4", second)); !cert || dr.archive("pg4").Secrets != a.archive("pg1").Secrets {
+	if cert, _ := a.joined("pg1", first).accepts(dr.joined("pg4", second)); !cert || dr.bundleOf("pg4").Secrets != a.bundleOf("pg1").Secrets {
 		t.Error("the clusters have drifted apart")
 	}
 }
@@ -205,7 +205,7 @@ func TestTheFirstClusterCanBePlannedAsTheStandby(t *testing.T) {
 	}
 	dr.init("dr")
 	a.init("shop --standby-of " + dr.dir)
-	if b := a.archive("pg1"); b.Secrets != dr.archive("pg4").Secrets || b.Cluster.Stanza() != "shop" || b.Cluster.StandbyOf.Name != "dr" {
+	if b := a.bundleOf("pg1"); b.Secrets != dr.bundleOf("pg4").Secrets || b.Cluster.Stanza() != "shop" || b.Cluster.StandbyOf.Name != "dr" {
 		t.Errorf("%+v", b.Cluster)
 	}
 }
@@ -217,7 +217,7 @@ func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
 		a.init("shop --backups s3://bucket/shop --s3-region north")
 		dr.init("dr pg4=10.0.0.14 --standby-of " + a.dir)
 		lose := func(lost *admin, member string) {
-			own := lost.archive(member)
+			own := lost.bundleOf(member)
 			if err := errors.Join(os.RemoveAll(lost.dir), plan.Recover(lost.dir, own)); err != nil {
 				t.Fatal(err)
 			}
@@ -231,7 +231,7 @@ func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
 		dr.init("dr --standby-of " + a.dir)
 		a.edit("secrets.yml", "first-key", "second-key")
 		dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
-		if b := dr.archive("pg4"); b.Secrets != a.archive("pg1").Secrets || b.Cluster.Stanza() != "shop" {
+		if b := dr.bundleOf("pg4"); b.Secrets != a.bundleOf("pg1").Secrets || b.Cluster.Stanza() != "shop" {
 			t.Errorf("with both lost (%v), the clusters have drifted apart", firstToo)
 		}
 	}

@@ -111,17 +111,17 @@ func TestARepeatSaysWhatChanges(t *testing.T) {
 	a.init("shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.1.0.0/16 --backups /srv/backup --certificate-days 0730")
 	expectIn(t, a.init("shop --clients 10.2.0.0/16"), "Changes for pg1, pg2:", "takes away", "--clients 10.1.0.0/16,10.2.0.0/16")
 	a.init("shop w=10.0.0.23")
-	if a.archive("w").Secrets.Superuser != "" {
+	if a.bundleOf("w").Secrets.Superuser != "" {
 		t.Error("the witness has become a member")
 	}
-	old := a.archive("pg1").Secrets.Superuser
+	old := a.bundleOf("pg1").Secrets.Superuser
 	a.edit("secrets.yml", old, "hush")
 	a.add("pgbackrest: {repo2-cipher-pass: hush, repo1-retention-full: 3}\npostgresql: {pg_hba: [host a b all ldap ldapbindpasswd=hush]}")
 	expectIn(t, a.init("shop"), "superuser.password: ***", "!hush", "!"+old, "backups beyond")
 
 	t.Chdir(a.dir)
 	a.init("shop pg4=10.0.0.14 --dir=")
-	if a.archive("pg4").Cluster.ID != a.archive("pg1").Cluster.ID {
+	if a.bundleOf("pg4").Cluster.ID != a.bundleOf("pg1").Cluster.ID {
 		t.Error("a second cluster was planned")
 	}
 }
@@ -129,7 +129,7 @@ func TestARepeatSaysWhatChanges(t *testing.T) {
 func TestPrometheusGetsNoPassword(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three)
-	expectIn(t, a.files()["monitoring.tar"], "!"+a.archive("clients").Secrets.Application)
+	expectIn(t, a.files()["monitoring.tar"], "!"+a.bundleOf("clients").Secrets.Application)
 	if files := a.rendered("monitoring", render.Facts{}); files["uri"] != "" || files["targets.yml"] == "" {
 		t.Error(files)
 	}

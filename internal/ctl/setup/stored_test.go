@@ -22,7 +22,7 @@ func storedBy0eb5a2f(t *testing.T) (a, dr *admin) {
 		t.Fatal(err)
 	}
 	a = &admin{T: t, dir: filepath.Join(dir, "shop")}
-	a.now = a.archive("pg1").Made.Add(time.Hour)
+	a.now = a.bundleOf("pg1").Made.Add(time.Hour)
 	return a, &admin{T: t, dir: a.dir + "-dr", now: a.now}
 }
 
@@ -48,9 +48,9 @@ func TestThePlansOf0eb5a2fOpenWhole(t *testing.T) {
 func TestARotationOf0eb5a2fGoesOnOrBack(t *testing.T) {
 	for round, roots := range map[string]int{"1": 2, "3": 1} {
 		a, _ := storedBy0eb5a2f(t)
-		was := a.archive("pg1")
+		was := a.bundleOf("pg1")
 		a.init("shop --rotate " + round)
-		now := a.archive("pg1")
+		now := a.bundleOf("pg1")
 		_, err := authority.Verify(now.Files[bundle.CA], was.Files[bundle.Cert], was.Files[bundle.Key], a.now)
 		if err != nil || bytes.Count(now.Files[bundle.CA], []byte("BEGIN")) != roots {
 			t.Errorf("round %s has these authorities (%v):\n%s", round, err, now.Files[bundle.CA])

@@ -1,6 +1,6 @@
-// Package bundle reads and writes the archives that `regent init` makes for `regent join`.
+// Package bundle reads and writes the bundles that `regent init` makes for `regent join`.
 //
-// An archive is a plain tar file with host.yml, some certificates and keys, and SHA256SUMS. The names inside it only
+// A bundle is a plain tar file with host.yml, some certificates and keys, and SHA256SUMS. The names inside it only
 // select fields of a Bundle. They never become paths on the host.
 package bundle
 
@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// The files that an archive may have.
+// The files that a bundle may have.
 const (
 	CA        = "ca.crt"
 	Cert      = "server.crt"
@@ -37,7 +37,7 @@ const (
 	format    = 1
 	// monitoringFormat keeps an earlier release from writing a connection string without the password.
 	monitoringFormat = 2
-	// MaxSize is far above what any archive needs.
+	// MaxSize is far above what any bundle needs.
 	MaxSize = 4 << 20
 )
 
@@ -45,7 +45,7 @@ const (
 type Bundle struct {
 	// For is a host's name, or spec.Clients.
 	For string `yaml:"for"`
-	// Made is when the content last changed. It keeps an outdated archive from undoing a newer one.
+	// Made is when the content last changed. It keeps an outdated bundle from undoing a newer one.
 	Made    time.Time    `yaml:"made"`
 	Cluster spec.Cluster `yaml:"cluster"`
 	Secrets spec.Secrets `yaml:"secrets"`
@@ -60,23 +60,23 @@ type versioned struct {
 	Bundle `yaml:",inline"`
 }
 
-// Host is the host that the archive is for. It is zero for spec.Clients.
+// Host is the host that the bundle is for. It is zero for spec.Clients.
 func (b Bundle) Host() spec.Host {
 	h, _ := b.Cluster.Host(b.For)
 	return h
 }
 
-// Settings are those of the archive's host. A release that doesn't know one of their sections refuses the archive.
+// Settings are those of the bundle's host. A release that doesn't know one of their sections refuses the bundle.
 func (b Bundle) Settings() spec.Settings { return b.Cluster.SettingsOf(b.Host()) }
 
-// OnlyMonitors reports whether this is the clients' archive without its password, for Prometheus's host.
+// OnlyMonitors reports whether this is the clients' bundle without its password, for Prometheus's host.
 func (b Bundle) OnlyMonitors() bool { return b.For == spec.Clients && b.Secrets.Application == "" }
 
-// IsMember reports whether the archive's host runs PostgreSQL.
+// IsMember reports whether the bundle's host runs PostgreSQL.
 func (b Bundle) IsMember() bool { return b.For != spec.Clients && !b.Host().Witness }
 
-// Archive encodes the bundle. Equal bundles give equal bytes.
-func (b Bundle) Archive() []byte {
+// Tar encodes the bundle. Equal bundles give equal bytes.
+func (b Bundle) Tar() []byte {
 	v := versioned{format, b}
 	if b.OnlyMonitors() {
 		v.Format = monitoringFormat
@@ -107,12 +107,12 @@ func sums(files map[string][]byte) (text []byte) {
 	return text
 }
 
-// Read decodes and checks an archive. Its errors continue a sentence that begins with the archive's path.
-func Read(archive []byte) (Bundle, error) {
-	files, err := unpack(archive)
+// Read decodes and checks a bundle. Its errors continue a sentence that begins with the bundle's path.
+func Read(tarred []byte) (Bundle, error) {
+	files, err := unpack(tarred)
 	switch {
 	case files[manifest] == nil && files[checksums] == nil:
-		return Bundle{}, errors.New("is not an archive of `regent init`")
+		return Bundle{}, errors.New("is not a bundle of `regent init`")
 	case err != nil:
 		return Bundle{}, fmt.Errorf("is damaged (%w): copy it again", err)
 	case files[manifest] == nil || !bytes.Equal(files[checksums], sums(files)):
@@ -135,9 +135,9 @@ func Read(archive []byte) (Bundle, error) {
 	return v.Bundle, nil
 }
 
-func unpack(archive []byte) (map[string][]byte, error) {
+func unpack(tarred []byte) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	for r := tar.NewReader(bytes.NewReader(archive)); ; {
+	for r := tar.NewReader(bytes.NewReader(tarred)); ; {
 		header, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return files, nil

@@ -23,12 +23,12 @@ func sample(t *testing.T) (Bundle, []byte) {
 // Damage to the padding of a tar file is harmless. All other damage must be noticed.
 func TestADamagedArchiveIsNeverReadAsAnother(t *testing.T) {
 	b, text := sample(t)
-	want := b.Archive()
+	want := b.Tar()
 	for i := 0; i < len(text); i += 3 {
 		flipped := bytes.Clone(text)
 		flipped[i] ^= 1
 		for _, damaged := range [][]byte{flipped, text[:i]} {
-			if got, err := Read(damaged); err == nil && !bytes.Equal(got.Archive(), want) {
+			if got, err := Read(damaged); err == nil && !bytes.Equal(got.Tar(), want) {
 				t.Fatalf("damage at byte %d is not noticed", i)
 			}
 		}
@@ -46,7 +46,7 @@ func TestAnArchiveWithRightChecksumsIsStillChecked(t *testing.T) {
 	} {
 		b, _ := sample(t)
 		change(&b)
-		if _, err := Read(b.Archive()); err == nil || !strings.Contains(err.Error(), cause) {
+		if _, err := Read(b.Tar()); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("want %q: %v", cause, err)
 		}
 	}
@@ -61,7 +61,7 @@ func TestTheArchivesOfFormerReleasesOpenWhole(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := Read(text); err != nil || !bytes.Equal(b.Archive(), text) {
+		if b, err := Read(text); err != nil || !bytes.Equal(b.Tar(), text) {
 			t.Errorf("%s is not written again as it was: %v", name, err)
 		}
 	}

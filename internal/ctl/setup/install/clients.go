@@ -27,7 +27,7 @@ func (j *join) checkClient(ctx context.Context) error {
 	switch port, err := strconv.Atoi(j.Router); {
 	case j.OnlyMonitors() && (j.Router != "" || j.formerRouter() != 0):
 		return fmt.Errorf("%s is for a host without applications: use clients.tar here, which has Prometheus's files too. "+
-			"If this host has none, stop its router, delete %s, and repeat the command", j.archive, render.ClientDir(j.Cluster.Name))
+			"If this host has none, stop its router, delete %s, and repeat the command", j.source, render.ClientDir(j.Cluster.Name))
 	case j.OnlyMonitors():
 		return j.plan()
 	case j.Router == "off":

@@ -39,7 +39,7 @@ func (j *join) mergeEdits() (err error) {
 }
 
 // baseOf returns the file as the former plan had it. The record has no secrets. So each one that differs is tried as the
-// archive's and as the file's, until the record's checksum fits. If none does, they all count as changes of the plan.
+// bundle's and as the file's, until the record's checksum fits. If none does, they all count as changes of the plan.
 func (j *join) baseOf(s *step, own document.Document) (text []byte) {
 	former, known := j.Bundle, j.record.Files[s.Path]
 	former.Cluster = j.before.Cluster
@@ -131,7 +131,7 @@ func (j *join) resolve(d document.Difference, was []string) (values []string, ok
 func (j *join) asPlanned() (err error) {
 	for _, s := range j.steps {
 		if s.verdict == conflicting || s.behind {
-			err = errors.Join(err, fmt.Errorf("%[1]s was changed by hand, and the archive's changes are NOT applied to it. "+
+			err = errors.Join(err, fmt.Errorf("%[1]s was changed by hand, and the bundle's changes are NOT applied to it. "+
 				"Merge them from %[1]s%[2]s, delete that file, and repeat the command", s.Path, newSuffix))
 		}
 		for _, d := range s.edits {

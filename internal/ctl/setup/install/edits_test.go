@@ -23,7 +23,7 @@ func newMember(t *testing.T) *member {
 	text, err := os.ReadFile("testdata/joined-a7e6c35")
 	m.expect(err)
 	m.put(recordFile, string(text))
-	m.Bundle, err = readArchive("../testdata/a7e6c35/pg1.tar")
+	m.Bundle, err = readBundle("../testdata/a7e6c35/pg1.tar")
 	m.expect(err)
 	r, err := readRecord(m.tree)
 	m.expect(err)

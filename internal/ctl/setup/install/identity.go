@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// checkIdentity refuses an archive that is for another host or cluster, or older than the installed one.
+// checkIdentity refuses a bundle that is for another host or cluster, or older than the installed one.
 func (j *join) checkIdentity(ctx context.Context) error {
 	if j.For != spec.Clients {
 		if err := j.checkAddress(ctx); err != nil {
@@ -32,18 +32,18 @@ func (j *join) checkIdentity(ctx context.Context) error {
 			j.Cluster.Name, render.ClientDir(j.Cluster.Name))
 	case was.Cluster.ID != j.Cluster.ID:
 		return fmt.Errorf("this host has joined the cluster %s as %s, and %s is from another directory of `regent init`%s",
-			was.Cluster.Name, was.For, j.archive, j.howToStartOver())
+			was.Cluster.Name, was.For, j.source, j.howToStartOver())
 	case was.For != j.For || was.Facts.DataDir == "" == j.IsMember():
 		return fmt.Errorf("this host has joined as %s, and cannot change its name, or between member and witness%s", was.For, j.howToStartOver())
 	case j.Made.Before(was.Made):
-		return fmt.Errorf("%s is from %s, and older than the installed archive from %s: copy the current one",
-			j.archive, j.Made.Format(time.RFC3339), was.Made.Format(time.RFC3339))
+		return fmt.Errorf("%s is from %s, and older than the installed bundle from %s: copy the current one",
+			j.source, j.Made.Format(time.RFC3339), was.Made.Format(time.RFC3339))
 	}
 	return nil
 }
 
 // checkChange refuses what a reload can't apply to a host of a running cluster. It doesn't object to a file that it
-// would not write, so an archive can follow a change that was made by hand.
+// would not write, so a bundle can follow a change that was made by hand.
 func (j *join) checkChange() error {
 	if !j.hasData() && (j.before == nil || !j.before.Voted) {
 		return nil
@@ -62,7 +62,7 @@ func (j *join) checkChange() error {
 		return fmt.Errorf("the ports cannot be changed once the cluster exists: run `regent init %s --port %d --rest-port %d --raft-port %d`",
 			now.Name, was.Ports.Postgres, was.Ports.REST, was.Ports.Raft)
 	case (writes || j.changes(`^(raft|etcd3|consul)\.`)) && was.Store() != now.Store():
-		return fmt.Errorf("the cluster uses the DCS %s, and the archive names %s. That could give two primaries. "+
+		return fmt.Errorf("the cluster uses the DCS %s, and the bundle names %s. That could give two primaries. "+
 			"Give `regent init` the former DCS again, and migrate with `regent dcs move`", was.Store(), now.Store())
 	case was.Backups.To != "" && was.Backups.To != now.Backups.To && movesBackups:
 		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap: "+
@@ -91,7 +91,7 @@ func (j *join) checkLogin() error {
 	if was.Database == now.Database && was.User == now.User {
 		return nil
 	}
-	return fmt.Errorf("the archive would change %s to the database %q and the user %q, which `regent init` does not create in a cluster "+
+	return fmt.Errorf("the bundle would change %s to the database %q and the user %q, which `regent init` does not create in a cluster "+
 		"that exists. Run `regent init %s`. If you have created them yourself, delete that file, and repeat the command",
 		uri, now.Database, now.User, shellquote.Join(j.Cluster.Name, "--database", was.Database, "--user", was.User))
 }
@@ -141,7 +141,7 @@ func (j *join) checkAddress(ctx context.Context) error {
 	if slices.ContainsFunc(found, func(ip net.IP) bool { return slices.Contains(own, ip.String()) }) {
 		return nil
 	}
-	at, advice := j.Host().Address, "Use this host's own archive, or give `regent init` the right address"
+	at, advice := j.Host().Address, "Use this host's own bundle, or give `regent init` the right address"
 	if net.ParseIP(at) == nil {
 		at += " (" + found[0].String() + " here)"
 	}
@@ -150,5 +150,5 @@ func (j *join) checkAddress(ctx context.Context) error {
 			advice = "Use " + h.Name + ".tar here"
 		}
 	}
-	return fmt.Errorf("%s is for %s at %s, but this host has %s. %s", j.archive, j.For, at, strings.Join(own, ", "), advice)
+	return fmt.Errorf("%s is for %s at %s, but this host has %s. %s", j.source, j.For, at, strings.Join(own, ", "), advice)
 }

@@ -43,11 +43,11 @@ type Options struct {
 type join struct {
 	Options
 	bundle.Bundle
-	app     *session.App
-	archive string
-	host    tree
-	record  *record
-	// before is what an earlier run has installed for this archive's host, or nil.
+	app    *session.App
+	source string
+	host   tree
+	record *record
+	// before is what an earlier run has installed for this bundle's host, or nil.
 	before *joined
 	facts  render.Facts
 	steps  []step
@@ -55,13 +55,13 @@ type join struct {
 	repository repository
 	peers      peers
 	voters     voters
-	// keeps is set if the certificate and key in Files are the host's, because the archive has none.
+	// keeps is set if the certificate and key in Files are the host's, because the bundle has none.
 	keeps bool
 }
 
-// Join sets up this host from an archive.
-func Join(ctx context.Context, a *session.App, archive string, o Options) error {
-	b, err := readArchive(archive)
+// Join sets up this host from a bundle.
+func Join(ctx context.Context, a *session.App, path string, o Options) error {
+	b, err := readBundle(path)
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 		return err
 	}
 	defer lock.Close()
-	j := &join{Options: o, Bundle: b, app: a, archive: archive, host: tree{root: "/"}}
+	j := &join{Options: o, Bundle: b, app: a, source: path, host: tree{root: "/"}}
 	if err := j.check(ctx); err != nil {
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
@@ -94,15 +94,15 @@ func Join(ctx context.Context, a *session.App, archive string, o Options) error 
 	return errors.Join(j.start(ctx), j.asPlanned())
 }
 
-func readArchive(path string) (bundle.Bundle, error) {
+func readBundle(path string) (bundle.Bundle, error) {
 	file, err := nolink.Open(path)
 	if err != nil {
-		return bundle.Bundle{}, fmt.Errorf("read the archive: %w", err)
+		return bundle.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
 	defer file.Close()
 	text, err := io.ReadAll(io.LimitReader(file, bundle.MaxSize))
 	if err != nil {
-		return bundle.Bundle{}, fmt.Errorf("read the archive: %w", err)
+		return bundle.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
 	b, err := bundle.Read(text)
 	if err != nil {
@@ -130,7 +130,7 @@ func lockHost(ctx context.Context) (io.Closer, error) {
 // check runs all checks, and decides on the facts and the steps.
 func (j *join) check(ctx context.Context) (err error) {
 	if !j.IsMember() && (j.Restore || j.DataDir+j.BinDir != "") {
-		return errors.New("--restore, --data-dir and --bin-dir are only for a member's archive")
+		return errors.New("--restore, --data-dir and --bin-dir are only for a member's bundle")
 	}
 	if j.For != spec.Clients && j.Router != "" {
 		return errors.New("--router is only for clients.tar")
@@ -175,7 +175,7 @@ func (j *join) checkMember(ctx context.Context) error {
 	}
 	if err := j.checkCertificate(); err != nil && !j.keeps {
 		return fmt.Errorf("the certificate in %s is not valid here: %w\nCorrect this host's clock, or run `regent init %s --renew`",
-			j.archive, err, j.Cluster.Name)
+			j.source, err, j.Cluster.Name)
 	}
 	// The repository is read before the peers are asked. So if a new cluster has begun to use it, they will say so.
 	if err := j.readRepository(ctx); err != nil {

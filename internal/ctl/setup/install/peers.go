@@ -31,7 +31,7 @@ type peerAnswer struct {
 	err error
 }
 
-// askPeers refuses if another cluster runs at a member's address, because the archive is then from the wrong directory.
+// askPeers refuses if another cluster runs at a member's address, because the bundle is then from the wrong directory.
 // A member with data asks nobody: it must get its new certificate whatever state the others are in.
 func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 	if j.hasData() || !j.IsMember() && j.before != nil && j.before.Voted {
@@ -57,8 +57,8 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		switch {
 		case h.Name == j.For:
 		case errors.As(a.err, new(x509.UnknownAuthorityError)) || errors.Is(a.err, http.ErrSchemeMismatch):
-			return found, fmt.Errorf("another cluster answers at %s, the address of %s: it has no certificate from this archive's authority. "+
-				"All hosts need archives from the same directory of `regent init`", h.At(j.Cluster.Ports.REST), h.Name)
+			return found, fmt.Errorf("another cluster answers at %s, the address of %s: it has no certificate from this bundle's authority. "+
+				"All hosts need bundles from the same directory of `regent init`", h.At(j.Cluster.Ports.REST), h.Name)
 		case errors.As(a.err, new(*tls.CertificateVerificationError)):
 			return found, fmt.Errorf("the certificate of %s is not accepted: %w", h.Name, a.err)
 		case a.err == nil:

@@ -97,7 +97,7 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 }
 
 // addOthers completes the description. A member doesn't join again when a host without a vote is added, moved or removed,
-// and its archive has no other member's settings.
+// and its bundle has no other member's settings.
 func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.Member) (render.Planned, error)) (warnings []string) {
 	c := &b.Cluster
 	for _, h := range c.Members() {

@@ -36,7 +36,7 @@ type record struct {
 	Files map[string][]string `yaml:"files"`
 }
 
-// joined is an installed archive, without its secrets.
+// joined is an installed bundle, without its secrets.
 type joined struct {
 	For     string       `yaml:"for"`
 	Made    time.Time    `yaml:"made"`
@@ -78,7 +78,7 @@ func (r *record) save(t tree) error {
 	return t.write(render.File{Path: recordFile, Text: spec.Encode(recordComment, r), Access: render.RootOnly})
 }
 
-// of returns what was installed in the place that the archive would take, or nil.
+// of returns what was installed in the place that the bundle would take, or nil.
 func (r *record) of(b bundle.Bundle) *joined {
 	if b.For == spec.Clients {
 		return r.Clients[b.Cluster.Name]

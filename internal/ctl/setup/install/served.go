@@ -27,12 +27,12 @@ const reloadWait = time.Minute
 // rulesWait is shorter, because an invalid rule is reported only at its end.
 const rulesWait = 10 * time.Second
 
-// awaitCertificate waits until the REST API and PostgreSQL serve the archive's certificate, because a reload reports
+// awaitCertificate waits until the REST API and PostgreSQL serve the bundle's certificate, because a reload reports
 // no failure. Files that were edited may name another one.
 func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 	const file = render.TLSDir + "/" + bundle.Cert
 	if j.verdictOn(file) >= edited || c.REST.CertFile != file || c.Postgres.Parameters["ssl_cert_file"] != file {
-		j.app.Errorf("Warning: this member's certificates were set up by hand, so the archive's certificate may not be in use.\n")
+		j.app.Errorf("Warning: this member's certificates were set up by hand, so the bundle's certificate may not be in use.\n")
 		return nil
 	}
 	chain, err := authority.Certificates(j.Files[bundle.Cert])

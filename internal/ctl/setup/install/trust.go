@@ -21,10 +21,10 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// A host doesn't count the rounds of a rotation. It asks the others what they use and accept, and refuses an archive with
+// A host doesn't count the rounds of a rotation. It asks the others what they use and accept, and refuses a bundle with
 // which it would lose one of them. So a host that has missed rounds can catch up at once.
 
-// keepCertificate completes an archive of the first round with the member's own certificate.
+// keepCertificate completes a bundle of the first round with the member's own certificate.
 func (j *join) keepCertificate() error {
 	if j.keeps = j.IsMember() && j.Files[bundle.Cert] == nil; !j.keeps {
 		return nil
@@ -33,14 +33,14 @@ func (j *join) keepCertificate() error {
 		text, err := nolink.Read(j.host.path(render.TLSDir + "/" + name))
 		if err != nil {
 			return fmt.Errorf("%s has no certificate, because the authority is being replaced, and this host has none to keep (%w).\n"+
-				"Join on the other hosts, run `regent init %s --rotate 2`, and join here last", j.archive, err, j.Cluster.Name)
+				"Join on the other hosts, run `regent init %s --rotate 2`, and join here last", j.source, err, j.Cluster.Name)
 		}
 		j.Files[name] = text
 	}
 	return nil
 }
 
-// isKept reports whether the file is the host's and not the archive's, so that join must not record it as its own.
+// isKept reports whether the file is the host's and not the bundle's, so that join must not record it as its own.
 func (j *join) isKept(f render.File) bool {
 	return j.keeps && (f.Path == render.TLSDir+"/"+bundle.Cert || f.Path == render.TLSDir+"/"+bundle.Key)
 }
@@ -59,7 +59,7 @@ func (j *join) checkTrust(ctx context.Context) error {
 	if len(lost) == 0 {
 		return nil
 	}
-	return fmt.Errorf("this archive would cut this host off from %s. In a rotation, all hosts must join before the next round begins. "+
+	return fmt.Errorf("this bundle would cut this host off from %s. In a rotation, all hosts must join before the next round begins. "+
 		"Go back with `regent init %s --rotate ROUND`, one round at a time, and join on the hosts that have missed that round. "+
 		"After round 3, --rotate 1 does not go back, but begins a new rotation",
 		strings.Join(slices.Compact(slices.Sorted(slices.Values(lost))), ", "), j.planOfTrust())
@@ -72,7 +72,7 @@ func (j *join) planOfTrust() string {
 	return j.Cluster.Name
 }
 
-// voters has the other servers of the embedded store that answer to the host's passwords, and to the archive's.
+// voters has the other servers of the embedded store that answer to the host's passwords, and to the bundle's.
 type voters struct {
 	asked     bool
 	now, next []string
@@ -122,7 +122,7 @@ func (j *join) refusesRaftPassword() bool {
 // credentials are the roots that a host trusts, and its certificate if it is a member.
 type credentials struct{ roots, cert []byte }
 
-// lostToAuthority returns the servers with which the host's certificates work, and the archive's would not.
+// lostToAuthority returns the servers with which the host's certificates work, and the bundle's would not.
 func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 	var now, next credentials
 	for _, s := range j.steps {

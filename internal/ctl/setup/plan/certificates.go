@@ -26,7 +26,7 @@ const (
 	hostKey  = ".server.key"
 )
 
-// certifier provides the certificates of the archives.
+// certifier provides the certificates of the bundles.
 type certifier struct {
 	dir       *directory
 	request   Request
@@ -178,7 +178,7 @@ func readPEM(path string, isKey bool) ([]byte, error) {
 	return authority.Encode(all...), err
 }
 
-// filesFor returns the files of an archive. A member keeps its certificate while that fits, and its key as long as the
+// filesFor returns the files of a bundle. A member keeps its certificate while that fits, and its key as long as the
 // authority: so a renewal replaces one file, and no restart can find a certificate beside the wrong key.
 func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	files := map[string][]byte{bundle.CA: c.rotation.trusted(c.authority)}

@@ -15,12 +15,12 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// Change is what a new archive changes on some hosts. It has no secrets.
+// Change is what a new bundle changes on some hosts. It has no secrets.
 type Change struct {
 	Hosts, Lines, TakenAway []string
 }
 
-// note adds what differs between two archives of a host, and reports whether anything does.
+// note adds what differs between two bundles of a host, and reports whether anything does.
 func (r *Result) note(old, now bundle.Bundle) bool {
 	if now.Files[bundle.Cert] == nil { // the host keeps its certificate
 		delete(old.Files, bundle.Cert)
@@ -94,14 +94,4 @@ func checkAsAgent(b bundle.Bundle) error {
 		}
 	}
 	return err
-}
-
-// linesOf returns the lines of a member's settings in cluster.yml as it will be written.
-func linesOf(dir *directory, name string) (lines []int, err error) {
-	var c spec.Cluster
-	err = dir.decode(clusterFile, &c)
-	for _, v := range (bundle.Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
-		lines = append(lines, v.Line)
-	}
-	return lines, err
 }

@@ -8,11 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"syscall"
 
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
-	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 // directory is a cluster's directory, with the changes that commit will write.
@@ -87,28 +85,9 @@ func (d *directory) need(name string) ([]byte, error) {
 	return text, err
 }
 
-func (d *directory) decode(name string, into any) error {
-	text, err := d.need(name)
-	if err != nil {
-		return err
-	}
-	if err := spec.Decode(text, into); err != nil {
-		return fmt.Errorf("%s: %w", d.file(name), err)
-	}
-	return nil
-}
-
 func (d *directory) write(name string, text []byte) {
 	if old, _ := d.read(name); !bytes.Equal(old, text) { // commit reports a file that can't be used
 		d.changes = append(d.changes, change{name, text})
-	}
-}
-
-// put writes a value as YAML. A file that has this value stays, with the user's comments.
-func (d *directory) put(name, comment string, value any) {
-	old := reflect.New(reflect.TypeOf(value))
-	if d.decode(name, old.Interface()) != nil || !bytes.Equal(spec.Encode("", old.Interface()), spec.Encode("", value)) {
-		d.write(name, spec.Encode(comment, value))
 	}
 }
 
@@ -118,7 +97,7 @@ func (d *directory) remove(names ...string) {
 	}
 }
 
-// commit writes the changes in their order, so an archive never has a secret that the directory lacks. A new directory
+// commit writes the changes in their order, so a bundle never has a secret that the directory lacks. A new directory
 // appears at once and whole.
 func (d *directory) commit() error {
 	if d.exists {

@@ -1,12 +1,12 @@
-// Package plan does the work of `regent init`: it keeps a cluster's private directory, and makes the hosts' archives
+// Package plan does the work of `regent init`: it keeps a cluster's private directory, and makes the hosts' bundles
 // from it. It contacts no host.
 //
 //	cluster.yml      the description
 //	secrets.yml      the passwords
-//	ca.crt, ca.key   the certificate authority; the key goes into no archive
+//	ca.crt, ca.key   the certificate authority; the key goes into no bundle
 //	certificates/    each member's key and certificate, and those of the DCS and the object store
 //	rotation.yml     the round of the latest rotation, and what that has replaced
-//	NAME.tar         one archive for each host, clients.tar and monitoring.tar
+//	NAME.tar         one bundle for each host, clients.tar and monitoring.tar
 //
 // Everything is checked and made in memory before the first file is written.
 package plan
@@ -18,16 +18,11 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
-	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -36,8 +31,8 @@ const (
 	secretsFile = "secrets.yml"
 
 	clusterComment = "# The description of a cluster. To change it, run `regent init` again with new hosts or options, or after\n" +
-		"# you have edited this file. Then run `regent join` with each archive that has changed.\n"
-	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' archives.\n"
+		"# you have edited this file. Then run `regent join` with each bundle that has changed.\n"
+	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' bundles.\n"
 )
 
 // Request is one call of `regent init`. Whatever it doesn't name stays as it is.
@@ -50,7 +45,7 @@ type Request struct {
 	Options func(*spec.Cluster)
 	// Logins are for the object store and the DCS. They are used only where the cluster needs one and has none yet.
 	Logins spec.Secrets
-	// Files are paths of certificates and keys, by their names in an archive.
+	// Files are paths of certificates and keys, by their names in a bundle.
 	Files map[string]string
 	// CACert and CAKey are the files of the user's own authority. CAPassword opens that key.
 	CACert, CAKey, CAPassword string
@@ -67,10 +62,10 @@ type Result struct {
 	Cluster spec.Cluster
 	// Before is nil for a new cluster.
 	Before *spec.Cluster
-	// Changed names the archives that have to be joined: those of hosts, and perhaps spec.Clients. It leaves out an
-	// archive that gives its host the same files as before, as after the addition of another member.
+	// Changed names the bundles that have to be joined: those of hosts, and perhaps spec.Clients. It leaves out an
+	// bundle that gives its host the same files as before, as after the addition of another member.
 	Changed []string
-	// Changes are the differences from the former archives.
+	// Changes are the differences from the former bundles.
 	Changes []Change
 	// Expires is when the first member's certificate ends.
 	Expires time.Time
@@ -161,7 +156,7 @@ func load(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 	return s, nil
 }
 
-// describe applies the request to the description and the stored secrets. It returns the secrets for the archives.
+// describe applies the request to the description and the stored secrets. It returns the secrets for the bundles.
 func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Result) (s spec.Secrets, turn rotation, err error) {
 	c := &out.Cluster
 	if f != nil && !dir.exists {
@@ -193,44 +188,13 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 	return turn.inUse(s), turn, cmp.Or(err, s.Check(*c))
 }
 
-// checkNumbers refuses what YAML would read as octal, or would round.
-func checkNumbers(dir *directory) error {
-	var c struct {
-		Days     yaml.Node `yaml:"certificate_days"`
-		Postgres yaml.Node
-		Ports    struct{ Postgres, REST, Raft yaml.Node }
-	}
-	text, _ := dir.read(clusterFile) // decode reports the errors
-	_ = yaml.Unmarshal(text, &c)     // likewise
-	for _, n := range []yaml.Node{c.Days, c.Postgres, c.Ports.Postgres, c.Ports.REST, c.Ports.Raft} {
-		if regexp.MustCompile(`^0\d|\.0*[1-9]`).MatchString(n.Value) {
-			return fmt.Errorf("%s, line %d: write %s as a whole number without a leading zero", dir.file(clusterFile), n.Line, n.Value)
-		}
-	}
-	return nil
-}
-
-// lastPlanned is the description before any edits of its file, as far as an archive tells.
+// lastPlanned is the description before any edits of its file, as far as a bundle tells.
 func lastPlanned(dir *directory, c spec.Cluster) spec.Cluster {
 	text, _ := dir.read(spec.Clients + ".tar") // pack makes it again
 	if b, err := bundle.Read(text); err == nil {
 		return b.Cluster
 	}
 	return c
-}
-
-// DefaultDir is named after the cluster, unless there is none and the working directory is the cluster's, or right below it.
-func DefaultDir(name string) string {
-	for _, dir := range []string{name, ".", ".."} {
-		var c struct{ Name, ID string }
-		text, _ := nolink.Read(filepath.Join(dir, clusterFile)) // usually there is none
-		_, lacksSecrets := nolink.Stat(filepath.Join(dir, secretsFile))
-		damaged := yaml.Unmarshal(text, &c) != nil
-		if dir == name && text != nil || lacksSecrets == nil && (damaged || c.Name == name && c.ID != "") {
-			return dir
-		}
-	}
-	return name
 }
 
 func changeHosts(c *spec.Cluster, r Request) error {
@@ -294,30 +258,30 @@ func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
 	}
 }
 
-// pack makes a host's archive, unless the existing one has the same content. A new one is always later than the old.
+// pack makes a host's bundle, unless the existing one has the same content. A new one is always later than the old.
 // It reports whether the host has to join again.
 func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 	name := b.For + ".tar"
-	text, _ := dir.read(name) // a missing or damaged archive is made again
+	text, _ := dir.read(name) // a missing or damaged bundle is made again
 	old, err := bundle.Read(text)
 	b.Made = old.Made
-	if err == nil && bytes.Equal(b.Archive(), text) {
+	if err == nil && bytes.Equal(b.Tar(), text) {
 		return false
 	}
 	if b.Made = now.UTC().Truncate(time.Second); !b.Made.After(old.Made) {
 		b.Made = old.Made.Add(time.Second)
 	}
-	dir.write(name, b.Archive())
+	dir.write(name, b.Tar())
 	return err != nil || r.note(old, b)
 }
 
-// packMonitoring derives that archive from the clients', so that both have the same time.
+// packMonitoring derives that bundle from the clients', so that both have the same time.
 func packMonitoring(dir *directory) {
 	text, _ := dir.read(spec.Clients + ".tar") // pack has checked or made it
 	b, err := bundle.Read(text)
 	if _, taken := b.Cluster.Host(spec.Monitoring); err == nil && !taken {
 		b.Secrets = spec.Secrets{}
-		dir.write(spec.Monitoring+".tar", b.Archive())
+		dir.write(spec.Monitoring+".tar", b.Tar())
 	}
 }
 

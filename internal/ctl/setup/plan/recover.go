@@ -8,7 +8,7 @@ import (
 )
 
 // Recover makes a lost directory again from what a member has. It lacks the authority's key, the members' keys and the
-// archives, which a rotation then makes on another computer. So no member ever has the new authority's key.
+// bundles, which a rotation then makes on another computer. So no member ever has the new authority's key.
 func Recover(path string, b bundle.Bundle) error {
 	dir, err := openDirectory(path)
 	if err != nil {

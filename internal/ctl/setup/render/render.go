@@ -1,4 +1,4 @@
-// Package render turns a host's archive into the files of that host: patroni.yml, pgBackRest's and Prometheus's
+// Package render turns a host's bundle into the files of that host: patroni.yml, pgBackRest's and Prometheus's
 // configuration, and the certificates. It only returns texts. Every value is quoted for the file that it goes into.
 package render
 
@@ -83,7 +83,7 @@ type File struct {
 	Access Access
 }
 
-// Files returns all files of the archive's host. They refer to each other below root, which is "/" except for a trial.
+// Files returns all files of the bundle's host. They refer to each other below root, which is "/" except for a trial.
 func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root}
 	all, err := template.New("").Funcs(template.FuncMap{

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -18,15 +17,6 @@ const (
 	// PlannedFile has a Planned, for `regent doctor` on any member.
 	PlannedFile = ConfigDir + "/planned"
 )
-
-// Planned tells the intended differences between members from the others.
-type Planned struct {
-	// Made is the time of the installed archive.
-	Made time.Time `yaml:"made"`
-	// Shared are the settings of all members, and Own those of this one.
-	Shared spec.Settings `yaml:"shared,omitempty"`
-	Own    spec.Settings `yaml:"own,omitempty"`
-}
 
 // Sized reports whether the default of a setting depends on the host's memory or processors.
 func Sized(key string) bool {

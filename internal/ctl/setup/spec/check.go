@@ -125,7 +125,7 @@ func (h Host) check() error {
 	ip, err := netip.ParseAddr(h.Address)
 	switch {
 	case strings.EqualFold(h.Name, Clients):
-		return fmt.Errorf("no host can be called %s, which is the name of the applications' archive", Clients)
+		return fmt.Errorf("no host can be called %s, which is the name of the applications' bundle", Clients)
 	case err != nil && !IsDNSName(h.Address):
 		return fmt.Errorf("the address %q of %s is neither an IP address nor a host name; give it without a port", h.Address, h.Name)
 	case strings.EqualFold(h.Address, "localhost") || err == nil && (!ip.IsGlobalUnicast() || ip.Zone() != "" || ip.Is4In6()):

@@ -98,20 +98,6 @@ func (c Cluster) SettingsOf(h Host) (s Settings) {
 	return s
 }
 
-// For returns the description with only the settings that a host needs, because a setting may hold a secret.
-func (c Cluster) For(name string) Cluster {
-	if h, known := c.Host(name); !known || h.Witness {
-		c.Settings, c.LimitMemberSlots = Settings{}, nil
-	}
-	c.Hosts, c.AuthorityKey = slices.Clone(c.Hosts), ""
-	for i, h := range c.Hosts {
-		if h.Name != name {
-			c.Hosts[i].Settings = Settings{}
-		}
-	}
-	return c
-}
-
 // Has ignores case, as PostgreSQL does.
 func (vs Values) Has(name string) bool {
 	return slices.ContainsFunc(vs, func(v Value) bool { return strings.EqualFold(v.Name, name) })

@@ -18,10 +18,10 @@ const (
 	Replication = "replicator"
 )
 
-// Clients names the archive for applications' and monitoring hosts. No host can have this name.
+// Clients names the bundle for applications' and monitoring hosts. No host can have this name.
 const Clients = "clients"
 
-// Monitoring names that archive without the application's password. A host of this name takes its place.
+// Monitoring names that bundle without the application's password. A host of this name takes its place.
 const Monitoring = "monitoring"
 
 // Cluster is the description of a cluster. Only its Settings can have secrets.
@@ -105,7 +105,7 @@ type Backups struct {
 	Stanza string `yaml:"stanza,omitempty"`
 }
 
-// Secrets are the cluster's passwords and keys. An archive has only those that its host needs.
+// Secrets are the cluster's passwords and keys. A bundle has only those that its host needs.
 type Secrets struct {
 	Application string `yaml:"application,omitempty"`
 	Superuser   string `yaml:"superuser,omitempty"`
@@ -152,6 +152,20 @@ func (c Cluster) Host(name string) (Host, bool) {
 		return Host{}, false
 	}
 	return c.Hosts[i], true
+}
+
+// For returns the description with only the settings that a host needs, because a setting may hold a secret.
+func (c Cluster) For(name string) Cluster {
+	if h, known := c.Host(name); !known || h.Witness {
+		c.Settings, c.LimitMemberSlots = Settings{}, nil
+	}
+	c.Hosts, c.AuthorityKey = slices.Clone(c.Hosts), ""
+	for i, h := range c.Hosts {
+		if h.Name != name {
+			c.Hosts[i].Settings = Settings{}
+		}
+	}
+	return c
 }
 
 // Members are the hosts that run PostgreSQL.
