@@ -101,7 +101,11 @@ install_packages() {
 	export DEBIAN_FRONTEND=noninteractive UCF_FORCE_CONFFOLD=1
 	local -a options=(-y -q -o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -o Dpkg::Options::=--force-confold)
 	run_logged apt-get "${options[@]}" update
+	local had_sshd=
+	if [[ -x /usr/sbin/sshd ]]; then had_sshd=1; fi
 	run_logged apt-get "${options[@]}" --no-install-recommends install "$@"
+	# Only the simulated hosts run it. This host must not accept logins after its next boot.
+	if [[ -z $had_sshd && -x /usr/sbin/sshd ]]; then run_logged systemctl --root=/ disable ssh.service; fi
 }
 
 # add_locale generates a locale that configurations in the tests use. The gate substitutes another one where the script
@@ -141,6 +145,10 @@ has_pgbouncer() { command -v pgbouncer >/dev/null; }
 # has_system tests for the tools that boot and query the simulated hosts.
 has_system() { [[ -x /lib/systemd/systemd ]] && command -v nsenter >/dev/null && [[ -x /bin/kill ]]; }
 
+has_sshd() { [[ -x /usr/sbin/sshd ]] && command -v ssh >/dev/null; }
+
+has_sudo() { command -v sudo >/dev/null; }
+
 has_curl() { command -v curl >/dev/null; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null && command -v gpg-agent >/dev/null; }
@@ -170,6 +178,8 @@ needs=(
 	'has_pgbouncer|pgbouncer|PgBouncer, which the manual puts before a cluster'
 	'has_pgbackrest|pgbackrest|pgBackRest, from which clusters and replicas are made'
 	'has_system|systemd util-linux procps|systemd, nsenter or kill, with which the unit is checked and the manual is followed'
+	'has_sshd|openssh-server openssh-client|sshd or no ssh, by which regent apply reaches the simulated hosts'
+	'has_sudo|sudo|sudo, for a login to a simulated host that is not root'
 	'has_tmux|tmux|tmux, in which prompts are tried'
 	'has_rpm|rpm|rpm, which must sort the versions of the packages'
 )

@@ -35,6 +35,9 @@ ln -s /proc/self/fd/2 dev/stderr
 find etc/apt -path 'etc/apt/sources.list*' -type f ! -name own.list -delete
 for place in dev/shm run tmp var/lib/apt/lists; do mount -t tmpfs -o mode=1777 tmpfs "$place"; done
 chmod 755 run
+# Each boot has its own ID, by which a program can tell that the machine was rebooted.
+cat /proc/sys/kernel/random/uuid >run/boot_id
+mount --bind -o ro run/boot_id proc/sys/kernel/random/boot_id
 mkdir -p "${folder%/*}/share" srv/backup # what all machines of a site have in common, as by NFS
 mount --bind "${folder%/*}/share" srv/backup
 chmod 777 srv/backup # for PostgreSQL's user, who may not exist yet
@@ -50,6 +53,13 @@ if [ -n "$first" ]; then
 	rm -rf etc/postgresql/*/main var/lib/postgresql/*/main var/lib/etcd etc/machine-id usr/sbin/policy-rc.d
 	rm -f var/lib/man-db/auto-update # an index of all manual pages takes longer than the rest of an installation
 	: >etc/machine-id
+	# Its sshd has Debian's settings and a key of its own. It has none of the real machine's keys and logins.
+	rm -rf root/.ssh etc/ssh/ssh_host_* etc/ssh/ssh_known_hosts etc/ssh/ssh*_config.d/* etc/ssh/sshd_not_to_be_run
+	if [ -x usr/sbin/sshd ]; then
+		cp usr/share/openssh/sshd_config etc/ssh/
+		ssh-keygen -q -t ed25519 -N '' -C '' -f etc/ssh/ssh_host_ed25519_key
+		ln -s /lib/systemd/system/ssh.service etc/systemd/system/multi-user.target.wants/
+	fi
 fi
 echo "$name" >etc/hostname
 hostname "$name"

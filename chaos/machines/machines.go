@@ -1,6 +1,6 @@
 // Package machines gives tests complete simulated hosts. Each has systemd as PID 1, an address, and an overlay file
 // system that shows this host's files and keeps changes private. Tests can install packages on them and follow the
-// manual line by line.
+// manual line by line. Each runs sshd with a key of its own, and comes back by itself after `systemctl reboot`.
 //
 // It needs root, systemd and overlayfs. Refused reports what is missing. Nothing is left behind: a machine ends with
 // the process that started it, and its files are in the directory given to New.
@@ -18,6 +18,7 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 )
@@ -39,11 +40,21 @@ type Site struct {
 // Machine is a machine that has booted.
 type Machine struct {
 	Name, Address string
-	first         int // the PID of its systemd, as seen from this host
-	cable, group  string
+	site          *Site
+	id            int
+	group         string
 	folder        string // its files
-	held          *process
+
+	watcher   sync.WaitGroup
+	rebootErr error // the watcher's, until it has ended
+
+	mu        sync.Mutex
+	first     int // the PID of its systemd, as seen from this host
+	held      *process
+	unplugged bool
 }
+
+var errOff = errors.New("the machine is off")
 
 // Refused returns why machines cannot run here, or nil.
 func Refused() error {
@@ -114,47 +125,76 @@ func (s *Site) PowerOn(ctx context.Context, m *Machine) (*Machine, error) {
 }
 
 func (s *Site) boot(ctx context.Context, name, address, folder string) (*Machine, error) {
-	id := strconv.Itoa(len(s.own))
-	m := &Machine{Name: name, Address: address, cable: "to" + id, group: filepath.Join(s.groups, "regent-"+strconv.Itoa(os.Getpid())+"-"+id)}
-	script := filepath.Join(s.dir, "boot.sh")
-	m.folder = folder
-	if err := os.WriteFile(script, []byte(boot), 0o600); err != nil {
-		return nil, fmt.Errorf("boot %s: %w", name, err)
-	}
-	if err := os.Mkdir(m.group, 0o755); err != nil { //nolint:gosec // a cgroup
-		return nil, fmt.Errorf("boot %s: %w", name, err)
-	}
+	id := len(s.own)
+	m := &Machine{Name: name, Address: address, site: s, id: id, folder: folder,
+		group: filepath.Join(s.groups, fmt.Sprintf("regent-%d-%d", os.Getpid(), id))}
 	s.own = append(s.own, m)
-	args := append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.group,
-		"unshare", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--fork", "--kill-child", "sh", script, s.system, folder, name,
-		address}, s.hidden...)
-	var err error
-	if m.held, err = hold(exec.Command("sh", args...)); err != nil { //nolint:gosec // our own script
+	held, err := m.start(ctx)
+	if err != nil {
 		return nil, fmt.Errorf("boot %s: %w", name, err)
 	}
-	if err := wait(ctx, 10*time.Second, func() error { return m.findFirst() }); err != nil {
-		return nil, fmt.Errorf("boot %s: %w: %s", name, err, m.held.said())
-	}
-	if err := s.plug(ctx, m); err != nil {
-		return nil, fmt.Errorf("boot %s: %w", name, err)
-	}
+	m.watcher.Go(func() { m.rebootWhenAsked(context.WithoutCancel(ctx), held) })
 	err = wait(ctx, time.Minute, func() error {
 		out, err := m.Run(ctx, "systemctl is-system-running")
 		if state := strings.TrimSpace(out); state != "running" && state != "degraded" {
-			return fmt.Errorf("systemd says %q: %w", state, errors.Join(err, m.held.failure()))
+			return fmt.Errorf("systemd says %q: %w", state, errors.Join(err, held.failure()))
 		}
 		return nil
 	})
 	if err != nil {
-		return nil, fmt.Errorf("boot %s: %w: %s", name, err, m.held.said())
+		return nil, fmt.Errorf("boot %s: %w: %s", name, err, held.said())
 	}
 	return m, nil
 }
 
-// plug joins a machine to the network.
-func (s *Site) plug(ctx context.Context, m *Machine) error {
-	script := fmt.Sprintf("ip link add %s type veth peer name eth0 netns %d && ip link set %s master wire up", m.cable, m.first, m.cable)
-	out, err := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(s.wire.pid()), "--net", "sh", "-c", script).
+// start starts the machine's systemd, and joins it to the network.
+func (m *Machine) start(ctx context.Context) (*process, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.unplugged {
+		return nil, errOff
+	}
+	if m.held != nil {
+		m.held.kill() // it has ended, and this closes its output
+	}
+	m.first = 0
+	if err := wait(ctx, 10*time.Second, func() error { return removeGroup(m.group) }); err != nil {
+		return nil, err
+	}
+	if err := os.Mkdir(m.group, 0o755); err != nil { //nolint:gosec // a cgroup
+		return nil, fmt.Errorf("make a cgroup: %w", err)
+	}
+	args := append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, m.group,
+		"unshare", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--fork", "--kill-child",
+		"sh", "-c", boot, "boot.sh", m.site.system, m.folder, m.Name, m.Address}, m.site.hidden...)
+	var err error
+	if m.held, err = hold(exec.Command("sh", args...)); err != nil { //nolint:gosec // our own script
+		return nil, err
+	}
+	if err := wait(ctx, time.Minute, m.findFirst); err != nil {
+		return nil, fmt.Errorf("%w: %s", err, m.held.said())
+	}
+	return m.held, m.plug(ctx)
+}
+
+// rebootWhenAsked starts the machine again whenever it ends by a reboot. In a PID namespace, reboot(2) ends process 1
+// with SIGHUP, and unshare passes that on.
+func (m *Machine) rebootWhenAsked(ctx context.Context, held *process) {
+	for m.rebootErr == nil {
+		<-held.done
+		if status, _ := held.cmd.ProcessState.Sys().(syscall.WaitStatus); status.Signal() != syscall.SIGHUP {
+			return
+		}
+		held, m.rebootErr = m.start(ctx)
+	}
+}
+
+// plug joins the machine to the network. It keeps its hardware address over a reboot, because the others remember it.
+func (m *Machine) plug(ctx context.Context) error {
+	script := fmt.Sprintf(`ip link delete to%[1]d 2>/dev/null # the former boot's network may outlive its processes
+ip link add to%[1]d type veth peer name eth0 address 02:00:00:00:%02[2]x:%02[3]x netns %[4]d && ip link set to%[1]d master wire up`,
+		m.id, m.id>>8, m.id&0xff, m.first)
+	out, err := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.site.wire.pid()), "--net", "sh", "-c", script).
 		CombinedOutput() //nolint:gosec // our own words
 	if err != nil {
 		return fmt.Errorf("plug in the cable: %w: %s", err, out)
@@ -184,9 +224,23 @@ func (m *Machine) findFirst() error {
 	return nil
 }
 
+// target returns the PID by which nsenter finds the machine. That of a machine that has ended may be another process's.
+func (m *Machine) target() (string, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.first == 0 || m.held.failure() != nil {
+		return "", fmt.Errorf("%s: %w", m.Name, errOff)
+	}
+	return strconv.Itoa(m.first), nil
+}
+
 // Run runs a shell script as root on the machine, in root's home directory, and returns its output.
 func (m *Machine) Run(ctx context.Context, script string) (string, error) {
-	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
+	target, err := m.target()
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, "nsenter", "--target", target, "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
 		//nolint:gosec // a test's own words
 		"env", "-i", "HOME=/root", "USER=root", "LANG=C.UTF-8", "TERM=dumb", "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
 		"bash", "-c", "cd ~ && eval \"$0\"", "set -e\n"+script)
@@ -204,7 +258,11 @@ func (m *Machine) Copy(ctx context.Context, from, to string) error {
 	if err != nil {
 		return fmt.Errorf("copy to %s: %w", m.Name, err)
 	}
-	cmd := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--mount", "tee", to) //nolint:gosec // the same
+	target, err := m.target()
+	if err != nil {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, "nsenter", "--target", target, "--mount", "tee", to) //nolint:gosec // the same
 	cmd.Stdin = bytes.NewReader(text)
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("copy to %s: %w", m.Name, err)
@@ -212,12 +270,21 @@ func (m *Machine) Copy(ctx context.Context, from, to string) error {
 	return nil
 }
 
-// Unplug ends the machine at once, as a power cut does. Its files stay until the site is closed.
+// Unplug ends the machine at once, as a power cut does. Its files stay until the site is closed. It also reports a
+// reboot that has failed.
 func (m *Machine) Unplug() error {
+	m.mu.Lock()
+	m.unplugged = true
 	if m.held != nil {
 		m.held.kill()
 	}
-	return wait(context.Background(), 10*time.Second, func() error { return removeGroup(m.group) })
+	m.mu.Unlock()
+	m.watcher.Wait()
+	err := wait(context.Background(), 10*time.Second, func() error { return removeGroup(m.group) })
+	if m.rebootErr != nil && !errors.Is(m.rebootErr, errOff) {
+		return errors.Join(err, fmt.Errorf("reboot %s: %w", m.Name, m.rebootErr))
+	}
+	return err
 }
 
 // removeOld removes the empty cgroups that killed test processes left behind.

@@ -34,12 +34,15 @@ func bareSystem(t *testing.T) string {
 
 func makeBare(t *testing.T, dir string) string {
 	t.Helper()
-	here(t, `test ! -e "$BARE/etc/apt/sources.list.d/own.list" || exit 0
+	here(t, `if [ -e "$BARE/etc/apt/sources.list.d/own.list" ]; then
+	test ! -x "$BARE/usr/sbin/sshd" || exit 0
+	rm -rf --one-file-system "$BARE" # this script has made it, without sshd
+fi
 mkdir -p "$(dirname "$BARE")"
 draft=$(mktemp -d "$BARE.XXXXXX")
 trap 'rm -rf "$draft"' EXIT
 chmod 755 "$draft"
-unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,apt-utils bookworm "$draft"
+unshare --mount debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,apt-utils,openssh-server,sudo bookworm "$draft"
 cp -r /etc/apt "$draft/etc/" # where packages are had from here
 chroot "$draft" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
 apt-get update

@@ -85,6 +85,7 @@ func (n *network) machine(name string) *machines.Machine {
 	if err := m.Copy(n.ctx, n.deb, "/root/"+filepath.Base(n.deb)); err != nil {
 		n.Fatal(err)
 	}
+	n.letAdminIn(name)
 	return m
 }
 
