@@ -134,3 +134,16 @@ func TestPrometheusGetsNoPassword(t *testing.T) {
 		t.Error(files)
 	}
 }
+
+func TestADefaultThatThePlanSetsIsAChange(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three)
+	a.add("limit_member_slots: true")
+	expectIn(t, a.init("shop"), "Changes for pg1, pg2, pg3:", "+ regent.limit_member_slots: true", "!takes away")
+	member := a.files()["pg1.tar"]
+	a.add("one_standby: true")
+	expectIn(t, a.init("shop"), "Changes for clients:", "+ regent.router.one_standby: true", "!takes away")
+	if a.files()["pg1.tar"] != member {
+		t.Error("a router's setting has changed a member's bundle")
+	}
+}

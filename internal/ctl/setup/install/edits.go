@@ -41,7 +41,7 @@ func (j *join) mergeEdits() (err error) {
 // baseOf returns the file as the former plan had it. The record has no secrets. So each one that differs is tried as the
 // bundle's and as the file's, until the record's checksum fits. If none does, they all count as changes of the plan.
 func (j *join) baseOf(s *step, own document.Document) (text []byte) {
-	former, known := j.Bundle, j.record.Files[s.Path]
+	former := j.Bundle
 	former.Cluster = j.before.Cluster
 	secrets := secretsByKey(&former)
 	found := func(key string) string { return strings.Join(own.Values[key], "") }
@@ -55,18 +55,47 @@ func (j *join) baseOf(s *step, own document.Document) (text []byte) {
 				*secrets[key] = found(key)
 			}
 		}
-		files, _ := render.Files(former, j.before.Facts, "/") // the same templates have just worked
-		if at := slices.IndexFunc(files, func(f render.File) bool { return f.Path == s.Path }); at >= 0 {
-			text = files[at].Text
-		}
-		if latest := known[len(known)-1]; !s.behind && (checksum(text) == latest || checksum(render.WithFormerComments(text)) == latest) {
+		if text = rendered(former, j.before.Facts, s.Path); !s.behind && j.record.wroteLast(s.Path, text) {
 			break
 		}
 	}
-	if found("regent.limit_member_slots") == "" { // a former release has written the file, so this is no edit
-		return render.WithoutSlotLimit(text)
-	}
 	return text
+}
+
+// rendered returns one of a host's files, or nil if it has no such file.
+func rendered(b bundle.Bundle, facts render.Facts, path string) []byte {
+	files, _ := render.Files(b, facts, "/") // plan reports a template that doesn't work
+	if at := slices.IndexFunc(files, func(f render.File) bool { return f.Path == path }); at >= 0 {
+		return files[at].Text
+	}
+	return nil
+}
+
+// wroteLast reports whether the latest join has meant this text for a path, apart from the comments of former releases.
+func (r *record) wroteLast(path string, text []byte) bool {
+	known := r.Files[path]
+	return len(known) > 0 && slices.Contains([]string{checksum(text), checksum(render.WithFormerComments(text))}, known[len(known)-1])
+}
+
+var laterDefault = regexp.MustCompile(`(?m)^[^#\n]*\b(limit_member_slots|both_loopbacks)\b`)
+
+// keepDefaults finds out whether the host has the defaults of a release before 0.6.0. No record names its release. So the
+// record's checksum decides, or the file itself if a password in it changes with this run.
+func (j *join) keepDefaults() {
+	path := j.configFile()
+	if j.before == nil || len(j.record.Files[path]) == 0 {
+		return
+	}
+	was := j.Bundle
+	was.Cluster = j.before.Cluster
+	fits := func(formerDefaults bool) bool {
+		facts := j.before.Facts
+		facts.FormerDefaults = formerDefaults
+		return j.record.wroteLast(path, rendered(was, facts, path))
+	}
+	text, err := nolink.Read(j.host.path(path)) // compare reports an error
+	former := !fits(false) && (fits(true) || err == nil && !laterDefault.Match(text))
+	j.facts.FormerDefaults, j.before.Facts.FormerDefaults = former, former
 }
 
 func (j *join) merge(s *step) error {

@@ -3,10 +3,11 @@ package install
 import (
 	"errors"
 	"os"
-	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -27,6 +28,7 @@ func newMember(t *testing.T) *member {
 	m.expect(err)
 	r, err := readRecord(m.tree)
 	m.expect(err)
+	r.Host.Facts.FormerDefaults = true
 	files, err := render.Files(m.Bundle, r.Host.Facts, "/")
 	m.expect(err)
 	for _, f := range files {
@@ -98,19 +100,60 @@ func TestEditsHoldBesideThePlanAndCanBeMoved(t *testing.T) {
 	m.has(stanza, "from cluster.yml", "full=30\n")
 }
 
-func TestTheLimitOfSlotsReachesAFormerMemberAndCanBeTurnedOff(t *testing.T) {
-	for _, size := range []string{"6025MB", "1GB"} {
-		m := newMember(t)
-		m.edit(render.MemberFile, "6025MB", size)
-		for _, step := range []struct {
-			planned *bool
-			want    string
-		}{{nil, "true"}, {new(false), "false"}, {nil, "true"}} {
-			m.Cluster.LimitMemberSlots = step.planned
-			_, err := m.rejoin()
-			m.expect(err)
-			if !regexp.MustCompile(`(?s)` + size + `.*limit_member_slots"?: ` + step.want).MatchString(m.read(render.MemberFile)) {
-				t.Fatalf("want %s and %s in\n%s", size, step.want, m.read(render.MemberFile))
+func TestAMemberKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
+	for name, change := range map[string]func(*member){
+		"nothing":              func(*member) {},
+		"an edit":              func(m *member) { m.edit(render.MemberFile, "6025MB", "1GB") },
+		"a password":           func(m *member) { m.Secrets.REST += "x" },
+		"both":                 func(m *member) { m.edit(render.MemberFile, "6025MB", "1GB"); m.Secrets.REST += "x" },
+		"the file, moved away": func(m *member) { m.expect(os.Remove(m.path(render.MemberFile))) },
+	} {
+		for _, switchedBy0eb5a2f := range []bool{false, true} {
+			m := newMember(t)
+			if switchedBy0eb5a2f {
+				r, _ := readRecord(m.tree)
+				m.expect(m.join(render.MemberFile + "=" + string(rendered(m.Bundle, r.Host.Facts, render.MemberFile))))
+			}
+			change(m)
+			limits := func(planned *bool) bool {
+				m.Cluster.LimitMemberSlots = planned
+				_, err := m.rejoin()
+				m.expect(err)
+				c, err := config.Parse(render.MemberFile, []byte(m.read(render.MemberFile)))
+				m.expect(err)
+				return c.Regent.LimitMemberSlots
+			}
+			got := []bool{limits(nil), limits(nil), limits(new(true)), limits(new(false))}
+			if want := []bool{switchedBy0eb5a2f, switchedBy0eb5a2f, true, false}; !slices.Equal(got, want) {
+				t.Errorf("after a change of %s: %v, want %v", name, got, want)
+			}
+		}
+	}
+}
+
+func TestARouterKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
+	file := render.RouterFile("shop")
+	for sample, on := range map[string]bool{"a7e6c35": false, "0eb5a2f": true, "a host that is added": true} {
+		h := newHost(t)
+		record, _ := os.ReadFile("testdata/joined-" + sample) // a new host has none
+		if record != nil {
+			h.put(recordFile, string(record))
+		}
+		b, err := readBundle("../testdata/" + map[bool]string{false: "a7e6c35", true: "0eb5a2f/shop"}[sample == "0eb5a2f"] + "/clients.tar")
+		h.expect(err)
+		for _, planned := range []*bool{nil, nil, new(!on)} {
+			r, err := readRecord(h.tree)
+			h.expect(err)
+			b.Cluster.OneStandby = planned
+			j := &join{Bundle: b, host: h.tree, record: r, before: r.of(b), facts: render.Facts{Router: render.DefaultRouter}}
+			h.expect(j.plan())
+			r.set(&joined{For: b.For, Cluster: b.Cluster, Facts: j.facts})
+			h.expect(r.apply(h.tree, j.steps))
+			text, err := os.ReadFile(h.path(file))
+			h.expect(err)
+			has := func(key string) bool { return strings.Contains(string(text), key+": true") }
+			if has("both_loopbacks") != on || has("one_standby") != (on == (planned == nil)) {
+				t.Errorf("%s, with a plan that sets one_standby: %v\n%s", sample, planned != nil, text)
 			}
 		}
 	}
@@ -121,6 +164,7 @@ func TestAPasswordThatAnEarlierReleaseLeftBesideTheFileArrives(t *testing.T) {
 	m.edit(render.MemberFile, "6025MB", "1GB")
 	m.Secrets.Superuser, m.Cluster.Clients = "second", []string{"10.0.0.0/24", "10.9.0.0/16"}
 	r, _ := readRecord(m.tree)
+	r.Host.Facts.FormerDefaults = true
 	files, _ := render.Files(m.Bundle, r.Host.Facts, "/")
 	steps, err := r.compare(m.tree, files)
 	r.Host.Cluster = m.Cluster

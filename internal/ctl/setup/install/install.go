@@ -212,6 +212,7 @@ func (j *join) checkCertificate() error {
 }
 
 func (j *join) plan() error {
+	j.keepDefaults()
 	files, err := render.Files(j.Bundle, j.facts, "/")
 	if j.IsMember() && len(j.Settings().Timer) == 0 && j.record.Files[render.TimerFile] != nil {
 		files = append(files, render.Timer(nil))

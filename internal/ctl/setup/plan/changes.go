@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -26,8 +27,8 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 		delete(old.Files, bundle.Cert)
 		delete(old.Files, bundle.Key)
 	}
-	before, errOld := render.Files(old, render.Facts{}, "/")
-	after, errNow := render.Files(now, render.Facts{}, "/")
+	before, errOld := render.Files(old, factsToCompare(old.Cluster, now.Cluster), "/")
+	after, errNow := render.Files(now, factsToCompare(old.Cluster, now.Cluster), "/")
 	if errOld != nil || errNow != nil {
 		return true
 	}
@@ -62,6 +63,20 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 		r.Changes = append(r.Changes, c)
 	}
 	return len(c.Lines) > 0
+}
+
+// factsToCompare describe a host on which every difference between two plans shows. To set a default explicitly changes
+// only a host with former defaults, and the router's settings only one with a router.
+func factsToCompare(old, now spec.Cluster) (f render.Facts) {
+	for i, pair := range [][2]*bool{
+		{old.LimitMemberSlots, now.LimitMemberSlots}, {old.OneStandby, now.OneStandby}, {old.BothLoopbacks, now.BothLoopbacks},
+	} {
+		f.FormerDefaults = f.FormerDefaults || pair[0] == nil && pair[1] != nil
+		if ofRouter := i > 0; ofRouter && !reflect.DeepEqual(pair[0], pair[1]) {
+			f.Router = render.DefaultRouter
+		}
+	}
+	return f
 }
 
 // shown replaces a default that only the host knows.

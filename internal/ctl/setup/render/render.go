@@ -58,6 +58,9 @@ type Facts struct {
 	Statements bool `yaml:"statements,omitempty"`
 	// Router is the only fact of an application's host.
 	Router RouterPort `yaml:"router,omitempty"`
+	// FormerDefaults is set if the host's first join was by a release before 0.6.0. It is not stored, so that the record
+	// stays readable after a downgrade.
+	FormerDefaults bool `yaml:"-"`
 }
 
 // Access says who may read a file.

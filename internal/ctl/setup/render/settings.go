@@ -95,10 +95,5 @@ func WithFormerComments(text []byte) []byte {
 		"# Set options there, below pgbackrest.", "# Keep the options of the repository the same on all members.",
 		"-- The application may own this database. None of its functions, operators or settings may act for the superuser.\n"+
 			"SET ROLE NONE;\nSET search_path = pg_catalog;\n", "",
-	).Replace(string(WithoutSlotLimit(text))))
+	).Replace(string(text)))
 }
-
-// WithoutSlotLimit returns a file without regent.limit_member_slots, which former releases did not write.
-func WithoutSlotLimit(text []byte) []byte { return slotLimit.ReplaceAll(text, nil) }
-
-var slotLimit = regexp.MustCompile(`  #.*\n  limit_member_slots: true\n`)

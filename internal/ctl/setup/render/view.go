@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"strconv"
 
 	"github.com/kballard/go-shellquote"
 
@@ -45,6 +46,15 @@ func (v view) Networks() (all []netip.Prefix) {
 		all = append(all, network)
 	}
 	return all
+}
+
+// LaterDefault is the value of a setting that 0.6.0 has turned on for new hosts. It is empty if the file lacks the setting.
+// A template must guard every new default in some such way, because a join must not change a host that is in use.
+func (v view) LaterDefault(planned *bool) string {
+	if planned == nil && v.FormerDefaults {
+		return ""
+	}
+	return strconv.FormatBool(planned == nil || *planned)
 }
 
 // The shares of the host's memory, in MB. The first is the starting value that PostgreSQL's manual recommends.

@@ -44,8 +44,11 @@ type Cluster struct {
 	Etcd   []string `yaml:"etcd,omitempty,flow"`
 	Consul string   `yaml:"consul,omitempty"`
 
-	// LimitMemberSlots is the members' regent.limit_member_slots. Nil means true, so that former releases can read the plan.
+	// LimitMemberSlots is the members' regent.limit_member_slots. With nil, each host has the default of its first join.
 	LimitMemberSlots *bool `yaml:"limit_member_slots,omitempty"`
+	// OneStandby and BothLoopbacks are the routers' settings of these names. Nil means the same.
+	OneStandby    *bool `yaml:"one_standby,omitempty"`
+	BothLoopbacks *bool `yaml:"both_loopbacks,omitempty"`
 
 	CertificateDays int `yaml:"certificate_days"`
 	// AuthorityKey is the path of the key of the user's own certificate authority.
@@ -158,6 +161,9 @@ func (c Cluster) Host(name string) (Host, bool) {
 func (c Cluster) For(name string) Cluster {
 	if h, known := c.Host(name); !known || h.Witness {
 		c.Settings, c.LimitMemberSlots = Settings{}, nil
+	}
+	if name != Clients {
+		c.OneStandby, c.BothLoopbacks = nil, nil
 	}
 	c.Hosts, c.AuthorityKey = slices.Clone(c.Hosts), ""
 	for i, h := range c.Hosts {
