@@ -199,8 +199,11 @@ ip link add to%[1]d type veth peer name eth0 address 02:00:00:00:%02[2]x:%02[3]x
 	if err != nil {
 		return fmt.Errorf("plug in the cable: %w: %s", err, out)
 	}
-	out, err = exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--net", "sh", "-c", //nolint:gosec // our own words
-		fmt.Sprintf("ip link set lo up && ip address add %s/24 dev eth0 && ip link set eth0 up", m.Address)).CombinedOutput()
+	// It announces itself, or the others would send to a former machine with this address for half a minute.
+	script = "echo 1 >/proc/sys/net/ipv4/conf/eth0/arp_notify && ip link set lo up && ip address add " + m.Address +
+		"/24 dev eth0 && ip link set eth0 up"
+	out, err = exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--net", "sh", "-c", script).
+		CombinedOutput() //nolint:gosec // our own words
 	if err != nil {
 		return fmt.Errorf("give it its address: %w: %s", err, out)
 	}
