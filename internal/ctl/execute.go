@@ -22,6 +22,7 @@ func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []st
 	if isFlagError(err) {
 		err = flagError(root, err) // cobra doesn't pass errors before the command's name through flagError
 	}
+	err = withAdviceForPlan(a, err)
 	var wrong *session.UsageError
 	var exit *session.ExitError
 	switch {

@@ -33,6 +33,7 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
+	"github.com/pgregent/regent/internal/health/planned"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
@@ -87,6 +88,7 @@ type daemon struct {
 	servers *readiness.StoreChecker
 	backups *backups.Tracker
 	certs   readiness.Certificates
+	plan    planned.Active
 
 	mounted  *container.Certificate // nil without regent.container.tls_dir
 	declared *container.Declaration // nil without regent.container.dynamic
@@ -177,6 +179,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 		d.mounted.Prepare()
 	}
 	d.certs.Loading(c)()
+	d.plan.Load(c.Source, d.log)
 	d.peers, d.backups = newPeers(c, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
 	d.backups.Expect(c.Regent.Backup.MaxAge)
 	var err error
@@ -429,7 +432,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
-		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall,
+		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

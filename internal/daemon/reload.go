@@ -38,6 +38,7 @@ func (d *daemon) reload(a *agent.Agent) error {
 	d.mu.Unlock()
 	d.logs.Reload(local.Log)
 	d.logChanges(changes)
+	d.plan.Load(local.Source, d.log)
 	a.Reload()
 	return nil
 }

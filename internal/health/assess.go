@@ -82,13 +82,15 @@ func assess(c Cluster) *assessor {
 	for _, r := range a.Reports {
 		a.checkMember(r)
 	}
-	a.Problems = append(a.Problems, RejectedParameters(a.Reports)...)
+	a.Problems = append(a.Problems, RejectedParameters(a.Scope, a.Reports)...)
 	a.checkConsumers()
 	a.checkSites()
 	a.checkFailover()
 	a.checkBackups()
 	a.checkPoolers()
 	a.checkCertificates()
+	a.Problems = append(a.Problems, OutdatedPlans(a.Scope, a.Reports)...)
+	fitToPlan(a.Scope, a.Reports, a.Problems)
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {
 		a.Severity = a.Problems[0].Severity
@@ -100,6 +102,12 @@ func assess(c Cluster) *assessor {
 // complete gives each known member a report, and finds the leader and the rules.
 func (a *assessor) complete() {
 	a.Reports = a.withoutCopies()
+	for i, r := range a.Reports {
+		if r.TLS != nil && hasPlan(a.Reports) { // its reason ends with the remedy
+			a.Reports[i].Unreachable = AdviceForPlan(a.Scope, r.Unreachable)
+			a.Reports[i].TLS = &TLSFailure{Cause: r.TLS.Cause, Remedy: AdviceForPlan(a.Scope, r.TLS.Remedy)}
+		}
+	}
 	expect := func(name events.NodeName, why string) {
 		if name != "" && a.report(name).Member == "" {
 			a.Reports = append(a.Reports, Report{Member: name, Unreachable: why})

@@ -64,7 +64,8 @@ func (c Certificate) Problem(member events.NodeName, now time.Time) (Problem, bo
 		Remedy: fmt.Sprintf("Renew it, then run `systemctl reload %s` on %s.", unit, host),
 	}
 	if c.Witness == "" && !c.Authority {
-		p.Remedy += " In a cluster from `regent init`, run that with --renew, and `regent join`."
+		p.Remedy = fmt.Sprintf("Renew it, then run `systemctl reload regent` on %s. In a cluster from `regent init`, run that with --renew, "+
+			"and `regent join`.", host)
 	}
 	if c.File != "" {
 		p.Cause += " (" + c.File + ")"

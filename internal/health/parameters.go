@@ -19,7 +19,7 @@ type Rejection struct {
 }
 
 // RejectedParameters returns one problem for each invalid value, however many members have it.
-func RejectedParameters(reports []Report) (problems []Problem) {
+func RejectedParameters(scope string, reports []Report) (problems []Problem) {
 	var told []Rejection
 	for _, first := range reports {
 		for _, bad := range first.Rejected {
@@ -29,6 +29,7 @@ func RejectedParameters(reports []Report) (problems []Problem) {
 			}
 		}
 	}
+	fitToPlan(scope, reports, problems)
 	return problems
 }
 

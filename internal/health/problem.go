@@ -133,6 +133,7 @@ const (
 	SlotRetainsWAL    Code = "slot-retains-wal"
 	WALLost           Code = "wal-lost"
 	RestartPending    Code = "restart-pending"
+	PlanOutdated      Code = "plan-outdated"
 )
 
 // The codes of PgBouncers that Regent manages.

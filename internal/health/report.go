@@ -102,6 +102,8 @@ type Report struct {
 	StoreDown []StoreServer `json:"store_down,omitempty"`
 	// StoreVoters is set by the same members, and for the embedded store by the others too.
 	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
+	// Plan is nil if `regent join` has not set up the member, or if it runs an older Regent.
+	Plan *Plan `json:"plan,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`
 }

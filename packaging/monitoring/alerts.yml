@@ -40,6 +40,13 @@ groups:
         annotations:
           summary: "Clients of {{ $labels.pooler }} may not follow the primary of {{ $labels.scope }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentpoolerlost
+      - alert: RegentPlanOutdated
+        expr: max by (scope, member) (regent_cluster_problem{code=~"plan-outdated"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.member }} of {{ $labels.scope }} has an older plan than another member"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentplanoutdated
       - alert: RegentCertificateExpires
         expr: max by (scope, member, code, severity) (regent_cluster_problem{severity!="note", code=~"certificate-expiring|certificate-expired"})
         for: 5m
@@ -194,7 +201,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

@@ -20,7 +20,7 @@ var topics = map[health.Code]string{
 	health.DataDamaged: "backups", health.StoreUnreachable: "store", health.StoreDegraded: "store",
 	health.PoolerMissing: "poolers", health.PoolerFailing: "poolers", health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
 	health.WatchdogBroken: "watchdog", health.MaintenanceMode: "fencing", health.FencingOff: "fencing",
-	health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",
+	health.PlanOutdated: "configuration", health.DiskFull: "disks", health.DiskReadOnly: "disks", health.JournalFailing: "disks",
 }
 
 // silenced are the problems that --skip of their check silences. The others are then shown under health.
@@ -29,7 +29,7 @@ var silenced = []health.Code{
 	health.BackupFailed, health.BackupOverdue, health.BackupMissing, health.BackupUnknown,
 	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
-	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired,
+	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired, health.PlanOutdated,
 }
 
 // assess makes the assessment that `regent list` and the web page show. Without the store it is that of this host's

@@ -69,6 +69,9 @@ func (e *exam) tell(check string) {
 		}
 		if owner == check {
 			advice := cmp.Or(p.Hint, "correct it in the file, or by `regent edit-config`")
+			if p.Hint != "" && e.isJoined() && strings.Contains(p.String(), e.Config.Source) {
+				advice += "; if the setting is from cluster.yml, change it there, and run `regent apply " + e.Config.Scope + "`"
+			}
 			p.Hint = ""
 			level := map[config.Severity]Level{config.Notice: Note, config.Warning: Warning, config.Error: Critical}[p.Severity]
 			if p.Unsafe() || p.Unusable() {

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -47,7 +48,7 @@ func (m *member) planned() (p render.Planned) {
 	return p
 }
 
-// joinedAlike compares each member with one that has the latest archive.
+// joinedAlike compares each member with one that has the latest bundle.
 func (e *exam) joinedAlike() {
 	var all []*member
 	for _, m := range e.members {
@@ -62,8 +63,12 @@ func (e *exam) joinedAlike() {
 		switch latest, differences := all[0], strings.Join(unplanned(e.Config.Scope, m, all[0]), "; "); {
 		case differences == "":
 		case m.planned().Made.Before(latest.planned().Made):
-			e.say(Warning, "%s is behind %s, which has joined with a later archive: %s", m.Name, latest.Name, differences).
-				then("run `regent join` on %s with its current archive", m.Name)
+			text := fmt.Sprintf("%s is behind %s, which has joined with a later bundle: %s", m.Name, latest.Name, differences)
+			if i := slices.IndexFunc(e.problems, health.FaultOf(m.Name, health.PlanOutdated).Matches); i >= 0 {
+				e.found[i].Text += " " + oneLine(text) // the assessment knows no values
+			} else {
+				e.say(Warning, "%s", text).then("run `regent apply %s`, or `regent join` on %s with its current bundle", e.Config.Scope, m.Name)
+			}
 		default:
 			e.say(Warning, "%s differs from %s: %s", m.Name, latest.Name, differences).
 				then("`regent join --check` on each says how to move its edits into cluster.yml")

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/explain/story"
+	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // whyOptions are the options of why.
@@ -107,6 +108,9 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 				Why:  hidden.Cause, Do: "To fix it, " + hidden.Remedy + ".",
 			}
 		}
+	}
+	if c, err := a.Load(); err == nil {
+		answer.Brief.Do = planned.Advice(c, answer.Brief.Do)
 	}
 	printAnswer(a, answer, o, when)
 	return nil

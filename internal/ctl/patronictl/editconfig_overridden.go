@@ -7,6 +7,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // warnOfOverrides names the changed parameters that this host's file overrides. The other members' files are not known,
@@ -23,8 +24,8 @@ func warnOfOverrides(s *session.Session, before, next pyjson.Value, raw json.Raw
 	for _, name := range now.Keys() {
 		_, set := s.Config.Postgres.Parameters[name]
 		if set && was.Get(name).JSON() != now.Get(name).JSON() && with.Postgres.Parameters[name] != without.Postgres.Parameters[name] {
-			s.App.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. Change or delete it in the members' files, and reload",
-				name, s.Config.Name, s.Config.Source))
+			s.App.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. %s", name, s.Config.Name, s.Config.Source,
+				planned.Advice(s.Config, "Change or delete it in the members' files, and reload")))
 		}
 	}
 }

@@ -44,7 +44,7 @@ func warnOfRejections(ctx context.Context, s *session.Session, before session.Cl
 	if slices.ContainsFunc(reports, applying) && !slices.ContainsFunc(reports, applied) {
 		a.Env.Log.Warn("No member has applied the change yet. `regent list` will show if PostgreSQL rejects a parameter")
 	}
-	for _, p := range health.RejectedParameters(slices.DeleteFunc(reports, func(r health.Report) bool { return !applied(r) })) {
+	for _, p := range health.RejectedParameters(s.Name, slices.DeleteFunc(reports, func(r health.Report) bool { return !applied(r) })) {
 		for _, line := range p.Lines() {
 			a.Errorf("%s\n", session.Printable(line))
 		}

@@ -34,3 +34,17 @@ func TestAClusterWithASlashInItsNameCanBeEdited(t *testing.T) {
 		t.Error(out)
 	}
 }
+
+func TestAdviceOnAJoinedMemberNamesThePlan(t *testing.T) {
+	w := ctltest.New(t)
+	w.Set(`config {"ttl":30}`)
+	w.Write("scope: demo\nname: pg00\nraft: {self_addr: '127.0.0.1:2222'}\npostgresql: {parameters: {shared_buffers: 1GB}}\n")
+	w.WriteAs("joined", "")
+	for command, want := range map[string]int{"edit-config --force -p shared_buffers=2GB": 0, "switchover --force --site west": 1} {
+		w.Set(`members/pg01 {"api_url":"http://h1:8008/patroni","state":"running","site":"west"}`)
+		_, said, code := w.Run(strings.Fields(command)...)
+		if code != want || !strings.Contains(said, "cluster.yml") || !strings.Contains(said, "`regent apply demo`") {
+			t.Errorf("%s, exit code %d: %s", command, code, said)
+		}
+	}
+}

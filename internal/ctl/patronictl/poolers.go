@@ -3,18 +3,15 @@ package patronictl
 import (
 	"context"
 	"net/http"
-	"time"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/health"
 )
 
-// warnOfPoolers names the poolers that may stay on the former primary. It only warns, and hardly waits for a member.
-func warnOfPoolers(ctx context.Context, s *session.Session, c session.Cluster) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	for _, p := range health.Assess(s.Surveyed(ctx, c)).Problems {
+// warnOfPoolers names the poolers that may stay on the former primary.
+func warnOfPoolers(s *session.Session, surveyed health.Cluster) {
+	for _, p := range health.Assess(surveyed).Problems {
 		if p.Code == health.PoolerMissing || p.Code == health.PoolerFailing {
 			s.App.Errorf("Warning: %s After the switchover, writes through it may fail.\n  -> %s\n",
 				session.Printable(p.Finding()), session.Printable(p.Remedy))

@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // leaderChange is an operator's request for another primary. A switchover needs a running primary, and a failover
@@ -136,12 +137,15 @@ func completeLeaderChange(ctx context.Context, s *session.Session, c session.Clu
 		err := completeTime(ctx, s, c, m)
 		if err == nil {
 			warnOfSite(s, c, *m)
-			warnOfPoolers(ctx, s, c)
+			surveyed := surveyWithin(ctx, s, c, time.Second)
+			warnOfPoolers(s, surveyed)
+			heedPlans(s, surveyed, m)
 		}
 		return err
 	}
 	warnOfLoss(s, c, *m)
 	warnOfSlots(s, c, *m)
+	heedPlans(s, surveyWithin(ctx, s, c, time.Second/4), m) // the leader may be dead, and the cluster down
 	if !m.force && c.Synchronous() && c.Sync.Leader != "" && !c.InSync(events.NodeName(m.candidate)) &&
 		!strings.EqualFold(string(c.Sync.Leader), m.candidate) && !s.Legacy {
 		return s.App.Insist(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?", "Aborting "+m.action)
@@ -299,7 +303,7 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 		s.App.Printf("%s result unknown, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
 		return false, nil
 	default:
-		s.App.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
+		s.App.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(planned.Advice(s.Config, string(reply))))
 		return false, nil
 	}
 }

@@ -21,6 +21,7 @@ func dryRun(ctx context.Context, s *session.Session, c session.Cluster, m leader
 		}
 		surveyed = limitToSite(surveyed, site)
 	}
+	preferUpToDate(s, surveyed, &m)
 	plan, err := health.PlanSwitchover(surveyed, events.NodeName(m.candidate), m.dropSlots)
 	if err != nil {
 		return session.Fail("The switchover would not succeed: %s", session.Printable(err.Error()))

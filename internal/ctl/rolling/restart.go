@@ -57,6 +57,7 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 	if err := r.announce(now, left); err != nil {
 		return err
 	}
+	r.warnOfPlans(ctx, now, left)
 	if err := r.confirm(ctx, o.Force || len(left) == 0, "restart"); err != nil {
 		return err
 	}
@@ -233,6 +234,7 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 // moment to become synchronous.
 func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 	r.App.Printf("Switching over from %s\n", leader.Name)
+	warned := ""
 	return r.retry(ctx, r.timeout, func() (string, error) {
 		now, err := r.makeRound(ctx)
 		if err != nil || now.Leader.Name != leader.Name {
@@ -242,9 +244,14 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 		if len(next) == 0 || now.Synchronous() && !next[0].InSync {
 			return "no member can take over from the leader", nil
 		}
+		candidate, warning := r.upToDate(ctx, now, next)
+		if warning != warned {
+			r.App.Errorf("%s", warning)
+			warned = warning
+		}
 		request := pyjson.Object()
 		request.Set("leader", pyjson.String(string(leader.Name)))
-		request.Set("candidate", pyjson.String(string(next[0].Key.Name)))
+		request.Set("candidate", pyjson.String(string(candidate)))
 		reply := session.ReplyOf(r.PostAndWatch(ctx, r.caller, leader, "switchover", []byte(request.JSON()), session.AnswerTimeout(now.Cluster)))
 		switch reply.Status {
 		case http.StatusOK:

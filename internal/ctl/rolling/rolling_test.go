@@ -25,9 +25,10 @@ type trio struct {
 	leader   string
 	starts   map[string]int
 	upgraded map[string]bool
-	stalled  string // doesn't stream
-	broken   string // would not start again
-	old      string // knows no POST /upgrade
+	plans    map[string]string // in JSON
+	stalled  string            // doesn't stream
+	broken   string            // would not start again
+	old      string            // knows no POST /upgrade
 	steps    []string
 	// then happens when a step has taken effect; an error is what the command gets for an answer.
 	then func(step string) error
@@ -67,6 +68,8 @@ func (c *trio) Call(_ context.Context, _, target string, body []byte) (int, []by
 			map[bool]string{true: "streaming"}[name != c.stalled]), nil
 	case verb == "report" && name == c.broken:
 		return 200, []byte(`{"readiness":{"findings":[{"code":"would-not-start","cause":"a library is missing","remedy":"Install it"}]}}`), nil
+	case verb == "report" && c.plans != nil:
+		return 200, fmt.Appendf(nil, `{"member":%q,"plan":%s}`, name, c.plans[name]), nil
 	case verb == "report":
 		return 200, []byte("{}"), nil
 	case verb == "switchover":

@@ -17,9 +17,8 @@ const recheckWithin = 20 * time.Second
 func (r *roll) awaitStartable(ctx context.Context, members []session.Member) error {
 	return r.retry(ctx, min(recheckWithin, r.timeout), func() (string, error) {
 		for _, m := range members {
-			var report health.Report
-			reply := r.Call(ctx, r.caller, m, http.MethodGet, "report", nil, session.ViewTimeout)
-			if json.Unmarshal([]byte(reply.Text), &report) != nil || report.Readiness == nil {
+			report := r.reportOf(ctx, m)
+			if report.Readiness == nil {
 				continue
 			}
 			for _, f := range report.Readiness.Findings {
@@ -30,4 +29,13 @@ func (r *roll) awaitStartable(ctx context.Context, members []session.Member) err
 		}
 		return "", nil
 	})
+}
+
+// reportOf returns the zero value for a member that gives no report.
+func (r *roll) reportOf(ctx context.Context, m session.Member) (report health.Report) {
+	reply := r.Call(ctx, r.caller, m, http.MethodGet, "report", nil, session.ViewTimeout)
+	if json.Unmarshal([]byte(reply.Text), &report) != nil {
+		return health.Report{}
+	}
+	return report
 }

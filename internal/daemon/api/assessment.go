@@ -63,7 +63,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	if at := max(c.state.Store.Read, c.state.Lease.Sent); at != 0 {
 		r.StoreHeard = c.now.Sub(at)
 	}
-	r.Certificates, r.Poolers = certificates, s.knownPoolers()
+	r.Certificates, r.Poolers, r.Plan = certificates, s.knownPoolers(), s.opt.Plan()
 	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()

@@ -95,6 +95,8 @@ type Options struct {
 	Certificates func() health.Certificates
 	// Backups returns what this member knows of backups, or nil. It may be nil.
 	Backups func(storeAnswers bool) *health.BackupReport
+	// Plan returns the plan with which this member runs, or nil. It may be nil.
+	Plan func() *health.Plan
 	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
 	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.
@@ -168,6 +170,9 @@ func New(o Options) (*Server, error) {
 	}
 	if o.Certificates == nil {
 		o.Certificates = func() health.Certificates { return health.Certificates{} }
+	}
+	if o.Plan == nil {
+		o.Plan = func() *health.Plan { return nil }
 	}
 	if o.Progress == nil {
 		o.Progress = func() *pgmgr.Progress { return nil }

@@ -134,5 +134,8 @@ func (s *Server) brief(st *fsm.State) story.Brief {
 		b.Why = fmt.Sprintf("its postmaster, process %d, %s", still.PID, still.Why)
 		b.Do = "Unblock that process, or kill it. Killing it counts as a crash, which the agent handles."
 	}
+	if s.opt.Plan() != nil {
+		b.Do = health.AdviceForPlan(s.opt.Scope, b.Do)
+	}
 	return b
 }

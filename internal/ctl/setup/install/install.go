@@ -230,7 +230,7 @@ func (j *join) plan() error {
 }
 
 func (j *join) install(ctx context.Context) error {
-	if err := j.markShare(ctx); err != nil {
+	if err := errors.Join(j.markShare(ctx), j.noteDistrust()); err != nil {
 		return err
 	}
 	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts}

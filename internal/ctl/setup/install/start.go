@@ -2,6 +2,7 @@ package install
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -37,7 +38,7 @@ func (j *join) start(ctx context.Context) error {
 		return nil
 	}
 	if j.IsMember() {
-		if err := j.awaitCertificate(ctx, c); err != nil {
+		if err := errors.Join(j.awaitCertificate(ctx, c), j.endDistrusted(ctx, c)); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // Planned tells the intended differences between members from the others.
@@ -13,4 +14,6 @@ type Planned struct {
 	// Shared are the settings of all members, and Own those of this one.
 	Shared spec.Settings `yaml:"shared,omitempty"`
 	Own    spec.Settings `yaml:"own,omitempty"`
+	// Summary is what the agent reports, which reads this file with package planned. Former releases ignore it.
+	Summary health.Plan `yaml:"summary,omitempty"`
 }
