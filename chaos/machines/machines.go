@@ -12,6 +12,7 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,7 +42,6 @@ type Site struct {
 type Machine struct {
 	Name, Address string
 	site          *Site
-	id            int
 	group         string
 	folder        string // its files
 
@@ -125,9 +125,8 @@ func (s *Site) PowerOn(ctx context.Context, m *Machine) (*Machine, error) {
 }
 
 func (s *Site) boot(ctx context.Context, name, address, folder string) (*Machine, error) {
-	id := len(s.own)
-	m := &Machine{Name: name, Address: address, site: s, id: id, folder: folder,
-		group: filepath.Join(s.groups, fmt.Sprintf("regent-%d-%d", os.Getpid(), id))}
+	m := &Machine{Name: name, Address: address, site: s, folder: folder,
+		group: filepath.Join(s.groups, fmt.Sprintf("regent-%d-%d", os.Getpid(), len(s.own)))}
 	s.own = append(s.own, m)
 	held, err := m.start(ctx)
 	if err != nil {
@@ -189,19 +188,22 @@ func (m *Machine) rebootWhenAsked(ctx context.Context, held *process) {
 	}
 }
 
-// plug joins the machine to the network. It keeps its hardware address over a reboot, because the others remember it.
+// plug joins the machine to the network, in place of any former one with its address. It gets the same hardware address,
+// or the others could not reach it for half a minute.
 func (m *Machine) plug(ctx context.Context) error {
-	script := fmt.Sprintf(`ip link delete to%[1]d 2>/dev/null # the former boot's network may outlive its processes
-ip link add to%[1]d type veth peer name eth0 address 02:00:00:00:%02[2]x:%02[3]x netns %[4]d && ip link set to%[1]d master wire up`,
-		m.id, m.id>>8, m.id&0xff, m.first)
+	address, err := netip.ParseAddr(m.Address)
+	if err != nil {
+		return fmt.Errorf("plug in the cable: %w", err)
+	}
+	script := fmt.Sprintf(`ip link delete to%[1]d 2>/dev/null # a machine's network may outlive its processes
+ip link add to%[1]d type veth peer name eth0 address 02:00:00:00:00:%02[1]x netns %[2]d && ip link set to%[1]d master wire up`,
+		address.As16()[15], m.first)
 	out, err := exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.site.wire.pid()), "--net", "sh", "-c", script).
 		CombinedOutput() //nolint:gosec // our own words
 	if err != nil {
 		return fmt.Errorf("plug in the cable: %w: %s", err, out)
 	}
-	// It announces itself, or the others would send to a former machine with this address for half a minute.
-	script = "echo 1 >/proc/sys/net/ipv4/conf/eth0/arp_notify && ip link set lo up && ip address add " + m.Address +
-		"/24 dev eth0 && ip link set eth0 up"
+	script = "ip link set lo up && ip address add " + m.Address + "/24 dev eth0 && ip link set eth0 up"
 	out, err = exec.CommandContext(ctx, "nsenter", "--target", strconv.Itoa(m.first), "--net", "sh", "-c", script).
 		CombinedOutput() //nolint:gosec // our own words
 	if err != nil {

@@ -68,6 +68,6 @@ done`)
 	n.say("admin", "cp .ssh/known_hosts former")
 	n.playBlocks(block{do: "unplug", args: []string{"pg1"}})
 	n.machine("pg1")
-	n.await("admin", ssh+"10.0.0.11 true")
+	n.say("admin", ssh+"10.0.0.11 true")
 	n.expect("admin", "! "+ssh+"-o UserKnownHostsFile=former 10.0.0.11 true", "Host key verification failed")
 }
