@@ -11,6 +11,11 @@ import (
 const examples = `
 agent /etc/regent/patroni.yml
 agent --check /etc/regent/patroni.yml  # would it start?
+apply shop
+apply shop --check  # from cron
+apply shop --restart  # after you have changed shared_buffers in shop/cluster.yml
+apply shop --patch 'apt-get update && apt-get -y upgrade'
+apply shop --rotate  # replace the authority
 backup
 backup --if-overdue  # from your own scheduler, every hour
 backup --record backup-host.yml  # after a backup that another host has made

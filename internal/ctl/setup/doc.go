@@ -1,5 +1,5 @@
-// Package setup has the commands init and join, which take a cluster from bare hosts to production. Files are made in
-// one place and carried to the hosts, so there is no new port or protocol.
+// Package setup has the commands init, apply and join, which take a cluster from bare hosts to production. Bundles are
+// made in one place, and reach the hosts over SSH or by hand, so there is no new port.
 //
 //	spec        the description of a cluster, and its checks
 //	authority   certificates
@@ -9,6 +9,9 @@
 //	document    such a file as settings, to compare and merge
 //	nolink      files in directories that another user may control
 //	install     the work of join: checks, files, units, progress
+//	apply       the work of apply: what differs, and the order of the steps
+//	remote      its connection to a host
+//	onhost      its requests, and their work on the host
 package setup
 
 import (
@@ -17,7 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
-// Commands returns init and join.
+// Commands returns init, apply and join.
 func Commands(a *session.App) []*cobra.Command {
-	return []*cobra.Command{initCommand(a), joinCommand(a)}
+	return []*cobra.Command{initCommand(a), applyCommand(a), joinCommand(a), hostCommand(a)}
 }

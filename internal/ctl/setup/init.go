@@ -17,15 +17,15 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-const initHelp = "Plan a cluster, and write one bundle for each of its hosts into a private directory. Copy each bundle to its\n" +
-	"host, and run `regent join` there. This command contacts no host, and needs neither root nor PostgreSQL.\n\n" +
+const initHelp = "Plan a cluster, and write one bundle for each of its hosts into a private directory. `regent apply` then sets\n" +
+	"up the hosts. This command contacts no host, and needs neither root nor PostgreSQL.\n\n" +
 	"Each HOST is NAME=ADDRESS, or NAME=ADDRESS@SITE. The cluster gets generated passwords, its own certificate\n" +
 	"authority, verified TLS, synchronous replication in quorum mode, and a database and user for the application.\n\n" +
 	"Keep the directory. Run the command again to add a host, change an option, or renew the certificates. It keeps\n" +
 	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n" +
 	"Parameters, pg_hba rules, tags and the backups' options go into its cluster.yml. The command prints what changes.\n\n" +
-	"--rotate replaces the authority, the members' keys, and the passwords raft and rest, without an outage. That shuts\n" +
-	"out a removed host. It takes the rounds 1, 2 and 3. After each, join on all hosts, also on those of applications.\n" +
+	"--rotate is for those who carry the bundles by hand: it makes one of the three rounds of `regent apply --rotate`.\n" +
+	"After each, run `regent join` on all hosts, also on those of applications.\n" +
 	"If the directory is lost, run the command with --from-member on a member, and then rotate.\n\n" +
 	"Logins are read from variables, and then kept in secrets.yml: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for S3,\n" +
 	"PATRONI_ETCD3_USERNAME and PATRONI_ETCD3_PASSWORD for etcd, and PATRONI_CONSUL_TOKEN for Consul.\n" +
@@ -110,6 +110,12 @@ func (o *initOptions) describing(f *pflag.FlagSet) {
 	option(o, number, "port", func(c *c) *int { return &c.Ports.Postgres }, "PostgreSQL's `PORT`")
 	option(o, number, "rest-port", func(c *c) *int { return &c.Ports.REST }, "the REST API's `PORT`")
 	option(o, number, "raft-port", func(c *c) *int { return &c.Ports.Raft }, "the embedded store's `PORT`")
+	option(o, f.StringVar, "ssh-user", func(c *c) *string { return &c.SSHUser },
+		"the `LOGIN` of regent apply on all hosts (default: that of your ssh configuration)")
+	option(o, f.StringSliceVar, "app-hosts", func(c *c) *[]string { return &c.AppHosts },
+		"the applications' `HOSTS`, on which regent apply sets up the router and the connection string")
+	option(o, f.StringSliceVar, "monitoring-hosts", func(c *c) *[]string { return &c.MonitoringHosts },
+		"the `HOSTS` that get only Prometheus's configuration from regent apply")
 	option(o, f.StringSliceVar, "etcd", func(c *c) *[]string { return &c.Etcd }, "use the etcd at these `URLS`, such as https://10.0.0.5:2379")
 	option(o, f.StringVar, "consul", func(c *c) *string { return &c.Consul },
 		"use the Consul agent at this `URL`, such as http://127.0.0.1:8500")
@@ -135,7 +141,7 @@ func option[T any](o *initOptions, define func(*T, string, T, string), name stri
 func (o *initOptions) others(f *pflag.FlagSet) {
 	f.StringVar(&o.Dir, "dir", "", "the cluster's `DIRECTORY` (default: its name)")
 	f.StringSliceVar(&o.witnesses, "witness", nil, "a `HOST` that votes in the embedded store, and runs no PostgreSQL")
-	f.StringSliceVar(&o.Remove, "remove", nil, "forget the host of this `NAME`, after `regent remove --member`")
+	f.StringSliceVar(&o.Remove, "remove", nil, "take the host of this `NAME` out of the plan; regent apply then removes it from the cluster")
 	f.BoolVar(&o.Renew, "renew", false, "give all members new certificates")
 	f.Var((*decimal)(&o.Rotate), "rotate", "make the bundles for this `ROUND` of replacing the authority: 1, 2 or 3")
 	f.BoolVar(&o.fromMember, "from-member", false, "make a lost directory again, from the member on this host (as root)")
@@ -156,7 +162,7 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 	if strings.Contains(o.Name, "=") {
 		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
 	}
-	for _, name := range []string{"database", "user", "dir", "standby-of"} {
+	for _, name := range []string{"database", "user", "dir", "standby-of", "ssh-user"} {
 		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
 			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
 		}

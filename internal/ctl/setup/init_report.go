@@ -28,13 +28,18 @@ func report(a *session.App, dir string, r plan.Result) {
 	for _, change := range r.Changes {
 		a.Printf("\nChanges for %s:\n  %s\n", strings.Join(change.Hosts, ", "), strings.Join(change.Lines, "\n  "))
 	}
+	apply := applyLine(dir, c.Name)
 	switch {
 	case r.Before == nil:
-		a.Printf("\nInstall the packages on each host. Then copy its bundle there, and join:\n\n")
-	case slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }):
-		a.Printf("\nCopy these bundles to their hosts, and join, one host after the other. PostgreSQL keeps running:\n\n")
+		a.Printf("\nInstall the packages on each host. Then set them all up:\n\n  %s\n", apply)
+	case len(r.Changed) > 0:
+		a.Printf("\nNow bring this to the hosts. PostgreSQL keeps running:\n\n  %s\n", apply)
 	default:
-		a.Printf("\nThis has changed nothing for the members.\n")
+		a.Printf("\nThis has changed no host's files. If %s have yet to get the plan, or you are not sure, run:\n\n  %s\n",
+			spec.Names(c.Hosts), apply)
+	}
+	if slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }) {
+		a.Printf("\nOr copy these bundles to their hosts yourself, and join, one host after the other:\n\n")
 	}
 	for _, name := range r.Changed {
 		if h, isHost := c.Host(name); isHost {
@@ -46,9 +51,9 @@ func report(a *session.App, dir string, r plan.Result) {
 				shellquote.Join(filepath.Join(dir, name+".tar"), address+":"), h.Address, name)
 		}
 	}
-	if slices.Contains(r.Changed, spec.Clients) {
-		a.Printf("\nOn the hosts of applications, join with %s. It has only the application's password,\n"+
-			"and sets up a router that leads to the primary.\n",
+	if slices.Contains(r.Changed, spec.Clients) && len(c.AppHosts) == 0 {
+		a.Printf("\nName the hosts of applications with --app-hosts, or join there with %s. It has only the\n"+
+			"application's password, and sets up a router that leads to the primary.\n",
 			filepath.Join(dir, spec.Clients+".tar"))
 		if _, taken := c.Host(spec.Monitoring); !taken {
 			a.Printf("On a host with only Prometheus, join with %s, which has no password.\n", filepath.Join(dir, spec.Monitoring+".tar"))
@@ -62,6 +67,13 @@ func report(a *session.App, dir string, r plan.Result) {
 	}
 }
 
+func applyLine(dir, name string) string {
+	if filepath.Clean(dir) == plan.DefaultDir(name) {
+		return "regent apply " + name
+	}
+	return "regent apply " + name + " --dir " + shellquote.Join(dir)
+}
+
 func dirOfSecrets(dir string, c spec.Cluster) string {
 	if c.StandbyOf != nil {
 		return filepath.Join(dir, c.StandbyOf.Dir)
@@ -73,8 +85,8 @@ func dirOfSecrets(dir string, c spec.Cluster) string {
 func nextSteps(r plan.Result) (text string) {
 	for _, other := range r.StandbyClusters {
 		if len(r.Changed) > 0 {
-			text += fmt.Sprintf("\nThe standby cluster %s depends on this plan. Also run `regent init %[1]s --dir %s`, and join where that says.\n",
-				other[0], shellquote.Join(other[1]))
+			text += fmt.Sprintf("\nThe standby cluster %s depends on this plan. Also run `%s`.\nTo carry its bundles by hand, "+
+				"first run `regent init %[1]s --dir %[3]s`.\n", other[0], applyLine(other[1], other[0]), shellquote.Join(other[1]))
 		}
 	}
 	next := fmt.Sprintf("`regent init %s --rotate %d`", r.Cluster.Name, r.Round+1)
@@ -94,7 +106,8 @@ func nextSteps(r plan.Result) (text string) {
 
 // afterRecovery keeps a standby cluster from getting an authority of its own, with which it could not follow the first.
 func afterRecovery(c spec.Cluster) string {
-	rotate := "replace the authority there:\n\n  regent init " + c.Name + " --rotate 1\n"
+	rotate := "replace the authority there:\n\n  regent apply " + c.Name + " --rotate\n\n" +
+		"Before that, add your ssh_user, app_hosts and monitoring_hosts to cluster.yml, which no member knows.\n"
 	if c.StandbyOf == nil {
 		return "It lacks the authority's key, so " + rotate
 	}
@@ -183,7 +196,7 @@ func warnings(r plan.Result, dir string) (all []string) {
 		for _, h := range was.Hosts {
 			_, stays := c.Host(h.Name)
 			warn(!stays, "%s is no longer planned. It can still log in and control the cluster. "+
-				"To shut it out, begin with --rotate 1.", h.Name)
+				"To shut it out, run `regent apply %s --rotate`.", h.Name, c.Name)
 		}
 		warn(was.Creation != c.Creation, "--database, --user, --locale and --async take effect only when the cluster is created. "+
 			"If it exists, give the former values again, and use SQL or `regent edit-config`.")

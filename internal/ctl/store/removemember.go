@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -12,6 +14,9 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
+
+// ErrNothingLeft means that there was nothing to remove.
+var ErrNothingLeft = errors.New("nothing is left of one of that name")
 
 // remains is what a cluster still has of a member that is gone.
 type remains struct {
@@ -95,7 +100,7 @@ func remainsOf(ctx context.Context, s *session.Session, caller session.Caller, n
 		known = known || knows
 	}
 	if !known {
-		return r, session.Fail("%s is not a member of cluster %s, and nothing is left of one of that name", name, s.Name)
+		return r, fmt.Errorf("%s is not a member of cluster %s, and %w", name, s.Name, ErrNothingLeft)
 	}
 	return r, nil
 }

@@ -2,17 +2,11 @@ package create
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/md5"
-	"crypto/pbkdf2"
-	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
-	"strconv"
-	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -27,7 +21,7 @@ func (m *Manager) SetPasswords(ctx context.Context, logins ...spec.Credentials) 
 			if err != nil {
 				return fmt.Errorf("look up role %s: %w", login.Username, err)
 			}
-			if verifies(stored[0], login) {
+			if pgpass.Verifies(stored[0], login.Username, login.Password) {
 				continue
 			}
 			// SCRAM is accepted by every rule of pg_hba.conf that asks for a password. Before PostgreSQL 14 it is not the default.
@@ -41,23 +35,4 @@ func (m *Manager) SetPasswords(ctx context.Context, logins ...spec.Credentials) 
 		return nil
 	})
 	return changed, err
-}
-
-// verifies reports whether pg_authid's verifier is known to be of that password. It may miss one that PostgreSQL has
-// normalized, which only costs a needless change.
-func verifies(verifier string, login spec.Credentials) bool {
-	// SCRAM-SHA-256$ITERATIONS:SALT$STORED_KEY:SERVER_KEY (RFC 5803)
-	parts := strings.FieldsFunc(verifier, func(r rune) bool { return r == '$' || r == ':' })
-	if len(parts) != 5 {
-		return verifier == fmt.Sprintf("md5%x", md5.Sum([]byte(login.Password+login.Username)))
-	}
-	iterations, err1 := strconv.Atoi(parts[1])
-	salt, err2 := base64.StdEncoding.DecodeString(parts[2])
-	salted, err3 := pbkdf2.Key(sha256.New, login.Password, salt, iterations, sha256.Size)
-	if err1 != nil || err2 != nil || err3 != nil {
-		return false
-	}
-	serverKey := hmac.New(sha256.New, salted)
-	serverKey.Write([]byte("Server Key"))
-	return base64.StdEncoding.EncodeToString(serverKey.Sum(nil)) == parts[4]
 }

@@ -94,6 +94,9 @@ func (j *join) startClient(ctx context.Context) error {
 	} else if j.running(ctx) {
 		j.app.Printf("The router still runs. When no application uses it, run `systemctl disable --now %s`.\n", j.unit())
 	}
+	if j.driven && j.before != nil {
+		return nil
+	}
 	j.app.Printf("The application's connection string is in %[1]s/uri. It has the password, so only root can read it.\n"+
 		"Java applications take %[1]s/jdbc-url. For psql, run `PGSERVICEFILE=%[1]s/pg_service psql service=%[2]s`.\n"+
 		"Prometheus's configuration is %[1]s/prometheus.yml.\n", dir, j.Cluster.Name)

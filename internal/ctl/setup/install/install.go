@@ -5,6 +5,7 @@
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
 // An application's host has its checks and its unit in clients.go. recall.go reads the plan back, for a lost directory.
+// examine.go has the same stages for `regent apply`.
 //
 // Each stage starts from what is on the host, so a run that was killed can simply be repeated.
 package install
@@ -57,6 +58,10 @@ type join struct {
 	voters     voters
 	// keeps is set if the certificate and key in Files are the host's, because the bundle has none.
 	keeps bool
+	// driven is set under `regent apply`, which shows the changes itself, and goes on to the other hosts.
+	driven bool
+	// waits is set if the run ends before the host has its role.
+	waits bool
 }
 
 // Join sets up this host from a bundle.
@@ -65,6 +70,22 @@ func Join(ctx context.Context, a *session.App, path string, o Options) error {
 	if err != nil {
 		return err
 	}
+	j := &join{Options: o, Bundle: b, app: a, source: path, host: tree{root: "/"}}
+	return j.checked(ctx, func() error {
+		if !o.Check {
+			return j.carryOut(ctx)
+		}
+		j.list("Would write")
+		if err := j.asPlanned(); err != nil {
+			return err
+		}
+		a.Println("This host passes the checks.")
+		return nil
+	})
+}
+
+// checked locks the host, runs the checks, and then the work.
+func (j *join) checked(ctx context.Context, work func() error) error {
 	if os.Geteuid() != 0 {
 		return errors.New("run `regent join` as root: it writes below /etc, and starts services")
 	}
@@ -73,25 +94,13 @@ func Join(ctx context.Context, a *session.App, path string, o Options) error {
 		return err
 	}
 	defer lock.Close()
-	j := &join{Options: o, Bundle: b, app: a, source: path, host: tree{root: "/"}}
-	if err := j.check(ctx); err != nil {
+	switch err := j.check(ctx); {
+	case err != nil && j.driven:
+		return err
+	case err != nil:
 		return fmt.Errorf("%w\nNothing was changed", err)
 	}
-	if o.Check {
-		j.list("Would write")
-		if err := j.asPlanned(); err != nil {
-			return err
-		}
-		a.Println("This host passes the checks.")
-		return nil
-	}
-	if err := j.install(ctx); err != nil {
-		return err
-	}
-	if b.For == spec.Clients {
-		return errors.Join(j.startClient(ctx), j.asPlanned())
-	}
-	return errors.Join(j.start(ctx), j.asPlanned())
+	return work()
 }
 
 func readBundle(path string) (bundle.Bundle, error) {
@@ -140,6 +149,9 @@ func (j *join) check(ctx context.Context) (err error) {
 	}
 	if j.For != spec.Clients || exists(render.ClientDir(j.Cluster.Name)) { // a client leaves by deleting its files
 		j.before = j.record.of(j.Bundle)
+	}
+	if j.driven && j.hasData() { // these options are for the cluster's new members
+		j.DataDir, j.BinDir = "", ""
 	}
 	if err := j.checkIdentity(ctx); err != nil {
 		return err
@@ -246,7 +258,9 @@ func (j *join) install(ctx context.Context) error {
 	if err := j.record.apply(j.host, j.steps); err != nil {
 		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
 	}
-	j.list("Wrote")
+	if !j.driven {
+		j.list("Wrote")
+	}
 	return j.notePlan()
 }
 
@@ -270,6 +284,12 @@ func (j *join) list(verb string) {
 		if s.verdict == edited {
 			j.app.Printf("Keeping your changes in %s\n", s.Path)
 		}
+	}
+	j.adviseOnEdits()
+}
+
+func (j *join) adviseOnEdits() {
+	for _, s := range j.steps {
 		if j.IsMember() {
 			j.app.Errorf("%s", howToMove(s.Path, s.edits))
 		}

@@ -118,11 +118,16 @@ func (w *watch) lacksVoters(ctx context.Context) bool {
 		return false
 	}
 	missing := slices.DeleteFunc(w.Cluster.Voters(), func(h spec.Host) bool { return w.listens(ctx, h) })
-	if len(missing) > 0 && ctx.Err() == nil {
+	switch {
+	case len(missing) == 0 || ctx.Err() != nil:
+		return false
+	case w.driven:
+		w.app.Printf("%s is ready, and waits for %s.\n", w.For, spec.Names(missing))
+	default:
 		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there. If you have, open the port %d between the hosts.\n",
 			w.For, spec.Names(missing), w.Cluster.Ports.Raft)
 	}
-	return len(missing) > 0 && ctx.Err() == nil
+	return true
 }
 
 // look prints what the member is doing. trouble is set unless it is ready, or on its way.
@@ -193,7 +198,7 @@ func (w *watch) finish(ctx context.Context) error {
 		_, there := view.Member(events.NodeName(h.Name))
 		return there
 	})
-	if err == nil && len(absent) > 0 && w.IsMember() { // a witness is ready before the members have registered
+	if err == nil && len(absent) > 0 && w.IsMember() && !w.driven { // a witness is ready before the members have registered
 		w.app.Printf("Not in the cluster now: %s. Run `regent join` there.\n", spec.Names(absent))
 	}
 	return nil
@@ -220,6 +225,7 @@ func (w *watch) vote(ctx context.Context) error {
 		return nil
 	}
 	for begun := time.Now(); ; {
+		listened := w.listens(ctx, w.Host()) // the store refuses a server that is still starting
 		call, cancel := context.WithTimeout(ctx, troubleWait)
 		_, err := store.AddMember(call, self, true)
 		cancel()
@@ -227,7 +233,7 @@ func (w *watch) vote(ctx context.Context) error {
 		case err == nil:
 			w.record.Host.Voted = true
 			return w.record.save(w.host)
-		case errors.Is(err, dcs.ErrRefused) || time.Since(begun) > troubleWait:
+		case listened && errors.Is(err, dcs.ErrRefused) || time.Since(begun) > troubleWait:
 			return fmt.Errorf("%s runs, but has no vote in the embedded store: %w\n"+
 				"If it replaces a lost host of that name, run `regent raft member remove %[1]s` on a member, and repeat the command", w.For, err)
 		}

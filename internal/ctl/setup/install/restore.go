@@ -57,6 +57,9 @@ func unpackDynamic(packed string) (string, error) {
 
 // checkWitnessesFirst makes sure that a member is the last to join, because only a member can check the restore.
 func (j *join) checkWitnessesFirst(ctx context.Context) error {
+	if j.driven && j.Check { // the witnesses will have joined by then
+		return nil
+	}
 	for _, h := range j.Cluster.Voters() {
 		if j.Restore && !j.hasData() && !j.peers.created && h.Witness && !j.listens(ctx, h) {
 			return fmt.Errorf("the witness %s does not answer at %s: in a restore, join it before the members", h.Name, h.At(j.Cluster.Ports.Raft))

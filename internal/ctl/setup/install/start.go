@@ -45,15 +45,17 @@ func (j *join) start(ctx context.Context) error {
 	w := &watch{join: j, config: c, pid: unitProperty(ctx, j.unit(), "MainPID")}
 	defer w.close()
 	if ready, err := w.await(ctx); err != nil || !ready {
+		j.waits = true
 		return err
 	}
 	if err := j.checkRules(ctx, c); err != nil {
 		return err
 	}
-	if hadData && j.changes(`^postgresql\.`) {
+	if hadData && !j.driven && j.changes(`^postgresql\.`) {
 		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
 	}
 	switch {
+	case addsBackups && j.driven: // it names the restart itself
 	case addsBackups:
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)

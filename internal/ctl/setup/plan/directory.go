@@ -20,6 +20,8 @@ type directory struct {
 	exists  bool
 	lock    *os.File
 	changes []change
+	// seen has the files as they were read.
+	seen map[string][]byte
 }
 
 // change replaces a file. Without a text, it removes the file.
@@ -29,7 +31,7 @@ type change struct {
 }
 
 func openDirectory(path string) (*directory, error) {
-	d := &directory{path: path}
+	d := &directory{path: path, seen: map[string][]byte{}}
 	if _, err := nolink.Stat(path); errors.Is(err, nolink.ErrForeign) {
 		return nil, err
 	}
@@ -48,7 +50,7 @@ func openDirectory(path string) (*directory, error) {
 	}
 	if errors.Is(syscall.Flock(int(d.lock.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) { // a share may have no locks
 		d.close()
-		return nil, fmt.Errorf("another `regent init` is working in %s", path)
+		return nil, fmt.Errorf("another `regent init` or `regent apply` is working in %s", path)
 	}
 	d.exists = true
 	return d, nil
@@ -71,7 +73,10 @@ func (d *directory) read(name string) ([]byte, error) {
 	}
 	text, err := nolink.Read(d.file(name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
+		text, err = nil, nil
+	}
+	if _, before := d.seen[name]; err == nil && !before {
+		d.seen[name] = text
 	}
 	return text, err
 }

@@ -6,6 +6,7 @@
 //	ca.crt, ca.key   the certificate authority; the key goes into no bundle
 //	certificates/    each member's key and certificate, and those of the DCS and the object store
 //	rotation.yml     the round of the latest rotation, and what that has replaced
+//	pending.yml      what `regent apply` has yet to finish
 //	NAME.tar         one bundle for each host, clients.tar and monitoring.tar
 //
 // Everything is checked and made in memory before the first file is written.
@@ -30,8 +31,8 @@ const (
 	clusterFile = "cluster.yml"
 	secretsFile = "secrets.yml"
 
-	clusterComment = "# The description of a cluster. To change it, run `regent init` again with new hosts or options, or after\n" +
-		"# you have edited this file. Then run `regent join` with each bundle that has changed.\n"
+	clusterComment = "# The description of a cluster. To change it, edit this file, or run `regent init` again with new hosts or\n" +
+		"# options. Then run `regent apply`.\n"
 	secretsComment = "# The cluster's passwords. `regent init` copies them into the hosts' bundles.\n"
 )
 
@@ -78,61 +79,66 @@ type Result struct {
 	StandbyClusters [][2]string
 }
 
-// Apply carries out a request. If the request is wrong, nothing is written. If Apply is interrupted, the same request
-// completes the work.
-func Apply(r Request) (Result, error) {
+// Prepare carries out a request in memory. It writes nothing, and holds no lock afterwards.
+func Prepare(r Request) (*Draft, error) {
 	if err := spec.CheckName("the cluster's name", r.Name); err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	dir, err := openDirectory(r.Dir)
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	defer dir.close()
-	var out Result
-	stored, err := load(dir, r, &out)
+	d := &Draft{dir: dir, Bundles: map[string][]byte{}}
+	out := &d.Result
+	stored, err := load(dir, r, out)
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	f, err := openFirst(r, out.Cluster)
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	if f != nil {
 		defer f.dir.close()
 	}
-	secrets, turn, err := describe(dir, r, f, stored, &out)
+	described := out.Cluster.Hosts
+	secrets, turn, err := describe(dir, r, f, stored, out)
 	if err != nil {
-		return Result{}, err
+		return nil, err
 	}
 	certs, err := newCertifier(dir, r, &out.Cluster, turn, f)
 	if err != nil {
-		return Result{}, err
+		return nil, err
+	}
+	if d.Pending, err = notePending(dir, out, described, secrets); err != nil {
+		return nil, err
 	}
 	dir.put(clusterFile, clusterComment, out.Cluster)
 	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
 		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
 		b.Secrets = secretsFor(b, secrets)
 		if b.Files, err = certs.filesFor(b); err != nil {
-			return Result{}, err
+			return nil, err
 		}
 		if err := checkAsAgent(b); err != nil {
-			return Result{}, err
+			return nil, err
 		}
 		if b.Lines, err = linesOf(dir, h.Name); err != nil {
-			return Result{}, err
+			return nil, err
 		}
 		if out.pack(dir, b, r.Now) {
 			out.Changed = append(out.Changed, h.Name)
 		}
+		d.Bundles[h.Name], _ = dir.read(h.Name + ".tar") // pack has checked or made it
 	}
 	for _, name := range r.Remove {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
 	}
-	packMonitoring(dir)
+	d.Clients, d.Monitoring = d.Bundles[spec.Clients], packMonitoring(dir)
 	out.Expires, out.SameAuthority = certs.expires, certs.authority.SameRoot([]byte(turn.Root))
 	out.StandbyClusters = standbyClusters(r.Dir)
-	return out, dir.commit()
+	return d, nil
 }
 
 // load sets the description that the request starts from, and returns its secrets.
@@ -217,6 +223,9 @@ func changeHosts(c *spec.Cluster, r Request) error {
 			if h.Site == "" {
 				h.Site = c.Hosts[i].Site
 			}
+			if h.Address == c.Hosts[i].Address {
+				h.SSH = c.Hosts[i].SSH
+			}
 			h.Witness, h.Settings = h.Witness || c.Hosts[i].Witness, c.Hosts[i].Settings
 			c.Hosts[i] = h
 		}
@@ -276,13 +285,14 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 }
 
 // packMonitoring derives that bundle from the clients', so that both have the same time.
-func packMonitoring(dir *directory) {
+func packMonitoring(dir *directory) []byte {
 	text, _ := dir.read(spec.Clients + ".tar") // pack has checked or made it
 	b, err := bundle.Read(text)
+	b.Secrets = spec.Secrets{}
 	if _, taken := b.Cluster.Host(spec.Monitoring); err == nil && !taken {
-		b.Secrets = spec.Secrets{}
 		dir.write(spec.Monitoring+".tar", b.Tar())
 	}
+	return b.Tar()
 }
 
 // ParseHost reads NAME=ADDRESS or NAME=ADDRESS@SITE.

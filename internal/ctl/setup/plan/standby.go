@@ -68,12 +68,13 @@ func resolve(dir, path string) string {
 	return absolute
 }
 
-// copyInto gives a new plan all options and the dynamic configuration of the first cluster, except for its hosts, its DCS
-// and the authority's key.
+// copyInto gives a new plan all options and the dynamic configuration of the first cluster, except for its hosts of all kinds,
+// its DCS and the authority's key.
 func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 	name, id := c.Name, c.ID
 	*c, *s = f.cluster, spec.Secrets{}
 	c.Name, c.ID, c.Hosts, c.Etcd, c.Consul, c.AuthorityKey = name, id, nil, nil, "", ""
+	c.AppHosts, c.MonitoringHosts = nil, nil
 }
 
 // link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.

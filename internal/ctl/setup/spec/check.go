@@ -21,6 +21,10 @@ var (
 	numeric   = regexp.MustCompile(`^[0-9.]+$`)
 	locale    = regexp.MustCompile(`^(C|POSIX|[A-Za-z_]+\.(?i:utf-?8)(@[a-z]+)?)$`)
 	bucket    = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
+
+	login       = regexp.MustCompile(`^\w[\w.@-]*$`)
+	destination = regexp.MustCompile(`^((\w[\w.@-]*@)?(\w[\w.-]*|[[:xdigit:]]*:[[:xdigit:]]*:[[:xdigit:]:.]*)|` +
+		`ssh://(\w[\w.-]*@)?(\w[\w.-]*|\[[[:xdigit:]:.]+\])(:\d+)?)$`)
 )
 
 // CheckName checks the name of a cluster, host or site. what says which of them it is.
@@ -63,7 +67,24 @@ func (c Cluster) Check() error {
 	if c.CertificateDays < 1 || c.CertificateDays > 3650 {
 		errs = append(errs, fmt.Errorf("--certificate-days %d is not between 1 and 3650", c.CertificateDays))
 	}
-	return errors.Join(append(errs, c.Backups.check(), c.checkSettings())...)
+	return errors.Join(append(errs, c.Backups.check(), c.checkSSH(), c.checkSettings())...)
+}
+
+// checkSSH refuses what ssh would take for an option, and what a shell in its configuration could misread.
+func (c Cluster) checkSSH() (err error) {
+	destinations := slices.Concat(c.AppHosts, c.MonitoringHosts)
+	for _, h := range c.those(func(h Host) bool { return h.SSH != "" }) {
+		destinations = append(destinations, h.SSH)
+	}
+	for _, d := range destinations {
+		if !destination.MatchString(d) {
+			err = errors.Join(err, fmt.Errorf("%q is no destination for ssh: write HOST, USER@HOST or ssh://USER@HOST:PORT", d))
+		}
+	}
+	if c.SSHUser != "" && !login.MatchString(c.SSHUser) {
+		err = errors.Join(err, fmt.Errorf("--ssh-user %q is not the name of a user", c.SSHUser))
+	}
+	return err
 }
 
 // Network reads a network of clients. A single address is a network too.

@@ -54,6 +54,11 @@ type Cluster struct {
 	// AuthorityKey is the path of the key of the user's own certificate authority.
 	AuthorityKey string `yaml:"authority_key,omitempty"`
 
+	// SSHUser is the login of `regent apply`. AppHosts and MonitoringHosts are ssh's destinations. No bundle has these.
+	SSHUser         string   `yaml:"ssh_user,omitempty"`
+	AppHosts        []string `yaml:"app_hosts,omitempty,flow"`
+	MonitoringHosts []string `yaml:"monitoring_hosts,omitempty,flow"`
+
 	// StandbyOf is set if the cluster is created as a standby cluster. It stays after a promotion.
 	StandbyOf *Remote `yaml:"standby_of,omitempty"`
 
@@ -69,6 +74,8 @@ type Host struct {
 	Witness bool   `yaml:"witness,omitempty"`
 	// Voter is set for the voters of the embedded store.
 	Voter bool `yaml:"voter,omitempty"`
+	// SSH is the destination for `regent apply`, if that is not the address. No bundle has it.
+	SSH string `yaml:"ssh,omitempty"`
 	// Settings are for this member alone.
 	Settings `yaml:",inline"`
 }
@@ -166,7 +173,9 @@ func (c Cluster) For(name string) Cluster {
 		c.OneStandby, c.BothLoopbacks = nil, nil
 	}
 	c.Hosts, c.AuthorityKey = slices.Clone(c.Hosts), ""
+	c.SSHUser, c.AppHosts, c.MonitoringHosts = "", nil, nil
 	for i, h := range c.Hosts {
+		c.Hosts[i].SSH = ""
 		if h.Name != name {
 			c.Hosts[i].Settings = Settings{}
 		}
@@ -193,6 +202,11 @@ func (c Cluster) those(keep func(Host) bool) []Host {
 func (c Cluster) AcrossSites() bool {
 	members := c.Members()
 	return slices.ContainsFunc(members, func(h Host) bool { return !strings.EqualFold(h.Site, members[0].Site) })
+}
+
+// Is reports whether both have the same name and address.
+func (h Host) Is(other Host) bool {
+	return h.Name == other.Name && sameAddress(h.Address, other.Address)
 }
 
 // At is the host's address with a port.

@@ -1,0 +1,276 @@
+package apply
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
+	"github.com/pgregent/regent/internal/ctl/setup/onhost"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+type kind int
+
+const (
+	witness kind = iota
+	member
+	application
+	monitoring
+)
+
+// host is one of the plan, or one that leaves it. An application's or Prometheus's has its destination as its name.
+type host struct {
+	spec.Host
+	kind    kind
+	skipped bool
+	// conn is nil if the host is skipped, or if unreachable says why.
+	conn        Conn
+	unreachable error
+	id          onhost.Identity
+
+	// expectsRestart is set once a parameter has changed that needs one.
+	expectsRestart bool
+
+	// The rest is from the latest survey.
+	install.Findings
+	restart, warnings []string
+	// later is set for a new member in the first round of a rotation, which has no certificate for it.
+	later bool
+}
+
+func newHost(h spec.Host) *host {
+	if h.Witness {
+		return &host{Host: h, kind: witness}
+	}
+	return &host{Host: h, kind: member}
+}
+
+func (c *cluster) listHosts(skip []string) {
+	for _, h := range c.Cluster.Hosts {
+		c.hosts = append(c.hosts, newHost(h))
+	}
+	for i, destination := range slices.Concat(c.Cluster.AppHosts, c.Cluster.MonitoringHosts) {
+		h := &host{Host: spec.Host{Name: destination, SSH: destination}, kind: application}
+		if i >= len(c.Cluster.AppHosts) {
+			h.kind = monitoring
+		}
+		// The applications' bundle has Prometheus's files too.
+		if !slices.ContainsFunc(c.hosts, func(other *host) bool { return other.isClient() && other.Name == h.Name }) {
+			c.hosts = append(c.hosts, h)
+		}
+	}
+	for _, h := range c.Pending.Removed {
+		c.leaving = append(c.leaving, newHost(h))
+	}
+	for _, h := range slices.Concat(c.hosts, c.leaving) {
+		h.skipped = slices.Contains(skip, h.Name)
+	}
+}
+
+func (h *host) isClient() bool { return h.kind >= application }
+
+// hasJoined reports whether the host is this member or witness of the cluster.
+func (h *host) hasJoined(c *cluster) bool {
+	return h.conn != nil && h.id.ClusterID == c.Cluster.ID && h.id.Host.Name == h.Name
+}
+
+func (c *cluster) bundleOf(h *host) []byte {
+	switch h.kind {
+	case application:
+		return c.Clients
+	case monitoring:
+		return c.Monitoring
+	}
+	return c.Bundles[h.Name]
+}
+
+func those(hosts []*host, keep func(*host) bool) []*host {
+	return slices.DeleteFunc(slices.Clone(hosts), func(h *host) bool { return !keep(h) })
+}
+
+func names(hosts []*host) (all []string) {
+	for _, h := range hosts {
+		all = append(all, h.Name)
+	}
+	return all
+}
+
+func join(words []string) string { return strings.Join(words, ", ") }
+
+func (c *cluster) members() []*host {
+	return those(c.hosts, func(h *host) bool { return h.kind == member })
+}
+
+// skipped names the planned hosts that the run leaves out.
+func (r *run) skipped() (all []string) {
+	for _, c := range r.clusters {
+		all = append(all, names(those(c.hosts, func(h *host) bool { return h.skipped }))...)
+	}
+	return all
+}
+
+func (r *run) checkSkip() error {
+	var known []string
+	for _, c := range r.clusters {
+		known = slices.Concat(known, names(c.hosts), names(c.leaving))
+	}
+	for _, name := range r.Skip {
+		if name != spec.Clients && !slices.Contains(known, name) {
+			return fmt.Errorf("--skip %s: the plan has only %s", name, join(known))
+		}
+	}
+	first := r.clusters[0]
+	if !slices.ContainsFunc(first.members(), func(h *host) bool { return !h.skipped }) {
+		return errors.New("--skip leaves no member")
+	}
+	if left := those(first.hosts, func(h *host) bool { return h.skipped && !h.isClient() }); r.Patch != "" && len(left) > 0 {
+		return fmt.Errorf("--patch reboots a host only while all others run, so it cannot skip %s", join(names(left)))
+	}
+	return nil
+}
+
+// connect notes the hosts that can't be reached, for the survey. Unless that will stop the run, it locks all others.
+func (r *run) connect(ctx context.Context) error {
+	var all []*host
+	for _, c := range r.clusters {
+		planned := those(c.hosts, func(h *host) bool { return !h.skipped })
+		r.app.Printf("Checking %s.\n", join(names(planned)))
+		r.dialAll(ctx, c, planned)
+		if slices.ContainsFunc(c.hosts, func(h *host) bool { return h.hasJoined(c) }) { // or else an address may be a mere slip
+			r.dialAll(ctx, c, those(c.leaving, func(h *host) bool {
+				return !h.skipped && !slices.ContainsFunc(c.hosts, func(other *host) bool { return other.Address == h.Address })
+			}))
+		}
+		all = append(all, planned...)
+	}
+	if r.Check || slices.ContainsFunc(all, func(h *host) bool { return h.conn == nil }) {
+		return nil
+	}
+	r.Who += "\n" + rand.Text()
+	for _, c := range r.clusters {
+		for _, h := range c.hosts { // in the plan's order, so that two runs don't each get some
+			if err := r.lock(ctx, c, h); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *run) lock(ctx context.Context, c *cluster, h *host) error {
+	if h.conn == nil {
+		return nil
+	}
+	_, err := r.do(ctx, h, onhost.Request{Verb: onhost.Lock, Name: c.Cluster.Name, Text: r.Who})
+	if err == nil { // the other run may have changed the host meanwhile
+		var reply onhost.Reply
+		reply, err = h.ask(ctx, onhost.Request{Verb: onhost.Hello})
+		h.id = reply.Identity
+	}
+	return err
+}
+
+func (r *run) dialAll(ctx context.Context, c *cluster, hosts []*host) {
+	atOnce := 8 // a jump host's sshd refuses some logins beyond ten
+	if r.dialer.Prompts {
+		atOnce = 1
+	}
+	each(hosts, atOnce, func(h *host) { h.unreachable = r.dial(ctx, c, h) })
+}
+
+func each(hosts []*host, atOnce int, work func(*host)) {
+	var all sync.WaitGroup
+	turns := make(chan struct{}, atOnce)
+	for _, h := range hosts {
+		turns <- struct{}{}
+		all.Go(func() {
+			work(h)
+			<-turns
+		})
+	}
+	all.Wait()
+}
+
+func (r *run) dial(ctx context.Context, c *cluster, h *host) error {
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	conn, err := r.dialer.Dial(ctx, cmp.Or(h.SSH, h.Address), c.Cluster.SSHUser)
+	if err != nil {
+		return fmt.Errorf("%s %w", h.Name, err)
+	}
+	h.conn = conn
+	reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Hello})
+	h.id = reply.Identity
+	if err != nil {
+		h.hangUp()
+	}
+	return err
+}
+
+func (h *host) hangUp() {
+	if h.conn != nil {
+		h.conn.Close()
+		h.conn = nil
+	}
+}
+
+func (r *run) disconnect() {
+	for _, c := range r.clusters {
+		each(slices.Concat(c.hosts, c.leaving), 16, (*host).hangUp)
+	}
+}
+
+func (h *host) call(ctx context.Context, request onhost.Request, out, errs io.Writer) (reply onhost.Reply, err error) {
+	if err := h.conn.Call(ctx, request, &reply, out, errs); err != nil {
+		return reply, fmt.Errorf("%s: %w", h.Name, err)
+	}
+	return reply, nil
+}
+
+// ask is a call whose output nobody needs.
+func (h *host) ask(ctx context.Context, request onhost.Request) (onhost.Reply, error) {
+	return h.call(ctx, request, io.Discard, io.Discard)
+}
+
+// do is a call whose output the user watches.
+func (r *run) do(ctx context.Context, h *host, request onhost.Request) (onhost.Reply, error) {
+	out, errs := &indented{print: r.app.Printf}, &indented{print: r.app.Errorf}
+	defer errs.flush()
+	defer out.flush()
+	return h.call(ctx, request, out, errs)
+}
+
+// indented prints a host's output below its step, without the control characters that a terminal would obey.
+type indented struct {
+	print func(format string, args ...any)
+	rest  []byte
+}
+
+func (w *indented) Write(text []byte) (int, error) {
+	w.rest = append(w.rest, text...)
+	for {
+		line, rest, whole := bytes.Cut(w.rest, []byte("\n"))
+		if !whole && len(line) < 1<<16 {
+			return len(text), nil
+		}
+		line = bytes.TrimRight(line, "\r")
+		w.print("    %s\n", session.Printable(string(line[bytes.LastIndexByte(line, '\r')+1:]))) // a progress bar overwrites itself
+		w.rest = rest
+	}
+}
+
+func (w *indented) flush() {
+	if len(w.rest) > 0 {
+		_, _ = w.Write([]byte("\n")) // it never fails
+	}
+}

@@ -1,0 +1,173 @@
+package apply
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// summarize prints what the run would do, and reports whether that is anything.
+func (r *run) summarize() (hasWork bool) {
+	var steps, warnings []string
+	for _, c := range r.clusters {
+		for _, g := range grouped(c.hosts, func(h *host) []string { return []string{strings.Join(h.Changes, "\n  ")} }) {
+			r.app.Printf("\nChanges on %s:\n  %s\n", join(g.hosts), printable(g.text))
+			hasWork = true
+		}
+		steps, warnings = append(steps, r.stepsOf(c)...), append(warnings, r.warningsOf(c)...)
+	}
+	steps, warnings = slices.Concat(steps, r.rotationSteps(), r.patchSteps()), append(warnings, r.rotationWarnings()...)
+	if len(steps) > 0 {
+		r.app.Printf("\nSteps for the cluster:\n  %s\n", strings.Join(steps, "\n  "))
+	}
+	if hasWork = hasWork || len(steps) > 0; hasWork || len(warnings) > 0 {
+		r.app.Println("")
+	}
+	r.warn(warnings...)
+	return hasWork
+}
+
+func (r *run) warn(texts ...string) {
+	for _, text := range texts {
+		r.app.Errorf("Warning: %s\n", printable(text))
+	}
+}
+
+func printable(text string) string {
+	lines := strings.Split(text, "\n")
+	for i, line := range lines {
+		lines[i] = session.Printable(line)
+	}
+	return strings.Join(lines, "\n")
+}
+
+type group struct {
+	hosts []string
+	text  string
+}
+
+// grouped lists each text once, with the hosts that have it.
+func grouped(hosts []*host, textsOf func(*host) []string) (all []group) {
+	for _, h := range hosts {
+		for _, text := range textsOf(h) {
+			if i := slices.IndexFunc(all, func(g group) bool { return g.text == text }); i >= 0 {
+				all[i].hosts = append(all[i].hosts, h.Name)
+			} else if text != "" {
+				all = append(all, group{[]string{h.Name}, text})
+			}
+		}
+	}
+	return all
+}
+
+func (r *run) stepsOf(c *cluster) (steps []string) {
+	if len(c.roles) > 0 {
+		steps = append(steps, "Change the password of "+join(c.roles)+" in PostgreSQL.")
+	}
+	for _, h := range those(c.hosts, func(h *host) bool { return h.later }) {
+		steps = append(steps, "Set up "+h.Name+" in round 2.")
+	}
+	replaced := c.replaced()
+	for _, old := range slices.Concat(replaced, c.removed()) {
+		text := "Remove " + old.Name + " from the cluster"
+		if slices.Contains(replaced, old) {
+			text = "Remove the former " + old.Name + " from the cluster"
+		}
+		if old.Name == c.state.Leader {
+			text += ", after a switchover"
+		}
+		switch {
+		case c.outOfReach(old) && old.Name != c.state.Leader && !slices.Contains(c.state.Servers, old.Name):
+			continue
+		case c.outOfReach(old):
+			text = "Take the vote from " + old.Name + ", and switch over if it leads"
+		case c.canRetire(old):
+			text += ". Regent and PostgreSQL are stopped there, and the data stays"
+		}
+		steps = append(steps, text+".")
+	}
+	if waiting := c.toRestart(); r.Restart && r.Patch == "" && len(waiting) > 0 {
+		text := "Restart PostgreSQL on " + join(waiting) + ", one after the other"
+		if slices.Contains(waiting, c.state.Leader) && len(c.members()) > 1 {
+			text += ", with one switchover"
+		}
+		steps = append(steps, text+".")
+	}
+	return steps
+}
+
+// toRestart names the members that wait for a restart, or will.
+func (c *cluster) toRestart() []string {
+	return names(those(c.members(), func(h *host) bool { return len(h.restart) > 0 || slices.Contains(c.state.PendingRestart, h.Name) }))
+}
+
+func (r *run) warningsOf(c *cluster) (all []string) {
+	for _, g := range grouped(c.hosts, func(h *host) []string { return h.warnings }) {
+		all = append(all, join(g.hosts)+": "+g.text)
+	}
+	restarts := r.Restart || r.Patch != ""
+	for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.restart)} }) {
+		if !restarts {
+			all = append(all, fmt.Sprintf("%s takes effect on %s only after a restart. --restart does that, with one switchover.",
+				g.text, join(g.hosts)))
+		}
+	}
+	for _, text := range c.drift {
+		if !restarts || !strings.HasSuffix(text, pendingRestart[strings.Index(pendingRestart, " needs"):]) {
+			all = append(all, text)
+		}
+	}
+	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
+		all = append(all, h.Name+" is skipped, and keeps its former plan and passwords. When it is back, run the command again.")
+	}
+	if slices.Contains(c.roles, c.Cluster.Creation.User) {
+		all = append(all, "applications cannot open new sessions until they have the new password.")
+	}
+	for _, old := range c.removed() {
+		if !r.Rotate && c.exists() {
+			all = append(all, old.Name+" keeps a certificate and the passwords, with which it can log in. To shut it out, use --rotate.")
+		}
+	}
+	joins := slices.ContainsFunc(c.members(), func(h *host) bool { return h.New })
+	if joins && c.exists() && len(c.Cluster.AppHosts) == 0 {
+		all = append(all, "applications without a router need the new member in their connection string. The plan lists no app_hosts.")
+	}
+	return all
+}
+
+func (r *run) rotationSteps() []string {
+	if !r.Rotate {
+		return nil
+	}
+	first := r.clusters[0]
+	switch {
+	case first.Round == plan.RoundDrop:
+		return []string{"Finish the last round of replacing the authority."}
+	case first.RoundBefore == first.Round:
+		return []string{fmt.Sprintf("Go on with replacing the authority, from round %d of 3.", first.Round)}
+	}
+	return []string{"Replace the authority, the members' keys, and the passwords raft and rest, in three rounds. Above is the first."}
+}
+
+func (r *run) rotationWarnings() (all []string) {
+	first := r.clusters[0]
+	if !r.Rotate || first.Round != plan.RoundTrust {
+		return nil
+	}
+	if first.SameAuthority {
+		return []string{"your own authority stays, and so do all its certificates. To replace it, first run `regent init " + r.Name +
+			" --rotate 1` with the --ca-cert and --ca-key of another root."}
+	}
+	if slices.Contains(r.Skip, spec.Clients) {
+		all = append(all, "a client outside the plan cannot connect after round 2, unless you have given it the new ca.crt.")
+	}
+	if first.RoundBefore != first.Round {
+		all = append(all, "an application that reads ca.crt only when it starts cannot connect after round 2. To restart it in time, "+
+			"make round 1 alone: regent init "+r.Name+" --rotate 1 && regent apply "+r.Name)
+	}
+	return all
+}

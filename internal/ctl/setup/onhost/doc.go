@@ -1,0 +1,161 @@
+// Package onhost is the part of `regent apply` that runs on a host, as root: the requests, and their work. Each request
+// can be repeated, and leaves nothing half done that its repeat would not finish. The agent knows of none of this.
+package onhost
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
+	"github.com/pgregent/regent/internal/ctl/setup/remote"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// Verb names a request.
+type Verb string
+
+// The requests for any host.
+const (
+	// Hello replies with Identity.
+	Hello Verb = "hello"
+	// Lock keeps other runs from the host's part of the cluster Name, until the connection ends. Text names this run.
+	Lock Verb = "lock"
+	// Examine replies with the Findings for a Bundle, and Restart.
+	Examine Verb = "examine"
+	// Join installs a Bundle, and replies with Unfinished.
+	Join Verb = "join"
+	// Retire stops and disables the units of a member or witness that has left the plan.
+	Retire Verb = "retire"
+	// Patch runs the command Text. The command outlives the connection.
+	Patch Verb = "patch"
+	// Reboot may end the connection before its reply.
+	Reboot Verb = "reboot"
+)
+
+// The requests that a member carries out for the cluster.
+const (
+	// Look replies with State.
+	Look Verb = "look"
+	// Clients replies with the Names of the addresses from which this member has sessions of other roles than the agents'.
+	Clients Verb = "clients"
+	// ComparePasswords replies with the Names of the roles that lack the password of a Bundle. Unknown has those that may lack it.
+	ComparePasswords Verb = "compare-passwords"
+	// SetPasswords gives the roles Names those of a Bundle. The member must be the primary.
+	SetPasswords Verb = "set-passwords"
+	// AwaitWhole waits up to Wait for the members Names and for all voters, and replies with State.
+	AwaitWhole Verb = "await-whole"
+	// StepDown switches over if Name leads, and prefers Names.
+	StepDown Verb = "step-down"
+	// TakeVote removes Name from the embedded store, unless that would leave it without a majority.
+	TakeVote Verb = "take-vote"
+	// Remove removes all that is left of the member Name, which must have stopped.
+	Remove Verb = "remove"
+	// Restart is a rolling restart of the members that wait for one.
+	Restart Verb = "restart"
+)
+
+// Request has the fields that its verb names.
+type Request struct {
+	Verb       Verb
+	Bundle     []byte
+	Options    install.Options
+	Name, Text string
+	Names      []string
+	Wait       time.Duration
+}
+
+// Reply has the fields that the request's verb names.
+type Reply struct {
+	Identity Identity
+	Findings install.Findings
+	// Restart has the parameters that would change, and take effect only at a start of PostgreSQL.
+	Restart        []string
+	Unfinished     bool
+	State          State
+	Names, Unknown []string
+}
+
+// Identity is what a host is before any check.
+type Identity struct {
+	Version string
+	// Boot is different after a reboot.
+	Boot      string
+	Addresses []string
+	// Host is the member or witness that it has joined as, in the cluster with that ID.
+	Host      spec.Host
+	ClusterID string
+}
+
+// State is the cluster as its DCS has it.
+type State struct {
+	Leader string
+	// Standby is set in a standby cluster, and Paused in maintenance mode.
+	Standby, Paused bool
+	// Members have a key, and Streaming and PendingRestart are some of them.
+	Members, Streaming, PendingRestart []string
+	// Servers are in the embedded store, and Voters are some of them.
+	Servers, Voters []string
+	// Answering are the members and servers that run.
+	Answering []string
+	// HasSuccessor is set by AwaitWhole, if a switchover is possible.
+	HasSuccessor bool
+}
+
+// Serve handles the requests on the command's input.
+func Serve(ctx context.Context, a *session.App) error {
+	return remote.Serve(ctx, a.ReadLine, a.Env.Out, func(ctx context.Context, text []byte, out, errs io.Writer) (any, error) {
+		var r Request
+		if err := json.Unmarshal(text, &r); err != nil {
+			return nil, fmt.Errorf("read the request: %w", err)
+		}
+		env := a.Env
+		env.Out, env.Err, env.Environ, env.Home = out, errs, nil, "" // root's own settings may name another cluster
+		own := session.New(env)
+		own.Target.File = render.MemberFile
+		return handle(ctx, own, r)
+	})
+}
+
+func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err error) {
+	var b bundle.Bundle
+	if r.Bundle != nil {
+		if b, err = bundle.Read(r.Bundle); err != nil {
+			return reply, fmt.Errorf("the bundle %w", err)
+		}
+	}
+	switch r.Verb {
+	case Hello:
+		reply.Identity, err = identify(a)
+	case Lock:
+		err = lock(ctx, a, "/run/regent-apply."+r.Name+".lock", r.Text)
+	case Examine:
+		if reply.Findings, err = install.Examine(ctx, a, b, r.Options); err == nil {
+			reply.Restart = needRestart(ctx, reply.Findings.Parameters)
+		}
+	case Join:
+		var finished bool
+		finished, err = install.Apply(ctx, a, b, r.Options)
+		reply.Unfinished = !finished
+	case Retire:
+		err = retire(ctx)
+	case Patch:
+		err = patch(ctx, a, r.Text)
+	case Reboot:
+		err = system(ctx, "systemctl", "reboot")
+	case Clients:
+		reply.Names, err = clients(ctx)
+	case ComparePasswords:
+		reply.Names, reply.Unknown, err = comparePasswords(ctx, b)
+	case SetPasswords:
+		err = setPasswords(ctx, b, r.Names)
+	default:
+		reply.State, err = onCluster(ctx, a, r)
+	}
+	return reply, err
+}
