@@ -139,7 +139,8 @@ func (j *join) endSessions(ctx context.Context, c *config.Config, dropped []*x50
 		if _, err := askOwnServer(ctx, c, "SELECT pg_terminate_backend("+strconv.Itoa(l.PID)+")"); err != nil {
 			return err
 		}
-		j.app.Printf("Ended the %s of %s from %s, outside this cluster. Only a host with a new certificate, as in a standby cluster, can reconnect.\n",
+		j.app.Printf("Ended the %s of %s from %s, outside this cluster. "+
+			"Only a host with a new certificate, as in a standby cluster, can reconnect.\n",
 			map[bool]string{true: "replication stream", false: "session"}[l.Kind == "walsender"], session.Printable(l.User), l.From)
 	}
 	return nil
