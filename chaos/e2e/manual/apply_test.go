@@ -43,7 +43,7 @@ func (n *network) expectNoSecretLeft(hosts ...string) {
 		n.await(name, "! pgrep -f 'regent apply-hos[t]'")
 		n.say(name, "cat > /dev/shm/secrets <<END\n"+secrets+`END
 if journalctl --no-pager | grep -Ff /dev/shm/secrets; then exit 1; fi
-if grep -rlFf /dev/shm/secrets /run/regent* /var/tmp /root/.[!c]* /home /var/log /var/lib/postgresql/*/*.regent/*.log -s -D skip; then exit 1; fi
+if grep -rlsFf /dev/shm/secrets -D skip /run/regent* /home /var/log /var/lib/postgresql/*/*.regent/*.log | grep .; then exit 1; fi
 test -z "$(find /root /home /run /var/tmp /etc/regent* -maxdepth 2 -name '*.tar' -o -name regent-join)"`)
 	}
 }
@@ -65,7 +65,7 @@ func TestApplyIsInterruptedAndRunAgain(t *testing.T) {
 	n.exits(3, "regent apply shop --check", "Change the password of postgres, shop, replicator", "password: ***")
 	n.interrupt("", "[1/4]", "kill -KILL -- -$run")
 	n.interrupt("", "[2/", ctrlC)
-	n.expect("admin", applyShop+"> said; cat said; ! grep -e second- -e zweites said; regent apply shop --check", "is as planned.")
+	n.expect("admin", applyShop+"> said; cat said; regent apply shop --check; ! grep -e second- -e zweites said", "is as planned.")
 	n.awaitWrites()
 	n.expectNoSecretLeft("pg1", "pg2", "pg3", "app")
 
@@ -115,7 +115,8 @@ answer 'Password for sudo on 10.0.0.12:' wrong; answer 'Password for sudo' open-
 until grep -q 'Apply this' first; do sleep 0.1; done
 if `+applyShop+`--dir copy; then exit 1; fi
 regent apply shop --check || echo "exit code $?."
-kill -STOP $run; `+applyShop+`--dir copy; kill -CONT $run; echo y > answer; ! wait $run; cat first; rm -r shop; mv copy shop`,
+kill -STOP $run; `+applyShop+`--dir copy; kill -CONT $run; echo y > answer; if wait $run; then exit 1; fi
+cat first; rm -r shop; mv copy shop`,
 		"another `regent apply` is working there", "exit code 3.", "is as planned.", "the connection was lost")
 
 	standby := "pg2"

@@ -246,6 +246,18 @@ func (c *cluster) checkLeaving() (err error) {
 			err = errors.Join(err, fmt.Errorf("a new host is to take the place of %s, which still runs: stop Regent there first", old.Name))
 		}
 	}
+	awaited := names(those(c.hosts, func(h *host) bool { return h.later }))
+	for _, old := range c.leaving {
+		switch {
+		case !slices.Contains(c.state.Answering, old.Name):
+		case len(awaited) > 0:
+			err = errors.Join(err, fmt.Errorf("round 2 would cut %s off before %s can join: first run the command without --rotate",
+				old.Name, join(awaited)))
+		case old.unreachable != nil && c.outOfReach(old) && c.successorOf(old.Host) == nil:
+			err = errors.Join(err, old.unreachable, fmt.Errorf("%s has left the plan, but still runs. Stop Regent there. "+
+				"Or add --skip %[1]s, which only takes its vote and switches over", old.Name))
+		}
+	}
 	if going := slices.Concat(c.replaced(), c.removed()); len(going) > 0 && c.state.Paused {
 		err = errors.Join(err, fmt.Errorf("%s cannot be removed in maintenance mode: run `regent resume`", join(names(going))))
 	}

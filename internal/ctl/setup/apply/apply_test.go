@@ -1,0 +1,261 @@
+package apply_test
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/setup/apply"
+	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/lab/testset"
+)
+
+var (
+	plain    = apply.Options{}
+	check    = apply.Options{Check: true}
+	rotate   = apply.Options{Rotate: true}
+	patchDay = apply.Options{Patch: "apt-get -y upgrade"}
+)
+
+const joinAll = "join clients, join pg2, join pg3, join pg1"
+
+func (w *world) addNetwork() {
+	w.init(func(r *plan.Request) {
+		r.Options = func(c *spec.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }
+	})
+}
+
+func (w *world) swap(add []spec.Host, remove ...string) {
+	w.init(func(r *plan.Request) { r.Hosts, r.Remove = add, remove })
+}
+
+func (w *world) replaceADeadHost() {
+	*w.machines[pg(3).Address] = machine{down: true}
+	w.swap([]spec.Host{pg(4)}, "pg3")
+}
+
+// changes are what a user does, and the requests that an undisturbed run makes for it.
+var changes = []struct {
+	name    string
+	prepare func(*world)
+	options apply.Options
+	want    string
+}{
+	{"the first installation", nil, plain, "join pg1, join pg2, join pg3, join pg1, join pg2, join clients"},
+	{"a network", (*world).addNetwork, plain, joinAll},
+	{"passwords", func(w *world) { w.edit("secrets.yml", `(?m)^(application|replication): `, "${0}new") }, plain,
+		"set-passwords replicator shop, " + joinAll},
+	{"a parameter with a restart", func(w *world) { w.edit("cluster.yml", `\z`, "postgresql: {parameters: {shared_buffers: 1GB}}\n") },
+		apply.Options{Restart: true}, "join pg2, join pg3, join pg1, restart"},
+	{"a new host for the leader", func(w *world) { w.swap([]spec.Host{pg(4)}, "pg1") }, plain,
+		"join clients, join pg2, join pg3, join pg4, step-down pg1, take-vote pg1, retire pg1, remove pg1"},
+	{"a new host for a dead one", (*world).replaceADeadHost, plain,
+		"join clients, join pg2, join pg1, join pg4, take-vote pg3, remove pg3"},
+	{"a blank host in a dead one's place", func(w *world) { delete(w.machines, pg(3).Address) }, plain, "take-vote pg3, remove pg3, join pg3"},
+	{"a member at another address", func(w *world) { w.swap([]spec.Host{{Name: "pg3", Address: pg(4).Address}}) }, plain,
+		"join clients, join pg2, join pg1, take-vote pg3, retire pg3, remove pg3, join pg3"},
+	{"a rotation", func(*world) {}, rotate, joinAll + ", join pg2, join pg3, join pg1, " + joinAll},
+	{"a rotation with a new host", (*world).replaceADeadHost, rotate,
+		"join clients, join pg2, join pg1, join pg2, join pg1, join pg4, take-vote pg3, remove pg3, " +
+			"join clients, join pg2, join pg4, join pg1"},
+	{"patch day", func(*world) {}, patchDay, "patch pg2, reboot pg2, patch pg3, reboot pg3, step-down pg1, patch pg1, reboot pg1"},
+}
+
+func count(log []string, verb string) (n int) {
+	for _, line := range log {
+		if strings.HasPrefix(line, verb) {
+			n++
+		}
+	}
+	return n
+}
+
+// The connection is lost in each request of each change, before and after its effect. The same command then finishes the
+// work, with no further switchover, reboot or authority.
+func TestEveryChangeSurvivesAnInterruptionAtEveryRequest(t *testing.T) {
+	testset.OnlyAll(t)
+	interruptAll(t, true)
+}
+
+func TestEveryChangeSurvivesALostReplyToEveryStep(t *testing.T) { interruptAll(t, false) }
+
+func interruptAll(t *testing.T, thorough bool) {
+	for _, c := range changes {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			play := func(cutAt int, late bool) (requests int) {
+				inWorld(t, func(w *world) {
+					if c.prepare != nil {
+						w.created()
+						c.prepare(w)
+					}
+					former := w.file("ca.crt")
+					w.cutAt, w.cutLate, w.cutsReads = cutAt, late, thorough
+					said, code := w.try(c.options, nil)
+					requests, w.cutAt = w.requests, 0
+					if cutAt == 0 {
+						w.expectLog(c.want)
+					}
+					if done := strings.Join(w.log, ", ") == c.want && w.file("pending.yml") == ""; code != 0 && !done {
+						first := w.file("ca.crt")
+						w.expect(c.options, 0)
+						w.never(first != former && first != w.file("ca.crt"), "a second rotation has begun")
+					}
+					w.expect(check, 0, "The cluster shop is as planned.")
+					for _, verb := range []string{"step-down", "reboot"} {
+						w.never(count(w.log, verb) != strings.Count(c.want, verb), "another number of "+verb)
+					}
+					w.never(len(w.seats) != 3 || len(w.members()) != 3, "the cluster lacks three voters")
+					w.never(w.file("pending.yml") != "", "work is pending")
+					if w.Failed() {
+						w.Fatalf("cut in request %d (late: %v), which said:\n%s", cutAt, late, said)
+					}
+				})
+				return requests
+			}
+			for i := range play(0, false) {
+				play(i+1, true)
+				if thorough {
+					play(i+1, false)
+				}
+			}
+		})
+	}
+}
+
+func TestNothingChangesWithoutAYes(t *testing.T) {
+	for _, c := range changes[1:] {
+		inWorld(t, func(w *world) {
+			w.created()
+			c.prepare(w)
+			files := func() string {
+				return w.file("pg2.tar") + w.file("ca.crt") + w.file("secrets.yml") + w.file("pending.yml")
+			}
+			before, checked := files(), c.options
+			checked.Check = true
+			w.expect(checked, apply.CodeDiffers)
+			for _, answer := range []string{"n\n", "\n", "", "y"} {
+				if said, code := w.try(c.options, strings.NewReader(answer)); code != 1 || !strings.Contains(said, "othing was changed") {
+					w.Errorf("%s, with the answer %q: %d\n%s", c.name, answer, code, said)
+				}
+			}
+			w.expectLog("")
+			w.never(files() != before, "the directory has changed")
+		})
+	}
+}
+
+func TestAHostThatIsDownStopsTheRunUnlessItIsSkipped(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.addNetwork()
+		w.machines[pg(3).Address].down = true
+		for _, o := range []apply.Options{plain, check, rotate, patchDay} {
+			w.expect(o, 1, "pg3 cannot be reached", "--skip pg3", "Nothing was changed")
+		}
+		w.expect(apply.Options{Skip: []string{"pg5"}}, 1, "the plan has only pg1, pg2, pg3, "+appHost)
+		w.expect(apply.Options{Skip: []string{"pg3"}, Patch: "true"}, 1, "cannot skip pg3")
+		w.expectLog("")
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "but pg3 was skipped")
+		w.machines[pg(3).Address].down, w.log = false, nil
+		w.expect(check, apply.CodeDiffers, "Changes on pg3:")
+		w.expect(plain, 0)
+		w.expectLog("join pg3")
+	})
+}
+
+func TestARotationStopsBeforeItLocksAnybodyOut(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		for _, name := range []string{"pg3", appHost} {
+			w.expect(apply.Options{Rotate: true, Skip: []string{name}}, 1, "round 2 of replacing the authority would lock out "+name)
+		}
+		for hosts, sign := range map[string]string{"[]": "clients are connected from " + appHost, "[10.0.0.21]": "from " + appHost} {
+			w.edit("cluster.yml", `app_hosts: .*`, "app_hosts: "+hosts)
+			w.expect(rotate, 1, sign, "--skip clients")
+		}
+		w.expect(plain, 0, "round 1 of 3")
+		w.init(func(r *plan.Request) { r.Rotate = plan.RoundSwitch })
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 1, "would lock out pg3")
+		w.expect(rotate, 0, "Round 3 of 3")
+	})
+}
+
+func TestAnApplicationsPasswordThatWasChangedBySQLStays(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		planned := maps.Clone(w.passwords)
+		w.passwords["shop"], w.passwords["replicator"] = "by hand", "by hand"
+		w.expect(plain, 0, "the role shop has another password than secrets.yml")
+		w.expectLog("set-passwords replicator")
+		w.never(w.passwords["replicator"] != planned["replicator"], "the agents stay locked out")
+		w.expect(check, apply.CodeDiffers)
+	})
+}
+
+func TestOnlyAHostThatHasLeftThePlanIsRemoved(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.seats["stranger"] = "10.0.0.99"
+		w.expect(plain, 0, "stranger is in the cluster, but not in the plan")
+		w.expect(check, apply.CodeDiffers)
+		delete(w.seats, "stranger")
+		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.swap([]spec.Host{pg(3)}, "pg4") // a change of mind
+		w.expect(plain, 0)
+		w.never(slices.ContainsFunc(w.log, func(line string) bool { return strings.HasSuffix(line, "e pg3") }), "pg3 has lost something")
+
+		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.log = nil
+		w.expect(rotate, 1, "round 2 would cut pg3 off before pg4 can join")
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "pg3 has left the plan, but still runs")
+		w.expectLog("join clients, join pg2, join pg1, join pg4, take-vote pg3")
+		w.expect(plain, 0, "The cluster shop is as planned.")
+		w.never(len(w.members()) != 3, "pg3 still runs")
+	})
+}
+
+func TestAPatchDayIsResumedOnlyWithTheSameCommandAndDay(t *testing.T) {
+	for _, c := range []struct {
+		after   time.Duration
+		command string
+		reboots int
+	}{{time.Hour, patchDay.Patch, 3}, {time.Hour, "dnf -y upgrade", 4}, {25 * time.Hour, patchDay.Patch, 4}} {
+		inWorld(t, func(w *world) {
+			w.created()
+			w.afterReboot = func(m *machine) { m.down = true }
+			w.expect(patchDay, 1, "pg2 is not back from its reboot")
+			w.expect(patchDay, 1, "pg2 cannot be reached")
+			w.machines[pg(2).Address].down, w.afterReboot = false, nil
+			time.Sleep(c.after)
+			w.expect(apply.Options{Patch: c.command}, 0)
+			w.never(count(w.log, "reboot") != c.reboots, "another number of reboots")
+		})
+	}
+}
+
+// answerAfter edits the plan while the question is open.
+type answerAfter struct {
+	work func()
+	*strings.Reader
+}
+
+func (a answerAfter) Read(into []byte) (int, error) {
+	a.work()
+	return a.Reader.Read(into)
+}
+
+func TestAPlanThatChangesDuringTheQuestionIsNotApplied(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.addNetwork()
+		edit := func() { w.edit("cluster.yml", "10.9.0.0", "10.8.0.0") }
+		if said, _ := w.try(plain, answerAfter{edit, strings.NewReader("y\n")}); !strings.Contains(said, "cluster.yml has changed while") {
+			w.Error(said)
+		}
+		w.expectLog("")
+	})
+}

@@ -1,0 +1,374 @@
+package apply_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/apply"
+	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
+	"github.com/pgregent/regent/internal/ctl/setup/onhost"
+	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/remote"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// world simulates the hosts of one cluster. It fails the test when a request would do harm.
+type world struct {
+	*testing.T
+	dir string
+
+	mu       sync.Mutex
+	machines map[string]*machine // by address
+	leader   string
+	// seats are the voters' addresses, by their names.
+	seats     map[string]string
+	passwords map[string]string
+	// log has the requests that have changed something.
+	log []string
+	// cutAt loses the connection in that request, counted from 1. With cutLate, the request has its effect first.
+	// Requests that only read count only with cutsReads.
+	cutAt, requests    int
+	cutLate, cutsReads bool
+	afterReboot        func(*machine)
+}
+
+type machine struct {
+	address        string
+	has            *bundle.Bundle
+	cert           []byte
+	runs, down     bool
+	unfinished     bool
+	pendingRestart bool
+	boots          int
+}
+
+const appHost = "10.0.0.20"
+
+// inWorld plans three members and an application's host. Time is simulated.
+func inWorld(t *testing.T, play func(*world)) {
+	t.Helper()
+	dir := filepath.Join(t.TempDir(), "shop")
+	synctest.Test(t, func(t *testing.T) {
+		w := &world{T: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}}
+		w.init(func(r *plan.Request) {
+			r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
+			r.Options = func(c *spec.Cluster) { c.AppHosts = []string{appHost} }
+		})
+		play(w)
+	})
+}
+
+func pg(n int) spec.Host {
+	return spec.Host{Name: fmt.Sprint("pg", n), Address: fmt.Sprint("10.0.0.1", n)}
+}
+
+func (w *world) init(change func(*plan.Request)) {
+	w.Helper()
+	r := plan.Reread("shop", w.dir)
+	r.Now = time.Now()
+	change(&r)
+	if _, err := plan.Apply(r); err != nil {
+		w.Fatal(err)
+	}
+}
+
+func (w *world) file(name string) string {
+	text, _ := os.ReadFile(filepath.Join(w.dir, name)) // some come and go
+	return string(text)
+}
+
+func (w *world) edit(name, pattern, with string) {
+	w.Helper()
+	text := regexp.MustCompile(pattern).ReplaceAllString(w.file(name), with)
+	if err := os.WriteFile(filepath.Join(w.dir, name), []byte(text), 0o600); err != nil {
+		w.Fatal(err)
+	}
+}
+
+// try runs the command, and returns what it has said and its exit code.
+func (w *world) try(o apply.Options, answer io.Reader) (string, int) {
+	var out bytes.Buffer
+	o.Name, o.Dir, o.Yes = "shop", w.dir, answer == nil
+	a := session.New(session.Env{In: answer, Out: &out, Err: &out, Now: time.Now})
+	err := apply.Run(w.Context(), a, o, apply.Dialer{Dial: w.dial})
+	if exit, is := errors.AsType[*session.ExitError](err); is {
+		return out.String(), exit.Code
+	} else if err != nil {
+		return out.String() + err.Error(), 1
+	}
+	return out.String(), 0
+}
+
+func (w *world) expect(o apply.Options, code int, texts ...string) {
+	w.Helper()
+	said, got := w.try(o, nil)
+	if got != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) }) {
+		w.Fatalf("want the exit code %d and %q, got %d:\n%s", code, texts, got, said)
+	}
+}
+
+// created applies the first plan, and forgets its requests.
+func (w *world) created() {
+	w.Helper()
+	w.expect(apply.Options{}, 0)
+	w.log, w.requests = nil, 0
+}
+
+func (w *world) expectLog(want string) {
+	w.Helper()
+	if got := strings.Join(w.log, ", "); got != want {
+		w.Fatalf("the requests were\n%s\nand not\n%s", got, want)
+	}
+}
+
+func (w *world) machine(address string) *machine {
+	if w.machines[address] == nil {
+		w.machines[address] = &machine{address: address}
+	}
+	return w.machines[address]
+}
+
+type conn struct {
+	*world
+	m    *machine
+	boot int
+	lost bool
+}
+
+func (w *world) dial(_ context.Context, destination, _ string) (apply.Conn, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if m := w.machine(destination); !m.down {
+		return &conn{world: w, m: m, boot: m.boots}, nil
+	}
+	return nil, errors.New("cannot be reached")
+}
+
+func (c *conn) Close() {}
+
+func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := request.(onhost.Request)
+	reads := []onhost.Verb{onhost.Hello, onhost.Lock, onhost.Examine, onhost.Look, onhost.Clients, onhost.ComparePasswords, onhost.AwaitWhole}
+	cut := false
+	if c.cutsReads || !slices.Contains(reads, r.Verb) {
+		c.requests++
+		cut = c.requests == c.cutAt
+	}
+	if c.lost = c.lost || c.m.down || c.boot != c.m.boots || cut && !c.cutLate; c.lost {
+		return remote.ErrLost
+	}
+	if r.Verb == onhost.Join && cut { // it has written the files, and no more
+		c.m.unfinished = true
+		c.install(c.m, c.read(r.Bundle))
+	} else {
+		err = c.handle(c.m, r, reply.(*onhost.Reply))
+	}
+	if r.Verb == onhost.Join {
+		c.checkLogins()
+	}
+	if c.lost = cut; cut {
+		return remote.ErrLost
+	}
+	return err
+}
+
+func (w *world) read(text []byte) bundle.Bundle {
+	b, err := bundle.Read(text)
+	if err != nil {
+		w.Error(err)
+	}
+	return b
+}
+
+func passwordsOf(b bundle.Bundle) map[string]string {
+	return map[string]string{"postgres": b.Secrets.Superuser, "replicator": b.Secrets.Replication, "shop": b.Secrets.Application}
+}
+
+func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error {
+	switch r.Verb {
+	case onhost.Hello:
+		reply.Identity = onhost.Identity{Boot: fmt.Sprint(m.boots), Addresses: []string{m.address}}
+		if m.has != nil && m.has.IsMember() {
+			reply.Identity.Host, reply.Identity.ClusterID = m.has.Host(), m.has.Cluster.ID
+		}
+	case onhost.Lock:
+	case onhost.Examine:
+		reply.Findings, reply.Restart = w.examine(m, w.read(r.Bundle))
+	case onhost.Clients:
+		reply.Names = []string{appHost}
+	case onhost.Look, onhost.AwaitWhole:
+		if reply.State = w.state(); r.Verb == onhost.AwaitWhole && len(reply.State.Members) < len(r.Names) {
+			return errors.New("a member is missing")
+		}
+	case onhost.ComparePasswords:
+		for role, password := range passwordsOf(w.read(r.Bundle)) {
+			if w.passwords[role] != password {
+				reply.Names = append(reply.Names, role)
+			}
+		}
+		slices.Sort(reply.Names)
+	default:
+		return w.change(m, r, reply)
+	}
+	return nil
+}
+
+func (w *world) members() (all []*machine) {
+	for _, address := range slices.Sorted(maps.Keys(w.machines)) {
+		if m := w.machines[address]; m.runs && !m.down && m.has.IsMember() {
+			all = append(all, m)
+		}
+	}
+	return all
+}
+
+func (w *world) state() onhost.State {
+	s := onhost.State{Leader: w.leader, Servers: slices.Sorted(maps.Keys(w.seats)), HasSuccessor: true}
+	for _, m := range w.members() {
+		s.Members = append(s.Members, m.has.For)
+		if m.pendingRestart {
+			s.PendingRestart = append(s.PendingRestart, m.has.For)
+		}
+	}
+	s.Voters, s.Answering, s.Streaming = s.Servers, s.Members, s.Members
+	return s
+}
+
+func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings, restart []string) {
+	if m.has == nil {
+		return install.Findings{New: true, Changes: []string{"set up"}}, nil
+	}
+	f = install.Findings{HasData: b.IsMember() && w.leader != "", Stopped: !m.runs}
+	f.Trust = !bytes.Equal(b.Files[bundle.CA], m.has.Files[bundle.CA]) || b.Secrets.Raft != m.has.Secrets.Raft
+	if !bytes.Equal(m.has.Tar(), b.Tar()) || m.unfinished || !m.runs {
+		f.Changes = []string{"files"}
+	}
+	for role, password := range passwordsOf(b) {
+		if passwordsOf(*m.has)[role] != password {
+			f.Roles = append(f.Roles, role)
+		}
+	}
+	if len(b.Settings().PostgreSQL.Parameters) > len(m.has.Settings().PostgreSQL.Parameters) {
+		restart = []string{"shared_buffers"}
+	}
+	return f, restart
+}
+
+func (w *world) install(m *machine, b bundle.Bundle) {
+	for role, password := range passwordsOf(b) {
+		if password != "" && w.leader != "" && w.passwords[role] != password && m.has != nil && passwordsOf(*m.has)[role] != password {
+			w.Errorf("%s gets a password that the role %s lacks", m.address, role)
+		}
+	}
+	if _, restart := w.examine(m, b); restart != nil {
+		m.pendingRestart = true
+	}
+	if b.Files[bundle.Cert] != nil {
+		m.cert = b.Files[bundle.Cert]
+	}
+	m.has = &b
+}
+
+func (w *world) join(m *machine, b bundle.Bundle) (finished bool, err error) {
+	w.install(m, b)
+	m.runs, m.unfinished = true, true
+	if w.leader == "" && len(w.members()) >= len(b.Cluster.Voters()) {
+		w.leader, w.passwords = "pg1", passwordsOf(b)
+	}
+	if at, taken := w.seats[b.For]; taken && at != m.address {
+		return false, errors.New("it has no vote")
+	}
+	if b.Host().Voter && w.leader != "" {
+		w.seats[b.For] = m.address
+	}
+	m.unfinished = w.leader == ""
+	return !m.unfinished, nil
+}
+
+func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error {
+	on := r.Name
+	switch s := w.state(); r.Verb {
+	case onhost.Join:
+		finished, err := w.join(m, w.read(r.Bundle))
+		reply.Unfinished, w.log = !finished, append(w.log, "join "+m.has.For)
+		return err
+	case onhost.SetPasswords:
+		w.never(m.has.For != w.leader, "a standby is to change a password")
+		for _, role := range r.Names {
+			w.passwords[role] = passwordsOf(w.read(r.Bundle))[role]
+		}
+		on = strings.Join(r.Names, " ")
+	case onhost.StepDown:
+		if r.Name != w.leader {
+			return nil
+		}
+		w.leader = r.Names[slices.IndexFunc(r.Names, func(name string) bool { return name != r.Name })]
+	case onhost.TakeVote:
+		if _, votes := w.seats[r.Name]; !votes {
+			return nil
+		}
+		delete(w.seats, r.Name)
+	case onhost.Retire:
+		w.never(m.has.For == w.leader || w.seats[m.has.For] == m.address, "a leader or voter is stopped")
+		m.runs, on = false, m.has.For
+	case onhost.Remove:
+		if slices.Contains(s.Members, r.Name) {
+			return errors.New("it runs")
+		}
+	case onhost.Restart:
+		for _, m := range w.members() {
+			m.pendingRestart = false
+		}
+	case onhost.Patch, onhost.Reboot:
+		w.never(m.has.For == w.leader || len(s.Members) < len(m.has.Cluster.Members()), "the leader is patched, or a member while one is down")
+		if on = m.has.For; r.Verb == onhost.Reboot {
+			m.boots++
+			if w.afterReboot != nil {
+				w.afterReboot(m)
+			}
+		}
+	default:
+		w.Errorf("what is %s?", r.Verb)
+	}
+	w.log = append(w.log, strings.TrimSpace(string(r.Verb)+" "+on))
+	return nil
+}
+
+func (w *world) never(happens bool, what string) {
+	if happens {
+		w.Errorf("%s, after %q", what, w.log)
+	}
+}
+
+// checkLogins fails if a host, even one that is down, would refuse a running member's certificate or password for the store.
+func (w *world) checkLogins() {
+	for _, server := range w.members() {
+		for _, m := range w.machines {
+			if m.has == nil || !m.runs {
+				continue
+			}
+			w.never(authority.RootOf(server.cert, m.has.Files[bundle.CA]) == nil, m.address+" does not trust "+server.has.For)
+			s := m.has.Secrets
+			accepts := slices.Contains([]string{s.Raft, s.RaftAccepted}, server.has.Secrets.Raft)
+			w.never(m.has.IsMember() && !accepts, m.address+" refuses the store's password of "+server.has.For)
+		}
+	}
+}
