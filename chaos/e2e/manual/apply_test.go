@@ -76,7 +76,7 @@ func TestApplyIsInterruptedAndRunAgain(t *testing.T) {
 		n.expect("admin", "cp shop/ca.crt new; "+applyShop+"--rotate; cmp shop/ca.crt new; regent apply shop --check", "Finish the last round")
 	})
 
-	const patch = "--patch 'echo begun >> /root/patched; sleep 3; echo ended >> /root/patched'"
+	const patch = "--patch 'echo begun >> patched; sleep 3; echo ended >> patched'"
 	before := n.say("pg1", "regent history -f tsv | wc -l")
 	n.interrupt(patch, "Running the command", "sleep 1; "+ctrlC)
 	n.interrupt(patch, "is back after", ctrlC)
