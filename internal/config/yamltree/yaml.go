@@ -23,10 +23,10 @@ func Parse(source string, text []byte, schema Schema) (*Node, []Problem) {
 			"is this the right file?")}
 	}
 	doc, err := decodeDocument(text)
-	if err != nil {
+	if err != nil && !(schema.GoYAML && errors.Is(err, errEmptyDocument)) {
 		return nil, []Problem{syntaxProblem(source, text, err, schema)}
 	}
-	c := &converter{source: source, anchors: map[*yaml.Node]expansion{}}
+	c := &converter{source: source, binary: schema.GoYAML, anchors: map[*yaml.Node]expansion{}}
 	if doc == nil {
 		return &Node{Kind: Null, Pos: Pos{Source: source, Line: 1, Column: 1}}, nil
 	}
@@ -45,9 +45,12 @@ func Parse(source string, text []byte, schema Schema) (*Node, []Problem) {
 	return t, c.problems
 }
 
-var errSecondDocument = errors.New("a second document starts here")
+var (
+	errSecondDocument = errors.New("a second document starts here")
+	errEmptyDocument  = fmt.Errorf("%w, and is empty", errSecondDocument)
+)
 
-// decodeDocument returns the root of the only document; nil if there is none.
+// decodeDocument returns the root of the only document; nil if there is none. It also returns it with errEmptyDocument.
 func decodeDocument(text []byte) (*yaml.Node, error) {
 	dec := yaml.NewDecoder(bytes.NewReader(text))
 	var doc, second yaml.Node
@@ -58,6 +61,13 @@ func decodeDocument(text []byte) (*yaml.Node, error) {
 		return nil, err
 	}
 	if err := dec.Decode(&second); err == nil {
+		empty := func() bool { return second.Content[0].ShortTag() == "!!null" }
+		for err == nil && empty() {
+			err = dec.Decode(&second)
+		}
+		if errors.Is(err, io.EOF) {
+			return doc.Content[0], errEmptyDocument
+		}
 		return nil, errSecondDocument
 	} else if !errors.Is(err, io.EOF) {
 		return nil, err
@@ -71,6 +81,7 @@ func decodeDocument(text []byte) (*yaml.Node, error) {
 // converter turns yaml nodes into trees, collecting what is wrong on the way.
 type converter struct {
 	source   string
+	binary   bool // whether the tag !!binary is read
 	problems []Problem
 	failed   bool
 	values   int
@@ -177,6 +188,8 @@ func (c *converter) scalar(n *yaml.Node) *Node {
 	switch tag := n.ShortTag(); {
 	case tag == "!!str", tag == "!!timestamp":
 		return NewString(n.Value, at)
+	case tag == "!!binary" && c.binary && n.Decode(&t.Text) == nil:
+		return NewString(t.Text, at)
 	case tag == "!!null":
 		return &Node{Kind: Null, Pos: at}
 	case tag == "!!bool" && t.Kind == Bool, tag == "!!int" && t.Kind == Int, tag == "!!float" && t.Kind == Float:
@@ -193,7 +206,7 @@ func (c *converter) scalar(n *yaml.Node) *Node {
 // odd warns of an unquoted word that isn't what it looks like.
 func (c *converter) odd(at Pos, word string) {
 	if message, hint := oddText(word); message != "" {
-		c.problems = append(c.problems, Problem{Kind: OddWord, Pos: at, Message: message, Hint: hint})
+		c.problems = append(c.problems, Problem{Kind: OddWord, Pos: at, Word: word, Message: message, Hint: hint})
 	}
 }
 

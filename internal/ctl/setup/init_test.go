@@ -272,7 +272,7 @@ func TestADamagedDirectoryIsNeverFilledWithNewSecrets(t *testing.T) {
 		"no cluster.yml":         func(a *admin) { os.Remove(a.dir + "/cluster.yml") },
 		"secret raft is missing": func(a *admin) { a.edit("secrets.yml", "raft: ", "raft: #") },
 		"leading zero":           func(a *admin) { a.edit("cluster.yml", "days: 730", "days: 0365") },
-		"field adress not found": func(a *admin) { a.edit("cluster.yml", "address:", "adress:") },
+		"mean `hosts.address`":   func(a *admin) { a.edit("cluster.yml", "address:", "adress:") },
 		`has the name "office"`:  func(a *admin) { a.edit("cluster.yml", "name: shop", "name: office") },
 	} {
 		a := newAdmin(t)

@@ -75,7 +75,7 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 		"postgresql: {pg_hba: [host a b all md5 map=x]}":   "option",
 		"postgresql: {pg_hba: [host a postgres all md5]}":  "no effect",
 		"postgresql: {pg_hba: [host all all all reject]}":  "lock out",
-		"postgresql: {listen: x}":                          "not found",
+		"postgresql: {listen: x}":                          "is unknown",
 		"tags: {nofailover: perhaps}":                      "nofailover",
 		"watchdog: {mode: always}":                         "mode",
 		"watchdog: {mood: off}":                            "mood",
@@ -83,6 +83,14 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 		"pgbackrest: {repo1-path: /x}":                     "is set by",
 		"pgbackrest: {repo1-retention-full: 0}":            "a number",
 		`pgbackrest: {exclude: "a\nb"}`:                    "line break",
+		"tags: {noFailover: true}":                         "did you mean `nofailover`",
+		"tags: {no_sync: true}":                            "did you mean `nosync`",
+		"tags: {failover_prority: 2}":                      "did you mean `failover_priority`",
+		"watchdog: {safety-margin: 5}":                     "did you mean `watchdog.safety_margin`",
+		"pgbackrest: {repo1_retention_full: 30}":           "did you mean `repo1-retention-full`",
+		"pgbackrest: {delta: n}":                           "--delta",
+		"pgbackrest: {spool-path: /x}":                     "archive-async",
+		"backup_timer: {on_calendar: daily}":               "did you mean `OnCalendar`",
 		"backup_timer: {Unit: x}":                          "none of",
 	} {
 		line, before := a.add(setting), a.files()
@@ -146,4 +154,32 @@ func TestADefaultThatThePlanSetsIsAChange(t *testing.T) {
 	if a.files()["pg1.tar"] != member {
 		t.Error("a router's setting has changed a member's bundle")
 	}
+}
+
+func TestCustomTagsStay(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three)
+	a.add("tags: {async: 1, sync: 1, upstream: 1, failover: 1, loadbalance: 1, priority: 1, Rack: 1}")
+	a.init("shop")
+	expectIn(t, a.rendered("pg1", facts)["patroni.yml"], "upstream: 1", "Rack: 1")
+}
+
+func TestATagMustNameAMemberToReplicateFrom(t *testing.T) {
+	for from, want := range map[string]int{"pg1": 0, "pg2": 1, "PG1": 1} {
+		a := newAdmin(t)
+		a.init(three)
+		a.edit("cluster.yml", "10.0.0.12\n", "10.0.0.12\n    tags.replicatefrom: "+from+"\n")
+		if said, code := a.try("shop"); code != want || strings.Contains(said, "no other member") != (want == 1) {
+			t.Errorf("%s, exit code %d: %s", from, code, said)
+		}
+	}
+}
+
+func TestTypographicQuotesAreRefusedUnlessTheyAreInUse(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three, "--database", "a\u00a0b")
+	a.init("shop")
+	a.edit("secrets.yml", a.bundleOf("pg1").Secrets.Superuser, "“hush”")
+	said, _ := a.try("shop")
+	expectIn(t, said, "secrets.yml, line 3", "typographic quotes", "!hush", "!cluster.yml")
 }

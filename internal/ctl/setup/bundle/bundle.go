@@ -15,8 +15,6 @@ import (
 	"slices"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -119,12 +117,12 @@ func Read(tarred []byte) (Bundle, error) {
 		return Bundle{}, errors.New("is damaged or was edited, because its checksums do not match: copy it again")
 	}
 	var head struct{ Format int }
-	if yaml.Unmarshal(files[manifest], &head) == nil && head.Format > monitoringFormat {
+	if spec.Peek(files[manifest], &head) && head.Format > monitoringFormat {
 		return Bundle{}, errors.New("was made by a later release of Regent: upgrade this host's package")
 	}
 	var v versioned
-	if err := spec.Decode(files[manifest], &v); err != nil {
-		return Bundle{}, fmt.Errorf("is not understood, perhaps because a later release of Regent made it: %w", err)
+	if problems, refused := errors.AsType[spec.Problems](spec.Decode(files[manifest], &v)); refused {
+		return Bundle{}, fmt.Errorf("is not understood, perhaps because a later release of Regent made it:\n%w", problems.In(manifest))
 	}
 	delete(files, manifest)
 	delete(files, checksums)

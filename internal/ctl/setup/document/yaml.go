@@ -9,6 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -21,8 +22,11 @@ type yamlFile struct {
 
 func parseYAML(text []byte) (Document, error) {
 	f := &yamlFile{paths: map[string][]string{}, leaves: map[string]*yaml.Node{}}
-	if err := spec.Decode(text, &f.root); err != nil {
-		return Document{}, err
+	if tree, problems := yamltree.Parse("", text, yamltree.Schema{GoYAML: true}); tree == nil { // it has the limits, and the better messages
+		return Document{}, spec.Problems(problems)
+	}
+	if err := yaml.Unmarshal(yamltree.PlainText(text), &f.root); err != nil { // this one keeps the comments
+		return Document{}, fmt.Errorf("read %w", err)
 	}
 	if len(f.root.Content) != 1 || f.root.Content[0].Kind != yaml.MappingNode {
 		return Document{}, errors.New("it is no mapping")

@@ -52,8 +52,7 @@ func (j *join) findFacts(ctx context.Context) error {
 	}
 	j.facts.BinDir = dir
 	if mayCreate := !j.peers.created && !j.facts.Restore; mayCreate {
-		missing, known := j.missingLibraries("pg_stat_statements")
-		j.facts.LogsWaits, j.facts.Statements = true, known && len(missing) == 0
+		j.facts.LogsWaits, j.facts.Statements = true, j.libDir() != "" && j.hasLibrary(ctx, "pg_stat_statements", j.libraryPath())
 	}
 	j.facts.DataDir = cmp.Or(j.DataDir, j.facts.DataDir, filepath.Join(j.host.postgres.home, strconv.Itoa(major), j.Cluster.Name))
 	if hasEntries(j.facts.DataDir) {

@@ -87,7 +87,7 @@ func shown(b bundle.Bundle, key string, values []string) []string {
 	return values
 }
 
-// checkAsAgent refuses a setting on which the member's agent would remark.
+// checkAsAgent refuses a setting that has no effect, or on which the member's agent would remark.
 func checkAsAgent(b bundle.Bundle) error {
 	settings := b.Settings().All()
 	if len(settings) == 0 {
@@ -101,12 +101,18 @@ func checkAsAgent(b bundle.Bundle) error {
 	if err != nil {
 		return err
 	}
-	for _, p := range config.Validate(c, stores.Support()) {
-		for _, v := range settings {
-			if v.Section != spec.HBA && v.Key() == p.Path {
-				err = errors.Join(err, v.Refused(strings.TrimSuffix(p.Message+": "+p.Hint, ": ")))
-			}
+	var errs []error
+	byKey := map[string]spec.Value{}
+	for _, v := range settings {
+		byKey[v.Key()] = v
+		if why := b.Cluster.WhyIdle(b.Host(), v); why != "" {
+			errs = append(errs, v.Refused(why))
 		}
 	}
-	return err
+	for _, p := range config.Validate(c, stores.Support()) {
+		if v, ours := byKey[p.Path]; ours && v.Section != spec.HBA {
+			errs = append(errs, v.Refused(strings.TrimSuffix(p.Message+" — "+p.Hint, " — ")))
+		}
+	}
+	return errors.Join(errs[:min(len(errs), spec.MostProblems)]...)
 }

@@ -147,7 +147,7 @@ func load(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 	s := spec.Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
 	if dir.exists {
 		c, s = spec.Cluster{}, spec.Secrets{}
-		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s), checkNumbers(dir)); err != nil {
+		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s), checkWords(dir)); err != nil {
 			return s, err
 		}
 		if c.Name != r.Name {

@@ -2,13 +2,14 @@ package plan
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
+	"slices"
 
-	"go.yaml.in/yaml/v3"
-
+	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -20,7 +21,7 @@ func DefaultDir(name string) string {
 		var c struct{ Name, ID string }
 		text, _ := nolink.Read(filepath.Join(dir, clusterFile)) // usually there is none
 		_, lacksSecrets := nolink.Stat(filepath.Join(dir, secretsFile))
-		damaged := yaml.Unmarshal(text, &c) != nil
+		damaged := !spec.Peek(text, &c)
 		if dir == name && text != nil || lacksSecrets == nil && (damaged || c.Name == name && c.ID != "") {
 			return dir
 		}
@@ -29,14 +30,15 @@ func DefaultDir(name string) string {
 }
 
 func (d *directory) decode(name string, into any) error {
+	if info, err := nolink.Stat(d.file(name)); err == nil && info.Size() > yamltree.MaxBytes {
+		return fmt.Errorf("%s: %w", d.file(name), yamltree.ErrTooLarge)
+	}
 	text, err := d.need(name)
 	if err != nil {
 		return err
 	}
-	if err := spec.Decode(text, into); err != nil {
-		return fmt.Errorf("%s: %w", d.file(name), err)
-	}
-	return nil
+	problems, _ := errors.AsType[spec.Problems](spec.Decode(text, into))
+	return problems.In(d.file(name))
 }
 
 // put writes a value as YAML. A file that has this value stays, with the user's comments.
@@ -47,21 +49,22 @@ func (d *directory) put(name, comment string, value any) {
 	}
 }
 
-// checkNumbers refuses what YAML would read as octal, or would round.
-func checkNumbers(dir *directory) error {
-	var c struct {
-		Days     yaml.Node `yaml:"certificate_days"`
-		Postgres yaml.Node
-		Ports    struct{ Postgres, REST, Raft yaml.Node }
-	}
-	text, _ := dir.read(clusterFile) // decode reports the errors
-	_ = yaml.Unmarshal(text, &c)     // likewise
-	for _, n := range []yaml.Node{c.Days, c.Postgres, c.Ports.Postgres, c.Ports.REST, c.Ports.Raft} {
-		if regexp.MustCompile(`^0\d|\.0*[1-9]`).MatchString(n.Value) {
-			return fmt.Errorf("%s, line %d: write %s as a whole number without a leading zero", dir.file(clusterFile), n.Line, n.Value)
+// checkWords refuses characters that come with text from a web page, such as typographic quotes around a password. A word that a
+// bundle has already is in use, and stays.
+func checkWords(dir *directory) (err error) {
+	for _, name := range []string{clusterFile, secretsFile} {
+		text, _ := dir.read(name) // decode reports the error
+		odd := spec.OddWords(text)
+		entries, _ := os.ReadDir(dir.path) // openDirectory has read it
+		for _, e := range entries {
+			if len(odd) > 0 && filepath.Ext(e.Name()) == ".tar" {
+				tarred, _ := dir.read(e.Name()) // one that can't be read has no word
+				odd = slices.DeleteFunc(odd, func(p yamltree.Problem) bool { return bytes.Contains(tarred, []byte(p.Word)) })
+			}
 		}
+		err = errors.Join(err, odd.In(dir.file(name)))
 	}
-	return nil
+	return err
 }
 
 // linesOf returns the lines of a member's settings in cluster.yml as it will be written.

@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -167,7 +165,7 @@ func standbyClusters(path string) (found [][2]string) {
 		}
 		text, _ := nolink.Read(file) // likewise
 		dir := filepath.Dir(file)
-		if yaml.Unmarshal(text, &c) == nil && c.StandbyOf.Dir != "" && resolve(dir, c.StandbyOf.Dir) == resolve(path, ".") {
+		if spec.Peek(text, &c) && c.StandbyOf.Dir != "" && resolve(dir, c.StandbyOf.Dir) == resolve(path, ".") {
 			found = append(found, [2]string{c.Name, dir})
 		}
 	}

@@ -1,8 +1,6 @@
 package spec
 
 import (
-	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -103,64 +101,37 @@ func (vs Values) Has(name string) bool {
 	return slices.ContainsFunc(vs, func(v Value) bool { return strings.EqualFold(v.Name, name) })
 }
 
-// UnmarshalYAML keeps the spelling and the line of each value.
-func (vs *Values) UnmarshalYAML(n *yaml.Node) error {
-	if n.Kind != yaml.MappingNode {
-		return fmt.Errorf("line %d: write `name: value` lines here", n.Line)
+// Get returns the first text of a name, or "".
+func (vs Values) Get(name string) string {
+	if i := slices.IndexFunc(vs, func(v Value) bool { return strings.EqualFold(v.Name, name) }); i >= 0 {
+		return vs[i].Text
 	}
-	for pair := range slices.Chunk(n.Content, 2) {
-		if vs.Has(pair[0].Value) {
-			return fmt.Errorf("line %d: %s is set twice", pair[0].Line, pair[0].Value)
-		}
-		if err := vs.read(pair[0].Value, pair[1]); err != nil {
-			return err
-		}
-	}
-	return nil
+	return ""
 }
 
-func (vs *Values) read(name string, n *yaml.Node) error {
-	items := []*yaml.Node{n}
-	if n = cmp.Or(n.Alias, n); n.Kind == yaml.SequenceNode && len(n.Content) > 0 {
-		items = n.Content
-	}
-	for _, item := range items {
-		item = cmp.Or(item.Alias, item)
-		tagged := item.Style&yaml.TaggedStyle != 0 && item.Tag != "!!str"
-		if item.Kind != yaml.ScalarNode || item.Tag == "!!null" || tagged {
-			return fmt.Errorf("line %d: %s has no plain value: write one, in quotes if it is empty or has signs", item.Line, cmp.Or(name, "a rule"))
-		}
-		*vs = append(*vs, Value{Name: name, Text: strings.TrimSuffix(item.Value, "\n"), Line: item.Line}) // a block ends with a line break
-	}
-	return nil
-}
+// UnmarshalYAML is for callers that read only a part of a file, with the YAML library.
+func (vs *Values) UnmarshalYAML(n *yaml.Node) error { return Decode(Encode("", n), vs) }
 
 // MarshalYAML quotes whatever would not be read back as the same text.
 func (vs Values) MarshalYAML() (any, error) {
-	all := &yaml.Node{Kind: yaml.MappingNode}
-	for i, v := range vs {
-		if vs[:i].Has(v.Name) {
-			continue
-		}
-		value := list(slices.DeleteFunc(slices.Clone(vs), func(other Value) bool { return other.Name != v.Name }))
+	all, byName := &yaml.Node{Kind: yaml.MappingNode}, map[string]Values{}
+	for _, v := range vs {
+		byName[strings.ToLower(v.Name)] = append(byName[strings.ToLower(v.Name)], v)
+	}
+	for _, v := range vs {
+		value := list(byName[strings.ToLower(v.Name)])
+		delete(byName, strings.ToLower(v.Name))
 		if len(value.Content) == 1 {
-			value = value.Content[0]
+			all.Content = append(all.Content, scalar(v.Name), value.Content[0])
+		} else if len(value.Content) > 1 {
+			all.Content = append(all.Content, scalar(v.Name), value)
 		}
-		all.Content = append(all.Content, scalar(v.Name), value)
 	}
 	return all, nil
 }
 
-// UnmarshalYAML keeps the line of each rule.
-func (r *Rules) UnmarshalYAML(n *yaml.Node) error {
-	switch {
-	case n.Kind != yaml.SequenceNode:
-		return fmt.Errorf("line %d: pg_hba is a list: begin each rule with a dash", n.Line)
-	case len(n.Content) == 0:
-		return nil
-	}
-	return (*Values)(r).read("", n)
-}
+// UnmarshalYAML is like that of Values.
+func (r *Rules) UnmarshalYAML(n *yaml.Node) error { return Decode(Encode("", n), r) }
 
 // MarshalYAML writes the rules' texts.
 func (r Rules) MarshalYAML() (any, error) { return list(r), nil }

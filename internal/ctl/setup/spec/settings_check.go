@@ -1,6 +1,7 @@
 package spec
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -26,13 +27,23 @@ var (
 	agentsRoles      = regexp.MustCompile(`^((` + Superuser + `|` + Replication + `)(,\s*|$))+$`)
 )
 
+var timerKeys = []string{"OnCalendar", "RandomizedDelaySec", "AccuracySec"}
+
+func didYouMean(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " — did you mean `" + name + "`?"
+}
+
 // Refused is the error for a bad value. It doesn't quote the value, which may be a secret.
 func (v Value) Refused(why string) error {
-	return fmt.Errorf("cluster.yml, line %d: %s %s", v.Line, v.Key(), why)
+	return fmt.Errorf("cluster.yml, line %d: %s %s", v.Line, shownKey(v.Key()), why)
 }
 
 // checkSettings finds what is wrong on any host. `regent join` also asks the host's programs.
-func (c Cluster) checkSettings() (err error) {
+func (c Cluster) checkSettings() error {
+	var errs []error
 	for _, h := range append([]Host{{Settings: c.Settings}}, c.Hosts...) {
 		all := h.All()
 		for i, v := range all {
@@ -50,12 +61,56 @@ func (c Cluster) checkSettings() (err error) {
 			case c.Backups.To != "" && v.Section == Parameters && archiveParameter.MatchString(v.Name):
 				why = "is set by `regent init`, for the backups"
 			}
-			if why != "" {
-				err = errors.Join(err, v.Refused(why))
+			if why != "" && len(errs) < MostProblems {
+				errs = append(errs, v.Refused(why))
 			}
 		}
 	}
-	return err
+	return errors.Join(errs...)
+}
+
+var (
+	optionName = regexp.MustCompile(`^[a-z0-9-]+$`)
+	remoteHost = regexp.MustCompile(`^repo\d+-host$`)
+)
+
+// WhyIdle continues a sentence that begins with the key of one of a member's values, if that value has no effect on any host.
+// It is no part of Check, because earlier releases accepted such values, and their bundles must still open.
+func (c Cluster) WhyIdle(h Host, v Value) string {
+	switch v.Section {
+	case Tags:
+		from, known := c.Host(v.Text)
+		if meant := config.MeantTag(v.Name); meant != "" && meant != v.Name {
+			return "would be a custom tag, which has no effect" + didYouMean(meant)
+		}
+		if v.Name == "replicatefrom" && v.Text != "" && h.Tags.Has(v.Name) && (!known || from.Witness || from.Name == h.Name) {
+			return "has no effect, because it names no other member: the members are " + Names(c.Members())
+		}
+	case PgBackRest:
+		return idleOption(v, h.PgBackRest, c.PgBackRest)
+	}
+	return ""
+}
+
+// idleOption knows the cases that pgBackRest itself does not report.
+func idleOption(v Value, own, shared Values) string {
+	get := func(name string) string { return cmp.Or(own.Get(name), shared.Get(name)) }
+	switch name := strings.Trim(strings.ReplaceAll(strings.ToLower(v.Name), "_", "-"), "-"); {
+	case name != v.Name && optionName.MatchString(name):
+		return "is no option of pgBackRest, whose names have dashes and lower case" + didYouMean(name)
+	case name == "delta" && v.Text == "n":
+		return "has no effect, because a new member is restored with --delta, and n is the default otherwise"
+	case name == "backup-standby" && v.Text != "n":
+		return "cannot work, because the primary makes the backups, and its pgBackRest knows no standby"
+	case (name == "spool-path" || name == "archive-get-queue-max") && get("archive-async") != "y":
+		return "has no effect without `archive-async: y`"
+	case name == "compress-level" && get("compress-type") == "none":
+		return "has no effect with `compress-type: none`"
+	case (name == "cmd-ssh" || name == "compress-level-network") &&
+		!slices.ContainsFunc(slices.Concat(own, shared), func(other Value) bool { return remoteHost.MatchString(other.Name) }):
+		return "has no effect, because no repository is on another host"
+	}
+	return ""
 }
 
 // fault continues a sentence that begins with the key. It is empty for a good value.
@@ -75,8 +130,8 @@ func (v Value) fault() string {
 		return ""
 	case v.Text == "" || !isSetting(v.Text):
 		return "is empty, or begins or ends with a space"
-	case v.Section == Timer && !slices.Contains([]string{"OnCalendar", "RandomizedDelaySec", "AccuracySec"}, v.Name):
-		return "is none of OnCalendar, RandomizedDelaySec and AccuracySec"
+	case v.Section == Timer && !slices.Contains(timerKeys, v.Name):
+		return "is none of OnCalendar, RandomizedDelaySec and AccuracySec" + didYouMean(config.Closest(v.Name, timerKeys))
 	case managedOption.MatchString(v.Name):
 		return "is set by `regent init`: see its options"
 	case retentionOption.MatchString(v.Name) && !count.MatchString(v.Text):
