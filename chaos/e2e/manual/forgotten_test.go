@@ -62,7 +62,7 @@ func (n *network) removeAHostThatComesBack() {
 	n.await("pg1", "regent remove --member pg3 --force")
 	n.plan("regent init shop --remove pg3 --witness backup="+addresses["backup"], "pg1", "pg2", "backup")
 	n.say("backup", "apt-get install -y ./regent_*.deb")
-	n.await("backup", "regent join backup.tar")
+	n.say("backup", "regent join backup.tar")
 	n.say("pg1", "regent join pg1.tar")
 	n.say("pg2", "regent join pg2.tar")
 	n.say("pg3", "systemctl start --no-block regent")

@@ -183,12 +183,6 @@ func warnings(r plan.Result, dir string) (all []string) {
 		warn(len(change.TakenAway) > 0, "this takes away from %s:\n  %s",
 			strings.Join(change.Hosts, ", "), strings.Join(change.TakenAway, "\n  "))
 	}
-	timed := func(h spec.Host) bool {
-		s := c.SettingsOf(h)
-		return s.Timer.Has("OnCalendar") && len(s.Regent.Backup) == 0
-	}
-	warn(len(r.Changes) > 0 && slices.ContainsFunc(c.Members(), timed),
-		"a backup is also made when the last one is 26 hours old. For a longer interval, set regent.backup.max_age in cluster.yml.")
 	if was := r.Before; was != nil {
 		gone := document.Without(was.Clients, c.Clients)
 		warn(len(gone) > 0, "%s is no longer among the clients, so applications there may be locked out. To keep it, give --clients %s",
@@ -198,10 +192,6 @@ func warnings(r plan.Result, dir string) (all []string) {
 			warn(!stays, "%s is no longer planned. It can still log in and control the cluster. "+
 				"To shut it out, run `regent apply %s --rotate`.", h.Name, c.Name)
 		}
-		warn(was.Creation != c.Creation, "--database, --user, --locale and --async take effect only when the cluster is created. "+
-			"If it exists, give the former values again, and use SQL or `regent edit-config`.")
-		warn(!was.AcrossSites() && c.AcrossSites() && !c.Creation.Async, "if the cluster exists, make its commits wait for another site "+
-			"after all hosts have joined: regent edit-config -s synchronous_cross_site=remote_only")
 	}
-	return all
+	return append(all, r.Cautions()...)
 }

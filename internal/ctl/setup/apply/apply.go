@@ -194,7 +194,7 @@ func (r *run) carryOut(ctx context.Context) error {
 	for _, c := range r.clusters {
 		c.look(ctx)
 		c.findDrift(ctx)
-		r.warn(c.drift...)
+		r.warn(append(c.pendingRestart(), c.drift...)...)
 	}
 	if !r.Rotate {
 		for _, other := range r.clusters[0].StandbyClusters {
@@ -246,7 +246,7 @@ func (r *run) conclude() error {
 	if skipped := r.skipped(); len(skipped) > 0 {
 		except = ", but " + join(skipped) + " was skipped"
 	}
-	drifts := slices.ContainsFunc(r.clusters, func(c *cluster) bool { return len(c.drift) > 0 })
+	drifts := slices.ContainsFunc(r.clusters, func(c *cluster) bool { return len(c.drift)+len(c.state.PendingRestart) > 0 })
 	switch {
 	case drifts && r.Check:
 		return &session.ExitError{Code: CodeDiffers}

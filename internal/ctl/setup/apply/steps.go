@@ -215,6 +215,17 @@ func (r *run) restart(ctx context.Context, c *cluster) error {
 	if !r.Restart || r.Patch != "" || c.unknown == nil && len(c.state.PendingRestart) == 0 {
 		return nil
 	}
-	_, err := r.step(ctx, "Restarting PostgreSQL.", c.helpers()[0], onhost.Request{Verb: onhost.Restart})
-	return err
+	request := onhost.Request{Verb: onhost.Restart}
+	if len(c.members()) == 1 {
+		request.Verb = onhost.RestartInPlace
+	}
+	if _, err := r.step(ctx, "Restarting PostgreSQL.", c.helpers()[0], request); err != nil {
+		return err
+	}
+	c.look(ctx)
+	if leader := c.leader(); leader != nil && c.Cluster.Backups.To != "" { // it may only now have begun to archive
+		_, err := r.do(ctx, leader, onhost.Request{Verb: onhost.FirstBackup})
+		return err
+	}
+	return nil
 }

@@ -92,7 +92,10 @@ func (r *run) stepsOf(c *cluster) (steps []string) {
 	}
 	if waiting := c.toRestart(); r.Restart && r.Patch == "" && len(waiting) > 0 {
 		text := "Restart PostgreSQL on " + join(waiting) + ", one after the other"
-		if slices.Contains(waiting, c.state.Leader) && len(c.members()) > 1 {
+		switch {
+		case len(c.members()) == 1:
+			text = "Restart PostgreSQL. The database is down meanwhile"
+		case slices.Contains(waiting, c.state.Leader):
 			text += ", with one switchover"
 		}
 		steps = append(steps, text+".")
@@ -109,17 +112,15 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	for _, g := range grouped(c.hosts, func(h *host) []string { return h.warnings }) {
 		all = append(all, join(g.hosts)+": "+g.text)
 	}
-	restarts := r.Restart || r.Patch != ""
-	for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.restart)} }) {
-		if !restarts {
-			all = append(all, fmt.Sprintf("%s takes effect on %s only after a restart. --restart does that, with one switchover.",
-				g.text, join(g.hosts)))
+	if !r.Restart && r.Patch == "" {
+		for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.restart)} }) {
+			all = append(all, fmt.Sprintf("%s takes effect on %s only after a restart. --restart does that.", g.text, join(g.hosts)))
 		}
+		all = append(all, c.pendingRestart()...)
 	}
-	for _, text := range c.drift {
-		if !restarts || !strings.HasSuffix(text, pendingRestart[strings.Index(pendingRestart, " needs"):]) {
-			all = append(all, text)
-		}
+	all = append(all, c.drift...)
+	if c.exists() {
+		all = append(all, c.Cautions()...)
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
 		all = append(all, h.Name+" is skipped, and keeps its former plan and passwords. When it is back, run the command again.")

@@ -185,7 +185,6 @@ func (c *cluster) findDrift(ctx context.Context) {
 		"somebody has removed the vote of %s. To give it back, stop Regent there, delete /var/lib/regent/raft, and repeat the command.")
 	note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
 		"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
-	note(c.state.PendingRestart, pendingRestart)
 	note(names(those(c.leaving, c.outOfReach)),
 		"%s has left the plan, but still runs, and this run has no connection to it. Stop Regent there, and repeat the command.")
 	reply, err := c.comparePasswords(ctx)
@@ -194,7 +193,13 @@ func (c *cluster) findDrift(ctx context.Context) {
 		"the role %s has another password than secrets.yml. Write its present password there, or a new one.")
 }
 
-const pendingRestart = "PostgreSQL on %s needs a restart for a changed parameter. --restart does that, with one switchover."
+// pendingRestart is the drift that an option mends.
+func (c *cluster) pendingRestart() []string {
+	if len(c.state.PendingRestart) == 0 {
+		return nil
+	}
+	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. --restart does that."}
+}
 
 // successorOf returns the planned host that has the name or the address of one that leaves.
 func (c *cluster) successorOf(old spec.Host) *host {

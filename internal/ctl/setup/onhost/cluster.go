@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/ctl/rolling"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/store"
 )
 
@@ -51,6 +52,8 @@ func onCluster(ctx context.Context, a *session.App, r Request) (State, error) {
 		return State{}, repeat(ctx, s.App, 20*time.Second, func() error { return takeVote(ctx, s, r.Name) })
 	case Remove:
 		return State{}, repeat(ctx, s.App, removalWait, func() error { return remove(ctx, *s, events.NodeName(r.Name)) })
+	case RestartInPlace:
+		return State{}, system(ctx, "regent", "--config-file", render.MemberFile, "restart", s.Name, "--pending", "--force")
 	case Restart:
 		all := func(_ context.Context, c session.Cluster) ([]session.Member, error) { return c.All, nil }
 		return State{}, rolling.Restart(ctx, s, rolling.RestartOptions{Choose: all, Pending: true, Force: true, Request: []byte("{}")})

@@ -58,6 +58,10 @@ const (
 	Remove Verb = "remove"
 	// Restart is a rolling restart of the members that wait for one.
 	Restart Verb = "restart"
+	// RestartInPlace is for a cluster with one member.
+	RestartInPlace Verb = "restart-in-place"
+	// FirstBackup begins a backup on the primary, if the cluster has never had one.
+	FirstBackup Verb = "first-backup"
 )
 
 // Request has the fields that its verb names.
@@ -148,6 +152,8 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 		err = patch(ctx, a, r.Text)
 	case Reboot:
 		err = system(ctx, "systemctl", "reboot")
+	case FirstBackup:
+		err = system(ctx, "systemctl", "start", "regent-backup-first.service")
 	case Clients:
 		reply.Names, err = clients(ctx)
 	case ComparePasswords:

@@ -75,7 +75,7 @@ func system(ctx context.Context, program string, args ...string) error {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.WaitDelay = time.Second
 	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("run %s %s: %w: %s", program, args[0], err, strings.TrimSpace(string(said)))
+		return fmt.Errorf("run %s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(said)))
 	}
 	return nil
 }
