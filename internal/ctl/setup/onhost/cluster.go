@@ -93,13 +93,13 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 	state := State{Leader: string(c.Leader.Name), Standby: c.StandbyCluster(), Paused: c.Paused()}
 	for _, m := range c.Members {
 		state.Members = append(state.Members, string(m.Name))
-		if m.PendingRestart {
-			state.PendingRestart = append(state.PendingRestart, string(m.Name))
-		}
 	}
 	for _, r := range s.App.Survey(ctx, s.Config, c.Members) {
 		if r.Unreachable == "" {
 			state.Answering = append(state.Answering, string(r.Member))
+		}
+		if r.Key.PendingRestart { // the key in the store may be from before a restart
+			state.PendingRestart = append(state.PendingRestart, string(r.Member))
 		}
 		if r.Streaming {
 			state.Streaming = append(state.Streaming, string(r.Member))
