@@ -50,6 +50,9 @@ func applyCommand(a *session.App) *cobra.Command {
 		if cmd.Flags().Changed("patch") && (strings.TrimSpace(o.Patch) == "" || strings.HasPrefix(o.Patch, "-")) {
 			return session.Usage(cmd, "--patch takes a command, such as 'apt-get -y upgrade'. To reboot only, give: --patch true")
 		}
+		if o.Rotate && (o.Restart || o.Patch != "") { // after a failure of those, the same command would begin another rotation
+			return session.Usage(cmd, "give --rotate without --restart and --patch, and run those afterwards")
+		}
 		here, _ := os.Hostname() // it is only for a message
 		o.Who = fmt.Sprintf("%s@%s since %s", a.Variable("USER"), here, a.Env.Now().Format(time.DateTime+" MST"))
 		return apply.Run(ctx, a, o, dialer(a))

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/ctl/ctltest"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
 )
 
@@ -57,5 +58,16 @@ func TestPendingWorkOpensWhole(t *testing.T) {
 	a.init("shop pg4=10.0.0.14")
 	if _, p, err := plan.Progress(a.dir); err != nil || len(p.Removed) != 1 || !p.LastRound || a.files()["pending.yml"] != string(sample) {
 		t.Errorf("%v: %+v\n%s", err, p, a.files()["pending.yml"])
+	}
+}
+
+func TestARotationIsNotCombinedWithARestartOrAPatchDay(t *testing.T) {
+	for _, other := range []string{"--restart", "--patch=true"} {
+		var said strings.Builder
+		env := ctltest.Empty(t).Env(strings.NewReader(""), &said, &said)
+		code := ctltest.Execute(t.Context(), env, []string{"apply", "shop", "--rotate", other})
+		if code != 2 || !strings.Contains(said.String(), "give --rotate without") {
+			t.Errorf("%s: %d\n%s", other, code, &said)
+		}
 	}
 }

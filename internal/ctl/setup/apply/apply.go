@@ -95,6 +95,7 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 	case faults != nil:
 		return fmt.Errorf("%w\nNothing was changed", faults)
 	case r.Check && hasWork:
+		a.Println("Without --check, the command would apply this.")
 		return &session.ExitError{Code: CodeDiffers}
 	case r.Check:
 		return r.conclude()

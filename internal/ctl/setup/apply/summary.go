@@ -159,6 +159,9 @@ func (r *run) rotationWarnings() (all []string) {
 	if !r.Rotate || first.Round != plan.RoundTrust {
 		return nil
 	}
+	if skipped := r.skipped(); len(skipped) > 0 {
+		return []string{"the command will stop after round 1, because round 2 would lock out " + join(skipped) + "."}
+	}
 	if first.SameAuthority {
 		return []string{"your own authority stays, and so do all its certificates. To replace it, first run `regent init " + r.Name +
 			" --rotate 1` with the --ca-cert and --ca-key of another root."}

@@ -51,7 +51,7 @@ func (j *join) checkTrust(ctx context.Context) error {
 	if j.changes(`^(raft\.password|regent\.raft\.accept_password)$`) {
 		lost = append(lost, document.Without(j.voters.now, j.voters.next)...)
 		for _, h := range j.Cluster.Hosts {
-			if h.Name != j.For && j.voters.asked && !slices.Contains(slices.Concat(j.voters.now, j.voters.next), h.Name) {
+			if !j.driven && h.Name != j.For && j.voters.asked && !slices.Contains(slices.Concat(j.voters.now, j.voters.next), h.Name) {
 				j.app.Errorf("Warning: the store's server on %s does not answer, so its passwords were not checked. Join there too.\n", h.Name)
 			}
 		}
@@ -142,6 +142,7 @@ func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 	}
 	for name, address := range j.otherServers() {
 		switch p, err := askServer(ctx, address); {
+		case err != nil && j.driven: // apply goes there too, or knows that it doesn't
 		case err != nil:
 			j.app.Errorf("Warning: PostgreSQL of %s does not answer, so its certificates were not checked. Join there too.\n", name)
 		case p.worksWith(now) && !p.worksWith(next):
