@@ -149,6 +149,8 @@ has_sshd() { [[ -x /usr/sbin/sshd ]] && command -v ssh >/dev/null; }
 
 has_sudo() { command -v sudo >/dev/null; }
 
+has_ansible() { command -v ansible-playbook >/dev/null; }
+
 has_curl() { command -v curl >/dev/null; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null && command -v gpg-agent >/dev/null; }
@@ -193,6 +195,7 @@ readonly beyond_the_gate=(
 	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
 	'has_iptables|iptables|iptables, which puts a firewall between members'
+	'has_ansible|ansible-core|Ansible, which runs the playbook of the manual'
 	'has_curl|curl|curl, for machines on which the manual is followed'
 	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'

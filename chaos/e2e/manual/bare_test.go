@@ -47,7 +47,7 @@ cp -r /etc/apt "$draft/etc/" # where packages are had from here
 chroot "$draft" sh -ec 'mkdir -p /srv/packages/partial && cd /srv/packages
 apt-get update
 apt-get install -y --download-only -o Dir::Cache::archives=/srv/packages procps postgresql postgresql-client haproxy pgbouncer pgbackrest \
-	barman prometheus curl iproute2 iputils-arping
+	barman prometheus curl iproute2 iputils-arping ansible-core
 apt-ftparchive packages . >Packages
 echo "deb [trusted=yes] file:/srv/packages ./" >/etc/apt/sources.list.d/own.list'
 mv -T "$draft" "$BARE"`, "BARE="+dir)

@@ -87,8 +87,7 @@ func TestEachDriverLeavesASilentPrimary(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect " +
-		"connect#connect-applications connect#libpq connect#jdbc")
+	n.play(connected + "connect#connect-applications connect#libpq connect#jdbc")
 	n.say("pg1", "regent edit-config --force --quiet -s ttl=30 -s loop_wait=10 -s retry_timeout=10") // the defaults
 	clients, primary := n.installDrivers(), n.leader("pg1")
 	const ask = `psql -At 'host=localhost port=5000 user=app password=change-me-4' -c `
@@ -128,7 +127,7 @@ func TestJavaConnectsAsJoinSetsItUp(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect")
+	n.play(connected)
 	n.put("app", "Query.java", javaQuery)
 	n.say("app", "javac Query.java")
 	const (
@@ -147,7 +146,7 @@ func TestARouterIsOperated(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect router#use-it")
+	n.play(connected + "router#use-it")
 	n.say("app", writer)
 	n.expect("pg1", "regent doctor || true", "The router on app 127.0.0.1:5000 follows the primary")
 	n.say("app", `export PGSERVICEFILE=/etc/regent-clients/shop/pg_service
@@ -184,8 +183,7 @@ func TestAVirtualIPLeavesAKilledMember(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play("install#1-packages install#2-plan-the-cluster install#3-join install#4-connect " +
-		"connect#connect-applications connect#libpq connect#a-virtual-ip")
+	n.play(connected + "connect#connect-applications connect#libpq connect#a-virtual-ip")
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2")
 	const has, down = "ip -o address | grep -F 10.0.0.100", "systemctl show regent | grep -x ActiveState=failed"
 	primary := n.leader("pg1")

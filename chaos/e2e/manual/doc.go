@@ -6,7 +6,7 @@
 //
 //	```sh on pg1 pg2       run as root on each of these hosts, one after the other
 //	```sh on pg1 until     the same, repeated until it succeeds and prints what the next block shows
-//	```yaml at pg1:/path   a file to write; several places may be named
+//	```yaml at pg1:/path   a file to write; several places may be named, and ~ is root's home
 //	```yaml into pg1 pg2   settings to merge into the member's file on these hosts; a list that begins with … is extended
 //	```yaml into pg1 without raft a.b   the same, after removing these keys
 //	```yaml into admin     settings to merge into shop/cluster.yml; a list with one host is merged into that host's entry
@@ -18,8 +18,8 @@
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
 //	<!-- carry pg3 app -->               copy the bundles of `regent init` from admin to these hosts
-//	<!-- carry app-dr -->                the same for the standby cluster's clients.tar
-//	<!-- apply pg1 pg2 -->               run `regent init` again, and join on these members
+//	<!-- apply -->                       run `regent apply shop` on admin
+//	<!-- join pg1 pg2 -->                run `regent init` again, carry the bundles, and join on these members
 //	<!-- follow hosts#add-a-host -->     follow that place now
 //	<!-- lead pg2 -->                    make this member the leader of a cluster in quorum mode
 //	<!-- old-server pg4 -->              start a PostgreSQL with a database to import
@@ -28,6 +28,8 @@
 //	<!-- copy FILE from pg1 on app -->   copy a file of root's home
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd, "postgres 19", pgbackrest
+//
+// The tests answer the question of `regent apply` by adding --yes. admin reaches all hosts by ssh, as ssh_test.go describes.
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.
 //

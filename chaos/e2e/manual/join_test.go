@@ -118,7 +118,7 @@ first=$(runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full 
 regent query -c 'DROP TABLE kept'; regent backup
 regent restore --to-name good --arg=--set=$first --force; regent restore --finish --force
 regent query -c 'CREATE TABLE later ()'; runuser -u postgres -- pgbackrest --stanza=shop check`)
-	n.play("hosts#add-a-host")
+	n.play("reference/bundles#add-a-host")
 	n.expect("pg4", "journalctl -u regent", "not in the history")
 	if err := n.machine("pg4").Unplug(); err != nil {
 		t.Fatal(err)
@@ -291,7 +291,7 @@ func TestAVoterIsMovedToAnotherAddressAndRemoved(t *testing.T) {
 	if said, failed := n.atOnce("regent join pg?.tar"); failed != 0 {
 		t.Fatal(said)
 	}
-	n.play("hosts#add-a-host")
+	n.play("reference/bundles#add-a-host")
 	if err := n.machine("pg3").Unplug(); err != nil {
 		t.Fatal(err)
 	}
@@ -327,24 +327,29 @@ func TestEditsAndChangesOfThePlanBothHold(t *testing.T) {
 	n.expect("pg2", join+" --check", "shared_buffers: 200MB", `repo1-retention-full: "30"`)
 
 	n.plan(`cp -a shop kept; cat >> shop/cluster.yml <<END
-postgresql: {parameters: {jit: perhaps}}
-pgbackrest: {compress-type: zip, retain: 3}
+postgresql: {parameters: {jit: perhaps, ssl_crl_file: gone.crl, log_directory: pglog}}
+pgbackrest: {compress-type: zip, retain: 3, type: diff}
 backup_timer: {OnCalendar: nightly}
 END
 regent init shop`, "pg1")
 	n.refused("pg1", join, "cluster.yml, line")
-	n.expect("pg1", "! "+join, "jit is refused", "compress-type is refused", "retain is refused", "OnCalendar is refused")
+	n.expect("pg1", "! "+join, "jit is refused", "compress-type is refused", "retain is refused", "OnCalendar is refused", "ssl_crl_file is refused", "pgbackrest.type is refused")
 
 	n.plan(`rm -r shop; mv kept shop; sed -i 's/^replication: .*/replication: second-one/' shop/secrets.yml; regent init shop`, members...)
 	n.say("pg1", `regent query -c "ALTER ROLE replicator PASSWORD 'second-one'"; `+join)
 	n.expect("pg1", "! regent doctor", "pg3 is behind pg1")
-	n.play("hosts#change-a-setting")
+	n.plan(`cat >> shop/cluster.yml <<END
+postgresql: {parameters: {work_mem: 16MB}}
+pgbackrest: {repo1-retention-full: 30}
+backup_timer: {OnCalendar: '04:00'}
+END`)
+	n.playBlocks(block{do: "join", args: members})
 	n.expect("pg3", "grep shared_buffers /etc/regent/patroni.yml; systemctl show -p TimersCalendar regent-backup.timer", "200MB", "04:00:00")
 	n.say("pg1", "regent switchover --force")
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2; regent query -c 'SHOW work_mem' | grep 16MB")
 	n.say("admin", "cp shop/monitoring.tar /srv/backup")
 	n.expect("app", "regent join /srv/backup/monitoring.tar; test ! -e /etc/regent-clients/shop/uri", "prometheus.yml")
-	n.play("hosts#add-a-host")
+	n.play("reference/bundles#add-a-host")
 	n.expect("pg4", "cat"+stanza+"; regent doctor || true", "retention-full=30", "nothing is wrong with the settings")
 	n.expect("pg4", "regent query -c 'SELECT count(*) FROM pg_stat_statements'; regent show-config", "log_lock_waits")
 }

@@ -34,10 +34,15 @@ var tours = []string{
 	"install security monitor callbacks delayed-replica",
 	"install databases uninstall",
 	// After a restart, each member needs the new passwords.
-	byHand + "by-hand-operate#add-a-member operate#remove-a-member by-hand-operate#change-the-database-passwords " +
+	byHand + "by-hand-operate#add-a-member by-hand-operate#remove-a-member by-hand-operate#change-the-database-passwords " +
 		"upgrade#minor-upgrade-of-postgresql",
 	withBackups + "by-hand-operate#prometheus monitor#prometheus-and-grafana by-hand-operate#replace-a-dead-host " +
 		"backup#make-and-list-backups",
+	"install hosts#change-a-setting hosts#change-an-option hosts#renew-the-certificates hosts#patch-and-reboot-the-hosts " +
+		"hosts#check-for-differences",
+	joined + bundles + "#change-the-plan " + bundles + "#add-a-host " + bundles + "#remove-a-host " + bundles + "#replace-a-dead-host",
+	joined + bundles + "#change-a-password " + bundles + "#replace-the-certificate-authority",
+	"install#1-packages " + bundles + "#with-ansible",
 	"by-hand backup#make-and-list-backups restore#verify-the-backup",
 	"by-hand#1-packages by-hand#certificates by-hand#the-file by-hand#3-start by-hand#the-first-backup backup#make-and-list-backups",
 	twoSites + "standby-drill",
@@ -49,7 +54,10 @@ const (
 	// byHand is a cluster with the smallest file: without TLS or backups.
 	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
 	withBackups = byHand + "by-hand-backup "
-	twoSites    = "install#1-packages install#2-plan-the-cluster install#3-join install#4-connect standby-cluster#create-a-standby-cluster "
+	connected   = "install#1-packages install#2-plan-the-cluster install#3-apply-the-plan install#4-connect "
+	twoSites    = connected + "standby-cluster#create-a-standby-cluster "
+	// joined is a cluster whose bundles were carried by hand.
+	joined = "install#1-packages " + bundles + "#create-a-cluster "
 )
 
 // fixedTours is how many of the tours, from the first on, a plain `go test` follows.
@@ -71,7 +79,7 @@ func TestTheManualIsFollowed(t *testing.T) {
 		chosen = []string{*follow}
 	}
 	for i, tour := range chosen {
-		t.Run(strings.ReplaceAll(tour, " ", "-"), func(t *testing.T) {
+		t.Run(strings.NewReplacer(" ", "-", "reference/", "").Replace(tour), func(t *testing.T) {
 			if i >= fixedTours {
 				testset.OnlyAll(t)
 			}

@@ -48,7 +48,10 @@ func blocksIn(t *testing.T, place string) []block {
 	return found
 }
 
-const readme = "the project's README"
+const (
+	readme  = "the project's README"
+	bundles = "reference/bundles" // the only page of the reference with steps to follow
+)
 
 // manualPages are all pages for users, by their names without .md.
 func manualPages(t *testing.T) map[string][]block {
@@ -58,13 +61,13 @@ func manualPages(t *testing.T) map[string][]block {
 		t.Fatalf("%d pages: %v", len(files), err)
 	}
 	pages := map[string][]block{}
-	for _, file := range append(files, "../../../README.md") {
+	for _, file := range append(files, "../../../docs/"+bundles+".md", "../../../README.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		name := strings.TrimSuffix(filepath.Base(file), ".md")
-		if strings.HasSuffix(file, "../README.md") && !strings.Contains(file, "docs") {
+		name := strings.TrimSuffix(strings.TrimPrefix(file, "../../../docs/"), ".md")
+		if file == "../../../README.md" {
 			name = readme
 		}
 		pages[name] = blocks(t, name, string(text))
@@ -138,7 +141,7 @@ func parseFence(t *testing.T, page string, line int, info string) *block {
 			b.till = true
 		case len(rest) > 0 && rest[0] == "on":
 			b.on = append(b.on, w)
-		case len(rest) > 0 && rest[0] == "at" && strings.Contains(w, ":/"):
+		case len(rest) > 0 && rest[0] == "at" && (strings.Contains(w, ":/") || strings.Contains(w, ":~/")):
 			b.at = append(b.at, w)
 		default:
 			t.Errorf("%s: what does %q mean?", b, w)

@@ -13,7 +13,7 @@ import (
 // Some test runs every instruction of every page, and no mere example looks like an instruction.
 func TestEverythingIsFollowed(t *testing.T) {
 	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts + " " + productionParts + " " +
-		secondYearParts)
+		secondYearParts + " hosts#add-a-host hosts#remove-a-host") // operate.md has those followed
 	for _, place := range followed {
 		blocksIn(t, place) // detects a renamed heading even if its tour does not run
 	}

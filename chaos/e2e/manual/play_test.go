@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -229,7 +230,9 @@ func (n *network) follow(b block) error {
 	case "carry":
 		return n.carry(b.args)
 	case "apply":
-		return n.apply(b.args)
+		return n.run(block{on: []string{"admin"}, text: "regent apply shop"})
+	case "join":
+		return n.joinAgain(b.args)
 	case "follow":
 		n.play(what)
 		return nil
@@ -288,8 +291,8 @@ CREATE TABLE customers AS SELECT generate_series(1, 1000) AS id;
 GRANT SELECT ON customers TO reader;
 EOF`
 
-// apply brings a change of cluster.yml to some members, as hosts.md describes.
-func (n *network) apply(members []string) error {
+// joinAgain brings a change of cluster.yml to some members by hand, as bundles.md describes.
+func (n *network) joinAgain(members []string) error {
 	n.Helper()
 	if err := n.run(block{on: []string{"admin"}, text: "regent init shop"}); err != nil {
 		return err
@@ -315,8 +318,14 @@ func (n *network) repeat(steps []block, on string) error {
 	return nil
 }
 
+// asking matches the command that waits for its reader's answer.
+var asking = regexp.MustCompile(`(?m)^regent apply [\w-]+`)
+
 func (n *network) run(b block) error {
 	n.Helper()
+	if !strings.Contains(b.text, " --check") {
+		b.text = asking.ReplaceAllString(b.text, "$0 --yes")
+	}
 	if admin := n.all["admin"]; admin != nil && strings.Contains(b.text, "change-me-1") { // as the page tells its readers to
 		if password, err := admin.Run(n.ctx, "sed -n 's/^rest: //p' shop/secrets.yml"); err == nil {
 			b.text = strings.ReplaceAll(b.text, "change-me-1", strings.TrimSpace(password))
@@ -374,7 +383,7 @@ func (n *network) write(b block) error {
 		m := n.machine(name)
 		file := filepath.Join(n.TempDir(), "file")
 		err := os.WriteFile(file, []byte(b.text), 0o600)
-		if err = errors.Join(err, m.Copy(n.ctx, file, path)); err != nil {
+		if err = errors.Join(err, m.Copy(n.ctx, file, strings.Replace(path, "~", "/root", 1))); err != nil {
 			return err
 		}
 	}

@@ -13,18 +13,15 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// productionParts are the places that the tours of init and join follow, besides install.
-const productionParts = "hosts#change-a-setting hosts#add-a-host hosts#renew-the-certificates restore#when-all-hosts-are-lost"
+// productionParts are the places that only TestFromBareHostsToProduction follows.
+const productionParts = "restore#when-all-hosts-are-lost"
 
-// carry copies archives from admin to hosts, as a reader does with scp.
+// carry copies bundles from admin to hosts, as a reader does with scp.
 func (n *network) carry(names []string) error {
 	for _, name := range names {
 		source, target := "shop*/"+name+".tar", name+".tar" // a member is in one of the two clusters
-		switch name {
-		case "app":
+		if name == "app" {
 			source, target = "shop/clients.tar", "clients.tar"
-		case "app-dr":
-			name, source, target = "app", "shop-dr/clients.tar", "shop-dr.tar"
 		}
 		if err := n.copy("admin", source, name, target); err != nil {
 			return err
@@ -163,7 +160,7 @@ func TestFromBareHostsToProduction(t *testing.T) {
 	n.play("install#1-packages")
 	begun := time.Now()
 	n.play("install#2-plan-the-cluster")
-	n.play("install#3-join")
+	n.play("install#3-apply-the-plan")
 	t.Logf("from init to three running members, a first backup and doctor's verdict: %.1f s", time.Since(begun).Seconds())
 	n.play("install#4-connect")
 	n.play("install#5-monitor")
@@ -205,7 +202,7 @@ promtool query instant http://localhost:9090 regent_certificate_expiry_timestamp
 	})
 	n.await("app", "promtool query instant http://localhost:9090 'count(up == 1) == 4' | grep .")
 	n.expectNoComplaint(members...)
-	n.say("pg1", "regent switchover --candidate pg4 --force") // the others were never told of pg4
+	n.say("pg1", "regent switchover --candidate pg4 --force")
 	n.await("pg4", "test $(regent list | grep -c streaming) = 3")
 	n.awaitWrites()
 	n.say("app", "systemctl stop writer")
@@ -214,6 +211,7 @@ promtool query instant http://localhost:9090 regent_certificate_expiry_timestamp
 	n.say("pg4", "regent edit-config --force --quiet -p work_mem=7MB; systemctl start regent-backup")
 	n.say("app", asApplication+"-c 'INSERT INTO hello VALUES (0)' && echo 0 >> acknowledged")
 	n.say("pg4", "runuser -u postgres -- pgbackrest --stanza=shop check") // it archives the current segment, as archive_timeout would
+	n.say("admin", "regent init shop --remove pg4") // no new host takes its place
 	n.play("restore#when-all-hosts-are-lost")
 	n.expectAllRows()
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2; regent show-config | grep 'work_mem: 7MB'")

@@ -11,28 +11,79 @@ import (
 
 const secondYearParts = "hosts#if-the-directory-is-lost hosts#replace-the-certificate-authority"
 
-// formerPackage builds the package of the last release without settings in cluster.yml, with a version below this tree's.
-func formerPackage(t *testing.T) string {
+// formerPackage builds the package of a release, with a version below this tree's.
+func formerPackage(t *testing.T, commit string) string {
 	t.Helper()
 	dir := t.TempDir()
-	here(t, `scripts/former-release.sh a7e6c35 >/dev/null # it fetches the commit if need be
-source=${XDG_CACHE_HOME:-$HOME/.cache}/regent/package-a7e6c35
+	here(t, `scripts/former-release.sh "$COMMIT" >/dev/null # it fetches the commit if need be
+source=${XDG_CACHE_HOME:-$HOME/.cache}/regent/package-$COMMIT
 if ! cp "$source"/*.deb "$DIR" 2>/dev/null; then
 	mkdir -p "$DIR/source" "$source"
-	git -c "safe.directory=$PWD" archive a7e6c35 | tar -x -C "$DIR/source"
+	git -c "safe.directory=$PWD" archive "$COMMIT" | tar -x -C "$DIR/source"
 	"$DIR/source/scripts/packages.sh" 0.0.1 "$DIR"
 	cp "$DIR"/*.deb "$source/new" && mv "$source/new" "$source/$(basename "$DIR"/*.deb)"
-fi`, "DIR="+dir)
+fi`, "DIR="+dir, "COMMIT="+commit)
 	files, _ := filepath.Glob(filepath.Join(dir, "*.deb")) // the pattern is valid
 	return files[0]
 }
 
-// change runs a script on admin, and then applies the plan as hosts.md describes.
-func (n *network) change(script string, members ...string) {
+// upgradedFrom returns a cluster under a writer. A former release has set it up by hand, and its hosts now have today's package.
+func upgradedFrom(t *testing.T, commit string) *network {
+	t.Helper()
+	long(t)
+	testset.OnlyAll(t)
+	n, hosts := newNetwork(t), []string{"pg1", "pg2", "pg3", "app"}
+	today := n.deb
+	n.deb = formerPackage(t, commit)
+	n.play("install#1-packages")
+	n.plan(planThree+"--backups /srv/backup", hosts...)
+	if said, failed := n.atOnce("regent join pg?.tar; rm pg?.tar"); failed != 0 {
+		t.Fatal(said)
+	}
+	n.say("app", "regent join clients.tar; rm clients.tar; "+asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
+	n.awaitWrites()
+
+	n.deb = today
+	upgrade := func(name string) {
+		if err := n.machine(name).Copy(n.ctx, today, "/tmp/today"); err != nil {
+			t.Fatal(err)
+		}
+		n.say(name, "rm regent_*.deb; mv /tmp/today "+filepath.Base(today)+"; apt-get install -y ./regent_*.deb")
+	}
+	upgrade("admin")
+	upgrade("pg1")
+	const record = "stat -c %y /etc/regent/*"
+	before := n.say("pg1", record)
+	n.expect("admin", `regent init shop --app-hosts 10.0.0.20
+if regent apply shop --yes >said 2>&1; then exit 1; fi; cat said
+for old in pg2 pg3 10.0.0.20; do grep -q "$old.* too old" said; done; ! grep 'pg1.* too old' said`)
+	n.expect("admin", "regent apply shop --check || echo exit $?", "exit 1")
+	if after := n.say("pg1", record); after != before {
+		t.Fatalf("pg1 was changed, although other hosts are too old:\n%s\n%s", before, after)
+	}
+	for _, name := range hosts[1:] {
+		upgrade(name)
+	}
+	n.await("pg1", "test $(regent version shop | grep -c '^pg.*0.1.0-test') = 3")
+	return n
+}
+
+// changePlan runs a script on admin that changes the plan, and applies that. The hosts must differ before, and not after.
+// The same goes for the removed pg4.
+func (n *network) changePlan(script, flags string) {
 	n.Helper()
 	n.expect("admin", script)
-	if err := n.apply(members); err != nil {
-		n.Fatal(err)
+	n.expect("admin", "regent apply shop --check || echo exit $?", "exit 3")
+	n.expect("admin", "regent apply shop --yes "+flags)
+	n.expect("admin", "regent apply shop --check")
+	n.awaitWrites()
+}
+
+// onEachServer runs a query on the members' own servers.
+func (n *network) onEachServer(query, want string, members ...string) {
+	n.Helper()
+	for _, name := range members {
+		n.expect(name, `cd /; runuser -u postgres -- psql -Atc "`+query+`"`, want)
 	}
 }
 
@@ -41,33 +92,25 @@ func (n *network) backups(host string) []string {
 	return strings.Fields(n.say(host, "runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full backup: //p'"))
 }
 
-// A cluster that a former release has set up goes through all later changes under a writer. Nobody edits a host's file,
-// and no acknowledged row or backup is lost.
-func TestTheSecondYear(t *testing.T) {
-	long(t)
-	testset.OnlyAll(t)
-	n, members := newNetwork(t), []string{"pg1", "pg2", "pg3"}
-	today := n.deb
-	n.deb = formerPackage(t)
-	n.play("install#1-packages")
-	n.plan(planThree+"--backups /srv/backup", append(members, "app")...)
-	if said, failed := n.atOnce("regent join pg?.tar"); failed != 0 {
-		t.Fatal(said)
-	}
-	n.say("app", "regent join clients.tar; "+asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
+// That release had no settings in cluster.yml, and its hosts' records say less.
+func TestApplyTakesOverFromTheReleaseBeforeTheLast(t *testing.T) {
+	n := upgradedFrom(t, "a7e6c35")
+	n.changeSettingsAndPasswords([]string{"pg1", "pg2", "pg3"})
+	n.expect("admin", "regent apply shop --yes --rotate")
 	n.awaitWrites()
+	n.say("app", "systemctl stop writer")
+	n.expectAllRows()
+	n.expectNoComplaint("pg1")
+}
 
-	n.deb = today
-	for _, name := range append(members, "admin", "app") {
-		if err := n.machine(name).Copy(n.ctx, today, "/tmp/today"); err != nil {
-			t.Fatal(err)
-		}
-		n.say(name, "rm regent_*.deb; mv /tmp/today "+filepath.Base(today)+"; apt-get install -y ./regent_*.deb")
-	}
-	n.await("pg1", "test $(regent version shop | grep -c '^pg.*0.1.0-test') = 3")
-
+// A cluster that a former release has set up goes through all later changes under a writer. `regent apply` makes those of
+// the plan, nobody edits a host's file, and no acknowledged row or backup is lost.
+func TestTheSecondYear(t *testing.T) {
+	n, members := upgradedFrom(t, "0eb5a2f"), []string{"pg1", "pg2", "pg3"}
 	n.changeSettingsAndPasswords(members)
+	n.addAndRemoveVoters()
 	kept := n.replaceAHostWithBackups()
+	n.patchDay(members)
 	n.loseTheDirectory()
 
 	n.play("upgrade#1-prepare upgrade#3-upgrade upgrade#4-wait-for-the-backup upgrade#5-finish")
@@ -84,29 +127,67 @@ func TestTheSecondYear(t *testing.T) {
 	n.expect("pg1", `cd /var/tmp; runuser -u postgres -- regent restore --into /var/tmp/all >&2
 runuser -u postgres -- psql -At -h /var/tmp/all/run -p 5433 shop -c "SELECT 'restored', count(*) FROM hello"`,
 		"restored|"+n.say("app", asApplication+"-c 'SELECT count(*) FROM hello'"))
-	for _, name := range append(members, "pg4") {
-		n.expect(name, "regent join pg?.tar 2>&1 | tee said; ! grep -e Keeping -e Warning said")
+	for _, cluster := range []string{"shop", "shop-dr"} {
+		n.expect("admin", "regent apply "+cluster+" --yes 2>&1 | tee said; test $PIPESTATUS = 0; ! grep -e Keeping -e Warning said")
+		n.expect("admin", "regent apply "+cluster+" --check")
+	}
+	for _, name := range append(members, "pg4", "app") {
+		n.expect(name, "! find /root /home /tmp /var/tmp /run /etc/regent* -name '*.tar' | grep .")
 	}
 	n.expectNoComplaint("pg1")
 }
 
 func (n *network) changeSettingsAndPasswords(members []string) {
 	n.Helper()
-	n.change(`sed -i '/address: 10.0.0.12/a\    tags: {noloadbalance: true}' shop/cluster.yml
-printf 'postgresql: {parameters: {shared_buffers: 200MB}}\npgbackrest: {repo1-retention-full: 30}\n' >> shop/cluster.yml
-regent init shop --clients 10.0.0.0/24,10.9.0.0/16`, members...)
-	n.await("pg1", "regent list | grep shared_buffers")
-	n.say("pg1", "regent restart shop --rolling --force")
-	n.await("pg1", "regent query -c 'SHOW shared_buffers' | grep 200MB; regent query -c 'TABLE pg_hba_file_rules' | grep 10.9.0.0")
+	n.undisturbed(func() { n.changePlan("regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "") })
+	n.onEachServer("TABLE pg_hba_file_rules", "10.9.0.0", members...)
 
-	n.plan(`sed -i -E 's/^(application|superuser|replication|rest): .*/\1: second-\1/' shop/secrets.yml; regent init shop`, append(members, "app")...)
-	n.say("pg1", `regent query -c "ALTER ROLE postgres PASSWORD 'second-superuser'; ALTER ROLE replicator PASSWORD 'second-replication';
-ALTER ROLE shop PASSWORD 'second-application'"`)
-	n.say("app", "regent join clients.tar")
+	n.changePlan(`sed -i '/address: 10.0.0.12/a\    tags: {noloadbalance: true}' shop/cluster.yml
+cat >> shop/cluster.yml <<END
+postgresql: {parameters: {shared_buffers: 200MB, shared_preload_libraries: 'pg_stat_statements, pg_prewarm'}}
+pgbackrest: {repo1-retention-full: 30}
+END`, "--restart")
+	n.onEachServer("SELECT current_setting('shared_buffers'), current_setting('pg_prewarm.autoprewarm')", "200MB|on", members...)
+
+	n.changePlan(`sed -i -E 's/^(application|superuser|replication|rest): .*/\1: second-\1/' shop/secrets.yml`, "")
+	n.expect("app", "cat /etc/regent-clients/shop/uri", ":second-application@")
+}
+
+// addAndRemoveVoters removes pg3 while it is the primary, and then pg4, which has got its vote, in the run that adds a new pg3.
+func (n *network) addAndRemoveVoters() {
+	n.Helper()
+	n.playBlocks(block{do: "lead", args: []string{"pg3"}})
+	n.undisturbed(func() { n.play("hosts#add-a-host") })
+	n.changePlan("regent init shop --remove pg3", "")
+	n.expect("pg1", "regent raft member list; ! regent list | grep pg3", "3 of 3 voters", "10.0.0.14:2222")
+	const units = "for ask in active enabled; do systemctl is-$ask regent regent-backup.timer || true; done"
+	n.expect("pg3", units, "inactive\ninactive\ndisabled\ndisabled\n")
+
+	n.playBlocks(block{do: "unplug", args: []string{"pg3"}}, block{do: "again", args: []string{"install", "1", "on", "pg3"}})
+	n.changePlan("regent init shop pg3=10.0.0.13 --remove pg4", "")
+	n.expect("pg1", "regent raft member list; ! regent list | grep pg4", "3 of 3 voters", "10.0.0.13:2222")
+	n.expectAllRows()
+}
+
+func (n *network) patchDay(members []string) {
+	n.Helper()
+	const bootID = "cat /proc/sys/kernel/random/boot_id"
+	const timeline = `$((16#$(cd /; runuser -u postgres -- psql -Atc 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)')))`
+	before := strings.TrimSpace(n.say(n.leader("pg1"), "echo "+timeline))
+	boots := map[string]string{}
 	for _, name := range members {
-		n.say(name, "regent join pg?.tar")
+		boots[name] = n.say(name, bootID)
 	}
+	n.expect("admin", "regent apply shop --yes --patch '"+bootID+" >> /var/patched'")
+	for _, name := range members {
+		if patched := n.say(name, "cat /var/patched"); patched != boots[name] || n.say(name, bootID) == patched {
+			n.Fatalf("%s was not patched once and then rebooted: its boot was %s, and it was patched in %s", name, boots[name], patched)
+		}
+	}
+	n.expect(n.leader("pg1"), "echo changes of the primary: $(("+timeline+" - "+before+")); test $(regent list | grep -c streaming) = 2",
+		"changes of the primary: 1\n")
 	n.awaitWrites()
+	n.expectAllRows()
 }
 
 // replaceAHostWithBackups returns the backups, which are more than a host keeps by default.
@@ -139,7 +220,15 @@ curl -fsk -u operator:second-rest -X POST https://10.0.0.11:8008/reload -o /dev/
 regent raft member list >/dev/null 2>&1 && echo -n 'store,'; echo 'no more'`
 	n.expect("backup", "apt-get install -y ./regent_*.deb >/dev/null; tar -x -f stolen -C /\n"+ways, "sql,rest,store,no more")
 	n.say("admin", "rm -r shop")
-	n.undisturbed(func() { n.play(secondYearParts) })
+	n.undisturbed(func() {
+		n.play("hosts#if-the-directory-is-lost")
+		n.say("pg4", "systemctl start regent") // it was removed, and still has its files
+		n.await("pg1", "regent query -c 'SELECT client_addr FROM pg_stat_replication' | grep 10.0.0.14")
+		n.play("hosts#replace-the-certificate-authority")
+	})
+	n.expect("pg1", "regent query -c 'SELECT client_addr FROM pg_stat_activity' | tee said; ! grep 10.0.0.14 said", "10.0.0.1")
+	n.playBlocks(block{do: "unplug", args: []string{"pg4"}})
+	n.await("pg1", "regent remove --member pg4 --force")
 	if said := n.say("backup", ways); !strings.HasSuffix(said, "\nno more\n") {
 		n.Fatalf("a removed host still gets in: %s", said)
 	}
@@ -172,7 +261,7 @@ func TestARotationRefusesASkippedRoundAndLetsAHostCatchUp(t *testing.T) {
 	if said, failed := n.atOnce(join); failed != 0 {
 		t.Fatal(said)
 	}
-	n.play("hosts#add-a-host")
+	n.play("reference/bundles#add-a-host")
 	n.refused("pg3", "regent init shop --from-member", "not on a witness")
 	n.expect("pg1", "regent init shop --from-member", "with the hosts pg1, pg2, w, pg4")
 	if err := n.moveDirectory("pg1"); err != nil {
