@@ -211,7 +211,7 @@ promtool query instant http://localhost:9090 regent_certificate_expiry_timestamp
 	n.say("pg4", "regent edit-config --force --quiet -p work_mem=7MB; systemctl start regent-backup")
 	n.say("app", asApplication+"-c 'INSERT INTO hello VALUES (0)' && echo 0 >> acknowledged")
 	n.say("pg4", "runuser -u postgres -- pgbackrest --stanza=shop check") // it archives the current segment, as archive_timeout would
-	n.say("admin", "regent init shop --remove pg4") // no new host takes its place
+	n.say("admin", "regent init shop --remove pg4")                       // no new host takes its place
 	n.play("restore#when-all-hosts-are-lost")
 	n.expectAllRows()
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2; regent show-config | grep 'work_mem: 7MB'")
