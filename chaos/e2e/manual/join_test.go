@@ -333,7 +333,8 @@ backup_timer: {OnCalendar: nightly}
 END
 regent init shop`, "pg1")
 	n.refused("pg1", join, "cluster.yml, line")
-	n.expect("pg1", "! "+join, "jit is refused", "compress-type is refused", "retain is refused", "OnCalendar is refused", "ssl_crl_file is refused", "pgbackrest.type is refused")
+	n.expect("pg1", "! "+join, "jit is refused", "compress-type is refused", "retain is refused", "OnCalendar is refused",
+		"ssl_crl_file is refused", "pgbackrest.type is refused")
 
 	n.plan(`rm -r shop; mv kept shop; sed -i 's/^replication: .*/replication: second-one/' shop/secrets.yml; regent init shop`, members...)
 	n.say("pg1", `regent query -c "ALTER ROLE replicator PASSWORD 'second-one'"; `+join)
