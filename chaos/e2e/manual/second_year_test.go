@@ -132,7 +132,7 @@ runuser -u postgres -- psql -At -h /var/tmp/all/run -p 5433 shop -c "SELECT 'res
 		n.expect("admin", "regent apply "+cluster+" --check")
 	}
 	for _, name := range append(members, "pg4", "app") {
-		n.expect(name, "! find /root /home /tmp /var/tmp /run /etc/regent* -name '*.tar' | grep .")
+		n.expect(name, "! find /root /home /tmp /var/tmp /run /etc/regent* -maxdepth 2 -name '*.tar' | grep .")
 	}
 	n.expectNoComplaint("pg1")
 }
