@@ -82,6 +82,8 @@ func (s *State) Preparing() (bool, string) {
 		return false, graceHalfOver
 	case s.Stall.Cause == events.StallVolume && !s.Stall.Failed:
 		return true, "a clean shutdown is not possible while " + s.Stall.Why
+	case s.changesSyncStandbys():
+		return true, "finishing a change of the synchronous standbys, which commits may be waiting for"
 	case s.pg().Data.RedoLSN == 0 || s.Stall.Failed:
 		return false, "nothing can be prepared"
 	case s.Prepare.Since == 0 || s.Postgres.At <= s.Prepare.Since:
@@ -97,6 +99,14 @@ func (s *State) Preparing() (bool, string) {
 	default:
 		return false, "the stop is prepared"
 	}
+}
+
+// changesSyncStandbys reports whether a stop now could leave commits blocked. Their clients would get an error, although the
+// commits are made. An action that runs has its own time limit. Further steps are awaited only early in the preparation.
+func (s *State) changesSyncStandbys() bool {
+	step := s.nextSyncStep()
+	early := s.Prepare.Since != 0 && s.Now.Sub(s.Prepare.Since) < s.Settings.StopWait
+	return s.doing(SetSyncNames{}) || early && (step.Set != nil || step.Write || s.InFlight(WriteSync{}))
 }
 
 // whenPrepared makes a rule that stops the primary wait for the preparation.
