@@ -168,7 +168,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-sites bench-chart bench-lost-rows bench-archive
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-pool bench-sites bench-chart bench-lost-rows bench-archive
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -224,6 +224,8 @@ bench-rest: setup ## health checks a second, beside their goal of 20,000 with a 
 	@go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web
 bench-pooler: ## errors and longest wait of 32 clients behind PgBouncer in 50 switchovers; the goal: none, and 1 s
 	@go test ./chaos/e2e/cli -count=1 -v -run '^TestPlannedChangesFailNoTransaction$$' -switchovers 50
+bench-pool: ## the pool of `regent init` in 200 switchovers, rolling restarts and reboots; the goal: no error, and 1.2 x the router's outage
+	@REGENT_TEST_ALL=yes go test ./chaos/e2e/manual -count=1 -timeout 3h -v -run '^TestAPoolHidesPlannedChanges$$' -changes 200
 bench-chart: ## the Helm chart's defaults with a slow or absent API server, and when the primary's pod is lost
 	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
 bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s

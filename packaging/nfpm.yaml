@@ -21,6 +21,8 @@ contents:
   - {src: "${SHARE}/regent-keeper", dst: /usr/bin/regent-keeper, expand: true, file_info: {mode: 0755}}
   - {src: docs/examples/regent.service, dst: /usr/lib/systemd/system/regent.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-pgbouncer.service, dst: /usr/lib/systemd/system/regent-pgbouncer.service, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-pgbouncer@.service, dst: /usr/lib/systemd/system/regent-pgbouncer@.service, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-pool@.service, dst: /usr/lib/systemd/system/regent-pool@.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-router@.service, dst: /usr/lib/systemd/system/regent-router@.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-witness.service, dst: /usr/lib/systemd/system/regent-witness.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup.service, dst: /usr/lib/systemd/system/regent-backup.service, file_info: {mode: 0644}}

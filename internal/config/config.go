@@ -63,6 +63,8 @@ type REST struct {
 	// ConnectAddress is what others use; Listen when the file names none.
 	ConnectAddress Address
 	Auth           BasicAuth
+	// SidecarPassword is regent.sidecar_password. With the user SidecarUser, it opens only POST /pooler.
+	SidecarPassword Secret
 	// CertFile switches to HTTPS. KeyFile is empty when the key is in the same file.
 	CertFile, KeyFile string
 	KeyFilePassword   Secret

@@ -67,6 +67,7 @@ func decodeConfig(source string, root *yamltree.Node, displacedRunDir string) *C
 		c.Postgres.PgPass = filepath.Join(c.Regent.RunDir, "pgpass")
 	}
 	c.REST = decodeREST(root.Get("restapi"))
+	c.REST.SidecarPassword = secret(root.At("regent.sidecar_password"))
 	c.Ctl = decodeCtl(root.Get("ctl"), c.REST, c.Regent.Compat)
 	c.Ctl.ServerName = str(root.At("regent.members_tls_name"), "")
 	c.Raft = decodeRaft(root, c.Regent.RunDir)

@@ -33,8 +33,13 @@ type PooledDatabase struct{ Name, Options string }
 
 const pgbouncerSection = "regent.pgbouncer"
 
+// SidecarUser is the name that goes with regent.sidecar_password.
+const SidecarUser = "sidecar"
+
 func pgbouncerKeys() []key {
 	return []key{
+		{path: "regent.sidecar_password", typ: tSecret, doc: "On a member: a password of the user `sidecar` for the REST API. " +
+			"It lets a PgBouncer's sidecar hear of planned changes, and allows nothing else. The sidecar has it in `ctl.authentication`."},
 		{path: "regent.pgbouncer", typ: tSection, fatal: true,
 			doc: "A PgBouncer on this host, which the agent or [`regent pgbouncer`](cli.md#regent-pgbouncer) points to the primary and pauses " +
 				"for planned changes."},

@@ -41,5 +41,5 @@ if [ -d /run/systemd/system ]; then
 		systemctl kill --signal=SIGUSR2 --kill-who=main regent.service # systemd before 252 knows no --kill-whom
 	fi
 	# A router keeps running the former binary, because its restart would end all sessions.
-	systemctl try-restart regent-witness.service regent-pgbouncer.service
+	systemctl try-restart regent-witness.service regent-pgbouncer.service 'regent-pgbouncer@*.service'
 fi

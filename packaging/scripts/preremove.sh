@@ -29,8 +29,8 @@ remove | 0)
 		systemctl --quiet stop regent-backup-overdue.timer regent-backup.service regent-backup-overdue.service
 		# A primary hands over to a replica before its PostgreSQL ends.
 		systemctl --quiet disable --now regent.service regent-witness.service regent-pgbouncer.service
-		systemctl --quiet stop 'regent-router@*.service'
-		systemctl --quiet disable regent-router@.service
+		systemctl --quiet stop 'regent-router@*.service' 'regent-pool@*.service' 'regent-pgbouncer@*.service'
+		systemctl --quiet disable regent-router@.service regent-pool@.service
 	fi
 	for name in patroni patronictl; do
 		release_name "$name"

@@ -94,7 +94,8 @@ var endpoints = []endpoint{
 			{409, "the agent is busy; try again"},
 			{422, "the binary doesn't run, or rejects the configuration; or a changed setting needs a stop of PostgreSQL"}}},
 	{route: "POST pooler",
-		does:    "The connection of `regent pgbouncer`. On it, this member reports whether it serves, and when to pause the pools.",
+		does: "The connection of `regent pgbouncer`. On it, this member reports whether it serves, and when to pause the pools. " +
+			"It also accepts the user `sidecar` with `regent.sidecar_password`.",
 		answers: []answer{{101, "lines of JSON follow, both ways"}, {400, "the client is not `regent pgbouncer`"}, {503, "too many poolers"}}},
 	{route: "GET router",
 		does:    "The connection of `regent router`. On it, this member reports whether it serves, and the router gives its name.",

@@ -118,6 +118,9 @@ func (n *network) download(what string, m *machines.Machine) error {
 var built string
 
 func TestMain(m *testing.M) {
+	if orders := os.Getenv(clientsVariable); orders != "" {
+		beClients(orders)
+	}
 	m.Run()
 	_ = os.RemoveAll(built) // `make test` reports leftovers
 }

@@ -114,6 +114,10 @@ func (o *initOptions) describing(f *pflag.FlagSet) {
 		"the `LOGIN` of regent apply on all hosts (default: that of your ssh configuration)")
 	option(o, f.StringSliceVar, "app-hosts", func(c *c) *[]string { return &c.AppHosts },
 		"the applications' `HOSTS`, on which regent apply sets up the router and the connection string")
+	option(o, f.BoolVar, "pool", func(c *c) *bool { return &c.Pool },
+		"give the applications' hosts a PgBouncer, so that a planned change of the primary fails no transaction")
+	option(o, number, "takeover-after", func(c *c) *int { return &c.TakeoverAfter },
+		"for how many `SECONDS` the primary may be unreachable before a standby takes over")
 	option(o, f.StringSliceVar, "monitoring-hosts", func(c *c) *[]string { return &c.MonitoringHosts },
 		"the `HOSTS` that get only Prometheus's configuration from regent apply")
 	option(o, f.StringSliceVar, "etcd", func(c *c) *[]string { return &c.Etcd }, "use the etcd at these `URLS`, such as https://10.0.0.5:2379")

@@ -147,6 +147,9 @@ func summary(r plan.Result) [][2]string {
 	lines := [][2]string{
 		{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}, {"Backups", backups}, {"Certificates", certificates},
 	}
+	if c.Pool {
+		lines = append(lines, [2]string{"Pool", "PgBouncer on the applications' hosts, which need its package"})
+	}
 	if c.StandbyOf != nil {
 		lines = append(lines, [2]string{"Standby of", c.StandbyOf.Name + ", until you promote it"})
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -326,7 +327,8 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 
 	said := a.init("shop pg4=10.0.0.14")
 	added := a.bundleOf("pg4")
-	if strings.Count(said, "scp ") != 1 || !strings.Contains(said, "clients.tar") || added.Secrets != old.Secrets || added.Host().Voter ||
+	if strings.Count(said, "scp ") != 1 || !strings.Contains(said, "clients.tar") ||
+		!reflect.DeepEqual(added.Secrets, old.Secrets) || added.Host().Voter ||
 		!a.certificate("pg1").Equal(cert) || !strings.Contains(a.rendered("clients", facts)["targets.yml"], "10.0.0.14:8008") {
 		t.Errorf("an added host: %s", said)
 	}
@@ -341,7 +343,8 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 	said = a.init("shop --renew")
 	renewed := a.bundleOf("pg1")
 	if strings.Count(said, "scp ") != 4 || strings.Contains(said, "clients.tar") || !a.certificate("pg1").NotAfter.After(cert.NotAfter) ||
-		!bytes.Equal(renewed.Files[bundle.Key], old.Files[bundle.Key]) || renewed.Secrets != old.Secrets || !renewed.Made.After(made) {
+		!bytes.Equal(renewed.Files[bundle.Key], old.Files[bundle.Key]) || !reflect.DeepEqual(renewed.Secrets, old.Secrets) ||
+		!renewed.Made.After(made) {
 		t.Errorf("a renewal: %s", said)
 	}
 

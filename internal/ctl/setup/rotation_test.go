@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"regexp"
 	"strings"
 	"testing"
@@ -188,7 +189,8 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 		t.Errorf("the standby cluster is not named: %s", said)
 	}
 	dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
-	if cert, _ := a.joined("pg1", first).accepts(dr.joined("pg4", second)); !cert || dr.bundleOf("pg4").Secrets != a.bundleOf("pg1").Secrets {
+	if cert, _ := a.joined("pg1", first).accepts(dr.joined("pg4", second)); !cert ||
+		!reflect.DeepEqual(dr.bundleOf("pg4").Secrets, a.bundleOf("pg1").Secrets) {
 		t.Error("the clusters have drifted apart")
 	}
 }
@@ -205,7 +207,8 @@ func TestTheFirstClusterCanBePlannedAsTheStandby(t *testing.T) {
 	}
 	dr.init("dr")
 	a.init("shop --standby-of " + dr.dir)
-	if b := a.bundleOf("pg1"); b.Secrets != dr.bundleOf("pg4").Secrets || b.Cluster.Stanza() != "shop" || b.Cluster.StandbyOf.Name != "dr" {
+	if b := a.bundleOf("pg1"); !reflect.DeepEqual(b.Secrets, dr.bundleOf("pg4").Secrets) || b.Cluster.Stanza() != "shop" ||
+		b.Cluster.StandbyOf.Name != "dr" {
 		t.Errorf("%+v", b.Cluster)
 	}
 }
@@ -231,7 +234,7 @@ func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
 		dr.init("dr --standby-of " + a.dir)
 		a.edit("secrets.yml", "first-key", "second-key")
 		dr.rotates("pg4", second, func(round string) { a.init("shop --rotate " + round); dr.init("dr") })
-		if b := dr.bundleOf("pg4"); b.Secrets != a.bundleOf("pg1").Secrets || b.Cluster.Stanza() != "shop" {
+		if b := dr.bundleOf("pg4"); !reflect.DeepEqual(b.Secrets, a.bundleOf("pg1").Secrets) || b.Cluster.Stanza() != "shop" {
 			t.Errorf("with both lost (%v), the clusters have drifted apart", firstToo)
 		}
 	}

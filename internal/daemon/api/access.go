@@ -32,7 +32,9 @@ type access struct {
 	authOn    bool
 	// auth is the hash of the expected credentials, so that comparing takes the same
 	// time whatever was sent.
-	auth     [sha256.Size]byte
+	auth [sha256.Size]byte
+	// sidecar is likewise for regent.sidecar_password. Without one it is zero, which nothing hashes to.
+	sidecar  [sha256.Size]byte
 	listed   bool // there is an allow list
 	networks []netip.Prefix
 	// unresolved are names of the allow list that had no address yet.
@@ -50,6 +52,9 @@ func newAccess(set config.REST) (*access, error) {
 	if set.Auth.Username != "" {
 		a.authOn = true
 		a.auth = credentials(base64.StdEncoding.EncodeToString([]byte(set.Auth.Username + ":" + set.Auth.Password.Reveal())))
+	}
+	if password := set.SidecarPassword.Reveal(); password != "" {
+		a.sidecar = credentials(base64.StdEncoding.EncodeToString([]byte(config.SidecarUser + ":" + password)))
 	}
 	for _, entry := range set.Allowlist {
 		if networks, err := resolve(entry); err == nil {
@@ -116,7 +121,7 @@ func (a *access) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 
 // check returns the refusal of a request that changes something, or nil if it is allowed. It checks the web page's
 // origin, the client's address, its certificate and its credentials, in that order.
-func (a *access) check(ctx context.Context, r *request, members []events.Member) *reply {
+func (a *access) check(ctx context.Context, route string, r *request, members []events.Member) *reply {
 	if a.crossSite(r, members) {
 		return inText(http.StatusForbidden, "cross-site requests may not change anything")
 	}
@@ -138,7 +143,8 @@ func (a *access) check(ctx context.Context, r *request, members []events.Member)
 	}
 	sent, basic := strings.CutPrefix(header, "Basic ")
 	hash := credentials(sent)
-	if subtle.ConstantTimeCompare(hash[:], a.auth[:]) != 1 || !basic {
+	ofSidecar := subtle.ConstantTimeCompare(hash[:], a.sidecar[:]) == 1 && route == "POST pooler"
+	if subtle.ConstantTimeCompare(hash[:], a.auth[:]) != 1 && !ofSidecar || !basic {
 		return unauthorized("not authenticated")
 	}
 	return nil

@@ -33,6 +33,22 @@ func unsafeRequests() []string {
 	}
 }
 
+func TestTheSidecarsPasswordOpensOnlyItsLink(t *testing.T) {
+	for _, password := range []string{"", "beside"} {
+		w := newWorld(t)
+		w.opt.Settings.Auth, w.opt.Settings.SidecarPassword = basicAuth(), config.NewSecret(password)
+		w.run()
+		threeMembers(w)
+		for route := range changing {
+			method, path, _ := strings.Cut(route, " ")
+			status, _ := w.send(method, "/"+path, "{}", basic("sidecar:"+password))
+			if opens := route == "POST pooler" && password != ""; strings.HasPrefix(status, "401") == opens {
+				t.Errorf("%s with the password %q: %s", route, password, status)
+			}
+		}
+	}
+}
+
 func TestCredentialsProtectWhatChangesSomething(t *testing.T) {
 	w := newWorld(t)
 	w.opt.Settings.Auth = basicAuth()

@@ -96,7 +96,7 @@ func (s *Server) route(ctx context.Context, a *access, name string, r *request) 
 		return refusal
 	}
 	if change := changing[name]; change != nil {
-		if refusal := a.check(ctx, r, s.agent.Snapshot().Store.View.Members); refusal != nil {
+		if refusal := a.check(ctx, name, r, s.agent.Snapshot().Store.View.Members); refusal != nil {
 			return refusal
 		}
 		done, refusal := s.admitBody(ctx, name, r)

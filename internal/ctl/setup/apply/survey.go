@@ -177,6 +177,11 @@ func (c *cluster) findDrift(ctx context.Context) {
 			c.drift = append(c.drift, fmt.Sprintf(format, join(slices.Compact(slices.Sorted(slices.Values(names))))))
 		}
 	}
+	changing := slices.ContainsFunc(c.members(), func(h *host) bool { return len(h.Changes) > 0 })
+	if planned := c.Cluster.TakeoverAfter; planned != 0 && !changing && strings.TrimSuffix(c.state.TakeoverAfter, "s") != fmt.Sprint(planned) {
+		note([]string{cmp.Or(c.state.TakeoverAfter, "unset")},
+			"regent.takeover_after is %s in the cluster, unlike in cluster.yml. Change or delete it there, or use `regent edit-config`.")
+	}
 	present := slices.Concat(c.state.Members, c.state.Servers)
 	note(document.Without(present, names(slices.Concat(c.hosts, c.leaving))),
 		"%s is in the cluster, but not in the plan. Add it with `regent init`, or stop it and run `regent remove --member`.")

@@ -50,6 +50,20 @@ func Create(name string, now time.Time) (cert, key []byte, err error) {
 	return encode(der), key, nil
 }
 
+// ForLoopback returns a certificate for this host's own names, and its key. The certificate is followed by an authority that
+// has signed nothing else. So one file serves the server as its chain, and clients as their root.
+func ForLoopback(name string, now time.Time) (cert, key []byte, err error) {
+	root, rootKey, errRoot := Create(name, now)
+	key, errKey := NewKey()
+	pair, errPair := tls.X509KeyPair(root, rootKey)
+	if err := errors.Join(errRoot, errKey, errPair); err != nil {
+		return nil, nil, err
+	}
+	request := Request{Subject: "localhost", Names: []string{"localhost", "127.0.0.1", "::1"}, Key: key}
+	cert, err = Authority{[]*x509.Certificate{pair.Leaf}}.Issue(pair.PrivateKey, request, int(authorityLife/day), now)
+	return append(cert, root...), key, err
+}
+
 // Read checks an authority's certificates.
 func Read(text []byte, now time.Time) (Authority, error) {
 	chain, err := Certificates(text)

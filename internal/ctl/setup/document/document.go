@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// Document is a YAML file, or a file of pgBackRest or systemd.
+// Document is a YAML file, or a file of pgBackRest, PgBouncer or systemd.
 type Document struct {
 	// Values has one text for a plain value, and one for each item of a list or each repeat of an option.
 	Values map[string][]string
@@ -33,7 +33,7 @@ func Parse(path string, text []byte) (Document, error) {
 	switch filepath.Ext(path) {
 	case ".yml":
 		return parseYAML(text)
-	case ".conf":
+	case ".conf", ".ini":
 		return parseINI(stanzaIn(path, text), text), nil
 	}
 	return Document{}, errors.New("it has no settings")

@@ -22,7 +22,7 @@ func (j *join) formerRouter() render.RouterPort {
 	return j.before.Facts.Router
 }
 
-// checkClient decides on the router of an application's host, and plans the files.
+// checkClient decides on the router and the pool of an application's host, and plans the files.
 func (j *join) checkClient(ctx context.Context) error {
 	switch port, err := strconv.Atoi(j.Router); {
 	case j.OnlyMonitors() && (j.Router != "" || j.formerRouter() != 0):
@@ -40,6 +40,9 @@ func (j *join) checkClient(ctx context.Context) error {
 		return fmt.Errorf("--router %q is neither a port from 1024 to 65533 nor off", j.Router)
 	default:
 		j.facts.Router = render.RouterPort(port)
+	}
+	if err := j.checkPool(ctx); err != nil {
+		return err
 	}
 	if err := j.plan(); err != nil || j.facts.Router == render.NoRouter {
 		return err
@@ -94,8 +97,8 @@ func (j *join) startClient(ctx context.Context) error {
 	} else if j.running(ctx) {
 		j.app.Printf("The router still runs. When no application uses it, run `systemctl disable --now %s`.\n", j.unit())
 	}
-	if j.driven && j.before != nil {
-		return nil
+	if err := j.startPool(ctx); err != nil || j.driven && j.before != nil {
+		return err
 	}
 	j.app.Printf("The application's connection string is in %[1]s/uri. It has the password, so only root can read it.\n"+
 		"Java applications take %[1]s/jdbc-url. For psql, run `PGSERVICEFILE=%[1]s/pg_service psql service=%[2]s`.\n"+

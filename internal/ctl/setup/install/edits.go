@@ -144,11 +144,13 @@ func hasOtherComments(text, ours []byte) bool {
 // resolve chooses between the file's value, which is Old, and the plan's. was is what the plan had before.
 func (j *join) resolve(d document.Difference, was []string) (values []string, ok bool) {
 	switch {
+	case len(d.New) > 0 && slices.Contains(render.SidecarKeys, d.Key): // baseOf can't find the former one
+		return d.New, true
 	case slices.Equal(was, d.New):
 		return d.Old, true
 	case slices.Equal(was, d.Old):
 		return d.New, true
-	case slices.Contains([]string{spec.HBA, "raft.partner_addrs", "etcd3.hosts", "regent.router.members"}, d.Key):
+	case slices.Contains([]string{spec.HBA, "raft.partner_addrs", "etcd3.hosts", "regent.router.members", "regent.pgbouncer.members"}, d.Key):
 		return document.MergeList(was, d.Old, d.New), true
 	case j.Settings().Sets(d.Key):
 		return d.New, true

@@ -3,6 +3,7 @@ package install
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -87,6 +88,14 @@ func (j *join) findings(ctx context.Context) Findings {
 	if hasUnit := j.For != spec.Clients || j.facts.Router > 0; hasUnit && !j.running(ctx) {
 		f.Stopped, f.Changes = true, append(f.Changes, "start "+j.unit())
 	}
+	for _, unit := range []string{j.poolUnit(), j.sidecarUnit()} {
+		if render.HasPool(j.Bundle) && !isActive(ctx, unit) {
+			f.Changes = append(f.Changes, "start "+unit)
+		}
+	}
+	if j.changesTakeover() {
+		f.Changes = append(f.Changes, fmt.Sprint("set regent.takeover_after to ", j.Cluster.TakeoverAfter, " for the cluster"))
+	}
 	if len(f.Changes) == 0 && j.isUnfinished() {
 		f.Changes = []string{"finish the last change, which was interrupted or has failed"}
 	}
@@ -103,6 +112,8 @@ func (j *join) firstChanges() []string {
 		return []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
 	case j.For != spec.Clients:
 		return []string{"set up a witness"}
+	case render.HasPool(j.Bundle):
+		return []string{fmt.Sprint("write ", render.ClientDir(j.Cluster.Name), ", and start the pool at localhost:", j.Cluster.PoolAt())}
 	case j.facts.Router > 0:
 		return []string{"write " + render.ClientDir(j.Cluster.Name) + ", and start the router at " + j.facts.Router.Addresses()[0]}
 	}
@@ -134,6 +145,7 @@ func (j *join) isUnfinished() bool {
 func (j *join) carryOut(ctx context.Context) error {
 	err := j.host.write(render.File{Path: j.unfinishedFile(), Access: render.RootOnly})
 	if err == nil {
+		j.setTakeover(ctx)
 		err = j.install(ctx)
 	}
 	switch {

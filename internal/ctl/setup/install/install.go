@@ -4,8 +4,8 @@
 //  2. The files, each replaced at once, and with the edits that it had: record.go and edits.go.
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
-// An application's host has its checks and its unit in clients.go. recall.go reads the plan back, for a lost directory.
-// examine.go has the same stages for `regent apply`.
+// An application's host has its checks and its units in clients.go and pool.go. recall.go reads the plan back, for a lost
+// directory. examine.go has the same stages for `regent apply`.
 //
 // Each stage starts from what is on the host, so a run that was killed can simply be repeated.
 package install
@@ -157,7 +157,7 @@ func (j *join) check(ctx context.Context) (err error) {
 		return err
 	}
 	if j.host.postgres, err = lookUpPostgres(); j.For == spec.Clients {
-		if err := j.checkClient(ctx); err != nil { // its files are root's
+		if err := j.checkClient(ctx); err != nil { // only a pool needs that user
 			return err
 		}
 		return j.checkTrust(ctx)
@@ -255,7 +255,7 @@ func (j *join) install(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := j.record.apply(j.host, j.steps); err != nil {
+	if err := j.record.apply(j.host, slices.DeleteFunc(slices.Clone(j.steps), movesToPool)); err != nil {
 		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
 	}
 	if !j.driven {

@@ -119,6 +119,9 @@ func partsOf(b bundle.Bundle) map[string]string {
 	if c.LimitMemberSlots != nil && !*c.LimitMemberSlots {
 		add("limit_member_slots", "false")
 	}
+	if c.Pool {
+		add("pool", "true")
+	}
 	add(partPasswords, passwordsInUse(b)...)
 	add(partAuthority, string(b.Files[bundle.CA]))
 	if root := authority.RootOf(b.Files[bundle.Cert], b.Files[bundle.CA]); root != nil {

@@ -2,6 +2,7 @@ package install
 
 import (
 	"errors"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -17,7 +18,7 @@ func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
 		t.Error("another cluster's name is accepted")
 	}
 	b, err := recallOwn(m.tree, "shop")
-	if err != nil || b.Secrets != m.Secrets || b.Cluster.ID != m.Cluster.ID {
+	if err != nil || !reflect.DeepEqual(b.Secrets, m.Secrets) || b.Cluster.ID != m.Cluster.ID {
 		t.Fatalf("the secrets or the id differ (%v)", err)
 	}
 	var members []events.Member

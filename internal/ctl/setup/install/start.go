@@ -101,3 +101,21 @@ func (j *join) withLog(ctx context.Context, err error) error {
 	return fmt.Errorf("%w\nThe end of `journalctl -u %s`:\n%s\nThe files are installed. Fix the cause, and repeat the command",
 		err, j.unit(), strings.TrimSpace(log))
 }
+
+// changesTakeover reports whether the plan has got another takeover_after. Only then is the dynamic configuration changed, so
+// that a value from `regent edit-config` stays.
+func (j *join) changesTakeover() bool {
+	now := j.Cluster.TakeoverAfter
+	return j.IsMember() && j.hasData() && now != 0 && now != j.before.Cluster.TakeoverAfter
+}
+
+// setTakeover runs before the record has the new plan. It only warns, because this run may be what the DCS needs.
+func (j *join) setTakeover(ctx context.Context) {
+	if !j.changesTakeover() {
+		return
+	}
+	setting := fmt.Sprint("regent.takeover_after=", j.Cluster.TakeoverAfter)
+	if _, err := run(ctx, nil, "regent", "--config-file", render.MemberFile, "edit-config", "--force", "--quiet", "-s", setting); err != nil {
+		j.app.Errorf("Warning: %v\nWhen the DCS works, run `regent edit-config -s %s`.\n", err, setting)
+	}
+}

@@ -91,6 +91,9 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 		return State{}, err
 	}
 	state := State{Leader: string(c.Leader.Name), Standby: c.StandbyCluster(), Paused: c.Paused()}
+	if after := c.Dynamic.Get("regent").Get("takeover_after"); !after.IsNull() {
+		state.TakeoverAfter = after.Text()
+	}
 	for _, m := range c.Members {
 		state.Members = append(state.Members, string(m.Name))
 	}

@@ -107,6 +107,8 @@ type State struct {
 	Servers, Voters []string
 	// Answering are the members and servers that run.
 	Answering []string
+	// TakeoverAfter is regent.takeover_after as the dynamic configuration has it, or empty.
+	TakeoverAfter string
 	// HasSuccessor is set by AwaitWhole, if a switchover is possible.
 	HasSuccessor bool
 }

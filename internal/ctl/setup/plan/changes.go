@@ -40,6 +40,9 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 		if !bytes.Equal(texts[f.Path], f.Text) {
 			c.Lines = append(c.Lines, f.Path)
 		}
+		if texts[f.Path] == nil && strings.HasSuffix(f.Path, ".ini") { // all of a new pool's settings would be listed
+			continue
+		}
 		for _, d := range document.CompareFiles(f.Path, texts[f.Path], f.Text) {
 			d.Old, d.New = shown(old, d.Key, d.Old), shown(now, d.Key, d.New)
 			for _, line := range d.Lines() {

@@ -259,7 +259,10 @@ func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ boo
 func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
 	switch {
 	case b.IsMember():
+		all.PoolUsers = nil
 		return all
+	case b.For == spec.Clients && b.Cluster.Pool:
+		return spec.Secrets{Application: all.Application, PoolUsers: all.PoolUsers}
 	case b.For == spec.Clients:
 		return spec.Secrets{Application: all.Application}
 	default:

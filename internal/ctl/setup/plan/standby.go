@@ -89,6 +89,9 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 	s, theirs := *own, f.secrets
 	s.Application, s.Superuser, s.Replication = theirs.Application, theirs.Superuser, theirs.Replication
 	s.REST, s.Raft = theirs.REST, theirs.Raft
+	if s.PoolUsers == nil {
+		s.PoolUsers = theirs.PoolUsers
+	}
 	c.Backups.Stanza = ""
 	if f.sharesRepository(*c) {
 		c.Backups.Stanza = f.cluster.Stanza()

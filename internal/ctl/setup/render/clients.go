@@ -41,6 +41,9 @@ const (
 // jdbcRouted lets the driver wait as long as the router does. By default it gives up after 5 s without a primary.
 const jdbcRouted = "&sslResponseTimeout=60000"
 
+// jdbcUnprepared keeps the driver from preparing a statement on the server at its fifth use.
+const jdbcUnprepared = "&prepareThreshold=0"
+
 // URI is the application's connection string for libpq, without a router. password may be empty.
 func URI(c spec.Cluster, password string) string { return toMembers(c, password).uri() + libpqFailover }
 
@@ -50,10 +53,12 @@ type login struct {
 	password string
 	hosts    []string
 	port     int
+	// root is the file by which their certificates are verified.
+	root string
 }
 
 func toMembers(c spec.Cluster, password string) login {
-	l := login{Cluster: c, password: password, port: c.Ports.Postgres}
+	l := login{Cluster: c, password: password, port: c.Ports.Postgres, root: bundle.CA}
 	for _, h := range c.Members() {
 		l.hosts = append(l.hosts, h.Address)
 	}
@@ -63,7 +68,7 @@ func toMembers(c spec.Cluster, password string) login {
 func escape(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") } // libpq doesn't decode +
 
 func (l login) verification() string {
-	return "sslmode=verify-full&sslrootcert=" + ClientDir(l.Name) + "/" + bundle.CA
+	return "sslmode=verify-full&sslrootcert=" + ClientDir(l.Name) + "/" + l.root
 }
 
 // location is the part of a URL that all drivers know.
@@ -100,18 +105,32 @@ func (l login) service(name, more string) string {
 func (v view) uris() []File {
 	file := func(name, text string) File { return File{v.ClientFile(name), []byte(text + "\n"), RootOnly} }
 	name, password := v.Cluster.Name, v.Secrets.Application
-	if v.Router <= 0 {
-		l := toMembers(v.Cluster, password)
-		return []File{
-			file("uri", l.uri()+libpqFailover), file("jdbc-url", l.jdbc()+jdbcFailover), file("pg_service", l.service(name, libpqFailover)),
-		}
+	var files []File
+	var services []string
+	add := func(suffix string, l login, libpq, jdbc string) {
+		files = append(files, file("uri"+suffix, l.uri()+libpq), file("jdbc-url"+suffix, l.jdbc()+jdbc))
+		services = append(services, l.service(name+suffix, libpq))
 	}
-	writes := login{v.Cluster, password, []string{"localhost"}, int(v.Router)}
-	reads := writes
-	reads.port++
-	return []File{
-		file("uri", writes.uri()), file("uri-reads", reads.uri()),
-		file("jdbc-url", writes.jdbc()+jdbcRouted), file("jdbc-url-reads", reads.jdbc()+jdbcRouted),
-		file("pg_service", writes.service(name, "")+"\n\n"+reads.service(name+"-reads", "")),
+	local := func(port int, root string) login {
+		return login{v.Cluster, password, []string{"localhost"}, port, root}
 	}
+	direct := func(suffix string) { add(suffix, toMembers(v.Cluster, password), libpqFailover, jdbcFailover) }
+	if v.Router > 0 {
+		direct = func(suffix string) { add(suffix, local(int(v.Router), bundle.CA), "", jdbcRouted) }
+	}
+	switch {
+	case !HasPool(v.Bundle):
+		direct("")
+	case v.Prepares:
+		add("", local(v.Cluster.PoolAt(), PoolCert), "", "")
+	default:
+		add("", local(v.Cluster.PoolAt(), PoolCert), "", jdbcUnprepared)
+	}
+	if v.Router > 0 {
+		add("-reads", local(int(v.Router)+1, bundle.CA), "", jdbcRouted)
+	}
+	if HasPool(v.Bundle) || v.Direct {
+		direct("-direct")
+	}
+	return append(files, file("pg_service", strings.Join(services, "\n\n")))
 }

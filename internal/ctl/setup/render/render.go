@@ -56,8 +56,12 @@ type Facts struct {
 	// LogsWaits and Statements give a cluster that this host creates a log of slow statements and locks, and pg_stat_statements.
 	LogsWaits  bool `yaml:"logs_waits,omitempty"`
 	Statements bool `yaml:"statements,omitempty"`
-	// Router is the only fact of an application's host.
+	// Router, Prepares and Direct are the only facts of an application's host.
 	Router RouterPort `yaml:"router,omitempty"`
+	// Prepares is set if its PgBouncer keeps prepared statements.
+	Prepares bool `yaml:"prepares,omitempty"`
+	// Direct is set once it has had a pool. The connection strings that bypass that may be in use from then on.
+	Direct bool `yaml:"direct,omitempty"`
 	// FormerDefaults is set if the host's first join was by a release before 0.6.0. It is not stored, so that the record
 	// stays readable after a downgrade.
 	FormerDefaults bool `yaml:"-"`
@@ -112,6 +116,11 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	if !b.IsMember() {
 		if !b.OnlyMonitors() {
 			files = append(files, v.uris()...)
+		}
+		if HasPool(b) {
+			files = append(files, v.poolSecrets()...)
+			add(v.ClientFile("pgbouncer.ini"), "pgbouncer.ini", Everybody)
+			add(v.ClientFile("pgbouncer.yml"), "pgbouncer.yml", PostgresGroup)
 		}
 		if facts.Router > 0 {
 			add(RouterFile(b.Cluster.Name), "router.yml", Everybody)

@@ -67,7 +67,10 @@ func (c Cluster) Check() error {
 	if c.CertificateDays < 1 || c.CertificateDays > 3650 {
 		errs = append(errs, fmt.Errorf("--certificate-days %d is not between 1 and 3650", c.CertificateDays))
 	}
-	return errors.Join(append(errs, c.Backups.check(), c.checkSSH(), c.checkSettings())...)
+	if c.TakeoverAfter != 0 && (c.TakeoverAfter < 2 || c.TakeoverAfter > 3600) {
+		errs = append(errs, fmt.Errorf("--takeover-after %d is not between 2 and 3600 seconds", c.TakeoverAfter))
+	}
+	return errors.Join(append(errs, c.Backups.check(), c.checkPool(), c.checkSSH(), c.checkSettings())...)
 }
 
 // checkSSH refuses what ssh would take for an option, and what a shell in its configuration could misread.
@@ -256,7 +259,7 @@ func (c Cluster) checkStore() error {
 // Check returns what is wrong with the secrets of a whole cluster. It never quotes one.
 func (s Secrets) Check(c Cluster) error {
 	_, _, s3 := c.Backups.S3()
-	var errs []error
+	errs := []error{s.checkPoolUsers(c)}
 	for _, secret := range []struct {
 		name, value string
 		needed      bool

@@ -50,6 +50,13 @@ type Cluster struct {
 	OneStandby    *bool `yaml:"one_standby,omitempty"`
 	BothLoopbacks *bool `yaml:"both_loopbacks,omitempty"`
 
+	// Pool gives the applications' hosts a PgBouncer. Its port and size are 0 for the defaults.
+	Pool     bool `yaml:"pool,omitempty"`
+	PoolPort int  `yaml:"pool_port,omitempty"`
+	PoolSize int  `yaml:"pool_size,omitempty"`
+	// TakeoverAfter is regent.takeover_after of the dynamic configuration. With 0, the plan leaves that alone.
+	TakeoverAfter int `yaml:"takeover_after,omitempty"`
+
 	CertificateDays int `yaml:"certificate_days"`
 	// AuthorityKey is the path of the key of the user's own certificate authority.
 	AuthorityKey string `yaml:"authority_key,omitempty"`
@@ -130,6 +137,9 @@ type Secrets struct {
 	EtcdUser     string `yaml:"etcd_user,omitempty"`
 	EtcdPassword string `yaml:"etcd_password,omitempty"`
 	ConsulToken  string `yaml:"consul_token,omitempty"`
+
+	// PoolUsers has the passwords of further roles that may log in through a pool, by their names.
+	PoolUsers map[string]string `yaml:"pool_users,omitempty"`
 }
 
 // New returns a description with the defaults, and no hosts.

@@ -69,6 +69,7 @@ local:
   - regent.compat
   - regent.raft
   - regent.backup
+  - regent.sidecar_password
   - regent.pgbouncer
   - regent.router
   - regent.bootstrap

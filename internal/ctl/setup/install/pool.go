@@ -1,0 +1,183 @@
+package install
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/base/pgclient"
+	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+)
+
+// The minor versions of PgBouncer 1 from which a reload takes a new authority, and protocol-level prepared statements work.
+const reloadsTLS, prepares = 16, 21
+
+// poolWait is how long a pool may take to answer its first query.
+const poolWait = 15 * time.Second
+
+func (j *join) poolUnit() string    { return "regent-pool@" + j.Cluster.Name + ".service" }
+func (j *join) sidecarUnit() string { return "regent-pgbouncer@" + j.Cluster.Name + ".service" }
+
+func (j *join) poolFile(name string) string {
+	return filepath.Join(render.ClientDir(j.Cluster.Name), name)
+}
+
+func isActive(ctx context.Context, unit string) bool {
+	return unitProperty(ctx, unit, "ActiveState") == "active"
+}
+
+// checkPool decides on the facts of an application's host that a pool adds, and completes the bundle with its certificate.
+func (j *join) checkPool(ctx context.Context) error {
+	j.facts.Direct = render.HasPool(j.Bundle) || j.before != nil && j.before.Facts.Direct
+	if !render.HasPool(j.Bundle) {
+		return nil
+	}
+	if j.host.postgres == nil || unitProperty(ctx, j.poolUnit(), "LoadState") != "loaded" {
+		return fmt.Errorf("systemd is not running, or its unit %s is missing or masked: install Regent's package", j.poolUnit())
+	}
+	program, running := "pgbouncer", isActive(ctx, j.poolUnit())
+	if running { // it may be older than the installed one
+		program = "/proc/" + unitProperty(ctx, j.poolUnit(), "MainPID") + "/exe"
+	}
+	said, err := run(ctx, j.host.postgres, program, "--version")
+	if err != nil {
+		return fmt.Errorf("the plan has a pool, so install the package pgbouncer on this host (%w)", err)
+	}
+	version, minor := pgBouncerVersion(said)
+	if minor < reloadsTLS {
+		return fmt.Errorf("a pool needs PgBouncer 1.%d or later, and this host has %.40q", reloadsTLS, version)
+	}
+	if j.facts.Prepares = minor >= prepares; !j.facts.Prepares && !running && (j.Check || !j.driven) {
+		j.app.Errorf("Warning: PgBouncer %s cannot keep prepared statements, which takes 1.%d. Turn them off in the application's driver. "+
+			"jdbc-url does so for Java.\n", version, prepares)
+	}
+	return errors.Join(j.checkPoolPort(ctx, running), j.certifyPool())
+}
+
+var versionLine = regexp.MustCompile(`(?i)^pgbouncer (?:version )?((\d+)\.(\d+)\S*)`)
+
+// pgBouncerVersion counts a later major version as a high minor one, and what it can't read as 0.
+func pgBouncerVersion(said string) (text string, minor int) {
+	part := versionLine.FindStringSubmatch(said)
+	if part == nil {
+		return said, 0
+	}
+	major, _ := strconv.Atoi(part[2]) // both are digits
+	minor, _ = strconv.Atoi(part[3])
+	return part[1], (major-1)*1000 + minor
+}
+
+func (j *join) checkPoolPort(ctx context.Context, running bool) error {
+	port := j.Cluster.PoolAt()
+	at := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	if running && j.before != nil && j.before.Cluster.PoolAt() != port {
+		return fmt.Errorf("the pool is running, and another port would end its sessions: first run `systemctl stop %s`", j.poolUnit())
+	}
+	if running {
+		return nil
+	}
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", at)
+	if err == nil {
+		err = l.Close()
+	}
+	if err == nil && j.facts.Router > 0 && slices.Contains(j.facts.Router.Addresses(), at) {
+		err = errors.New("the router gets " + at)
+	}
+	if err != nil {
+		return fmt.Errorf("the pool can't have its address: %w. Set another pool_port in cluster.yml", err)
+	}
+	return nil
+}
+
+// certifyPool keeps the host's certificate if it works. A new one ends with its own authority, whose key is dropped.
+func (j *join) certifyPool() error {
+	cert, _ := nolink.Read(j.poolFile(render.PoolCert)) // a new host has neither
+	key, _ := nolink.Read(j.poolFile(render.PoolKey))
+	now := j.app.Env.Now()
+	if _, err := authority.Verify(cert, cert, key, now); err != nil {
+		if cert, key, err = authority.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
+			return err
+		}
+	}
+	j.Files[render.PoolCert], j.Files[render.PoolKey] = cert, key
+	return nil
+}
+
+// movesToPool reports whether a step changes a connection string that applications may be using into one for the pool.
+func movesToPool(s step) bool {
+	mark := []byte("/" + render.PoolCert)
+	return s.found != nil && s.Access == render.RootOnly && !bytes.Contains(s.found, mark) && bytes.Contains(s.Text, mark)
+}
+
+// startPool starts or reloads the pool and its sidecar. It never stops them, because applications may be using them.
+// Connection strings that work without the pool are replaced only when it has answered.
+func (j *join) startPool(ctx context.Context) error {
+	if !render.HasPool(j.Bundle) {
+		if isActive(ctx, j.poolUnit()) {
+			j.app.Printf("The pool still runs, and is no longer paused for a switchover. When no application uses it, run "+
+				"`systemctl disable --now %s`, and `regent remove --pooler` on a member.\n", j.poolUnit())
+		}
+		return nil
+	}
+	// The sidecar reloads the pool. A second reload would abort the logins that the first has caused, and PgBouncer then turns
+	// clients away.
+	for _, command := range [][2]string{{"enable", j.poolUnit()}, {"reload-or-restart", j.sidecarUnit()}, {"start", j.poolUnit()}} {
+		if err := systemctl(ctx, command[:]...); err != nil {
+			return fmt.Errorf("%s %s: %w", command[0], command[1], err)
+		}
+	}
+	moving := slices.DeleteFunc(slices.Clone(j.steps), func(s step) bool { return !movesToPool(s) })
+	advice := fmt.Sprintf("See `journalctl -u %s -u %s`", j.poolUnit(), j.sidecarUnit())
+	switch err := j.awaitPool(ctx); {
+	case err == nil:
+		j.app.Printf("The pool has reached the primary. It takes writes at localhost:%d.\n", j.Cluster.PoolAt())
+	case len(moving) > 0:
+		return fmt.Errorf("the pool does not work, so the connection strings stay as they are: %w\n%s", err, advice)
+	case !isActive(ctx, j.poolUnit()):
+		return fmt.Errorf("the pool does not start. %s", advice)
+	default: // the members may join later
+		j.app.Errorf("Warning: the pool answers no query yet: %v\n%s.\n", err, advice)
+	}
+	return j.record.apply(j.host, moving)
+}
+
+// awaitPool returns the last failure if no query gets through in time.
+func (j *join) awaitPool(ctx context.Context) error {
+	config, err := pgclient.Params{
+		"host": "localhost", "port": strconv.Itoa(j.Cluster.PoolAt()), "dbname": j.Cluster.Creation.Database, "connect_timeout": "4",
+		"sslmode": "verify-full", "sslrootcert": j.poolFile(render.PoolCert), "target_session_attrs": "any",
+	}.Config()
+	if err != nil {
+		return err
+	}
+	config.User, config.Password = j.Cluster.Creation.User, j.Secrets.Application
+	for begun := time.Now(); ; {
+		err := tryQuery(ctx, config)
+		if err == nil || time.Since(begun) > poolWait || !routines.Pause(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+func tryQuery(ctx context.Context, config *pgconn.Config) error {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	conn, err := pgconn.ConnectConfig(ctx, config)
+	if err != nil {
+		return err
+	}
+	defer conn.Close(ctx)
+	return conn.Exec(ctx, "SELECT 1").Close()
+}
