@@ -9,7 +9,7 @@
 //	```yaml at pg1:/path   a file to write; several places may be named, and ~ is root's home
 //	```yaml into pg1 pg2   settings to merge into the member's file on these hosts; a list that begins with … is extended
 //	```yaml into pg1 without raft a.b   the same, after removing these keys
-//	```yaml into admin     settings to merge into shop/cluster.yml; a list with one host is merged into that host's entry
+//	```yaml into admin     settings to merge into the plan in shop; a list with one host is merged into that host's entry
 //	```text                the previous command's output; … matches anything, numbers and widths may differ
 //
 // Readers don't see these words, so the prose must name the host and the path too. HTML comments do what the prose

@@ -21,6 +21,9 @@ func (n *network) edit(m *machines.Machine, b block) (string, error) {
 	if slices.Contains(b.on, "admin") {
 		path = "shop/cluster.yml"
 	}
+	if b.hasSecrets() {
+		path = "shop/secrets.yml"
+	}
 	text, err := m.Run(n.ctx, "cat "+path)
 	if err != nil {
 		return text, err
@@ -37,6 +40,9 @@ func (n *network) edit(m *machines.Machine, b block) (string, error) {
 	}
 	return m.Run(n.ctx, "cat /tmp/edited > "+path+"; rm /tmp/edited")
 }
+
+// hasSecrets reports whether a block for admin has the only key that a reader adds to secrets.yml.
+func (b block) hasSecrets() bool { return strings.HasPrefix(b.text, "pool_users:") }
 
 // merged is a YAML file after the edit that a reader makes for a block.
 func merged(file string, b block) (string, error) {

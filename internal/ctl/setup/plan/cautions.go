@@ -14,7 +14,8 @@ func (r Result) Cautions() (all []string) {
 		return s.Timer.Has("OnCalendar") && len(s.Regent.Backup) == 0
 	}
 	if len(r.Changes) > 0 && slices.ContainsFunc(c.Members(), timed) {
-		all = append(all, "a backup is also made when the last one is 26 hours old. For a longer interval, set regent.backup.max_age in cluster.yml.")
+		all = append(all, "a backup is also made when the last one is 26 hours old. "+
+			"For a longer interval, set regent.backup.max_age in cluster.yml.")
 	}
 	if was != nil && was.Creation != c.Creation {
 		all = append(all, "--database, --user, --locale and --async take effect only when the cluster is created. "+
