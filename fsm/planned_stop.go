@@ -102,11 +102,12 @@ func (s *State) Preparing() (bool, string) {
 }
 
 // changesSyncStandbys reports whether a stop now could leave commits blocked. Their clients would get an error, although the
-// commits are made. An action that runs has its own time limit. Further steps are awaited only early in the preparation.
+// commits are made. An action that runs is awaited for stop_wait, and further steps only that long into the preparation.
 func (s *State) changesSyncStandbys() bool {
 	step := s.nextSyncStep()
 	early := s.Prepare.Since != 0 && s.Now.Sub(s.Prepare.Since) < s.Settings.StopWait
-	return s.doing(SetSyncNames{}) || early && (step.Set != nil || step.Write || s.InFlight(WriteSync{}))
+	return s.doing(SetSyncNames{}) && s.Now.Sub(s.Op.Since) < s.Settings.StopWait ||
+		early && (step.Set != nil || step.Write || s.InFlight(WriteSync{}))
 }
 
 // whenPrepared makes a rule that stops the primary wait for the preparation.
