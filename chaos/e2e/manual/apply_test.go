@@ -161,3 +161,27 @@ func TestApplyAddsANetworkUndisturbed(t *testing.T) {
 		n.await(name, "psql -U postgres -c 'TABLE pg_hba_file_rules' | grep 10.5.0.0")
 	}
 }
+
+func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
+	n := withPackages(t)
+	const (
+		mend    = "cp good.yml shop/cluster.yml; "
+		badRule = "echo 'postgresql: {pg_hba: [hostssl shop reports 10.0.5.0/24 ldap ldapport=389]}' >> shop/cluster.yml; "
+		noStart = "echo 'postgresql: {parameters: {superuser_reserved_connections: 5000}}' >> shop/cluster.yml; "
+	)
+	n.say("admin", planThree+"--app-hosts 10.0.0.20; cp shop/cluster.yml good.yml")
+	n.exits(1, badRule+applyShop, "journalctl -u regent")
+	n.exits(0, mend+applyShop, "The cluster shop is as planned.")
+	n.say("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
+	n.awaitWrites()
+
+	leader, line := n.leader("pg1"), strings.TrimSpace(n.say("admin", "echo $(($(wc -l < good.yml) + 1))"))
+	n.exits(1, badRule+applyShop+"--restart", "would NOT START again", "The rule is in line "+line+" of cluster.yml")
+	n.say(leader, "! grep ldap /etc/regent/patroni.yml")
+	n.exits(1, mend+noStart+applyShop+"--restart", "is down: ", "FATAL", "no member that has it would start again")
+	n.awaitWrites()
+	n.exits(0, mend+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")
+	n.awaitWrites()
+	n.say("app", "systemctl stop writer")
+	n.expectAllRows()
+}

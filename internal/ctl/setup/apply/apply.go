@@ -260,8 +260,8 @@ func (r *run) conclude() error {
 	case first.Round == plan.RoundTrust || first.Round == plan.RoundSwitch:
 		r.app.Printf("Its authority is being replaced, and this is round %d of 3. To go on, add --rotate.\n", first.Round)
 	case r.Rotate:
-		r.app.Println("The former authority and passwords no longer work. Scripts that use the REST API need the new password `rest`.\n" +
-			"Renew your copy of the directory.")
+		r.app.Println("The former authority no longer works, nor do the former passwords `raft` and `rest`. The others have stayed.\n" +
+			"Give the new `rest` to scripts that use the REST API, and renew your copy of the directory.")
 	}
 	return nil
 }

@@ -153,9 +153,10 @@ func TestAHostThatIsDownStopsTheRunUnlessItIsSkipped(t *testing.T) {
 		w.created()
 		w.addNetwork()
 		w.machines[pg(3).Address].down = true
-		for _, o := range []apply.Options{plain, check, rotate, patchDay} {
+		for _, o := range []apply.Options{plain, check, rotate} {
 			w.expect(o, 1, "pg3 cannot be reached", "--skip pg3", "Nothing was changed")
 		}
+		w.expect(patchDay, 1, "pg3 cannot be reached\n--patch reboots a host only while all others run\nNothing was changed")
 		w.expect(apply.Options{Skip: []string{"pg5"}}, 1, "the plan has only pg1, pg2, pg3, "+appHost)
 		w.expect(apply.Options{Skip: []string{"pg3"}, Patch: "true"}, 1, "cannot skip pg3")
 		w.expectLog("")
@@ -227,14 +228,35 @@ func TestAPatchDayIsResumedOnlyWithTheSameCommandAndDay(t *testing.T) {
 		inWorld(t, func(w *world) {
 			w.created()
 			w.afterReboot = func(m *machine) { m.down = true }
-			w.expect(patchDay, 1, "pg2 is not back from its reboot")
+			w.expect(patchDay, 1, "Waiting up to 20 minutes: pg2 cannot be reached", "pg2 is not back from its reboot")
 			w.expect(patchDay, 1, "pg2 cannot be reached")
 			w.machines[pg(2).Address].down, w.afterReboot = false, nil
-			time.Sleep(c.after)
+			w.pass(c.after)
 			w.expect(apply.Options{Patch: c.command}, 0)
 			w.never(count(w.log, "reboot") != c.reboots, "another number of reboots")
 		})
 	}
+}
+
+func TestAPatchCommandThatRebootsIsExplained(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.cutAt = 1
+		w.expect(apply.Options{Patch: "apt-get -y upgrade && reboot"}, 1, "If your command reboots the host")
+	})
+}
+
+func TestMaintenanceModeIsNamedWhereItStopsARun(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.addNetwork()
+		w.paused, w.machines[pg(2).Address].stopped = true, true
+		w.expect(patchDay, 1, "run `regent resume`\nNothing was changed")
+		w.expectLog("")
+		w.expect(plain, 1, "pg2 has its files, but in maintenance mode")
+		w.paused = false
+		w.expect(plain, 0, "The cluster shop is as planned.")
+	})
 }
 
 // answerAfter edits the plan while the question is open.

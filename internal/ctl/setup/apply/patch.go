@@ -24,6 +24,8 @@ const (
 	wholeWait, firstWait = 15 * time.Minute, 30 * time.Second
 )
 
+var errPaused = errors.New("in maintenance mode no agent would start PostgreSQL after the reboot: run `regent resume`")
+
 // progress is that of the same command, if it was interrupted.
 func (r *run) progress(c *cluster) plan.Patch {
 	p, sum, now := c.Pending.Patch, fmt.Sprintf("%x", sha256.Sum256([]byte(r.Patch))), r.app.Env.Now().UTC().Truncate(time.Second)
@@ -82,7 +84,7 @@ func (r *run) patch(ctx context.Context, c *cluster) error {
 		}
 		switch h := left[0]; {
 		case reply.State.Paused:
-			err = errors.New("in maintenance mode no agent would start PostgreSQL after the reboot: run `regent resume`")
+			err = errPaused
 		case !alone && !reply.State.HasSuccessor && len(p.Boots) == 0:
 			err = fmt.Errorf("no member can take over from %s, so its reboot would be an outage", reply.State.Leader)
 		case !alone && h.Name == reply.State.Leader:
@@ -91,6 +93,8 @@ func (r *run) patch(ctx context.Context, c *cluster) error {
 			if _, err = r.step(ctx, "Running the command on "+h.Name+".", h, onhost.Request{Verb: onhost.Patch, Text: r.Patch}); err == nil {
 				p.Boots[h.Name] = h.id.Boot
 				err = plan.UpdatePending(c.dir, func(all *plan.Pending) { all.Patch = p })
+			} else if errors.Is(err, remote.ErrLost) {
+				err = fmt.Errorf("%w. If your command reboots the host, leave that to --patch", err)
 			}
 		default:
 			err = r.reboot(ctx, c, h)
@@ -107,7 +111,7 @@ func (r *run) reboot(ctx context.Context, c *cluster, h *host) error {
 	if err != nil && !errors.Is(err, remote.ErrLost) {
 		return err
 	}
-	for before, begun := h.id.Boot, time.Now(); ; {
+	for before, begun, told := h.id.Boot, time.Now(), false; ; {
 		h.hangUp()
 		if err := routines.Wait(ctx, min(max(time.Since(begun)/5, time.Second), 10*time.Second)); err != nil {
 			return err
@@ -116,6 +120,10 @@ func (r *run) reboot(ctx context.Context, c *cluster, h *host) error {
 		if err == nil && h.id.Boot != before {
 			r.app.Printf("    %s is back after %.0f s.\n", h.Name, time.Since(begun).Seconds())
 			return r.lock(ctx, c, h)
+		}
+		if !told && time.Since(begun) > time.Minute {
+			told = true
+			r.app.Printf("    Waiting up to %.0f minutes: %v\n", rebootWait.Minutes(), cmp.Or(err, errors.New(h.Name+" has not gone down yet")))
 		}
 		if time.Since(begun) > rebootWait {
 			return errors.Join(fmt.Errorf("%s is not back from its reboot after %s", h.Name, rebootWait), err)

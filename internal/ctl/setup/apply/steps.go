@@ -114,6 +114,9 @@ func (r *run) finishWaiting(ctx context.Context, c *cluster, waiting *[]*host) e
 		if err != nil {
 			return err
 		}
+		if !finished && c.state.Paused {
+			return fmt.Errorf("%s has its files, but in maintenance mode its PostgreSQL is not started: run `regent resume`", h.Name)
+		}
 		if !finished {
 			return fmt.Errorf("%s has its files, but not its role. If it waits for hosts that run, open the port %d between them",
 				h.Name, c.Cluster.Ports.Raft)

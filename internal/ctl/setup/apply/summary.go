@@ -68,6 +68,9 @@ func (r *run) stepsOf(c *cluster) (steps []string) {
 	if len(c.roles) > 0 {
 		steps = append(steps, "Change the password of "+join(c.roles)+" in PostgreSQL.")
 	}
+	if c != r.clusters[0] {
+		steps = append(steps, "Take the standby cluster "+c.Cluster.Name+" through the same rounds.")
+	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.later }) {
 		steps = append(steps, "Set up "+h.Name+" in round 2.")
 	}
@@ -85,6 +88,8 @@ func (r *run) stepsOf(c *cluster) (steps []string) {
 			continue
 		case c.outOfReach(old):
 			text = "Take the vote from " + old.Name + ", and switch over if it leads"
+		case c.canRetire(old) && old.Witness:
+			text += ". Regent is stopped there"
 		case c.canRetire(old):
 			text += ". Regent and PostgreSQL are stopped there, and the data stays"
 		}
@@ -130,7 +135,7 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	}
 	for _, old := range c.removed() {
 		if !r.Rotate && c.exists() {
-			all = append(all, old.Name+" keeps a certificate and the passwords, with which it can log in. To shut it out, use --rotate.")
+			all = append(all, old.Name+" keeps its secrets, with which it can control the cluster. To shut it out, use --rotate.")
 		}
 	}
 	joins := slices.ContainsFunc(c.members(), func(h *host) bool { return h.New })

@@ -21,10 +21,16 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 	for _, c := range clusters {
 		found := make([]error, len(c.hosts))
 		each(c.hosts, 8, func(h *host) { found[slices.Index(c.hosts, h)] = r.examine(ctx, c, h) })
-		if down := those(c.hosts, func(h *host) bool { return h.unreachable != nil }); len(down) > 0 {
+		switch down := those(c.hosts, func(h *host) bool { return h.unreachable != nil }); {
+		case r.Patch != "" && slices.ContainsFunc(down, func(h *host) bool { return !h.isClient() }):
+			found = append(found, errors.New("--patch reboots a host only while all others run"))
+		case len(down) > 0:
 			found = append(found, fmt.Errorf("--skip %s goes on with the other hosts", strings.Join(names(down), ",")))
 		}
 		c.look(ctx)
+		if r.Patch != "" && c.state.Paused {
+			found = append(found, errPaused)
+		}
 		faults = errors.Join(faults, errors.Join(found...), c.choosePasswords(ctx), c.checkLeaving())
 		c.findDrift(ctx)
 	}
@@ -158,8 +164,10 @@ func (c *cluster) choosePasswords(ctx context.Context) error {
 	case len(c.roles) == 0:
 		return nil
 	case c.state.Standby:
-		return fmt.Errorf("%s is a standby cluster, and cannot change the password of %s: first apply the plan of the cluster with the primary",
-			c.Cluster.Name, join(c.roles))
+		roles := join(c.roles)
+		c.roles = nil
+		return fmt.Errorf("%s is a standby cluster, and cannot change the password of %s: "+
+			"first apply the plan of the cluster with the primary, without --rotate", c.Cluster.Name, roles)
 	case c.leader() == nil:
 		return fmt.Errorf("the password of %s can be changed only on the primary, and this run has no connection to one", join(c.roles))
 	}

@@ -46,6 +46,7 @@ type world struct {
 	cutAt, requests    int
 	cutLate, cutsReads bool
 	afterReboot        func(*machine)
+	paused             bool
 }
 
 type machine struct {
@@ -55,7 +56,9 @@ type machine struct {
 	runs, down     bool
 	unfinished     bool
 	pendingRestart bool
-	boots          int
+	// stopped is a PostgreSQL that its agent starts only outside maintenance mode.
+	stopped bool
+	boots   int
 }
 
 const appHost = "10.0.0.20"
@@ -87,6 +90,8 @@ func (w *world) init(change func(*plan.Request)) {
 		w.Fatal(err)
 	}
 }
+
+func (w *world) pass(d time.Duration) { time.Sleep(d) }
 
 func (w *world) file(name string) string {
 	text, _ := os.ReadFile(filepath.Join(w.dir, name)) // some come and go
@@ -184,7 +189,8 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 	if r.Verb == onhost.Join {
 		c.checkLogins()
 	}
-	if c.lost = cut; cut {
+	if cut {
+		c.lost = true
 		return remote.ErrLost
 	}
 	return err
@@ -241,7 +247,7 @@ func (w *world) members() (all []*machine) {
 }
 
 func (w *world) state() onhost.State {
-	s := onhost.State{Leader: w.leader, Servers: slices.Sorted(maps.Keys(w.seats)), HasSuccessor: true}
+	s := onhost.State{Leader: w.leader, Servers: slices.Sorted(maps.Keys(w.seats)), HasSuccessor: true, Paused: w.paused}
 	for _, m := range w.members() {
 		s.Members = append(s.Members, m.has.For)
 		if m.pendingRestart {
@@ -299,13 +305,14 @@ func (w *world) join(m *machine, b bundle.Bundle) (finished bool, err error) {
 	if b.Host().Voter && w.leader != "" {
 		w.seats[b.For] = m.address
 	}
-	m.unfinished = w.leader == ""
+	m.unfinished = w.leader == "" || m.stopped && w.paused
 	return !m.unfinished, nil
 }
 
 func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error {
 	on := r.Name
-	switch s := w.state(); r.Verb {
+	s := w.state()
+	switch r.Verb {
 	case onhost.Join:
 		finished, err := w.join(m, w.read(r.Bundle))
 		reply.Unfinished, w.log = !finished, append(w.log, "join "+m.has.For)
@@ -339,7 +346,8 @@ func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error 
 		}
 	case onhost.Patch, onhost.Reboot:
 		w.never(m.has.For == w.leader || len(s.Members) < len(m.has.Cluster.Members()), "the leader is patched, or a member while one is down")
-		if on = m.has.For; r.Verb == onhost.Reboot {
+		on = m.has.For
+		if r.Verb == onhost.Reboot {
 			m.boots++
 			if w.afterReboot != nil {
 				w.afterReboot(m)

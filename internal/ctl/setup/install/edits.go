@@ -213,7 +213,7 @@ func howToMove(path string, edits []document.Difference) (advice string) {
 	}
 	if len(movable.All()) > 0 {
 		advice = fmt.Sprintf("Warning: a new host would lack your changes in %s. Add these lines to cluster.yml, at the left margin "+
-			"or, for this host alone, in its entry. Then run `regent init` and `regent join` again:\n\n%s\n", path, spec.Encode("", movable))
+			"or, for this host alone, in its entry. Then apply the plan again:\n\n%s\n", path, spec.Encode("", movable))
 	}
 	if len(others) > 0 {
 		advice += fmt.Sprintf("Warning: cluster.yml cannot hold these changes in %s, so a new host would lack them: %s\n",

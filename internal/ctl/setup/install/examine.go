@@ -109,7 +109,11 @@ func (j *join) findings(ctx context.Context) Findings {
 func (j *join) firstChanges() []string {
 	switch {
 	case j.IsMember():
-		return []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
+		lines := []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
+		if j.Restore && !j.peers.created {
+			lines = append(lines, "restore the backup "+j.repository.latest+" and all archived WAL from "+j.Cluster.Backups.To)
+		}
+		return lines
 	case j.For != spec.Clients:
 		return []string{"set up a witness"}
 	case render.HasPool(j.Bundle):

@@ -33,8 +33,8 @@ type watch struct {
 	store  dcs.Store
 	// pid is the unit's process when the wait began.
 	pid string
-	// said and replayed are from the member's previous report.
-	said     string
+	// said has the lines that were printed, and replayed is from the member's previous report.
+	said     []string
 	replayed events.LSN
 	// relays is set if it is the leader of a standby cluster.
 	relays bool
@@ -147,8 +147,8 @@ func (w *watch) look(ctx context.Context, view events.ClusterView) (ready bool, 
 		w.relays = r.Phase == fsm.Relaying
 		return true, nil
 	}
-	if r.Doing != w.said {
-		w.said = r.Doing
+	if !slices.Contains(w.said, r.Doing) {
+		w.said = append(w.said, r.Doing)
 		w.app.Println(session.Printable(r.Doing))
 	}
 	trouble, w.replayed = troubleOf(r, view, w.replayed), r.Replayed
@@ -158,8 +158,10 @@ func (w *watch) look(ctx context.Context, view events.ClusterView) (ready bool, 
 var errPaused = errors.New("in maintenance mode the agent does not start PostgreSQL: run `regent resume`")
 
 // troubleOf lets a member wait for another one that creates or restores the cluster, however long that takes.
+// An agent that fails at that ends, and systemd starts it again.
 func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) error {
-	switch {
+	creating, creator := view.Initialize.Version != 0 && view.Initialize.SystemID == "", view.Initialize.By
+	switch _, runs := view.Member(creator); {
 	case r.Rules.Paused && !r.Answers && r.Phase != fsm.Cloning:
 		return errPaused
 	case r.Trouble.Code != "":
@@ -168,7 +170,9 @@ func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) er
 			return failedAttempt{err}
 		}
 		return err
-	case view.Initialize.Version != 0 && view.Initialize.SystemID == "":
+	case creating && creator != "" && !runs:
+		return failedAttempt{fmt.Errorf("%s fails to create the cluster. `journalctl -u regent` on that host says why", creator)}
+	case creating:
 		return nil
 	case r.Standstill != "" || r.Phase == fsm.Following && !r.Streaming && r.Replayed == replayed:
 		return fmt.Errorf("%s %s", r.Doing, cmp.Or(r.Standstill, "It receives no WAL: `regent why` gives the reason."))

@@ -28,3 +28,21 @@ func TestAttemptsThatKeepFailingEndTheWait(t *testing.T) {
 		}
 	}
 }
+
+func TestAMemberWaitsForTheClustersCreatorUnlessItKeepsEnding(t *testing.T) {
+	for _, ends := range []bool{false, true} {
+		begun, ended := time.Now(), false
+		p := troubleTimeout{fine: begun}
+		for second := 0; second < 600 && !ended; second++ {
+			var view events.ClusterView
+			view.Initialize.Version, view.Initialize.By = 1, "pg1"
+			if second > 0 && !(ends && second%2 == 0) {
+				view.Members = []events.Member{{Name: "pg1"}}
+			}
+			ended = p.endsWith(troubleOf(health.Report{}, view, 0), begun.Add(time.Duration(second)*time.Second))
+		}
+		if ended != ends {
+			t.Errorf("the creator keeps ending: %v, but the wait has ended: %v", ends, ended)
+		}
+	}
+}

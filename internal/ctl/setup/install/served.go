@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -73,9 +74,7 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 			return nil
 		case time.Since(begun) < rulesWait:
 		case invalid != "":
-			return fmt.Errorf("PostgreSQL refuses pg_hba.conf (line %s). It keeps the former rules, but would NOT START again. "+
-				"Join on no other host. Correct the rule in cluster.yml, and run `regent init` and `regent join` again. "+
-				"The view pg_hba_file_rules has the cause", invalid)
+			return j.refusedRules(invalid, file)
 		default:
 			j.app.Errorf("Warning: %v. See `regent doctor`.\n", errors.Join(errors.New("the rules of pg_hba were not checked"), err))
 			return nil
@@ -85,6 +84,23 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 		}
 	}
 	return nil
+}
+
+// refusedRules names the lines of cluster.yml. It leaves out PostgreSQL's reason, which may quote a secret of the rule.
+func (j *join) refusedRules(invalid, file string) error {
+	next := "Join on no other host. Correct the rule in cluster.yml, and run `regent init` and `regent join` again"
+	if j.driven {
+		next = "Correct the rule in cluster.yml now"
+	}
+	err := fmt.Errorf("PostgreSQL refuses pg_hba.conf (line %s). It keeps the former rules, but would NOT START again. %s. "+
+		"The view pg_hba_file_rules has the cause", invalid, next)
+	for number, line := range strings.Split(file, "\n") {
+		i := slices.IndexFunc(j.Settings().All(), func(v spec.Value) bool { return v.Section == spec.HBA && strings.TrimSpace(v.Text) == line })
+		if i >= 0 && i < len(j.Lines) && slices.Contains(strings.Split(invalid, ", "), strconv.Itoa(number+1)) {
+			err = fmt.Errorf("%w\nThe rule is in line %d of cluster.yml", err, j.Lines[i])
+		}
+	}
+	return err
 }
 
 func (j *join) serves(ctx context.Context, what string, port int, postgres bool) error {

@@ -80,7 +80,9 @@ func (j *join) applyFiles(ctx context.Context, hadData bool) error {
 	case changed && !hadData:
 		err = systemctl(ctx, "restart", j.unit())
 	case !running:
-		err = systemctl(ctx, "start", j.unit())
+		if err = systemctl(ctx, "start", j.unit()); err != nil && changed { // it may have waited for a start with the former file
+			err = systemctl(ctx, "start", j.unit())
+		}
 	case changed:
 		_, err = run(ctx, nil, "regent", "upgrade", j.configFile()) // PostgreSQL keeps running
 	}

@@ -50,7 +50,7 @@ func (j *join) tryAgent(ctx context.Context) error {
 	if _, err := run(ctx, j.host.postgres, "regent", "agent", "--check", t.path(render.MemberFile)); err != nil {
 		said := strings.TrimPrefix(strings.ReplaceAll(err.Error(), trialDir, ""), "Error: ")
 		return fmt.Errorf("the agent would not start on this host:\n%s\nOptions of `regent init` change the ports, "+
-			"and options of `regent join` the directories", said)
+			"and --data-dir and --bin-dir the directories", said)
 	}
 	return nil
 }

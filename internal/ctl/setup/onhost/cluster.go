@@ -1,6 +1,7 @@
 package onhost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/store"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // raft is the embedded store.
@@ -53,12 +55,29 @@ func onCluster(ctx context.Context, a *session.App, r Request) (State, error) {
 	case Remove:
 		return State{}, repeat(ctx, s.App, removalWait, func() error { return remove(ctx, *s, events.NodeName(r.Name)) })
 	case RestartInPlace:
-		return State{}, system(ctx, "regent", "--config-file", render.MemberFile, "restart", s.Name, "--pending", "--force")
+		err := system(ctx, "regent", "--config-file", render.MemberFile, "restart", s.Name, "--pending", "--force")
+		return State{}, withFailures(ctx, s, err)
 	case Restart:
 		all := func(_ context.Context, c session.Cluster) ([]session.Member, error) { return c.All, nil }
-		return State{}, rolling.Restart(ctx, s, rolling.RestartOptions{Choose: all, Pending: true, Force: true, Request: []byte("{}")})
+		err := rolling.Restart(ctx, s, rolling.RestartOptions{Choose: all, Pending: true, Force: true, Request: []byte("{}")})
+		return State{}, withFailures(ctx, s, err)
 	}
 	return State{}, fmt.Errorf("the request %q is unknown: upgrade this host's Regent", r.Verb)
+}
+
+// withFailures adds why a member's PostgreSQL doesn't start. Its agent reports that only between its attempts.
+func withFailures(ctx context.Context, s *session.Session, err error) error {
+	for begun := time.Now(); err != nil && time.Since(begun) < 5*time.Second && routines.Pause(ctx, pollEvery); {
+		c, _ := s.View(ctx) // the error stands without it
+		for _, r := range s.App.Survey(ctx, s.Config, c.Members) {
+			if r.Trouble.Code == health.OperationFailing && !r.Answers {
+				return fmt.Errorf("%w\nPostgreSQL on %s is down: %s\n"+
+					"If a parameter is the cause, correct it now: no member that has it would start again",
+					err, r.Member, session.Printable(cmp.Or(r.Trouble.Cause, r.Reason)))
+			}
+		}
+	}
+	return err
 }
 
 // repeat tries until the limit, and says what it waits for if that takes long.
@@ -125,7 +144,7 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 func awaitWhole(ctx context.Context, s *session.Session, names []events.NodeName, limit time.Duration) (State, error) {
 	leader, hasSuccessor, err := rolling.AwaitWhole(ctx, s, names, limit)
 	if err != nil {
-		return State{}, err
+		return State{}, withFailures(ctx, s, err)
 	}
 	err = repeat(ctx, s.App, limit, func() error {
 		all, err := servers(ctx, s)

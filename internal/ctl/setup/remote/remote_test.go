@@ -93,7 +93,8 @@ func TestACallHasItsOutputAndItsReply(t *testing.T) {
 	c := dial(t, d, "pg1")
 	var out, errs bytes.Buffer
 	reply, secret := "", strings.Repeat("secret\n", 20000)
-	if err := c.Call(t.Context(), secret, &reply, &out, &errs); err != nil || reply != secret || out.String()+errs.String() != "workingwarning" {
+	if err := c.Call(t.Context(), secret, &reply, &out, &errs); err != nil || reply != secret ||
+		out.String()+errs.String() != "workingwarning" {
 		t.Errorf("%v, %d bytes, %q, %q", err, len(reply), &out, &errs)
 	}
 	if err := c.Call(t.Context(), "fail", &reply, &out, &errs); err == nil || err.Error() != "it has failed" {
