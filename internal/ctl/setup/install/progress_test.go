@@ -1,7 +1,9 @@
 package install
 
 import (
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -44,5 +46,26 @@ func TestAMemberWaitsForTheClustersCreatorUnlessItKeepsEnding(t *testing.T) {
 		if ended != ends {
 			t.Errorf("the creator keeps ending: %v, but the wait has ended: %v", ends, ended)
 		}
+	}
+}
+
+func TestOnlyABusyAgentIsAskedAgain(t *testing.T) {
+	const busy = "upgrade: the agent (pid 383) keeps running the old binary: not now: an operation is under way (start-standby): try again"
+	for _, c := range []struct {
+		refusal      string
+		lasts, takes time.Duration
+	}{{busy, 3 * time.Second, 3 * time.Second}, {busy, time.Hour, troubleWait + time.Second}, {"the file is invalid", time.Hour, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			begun := time.Now()
+			err := whenIdle(t.Context(), func() error {
+				if time.Since(begun) < c.lasts {
+					return errors.New(c.refusal)
+				}
+				return nil
+			})
+			if took := time.Since(begun); took != c.takes || (err == nil) != (c.lasts == c.takes) {
+				t.Errorf("%q for %s: %v after %s", c.refusal, c.lasts, err, took)
+			}
+		})
 	}
 }

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
@@ -84,7 +86,10 @@ func (j *join) applyFiles(ctx context.Context, hadData bool) error {
 			err = systemctl(ctx, "start", j.unit())
 		}
 	case changed:
-		_, err = run(ctx, nil, "regent", "upgrade", j.configFile()) // PostgreSQL keeps running
+		err = whenIdle(ctx, func() error {
+			_, err := run(ctx, nil, "regent", "upgrade", j.configFile()) // PostgreSQL keeps running
+			return err
+		})
 	}
 	// Also a new agent is reloaded, because it may have found a running server. A signal would end a new witness.
 	if err == nil && (hadData || running && !changed) {
@@ -95,6 +100,16 @@ func (j *join) applyFiles(ctx context.Context, hadData bool) error {
 	}
 	j.record.Host.Applied = checksum(text)
 	return j.record.save(j.host)
+}
+
+// whenIdle repeats a request that the agent has put off, as it does while it starts PostgreSQL.
+func whenIdle(ctx context.Context, request func() error) error {
+	for begun := time.Now(); ; {
+		err := request()
+		if err == nil || !strings.Contains(err.Error(), "not now: ") || time.Since(begun) > troubleWait || !routines.Pause(ctx, time.Second) {
+			return err
+		}
+	}
 }
 
 // withLog adds the unit's latest output to an error.
