@@ -178,7 +178,7 @@ func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
 	leader, line := n.leader("pg1"), strings.TrimSpace(n.say("admin", "echo $(($(wc -l < good.yml) + 1))"))
 	n.exits(1, badRule+applyShop+"--restart", "would NOT START again", "The rule is in line "+line+" of cluster.yml")
 	n.say(leader, "! grep ldap /etc/regent/patroni.yml")
-	n.exits(1, mend+noStart+applyShop+"--restart", "is down: ", "FATAL", "no member that has it would start again")
+	n.exits(1, mend+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
 	n.awaitWrites()
 	n.exits(0, mend+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")
 	n.awaitWrites()
