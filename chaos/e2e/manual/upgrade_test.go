@@ -76,3 +76,21 @@ ls /srv/backup/archive/shop/18-4/0* | cut -c17-24 | uniq | { read first; last=$(
 	n.expect("pg3", "regent switchover --candidate pg3 --force; regent backup; regent query -c 'TABLE later'", "is done")
 	n.playBlocks(content)
 }
+
+// The WAL after the revert is in another directory of the repository than that of the only backup.
+func TestARestoreReachesTheWritesAfterARevertedUpgrade(t *testing.T) {
+	n, all := withPackages(t), []string{"pg1", "pg2", "pg3"}
+	n.downloads("postgres 18", all...)
+	n.downloads("pgbackrest", all...)
+	n.expect("admin", planThree+"--backups /srv/backup --postgres 15; "+applyShop)
+	for _, name := range all { // no further backup is made
+		n.say(name, "sed -i 's/ backup --type=full/ info/' /etc/regent/patroni.yml; systemctl reload regent")
+	}
+	n.expect("pg1", "regent pg-upgrade --to-bin /usr/lib/postgresql/18/bin --force", "stanza is upgraded")
+	n.expect("pg1", "regent pg-upgrade --revert --discard-writes --force", "stanza is upgraded")
+	n.expect(n.leader("pg1"), `cd /var/tmp; regent query -c 'CREATE TABLE later AS SELECT 42'
+runuser -u postgres -- pgbackrest --stanza=shop check; ls /srv/backup/archive/shop
+test $(runuser -u postgres -- pgbackrest --stanza=shop info | grep -c 'full backup:') = 1
+runuser -u postgres -- regent restore --into /var/tmp/all >&2
+runuser -u postgres -- psql -At -h /var/tmp/all/run -p 5433 -c "SELECT 'restored', * FROM later"`, "15-3", "restored|42")
+}

@@ -95,7 +95,7 @@ func (m *Manager) checkCourse(ctx context.Context, plan RestorePlan, o events.Re
 		},
 	}.choose(o, named)
 	switch {
-	case err != nil:
+	case err != nil && !c.unarchived: // the archive may be another cluster's
 		f.Refuse("%v", err)
 		return
 	case named == "latest":

@@ -126,8 +126,8 @@ type backup struct {
 
 	Major  int
 	system events.SystemID
-	// archive is the directory of its WAL in the repository.
-	archive string
+	// archives are the directories of its cluster's WAL in the repository, the latest first. A reverted upgrade begins another.
+	archives []string
 	// successor is the major version of the data that the stanza has now, if that is not the backup's. Otherwise it is 0.
 	successor int
 }
@@ -202,12 +202,16 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 		for _, db := range s.DB {
 			if db.Database == k.Database {
 				k.Major, k.system = spec.Atoi(db.Version), events.SystemID(db.System)
-				k.archive = fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
 			} else if db.ID > k.Database.ID && db.Repo == k.Database.Repo { // they are in order, and an upgrade may have been reverted
 				k.successor = 0
 				if events.SystemID(db.System) != k.system {
 					k.successor = spec.Atoi(db.Version)
 				}
+			}
+		}
+		for _, db := range slices.Backward(s.DB) {
+			if db.Repo == k.Database.Repo && events.SystemID(db.System) == k.system && spec.Atoi(db.Version) == k.Major {
+				k.archives = append(k.archives, fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID))
 			}
 		}
 		all = append(all, k)
@@ -229,21 +233,22 @@ func (b backRestLine) course(
 		system = all[i].system
 	}
 	all = slices.DeleteFunc(all, func(k backup) bool { return k.system != system })
-	h, archives := chronology{own: own.of(system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int]string{}
+	h, archives := chronology{own: own.of(system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int][]string{}
 	for _, k := range all {
-		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archive
+		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archives
 	}
 	unreadable := false
 	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
 		const missing = 1 // the exit code with --ignore-missing
 		for _, repo := range slices.Sorted(maps.Keys(archives)) {
-			out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing",
-				archives[repo]+"/"+pgdata.HistoryFile(tl))
-			if l, unread := pgdata.ParseHistory(string(out)); err == nil && unread == nil {
-				return l, true
+			for _, dir := range archives[repo] {
+				out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing", dir+"/"+pgdata.HistoryFile(tl))
+				if l, unread := pgdata.ParseHistory(string(out)); err == nil && unread == nil {
+					return l, true
+				}
+				exit := new(exec.ExitError)
+				unreadable = unreadable || !errors.As(err, &exit) || exit.ExitCode() != missing
 			}
-			exit := new(exec.ExitError)
-			unreadable = unreadable || !errors.As(err, &exit) || exit.ExitCode() != missing
 		}
 		return nil, false
 	}

@@ -1,6 +1,8 @@
 package restore
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -32,5 +34,29 @@ func TestATimelineInPgBackRestsOptionsCounts(t *testing.T) {
 		if line, ok := AsBackRest(spec.Method{Command: "pgbackrest " + option + " restore"}); !ok || line.timeline() != want {
 			t.Errorf("%s: %q, want %q", option, line.timeline(), want)
 		}
+	}
+}
+
+// The stanza has had version 15, then 18, and then 15 again. The only backup is from before the upgrade.
+const revertedRepository = `#!/bin/sh
+case "$*" in
+*info*) echo '[{"name": "shop", "backup": [{"label": "F", "database": {"id": 1, "repo-key": 1},
+	"archive": {"stop": "000000010000000000000002"}}], "db": [{"id": 1, "repo-key": 1, "system-id": 7, "version": "15"},
+	{"id": 2, "repo-key": 1, "system-id": 8, "version": "18"}, {"id": 3, "repo-key": 1, "system-id": 7, "version": "15"}]}]' ;;
+*/15-3/00000002.history|*/18-2/00000003.history) printf '1\t0/3000000\tno recovery target specified\n' ;;
+*) exit 1 ;;
+esac`
+
+func TestATimelineIsFoundInEveryDirectoryOfItsCluster(t *testing.T) {
+	line := backRestLine{executable: filepath.Join(t.TempDir(), "pgbackrest")}
+	if err := os.WriteFile(line.executable, []byte(revertedRepository), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	all, err := line.Backups(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c, err := line.course(t.Context(), all, 15, ownData{}, events.RestoreOptions{}, ""); err != nil || c == nil || c.timeline != 2 {
+		t.Errorf("the recovery follows %v: %v", c, err)
 	}
 }

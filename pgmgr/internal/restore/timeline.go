@@ -153,6 +153,9 @@ func (h chronology) choose(o events.RestoreOptions, named string) (course, error
 		c = course{timeline: events.Timeline(spec.Atoi(named)), head: c.head}
 		c.lineage, _ = h.inArchive(c.timeline)
 		return c, nil
+	case c.unarchived && o.By == "":
+		return c, fmt.Errorf("the archive lacks this member's timeline %d, so what the cluster wrote on it cannot be restored: "+
+			"repair the archiving, or give --timeline %d to restore what the archive has", h.own.Timeline, c.timeline)
 	case err != nil || o.By == "":
 		return c, err
 	case o.By == "time":

@@ -69,8 +69,10 @@ func TestTheTimelineIsChosenByTheClustersHistory(t *testing.T) {
 		{name: "a stopped member is behind", archive: stray, own: 1, stopped: 0x2000000, want: "2 …give --timeline 1"},
 		{name: "a stopped member has more", archive: stray, own: 1, stopped: 0x4000000, want: "refused…--timeline 1 or --timeline 2"},
 		{name: "archiving began later", own: 2, backup: sighting{timeline: 2}, want: "2 "},
-		{name: "not archived", own: 2, want: "1 …doesn't have this member's timeline 2"},
-		{name: "a namesake", archive: stray, own: 2, ownFile: "1\t0/2000000" + failover, want: "2 …doesn't have this member's timeline 2"},
+		{name: "not archived", own: 2, want: "refused…lacks this member's timeline 2…--timeline 1"},
+		{name: "not archived, but named", own: 2, flag: "1", want: "1 "},
+		{name: "not archived, with a target", own: 2, by: "time", target: at("10:00"), want: "1 …doesn't have this member's timeline 2"},
+		{name: "a namesake", archive: stray, own: 2, ownFile: "1\t0/2000000" + failover, want: "refused…timeline 2…--timeline 2"},
 	} {
 		h := chronology{backups: []sighting{c.backup}, archived: func(tl events.Timeline) (pgdata.Lineage, bool) {
 			l, err := pgdata.ParseHistory(c.archive[tl])
