@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // trySettings asks this host's PostgreSQL, pgBackRest and systemd about each value from cluster.yml, and looks for the files
@@ -45,6 +46,8 @@ func (j *join) trySetting(ctx context.Context, v spec.Value) (err error) {
 	switch {
 	case v.Section == spec.Watchdog:
 		return j.tryWatchdog(ctx, v)
+	case v.Section == spec.Parameters && j.exceedsMemory(v):
+		return fmt.Errorf("it has only %d MB of memory, so PostgreSQL would not start again", j.facts.MemoryMB)
 	case v.Section == spec.Parameters:
 		_, err = run(ctx, j.host.postgres, filepath.Join(j.facts.BinDir, "postgres"), "-C", "port", "-D", "/",
 			"-c", "config_file=/dev/null", "-c", v.Name+"="+v.Text)
@@ -59,6 +62,15 @@ func (j *join) trySetting(ctx context.Context, v spec.Value) (err error) {
 		_, err = run(ctx, nil, "systemd-analyze", "timespan", "--", v.Text)
 	}
 	return err
+}
+
+// exceedsMemory is for shared_buffers, which PostgreSQL allocates at its start. A bare number counts pages of 8 kB.
+func (j *join) exceedsMemory(v spec.Value) bool {
+	size, _ := pgconf.ParseBytes(v.Text) // PostgreSQL is asked about anything else
+	if _, unit, _ := pgconf.CutSize(v.Text); unit == 0 {
+		size = min(size, 1<<40) * 8192
+	}
+	return strings.EqualFold(v.Name, "shared_buffers") && size>>20 >= int64(j.facts.MemoryMB)
 }
 
 // tryWatchdog doesn't open the device, because that would start it. In the mode automatic, a host may lack the usual device.

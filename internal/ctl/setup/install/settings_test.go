@@ -155,3 +155,15 @@ func TestAWatchdogOrScheduleWithoutEffectIsRefused(t *testing.T) {
 		expectRefusal(t, settings, joining(t, render.Facts{}, settings).trySettings(t.Context()), cause)
 	}
 }
+
+func TestSharedBuffersMustFitIntoTheMemory(t *testing.T) {
+	for setting, want := range map[string]bool{
+		"shared_buffers: 200GB": true, "Shared_Buffers: 16 GB": true, "shared_buffers: 3000000": true, "shared_buffers: 12GB": false,
+		"shared_buffers: 16384": false, "effective_cache_size: 200GB": false,
+	} {
+		j := joining(t, render.Facts{MemoryMB: 16000}, "postgresql: {parameters: {"+setting+"}}")
+		if j.exceedsMemory(j.Settings().All()[0]) != want {
+			t.Errorf("%s: want %v", setting, want)
+		}
+	}
+}
