@@ -128,6 +128,7 @@ func TestJavaConnectsAsJoinSetsItUp(t *testing.T) {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.play(connected)
+	n.plan("true", "app")
 	n.put("app", "Query.java", javaQuery)
 	n.say("app", "javac Query.java")
 	const (
@@ -147,6 +148,7 @@ func TestARouterIsOperated(t *testing.T) {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.play(connected + "router#use-it")
+	n.plan("true", "app")
 	n.say("app", writer)
 	n.expect("pg1", "regent doctor || true", "The router on app 127.0.0.1:5000 follows the primary")
 	n.say("app", `export PGSERVICEFILE=/etc/regent-clients/shop/pg_service
