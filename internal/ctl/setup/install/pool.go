@@ -127,7 +127,7 @@ func (j *join) startPool(ctx context.Context) error {
 	if !render.HasPool(j.Bundle) {
 		if isActive(ctx, j.poolUnit()) {
 			j.app.Printf("The pool still runs, and is no longer paused for a switchover. When no application uses it, run "+
-				"`systemctl disable --now %s`, and `regent remove --pooler` on a member.\n", j.poolUnit())
+				"`systemctl disable --now %s`. `regent list` then shows how to remove its warning.\n", j.poolUnit())
 		}
 		return nil
 	}
@@ -144,6 +144,9 @@ func (j *join) startPool(ctx context.Context) error {
 	case err == nil:
 		j.app.Printf("The pool has reached the primary. It takes writes at localhost:%d.\n", j.Cluster.PoolAt())
 	case len(moving) > 0:
+		if j.driven { // apply stops here, before it has reached a member
+			advice += ". If the members need a change first, such as of --clients, apply that with --skip for this host"
+		}
 		return fmt.Errorf("the pool does not work, so the connection strings stay as they are: %w\n%s", err, advice)
 	case !isActive(ctx, j.poolUnit()):
 		return fmt.Errorf("the pool does not start. %s", advice)
