@@ -120,7 +120,7 @@ func (a *assessor) checkPooler(name string) {
 	}
 	mayStay := PoolerTitle(name) + " may not follow a change of the primary."
 	process, it, kind := "The sidecar of PgBouncer "+name, "its sidecar", "PgBouncer"
-	look := "Its log says why (`journalctl -u regent-pgbouncer` on its host): TLS, ctl.authentication or the network."
+	look := "Its log says why (`journalctl -u 'regent-pgbouncer*'` on its host): TLS, ctl.authentication or the network."
 	if IsRouter(name) {
 		process, it, kind = PoolerTitle(name), "it", "router"
 		look = "Its log says why (`journalctl -u 'regent-router@*'` on its host): TLS or the network."

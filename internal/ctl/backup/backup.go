@@ -132,6 +132,7 @@ func (j *job) backUp(ctx context.Context) error {
 		return err
 	}
 	began := time.Now()
+	j.finishPromotion(ctx, server)
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
 	run.Repository = j.repository()
 	damage, err := j.runTool(ctx)

@@ -157,6 +157,20 @@ func TestThePrimaryRecordsItsBackup(t *testing.T) {
 	m.begin().ends(0, "is done", 2)
 }
 
+// pgBackRest compares the control file's timeline with the WAL's. The dirty pages keep PostgreSQL's own checkpoint slow.
+func TestANewPrimaryHasACheckpointBeforeTheToolRuns(t *testing.T) {
+	m := newMember(t, "true").start()
+	psql := exec.Command(filepath.Join(pgtest.BinDir(t), "psql"), "-h", "127.0.0.1", "-p", fmt.Sprint(m.port), "-U", "postgres",
+		"-c", "CREATE TABLE t AS SELECT generate_series(1, 100000)")
+	if out, err := psql.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	m.tool("pg_ctl", "stop", "-m", "immediate")
+	m.startAsStandby().tool("pg_ctl", "promote", "-w")
+	m.configure("LC_ALL=C " + pgtest.BinDir(t) + "/pg_controldata " + m.data + " | grep 'checkpoint.s TimeLineID: *2'")
+	m.begin().ends(0, "is done", 1)
+}
+
 func TestTheCommandIsToldOnlyOfTheClustersFirstBackup(t *testing.T) {
 	const tells = `echo "first: [$REGENT_FIRST_BACKUP]"`
 	t.Setenv("REGENT_FIRST_BACKUP", "inherited")

@@ -28,11 +28,14 @@ type server struct {
 	LSN     events.LSN
 	// WAL is the name of the current WAL file.
 	WAL string
+	// Checkpointed is the timeline of the last checkpoint.
+	Checkpointed events.Timeline
 }
 
 const serverQuery = `SELECT json_build_object('standby', pg_is_in_recovery(), 'system', system_identifier::text,
  'lsn', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0' END,
- 'wal', CASE WHEN NOT pg_is_in_recovery() THEN pg_walfile_name(pg_current_wal_lsn()) END) FROM pg_control_system()`
+ 'wal', CASE WHEN NOT pg_is_in_recovery() THEN pg_walfile_name(pg_current_wal_lsn()) END,
+ 'checkpointed', timeline_id) FROM pg_control_system(), pg_control_checkpoint()`
 
 func (s server) timeline() events.Timeline {
 	n, _ := strconv.ParseUint(s.WAL[:min(len(s.WAL), 8)], 16, 32) // 0 is unknown
@@ -47,17 +50,31 @@ func (j *job) dynamic() []byte {
 	return j.config.Bootstrap.DCS
 }
 
-// askServer logs in as the agent does.
-func (j *job) askServer(ctx context.Context) (s server, err error) {
+// query logs in as the agent does.
+func (j *job) query(ctx context.Context, sql string) (string, error) {
 	d, _ := config.ParseDynamic(j.dynamic()) // invalid values get their defaults, as in the agent
 	set, _ := config.Effective(j.config, d, 0)
 	cfg := set.Postgres.ForInspection()
 	if me, err := user.Current(); err == nil && set.Postgres.Superuser.Username == "" {
 		cfg.Superuser.Username = me.Username
 	}
+	return pgmgr.Inspect(ctx, cfg, nil, sql)
+}
+
+// finishPromotion hurries the first checkpoint of a new primary, which may take minutes. Until then the control file has the
+// former timeline, and pgBackRest refuses the backup.
+func (j *job) finishPromotion(ctx context.Context, s server) {
+	if s.Checkpointed == s.timeline() {
+		return
+	}
+	j.app.Println("Waiting for the first checkpoint after the promotion.")
+	_, _ = j.query(ctx, "CHECKPOINT") // it returns no row, which counts as an error; after a real one, the tool may still work
+}
+
+func (j *job) askServer(ctx context.Context) (s server, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askWithin)
 	defer cancel()
-	text, err := pgmgr.Inspect(ctx, cfg, nil, serverQuery)
+	text, err := j.query(ctx, serverQuery)
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &s)
 	}
