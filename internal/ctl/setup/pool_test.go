@@ -74,3 +74,12 @@ func TestAPlanWithAFaultyPoolOrTakeoverIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestALowTakeoverAfterGetsACautionOnce(t *testing.T) {
+	const caution = "can stop a healthy primary"
+	a := newAdmin(t)
+	expectIn(t, a.init(three, "--takeover-after", "2"), caution)
+	expectIn(t, a.init("shop --takeover-after 3"), "with takeover_after 3", caution)
+	expectIn(t, a.init("shop"), "!"+caution)
+	expectIn(t, a.init("shop --takeover-after 4"), "!"+caution)
+}

@@ -1,12 +1,16 @@
 package plan
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// Cautions warn of changes that do less than a user would expect.
+// safeTakeover is the lowest takeover_after that has ridden out every brief disturbance of docs/reference/disturbances.md.
+const safeTakeover = 4
+
+// Cautions warn of changes that do something else than a user would expect.
 func (r Result) Cautions() (all []string) {
 	c, was := r.Cluster, r.Before
 	timed := func(h spec.Host) bool {
@@ -24,6 +28,10 @@ func (r Result) Cautions() (all []string) {
 	if was != nil && !was.AcrossSites() && c.AcrossSites() && !c.Creation.Async {
 		all = append(all, "if the cluster exists, make its commits wait for another site after all hosts have joined: "+
 			"regent edit-config -s synchronous_cross_site=remote_only")
+	}
+	if after := c.TakeoverAfter; after != 0 && after < safeTakeover && (was == nil || was.TakeoverAfter != after) {
+		all = append(all, fmt.Sprintf("with takeover_after %d, a network failure of 2.5 s can stop a healthy primary. "+
+			"Use %d or more to ride that out.", after, safeTakeover))
 	}
 	return all
 }
