@@ -79,6 +79,8 @@ func (s Server) answer(client *pgproto3.Backend, sql string) {
 		return
 	case strings.Contains(sql, "pg_tablespace_location") && s.Tablespace != "":
 		row = [][]byte{[]byte(s.Tablespace)}
+	case sql == "SELECT 1 WHERE pg_catalog.pg_is_in_recovery()" && s.Recovering:
+		row = [][]byte{[]byte("1")}
 	case strings.Contains(sql, "last_failed_wal") && s.Failed != "":
 		row = [][]byte{[]byte(s.Failed)}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -69,11 +68,7 @@ func (j *join) checkRouterPorts(ctx context.Context) error {
 		}
 	}
 	for _, at := range j.facts.Router.Addresses() {
-		l, err := new(net.ListenConfig).Listen(ctx, "tcp", at)
-		if err == nil {
-			err = l.Close()
-		}
-		if err != nil {
+		if err := tryListen(ctx, at); err != nil {
 			return fmt.Errorf("the router can't have its address: %w. %s", err, advice)
 		}
 	}

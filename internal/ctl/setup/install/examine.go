@@ -89,11 +89,14 @@ func (j *join) findings(ctx context.Context) Findings {
 		f.Stopped, f.Changes = true, append(f.Changes, "start "+j.unit())
 	}
 	for _, unit := range []string{j.poolUnit(), j.sidecarUnit()} {
-		if render.HasPool(j.Bundle) && !isActive(ctx, unit) {
+		if !render.HasPool(j.Bundle) {
+			break
+		}
+		if active, _ := isActive(ctx, unit); !active { // a start does no harm to one that runs
 			f.Changes = append(f.Changes, "start "+unit)
 		}
 	}
-	if j.changesTakeover() {
+	if j.SetTakeover && j.hasNewTakeover() {
 		f.Changes = append(f.Changes, fmt.Sprint("set regent.takeover_after to ", j.Cluster.TakeoverAfter, " for the cluster"))
 	}
 	if len(f.Changes) == 0 && j.isUnfinished() {

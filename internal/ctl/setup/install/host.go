@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -74,6 +75,24 @@ func systemctl(ctx context.Context, args ...string) error {
 func unitProperty(ctx context.Context, unit, name string) string {
 	out, _ := run(ctx, nil, "systemctl", "show", "--value", "--property", name, unit) // callers wait for a value, or refuse
 	return strings.TrimSpace(out)
+}
+
+// isActive reports whether a unit runs. With an error, that is unknown.
+func isActive(ctx context.Context, unit string) (bool, error) {
+	state := unitProperty(ctx, unit, "ActiveState")
+	if state == "" {
+		return false, fmt.Errorf("systemd does not tell whether %s runs", unit)
+	}
+	return state == "active", nil
+}
+
+// tryListen returns why a service could not listen at an address.
+func tryListen(ctx context.Context, at string) error {
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", at)
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }
 
 // tree is a host's file system, or the copy of some files for a trial.

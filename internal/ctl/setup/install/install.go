@@ -38,6 +38,8 @@ type Options struct {
 	DataDir, BinDir string
 	// Router is a port, "off", or empty for what the host has.
 	Router string
+	// SetTakeover is set by `regent apply` until a run has taken the plan's new takeover_after to the cluster.
+	SetTakeover bool
 }
 
 // join is one run.

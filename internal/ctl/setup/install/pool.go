@@ -34,10 +34,6 @@ func (j *join) poolFile(name string) string {
 	return filepath.Join(render.ClientDir(j.Cluster.Name), name)
 }
 
-func isActive(ctx context.Context, unit string) bool {
-	return unitProperty(ctx, unit, "ActiveState") == "active"
-}
-
 // checkPool decides on the facts of an application's host that a pool adds, and completes the bundle with its certificate.
 func (j *join) checkPool(ctx context.Context) error {
 	j.facts.Direct = render.HasPool(j.Bundle) || j.before != nil && j.before.Facts.Direct
@@ -47,7 +43,11 @@ func (j *join) checkPool(ctx context.Context) error {
 	if j.host.postgres == nil || unitProperty(ctx, j.poolUnit(), "LoadState") != "loaded" {
 		return fmt.Errorf("systemd is not running, or its unit %s is missing or masked: install Regent's package", j.poolUnit())
 	}
-	program, running := "pgbouncer", isActive(ctx, j.poolUnit())
+	running, err := isActive(ctx, j.poolUnit())
+	if err != nil {
+		return err
+	}
+	program := "pgbouncer"
 	if running { // it may be older than the installed one
 		program = "/proc/" + unitProperty(ctx, j.poolUnit(), "MainPID") + "/exe"
 	}
@@ -88,10 +88,7 @@ func (j *join) checkPoolPort(ctx context.Context, running bool) error {
 	if running {
 		return nil
 	}
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", at)
-	if err == nil {
-		err = l.Close()
-	}
+	err := tryListen(ctx, at)
 	if err == nil && j.facts.Router > 0 && slices.Contains(j.facts.Router.Addresses(), at) {
 		err = errors.New("the router gets " + at)
 	}
@@ -125,7 +122,7 @@ func movesToPool(s step) bool {
 // Connection strings that work without the pool are replaced only when it has answered.
 func (j *join) startPool(ctx context.Context) error {
 	if !render.HasPool(j.Bundle) {
-		if isActive(ctx, j.poolUnit()) {
+		if active, _ := isActive(ctx, j.poolUnit()); active { // it is only advice
 			j.app.Printf("The pool still runs, and is no longer paused for a switchover. When no application uses it, run "+
 				"`systemctl disable --now %s`. `regent list` then shows how to remove its warning.\n", j.poolUnit())
 		}
@@ -140,15 +137,20 @@ func (j *join) startPool(ctx context.Context) error {
 	}
 	moving := slices.DeleteFunc(slices.Clone(j.steps), func(s step) bool { return !movesToPool(s) })
 	advice := fmt.Sprintf("See `journalctl -u %s -u %s`", j.poolUnit(), j.sidecarUnit())
-	switch err := j.awaitPool(ctx); {
+	err := j.awaitPool(ctx)
+	active, unknown := isActive(ctx, j.poolUnit())
+	switch {
 	case err == nil:
 		j.app.Printf("The pool has reached the primary. It takes writes at localhost:%d.\n", j.Cluster.PoolAt())
+	case errors.Is(err, errStandby):
+		j.app.Printf("The pool has reached a standby. It takes only reads at localhost:%d, until the cluster has a primary.\n",
+			j.Cluster.PoolAt())
 	case len(moving) > 0:
 		if j.driven { // apply stops here, before it has reached a member
 			advice += ". If the members need a change first, such as of --clients, apply that with --skip for this host"
 		}
 		return fmt.Errorf("the pool does not work, so the connection strings stay as they are: %w\n%s", err, advice)
-	case !isActive(ctx, j.poolUnit()):
+	case !active && unknown == nil:
 		return fmt.Errorf("the pool does not start. %s", advice)
 	default: // the members may join later
 		j.app.Errorf("Warning: the pool answers no query yet: %v\n%s.\n", err, advice)
@@ -156,7 +158,9 @@ func (j *join) startPool(ctx context.Context) error {
 	return j.record.apply(j.host, moving)
 }
 
-// awaitPool returns the last failure if no query gets through in time.
+var errStandby = errors.New("a standby has answered")
+
+// awaitPool returns the last failure if no query reaches a primary in time. A standby cluster's standby is not waited out.
 func (j *join) awaitPool(ctx context.Context) error {
 	config, err := pgclient.Params{
 		"host": "localhost", "port": strconv.Itoa(j.Cluster.PoolAt()), "dbname": j.Cluster.Creation.Database, "connect_timeout": "4",
@@ -168,7 +172,8 @@ func (j *join) awaitPool(ctx context.Context) error {
 	config.User, config.Password = j.Cluster.Creation.User, j.Secrets.Application
 	for begun := time.Now(); ; {
 		err := tryQuery(ctx, config)
-		if err == nil || time.Since(begun) > poolWait || !routines.Pause(ctx, 200*time.Millisecond) {
+		expected := errors.Is(err, errStandby) && j.Cluster.StandbyOf != nil
+		if err == nil || expected || time.Since(begun) > poolWait || !routines.Pause(ctx, 200*time.Millisecond) {
 			return err
 		}
 	}
@@ -182,5 +187,9 @@ func tryQuery(ctx context.Context, config *pgconn.Config) error {
 		return err
 	}
 	defer conn.Close(ctx)
-	return conn.Exec(ctx, "SELECT 1").Close()
+	results, err := conn.Exec(ctx, "SELECT 1 WHERE pg_catalog.pg_is_in_recovery()").ReadAll()
+	if err == nil && len(results[0].Rows) > 0 {
+		return errStandby
+	}
+	return err
 }

@@ -1,9 +1,12 @@
 package install
 
 import (
+	"errors"
 	"testing"
 
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/lab/fakepg"
 )
 
 func TestPgBouncersVersionIsRead(t *testing.T) {
@@ -13,6 +16,20 @@ func TestPgBouncersVersionIsRead(t *testing.T) {
 	} {
 		if _, minor := pgBouncerVersion(said); minor != want {
 			t.Errorf("%q: %d", said, minor)
+		}
+	}
+}
+
+func TestAStandbysAnswerIsNotTakenForThePrimarys(t *testing.T) {
+	for recovering, want := range map[bool]error{false: nil, true: errStandby} {
+		dir := t.TempDir()
+		fakepg.Server{Recovering: recovering}.Listen(t, dir)
+		config, err := pgclient.Params{"host": dir, "port": "5432", "user": "shop"}.Config()
+		if err == nil {
+			err = tryQuery(t.Context(), config)
+		}
+		if !errors.Is(err, want) {
+			t.Errorf("in recovery: %v, and the result is %v", recovering, err)
 		}
 	}
 }

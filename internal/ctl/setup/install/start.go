@@ -119,20 +119,23 @@ func (j *join) withLog(ctx context.Context, err error) error {
 		err, j.unit(), strings.TrimSpace(log))
 }
 
-// changesTakeover reports whether the plan has got another takeover_after. Only then is the dynamic configuration changed, so
-// that a value from `regent edit-config` stays.
-func (j *join) changesTakeover() bool {
+// hasNewTakeover reports whether the plan's takeover_after is new to this member. The cluster may have got it long ago, and a
+// later value from `regent edit-config` since. A host can't tell that, so SetTakeover decides.
+func (j *join) hasNewTakeover() bool {
 	now := j.Cluster.TakeoverAfter
 	return j.IsMember() && j.hasData() && now != 0 && now != j.before.Cluster.TakeoverAfter
 }
 
 // setTakeover runs before the record has the new plan. It only warns, because this run may be what the DCS needs.
 func (j *join) setTakeover(ctx context.Context) {
-	if !j.changesTakeover() {
-		return
-	}
 	setting := fmt.Sprint("regent.takeover_after=", j.Cluster.TakeoverAfter)
-	if _, err := run(ctx, nil, "regent", "--config-file", render.MemberFile, "edit-config", "--force", "--quiet", "-s", setting); err != nil {
-		j.app.Errorf("Warning: %v\nWhen the DCS works, run `regent edit-config -s %s`.\n", err, setting)
+	switch {
+	case !j.hasNewTakeover():
+	case j.SetTakeover:
+		if _, err := run(ctx, nil, "regent", "--config-file", render.MemberFile, "edit-config", "--force", "--quiet", "-s", setting); err != nil {
+			j.app.Errorf("Warning: %v\nWhen the DCS works, run `regent edit-config -s %s`.\n", err, setting)
+		}
+	case !j.driven:
+		j.app.Errorf("Warning: the plan has a new takeover_after. To give it to the cluster, run `regent edit-config -s %s` once.\n", setting)
 	}
 }

@@ -30,8 +30,10 @@ func (j *join) stage(facts render.Facts) (tree, error) {
 	return t, err
 }
 
+// running reports whether the host's unit is known to run.
 func (j *join) running(ctx context.Context) bool {
-	return unitProperty(ctx, j.unit(), "ActiveState") == "active"
+	active, _ := isActive(ctx, j.unit())
+	return active
 }
 
 // tryAgent runs `regent agent --check` as the agent's user. A running server is left to the agent's reload, because the
