@@ -165,22 +165,22 @@ func TestApplyAddsANetworkUndisturbed(t *testing.T) {
 func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
 	n := withPackages(t)
 	const (
-		mend    = "cp good.yml shop/cluster.yml; "
+		restore = "cp good.yml shop/cluster.yml; "
 		badRule = "echo 'postgresql: {pg_hba: [hostssl shop reports 10.0.5.0/24 ldap ldapport=389]}' >> shop/cluster.yml; "
 		noStart = "echo 'postgresql: {parameters: {superuser_reserved_connections: 5000}}' >> shop/cluster.yml; "
 	)
 	n.say("admin", planThree+"--app-hosts 10.0.0.20; cp shop/cluster.yml good.yml")
 	n.exits(1, badRule+applyShop, "journalctl -u regent")
-	n.exits(0, mend+applyShop, "The cluster shop is as planned.")
+	n.exits(0, restore+applyShop, "The cluster shop is as planned.")
 	n.say("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
 	n.awaitWrites()
 
 	leader, line := n.leader("pg1"), strings.TrimSpace(n.say("admin", "echo $(($(wc -l < good.yml) + 1))"))
 	n.exits(1, badRule+applyShop+"--restart", "would NOT START again", "The rule is in line "+line+" of cluster.yml")
 	n.say(leader, "! grep ldap /etc/regent/patroni.yml")
-	n.exits(1, mend+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
+	n.exits(1, restore+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
 	n.awaitWrites()
-	n.exits(0, mend+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")
+	n.exits(0, restore+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")
 	n.awaitWrites()
 	n.say("app", "systemctl stop writer")
 	n.expectAllRows()

@@ -67,7 +67,7 @@ func (r *run) patchSteps() (steps []string) {
 	return steps
 }
 
-// patch chooses each step anew when the cluster is whole, because a command may run for long, and the leader may change.
+// patch chooses each step anew when all members run and stream, because a command may take long, and the leader may change.
 func (r *run) patch(ctx context.Context, c *cluster) error {
 	p, wait := r.progress(c), wholeWait
 	if len(p.Boots) == 0 {
@@ -76,7 +76,7 @@ func (r *run) patch(ctx context.Context, c *cluster) error {
 	for helper := c.helpers()[0]; ; wait = wholeWait {
 		reply, err := r.do(ctx, helper, onhost.Request{Verb: onhost.AwaitWhole, Names: names(c.members()), Wait: wait})
 		if err != nil {
-			return fmt.Errorf("the cluster is not whole, so no host is rebooted. %w", err)
+			return fmt.Errorf("the cluster is not healthy, so no host is rebooted. %w", err)
 		}
 		left, alone := c.unpatched(p, reply.State.Leader), len(c.members()) == 1
 		if len(left) == 0 {
