@@ -142,7 +142,7 @@ func (r *roll) announce(now round, left []session.Member) error {
 			return session.Fail(
 				"No member can take over from the leader %s. Nothing was restarted; without --rolling the leader is restarted in place", m.Name)
 		}
-		if name := loweredLimit(m); name != "" {
+		if name := LoweredLimit(m); name != "" {
 			return session.Fail("A standby can't run with a lower %s than its primary, so a switchover can't apply the new value. "+
 				"Nothing was restarted: restart %s without --rolling first, then the others", name, m.Name)
 		}
@@ -157,9 +157,9 @@ func (r *roll) announce(now round, left []session.Member) error {
 	return nil
 }
 
-// loweredLimit returns a parameter whose decrease is pending, and that must be at least as high on standbys as on the
+// LoweredLimit returns a parameter whose decrease is pending, and that must be at least as high on standbys as on the
 // primary.
-func loweredLimit(m session.Member) string {
+func LoweredLimit(m session.Member) string {
 	for _, name := range []string{
 		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction",
 	} {

@@ -213,6 +213,7 @@ func (r *run) settle() error {
 		}
 		err := plan.UpdatePending(c.dir, func(p *plan.Pending) {
 			p.ApplicationPassword = p.ApplicationPassword && c.unknown != nil
+			p.TakeoverAfter = p.TakeoverAfter && !c.exists()
 			p.LastRound = p.LastRound && (c.Round != plan.RoundDrop || len(r.skipped()) > 0 || !r.Rotate && len(c.StandbyClusters) > 0)
 		})
 		if err != nil {

@@ -168,6 +168,30 @@ func TestAHostThatIsDownStopsTheRunUnlessItIsSkipped(t *testing.T) {
 	})
 }
 
+func TestAMemberThatJoinsLateKeepsTheClustersTakeoverAfter(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.edit("cluster.yml", `\z`, "takeover_after: 7\n")
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 0)
+		w.never(w.takeoverAfter != "7", "the cluster lacks the plan's value")
+		w.takeoverAfter, w.log = "9", nil
+		w.expect(plain, 0, "regent.takeover_after is 9")
+		w.expectLog("join pg3")
+		w.edit("cluster.yml", `takeover_after: 7`, "takeover_after: 8")
+		w.expect(plain, 0, "The cluster shop is as planned.")
+	})
+}
+
+func TestTheAdviceForALoweredLimitBeginsWithThePrimary(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.machines[pg(1).Address].pendingRestart = true
+		w.expect(plain, 0, "changed parameter. --restart does that.")
+		w.lowered = "max_connections"
+		w.expect(plain, 0, "changed parameter. A lower max_connections", "Log in to pg1, and run `regent restart shop pg1`")
+	})
+}
+
 func TestARotationStopsBeforeItLocksAnybodyOut(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()

@@ -96,7 +96,7 @@ func (c *cluster) turnOf(h *host) int {
 }
 
 func (r *run) join(ctx context.Context, c *cluster, h *host, heading string) (finished bool, err error) {
-	reply, err := r.step(ctx, heading, h, onhost.Request{Verb: onhost.Join, Bundle: c.bundleOf(h), Options: r.optionsFor(h)})
+	reply, err := r.step(ctx, heading, h, onhost.Request{Verb: onhost.Join, Bundle: c.bundleOf(h), Options: r.optionsFor(c, h)})
 	if err != nil {
 		return false, err
 	}

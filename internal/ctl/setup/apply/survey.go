@@ -50,7 +50,7 @@ func (r *run) examine(ctx context.Context, c *cluster, h *host) error {
 		return nil
 	}
 	var said strings.Builder
-	reply, err := h.call(ctx, onhost.Request{Verb: onhost.Examine, Bundle: c.bundleOf(h), Options: r.optionsFor(h)}, io.Discard, &said)
+	reply, err := h.call(ctx, onhost.Request{Verb: onhost.Examine, Bundle: c.bundleOf(h), Options: r.optionsFor(c, h)}, io.Discard, &said)
 	h.Findings, h.restart = reply.Findings, reply.Restart
 	for text := range strings.SplitSeq("\n"+said.String(), "\nWarning: ") {
 		if text = strings.TrimSpace(text); text != "" {
@@ -66,12 +66,13 @@ func (r *run) examine(ctx context.Context, c *cluster, h *host) error {
 	return err
 }
 
-func (r *run) optionsFor(h *host) (o install.Options) {
+func (r *run) optionsFor(c *cluster, h *host) (o install.Options) {
 	switch h.kind {
 	case application:
 		o.Router = r.Join.Router
 	case member:
 		o.Restore, o.DataDir, o.BinDir = r.Join.Restore, r.Join.DataDir, r.Join.BinDir
+		o.SetTakeover = c.Pending.TakeoverAfter
 	}
 	return o
 }
@@ -206,12 +207,17 @@ func (c *cluster) findDrift(ctx context.Context) {
 		"the role %s has another password than secrets.yml. Write its present password there, or a new one.")
 }
 
-// pendingRestart is the drift that an option mends.
+// pendingRestart warns of the members that wait for a restart, and says how to do it.
 func (c *cluster) pendingRestart() []string {
 	if len(c.state.PendingRestart) == 0 {
 		return nil
 	}
-	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. --restart does that."}
+	advice := "--restart does that."
+	if c.state.LoweredLimit != "" && len(c.members()) > 1 {
+		advice = fmt.Sprintf("A lower %s needs a restart of the primary first, which --restart does not do. "+
+			"Log in to %s, and run `regent restart %s %[2]s`. Then --restart does the rest.", c.state.LoweredLimit, c.state.Leader, c.Cluster.Name)
+	}
+	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. " + advice}
 }
 
 // successorOf returns the planned host that has the name or the address of one that leaves.

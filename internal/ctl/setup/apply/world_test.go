@@ -47,6 +47,8 @@ type world struct {
 	cutLate, cutsReads bool
 	afterReboot        func(*machine)
 	paused             bool
+	// takeoverAfter is that of the dynamic configuration, and lowered a limit that waits for the leader's restart.
+	takeoverAfter, lowered string
 }
 
 type machine struct {
@@ -254,6 +256,7 @@ func (w *world) state() onhost.State {
 			s.PendingRestart = append(s.PendingRestart, m.has.For)
 		}
 	}
+	s.TakeoverAfter, s.LoweredLimit = w.takeoverAfter, w.lowered
 	s.Voters, s.Answering, s.Streaming = s.Servers, s.Members, s.Members
 	return s
 }
@@ -314,7 +317,11 @@ func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	s := w.state()
 	switch r.Verb {
 	case onhost.Join:
-		finished, err := w.join(m, w.read(r.Bundle))
+		b := w.read(r.Bundle)
+		if r.Options.SetTakeover && m.has != nil && m.has.Cluster.TakeoverAfter != b.Cluster.TakeoverAfter {
+			w.takeoverAfter = fmt.Sprint(b.Cluster.TakeoverAfter)
+		}
+		finished, err := w.join(m, b)
 		reply.Unfinished, w.log = !finished, append(w.log, "join "+m.has.For)
 		return err
 	case onhost.SetPasswords:

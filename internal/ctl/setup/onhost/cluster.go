@@ -113,6 +113,9 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 	if after := c.Dynamic.Get("regent").Get("takeover_after"); !after.IsNull() {
 		state.TakeoverAfter = after.Text()
 	}
+	if leader, found := c.Find(c.Leader.Name); found {
+		state.LoweredLimit = rolling.LoweredLimit(leader)
+	}
 	for _, m := range c.Members {
 		state.Members = append(state.Members, string(m.Name))
 	}
@@ -122,6 +125,8 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 		}
 		if r.Key.PendingRestart { // the key in the store may be from before a restart
 			state.PendingRestart = append(state.PendingRestart, string(r.Member))
+		} else if r.Member == c.Leader.Name {
+			state.LoweredLimit = ""
 		}
 		if r.Streaming {
 			state.Streaming = append(state.Streaming, string(r.Member))

@@ -109,6 +109,8 @@ type State struct {
 	Answering []string
 	// TakeoverAfter is regent.takeover_after as the dynamic configuration has it, or empty.
 	TakeoverAfter string
+	// LoweredLimit is a parameter for which the leader must restart before its standbys, or empty.
+	LoweredLimit string
 	// HasSuccessor is set by AwaitWhole, if a switchover is possible.
 	HasSuccessor bool
 }

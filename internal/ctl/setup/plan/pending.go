@@ -20,6 +20,8 @@ type Pending struct {
 	Removed []spec.Host `yaml:"removed,omitempty"`
 	// ApplicationPassword is set when secrets.yml has got a new one. Otherwise a role with another password was changed by SQL.
 	ApplicationPassword bool `yaml:"application_password,omitempty"`
+	// TakeoverAfter is set when cluster.yml has got a new one. Otherwise the cluster's own value is the later one.
+	TakeoverAfter bool `yaml:"takeover_after,omitempty"`
 	// LastRound is set until all hosts have the last round of a rotation, so that a repeat begins no new one.
 	LastRound bool  `yaml:"last_round,omitempty"`
 	Patch     Patch `yaml:"patch,omitempty"`
@@ -59,6 +61,7 @@ func notePending(dir *directory, out *Result, described []spec.Host, s spec.Secr
 	if b, err := bundle.Read(text); err == nil && b.Secrets.Application != s.Application {
 		p.ApplicationPassword = true
 	}
+	p.TakeoverAfter = out.Cluster.TakeoverAfter != 0 && (p.TakeoverAfter || out.Cluster.TakeoverAfter != out.Before.TakeoverAfter)
 	among := func(hosts []spec.Host, h spec.Host) int { return slices.IndexFunc(hosts, h.Is) }
 	for _, h := range out.Before.Hosts {
 		if i := among(described, h); i >= 0 {
