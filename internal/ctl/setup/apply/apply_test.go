@@ -80,7 +80,8 @@ func TestEveryChangeSurvivesAnInterruptionAtEveryRequest(t *testing.T) {
 	interruptAll(t, true)
 }
 
-func TestEveryChangeSurvivesALostReplyToEveryStep(t *testing.T) { interruptAll(t, false) }
+// This is a sample of the test above. Each play makes several plans, with all their certificates and bundles.
+func TestEveryChangeSurvivesALostReplyHalfway(t *testing.T) { interruptAll(t, false) }
 
 func interruptAll(t *testing.T, thorough bool) {
 	for _, c := range changes {
@@ -116,18 +117,26 @@ func interruptAll(t *testing.T, thorough bool) {
 				})
 				return requests
 			}
-			for i := range play(0, false) {
+			requests := play(0, false)
+			if !thorough {
+				play(requests/2+1, true)
+				return
+			}
+			for i := range requests {
 				play(i+1, true)
-				if thorough {
-					play(i+1, false)
-				}
+				play(i+1, false)
 			}
 		})
 	}
 }
 
 func TestNothingChangesWithoutAYes(t *testing.T) {
-	for _, c := range changes[1:] {
+	all := testset.Extra(t, "each answer to each change")
+	for i, c := range changes[1:] {
+		answers := []string{"n\n", "\n", "", "y"}
+		if !all {
+			answers = answers[i%len(answers):][:1]
+		}
 		inWorld(t, func(w *world) {
 			w.created()
 			c.prepare(w)
@@ -137,7 +146,7 @@ func TestNothingChangesWithoutAYes(t *testing.T) {
 			before, checked := files(), c.options
 			checked.Check = true
 			w.expect(checked, apply.CodeDiffers)
-			for _, answer := range []string{"n\n", "\n", "", "y"} {
+			for _, answer := range answers {
 				if said, code := w.try(c.options, strings.NewReader(answer)); code != 1 || !strings.Contains(said, "othing was changed") {
 					w.Errorf("%s, with the answer %q: %d\n%s", c.name, answer, code, said)
 				}

@@ -39,6 +39,7 @@ type world struct {
 	// seats are the voters' addresses, by their names.
 	seats     map[string]string
 	passwords map[string]string
+	bundles   map[string]bundle.Bundle
 	// log has the requests that have changed something.
 	log []string
 	// cutAt loses the connection in that request, counted from 1. With cutLate, the request has its effect first.
@@ -70,7 +71,7 @@ func inWorld(t *testing.T, play func(*world)) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "shop")
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}}
+		w := &world{T: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]bundle.Bundle{}}
 		w.init(func(r *plan.Request) {
 			r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
 			r.Options = func(c *spec.Cluster) { c.AppHosts = []string{appHost} }
@@ -198,11 +199,16 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 	return err
 }
 
+// read parses each bundle once, because a run sends it with many requests.
 func (w *world) read(text []byte) bundle.Bundle {
+	if b, known := w.bundles[string(text)]; known {
+		return b
+	}
 	b, err := bundle.Read(text)
 	if err != nil {
 		w.Error(err)
 	}
+	w.bundles[string(text)] = b
 	return b
 }
 
