@@ -91,7 +91,7 @@ func (d *daemon) serve(ctx context.Context, signals <-chan os.Signal) result {
 	}
 	if dir := d.local.Postgres.BinDir; dir != d.file.Postgres.BinDir {
 		d.log.Warn("postgresql.bin_dir doesn't match the data's version; using the directory from pg-upgrade: "+
-			"run `regent join` again, or correct a file of your own",
+			"run `regent apply`, or correct a hand-written file",
 			"bin_dir", dir)
 	}
 	if d.cutover.Note().Fresh {

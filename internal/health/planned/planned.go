@@ -99,7 +99,7 @@ type Active struct{ plan atomic.Pointer[health.Plan] }
 func (a *Active) Load(source string, log *slog.Logger) {
 	p, err := Read(source)
 	if err != nil {
-		log.Warn("cannot read this member's plan, so it is not compared with the others'; run `regent join` again", "err", err)
+		log.Warn("cannot read this member's plan, so it is not compared with the others'; run `regent apply`", "err", err)
 	}
 	a.plan.Store(p)
 }

@@ -84,6 +84,9 @@ func (j *join) findings(ctx context.Context) Findings {
 			}
 		}
 	}
+	if _, damaged := j.readNote(); damaged && j.IsMember() {
+		f.Changes = append(f.Changes, render.PlannedFile)
+	}
 	j.adviseOnEdits()
 	if hasUnit := j.For != spec.Clients || j.facts.Router > 0; hasUnit && !j.running(ctx) {
 		f.Stopped, f.Changes = true, append(f.Changes, "start "+j.unit())
@@ -114,7 +117,8 @@ func (j *join) firstChanges() []string {
 	case j.IsMember():
 		lines := []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
 		if j.Restore && !j.peers.created {
-			lines = append(lines, "restore the backup "+j.repository.latest+" and all archived WAL from "+j.Cluster.Backups.To)
+			lines = append(lines, "restore the backup "+j.repository.latest+" and all archived WAL from "+j.Cluster.Backups.To,
+				"roles get the passwords of the restored data, except those of the agents")
 		}
 		return lines
 	case j.For != spec.Clients:

@@ -25,13 +25,18 @@ func (j *join) notePlan() error {
 	if !j.IsMember() {
 		return nil
 	}
-	var former render.Planned
-	if text, _ := nolink.Read(j.host.path(render.PlannedFile)); yaml.Unmarshal(text, &former) != nil { // a new host has none
-		former = render.Planned{}
-	}
+	former, _ := j.readNote() // a damaged one is replaced
 	text := spec.Encode("# Written by `regent join`, for `regent list` and `regent doctor`. Do not edit.\n",
 		render.Planned{Made: j.Made, Shared: j.Cluster.Settings, Own: j.Host().Settings, Summary: j.summary(former.Summary)})
 	return j.host.write(render.File{Path: render.PlannedFile, Text: text, Access: render.PostgresGroup})
+}
+
+// readNote returns zero for a note that is missing, as on a new host, or damaged.
+func (j *join) readNote() (note render.Planned, damaged bool) {
+	if text, _ := nolink.Read(j.host.path(render.PlannedFile)); yaml.Unmarshal(text, &note) != nil {
+		return render.Planned{}, true
+	}
+	return note, false
 }
 
 // summary describes the plan that the member has after this run.

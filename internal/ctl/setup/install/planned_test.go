@@ -138,3 +138,17 @@ func TestALoginIsSparedOnlyForItsAddressOrANewCertificate(t *testing.T) {
 		}
 	}
 }
+
+// The agent advises `regent apply` for a note that it can't read, so that must find something to do.
+func TestADamagedNoteIsFoundAndReplaced(t *testing.T) {
+	m := newMember(t)
+	j := &join{Bundle: m.Bundle, host: m.tree}
+	m.expect(j.host.write(render.File{Path: render.PlannedFile, Text: []byte("made: [")}))
+	if _, damaged := j.readNote(); !damaged {
+		t.Error("the damage is not noticed")
+	}
+	m.expect(j.notePlan())
+	if note, damaged := j.readNote(); damaged || len(note.Summary.Parts) == 0 {
+		t.Errorf("the note is %+v", note)
+	}
+}
