@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/internal/config/restclient"
@@ -31,6 +32,7 @@ func ProcessEnv(version string, in, out, errs *os.File) session.Env {
 		Connect:    session.Connect,
 		Edit:       RunEditor(in, out, errs),
 		Page:       RunPager(os.Environ(), out, errs),
+		Exec:       syscall.Exec,
 		Interrupts: func(ctx context.Context) (context.Context, context.CancelFunc) {
 			return signal.NotifyContext(ctx, os.Interrupt)
 		},

@@ -31,7 +31,7 @@ func Root(a *session.App) *cobra.Command {
 	root.SetUsageFunc(usage)
 	a.TargetFlags(root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
-	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a))
+	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
 	root.AddCommand(setup.Commands(a)...)
 	addPatronictlOptions(a, root)
 	return root

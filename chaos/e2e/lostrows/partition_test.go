@@ -90,10 +90,10 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(os.Getenv(pageEnv), -1) {
 		steps = append(steps, strings.ReplaceAll(block[1], "-d shop", "-d postgres"))
 	}
-	if len(steps) != 6 {
+	if len(steps) != 5 {
 		t.Fatalf("the page has %d blocks of commands", len(steps))
 	}
-	list, load, review, finish, limit := steps[0], steps[2], steps[3], steps[4], steps[5] // chaos/e2e/manual runs the login
+	list, load, review, finish, limit := steps[0], steps[1], steps[2], steps[3], steps[4]
 	old := c.whole()
 	c.sh(old, limit) // the cluster began with the saving turned off
 
@@ -122,7 +122,7 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 		note = regexp.MustCompile(`Lost by .*: ((\d+) commits, made .* UTC); (\d+) rows saved in (\S+)\. `).FindStringSubmatch(c.sh(primary, list))
 		return note != nil
 	})
-	env := []string{"ROWS=" + note[4], "PRIMARY=" + primary.DSN(), "MEMBER=" + old.Name()}
+	env := []string{"ROWS=" + note[4], "MEMBER=" + old.Name()}
 	t.Log(note[0], "\n", c.sh(old, load, env...))
 	kept, err := workload.Rows(c.Ctx, primary.DSN(), table)
 	c.Must(err)

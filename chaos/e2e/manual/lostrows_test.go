@@ -38,7 +38,7 @@ for id in 1 2 3 4 5 6 7; do psql -U postgres shop -c "INSERT INTO orders VALUES 
 			steps = append(steps, b.text)
 		}
 	}
-	list, login, load, review, finish := steps[0], steps[1], steps[2], steps[3], steps[4]
+	list, load, review, finish := steps[0], steps[1], steps[2], steps[3]
 	note := regexp.MustCompile(`7 commits.* 7 rows saved in (\S+)\. `).FindStringSubmatch(n.say(other, list))
 	if note == nil {
 		t.Fatal(n.say(other, list))
@@ -55,10 +55,8 @@ for id in 1 2 3 4 5 6 7; do psql -U postgres shop -c "INSERT INTO orders VALUES 
 	}
 	n.expect(old, "if regent query -f "+note[1]+"/load.sql; then exit 1; fi", "psql")
 
-	// Without a terminal, psql reads the password from its input.
-	password := strings.Trim(n.say("admin", "sed -n 's/^superuser: //p' shop/secrets.yml"), "\"\n")
 	set := "export ROWS=" + note[1] + " MEMBER=" + old + "\n"
-	n.expect(old, set+"cat > /tmp/steps <<'END'\n"+login+load+"END\necho '"+password+"' | setsid -w runuser -u postgres -- bash -e /tmp/steps",
+	n.expect(old, set+"cat > /tmp/steps <<'END'\n"+load+"END\nrunuser -u postgres -- bash -e /tmp/steps",
 		"orders: 7", "Loaded the rows of shop")
 	if said := n.say(old, review); strings.Count(said, "lamp") != 7 {
 		t.Errorf("the review shows:\n%s", said)

@@ -164,13 +164,18 @@ func noConnection(s *session.Session, o queryOptions) error {
 
 // loginParams is libpq's parameters for a member. A script that calls patronictl never gets more rights than it had.
 func loginParams(s *session.Session, m session.Member, o queryOptions) map[string]string {
-	params := map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port), "user": o.user, "password": o.password, "dbname": o.database}
 	env, who := s.App.Variable, s.Config.Postgres.Superuser
 	if s.App.AsPatronictl() || o.user+env("PGUSER")+env("PGSERVICE") != "" || s.Name != s.Config.Scope || who.Username == "" {
-		return params
+		return map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port), "user": o.user, "password": o.password, "dbname": o.database}
 	}
+	return superuserParams(s, m, o)
+}
+
+// superuserParams has the login of the configuration file.
+func superuserParams(s *session.Session, m session.Member, o queryOptions) map[string]string {
+	params, who := map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port)}, s.Config.Postgres.Superuser
 	params["user"], params["password"] = who.Username, cmp.Or(o.password, who.Password.Reveal())
-	params["dbname"] = cmp.Or(o.database, env("PGDATABASE"), s.Config.Postgres.Database, "postgres")
+	params["dbname"] = cmp.Or(o.database, s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres")
 	params["sslmode"], params["sslrootcert"], params["channel_binding"] = who.SSLMode, who.SSLRootCert, who.ChannelBinding
 	params["sslcert"], params["sslkey"], params["sslpassword"] = who.SSLCert, who.SSLKey, who.SSLPassword.Reveal()
 	params["sslcrl"], params["sslcrldir"], params["krbsrvname"] = who.SSLCRL, who.SSLCRLDir, s.Config.Postgres.KrbSrvName
@@ -193,7 +198,7 @@ func queryFailed(a *session.App, o queryOptions, err error) {
 			before := string(sql[:min(int(server.Position)-1, len(sql))])
 			words = o.file + ":" + strconv.Itoa(strings.Count(before, "\n")+1) + ": " + words
 			if strings.HasPrefix(o.sql[len(before):], `\`) {
-				words += "\nOnly psql runs commands that begin with a backslash. lost-rows.md in the manual shows how it logs in as the superuser."
+				words += "\nOnly psql runs commands that begin with a backslash: use `regent psql -f`."
 			}
 		}
 		words = strings.TrimSpace(words + "\n" + session.Printable(strings.TrimSpace(server.Detail+"\n"+server.Hint)))

@@ -44,6 +44,8 @@ type Env struct {
 	Edit func(ctx context.Context, programs []string, file string) (int, error)
 	// Page shows a text through the first pager that exists. It is required only if Terminal is set.
 	Page func(ctx context.Context, programs []string, text string) error
+	// Exec replaces this process, and returns only if that fails. It is required only for `regent psql`.
+	Exec func(path string, argv, environ []string) error
 	// Interrupts returns a context that ends when the operator interrupts the command.
 	Interrupts func(context.Context) (context.Context, context.CancelFunc)
 	// Log gets what commands warn about.

@@ -87,8 +87,8 @@ NOT saved:
 Never saved, and not listed above: the values of sequences, and unlogged tables.
 
 To load the rows into a new schema lost_rows of their databases, run this here:
-  psql CONNECTION_TO_THE_PRIMARY -f %s
-lost-rows.md in the manual shows how the superuser logs in.
+  regent psql -f %s
+lost-rows.md in the manual has the steps.
 The primary may have reused their keys, or changed the same rows. Review them before you apply any.
 `, s.Config().Name, s.Commits.Counted(), s.Fork, commitsFile, list(saved), list(s.unsaved), loadFile)
 	if len(s.messages.Buf) > 0 {
