@@ -204,7 +204,8 @@ func (c *cluster) findDrift(ctx context.Context) {
 	reply, err := c.comparePasswords(ctx)
 	c.unknown = err
 	note(document.Without(reply.Names, c.roles),
-		"the role %s has another password than secrets.yml. Write its present password there, or a new one.")
+		"the role %s has another password than secrets.yml. Write its present password there, or a new one. "+
+			"To give it that of secrets.yml, as after a restore, run this on a member: regent psql -c '\\password ROLE'")
 }
 
 // pendingRestart warns of the members that wait for a restart, and says how to do it.

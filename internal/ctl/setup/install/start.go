@@ -62,6 +62,10 @@ func (j *join) start(ctx context.Context) error {
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
 	case j.Restore || j.facts.Restore && !hadData:
+		if !j.driven && j.Restore { // apply compares the application's password itself
+			j.app.Println("Roles have the passwords of the restored data, except those of the agents. If an application has another, " +
+				"set it again: regent psql -c '\\password ROLE'")
+		}
 		return j.checkRestored()
 	case withBackups && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
 		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
