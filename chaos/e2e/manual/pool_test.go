@@ -173,7 +173,9 @@ func TestThePlanSetsTakeoverAfter(t *testing.T) {
 	n.expect("pg1", "regent show-config; regent edit-config --force -q -s regent.takeover_after=9", "takeover_after: 4")
 	n.exits(3, "regent apply shop --check", "regent.takeover_after is 9")
 	n.exits(0, "regent init shop --clients 10.0.0.0/24; "+applyShop, "regent.takeover_after is 9")
-	n.exits(0, "sed -i 's/^takeover_after: 4/takeover_after: 7/' shop/cluster.yml; "+applyShop+"; regent apply shop --check",
+	n.exits(0, "sed -i 's/^takeover_after: 4/takeover_after: 7/' shop/cluster.yml; "+applyShop+"--skip pg2",
 		"set regent.takeover_after to 7")
-	n.expect("pg1", "regent show-config", "takeover_after: 7")
+	n.expect("pg1", "regent show-config; regent edit-config --force -q -s regent.takeover_after=8", "takeover_after: 7")
+	n.exits(0, applyShop, "Changes on pg2", "regent.takeover_after is 8")
+	n.expect("pg1", "regent show-config", "takeover_after: 8")
 }
