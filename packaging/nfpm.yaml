@@ -30,6 +30,8 @@ contents:
   - {src: docs/examples/regent-backup-first.service, dst: /usr/lib/systemd/system/regent-backup-first.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup-overdue.service, dst: /usr/lib/systemd/system/regent-backup-overdue.service, file_info: {mode: 0644}}
   - {src: docs/examples/regent-backup-overdue.timer, dst: /usr/lib/systemd/system/regent-backup-overdue.timer, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-backup-verify.service, dst: /usr/lib/systemd/system/regent-backup-verify.service, file_info: {mode: 0644}}
+  - {src: docs/examples/regent-backup-verify.timer, dst: /usr/lib/systemd/system/regent-backup-verify.timer, file_info: {mode: 0644}}
   - {src: packaging/needrestart.conf, dst: /etc/needrestart/conf.d/regent.conf, type: config|noreplace, file_info: {mode: 0644}}
   - {src: docs/examples, dst: /usr/share/doc/regent/examples, type: tree}
   - {src: packaging/monitoring, dst: /usr/share/regent/monitoring, type: tree}

@@ -18,6 +18,12 @@ type SideServer = restore.SideServer
 // Verification is what VerifyBackup has found out, as far as it got.
 type Verification = restore.Verification
 
+// Catalog is what pgBackRest's repositories have for a member.
+type Catalog = restore.Catalog
+
+// ListedBackup is one backup of a Catalog.
+type ListedBackup = restore.ListedBackup
+
 // RestoreBackup creates a primary's data from a backup.
 func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events.RestoreOptions, g *Gauge) (made Made, err error) {
 	return m.restore.RestoreBackup(ctx, generation, o, g)
@@ -44,4 +50,9 @@ func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *s
 // VerifyBackup makes a side restore, checks the copy for corruption, and removes it, also after a failure or when ctx ends.
 func (c Config) VerifyBackup(ctx context.Context, o SideRestore, g *Gauge, log *slog.Logger) (v Verification, err error) {
 	return restore.VerifyBackup(ctx, spec.Config(c), o, g, log)
+}
+
+// ReadCatalog asks the tool that a restore would use. It returns nil if that is not pgBackRest.
+func (c Config) ReadCatalog(ctx context.Context, log *slog.Logger) (*Catalog, error) {
+	return restore.ReadCatalog(ctx, spec.Config(c), log)
 }

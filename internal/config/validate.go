@@ -47,6 +47,7 @@ func Validate(c *Config, s Support) []Problem {
 	v.logins()
 	v.names()
 	v.site()
+	v.backup()
 	v.addresses()
 	v.store(s)
 	v.target(s)

@@ -181,7 +181,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 	d.certs.Loading(c)()
 	d.plan.Load(c.Source, d.log)
 	d.peers, d.backups = newPeers(c, d.log), backups.NewTracker(c.Regent.RunDir, d.log)
-	d.backups.Expect(c.Regent.Backup.MaxAge)
+	d.backups.Expect(c.Regent.Backup.MaxAge, c.Regent.Backup.VerifyMaxAge())
 	var err error
 	if d.lock, err = agent.LockDataDir(c.Postgres.DataDir, string(c.Name)); err != nil {
 		return withAdvice(err,
@@ -272,7 +272,7 @@ func (d *daemon) settings(dynamic []byte, patroni bool) (events.Settings, pgmgr.
 	d.mu.Lock()
 	local, file := d.local, d.file
 	d.mu.Unlock()
-	d.backups.Expect(local.Regent.Backup.MaxAge)
+	d.backups.Expect(local.Regent.Backup.MaxAge, local.Regent.Backup.VerifyMaxAge())
 	set, pgc, problems, err := agent.TranslatePreread(&d.preread, local, dynamic, patroni)
 	d.warn(problems)
 	if target, ok := file.Target(); ok {

@@ -8,12 +8,16 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// BackupRecord has the last good backup and the last failed one. The store and each member keep a copy.
+// BackupRecord has the last good backup, the last failed one, and what is known of restores. The store and each member keep a copy.
 type BackupRecord struct {
 	Good   BackupRun `json:"good,omitzero"`
 	Failed BackupRun `json:"failed,omitzero"`
 	// Damaged has the last damage that was found on each member, sorted by the member.
 	Damaged []Damage `json:"damaged,omitempty"`
+	// Restorable is zero unless the tool is pgBackRest.
+	Restorable    Restorable    `json:"restorable,omitzero"`
+	Verifications Verifications `json:"verifications,omitempty"`
+	Verifying     Claim         `json:"verifying,omitzero"`
 }
 
 // Damage is a run that has found damaged pages. Later backups of other members say nothing about it.
@@ -85,10 +89,20 @@ func (r BackupRecord) Merge(other BackupRecord, now time.Time) BackupRecord {
 		}
 		return last
 	}
-	return BackupRecord{
+	merged := BackupRecord{
 		Good: later(r.Good, other.Good), Failed: later(r.Failed, other.Failed),
-		Damaged: latestDamage(slices.Concat(r.Damaged, other.Damaged), now),
+		Damaged:       latestDamage(slices.Concat(r.Damaged, other.Damaged), now),
+		Verifications: slices.Concat(r.Verifications, other.Verifications).condensed(now),
 	}
+	for _, one := range []BackupRecord{r, other} {
+		if at := one.Restorable.Seen; at.After(merged.Restorable.Seen) && at.Sub(now) < clockSlack {
+			merged.Restorable = one.Restorable
+		}
+		if at := one.Verifying.Began; at.After(merged.Verifying.Began) && at.Sub(now) < clockSlack {
+			merged.Verifying = one.Verifying
+		}
+	}
+	return merged
 }
 
 // Of reports whether the run was for the cluster's present data. That is not so after a major upgrade, or after a

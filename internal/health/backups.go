@@ -13,6 +13,9 @@ type BackupReport struct {
 	// MaxAge is regent.backup.max_age, or 0 if the member expects no backups. Since is when it began to expect them.
 	MaxAge time.Duration `json:"max_age,omitempty"`
 	Since  time.Time     `json:"since,omitzero"`
+	// VerifyMaxAge and VerifySince are the same for verifications.
+	VerifyMaxAge time.Duration `json:"verify_max_age,omitempty"`
+	VerifySince  time.Time     `json:"verify_since,omitzero"`
 	// Now is the member's clock.
 	Now time.Time `json:"now"`
 	// Current is set if the member hears from the store, so that it can't have missed a backup.
@@ -28,6 +31,15 @@ type Backups struct {
 	MaxAge time.Duration `json:"max_age,omitempty"`
 	// Summary says that in sentences.
 	Summary string `json:"summary"`
+	// Restorable is nil unless the repository has been looked into for the present data. Restore says it in sentences.
+	Restorable *Restorable `json:"restorable,omitempty"`
+	Restore    string      `json:"restore,omitempty"`
+	// Verified, VerifiedAge and VerifyMaxAge are like Last, Age and MaxAge, for a verification that has passed.
+	Verified     time.Time     `json:"verified,omitzero"`
+	VerifiedAge  time.Duration `json:"verified_age,omitempty"`
+	VerifyMaxAge time.Duration `json:"verify_max_age,omitempty"`
+	// Verification says how the last one has ended. It is empty if none is recorded or expected.
+	Verification string `json:"verification,omitempty"`
 }
 
 // BackupSummary is the summary of the backups, unless there is none or a problem has it.
@@ -48,13 +60,19 @@ func (a *assessor) backupReports() (all BackupReport, found bool) {
 			continue
 		}
 		if !found {
-			all.Now, all.Since, found = b.Now, b.Now, true
+			all.Now, all.Since, all.VerifySince, found = b.Now, b.Now, b.Now, true
 		}
 		all.BackupRecord, all.Current = all.Merge(b.BackupRecord, all.Now), all.Current || b.Current
 		if b.MaxAge > 0 {
 			all.MaxAge = min(cmp.Or(all.MaxAge, b.MaxAge), b.MaxAge)
 			if !b.Since.IsZero() && b.Since.Before(all.Since) {
 				all.Since = b.Since
+			}
+		}
+		if b.VerifyMaxAge > 0 {
+			all.VerifyMaxAge = min(cmp.Or(all.VerifyMaxAge, b.VerifyMaxAge), b.VerifyMaxAge)
+			if !b.VerifySince.IsZero() && b.VerifySince.Before(all.VerifySince) {
+				all.VerifySince = b.VerifySince
 			}
 		}
 	}
@@ -82,6 +100,8 @@ func (a *assessor) checkBackups() {
 		a.Backups.MaxAge, a.Backups.Summary = 0, "A standby cluster makes no backups."
 	}
 	a.checkDamage(b.BackupRecord)
+	a.checkRestorable(b)
+	a.checkVerifications(b)
 	if a.Backups.MaxAge == 0 {
 		return
 	}

@@ -86,6 +86,17 @@ var backupCases = []struct {
 	{"a restore", func(w trio) { w.history(4, 1, 100, 2, 200, 3, 299) }, "note backup-missing", "since the restore"},
 	{"a restore to an earlier timeline", func(w trio) { w.history(4, 1, 50) }, "note backup-missing", "since the restore"},
 	{"a standby cluster", func(w trio) { w.a.Rules.Standby, w.c.Backups.Good = true, ranAgo(99) }, "", "makes no backups"},
+	{"verified", func(w trio) { w.verifies(verified(50, "1F", ""), verified(60, "1F", "no room")) }, "", ""},
+	{"verified long ago", func(w trio) { w.verifies(verified(51, "1F", "")) }, "warning verification-overdue", "1F, passed 51 hours ago on b"},
+	{"never verified", func(w trio) { w.verifies() }, "warning verification-overdue", "No verification is recorded"},
+	{"verifications are new", func(w trio) { w.verifies(verified(900, "1F", "")); w.c.Backups.VerifySince = hoursAgo(3) }, "", ""},
+	{"a verification has failed", func(w trio) { w.verifies(verified(60, "1F", ""), verified(1, "", "no room")) },
+		"warning verification-failed", "failed 60 minutes ago on b. Cause: no room."},
+	{"a backup doesn't restore", func(w trio) { w.verifies(verified(1, "1F", "bad file")) }, "warning verification-failed", "--full"},
+	{"verifications are turned off", func(w trio) { w.c.Backups.Verifications = Verifications{verified(1, "1F", "bad file")} }, "", ""},
+	{"a gap after the last backup", func(w trio) { w.gap(1, 2) }, "warning backup-missing", "lacks the segment SEGMENT"},
+	{"a segment that may be late", func(w trio) { w.gap(1, 1) }, "", ""},
+	{"a backup since the gap", func(w trio) { w.gap(21, 22) }, "", ""},
 	{"turned off", func(w trio) {
 		w.a.Backups, w.b.Backups, w.c.Backups.MaxAge, w.c.Backups.Good, w.c.Backups.Failed = nil, nil, 0, ranAgo(99), ranAgo(1)
 	}, "", "4 days ago"},
@@ -103,7 +114,7 @@ func TestBackupsAreAssessedFromAnyMembersRecord(t *testing.T) {
 		a := Assess(*w.Cluster)
 		var problems []string
 		for _, p := range a.Problems {
-			if strings.HasPrefix(string(p.Code), "backup-") || p.Code == DataDamaged {
+			if strings.HasPrefix(string(p.Code), "backup-") || p.Code == DataDamaged || strings.HasPrefix(string(p.Code), "verification-") {
 				problems = append(problems, p.Severity.String(), string(p.Code))
 			}
 		}

@@ -85,7 +85,10 @@ const (
 	BackupOverdue Code = "backup-overdue"
 	BackupMissing Code = "backup-missing"
 	BackupUnknown Code = "backup-unknown"
-	DataDamaged   Code = "data-damaged"
+
+	VerificationFailed  Code = "verification-failed"
+	VerificationOverdue Code = "verification-overdue"
+	DataDamaged         Code = "data-damaged"
 )
 
 // The codes of a cluster with sites.

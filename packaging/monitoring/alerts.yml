@@ -171,6 +171,13 @@ groups:
         annotations:
           summary: "{{ $labels.scope }} is not known to have a recent backup"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentnorecentbackup
+      - alert: RegentBackupNotVerified
+        expr: max by (scope) (regent_cluster_problem{code=~"verification-failed|verification-overdue"})
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The verification of the backups of {{ $labels.scope }} has failed, or is overdue"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentbackupnotverified
       - alert: RegentSlotLostChanges
         expr: max by (scope) (regent_slot_losses) > 0
         labels: {severity: critical}
@@ -201,7 +208,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

@@ -25,8 +25,8 @@ release_name() {
 case $1 in
 remove | 0)
 	if [ -d /run/systemd/system ]; then
-		systemctl --quiet disable --now regent-backup.timer regent-backup-first.service
-		systemctl --quiet stop regent-backup-overdue.timer regent-backup.service regent-backup-overdue.service
+		systemctl --quiet disable --now regent-backup.timer regent-backup-verify.timer regent-backup-first.service
+		systemctl --quiet stop regent-backup-overdue.timer regent-backup.service regent-backup-overdue.service regent-backup-verify.service
 		# A primary hands over to a replica before its PostgreSQL ends.
 		systemctl --quiet disable --now regent.service regent-witness.service regent-pgbouncer.service
 		systemctl --quiet stop 'regent-router@*.service' 'regent-pool@*.service' 'regent-pgbouncer@*.service'

@@ -239,7 +239,7 @@ cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar sho
 	for _, name := range []string{"pg1", "pg2"} {
 		n.say(name, "systemctl start regent-backup")
 	}
-	n.expect("pg1", "runuser -u postgres -- pgbackrest --stanza=no info | grep -c 'full backup:'", "2\n")
+	n.expect("pg1", "runuser -u postgres -- pgbackrest --stanza=no info | grep -cE '(full|diff) backup:'", "2\n")
 	n.expect("pg1", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify", "The backup is verified")
 	n.replaceAll()
 	n.plan("", "pg1", "pg2", "pg3")

@@ -19,7 +19,7 @@ var (
 // should take about a minute.
 var tours = []string{
 	"install router connect hosts#replace-a-dead-host hosts#change-a-password",
-	"install backup restore",
+	"install backup#make-and-list-backups backup#schedule-and-retention restore",
 	"install operate",
 	"stores#install-etcd by-hand-dcs#a-cluster-on-etcd",
 	"install upgrade",
@@ -31,6 +31,7 @@ var tours = []string{
 	byHand + "by-hand-standby standby-cluster#swap-the-roles-of-two-clusters",
 	twoSites + "upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
+	"install backup#verification",
 	"install security monitor callbacks delayed-replica",
 	"install databases uninstall",
 	// After a restart, each member needs the new passwords.

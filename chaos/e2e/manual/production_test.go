@@ -108,7 +108,7 @@ func (n *network) leader(asked string) string {
 // backUp starts the nightly unit on some members, as their timers would. Exactly one of them has to make a backup.
 func (n *network) backUp(members ...string) {
 	n.Helper()
-	const count = "runuser -u postgres -- pgbackrest --stanza=shop info | grep -c 'full backup:'"
+	const count = "runuser -u postgres -- pgbackrest --stanza=shop info | grep -cE '(full|diff) backup:'"
 	before := n.say(members[0], count)
 	for _, name := range members {
 		n.say(name, "systemctl is-active regent-backup.timer; systemctl start regent-backup")

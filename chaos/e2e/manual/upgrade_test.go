@@ -84,7 +84,7 @@ func TestARestoreReachesTheWritesAfterARevertedUpgrade(t *testing.T) {
 	n.downloads("pgbackrest", all...)
 	n.expect("admin", planThree+"--backups /srv/backup --postgres 15; "+applyShop)
 	for _, name := range all { // no further backup is made
-		n.say(name, "sed -i 's/ backup --type=full/ info/' /etc/regent/patroni.yml; systemctl reload regent")
+		n.say(name, "sed -i 's/ backup --type=.*/ info\"/' /etc/regent/patroni.yml; systemctl reload regent")
 	}
 	n.expect("pg1", "regent pg-upgrade --to-bin /usr/lib/postgresql/18/bin --force", "stanza is upgraded")
 	n.expect("pg1", "regent pg-upgrade --revert --discard-writes --force", "stanza is upgraded")

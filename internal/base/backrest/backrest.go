@@ -31,6 +31,19 @@ func Reads(printed string, major int) error {
 	return nil
 }
 
+// Before reports whether the pgBackRest that has printed this for `pgbackrest version` is known to be older than a release.
+func Before(printed, other string) bool {
+	has := release.FindStringSubmatch(printed)
+	return has != nil && slices.Compare(numbers(has[1]), numbers(other)) < 0
+}
+
+// Features reports whether that pgBackRest bundles small files, and whether it stores only the changed blocks of a file.
+// Releases from 2.46 on have the latter too, but until 2.50 they may fail to restore it.
+func Features(printed string) (bundles, blocks bool) {
+	known := release.MatchString(printed)
+	return known && !Before(printed, "2.39"), known && !Before(printed, "2.50")
+}
+
 func numbers(version string) []int {
 	all := make([]int, 3)
 	for i, digits := range regexp.MustCompile(`\d+`).FindAllString(version, len(all)) {

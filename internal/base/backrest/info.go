@@ -1,6 +1,11 @@
 package backrest
 
-import "encoding/json"
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+)
 
 // Stanza is one item of the list that `pgbackrest info --output=json` prints.
 type Stanza struct {
@@ -26,21 +31,48 @@ type Status struct {
 	Message string
 }
 
+// ErrCipher means that a repository's files are no text when they are decrypted.
+var ErrCipher = errors.New("its files cannot be decrypted: the key is wrong, or only one of the repository and this host has encryption")
+
+// Unreadable returns nil if every repository has answered, even if it has nothing.
+func (s Stanza) Unreadable() error {
+	const missingPath, noBackup, missingData, differs = 1, 2, 3, 4
+	for _, repo := range s.Repo {
+		if strings.Contains(repo.Status.Message, "CryptoError") || strings.Contains(repo.Status.Message, "found outside of section") {
+			return ErrCipher // the message quotes the garbage
+		}
+		if !slices.Contains([]int{0, missingPath, noBackup, missingData}, repo.Status.Code) {
+			return errors.New(repo.Status.Message)
+		}
+	}
+	if !slices.Contains([]int{0, missingPath, noBackup, missingData, differs}, s.Status.Code) {
+		return errors.New(s.Status.Message)
+	}
+	return nil
+}
+
 // Database identifies an item of Stanza.DB.
 type Database struct {
 	ID   int
 	Repo int `json:"repo-key"`
 }
 
-// Backup is one backup. Tablespace is reported only if the backup is requested by its label.
+// Backup is one backup. Tablespace and ErrorList are reported only if the backup is requested by its label.
 type Backup struct {
 	Label, Type string
 	Database    Database
-	Info        struct{ Size int64 }
-	Timestamp   struct{ Stop int64 }
-	LSN         struct{ Stop string }
-	Archive     struct{ Stop string }
-	Tablespace  []struct {
+	Backrest    struct{ Version string }
+	Info        struct {
+		Size, Delta int64
+		Repository  struct{ Delta int64 }
+	}
+	// Error is set if files have damaged pages, also ones that an earlier backup has copied.
+	Error      bool
+	ErrorList  []string `json:"error-list"`
+	Timestamp  struct{ Start, Stop int64 }
+	LSN        struct{ Stop string }
+	Archive    struct{ Start, Stop string }
+	Tablespace []struct {
 		OID               int64
 		Name, Destination string
 	}

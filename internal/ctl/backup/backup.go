@@ -1,4 +1,5 @@
 // Package backup has the command that runs the user's backup tool on the primary, and records the result.
+// It also lists and verifies the backups.
 package backup
 
 import (
@@ -6,101 +7,43 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/robfig/cron/v3"
-	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/backups"
+	"github.com/pgregent/regent/pgmgr"
 )
-
-const help = "Run regent.backup.command of this host's member, if its PostgreSQL is the primary, and record the result for\n" +
-	"`regent list`, `regent doctor` and the metrics. On a standby, do nothing and exit with 0. So a timer can run\n" +
-	"this on all members. The leader of a standby cluster is a standby too.\n\n" +
-	"The exit code is 1 if the backup fails, or if PostgreSQL can't be asked for its role. There is no time limit.\n" +
-	"Run this as the owner of the data directory, or as root, which changes to that user.\n\n" +
-	"With --schedule, keep running, as in a container that has no timers. The primary makes a backup whenever the\n" +
-	"present data has none, or a scheduled time has passed since the last good one. A failure is tried again, with\n" +
-	"pauses that grow to an hour.\n\n" +
-	"The variable REGENT_BACKUP_REPOSITORY may name where the backups go. After it has changed, earlier backups\n" +
-	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP.\n\n" +
-	"With --record, nothing is run. Use that after a good backup that another host has made. CONFIG then needs only\n" +
-	"scope and the DCS."
-
-// Command returns `regent backup`.
-func Command(a *session.App) *cobra.Command {
-	j := job{app: a, poll: time.Second, recordWithin: time.Minute}
-	var record bool
-	var schedule string
-	cmd := &cobra.Command{
-		Use: "backup [OPTIONS] [CONFIG]", Short: "Make a backup if this host has the primary, and record it", Long: help,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if j.first && j.overdue || record && (j.first || j.overdue) {
-				return session.Usage(cmd, "Only one of --first, --if-overdue and --record can be given.")
-			}
-			if cmd.Flags().Changed("schedule") {
-				if record || j.first || j.overdue {
-					return session.Usage(cmd, "--schedule can't be given with --first, --if-overdue or --record.")
-				}
-				var err error
-				if j.schedule, err = parseSchedule(schedule); err != nil {
-					return session.Usage(cmd, "Invalid value for --schedule: %v.", err)
-				}
-			}
-			return session.AtMostOneArg(cmd, args)
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 {
-				a.Target.File = args[0]
-			}
-			signals := []os.Signal{syscall.SIGINT, syscall.SIGTERM}
-			if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
-				signals = append(signals, syscall.SIGHUP)
-			}
-			ctx, stop := signal.NotifyContext(cmd.Context(), signals...)
-			defer stop()
-			if record {
-				return j.recordOther(ctx)
-			}
-			return j.run(ctx)
-		},
-	}
-	a.FileFlag(cmd)
-	f := cmd.Flags()
-	f.BoolVar(&j.first, "first", false, "wait until the cluster runs, however long that takes; then make a backup only if it has none")
-	f.BoolVar(&j.overdue, "if-overdue", false, "make a backup only if the present data has none within regent.backup.max_age")
-	f.BoolVar(&record, "record", false, "only record that a good backup was made just now")
-	f.StringVar(&schedule, "schedule", "", "keep running, and make backups at the times of `CRON` in UTC, such as '30 2 * * *'")
-	return cmd
-}
 
 // job is one invocation.
 type job struct {
-	app            *session.App
-	first, overdue bool
-	schedule       cron.Schedule // nil without --schedule
+	app                       *session.App
+	first, overdue, full, due bool
+	// reads is set if no backup is to be made.
+	reads    bool
+	schedule cron.Schedule // nil without --schedule
 	// poll is the pause between tries. recordWithin is how long the store may take to accept the result.
 	poll, recordWithin time.Duration
 	config             *config.Config
 	// neverBefore is set if the store and this host know of no good backup with this system identifier.
 	neverBefore bool
+	// looked is when the last look into the repository began.
+	looked time.Time
 }
 
-func (j *job) run(ctx context.Context) error {
+func (j *job) prepare() error {
 	if err := j.load(); err != nil {
 		return err
 	}
-	if err := becomeOwner(j.config.Postgres.DataDir); err != nil {
-		return err
-	}
+	return becomeOwner(j.config.Postgres.DataDir)
+}
+
+func (j *job) run(ctx context.Context) error {
+	defer j.sweep() // last, because that disk may hang
 	if j.schedule != nil {
 		j.keepSchedule(ctx)
 		return nil
@@ -113,7 +56,8 @@ func (j *job) run(ctx context.Context) error {
 	return j.backUp(ctx)
 }
 
-// backUp makes one backup, if this host has the primary and the flags call for one.
+// backUp makes one backup, if this host has the primary and the flags call for one. With or without one, the primary then
+// records what can be restored.
 func (j *job) backUp(ctx context.Context) error {
 	unlock, err := j.lock(ctx)
 	if err != nil {
@@ -128,22 +72,43 @@ func (j *job) backUp(ctx context.Context) error {
 		j.app.Printf("%s is a standby. Backups are made on the primary.\n", j.config.Name)
 		return nil
 	}
-	if skip, err := j.needless(ctx); skip || err != nil {
-		return err
+	c, unread := j.view(ctx)
+	skip, err := j.needless(c, unread)
+	if !skip {
+		err = j.makeBackup(ctx, c, server)
 	}
-	began := time.Now()
+	unlock()
+	if err == nil {
+		j.lookIntoRepository(ctx)
+	}
+	return err
+}
+
+func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) error {
+	began, kind := time.Now(), j.chooseType(ctx, c)
 	j.finishPromotion(ctx, server)
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
 	run.Repository = j.repository()
-	damage, err := j.runTool(ctx)
+	damage, err := j.runTool(ctx, kind)
+	run.Ended = time.Now().UTC()
+	made, reported := pgmgr.ListedBackup{}, damage
+	if err == nil {
+		made, reported = j.made(ctx, began)
+	}
+	if len(damage) == 0 {
+		damage = reported
+	}
 	if len(damage) > 0 {
 		run.Damage = shorten(j.scrubbed(damage[0]))
 	}
 	if err != nil {
 		return j.fail(ctx, run, err, damage...)
 	}
-	run.Ended = time.Now().UTC()
-	if err := j.record(ctx, health.BackupRecord{Good: run, Damaged: j.damageAfter(run, damage)}); err != nil {
+	found := j.damageAfter(run, damage, made.Type == "full" || readsAll(j.config.Regent.Backup.Command))
+	if kind == "diff" && made.Label == "" && run.Damage == "" { // only the repository knows of damage in the files that it has skipped
+		found = nil
+	}
+	if err := j.record(ctx, health.BackupRecord{Good: run, Damaged: found}); err != nil {
 		return session.Fail("The backup is good, but could not be recorded: %v", err)
 	}
 	j.app.Printf("The backup of %s is done, after %s.\n", j.config.Scope, run.Ended.Sub(began).Round(time.Second))
@@ -160,7 +125,7 @@ func (j *job) load() error {
 		return err
 	case c.Postgres.DataDir == "":
 		return session.Fail("A backup needs the configuration of a member on this host, with postgresql.data_dir: name its file")
-	case c.Regent.Backup.Command == "":
+	case c.Regent.Backup.Command == "" && !j.reads:
 		return session.Fail("No backup was made: %s has no regent.backup.command", c.Source)
 	}
 	j.config = c
@@ -215,7 +180,7 @@ func (j *job) repository() string {
 
 // lastGood returns the last good backup. It is zero if that went to another repository.
 func (j *job) lastGood(c session.Cluster) health.BackupRun {
-	last := backups.Stored(c.Stored).Merge(backups.OnHost(j.config.Regent.RunDir), time.Now()).Good
+	last := j.known(c).Good
 	if j.repository() != "" && last.Repository != j.repository() {
 		return health.BackupRun{}
 	}
@@ -234,8 +199,7 @@ func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
 // record, because a backup too many does no harm.
-func (j *job) needless(ctx context.Context) (bool, error) {
-	c, unread := j.view(ctx)
+func (j *job) needless(c session.Cluster, unread error) (bool, error) {
 	if c.Record.Change.Halts() || c.Record.Change.Held() { // it may yet be reverted, and its WAL is not archived
 		return true, session.Fail("No backup was made: the cluster is being upgraded or restored, and is not open yet")
 	}
@@ -259,7 +223,7 @@ func (j *job) failEarly(ctx context.Context, cause error) error {
 
 func (j *job) fail(ctx context.Context, run health.BackupRun, cause error, damage ...string) error {
 	run.Ended, run.Cause = time.Now().UTC(), shorten(j.scrubbed(cause.Error()))
-	if err := j.record(ctx, health.BackupRecord{Failed: run, Damaged: j.damageAfter(run, damage)}); err != nil {
+	if err := j.record(ctx, health.BackupRecord{Failed: run, Damaged: j.damageAfter(run, damage, false)}); err != nil {
 		j.app.Env.Log.Warn("the failure could not be recorded", "err", err)
 	}
 	return session.Fail("The backup has failed: %s", run.Cause)

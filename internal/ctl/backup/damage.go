@@ -85,8 +85,9 @@ func readsAll(command string) bool {
 		!strings.Contains(command, "incr") && !strings.Contains(command, "diff")
 }
 
-// damageAfter returns what a run has shown of this member's data. lines are the tool's reports of damaged pages.
-func (j *job) damageAfter(run health.BackupRun, lines []string) []health.Damage {
+// damageAfter returns what a run has shown of this member's data. lines are the tool's reports of damaged pages. whole is
+// set if it has read every page.
+func (j *job) damageAfter(run health.BackupRun, lines []string, whole bool) []health.Damage {
 	known := backups.OnHost(j.config.Regent.RunDir).DamageOf(run.Member)
 	switch {
 	case run.Damage != "":
@@ -98,7 +99,7 @@ func (j *job) damageAfter(run health.BackupRun, lines []string) []health.Damage 
 			}
 		}
 		return []health.Damage{found}
-	case run.Cause == "" && known.Member != "" && (len(known.Pages) == 0 || readsAll(j.config.Regent.Backup.Command)):
+	case run.Cause == "" && known.Member != "" && (len(known.Pages) == 0 || whole):
 		known.Over = true
 		return []health.Damage{known}
 	}

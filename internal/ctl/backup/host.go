@@ -18,8 +18,11 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// askWithin limits the question to PostgreSQL.
-const askWithin = 30 * time.Second
+// These limit a question to PostgreSQL, and a checkpoint.
+const (
+	askWithin        = 30 * time.Second
+	checkpointWithin = 30 * time.Minute
+)
 
 // server is what this host's PostgreSQL says of itself. A standby leaves LSN and WAL empty.
 type server struct {
@@ -68,7 +71,12 @@ func (j *job) finishPromotion(ctx context.Context, s server) {
 		return
 	}
 	j.app.Println("Waiting for the first checkpoint after the promotion.")
-	_, _ = j.query(ctx, "CHECKPOINT") // it returns no row, which counts as an error; after a real one, the tool may still work
+	limited, cancel := context.WithTimeout(ctx, checkpointWithin)
+	defer cancel()
+	_, err := j.query(limited, "CHECKPOINT") // it returns no row, which counts as an error
+	if now, _ := j.askServer(ctx); now.Checkpointed != s.timeline() {
+		j.app.Errorf("Warning: that checkpoint has not ended, so the backup may fail: %v\n", err)
+	}
 }
 
 func (j *job) askServer(ctx context.Context) (s server, err error) {
@@ -97,7 +105,7 @@ func becomeOwner(dataDir string) error {
 		err = become(u)
 	}
 	if err != nil {
-		return session.Fail("No backup was made: run this as the owner of %s, because root can't change to that user: %v", dataDir, err)
+		return session.Fail("Run this as the owner of %s, because root can't change to that user: %v", dataDir, err)
 	}
 	return nil
 }
@@ -127,7 +135,7 @@ func (j *job) lock(ctx context.Context) (unlock func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: run this as the owner of the data directory, on a host whose agent has been started", err)
 	}
-	unlock = func() { _ = f.Close() } // nothing was written
+	unlock = func() { _ = f.Close() } // nothing was written, and it may be called twice
 	for first := true; ; first = false {
 		err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 		if errors.Is(err, syscall.EWOULDBLOCK) {

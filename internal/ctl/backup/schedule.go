@@ -18,6 +18,8 @@ const (
 	duePoll   = 20 * time.Second
 	// After a failure the pause doubles, from duePoll up to longestRetry.
 	longestRetry = time.Hour
+	// lookEvery is that of regent-backup-overdue.timer.
+	lookEvery = time.Hour
 )
 
 // parseSchedule reads the five fields of a crontab's line, in UTC.
@@ -36,7 +38,7 @@ func parseSchedule(text string) (cron.Schedule, error) {
 // primary makes up for a backup that a failover has prevented.
 func (j *job) keepSchedule(ctx context.Context) {
 	for pause, retry, said := time.Duration(0), duePoll, ""; session.Wait(ctx, pause) == nil; {
-		status, due, err := j.scheduled(ctx)
+		status, primary, due, err := j.scheduled(ctx)
 		pause = duePoll
 		if err != nil {
 			status, pause = "Waiting for the cluster: "+j.scrubbed(err.Error()), startPoll
@@ -46,6 +48,9 @@ func (j *job) keepSchedule(ctx context.Context) {
 		}
 		said = status
 		if !due {
+			if primary && time.Since(j.looked) > lookEvery {
+				j.lookIntoRepository(ctx)
+			}
 			continue
 		}
 		if err := j.backUp(ctx); err != nil {
@@ -58,13 +63,13 @@ func (j *job) keepSchedule(ctx context.Context) {
 }
 
 // scheduled reports whether this member owes a backup now.
-func (j *job) scheduled(ctx context.Context) (status string, due bool, err error) {
+func (j *job) scheduled(ctx context.Context) (status string, primary, due bool, err error) {
 	c, standby, err := j.clusterRuns(ctx)
 	if err != nil || standby {
-		return "This member is a standby. Backups are made on the primary.", false, err
+		return "This member is a standby. Backups are made on the primary.", false, false, err
 	}
 	if last := j.lastGood(c); j.suffices(last, c) {
-		return "The next backup is due at " + j.schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), false, nil
+		return "The next backup is due at " + j.schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), true, false, nil
 	}
-	return "A backup is due.", true, nil
+	return "A backup is due.", true, true, nil
 }

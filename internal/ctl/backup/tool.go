@@ -26,11 +26,11 @@ const (
 )
 
 // runTool runs the command. Its error has the cause from the command's output. damage has its lines on damaged pages.
-func (j *job) runTool(ctx context.Context) (damage []string, err error) {
+func (j *job) runTool(ctx context.Context, kind string) (damage []string, err error) {
 	var last tail
 	var inOut, inErr damageWatch
 	cmd := strictShell(ctx, j.config.Regent.Backup.Command)
-	cmd.Env = append(os.Environ(), "REGENT_FIRST_BACKUP="+map[bool]string{true: "yes"}[j.neverBefore])
+	cmd.Env = append(os.Environ(), "REGENT_FIRST_BACKUP="+map[bool]string{true: "yes"}[j.neverBefore], "REGENT_BACKUP_TYPE="+kind)
 	cmd.Dir = "/"                                         // the user may have no access to the caller's directory
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // the shell doesn't pass a signal on
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }

@@ -104,7 +104,6 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	return nil
 }
 
-// localServer is what a restore needs of this host's member. The dynamic configuration is read from its copy in the data directory.
 func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
 	c, err := a.Load()
 	if err != nil {
@@ -114,6 +113,11 @@ func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
 		return pgmgr.Config{}, session.Fail("--into needs the configuration of a member on this host, with postgresql.data_dir: " +
 			"give its file by -c")
 	}
+	return LocalServer(ctx, c), nil
+}
+
+// LocalServer is what a restore needs of this host's member. The dynamic configuration is read from its copy in the data directory.
+func LocalServer(ctx context.Context, c *config.Config) pgmgr.Config {
 	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are used, and a backup of another version is refused
 	shared, err := os.ReadFile(filepath.Join(c.Postgres.DataDir, "patroni.dynamic.json"))
 	d, problems := config.ParseDynamic(shared)
@@ -131,7 +135,7 @@ func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
 	for _, param := range s.CommandLine {
 		cfg.Parameters[param.Key] = param.Value
 	}
-	return cfg, nil
+	return cfg
 }
 
 // ownerOf is the user who owns a directory, or postgres if that can't be told.

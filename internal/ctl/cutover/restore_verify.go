@@ -18,6 +18,18 @@ func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr
 	ctx, release := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer release()
 	began := a.Env.Now()
+	_, err := Verify(ctx, a, cfg, o)
+	took := a.Env.Now().Sub(began).Round(100 * time.Millisecond)
+	if err != nil {
+		return session.Fail("The verification has failed after %s: %v", took, err)
+	}
+	a.Printf("The backup is verified. That took %s, and the copy is removed.\n", took)
+	return nil
+}
+
+// Verify prints the progress and the findings of a verification, but not its verdict.
+func Verify(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr.SideRestore) (pgmgr.Verification, error) {
+	began := a.Env.Now()
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
 	v, err := cfg.VerifyBackup(ctx, o, &g, a.Env.Log)
@@ -34,10 +46,5 @@ func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr
 		a.Printf("Note: %s.\n", note)
 	}
 	printWarning(a, v.Result)
-	took := a.Env.Now().Sub(began).Round(100 * time.Millisecond)
-	if err != nil {
-		return session.Fail("The verification has failed after %s: %v", took, err)
-	}
-	a.Printf("The backup is verified. That took %s, and the copy is removed.\n", took)
-	return nil
+	return v, err
 }

@@ -97,6 +97,13 @@ func (o *initOptions) describing(f *pflag.FlagSet) {
 	option(o, f.StringVar, "s3-endpoint", func(c *c) *string { return &c.Backups.Endpoint },
 		"the object store's `HOST[:PORT]`, if not Amazon's")
 	option(o, f.StringVar, "s3-region", func(c *c) *string { return &c.Backups.Region }, "the bucket's `REGION`")
+	option(o, f.BoolVar, "encrypt-backups", func(c *c) *bool { return &c.Backups.Encrypted },
+		"encrypt the backups and the WAL with a generated key; this cannot be added later")
+	option(o, f.StringVar, "full-on", func(c *c) *string { return &c.Backups.FullOn },
+		"the `DAYS` of the full backups, such as Wed,Sun or daily; the others are differential (default for a new repository: Sun)")
+	option(o, f.StringVar, "verify-in", func(c *c) *string { return &c.Backups.VerifyIn },
+		"let a standby verify the backups in this `DIRECTORY`, which needs room for the whole database")
+	option(o, f.StringVar, "verify-on", func(c *c) *string { return &c.Backups.VerifyOn }, "the `DAYS` of the verifications (default: Mon)")
 	option(o, f.StringVar, "database", func(c *c) *string { return &c.Creation.Database },
 		"the `NAME` of the application's database (default: the cluster's)")
 	option(o, f.StringVar, "user", func(c *c) *string { return &c.Creation.User }, "the `NAME` of its owner (default: the cluster's)")
@@ -166,7 +173,7 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 	if strings.Contains(o.Name, "=") {
 		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
 	}
-	for _, name := range []string{"database", "user", "dir", "standby-of", "ssh-user"} {
+	for _, name := range []string{"database", "user", "dir", "standby-of", "ssh-user", "full-on", "verify-in", "verify-on"} {
 		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
 			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
 		}

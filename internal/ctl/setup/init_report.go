@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
@@ -129,29 +131,50 @@ func summary(r plan.Result) [][2]string {
 	case c.AcrossSites():
 		replication += " in another site"
 	}
-	backups := "none"
-	if c.Backups.To != "" {
-		when := "nightly"
-		if c.Timer.Has("OnCalendar") {
-			when = "on your schedule"
-		}
-		backups = when + " with pgBackRest, to " + c.Backups.To
-	}
-	if c.Backups.Stanza != "" {
-		backups += ", shared with " + c.Backups.Stanza
-	}
 	certificates := "valid until " + r.Expires.Format(time.DateOnly)
 	if r.Round == plan.RoundTrust {
 		certificates = "kept in this round"
 	}
-	lines := [][2]string{
-		{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}, {"Backups", backups}, {"Certificates", certificates},
-	}
+	lines := slices.Concat([][2]string{{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}},
+		backupSummary(c), [][2]string{{"Certificates", certificates}})
 	if c.Pool {
 		lines = append(lines, [2]string{"Pool", "PgBouncer on the applications' hosts, which need its package"})
 	}
 	if c.StandbyOf != nil {
 		lines = append(lines, [2]string{"Standby of", c.StandbyOf.Name + ", until you promote it"})
+	}
+	return lines
+}
+
+func backupSummary(c spec.Cluster) [][2]string {
+	b, when := c.Backups, "nightly"
+	if b.To == "" {
+		return [][2]string{{"Backups", "none"}}
+	}
+	if c.Timer.Has("OnCalendar") {
+		when = "on your schedule"
+	}
+	lines := [][2]string{{"Backups", when + " with pgBackRest, to " + b.To}}
+	if b.Stanza != "" {
+		lines[0][1] += ", shared with " + b.Stanza
+	}
+	if b.FullOn != "" {
+		lines = append(lines, [2]string{"Full backups", b.FullOn + "; the others are differential"})
+		kept := cmp.Or(c.PgBackRest.Get("repo1-retention-full"), "7")
+		if c.KeepsByTime() || c.PgBackRest.Get("repo1-retention-full-type") == "time" {
+			lines = append(lines, [2]string{"Retention", "any time in the last " + kept + " days can be restored"})
+		} else {
+			lines = append(lines, [2]string{"Retention", "the last " + kept + " full backups, and all since"})
+		}
+	}
+	switch {
+	case b.Encrypted:
+		lines = append(lines, [2]string{"Encryption", "with backup_key of secrets.yml; the backups are lost with that key"})
+	case !c.PgBackRest.Has("repo1-cipher-type"):
+		lines = append(lines, [2]string{"Encryption", "none; --encrypt-backups cannot be added once the cluster exists"})
+	}
+	if b.VerifyIn != "" {
+		lines = append(lines, [2]string{"Verification", cmp.Or(b.VerifyOn, config.DefaultVerifyOn) + ", by a standby in " + b.VerifyIn})
 	}
 	return lines
 }

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -32,8 +33,9 @@ const (
 // content is the format of both files.
 type content struct {
 	health.BackupRecord
-	// Since is when the agent first expected backups.
-	Since time.Time `json:"since,omitzero"`
+	// Since and VerifySince are when the agent first expected backups, and verifications.
+	Since       time.Time `json:"since,omitzero"`
+	VerifySince time.Time `json:"verify_since,omitzero"`
 }
 
 // Stored returns the store's copy. A damaged one counts as empty, and the next backup replaces it.
@@ -64,8 +66,16 @@ func OnHost(runDir string) health.BackupRecord {
 	return made.Merge(seen.BackupRecord, time.Now())
 }
 
-// Save adds a result to the file of `regent backup`. Calls for one directory must not overlap.
+// Save adds a result to the file of `regent backup`. A backup, a verification and a listing may end at the same time.
 func Save(runDir string, r health.BackupRecord) error {
+	lock, err := os.OpenFile(filepath.Join(runDir, "backup-made.lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lock.Close() }() // nothing was written
+	if err := syscall.Flock(int(lock.Fd()), syscall.LOCK_EX); err != nil {
+		return fmt.Errorf("lock %s: %w", lock.Name(), err)
+	}
 	made, _ := read(runDir, madeFile) // a damaged file is replaced
 	return write(runDir, madeFile, content{BackupRecord: made.Merge(r, time.Now())})
 }

@@ -27,8 +27,9 @@ type Tracker struct {
 	known   content
 	stored  health.BackupRecord
 	member  Member
-	maxAge  time.Duration
 	version events.Revision
+	// These are 0 if no backups, or no verifications, are expected.
+	maxAge, verifyMaxAge time.Duration
 	// heard is set once a view has come, and exists if that view has a cluster.
 	heard, exists bool
 	// synced is closed when the next pass over the files has ended.
@@ -40,12 +41,12 @@ func NewTracker(runDir string, log *slog.Logger) *Tracker {
 	return &Tracker{dir: runDir, log: log, wake: make(chan struct{}, 1), synced: make(chan struct{})}
 }
 
-// Expect sets regent.backup.max_age, which is 0 without that section. It never blocks.
-func (t *Tracker) Expect(maxAge time.Duration) {
+// Expect sets how old the last good backup and verification may be, or 0 for those that aren't expected. It never blocks.
+func (t *Tracker) Expect(maxAge, verifyMaxAge time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.maxAge != maxAge {
-		t.maxAge = maxAge
+	if t.maxAge != maxAge || t.verifyMaxAge != verifyMaxAge {
+		t.maxAge, t.verifyMaxAge = maxAge, verifyMaxAge
 		routines.Notify(t.wake)
 	}
 }
@@ -81,6 +82,7 @@ func (t *Tracker) Report(storeAnswers bool) *health.BackupReport {
 	t.mu.Lock()
 	return &health.BackupReport{
 		BackupRecord: t.known.BackupRecord, MaxAge: t.maxAge, Since: t.known.Since, Now: time.Now().UTC(), Current: t.heard && storeAnswers,
+		VerifyMaxAge: t.verifyMaxAge, VerifySince: t.known.VerifySince,
 	}
 }
 
@@ -120,19 +122,27 @@ func (t *Tracker) sync() error {
 
 	t.mu.Lock()
 	t.known.BackupRecord = saved.Merge(made.BackupRecord, now).Merge(t.known.BackupRecord, now).Merge(ended, now)
-	switch {
-	case t.maxAge == 0:
-		t.known.Since = time.Time{}
-	case !t.known.Since.IsZero():
-	case !saved.Since.IsZero() && saved.Since.Before(now):
-		t.known.Since = saved.Since
-	case t.exists:
-		t.known.Since = now
-	}
+	t.known.Since = t.since(t.maxAge, t.known.Since, saved.Since, now)
+	t.known.VerifySince = t.since(t.verifyMaxAge, t.known.VerifySince, saved.VerifySince, now)
 	known := t.known
 	t.mu.Unlock()
 	if reflect.DeepEqual(known, saved) && damaged == nil {
 		return unread
 	}
 	return errors.Join(unread, damaged, write(t.dir, seenFile, known))
+}
+
+// since returns when something with this limit was first expected in a cluster that exists, or zero.
+func (t *Tracker) since(limit time.Duration, known, saved, now time.Time) time.Time {
+	switch {
+	case limit == 0:
+		return time.Time{}
+	case !known.IsZero():
+		return known
+	case !saved.IsZero() && saved.Before(now):
+		return saved
+	case t.exists:
+		return now
+	}
+	return time.Time{}
 }

@@ -42,7 +42,7 @@ func viewOf(version events.Revision, r health.BackupRecord) dcs.View {
 func started(t *testing.T, dir string, maxAge time.Duration, v dcs.View) *Tracker {
 	t.Helper()
 	tracker := NewTracker(dir, slog.New(slog.DiscardHandler))
-	tracker.Expect(maxAge)
+	tracker.Expect(maxAge, 0)
 	tracker.Observe(v)
 	must(t, tracker.sync())
 	return tracker
@@ -88,7 +88,7 @@ func TestAViewWithoutNewsWakesNobody(t *testing.T) {
 	r := good(time.Minute)
 	tracker := started(t, t.TempDir(), time.Hour, viewOf(5, r))
 	<-tracker.wake
-	tracker.Expect(time.Hour)
+	tracker.Expect(time.Hour, 0)
 	tracker.Observe(viewOf(5, r))
 	if len(tracker.wake) > 0 {
 		t.Error("it was woken")

@@ -144,16 +144,33 @@ func (k backup) ended() string {
 // errNotAsked means that the answer cannot be parsed, so nothing is known that speaks against the restore.
 var errNotAsked = errors.New("the answer of `pgbackrest info` can't be read")
 
-// ask runs a short command on the method's repositories.
-func (b backRestLine) ask(ctx context.Context, command string, more ...string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
-	defer cancel()
+// command prepares a command on the method's repositories.
+func (b backRestLine) command(ctx context.Context, command string, more ...string) *exec.Cmd {
 	shared := optionNamed(`stanza|config.*|repo.*|cmd-ssh|(io|protocol)-timeout|sck-.*|tcp-.*`)
 	args := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !shared(o) })
 	cmd := exec.CommandContext(ctx, b.executable,
 		slices.Concat(args, []string{"--log-level-console=off", "--log-level-stderr=error", command}, more)...)
+	cmd.WaitDelay = instance.ReapDelay
+	return cmd
+}
+
+// version returns what `pgbackrest version` prints.
+func (b backRestLine) version(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, b.executable, "version")
+	cmd.WaitDelay = instance.ReapDelay
+	out, err := cmd.Output()
+	return string(out), err
+}
+
+// ask runs a short command.
+func (b backRestLine) ask(ctx context.Context, command string, more ...string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
 	var said bytes.Buffer
-	cmd.Stderr, cmd.WaitDelay = &said, instance.ReapDelay
+	cmd := b.command(ctx, command, more...)
+	cmd.Stderr = &said
 	out, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("pgbackrest %s: %w: %s", command, cmp.Or(context.Cause(ctx), err), instance.Complaint(said.String()))
@@ -196,7 +213,10 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 	if len(s.Backup) == 0 {
 		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, s.complaints())
 	}
-	var all []backup
+	return s.backups(), nil
+}
+
+func (s stanza) backups() (all []backup) {
 	for _, reported := range s.Backup {
 		k := backup{Backup: reported}
 		for _, db := range s.DB {
@@ -216,11 +236,11 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 		}
 		all = append(all, k)
 	}
-	return all, nil
+	return all
 }
 
-// course chooses the timeline by the history files in the repositories. archive-get can't fetch them, because it needs the
-// cluster's data directory. The result is nil if the repositories can't be read in this way, as with a release before 2.33.
+// course chooses the timeline by the history files in the repositories. The result is nil if those can't be read, as with a
+// release before 2.33.
 func (b backRestLine) course(
 	ctx context.Context, all []backup, major int, own ownData, o events.RestoreOptions, named string,
 ) (*course, error) {
@@ -233,31 +253,40 @@ func (b backRestLine) course(
 		system = all[i].system
 	}
 	all = slices.DeleteFunc(all, func(k backup) bool { return k.system != system })
-	h, archives := chronology{own: own.of(system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int][]string{}
+	h, failed := b.chronology(ctx, all, own)
+	c, err := h.choose(o, named)
+	if *failed != nil {
+		return nil, context.Cause(ctx)
+	}
+	c.system = system
+	return &c, err
+}
+
+// chronology is for the backups of one cluster. failed is set when a history file can't be read. archive-get can't fetch
+// those, because it needs the cluster's data directory.
+func (b backRestLine) chronology(ctx context.Context, all []backup, own ownData) (_ chronology, failed *error) {
+	h, archives := chronology{own: own.of(all[0].system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int][]string{}
 	for _, k := range all {
 		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archives
 	}
-	unreadable := false
+	failed = new(error)
 	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
 		const missing = 1 // the exit code with --ignore-missing
 		for _, repo := range slices.Sorted(maps.Keys(archives)) {
 			for _, dir := range archives[repo] {
 				out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing", dir+"/"+pgdata.HistoryFile(tl))
-				if l, unread := pgdata.ParseHistory(string(out)); err == nil && unread == nil {
+				l, unread := pgdata.ParseHistory(string(out))
+				if err == nil && unread == nil {
 					return l, true
 				}
-				exit := new(exec.ExitError)
-				unreadable = unreadable || !errors.As(err, &exit) || exit.ExitCode() != missing
+				if exit := new(exec.ExitError); !errors.As(err, &exit) || exit.ExitCode() != missing {
+					*failed = fmt.Errorf("read %s: %w", pgdata.HistoryFile(tl), cmp.Or(err, unread))
+				}
 			}
 		}
 		return nil, false
 	}
-	c, err := h.choose(o, named)
-	if unreadable {
-		return nil, context.Cause(ctx)
-	}
-	c.system = system
-	return &c, err
+	return h, failed
 }
 
 // whyUnusable explains why a recovery from the backup cannot reach the target, or returns "" if no reason is known.

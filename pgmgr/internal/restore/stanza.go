@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -53,12 +51,8 @@ func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Find
 			return
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
-	defer cancel()
-	version := exec.CommandContext(ctx, b.executable, "version")
-	version.WaitDelay = instance.ReapDelay
-	out, failed := version.Output()
-	if err := backrest.Reads(string(out), f.To); failed != nil {
+	version, failed := b.version(ctx)
+	if err := backrest.Reads(version, f.To); failed != nil {
 		f.Note("%v: `%s version` has failed: %v", backrest.Reads("", f.To), b.executable, failed)
 	} else if errors.Is(err, backrest.ErrUnknown) {
 		f.Note("%v: see its release notes", err)

@@ -25,6 +25,8 @@ type repository struct {
 	// used is set if a cluster has created its stanza there.
 	used          bool
 	backups, full int
+	// old counts the full backups that ended more than seven days before the latest backup began.
+	old int
 	// latest is the label of the latest backup, and version its major version. lastWAL is the last segment that is archived for it.
 	latest, lastWAL string
 	version         int
@@ -93,6 +95,44 @@ func (j *join) checkBackRest(ctx context.Context, major int) error {
 	return nil
 }
 
+// withBackRest notes what the installed pgBackRest can do. If that doesn't run, the former facts stay.
+func (j *join) withBackRest(ctx context.Context, f render.Facts) render.Facts {
+	if j.Cluster.Backups.To == "" || j.Cluster.Backups.FullOn == "" {
+		f.Bundles, f.Blocks = false, false
+	} else if version, err := run(ctx, j.host.postgres, "pgbackrest", "version"); err == nil {
+		f.Bundles, f.Blocks = backrest.Features(version)
+	}
+	return f
+}
+
+// checkVerifyDir doesn't ask for room, which may come and go. Each verification does.
+func (j *join) checkVerifyDir(ctx context.Context) error {
+	if dir := j.Cluster.Backups.VerifyIn; dir != "" && !j.may(ctx, "dwx", dir) {
+		return fmt.Errorf("--verify-in %[1]s must be a directory that the user postgres can write to, on every member: "+
+			"install -d -o postgres -g postgres %[1]s", dir)
+	}
+	return nil
+}
+
+// defaultRetention is in full backups, or in days.
+const defaultRetention = 7
+
+// checkRetention keeps a new host with the default from deleting backups that the others were edited to keep.
+func (j *join) checkRetention() error {
+	const option = "repo1-retention-full"
+	r, loss := j.repository, fmt.Sprintf("all but %d", defaultRetention)
+	loses := r.full > defaultRetention
+	if j.Cluster.KeepsByTime() || j.Settings().PgBackRest.Get(option+"-type") == "time" {
+		loses, loss = r.old > 1, fmt.Sprintf("those that the last %d days don't need", defaultRetention)
+	}
+	if j.before != nil || !loses || j.Settings().PgBackRest.Has(option) {
+		return nil
+	}
+	return fmt.Errorf("%s has %d full backups, and this host's first backup would delete %s. "+
+		"Add the number to keep to cluster.yml, and run `regent init` again:\n\npgbackrest:\n  %s: NUMBER",
+		j.Cluster.Backups.To, r.full, loss, option)
+}
+
 func (j *join) pgbackrest(ctx context.Context, args ...string) (string, error) {
 	return run(ctx, j.host.postgres, "pgbackrest", append([]string{"--stanza=" + j.Cluster.Stanza(), "--io-timeout=10"}, args...)...)
 }
@@ -114,12 +154,12 @@ func parseInfo(text []byte) (r repository, err error) {
 	if err := json.Unmarshal(text, &stanzas); err != nil || len(stanzas) != 1 {
 		return r, fmt.Errorf("its answer is not understood: %.200s", text)
 	}
-	const missingPath, noBackup, missingData = 1, 2, 3
 	s := stanzas[0]
-	for _, repo := range append(s.Repo, struct{ Status backrest.Status }{s.Status}) {
-		if !slices.Contains([]int{0, missingPath, noBackup, missingData}, repo.Status.Code) {
-			return r, errors.New(repo.Status.Message)
-		}
+	if err := s.Unreadable(); errors.Is(err, backrest.ErrCipher) {
+		return r, fmt.Errorf("%w.\nThe plan needs the same --encrypt-backups as the cluster that has made them, and its backup_key in "+
+			"secrets.yml", err)
+	} else if err != nil {
+		return r, err
 	}
 	r.used, r.backups = len(s.DB) > 0, len(s.Backup)
 	if r.backups == 0 {
@@ -128,6 +168,9 @@ func parseInfo(text []byte) (r repository, err error) {
 	for _, backup := range s.Backup {
 		if backup.Type == "full" {
 			r.full++
+			if s.Backup[r.backups-1].Timestamp.Start-backup.Timestamp.Stop > defaultRetention*24*60*60 {
+				r.old++
+			}
 		}
 	}
 	id := s.Backup[r.backups-1].Database.ID
@@ -188,10 +231,15 @@ func (j *join) markShare(ctx context.Context) error {
 	return nil
 }
 
-// startBackups enables the timer, and the unit for the first backup. That one starts now, unless WAL isn't archived yet.
+// startBackups enables the timers, and the unit for the first backup. That one starts now, unless WAL isn't archived yet.
 func (j *join) startBackups(ctx context.Context, archives bool) error {
-	const first = "regent-backup-first.service"
+	const first, verify = "regent-backup-first.service", "regent-backup-verify.timer"
 	err := errors.Join(systemctl(ctx, "enable", "--now", "regent-backup.timer"), systemctl(ctx, "enable", first))
+	if j.Cluster.Backups.VerifyIn != "" {
+		err = errors.Join(err, systemctl(ctx, "enable", "--now", verify))
+	} else if j.before != nil && j.before.Cluster.Backups.VerifyIn != "" {
+		err = errors.Join(err, systemctl(ctx, "disable", "--now", verify))
+	}
 	if err == nil && archives {
 		err = systemctl(ctx, "start", first)
 	}

@@ -20,12 +20,16 @@ import (
 // secretsByKey returns the secrets by their keys in the host's files.
 func secretsByKey(b *bundle.Bundle) map[string]*string {
 	s := &b.Secrets
-	return map[string]*string{
+	all := map[string]*string{
 		"postgresql.authentication.superuser.password": &s.Superuser, "postgresql.authentication.replication.password": &s.Replication,
 		"restapi.authentication.password": &s.REST, "bootstrap.users." + b.Cluster.Creation.User + ".password": &s.Application,
 		"raft.password": &s.Raft, "etcd3.username": &s.EtcdUser, "etcd3.password": &s.EtcdPassword, "consul.token": &s.ConsulToken,
 		document.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
 	}
+	if b.Cluster.Backups.Encrypted { // otherwise it may be a setting of the plan
+		all["pgbackrest.repo1-cipher-pass"] = &s.BackupKey
+	}
+	return all
 }
 
 // mergeEdits brings the plan's changes into the files that somebody has edited. A file that it can't parse stays as it is.

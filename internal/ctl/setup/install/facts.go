@@ -33,7 +33,10 @@ func (j *join) findFacts(ctx context.Context) error {
 			return fmt.Errorf("%q is not an absolute path without control characters", *dir)
 		}
 	}
-	defer func() { j.facts = resized(j.facts, memoryMB(), runtime.NumCPU()) }()
+	defer func() { j.facts = j.withBackRest(ctx, resized(j.facts, memoryMB(), runtime.NumCPU())) }()
+	if err := j.checkVerifyDir(ctx); err != nil {
+		return err
+	}
 	if j.hasData() {
 		return j.keepFacts(ctx)
 	}

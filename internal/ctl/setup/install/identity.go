@@ -76,7 +76,8 @@ func (j *join) checkChange() error {
 			"from the store. Put the one that the cluster uses into secrets.yml, and run `regent init` again. To change it, use --rotate. "+
 			"If you have, and this host has missed a round, go back to that", j.configFile())
 	case was.Backups.To != "" && j.changes(`^pgbackrest\.repo1-cipher-`):
-		return errors.New("the encryption of a repository cannot be changed once it exists: undo the change of repo1-cipher-… in cluster.yml")
+		return errors.New("the encryption of a repository cannot be changed once it exists: undo the change of --encrypt-backups, " +
+			"of backup_key in secrets.yml, or of repo1-cipher-… in cluster.yml")
 	}
 	return nil
 }

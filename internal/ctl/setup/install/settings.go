@@ -173,14 +173,3 @@ func suggestOption(name, file string, commands []string, help func(string, ...st
 	}
 	return ""
 }
-
-// checkRetention keeps a new host with the default from deleting backups that the others were edited to keep.
-func (j *join) checkRetention() error {
-	const option, byDefault = "repo1-retention-full", 7
-	if j.before != nil || j.repository.full <= byDefault || j.Settings().PgBackRest.Has(option) {
-		return nil
-	}
-	return fmt.Errorf("%s has %d full backups, and this host's first backup would delete all but %d. "+
-		"Add the number to keep to cluster.yml, and run `regent init` again:\n\npgbackrest:\n  %s: NUMBER",
-		j.Cluster.Backups.To, j.repository.full, byDefault, option)
-}

@@ -83,7 +83,7 @@ func system(ctx context.Context, program string, args ...string) error {
 // retire keeps the database. It moves the embedded store's directory aside, with which the host could never vote again.
 func retire(ctx context.Context) error {
 	err := system(ctx, "systemctl", "disable", "--now",
-		"regent-backup.timer", "regent-backup-first.service", "regent.service", "regent-witness.service")
+		"regent-backup.timer", "regent-backup-verify.timer", "regent-backup-first.service", "regent.service", "regent-witness.service")
 	if _, missing := nolink.Stat(render.RaftDir); err != nil || errors.Is(missing, fs.ErrNotExist) {
 		return err
 	}

@@ -33,5 +33,5 @@ func (r Result) Cautions() (all []string) {
 		all = append(all, fmt.Sprintf("with takeover_after %d, a network failure of 2.5 s can stop a healthy primary. "+
 			"Use %d or more to ride that out.", after, safeTakeover))
 	}
-	return all
+	return append(all, r.backupCautions()...)
 }

@@ -72,6 +72,8 @@ type Result struct {
 	Expires time.Time
 	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
 	OtherLogins bool
+	// NewBackupKey is set if the key of the backups has been generated.
+	NewBackupKey bool
 	// Round is that of the latest rotation, and RoundBefore what it was. SameAuthority is set if the rotation keeps the user's own.
 	Round, RoundBefore int
 	SameAuthority      bool
@@ -181,6 +183,7 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 	if f != nil && f.sharesRepository(*c) { // it gets the first cluster's key, whatever the shell has
 		r.Logins.S3KeyID, r.Logins.S3Key = "", ""
 	}
+	completeBackups(out, f, &stored)
 	out.OtherLogins = fillLogins(&stored, r.Logins, *c)
 	if f != nil {
 		s, err = f.link(dir, c, &stored)
@@ -260,6 +263,9 @@ func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
 	switch {
 	case b.IsMember():
 		all.PoolUsers = nil
+		if !b.Cluster.Backups.Encrypted {
+			all.BackupKey = ""
+		}
 		return all
 	case b.For == spec.Clients && b.Cluster.Pool:
 		return spec.Secrets{Application: all.Application, PoolUsers: all.PoolUsers}

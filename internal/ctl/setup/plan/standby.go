@@ -99,8 +99,9 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 			own.S3KeyID, own.S3Key = "", ""
 		}
 		s.S3KeyID, s.S3Key = cmp.Or(s.S3KeyID, theirs.S3KeyID), cmp.Or(s.S3Key, theirs.S3Key)
+		s.BackupKey = theirs.BackupKey
 	}
-	return s, cmp.Or(f.checkDistinct(*c), f.checkRepositoryOptions(dir, *c))
+	return s, cmp.Or(f.checkDistinct(*c), f.checkSharedBackups(*c), f.checkRepositoryOptions(dir, *c))
 }
 
 func (f *first) sharesRepository(c spec.Cluster) bool {

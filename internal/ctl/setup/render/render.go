@@ -56,6 +56,9 @@ type Facts struct {
 	// LogsWaits and Statements give a cluster that this host creates a log of slow statements and locks, and pg_stat_statements.
 	LogsWaits  bool `yaml:"logs_waits,omitempty"`
 	Statements bool `yaml:"statements,omitempty"`
+	// Bundles and Blocks are what its pgBackRest can do. They are set only if the plan has differential backups.
+	Bundles bool `yaml:"bundles,omitempty"`
+	Blocks  bool `yaml:"blocks,omitempty"`
 	// Router, Prepares and Direct are the only facts of an application's host.
 	Router RouterPort `yaml:"router,omitempty"`
 	// Prepares is set if its PgBouncer keeps prepared statements.

@@ -73,7 +73,26 @@ func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.St
 
 // BackupCommand creates the stanza only once. Later it would start a second repository on a host that lacks the share.
 func (v view) BackupCommand() string {
-	return `if [ "$REGENT_FIRST_BACKUP" ]; then ` + v.PgBackRest() + " stanza-create; fi; " + v.PgBackRest() + " backup --type=full"
+	kind := "full"
+	if v.Cluster.Backups.FullOn != "" {
+		kind = `"${REGENT_BACKUP_TYPE:-full}"`
+	}
+	return `if [ "$REGENT_FIRST_BACKUP" ]; then ` + v.PgBackRest() + " stanza-create; fi; " + v.PgBackRest() + " backup --type=" + kind
+}
+
+// Packing returns the options that make backups smaller, unless the plan has its own. Blocks need bundles, which exclude hard links.
+func (v view) Packing() (options []string) {
+	own := v.Own.PgBackRest
+	if v.Cluster.Backups.FullOn == "" || !v.Bundles || own.Get("repo1-bundle") == "n" || own.Get("repo1-hardlink") == "y" {
+		return nil
+	}
+	if !own.Has("repo1-bundle") {
+		options = append(options, "repo1-bundle=y")
+	}
+	if v.Blocks && !own.Has("repo1-block") {
+		options = append(options, "repo1-block=y")
+	}
+	return options
 }
 
 // ShareMarker is the file by which hosts recognize the share before it has a backup. It is empty if there is no share.

@@ -70,7 +70,7 @@ func (c Cluster) Check() error {
 	if c.TakeoverAfter != 0 && (c.TakeoverAfter < 2 || c.TakeoverAfter > 3600) {
 		errs = append(errs, fmt.Errorf("--takeover-after %d is not between 2 and 3600 seconds", c.TakeoverAfter))
 	}
-	return errors.Join(append(errs, c.Backups.check(), c.checkPool(), c.checkSSH(), c.checkSettings())...)
+	return errors.Join(append(errs, c.Backups.check(), c.checkUseOfBackups(), c.checkPool(), c.checkSSH(), c.checkSettings())...)
 }
 
 // checkSSH refuses what ssh would take for an option, and what a shell in its configuration could misread.
@@ -267,6 +267,7 @@ func (s Secrets) Check(c Cluster) error {
 		{"application", s.Application, true}, {"superuser", s.Superuser, true}, {"replication", s.Replication, true},
 		{"rest", s.REST, true}, {"raft", s.Raft, true},
 		{"s3_key_id (AWS_ACCESS_KEY_ID)", s.S3KeyID, s3}, {"s3_key (AWS_SECRET_ACCESS_KEY)", s.S3Key, s3},
+		{"backup_key (a member has it as repo1-cipher-pass in /etc/pgbackrest/conf.d)", s.BackupKey, c.Backups.Encrypted},
 		{"etcd_user (PATRONI_ETCD3_USERNAME)", s.EtcdUser, s.EtcdPassword != ""},
 		{"etcd_password (PATRONI_ETCD3_PASSWORD)", s.EtcdPassword, s.EtcdUser != ""},
 		{"consul_token (PATRONI_CONSUL_TOKEN)", s.ConsulToken, false},

@@ -124,6 +124,8 @@ func (v Value) fault() string {
 		return "is not the name of a setting"
 	case v.Section == Parameters:
 		return parameterFault(strings.ToLower(v.Name), v.Text)
+	case v.Section == Backup && slices.Contains([]string{"full_on", "verify_in", "verify_on"}, v.Name):
+		return "belongs below backups, at the left margin"
 	case v.Section == Backup && v.Name != "max_age":
 		return "cannot be set here: only max_age can"
 	case v.Section != PgBackRest && v.Section != Timer:

@@ -112,16 +112,6 @@ type Creation struct {
 	Async    bool   `yaml:"async,omitempty"`
 }
 
-// Backups says where pgBackRest's repository is.
-type Backups struct {
-	// To is an absolute path or s3://BUCKET/PATH. If it is empty, the cluster has no backups.
-	To       string `yaml:"to,omitempty"`
-	Endpoint string `yaml:"s3_endpoint,omitempty"`
-	Region   string `yaml:"s3_region,omitempty"`
-	// Stanza is set if the backups are shared with the cluster of that name.
-	Stanza string `yaml:"stanza,omitempty"`
-}
-
 // Secrets are the cluster's passwords and keys. A bundle has only those that its host needs.
 type Secrets struct {
 	Application string `yaml:"application,omitempty"`
@@ -131,6 +121,9 @@ type Secrets struct {
 	Raft        string `yaml:"raft,omitempty"`
 	// RaftAccepted is the store's other password during a rotation.
 	RaftAccepted string `yaml:"raft_accepted,omitempty"`
+
+	// BackupKey encrypts the repository. No rotation replaces it.
+	BackupKey string `yaml:"backup_key,omitempty"`
 
 	S3KeyID      string `yaml:"s3_key_id,omitempty"`
 	S3Key        string `yaml:"s3_key,omitempty"`

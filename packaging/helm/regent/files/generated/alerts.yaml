@@ -191,6 +191,14 @@ groups:
         for: 30m
         labels:
           severity: critical
+      - alert: RegentBackupNotVerified
+        annotations:
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentbackupnotverified
+          summary: The verification of the backups of {{ $labels.scope }} has failed, or is overdue
+        expr: max by (scope) (regent_cluster_problem{job="JOB", code=~"verification-failed|verification-overdue"})
+        for: 5m
+        labels:
+          severity: warning
       - alert: RegentSlotLostChanges
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotlostchanges
@@ -225,5 +233,5 @@ groups:
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentproblem
           summary: '{{ $labels.scope }} has the problem {{ $labels.code }}'
-        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
+        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
         for: 5m

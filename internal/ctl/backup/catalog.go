@@ -1,0 +1,146 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/ctl/cutover"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/backups"
+	"github.com/pgregent/regent/pgmgr"
+)
+
+const (
+	// lookWithin limits a look into the repository, which lists the whole archive.
+	lookWithin = 15 * time.Minute
+	// mostPeriods bounds the record.
+	mostPeriods = 4
+)
+
+// catalog returns nil if the tool is not pgBackRest.
+func (j *job) catalog(ctx context.Context) (*pgmgr.Catalog, error) {
+	return cutover.LocalServer(ctx, j.config).ReadCatalog(ctx, j.app.Env.Log)
+}
+
+// known merges the store's record with this host's.
+func (j *job) known(c session.Cluster) health.BackupRecord {
+	return backups.Stored(c.Stored).Merge(backups.OnHost(j.config.Regent.RunDir), time.Now())
+}
+
+// chooseType returns the value of REGENT_BACKUP_TYPE.
+func (j *job) chooseType(ctx context.Context, c session.Cluster) string {
+	days := j.config.Regent.Backup.FullOn
+	if j.full || days.IsZero() {
+		return "full"
+	}
+	why := "the repository cannot be asked for the last one"
+	if catalog, _ := j.catalog(ctx); catalog != nil { // the tool will say what is wrong
+		why = whyFull(catalog.Backups, days.Last(time.Now()), c.ClusterView, j.known(c).Verifications.Unrestorable())
+	}
+	if why == "" {
+		j.app.Println("Making a differential backup.")
+		return "diff"
+	}
+	j.app.Printf("Making a full backup, because %s.\n", why)
+	return "full"
+}
+
+// whyFull returns "" if a differential backup can build on the last full one. due is when the latest day for those began.
+//
+// A failover needs no full backup: on another timeline, pgBackRest compares the files by their content.
+func whyFull(all []pgmgr.ListedBackup, due time.Time, view events.ClusterView, unrestorable []string) string {
+	var last, before pgmgr.ListedBackup
+	for _, b := range all {
+		if b.Type == "full" && (last.Label == "" || b.Repository <= last.Repository) { // backups go to the first repository
+			last, before = b, last
+		}
+	}
+	switch {
+	case !last.Present:
+		return "the present data has none"
+	case last.Began.Before(due):
+		return "none has been made since " + due.Format("Monday, January 2")
+	case !(health.BackupRun{Ended: last.Ended, Timeline: last.Timeline, LSN: last.LSN}).Of(view):
+		return "the cluster has been restored to before the last one"
+	case last.Newer:
+		return "the last one is from pgBackRest " + last.Release + ", and this host's is older"
+	case slices.Contains(unrestorable, last.Label) && !slices.Contains(unrestorable, before.Label):
+		// Not twice in a row, because a fault of the verifying host must not fill the repository.
+		return "a verification could not restore the last one"
+	}
+	return ""
+}
+
+// made returns the backup that has begun since a time, or zero. lines report its damaged files as the tool's warnings do,
+// which a quiet tool doesn't print, and a differential backup doesn't repeat.
+func (j *job) made(ctx context.Context, since time.Time) (b pgmgr.ListedBackup, lines []string) {
+	catalog, _ := j.catalog(ctx) // lookIntoRepository reports it
+	if catalog == nil || len(catalog.Backups) == 0 {
+		return b, nil
+	}
+	switch b = catalog.Backups[len(catalog.Backups)-1]; {
+	case b.Began.Before(since.Truncate(time.Second)):
+		return pgmgr.ListedBackup{}, nil
+	case !b.Damaged:
+		return b, nil
+	}
+	files, _ := catalog.DamagedFiles(ctx, b.Label) // the damage counts without their names too
+	pages := backups.OnHost(j.config.Regent.RunDir).DamageOf(j.config.Name).Pages
+	for _, file := range files[:min(len(files), mostLines)] {
+		line := "invalid page checksum found in file " + file
+		if i := slices.IndexFunc(pages, func(p health.DamagedPage) bool { return p.File == file }); i >= 0 {
+			line += fmt.Sprint(" at page ", pages[i].Block)
+		}
+		lines = append(lines, line)
+	}
+	if len(lines) == 0 {
+		lines = []string{"invalid page checksum found in the backup " + b.Label}
+	}
+	return b, lines
+}
+
+// restorable returns the catalog, and what follows from it. The catalog may be there despite an error.
+func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalog *pgmgr.Catalog, r health.Restorable, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	defer cancel()
+	r.Seen = time.Now().UTC()
+	if catalog, err = j.catalog(ctx); catalog == nil {
+		return nil, r, err
+	}
+	reach, err := catalog.Reach(ctx, known.Verifications.Unrestorable())
+	r.System, r.Gap, r.GapSince = catalog.System, reach.Gap, reach.Passed
+	for _, p := range reach.Periods {
+		r.Periods = append(r.Periods, health.Period(p))
+	}
+	for _, b := range catalog.Backups {
+		switch {
+		case b.Present && b.Type == "full":
+			r.Full, r.LastFull = r.Full+1, b.Ended
+		case b.Present:
+			r.Partial++
+		}
+	}
+	return catalog, r, err
+}
+
+func (j *job) recordRestorable(ctx context.Context, r health.Restorable) error {
+	r.Periods = r.Periods[max(len(r.Periods)-mostPeriods, 0):]
+	return j.record(ctx, health.BackupRecord{Restorable: r})
+}
+
+// lookIntoRepository records what can be restored. It only warns, because the backup doesn't depend on that.
+func (j *job) lookIntoRepository(ctx context.Context) {
+	j.looked = time.Now()
+	c, _ := j.view(ctx) // then this host's record applies
+	catalog, r, err := j.restorable(ctx, j.known(c))
+	if catalog != nil && err == nil {
+		err = j.recordRestorable(ctx, r)
+	}
+	if err != nil && ctx.Err() == nil {
+		j.app.Errorf("Warning: it is not known to when the cluster can be restored: %s\n", shorten(j.scrubbed(err.Error())))
+	}
+}
