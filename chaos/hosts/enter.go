@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/child"
+	"github.com/pgregent/regent/internal/lab/procs"
 )
 
 // stageEnv tells each re-execution of the binary which stage it is.
@@ -68,14 +69,14 @@ func Enter() (inside bool, code int, err error) {
 	err = cmd.Start()
 	_ = its.Close() // the child has its own
 	if err != nil {
-		return false, 1, fmt.Errorf("%w: %w", ErrUnavailable, err)
+		return false, 1, procs.ExplainNamespaces(fmt.Errorf("%w: %w", ErrUnavailable, err))
 	}
 	told.To(cmd.Process)
 	said, err := io.ReadAll(trouble)
 	code, ended := exitCode(cmd.Wait())
 	switch {
 	case len(said) > 0:
-		return false, code, fmt.Errorf("%w: %s", ErrUnavailable, said)
+		return false, code, procs.ExplainNamespaces(fmt.Errorf("%w: %s", ErrUnavailable, said))
 	default:
 		return false, code, errors.Join(err, ended)
 	}

@@ -9,6 +9,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/pgregent/regent/internal/lab/procs"
 )
 
 // A mutant may signal the wrong process or delete the wrong directory. So its tests run in namespaces of their own. They see no
@@ -60,7 +62,7 @@ func serveAsInit() {
 			os.Exit(status.ExitStatus()) // not 0 if a mutant has killed or stopped its own tests
 		}
 	}
-	fmt.Fprintln(os.Stderr, "confine the tests:", err)
+	fmt.Fprintln(os.Stderr, "confine the tests:", procs.ExplainNamespaces(err))
 	os.Exit(notConfined)
 }
 

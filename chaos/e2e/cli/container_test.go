@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -114,7 +115,7 @@ func (c *container) reapsOrphans() {
 func TestTheAgentAsProcessOneOfAContainer(t *testing.T) {
 	l := prepare(t, roomy(sandbox.Options{Nodes: 1, Postgres: `callbacks: {on_start: "sh -c 'setsid sleep 600 >/dev/null 2>&1 &'"}`}))
 	if out, err := exec.CommandContext(l.Ctx, "unshare", append(namespaces, "true")...).CombinedOutput(); err != nil {
-		pgtest.Need(t, fmt.Sprintf("no pid namespace: %v: %s", err, out))
+		pgtest.Need(t, procs.ExplainNamespaces(fmt.Errorf("no pid namespace: %w: %s", err, out)).Error())
 	}
 	n := l.Nodes()[0]
 	l.Leader = n
