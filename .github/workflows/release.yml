@@ -19,8 +19,9 @@ jobs:
       # The tests install Debian's packages, and create namespaces and mounts as root.
       image: golang:1.26-bookworm
       options: --privileged --init --shm-size=8g
+      volumes: ['/usr/local/lib/android:/runner-android'] # prepare deletes it, for the room
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # some tests build an earlier release from the history
       - uses: ./.github/actions/prepare
@@ -29,7 +30,7 @@ jobs:
       - run: CI=1 make ${{ matrix.target }}
         timeout-minutes: 185 # leaves time to save logs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failed-${{ matrix.target }}
           path: |
@@ -43,12 +44,12 @@ jobs:
     timeout-minutes: 40
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the version depends on the history
       - uses: ./.github/actions/prepare
       - run: make release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-files
           path: dist/release/
@@ -64,8 +65,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with:
           name: release-files
           path: dist
@@ -74,9 +75,10 @@ jobs:
           number=${GITHUB_REF_NAME#v}
           docker build --tag "regent:$number" --build-arg POSTGRES_UID=999 --file packaging/Containerfile .
           docker run --rm "regent:$number" demo --exit
+          docker run --rm --entrypoint grep "regent:$number" -q '^Source: ' /usr/share/doc/regent/copyright
           docker save --output "regent-image_${number}_${{ matrix.arch }}.tar" "regent:$number"
           gzip regent-image_*.tar
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: release-image-${{ matrix.arch }}
           path: regent-image_*.tar.gz
@@ -89,7 +91,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           pattern: release-*
           merge-multiple: true

@@ -21,15 +21,16 @@ jobs:
       # The tests install Debian's packages, and create namespaces and mounts as root.
       image: golang:1.26-bookworm
       options: --privileged --init --shm-size=8g
+      volumes: ['/usr/local/lib/android:/runner-android'] # prepare deletes it, for the room
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # some tests build an earlier release from the history
       - uses: ./.github/actions/prepare
       - run: make test-all ARGS="--shard ${{ matrix.shard }}/${{ strategy.job-total }}"
         timeout-minutes: 285 # leaves time to save logs
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: failed-${{ matrix.shard }}
           path: |

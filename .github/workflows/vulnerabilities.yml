@@ -17,6 +17,6 @@ jobs:
     timeout-minutes: 20
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make govulncheck
