@@ -37,7 +37,8 @@ contents:
   - {src: packaging/monitoring, dst: /usr/share/regent/monitoring, type: tree}
   - {src: "${SHARE}/manual/*.md", dst: /usr/share/doc/regent/, expand: true, file_info: {mode: 0644}}
   - {src: "${SHARE}/manual/reference", dst: /usr/share/doc/regent/reference, type: tree, expand: true}
-  - {src: LICENSE, dst: /usr/share/doc/regent/copyright, file_info: {mode: 0644}}
+  # All licences are in this one file, because a slim image keeps no other of that directory.
+  - {src: "${SHARE}/copyright", dst: /usr/share/doc/regent/copyright, expand: true, file_info: {mode: 0644}}
   - {src: "${SHARE}/man/*", dst: /usr/share/man/man1/, expand: true}
   - {src: "${SHARE}/bash", dst: /usr/share/bash-completion/completions/regent, expand: true}
   - {src: "${SHARE}/zsh", dst: /usr/share/zsh/vendor-completions/_regent, expand: true}

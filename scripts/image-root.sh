@@ -35,6 +35,7 @@ make_base() {
 	rm -r "$root/etc/apt" "$root"/var/cache/apt/archives/*.deb "$root"/usr/share/{doc,info,locale,man}/*
 	cp -r /etc/apt "$root/etc/"
 	printf 'path-exclude /usr/share/%s/*\n' doc info locale man >"$root/etc/dpkg/dpkg.cfg.d/slim"
+	echo 'path-include /usr/share/doc/*/copyright' >>"$root/etc/dpkg/dpkg.cfg.d/slim"
 	printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
 	container=$(images from scratch)
 	images copy --quiet "$container" "$root" /

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds a deb and an rpm with the two binaries, their units, the manual page, completions and examples.
+# Builds a deb and an rpm with the two binaries, their units, the manual page, completions, examples and licences.
 # packaging/nfpm.yaml lists the contents. With "archive", it also builds a tar.gz for hosts that take neither.
 #
 # usage: [GOARCH=arm64] scripts/packages.sh VERSION FOLDER [archive]    (scripts/version.sh prints this tree's VERSION)
@@ -33,6 +33,7 @@ sed -i -E -e 's|\]\(\.\./CHANGELOG\.md|](CHANGELOG.md|g' \
 	-e 's|\[([^]]*)\]\(\.\./\.\./chaos/[^)]*\)|\1|g' \
 	-e 's|\[([^]]*)\]\((\.\./)?(dev/[^)#]*)[^)]*\)|\1 (docs/\3 in the source)|g' "$SHARE"/manual/*.md "$SHARE"/manual/reference/*.md
 
+GOARCH=$ARCH scripts/licences.sh ./cmd/regent ./cmd/regent-keeper >"$SHARE/copyright"
 "$native" docs man | "$SHARE/tools/go-md2man" | gzip -9n >"$SHARE/man/regent.1.gz"
 for shell in bash zsh fish; do "$native" completion "$shell" >"$SHARE/$shell"; done
 for format in deb rpm; do "$SHARE/tools/nfpm" package --config packaging/nfpm.yaml --packager "$format" --target "$folder/"; done
@@ -40,7 +41,7 @@ for format in deb rpm; do "$SHARE/tools/nfpm" package --config packaging/nfpm.ya
 if [[ ${3:-} == archive ]]; then
 	name=regent_${VERSION}_linux_$ARCH
 	mkdir "$SHARE/$name"
-	cp -r "$SHARE"/{regent,regent-keeper,man/regent.1.gz} LICENSE packaging/monitoring "$SHARE/$name/"
+	cp -r "$SHARE"/{regent,regent-keeper,copyright,man/regent.1.gz} LICENSE packaging/monitoring "$SHARE/$name/"
 	cp -r "$SHARE/manual" "$SHARE/$name/docs"
 	cp -r docs/examples "$SHARE/$name/docs/"
 	tar --create --gzip --owner 0 --group 0 --numeric-owner --mode u+w,a+rX,go-w --file "$folder/$name.tar.gz" -C "$SHARE" "$name"

@@ -27,6 +27,7 @@ mkdir rpm
 rpm2cpio regent-*.rpm | cpio -id --quiet --no-absolute-filenames -D rpm
 diff -r deb/usr/bin rpm/usr/bin
 for program in regent regent-keeper; do cmp deb/usr/bin/$program regent_*_linux_arm64/$program; done
+for copy in rpm/usr/share/doc/regent regent_*_linux_arm64; do cmp deb/usr/share/doc/regent/copyright $copy/copyright; done
 echo "archive: $(regent_*_linux_amd64/regent version)"
 zgrep -c 'keeps one writable' deb/usr/share/man/man1/regent.1.gz
 echo "packages: $(dpkg-deb -f regent_*.deb Architecture) $(rpm --dbpath "$WORK/db" -qp --qf '%{ARCH}' regent-*.rpm)"
