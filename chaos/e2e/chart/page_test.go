@@ -10,11 +10,12 @@ import (
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 )
 
-// blocks returns the fenced blocks of docs/helm.md in that language.
+// blocks returns the fenced blocks of docs/helm.md in that language. A command that would ask on a terminal gets --force instead.
 func (c *cluster) blocks(language string) []string {
 	page, err := os.ReadFile(filepath.Join(c.dir, "docs/helm.md"))
 	c.Must(err)
-	return fenced(string(page), language)
+	asking := regexp.MustCompile(`(?m)^kubectl exec -it (\S+ -- regent pg-upgrade .*)$`)
+	return fenced(asking.ReplaceAllString(string(page), "kubectl exec $1 --force"), language)
 }
 
 func fenced(text, language string) (all []string) {

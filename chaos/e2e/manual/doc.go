@@ -29,7 +29,8 @@
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd, "postgres 19", pgbackrest
 //
-// The tests answer the question of `regent apply` by adding --yes. admin reaches all hosts by ssh, as ssh_test.go describes.
+// The tests answer the question of `regent apply` by adding --yes, and those of restores and upgrades by adding --force.
+// admin reaches all hosts by ssh, as ssh_test.go describes.
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.
 //

@@ -47,7 +47,7 @@ var endpoints = []endpoint{
 		answers: yesOrNo},
 	{route: "GET metrics", does: "All [metrics](metrics.md), for Prometheus.", answers: []answer{{200, "text"}}},
 	{route: "GET slots",
-		does:    "This member's replication slots, with [the same fields](../slots.md#seeing-slots) as `regent slots -f json`.",
+		does:    "This member's replication slots, with [the same fields](replication.md#replication-slots) as `regent slots -f json`.",
 		answers: []answer{{200, "the slots"}, {503, "PostgreSQL does not answer"}}},
 	{route: "GET why", does: "The agent's current or past decision, with its reason and the rejected alternatives.",
 		query:   []field{{"at", "string", "the time to explain: RFC 3339, or seconds since 1970"}},

@@ -21,11 +21,11 @@ var tours = []string{
 	"install router connect hosts#replace-a-dead-host hosts#change-a-password",
 	"install backup#make-and-list-backups backup#schedule-and-retention restore",
 	"install operate",
-	"stores#install-etcd by-hand-dcs#a-cluster-on-etcd",
+	servers + "#install-etcd by-hand-dcs#a-cluster-on-etcd",
 	"install upgrade",
-	"stores#install-consul by-hand-dcs#a-cluster-on-consul",
+	servers + "#install-consul by-hand-dcs#a-cluster-on-consul",
 	"install disaster",
-	byHand + "stores#install-etcd by-hand-dcs#migrate-to-another-dcs",
+	byHand + servers + "#install-etcd by-hand-dcs#migrate-to-another-dcs",
 	"by-hand-dcs#a-witness",
 	"install synchronous slots",
 	byHand + "by-hand-standby standby-cluster#swap-the-roles-of-two-clusters",
@@ -46,9 +46,9 @@ var tours = []string{
 	"install#1-packages " + bundles + "#with-ansible",
 	"by-hand backup#make-and-list-backups restore#verify-the-backup",
 	"by-hand#1-packages by-hand#certificates by-hand#the-file by-hand#3-start by-hand#the-first-backup backup#make-and-list-backups",
-	twoSites + "standby-drill",
-	twoSites + "standby-drill#prepare standby-drill#lose-the-first-site standby-drill#the-first-site-returns " +
-		"standby-drill#demote-the-first-site standby-drill#swap-the-roles-back",
+	twoSites + drill,
+	twoSites + drill + "#prepare " + drill + "#lose-the-first-site " + drill + "#the-first-site-returns " +
+		drill + "#demote-the-first-site " + drill + "#swap-the-roles-back",
 }
 
 const (

@@ -49,8 +49,11 @@ func blocksIn(t *testing.T, place string) []block {
 }
 
 const (
-	readme  = "the project's README"
-	bundles = "reference/bundles" // the only page of the reference with steps to follow
+	readme = "the project's README"
+	// These are the only pages of the reference with steps to follow.
+	bundles = "reference/bundles"
+	servers = "reference/dcs-servers"
+	drill   = "reference/standby-drill"
 )
 
 // manualPages are all pages for users, by their names without .md.
@@ -61,7 +64,10 @@ func manualPages(t *testing.T) map[string][]block {
 		t.Fatalf("%d pages: %v", len(files), err)
 	}
 	pages := map[string][]block{}
-	for _, file := range append(files, "../../../docs/"+bundles+".md", "../../../README.md") {
+	for _, page := range []string{bundles, servers, drill} {
+		files = append(files, "../../../docs/"+page+".md")
+	}
+	for _, file := range append(files, "../../../README.md") {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

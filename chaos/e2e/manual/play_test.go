@@ -324,8 +324,14 @@ func (n *network) repeat(steps []block, on string) error {
 // asking matches the command that waits for its reader's answer.
 var asking = regexp.MustCompile(`(?m)^regent apply [\w-]+`)
 
+// confirming matches the restores and upgrades of the pages, which wait for one too.
+var confirming = regexp.MustCompile(`(?m)^regent ((restore|pg-upgrade) .*--(hold|finish)|restart \w+ --rolling)$`)
+
 func (n *network) run(b block) error {
 	n.Helper()
+	if b.page != "" {
+		b.text = confirming.ReplaceAllString(b.text, "$0 --force")
+	}
 	if !strings.Contains(b.text, " --check") {
 		b.text = asking.ReplaceAllString(b.text, "$0 --yes")
 	}
