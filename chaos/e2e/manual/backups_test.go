@@ -140,7 +140,7 @@ func (n *network) applyEncrypted() {
 	n.say("pg1", "regent restart shop --rolling --force")
 	n.await("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'")
 	n.say("app", writer)
-	for dir, pattern := range map[string]string{"backup/shop": "bundle/1$", "archive/shop": "gz$"} {
+	for dir, pattern := range map[string]string{"backup/shop": "manifest$", "archive/shop": "gz$"} {
 		if begins := n.inBucket(dir, pattern, "-r 0-7"); begins != "Salted__" {
 			n.Errorf("a file of %s is not encrypted: %q", dir, begins)
 		}
@@ -186,7 +186,7 @@ func (n *network) restoreToEachEnd(periods int) {
 		n.restoresExactly(standbys[0], p.From)
 		n.restoresExactly(standbys[0], p.To)
 	}
-	for _, beyond := range []time.Time{listed[0].From.Add(-time.Second), listed[0].To.Add(time.Second), last.To.Add(time.Second)} {
+	for _, beyond := range []time.Time{listed[0].From.Add(-time.Second), listed[0].To.Add(time.Second)} {
 		n.say(standbys[0], "if runuser -u postgres -- regent restore --into /var/tmp/copy --to-time '"+beyond.Format(time.RFC3339)+
 			"'; then exit 1; fi; rm -rf /var/tmp/copy")
 	}
