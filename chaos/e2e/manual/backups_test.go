@@ -151,7 +151,8 @@ func (n *network) applyEncrypted() {
 func (n *network) findADamagedFile() {
 	n.Helper()
 	verifyOnce := func() {
-		said, failed := n.atOnce("since=$(date +%s); " + verifyNow + "; journalctl -u regent-backup-verify -o cat --since @$since; ls /var/tmp")
+		said, failed := n.atOnce("since=$(date +%s); " + verifyNow + " || code=1\n" +
+			"journalctl -u regent-backup-verify -o cat --since @$since; ls /var/tmp; exit $code")
 		if failed > 0 || strings.Count(said, "The backup is verified") != 1 || strings.Contains(said, "regent-verify-") {
 			n.Fatal(said)
 		}
@@ -228,7 +229,7 @@ func TestAVerificationSparesTheDiskAndLeavesNothing(t *testing.T) {
 		t.Error("a lack of room, or an interruption, is blamed on the backup")
 	}
 	n.expect(standbys[1], verifyNow+"; regent backup --verify --if-due; "+allVerified+empty, "No verification is due")
-	n.exits(0, "regent init shop --verify-in ''; "+applyShop, "is as planned.")
+	n.exits(0, "regent init shop --verify-in '' --verify-on ''; "+applyShop, "is as planned.")
 	n.say(host, "! systemctl is-enabled regent-backup-verify.timer")
 }
 
