@@ -128,6 +128,8 @@ func ParseControl(out string) (Control, error) {
 	if err == nil && c.RedoLSN == c.CheckpointLSN {
 		c.ShutdownAt = at.Unix()
 	}
+	// A recent pgBackRest restores the checkpoint as 0/DEAD, so that the backup can't start without its label.
+	c.CheckpointLSN = max(c.CheckpointLSN, c.RedoLSN)
 	return c, nil
 }
 

@@ -20,6 +20,23 @@ func TestParseControlDataWantsEveryField(t *testing.T) {
 	}
 }
 
+func TestARestoredBackupIsNotTakenForTheBeginningOfHistory(t *testing.T) {
+	t.Parallel()
+	out := "Database system identifier: 1\nDatabase cluster state: in production\nLatest checkpoint location: 0/DEAD\n" +
+		"Latest checkpoint's REDO location: 0/23000028\nMinimum recovery ending location: 0/0\nBackup start location: 0/0\n" +
+		"Time of latest checkpoint: Tue Jan  5 11:23:41 2027\nwal_log_hints setting: on\n"
+	for _, name := range []string{
+		"Latest checkpoint's TimeLineID", "Min recovery ending loc's timeline", "max_connections setting", "max_worker_processes setting",
+		"max_wal_senders setting", "max_prepared_xacts setting", "max_locks_per_xact setting", "Data page checksum version",
+		"WAL block size", "Bytes per WAL segment",
+	} {
+		out += name + ": 8192\n"
+	}
+	if c, err := ParseControl(out); err != nil || c.CheckpointLSN != 0x23000028 || c.ShutdownAt != 0 {
+		t.Errorf("got %+v and %v", c, err)
+	}
+}
+
 func TestRecordEnd(t *testing.T) {
 	t.Parallel()
 	c := Control{WALBlockSize: 8192, WALSegmentSize: 16 << 20}
