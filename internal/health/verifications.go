@@ -23,7 +23,7 @@ type Verification struct {
 	Unrestorable bool `json:"unrestorable,omitempty"`
 }
 
-// Claim says that a member has begun a verification, so that the others make none.
+// Claim says that a member has begun a verification, so that the others make none. One without a member ends that.
 type Claim struct {
 	Began  time.Time       `json:"began"`
 	Member events.NodeName `json:"member"`

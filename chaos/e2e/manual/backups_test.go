@@ -225,10 +225,17 @@ func TestAVerificationSparesTheDiskAndLeavesNothing(t *testing.T) {
 		"kill -KILL $run; ls /srv/verify; systemctl start regent-backup-overdue; sleep 1"+empty, "regent-verify-")
 	n.expect(standbys[1], "mount -o remount,size=600m /srv/verify; "+verifyNow+" --no-block"+begun+
 		"echo nice $(ps -o ni= $(head -1 /srv/verify/*/data/postmaster.pid)); systemctl stop regent-backup-verify"+empty, "nice 19")
+	n.expect(host, "regent backup --verify > said 2>&1 & run=$!"+begun+"kill -KILL $(head -1 /srv/verify/*/data/postmaster.pid); "+
+		"if wait $run; then exit 1; fi; cat said"+empty, "only at the second try")
+	n.expect(host, "mkdir /tmp/none; mount --bind /tmp/none /srv/backup; if regent backup --list; then exit 1; fi; umount /srv/backup; "+
+		askAgent+"/metrics | grep '^regent_cluster_backups.*full.* 1$'", "check that its share is mounted")
 	if slices.ContainsFunc(n.backupList(host).Backups, func(b listedBackup) bool { return b.Unrestorable }) {
 		t.Error("a lack of room, or an interruption, is blamed on the backup")
 	}
 	n.expect(standbys[1], verifyNow+"; regent backup --verify --if-due; "+allVerified+empty, "No verification is due")
+	label := n.backupList(host).Backups[0].Label
+	n.say(leader, "regent backup")
+	n.expect(host, "regent backup --verify --set "+label, "Backup "+label+" was restored", "The backup is verified")
 	n.exits(0, "regent init shop --verify-in '' --verify-on ''; "+applyShop, "is as planned.")
 	n.say(host, "! systemctl is-enabled regent-backup-verify.timer")
 }

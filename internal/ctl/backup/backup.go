@@ -23,6 +23,8 @@ import (
 type job struct {
 	app                       *session.App
 	first, overdue, full, due bool
+	// set is the label of the backup to verify, or empty for the latest.
+	set string
 	// reads is set if no backup is to be made.
 	reads    bool
 	schedule cron.Schedule // nil without --schedule

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -103,7 +104,8 @@ func (j *job) made(ctx context.Context, since time.Time) (b pgmgr.ListedBackup, 
 	return b, lines
 }
 
-// restorable returns the catalog, and what follows from it. The catalog may be there despite an error.
+// restorable returns the catalog, and what follows from it. The catalog may be there despite an error. Only the run that makes
+// backups may conclude that there are none, because any other host may lack the share.
 func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalog *pgmgr.Catalog, r health.Restorable, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
@@ -123,6 +125,12 @@ func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalo
 		case b.Present:
 			r.Partial++
 		}
+	}
+	if j.reads && r.Full == 0 && known.Good.System == r.System {
+		err = errors.New("the cluster has made a backup, and this host's repository has none: check that its share is mounted")
+	}
+	if catalog.Partial != nil {
+		j.app.Errorf("Warning: a further repository cannot be read, and is left out: %s\n", shorten(j.scrubbed(catalog.Partial.Error())))
 	}
 	return catalog, r, err
 }

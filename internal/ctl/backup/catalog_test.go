@@ -69,6 +69,7 @@ func TestOneStandbyVerifiesWhenItIsDue(t *testing.T) {
 		"b is at it":       {health.BackupRecord{Verifying: health.Claim{Began: ago(1), Member: "b"}}, "b has begun"},
 		"b has failed":     {health.BackupRecord{Verifying: health.Claim{Began: ago(2), Member: "b"}, Verifications: ran(1, "no room")}, ""},
 		"b has crashed":    {health.BackupRecord{Verifying: health.Claim{Began: ago(24), Member: "b"}}, ""},
+		"b was stopped":    {health.BackupRecord{Verifying: health.Claim{Began: ago(1)}}, ""},
 		"its own claim":    {health.BackupRecord{Verifying: health.Claim{Began: ago(1), Member: "a"}}, ""},
 		"an upgrade":       {health.BackupRecord{Good: health.BackupRun{Ended: ago(1), System: "7000000000000000002"}}, "no backup to verify"},
 	} {

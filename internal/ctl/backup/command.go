@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/signal"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -40,6 +41,9 @@ func Command(a *session.App) *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) (err error) {
 			if err := checkFlags(cmd); err != nil {
 				return err
+			}
+			if _, missing := os.Stat(strings.Join(args, "")); missing != nil && len(args) == 1 && cmd.Flag(args[0]) != nil {
+				return session.Usage(cmd, "There is no file %[1]s. Did you mean --%[1]s?", args[0])
 			}
 			if cmd.Flags().Changed("schedule") {
 				if j.schedule, err = parseSchedule(schedule); err != nil {
@@ -86,6 +90,7 @@ func Command(a *session.App) *cobra.Command {
 	f.BoolVar(&list, "list", false, "show the backups, the period that can be restored, and the last verification")
 	f.VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format of --list: pretty or json")
 	f.BoolVar(&verify, "verify", false, "restore the latest backup into a private copy, check it, and record the result")
+	f.StringVar(&j.set, "set", "", "with --verify: take pgBackRest's backup with this `LABEL` instead of the latest")
 	f.BoolVar(&j.due, "if-due", false, "with --verify: only on one standby, and only if a verification is due")
 	return cmd
 }
@@ -104,8 +109,8 @@ func checkFlags(cmd *cobra.Command) error {
 		return session.Usage(cmd, "--%s and --%s can't be given together.", modes[0], modes[1])
 	case len(given("format")) > len(given("list")):
 		return session.Usage(cmd, "--format goes with --list.")
-	case len(given("if-due")) > len(given("verify")):
-		return session.Usage(cmd, "--if-due goes with --verify.")
+	case len(given("if-due", "set")) > len(given("verify")):
+		return session.Usage(cmd, "--verify takes either --if-due or --set, and they go only with it.")
 	}
 	return nil
 }

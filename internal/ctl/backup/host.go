@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -103,6 +105,9 @@ func becomeOwner(dataDir string) error {
 	}
 	if err == nil {
 		err = become(u)
+	}
+	if err == nil && unix.Access(os.TempDir(), unix.W_OK) != nil { // root may have a private one
+		err = os.Unsetenv("TMPDIR")
 	}
 	if err != nil {
 		return session.Fail("Run this as the owner of %s, because root can't change to that user: %v", dataDir, err)

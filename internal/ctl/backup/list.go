@@ -39,6 +39,9 @@ type listedBackup struct {
 	OtherData    bool `json:"other_data"`
 	Damaged      bool `json:"damaged"`
 	Unrestorable bool `json:"unrestorable"`
+	// Release is that of pgBackRest. If it is newer than this host's, this host may be unable to restore the backup.
+	Release string `json:"pgbackrest"`
+	newer   bool
 }
 
 // list asks the repository, and records the answer, so that the page and the metrics show the same.
@@ -78,6 +81,7 @@ func listed(all []pgmgr.ListedBackup, unrestorable []string) []listedBackup {
 			Label: b.Label, Type: b.Type, Repository: b.Repository, Began: b.Began, Ended: b.Ended, Timeline: b.Timeline,
 			Size: b.Size, Copied: b.Copied, Stored: b.Stored,
 			OtherData: !b.Present, Damaged: b.Damaged, Unrestorable: slices.Contains(unrestorable, b.Set),
+			Release: b.Release, newer: b.Newer,
 		})
 	}
 	return list
@@ -126,7 +130,7 @@ func (b listedBackup) remark() string {
 		text    string
 	}{
 		{b.OtherData, "not of the present data"}, {b.Damaged, "damaged pages"}, {b.Unrestorable, "may not restore"},
-		{b.Repository > 1, fmt.Sprint("repo", b.Repository)},
+		{b.newer, "may need pgBackRest " + b.Release}, {b.Repository > 1, fmt.Sprint("repo", b.Repository)},
 	} {
 		if r.applies {
 			all = append(all, r.text)

@@ -58,6 +58,9 @@ func (j *job) verify(ctx context.Context) error {
 	began := time.Now()
 	v, err := j.restoreAndCheck(ctx, space)
 	if errors.Is(err, errPromoted) || ctx.Err() != nil { // that says nothing about the backup
+		if j.due {
+			_ = j.record(ctx, health.BackupRecord{Verifying: health.Claim{Began: time.Now().UTC()}}) // the claim also ends by itself
+		}
 		return session.Fail("The verification was interrupted: %v", err)
 	}
 	v.Ended, v.Member = time.Now().UTC(), j.config.Name
@@ -119,37 +122,61 @@ func (j *job) whyNoVerification(c session.Cluster, now time.Time) string {
 		return "The present data has no backup to verify."
 	case last.Cause == "" && !passed.Ended.Before(j.config.Regent.Backup.VerifyOn.Last(now)):
 		return "No verification is due. " + last.Sentence(now)
-	case other.Member != j.config.Name && now.Sub(other.Began) < claimLasts && !ended:
+	case other.Member != "" && other.Member != j.config.Name && now.Sub(other.Began) < claimLasts && !ended:
 		return fmt.Sprintf("%s has begun the verification.", other.Member)
 	}
 	return ""
 }
 
-// restoreAndCheck returns the result without its end, member and cause. An error that concerns only this host blames no backup.
+// restoreAndCheck returns the result without its end, member and cause. It blames the backup only if that fails to restore
+// twice, and nothing points to this host.
 func (j *job) restoreAndCheck(ctx context.Context, space *workspace) (v health.Verification, err error) {
 	if c, err := j.view(ctx); err == nil {
 		v.System = c.Initialize.SystemID
 	}
-	var size int64
-	if catalog, _ := j.catalog(ctx); catalog != nil && len(catalog.Backups) > 0 { // the restore reports an error
-		size = catalog.Backups[len(catalog.Backups)-1].Size
+	var b pgmgr.ListedBackup
+	if catalog, _ := j.catalog(ctx); catalog != nil { // the restore reports an error
+		for _, listed := range catalog.Backups {
+			if j.set == "" || listed.Label == j.set {
+				b = listed
+			}
+		}
 	}
-	parent := j.config.Regent.Backup.VerifyIn
+	var restored bool
+	v.Backup, restored, err = j.attempt(ctx, space, j.set, b.Size)
+	switch {
+	case err == nil || restored || v.Backup == "" || ctx.Err() != nil:
+	case b.Newer:
+		err = fmt.Errorf("the backup is from pgBackRest %s, so install that on this host: %w", b.Release, err)
+	default:
+		j.app.Printf("The restore has failed: %s\nTrying again, to tell a damaged backup from a passing fault.\n", j.scrubbed(err.Error()))
+		label, restored, _ := j.attempt(ctx, space, v.Backup, b.Size) // the first failure stands
+		if v.Unrestorable = label != "" && !restored; restored {
+			err = fmt.Errorf("the backup has restored only at the second try: %w", err)
+		}
+	}
+	return v, err
+}
+
+// attempt verifies the backup with that label, or the latest. label is empty if it has tried none, or was stopped from outside.
+func (j *job) attempt(ctx context.Context, space *workspace, set string, size int64) (label string, restored bool, err error) {
+	parent, cfg := j.config.Regent.Backup.VerifyIn, cutover.LocalServer(ctx, j.config)
 	if err := checkRoom(parent, size+size/20); err != nil {
-		return v, err
+		return "", false, err
 	}
-	dir, err := space.make(parent, j.config.Scope+"/"+string(j.config.Name))
-	if err != nil {
-		return v, err
+	o := pgmgr.SideRestore{Port: cfg.Port%65535 + 1}
+	if o.Dir, err = space.make(parent, j.config.Scope+"/"+string(j.config.Name)); err != nil {
+		return "", false, err
 	}
-	watched, stop := j.watch(ctx, dir)
-	cfg := cutover.LocalServer(ctx, j.config)
-	result, err := cutover.Verify(watched, j.app, cfg, pgmgr.SideRestore{Dir: dir, Port: cfg.Port%65535 + 1})
+	if set != "" {
+		o.Args = []string{"--set=" + set}
+	}
+	watched, stop := j.watch(ctx, o.Dir)
+	result, err := cutover.Verify(watched, j.app, cfg, o)
 	if cause := stop(); err != nil && cause != nil {
-		return v, errors.Join(cause, space.clear())
+		return "", false, errors.Join(cause, space.clear())
 	}
-	v.Backup, v.Unrestorable = result.Backup, err != nil && result.Backup != "" && result.Recent.IsZero()
-	return v, errors.Join(err, space.clear())
+	return result.Backup, !result.Recent.IsZero(), errors.Join(err, space.clear())
 }
 
 // watch ends a context when the disk gets too full, or a scheduled verification would load the primary. stop returns that cause.

@@ -159,13 +159,7 @@ func backupSummary(c spec.Cluster) [][2]string {
 		lines[0][1] += ", shared with " + b.Stanza
 	}
 	if b.FullOn != "" {
-		lines = append(lines, [2]string{"Full backups", b.FullOn + "; the others are differential"})
-		kept := cmp.Or(c.PgBackRest.Get("repo1-retention-full"), "7")
-		if c.KeepsByTime() || c.PgBackRest.Get("repo1-retention-full-type") == "time" {
-			lines = append(lines, [2]string{"Retention", "any time in the last " + kept + " days can be restored"})
-		} else {
-			lines = append(lines, [2]string{"Retention", "the last " + kept + " full backups, and all since"})
-		}
+		lines = append(lines, [2]string{"Full backups", inWords(b.FullOn) + "; the others are differential"}, [2]string{"Retention", retention(c)})
 	}
 	switch {
 	case b.Encrypted:
@@ -174,9 +168,31 @@ func backupSummary(c spec.Cluster) [][2]string {
 		lines = append(lines, [2]string{"Encryption", "none; --encrypt-backups cannot be added once the cluster exists"})
 	}
 	if b.VerifyIn != "" {
-		lines = append(lines, [2]string{"Verification", cmp.Or(b.VerifyOn, config.DefaultVerifyOn) + ", by a standby in " + b.VerifyIn})
+		lines = append(lines, [2]string{"Verification", inWords(cmp.Or(b.VerifyOn, config.DefaultVerifyOn)) + ", by a standby in " + b.VerifyIn})
 	}
 	return lines
+}
+
+func inWords(days string) string {
+	switch {
+	case strings.EqualFold(days, "daily"):
+		return "once a day"
+	case strings.ContainsAny(days, "0123456789"):
+		return "on day " + days + " of the month"
+	}
+	return days
+}
+
+func retention(c spec.Cluster) string {
+	kept := cmp.Or(c.PgBackRest.Get("repo1-retention-full"), "7")
+	switch {
+	case c.PgBackRest.Has("repo1-retention-archive"):
+		return "your repo1-retention-archive limits the times that can be restored"
+	case c.KeepsByTime() || c.PgBackRest.Get("repo1-retention-full-type") == "time":
+		return "any time in the last " + kept + " days can be restored"
+	default:
+		return "the last " + kept + " full backups, and all since"
+	}
 }
 
 func warnings(r plan.Result, dir string) (all []string) {

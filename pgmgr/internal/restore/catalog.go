@@ -22,6 +22,8 @@ type Catalog struct {
 	Backups []ListedBackup
 	// System identifies the member's data.
 	System events.SystemID
+	// Partial says why a repository other than the first is left out, or is nil.
+	Partial error
 
 	line backRestLine
 	all  []backup
@@ -62,10 +64,11 @@ func ReadCatalog(ctx context.Context, cfg spec.Config, log *slog.Logger) (*Catal
 	if err != nil {
 		return nil, err
 	}
-	if err := backrest.Stanza(s).Unreadable(); err != nil {
-		return nil, fmt.Errorf("pgBackRest cannot read the stanza %s: %w", s.Name, err)
+	c := &Catalog{line: line, all: s.backups(), Partial: backrest.Stanza(s).Unreadable()}
+	if c.Partial != nil && (len(s.Repo) < 2 || backrest.Stanza{Repo: s.Repo[:1]}.Unreadable() != nil) {
+		return nil, fmt.Errorf("pgBackRest cannot read the stanza %s: %w", s.Name, c.Partial)
 	}
-	c := &Catalog{line: line, all: s.backups(), own: New(instance.Offline(cfg, log)).ReadOwn(ctx, events.RestoreOptions{})}
+	c.own = New(instance.Offline(cfg, log)).ReadOwn(ctx, events.RestoreOptions{})
 	if c.own.Timeline == 0 {
 		return nil, errors.New("this member has no data to compare the backups with: ask another member")
 	}

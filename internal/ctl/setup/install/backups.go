@@ -107,7 +107,11 @@ func (j *join) withBackRest(ctx context.Context, f render.Facts) render.Facts {
 
 // checkVerifyDir doesn't ask for room, which may come and go. Each verification does.
 func (j *join) checkVerifyDir(ctx context.Context) error {
-	if dir := j.Cluster.Backups.VerifyIn; dir != "" && !j.may(ctx, "dwx", dir) {
+	switch dir := j.Cluster.Backups.VerifyIn; {
+	case dir == "":
+	case strings.HasPrefix(filepath.Clean(dir)+"/", j.facts.DataDir+"/"):
+		return fmt.Errorf("--verify-in %s must not be in the data directory", dir)
+	case !j.may(ctx, "dwx", dir):
 		return fmt.Errorf("--verify-in %[1]s must be a directory that the user postgres can write to, on every member: "+
 			"install -d -o postgres -g postgres %[1]s", dir)
 	}

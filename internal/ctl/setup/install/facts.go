@@ -34,11 +34,8 @@ func (j *join) findFacts(ctx context.Context) error {
 		}
 	}
 	defer func() { j.facts = j.withBackRest(ctx, resized(j.facts, memoryMB(), runtime.NumCPU())) }()
-	if err := j.checkVerifyDir(ctx); err != nil {
-		return err
-	}
 	if j.hasData() {
-		return j.keepFacts(ctx)
+		return errors.Join(j.keepFacts(ctx), j.checkVerifyDir(ctx))
 	}
 	j.facts = render.Facts{MemoryMB: memoryMB(), CPUs: runtime.NumCPU(), SocketDir: socketDir(), Restore: j.Restore}
 	if j.before != nil {
@@ -62,7 +59,8 @@ func (j *join) findFacts(ctx context.Context) error {
 		return fmt.Errorf("%s is not empty. Give another --data-dir; on a volume of its own, a directory below the mount point. "+
 			"To keep an existing database, adopt it instead (adopt.md in the manual)", j.facts.DataDir)
 	}
-	return errors.Join(j.checkLocale(ctx), j.checkBackRest(ctx, major), checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
+	return errors.Join(j.checkLocale(ctx), j.checkBackRest(ctx, major), j.checkVerifyDir(ctx),
+		checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
 }
 
 // resized ignores a small change of the memory, as after a new kernel, because that would ask for a restart.

@@ -53,13 +53,17 @@ func (r Result) backupCautions() (all []string) {
 	}
 	was := r.Before.Backups
 	if b.To != "" && was.Encrypted != b.Encrypted {
-		all = append(all, fmt.Sprintf("the encryption cannot be changed once the cluster exists, and its members refuse this plan then. "+
-			"In that case, run `regent init %s --encrypt-backups=%t`.", c.Name, was.Encrypted))
+		all = append(all, fmt.Sprintf("the encryption cannot be changed once the cluster exists. If it was created with "+
+			"--encrypt-backups=%t, its members refuse this plan until you give that again.", was.Encrypted))
 	}
 	ownTimer := func(h spec.Host) bool { return c.SettingsOf(h).Timer.Has("OnCalendar") }
 	if was.FullOn == "" && c.KeepsByTime() && slices.ContainsFunc(c.Members(), ownTimer) {
 		all = append(all, "backups are now kept for the last 7 days, and no longer the last 7 full ones. "+
 			"To keep more, set pgbackrest.repo1-retention-full in cluster.yml before you apply this.")
+	}
+	if kept := c.PgBackRest.Get("repo1-retention-full"); was.FullOn != b.FullOn && kept != "" && !c.PgBackRest.Has("repo1-retention-full-type") {
+		all = append(all, "pgbackrest.repo1-retention-full keeps "+kept+" full backups with all WAL since, which is now another length of time. "+
+			"To count days, add `repo1-retention-full-type: time`.")
 	}
 	return all
 }
