@@ -27,3 +27,21 @@ func TestWhichReleasesReadAVersion(t *testing.T) {
 		}
 	}
 }
+
+func TestAWrongKeyIsNamed(t *testing.T) {
+	stanzas, err := ParseInfo([]byte(`[{"repo":[{"status":{"code":99,"message":"[FormatError] unable to load info file: ` +
+		"\x01\xfe\x1b" + `"}}],"status":{"code":99,"message":"other"}}]`))
+	if err != nil || len(stanzas) != 1 || !errors.Is(stanzas[0].Unreadable(), ErrCipher) {
+		t.Errorf("got %+v and %v", stanzas, err)
+	}
+}
+
+func TestFeaturesByRelease(t *testing.T) {
+	for printed, want := range map[string][2]bool{
+		"": {}, "pgBackRest 2.38": {}, "pgBackRest 2.45": {true}, "pgBackRest 2.49": {true}, "pgBackRest 2.50": {true, true},
+	} {
+		if bundles, blocks := Features(printed); bundles != want[0] || blocks != want[1] {
+			t.Errorf("%q has bundles: %v, and blocks: %v", printed, bundles, blocks)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package backrest
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"slices"
@@ -31,14 +32,20 @@ type Status struct {
 	Message string
 }
 
+// ParseInfo reads that list. pgBackRest quotes a file that it can't decrypt without escaping its control characters.
+func ParseInfo(text []byte) (stanzas []Stanza, err error) {
+	err = json.Unmarshal(bytes.Map(func(r rune) rune { return max(r, ' ') }, text), &stanzas)
+	return stanzas, err
+}
+
 // ErrCipher means that a repository's files are no text when they are decrypted.
-var ErrCipher = errors.New("its files cannot be decrypted: the key is wrong, or only one of the repository and this host has encryption")
+var ErrCipher = errors.New("its files cannot be decrypted, or are damaged: the key may be wrong, or only one side may use encryption")
 
 // Unreadable returns nil if every repository has answered, even if it has nothing.
 func (s Stanza) Unreadable() error {
 	const missingPath, noBackup, missingData, differs = 1, 2, 3, 4
 	for _, repo := range s.Repo {
-		if strings.Contains(repo.Status.Message, "CryptoError") || strings.Contains(repo.Status.Message, "found outside of section") {
+		if strings.Contains(repo.Status.Message, "CryptoError") || strings.Contains(repo.Status.Message, "FormatError") {
 			return ErrCipher // the message quotes the garbage
 		}
 		if !slices.Contains([]int{0, missingPath, noBackup, missingData}, repo.Status.Code) {

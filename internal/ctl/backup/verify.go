@@ -151,7 +151,8 @@ func (j *job) restoreAndCheck(ctx context.Context, space *workspace) (v health.V
 	default:
 		j.app.Printf("The restore has failed: %s\nTrying again, to tell a damaged backup from a passing fault.\n", j.scrubbed(err.Error()))
 		label, restored, _ := j.attempt(ctx, space, v.Backup, b.Size) // the first failure stands
-		if v.Unrestorable = label != "" && !restored; restored {
+		v.Unrestorable = label != "" && !restored
+		if restored {
 			err = fmt.Errorf("the backup has restored only at the second try: %w", err)
 		}
 	}

@@ -15,8 +15,8 @@ func TestANewRepositoryGetsWeeklyFullBackups(t *testing.T) {
 	expectIn(t, a.rendered("pg1", facts)["shop.conf"], "!bundle", "!block")
 
 	a.add("pgbackrest: {repo1-bundle: n, repo1-retention-full: 4}")
-	expectIn(t, a.init("shop --full-on 1,15 --verify-in /v --verify-on 2"), "the last 4 full backups", "day 2 of the month, by a standby in /v",
-		"another length of time")
+	expectIn(t, a.init("shop --full-on 1,15 --verify-in /v --verify-on 2"), "the last 4 full backups",
+		"day 2 of the month, by a standby in /v", "another length of time")
 	expectIn(t, a.rendered("pg1", able)["shop.conf"], "!bundle=y", "!block", "!type=time", "full=4")
 	if b := a.member("pg1", facts).Regent.Backup; b.FullOn.IsZero() || b.VerifyIn != "/v" || b.VerifyMaxAge().Hours() != 33*24 {
 		t.Errorf("the member has %+v", b)

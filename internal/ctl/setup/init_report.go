@@ -159,7 +159,8 @@ func backupSummary(c spec.Cluster) [][2]string {
 		lines[0][1] += ", shared with " + b.Stanza
 	}
 	if b.FullOn != "" {
-		lines = append(lines, [2]string{"Full backups", inWords(b.FullOn) + "; the others are differential"}, [2]string{"Retention", retention(c)})
+		lines = append(lines, [2]string{"Full backups", inWords(b.FullOn) + "; the others are differential"},
+			[2]string{"Retention", retention(c)})
 	}
 	switch {
 	case b.Encrypted:

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -182,6 +181,9 @@ func (b backRestLine) ask(ctx context.Context, command string, more ...string) (
 type stanza backrest.Stanza
 
 func (s stanza) complaints() string {
+	if err := backrest.Stanza(s).Unreadable(); errors.Is(err, backrest.ErrCipher) {
+		return err.Error()
+	}
 	why := []string{s.Status.Message}
 	for _, repo := range s.Repo {
 		why = append(why, strings.Join(strings.Fields(repo.Status.Message), " "))
@@ -194,14 +196,14 @@ func (b backRestLine) info(ctx context.Context, more ...string) (stanza, error) 
 	if err != nil {
 		return stanza{}, err
 	}
-	var stanzas []stanza
-	switch err := json.Unmarshal(out, &stanzas); {
+	stanzas, err := backrest.ParseInfo(out)
+	switch {
 	case err != nil || len(stanzas) > 1:
 		return stanza{}, errors.Join(errNotAsked, err)
 	case len(stanzas) == 0:
 		return stanza{}, errors.New("pgBackRest's repository has no stanza")
 	}
-	return stanzas[0], nil
+	return stanza(stanzas[0]), nil
 }
 
 // Backups lists the backups in the method's repositories, oldest first. It fails if there are none.

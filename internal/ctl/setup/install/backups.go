@@ -3,7 +3,6 @@ package install
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -154,8 +153,8 @@ func (j *join) askRepository(ctx context.Context, options ...string) (repository
 }
 
 func parseInfo(text []byte) (r repository, err error) {
-	var stanzas []backrest.Stanza
-	if err := json.Unmarshal(text, &stanzas); err != nil || len(stanzas) != 1 {
+	stanzas, err := backrest.ParseInfo(text)
+	if err != nil || len(stanzas) != 1 {
 		return r, fmt.Errorf("its answer is not understood: %.200s", text)
 	}
 	s := stanzas[0]

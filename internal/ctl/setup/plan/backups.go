@@ -61,7 +61,8 @@ func (r Result) backupCautions() (all []string) {
 		all = append(all, "backups are now kept for the last 7 days, and no longer the last 7 full ones. "+
 			"To keep more, set pgbackrest.repo1-retention-full in cluster.yml before you apply this.")
 	}
-	if kept := c.PgBackRest.Get("repo1-retention-full"); was.FullOn != b.FullOn && kept != "" && !c.PgBackRest.Has("repo1-retention-full-type") {
+	kept := c.PgBackRest.Get("repo1-retention-full")
+	if was.FullOn != b.FullOn && kept != "" && !c.PgBackRest.Has("repo1-retention-full-type") {
 		all = append(all, "pgbackrest.repo1-retention-full keeps "+kept+" full backups with all WAL since, which is now another length of time. "+
 			"To count days, add `repo1-retention-full-type: time`.")
 	}
