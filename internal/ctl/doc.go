@@ -6,6 +6,7 @@
 //	cutover      pg-upgrade, restore
 //	store        raft, dcs, end-lease
 //	inspect      why, journal, incident, support-bundle, fsm, doctor, slots
+//	dbimport     import
 //	setup        init, join
 //	configfile   config validate, explain, generate
 //	session      what they share: options, the open DCS, the members' REST API, prompts, tables

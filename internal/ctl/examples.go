@@ -42,6 +42,10 @@ flush shop pg2 restart --force
 fsm graph -f dot
 fsm table
 history -f json
+import postgresql://shop@old.example.com/shop --check
+import postgresql://shop@old.example.com/shop
+import postgresql://shop@old.example.com/shop --cut-over
+import postgresql://shop@old.example.com/shop --dump --owner shop  # for a small database
 init shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24 --backups /srv/backup
 init shop pg4=10.0.0.14  # add a host
 init shop --renew

@@ -11,7 +11,7 @@ import (
 
 // tasks are the headings of `regent --help`, with their commands, the most used first.
 var tasks = []struct{ title, commands string }{
-	{"Set up a cluster", "demo init apply join config"},
+	{"Set up a cluster", "demo init apply join import config"},
 	{"Look at a cluster", "list topology history slots dsn query psql"},
 	{"Find out what is wrong, and why", "why incident doctor journal support-bundle fsm"},
 	{"Change the primary", "switchover failover end-lease promote-cluster demote-cluster"},

@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/backup"
 	"github.com/pgregent/regent/internal/ctl/configfile"
 	"github.com/pgregent/regent/internal/ctl/cutover"
+	"github.com/pgregent/regent/internal/ctl/dbimport"
 	"github.com/pgregent/regent/internal/ctl/inspect"
 	"github.com/pgregent/regent/internal/ctl/patronictl"
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -31,7 +32,7 @@ func Root(a *session.App) *cobra.Command {
 	root.SetUsageFunc(usage)
 	a.TargetFlags(root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
-	root.AddCommand(backup.Command(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
+	root.AddCommand(backup.Command(a), dbimport.Command(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
 	root.AddCommand(setup.Commands(a)...)
 	addPatronictlOptions(a, root)
 	return root

@@ -33,7 +33,7 @@ var tours = []string{
 	"install sites",
 	"install backup#verification",
 	"install security monitor callbacks delayed-replica",
-	"install databases uninstall",
+	"install import databases uninstall",
 	// After a restart, each member needs the new passwords.
 	byHand + "by-hand-operate#add-a-member by-hand-operate#remove-a-member by-hand-operate#change-the-database-passwords " +
 		"upgrade#minor-upgrade-of-postgresql",

@@ -283,14 +283,18 @@ func (n *network) unplug(names []string) error {
 // oldServer has a database to import: with another owner, a grant to a role that the cluster lacks, and an extension that
 // only a superuser can create.
 const oldServer = `cd /
-pg_createcluster 15 main --start -- --no-sync
+pg_createcluster 15 main -o listen_addresses='*' -o wal_level=logical -- --no-sync
+echo 'host all former 10.0.0.0/24 trust' >> /etc/postgresql/15/main/pg_hba.conf
+pg_ctlcluster 15 main start
 runuser -u postgres -- psql -v ON_ERROR_STOP=1 <<EOF
-CREATE ROLE former; CREATE ROLE reader;
+CREATE ROLE former LOGIN REPLICATION; CREATE ROLE reader;
+CREATE DATABASE wiki OWNER former;
 CREATE DATABASE shop OWNER former;
 \c shop
-CREATE EXTENSION pg_prewarm;
+CREATE EXTENSION pg_buffercache;
 SET ROLE former;
 CREATE TABLE customers AS SELECT generate_series(1, 1000) AS id;
+ALTER TABLE customers ADD PRIMARY KEY (id);
 GRANT SELECT ON customers TO reader;
 EOF`
 

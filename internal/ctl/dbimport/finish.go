@@ -1,0 +1,252 @@
+package dbimport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+)
+
+// replaced is the name of the empty database that the copy replaces, until it is dropped. A drop would prolong the outage by a
+// checkpoint.
+const replaced = "regent_import_replaced"
+
+// refreshViews fills the materialized views that are filled on the source. pg_restore has created each after those that it reads.
+func (j *job) refreshViews(ctx context.Context) error {
+	filled, err := j.src.list(ctx, `SELECT `+quotedName+ownRelations+`AND c.relkind = 'm' AND c.relispopulated`)
+	if err != nil {
+		return err
+	}
+	views, err := j.dst.list(ctx, `SELECT `+plainName+ownRelations+`AND `+quotedName+` = ANY (`+literals(filled)+`) ORDER BY c.oid`)
+	for _, view := range views {
+		j.say("Refreshing %s", view)
+		if err := j.dst.exec(ctx, "REFRESH MATERIALIZED VIEW "+view); err != nil {
+			return fmt.Errorf("refresh %s: %w", view, err)
+		}
+	}
+	return err
+}
+
+// copySettings copies what pg_dump leaves to CREATE DATABASE: the database's grants, and its settings and those of its roles.
+func (j *job) copySettings(ctx context.Context) error {
+	settings, err := j.src.rows(ctx, `SELECT CASE WHEN setrole = datdba AND `+literal(j.owner)+` <> '' THEN `+literal(j.owner)+` ELSE rolname END,
+		  split_part(s, '=', 1), substr(s, strpos(s, '=') + 1)
+		FROM pg_database d, pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) AS s
+		WHERE datname = current_database() AND (setdatabase = d.oid OR setdatabase = 0 AND setrole = datdba)
+		AND NOT (setrole = 0 AND starts_with(s, 'default_transaction_read_only=')) ORDER BY setdatabase`)
+	if err != nil {
+		return err
+	}
+	for _, s := range settings {
+		whose := "DATABASE " + staging
+		if s[0] != "" {
+			whose = "ROLE " + ident(s[0]) + " IN " + whose
+		}
+		set := fmt.Sprintf("ALTER %s SET %s = %s", whose, ident(s[1]), settingValue(s[1], s[2]))
+		if err := j.admin.exec(ctx, set); code(err) != "" && !j.admin.pg.IsClosed() {
+			j.warn("The setting %s = %s of the source is left out: %v", s[1], s[2], err)
+		} else if err != nil {
+			return err
+		}
+	}
+	if j.owner != "" {
+		return nil
+	}
+	grants, err := j.src.list(ctx, `SELECT 'REVOKE ALL ON DATABASE `+staging+` FROM PUBLIC' FROM pg_database
+		  WHERE datname = current_database() AND datacl IS NOT NULL
+		UNION ALL SELECT format('GRANT %s ON DATABASE `+staging+` TO %s%s', privilege_type,
+		  CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
+		  FROM pg_database, aclexplode(datacl) WHERE datname = current_database() ORDER BY 1 DESC`)
+	if err != nil {
+		return err
+	}
+	return j.admin.exec(ctx, strings.Join(grants, ";"))
+}
+
+// settingValue writes a stored value for SET. The elements of some lists are stored as identifiers, and must be given one by one.
+func settingValue(name, value string) string {
+	if name != "search_path" && name != "temp_tablespaces" && !strings.HasSuffix(name, "_preload_libraries") {
+		return literal(value)
+	}
+	var elements []string
+	var element strings.Builder
+	quoted := false
+	for i := 0; i < len(value); i++ {
+		switch c := value[i]; {
+		case c == '"' && quoted && strings.HasPrefix(value[i+1:], `"`):
+			element.WriteByte(c)
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == ',' && !quoted:
+			elements = append(elements, literal(element.String()))
+			element.Reset()
+		case c != ' ' || quoted:
+			element.WriteByte(c)
+		}
+	}
+	return strings.Join(append(elements, literal(element.String())), ", ")
+}
+
+// checkReplaceable fails if the copy's final name has been taken since the check.
+func (j *job) checkReplaceable(ctx context.Context) error {
+	has, err := j.content(ctx, j.rec.Into)
+	if err == nil && has != "" && has != nothing {
+		return session.Fail("The cluster's database %s is not empty: it has %s. Empty it, or rename it", j.rec.Into, has)
+	}
+	return err
+}
+
+// awaitStandby waits until a standby has all WAL, if any streams. In an asynchronous cluster no commit waits for that.
+func (j *job) awaitStandby(ctx context.Context) error {
+	lsn, err := j.admin.value(ctx, `SELECT pg_current_wal_flush_lsn()`)
+	ctx, cancel := context.WithTimeout(ctx, j.timeout)
+	defer cancel()
+	for has := ""; err == nil; err = session.Wait(ctx, tick) {
+		has, err = j.admin.value(ctx, `SELECT count(*) = 0 OR bool_or(flush_lsn >= `+literal(lsn)+`) FROM pg_stat_replication
+			WHERE application_name = ANY (`+literals(j.memberNames())+`)`)
+		if err != nil || has == "t" {
+			break
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("wait until a standby has the copy: %w", err)
+	}
+	return nil
+}
+
+func (j *job) memberNames() (names []string) {
+	for _, m := range j.cluster.All {
+		names = append(names, string(m.Name))
+	}
+	return names
+}
+
+// rename gives the copy its name and opens it, in one transaction. That is the cut-over.
+func (j *job) rename(ctx context.Context) error {
+	// The commit flushes what was written without waiting.
+	if err := steps(ctx, j.writeRecord, j.awaitStandby); err != nil {
+		return err
+	}
+	j.dst.close()
+	into := ident(j.rec.Into)
+	statements := fmt.Sprintf("ALTER DATABASE %s RENAME TO %s; ALTER DATABASE %[2]s CONNECTION LIMIT %d", staging, into, j.rec.Before.Limit)
+	taken, err := j.admin.list(ctx, `SELECT 1 FROM pg_database WHERE datname = `+literal(j.rec.Into))
+	if err != nil {
+		return err
+	}
+	if len(taken) > 0 {
+		statements = "ALTER DATABASE " + into + " RENAME TO " + replaced + "; " + statements
+	}
+	if err := j.evicting(ctx, statements, staging, j.rec.Into); err != nil {
+		return fmt.Errorf("%w: %w", errUnsettled, err)
+	}
+	j.rec.renamed = true
+	return nil
+}
+
+// evicting runs statements that need databases for themselves. Such a statement keeps new sessions out, and waits five seconds for the
+// others, which are ended meanwhile. They are chosen by OID, and only while the database has its name, so the application's
+// first sessions after a rename stay.
+func (j *job) evicting(ctx context.Context, statements string, databases ...string) error {
+	other, err := j.dialMember(ctx, j.primary, j.adminDatabase())
+	if err != nil {
+		return err
+	}
+	defer other.close()
+	which, err := other.value(ctx, `SELECT coalesce(array_agg(oid || datname), '{}') FROM pg_database WHERE datname = ANY (`+literals(databases)+`)`)
+	if err != nil {
+		return err
+	}
+	ending, stop := context.WithCancel(ctx)
+	var ended sync.WaitGroup
+	defer ended.Wait()
+	defer stop()
+	ended.Go(func() {
+		end := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid || datname = ANY (` + literal(which) + `)`
+		for other.exec(ending, end) == nil && session.Wait(ending, tick) == nil {
+		}
+	})
+	return j.admin.exec(ctx, statements)
+}
+
+// conclude follows the cut-over. It can be repeated until it has removed the record.
+func (j *job) conclude(ctx context.Context) error {
+	j.say("Point the application to:\n  %s", j.connectionString(ctx))
+	tidy, cancel := regardless(ctx)
+	defer cancel()
+	err := steps(tidy, j.awaitStandby, j.connectCopy, j.dropSubscription, j.cleanSource)
+	if err == nil {
+		err = steps(ctx, j.dropReplaced, j.dropState)
+	}
+	if err != nil {
+		j.warn("The cut-over is done, but its clean-up is not. Run the command again with --cut-over, or the source may keep its WAL for ever.")
+		return err
+	}
+	j.disconnect()
+	return j.backUp(ctx)
+}
+
+func (j *job) connectionString(ctx context.Context) string {
+	var servers []string
+	for _, m := range j.cluster.LeaderFirst() {
+		servers = append(servers, m.Address())
+	}
+	owner, _ := j.admin.value(ctx, `SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = `+literal(j.rec.Into))
+	escape := func(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }
+	return fmt.Sprintf("postgresql://%s@%s/%s?target_session_attrs=read-write", escape(owner), strings.Join(servers, ","), escape(j.rec.Into))
+}
+
+func (j *job) dropReplaced(ctx context.Context) error {
+	switch has, err := j.content(ctx, replaced); {
+	case err != nil || has == "":
+		return err
+	case has != nothing:
+		j.warn("The former database %s has got %s at the last moment. It is kept as %s.", j.rec.Into, has, replaced)
+		return nil
+	}
+	return j.admin.exec(ctx, "DROP DATABASE "+replaced)
+}
+
+func (j *job) dropState(ctx context.Context) error {
+	comment, err := j.side.value(ctx, `SELECT shobj_description(`+j.from.oid+`, 'pg_database')`)
+	if err != nil {
+		return err
+	}
+	return j.dst.exec(ctx, "DROP SCHEMA IF EXISTS "+staging+" CASCADE; COMMENT ON DATABASE "+ident(j.rec.Into)+" IS "+literal(comment))
+}
+
+// backUp runs `regent backup`, which works only on the primary's host.
+func (j *job) backUp(ctx context.Context) error {
+	c := j.session.Config
+	switch {
+	case c.Regent.Backup.Command == "":
+		j.say("The import is complete. Make a backup now: this member has no regent.backup.command.")
+		return nil
+	case c.Name != j.primary.Name:
+		j.say("The import is complete. Make a backup now: run `regent backup` on %s.", j.primary.Name)
+		return nil
+	}
+	j.say("The import is complete. Making a backup.")
+	file, err := j.app.ConfigFile()
+	self, unknown := os.Executable()
+	if err = errors.Join(err, unknown); err == nil {
+		cmd := exec.CommandContext(ctx, self, "backup")
+		if file != "" {
+			cmd.Args = append(cmd.Args, file)
+		}
+		cmd.Env, cmd.Stdout, cmd.Stderr = j.environ(), j.app.Env.Out, j.app.Env.Err
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		err = cmd.Run()
+	}
+	if err != nil {
+		return session.Fail("The database is imported and open, but its backup has failed (%v). Run `regent backup`", err)
+	}
+	return nil
+}

@@ -1,0 +1,127 @@
+package dbimport
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+)
+
+// definitions are queries for an object's catalog, OID and column, and for a text that changes with its definition. They leave out
+// what VACUUM, TRUNCATE, REINDEX and REFRESH change.
+const definitions = `WITH rel AS (SELECT c.*` + ownRelations + `), own AS (SELECT oid FROM rel),
+ns AS (SELECT oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname NOT IN ('information_schema', '` + staging + `'))
+SELECT 'pg_class'::regclass, oid, 0, ROW(relkind, relpersistence, relowner, relacl, reloptions, relrowsecurity, relforcerowsecurity,
+    relreplident, pg_get_expr(relpartbound, 0), ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = rel.oid ORDER BY inhseqno))::text
+  FROM rel WHERE relkind NOT IN ('i', 'I')
+UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, ROW(attnum, atttypid, atttypmod, attnotnull, attidentity, attgenerated,
+    attcollation, attacl, (SELECT adbin::text FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum))::text
+  FROM pg_attribute JOIN rel ON rel.oid = attrelid WHERE attnum > 0 AND NOT attisdropped AND relkind NOT IN ('i', 'I', 'S')
+UNION ALL SELECT 'pg_class'::regclass, indexrelid, 0, ROW(pg_get_indexdef(indexrelid), indisreplident)::text
+  FROM pg_index WHERE indrelid IN (TABLE own) AND indisvalid
+UNION ALL SELECT 'pg_class'::regclass, seqrelid, 0, s::text FROM pg_sequence s WHERE seqrelid IN (TABLE own)
+UNION ALL SELECT tableoid, oid, 0, pg_get_constraintdef(oid) FROM pg_constraint WHERE connamespace IN (TABLE ns)
+UNION ALL SELECT tableoid, oid, 0, ROW(pg_get_triggerdef(oid), tgenabled)::text FROM pg_trigger WHERE tgrelid IN (TABLE own) AND NOT tgisinternal
+UNION ALL SELECT tableoid, oid, 0, ROW(ev_action, ev_qual, ev_enabled)::text FROM pg_rewrite WHERE ev_class IN (TABLE own)
+UNION ALL SELECT tableoid, oid, 0, p::text FROM pg_policy p WHERE polrelid IN (TABLE own)
+UNION ALL SELECT tableoid, oid, 0, p::text FROM pg_proc p WHERE pronamespace IN (TABLE ns)
+UNION ALL SELECT tableoid, oid, 0, t::text FROM pg_type t WHERE typnamespace IN (TABLE ns) AND typrelid = 0 AND typcategory <> 'A'
+UNION ALL SELECT 'pg_type'::regclass, enumtypid, 0, e::text FROM pg_enum e
+UNION ALL SELECT tableoid, oid, 0, n::text FROM pg_namespace n WHERE oid IN (TABLE ns)
+UNION ALL SELECT classoid, objoid, objsubid, description FROM pg_description
+  WHERE objoid >= 16384 AND classoid = 'pg_class'::regclass AND objoid IN (TABLE own)`
+
+// otherCatalogs have objects whose whole row is their definition.
+const otherCatalogs = "pg_extension pg_default_acl pg_event_trigger pg_cast pg_operator pg_opclass pg_collation pg_conversion " +
+	"pg_statistic_ext pg_ts_config pg_ts_dict pg_foreign_data_wrapper pg_foreign_server pg_language"
+
+// fingerprint has a digest of each object's definition, by the object's description. It holds for one server only.
+type fingerprint map[string]string
+
+func readSchema(ctx context.Context, c *conn) (fingerprint, error) {
+	query := definitions
+	for catalog := range strings.FieldsSeq(otherCatalogs) {
+		query += "\nUNION ALL SELECT tableoid, oid, 0, x::text FROM " + catalog + " x WHERE oid >= 16384"
+	}
+	return c.pairs(ctx, `SELECT pg_describe_object(catalog, id, sub), sum(hashtextextended(definition COLLATE "C", 0))
+		FROM (`+query+`) AS objects (catalog, id, sub, definition) GROUP BY 1`)
+}
+
+// changesSince lists the objects that are new, changed or gone.
+func (now fingerprint) changesSince(then fingerprint) (changes []string) {
+	for name, digest := range now {
+		if old, existed := then[name]; !existed {
+			changes = append(changes, name+" (new)")
+		} else if old != digest {
+			changes = append(changes, name+" (changed)")
+		}
+	}
+	for name := range then {
+		if _, exists := now[name]; !exists {
+			changes = append(changes, name+" (gone)")
+		}
+	}
+	slices.Sort(changes)
+	return changes
+}
+
+// The sides whose schemas are stored.
+const (
+	sourceSide = "source"
+	copySide   = "copy"
+)
+
+// createState makes the tables of the state, and stores both schemas.
+func (j *job) createState(ctx context.Context, theirs fingerprint) error {
+	ours, err := readSchema(ctx, j.dst)
+	if err != nil {
+		return err
+	}
+	return j.dst.exec(ctx, `CREATE SCHEMA `+staging+`;
+		CREATE TABLE `+staging+`.objects (side text, name text, digest text);
+		CREATE TABLE `+staging+`.stamps (name text PRIMARY KEY, stamp text);
+		CREATE TABLE `+staging+`.indexes (name text PRIMARY KEY, definition text);
+		INSERT INTO `+staging+`.objects SELECT '`+sourceSide+`', * FROM `+asRows(theirs)+`;
+		INSERT INTO `+staging+`.objects SELECT '`+copySide+`', * FROM `+asRows(ours))
+}
+
+// asRows writes a map as a table of two columns.
+func asRows(m map[string]string) string {
+	keys := slices.Collect(maps.Keys(m))
+	values := make([]string, len(keys))
+	for i, key := range keys {
+		values[i] = m[key]
+	}
+	return "unnest(" + literals(keys) + ", " + literals(values) + ")"
+}
+
+func (j *job) schemaChanges(ctx context.Context, side string, c *conn) ([]string, error) {
+	then, err := j.dst.pairs(ctx, `SELECT name, digest FROM `+staging+`.objects WHERE side = `+literal(side))
+	if err != nil {
+		return nil, err
+	}
+	now, err := readSchema(ctx, c)
+	return now.changesSince(then), err
+}
+
+// compareSource fails if the source's schema is not the one that was copied.
+func (j *job) compareSource(ctx context.Context) error {
+	changes, err := j.schemaChanges(ctx, sourceSide, j.src)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	return session.Fail("The source's schema has changed since the copy began: %s.\nSuch changes are not replicated. "+
+		"Drop what is new there, or run --abandon and begin again", session.Printable(some(changes)))
+}
+
+// compareCopy fails if the copy's schema is not the one that was restored.
+func (j *job) compareCopy(ctx context.Context) error {
+	changes, err := j.schemaChanges(ctx, copySide, j.dst)
+	if err != nil || len(changes) == 0 {
+		return err
+	}
+	return session.Fail("The schema of the database %s was changed: %s.\nUndo that, or run --abandon and begin again",
+		staging, session.Printable(some(changes)))
+}
