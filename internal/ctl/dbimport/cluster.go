@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
+	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -60,6 +61,9 @@ func (j *job) login(m session.Member, database string) pgclient.Params {
 		"password": who.Password.Reveal(), "sslmode": cmp.Or(who.SSLMode, "prefer"), "sslrootcert": who.SSLRootCert,
 		"channel_binding": who.ChannelBinding, "sslcert": who.SSLCert, "sslkey": who.SSLKey, "sslpassword": who.SSLPassword.Reveal(),
 		"sslcrl": who.SSLCRL, "sslcrldir": who.SSLCRLDir, "krbsrvname": pg.KrbSrvName,
+	}
+	if file, err := pgpass.Read(); err == nil && p["password"] == "" { // PGPASSWORD is the source's
+		p["password"] = file.Find([]string{m.Host}, m.Port, database, p["user"])
 	}
 	maps.DeleteFunc(p, func(_, value string) bool { return value == "" })
 	return p

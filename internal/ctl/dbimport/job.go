@@ -82,7 +82,10 @@ func (j *job) connectSource(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if j.src, err = j.from.connect(ctx, j.from.database()); err != nil {
+	j.src, err = j.from.connect(ctx, j.from.database())
+	if code(err) == "53300" {
+		return session.Fail("The source database takes no connection. If an import of it is complete, that has closed it: %v", err)
+	} else if err != nil {
 		return fmt.Errorf("log in to the source: %w", err)
 	}
 	return nil
