@@ -59,6 +59,9 @@ func dial(ctx context.Context, where string, params pgclient.Params, settings ma
 		return nil, err
 	}
 	c := &conn{pg, where}
+	if settings["replication"] != "" { // older WAL senders can't parse all SQL
+		return c, nil
+	}
 	if err := c.exec(ctx, sessionSettings); err != nil {
 		c.close()
 		return nil, err

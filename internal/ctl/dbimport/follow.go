@@ -39,7 +39,8 @@ func (j *job) worker() string {
 func (j *job) look(ctx context.Context, wanted, now string) (l look, err error) {
 	failures, name := "0", literal(j.slotName())
 	if j.dst.major() >= 15 {
-		failures = `(SELECT apply_error_count + sync_error_count FROM pg_stat_subscription_stats WHERE subname = ` + name + `)`
+		failures = `(SELECT sum(value::bigint) FROM pg_stat_subscription_stats s, jsonb_each_text(to_jsonb(s))
+			WHERE key ~ '_error_count$' AND subname = ` + name + `)`
 	}
 	rows, err := j.dst.rows(ctx, `SELECT max(pid), coalesce(greatest(`+literal(now)+`::pg_lsn, max(at)::pg_lsn) - max(at)::pg_lsn, -1)::bigint,
 		  bool_or(at::pg_lsn >= `+literal(wanted)+`), `+failures+`, max(waits),

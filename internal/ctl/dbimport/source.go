@@ -73,7 +73,8 @@ func (s source) connect(ctx context.Context, database string) (*conn, error) {
 
 // replicate opens a connection that can create a slot.
 func (s source) replicate(ctx context.Context) (*conn, error) {
-	return dial(ctx, "the source", s.login(nil), map[string]string{"replication": "database"})
+	return dial(ctx, "the source", s.login(nil),
+		map[string]string{"replication": "database", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0"})
 }
 
 // conninfo writes parameters as libpq reads them.
