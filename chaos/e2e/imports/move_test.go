@@ -170,21 +170,34 @@ func TestRowsThatAFailoverHasLostAreNoticed(t *testing.T) {
 
 func TestEachPairOfVersionsMoves(t *testing.T) {
 	testset.OnlyAll(t)
-	for _, pair := range [][2]int{{12, 12}, {12, 14}, {14, 16}, {16, 17}, {17, 18}, {18, 19}} {
+	for _, pair := range [][2]int{{12, 12}, {12, 14}, {14, 16}, {16, 17}, {17, 17}, {17, 18}, {18, 19}} {
 		t.Run(fmt.Sprintf("%d to %d", pair[0], pair[1]), func(t *testing.T) {
 			all := start(t, pgtest.BinDirOf(t, pair[0]), sandbox.Options{PGBin: pgtest.BinDirOf(t, pair[1]), Nodes: 1})
 			schema := strings.Replace(shop, "AFTER INSERT ON orders", "AFTER INSERT ON orders_0", 1)
 			w := all.with(t, "", schema+big)
+			w.evenOut(pair[1])
 			wr := w.write(order)
 			w.does("caught up")
 			w.does("complete", "--cut-over")
 			w.keptAllOrders(wr)
 			w.moved()
 			w = all.with(t, "", schema)
+			w.evenOut(pair[1])
 			w.does("complete", "--dump", "--owner", "reader")
 			w.moved()
 			w.ownedBy("reader")
 		})
+	}
+}
+
+// evenOut works around packages of different ages. An operator would get this refusal, and install a newer minor release.
+func (w *world) evenOut(major int) {
+	w.T.Helper()
+	const marked = " WHERE attoptions::text ~ 'pg_attver='"
+	known := strings.Contains(w.Read(pgtest.BinDirOf(w.T, major)+"/postgres"), "pg_attver")
+	if !known && w.admin("SELECT count(*) FROM pg_attribute"+marked) != "0" {
+		w.refuses("Install its latest minor release", "--check")
+		w.admin("UPDATE pg_attribute SET attoptions = NULL" + marked)
 	}
 }
 

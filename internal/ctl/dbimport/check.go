@@ -36,7 +36,9 @@ func (p *plan) warn(format string, args ...any) {
 // checkAndAsk prints the findings, and sets the plan if the import is to begin.
 func (j *job) checkAndAsk(ctx context.Context) error {
 	p := &plan{into: cmp.Or(j.into, j.from.database())}
-	checks := []func(context.Context, *plan) error{j.checkName, j.checkRoom, j.checkSource, j.checkRoles, j.checkLocale, j.checkMembers}
+	checks := []func(context.Context, *plan) error{
+		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkRoles, j.checkLocale, j.checkMembers,
+	}
 	if !j.dump {
 		checks = append(checks, j.checkReplication)
 	}
@@ -72,6 +74,21 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 	}
 	j.plan = p
 	return j.ask(ctx, question)
+}
+
+// checkMinorVersion finds a cluster whose minor release is too old for the source's. 17.12 gives each new column the option
+// pg_attver, which 18.6 rejects in a dump.
+func (j *job) checkMinorVersion(ctx context.Context, p *plan) error {
+	const marked = `SELECT 1 FROM pg_attribute WHERE attoptions::text ~ 'pg_attver=' AND attrelid `
+	theirs, err := j.src.list(ctx, marked+`IN (SELECT c.oid`+ownRelations+`) LIMIT 1`)
+	if err != nil || len(theirs) == 0 {
+		return err
+	}
+	ours, err := j.admin.list(ctx, `BEGIN; CREATE TEMP TABLE probe (n int); `+marked+`= 'pg_temp.probe'::regclass; ROLLBACK`)
+	if err == nil && len(ours) == 0 {
+		p.refuse("The source's columns have the option pg_attver, which the cluster's PostgreSQL lacks. Install its latest minor release.")
+	}
+	return err
 }
 
 func (j *job) checkName(ctx context.Context, p *plan) error {
