@@ -72,7 +72,7 @@ func TestADatabaseMovesUnderAWriter(t *testing.T) {
 
 	w.does("can be imported", "--check")
 	w.nothingLeft()
-	w.does("Copied public.big")
+	w.does("Building the index public.big_n")
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
 	port, _, _ := w.Leader.Ports()
 	w.does(fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s?", port, w.database), "--cut-over")
@@ -149,6 +149,22 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	w.equal("the views", w.imported("TABLE counted; SELECT count(*) FROM busy"), "100\n100")
 }
 
+func TestAFailoverBeforeTheSubscriptionBeginsTheCopyAnew(t *testing.T) {
+	testset.OnlyAll(t)
+	w := start(t, pgtest.BinDir(t), sandbox.Options{Sync: true}).with(t, "", shop)
+	_, err := w.AwaitSyncStandby(w.Ctx)
+	w.Must(err)
+	w.member = w.Standbys()[0]
+	commit := w.session(w.sourceAs("app", w.database), "BEGIN; SELECT txid_current()")
+	r := w.begin()
+	r.prints("Creating the slot")
+	w.failOver()
+	commit()
+	r.ends(true, "The copy has caught up")
+	w.does("The import is complete", "--cut-over")
+	w.moved()
+}
+
 func TestRowsThatAFailoverHasLostAreNoticed(t *testing.T) {
 	testset.OnlyAll(t)
 	w := start(t, pgtest.BinDir(t), sandbox.Options{}).with(t, "", shop)
@@ -193,7 +209,7 @@ func TestEachPairOfVersionsMoves(t *testing.T) {
 // evenOut works around packages of different ages. An operator would get this refusal, and install a newer minor release.
 func (w *world) evenOut(major int) {
 	w.T.Helper()
-	const marked = " WHERE attoptions::text ~ 'pg_attver='"
+	const marked = " WHERE attoptions::text ~ 'pg_attver=' AND attrelid IN (SELECT oid FROM pg_class WHERE relkind <> 'c')"
 	known := strings.Contains(w.Read(pgtest.BinDirOf(w.T, major)+"/postgres"), "pg_attver")
 	if !known && w.admin("SELECT count(*) FROM pg_attribute"+marked) != "0" {
 		w.refuses("Install its latest minor release", "--check")
@@ -235,7 +251,7 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		t.Run(name+" while a large table is copied", func(t *testing.T) {
 			w := all.with(t, "", shop+big)
 			r, release := w.holdCopier()
-			r.prints("Tables left: 1")
+			r.prints("Copying public.big (")
 			w.Must(r.cmd.Process.Signal(signal))
 			r.ends(false, "")
 			release()

@@ -80,7 +80,7 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 // pg_attver, which 18.6 rejects in a dump.
 func (j *job) checkMinorVersion(ctx context.Context, p *plan) error {
 	const marked = `SELECT 1 FROM pg_attribute WHERE attoptions::text ~ 'pg_attver=' AND attrelid `
-	theirs, err := j.src.list(ctx, marked+`IN (SELECT c.oid`+ownRelations+`) LIMIT 1`)
+	theirs, err := j.src.list(ctx, marked+`IN (SELECT c.oid`+ownRelations+`AND c.relkind <> 'c') LIMIT 1`)
 	if err != nil || len(theirs) == 0 {
 		return err
 	}
