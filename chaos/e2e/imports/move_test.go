@@ -287,6 +287,15 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		w.admin("BEGIN READ WRITE;" + w.admin("SELECT format('DROP PUBLICATION %I;', pubname) FROM pg_publication") + "COMMIT")
 		w.moved()
 	})
+	t.Run("abandon while the source refuses the login", func(t *testing.T) {
+		w := all.with(t, "", shop)
+		w.does("caught up")
+		w.admin("ALTER ROLE app NOLOGIN")
+		w.refuses("The copy is deleted, but the source keeps WAL for the slot", "--abandon")
+		w.admin("ALTER ROLE app LOGIN")
+		w.does("abandoned", "--abandon")
+		w.nothingLeft()
+	})
 	t.Run("abandon removes only its own", func(t *testing.T) {
 		w := all.with(t, "", shop+big+"CREATE PUBLICATION mine")
 		w.app("SELECT pg_create_logical_replication_slot('mine', 'pgoutput')")

@@ -63,6 +63,11 @@ func TestTheCheckRefusesAndChangesNothing(t *testing.T) {
 		w.does("complete", "--dump")
 		w.moved()
 	})
+	t.Run("no free slots", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.admin("SELECT pg_create_physical_replication_slot('s' || g) FROM generate_series(1, 8) g")
+		w.refuses("Raise the source's max_replication_slots")
+	})
 	t.Run("newer source", func(t *testing.T) {
 		other := *all
 		other.T = t
