@@ -10,10 +10,10 @@ import (
 
 // abandonImport removes all that the import has made. A source that is gone for good must not keep the copy from being removed.
 func (j *job) abandonImport(ctx context.Context) error {
-	if j.rec != nil && j.rec.renamed {
-		return session.Fail("The cut-over has happened, and %s is in use. Run --cut-over, which finishes its clean-up", j.rec.Into)
-	}
 	unreachable := j.connectSource(ctx)
+	if j.rec != nil && j.rec.renamed {
+		return j.concludeAlone(ctx, unreachable)
+	}
 	question := "Delete the copy, and the import's slot and publications on the source?"
 	switch {
 	case unreachable == nil:
@@ -41,6 +41,24 @@ func (j *job) abandonImport(ctx context.Context) error {
 		return err
 	}
 	return session.Failure(left)
+}
+
+// concludeAlone keeps the imported database, and removes the cluster's part of the import, if the source can't be reached.
+func (j *job) concludeAlone(ctx context.Context, unreachable error) error {
+	if unreachable == nil || j.from.id != "" || j.rec.Address != j.from.address() || ctx.Err() != nil {
+		return session.Fail("The cut-over has happened, and %[2]s is in use. Run --cut-over for %[1]s, which finishes its clean-up",
+			j.rec.Address, j.rec.Into)
+	}
+	j.warn("%v", unreachable)
+	if err := j.ask(ctx, "The cut-over has happened. Keep "+j.rec.Into+", and finish the clean-up without the source?"); err != nil {
+		return err
+	}
+	dropState := func(ctx context.Context) error { return j.replaceState(ctx, "") }
+	if err := steps(ctx, j.connectCopy, j.dropSubscription, j.dropReplaced, dropState); err != nil {
+		return err
+	}
+	return session.Fail("The database %s is imported. Run `regent backup`. If the source's server still exists, drop its slot %s",
+		j.rec.Into, j.slotName())
 }
 
 // removeAll removes the record last, so that it can be repeated.

@@ -63,7 +63,7 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 	j.say("%s (PostgreSQL %d, %s) can be imported as %s (PostgreSQL %d, %s), owned by %s.", j.from.address(), j.src.major(),
 		events.Size(p.bytes), p.into, j.admin.major(), p.locale, p.owner)
 	if p.replaces {
-		j.say("The cluster's empty database %s is replaced at the end, and its sessions are ended.", p.into)
+		j.say("The cluster's empty database %s is replaced at the end, with its grants and settings, and its sessions are ended.", p.into)
 	}
 	if j.check {
 		return nil

@@ -41,7 +41,7 @@ func (j *job) takeLastWrites(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = steps(ctx, j.compareSource, j.checkLargeObjects, verify, j.copyExtensionRows, j.copySequences, j.checkAlone, drain)
+	err = steps(ctx, j.compareSource, j.checkLargeObjects, j.doubtAmbiguous, verify, j.copyExtensionRows, j.copySequences, j.checkAlone, drain)
 	if err != nil {
 		return err
 	}

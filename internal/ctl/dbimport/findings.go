@@ -94,6 +94,9 @@ func replicationFindings() []finding {
 		query: `SELECT pg_describe_object(tableoid, oid, 0) FROM pg_trigger WHERE tgenabled IN ('A', 'R')
 			UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_event_trigger WHERE evtenabled IN ('A', 'R')`, logical: true,
 		text: "These would fire a second time in the copy: %s. Enable them without ALWAYS or REPLICA, or use --dump.",
+	}, {
+		query: `SELECT conname FROM pg_constraint WHERE contype IN ('c', 'n') AND NOT convalidated`, logical: true, warning: true,
+		text: "These constraints are NOT VALID, and the copy fails at an old row that violates one: %s. Validate or drop them, or use --dump.",
 	}}
 }
 

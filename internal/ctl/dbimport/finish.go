@@ -24,10 +24,19 @@ func (j *job) refreshViews(ctx context.Context) error {
 		return err
 	}
 	views, err := j.dst.list(ctx, `SELECT `+plainName+ownRelations+`AND `+quotedName+` = ANY (`+literals(filled)+`) ORDER BY c.oid`)
+	if err != nil {
+		return err
+	}
+	// A view's rows may depend on these, so they are those that a new session of the source has.
+	settings, err := j.src.value(ctx, `SELECT string_agg(format('SELECT pg_catalog.set_config(%L, %L, true);', name, reset_val), '')
+		FROM pg_settings WHERE name IN ('TimeZone', 'DateStyle', 'IntervalStyle', 'default_text_search_config', 'search_path')`)
 	for _, view := range views {
 		j.say("Refreshing %s", view)
-		if err := j.dst.exec(ctx, "REFRESH MATERIALIZED VIEW "+view); err != nil {
-			return fmt.Errorf("refresh %s: %w", view, err)
+		if err == nil {
+			err = j.dst.exec(ctx, settings+"REFRESH MATERIALIZED VIEW "+view)
+		}
+		if code(err) != "" {
+			return fmt.Errorf("refresh %s: %w\nTo move it empty, and to correct it afterwards, refresh it WITH NO DATA on the source", view, err)
 		}
 	}
 	return err
@@ -219,6 +228,10 @@ func (j *job) dropState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return j.replaceState(ctx, comment)
+}
+
+func (j *job) replaceState(ctx context.Context, comment string) error {
 	return j.dst.exec(ctx, "DROP SCHEMA IF EXISTS "+staging+" CASCADE; COMMENT ON DATABASE "+ident(j.rec.Into)+" IS "+literal(comment))
 }
 

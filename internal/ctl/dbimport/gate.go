@@ -32,8 +32,12 @@ func (a access) statements(database string) string {
 
 // others selects the sessions a of the source database, but not the command's own, autovacuum and those that read a slot.
 func (j *job) others() string {
+	own := 0
+	if j.src != nil && !j.src.pg.IsClosed() {
+		own = int(j.src.pg.PID())
+	}
 	return ` FROM pg_stat_activity a WHERE datid = ` + j.from.oid + ` AND usesysid IS NOT NULL
-		AND pid <> ` + strconv.Itoa(int(j.src.pg.PID())) + ` AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid)`
+		AND pid <> ` + strconv.Itoa(own) + ` AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid)`
 }
 
 const (
@@ -65,15 +69,23 @@ func (j *job) checkPrepared(ctx context.Context) error {
 	return err
 }
 
-// noteAccess records how to open the source again. The standbys get that before the source is closed.
-func (j *job) noteAccess(ctx context.Context) error {
+func (j *job) readAccess(ctx context.Context) (access, error) {
 	now, err := j.side.row(ctx, `SELECT datconnlimit, (SELECT split_part(s, '=', 2) FROM pg_db_role_setting, unnest(setconfig) AS s
 		  WHERE setdatabase = d.oid AND setrole = 0 AND starts_with(s, 'default_transaction_read_only='))
 		FROM pg_database d WHERE oid = `+j.from.oid)
 	if err != nil {
+		return access{}, err
+	}
+	return access{Limit: number(now[0]), ReadOnly: now[1]}, nil
+}
+
+// noteAccess records how to open the source again. The standbys get that before the source is closed.
+func (j *job) noteAccess(ctx context.Context) error {
+	before, err := j.readAccess(ctx)
+	if err != nil {
 		return err
 	}
-	j.rec.Before = &access{Limit: number(now[0]), ReadOnly: now[1]}
+	j.rec.Before = &before
 	if err := steps(ctx, j.writeRecord, j.awaitStandby); err != nil {
 		return err
 	}
@@ -121,26 +133,43 @@ func stillConnected(sessions []string) error {
 	return session.Fail("The closed source still has sessions: %s. %s", session.Printable(some(sessions)), superusersGetIn)
 }
 
-// reopen undoes shut. It needs no primary. Until the record is written, each run repeats it.
+// reopen undoes shut. It needs no primary, and outlasts a restart of the source. Until the record is written, each run repeats it.
 func (j *job) reopen(ctx context.Context) error {
-	statements := j.rec.Before.statements(j.from.database())
 	// An ALTER DATABASE of an interrupted session may still be under way, and must not come last.
-	former := j.side.pg.PID()
-	j.side.close()
-	err := j.dialSide(ctx)
-	if err == nil {
-		err = j.endSessions(ctx, fmt.Sprintf("pid = %d AND pid <> pg_backend_pid() AND application_name = '%s'", former, applicationName))
-	}
-	if err == nil {
-		err = j.side.exec(ctx, statements)
-	}
-	if err != nil {
-		return session.Fail("THE SOURCE MAY STILL BE CLOSED: %v\nRun this command again, or run this in the source's database %s:\n  %s",
-			err, j.from.sideDatabase, statements)
+	former := fmt.Sprintf("pid = %d AND pid <> pg_backend_pid() AND application_name = '%s'", j.side.pg.PID(), applicationName)
+	endFormer := func(ctx context.Context) error { return j.endSessions(ctx, former) }
+	for began := time.Now(); ; {
+		j.side.close()
+		err := steps(ctx, j.dialSide, endFormer, j.restoreAccess)
+		if err == nil {
+			break
+		}
+		if time.Since(began) > tidyWithin/2 || session.Wait(ctx, time.Second) != nil {
+			return session.Fail("THE SOURCE MAY STILL BE CLOSED: %v\nRun this command again, or run this in the source's database %s:\n  %s",
+				err, j.from.sideDatabase, j.rec.Before.statements(j.from.database()))
+		}
 	}
 	j.say("The source is open again.")
 	j.rec.Before = nil
 	return nil
+}
+
+// restoreAccess also ends the sessions that have logged in to the read-only source, because they would stay read-only.
+func (j *job) restoreAccess(ctx context.Context) error {
+	was, err := j.readAccess(ctx)
+	if err == nil {
+		err = j.side.exec(ctx, j.rec.Before.statements(j.from.database()))
+	}
+	if err != nil || was.ReadOnly == j.rec.Before.ReadOnly {
+		return err
+	}
+	// The pause is for a login that is under way.
+	stay, err := j.side.list(ctx, `DO 'BEGIN PERFORM pg_sleep(0.1); END';`+describeSession+j.others()+`
+		AND coalesce(backend_start < now(), true) AND CASE WHEN `+mayEnd+` THEN pg_terminate_backend(pid) IS NULL ELSE true END`)
+	if len(stay) > 0 {
+		j.warn("These sessions of the source may stay read-only until they log in again: %s", some(stay))
+	}
+	return err
 }
 
 // endSessions ends sessions of the source's server that match a condition, and waits until they are gone.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -44,7 +45,9 @@ func (j *job) run(ctx context.Context) error {
 	if j.abandon {
 		return j.abandonImport(ctx)
 	}
-	if err := j.connectSource(ctx); err != nil {
+	if err := j.connectSource(ctx); err != nil && j.rec != nil && j.rec.renamed && j.from.id == "" {
+		return fmt.Errorf("%w\nThe cut-over has happened. If the source is gone for good, --abandon finishes the clean-up without it", err)
+	} else if err != nil {
 		return err
 	}
 	switch {
@@ -77,7 +80,10 @@ func (j *job) connectSource(ctx context.Context) (err error) {
 		j.src, _ = j.from.connect(ctx, j.from.database()) // only a superuser still can; conclude does without
 		return nil
 	}
-	if j.rec != nil && j.rec.Before != nil && !j.check {
+	if j.rec != nil && j.rec.Before != nil && j.check {
+		return session.Fail("A cut-over was killed, and THE SOURCE MAY STILL BE CLOSED. Run the command without --check, which opens it")
+	}
+	if j.rec != nil && j.rec.Before != nil {
 		if err := steps(ctx, j.reopen, j.writeRecord); err != nil {
 			return err
 		}
@@ -99,6 +105,8 @@ func (j *job) matchRecord() error {
 		return nil
 	case r.Source != j.from.id:
 		return session.Fail("An import of another database, %s, is under way. Finish or abandon it first", r.Address)
+	case r.Address != j.from.address(): // a restored snapshot has the same identifiers
+		return session.Fail("The import under way is from %s. Give that address", r.Address)
 	case cmp.Or(j.into, r.Into) != r.Into || cmp.Or(j.owner, r.Owner) != r.Owner:
 		return session.Fail("The import under way has another --into or --owner. Leave them out, or --abandon it first")
 	}
@@ -162,7 +170,7 @@ func (j *job) say(format string, args ...any) {
 }
 
 func (j *job) warn(format string, args ...any) {
-	j.app.Errorf("WARNING: %s\n", session.Printable(fmt.Sprintf(format, args...)))
+	j.app.Errorf("WARNING: %s\n", session.Printable(strings.ReplaceAll(fmt.Sprintf(format, args...), "\t", " ")))
 }
 
 func (j *job) disconnect() {

@@ -63,8 +63,12 @@ func (j *job) restore(ctx context.Context, dumpArgs ...string) error {
 	dump := j.tool(ctx, "pg_dump", j.from.login(nil),
 		append(dumpArgs, "--format=custom", "--compress=0", "--no-publications", "--no-subscriptions", "--lock-wait-timeout=60000")...)
 	login := j.login(j.primary, staging)
-	// The next commit of the command's own waits for the standbys.
-	login["options"], login["tcp_user_timeout"] = "-c synchronous_commit=off", strconv.Itoa(int(deadAfter.Milliseconds()))
+	zone, err := j.src.value(ctx, `SELECT replace(reset_val, ' ', '\ ') FROM pg_settings WHERE name = 'TimeZone'`)
+	if err != nil {
+		return err
+	}
+	// The next commit of the command's own waits for the standbys. The time zone is for materialized views.
+	login["options"], login["tcp_user_timeout"] = "-c synchronous_commit=off -c TimeZone="+zone, strconv.Itoa(int(deadAfter.Milliseconds()))
 	restore := j.tool(ctx, "pg_restore", login, restoreArgs...)
 	if err := j.pipe(dump, restore); err != nil {
 		return err

@@ -17,7 +17,8 @@ SELECT 'pg_class'::regclass, oid, 0, ROW(relkind, relpersistence, relowner, rela
     relreplident, pg_get_expr(relpartbound, 0), ARRAY(SELECT inhparent FROM pg_inherits WHERE inhrelid = rel.oid ORDER BY inhseqno))::text
   FROM rel WHERE relkind NOT IN ('i', 'I')
 UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, ROW(attnum, atttypid, atttypmod, attnotnull, attidentity, attgenerated,
-    attcollation, attacl, (SELECT adbin::text FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum))::text
+    attcollation, attacl, attstorage, attstattarget, attfdwoptions,
+    (SELECT adbin::text FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum))::text
   FROM pg_attribute JOIN rel ON rel.oid = attrelid WHERE attnum > 0 AND NOT attisdropped AND relkind NOT IN ('i', 'I', 'S')
 UNION ALL SELECT 'pg_class'::regclass, indexrelid, 0, ROW(pg_get_indexdef(indexrelid), indisreplident)::text
   FROM pg_index WHERE indrelid IN (TABLE own) AND indisvalid
@@ -30,8 +31,13 @@ UNION ALL SELECT tableoid, oid, 0, p::text FROM pg_proc p WHERE pronamespace IN 
 UNION ALL SELECT tableoid, oid, 0, t::text FROM pg_type t WHERE typnamespace IN (TABLE ns) AND typrelid = 0 AND typcategory <> 'A'
 UNION ALL SELECT 'pg_type'::regclass, enumtypid, 0, e::text FROM pg_enum e
 UNION ALL SELECT tableoid, oid, 0, n::text FROM pg_namespace n WHERE oid IN (TABLE ns)
+UNION ALL SELECT 'pg_ts_config'::regclass, mapcfg, 0, m::text FROM pg_ts_config_map m WHERE mapcfg >= 16384
+UNION ALL SELECT 'pg_class'::regclass, ftrelid, 0, f::text FROM pg_foreign_table f
+UNION ALL SELECT 'pg_proc'::regclass, aggfnoid::oid, 0, a::text FROM pg_aggregate a WHERE aggfnoid::oid >= 16384
+UNION ALL SELECT classid, objid, 0, d::text FROM pg_depend d
+  WHERE classid = 'pg_class'::regclass AND deptype = 'a' AND objid IN (SELECT oid FROM rel WHERE relkind = 'S')
 UNION ALL SELECT classoid, objoid, objsubid, description FROM pg_description
-  WHERE objoid >= 16384 AND classoid = 'pg_class'::regclass AND objoid IN (TABLE own)`
+  WHERE objoid >= 16384 AND (classoid <> 'pg_class'::regclass OR objoid IN (TABLE own))`
 
 // otherCatalogs have objects whose whole row is their definition.
 const otherCatalogs = "pg_extension pg_default_acl pg_event_trigger pg_cast pg_operator pg_opclass pg_collation pg_conversion " +

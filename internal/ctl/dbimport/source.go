@@ -67,8 +67,9 @@ func (s source) login(more pgclient.Params) pgclient.Params {
 	return p
 }
 
+// connect overrides a default role of the user, which may lack the right to drop a slot.
 func (s source) connect(ctx context.Context, database string) (*conn, error) {
-	return dial(ctx, "the source", s.login(pgclient.Params{"dbname": database}), nil)
+	return dial(ctx, "the source", s.login(pgclient.Params{"dbname": database}), map[string]string{"role": "none"})
 }
 
 // replicate opens a connection that can create a slot.

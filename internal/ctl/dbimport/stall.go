@@ -61,11 +61,12 @@ func (j *job) explainStall(ctx context.Context) error {
 		text = fmt.Sprintf("Replication has stalled. PostgreSQL's log on %s has repeated this since:\n  %s", j.primary.Name,
 			session.Printable(line))
 	}
-	if err := j.watchSource(ctx); err != nil {
+	// Whoever repairs a stall by hand may skip a change, so the next run compares all rows.
+	if err := steps(ctx, j.doubtAll, j.watchSource); err != nil {
 		return session.Fail("%s\n%v", text, err)
 	}
-	return session.Fail("%s\nPostgreSQL keeps trying, and the source keeps WAL meanwhile. Fix the cause and run this again, or run --abandon",
-		text)
+	return session.Fail("%s\nPostgreSQL keeps trying, and the source keeps WAL meanwhile. If the cause is outside the copy, fix it and run "+
+		"this again. Otherwise run --abandon", text)
 }
 
 // lastWorkerError reads the end of the primary's log, which is the only place that has a worker's error.

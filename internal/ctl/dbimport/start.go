@@ -147,9 +147,8 @@ const unlogged = `SELECT set_config(name, value, false) FROM (VALUES ('log_state
 	('log_transaction_sample_rate', '0'), ('pg_stat_statements.track', 'none'), ('pgaudit.log', 'none')) AS quiet (name, value)
 	WHERE current_setting(name, true) IS NOT NULL`
 
-// subscribe creates the subscription, for the small tables only so far. It confirms a change to the source only when the
-// synchronous standbys have it.
-func (j *job) subscribe(ctx context.Context) error {
+// quietly runs a statement with the source's password in the copy.
+func (j *job) quietly(ctx context.Context, statement string) error {
 	quiet, err := j.dialMember(ctx, j.primary, staging)
 	if err != nil {
 		return err
@@ -158,13 +157,30 @@ func (j *job) subscribe(ctx context.Context) error {
 	if err := quiet.exec(ctx, unlogged); err != nil {
 		return err
 	}
-	login := j.from.login(pgclient.Params{"connect_timeout": "10", "options": "-c row_security=off -c statement_timeout=0 " +
-		"-c lock_timeout=0 -c idle_in_transaction_session_timeout=0 -c extra_float_digits=3 -c datestyle=ISO -c intervalstyle=postgres"})
+	return quiet.exec(ctx, statement)
+}
+
+// subscriptionLogin overrides the settings of the source that would end a long copy, or change a value's text.
+func (j *job) subscriptionLogin() string {
+	options := "-c row_security=off -c statement_timeout=0 -c lock_timeout=0 -c idle_in_transaction_session_timeout=0 " +
+		"-c extra_float_digits=3 -c datestyle=ISO -c intervalstyle=postgres"
+	if j.src.major() >= 14 {
+		options += " -c idle_session_timeout=0"
+	}
+	if j.src.major() >= 17 {
+		options += " -c transaction_timeout=0"
+	}
+	return conninfo(j.from.login(pgclient.Params{"connect_timeout": "10", "options": options}))
+}
+
+// subscribe creates the subscription, for the small tables only so far. It confirms a change to the source only when the
+// synchronous standbys have it.
+func (j *job) subscribe(ctx context.Context) error {
 	name, with := ident(j.slotName()), "create_slot = false, enabled = false, copy_data = false, synchronous_commit = 'on'"
-	if quiet.major() >= 14 {
+	if j.dst.major() >= 14 {
 		with += ", streaming = false" // so the position that the worker has received is one that it has applied
 	}
-	err = quiet.exec(ctx, "CREATE SUBSCRIPTION "+name+" CONNECTION "+literal(conninfo(login))+" PUBLICATION "+name+" WITH ("+with+")")
+	err := j.quietly(ctx, "CREATE SUBSCRIPTION "+name+" CONNECTION "+literal(j.subscriptionLogin())+" PUBLICATION "+name+" WITH ("+with+")")
 	if err != nil {
 		return fmt.Errorf("subscribe, for which every member must be able to log in to the source: %w", err)
 	}
@@ -179,15 +195,18 @@ func (j *job) subscribe(ctx context.Context) error {
 	return j.writeRecord(ctx)
 }
 
-// resume starts the subscription, and has it copy the large tables if it doesn't know them yet.
+// resume starts the subscription with the present password, and has it copy the large tables if it doesn't know them yet.
 func (j *job) resume(ctx context.Context) error {
 	name := ident(j.slotName())
 	state, err := j.dst.row(ctx, `SELECT subenabled, (SELECT count(*) FROM pg_subscription_rel WHERE srsubid = s.oid) <
-		(SELECT count(*) FROM `+staging+`.stamps) FROM pg_subscription s WHERE subname = `+literal(j.slotName()))
+		(SELECT count(*) FROM `+staging+`.stamps), subconninfo FROM pg_subscription s WHERE subname = `+literal(j.slotName()))
 	if err != nil {
 		return fmt.Errorf("find the subscription; if it is gone, run --abandon: %w", err)
 	}
-	if state[0] == "f" {
+	if login := j.subscriptionLogin(); state[2] != login {
+		err = j.quietly(ctx, "ALTER SUBSCRIPTION "+name+" CONNECTION "+literal(login))
+	}
+	if state[0] == "f" && err == nil {
 		err = j.dst.exec(ctx, "ALTER SUBSCRIPTION "+name+" ENABLE")
 	}
 	if state[1] == "t" && err == nil {

@@ -82,6 +82,9 @@ func (j *job) copyRows(ctx context.Context, t table) error {
 	if sent != nil && !errors.Is(sent, io.ErrClosedPipe) {
 		err = sent
 	}
+	if code(err) == "42883" || code(err) == "42P01" {
+		err = fmt.Errorf("%w\nA function of a constraint or index needs a search_path: on the source, run ALTER FUNCTION … SET search_path", err)
+	}
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", t.label, err)
 	}

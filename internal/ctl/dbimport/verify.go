@@ -35,6 +35,21 @@ func (j *job) stampAll(ctx context.Context) error {
 	return j.dst.exec(ctx, `INSERT INTO `+staging+`.stamps SELECT * FROM `+asRows(now))
 }
 
+func (j *job) doubtAll(ctx context.Context) error {
+	return j.dst.exec(ctx, `UPDATE `+staging+`.stamps SET stamp = 'doubtful'`)
+}
+
+// doubtAmbiguous is for tables without a key in which rows can be equal but not the same, as 1.0 and 1.00 are. The subscription
+// may then have changed the wrong one.
+func (j *job) doubtAmbiguous(ctx context.Context) error {
+	return j.dst.exec(ctx, `UPDATE `+staging+`.stamps SET stamp = 'doubtful' WHERE name IN (SELECT `+quotedName+ownRelations+`
+		AND c.relreplident = 'f' AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)
+		AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND NOT (
+		  atttypid = ANY ('{int2,int4,int8,bool,date,timestamp,timestamptz,uuid,bytea}'::regtype[])
+		  OR atttypid = 'numeric'::regtype AND atttypmod >= 0
+		  OR atttypid = ANY ('{text,varchar}'::regtype[]) AND (SELECT collisdeterministic FROM pg_collation WHERE oid = attcollation))))`)
+}
+
 // doubtful returns the new stamps of the tables whose stamp has changed. It fails if a table is no longer published.
 func (j *job) doubtful(ctx context.Context) (map[string]string, error) {
 	then, err := j.dst.pairs(ctx, `SELECT name, stamp FROM `+staging+`.stamps`)
@@ -72,7 +87,7 @@ func (j *job) verify(ctx context.Context, closed bool) error {
 	if err != nil || len(stamps) == 0 {
 		return err
 	}
-	j.say("Comparing the rows of %d tables, because the cluster's primary has changed, or the source has rewritten them.", len(stamps))
+	j.say("Comparing the rows of %d tables, which replication alone can't vouch for.", len(stamps))
 	tables, err := j.sourceTables(ctx)
 	if err != nil {
 		return err
@@ -134,8 +149,8 @@ func (j *job) compareRows(ctx context.Context, t table) error {
 	}
 	ours, err := j.dst.row(ctx, sum)
 	if err == nil && !slices.Equal(theirs, ours) {
-		return session.Fail("The copy of %s differs from the source (%s rows here, %s there). A failover has lost rows, or ALTER TABLE "+
-			"has rewritten them. The source is complete. Run --abandon, and begin again", session.Printable(t.label), ours[0], theirs[0])
+		return session.Fail("The copy of %s differs from the source (%s rows here, %s there). A failover has lost rows, ALTER TABLE "+
+			"has rewritten them, the copy was changed, or the table needs a key. The source is complete. Run --abandon, and begin again", session.Printable(t.label), ours[0], theirs[0])
 	}
 	return err
 }

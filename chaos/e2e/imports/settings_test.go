@@ -1,0 +1,124 @@
+package imports
+
+import (
+	"context"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+func TestTheSourcesSettingsAndLoginsAreRespected(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	for _, mode := range []string{"--cut-over", "--dump"} {
+		t.Run("a view in the source's time zone "+mode, func(t *testing.T) {
+			w := all.with(t, "", `CREATE TABLE s (at timestamptz PRIMARY KEY); INSERT INTO s VALUES ('2026-01-01 23:30+00')`)
+			w.app("ALTER DATABASE " + w.database + " SET timezone = 'Europe/Berlin'")
+			w.app("CREATE MATERIALIZED VIEW days AS SELECT at::date FROM s")
+			if mode == "--cut-over" {
+				w.does("caught up")
+			}
+			w.does("The import is complete", mode)
+			w.equal("the view", w.imported("TABLE days"), "2026-01-02")
+		})
+	}
+	t.Run("a view that can't be refreshed moves empty", func(t *testing.T) {
+		w := all.with(t, "", plain+"CREATE MATERIALIZED VIEW m AS SELECT 1 / (current_database() <> 'regent_import')::int")
+		w.does("caught up")
+		w.refuses("WITH NO DATA", "--cut-over")
+		w.app("REFRESH MATERIALIZED VIEW m WITH NO DATA")
+		w.does("The import is complete", "--cut-over")
+		w.moved()
+	})
+	t.Run("a default role", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.admin("CREATE ROLE team; GRANT team TO app; GRANT ALL ON t TO team; ALTER ROLE app SET role = team")
+		defer w.admin("ALTER ROLE app RESET role")
+		w.admin("ALTER TABLE t OWNER TO team; ALTER SEQUENCE restarted OWNER TO team")
+		w.does("caught up", "--owner", "app")
+		w.does("Nothing of it is left", "--abandon")
+		w.nothingLeft()
+	})
+	t.Run("a new password", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.does("caught up")
+		w.admin("ALTER ROLE app PASSWORD 'rotated'; SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots")
+		w.admin("INSERT INTO t (n) VALUES (3)")
+		cmd := w.command("--cut-over")
+		cmd.Env = append(cmd.Env, "PGPASSWORD=rotated")
+		out, err := cmd.CombinedOutput()
+		w.ask(w.sourceAs("postgres", "postgres"), "ALTER ROLE app PASSWORD '"+strings.ReplaceAll(password, "'", "''")+"'")
+		if err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		w.moved()
+	})
+}
+
+func TestNoEndOfAnImportLeavesHarm(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	t.Run("a session from the time of a failed dump", func(t *testing.T) {
+		w := all.with(t, "", plain+`CREATE MATERIALIZED VIEW slow AS
+			SELECT pg_sleep(CASE current_database() WHEN 'regent_import' THEN 20 ELSE 0 END)::text`)
+		r := w.begin("--dump")
+		r.prints("Copying public.t")
+		c, err := pgconn.Connect(w.Ctx, w.sourceAs("app", w.database))
+		w.Must(err, r.cmd.Process.Signal(os.Interrupt))
+		defer func() { _ = c.Close(context.Background()) }()
+		r.ends(false, "The source is open again")
+		if err := c.Exec(w.Ctx, "INSERT INTO t (n) VALUES (5)").Close(); err == nil || !c.IsClosed() {
+			t.Errorf("the read-only session goes on: %v", err)
+		}
+		w.app("INSERT INTO t (n) VALUES (5)")
+	})
+	t.Run("the wrong one of two equal rows", func(t *testing.T) {
+		w := all.with(t, "", "CREATE TABLE k (n numeric); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1.0), (1.00)")
+		w.does("caught up")
+		w.app("DELETE FROM k WHERE n::text = '1.00'")
+		w.refuses("The copy of public.k differs", "--cut-over")
+		w.app("INSERT INTO k VALUES (2)")
+		w.does("Nothing of it is left", "--abandon")
+	})
+	t.Run("changes that no table shows", func(t *testing.T) {
+		w := all.with(t, "", plain+"CREATE TEXT SEARCH CONFIGURATION ts (COPY = english); CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT'")
+		w.does("caught up")
+		w.app("ALTER TEXT SEARCH CONFIGURATION ts ALTER MAPPING FOR asciiword WITH simple; COMMENT ON PROCEDURE p IS 'x';" +
+			"ALTER SEQUENCE restarted OWNED BY t.n; ALTER TABLE t ALTER id SET STATISTICS 500")
+		out := w.refuses("schema has changed", "--cut-over")
+		if strings.Count(out, "(changed)") != 4 {
+			t.Errorf("want four changes in:\n%s", out)
+		}
+		w.does("Nothing of it is left", "--abandon")
+	})
+	t.Run("another address", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.does("caught up")
+		cmd := w.command("--abandon")
+		cmd.Args[2] = strings.Replace(cmd.Args[2], "127.0.0.1", "localhost", 1)
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "Give that address") {
+			t.Errorf("%v: %s", err, out)
+		}
+		w.does("Nothing of it is left", "--abandon")
+	})
+	t.Run("the source is gone before the clean-up", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.does("caught up")
+		release := w.session(w.clusterDSN("postgres"), "BEGIN; LOCK pg_replication_origin IN SHARE MODE")
+		r := w.begin("--cut-over")
+		r.prints("Point the application to")
+		w.Must(r.cmd.Process.Kill())
+		release()
+		w.ask(w.sourceAs("postgres", "postgres"), "DROP DATABASE "+w.database+" WITH (FORCE)")
+		w.refuses("--abandon finishes the clean-up", "--cut-over")
+		w.refuses("is imported", "--abandon")
+		w.equal("the database", w.imported("SELECT count(*) FROM t; SELECT subname FROM pg_subscription; "+
+			"SELECT nspname FROM pg_namespace WHERE nspname ~ 'import'"), "2")
+	})
+}
