@@ -168,7 +168,7 @@ cover: ## coverage of the fast tests into bin/cover.html
 	@go tool cover -func=bin/cover.out | tail -n 1
 
 ##@ Prove
-.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-pool bench-sites bench-chart bench-lost-rows bench-import bench-archive
+.PHONY: sim chaos chaos-disturbances chaos-modes chaos-production chaos-sites chaos-slow chaos-patroni soak storm walk figures bench bench-why bench-rest bench-pooler bench-pool bench-sites bench-chart bench-lost-rows bench-backup bench-import bench-archive
 sim: ## the simulator: SEEDS (100) worlds of each kind in virtual time, and as many random stories
 	@go test -count=1 -timeout 0 -run '$(SIMULATIONS)' ./fsm -seeds $(SEEDS) -rapid.checks=$(SEEDS) $(ARGS)
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
@@ -230,6 +230,8 @@ bench-chart: ## the Helm chart's defaults with a slow or absent API server, and 
 	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
 bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s
 	@go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
+bench-backup: ## a night's backup with one of twenty tables changed; the goal: it reads and stores a tenth of a full one's bytes
+	@REGENT_TEST_ALL=yes go test ./chaos/e2e/manual -count=1 -timeout 1h -v -run '^TestANightsBackupCopiesWhatHasChanged$$' -table-mb 50
 bench-import: setup ## `regent import` of 1,000 tables; the goals: a cut-over of 5 s, and a copy within 1.5 x pg_dump | pg_restore
 	@go test -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 30m ./chaos/e2e/imports
 bench-archive: setup ## outage and calls of restore_command with a slow, failing or hanging archive, beside Patroni; 100 s means no end

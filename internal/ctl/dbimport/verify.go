@@ -150,7 +150,8 @@ func (j *job) compareRows(ctx context.Context, t table) error {
 	ours, err := j.dst.row(ctx, sum)
 	if err == nil && !slices.Equal(theirs, ours) {
 		return session.Fail("The copy of %s differs from the source (%s rows here, %s there). A failover has lost rows, ALTER TABLE "+
-			"has rewritten them, the copy was changed, or the table needs a key. The source is complete. Run --abandon, and begin again", session.Printable(t.label), ours[0], theirs[0])
+			"has rewritten them, the copy was changed, or the table needs a key. The source is complete. Run --abandon, and begin again",
+			session.Printable(t.label), ours[0], theirs[0])
 	}
 	return err
 }
