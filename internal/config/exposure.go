@@ -46,6 +46,16 @@ func (v *validator) exposure() {
 				random+"; docs/security.md says how to change it")
 		}
 	}
+	if users := v.root.At("bootstrap.users"); users != nil {
+		for _, e := range users.Keys {
+			if password := str(e.Value.Get("password"), ""); placeholder.MatchString(password) || password == e.Key || password == "admin" {
+				p := problemAt(e.Pos, Notice, "bootstrap.users."+e.Key, "has a password that anybody can guess, and a new cluster gets that role",
+					"delete this entry, which Patroni 4 ignores; if the cluster has the role, change its password or drop it")
+				p.kind = exposed
+				v.append(p)
+			}
+		}
+	}
 }
 
 // open reports whether other hosts can make changes without authentication.

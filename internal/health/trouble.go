@@ -118,7 +118,14 @@ func failureRemedy(why string, leaderless bool, reinit string) string {
 	return reset + "Have it reinitialized: " + reinit + "."
 }
 
-const endTheLock = "If it is a lock, wait for it, or end that process with pg_terminate_backend(). This causes no failover."
+// agentBlocked speaks of a lock only if the agent has found one, or gets no answer. Otherwise PostgreSQL has named an error.
+func agentBlocked(why string) Trouble {
+	remedy := "Fix the error that the cause names; PostgreSQL's log says more."
+	if strings.Contains(why, " a lock on ") || strings.Contains(why, "no answer") {
+		remedy = "If it is a lock, wait for it, or end that process with pg_terminate_backend()."
+	}
+	return trouble(AgentBlocked, why, remedy+" This causes no failover.")
+}
 
 // memberTrouble returns this member's own problem, and its remedy.
 func memberTrouble(s *fsm.State) Trouble {
@@ -141,9 +148,9 @@ func memberTrouble(s *fsm.State) Trouble {
 		return trouble(PostgresStalled, s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. "+
 			"A primary is replaced once it has written no WAL for regent.stall_timeout, if a replica can take over.")
 	case pg.Running && pg.Blocked:
-		return trouble(AgentBlocked, pg.Why, endTheLock)
+		return agentBlocked(pg.Why)
 	case s.Stall.Cause == events.StallBlocked:
-		return trouble(AgentBlocked, s.Stall.Why, endTheLock)
+		return agentBlocked(s.Stall.Why)
 	case s.Stall.Cause == events.StallFull, pg.OutOfConnections():
 		return trouble(OutOfConnections, "max_connections is used up",
 			"End idle sessions, except the agent's own (`Patroni …`), or raise max_connections. This causes no failover.")

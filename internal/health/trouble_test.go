@@ -35,6 +35,11 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 		s.Postgres.State = events.PostgresState{Running: true, Refused: true, Why: why}
 		return s
 	}
+	held := func(why string) fsm.State {
+		s := refused(why)
+		s.Postgres.State.Blocked = true
+		return s
+	}
 	lingers := fsm.State{Phase: fsm.Demoting}
 	lingers.Postgres.State = events.PostgresState{Running: true, Hung: true, Stopping: true, Why: "shutting down"}
 	for _, c := range []struct {
@@ -43,6 +48,8 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 		remedy string
 	}{
 		{lingers, PostgresStalled, "PostgreSQL has not finished its shutdown. If that waits for archive_command"},
+		{held("no answer in time; in database postgres, process 7 holds a lock on pg_class"), AgentBlocked, "If it is a lock"},
+		{held(`could not access file "anon": No such file or directory; the server still writes WAL`), AgentBlocked, "Fix the error"},
 		{refused("out of connections: sorry, too many clients already"), OutOfConnections, "End idle sessions"},
 		{refused("the superuser's connection is refused: wrong password"), AgentLoginRefused, "Make postgresql.authentication"},
 		{fsm.State{Phase: fsm.Racing, Store: free, Last: fsm.Decision{Status: "not promoting yet: a vote is missing"}}, NoPrimary, "Wait"},
