@@ -266,7 +266,8 @@ func TestANightsBackupCopiesWhatHasChanged(t *testing.T) {
 			n.exits(0, planOne+"; "+applyShop)
 			n.say("pg1", fmt.Sprintf(`for i in $(seq 20); do
 psql -U postgres -qc "CREATE TABLE t$i AS SELECT g AS id, md5(g::text || $i) || md5($i::text || g) AS v FROM generate_series(1, %d) g"
-done; psql -U postgres -qc 'VACUUM FREEZE ANALYZE'`, *tableMB*10000))
+done; psql -U postgres -qc 'VACUUM FREEZE ANALYZE'
+for try in $(seq 600); do ls /var/lib/postgresql/15/shop/pg_wal/archive_status | grep ready > /dev/null || break; sleep 1; done`, *tableMB*10000))
 			measure := func(flags string) (read, stored float64) {
 				n.archiveNow("pg1")
 				said := n.say("pg1", "sleep 2; bash -c 'regent backup "+flags+" > /dev/null; grep rchar /proc/$$/io'")
