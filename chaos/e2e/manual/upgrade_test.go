@@ -60,7 +60,8 @@ ls /srv/backup/archive/shop/18-4/0* | cut -c17-24 | uniq | { read first; last=$(
   test $((16#$next)) = $((++last)); done; }`, "backups: 4")
 
 	n.expect("pg1", "regent join pg1.tar; grep bin_dir /etc/regent/patroni.yml", "postgresql/18/bin")
-	n.expect("pg2", "regent doctor")
+	n.expect("pg2", "if regent doctor; then exit 1; fi; regent join pg2.tar", "install the same pgBackRest on all members", "repo1-block: y")
+	n.expect("pg3", "regent join pg3.tar; regent doctor")
 	if n.leader("pg1") == "pg3" {
 		n.say("pg1", "regent switchover --force")
 	}

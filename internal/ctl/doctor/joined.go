@@ -43,6 +43,9 @@ func (f *facts) askFiles(ctx context.Context, m *member) (files map[string]strin
 var ofOneHost = regexp.MustCompile(`^(name|site|(bootstrap|tags|watchdog)\..*|pgbackrest\.pg1-.*|` +
 	`.*\.(listen|connect_address|self_addr|bin_dir|data_dir|unix_socket_directories))$`)
 
+// byRelease matches the differences that come from the release of pgBackRest which each host had when it joined.
+var byRelease = regexp.MustCompile(`^(pgbackrest\.repo1-(block|bundle) [^;]*(; |$))+$`)
+
 func (m *member) planned() (p render.Planned) {
 	_ = yaml.Unmarshal([]byte(m.files[render.PlannedFile]), &p) // an earlier release has left none, and so counts as older
 	return p
@@ -69,6 +72,9 @@ func (e *exam) joinedAlike() {
 			} else {
 				e.say(Warning, "%s", text).then("run `regent apply %s`, or `regent join` on %s with its current bundle", e.Config.Scope, m.Name)
 			}
+		case byRelease.MatchString(differences):
+			e.say(Warning, "%s differs from %s, and may be unable to restore the same backups: %s", m.Name, latest.Name, differences).
+				then("install the same pgBackRest on all members, and run `regent apply %s`", e.Config.Scope)
 		default:
 			e.say(Warning, "%s differs from %s: %s", m.Name, latest.Name, differences).
 				then("`regent join --check` on each says how to move its edits into cluster.yml")
