@@ -326,6 +326,9 @@ func (w *pair) rest() []step {
 		{map[string]any{"restapi.authentication": nil, "restapi.auth": "ops:two"}, func() string {
 			return both(q.answers("/reload", "ops:one", http.StatusUnauthorized), q.answers("/reload", "ops:two", http.StatusAccepted))
 		}},
+		{map[string]any{"regent.sidecar_password": "three"}, func() string { // the body names no pooler
+			return both(q.answers("/pooler", "sidecar:two", http.StatusUnauthorized), q.answers("/pooler", "sidecar:three", http.StatusBadRequest))
+		}},
 		{map[string]any{"restapi.auth": nil, "restapi.allowlist": []any{"192.0.2.1"}}, func() string {
 			return q.answers("/reload", "", http.StatusForbidden)
 		}},
@@ -420,6 +423,10 @@ func (w *pair) primarys() []step {
 			func() string { return p.has(sessions, "t") }},
 		{map[string]any{"regent.backup": map[string]any{"command": "true", "max_age": "2h"}},
 			func() string { return w.shows("/metrics", "regent_cluster_backup_max_age_seconds{", "} 7200\n") }},
+		{map[string]any{"regent.backup": map[string]any{"command": "true", "full_on": "Sun", "verify_in": "/var/tmp", "verify_on": "daily"}},
+			func() string {
+				return w.shows("/metrics", "regent_cluster_verification_max_age_seconds{", "} 259200\n")
+			}},
 		{map[string]any{"postgresql.database": "shop"}, func() string { return p.has(sessions+" and datname = 'shop'", "t") }},
 		{map[string]any{"postgresql.use_unix_socket": true}, func() string { return p.has(sessions+" and client_addr is null", "t") }},
 		{map[string]any{"watchdog": map[string]any{"mode": "required", "device": device, "driver": "testing", "safety_margin": 4}},

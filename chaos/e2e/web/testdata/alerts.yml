@@ -156,6 +156,15 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentBackupFailed"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="verification-failed",severity="warning"}', values: 1x9 stale}
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="verification-overdue",severity="warning"}', values: _x20 1x10}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 4m}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="RegentBackupNotVerified"}', value: 1}]}
+      - {expr: *firing, eval_time: 15m}
+      - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="RegentBackupNotVerified"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_cluster_problem{scope="s",instance="a",code="data-damaged",severity="critical"}', values: 1x30}
     promql_expr_test:
       - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentDataDamaged"}', value: 1}]}
