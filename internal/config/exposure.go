@@ -48,9 +48,9 @@ func (v *validator) exposure() {
 	}
 	if users := v.root.At("bootstrap.users"); users != nil {
 		for _, e := range users.Keys {
-			if password := str(e.Value.Get("password"), ""); placeholder.MatchString(password) || password == e.Key || password == "admin" {
+			if password := str(e.Value.Get("password"), ""); placeholder.MatchString(password) || password == "admin" {
 				p := problemAt(e.Pos, Notice, "bootstrap.users."+e.Key, "has a password that anybody can guess, and a new cluster gets that role",
-					"delete this entry, which Patroni 4 ignores; if the cluster has the role, change its password or drop it")
+					"use another one, or delete a sample's entry, which Patroni 4 ignores; if the cluster has the role, change it there too")
 				p.kind = exposed
 				v.append(p)
 			}

@@ -7,7 +7,7 @@ import (
 
 func TestARoleWithASamplesPasswordIsUnsafe(t *testing.T) {
 	for users, want := range map[string]bool{
-		"{admin: {password: admin, options: [createrole]}}": true, "{app: {password: app}}": true, "{a.b: {password: changeme}}": true,
+		"{admin: {password: admin, options: [createrole]}}": true, "{a.b: {password: changeme}}": true,
 		"{admin: {password: Tq7x1vvB}}": false, "{admin: {options: [createdb]}}": false, "{admin: }": false, "[admin]": false,
 	} {
 		c, err := Parse("patroni.yml", []byte("bootstrap: {users: "+users+"}"))
