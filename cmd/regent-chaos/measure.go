@@ -212,7 +212,7 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 		return errors.Join(err, errors.New("no cell was measured"))
 	}
 	for _, s := range r.Sections() {
-		if s.Page != "README.md" { // its tables have nothing new
+		if s.Page != "README.md" { // its table has nothing new
 			chaos.Printf(os.Stdout, "\n%s", s.Text)
 		}
 	}

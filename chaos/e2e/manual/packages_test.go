@@ -76,8 +76,9 @@ systemctl is-active regent || true`)
 		n.say("app", "mkdir rpm; cd rpm; rpm2cpio /tmp/regent.rpm | cpio -id --quiet; dpkg-deb -x ../regent_*.deb ../deb; diff <(find . "+
 			"-type f | sort) <(cd ../deb; find . -type f | sort)")
 		n.say("app", "cp rpm/usr/bin/* /usr/local/bin/")
-		if said := n.say("app", "cd /tmp; runuser -u postgres -- regent demo --exit 2>&1"); !strings.Contains(said, demoEnds) ||
-			!asShown(said, blocksIn(t, readme)[0].says) {
+		const acts = "… 1. The primary's host dies … 2. Only the agent dies, beside a healthy primary … 3. A planned switchover … " +
+			"rows acknowledged, 0" + demoEnds + " …"
+		if said := n.say("app", "cd /tmp; runuser -u postgres -- regent demo --exit 2>&1"); !asShown(said, acts) {
 			t.Error(said)
 		}
 	})

@@ -13,9 +13,11 @@ import (
 
 // The subjects of the comparison, and the databases.
 const (
-	regent, patroni, bare            = "Regent", "Patroni", "bare PostgreSQL"
-	empty, busy, archived            = "empty", "busy", "archived"
-	installed, grown, sick, diverged = "init", "growth", "sick", "diverged"
+	regent, patroni, bare         = "Regent", "Patroni", "bare PostgreSQL"
+	empty, busy, archived         = "empty", "busy", "archived"
+	ofInit, grown, sick, diverged = "init", "growth", "sick", "diverged"
+	// quorum is an empty database on etcd, with the mode and the timings of regent init.
+	quorum = "quorum"
 )
 
 const (
@@ -39,6 +41,8 @@ type event struct {
 	alone func(context.Context, rig.Options) trials.Trial
 	// onlyRegent is set if Patroni is not measured.
 	onlyRegent bool
+	// long gives it the fewer trials of the events that wait for a timeout.
+	long bool
 }
 
 // The events that goals refer to.
@@ -52,19 +56,44 @@ const (
 const (
 	writes = "; " + trials.Writes
 	// The cable goes first, so that no connection is closed or refused.
-	hostDies = "cut primary from everything; kill node of primary" + writes + "; wait 500ms; heal primary; start agent of primary"
-	killed   = "kill node of primary" + writes + "; start agent of primary"
+	hostDies  = "cut primary from everything; kill node of primary" + writes + "; wait 500ms; heal primary; start agent of primary"
+	killed    = "kill node of primary" + writes + "; start agent of primary"
+	agentAway = "kill agent of primary; wait 30s; start agent of primary"
 	// inQuorum changes nothing after regent init. It tells the judge what is promised.
 	inQuorum = "settings synchronous_mode=quorum; "
 	// asAfterInit are the modes that regent init turns on, except that it chooses a quorum.
 	asAfterInit = "settings synchronous_mode=true failsafe_mode=true regent.takeover_in_failsafe=true; "
 )
 
+func planned() event {
+	return event{name: switchover, title: "Switchover", steps: trials.Switchover + writes, floor: trials.FloorSwitchover}
+}
+
+func agentKilled() event {
+	return event{name: "agent", title: "The primary's agent is killed, and stays away for 30 s",
+		steps: "allow lost rows; " + agentAway, long: true}
+}
+
+func silentInSync() event {
+	return event{name: "host-sync", title: "The primary's host dies silently, in synchronous mode",
+		steps: "settings synchronous_mode=true; " + hostDies, long: true}
+}
+
 func shortEvents() []event {
 	return []event{
-		{name: switchover, title: "Switchover", steps: trials.Switchover + writes, floor: trials.FloorSwitchover},
+		planned(),
 		{name: stop, title: "The primary's agent is stopped", steps: trials.StopAgent},
 		{name: "crash", title: "The postmaster is killed", steps: trials.Crash, floor: trials.FloorCrash},
+	}
+}
+
+// quorumEvents are the rows of the README. A crash does not fit in: Patroni then has no quorum for a cycle, while its standbys still
+// report one, and would meet the next trial without a successor.
+func quorumEvents() []event {
+	return []event{
+		{name: switchover, title: planned().title, steps: inQuorum + planned().steps},
+		{name: "host", title: "The primary's host dies silently", steps: inQuorum + hostDies},
+		{name: agentKilled().name, title: agentKilled().title, steps: inQuorum + agentAway + writes, long: true},
 	}
 }
 
@@ -75,11 +104,9 @@ func archiveEvents() []event {
 // longEvents are those that wait for a timeout.
 func longEvents() []event {
 	return []event{
-		{name: "agent", title: "The primary's agent is killed, and stays away for 30 s",
-			steps: "allow lost rows; kill agent of primary; wait 30s; start agent of primary"},
-		{name: "host", title: "The primary's host dies silently", steps: "allow lost rows; " + hostDies},
-		// This one comes last, because its setting stays.
-		{name: "host-sync", title: "The primary's host dies silently, in synchronous mode", steps: "settings synchronous_mode=true; " + hostDies},
+		agentKilled(),
+		{name: "host", title: "The primary's host dies silently", steps: "allow lost rows; " + hostDies, long: true},
+		silentInSync(), // last, because its setting stays
 	}
 }
 
@@ -153,8 +180,9 @@ func rewindEvent() event {
 type part struct {
 	database string
 	events   []event
-	long     bool
-	// allWays is for Regent alone, with the default timings. The other parts have one way.
+	// remote keeps the writer off the members' hosts, and has it give up on a silent one soon.
+	remote bool
+	// allWays is for Regent alone, with the default timings. The other parts have one way, except that of regent init.
 	allWays bool
 }
 
@@ -163,15 +191,16 @@ func compared() []part {
 	return []part{
 		{database: empty, events: shortEvents()},
 		{database: archived, events: archiveEvents()},
-		{database: empty, events: longEvents(), long: true},
-		{database: busy, events: shortEvents()[:1]},
+		{database: empty, events: longEvents(), remote: true},
+		{database: busy, events: []event{planned()}},
 	}
 }
 
 // parts are in the order in which they run. Those with several trials come last, when the run may have to hurry.
 func parts() []part {
 	all := []part{
-		{database: installed, events: append(installedEvents(), installedCost())},
+		{database: ofInit, events: append(installedEvents(), installedCost())},
+		{database: quorum, events: quorumEvents(), remote: true},
 		{database: diverged, events: []event{rewindEvent()}},
 		{database: sick, events: sickEvents()},
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/chaos/internal/installed"
 	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
@@ -95,13 +96,13 @@ func (r *Results) cases(o Options) (cases []trials.Case) {
 // applies reports whether an event is measured for a subject.
 func (r *Results) applies(p part, e event, subject string, manual bool) bool {
 	switch {
-	case p.allWays || p.database == installed:
+	case p.allWays || p.database == ofInit:
 		return subject == regent && manual
 	case subject == bare:
 		return e.floor != ""
 	case subject == patroni:
 		lacksQuorum := strings.HasPrefix(r.Patroni, "Patroni 2.") || strings.HasPrefix(r.Patroni, "Patroni 3.")
-		return !e.onlyRegent && (p.database != sick || !lacksQuorum)
+		return !e.onlyRegent && (p.database != sick && p.database != quorum || !lacksQuorum)
 	default:
 		return true
 	}
@@ -120,7 +121,7 @@ func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *trials.Clust
 		},
 	}
 	switch {
-	case p.long:
+	case e.long:
 		c.Trials = o.Long
 	case e.alone != nil:
 		c.Trials = 1
@@ -149,10 +150,13 @@ func (o Options) cluster(p part, subject string) *trials.Cluster {
 	case p.allWays:
 		c.Pace, c.Ways = live.Slow, ways.All()
 		c.First = asAfterInit + "wait ttl" // in failsafe mode, an agent takes nothing over so soon after its first start
-	case p.database == installed:
+	case p.database == ofInit:
 		c.Store, c.Installed, c.RemoteWriter = sandbox.RaftStore, true, perHost
-		c.First = inQuorum + "wait 1ms"
-	case p.long:
+		c.Ways, c.First = ways.Installed(), inQuorum+"wait 1ms"
+	case p.database == quorum:
+		c.TTL, c.LoopWait, c.RetryTimeout = installed.TTL, installed.LoopWait, installed.RetryTimeout
+		c.RemoteWriter, c.First = perHost, inQuorum+"wait 1ms"
+	case p.remote:
 		c.RemoteWriter = perHost
 	case p.database == archived:
 		c.RestoreDelay = restoreDelay

@@ -41,7 +41,7 @@ func (r Results) Goals() []byte {
 	for _, g := range slices.Concat(r.growthGoals(), r.switchoverGoals(), r.routerGoals(), r.costGoals()) {
 		text = append(text, g.row()...)
 	}
-	for _, database := range []string{empty, archived, installed} {
+	for _, database := range []string{empty, archived, ofInit} {
 		var steps trials.Breakdown
 		for _, t := range r.cell(regent, database, switchover).Trials {
 			steps = append(steps, t.Handover)

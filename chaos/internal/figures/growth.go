@@ -111,7 +111,7 @@ func (r Results) growthTable() []byte {
 func (r Results) costTable() []byte {
 	var w bytes.Buffer
 	reporting.Printf(&w, "| What | Regent on etcd | %s on etcd | The cluster of `regent init` |\n|---|---|---|---|\n", r.Patroni)
-	a, b, c := r.cell(regent, grown, cost), r.cell(patroni, grown, cost), r.cell(regent, installed, cost)
+	a, b, c := r.cell(regent, grown, cost), r.cell(patroni, grown, cost), r.cell(regent, ofInit, cost)
 	row := func(what string, text func(Cell) string) {
 		reporting.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
 	}

@@ -118,27 +118,23 @@ type Section struct {
 	Text       []byte
 }
 
-// Sections returns all tables. The README's come last.
+// Sections returns all tables. The README's comes last.
 func (r Results) Sections() []Section {
 	const page = "docs/reference/performance.md"
 	return []Section{
-		{page, "run", fmt.Appendln(nil, r.Machine)}, {page, "init", r.installedTable(false)}, {page, "ways", r.byWay()},
-		{page, "router", r.routerTable()}, {page, "outages", r.comparison()}, {page, "archive", r.sickTable()},
+		{page, "run", fmt.Appendln(nil, r.Machine)}, {page, "init", r.byWay(ofInit, installedEvents(), ways.Installed())},
+		{page, "ways", r.byWay(empty, append(changes(), absences()...), ways.All())}, {page, "router", r.routerTable()},
+		{page, "quorum", r.quorumTable()}, {page, "outages", r.comparison()}, {page, "archive", r.sickTable()},
 		{page, "overhead", r.costTable()}, {page, "growth", r.growthTable()}, {page, "rewind", r.rewindTable()},
-		{"README.md", "init", r.installedTable(true)}, {"README.md", "outages", r.short()},
+		{"README.md", "outages", r.headline()},
 	}
 }
 
-// installedTable is for the cluster of regent init. The short form has its cost too.
-func (r Results) installedTable(short bool) []byte {
-	text := []byte("| Event | Outage |\n|---|---|\n")
-	for _, e := range installedEvents() {
-		text = fmt.Appendf(text, "| %s | %s |\n", e.title, r.cell(regent, installed, e.name).text(ways.MultiHost, short))
-	}
-	c := r.cell(regent, installed, cost)
-	if short {
-		text = fmt.Appendf(text, "\nThe cost of the leader's agent, with PostgreSQL's work for it, is %s.\n",
-			c.figure("%.1f%% of a core. The agent and its keeper have %.0f MiB of anonymous memory", c.cpu()/10, c.value(rig.Anonymous)))
+func (r Results) quorumTable() []byte {
+	text := fmt.Appendf(nil, "| Event | Regent | %s |\n|---|---|---|\n", r.Patroni)
+	for _, e := range quorumEvents() {
+		of := func(subject string) string { return r.cell(subject, quorum, e.name).text(ways.MultiHost, false) }
+		text = fmt.Appendf(text, "| %s | %s | %s |\n", e.title, of(regent), of(patroni))
 	}
 	return text
 }
@@ -168,17 +164,17 @@ func (r Results) rewindTable() []byte {
 		r.Patroni, rig.ChangedMiB, a.figure("%.0f MiB", a.value(rig.Fetched)), b.figure("%.0f MiB", b.value(rig.Fetched)))
 }
 
-func (r Results) byWay() []byte {
+func (r Results) byWay(database string, events []event, all []ways.Way) []byte {
 	var w bytes.Buffer
 	w.WriteString("| Event | At the server |")
-	for _, way := range ways.All() {
+	for _, way := range all {
 		reporting.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
 	}
-	reporting.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(ways.All())))
-	for _, e := range append(changes(), absences()...) {
-		c := r.cell(regent, empty, e.name)
+	reporting.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(all)))
+	for _, e := range events {
+		c := r.cell(regent, database, e.name)
 		reporting.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
-		for _, way := range ways.All() {
+		for _, way := range all {
 			reporting.Printf(&w, " %s |", c.seenBy(way))
 		}
 		w.WriteString("\n")
@@ -197,19 +193,6 @@ func (r Results) comparison() []byte {
 				floor = text(bare)
 			}
 			reporting.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
-		}
-	}
-	return w.Bytes()
-}
-
-// short is the comparison of the two agents, without the busy database.
-func (r Results) short() []byte {
-	var w bytes.Buffer
-	reporting.Printf(&w, "| Event | Regent | %s, no watchdog |\n|---|---|---|\n", r.Patroni)
-	for _, p := range slices.DeleteFunc(compared(), func(p part) bool { return p.database == busy }) {
-		for _, e := range p.events {
-			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, true) }
-			reporting.Printf(&w, "| %s | %s | %s |\n", e.title, text(regent), text(patroni))
 		}
 	}
 	return w.Bytes()

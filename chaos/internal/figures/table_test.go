@@ -101,6 +101,26 @@ func TestAFailedSwitchoverKeepsItsCostAndIsMeasuredAgain(t *testing.T) {
 	}
 }
 
+func TestTheReadmeSaysWhichSettingsItsFiguresHad(t *testing.T) {
+	cell := func(subject, database, event string, outage time.Duration) Cell {
+		seen := map[ways.Way]ways.Seen{ways.MultiHost: {Outage: outage * time.Second}}
+		return Cell{Subject: subject, Database: database, Event: event, Trials: []Trial{{Clients: seen}, {Clients: seen}}}
+	}
+	withoutQuorum := []Cell{cell(regent, empty, "host-sync", 3), cell(patroni, empty, "host-sync", 4), cell(regent, quorum, "host", 5)}
+	for _, c := range []struct {
+		cells            []Cell
+		timings, figures string
+	}{
+		{withoutQuorum, "`loop_wait` 1 and `retry_timeout` 3", "| 3.00 s | 4.00 s |"},
+		{append(withoutQuorum, cell(patroni, quorum, "host", 6)), "`loop_wait` 5 and `retry_timeout` 5", "| 5.00 s | 6.00 s |"},
+	} {
+		got := string(Results{Cells: c.cells}.headline())
+		if !strings.Contains(got, c.timings) || !strings.Contains(got, c.figures) || strings.Count(got, "host dies") != 1 {
+			t.Errorf("want %s, and one dead host with %s:\n%s", c.timings, c.figures, got)
+		}
+	}
+}
+
 func TestThePagesShowTheKeptResults(t *testing.T) {
 	read := func(file string) []byte {
 		text, err := os.ReadFile("../../../" + file)

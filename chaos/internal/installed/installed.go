@@ -1,4 +1,4 @@
-// Package installed gives a sandbox's members the files that `regent init` and `regent join` make. Only paths, ports, passwords and
+// Package installed gives a sandbox's hosts the files that `regent init --pool` and `regent join` make. Only paths, ports, passwords and
 // certificates are the sandbox's, so that its clients reach the members as usual.
 package installed
 
@@ -25,16 +25,20 @@ const (
 	memoryMB = 2048
 )
 
+// The timings of `regent init`.
+const TTL, LoopWait, RetryTimeout = 20 * time.Second, 5 * time.Second, 5 * time.Second
+
 // Prepare makes the options fit the files. Configure fails if `regent init` chooses other timings.
 func Prepare(set *sandbox.Options) {
 	set.Scope, set.TLS, set.ClientTLS = scope, true, true
-	set.TTL, set.LoopWait, set.RetryTimeout = 20*time.Second, 5*time.Second, 5*time.Second
+	set.TTL, set.LoopWait, set.RetryTimeout = TTL, LoopWait, RetryTimeout
+	set.ListenEverywhere = true // this puts localhost into the certificates, for the router's clients
 }
 
 // Configure runs `regent init`, and replaces the members' files. Each member needs a host of its own.
 func Configure(ctx context.Context, c *sandbox.Cluster, set sandbox.Options) error {
-	plan, backups := filepath.Join(c.Dir(), "plan"), filepath.Join(c.Dir(), "backups")
-	args := []string{"init", scope, "--dir", plan, "--backups", backups, "--clients", c.Nodes()[0].Machine().Clients()}
+	backups := filepath.Join(c.Dir(), "backups")
+	args := []string{"init", scope, "--dir", planOf(c), "--pool", "--backups", backups, "--clients", c.Nodes()[0].Machine().Clients()}
 	for _, n := range c.Nodes() {
 		args = append(args, n.Name()+"="+n.Machine().Addr())
 	}
@@ -42,7 +46,7 @@ func Configure(ctx context.Context, c *sandbox.Cluster, set sandbox.Options) err
 		return err
 	}
 	for _, n := range c.Nodes() {
-		b, err := bundleOf(c, n, filepath.Join(plan, n.Name()+".tar"))
+		b, err := bundleOf(c, n, n.Name())
 		if err == nil {
 			err = install(n, b, set)
 		}
@@ -69,8 +73,11 @@ func regent(ctx context.Context, n *sandbox.Node, bin string, args ...string) er
 	return nil
 }
 
-func bundleOf(c *sandbox.Cluster, n *sandbox.Node, archive string) (b bundle.Bundle, err error) {
-	text, err := os.ReadFile(archive)
+func planOf(c *sandbox.Cluster) string { return filepath.Join(c.Dir(), "plan") }
+
+// bundleOf returns a host's bundle, with the ports and certificates of n.
+func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b bundle.Bundle, err error) {
+	text, err := os.ReadFile(filepath.Join(planOf(c), host+".tar"))
 	if err == nil {
 		b, err = bundle.Read(text)
 	}

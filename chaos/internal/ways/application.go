@@ -1,6 +1,7 @@
 package ways
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,10 @@ type Application struct {
 	host    *hosts.Host
 	dir     string
 	proxies []*procs.Server
+	uris    map[Way]string // only in a cluster from `regent init`
 }
+
+const createOrders = "CREATE TABLE orders (id int)"
 
 // userTimeout finds the timeout that the manual sets to the default retry_timeout.
 var userTimeout = regexp.MustCompile(`(tcp_user_timeout ?= ?)10000`)
@@ -63,16 +67,26 @@ func (a *Application) Start(ctx context.Context, site *hosts.Site) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(os.Mkdir(a.dir, 0o700), a.command(ctx, "psql", "-Xc", "CREATE TABLE orders (id int)", primary.DSN()).Run())
-	for w, r := range a.recipes {
-		if err == nil {
-			err = a.startProxy(ctx, w, r, primary)
-		}
+	if err = os.Mkdir(a.dir, 0o700); err == nil {
+		err = a.startProxies(ctx, primary)
 	}
 	if err != nil {
 		return fmt.Errorf("set up the application: %w", err)
 	}
 	return nil
+}
+
+func (a *Application) startProxies(ctx context.Context, primary *sandbox.Node) error {
+	if _, pooled := a.recipes[Pool]; pooled {
+		return a.startInstalled(ctx)
+	}
+	err := a.command(ctx, "psql", "-Xc", createOrders, primary.DSN()).Run()
+	for w, r := range a.recipes {
+		if err == nil {
+			err = a.startProxy(ctx, w, r, primary)
+		}
+	}
+	return err
 }
 
 func (a *Application) startProxy(ctx context.Context, w Way, r recipe, primary *sandbox.Node) error {
@@ -129,11 +143,16 @@ func daemon(name string) string {
 	return "/usr/sbin/" + name
 }
 
-// serve writes a configuration file, and starts a binary with that file as its last argument.
+// serve writes a configuration file, and starts a binary with it.
 func (a *Application) serve(start func(*exec.Cmd) error, file, text, binary string, args ...string) (*procs.Server, error) {
 	if err := a.write(file, text); err != nil {
 		return nil, err
 	}
+	return a.start(start, file, binary, args...)
+}
+
+// start starts a binary with a configuration file as its last argument.
+func (a *Application) start(start func(*exec.Cmd) error, file, binary string, args ...string) (*procs.Server, error) {
 	s := &procs.Server{Log: filepath.Join(a.dir, file+".log")}
 	a.proxies = append(a.proxies, s)
 	cmd := exec.Command(binary, append(args, file)...)
@@ -153,6 +172,17 @@ func (a *Application) command(ctx context.Context, name string, args ...string) 
 	return cmd
 }
 
+// output runs a command on the application's host.
+func (a *Application) output(cmd *exec.Cmd) (string, error) {
+	var said bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &said, &said
+	err := a.host.Start(cmd)
+	if err == nil {
+		err = cmd.Wait()
+	}
+	return said.String(), err
+}
+
 // environment keeps the caller's settings away from the clients and proxies.
 func environment() []string {
 	return []string{"LC_ALL=C", "LD_LIBRARY_PATH=" + os.Getenv("LD_LIBRARY_PATH")}
@@ -168,6 +198,9 @@ func (a *Application) members() (all []member) {
 
 // dsn returns a way's connection string. The members of a sandbox have different ports, so the virtual IP is listed with each.
 func (a *Application) dsn(w Way) string {
+	if a.uris != nil {
+		return a.uris[w]
+	}
 	var addrs, ports []string
 	for _, m := range a.members() {
 		if w == VirtualIP {

@@ -1,7 +1,6 @@
 package ways
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -40,17 +39,11 @@ func (a *Application) Rates(ctx context.Context, one, other Way) (map[string]flo
 }
 
 func (a *Application) pgbench(ctx context.Context, args ...string) (string, error) {
-	var said bytes.Buffer
-	cmd := a.command(ctx, "pgbench", args...)
-	cmd.Stdout, cmd.Stderr = &said, &said
-	err := a.host.Start(cmd)
-	if err == nil {
-		err = cmd.Wait()
-	}
+	said, err := a.output(a.command(ctx, "pgbench", args...))
 	if err != nil {
-		return "", fmt.Errorf("pgbench: %w: %s", err, &said)
+		return "", fmt.Errorf("pgbench: %w: %s", err, said)
 	}
-	return said.String(), nil
+	return said, nil
 }
 
 // RouterMemory returns the resident MiB of a new router with that many idle sessions. So many backends would not fit on a small

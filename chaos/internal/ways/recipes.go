@@ -22,9 +22,10 @@ const (
 	HAProxy   Way = "HAProxy"
 	PgBouncer Way = "PgBouncer"
 	VirtualIP Way = "virtual IP"
+	Pool      Way = "pool" // see Installed
 )
 
-// All returns every way.
+// All returns every way that the manual sets up by hand.
 func All() []Way { return []Way{Router, MultiHost, HAProxy, PgBouncer, VirtualIP} }
 
 // Proxies returns the ways that learn from the agents who the primary is.
@@ -53,7 +54,7 @@ var (
 
 // recipeOf finds a way's recipe in the page.
 func recipeOf(page string, w Way) (r recipe, err error) {
-	if w == Router { // it needs no settings in the driver
+	if w == Router || w == Pool { // they need no settings in the driver
 		return r, nil
 	}
 	where := map[Way]struct{ heading, block string }{

@@ -25,7 +25,7 @@ func TestTheManualHasARecipeForEveryWay(t *testing.T) {
 			file, err = r.pgbouncer("dir")
 		case VirtualIP:
 			file, err = r.callbacks("script")
-		case Router, MultiHost:
+		case Router, Pool, MultiHost:
 		}
 		if err != nil {
 			t.Error(err)

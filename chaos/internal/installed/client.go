@@ -1,0 +1,49 @@
+package installed
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/lab/sandbox"
+)
+
+// URIs are the connection strings of an application's host.
+type URIs struct{ Router, Pool, MultiHost string }
+
+// Client writes the files of an application's host into dir, among them router.yml, pgbouncer.ini and pgbouncer.yml. It must
+// follow Configure.
+func Client(c *sandbox.Cluster, dir string) (uris URIs, err error) {
+	b, err := bundleOf(c, c.Nodes()[0], spec.Clients)
+	if err == nil {
+		b.Files[render.PoolCert], b.Files[render.PoolKey], err = authority.ForLoopback("the pool", time.Now())
+	}
+	if err != nil {
+		return uris, fmt.Errorf("prepare the application's bundle: %w", err)
+	}
+	oldNew := []string{render.ClientDir(scope), dir, "/run/regent-pool/" + scope, dir, "/var/lib/regent", dir}
+	for i, n := range c.Nodes() { // a plan has the same ports for all members, and a sandbox doesn't
+		postgres, rest, _ := n.Ports()
+		h := b.Cluster.Members()[i]
+		oldNew = append(oldNew, h.At(b.Cluster.Ports.Postgres), h.At(postgres), h.At(b.Cluster.Ports.REST), h.At(rest))
+	}
+	moved := strings.NewReplacer(oldNew...)
+	files, err := render.Files(b, render.Facts{Router: render.DefaultRouter}, "/")
+	texts := map[string]string{"pool-" + scope + ".ini": ""} // the pool's unit creates this one
+	for _, f := range files {
+		texts[filepath.Base(f.Path)] = moved.Replace(string(f.Text))
+	}
+	for name, text := range texts {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	return URIs{
+		Router: strings.TrimSpace(texts["uri-direct"]), Pool: strings.TrimSpace(texts["uri"]),
+		MultiHost: moved.Replace(render.URI(b.Cluster, b.Secrets.Application)),
+	}, err
+}
