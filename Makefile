@@ -214,7 +214,7 @@ walk: setup build ## an operator's ordinary steps in every sensible order, for M
 # --again builds nothing: the pages that the run has written would give the binaries another version.
 figures: $(if $(findstring --again,$(ARGS)),,build) ## Regent, Patroni and bare PostgreSQL, into docs/reference/performance.md and the README (ARGS=--render)
 	@scripts/setup.sh servers
-	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . --runs 3 --long-runs 1 --hurry-after 38m $(ARGS)
+	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . --runs 3 --long-runs 1 --hurry-after 43m $(ARGS)
 bench: setup build ## outage and loss of every kind of failover, and an idle agent's memory and CPU, beside their goals, into bin/bench.md
 	@$(call have,regent-chaos); exec bin/regent-chaos bench --report bin/bench.md $(ARGS)
 bench-sites: setup build ## 30 minutes of the production profile across sites without a fault, into bin/bench-sites-production.md
