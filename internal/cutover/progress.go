@@ -91,13 +91,16 @@ func (j *job) withProgress(ctx context.Context, look func() pgmgr.Headway, work 
 // pace computes a step's rate. It keeps the last measurement, and the time of the last one before the step had done
 // anything.
 type pace struct {
-	last      pgmgr.Headway
-	at, began time.Time
+	last             pgmgr.Headway
+	at, began, moved time.Time
 }
 
 func (p *pace) measure(h pgmgr.Headway, now time.Time) *pgmgr.Progress {
 	if h.Step != p.last.Step || p.last.Bytes == 0 {
 		p.began = cmp.Or(p.at, now)
+	}
+	if h != p.last {
+		p.moved = now
 	}
 	p.last, p.at = h, now
 	if h.Bytes == 0 {
@@ -106,5 +109,5 @@ func (p *pace) measure(h pgmgr.Headway, now time.Time) *pgmgr.Progress {
 	if h.Bytes > h.Of+h.Of/10 {
 		h.Of = 0 // the estimate was wrong
 	}
-	return new(pgmgr.Measured(h.Step, h.Bytes, h.Of, now.Sub(p.began)))
+	return new(pgmgr.Measured(h.Step, h.Bytes, h.Of, now.Sub(p.began)).Idle(now.Sub(p.moved)))
 }

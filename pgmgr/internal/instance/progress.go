@@ -88,6 +88,17 @@ func Measured(what string, done, total int64, took time.Duration) Progress {
 	return p
 }
 
+// standsAfter is how long work may make no progress before it has no rate and no estimate any more.
+const standsAfter = 5 * time.Second
+
+// Idle returns the progress of work that has not advanced for that long.
+func (p Progress) Idle(d time.Duration) Progress {
+	if d > standsAfter {
+		p.Rate, p.Left = 0, 0
+	}
+	return p
+}
+
 // String says it in a few words.
 func (p Progress) String() string {
 	switch {
@@ -95,7 +106,9 @@ func (p Progress) String() string {
 		return p.What + ": nothing copied yet"
 	case p.Syncing:
 		return fmt.Sprintf("%s: %s copied, syncing to disk", p.What, events.Size(p.Done))
-	case p.Total > 0 && p.Rate > 0 && p.Left <= 1: // the total is an estimate, and omits the work after the last byte
+	case p.Total > 0 && p.Rate == 0:
+		return fmt.Sprintf("%s: %d%% of %s, no progress at present", p.What, p.Percent, events.Size(p.Total))
+	case p.Total > 0 && p.Left <= 1: // the total is an estimate, and omits the work after the last byte
 		return fmt.Sprintf("%s: %d%% of %s, finishing", p.What, p.Percent, events.Size(p.Total))
 	case p.Total == 0:
 		return fmt.Sprintf("%s: %s, %s/s", p.What, events.Size(p.Done), events.Size(p.Rate))
@@ -107,11 +120,11 @@ func (p Progress) String() string {
 
 // toolGauge holds the progress of the running operation.
 type toolGauge struct {
-	mu          sync.Mutex
-	what        string // empty if no operation is running
-	done, total int64
-	began       time.Time
-	syncing     bool
+	mu           sync.Mutex
+	what         string // empty if no operation is running
+	done, total  int64
+	began, moved time.Time
+	syncing      bool
 }
 
 // ToolProgress is the progress of the running tool or method, or nil.
@@ -122,7 +135,7 @@ func (in *Instance) ToolProgress() *Progress {
 	if g.what == "" {
 		return nil
 	}
-	p := Measured(g.what, g.done, g.total, time.Since(g.began))
+	p := Measured(g.what, g.done, g.total, time.Since(g.began)).Idle(time.Since(g.moved))
 	if p.Syncing = g.syncing; p.Syncing {
 		p.Left = 0
 	}
@@ -142,6 +155,9 @@ func (g *toolGauge) Set(done, total int64) {
 	if done == 0 {
 		g.began = time.Now() // the wait for a checkpoint must not count towards the rate
 	}
+	if done != g.done {
+		g.moved = time.Now()
+	}
 	g.done, g.total = done, total
 }
 
@@ -157,7 +173,7 @@ func (g *toolGauge) Show(what string, done int64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if done > 0 {
-		g.what, g.done = what, done
+		g.what, g.done, g.moved = what, done, time.Now()
 	}
 }
 

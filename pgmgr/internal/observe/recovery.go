@@ -106,7 +106,7 @@ func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata
 		}
 		at := start + size/2
 		w.progress = new(instance.Measured("recovery",
-			int64(at)-int64(min(w.from, start)), int64(max(w.to, start+size)-w.from), time.Since(w.began)))
+			int64(at)-int64(min(w.from, start)), int64(max(w.to, start+size)-w.from), time.Since(w.began)).Idle(w.work.StalledFor()))
 	}
 	return open
 }
