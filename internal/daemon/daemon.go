@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -328,7 +329,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, d.service}, Beat: d.service.Beat, BeatEvery: d.service.Every(), Reopen: d.reopenStore,
+		Meter: listeners{meter, book, d.service, d.isReadOnly}, Beat: d.service.Beat, BeatEvery: d.service.Every(), Reopen: d.reopenStore,
 		Prepare: d.hub.Prepare, Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)
@@ -353,6 +354,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	defer stopParts()
 	defer d.startSidecars(a)()
 	d.startChores(partsCtx, &parts, a)
+	parts.Go(func() { book.Keep(partsCtx, d.log) })
 	apiCtx, stopAPI := context.WithCancel(partsCtx)
 	defer stopAPI()
 	d.followContainer(apiCtx, &parts, a) // a reload needs the API
@@ -399,14 +401,21 @@ func (d *daemon) passes(v dcs.View) bool {
 
 // listeners are notified of each step of the loop.
 type listeners struct {
-	meter   *metrics.Meter
-	book    *chronicle.Book
-	service *systemd.Service
+	meter    *metrics.Meter
+	book     *chronicle.Book
+	service  *systemd.Service
+	readOnly func() bool
+}
+
+// isReadOnly reports whether the readiness check has found default_transaction_read_only.
+func (d *daemon) isReadOnly() bool {
+	return slices.ContainsFunc(d.ready.Latest().Findings, func(f health.Finding) bool { return f.Code == health.ReadOnlyDefault })
 }
 
 // Stepped implements agent.Meter.
 func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 	l.meter.Stepped(s, took)
+	l.book.SetReadOnly(l.readOnly())
 	l.book.Stepped(s)
 	if s.Shutdown != events.ByChangeover { // for an upgrade or restore, the service keeps running
 		l.service.Stepped(s)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -27,8 +28,12 @@ func (s *Server) metrics(ctx context.Context, _ *request) *reply {
 	s.measureServer(p, &c)
 	s.measureCluster(p, &c)
 	if s.opt.Meter != nil {
+		var counting sync.WaitGroup
+		counting.Go(func() { s.countOutages(ctx) })
+		verdict := s.assess(ctx)
+		counting.Wait()
 		s.opt.Meter.Write(p, &c.state, c.now)
-		metrics.WriteHealth(p, s.assess(ctx))
+		metrics.WriteHealth(p, verdict)
 		metrics.WriteCertificates(p, s.opt.Certificates())
 	}
 	return &reply{code: 200, kind: metrics.ContentType, body: p.Bytes()}

@@ -133,6 +133,7 @@ type Server struct {
 	conns    *connections
 	modes    modes
 	assessed assessments
+	counted  outageCount
 	refusals refusals
 	// serving is replaced as a whole by Reload.
 	serving atomic.Pointer[serving]

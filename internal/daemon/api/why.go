@@ -4,14 +4,15 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // readWithin is how long a request waits for its turn to read the journal. Answers are computed one at a time, so that
@@ -25,6 +26,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	at := now
 	var verdict health.Assessment
 	var failover *story.Failover
+	var outage *story.Outage
 	text, asked := r.param("at")
 	if asked {
 		var ok bool
@@ -34,7 +36,7 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	} else {
 		s.opt.Vitals.SettleStandstill(ctx, s.agent.Snapshot().Postgres.State.PID) // for brief
 		var asking sync.WaitGroup
-		asking.Go(func() { failover = s.lastFailover(ctx) })
+		asking.Go(func() { failover, outage = s.recentOutages(ctx) })
 		verdict = s.assess(ctx)
 		asking.Wait()
 	}
@@ -57,9 +59,9 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	case !asked:
 		answer.Brief = s.brief(state)
 		if p := s.opt.Progress(); p != nil {
-			answer.Brief.Why += " (" + p.String() + ")"
+			answer.Brief.Why += " (" + withoutGoneSource(*p, state, verdict).String() + ")"
 		}
-		answer.Brief, answer.Health, answer.Failover = answer.Brief.Within(verdict), &verdict, failover
+		answer.Brief, answer.Health, answer.Failover, answer.Outage = answer.Brief.Within(verdict), &verdict, failover, outage
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The time lies in the current quiet stretch.
@@ -69,32 +71,15 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 	return s.encoded(answer)
 }
 
-const (
-	// recentFailover is how long GET /why tells of a failover.
-	recentFailover = 24 * time.Hour
-	// failoverLead is how long before the change of the leader its cause is searched.
-	failoverLead = time.Hour
-)
-
-// lastFailover returns the failover that made the present leader, or nil. It asks the other members only if this one has
-// seen the leader change.
-func (s *Server) lastFailover(ctx context.Context) *story.Failover {
-	if s.opt.Book == nil {
-		return nil
+// withoutGoneSource removes the rate and the estimate of a copy whose source doesn't answer. The copy itself may notice that late.
+func withoutGoneSource(p pgmgr.Progress, s *fsm.State, verdict health.Assessment) pgmgr.Progress {
+	source := s.Rejoin.Source
+	if s.Phase == fsm.Cloning && source != "" && slices.ContainsFunc(verdict.Problems, func(x health.Problem) bool {
+		return x.Code == health.MemberUnreachable && x.Member == source || x.Code == health.NoPrimary && source == s.Rejoin.Leader
+	}) {
+		p.Rate, p.Left = 0, 0
 	}
-	done, refusal := s.turnAtJournal(ctx)
-	if refusal != nil {
-		return nil
-	}
-	now := s.wall()
-	changed := s.account(now.Add(-recentFailover), now).LastChange()
-	done() // the others may be waiting for this member's account
-	if changed.IsZero() {
-		return nil
-	}
-	since := changed.Add(-failoverLead)
-	accounts := s.gather(ctx, since, nil)
-	return chronicle.Merge(since, s.wall(), accounts).LastFailover(true)
+	return p
 }
 
 func (s *Server) turnAtJournal(ctx context.Context) (done func(), refusal *reply) {

@@ -54,6 +54,13 @@ func (m *Meter) Stepped(s *fsm.State, took time.Duration) {
 	m.outage.see(s)
 }
 
+// Recall records what the members' journals say. An outage that they no longer reach back to is kept.
+func (m *Meter) Recall(told Outages) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.outage.recall(told)
+}
+
 func (m *Meter) tripped(t trip, took time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -90,10 +97,7 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	p.Add(Gauge, "regent_last_failover_outage_seconds",
-		"Time from the last write on the former primary to the first on the new one; without writers, how long writes were impossible. "+
-			"0 if no change of primary is known.", Seconds(m.outage.last))
-	p.Add(Counter, "regent_primary_changes_total", "Changes of primary that this member saw since it started.", Whole(m.outage.changes))
+	m.outage.write(p)
 	const decisions = "regent_decision_seconds"
 	p.Family(histogram, decisions, "Time from an event's arrival until it was journaled, decided and acted on.")
 	m.decisions.write(p, decisions)

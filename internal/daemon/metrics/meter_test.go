@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -195,5 +196,20 @@ func TestMeterTakesConcurrentScrapes(t *testing.T) {
 	f := page(t, m, &fsm.State{}, 0)["regent_decision_seconds"]
 	if v := f.value(t, "regent_decision_seconds_count{"+common+"}"); v != 800 {
 		t.Error(v)
+	}
+}
+
+func TestCommitsThatHungLengthenTheOutageOfAFailover(t *testing.T) {
+	m := New("", nil)
+	m.Stepped(follower("a", time.Second), 0)
+	m.Stepped(follower("c", 4*time.Second), 0)
+	m.Recall(Outages{Successor: "c", Succession: 26 * time.Second, Began: time.Unix(7, 0), Length: 5 * time.Second})
+	m.Recall(Outages{}) // the history no longer reaches back
+	p := NewPage()
+	m.outage.write(p)
+	for _, want := range []string{`regent_last_failover_outage_seconds(\{\})? 26`, `regent_last_outage_seconds(\{\})? 5`} {
+		if !regexp.MustCompile(want).Match(p.Bytes()) {
+			t.Errorf("no %s in\n%s", want, p.Bytes())
+		}
 	}
 }

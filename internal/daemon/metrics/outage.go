@@ -13,6 +13,50 @@ type outage struct {
 	at      events.Instant  // when it was seen last
 	last    time.Duration   // gap at the last change of primary
 	changes uint64
+	told    Outages
+}
+
+// Outages is what the members' journals say of recent outages, with the time in which commits hung.
+type Outages struct {
+	// Succession is the length of the last one in which the primary changed, to Successor.
+	Successor  events.NodeName
+	Succession time.Duration
+	// The other fields describe the latest one. Began is zero if there is none.
+	Began            time.Time
+	Length           time.Duration
+	AtLeast, Ongoing bool
+}
+
+func (o *outage) recall(told Outages) {
+	was := o.told
+	if told.Successor == "" {
+		told.Successor, told.Succession = was.Successor, was.Succession
+	}
+	if told.Began.IsZero() && !was.Ongoing {
+		told.Began, told.Length, told.AtLeast = was.Began, was.Length, was.AtLeast
+	}
+	o.told = told
+}
+
+func (o *outage) write(p *Page) {
+	last := o.last
+	if o.told.Successor == o.primary || o.primary == "" {
+		last = max(last, o.told.Succession)
+	}
+	p.Add(Gauge, "regent_last_failover_outage_seconds",
+		"Time without writes at the last change of primary, including commits that hung before and after it. "+
+			"0 if no change of primary is known.", Seconds(last))
+	p.Add(Counter, "regent_primary_changes_total", "Changes of primary that this member saw since it started.", Whole(o.changes))
+	var began uint64
+	if !o.told.Began.IsZero() {
+		began = uint64(max(o.told.Began.Unix(), 0))
+	}
+	p.Add(Gauge, "regent_last_outage_seconds", "Length of the latest outage, with or without a change of primary. 0 if none is known.",
+		Seconds(o.told.Length))
+	p.Add(Gauge, "regent_last_outage_at_least", "Value is 1 if that outage goes on or may have been longer, 0 otherwise.",
+		Flag(o.told.AtLeast))
+	p.Add(Gauge, "regent_last_outage_start_timestamp_seconds", "When that outage began, in seconds since 1970. 0 if none is known.",
+		Whole(began))
 }
 
 // see updates the tracker from a state. The new primary measures the outage and publishes it. Until it has, or if it

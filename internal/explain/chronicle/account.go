@@ -21,6 +21,9 @@ type Account struct {
 	Entries   []Entry    `json:"entries,omitempty"`
 	Sightings []Sighting `json:"sightings,omitempty"`
 	Spans     []Span     `json:"spans,omitempty"`
+	// Blocks and Misses are sorted oldest first too. An older release sends none.
+	Blocks []Block `json:"blocks,omitempty"`
+	Misses []Miss  `json:"misses,omitempty"`
 	// Cut is set if there were too many entries, and the older ones were left out.
 	Cut bool `json:"cut,omitempty"`
 	// Present and Samples are set only by a running agent.
@@ -50,6 +53,8 @@ type Entry struct {
 	// Hangs is set if the member's health checks begin to fail, and Answers if they no longer do.
 	Hangs   bool `json:"hangs,omitempty"`
 	Answers bool `json:"answers,omitempty"`
+	// Frozen is for how long, at least, the agent had not run.
+	Frozen time.Duration `json:"frozen,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.

@@ -33,10 +33,13 @@ type Book struct {
 	sampling sync.Mutex // never held during disk reads, because the agent's loop takes it
 	samples  []Sample
 	sampled  events.Instant
+	noted    noted
+	looked   events.Instant
+	unsaved  chan struct{}
 }
 
 // Open returns the book of the journal in a directory. Nothing is read yet.
-func Open(dir string) *Book { return &Book{dir: dir} }
+func Open(dir string) *Book { return &Book{dir: dir, unsaved: make(chan struct{}, 1)} }
 
 // Hide sets secrets to remove, in addition to those found in the journal itself. Call it before the first Account.
 func (b *Book) Hide(secrets *scrub.Scrubber) { b.secrets = secrets }
@@ -46,6 +49,7 @@ func (b *Book) Stepped(s *fsm.State) {
 	b.sampling.Lock()
 	defer b.sampling.Unlock()
 	pg := &s.Postgres.State
+	b.note(s)
 	if s.Phase != fsm.Leading && s.Phase != fsm.Relaying || !pg.Ready || s.Postgres.At.Sub(b.sampled) < time.Second {
 		return
 	}
@@ -76,7 +80,10 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 		all.spend(now.Time, now.Phase)
 	}
 	a := Account{Member: all.member, Present: now, Samples: b.samplesOf(since, until)}
+	a.Blocks, a.Misses = b.blocks(&all, since, until, now)
+	hung := hangAt(all.entries, since)
 	a.Entries = slices.DeleteFunc(all.entries, func(e Entry) bool { return e.Time.Before(since) || e.Time.After(until) })
+	a.Entries = slices.Insert(a.Entries, 0, hung...)
 	if a.Cut = len(a.Entries) > maxEntries; a.Cut {
 		a.Entries = last(a.Entries, maxEntries)
 		since = a.Entries[0].Time
@@ -103,6 +110,39 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 		}
 	}
 	return scrub.Messages(b.secrets, a), nil
+}
+
+// blocks returns the times of a period in which this member saw that no commit could succeed.
+func (b *Book) blocks(all *digest, since, until time.Time, now *Present) ([]Block, []Miss) {
+	var end time.Time
+	if now == nil || !all.ends {
+		all.interrupt()
+	} else {
+		end = now.Time
+		b.sampling.Lock()
+		const repeat = 100 * time.Millisecond // within that, it is the journal's last observation
+		if n := len(all.looks); n > 0 && b.noted.latest.at.Sub(all.looks[n-1].at) > repeat {
+			all.looks = append(all.looks, b.noted.latest)
+		}
+		b.sampling.Unlock()
+	}
+	blocks := append(blocksOf(all.looks, end), b.notedBlocks(end)...)
+	slices.SortStableFunc(blocks, func(a, b Block) int { return a.From.Compare(b.From) })
+	return within(blocks, since, until), missesOf(all.marks, since, until, end)
+}
+
+// hangAt returns the entry since which the member's health checks have failed at that time, if they do.
+func hangAt(entries []Entry, at time.Time) (hung []Entry) {
+	for _, e := range entries {
+		switch {
+		case !e.Time.Before(at):
+		case e.Answers || e.Phase != "":
+			hung = nil
+		case e.Hangs && hung == nil:
+			hung = []Entry{e}
+		}
+	}
+	return hung
 }
 
 // read joins the digests of the segments that may overlap the period.

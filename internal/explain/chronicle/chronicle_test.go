@@ -80,7 +80,9 @@ func TestOutagesAndWhatTheyCost(t *testing.T) {
 	for want, c := range map[string]struct{ a, b []step }{
 		"b took over from a; 21s; a stopped leading, and can't be asked; not known yet": {nil, heir},
 		"b took over from a; 1s; a stopped leading; not known yet":                      {nil, heir[:3]},
-		"a has no successor yet; 1m12s; a stopped leading; not known yet":               {nil, heir[:2]},
+		"a has no successor yet; 12s; a stopped leading; not known yet": {
+			nil, append(heir[:2:2], step{40, events.Tick{}, fsm.Racing}),
+		},
 		"b took over from a; 21s; a became unreachable; nothing": {
 			back(events.Result{Divergence: &events.Divergence{Verdict: events.VerdictFollow}}), heir,
 		},
@@ -162,7 +164,7 @@ func TestAnOutageBeginsWhenThePrimaryStopsThoughItsKeyStands(t *testing.T) {
 		step{9, events.Tick{}, fsm.Demoting}, step{10, events.PostgresDown{}, fsm.Following}, step{20, events.PostgresDown{}, fsm.Starting})
 	b := accountOf(t, "b", step{2, view(5, "a"), fsm.Following}, step{60, view(7, "b"), fsm.Leading},
 		step{62, events.OutageMeasured{From: "a", Began: 59e9, Opened: 61e9}, fsm.Leading})
-	for want, accounts := range map[string][]Account{"a has no successor yet 1m30s": {a}, "b took over from a 51s": {a, b}} {
+	for want, accounts := range map[string][]Account{"a has no successor yet 10s": {a}, "b took over from a 51s": {a, b}} {
 		if got := Merge(at(0), at(100), accounts).Outages; len(got) != 1 || fmt.Sprint(got[0], got[0].Length()) != want {
 			t.Errorf("%s: %#v", want, got)
 		}

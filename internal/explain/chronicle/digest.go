@@ -31,14 +31,24 @@ type digest struct {
 	tracker story.SuccessionTracker
 	// recorded holds the failures and waits that have an entry since the last change of phase, to suppress repeats.
 	recorded map[string]bool
+	// postgres is the newest observation, and the last of looks is made from it.
+	postgres events.PostgresState
+	looks    []look
+	// marks are the beginnings and ends of misses. awaitedBy is the leader, if its commits wait for this member. lost says since
+	// when members have been unreachable.
+	marks     []Miss
+	awaitedBy events.NodeName
+	lost      map[events.NodeName]time.Time
 }
 
 func digestOf(p journal.Place) (*digest, error) {
-	d := &digest{recorded: map[string]bool{}}
+	d := &digest{recorded: map[string]bool{}, lost: map[events.NodeName]time.Time{}}
 	var before struct { // all that is needed of a snapshot, whatever its schema
 		State struct {
-			Self  events.NodeName
-			Store struct {
+			Self     events.NodeName
+			Phase    fsm.Phase
+			Postgres struct{ State events.PostgresState }
+			Store    struct {
 				Known bool
 				View  events.ClusterView
 			}
@@ -58,6 +68,9 @@ func digestOf(p journal.Place) (*digest, error) {
 		if _, started := c.Event.(events.AgentStarted); len(d.spans) == 0 && c.Note == "" && !started && before.State.Store.Known {
 			d.see(c.Wall, before.State.Store.View)
 			d.tracker.See(d.member, d.newest)
+			d.postgres = before.State.Postgres.State
+			d.looks = append(d.looks, lookAt(c.From, before.State.Phase, d.postgres))
+			d.looks[len(d.looks)-1].carried = true
 		}
 		d.take(c)
 	}
@@ -71,6 +84,7 @@ func (d *digest) take(c story.Chapter) {
 	}
 	if restarts || c.Note != "" {
 		d.tracker = story.SuccessionTracker{}
+		d.interrupt()
 		d.broken, d.gapBefore = true, d.gapBefore || len(d.spans) == 0
 	}
 	if c.Note != "" {
@@ -83,6 +97,7 @@ func (d *digest) take(c story.Chapter) {
 		return
 	}
 	d.fact(c)
+	d.observe(c)
 	j := c.Journaled
 	if j == nil {
 		return
@@ -154,14 +169,16 @@ func (d *digest) fact(c story.Chapter) {
 		e.Down, e.Failure = true, !ev.Ours || ev.Fenced
 	case events.PulseChanged:
 		d.tracker.Hear(ev)
+		d.hear(c.Wall, ev)
 		if e.Failure = ev.Pulse == events.PulseSilent || ev.Pulse == events.PulseGone; !e.Failure {
 			return
 		}
 	case events.StallChanged:
-		e.Hangs, e.Answers = ev.Hangs != "", ev.Hangs == ""
-		e.Failure = e.Hangs || ev.Cause != "" && ev.Cause != events.StallFull
-	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.TimeJumped, events.UnexpectedPrimary,
-		events.PrimaryStartTimeout:
+		e.Hangs = ev.Hangs != "" || ev.Cause == events.StallVolume || ev.Cause == events.StallSessions
+		e.Answers, e.Failure = !e.Hangs, e.Hangs || ev.Cause != "" && ev.Cause != events.StallFull
+	case events.TimeJumped:
+		e.Frozen, e.Failure = ev.By, true
+	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.UnexpectedPrimary, events.PrimaryStartTimeout:
 		e.Failure = true
 	case events.AgentStarted, events.ShutdownRequested, events.DCSRestored, events.LeaseLost, events.PauseChanged, events.SyncLost,
 		events.WalReceiverEnded, events.JournalDegraded,
@@ -211,6 +228,7 @@ func (d *digest) see(at time.Time, v events.ClusterView) {
 	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
 		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
 		d.newest = v
+		d.noteAwaited(at)
 	}
 }
 
@@ -227,9 +245,25 @@ func (d *digest) spend(at time.Time, phase fsm.Phase) {
 	d.broken = false
 }
 
+// interrupt notes that nothing is known from the last record on.
+func (d *digest) interrupt() {
+	clear(d.lost)
+	if n := len(d.spans); n > 0 {
+		d.looks = append(d.looks, look{at: d.spans[n-1].To, broken: true})
+		d.marks = append(d.marks, Miss{Block: Block{From: d.spans[n-1].To, Open: true}})
+	}
+}
+
 // join adds the digest of the next segment.
 func (d *digest) join(next *digest) {
 	d.member = next.member
+	looks := next.looks
+	if next.gapBefore {
+		d.interrupt()
+	} else if len(d.looks) > 0 && len(looks) > 0 && looks[0].carried {
+		looks = looks[1:]
+	}
+	d.looks, d.marks = append(d.looks, looks...), append(d.marks, next.marks...)
 	d.entries, d.sightings = append(d.entries, next.entries...), append(d.sightings, next.sightings...)
 	if len(next.spans) > 0 {
 		d.broken = d.broken || next.gapBefore

@@ -118,14 +118,17 @@ func isFailure(left Entry) bool {
 
 // LastFailover returns the latest failover, or nil. With current set, it does so only while no other member has led since.
 func (h History) LastFailover(current bool) *story.Failover {
-	for _, o := range slices.Backward(h.Outages) {
+	for _, o := range slices.Backward(h.changes) {
 		if o.Failover && o.Change == "" {
 			if strings.HasPrefix(o.Loss, discarded) { // the outage itself has the details
 				o.Loss = story.NoneAcknowledged
 			}
-			return &story.Failover{
-				Time: o.Ended, From: o.From, To: o.To, Outage: o.Length(), AtLeast: o.AtLeast, Cause: o.Cause, Loss: o.Loss, Lost: o.Lost, Do: o.Remedy,
+			whole := h.outageOf(o)
+			if !whole.Ongoing {
+				o.Ended = whole.Ended
 			}
+			return &story.Failover{Time: o.Ended, From: o.From, To: o.To, Outage: whole.Length(), AtLeast: whole.AtLeast, Ongoing: whole.Ongoing,
+				Cause: whole.Cause, Loss: o.Loss, Lost: o.Lost, Do: o.Remedy}
 		}
 		if current && (o.To != o.From || o.Change != "") {
 			break

@@ -24,6 +24,9 @@ type History struct {
 	// Losses are the losses of WAL that belong to no outage. They come from a standby that was ahead of the new primary,
 	// or was promoted by hand.
 	Losses []string
+
+	// changes are the parts of Outages in which a primary stopped or was replaced.
+	changes []Outage
 }
 
 // Reign is a period in which one member held the leader key. Leader is empty if the key was free.
@@ -32,7 +35,8 @@ type Reign struct {
 	Leader   events.NodeName
 }
 
-// Outage is a time without writes, and what it cost.
+// Outage is a time without writes, and what it cost. It lasts from the last commit that succeeded to the next that could, however
+// often commits hung or the primary changed in between.
 type Outage struct {
 	Began, Ended time.Time
 	// From and To are the primaries before and after. To is empty if the outage is not over.
@@ -43,16 +47,21 @@ type Outage struct {
 	// Failover is set if another member took over, and that was not planned. Remedy then says what to do.
 	Failover bool
 	Remedy   string
-	// Hung is set if the primary kept its role, and only failed its health checks.
-	Hung bool
+	// Hung is set if the primary kept its role, and only failed its health checks. Waited is set if for some of the time there
+	// was a primary that took no writes.
+	Hung, Waited bool
 	// Lost is set if data was lost. Held is set if the outage continues because To is closed to applications.
 	Lost, Held bool
-	// AtLeast is set if writes may have stopped before Began, because no journal says when the primary died.
-	// EndUnknown is set with it if no journal says when a hold ended.
-	AtLeast, EndUnknown bool
+	// AtLeast is set if writes may have stopped before Began, or come back after Ended. EndUnknown is set with it if no journal
+	// has the end, and Ongoing if the outage outlasts the period.
+	AtLeast, EndUnknown, Ongoing bool
 	// Change is "major upgrade" or "restore" if one of those was the cause. Back is set if it was reverted.
 	Change string
 	Back   bool
+
+	// did is what From did, if it remained the primary. hearsay is set if only its standbys say so.
+	did     string
+	hearsay bool
 }
 
 // byWrites is the Basis of an outage that begins with the last commit that the successor has.
@@ -83,12 +92,16 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h.findOutages()
 	h.findReplacements()
 	h.findRestarts()
-	h.findHangs()
 	for _, e := range h.Entries {
 		if e.GivenUp != nil && !slices.ContainsFunc(h.Outages, func(o Outage) bool { return strings.HasSuffix(o.Loss, e.loss()) }) {
 			h.Losses = append(h.Losses, e.loss())
 		}
 	}
+	h.changes = h.Outages
+	h.findUnled()
+	h.markUnfinished()
+	h.Outages = join(slices.Concat(h.changes, h.hangs()))
+	h.sayWhatIsOpen()
 	return h
 }
 
@@ -349,8 +362,10 @@ func (h History) Doubts() (out []string) {
 // String names the primaries before and after the outage.
 func (o Outage) String() string {
 	switch {
-	case o.Hung:
-		return string(o.From) + " failed its health checks"
+	case o.did != "":
+		return string(o.From) + " " + o.did
+	case o.From == "":
+		return "there was no primary"
 	case o.Held:
 		return "a " + o.Change + " is on hold"
 	case o.Back:

@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/health"
 )
 
-// summary returns the situation in three lines, the last failover, and the health of the cluster. Each part is followed by
-// an empty line, and is left out if it is unknown. Scripts rely on the first three lines.
+// summary returns the situation in three lines, the last failover and outage, and the health of the cluster. Each part is
+// followed by an empty line, and is left out if it is unknown. Scripts rely on the first three lines.
 func (a Answer) summary(zone *time.Location) string {
 	var out strings.Builder
 	if b := a.Brief; b.What != "" {
@@ -22,6 +22,9 @@ func (a Answer) summary(zone *time.Location) string {
 	if f := a.Failover; f != nil {
 		fmt.Fprintf(&out, "%s\n  Cause: %s\n  Lost:  %s\n  Do:    %s\n\n", oneLine(f.Heading(a.At, zone)), oneLine(f.Cause), oneLine(f.Loss),
 			oneLine(f.Do))
+	}
+	if o := a.Outage; o != nil {
+		fmt.Fprintf(&out, "%s\n  Cause: %s\n\n", oneLine(o.Heading(a.At, zone)), oneLine(o.Cause))
 	}
 	if a.Health != nil {
 		lines := a.Brief.beyond(a.Member, *a.Health).Lines(func(p health.Problem) bool { return p.Severity >= health.Warning })
@@ -36,18 +39,36 @@ func (a Answer) summary(zone *time.Location) string {
 
 // Heading says when the failover was, and who took over.
 func (f Failover) Heading(now time.Time, zone *time.Location) string {
-	at, layout, least := f.Time.In(zone), time.TimeOnly, ""
-	if at.YearDay() != now.In(zone).YearDay() {
-		layout = "Jan 2 15:04:05"
-	}
-	if f.AtLeast {
-		least = "at least "
-	}
-	text := fmt.Sprintf("Failover from %s to %s at %s", f.From, f.To, at.Format(layout))
-	if f.AtLeast && f.Outage < time.Second { // the successor has yet to measure it
+	text := fmt.Sprintf("Failover from %s to %s at %s", f.From, f.To, clockOf(f.Time, now, zone))
+	switch {
+	case f.AtLeast && f.Outage < time.Second: // the successor has yet to measure it
 		return text + "."
+	case f.Ongoing:
+		return fmt.Sprintf("%s. The outage goes on, after %s.", text, lengthOf(f.Outage, true))
 	}
-	return fmt.Sprintf("%s, after an outage of %s%.1f s.", text, least, f.Outage.Seconds())
+	return fmt.Sprintf("%s, after an outage of %s.", text, lengthOf(f.Outage, f.AtLeast))
+}
+
+// Heading says when the outage began, and how long it was.
+func (o Outage) Heading(now time.Time, zone *time.Location) string {
+	if o.Ongoing {
+		return fmt.Sprintf("An outage goes on since %s, for %s: %s.", clockOf(o.Began, now, zone), lengthOf(o.Length, o.AtLeast), o.What)
+	}
+	return fmt.Sprintf("An outage of %s began at %s: %s.", lengthOf(o.Length, o.AtLeast), clockOf(o.Began, now, zone), o.What)
+}
+
+func clockOf(t, now time.Time, zone *time.Location) string {
+	if t = t.In(zone); t.YearDay() != now.In(zone).YearDay() {
+		return t.Format("Jan 2 15:04:05")
+	}
+	return t.Format(time.TimeOnly)
+}
+
+func lengthOf(d time.Duration, atLeast bool) string {
+	if atLeast {
+		return fmt.Sprintf("at least %.1f s", d.Seconds())
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
 }
 
 // Text is the answer in words, with times in zone.

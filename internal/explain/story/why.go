@@ -29,6 +29,9 @@ type Answer struct {
 	Health *health.Assessment `json:"health,omitempty"`
 	// Failover is the one that made the present leader, if it is recent. It is set only with Health.
 	Failover *Failover `json:"failover,omitempty"`
+	// Outage is the latest one, if it is recent, and commits hung in it or it goes on. It is set only with Health, and not if
+	// it is that of Failover.
+	Outage *Outage `json:"outage,omitempty"`
 	// Seq and Time are those of the last event that was processed.
 	Seq  uint64    `json:"seq,omitempty"`
 	Time time.Time `json:"time,omitzero"`
@@ -75,11 +78,28 @@ type Failover struct {
 	To      events.NodeName `json:"to"`
 	Outage  time.Duration   `json:"outage"`
 	AtLeast bool            `json:"at_least,omitempty"`
-	Cause   string          `json:"cause"`
+	// Ongoing is set if To has taken over at Time, and no commit has succeeded yet.
+	Ongoing bool   `json:"ongoing,omitempty"`
+	Cause   string `json:"cause"`
 	// Loss says what was lost. Lost is set if that is known to be WAL which may have acknowledged commits.
 	Loss string `json:"loss"`
 	Lost bool   `json:"lost,omitempty"`
 	Do   string `json:"do"`
+}
+
+// Outage is a time without writes.
+type Outage struct {
+	Began  time.Time     `json:"began"`
+	Length time.Duration `json:"length"`
+	// AtLeast is set if it may have been longer, and Ongoing if it is not over.
+	AtLeast bool `json:"at_least,omitempty"`
+	Ongoing bool `json:"ongoing,omitempty"`
+	// Waited is set if for some of the time there was a primary that took no writes.
+	Waited bool `json:"waited,omitempty"`
+	// Planned is set if it is that of an upgrade or restore.
+	Planned bool   `json:"-"`
+	What    string `json:"what"`
+	Cause   string `json:"cause"`
 }
 
 // Moment is an event and when it was processed.

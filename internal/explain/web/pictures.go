@@ -93,20 +93,27 @@ func (p past) Lanes() []lane {
 	lanes := []lane{{Name: "writes"}}
 	for _, r := range p.Reigns {
 		for _, o := range p.Outages {
-			if !o.Began.After(r.From) && o.Ended.After(r.From) && o.Ended.Before(r.To) {
+			if !o.Began.After(r.From) && o.Ended.After(r.From) {
 				r.From = o.Ended
+			}
+			if o.EndUnknown && o.Change == "" && o.From == r.Leader && r.To.Equal(p.Until) && p.Account(o.From).Present == nil {
+				r.To = o.Began // nobody has seen writes since
 			}
 		}
 		// It is unknown whether an unreachable leader still accepts writes.
 		if a := p.Account(r.Leader); r.To.Equal(p.Until) && a.Silent != "" && len(a.Spans) > 0 && a.Spans[len(a.Spans)-1].To.After(r.From) {
 			r.To = a.Spans[len(a.Spans)-1].To
 		}
-		if name := string(r.Leader); name != "" {
+		if name := string(r.Leader); name != "" && r.From.Before(r.To) {
 			lanes[0].Bars = append(lanes[0].Bars, p.bar(r.From, r.To, "primary", name, name+" leads"))
 		}
 	}
 	for _, o := range p.Outages {
-		lanes[0].Bars = append(lanes[0].Bars, p.bar(o.Began, o.Ended, "outage", length(o.Length()), "no writes for "+length(o.Length())))
+		took := length(o.Length())
+		if o.AtLeast {
+			took = "at least " + took
+		}
+		lanes[0].Bars = append(lanes[0].Bars, p.bar(o.Began, o.Ended, "outage", took, "no writes for "+took))
 	}
 	for _, a := range p.Accounts {
 		var rests, moves []bar // the short ones lie on top
@@ -130,7 +137,7 @@ func (p past) Lanes() []lane {
 // ledUntil returns the end of a span as the primary. It prefers the successor's measurement. The member's own journal
 // lacks its last quiet minutes if the agent died, and shows a frozen agent as leading until it wakes.
 func (p past) ledUntil(a chronicle.Account, span int) time.Time {
-	for _, o := range p.Outages {
+	for _, o := range p.Changes() {
 		if o.From == a.Member && o.Began.After(a.Spans[span].From) && (span == len(a.Spans)-1 || o.Began.Before(a.Spans[span+1].From)) {
 			return o.Began
 		}

@@ -59,6 +59,8 @@ func (r Report) Summary() string {
 		return text
 	case r.Reigns[n-1].Leader == "", len(r.Outages) > 0 && r.Outages[len(r.Outages)-1].To == "":
 		return text + " At the end nobody led."
+	case len(r.Outages) > 0 && r.Outages[len(r.Outages)-1].Ongoing:
+		return text + " At the end writes had not come back."
 	default:
 		return fmt.Sprintf("%s At the end %s led.", text, r.Reigns[n-1].Leader)
 	}

@@ -1,0 +1,125 @@
+package chronicle
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
+	"github.com/pgregent/regent/internal/base/pyjson"
+)
+
+// Miss is a time in which a synchronous standby could reach neither the agent nor the PostgreSQL of its leader. It is the only
+// record of an outage whose leader has recorded nothing, and whose leader key remained.
+type Miss struct {
+	Block
+	Leader events.NodeName `json:"leader"`
+	// Spare is how many standbys commits could do without. Alone is set if the leader had no other standby to turn to, and
+	// could not go on without one.
+	Spare int  `json:"spare,omitempty"`
+	Alone bool `json:"alone,omitempty"`
+}
+
+// lostEarlier is how long before the leader another standby must have been lost, for the fault not to be this member's own link.
+const lostEarlier = 2 * time.Second
+
+// hear adds a mark if the leader whose commits wait for this member is lost, or is back.
+func (d *digest) hear(at time.Time, ev events.PulseChanged) {
+	switch _, lost := d.lost[ev.Member]; {
+	case ev.Pulse != events.PulseSilent && ev.Pulse != events.PulseGone:
+		delete(d.lost, ev.Member)
+		if ev.Member == d.awaitedBy {
+			d.marks = append(d.marks, Miss{Block: Block{From: at}})
+		}
+		return
+	case lost:
+		return
+	case ev.Pulse == events.PulseSilent:
+		at = at.Add(-events.PulseLate)
+	}
+	d.lost[ev.Member] = at
+	if ev.Member != d.awaitedBy {
+		return
+	}
+	other := slices.ContainsFunc(d.newest.Members, func(m events.Member) bool {
+		since, lost := d.lost[m.Name]
+		return m.Name != d.member && m.Name != ev.Member && m.State != "stopped" && (!lost || at.Sub(since) < lostEarlier)
+	})
+	config, _ := pyjson.Parse(d.newest.Config.Raw, pyjson.Limits{Depth: pyjson.StoredDepth}) // an unreadable one proves nothing
+	stops := ev.Pulse == events.PulseGone || config.Get("synchronous_mode_strict").IsOn()
+	d.marks = append(d.marks, Miss{Block: Block{From: at}, Leader: ev.Member, Spare: d.newest.Sync.Quorum, Alone: stops && !other})
+}
+
+// noteAwaited ends a miss when the leader changes, or its commits no longer wait for this member.
+func (d *digest) noteAwaited(at time.Time) {
+	var leader events.NodeName
+	if v := &d.newest; v.Sync.Leader == v.Leader.Name && quorum.Has(v.Sync.Standbys, d.member) {
+		leader = v.Leader.Name
+	}
+	if leader != d.awaitedBy && d.awaitedBy != "" {
+		d.marks = append(d.marks, Miss{Block: Block{From: at}})
+	}
+	d.awaitedBy = leader
+}
+
+// missesOf ends each miss at the next mark, and returns those that reach into the period. A mark without a leader is only an end.
+func missesOf(marks []Miss, since, until, now time.Time) (out []Miss) {
+	for i, m := range marks {
+		m.To, m.Ongoing = now, true
+		if i+1 < len(marks) {
+			m.To, m.Open, m.Ongoing = marks[i+1].From, marks[i+1].Open, false
+		}
+		for _, m.Block = range within([]Block{m.Block}, since, until) {
+			if m.Leader != "" {
+				out = append(out, m)
+			}
+		}
+	}
+	return last(out, maxBlocks)
+}
+
+// missed returns the times in which the standbys' records prove that a leader took no writes.
+func (h History) missed() (out []Outage) {
+	for _, a := range h.Accounts {
+		for _, m := range a.Misses {
+			leader := h.Account(m.Leader)
+			froze := slices.ContainsFunc(leader.Entries, func(e Entry) bool {
+				return e.Frozen > 0 && e.Time.After(m.From) && e.Time.Add(-e.Frozen).Before(m.From.Add(events.PulseLate+skew)) &&
+					e.Time.After(m.To.Add(-lostEarlier))
+			})
+			recorded := slices.ContainsFunc(leader.Spans, func(s Span) bool {
+				return s.From.Before(m.From.Add(events.PulseLate)) && s.To.After(m.From.Add(events.PulseLate))
+			})
+			if !froze && (recorded || !m.Alone && !h.confirm(&m, a.Member)) {
+				continue
+			}
+			o := hang(m.Leader, m.Block, "could not be reached", "became unreachable: its host died or froze, or it was cut off")
+			o.Basis, o.hearsay = "in which its synchronous standbys could not reach it", true
+			if o.Ongoing || o.EndUnknown {
+				o.Loss = "not known yet"
+			}
+			out = append(out, o)
+		}
+	}
+	return out
+}
+
+// confirm reports whether so many other standbys have missed the leader too that its commits had to wait. It narrows the miss to
+// their common time. One standby is never enough, because it may be cut off, and replaced without knowing it.
+func (h History) confirm(m *Miss, by events.NodeName) bool {
+	witnesses := 1
+	for _, a := range h.Accounts {
+		i := slices.IndexFunc(a.Misses, func(x Miss) bool { return x.Leader == m.Leader && x.From.Before(m.To) && x.To.After(m.From) })
+		if i < 0 || a.Member == by {
+			continue
+		}
+		witnesses++
+		if x := a.Misses[i]; x.From.After(m.From) {
+			m.From = x.From
+		}
+		if x := a.Misses[i]; x.To.Before(m.To) && !(x.Ongoing && m.Ongoing) {
+			m.To, m.Open, m.Ongoing = x.To, x.Open, x.Ongoing
+		}
+	}
+	return witnesses > max(m.Spare, 1)
+}
