@@ -70,6 +70,7 @@ func Matrix() (out []*Script, err error) {
 			if err != nil {
 				return nil, err
 			}
+			s.ofTable = true
 			out = append(out, s)
 		}
 	}

@@ -58,6 +58,9 @@ func (r Result) figures() string {
 	}
 	text := fmt.Sprintf("outage %s · lost %d · two primaries %s · all stream after %s", short(r.Outage), r.Lost, short(r.Two),
 		short(r.Streaming))
+	if r.Told != nil {
+		text += " · Regent reports " + r.Told.text(short)
+	}
 	if len(r.Happened) > 0 {
 		text += " · " + strings.Join(r.Happened, ", ")
 	}
@@ -175,6 +178,14 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	add := func(wanted bool, line string) {
 		if wanted {
 			lines = append(lines, line)
+		}
+	}
+	if x.Told != nil && (x.Told.Outage > 0 || x.Outage >= time.Second) {
+		told := "Regent reports " + x.Told.text(reporting.Seconds)
+		if lines[0] == s.outage && s.outage != seePerformance {
+			lines = append(lines, fmt.Sprintf("%s of the writer's %s", told, reporting.Seconds(x.Outage)))
+		} else if lines[0] != s.outage {
+			lines = append(lines, told)
 		}
 	}
 	add(x.TTL != r.ttlOn(k), fmt.Sprintf("with `ttl` %.0f", x.TTL.Seconds()))

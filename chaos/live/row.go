@@ -58,6 +58,8 @@ type Result struct {
 	Failed    int           `json:"failed_writes"`
 	Two       time.Duration `json:"two_primaries"`
 	Streaming time.Duration `json:"streaming_again"`
+	// Told is Regent's own figure for the writer's outage. It is nil for Patroni, and in older reports.
+	Told *Told `json:"told,omitempty"`
 	// Clients is what the application saw, if there is one.
 	Clients map[ways.Way]ways.Seen `json:"clients,omitempty"`
 	// OutageBegan is when the last insert before the outage was acknowledged.
@@ -150,6 +152,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 			e.Takeovers = journals.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
 		}
 	}
+	result.Told = r.compareOutage(&e)
 	result.Production = r.verify(ctx, &e)
 	e.Broken = append(e.Broken, l.Cluster.Bugs()...)
 	r.timePowerFailure(ctx, &e, &result)

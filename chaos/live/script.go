@@ -59,6 +59,8 @@ type Script struct {
 
 	// outage is what the failure table says in place of the measured outage, if that would mislead.
 	outage string
+	// ofTable is set for a row of the failure table, in which Regent's own figure for the outage is judged.
+	ofTable bool
 }
 
 // Step is one line.
@@ -173,6 +175,7 @@ func scriptsIn(dir string) ([]*Script, error) {
 		if err != nil {
 			return nil, err
 		}
+		s.ofTable = dir == "scenarios"
 		out = append(out, s)
 	}
 	return out, nil

@@ -174,5 +174,7 @@ table, put its script into the directory and rebuild ´regent-chaos´.
 * By default, every script checks the following. No acknowledged row is lost. No two members are out of recovery at once,
   except for 50 ms after a whole node is thawed. Every journal replays to the same decisions and breaks no invariant. No
   timeline is written by two members.
+* Each result has the outage that Regent's journals show beside the writer's. A row of the table on an empty database fails if that figure
+  is below three quarters of the writer's less 2 s, unless it says "at least".
 * If the host is too busy for the watcher to poll often enough, the row is run again. If that keeps happening, the row fails.
 `
