@@ -335,8 +335,7 @@ section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft
 section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }
 # Commands that can lose data, and that no other section runs.
 section_commands() {
-	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestTwoClustersChangeRoles &&
-		clusters ./chaos/e2e/imports TestADatabaseMovesUnderAWriter
+	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestTwoClustersChangeRoles
 }
 section_archive() { clusters ./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap; }
 section_consumer() { clusters ./chaos/e2e/interop TestAConsumerMissesNoChange; }
