@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"syscall"
 	"time"
+
+	"github.com/pgregent/regent/internal/base/trusted"
 )
 
 // versionWithin limits how long a binary may take to print its version.
@@ -22,6 +24,9 @@ func CheckWALDump(ctx context.Context, c *Config, searchPath string) []Problem {
 		folders = []string{c.Postgres.BinDir}
 	}
 	find := func(name string) string { return executableIn(folders, cmp.Or(c.Postgres.BinName[name], name)) }
+	if !trusted.Binary(find("postgres")) || !trusted.Binary(find("pg_waldump")) {
+		return nil // the agent makes this check too
+	}
 	want, err := majorOf(ctx, find("postgres"))
 	if err != nil {
 		return nil // the file is for another host, or CheckHost reports it

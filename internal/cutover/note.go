@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/internal/base/trusted"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -49,6 +50,9 @@ func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 	if !known {
 		return file.BinDir
 	}
+	if !trusted.Binary(filepath.Join(file.BinDir, cmp.Or(file.BinName["postgres"], "postgres"))) {
+		return dir
+	}
 	if has, err := file.ProgramsMajor(ctx); err == nil && has == major {
 		return file.BinDir
 	}
@@ -56,7 +60,7 @@ func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 }
 
 // WithPrograms returns a member's configuration with the PostgreSQL binaries that match its data. On an error it
-// returns c.
+// returns c. The agent's user can choose those binaries, so root must run only trusted ones.
 func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error) {
 	p := c.Postgres
 	if p.DataDir == "" {

@@ -113,9 +113,11 @@ func (j *job) checkName(ctx context.Context, p *plan) error {
 		}
 	}
 	for _, tool := range []string{"pg_dump", "pg_restore"} {
-		out, err := j.tool(ctx, tool, nil, "--version").Output()
-		if err != nil || !strings.Contains(string(out), fmt.Sprint(") ", j.admin.major())) {
-			p.refuse("This host lacks %s of PostgreSQL %d. Install that version's client package.", tool, j.admin.major())
+		cmd, err := j.tool(ctx, tool, nil, "--version")
+		if err != nil {
+			p.refuse("%v.", err)
+		} else if out, err := cmd.Output(); err != nil || !strings.Contains(string(out), fmt.Sprint(") ", j.admin.major())) {
+			p.refuse("%s is not of PostgreSQL %d. Install that version's client package, or put it first in the PATH.", cmd.Path, j.admin.major())
 		}
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,9 +25,13 @@ func (j *job) environ() []string {
 }
 
 // tool returns a command of PostgreSQL's that logs in by the parameters, if there are any. Passwords stay off its command line.
-func (j *job) tool(ctx context.Context, name string, login pgclient.Params, args ...string) *exec.Cmd {
+func (j *job) tool(ctx context.Context, name string, login pgclient.Params, args ...string) (*exec.Cmd, error) {
 	c, _ := agents.WithPrograms(ctx, j.session.Config) // on an error the file's binaries are used, and the check compares their version
-	cmd := exec.CommandContext(ctx, filepath.Join(c.Postgres.BinDir, name), args...)
+	path, err := j.app.FindClient(name, c.Postgres.BinDir)
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = append(j.environ(), "LANGUAGE=", "LC_ALL=C")
 	if login != nil {
 		p := maps.Clone(login.Lenient())
@@ -39,7 +42,7 @@ func (j *job) tool(ctx context.Context, name string, login pgclient.Params, args
 		p["connect_timeout"] = strconv.Itoa(int(connectWithin.Seconds()))
 		cmd.Args = append(cmd.Args, "--no-password", "--dbname", conninfo(p))
 	}
-	return cmd
+	return cmd, nil
 }
 
 // createCopy makes the database, and records the import. A run that is killed in between leaves an empty database.
@@ -60,8 +63,11 @@ func (j *job) restore(ctx context.Context, dumpArgs ...string) error {
 	if j.owner != "" {
 		restoreArgs = append(restoreArgs, "--no-owner", "--no-privileges")
 	}
-	dump := j.tool(ctx, "pg_dump", j.from.login(nil),
+	dump, err := j.tool(ctx, "pg_dump", j.from.login(nil),
 		append(dumpArgs, "--format=custom", "--compress=0", "--no-publications", "--no-subscriptions", "--lock-wait-timeout=60000")...)
+	if err != nil {
+		return err
+	}
 	login := j.login(j.primary, staging)
 	zone, err := j.src.value(ctx, `SELECT replace(reset_val, ' ', '\ ') FROM pg_settings WHERE name = 'TimeZone'`)
 	if err != nil {
@@ -69,7 +75,10 @@ func (j *job) restore(ctx context.Context, dumpArgs ...string) error {
 	}
 	// The next commit of the command's own waits for the standbys. The time zone is for materialized views.
 	login["options"], login["tcp_user_timeout"] = "-c synchronous_commit=off -c TimeZone="+zone, strconv.Itoa(int(deadAfter.Milliseconds()))
-	restore := j.tool(ctx, "pg_restore", login, restoreArgs...)
+	restore, err := j.tool(ctx, "pg_restore", login, restoreArgs...)
+	if err != nil {
+		return err
+	}
 	if err := j.pipe(dump, restore); err != nil {
 		return err
 	}

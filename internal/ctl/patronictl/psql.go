@@ -4,12 +4,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -43,7 +39,7 @@ func runPsql(ctx context.Context, s *session.Session, args []string) error {
 		return session.Fail("The configuration has no postgresql.authentication.superuser. Run this on a member's host, " +
 			"or give a member's file with `regent -c FILE psql`")
 	}
-	psql, err := findPsql(s.Config.Postgres.BinDir, s.App.Variable("PATH"))
+	psql, err := s.App.FindClient("psql", s.Config.Postgres.BinDir)
 	if err != nil {
 		return err
 	}
@@ -85,37 +81,4 @@ func withLogin(environ []string, params map[string]string) []string {
 		environ = append(environ, name+"="+set[name])
 	}
 	return environ
-}
-
-// findPsql falls back to the PATH, because bin_dir may name a version that was removed after an upgrade.
-func findPsql(binDir, path string) (string, error) {
-	dirs := filepath.SplitList(path)
-	// The agent's user may be able to set bin_dir, and must not choose what root runs.
-	if os.Geteuid() != 0 || onlyRootChanges(filepath.Join(binDir, "psql")) {
-		dirs = append([]string{binDir}, dirs...)
-	}
-	for _, dir := range slices.DeleteFunc(dirs, func(dir string) bool { return !filepath.IsAbs(dir) }) {
-		if psql, err := exec.LookPath(filepath.Join(dir, "psql")); err == nil {
-			return psql, nil
-		}
-	}
-	if _, err := os.Stat(filepath.Join(binDir, "psql")); err == nil && os.Geteuid() == 0 {
-		return "", session.Fail("root does not run %s/psql, because another user can change it. Run this as the agent's user",
-			session.Printable(binDir))
-	}
-	return "", session.Fail("psql is neither in postgresql.bin_dir nor in the PATH: install PostgreSQL's client package")
-}
-
-// onlyRootChanges reports whether a file and all directories above it belong to root, and nobody else can write to them.
-func onlyRootChanges(path string) bool {
-	for ; filepath.IsAbs(path); path = filepath.Dir(path) {
-		info, err := os.Stat(path)
-		if err != nil || info.Sys().(*syscall.Stat_t).Uid != 0 || info.Mode().Perm()&0o022 != 0 {
-			return false
-		}
-		if path == "/" {
-			return true
-		}
-	}
-	return false
 }

@@ -173,12 +173,8 @@ func loginParams(s *session.Session, m session.Member, o queryOptions) map[strin
 
 // superuserParams has the login of the configuration file.
 func superuserParams(s *session.Session, m session.Member, o queryOptions) map[string]string {
-	params, who := map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port)}, s.Config.Postgres.Superuser
-	params["user"], params["password"] = who.Username, cmp.Or(o.password, who.Password.Reveal())
-	params["dbname"] = cmp.Or(o.database, s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres")
-	params["sslmode"], params["sslrootcert"], params["channel_binding"] = who.SSLMode, who.SSLRootCert, who.ChannelBinding
-	params["sslcert"], params["sslkey"], params["sslpassword"] = who.SSLCert, who.SSLKey, who.SSLPassword.Reveal()
-	params["sslcrl"], params["sslcrldir"], params["krbsrvname"] = who.SSLCRL, who.SSLCRLDir, s.Config.Postgres.KrbSrvName
+	params := s.SuperuserLogin(m, cmp.Or(o.database, s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres"))
+	params["password"] = cmp.Or(o.password, params["password"])
 	return params
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded"
+	"github.com/pgregent/regent/internal/base/trusted"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	agents "github.com/pgregent/regent/internal/cutover"
@@ -291,7 +293,7 @@ func recoverRaft(ctx context.Context, a *session.App, force bool) error {
 	a.Printf("  last entry   %d of term %d (compare with the other survivors: the higher term has more, then the higher entry)\n",
 		held.Index, held.Term)
 	a.Printf("  content      revision %d, %d keys; leader: %s\n", held.Revision, held.Keys, holder)
-	a.Printf("  PostgreSQL   %s\n", heldWAL(ctx, c))
+	a.Printf("  PostgreSQL   %s\n", describeWAL(ctx, c))
 	for _, server := range held.Servers {
 		a.Printf("  member       %s at %s\n", server.Name, server.Addr)
 	}
@@ -315,6 +317,17 @@ func recoverRaft(ctx context.Context, a *session.App, force bool) error {
 	return nil
 }
 
+// describeWAL is heldWAL with the binaries that match the data, if this user may run them.
+func describeWAL(ctx context.Context, c *config.Config) string {
+	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are tried
+	for _, name := range []string{"postgres", "pg_controldata", "pg_waldump"} {
+		if path := filepath.Join(c.Postgres.BinDir, cmp.Or(c.Postgres.BinName[name], name)); !trusted.Binary(path) {
+			return fmt.Sprintf("cannot find out how much WAL it has: %s is missing, or another user than root can change it", path)
+		}
+	}
+	return heldWAL(ctx, c)
+}
+
 // heldWAL says how much WAL this node's PostgreSQL has. The recovered node becomes the leader, and the others discard
 // any WAL beyond its own. So that decides what is lost, and not the store's last entry.
 func heldWAL(ctx context.Context, c *config.Config) string {
@@ -322,7 +335,6 @@ func heldWAL(ctx context.Context, c *config.Config) string {
 	if dir == "" {
 		return "none in this node's file: recover a node that has one, if any is left"
 	}
-	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are tried
 	h, err := pgmgr.ReadHeld(ctx, pgmgr.Config{BinDir: c.Postgres.BinDir, BinName: c.Postgres.BinName}, dir)
 	switch {
 	case err != nil && h.Sure == 0:
