@@ -30,7 +30,8 @@ const (
 // world is a cluster and a source. The role app owns the source's databases, and may replicate.
 type world struct {
 	testcluster.Kit
-	port int
+	port      int
+	sourceLog string
 	// database is the name on both sides, and member is where the command runs.
 	database string
 	member   *sandbox.Node
@@ -53,11 +54,11 @@ func start(tb testing.TB, sourceBin string, o sandbox.Options) *world {
 func (w *world) startSource(bin, walLevel string) {
 	w.T.Helper()
 	dir := pgtest.EmptyDataDir(w.T)
-	w.port = pgtest.FreePort(w.T)
+	w.port, w.sourceLog = pgtest.FreePort(w.T), filepath.Join(dir, "log")
 	w.run(filepath.Join(bin, "initdb"), "-D", dir, "-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C", "-A", "trust")
 	const rules = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 md5\n"
 	w.Must(os.WriteFile(filepath.Join(dir, "pg_hba.conf"), []byte(rules), 0o600))
-	w.run(filepath.Join(bin, "pg_ctl"), "start", "-D", dir, "-l", filepath.Join(dir, "log"), "-o", fmt.Sprintf("-p %d -c wal_level=%s "+
+	w.run(filepath.Join(bin, "pg_ctl"), "start", "-D", dir, "-l", w.sourceLog, "-o", fmt.Sprintf("-p %d -c wal_level=%s "+
 		"-c listen_addresses=127.0.0.1 -c unix_socket_directories= -c fsync=off -c max_prepared_transactions=2 "+
 		"-c dynamic_shared_memory_type=mmap", w.port, walLevel))
 	w.T.Cleanup(func() { _ = exec.Command(filepath.Join(bin, "pg_ctl"), "stop", "-D", dir, "-m", "immediate").Run() }) // or it is killed
@@ -269,7 +270,7 @@ func (w *world) nothingLeft() {
 		SELECT subname FROM pg_subscription; SELECT roname FROM pg_replication_origin`), "")
 }
 
-// writer runs a transaction on the source again and again, and logs in anew after an error, as a pool does.
+// writer runs a transaction on the source again and again, and reconnects after an error, as a pool does.
 type writer struct {
 	commits, failures atomic.Int64
 	stop              func()

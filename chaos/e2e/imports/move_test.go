@@ -59,6 +59,7 @@ func (w *world) keptAllOrders(wr *writer) {
 }
 
 func TestADatabaseMovesUnderAWriter(t *testing.T) {
+	testset.OnlyAll(t)
 	w := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1, Parameters: []string{
 		"log_statement: all", "log_min_duration_statement: 0", "shared_preload_libraries: pg_stat_statements",
 	}}).with(t, "", shop+big)
@@ -75,7 +76,14 @@ func TestADatabaseMovesUnderAWriter(t *testing.T) {
 	w.does("Building the index public.big_n")
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
 	port, _, _ := w.Leader.Ports()
-	w.does(fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s?", port, w.database), "--cut-over")
+	if _, err := os.Stat(backups); err == nil {
+		t.Error("a backup was made before the cut-over")
+	}
+	out := w.does("The import is complete", "--cut-over")
+	_, after, _ := strings.Cut(out, fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s?", port, w.database))
+	if !strings.Contains(after, "The backup of ") || !strings.Contains(after, " is done") {
+		t.Errorf("want the new URI, and then a backup:\n%s", out)
+	}
 
 	w.keptAllOrders(wr)
 	w.moved()
@@ -149,7 +157,7 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	w.equal("the views", w.imported("TABLE counted; SELECT count(*) FROM busy"), "100\n100")
 }
 
-func TestAFailoverBeforeTheSubscriptionBeginsTheCopyAnew(t *testing.T) {
+func TestAFailoverBeforeTheSubscriptionRestartsTheCopy(t *testing.T) {
 	testset.OnlyAll(t)
 	w := start(t, pgtest.BinDir(t), sandbox.Options{Sync: true}).with(t, "", shop)
 	_, err := w.AwaitSyncStandby(w.Ctx)
@@ -276,12 +284,7 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 	}
 	t.Run("kill after the rename", func(t *testing.T) {
 		w := all.with(t, "", shop)
-		w.does("caught up")
-		release := w.session(w.clusterDSN("postgres"), "BEGIN; LOCK pg_replication_origin IN SHARE MODE")
-		r := w.begin("--cut-over")
-		r.prints("Point the application to")
-		w.Must(r.cmd.Process.Kill())
-		release()
+		w.killAfterTheRename()
 		w.refuses("The cut-over has happened", "--abandon")
 		w.does("may still have the publications", "--cut-over")
 		w.admin("BEGIN READ WRITE;" + w.admin("SELECT format('DROP PUBLICATION %I;', pubname) FROM pg_publication") + "COMMIT")
@@ -291,7 +294,13 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		w := all.with(t, "", shop)
 		w.does("caught up")
 		w.admin("ALTER ROLE app NOLOGIN")
-		w.refuses("The copy is deleted, but the source keeps WAL for the slot", "--abandon")
+		w.refuses("Fix the login", "--abandon")
+		w.equal("the subscriptions", w.SQL(w.Leader, "SELECT count(*) FROM pg_subscription WHERE subenabled"), "1")
+		cmd := w.command("--abandon", "--force=false")
+		cmd.Stdin = strings.NewReader("y\n")
+		if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "The copy is deleted, but the source keeps WAL") {
+			t.Errorf("%v: %s", err, out)
+		}
 		w.admin("ALTER ROLE app LOGIN")
 		w.does("abandoned", "--abandon")
 		w.nothingLeft()
@@ -309,6 +318,17 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		w.imported("SELECT")
 		w.nothingLeft()
 	})
+}
+
+// killAfterTheRename copies, and kills a cut-over that has happened, before its clean-up.
+func (w *world) killAfterTheRename() {
+	w.T.Helper()
+	w.does("caught up")
+	release := w.session(w.clusterDSN("postgres"), "BEGIN; LOCK pg_replication_origin IN SHARE MODE")
+	r := w.begin("--cut-over")
+	r.prints("Point the application to")
+	w.Must(r.cmd.Process.Kill())
+	release()
 }
 
 // holdCutOver copies, and begins a cut-over that waits with the source closed, for a lock on a sequence in the copy.

@@ -70,8 +70,13 @@ func TestNoEndOfAnImportLeavesHarm(t *testing.T) {
 		r := w.begin("--dump")
 		r.prints("Copying public.t")
 		c, err := pgconn.Connect(w.Ctx, w.sourceAs("app", w.database))
-		w.Must(err, r.cmd.Process.Signal(os.Interrupt))
+		w.Must(err)
 		defer func() { _ = c.Close(context.Background()) }()
+		// The first try to end the session fails.
+		w.ask(w.sourceAs("postgres", "postgres"), "REVOKE ALL ON FUNCTION pg_sleep FROM PUBLIC")
+		w.Must(r.cmd.Process.Signal(os.Interrupt))
+		w.Await("a try fails", func() bool { return strings.Contains(w.Read(w.sourceLog), "permission denied for function pg_sleep") })
+		w.ask(w.sourceAs("postgres", "postgres"), "GRANT ALL ON FUNCTION pg_sleep TO PUBLIC")
 		r.ends(false, "The source is open again")
 		if err := c.Exec(w.Ctx, "INSERT INTO t (n) VALUES (5)").Close(); err == nil || !c.IsClosed() {
 			t.Errorf("the read-only session goes on: %v", err)
@@ -109,12 +114,7 @@ func TestNoEndOfAnImportLeavesHarm(t *testing.T) {
 	})
 	t.Run("the source is gone before the clean-up", func(t *testing.T) {
 		w := all.with(t, "", plain)
-		w.does("caught up")
-		release := w.session(w.clusterDSN("postgres"), "BEGIN; LOCK pg_replication_origin IN SHARE MODE")
-		r := w.begin("--cut-over")
-		r.prints("Point the application to")
-		w.Must(r.cmd.Process.Kill())
-		release()
+		w.killAfterTheRename()
 		w.ask(w.sourceAs("postgres", "postgres"), "DROP DATABASE "+w.database+" WITH (FORCE)")
 		w.refuses("--abandon finishes the clean-up", "--cut-over")
 		w.refuses("is imported", "--abandon")

@@ -14,24 +14,21 @@ func (j *job) abandonImport(ctx context.Context) error {
 	if j.rec != nil && j.rec.renamed {
 		return j.concludeAlone(ctx, unreachable)
 	}
-	question := "Delete the copy, and the import's slot and publications on the source?"
 	switch {
 	case unreachable == nil:
-	case j.rec == nil || j.from.id != "" || j.rec.Address != j.from.address() || ctx.Err() != nil:
-		return unreachable
-	default:
-		j.warn("%v", unreachable)
-		question = "The source can't be reached. Delete only the copy?"
-	}
-	if err := j.ask(ctx, question); err != nil {
-		return err
-	}
-	if unreachable == nil {
+		if err := j.ask(ctx, "Delete the copy, and the import's slot and publications on the source?"); err != nil {
+			return err
+		}
 		if err := j.removeAll(ctx); err != nil {
 			return err
 		}
 		j.say("The import is abandoned. Nothing of it is left, here or on the source.")
 		return nil
+	case j.rec == nil || j.from.id != "" || j.rec.Address != j.from.address() || ctx.Err() != nil:
+		return unreachable
+	}
+	if err := j.askWithoutSource(ctx, unreachable, "The source can't be used. Delete only the copy?"); err != nil {
+		return err
 	}
 	left := "The copy is deleted, but the source keeps WAL for the slot " + j.slotName() + ". Run this again when it can be reached"
 	if j.rec.Before != nil {
@@ -43,14 +40,24 @@ func (j *job) abandonImport(ctx context.Context) error {
 	return session.Failure(left)
 }
 
+// askWithoutSource asks whether to leave the source as it is, with a slot that keeps its WAL. --force agrees only if it is gone.
+func (j *job) askWithoutSource(ctx context.Context, cause error, question string) error {
+	if j.force && !j.from.gone {
+		return session.Fail("%v\nNothing was changed, because the source may still have the import's slot. Fix the login. "+
+			"If you can't, run this without --force", cause)
+	}
+	j.warn("%v", cause)
+	return j.ask(ctx, question)
+}
+
 // concludeAlone keeps the imported database, and removes the cluster's part of the import, if the source can't be reached.
 func (j *job) concludeAlone(ctx context.Context, unreachable error) error {
 	if unreachable == nil || j.from.id != "" || j.rec.Address != j.from.address() || ctx.Err() != nil {
 		return session.Fail("The cut-over has happened, and %[2]s is in use. Run --cut-over for %[1]s, which finishes its clean-up",
 			j.rec.Address, j.rec.Into)
 	}
-	j.warn("%v", unreachable)
-	if err := j.ask(ctx, "The cut-over has happened. Keep "+j.rec.Into+", and finish the clean-up without the source?"); err != nil {
+	question := "The cut-over has happened. Keep " + j.rec.Into + ", and finish the clean-up without the source?"
+	if err := j.askWithoutSource(ctx, unreachable, question); err != nil {
 		return err
 	}
 	dropState := func(ctx context.Context) error { return j.replaceState(ctx, "") }

@@ -35,7 +35,7 @@ type record struct {
 	Slot    string `json:"slot"`
 	Into    string `json:"into"`
 	Owner   string `json:"owner,omitempty"`
-	// Subscribed is set once the subscription exists. Until then, another run begins anew.
+	// Subscribed is set once the subscription exists. Until then, another run starts over.
 	Subscribed bool `json:"subscribed,omitempty"`
 	// Subscription is its OID.
 	Subscription string `json:"subscription,omitempty"`
@@ -54,14 +54,8 @@ func (r *record) database() string {
 
 // login returns libpq's parameters for the superuser on a member.
 func (j *job) login(m session.Member, database string) pgclient.Params {
-	pg := j.session.Config.Postgres
-	who := pg.Superuser
-	p := pgclient.Params{
-		"host": m.Host, "port": strconv.Itoa(m.Port), "dbname": database, "user": cmp.Or(who.Username, "postgres"),
-		"password": who.Password.Reveal(), "sslmode": cmp.Or(who.SSLMode, "prefer"), "sslrootcert": who.SSLRootCert,
-		"channel_binding": who.ChannelBinding, "sslcert": who.SSLCert, "sslkey": who.SSLKey, "sslpassword": who.SSLPassword.Reveal(),
-		"sslcrl": who.SSLCRL, "sslcrldir": who.SSLCRLDir, "krbsrvname": pg.KrbSrvName,
-	}
+	p := j.session.SuperuserLogin(m, database)
+	p["user"], p["sslmode"] = cmp.Or(p["user"], "postgres"), cmp.Or(p["sslmode"], "prefer")
 	if file, err := pgpass.Read(); err == nil && p["password"] == "" { // PGPASSWORD is the source's
 		p["password"] = file.Find([]string{m.Host}, m.Port, database, p["user"])
 	}

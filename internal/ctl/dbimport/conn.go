@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"net"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 const (
@@ -176,16 +178,25 @@ func code(err error) string {
 	return ""
 }
 
+// unanswered reports whether a login has failed without a word from a server. A refusal, or a fault of TLS, shows that one is there.
+func unanswered(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" || code(err) != "" {
+		return false
+	}
+	return errors.As(err, new(*net.OpError)) || errors.As(err, new(*net.DNSError)) || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
 // number reads an integer; 0 if there is none.
 func number(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }
 
-func literal(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
+func literal(s string) string { return pgconf.QuoteLiteral(s) }
 
 // ident always quotes, because the versions have different keywords.
-func ident(s string) string { return `"` + strings.ReplaceAll(s, `"`, `""`) + `"` }
+func ident(s string) string { return pgconf.QuoteIdent(s) }
 
 func literals(values []string) string {
 	quoted := make([]string, len(values))

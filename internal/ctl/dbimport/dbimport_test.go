@@ -1,10 +1,21 @@
 package dbimport
 
 import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/internal/base/pgclient"
+	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/session"
 )
 
 // The command is tested with real servers in chaos/e2e/imports.
@@ -122,5 +133,89 @@ func TestSchemasDifferByWhatIsNewChangedOrGone(t *testing.T) {
 	got := fingerprint{"a": "1", "b": "2", "c": "3"}.changesSince(fingerprint{"a": "1", "b": "9", "d": "4"})
 	if want := []string{"b (changed)", "c (new)", "d (gone)"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
+// jobWithTools returns a job whose bin_dir and PATH each have a pg_dump. Other users can change what is below the temporary directory.
+func jobWithTools(t *testing.T) (j *job, binDir, inPath string) {
+	t.Helper()
+	binDir, inPath = t.TempDir(), t.TempDir()
+	for _, dir := range []string{binDir, inPath} {
+		if err := errors.Join(os.Chmod(dir, 0o777), os.WriteFile(dir+"/pg_dump", nil, 0o755)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	j = &job{app: &session.App{Env: session.Env{Environ: []string{"PATH=" + inPath}}}, session: &session.Session{Config: &config.Config{}}}
+	j.session.Config.Postgres.BinDir = binDir
+	return j, binDir, inPath
+}
+
+func TestAToolIsFromBinDirUnlessRootCannotTrustThat(t *testing.T) {
+	j, want, inPath := jobWithTools(t)
+	if os.Geteuid() == 0 {
+		want = inPath
+	}
+	if cmd, err := j.tool(t.Context(), "pg_dump", nil); err != nil || cmd.Path != want+"/pg_dump" {
+		t.Errorf("%v, %v; want it in %s", cmd, err, want)
+	}
+}
+
+func TestThePasswordStaysOutOfTheProcessList(t *testing.T) {
+	j, _, _ := jobWithTools(t)
+	cmd, err := j.tool(t.Context(), "pg_dump", pgclient.Params{"host": "h", "password": "hush", "sslpassword": "hush"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	line := cmd.String()
+	if strings.Contains(line, "hush") || !strings.Contains(line, "host='h'") || !slices.Contains(cmd.Env, "PGPASSWORD=hush") {
+		t.Errorf("%s, with %q", line, cmd.Env)
+	}
+}
+
+func TestASourceThatAnswersIsNotGone(t *testing.T) {
+	refusing := func(code string) func(net.Conn) {
+		return func(c net.Conn) {
+			message, _ := (&pgproto3.ErrorResponse{Severity: "FATAL", Code: code}).Encode(nil) // it is short
+			_, _ = c.Write(message)
+		}
+	}
+	for name, c := range map[string]struct {
+		sslmode string
+		serve   func(net.Conn)
+		gone    bool
+	}{
+		"a wrong password":         {"disable", refusing("28P01"), false},
+		"a restart":                {"disable", refusing("57P03"), false},
+		"too many sessions":        {"disable", refusing("53300"), false},
+		"no TLS":                   {"require", func(c net.Conn) { _, _ = c.Write([]byte("N")) }, false},
+		"a proxy without a server": {"disable", func(net.Conn) {}, true},
+		"silence":                  {"disable", func(c net.Conn) { _, _ = io.Copy(io.Discard, c) }, true},
+		"a closed port":            {"prefer", nil, true},
+	} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if c.serve == nil {
+			_ = l.Close()
+		}
+		go func() {
+			for peer, err := l.Accept(); err == nil; peer, err = l.Accept() {
+				_, _ = peer.Read(make([]byte, 4096))
+				c.serve(peer)
+				_ = peer.Close()
+			}
+		}()
+		j := job{app: &session.App{Env: session.Env{Err: io.Discard}}, options: options{force: true}}
+		j.from, _ = parseSource("postgresql://a@"+l.Addr().String()+"/d?sslmode="+c.sslmode, func(string) string { return "" }) // it is valid
+		j.from.password = "hush"
+		within := map[bool]time.Duration{true: 100 * time.Millisecond, false: time.Minute}[name == "silence"]
+		ctx, cancel := context.WithTimeout(t.Context(), within)
+		cause := j.connectSide(ctx)
+		if err := j.askWithoutSource(t.Context(), cause, "Go on?"); cause == nil || (err == nil) != c.gone {
+			t.Errorf("%s: after %v: %v", name, cause, err)
+		}
+		cancel()
+		_ = l.Close()
 	}
 }

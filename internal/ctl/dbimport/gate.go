@@ -154,15 +154,23 @@ func (j *job) reopen(ctx context.Context) error {
 	return nil
 }
 
-// restoreAccess also ends the sessions that have logged in to the read-only source, because they would stay read-only.
+// restoreAccess also ends the sessions that have logged in to the read-only source, because they would stay read-only. The limit
+// is 0 until that is done, which tells a repeat, also one by another run, that it is not.
 func (j *job) restoreAccess(ctx context.Context) error {
+	before := *j.rec.Before
 	was, err := j.readAccess(ctx)
-	if err == nil {
-		err = j.side.exec(ctx, j.rec.Before.statements(j.from.database()))
+	if err == nil && was != before && (was.ReadOnly != before.ReadOnly || was.Limit == 0) {
+		if err = j.side.exec(ctx, access{ReadOnly: before.ReadOnly}.statements(j.from.database())); err == nil {
+			err = j.endReadOnly(ctx)
+		}
 	}
-	if err != nil || was.ReadOnly == j.rec.Before.ReadOnly {
+	if err != nil {
 		return err
 	}
+	return j.side.exec(ctx, before.statements(j.from.database()))
+}
+
+func (j *job) endReadOnly(ctx context.Context) error {
 	// The pause is for a login that is under way.
 	stay, err := j.side.list(ctx, `DO 'BEGIN PERFORM pg_sleep(0.1); END';`+describeSession+j.others()+`
 		AND coalesce(backend_start < now(), true) AND CASE WHEN `+mayEnd+` THEN pg_terminate_backend(pid) IS NULL ELSE true END`)

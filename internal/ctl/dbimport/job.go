@@ -97,7 +97,7 @@ func (j *job) connectSource(ctx context.Context) (err error) {
 	return nil
 }
 
-// matchRecord refuses arguments that are not those of the import under way. An import that begins anew inherits the options.
+// matchRecord refuses arguments that are not those of the import under way. An import that starts over inherits the options.
 func (j *job) matchRecord() error {
 	r := j.rec
 	switch {
@@ -144,7 +144,7 @@ func (j *job) copyThroughFailovers(ctx context.Context) error {
 func (j *job) copyAndFollow(ctx context.Context) error {
 	if j.rec == nil || !j.rec.Subscribed {
 		if j.plan == nil {
-			return session.Fail("The new primary lacks the import. Run the command again, which begins it anew")
+			return session.Fail("The new primary lacks the import. Run the command again, which starts it over")
 		}
 		if err := j.start(ctx); err != nil {
 			return err

@@ -24,6 +24,8 @@ type source struct {
 	id, oid string
 	// sideDatabase is the database of job.side.
 	sideDatabase string
+	// gone is set if no server has answered, or the server has no such database.
+	gone bool
 }
 
 // parseSource reads the URI. The subscription has no environment, so what the variables add becomes part of the parameters.
@@ -106,6 +108,7 @@ func (j *job) connectSide(ctx context.Context) error {
 			err = j.dialSide(ctx)
 		}
 	}
+	s.gone = unanswered(err)
 	if strings.HasPrefix(code(err), "28") || code(err) == "42501" || code(err) == "3D000" {
 		return session.Fail("Can't log in to the source: %v\nGive the password in PGPASSWORD or ~/.pgpass. The user must also be able to "+
 			"connect to postgres or template1, because the source is closed and opened from there", err)
@@ -116,7 +119,7 @@ func (j *job) connectSide(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(found) == 0 {
+	if s.gone = len(found) == 0; s.gone {
 		return session.Fail("The source has no database %s", s.database())
 	}
 	s.id, s.oid = found[0][0]+"/"+found[0][1], found[0][1]

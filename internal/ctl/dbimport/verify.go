@@ -87,7 +87,7 @@ func (j *job) verify(ctx context.Context, closed bool) error {
 	if err != nil || len(stamps) == 0 {
 		return err
 	}
-	j.say("Comparing the rows of %d tables, which replication alone can't vouch for.", len(stamps))
+	j.say("Comparing the rows of %d tables, because replication may have missed changes to them.", len(stamps))
 	tables, err := j.sourceTables(ctx)
 	if err != nil {
 		return err
