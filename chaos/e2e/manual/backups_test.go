@@ -226,16 +226,23 @@ func TestAVerificationSparesTheDiskAndLeavesNothing(t *testing.T) {
 	n.expect(standbys[1], "mount -o remount,size=600m /srv/verify; "+verifyNow+" --no-block"+begun+
 		"echo nice $(ps -o ni= $(head -1 /srv/verify/*/data/postmaster.pid)); systemctl stop regent-backup-verify"+empty, "nice 19")
 	n.expect(host, "regent backup --verify > said 2>&1 & run=$!"+begun+"kill -KILL $(head -1 /srv/verify/*/data/postmaster.pid); "+
-		"if wait $run; then exit 1; fi; cat said"+empty, "only at the second try")
+		"if wait $run; then exit 1; fi; cat said"+empty, "The verification has failed")
+	const auto = " /var/lib/postgresql/15/shop/postgresql.auto.conf"
+	n.expect(host, "echo shared_preload_libraries=absent >>"+auto+"; if regent backup --verify; then exit 1; fi; sed -i /absent/d"+auto+empty,
+		`could not access file "absent"`)
 	n.expect(host, "mkdir /tmp/none; mount --bind /tmp/none /srv/backup; if regent backup --list; then exit 1; fi; umount /srv/backup; "+
 		askAgent+"/metrics | grep '^regent_cluster_backups.*full.* 1$'", "check that its share is mounted")
 	if slices.ContainsFunc(n.backupList(host).Backups, func(b listedBackup) bool { return b.Unrestorable }) {
-		t.Error("a lack of room, or an interruption, is blamed on the backup")
+		t.Error("a lack of room, a missing library or an interruption is blamed on the backup")
 	}
 	n.expect(standbys[1], verifyNow+"; regent backup --verify --if-due; "+allVerified+empty, "No verification is due")
 	label := n.backupList(host).Backups[0].Label
 	n.say(leader, "regent backup")
-	n.expect(host, "regent backup --verify --set "+label, "Backup "+label+" was restored", "The backup is verified")
+	n.expect(host, "regent backup --verify --set "+label, "Backup "+label+" was restored", "is not recorded", "The backup is verified")
+	// The latest backup is damaged, and the earlier one does not make up for it.
+	n.say(leader, "for f in /srv/backup/backup/shop/*D/bundle/*; do echo damaged > $f; done")
+	n.expect(host, "if regent backup --verify; then exit 1; fi; regent backup --verify --set "+label+"; regent backup --list; regent list",
+		"Trying again", "stays marked", "may not restore |", "verification-failed")
 	n.exits(0, "regent init shop --verify-in '' --verify-on ''; "+applyShop, "is as planned.")
 	n.say(host, "! systemctl is-enabled regent-backup-verify.timer")
 }

@@ -24,6 +24,8 @@ const (
 
 // catalog returns nil if the tool is not pgBackRest.
 func (j *job) catalog(ctx context.Context) (*pgmgr.Catalog, error) {
+	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	defer cancel()
 	return cutover.LocalServer(ctx, j.config).ReadCatalog(ctx, j.app.Env.Log)
 }
 
@@ -38,9 +40,13 @@ func (j *job) chooseType(ctx context.Context, c session.Cluster) string {
 	if j.full || days.IsZero() {
 		return "full"
 	}
-	why := "the repository cannot be asked for the last one"
-	if catalog, _ := j.catalog(ctx); catalog != nil { // the tool will say what is wrong
-		why = whyFull(catalog.Backups, days.Last(time.Now()), c.ClusterView, j.known(c).Verifications.Unrestorable())
+	why, known, due := "only pgBackRest can be asked for the last one", j.known(c), days.Last(time.Now())
+	switch catalog, err := j.catalog(ctx); {
+	case catalog != nil:
+		why = whyFull(catalog.Backups, due, c.ClusterView, known.Verifications.Unrestorable())
+	case err != nil:
+		j.app.Errorf("Warning: the repository cannot be asked, so the record decides on the type: %s\n", shorten(j.scrubbed(err.Error())))
+		why = whyFullByRecord(known.Restorable, j.lastGood(c), due, c.ClusterView)
 	}
 	if why == "" {
 		j.app.Println("Making a differential backup.")
@@ -72,6 +78,17 @@ func whyFull(all []pgmgr.ListedBackup, due time.Time, view events.ClusterView, u
 	case slices.Contains(unrestorable, last.Label) && !slices.Contains(unrestorable, before.Label):
 		// Not twice in a row, because a fault of the verifying host must not fill the repository.
 		return "a verification could not restore the last one"
+	}
+	return ""
+}
+
+// whyFullByRecord stands in for whyFull. pgBackRest itself makes a full backup if it finds none to build on.
+func whyFullByRecord(seen health.Restorable, last health.BackupRun, due time.Time, view events.ClusterView) string {
+	switch {
+	case !last.Of(view) || seen.System != last.System:
+		return "none is recorded for the present data"
+	case seen.LastFull.Before(due):
+		return "none is recorded since " + due.Format("Monday, January 2")
 	}
 	return ""
 }

@@ -24,10 +24,12 @@ const help = "Run regent.backup.command of this host's member, if its PostgreSQL
 	"The variable REGENT_BACKUP_REPOSITORY may name where the backups go. After it has changed, earlier backups\n" +
 	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP.\n\n" +
 	"--list works on any member. With pgBackRest it shows the backups, and the times to which the cluster can be\n" +
-	"restored. The exit code is 1 if the repository can't be read.\n\n" +
+	"restored. It records those times, on this host and in the DCS, for the web page and the metrics. The exit code\n" +
+	"is 1 if the repository can't be read.\n\n" +
 	"--verify runs `regent restore --verify` in regent.backup.verify_in, and records the result. It keeps a\n" +
-	"twentieth of that disk free. With --if-due, as from regent-backup-verify.timer, only one standby does so, and\n" +
-	"only if none has passed since the last day of regent.backup.verify_on began, or the last one has failed.\n\n" +
+	"twentieth of that disk free, and fails after an hour without progress. With --if-due, as from\n" +
+	"regent-backup-verify.timer, only one standby does so, and only if none has passed since the last day of\n" +
+	"regent.backup.verify_on began, or the last one has failed. An earlier backup, by --set, does not count as that.\n\n" +
 	"With --record, nothing is run. Use that after a good backup that another host has made. CONFIG then needs only\n" +
 	"scope and the DCS."
 
@@ -87,7 +89,7 @@ func Command(a *session.App) *cobra.Command {
 	f.BoolVar(&j.full, "full", false, "make a full backup, also if regent.backup.full_on would allow a differential one")
 	f.BoolVar(&record, "record", false, "only record that a good backup was made just now")
 	f.StringVar(&schedule, "schedule", "", "keep running, and make backups at the times of `CRON` in UTC, such as '30 2 * * *'")
-	f.BoolVar(&list, "list", false, "show the backups, the period that can be restored, and the last verification")
+	f.BoolVar(&list, "list", false, "show the backups and the last verification; show and record the period that can be restored")
 	f.VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format of --list: pretty or json")
 	f.BoolVar(&verify, "verify", false, "restore the latest backup into a private copy, check it, and record the result")
 	f.StringVar(&j.set, "set", "", "with --verify: take pgBackRest's backup with this `LABEL` instead of the latest")

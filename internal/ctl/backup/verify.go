@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,7 +29,20 @@ const (
 	watchEvery = 50 * time.Millisecond
 )
 
-var errPromoted = errors.New("this member is no standby any more")
+var (
+	errPromoted = errors.New("this member is no standby any more")
+	errStalled  = errors.New("it has made no progress for an hour, so it was stopped, and the copy is removed: check the repository")
+)
+
+// damagedBackup matches the errors that are about the backup or its WAL. Any other may be this host's, however often it occurs.
+var damagedBackup = regexp.MustCompile(strings.Join([]string{
+	`ERROR: \[0(26|29)\]`, // pgBackRest: a file has another checksum, or can't be decompressed
+	`ERROR: \[095\].*(cipher header|unable to flush)`,
+	`unable to open missing file '[^']*/\d{8}-\d{6}F`,
+	`HTTP request failed with 416`, // a file is too short
+	`the archive lacks segment \w+, and has the later`,
+	`invalid page in block|WAL contains references to invalid pages`, // PostgreSQL's recovery
+}, "|"))
 
 // verify runs `regent restore --verify` in regent.backup.verify_in, and records the result.
 func (j *job) verify(ctx context.Context) error {
@@ -56,7 +71,8 @@ func (j *job) verify(ctx context.Context) error {
 		}
 	}
 	began := time.Now()
-	v, err := j.restoreAndCheck(ctx, space)
+	b, latest := j.chooseBackup(ctx)
+	v, err := j.restoreAndCheck(ctx, space, b)
 	if errors.Is(err, errPromoted) || ctx.Err() != nil { // that says nothing about the backup
 		if j.due {
 			_ = j.record(ctx, health.BackupRecord{Verifying: health.Claim{Began: time.Now().UTC()}}) // the claim also ends by itself
@@ -67,7 +83,7 @@ func (j *job) verify(ctx context.Context) error {
 	if err != nil {
 		v.Cause = shorten(j.scrubbed(err.Error()))
 	}
-	unrecorded := j.record(ctx, health.BackupRecord{Verifications: health.Verifications{v}})
+	unrecorded := j.recordVerification(ctx, v, latest)
 	j.lookIntoRepository(ctx)
 	took := v.Ended.Sub(began).Round(time.Second)
 	switch {
@@ -79,6 +95,52 @@ func (j *job) verify(ctx context.Context) error {
 		j.app.Printf("The backup is verified. That took %s, and the copy is removed.\n", took)
 		return nil
 	}
+}
+
+// chooseBackup returns the backup to verify, which is zero if the repository doesn't list it.
+func (j *job) chooseBackup(ctx context.Context) (b pgmgr.ListedBackup, latest bool) {
+	latest = j.set == ""
+	if catalog, _ := j.catalog(ctx); catalog != nil { // the restore reports an error
+		for _, listed := range catalog.Backups {
+			if latest = j.set == "" || listed.Label == j.set; latest {
+				b = listed
+			}
+		}
+	}
+	return b, latest
+}
+
+func (j *job) recordVerification(ctx context.Context, v health.Verification, latest bool) error {
+	if !latest {
+		c, _ := j.view(ctx) // then this host's record applies
+		if why := j.whyNotRecorded(v, c); why != "" {
+			j.app.Println(why)
+			return nil
+		}
+	}
+	return j.record(ctx, health.BackupRecord{Verifications: health.Verifications{v}})
+}
+
+// whyNotRecorded is for the result of an earlier backup than the latest. Whatever is recorded counts as the last verification. So
+// it is recorded only to set or lift the mark of its backup, and never in place of a verification of the latest one.
+func (j *job) whyNotRecorded(v health.Verification, c session.Cluster) string {
+	known := j.known(c).Verifications
+	full, _, _ := strings.Cut(v.Backup, "_")
+	marked := slices.Contains(known.Unrestorable(), full)
+	switch {
+	case v.Unrestorable && !marked:
+		return ""
+	case v.Cause != "" || !marked:
+		return "The result is not recorded, because that is not the latest backup."
+	case j.verificationDue(known, c, v.Ended):
+		return "That backup stays marked \"may not restore\" until the latest one is verified. Run `regent backup --verify`, and then this again."
+	}
+	return ""
+}
+
+func (j *job) verificationDue(known health.Verifications, c session.Cluster, now time.Time) bool {
+	last, passed := known.Of(c.ClusterView)
+	return last.Cause != "" || passed.Ended.Before(j.config.Regent.Backup.VerifyOn.Last(now))
 }
 
 // claim makes this member the one that verifies. Otherwise it returns why it doesn't.
@@ -112,7 +174,7 @@ func (j *job) claim(ctx context.Context) (whyNot string, err error) {
 // whyNoVerification returns "" if one is due, and no other member makes it.
 func (j *job) whyNoVerification(c session.Cluster, now time.Time) string {
 	known := j.known(c)
-	last, passed := known.Verifications.Of(c.ClusterView)
+	last, _ := known.Verifications.Of(c.ClusterView)
 	other := known.Verifying
 	ended := slices.ContainsFunc(known.Verifications, func(v health.Verification) bool { return v.Ended.After(other.Began) })
 	switch {
@@ -120,7 +182,7 @@ func (j *job) whyNoVerification(c session.Cluster, now time.Time) string {
 		return "A standby cluster makes no backups, and verifies none."
 	case known.Good.Ended.IsZero() || known.Good.System != c.Initialize.SystemID:
 		return "The present data has no backup to verify."
-	case last.Cause == "" && !passed.Ended.Before(j.config.Regent.Backup.VerifyOn.Last(now)):
+	case !j.verificationDue(known.Verifications, c, now):
 		return "No verification is due. " + last.Sentence(now)
 	case other.Member != "" && other.Member != j.config.Name && now.Sub(other.Began) < claimLasts && !ended:
 		return fmt.Sprintf("%s has begun the verification.", other.Member)
@@ -128,30 +190,26 @@ func (j *job) whyNoVerification(c session.Cluster, now time.Time) string {
 	return ""
 }
 
-// restoreAndCheck returns the result without its end, member and cause. It blames the backup only if that fails to restore
-// twice, and nothing points to this host.
-func (j *job) restoreAndCheck(ctx context.Context, space *workspace) (v health.Verification, err error) {
-	if c, err := j.view(ctx); err == nil {
-		v.System = c.Initialize.SystemID
-	}
-	var b pgmgr.ListedBackup
-	if catalog, _ := j.catalog(ctx); catalog != nil { // the restore reports an error
-		for _, listed := range catalog.Backups {
-			if j.set == "" || listed.Label == j.set {
-				b = listed
-			}
-		}
-	}
-	var restored bool
-	v.Backup, restored, err = j.attempt(ctx, space, j.set, b.Size)
+// restoreAndCheck returns the result without its end, member and cause.
+func (j *job) restoreAndCheck(ctx context.Context, space *workspace, b pgmgr.ListedBackup) (health.Verification, error) {
+	c, _ := j.view(ctx) // the system identifier is optional
+	v, err := j.tryTwice(b, func(set string) (string, bool, error) { return j.attempt(ctx, space, set, b.Size) })
+	v.System = c.Initialize.SystemID
+	return v, err
+}
+
+// tryTwice marks a backup only if two restores have failed, and both errors are about the backup.
+func (j *job) tryTwice(b pgmgr.ListedBackup, attempt func(set string) (string, bool, error)) (health.Verification, error) {
+	label, restored, err := attempt(j.set)
+	v := health.Verification{Backup: label}
 	switch {
-	case err == nil || restored || v.Backup == "" || ctx.Err() != nil:
+	case err == nil || restored || label == "":
 	case b.Newer:
 		err = fmt.Errorf("the backup is from pgBackRest %s, so install that on this host: %w", b.Release, err)
-	default:
+	case damagedBackup.MatchString(err.Error()):
 		j.app.Printf("The restore has failed: %s\nTrying again, to tell a damaged backup from a passing fault.\n", j.scrubbed(err.Error()))
-		label, restored, _ := j.attempt(ctx, space, v.Backup, b.Size) // the first failure stands
-		v.Unrestorable = label != "" && !restored
+		_, restored, again := attempt(label) // the first failure stands
+		v.Unrestorable = !restored && again != nil && damagedBackup.MatchString(again.Error())
 		if restored {
 			err = fmt.Errorf("the backup has restored only at the second try: %w", err)
 		}
@@ -180,7 +238,8 @@ func (j *job) attempt(ctx context.Context, space *workspace, set string, size in
 	return result.Backup, !result.Recent.IsZero(), errors.Join(err, space.clear())
 }
 
-// watch ends a context when the disk gets too full, or a scheduled verification would load the primary. stop returns that cause.
+// watch ends a context when the disk gets too full, the work stalls, or a scheduled verification would load the primary. stop
+// returns that cause.
 func (j *job) watch(ctx context.Context, dir string) (_ context.Context, stop func() error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
@@ -191,6 +250,13 @@ func (j *job) watch(ctx context.Context, dir string) (_ context.Context, stop fu
 			}
 			if _, err := os.Stat(filepath.Join(j.config.Postgres.DataDir, "standby.signal")); j.due && errors.Is(err, os.ErrNotExist) {
 				cancel(errPromoted)
+			}
+		}
+	})
+	watching.Go(func() {
+		for p := new(progress); routines.Pause(ctx, measureEvery); {
+			if p.stalled(measure(os.Getpid(), dir), time.Now()) {
+				cancel(errStalled)
 			}
 		}
 	})
