@@ -67,7 +67,7 @@ func (r *run) patchSteps() (steps []string) {
 	return steps
 }
 
-// patch chooses each step anew when all members run and stream, because a command may take long, and the leader may change.
+// patch chooses each step only once all members run and stream, because a command may take long, and the leader may change.
 func (r *run) patch(ctx context.Context, c *cluster) error {
 	p, wait := r.progress(c), wholeWait
 	if len(p.Boots) == 0 {

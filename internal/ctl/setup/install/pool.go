@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -29,10 +28,6 @@ const poolWait = 15 * time.Second
 
 func (j *join) poolUnit() string    { return "regent-pool@" + j.Cluster.Name + ".service" }
 func (j *join) sidecarUnit() string { return "regent-pgbouncer@" + j.Cluster.Name + ".service" }
-
-func (j *join) poolFile(name string) string {
-	return filepath.Join(render.ClientDir(j.Cluster.Name), name)
-}
 
 // checkPool decides on the facts of an application's host that a pool adds, and completes the bundle with its certificate.
 func (j *join) checkPool(ctx context.Context) error {
@@ -100,8 +95,8 @@ func (j *join) checkPoolPort(ctx context.Context, running bool) error {
 
 // certifyPool keeps the host's certificate if it works. A new one ends with its own authority, whose key is dropped.
 func (j *join) certifyPool() error {
-	cert, _ := nolink.Read(j.poolFile(render.PoolCert)) // a new host has neither
-	key, _ := nolink.Read(j.poolFile(render.PoolKey))
+	cert, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolCert)) // a new host has neither
+	key, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolKey))
 	now := j.app.Env.Now()
 	if _, err := authority.Verify(cert, cert, key, now); err != nil {
 		if cert, key, err = authority.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
@@ -164,7 +159,7 @@ var errStandby = errors.New("a standby has answered")
 func (j *join) awaitPool(ctx context.Context) error {
 	config, err := pgclient.Params{
 		"host": "localhost", "port": strconv.Itoa(j.Cluster.PoolAt()), "dbname": j.Cluster.Creation.Database, "connect_timeout": "4",
-		"sslmode": "verify-full", "sslrootcert": j.poolFile(render.PoolCert), "target_session_attrs": "any",
+		"sslmode": "verify-full", "sslrootcert": render.ClientFile(j.Cluster.Name, render.PoolCert), "target_session_attrs": "any",
 	}.Config()
 	if err != nil {
 		return err

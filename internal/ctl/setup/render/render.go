@@ -40,6 +40,9 @@ func PgBackRestFile(cluster string) string { return PgBackRestDir + "/" + cluste
 // ClientDir has what clients and Prometheus need. Unlike ConfigDir, every user can read it.
 func ClientDir(cluster string) string { return "/etc/regent-clients/" + cluster }
 
+// ClientFile is the path of a file in ClientDir.
+func ClientFile(cluster, name string) string { return ClientDir(cluster) + "/" + name }
+
 // Facts are what only the host knows.
 type Facts struct {
 	BinDir    string `yaml:"bin_dir"`

@@ -25,7 +25,7 @@ type view struct {
 
 func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
 
-func (v view) ClientFile(name string) string { return filepath.Join(ClientDir(v.Cluster.Name), name) }
+func (v view) ClientFile(name string) string { return ClientFile(v.Cluster.Name, name) }
 
 // Listen includes IPv6 only if it may be needed, because PostgreSQL warns at each start on a host without it.
 func (v view) Listen() string {
