@@ -207,7 +207,7 @@ func (n *network) loseAllHostsWithEncryption(install func()) {
 
 func TestAVerificationSparesTheDiskAndLeavesNothing(t *testing.T) {
 	n := withPackages(t)
-	n.say("admin", planThree+"--backups /srv/backup --verify-in /srv/verify --verify-on"+farDay)
+	n.say("admin", planThree+"--backups /srv/backup --verify-in /srv/verify --verify-on"+farDay+" --full-on"+farDay)
 	n.exits(1, applyShop, "install -d -o postgres -g postgres /srv/verify")
 	n.atOnce("install -d -o postgres -g postgres /srv/verify; mount -t tmpfs -o size=270m,uid=postgres none /srv/verify")
 	n.exits(0, applyShop, "is as planned.")
