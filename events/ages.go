@@ -7,6 +7,9 @@ type Ages struct {
 	Version    int `json:"version"`
 	XIDs       Age `json:"xids"`
 	Multixacts Age `json:"multixacts"`
+	// MaxSenders and MaxSlots are max_wal_senders and max_replication_slots, which the same query reads.
+	MaxSenders int `json:"max_senders,omitempty"`
+	MaxSlots   int `json:"max_slots,omitempty"`
 	// Holders has the oldest of each kind.
 	Holders []VacuumHolder `json:"holders,omitempty"`
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/succession"
 )
 
 // This file has the parts of a leader race that a takeover, a vote and other probes of the peers need too.
@@ -50,7 +51,7 @@ func (e *effects) beginRace() {
 	}
 }
 
-const notPromotingYet = "not promoting yet: "
+const notPromotingYet, comparing = "not promoting yet: ", "comparing with the other members"
 
 func raceStatus(s *State) string {
 	lacks, _ := s.race().LacksVotes()
@@ -58,14 +59,20 @@ func raceStatus(s *State) string {
 	case s.Race.Waits, lacks && s.Race.Verdict != "" && !slices.ContainsFunc(s.Race.Peers, s.situation().Behind):
 		return notPromotingYet + s.Race.Verdict
 	case s.Race.Verdict == "":
-		return "comparing with the other members"
+		return comparing
 	}
 	from, _ := s.race().Source()
-	if defers, _ := s.race().MustDefer(); !defers { // the WAL has arrived since the verdict
+	defers, _ := s.race().MustDefer()
+	if !defers { // the WAL has arrived since the verdict
 		from = s.Race.Source
 	}
-	if from != "" {
+	switch {
+	case from != "":
 		return "fetching WAL from " + string(from) + ", which is ahead"
+	case s.Race.Stage == raceCompare: // the new round has no verdict yet
+		return s.Last.Status
+	case !defers, s.Race.Holdup.Ends != succession.ByFailover:
+		return comparing // the verdict is outdated, or says nothing against this member
 	}
 	return "following a different leader because i am not the healthiest node"
 }

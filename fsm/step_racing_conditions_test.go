@@ -450,10 +450,12 @@ func TestTheStatusOfARaceTellsMissingVotesFromABetterPeer(t *testing.T) {
 		"before the first verdict":    {raceQuorum, 100, "", "comparing with"},
 		"a vote is missing":           {raceQuorum, 100, "why", "not promoting yet: why"},
 		"the missing voter is ahead":  {raceQuorum, 101, "why", "following a different leader"},
-		"a peer is given first place": {raceAsync, 100, "why", "following a different leader"},
+		"a peer is given first place": {raceAsync, 100, "why", "comparing with"},
+		"a peer is ahead":             {raceAsync, 101, "why", "following a different leader"},
 	} {
 		s := c.base()
 		s.Race.Peers[0], s.Race.Verdict = raceStandby("c", c.at), c.verdict
+		s.Race.Stage, s.Race.Holdup = raceWait, s.race().Holdup()
 		if got := raceStatus(s); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: %q", name, got)
 		}

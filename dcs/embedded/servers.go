@@ -49,3 +49,11 @@ func surveyed(members []Member) []dcs.Server {
 	}
 	return out
 }
+
+// KnownServers returns the servers that this one's own log names. It asks nobody, so it works without a majority.
+func (s *Store) KnownServers() (known []dcs.Server) {
+	for _, server := range s.status().Servers {
+		known = append(known, dcs.Server{Name: server.Name, Addr: server.Addr, Voter: server.Voter})
+	}
+	return known
+}

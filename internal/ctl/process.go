@@ -1,11 +1,15 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
+	"io"
 	"os"
 	"os/signal"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
@@ -25,6 +29,7 @@ func ProcessEnv(version string, in, out, errs *os.File) session.Env {
 		Home:       home,
 		MemberFile: "/etc/regent/patroni.yml",
 		Terminal:   isTerminal(out),
+		Columns:    columnsOf,
 		Now:        time.Now,
 		Open:       stores.Connect,
 		Dial:       session.NewCaller,
@@ -38,6 +43,19 @@ func ProcessEnv(version string, in, out, errs *os.File) session.Env {
 		},
 		Log: NewLogger(errs, time.Now),
 	}
+}
+
+// columnsOf returns a terminal's width, or 0 for anything else.
+func columnsOf(w io.Writer) int {
+	f, isFile := w.(*os.File)
+	if !isFile {
+		return 0
+	}
+	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	if err != nil {
+		return 0
+	}
+	return cmp.Or(int(size.Col), 80) // a serial console may not know
 }
 
 // isTerminal reports whether f is a character device. That is accurate enough, because it only decides on things like

@@ -90,6 +90,7 @@ type daemon struct {
 	backups *backups.Tracker
 	certs   readiness.Certificates
 	plan    planned.Active
+	changes health.PlannedWatch
 
 	mounted  *container.Certificate // nil without regent.container.tls_dir
 	declared *container.Declaration // nil without regent.container.dynamic
@@ -329,8 +330,8 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, d.service, d.isReadOnly}, Beat: d.service.Beat, BeatEvery: d.service.Every(), Reopen: d.reopenStore,
-		Prepare: d.hub.Prepare, Hold: d.hub.Hold,
+		Meter: listeners{meter, book, d.service, &d.changes, d.isReadOnly}, Beat: d.service.Beat, BeatEvery: d.service.Every(),
+		Reopen: d.reopenStore, Prepare: d.hub.Prepare, Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)
 	if err != nil {
@@ -404,6 +405,7 @@ type listeners struct {
 	meter    *metrics.Meter
 	book     *chronicle.Book
 	service  *systemd.Service
+	changes  *health.PlannedWatch
 	readOnly func() bool
 }
 
@@ -417,6 +419,7 @@ func (l listeners) Stepped(s *fsm.State, took time.Duration) {
 	l.meter.Stepped(s, took)
 	l.book.SetReadOnly(l.readOnly())
 	l.book.Stepped(s)
+	l.changes.Stepped(s)
 	if s.Shutdown != events.ByChangeover { // for an upgrade or restore, the service keeps running
 		l.service.Stepped(s)
 	}
@@ -441,7 +444,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
 		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
-		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get,
+		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get, Planned: &d.changes,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),
 				config.ChangeKeptByAll(current, next, a.Snapshot().Store.View.Members))

@@ -20,6 +20,10 @@ func (d *daemon) checkMayJoin(v events.ClusterView) error {
 	if err := d.nameFits(v); err != nil || !d.newcomer.Load() {
 		return err
 	}
+	if len(v.Config.Raw) > 0 && events.SaysStandby(d.local.Bootstrap.DCS) && !events.SaysStandby(v.Config.Raw) {
+		d.log.Warn("bootstrap.dcs.standby_cluster is ignored, because a cluster with this scope exists already; this member joins it as an " +
+			"ordinary replica. A standby cluster needs a scope of its own")
+	}
 	return config.KeptByAll(v.Config.Raw, v.Members, d.local.Name)
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -54,8 +55,9 @@ type Assessment struct {
 	Backups *Backups `json:"backups,omitempty"`
 	// Poolers are the PgBouncers that Regent manages.
 	Poolers []PoolerState `json:"poolers,omitempty"`
-	// Problems are sorted worst first, with causes before their effects.
+	// Problems are sorted worst first. They are for programs, and Groups has the same for people.
 	Problems []Problem `json:"problems"`
+	Groups   []Group   `json:"groups,omitempty"`
 }
 
 // assessor builds an Assessment.
@@ -64,6 +66,9 @@ type assessor struct {
 	Assessment
 	// leader is the report of the member that holds the leader lock; the zero value: none does.
 	leader Report
+	// excused are the problems that follow from the planned change.
+	excused []Problem
+	planned Planned
 }
 
 // Assess evaluates a cluster's health.
@@ -90,11 +95,13 @@ func assess(c Cluster) *assessor {
 	a.checkPoolers()
 	a.checkCertificates()
 	a.Problems = append(a.Problems, OutdatedPlans(a.Scope, a.Reports)...)
+	a.excusePlanned()
 	fitToPlan(a.Scope, a.Reports, a.Problems)
 	slices.SortStableFunc(a.Problems, func(x, y Problem) int { return cmp.Compare(y.Severity, x.Severity) })
 	if len(a.Problems) > 0 {
 		a.Severity = a.Problems[0].Severity
 	}
+	a.group()
 	a.Headline = a.headline()
 	return a
 }
@@ -103,6 +110,8 @@ func assess(c Cluster) *assessor {
 func (a *assessor) complete() {
 	a.Reports = a.withoutCopies()
 	for i, r := range a.Reports {
+		a.Reports[i].Misaddressed = a.misaddressed(r)
+		a.Reports[i].Trouble.Cause = strings.ReplaceAll(r.Trouble.Cause, "this member", string(r.Member))
 		if r.TLS != nil && hasPlan(a.Reports) { // its reason ends with the remedy
 			a.Reports[i].Unreachable = AdviceForPlan(a.Scope, r.Unreachable)
 			a.Reports[i].TLS = &TLSFailure{Cause: r.TLS.Cause, Remedy: AdviceForPlan(a.Scope, r.TLS.Remedy)}
@@ -193,7 +202,12 @@ func (a *assessor) headline() string {
 		leads = fmt.Sprintf("%s is the standby leader", a.Leader)
 	}
 	fatal := slices.IndexFunc(a.Sites, func(l SiteLoss) bool { return l.Survives == No })
+	planned := slices.IndexFunc(a.Groups, func(g Group) bool { return g.Code == PlannedChange })
 	switch {
+	case planned >= 0 && a.Writable != Yes && a.Severity < Critical && !a.Rules.Standby:
+		return a.Groups[planned].Title + " Writes pause meanwhile."
+	case planned >= 0 && a.Severity < Warning:
+		return a.Groups[planned].Title
 	case a.Severity < Warning && len(a.Sites) > 1 && fatal >= 0:
 		return fmt.Sprintf("%s. The loss of the site %s would be an outage.", leads, a.Sites[fatal].Site)
 	case a.Severity < Warning && a.has(BackupMissing, ""):
@@ -203,11 +217,11 @@ func (a *assessor) headline() string {
 	case a.Severity < Warning:
 		return leads + ", and all is well."
 	case a.Severity == Warning:
-		return leads + ". " + a.Problems[0].Title
+		return leads + ". " + a.Groups[0].Title
 	case a.Writable == No && !a.Rules.Standby:
-		return "Clients cannot write. " + a.Problems[0].Title
+		return "Clients cannot write. " + a.Groups[0].Title
 	default:
-		return a.Problems[0].Title
+		return a.Groups[0].Title
 	}
 }
 

@@ -93,7 +93,7 @@ func (a *assessor) checkFailover() {
 			remedy = restoreStore
 		}
 	case majorityLost:
-		f.Obstacle = "the store would lose its majority together with " + string(a.Leader)
+		f.Obstacle = wouldLoseMajority + string(a.Leader)
 		remedy = repair
 		if repair == "" && !a.has(SiteStoreMajority, "") { // which says the same
 			remedy = "Give the store three voters on three hosts. A witness can be one of them."

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
@@ -18,14 +19,7 @@ const (
 // checkMember adds a member's problems that checkWrites and checkStore have not reported.
 func (a *assessor) checkMember(r Report) {
 	if r.Unreachable != "" {
-		if r.TLS != nil {
-			a.checkTLS(r, Warning)
-		} else if r.Foreign {
-			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, fmt.Sprintf(
-				"If that is a mistake, correct the DCS and namespace in the members' files. Otherwise: `regent remove --member %s`.", r.Member))
-		} else if r.Member != a.Leader {
-			a.add(MemberUnreachable, Warning, r.Member, fmt.Sprintf("%s is missing.", r.Member), r.Unreachable, a.missingRemedy(r))
-		}
+		a.checkUnreachable(r)
 		return
 	}
 	if r.Trouble.Code == Suspended {
@@ -35,6 +29,8 @@ func (a *assessor) checkMember(r Report) {
 		a.add(ConfigInvalid, Warning, r.Member, fmt.Sprintf("%s can't apply the configuration, and is not promoted.", r.Member), r.Unusable,
 			repairConfig)
 	}
+	a.checkRemote(r)
+	a.checkCapacity(r)
 	a.checkReadiness(r) // early, because its findings may be the cause of the rest
 	if !a.checkTrouble(r) && r.Member != a.Leader {
 		a.checkReplication(r)
@@ -58,12 +54,28 @@ func (a *assessor) checkMember(r Report) {
 	}
 }
 
+func (a *assessor) checkUnreachable(r Report) {
+	missing := fmt.Sprintf("%s is missing.", r.Member)
+	switch {
+	case r.Misaddressed != "" && r.Member != a.Leader:
+		a.checkAddress(r, MemberUnreachable, Warning)
+	case r.TLS != nil && r.Misaddressed == "":
+		a.checkTLS(r, Warning)
+	case r.Foreign:
+		a.add(MemberUnreachable, Warning, r.Member, missing, r.Unreachable, fmt.Sprintf(
+			"If that is a mistake, correct the DCS and namespace in the members' files. Otherwise: `regent remove --member %s`.", r.Member))
+	case r.Member != a.Leader:
+		a.add(MemberUnreachable, Warning, r.Member, missing, r.Unreachable, a.missingRemedy(r))
+	}
+}
+
 func (a *assessor) missingRemedy(r Report) string {
 	first := "Start its agent, or repair the network to it"
 	if key, there := a.View.Member(r.Member); there && key.State != "stopped" && a.StoreError == "" {
 		first = "Its key is still in the DCS, so check the network to its REST API. If its agent is down, start it"
 	}
-	return fmt.Sprintf("%s: it rejoins by itself. If it is gone for good: `regent remove --member %s`.", first, r.Member)
+	return fmt.Sprintf("%s: it rejoins by itself.%s If it is gone for good: `regent remove --member %s`.", first, a.addressHint(r.Member),
+		r.Member)
 }
 
 func (a *assessor) restartRemedy(r Report) string {
@@ -93,7 +105,7 @@ func (a *assessor) checkTrouble(r Report) bool {
 			return false
 		}
 	case NotStreaming:
-		if r.Key.Stranded == "" && a.leader.down() { // an effect of the leader's problem
+		if r.Key.Stranded == "" && (a.leader.down() || a.has(NoPrimary, r.Member)) { // an effect of the leader's problem
 			return true
 		}
 		if t.Kind == JustStopped {
@@ -139,11 +151,13 @@ func (a *assessor) checkReplication(r Report) {
 	name, behind := r.Member, a.behind(r)
 	switch {
 	case !a.leader.settled(): // the leader's problem is already reported
-	case !r.Answers && r.Key.State == "running":
+	case !r.Answers && r.Key.State == "running" && r.inRole():
 		a.add(PostgresStalled, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't answer in time.", name), "", checkLoad)
 	case !r.Answers && a.Rules.Paused:
 		a.add(MemberNotReady, Warning, name, fmt.Sprintf("PostgreSQL on %s doesn't run.", name), "maintenance mode is on",
 			"Start it, or run `regent resume`.")
+	case !r.Answers && r.Phase == fsm.Following: // the agent has yet to decide
+		a.add(MemberNotReady, Warning, name, fmt.Sprintf("PostgreSQL on %s is down.", name), "", waitRemedy(r))
 	case !r.settled():
 		a.add(MemberNotReady, Warning, name, r.activity(), r.Reason, waitRemedy(r))
 	case r.Primary:

@@ -71,6 +71,8 @@ const (
 	MaintenanceMode   Code = "maintenance-mode"
 	Suspended         Code = "suspended"
 	SlotLostChanges   Code = "slot-lost-changes"
+	// PlannedChange is the code of a group only.
+	PlannedChange Code = "planned-change"
 )
 
 // The codes of a primary that runs out of IDs.
@@ -137,6 +139,10 @@ const (
 	WALLost           Code = "wal-lost"
 	RestartPending    Code = "restart-pending"
 	PlanOutdated      Code = "plan-outdated"
+
+	WALSendersExhausted   Code = "wal-senders-exhausted"
+	SlotsExhausted        Code = "slots-exhausted"
+	StandbyClusterIgnored Code = "standby-cluster-ignored"
 )
 
 // The codes of PgBouncers that Regent manages.

@@ -21,6 +21,8 @@ type Report struct {
 	Foreign bool `json:"-"`
 	// TLS is set too if the reason is a TLS error.
 	TLS *TLSFailure `json:"-"`
+	// Misaddressed is the address at which it was asked, if that is known to be wrong. An assessment sets it.
+	Misaddressed string `json:"-"`
 	// Partial is set for Patroni or an older Regent, which reports only on its PostgreSQL.
 	Partial bool `json:"-"`
 
@@ -39,6 +41,11 @@ type Report struct {
 	Own Trouble `json:"own_trouble,omitzero"`
 	// Standstill is the advice if the member has long made no progress towards a role.
 	Standstill string `json:"standstill,omitempty"`
+	// Planned is zero if no planned change has begun on it lately. LastLeader is the last one that it has seen.
+	Planned    Planned         `json:"planned,omitzero"`
+	LastLeader events.NodeName `json:"last_leader,omitempty"`
+	// Remote is nil for an older Regent.
+	Remote *Remote `json:"remote,omitempty"`
 	// Unusable is why it can't apply the configuration.
 	Unusable string `json:"unusable,omitempty"`
 	// Rejected are the configured parameters that PostgreSQL doesn't get.
@@ -73,6 +80,8 @@ type Report struct {
 	// seen not to confirm WAL.
 	LocalCommit bool `json:"local_commit,omitempty"`
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
+	// Capacity is zero for an older Regent.
+	Capacity Capacity `json:"capacity,omitzero"`
 	// Unread are a primary's slots without a consumer.
 	Unread []UnreadSlot `json:"unread_slots,omitempty"`
 	// Retaining are the slots that retain very much WAL, with or without a consumer.
@@ -162,7 +171,10 @@ func ReportOf(s *fsm.State, answers bool) Report {
 	if s.Configuration.Done == s.Configuration.Ready {
 		r.Applied = &set.ConfigVersion
 	}
-	r.Path, r.Standstill, r.Own = s.Path, Standstill(s), hiddenTrouble(s)
+	r.Path, r.Standstill, r.Own, r.LastLeader = s.Path, Standstill(s), hiddenTrouble(s), s.Memory.Leader
+	if answers {
+		r.Capacity = Capacity{Senders: len(pg.Standbys), Slots: len(pg.Slots)}
+	}
 	r.TakesOver.Confirmed, r.TakesOver.Alone = s.TakeoverWaits()
 	if set.Site != "" { // only the outlook for sites needs it
 		r.ReplicateFrom = set.Tags.ReplicateFrom
@@ -285,8 +297,11 @@ func readHealthCheck(m events.Member, answer []byte) (Report, error) {
 }
 
 // settled reports whether the member is stable in its role, and its PostgreSQL answers.
-func (r Report) settled() bool {
-	return r.Answers && (r.Partial || r.Phase == fsm.Leading || r.Phase == fsm.Following || r.Phase == fsm.Relaying)
+func (r Report) settled() bool { return r.Answers && r.inRole() }
+
+// inRole reports whether the agent is not changing anything, so that PostgreSQL should answer.
+func (r Report) inRole() bool {
+	return r.Partial || r.Phase == fsm.Leading || r.Phase == fsm.Following || r.Phase == fsm.Relaying
 }
 
 // WouldNotStart reports whether the readiness check has found that PostgreSQL would not start again.

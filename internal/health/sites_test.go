@@ -103,7 +103,7 @@ var layouts = []struct {
 	{"the witness is cut from one standby", "e1 e2 w1 w2", "e1 e2 w1 w2 n1", func(c spread) { c.sync(remoteOnly, "w1"); c.miss("n1", "w2") },
 		"survives; survives; survives", "store-degraded", "can't be reached from w2"},
 	{"the witness is cut from the only standby", "e1 w1", "e1 w1 n1", func(c spread) { c.miss("n1", "w1") },
-		"outage; survives; survives", "store-degraded no-successor", "Repair the network between the store's voters."},
+		"outage; survives; survives", "store-degraded no-successor", "repair the network between them"},
 	{"the witness is cut from the primary", "e1 w1", "e1 w1 n1", func(c spread) { c.sync(remoteOnly, "w1"); c.miss("n1", "e1") },
 		"survives; survives; outage", "store-degraded", "If the leader died now: w1 would take over"},
 	{"two standbys' servers of etcd are apart", "e1 w1 n1", "e1 w1 n1", func(c spread) { c.etcd(); c.miss("etcd-n1", "w1") },

@@ -23,7 +23,7 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	case l.TLS != nil:
 		return nil, fmt.Errorf("the leader %s can't be asked from here (%s)", l.Member, l.Unreachable)
 	case !l.settled() || a.has(Suspended, ""):
-		return nil, errors.New(a.Problems[0].Finding())
+		return nil, errors.New(a.Groups[0].Finding())
 	}
 	request := events.FailoverRequest{Leader: a.Leader, Candidate: candidate}
 	rules := succession.Rules{Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", Paused: a.Rules.Paused}
@@ -68,9 +68,9 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	if lost := succession.LostSlots(l.Key.Slots, next.Key); lost != "" {
 		plan = append(plan, "These slots would be lost: "+lost+".")
 	}
-	for _, p := range a.Problems {
-		if p.Severity >= Warning {
-			plan = append(plan, p.Lines()...)
+	for _, g := range a.Groups {
+		if g.Severity >= Warning {
+			plan = append(plan, g.Lines()...)
 		}
 	}
 	return plan, nil

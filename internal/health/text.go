@@ -15,6 +15,30 @@ func (p Problem) Lines() []string {
 	return lines
 }
 
+// Lines formats a group for a terminal: the cause with its remedy, and below them the effects.
+func (g Group) Lines() []string {
+	lines := g.Problem.Lines()
+	lines[0] = strings.Replace(lines[0], "["+string(g.Code)+"]", g.Codes(), 1)
+	if len(g.Effects) > 0 {
+		lines = append(lines, "  As a result:")
+	}
+	for _, p := range g.Effects {
+		for _, line := range p.Lines() {
+			lines = append(lines, "    "+line)
+		}
+	}
+	return lines
+}
+
+// Codes returns the codes of the group's cause, each in brackets.
+func (g Group) Codes() string {
+	text := "[" + string(g.Code) + "]"
+	for _, code := range g.Also {
+		text += " [" + string(code) + "]"
+	}
+	return text
+}
+
 // Finding is the title with its cause.
 func (p Problem) Finding() string {
 	if p.Cause == "" {
@@ -27,6 +51,8 @@ func (p Problem) Finding() string {
 func (a Assessment) Overall() string {
 	switch {
 	case a.Severity < Warning:
+		return a.Headline
+	case a.Severity == Warning && a.Writable != Yes && slices.ContainsFunc(a.Groups, func(g Group) bool { return g.Code == PlannedChange }):
 		return a.Headline
 	case a.Writable == Unknown:
 		return "It is not known whether clients can write."
@@ -46,12 +72,12 @@ func (a Assessment) TellsOutlook() bool {
 	})
 }
 
-// Lines formats the verdict for a terminal, with the problems that show selects.
+// Lines formats the verdict for a terminal, with the groups that show selects by their cause.
 func (a Assessment) Lines(show func(Problem) bool) []string {
 	lines := []string{"Health: " + a.Overall()}
-	for _, p := range a.Problems {
-		if show(p) {
-			lines = append(lines, p.Lines()...)
+	for _, g := range a.Grouped() {
+		if show(g.Problem) {
+			lines = append(lines, g.Lines()...)
 		}
 	}
 	if summary := a.BackupSummary(); summary != "" {

@@ -8,8 +8,9 @@ import (
 // TLSFailure is why TLS kept a member from being asked. Cause and Remedy are phrases.
 type TLSFailure struct{ Cause, Remedy string }
 
-// down reports whether the member seems to be down. One that answers with a TLS error doesn't.
-func (r Report) down() bool { return r.Unreachable != "" && r.TLS == nil }
+// down reports whether the member seems to be down. One that answers with a TLS error doesn't, nor one that was
+// asked at a wrong address.
+func (r Report) down() bool { return r.Unreachable != "" && r.TLS == nil && r.Misaddressed == "" }
 
 // checkTLS reports a member that a TLS error hides.
 func (a *assessor) checkTLS(r Report, severity Severity) {

@@ -30,7 +30,7 @@ func TestAMemberBehindATLSErrorIsNotCalledDown(t *testing.T) {
 		a := Assess(*w.Cluster)
 		text := strings.Join(a.Lines(func(Problem) bool { return true }), "\n")
 		if a.Severity != c.severity || a.Writable != c.writable || len(a.Problems) != len(hidden) || !strings.Contains(text, c.successor) ||
-			strings.Count(text, "[tls-failed]") != len(hidden) || !strings.Contains(text, "its authority is unknown.\n  -> Set ctl.cacert.") {
+			strings.Count(text, "[tls-failed]") != 1 || !strings.Contains(text, "its authority is unknown.\n  -> Set ctl.cacert.") {
 			t.Errorf("%s: %s, writable: %s\n%s", name, a.Severity, a.Writable, text)
 		}
 	}

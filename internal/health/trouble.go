@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,6 +32,8 @@ const (
 	AwaitsFounders TroubleKind = "awaits-founders"
 	// JustStopped is a NotStreaming whose cause is outdated, because the standby still streamed at its last decision.
 	JustStopped TroubleKind = "just-stopped"
+	// LacksData is a NoPrimary of a member that has yet to copy the data. What it is doing meanwhile is no part of the cause.
+	LacksData TroubleKind = "lacks-data"
 )
 
 func trouble(code Code, cause, remedy string) Trouble {
@@ -73,11 +76,21 @@ func clusterTrouble(s *fsm.State) Trouble {
 	case s.Store.DownSince != 0 && awaitsFounders(s.Store.Why):
 		return Trouble{Code: StoreUnreachable, Kind: AwaitsFounders, Cause: s.Store.Why, Remedy: startFounders}
 	case s.Store.DownSince != 0:
-		return trouble(StoreUnreachable, "the store doesn't answer: "+s.Store.Why,
+		return trouble(StoreUnreachable, "the store doesn't answer: "+plainStoreError(s.Store.Why),
 			"Bring back a majority of the store's servers, or the network to them. Without it a primary stops when its lease ends, "+
 				"unless failsafe mode holds it.")
 	}
 	return holdupTrouble(s)
+}
+
+// storeLayers matches what precedes the cause in a store's error: the request, and its class.
+var storeLayers = regexp.MustCompile(`^(\w+: )?(outcome unknown|store unavailable): (call )?`)
+
+var storeJargon = strings.NewReplacer("context deadline exceeded", "no answer came in time",
+	"leadership lost while committing log", "it has lost its majority")
+
+func plainStoreError(why string) string {
+	return storeJargon.Replace(storeLayers.ReplaceAllString(why, ""))
 }
 
 // holdupTrouble is what keeps this member from the free leader lock, unless that is a moment of an ordinary failover.
@@ -91,13 +104,21 @@ func holdupTrouble(s *fsm.State) Trouble {
 		return trouble(OrphanedPrimary, "", cmp.Or(h.Advice, waitForElection))
 	case !free || !lasts:
 		return Trouble{}
-	case h.Ends == succession.ByPostgres && s.Postgres.State.Data.Content == events.DataEmpty:
-		return trouble(NoPrimary, "", "A member that has the data must lead first. If none has it any more, restore a backup.")
+	case h.Ends == succession.ByPostgres && (s.Postgres.State.Data.Content == events.DataEmpty || s.Phase == fsm.Cloning):
+		return Trouble{Code: NoPrimary, Kind: LacksData, Cause: string(s.Self) + " has no complete copy of the data", Remedy: startOneWithData(s)}
 	case h.Ends == succession.ByPostgres:
 		own := memberTrouble(s)
 		return trouble(NoPrimary, own.Cause, cmp.Or(own.Remedy, h.Advice))
 	}
 	return trouble(NoPrimary, cmp.Or(h.Why, s.Race.Verdict), cmp.Or(h.Advice, waitForElection))
+}
+
+func startOneWithData(s *fsm.State) string {
+	const restore = "If none has it any more, restore a backup."
+	if last := s.Memory.Leader; last != "" && last != s.Self {
+		return fmt.Sprintf("Start %s, or another member that has the data. %s", last, restore)
+	}
+	return "A member that has the data must lead first. " + restore
 }
 
 const fixAndWait = "Fix what the reason names; PostgreSQL's log says more. It is tried again by itself."
@@ -167,11 +188,8 @@ func memberTrouble(s *fsm.State) Trouble {
 		return trouble(NotStreaming, s.ArchiveWait(), archiveRemedy(s))
 	case pg.Advancing:
 		return Trouble{}
-	case pg.Hung && pg.Stopping:
-		return trouble(PostgresStalled, pg.Why, "PostgreSQL has not finished its shutdown. If that waits for archive_command, the agent's log "+
-			"has the `kill` command that ends the wait. Otherwise look at the host's disks and memory.")
-	case rule == "unresponsive" || pg.Hung:
-		return trouble(PostgresStalled, pg.Why, "PostgreSQL hangs: look at the host's disks and memory.")
+	case (rule == "unresponsive" || pg.Hung) && !justMoved(s):
+		return trouble(PostgresStalled, pg.Why, hangRemedy(pg))
 	case rule == "pause-after-failure" || rule == "again":
 		return trouble(OperationFailing, "", failureRemedy(s.Rejoin.Why, leaderless, reinit))
 	case leaderless && s.Phase == fsm.Starting && s.Rejoin.Starts > 1 && !pg.Ready: // the cause outlasts each new attempt
@@ -184,6 +202,32 @@ func memberTrouble(s *fsm.State) Trouble {
 				"If only pg_rewind's login is refused, "+reinit+" works without it.")
 	}
 	return replicationTrouble(s, rule, reinit)
+}
+
+// moveWithin is how long PostgreSQL may take to stop or to start before that counts as a hang.
+const moveWithin = 10 * time.Second
+
+// justMoved reports whether the agent has only just begun to stop or start PostgreSQL, which therefore doesn't answer.
+func justMoved(s *fsm.State) bool {
+	began := s.Since
+	if slices.Contains([]fsm.Phase{fsm.Leading, fsm.Following, fsm.Relaying}, s.Phase) {
+		if s.Op == nil || s.Op.Kind != (fsm.RestartStandby{}).Kind() {
+			return false
+		}
+		began = s.Op.Since
+	}
+	return s.Now.Sub(began) < moveWithin
+}
+
+func hangRemedy(pg events.PostgresState) string {
+	switch {
+	case pg.Stopping:
+		return "PostgreSQL has not finished its shutdown. If that waits for archive_command, the agent's log " +
+			"has the `kill` command that ends the wait. Otherwise look at the host's disks and memory."
+	case pg.PID == 0 || pg.Why == "not listening":
+		return "If PostgreSQL has just ended, wait: the agent starts it again. Otherwise look at its log, and at the host's disks and memory."
+	}
+	return "PostgreSQL hangs: look at the host's disks and memory."
 }
 
 // archiveRemedy says what ends a member's wait for restore_command.

@@ -40,7 +40,7 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 		s.Postgres.State.Blocked = true
 		return s
 	}
-	lingers := fsm.State{Phase: fsm.Demoting}
+	lingers := fsm.State{Phase: fsm.Demoting, Now: events.Instant(moveWithin)}
 	lingers.Postgres.State = events.PostgresState{Running: true, Hung: true, Stopping: true, Why: "shutting down"}
 	for _, c := range []struct {
 		state  fsm.State

@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/fsm/quorum"
 )
 
-// checkWrites answers whether clients can write. Any answer but yes comes with a critical problem, except in a standby cluster.
+// checkWrites answers whether clients can write. Any answer but yes comes with a critical problem, except in a standby cluster
+// and during a planned change.
 func (a *assessor) checkWrites() {
 	primaries := a.members(func(r Report) bool { return r.Primary })
 	if len(primaries) > 1 {
@@ -28,6 +29,9 @@ func (a *assessor) checkWrites() {
 			fmt.Sprintf("`regent %s --resume` shows its progress, and `--revert` undoes it.", a.Change.Kind))
 	case a.Leader == "":
 		a.checkLeaderless(primaries)
+	case a.leader.Misaddressed != "":
+		a.Writable = Unknown
+		a.checkAddress(a.leader, LeaderUnreachable, Critical)
 	case a.leader.TLS != nil:
 		a.Writable = Unknown
 		a.checkTLS(a.leader, Critical)
@@ -46,7 +50,10 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	if len(primaries) > 0 || len(a.members(func(r Report) bool { return r.Unreachable == "" })) == 0 {
 		a.Writable = Unknown
 	}
-	r, known := a.troubled(OrphanedPrimary, StoreUnreachable, NoPrimary)
+	r, known := a.troubled(OrphanedPrimary, NoPrimary)
+	if cut, is := a.troubled(StoreUnreachable); is && r.Trouble.Code != OrphanedPrimary && (a.allLackStore() || cut.Trouble.Kind != "") {
+		r, known = cut, true
+	}
 	standing := a.members(func(r Report) bool { return r.Standstill != "" })
 	misconfigured := a.members(func(r Report) bool { return r.Unusable != "" })
 	switch {
@@ -64,6 +71,8 @@ func (a *assessor) checkLeaderless(primaries []events.NodeName) {
 	case len(misconfigured) > 0 && len(misconfigured) == len(a.members(func(r Report) bool { return r.Unreachable == "" })):
 		a.add(NoPrimary, Critical, "", "Nobody leads.", "no member can apply the configuration: "+a.report(misconfigured[0]).Unusable,
 			cmp.Or(a.nearestToLead().leaderlessRemedy(), repairConfig))
+	case len(a.members(func(r Report) bool { return r.Misaddressed != "" })) > 0 && !a.allLackStore():
+		a.add(NoPrimary, Critical, "", "Nobody leads.", "the members can't ask each other", a.addressRemedy())
 	case known:
 		if r.Trouble.Code == NoPrimary {
 			r.Trouble = a.rootOf(a.nearestToLead())
@@ -139,6 +148,9 @@ func (a *assessor) checkUnreachableLeader() {
 	switch {
 	case a.Rules.Paused:
 		remedy = "Maintenance mode is on, so nobody takes over: bring it back, or run `regent resume`."
+	case a.StoreError != "" && a.storeElects():
+		remedy = "Wait: the store elects a new leader of its own, and then another member takes over. " +
+			"If that lasts, check the network between the members that are left."
 	case a.StoreError != "":
 		remedy = "Nobody can take over without the store. " + restoreStore
 	case a.LeaderMissed > 2*a.Rules.TTL:
@@ -146,7 +158,7 @@ func (a *assessor) checkUnreachableLeader() {
 	case a.successor().winner.Member == "":
 		remedy = "Bring it back: no other member is known to be able to take over."
 	}
-	a.add(LeaderUnreachable, Critical, a.Leader, fmt.Sprintf("The leader %s doesn't answer.", a.Leader), cause, remedy)
+	a.add(LeaderUnreachable, Critical, a.Leader, fmt.Sprintf("The leader %s doesn't answer.", a.Leader), cause, remedy+a.addressHint(a.Leader))
 }
 
 // checkUnsettledLeader is for a leader that answers, and has no running primary.
@@ -162,14 +174,18 @@ func (a *assessor) checkUnsettledLeader() {
 	case t.Code == StoreUnreachable:
 		a.add(t.Code, Critical, l.Member, fmt.Sprintf("%s can't reach the store, and has stopped being the primary.", l.Member),
 			t.Cause, t.Remedy)
+	case t.Code == NotStreaming && l.Phase == fsm.Following && l.Key.Stranded == "": // it has just been handed the leader lock
+		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("%s is taking over.", l.Member), l.Reason, waitRemedy(l))
 	case t.Code != "" && t.Code != SlotLostChanges:
 		a.add(t.Code, Critical, l.Member, l.troubleTitle(), t.Cause, t.Remedy)
-	case !l.Answers && l.Key.State == "running":
+	case !l.Answers && l.Key.State == "running" && l.inRole():
 		a.Writable = Unknown
 		a.add(PostgresStalled, Critical, l.Member, fmt.Sprintf("PostgreSQL on the leader %s doesn't answer in time.", l.Member), "", checkLoad)
 	case a.Rules.Paused:
 		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("The leader %s has no running primary.", l.Member), "maintenance mode is on",
 			"Start PostgreSQL there, or end maintenance mode: `regent resume`.")
+	case l.Phase == fsm.Leading && !l.Answers: // the agent has yet to decide
+		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("PostgreSQL on the leader %s is down.", l.Member), "", waitRemedy(l))
 	default:
 		a.add(NoPrimary, Critical, l.Member, l.activity(), l.Reason, waitRemedy(l))
 	}
@@ -180,7 +196,7 @@ func (a *assessor) checkCommits() {
 	l := a.leader
 	standby := func(name events.NodeName) Report {
 		i := slices.IndexFunc(a.Reports, func(r Report) bool { return quorum.Same(events.NodeName(events.StandbyName(r.Member)), name) })
-		if i < 0 || a.Reports[i].TLS != nil {
+		if i < 0 || a.Reports[i].Unreachable != "" && !a.Reports[i].down() {
 			return Report{Answers: true} // only the primary's report is available
 		}
 		return a.Reports[i]
@@ -258,7 +274,12 @@ func (a *assessor) checkStore() {
 	if slices.Contains(cut, a.Leader) && !a.leader.Failsafe && !a.Rules.Paused {
 		severity = Critical // the primary is about to stop
 	}
-	a.add(StoreUnreachable, severity, "", title, cmp.Or(r.Trouble.Cause, a.StoreError), cmp.Or(r.Trouble.Remedy, restoreStore))
+	remedy := cmp.Or(r.Trouble.Remedy, restoreStore)
+	if len(cut) > 0 && !a.allLackStore() && a.StoreError == "" && r.Trouble.Kind == "" {
+		remedy = fmt.Sprintf("Check the network between %s and the store's servers. If the other members lose the store too, "+
+			"bring back a majority of its servers.", list(cut))
+	}
+	a.add(StoreUnreachable, severity, "", title, cmp.Or(r.Trouble.Cause, a.StoreError), remedy)
 }
 
 // checkStoreServers reports the store's servers that are down or cut off from some members, while it still has a majority.

@@ -46,25 +46,13 @@ type Report struct {
 	Member   string    `json:"member,omitempty"`
 	Status   Level     `json:"status"`
 	Findings []Finding `json:"findings"`
+	// In the text, groups stand for the findings in grouped.
+	groups  []paragraph
+	grouped []Finding
 }
 
 // ExitCode is that of a monitoring plugin: 0, 1 for warnings, 2 for what is critical.
 func (r Report) ExitCode() int { return int(max(r.Status-Note, 0)) }
-
-// String is the report for people. Its first line is the verdict, which monitoring shows.
-func (r Report) String() string {
-	var b strings.Builder
-	count := map[Level]int{}
-	for _, f := range r.Findings {
-		count[f.Level]++
-		fmt.Fprintf(&b, "%-9s%-14s%s\n", f.Level, f.Check, f.Text)
-		if f.Advice != "" {
-			fmt.Fprintf(&b, "%23s-> %s\n", "", f.Advice)
-		}
-	}
-	return fmt.Sprintf("%s: cluster %s, seen from %s: %d critical, %d warning, %d note\n\n%s", strings.ToUpper(r.Status.String()),
-		cmp.Or(r.Cluster, "?"), cmp.Or(r.Member, "outside"), count[Critical], count[Warning], count[Note], &b)
-}
 
 // check is one named check. Its function adds findings to the exam, and returns the text to show if it adds none.
 type check struct {
@@ -158,6 +146,7 @@ func (f *facts) runChecks(skip []string) Report {
 		}
 	}
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return cmp.Compare(b.Level, a.Level) })
+	e.group(&r)
 	return r
 }
 

@@ -14,6 +14,7 @@ var topics = map[health.Code]string{
 	health.NoPrimary: "members", health.LeaderUnreachable: "members", health.MemberUnreachable: "members", health.Suspended: "members",
 	health.MemberNotReady: "members", health.NotStreaming: "members", health.Lagging: "members", health.TLSFailed: "members",
 	health.RestartPending: "parameters", health.ParameterRejected: "parameters", health.WouldNotStart: "parameters",
+	health.WALSendersExhausted: "parameters", health.SlotsExhausted: "parameters", health.StandbyClusterIgnored: "configuration",
 	health.SlotLostChanges: "slots", health.SlotWouldBeLost: "slots", health.SlotUnread: "slots", health.SlotRetainsWAL: "slots",
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",
 	health.BackupFailed: "backups", health.BackupOverdue: "backups", health.BackupMissing: "backups", health.BackupUnknown: "backups",
@@ -32,6 +33,7 @@ var silenced = []health.Code{
 	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
 	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired, health.PlanOutdated,
+	health.WALSendersExhausted, health.SlotsExhausted, health.StandbyClusterIgnored,
 }
 
 // assess makes the assessment that `regent list` and the web page show. Without the store it is that of this host's

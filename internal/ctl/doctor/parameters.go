@@ -112,11 +112,13 @@ func (e *exam) replication(m *member) {
 			then("regent edit-config -p synchronous_commit=on")
 	}
 	if have := s.Number("max_wal_senders"); have < others+2 {
-		e.say(Warning, "max_wal_senders is %d on %s: the other members need %d, and a copy 2 more", have, m.Name, others).
+		e.report(health.FaultOf(m.Name, health.WALSendersExhausted), Warning,
+			"max_wal_senders is %d on %s: the other members need %d, and a copy 2 more", have, m.Name, others).
 			then("regent edit-config -p max_wal_senders=%d, and restart", others+8)
 	}
 	if have, need := s.Number("max_replication_slots"), max(others, int64(len(s.Slots))); e.shared.UseSlots && have <= need {
-		e.say(Warning, "max_replication_slots is %d on %s, and %d are needed now: none is left for a copy or a new member", have, m.Name, need).
+		e.report(health.FaultOf(m.Name, health.SlotsExhausted), Warning,
+			"max_replication_slots is %d on %s, and %d are needed now: none is left for a copy or a new member", have, m.Name, need).
 			then("regent edit-config -p max_replication_slots=%d, and restart", need+8)
 	}
 	if !e.shared.UseSlots && m.server.Standby && s.Settings["restore_command"] == "" {

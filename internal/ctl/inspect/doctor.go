@@ -67,7 +67,8 @@ func doctorCommand(a *session.App) *cobra.Command {
 				return ctx.Err()
 			}
 			if format == "pretty" {
-				a.Printf("%s", session.Printable(report.String()))
+				screen := a.ScreenOf(a.Env.Out)
+				a.Printf("%s", screen.Paint(session.Printable(report.Text(screen.Wrap))))
 			} else if err := json.NewEncoder(a.Env.Out).Encode(report); err != nil {
 				return fmt.Errorf("print the report: %w", err)
 			}

@@ -119,7 +119,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 // printAnswer keeps the answer on one screen of a terminal.
 func printAnswer(a *session.App, answer story.Answer, o whyOptions, when time.Time) {
 	if a.Env.Terminal && !o.details {
-		a.Printf("%s", answer.Screen(when.Location()))
+		a.Printf("%s", a.ScreenOf(a.Env.Out).Paint(answer.Screen(when.Location())))
 		return
 	}
 	a.Printf("%s", answer.Text(when.Location()))

@@ -19,12 +19,12 @@ func tellsHealth(a *session.App, o listOptions) bool {
 // tellHealth prints the cluster's health after the table of members. It writes to stderr, because scripts parse stdout
 // as patronictl's. A healthy cluster is reported only on a terminal.
 func tellHealth(a *session.App, c session.Cluster, verdict health.Assessment) {
-	for i, p := range verdict.Problems {
+	verdict = verdict.Reworded(func(p *health.Problem) {
 		m, _ := c.Find(p.Member)
 		if p.Code == health.NotStreaming && m.Stranded != "" || p.Code == health.WatchdogBroken && m.Barred != "" {
-			verdict.Problems[i].Cause = "" // it is in the footers
+			p.Cause = "" // it is in the footers
 		}
-	}
+	})
 	if verdict.Severity >= health.Warning || a.Env.Terminal {
 		printHealth(a, verdict, inFooters)
 	}
@@ -46,7 +46,8 @@ func tellHealthWithoutStore(ctx context.Context, a *session.App, scope string, o
 
 func printHealth(a *session.App, verdict health.Assessment, told []health.Code) {
 	show := func(p health.Problem) bool { return p.Severity >= health.Warning && !slices.Contains(told, p.Code) }
+	screen := a.ScreenOf(a.Env.Err)
 	for _, line := range verdict.Lines(show) {
-		a.Errorf(" %s\n", session.Printable(line))
+		a.Errorf("%s\n", screen.Line(" "+session.Printable(line)))
 	}
 }

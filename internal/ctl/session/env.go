@@ -29,6 +29,8 @@ type Env struct {
 	MemberFile string
 	// Terminal is set if Out is a terminal, whose screen may be cleared.
 	Terminal bool
+	// Columns returns the width of Out or Err, or 0 if that is no terminal. It may be nil.
+	Columns func(io.Writer) int
 	// Now gives the time in the operator's zone.
 	Now func() time.Time
 	// Open connects to the store. The command closes it.

@@ -64,6 +64,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 		r.StoreHeard = c.now.Sub(at)
 	}
 	r.Certificates, r.Poolers, r.Plan = certificates, s.knownPoolers(), s.opt.Plan()
+	r.Planned, r.Remote = s.opt.Planned.Recent(c.now), survey.Remote([]byte(c.state.Settings.BootstrapConfig))
 	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()
@@ -82,12 +83,18 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	}
 	if b.Code != "" {
 		r.Trouble = health.Trouble{Code: b.Code, Kind: troubleKind(b.Code, decided, &c.state), Cause: b.Why, Remedy: b.Do}
+		if b.Code == health.StoreUnreachable || r.Trouble.Kind == health.LacksData { // the last decision adds nothing
+			r.Trouble.Cause = s.opt.Secrets.Text(health.TroubleOf(&c.state).Cause)
+		}
 	}
 	if a := c.state.Postgres.State.Archive; a.Waiting > 0 {
 		r.Key.Archive, r.ArchiveWait = scrub.Messages(s.opt.Secrets, a), max(s.wall().Sub(time.Unix(a.Since, 0)), 0)
 	}
 	if s.opt.Readiness != nil {
 		r.Readiness = new(s.opt.Readiness())
+		if limits := r.Readiness.Ages; limits != nil && r.Answers {
+			r.Capacity.MaxSenders, r.Capacity.MaxSlots = limits.MaxSenders, limits.MaxSlots
+		}
 		r.Readiness.Findings = slices.Clone(r.Readiness.Findings)
 		for i, f := range r.Readiness.Findings {
 			r.Readiness.Findings[i].Cause, r.Readiness.Findings[i].Remedy = s.opt.Secrets.Text(f.Cause), s.opt.Secrets.Text(f.Remedy)

@@ -97,6 +97,8 @@ type Options struct {
 	Backups func(storeAnswers bool) *health.BackupReport
 	// Plan returns the plan with which this member runs, or nil. It may be nil.
 	Plan func() *health.Plan
+	// Planned knows the planned changes. It may be nil.
+	Planned *health.PlannedWatch
 	// StoreDown returns the store's servers that are known to be down. It may be nil.
 	StoreDown func() []health.StoreServer
 	// StoreVoters returns the store's voters, if they are known and matter to the assessment. It may be nil.

@@ -61,7 +61,8 @@ func (s *Server) why(ctx context.Context, r *request) *reply {
 		if p := s.opt.Progress(); p != nil {
 			answer.Brief.Why += " (" + withoutGoneSource(*p, state, verdict).String() + ")"
 		}
-		answer.Brief, answer.Health, answer.Failover, answer.Outage = answer.Brief.Within(verdict), &verdict, failover, outage
+		answer.Brief = answer.Brief.Within(state.Self, verdict)
+		answer.Health, answer.Failover, answer.Outage = &verdict, failover, outage
 		answer.Continue(state.Self, state.Last, under, last)
 	case under.Count > 0 && !at.Before(time.Unix(0, under.Since)):
 		// The time lies in the current quiet stretch.

@@ -56,6 +56,11 @@ type siteTeller interface {
 	Sites() map[string]events.Site
 }
 
+// selfAware is a store that knows its servers without a majority: the embedded one.
+type selfAware interface {
+	KnownServers() []dcs.Server
+}
+
 func (c *StoreChecker) noteVoters(servers []dcs.Server) {
 	var sites map[string]events.Site
 	teller, embedded := c.store.(siteTeller)
@@ -94,7 +99,9 @@ func (c *StoreChecker) check(ctx context.Context) time.Duration {
 	if s := c.snapshot(); s == nil || s.Store.DownSince != 0 {
 		c.suspects = nil
 		c.latest.Store(new([]health.StoreServer))
-		c.voters.Store(new([]health.StoreVoter))
+		if embedded, is := c.store.(selfAware); is { // the voters then show whose absence is the cause
+			c.noteVoters(embedded.KnownServers())
+		}
 		return idlePoll
 	}
 	ctx, cancel := context.WithTimeout(ctx, serversTimeout)

@@ -47,7 +47,7 @@ func TestAServerOfTheStoreIsReportedWhileItIsDown(t *testing.T) {
 		if got := c.Down(); len(got) != step.down {
 			t.Errorf("%s: down are %v", step.name, got)
 		}
-		if got := c.Voters(); (len(got) > 0) != (state.Store.DownSince == 0) {
+		if got := c.Voters(); len(got) != 1 {
 			t.Errorf("%s: the reported voters are %v", step.name, got)
 		}
 	}

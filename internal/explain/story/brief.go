@@ -135,12 +135,15 @@ var layers = regexp.MustCompile(
 	"(?:judge|check for) divergence: unavailable: |failed to connect to `[^`]*`: \\S+ \\S+ dial error: dial tcp |, I am \\S+$")
 
 // Plain removes the parts of a reason that only a developer needs.
-func Plain(reason string) string { return jargon.Replace(layers.ReplaceAllString(reason, "")) }
+func Plain(reason string) string {
+	return strings.TrimSuffix(jargon.Replace(layers.ReplaceAllString(reason, "")), ": ")
+}
 
 var jargon = strings.NewReplacer(
 	"judge is under way", "its history is being compared with the leader's", "start-standby is under way", "PostgreSQL is starting",
 	"restart-standby is under way", "PostgreSQL is being restarted to change its upstream",
-	"switchover: to ", "a switchover was asked for, to ",
+	"follow is under way", "it is changing its upstream", "verdict: follow", "its history fits the leader's",
+	"rewind is under way", "pg_rewind is running", "switchover: to ", "a switchover was asked for, to ",
 )
 
 var phaseWords = map[fsm.Phase]string{
@@ -177,8 +180,17 @@ func doing(s *fsm.State) (activity, whoLeads string) {
 	}
 }
 
-// Within keeps a member's brief from saying that nothing needs to be done while the cluster has a problem.
-func (b Brief) Within(a health.Assessment) Brief {
+// Within fits a member's advice to what is known of the whole cluster. It doesn't say that nothing needs to be done while the
+// cluster has a problem, and for a trouble that follows from another it gives the remedy of that one.
+func (b Brief) Within(member events.NodeName, a health.Assessment) Brief {
+	for _, g := range a.Groups {
+		if slices.ContainsFunc(g.Covers[1:], func(i int) bool {
+			p := a.Problems[i]
+			return p.Code == b.Code && (p.Member == member || p.Member == "")
+		}) && slices.ContainsFunc(g.Effects, func(p health.Problem) bool { return p.Code == b.Code && p.Remedy == "" }) {
+			b.Do = g.Remedy
+		}
+	}
 	if a.Severity >= health.Warning && (b.NeedsNoAction() || b.Urgency == NotUrgent && !b.Trouble) {
 		b.Urgency, b.Do = "", "See the cluster's problems."
 	}
@@ -192,9 +204,7 @@ func (b Brief) withoutWhat(line string) string {
 
 // beyond returns the assessment without the words that the brief of that member has already said.
 func (b Brief) beyond(member events.NodeName, a health.Assessment) health.Assessment {
-	a.Problems = slices.Clone(a.Problems)
-	for i := range a.Problems {
-		p := &a.Problems[i]
+	return a.Reworded(func(p *health.Problem) {
 		// The brief may be newer than the assessment, so a passing state may be worded differently.
 		same := strings.HasPrefix(b.What, strings.TrimSuffix(p.Title, ".")) && p.Title != ""
 		if same || p.Member == member && p.Code == health.MemberNotReady && !b.Trouble {
@@ -206,6 +216,5 @@ func (b Brief) beyond(member events.NodeName, a health.Assessment) health.Assess
 		if p.Remedy == b.Do {
 			p.Remedy = ""
 		}
-	}
-	return a
+	})
 }

@@ -33,7 +33,7 @@ func TestASummarySaysEachThingOnce(t *testing.T) {
 		c.problem.Severity = health.Warning
 		verdict := health.Assessment{Severity: health.Warning, Headline: "b is the primary. " + c.problem.Title, Leader: "b",
 			Writable: health.Yes, Failover: health.Failover{Successor: "a"}, Problems: []health.Problem{c.problem}}
-		text := Answer{Member: "a", Brief: c.brief.Within(verdict), Health: &verdict}.summary(time.UTC)
+		text := Answer{Member: "a", Brief: c.brief.Within("a", verdict), Health: &verdict}.summary(time.UTC)
 		for _, words := range c.once {
 			if strings.Count(text, words) != 1 || strings.Contains(text, "Nothing") {
 				t.Errorf("%q is not said once, or nothing is to be done:\n%s", words, text)

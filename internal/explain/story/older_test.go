@@ -16,7 +16,7 @@ func givesWay(t *testing.T, answer string) bool {
 	if err := json.Unmarshal([]byte(answer), &b); err != nil {
 		t.Fatal(err)
 	}
-	return b.Within(health.Assessment{Severity: health.Warning}).Do != b.Do
+	return b.Within("a", health.Assessment{Severity: health.Warning}).Do != b.Do
 }
 
 func TestBriefsOfOlderReleasesAreUnderstoodByTheirText(t *testing.T) {

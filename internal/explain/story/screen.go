@@ -80,13 +80,16 @@ func (s *screen) addHealth(a Answer) {
 	verdict := a.Brief.beyond(a.Member, *a.Health)
 	lines := verdict.Lines(func(health.Problem) bool { return false })
 	s.add("", a.Brief.withoutWhat(lines[0]))
-	for _, p := range verdict.Problems {
+	for _, p := range verdict.Grouped() {
 		if p.Severity < health.Warning {
 			continue
 		}
 		shown := shownProblem{finding: s.add("", p.Lines()[0]), remedy: &paragraph{}}
 		if p.Remedy != "" {
 			shown.remedy = s.add("  -> ", p.Remedy)
+		}
+		if len(p.Effects) > 0 {
+			s.extras = append(s.extras, s.addEffects(p.Effects))
 		}
 		p.Cause = ""
 		shown.title = p.Lines()[0]
@@ -103,6 +106,17 @@ func (s *screen) addHealth(a Answer) {
 	}
 	s.all, s.extras = append(s.all, sites), append(s.extras, sites)
 	s.add("", "")
+}
+
+func (s *screen) addEffects(effects []health.Problem) *paragraph {
+	all := s.add("  ", "As a result:")
+	for _, p := range effects {
+		all.rows = append(all.rows, wrap("    ", p.Lines()[0])...)
+		if p.Remedy != "" {
+			all.rows = append(all.rows, wrap("      -> ", p.Remedy)...)
+		}
+	}
+	return all
 }
 
 func (s *screen) addDecision(a Answer, zone *time.Location) {
@@ -178,15 +192,21 @@ func (s *screen) rows() (rows []string) {
 // word is a word, or a command in backticks.
 var word = regexp.MustCompile("[^\\s`]*`[^`]+`\\S*|\\S+")
 
-// wrap breaks a text into rows behind its label. It never breaks a path or a command, so that they can be copied.
-func wrap(label, text string) []string {
-	indent := strings.Repeat(" ", max(len(label), 2))
+func wrap(label, text string) []string { return Wrap(label, text, screenColumns) }
+
+// Wrap breaks a text into rows behind its label. It never breaks a path or a command, so that they can be copied.
+func Wrap(label, text string, columns int) []string {
+	indent := strings.Repeat(" ", len(label))
+	if strings.TrimSpace(label) == "" {
+		indent += "  "
+	}
+	folds := func(row string) int { return max(utf8.RuneCountInString(row)-1, 0) / columns }
 	rows := []string{label}
 	for i, w := range word.FindAllString(oneLine(text), -1) {
 		switch last := &rows[len(rows)-1]; {
 		case i == 0:
 			*last += w
-		case height([]string{*last + " " + w}) == height([]string{*last}):
+		case folds(*last+" "+w) == folds(*last):
 			*last += " " + w
 		default:
 			rows = append(rows, indent+w)

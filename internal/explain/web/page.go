@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 	"strings"
@@ -58,7 +59,7 @@ type page struct {
 type card struct {
 	events.Member
 	*chronicle.Present
-	Title, Class, Lag, Link, Address, Why, Do string
+	Title, Class, Lag, Link, Address, Seen, Why, Do string
 	// Unwell is set if the member answers, and has a problem. Its badge then doesn't have the colour of its role.
 	Unwell bool
 }
@@ -94,8 +95,9 @@ func (p page) Cards() (cards []card) {
 		if u, err := url.Parse(m.APIURL); err == nil && c.Present != nil && c.Name != p.State.Self {
 			c.Link = u.Scheme + "://" + u.Host + "/ui?last=" + p.Window.Name
 		}
-		if up, ok := m.Upstream(); ok {
-			c.Address = up.Addr()
+		c.Address = p.address(a.Member)
+		if c.Class == "outage" {
+			c.Seen = p.lastSeen(a.Member)
 		}
 		if c.Present != nil && (c.Brief.Trouble || c.Class != "primary") {
 			c.Why = c.Brief.Why
@@ -119,6 +121,37 @@ func (p page) Cards() (cards []card) {
 	return cards
 }
 
+// address returns that of a member's PostgreSQL. It is remembered after the member's key has gone.
+func (p page) address(name events.NodeName) string {
+	for _, m := range slices.Concat(p.View.Members, p.State.Peers()) {
+		if up, known := m.Upstream(); known && m.Name == name {
+			return up.Addr()
+		}
+	}
+	return ""
+}
+
+// lastSeen says when the key of a member that doesn't answer was last in the store. A key outlasts a dead host by up to a ttl.
+func (p page) lastSeen(name events.NodeName) string {
+	s := p.State
+	_, there := p.View.Member(name)
+	left := slices.IndexFunc(s.Memory.Departures, func(d fsm.Departure) bool { return d.Name == name })
+	var at time.Time
+	switch {
+	case there && s.Store.DownSince == 0:
+		return "its key is still in the DCS"
+	case there:
+		at = time.Unix(0, s.Wall).Add(-s.Now.Sub(s.Store.DownSince))
+	case left >= 0:
+		at = time.Unix(0, s.Memory.Departures[left].Wall)
+	case s.Memory.Leader == name && s.Memory.FreeWall != 0:
+		at = time.Unix(0, s.Memory.FreeWall)
+	default:
+		return "not known"
+	}
+	return fmt.Sprintf("before %s (%s ago)", p.Clock(at), max(p.Until.Sub(at), time.Second).Round(time.Second))
+}
+
 // lag prefers the leader's own measurement, because the positions in the store are from different times.
 func (p page) lag(m events.Member) int64 {
 	if samples := p.Account(p.View.Leader.Name).Samples; len(samples) > 0 {
@@ -132,13 +165,20 @@ func (p page) lag(m events.Member) int64 {
 type headline struct {
 	story.Brief
 	Class string
+	// Also and Effects are those of the worst group.
+	Also    []health.Code
+	Effects []health.Problem
 }
 
 // Headline is the cluster's worst problem, or that it has none.
 func (p page) Headline() headline {
-	h := headline{story.Brief{What: p.Health.Headline}, "primary"}
+	h := headline{Brief: story.Brief{What: p.Health.Headline}, Class: "primary"}
+	if p.Health.Writable != health.Yes && !p.standbyCluster() { // a planned change
+		h.Class = "moving"
+	}
 	if p.Health.Severity >= health.Warning {
-		worst := p.Health.Problems[0]
+		worst := p.Health.Grouped()[0]
+		h.Also, h.Effects = worst.Also, worst.Effects
 		h.Code, h.Why, h.Do, h.Class = worst.Code, worst.Cause, worst.Remedy, "moving"
 	}
 	if p.Health.Severity == health.Critical {
@@ -147,9 +187,11 @@ func (p page) Headline() headline {
 	return h
 }
 
-// Further returns the warnings and critical problems after the headline's. Notes are shown on the members' cards.
-func (p page) Further() []health.Problem {
-	all := slices.DeleteFunc(slices.Clone(p.Health.Problems), func(found health.Problem) bool { return found.Severity < health.Warning })
+func (p page) standbyCluster() bool { return p.State.Settings.Standby != nil }
+
+// Further returns the warnings and critical groups after the headline's. Notes are shown on the members' cards.
+func (p page) Further() []health.Group {
+	all := slices.DeleteFunc(slices.Clone(p.Health.Grouped()), func(g health.Group) bool { return g.Severity < health.Warning })
 	return all[min(len(all), 1):]
 }
 

@@ -80,6 +80,14 @@ func (r Report) tells(what string) bool {
 // plain escapes names and reasons, so that Markdown doesn't read them as table borders, tags, links or images.
 var plain = strings.NewReplacer("|", `\|`, "<", `\<`, "](", `]\(`, `\`, `\\`, "\n", " ").Replace
 
+func item(p health.Problem) string {
+	text := fmt.Sprintf("* **%s** (%s): %s", p.Severity, p.Code, plain(p.Finding()))
+	if p.Remedy != "" {
+		text += " To do: " + plain(p.Remedy)
+	}
+	return text + "\n"
+}
+
 // Markdown renders the report for a terminal or a ticket.
 func (r Report) Markdown() string {
 	var b strings.Builder
@@ -108,8 +116,11 @@ func (r Report) Markdown() string {
 		if r.Health.Severity < health.Critical { // otherwise the summary says it
 			fmt.Fprintf(&b, "%s\n\n", plain(r.Health.Overall()))
 		}
-		for _, p := range r.Health.Problems {
-			fmt.Fprintf(&b, "* **%s** (%s): %s To do: %s\n", p.Severity, p.Code, plain(p.Finding()), plain(p.Remedy))
+		for _, g := range r.Health.Grouped() {
+			b.WriteString(item(g.Problem))
+			for _, effect := range g.Effects {
+				b.WriteString("  " + item(effect))
+			}
 		}
 		heading = ""
 	}

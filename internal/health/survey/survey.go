@@ -3,6 +3,7 @@ package survey
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -95,6 +96,20 @@ func Refused(raw []byte) (all []health.Rejection) {
 		}
 	}
 	return all
+}
+
+// Remote returns what the section bootstrap.dcs of a member's file, as JSON, says of a standby cluster.
+func Remote(bootstrap []byte) *health.Remote {
+	var dynamic struct {
+		Section json.RawMessage `json:"standby_cluster"`
+	}
+	r := &health.Remote{Named: events.SaysStandby(bootstrap) && json.Unmarshal(bootstrap, &dynamic) == nil}
+	if up := config.RemoteOf(dynamic.Section); up.Host != "" {
+		for _, server := range up.Each() {
+			r.Servers = append(r.Servers, server.Addr())
+		}
+	}
+	return r
 }
 
 func ask(ctx context.Context, client *http.Client, m events.Member) (health.Report, error) {

@@ -29,6 +29,7 @@ holders (kind, name, age, seconds) AS (
   UNION ALL SELECT 'feedback', application_name, age(backend_xmin), NULL FROM ` + monitor.Senders + `
   UNION ALL SELECT 'snapshot', pid::text, age(backend_xmin), seconds FROM sessions WHERE backend_type <> 'walsender')
 SELECT json_build_object('version', current_setting('server_version_num')::int,
+  'max_senders', current_setting('max_wal_senders')::int, 'max_slots', current_setting('max_replication_slots')::int,
   'xids', (SELECT to_json(d) FROM (SELECT age(datfrozenxid), database, closed,
     current_setting('autovacuum_freeze_max_age')::int AS freeze_at FROM databases ORDER BY 1 DESC, closed, datistemplate, 2 LIMIT 1) d),
   'multixacts', (SELECT to_json(d) FROM (SELECT mxid_age(datminmxid) AS age, database, closed,
