@@ -37,6 +37,19 @@ func (a Assessment) IsAt(index int, p Problem) bool {
 	return index >= 0 && index < len(a.Problems) && a.Problems[index] == p
 }
 
+// CauseOf returns the group in which a member's trouble is an effect without a remedy of its own.
+func (a Assessment) CauseOf(code Code, member events.NodeName) (Group, bool) {
+	for _, g := range a.Groups {
+		covered := slices.ContainsFunc(g.Covers, func(i int) bool {
+			return a.Problems[i].Code == code && (a.Problems[i].Member == member || a.Problems[i].Member == "")
+		})
+		if covered && slices.ContainsFunc(g.Effects, func(p Problem) bool { return p.Code == code && p.Remedy == "" }) {
+			return g, true
+		}
+	}
+	return Group{}, false
+}
+
 // Reworded returns a copy in which change has been applied to each problem that is shown.
 func (a Assessment) Reworded(change func(*Problem)) Assessment {
 	a.Groups = slices.Clone(a.Grouped())

@@ -94,7 +94,8 @@ var grouped = []struct {
 	}, "critical [member-unreachable] a is down or cut off. > no-primary", "-> Start a.\n", "regent remove"},
 	{"the primary has crashed", func(w trio) {
 		w.a.Phase, w.a.Answers, w.a.Primary, w.a.Activity = fsm.Reviving, false, false, "a is starting again."
-		w.b.Trouble, w.c.Trouble = trouble(NotStreaming, "", "If the leader is dead, wait."), trouble(NotStreaming, "", "If the leader is dead, wait.")
+		w.b.Trouble = trouble(NotStreaming, "", "If the leader is dead, wait.")
+		w.c.Trouble = w.b.Trouble
 	}, "critical [no-primary] a is starting again. > not-streaming", "b and c don't stream.", "leader is dead"},
 	{"one password is wrong", func(w trio) {
 		refuseLogins(w.a, "b", "c")
@@ -176,7 +177,8 @@ func TestGroupsLoseNoProblem(t *testing.T) {
 			text := strings.Join(a.Lines(func(Problem) bool { return true }), "\n")
 			var covered []int
 			for _, g := range a.Groups {
-				if covered = append(covered, g.Covers...); g.Remedy == "" {
+				covered = append(covered, g.Covers...)
+				if g.Remedy == "" {
 					t.Errorf("%d, %d: no remedy:\n%s", i, j, text)
 				}
 			}
@@ -193,7 +195,8 @@ func TestGroupsLoseNoProblem(t *testing.T) {
 
 func TestAnOlderAgentsProblemsStandAlone(t *testing.T) {
 	a, err := ReadAssessment([]byte(`{"severity":"warning","problems":[{"code":"lagging","severity":"warning","title":"b is behind."}]}`))
-	if text := strings.Join(a.Lines(func(Problem) bool { return true }), "\n"); err != nil || !strings.Contains(text, "[lagging] b is behind.") {
+	text := strings.Join(a.Lines(func(Problem) bool { return true }), "\n")
+	if err != nil || !strings.Contains(text, "[lagging] b is behind.") {
 		t.Errorf("%s, %v", text, err)
 	}
 }

@@ -26,7 +26,7 @@ func (a *assessor) checkRemote(r Report) {
 	})
 	if followsItself || a.leader.Remote != nil && !a.leader.Remote.Named {
 		a.add(StandbyClusterIgnored, Warning, r.Member, fmt.Sprintf("standby_cluster is ignored on %s.", r.Member),
-			fmt.Sprintf("bootstrap.dcs applies only to a new cluster, and the scope %s exists already, so this is an ordinary member of it", a.Scope),
+			fmt.Sprintf("bootstrap.dcs applies only to a new cluster, and the scope %s exists already, so it has joined that one", a.Scope),
 			fmt.Sprintf("A standby cluster needs a scope of its own. Stop the agent, run `regent remove --member %s`, empty its data directory, "+
 				"and change the scope. If it is meant to be an ordinary member, delete that section and reload.", r.Member))
 	}

@@ -109,6 +109,8 @@ func (a *assessor) merged(set []int) Problem {
 	target := list(peers)
 	if slices.Equal(members, peers) {
 		target = "each other"
+	} else if len(peers) == len(a.Reports) {
+		target = "the other members"
 	}
 	title := strings.ReplaceAll(a.template(p, p.Title), peer, target)
 	if slices.ContainsFunc(set, func(i int) bool { return a.Problems[i].Remedy != p.Remedy }) {

@@ -62,8 +62,8 @@ func (w *PlannedWatch) Stepped(s *fsm.State) {
 	case leader != "" && leader != s.Self:
 		w.leader = leader
 	}
-	if next := (plannedAt{now, s.Since}); now.Kind != "" {
-		w.latest.Store(&next)
+	if now.Kind != "" {
+		w.latest.Store(&plannedAt{now, s.Since})
 	}
 }
 

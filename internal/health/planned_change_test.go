@@ -83,7 +83,8 @@ func TestAPlannedChangeIsRememberedForAWhile(t *testing.T) {
 		t.Errorf("%+v, and later %+v", early, late)
 	}
 	s.Phase = fsm.Reviving
-	if w.Stepped(&s); w.Recent(2).Kind != "" {
+	w.Stepped(&s)
+	if w.Recent(2).Kind != "" {
 		t.Error("a crash counts as planned")
 	}
 }

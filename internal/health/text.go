@@ -68,7 +68,8 @@ func (a Assessment) Overall() string {
 // TellsOutlook reports whether a problem already says that nobody would take over, and why.
 func (a Assessment) TellsOutlook() bool {
 	return a.Failover.Successor == "" && slices.ContainsFunc(a.Problems, func(p Problem) bool {
-		return slices.Contains([]Code{NoSuccessor, LeaderUnreachable, MaintenanceMode, Suspended}, p.Code)
+		return slices.Contains([]Code{NoSuccessor, LeaderUnreachable, MaintenanceMode, Suspended}, p.Code) ||
+			p.Code == StoreUnreachable && a.Writable == No && p.Severity == Critical
 	})
 }
 

@@ -41,7 +41,9 @@ func TestAPlannedChangeRaisesNoAlarm(t *testing.T) {
 		})
 	}
 	for _, n := range l.Nodes() {
-		watch(func() string { return strings.Join(l.assessment(n).Lines(func(health.Problem) bool { return true }), "\n") })
+		watch(func() string {
+			return strings.Join(l.assessment(n).Lines(func(health.Problem) bool { return true }), "\n")
+		})
 	}
 	asker := l.Leader
 	watch(func() string { out, _ := l.typed(asker, "", "list"); return out }) // only the output matters
@@ -126,6 +128,7 @@ func (l *live) tellsOfOnePassword() {
 		}
 	})
 	l.execute(l.Leader, fmt.Sprintf("ALTER ROLE replicator PASSWORD '%s'", l.Password()))
+	l.Await("the logins work again", func() bool { return l.assessment(l.Leader).Severity < health.Warning })
 }
 
 // amendedFor changes a member's file while do runs.
@@ -148,7 +151,9 @@ func (l *live) tellsOfAnIgnoredSection() {
 // On one host, a standby that publishes the leader's address is what each member is to the others when all publish 127.0.0.1.
 func (l *live) tellsOfASharedAddress() {
 	n := l.replica()
-	address := func(of *sandbox.Node) string { return "connect_address: " + strings.TrimPrefix(of.RESTURL(), "http://") }
+	address := func(of *sandbox.Node) string {
+		return "connect_address: " + strings.TrimPrefix(of.RESTURL(), "http://")
+	}
 	l.amendedFor(n, address(n), address(l.Leader), func() {
 		l.comesToSay(n.Name()+" can't be asked at the published address…set restapi.connect_address", "list")
 		if out := l.regent("", "list"); strings.Contains(out, "regent remove") || strings.Contains(out, "regent failover") {
@@ -196,5 +201,5 @@ func TestThePrimaryDiesUnderTheOnlyCopy(t *testing.T) {
 	l.Leader = n
 	l.comesToSay(fmt.Sprintf("%s is down or cut off.…-> Start %[1]s, or another member that has the data.…"+
 		"Nobody leads. Cause: %s has no complete copy of the data.\n", primary.Name(), n.Name()), "list")
-	l.comesToSay("Do:   Start "+primary.Name(), "why")
+	l.comesToSay("Do:   "+primary.Name()+" is down or cut off. Start "+primary.Name(), "why")
 }

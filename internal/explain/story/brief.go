@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/events"
@@ -183,13 +182,10 @@ func doing(s *fsm.State) (activity, whoLeads string) {
 // Within fits a member's advice to what is known of the whole cluster. It doesn't say that nothing needs to be done while the
 // cluster has a problem, and for a trouble that follows from another it gives the remedy of that one.
 func (b Brief) Within(member events.NodeName, a health.Assessment) Brief {
-	for _, g := range a.Groups {
-		if slices.ContainsFunc(g.Covers[1:], func(i int) bool {
-			p := a.Problems[i]
-			return p.Code == b.Code && (p.Member == member || p.Member == "")
-		}) && slices.ContainsFunc(g.Effects, func(p health.Problem) bool { return p.Code == b.Code && p.Remedy == "" }) {
-			b.Do = g.Remedy
-		}
+	if g, follows := a.CauseOf(b.Code, member); follows && g.Code == health.PlannedChange {
+		b.Do = g.Remedy
+	} else if follows {
+		b.Do = g.Title + " " + g.Remedy
 	}
 	if a.Severity >= health.Warning && (b.NeedsNoAction() || b.Urgency == NotUrgent && !b.Trouble) {
 		b.Urgency, b.Do = "", "See the cluster's problems."
@@ -213,7 +209,7 @@ func (b Brief) beyond(member events.NodeName, a health.Assessment) health.Assess
 		if strings.Contains(b.Why, p.Cause) {
 			p.Cause = ""
 		}
-		if p.Remedy == b.Do {
+		if strings.HasSuffix(b.Do, p.Remedy) {
 			p.Remedy = ""
 		}
 	})

@@ -112,7 +112,7 @@ func (p page) Cards() (cards []card) {
 			if found.Cause == c.Why || c.Present != nil && found.Code == c.Brief.Code && found.Member == "" {
 				c.Why = ""
 			}
-			if found.Member == c.Name || found.Remedy == c.Do {
+			if found.Member == c.Name || found.Remedy == c.Do || c.Present != nil && found.Code == c.Brief.Code && found.Member == "" {
 				c.Do = ""
 			}
 		}
