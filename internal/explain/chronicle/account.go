@@ -55,6 +55,8 @@ type Entry struct {
 	Answers bool `json:"answers,omitempty"`
 	// Frozen is for how long, at least, the agent had not run.
 	Frozen time.Duration `json:"frozen,omitempty"`
+	// Stream is set if the member has lost its stream.
+	Stream *LostStream `json:"stream,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.
@@ -68,6 +70,11 @@ type Entry struct {
 	// Replacement is set on the step of an upgrade or restore in which the member became the leader, or applications were
 	// let in.
 	Replacement *Replacement `json:"replacement,omitempty"`
+}
+
+// LostStream says when a standby streamed again. Resumed is zero if that is not known.
+type LostStream struct {
+	Resumed time.Time `json:"resumed,omitzero"`
 }
 
 // Compared describes a data directory whose history was compared with the leader's.

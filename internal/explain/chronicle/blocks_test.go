@@ -124,14 +124,26 @@ func TestAStandbyVouchesForAnOutageOnlyIfItsOwnLinkIsNotTheCause(t *testing.T) {
 		accounts []Account
 		want     string
 	}{
-		"cut off":             {[]Account{standby("b", hears(21, "c", events.PulseSilent))}, ""},
-		"the other was down":  {[]Account{standby("b", hears(9, "c", events.PulseSilent))}, outage},
-		"both miss it":        {[]Account{standby("b"), standby("c")}, outage},
-		"its journal goes on": {[]Account{standby("b"), standby("c"), leader(events.Tick{})}, ""},
-		"its host was frozen": {[]Account{standby("b"), leader(events.TimeJumped{By: 20 * time.Second})}, outage},
+		"cut off":                {[]Account{standby("b", hears(21, "c", events.PulseSilent))}, ""},
+		"the other was down":     {[]Account{standby("b", hears(9, "c", events.PulseSilent))}, outage},
+		"both miss it":           {[]Account{standby("b"), standby("c")}, outage},
+		"its journal goes on":    {[]Account{standby("b"), standby("c"), leader(events.Tick{})}, ""},
+		"its journal breaks off": {[]Account{standby("b"), leader(events.AgentStarted{})}, outage},
+		"its host was frozen":    {[]Account{standby("b"), leader(events.TimeJumped{By: 20 * time.Second})}, outage},
 	} {
 		if got := linesOf(Merge(at(0), at(100), c.accounts)); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAnOutageThatNobodyMeasuredBeginsWhenTheStreamEnded(t *testing.T) {
+	streams := events.PostgresObserved{State: events.PostgresState{Streaming: true}}
+	for want, next := range map[string]events.Event{"10-40": events.Tick{}, "30-40": streams} {
+		b := accountIn(t, 64<<20, "b", step{2, view(5, "a"), fsm.Following}, step{10, events.WalReceiverEnded{}, fsm.Following},
+			step{12, next, fsm.Following}, step{30, view(6, ""), fsm.Racing}, step{40, view(7, "c"), fsm.Following})
+		if got := linesOf(Merge(at(0), at(100), []Account{b})); got != want+" c took over from a, at least" {
+			t.Errorf("%s: %s", want, got)
 		}
 	}
 }

@@ -34,6 +34,8 @@ type digest struct {
 	// postgres is the newest observation, and the last of looks is made from it.
 	postgres events.PostgresState
 	looks    []look
+	// stream is that of the last entry of a lost stream, until the member streams again.
+	stream *LostStream
 	// marks are the beginnings and ends of misses. awaitedBy is the leader, if its commits wait for this member. lost says since
 	// when members have been unreachable.
 	marks     []Miss
@@ -176,12 +178,15 @@ func (d *digest) fact(c story.Chapter) {
 	case events.StallChanged:
 		e.Hangs = ev.Hangs != "" || ev.Cause == events.StallVolume || ev.Cause == events.StallSessions
 		e.Answers, e.Failure = !e.Hangs, e.Hangs || ev.Cause != "" && ev.Cause != events.StallFull
+	case events.WalReceiverEnded:
+		e.Stream = &LostStream{}
+		d.stream = e.Stream
 	case events.TimeJumped:
 		e.Frozen, e.Failure = ev.By, true
 	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.UnexpectedPrimary, events.PrimaryStartTimeout:
 		e.Failure = true
 	case events.AgentStarted, events.ShutdownRequested, events.DCSRestored, events.LeaseLost, events.PauseChanged, events.SyncLost,
-		events.WalReceiverEnded, events.JournalDegraded,
+		events.JournalDegraded,
 		events.SwitchoverRequested, events.FailoverRequested, events.RestartRequested, events.ReinitRequested, events.LeaderRequestRefused:
 	default:
 		return

@@ -98,6 +98,11 @@ func Merge(since, until time.Time, accounts []Account) History {
 		}
 	}
 	h.changes = h.Outages
+	for i := range h.changes {
+		if c := &h.changes[i]; c.AtLeast && c.Change == "" {
+			h.dateByStreams(c)
+		}
+	}
 	h.findUnled()
 	h.markUnfinished()
 	h.Outages = join(slices.Concat(h.changes, h.hangs()))

@@ -80,6 +80,9 @@ func (d *digest) observe(c story.Chapter) {
 		seen = ev.Result.Postgres
 	}
 	if seen != nil {
+		if d.stream != nil && seen.Streaming {
+			d.stream.Resumed, d.stream = c.Wall, nil
+		}
 		d.postgres = *seen
 		d.looks = append(d.looks, lookAt(c.Wall, c.Phase(), d.postgres))
 		return

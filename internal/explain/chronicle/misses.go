@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
@@ -87,10 +88,8 @@ func (h History) missed() (out []Outage) {
 				return e.Frozen > 0 && e.Time.After(m.From) && e.Time.Add(-e.Frozen).Before(m.From.Add(events.PulseLate+skew)) &&
 					e.Time.After(m.To.Add(-lostEarlier))
 			})
-			recorded := slices.ContainsFunc(leader.Spans, func(s Span) bool {
-				return s.From.Before(m.From.Add(events.PulseLate)) && s.To.After(m.From.Add(events.PulseLate))
-			})
-			if !froze && (recorded || !m.Alone && !h.confirm(&m, a.Member)) {
+			recorded, ended := leader.recordsAt(m.From.Add(events.PulseLate))
+			if !froze && (recorded || !ended && !m.Alone && !h.confirm(&m, a.Member)) {
 				continue
 			}
 			o := hang(m.Leader, m.Block, "could not be reached", "became unreachable: its host died or froze, or it was cut off")
@@ -102,6 +101,38 @@ func (h History) missed() (out []Outage) {
 		}
 	}
 	return out
+}
+
+// recordsAt reports whether the journal covers a time, or is known to have broken off before it while the member led. A leader
+// that lives journals the loss of a standby, so that tells its own death from the standby's broken link.
+func (a Account) recordsAt(at time.Time) (recorded, ended bool) {
+	for _, s := range a.Spans {
+		if s.From.Before(at) {
+			recorded, ended = s.To.After(at), s.Phase == fsm.Leading && a.Silent == ""
+		}
+	}
+	return recorded, ended && !recorded
+}
+
+// streamEndedWithin is how long before an outage was noticed the end of a stream may be its beginning.
+const streamEndedWithin = time.Minute
+
+// dateByStreams moves the beginning of an outage that nobody has measured back to when the last standby lost its stream, if the
+// former primary has no record since.
+func (h History) dateByStreams(o *Outage) {
+	var ended time.Time
+	for _, e := range h.Entries {
+		if s := e.Stream; s != nil && e.Time.Before(o.Began) && (s.Resumed.IsZero() || s.Resumed.After(o.Began)) {
+			ended = e.Time
+		}
+	}
+	recorded, _ := h.Account(o.From).recordsAt(ended.Add(skew))
+	ledSince := slices.ContainsFunc(h.Account(o.From).Spans, func(s Span) bool {
+		return s.Phase == fsm.Leading && s.From.After(ended) && s.From.Before(o.Began)
+	}) || slices.ContainsFunc(h.Reigns, func(r Reign) bool { return r.Leader != "" && r.From.After(ended) && r.From.Before(o.Began) })
+	if o.Began.Sub(ended) < streamEndedWithin && !recorded && !ledSince {
+		o.Began, o.Basis = ended, "from when the standbys lost their streams. Writes may have stopped earlier"
+	}
 }
 
 // confirm reports whether so many other standbys have missed the leader too that its commits had to wait. It narrows the miss to
