@@ -89,6 +89,8 @@ type Sighting struct {
 	Time     time.Time       `json:"time"`
 	Leader   events.NodeName `json:"leader,omitempty"`
 	Revision events.Revision `json:"revision"`
+	// Paused is set if the key was free in maintenance mode, and this member streamed.
+	Paused bool `json:"paused,omitempty"`
 }
 
 // Span is a period that a member spent in one phase. The journal has no record of the gaps between spans.

@@ -148,6 +148,32 @@ func TestAnOutageThatNobodyMeasuredBeginsWhenTheStreamEnded(t *testing.T) {
 	}
 }
 
+func TestAnOutageThatNobodyMeasuredLastsUntilThePromotionHasEnded(t *testing.T) {
+	b := accountOf(t, "b", step{2, view(5, "a"), fsm.Following}, step{10, view(6, ""), fsm.Racing}, step{11, view(7, "b"), fsm.Promoting},
+		step{20, events.AgentStarted{}, fsm.Init}, step{21, view(7, "b"), fsm.Promoting}, step{25, events.Tick{}, fsm.Leading})
+	if got := linesOf(Merge(at(0), at(100), []Account{b})); got != "10-25 b took over from a, at least" {
+		t.Error(got)
+	}
+}
+
+func TestAPrimaryThatOutlivesItsAgentInMaintenanceModeHasNoOutage(t *testing.T) {
+	free := events.ClusterView{Revision: 6, Config: events.DynamicConfig{Raw: []byte(`{"pause":true}`)}}
+	steps := []step{{2, view(5, "a"), fsm.Following}, {3, events.PostgresObserved{State: events.PostgresState{Streaming: true}}, fsm.Following},
+		{10, events.ClusterObserved{View: free}, fsm.Following}}
+	for want, last := range map[int]events.Event{0: events.Tick{}, 1: events.WalReceiverEnded{}} {
+		b := accountIn(t, 64<<20, "b", append(steps[:3:3], step{20, last, fsm.Following}, step{100, events.Tick{}, fsm.Following})...)
+		if h := Merge(at(0), at(100), []Account{b}); len(h.Outages) != want {
+			t.Errorf("after %T: %s", last, linesOf(h))
+		}
+	}
+	a := accountOf(t, "a", step{2, view(5, "a"), fsm.Leading}, step{30, events.AgentStarted{}, fsm.Init}, step{31, view(7, "a"), fsm.Joining},
+		step{31, events.Tick{}, fsm.Leading})
+	b := accountOf(t, "b", step{2, view(5, "a"), fsm.Following}, step{10, view(6, ""), fsm.Following}, step{31, view(7, "a"), fsm.Following})
+	if got := linesOf(Merge(at(0), at(100), []Account{a, b})); got != "" {
+		t.Error(got)
+	}
+}
+
 func TestTheLastObservationOfAQuietStretchCounts(t *testing.T) {
 	before := fsm.State{Phase: fsm.Leading}
 	before.Postgres.State = primary(9, 9)

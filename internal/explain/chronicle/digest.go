@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -233,8 +234,15 @@ func (d *digest) see(at time.Time, v events.ClusterView) {
 	if v.Revision >= d.view.Revision || at.Sub(d.view.Time) > 10*time.Second {
 		d.view = Sighting{Time: at, Leader: v.Leader.Name, Revision: v.Revision}
 		d.newest = v
+		d.view.Paused = v.Leader.Name == "" && d.postgres.Streaming && d.isOn("pause")
 		d.noteAwaited(at)
 	}
+}
+
+// isOn reports whether a setting is on in the newest view.
+func (d *digest) isOn(setting string) bool {
+	config, _ := pyjson.Parse(d.newest.Config.Raw, pyjson.Limits{Depth: pyjson.StoredDepth}) // an unreadable one proves nothing
+	return config.Get(setting).IsOn()
 }
 
 // spend extends the last span until at, and starts a new one if the phase differs.

@@ -14,7 +14,7 @@ import (
 func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 	heir := func(s story.Succession) Account {
 		s.From, s.Cause = "a", "it died"
-		return Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1}, {at(29), "b", 2}}, Entries: []Entry{
+		return Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1, false}, {at(29), "b", 2, false}}, Entries: []Entry{
 			{Time: at(29), Phase: fsm.Promoting, Succession: &s},
 			{Time: at(31), Outage: &events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9, Written: 31e9}},
 		}}
@@ -55,7 +55,7 @@ func TestAFailoverIsToldWithoutTheFormerPrimary(t *testing.T) {
 	back := Account{Member: "a", Entries: []Entry{
 		{Time: at(60), Phase: fsm.Promoting, Succession: &story.Succession{From: "b", Planned: true}},
 		{Time: at(61), Outage: &events.OutageMeasured{From: "b", Began: 59e9, Opened: 61e9}},
-	}, Sightings: []Sighting{{at(60), "a", 3}}}
+	}, Sightings: []Sighting{{at(60), "a", 3, false}}}
 	if h := Merge(at(0), at(100), []Account{heir(story.Succession{}), back}); h.LastFailover(true) != nil || h.LastFailover(false) == nil {
 		t.Errorf("after a switchover the failover is history: %+v", h.Outages)
 	}
@@ -87,7 +87,7 @@ func TestNothingIsSaidToBeLostWithoutProof(t *testing.T) {
 		"they had just ceased to":  {sync, rewinds("A", 3, true), "^a lost 3 commits"},
 	} {
 		c.From = "a"
-		heir := Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1}, {at(29), "b", 2}}, Entries: []Entry{
+		heir := Account{Member: "b", Sightings: []Sighting{{at(1), "a", 1, false}, {at(29), "b", 2, false}}, Entries: []Entry{
 			{Time: at(29), Phase: fsm.Promoting, Succession: &c.Succession, Synchronous: c.Commits == story.CommitsAcknowledged},
 			{Time: at(31), Outage: &events.OutageMeasured{From: "a", Began: 10e9, Opened: 30e9, Written: 31e9}},
 		}}

@@ -101,6 +101,7 @@ func Merge(since, until time.Time, accounts []Account) History {
 	for i := range h.changes {
 		if c := &h.changes[i]; c.AtLeast && c.Change == "" {
 			h.dateByStreams(c)
+			h.awaitPromotion(c)
 		}
 	}
 	h.findUnled()
@@ -181,7 +182,7 @@ func (h *History) findOutages() {
 		wentOn := (o.To == o.From || o.To == "") && slices.ContainsFunc(h.Account(o.From).Spans, func(s Span) bool {
 			return s.Phase == fsm.Leading && s.From.Before(o.Began) && s.To.After(o.Began) && s.To.After(o.Ended.Add(-skew))
 		})
-		if r.Leader != "" && !wentOn && !slices.ContainsFunc(h.Outages, func(m Outage) bool {
+		if r.Leader != "" && !wentOn && !h.ranWithoutAgent(o) && !slices.ContainsFunc(h.Outages, func(m Outage) bool {
 			return m.Began.Before(o.Ended) && m.Ended.After(o.Began) || m.From == o.From && m.To == o.To && m.Ended.Sub(o.Ended).Abs() < skew
 		}) {
 			h.Outages = append(h.Outages, o)
@@ -206,6 +207,24 @@ func (h *History) findOutages() {
 	}
 }
 
+// ranWithoutAgent reports whether the primary went on while its agent was away, as it does in maintenance mode. Either the next agent
+// has found it running, or a standby has not lost its stream.
+func (h History) ranWithoutAgent(o Outage) bool {
+	spans := h.Account(o.From).Spans
+	if i := slices.IndexFunc(spans, func(s Span) bool { return s.Phase == fsm.Leading && s.From.After(o.Began) }); i > 0 {
+		return o.To == o.From && spans[i-1].Phase == fsm.Joining && spans[i].From.Before(o.Ended.Add(nextLook))
+	}
+	return (o.To == "" || o.To == o.From) && slices.ContainsFunc(h.Accounts, func(a Account) bool {
+		paused := slices.ContainsFunc(a.Sightings, func(s Sighting) bool { return s.Paused && s.Time.Sub(o.Began).Abs() < nextLook })
+		lost := slices.ContainsFunc(a.Entries, func(e Entry) bool {
+			return e.Stream != nil && e.Time.Before(o.Ended) && (e.Stream.Resumed.IsZero() || e.Stream.Resumed.After(o.Began))
+		})
+		return a.Member != o.From && paused && !lost && slices.ContainsFunc(a.Spans, func(s Span) bool {
+			return s.Phase == fsm.Following && s.From.Before(o.Began) && s.To.After(o.Ended.Add(-skew))
+		})
+	})
+}
+
 // findRestarts adds the outages of a primary whose host came back before its leader lock expired. The new agent has no
 // measurement, and the leader never changed.
 func (h *History) findRestarts() {
@@ -225,11 +244,24 @@ func (h *History) findRestarts() {
 			o := Outage{Began: down.Time, Ended: e.Time, From: e.Member, To: e.Member, AtLeast: true,
 				Basis: "from when the agent found PostgreSQL down. Writes may have stopped earlier",
 				Cause: fmt.Sprintf("%s: %s", e.Member, down.Why)}
+			if h.Account(e.Member).diedLeading(down.Time) {
+				o.Cause = fmt.Sprintf("%s became unreachable: its agent or its host died, and came back within its lease", e.Member)
+			}
 			o.Loss, _, _ = h.loss(o)
 			h.Outages = append(h.Outages, o)
 		}
 	}
 	slices.SortStableFunc(h.Outages, func(a, b Outage) int { return a.Ended.Compare(b.Ended) })
+}
+
+// diedLeading reports whether the member's agent was started anew between its last time as the leader and then.
+func (a Account) diedLeading(before time.Time) (died bool) {
+	for i, s := range a.Spans[:max(len(a.Spans)-1, 0)] {
+		if s.Phase == fsm.Leading && s.From.Before(before) {
+			died = a.Spans[i+1].Phase == fsm.Init
+		}
+	}
+	return died
 }
 
 // stopped returns when the PostgreSQL of a former leader stopped. It returns zero if the member was still the leader at

@@ -25,7 +25,7 @@ func join(parts []Outage) (out []Outage) {
 	}
 	for len(parts) > 0 {
 		n, end, reach := 0, parts[0].Ended, parts[0].Ended
-		for ; n < len(parts) && (n == 0 || parts[n].Began.Before(later(reach, end.Add(margin(parts[n]))))); n++ {
+		for ; n < len(parts) && (n == 0 || !parts[n].Began.After(later(reach, end.Add(margin(parts[n]))))); n++ {
 			end, reach = later(end, parts[n].Ended), later(reach, parts[n].Ended.Add(margin(parts[n])))
 		}
 		if o := combine(parts[:n]); o.did == "" || o.Hung || o.Length() >= shortestHang {
@@ -122,6 +122,24 @@ func (o *Outage) tell(parts []Outage) {
 		o.Waited, o.Lost = o.Waited || p.Waited, o.Lost || p.Lost
 	}
 	o.Cause = strings.Join(causes, "; then ")
+}
+
+// awaitPromotion moves the end of an outage that nobody has measured from the taking of the leader lock to the end of the promotion.
+func (h History) awaitPromotion(o *Outage) {
+	spans := h.Account(o.To).Spans
+	began := slices.IndexFunc(spans, func(s Span) bool { return s.Phase == fsm.Promoting && s.From.Sub(o.Ended).Abs() < nextLook })
+	reign := slices.IndexFunc(h.Reigns, func(r Reign) bool { return r.From.Equal(o.Ended) })
+	if began < 0 || reign < 0 {
+		return
+	}
+	end := spans[len(spans)-1].To
+	if i := slices.IndexFunc(spans[began:], func(s Span) bool { return s.Phase == fsm.Leading || s.Phase == fsm.Relaying }); i >= 0 {
+		end = spans[began+i].From
+	}
+	if end.After(h.Reigns[reign].To) {
+		end = h.Reigns[reign].To
+	}
+	o.Ended = later(o.Ended, end)
 }
 
 // findUnled adds the outage that had begun before the period, if no member was the primary at its start.

@@ -7,7 +7,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
 // Miss is a time in which a synchronous standby could reach neither the agent nor the PostgreSQL of its leader. It is the only
@@ -46,8 +45,7 @@ func (d *digest) hear(at time.Time, ev events.PulseChanged) {
 		since, lost := d.lost[m.Name]
 		return m.Name != d.member && m.Name != ev.Member && m.State != "stopped" && (!lost || at.Sub(since) < lostEarlier)
 	})
-	config, _ := pyjson.Parse(d.newest.Config.Raw, pyjson.Limits{Depth: pyjson.StoredDepth}) // an unreadable one proves nothing
-	stops := ev.Pulse == events.PulseGone || config.Get("synchronous_mode_strict").IsOn()
+	stops := ev.Pulse == events.PulseGone || d.isOn("synchronous_mode_strict")
 	d.marks = append(d.marks, Miss{Block: Block{From: at}, Leader: ev.Member, Spare: d.newest.Sync.Quorum, Alone: stops && !other})
 }
 

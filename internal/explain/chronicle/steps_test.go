@@ -33,7 +33,7 @@ func TestAHoldIsPartOfTheOutageOfARestore(t *testing.T) {
 		},
 	} {
 		// In one case no member has seen the leader key free, and in the other one has, for a part of the time.
-		for _, seen := range [][]Sighting{{{at(1), "a", 1}}, {{at(1), "a", 1}, {at(12), "", 2}, {at(19), "a", 3}}} {
+		for _, seen := range [][]Sighting{{{at(1), "a", 1, false}}, {{at(1), "a", 1, false}, {at(12), "", 2, false}, {at(19), "a", 3, false}}} {
 			got := ""
 			for _, o := range Merge(at(0), at(100), []Account{{Member: "a", Entries: entries, Sightings: seen}}).Outages {
 				got += fmt.Sprintf("%s, %s, %s, lost %t;", o, o.Length(), o.Cause, o.Lost)
