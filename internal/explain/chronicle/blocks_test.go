@@ -125,8 +125,8 @@ func TestAStandbyVouchesForAnOutageOnlyIfItsOwnLinkIsNotTheCause(t *testing.T) {
 		want     string
 	}{
 		"cut off":                {[]Account{standby("b", hears(21, "c", events.PulseSilent))}, ""},
-		"the other was down":     {[]Account{standby("b", hears(9, "c", events.PulseSilent))}, outage},
-		"both miss it":           {[]Account{standby("b"), standby("c")}, outage},
+		"the other was down":     {[]Account{standby("b", hears(9, "c", events.PulseSilent))}, outage + ", at least"},
+		"both miss it":           {[]Account{standby("b"), standby("c")}, outage + ", at least"},
 		"its journal goes on":    {[]Account{standby("b"), standby("c"), leader(events.Tick{})}, ""},
 		"its journal breaks off": {[]Account{standby("b"), leader(events.AgentStarted{})}, outage},
 		"its host was frozen":    {[]Account{standby("b"), leader(events.TimeJumped{By: 20 * time.Second})}, outage},

@@ -27,6 +27,14 @@ func hang(member events.NodeName, b Block, did, because string) Outage {
 		Loss: "nothing: the same member is still the primary", Waited: true, did: did}
 }
 
+// current makes an ongoing block an open one if the account is an older answer of a member that is silent now.
+func (a Account) current(b Block) Block {
+	if a.Silent != "" && b.Ongoing {
+		b.Ongoing, b.Open = false, true
+	}
+	return b
+}
+
 // hangs returns the times in which the primary kept its role, and took no writes.
 func (h History) hangs() []Outage {
 	all := h.missed()
@@ -36,7 +44,7 @@ func (h History) hangs() []Outage {
 			if !known { // a later release's
 				words = [2]string{"took no writes", "took no writes: " + string(b.Kind)}
 			}
-			all = append(all, hang(a.Member, b, words[0], words[1]))
+			all = append(all, hang(a.Member, a.current(b), words[0], words[1]))
 		}
 		all = append(all, h.stalls(a)...)
 	}

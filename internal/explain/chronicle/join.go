@@ -77,6 +77,7 @@ func combine(parts []Outage) Outage {
 		}
 	}
 	o.tell(told)
+	o.Waited = slices.ContainsFunc(parts, func(p Outage) bool { return p.Waited })
 	return o
 }
 
@@ -119,7 +120,7 @@ func (o *Outage) tell(parts []Outage) {
 		if !p.Waited && p.To != p.From && !strings.Contains(o.Loss, p.Loss) && !strings.HasPrefix(p.Loss, "nothing") {
 			o.Loss += ". In the same outage: " + p.Loss
 		}
-		o.Waited, o.Lost = o.Waited || p.Waited, o.Lost || p.Lost
+		o.Lost = o.Lost || p.Lost
 	}
 	o.Cause = strings.Join(causes, "; then ")
 }
@@ -197,7 +198,11 @@ func (h *History) markUnfinished() {
 // sayWhatIsOpen marks the outages whose end is not known as lower bounds.
 func (h *History) sayWhatIsOpen() {
 	for i := range h.Outages {
-		switch o := &h.Outages[i]; {
+		o := &h.Outages[i]
+		if o.Ongoing {
+			o.Ended = h.Until // the members have answered a little earlier
+		}
+		switch {
 		case o.Ongoing && o.To == "" && slices.ContainsFunc(h.Accounts, func(a Account) bool { return a.Silent != "" && a.Member != o.From }):
 			o.AtLeast, o.Basis = true, o.Basis+". It is not over, unless a member that can't be asked has taken over"
 		case o.Ongoing:

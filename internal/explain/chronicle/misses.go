@@ -90,7 +90,8 @@ func (h History) missed() (out []Outage) {
 			if !froze && (recorded || !ended && !m.Alone && !h.confirm(&m, a.Member)) {
 				continue
 			}
-			o := hang(m.Leader, m.Block, "could not be reached", "became unreachable: its host died or froze, or it was cut off")
+			m.AtLeast = !froze && !ended // only the leader's journal says when it took writes again
+			o := hang(m.Leader, a.current(m.Block), "could not be reached", "became unreachable: its host died or froze, or it was cut off")
 			o.Basis, o.hearsay = "in which its synchronous standbys could not reach it", true
 			if o.Ongoing || o.EndUnknown {
 				o.Loss = "not known yet"
