@@ -158,7 +158,8 @@ func TestAnOutageThatNobodyMeasuredLastsUntilThePromotionHasEnded(t *testing.T) 
 
 func TestAPrimaryThatOutlivesItsAgentInMaintenanceModeHasNoOutage(t *testing.T) {
 	free := events.ClusterView{Revision: 6, Config: events.DynamicConfig{Raw: []byte(`{"pause":true}`)}}
-	steps := []step{{2, view(5, "a"), fsm.Following}, {3, events.PostgresObserved{State: events.PostgresState{Streaming: true}}, fsm.Following},
+	steps := []step{{2, view(5, "a"), fsm.Following},
+		{3, events.PostgresObserved{State: events.PostgresState{Streaming: true}}, fsm.Following},
 		{10, events.ClusterObserved{View: free}, fsm.Following}}
 	for want, last := range map[int]events.Event{0: events.Tick{}, 1: events.WalReceiverEnded{}} {
 		b := accountIn(t, 64<<20, "b", append(steps[:3:3], step{20, last, fsm.Following}, step{100, events.Tick{}, fsm.Following})...)
