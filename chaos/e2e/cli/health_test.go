@@ -164,7 +164,7 @@ func (l *live) tellsOfASharedAddress() {
 
 func (l *live) tellsOfTwoDeadHosts() {
 	l.comesToSay("Sync Standby", "list")
-	dead := l.Standbys()
+	dead, system := l.Standbys(), l.execute(l.Leader, "SELECT system_identifier FROM pg_control_system()")
 	for _, n := range dead {
 		l.Must(n.KillNode())
 	}
@@ -173,8 +173,8 @@ func (l *live) tellsOfTwoDeadHosts() {
 		for _, command := range []string{"list", "why", "doctor"} {
 			l.comesToSay(cause+"…Start one of them…As a result:…[store-unreachable]", command)
 		}
-		page := l.get(l.Leader, "/ui", "Start one of them")
-		if !strings.Contains(page, cause) || strings.Count(page, "<dt>Last seen</dt><dd>before ") != 2 ||
+		page := l.get(l.Leader, "/ui", "")
+		if !shows(page, cause+"…Start one of them") || strings.Count(page, "<dt>Last seen</dt><dd>before ") != 2 ||
 			strings.Count(page, "<dt>Address</dt>") != 3 || strings.Contains(page, "<dt>Also</dt>") {
 			l.T.Errorf("the page:\n%s", page)
 		}
@@ -183,7 +183,10 @@ func (l *live) tellsOfTwoDeadHosts() {
 	l.comesToSay("Clients cannot write…has stopped being the primary", "list")
 	told()
 	l.Must(l.Leader.StopAgent(l.Ctx), l.Leader.PowerOn())
-	l.comesToSay(cause+"…Start one of them", "list")
+	for _, command := range []string{"list", "why", "doctor"} {
+		l.comesToSay(cause+"…Start one of them", command)
+	}
+	l.comesToSay("Cluster: demo ("+system+")", "list")
 }
 
 func TestThePrimaryDiesUnderTheOnlyCopy(t *testing.T) {

@@ -25,8 +25,8 @@ var picture = flag.Bool("picture", false, "print the picture of the web page, fo
 // The picture goes through the output, because the test may run as a user who can't write to the repository.
 func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	testset.OnlyAll(t)
-	o := unhurried()
-	o.Scope, o.Sync = "shop", true
+	// These are the timings of `regent init`, so that the outage is like that in the README's table.
+	o := sandbox.Options{Scope: "shop", Sync: true, TTL: 20 * time.Second, LoopWait: 5 * time.Second, RetryTimeout: 5 * time.Second}
 	l, b := start(t, o), browse(t)
 	old, replicas := l.whole()
 	began := time.Now()

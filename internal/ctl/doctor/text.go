@@ -14,6 +14,8 @@ import (
 type paragraph struct {
 	Finding
 	effects []health.Problem
+	// checks are the others that have found just the same.
+	checks []string
 }
 
 // String is the report for people. Its first line is the verdict, which monitoring shows.
@@ -28,6 +30,9 @@ func (r Report) Text(wrap func(label, text string) string) string {
 	count := map[Level]int{}
 	for _, p := range r.paragraphs() {
 		count[p.Level]++
+		if len(p.checks) > 0 {
+			p.Text += " (also for " + strings.Join(p.checks, ", ") + ")"
+		}
 		fmt.Fprintln(&b, wrap(fmt.Sprintf("%-9s%-14s", p.Level, p.Check), p.Text))
 		if p.Advice != "" {
 			fmt.Fprintln(&b, wrap(indent+"-> ", p.Advice))
@@ -50,7 +55,12 @@ func (r Report) Text(wrap func(label, text string) string) string {
 func (r Report) paragraphs() []paragraph {
 	all := slices.Clone(r.groups)
 	for _, f := range r.Findings {
-		if !slices.Contains(r.grouped, f) {
+		same := slices.IndexFunc(all, func(p paragraph) bool { return p.Level == f.Level && p.Text == f.Text && p.Advice == f.Advice })
+		switch {
+		case slices.Contains(r.grouped, f):
+		case same >= 0:
+			all[same].checks = append(all[same].checks, f.Check)
+		default:
 			all = append(all, paragraph{Finding: f})
 		}
 	}
@@ -74,6 +84,6 @@ func (e *exam) group(r *Report) {
 		}
 		worst := slices.MaxFunc(findings, func(a, b Finding) int { return cmp.Compare(a.Level, b.Level) })
 		cause := Finding{findings[0].Check, worst.Level, oneLine(g.Codes() + " " + g.Finding()), oneLine(planned.Advice(e.Config, g.Remedy))}
-		r.groups, r.grouped = append(r.groups, paragraph{cause, g.Effects}), append(r.grouped, findings...)
+		r.groups, r.grouped = append(r.groups, paragraph{Finding: cause, effects: g.Effects}), append(r.grouped, findings...)
 	}
 }

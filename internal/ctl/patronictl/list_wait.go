@@ -84,6 +84,8 @@ func (l *listing) show(ctx context.Context) error {
 	case err != nil:
 		tellHealthWithoutStore(ctx, l.app, l.name, l.options)
 		return err
+	case said != nil && stale.Load() != nil && len(c.Members) == 0 && said.storeFails():
+		return l.showHearsay(said, true, nil)
 	}
 	l.app.Printf("%s", memberTable(l.session, c, l.options))
 	if !tellsHealth(l.app, l.options) {
@@ -123,10 +125,13 @@ func (l *listing) askMembers(ctx context.Context, stale *session.Cluster) *hears
 	}
 	h := &hearsay{config: cfg}
 	var members []events.Member
-	if stale != nil {
+	if stale != nil && len(stale.Members) > 0 { // a voter that has started without a majority has an empty copy
 		h.last, members = *stale, stale.Members
 	} else if state, ok := story.LastState(cfg.Regent.JournalDir); ok && state.Scope == cfg.Scope && a.NamesOwnStore(cfg, l.name) {
 		h.last = session.Cluster{ClusterView: state.Store.View, Name: cfg.Scope}
+		if !state.Store.Known && state.Memory.System != "" { // the agent has yet to read the store, but the cluster does exist
+			h.last.Initialize = events.Initialize{Version: 1, SystemID: state.Memory.System}
+		}
 		h.last.Dynamic, _ = pyfmt.Parse(h.last.Config.Raw) // without it the table shows no modes
 		members = append(state.Peers(), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})
 	}
