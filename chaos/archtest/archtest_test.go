@@ -26,7 +26,7 @@ func TestTreeKeepsTheRules(t *testing.T) {
 
 // TestRulesBite checks small trees with planted violations. A block's input is the files of
 // a tree, each after a line "-- path --"; its output is what the rules say about it.
-// Placeholders @later@ and @home@ stand for words that the tree itself must not contain,
+// Placeholders @later@, @home@ and @ours@ stand for words that the tree itself must not contain,
 // "@lines N TEXT" for N lines of text. Arguments of a block are exceptions: RULE=(PATH,SYMBOL,REASON).
 func TestRulesBite(t *testing.T) {
 	seen := map[string]bool{}
@@ -67,8 +67,8 @@ func TestRulesBite(t *testing.T) {
 
 // These are words that the tree must not contain, with the placeholders that test data uses for them.
 var (
-	placeholders = strings.NewReplacer("TO"+"DO", "@later@", "/home/"+"somebody", "@home@")
-	words        = strings.NewReplacer("@later@", "TO"+"DO", "@home@", "/home/"+"somebody")
+	placeholders = strings.NewReplacer("TO"+"DO", "@later@", "/home/"+"somebody", "@home@", "<<<"+"<<<<", "@ours@")
+	words        = strings.NewReplacer("@later@", "TO"+"DO", "@home@", "/home/"+"somebody", "@ours@", "<<<"+"<<<<")
 	lines        = regexp.MustCompile(`(?m)^@lines (\d+) (.*\n)`)
 )
 

@@ -26,6 +26,11 @@ func textRules() []Rule {
 				func(string) bool { return true }),
 		},
 		{
+			Name:   "merge-conflict",
+			Reason: "no compiler finds it in a template or a page; finish the merge",
+			Check:  grep(regexp.MustCompile(`^(<{7}|>{7}) `), "", func(string) bool { return true }),
+		},
+		{
 			Name:   "dangling-link",
 			Reason: "a link that leads nowhere teaches readers not to follow links",
 			Check:  danglingLinks,

@@ -3,6 +3,8 @@ package health
 import (
 	"fmt"
 	"math"
+
+	"github.com/pgregent/regent/fsm"
 )
 
 // Capacity is how many WAL senders and replication slots a server has in use, and may have.
@@ -28,7 +30,8 @@ const sendersOfACopy = 2
 func (a *assessor) checkCapacity(r Report) {
 	const raise = "Or raise the limit: `regent edit-config -p %s=%d`, and then `regent restart %s --pending`."
 	c := r.Capacity
-	if free := c.freeSenders(); free < sendersOfACopy {
+	copies := len(a.members(func(other Report) bool { return other.Phase == fsm.Cloning && other.Trouble.Code == "" }))
+	if free := c.freeSenders(); free < sendersOfACopy && copies == 0 { // a copy that works gives its senders back
 		title := "No WAL sender is free on %s, so no standby can connect or be added."
 		if free > 0 {
 			title = "Only one WAL sender is free on %s, and the copy for a new standby needs two."

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"regexp"
 	"slices"
 	"strings"
 
@@ -21,7 +22,7 @@ func (a *assessor) causeOf(p Problem) int {
 	}
 	switch p.Code {
 	case StoreUnreachable:
-		return a.whyNoStore()
+		return a.whyNoStore(p)
 	case StoreDegraded:
 		return a.whyServerDown(p.Subject)
 	case NoPrimary:
@@ -31,7 +32,7 @@ func (a *assessor) causeOf(p Problem) int {
 	case NoSuccessor, NotSynchronous, SiteNoStandby, SiteCommitsLocal, SiteNoSuccessor:
 		return a.whyNoStandby(p)
 	case NotStreaming, MemberNotReady:
-		return found(a.fullDisk(p.Member), a.whyNotFollowing(p))
+		return a.whyNotFollowing(p)
 	case OperationFailing:
 		return found(a.fullDisk(p.Member), a.first(func(q Problem) bool {
 			return a.isAbsence(q) && strings.Contains(p.Cause, "connect to "+string(q.Member)+" ")
@@ -80,8 +81,11 @@ func (a *assessor) wrongAddress() int {
 	return a.first(func(p Problem) bool { return a.report(p.Member).Misaddressed != "" })
 }
 
-func (a *assessor) whyNoStore() int {
-	if _, needed := a.lostVoters(); needed > 0 || a.storeElects() {
+// silentStore matches the errors that a lost majority explains, unlike a full disk or an expired certificate.
+var silentStore = regexp.MustCompile(`(?i)answer$|no answer|time|deadline|leader|majority|quorum|connection|EOF|no route|unreachable`)
+
+func (a *assessor) whyNoStore(p Problem) int {
+	if _, needed := a.lostVoters(); (needed > 0 || a.storeElects()) && silentStore.MatchString(p.Cause) {
 		return a.first(a.isAbsence)
 	}
 	return -1
@@ -124,7 +128,7 @@ func (a *assessor) whyCommitsWait() int {
 			return paused
 		}
 	}
-	return found(a.standbysObstacle(a.inSync), a.obstacleOfAll(func(r Report) bool { return !r.Key.Tags.NoSync }))
+	return found(a.obstacleInSync(a.streamObstacle), a.obstacleOfAll(a.streamObstacle, func(r Report) bool { return !r.Key.Tags.NoSync }))
 }
 
 func (a *assessor) whyNoStandby(p Problem) int {
@@ -138,16 +142,17 @@ func (a *assessor) whyNoStandby(p Problem) int {
 			})
 		})
 	case p.Code == NoSuccessor:
-		return found(a.obstacleOfAll(func(r Report) bool { return !r.Key.Tags.NoFailover || r.Key.Misconfigured }), a.standbysObstacle(a.inSync))
+		mayLead := func(r Report) bool { return !r.Key.Tags.NoFailover || r.Key.Misconfigured }
+		return found(a.obstacleOfAll(a.standbyObstacle, mayLead), a.obstacleInSync(a.standbyObstacle))
 	}
-	return a.obstacleOfAll(func(r Report) bool { return !r.Key.Tags.NoFailover && !r.Key.Tags.NoSync })
+	return a.obstacleOfAll(a.streamObstacle, func(r Report) bool { return !r.Key.Tags.NoFailover && !r.Key.Tags.NoSync })
 }
 
 // obstacleOfAll finds the problem of the first of those standbys, if each of them has one.
-func (a *assessor) obstacleOfAll(counts func(Report) bool) int {
+func (a *assessor) obstacleOfAll(obstacle func(events.NodeName) int, counts func(Report) bool) int {
 	first := -1
 	for _, name := range a.members(func(r Report) bool { return r.Member != a.Leader && counts(r) }) {
-		i := a.standbyObstacle(name)
+		i := obstacle(name)
 		if i < 0 {
 			return -1
 		}
@@ -156,16 +161,24 @@ func (a *assessor) obstacleOfAll(counts func(Report) bool) int {
 	return first
 }
 
-// standbysObstacle finds the problem of any of those standbys.
-func (a *assessor) standbysObstacle(counts func(events.NodeName) bool) int {
+// obstacleInSync finds the problem of any synchronous standby.
+func (a *assessor) obstacleInSync(obstacle func(events.NodeName) int) int {
 	first := -1
-	for _, name := range a.members(func(r Report) bool { return r.Member != a.Leader && counts(r.Member) }) {
-		first = found(first, a.standbyObstacle(name))
+	for _, name := range a.members(func(r Report) bool { return r.Member != a.Leader && a.inSync(r.Member) }) {
+		first = found(first, obstacle(name))
 	}
 	return first
 }
 
-// standbyObstacle finds what keeps a standby from confirming commits, or from taking over.
+// streamObstacle finds what keeps a standby from receiving WAL, and so from confirming commits.
+func (a *assessor) streamObstacle(name events.NodeName) int {
+	if a.report(name).Streaming || a.report(name).Misaddressed != "" {
+		return -1
+	}
+	return a.firstOf(name, MemberUnreachable, DataUnusable, DataHidden, PostgresStalled, OperationFailing, NotStreaming, MemberNotReady)
+}
+
+// standbyObstacle finds what keeps a standby from taking over.
 func (a *assessor) standbyObstacle(name events.NodeName) int {
 	return found(a.firstOf(name, MemberUnreachable, DataUnusable, DataHidden, PostgresStalled, OperationFailing, NotStreaming, MemberNotReady,
 		AgentLoginRefused, ConfigInvalid, WatchdogBroken, PromotionBlocked, Lagging), a.withoutStore(name))
@@ -175,6 +188,9 @@ func (a *assessor) whyNotFollowing(p Problem) int {
 	r := a.report(p.Member)
 	if r.Key.Stranded != "" {
 		return -1
+	}
+	if disk := a.fullDisk(p.Member); disk >= 0 {
+		return disk
 	}
 	if !a.leader.settled() {
 		leaders := a.first(func(q Problem) bool {

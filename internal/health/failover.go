@@ -74,7 +74,7 @@ func (f Failover) String() string {
 }
 
 func (a *assessor) checkFailover() {
-	f, stable := &a.Failover, a.leader.settled() && !a.has(Suspended, "")
+	f, stable := &a.Failover, a.leader.settled() && (a.leader.Primary || a.Rules.Standby) && !a.has(Suspended, "")
 	e, remedy := a.successor(), ""
 	switch repair, majorityLost := a.majorityNeedsLeader(); {
 	case slices.ContainsFunc(a.Reports, func(r Report) bool { return r.Phase == events.PhaseAside }) && e.winner.Member == "":

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 )
@@ -41,7 +42,7 @@ func (a Assessment) IsAt(index int, p Problem) bool {
 func (a Assessment) CauseOf(code Code, member events.NodeName) (Group, bool) {
 	for _, g := range a.Groups {
 		covered := slices.ContainsFunc(g.Covers, func(i int) bool {
-			return a.Problems[i].Code == code && (a.Problems[i].Member == member || a.Problems[i].Member == "")
+			return i >= 0 && i < len(a.Problems) && a.Problems[i].Code == code && (a.Problems[i].Member == member || a.Problems[i].Member == "")
 		})
 		if covered && slices.ContainsFunc(g.Effects, func(p Problem) bool { return p.Code == code && p.Remedy == "" }) {
 			return g, true
@@ -125,10 +126,12 @@ var onlySilence = regexp.MustCompile(`^(\S+ doesn't answer(; |$))+$`)
 // trim leaves an effect the words that add to those of its cause. With final, only the cause's remedy can help.
 func (p *Problem) trim(cause Problem, final bool) {
 	stopsWrites := p.Code == NoPrimary || p.Code == CommitsBlocked
-	if final || !stopsWrites || p.Remedy == cause.Remedy {
+	if final || !stopsWrites || strings.HasSuffix(strings.ToLower(cause.Remedy), strings.ToLower(p.Remedy)) {
 		p.Remedy = ""
 	}
-	if final || !stopsWrites && p.Code != NoSuccessor || onlySilence.MatchString(p.Cause) {
+	// These are the likely cause, but what a tool has said may show another.
+	likely := slices.Contains([]Code{DiskFull, DiskReadOnly, WALSendersExhausted, ArchiveUnusable}, cause.Code)
+	if final || !stopsWrites && !likely && p.Code != NoSuccessor || onlySilence.MatchString(p.Cause) {
 		p.Cause = ""
 	}
 }

@@ -85,6 +85,16 @@ var grouped = []struct {
 		lose(w.c)
 	}, "critical [store-unreachable] The store can't be reached from a, b. > no-successor\nwarning [member-unreachable] c is missing.",
 		"Bring back a majority", "Start one"},
+	{"a standby is down, and the store's disk is full", func(w trio) {
+		w.embedded("a", "b", "w")
+		w.Reports, w.View.Members = w.Reports[:2], w.View.Members[:2]
+		w.a.Trouble = trouble(StoreUnreachable, "the store doesn't answer: no space left on device", restoreStore)
+		lose(w.b)
+	}, "critical [store-unreachable] The store can't be reached from a.\nwarning [member-unreachable] b is missing. > no-successor",
+		"no space left", "Start one"},
+	{"a full disk doesn't bring back WAL", func(w trio) {
+		w.b.Disks, w.b.Key.Stranded, w.b.Trouble = []Disk{{Dir: "/pg", Size: 1 << 40}}, "gone", trouble(NotStreaming, "gone", "Reinitialize it.")
+	}, "warning [disk-full] The disk of /pg on b is full.\nwarning [not-streaming] b doesn't stream.", "Reinitialize it.", "As a result"},
 	{"one member is cut from the store", func(w trio) { w.c.Trouble, w.c.Streaming = noStore, false },
 		"warning [store-unreachable] The store can't be reached from c. > not-streaming", "between c and the store", "-> Bring back"},
 	{"the primary has died under a copy", func(w trio) {
@@ -111,6 +121,10 @@ var grouped = []struct {
 			"warning [login-refused] b cannot log in to c as replicator for replication: password authentication failed.", "", "a and b"},
 	{"two standbys lag differently", func(w trio) { w.b.Position -= 1 << 30; w.c.Position -= 2 << 30 },
 		"warning [lagging] b and c are behind.", "Cause: b: it has yet to receive 1.0 GB", "b is behind"},
+	{"lag doesn't block commits", func(w trio) { w.synchronous("b"); w.a.Unconfirmed = true; w.b.Position -= 1 << 30 },
+		"critical [commits-blocked] Commits wait for a synchronous standby that is connected, and confirms no WAL.\n" +
+			"warning [lagging] b is behind.",
+		"WAL receiver", "As a result"},
 	{"a standby is down, and the other is tagged", func(w trio) { w.b.Key.Tags.NoFailover = true; lose(w.c) },
 		"warning [member-unreachable] c is missing. > no-successor", "b is tagged nofailover", "Remove what"},
 	{"a missing standby doesn't explain a local commit", func(w trio) { w.synchronous("b"); w.a.Needed, w.a.LocalCommit = 0, true; lose(w.c) },

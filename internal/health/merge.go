@@ -116,7 +116,7 @@ func (a *assessor) merged(set []int) Problem {
 	if slices.ContainsFunc(set, func(i int) bool { return a.Problems[i].Remedy != p.Remedy }) {
 		p.Remedy += " Do the same for the others."
 	} else if len(members) > 1 && ofOne.MatchString(p.Remedy) {
-		p.Remedy = "For each of them: " + p.Remedy
+		p.Remedy = "For each of them, " + strings.ToLower(p.Remedy[:1]) + p.Remedy[1:]
 	}
 	p.Title, p.Cause = withMembers(title, members), a.mergedCause(set)
 	if len(members) > 1 {
@@ -133,6 +133,9 @@ func (a *assessor) mergedCause(set []int) string {
 		cause := a.Problems[same[0]].Cause
 		if rest, is := strings.CutPrefix(cause, "it "); is && len(members) > 1 {
 			cause = "each " + rest
+		}
+		if len(members) > 1 {
+			cause = strings.Replace(cause, " at its address", " at their addresses", 1)
 		}
 		if len(alike) == 1 {
 			return cause

@@ -45,13 +45,32 @@ var planned = []struct {
 	{"a standby restarts", func(w trio) { stop(w.b, fsm.Restarting, Planned{Kind: Restart, From: "b"}) }, Note,
 		"A restart of b is under way."},
 	{"the primary's agent has ended", func(w trio) { w.promoting(); lose(w.a) }, Warning, "A switchover from a to b is under way."},
+	{"an older agent hands over", func(w trio) { w.promoting(); w.a.Planned = Planned{} }, Note, "A switchover from a to b is under way."},
+	{"in maintenance mode", func(w trio) { w.switchingOver(); w.a.Rules.Paused = true }, Warning, "A switchover from a to b is under way."},
+	{"a switchover back", func(w trio) {
+		w.switchingOver()
+		w.b.Planned, w.b.PlannedAge = Planned{Switchover, "b", "a"}, time.Second
+	}, Note,
+		"A switchover from a to b is under way."},
 
 	{"it takes too long", func(w trio) { w.switchingOver(); w.a.Planned = Planned{} }, Critical, "Clients cannot write."},
 	{"the successor has died", func(w trio) { w.switchingOver(); lose(w.b) }, Critical, "Clients cannot write."},
 	{"the successor has crashed", func(w trio) { w.promoting(); stop(w.b, fsm.Reviving, Planned{}) }, Critical, "Clients cannot write."},
 	{"the shutdown hangs", func(w trio) { w.switchingOver(); w.a.Trouble = trouble(PostgresStalled, "", "Look.") }, Critical,
 		"Clients cannot write. PostgreSQL on a can't work."},
-	{"a failed primary hands over", func(w trio) { w.promoting(); w.a.Planned = Planned{} }, Critical, "Clients cannot write."},
+	{"a failed primary hands over", func(w trio) { w.promoting(); w.a.Planned, w.a.Remote = Planned{}, &Remote{} }, Critical,
+		"Clients cannot write."},
+	{"the synchronous standby dies after another's restart", func(w trio) {
+		w.synchronous("b")
+		lose(w.b)
+		w.c.Planned = Planned{Kind: Restart, From: "c"}
+	}, Critical, "b is down or cut off."},
+	{"no standby may be synchronous", func(w trio) {
+		w.synchronous()
+		w.b.Key.Tags.NoSync, w.c.Key.Tags.NoSync, w.a.Planned = true, true, Planned{Kind: Restart, From: "a"}
+	}, Critical, "Clients cannot write."},
+	{"a standby is far behind", func(w trio) { w.c.Position, w.a.Planned = 1<<30, Planned{Kind: Restart, From: "a"} }, Warning,
+		"a is the primary. c is behind."},
 	{"no standby is left", func(w trio) { w.promoted(); lose(w.a); lose(w.c) }, Critical, "Clients cannot write. a and c are down"},
 	{"the primary crashes while a standby restarts", func(w trio) {
 		stop(w.a, fsm.Reviving, Planned{})
@@ -79,12 +98,21 @@ func TestAPlannedChangeIsRememberedForAWhile(t *testing.T) {
 	w.Stepped(&s)
 	s.Phase, s.Demote = fsm.Rejoining, fsm.DemoteWork{}
 	w.Stepped(&s)
-	if early, late := w.Recent(s.Since.Add(time.Second)), w.Recent(s.Since.Add(plannedFor)); early.To != "b" || late.Kind != "" {
-		t.Errorf("%+v, and later %+v", early, late)
+	after := func(d time.Duration) Planned {
+		p, _ := w.Recent(s.Since.Add(d))
+		return p
+	}
+	if after(plannedFor-1).To != "b" || after(plannedFor).Kind != "" {
+		t.Errorf("%+v, and later %+v", after(plannedFor-1), after(plannedFor))
+	}
+	s.Phase, s.Now, s.Postgres.State.Streaming = fsm.Following, s.Since, true
+	w.Stepped(&s)
+	if after(time.Second).To != "b" || after(reconnectWithin).Kind != "" {
+		t.Errorf("when it is over: %+v, and later %+v", after(time.Second), after(reconnectWithin))
 	}
 	s.Phase = fsm.Reviving
 	w.Stepped(&s)
-	if w.Recent(2).Kind != "" {
+	if after(0).Kind != "" {
 		t.Error("a crash counts as planned")
 	}
 }

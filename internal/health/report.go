@@ -43,6 +43,7 @@ type Report struct {
 	Standstill string `json:"standstill,omitempty"`
 	// Planned is zero if no planned change has begun on it lately. LastLeader is the last one that it has seen.
 	Planned    Planned         `json:"planned,omitzero"`
+	PlannedAge time.Duration   `json:"planned_age,omitempty"`
 	LastLeader events.NodeName `json:"last_leader,omitempty"`
 	// Remote is nil for an older Regent.
 	Remote *Remote `json:"remote,omitempty"`

@@ -181,7 +181,7 @@ func (a *assessor) checkUnsettledLeader() {
 	case !l.Answers && l.Key.State == "running" && l.inRole():
 		a.Writable = Unknown
 		a.add(PostgresStalled, Critical, l.Member, fmt.Sprintf("PostgreSQL on the leader %s doesn't answer in time.", l.Member), "", checkLoad)
-	case a.Rules.Paused:
+	case a.Rules.Paused && !slices.Contains([]fsm.Phase{fsm.Restarting, fsm.Demoting, fsm.Promoting}, l.Phase) && l.Planned.Kind == "":
 		a.add(NoPrimary, Critical, l.Member, fmt.Sprintf("The leader %s has no running primary.", l.Member), "maintenance mode is on",
 			"Start PostgreSQL there, or end maintenance mode: `regent resume`.")
 	case l.Phase == fsm.Leading && !l.Answers: // the agent has yet to decide

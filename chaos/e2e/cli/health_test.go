@@ -47,6 +47,10 @@ func TestAPlannedChangeRaisesNoAlarm(t *testing.T) {
 	}
 	asker := l.Leader
 	watch(func() string { out, _ := l.typed(asker, "", "list"); return out }) // only the output matters
+	watch(func() string {
+		out, _ := l.typed(asker, "", "doctor", "--skip", "layout") // all members are on one host
+		return strings.Replace(out, "WARNING: ", "WARNING [doctor] ", 1)
+	})
 	for range 4 {
 		l.regent("Successfully switched over", "switchover", "--force")
 		l.Whole()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -105,7 +106,7 @@ func (l *live) onTerminal(n *sandbox.Node, args ...string) string {
 	cmd.Env = append(os.Environ(), "SHELL=/bin/sh")
 	out, err := cmd.Output()
 	l.Must(err)
-	text := strings.ReplaceAll(string(out), "\r", "")
+	text := regexp.MustCompile("\r|\x1b\\[[0-9;]*m").ReplaceAllString(string(out), "") // colours take no room
 	l.T.Log("\n" + text)
 	says(l.T, text, `^(.{0,80}\n)+$`, `^(.*\n){1,22}$`)
 	return text

@@ -15,7 +15,7 @@ func TestEverySurfaceKnowsTheSites(t *testing.T) {
 	o.Sync, o.Shared = true, "synchronous_cross_site: remote_only"
 	l := start(t, o)
 	primary, replicas := l.whole()
-	l.allName(primary, health.SiteMissing, "has no site")
+	l.allName(primary, health.SiteMissing, "no site")
 
 	reload := func(n *sandbox.Node, from, to string) {
 		testcluster.Must(t, n.AmendConfig(from, to))

@@ -45,7 +45,9 @@ func (e *exam) membership() string {
 		if e.shows(missing) {
 			continue
 		}
-		if m.serverErr != nil && m.local {
+		if m.serverErr != nil && slices.ContainsFunc(e.reports, func(r health.Report) bool { return r.Planned.From == m.Name }) {
+			e.say(Note, "PostgreSQL on %s can't be asked during a planned change", m.Name).then("run this again in a few seconds")
+		} else if m.serverErr != nil && m.local {
 			e.say(Warning, "PostgreSQL here can't be asked: %v", m.serverErr).then("if it runs, run this as %s; if not, `regent why` says why",
 				e.host.user.name)
 		} else if m.serverErr != nil {

@@ -64,7 +64,8 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 		r.StoreHeard = c.now.Sub(at)
 	}
 	r.Certificates, r.Poolers, r.Plan = certificates, s.knownPoolers(), s.opt.Plan()
-	r.Planned, r.Remote = s.opt.Planned.Recent(c.now), survey.Remote([]byte(c.state.Settings.BootstrapConfig))
+	r.Planned, r.PlannedAge = s.opt.Planned.Recent(c.now)
+	r.Remote = survey.Remote([]byte(c.state.Settings.BootstrapConfig))
 	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()

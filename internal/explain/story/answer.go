@@ -52,7 +52,7 @@ func (f Failover) Heading(now time.Time, zone *time.Location) string {
 // Heading says when the outage began, and how long it was.
 func (o Outage) Heading(now time.Time, zone *time.Location) string {
 	if o.Ongoing {
-		return fmt.Sprintf("An outage goes on since %s, for %s: %s.", clockOf(o.Began, now, zone), lengthOf(o.Length, o.AtLeast), o.What)
+		return fmt.Sprintf("An outage began at %s, and has lasted %s: %s.", clockOf(o.Began, now, zone), lengthOf(o.Length, o.AtLeast), o.What)
 	}
 	return fmt.Sprintf("An outage of %s began at %s: %s.", lengthOf(o.Length, o.AtLeast), clockOf(o.Began, now, zone), o.What)
 }

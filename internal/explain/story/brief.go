@@ -142,7 +142,8 @@ var jargon = strings.NewReplacer(
 	"judge is under way", "its history is being compared with the leader's", "start-standby is under way", "PostgreSQL is starting",
 	"restart-standby is under way", "PostgreSQL is being restarted to change its upstream",
 	"follow is under way", "it is changing its upstream", "verdict: follow", "its history fits the leader's",
-	"rewind is under way", "pg_rewind is running", "switchover: to ", "a switchover was asked for, to ",
+	"rewind is under way", "pg_rewind is running", "shut down by terminated", "shut down by SIGTERM",
+	"shut down by interrupt", "shut down by SIGINT", "switchover: to ", "a switchover was asked for, to ",
 )
 
 var phaseWords = map[fsm.Phase]string{

@@ -79,6 +79,8 @@ func (p page) Cards() (cards []card) {
 			c.Title, c.Class, c.Member = "no answer", "outage", events.Member{Name: a.Member}
 		case a.Present != nil && classOf(a.Present.Phase) == "moving":
 			c.Title, c.Class = string(a.Present.Phase), "moving"
+		case leads && a.Present != nil && a.Present.Phase == fsm.Following: // the view is outdated
+			c.State = ""
 		case leads && m.Role == events.RoleStandbyLeader:
 			c.Title = "standby leader"
 		case leads && p.Health.Writable != health.Yes:
@@ -109,10 +111,11 @@ func (p page) Cards() (cards []card) {
 			if found.Severity < health.Warning {
 				continue
 			}
-			if found.Cause == c.Why || c.Present != nil && found.Code == c.Brief.Code && found.Member == "" {
+			ofCluster := c.Present != nil && found.Code == c.Brief.Code && found.Member == ""
+			if found.Cause == c.Why || found.Code == health.StoreUnreachable && found.Member == c.Name || ofCluster {
 				c.Why = ""
 			}
-			if found.Member == c.Name || found.Remedy == c.Do || c.Present != nil && found.Code == c.Brief.Code && found.Member == "" {
+			if found.Member == c.Name || found.Remedy == c.Do || ofCluster {
 				c.Do = ""
 			}
 		}
