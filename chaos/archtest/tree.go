@@ -131,7 +131,8 @@ func importName(spec *ast.ImportSpec, importPath string) string {
 
 // isText reports, by the file's name, whether it is human-readable text.
 func isText(name string) bool {
-	texts := []string{".go", ".md", ".html", ".css", ".js", ".sh", ".awk", ".yml", ".yaml", ".txt", ".toml", ".mod", ".conf", ".json", ".service"}
+	texts := []string{".go", ".md", ".html", ".css", ".js", ".sh", ".awk", ".yml", ".yaml", ".txt", ".toml", ".mod", ".conf", ".json",
+		".service"}
 	script := path.Ext(name) == "" && strings.Contains(name, "/testdata/") // datadriven's, and such
 	return script || slices.Contains(texts, path.Ext(name)) ||
 		slices.Contains([]string{"Makefile", ".ci/run", ".gitignore", "LICENSE"}, name)
