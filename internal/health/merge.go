@@ -14,8 +14,8 @@ const self, peer = "\x00", "\x01"
 
 var (
 	nameLike = regexp.MustCompile(`[\pL\pN_]([\pL\pN_.-]*[\pL\pN_])?`)
-	// clientHost is how PostgreSQL names the sender of a login that it refuses.
-	clientHost = regexp.MustCompile(`host "[^"]*"`)
+	// endpoints are how the error of a login names its sender and its server.
+	endpoints = regexp.MustCompile(`host "[^"]*"|\S+:\d+ \(\S+\):`)
 )
 
 // names reports whether the text has the member's name as a word.
@@ -50,7 +50,7 @@ func (a *assessor) equal(p, q Problem) bool {
 	if a.isAbsence(p) || a.isAbsence(q) {
 		return a.isAbsence(p) && a.isAbsence(q)
 	}
-	title := func(p Problem) string { return clientHost.ReplaceAllString(a.template(p, p.Title), "") }
+	title := func(p Problem) string { return endpoints.ReplaceAllString(a.template(p, p.Title), "") }
 	sameCode := p.Code == q.Code || a.report(p.Member).Misaddressed != "" && a.report(q.Member).Misaddressed != ""
 	return p.Member != "" && q.Member != "" && sameCode && p.Subject == q.Subject && (p.Severity < Warning) == (q.Severity < Warning) &&
 		title(p) == title(q) && a.template(p, p.Remedy) == a.template(q, q.Remedy)
@@ -168,7 +168,9 @@ func withMembers(title string, members []events.NodeName) string {
 	case len(members) == 1 || !strings.Contains(title, self):
 	case plain && isSubject && plurals[verb] != "":
 		return list(members) + " " + plurals[verb] + " " + rest
-	case plain && (strings.Contains(title, " on "+self) || strings.Contains(title, " of "+self)):
+	case plain && strings.HasPrefix(title, "The agent of "+self+" can"):
+		return strings.Replace(title, "agent of "+self, "agents of "+list(members), 1)
+	case plain && (strings.Contains(title, " on "+self) || strings.Contains(title, "settings of "+self)):
 		return strings.Replace(title, self, list(members), 1)
 	default:
 		title += fmt.Sprintf(" The same goes for %s.", list(members[1:]))

@@ -41,7 +41,7 @@ func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
 	const cause = "unknown authority"
 	for _, n := range []*sandbox.Node{standby, primary} {
 		amend(n, "ours.crt, ", "other.crt, ")
-		l.comesToSay("The agent of "+n.Name()+" can't log in", "list")
+		l.comesToSay("[agent-login-refused] The agent…"+n.Name()+"… can't log in", "list")
 		if out, err := exec.Command(pgtest.Binary(t, "regent"), "agent", "--check", n.ConfigFile()).CombinedOutput(); err == nil ||
 			!strings.Contains(string(out), cause) {
 			t.Errorf("the check: %v: %s", err, out)
@@ -52,7 +52,7 @@ func TestAFailingLoginOfTheAgentIsNoSurprise(t *testing.T) {
 	}
 	l.says(1, "can't log in", "switchover", "--candidate", standby.Name(), "--force")
 	l.Must(primary.KillPostmaster())
-	l.comesToSay("CRITICAL [agent-login-refused] The agent of "+primary.Name()+" can't log in", "list")
+	l.comesToSay("CRITICAL [agent-login-refused] The agent…"+primary.Name()+"… can't log in", "list")
 	for _, n := range l.Nodes() {
 		amend(n, "other.crt, ", "ours.crt, ")
 	}

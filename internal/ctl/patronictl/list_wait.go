@@ -129,8 +129,8 @@ func (l *listing) askMembers(ctx context.Context, stale *session.Cluster) *hears
 		h.last, members = *stale, stale.Members
 	} else if state, ok := story.LastState(cfg.Regent.JournalDir); ok && state.Scope == cfg.Scope && a.NamesOwnStore(cfg, l.name) {
 		h.last = session.Cluster{ClusterView: state.Store.View, Name: cfg.Scope}
-		if !state.Store.Known && state.Memory.System != "" { // the agent has yet to read the store, but the cluster does exist
-			h.last.Initialize = events.Initialize{Version: 1, SystemID: state.Memory.System}
+		if id := cmp.Or(state.Memory.System, state.Postgres.State.Data.SystemID); id != "" && len(h.last.Members) == 0 {
+			h.last.Initialize = events.Initialize{Version: 1, SystemID: id} // the agent has yet to read the store, but the cluster exists
 		}
 		h.last.Dynamic, _ = pyfmt.Parse(h.last.Config.Raw) // without it the table shows no modes
 		members = append(state.Peers(), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})

@@ -74,6 +74,11 @@ func (s *screen) addFailover(a Answer, zone *time.Location) {
 		s.add("Do:    ", f.Do)
 		s.add("", "")
 	}
+	if o := a.Outage; o != nil {
+		s.add("", o.Heading(a.At, zone))
+		s.extras = append(s.extras, s.add("Cause: ", o.Cause))
+		s.add("", "")
+	}
 }
 
 func (s *screen) addHealth(a Answer) {

@@ -104,8 +104,12 @@ func (p past) Lanes() []lane {
 		if a := p.Account(r.Leader); r.To.Equal(p.Until) && a.Silent != "" && len(a.Spans) > 0 && a.Spans[len(a.Spans)-1].To.After(r.From) {
 			r.To = a.Spans[len(a.Spans)-1].To
 		}
+		class, title := "primary", " leads"
+		if a := p.Account(r.Leader); a.Silent != "" && len(a.Spans) == 0 {
+			class, title = "unrecorded", " leads; only its own journal could show whether commits hung"
+		}
 		if name := string(r.Leader); name != "" && r.From.Before(r.To) {
-			lanes[0].Bars = append(lanes[0].Bars, p.bar(r.From, r.To, "primary", name, name+" leads"))
+			lanes[0].Bars = append(lanes[0].Bars, p.bar(r.From, r.To, class, name, name+title))
 		}
 	}
 	for _, o := range p.Outages {

@@ -45,6 +45,9 @@ func (r Report) Summary() string {
 		text = "No outage is recorded."
 	case 1:
 		text = "One outage of " + sum + "."
+		if total == 0 {
+			text = "One outage, whose length is not known."
+		}
 	}
 	if len(r.Losses) > 0 || slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost && o.Change == "" }) {
 		text += " WAL was discarded."
