@@ -26,6 +26,7 @@ const (
 	Unflushed  BlockKind = "unflushed"
 	Unreplayed BlockKind = "unreplayed"
 	ReadOnly   BlockKind = "read-only"
+	Closed     BlockKind = "closed"
 )
 
 const (
@@ -48,6 +49,8 @@ func blocksOf(looks []look, now time.Time) (out []Block) {
 		switch {
 		case looks[i].short:
 			b.Kind, last = NoStandby, lastShort(looks, i)
+		case looks[i].closed:
+			b.Kind, last = Closed, lastOfRun(looks, i, func(_, next look) bool { return next.mute })
 		case lastOfRun(looks, i, look.unflushed) > i:
 			b.Kind, last = Unflushed, lastOfRun(looks, i, look.unflushed)
 		case looks[lastOfRun(looks, i, look.unreplayed)].at.Sub(b.From) >= replayReported:
@@ -62,7 +65,7 @@ func blocksOf(looks []look, now time.Time) (out []Block) {
 			b.To, b.Ongoing = now, true
 		case i == len(looks):
 			b.Open = true
-		case b.Kind == NoStandby || looks[i].broken || looks[i].at.Sub(b.To) <= nextLook:
+		case b.Kind == NoStandby || b.Kind == Closed || looks[i].broken || looks[i].at.Sub(b.To) <= nextLook:
 			b.To, b.Open = looks[i].at, looks[i].broken
 		default:
 			b.AtLeast = true

@@ -21,7 +21,11 @@ func primary(position events.LSN, flushed ...events.LSN) events.PostgresState {
 }
 
 func leads(second int, position events.LSN, flushed ...events.LSN) step {
-	return step{second, events.PostgresObserved{State: primary(position, flushed...)}, fsm.Leading}
+	return sees(second, primary(position, flushed...))
+}
+
+func sees(second int, pg events.PostgresState) step {
+	return step{second, events.PostgresObserved{State: pg}, fsm.Leading}
 }
 
 // linesOf has a line for each outage.
@@ -55,6 +59,11 @@ func TestCommitsThatHangAreAnOutage(t *testing.T) {
 		"the end is not seen": {[]step{leads(10, 9), {40, events.Tick{}, fsm.Leading}}, "10-40 a kept commits waiting, at least"},
 		"the end is an outcome": {[]step{leads(10, 9), {12, events.ActionFinished{Result: events.Result{Postgres: &asynchronous}},
 			fsm.Leading}, leads(50, 9, 9)}, "10-12 a kept commits waiting"},
+		"a shutdown that is held up": {[]step{sees(10, events.PostgresState{Running: true, Stopping: true}), sees(13, events.PostgresState{})},
+			"10-13 a took no sessions"},
+		"a crash recovery": {[]step{sees(10, events.PostgresState{Running: true, Why: "in recovery mode"}),
+			sees(11, events.PostgresState{Running: true}), sees(25, asynchronous)}, "10-25 a took no sessions"},
+		"the agent's socket is gone": {[]step{sees(10, events.PostgresState{Running: true, Why: "not listening"}), sees(25, asynchronous)}, ""},
 		"the first standby of a cluster": {[]step{{3, events.PostgresObserved{}, fsm.Bootstrapping}, leads(4, 9), leads(60, 9, 9), leads(70, 9),
 			leads(75, 9, 9)}, "70-75 a kept commits waiting"},
 	} {

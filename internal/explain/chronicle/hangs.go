@@ -17,6 +17,7 @@ var blockWords = map[BlockKind][2]string{
 	NoStandby:  {"kept commits waiting", "had too few synchronous standbys, so commits waited"},
 	Unflushed:  {"kept commits waiting", "got no confirmation from its synchronous standbys, so commits waited"},
 	Unreplayed: {"kept commits waiting", "had synchronous standbys that replayed nothing, so commits waited (remote_apply)"},
+	Closed:     {"took no sessions", "took no sessions, because its PostgreSQL was shutting down or recovering from a crash"},
 	ReadOnly:   {"was read-only", "had default_transaction_read_only on, so writes failed"},
 }
 

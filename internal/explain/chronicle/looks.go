@@ -21,6 +21,8 @@ type look struct {
 	waits, short bool
 	// mute is set if the server runs, and has not answered.
 	mute bool
+	// closed is set if the leader's server shuts down or recovers from a crash, although the agent has not stopped it.
+	closed bool
 	// seldom is set if synchronous mode is off, so that the server is observed only once per loop_wait.
 	seldom bool
 	// born is set while the cluster is created.
@@ -36,6 +38,7 @@ type look struct {
 
 func lookAt(at time.Time, phase fsm.Phase, pg events.PostgresState) look {
 	l := look{at: at, mute: pg.Running && !pg.Ready && !pg.Refused, born: phase == fsm.Bootstrapping}
+	l.closed = l.mute && phase == fsm.Leading && (pg.Stopping || pg.Advancing || pg.Why == "in recovery mode")
 	// A standby that is promoted by hand serves nobody.
 	follows := slices.Contains([]fsm.Phase{fsm.Following, fsm.Rejoining, fsm.Racing, fsm.Starting, fsm.Relaying}, phase)
 	if !pg.Ready || pg.InRecovery || follows || pg.SyncNames == "" || pg.LocalCommit {
