@@ -8,7 +8,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -89,6 +88,7 @@ type daemon struct {
 	servers *readiness.StoreChecker
 	backups *backups.Tracker
 	certs   readiness.Certificates
+	disks   readiness.Disks
 	plan    planned.Active
 	changes health.PlannedWatch
 
@@ -330,7 +330,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		Store: meter.Store(d.store), Postgres: d.pg, Keeper: d.keeper, Journal: d.journal, DataDir: d.local.Postgres.DataDir,
 		Peers: d.peers.Client, Credentials: d.credentials, Resume: d.resume, Snapshots: d.source, Log: d.log, Secrets: d.logs.Secrets(),
 		Passes: d.passes, Admit: twin.late, AdmitCopy: d.copyFits, Target: d.openTarget, Arrived: d.moved.Epoch, KeeperBase: d.moved.Base,
-		Meter: listeners{meter, book, d.service, &d.changes, d.isReadOnly}, Beat: d.service.Beat, BeatEvery: d.service.Every(),
+		Meter: listeners{meter, book, d.service, &d.changes, d.refusal}, Beat: d.service.Beat, BeatEvery: d.service.Every(),
 		Reopen: d.reopenStore, Prepare: d.hub.Prepare, Hold: d.hub.Hold,
 	})
 	asked, err := twin.early(ctx, signals)
@@ -343,6 +343,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	}
 	d.declare(ctx, twin.done)
 	d.ready, d.servers = readiness.New(d.pg, a.Snapshot, d.log), readiness.NewStoreChecker(d.store, a.Snapshot)
+	d.disks.Volumes = d.pg.Volumes
 	d.certs.Served, d.certs.Witnesses = d.pg.ServedTLS, func() []health.StoreVoter { return d.witnesses(a.Snapshot()) }
 	server, err := d.listen(a, meter, book)
 	if err != nil {
@@ -356,6 +357,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	defer d.startSidecars(a)()
 	d.startChores(partsCtx, &parts, a)
 	parts.Go(func() { book.Keep(partsCtx, d.log) })
+	parts.Go(func() { d.disks.Watch(partsCtx, a.Snapshot) })
 	apiCtx, stopAPI := context.WithCancel(partsCtx)
 	defer stopAPI()
 	d.followContainer(apiCtx, &parts, a) // a reload needs the API
@@ -400,31 +402,6 @@ func (d *daemon) passes(v dcs.View) bool {
 	return d.cutover.Passes(v)
 }
 
-// listeners are notified of each step of the loop.
-type listeners struct {
-	meter    *metrics.Meter
-	book     *chronicle.Book
-	service  *systemd.Service
-	changes  *health.PlannedWatch
-	readOnly func() bool
-}
-
-// isReadOnly reports whether the readiness check has found default_transaction_read_only.
-func (d *daemon) isReadOnly() bool {
-	return slices.ContainsFunc(d.ready.Latest().Findings, func(f health.Finding) bool { return f.Code == health.ReadOnlyDefault })
-}
-
-// Stepped implements agent.Meter.
-func (l listeners) Stepped(s *fsm.State, took time.Duration) {
-	l.meter.Stepped(s, took)
-	l.book.SetReadOnly(l.readOnly())
-	l.book.Stepped(s)
-	l.changes.Stepped(s)
-	if s.Shutdown != events.ByChangeover { // for an upgrade or restore, the service keeps running
-		l.service.Stepped(s)
-	}
-}
-
 // listen creates the REST API server.
 func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Book) (*api.Server, error) {
 	return api.New(api.Options{
@@ -443,7 +420,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Vitals: a.Vitals(), Electing: a.ExpectChange,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
-		Disks: (&readiness.Disks{Volumes: d.pg.Volumes}).Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
+		Disks: d.disks.Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
 		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get, Planned: &d.changes,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),

@@ -1,11 +1,15 @@
 package readiness
 
 import (
+	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -39,6 +43,24 @@ func (d *Disks) Measure() []health.Disk {
 		return *latest
 	}
 	return nil
+}
+
+// Watch measures the file systems on every tick on which this member leads or one of them was full, until ctx ends.
+func (d *Disks) Watch(ctx context.Context, snapshot func() *fsm.State) {
+	for routines.Tick(ctx, routines.Period) {
+		if s := snapshot(); s != nil && s.Phase == fsm.Leading || d.Full() {
+			d.Measure()
+		}
+	}
+}
+
+// nothingLeft is too little for a table to grow by a few pages.
+const nothingLeft = 64 << 10
+
+// Full reports whether a file system had no space at all at the last measurement. It never blocks.
+func (d *Disks) Full() bool {
+	latest := d.latest.Load()
+	return latest != nil && slices.ContainsFunc(*latest, func(disk health.Disk) bool { return disk.Free < nothingLeft && !disk.ReadOnly })
 }
 
 func (d *Disks) measure() (disks []health.Disk) {

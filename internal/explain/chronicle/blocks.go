@@ -27,6 +27,7 @@ const (
 	Unreplayed BlockKind = "unreplayed"
 	ReadOnly   BlockKind = "read-only"
 	Closed     BlockKind = "closed"
+	NoSpace    BlockKind = "no-space"
 )
 
 const (

@@ -92,11 +92,11 @@ func TestAHangAFailoverAndAHangAreOneOutage(t *testing.T) {
 	}
 }
 
-func TestCommitsThatHangOnAReplacedPrimaryAreNoOutage(t *testing.T) {
+func TestCommitsThatHangOnAReplacedPrimaryMakeTheOutageALowerBound(t *testing.T) {
 	a := accountOf(t, "a", step{2, view(5, "a"), fsm.Leading}, leads(10, 9), step{40, events.PostgresObserved{}, fsm.Demoting})
 	b := accountOf(t, "b", step{2, view(5, "a"), fsm.Following}, step{15, view(7, "b"), fsm.Promoting},
 		step{16, events.OutageMeasured{From: "a", Began: 10e9, Opened: 16e9}, fsm.Leading})
-	if got := linesOf(Merge(at(0), at(100), []Account{a, b})); got != "10-16 b took over from a" {
+	if got := linesOf(Merge(at(0), at(100), []Account{a, b})); got != "10-16 b took over from a, at least" {
 		t.Error(got)
 	}
 }
@@ -212,9 +212,9 @@ func TestWhatTheJournalLacksIsNotedAndOutlastsTheAgent(t *testing.T) {
 	for _, o := range [][2]int{{1, 5}, {10, 5}, {11, 9}, {30, 9}, {31, 20}} { // an idle standby reports every ten seconds
 		observe(o[0], events.LSN(o[1]))
 	}
-	book.SetReadOnly(true)
+	book.SetRefusal(ReadOnly)
 	observe(40, 20)
-	book.SetReadOnly(false)
+	book.SetRefusal("")
 	observe(50, 20)
 
 	if err := book.save(); err != nil || len(book.unsaved) == 0 {

@@ -18,6 +18,7 @@ var blockWords = map[BlockKind][2]string{
 	Unflushed:  {"kept commits waiting", "got no confirmation from its synchronous standbys, so commits waited"},
 	Unreplayed: {"kept commits waiting", "had synchronous standbys that replayed nothing, so commits waited (remote_apply)"},
 	Closed:     {"took no sessions", "took no sessions, because its PostgreSQL was shutting down or recovering from a crash"},
+	NoSpace:    {"had a full disk", "had a full disk, so writes that needed space failed"},
 	ReadOnly:   {"was read-only", "had default_transaction_read_only on, so writes failed"},
 }
 
@@ -45,7 +46,11 @@ func (h History) hangs() []Outage {
 			if !known { // a later release's
 				words = [2]string{"took no writes", "took no writes: " + string(b.Kind)}
 			}
-			all = append(all, hang(a.Member, a.current(b), words[0], words[1]))
+			o := hang(a.Member, a.current(b), words[0], words[1])
+			if b.Kind == NoSpace {
+				o.Basis = "in which no table or index could grow"
+			}
+			all = append(all, o)
 		}
 		all = append(all, h.stalls(a)...)
 	}
@@ -92,13 +97,13 @@ func (h History) continueUnwritten(o *Outage) {
 }
 
 // keepToReign cuts off the time in which another member led. Commits hang on a primary that was replaced, but the cluster takes
-// writes.
+// writes. Only the clients that have stayed with it wait on.
 func (h History) keepToReign(o *Outage) {
 	for _, r := range h.Reigns {
 		switch {
 		case r.Leader == "" || r.Leader == o.From || !r.From.Before(o.Ended) || !r.To.After(o.Began):
 		case r.From.After(o.Began):
-			o.Ended, o.Ongoing, o.EndUnknown = r.From, false, false
+			o.stayed, o.Ended, o.Ongoing, o.EndUnknown = o.Ended, r.From, false, false
 		default:
 			o.Began = r.To
 		}

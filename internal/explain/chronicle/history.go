@@ -62,6 +62,8 @@ type Outage struct {
 	// did is what From did, if it remained the primary. hearsay is set if only its standbys say so.
 	did     string
 	hearsay bool
+	// stayed is until when commits hung on a primary that had been replaced meanwhile.
+	stayed time.Time
 }
 
 // byWrites is the Basis of an outage that begins with the last commit that the successor has.

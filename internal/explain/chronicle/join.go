@@ -2,6 +2,7 @@ package chronicle
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -75,6 +76,10 @@ func combine(parts []Outage) Outage {
 		if first.AtLeast && !first.EndUnknown {
 			o.Basis += ". Writes may have stopped earlier"
 		}
+	}
+	if i := slices.IndexFunc(parts, func(p Outage) bool { return !p.hearsay && p.stayed.Sub(o.Ended) >= shortestHang }); i >= 0 {
+		o.AtLeast = true
+		o.Basis += fmt.Sprintf(". Clients that stayed with %s waited up to %.0f s longer", parts[i].From, parts[i].stayed.Sub(o.Ended).Seconds())
 	}
 	o.tell(told)
 	o.Waited = slices.ContainsFunc(parts, func(p Outage) bool { return p.Waited })

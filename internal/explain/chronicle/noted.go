@@ -13,8 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 )
 
-// No decision depends on whether a primary is read-only, or on how far its standbys have replayed, so the journal doesn't say when
-// that changes. The book notes those blocks itself, in a file beside the journal's.
+// No decision depends on whether a primary is read-only or out of space, or on how far its standbys have replayed, so the journal
+// doesn't say when that changes. The book notes those blocks itself, in a file beside the journal's.
 const (
 	notedFile = "blocks.json"
 	keptNoted = 100
@@ -25,7 +25,7 @@ type noted struct {
 	blocks []Block
 	// latest is the agent's last observation, which the journal lacks during a quiet stretch. Replay has stood since stood.
 	latest, stood look
-	readOnly      bool
+	refusal       BlockKind
 }
 
 // see takes an observation, and reports whether a block has begun or ended.
@@ -36,8 +36,8 @@ func (n *noted) see(l look, leads bool) (changed bool) {
 	}
 	var now Block
 	switch {
-	case leads && n.readOnly:
-		now = Block{From: l.at, Kind: ReadOnly, AtLeast: true, Ongoing: true}
+	case leads && n.refusal != "":
+		now = Block{From: l.at, Kind: n.refusal, AtLeast: true, Ongoing: true}
 	case l.at.Sub(n.stood.at) >= replayReported:
 		now = Block{From: n.stood.at, Kind: Unreplayed, AtLeast: l.seldom, Ongoing: true}
 	}
@@ -55,11 +55,11 @@ func (n *noted) see(l look, leads bool) (changed bool) {
 	return changed
 }
 
-// SetReadOnly says whether default_transaction_read_only is on. It counts from the next observation on.
-func (b *Book) SetReadOnly(on bool) {
+// SetRefusal says why a primary would refuse writes: ReadOnly, NoSpace, or "". It counts from the next observation on.
+func (b *Book) SetRefusal(kind BlockKind) {
 	b.sampling.Lock()
 	defer b.sampling.Unlock()
-	b.noted.readOnly = on
+	b.noted.refusal = kind
 }
 
 // note takes the observation of a state, unless it has it already. The caller holds sampling.
