@@ -152,7 +152,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 			e.Takeovers = journals.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
 		}
 	}
-	result.Told = r.compareOutage(&e)
+	result.Told = r.compareOutage(ctx, &e)
 	result.Production = r.verify(ctx, &e)
 	e.Broken = append(e.Broken, l.Cluster.Bugs()...)
 	r.timePowerFailure(ctx, &e, &result)

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -30,6 +31,9 @@ func (t Told) text(format func(time.Duration) string) string {
 // new primary.
 const writerSlack = 2 * time.Second
 
+// savedWithin is how long an agent may take to notice that a disk has space again, and to save the end of that outage.
+const savedWithin = 15 * time.Second
+
 // understates reports whether Regent's figure is much shorter than the writer's, and doesn't say that it is a lower bound.
 func (t Told) understates(writer time.Duration) bool {
 	return !t.AtLeast && t.Outage < writer*3/4-writerSlack
@@ -37,18 +41,24 @@ func (t Told) understates(writer time.Duration) bool {
 
 // compareOutage returns Regent's own figure for the writer's longest outage, and fails a row of the table if that is much shorter.
 // That counts as a missed deadline, because a busy host holds the writer up too.
-func (r *run) compareOutage(e *judge.Evidence) *Told {
+func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
 	if r.lab.key.program == sandbox.Patroni {
 		return nil
 	}
 	gap := e.Writes.LongestGap(e.From, e.To)
-	length, atLeast, err := journals.Outage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From), r.lab.load.Origin.Add(gap.To))
-	if err != nil {
-		e.Broken = append(e.Broken, err.Error())
-		return nil
+	told, checked := &Told{}, r.script.ofTable && r.lab.Profile == nil
+	var err error
+	for began := time.Now(); ; {
+		told.Outage, told.AtLeast, err = journals.Outage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From), r.lab.load.Origin.Add(gap.To))
+		if err != nil {
+			e.Broken = append(e.Broken, err.Error())
+			return nil
+		}
+		if !checked || !told.understates(gap.Length()) || time.Since(began) > savedWithin || sandbox.Pause(ctx, time.Second) != nil {
+			break
+		}
 	}
-	told := &Told{Outage: length, AtLeast: atLeast}
-	if told.understates(gap.Length()) && r.script.ofTable && r.lab.Profile == nil {
+	if checked && told.understates(gap.Length()) {
 		text := fmt.Sprintf("the writer had an outage of %s, and the one that Regent reports is: %s", short(gap.Length()), told.text(short))
 		e.Broken, r.severities[text] = append(e.Broken, text), late
 	}

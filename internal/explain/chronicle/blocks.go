@@ -91,14 +91,18 @@ func lastShort(looks []look, i int) int {
 // withoutBirth leaves out the time in which a new cluster waits for its first standby. It has taken no writes yet.
 func withoutBirth(looks []look) []look {
 	var born time.Time
-	return slices.DeleteFunc(slices.Clone(looks), func(l look) bool {
+	looks = slices.Clone(looks)
+	for i, l := range looks {
 		if l.born {
 			born = l.at
 		} else if !l.short && (l.waits || l.at.Sub(born) > settling) {
 			born = time.Time{}
 		}
-		return !born.IsZero()
-	})
+		if !born.IsZero() {
+			looks[i].waits, looks[i].short = false, false
+		}
+	}
+	return looks
 }
 
 // within returns the blocks that reach into a period, and ends them with it.

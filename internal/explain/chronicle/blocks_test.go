@@ -61,6 +61,8 @@ func TestCommitsThatHangAreAnOutage(t *testing.T) {
 			fsm.Leading}, leads(50, 9, 9)}, "10-12 a kept commits waiting"},
 		"a shutdown that is held up": {[]step{sees(10, events.PostgresState{Running: true, Stopping: true}), sees(13, events.PostgresState{})},
 			"10-13 a took no sessions"},
+		"the same in a new cluster": {[]step{{3, events.PostgresObserved{}, fsm.Bootstrapping},
+			sees(10, events.PostgresState{Running: true, Stopping: true}), sees(13, asynchronous)}, "10-13 a took no sessions"},
 		"a crash recovery": {[]step{sees(10, events.PostgresState{Running: true, Why: "in recovery mode"}),
 			sees(11, events.PostgresState{Running: true}), sees(25, asynchronous)}, "10-25 a took no sessions"},
 		"the agent's socket is gone": {[]step{sees(10, events.PostgresState{Running: true, Why: "not listening"}), sees(25, asynchronous)}, ""},
