@@ -38,10 +38,10 @@ func Before(printed, other string) bool {
 }
 
 // Features reports whether that pgBackRest bundles small files, and whether it stores only the changed blocks of a file.
-// Releases from 2.46 on have the latter too, but until 2.50 they may fail to restore it.
+// Earlier releases have them too, but until 2.41 they can't annotate a backup, and until 2.50 they may fail to restore blocks.
 func Features(printed string) (bundles, blocks bool) {
 	known := release.MatchString(printed)
-	return known && !Before(printed, "2.39"), known && !Before(printed, "2.50")
+	return known && !Before(printed, "2.41"), known && !Before(printed, "2.50")
 }
 
 func numbers(version string) []int {

@@ -38,7 +38,7 @@ func TestAWrongKeyIsNamed(t *testing.T) {
 
 func TestFeaturesByRelease(t *testing.T) {
 	for printed, want := range map[string][2]bool{
-		"": {}, "pgBackRest 2.38": {}, "pgBackRest 2.45": {true}, "pgBackRest 2.49": {true}, "pgBackRest 2.50": {true, true},
+		"": {}, "pgBackRest 2.40": {}, "pgBackRest 2.41": {true}, "pgBackRest 2.49": {true}, "pgBackRest 2.50": {true, true},
 	} {
 		if bundles, blocks := Features(printed); bundles != want[0] || blocks != want[1] {
 			t.Errorf("%q has bundles: %v, and blocks: %v", printed, bundles, blocks)

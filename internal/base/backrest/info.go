@@ -67,9 +67,12 @@ type Database struct {
 // Backup is one backup. Tablespace and ErrorList are reported only if the backup is requested by its label.
 type Backup struct {
 	Label, Type string
-	Database    Database
-	Backrest    struct{ Version string }
-	Info        struct {
+	// Reference has the backups from which it takes unchanged files, oldest first.
+	Reference  []string
+	Annotation map[string]string
+	Database   Database
+	Backrest   struct{ Version string }
+	Info       struct {
 		Size, Delta int64
 		Repository  struct{ Delta int64 }
 	}

@@ -10,7 +10,8 @@ func TestANewRepositoryGetsWeeklyFullBackups(t *testing.T) {
 	able.Bundles, able.Blocks = true, true
 	a.init(three)
 	expectIn(t, a.init("shop --backups /srv/backup"), "Sun; the others are differential", "last 7 days", "cannot be added once")
-	expectIn(t, a.rendered("pg1", able)["patroni.yml"], `full_on: "Sun"`, "REGENT_BACKUP_TYPE", "!verify_in")
+	expectIn(t, a.rendered("pg1", able)["patroni.yml"], `full_on: "Sun"`, "REGENT_BACKUP_TYPE", "!verify_in", "PGBACKREST_ANNOTATION")
+	expectIn(t, a.rendered("pg1", facts)["patroni.yml"], "!ANNOTATION") // that pgBackRest has none
 	expectIn(t, a.rendered("pg1", able)["shop.conf"], "bundle=y\nrepo1-block=y\n", "type=time\nrepo1-retention-full=7\n", "!cipher")
 	expectIn(t, a.rendered("pg1", facts)["shop.conf"], "!bundle", "!block")
 

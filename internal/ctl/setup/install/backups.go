@@ -26,9 +26,10 @@ type repository struct {
 	backups, full int
 	// old counts the full backups that ended more than seven days before the latest backup began.
 	old int
-	// latest is the label of the latest backup, and version its major version. lastWAL is the last segment that is archived for it.
-	latest, lastWAL string
-	version         int
+	// version is the major version of the latest backup. lastWAL is the last segment that is archived for it.
+	latest  backrest.Backup
+	lastWAL string
+	version int
 	// dynamic is that backup's dynamic configuration. It is read only for a restore.
 	dynamic string
 	// marked is set if it is on a share that a host of this cluster has seen.
@@ -176,8 +177,8 @@ func parseInfo(text []byte) (r repository, err error) {
 			}
 		}
 	}
-	id := s.Backup[r.backups-1].Database.ID
-	r.latest = s.Backup[r.backups-1].Label
+	r.latest = s.Backup[r.backups-1]
+	id := r.latest.Database.ID
 	for _, db := range s.DB {
 		if db.ID == id {
 			r.version, _ = strconv.Atoi(db.Version) // with 0, any version is tried

@@ -117,7 +117,7 @@ func (j *join) firstChanges() []string {
 	case j.IsMember():
 		lines := []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
 		if j.Restore && !j.peers.created {
-			lines = append(lines, "restore the backup "+j.repository.latest+" and all archived WAL from "+j.Cluster.Backups.To,
+			lines = append(lines, "restore the backup "+j.repository.latest.Label+" and all archived WAL from "+j.Cluster.Backups.To,
 				"roles get the passwords of the restored data, except those of the agents")
 		}
 		return lines

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,14 +15,17 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the user
 // may have told pgBackRest to store files in another form.
 func (j *join) readDynamic(ctx context.Context, include string) {
-	file := path.Join("backup", j.Cluster.Stanza(), j.repository.latest, "pg_data/patroni.dynamic.json.gz")
-	packed, err := j.pgbackrest(ctx, include, "repo-get", file)
+	packed, err := packedDynamic(j.repository.latest, func(label string) (string, error) {
+		return j.pgbackrest(ctx, include, "repo-get", path.Join("backup", j.Cluster.Stanza(), label, "pg_data/patroni.dynamic.json.gz"))
+	})
 	if err == nil {
 		j.repository.dynamic, err = unpackDynamic(packed)
 	}
@@ -29,6 +33,21 @@ func (j *join) readDynamic(ctx context.Context, include string) {
 		j.app.Errorf("Warning: the backup's dynamic configuration cannot be read (%v). After the restore, run "+
 			"`regent edit-config --replace DATA_DIR.regent/restored.dynamic.json` on the leader's host.\n", err)
 	}
+}
+
+// packedDynamic prefers the backup's annotation. Without one, the file is in the newest backup that has copied it.
+func packedDynamic(b backrest.Backup, fetch func(label string) (string, error)) (packed string, err error) {
+	if text := b.Annotation[render.DynamicAnnotation]; text != "" {
+		decoded, err := base64.StdEncoding.DecodeString(text)
+		return string(decoded), err
+	}
+	for _, label := range slices.Backward(append(slices.Clone(b.Reference), b.Label)) {
+		// After another error, an older file may be out of date.
+		if packed, err = fetch(label); err == nil || !strings.Contains(err.Error(), "unable to open missing file") {
+			break
+		}
+	}
+	return packed, err
 }
 
 // unpackDynamic leaves out maintenance mode and a DCS migration, which were states of the lost cluster.

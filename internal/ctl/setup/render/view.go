@@ -77,7 +77,21 @@ func (v view) BackupCommand() string {
 	if v.Cluster.Backups.FullOn != "" {
 		kind = `"${REGENT_BACKUP_TYPE:-full}"`
 	}
-	return `if [ "$REGENT_FIRST_BACKUP" ]; then ` + v.PgBackRest() + " stanza-create; fi; " + v.PgBackRest() + " backup --type=" + kind
+	return `if [ "$REGENT_FIRST_BACKUP" ]; then ` + v.PgBackRest() + " stanza-create; fi; " +
+		v.annotation() + v.PgBackRest() + " backup --type=" + kind
+}
+
+// DynamicAnnotation is the key under which a backup has the dynamic configuration, after gzip and base64. New hosts need it before
+// the restore, and pgBackRest can't fetch a single file from a bundle.
+const DynamicAnnotation = "dynamic-configuration"
+
+// annotation uses the environment, which other users can't read.
+func (v view) annotation() string {
+	if !v.Bundles || v.Cluster.Backups.FullOn == "" || v.Own.PgBackRest.Has("annotation") {
+		return ""
+	}
+	file := shellquote.Join(filepath.Join(v.DataDir, "patroni.dynamic.json"))
+	return `PGBACKREST_ANNOTATION="` + DynamicAnnotation + `=$(gzip <` + file + ` | base64 -w0)" `
 }
 
 // Packing returns the options that make backups smaller, unless the plan has its own. Blocks need bundles, which exclude hard links.
