@@ -82,7 +82,8 @@ func (a *assessor) wrongAddress() int {
 }
 
 // silentStore matches the errors that a lost majority explains, unlike a full disk or an expired certificate.
-var silentStore = regexp.MustCompile(`(?i)answer$|no answer|time|deadline|leader|majority|quorum|connection|EOF|no route|unreachable`)
+var silentStore = regexp.MustCompile(`(?i)answer$|no answer|in time|timed? ?out|deadline|majority|quorum|\bEOF|no route|unreachable|` +
+	`no (\w+ )?leader|n[o']t (the )?leader|leader(ship)? (changed|lost|not found)|connection (refused|reset|ended|closed|lost)`)
 
 func (a *assessor) whyNoStore(p Problem) int {
 	if _, needed := a.lostVoters(); (needed > 0 || a.storeElects()) && silentStore.MatchString(p.Cause) {

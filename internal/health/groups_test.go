@@ -92,6 +92,14 @@ var grouped = []struct {
 		lose(w.b)
 	}, "critical [store-unreachable] The store can't be reached from a.\nwarning [member-unreachable] b is missing. > no-successor",
 		"no space left", "Start one"},
+	{"a standby is down, and the store's certificate has expired", func(w trio) {
+		w.embedded("a", "b", "w")
+		w.Reports, w.View.Members = w.Reports[:2], w.View.Members[:2]
+		w.a.Trouble = trouble(StoreUnreachable, "the store doesn't answer: connection error: x509: certificate has expired or is not yet "+
+			"valid: current time 2030-01-02T00:00:00Z is after 2030-01-01T00:00:00Z", restoreStore)
+		lose(w.b)
+	}, "critical [store-unreachable] The store can't be reached from a.\nwarning [member-unreachable] b is missing. > no-successor",
+		"has expired", "Start one"},
 	{"a full disk doesn't bring back WAL", func(w trio) {
 		w.b.Disks, w.b.Key.Stranded, w.b.Trouble = []Disk{{Dir: "/pg", Size: 1 << 40}}, "gone", trouble(NotStreaming, "gone", "Reinitialize it.")
 	}, "warning [disk-full] The disk of /pg on b is full.\nwarning [not-streaming] b doesn't stream.", "Reinitialize it.", "As a result"},

@@ -116,7 +116,7 @@ func TestAnOutageThatGoesOnOrBeganEarlier(t *testing.T) {
 	}
 }
 
-func TestAStandbyVouchesForAnOutageOnlyIfItsOwnLinkIsNotTheCause(t *testing.T) {
+func TestAStandbyConfirmsAnOutageOnlyIfItsOwnLinkIsNotTheCause(t *testing.T) {
 	v := events.ClusterView{Revision: 5, Leader: events.Leader{Name: "a"}, Members: []events.Member{{Name: "a"}, {Name: "b"}, {Name: "c"}},
 		Sync:   events.Sync{Leader: "a", Standbys: []events.NodeName{"b", "c"}, Quorum: 1},
 		Config: events.DynamicConfig{Raw: []byte(`{"synchronous_mode":"quorum","synchronous_mode_strict":true}`)}}

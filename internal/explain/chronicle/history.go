@@ -256,7 +256,7 @@ func (h *History) findRestarts() {
 	slices.SortStableFunc(h.Outages, func(a, b Outage) int { return a.Ended.Compare(b.Ended) })
 }
 
-// diedLeading reports whether the member's agent was started anew between its last time as the leader and then.
+// diedLeading reports whether the member's agent was started again between its last time as the leader and then.
 func (a Account) diedLeading(before time.Time) (died bool) {
 	for i, s := range a.Spans[:max(len(a.Spans)-1, 0)] {
 		if s.Phase == fsm.Leading && s.From.Before(before) {
