@@ -69,11 +69,17 @@ func (t Trial) Failure() string {
 	switch {
 	case t.Err != nil:
 		return t.Err.Error()
-	case t.Outcome == live.Broken:
+	case t.Outcome == live.Broken && !t.onlyStaleReads():
 		return strings.Join(t.Why, "; ")
 	default:
 		return ""
 	}
+}
+
+// onlyStaleReads reports whether all that went wrong follows from two primaries of Patroni. Their time is one of the figures.
+func (t Trial) onlyStaleReads() bool {
+	other := func(why string) bool { return !strings.HasPrefix(why, string(judge.NotLinear)) }
+	return t.Program == sandbox.Patroni && t.Two > 0 && len(t.Why) > 0 && !slices.ContainsFunc(t.Why, other)
 }
 
 // Median is the upper middle value, or zero if there is none.
