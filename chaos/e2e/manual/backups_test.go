@@ -203,6 +203,7 @@ func (n *network) loseAllHostsWithEncryption(install func()) {
 	n.exits(0, "cp saved shop/secrets.yml; "+applyShop+"--restore", "is as planned.")
 	n.await("app", asApplication+"-c 'SELECT 1'")
 	n.expectAllRows()
+	n.say("pg1", "regent show-config | grep track_commit_timestamp") // the file is unchanged, and so not in the last backup
 }
 
 func TestAVerificationSparesTheDiskAndLeavesNothing(t *testing.T) {

@@ -39,7 +39,7 @@ var damagedBackup = regexp.MustCompile(strings.Join([]string{
 	`ERROR: \[0(26|29)\]`, // pgBackRest: a file has another checksum, or can't be decompressed
 	`ERROR: \[095\].*(cipher header|unable to flush)`,
 	`unable to open missing file '[^']*/\d{8}-\d{6}F`,
-	`HTTP request failed with 416`, // a file is too short
+	`HTTP request failed with 416|<Code>InvalidRange<`, // a file is too short; an error has only the last lines of the answer
 	`the archive lacks segment \w+, and has the later`,
 	`invalid page in block|WAL contains references to invalid pages`, // PostgreSQL's recovery
 }, "|"))

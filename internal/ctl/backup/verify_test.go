@@ -75,6 +75,8 @@ func TestOnlyAFactAboutTheBackupMarksIt(t *testing.T) {
 		{"ERROR: [055" + raised + "unable to open missing file" + file, "", true},
 		{missed + "the archive lacks segment 000000010000000000000004, and has the later 000000010000000000000005", "", true},
 		{missed + "the WAL ends before segment 000000010000000000000004, which the archive lacks", "", false},
+		{"exit status 39: <Error><Code>InvalidRange</Code><Message>The requested range is not satisfiable</Message>", "", true},
+		{"exit status 39: <Error><Code>AccessDenied</Code><Message>Access Denied.</Message>", "", false},
 		{library, "", false},
 		{"ERROR: [041" + raised + "unable to open file" + file + ": [13] Permission denied", "", false},
 		{"ERROR: [055]: unable to open missing file '/etc/pgbackrest/ca.crt' for read", "", false},
