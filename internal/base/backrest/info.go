@@ -67,12 +67,10 @@ type Database struct {
 // Backup is one backup. Tablespace and ErrorList are reported only if the backup is requested by its label.
 type Backup struct {
 	Label, Type string
-	// Reference has the backups from which it takes unchanged files, oldest first.
-	Reference  []string
-	Annotation map[string]string
-	Database   Database
-	Backrest   struct{ Version string }
-	Info       struct {
+	Annotation  map[string]string
+	Database    Database
+	Backrest    struct{ Version string }
+	Info        struct {
 		Size, Delta int64
 		Repository  struct{ Delta int64 }
 	}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,11 +21,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
-// readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the user
-// may have told pgBackRest to store files in another form.
+// readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the file
+// may be in a bundle of a backup without the annotation, or in another form that the user has chosen.
 func (j *join) readDynamic(ctx context.Context, include string) {
-	packed, err := packedDynamic(j.repository.latest, func(label string) (string, error) {
-		return j.pgbackrest(ctx, include, "repo-get", path.Join("backup", j.Cluster.Stanza(), label, "pg_data/patroni.dynamic.json.gz"))
+	packed, err := packedDynamic(j.repository.latest, func(file string) (string, error) {
+		return j.pgbackrest(ctx, include, "repo-get", path.Join("backup", j.Cluster.Stanza(), file))
 	})
 	if err == nil {
 		j.repository.dynamic, err = unpackDynamic(packed)
@@ -35,19 +36,26 @@ func (j *join) readDynamic(ctx context.Context, include string) {
 	}
 }
 
-// packedDynamic prefers the backup's annotation. Without one, the file is in the newest backup that has copied it.
-func packedDynamic(b backrest.Backup, fetch func(label string) (string, error)) (packed string, err error) {
+// unchangedDynamic finds in a manifest the earlier backup that has copied the file.
+var unchangedDynamic = regexp.MustCompile(`(?m)^pg_data/patroni\.dynamic\.json=\{.*"reference":"([^"]+)"`)
+
+// packedDynamic prefers the backup's annotation to its file. Only the manifest tells an unchanged file from one in a bundle.
+func packedDynamic(b backrest.Backup, fetch func(file string) (string, error)) (string, error) {
 	if text := b.Annotation[render.DynamicAnnotation]; text != "" {
 		decoded, err := base64.StdEncoding.DecodeString(text)
 		return string(decoded), err
 	}
-	for _, label := range slices.Backward(append(slices.Clone(b.Reference), b.Label)) {
-		// After another error, an older file may be out of date.
-		if packed, err = fetch(label); err == nil || !strings.Contains(err.Error(), "unable to open missing file") {
-			break
+	label := b.Label
+	if b.Type != "full" {
+		manifest, err := fetch(path.Join(label, "backup.manifest"))
+		if err != nil {
+			return "", err
+		}
+		if found := unchangedDynamic.FindStringSubmatch(manifest); found != nil {
+			label = found[1]
 		}
 	}
-	return packed, err
+	return fetch(path.Join(label, "pg_data/patroni.dynamic.json.gz"))
 }
 
 // unpackDynamic leaves out maintenance mode and a DCS migration, which were states of the lost cluster.

@@ -2,7 +2,7 @@ package install
 
 import (
 	"encoding/base64"
-	"errors"
+	"io/fs"
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/backrest"
@@ -10,24 +10,34 @@ import (
 )
 
 func TestTheDynamicConfigurationIsThatOfTheLatestBackup(t *testing.T) {
-	missing, broken := errors.New("ERROR: [055]: unable to open missing file 'x' for read"), errors.New("ERROR: [049]: timeout")
+	const other = `pg_data/postgresql.conf={"checksum":"1f","reference":"first","size":9,"timestamp":1}`
 	for name, c := range map[string]struct {
-		annotation string
-		// fails has the errors of the backups. Each of the others has its own label as the file.
-		fails map[string]error
-		want  string
+		kind, annotation string
+		// entry is what the latest manifest says of the file. Without one, the manifest can't be read.
+		entry string
+		// copied is the file in the latest backup. The first backup always has one.
+		copied, want string
 	}{
-		"annotated":           {annotation: "noted", want: "noted"},
-		"copied":              {want: "latest"},
-		"unchanged":           {fails: map[string]error{"latest": missing}, want: "diff"},
-		"unchanged for long":  {fails: map[string]error{"latest": missing, "diff": missing}, want: "full"},
-		"in bundles":          {fails: map[string]error{"latest": missing, "diff": missing, "full": missing}},
-		"a failed connection": {fails: map[string]error{"latest": broken}},
+		"annotated":   {kind: "diff", annotation: "noted", want: "noted"},
+		"full":        {kind: "full", copied: "new", want: "new"},
+		"changed":     {kind: "diff", entry: `"checksum":"2e"`, copied: "new", want: "new"},
+		"unchanged":   {kind: "incr", entry: `"checksum":"2e","reference":"first"`, want: "old"},
+		"in a bundle": {kind: "diff", entry: `"bni":1,"bno":40,"checksum":"2e"`},
+		"no manifest": {kind: "diff"},
 	} {
-		b := backrest.Backup{Label: "latest", Reference: []string{"full", "diff"},
+		files := map[string]string{"first/pg_data/patroni.dynamic.json.gz": "old", "latest/pg_data/patroni.dynamic.json.gz": c.copied}
+		if c.entry != "" {
+			files["latest/backup.manifest"] = "[target:file]\npg_data/patroni.dynamic.json={" + c.entry + `,"size":9}` + "\n" + other
+		}
+		b := backrest.Backup{Label: "latest", Type: c.kind,
 			Annotation: map[string]string{render.DynamicAnnotation: base64.StdEncoding.EncodeToString([]byte(c.annotation))}}
-		got, err := packedDynamic(b, func(label string) (string, error) { return label, c.fails[label] })
-		if (err != nil) != (c.want == "") || err == nil && got != c.want {
+		got, err := packedDynamic(b, func(file string) (string, error) {
+			if files[file] == "" {
+				return "", fs.ErrNotExist
+			}
+			return files[file], nil
+		})
+		if (err != nil) != (c.want == "") || got != c.want {
 			t.Errorf("%s: got %q and %v, want %q", name, got, err, c.want)
 		}
 	}

@@ -85,13 +85,14 @@ func (v view) BackupCommand() string {
 // the restore, and pgBackRest can't fetch a single file from a bundle.
 const DynamicAnnotation = "dynamic-configuration"
 
-// annotation uses the environment, which other users can't read.
+// annotation uses the environment, which other users can't read. A variable of 128 kB would keep pgBackRest from starting, so the
+// text is cut before that. The restore then warns.
 func (v view) annotation() string {
 	if !v.Bundles || v.Cluster.Backups.FullOn == "" || v.Own.PgBackRest.Has("annotation") {
 		return ""
 	}
 	file := shellquote.Join(filepath.Join(v.DataDir, "patroni.dynamic.json"))
-	return `PGBACKREST_ANNOTATION="` + DynamicAnnotation + `=$(gzip <` + file + ` | base64 -w0)" `
+	return `PGBACKREST_ANNOTATION="` + DynamicAnnotation + `=$(gzip <` + file + ` | base64 -w0 | head -c 100000)" `
 }
 
 // Packing returns the options that make backups smaller, unless the plan has its own. Blocks need bundles, which exclude hard links.
