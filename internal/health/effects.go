@@ -83,7 +83,8 @@ func (a *assessor) wrongAddress() int {
 
 // silentStore matches the errors that a lost majority explains, unlike a full disk or an expired certificate.
 var silentStore = regexp.MustCompile(`(?i)answer$|no answer|in time|timed? ?out|deadline|majority|quorum|\bEOF|no route|unreachable|` +
-	`no (\w+ )?leader|n[o']t (the )?leader|leader(ship)? (changed|lost|not found)|connection (refused|reset|ended|closed|lost)`)
+	`no (\w+ )?leader|n[o']t (the )?leader|leader(ship)? (changed|lost|not found)|connection (refused|reset|ended|closed|lost)|` +
+	`broken pipe|closed network|context canceled|already shutdown|elected a new leader|connection was replaced|no known consul servers`)
 
 func (a *assessor) whyNoStore(p Problem) int {
 	if _, needed := a.lostVoters(); (needed > 0 || a.storeElects()) && silentStore.MatchString(p.Cause) {

@@ -222,3 +222,24 @@ func TestAnOlderAgentsProblemsStandAlone(t *testing.T) {
 		t.Errorf("%s, %v", text, err)
 	}
 }
+
+func TestALostMajorityExplainsOnlySomeErrorsOfTheStore(t *testing.T) {
+	for text, explained := range map[string]bool{
+		"the store has no leader":                                   true,
+		"etcdserver: request timed out":                             true,
+		"No cluster leader":                                         true,
+		"No known Consul servers":                                   true,
+		"send message: write tcp 127.0.0.1:1: broken pipe":          true,
+		"send message: use of closed network connection":            true,
+		"raft is already shutdown":                                  true,
+		"etcd elected a new leader while the request was under way": true,
+		"the connection was replaced":                               true,
+		"its raft directory was replaced":                           false,
+		"etcdserver: mvcc: database space exceeded":                 false,
+		"etcdserver: permission denied":                             false,
+	} {
+		if silentStore.MatchString(text) != explained {
+			t.Errorf("%q: want %v", text, explained)
+		}
+	}
+}
