@@ -76,7 +76,8 @@ func (t Trial) Failure() string {
 	}
 }
 
-// onlyStaleReads reports whether all that went wrong follows from two primaries of Patroni. Their time is one of the figures.
+// onlyStaleReads reports whether Patroni had two primaries, and nothing was wrong but the order of reads and writes, which a read
+// on the former primary explains. The time with two primaries is one of the figures.
 func (t Trial) onlyStaleReads() bool {
 	other := func(why string) bool { return !strings.HasPrefix(why, string(judge.NotLinear)) }
 	return t.Program == sandbox.Patroni && t.Two > 0 && len(t.Why) > 0 && !slices.ContainsFunc(t.Why, other)
