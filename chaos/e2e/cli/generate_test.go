@@ -22,8 +22,8 @@ func command(t *testing.T, code int, name string, args ...string) string {
 	return string(out)
 }
 
-// onDisk gives the file a realistic run directory. A test's directories may have long names and may be in memory.
-func onDisk(t *testing.T, file string) {
+// diskDir returns a directory with a short name, on a disk. A test's usual directories may be in memory, of which Regent warns.
+func diskDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "regent")
 	if err != nil {
@@ -34,9 +34,15 @@ func onDisk(t *testing.T, file string) {
 			t.Error(err)
 		}
 	})
+	return dir
+}
+
+// onDisk gives the file a realistic run directory.
+func onDisk(t *testing.T, file string) {
+	t.Helper()
 	text, err := os.ReadFile(file)
 	if err == nil {
-		err = os.WriteFile(file, append(text, "\nregent:\n  run_dir: "+dir+"\n"...), 0o600)
+		err = os.WriteFile(file, append(text, "\nregent:\n  run_dir: "+diskDir(t)+"\n"...), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"sync"
@@ -22,7 +23,7 @@ func TestAPlannedChangeRaisesNoAlarm(t *testing.T) {
 	testset.OnlyAll(t)
 	testcluster.Parallel(t)
 	o := unhurried(3)
-	o.Sync = true
+	o.Sync, o.Dir = true, filepath.Join(diskDir(t), "c")
 	l := startWith(t, o)
 	l.comesToSay("Sync Standby", "list")
 	l.Await("all is well", func() bool { return l.assessment(l.Leader).Severity < health.Warning })
