@@ -63,7 +63,7 @@ func decodeSync(kv KV) events.Sync {
 		return out // without a leader the rest has no meaning
 	}
 	out.Leader = events.NodeName(leader)
-	for _, name := range strings.Split(doc.Get("sync_standby").Str(), ",") {
+	for name := range strings.SplitSeq(doc.Get("sync_standby").Str(), ",") {
 		if name = strings.TrimSpace(name); name != "" {
 			out.Standbys = append(out.Standbys, events.NodeName(name))
 		}

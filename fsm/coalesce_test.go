@@ -177,8 +177,8 @@ func TestEveryPartOfTheStateHasAName(t *testing.T) {
 			return
 		}
 		seen[typ] = true
-		for i := range typ.NumField() {
-			field := typ.Field(i)
+		for field := range typ.Fields() {
+			field := field
 			name := fieldName(field)
 			if name == "" && !(typ == reflect.TypeFor[Decision]() && field.Name == "Actions") {
 				t.Errorf("%s.%s has no name", path, field.Name)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -113,12 +114,8 @@ func (a args) list(k string) []string {
 // with returns a copy with defaults for what the line doesn't say.
 func (a args) with(defaults args) args {
 	out := args{}
-	for k, v := range defaults {
-		out[k] = v
-	}
-	for k, v := range a {
-		out[k] = v
-	}
+	maps.Copy(out, defaults)
+	maps.Copy(out, a)
 	return out
 }
 

@@ -152,7 +152,7 @@ func TestABlackoutCostsNoSynchronousStandby(t *testing.T) {
 func TestAPrimaryCannotTellWhetherItsOnlyStrictStandbyWaits(t *testing.T) {
 	for how, replaced := range map[damage]bool{dropped: false, rejected: true} {
 		cut := []cutLink{{to: theStore, how: dropped}, {to: 1, how: dropped, oneWay: true}, {from: 1, how: how, oneWay: true}}
-		w := cutCase{members: 2, cutMode: cutMode{count: 1, strict: true}, links: cut, length: time.Minute}.begin(t)
+		w := cutCase{members: 2, count: 1, strict: true, links: cut, length: time.Minute}.begin(t)
 		p, s := w.primary(), w.named()[0]
 		w.run(18*time.Second, nil)
 		if p.pg.writable() || s.pg.writable() != replaced {

@@ -373,7 +373,7 @@ func TestADistantPrimaryAnswersInTime(t *testing.T) {
 	const ms = time.Millisecond
 	for _, calls := range [][2]time.Duration{{600 * ms, 0}, {800 * ms, 400 * ms}, {2400 * ms, 2400 * ms}} {
 		for _, strict := range []bool{false, true} {
-			w := cutCase{members: 2, cutMode: cutMode{name: fmt.Sprint(calls, strict), count: 1, strict: strict}, length: time.Minute}.begin(t)
+			w := cutCase{members: 2, name: fmt.Sprint(calls, strict), count: 1, strict: strict, length: time.Minute}.begin(t)
 			p, s := w.primary(), w.named()[0]
 			p.distance, s.distance = calls[0], calls[1]
 			w.run(5*time.Second, nil)

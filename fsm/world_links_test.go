@@ -149,7 +149,7 @@ func (n *node) endStream(o Ordered, a EndStream) {
 
 // The standby has connected again, and can't publish that. The world fails if the primary ends that stream.
 func TestAStreamSurvivesAShortStallWhileItsMemberKeyIsStale(t *testing.T) {
-	w := cutCase{members: 2, cutMode: cutMode{count: 1, strict: true}, length: time.Minute}.begin(t)
+	w := cutCase{members: 2, count: 1, strict: true, length: time.Minute}.begin(t)
 	p, s := w.primary(), w.named()[0]
 	restore := func() { clear(w.links.broken); clear(w.refused) }
 	w.breakLink(s, p.index, rejected)

@@ -249,7 +249,7 @@ func TestTheSavedRowsAreTheDifferenceBetweenTheServers(t *testing.T) {
 	}
 	type source struct{ database, table, loaded string }
 	sources := []source{{oddDatabase, oddTable, oddTable}, {pairDatabase, oddTable, oddTable}}
-	for _, name := range strings.Fields("plain keyless heir early low high typed bare guarded indexed fresh") {
+	for name := range strings.FieldsSeq("plain keyless heir early low high typed bare guarded indexed fresh") {
 		sources = append(sources, source{"postgres", name, name})
 	}
 	for _, name := range []string{"twin", "other.twin"} {

@@ -261,7 +261,7 @@ func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
 	}()
 
 	o := SideRestore{
-		RestoreOptions: events.RestoreOptions{By: "name", Target: "before"}, Dir: pgtest.SocketDir(t) + "/copy", Port: cfg.Port%65535 + 1,
+		By: "name", Target: "before", Dir: pgtest.SocketDir(t) + "/copy", Port: cfg.Port%65535 + 1,
 	}
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
 	server, err := restore.RestoreInto(s.ctx(), cfg, o, &Gauge{}, s.instance.Log)

@@ -1,17 +1,17 @@
 #!/usr/bin/env bash
-# Prints the path of the etcd 3.6 server that the tests use. If it is missing, builds it once into a directory outside
+# Prints the path of the etcd 3.7 server that the tests use. If it is missing, builds it once into a directory outside
 # the clone, which takes about a minute on two cores. All other output goes to standard error. The module in
 # internal/tools/etcd pins the version. For `make test-all`, etcdutl is built beside it.
 #
 #	etcd=$(scripts/etcd-server.sh)
 #
-# Set REGENT_ETCD_36 to use your own server. (3.4 is Debian's etcd-server, or REGENT_ETCD_34.)
+# Set REGENT_ETCD_37 to use your own server. (3.4 is Debian's etcd-server, or REGENT_ETCD_34.)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-if [[ -n "${REGENT_ETCD_36:-}" ]]; then
-	"$REGENT_ETCD_36" --version >/dev/null
-	printf '%s\n' "$REGENT_ETCD_36"
+if [[ -n "${REGENT_ETCD_37:-}" ]]; then
+	"$REGENT_ETCD_37" --version >/dev/null
+	printf '%s\n' "$REGENT_ETCD_37"
 	exit
 fi
 

@@ -297,7 +297,7 @@ plan() { # plan MAY-INSTALL SCOPE
 		local -x FIND_ONLY=yes
 		local cache=${XDG_CACHE_HOME:-$HOME/.cache}/regent
 		scripts/postgres-server.sh 17 &>/dev/null || step 30 'download PostgreSQL 17, without installing it'
-		scripts/etcd-server.sh &>/dev/null || step 70 "build etcd 3.6 into $cache"
+		scripts/etcd-server.sh &>/dev/null || step 70 "build etcd 3.7 into $cache"
 		scripts/consul-server.sh &>/dev/null || step 180 "build Consul into $cache"
 		scripts/former-release.sh &>/dev/null || step 50 "build Regent's latest release into $cache"
 	fi

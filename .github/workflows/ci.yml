@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 60 # the gate on a bare machine, and 15 until a hang ends in a stack dump
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size=8g
     steps:
       - uses: actions/checkout@v7

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 200
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size=8g
       volumes: ['/usr/local/lib/android:/runner-android'] # prepare deletes it, for the room
     steps:
@@ -42,7 +42,7 @@ jobs:
     needs: qualify
     runs-on: ubuntu-24.04
     timeout-minutes: 40
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v7
         with:

@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 360
     container:
       # The tests install Debian's packages, and create namespaces and mounts as root.
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init --shm-size=8g
       volumes: ['/usr/local/lib/android:/runner-android'] # prepare deletes it, for the room
     steps:

@@ -107,7 +107,7 @@ func undocumentedDependencies(t *Tree) []Finding {
 		}
 	}
 	var out []Finding
-	for _, line := range strings.Split(t.Texts["go.mod"], "\n") {
+	for line := range strings.SplitSeq(t.Texts["go.mod"], "\n") {
 		module, rest, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(line, "require ")), " ")
 		if !foreign(module) || !strings.HasPrefix(rest, "v") {
 			continue

@@ -34,7 +34,7 @@ var pure = []string{
 // testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.
 var testMachinery = []string{
 	"chaos/...", "internal/lab/...", "scripts/...", "cmd/regent-chaos/...", "cmd/regent",
-	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest", "pgmgr/programs",
+	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest",
 }
 
 // arrows returns the import rules of docs/dev/ARCHITECTURE.md, section 2.
@@ -99,7 +99,7 @@ func arrows() []arrow {
 			reason: "the journal keeps records without knowing what they mean, so that an old one can always be read",
 		},
 		{
-			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest", "pgmgr/programs"},
+			who: []string{"pgmgr", "pgmgr/..."}, except: []string{"pgmgr/keeper", "pgmgr/pgtest"},
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
 				"internal/base/formerprimary", "internal/base/pgclient", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
@@ -112,7 +112,7 @@ func arrows() []arrow {
 			reason: "these read texts, files and processes from plain arguments; they know no Manager and open no connection",
 		},
 		{
-			who: []string{"internal/config/yamltree"}, may: []string{"std", "go.yaml.in/yaml/v3", "internal/base/pyjson"},
+			who: []string{"internal/config/yamltree"}, may: []string{"std", "go.yaml.in/yaml/v4/...", "internal/base/pyjson"},
 			reason: "the tree knows YAML and JSON; what the keys mean is the business of config",
 		},
 		{
@@ -120,7 +120,7 @@ func arrows() []arrow {
 			reason: "the stores share these with the layers above them, so they depend on nothing",
 		},
 		{
-			who: []string{"pgmgr/pgtest", "pgmgr/programs"},
+			who: []string{"pgmgr/pgtest"},
 			may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
 				"internal/lab/freeport", "internal/lab/procs", "internal/lab/programs", "internal/lab/testset"},
 			reason: "PostgreSQL's test kit knows what pgmgr knows, and runs the tests again as another user",

@@ -145,7 +145,7 @@ func askConditions(t *testing.T, file, header string, asked map[string]map[bool]
 	playing, over := context.WithCancel(ctx)
 	defer func() { over(); r.work.Wait() }()
 	r.over = playing
-	for _, line := range strings.Split(strings.TrimSpace(string(text)), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
 		want, words, _ := strings.Cut(line, " ")
 		s, err := Parse("x", header+words+rest)
 		if err != nil {

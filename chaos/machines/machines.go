@@ -76,7 +76,7 @@ func unified() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("find cgroups: %w", err)
 	}
-	for _, line := range strings.Split(string(mounts), "\n") {
+	for line := range strings.SplitSeq(string(mounts), "\n") {
 		if f := strings.Fields(line); len(f) > 2 && f[2] == "cgroup2" {
 			return f[1], nil
 		}

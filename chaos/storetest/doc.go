@@ -15,7 +15,7 @@ import (
 // this host has. A missing server is reported by the test that needs it.
 func Main(m *testing.M, build ...string) {
 	build = append([]string{"./cmd/regent", "./cmd/regent-keeper"}, build...)
-	if path, err := etcdtest.Find(etcdtest.V36); err == nil {
+	if path, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, path)
 	}
 	if path, err := consultest.Find(); err == nil {

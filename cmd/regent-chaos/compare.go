@@ -32,7 +32,7 @@ type compareFlags struct {
 const sharedStores = "etcd3, consul, kubernetes or kubernetes-endpoints"
 
 func compareCommand() *cobra.Command {
-	f := compareFlags{storeChoice: storeChoice{kubernetes: true}}
+	f := compareFlags{kubernetes: true}
 	cmd := &cobra.Command{
 		Use: "compare", Short: "Compare Patroni and Regent under the same faults, on the same store", Args: cobra.NoArgs,
 		Long: "Inject the same faults into three members of Patroni and three of Regent, on one etcd or Consul server, with the same\n" +

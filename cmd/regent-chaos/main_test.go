@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) {
 	build := []string{"./cmd/regent", "./cmd/regent-keeper", "./cmd/regent-chaos"}
-	if path, err := etcdtest.Find(etcdtest.V36); err == nil { // PostgreSQL's user needs a copy that it may read
+	if path, err := etcdtest.Find(etcdtest.V37); err == nil { // PostgreSQL's user needs a copy that it may read
 		build = append(build, path)
 	}
 	pgtest.Main(m, build...)

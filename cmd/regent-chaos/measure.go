@@ -38,7 +38,7 @@ type figuresFlags struct {
 }
 
 func figuresCommand() *cobra.Command {
-	f := figuresFlags{storeChoice: storeChoice{store: string(sandbox.Etcd3Store)}}
+	f := figuresFlags{store: string(sandbox.Etcd3Store)}
 	cmd := &cobra.Command{
 		Use: "figures", Short: "Measure the manual's table: Regent, Patroni and bare PostgreSQL in one run", Args: cobra.NoArgs,
 		Long: "Measure how long each event stops writes, and what the agents cost as a database grows. Print the tables, and Regent's goals.\n" +

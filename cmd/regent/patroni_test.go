@@ -16,7 +16,7 @@ func fileWithBinaries(t *testing.T, pairs ...string) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	for _, name := range strings.Fields("postgres initdb pg_ctl pg_controldata pg_basebackup pg_isready pg_rewind pg_waldump") {
+	for name := range strings.FieldsSeq("postgres initdb pg_ctl pg_controldata pg_basebackup pg_isready pg_rewind pg_waldump") {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("#!/bin/sh\necho 'postgres (PostgreSQL) 15.1'\n"), 0o755); err != nil {
 			t.Fatal(err)
 		}

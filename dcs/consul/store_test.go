@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sort"
 	"syscall"
 	"testing"
 	"time"
@@ -283,7 +282,7 @@ func wakes(t *testing.T, s *Store) {
 			t.Errorf("a view that a change woke says that it is %v old", v.Age)
 		}
 	}
-	sort.Slice(took, func(i, j int) bool { return took[i] < took[j] })
+	slices.Sort(took)
 	t.Logf("from the answer to the writer to the view: median %v, longest %v", took[10], took[19])
 	if took[10] > 200*time.Millisecond {
 		t.Errorf("half of the watches took longer than %v", took[10])

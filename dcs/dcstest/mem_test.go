@@ -33,10 +33,8 @@ func newModel(t *testing.T) Env {
 	f := &imagined{cluster: cluster, off: map[int]int{}, cut: map[int]bool{}}
 	env := Env{
 		Backend: "model",
-		Bounds: Bounds{
-			TTL: 200 * time.Millisecond, Late: time.Second, LateAfterFault: time.Second,
-			Failover: time.Second, Overrun: time.Second, Storm: 2 * time.Second,
-		},
+		TTL:     200 * time.Millisecond, Late: time.Second, LateAfterFault: time.Second,
+		Failover: time.Second, Overrun: time.Second, Storm: 2 * time.Second,
 		ChosenIDs:   true,
 		NoElsewhere: "the model is one cluster",
 		Faults:      f,

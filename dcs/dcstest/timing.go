@@ -39,7 +39,7 @@ func MeasureTiming(t *testing.T, env Env, lease time.Duration) {
 	if dir != "" {
 		leases, watches, kills = 5, 50, 5
 	}
-	m := &timing{t: t, ctx: ctx, env: env, Timing: Timing{Backend: env.Backend, Asked: lease.Milliseconds()}}
+	m := &timing{t: t, ctx: ctx, env: env, Backend: env.Backend, Asked: lease.Milliseconds()}
 	views, err := env.Stores[1].Watch(ctx)
 	if err != nil {
 		t.Fatal(err)

@@ -31,9 +31,9 @@ func (s *suite) guards() {
 		{"an empty value of an absent key", dcs.ValueIs(absent, ""), false},
 		{"the lease", dcs.Guard{Key: k, Lease: lease.ID}, true},
 		{"another lease", dcs.Guard{Key: k, Lease: "other"}, false},
-		{"value and lease", dcs.Guard{Key: k, Value: text("v"), Lease: lease.ID}, true},
-		{"value and another lease", dcs.Guard{Key: k, Value: text("v"), Lease: "other"}, false},
-		{"version before value", dcs.Guard{Key: k, Version: rev, Value: text("ignored")}, true},
+		{"value and lease", dcs.Guard{Key: k, Value: new("v"), Lease: lease.ID}, true},
+		{"value and another lease", dcs.Guard{Key: k, Value: new("v"), Lease: "other"}, false},
+		{"version before value", dcs.Guard{Key: k, Version: rev, Value: new("ignored")}, true},
 		{"absent before version", dcs.Guard{Key: absent, Absent: true, Version: 7}, true},
 	}
 	for i, tc := range tests {
@@ -51,8 +51,6 @@ func (s *suite) guards() {
 		}
 	}
 }
-
-func text(s string) *string { return &s }
 
 func (s *suite) allOrNothing() {
 	a, b, c := s.key("a"), s.key("b"), s.key("c")

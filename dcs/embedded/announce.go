@@ -108,7 +108,7 @@ func (t *transport) announce(server raft.Server, term uint64, at position) (acce
 	}
 	self := t.EncodePeer(t.self, raft.ServerAddress(t.layer.addr))
 	args := raft.AppendEntriesRequest{
-		RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self), Addr: self},
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.self), Addr: self,
 		Term:         term,
 		PrevLogEntry: at.index, PrevLogTerm: at.term, LeaderCommitIndex: at.index,
 	}

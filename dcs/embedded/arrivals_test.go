@@ -55,8 +55,8 @@ func TestWhoDoesNotLeadSendsNoHeartbeats(t *testing.T) {
 		servers := configurationOf(s.raft).Servers
 		i := slices.IndexFunc(servers, func(server raft.Server) bool { return server.ID == c.nodes[other].store.transport.self })
 		args := &raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.transport.self),
-				Addr: []byte(c.nodes[from].cfg.SelfAddr)},
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(s.transport.self),
+			Addr: []byte(c.nodes[from].cfg.SelfAddr),
 			Term: s.raft.CurrentTerm(),
 		}
 		return s.transport.AppendEntries(servers[i].ID, servers[i].Address, args, &raft.AppendEntriesResponse{})

@@ -40,7 +40,7 @@ func replacedIDs(dir string, self raft.ServerID) ([]raft.ServerID, error) {
 		return nil, fmt.Errorf("replaced servers: %w", err)
 	}
 	var ids []raft.ServerID
-	for _, id := range strings.Fields(string(b)) {
+	for id := range strings.FieldsSeq(string(b)) {
 		ids = append(ids, raft.ServerID(id))
 	}
 	if slices.Contains(ids, self) {

@@ -69,7 +69,7 @@ func TestStrangersAreIntroduced(t *testing.T) {
 			t.Errorf("%s passed as %s and %s (at %s), want %s", tt.from, vote.ID, ask.ID, vote.Addr, tt.as)
 		}
 	}
-	entries := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ID: []byte("stranger")}}
+	entries := &raft.AppendEntriesRequest{ID: []byte("stranger")}
 	introduce(entries, func() raft.Configuration { return known })
 	if string(entries.ID) != "stranger" {
 		t.Error("a leader's name was changed")

@@ -96,7 +96,7 @@ func TestConformanceOfOneServer(t *testing.T) {
 func TestConformanceOfThreeServers(t *testing.T) {
 	slow(t)
 	dcstest.Run(t, func(t *testing.T) dcstest.Env {
-		return etcdEnv(t, "etcd 3.6, three", etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3}))
+		return etcdEnv(t, "etcd 3.7, three", etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3}))
 	})
 }
 
@@ -104,8 +104,8 @@ func TestConformanceOfThreeServers(t *testing.T) {
 // compared with its recording.
 func TestTimingOfEtcd(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
-	dcstest.MeasureTiming(t, etcdEnv(t, "etcd 3.6, three servers", c), 2*time.Second)
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
+	dcstest.MeasureTiming(t, etcdEnv(t, "etcd 3.7, three servers", c), 2*time.Second)
 }
 
 // etcdFaults inflicts faults on a cluster, and on the proxies that its clients go through.

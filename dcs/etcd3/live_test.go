@@ -46,7 +46,7 @@ func put(t *testing.T, s *Store, value string) error {
 // A store that was told of one server finds the others, and outlives it.
 func TestOtherServersAreFound(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
 	cfg := testConfig("/service/found/", c.URLs()[0])
 	cfg.Fixed = false
 	s, err := Open(cfg)
@@ -67,7 +67,7 @@ func TestOtherServersAreFound(t *testing.T) {
 // A frozen server costs a renewal only a fraction of its time (S7).
 func TestSilentServersAreNotWaitedOut(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
 	s := open(t, "/service/silent/", c.URLs()...)
 	l, err := s.Grant(t.Context(), "", 10*time.Second)
 	if err != nil {
@@ -101,7 +101,7 @@ func TestSilentServersAreNotWaitedOut(t *testing.T) {
 // A watch would wait for hours here before it asks for a keepalive.
 func TestTheWatchLeavesAServerThatACallFindsSilent(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
 	leader, err := c.Leader(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestTheWatchLeavesAServerThatACallFindsSilent(t *testing.T) {
 // An idle watch is not restarted, however long nothing changes.
 func TestAnIdleWatchGoesOn(t *testing.T) {
 	slow(t)
-	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V36} {
+	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V37} {
 		t.Run(string(v), func(t *testing.T) {
 			t.Parallel()
 			c := etcdtest.Start(t, etcdtest.Options{Version: v})
@@ -165,7 +165,7 @@ func TestAnIdleWatchGoesOn(t *testing.T) {
 // Etcd's own proxy renews leases by itself, and answers some questions without asking etcd.
 func TestByWayOfEtcdsProxy(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37})
 	cfg := testConfig("/service/proxied/", c.Proxy(t))
 	cfg.Proxied = true
 	s, views, said := watched(t, &cfg)
@@ -236,7 +236,7 @@ func (l *syncLog) String() string {
 // Clients do not notice when etcd moves its leadership.
 func TestMovedLeader(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
 	s := open(t, "/service/moved/", c.URLs()...)
 	l, err := s.Grant(t.Context(), "", 5*time.Second)
 	if err != nil {
@@ -293,7 +293,7 @@ func secured(t *testing.T, c *etcdtest.Cluster, prefix string) {
 // again, even during a watch and a lease.
 func TestLogins(t *testing.T) {
 	slow(t)
-	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V36} {
+	for _, v := range []etcdtest.Version{etcdtest.V34, etcdtest.V37} {
 		t.Run(string(v), func(t *testing.T) {
 			dcstest.Shows(t, "etcd "+string(v), dcstest.ForgottenLogin, dcstest.DeniedPrefix)
 			c := etcdtest.Start(t, etcdtest.Options{Version: v})

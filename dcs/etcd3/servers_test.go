@@ -9,7 +9,7 @@ import (
 // Some releases of etcd 3.6 tell their status to root only.
 func TestAServerThatHidesItsStatusIsNotCalledDown(t *testing.T) {
 	slow(t)
-	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36})
+	c := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37})
 	secured(t, c, "/service/mine/")
 	cfg := testConfig("/service/mine/", c.URLs()...)
 	cfg.Username, cfg.Password, cfg.Fixed = "regent", "secret-of-regent", false

@@ -86,10 +86,8 @@ func env(t *testing.T, k *kubetest.Server, resource string) dcstest.Env {
 	e := dcstest.Env{
 		Backend: "Kubernetes, " + resource, ChosenIDs: true,
 		Open: func() (dcs.Store, error) { return Open(same) }, Elsewhere: func() (dcs.Store, error) { return Open(other) },
-		Bounds: dcstest.Bounds{
-			TTL: time.Second, Late: 3 * time.Second, LateAfterFault: 6 * time.Second, Failover: 8 * time.Second,
-			Overrun: time.Second, Patience: 30 * time.Second, Storm: 10 * time.Second,
-		},
+		TTL: time.Second, Late: 3 * time.Second, LateAfterFault: 6 * time.Second, Failover: 8 * time.Second,
+		Overrun: time.Second, Patience: 30 * time.Second, Storm: 10 * time.Second,
 	}
 	var f faults
 	for range 3 {

@@ -48,7 +48,7 @@ func simulated(endpoints bool) stage {
 	return func(t *testing.T, play func(*world)) {
 		synctest.Test(t, func(t *testing.T) {
 			m := &model{objects: map[[2]string]layout.Object{}}
-			w := &world{T: t, Cluster: layout.Cluster{Scope: "demo", Endpoints: endpoints}, server: m, remove: m.remove}
+			w := &world{T: t, Scope: "demo", Endpoints: endpoints, server: m, remove: m.remove}
 			w.addPod = func(name string) { w.annotate("pods", name) }
 			play(w)
 		})
@@ -64,7 +64,7 @@ func served(t *testing.T, k *kubetest.Server, resource string) stage {
 	}
 	t.Cleanup(client.Close)
 	return func(t *testing.T, play func(*world)) {
-		w := &world{T: t, Cluster: layout.Cluster{Scope: "demo", Endpoints: resource == "endpoints"}, server: client}
+		w := &world{T: t, Scope: "demo", Endpoints: resource == "endpoints", server: client}
 		w.addPod = func(name string) { k.Pod(t, resource, name, map[string]string{"cluster-name": w.Scope}, "10.98.0.9") }
 		w.remove = func(what, name string) {
 			k.Admin(t, http.MethodDelete, kube.Path(resource, what, name)+"?gracePeriodSeconds=0", "")

@@ -277,7 +277,7 @@ func framed(body []byte) []byte {
 
 // What an agent holds while it starts doesn't grow with its journal.
 func TestOnlyTheNewestSnapshotAndWhatFollowsAreKept(t *testing.T) {
-	at := func(kind string, seq uint64) Entry { return Entry{Record: Record{Kind: kind, Seq: seq}} }
+	at := func(kind string, seq uint64) Entry { return Entry{Kind: kind, Seq: seq} }
 	all := []Entry{at("Tick", 1), at(KindSnapshot, 2), at("Tick", 3), at(KindSnapshot, 4), at("Tick", 5)}
 	if got := sinceSnapshot(all); len(got) != 2 || cap(got) > 4 || got[0].Seq != 4 || got[1].Seq != 5 {
 		t.Errorf("kept %d of capacity %d: %+v", len(got), cap(got), got)

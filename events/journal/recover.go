@@ -144,11 +144,11 @@ func (r *recovery) copyRest(path string, s scan) {
 
 // collect takes the newest snapshot and what follows it without a hole.
 func (r *recovery) collect(entries []Entry) {
-	for i := len(entries) - 1; i >= 0; i-- {
-		if entries[i].Kind != KindSnapshot {
+	for i, entry := range slices.Backward(entries) {
+		if entry.Kind != KindSnapshot {
 			continue
 		}
-		snapshot := entries[i].Record
+		snapshot := entry.Record
 		r.out.Snapshot = &snapshot
 		seq := snapshot.Seq
 		for _, e := range entries[i+1:] {

@@ -59,8 +59,8 @@ func TestWhetherAMemberFollowsIsRewoundOrIsCopied(t *testing.T) {
 		"a standby leader is promoted": {facts{differs, noCheckpoint, mayBeStandby}, wait, false, "first checkpoint"},
 	} {
 		f := Comparison{
-			Divergence: events.Divergence{LocalTimeline: 1, UpstreamTimeline: 2, ForkLSN: 0x10},
-			Upstream:   events.Upstream{Name: "b"}, UsePgRewind: true, CanRewind: true,
+			LocalTimeline: 1, UpstreamTimeline: 2, ForkLSN: 0x10,
+			Upstream: events.Upstream{Name: "b"}, UsePgRewind: true, CanRewind: true,
 		}
 		for _, change := range c.facts {
 			change(&f)

@@ -72,7 +72,7 @@ func TestWhatARunningMemberDoesFirst(t *testing.T) {
 	running := func() Situation { return Situation{Self: "a"} }
 	proposal := func(r Report) func(*Situation, *Change) {
 		return func(s *Situation, _ *Change) {
-			s.Record.Proposed = &Change{Options: Options{Imminent: true}, Former: "a", Reports: map[events.NodeName]Report{"a": r}}
+			s.Record.Proposed = &Change{Imminent: true, Former: "a", Reports: map[events.NodeName]Report{"a": r}}
 		}
 	}
 	cases[Step]{

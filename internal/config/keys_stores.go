@@ -33,7 +33,7 @@ func storeKeys() []key {
 			"With it, the port uses TLS and nodes authenticate each other. Without it, the port is unencrypted and open. " +
 			"Setting or removing it needs a restart."},
 	}
-	for _, k := range strings.Fields(
+	for k := range strings.FieldsSeq(
 		"min_timeout max_timeout connection_timeout append_entries_period connection_retry_time leader_fallback_timeout") {
 		rows = append(rows, key{
 			path: "raft." + k, typ: tSeconds, env: "RAFT_" + strings.ToUpper(k), status: moot,
@@ -50,7 +50,7 @@ func storeKeys() []key {
 		{"exhibitor", "hosts port poll_interval", "ZooKeeper through Exhibitor."},
 	} {
 		rows = append(rows, key{path: s.name, typ: tSection, restart: true, doc: s.doc})
-		for _, k := range strings.Fields(s.keys) {
+		for k := range strings.FieldsSeq(s.keys) {
 			reloads := k == "token" || k == "username" || k == "password" || strings.Contains(k, "service")
 			row := key{
 				path: s.name + "." + k, typ: storeKeyType(k), def: storeKeyDefaults()[s.name+"."+k], env: strings.ToUpper(s.name + "_" + k),

@@ -110,7 +110,7 @@ func scriptEnv(variables, file string) string {
 		root = yamltree.NewMap(yamltree.Pos{})
 	}
 	vars := map[string]string{}
-	for _, line := range strings.Split(variables, "\n") {
+	for line := range strings.SplitSeq(variables, "\n") {
 		name, value, _ := strings.Cut(line, "=")
 		vars[strings.TrimPrefix(name, envPrefix)] = value
 	}

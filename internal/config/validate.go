@@ -140,7 +140,7 @@ func (v *validator) add(sev Severity, path, message, hint string) {
 // problem returns a problem at the position of a path's value, or else of the nearest section.
 func (v *validator) problem(sev Severity, path, message, hint string) Problem {
 	t, at := v.root, yamltree.Pos{Source: v.c.Source}
-	for _, name := range strings.Split(path, ".") {
+	for name := range strings.SplitSeq(path, ".") {
 		if t = t.Get(name); t == nil {
 			at.Line, at.Column = 0, 0
 			break

@@ -159,7 +159,7 @@ func splitList(s string) []string {
 		s = s[1 : len(s)-1]
 	}
 	var out []string
-	for _, part := range strings.Split(s, ",") {
+	for part := range strings.SplitSeq(s, ",") {
 		if part = unquote(strings.TrimSpace(part)); part != "" {
 			out = append(out, part)
 		}

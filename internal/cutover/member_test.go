@@ -161,7 +161,7 @@ func TestConsumersOfLogicalSlotsGetAnAlarm(t *testing.T) {
 		"an upgrade from 16": {cutover.Change{Kind: cutover.Upgrade, From: cutover.Generation{Major: 16}}, "earlier cdc"},
 		"an upgrade from 17": {cutover.Change{Kind: cutover.Upgrade, From: cutover.Generation{Major: 17}}, "earlier"},
 		"a revert":           {cutover.Change{Kind: cutover.Restore, Back: true, Served: true}, "earlier cdc"},
-		"a revert of a hold": {cutover.Change{Kind: cutover.Restore, Back: true, Served: true, Options: cutover.Options{Hold: true}}, "earlier"},
+		"a revert of a hold": {cutover.Change{Kind: cutover.Restore, Back: true, Served: true, Hold: true}, "earlier"},
 		"a failure":          {cutover.Change{Kind: cutover.Restore, Back: true}, "earlier"},
 	} {
 		old := dcs.EncodeStatus(nil, dcs.StatusData{Optime: 8, SlotLosses: []events.SlotLoss{{Name: "earlier"}}})

@@ -75,7 +75,7 @@ type assessor struct {
 func Assess(c Cluster) Assessment { return assess(c).Assessment }
 
 func assess(c Cluster) *assessor {
-	a := &assessor{Cluster: c, Assessment: Assessment{Problems: []Problem{}}}
+	a := &assessor{Cluster: c, Problems: []Problem{}}
 	a.complete()
 	for _, r := range a.Reports {
 		a.checkDisks(r)

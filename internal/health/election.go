@@ -91,12 +91,10 @@ func (a *assessor) race(r Report, left []Report, waited time.Duration) *successi
 	view := a.View // the keys of the lost members expire with the leader lock
 	view.Members = slices.DeleteFunc(slices.Clone(view.Members), func(m events.Member) bool { return indexOf(m.Name) < 0 })
 	race := &succession.Race{
-		Situation: succession.Situation{
-			Self: r.Member, Now: free.Add(waited), Settings: a.settings(r), View: &view, Position: r.Position,
-			Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", SyncData: a.View.Sync.Data, StandbyCluster: a.Rules.Standby,
-			Postgres: &events.PostgresState{
-				Ready: r.Answers, Timeline: r.Key.Timeline, Replayed: r.Replayed, Watchdog: r.Key.Barred, Data: events.DataDir{ID: r.Key.DataID},
-			},
+		Self: r.Member, Now: free.Add(waited), Settings: a.settings(r), View: &view, Position: r.Position,
+		Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", SyncData: a.View.Sync.Data, StandbyCluster: a.Rules.Standby,
+		Postgres: &events.PostgresState{
+			Ready: r.Answers, Timeline: r.Key.Timeline, Replayed: r.Replayed, Watchdog: r.Key.Barred, Data: events.DataDir{ID: r.Key.DataID},
 		},
 		AskedUnder: a.View.Sync.Version, Unlocked: true, FreeFor: waited, LeaderSince: free, BehindSince: free, GainedAt: free, Voted: true,
 		Lasted: r.Streaming || r.Position >= a.leader.Position,

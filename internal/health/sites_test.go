@@ -20,7 +20,7 @@ var siteByLetter = map[byte]events.Site{'e': "east", 'w': "west", 'n': "north"}
 
 func newSpread(members, voters string) spread {
 	c := spread{&Cluster{View: events.ClusterView{Leader: events.Leader{Name: "e1"}}}}
-	for _, name := range strings.Fields(members) {
+	for name := range strings.FieldsSeq(members) {
 		key := events.Member{Name: events.NodeName(name), Site: siteByLetter[name[0]], State: "running", APIURL: "http://" + name + ":8008"}
 		c.View.Members = append(c.View.Members, key)
 		c.Reports = append(c.Reports, Report{
@@ -30,7 +30,7 @@ func newSpread(members, voters string) spread {
 	}
 	l := c.of("e1")
 	l.Phase, l.Primary, l.Leads, l.Streaming = fsm.Leading, true, true, false
-	for _, name := range strings.Fields(voters) {
+	for name := range strings.FieldsSeq(voters) {
 		l.StoreVoters = append(l.StoreVoters, StoreVoter{Name: name, Addr: name + ":2380", Embedded: true, Site: siteByLetter[name[0]]})
 	}
 	return c

@@ -4,7 +4,7 @@
 //	go tool -modfile=internal/tools/go.mod staticcheck ./...
 module github.com/pgregent/regent/internal/tools
 
-go 1.26.8
+go 1.27.0
 
 tool honnef.co/go/tools/cmd/staticcheck
 

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -159,12 +160,7 @@ func (o *oldKeeper) serve(nc net.Conn, data string, alive bool) {
 func (o *oldKeeper) said(op keeper.Op) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	for _, h := range o.heard {
-		if h == op {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(o.heard, op)
 }
 
 // An agent is upgraded while the server runs. It does not send what the older keeper would silently ignore.

@@ -43,7 +43,7 @@ func TestWhatTheTestsMissSurvives(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it compiles a test program")
 	}
-	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "lease/lease.go": lease, "lease/lease_test.go": `package lease
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.27\n", "lease/lease.go": lease, "lease/lease_test.go": `package lease
 
 import "testing"
 
@@ -144,7 +144,7 @@ func votes(key string) map[string][]*vote {
 `
 
 func TestAssignmentsAndFieldsAreOmittedOneByOne(t *testing.T) {
-	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "vote/vote.go": vote, "vote/vote_test.go": `package vote
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.27\n", "vote/vote.go": vote, "vote/vote_test.go": `package vote
 
 import "testing"
 
@@ -197,7 +197,7 @@ func fence(d time.Duration, names []string) time.Duration {
 `
 
 func TestArgumentsAreZeroedExceptInMessages(t *testing.T) {
-	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "fence/fence.go": fence, "fence/fence_test.go": `package fence
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.27\n", "fence/fence.go": fence, "fence/fence_test.go": `package fence
 
 import "testing"
 
@@ -323,7 +323,7 @@ func TestCodeWithEffectsLosesCallsAndReachesNothingOutsideItsTest(t *testing.T) 
 		t.Cleanup(func() { _ = os.Remove(dir) })
 		return dir
 	}
-	write(t, map[string]string{"go.mod": "module example\n\ngo 1.26\n", "cleaner/cleaner.go": cleaner, "cleaner/cleaner_test.go": `package cleaner
+	write(t, map[string]string{"go.mod": "module example\n\ngo 1.27\n", "cleaner/cleaner.go": cleaner, "cleaner/cleaner_test.go": `package cleaner
 
 import (
 	"os"

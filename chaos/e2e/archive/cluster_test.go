@@ -28,7 +28,7 @@ type cluster struct {
 func prepare(t testing.TB, o sandbox.Options, parameters ...string) *cluster {
 	t.Helper()
 	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
-	c := &cluster{Kit: testcluster.Kit{Cluster: testcluster.New(t, o), T: t, Timeout: 2 * time.Minute}}
+	c := &cluster{Cluster: testcluster.New(t, o), T: t, Timeout: 2 * time.Minute}
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	t.Cleanup(cancel)
 	c.Ctx = ctx

@@ -60,7 +60,7 @@ func TestMain(m *testing.M) {
 	for _, path := range sources {
 		build = append(build, filepath.Join(clone, path))
 	}
-	if etcd, err := etcdtest.Find(etcdtest.V36); err == nil {
+	if etcd, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, etcd)
 	}
 	if !pgtest.Inside() {
@@ -103,7 +103,7 @@ func offline(t testing.TB) *cluster {
 	if err != nil {
 		pgtest.Need(t, err.Error())
 	}
-	c := &cluster{TB: t, Kit: testcluster.Kit{T: t, Ctx: t.Context(), Timeout: timeout}, dir: t.TempDir()}
+	c := &cluster{TB: t, T: t, Ctx: t.Context(), Timeout: timeout, dir: t.TempDir()}
 	c.Explain = func() string {
 		pods, _ := c.try("kubectl get pods,endpointslices -o wide -L role")
 		return pods

@@ -160,7 +160,7 @@ func TestPgUpgradeChecksAsksAndLosesNothing(t *testing.T) {
 	from, to := pgtest.BinDirOf(t, 15), pgtest.BinDirOf(t, 17)
 	l := startWith(t, roomy(sandbox.Options{
 		PGBin: from, Sync: true, Shared: "synchronous_mode_strict: true",
-		Setup: sandbox.Setup{Logins: sandbox.PeerLogins, Rejoin: sandbox.RewindAsOwnRole, Debian: true, Watchdog: true, ClientCertificates: true},
+		Logins: sandbox.PeerLogins, Rejoin: sandbox.RewindAsOwnRole, Debian: true, Watchdog: true, ClientCertificates: true,
 	}))
 	l.allRun(15)
 	l.onPrimary("CREATE TABLE t AS SELECT generate_series(1, 40) AS id", "ALTER SYSTEM SET work_mem = '7MB'", "CREATE EXTENSION adminpack",

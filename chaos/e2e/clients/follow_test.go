@@ -61,7 +61,7 @@ func (w *world) startStore(kind sandbox.StoreKind) *sandbox.StoreServer {
 	}
 	program := ""
 	if kind == sandbox.Etcd3Store {
-		program = etcdtest.Binary(w.T, etcdtest.V36)
+		program = etcdtest.Binary(w.T, etcdtest.V37)
 	} else {
 		program = consultest.Binary(w.T)
 	}

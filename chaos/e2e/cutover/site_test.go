@@ -27,7 +27,7 @@ import (
 
 func TestMain(m *testing.M) {
 	build := []string{"./cmd/regent", "./cmd/regent-keeper"}
-	if path, err := etcdtest.Find(etcdtest.V36); err == nil {
+	if path, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, path)
 	}
 	pgtest.MainIn(m, hosts.Run, build...)
@@ -79,7 +79,7 @@ func newSite(t testing.TB, within time.Duration) *site {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	t.Cleanup(cancel)
-	return &site{Kit: testcluster.Kit{T: t, Ctx: ctx}, dir: pgtest.SocketDir(t), began: time.Now()}
+	return &site{T: t, Ctx: ctx, dir: pgtest.SocketDir(t), began: time.Now()}
 }
 
 // options returns timings under which a busy host does not lose a lease.

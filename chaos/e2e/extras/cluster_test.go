@@ -44,7 +44,7 @@ func newCluster(t *testing.T) *cluster {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Kit: testcluster.Kit{T: t, Ctx: ctx}, bin: pgtest.SocketDir(t), archive: pgtest.SocketDir(t)}
+	c := &cluster{T: t, Ctx: ctx, bin: pgtest.SocketDir(t), archive: pgtest.SocketDir(t)}
 	programs, err := os.ReadDir(o.PGBin)
 	c.Must(err)
 	for _, p := range programs {

@@ -43,7 +43,7 @@ func start(tb testing.TB, sourceBin string, o sandbox.Options) *world {
 	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	ctx, cancel := context.WithTimeout(tb.Context(), 20*time.Minute)
 	tb.Cleanup(cancel)
-	w := &world{Kit: testcluster.Kit{Cluster: testcluster.New(tb, o), T: tb, Ctx: ctx, Timeout: 2 * time.Minute}}
+	w := &world{Cluster: testcluster.New(tb, o), T: tb, Ctx: ctx, Timeout: 2 * time.Minute}
 	w.Must(w.PowerOn())
 	w.startSource(sourceBin, "logical")
 	w.member = w.Whole()

@@ -156,7 +156,7 @@ func (c *cluster) isToldWithoutNames(n *sandbox.Node, commits string) {
 			c.T.Errorf("%s doesn't say %q:\n%s", command, commits, out)
 		}
 	}
-	for _, path := range strings.Fields("/ui /patroni /cluster /metrics /why /assessment /report /chronicle") {
+	for path := range strings.FieldsSeq("/ui /patroni /cluster /metrics /why /assessment /report /chronicle") {
 		_, body, err := n.Get(c.Ctx, path)
 		c.Must(err)
 		told += string(body)

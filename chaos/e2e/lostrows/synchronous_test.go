@@ -24,10 +24,10 @@ func forceAFailover(t *testing.T, strict string) {
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	members := testcluster.New(t, sandbox.Options{
-		Sync: true, Witnesses: 2, TLS: true, Setup: sandbox.Setup{Logins: sandbox.CertificateLogins},
+		Sync: true, Witnesses: 2, TLS: true, Logins: sandbox.CertificateLogins,
 		TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second,
 	})
-	c := &cluster{Kit: testcluster.Kit{Cluster: members, T: t, Ctx: ctx}}
+	c := &cluster{Cluster: members, T: t, Ctx: ctx}
 	c.Must(members.PowerOn())
 	old, err := members.AwaitStreaming(ctx)
 	c.Must(err)

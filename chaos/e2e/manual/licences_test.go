@@ -38,7 +38,7 @@ func TestAModuleWithoutALicenceFailsTheBuild(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"LICENSE":                 "ours",
-		"go.mod":                  "module ours\ngo 1.26\nrequire example.org/Theirs v1.2.3\nreplace example.org/Theirs => ./theirs\n",
+		"go.mod":                  "module ours\ngo 1.27\nrequire example.org/Theirs v1.2.3\nreplace example.org/Theirs => ./theirs\n",
 		"main.go":                 "package main\nimport _ \"example.org/Theirs/forked/tree\"\n",
 		"theirs/go.mod":           "module example.org/Theirs\n",
 		"theirs/NOTICE":           "their notice",

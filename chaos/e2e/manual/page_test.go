@@ -172,7 +172,7 @@ func asShown(said, shown string) bool {
 		return strings.TrimSpace(said) == answer
 	}
 	var parts []string
-	for _, part := range strings.Split(shape(shown), "…") {
+	for part := range strings.SplitSeq(shape(shown), "…") {
 		parts = append(parts, regexp.QuoteMeta(strings.TrimSpace(part)))
 	}
 	return regexp.MustCompile(`(?s)^\s*` + strings.Join(parts, `.*`) + `\s*$`).MatchString(shape(said))

@@ -24,7 +24,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 	for name, page := range manualPages(t) {
 		for _, b := range page {
 			if name == readme {
-				for _, line := range strings.Split(strings.TrimSpace(b.text), "\n") { // the installation's, or make's targets
+				for line := range strings.SplitSeq(strings.TrimSpace(b.text), "\n") { // the installation's, or make's targets
 					words := strings.Fields(line)
 					command, _, _ := strings.Cut(line, "   #")
 					if slices.ContainsFunc(blocksIn(t, "install"), func(other block) bool { return other.text == command+"\n" }) {
@@ -138,7 +138,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 	}
 	all := plain(source.String())
 	told := 0
-	for _, row := range strings.Split(string(page), "\n") {
+	for row := range strings.SplitSeq(string(page), "\n") {
 		cells := strings.Split(row, "|")
 		if len(cells) < 4 {
 			continue

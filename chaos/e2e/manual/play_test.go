@@ -220,7 +220,7 @@ func (n *network) follow(b block) error {
 	what, on, _ := strings.Cut(strings.Join(b.args, " "), " on ")
 	switch b.do {
 	case "download":
-		for _, name := range strings.Fields(on) {
+		for name := range strings.FieldsSeq(on) {
 			if err := n.download(what, n.machine(name)); err != nil {
 				return err
 			}

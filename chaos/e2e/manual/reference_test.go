@@ -98,7 +98,7 @@ func fieldsAreDescribed(t *testing.T, recorded string, fields []field) {
 		t.Fatal(err)
 	}
 	seen := 0
-	for _, line := range strings.Split(string(text), "\n") {
+	for line := range strings.SplitSeq(string(text), "\n") {
 		var value map[string]any
 		if json.Unmarshal([]byte(strings.TrimSuffix(line, "¶")), &value) != nil {
 			continue
@@ -152,7 +152,7 @@ func openAPI(t *testing.T) string {
 		paths[path].(object)[strings.ToLower(method)] = operation
 	}
 	for _, c := range checks {
-		for _, path := range strings.Split(c.name, ", ") {
+		for path := range strings.SplitSeq(c.name, ", ") {
 			add("GET", path, object{"summary": "Health check: " + c.means, "parameters": parameters(checkQuery),
 				"responses": object{"200": response("yes", memberFields), "503": response("no", memberFields)}})
 		}

@@ -64,7 +64,7 @@ func inModes(t *testing.T, members int, modes string, runbook func(*cluster)) {
 				TTL: ttl, LoopWait: time.Second, RetryTimeout: 5 * time.Second,
 			})
 			c := &cluster{
-				Kit:  testcluster.Kit{T: t, Ctx: ctx, Timeout: stepTimeout},
+				T: t, Ctx: ctx, Timeout: stepTimeout,
 				etcd: etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V34}), bin: o.PGBin, archive: t.TempDir(),
 				scope: "demo", renamed: map[*sandbox.Node]string{},
 			}

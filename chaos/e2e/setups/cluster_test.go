@@ -44,7 +44,7 @@ func layOut(t *testing.T, s setup) *cluster {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 12*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Kit: testcluster.Kit{T: t, Ctx: ctx}, setup: s, dir: pgtest.SocketDir(t), pgBin: pgtest.BinDirOf(t, major)}
+	c := &cluster{T: t, Ctx: ctx, setup: s, dir: pgtest.SocketDir(t), pgBin: pgtest.BinDirOf(t, major)}
 	c.Explain = func() string {
 		list, _ := c.try(c.Nodes()[0], "list")
 		return list
@@ -82,10 +82,9 @@ func layOut(t *testing.T, s setup) *cluster {
 
 func (c *cluster) options() sandbox.Options {
 	s := c.setup
-	o := sandbox.Options{Scope: scope, PGBin: c.pgBin, Patroni: *patroni, Setup: sandbox.Setup{
+	o := sandbox.Options{Scope: scope, PGBin: c.pgBin, Patroni: *patroni,
 		Rejoin: sandbox.Rejoin(s["rewind"]), ClientCertificates: s["rest"] == "tls", Watchdog: s["watchdog"] == "required",
-		Debian: s["layout"] == "debian", NoSlots: s["slots"] == "off", ListenEverywhere: true,
-	}}
+		Debian: s["layout"] == "debian", NoSlots: s["slots"] == "off", ListenEverywhere: true}
 	if s["logins"] != "open" {
 		o.Logins = sandbox.Logins(s["logins"])
 	}

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	if path, err := consultest.Find(); err == nil {
 		build = append(build, path)
 	}
-	if path, err := etcdtest.Find(etcdtest.V36); err == nil {
+	if path, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, path)
 	}
 	pgtest.MainIn(m, hosts.Run, build...)

@@ -25,7 +25,7 @@ func newBackedUp(t *testing.T, o sandbox.Options) *backedUp {
 	o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	t.Cleanup(cancel)
-	b := &backedUp{Kit: testcluster.Kit{Cluster: testcluster.New(t, o), T: t, Ctx: ctx}}
+	b := &backedUp{Cluster: testcluster.New(t, o), T: t, Ctx: ctx}
 	for _, n := range b.Nodes() {
 		b.configure(n)
 	}

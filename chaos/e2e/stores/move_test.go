@@ -45,7 +45,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	defer cancel()
 	c := testcluster.New(t, sandbox.Options{
 		TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second, RestartAfter: 100 * time.Millisecond,
-		Setup: sandbox.Setup{Logins: sandbox.PeerLogins, Rejoin: sandbox.RewindAsOwnRole, Watchdog: true, ClientCertificates: true},
+		Logins: sandbox.PeerLogins, Rejoin: sandbox.RewindAsOwnRole, Watchdog: true, ClientCertificates: true,
 	})
 	if err := c.PowerOn(); err != nil {
 		t.Fatal(err)

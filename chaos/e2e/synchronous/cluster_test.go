@@ -81,7 +81,7 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &cluster{Kit: testcluster.Kit{Cluster: site.Cluster, T: t, Ctx: ctx, Timeout: 90 * time.Second}, site: site, origin: time.Now()}
+	c := &cluster{Cluster: site.Cluster, T: t, Ctx: ctx, Timeout: 90 * time.Second, site: site, origin: time.Now()}
 	t.Cleanup(c.close)
 	for _, step := range prepare {
 		step(c)

@@ -24,7 +24,7 @@ func storeTools() (paths []string) {
 	if os.Getenv("REGENT_TEST_ALL") == "" {
 		return nil
 	}
-	if etcd, err := etcdtest.Find(etcdtest.V36); err == nil {
+	if etcd, err := etcdtest.Find(etcdtest.V37); err == nil {
 		paths = append(paths, etcd, filepath.Join(filepath.Dir(etcd), "etcdutl"))
 	}
 	if consul, err := consultest.Find(); err == nil {
@@ -38,7 +38,7 @@ func onEachStore(t *testing.T, o sandbox.Options, story func(*cluster)) {
 	testset.OnlyAll(t)
 	need(t)
 	t.Run("etcd", func(t *testing.T) {
-		story(start(t, hosts.Options{Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V36), Cluster: o}))
+		story(start(t, hosts.Options{Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V37), Cluster: o}))
 	})
 	t.Run("consul", func(t *testing.T) {
 		o.TTL, o.LoopWait, o.RetryTimeout = 20*time.Second, time.Second, 3*time.Second

@@ -51,7 +51,7 @@ func startPair(t *testing.T, o sandbox.Options, with trouble) *pair {
 	t.Helper()
 	o.Nodes, o.SharedBuffers = 2, 128 // a scan of wide must not use a ring of buffers
 	o.Parameters = []string{"max_connections: 25", "max_standby_streaming_delay: -1", "max_standby_archive_delay: -1"}
-	p := &pair{troubles: troubles{trouble: with, disks: map[*sandbox.Node]*slowdisk.Disk{}}}
+	p := &pair{trouble: with, disks: map[*sandbox.Node]*slowdisk.Disk{}}
 	p.cluster = start(t, onEtcd(t, o), func(c *cluster) {
 		if with != longCheckpoint {
 			return

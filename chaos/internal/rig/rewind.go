@@ -20,7 +20,7 @@ const ChangedMiB = 100
 
 // Rewind measures what the host of a diverged primary receives, from the start of its agent until it streams.
 func (o Options) Rewind(ctx context.Context) (t trials.Trial) {
-	set := sandbox.Options{Setup: sandbox.Setup{Rejoin: sandbox.RewindAsSuperuser}} // so a new copy can't pass for a rewind
+	set := sandbox.Options{Rejoin: sandbox.RewindAsSuperuser} // so a new copy can't pass for a rewind
 	t.Err = o.with(ctx, set, func(c *cluster) error {
 		if err := c.start(ctx, 0); err != nil {
 			return err

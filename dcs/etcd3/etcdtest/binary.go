@@ -15,11 +15,11 @@ type Version string
 // These are the versions: Debian's package, and the one that internal/tools/etcd builds.
 const (
 	V34 Version = "3.4"
-	V36 Version = "3.6"
+	V37 Version = "3.7"
 )
 
 // Binary returns the path of a server of this version. Without one the test is skipped with
-// the reason, and fails where CI is set. REGENT_ETCD_34 and REGENT_ETCD_36 name others.
+// the reason, and fails where CI is set. REGENT_ETCD_34 and REGENT_ETCD_37 name others.
 func Binary(tb testing.TB, v Version) string {
 	tb.Helper()
 	path, err := Find(v)

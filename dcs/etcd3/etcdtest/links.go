@@ -159,7 +159,7 @@ func inodeOf(addr *net.TCPAddr) (string, error) {
 	}
 	ip := addr.IP.To4()
 	local := fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], addr.Port)
-	for _, line := range strings.Split(string(b), "\n") {
+	for line := range strings.SplitSeq(string(b), "\n") {
 		if f := strings.Fields(line); len(f) > 9 && f[1] == local {
 			return f[9], nil
 		}

@@ -99,7 +99,7 @@ func (s suite) is(element string, excluding bool) bool {
 	if element == s.name {
 		return true
 	}
-	for _, word := range strings.Split(element, "+") {
+	for word := range strings.SplitSeq(element, "+") {
 		if !strings.Contains(s.words, " "+word+" ") && (excluding || !strings.Contains(s.words, " +"+word+" ")) {
 			return false
 		}

@@ -27,10 +27,10 @@ func TestFailsafeModeOnEtcd(t *testing.T) {
 	testset.OnlyAll(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	if _, err := etcdtest.Find(etcdtest.V36); err != nil { // else it is in this user's reach
-		t.Setenv(etcdtest.V36.Variable(), filepath.Join(filepath.Dir(pgtest.Binary(t, "regent")), "etcd"))
+	if _, err := etcdtest.Find(etcdtest.V37); err != nil { // else it is in this user's reach
+		t.Setenv(etcdtest.V37.Variable(), filepath.Join(filepath.Dir(pgtest.Binary(t, "regent")), "etcd"))
 	}
-	etcd := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 1})
+	etcd := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 1})
 	w := failsafeCluster(t, ctx, sandbox.Options{Store: fmt.Sprintf("etcd3:\n  hosts: ['%s']\n", strings.Join(etcd.URLs(), "', '"))})
 	w.silence = func() error { return etcd.Signal(0, syscall.SIGSTOP) }
 	w.speak = func() error { return etcd.Signal(0, syscall.SIGCONT) }

@@ -43,7 +43,7 @@ func TestAgentsOnEtcd(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	etcd := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V36, Servers: 3})
+	etcd := etcdtest.Start(t, etcdtest.Options{Version: etcdtest.V37, Servers: 3})
 	w := powerOn(t, ctx, sandbox.Options{
 		Store: fmt.Sprintf("etcd3:\n  hosts: ['%s']\n", strings.Join(etcd.URLs(), "', '")),
 		// A primary lasts two thirds of this without a renewal, which is enough for a busy etcd to elect a leader.

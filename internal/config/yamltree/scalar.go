@@ -4,6 +4,7 @@ import (
 	"math"
 	"math/big"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -95,7 +96,7 @@ func signed(sign string, n *big.Int) string {
 // sexagesimal reads 1:30 as 90, the way old YAML did minutes and seconds.
 func sexagesimal(digits string) (*big.Int, bool) {
 	total := new(big.Int)
-	for _, part := range strings.Split(digits, ":") {
+	for part := range strings.SplitSeq(digits, ":") {
 		n, ok := new(big.Int).SetString(part, 10)
 		if !ok {
 			return nil, false
@@ -118,8 +119,8 @@ func plainFloat(text string) (string, bool) {
 			sign = -1
 		}
 		parts := strings.Split(strings.TrimLeft(s, "+-"), ":")
-		for i := len(parts) - 1; i >= 0; i-- { // the order decides the last digit
-			f, err := strconv.ParseFloat(parts[i], 64)
+		for _, part := range slices.Backward(parts) { // the order decides the last digit
+			f, err := strconv.ParseFloat(part, 64)
 			if err != nil {
 				return "", false
 			}

@@ -134,7 +134,7 @@ func (t *Node) Entries() []Entry {
 
 // At follows a dotted path. Keys that contain dots can't be reached this way.
 func (t *Node) At(path string) *Node {
-	for _, key := range strings.Split(path, ".") {
+	for key := range strings.SplitSeq(path, ".") {
 		t = t.Get(key)
 	}
 	return t

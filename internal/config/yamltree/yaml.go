@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -121,10 +122,8 @@ func (c *converter) convert(n *yaml.Node) *Node {
 	}
 	switch n.Kind {
 	case yaml.AliasNode:
-		for _, o := range c.open {
-			if o == n.Alias {
-				return c.fail(n, "the alias *"+n.Value+" stands inside its own anchor", "write the value out")
-			}
+		if slices.Contains(c.open, n.Alias) {
+			return c.fail(n, "the alias *"+n.Value+" stands inside its own anchor", "write the value out")
 		}
 		t := *c.expand(n)
 		t.Pos = c.at(n)

@@ -137,7 +137,7 @@ func (w *World) Set(line string) {
 
 // Expect adds answers of members, in the form of the directive rest of the scripts.
 func (w *World) Expect(input string) {
-	for _, line := range strings.Split(input, "\n") {
+	for line := range strings.SplitSeq(input, "\n") {
 		if change, ok := strings.CutPrefix(line, "  "); ok {
 			last := &w.Rest[len(w.Rest)-1]
 			before := last.Then
@@ -280,7 +280,7 @@ func (w *World) Directive(t *testing.T, d *datadriven.TestData) string {
 	case "editor":
 		w.edits(d.Input)
 	case "store":
-		for _, line := range strings.Split(d.Input, "\n") {
+		for line := range strings.SplitSeq(d.Input, "\n") {
 			w.Set(line)
 		}
 	case "rest":
@@ -301,7 +301,7 @@ func (w *World) Directive(t *testing.T, d *datadriven.TestData) string {
 // edits prepares what the next editor does.
 func (w *World) edits(input string) {
 	w.editor = nil
-	for _, line := range strings.Split(input, "\n") {
+	for line := range strings.SplitSeq(input, "\n") {
 		word, rest, _ := strings.Cut(line, " ")
 		w.editor = append(w.editor, [2]string{word, rest})
 	}

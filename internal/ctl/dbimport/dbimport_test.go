@@ -206,7 +206,7 @@ func TestASourceThatAnswersIsNotGone(t *testing.T) {
 				_ = peer.Close()
 			}
 		}()
-		j := job{app: &session.App{Env: session.Env{Err: io.Discard}}, options: options{force: true}}
+		j := job{app: &session.App{Env: session.Env{Err: io.Discard}}, force: true}
 		j.from, _ = parseSource("postgresql://a@"+l.Addr().String()+"/d?sslmode="+c.sslmode, func(string) string { return "" }) // it is valid
 		j.from.password = "hush"
 		within := map[bool]time.Duration{true: 100 * time.Millisecond, false: time.Minute}[name == "silence"]

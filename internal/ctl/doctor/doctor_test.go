@@ -68,14 +68,14 @@ func newFixture(t *testing.T) fixture {
 			r.Phase, r.Primary, r.Streaming = fsm.Leading, true, false
 		}
 		w.reports = append(w.reports, r)
-		m.server = serverReport{Server: health.Server{Standby: i > 0, Settings: map[string]string{
+		m.server = serverReport{Standby: i > 0, Settings: map[string]string{
 			"server_version": "15.4 (Debian)", "max_wal_senders": "10", "max_replication_slots": "10", "max_wal_size": "1024",
 			"archive_mode": "on", "archive_command": "push %p", "autovacuum_freeze_max_age": "200000000", "data_checksums": "off",
-		}}}
+		}}
 	}
 	w.host = host{
 		user: account{name: "postgres", id: uint32(os.Geteuid())}, installed: "15.4",
-		disks: []health.HostDisk{{Holds: []string{"WAL"}, Postgres: true, WAL: true, Disk: health.Disk{Free: 50 << 30, Size: 100 << 30}}},
+		disks: []health.HostDisk{{Holds: []string{"WAL"}, Postgres: true, WAL: true, Free: 50 << 30, Size: 100 << 30}},
 	}
 	return w
 }
@@ -232,7 +232,7 @@ var troubles = []struct {
 	{"disks", Critical, "4.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].Free = 4 << 30 }},
 	{"archiving", Warning, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
 	{"archiving", OK, "only after --open", func(w fixture) {
-		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Options: cutover.Options{Hold: true}}, 12
+		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Hold: true}, 12
 	}},
 	{"disks", Warning, "10.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].Free = 10 << 30 }},
 	{"disks", Critical, "nearly full", func(w fixture) { w.host.disks[0].Free = 1 << 30 }},

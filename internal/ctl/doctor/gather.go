@@ -184,7 +184,7 @@ func (f *facts) derive() {
 	settings, _ := config.Effective(c, f.shared, 0) // its problems are reported with the file's and the dynamic configuration's
 	f.postgres = settings.Postgres
 	if _, listed := f.view.Member(c.Name); !listed {
-		f.members = append(f.members, &member{Member: events.Member{Name: c.Name, APIURL: c.REST.URL()}, local: true})
+		f.members = append(f.members, &member{Name: c.Name, APIURL: c.REST.URL(), local: true})
 	}
 }
 

@@ -26,8 +26,8 @@ type sharedFault struct {
 
 // diskFault is of the data's disk, with that many GB of 100 free, and whatever else edit does to it.
 func diskFault(name string, free int64, edit func(*health.HostDisk)) sharedFault {
-	d := health.HostDisk{Holds: []string{"data", "WAL"}, Postgres: true, WAL: true}
-	d.Disk = health.Disk{Dir: "/data", Free: free << 30, Size: 100 << 30}
+	d := health.HostDisk{Holds: []string{"data", "WAL"}, Postgres: true, WAL: true,
+		Disk: health.Disk{Dir: "/data", Free: free << 30, Size: 100 << 30}}
 	if edit != nil {
 		edit(&d)
 	}

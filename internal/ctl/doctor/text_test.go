@@ -16,7 +16,7 @@ func TestTheTextMergesWhatTheJSONKeeps(t *testing.T) {
 		c.Reports = append(c.Reports, r)
 	}
 	for _, skipped := range [][]string{nil, {"members"}} {
-		e := exam{facts: &facts{Patient: Patient{Config: &config.Config{}}, verdict: health.Assess(c)}, skipped: skipped}
+		e := exam{facts: &facts{Config: &config.Config{}, verdict: health.Assess(c)}, skipped: skipped}
 		e.assessed()
 		r := Report{Findings: slices.Concat(e.found, []Finding{{"clock", Note, "not checked", "wait"}, {"layout", Note, "not checked", "wait"}})}
 		e.group(&r)

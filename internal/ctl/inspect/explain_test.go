@@ -95,7 +95,7 @@ func TestJournalCommands(t *testing.T) {
 		t.Errorf("from 21:08:12 to 21:08:32 there are three heartbeats, told:\n%s", some)
 	}
 	lines, _, _ := w.Run("journal", "show", "-f", "json")
-	for _, line := range strings.Split(strings.TrimSpace(lines), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(lines), "\n") {
 		var c struct {
 			Seq                                          int
 			Time                                         time.Time
@@ -213,7 +213,7 @@ func TestFsmPrintsTheTable(t *testing.T) {
 	for _, e := range fsm.Table() {
 		for _, from := range e.From {
 			found := false
-			for _, line := range strings.Split(out, "\n") {
+			for line := range strings.SplitSeq(out, "\n") {
 				cells := strings.Split(line, "|")
 				found = found || len(cells) == 6 && strings.TrimSpace(cells[1]) == string(from) &&
 					strings.TrimSpace(cells[2]) == string(e.Trigger) && strings.TrimSpace(cells[3]) == string(e.To) && strings.TrimSpace(cells[4]) == e.Why

@@ -3,6 +3,7 @@ package patronictl
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -73,9 +74,9 @@ func editScript(a, b []string) []edit {
 	for i := range common {
 		common[i] = make([]int, len(b)+1)
 	}
-	for i := len(a) - 1; i >= 0; i-- {
+	for i, v := range slices.Backward(a) {
 		for j := len(b) - 1; j >= 0; j-- {
-			if a[i] == b[j] {
+			if v == b[j] {
 				common[i][j] = common[i+1][j+1] + 1
 			} else {
 				common[i][j] = max(common[i+1][j], common[i][j+1])

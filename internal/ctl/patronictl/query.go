@@ -28,7 +28,7 @@ type queryOptions struct {
 }
 
 func queryCommand(a *session.App) *cobra.Command {
-	o := queryOptions{listOptions: listOptions{format: "tsv"}}
+	o := queryOptions{format: "tsv"}
 	cmd := &cobra.Command{
 		Use:   "query [OPTIONS] [CLUSTER_NAME]",
 		Short: "Run SQL on a member",

@@ -167,8 +167,8 @@ func TestRecoveryAsksForTheClustersName(t *testing.T) {
 func TestTheStoresMembersAreListedWithTheirSites(t *testing.T) {
 	w := ctltest.New(t)
 	v := &voters{members: []embedded.Member{
-		{Server: embedded.Server{ID: "pg01-1", Name: "pg01", Addr: "a:1", Voter: true}, Status: &embedded.Status{Role: embedded.RoleLeader}},
-		{Server: embedded.Server{ID: "pg02-1", Name: "pg02", Addr: "b:1", Voter: true, Site: "west"}, Error: errors.New("refused")},
+		{ID: "pg01-1", Name: "pg01", Addr: "a:1", Voter: true, Status: &embedded.Status{Role: embedded.RoleLeader}},
+		{ID: "pg02-1", Name: "pg02", Addr: "b:1", Voter: true, Site: "west", Error: errors.New("refused")},
 	}}
 	got, _ := runRaft(w, v, "", "member", "list")
 	for _, want := range []string{"| Site | Member | Id |", "|      | pg01   | 1  |", "| west | pg02   | 1  |"} {

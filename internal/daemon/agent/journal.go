@@ -109,7 +109,7 @@ func (r *recorder) fold(before fsm.State, entry events.Entry) time.Duration {
 	defer r.mu.Unlock()
 	q := &r.quiet
 	if q.Count == 0 {
-		*q = quietStretch{before: before, began: entry, Stretch: fsm.Stretch{Since: entry.Wall, Kinds: map[events.Kind]int{}}}
+		*q = quietStretch{before: before, began: entry, Since: entry.Wall, Kinds: map[events.Kind]int{}}
 	}
 	q.Count++
 	q.Kinds[entry.Event.Kind()]++

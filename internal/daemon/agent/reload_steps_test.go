@@ -43,7 +43,7 @@ func untouched() []string {
 		"regent.router",           // another process reads it: TestTheLimitCountsWaitingClientsAndSparesCancelRequests reloads a router
 		"postgresql.listen",       // TestAChangedPortCountsAfterTheRestart
 	}
-	for _, name := range strings.Fields(tlsKeys) { // as those of the role for replication, which show
+	for name := range strings.FieldsSeq(tlsKeys) { // as those of the role for replication, which show
 		keys = append(keys, "postgresql.authentication.superuser."+name)
 	}
 	return keys
@@ -386,7 +386,7 @@ func (w *pair) replicas() []step {
 		w.script(filepath.Join("bin", "our-"+program), `echo "$0 $*" >>`+w.dir+"/told\nexec "+real(program)+` "$@"`)
 	}
 	login := map[string]any{"username": "copier", "password": "secret"}
-	for _, name := range strings.Fields(tlsKeys) {
+	for name := range strings.FieldsSeq(tlsKeys) {
 		login[name] = "/none/" + name
 	}
 	login["sslmode"], login["gssencmode"], login["channel_binding"], login["sslnegotiation"] = "disable", "disable", "disable", "postgres"

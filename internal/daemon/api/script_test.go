@@ -44,7 +44,7 @@ func (w *world) play(d *datadriven.TestData) string {
 		return show(w.say(raw + "\r\n" + body))
 	case "status":
 		var out strings.Builder
-		for _, line := range strings.Split(strings.TrimSpace(d.Input), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSpace(d.Input), "\n") {
 			method, path, _ := strings.Cut(line, " ")
 			status, body := w.send(method, path, "")
 			if body != "" && !strings.HasPrefix(body, "{") {

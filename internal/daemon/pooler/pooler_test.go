@@ -16,7 +16,6 @@ import (
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/mono"
-	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/link"
 	"github.com/pgregent/regent/internal/lab/recorded"
 )
@@ -71,7 +70,7 @@ func TestAFileOfSomebodyElsesIsLeftAlone(t *testing.T) {
 	if err := os.WriteFile(path, []byte(theirs), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := sidecar{Options: Options{PgBouncer: config.PgBouncer{File: path}}}
+	s := sidecar{File: path}
 	if Prepare(path) == nil || s.point(t.Context(), &link.Notice{Host: "db", Port: 1}, true) == nil {
 		t.Error("it is taken")
 	}

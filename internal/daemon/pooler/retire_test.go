@@ -18,7 +18,7 @@ func TestASidecarRetiresOnlyIfItsPgBouncerIsOutOfUse(t *testing.T) {
 		"it is reloaded":              {ask: func(f *Finish) { f.Replace([]config.Address{at}) }, ephemeral: true},
 		"its console is removed":      {ask: func(f *Finish) { f.Replace(nil) }, retires: true},
 	} {
-		s := newSidecar(Options{PgBouncer: config.PgBouncer{Ephemeral: c.ephemeral}, Log: slog.New(slog.DiscardHandler)}, at)
+		s := newSidecar(Options{Ephemeral: c.ephemeral, Log: slog.New(slog.DiscardHandler)}, at)
 		f := NewFinish()
 		c.ask(f)
 		s.retireIfMeant(t.Context(), f, at)

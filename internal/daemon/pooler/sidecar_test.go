@@ -61,11 +61,11 @@ func (b *bench) file() string { return filepath.Join(b.dir, "databases.ini") }
 
 // sidecar returns a sidecar for the first of the consoles.
 func (b *bench) sidecar(database string, consoles ...string) *sidecar {
-	o := Options{Log: slog.New(slog.NewTextHandler(&b.log, nil)), Guard: func() *exec.Cmd { return exec.Command("echo") }}
-	o.PgBouncer = config.PgBouncer{
-		Username: "admin", File: b.file(), Databases: []config.PooledDatabase{{Name: database}}, DrainTimeout: 5 * time.Second,
-		PauseTimeout: time.Minute,
-	}
+	o := Options{Log: slog.New(slog.NewTextHandler(&b.log, nil)), Guard: func() *exec.Cmd { return exec.Command("echo") },
+		PgBouncer: config.PgBouncer{
+			Username: "admin", File: b.file(), Databases: []config.PooledDatabase{{Name: database}}, DrainTimeout: 5 * time.Second,
+			PauseTimeout: time.Minute,
+		}}
 	for _, host := range consoles {
 		o.Admin = append(o.Admin, config.Address{Host: host, Port: b.port})
 	}

@@ -202,7 +202,7 @@ func TestLocalhostIsServedOverIPv6Too(t *testing.T) {
 	}
 	at := config.Address{Host: "127.0.0.1", Port: pgtest.FreePort(t)}
 	_ = free.Close() // it was only a probe
-	set := Settings{Router: config.Router{Listen: at, BothLoopbacks: true, MaxConnections: 1, ServerTimeout: time.Minute}}
+	set := Settings{Listen: at, BothLoopbacks: true, MaxConnections: 1, ServerTimeout: time.Minute}
 	r, err := Listen(t.Context(), set, "test", slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

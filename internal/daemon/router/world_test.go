@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/link"
 )
 
@@ -51,9 +50,9 @@ func (p pipes) Addr() net.Addr { return nil }
 func play(t *testing.T, story func(w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t}
-		w.Router = newRouter(Settings{Scope: "shop", Client: &http.Client{Transport: w}, Router: config.Router{
-			ReadCheck: "/replica", Wait: time.Minute, ServerTimeout: 20 * time.Second, MaxConnections: 10,
-		}}, "test", slog.New(slog.DiscardHandler))
+		w.Router = newRouter(Settings{Scope: "shop", Client: &http.Client{Transport: w},
+			ReadCheck: "/replica", Wait: time.Minute, ServerTimeout: 20 * time.Second, MaxConnections: 10},
+			"test", slog.New(slog.DiscardHandler))
 		w.dial, w.listeners = w.reach, map[kind]net.Listener{writes: make(pipes), reads: make(pipes)}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer w.running.Wait()

@@ -263,7 +263,7 @@ func (d *digest) interrupt() {
 	clear(d.lost)
 	if n := len(d.spans); n > 0 {
 		d.looks = append(d.looks, look{at: d.spans[n-1].To, broken: true})
-		d.marks = append(d.marks, Miss{Block: Block{From: d.spans[n-1].To, Open: true}})
+		d.marks = append(d.marks, Miss{From: d.spans[n-1].To, Open: true})
 	}
 }
 

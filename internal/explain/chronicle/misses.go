@@ -29,7 +29,7 @@ func (d *digest) hear(at time.Time, ev events.PulseChanged) {
 	case ev.Pulse != events.PulseSilent && ev.Pulse != events.PulseGone:
 		delete(d.lost, ev.Member)
 		if ev.Member == d.awaitedBy {
-			d.marks = append(d.marks, Miss{Block: Block{From: at}})
+			d.marks = append(d.marks, Miss{From: at})
 		}
 		return
 	case lost:
@@ -46,7 +46,7 @@ func (d *digest) hear(at time.Time, ev events.PulseChanged) {
 		return m.Name != d.member && m.Name != ev.Member && m.State != "stopped" && (!lost || at.Sub(since) < lostEarlier)
 	})
 	stops := ev.Pulse == events.PulseGone || d.isOn("synchronous_mode_strict")
-	d.marks = append(d.marks, Miss{Block: Block{From: at}, Leader: ev.Member, Spare: d.newest.Sync.Quorum, Alone: stops && !other})
+	d.marks = append(d.marks, Miss{From: at, Leader: ev.Member, Spare: d.newest.Sync.Quorum, Alone: stops && !other})
 }
 
 // noteAwaited ends a miss when the leader changes, or its commits no longer wait for this member.
@@ -56,7 +56,7 @@ func (d *digest) noteAwaited(at time.Time) {
 		leader = v.Leader.Name
 	}
 	if leader != d.awaitedBy && d.awaitedBy != "" {
-		d.marks = append(d.marks, Miss{Block: Block{From: at}})
+		d.marks = append(d.marks, Miss{From: at})
 	}
 	d.awaitedBy = leader
 }

@@ -50,7 +50,7 @@ func TestAccountsOfOlderReleasesAreUnderstoodByTheirText(t *testing.T) {
 func TestRewordingACauseChangesNoOutage(t *testing.T) {
 	for _, change := range []cutover.Change{
 		{Kind: cutover.Restore}, {Kind: cutover.Upgrade}, {Kind: cutover.Upgrade, Back: true},
-		{Kind: cutover.Restore, Back: true, Failure: "no WAL"}, {Kind: cutover.Restore, Back: true, Options: cutover.Options{Hold: true}},
+		{Kind: cutover.Restore, Back: true, Failure: "no WAL"}, {Kind: cutover.Restore, Back: true, Hold: true},
 	} {
 		outages := func(r *Replacement) string {
 			text, _ := json.Marshal(r)

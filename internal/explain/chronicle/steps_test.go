@@ -70,8 +70,9 @@ func journalOf(t *testing.T, records map[int]cutover.Change) *Book {
 
 func TestUpgradesAreToldApartWithoutThePrimarysAccount(t *testing.T) {
 	record := func(phase cutover.Phase, down, up int, hold, back bool) cutover.Change {
-		c := cutover.Change{Kind: cutover.Upgrade, Phase: phase, Primary: "a", Last: "a", Former: "a", Served: true, Down: at(down), Back: back}
-		c.Hold = hold
+		c := cutover.Change{Kind: cutover.Upgrade, Phase: phase, Primary: "a", Last: "a", Former: "a", Served: true,
+			Down: at(down), Back: back,
+			Hold: hold}
 		if up > 0 {
 			c.Up = at(up)
 		}

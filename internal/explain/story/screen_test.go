@@ -64,7 +64,7 @@ func TestLongPathsAndCommandsCanBeCopiedFromTheScreen(t *testing.T) {
 }
 
 func TestOldStepsOfAnUpgradeDoNotPushNewerPhasesOffTheScreen(t *testing.T) {
-	a := Answer{Known: true, Phase: fsm.Leading, Turns: []Turn{{Moment: Moment{Time: time.Unix(100, 0)}, Reason: "NEWEST"}}}
+	a := Answer{Known: true, Phase: fsm.Leading, Turns: []Turn{{Time: time.Unix(100, 0), Reason: "NEWEST"}}}
 	for i := range int64(30) {
 		a.Steps = append(a.Steps, Step{Time: time.Unix(i, 0), Reason: fmt.Sprint("STEP", i)})
 	}

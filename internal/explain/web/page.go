@@ -175,7 +175,7 @@ type headline struct {
 
 // Headline is the cluster's worst problem, or that it has none.
 func (p page) Headline() headline {
-	h := headline{Brief: story.Brief{What: p.Health.Headline}, Class: "primary"}
+	h := headline{What: p.Health.Headline, Class: "primary"}
 	if p.Health.Writable != health.Yes && !p.standbyCluster() { // a planned change
 		h.Class = "moving"
 	}

@@ -70,7 +70,7 @@ func TestMembersAreGroupedBySite(t *testing.T) {
 
 func TestASiteWithoutAnAnswerIsRedWhateverItsLossWouldCost(t *testing.T) {
 	got := headings(t, [5]events.Site{"west", "west", "west", "dead", "west"},
-		health.SiteLoss{Site: "dead", Survives: health.Yes, Aftermath: health.Aftermath{KeepsCommits: true}})
+		health.SiteLoss{Site: "dead", Survives: health.Yes, KeepsCommits: true})
 	if want := "Site dead outage, d, Site west primary, a, b, c, e"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

@@ -87,7 +87,7 @@ func run(ctx context.Context, base *sandbox.Base, o Options, set sandbox.Options
 	if err != nil {
 		return err
 	}
-	d := &demo{stage: stage{out: o.Out, began: time.Now(), color: o.Color}, opt: o, base: base, cluster: cluster,
+	d := &demo{out: o.Out, began: time.Now(), color: o.Color, opt: o, base: base, cluster: cluster,
 		interrupted: func() bool { return ctx.Err() != nil }}
 	defer func() {
 		err = errors.Join(err, d.cluster.Close())

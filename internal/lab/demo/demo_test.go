@@ -42,7 +42,7 @@ func TestDemoOnStoreServers(t *testing.T) {
 		binary func(*testing.T) string
 		limit  time.Duration
 	}{
-		{sandbox.Etcd3Store, func(t *testing.T) string { return etcdtest.Binary(t, etcdtest.V36) }, scriptLimit},
+		{sandbox.Etcd3Store, func(t *testing.T) string { return etcdtest.Binary(t, etcdtest.V37) }, scriptLimit},
 		// Two failovers wait for Consul's ttl, up to 20 s each.
 		{sandbox.ConsulStore, func(t *testing.T) string { return consultest.Binary(t) }, scriptLimit + 30*time.Second},
 	} {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"time"
 
@@ -199,9 +200,7 @@ func (w *Watcher) Roles() map[string]history.Role {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := make(map[string]history.Role, len(w.now))
-	for name, role := range w.now {
-		out[name] = role
-	}
+	maps.Copy(out, w.now)
 	return out
 }
 

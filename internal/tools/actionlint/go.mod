@@ -1,7 +1,7 @@
 // actionlint, pinned: `make lint` checks the workflow for GitHub Actions with it.
 module github.com/pgregent/regent/internal/tools/actionlint
 
-go 1.26.8
+go 1.27.0
 
 tool github.com/rhysd/actionlint/cmd/actionlint
 

@@ -1,6 +1,6 @@
 module github.com/pgregent/regent/internal/tools/consul
 
-go 1.26.8
+go 1.27.0
 
 tool github.com/hashicorp/consul
 

@@ -8,7 +8,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -66,7 +65,7 @@ func TestTimelinesMustBeTheUpstreamsOrItsAncestors(t *testing.T) {
 				t.Fatal(err)
 			}
 			local := localPosition{timeline: c.local, newerHistories: newerHistories}
-			got := lineageConflict(cfg, local, instance.UpstreamPosition{Identity: session.Identity{Timeline: c.upstream}, Lineage: c.lineage})
+			got := lineageConflict(cfg, local, instance.UpstreamPosition{Timeline: c.upstream, Lineage: c.lineage})
 			if (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 				t.Errorf("conflict %q, want %q", got, c.want)
 			}

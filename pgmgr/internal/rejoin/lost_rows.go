@@ -43,7 +43,7 @@ type loss struct {
 
 // measure finds the end of the diverged WAL, and its commits. names are the segments from the fork on.
 func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Divergence, names []string) loss {
-	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN, LocalCommit: commitsLocally(m.Config())}}
+	l := loss{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN, LocalCommit: commitsLocally(m.Config())}
 	lineage, _, err := pgdata.ReadLineage(m.Config().DataDir, d.LocalTimeline)
 	own := archive.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
 	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN, Sizes: c}

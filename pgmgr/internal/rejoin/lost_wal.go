@@ -41,7 +41,7 @@ const (
 //
 // The rows of the lost commits are saved too, unless saveRows is nil.
 func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence, saveRows func(loss) events.SavedRows) {
-	l := loss{GivenUp: events.GivenUp{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}}
+	l := loss{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN}
 	c, err := m.Control(ctx)
 	var names []string
 	if err == nil {

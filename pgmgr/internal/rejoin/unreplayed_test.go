@@ -37,8 +37,8 @@ func TestOnlyADelayedReplicaWithoutPagesBeyondTheForkLosesWAL(t *testing.T) {
 		local := localPosition{timeline: 1, control: pgdata.Control{
 			State: pgdata.StateShutDownInRecovery, CheckpointTL: 1, CheckpointLSN: fork - 1, MinRecoveryLSN: fork, WALSegmentSize: 1,
 		}}
-		up := instance.UpstreamPosition{Lineage: pgdata.Lineage{{Timeline: 1, LSN: fork}}}
-		up.Timeline = 2
+		up := instance.UpstreamPosition{Lineage: pgdata.Lineage{{Timeline: 1, LSN: fork}},
+			Timeline: 2}
 		c.change(&cfg, &local)
 		if onlyUnreplayed(cfg, local, up) != c.want {
 			t.Errorf("%s: %t", name, !c.want)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -51,8 +52,8 @@ func prepare(o options) (k *keeperProcess, err error) {
 	var undo []func() error
 	defer func() {
 		if err != nil {
-			for i := len(undo) - 1; i >= 0; i-- {
-				_ = undo[i]() // the first error is the one to report
+			for _, u := range slices.Backward(undo) {
+				_ = u() // the first error is the one to report
 			}
 		}
 	}()

@@ -104,7 +104,7 @@ func Children(pid int) []int {
 		return nil
 	}
 	var found []int
-	for _, field := range bytes.Fields(b) {
+	for field := range bytes.FieldsSeq(b) {
 		if child, err := strconv.Atoi(string(field)); err == nil {
 			found = append(found, child)
 		}

@@ -29,7 +29,7 @@ type troubled struct {
 }
 
 func (k *watchdogRig) useTroubled(grain time.Duration) *troubled {
-	d := &troubled{countdown: countdown{now: &k.now, longest: time.Hour, grain: grain}, clock: func() events.Instant { return k.clock() }}
+	d := &troubled{now: &k.now, longest: time.Hour, grain: grain, clock: func() events.Instant { return k.clock() }}
 	k.open = func(keeper.Watchdog) (watchdogDevice, error) { k.opened++; return d, nil }
 	return d
 }

@@ -77,8 +77,8 @@ func (l Login) config() (*rest.Config, error) {
 	if l.Service != "" {
 		return &rest.Config{
 			Host: "https://" + l.Service, BearerTokenFile: filepath.Join(l.AccountDir, "token"),
-			TLSClientConfig: rest.TLSClientConfig{CAFile: cmp.Or(l.CACert, filepath.Join(l.AccountDir, "ca.crt"))},
-			Proxy:           http.ProxyURL(nil), // a pod's HTTPS_PROXY is meant for its backups
+			CAFile: cmp.Or(l.CACert, filepath.Join(l.AccountDir, "ca.crt")),
+			Proxy:  http.ProxyURL(nil), // a pod's HTTPS_PROXY is meant for its backups
 		}, nil
 	}
 	files, err := (&clientcmd.ClientConfigLoadingRules{Precedence: filepath.SplitList(l.Kubeconfig)}).Load()

@@ -55,7 +55,7 @@ func (s *State) readLock() {
 	tenure := hash(a[lockHolder], a[lockAcquired])
 	id := events.LeaseID("patroni-" + tenure)
 	s.Leases[id] = Lease{
-		TTL: s.LockTTL(), Beat: hash(a[lockRenewed], a[lockTTL], a[lockTransitions]), Foreign: true, Owner: Owner{Pod: s.Holder()},
+		TTL: s.LockTTL(), Beat: hash(a[lockRenewed], a[lockTTL], a[lockTransitions]), Foreign: true, Pod: s.Holder(),
 	}
 	if e.Hash != tenure {
 		s.floating = true

@@ -59,7 +59,7 @@ func (c *cluster) listHosts(skip []string) {
 		c.hosts = append(c.hosts, newHost(h))
 	}
 	for i, destination := range slices.Concat(c.Cluster.AppHosts, c.Cluster.MonitoringHosts) {
-		h := &host{Host: spec.Host{Name: destination, SSH: destination}, kind: application}
+		h := &host{Name: destination, SSH: destination, kind: application}
 		if i >= len(c.Cluster.AppHosts) {
 			h.kind = monitoring
 		}

@@ -37,7 +37,7 @@ func lookUpPostgres() (*account, error) {
 		n, _ := strconv.ParseUint(id, 10, 32) // a number on Linux
 		return uint32(n)
 	}
-	a := &account{Credential: syscall.Credential{Uid: number(u.Uid), Gid: number(u.Gid)}, home: u.HomeDir}
+	a := &account{Uid: number(u.Uid), Gid: number(u.Gid), home: u.HomeDir}
 	groups, _ := u.GroupIds() // on an error the primary group has to do
 	for _, id := range groups {
 		a.Groups = append(a.Groups, number(id))

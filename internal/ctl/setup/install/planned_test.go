@@ -108,7 +108,7 @@ func TestOnlyADroppedAuthorityIsNoted(t *testing.T) {
 	for name, c := range map[string]struct{ found, text, noted []byte }{
 		"a new host": {nil, next, nil}, "round 1": {former, both, nil}, "round 3": {both, next, former}, "catching up": {former, next, former},
 	} {
-		j := &join{host: ownTree(t), steps: []step{{File: render.File{Path: caFile, Text: c.text}, verdict: due, found: c.found}}}
+		j := &join{host: ownTree(t), steps: []step{{Path: caFile, Text: c.text, verdict: due, found: c.found}}}
 		err := j.noteDistrust()
 		if noted, _ := os.ReadFile(j.host.path(distrustedFile)); err != nil || !slices.Equal(noted, c.noted) {
 			t.Errorf("%s: %v, %s", name, err, noted)

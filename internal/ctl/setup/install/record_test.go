@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
@@ -19,7 +18,7 @@ type host struct {
 }
 
 func newHost(t *testing.T) host {
-	return host{t, tree{t.TempDir(), &account{Credential: syscall.Credential{Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())}}}}
+	return host{t, tree{t.TempDir(), &account{Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())}}}
 }
 
 // join installs files, each given as PATH=TEXT, with a record that is read from the disk.

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/pgregent/regent/internal/ctl/setup/render"
@@ -91,7 +90,7 @@ func TestTheFilesThatASettingNeedsMustBeUsable(t *testing.T) {
 		}
 		j := joining(t, render.Facts{DataDir: h.path(dataDir), BinDir: h.path("pg/bin")}, strings.ReplaceAll(setting, "ROOT", h.root))
 		if os.Geteuid() == 0 { // root can read everything
-			j.host.postgres = &account{Credential: syscall.Credential{Uid: 12345, Gid: 12345}}
+			j.host.postgres = &account{Uid: 12345, Gid: 12345}
 		}
 		expectRefusal(t, setting, j.checkPaths(t.Context(), j.Settings().All()[0]), cause)
 	}

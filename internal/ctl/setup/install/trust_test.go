@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/ctl/session"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -25,7 +24,7 @@ func TestANewPasswordOfTheStoreIsCheckedWithEachVoter(t *testing.T) {
 			j := &join{app: session.New(session.Env{Err: &said}), voters: voters{asked: true, now: c.now, next: c.next}}
 			j.For, j.Cluster.Hosts = "a", []spec.Host{{Name: "a"}, {Name: "b"}, {Name: "c"}}
 			j.steps = []step{{
-				File:    render.File{Path: "/etc/regent/regent.yml", Text: []byte("raft: {password: new}\n")},
+				Path: "/etc/regent/regent.yml", Text: []byte("raft: {password: new}\n"),
 				verdict: due, found: []byte("raft: {password: old}\n"),
 			}}
 			err := j.checkTrust(t.Context())

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -58,9 +59,7 @@ func host(t *testing.T, programs map[string]string) (*Dialer, string) {
 	all := map[string]string{
 		"ssh": `echo "$*" > "$DIR/arguments"; for last; do :; done; printf 'Welcome'; PATH=$DIR exec sh -c "$last"`, "id": "echo 0",
 	}
-	for name, text := range programs {
-		all[name] = text
-	}
+	maps.Copy(all, programs)
 	self, err := os.Executable()
 	err = errors.Join(err, os.Symlink("/bin/sh", dir+"/sh"))
 	if _, own := all["regent"]; !own {

@@ -53,7 +53,7 @@ func start(t *testing.T, o sandbox.Options, prepare ...func(*cluster)) *cluster 
 	nodes := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Kit: testcluster.Kit{Cluster: nodes, T: t, Ctx: ctx, Timeout: 90 * time.Second}, disks: map[*sandbox.Node]*slowdisk.Disk{}}
+	c := &cluster{Cluster: nodes, T: t, Ctx: ctx, Timeout: 90 * time.Second, disks: map[*sandbox.Node]*slowdisk.Disk{}}
 	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
 	c.Must(err)
 	for _, n := range c.Nodes() {

@@ -39,7 +39,7 @@ func TestTheLockIsHandedOverOnlyToTheLeaseThatTheCandidateRenews(t *testing.T) {
 }
 
 func TestAPeerWhoseServerIsDownKeepsTheLaterOfItsTimelines(t *testing.T) {
-	answer := restclient.Answer{Status: restclient.Status{Timeline: 3, Regent: restclient.RegentStatus{DownTimeline: 2}}}
+	answer := restclient.Answer{Timeline: 3, Regent: restclient.RegentStatus{DownTimeline: 2}}
 	if p := Peer("pg02", answer, 0); p.Timeline != 3 {
 		t.Errorf("%+v", p)
 	}

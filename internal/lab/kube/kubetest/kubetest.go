@@ -63,7 +63,7 @@ func StartOn(tb testing.TB, addr string, launch func(*exec.Cmd) error) *Server {
 func startEtcd(tb testing.TB, dir string, launch func(*exec.Cmd) error) string {
 	tb.Helper()
 	client, peer := "http://"+freeAddr(tb), "http://"+freeAddr(tb)
-	cmd := exec.Command(etcdtest.Binary(tb, etcdtest.V36), "--unsafe-no-fsync", "--initial-cluster=default="+peer,
+	cmd := exec.Command(etcdtest.Binary(tb, etcdtest.V37), "--unsafe-no-fsync", "--initial-cluster=default="+peer,
 		"--listen-client-urls="+client, "--advertise-client-urls="+client, "--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer)
 	cmd.Dir, cmd.Env = dir, []string{"KUBECONFIG=" + os.DevNull}
 	etcd := &procs.Server{Log: filepath.Join(dir, "etcd.log")}
