@@ -63,7 +63,8 @@ func TestScripts(t *testing.T) {
 				}
 				tags := c.Tags
 				tags.Raw = nil
-				return fmt.Sprintf("%+v\npublished: %s%s", tags, c.Tags.Raw, problemLines(checkTags(c.root.Get("tags"))))
+				fields := strings.Replace(fmt.Sprintf("%+v", tags), " Raw:null", "", 1)
+				return fields + "\npublished: " + string(c.Tags.Raw) + problemLines(checkTags(c.root.Get("tags")))
 			case "diff":
 				return scriptDiff(input, second)
 			}
@@ -133,10 +134,10 @@ func canonical(vars map[string]string) map[string]string {
 func scriptDynamic(input string) string {
 	d, problems := ParseDynamic(json.RawMessage(input))
 	d.root = nil
-	raw := fmt.Sprintf("standby_cluster %s slots %s ignore_slots %s", d.StandbyCluster, d.Slots, d.IgnoreSlots)
+	raw := fmt.Sprintf("standby_cluster %s slots %s ignore_slots %s", string(d.StandbyCluster), string(d.Slots), string(d.IgnoreSlots))
 	d.StandbyCluster, d.Slots, d.IgnoreSlots = nil, nil, nil
 	text := fmt.Sprintf("%+v", d)
-	for _, empty := range []string{" root:<nil>", " StandbyCluster:[]", " Slots:[]", " IgnoreSlots:[]"} {
+	for _, empty := range []string{" root:<nil>", " StandbyCluster:null", " Slots:null", " IgnoreSlots:null"} {
 		text = strings.ReplaceAll(text, empty, "")
 	}
 	return text + "\n" + raw + problemLines(problems)
