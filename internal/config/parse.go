@@ -11,7 +11,7 @@ import (
 // parseYAML reads one YAML document. If the text can't be read, the tree is nil, and the problems hold one Error with
 // the reason.
 func parseYAML(source string, text []byte) (*yamltree.Node, []Problem) {
-	root, found := yamltree.Parse(source, text, yamltree.Schema{IsKey: isSettingName, Mistakes: countMistakes})
+	root, found := yamltree.Parse(source, text, yamltree.PyYAML)
 	var problems []Problem
 	for _, p := range found {
 		severity := Error
@@ -26,16 +26,6 @@ func parseYAML(source string, text []byte) (*yamltree.Node, []Problem) {
 	return root, problems
 }
 
-func isSettingName(name string) bool {
-	return len(localIndex.leaves[name]) > 0 || len(dynamicIndex.leaves[name]) > 0 || isServerSetting(name)
-}
-
-func countMistakes(root *yamltree.Node) int {
-	c := checker{index: localIndex}
-	c.section("", normalizeLocal(root))
-	return len(c.problems)
-}
-
 // readLimited reads a configuration file. Of a file that is too large to be one, it reads only enough to find that out.
 func readLimited(path string) ([]byte, error) {
 	f, err := os.Open(path)
@@ -43,9 +33,6 @@ func readLimited(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	if info, err := f.Stat(); err == nil && info.Size() > yamltree.MaxBytes {
-		return nil, fmt.Errorf("%s: %w", path, yamltree.ErrTooLarge)
-	}
 	text, err := io.ReadAll(io.LimitReader(f, yamltree.MaxBytes+1))
 	if err == nil && len(text) > yamltree.MaxBytes {
 		return nil, fmt.Errorf("%s: %w", path, yamltree.ErrTooLarge)

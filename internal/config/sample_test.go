@@ -23,13 +23,12 @@ func TestTheSampleAsPrintedIsRefusedWithPlaceAndRemedy(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = Parse("/etc/patroni.yml", text)
-	want := "/etc/patroni.yml:6:1: a tab in the indentation, in 54 lines, of which this is the first: " +
-		"YAML indents with blanks only — replace them by blanks (`expand -i -t 4 FILE`), " +
-		"then check that nested keys stand deeper than the key they belong to"
+	want := "/etc/patroni.yml:6:1: not readable as YAML: found character that cannot start any token — " +
+		"indent with spaces, not tabs, and quote a value that begins with @, ` or %"
 	if err == nil || err.Error() != want {
 		t.Fatalf("got  %v\nwant %s", err, want)
 	}
-	c, err := Parse("/etc/patroni.yml", yamltree.ExpandTabs(text, 4))
+	c, err := Parse("/etc/patroni.yml", []byte(strings.ReplaceAll(string(text), "\t", "    ")))
 	if err != nil {
 		t.Fatalf("with the blanks that were advised: %v", err)
 	}
@@ -183,7 +182,7 @@ func TestLoadSources(t *testing.T) {
 	}
 	// Every file of a directory that can't be read is named, not only the first.
 	_, err := Load(filepath.Join(dir, "bad"), nil)
-	if err == nil || strings.Count(err.Error(), "\n") != 1 || !strings.Contains(err.Error(), "1.yml:2:1: a tab") ||
+	if err == nil || strings.Count(err.Error(), "\n") != 1 || !strings.Contains(err.Error(), "1.yml:2:1: not readable as YAML") ||
 		!strings.Contains(err.Error(), "2.yml:1:1: the document is a list") {
 		t.Errorf("a directory with two bad files: %v", err)
 	}
@@ -191,7 +190,7 @@ func TestLoadSources(t *testing.T) {
 
 func TestBytesThatAreNotTextAreLocated(t *testing.T) {
 	_, err := Parse("f.yml", []byte("scope: a\nname: \"b\xff\"\n"))
-	if err == nil || !strings.HasPrefix(err.Error(), "f.yml:2:9: a byte that isn't UTF-8 text") {
+	if err == nil || !strings.HasPrefix(err.Error(), "f.yml:2:1: not readable as YAML: invalid leading UTF-8") {
 		t.Fatalf("got %v", err)
 	}
 }
@@ -232,7 +231,7 @@ func TestTheLineOfAMistakeIsFoundInALongFile(t *testing.T) {
 	}
 	began := time.Now()
 	_, err := Parse("f.yml", []byte(b.String()))
-	want := fmt.Sprintf("f.yml:%d:4: ", before+2)
+	want := fmt.Sprintf("f.yml:%d:8: ", before+2)
 	if err == nil || !strings.HasPrefix(err.Error(), want) {
 		t.Fatalf("got %v, want %s...", err, want)
 	}

@@ -24,23 +24,36 @@ func TestHowAFileWasSavedDoesNotMatter(t *testing.T) {
 		return out
 	}
 	for how, saved := range map[string][]byte{
-		"UTF-8 with a mark":                   []byte("\ufeff" + text),
-		"UTF-16, little-endian":               wide(binary.LittleEndian, 0xfeff),
-		"UTF-16, little-endian, without mark": wide(binary.LittleEndian),
-		"UTF-16, big-endian":                  wide(binary.BigEndian, 0xfeff),
-		"Windows' line ends":                  []byte(strings.ReplaceAll(text, "\n", "\r\n")),
-		"old Macs' line ends":                 []byte(strings.ReplaceAll(text, "\n", "\r")),
-		"no line end":                         []byte(strings.TrimSpace(text)),
-		"a document's marks":                  []byte("---\n" + text + "...\n"),
-		"blanks at the ends of lines":         []byte(strings.ReplaceAll(text, "\n", "  \n")),
+		"UTF-8 with a mark":           []byte("\ufeff" + text),
+		"UTF-16, little-endian":       wide(binary.LittleEndian, 0xfeff),
+		"UTF-16, big-endian":          wide(binary.BigEndian, 0xfeff),
+		"Windows' line ends":          []byte(strings.ReplaceAll(text, "\n", "\r\n")),
+		"old Macs' line ends":         []byte(strings.ReplaceAll(text, "\n", "\r")),
+		"no line end":                 []byte(strings.TrimSpace(text)),
+		"a document's marks":          []byte("---\n" + text + "...\n"),
+		"blanks at the ends of lines": []byte(strings.ReplaceAll(text, "\n", "  \n")),
 	} {
 		if got := string(must(t, saved).Shown()); got != want {
 			t.Errorf("%s: %s\nwant %s", how, got, want)
 		}
 	}
-	latin1 := []byte("scope: demo\nname: K\xf6ln\n")
-	if _, err := Parse("f.yml", latin1); err == nil || !strings.HasPrefix(err.Error(), "f.yml:2:8: a byte that isn't UTF-8 text") {
-		t.Errorf("Latin-1: %v", err)
+	for place, saved := range map[string][]byte{
+		"f.yml:2:": []byte("scope: demo\nname: K\xf6ln\n"), // Latin-1
+		"f.yml:1:": wide(binary.LittleEndian),              // UTF-16 without a mark
+	} {
+		_, err := Parse("f.yml", saved)
+		if err == nil || !strings.HasPrefix(err.Error(), place) || !strings.HasSuffix(err.Error(), "save the file as UTF-8 text") {
+			t.Errorf("%q: %v", saved, err)
+		}
+	}
+}
+
+func TestAPasswordThatNeedsQuotesIsRefusedAndNotShown(t *testing.T) {
+	for _, password := range []string{"!hush", "!!hush", "!hush]", "*hush", "&hush!7", "&hush [*hush]", "@hush", "%hush", "'hush", "hush: x"} {
+		_, err := Parse("f.yml", []byte("raft:\n  password: "+password))
+		if err == nil || !strings.HasPrefix(err.Error(), "f.yml:2:") || strings.Contains(err.Error(), "hush") {
+			t.Errorf("%s: %v", password, err)
+		}
 	}
 }
 

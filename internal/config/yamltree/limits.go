@@ -8,15 +8,14 @@ import (
 
 // The limits of a YAML text.
 const (
-	MaxBytes = 8 << 20
+	// MaxBytes bounds the parser's time and memory: it takes about 400 bytes for a value, and two bytes of text can be one.
+	MaxBytes = 1 << 20
 	// maxValues counts after aliases are expanded, so that a file of nested aliases can't eat the host's memory.
 	maxValues = 200_000
 	// maxExpanded bounds the bytes of all keys and values after aliases are expanded.
-	maxExpanded = 2 * MaxBytes
+	maxExpanded = 16 << 20
 	// maxDigits is the length from which a word is text: converting a number takes quadratic time. Python has the same limit.
 	maxDigits = 4300
-	// A broken text is parsed repeatedly to give a better message, but only up to this size and this many values.
-	maxDiagnosed, maxDiagnosedValues = 64 << 10, 3000
 )
 
 // ErrTooLarge is the error for a text of more than MaxBytes.

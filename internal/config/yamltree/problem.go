@@ -28,15 +28,3 @@ const (
 func unreadableAt(at Pos, message, hint string) Problem {
 	return Problem{Kind: Unreadable, Pos: at, Message: message, Hint: hint}
 }
-
-// Schema is what the caller knows about the text. Its functions only improve the
-// explanation of a syntax error, and may be nil.
-type Schema struct {
-	// IsKey reports whether a word is the name of a setting.
-	IsKey func(name string) bool
-	// Mistakes counts what is wrong with a tree. It decides which tab width the author had in mind.
-	Mistakes func(root *Node) int
-	// GoYAML is for a file that Patroni never reads. It admits two forms that Go's library writes or accepts: a !!binary
-	// text, and a last document that is empty.
-	GoYAML bool
-}

@@ -31,7 +31,7 @@ func TestPlainScalarsAreWhatPyYAMLMakesOfThem(t *testing.T) {
 			t.Fatalf("a row of the table has %d fields: %q", len(fields), line)
 		}
 		rows++
-		root, problems := Parse("x", []byte("key: "+fields[0]+"\n"), Schema{})
+		root, problems := Parse("x", []byte("key: "+fields[0]+"\n"), PyYAML)
 		if root == nil {
 			t.Errorf("%q can't be read: %v", fields[0], problems)
 			continue
@@ -69,7 +69,7 @@ func TestQuotedAndTaggedScalars(t *testing.T) {
 		"!!int 010": "int 8", "!!float 5": "float 5.0", "!!bool yes": "bool true", "!!null x": "null null",
 		"|-\n  0644": "str 0644", ">-\n  on": "str on", "! 5": "int 5",
 	} {
-		root, problems := Parse("x", []byte("key: "+text+"\n"), Schema{})
+		root, problems := Parse("x", []byte("key: "+text+"\n"), PyYAML)
 		if root == nil {
 			t.Errorf("%q can't be read: %v", text, problems)
 			continue

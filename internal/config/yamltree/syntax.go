@@ -5,150 +5,72 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode"
 	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
 )
 
-// The bounds of locate: how many lines a quote or bracket may stay open before it counts
-// as never closed, and how often to start over after one that was closed.
-const (
-	openLines    = 40
-	locateRounds = 20
-)
-
-// syntaxProblem turns the parser's error into a sentence that has a line, a column and
-// what to do. The parser's own line is where the enclosing block began, which in a
-// configuration is often a screen away from the mistake, so the place is found again.
-func syntaxProblem(source string, text []byte, err error, schema Schema) Problem {
-	if p, ok := encodingProblem(source, text); ok {
-		return p
-	}
-	for _, known := range []func(string, []byte) (Problem, bool){fenceProblem, templateProblem, schema.tabProblem, strayBlank} {
-		if p, ok := known(source, head(text)); ok {
-			return p
-		}
-	}
-	reason, hint := explain(err)
-	if !small(text) {
-		line := 0
-		_, _ = fmt.Sscanf(err.Error(), "yaml: line %d:", &line) // some errors have no line
-		return unreadableAt(Pos{Source: source, Line: line}, reason, hint)
-	}
-	line, column := locate(text)
-	if p, ok := schema.missingBlank(source, text, line); ok {
-		return p
-	}
-	return unreadableAt(Pos{source, line, column}, reason, hint)
+// hints say what to do about the parser's messages that name no remedy. The first match counts.
+var hints = []struct{ has, hint string }{
+	{"tab character", "indent with spaces, not tabs"},
+	{"cannot start any token", "indent with spaces, not tabs, and quote a value that begins with @, ` or %"},
+	{"mapping values", "check the indentation and the space after each colon, also in the line above, and quote a value that has a colon"},
+	{"escape", "use single quotes, or double the backslash"},
+	{"anchor", "quote a value that begins with * or &"},
+	{"", "check the indentation, quotes and brackets here and in the lines above"},
 }
 
-// head is the part of a text in which the usual mistakes are looked for. The head of a text that isn't small isn't either.
-func head(text []byte) []byte { return text[:min(len(text), maxDiagnosed+1)] }
-
-// small reports whether a text may be parsed dozens of times.
-func small(text []byte) bool {
-	values, _ := countValues(head(text), maxDiagnosedValues)
-	return len(text) <= maxDiagnosed && values <= maxDiagnosedValues
+// syntaxProblem describes the parser's error. It repeats nothing of the text, which may be a password.
+func syntaxProblem(source string, text []byte, err error) Problem {
+	e, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
+		e = &yaml.LoadError{Message: err.Error()}
+	}
+	at, cause := Pos{source, e.Mark.Line, e.Mark.Column}, e.Message
+	switch {
+	case e.Stage == yaml.ReaderStage: // its mark has only an offset in bytes
+		at.Line, at.Column = bytes.Count(text[:min(e.Mark.Index, len(text))], []byte("\n"))+1, 1
+		cause, _, _ = strings.Cut(cause, " (value")
+		return unreadableAt(at, "not readable as YAML: "+cause, "save the file as UTF-8 text")
+	case strings.HasSuffix(e.ContextMsg, "simple key"): // the parser misses a colon only in the next line
+		at.Line, at.Column = e.ContextMark.Line, e.ContextMark.Column
+	case strings.HasPrefix(cause, "unknown anchor"):
+		cause = "an alias without an anchor"
+	case strings.HasSuffix(cause, "in a YAML tag"):
+		cause = "an invalid tag"
+	}
+	if e.ContextMsg != "" && e.ContextMark.Line > 0 && e.ContextMark.Line != at.Line {
+		cause += fmt.Sprintf(" (%s that begins in line %d)", e.ContextMsg, e.ContextMark.Line)
+	}
+	i := 0
+	for !strings.Contains(e.Message, hints[i].has) {
+		i++
+	}
+	return unreadableAt(at, "not readable as YAML: "+cause, hints[i].hint)
 }
 
-func encodingProblem(source string, text []byte) (Problem, bool) {
-	if utf8.Valid(text) {
-		return Problem{}, false
-	}
-	line, column := 1, 1
-	for len(text) > 0 {
-		r, size := utf8.DecodeRune(text)
-		if r == utf8.RuneError && size == 1 {
-			break
-		}
-		column++
-		if r == '\n' {
-			line, column = line+1, 1
-		}
-		text = text[size:]
-	}
-	return unreadableAt(Pos{source, line, column}, "a byte that isn't UTF-8 text",
-		"save the file as UTF-8; if it is in Latin-1: `iconv -f LATIN1 -t UTF-8 FILE`"), true
+// likeBlank reports whether a character looks like a space, or is invisible, but is a letter to YAML. Such characters
+// come from web pages and word processors.
+func likeBlank(r rune) bool {
+	return r != ' ' && unicode.Is(unicode.Zs, r) || r == '\u200b' || r == '\u2060' || r == '\ufeff'
 }
 
-// locate finds the line with the error: the text up to the previous line can be parsed, and no longer prefix can. The
-// column is that of the line's first character.
-//
-// A prefix also fails while a quote or bracket is open. The binary search may therefore stop at one that is closed a
-// few lines later, and then restarts after it.
-func locate(text []byte) (line, column int) {
-	lines := bytes.SplitAfter(text, []byte("\n"))
-	ends := make([]int, len(lines)+1) // ends[n] is the length of the first n lines
-	for i, l := range lines {
-		ends[i+1] = ends[i] + len(l)
-	}
-	fails := func(n int) bool {
-		_, err := decodeDocument(text[:ends[n]])
-		return err != nil
-	}
-	good, bad := 0, len(lines) // the first good lines can be read, the first bad ones can't
-	for range locateRounds {
-		low, high := good, bad
-		for high-low > 1 {
-			if middle := (low + high) / 2; fails(middle) {
-				high = middle
-			} else {
-				low = middle
-			}
+// oddText reports characters in an unquoted word that are certainly unintended.
+func oddText(s string) (message, hint string) {
+	if i := strings.IndexFunc(s, likeBlank); i >= 0 {
+		r, _ := utf8.DecodeRuneInString(s[i:])
+		name := "an invisible character"
+		if strings.ContainsRune("\u00a0\u202f\u2007", r) {
+			name = "a no-break space"
 		}
-		good = low
-		closed := 0
-		for n := high + 1; n < bad && n <= high+openLines && closed == 0; n++ {
-			if !fails(n) {
-				closed = n
-			}
-		}
-		if closed == 0 {
-			break
-		}
-		good = closed
+		return fmt.Sprintf("this text contains %s (U+%04X)", name, r),
+			"replace it by an ordinary blank; it looks the same, and often comes with text from a web page"
 	}
-	body := bytes.TrimLeft(lines[good], " \t")
-	return good + 1, len(lines[good]) - len(body) + 1
-}
-
-// explanations translate the parser's words, matched in order.
-var explanations = []struct{ has, reason, hint string }{
-	{
-		"mapping values are not allowed", "a `key: value` can't stand here",
-		"align the line with its neighbours, or quote the value if it contains a colon followed by a blank",
-	},
-	{
-		"did not find expected key", "the line doesn't fit into the mapping around it",
-		"align it with the keys it belongs to; a list item needs `- ` and a key needs a colon",
-	},
-	{
-		"did not find expected '-' indicator", "the line doesn't fit into the list around it",
-		"begin it with `- ` at the depth of the other items",
-	},
-	{"block sequence entries are not allowed", "a list item can't stand here", "put the list on the lines below its key"},
-	{"could not find expected ':'", "the line has no colon after its key", "write `key: value`, or quote the text"},
-	{
-		"cannot start any token", "a value begins with a character that YAML reserves",
-		"put the value in quotes (characters such as @ ` % need them)",
-	},
-	{"unexpected end of stream", "a quote that is opened here is never closed", "close it, or double it inside the text"},
-	{"unknown escape character", "an unknown \\ sequence inside double quotes", "use single quotes, or double the backslash"},
-	{"expected ',' or ']'", "a [ list is never closed", "close it with ]"},
-	{"expected ',' or '}'", "a { mapping is never closed", "close it with }"},
-	{"unknown anchor", "an alias (*name) without an anchor (&name) before it", "quote the value if it isn't an alias"},
-	{"did not find expected alphabetic", "a value begins with * or & and is no alias", "put the value in quotes"},
-	{"control characters", "a control character", "remove it"},
-	{"exceeded max depth", "too many levels of nesting", "flatten the value"},
-}
-
-func explain(err error) (reason, hint string) {
-	if errors.Is(err, errSecondDocument) {
-		return "a second YAML document begins here", "remove the --- line; a configuration is one document"
+	first, _ := utf8.DecodeRuneInString(s)
+	last, _ := utf8.DecodeLastRuneInString(s)
+	if strings.ContainsRune("“”„«»‘’‚", first) && strings.ContainsRune("“”„«»‘’‚", last) && len(s) > 3 {
+		return "this text stands in typographic quotes, which belong to it", `write "…" or '…'`
 	}
-	text := err.Error()
-	for _, e := range explanations {
-		if strings.Contains(text, e.has) {
-			return e.reason, e.hint
-		}
-	}
-	return "not readable as YAML (" + strings.TrimPrefix(text, "yaml: ") + ")", "compare the line with its neighbours"
+	return "", ""
 }

@@ -6,77 +6,45 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
-// Parse reads one YAML 1.1 document. An empty document gives a null tree. The
-// tree is nil when the text can't be read; then the problems hold the one reason.
-func Parse(source string, text []byte, schema Schema) (*Node, []Problem) {
+// Dialect says whose files a text must be compatible with.
+type Dialect uint8
+
+const (
+	// PyYAML is for the files that Patroni reads too.
+	PyYAML Dialect = iota
+	// GoYAML admits two more forms that Go's library writes or accepts: a !!binary text, and empty documents at the end.
+	GoYAML
+)
+
+// Parse reads one YAML 1.1 document, in UTF-8 or in UTF-16 with a byte order mark. An empty document gives a null tree.
+// The tree is nil when the text can't be read; then the last problem is the reason.
+func Parse(source string, text []byte, dialect Dialect) (*Node, []Problem) {
 	if len(text) > MaxBytes {
 		return nil, []Problem{unreadableAt(Pos{Source: source}, ErrTooLarge.Error(), "")}
 	}
-	text = PlainText(text)
-	values, line := countValues(text, maxValues)
-	if values > maxValues {
-		return nil, []Problem{unreadableAt(Pos{source, line, 1}, fmt.Sprintf("the YAML file has more than %d values", maxValues),
-			"is this the right file?")}
-	}
-	doc, err := decodeDocument(text)
-	if err != nil && !(schema.GoYAML && errors.Is(err, errEmptyDocument)) {
-		return nil, []Problem{syntaxProblem(source, text, err, schema)}
-	}
-	c := &converter{source: source, binary: schema.GoYAML, anchors: map[*yaml.Node]expansion{}}
-	if doc == nil {
-		return &Node{Kind: Null, Pos: Pos{Source: source, Line: 1, Column: 1}}, nil
-	}
-	t := c.convert(doc)
-	if c.failed {
-		if p, ok := templateProblem(source, head(text)); ok {
-			return nil, []Problem{p}
-		}
-		return nil, c.problems
-	}
-	if t.IsScalar() { // the author may have meant a mapping
-		if p, ok := strayBlank(source, head(text)); ok {
-			return nil, []Problem{p}
+	c := &converter{source: source, binary: dialect == GoYAML, anchors: map[*yaml.Node]expansion{}}
+	t := &Node{Kind: Null, Pos: Pos{Source: source, Line: 1, Column: 1}}
+	in := yaml.NewDecoder(bytes.NewReader(text))
+	for first := true; !c.failed; first = false {
+		var doc yaml.Node
+		switch err := in.Decode(&doc); {
+		case errors.Is(err, io.EOF):
+			return t, c.problems
+		case err != nil:
+			return nil, []Problem{syntaxProblem(source, text, err)}
+		case first:
+			t = c.convert(doc.Content[0])
+		case dialect != GoYAML || doc.Content[0].ShortTag() != "!!null":
+			c.fail(&doc, "a second YAML document begins here", "remove the --- line; a configuration is one document")
 		}
 	}
-	return t, c.problems
-}
-
-var (
-	errSecondDocument = errors.New("a second document starts here")
-	errEmptyDocument  = fmt.Errorf("%w, and is empty", errSecondDocument)
-)
-
-// decodeDocument returns the root of the only document; nil if there is none. It also returns it with errEmptyDocument.
-func decodeDocument(text []byte) (*yaml.Node, error) {
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	var doc, second yaml.Node
-	if err := dec.Decode(&doc); err != nil {
-		if errors.Is(err, io.EOF) {
-			return nil, nil
-		}
-		return nil, err
-	}
-	if err := dec.Decode(&second); err == nil {
-		empty := func() bool { return second.Content[0].ShortTag() == "!!null" }
-		for err == nil && empty() {
-			err = dec.Decode(&second)
-		}
-		if errors.Is(err, io.EOF) {
-			return doc.Content[0], errEmptyDocument
-		}
-		return nil, errSecondDocument
-	} else if !errors.Is(err, io.EOF) {
-		return nil, err
-	}
-	if len(doc.Content) == 0 {
-		return nil, nil
-	}
-	return doc.Content[0], nil
+	return nil, c.problems
 }
 
 // converter turns yaml nodes into trees, collecting what is wrong on the way.
@@ -103,6 +71,11 @@ func (c *converter) fail(n *yaml.Node, message, hint string) *Node {
 	return &Node{Pos: c.at(n)}
 }
 
+// unknownTag does not name the tag, which may be a password that begins with an exclamation mark.
+func (c *converter) unknownTag(n *yaml.Node) *Node {
+	return c.fail(n, "a YAML tag (!name) that isn't supported here", "remove it, or quote a value that begins with !")
+}
+
 // exceeded fails if the values so far are over a limit, and returns nil otherwise.
 func (c *converter) exceeded(n *yaml.Node) *Node {
 	const hint = "write the repeated part once, without aliases"
@@ -115,22 +88,28 @@ func (c *converter) exceeded(n *yaml.Node) *Node {
 	return nil
 }
 
+// anchorName is what PyYAML allows. The library allows any sign, and so would read a password such as &x!7 as an empty value.
+var anchorName = regexp.MustCompile(`^[\w-]*$`)
+
 func (c *converter) convert(n *yaml.Node) *Node {
 	c.values, c.size = c.values+1, c.size+len(n.Value)
 	if failed := c.exceeded(n); failed != nil {
 		return failed
 	}
+	if !anchorName.MatchString(n.Anchor) {
+		return c.fail(n, "a value begins with & and is no anchor", "put the value in quotes")
+	}
 	switch n.Kind {
 	case yaml.AliasNode:
 		if slices.Contains(c.open, n.Alias) {
-			return c.fail(n, "the alias *"+n.Value+" stands inside its own anchor", "write the value out")
+			return c.fail(n, "an alias stands inside its own anchor", "write the value out")
 		}
 		t := *c.expand(n)
 		t.Pos = c.at(n)
 		return &t
 	case yaml.SequenceNode:
-		if tag := n.ShortTag(); tag != "!!seq" {
-			return c.fail(n, "the tag "+tag+" isn't supported", "remove it")
+		if n.ShortTag() != "!!seq" {
+			return c.unknownTag(n)
 		}
 		t := &Node{Kind: List, Pos: c.at(n), List: make([]*Node, 0, len(n.Content))}
 		for _, item := range n.Content {
@@ -141,8 +120,8 @@ func (c *converter) convert(n *yaml.Node) *Node {
 		}
 		return t
 	case yaml.MappingNode:
-		if tag := n.ShortTag(); tag != "!!map" {
-			return c.fail(n, "the tag "+tag+" isn't supported", "remove it")
+		if n.ShortTag() != "!!map" {
+			return c.unknownTag(n)
 		}
 		return c.mapping(n)
 	case yaml.ScalarNode:
@@ -198,7 +177,7 @@ func (c *converter) scalar(n *yaml.Node) *Node {
 		f.Kind, f.Num = Float, t.Num+".0"
 		return &f
 	default:
-		return c.fail(n, "the tag "+tag+" isn't supported here", "remove it, or quote the value")
+		return c.unknownTag(n)
 	}
 }
 
@@ -220,7 +199,7 @@ func (c *converter) mapping(n *yaml.Node) *Node {
 			k = k.Alias
 		}
 		if k.Kind != yaml.ScalarNode {
-			return c.fail(k, "a key must be a plain word", "write it as `key: value`")
+			return c.fail(k, "a key must be a plain word", "write it as `key: value`, and fill in any {{ placeholder }} of a template")
 		}
 		if k.Style == 0 {
 			c.odd(c.at(k), k.Value)

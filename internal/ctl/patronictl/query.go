@@ -12,8 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
-	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/sqlrun"
 )
@@ -86,7 +87,11 @@ func readSQL(a *session.App, file string) (string, error) {
 	if err != nil {
 		return "", &session.ExitError{Code: session.CodeUsage, Err: session.Fail("Invalid value for '--file' / '-f': %v", err)}
 	}
-	text := string(yamltree.PlainText(raw))
+	text, _, err := transform.String(unicode.BOMOverride(transform.Nop), string(raw))
+	if err != nil {
+		return "", session.Fail("%s can't be read: %v", file, err)
+	}
+	text = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)
 	for i, line := range strings.Split(text, "\n") {
 		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
 			return "", session.Fail("%s:%d is not UTF-8 text: save the file as UTF-8. Nothing was run", file, i+1)

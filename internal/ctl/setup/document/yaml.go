@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
@@ -22,10 +22,10 @@ type yamlFile struct {
 
 func parseYAML(text []byte) (Document, error) {
 	f := &yamlFile{paths: map[string][]string{}, leaves: map[string]*yaml.Node{}}
-	if tree, problems := yamltree.Parse("", text, yamltree.Schema{GoYAML: true}); tree == nil { // it has the limits, and the better messages
+	if tree, problems := yamltree.Parse("", text, yamltree.GoYAML); tree == nil { // it has the limits, and the better messages
 		return Document{}, spec.Problems(problems)
 	}
-	if err := yaml.Unmarshal(yamltree.PlainText(text), &f.root); err != nil { // this one keeps the comments
+	if err := yaml.Unmarshal(text, &f.root); err != nil { // this one keeps the comments
 		return Document{}, fmt.Errorf("read %w", err)
 	}
 	if len(f.root.Content) != 1 || f.root.Content[0].Kind != yaml.MappingNode {
@@ -64,7 +64,7 @@ func (f *yamlFile) index(path []string, n *yaml.Node) error {
 
 func itemsOf(n *yaml.Node) []*yaml.Node {
 	switch {
-	case n == nil || n.Tag == "!!null":
+	case n == nil || n.ShortTag() == "!!null":
 		return nil
 	case n.Kind == yaml.SequenceNode:
 		return n.Content

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"

@@ -1,29 +1,26 @@
 package spec
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
-// Encode writes a value of this package as YAML, below a comment.
+// Encode writes a value of this package as YAML, below a comment. The layout must not change: hosts compare these files
+// with the ones that they have.
 func Encode(comment string, value any) []byte {
-	out := bytes.NewBufferString(comment)
-	encoder := yaml.NewEncoder(out)
-	encoder.SetIndent(2)
-	if err := errors.Join(encoder.Encode(value), encoder.Close()); err != nil {
+	text, err := yaml.Dump(value, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	if err != nil {
 		panic(err) // plain structs always have an encoding
 	}
-	return out.Bytes()
+	return append([]byte(comment), text...)
 }
 
 // Decode reads what Encode has written and a person may have edited, with the reader and the limits of patroni.yml. It goes
@@ -43,7 +40,7 @@ func Peek(text []byte, into any) bool { return decode(text, into).parsed }
 // OddWords returns the unquoted words with characters that their author probably did not mean, such as a no-break space.
 // Decode accepts them, because Encode writes them so.
 func OddWords(text []byte) (odd Problems) {
-	_, found := yamltree.Parse("", text, yamltree.Schema{GoYAML: true})
+	_, found := yamltree.Parse("", text, yamltree.GoYAML)
 	for _, p := range found {
 		if p.Kind == yamltree.OddWord && len(odd) < MostProblems {
 			p.Hint += ". If you mean it so, put the whole value in plain quotes"
@@ -78,22 +75,10 @@ func (ps Problems) In(file string) error {
 	return errors.Join(errs...)
 }
 
-// namedSign is how the reader's message would repeat a password that begins with a sign of YAML.
-var namedSign = regexp.MustCompile(`^(the (?:tag !|alias \*))\S*`)
-
 func decode(text []byte, into any) *decoder {
 	target := reflect.ValueOf(into).Elem()
-	fill := func(root *yamltree.Node, target reflect.Value) *decoder {
-		d := &decoder{parsed: true, top: target.Type(), seen: map[string]bool{}}
-		d.value("", root, target)
-		return d
-	}
-	root, found := yamltree.Parse("", text, yamltree.Schema{
-		GoYAML:   true,
-		IsKey:    func(name string) bool { return pathTo(target.Type(), name, "") != "" },
-		Mistakes: func(root *yamltree.Node) int { return len(fill(root, reflect.New(target.Type()).Elem()).problems) },
-	})
-	d := &decoder{parsed: root != nil}
+	root, found := yamltree.Parse("", text, yamltree.GoYAML)
+	d := &decoder{parsed: root != nil, top: target.Type(), seen: map[string]bool{}}
 	switch {
 	case root == nil:
 	case root.IsNull():
@@ -101,14 +86,13 @@ func decode(text []byte, into any) *decoder {
 	case target.Type() == reflect.TypeFor[Cluster]() && oversized(root) != "":
 		d.problems = Problems{{Message: "it has more than " + oversized(root) + ", the limit for a plan", Hint: "is this the right file?"}}
 	default:
-		d = fill(root, target)
+		d.value("", root, target)
 	}
 	for _, p := range found {
 		switch {
 		case p.Kind == yamltree.DuplicateKey:
 			d.add(p.Pos, shownKey(p.Key), setTwice, p.Hint)
 		case p.Kind == yamltree.Unreadable:
-			p.Message = namedSign.ReplaceAllString(p.Message, "$1…")
 			d.add(p.Pos, "", p.Message, p.Hint)
 		}
 	}
@@ -120,7 +104,7 @@ func decode(text []byte, into any) *decoder {
 // gets a copy, and has to stay readable.
 const (
 	maxValues = 20_000
-	maxBytes  = 2 << 20
+	maxBytes  = 512 << 10
 	maxHosts  = 500
 )
 
@@ -143,7 +127,7 @@ func oversized(root *yamltree.Node) string {
 	case values > maxValues:
 		return fmt.Sprintf("%d values", maxValues)
 	case size > maxBytes:
-		return fmt.Sprintf("%d MB of keys and values", maxBytes>>20)
+		return fmt.Sprintf("%d kB of keys and values", maxBytes>>10)
 	case hosts != nil && len(hosts.List) > maxHosts:
 		return fmt.Sprintf("%d hosts", maxHosts)
 	}

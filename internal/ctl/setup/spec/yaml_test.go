@@ -1,11 +1,10 @@
 package spec
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 func TestEachSpellingGivesTheSameDescription(t *testing.T) {
@@ -30,7 +29,7 @@ func TestEachSpellingGivesTheSameDescription(t *testing.T) {
 }
 
 func TestEveryTextIsReadAsItWasWritten(t *testing.T) {
-	for _, text := range []string{"0600", "1:30", "null", "no", "=", "<<", "!a", "*a", "a: b #c", "a\nb\n", "caf\xe9", "a\u00a0b", "“a”"} {
+	for _, text := range []string{"0600", "1:30", "null", "no", "=", "<<", "!a", "*a", "a: b #c", "a\nb\n", "\n a", "caf\xe9", "a\u00a0b", "“a”"} {
 		var got Secrets
 		if err := Decode(Encode("", Secrets{REST: text}), &got); err != nil || got.REST != text {
 			t.Errorf("%q is read as %q: %v", text, got.REST, err)
@@ -40,10 +39,10 @@ func TestEveryTextIsReadAsItWasWritten(t *testing.T) {
 
 func TestAMistakeIsExplained(t *testing.T) {
 	for text, want := range map[string]string{
-		"name: a\nbackup_timer:\n  OnCalendar: *-*-* 04:00:00": "line 3, column 3: a value begins with * or & and is no alias — put the value",
-		"name: a\nhosts:\n  - name: a\n   address: b":          "line 4, column 4: the line doesn't fit",
-		"tags:\n\ta: b":                               "line 2: a tab in the indentation",
-		"name:a\nid: b":                               "line 1: no blank after the colon of `name:`",
+		"name: a\nbackup_timer:\n  OnCalendar: *-*-* 04:00:00": "line 3, column 15: not readable as YAML: an alias without an anchor — quote",
+		"name: a\nhosts:\n  - name: a\n   address: b":          "line 4, column 4: not readable as YAML",
+		"tags:\n\ta: b":                               "indent with spaces, not tabs",
+		"name:a\nid: b":                               "the space after each colon, also in the line above",
 		"hosts:\n  - adress: a":                       "line 2: hosts.adress is unknown — did you mean `hosts.address`?",
 		"hosts:\n  - nofailover: true":                "did you mean `hosts.tags.nofailover`? Check the indentation",
 		"Backup-Timer.OnCalendar: daily":              "did you mean `backup_timer.OnCalendar`?",
@@ -83,17 +82,13 @@ func TestNoMessageHasASecret(t *testing.T) {
 }
 
 func TestALimitIsNamed(t *testing.T) {
-	var keys strings.Builder
-	for i := range 210_000 {
-		fmt.Fprintf(&keys, "  k%d: v\n", i)
-	}
-	long := "name: &a " + strings.Repeat("x", 1<<20)
+	long := "name: &a " + strings.Repeat("x", 200<<10)
 	for limit, text := range map[string]string{
-		"200000 values": "tags:\n" + keys.String(),
+		"200000 values": "names: [" + strings.Repeat("a,", 210_000) + "]",
 		"16 MB":         long + "\nnames: [" + strings.Repeat("*a,", 2000) + "]",
-		"8 MB":          strings.Repeat(" ", 9<<20),
+		"1 MB":          strings.Repeat(" ", 2<<20),
 		"20000 values":  "names: [" + strings.Repeat("a,", 20_000) + "]",
-		"2 MB":          long + "\nnames: [*a, *a]",
+		"512 kB":        long + "\nnames: [*a, *a]",
 		"500 hosts":     "hosts: [" + strings.Repeat("{},", 501) + "]",
 	} {
 		if err := Decode([]byte(text), new(Cluster)); err == nil || !strings.Contains(err.Error(), "than "+limit) {
