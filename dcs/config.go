@@ -14,7 +14,7 @@ import (
 // CompactJSON rewrites a JSON value in the form that the store holds: compact, the
 // keys in their order, ASCII only. Its error names what doesn't parse.
 func CompactJSON(raw []byte) (json.RawMessage, error) {
-	v, err := parse(raw)
+	v, err := pyjson.Parse(raw)
 	if err != nil {
 		return nil, fmt.Errorf("json value: %w", err)
 	}
@@ -26,11 +26,11 @@ func CompactJSON(raw []byte) (json.RawMessage, error) {
 // replaces. Values whose text is the same count as equal, so patching 100 over
 // "100" changes nothing and keeps the old type. It reports whether anything changed.
 func PatchConfig(config, patch []byte) (merged json.RawMessage, changed bool, err error) {
-	base, err := parse(config)
+	base, err := pyjson.Parse(config)
 	if err != nil || !base.IsObject() {
 		return nil, false, fmt.Errorf("configuration is no JSON mapping: %w", cmp.Or(err, errOtherKind))
 	}
-	delta, err := parse(patch)
+	delta, err := pyjson.Parse(patch)
 	if err != nil || !delta.IsObject() {
 		return nil, false, fmt.Errorf("patch is no JSON mapping: %w", cmp.Or(err, errOtherKind))
 	}

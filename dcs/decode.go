@@ -79,7 +79,7 @@ func lsnOf(v pyjson.Value) events.LSN {
 
 func decodeFailover(kv KV) events.FailoverRequest {
 	out := events.FailoverRequest{Version: kv.Version}
-	doc, err := parse(kv.Value)
+	doc, err := pyjson.Parse(kv.Value)
 	if err != nil {
 		// This is the old format from before JSON: leader:candidate, where either may be missing.
 		leader, candidate, ok := strings.Cut(string(kv.Value), ":")

@@ -8,16 +8,9 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// maxDepth bounds the nesting of what is read from the store.
-const maxDepth = pyjson.StoredDepth
-
-func parse(data []byte) (pyjson.Value, error) {
-	return pyjson.Parse(data, pyjson.Limits{Depth: maxDepth})
-}
-
 // ofRaw parses raw. Invalid input becomes null, so that an encoder never produces bytes that readers cannot parse.
 func ofRaw(raw []byte) pyjson.Value {
-	v, err := parse(raw)
+	v, err := pyjson.Parse(raw)
 	if err != nil || !utf8.Valid(raw) {
 		return pyjson.Value{}
 	}
@@ -26,7 +19,8 @@ func ofRaw(raw []byte) pyjson.Value {
 
 // isObject is ofRaw(raw).IsObject() without building the values. Each view of the store has the whole configuration.
 func isObject(raw []byte) bool {
-	return bytes.HasPrefix(bytes.TrimSpace(raw), []byte("{")) && json.Valid(raw) && utf8.Valid(raw) && pyjson.Measure(raw).Depth <= maxDepth
+	return bytes.HasPrefix(bytes.TrimSpace(raw), []byte("{")) && json.Valid(raw) && utf8.Valid(raw) &&
+		pyjson.Measure(raw).Depth <= pyjson.MaxDepth
 }
 
 // object begins a mapping that is written field by field, in the order of the calls.

@@ -1,7 +1,6 @@
 package pyfmt
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 
@@ -10,11 +9,8 @@ import (
 
 // Parse reads one JSON document, and spells its numbers as Python prints them.
 func Parse(raw []byte) (pyjson.Value, error) {
-	v, err := pyjson.Parse(raw, pyjson.Limits{})
-	switch {
-	case errors.As(err, &pyjson.TrailingError{}):
-		return v, errors.New("parse json: something follows the value")
-	case err != nil:
+	v, err := pyjson.Parse(raw)
+	if err != nil {
 		return v, fmt.Errorf("parse json: %w", err)
 	}
 	return respell(v), nil

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -14,37 +15,24 @@ import (
 // ParseJSON reads one JSON value, keeping the order of keys and the spelling of numbers. A key given twice keeps its
 // last value, as in Python. It reads all that the store can hold; see CheckSize for new input.
 func ParseJSON(text []byte) (*Node, error) {
-	v, err := pyjson.Parse(text, pyjson.Limits{Depth: pyjson.StoredDepth})
-	var trailing pyjson.TrailingError
-	switch {
-	case errors.Is(err, pyjson.ErrTooDeep):
-		return nil, fmt.Errorf("more than %d levels of nesting", pyjson.StoredDepth)
-	case errors.As(err, &trailing):
-		return nil, fmt.Errorf("text after the JSON value at byte %d", trailing.Offset)
-	case err != nil:
+	v, err := pyjson.Parse(text)
+	if err != nil {
 		return nil, err
 	}
 	return fromJSON(v), nil
 }
 
-// CheckJSON says why text is not one JSON value, and where; nil: it is one.
+// CheckJSON says why text is not one JSON value, and where; nil: it is one. The REST API answers with these words.
 func CheckJSON(text []byte) error {
-	if json.Valid(text) {
+	// With a space at the end, the offset is always that of the byte after the last good one.
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(append(slices.Clip(text), ' '), new(json.RawMessage)))
+	if !ok {
 		return nil
 	}
-	var syntax *json.SyntaxError
-	// With a space at the end, the offset is always that of the byte after the last good one.
-	if err := json.Unmarshal(append(text[:len(text):len(text)], ' '), new(json.RawMessage)); errors.As(err, &syntax) {
-		if syntax.Offset > int64(len(text)) {
-			return placed(text, "unexpected end of JSON input")
-		}
-		return placed(text[:max(syntax.Offset-1, 0)], syntax.Error())
+	before, message := text, "unexpected end of JSON input"
+	if syntax.Offset <= int64(len(text)) {
+		before, message = text[:max(syntax.Offset-1, 0)], syntax.Error()
 	}
-	return errors.New("it is not valid")
-}
-
-// placed is an error at the end of before.
-func placed(before []byte, message string) error {
 	line := before[bytes.LastIndexByte(before, '\n')+1:]
 	return fmt.Errorf("line %d, column %d: %s", bytes.Count(before, []byte("\n"))+1, utf8.RuneCount(line)+1, message)
 }

@@ -104,7 +104,7 @@ func (a *Agent) keepCache(ctx context.Context) {
 
 // writeCache writes the file as Python's json.dump does, but without the DCS migration marker, which is not a setting.
 func (a *Agent) writeCache(data events.DataID, config []byte) error {
-	doc, err := pyjson.Parse(dcs.KeepMove(nil, config), pyjson.Limits{Depth: pyjson.StoredDepth})
+	doc, err := pyjson.Parse(dcs.KeepMove(nil, config))
 	if err != nil {
 		return fmt.Errorf("encode the dynamic configuration: %w", err)
 	}

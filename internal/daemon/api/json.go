@@ -81,7 +81,7 @@ func quote(s string) []byte { return pyjson.AppendString(nil, s) }
 // respace rewrites a JSON value with Python's separators; the order of keys and the
 // spelling of numbers stay.
 func respace(raw []byte) ([]byte, error) {
-	v, err := pyjson.Parse(raw, pyjson.Limits{Depth: pyjson.StoredDepth})
+	v, err := pyjson.Parse(raw)
 	if err != nil {
 		return nil, err
 	}

@@ -380,6 +380,6 @@ func truthy(value json.RawMessage) bool {
 	if json.Unmarshal(value, new(any)) != nil { // also for a number that is out of range
 		return false
 	}
-	v, _ := pyjson.Parse(value, pyjson.Limits{})
+	v, _ := pyjson.Parse(value)
 	return v.Truthy()
 }

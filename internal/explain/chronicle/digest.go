@@ -241,7 +241,7 @@ func (d *digest) see(at time.Time, v events.ClusterView) {
 
 // isOn reports whether a setting is on in the newest view.
 func (d *digest) isOn(setting string) bool {
-	config, _ := pyjson.Parse(d.newest.Config.Raw, pyjson.Limits{Depth: pyjson.StoredDepth}) // an unreadable one proves nothing
+	config, _ := pyjson.Parse(d.newest.Config.Raw) // an unreadable one proves nothing
 	return config.Get(setting).IsOn()
 }
 

@@ -190,7 +190,7 @@ func (t *SuccessionTracker) cause(handed bool) (cause string, planned bool) {
 }
 
 func (t *SuccessionTracker) commits(self events.NodeName, handed bool) Commits {
-	config, _ := pyjson.Parse(t.view.Config.Raw, pyjson.Limits{Depth: pyjson.StoredDepth}) // an unreadable one proves nothing
+	config, _ := pyjson.Parse(t.view.Config.Raw) // an unreadable one proves nothing
 	mode := config.Get("synchronous_mode")
 	commit := config.Get("postgresql").Get("parameters").Get("synchronous_commit")
 	switch was := t.asPrimary; {
