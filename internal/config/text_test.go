@@ -9,6 +9,10 @@ import (
 	"testing"
 	"unicode/utf16"
 
+	"pgregory.net/rapid"
+
+	"github.com/pgregent/regent/internal/base/pyfmt"
+	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
@@ -55,6 +59,24 @@ func TestAPasswordThatNeedsQuotesIsRefusedAndNotShown(t *testing.T) {
 			t.Errorf("%s: %v", password, err)
 		}
 	}
+}
+
+// edit-config shows the configuration as YAML, and stores what it reads back.
+func TestWhatIsPrintedAsYAMLIsReadBackTheSame(t *testing.T) {
+	parts := append(strings.Fields(`on yes null ~ = << 0 1 0644 0x 0b1 30 e e+999 inf 2026-01-01 --- é 🐘 - + . _ : # ' " \ * & ! % @ ,
+		[ ] { } ? | >`), " ", "\n", "\r", "\t", "\x00", "\u0085", "\u00a0", "\u2028", "\ufeff", strings.Repeat("word ", 45))
+	text := rapid.Map(rapid.SliceOfN(rapid.SampledFrom(parts), 0, 5), func(s []string) string { return strings.Join(s, "") })
+	rapid.Check(t, func(t *rapid.T) {
+		list := pyjson.Strings(rapid.SliceOfN(text, 0, 30).Draw(t, "texts"))
+		list.Append(pyjson.Number(pyjson.FormatFloat(rapid.Float64Range(-1e30, 1e30).Draw(t, "float"))))
+		v := pyjson.Object()
+		v.Set(text.Draw(t, "key"), list)
+		for _, printed := range []string{pyfmt.YAML(v), pyfmt.Flow(v)} {
+			if got, err := ToJSON("printed", []byte(printed)); err != nil || string(got) != string(v.Compact()) {
+				t.Fatalf("%s is printed as\n%s\nand read as %s: %v", v.Compact(), printed, got, err)
+			}
+		}
+	})
 }
 
 func must(t *testing.T, text []byte) *Config {

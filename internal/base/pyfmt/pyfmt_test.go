@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
 // The expected texts are what Python 3.11's json.dumps and PyYAML 6.0's safe_dump
-// (allow_unicode, width 200) print for the same value.
+// (allow_unicode, width 200) print for the same value, except that PyYAML does not escape an emoji.
 func TestPrintsWhatPythonPrints(t *testing.T) {
 	archive := "test ! -f /archive/%f && " + strings.Repeat("cp %p /archive/%f && ", 12) + "true"
 	folded := "test ! -f /archive/%f && " + strings.Repeat("cp %p /archive/%f && ", 8) + "cp %p\n" +
@@ -39,8 +41,8 @@ func TestPrintsWhatPythonPrints(t *testing.T) {
 		"letters and controls": {
 			in:   `{"u":"größe 😀","n":"a\nb","t":"a\tb\u0007","q":"\"\\"}`,
 			json: `{"u": "gr\u00f6\u00dfe \ud83d\ude00", "n": "a\nb", "t": "a\tb\u0007", "q": "\"\\"}`,
-			yaml: "n: 'a\n\n  b'\nq: '\"\\'\nt: \"a\\tb\\a\"\nu: größe 😀\n",
-			flow: "{n: 'a\n\n    b', q: '\"\\', t: \"a\\tb\\a\", u: größe 😀}",
+			yaml: "n: 'a\n\n  b'\nq: '\"\\'\nt: \"a\\tb\\a\"\nu: \"größe \\U0001F600\"\n",
+			flow: "{n: 'a\n\n    b', q: '\"\\', t: \"a\\tb\\a\", u: \"größe \\U0001F600\"}",
 		},
 		"long text folds at a blank": {
 			in: `{"c":"` + archive + `"}`, json: `{"c": "` + archive + `"}`,
@@ -61,6 +63,23 @@ func TestPrintsWhatPythonPrints(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+// PyYAML takes each of these for a value of another type, or fails on it.
+func TestAStringIsQuotedForYAML11(t *testing.T) {
+	for _, text := range []string{
+		"on", "Off", "yes", "NO", "~", "=", "<<", "0644", "1_000", "1:30", "-1:30.5", "0x_", "0xFFFFFFFFFFFFFFFFFF", "1.0e+999", ".inf",
+		"2026-01-01", "2026-13-45", "2026-1-1 10:00:00 +1", "2026-01-01T10:00:00",
+	} {
+		if got := YAML(pyjson.String(text)); got != "'"+text+"'\n" {
+			t.Errorf("%s is written as %s", text, got)
+		}
+	}
+	for _, text := range []string{"y", "8MB", "1d", "0/3000060", "10.0.0.1", "10.0.0.1:5432", "host all all ::1/128 md5"} {
+		if got := YAML(pyjson.String(text)); got != text+"\n" {
+			t.Errorf("%s is written as %s", text, got)
+		}
 	}
 }
 

@@ -1,156 +1,66 @@
 package pyfmt
 
 import (
+	"regexp"
 	"strings"
+
+	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// width is where lines are folded.
-const width = 200
-
 // YAML is the value in block style, keys sorted, ending with a line break.
-func YAML(v pyjson.Value) string {
-	w := &writer{}
-	w.node(v, 0)
-	w.out.WriteByte('\n')
-	return w.out.String()
-}
+func YAML(v pyjson.Value) string { return dump(node(v, true)) }
 
 // Ordered is YAML with the keys in the order in which they were set.
-func Ordered(v pyjson.Value) string {
-	w := &writer{ordered: true}
-	w.node(v, 0)
-	w.out.WriteByte('\n')
-	return w.out.String()
-}
+func Ordered(v pyjson.Value) string { return dump(node(v, false)) }
 
 // Flow is the value in flow style, keys sorted, without a line break at the end.
 func Flow(v pyjson.Value) string {
-	w := &writer{flow: true}
-	w.node(v, 2)
-	return w.out.String()
+	n := node(v, true)
+	n.Style |= yaml.FlowStyle
+	return strings.TrimSuffix(dump(n), "\n")
 }
 
-// writer counts columns in runes, because the width is in characters.
-type writer struct {
-	out    strings.Builder
-	column int
-	flow   bool
-	// ordered keeps the keys in insertion order.
-	ordered bool
-}
-
-func (w *writer) sort(v pyjson.Value) pyjson.Value {
-	if w.ordered {
-		return v
+// dump has patronictl's layout: two spaces, a list at the column of its key, single quotes, and 200 columns.
+func dump(n *yaml.Node) string {
+	text, err := yaml.Dump(n, yaml.WithV4Defaults(), yaml.WithLineWidth(200))
+	if err != nil {
+		panic(err) // node makes only what has an encoding
 	}
-	return v.Sorted()
+	return string(text)
 }
 
-func (w *writer) write(s string) {
-	w.out.WriteString(s)
-	w.column += len([]rune(s))
-}
+// needsQuotes matches what only YAML 1.1 reads as something other than a string. The library quotes by YAML 1.2, and by
+// the range of Go's numbers and dates. It also matches a line break, for which the library would write a block.
+var needsQuotes = regexp.MustCompile(`\n|^(?:[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF|=|<<` +
+	`|[-+]?(?:0b[01_]+|0x[\da-fA-F_]+|\d[\d_]*(?::[0-5]?\d)*(?:\.[\d_]*(?:[eE][-+]\d+)?)?)|\.\d[\d_]*(?:[eE][-+]\d+)?` +
+	`|\d{4}-\d\d?-\d\d?(?:[Tt \t]+\d\d?:\d\d:\d\d.*)?)$`)
 
-func (w *writer) newline(indent int) {
-	w.out.WriteString("\n" + strings.Repeat(" ", indent))
-	w.column = indent
-}
-
-// node writes a value where the cursor is. indent is that of the collection that v is,
-// or, for a scalar, of its continuation lines.
-func (w *writer) node(v pyjson.Value, indent int) {
-	switch {
-	case v.IsObject() && w.flow:
-		w.flowItems("{", "}", w.sort(v), indent)
-	case v.Kind() == pyjson.KindList && w.flow:
-		w.flowItems("[", "]", v, indent)
-	case v.IsObject() && len(v.Keys()) == 0:
-		w.write("{}")
-	case v.Kind() == pyjson.KindList && len(v.Items()) == 0:
-		w.write("[]")
-	case v.IsObject():
-		w.mapping(w.sort(v), indent)
-	case v.Kind() == pyjson.KindList:
-		w.sequence(v, indent)
-	case v.IsString():
-		w.text(v.Text(), indent, false)
-	case v.Kind() == pyjson.KindNumber && !strings.Contains(v.Text(), "."):
-		// A float needs a point to be read as one.
-		w.write(strings.Replace(v.Text(), "e", ".0e", 1))
+func node(v pyjson.Value, sorted bool) *yaml.Node {
+	n := &yaml.Node{Kind: yaml.ScalarNode}
+	switch v.Kind() {
+	case pyjson.KindObject:
+		if n.Kind = yaml.MappingNode; sorted {
+			v = v.Sorted()
+		}
+		for i, key := range v.Keys() {
+			n.Content = append(n.Content, node(pyjson.String(key), sorted), node(v.Items()[i], sorted))
+		}
+	case pyjson.KindList:
+		n.Kind = yaml.SequenceNode
+		for _, item := range v.Items() {
+			n.Content = append(n.Content, node(item, sorted))
+		}
+	case pyjson.KindString:
+		n.Tag, n.Value = "!!str", strings.ToValidUTF8(v.Text(), "\ufffd")
+		if needsQuotes.MatchString(n.Value) {
+			n.Style = yaml.SingleQuotedStyle
+		}
 	default:
-		w.write(v.JSON())
-	}
-}
-
-func (w *writer) mapping(v pyjson.Value, indent int) {
-	for i, key := range v.Keys() {
-		if i > 0 {
-			w.newline(indent)
-		}
-		w.text(key, indent, true)
-		w.write(":")
-		item := v.Items()[i]
-		switch {
-		case item.IsObject() && len(item.Keys()) > 0:
-			w.newline(indent + 2)
-			w.mapping(w.sort(item), indent+2)
-		case item.Kind() == pyjson.KindList && len(item.Items()) > 0:
-			w.newline(indent) // a list stands at the column of its key
-			w.sequence(item, indent)
-		default:
-			w.write(" ")
-			w.node(item, indent+2)
+		if n.Value = v.JSON(); v.Kind() == pyjson.KindNumber && !strings.Contains(n.Value, ".") {
+			n.Value = strings.Replace(n.Value, "e", ".0e", 1) // in YAML 1.1 a float needs a point
 		}
 	}
-}
-
-func (w *writer) sequence(v pyjson.Value, indent int) {
-	for i, item := range v.Items() {
-		if i > 0 {
-			w.newline(indent)
-		}
-		w.write("- ")
-		w.node(item, indent+2)
-	}
-}
-
-func (w *writer) flowItems(left, right string, v pyjson.Value, indent int) {
-	w.write(left)
-	for i, item := range v.Items() {
-		if i > 0 {
-			w.write(",")
-		}
-		switch {
-		case w.column > width:
-			w.newline(indent)
-		case i > 0:
-			w.write(" ")
-		}
-		if v.IsObject() {
-			w.text(v.Keys()[i], indent, true)
-			w.write(": ")
-		}
-		w.node(item, indent+2)
-	}
-	w.write(right)
-}
-
-// text writes a string in the simplest style that reads back as the same string. A key
-// is never folded.
-func (w *writer) text(s string, indent int, key bool) {
-	a := analyse(s)
-	plain := a.blockPlain
-	if w.flow {
-		plain = a.flowPlain
-	}
-	switch {
-	case plain && !plainMeans(s):
-		w.plain([]rune(s), indent, key)
-	case a.single && !(key && a.multiline):
-		w.single([]rune(s), indent, key)
-	default:
-		w.double([]rune(s), indent, key)
-	}
+	return n
 }

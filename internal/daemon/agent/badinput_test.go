@@ -58,7 +58,7 @@ func TestBadInputIsRefusedWithWhatToDo(t *testing.T) {
 			b, err := os.ReadFile(p.file)
 			must(t, err)
 			p.write(string(b[:strings.Index(string(b), "locale: C]")]))
-		}, []string{"not readable as YAML", "compare the line with its neighbours"}},
+		}, []string{"not readable as YAML", "check the indentation"}},
 		"data directory out of reach": {func(_ *testing.T, p *process) {
 			p.edit("data_dir: "+p.data, "data_dir: "+filepath.Join(locked(p), "data"))
 		},
