@@ -106,7 +106,7 @@ func FuzzRequest(f *testing.F) {
 		}
 		var want map[string]json.RawMessage
 		if err := json.Unmarshal(raw, &want); err != nil || len(want) != len(got) {
-			t.Fatalf("%q was taken as %q: %v", raw, got, err)
+			t.Fatalf("%q was taken as %v: %v", raw, got, err)
 		}
 		for _, field := range got {
 			if spaced, err := respace(field.value); err != nil || !json.Valid(spaced) || !bytes.Equal(field.value, want[field.key]) {
