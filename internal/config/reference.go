@@ -20,6 +20,7 @@ func Reference() string {
 		"Like Patroni, Regent reads YAML 1.1. Unless they are quoted, `on`, `off`, `yes` and `no` are booleans, `0644` is 420, and\n" +
 		"`1:30` is 90. Times are in seconds, with fractions allowed, or have a unit (`us ms s min h d`). Sizes are in bytes, or have\n" +
 		"a unit (`B kB MB GB TB`). The agent logs unknown keys in one line.\n\n" +
+		"Save the file as UTF-8. A byte order mark and Windows line endings are accepted, and so is UTF-16 with a byte order mark.\n\n" +
 		"The column *Works* says whether Regent supports a setting:\n\n" +
 		"* **yes**\n" +
 		"* **no, with a warning**: it is ignored. `regent config validate` fails, and the agent warns when it starts.\n" +
