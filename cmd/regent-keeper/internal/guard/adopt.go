@@ -99,14 +99,10 @@ func (g *guard) guardAdopted(pid, fd int, started events.Instant) {
 func (g *guard) runWatch() {
 	for fd := range g.watch {
 		for {
-			n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1)
-			if err == nil && n > 0 {
+			if n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, -1); n > 0 {
 				break
 			}
-			if err != nil && err != unix.EINTR {
-				g.log.Error("wait for the adopted postmaster", "err", err)
-				break
-			}
+			<-time.After(time.Millisecond) // an error is no exit
 		}
 		g.mu.Lock()
 		if g.phase == running && g.pidfd == fd {
@@ -151,15 +147,18 @@ func verify(pid int, file pidFile, dataDir string) (events.Instant, error) {
 	if real, err := keeper.Resolve(file.dataDir); err != nil || real != dataDir {
 		return 0, refuse("postmaster.pid names data directory %s, not %s", file.dataDir, dataDir)
 	}
-	p, ok := proc.Read(pid)
-	if !ok || p.State == 'Z' {
+	p, err := proc.Read(pid)
+	if err != nil {
+		return 0, refuse("inspect process %d: %v", pid, err)
+	}
+	if p.State == 'Z' {
 		return 0, refuse("process %d has exited", pid)
 	}
-	if exe := proc.Link(pid, "exe"); !keeper.IsServer(exe) {
+	if exe := proc.Exe(pid); !keeper.IsServer(exe) {
 		return 0, refuse("process %d runs %q, not postgres", pid, exe)
 	}
-	if cwd := proc.Link(pid, "cwd"); cwd != dataDir {
-		return 0, refuse("the working directory of process %d is %q, not data directory %s", pid, cwd, dataDir)
+	if p.Dir != dataDir {
+		return 0, refuse("the working directory of process %d is %q, not data directory %s", pid, p.Dir, dataDir)
 	}
 	wall := time.Now().Add(-mono.Now().Sub(p.Started))
 	off := wall.Sub(file.started)

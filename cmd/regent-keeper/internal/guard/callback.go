@@ -148,7 +148,7 @@ func (g *guard) callbackJobs() func(proc.Process) bool {
 	defer g.mu.Unlock()
 	session := g.stopCallback.session
 	return func(p proc.Process) bool {
-		return session != 0 && p.Session == session && p.PID != session && !proc.RunsIn(p.PID, g.dataDir)
+		return session != 0 && p.Session == session && p.PID != session && !p.RunsIn(g.dataDir)
 	}
 }
 

@@ -20,12 +20,12 @@ type clients struct {
 
 func (c clients) any() bool { return len(c.seen) > 0 || c.unknown != "" }
 
-// stillAlive returns the backends that are still alive. It reads one line per process and no title, so it is fast even
-// on an overloaded host.
+// stillAlive returns the backends that are known to be still alive. It reads one line per process and no title, so it is fast
+// even on an overloaded host. Only a full scan can show that none is left.
 func (c clients) stillAlive() clients {
 	left := clients{seen: map[int]events.Instant{}}
 	for pid, started := range c.seen {
-		if p, ok := proc.Read(pid); ok && p.State != 'Z' && p.Started == started {
+		if p, _ := proc.Read(pid); p.State != 'Z' && p.Started == started {
 			left.seen[pid] = started
 		}
 	}
@@ -90,7 +90,7 @@ func (g *guard) clientBackends(begun events.Instant) (map[int]events.Instant, er
 	}
 	found := map[int]events.Instant{}
 	for _, p := range members {
-		if isOtherProgram(proc.Link(p.PID, "exe")) {
+		if isOtherProgram(proc.Exe(p.PID)) {
 			continue
 		}
 		name := proc.Title(p.PID)
@@ -118,12 +118,9 @@ func isOtherProgram(exe string) bool { return exe != "" && !keeper.IsServer(exe)
 //   - any PostgreSQL process whose working directory is the data directory.
 //
 // It leaves out the stop callback with its jobs, abandoned programs, and processes of other users, such as a command that the server
-// ran through sudo. Those cannot commit, and the keeper cannot end them.
+// ran through sudo. Those cannot commit, and the keeper cannot end them. After an error there may be more than it returns.
 func (g *guard) members() ([]proc.Process, error) {
 	procs, err := proc.List()
-	if err != nil {
-		return nil, err
-	}
 	g.mu.Lock()
 	postmaster, script := g.pid, g.stopCallback.pid
 	g.mu.Unlock()
@@ -144,9 +141,9 @@ func (g *guard) members() ([]proc.Process, error) {
 		pick(p)
 	}
 	for _, p := range procs {
-		if !picked[p.PID] && p.State != 'Z' && proc.RunsIn(p.PID, g.dataDir) {
+		if p.RunsIn(g.dataDir) {
 			pick(p)
 		}
 	}
-	return members, nil
+	return members, err
 }

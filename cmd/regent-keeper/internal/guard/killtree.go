@@ -102,7 +102,9 @@ func (g *guard) clearOnce(began time.Time) bool {
 	left, err := g.remains()
 	if err != nil {
 		g.log.Error("list the server's processes", "err", err)
-		return true
+		if spares { // the next server's processes can't be told from the last one's
+			return true
+		}
 	}
 	g.mu.Lock()
 	forking := g.stopCallback.forking(known)
@@ -110,7 +112,7 @@ func (g *guard) clearOnce(began time.Time) bool {
 	if forking && !killing {
 		return true // the stop callback can't be told from the server's processes yet, and must not be killed with them
 	}
-	if ph == ending && len(left) == 0 && g.provenDown(own, spares) {
+	if ph == ending && err == nil && len(left) == 0 && g.provenDown(own, spares) {
 		if awaits { // the scan has left out the next server
 			g.lookForRestart()
 			return true

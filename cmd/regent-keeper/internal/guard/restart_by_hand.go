@@ -97,7 +97,7 @@ func pgCtlRuns() bool {
 	return slices.ContainsFunc(procs, func(p proc.Process) bool { return isPgCtl(p.PID) })
 }
 
-func isPgCtl(pid int) bool { return filepath.Base(proc.Link(pid, "exe")) == "pg_ctl" }
+func isPgCtl(pid int) bool { return filepath.Base(proc.Exe(pid)) == "pg_ctl" }
 
 // isFor reports whether the last server ran in that directory, and not in one that it has replaced.
 func (s *signalFile) isFor(dataDir string) bool {

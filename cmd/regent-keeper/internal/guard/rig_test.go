@@ -280,14 +280,14 @@ func (r *rig) note(name string, pid int, title string) int {
 }
 
 func (r *rig) awaitEnd(pid int) {
-	r.await("the end of a process", func() bool { p, ok := proc.Read(pid); return !ok || p.State == 'Z' })
+	r.await("the end of a process", func() bool { p, err := proc.Read(pid); return err != nil || p.State == 'Z' })
 }
 
 // signalsOf names the signals that a process has got. KILL hides all others.
 func signalsOf(pid int) string {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	p, alive := proc.Read(pid)
-	if err != nil || !alive {
+	p, unread := proc.Read(pid)
+	if err != nil || unread != nil {
 		return "KILL"
 	}
 	pending, _ := strconv.ParseUint(string(regexp.MustCompile(`ShdPnd:\s*(\w+)`).FindSubmatch(status)[1]), 16, 64)

@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -18,6 +17,7 @@ import (
 	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -201,15 +201,26 @@ func TestABackendThatSurvivedSIGINTIsRemembered(t *testing.T) {
 	}
 }
 
-// withFiles runs do while this process can open no file, or one. Then /proc can't be read.
-func (r *rig) withFiles(n uint64, do func()) {
-	free, err := unix.Dup(r.timer.fd)
-	r.must(errors.Join(err, unix.Close(free)))
-	var limit unix.Rlimit
-	r.must(unix.Getrlimit(unix.RLIMIT_NOFILE, &limit))
-	r.must(unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: n * uint64(free+1), Max: limit.Max}))
-	defer func() { r.must(unix.Setrlimit(unix.RLIMIT_NOFILE, &limit)) }()
-	do()
+// withFiles runs do while this process can open only n more files.
+func (r *rig) withFiles(n int, do func()) { r.must(procs.WithFiles(n, do)) }
+
+// The postmaster hangs, so only the keeper's signals end the backends.
+func TestAKeeperThatIsShortOfDescriptorsFencesInTime(t *testing.T) {
+	for free := range 3 {
+		for _, given := range []string{"family fencing", "family adopted fencing", "running orphan fencing"} {
+			t.Run(fmt.Sprint(free, " ", given), func(t *testing.T) {
+				r := newRig(t, given)
+				r.withFiles(free, func() { r.fenceStep(r.at(60)) })
+				if facts := r.facts(); facts["postmaster"] != "QUIT" || facts["calm"] != "" {
+					t.Errorf("after half of the budget: %v", facts)
+				}
+				r.withFiles(free, func() { r.fenceStep(r.at(70)); r.clearOnce(time.Time{}) })
+				if facts := r.facts(); facts["postmaster"] != "KILL" || facts["client"] != "KILL" || facts["calm"] != "" {
+					t.Errorf("after three quarters of the budget: %v", facts)
+				}
+			})
+		}
+	}
 }
 
 func TestAFailedScanProvesNothing(t *testing.T) {
@@ -222,12 +233,28 @@ func TestAFailedScanProvesNothing(t *testing.T) {
 	play(t, map[string]step{
 		"the fence escalates": {"running fencing", blind(func(r *rig) error {
 			r.fenceStep(r.at(60))
-			return is(strings.Contains(r.events[0].Note, "list processes"))
+			return is(strings.Contains(r.events[0].Note, "too many open files"))
 		}), "fence=immediate postmaster=QUIT escalated=immediate timer=70"},
-		"the server is not down":     {"crashed", blind(clearOnce), ""},
-		"a postmaster forks no more": {"running killing", blind(clearOnce), "postmaster=STOP"},
-		"nor after a second scan":    {"stopped", blind(func(r *rig) error { return is(r.provenDown(false, true)) }), ": no"},
-		"the keeper does not exit":   {"", blind(func(r *rig) error { return r.guard.end() }), "killer: scan failed"},
+		"the server is not down": {"crashed", blind(clearOnce), ""},
+		"an orphan is killed":    {"orphan crashed", blind(clearOnce), "client=KILL"},
+		"an adopted postmaster has not exited": {"running adopted", func(r *rig) error {
+			var watching sync.WaitGroup
+			r.t.Cleanup(func() { close(r.watch); r.end("postmaster"); watching.Wait() })
+			r.withFiles(0, func() { // with that limit, poll fails too
+				r.watch <- r.pidfd
+				watching.Go(r.runWatch)
+				r.await("the watch", func() bool { return len(r.watch) == 0 })
+				<-time.After(50 * time.Millisecond)
+			})
+			return nil
+		}, ""},
+		"the next server is not": {"stopped foreign", blind(clearOnce), ""},
+		"a title may be a session's": {"checkpointer", blind(func(r *rig) error {
+			title := proc.Title(r.pids["checkpointer"])
+			return is(hasTitle(title) && !servesNoClient(title))
+		}), ""},
+		"nor after a second scan":  {"stopped", blind(func(r *rig) error { return is(r.provenDown(false, true)) }), ": no"},
+		"the keeper does not exit": {"", blind(func(r *rig) error { return r.guard.end() }), "killer: scan failed"},
 		"no server is started": {"standby", func(r *rig) (err error) {
 			r.withFiles(1, func() { err = r.checkStart(keeper.StartRequest{Args: []string{"/postgres"}, LogFile: "log"}) })
 			return err

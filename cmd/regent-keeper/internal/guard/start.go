@@ -131,7 +131,7 @@ func (g *guard) checkStart(r keeper.StartRequest) error {
 		return refuse("cannot check whether PostgreSQL is already running: %v", err)
 	}
 	for _, p := range procs {
-		if p.State != 'Z' && !p.Abandoned() && proc.RunsIn(p.PID, g.dataDir) {
+		if p.RunsIn(g.dataDir) {
 			g.wakeKiller() // it may be an orphan that is to be killed
 			return refuse("PostgreSQL is already running in %s (pid %d) and is not managed by this keeper: adopt or stop it",
 				g.dataDir, p.PID)

@@ -38,7 +38,7 @@ func (g *guard) remains() ([]proc.Process, error) {
 	if !spares {
 		return left, err
 	}
-	left = slices.DeleteFunc(left, func(p proc.Process) bool { return !proc.RunsIn(p.PID, g.dataDir) })
+	left = slices.DeleteFunc(left, func(p proc.Process) bool { return !p.RunsIn(g.dataDir) })
 	if mayHaveRestarted {
 		left = withoutNextServer(left)
 	}

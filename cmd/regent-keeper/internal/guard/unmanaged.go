@@ -44,9 +44,7 @@ func findUnmanaged(dir string) unmanaged {
 	}
 	inDir := map[int]bool{}
 	for _, p := range procs {
-		if p.State != 'Z' && !p.Abandoned() && proc.RunsIn(p.PID, dir) {
-			inDir[p.PID] = true
-		}
+		inDir[p.PID] = p.RunsIn(dir)
 	}
 	parents := map[int]bool{}
 	for _, p := range procs {

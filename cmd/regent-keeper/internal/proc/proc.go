@@ -3,10 +3,14 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -14,78 +18,77 @@ import (
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
-// Process holds the fields of /proc/PID/stat that the keeper needs.
+// Process holds what the keeper needs to know of a process.
 type Process struct {
 	PID, Parent int
 	Session     int            // the pid of the session leader
 	State       byte           // 'Z' is a zombie: it can't run any more
 	Started     events.Instant // since boot, to a hundredth of a second
+	Dir         string         // the working directory; empty for a zombie, and for another user's process
 	// KilledProgram is set if the process is not PostgreSQL's, and has been killed or is exiting.
 	KilledProgram bool
 }
 
-// List lists all processes. It reads only /proc/PID/stat, which the
-// kernel answers without taking a process's memory lock: a process that hangs in
-// its storage can't hang the keeper.
-func List() ([]Process, error) {
-	dir, err := os.Open("/proc")
-	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
-	}
-	defer func() { _ = dir.Close() }() // read only
-	names, err := dir.Readdirnames(-1)
-	if err != nil {
-		return nil, fmt.Errorf("list processes: %w", err)
-	}
-	procs := make([]Process, 0, len(names))
+// The directory stays open, so that the keeper finds what it must kill even if it can open no file.
+var (
+	table, _ = os.Open("/proc") // after an error, each use fails
+	tableMu  sync.Mutex
+)
+
+// List lists all processes, except those that the mount option hidepid hides. After an error the list proves no absence, but it
+// still has what could be read.
+//
+// The kernel answers without taking a process's memory lock: a process that hangs in its storage can't hang the keeper.
+func List() (procs []Process, err error) {
+	tableMu.Lock()
+	_, err = table.Seek(0, io.SeekStart)
+	names, unlisted := table.Readdirnames(-1)
+	tableMu.Unlock()
+	err = cmp.Or(err, unlisted)
 	for _, name := range names {
-		if pid, err := strconv.Atoi(name); err == nil {
-			if p, ok := Read(pid); ok {
-				procs = append(procs, p)
+		if pid, _ := strconv.Atoi(name); pid > 0 {
+			// Signal 0 fails only for a process that is gone or is another user's, and takes neither memory nor a descriptor.
+			if p, unread := Read(pid); unread == nil || !errors.Is(unread, unix.EPERM) && unix.Kill(pid, 0) == nil {
+				procs, err = append(procs, p), cmp.Or(err, unread)
 			}
 		}
 	}
-	return procs, nil
+	return procs, err
 }
 
-// Read reads one process. It returns false if the process is gone.
-func Read(pid int) (Process, bool) {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
-	if err != nil {
-		return Process{}, false
+// Read reads one process. An error does not mean that the process is gone. The result then has only the pid and the directory,
+// which take no file descriptor.
+func Read(pid int) (Process, error) {
+	dir, err := os.Readlink(path(pid, "cwd"))
+	p := Process{PID: pid, Dir: strings.TrimSuffix(dir, deleted)}
+	if errors.Is(err, unix.ENOMEM) { // any other error is about the process, and is usual
+		return p, err
 	}
+	b, err := os.ReadFile(path(pid, "stat"))
 	// The name in parentheses may contain anything, so parse from the last parenthesis. Field 3 is the state, 4 the
 	// parent, 6 the session, 9 the flags, 22 the start time in 1/100 s, and 31 the pending signals.
 	end := bytes.LastIndexByte(b, ')')
-	fields := bytes.Fields(b[end+1:])
-	if end < 0 || len(fields) < 29 {
-		return Process{}, false
+	fields := strings.Fields(string(b[end+1:]))
+	if err != nil || end < 0 || len(fields) < 30 {
+		return p, cmp.Or(err, io.ErrUnexpectedEOF)
 	}
-	ppid, err1 := strconv.Atoi(string(fields[1]))
-	session, err2 := strconv.Atoi(string(fields[3]))
-	ticks, err3 := strconv.ParseInt(string(fields[19]), 10, 64)
-	if err1 != nil || err2 != nil || err3 != nil {
-		return Process{}, false
-	}
-	const tick = 10_000_000 // USER_HZ is 100 on every Linux that Go runs on
-	return Process{
-		PID: pid, Parent: ppid, Session: session, State: fields[0][0], Started: events.Instant(ticks * tick),
-		KilledProgram: killed(fields[6], fields[28]) && isOtherProgram(pid, string(b[bytes.IndexByte(b, '(')+1:end])),
-	}, true
+	number := func(field int) int64 { n, _ := strconv.ParseInt(fields[field-3], 10, 64); return n } // the kernel writes numbers there
+	const (
+		tick    = 10_000_000 // USER_HZ is 100 on every Linux that Go runs on
+		exiting = 0x4        // PF_EXITING
+	)
+	p.State, p.Parent, p.Session, p.Started = fields[0][0], int(number(4)), int(number(6)), events.Instant(number(22)*tick)
+	killed := number(9)&exiting != 0 || number(31)&(1<<(unix.SIGKILL-1)) != 0 // it will never run its own code again
+	p.KilledProgram = killed && isOtherProgram(pid, string(b[bytes.IndexByte(b, '(')+1:end]))
+	return p, nil
 }
 
-// killed reports whether a process with these flags and pending signals will never run its own code again.
-func killed(flags, pending []byte) bool {
-	const exiting = 0x4 // PF_EXITING
-	set, _ := strconv.ParseUint(string(flags), 10, 64)
-	signals, _ := strconv.ParseUint(string(pending), 10, 64)
-	return set&exiting != 0 || signals&(1<<(unix.SIGKILL-1)) != 0
-}
+func path(pid int, name string) string { return fmt.Sprintf("/proc/%d/%s", pid, name) }
 
 // isOtherProgram goes by the name if the process has lost its exe link. The kernel cuts a long name, which then tells nothing.
 func isOtherProgram(pid int, name string) bool {
 	const longestName = 15
-	if exe := Link(pid, "exe"); exe != "" {
+	if exe := Exe(pid); exe != "" {
 		return !keeper.IsServer(exe)
 	}
 	return len(name) < longestName && !keeper.IsServer(name)
@@ -95,14 +98,10 @@ func isOtherProgram(pid int, name string) bool {
 // It may stay for ever, and holds nothing that the next server needs.
 func (p Process) Abandoned() bool { return p.KilledProgram && (p.State == 'D' || p.State == 'Z') }
 
-// Children returns the direct children of a process, as the kernel lists them. It returns none if the process is gone,
-// or if the kernel lacks CONFIG_PROC_CHILDREN.
+// Children returns the direct children of a process, as the kernel lists them. It is only a shortcut: it returns none after any
+// error, and if the kernel lacks CONFIG_PROC_CHILDREN.
 func Children(pid int) []int {
-	at := strconv.Itoa(pid)
-	b, err := os.ReadFile("/proc/" + at + "/task/" + at + "/children")
-	if err != nil {
-		return nil
-	}
+	b, _ := os.ReadFile(path(pid, fmt.Sprintf("task/%d/children", pid)))
 	var found []int
 	for field := range bytes.FieldsSeq(b) {
 		if child, err := strconv.Atoi(string(field)); err == nil {
@@ -131,39 +130,41 @@ func Descendants(procs []Process, of ...int) []Process {
 	return found
 }
 
-// RunsIn reports whether pid is a PostgreSQL process whose working directory is dir. That is true of every process of a
+// RunsIn reports whether p is a live PostgreSQL process whose working directory is dir. That is true of every process of a
 // server (safety rule S1), but not of an administrator's shell in the data directory. An exiting process loses its exe
-// Link before its sockets and its working directory, and counts until it has lost them all. Reading the two links does
+// link before its sockets and its working directory, and counts until it has lost them all. Reading the two links does
 // not touch the file system that they point into.
-func RunsIn(pid int, dir string) bool {
-	if Link(pid, "cwd") != dir {
+func (p Process) RunsIn(dir string) bool {
+	if p.Dir != dir || p.Abandoned() {
 		return false
 	}
-	exe := Link(pid, "exe")
+	exe := Exe(p.PID)
 	return exe == "" || keeper.IsServer(exe)
 }
 
 // OwnedByOtherUser reports whether a process belongs to another user.
 func OwnedByOtherUser(pid int) bool { return unix.Kill(pid, 0) == unix.EPERM }
 
-// Link reads a link in /proc/PID. It returns "" if the process is gone, is exiting, or belongs to another user. A
-// target that has been removed or replaced is returned under its old name.
-func Link(pid int, name string) string {
-	target, err := os.Readlink("/proc/" + strconv.Itoa(pid) + "/" + name)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSuffix(target, " (deleted)")
+// deleted ends the target of a link in /proc that has been removed or replaced.
+const deleted = " (deleted)"
+
+// Exe returns the path of a process's binary, under its old name if it has been replaced. It is empty if it is unknown: the
+// process may be gone, exiting, or another user's.
+func Exe(pid int) string {
+	target, _ := os.Readlink(path(pid, "exe"))
+	return strings.TrimSuffix(target, deleted)
 }
 
 // Title returns a process's command line up to the first NUL, which is where PostgreSQL writes the process title.
 // Consecutive blanks are collapsed, because PostgreSQL 12 leaves room for a user, a database and an address even if
 // there are none. Unlike the other functions in this package, Title can block, if the process hangs with its memory
 // locked.
+//
+// A live process whose title can't be read gets one that names no kind of process, so it counts as serving a client.
 func Title(pid int) string {
-	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/cmdline")
-	if err != nil {
-		return ""
+	b, err := os.ReadFile(path(pid, "cmdline"))
+	if err != nil && unix.Kill(pid, 0) == nil {
+		return "postgres: ?"
 	}
 	b, _, _ = bytes.Cut(b, []byte{0})
 	return strings.Join(strings.Fields(string(b)), " ")

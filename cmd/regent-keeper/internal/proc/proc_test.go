@@ -23,17 +23,17 @@ func TestReadProcess(t *testing.T) {
 	cmd.Dir = dir
 	before := mono.Now()
 	background(t, cmd)
-	p, ok := Read(cmd.Process.Pid)
-	if !ok || p.Parent != os.Getpid() || p.State == 'Z' {
-		t.Errorf("read %+v (%v), want a living child of %d", p, ok, os.Getpid())
+	p, err := Read(cmd.Process.Pid)
+	if err != nil || p.Parent != os.Getpid() || p.State == 'Z' {
+		t.Errorf("read %+v (%v), want a living child of %d", p, err, os.Getpid())
 	}
 	if off := p.Started.Sub(before); off < -20*time.Millisecond || off > time.Second {
 		t.Errorf("started %s after it was asked to", off)
 	}
-	if Link(p.PID, "cwd") != dir {
-		t.Errorf("it works in %q, want %q", Link(p.PID, "cwd"), dir)
+	if p.Dir != dir {
+		t.Errorf("it works in %q, want %q", p.Dir, dir)
 	}
-	if RunsIn(p.PID, dir) {
+	if p.RunsIn(dir) {
 		t.Error("a process that isn't PostgreSQL's counts as one")
 	}
 	procs, err := List()
@@ -64,7 +64,7 @@ func TestChildrenAreThoseOfAProcess(t *testing.T) {
 		}
 	}
 	for _, pid := range Children(cmd.Process.Pid) {
-		if p, ok := Read(pid); !ok || p.Parent != cmd.Process.Pid {
+		if p, err := Read(pid); err != nil || p.Parent != cmd.Process.Pid {
 			t.Errorf("%d is no child of %d: %+v", pid, cmd.Process.Pid, p)
 		}
 	}
