@@ -29,8 +29,10 @@ func (n *node) verify(ctx context.Context) (Verification, error) {
 	if left, unread := os.ReadDir(parent); unread != nil || len(left) > 0 {
 		n.t.Errorf("left behind: %v, %v", left, unread)
 	}
-	for _, pid := range pgproc.All() {
-		if cwd, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); strings.HasPrefix(cwd, parent) {
+	dirs, unread := pgproc.WorkingDirs()
+	n.must("list processes", unread)
+	for pid, cwd := range dirs {
+		if strings.HasPrefix(cwd, parent) {
 			n.t.Errorf("still running: %s", pgproc.TitleOf(pid))
 		}
 	}

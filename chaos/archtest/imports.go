@@ -108,7 +108,7 @@ func arrows() []arrow {
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},
 		{
-			who: []string{"pgmgr/pgconf", "pgmgr/pgdata", "pgmgr/pgproc"}, may: []string{"std", "events"},
+			who: []string{"pgmgr/pgconf", "pgmgr/pgdata", "pgmgr/pgproc"}, may: []string{"std", "events", "github.com/prometheus/procfs"},
 			reason: "these read texts, files and processes from plain arguments; they know no Manager and open no connection",
 		},
 		{

@@ -44,7 +44,10 @@ func ParentFor(args []string) *Parent {
 	}
 	if dir := dataDirInPod(args); dir != "" {
 		// Without PostgreSQL nothing is lost with the container, and Kubernetes shows the failure.
-		return &Parent{restarts: func() bool { return len(pgproc.OfServer(dir)) > 0 }}
+		return &Parent{restarts: func() bool {
+			_, unknown := pgproc.WorkingDirs()
+			return unknown != nil || len(pgproc.WorkingIn(dir)) > 0
+		}}
 	}
 	if os.Getpid() == 1 {
 		return &Parent{restarts: func() bool { return false }}

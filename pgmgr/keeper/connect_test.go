@@ -340,7 +340,7 @@ func cpuTime(t *testing.T, pid int) time.Duration {
 	if stat.State == "" {
 		t.Fatalf("the process %d is gone", pid)
 	}
-	return time.Duration(stat.Ticks) * 10 * time.Millisecond
+	return time.Duration(stat.UTime+stat.STime) * 10 * time.Millisecond
 }
 
 // procNumber reads a line of /proc/PID/status.

@@ -1,8 +1,9 @@
 package pgproc
 
 import (
-	"bytes"
+	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -10,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/prometheus/procfs"
 )
 
 // OfKind returns the processes of one kind.
@@ -22,34 +25,50 @@ func OfKind(all []Process, kind string) (picked []Process) {
 	return picked
 }
 
+// Get reads one fact of a process, such as procfs.Proc.Stat. An error does not mean that the process is gone.
+func Get[T any](pid int, read func(procfs.Proc) (T, error)) (fact T, err error) {
+	p, err := procfs.NewProc(pid)
+	if err != nil {
+		return fact, err
+	}
+	return read(p)
+}
+
+// WorkingDirs returns the working directories of the live processes that this user may inspect, by pid. After an error it may
+// lack any of them.
+func WorkingDirs() (map[int]string, error) {
+	all, err := procfs.AllProcs()
+	dirs := map[int]string{}
+	for _, p := range all {
+		if dir, unread := p.Cwd(); dir != "" {
+			dirs[p.PID] = dir
+		} else if errors.Is(unread, syscall.ENOMEM) { // any other error is about the process, and is usual
+			err = unread
+		}
+	}
+	return dirs, err
+}
+
 // WorkingIn lists the processes whose working directory is dir. Every process of a PostgreSQL server has the data
-// directory as its working directory.
+// directory as its working directory. An empty list does not prove that there is none; WorkingDirs does.
 func WorkingIn(dir string) []int {
 	if real, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = real
 	}
-	var found []int
-	for _, pid := range All() {
-		if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err == nil && cwd == dir {
-			found = append(found, pid)
-		}
-	}
-	return found
+	dirs, _ := WorkingDirs()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(dirs)), func(pid int) bool { return dirs[pid] != dir })
 }
 
-// All lists the pids of this host, as far as this user sees them.
-func All() []int {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
-	var pids []int
-	for _, e := range entries {
-		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	return pids
+// Cwd is empty for a process that is gone, or can't be inspected.
+func Cwd(pid int) string {
+	dir, _ := Get(pid, procfs.Proc.Cwd)
+	return dir
+}
+
+// OpenFiles returns what the descriptors of a process lead to, as far as they can be read.
+func OpenFiles(pid int) []string {
+	files, _ := Get(pid, procfs.Proc.FileDescriptorTargets)
+	return files
 }
 
 // Process is one of the server's processes, as /proc shows it. A server that is starting or shutting down accepts no
@@ -95,7 +114,7 @@ func (p Process) kind() string {
 	}
 }
 
-// Read returns a file of the process's main thread, or nothing if the process is gone.
+// Read returns a file of the process's main thread, or nothing after an error. It is for what procfs does not parse.
 func (p Process) Read(name string) string {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/%s", p.PID, p.PID, name))
 	return string(b)
@@ -112,10 +131,8 @@ func Field(text, name string) string {
 // Transferred is how many bytes the process has read from files and written to them. Its children and its sockets
 // don't count.
 func (p Process) Transferred() (read, written int64) {
-	io := p.Read("io")
-	read, _ = strconv.ParseInt(Field(io, "rchar"), 10, 64)
-	written, _ = strconv.ParseInt(Field(io, "wchar"), 10, 64)
-	return read, written
+	io, _ := Get(p.PID, procfs.Proc.IO)
+	return int64(io.RChar), int64(io.WChar)
 }
 
 // Terminate asks the process to end, also one that a signal has stopped.
@@ -148,7 +165,12 @@ func Children(pid int) (children []int) {
 	}
 	lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	if len(lists) == 0 { // not every kernel has those files
-		return slices.DeleteFunc(All(), func(other int) bool { return StatOf(other).Parent != pid })
+		all, _ := procfs.AllProcs()
+		for _, p := range all {
+			if StatOf(p.PID).PPID == pid {
+				children = append(children, p.PID)
+			}
+		}
 	}
 	for _, list := range lists {
 		b, _ := os.ReadFile(list) // the thread may have ended
@@ -163,16 +185,11 @@ func Children(pid int) (children []int) {
 
 // HasUnsent reports whether one of the process's TCP connections holds data that the other end hasn't taken.
 func (p Process) HasUnsent() bool {
-	dir := fmt.Sprintf("/proc/%d/fd/", p.PID)
-	files, _ := os.ReadDir(dir)
-	open := map[string]bool{}
-	for _, f := range files {
-		target, _ := os.Readlink(dir + f.Name())
-		open[target] = true
-	}
+	open := OpenFiles(p.PID)
 	for line := range strings.Lines(p.Read("net/tcp") + p.Read("net/tcp6")) {
 		const queues, inode = 4, 9 // columns
-		if f := strings.Fields(line); len(f) > inode && open["socket:["+f[inode]+"]"] && !strings.HasPrefix(f[queues], "00000000:") {
+		if f := strings.Fields(line); len(f) > inode && !strings.HasPrefix(f[queues], "00000000:") &&
+			slices.Contains(open, "socket:["+f[inode]+"]") {
 			return true
 		}
 	}
@@ -184,24 +201,8 @@ func TitleOf(pid int) string {
 	return strings.TrimSpace(strings.ReplaceAll(Process{PID: pid}.Read("cmdline"), "\x00", " "))
 }
 
-// Stat is from /proc/PID/stat. The parent of a process that has ended is -1.
-type Stat struct {
-	State         string
-	Parent, Ticks int
-	// Began is when it was started, in clock ticks since the boot.
-	Began int64
-}
-
-// StatOf reads the state of a process.
-func StatOf(pid int) Stat {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 20 {
-		return Stat{Parent: -1}
-	}
-	parent, _ := strconv.Atoi(fields[1]) // the kernel writes numbers here
-	user, _ := strconv.Atoi(fields[11])
-	system, _ := strconv.Atoi(fields[12])
-	began, _ := strconv.ParseInt(fields[19], 10, 64)
-	return Stat{State: fields[0], Parent: parent, Ticks: user + system, Began: began}
+// StatOf returns the zero value if the process is gone, or can't be read.
+func StatOf(pid int) procfs.ProcStat {
+	stat, _ := Get(pid, procfs.Proc.Stat)
+	return stat
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // rootEnv names the directory of this run. It is set by the supervisor for the
@@ -272,7 +273,7 @@ func sweep(dir string) []string {
 	waitGone(descendants, grace)
 	var left []string
 	for _, p := range descendants() {
-		left = append(left, fmt.Sprintf("%d %s", p, cmdline(p)))
+		left = append(left, fmt.Sprintf("%d %s", p, pgproc.TitleOf(p)))
 	}
 	if err := killUntilGone(descendants); err != nil {
 		left = append(left, err.Error())

@@ -1,17 +1,14 @@
 package pgtest
 
 import (
-	"bytes"
 	"context"
-	"fmt"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // endTimeout bounds how long killed processes may take to disappear.
@@ -55,8 +52,8 @@ func descendants() []int {
 	procs.ReapEnded()
 	parents := map[int]int{}
 	for _, pid := range procs.All() {
-		if ppid, state, ok := parentOf(pid); ok && state != 'Z' {
-			parents[pid] = ppid
+		if stat := pgproc.StatOf(pid); stat.State != "Z" {
+			parents[pid] = stat.PPID
 		}
 	}
 	self := os.Getpid()
@@ -71,27 +68,4 @@ func descendants() []int {
 	}
 	slices.Sort(found)
 	return found
-}
-
-// parentOf reads a process's parent and state from /proc/PID/stat.
-func parentOf(pid int) (ppid int, state byte, ok bool) {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, 0, false
-	}
-	// The name in parentheses may hold anything; the last parenthesis ends it.
-	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-	if len(fields) < 2 {
-		return 0, 0, false
-	}
-	ppid, err = strconv.Atoi(fields[1])
-	return ppid, fields[0][0], err == nil
-}
-
-func cmdline(pid int) string {
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-	if err != nil {
-		return "(gone)"
-	}
-	return strings.TrimSpace(string(bytes.ReplaceAll(b, []byte{0}, []byte{' '})))
 }

@@ -89,7 +89,7 @@ func (l *Lane) survivors(kill bool) processes {
 	}
 	l.left = l.left.running()
 	for _, p := range before {
-		if stat := pgproc.StatOf(p.pid); stat.State == "Z" && stat.Began == p.began {
+		if stat := pgproc.StatOf(p.pid); stat.State == "Z" && stat.Starttime == p.began {
 			_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil) // it is a child if the agent has re-executed itself
 		}
 	}

@@ -19,17 +19,19 @@ const (
 	mostStops = 10
 )
 
-// process identifies a process although pids are reused. began is 0 if /proc hides it.
+// process identifies a process although pids are reused. began is 0 if it could not be read.
 type process struct {
 	pid   int
-	began int64
+	began uint64
 }
 
-func identify(pid int) process { return process{pid, pgproc.StatOf(pid).Began} }
+func identify(pid int) process { return process{pid, pgproc.StatOf(pid).Starttime} }
 
+// gone is false for a process that exists but can't be read.
 func (p process) gone() bool {
 	stat := pgproc.StatOf(p.pid)
-	return stat.Began != p.began || stat.State == "Z" || syscall.Kill(p.pid, 0) == syscall.ESRCH
+	reused := stat.Starttime != p.began && min(stat.Starttime, p.began) > 0
+	return reused || stat.State == "Z" || syscall.Kill(p.pid, 0) == syscall.ESRCH
 }
 
 func (p process) killable() bool { return !p.gone() && syscall.Kill(p.pid, 0) == nil }

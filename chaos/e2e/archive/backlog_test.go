@@ -53,9 +53,9 @@ func TestALargeBacklogCostsTheAgentLittle(t *testing.T) {
 	}
 	a.metric(a.Leader, "regent_archive_backlog_files", files)
 	pid, _ := a.Leader.AgentPID()
-	before := pgproc.StatOf(pid).Ticks
+	before := pgproc.StatOf(pid).CPUTime()
 	a.Must(sandbox.Pause(a.Ctx, time.Minute))
-	used := time.Duration(pgproc.StatOf(pid).Ticks-before) * 10 * time.Millisecond
+	used := time.Duration((pgproc.StatOf(pid).CPUTime() - before) * float64(time.Second))
 	t.Logf("the agent used %s of CPU in a minute", used)
 	if used <= 0 || used > time.Second {
 		t.Error("that is not between nothing and a second")

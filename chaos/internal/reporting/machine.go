@@ -2,11 +2,11 @@ package reporting
 
 import (
 	"fmt"
-	"os"
 	"runtime"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 )
 
 // Machine describes the host on which something was measured.
@@ -30,43 +30,32 @@ func (m Machine) String() string {
 		"The load average before the run was %s.", m.Date, m.Regent, version, m.CPU, m.Cores, float64(m.MemoryMB)/1024, load)
 }
 
+// proc is Linux's /proc. Without it, each read fails.
+var proc, _ = procfs.NewDefaultFS()
+
 // LoadAverage returns this host's one-minute load average, or zero if it can't be read.
 func LoadAverage() float64 {
-	load, _ := strconv.ParseFloat(firstFields("/proc/loadavg", 1), 64)
-	return load
+	load, err := proc.LoadAvg()
+	if err != nil {
+		return 0
+	}
+	return load.Load1
 }
 
 // ThisMachine describes this host. Call it before the run, so that the load is that of other work. What can't be read is left empty.
 func ThisMachine(postgres, regent string) Machine {
 	m := Machine{Cores: runtime.NumCPU(), Go: runtime.Version(), Postgres: postgres, Regent: regent, Date: time.Now().UTC().
 		Format(time.DateOnly)}
-	m.CPU = procValue("/proc/cpuinfo", "model name")
-	if kb, err := strconv.Atoi(strings.TrimSuffix(procValue("/proc/meminfo", "MemTotal"), " kB")); err == nil {
-		m.MemoryMB = kb / 1024
+	if cpus, _ := proc.CPUInfo(); len(cpus) > 0 {
+		m.CPU = cpus[0].ModelName
 	}
-	m.Kernel = firstFields("/proc/sys/kernel/osrelease", 1)
-	m.Load = firstFields("/proc/loadavg", 3)
+	if memory, _ := proc.Meminfo(); memory.MemTotal != nil {
+		m.MemoryMB = int(*memory.MemTotal / 1024)
+	}
+	kernel, _ := proc.SysctlStrings("kernel.osrelease")
+	m.Kernel = strings.Join(kernel, " ")
+	if load, err := proc.LoadAvg(); err == nil {
+		m.Load = fmt.Sprintf("%.2f %.2f %.2f", load.Load1, load.Load5, load.Load15)
+	}
 	return m
-}
-
-func procValue(file, key string) string {
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return ""
-	}
-	for line := range strings.SplitSeq(string(content), "\n") {
-		if name, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(name) == key {
-			return strings.TrimSpace(value)
-		}
-	}
-	return ""
-}
-
-func firstFields(file string, n int) string {
-	content, err := os.ReadFile(file)
-	if err != nil {
-		return ""
-	}
-	fields := strings.Fields(string(content))
-	return strings.Join(fields[:min(n, len(fields))], " ")
 }

@@ -82,7 +82,7 @@ func Cost(ctx context.Context, c *sandbox.Cluster, stores *sandbox.Stores, windo
 		return nil, err
 	}
 	for sql, period := range map[string]time.Duration{
-		"INSERT INTO ticks DEFAULT VALUES":                                                    time.Second / commitsASecond,
+		"INSERT INTO ticks DEFAULT VALUES": time.Second / commitsASecond,
 		"SELECT pg_replication_slot_advance(slot_name, pg_current_wal_lsn()) " + logicalSlots: time.Second,
 	} {
 		conn, err := connect(ctx, leader)

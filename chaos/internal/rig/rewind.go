@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // Fetched is the name of Rewind's value, in MiB.
@@ -79,12 +79,7 @@ func (c *cluster) diverge(ctx context.Context) error {
 // received returns the MiB that have reached a member's host from other hosts. Its agent must run.
 func received(n *sandbox.Node) (mib float64, err error) {
 	pid, _ := n.AgentPID()
-	devices, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", pid))
-	for line := range strings.Lines(string(devices)) {
-		if name, counters, found := strings.Cut(line, ":"); found && strings.TrimSpace(name) != "lo" {
-			bytes, unread := strconv.ParseFloat(strings.Fields(counters)[0], 64)
-			mib, err = mib+bytes/(1<<20), errors.Join(err, unread)
-		}
-	}
-	return mib, err
+	devices, err := pgproc.Get(pid, procfs.Proc.NetDev)
+	delete(devices, "lo")
+	return float64(devices.Total().RxBytes) / (1 << 20), err
 }

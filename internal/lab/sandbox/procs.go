@@ -1,7 +1,6 @@
 package sandbox
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -10,7 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // process is one row of /proc.
@@ -25,24 +27,13 @@ func (p process) String() string { return fmt.Sprintf("%d %s", p.pid, strings.Jo
 
 // readProcess returns false for a process that is gone, a zombie, or another user's.
 func readProcess(pid int) (process, bool) {
-	dir := fmt.Sprintf("/proc/%d", pid)
-	exe, err := os.Readlink(dir + "/exe")
-	if err != nil {
+	exe, _ := pgproc.Get(pid, procfs.Proc.Executable)
+	cwd := pgproc.Cwd(pid)
+	if exe == "" || cwd == "" {
 		return process{}, false
 	}
-	cwd, err := os.Readlink(dir + "/cwd")
-	if err != nil {
-		return process{}, false
-	}
-	line, err := os.ReadFile(dir + "/cmdline")
-	if err != nil {
-		return process{}, false
-	}
-	p := process{pid: pid, exe: strings.TrimSuffix(exe, " (deleted)"), cwd: strings.TrimSuffix(cwd, " (deleted)")}
-	for arg := range bytes.SplitSeq(bytes.TrimRight(line, "\x00"), []byte{0}) {
-		p.args = append(p.args, string(arg))
-	}
-	return p, true
+	args, err := pgproc.Get(pid, procfs.Proc.CmdLine)
+	return process{pid, strings.TrimSuffix(exe, " (deleted)"), strings.TrimSuffix(cwd, " (deleted)"), args}, err == nil
 }
 
 // belongs reports whether the process belongs to the directory. It does if it works there, runs a binary from there, or

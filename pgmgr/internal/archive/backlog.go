@@ -289,7 +289,7 @@ func (m *Manager) FinishArchiving(ctx context.Context, led bool) error {
 		return err
 	}
 	c, err := m.Control(ctx)
-	if err != nil || m.ForeignPostmaster() != 0 {
+	if err != nil || m.MayRun() {
 		return err
 	}
 	if len(ready) > 0 && (!led || c.State != pgdata.StateShutDown) {

@@ -242,7 +242,7 @@ func (m *Manager) stopRecycling(ctx context.Context, cfg spec.Config, stop bool)
 		return nil
 	}
 	if err := disk.WritePrivate(SpoolPath(cfg, spoolConf), []byte(content)); err != nil || len(was) == 0 && !stop ||
-		m.ForeignPostmaster() == 0 {
+		!m.MayRun() {
 		return err
 	}
 	return m.SignalReload(ctx)

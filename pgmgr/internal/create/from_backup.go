@@ -210,7 +210,8 @@ func (m *Manager) RunAlone(
 	if err == nil {
 		err = work(run, conn)
 		session.HangUp(conn)
-		if pid := spec.PIDFile(cfg.DataDir); err == nil && pid > 0 {
+		pid, unread := spec.ReadPID(cfg.DataDir)
+		if err = errors.Join(err, unread); err == nil && pid > 0 {
 			err = syscall.Kill(pid, syscall.SIGINT)
 		}
 		if err != nil {

@@ -28,9 +28,9 @@ const (
 // stopMethodServer shuts such a server down, and reports whether there was one. It kills the server if ctx ends.
 func (m *Manager) stopMethodServer(ctx context.Context) (ran bool, err error) {
 	dir := m.Config().DataDir
-	running := instance.ServerPIDs(dir)
+	running, err := instance.FindServer(dir)
 	if len(running) == 0 {
-		return false, nil
+		return false, err
 	}
 	if pid := m.ForeignPostmaster(); slices.Contains(running, pid) {
 		m.Log.Info("the method has left PostgreSQL running; shutting it down", "pid", pid)
@@ -43,7 +43,8 @@ func (m *Manager) stopMethodServer(ctx context.Context) (ran bool, err error) {
 	}
 	killing, cancel := context.WithTimeout(context.WithoutCancel(ctx), methodKillTimeout)
 	defer cancel()
-	for left := instance.ServerPIDs(dir); len(left) > 0; left = instance.ServerPIDs(dir) {
+	for instance.NoServerIn(dir) != nil {
+		left := instance.ServerPIDs(dir)
 		for _, pid := range left {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // fine if it is gone
 		}

@@ -33,11 +33,11 @@ func callOf(c spec.Config, startup int) call {
 	for _, pid := range pgproc.Children(startup) {
 		title, stat := pgproc.TitleOf(pid), pgproc.StatOf(pid)
 		endCommand := !strings.Contains(title, "/RECOVERY") && !disk.Exists(c.DataPath(spec.StandbySignal)) // recovery_end_command
-		if stat.Parent != startup || endCommand {
+		if stat.PPID != startup || endCommand {
 			continue
 		}
 		found := call{pid: pid}
-		found.Guarded, found.For = strings.Contains(title, endable), time.Duration(mono.Now())-time.Duration(stat.Began)*clockTick
+		found.Guarded, found.For = strings.Contains(title, endable), time.Duration(mono.Now())-time.Duration(stat.Starttime)*clockTick
 		if !strings.Contains(c.StandbyRestoreCommand(), "%r") && title != pgproc.TitleOf(startup) || found.Guarded { // else it may be another
 			found.File = fileName.FindString(title)
 		}

@@ -165,7 +165,7 @@ func (g *Guard) configure(c spec.Config, on bool) (changed bool, err error) {
 // startupPID returns the startup process, or 0. Finding it takes a look at all processes, so it is remembered.
 func (g *Guard) startupPID(c spec.Config) int {
 	known := []pgproc.Process{{PID: g.startup, Title: pgproc.TitleOf(g.startup)}}
-	if len(pgproc.OfKind(known, pgproc.KindStartup)) == 0 || pgproc.StatOf(g.startup).Parent != spec.PIDFile(c.DataDir) {
+	if len(pgproc.OfKind(known, pgproc.KindStartup)) == 0 || pgproc.StatOf(g.startup).PPID != spec.PIDFile(c.DataDir) {
 		g.startup = instance.AuxiliaryPID(c, pgproc.KindStartup)
 	}
 	return g.startup

@@ -108,7 +108,7 @@ func (in *Instance) SetOwnLabelAside() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	label := in.exclusiveLabel()
-	if _, marked := in.Marked(); label.IsZero() || marked || in.ForeignPostmaster() != 0 {
+	if _, marked := in.Marked(); label.IsZero() || marked || in.MayRun() {
 		return false
 	}
 	note, _ := os.ReadFile(filepath.Join(cfg.RunDir, labelNoteName)) // without a note nothing fits

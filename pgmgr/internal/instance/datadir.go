@@ -107,11 +107,11 @@ func (in *Instance) MustBeDown(ctx context.Context, op string) error {
 		for _, pid := range pgproc.WorkingIn(in.Config().DataDir) {
 			killLeftByCommand(pid, st.KeeperPID)
 		}
-		pids := ServerPIDs(in.Config().DataDir)
+		pids, err := FindServer(in.Config().DataDir)
 		if pids = slices.DeleteFunc(pids, func(pid int) bool { return pgproc.Process{PID: pid}.Killed() }); len(pids) > 0 {
 			return fail.Refused(op, fmt.Errorf("PostgreSQL processes unknown to the keeper are running in the data directory: %v", pids))
 		}
-		return nil
+		return fail.Unavailable(op, err)
 	})
 }
 

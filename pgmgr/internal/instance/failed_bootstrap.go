@@ -82,7 +82,8 @@ func (k Marker) bootstrapFilled(c spec.Config, link string) bool {
 	case filepath.Base(link) == "pg_wal":
 		return mayEmptyWAL(c, dir) == nil
 	default: // each major version has one directory there
-		return len(entries) == 1 && strings.HasPrefix(entries[0].Name(), "PG_") && !slices.Contains(OthersTablespaces(c), dir)
+		others, err := FindOthersTablespaces(c)
+		return len(entries) == 1 && strings.HasPrefix(entries[0].Name(), "PG_") && err == nil && !slices.Contains(others, dir)
 	}
 }
 

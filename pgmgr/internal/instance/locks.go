@@ -3,7 +3,6 @@ package instance
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
@@ -115,7 +116,7 @@ func killLeftByCommand(pid, keeper int) {
 }
 
 func descendsFrom(pid, ancestor int) bool {
-	for pid = pgproc.StatOf(pid).Parent; pid > 1; pid = pgproc.StatOf(pid).Parent {
+	for pid = pgproc.StatOf(pid).PPID; pid > 1; pid = pgproc.StatOf(pid).PPID {
 		if pid == ancestor {
 			return true
 		}
@@ -205,14 +206,11 @@ func (in *Instance) IsWriter(executable string) bool {
 // their number. The name check spares agents, which hold the file briefly too.
 func KillLeftovers(lock string, worker func(executable string) bool) int {
 	killed := 0
-	for _, pid := range pgproc.All() {
-		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-		if err != nil || !worker(strings.TrimSuffix(filepath.Base(exe), " (deleted)")) {
-			continue
-		}
-		fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid)) // the pattern is valid
-		isLock := func(fd string) bool { to, err := os.Readlink(fd); return err == nil && to == lock }
-		if slices.ContainsFunc(fds, isLock) && syscall.Kill(pid, syscall.SIGKILL) == nil {
+	all, _ := procfs.AllProcs() // the caller goes by the lock, and calls again
+	for _, p := range all {
+		exe, _ := p.Executable()
+		isWorker := exe != "" && worker(strings.TrimSuffix(filepath.Base(exe), " (deleted)"))
+		if isWorker && slices.Contains(pgproc.OpenFiles(p.PID), lock) && syscall.Kill(p.PID, syscall.SIGKILL) == nil {
 			killed++
 		}
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"maps"
 	"slices"
 	"syscall"
 	"time"
@@ -23,7 +23,7 @@ func AuxiliaryPID(c spec.Config, kind string) int {
 	const eldest = 32 // it is usually older than the sessions, which may be thousands
 	children, dir := pgproc.Children(spec.PIDFile(c.DataDir)), disk.RealPath(c.DataDir)
 	for _, pid := range children[:min(len(children), eldest)] {
-		if len(pgproc.OfKind([]pgproc.Process{{PID: pid, Title: pgproc.TitleOf(pid)}}, kind)) > 0 && serves(pid, dir) {
+		if len(pgproc.OfKind([]pgproc.Process{{PID: pid, Title: pgproc.TitleOf(pid)}}, kind)) > 0 && pgproc.Cwd(pid) == dir && isServer(pid) {
 			return pid
 		}
 	}
@@ -33,9 +33,27 @@ func AuxiliaryPID(c spec.Config, kind string) int {
 	return 0
 }
 
-// ServerPIDs lists PostgreSQL's processes in a data directory. Others that work there, such as an operator's shell, are left out.
+// FindServer lists PostgreSQL's processes in a data directory. Others that work there, such as an operator's shell, are left out.
+// After an error there may be more.
+func FindServer(dataDir string) ([]int, error) {
+	dirs, err := pgproc.WorkingDirs()
+	dir := disk.RealPath(dataDir)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(dirs)), func(pid int) bool { return dirs[pid] != dir || !isServer(pid) }), err
+}
+
+// ServerPIDs is FindServer for a caller to whom an empty list proves nothing.
 func ServerPIDs(dataDir string) []int {
-	return slices.DeleteFunc(pgproc.WorkingIn(dataDir), func(pid int) bool { return !serves(pid, disk.RealPath(dataDir)) })
+	pids, _ := FindServer(dataDir)
+	return pids
+}
+
+// NoServerIn returns nil only if it is certain that no process of PostgreSQL runs in a data directory.
+func NoServerIn(dataDir string) error {
+	pids, err := FindServer(dataDir)
+	if len(pids) > 0 {
+		return fmt.Errorf("processes are running in %s: %v", dataDir, pids)
+	}
+	return err
 }
 
 // SignalProcess signals the server's process of that kind, if it runs.
@@ -46,19 +64,20 @@ func SignalProcess(c spec.Config, kind string, signal syscall.Signal) {
 }
 
 // ForeignPostmaster returns the pid of the postmaster that runs in the data directory, without asking the keeper. It
-// returns 0 if there is none, or if the pid in postmaster.pid has been reused.
+// returns 0 if there is none, if the pid in postmaster.pid has been reused, or after an error. MayRun tells those apart.
 func (in *Instance) ForeignPostmaster() int {
 	pid := spec.PIDFile(in.Config().DataDir)
-	if pid <= 0 || workingDir(pid) != disk.RealPath(in.Config().DataDir) {
+	if pid <= 0 || pgproc.Cwd(pid) != disk.RealPath(in.Config().DataDir) {
 		return 0
 	}
 	return pid
 }
 
-// workingDir returns "" if the process is gone, or may not be inspected.
-func workingDir(pid int) string {
-	dir, _ := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid))
-	return dir
+// MayRun is false only if postmaster.pid is known to name no live postmaster of this data directory.
+func (in *Instance) MayRun() bool {
+	dir := in.Config().DataDir
+	pid, err := spec.ReadPID(dir)
+	return err != nil || mayWorkIn(pid, disk.RealPath(dir))
 }
 
 // SignalReload sends SIGHUP to the postmaster. The process is held by a pidfd while

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
@@ -92,7 +93,7 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 		return false
 	}
 	dir := disk.RealPath(cmp.Or(dataDir, lines[1]))
-	if serves(pid, dir) || unreadableServer(pid) || slices.ContainsFunc(pgproc.All(), func(p int) bool { return serves(p, dir) }) {
+	if pgproc.Cwd(pid) == "" && mayWorkIn(pid, dir) || NoServerIn(dir) != nil {
 		return false
 	}
 	socket := strings.TrimSuffix(lock, ".lock")
@@ -106,30 +107,25 @@ func stale(ctx context.Context, lock, dataDir string) bool {
 	return noListener(ctx, socket)
 }
 
-// serves reports whether a process belongs to a server in that data directory. A shell in that directory does not. A
-// server with an unusual binary name is recognized by its System V shared memory.
-func serves(pid int, dir string) bool {
-	if workingDir(pid) != dir {
-		return false
-	}
-	exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	if err != nil || keeper.IsServer(strings.TrimSuffix(exe, " (deleted)")) {
+// isServer is false only for a process that is known not to be PostgreSQL's, such as a shell. A server with an unusual binary name
+// is recognized by its System V shared memory.
+func isServer(pid int) bool {
+	exe, _ := pgproc.Get(pid, procfs.Proc.Executable)
+	if exe == "" || keeper.IsServer(strings.TrimSuffix(exe, " (deleted)")) {
 		return true
 	}
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	return err != nil || bytes.Contains(maps, []byte("/SYSV"))
 }
 
-// unreadableServer reports whether pid is a live server whose working directory cannot be read, as happens with file
-// capabilities.
-func unreadableServer(pid int) bool {
-	if _, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); !errors.Is(err, os.ErrPermission) {
-		return false
+// mayWorkIn reports whether a process works in dir, or is a live server whose working directory cannot be read, as happens with
+// file capabilities.
+func mayWorkIn(pid int, dir string) bool {
+	if cwd, err := pgproc.Get(pid, procfs.Proc.Cwd); err == nil {
+		return cwd == dir
 	}
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	_, rest, _ := strings.Cut(string(stat), "(")
-	name, state, _ := strings.Cut(rest, ") ")
-	return err != nil || keeper.IsServer(name) && !strings.HasPrefix(state, "Z")
+	stat := pgproc.StatOf(pid)
+	return pid > 0 && syscall.Kill(pid, 0) == nil && (stat.State == "" || keeper.IsServer(stat.Comm) && stat.State != "Z")
 }
 
 // noListener reports whether the kernel confirms that nothing listens on the socket.
@@ -146,7 +142,7 @@ func noListener(ctx context.Context, socket string) bool {
 func (in *Instance) ClearStalePID() error {
 	dir := in.Config().DataDir
 	pid := spec.PIDFile(dir)
-	if pid <= 0 || in.ForeignPostmaster() != 0 || !disk.Exists(fmt.Sprintf("/proc/%d", pid)) {
+	if pid <= 0 || in.MayRun() || !disk.Exists(fmt.Sprintf("/proc/%d", pid)) {
 		return nil
 	}
 	in.Log.Warn("removing a stale postmaster.pid", "pid", pid)

@@ -44,9 +44,9 @@ func (in *Instance) OwnTablespaces() []string {
 	if len(own) == 0 {
 		return nil
 	}
-	others := OthersTablespaces(c)
+	others, err := FindOthersTablespaces(c)
 	slices.Sort(own)
-	return slices.DeleteFunc(slices.Compact(own), func(dir string) bool { return slices.Contains(others, disk.RealPath(dir)) })
+	return slices.DeleteFunc(slices.Compact(own), func(dir string) bool { return err != nil || slices.Contains(others, disk.RealPath(dir)) })
 }
 
 // RanOrCopiedHere reports whether the data directory is where its server last ran, or where the agent's base backup or
@@ -81,11 +81,16 @@ func TablespacesOf(dataDir string) []string {
 // OthersTablespaces returns the resolved tablespace locations of other servers that run on this host. The upstream may
 // be one of them.
 func OthersTablespaces(c spec.Config) []string {
+	found, _ := FindOthersTablespaces(c)
+	return found
+}
+
+// FindOthersTablespaces is OthersTablespaces for a caller that deletes or moves files. After an error, any location may be in use.
+func FindOthersTablespaces(c spec.Config) (found []string, err error) {
 	seen := map[string]bool{disk.RealPath(c.DataDir): true}
-	var found []string
-	for _, pid := range pgproc.All() {
-		cwd := workingDir(pid)
-		if cwd == "" || seen[cwd] {
+	dirs, err := pgproc.WorkingDirs()
+	for pid, cwd := range dirs {
+		if seen[cwd] {
 			continue
 		}
 		seen[cwd] = true
@@ -95,7 +100,7 @@ func OthersTablespaces(c spec.Config) []string {
 			}
 		}
 	}
-	return found
+	return found, err
 }
 
 // mountedApart reports whether the process is known to have another directory at that path, as in a container.

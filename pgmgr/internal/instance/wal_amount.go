@@ -20,7 +20,7 @@ type Held struct {
 	Sure events.LSN
 	// End is where the last whole record in pg_wal ends, at least Sure. The next start replays up to there.
 	End events.LSN
-	// Runs is true if a server runs in the directory, so End may already be out of date.
+	// Runs is true if a server may run in the directory, so End may already be out of date.
 	Runs bool
 }
 
@@ -34,7 +34,7 @@ func ReadHeld(ctx context.Context, binaries spec.Config, dataDir string) (Held, 
 	if err != nil {
 		return Held{}, err
 	}
-	h := Held{Timeline: c.Timeline(), Sure: c.CheckpointLSN, Runs: in.ForeignPostmaster() != 0}
+	h := Held{Timeline: c.Timeline(), Sure: c.CheckpointLSN, Runs: in.MayRun()}
 	if c.WasStandby() {
 		h.Sure = max(h.Sure, c.MinRecoveryLSN)
 	}

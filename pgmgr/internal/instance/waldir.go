@@ -95,7 +95,7 @@ const lostAndFound = "lost+found"
 func wipeWAL(c spec.Config, own string) error {
 	target, err := os.Readlink(c.DataPath("pg_wal"))
 	switch {
-	case err != nil || otherUserOfWAL(c, c.DataPath("pg_wal")) != "":
+	case err != nil || noOtherUserOfWAL(c, c.DataPath("pg_wal")) != nil:
 		return nil
 	case own != "":
 		return disk.RemoveEach(context.Background(), own, func(name string) bool { return name != lostAndFound })
@@ -133,24 +133,18 @@ func mayEmptyWAL(c spec.Config, dir string) error {
 	if i := slices.IndexFunc(entries, stays); i >= 0 {
 		return fmt.Errorf("%s holds %s, which isn't WAL: empty it, or name another directory", dir, entries[i].Name())
 	}
-	if other := otherUserOfWAL(c, dir); other != "" {
-		return fmt.Errorf("%s belongs to the server that runs in %s", dir, other)
-	}
-	return nil
+	return noOtherUserOfWAL(c, dir)
 }
 
-// otherUserOfWAL returns the data directory of another running server that has its WAL in dir, or "".
-func otherUserOfWAL(c spec.Config, dir string) string {
-	for _, pid := range pgproc.All() {
-		cwd := workingDir(pid)
-		if cwd == "" || cwd == disk.RealPath(c.DataDir) {
-			continue
-		}
-		if disk.RealPath(filepath.Join(cwd, "pg_wal")) == disk.RealPath(dir) && LooksLikeCluster(cwd) {
-			return cwd
+// noOtherUserOfWAL returns nil only if it is certain that no other running server has its WAL in dir.
+func noOtherUserOfWAL(c spec.Config, dir string) error {
+	dirs, err := pgproc.WorkingDirs()
+	for _, cwd := range dirs {
+		if cwd != disk.RealPath(c.DataDir) && disk.RealPath(filepath.Join(cwd, "pg_wal")) == disk.RealPath(dir) && LooksLikeCluster(cwd) {
+			return fmt.Errorf("%s belongs to the server that runs in %s", dir, cwd)
 		}
 	}
-	return ""
+	return err
 }
 
 // EmptyWAL removes the WAL that a former copy, or cluster, left there. dir may be "".

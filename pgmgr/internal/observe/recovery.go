@@ -3,8 +3,6 @@ package observe
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"sync"
@@ -91,10 +89,7 @@ var titleSegment = regexp.MustCompile(`[0-9A-F]{8}([0-9A-F]{16})`)
 // measure estimates the progress from the WAL segment that the startup process has open. The position within the
 // segment is not available. It reports whether a segment is open.
 func (w *recoveryWatch) measure(dataDir string, startup pgproc.Process, c pgdata.Control) (open bool) {
-	fds := fmt.Sprintf("/proc/%d/fd/", startup.PID)
-	files, _ := os.ReadDir(fds)
-	for _, f := range files {
-		target, _ := os.Readlink(fds + f.Name())
+	for _, target := range pgproc.OpenFiles(startup.PID) {
 		start, ok := c.SegmentStart(filepath.Base(target))
 		if !ok {
 			continue

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/procfs"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
@@ -101,12 +103,12 @@ func (m *Manager) answers(ctx context.Context, up events.Upstream) bool {
 func toolActivity(c spec.Config, t instance.Tool) (activity string, busy bool) {
 	for _, pid := range pgproc.WorkingIn(cmp.Or(t.Dir, c.RunDir)) {
 		st := pgproc.StatOf(pid)
-		if st.Parent != os.Getpid() || !strings.Contains(pgproc.TitleOf(pid), filepath.Base(c.Tool(t.Name))) {
+		if st.PPID != os.Getpid() || !strings.Contains(pgproc.TitleOf(pid), filepath.Base(c.Tool(t.Name))) {
 			continue
 		}
-		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
-		waitsIn, _ := os.ReadFile(fmt.Sprintf("/proc/%d/wchan", pid))
-		return fmt.Sprint(st.Ticks, string(counters)), err != nil || st.State == "D" || string(waitsIn) == "do_wait"
+		counters, err := pgproc.Get(pid, procfs.Proc.IO)
+		waitsIn, _ := pgproc.Get(pid, procfs.Proc.Wchan)
+		return fmt.Sprint(st.CPUTime(), counters), err != nil || st.State == "D" || waitsIn == "do_wait"
 	}
 	return "", true
 }
@@ -152,9 +154,9 @@ func (w *walWait) stalled(ctx context.Context) error {
 	cfg := w.Config()
 	pid := instance.AuxiliaryPID(cfg, pgproc.KindStartup)
 	names, reading := pgproc.TitleOf(pid), false
-	fds, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", pid))
-	for _, fd := range fds {
-		if to, err := os.Readlink(fd); err == nil && pgdata.SegmentName.MatchString(filepath.Base(to)) {
+	fds := pgproc.OpenFiles(pid)
+	for _, to := range fds {
+		if pgdata.SegmentName.MatchString(filepath.Base(to)) {
 			names, reading = names+" "+filepath.Base(to), true
 		}
 	}

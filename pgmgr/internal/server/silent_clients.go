@@ -33,7 +33,7 @@ func (s *silentClients) end(log *slog.Logger, all []pgproc.Process) {
 		if title == "" || p.Title != title {
 			continue
 		}
-		if stat := pgproc.StatOf(p.PID); stat.Parent != s.postmaster || stat.State == "R" || stat.State == "D" {
+		if stat := pgproc.StatOf(p.PID); stat.State == "" || stat.PPID != s.postmaster || stat.State == "R" || stat.State == "D" {
 			continue
 		}
 		s.untitled = append(s.untitled, p.PID)
@@ -58,7 +58,7 @@ func (m *Manager) WatchSilentClients(ctx context.Context, postmaster int) {
 		}
 		working := slices.Concat(pgproc.OfKind(all, pgproc.KindCheckpointer), pgproc.OfKind(all, pgproc.KindStartup),
 			pgproc.OfKind(all, pgproc.KindClient))
-		working = slices.DeleteFunc(working, func(p pgproc.Process) bool { return pgproc.StatOf(p.PID).Parent != postmaster })
+		working = slices.DeleteFunc(working, func(p pgproc.Process) bool { return pgproc.StatOf(p.PID).PPID != postmaster })
 		if len(working) == 0 {
 			silent.end(m.Log, all)
 		} else if err := awaitExit(ctx, working[0].PID); err != nil {

@@ -403,7 +403,8 @@ func (m *Manager) configureStarting(ctx context.Context, told *reloadState) {
 // killHungStart kills a server that has not locked its data directory, so that it can be started again.
 func (m *Manager) killHungStart(ctx context.Context) {
 	ks, err := m.Keeper.Status(ctx)
-	if err != nil || ks.PID == 0 || spec.PIDFile(m.Config().DataDir) == ks.PID {
+	pid, unread := spec.ReadPID(m.Config().DataDir)
+	if err != nil || unread != nil || ks.PID == 0 || pid == ks.PID {
 		return
 	}
 	m.Log.Warn("PostgreSQL hangs before locking its data directory; killing it so that it can be started again",

@@ -2,8 +2,6 @@ package session
 
 import (
 	"context"
-	"fmt"
-	"os"
 	"sync"
 	"time"
 
@@ -28,7 +26,7 @@ func Closed(ctx context.Context, c spec.Config) *pgconn.PgError {
 	if doing == "" {
 		return nil
 	}
-	if cwd, err := os.Readlink(fmt.Sprintf("/proc/%d/cwd", pid)); err != nil || cwd != disk.RealPath(c.DataDir) {
+	if pgproc.Cwd(pid) != disk.RealPath(c.DataDir) {
 		return nil // a postmaster that is gone has left the file
 	}
 	if OpenDespiteStatus(ctx, c) {
@@ -43,7 +41,7 @@ var statusChecks sync.Map
 // statusOf is one status of one postmaster. Its pid alone may be reused.
 type statusOf struct {
 	pid    int
-	began  int64
+	began  uint64
 	status string
 }
 
@@ -59,7 +57,7 @@ type statusCheck struct {
 // shown otherwise, and tries one every TrustStatusFor.
 func OpenDespiteStatus(ctx context.Context, c spec.Config) bool {
 	pid, status := spec.Status(c.DataDir)
-	now := statusOf{pid, pgproc.StatOf(pid).Began, status}
+	now := statusOf{pid, pgproc.StatOf(pid).Starttime, status}
 	known, _ := statusChecks.LoadOrStore(c.DataDir, new(statusCheck))
 	check := known.(*statusCheck)
 	if wrong, due := check.see(now); !due {

@@ -16,7 +16,7 @@ type Listening struct {
 // ListensAt reads from postmaster.pid where the server listens, or listened when the host failed. That differs from the
 // configuration while a restart is pending.
 func ListensAt(dir string) Listening {
-	lines := pidLines(dir)
+	lines, _ := pidLines(dir)
 	if len(lines) < 4 {
 		return Listening{}
 	}
@@ -31,13 +31,26 @@ func ListensAt(dir string) Listening {
 	return at
 }
 
-// PIDFile is the pid in postmaster.pid, 0 if there is none.
-func PIDFile(dir string) int { return Atoi(strings.TrimSpace(pidLines(dir)[0])) }
+// PIDFile is the pid in postmaster.pid, 0 if there is none or the file can't be read.
+func PIDFile(dir string) int {
+	pid, _ := ReadPID(dir)
+	return pid
+}
 
-// pidLines returns the lines of postmaster.pid: pid, directory, start time, port, socket directory, address (pidfile.h).
-func pidLines(dir string) []string {
-	b, _ := os.ReadFile(filepath.Join(dir, "postmaster.pid")) // a missing file has one empty line
-	return strings.Split(string(b), "\n")
+// ReadPID is PIDFile for a caller that acts on the absence of a pid. A missing file is no error.
+func ReadPID(dir string) (int, error) {
+	lines, err := pidLines(dir)
+	if os.IsNotExist(err) {
+		err = nil
+	}
+	return Atoi(strings.TrimSpace(lines[0])), err
+}
+
+// pidLines returns the lines of postmaster.pid: pid, directory, start time, port, socket directory, address (pidfile.h). After an
+// error there is one empty line.
+func pidLines(dir string) ([]string, error) {
+	b, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	return strings.Split(string(b), "\n"), err
 }
 
 // Starting reports whether postmaster.pid says that the postmaster with that pid accepts no connections yet. Trying to
@@ -55,7 +68,7 @@ func hasStatus(dataDir string, pid int, status string) bool {
 // Status returns the pid and the status in postmaster.pid. Each is zero if the file lacks it.
 func Status(dataDir string) (pid int, status string) {
 	const statusLine = 7 // pidfile.h
-	lines := pidLines(dataDir)
+	lines, _ := pidLines(dataDir)
 	if len(lines) > statusLine {
 		status = strings.TrimSpace(lines[statusLine])
 	}

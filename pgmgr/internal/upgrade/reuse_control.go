@@ -119,8 +119,8 @@ func (m *Manager) lastChange(
 
 // check says why a standby's old data may differ from what the primary has upgraded.
 func (old OldState) check(kept spec.Config) error {
-	if pids := instance.ServerPIDs(kept.DataDir); len(pids) > 0 {
-		return fmt.Errorf("processes are running in %s: %v", kept.DataDir, pids)
+	if err := instance.NoServerIn(kept.DataDir); err != nil {
+		return err
 	}
 	f, err := pgdata.ReadControlFile(kept.DataPath(spec.LiveControl), kept.DataVersion())
 	if err != nil {

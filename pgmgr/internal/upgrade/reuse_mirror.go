@@ -124,7 +124,7 @@ func (m *Manager) DropMirror(generation string) error {
 
 // mirrorFiles makes one pass. suffix is that of from's external directories.
 func mirrorFiles(ctx context.Context, from spec.Config, suffix string, to spec.Config, generation string, g *instance.Gauge) (err error) {
-	p := &mirroring{from: from, to: to, runs: len(instance.ServerPIDs(from.DataDir)) > 0}
+	p := &mirroring{from: from, to: to, runs: instance.NoServerIn(from.DataDir) != nil}
 	if err := errors.Join(os.MkdirAll(to.DataPath("base"), 0o700), os.MkdirAll(to.DataPath("pg_tblspc"), 0o700)); err != nil {
 		return err
 	}

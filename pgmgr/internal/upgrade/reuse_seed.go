@@ -219,8 +219,8 @@ func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, 
 		return false, err
 	}
 	old, next := wherever(cfg, from), wherever(cfg, to)
-	if pids := instance.ServerPIDs(next.DataDir); len(pids) > 0 {
-		return false, fail.Refused(op, fmt.Errorf("processes are running in %s: %v", next.DataDir, pids))
+	if err := instance.NoServerIn(next.DataDir); err != nil {
+		return false, fail.Refused(op, err)
 	}
 	if _, err := os.Stat(old.DataPath(spec.DisabledControl)); errors.Is(err, fs.ErrNotExist) {
 		_, err := os.Stat(old.DataPath(spec.LiveControl))

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // A trial starts a real server on empty data, with the configuration files that this member is going to have. Only what
@@ -237,8 +238,7 @@ func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 	}
 	if size == "0" {
 		info, _ := os.ReadFile("/proc/meminfo") // then none are found
-		_, rest, _ := strings.Cut(string(info), "Hugepagesize:")
-		size, _, _ = strings.Cut(strings.TrimSpace(rest), " ")
+		size = pgproc.Field(string(info), "Hugepagesize")
 	}
 	has := 0
 	for _, name := range []string{"nr_hugepages", "nr_overcommit_hugepages"} {
