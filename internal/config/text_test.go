@@ -52,6 +52,12 @@ func TestHowAFileWasSavedDoesNotMatter(t *testing.T) {
 	}
 }
 
+func TestARefusedFileGetsOnlyTheReason(t *testing.T) {
+	if _, problems := parseYAML("f.yml", []byte("a: 1\na: 2\nb: !c d")); len(problems) != 1 || problems[0].Severity != Error {
+		t.Error(problems)
+	}
+}
+
 func TestAPasswordThatNeedsQuotesIsRefusedAndNotShown(t *testing.T) {
 	for _, password := range []string{"!hush", "!!hush", "!hush]", "*hush", "&hush!7", "&hush [*hush]", "@hush", "%hush", "'hush", "hush: x"} {
 		_, err := Parse("f.yml", []byte("raft:\n  password: "+password))

@@ -59,11 +59,8 @@ func merged(file string, b block) (string, error) {
 		}
 	}
 	mergeNodes(doc.Content[0], fragment.Content[0])
-	var out strings.Builder
-	encoder := yaml.NewEncoder(&out)
-	encoder.SetIndent(2)
-	err := encoder.Encode(&doc)
-	return out.String(), err
+	out, err := yaml.Dump(&doc, yaml.WithV3Defaults(), yaml.WithIndent(2), yaml.WithLineWidth(-1))
+	return string(out), err
 }
 
 // keyIndex is the index of a key in a mapping's content, or -1. Its value comes next.

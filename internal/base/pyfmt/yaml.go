@@ -41,7 +41,8 @@ func node(v pyjson.Value, sorted bool) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode}
 	switch v.Kind() {
 	case pyjson.KindObject:
-		if n.Kind = yaml.MappingNode; sorted {
+		n.Kind = yaml.MappingNode
+		if sorted {
 			v = v.Sorted()
 		}
 		for i, key := range v.Keys() {
@@ -58,7 +59,8 @@ func node(v pyjson.Value, sorted bool) *yaml.Node {
 			n.Style = yaml.SingleQuotedStyle
 		}
 	default:
-		if n.Value = v.JSON(); v.Kind() == pyjson.KindNumber && !strings.Contains(n.Value, ".") {
+		n.Value = v.JSON()
+		if v.Kind() == pyjson.KindNumber && !strings.Contains(n.Value, ".") {
 			n.Value = strings.Replace(n.Value, "e", ".0e", 1) // in YAML 1.1 a float needs a point
 		}
 	}

@@ -15,7 +15,7 @@ import (
 var hints = []struct{ has, hint string }{
 	{"tab character", "indent with spaces, not tabs"},
 	{"cannot start any token", "indent with spaces, not tabs, and quote a value that begins with @, ` or %"},
-	{"mapping values", "check the indentation and the space after each colon, also in the line above, and quote a value that has a colon"},
+	{"mapping values", "check the indentation, and that a plain space follows each colon, also above; quote a value that has a colon"},
 	{"escape", "use single quotes, or double the backslash"},
 	{"anchor", "quote a value that begins with * or &"},
 	{"", "check the indentation, quotes and brackets here and in the lines above"},

@@ -23,7 +23,7 @@ const (
 )
 
 // Parse reads one YAML 1.1 document, in UTF-8 or in UTF-16 with a byte order mark. An empty document gives a null tree.
-// The tree is nil when the text can't be read; then the last problem is the reason.
+// The tree is nil when the text can't be read; then the problems hold the one reason.
 func Parse(source string, text []byte, dialect Dialect) (*Node, []Problem) {
 	if len(text) > MaxBytes {
 		return nil, []Problem{unreadableAt(Pos{Source: source}, ErrTooLarge.Error(), "")}
@@ -65,7 +65,7 @@ func (c *converter) at(n *yaml.Node) Pos {
 
 func (c *converter) fail(n *yaml.Node, message, hint string) *Node {
 	if !c.failed { // the first is the cause; a cycle would repeat it
-		c.problems = append(c.problems, unreadableAt(c.at(n), message, hint))
+		c.problems = []Problem{unreadableAt(c.at(n), message, hint)}
 	}
 	c.failed = true
 	return &Node{Pos: c.at(n)}
@@ -78,7 +78,7 @@ func (c *converter) unknownTag(n *yaml.Node) *Node {
 
 // exceeded fails if the values so far are over a limit, and returns nil otherwise.
 func (c *converter) exceeded(n *yaml.Node) *Node {
-	const hint = "write the repeated part once, without aliases"
+	const hint = "check that this is the right file, and that its aliases don't repeat large parts"
 	switch {
 	case c.values > maxValues:
 		return c.fail(n, fmt.Sprintf("the YAML file expands to more than %d values", maxValues), hint)

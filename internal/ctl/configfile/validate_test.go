@@ -29,7 +29,8 @@ func TestConfigValidatePrintsEveryProblem(t *testing.T) {
 	}
 
 	w.Write("scope: demo\n\traft: {}\n")
-	if out, _, code := w.Run("config", "validate", w.File()); code != 1 || !strings.Contains(out, "patroni.yml:2:1: not readable as YAML: found a tab") {
+	if out, _, code := w.Run("config", "validate", w.File()); code != 1 ||
+		!strings.Contains(out, "patroni.yml:2:1: not readable as YAML: found a tab") {
 		t.Errorf("exit %d:\n%s", code, out)
 	}
 	if _, errs, code := w.Run("config", "validate"); code != 2 || !strings.Contains(errs, "Missing argument 'FILE'.") {

@@ -29,7 +29,9 @@ func TestEachSpellingGivesTheSameDescription(t *testing.T) {
 }
 
 func TestEveryTextIsReadAsItWasWritten(t *testing.T) {
-	for _, text := range []string{"0600", "1:30", "null", "no", "=", "<<", "!a", "*a", "a: b #c", "a\nb\n", "\n a", "caf\xe9", "a\u00a0b", "“a”"} {
+	for _, text := range []string{
+		"0600", "1:30", "null", "no", "=", "<<", "!a", "*a", "a: b #c", "a\nb\n", "\n a", "caf\xe9", "a\u00a0b", "“a”",
+	} {
 		var got Secrets
 		if err := Decode(Encode("", Secrets{REST: text}), &got); err != nil || got.REST != text {
 			t.Errorf("%q is read as %q: %v", text, got.REST, err)
@@ -42,7 +44,7 @@ func TestAMistakeIsExplained(t *testing.T) {
 		"name: a\nbackup_timer:\n  OnCalendar: *-*-* 04:00:00": "line 3, column 15: not readable as YAML: an alias without an anchor — quote",
 		"name: a\nhosts:\n  - name: a\n   address: b":          "line 4, column 4: not readable as YAML",
 		"tags:\n\ta: b":                               "indent with spaces, not tabs",
-		"name:a\nid: b":                               "the space after each colon, also in the line above",
+		"name:a\nid: b":                               "a plain space follows each colon",
 		"hosts:\n  - adress: a":                       "line 2: hosts.adress is unknown — did you mean `hosts.address`?",
 		"hosts:\n  - nofailover: true":                "did you mean `hosts.tags.nofailover`? Check the indentation",
 		"Backup-Timer.OnCalendar: daily":              "did you mean `backup_timer.OnCalendar`?",
