@@ -8,7 +8,7 @@
 //	walk    plays every sensible sequence of an operator's steps
 //	judge   decides from what the clients saw whether a guarantee was broken
 //
-// This package has what their reports share, and the deprecated names from before they were split off.
+// This package has what their reports share.
 package chaos
 
 import (

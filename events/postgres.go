@@ -102,9 +102,7 @@ type PostgresState struct {
 	RemoteApply bool `json:"remote_apply,omitempty"`
 	// LocalCommit is set if commits wait for no standby, because synchronous_commit is local or off.
 	LocalCommit bool `json:"local_commit,omitempty"`
-	// Watched is set only in the journals of earlier releases, which did not poll an idle primary.
-	//
-	// Deprecated: nothing sets or reads it.
+	// Watched is only in stored journals. Nothing sets or reads it.
 	Watched bool `json:"watched,omitempty"`
 	// Standbys connected to this server.
 	Standbys       []StandbyState `json:"standbys,omitempty"`

@@ -188,7 +188,7 @@ type WriteConfig struct {
 // WriteStatus publishes the leader's position and the slots to keep.
 type WriteStatus struct {
 	Optime      events.LSN        `json:"optime"`
-	Slots       []SlotPosition    `json:"slots,omitempty"`
+	Slots       []events.SlotAt   `json:"slots,omitempty"`
 	RetainSlots []string          `json:"retain_slots,omitempty"`
 	SyncData    []events.SyncData `json:"sync_data,omitempty"`
 	SlotLosses  []events.SlotLoss `json:"slot_losses,omitempty"`
@@ -197,9 +197,6 @@ type WriteStatus struct {
 	Version events.Revision `json:"version,omitempty"`
 	Lease   events.LeaseID  `json:"lease"`
 }
-
-// SlotPosition is a slot's position as published in the status key.
-type SlotPosition = events.SlotAt
 
 // WriteHistory brings the history key up to the current timeline.
 type WriteHistory struct {

@@ -27,7 +27,7 @@ func allActions() []Action {
 		AskPosition{Name: "a", APIURL: "u", At: 1, Timeout: 1}, ProbePeers{Peers: []PeerAddr{{Name: "a", APIURL: "u"}}, Timeout: 1},
 		PublishMember{Member: events.Member{Name: "a"}}, ClaimInitialize{}, ClearInitialize{Version: 1}, ClearLeader{Version: 1},
 		WriteInitialize{SystemID: "1", Version: 1}, WriteConfig{JSON: "{}"},
-		WriteStatus{Optime: 1, Slots: []SlotPosition{{Name: "s", LSN: 1}}, RetainSlots: []string{"s"}, Lease: "l"},
+		WriteStatus{Optime: 1, Slots: []events.SlotAt{{Name: "s", LSN: 1}}, RetainSlots: []string{"s"}, Lease: "l"},
 		Call{On: OnStart, Role: rolePrimary, After: &PeerAddr{Name: "a", APIURL: "u"}, Patience: 1},
 		WriteHistory{Timeline: 1, Version: 1}, ClearFailover{Version: 1}, RequestFailover{From: "a", To: "b", At: "t"},
 		WriteSync{Standbys: []events.NodeName{"a"}, Delete: true, Version: 1, Lease: "l"}, RevokeLease{Lease: "l"}, ObservePostgres{},
@@ -42,7 +42,7 @@ func allActions() []Action {
 		OpenTarget{Epoch: "e"}, ClaimMove{Config: 1, Lease: "l"}, WithdrawMove{Config: 1}, GrantTarget{TTL: 1},
 		RenewTarget{Lease: "l", Timeout: 1}, CopyTarget{Epoch: "e", Config: 1, Sync: 2}, AcquireTarget{Lease: "l", Config: 1},
 		AskFailsafe{
-			Members: []PeerAddr{{Name: "a", APIURL: "u"}}, TTL: 1, Timeout: 2, ConnURL: "c", APIURL: "u", Slots: []SlotPosition{{Name: "s", LSN: 1}},
+			Members: []PeerAddr{{Name: "a", APIURL: "u"}}, TTL: 1, Timeout: 2, ConnURL: "c", APIURL: "u", Slots: []events.SlotAt{{Name: "s", LSN: 1}},
 		},
 		WriteFailsafe{Members: []events.FailsafeMember{{Name: "a", APIURL: "u"}}, Version: 1, Lease: "l"},
 		WriteTerm{Term: 1, Version: 2}, RestoreInitialize{SystemID: "1"},

@@ -118,8 +118,7 @@ func varies(path []string) bool {
 
 // addedFields are the varying fields that a former release lacks, to which an agent may go back.
 var addedFields = []string{
-	"archive_bypass.until", "archive_bypass.since", "archive_bypass.stream_by", "postgres.state.watched", "postgres.state.upstream_end",
-	"postgres.state.wal_free",
+	"archive_bypass.until", "archive_bypass.since", "archive_bypass.stream_by", "postgres.state.upstream_end", "postgres.state.wal_free",
 }
 
 // Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold

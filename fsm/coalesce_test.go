@@ -261,11 +261,10 @@ func TestWhatMattersIsNotQuiet(t *testing.T) {
 	}
 }
 
-// Release 0.4 fails on a change to a field that it lacks, and then forgets what its journal remembers of the cluster.
+// After a downgrade, an agent fails on a change to a field that it lacks, and then forgets what its journal remembers of the cluster.
 func TestAFormerReleaseMeetsNoNewFieldInAStretch(t *testing.T) {
 	var before, after State
-	//lint:ignore SA1019 the journals of earlier releases have the field
-	after.Seq, after.Postgres.State.Watched, after.Bypass.Until = 2, true, 3
+	after.Seq, after.Bypass.Until = 2, 3
 	folded, err := Fold(before, after)
 	if err != nil {
 		t.Fatal(err)

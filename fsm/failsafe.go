@@ -23,9 +23,9 @@ type AskFailsafe struct {
 	TTL     time.Duration `json:"ttl"`
 	Timeout time.Duration `json:"timeout"`
 	// ConnURL, APIURL and Slots describe the primary that asks. A Patroni needs them.
-	ConnURL string         `json:"conn_url"`
-	APIURL  string         `json:"api_url"`
-	Slots   []SlotPosition `json:"slots,omitempty"`
+	ConnURL string          `json:"conn_url"`
+	APIURL  string          `json:"api_url"`
+	Slots   []events.SlotAt `json:"slots,omitempty"`
 	// Timeline is the primary's, if it may have been replaced by an early takeover.
 	Timeline events.Timeline `json:"timeline,omitempty"`
 }

@@ -70,7 +70,7 @@ func TestWhatIsSaidOfSlots(t *testing.T) {
 func TestPublishedPositionsOfSlots(t *testing.T) {
 	e := played(t, "primary slots=(pg02,pg03:850) permanent=(backup,cdc:logical,gone:logical,new:logical) "+
 		"idle=(backup:300,cdc:logical:700) positions=gone:5000 losses=gone")
-	want := []SlotPosition{
+	want := []events.SlotAt{
 		{Name: "backup", LSN: 300}, {Name: "cdc", LSN: 700}, {Name: "gone", LSN: 900},
 		{Name: "pg01", LSN: 900}, {Name: "pg02", LSN: 900}, {Name: "pg03", LSN: 850},
 	}
@@ -254,7 +254,7 @@ func TestALossIsNoticedAlthoughTheConsumerRecreatesTheSlot(t *testing.T) {
 // If the primary died before the loss is recorded, a successor's copy would have skipped changes without an alarm.
 func TestCopiesAreNotAdvancedPastAnUnrecordedLoss(t *testing.T) {
 	s := played(t, "primary slots=(pg02,pg03) permanent=cdc:logical positions=cdc:500").s
-	if got := s.slotSituation().Positions()[0]; got != (SlotPosition{Name: "cdc", LSN: 500}) {
+	if got := s.slotSituation().Positions()[0]; got != (events.SlotAt{Name: "cdc", LSN: 500}) {
 		t.Error(got)
 	}
 }

@@ -41,31 +41,8 @@ func (m *Manager) ReserveUpTo(own, last events.Timeline) error {
 	return m.server.ReserveUpTo(own, last)
 }
 
-// BypassArchive asks the archive for the timeline after tl, which is the standby's. If there certainly is none, the standby
-// asks neither for that nor for WAL until EndBypass, or until limit has passed.
-//
-// Deprecated: Use GuardArchive and AskArchiveAhead.
-func (m *Manager) BypassArchive(ctx context.Context, tl events.Timeline, limit time.Duration) error {
-	planned := func() events.ArchiveRule { return events.ArchiveRule{On: true, SkipWAL: true} }
-	_, err := m.server.Guard.Apply(m.server.Instance, planned, limit)
-	if err = errors.Join(fail.Unavailable("bypass the WAL archive", err), m.AskArchiveAhead(ctx, tl, limit)); err != nil {
-		return errors.Join(err, m.EndBypass(ctx))
-	}
-	return nil
-}
-
 // EndBypass ends any rule for the archive.
 func (m *Manager) EndBypass(_ context.Context) error {
 	_, err := m.GuardArchive(func() events.ArchiveRule { return events.ArchiveRule{} })
 	return err
-}
-
-// ReviewBypass ends a bypass before a promotion, if checked is 0.
-//
-// Deprecated: Use GuardArchive.
-func (m *Manager) ReviewBypass(checked events.Timeline) error {
-	if checked != 0 {
-		return nil
-	}
-	return m.EndBypass(context.Background())
 }

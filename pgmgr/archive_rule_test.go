@@ -47,17 +47,23 @@ func (b archiveReader) put(name, content string) {
 	b.must("write "+name, os.WriteFile(b.archive+"/"+name, []byte(content), 0o600))
 }
 
+// bypass applies the rule of a planned change for that long, and asks the archive for timeline 2.
+func (b archiveReader) bypass(limit time.Duration) {
+	planned := func() events.ArchiveRule { return events.ArchiveRule{On: true, SkipWAL: true} }
+	_, err := b.server.Guard.Apply(b.server.Instance, planned, limit)
+	b.must("bypass", errors.Join(err, b.AskArchiveAhead(b.ctx(), 1, limit)))
+}
+
 const strayHistory = "1\t0/1000028\tpromoted by hand\n"
 
 func TestABypassedArchiveIsNotCalledInAPromotion(t *testing.T) {
 	t.Parallel()
 	b := newArchiveReader(t)
 	for range 2 {
-		b.must("bypass", b.BypassArchive(b.ctx(), 1, time.Hour))
+		b.bypass(time.Hour)
 	}
 	b.put("calls", "")
 	b.detach() // it writes postgresql.conf
-	b.must("review", b.ReviewBypass(1))
 	if tl := b.promote(); tl != 2 || disk.Size(b.archive+"/calls") != 0 || !b.observe().BypassesArchive {
 		t.Errorf("timeline %d, after calls for %q", tl, disk.ReadEnd(b.archive+"/calls", 0, 1000))
 	}
@@ -100,7 +106,7 @@ func TestAPromotionAsksForNoFileTwice(t *testing.T) {
 		}
 		return nil
 	})
-	b.must("detach", b.Detach(b.ctx()))
+	b.must("detach", b.repoint(b.ctx(), nil, true))
 	b.under(t, events.ArchiveRule{Once: true})
 	b.put("back", "")
 	b.must("await the guard", b.AwaitArchiveGuard(b.ctx()))
@@ -159,20 +165,23 @@ func TestAStandbyStartsAfterAKilledPromotionWithoutTheArchive(t *testing.T) {
 func TestAnOutdatedBypassReusesNoTimeline(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		limit          time.Duration
-		checked, stray events.Timeline
-		taken          []events.HistoryLine
+		limit time.Duration
+		ended bool
+		stray events.Timeline
+		taken []events.HistoryLine
 	}{
-		"expired":  {0, 1, 2, nil},
-		"failover": {time.Hour, 0, 2, nil},
-		"reserved": {time.Hour, 1, 3, []events.HistoryLine{{Timeline: 1, LSN: 0x1000028}}},
+		"expired":  {0, false, 2, nil},
+		"failover": {time.Hour, true, 2, nil},
+		"reserved": {time.Hour, false, 3, []events.HistoryLine{{Timeline: 1, LSN: 0x1000028}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newArchiveReader(t)
-			b.must("bypass", b.BypassArchive(b.ctx(), 1, c.limit))
+			b.bypass(c.limit)
 			b.put(pgdata.HistoryFile(c.stray), strayHistory)
 			b.must("reserve", b.ReserveTimelines(c.taken))
-			b.must("review", b.ReviewBypass(c.checked))
+			if c.ended {
+				b.must("end the bypass", b.EndBypass(b.ctx()))
+			}
 			if tl := b.promote(); tl != c.stray+1 {
 				t.Errorf("timeline %d, want %d", tl, c.stray+1)
 			}

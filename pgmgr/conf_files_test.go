@@ -134,8 +134,8 @@ func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
 			t.Fatalf("%+v: %v; the pid was %d, and is %d", c, err, pid, b.pid())
 		}
 	}
-	b.wantClass("start", b.StartFollowing(b.ctx(), StartOptions{Standby: true, Upstream: &up, NoRestart: true}), ErrNeedsRestart)
-	b.must("start with a restart", b.StartFollowing(b.ctx(), StartOptions{Standby: true, Upstream: &up}))
+	b.wantClass("start", b.StartFollowing(b.ctx(), StartOptions{Standby: true, Upstream: &up}), ErrNeedsRestart)
+	b.must("restart", b.RestartStandby(b.ctx(), &up))
 	b.awaitStreaming(c)
 	if st := b.observe(); st.PendingRestart {
 		t.Errorf("a restart is pending: %s", st.PendingReason)

@@ -92,7 +92,7 @@ func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
 	a.must("make slots", err)
 	up := a.upstream()
 	b.detach()
-	b.must("follow", b.Follow(b.ctx(), &up))
+	b.must("follow", b.repoint(b.ctx(), &up, false))
 	b.wantVerdict(a, events.VerdictFollow)
 }
 

@@ -24,7 +24,7 @@ func TestNoWalreceiverOutlivesADetachment(t *testing.T) {
 	detach := func(when string) {
 		t.Helper()
 		until("a walreceiver "+when, receivers)
-		b.must("detach "+when, b.Detach(b.ctx()))
+		b.must("detach "+when, b.repoint(b.ctx(), nil, true))
 		if n := b.sql(receivers); n != "0" {
 			t.Errorf("%s walreceivers are left %s", n, when)
 		}
@@ -39,6 +39,6 @@ func TestNoWalreceiverOutlivesADetachment(t *testing.T) {
 
 	a.signal(syscall.SIGSTOP)
 	defer a.signal(syscall.SIGCONT)
-	b.must("follow", b.Follow(b.ctx(), new(a.upstream())))
+	b.must("follow", b.repoint(b.ctx(), new(a.upstream()), false))
 	detach("that connects")
 }

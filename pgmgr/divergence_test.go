@@ -162,7 +162,7 @@ func TestReplicaAheadOfTheNewPrimaryIsRewound(t *testing.T) {
 	if running.LocalLSN <= running.ForkLSN {
 		t.Errorf("running: %+v", running)
 	}
-	c.must("follow", c.Follow(c.ctx(), &up))
+	c.must("follow", c.repoint(c.ctx(), &up, false))
 	c.kill() // in archive recovery: the control file knows less than pg_wal
 	c.wantVerdict(b, events.VerdictRewind)
 	c.must("rewind", c.Rewind(c.ctx(), b.upstream()))

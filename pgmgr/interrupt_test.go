@@ -231,7 +231,7 @@ func TestInterruptedRecoveryOfAStandbyFollowsOnlyAfterARewind(t *testing.T) {
 	up := b.upstream()
 	c.wantClass("start", c.Start(c.ctx(), StartOptions{Standby: true, Upstream: &up}), ErrRefused)
 	c.must("start without an upstream", c.Start(c.ctx(), StartOptions{Standby: true}))
-	c.wantClass("follow", c.Follow(c.ctx(), &up), ErrRefused)
+	c.wantClass("follow", c.repoint(c.ctx(), &up, false), ErrRefused)
 	c.wantVerdict(b, events.VerdictRewind)
 	c.stop()
 	c.must("rewind", c.Rewind(c.ctx(), b.upstream()))

@@ -45,7 +45,7 @@ func TestAStandbyWhoseWALEndsInsideARecordFollows(t *testing.T) {
 	if d := c.wantVerdict(b, events.VerdictFollow); d.LocalLSN <= d.ForkLSN {
 		t.Fatalf("nothing was received beyond the fork, so this shows nothing: %+v", d)
 	}
-	c.must("follow", c.Follow(c.ctx(), new(b.upstream())))
+	c.must("follow", c.repoint(c.ctx(), new(b.upstream()), false))
 	c.awaitStreaming(b)
 	c.wantVerdict(b, events.VerdictFollow)
 }

@@ -31,18 +31,6 @@ func (m *Manager) Observe(ctx context.Context) (events.PostgresState, error) {
 	return st, err
 }
 
-// ObserveAndWatch is Observe. It never sets Watched and never calls wake, so the caller polls.
-//
-// Deprecated: use Observe.
-func (m *Manager) ObserveAndWatch(ctx context.Context, wake func()) (events.PostgresState, error) {
-	return m.Observe(ctx)
-}
-
-// EndWatch does nothing.
-//
-// Deprecated: there is no watch to end.
-func (m *Manager) EndWatch() {}
-
 // ProbeSession opens a new session.
 func (m *Manager) ProbeSession(ctx context.Context) Admission { return m.observe.ProbeSession(ctx) }
 

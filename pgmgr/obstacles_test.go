@@ -28,7 +28,7 @@ func (n *node) failOver() {
 	n.t.Helper()
 	names := events.SyncNames{Any: 1, Names: []events.NodeName{"c"}}
 	detached := make(chan error, 1)
-	go func() { detached <- n.Detach(n.ctx()) }()
+	go func() { detached <- n.repoint(n.ctx(), nil, true) }()
 	for len(detached) == 0 { // as the agent does; PostgreSQL 12 is restarted, and may then need the detour
 		n.observe()
 	}

@@ -99,7 +99,7 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
 	if b.restartsToFollow() {
-		b.wantClass("follow nobody", b.Follow(b.ctx(), nil), ErrRefused)
+		b.wantClass("follow nobody", b.repoint(b.ctx(), nil, false), ErrRefused)
 		return
 	}
 	receiver := spec.Atoi(b.sql("SELECT pid FROM pg_stat_wal_receiver"))
@@ -110,7 +110,7 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 	ctx, giveUp := context.WithCancel(b.ctx())
 	defer giveUp()
 	followed := make(chan error, 1)
-	go func() { followed <- b.Follow(ctx, nil) }()
+	go func() { followed <- b.repoint(ctx, nil, false) }()
 	for b.sql("SHOW primary_conninfo") != "" { // new sessions see what was reloaded
 		select {
 		case err := <-followed:
@@ -122,7 +122,7 @@ func TestFollowWaitsUntilTheWalreceiverIsGone(t *testing.T) {
 	err := <-followed
 	b.must("continue it", syscall.Kill(receiver, syscall.SIGCONT))
 	b.wantClass("follow nobody while the walreceiver lives", err, ErrUnknown)
-	b.must("follow nobody", b.Follow(b.ctx(), nil))
+	b.must("follow nobody", b.repoint(b.ctx(), nil, false))
 	if st := b.observe(); st.Upstream != "" {
 		t.Errorf("it still streams from %s", st.Upstream)
 	}
@@ -200,14 +200,14 @@ func TestFollowMovesAReplicaWithoutRestart(t *testing.T) {
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
 	pid := c.pid()
 	up := b.upstream()
-	c.must("follow b", c.Follow(c.ctx(), &up))
+	c.must("follow b", c.repoint(c.ctx(), &up, false))
 	if st := c.observe(); st.ConfiguredUpstream != "127.0.0.1:"+strconv.Itoa(b.config().Port) {
 		t.Errorf("configured upstream is %s after Follow returned", st.ConfiguredUpstream)
 	}
 	c.awaitStreaming(b)
 	a.insert(5)
 	c.awaitReplayed(a)
-	c.must("follow b again", c.Follow(c.ctx(), &up))
+	c.must("follow b again", c.repoint(c.ctx(), &up, false))
 
 	a.kill()
 	if tl := b.promote(); tl != 2 {
@@ -224,7 +224,7 @@ func TestFollowMovesAReplicaWithoutRestart(t *testing.T) {
 	if c.pid() != pid {
 		t.Error("the replica was restarted")
 	}
-	b.wantClass("follow on a primary", b.Follow(b.ctx(), &up), ErrRefused)
+	b.wantClass("follow on a primary", b.repoint(b.ctx(), &up, false), ErrRefused)
 }
 
 func TestFollowOnAStoppedServerWritesTheFiles(t *testing.T) {
@@ -233,7 +233,7 @@ func TestFollowOnAStoppedServerWritesTheFiles(t *testing.T) {
 	b := replicaOf(t, "b", a)
 	b.stop()
 	up := events.Upstream{Name: "z", Host: "10.9.8.7", Port: 1234}
-	b.must("follow", b.Follow(b.ctx(), &up))
+	b.must("follow", b.repoint(b.ctx(), &up, false))
 	if conf := b.readConf(); !strings.Contains(conf, "host=10.9.8.7 port=1234") {
 		t.Errorf("primary_conninfo isn't written:\n%s", conf)
 	}

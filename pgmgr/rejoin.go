@@ -51,7 +51,7 @@ func (m *Manager) RecoverAlone(ctx context.Context) error { return m.rejoin.Reco
 
 // StartFollowing is Start as a standby, without a limit on the recovery time.
 func (m *Manager) StartFollowing(ctx context.Context, o StartOptions) error {
-	return m.restartIfNeeded(ctx, o, m.rejoin.StartFollowing(ctx, o))
+	return m.rejoin.StartFollowing(ctx, o)
 }
 
 // Namesake checks for a timeline collision: two different timelines with the same number.

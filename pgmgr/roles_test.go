@@ -112,7 +112,7 @@ func TestAMemberFollowsWithoutAWayForTheSuperuserToTheOthers(t *testing.T) {
 			n.startReplica(b)
 		} else {
 			up := b.upstream()
-			n.must("follow", n.Follow(n.ctx(), &up))
+			n.must("follow", n.repoint(n.ctx(), &up, false))
 		}
 		n.awaitStreaming(b)
 		n.wantVerdict(b, events.VerdictFollow) // with WAL of the new timeline to compare

@@ -134,8 +134,9 @@ func (m *Manager) BeforeStop(ctx context.Context, within time.Duration) {
 func (m *Manager) KeepLogShort(ctx context.Context) { m.server.KeepLogShort(ctx) }
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections.
+// If a standby already runs, and only a restart can change its upstream, the error is ErrNeedsRestart.
 func (m *Manager) Start(ctx context.Context, o StartOptions) error {
-	return m.restartIfNeeded(ctx, o, m.server.Start(ctx, o))
+	return m.server.Start(ctx, o)
 }
 
 // Stop stops the server, and returns nil only when no process of the data directory is left (S1).

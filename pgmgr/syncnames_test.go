@@ -290,7 +290,7 @@ func TestCommitsWaitForAsManyAsAreNamed(t *testing.T) {
 		})
 	}
 	set(1)
-	c.must("detach", c.Detach(c.ctx()))
+	c.must("detach", c.repoint(c.ctx(), nil, true))
 	a.sql("CREATE TABLE t (n int)")
 	set(2)
 	acknowledged := make(chan error, 1)

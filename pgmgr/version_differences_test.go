@@ -20,7 +20,7 @@ func TestOnEachVersionAStandbyIsUnderstoodWithoutTrackActivities(t *testing.T) {
 	p.sql("ALTER SYSTEM SET track_activities = off")
 	r := replicaOf(t, "r", p)
 	p.stop()
-	r.must("detach", r.Detach(r.ctx()))
+	r.must("detach", r.repoint(r.ctx(), nil, true))
 	r.stop()
 	r.must("start", r.Start(r.ctx(), StartOptions{Standby: true}))
 	r.eventually("comes to the end of its WAL", func() error {

@@ -291,12 +291,12 @@ func (n *node) restartsToFollow() bool {
 func (n *node) detach() {
 	n.t.Helper()
 	if n.restartsToFollow() {
-		n.wantClass("detach", n.Follow(n.ctx(), nil), ErrRefused)
+		n.wantClass("detach", n.repoint(n.ctx(), nil, false), ErrRefused)
 		n.stop()
 		n.must("start detached", n.Start(n.ctx(), StartOptions{Standby: true}))
 		return
 	}
-	n.must("detach", n.Follow(n.ctx(), nil))
+	n.must("detach", n.repoint(n.ctx(), nil, false))
 }
 
 // signal sends a signal to the postmaster.
@@ -380,4 +380,12 @@ func (m *Manager) config() spec.Config { return m.instance.Config() }
 // withoutKeeper returns a Manager for operations that need no keeper.
 func withoutKeeper(cfg spec.Config) *Manager {
 	return assemble(instance.Offline(cfg, slog.New(slog.DiscardHandler)))
+}
+
+// repoint changes the upstream as the state machine does: by a reload, or else by a restart.
+func (n *node) repoint(ctx context.Context, upstream *events.Upstream, certain bool) error {
+	if err := n.Repoint(ctx, upstream, certain); !errors.Is(err, ErrNeedsRestart) {
+		return err
+	}
+	return n.RestartStandby(ctx, upstream)
 }

@@ -11,7 +11,6 @@ readonly target=$PWD/chaos/e2e/surface/testdata/${commit:0:7}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir -p "$target" "$work/source"
-scripts/build-foreign.sh internal/tools/apidiff -mod=readonly -o "$work/apidiff" .
 git archive "$commit" | tar x -C "$work/source"
 
 # Today's tests read the release, so that both sides are read in the same way.
@@ -21,5 +20,4 @@ cp chaos/e2e/surface/{surface,values}_test.go "$work/source/chaos/e2e/surface/"
 cd "$work/source"
 export GOFLAGS='-trimpath -buildvcs=false -gcflags=all=-dwarf=false'
 go test ./chaos/e2e/surface -count=1 -run 'Still' -snapshot "$target"
-"$work/apidiff" write "$target/names.gz"
 chmod 644 "$target"/*

@@ -17,7 +17,6 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/chaos/live/internal/reworded"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/lab/history"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -82,7 +81,7 @@ func reportVerbs() []Verb {
 			holds: func(_ context.Context, r *run, a []string) error {
 				return r.at(a[0], func(n *sandbox.Node) error {
 					for e, err := range journal.Read(n.JournalDir()) {
-						if err == nil && e.Wall >= r.began.UnixNano() && (reworded.Mentions(string(e.Payload), a[1]) || e.Kind == a[1]) {
+						if err == nil && e.Wall >= r.began.UnixNano() && (strings.Contains(string(e.Payload), a[1]) || e.Kind == a[1]) {
 							return nil
 						}
 					}
@@ -96,7 +95,7 @@ func reportVerbs() []Verb {
 					if err != nil {
 						return err
 					}
-					if !reworded.Mentions(string(text[min(r.logAt[n.Name()], len(text)):]), a[1]) {
+					if !strings.Contains(string(text[min(r.logAt[n.Name()], len(text)):]), a[1]) {
 						return fmt.Errorf("the log of %s doesn't say %q", n.Name(), a[1])
 					}
 					return nil

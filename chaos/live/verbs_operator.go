@@ -12,7 +12,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/chaos/live/internal/reworded"
 	"github.com/pgregent/regent/internal/lab/kube"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -181,7 +180,7 @@ func (r *run) regent(ctx context.Context, args ...string) error {
 
 func (r *run) says(ctx context.Context, text string, args ...string) error {
 	out, err := r.printed(ctx, args...)
-	if err == nil && !reworded.Mentions(out, text) {
+	if err == nil && !strings.Contains(out, text) {
 		err = fmt.Errorf("regent %s doesn't say %q: %s", args[0], text, out)
 	}
 	return err

@@ -166,7 +166,7 @@ table, put its script into the directory and rebuild ´regent-chaos´.
   ´outage WORDS´ replaces the outage in the failure table, for a script that decides itself how long writes stop.
 * Sentences get reworded, so match stable codes where you can. ´health reports CODE´ takes [the code of a problem](../reference/problems.md).
   ´journal of NODE says TEXT´ also finds the names of events, rules, triggers and actions, such as ´DCSRestored´, ´rogue_primary´ or
-  ´release-leader´. A sentence that a released script waits for also matches its present wording (´chaos/live/internal/reworded´).
+  ´release-leader´.
 * A step is ´[on STORE,STORE] do|wait for|expect|allow´ words ´[for SPAN] [within SPAN]´. ´wait for´ requires ´within´.
   ´for´ says how long an expectation must hold. ´#´ begins a comment. Syntax errors are reported with their line numbers.
 * After the last step, the cluster must recover by itself within 40 s plus twice the ´ttl´. Within another 40 s, every agent

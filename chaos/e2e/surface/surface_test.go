@@ -109,19 +109,9 @@ func (f facts) settings(page string) {
 	}
 }
 
-// routes reads the OpenAPI document or, in a release without one, the router.
+// routes reads the OpenAPI document.
 func (f facts) routes(t *testing.T) {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(root, "docs/reference/openapi.json")); err != nil && *snapshot != "" {
-		router := read(t, "internal/daemon/api/route.go")
-		for _, m := range regexp.MustCompile(`"([A-Z]+) ([a-z-]+)":`).FindAllStringSubmatch(router, -1) {
-			f.add("route", m[1], "/"+m[2])
-		}
-		for _, m := range regexp.MustCompile(`case "([a-z-]+)":`).FindAllStringSubmatch(router, -1) {
-			f.add("route", "GET", "/"+m[1])
-		}
-		return
-	}
 	var api struct {
 		Paths map[string]map[string]struct {
 			Parameters  []struct{ Name string }
@@ -191,15 +181,12 @@ func (f facts) fields(route, path string, value any) {
 	}
 }
 
-// source reads what no recorded answer shows in full: Regent's own metrics, the functions of fsm, and the JSON names of the
+// source reads what no recorded answer shows in full: Regent's own metrics, and the JSON names of the
 // API's other documents, of the commands' output and of events. A JSON name may move between types, so it counts wherever it is found.
 func (f facts) source(t *testing.T) {
 	t.Helper()
 	for _, m := range regexp.MustCompile(`"(regent_\w+)"`).FindAllStringSubmatch(read(t, "internal/daemon/metrics/*.go"), -1) {
 		f.add("metric", m[1])
-	}
-	for _, m := range regexp.MustCompile(`(?m)^func (?:\(\w+ \*?Machine\) )?([A-Z]\w*)`).FindAllStringSubmatch(read(t, "fsm/*.go"), -1) {
-		f.add("function fsm", m[1])
 	}
 	places := []string{"internal/daemon/api/*.go", "internal/ctl/*.go", "internal/ctl/*/*.go", "events/*.go", "events/journal/*.go"}
 	if *snapshot == "" {

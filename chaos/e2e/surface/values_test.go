@@ -18,18 +18,12 @@ type setting struct {
 	works                       bool
 }
 
-var otherStore = regexp.MustCompile("^\\| `(etcd|exhibitor|kubernetes|zookeeper)\\.")
-
 func settingsIn(page string) []setting {
 	var all []setting
 	place := "file"
 	for line := range strings.Lines(page) {
 		if strings.HasPrefix(line, "## ") && strings.Contains(line, "`/config`") {
 			place = "dynamic"
-		}
-		// The first release listed the keys of Patroni's other stores, and refused every file that used one of them.
-		if otherStore.MatchString(line) {
-			continue
 		}
 		if cells := strings.Split(line, "|"); len(cells) >= 8 && strings.HasPrefix(line, "| `") {
 			all = append(all,

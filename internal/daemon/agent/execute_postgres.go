@@ -89,7 +89,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 		s := a.Snapshot()
 		return pg.StartFollowing(ctx, pgmgr.StartOptions{
 			Standby: true, Upstream: act.Upstream, Timeout: forever, Diverged: s.Relay.Diverged && act.Upstream == nil,
-			Timeline: s.LastTimeline(), Position: max(s.Store.View.Status.Optime, s.Memory.Position), NoRestart: true,
+			Timeline: s.LastTimeline(), Position: max(s.Store.View.Status.Optime, s.Memory.Position),
 		})
 	case fsm.StartPrimary:
 		return a.startPrimary(ctx, act, r)

@@ -44,7 +44,7 @@ func TestOnlyConsentIsConsent(t *testing.T) {
 		Name: "pg01", Scope: "demo", Peers: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}},
 		Credentials: func() (string, string) { return "u", "p" },
 	}}
-	act := fsm.AskFailsafe{Timeline: 3, TTL: 5 * time.Second, Timeout: time.Second, Slots: []fsm.SlotPosition{{Name: "pg02", LSN: 7}}}
+	act := fsm.AskFailsafe{Timeline: 3, TTL: 5 * time.Second, Timeout: time.Second, Slots: []events.SlotAt{{Name: "pg02", LSN: 7}}}
 	want := map[events.NodeName]bool{"nowhere": false, "nonsense": false}
 	act.Members = []fsm.PeerAddr{{Name: "nowhere", APIURL: "http://127.0.0.1:1/patroni"}, {Name: "nonsense", APIURL: "::"}}
 	for name, reply := range replies {

@@ -54,9 +54,6 @@ type StartOptions struct {
 	Timeout time.Duration
 	// Diverged is true for a standby leader that is known to have diverged from the remote.
 	Diverged bool
-	// NoRestart is for a standby that already runs. If only a restart can change its upstream, the start is refused with
-	// ErrNeedsRestart instead.
-	NoRestart bool
 }
 
 // Start writes the configuration, starts the server through the keeper, and returns nil once it accepts connections. If

@@ -138,7 +138,7 @@ func leadersRows() []row {
 		{fsm.WriteStatus{Lease: "L1", Optime: 9}, []guard{statusGuard}, []string{`status = {"optime":9,"slots":{}}`}},
 		{
 			fsm.WriteStatus{
-				Lease: "L1", Version: statusAt, Optime: 9, Slots: []fsm.SlotPosition{{Name: "s", LSN: 8}}, RetainSlots: []string{"pg02"}, Site: "east",
+				Lease: "L1", Version: statusAt, Optime: 9, Slots: []events.SlotAt{{Name: "s", LSN: 8}}, RetainSlots: []string{"pg02"}, Site: "east",
 				SyncData: []events.SyncData{{Member: "pg02", ID: "d"}}, SlotLosses: []events.SlotLoss{{}},
 			},
 			[]guard{statusGuard, {"status is at 17", noRule, "a loss of a slot comes back after an operator has acknowledged it"}},

@@ -198,7 +198,7 @@ func readsOptimeKey(m events.Member) bool {
 }
 
 // PositionsByName returns the positions of slots in the form that the status key and POST /failsafe have.
-func PositionsByName(slots []fsm.SlotPosition) map[string]events.LSN {
+func PositionsByName(slots []events.SlotAt) map[string]events.LSN {
 	out := map[string]events.LSN{}
 	for _, s := range slots {
 		out[s.Name] = s.LSN
