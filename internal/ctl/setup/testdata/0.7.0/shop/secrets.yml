@@ -1,0 +1,9 @@
+# The cluster's passwords. `regent init` copies them into the hosts' bundles.
+application: 6673QJEUB66IA767CWRLXO25EY
+superuser: KL7M7OQB5BOIX4RRGQBO3GDHGO
+replication: NSCQGZHMLVYOAHD52PFWHJKYP2
+rest: DPUPH5NQHIGCI7BBQQM5PPINXT
+raft: OPF2HGKAI4AF3NHEBIRAZLFNHI
+backup_key: 6WGWJSSMRAU5RWIYTVHPUSBNGDZUWHDE4W7F2YX3VEWVURINL4CG
+pool_users:
+  reports: sample-reports
