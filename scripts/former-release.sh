@@ -1,23 +1,14 @@
 #!/usr/bin/env bash
-# Prints the directory with regent and regent-keeper of a release, by default the latest. Tests run them in one cluster
+# Prints the directory with regent and regent-keeper of the latest release. Tests run them in one cluster
 # with the current code.
 # If they are missing, builds them once from git's history into a directory outside the clone, which takes a minute on
 # two cores. A shallow clone fetches that commit from its origin.
 #
-#	folder=$(scripts/former-release.sh [COMMIT])
+#	folder=$(scripts/former-release.sh)
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-release=
-for commit in 0eb5a2f5ffc563cec595c82b3a286c2b1d02f4b0 a7e6c35dc11b1920555665b7837ae1e5ca4266fc \
-	d22623a184fc4056174f4ed792217f38b4f81f55 567c7564bc50a350b29813f06eb9e3d68c434cbe \
-	722baba9967d95ad07ac3001912f5d2f472ba9ab c631cde0ee3e1107475c8a59dd7faf4024dbd825; do
-	if [[ -z $release && $commit == "${1:-}"* ]]; then release=$commit; fi
-done
-if [[ -z $release ]]; then
-	echo "former-release: $1 is not a release" >&2
-	exit 2
-fi
+readonly release=55181ff82cfb106873aa187a900d140df8bc95f8
 folder=${XDG_CACHE_HOME:-$HOME/.cache}/regent/release-${release:0:7}
 if [[ ! -x "$folder/regent" ]]; then
 	if [[ -n "${FIND_ONLY:-}" ]]; then exit 1; fi # scripts/setup.sh asks what is missing

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Records the public surface of a released commit, from git's history, in chaos/e2e/surface/testdata. The tests there
-# check every later commit against it. Run it once for each release.
+# check every later commit against it. Run it once for each release, and delete the previous snapshot.
 #
 # usage: scripts/snapshot-release.sh COMMIT
 set -euo pipefail

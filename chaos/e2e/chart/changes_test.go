@@ -56,7 +56,7 @@ func TestAReleaseIsChangedInEveryWay(t *testing.T) {
 	c := start(t)
 	c.sh(`kubectl create -f - <<<'{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "` +
 		kubelet.SizedClass + `"}, "provisioner": "test", "allowVolumeExpansion": true}'`)
-	c.sh("helm install shop " + manifestChart + " --wait --set image=regent:" + manifestRelease + ",application.database=shop," +
+	c.sh("helm install shop " + latestChart + " --wait --set image=regent:" + latestRelease + ",application.database=shop," +
 		"storage.size=640Mi,storage.className=" + kubelet.SizedClass + ",config.postgresql.parameters.max_wal_size=64MB")
 	r := c.connectAsDBA()
 	c.startApplication()

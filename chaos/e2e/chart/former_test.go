@@ -11,12 +11,12 @@ import (
 func TestAFormerReleaseIsUpgradedAndThenGetsWhatIsNew(t *testing.T) {
 	c := start(t)
 	c.withBucket()
-	c.sh("helm install shop " + formerChart +
-		" --set useEndpoints=true,config.postgresql.parameters.work_mem=7MB,image=regent:" + formerRelease)
+	c.sh("helm install shop " + latestChart +
+		" --set tls.enabled=false,useEndpoints=true,config.postgresql.parameters.work_mem=7MB,image=regent:" + latestRelease)
 	r := c.connect(c.generatedPassword())
-	const reuse = "helm upgrade shop " + chart + " --wait --reuse-values " // which lacks the new chart's defaults
-	c.refuses(reuse+"--set tls.required=true", "tls.required must be false")
-	r.step("only the chart is new", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(reuse) })
+	const reuse = "helm upgrade shop " + chart + " --wait --reuse-values "
+	c.refuses(reuse+"--set tls.enabled=true,tls.required=true", "tls.required must be false")
+	r.step("the chart is new, with TLS", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(reuse + "--set tls.enabled=true") })
 	r.step("the image is new, with backups and an application", func(*kubelet.Pod, []*kubelet.Pod) {
 		c.sh(createS3Secret + reuse + toS3 + "--set image=$IMAGE,application.database=shop")
 	})
@@ -70,21 +70,4 @@ func TestTheSecretsAndBackupsOfTheLatestReleaseStay(t *testing.T) {
 		t.Errorf("the Secrets and the first backup were\n%s\nand are\n%s", before, after)
 	}
 	c.sh("kubectl exec shop-0 -- pgbackrest --stanza=shop check")
-}
-
-// Its manifest has the passwords, and its agents don't follow them. So the agents of today must, before the last one goes.
-func TestARollbackToAChartWithoutHooksLeavesTheClusterWhole(t *testing.T) {
-	c := start(t)
-	c.sh("helm install shop " + manifestChart + " --wait --set application.database=shop,image=regent:" + manifestRelease)
-	r := c.connectAsDBA()
-	first := c.generatedPassword()
-	r.step("the chart and the passwords are new", func(*kubelet.Pod, []*kubelet.Pod) {
-		c.sh(upgrade + "--wait --set image=$IMAGE,dynamicConfig.ttl=40\n" + c.section("Change the members' passwords"))
-		r.logsIn()
-	})
-	r.step("the release is rolled back", func(*kubelet.Pod, []*kubelet.Pod) { c.sh(rollBack + "1 --force-conflicts") })
-	r.logsIn()
-	if c.generatedPassword() != first {
-		t.Error("the Secret does not have that revision's password, as the reference says")
-	}
 }

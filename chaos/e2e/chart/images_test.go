@@ -16,7 +16,7 @@ func chartArchive(release string) string { return "release-" + release + "-chart
 
 // buildFormerRelease returns the directory with that release's binaries, and an archive with its chart.
 func buildFormerRelease(clone, release string) []string {
-	cmd := exec.Command("bash", "-euc", `dir=$(scripts/former-release.sh "$0"); chart=$dir-chart.tar
+	cmd := exec.Command("bash", "-euc", `dir=$(scripts/former-release.sh); chart=$dir-chart.tar
 		git -c "safe.directory=$PWD" archive -o "$chart.$$" "$0" packaging/helm; mv "$chart.$$" "$chart"
 		printf '%s\n%s' "$dir" "$chart"`, release)
 	cmd.Dir, cmd.Stderr = clone, os.Stderr
@@ -54,12 +54,11 @@ func images(t testing.TB) map[string]kubelet.Image {
 	}
 	today := filepath.Dir(pgtest.Binary(t, "regent"))
 	all := map[string]kubelet.Image{
-		"regent:test":               image(today, debians, 15),
-		"regent:15-17":              image(today, newer, 15, 17),
-		"regent:17":                 image(today, newer, 17),
-		"regent:" + formerRelease:   image(pgtest.Binary(t, "release-"+formerRelease), os.DevNull, 15),
-		"regent:" + manifestRelease: image(pgtest.Binary(t, "release-"+manifestRelease), debians, 15),
-		"regent:" + latestRelease:   image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
+		"regent:test":             image(today, debians, 15),
+		"regent:15-17":            image(today, newer, 15, 17),
+		"regent:17":               image(today, newer, 17),
+		"regent:bare":             image(today, os.DevNull, 15),
+		"regent:" + latestRelease: image(pgtest.Binary(t, "release-"+latestRelease), debians, 15),
 	}
 	if t.Name() == imageTest {
 		built := unpackImage(t)

@@ -23,7 +23,7 @@ spec:
       workingDir: /tmp
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       volumeMounts: [{name: tmp, mountPath: /tmp}, {name: secret, mountPath: /secret}, {name: all, mountPath: /secret/all}]
-    - {<<: *common, name: old, image: "regent:d22623a", restartPolicy: Always, command: [sleep, 1h]}
+    - {<<: *common, name: old, image: "regent:bare", restartPolicy: Always, command: [sleep, 1h]}
   containers:
     - <<: *common
       name: web

@@ -30,16 +30,11 @@ import (
 
 const (
 	chart = "packaging/helm/regent"
-	// formerChart is the chart of the last release without TLS and backups. Each release has an image regent:COMMIT.
-	formerChart   = "former/" + chart
-	formerRelease = "d22623a"
-	// manifestChart is the last one that has the generated passwords in its manifest.
-	manifestChart   = "manifest/" + chart
-	manifestRelease = "a7e6c35"
-	latestChart     = "latest/" + chart
-	latestRelease   = "0eb5a2f"
-	restricted      = "pod-security.kubernetes.io/enforce=restricted"
-	timeout         = 3 * time.Minute
+	// latestChart is that of the latest release, which has the image regent:COMMIT.
+	latestChart   = "latest/" + chart
+	latestRelease = "55181ff"
+	restricted    = "pod-security.kubernetes.io/enforce=restricted"
+	timeout       = 3 * time.Minute
 )
 
 // sources are copied next to the binaries, because PostgreSQL's user may be unable to read the clone.
@@ -64,9 +59,7 @@ func TestMain(m *testing.M) {
 		build = append(build, etcd)
 	}
 	if !pgtest.Inside() {
-		for _, release := range []string{formerRelease, manifestRelease, latestRelease} {
-			build = append(build, buildFormerRelease(clone, release)...)
-		}
+		build = append(build, buildFormerRelease(clone, latestRelease)...)
 		build = append(build, buildImage(clone)...)
 	}
 	pgtest.MainIn(m, hosts.Run, build...)
@@ -112,8 +105,6 @@ func offline(t testing.TB) *cluster {
 	for _, path := range sources {
 		c.sh(fmt.Sprintf("mkdir -p %s; cp -r '%s' %s", filepath.Dir(path), pgtest.Binary(t, filepath.Base(path)), path))
 	}
-	c.sh("mkdir former; tar x -C former -f " + pgtest.Binary(t, chartArchive(formerRelease)))
-	c.sh("mkdir manifest; tar x -C manifest -f " + pgtest.Binary(t, chartArchive(manifestRelease)))
 	c.sh("mkdir latest; tar x -C latest -f " + pgtest.Binary(t, chartArchive(latestRelease)))
 	return c
 }

@@ -72,7 +72,7 @@ func (c *cluster) stillPrints(script, want, after string) {
 // Helm deletes a hook's object before it creates it, and deletes what a new revision lacks before it waits for the pods.
 func TestNoFailedChangeLosesAGeneratedSecret(t *testing.T) {
 	all := withoutPods(t)
-	for name, installed := range map[string]string{"today": chart, "hooks": latestChart, "manifest": manifestChart} {
+	for name, installed := range map[string]string{"today": chart, "latest": latestChart} {
 		t.Run(name, func(t *testing.T) {
 			c := all.apart(t, name)
 			c.sh("helm install shop " + installed + withApplication + `

@@ -10,14 +10,14 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// Whatever manages the primary, its backup is recorded, and the one member that knows of backups reports it.
+// Whatever manages the primary, its backup is recorded, and a member of this release reports it.
 func TestBackupsAreRecordedBesidePatroniAndAnEarlierRelease(t *testing.T) {
 	testset.OnlyAll(t)
 	for _, store := range []string{"etcd3", "consul"} {
 		t.Run(store, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 			defer cancel()
-			o := Options{Store: store, Release: "d22623a", Members: []sandbox.Program{sandbox.Regent, sandbox.Former, sandbox.Patroni}}
+			o := Options{Store: store, Members: []sandbox.Program{sandbox.Regent, sandbox.Former, sandbox.Patroni}}
 			r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
 			for _, n := range r.Nodes() {
 				r.must(n.AmendConfig("\nregent:\n", "\nregent:\n  backup: {command: 'true'}\n"))

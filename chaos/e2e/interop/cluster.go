@@ -1,7 +1,6 @@
 package interop
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,8 +26,6 @@ type Options struct {
 	Store string
 	// Members lists what runs as n1, n2, and so on.
 	Members []sandbox.Program
-	// Release is the commit that members of the kind sandbox.Former run. Empty means the latest release.
-	Release string
 	// TTL, LoopWait and RetryTimeout default to Patroni's minimums: 20, 1 and 3 s.
 	TTL, LoopWait, RetryTimeout time.Duration
 	// Postgres is the major version. Zero means the tests' default.
@@ -91,8 +88,8 @@ func Start(tb testing.TB, o Options) *Cluster {
 	return c
 }
 
-// releases are the released commits, the latest first.
-var releases = []string{"0eb5a2f", "a7e6c35", "d22623a", "567c756", "722baba", "c631cde"}
+// release is the commit of the latest release, which members of the kind sandbox.Former run.
+const release = "55181ff"
 
 // former returns the directory of the earlier release's binaries, if a member runs them.
 func former(tb testing.TB, bin string, o Options) string {
@@ -100,7 +97,7 @@ func former(tb testing.TB, bin string, o Options) string {
 	if !slices.Contains(o.Members, sandbox.Former) {
 		return ""
 	}
-	dir := filepath.Join(bin, "release-"+cmp.Or(o.Release, releases[0]))
+	dir := filepath.Join(bin, "release-"+release)
 	if _, err := os.Stat(dir); err != nil {
 		tb.Fatalf("%v: scripts/former-release.sh builds that release from git's history, and says why if it can't", err)
 	}

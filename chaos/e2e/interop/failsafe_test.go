@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
 	"syscall"
 	"testing"
@@ -82,48 +81,44 @@ func (c *Cluster) goesOnWithoutEtcd(ctx context.Context, primary, other *sandbox
 	c.tb.Logf("%s (%s) went on for %v without etcd", primary.Name(), primary.Program(), time.Since(from).Round(time.Second))
 }
 
-// Patroni and earlier releases ignore regent.takeover_in_failsafe. They exchange promises with members that have it, and no
-// early failover is possible until the last of them is upgraded.
+// Patroni ignores regent.takeover_in_failsafe. It exchanges promises with members that have it, and no
+// early failover is possible until the last Patroni is replaced.
 func TestEarlyFailoverInFailsafeModeWaitsForAllMembers(t *testing.T) {
-	for _, program := range []sandbox.Program{sandbox.Former, sandbox.Patroni} {
-		t.Run(fmt.Sprint(program), func(t *testing.T) {
-			testcluster.Parallel(t)
-			if testing.Short() {
-				t.Skip("real clusters are left out of -short")
-			}
-			testset.OnlyAll(t)
-			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-			defer cancel()
-			o := Options{Store: "etcd3", Release: "d22623a", Members: []sandbox.Program{program, sandbox.Regent}}
-			r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
-			old, current := r.Nodes()[0], r.Nodes()[1]
-			synchronous := func(standby *sandbox.Node) {
-				_, err := r.AwaitKeys(ctx, all(has("failsafe", `"n1"`, `"n2"`), has("sync", `"sync_standby":"`+standby.Name())))
-				r.must(err)
-			}
-			r.must(old.PowerOn())
-			_, err := r.AwaitKeys(ctx, has("leader", "n1"))
-			r.must(errors.Join(err, current.PowerOn()))
-			r.streaming()
-			r.must(current.PatchConfig(ctx, `{"regent":{"takeover_in_failsafe":true}}`))
-			r.must(old.PatchConfig(ctx, `{"failsafe_mode":true,"synchronous_mode":true}`))
-			synchronous(current)
-			r.load = r.Load(ctx)
-			r.written()
-			if r.takesOverEarly(current) {
-				t.Error("the standby would take over from a primary that ignores the setting")
-			}
-			_, err = r.Regent(ctx, current, "switchover", "demo", "--candidate", "n2", "--force")
-			r.must(err)
-			synchronous(old)
-			r.goesOnWithoutEtcd(ctx, current, old)
-			for r.replace(old, sandbox.Regent); !r.takesOverEarly(old); {
-				wait(ctx)
-			}
-			if figures, err := r.load.End(ctx); err != nil || figures.Lost != 0 {
-				t.Errorf("%s, %v", figures, err)
-			}
-		})
+	testcluster.Parallel(t)
+	if testing.Short() {
+		t.Skip("real clusters are left out of -short")
+	}
+	testset.OnlyAll(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	defer cancel()
+	o := Options{Store: "etcd3", Members: []sandbox.Program{sandbox.Patroni, sandbox.Regent}}
+	r := &rolling{Cluster: Start(t, o), t: t, ctx: ctx}
+	old, current := r.Nodes()[0], r.Nodes()[1]
+	synchronous := func(standby *sandbox.Node) {
+		_, err := r.AwaitKeys(ctx, all(has("failsafe", `"n1"`, `"n2"`), has("sync", `"sync_standby":"`+standby.Name())))
+		r.must(err)
+	}
+	r.must(old.PowerOn())
+	_, err := r.AwaitKeys(ctx, has("leader", "n1"))
+	r.must(errors.Join(err, current.PowerOn()))
+	r.streaming()
+	r.must(current.PatchConfig(ctx, `{"regent":{"takeover_in_failsafe":true}}`))
+	r.must(old.PatchConfig(ctx, `{"failsafe_mode":true,"synchronous_mode":true}`))
+	synchronous(current)
+	r.load = r.Load(ctx)
+	r.written()
+	if r.takesOverEarly(current) {
+		t.Error("the standby would take over from a primary that ignores the setting")
+	}
+	_, err = r.Regent(ctx, current, "switchover", "demo", "--candidate", "n2", "--force")
+	r.must(err)
+	synchronous(old)
+	r.goesOnWithoutEtcd(ctx, current, old)
+	for r.replace(old, sandbox.Regent); !r.takesOverEarly(old); {
+		wait(ctx)
+	}
+	if figures, err := r.load.End(ctx); err != nil || figures.Lost != 0 {
+		t.Errorf("%s, %v", figures, err)
 	}
 }
 

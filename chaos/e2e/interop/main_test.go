@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/storetest"
-	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -20,11 +19,8 @@ func TestMain(m *testing.M) {
 	}
 	flag.Parse()
 	var former []string
-	for i, release := range releases {
-		if testing.Short() || pgtest.Inside() || i > 0 && !testset.All() {
-			break
-		}
-		cmd := exec.Command("../../../scripts/former-release.sh", release)
+	if !testing.Short() && !pgtest.Inside() {
+		cmd := exec.Command("../../../scripts/former-release.sh")
 		cmd.Stderr = os.Stderr
 		out, err := cmd.Output()
 		if err == nil {

@@ -10,17 +10,12 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// A cluster is upgraded from each release to this one and downgraded again, member by member, under a writer.
+// A cluster is upgraded from the latest release to this one and downgraded again, member by member, under a writer.
 // Each release leads members of the other on the way. No acknowledged row is lost, and there are never two primaries.
 func TestNeighbouringReleasesShareACluster(t *testing.T) {
 	testcluster.Parallel(t)
-	cases := [][2]string{{releases[0], "raft"}, {releases[0], "etcd3"}, {releases[0], "consul"}}
-	for _, release := range releases[1:] {
-		cases = append(cases, [2]string{release, "raft"}, [2]string{release, "etcd3"})
-	}
-	for i, c := range cases {
-		release, store := c[0], c[1]
-		t.Run(release+"-"+store, func(t *testing.T) {
+	for i, store := range []string{"raft", "etcd3", "consul"} {
+		t.Run(store, func(t *testing.T) {
 			if i > 0 {
 				testset.OnlyAll(t)
 			}
@@ -30,7 +25,7 @@ func TestNeighbouringReleasesShareACluster(t *testing.T) {
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 			defer cancel()
-			o := Options{Store: store, Release: release, Members: []sandbox.Program{sandbox.Former, sandbox.Former, sandbox.Former}}
+			o := Options{Store: store, Members: []sandbox.Program{sandbox.Former, sandbox.Former, sandbox.Former}}
 			if store != "consul" {
 				o.TTL, o.LoopWait, o.RetryTimeout = 10*time.Second, time.Second, 3*time.Second
 			}

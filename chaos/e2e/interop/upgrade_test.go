@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,7 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// 722baba stores a mapping of any size, and 567c756 reads none of more than 1,000 keys.
+// The agents of the latest release become this one in place. The stored configuration is beyond the limits for a file.
 func TestAnUpgradeInPlaceKeepsALargeConfiguration(t *testing.T) {
 	testset.OnlyAll(t)
 	if testing.Short() {
@@ -26,17 +25,15 @@ func TestAnUpgradeInPlaceKeepsALargeConfiguration(t *testing.T) {
 	defer cancel()
 	r := &rolling{t: t, ctx: ctx}
 	bin, installed := filepath.Dir(pgtest.Binary(t, "regent")), t.TempDir()
-	release := func(commit string) string {
-		return former(t, bin, Options{Release: commit, Members: []sandbox.Program{sandbox.Former}})
-	}
+	latest := former(t, bin, Options{Members: []sandbox.Program{sandbox.Former}})
 	install := func(from, name string) {
 		content, err := os.ReadFile(filepath.Join(from, name))
 		r.must(err)
 		r.must(os.WriteFile(filepath.Join(installed, "new"), content, 0o755))
 		r.must(os.Rename(filepath.Join(installed, "new"), filepath.Join(installed, name)))
 	}
-	install(release("722baba"), "regent")
-	install(release("722baba"), "regent-keeper")
+	install(latest, "regent")
+	install(latest, "regent-keeper")
 	r.Cluster = &Cluster{tb: t, began: time.Now(), Cluster: testcluster.New(t, sandbox.Options{
 		PGBin: pgtest.BinDir(t), Former: installed, Nodes: 3, TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	})}
@@ -62,11 +59,6 @@ func TestAnUpgradeInPlaceKeepsALargeConfiguration(t *testing.T) {
 		_, err := r.Regent(ctx, n, "upgrade", n.ConfigFile())
 		r.must(err)
 		protected()
-	}
-
-	install(release("567c756"), "regent")
-	if out, err := r.Regent(ctx, leader, "upgrade", leader.ConfigFile()); err == nil || !strings.Contains(out, "more than 1000 keys") {
-		t.Errorf("going back to a release that can't read it: %v\n%s", err, out)
 	}
 
 	r.must(r.StopAll(ctx))

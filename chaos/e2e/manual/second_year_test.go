@@ -15,7 +15,7 @@ const secondYearParts = "hosts#if-the-directory-is-lost hosts#replace-the-certif
 func formerPackage(t *testing.T, commit string) string {
 	t.Helper()
 	dir := t.TempDir()
-	here(t, `scripts/former-release.sh "$COMMIT" >/dev/null # it fetches the commit if need be
+	here(t, `scripts/former-release.sh >/dev/null # it fetches the commit if need be
 source=${XDG_CACHE_HOME:-$HOME/.cache}/regent/package-$COMMIT
 if ! cp "$source"/*.deb "$DIR" 2>/dev/null; then
 	mkdir -p "$DIR/source" "$source"
@@ -51,19 +51,10 @@ func upgradedFrom(t *testing.T, commit string) *network {
 		n.say(name, "rm regent_*.deb; mv /tmp/today "+filepath.Base(today)+"; apt-get install -y ./regent_*.deb")
 	}
 	upgrade("admin")
-	upgrade("pg1")
-	const record = "stat -c %y /etc/regent/*"
-	before := n.say("pg1", record)
-	n.expect("admin", `regent init shop --app-hosts 10.0.0.20
-if regent apply shop --yes >said 2>&1; then exit 1; fi; cat said
-for old in pg2 pg3 10.0.0.20; do grep -q "$old.* too old" said; done; ! grep 'pg1.* too old' said`)
-	n.expect("admin", "regent apply shop --check || echo exit $?", "exit 1")
-	if after := n.say("pg1", record); after != before {
-		t.Fatalf("pg1 was changed, although other hosts are too old:\n%s\n%s", before, after)
-	}
-	for _, name := range hosts[1:] {
+	for _, name := range hosts {
 		upgrade(name)
 	}
+	n.expect("admin", "regent init shop --app-hosts 10.0.0.20")
 	n.await("pg1", "test $(regent version shop | grep -c '^pg.*0.1.0-test') = 3")
 	return n
 }
@@ -92,21 +83,10 @@ func (n *network) backups(host string) []string {
 	return strings.Fields(n.say(host, "runuser -u postgres -- pgbackrest --stanza=shop info | sed -n 's/.*full backup: //p'"))
 }
 
-// That release had no settings in cluster.yml, and its hosts' records say less.
-func TestApplyTakesOverFromTheReleaseBeforeTheLast(t *testing.T) {
-	n := upgradedFrom(t, "a7e6c35")
-	n.changeSettingsAndPasswords([]string{"pg1", "pg2", "pg3"})
-	n.expect("admin", "regent apply shop --yes --rotate")
-	n.awaitWrites()
-	n.say("app", "systemctl stop writer")
-	n.expectAllRows()
-	n.expectNoComplaint("pg1")
-}
-
 // A cluster that a former release has set up goes through all later changes under a writer. `regent apply` makes those of
 // the plan, nobody edits a host's file, and no acknowledged row or backup is lost.
 func TestTheSecondYear(t *testing.T) {
-	n, members := upgradedFrom(t, "0eb5a2f"), []string{"pg1", "pg2", "pg3"}
+	n, members := upgradedFrom(t, "55181ff"), []string{"pg1", "pg2", "pg3"}
 	n.changeSettingsAndPasswords(members)
 	n.addAndRemoveVoters()
 	kept := n.replaceAHostWithBackups()

@@ -1,7 +1,7 @@
 // Package surface has only tests. They check that the commands, flags, routes, metrics and settings of a release still exist.
 // Exported Go names may change freely.
 //
-// testdata has a directory for each released commit. scripts/snapshot-release.sh writes it once, and it is never
+// testdata has a directory for the latest release. scripts/snapshot-release.sh writes it once, and it is never
 // edited:
 //
 //	surface.txt   commands, flags, routes, JSON fields, metrics, settings and variables, one per line
