@@ -13,7 +13,7 @@ import (
 )
 
 // Number is the release that this source tree belongs to. The Helm chart, the Containerfile and the changelog repeat it.
-const Number = "0.7.0"
+const Number = "0.8.0"
 
 // archived is the commit's time and hash in a tree that `git archive` has written; see .gitattributes.
 const archived = "$Format:%ct %H$"
