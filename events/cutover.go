@@ -32,8 +32,7 @@ const TargetTimeLayout = "2006-01-02 15:04:05.999999-07"
 // BeforeXID is the value of RestoreOptions.By that stops just before a transaction commits.
 const BeforeXID = "before-xid"
 
-// ResultWarning separates the description of a restore's result from a warning about it. They are one text, because an
-// older agent drops the fields that it doesn't know.
+// ResultWarning separates the description of a restore's result from a warning about it. The record stores them as one text.
 const ResultWarning = "; warning: "
 
 // RestoreOptions describe the restore of a whole cluster.
@@ -75,7 +74,7 @@ type Findings struct {
 	InitDB []string `json:"initdb,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`
-	// Estimate is set by an upgrade's primary, unless that runs an older release or could not measure.
+	// Estimate is set by an upgrade's primary, unless that could not measure.
 	Estimate UpgradeEstimate `json:"estimate,omitzero"`
 }
 

@@ -116,10 +116,8 @@ func varies(path []string) bool {
 	return varyingFields[strings.Join(pattern, ".")]
 }
 
-// addedFields are the varying fields that a former release lacks, to which an agent may go back.
-var addedFields = []string{
-	"archive_bypass.until", "archive_bypass.since", "archive_bypass.stream_by", "postgres.state.upstream_end", "postgres.state.wal_free",
-}
+// addedFields are the varying fields that the latest release lacks. After a downgrade, its agent skips them.
+var addedFields []string
 
 // Fold makes the record of a quiet stretch from its first and last state. The caller sets Count, Kinds and Since. Fold
 // fails if the states can't be encoded.

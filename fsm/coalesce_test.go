@@ -263,6 +263,8 @@ func TestWhatMattersIsNotQuiet(t *testing.T) {
 
 // After a downgrade, an agent fails on a change to a field that it lacks, and then forgets what its journal remembers of the cluster.
 func TestAFormerReleaseMeetsNoNewFieldInAStretch(t *testing.T) {
+	defer func(was []string) { addedFields = was }(addedFields)
+	addedFields = []string{"archive_bypass.until"}
 	var before, after State
 	after.Seq, after.Bypass.Until = 2, 3
 	folded, err := Fold(before, after)

@@ -1,7 +1,6 @@
 package fsm
 
 import (
-	"regexp"
 	"slices"
 	"time"
 
@@ -16,13 +15,9 @@ import (
 // syncFirstFor is how long a new primary without a synchronous standby waits for one, before it requests that checkpoint.
 const syncFirstFor = 5 * time.Second
 
-// cannotAskForCheckpoint matches the Regent version of members that wait for the checkpoint without saying so: Patroni, which
-// has none, and the releases before 0.7.0.
-var cannotAskForCheckpoint = regexp.MustCompile(`^$|^0\.[0-6]\.`)
-
 // firstCheckpointDue reports whether the primary should request a full-speed checkpoint now.
 func (s *State) firstCheckpointDue() bool {
-	needsIt := func(m events.Member) bool { return m.Rewinds || cannotAskForCheckpoint.MatchString(m.Regent) }
+	needsIt := func(m events.Member) bool { return m.Rewinds || m.Regent == "" } // Patroni waits for it without saying so
 	pending := s.pg().Timeline > 1 && s.pg().CheckpointTimeline < s.pg().Timeline
 	return pending && s.Now >= s.Postgres.CheckpointAgain && slices.ContainsFunc(s.Peers(), needsIt) && !s.syncComesFirst()
 }

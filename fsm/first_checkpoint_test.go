@@ -26,9 +26,6 @@ func TestAFullSpeedCheckpointIsOnlyForAMemberThatNeedsIt(t *testing.T) {
 		"one has just failed":         {func(s *State) { asks(s); s.Postgres.CheckpointAgain = s.Now + 1 }, false},
 		"commits wait in vain":        {func(s *State) { asks(s); s.Postgres.State.Standbys = nil }, false},
 		"a member runs Patroni":       {runs(""), true},
-		"a member runs 0.6.0":         {runs("0.6.0+20270103000000.0eb5a2f5"), true},
-		"a member runs 0.1.0-dev":     {runs("0.1.0-dev+c631cde"), true},
-		"a member runs 0.10.0":        {runs("0.10.0"), false},
 	}.check(t, trioWith(trioSyncPrimary, justPromoted), (*State).firstCheckpointDue)
 }
 

@@ -114,14 +114,14 @@ func TestAllThatAMemberRemembersHasAnEnd(t *testing.T) {
 
 // The file has those fields of release 0.4's State that vary today.
 func TestAVaryingFieldThatTheLatestReleaseLacksCountsAsAdded(t *testing.T) {
-	text, err := os.ReadFile("testdata/fields-of-0.4.txt")
+	text, err := os.ReadFile("testdata/stretch-paths-55181ff.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
 	released := strings.Fields(string(text))
 	for path, class := range fieldClasses(t) {
 		if class.idle == "varies" && slices.Contains(released, path) == slices.Contains(addedFields, path) {
-			t.Errorf("%s must be either in addedFields or, if release 0.4 has it, in testdata/fields-of-0.4.txt", path)
+			t.Errorf("%s must be either in addedFields or, if the latest release has it, in testdata/stretch-paths-55181ff.txt", path)
 		}
 	}
 }

@@ -9,8 +9,12 @@ import (
 
 // The file has the paths that a quiet stretch of that release may change. If one of them doesn't unfold, an upgraded agent
 // can't use its journal, and forgets what that remembers of the cluster.
-func TestEveryQuietStretchOf0eb5a2fUnfolds(t *testing.T) {
-	text, err := os.ReadFile("testdata/stretch-paths-0eb5a2f.txt")
+func TestEveryQuietStretchOf0eb5a2fUnfolds(t *testing.T) { stretchesUnfold(t, "0eb5a2f") }
+
+func TestEveryQuietStretchOf55181ffUnfolds(t *testing.T) { stretchesUnfold(t, "55181ff") }
+
+func stretchesUnfold(t *testing.T, release string) {
+	text, err := os.ReadFile("testdata/stretch-paths-" + release + ".txt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -84,7 +84,7 @@ func TestEveryTextThatAScriptWaitsForIsStillSaid(t *testing.T) {
 			}
 		}
 	}
-	if checked < 100 {
+	if checked < 50 {
 		t.Errorf("only %d steps wait for a text", checked)
 	}
 }

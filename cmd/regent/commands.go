@@ -72,7 +72,7 @@ const pgbouncerHelp = "Make the PgBouncer on this host follow the primary. This 
 	"still hang on the former primary a second later, the clients of that database are disconnected.\n\n" +
 	"The members report a sidecar that they have lost as the problem pooler-missing, also after a clean stop. If its\n" +
 	"PgBouncer is gone for good, run `regent remove --pooler`. See also regent.pgbouncer.ephemeral.\n\n" +
-	"If the leader runs Patroni or a Regent before 0.2.0, the pools follow it without a pause. GET /patroni on a member\n" +
+	"If the leader runs Patroni, the pools follow it without a pause. GET /patroni on a member\n" +
 	"shows the state of the pools."
 
 func pgbouncerCommand() *cobra.Command {

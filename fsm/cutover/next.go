@@ -81,10 +81,8 @@ func Next(s Situation) Decision {
 	switch {
 	case r.Serial < n.Record.Serial:
 		return s.whenTheStoreIsBehind()
-	case r.Serial > n.Record.Serial, c.Format > n.Record.Change.Format:
+	case r.Serial > n.Record.Serial, c.Format > n.Record.Change.Format: // an old note may lack the options
 		return Decision{Remember, c.Progress()}
-	case c.Format < n.Record.Change.Format:
-		return Decision{Remind, "an older agent has dropped the record's options"}
 	case n.Draft != "" && !draftNeeded:
 		return Decision{ScrapDraft, "the upgraded data has never run, and is no longer needed"}
 	case n.Reusing && n.Next == nil && upgradeOver:

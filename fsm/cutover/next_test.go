@@ -201,20 +201,6 @@ func TestNoStandbyLinksItsFilesBeforeTheWayBackIsConfirmed(t *testing.T) {
 	}
 }
 
-func TestAnOlderAgentThatJoinsAHoldEndsItsGuarantee(t *testing.T) {
-	for format, lossless := range map[int]bool{Format: true, 0: false} {
-		r := restoring("a", Serving).Record
-		r.Change.Served, r.Change.Hold, r.Change.Timeline = true, true, 2
-		r.Change.Tell("late", func(report *Report) { report.Format = format })
-		in := Cluster{Leader: "a", Members: []Member{{Name: "a"}}}
-		_, losses, err := r.Change.WayBack(in, "")
-		r.Revert(in, "a", false, time.Time{})
-		if err != nil || (len(losses) == 0) != lossless || (r.Change.GivenUp() == 0) != lossless {
-			t.Errorf("with format %d: losses %q, %v; it branches beyond %d", format, losses, err, r.Change.GivenUp())
-		}
-	}
-}
-
 func TestHeldDataIsRevertedWithoutLossAndNotFinished(t *testing.T) {
 	r := restoring("a", Serving).Record
 	r.Change.Served, r.Change.Hold, r.Change.Timeline = true, true, 2
@@ -246,7 +232,7 @@ func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 		"prepared":             {func(_ *Situation, c *Change) { c.Archive = events.ArchiveReady }, Analyze},
 		"a standby":            {func(s *Situation, _ *Change) { s.Machine.Serves = false }, Rest},
 		"a restore":            {func(_ *Situation, c *Change) { c.Kind = Restore }, Rest},
-		"an earlier release's": {func(_ *Situation, c *Change) { c.Tell("a", func(r *Report) { r.Format = HistoryFormat }) }, Analyze},
+		"an earlier release's": {func(_ *Situation, c *Change) { c.Tell("a", func(r *Report) { r.Format = ArchiveFormat - 1 }) }, Analyze},
 		"failing":              {func(s *Situation, _ *Change) { failing(s) }, Analyze},
 		"failing, analyzed":    {func(s *Situation, c *Change) { failing(s); c.Analyzed = true }, PrepareArchive},
 	} {

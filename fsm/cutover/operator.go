@@ -2,7 +2,6 @@ package cutover
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -20,28 +19,12 @@ func refuse(format string, args ...any) error { return Refusal(fmt.Sprintf(forma
 const ErrHiddenPrimary = Refusal(
 	"There is no leader, and in failsafe mode a primary may run without the DCS: make sure that none does, and give --member")
 
-// Older returns the members whose agents don't know Options, as their checks have shown.
-func (c *Change) Older() []events.NodeName {
-	return slices.DeleteFunc(slices.Clone(c.Members), func(n events.NodeName) bool { return c.Reports[n].Format >= Format })
-}
-
-// Unheld returns the members that were down at the check, and have returned during --hold with an agent that doesn't
-// support it.
-func (c *Change) Unheld() (names []events.NodeName) {
-	for _, name := range slices.Sorted(maps.Keys(c.Reports)) {
-		if c.Held() && c.Reports[name].Format < Format && !slices.Contains(c.Members, name) {
-			names = append(names, name)
-		}
-	}
-	return names
-}
-
-// PlanReuse lets the standbys reuse their relation files, if the upgrade uses --link and all agents support that. Only
+// PlanReuse lets the standbys reuse their relation files, if the upgrade uses --link. Only
 // the standby that keeps its old data then needs room for the data twice. For the others, a lack of room becomes a
 // note.
 func (c *Change) PlanReuse(in Cluster) {
 	standbys := c.Standbys()
-	if !c.Links() || len(standbys) == 0 || len(c.Older()) > 0 {
+	if !c.Links() || len(standbys) == 0 {
 		return
 	}
 	roomy := slices.DeleteFunc(slices.Clone(standbys), func(n events.NodeName) bool { return len(c.Reports[n].Findings.Tight) > 0 })
@@ -63,10 +46,7 @@ func (c *Change) PlanReuse(in Cluster) {
 
 // Begin makes a checked proposal the change under way.
 func (r *Record) Begin(c Change, now time.Time) {
-	if len(c.Older()) == 0 {
-		c.Format = Format
-	}
-	c.Reports, c.Down = nil, now
+	c.Format, c.Reports, c.Down = Format, nil, now
 	r.Generation, r.Proposed, r.Change = c.From, nil, c
 	r.enter(Stopping, now)
 }
@@ -113,8 +93,6 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 	}
 	if c.Served && !c.Hold {
 		losses = append(losses, "all that was written since the "+string(c.Kind))
-	} else if older := c.Unheld(); len(older) > 0 {
-		losses = append(losses, "whatever applications have written if "+Names(older)+", whose agent doesn't know --hold, has led")
 	}
 	touched := c.Back || c.Phase != Stopping
 	mayLack := !c.Whole(named) || c.Back && c.Phase == Starting
@@ -127,7 +105,6 @@ func (c *Change) WayBack(in Cluster, named events.NodeName) (primary events.Node
 // Revert rolls the change back, with the primary that WayBack has chosen.
 func (r *Record) Revert(in Cluster, primary events.NodeName, named bool, now time.Time) {
 	c := &r.Change
-	c.Hold = c.Hold && len(c.Unheld()) == 0
 	if !c.Halts() {
 		c.Absent = slices.DeleteFunc(slices.Clone(c.Members), func(n events.NodeName) bool { return in.has(n) || n == primary })
 		for _, m := range in.Members {

@@ -29,18 +29,15 @@ const (
 )
 
 // Closed is the value of the initialize key from the stop until the cluster is opened. It is no real system identifier.
-// A Patroni or an older Regent knows of no record, so if one returns meanwhile, this makes it exit instead of taking
+// A Patroni knows of no record, so if one returns meanwhile, this makes it exit instead of taking
 // the free leader key.
 const Closed events.SystemID = "1000000000000000000"
 
-// Format marks a record that has Options, and the report of an agent that knows them. An older agent that rewrites the
-// record drops both the mark and the options, and the other agents put them back.
+// Format marks a record that has Options. A stored record without the mark has none.
 const Format = 2
 
-// HistoryFormat marks the report of an agent that also restores by the cluster's history, and knows events.BeforeXID.
-const HistoryFormat = 3
-
-// ArchiveFormat marks the report of an agent that also prepares the archive after an upgrade.
+// ArchiveFormat marks the report of an agent that prepares the archive after an upgrade. If a stored report has a lower
+// format, the operator has done that.
 const ArchiveFormat = 4
 
 // Generation is one version of the cluster's data, between two upgrades or restores. The first one has no ID.
@@ -112,7 +109,7 @@ type Change struct {
 	Reports map[events.NodeName]Report `json:"reports,omitempty"`
 }
 
-// Options are the parts of a change that agents before Format don't know.
+// Options are the parts of a change that a record before Format lacks.
 type Options struct {
 	Format int `json:"format,omitempty"`
 	// Hold is set while the new data is closed to applications. None of its WAL is archived then.
@@ -126,7 +123,7 @@ type Options struct {
 	Imminent bool `json:"imminent,omitempty"`
 	// Control is a checksum of the new data's control file as it was made. While it is unchanged the data has never run.
 	Control string `json:"control,omitempty"`
-	// Subscriptions is set by agents of an earlier release if the new data may have any. Their command reads it.
+	// Subscriptions is only in stored records. Nothing sets or reads it.
 	Subscriptions bool `json:"subscriptions,omitempty"`
 }
 

@@ -45,7 +45,7 @@ func (r *Record) Stopped(describing map[string]string, timeline events.Timeline,
 func (r *Record) Built(m Made, now time.Time) {
 	c := &r.Change
 	c.To.System, c.Timeline, c.Bytes, c.Result, c.Gap, c.Served = m.System, m.Timeline, m.Bytes, m.Result, m.Gap, true
-	c.Control, c.Subscriptions = m.Control, m.Subscriptions
+	c.Control = m.Control
 	if c.Reuse {
 		c.Fallback = c.wholeStandby()
 		c.Reuse = c.Fallback != "" // S51

@@ -95,12 +95,7 @@ func ofStore(err error) error {
 
 // commit edits the record. It fails if the record has changed since the step was decided.
 func (j *job) commit(ctx context.Context, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
-	return ofStore(Update(ctx, j.Store, j.situation.Record.Serial, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
-		if r.Change.Format < j.change.Format {
-			r.Change.Options = j.change.Options
-		}
-		return edit(r, v, t)
-	}))
+	return ofStore(Update(ctx, j.Store, j.situation.Record.Serial, edit))
 }
 
 func (j *job) update(ctx context.Context, edit func(*cutover.Record)) error {
@@ -160,16 +155,11 @@ func (j *job) remember(context.Context) error {
 	return err
 }
 
-// remind writes the record back to a store that has lost it. It also restores options that an older agent has dropped
-// (S50).
+// remind writes the record back to a store that has lost it (S50).
 func (j *job) remind(ctx context.Context) error {
 	note := j.Note()
 	mine := note.Record
 	return j.commit(ctx, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
-		if r.Serial == mine.Serial {
-			r.Change.Options = mine.Change.Options
-			return nil
-		}
 		*r = mine
 		switch {
 		case mine.Change.Phase == cutover.Building:

@@ -72,18 +72,6 @@ func TestALostRecordIsWrittenBack(t *testing.T) {
 	}
 }
 
-func TestAHoldThatAnOlderAgentHasDroppedIsWrittenBack(t *testing.T) {
-	held, dropped := restoring(cutover.Serving), restoring(cutover.Serving)
-	held.Change.Options = cutover.Options{Format: cutover.Format, Hold: true}
-	dropped.Change.Tell("old", func(r *cutover.Report) { r.Doing = "copying" })
-	m, _ := member(t, dropped, cutover.Note{Record: held, Has: held.Generation})
-	m.agent = serving{}
-	must(t, m.next(t.Context()))
-	if _, got := m.stored(t); !got.Change.Held() || got.Change.Reports["old"].Doing == "" {
-		t.Errorf("the store has %+v", got)
-	}
-}
-
 func TestADecisionVoidsEarlierAttemptsToLead(t *testing.T) {
 	m, _ := member(t, cutover.Record{}, cutover.Note{})
 	before, _ := m.stored(t)
@@ -210,7 +198,7 @@ func TestTheRecordOfD22623aOpensWhole(t *testing.T) {
 	was, err := os.ReadFile(filepath.Join(from.RunDir, noteName))
 	must(t, err)
 	recorded.Whole(t, was, n)
-	if c := n.Record.Change; c.Reports[recorded.SiteName].Format != cutover.HistoryFormat || c.Phase != cutover.Serving {
+	if c := n.Record.Change; c.Reports[recorded.SiteName].Format != 3 || c.Phase != cutover.Serving {
 		t.Errorf("%+v", c)
 	}
 }

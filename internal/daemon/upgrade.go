@@ -135,7 +135,7 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 		case <-d.upgrade:
 		}
 		waiting := d.lock.Waiting()
-		next, err := d.checkInstalled(ctx, a)
+		next, err := d.checkInstalled(ctx)
 		if err == nil {
 			if why := upgradeBlocker(a.Snapshot()); why != "" {
 				err = fmt.Errorf("not now: %s: try again", why)
@@ -171,7 +171,7 @@ func (d *daemon) upgradeAsked(a *agent.Agent) func(context.Context, bool) (api.I
 		case same:
 			found.Settings = settings
 		}
-		if found.Version, err = d.checkInstalled(ctx, a); err != nil || check {
+		if found.Version, err = d.checkInstalled(ctx); err != nil || check {
 			return found, err
 		}
 		if why := upgradeBlocker(a.Snapshot()); why != "" {

@@ -47,28 +47,3 @@ func TestARequestToEndOutlivesTheRunThatHeardIt(t *testing.T) {
 		}
 	}
 }
-
-// The answers are those of former releases.
-func TestABinaryIsAskedAboutTheStoredConfiguration(t *testing.T) {
-	for answer, want := range map[string]string{
-		`error: $3: scope is not defined — name the cluster`:                          "",
-		`notice: $3:2:9: bootstrap.dcs.notes is unknown and ignored`:                  "",
-		`error: $3:2:9: the YAML file expands to more than 50000 values — write it`:   "",
-		`error: $3:2:9: a mapping has more than 1000 keys — is this the right file?`:  "configuration: a mapping has more than 1000 keys",
-		`error: $3:2:9: bootstrap.dcs.slots is not implemented in this release — end`: "configuration: slots is not implemented in this release",
-	} {
-		dir := t.TempDir()
-		program := filepath.Join(dir, "regent")
-		script := "#!/bin/sh\ngrep -q 'dcs: {\"ttl\":30,' \"$3\" && ! grep -q ud83d \"$3\" && echo \"" + answer + "\"\nexit 1\n"
-		if err := os.WriteFile(program, []byte(script), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		err := askAboutStored(t.Context(), program, dir, []byte(`{"ttl":30,"emoji":"\ud83d\ude00"}`)) // YAML has no such escapes
-		if (err == nil) != (want == "") || err != nil && !strings.HasSuffix(err.Error(), want) {
-			t.Errorf("%s: %v", answer, err)
-		}
-		if left, _ := os.ReadDir(dir); len(left) != 1 {
-			t.Errorf("%s: the directory has %v", answer, left)
-		}
-	}
-}

@@ -138,11 +138,10 @@ func (a *assessor) complete() {
 	slices.SortFunc(a.Reports, func(x, y Report) int { return cmp.Compare(x.Member, y.Member) })
 	a.leader = a.report(a.Leader)
 	for _, r := range append(slices.Clone(a.Reports), a.leader) {
-		if a.leader.Answers && len(a.leader.StoreVoters) == 0 { // older agents don't report them
+		if a.leader.Answers && len(a.leader.StoreVoters) == 0 { // the leader may not have asked the store yet
 			a.leader.StoreVoters = r.StoreVoters
 		}
 		if r.Rules.TTL != 0 {
-			r.Rules.CrossSite = cmp.Or(r.Rules.CrossSite, a.Rules.CrossSite) // older agents don't report it
 			a.Rules = r.Rules
 		}
 	}

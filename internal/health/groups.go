@@ -21,18 +21,6 @@ type Group struct {
 	Covers []int `json:"covers"`
 }
 
-// Grouped returns the groups. An older agent sends none, so each of its problems stands alone.
-func (a Assessment) Grouped() []Group {
-	if a.Groups != nil {
-		return a.Groups
-	}
-	groups := make([]Group, len(a.Problems))
-	for i, p := range a.Problems {
-		groups[i] = Group{Problem: p, Covers: []int{i}}
-	}
-	return groups
-}
-
 // IsAt reports whether p is the problem with that index, which may come from another agent and be out of range.
 func (a Assessment) IsAt(index int, p Problem) bool {
 	return index >= 0 && index < len(a.Problems) && a.Problems[index] == p
@@ -53,7 +41,7 @@ func (a Assessment) CauseOf(code Code, member events.NodeName) (Group, bool) {
 
 // Reworded returns a copy in which change has been applied to each problem that is shown.
 func (a Assessment) Reworded(change func(*Problem)) Assessment {
-	a.Groups = slices.Clone(a.Grouped())
+	a.Groups = slices.Clone(a.Groups)
 	for i := range a.Groups {
 		g := &a.Groups[i]
 		g.Effects = slices.Clone(g.Effects)

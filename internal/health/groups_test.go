@@ -215,14 +215,6 @@ func TestGroupsLoseNoProblem(t *testing.T) {
 	}
 }
 
-func TestAnOlderAgentsProblemsStandAlone(t *testing.T) {
-	a, err := ReadAssessment([]byte(`{"severity":"warning","problems":[{"code":"lagging","severity":"warning","title":"b is behind."}]}`))
-	text := strings.Join(a.Lines(func(Problem) bool { return true }), "\n")
-	if err != nil || !strings.Contains(text, "[lagging] b is behind.") {
-		t.Errorf("%s, %v", text, err)
-	}
-}
-
 func TestALostMajorityExplainsOnlySomeErrorsOfTheStore(t *testing.T) {
 	for text, explained := range map[string]bool{
 		"the store has no leader":                                   true,

@@ -12,7 +12,7 @@ type Readiness struct {
 	Checked time.Time `json:"checked,omitzero"`
 	// Findings are what would fail, and what could not be checked.
 	Findings []Finding `json:"findings,omitempty"`
-	// Ages is nil until the server has told them. Older agents leave it out.
+	// Ages is nil until the server has told them.
 	Ages *events.Ages `json:"ages,omitempty"`
 }
 

@@ -23,21 +23,21 @@ type Report struct {
 	TLS *TLSFailure `json:"-"`
 	// Misaddressed is the address at which it was asked, if that is known to be wrong. An assessment sets it.
 	Misaddressed string `json:"-"`
-	// Partial is set for Patroni or an older Regent, which reports only on its PostgreSQL.
+	// Partial is set for Patroni, which reports only on its PostgreSQL.
 	Partial bool `json:"-"`
 
-	// Path is where its cluster has its keys in the DCS. Older agents leave it out.
+	// Path is where its cluster has its keys in the DCS.
 	Path string `json:"dcs_path,omitempty"`
 
 	Phase fsm.Phase `json:"phase"`
 	// Doing is a sentence on what the member is doing. Reason says why.
 	Doing  string `json:"doing"`
 	Reason string `json:"reason"`
-	// Activity is Doing without the remark on who leads. Older agents leave it out.
+	// Activity is Doing without the remark on who leads.
 	Activity string `json:"activity,omitempty"`
 	// Trouble is a problem that the member knows about, and that may not resolve itself.
 	Trouble Trouble `json:"trouble,omitzero"`
-	// Own is why its PostgreSQL doesn't answer, if Trouble is a problem of the cluster. Older agents leave it out.
+	// Own is why its PostgreSQL doesn't answer, if Trouble is a problem of the cluster.
 	Own Trouble `json:"own_trouble,omitzero"`
 	// Standstill is the advice if the member has long made no progress towards a role.
 	Standstill string `json:"standstill,omitempty"`
@@ -45,7 +45,7 @@ type Report struct {
 	Planned    Planned         `json:"planned,omitzero"`
 	PlannedAge time.Duration   `json:"planned_age,omitempty"`
 	LastLeader events.NodeName `json:"last_leader,omitempty"`
-	// Remote is nil for an older Regent.
+	// Remote is nil for Patroni.
 	Remote *Remote `json:"remote,omitempty"`
 	// Unusable is why it can't apply the configuration.
 	Unusable string `json:"unusable,omitempty"`
@@ -81,7 +81,7 @@ type Report struct {
 	// seen not to confirm WAL.
 	LocalCommit bool `json:"local_commit,omitempty"`
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
-	// Capacity is zero for an older Regent.
+	// Capacity is zero for Patroni.
 	Capacity Capacity `json:"capacity,omitzero"`
 	// Unread are a primary's slots without a consumer.
 	Unread []UnreadSlot `json:"unread_slots,omitempty"`
@@ -102,9 +102,9 @@ type Report struct {
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.
 	ArchiveWait time.Duration `json:"archive_wait,omitempty"`
 	Disks       []Disk        `json:"disks,omitempty"`
-	// Certificates is zero if the member uses none, or runs an older Regent.
+	// Certificates is zero if the member uses none, or runs Patroni.
 	Certificates Certificates `json:"certificates,omitzero"`
-	// Poolers is zero for an older Regent.
+	// Poolers is zero for Patroni.
 	Poolers Poolers `json:"poolers,omitzero"`
 	// StoreHeard is how long ago the store last answered it, or 0 if that is not known.
 	StoreHeard time.Duration `json:"store_heard,omitempty"`
@@ -112,7 +112,7 @@ type Report struct {
 	StoreDown []StoreServer `json:"store_down,omitempty"`
 	// StoreVoters is set by the same members, and for the embedded store by the others too.
 	StoreVoters []StoreVoter `json:"store_voters,omitempty"`
-	// Plan is nil if `regent join` has not set up the member, or if it runs an older Regent.
+	// Plan is nil if `regent join` has not set up the member, or if it runs Patroni.
 	Plan *Plan `json:"plan,omitempty"`
 	// Readiness is nil if the member makes no such check.
 	Readiness *Readiness `json:"readiness,omitempty"`
@@ -257,7 +257,7 @@ func needed(pg events.PostgresState) int {
 	}
 }
 
-// ReadReport decodes a member's answer to GET /report. Patroni and older releases take that for a health check.
+// ReadReport decodes a member's answer to GET /report. Patroni takes that for a health check.
 func ReadReport(m events.Member, answer []byte) (Report, error) {
 	var r Report
 	if err := json.Unmarshal(answer, &r); err != nil {
@@ -265,7 +265,7 @@ func ReadReport(m events.Member, answer []byte) (Report, error) {
 	}
 	switch r.Member {
 	case m.Name:
-		return r.withFieldsFromText(), nil
+		return r, nil
 	case "":
 		return readHealthCheck(m, answer)
 	default:

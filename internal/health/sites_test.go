@@ -147,10 +147,6 @@ var layouts = []struct {
 		"survives; survives; survives", "site-missing", "it can't be synchronous"},
 	{"only that standby could take over", "e1 e2 x1", "e1 w1 n1", func(spread) {},
 		"not known; survives; survives", "site-missing", "without a site (x1) are lost too. Nobody"},
-	{"an older primary", "e1 w1 n1", "e1 w1 n1", func(c spread) {
-		c.sync("", "w1")
-		c.of("e1").Key.Site, c.of("e1").StoreVoters, c.of("w1").Rules.CrossSite = "", nil, remoteOnly
-	}, "not known; not known", "site-missing site-store-unknown?", "it is the primary, so synchronous_cross_site: remote_only has no effect"},
 	{"a witness without a site", "e1 w1", "e1 w1 x1", func(spread) {}, "not known; not known", "site-missing", "for the store's voter x1"},
 	{"synchronous mode is off", "e1 w1", "e1 w1 n1", func(c spread) { c.of("e1").Rules.CrossSite = remoteOnly },
 		"survives, may lose commits; survives; survives", "cross-site-ignored", "synchronous_mode is off"},

@@ -76,7 +76,7 @@ func (a Assessment) TellsOutlook() bool {
 // Lines formats the verdict for a terminal, with the groups that show selects by their cause.
 func (a Assessment) Lines(show func(Problem) bool) []string {
 	lines := []string{"Health: " + a.Overall()}
-	for _, g := range a.Grouped() {
+	for _, g := range a.Groups {
 		if show(g.Problem) {
 			lines = append(lines, g.Lines()...)
 		}

@@ -75,7 +75,7 @@ func WraparoundOf(primary events.NodeName, ages events.Ages) []Problem {
 	return a.Problems
 }
 
-// primaryAges returns the primary's ages. Patroni and older agents report none, but a standby has the same IDs. Only the
+// primaryAges returns the primary's ages. Patroni reports none, but a standby has the same IDs. Only the
 // holders are then unknown.
 func (a *assessor) primaryAges() (ages *events.Ages, own bool) {
 	if r := a.leader.Readiness; r != nil && r.Ages != nil {

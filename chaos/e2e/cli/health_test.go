@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -77,8 +78,8 @@ func TestAPlannedChangeRaisesNoAlarm(t *testing.T) {
 
 func (l *live) assessment(n *sandbox.Node) health.Assessment {
 	_, body, err := n.Get(l.Ctx, "/assessment")
-	a, unreadable := health.ReadAssessment(body)
-	if err != nil || unreadable != nil {
+	var a health.Assessment
+	if err != nil || json.Unmarshal(body, &a) != nil {
 		return health.Assessment{Severity: health.Critical}
 	}
 	return a

@@ -197,7 +197,7 @@ func (s *Situation) unreachedStandbys(d time.Duration) []events.NodeName {
 
 // leaderReplaceable reports whether the standbys that this leader has not reached for that long are enough to elect a successor (R
 // + W > N). A standby counts even if it could not commit as a primary. A firewall may refuse its connections while the primary
-// hears nothing (S67), and release 0.4.0 takes over in any case.
+// hears nothing (S67).
 func (s *Situation) leaderReplaceable(d time.Duration) bool {
 	silent := s.unreachedStandbys(d)
 	if len(silent) == 0 || s.Holds == 0 {

@@ -13,7 +13,7 @@ import (
 )
 
 // An address outlives its member, and may be another's by now (S69). So a request names its recipient, and any other Regent
-// refuses it. Patroni and earlier releases ignore that, so the names in a status are compared too.
+// refuses it. Patroni ignores that, so the names in a status are compared too.
 
 // HeaderRecipient has an Identity, in the form of a URL's query. In a refusal it is that of the member that was reached.
 const HeaderRecipient = "Regent-Recipient"

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
@@ -98,9 +97,6 @@ func (s Status) Position() events.LSN {
 // Writes reports whether the member's PostgreSQL answers, and is not in recovery.
 func (s Status) Writes() bool { return s.WAL != nil && s.WAL.Location != nil }
 
-// olderRetrying is in the reason of an older release that is retrying. Those don't send the field.
-const olderRetrying = "after a failed attempt"
-
 // ParseStatus decodes a status. If only some fields have the wrong type, it returns the others with the error.
 func ParseStatus(body []byte) (Status, error) {
 	var doc struct {
@@ -114,7 +110,6 @@ func ParseStatus(body []byte) (Status, error) {
 	if doc.WAL == nil {
 		doc.WAL = doc.NewerWAL
 	}
-	doc.Regent.Retrying = doc.Regent.Retrying || strings.Contains(doc.Regent.Reason, olderRetrying)
 	return doc.Status, err
 }
 

@@ -42,16 +42,3 @@ func TestGetStatusTellsAnUnreadableAnswerFromNone(t *testing.T) {
 		}
 	}
 }
-
-func TestARetryIsKnownByItsFieldOrByTheReasonOfAnOlderRelease(t *testing.T) {
-	for own, want := range map[string]bool{
-		`"retrying": true, "reason": "other words"`:                              true,
-		`"reason": "pausing after a failed attempt: no space"`:                   true,
-		`"reason": "the reinitialization is retried after a failed attempt: no"`: true,
-		`"reason": "an operator asked for a reinitialization"`:                   false,
-	} {
-		if st, err := ParseStatus([]byte(`{"regent": {` + own + `}}`)); err != nil || st.Regent.Retrying != want {
-			t.Errorf("%s: want %t: %v", own, want, err)
-		}
-	}
-}

@@ -20,6 +20,6 @@ func TestStrictModeAddsTheFirstStandbyToTheEstimate(t *testing.T) {
 		}
 	}
 	if text := estimateText(events.UpgradeEstimate{}, events.TransferLink, true, true); text != "" {
-		t.Errorf("a primary of an older release makes no estimate: %s", text)
+		t.Errorf("a primary that could not measure makes no estimate: %s", text)
 	}
 }

@@ -31,7 +31,7 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 		for _, name := range p.Members {
 			r, begun := p.Reports[name]
 			if _, there := c.Find(name); !there || !begun && time.Since(began) > session.ReplyTimeout {
-				return false, session.Fail("%s has not started its checks: its agent is down, or of an older release. Nothing was changed", name)
+				return false, session.Fail("%s has not started its checks: its agent is down. Nothing was changed", name)
 			}
 			if r.Problem != "" {
 				return false, session.Fail("%s: %s. Nothing was changed", name, session.Printable(r.Problem))
@@ -72,10 +72,6 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 
 // planChange completes the change with the members' findings, and prints the plan.
 func planChange(s *session.Session, c session.Cluster, p *cutover.Change) error {
-	if older := p.Older(); p.Hold && len(older) > 0 {
-		return session.Fail("--hold needs this release of Regent on all members, and these have an older one: %s. Nothing was changed",
-			cutover.Names(older))
-	}
 	plan := planUpgrade
 	if p.Kind == cutover.Restore {
 		plan = planRestore
@@ -123,7 +119,7 @@ func prepareFallback(ctx context.Context, s *session.Session, c session.Cluster,
 
 // prepareStop has the primary run a checkpoint while its standbys are still members.
 func prepareStop(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change) error {
-	if p.Former == "" || len(p.Older()) > 0 {
+	if p.Former == "" {
 		return nil
 	}
 	if err := amendProposal(ctx, s, c, p, func(p *cutover.Change) { p.Imminent = true }); err != nil {

@@ -33,7 +33,7 @@ func restoreCommand(a *session.App) *cobra.Command {
 			"A time means what the cluster held at that time, even if it has been restored since. The timeline is chosen\n" +
 			"by the cluster's history, and named before anything stops.\n\n" +
 			"The dynamic configuration is kept. If a member is down and its slot is still retained, check_timeline is\n" +
-			"turned on, so that Patroni or a Regent before 0.2.0 is not promoted with the old data.\n\n" +
+			"turned on, so that Patroni is not promoted with the old data.\n\n" +
 			"The backup is fetched by bootstrap.method, or else by the first of create_replica_methods that has no_leader\n" +
 			"or no_params. A bootstrap.method whose program has createcluster or initdb in its name is skipped.\n" +
 			"A recovery target that the method sets is ignored. The method must fetch a backup from before\n" +
@@ -114,7 +114,7 @@ func readTarget(a *session.App, cmd *cobra.Command, r *events.RestoreOptions) er
 	return nil
 }
 
-// planRestore prints the plan. It refuses a target that the restoring member would ignore.
+// planRestore prints the plan.
 func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) error {
 	r, target := p.Restore, "the end of the archive"
 	if r.By == events.BeforeXID {
@@ -122,20 +122,12 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) error
 	} else if r.By != "" {
 		target = r.By + " '" + r.Target + "'"
 	}
-	if older := p.Reports[p.Primary].Format < cutover.HistoryFormat; older && r.By == events.BeforeXID {
-		return session.Fail("--before-xid needs this release of Regent on %s, which restores: upgrade it, or give --member. Nothing was changed",
-			p.Primary)
-	} else if older && r.Timeline == "" {
-		s.App.Printf("Warning: %s has an older release of Regent, and follows the archive's latest timeline. If the cluster has been "+
-			"restored since the target, give --timeline, or another --member.\n", p.Primary)
-	}
 	s.App.Printf("Restore of cluster %s up to %s:\n  1. All members stop. The outage begins.\n"+
 		"  2. %s restores by the method %s, replays WAL, and serves again.\n", s.Name, target, p.Primary, p.Reports[p.Primary].Findings.Way)
 	planCopies(s, c, p)
 	p.Bytes = p.Reports[p.Primary].Findings.Bytes
 	if away := unguarded(c); len(away) > 0 {
-		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni or an older "+
-			"Regent either.\n",
+		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni either.\n",
 			session.Printable(strings.Join(away, ", ")))
 	}
 	s.App.Println("The cluster loses everything that was written later, and its logical slots. Unlogged tables come back empty. " +

@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"context"
+	"encoding/json"
 	"net/http"
 	"slices"
 
@@ -59,10 +60,10 @@ func askVerdict(ctx context.Context, client *http.Client, api string) health.Ass
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	body, err := survey.Get(ctx, client, api, "/assessment", "")
-	if err != nil {
+	var verdict health.Assessment
+	if err != nil || json.Unmarshal(body, &verdict) != nil {
 		return health.Assessment{}
 	}
-	verdict, _ := health.ReadAssessment(body) // the zero value on an error
 	return verdict
 }
 

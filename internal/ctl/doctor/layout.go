@@ -198,7 +198,7 @@ func (e *exam) failsafeMode() {
 			then("to have both: regent edit-config %s (%s)", setting, price)
 	case lacks >= 0:
 		e.say(Note, "%s has not applied regent.takeover_in_failsafe: the death of the primary's host stops writes for up to %s",
-			e.view.Members[lacks].Name, e.timings.TTL).then("run Regent 0.5.0 or later on all members")
+			e.view.Members[lacks].Name, e.timings.TTL).then("run Regent on all members")
 	}
 }
 

@@ -70,7 +70,7 @@ func (r Report) paragraphs() []paragraph {
 
 // group adds the assessment's groups of several problems to the report. If a part of one is skipped, the rest stand alone.
 func (e *exam) group(r *Report) {
-	for _, g := range e.verdict.Grouped() {
+	for _, g := range e.verdict.Groups {
 		var findings []Finding
 		for _, covered := range g.Covers {
 			if i := slices.IndexFunc(e.problems, func(p health.Problem) bool { return e.verdict.IsAt(covered, p) }); i >= 0 {

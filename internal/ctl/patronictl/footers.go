@@ -89,10 +89,6 @@ func changeFooter(r cutover.Record) string {
 	} else if ch.Open() {
 		text = fmt.Sprintf(" Old data is kept until `regent %s --finish`\n", ch.Kind)
 	}
-	if older := ch.Unheld(); len(older) > 0 {
-		text += fmt.Sprintf(" NOT closed on %s, whose agent is of an older release: stop it, or upgrade it\n",
-			session.Printable(cutover.Names(older)))
-	}
 	if p := r.Proposed; p != nil && p.Fallback != "" {
 		text += fmt.Sprintf(" %s copies its relation files for `regent pg-upgrade`. "+
 			"If that command was killed, run it again with --check to remove the copy\n", p.Fallback)

@@ -110,7 +110,7 @@ func (r *roll) upgradeAgent(ctx context.Context, m session.Member) error {
 	began := time.Now()
 	err := r.retry(ctx, r.timeout, func() (string, error) {
 		switch reply := r.Call(ctx, r.caller, m, http.MethodPost, "upgrade", nil, checkTimeout); reply.Status {
-		case http.StatusOK, http.StatusNotImplemented: // the latter after a downgrade to an older release
+		case http.StatusOK:
 			return "", nil
 		case 0, http.StatusAccepted, http.StatusConflict, http.StatusServiceUnavailable:
 			return "the new binary of " + string(m.Name) + " is not running yet (" + reply.String() + ")", nil

@@ -206,12 +206,11 @@ func rejectionOf(resp *http.Response, router bool) rejection {
 	why := "it answers " + resp.Status
 	switch code := resp.StatusCode; {
 	case router && (code == http.StatusServiceUnavailable || code == http.StatusNotImplemented):
-		return rejection{why: "it is polled, because it runs Patroni or a Regent before 0.5.0, has too many routers, or is in a major " +
-			"upgrade or restore"}
+		return rejection{why: "it is polled, because it runs Patroni, has too many routers, or is in a major upgrade or restore"}
 	case router:
 		return rejection{why, true}
 	case code == http.StatusNotImplemented:
-		return rejection{why: "it runs Patroni or a Regent before 0.2.0" + notPaused}
+		return rejection{why: "it runs Patroni" + notPaused}
 	case code == http.StatusUnauthorized:
 		why += " (see ctl.authentication)"
 	case code == http.StatusForbidden:

@@ -31,7 +31,7 @@ type Notice struct {
 	Host     string          `json:"host,omitempty"`
 	Port     int             `json:"port,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
-	// Started tells one run of the serving postmaster from the next. It is empty before 0.5.0, and if the agent can't log in.
+	// Started tells one run of the serving postmaster from the next. It is empty if the agent can't log in.
 	Started string `json:"started,omitempty"`
 	// Standby is set if the member doesn't lead, its PostgreSQL is up in recovery at Host and Port, and no stop is planned.
 	Standby bool `json:"standby,omitempty"`

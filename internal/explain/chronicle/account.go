@@ -21,7 +21,7 @@ type Account struct {
 	Entries   []Entry    `json:"entries,omitempty"`
 	Sightings []Sighting `json:"sightings,omitempty"`
 	Spans     []Span     `json:"spans,omitempty"`
-	// Blocks and Misses are sorted oldest first too. An older release sends none.
+	// Blocks and Misses are sorted oldest first too.
 	Blocks []Block `json:"blocks,omitempty"`
 	Misses []Miss  `json:"misses,omitempty"`
 	// Cut is set if there were too many entries, and the older ones were left out.
@@ -46,8 +46,7 @@ type Entry struct {
 	Phase fsm.Phase `json:"phase,omitempty"`
 	// Trigger is what made it enter that phase.
 	Trigger fsm.Trigger `json:"trigger,omitempty"`
-	// Succession is set if a promotion begins. Synchronous is set too if that loses no acknowledged commit. An older release
-	// sends only Synchronous.
+	// Succession is set if a promotion begins. Synchronous is set too if that loses no acknowledged commit.
 	Succession  *story.Succession `json:"succession,omitempty"`
 	Synchronous bool              `json:"synchronous,omitempty"`
 	// Hangs is set if the member's health checks begin to fail, and Answers if they no longer do.
@@ -65,7 +64,7 @@ type Entry struct {
 	GivenUp *events.GivenUp        `json:"given_up,omitempty"`
 	// Verdict is the result of comparing the member's timeline history with the leader's.
 	Verdict events.Verdict `json:"verdict,omitempty"`
-	// Compared is the data of that comparison. An older release doesn't say.
+	// Compared is the data of that comparison. Old journals lack it.
 	Compared *Compared `json:"compared,omitempty"`
 	// Replacement is set on the step of an upgrade or restore in which the member became the leader, or applications were
 	// let in.

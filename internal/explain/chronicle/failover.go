@@ -86,7 +86,7 @@ func (h History) explain(o *Outage) {
 	if o.To == "" || o.To == o.From {
 		return
 	}
-	if s == nil { // the successor runs an older release, or its journal doesn't reach back
+	if s == nil { // the successor runs Patroni, or its journal doesn't reach back
 		s = &story.Succession{From: o.From, Planned: left.Phase != ""}
 	}
 	if o.Failover = !s.Planned || isFailure(left); !o.Failover {
@@ -110,7 +110,7 @@ func (h History) explain(o *Outage) {
 	}
 }
 
-// isFailure reports whether a leader left its role because something failed. An older release sends no trigger.
+// isFailure reports whether a leader left its role because something failed.
 func isFailure(left Entry) bool {
 	return !slices.Contains([]fsm.Trigger{"", fsm.SwitchoverAccepted, fsm.ShutdownAsked, fsm.ClusterDemoted}, left.Trigger) &&
 		left.Phase != fsm.Restarting

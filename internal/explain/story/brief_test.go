@@ -32,7 +32,8 @@ func TestASummarySaysEachThingOnce(t *testing.T) {
 	} {
 		c.problem.Severity = health.Warning
 		verdict := health.Assessment{Severity: health.Warning, Headline: "b is the primary. " + c.problem.Title, Leader: "b",
-			Writable: health.Yes, Failover: health.Failover{Successor: "a"}, Problems: []health.Problem{c.problem}}
+			Writable: health.Yes, Failover: health.Failover{Successor: "a"}, Problems: []health.Problem{c.problem},
+			Groups: []health.Group{{Problem: c.problem, Covers: []int{0}}}}
 		text := Answer{Member: "a", Brief: c.brief.Within("a", verdict), Health: &verdict}.summary(time.UTC)
 		for _, words := range c.once {
 			if strings.Count(text, words) != 1 || strings.Contains(text, "Nothing") {

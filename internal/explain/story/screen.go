@@ -85,7 +85,7 @@ func (s *screen) addHealth(a Answer) {
 	verdict := a.Brief.beyond(a.Member, *a.Health)
 	lines := verdict.Lines(func(health.Problem) bool { return false })
 	s.add("", a.Brief.withoutWhat(lines[0]))
-	for _, p := range verdict.Grouped() {
+	for _, p := range verdict.Groups {
 		if p.Severity < health.Warning {
 			continue
 		}

@@ -29,8 +29,10 @@ func TestAnyAnswerFitsOneScreenAndKeepsWhatMatters(t *testing.T) {
 				want = append([]string{"Failover from a to b", "CAUSE", "LOSS", "REMEDY"}, want...)
 			}
 			for i := range problems {
-				a.Health.Problems = append(a.Health.Problems,
-					health.Problem{Severity: health.Warning, Title: fmt.Sprint("TITLE", i), Cause: long("because"), Remedy: long(fmt.Sprint("FIX", i))})
+				p := health.Problem{Severity: health.Warning, Title: fmt.Sprint("TITLE", i), Cause: long("because")}
+				p.Remedy = long(fmt.Sprint("FIX", i))
+				a.Health.Problems = append(a.Health.Problems, p)
+				a.Health.Groups = append(a.Health.Groups, health.Group{Problem: p, Covers: []int{i}})
 			}
 			if problems > 0 {
 				want = append(want[:len(want)-1], "TITLE0", "FIX0")

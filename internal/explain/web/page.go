@@ -180,7 +180,7 @@ func (p page) Headline() headline {
 		h.Class = "moving"
 	}
 	if p.Health.Severity >= health.Warning {
-		worst := p.Health.Grouped()[0]
+		worst := p.Health.Groups[0]
 		h.Also, h.Effects = worst.Also, worst.Effects
 		h.Code, h.Why, h.Do, h.Class = worst.Code, worst.Cause, worst.Remedy, "moving"
 	}
@@ -194,7 +194,7 @@ func (p page) standbyCluster() bool { return p.State.Settings.Standby != nil }
 
 // Further returns the warnings and critical groups after the headline's. Notes are shown on the members' cards.
 func (p page) Further() []health.Group {
-	all := slices.DeleteFunc(slices.Clone(p.Health.Grouped()), func(g health.Group) bool { return g.Severity < health.Warning })
+	all := slices.DeleteFunc(slices.Clone(p.Health.Groups), func(g health.Group) bool { return g.Severity < health.Warning })
 	return all[min(len(all), 1):]
 }
 

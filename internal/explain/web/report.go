@@ -119,7 +119,7 @@ func (r Report) Markdown() string {
 		if r.Health.Severity < health.Critical { // otherwise the summary says it
 			fmt.Fprintf(&b, "%s\n\n", plain(r.Health.Overall()))
 		}
-		for _, g := range r.Health.Grouped() {
+		for _, g := range r.Health.Groups {
 			b.WriteString(item(g.Problem))
 			for _, effect := range g.Effects {
 				b.WriteString("  " + item(effect))

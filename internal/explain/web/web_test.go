@@ -21,6 +21,14 @@ func TestEachPhaseHasItsPlaceAndItsWords(t *testing.T) {
 	}
 }
 
+// grouped gives each problem a group of its own.
+func grouped(a health.Assessment) health.Assessment {
+	for i, p := range a.Problems {
+		a.Groups = append(a.Groups, health.Group{Problem: p, Covers: []int{i}})
+	}
+	return a
+}
+
 func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
 	const odd = "`<img src=x>`"
 	for class, verdict := range map[string]health.Assessment{
@@ -39,7 +47,7 @@ func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
 		a := chronicle.Account{Member: "a", Present: &chronicle.Present{Phase: fsm.Following, Brief: story.Brief{Do: odd}},
 			Entries: []chronicle.Entry{{Time: now, Why: odd}}}
 		patroni := chronicle.Account{Member: "b", Silent: chronicle.ErrNone.Error()}
-		html, err := Page{State: s, Health: verdict}.HTML(chronicle.Merge(now.Add(-time.Hour), now, []chronicle.Account{a, patroni}))
+		html, err := Page{State: s, Health: grouped(verdict)}.HTML(chronicle.Merge(now.Add(-time.Hour), now, []chronicle.Account{a, patroni}))
 		_, body, _ := strings.Cut(string(html), "<main>")
 		if err != nil || !strings.Contains(body, `"banner `+class+`">`+"\n"+`<p class="headline">`+verdict.Headline) ||
 			strings.Contains(string(html), "<img") {
@@ -96,7 +104,7 @@ func TestThePageSaysEachThingOnce(t *testing.T) {
 		for _, name := range []events.NodeName{"a", "b"} {
 			accounts = append(accounts, chronicle.Account{Member: name, Present: &chronicle.Present{Phase: fsm.Following, Brief: c.brief}})
 		}
-		html, err := Page{State: &fsm.State{Self: "a"}, Health: c.verdict}.HTML(chronicle.Merge(now.Add(-time.Hour), now, accounts))
+		html, err := Page{State: &fsm.State{Self: "a"}, Health: grouped(c.verdict)}.HTML(chronicle.Merge(now.Add(-time.Hour), now, accounts))
 		header, body, _ := strings.Cut(string(html), "<main>")
 		for _, words := range c.once {
 			if n := strings.Count(body, words); err != nil || n != 1 {

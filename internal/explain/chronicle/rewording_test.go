@@ -27,26 +27,6 @@ func outagesOf(t *testing.T, replacements ...string) (text string) {
 	return text
 }
 
-func TestAccountsOfOlderReleasesAreUnderstoodByTheirText(t *testing.T) {
-	const ran = `"cause": "an operator ran regent `
-	for _, c := range []struct {
-		replacements []string
-		want         string
-	}{
-		{[]string{ran + `restore"`}, "the cluster went through a restore, 10s, unsure false;"},
-		{[]string{ran + `pg-upgrade"`}, "the cluster went through a major upgrade, 10s, unsure false;"},
-		{[]string{ran + `pg-upgrade --revert"`}, "the major upgrade was reverted, 10s, unsure false;"},
-		{[]string{ran + `restore, which failed and went back: no WAL"`}, "the restore was reverted, 10s, unsure false;"},
-		{[]string{ran + `restore --hold, and then --revert"`}, "the restore was reverted, 10s, unsure true;"},
-		{[]string{ran + `restore --hold", "held": true`, ran + `restore --hold, and then --revert"`},
-			"the restore was reverted, 30s, unsure false;"},
-	} {
-		if got := outagesOf(t, c.replacements...); got != c.want {
-			t.Errorf("%s:\ngot  %s\nwant %s", c.replacements, got, c.want)
-		}
-	}
-}
-
 func TestRewordingACauseChangesNoOutage(t *testing.T) {
 	for _, change := range []cutover.Change{
 		{Kind: cutover.Restore}, {Kind: cutover.Upgrade}, {Kind: cutover.Upgrade, Back: true},
@@ -57,9 +37,9 @@ func TestRewordingACauseChangesNoOutage(t *testing.T) {
 			return outagesOf(t, string(text[1:len(text)-1]))
 		}
 		r := replacementOf(&change)
-		want := outagesOf(t, fmt.Sprintf(`"cause": %q`, r.Cause))
+		want := outages(r)
 		for _, r.Cause = range []string{"other words", "an operator ran regent pg-upgrade --hold, and then --revert"} {
-			if got := outages(r); got != want {
+			if got := outages(r); got != want || got == "" {
 				t.Errorf("%+v:\ngot  %s\nwant %s", r, got, want)
 			}
 		}

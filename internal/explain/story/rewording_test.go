@@ -19,19 +19,6 @@ func givesWay(t *testing.T, answer string) bool {
 	return b.Within("a", health.Assessment{Severity: health.Warning}).Do != b.Do
 }
 
-func TestBriefsOfOlderReleasesAreUnderstoodByTheirText(t *testing.T) {
-	for answer, want := range map[string]bool{
-		`{"do": "Nothing."}`: true,
-		`{"do": "Nothing urgent. Changed settings wait."}`:                                        true,
-		`{"do": "Nothing. PostgreSQL streams again.", "trouble": true, "code": "replay-delayed"}`: true,
-		`{"do": "Wait: it continues by itself."}`:                                                 false,
-	} {
-		if givesWay(t, answer) != want {
-			t.Errorf("%s: want %t", answer, want)
-		}
-	}
-}
-
 func TestRewordingABriefChangesNoOutcome(t *testing.T) {
 	s := &fsm.State{Self: "a", Phase: fsm.Following, Store: fsm.StoreState{View: events.ClusterView{Leader: events.Leader{Name: "b"}}}}
 	s.Postgres.State.Streaming = true
