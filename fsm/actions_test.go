@@ -42,7 +42,8 @@ func allActions() []Action {
 		OpenTarget{Epoch: "e"}, ClaimMove{Config: 1, Lease: "l"}, WithdrawMove{Config: 1}, GrantTarget{TTL: 1},
 		RenewTarget{Lease: "l", Timeout: 1}, CopyTarget{Epoch: "e", Config: 1, Sync: 2}, AcquireTarget{Lease: "l", Config: 1},
 		AskFailsafe{
-			Members: []PeerAddr{{Name: "a", APIURL: "u"}}, TTL: 1, Timeout: 2, ConnURL: "c", APIURL: "u", Slots: []events.SlotAt{{Name: "s", LSN: 1}},
+			Members: []PeerAddr{{Name: "a", APIURL: "u"}}, TTL: 1, Timeout: 2, ConnURL: "c", APIURL: "u",
+			Slots: []events.SlotAt{{Name: "s", LSN: 1}},
 		},
 		WriteFailsafe{Members: []events.FailsafeMember{{Name: "a", APIURL: "u"}}, Version: 1, Lease: "l"},
 		WriteTerm{Term: 1, Version: 2}, RestoreInitialize{SystemID: "1"},

@@ -37,7 +37,8 @@ func TestThePlanOf55181ffOpensWhole(t *testing.T) {
 		has("an application's host", files("clients"), "listen_port = 6544", "default_pool_size = 33", "sample-reports")
 	}
 	hostsGetAll()
-	if said := a.init("shop"); !maps.Equal(before, a.files()) {
+	said := a.init("shop")
+	if !maps.Equal(before, a.files()) {
 		t.Errorf("a run without options has changed something: %s", said)
 	}
 
