@@ -150,7 +150,7 @@ func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) res
 // handleSignalsWhileSuspended sends keepalives to the service manager and handles signals, until one asks for a
 // shutdown.
 func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan os.Signal) {
-	notifier, _ := systemd.New(d.environ) // run logs this error
+	notifier, _ := systemd.New() // run logs this error
 	for {
 		_ = notifier.Send("READY=1", "WATCHDOG=1", "STATUS="+errSuspended.Error())
 		select {

@@ -313,7 +313,7 @@ func (d *daemon) credentials() (username, password string) {
 
 // run runs the parts until the agent ends, in the order of the table in docs/dev/ARCHITECTURE.md.
 func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agent, error) {
-	notifier, err := systemd.New(d.environ)
+	notifier, err := systemd.New()
 	if err != nil {
 		d.log.Warn("cannot send the agent's status to the service manager", "err", err)
 	}

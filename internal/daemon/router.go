@@ -72,7 +72,7 @@ func RunRouter(ctx context.Context, path, version string) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { r.Run(ctx) })
-	notifier, err := systemd.New(os.Environ())
+	notifier, err := systemd.New()
 	if err == nil {
 		err = notifier.Send("READY=1")
 	}

@@ -58,10 +58,19 @@ func (m *manager) wants(want string) {
 	}
 }
 
+// newWith calls New with only these of the service manager's variables.
+func newWith(t *testing.T, env ...string) (*Notifier, error) {
+	for _, variable := range append([]string{"NOTIFY_SOCKET=", "WATCHDOG_USEC=", "WATCHDOG_PID="}, env...) {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+	return New()
+}
+
 func TestBothKindsOfSockets(t *testing.T) {
 	for _, name := range []string{filepath.Join(t.TempDir(), "n"), fmt.Sprintf("@regent-test-%d", os.Getpid())} {
 		m := listen(t, name)
-		n, err := New([]string{"NOTIFY_SOCKET=/elsewhere", "NOTIFY_SOCKET=" + name})
+		n, err := newWith(t, "NOTIFY_SOCKET="+name)
 		if err != nil || !n.Listening() || n.Watchdog != 0 {
 			t.Fatalf("%s: %+v, %v", name, n, err)
 		}
@@ -82,14 +91,13 @@ func TestEnvironment(t *testing.T) {
 	}{
 		{nil, false, 0, false},
 		{[]string{"WATCHDOG_USEC=1000"}, false, 0, false},
-		{[]string{"NOTIFY_SOCKET=relative"}, false, 0, true},
 		{[]string{sock, "WATCHDOG_USEC=30000000"}, true, 30 * time.Second, false},
 		{[]string{sock, "WATCHDOG_USEC=30000000", fmt.Sprintf("WATCHDOG_PID=%d", os.Getpid())}, true, 30 * time.Second, false},
 		{[]string{sock, "WATCHDOG_USEC=30000000", "WATCHDOG_PID=1"}, true, 0, false},
 		{[]string{sock, "WATCHDOG_USEC=soon"}, true, 0, true},
 		{[]string{sock, "WATCHDOG_USEC=-1"}, true, 0, true},
 	} {
-		n, err := New(c.env)
+		n, err := newWith(t, c.env...)
 		if n.Listening() != c.listens || n.Watchdog != c.watchdog || (err != nil) != c.fails {
 			t.Errorf("%v: %+v, %v", c.env, n, err)
 		}
@@ -101,7 +109,7 @@ func TestNobodyListeningIsNoErrorAndADeadSocketIsOne(t *testing.T) {
 	if err := n.Send("READY=1"); err != nil {
 		t.Error(err)
 	}
-	dead, err := New([]string{"NOTIFY_SOCKET=" + filepath.Join(t.TempDir(), "gone")})
+	dead, err := newWith(t, "NOTIFY_SOCKET="+filepath.Join(t.TempDir(), "gone"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -118,7 +126,7 @@ func TestNobodyListeningIsNoErrorAndADeadSocketIsOne(t *testing.T) {
 func TestFullSocketDoesNotHoldUpTheLoop(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "n")
 	listen(t, name)
-	n, err := New([]string{"NOTIFY_SOCKET=" + name})
+	n, err := newWith(t, "NOTIFY_SOCKET="+name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -140,7 +148,7 @@ func service(t *testing.T, env ...string) (*Service, *manager) {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "n")
 	m := listen(t, name)
-	n, err := New(append(env, "NOTIFY_SOCKET="+name))
+	n, err := newWith(t, append(env, "NOTIFY_SOCKET="+name)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +217,7 @@ func TestWaitingIsReady(t *testing.T) {
 // Without READY=1 the service manager would end a healthy agent when the time for its start is over.
 func TestWhatCouldNotBeSentGoesWithTheNextDatagram(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "n")
-	n, err := New([]string{"NOTIFY_SOCKET=" + name})
+	n, err := newWith(t, "NOTIFY_SOCKET="+name)
 	if err != nil {
 		t.Fatal(err)
 	}
