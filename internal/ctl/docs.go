@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/config"
@@ -138,19 +137,14 @@ func anchor(heading string) string {
 }
 
 func writeOptions(b *strings.Builder, heading, level string, c *cobra.Command) {
-	flags := pflag.NewFlagSet("shown", pflag.ContinueOnError)
-	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden && f.Name != "help" && f.Name != "version" {
-			flags.AddFlag(f)
-		}
-	})
-	if !flags.HasFlags() {
+	options := optionsOf(c, "help", "version")
+	if options == "" {
 		return
 	}
 	if heading != "" {
 		b.WriteString("\n" + level + " " + heading + "\n")
 	}
-	b.WriteString("\n```\n" + flags.FlagUsages() + "```\n")
+	b.WriteString("\n```\n" + options + "```\n")
 }
 
 func writeExamples(b *strings.Builder, c *cobra.Command) {

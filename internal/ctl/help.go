@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // tasks are the headings of `regent --help`, with their commands, the most used first.
@@ -47,6 +48,21 @@ func sectionsOf(cmd *cobra.Command) (sections []helpSection) {
 	return slices.DeleteFunc(sections, func(s helpSection) bool { return len(s.Commands) == 0 })
 }
 
+// optionsOf describes a command's own options, except those with the names in without.
+func optionsOf(cmd *cobra.Command, without ...string) string {
+	var shown pflag.FlagSet
+	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		flag := *f
+		if f.Value.Type() == "bool" {
+			flag.Value = struct{ pflag.Value }{f.Value} // without IsBoolFlag, pflag does not print [=true|false] after a switch
+		}
+		if !slices.Contains(without, f.Name) {
+			shown.AddFlag(&flag)
+		}
+	})
+	return shown.FlagUsages()
+}
+
 // usage prints how a command is called: its subcommands, options and examples.
 func usage(cmd *cobra.Command) error {
 	var b strings.Builder
@@ -60,7 +76,7 @@ func usage(cmd *cobra.Command) error {
 		}
 	}
 	if cmd.HasAvailableLocalFlags() {
-		fmt.Fprintf(&b, "\nOptions:\n%s\n", strings.TrimRight(cmd.LocalFlags().FlagUsages(), " \n"))
+		fmt.Fprintf(&b, "\nOptions:\n%s\n", strings.TrimRight(optionsOf(cmd), " \n"))
 	}
 	if cmd.HasExample() {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)

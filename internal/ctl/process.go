@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/config/stores"
@@ -28,7 +28,7 @@ func ProcessEnv(version string, in, out, errs *os.File) session.Env {
 		Environ:    os.Environ(),
 		Home:       home,
 		MemberFile: "/etc/regent/patroni.yml",
-		Terminal:   isTerminal(out),
+		Terminal:   term.IsTerminal(int(out.Fd())),
 		Columns:    columnsOf,
 		Now:        time.Now,
 		Open:       stores.Connect,
@@ -51,16 +51,9 @@ func columnsOf(w io.Writer) int {
 	if !isFile {
 		return 0
 	}
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	columns, _, err := term.GetSize(int(f.Fd()))
 	if err != nil {
 		return 0
 	}
-	return cmp.Or(int(size.Col), 80) // a serial console may not know
-}
-
-// isTerminal reports whether f is a character device. That is accurate enough, because it only decides on things like
-// clearing the screen.
-func isTerminal(f *os.File) bool {
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return cmp.Or(columns, 80) // a serial console may not know
 }

@@ -64,7 +64,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 		return nil
 	}
 	if !o.quiet {
-		showDiff(ctx, s.App, unifiedDiff(now, after), !o.force)
+		showDiff(ctx, s.App, now, after, !o.force)
 	}
 	if (o.apply == "-" || o.replace == "-") && !o.force {
 		s.App.Println("Use --force option to apply changes")

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -13,7 +12,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sys/unix"
+	"golang.org/x/term"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/apply"
@@ -74,7 +73,7 @@ func applyCommand(a *session.App) *cobra.Command {
 
 func dialer(a *session.App) apply.Dialer {
 	ssh := &remote.Dialer{Environ: a.Env.Environ}
-	if isTerminal(a.Env.In) {
+	if in, isFile := a.Env.In.(*os.File); isFile && term.IsTerminal(int(in.Fd())) {
 		ssh.AskSecret = func(ctx context.Context, prompt string) (string, error) {
 			answer, _, err := a.AskSecret(ctx, prompt)
 			return answer, err
@@ -83,15 +82,6 @@ func dialer(a *session.App) apply.Dialer {
 	return apply.Dialer{Prompts: ssh.AskSecret != nil, Dial: func(ctx context.Context, destination, user string) (apply.Conn, error) {
 		return ssh.Dial(ctx, destination, user)
 	}}
-}
-
-func isTerminal(in io.Reader) bool {
-	file, is := in.(*os.File)
-	if !is {
-		return false
-	}
-	_, err := unix.IoctlGetTermios(int(file.Fd()), unix.TCGETS)
-	return err == nil
 }
 
 // hostCommand is what apply starts on each host.

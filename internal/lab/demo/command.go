@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/term"
+
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -81,6 +83,5 @@ func runUntilSignal(ctx context.Context, base *sandbox.Base, o Options) error {
 
 // supportsColor reports whether f is a terminal and the user hasn't turned colors off.
 func supportsColor(f *os.File) bool {
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
+	return term.IsTerminal(int(f.Fd())) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb"
 }
