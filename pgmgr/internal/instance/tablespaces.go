@@ -78,14 +78,8 @@ func TablespacesOf(dataDir string) []string {
 	return found
 }
 
-// OthersTablespaces returns the resolved tablespace locations of other servers that run on this host. The upstream may
-// be one of them.
-func OthersTablespaces(c spec.Config) []string {
-	found, _ := FindOthersTablespaces(c)
-	return found
-}
-
-// FindOthersTablespaces is OthersTablespaces for a caller that deletes or moves files. After an error, any location may be in use.
+// FindOthersTablespaces returns the resolved tablespace locations of other servers that run on this host. The upstream may
+// be one of them. After an error, any location may be in use.
 func FindOthersTablespaces(c spec.Config) (found []string, err error) {
 	seen := map[string]bool{disk.RealPath(c.DataDir): true}
 	dirs, err := pgproc.WorkingDirs()

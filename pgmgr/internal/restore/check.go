@@ -138,7 +138,10 @@ func CheckRoom(c spec.Config, plan RestorePlan, f *events.Findings, restores boo
 
 // CheckLocations finds the tablespace locations that pgBackRest would refuse.
 func CheckLocations(c spec.Config, plan RestorePlan, f *events.Findings) {
-	others := instance.OthersTablespaces(c)
+	others, err := instance.FindOthersTablespaces(c)
+	if err != nil && len(plan.Locations) > 0 {
+		f.Refuse("cannot tell whether another server on this host uses the backup's tablespace locations: %v", err)
+	}
 	for _, dir := range plan.Locations {
 		own := slices.ContainsFunc(retained.ExternalDirs(c), func(o retained.ExternalDir) bool { return o.Place == disk.RealPath(dir) }) ||
 			spec.Within(dir, c.DataDir)

@@ -219,12 +219,15 @@ func unusedName(path string) string {
 func (m *Manager) evict(cfg spec.Config, o ExternalDir, generation string) error {
 	found := false
 	err := o.Each(func(string) error { found = true; return nil })
+	others, unknown := instance.FindOthersTablespaces(cfg)
 	switch {
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	case !found:
 		return nil
-	case slices.Contains(instance.OthersTablespaces(cfg), o.Place):
+	case unknown != nil:
+		return unknown
+	case slices.Contains(others, o.Place):
 		return fmt.Errorf("%s is used by another server on this host now", o.Place)
 	}
 	retainedDir, beside := cfg.RetainedDir(generation), o.Place+spec.RetainedSuffix(generation)

@@ -107,9 +107,13 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 	if err := m.labelData(ctx, cfg); err != nil {
 		return err
 	}
+	others, err := instance.FindOthersTablespaces(cfg)
+	if err != nil {
+		return err
+	}
 	move := moveNote{End: end}
 	for _, o := range ExternalDirs(cfg) {
-		if strings.HasSuffix(o.Place, end) || slices.Contains(instance.OthersTablespaces(cfg), o.Place) {
+		if strings.HasSuffix(o.Place, end) || slices.Contains(others, o.Place) {
 			continue
 		}
 		if o.Prefix == "" { // a new copy should have its WAL there too
@@ -230,8 +234,8 @@ func (m *Manager) ClearShelves() error {
 // RemoveRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the
 // unfinished result of an upgrade, which alone has files in external directories that are not its own.
 func (f fileOps) RemoveRetained(c spec.Config, draft bool) error {
-	if pids := instance.ServerPIDs(c.DataDir); len(pids) > 0 {
-		return fmt.Errorf("processes are running in %s: %v", c.DataDir, pids)
+	if err := instance.NoServerIn(c.DataDir); err != nil {
+		return err
 	}
 	name := strings.TrimSuffix(c.DataDir, spec.RemovedEnd)
 	gone, at := spec.Config{DataDir: name + spec.RemovedEnd}, strings.LastIndex(name, spec.RetainedInfix)
