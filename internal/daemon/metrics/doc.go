@@ -5,7 +5,7 @@
 //	                             ▼
 //	GET /metrics ─────────────▶ Page: Patroni's names first (package api), then Regent's
 //
-// Prometheus's client library keeps and prints the histograms. Page writes the other lines itself, because scripts read
-// Patroni's: the library would sort their labels, and print a WAL position as 5.0331648e+07.
-// There are no globals; a Meter belongs to one agent.
+// The format is written here rather than by Prometheus's client library: a few dozen values
+// don't need a registry, and the library would bring protocol buffers into an agent that is
+// to stay small. There are no globals; a Meter belongs to one agent.
 package metrics

@@ -1,11 +1,12 @@
 package metrics
 
 import (
+	"cmp"
+	"maps"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
@@ -16,36 +17,40 @@ import (
 // Meter holds one agent's counters. It is safe for concurrent use and never blocks for
 // longer than a page takes to print.
 type Meter struct {
-	version   string
-	journal   *journal.Journal
-	decisions prometheus.Histogram
-	trips     *prometheus.HistogramVec
+	version string
+	journal *journal.Journal
 
-	mu     sync.Mutex // guards outage
-	outage outage
+	mu        sync.Mutex // guards all below
+	decisions *distribution
+	trips     map[trip]*distribution
+	outage    outage
 }
 
 // New returns a meter of an agent of that version, which writes that journal; nil
 // leaves the journal's figures out.
 func New(version string, j *journal.Journal) *Meter {
-	return &Meter{
-		version: version, journal: j,
-		decisions: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "regent_decision_seconds", Help: "Time from an event's arrival until it was journaled, decided and acted on.",
-			Buckets: []float64{0.00005, 0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.05, 0.25, 1},
-		}),
-		trips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "regent_store_round_trip_seconds", Help: "Calls to the store by operation and outcome (done, refused, unavailable, unknown).",
-			Buckets: []float64{0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5},
-		}, []string{"op", "class"}),
+	return &Meter{version: version, journal: j, decisions: newDistribution(decisionBounds()), trips: map[trip]*distribution{}}
+}
+
+func decisionBounds() []time.Duration {
+	return []time.Duration{
+		50 * time.Microsecond, 100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond, time.Millisecond,
+		2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 50 * time.Millisecond, 250 * time.Millisecond, time.Second,
+	}
+}
+
+func tripBounds() []time.Duration {
+	return []time.Duration{
+		500 * time.Microsecond, time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond,
+		25 * time.Millisecond, 50 * time.Millisecond, 100 * time.Millisecond, 250 * time.Millisecond, time.Second, 5 * time.Second,
 	}
 }
 
 // Stepped records the state after a step of the loop, and the time since the event arrived.
 func (m *Meter) Stepped(s *fsm.State, took time.Duration) {
-	m.decisions.Observe(took.Seconds())
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	m.decisions.add(took)
 	m.outage.see(s)
 }
 
@@ -54,6 +59,17 @@ func (m *Meter) Recall(told Outages) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.outage.recall(told)
+}
+
+func (m *Meter) tripped(t trip, took time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	d := m.trips[t]
+	if d == nil {
+		d = newDistribution(tripBounds())
+		m.trips[t] = d
+	}
+	d.add(took)
 }
 
 // Write adds Regent's own metrics to a page, for an agent in state s at now.
@@ -80,9 +96,12 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 	p.Add(Gauge, "regent_goroutines", "Goroutines of the agent.", Whole(uint64(runtime.NumGoroutine())))
 
 	m.mu.Lock()
+	defer m.mu.Unlock()
 	m.outage.write(p)
-	m.mu.Unlock()
-	p.collect(m.decisions, m.trips)
+	const decisions = "regent_decision_seconds"
+	p.Family(histogram, decisions, "Time from an event's arrival until it was journaled, decided and acted on.")
+	m.decisions.write(p, decisions)
+	m.writeTrips(p)
 }
 
 func (m *Meter) writeJournal(p *Page, s *fsm.State) {
@@ -94,4 +113,17 @@ func (m *Meter) writeJournal(p *Page, s *fsm.State) {
 	p.Add(Gauge, "regent_journal_bytes", "Size of the journal on disk.", Whole(uint64(max(st.Bytes, 0))))
 	p.Add(Counter, "regent_journal_records_total", "Number of the journal's last record.", Whole(st.Records))
 	p.Add(Gauge, "regent_journal_epoch", "Epoch of the journal, which increases after each gap.", Whole(st.Epoch))
+}
+
+func (m *Meter) writeTrips(p *Page) {
+	if len(m.trips) == 0 {
+		return
+	}
+	const name = "regent_store_round_trip_seconds"
+	p.Family(histogram, name, "Calls to the store by operation and outcome (done, refused, unavailable, unknown).")
+	for _, t := range slices.SortedFunc(maps.Keys(m.trips), func(a, b trip) int {
+		return cmp.Or(cmp.Compare(a.op, b.op), cmp.Compare(a.class, b.class))
+	}) {
+		m.trips[t].write(p, name, Label{"op", t.op}, Label{"class", string(t.class)})
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"regexp"
 	"sync"
 	"testing"
@@ -42,9 +41,6 @@ func page(t *testing.T, m *Meter, s *fsm.State, now events.Instant) map[string]*
 
 const common = `scope="a\"b\\c",name="pg\n00"`
 
-// sorted is common as the histograms have it.
-const sorted = `name="pg\n00",scope="a\"b\\c"`
-
 func (f *family) value(t *testing.T, key string) float64 {
 	t.Helper()
 	v, ok := f.samples[key]
@@ -81,7 +77,7 @@ func TestRoundTripsAreToldApartByOperationAndClass(t *testing.T) {
 		_, _ = s.View(ctx, dcs.Local)
 		f := page(t, m, &fsm.State{}, 0)["regent_store_round_trip_seconds"]
 		for _, op := range []string{"renew", "commit", "grant", "revoke", "view"} {
-			key := fmt.Sprintf(`regent_store_round_trip_seconds_count{class="%s",name="pg\n00",op="%s",scope="a\"b\\c"}`, class, op)
+			key := fmt.Sprintf(`regent_store_round_trip_seconds_count{%s,op="%s",class="%s"}`, common, op, class)
 			if v := f.value(t, key); v != 1 {
 				t.Errorf("%s: %v", key, v)
 			}
@@ -95,12 +91,12 @@ func TestDecisionsAreCountedWhereTheyBelong(t *testing.T) {
 		m.Stepped(&fsm.State{}, took)
 	}
 	f := page(t, m, &fsm.State{}, 0)["regent_decision_seconds"]
-	for le, want := range map[string]float64{"5e-05": 1, "0.001": 2, "0.0025": 3, "1": 3, "+Inf": 4} {
-		if v := f.value(t, fmt.Sprintf(`regent_decision_seconds_bucket{%s,le="%s"}`, sorted, le)); v != want {
+	for le, want := range map[string]float64{"0.00005": 1, "0.001": 2, "0.0025": 3, "1": 3, "+Inf": 4} {
+		if v := f.value(t, fmt.Sprintf(`regent_decision_seconds_bucket{%s,le="%s"}`, common, le)); v != want {
 			t.Errorf("le %s: %v, want %v", le, v, want)
 		}
 	}
-	if v := f.value(t, "regent_decision_seconds_sum{"+sorted+"}"); math.Abs(v-60.002020001) > 1e-12 {
+	if v := f.value(t, "regent_decision_seconds_sum{"+common+"}"); v != 60.002020001 {
 		t.Error(v)
 	}
 }
@@ -198,7 +194,7 @@ func TestMeterTakesConcurrentScrapes(t *testing.T) {
 	}
 	all.Wait()
 	f := page(t, m, &fsm.State{}, 0)["regent_decision_seconds"]
-	if v := f.value(t, "regent_decision_seconds_count{"+sorted+"}"); v != 800 {
+	if v := f.value(t, "regent_decision_seconds_count{"+common+"}"); v != 800 {
 		t.Error(v)
 	}
 }

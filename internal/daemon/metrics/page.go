@@ -1,13 +1,9 @@
 package metrics
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/common/expfmt"
 )
 
 // ContentType of a Page. It is what Patroni answers, and Prometheus takes it for its text
@@ -19,8 +15,9 @@ type Kind string
 
 // The kinds that are used here.
 const (
-	Gauge   Kind = "gauge"
-	Counter Kind = "counter"
+	Gauge     Kind = "gauge"
+	Counter   Kind = "counter"
+	histogram Kind = "histogram"
 )
 
 // Label of a sample.
@@ -28,12 +25,12 @@ type Label struct{ Name, Value string }
 
 // Page is one answer to GET /metrics. Families appear in the order in which they are added.
 type Page struct {
-	labels []Label // of every sample
+	labels string // of every sample, without braces
 	out    strings.Builder
 }
 
 // NewPage returns an empty page whose samples all carry the labels.
-func NewPage(labels ...Label) *Page { return &Page{labels: labels} }
+func NewPage(labels ...Label) *Page { return &Page{labels: join(labels)} }
 
 // Bytes is the page so far.
 func (p *Page) Bytes() []byte { return []byte(p.out.String()) }
@@ -56,20 +53,11 @@ func (p *Page) Family(kind Kind, name, help string, notes ...string) {
 
 // Sample writes one value. It keeps a trailing space in the name, which one version of Patroni has.
 func (p *Page) Sample(name, value string, labels ...Label) {
-	p.out.WriteString(name + "{" + join(slices.Concat(p.labels, labels)) + "} " + value + "\n")
-}
-
-// collect writes the library's metrics, in its format.
-func (p *Page) collect(all ...prometheus.Collector) {
-	registry, labels := prometheus.NewRegistry(), prometheus.Labels{}
-	for _, l := range p.labels {
-		labels[l.Name] = strings.ToValidUTF8(l.Value, "?")
+	all := p.labels
+	if own := join(labels); own != "" {
+		all += "," + own
 	}
-	prometheus.WrapRegistererWith(labels, registry).MustRegister(all...)
-	families, _ := registry.Gather() // only inconsistent metrics fail
-	for _, f := range families {
-		_, _ = expfmt.MetricFamilyToText(&p.out, f) // the same
-	}
+	p.out.WriteString(name + "{" + all + "} " + value + "\n")
 }
 
 var (

@@ -18,8 +18,14 @@ type metered struct {
 	m *Meter
 }
 
+// trip holds the labels of a round trip.
+type trip struct {
+	op    string
+	class events.Class
+}
+
 func (s *metered) count(op string, began time.Time, err error) {
-	s.m.trips.WithLabelValues(op, string(dcs.ClassOf(err))).Observe(time.Since(began).Seconds())
+	s.m.tripped(trip{op, dcs.ClassOf(err)}, time.Since(began))
 }
 
 // View counts linearizable views only; a local one doesn't leave the process.
