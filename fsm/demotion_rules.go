@@ -126,6 +126,7 @@ func giveUpRules() []rule {
 				}
 			},
 		},
+		archiverRule("", (*effects).release),
 		{
 			id: "last-processes", when: func(s *State) (bool, string) {
 				releases := s.Demote.Stage == demoteRelease && s.stopAllowsRelease()

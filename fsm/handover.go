@@ -82,11 +82,11 @@ func (s *State) expectedLoss() string {
 }
 
 // stopAllowsRelease reports whether the server has stopped far enough for the leader key to go (S1). After the shutdown checkpoint
-// that is so once a candidate has all WAL, because the archiver may stay for as long as its command hangs. Until then the
-// walsenders are still needed, and a race would end their streams.
+// that is so once a candidate has all WAL, or the walsenders send no more, because the archiver may stay for as long as its
+// command hangs. Until then a race would end their streams.
 func (s *State) stopAllowsRelease() bool {
-	candidateHasAll := s.Demote.Shut && s.Demote.To != ""
-	return !s.doing(Stop{}) || s.Demote.Killed || candidateHasAll
+	sentAll := s.Demote.Shut && (s.Demote.To != "" || s.archiverHangs())
+	return !s.doing(Stop{}) || s.Demote.Killed || sentAll
 }
 
 // moveKey hands the leader key to the candidate's lease. A Patroni can't take it that way, so for a Patroni the key is

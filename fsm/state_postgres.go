@@ -222,7 +222,7 @@ type Postgres struct {
 	Served int `json:"served,omitempty"`
 	// Led is the timeline on which the server last answered as a primary.
 	Led events.Timeline `json:"led,omitempty"`
-	// Lingers is since when a primary that was stopped from outside has kept running after its shutdown checkpoint, or 0.
+	// Lingers is since when a primary that is being stopped has kept running after its shutdown checkpoint, or 0.
 	Lingers events.Instant `json:"lingers,omitempty"`
 	// Silent is since when the server has been seen to hang, or 0.
 	Silent events.Instant `json:"silent,omitempty"`

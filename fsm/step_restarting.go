@@ -14,6 +14,7 @@ func restartingRules() []rule {
 		return (s.Restart.Stage == restartStarted || s.Restart.Stage == restartStopFailed) && !s.observationOutdated()
 	}
 	return append(rules,
+		archiverRule(PrimaryStalled, (*effects).leaveToArchiver),
 		rule{
 			id: "primary-up", trigger: Restarted,
 			when: func(s *State) (bool, string) {

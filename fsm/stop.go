@@ -52,5 +52,35 @@ func (s *State) Unkillable() bool {
 	return s.Now > s.stopOverdue(s.Demote.Mode, s.Demote.HandOff)
 }
 
+// archiverHangsAt returns when a stop has made no progress for regent.stop_wait after its shutdown checkpoint. The walsenders are
+// of no more use then. Only the archiver keeps the server alive, and no stop kills that in the middle of a file.
+func (s *State) archiverHangsAt() events.Instant {
+	return max(s.Postgres.Lingers, s.Postgres.Advanced).Add(s.Settings.StopWait)
+}
+
+func (s *State) archiverHangs() bool {
+	return s.Postgres.Lingers != 0 && s.doing(Stop{}) && s.Now >= s.archiverHangsAt()
+}
+
+// archiverRule gives up the leader lock of a member that has kept it to start its primary again, and cannot (S1).
+func archiverRule(trigger Trigger, do func(*effects)) rule {
+	return rule{
+		id: "archiver-hangs", trigger: trigger, do: do,
+		only: func(s *State) bool {
+			keeps := !s.stepsDown() || s.Demote.Stage == demoteDone && s.Demote.Shut && !s.Demote.Expire
+			return s.archiverHangs() && keeps && s.holdsLock() && !s.inStandbyCluster()
+		},
+		when: func(s *State) (bool, string) {
+			const why = "PostgreSQL has shut down, and cannot start again until archive_command ends"
+			return reasonFor(s.hasCandidate() && !s.Settings.Pause, why, why+"; no replica can take over, or maintenance mode is on")
+		},
+	}
+}
+
+// leaveToArchiver turns a restart into a demotion that loses nothing (S34).
+func (e *effects) leaveToArchiver() {
+	e.beginDemotion(DemoteWork{Why: "archive_command hangs", Mode: "fast", Offer: true, Planned: true})
+}
+
 // stopStandby stops a standby before it is rewound, replaced, or started with another upstream.
 func (e *effects) stopStandby() { e.operate(Stop{Mode: "fast", Patience: 5 * time.Second}) }

@@ -93,7 +93,7 @@ func Table() []Edge {
 		{StartTimedOut, []Phase{Joining, Leading, Reviving, Restarting}, Demoting,
 			"The primary did not come up, or did not answer, within primary_start_timeout, and a replica can take over."},
 		{PrimaryStalled, []Phase{Promoting, Leading, Reviving, Restarting}, Demoting,
-			"A volume of the primary hangs, or it takes no new session, for regent.stall_timeout, and a replica can take over."},
+			"A volume of the primary hangs, it takes no new session, or archive_command holds up its restart, and a replica can take over."},
 		{StartFailed, []Phase{Reviving}, Demoting,
 			"The primary has exited at each start (for example on a full disk). A replica can take over, or the data has to be promoted."},
 		{PrimaryCutOff, []Phase{Leading}, Demoting,

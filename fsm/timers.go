@@ -91,7 +91,7 @@ func (s *State) deadlines() []SetTimer {
 		d = append(d, SetTimer{"keeper", s.Keeper.Sent})
 	}
 	if s.Postgres.Lingers != 0 {
-		d = append(d, SetTimer{"lingering", s.Postgres.Lingers.Add(lingerLimit)})
+		d = append(d, SetTimer{"lingering", s.Postgres.Lingers.Add(lingerLimit)}, SetTimer{"archiver", s.archiverHangsAt()})
 	}
 	if s.Phase == Reviving {
 		d = append(d, SetTimer{TimerStartTimeout, s.Revive.Deadline})

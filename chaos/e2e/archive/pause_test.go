@@ -28,13 +28,13 @@ func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
 	testset.OnlyAll(t)
 	const pause = 18 * time.Second // longer than a shutdown may go without progress
 	for _, tc := range []struct {
-		name      string
-		command   func(a *archive) []string // nil: the agent is stopped
-		handsOver bool
+		name    string
+		command func(a *archive) []string // nil: the agent is stopped
+		fails   bool
 	}{
-		{"a switchover", func(*archive) []string { return []string{"switchover", "--force"} }, true},
-		{"a restart", func(a *archive) []string { return []string{"restart", "demo", a.Leader.Name(), "--force"} }, false},
-		{"a stop of the agent", nil, true},
+		{"a switchover", func(*archive) []string { return []string{"switchover", "--force"} }, false},
+		{"a restart", func(a *archive) []string { return []string{"restart", "demo", a.Leader.Name(), "--force"} }, true},
+		{"a stop of the agent", nil, false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			a := archived(t, inPlace, false, sandbox.Options{Nodes: 2, Witnesses: 1})
@@ -49,16 +49,14 @@ func TestAnArchiveCommandThatPausesInAFileIsNotKilled(t *testing.T) {
 				go func() { stopped <- former.StopAgent(a.Ctx) }()
 			} else {
 				asked, args := *a.cluster, tc.command(a)
-				go func() { out, err := asked.regent(args...); stopped <- holds(err == nil, out) }()
+				go func() { out, err := asked.regent(args...); stopped <- holds((err != nil) == tc.fails, out) }()
 			}
 			a.Eventually("the shutdown begins", func() error {
 				return holds(strings.Contains(a.ServerLog(former)[before:], "received fast shutdown request"), "it has not")
 			})
 			began := time.Now()
-			if tc.handsOver {
-				a.failsOver()
-				a.write(1)
-			}
+			a.failsOver()
+			a.write(1)
 			a.Eventually("the pause is over", func() error { return holds(time.Since(began) > pause, "it is not") })
 			if strings.Contains(a.ServerLog(former)[before:], "immediate shutdown") {
 				t.Error("the shutdown was forced")

@@ -23,7 +23,7 @@ func (a *Agent) stop(ctx context.Context, id events.ActionID, act fsm.Stop, r *e
 	}
 	known := s.Postgres
 	before, fast := known.State, opt.Mode == keeper.StopFast
-	wasPrimary := fast && before.Ready && !before.InRecovery
+	wasPrimary := fast && (before.Ready && !before.InRecovery || known.Lingers != 0)
 	// A promotion may have finished since the last probe, or may finish before the server gets the stop signal.
 	mayBePromoted := fast && before.Ready && before.InRecovery && known.Promoted
 	if act.Restart && !fast { // whoever began the shutdown may have started the next server already, which must not be stopped

@@ -114,6 +114,9 @@ func (m *Manager) Stop(ctx context.Context, o StopOptions) error {
 	} else if o.Restart && !ks.Fencing {
 		for s.awaitsArchiver(ctx) && routines.Pause(ctx, instance.ActivityPoll) {
 		}
+		if ctx.Err() != nil { // the archiver may still be at work
+			return fail.Unknown(op, context.Cause(ctx))
+		}
 		if s.mode == keeper.StopImmediate {
 			if ended, err := m.hurry(ctx, ks.PID); ended || err != nil {
 				return err
