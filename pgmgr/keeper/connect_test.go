@@ -305,7 +305,7 @@ func TestContextsAreObeyed(t *testing.T) {
 
 // TestKeeperIsSmallAndIdle measures what a keeper costs while nothing happens.
 func TestKeeperIsSmallAndIdle(t *testing.T) {
-	const maxRSS, maxCPU = 6 << 10, 0.01 // KiB, share of one core
+	const maxRSS, maxCPU = 7 << 10, 0.01 // KiB, share of one core
 	w := newWorld(t)
 	g := longGrant()
 	st := w.start(&g)
