@@ -34,7 +34,8 @@ func dump(n *yaml.Node) string {
 // needsQuotes matches what only YAML 1.1 reads as something other than a string. The library quotes by YAML 1.2, and by
 // the range of Go's numbers and dates. It also matches a line break, for which the library would write a block.
 var needsQuotes = regexp.MustCompile(`\n|^(?:[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF|=|<<` +
-	`|[-+]?(?:0b[01_]+|0x[\da-fA-F_]+|\d[\d_]*(?::[0-5]?\d)*(?:\.[\d_]*(?:[eE][-+]\d+)?)?)|\.\d[\d_]*(?:[eE][-+]\d+)?` +
+	`|[-+]?(?:0b[01_]+|0x[\da-fA-F_]+|0[0-7_]*|[1-9][\d_]*(?::[0-5]?\d)*` +
+	`|\d[\d_]*(?::[0-5]?\d)*\.[\d_]*(?:[eE][-+]\d+)?)|\.\d[\d_]*(?:[eE][-+]\d+)?` +
 	`|\d{4}-\d\d?-\d\d?(?:[Tt \t]+\d\d?:\d\d:\d\d.*)?)$`)
 
 func node(v pyjson.Value, sorted bool) *yaml.Node {

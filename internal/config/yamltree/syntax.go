@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -15,7 +16,11 @@ import (
 var hints = []struct{ has, hint string }{
 	{"tab character", "indent with spaces, not tabs"},
 	{"cannot start any token", "indent with spaces, not tabs, and quote a value that begins with @, ` or %"},
-	{"mapping values", "check the indentation, and that a plain space follows each colon, also above; quote a value that has a colon"},
+	{"mapping values", "check the indentation, that a plain space follows each colon, and that each quote and bracket is closed, " +
+		"also above; quote a value that has a colon"},
+	{crampedComment, "put a space before the #"},
+	{"URI", "quote a value that begins with !"},
+	{"tag", "quote a value that begins with !"},
 	{"escape", "use single quotes, or double the backslash"},
 	{"anchor", "quote a value that begins with * or &"},
 	{"", "check the indentation, quotes and brackets here and in the lines above"},
@@ -48,6 +53,27 @@ func syntaxProblem(source string, text []byte, err error) Problem {
 		i++
 	}
 	return unreadableAt(at, "not readable as YAML: "+cause, hints[i].hint)
+}
+
+const crampedComment = "comment without preceding whitespace"
+
+// SpaceComments puts a space before each comment that directly follows a quote or a bracket. Patroni reads such a file, and
+// the library does not. Each comment costs a pass, so the work is limited.
+func SpaceComments(text []byte) []byte {
+	for work := 0; work < 4*MaxBytes; work += len(text) {
+		e, ok := errors.AsType[*yaml.LoadError](yaml.Unmarshal(text, new(yaml.Node)))
+		lines := bytes.SplitAfter(bytes.TrimPrefix(text, []byte("\ufeff")), []byte("\n"))
+		if !ok || !strings.Contains(e.Message, crampedComment) || e.Mark.Line > len(lines) {
+			break
+		}
+		line, at := bytes.Runes(lines[e.Mark.Line-1]), e.Mark.Column-1
+		if !utf8.Valid(text) || at >= len(line) || line[at] != '#' {
+			break
+		}
+		lines[e.Mark.Line-1] = []byte(string(slices.Insert(line, at, ' ')))
+		text = bytes.Join(lines, nil)
+	}
+	return text
 }
 
 // likeBlank reports whether a character looks like a space, or is invisible, but is a letter to YAML. Such characters

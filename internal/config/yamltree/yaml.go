@@ -8,6 +8,7 @@ import (
 	"io"
 	"regexp"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v4"
 )
@@ -28,6 +29,14 @@ func Parse(source string, text []byte, dialect Dialect) (*Node, []Problem) {
 	if len(text) > MaxBytes {
 		return nil, []Problem{unreadableAt(Pos{Source: source}, ErrTooLarge.Error(), "")}
 	}
+	t, problems := parse(source, text, dialect)
+	if t == nil && strings.Contains(problems[0].Message, crampedComment) {
+		return parse(source, SpaceComments(text), dialect)
+	}
+	return t, problems
+}
+
+func parse(source string, text []byte, dialect Dialect) (*Node, []Problem) {
 	c := &converter{source: source, binary: dialect == GoYAML, anchors: map[*yaml.Node]expansion{}}
 	t := &Node{Kind: Null, Pos: Pos{Source: source, Line: 1, Column: 1}}
 	in := yaml.NewDecoder(bytes.NewReader(text))

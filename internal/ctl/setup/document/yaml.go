@@ -25,7 +25,7 @@ func parseYAML(text []byte) (Document, error) {
 	if tree, problems := yamltree.Parse("", text, yamltree.GoYAML); tree == nil { // it has the limits, and the better messages
 		return Document{}, spec.Problems(problems)
 	}
-	if err := yaml.Unmarshal(text, &f.root); err != nil { // this one keeps the comments
+	if err := yaml.Unmarshal(yamltree.SpaceComments(text), &f.root); err != nil { // this one keeps the comments
 		return Document{}, fmt.Errorf("read %w", err)
 	}
 	if len(f.root.Content) != 1 || f.root.Content[0].Kind != yaml.MappingNode {
