@@ -45,6 +45,9 @@ func TestBootstrapFromAnEmptyFolder(t *testing.T) {
 	a.must("create roles", a.PostBootstrap(a.ctx()))
 	t.Logf("from empty directory to roles: %s", time.Since(began).Round(time.Millisecond))
 	a.must("create roles again", a.PostBootstrap(a.ctx()))
+	if log, err := os.ReadFile(a.config().LogFile()); err != nil || strings.Contains(string(log), "ERROR") { // people alert on that word
+		t.Errorf("the server's log (%v):\n%s", err, log)
+	}
 	if got := a.sql(`SELECT string_agg(rolname || rolsuper || rolreplication || rolcanlogin, ' ' ORDER BY rolname)
 		FROM pg_roles WHERE rolname IN ('boss', 'repl-user', 'Rewind')`); got != "Rewindfalsefalsetrue bosstruetruetrue repl-userfalsetruetrue" {
 		t.Errorf("roles: %s", got)

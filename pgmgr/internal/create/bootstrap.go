@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/script"
@@ -229,13 +230,10 @@ SET log_duration = off; SET debug_print_parse = off; SET debug_print_rewritten =
 SET "pg_stat_statements.track_utility" = 'off'; SET "pgaudit.log" = 'none'; SET "auto_explain.log_min_duration" = '-1';
 SET synchronous_commit = 'local'; SET statement_timeout = 0; SET client_min_messages = 'error'`
 
-// muteNewer returns the settings that only some versions have. They may fail.
-func muteNewer() []string {
-	return []string{
-		"SET log_transaction_sample_rate = 0", "SET log_min_duration_sample = -1", "SET log_statement_sample_rate = 0",
-		"SET log_parameter_max_length_on_error = 0", "SET debug_print_raw_parse = off",
-	}
-}
+// muteNewer has the settings that only some versions have. Setting an unknown one would log an ERROR.
+const muteNewer = `SELECT pg_catalog.set_config(name, value, false) FROM pg_catalog.pg_settings JOIN (VALUES
+('log_transaction_sample_rate', '0'), ('log_min_duration_sample', '-1'), ('log_statement_sample_rate', '0'),
+('log_parameter_max_length_on_error', '0'), ('debug_print_raw_parse', 'off')) AS muted (name, value) USING (name)`
 
 // EnsureRole creates or alters one role. The error names the role and the server's message, never the statement.
 func EnsureRole(ctx context.Context, conn *pgconn.PgConn, c spec.Credentials, options string) error {
@@ -245,10 +243,10 @@ func EnsureRole(ctx context.Context, conn *pgconn.PgConn, c spec.Credentials, op
 	if c.Password != "" {
 		options += " PASSWORD " + pgconf.QuoteLiteral(c.Password)
 	}
-	name := pgconf.QuoteIdent(c.Username)
-	_, err := conn.Exec(ctx, "CREATE ROLE "+name+" WITH "+options).ReadAll()
-	if fail.SQLCode(err) == fail.CodeDuplicateObject {
-		_, err = conn.Exec(ctx, "ALTER ROLE "+name+" WITH "+options).ReadAll()
+	verb, err := session.Column(ctx, conn, "SELECT CASE count(*) WHEN 0 THEN 'CREATE' ELSE 'ALTER' END FROM pg_catalog.pg_roles "+
+		"WHERE rolname = "+pgconf.QuoteLiteral(c.Username))
+	if err == nil {
+		_, err = conn.Exec(ctx, verb[0]+" ROLE "+pgconf.QuoteIdent(c.Username)+" WITH "+options).ReadAll()
 	}
 	if err != nil {
 		return fmt.Errorf("create role %s: %w", c.Username, err)

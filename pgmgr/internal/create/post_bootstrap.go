@@ -63,11 +63,8 @@ func (m *Manager) AsSuperuser(ctx context.Context, op string, f func(*pgconn.PgC
 }
 
 func muteSession(ctx context.Context, conn *pgconn.PgConn) error {
-	if _, err := conn.Exec(ctx, muteLogging).ReadAll(); err != nil {
+	if _, err := conn.Exec(ctx, muteLogging+";"+muteNewer).ReadAll(); err != nil {
 		return fmt.Errorf("turn off statement logging: %w", err)
-	}
-	for _, set := range muteNewer() {
-		_, _ = conn.Exec(ctx, set).ReadAll()
 	}
 	return nil
 }
