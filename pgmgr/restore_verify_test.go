@@ -222,7 +222,7 @@ func TestWALThatIsArchivedAfterTheRecoveryIsNoGap(t *testing.T) {
 	})
 	gaps := func() []string {
 		_, err := p.verify(p.ctx())
-		o := SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1}
+		o := SideRestore{Dir: pgtest.SocketDir(t), Port: p.config().Port%65535 + 1, AcceptGap: true}
 		t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
 		server, failed := restore.RestoreInto(p.ctx(), p.config(), o, &Gauge{}, p.instance.Log)
 		p.must("restore", failed)

@@ -242,6 +242,8 @@ func (s *Situation) builds() Decision {
 	c := &s.Record.Change
 	unsafe := c.Links() && len(c.Members) > 1 && c.wholeStandby() == ""
 	switch {
+	case s.Note.Made != nil && c.Short():
+		return Decision{Wait, c.Progress()}
 	case s.Note.Made != nil:
 		return Decision{Adopt, "the new data is complete"}
 	case s.failed(Build, 1): // clients are waiting

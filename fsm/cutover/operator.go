@@ -133,6 +133,21 @@ func (r *Record) Release(now time.Time) error {
 	return nil
 }
 
+// PassGap ends the wait of a Short restore. It starts the data as it is if the loss is accepted, and otherwise restores again. The
+// serial decides that, because a member's Note.Made is valid under one serial only.
+func (r *Record) PassGap(accept bool, now time.Time) error {
+	switch c := &r.Change; {
+	case !c.Short():
+		return refuse("No restore waits at a gap in the archive")
+	case accept:
+		c.Served = true
+	default:
+		c.Result, c.Gap = "", ""
+		r.enter(Building, now)
+	}
+	return nil
+}
+
 // Unsettled are those of the members that neither lead nor follow yet.
 func (r *Record) Unsettled(in Cluster, names []events.NodeName) []events.NodeName {
 	return slices.DeleteFunc(slices.Clone(names), func(name events.NodeName) bool {

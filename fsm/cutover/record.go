@@ -174,6 +174,9 @@ func (c *Change) Halts() bool {
 // Open reports whether the change has to be finished or reverted before another one begins.
 func (c *Change) Open() bool { return c.Halts() || c.Phase == Serving && !c.Back }
 
+// Short reports whether a restore has ended at a gap in the archive, and waits for the operator. No server runs meanwhile.
+func (c *Change) Short() bool { return c.Phase == Building && c.Gap != "" && !c.Served }
+
 // Held reports whether the new data is running, or starting, for the operator alone.
 func (c *Change) Held() bool {
 	runs := c.Phase == Starting || c.Phase == Serving
@@ -260,6 +263,8 @@ func (c *Change) Progress() string {
 	switch {
 	case c.Phase == Stopping:
 		return "the members stop"
+	case c.Short():
+		return "the restore has ended at a gap in the archive, and waits for a decision: see `regent restore --resume`"
 	case c.Phase == Building:
 		return string(c.Primary) + " makes the new data"
 	case c.Phase == Starting:

@@ -41,9 +41,13 @@ func (r *Record) Stopped(describing map[string]string, timeline events.Timeline,
 	r.enter(Building, now)
 }
 
-// Built makes the new data the current generation.
+// Built makes the new data the current generation. If that ends at a gap, it only reports the gap, until the loss is accepted.
 func (r *Record) Built(m Made, now time.Time) {
 	c := &r.Change
+	if m.Gap != "" && !c.Served {
+		c.Result, c.Gap = m.Result, m.Gap
+		return
+	}
 	c.To.System, c.Timeline, c.Bytes, c.Result, c.Gap, c.Served = m.System, m.Timeline, m.Bytes, m.Result, m.Gap, true
 	c.Control = m.Control
 	if c.Reuse {

@@ -189,12 +189,44 @@ func TestAGapIsReportedUntilItIsClosed(t *testing.T) {
 	a.Whole()
 	a.gets(backlog...)
 	a.settles()
+}
 
-	lost := a.write(3)
-	a.gets(lost...)
-	a.Must(os.Remove(a.dir + "/wal/" + lost[1]))
-	if out, err := a.regent("restore", "--force"); err == nil || !strings.Contains(out, "the archive lacks segment "+lost[1]) {
-		t.Errorf("a restore that stops at a gap: %v\n%s", err, out)
+func TestARestoreThatEndsAtAGapStaysClosed(t *testing.T) {
+	for _, way := range []string{"repeat", "accept", "revert"} {
+		t.Run(way, func(t *testing.T) {
+			a := archived(t, plainCopy, true, sandbox.Options{Nodes: 2, Witnesses: 1})
+			a.start()
+			lost := a.write(3)
+			a.gets(lost...)
+			a.Must(os.Rename(a.dir+"/wal/"+lost[1], a.dir+"/away"))
+			if out, err := a.regent("restore", "--force"); err == nil || !strings.Contains(out, "the archive lacks segment "+lost[1]) {
+				t.Fatalf("a restore that stops at a gap: %v\n%s", err, out)
+			}
+			if out, _ := a.regent("list"); !strings.Contains(out, "gap in the archive") {
+				t.Errorf("list says:\n%s", out)
+			}
+			for _, n := range a.Nodes() {
+				if _, err := n.Ask(a.Ctx, "SELECT 1"); err == nil {
+					t.Errorf("%s accepts a login", n.Name())
+				}
+			}
+			if _, err := os.Stat(a.dir + "/wal/00000002.history"); err == nil {
+				t.Error("the short history was archived")
+			}
+			args := []string{"restore", "--revert", "--force"}
+			switch way {
+			case "repeat":
+				args = []string{"restore", "--force"}
+				a.Must(os.Rename(a.dir+"/away", a.dir+"/wal/"+lost[1]))
+			case "accept":
+				args, a.rows = []string{"restore", "--resume", "--discard-writes"}, a.rows-2
+			}
+			if out, err := a.regent(args...); err != nil {
+				t.Fatalf("%v: %v\n%s", args, err, out)
+			}
+			a.Whole()
+			a.haveAll(a.Nodes()...)
+		})
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 
@@ -58,8 +59,8 @@ func (o *options) validate(cmd *cobra.Command, args []string, groups ...string) 
 			return session.Usage(cmd, "--%s and --%s can't be given together.", given[0], given[1])
 		}
 	}
-	if o.discard && !o.revert {
-		return session.Usage(cmd, "--discard-writes goes with --revert.")
+	if atGap := o.resume && o.want.Kind == cutover.Restore; o.discard && !o.revert && !atGap {
+		return session.Usage(cmd, "--discard-writes goes with --revert, or with `restore --resume` after a gap in the archive.")
 	}
 	return session.AtMostOneArg(cmd, args)
 }
@@ -77,6 +78,14 @@ func runChange(ctx context.Context, s *session.Session, c session.Cluster, o opt
 		return finishChange(ctx, s, c, o)
 	case o.open:
 		return openChange(ctx, s, c)
+	case o.discard, now.Short() && !o.resume && !o.check && o.want.Hold == now.Hold && reflect.DeepEqual(o.want.Restore, now.Restore):
+		err := agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
+			return r.PassGap(o.discard, s.App.Env.Now())
+		})
+		if err != nil {
+			return decided(kind, err)
+		}
+		return watchChange(ctx, s, false)
 	case o.resume:
 		return watchChange(ctx, s, now.Back && now.Failure == "")
 	case now.Open() && kind == cutover.Upgrade && !now.Back && !o.check && now.Upgrade.BinDir == o.want.Upgrade.BinDir &&

@@ -63,6 +63,9 @@ func restoreCommand(a *session.App) *cobra.Command {
 		if err := validateInto(cmd, args, side); err != nil {
 			return err
 		}
+		if side.Dir != "" {
+			side.AcceptGap, o.discard = o.discard, false
+		}
 		if err := o.validate(cmd, args, "to-time to-name to-lsn to-xid before-xid", "timeline", "method", "arg"); err != nil {
 			return err
 		}
@@ -76,6 +79,7 @@ func restoreCommand(a *session.App) *cobra.Command {
 		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })(cmd, args)
 	}
 	changingFlags(a, cmd, &o)
+	f.Lookup("discard-writes").Usage += "; with --resume or --into: lose all writes after a gap in the archive"
 	return cmd
 }
 

@@ -45,7 +45,7 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 	case f.Changed("port") && (side.Port < 1 || side.Port > 65535):
 		return session.Usage(cmd, "Invalid value for '--port': %d is not between 1 and 65535.", side.Port)
 	}
-	const allowed = "into port verify to-time to-name to-lsn to-xid before-xid timeline method arg force config-file"
+	const allowed = "into port verify to-time to-name to-lsn to-xid before-xid timeline method arg force discard-writes config-file"
 	f.Visit(func(given *pflag.Flag) {
 		if !slices.Contains(strings.Fields(allowed), given.Name) {
 			err = session.Usage(cmd, "--into and --%s can't be given together.", given.Name)
@@ -79,6 +79,9 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	s, err := cfg.RestoreInto(ctx, o, &g, a.Env.Log)
 	stop()
 	switch {
+	case err != nil && s.DataDir == "" && s.Gap != "":
+		return session.Fail("The copy would lack the latest transactions, so it was removed: %v\n"+
+			"Repair the archive, and repeat the command. To get a copy without all writes after the gap, add --discard-writes", err)
 	case err != nil && s.DataDir == "":
 		return session.Fail("Nothing was restored: %v", err)
 	case err != nil:
@@ -99,7 +102,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	}
 	printWarning(a, s.Result)
 	if s.Gap != "" {
-		return session.Fail("The copy lacks the latest transactions: %s", s.Gap)
+		a.Printf("The copy lacks the latest transactions: %s.\n", s.Gap)
 	}
 	return nil
 }

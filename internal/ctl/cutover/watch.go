@@ -113,7 +113,7 @@ func (l *changeLog) tell(c session.Cluster) bool {
 		l.say("waiting", "nothing new from "+cutover.Names(late)+
 			", whose step may just be long. If an agent is down, start it; --revert [--member NAME] goes back", 0)
 	}
-	return !ch.Halts() && !ch.OwesArchive(c.Leader.Name) &&
+	return ch.Short() || !ch.Halts() && !ch.OwesArchive(c.Leader.Name) &&
 		(ch.Races() || len(late) == 0 && (ch.Back || ch.Analyzed || ch.Kind != cutover.Upgrade))
 }
 
@@ -146,6 +146,11 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		return err
 	}
 	switch {
+	case ch.Short():
+		return session.Fail("The restore is incomplete: %s. Cluster %s stays down until you do one of these:\n"+
+			"  To try again, repair the archive, and repeat the same command.\n"+
+			"  To go back to the old data: regent restore --revert\n"+
+			"  To lose all writes after the gap: regent restore --resume --discard-writes", session.Printable(ch.Gap), s.Name)
 	case ch.Back:
 		s.App.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
 		if ch.Served && ch.Kind == cutover.Upgrade {
@@ -175,9 +180,6 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	}
 	if ch.Back && !back {
 		return session.Fail("The %s was rolled back: %s", ch.Kind, cmp.Or(session.Printable(story.Gist(ch.Failure)), "--revert was requested"))
-	}
-	if ch.Gap != "" && !ch.Back {
-		return session.Fail("The restore is incomplete: %s. `regent restore --revert` goes back to the old data.", session.Printable(ch.Gap))
 	}
 	return nil
 }

@@ -2,11 +2,13 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
@@ -15,7 +17,7 @@ import (
 // the archive is an error: nobody watches a bootstrap, and the new cluster would look complete.
 func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.Source, error) {
 	if cfg.BootstrapTarget == nil {
-		return create.Source{Method: m.passOverDiscarded(ctx, cfg.Bootstrap), Recover: m.Create.SettleOrPause}, nil
+		return create.Source{Method: m.passOverDiscarded(ctx, cfg.Bootstrap), Recover: m.settleBootstrap}, nil
 	}
 	o := *cfg.BootstrapTarget
 	o.Method = cfg.Bootstrap.Name
@@ -29,6 +31,9 @@ func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.So
 		if err := instance.KeepRestoredCache(cfg); err != nil {
 			m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
 		}
+		if err := m.retry(ctx, cfg, recovery); err != nil {
+			return err
+		}
 		r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, new(instance.Gauge), settings...)
 		if err != nil {
 			return err
@@ -40,6 +45,21 @@ func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (create.So
 		return m.recordRestore(ctx, cfg, r.course.head, ownData{})
 	}
 	return create.Source{Method: plan.method, Recover: finish}, err
+}
+
+// settleBootstrap recovers as the method has asked. It fails if the recovery has ended at an error of the archive.
+func (m *Manager) settleBootstrap(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
+	if len(recovery) > 0 || disk.Exists(cfg.DataPath(spec.BackupLabel)) { // a setting would make any other data recover
+		if err := m.retry(ctx, cfg, recovery); err != nil {
+			return err
+		}
+	}
+	err := m.Create.SettleOrPause(ctx, cfg, recovery, settings...)
+	why, unknown := unread(cfg)
+	if why != "" {
+		err = fmt.Errorf("%s; if that file is damaged for good, move it out of the archive, which loses all later writes", why)
+	}
+	return errors.Join(err, unknown)
 }
 
 // passOverDiscarded returns the bootstrap method to run. pgBackRest restores its latest backup even if a point-in-time

@@ -56,6 +56,10 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 		if o.By == "name" || o.By == "xid" || o.By == events.BeforeXID {
 			f.Note("not checked: whether the target comes after that backup; if it doesn't, name an earlier one with --arg=--set=LABEL")
 		}
+		if plan.Backup.Error {
+			f.Note("that backup has damaged pages, which the restored data gets too; `regent backup --list` shows whether an earlier one " +
+				"has none, and --arg=--set=LABEL chooses it")
+		}
 		CheckLocations(cfg, plan, &f)
 	}
 	if err == nil {

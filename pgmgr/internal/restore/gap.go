@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,11 @@ func (m *Manager) stoppedShort(
 	recent := plan.live && h.Floor(plan.own.of(m.KnownControl().SystemID).control.RedoLSN) <= end
 	lacks := "the archive lacks segment " + h.Segment(end)
 	later, err := m.laterSegment(ctx, cfg, command, h, end)
-	if read, _ := m.KnownControl().SegmentStart(log.lastSegment); log.lastSegment == h.Segment(end) || read > end {
+	read, _ := m.KnownControl().SegmentStart(log.lastSegment)
+	if last, ok := h.Start(plan.Backup.lastWAL); ok && h.Segment(last) == plan.Backup.lastWAL && read < last && end <= last && later == "" {
+		return fmt.Sprintf("the recovery ended at %s, and the archive goes on to segment %s", end, plan.Backup.lastWAL), err
+	}
+	if log.lastSegment == h.Segment(end) || read > end {
 		lacks = fmt.Sprintf("the archive lacks valid WAL from %s on, in segment %s", end, h.Segment(end))
 	} else if err == nil && later != "" && recent {
 		var since bool // both were archived after the recovery had ended
@@ -78,10 +83,16 @@ func (m *Manager) findGap(
 	case err == nil && gap == "" && o.By == "":
 		gap, err = m.stoppedShort(ctx, cfg, recovery, o, plan, log)
 	}
-	if err != nil {
+	why, unknown := unread(cfg)
+	switch err = errors.Join(err, unknown); {
+	case err != nil:
 		return "", fmt.Errorf("check for a gap in the archive: %w", err)
+	case strings.HasSuffix(why, ".history"): // the new timeline's number may be taken, or the wrong one followed
+		return "", errors.New(why)
+	case o.By == "":
+		return cmp.Or(why, gap), nil
 	}
-	return gap, nil
+	return "", nil
 }
 
 // missedFork detects a recovery that passed a timeline's fork without that timeline's first segment. PostgreSQL then

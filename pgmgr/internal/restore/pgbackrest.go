@@ -127,6 +127,8 @@ type backup struct {
 	system events.SystemID
 	// archives are the directories of its cluster's WAL in the repository, the latest first. A reverted upgrade begins another.
 	archives []string
+	// lastWAL is the last segment that the repository has for its cluster, on any timeline.
+	lastWAL string
 	// successor is the major version of the data that the stanza has now, if that is not the backup's. Otherwise it is 0.
 	successor int
 }
@@ -236,6 +238,11 @@ func (s stanza) backups() (all []backup) {
 				k.archives = append(k.archives, fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID))
 			}
 		}
+		for _, a := range s.Archive {
+			if a.Database == k.Database {
+				k.lastWAL = a.Max
+			}
+		}
 		all = append(all, k)
 	}
 	return all
@@ -256,6 +263,9 @@ func (b backRestLine) course(
 	}
 	all = slices.DeleteFunc(all, func(k backup) bool { return k.system != system })
 	h, failed := b.chronology(ctx, all, own)
+	// A share that is away for a moment seems to lack a history file. That must not make an earlier timeline the latest.
+	last := all[len(all)-1].lastWAL
+	h.backups = append(h.backups, sighting{pgdata.ParseTimelineHex(last[:min(8, len(last))]), farFuture})
 	c, err := h.choose(o, named)
 	if *failed != nil {
 		return nil, context.Cause(ctx)
@@ -354,6 +364,17 @@ func (b backRestLine) pinned(k backup, o events.RestoreOptions) (line backRestLi
 		return b, false
 	}
 	return b.with("set", "--set="+k.Label), true
+}
+
+// despiteDamage lets a backup with damaged pages be restored. From 2.60 on, pgBackRest would refuse it when the cluster is already down.
+func (b backRestLine) despiteDamage(ctx context.Context, k backup) backRestLine {
+	if !k.Error || slices.ContainsFunc(b.options, optionNamed("checksum-page-error")) {
+		return b
+	}
+	if version, err := b.version(ctx); err != nil || backrest.Before(version, "2.60") {
+		return b
+	}
+	return b.with("checksum-page-error", "--no-checksum-page-error")
 }
 
 // placed makes pgBackRest restore tablespaces and WAL to where this member had them. A backup records the locations of

@@ -60,3 +60,24 @@ func TestATimelineIsFoundInEveryDirectoryOfItsCluster(t *testing.T) {
 		t.Errorf("the recovery follows %v: %v", c, err)
 	}
 }
+
+func TestOnlyAPgBackRestThatWouldRefuseDamagedPagesIsToldToRestoreThem(t *testing.T) {
+	for _, c := range []struct {
+		release, given string
+		damaged        bool
+		want           string
+	}{
+		{"2.60.0", "--delta", true, "--delta --no-checksum-page-error"},
+		{"2.60.0", "--delta", false, "--delta"},
+		{"2.60.0", "--checksum-page-error=y", true, "--checksum-page-error=y"},
+		{"2.45", "--delta", true, "--delta"},
+	} {
+		line := backRestLine{executable: filepath.Join(t.TempDir(), "pgbackrest"), options: []string{c.given}}
+		if err := os.WriteFile(line.executable, []byte("#!/bin/sh\necho pgBackRest "+c.release), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Join(line.despiteDamage(t.Context(), backup{Error: c.damaged}).options, " "); got != c.want {
+			t.Errorf("%+v: %s", c, got)
+		}
+	}
+}

@@ -68,6 +68,9 @@ func (m *Manager) recoverBackup(
 	}
 	log := readRecoveryLog(cfg, logged, err)
 	if err != nil {
+		if why, _ := unread(cfg); why != "" { // the recovery's own error stands otherwise
+			return r, fmt.Errorf("recover the backup: %s", why)
+		}
 		err = m.explainMissed(ctx, cfg, recovery, began, log, err)
 		if log.missed && r.course.elsewhere != "" {
 			err = fmt.Errorf("%w; %s", err, r.course.elsewhere)

@@ -72,6 +72,7 @@ func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had 
 	}
 	if line, ok = line.pinned(chosen, o); ok {
 		plan.Backup = chosen
+		line = line.despiteDamage(ctx, chosen)
 	}
 	if plan.course != nil { // pgBackRest would check the backup against the latest timeline
 		line = line.along(plan.course.setting(plan.Backup.timeline()))
@@ -115,6 +116,9 @@ func (m *Manager) RestoreBackup(
 		return made, err
 	}
 	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+		return made, err
+	}
+	if err := m.retry(ctx, cfg, recovery); err != nil {
 		return made, err
 	}
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)

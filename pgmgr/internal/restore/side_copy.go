@@ -35,6 +35,8 @@ type SideRestore struct {
 	// Dir is absolute, and empty or absent.
 	Dir  string
 	Port int
+	// AcceptGap lets a copy start that ends at a gap in the archive.
+	AcceptGap bool
 }
 
 // SideServer is the server that a side restore has left running. It listens on a Unix socket in SocketDir only.
@@ -50,7 +52,7 @@ type SideServer struct {
 var unquotedPath = regexp.MustCompile(`^/[\pL\d_./+@:-]+$`)
 
 // RestoreInto restores with this member's method, and changes nothing outside of the directory. It needs no agent. An error
-// without a DataDir is a refusal, and nothing was restored. After another error the directory stays, for its logs, and no
+// without a DataDir has left nothing: it is a refusal, or a Gap. After another error the directory stays, for its logs, and no
 // server runs in it.
 func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.Gauge, log *slog.Logger) (SideServer, error) {
 	s, err := PlanSide(ctx, c, o, log)
@@ -64,9 +66,16 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 	if err != nil {
 		return server, err
 	}
+	if server.Gap != "" && !o.AcceptGap {
+		return SideServer{Gap: server.Gap}, errors.Join(errors.New(server.Gap), s.Remove(ctx))
+	}
 	g.SetStep("starting")
 	start := []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600"}
-	if _, err = s.Run(ctx, instance.Tool{Name: "pg_ctl", Args: start}); err != nil { // the server may or may not be running
+	err = withoutConnecting(func() error {
+		_, err := s.Run(ctx, instance.Tool{Name: "pg_ctl", Args: start})
+		return err
+	})
+	if err != nil { // the server may or may not be running
 		_, _ = s.Run(context.WithoutCancel(ctx), instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
 	}
 	return server, err
@@ -227,9 +236,12 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, err
 	}
+	command, err := m.retrying(ctx, cfg, create.RestoreCommand(production.Config(), version, left), env...)
+	if err != nil {
+		return r, err
+	}
 	var filter pgdata.WALFilter
-	command, stop, err := serveFilteredWAL(&filter, cfg,
-		"export "+strings.Join(env, " ")+"; "+cmp.Or(create.RestoreCommand(production.Config(), version, left), "false"))
+	command, stop, err := serveFilteredWAL(&filter, cfg, command)
 	if err != nil {
 		return r, fmt.Errorf("prepare the recovery: %w", err)
 	}

@@ -1,0 +1,78 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/kballard/go-shellquote"
+
+	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+// PostgreSQL takes any failure of restore_command for the end of the archive. So a restore wraps the command in a loop that
+// gives up only if the archive has answered that it lacks the file.
+
+// retrySeconds is how long a file is retried. Then the recovery ends, and unreadFile has the file's name.
+const retrySeconds = 60
+
+func unreadFile(c spec.Config) string { return filepath.Join(c.RunDir, "restore.unread") }
+
+// archiveGet matches a plain call of pgBackRest, which exits with 1 only for a file that the archive lacks.
+var archiveGet = regexp.MustCompile(`^\S*pgbackrest [^|;&\n]*archive-get [^|;&\n]*$`)
+
+// retrying returns the restore_command for a backup that has not been started yet. It exports env.
+//
+// The exit codes of other tools say nothing. There, a file is missing if the command fails for it both before and after it has
+// delivered the backup's first segment. An archive that doesn't deliver that one now can't be told from an empty one.
+func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string, env ...string) (string, error) {
+	plain := archiveGet.MatchString(command)
+	if len(env) > 0 {
+		command = "export " + strings.Join(env, " ") + "; " + cmp.Or(command, "false")
+	}
+	control, err := m.Control(ctx)
+	if err == nil {
+		err = disk.Remove(unreadFile(cfg))
+	}
+	if err != nil || command == "" {
+		return command, err
+	}
+	missing := "[ $? = 1 ] && exit 1"
+	if !plain {
+		first := control.WALFile(control.CheckpointTL, control.RedoLSN)
+		if there, err := m.Archive.InArchive(ctx, cfg, command, first); err != nil || !there {
+			return command, err
+		}
+		const probe = "pg_wal/RECOVERYPROBE"
+		known := strings.NewReplacer("%%", "%%", "%f", first, "%p", probe).Replace(command)
+		missing = fmt.Sprintf("(%s\n); known=$?; rm -f %s; [ $known = 0 ] && { (%s\n) && exit 0; exit 1; }", known, probe, command)
+	}
+	// After one file has used up the time, no other is retried. A signal ends the shell too.
+	return fmt.Sprintf(`end=$(($(date +%%%%s) + %d)); until (%s
+); do %s; [ -e %[4]s ] && exit 1; [ $(date +%%%%s) -lt $end ] || echo %%f > %[4]s; sleep 1; done`,
+		retrySeconds, command, missing, strings.ReplaceAll(shellquote.Join(unreadFile(cfg)), "%", "%%")), nil
+}
+
+// retry makes a recovery's restore_command a retrying one.
+func (m *Manager) retry(ctx context.Context, cfg spec.Config, recovery map[string]string) error {
+	version, err := m.ServerVersion(ctx)
+	if err == nil {
+		recovery["restore_command"], err = m.retrying(ctx, cfg, create.RestoreCommand(cfg, version, recovery))
+	}
+	return err
+}
+
+// unread describes the file that a retrying command has given up on, or returns "".
+func unread(c spec.Config) (string, error) {
+	name, err := disk.ReadIfThere(unreadFile(c))
+	if err != nil || len(name) == 0 {
+		return "", err
+	}
+	return fmt.Sprintf("the archive has failed for %d s to deliver %s", retrySeconds, strings.TrimSpace(string(name))), os.Remove(unreadFile(c))
+}

@@ -1,0 +1,39 @@
+package restore
+
+import (
+	"fmt"
+	"runtime"
+	"sync"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// withoutConnecting calls start, whose child processes can accept connections but open none. So no subscription, foreign table,
+// dblink or function in a copy reaches another server, not even by a Unix socket. It needs no privilege.
+func withoutConnecting(start func() error) (err error) {
+	filter := []unix.SockFilter{
+		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the number of the system call
+		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_CONNECT, Jf: 1},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ERRNO | uint32(unix.ENETUNREACH)},
+		{Code: unix.BPF_RET | unix.BPF_K, K: unix.SECCOMP_RET_ALLOW},
+	}
+	var thread sync.WaitGroup
+	thread.Go(func() {
+		runtime.LockOSThread() // never unlocked, so the thread and its filter end with this goroutine
+		program := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
+		if err = unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err == nil {
+			_, _, code := unix.Syscall(unix.SYS_PRCTL, unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, uintptr(unsafe.Pointer(&program)))
+			if code != 0 {
+				err = code
+			}
+		}
+		if err != nil {
+			err = fmt.Errorf("keep the copy from connecting to other servers: %w", err)
+			return
+		}
+		err = start()
+	})
+	thread.Wait()
+	return err
+}

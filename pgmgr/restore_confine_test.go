@@ -1,0 +1,43 @@
+package pgmgr
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/restore"
+	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+// Production is its own publisher and foreign server here.
+func TestACopyReachesNoOtherServer(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	cfg := p.config()
+	login := pgconf.QuoteLiteral(fmt.Sprintf("host=%s port=%d user=postgres dbname=postgres", cfg.RunDir, cfg.Port))
+	p.sql("SELECT pg_create_physical_replication_slot('feed')")
+	p.sql("CREATE SUBSCRIPTION feed CONNECTION " + login + " PUBLICATION p WITH (connect = false)")
+	p.sql(fmt.Sprintf("CREATE EXTENSION dblink; CREATE EXTENSION postgres_fdw; CREATE SERVER s FOREIGN DATA WRAPPER postgres_fdw "+
+		"OPTIONS (host '%s', port '%d', dbname 'postgres'); CREATE USER MAPPING FOR postgres SERVER s; "+
+		"CREATE FOREIGN TABLE far () SERVER s OPTIONS (table_name 't')", cfg.RunDir, cfg.Port))
+	p.archiveAll(archive)
+	o := SideRestore{Dir: pgtest.SocketDir(t), Port: cfg.Port%65535 + 1}
+	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
+	server, err := restore.RestoreInto(p.ctx(), cfg, o, &Gauge{}, p.instance.Log)
+	p.must("restore", err)
+	for _, sql := range []string{"DROP SUBSCRIPTION feed", "DELETE FROM far", "SELECT dblink_exec(" + login + ", 'DELETE FROM t')"} {
+		out, err := exec.CommandContext(p.ctx(), server.BinDir+"/psql", "-X", "-h", server.SocketDir, "-p", fmt.Sprint(o.Port),
+			"-U", "postgres", "-c", sql).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "Network is unreachable") {
+			t.Errorf("%s: %v: %s", sql, err, out)
+		}
+	}
+	p.tool("pg_ctl", "stop", "-D", server.DataDir)
+	if got := p.sql("SELECT count(*) || '/' || (SELECT count(*) FROM pg_replication_slots) FROM t"); got != "10/1" {
+		t.Errorf("production has these rows and slots: %s", got)
+	}
+}
