@@ -38,7 +38,8 @@ func leadingRules() []rule {
 		whenPrepared(restartRule()),
 	)
 	rules = append(append(rules, syncRules()...), failsafeRule())
-	return append(rules, lingeringRule(), archiverRule(PrimaryStalled, (*effects).leaveToArchiver), hungRule(), preparingRule(), stallingRule(),
+	return append(rules, lingeringRule(), archiverRule(PrimaryStalled, (*effects).leaveToArchiver),
+		hungRule(), preparingRule(), stallingRule(),
 		unresponsiveRule(),
 		rule{
 			id: "leading", when: func(s *State) (bool, string) {

@@ -74,5 +74,6 @@ func unread(c spec.Config) (string, error) {
 	if err != nil || len(name) == 0 {
 		return "", err
 	}
-	return fmt.Sprintf("the archive has failed for %d s to deliver %s", retrySeconds, strings.TrimSpace(string(name))), os.Remove(unreadFile(c))
+	why := fmt.Sprintf("the archive has failed for %d s to deliver %s", retrySeconds, strings.TrimSpace(string(name)))
+	return why, os.Remove(unreadFile(c))
 }
