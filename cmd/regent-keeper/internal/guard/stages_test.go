@@ -239,7 +239,13 @@ func TestAFailedScanProvesNothing(t *testing.T) {
 		"an orphan is killed":    {"orphan crashed", blind(clearOnce), "client=KILL"},
 		"an adopted postmaster has not exited": {"running adopted", func(r *rig) error {
 			var watching sync.WaitGroup
-			r.t.Cleanup(func() { close(r.watch); r.end("postmaster"); watching.Wait() })
+			r.t.Cleanup(func() {
+				r.mu.Lock() // the watch changes what the test has read
+				close(r.watch)
+				r.end("postmaster")
+				r.mu.Unlock()
+				watching.Wait()
+			})
 			r.withFiles(0, func() { // with that limit, poll fails too
 				r.watch <- r.pidfd
 				watching.Go(r.runWatch)
