@@ -222,7 +222,7 @@ type linkRun struct {
 
 // withCables runs a test on a cluster whose members compete for the leader key. Its links are still whole.
 func (c linkCase) withCables(t *testing.T, test func(*linkRun)) {
-	// Go 1.26's race detector can crash in runtime.maybeRunChan here. The likely cause is that two threads fire a bubble's timers at once.
+	// The race detector can crash in runtime.maybeRunChan here. The likely cause is that two threads fire a bubble's timers at once.
 	if raced {
 		defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	}
