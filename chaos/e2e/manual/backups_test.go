@@ -140,7 +140,7 @@ func (n *network) applyEncrypted() {
 	n.say("pg1", "regent restart shop --rolling --force")
 	n.await("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'")
 	n.say("app", writer)
-	for dir, pattern := range map[string]string{"backup/shop": "manifest$", "archive/shop": "gz$"} {
+	for dir, pattern := range map[string]string{"backup/shop": "manifest$", "archive/shop": "zst$"} {
 		if begins := n.inBucket(dir, pattern, "-r 0-7"); begins != "Salted__" {
 			n.Errorf("a file of %s is not encrypted: %q", dir, begins)
 		}

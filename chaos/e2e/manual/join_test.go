@@ -192,7 +192,7 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n.say("pg2", `for i in 1 2 3; do regent query -c "CREATE TABLE t$i (); SELECT pg_switch_wal()"; done`)
 	n.say(n.leader("pg2"), "runuser -u postgres -- pgbackrest --stanza=shop check")
 	n.replaceAll()
-	n.plan(`rm "$(ls /srv/backup/archive/shop/*/*/*.gz | tail -n 2 | head -n 1)"`, "pg1", "pg2", "pg3")
+	n.plan(`rm "$(ls /srv/backup/archive/shop/*/*/*.zst | tail -n 2 | head -n 1)"`, "pg1", "pg2", "pg3")
 	n.refused("pg1", join, "add --restore")
 	n.say("pg1", join+" --restore")
 	n.say("pg2", join+" --restore")

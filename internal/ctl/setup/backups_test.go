@@ -24,6 +24,28 @@ func TestANewRepositoryGetsWeeklyFullBackups(t *testing.T) {
 	}
 }
 
+func TestANewRepositoryGetsFastCompression(t *testing.T) {
+	able := facts
+	able.Bundles, able.Zstd = true, true
+	for own, want := range map[string][]string{
+		"":                    {"compress-type=zst\ncompress-level=1\n"},
+		"compress-level: 6":   {"compress-type=zst", "!level=1", "level=6"},
+		"compress-type: none": {"!zst", "!compress-level"},
+		"compress: n":         {"!zst", "!compress-level"},
+		"annotation: a=b":     {"!zst", "compress-level=1"},
+	} {
+		a := newAdmin(t)
+		a.init(three + "--backups /srv/backup")
+		expectIn(t, a.rendered("pg1", facts)["shop.conf"], "!zst", "compress-level=1")
+		a.add("pgbackrest: {" + own + "}")
+		a.init("shop")
+		expectIn(t, a.rendered("pg1", able)["shop.conf"], want...)
+		a.edit("cluster.yml", "  fast_compression: true\n", "")
+		a.init("shop")
+		expectIn(t, a.rendered("pg1", able)["shop.conf"], "!zst", "!level=1")
+	}
+}
+
 func TestAPlanWithNightlyFullBackupsKeepsThem(t *testing.T) {
 	a, able := newAdmin(t), facts
 	able.Bundles = true

@@ -98,9 +98,11 @@ func (j *join) checkBackRest(ctx context.Context, major int) error {
 // withBackRest notes what the installed pgBackRest can do. If that doesn't run, the former facts stay.
 func (j *join) withBackRest(ctx context.Context, f render.Facts) render.Facts {
 	if j.Cluster.Backups.To == "" || j.Cluster.Backups.FullOn == "" {
-		f.Bundles, f.Blocks = false, false
+		f.Bundles, f.Blocks, f.Zstd = false, false, false
 	} else if version, err := run(ctx, j.host.postgres, "pgbackrest", "version"); err == nil {
 		f.Bundles, f.Blocks = backrest.Features(version)
+		_, err = run(ctx, j.host.postgres, "pgbackrest", "--compress-type=zst", "help", "backup", "compress-type")
+		f.Zstd = err == nil && j.Cluster.Backups.FastCompression
 	}
 	return f
 }

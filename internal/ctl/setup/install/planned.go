@@ -122,6 +122,9 @@ func partsOf(b bundle.Bundle) map[string]string {
 	add("consul", c.Consul)
 	add("backups", c.Backups.To, c.Backups.Endpoint, c.Backups.Region, c.Backups.Stanza)
 	add("backups", c.Backups.FullOn, c.Backups.VerifyIn, c.Backups.VerifyOn)
+	if c.Backups.FastCompression {
+		add("backups", "fast")
+	}
 	if c.LimitMemberSlots != nil && !*c.LimitMemberSlots {
 		add("limit_member_slots", "false")
 	}

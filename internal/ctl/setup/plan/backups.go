@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"slices"
@@ -13,15 +14,15 @@ func (r Result) newRepository() bool {
 	return r.Cluster.Backups.To != "" && (r.Before == nil || r.Before.Backups.To == "")
 }
 
-// completeBackups gives a new repository the default schedule, and an encrypted one its key. A key is never replaced or
+// completeBackups gives a new repository the default schedule and compression, and an encrypted one its key. A key is never replaced or
 // dropped, because backups may depend on it. A repository that is shared with the first cluster has that one's.
 func completeBackups(out *Result, f *first, stored *spec.Secrets) {
 	b, was := &out.Cluster.Backups, out.Before
 	if f != nil && f.sharesRepository(out.Cluster) {
 		return
 	}
-	if out.newRepository() && b.FullOn == "" {
-		b.FullOn = spec.DefaultFullOn
+	if out.newRepository() {
+		b.FullOn, b.FastCompression = cmp.Or(b.FullOn, spec.DefaultFullOn), true
 	}
 	hadKey := was != nil && was.Backups.Encrypted && was.Backups.To == b.To
 	if b.Encrypted && stored.BackupKey == "" && !hadKey {

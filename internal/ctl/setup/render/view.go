@@ -110,6 +110,22 @@ func (v view) Packing() (options []string) {
 	return options
 }
 
+// Compression returns the options that make backups and archiving cheap, unless the plan has its own. A backup without the
+// annotation stays with gzip, because a restore must then unpack the dynamic configuration itself.
+func (v view) Compression() (options []string) {
+	own := v.Own.PgBackRest
+	if !v.Cluster.Backups.FastCompression || own.Has("compress-type") || own.Has("compress") {
+		return nil
+	}
+	if v.Zstd && v.annotation() != "" {
+		options = append(options, "compress-type=zst")
+	}
+	if !own.Has("compress-level") {
+		options = append(options, "compress-level=1")
+	}
+	return options
+}
+
 // ShareMarker is the file by which hosts recognize the share before it has a backup. It is empty if there is no share.
 func ShareMarker(c spec.Cluster) string {
 	if c.Backups.Path() == "" {

@@ -25,6 +25,8 @@ type Backups struct {
 	VerifyIn  string `yaml:"verify_in,omitempty"`
 	VerifyOn  string `yaml:"verify_on,omitempty"`
 	Encrypted bool   `yaml:"encrypted,omitempty"`
+	// FastCompression is set for a new repository. Without it, pgBackRest's own default applies.
+	FastCompression bool `yaml:"fast_compression,omitempty"`
 }
 
 // DefaultFullOn is what a new repository gets.

@@ -24,6 +24,9 @@ The script start replaces @NAMESPACE@, so that a copy of the release in another 
     "repo1-s3-endpoint" $server._0 "repo1-storage-port" $port "repo1-s3-uri-style" "path"
     "repo1-retention-full-type" "time" "repo1-retention-full" $backup.keepDays "repo1-bundle" true "start-fast" true
     "log-level-file" "off" "spool-path" "/var/lib/regent/spool" }}
+  {{- if not (or (hasKey .options "compress-type") (hasKey .options "compress")) }}
+    {{- $_ := merge $defaults (dict "compress-type" "zst" "compress-level" 1) }}
+  {{- end }}
   {{- $_ := mergeOverwrite $defaults .options | set . "options" }}
 {{- end }}
 {{- toYaml $all }}
