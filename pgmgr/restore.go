@@ -24,6 +24,12 @@ type Catalog = restore.Catalog
 // ListedBackup is one backup of a Catalog.
 type ListedBackup = restore.ListedBackup
 
+// Reach is how far the backups of a Catalog can be restored.
+type Reach = restore.Reach
+
+// Period is a range of times of a Reach.
+type Period = restore.Period
+
 // RestoreBackup creates a primary's data from a backup.
 func (m *Manager) RestoreBackup(ctx context.Context, generation string, o events.RestoreOptions, g *Gauge) (made Made, err error) {
 	return m.restore.RestoreBackup(ctx, generation, o, g)

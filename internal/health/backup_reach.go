@@ -22,6 +22,8 @@ type Restorable struct {
 	// Gap is a missing segment that no backup follows. GapSince is when a later one was archived.
 	Gap      string    `json:"gap,omitempty"`
 	GapSince time.Time `json:"gap_since,omitzero"`
+	// Mark tells the next look where to go on.
+	Mark string `json:"mark,omitempty"`
 }
 
 // Period is a range of whole seconds, including both ends. Each of them works as the target of a restore.

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// lookWithin limits a look into the repository, which lists the whole archive.
+	// lookWithin limits a look into the repository, which may list the whole archive.
 	lookWithin = 15 * time.Minute
 	// mostPeriods bounds the record.
 	mostPeriods = 4
@@ -130,8 +130,8 @@ func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalo
 	if catalog, err = j.catalog(ctx); catalog == nil {
 		return nil, r, err
 	}
-	reach, err := catalog.Reach(ctx, known.Verifications.Unrestorable())
-	r.System, r.Gap, r.GapSince = catalog.System, reach.Gap, reach.Passed
+	reach, err := catalog.Reach(ctx, known.Verifications.Unrestorable(), j.trusted(known.Restorable))
+	r.System, r.Gap, r.GapSince, r.Mark = catalog.System, reach.Gap, reach.Passed, reach.Mark
 	for _, p := range reach.Periods {
 		r.Periods = append(r.Periods, health.Period(p))
 	}
@@ -150,6 +150,17 @@ func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalo
 		j.app.Errorf("Warning: a further repository cannot be read, and is left out: %s\n", shorten(j.scrubbed(catalog.Partial.Error())))
 	}
 	return catalog, r, err
+}
+
+// trusted returns what a look may build on. --list builds on nothing.
+func (j *job) trusted(last health.Restorable) (before pgmgr.Reach) {
+	if !j.reads {
+		before.Mark = last.Mark
+		for _, p := range last.Periods {
+			before.Periods = append(before.Periods, pgmgr.Period(p))
+		}
+	}
+	return before
 }
 
 func (j *job) recordRestorable(ctx context.Context, r health.Restorable) error {

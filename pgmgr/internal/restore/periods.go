@@ -25,23 +25,30 @@ type Reach struct {
 	// when the first of those was archived.
 	Gap    string
 	Passed time.Time
+	// Mark tells a later call where to go on. It is empty unless the last period reaches the archive's end.
+	Mark string
 }
 
 // Reach lists the archive, and reads a few of its segments. It covers the backups of the member's present data. unusable
-// names sets of backups that don't restore.
-func (c *Catalog) Reach(ctx context.Context, unusable []string) (Reach, error) {
+// names sets of backups that don't restore. With an earlier result that has a Mark, it usually lists only what is new, and
+// then misses a segment that has vanished.
+func (c *Catalog) Reach(ctx context.Context, unusable []string, before Reach) (Reach, error) {
 	all := slices.DeleteFunc(slices.Clone(c.all), func(k backup) bool { return k.system != c.System || k.timeline() == 0 })
 	if len(all) == 0 {
 		return Reach{}, nil
 	}
-	wal, err := c.listWAL(ctx, all)
-	if err != nil {
+	s := surveyor{all: all, unusable: unusable, size: events.LSN(c.own.control.WALSegmentSize),
+		lastCommit: func(name string) (time.Time, error) { return c.lastCommit(ctx, name) },
+	}
+	if r, ok := c.grown(ctx, s, before); ok {
+		return r, nil
+	}
+	var err error
+	if s.wal, err = c.listWAL(ctx, all); err != nil {
 		return Reach{}, err
 	}
 	h, failed := c.line.chronology(ctx, all, c.own)
-	r, err := surveyor{all: all, unusable: unusable, wal: wal, size: events.LSN(c.own.control.WALSegmentSize),
-		lastCommit: func(name string) (time.Time, error) { return c.lastCommit(ctx, name) },
-	}.reach(h)
+	r, err := s.reach(h)
 	if *failed != nil {
 		return Reach{}, *failed
 	}
@@ -78,6 +85,9 @@ func (s surveyor) reach(h chronology) (r Reach, err error) {
 		periods, err := s.along(c, window)
 		if err != nil {
 			return Reach{}, err
+		}
+		if until.Equal(farFuture) && r.Gap == "" {
+			r.Mark = s.mark(c, periods)
 		}
 		r.Periods = append(periods, r.Periods...)
 		if d.at.Before(h.oldest) {
