@@ -254,7 +254,7 @@ func TestJoinOnEtcdAndConsul(t *testing.T) {
 	for store, option := range map[string]string{"etcd": "--etcd 10.0.0.11,10.0.0.12,10.0.0.13", "consul": "--consul 127.0.0.1"} {
 		t.Run(store, func(t *testing.T) {
 			n := withPackages(t)
-			n.play("stores#install-" + store)
+			n.play(servers + "#install-" + store)
 			n.plan(planThree+"--backups /srv/backup "+option, "pg1", "pg2", "pg3")
 			n.expect("pg1", "regent join pg1.tar", "pg1 is the leader", "Not in the cluster now: pg2, pg3", "The first backup is in")
 			n.expect("pg2", "regent join pg2.tar", "streaming standby")
