@@ -71,11 +71,13 @@ func dequeue(c spec.Config, name string) error {
 func waitingFiles(c spec.Config) (queued, ready []string, err error) {
 	queued, err = QueuedFiles(c)
 	ready, unlisted := ReadyFiles(c)
-	if len(queued) > 0 && len(ready) > 0 {
-		sorted := slices.Sorted(slices.Values(queued))
-		ready = slices.DeleteFunc(ready, func(name string) bool { _, found := slices.BinarySearch(sorted, name); return found })
-	}
-	return queued, ready, errors.Join(err, unlisted)
+	return queued, without(ready, queued), errors.Join(err, unlisted)
+}
+
+// without deletes some names from all. Both lists may be long.
+func without(all, some []string) []string {
+	sorted := slices.Sorted(slices.Values(some))
+	return slices.DeleteFunc(all, func(name string) bool { _, found := slices.BinarySearch(sorted, name); return found })
 }
 
 // queue takes files of pg_wal over from PostgreSQL's archiver. No restartpoint may be running.
@@ -153,11 +155,7 @@ func (m *Manager) saveEach(
 // ErrUnchecked.
 func unmarkOthers(c spec.Config, names []string) []string {
 	ready, _ := ReadyFiles(c) // a tool can't list them either, then
-	sorted := slices.Sorted(slices.Values(names))
-	return slices.DeleteFunc(ready, func(name string) bool {
-		_, own := slices.BinarySearch(sorted, name)
-		return own || os.Remove(statusPath(c, name, statusReady)) != nil
-	})
+	return slices.DeleteFunc(without(ready, names), func(name string) bool { return os.Remove(statusPath(c, name, statusReady)) != nil })
 }
 
 // MoveQueueOut moves the links to the spool, before the data directory is rewound or replaced. pg_wal loses the segments
