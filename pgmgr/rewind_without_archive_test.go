@@ -8,11 +8,13 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestDivergedDataIsReplacedAlthoughTheArchiveDeliversNothing(t *testing.T) {
+func TestDivergedDataIsKeptWhileTheArchiveDeliversNothing(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	for name, loseWAL := range map[string]func(old, now *node){
@@ -45,9 +47,14 @@ func TestDivergedDataIsReplacedAlthoughTheArchiveDeliversNothing(t *testing.T) {
 			a.kill()
 			b.promote()
 			loseWAL(a, b.checkpointed())
-			a.restoresBy("false")
-			a.wantClass("rewind while the WAL may still arrive", a.Rewind(a.ctx(), b.upstream()), ErrUnavailable)
+			archive := pgtest.EmptyDataDir(t)
+			a.restoresBy("cp " + archive + "/%f %p")
 			a.with(func(c *spec.Config) { c.StallTimeout = 2 * time.Second })
+			for began, late := time.Now(), false; !late; {
+				late = time.Since(began) > 3*a.config().StallTimeout
+				a.wantClass("rewind while the archive is down", a.Rewind(a.ctx(), b.upstream()), ErrUnavailable)
+			}
+			b.archivesOnlyNewWAL(archive)
 			a.eventually("the data is blamed", func() error {
 				if err := a.Rewind(a.ctx(), b.upstream()); !errors.Is(err, ErrUnusable) {
 					return errors.Join(err, errors.New("not yet"))
@@ -59,4 +66,13 @@ func TestDivergedDataIsReplacedAlthoughTheArchiveDeliversNothing(t *testing.T) {
 			a.rejoin(b)
 		})
 	}
+}
+
+// archivesOnlyNewWAL makes an archive show that it works, and that it lacks the earlier segments.
+func (n *node) archivesOnlyNewWAL(archive string) {
+	n.t.Helper()
+	n.insert(1)
+	name := n.sql("SELECT pg_walfile_name(pg_switch_wal())")
+	n.must("archive", disk.CopyFile(n.config().WALPath(name), archive+"/"+name))
+	n.insert(1)
 }

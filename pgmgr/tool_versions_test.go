@@ -60,6 +60,7 @@ func cloneAndRewind(t *testing.T, major int, apart bool) {
 	for _, name := range segments[:len(segments)-2] {
 		a.must("remove WAL", errors.Join(disk.CopyFile(a.config().WALPath(name), away+"/"+name), os.Remove(a.config().WALPath(name))))
 	}
+	b.archivesOnlyNewWAL(archived)
 	began := time.Now()
 	a.with(func(c *spec.Config) { c.StallTimeout = 2 * time.Second })
 	a.eventually("WAL that stays missing is blamed on the data", func() error {

@@ -135,12 +135,13 @@ type lackedSegment struct {
 	since time.Time
 }
 
-// mayArrive reports whether the archive may yet get a segment, because it has not been missing for long.
-func (m *Manager) mayArrive(name string) bool {
+// mayArrive reports whether the archive may yet deliver a segment: it has not been missing for long, or the archive may be down.
+func (m *Manager) mayArrive(ctx context.Context, name string, upstream events.Upstream) bool {
 	if m.lacking.name != name {
 		m.lacking = lackedSegment{name, time.Now()}
 	}
-	return m.Config().StandbyRestoreCommand() != "" && time.Since(m.lacking.since) < m.Config().StallLimit()
+	recent := time.Since(m.lacking.since) < m.Config().StallLimit()
+	return m.Config().StandbyRestoreCommand() != "" && (recent || m.mustLack(ctx, name, upstream) != nil)
 }
 
 // dryRunFailure gives the error its class.
@@ -149,7 +150,7 @@ func (m *Manager) dryRunFailure(ctx context.Context, upstream events.Upstream, o
 	if ctx.Err() != nil || fail.HasClass(err) || !m.answers(ctx, upstream) {
 		return fail.OrUnavailable(op, err)
 	}
-	if missing := missingSegment.FindStringSubmatch(out); missing != nil && m.mayArrive(missing[1]) {
+	if missing := missingSegment.FindStringSubmatch(out); missing != nil && m.mayArrive(ctx, missing[1], upstream) {
 		return fail.Unavailable(op, fmt.Errorf("restore_command does not deliver %s (fix that, or run `regent reinit`): %w", missing[1], err))
 	}
 	return fail.Refused(op, blameData(err, out, cannotRewind))

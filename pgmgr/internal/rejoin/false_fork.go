@@ -114,8 +114,8 @@ func (m *Manager) mustHaveFork(ctx context.Context, upstream events.Upstream) er
 		return nil
 	}
 	err = fmt.Errorf("%s has removed %s, which the data would need after pg_rewind", upstream.Name, name)
-	if m.mayArrive(name) {
-		return fail.Unavailable("rewind", fmt.Errorf("%w, and restore_command does not deliver it", err))
+	if m.mayArrive(ctx, name, upstream) {
+		return fail.Unavailable("rewind", fmt.Errorf("%w, and restore_command does not deliver it (fix that, or run `regent reinit`)", err))
 	}
 	return fail.Refused("rewind", unusable{err})
 }

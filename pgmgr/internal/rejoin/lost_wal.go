@@ -65,15 +65,14 @@ func (m *Manager) KeepDiverged(ctx context.Context, d events.Divergence, saveRow
 	}
 	g := m.report(l.GivenUp)
 	args := []any{"timeline", uint32(g.Timeline), "fork", g.Fork.String(), "end", g.End.String(), "bytes", g.Bytes(), "lost", g.Loss()}
-	if g.Folder == "" {
-		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", append(args, "err", err)...)
-		return
-	}
-	args = append(args, "folder", g.Folder)
 	if err != nil {
 		args = append(args, "err", err)
 	}
-	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", args...)
+	if g.Folder == "" {
+		m.Log.Warn("discarding diverged WAL that no other member has; a copy could not be kept", args...)
+		return
+	}
+	m.Log.Warn("discarding diverged WAL that no other member has; a copy is kept", append(args, "folder", g.Folder)...)
 }
 
 // RecallDiverged finds the last loss that an earlier agent has reported, unless it was acknowledged.

@@ -1,6 +1,7 @@
 package rejoin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -29,12 +30,8 @@ func (m *Manager) nobodyHasNextWAL(ctx context.Context, upstream events.Upstream
 	for _, at := range m.neededNext(local, h) {
 		name := h.Segment(at)
 		if m.WALRemoved(ctx, upstream, at, pgdata.ParseTimelineHex(name[:8])) && !m.archiveDelivers(ctx, name) {
-			if err := m.mustReachArchive(ctx, local.control, at, upstream); err != nil {
-				return false, fail.Unavailable(op, err)
-			}
-			if !m.archiveDelivers(ctx, name) { // the archive may only just have come back
-				return true, nil
-			}
+			err := m.mustLack(ctx, name, upstream)
+			return err == nil, fail.Unavailable(op, err)
 		}
 	}
 	return false, nil
@@ -76,28 +73,30 @@ func (m *Manager) archiveDelivers(ctx context.Context, name string) bool {
 	return fetched
 }
 
-// mustReachArchive fails unless it says something about the WAL at a position that restore_command has not delivered it.
-// The command fails in the same way for a missing file and for an archive that is down. So it must deliver one of the upstream's
-// later segments. Without a restore_command there is nothing to prove.
-func (m *Manager) mustReachArchive(ctx context.Context, c pgdata.Control, missed events.LSN, upstream events.Upstream) error {
+// mustLack fails unless the archive is known to lack a segment that restore_command has not delivered. The command fails in the
+// same way for a missing file and for an archive that is down. So it must deliver one of the upstream's later segments, and then
+// fail again for this one. Without a restore_command there is nothing to prove.
+func (m *Manager) mustLack(ctx context.Context, name string, upstream events.Upstream) error {
 	if m.Config().StandbyRestoreCommand() == "" {
 		return nil
 	}
+	c, unread := m.Control(ctx)
 	up, err := m.UpstreamPosition(ctx, upstream)
-	if err != nil {
+	if err := cmp.Or(unread, err); err != nil {
 		return err
 	}
 	h := historyOf(c, up)
+	missed, _ := h.Start(name)                                         // it is a segment's
 	for back := h.Size; back < up.LSN && ctx.Err() == nil; back *= 2 { // the archiver may be far behind
-		if m.archiveDelivers(ctx, h.Segment(up.LSN-back)) {
+		if m.archiveDelivers(ctx, h.Segment(up.LSN-back)) && !m.archiveDelivers(ctx, name) {
 			return nil
 		}
 		if up.LSN-back < missed {
 			break
 		}
 	}
-	return fmt.Errorf("restore_command delivers neither the WAL at %s nor any later WAL, so the archive may only be unreachable: "+
-		"fix that, or run `regent reinit`", missed)
+	return fmt.Errorf("restore_command delivers neither %s nor any later WAL, so the archive may only be unreachable: "+
+		"fix that, or run `regent reinit`", name)
 }
 
 func historyOf(c pgdata.Control, up instance.UpstreamPosition) archive.WALHistory {

@@ -92,7 +92,7 @@ func (m *Manager) compareSameTimeline(ctx context.Context, local localPosition, 
 	}
 	switch {
 	case errors.Is(err, errNotKept):
-		if err := m.mustReachArchive(ctx, c, c.CheckpointLSN, upstream); err != nil {
+		if err := m.mustLack(ctx, c.WALFile(c.CheckpointTL, c.CheckpointLSN), upstream); err != nil {
 			return "", err
 		}
 		return fmt.Sprintf("both were primaries on timeline %d, and %s no longer has the WAL at %s to compare",
