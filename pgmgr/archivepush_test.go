@@ -254,7 +254,7 @@ func TestANewPrimaryKeepsWhatItHadNoTimeToCopy(t *testing.T) {
 	c.archivesAll(c.b)
 }
 
-func TestAFailingArchiverIsExplainedByItsTool(t *testing.T) {
+func TestAFailingArchiverIsExplainedByItsToolAndPreventsAnUpgrade(t *testing.T) {
 	testset.OnlyAll(t)
 	t.Parallel()
 	c := withBacklog(t, standIn(t), 1)
@@ -263,6 +263,18 @@ func TestAFailingArchiverIsExplainedByItsTool(t *testing.T) {
 			return errors.New(r.Failing)
 		}
 		return nil
+	})
+	upgrade := func() []string {
+		f := events.Findings{From: 15, To: 17}
+		c.a.restore.CheckArchive(c.a.ctx(), true, &f)
+		return f.Problems
+	}
+	wantFinding(t, upgrade(), "can't be archived after the upgrade", "the archive is closed")
+	c.a.must("open the archive", os.Remove(c.dir+"/closed"))
+	c.a.eventually("an upgrade is allowed", func() error {
+		c.a.Manager.archive.WakeArchiver()
+		c.a.surveyed()
+		return wants(strings.Join(upgrade(), ""), "")
 	})
 }
 

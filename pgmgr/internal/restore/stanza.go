@@ -37,6 +37,9 @@ func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Find
 	if !on || f.To <= f.From {
 		return
 	}
+	if failing := m.Archive.ArchiveReport().Failing; failing != "" {
+		f.Refuse("WAL waits for the archive, and can't be archived after the upgrade: fix archive_command first (%s)", failing)
+	}
 	b, direct := asArchivePush(command)
 	switch {
 	case !primary:
