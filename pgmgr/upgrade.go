@@ -92,6 +92,3 @@ func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.
 func (m *Manager) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
 	return m.restore.UpgradeStanza(ctx, before)
 }
-
-// DebianWarning returns a warning if Debian's tools know the data directory as one of their clusters, and otherwise "".
-func (m *Manager) DebianWarning() string { return m.upgrade.DebianWarning() }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
@@ -22,19 +23,22 @@ func TestPartitionedTablesGetStatistics(t *testing.T) {
 	}
 }
 
-func TestADataDirectoryThatDebianKnowsIsFound(t *testing.T) {
+func TestADataDirectoryThatDebianKnowsIsNotUpgraded(t *testing.T) {
 	root, data := t.TempDir(), t.TempDir()
 	t.Setenv("PG_CLUSTER_CONF_ROOT", root)
 	m := withoutKeeper(spec.Config{DataDir: data})
+	refusals := func() string {
+		return strings.Join(m.upgrade.CheckUpgrade(t.Context(), "new", events.UpgradeOptions{BinDir: data}, true).Problems, "\n")
+	}
 	writeAll(t, root, map[string]string{"15/other/postgresql.conf": "data_directory = '/elsewhere'", "15/old/postgresql.conf": ""})
-	if got := m.DebianWarning(); got != "" {
+	if got := refusals(); strings.Contains(got, "Debian knows") {
 		t.Errorf("for other clusters: %s", got)
 	}
-	if err := os.Symlink(data, root+"/15/old/pgdata"); err != nil || !strings.Contains(m.DebianWarning(), root+"/15/old,") {
-		t.Errorf("for a link: %v, %q", err, m.DebianWarning())
+	if err := os.Symlink(data, root+"/15/old/pgdata"); err != nil || !strings.Contains(refusals(), root+"/15/old,") {
+		t.Errorf("for a link: %v, %q", err, refusals())
 	}
 	writeAll(t, root, map[string]string{"14/main/postgresql.conf": "data_directory = '" + data + "/'\t\t# use data in another directory"})
-	if got := m.DebianWarning(); !strings.Contains(got, root+"/14/main,") {
+	if got := refusals(); !strings.Contains(got, root+"/14/main,") {
 		t.Errorf("for Debian's own file: %q", got)
 	}
 }

@@ -146,8 +146,6 @@ type Report struct {
 	Kept []string `json:"kept,omitempty"`
 	// Lacks is set if this member has not retained the old data. That was deleted or reused, or the host is a new one.
 	Lacks bool `json:"lacks,omitempty"`
-	// Warning is what the operator must know before removing the old version from its host.
-	Warning string `json:"warning,omitempty"`
 	// Reused is set if its new data was built from its own files. NotReused says why it needs a full copy instead.
 	Reused    bool   `json:"reused,omitempty"`
 	NotReused string `json:"not_reused,omitempty"`

@@ -149,9 +149,8 @@ func (j *job) tidy(ctx context.Context) error {
 		return err
 	}
 	_, usable := j.pg.Shelf(j.change.From.ID)
-	warning := j.pg.DebianWarning()
 	return j.report(ctx, func(r *cutover.Report) {
-		r.Kept, r.Lacks, r.Tidied, r.Warning = kept, j.change.Open() && !usable, j.situation.Record.Serial, warning
+		r.Kept, r.Lacks, r.Tidied = kept, j.change.Open() && !usable, j.situation.Record.Serial
 	})
 }
 

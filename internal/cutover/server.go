@@ -62,7 +62,5 @@ type Server interface {
 	HoldsClients() bool
 	// VerifyHold fails unless the running server is held.
 	VerifyHold(ctx context.Context) error
-	// DebianWarning is empty unless Debian's tools could delete the data directory.
-	DebianWarning() string
 	DataBytes() int64
 }

@@ -310,6 +310,4 @@ func (n *node) HoldsClients() (held bool) {
 
 func (n *node) VerifyHold(context.Context) error { return nil }
 
-func (n *node) DebianWarning() string { return "" }
-
 func (n *node) DataBytes() int64 { return 0 }

@@ -157,18 +157,13 @@ func TestAnAdoptedServerSurvivesThePurgeOfItsFormerVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const (
-		upgrade = "regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --drop-slots "
-		warning = "Debian knows the data directory by /etc/postgresql/15/main, …DELETES THE LIVE DATA…step 8 of docs/adopt.md"
-	)
-	n.must("pg1", upgrade+"--check", "…Note: "+warning+"…[pg1, pg2]…")
-	n.say("pg1", upgrade+"--force")
-	n.must("pg1", "regent pg-upgrade --finish --force",
-		"…PostgreSQL 17 has no backup…Warning for pg1: "+warning+"…Warning for pg2: "+warning+"…")
-	n.must("pg1", "pg_lsclusters", "…/var/lib/postgresql/15/main…")
+	const upgrade = "regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --drop-slots --force"
+	n.must("pg1", "! "+upgrade+" 2>&1", "…Debian knows the data directory by /etc/postgresql/15/main, …step 8 of docs/adopt.md…")
 
 	n.play(unregister)
 	n.must("pg1", "! pg_lsclusters | grep main", "")
+	n.say("pg1", upgrade)
+	n.must("pg1", "regent pg-upgrade --finish --force", "…PostgreSQL 17 has no backup…")
 	n.say("pg1", `systemctl stop regent
 DEBIAN_FRONTEND=noninteractive dpkg --purge --force-depends postgresql-15
 test ! -e /usr/lib/postgresql/15/bin/postgres

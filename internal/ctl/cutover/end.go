@@ -194,9 +194,8 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	}
 	err = pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		all := true
-		ch.Reports = c.Record.Change.Reports
 		for _, name := range here {
-			r := ch.Reports[name]
+			r := c.Record.Change.Reports[name]
 			if _, there := c.Find(name); r.Tidied != c.Record.Serial && (r.Problem != "" || !there) {
 				return false, session.Fail("%s will delete it when it can: %s", name, cmp.Or(session.Printable(r.Problem), "its agent is down"))
 			}
@@ -206,11 +205,6 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	})
 	if err == nil {
 		s.App.Printf("Finished on %s. A member that is down keeps its data until --finish is given again.\n", cutover.Names(here))
-	}
-	for _, name := range here {
-		if warning := ch.Reports[name].Warning; upgraded && warning != "" {
-			s.App.Printf("Warning for %s: %s.\n", name, session.Printable(warning))
-		}
 	}
 	return err
 }

@@ -38,8 +38,9 @@ func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.
 	if err := m.checkUpgrade(ctx, generation, o, primary, &f); err != nil {
 		f.Refuse("%v", err)
 	}
-	if warning := m.DebianWarning(); warning != "" {
-		f.Note("%s", warning)
+	if dir := debianCluster(cfg.DataDir); dir != "" {
+		f.Refuse("Debian knows the data directory by %s, so a purge of the old version's package would delete the live data. "+
+			"Unregister it first: move that directory out of /etc/postgresql (step 8 of docs/adopt.md)", dir)
 	}
 	return f
 }
@@ -334,17 +335,15 @@ func (m *Manager) trySchema(ctx context.Context, next *instance.Instance) error 
 	return nil
 }
 
-// DebianWarning returns a warning if Debian's tools know the data directory as one of their clusters, and otherwise "". An upgrade
-// keeps the data directory's path, so they take the new data for the old version's.
-func (m *Manager) DebianWarning() string {
-	data := m.Config().DataDir
+// debianCluster returns the directory by which Debian's tools know the data as one of their clusters, or "". An upgrade keeps
+// the data directory's path, so they would take the new data for the old version's.
+func debianCluster(data string) string {
 	files, _ := filepath.Glob(filepath.Join(cmp.Or(os.Getenv("PG_CLUSTER_CONF_ROOT"), "/etc/postgresql"), "*/*/postgresql.conf"))
 	for _, file := range files {
 		conf, _ := os.ReadFile(file) // the agent's user can read its own cluster's
 		dir := filepath.Dir(file)
 		if named, _ := pgconf.LastSetting(string(conf), "data_directory"); disk.SameFile(cmp.Or(named, filepath.Join(dir, "pgdata")), data) {
-			return "Debian knows the data directory by " + dir + ", so pg_dropcluster or a purge of the old version's package DELETES THE " +
-				"LIVE DATA, also after the upgrade. Unregister it first: move that directory out of /etc/postgresql (step 8 of docs/adopt.md)"
+			return dir
 		}
 	}
 	return ""
