@@ -1,6 +1,7 @@
 package config
 
 import (
+	"strconv"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -13,6 +14,8 @@ type Creation struct {
 	Check string
 	// Restore is the target of the bootstrap method. It is nil if the method has its own.
 	Restore *events.RestoreOptions
+	// DiscardWrites lets a recovery end at a gap in the archive.
+	DiscardWrites bool
 }
 
 const creationSection = "regent.bootstrap"
@@ -25,19 +28,26 @@ func creationKeys() []key {
 		{path: "regent.bootstrap.restore_to", typ: tString, doc: "`latest`, or a time with its offset, such as `\"2026-12-24 10:00:00+01\"`. " +
 			"`bootstrap.method` then restores another cluster's backup as [`regent restore`](../restore.md) would: Regent chooses the " +
 			"backup and the timeline, and fails at a gap in the archive. A later `regent restore` does not use that method."},
+		{path: "regent.bootstrap.restore_timeline", typ: tInt, doc: "The timeline that `restore_to` follows, if the archive has two histories."},
+		{path: "regent.bootstrap.discard_writes", typ: tBool, def: "false", doc: "Creates the cluster even if the archive has a gap, " +
+			"**without all later writes**."},
 	}
 }
 
 func decodeCreation(root *yamltree.Node, wrong func(key, message, hint string)) Creation {
 	r := reader{localIndex, root.At(creationSection), creationSection}
-	c, to := Creation{Check: r.text("check")}, r.text("restore_to")
+	c, to := Creation{Check: r.text("check"), DiscardWrites: r.boolean("discard_writes")}, r.text("restore_to")
+	timeline := r.text("restore_timeline")
+	if n, err := strconv.ParseUint(timeline, 10, 32); timeline != "" && (to == "" || err != nil || n == 0) {
+		wrong("restore_timeline", "must be the number of a timeline, and needs restore_to", "correct it, or remove this key")
+	}
 	if to == "" {
 		return c
 	}
 	if str(root.At("bootstrap.method"), "initdb") == "initdb" {
 		wrong("restore_to", "needs a bootstrap.method that restores a backup", "add one, or remove this key")
 	}
-	c.Restore = new(events.RestoreOptions)
+	c.Restore = &events.RestoreOptions{Timeline: timeline}
 	if to == "latest" {
 		return c
 	}

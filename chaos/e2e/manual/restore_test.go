@@ -3,7 +3,7 @@ package manual
 import "testing"
 
 // The pages' output is compared without its numbers, so the rows are counted here.
-func TestRowsComeBackOnAStandbysHostAndPasswordsGoBack(t *testing.T) {
+func TestRowsComeBackOnAStandbysHostAndPasswordsStay(t *testing.T) {
 	n := withPackages(t)
 	n.exits(0, planThree+"--backups /srv/backup --app-hosts 10.0.0.20; "+applyShop)
 	const rows = `regent psql -Atc "SELECT 'rows', count(*), min(id), max(id), '.' FROM invoices"`
@@ -18,11 +18,9 @@ printf '\\conninfo\n\\q\n' | PAGER=cat script -qec 'regent psql shop' /dev/null`
 		"code 3", "canceling statement due to user request", "shop=#", "SSL connection")
 
 	n.exits(0, "sed -i -E 's/^(superuser|replication|application): .*/\\1: later-\\1/' shop/secrets.yml; "+applyShop)
-	n.expect("pg1", "regent restore --to-name 'before the release' --check", "Roles and their passwords go back too")
-	n.expect("pg1", "regent restore --to-name 'before the release' --force", `regent psql -c '\password ROLE'`)
+	n.expect("pg1", "regent restore --to-name 'before the release' --check", "roles keep their present passwords")
+	n.expect("pg1", "regent restore --to-name 'before the release' --force", "Cluster shop is restored.")
 	n.expect("pg2", "test $(regent list | grep -c streaming) = 2; "+rows, "rows|1000|1|1000|.") // with the agents' later passwords
-	n.exits(0, applyShop, "the role shop has another password", `regent psql -c '\password ROLE'`)
-	// Without a terminal, psql reads the password from its input.
-	n.say("pg2", `printf 'later-application\nlater-application\n' | setsid -w regent psql -c '\password shop'`)
+	n.expect("pg2", `PGPASSWORD=later-application psql -U shop -d shop -Atc "SELECT 'as ' || user"`, "as shop")
 	n.exits(0, "regent apply shop --check", "The cluster shop is as planned.")
 }

@@ -136,7 +136,6 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) error
 	}
 	s.App.Println("The cluster loses everything that was written later, and its logical slots. Unlogged tables come back empty. " +
 		"The current data is kept until --finish; --revert goes back to it.")
-	s.App.Println("Roles and their passwords go back too. Only the agents' own roles keep their current passwords.")
 	return nil
 }
 

@@ -169,9 +169,6 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	default:
 		s.App.Printf("Cluster %s is restored. Applications can write again. Make a new backup.\n", s.Name)
 	}
-	if ch.Kind == cutover.Restore && !ch.Back {
-		s.App.Println(passwordAdvice)
-	}
 	if kept := keptData(ch, ch.Members); kept != "" {
 		s.App.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
 	}
@@ -183,9 +180,6 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 	}
 	return nil
 }
-
-const passwordAdvice = "Roles have the passwords that they had at the target. If you have changed one since, its application " +
-	"cannot log in until you set it again: regent psql -c '\\password ROLE'"
 
 // printWarning prints the warning in a restore's result, if it has one.
 func printWarning(a *session.App, result string) {

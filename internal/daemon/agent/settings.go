@@ -113,6 +113,7 @@ func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) p
 		UseSlots: d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
 		Bootstrap: local.Bootstrap.Method, PostBootstrap: local.Bootstrap.PostBootstrap,
 		BootstrapCheck: local.Regent.Bootstrap.Check, BootstrapTarget: local.Regent.Bootstrap.Restore,
+		AcceptGap: local.Regent.Bootstrap.DiscardWrites,
 		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop, Copies: p.CreateReplicaMethods,
 	}
 	for _, u := range local.Bootstrap.Users {

@@ -24,7 +24,7 @@ import (
 type Source struct {
 	Method spec.Method
 	// Recover finishes the recovery of the method's data, as Settle does.
-	Recover func(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error
+	Recover func(ctx context.Context, cfg spec.Config, recovery map[string]string) error
 }
 
 // Bootstrap creates a new cluster in the empty data directory. It runs initdb with the configured options and the

@@ -115,7 +115,7 @@ func (m *Manager) Settle(ctx context.Context, cfg spec.Config, recovery map[stri
 	}
 	m.Log.Info("starting the new cluster privately to finish its recovery; see its log file", "file", cfg.LogFile())
 	err = m.RunAlone(ctx, cfg, version, control, settings, func(ctx context.Context, conn *pgconn.PgConn) error {
-		return settleSuperuser(ctx, conn, cfg.Superuser)
+		return settleRoles(ctx, conn, cfg)
 	})
 	if err != nil {
 		return err
@@ -131,7 +131,7 @@ func (m *Manager) Settle(ctx context.Context, cfg spec.Config, recovery map[stri
 }
 
 // SettleOrPause is Settle, but obeys recovery_target_action = pause. The operator can then inspect the data, for any time.
-func (m *Manager) SettleOrPause(ctx context.Context, cfg spec.Config, recovery map[string]string, settings ...string) error {
+func (m *Manager) SettleOrPause(ctx context.Context, cfg spec.Config, recovery map[string]string) error {
 	if action, _ := spec.ParameterIn(cfg.Bootstrap.RecoveryConf, "recovery_target_action"); strings.EqualFold(action, "pause") {
 		libraries, err := m.SettingInFiles(ctx, cfg, spec.GUCPreload)
 		if err != nil {
@@ -140,9 +140,9 @@ func (m *Manager) SettleOrPause(ctx context.Context, cfg spec.Config, recovery m
 		harmless, _ := instance.WorkerlessOf(libraries)
 		m.Log.Warn("recovery will pause at its target; to finish the bootstrap, run SELECT pg_wal_replay_resume()",
 			"connect", fmt.Sprintf("psql -h %s -p %d", cfg.RunDir, cfg.Port))
-		settings = append([]string{"hot_standby=on", instance.PauseAtTarget, spec.GUCPreload + "=" + harmless}, settings...)
+		return m.Settle(ctx, cfg, recovery, "hot_standby=on", instance.PauseAtTarget, spec.GUCPreload+"="+harmless)
 	}
-	return m.Settle(ctx, cfg, recovery, settings...)
+	return m.Settle(ctx, cfg, recovery)
 }
 
 // RestoreCommand returns the restore_command that a recovery with these settings uses.
@@ -252,11 +252,15 @@ func awaitAlone(ctx context.Context, c spec.Config, ended <-chan error) (*pgconn
 	}
 }
 
-func settleSuperuser(ctx context.Context, conn *pgconn.PgConn, who spec.Credentials) error {
+// settleRoles uses one transaction ID, on which the record of a restore counts.
+func settleRoles(ctx context.Context, conn *pgconn.PgConn, cfg spec.Config) error {
 	if err := muteSession(ctx, conn); err != nil {
 		return err
 	}
-	return EnsureRole(ctx, conn, who, "SUPERUSER LOGIN")
+	if err := conn.Exec(ctx, "BEGIN;"+cfg.AfterRecovery).Close(); err != nil {
+		return err
+	}
+	return errors.Join(EnsureRole(ctx, conn, cfg.Superuser, "SUPERUSER LOGIN"), conn.Exec(ctx, "COMMIT").Close())
 }
 
 // tidyRestored removes what only the recovery needed. It hands what the private server has written to the archiver.

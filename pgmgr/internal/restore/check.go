@@ -62,8 +62,16 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 		}
 		CheckLocations(cfg, plan, &f)
 	}
+	if plan.own.Timeline != 0 {
+		f.Note("roles keep their present passwords; one that has been dropped since the target comes back without a password")
+	}
 	if err == nil {
 		m.checkCourse(ctx, plan, o, &f)
+		ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+		defer cancel()
+		if err := plan.own.mustBeOwnWAL(func(name string) (string, bool) { return m.Archive.FetchArchived(ctx, cfg, name) }); err != nil {
+			f.Refuse("%v", err)
+		}
 	}
 	failing, err := m.AskIn(ctx, cfg.AgentDatabase(),
 		"SELECT last_failed_wal FROM pg_catalog.pg_stat_archiver WHERE last_failed_time > coalesce(last_archived_time, '-infinity')")

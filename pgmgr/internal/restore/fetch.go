@@ -30,7 +30,7 @@ var archiveGet = regexp.MustCompile(`^\S*pgbackrest [^|;&\n]*archive-get [^|;&\n
 // retrying returns the restore_command for a backup that has not been started yet. It exports env.
 //
 // The exit codes of other tools say nothing. There, a file is missing if the command fails for it both before and after it has
-// delivered the backup's first segment. An archive that doesn't deliver that one now can't be told from an empty one.
+// delivered the backup's first segment. Only if the backup has brought that one itself, the archive may rightly lack it.
 func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string, env ...string) (string, error) {
 	plain := archiveGet.MatchString(command)
 	if len(env) > 0 {
@@ -46,8 +46,10 @@ func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string,
 	missing := "[ $? = 1 ] && exit 1"
 	if !plain {
 		first := control.WALFile(control.CheckpointTL, control.RedoLSN)
-		if there, err := m.Archive.InArchive(ctx, cfg, command, first); err != nil || !there {
-			return command, err
+		if disk.Exists(cfg.WALPath(first)) {
+			if there, err := m.Archive.InArchive(ctx, cfg, command, first); err != nil || !there {
+				return command, err
+			}
 		}
 		const probe = "pg_wal/RECOVERYPROBE"
 		known := strings.NewReplacer("%%", "%%", "%f", first, "%p", probe).Replace(command)

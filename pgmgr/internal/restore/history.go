@@ -28,6 +28,8 @@ type departure struct {
 	at time.Time
 	// notBefore is a time at which the cluster was still on left, or zero.
 	notBefore time.Time
+	// aimed is set if the recovery has stopped at a target.
+	aimed bool
 	// fork is where entered begins, and end is where the WAL of left ends. firstXID and nextXID are the next transaction
 	// IDs at those positions. The new timeline uses the values between them again. If end is 0, they are unknown.
 	fork, end         events.LSN
@@ -51,7 +53,7 @@ func (d departure) record() string {
 // lastDeparture finds the latest restore in the history of a timeline.
 func lastDeparture(tl events.Timeline, l pgdata.Lineage) (departure, bool) {
 	for _, line := range slices.Backward(l) {
-		d := departure{left: line.Timeline, entered: tl, fork: line.LSN}
+		d := departure{left: line.Timeline, entered: tl, fork: line.LSN, aimed: targetReason.MatchString(line.Reason)}
 		if found := departureRecord.FindStringSubmatch(line.Reason); found != nil && events.Timeline(spec.Atoi(found[1])) < tl {
 			d.left, d.at = events.Timeline(spec.Atoi(found[1])), parseLogTime(found[2])
 			d.end, _ = events.ParseLSN(found[3]) // it is optional
@@ -60,7 +62,7 @@ func lastDeparture(tl events.Timeline, l pgdata.Lineage) (departure, bool) {
 			d.firstXID, d.nextXID = uint32(first), uint32(last+1)
 			return d, true
 		}
-		if targetReason.MatchString(line.Reason) {
+		if d.aimed {
 			d.notBefore = parseLogTime(strings.TrimPrefix(line.Reason, "before "))
 			return d, true
 		}

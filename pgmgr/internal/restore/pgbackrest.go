@@ -266,6 +266,11 @@ func (b backRestLine) course(
 	// A share that is away for a moment seems to lack a history file. That must not make an earlier timeline the latest.
 	last := all[len(all)-1].lastWAL
 	h.backups = append(h.backups, sighting{pgdata.ParseTimelineHex(last[:min(8, len(last))]), farFuture})
+	h.rival = func(c course) rival {
+		r, err := b.rival(ctx, all, c)
+		*failed = errors.Join(*failed, err)
+		return r
+	}
 	c, err := h.choose(o, named)
 	if *failed != nil {
 		return nil, context.Cause(ctx)

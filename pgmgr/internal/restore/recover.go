@@ -94,13 +94,21 @@ func (m *Manager) courseFrom(
 	}
 	version, failed := m.ServerVersion(ctx)
 	const copied = "pg_wal/RECOVERYHISTORY.read"
-	command := "(" + cmp.Or(create.RestoreCommand(cfg, version, recovery), "false") + "\n) && cp %p " + copied
+	fetch := cmp.Or(create.RestoreCommand(cfg, version, recovery), "false")
+	command := "(" + fetch + "\n) && cp %p " + copied
 	c, err := chronology{
 		own: plan.own.of(backup.SystemID), backups: []sighting{{backup.Timeline(), taken}}, oldest: taken,
 		archived: func(tl events.Timeline) (pgdata.Lineage, bool) {
 			there, err := m.Archive.InArchive(ctx, cfg, command, pgdata.HistoryFile(tl))
 			failed = errors.Join(failed, err)
 			return takeHistory(cfg.DataPath(copied), there)
+		},
+		rival: func(c course) rival {
+			return probeRival(c, backup, func(segment string) bool {
+				there, err := m.Archive.InArchive(ctx, cfg, cmp.Or(plan.unfiltered, fetch), segment)
+				failed = errors.Join(failed, err)
+				return there
+			})
 		},
 	}.choose(o, namedTimeline(o, recovery["recovery_target_timeline"]))
 	if err = errors.Join(failed, err); err == nil && !c.includes(backup.Timeline(), backup.CheckpointLSN) {
@@ -199,16 +207,20 @@ func (r *recoveryResult) describe(o events.RestoreOptions, taken, lastCommit tim
 	} else {
 		r.text += "; the last replayed commit was at " + LogTime(lastCommit)
 	}
-	var warnings []string
 	if early := parseLogTime(o.Target).Sub(r.recent); o.By == "time" && early > farFromTarget {
-		warnings = append(warnings, fmt.Sprintf("the restored data ends %s before the target; unless the cluster was idle or down "+
+		r.warn(fmt.Sprintf("the restored data ends %s before the target; unless the cluster was idle or down "+
 			"for that long, it is not what the cluster held at the target", early.Round(time.Second)))
 	}
 	if r.course.doubt != "" {
-		warnings = append(warnings, r.course.doubt)
+		r.warn(r.course.doubt)
 	}
-	if len(warnings) > 0 {
-		r.text += events.ResultWarning + strings.Join(warnings, "; ")
+}
+
+func (r *recoveryResult) warn(text string) {
+	if strings.Contains(r.text, events.ResultWarning) {
+		r.text += "; " + text
+	} else {
+		r.text += events.ResultWarning + text
 	}
 }
 

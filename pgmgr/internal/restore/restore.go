@@ -37,6 +37,8 @@ type RestorePlan struct {
 	own    ownData
 	// live is set if the archive keeps growing during the recovery.
 	live bool
+	// unfiltered is the restore_command of a copy without its filter, which must see the segments in order.
+	unfiltered string
 	// at is when the plan was made.
 	at time.Time
 }
@@ -121,9 +123,14 @@ func (m *Manager) RestoreBackup(
 	if err := m.retry(ctx, cfg, recovery); err != nil {
 		return made, err
 	}
+	var unknown error
+	cfg.AfterRecovery, unknown = m.presentPasswords(ctx, plan.own.of(m.KnownControl().SystemID))
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
 		return made, err
+	}
+	if unknown != nil && o.By != "" {
+		r.warn(fmt.Sprintf("roles have the passwords that they had at the target, because the present ones can't be read: %.300v", unknown))
 	}
 	if err := m.recordRestore(ctx, cfg, r.course.head, plan.own); err != nil {
 		return made, err

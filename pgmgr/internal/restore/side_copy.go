@@ -240,6 +240,13 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, err
 	}
+	plan.unfiltered = command
+	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) (string, bool) {
+		return m.Archive.FetchWith(ctx, cfg, command, name)
+	})
+	if err != nil {
+		return r, err
+	}
 	var filter pgdata.WALFilter
 	command, stop, err := serveFilteredWAL(&filter, cfg, command)
 	if err != nil {

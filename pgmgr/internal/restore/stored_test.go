@@ -16,7 +16,7 @@ func TestARestoreThatD22623aNotedInAHistoryFileIsRead(t *testing.T) {
 	}
 	lineage, err := pgdata.ParseHistory(string(text))
 	got, _ := lastDeparture(3, lineage)
-	want := departure{left: 1, entered: 2, at: got.at, fork: 0xE02160, end: 0xF00028, firstXID: 738, nextXID: 738}
+	want := departure{left: 1, entered: 2, at: got.at, aimed: true, fork: 0xE02160, end: 0xF00028, firstXID: 738, nextXID: 738}
 	if err != nil || got != want || LogTime(got.at) != "2027-01-01 01:02:15.399086+00" {
 		t.Errorf("%+v, %v", got, err)
 	}

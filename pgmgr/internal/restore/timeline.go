@@ -81,6 +81,8 @@ type chronology struct {
 	oldest time.Time
 	// archived reads a history file from the archive.
 	archived func(events.Timeline) (pgdata.Lineage, bool)
+	// rival looks for a second history in the archive. It may be nil.
+	rival func(course) rival
 }
 
 func (h chronology) inArchive(tl events.Timeline) (pgdata.Lineage, bool) {
@@ -105,8 +107,18 @@ func (h chronology) latest(from events.Timeline) course {
 	return c
 }
 
-// current finds the timeline that the cluster is on.
+// current finds the timeline that the cluster is on. If only the archive tells, that must have one history.
 func (h chronology) current() (course, error) {
+	c, err := h.presumed()
+	if err == nil && (h.own.Timeline == 0 || c.doubt != "") && c.timeline > 1 && h.rival != nil {
+		if r := h.rival(c); r.timeline != 0 {
+			return course{}, r.beside(c)
+		}
+	}
+	return c, err
+}
+
+func (h chronology) presumed() (course, error) {
 	own := h.own.Timeline
 	if own == 0 {
 		return h.latest(0), nil
@@ -147,10 +159,11 @@ func (h chronology) choose(o events.RestoreOptions, named string) (course, error
 	switch {
 	case named == "latest":
 		latest := h.latest(c.head)
-		latest.head = c.head
+		latest.head = cmp.Or(c.head, latest.timeline)
 		return latest, nil
 	case named != "":
-		c = course{timeline: events.Timeline(spec.Atoi(named)), head: c.head}
+		tl := events.Timeline(spec.Atoi(named))
+		c = course{timeline: tl, head: cmp.Or(c.head, tl)} // where it was in doubt, the operator has said which is the cluster's
 		c.lineage, _ = h.inArchive(c.timeline)
 		return c, nil
 	case c.unarchived && o.By == "":

@@ -113,6 +113,10 @@ type Config struct {
 	BootstrapCheck string
 	// BootstrapTarget is set if Bootstrap restores another cluster's backup, and is to be checked like a restore.
 	BootstrapTarget *events.RestoreOptions
+	// AcceptGap lets the recovery of a bootstrap end at a gap in the archive.
+	AcceptGap bool
+	// AfterRecovery is SQL that a restore runs on the recovered data, before anybody can log in. It may have passwords.
+	AfterRecovery string
 	// PostBootstrap is a command line to run on a new cluster. Users are roles to create in it.
 	PostBootstrap string
 	Users         []User

@@ -1,0 +1,161 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+)
+
+// A copy of the cluster that writes to its archive begins a later timeline, which looks like a failover. What tells them apart is
+// that the cluster has gone on. Without the cluster's own data, nothing shows which of the two is the copy.
+
+// rival is a timeline that has gone on beside a course. The zero value means none.
+type rival struct {
+	timeline events.Timeline
+	// last is when its latest segment was archived, if that is known.
+	last time.Time
+}
+
+func (r rival) beside(c course) error {
+	until := ""
+	if !r.last.IsZero() {
+		until = " until " + LogTime(r.last)
+	}
+	return fmt.Errorf("the archive has two histories: timeline %[1]d has gone on%[2]s, beside timeline %[3]d. One of them is from a "+
+		"copy, such as a test restore, or from a former primary: give --timeline %[1]d or --timeline %[3]d", r.timeline, until, c.timeline)
+}
+
+// rival finds segments that are no part of the course. It excuses those that a recorded restore has abandoned, and those that
+// were there before a failover left them behind. begun has the times at which the history files were archived.
+func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]time.Time) (r rival) {
+	h := archive.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: size}
+	d, restored := lastDeparture(c.timeline, c.lineage)
+	for key, seconds := range w {
+		name, at := string(key[:]), time.Unix(seconds, 0)
+		tl := pgdata.ParseTimelineHex(name[:8])
+		start, _ := h.Start(name) // the listing has only segments
+		if fork, ancestor := h.Lineage.ForkOf(tl); tl == c.timeline || ancestor && start < fork || tl == d.left && start < d.end {
+			continue
+		}
+		next := c.timeline
+		if i := slices.IndexFunc(h.Lineage, func(l events.HistoryLine) bool { return l.Timeline > tl }); i >= 0 {
+			next = h.Lineage[i].Timeline
+		}
+		left := begun[next]
+		if restored && tl < d.entered {
+			left = d.at.Truncate(time.Second)
+		}
+		if !at.Before(left) && (at.After(r.last) || at.Equal(r.last) && tl > r.timeline) {
+			r = rival{tl, at}
+		}
+	}
+	return r
+}
+
+// begun returns when each history file in the archives of some backups was archived.
+func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timeline]time.Time, error) {
+	begun, listed := map[events.Timeline]time.Time{}, map[int]bool{}
+	for _, k := range all {
+		if listed[k.Database.Repo] {
+			continue
+		}
+		listed[k.Database.Repo] = true
+		for _, dir := range k.archives {
+			var files map[string]struct{ Time int64 }
+			out, err := b.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).ask(ctx, "repo-ls", "--output=json", `--filter=\.history$`, dir)
+			if err == nil {
+				err = json.Unmarshal(out, &files)
+			}
+			if err != nil {
+				return nil, err
+			}
+			for name, file := range files {
+				begun[pgdata.ParseTimelineHex(name[:min(8, len(name))])] = time.Unix(file.Time, 0)
+			}
+		}
+	}
+	return begun, nil
+}
+
+// rival lists the whole archive.
+func (b backRestLine) rival(ctx context.Context, all []backup, c course) (rival, error) {
+	wal, err := (&Catalog{line: b}).listWAL(ctx, all)
+	if err == nil && len(wal) == 0 { // as when a share is away
+		err = fmt.Errorf("the archive of backup %s is empty", all[0].Label)
+	}
+	if err != nil {
+		return rival{}, err
+	}
+	begun, err := b.begun(ctx, all)
+	return wal.rival(c, segmentSize(all), begun), err
+}
+
+// segmentSize finds the size by which the backups' ends are in their last segments. It prefers the default.
+func segmentSize(all []backup) events.LSN {
+	const usual = 16 << 20
+	for _, size := range []int{usual, 1 << 20, 2 << 20, 4 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30} {
+		if !slices.ContainsFunc(all, func(k backup) bool {
+			stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
+			return unknown == nil && k.Archive.Stop != pgdata.Control{WALSegmentSize: size}.WALFile(k.timeline(), stop-1)
+		}) {
+			return events.LSN(size)
+		}
+	}
+	return usual
+}
+
+// probeRival is for an archive that can't be listed. It asks whether one of the last timelines of the course goes on after it was left.
+func probeRival(c course, control pgdata.Control, has func(segment string) bool) rival {
+	d, _ := lastDeparture(c.timeline, c.lineage)
+	lineage := instance.Straightened(c.lineage)
+	for _, fork := range slices.Backward(lineage[max(0, len(lineage)-gapNear):]) {
+		if !d.at.IsZero() && fork.Timeline < d.entered {
+			if fork.Timeline != d.left || d.end == 0 && d.aimed { // abandoned on purpose, and nothing says how far it went
+				continue
+			}
+			fork.LSN = max(fork.LSN, d.end)
+		}
+		if has(control.WALFile(fork.Timeline, fork.LSN+events.LSN(control.WALSegmentSize)-1)) {
+			return rival{timeline: fork.Timeline}
+		}
+	}
+	return rival{}
+}
+
+// mustBeOwnWAL fails if the archive has another server's segment in place of the one that the member tries to archive. A copy that
+// is started without a recovery stays on the cluster's timeline, and a restore would follow it. fetch reads from the archive.
+func (d ownData) mustBeOwnWAL(fetch func(name string) (path string, ok bool)) error {
+	if d.dir == "" {
+		return nil
+	}
+	data := spec.Config{DataDir: d.dir}
+	status, _ := os.ReadDir(data.WALPath("archive_status")) // then none is known to wait
+	for _, file := range status {
+		name, ready := strings.CutSuffix(file.Name(), ".ready")
+		if !ready || !pgdata.SegmentName.MatchString(name) {
+			continue
+		}
+		ours, _ := os.ReadFile(data.WALPath(name)) // it may just have been archived
+		path, _ := fetch(name)
+		theirs, _ := os.ReadFile(path) // it usually is not there
+		_ = os.Remove(path)
+		if len(ours) > 0 && len(ours) == len(theirs) && !bytes.Equal(ours, theirs) {
+			return fmt.Errorf("the archive's segment %s is not this member's, but from a copy of the cluster: stop that, "+
+				"and move this and the later segments of that timeline out of the archive", name)
+		}
+		break
+	}
+	return nil
+}

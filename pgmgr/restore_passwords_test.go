@@ -1,0 +1,44 @@
+package pgmgr
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
+)
+
+func TestARestoreBringsNoWithdrawnPasswordBack(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	d := &diary{node: p}
+	p.sql(`CREATE TABLE diary (letter text); CREATE ROLE "shop'\ é" LOGIN PASSWORD 'leaked'; CREATE ROLE gone LOGIN PASSWORD 'leaked';
+		CREATE ROLE locked LOGIN PASSWORD 'kept'; CREATE ROLE expired LOGIN PASSWORD 'kept'`)
+	at, _ := d.write("a")
+	p.sql(`ALTER ROLE "shop'\ é" PASSWORD 'present'; DROP ROLE gone; ALTER ROLE locked NOLOGIN; ALTER ROLE expired VALID UNTIL '2001-02-03';
+		CREATE ROLE later LOGIN PASSWORD 'present'`)
+	d.write("b")
+	const roles = "SELECT string_agg((rolname, rolpassword, rolvaliduntil, rolcanlogin)::text, ' ' ORDER BY rolname) FROM pg_authid " +
+		"WHERE rolname NOT IN ('gone', 'later') AND NOT rolsuper"
+	want := p.sql(roles)
+	said := d.restore(toTime(at), "a")
+	if got := p.sql(roles); got != want || strings.Contains(strings.Join(said, ""), "can't be read") {
+		t.Errorf("the roles are %s, and were %s: %q", got, want, said)
+	}
+	const without = "SELECT string_agg(rolname || (rolpassword IS NULL), '') FROM pg_authid WHERE rolname IN ('gone', 'later', 'absent')"
+	if got := p.sql(without); got != "gonetrue" {
+		t.Errorf("of the dropped role and the later one there is %q", got)
+	}
+
+	// On a new host, only the member's file is left.
+	n := emptyNode(t, "n")
+	n.restoresFrom(backup, archive)
+	n.with(func(c *spec.Config) {
+		c.Users = []User{{Login: Credentials{Username: "gone", Password: `it's $$ new\`}}, {Login: Credentials{Username: "absent", Password: "x"}}}
+	})
+	n.must("bootstrap", n.Bootstrap(n.ctx()))
+	if got := n.startPrimary().sql(without + " AND rolname <> 'later'"); got != "gonefalse" {
+		t.Errorf("before the first login, the file's users are %q", got)
+	}
+}
