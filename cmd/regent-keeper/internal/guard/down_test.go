@@ -192,16 +192,16 @@ func TestBackendsWithoutAPostmasterAreKilledAndAServerIsNot(t *testing.T) {
 	orphans := func(r *rig) error { return is(r.clearOrphans(r.t.Context())) }
 	exit := func(r *rig) error { return r.guard.end() }
 	unproven := func(r *rig) error { return is(r.formerServerMayRun()) }
-	const found = "phase=ending orphaned postmaster_exited killer "
+	const found = "phase=ending orphaned postmaster_exited "
 	play(t, map[string]step{
 		"a backend": {"client", orphans, found + "exit=(-1,nopid)"},
 		"one with a pid file": {"client", func(r *rig) error { r.writePIDFile(9, "", time.Now(), ""); return orphans(r) },
 			found + "exit=(-1)"},
-		"a server":                 {"foreign client", orphans, "killer: no"},
-		"a postmaster that starts": {"untitled", orphans, "killer: no"},
+		"a server":                 {"foreign client", orphans, ": no"},
+		"a postmaster that starts": {"untitled", orphans, ""},
 		"an operator's shell":      {"program", orphans, ": no"},
 		"the keeper's own server":  {"running client", orphans, ": no"},
-		"while the keeper exits":   {"client closed", orphans, "killer: no"},
+		"while the keeper exits":   {"client closed", orphans, ": no"},
 		"a backend that runs a program": {"", func(r *rig) error {
 			r.family("backend", "postgres", "program")
 			return is(len(findUnmanaged(r.dataDir).alone) == 1)
@@ -209,7 +209,7 @@ func TestBackendsWithoutAPostmasterAreKilledAndAServerIsNot(t *testing.T) {
 		"one whose title can't be read": {"untitled", func(r *rig) error {
 			late, cancel := context.WithCancel(r.t.Context())
 			cancel()
-			r.await("a read that is too late", func() bool { return r.clearOrphans(late) })
+			r.await("a read that is too late", func() bool { return r.clearOrphans(late) && r.orphaned })
 			return nil
 		}, found + "exit=(-1,nopid)"},
 		"single-user mode":            {"single-user", orphans, ": no"},

@@ -85,16 +85,19 @@ func (g *guard) addUnmanaged(st *keeper.Status, s unmanaged) {
 	}
 }
 
-// clearOrphans starts killing orphaned backends, and reports whether it did. They cannot be adopted: no postmaster can
-// shut them down, and only the keeper would ever fence them. A server that has a postmaster is left for adoption (S5).
-// Called by the killer.
+// clearOrphans starts killing orphaned backends, and reports whether another pass is needed. They cannot be adopted: no postmaster
+// can shut them down, and only the keeper would ever fence them. A server that has a postmaster is left for adoption (S5).
+// Called by the killer, which must not wake itself: it would scan without a pause.
 func (g *guard) clearOrphans(ctx context.Context) bool {
-	s := g.scanUnmanaged()
+	if g.hasServer() {
+		return false
+	}
+	s := findUnmanaged(g.dataDir)
 	if s.scanErr != nil {
 		g.log.Error("scan for processes in the data directory", "err", s.scanErr)
 	}
 	if s.postmaster != 0 || len(s.alone) == 0 {
-		return false
+		return s.scanErr != nil
 	}
 	var pids []int
 	for _, p := range s.alone {
@@ -105,7 +108,7 @@ func (g *guard) clearOrphans(ctx context.Context) bool {
 		}
 	}
 	if len(pids) == 0 {
-		return false
+		return true
 	}
 	postmaster, _ := within(ctx, g, 100*time.Millisecond, func() int {
 		file, _ := readPIDFile(g.dataDir)
