@@ -54,8 +54,9 @@ func (s *State) Unkillable() bool {
 
 // archiverHangsAt returns when a stop has made no progress for regent.stop_wait after its shutdown checkpoint. The walsenders are
 // of no more use then. Only the archiver keeps the server alive, and no stop kills that in the middle of a file.
+// A healthy stop takes a few seconds there too, so a lower setting must not turn each restart into a change of the leader.
 func (s *State) archiverHangsAt() events.Instant {
-	return max(s.Postgres.Lingers, s.Postgres.Advanced).Add(s.Settings.StopWait)
+	return max(s.Postgres.Lingers, s.Postgres.Advanced).Add(max(s.Settings.StopWait, 5*time.Second))
 }
 
 func (s *State) archiverHangs() bool {
