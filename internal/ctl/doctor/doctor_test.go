@@ -194,6 +194,16 @@ var troubles = []struct {
 	{"parameters", Warning, "max_replication_slots is 2", set(0, "max_replication_slots", "2")},
 	{"parameters", Warning, "a failover changes it", set(2, "shared_preload_libraries", "pg_cron")},
 	{"parameters", Warning, "1h0m0s late", set(2, "recovery_min_apply_delay", "3600000")},
+	{"parameters", Warning, "loses them: conf.d/own.conf, log, pg_hba.conf", func(w fixture) {
+		for _, name := range []string{"pg_hba.conf", "conf.d/own.conf", "log", "pg_wal", "pg_tblspc/16384"} {
+			link := filepath.Join(w.dir, "data", name)
+			w.must(errors.Join(os.MkdirAll(filepath.Dir(link), 0o700), os.Symlink(w.dir, link)))
+		}
+	}},
+	{"parameters", OK, "consistent", func(w fixture) {
+		w.write("data/pg_tblspc/README", "", 0o600)
+		w.must(errors.Join(os.Symlink(w.dir, w.dir+"/data/pg_wal"), os.Symlink(w.dir, w.dir+"/data/pg_tblspc/16384")))
+	}},
 	{"socket", Warning, "inside the data directory (.)", set(0, "unix_socket_directories", "/tmp, .")},
 	{"socket", Warning, "link/sockets", func(w fixture) {
 		w.must(os.Symlink("data", w.dir+"/link"))

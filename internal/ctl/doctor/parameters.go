@@ -3,6 +3,8 @@ package doctor
 import (
 	"encoding/json"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -35,7 +37,30 @@ func (e *exam) parameters() string {
 		e.say(Warning, "a former primary may neither be rewound nor reinitialized: after a failover it waits for an operator").
 			then("regent edit-config -s postgresql.use_pg_rewind=true")
 	}
+	if e.isMember() && e.postgres.UsePgRewind {
+		if links := linksIn(e.postgres.DataDir); len(links) > 0 {
+			e.say(Warning, "links in the data directory prevent a rewind, and `regent reinit` loses them: %s", strings.Join(links, ", ")).
+				then("on every member, replace each by what it points to, or name that in a setting such as hba_file or postgresql.custom_conf")
+		}
+	}
 	return "they are consistent with each other and with the cluster"
+}
+
+// linksIn lists the links at which pg_rewind fails, because the source shows it a file or directory in their place.
+func linksIn(dataDir string) (links []string) {
+	_ = fs.WalkDir(os.DirFS(dataDir), ".", func(name string, entry fs.DirEntry, err error) error { // the permissions check reports errors
+		switch {
+		case err != nil:
+		case slices.Contains([]string{"pg_wal", "pg_tblspc"}, name), filepath.Dir(name) == "base" && entry.IsDir():
+			if entry.IsDir() {
+				return fs.SkipDir
+			}
+		case entry.Type() == fs.ModeSymlink:
+			links = append(links, name)
+		}
+		return nil
+	})
+	return links
 }
 
 // rejects reports whether a line is about a parameter that the member reports as rejected.
