@@ -165,6 +165,9 @@ func memberTrouble(s *fsm.State) Trouble {
 	case s.Stall.Cause == events.StallVolume:
 		return trouble(PostgresStalled, s.Stall.Why,
 			"Check that volume and the kernel's log. A primary is replaced after regent.stall_timeout if a replica can take over.")
+	case s.Stall.Cause == events.StallSessions && s.Phase != fsm.Leading:
+		return trouble(PostgresStalled, s.Stall.Why, "If PostgreSQL's log names a missing or damaged file, run "+reinit+". "+
+			"Otherwise check its limits on processes, files and memory.")
 	case s.Stall.Cause == events.StallSessions:
 		return trouble(PostgresStalled, s.Stall.Why, "Check PostgreSQL's log and its limits on processes, files and memory. "+
 			"A primary is replaced once it has written no WAL for regent.stall_timeout, if a replica can take over.")

@@ -41,7 +41,7 @@ var endpoints = []endpoint{
 			{422, "this release can't honor the configuration"}, {502, "the DCS did not accept the write"}}},
 	{route: "GET liveness", does: "Whether the agent is working. Use it for a probe that restarts the agent.", answers: yesOrNo},
 	{route: "GET readiness",
-		does: "Whether this member is ready for clients: it is the leader, or it streams and is close enough to the primary.",
+		does: "Whether this member is ready for clients: it is the leader, or it works, streams and is close enough to the primary.",
 		query: []field{{"lag", "string", "the maximum lag, such as `10MB` (default: `maximum_lag_on_failover`)"},
 			{"mode", "string", "`write` measures the lag by received WAL, `apply` by replayed WAL"}},
 		answers: yesOrNo},

@@ -277,13 +277,17 @@ func (s *Server) liveness(context.Context, *request) *reply {
 	return verdict(st.Settings.Pause || s.mono().Before(due.Add(grace)))
 }
 
-// readiness answers GET /readiness. The member is ready if it is the leader, or if it streams and is close enough to
-// the primary.
+// readiness answers GET /readiness. The member is ready if it is the leader, or if it works, streams and is close enough
+// to the primary.
 func (s *Server) readiness(ctx context.Context, r *request) *reply {
 	if _, closed := s.opt.Closed(); closed {
 		return verdict(false)
 	}
 	c := s.recall()
+	if !c.leads() && s.opt.Vitals.Fails(ctx) { // its stream may go on all the same
+		return verdict(false)
+	}
+	c = s.recall() // that may have taken seconds
 	byLag := !c.leads() && c.measuresLag(r)
 	if byLag {
 		c.takeIfNewer(s.opt.Vitals.Last())

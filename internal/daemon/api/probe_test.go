@@ -246,6 +246,21 @@ func TestAnUnknownLagFailsOnlyTheChecksThatAskForIt(t *testing.T) {
 	})
 }
 
+// The agent's open session and the stream go on in a server that takes no new session.
+func TestAReplicaThatIsOfNoUseIsNotReady(t *testing.T) {
+	bubble(t, func(w *world) {
+		w.replica()
+		for failed, want := range map[bool]int{false: 200, true: 503} {
+			w.agent.change(func(s *fsm.State) { s.Stall = events.StallChanged{Cause: events.StallSessions, Failed: failed} })
+			for _, path := range []string{"/replica", "/readiness", "/readiness?lag=1MB"} {
+				if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
+					w.t.Errorf("%s: %d, want %d", path, out.code, want)
+				}
+			}
+		}
+	})
+}
+
 // The leader's position is newer than the replica's last probe, and the replica has long caught up.
 func TestOldPositionIsNoLag(t *testing.T) {
 	bubble(t, func(w *world) {
