@@ -10,7 +10,7 @@ import (
 )
 
 // Failing runs do while one system call fails with EIO, as on a broken disk. That applies to the goroutine that runs do, and to the
-// processes that it starts. call is "fsync", "link", "rename", "unlink", or "" for none.
+// processes that it starts. call is "fsync", "link", "readdir", "rename", "unlink", or "" for none.
 func Failing(call string, do func() error) error {
 	if call == "" {
 		return do()
@@ -20,7 +20,10 @@ func Failing(call string, do func() error) error {
 
 // FailingLater is Failing from the moment at which do calls begin.
 func FailingLater(call string, do func(begin func()) error) (err error) {
-	number := map[string]uint32{"fsync": unix.SYS_FSYNC, "link": unix.SYS_LINKAT, "rename": unix.SYS_RENAMEAT, "unlink": unix.SYS_UNLINKAT}
+	number := map[string]uint32{
+		"fsync": unix.SYS_FSYNC, "link": unix.SYS_LINKAT, "readdir": unix.SYS_GETDENTS64, "rename": unix.SYS_RENAMEAT,
+		"unlink": unix.SYS_UNLINKAT,
+	}
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}, // the call's number
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: number[call], Jf: 1},

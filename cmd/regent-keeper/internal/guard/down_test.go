@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
 	"github.com/pgregent/regent/internal/base/mono"
+	"github.com/pgregent/regent/internal/lab/procs"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 
@@ -201,6 +202,8 @@ func TestBackendsWithoutAPostmasterAreKilledAndAServerIsNot(t *testing.T) {
 		"a postmaster that starts": {"untitled", orphans, ""},
 		"an operator's shell":      {"program", orphans, ": no"},
 		"the keeper's own server":  {"running client", orphans, ": no"},
+		"before it has forked":     {"running untitled", orphans, ": no"},
+		"a scan that fails":        {"", func(r *rig) error { return procs.Failing("readdir", func() error { return orphans(r) }) }, ""},
 		"while the keeper exits":   {"client closed", orphans, ": no"},
 		"a backend that runs a program": {"", func(r *rig) error {
 			r.family("backend", "postgres", "program")
