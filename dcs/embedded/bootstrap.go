@@ -61,12 +61,6 @@ func (s *Store) findCluster(ctx context.Context) {
 		}
 		every = min(every*5/4, helloSlow)
 	}
-	for _, server := range s.servers() {
-		if server.ID == string(s.raftDir.id) && server.Addr != s.cfg.SelfAddr {
-			s.log.Warn("the store's cluster has another address for this node than self_addr; the other nodes use the cluster's",
-				"addr", server.Addr, "self_addr", s.cfg.SelfAddr)
-		}
-	}
 }
 
 // findings is the result of one round of hellos. Exactly one field is set.

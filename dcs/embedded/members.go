@@ -188,6 +188,10 @@ func (s *Store) addMember(ctx context.Context, addr string, voter bool) (Server,
 			return Server{}, fmt.Errorf("add %s: %w", addr, err)
 		}
 		s.log.Info("added a server to the store's cluster", "id", string(h.ID), "addr", addr)
+	} else if h.Addr == addr && string(servers[known].Address) != addr {
+		if err := s.moveMember(ctx, servers[known], addr); err != nil {
+			return Server{}, fmt.Errorf("add %s: %w", addr, err)
+		}
 	}
 	added := Server{ID: string(h.ID), Name: nameOf(h.ID), Addr: addr}
 	added.Voter = known >= 0 && servers[known].Suffrage == raft.Voter

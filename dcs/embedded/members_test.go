@@ -217,3 +217,58 @@ func TestARemovalThatWouldStopTheStoreIsRefused(t *testing.T) {
 		t.Errorf("after the removal of the dead voter: %v", err)
 	}
 }
+
+func TestServersKeepTheirVotesAtNewAddresses(t *testing.T) {
+	slow(t)
+	for name, move := range map[string]func(old []string) []string{
+		"all":            func([]string) []string { return []string{freeAddr(t), freeAddr(t), freeAddr(t)} },
+		"one":            func(old []string) []string { return []string{old[0], old[1], freeAddr(t)} },
+		"each other's":   func(old []string) []string { return []string{old[1], old[2], old[0]} },
+		"the only voter": func([]string) []string { return []string{freeAddr(t)} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c := newCluster(t, len(move(make([]string, 3)))).startAll()
+			c.put(c.nodes[c.leader()].store, "key", "kept", "")
+			var old []string
+			for _, n := range c.nodes {
+				eventually(t, "the node is a server", n.store.named)
+				old = append(old, n.cfg.SelfAddr)
+			}
+			c.stopAll()
+			for i, addr := range move(old) {
+				c.nodes[i].cfg.SelfAddr, c.nodes[i].cfg.network = addr, c.net.of(addr)
+			}
+			c.setPartners()
+			c.startAll()
+			for _, n := range c.nodes {
+				eventually(t, "the new address is stored", func() bool { return !n.store.hasMoved() })
+				if own, _ := n.store.server(n.store.raftDir.id); !serverOf(own).Voter {
+					t.Errorf("%s has lost its vote", n.cfg.Name)
+				}
+			}
+			if got := c.get(c.nodes[c.leader()].store, "key"); got != "kept" {
+				t.Errorf("the key is %q", got)
+			}
+		})
+	}
+}
+
+func TestACopyDoesNotTakeTheAddressOfARunningServer(t *testing.T) {
+	slow(t)
+	c := newCluster(t, 3).startAll()
+	i := c.follower(c.leader())
+	original, twin := c.nodes[i], c.addNode(string(c.nodes[i].cfg.Name))
+	eventually(t, "the node is a server", original.store.named)
+	c.stop(i)
+	if err := os.CopyFS(twin.cfg.DataDir, os.DirFS(original.cfg.DataDir)); err != nil {
+		t.Fatal(err)
+	}
+	twin.cfg.PartnerAddrs = original.cfg.PartnerAddrs
+	c.start(3)
+	c.start(i)
+	twin.says(t, "it has a copy of the raft directory")
+	if server, _ := c.nodes[c.leader(3)].store.server(twin.store.raftDir.id); string(server.Address) != original.cfg.SelfAddr {
+		t.Errorf("the server is at %s", server.Address)
+	}
+}

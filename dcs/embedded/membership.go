@@ -55,7 +55,17 @@ func (s *Store) participating() bool {
 
 // named reports whether this node is in the newest configuration that it has received.
 func (s *Store) named() bool {
-	return slices.ContainsFunc(s.configuration().Servers, func(server raft.Server) bool { return server.ID == s.raftDir.id })
+	_, ok := s.server(s.raftDir.id)
+	return ok
+}
+
+func (s *Store) server(id raft.ServerID) (raft.Server, bool) {
+	for _, server := range s.configuration().Servers {
+		if server.ID == id {
+			return server, true
+		}
+	}
+	return raft.Server{}, false
 }
 
 // membership tracks whether this node is inside or outside the cluster, until ctx ends.
@@ -76,7 +86,7 @@ func (s *Store) stay(ctx context.Context) {
 			return
 		}
 		var recheck <-chan time.Time
-		if _, leader := s.raft.LeaderWithID(); leader == "" {
+		if _, leader := s.raft.LeaderWithID(); leader == "" || s.hasMoved() {
 			recheck = time.After(helloSlow)
 		}
 		select {
@@ -87,15 +97,22 @@ func (s *Store) stay(ctx context.Context) {
 				s.leave(true)
 				return
 			}
+			s.announceMove(ctx)
 		}
 	}
 }
 
-// missed reports whether a partner has a leader and a configuration without this node.
+// missed reports whether a partner has a leader and a configuration without this node. It also notes the partners that have moved.
 func (s *Store) missed(ctx context.Context) bool {
 	for _, addr := range s.cfg.partners() {
 		h, err := s.ask(ctx, addr)
-		if err == nil && h.Leader != "" && len(h.Servers) > 0 &&
+		if err != nil {
+			continue
+		}
+		if server, ok := s.server(h.ID); ok && string(server.Address) != h.Addr && h.Addr == addr && !s.hasTwin(ctx, server, addr) {
+			s.transport.moved.Store(server, raft.ServerAddress(addr))
+		}
+		if h.Leader != "" && len(h.Servers) > 0 &&
 			!slices.ContainsFunc(h.Servers, func(server Server) bool { return server.ID == string(s.raftDir.id) }) {
 			return true
 		}

@@ -122,12 +122,16 @@ func (l *streamLayer) track(conn net.Conn) (net.Conn, bool) {
 // that must answer to each address.
 type idAddresses struct {
 	configuration func() raft.Configuration
+	moved         *sync.Map
 }
 
 // ServerAddr implements raft.ServerAddressProvider.
 func (a idAddresses) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
 	for _, server := range a.configuration().Servers {
 		if server.ID == id {
+			if to, ok := a.moved.Load(server); ok {
+				server.Address = to.(raft.ServerAddress)
+			}
 			return server.Address + raft.ServerAddress(idSeparator+string(id)), nil
 		}
 	}
@@ -147,6 +151,8 @@ type transport struct {
 	pacing     pacing
 	watermarks watermarks
 	ballots    ballots
+	// moved has the raft.ServerAddress at which a raft.Server of the configuration was found instead. See moves.go.
+	moved *sync.Map
 	// muted reports whether this node's disk is stalled. See speed.go.
 	muted func() bool
 	// fit returns why this node could not lead, or nil. See disk.go.
@@ -173,7 +179,9 @@ type contact struct {
 func requestLimit(t Timings) time.Duration { return max(time.Second, 4*t.Election) }
 
 func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuration func() raft.Configuration) *transport {
+	moved := &sync.Map{}
 	return &transport{
+		moved:   moved,
 		layer:   layer,
 		recheck: cfg.Timings.Election,
 		ballots: ballots{limit: requestLimit(cfg.Timings), measured: make(chan struct{}, 1)},
@@ -184,7 +192,7 @@ func newTransport(layer *streamLayer, cfg Config, log hclog.Logger, configuratio
 			MaxRPCsInFlight:       1, // no pipelines: they hide answers from pacing and arrivals, and gain nothing here
 			Timeout:               requestLimit(cfg.Timings),
 			Logger:                log,
-			ServerAddressProvider: idAddresses{configuration},
+			ServerAddressProvider: idAddresses{configuration, moved},
 		}),
 		requests: make(chan raft.RPC),
 	}

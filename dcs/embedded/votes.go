@@ -18,7 +18,8 @@ import (
 // hears from a leader refuses every candidate, and every election starts with a pre-vote.
 
 // introduce lets a candidate that this node does not know as a voter pass that check, by giving the request the id of a
-// known voter. raft uses the id for nothing else there, because it records votes by address.
+// known voter. raft uses the id for nothing else there, because it records votes by address. So a candidate that has moved to
+// another server's address goes by its id, or it would inherit the vote that the other one got in the same term.
 func introduce(command any, configuration func() raft.Configuration) {
 	var header *raft.RPCHeader
 	switch req := command.(type) {
@@ -30,6 +31,12 @@ func introduce(command any, configuration func() raft.Configuration) {
 		return
 	}
 	known := configuration()
+	isFormerOwner := func(s raft.Server) bool {
+		return string(s.Address) == string(header.Addr) && string(s.ID) != string(header.ID)
+	}
+	if slices.ContainsFunc(known.Servers, isFormerOwner) {
+		header.Addr = header.ID
+	}
 	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
 	if slices.ContainsFunc(known.Servers, func(s raft.Server) bool { return isVoter(s) && string(s.ID) == string(header.ID) }) {
 		return

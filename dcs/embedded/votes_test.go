@@ -75,3 +75,16 @@ func TestStrangersAreIntroduced(t *testing.T) {
 		t.Error("a leader's name was changed")
 	}
 }
+
+func TestACandidateAtAnothersAddressDoesNotGetItsVote(t *testing.T) {
+	known := func() raft.Configuration {
+		return raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "one:1"}, {ID: "b", Address: "two:1"}}}
+	}
+	for id, want := range map[string]string{"a": "one:1", "b": "b"} {
+		req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id), Addr: []byte("one:1")}}
+		introduce(req, known)
+		if string(req.Addr) != want {
+			t.Errorf("a vote for %s is recorded as %s", id, req.Addr)
+		}
+	}
+}

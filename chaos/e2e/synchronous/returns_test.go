@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -78,4 +79,29 @@ func TestALeaderThatCannotWriteItsKeyIsNoPrimaryForLoadBalancers(t *testing.T) {
 	c.throughout(3*time.Second, "/primary fails", func() bool { return c.health(leader, "/primary") == http.StatusServiceUnavailable })
 	maintain("alarm", fmt.Sprintf(alarm, "DEACTIVATE", status.Header.Member))
 	c.lostNothing()
+}
+
+func TestTheEmbeddedStoreComesBackAtNewAddresses(t *testing.T) {
+	testset.OnlyAll(t)
+	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}})
+	c.Must(c.StopAll(c.Ctx))
+	var moves []string
+	for _, n := range c.Nodes() {
+		_, _, port := n.Ports()
+		addr := n.Machine().Addr()
+		moves = append(moves, fmt.Sprintf("%s:%d", addr, port), fmt.Sprintf("%s:%d", addr, 32000))
+	}
+	for _, n := range c.Nodes() {
+		c.Must(n.AmendConfig(n.RaftSection(), strings.NewReplacer(moves...).Replace(n.RaftSection())))
+	}
+	c.Must(c.PowerOn())
+	c.lostNothing()
+	c.Await("the store has the new addresses", func() bool {
+		return strings.Count(c.regent(c.Leader, "raft", "member", "list"), ":32000") == len(c.Nodes())
+	})
+	for _, n := range c.Nodes() {
+		if strings.Contains(c.Read(n.LogFile()), "has forgotten this cluster") {
+			t.Errorf("%s takes a store without a leader for an emptied one", n.Name())
+		}
+	}
 }
