@@ -108,7 +108,7 @@ func (s *State) CutOff(now events.Instant) bool {
 func (s *State) supportsTakeover() bool {
 	enabled := s.Settings.Sync && s.Settings.TakeoverAfter != 0 && !s.Settings.FencingOff
 	// There is no takeover from a primary whose first commits after a start don't wait for standbys (S32).
-	return enabled && (s.Takeover.Waits || s.Role() != "primary")
+	return enabled && (s.Takeover.Waits || s.Role() != "primary" && !s.holdsLock())
 }
 
 // TakeoverWaits returns how long the leader must be unreachable before this standby takes over: if another member confirms

@@ -43,6 +43,7 @@ func TestWhoTakesPartInTakeovers(t *testing.T) {
 		"a standby of any version": {raceUnchanged, true},
 		"a recent primary":         {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery, s.Takeover.Waits = false, true }, true},
 		"an old primary":           {func(s *State, _ *events.Peer) { s.Postgres.State.InRecovery = false }, false},
+		"one that is stopping":     {func(s *State, _ *events.Peer) { s.Phase, s.Holder.Revision = Demoting, 5 }, false},
 		"synchronous mode is off":  {func(s *State, _ *events.Peer) { s.Settings.Sync = false }, false},
 		"takeovers are off":        {func(s *State, _ *events.Peer) { s.Settings.TakeoverAfter = 0 }, false},
 		"fencing is off":           {func(s *State, _ *events.Peer) { s.Settings.FencingOff = true }, false},

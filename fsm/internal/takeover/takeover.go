@@ -62,7 +62,8 @@ func (s *Situation) Bars() string {
 		return succession.MoveBars(v.Move)
 	case s.Behind:
 		return "the DCS was emptied or restored from a backup"
-	case !leader.IsPrimary() || !quorum.Same(v.Sync.Leader, leader.Name):
+	// A leader is "demoted" from the beginning of its stop, and its host can die during that as at any other time.
+	case !leader.IsPrimary() && leader.Role != "demoted" || !quorum.Same(v.Sync.Leader, leader.Name):
 		return "no primary has written the sync key"
 	}
 	for _, m := range v.Members {

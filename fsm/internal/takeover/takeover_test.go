@@ -64,6 +64,9 @@ func TestWhyAStandbyTakesOverOrWaits(t *testing.T) {
 		"WAL still arrives":    {func(s *Situation) { s.Heard[0].Confirmed = s.Now }, "the leader is not known to be unreachable"},
 		"b itself was frozen":  {(*Situation).AfterFreeze, "the leader is not known to be unreachable"},
 		"the store is down":    {func(s *Situation) { s.StoreDown = true }, "the DCS does not answer"},
+		"a was stopping":       {func(s *Situation) { s.View.Members[0].Role = "demoted" }, "no member has heard of a for 3s"},
+		"a was not promoted yet": {func(s *Situation) { s.View.Members[0].Role = "replica" },
+			"waiting for the leader's lease to expire: no primary has written the sync key"},
 		"there is no sync key": {func(s *Situation) { s.View.Sync = events.Sync{} },
 			"waiting for the leader's lease to expire: synchronous mode is off"},
 	}.check(t, abandonedStandby, func(s *Situation) string {
