@@ -199,8 +199,13 @@ func (w *world) namesake() {
 	old := w.join("n1", "primary", ttl)
 	renewed := time.Now()
 	w.must(w.renew(old, "n1"))
+	standby := w.open("")
+	leaderIsListed := func() bool { _, ok := w.cluster(standby).Member("n1"); return ok }
+	w.equal("the leader has a key", leaderIsListed(), true)
 	w.remove("pods", "n1")
+	w.equal("it outlasts its pod", leaderIsListed(), true)
 	w.addPod("n1")
+	w.equal("also beside the next one", leaderIsListed(), true)
 	next := w.open("n1")
 	w.fails(w.renew(next, "n1"), dcs.ErrUnavailable)
 	w.fails(next.Revoke(w.Context(), "n1"), dcs.ErrUnavailable)
@@ -208,6 +213,7 @@ func (w *world) namesake() {
 	w.equal("the old pod's write to the new one", []any{err != nil, w.labels("n1")}, "[true //]")
 	w.await("the lock expires", func() bool { _ = w.renew(old, "n1"); return !w.cluster(next).Leader.Locked() })
 	w.equal("it lasted its ttl", time.Since(renewed) >= ttl, true)
+	w.equal("the key ends with the lock", leaderIsListed(), false)
 	w.fails(w.renew(old, "n1"), errSuperseded)
 	w.equal("the two pods are told apart", old.Instance("n1") != next.Instance("n1"), true)
 }

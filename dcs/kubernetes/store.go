@@ -41,6 +41,8 @@ type Store struct {
 	pod       atomic.Pointer[layout.Object]
 	published atomic.Pointer[dcs.Write]
 	podFails  atomic.Bool
+	// leadersPod is the last pod that was seen to have the member key of the lock's lease.
+	leadersPod atomic.Pointer[layout.Object]
 	// turn is held during a swap, and swapped has the result of the last one. latency is how long the last list took.
 	turn    chan struct{}
 	swapped atomic.Pointer[layout.List]

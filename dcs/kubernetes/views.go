@@ -30,7 +30,26 @@ func (s *Store) View(ctx context.Context, c dcs.Consistency) (dcs.View, error) {
 		return dcs.View{}, err
 	}
 	pods, _ := s.pods.get() // the watch may have shown newer members meanwhile, and no revision would tell the caller
-	return s.aged(state.View(pods), sent), nil
+	return s.aged(s.viewOf(state, pods), sent), nil
+}
+
+// viewOf keeps the leader's member key for as long as its lease has the lock, as other stores do, although its pod is gone. A
+// standby needs that key to find the leader dead before the lease ends.
+func (s *Store) viewOf(state *layout.State, pods layout.List) dcs.View {
+	lock, _ := state.Get(dcs.KeyLeader, pods)
+	leads := func(pod layout.Object) bool {
+		key, listed := state.Member(pod)
+		return listed && lock.Lease != "" && key.Lease == lock.Lease
+	}
+	pod, last := pods.Items[state.Holder()], s.leadersPod.Load()
+	switch _, listed := state.Member(pod); {
+	case leads(pod):
+		s.leadersPod.Store(&pod)
+	case !listed && last != nil && last.UID != pod.UID && leads(*last):
+		pods.Items = maps.Clone(pods.Items)
+		pods.Items[last.Name] = *last
+	}
+	return state.View(pods)
 }
 
 func (s *Store) aged(v dcs.View, sent events.Instant) dcs.View {
@@ -59,7 +78,7 @@ func (s *Store) localView() (dcs.View, bool) {
 	if state == nil || state.Pending() {
 		return dcs.View{}, false
 	}
-	return s.aged(state.View(pods), current), true
+	return s.aged(s.viewOf(state, pods), current), true
 }
 
 // Watch implements dcs.Store.

@@ -1,13 +1,17 @@
 package chart
 
 import (
+	"net"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/vishvananda/netlink"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 )
@@ -42,6 +46,25 @@ func TestAKilledAgentOrContainerIsRestarted(t *testing.T) {
 		c.sh("kubectl delete pod --force --wait=false " + primary.Name)
 		c.Await("the pod is killed", func() bool { return primary.State().Killed && primary.State().Ended })
 	})
+}
+
+func TestANewPodWithAnEmptyVolumeDelaysNoFailover(t *testing.T) {
+	c := start(t)
+	r := c.measured()
+	from := time.Since(r.origin)
+	r.step("the primary's node dies with its volume", func(primary *kubelet.Pod, _ []*kubelet.Pod) {
+		volume, err := c.node.Volume(t.Context(), "default", "data-"+primary.Name)
+		c.Must(err)
+		c.Must(primary.Process.Signal(syscall.SIGSTOP)) // so the container doesn't end, and isn't restarted
+		c.Must(netlink.RouteReplace(&netlink.Route{Dst: netlink.NewIPNet(net.ParseIP(primary.IP)), Type: syscall.RTN_BLACKHOLE}))
+		c.in(primary, "kill -STOP -1")
+		c.Must(os.Rename(volume, volume+".lost"))
+		c.sh("kubectl delete pod --force --wait=false " + primary.Name)
+		c.Await("the pod is killed", func() bool { return primary.State().Ended })
+	})
+	if pause := r.longestPause(r.writer, from); pause > defaultTTL*2/3 {
+		t.Errorf("no writes for %v, as if the standbys had waited for the lease", pause)
+	}
 }
 
 // stayAlive waits for so many more liveness probes of each pod. Only one may fail, because its agent may be starting.
