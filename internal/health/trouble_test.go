@@ -50,7 +50,8 @@ func TestTroublesThatTheStateHasAsText(t *testing.T) {
 	}{
 		{lingers, PostgresStalled, "PostgreSQL has not finished its shutdown. If that waits for archive_command"},
 		{fsm.State{Phase: fsm.Leading, Stall: noSession}, PostgresStalled, "Check PostgreSQL's log"},
-		{fsm.State{Phase: fsm.Following, Stall: noSession}, PostgresStalled, "If PostgreSQL's log names a missing or damaged file, run `regent reinit"},
+		{fsm.State{Phase: fsm.Following, Stall: noSession}, PostgresStalled,
+			"If PostgreSQL's log names a missing or damaged file, run `regent reinit"},
 		{held("no answer in time; in database postgres, process 7 holds a lock on pg_class"), AgentBlocked, "If it is a lock"},
 		{held(`could not access file "anon": No such file or directory; the server still writes WAL`), AgentBlocked, "Fix the error"},
 		{refused("out of connections: sorry, too many clients already"), OutOfConnections, "End idle sessions"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -211,4 +212,25 @@ func TestThePrimaryDiesUnderTheOnlyCopy(t *testing.T) {
 	l.comesToSay(fmt.Sprintf("%s is down or cut off.…-> Start %[1]s, or another member that has the data.…"+
 		"Nobody leads. Cause: %s has no complete copy of the data.\n", primary.Name(), n.Name()), "list")
 	l.comesToSay("Do:   "+primary.Name()+" is down or cut off. Start "+primary.Name(), "why")
+}
+
+func TestAStandbyThatLacksAFileIsNotReadyUntilItIsReinitialized(t *testing.T) {
+	testset.OnlyAll(t)
+	o := longLease
+	o.Shared = "regent: {stall_timeout: 5}"
+	l := startWith(t, o)
+	n := l.replica()
+	readiness := func(want int) func() bool {
+		return func() bool { code, _, _ := n.Get(l.Ctx, "/readiness"); return code == want }
+	}
+	l.Await("it is ready", readiness(200))
+	l.Must(os.Remove(filepath.Join(n.DataDir(), "global/pg_filenode.map")))
+	l.Await("it is not ready", readiness(503))
+	l.Await("the advice names the command", func() bool {
+		out, _ := l.Try(l.Leader, "list")
+		return strings.Contains(strings.Join(strings.Fields(out), " "), "regent reinit demo "+n.Name())
+	})
+	l.regent("", "reinit", "demo", n.Name(), "--force")
+	l.Whole()
+	l.Await("it is ready again", readiness(200))
 }

@@ -47,6 +47,7 @@ func TestPlannedChangesFailNoTransaction(t *testing.T) {
 		l.switchOver()
 		after("switchover")
 	}
+	l.logsNoError(l.Nodes()...)
 	if *switchovers == 0 {
 		clients.join(l.Ctx, b.dsn("other-one"), 2)
 		l.otherPlannedChanges(clients, after)
@@ -217,4 +218,59 @@ func TestFailOversWaitForNoPooler(t *testing.T) {
 	})
 	l.Must(b.process.Process.Signal(syscall.SIGCONT))
 	b.writable()
+}
+
+// A frozen host answers nothing, like one that has lost its power.
+func TestASilentDeathCostsNoMoreBehindThePool(t *testing.T) {
+	testset.OnlyAll(t)
+	o := longLease
+	o.TTL, o.Sync, o.Shared = time.Minute, true, "regent: {stop_wait: 100}"
+	for _, inSwitchover := range []bool{false, true} {
+		t.Run(fmt.Sprint("in a switchover: ", inSwitchover), func(t *testing.T) {
+			l := startWith(t, o)
+			_, err := l.AwaitSyncStandby(l.Ctx)
+			l.Must(err)
+			l.SQL(l.Leader, "CREATE TABLE orders (at timestamptz DEFAULT clock_timestamp())")
+			b, clients := l.newBouncer(), &crowd{leave: make(chan struct{})}
+			b.attend(patient)
+			b.known("ok")
+			clients.join(l.Ctx, b.dsn("postgres"), 2)
+			defer clients.running.Wait()
+			defer close(clients.leave)
+			clients.goesOn(l)
+			b.linger()
+			if inSwitchover {
+				b.spawn(pgtest.Binary(t, "regent"), "-c", l.replica().ConfigFile(), "switchover", "--force")
+				l.Await("the pools are paused", func() bool { return b.paused("postgres") })
+			}
+			standbys, began := l.Standbys(), time.Now()
+			frozen, err := l.Leader.Freeze(sandbox.Whole)
+			l.Must(err)
+			defer frozen.Thaw()
+			clients.goesOn(l)
+			next := standbys[slices.IndexFunc(standbys, func(n *sandbox.Node) bool { return l.Holds(n, "SELECT NOT pg_is_in_recovery()") })]
+			history, err := os.Stat(filepath.Join(next.DataDir(), "pg_wal/00000002.history"))
+			l.Must(err)
+			promoted := history.ModTime()
+			var first time.Time
+			l.Must(next.Look(l.Ctx, &first, "SELECT min(at) FROM orders WHERE at > $1", promoted))
+			t.Logf("promoted after %v, and the pool's clients write %v later", promoted.Sub(began), first.Sub(promoted))
+			if promoted.Sub(began) > o.TTL/3 || first.Sub(promoted) > 500*time.Millisecond && testset.Timed() {
+				t.Error("that is too late")
+			}
+			l.logsNoError(standbys...)
+		})
+	}
+}
+
+// logsNoError checks the servers' logs for the word that people alert on.
+func (l *live) logsNoError(nodes ...*sandbox.Node) {
+	l.T.Helper()
+	for _, n := range nodes {
+		for line := range strings.Lines(l.ServerLog(n)) {
+			if strings.Contains(line, "ERROR") {
+				l.T.Errorf("%s logs: %s", n.Name(), line)
+			}
+		}
+	}
 }

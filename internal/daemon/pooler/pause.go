@@ -12,8 +12,8 @@ import (
 	"github.com/pgregent/regent/internal/daemon/link"
 )
 
-// sweepAfter is how long connections to a former leader get to end by themselves.
-const sweepAfter = time.Second
+// sweepFor is how long PgBouncer gets to close its idle connections to a former leader. Meanwhile it may begin to check one.
+const sweepFor = time.Second
 
 // names returns the names to pause for the configured databases.
 func (s *sidecar) names() (names []string) {
@@ -144,7 +144,7 @@ func (s *sidecar) forget() error {
 // out. PgBouncer can only kill all connections of a database, including its clients', and that leaves the database
 // paused.
 func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
-	if s.sweepAt == 0 || mono.Now() < s.sweepAt {
+	if s.sweepUntil == 0 {
 		return nil
 	}
 	stuck, err := s.stuck(ctx, leader)
@@ -160,11 +160,33 @@ func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 			return err
 		}
 	}
-	s.sweepAt = 0
-	return s.resume(ctx)
+	if err := s.resume(ctx); err != nil || mono.Now() < s.sweepUntil {
+		return err
+	}
+	if s.loginRetry != "" {
+		if _, err := s.console.run(ctx, "SET server_login_retry = "+s.loginRetry); err != nil {
+			return err
+		}
+	}
+	s.sweepUntil, s.loginRetry = 0, ""
+	return nil
 }
 
-// stuck returns the databases that still have connections from before the last reload.
+// beginSweep shortens server_login_retry until the sweep ends. PgBouncer takes a login that a reload or KILL cuts short for
+// a failed one, and would wait that long before it connects to the new leader. If this fails, it does.
+func (s *sidecar) beginSweep(ctx context.Context) {
+	s.sweepUntil = mono.Now().Add(sweepFor)
+	settings, _ := s.console.run(ctx, "SHOW CONFIG")
+	for _, setting := range settings {
+		if setting["key"] == "server_login_retry" {
+			s.loginRetry = "'" + setting["value"] + "'" // the reload has just read it from the file
+			_, _ = s.console.run(ctx, "SET server_login_retry = '0.01'")
+		}
+	}
+}
+
+// stuck returns the databases that wait on connections from before the last reload. A former leader that could be reached has
+// closed its own before another member serves.
 func (s *sidecar) stuck(ctx context.Context, leader *link.Notice) (names []string, err error) {
 	have, err := s.console.databases(ctx)
 	if err != nil {
@@ -175,7 +197,8 @@ func (s *sidecar) stuck(ctx context.Context, leader *link.Notice) (names []strin
 	for _, server := range servers {
 		name := server["database"]
 		follows := slices.Contains(ours, name) || slices.Contains(ours, everyDatabase) && leadsTo(have[name], leader)
-		if follows && server["close_needed"] == "1" && have[name]["paused"] == "0" && !slices.Contains(names, name) {
+		hangs := server["close_needed"] == "1" && server["state"] != "idle" && server["state"] != "used"
+		if follows && hangs && have[name]["paused"] == "0" && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
 	}

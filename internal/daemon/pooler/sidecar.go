@@ -71,8 +71,11 @@ type sidecar struct {
 	leader   events.NodeName // the member that the pools point to
 	found    string          // the address that an earlier sidecar has left in the file
 	loaded   string          // the file content that PgBouncer is known to have loaded
-	sweepAt  events.Instant  // when to look for connections to the former leader; 0 if there was none
 	trouble  string
+	// sweepUntil is how long to look for connections to the former leader; 0 if there was none. loginRetry is the
+	// server_login_retry to put back then.
+	sweepUntil events.Instant
+	loginRetry string
 }
 
 func newSidecar(o Options, at config.Address) *sidecar {
@@ -189,7 +192,7 @@ func (s *sidecar) point(ctx context.Context, to *link.Notice, all bool) error {
 	}
 	missed := s.leader == "" && s.found != "" && s.found != addressOf(to) // the primary has changed while no sidecar ran
 	if missed || s.leader != "" && s.leader != to.Name {
-		s.sweepAt = mono.Now().Add(sweepAfter)
+		s.beginSweep(ctx)
 	}
 	s.loaded, s.leader = want, to.Name
 	if all {

@@ -11,14 +11,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/daemon/link"
@@ -156,10 +159,41 @@ func TestAFailoverThatTheSidecarHasMissedIsSwept(t *testing.T) {
 		for _, s := range []*sidecar{b.sidecar(c.database, sockets), b.sidecar(c.database, sockets)} {
 			s.Databases[0].Options = c.extra
 			b.must(s.reconcile(t.Context(), link.Situation{Leader: c.leader}))
-			if sweeps := s.sweepAt != 0; sweeps != c.sweeps {
+			if sweeps := s.sweepUntil != 0; sweeps != c.sweeps {
 				t.Errorf("start %d: a sweep is due: %t", i+1, sweeps)
 			}
 		}
+	}
+}
+
+// The former leader's host accepts connections and answers nothing, so a login hangs there when the next leader serves.
+func TestThePoolConnectsToANewLeaderWithoutDelay(t *testing.T) {
+	b := newBench(t)
+	s := b.sidecar("app", b.pgbouncer("one"))
+	connected := func(name events.NodeName) *link.Notice {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		b.must(err)
+		b.Cleanup(func() { _ = l.Close() })
+		leader := &link.Notice{Name: name, Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port}
+		b.must(s.reconcile(t.Context(), link.Situation{Leader: leader}))
+		var client sync.WaitGroup
+		b.Cleanup(client.Wait)
+		client.Go(func() {
+			_, _ = pgconn.Connect(t.Context(), fmt.Sprint("host=127.0.0.1 user=admin dbname=app sslmode=disable port=", b.port))
+		})
+		b.must(l.SetDeadline(time.Now().Add(10 * time.Second))) // server_login_retry is 15 s
+		conn, err := l.Accept()
+		b.must(err)
+		b.Cleanup(func() { _ = conn.Close() })
+		return leader
+	}
+	connected("a")
+	next := connected("b")
+	s.sweepUntil = 1
+	b.must(s.reconcile(t.Context(), link.Situation{Leader: next}))
+	settings, err := s.console.run(t.Context(), "SHOW CONFIG")
+	if !slices.ContainsFunc(settings, func(row map[string]string) bool { return row["key"] == "server_login_retry" && row["value"] == "15" }) {
+		t.Errorf("the setting was not put back: %v", err)
 	}
 }
 
