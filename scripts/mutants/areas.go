@@ -7,7 +7,7 @@ import (
 
 // areas are the parts of the code that can lose data. Each is compiled and tested by itself.
 func areas() []target {
-	return []target{project(), fencing(), archiving(), archivePeers(), deletion(), replacement(), retention()}
+	return []target{project(), fencing(), roles(), divergence(), archiving(), archivePeers(), deletion(), replacement(), retention()}
 }
 
 // fencing is what keeps a server from accepting writes after its deadline.
@@ -22,6 +22,32 @@ func fencing() target {
 			"newFrontend", "run", "stayReachable", "accept", "admit", "serve", "emit", // the socket
 			"runCallbacks", "runCallback", "childEnded", // running on_stop, once that is decided
 		},
+	}
+}
+
+// roles is the steps by which the agent carries out a promotion, a demotion, and a change of the upstream.
+func roles() target {
+	const agent = "internal/daemon/agent"
+	parts := map[string][]string{
+		agent + "/execute_postgres.go": {"grantOf", "stillGranted", "promote", "startPrimary", "follow"},
+		agent + "/execute_stop.go":     {"stop"},
+	}
+	return target{
+		name: "roles", effects: true, packages: []string{agent}, files: slices.Sorted(maps.Keys(parts)), parts: parts,
+		testFiles: in(agent, "promote_internal_test.go", "demote_internal_test.go", "follow_internal_test.go"),
+	}
+}
+
+// divergence is the comparison of a member's WAL with the upstream's history, before it follows.
+func divergence() target {
+	const rejoin = "pgmgr/internal/rejoin"
+	parts := map[string][]string{
+		rejoin + "/divergence.go":    {"divergence", "lineageConflict", "reachesBeyond", "noteMissedFork", "fromControl"},
+		rejoin + "/same_timeline.go": {"divergenceOnOneTimeline"},
+	}
+	return target{
+		name: "divergence", effects: true, packages: []string{rejoin}, files: slices.Sorted(maps.Keys(parts)), parts: parts,
+		testFiles: in(rejoin, "divergence_test.go", "beyond_test.go"),
 	}
 }
 

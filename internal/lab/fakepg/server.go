@@ -27,6 +27,8 @@ type Server struct {
 	// Tablespace is the location of one, or "". LacksWAL makes each request for WAL fail as for a removed segment.
 	Tablespace string
 	LacksWAL   bool
+	// Rows has the row for a query that contains the key. Such a query fails if the row is nil.
+	Rows map[string][]string
 }
 
 // Listen serves the socket of port 5432 in a directory, until the test ends.
@@ -49,7 +51,7 @@ func (s Server) Listen(t testing.TB, dir string) {
 
 func (s Server) serve(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
-	client := pgproto3.NewBackend(conn, conn)
+	client, statements := pgproto3.NewBackend(conn, conn), map[string]string{}
 	_, err := client.ReceiveStartupMessage()
 	client.Send(&pgproto3.AuthenticationOk{})
 	client.Send(&pgproto3.ParameterStatus{Name: "in_hot_standby", Value: map[bool]string{true: "on", false: "off"}[s.Recovering]})
@@ -60,7 +62,9 @@ func (s Server) serve(conn net.Conn) {
 			s.answer(client, message.String)
 			client.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
 		case *pgproto3.Parse:
-			s.answer(client, message.Query)
+			statements[message.Name] = message.Query
+		case *pgproto3.Bind:
+			s.answer(client, statements[message.PreparedStatement])
 		case *pgproto3.Sync:
 			client.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
 		}
@@ -69,6 +73,18 @@ func (s Server) serve(conn net.Conn) {
 
 func (s Server) answer(client *pgproto3.Backend, sql string) {
 	var row [][]byte
+	for part, values := range s.Rows {
+		if !strings.Contains(sql, part) {
+			continue
+		}
+		if values == nil {
+			client.Send(&pgproto3.ErrorResponse{Severity: "ERROR", Code: "XX000"})
+			return
+		}
+		for _, value := range values {
+			row = append(row, []byte(value))
+		}
+	}
 	switch {
 	case sql == "IDENTIFY_SYSTEM":
 		row = [][]byte{[]byte(s.System), []byte(strconv.Itoa(int(s.Timeline))), []byte(s.Position.String())}
