@@ -48,6 +48,11 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 	return m.restore.CheckRestore(ctx, o, restores)
 }
 
+// ForeignTimeline returns the timeline after the running primary's if the archive has it, and otherwise 0.
+func (m *Manager) ForeignTimeline(ctx context.Context) events.Timeline {
+	return m.restore.ForeignTimeline(ctx)
+}
+
 // RestoreInto restores with this member's method, and changes nothing outside of the directory.
 func (c Config) RestoreInto(ctx context.Context, o SideRestore, g *Gauge, log *slog.Logger) (SideServer, error) {
 	return restore.RestoreInto(ctx, spec.Config(c), o, g, log)

@@ -29,13 +29,19 @@ func TestACopyReachesNoOtherServer(t *testing.T) {
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
 	server, err := restore.RestoreInto(p.ctx(), cfg, o, &Gauge{}, p.instance.Log)
 	p.must("restore", err)
-	for _, sql := range []string{"DROP SUBSCRIPTION feed", "DELETE FROM far", "SELECT dblink_exec(" + login + ", 'DELETE FROM t')"} {
-		out, err := exec.CommandContext(p.ctx(), server.BinDir+"/psql", "-X", "-h", server.SocketDir, "-p", fmt.Sprint(o.Port),
+	answers := func(sql, want string) {
+		t.Helper()
+		out, _ := exec.CommandContext(p.ctx(), server.BinDir+"/psql", "-X", "-h", server.SocketDir, "-p", fmt.Sprint(o.Port),
 			"-U", "postgres", "-c", sql).CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "Network is unreachable") {
-			t.Errorf("%s: %v: %s", sql, err, out)
+		if !strings.Contains(string(out), want) {
+			t.Errorf("%s: %s", sql, out)
 		}
 	}
+	answers("SELECT dblink_exec("+login+", 'DELETE FROM t')", "Network is unreachable")
+	answers("SET restrict_nonsystem_relation_kind = ''; DELETE FROM far", "Network is unreachable")
+	p.tool("pg_ctl", "restart", "-D", server.DataDir, "-l", server.LogFile)
+	answers("DELETE FROM far", "is restricted")
+	answers("DROP SUBSCRIPTION feed", "DROP SUBSCRIPTION")
 	p.tool("pg_ctl", "stop", "-D", server.DataDir)
 	if got := p.sql("SELECT count(*) || '/' || (SELECT count(*) FROM pg_replication_slots) FROM t"); got != "10/1" {
 		t.Errorf("production has these rows and slots: %s", got)

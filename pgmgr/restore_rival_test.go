@@ -22,6 +22,7 @@ func sources() map[string]func(t *testing.T) source {
 	return map[string]func(t *testing.T) source{
 		"cp": func(t *testing.T) source {
 			p, archive, backup := archived(t)
+			p.restoresFrom(backup, archive)
 			return source{p, func() *node {
 				n := emptyNode(t, "n")
 				n.restoresFrom(backup, archive)
@@ -32,6 +33,9 @@ func sources() map[string]func(t *testing.T) source {
 		},
 		"pgBackRest": func(t *testing.T) source {
 			p, b := backedUp(t)
+			p.with(func(c *spec.Config) {
+				c.RecoveryConf = map[string]string{"restore_command": b.conf(p) + " archive-get %f %p"}
+			})
 			return source{p, func() *node {
 				n := emptyNode(t, "n")
 				n.with(func(c *spec.Config) {
@@ -60,12 +64,19 @@ func TestARehearsalThatWritesToTheArchiveMisleadsNoRestore(t *testing.T) {
 				n.must("bootstrap", n.Bootstrap(n.ctx()))
 				return n.startPrimary()
 			}
+			if tl := p.ForeignTimeline(p.ctx()); tl != 0 {
+				t.Errorf("timeline %d is foreign before the rehearsal", tl)
+			}
 			rehearsal := restored("")
 			rehearsal.sql("DELETE FROM orders")
 			rehearsal.archiveSettles()
 			rehearsal.stop()
-			p.sql("INSERT INTO orders SELECT generate_series(1, 900)")
-			p.archiveSettles()
+			if tl := p.ForeignTimeline(p.ctx()); tl != 2 {
+				t.Errorf("the primary finds the foreign timeline %d", tl)
+			}
+			p.eventually("archives, although it is idle", func() error {
+				return wants(p.sql("SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name LIKE '%.ready'"), "0")
+			})
 			p.stop()
 
 			n := p.newHost()
@@ -74,7 +85,7 @@ func TestARehearsalThatWritesToTheArchiveMisleadsNoRestore(t *testing.T) {
 			}
 			for _, timeline := range []string{"1", ""} { // the choice is recorded
 				n = restored(timeline)
-				if got := n.sql("SELECT count(*) FROM orders"); got != "1000" {
+				if got := n.sql("SELECT count(*) FROM orders"); got != "100" {
 					t.Errorf("timeline %q has %s orders", timeline, got)
 				}
 				n.archiveSettles()

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 )
@@ -178,4 +179,26 @@ func TestAWayBackToANamedMemberWarnsOfWhatItMayLack(t *testing.T) {
 		}
 		return slices.ContainsFunc(losses, func(loss string) bool { return strings.Contains(loss, "may not have received") })
 	})
+}
+
+func TestARestoreThatEndsAtAGapWaitsUntilItIsRepeatedOrAccepted(t *testing.T) {
+	short := Made{System: system, Timeline: 2, Gap: "a segment is missing"}
+	for _, accept := range []bool{false, true} {
+		r := restoring("a", Building).Record
+		if r.PassGap(accept, time.Time{}) == nil {
+			t.Error("a restore that still runs has passed a gap")
+		}
+		r.Built(short, time.Time{})
+		if !r.Change.Short() || r.Generation.ID == "new" {
+			t.Fatalf("the short data has become the cluster's: %+v", r)
+		}
+		serial := r.Serial
+		if err := r.PassGap(accept, time.Time{}); err != nil || r.Change.Short() || (r.Serial == serial) != accept {
+			t.Fatalf("accepted %t: %v, %+v", accept, err, r)
+		}
+		r.Built(short, time.Time{})
+		if r.Change.Short() == accept || (r.Generation.ID == "new") != accept {
+			t.Errorf("accepted %t: %+v", accept, r)
+		}
+	}
 }

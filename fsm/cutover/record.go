@@ -85,7 +85,7 @@ type Change struct {
 	// Back is set if the change is being rolled back to From. Failure says why, unless an operator asked for it.
 	Back    bool   `json:"back,omitempty"`
 	Failure string `json:"failure,omitempty"`
-	// Served is set if the new data may have run. Timeline is the newest that it is known to have had.
+	// Served is set if the new data may have run, or may run despite a Gap. Timeline is the newest that it is known to have had.
 	Served   bool            `json:"served,omitempty"`
 	Timeline events.Timeline `json:"timeline,omitempty"`
 	// Saved are the keys that describe the old data.

@@ -22,6 +22,8 @@ type Restorable struct {
 	// Gap is a missing segment that no backup follows. GapSince is when a later one was archived.
 	Gap      string    `json:"gap,omitempty"`
 	GapSince time.Time `json:"gap_since,omitzero"`
+	// Foreign is an earlier timeline than the cluster's that another server still writes to the archive.
+	Foreign events.Timeline `json:"foreign_timeline,omitempty"`
 	// Mark tells the next look where to go on.
 	Mark string `json:"mark,omitempty"`
 }
@@ -62,6 +64,9 @@ func (r Restorable) Sentences() string {
 	if r.Gap != "" {
 		text += fmt.Sprintf(" The archive lacks the segment %s, so nothing after it can be restored.", r.Gap)
 	}
+	if r.Foreign != 0 {
+		text += fmt.Sprintf(" Another server has written its timeline %d to the archive.", r.Foreign)
+	}
 	return text
 }
 
@@ -79,5 +84,10 @@ func (a *assessor) checkRestorable(b BackupReport) {
 	if r.Gap != "" && a.Backups.MaxAge > 0 && r.Seen.Sub(r.GapSince) > gapSettles && r.Seen.After(b.Good.Ended) {
 		a.add(BackupMissing, Warning, "", "No backup has been made since a gap in the archive, so the latest commits cannot be restored.",
 			"the archive lacks the segment "+r.Gap+", and has later ones", makeBackup)
+	}
+	if r.Foreign != 0 {
+		a.add(ArchiveShared, Warning, "", "Another server has written to this cluster's archive, so a restore on new hosts needs --timeline.",
+			fmt.Sprintf("the archive's timeline %d is not the cluster's, but that of a copy or a former primary", r.Foreign),
+			"Stop that server, or give it an archive of its own.")
 	}
 }

@@ -97,6 +97,7 @@ var backupCases = []struct {
 	{"a gap after the last backup", func(w trio) { w.gap(1, 2) }, "warning backup-missing", "lacks the segment SEGMENT"},
 	{"a segment that may be late", func(w trio) { w.gap(1, 1) }, "", ""},
 	{"a backup since the gap", func(w trio) { w.gap(21, 22) }, "", ""},
+	{"a copy writes to the archive", func(w trio) { w.gap(1, 1); w.c.Backups.Restorable.Foreign = 7 }, "warning archive-shared", "timeline 7"},
 	{"turned off", func(w trio) {
 		w.a.Backups, w.b.Backups, w.c.Backups.MaxAge, w.c.Backups.Good, w.c.Backups.Failed = nil, nil, 0, ranAgo(99), ranAgo(1)
 	}, "", "4 days ago"},
@@ -114,7 +115,8 @@ func TestBackupsAreAssessedFromAnyMembersRecord(t *testing.T) {
 		a := Assess(*w.Cluster)
 		var problems []string
 		for _, p := range a.Problems {
-			if strings.HasPrefix(string(p.Code), "backup-") || p.Code == DataDamaged || strings.HasPrefix(string(p.Code), "verification-") {
+			if strings.HasPrefix(string(p.Code), "backup-") || p.Code == DataDamaged || p.Code == ArchiveShared ||
+				strings.HasPrefix(string(p.Code), "verification-") {
 				problems = append(problems, p.Severity.String(), string(p.Code))
 			}
 		}

@@ -87,6 +87,7 @@ const (
 	BackupOverdue Code = "backup-overdue"
 	BackupMissing Code = "backup-missing"
 	BackupUnknown Code = "backup-unknown"
+	ArchiveShared Code = "archive-shared"
 
 	VerificationFailed  Code = "verification-failed"
 	VerificationOverdue Code = "verification-overdue"

@@ -11,16 +11,16 @@ import (
 
 func TestATableIsFetchedFromARestoreBesideTheRunningCluster(t *testing.T) {
 	l, _ := backedUp(t, sandbox.RaftStore)
-	l.onPrimary("INSERT INTO t VALUES (10)", "SELECT pg_create_restore_point('mark')", "DELETE FROM t")
-	last := l.sql(l.Leader, "pg_walfile_name(pg_switch_wal())")
-	l.Must(l.Leader.AwaitAnswer(l.Ctx, "SELECT last_archived_wal >= '"+last+"' FROM pg_stat_archiver", "t"))
 	started, dir := l.sql(l.Leader, "pg_postmaster_start_time()"), pgtest.SocketDir(t)
 	t.Cleanup(func() { pgtest.KillIn(t, dir+"/copy/data") })
 
 	l.dialogue("", 1, "Nothing was restored\noverlaps with production's", "restore", "--into", l.Leader.DataDir()+"/copy")
-	l.dialogue("", 1, "The restore has failed\nthe WAL ends before segment\nrm -r "+dir+"/missed", "restore", "--into", dir+"/missed",
+	l.dialogue("", 1, "The restore has failed\nthe WAL ends before segment\n"+dir+"/copy/run", "restore", "--into", dir+"/copy",
 		"--to-name", "nowhere")
-	out, err := l.typed(l.Leader, "", "restore", "--into", dir+"/copy", "--to-name", "mark")
+	l.onPrimary("INSERT INTO t VALUES (10)")
+	before := l.sql(l.Leader, "now()")
+	l.onPrimary("DELETE FROM t") // it is not archived yet
+	out, err := l.typed(l.Standbys()[0], "", "restore", "--into", dir+"/copy", "--to-time", before)
 	t.Log(out)
 	l.Must(err)
 	// The commands that it prints for the operator must work.
@@ -38,7 +38,7 @@ func TestATableIsFetchedFromARestoreBesideTheRunningCluster(t *testing.T) {
 		t.Errorf("the table is %s", dump)
 	}
 	follow("Stop and delete the copy")
-	if left := append(pgtest.ProcessesIn(dir+"/copy/data"), pgtest.ProcessesIn(dir+"/missed/data")...); len(left) > 0 {
+	if left := pgtest.ProcessesIn(dir + "/copy/data"); len(left) > 0 {
 		t.Errorf("processes are left: %v", left)
 	}
 	l.allAnswer("SELECT count(*) FROM t", "0")

@@ -187,7 +187,7 @@ func (n *network) restoreToEachEnd(periods int) {
 		n.restoresExactly(standbys[0], p.From)
 		n.restoresExactly(standbys[0], p.To)
 	}
-	for _, beyond := range []time.Time{listed[0].From.Add(-time.Second), listed[0].To.Add(time.Second)} {
+	for _, beyond := range []time.Time{listed[0].From.Add(-time.Second), listed[0].To.Add(time.Second)}[:min(periods, 2)] {
 		n.say(standbys[0], "if runuser -u postgres -- regent restore --into /var/tmp/copy --to-time '"+beyond.Format(time.RFC3339)+
 			"'; then exit 1; fi; rm -rf /var/tmp/copy")
 	}

@@ -37,13 +37,6 @@ type job struct {
 	looked time.Time
 }
 
-func (j *job) prepare() error {
-	if err := j.load(); err != nil {
-		return err
-	}
-	return becomeOwner(j.config.Postgres.DataDir)
-}
-
 func (j *job) run(ctx context.Context) error {
 	defer j.sweep() // last, because that disk may hang
 	if j.schedule != nil {

@@ -131,7 +131,7 @@ func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalo
 		return nil, r, err
 	}
 	reach, err := catalog.Reach(ctx, known.Verifications.Unrestorable(), j.trusted(known.Restorable))
-	r.System, r.Gap, r.GapSince, r.Mark = catalog.System, reach.Gap, reach.Passed, reach.Mark
+	r.System, r.Gap, r.GapSince, r.Mark, r.Foreign = catalog.System, reach.Gap, reach.Passed, reach.Mark, reach.Foreign
 	for _, p := range reach.Periods {
 		r.Periods = append(r.Periods, health.Period(p))
 	}

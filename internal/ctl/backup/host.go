@@ -12,10 +12,9 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
+	"github.com/pgregent/regent/internal/ctl/cutover"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -91,47 +90,11 @@ func (j *job) askServer(ctx context.Context) (s server, err error) {
 	return s, err
 }
 
-// becomeOwner makes a process of root one of the data directory's owner, or of postgres before there is data. Files of
-// root in the repository would make the next backup fail, and WAL archiving too.
-func becomeOwner(dataDir string) error {
-	if os.Geteuid() != 0 {
-		return nil
-	}
-	u, err := user.Lookup("postgres")
-	if info, missing := os.Stat(dataDir); missing == nil {
-		if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 {
-			u, err = user.LookupId(strconv.Itoa(int(st.Uid)))
-		}
-	}
-	if err == nil {
-		err = become(u)
-	}
-	if err == nil && unix.Access(os.TempDir(), unix.W_OK) != nil { // root may have a private one
-		err = os.Unsetenv("TMPDIR")
-	}
-	if err != nil {
-		return session.Fail("Run this as the owner of %s, because root can't change to that user: %v", dataDir, err)
-	}
-	return nil
-}
-
-func become(u *user.User) error {
-	groups, err := u.GroupIds()
-	if err != nil {
+func (j *job) prepare() error {
+	if err := j.load(); err != nil {
 		return err
 	}
-	var ids []int
-	for _, text := range append([]string{u.Uid, u.Gid}, groups...) {
-		id, err := strconv.Atoi(text)
-		if err != nil {
-			return err
-		}
-		ids = append(ids, id)
-	}
-	if err := errors.Join(syscall.Setgroups(ids[1:]), syscall.Setgid(ids[1])); err != nil {
-		return err
-	}
-	return errors.Join(syscall.Setuid(ids[0]), os.Setenv("HOME", u.HomeDir), os.Setenv("USER", u.Username), os.Setenv("LOGNAME", u.Username))
+	return cutover.BecomeOwner(j.config.Postgres.DataDir, "")
 }
 
 // lock waits for any other `regent backup` of this member.

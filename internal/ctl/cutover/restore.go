@@ -76,7 +76,12 @@ func restoreCommand(a *session.App) *cobra.Command {
 		if side.Dir != "" {
 			return a.Run(func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
 		}
-		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })(cmd, args)
+		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			if r.By == "time" && !o.check {
+				_ = archiveNow(ctx, a, s.Name, false) // without it, a recovery that misses its target is rolled back
+			}
+			return runChange(ctx, s, c, o)
+		})(cmd, args)
 	}
 	changingFlags(a, cmd, &o)
 	f.Lookup("discard-writes").Usage += "; with --resume or --into: lose all writes after a gap in the archive"

@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"os/user"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,9 +22,9 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-const intoHelp = "With --into, the cluster keeps running and does not change. The backup is restored into a directory on this\n" +
-	"host, and started there as a private server, for example to fetch one table. Run this on a member's host, as\n" +
-	"the owner of its data directory.\n\n" +
+const intoHelp = "With --into, the cluster keeps running, and only archives its latest WAL. The backup is restored into a directory\n" +
+	"on this host, and started there as a private server, for example to fetch one table. Run this on a member's host,\n" +
+	"as root or as the owner of its data directory.\n\n" +
 	"With --into and --verify, the copy is checked with pg_checksums and pg_amcheck, and then removed. The exit code\n" +
 	"is 1 if the backup does not restore, the archive has a gap, or the data is damaged."
 
@@ -40,6 +38,8 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 		return session.Usage(cmd, "--verify goes with --into.")
 	case !f.Changed("into"):
 		return nil
+	case f.Changed("verify") && f.Changed("discard-writes"):
+		return session.Usage(cmd, "--verify and --discard-writes can't be given together.")
 	case side.Dir == "":
 		return session.Usage(cmd, "Invalid value for '--into': ''.")
 	case f.Changed("port") && (side.Port < 1 || side.Port > 65535):
@@ -54,25 +54,26 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 	return cmp.Or(err, session.AtMostOneArg(cmd, args))
 }
 
-// restoreInto works on this host, without the store or an agent.
-func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.SideRestore, verify bool) error {
-	cfg, err := localServer(ctx, a)
-	if err != nil {
-		return err
-	}
-	if len(args) > 0 && args[0] != cfg.Scope {
-		return session.Fail("The configuration is that of cluster %s, not %s: give the file of one of its members by -c", cfg.Scope, args[0])
-	}
-	if os.Geteuid() == 0 {
-		return session.Fail("PostgreSQL does not run as root. Run this as the owner of the data directory: "+
-			"runuser -u %s -- %s restore --into ...", ownerOf(cfg.DataDir), a.Env.Program)
-	}
+// restoreInto works on this host. It needs no store, agent or primary.
+func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.SideRestore, verify bool) (err error) {
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
 	}
+	wasRoot, asOwner := os.Geteuid() == 0, ""
+	c, err := besideMember(a, args, o.Dir)
+	if err != nil {
+		return err
+	}
+	if wasRoot {
+		asOwner = "runuser -u " + ownerOf(c.Postgres.DataDir) + " -- "
+	}
+	cfg := LocalServer(ctx, c)
 	o.Port = cmp.Or(o.Port, cfg.Port%65535+1)
 	if verify {
 		return verifyBackup(ctx, a, cfg, o)
+	}
+	if err := archiveNow(ctx, a, "", true); err != nil {
+		a.Printf("Note: the primary's latest WAL may not be archived yet: %s.\n", session.Printable(err.Error()))
 	}
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
@@ -86,7 +87,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 		return session.Fail("Nothing was restored: %v", err)
 	case err != nil:
 		return session.Fail("The restore has failed: %v\n"+
-			"The cluster was not touched. The logs are in %s. Delete the directory before the next try: rm -r %s", err, s.SocketDir, o.Dir)
+			"The cluster was not touched. The logs stay in %s until the next try.", err, s.SocketDir)
 	}
 	if s.Backup != "" {
 		a.Printf("Backup %s is restored.\n", s.Backup)
@@ -96,7 +97,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	a.Printf("The copy runs in %[1]s: %[2]s.\n"+
 		"It listens on a Unix socket only, archives nothing, and runs no subscriptions or background jobs.\n"+
 		"Connect:\n  %[3]s/psql %[4]s -d postgres\nFetch a table:\n  %[3]s/pg_dump %[4]s -d DATABASE -t TABLE -f TABLE.sql\n"+
-		"Stop and delete the copy:\n  %[3]s/pg_ctl stop -D %[5]s && rm -r %[1]s\n", o.Dir, result, s.BinDir, login, s.DataDir)
+		"Stop and delete the copy:\n  %[6]s%[3]s/pg_ctl stop -D %[5]s && rm -r %[1]s\n", o.Dir, result, s.BinDir, login, s.DataDir, asOwner)
 	for note := range strings.Lines(s.Notes) {
 		a.Printf("Note: %s.\n", strings.TrimSpace(note))
 	}
@@ -107,16 +108,18 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	return nil
 }
 
-func localServer(ctx context.Context, a *session.App) (pgmgr.Config, error) {
+// besideMember checks that this host has a member of the cluster, and becomes the user who can restore beside it.
+func besideMember(a *session.App, args []string, dir string) (*config.Config, error) {
 	c, err := a.Load()
-	if err != nil {
-		return pgmgr.Config{}, err
+	switch {
+	case err != nil:
+		return nil, err
+	case c.Postgres.DataDir == "":
+		return nil, session.Fail("--into needs the configuration of a member on this host, with postgresql.data_dir: give its file by -c")
+	case len(args) > 0 && args[0] != c.Scope:
+		return nil, session.Fail("The configuration is that of cluster %s, not %s: give the file of one of its members by -c", c.Scope, args[0])
 	}
-	if c.Postgres.DataDir == "" {
-		return pgmgr.Config{}, session.Fail("--into needs the configuration of a member on this host, with postgresql.data_dir: " +
-			"give its file by -c")
-	}
-	return LocalServer(ctx, c), nil
+	return c, BecomeOwner(c.Postgres.DataDir, dir)
 }
 
 // LocalServer is what a restore needs of this host's member. The dynamic configuration is read from its copy in the data directory.
@@ -139,18 +142,6 @@ func LocalServer(ctx context.Context, c *config.Config) pgmgr.Config {
 		cfg.Parameters[param.Key] = param.Value
 	}
 	return cfg
-}
-
-// ownerOf is the user who owns a directory, or postgres if that can't be told.
-func ownerOf(dir string) string {
-	if info, err := os.Stat(dir); err == nil {
-		if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 {
-			if u, err := user.LookupId(strconv.Itoa(int(st.Uid))); err == nil {
-				return u.Username
-			}
-		}
-	}
-	return "postgres"
 }
 
 // reportProgress prints each new step, and how far it is every ten seconds, until stop is called.

@@ -18,7 +18,8 @@ var topics = map[health.Code]string{
 	health.WALSendersExhausted: "parameters", health.SlotsExhausted: "parameters", health.StandbyClusterIgnored: "configuration",
 	health.SlotLostChanges: "slots", health.SlotWouldBeLost: "slots", health.SlotUnread: "slots", health.SlotRetainsWAL: "slots",
 	health.ArchiveFailing: "archiving", health.ArchiveBacklog: "archiving", health.ArchiveGap: "archiving",
-	health.BackupFailed: "backups", health.BackupOverdue: "backups", health.BackupMissing: "backups", health.BackupUnknown: "backups",
+	health.ArchiveShared: "archiving",
+	health.BackupFailed:  "backups", health.BackupOverdue: "backups", health.BackupMissing: "backups", health.BackupUnknown: "backups",
 	health.VerificationFailed: "backups", health.VerificationOverdue: "backups",
 	health.DataDamaged: "backups", health.StoreUnreachable: "store", health.StoreDegraded: "store",
 	health.PoolerMissing: "poolers", health.PoolerFailing: "poolers", health.CertificateExpiring: "tls", health.CertificateExpired: "tls",
@@ -30,7 +31,7 @@ var topics = map[health.Code]string{
 var silenced = []health.Code{
 	health.StoreUnreachable, health.MaintenanceMode, health.Suspended, health.FencingOff, health.WatchdogBroken, health.MemberUnreachable,
 	health.BackupFailed, health.BackupOverdue, health.BackupMissing, health.BackupUnknown, health.VerificationFailed,
-	health.VerificationOverdue,
+	health.VerificationOverdue, health.ArchiveShared,
 	health.SlotLostChanges, health.SlotWouldBeLost, health.SlotUnread, health.SlotRetainsWAL,
 	health.ArchiveFailing, health.ArchiveBacklog, health.ArchiveGap, health.RestartPending, health.ParameterRejected,
 	health.PoolerMissing, health.PoolerFailing, health.CertificateExpiring, health.CertificateExpired, health.PlanOutdated,

@@ -43,6 +43,7 @@ const (
 type Postgres interface {
 	CheckReady(ctx context.Context, peers []pgmgr.Peer) []pgmgr.Flaw
 	Ages(ctx context.Context) (events.Ages, error)
+	ForeignTimeline(ctx context.Context) events.Timeline
 	FilesStamp() string
 	Passwords() []string
 }
@@ -157,6 +158,11 @@ func (c *Checker) check(ctx context.Context, s *fsm.State, situation string) tim
 	within, cancel := context.WithTimeout(ctx, checkTimeout)
 	ages, err := c.pg.Ages(within)
 	flaws := c.pg.CheckReady(within, peersOf(s))
+	if tl := c.pg.ForeignTimeline(within); tl != 0 {
+		flaws = append(flaws, pgmgr.Flaw{Kind: flawShared,
+			Cause:  fmt.Sprintf("Another server has written timeline %d to this cluster's archive, and a standby could follow it", tl),
+			Remedy: "Stop that server, such as a test restore. Then run `regent switchover`, and make a full backup"})
+	}
 	cancel()
 	if ctx.Err() != nil || c.situation(c.snapshot()) != situation {
 		return settle // something changed during the check
@@ -238,10 +244,14 @@ func (c *Checker) publish(r health.Readiness) {
 	}
 }
 
+// flawShared is the kind of a foreign timeline. CheckReady does not look for one, because it runs none of the operator's commands.
+const flawShared pgmgr.FlawKind = -1
+
 func codeOf(kind pgmgr.FlawKind) health.Code {
 	return map[pgmgr.FlawKind]health.Code{
 		pgmgr.FlawUnchecked: health.NotChecked, pgmgr.FlawLogin: health.LoginRefused, pgmgr.FlawStart: health.WouldNotStart,
 		pgmgr.FlawLibrary: health.LibraryMissing, pgmgr.FlawScript: health.ScriptUnusable, pgmgr.FlawPrePromote: health.PromotionBlocked,
 		pgmgr.FlawArchive: health.ArchiveUnusable, pgmgr.FlawOverride: health.SettingOverridden, pgmgr.FlawReadOnly: health.ReadOnlyDefault,
+		flawShared: health.ArchiveShared,
 	}[kind]
 }

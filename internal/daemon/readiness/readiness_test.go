@@ -28,6 +28,8 @@ type member struct {
 	stamp  string
 	checks int
 	ages   events.Ages
+	// foreign is a timeline of another server in the archive.
+	foreign events.Timeline
 }
 
 func (m *member) Ages(context.Context) (events.Ages, error) {
@@ -45,6 +47,12 @@ func (m *member) CheckReady(context.Context, []pgmgr.Peer) []pgmgr.Flaw {
 		m.flaws = nil
 	}
 	return flaws
+}
+
+func (m *member) ForeignTimeline(context.Context) events.Timeline {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.foreign
 }
 
 func (m *member) FilesStamp() string {
@@ -93,6 +101,13 @@ func play(t *testing.T, story func(*testing.T, *member)) {
 		running.Go(func() { m.Run(ctx) })
 		m.after(10*time.Second, func() {})
 		story(t, m)
+	})
+}
+
+func TestAForeignTimelineIsAProblemWhileItIsTheLatest(t *testing.T) {
+	play(t, func(_ *testing.T, m *member) {
+		m.after(6*time.Minute, func() { m.foreign = 2 }, health.ArchiveShared)
+		m.after(time.Minute, func() { m.foreign = 0 })
 	})
 }
 

@@ -2,6 +2,8 @@
 package restore
 
 import (
+	"sync/atomic"
+
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/conffile"
 	"github.com/pgregent/regent/pgmgr/internal/create"
@@ -22,6 +24,9 @@ type Manager struct {
 	Create   *create.Manager
 	Retained *retained.Manager
 	Upgrade  *upgrade.Manager
+
+	// foreign is the last result of ForeignTimeline other than 0.
+	foreign atomic.Uint32
 }
 
 // New returns a Manager with all the parts below it. Each gets the instance, and the parts that it calls.

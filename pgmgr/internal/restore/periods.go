@@ -25,6 +25,9 @@ type Reach struct {
 	// when the first of those was archived.
 	Gap    string
 	Passed time.Time
+	// Foreign is an earlier timeline than the cluster's that another server still writes to the archive, or 0. For a later one, see
+	// ForeignTimeline.
+	Foreign events.Timeline
 	// Mark tells a later call where to go on. It is empty unless the last period reaches the archive's end.
 	Mark string
 }
@@ -48,6 +51,11 @@ func (c *Catalog) Reach(ctx context.Context, unusable []string, before Reach) (R
 		return Reach{}, err
 	}
 	h, failed := c.line.chronology(ctx, all, c.own)
+	begun, err := c.line.begun(ctx, all)
+	if err != nil {
+		return Reach{}, err
+	}
+	h.rival = func(c course) rival { return s.wal.rival(c, s.size, begun) }
 	r, err := s.reach(h)
 	if *failed != nil {
 		return Reach{}, *failed
@@ -73,6 +81,11 @@ func (s surveyor) reach(h chronology) (r Reach, err error) {
 		return r, err
 	}
 	r.Gap, r.Passed = s.gap(c)
+	if c.stray == 0 && h.rival != nil {
+		if other := h.rival(c); time.Since(other.last) < trustFor {
+			r.Foreign = other.timeline
+		}
+	}
 	for until, known := farFuture, true; known; {
 		d, restored := lastDeparture(c.timeline, c.lineage)
 		window := Period{From: d.at.Truncate(time.Second).Add(time.Second), To: until}
@@ -86,7 +99,7 @@ func (s surveyor) reach(h chronology) (r Reach, err error) {
 		if err != nil {
 			return Reach{}, err
 		}
-		if until.Equal(farFuture) && r.Gap == "" {
+		if until.Equal(farFuture) && r.Gap == "" && r.Foreign == 0 {
 			r.Mark = s.mark(c, periods)
 		}
 		r.Periods = append(periods, r.Periods...)

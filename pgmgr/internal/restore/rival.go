@@ -134,6 +134,29 @@ func probeRival(c course, control pgdata.Control, has func(segment string) bool)
 	return rival{}
 }
 
+// ForeignTimeline returns the timeline after the running primary's if the archive has it, and otherwise 0. When it first finds one,
+// it has the primary archive a whole segment, so that a restore sees both histories go on even if the cluster is idle.
+func (m *Manager) ForeignTimeline(ctx context.Context) events.Timeline {
+	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
+	defer cancel()
+	cfg := m.Config()
+	wal, _ := m.AskIn(ctx, cfg.AgentDatabase(), "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()) "+
+		"WHERE NOT pg_catalog.pg_is_in_recovery() AND pg_catalog.current_setting('archive_mode') <> 'off'") // the next check asks again
+	if len(wal) == 0 {
+		return 0
+	}
+	next := pgdata.ParseTimelineHex(wal[0][:8]) + 1
+	if l, there := takeHistory(m.Archive.FetchArchived(ctx, cfg, pgdata.HistoryFile(next))); !there || len(l) == 0 {
+		return 0
+	}
+	if m.foreign.Swap(uint32(next)) != uint32(next) {
+		for range 2 { // the first segment may have the fork
+			_, _ = m.AskIn(ctx, cfg.AgentDatabase(), "SELECT pg_catalog.pg_switch_wal() FROM pg_catalog.pg_create_restore_point('shared archive')")
+		}
+	}
+	return next
+}
+
 // mustBeOwnWAL fails if the archive has another server's segment in place of the one that the member tries to archive. A copy that
 // is started without a recovery stays on the cluster's timeline, and a restore would follow it. fetch reads from the archive.
 func (d ownData) mustBeOwnWAL(fetch func(name string) (path string, ok bool)) error {

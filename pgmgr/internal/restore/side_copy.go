@@ -52,8 +52,8 @@ type SideServer struct {
 var unquotedPath = regexp.MustCompile(`^/[\pL\d_./+@:-]+$`)
 
 // RestoreInto restores with this member's method, and changes nothing outside of the directory. It needs no agent. An error
-// without a DataDir has left nothing: it is a refusal, or a Gap. After another error the directory stays, for its logs, and no
-// server runs in it.
+// without a DataDir has left nothing: it is a refusal, or a Gap. After another error only the logs stay, until the next
+// restore into that directory.
 func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.Gauge, log *slog.Logger) (SideServer, error) {
 	s, err := PlanSide(ctx, c, o, log)
 	if err == nil {
@@ -64,7 +64,7 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 	}
 	server, _, err := s.Restore(ctx, g)
 	if err != nil {
-		return server, err
+		return server, errors.Join(err, s.keepLogs(context.WithoutCancel(ctx)))
 	}
 	if server.Gap != "" && !o.AcceptGap {
 		return SideServer{Gap: server.Gap}, errors.Join(errors.New(server.Gap), s.Remove(ctx))
@@ -77,8 +77,22 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 	})
 	if err != nil { // the server may or may not be running
 		_, _ = s.Run(context.WithoutCancel(ctx), instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
+		err = errors.Join(err, s.keepLogs(context.WithoutCancel(ctx)))
 	}
 	return server, err
+}
+
+// failedMark is the file that says that a directory holds only the logs of a failed side restore.
+const failedMark = "/run/failed"
+
+func (s *sideCopy) keepLogs(ctx context.Context) error {
+	return errors.Join(s.EndLeftovers(ctx), os.RemoveAll(s.Config().DataDir), os.RemoveAll(s.options.Dir+"/tablespaces"),
+		disk.WritePrivate(s.options.Dir+failedMark, nil))
+}
+
+func hasOnlyLogs(dir string) bool {
+	entries, _ := os.ReadDir(dir) // then it is refused as not empty
+	return len(entries) == 1 && disk.Exists(dir+failedMark)
 }
 
 // sideCopy is one side restore. Its Manager is that of the copy. production is only read.
@@ -129,6 +143,9 @@ func (s *sideCopy) Claim() error {
 	if err := os.MkdirAll(s.options.Dir, 0o700); err != nil {
 		return err
 	}
+	if hasOnlyLogs(s.options.Dir) && os.Remove(s.options.Dir+failedMark) == nil {
+		_ = os.RemoveAll(s.Config().RunDir) // or the next step fails
+	}
 	if err := os.Mkdir(s.Config().RunDir, 0o700); err != nil {
 		return err
 	}
@@ -175,7 +192,7 @@ func maySideRestore(c spec.Config, o SideRestore) error {
 			return fmt.Errorf("%s overlaps with production's %s: choose a separate directory", dir, place)
 		}
 	}
-	if empty, err := disk.IsEmpty(dir); err != nil || !empty {
+	if empty, err := disk.IsEmpty(dir); err != nil || !empty && !hasOnlyLogs(dir) {
 		return errors.Join(fmt.Errorf("%s must be an empty directory, or absent", dir), err)
 	}
 	return nil
@@ -240,7 +257,7 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, err
 	}
-	plan.unfiltered = command
+	plan.unfiltered, cfg.AfterRecovery = command, detachSubscriptions
 	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) (string, bool) {
 		return m.Archive.FetchWith(ctx, cfg, command, name)
 	})
@@ -326,7 +343,8 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 		"listen_addresses": "", "port": strconv.Itoa(cfg.Port), "unix_socket_directories": cfg.RunDir, "unix_socket_permissions": "0700",
 		"cluster_name": cfg.Scope + "-restored", "archive_mode": "off",
 		"wal_level": "replica", "hot_standby": "off", "max_wal_senders": "0",
-		"autovacuum": "off", "allow_in_place_tablespaces": "on",
+		"restrict_nonsystem_relation_kind": "foreign-table",
+		"autovacuum":                       "off", "allow_in_place_tablespaces": "on",
 		"shared_buffers": "128MB", "huge_pages": "off", "max_connections": "25",
 		"dynamic_shared_memory_type": "mmap", // a killed copy leaves nothing in /dev/shm
 		"min_wal_size":               strconv.Itoa(max(80, control.WALSegmentSize>>19)),
@@ -350,7 +368,8 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 	rejected, err := m.AskPostgres(ctx, cfg, settings)
 	maps.DeleteFunc(settings, func(name, _ string) bool {
 		// older versions lack them
-		return rejected[name] != "" && (name == "allow_in_place_tablespaces" || name == "max_active_replication_origins")
+		return rejected[name] != "" && slices.Contains([]string{
+			"allow_in_place_tablespaces", "max_active_replication_origins", "restrict_nonsystem_relation_kind"}, name)
 	})
 	return settings, err
 }

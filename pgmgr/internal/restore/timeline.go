@@ -29,9 +29,10 @@ type course struct {
 	head events.Timeline
 	// ended is set if the cluster has left the timeline since the target.
 	ended *departure
-	// doubt says why head may not be the cluster's timeline, and elsewhere on which other timelines the target may be. stray
-	// names a timeline that is ignored.
-	doubt, elsewhere, stray string
+	// doubt says why head may not be the cluster's timeline, and elsewhere on which other timelines the target may be.
+	doubt, elsewhere string
+	// stray is a later timeline in the archive that is not the cluster's, or 0.
+	stray events.Timeline
 	// unarchived is set if the doubt is that the archive lacks the member's own timeline.
 	unarchived bool
 }
@@ -62,8 +63,12 @@ func (c course) String() string {
 }
 
 // notes are what the operator should know before the recovery.
-func (c course) notes() []string {
-	return slices.DeleteFunc([]string{c.stray, c.doubt, c.elsewhere}, func(text string) bool { return text == "" })
+func (c course) notes() (notes []string) {
+	if c.stray != 0 {
+		notes = append(notes, fmt.Sprintf("the archive's timeline %d is not the cluster's, and is ignored; a test restore may have archived it",
+			c.stray))
+	}
+	return slices.DeleteFunc(append(notes, c.doubt, c.elsewhere), func(text string) bool { return text == "" })
 }
 
 // sighting is a time by which a timeline had begun.
@@ -140,8 +145,7 @@ func (h chronology) presumed() (course, error) {
 	case c.timeline == own:
 		return course{timeline: own, lineage: mine}, nil
 	case h.own.Current:
-		return course{timeline: own, lineage: mine, stray: fmt.Sprintf("the archive's timeline %d is not the cluster's, and is ignored; "+
-			"a test restore may have archived it", c.timeline)}, nil
+		return course{timeline: own, lineage: mine, stray: c.timeline}, nil
 	case c.includes(own, max(h.own.control.CheckpointLSN, h.own.control.MinRecoveryLSN)):
 		c.doubt = fmt.Sprintf("this member may be behind the cluster, so the archive's timeline %d counts as the cluster's; "+
 			"if a test restore has archived it, give --timeline %d", c.timeline, own)
