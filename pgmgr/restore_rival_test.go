@@ -95,6 +95,26 @@ func TestARehearsalThatWritesToTheArchiveMisleadsNoRestore(t *testing.T) {
 	}
 }
 
+func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
+	testset.OnlyAll(t)
+	p := sources()["pgBackRest"](t)
+	refusals := func(n *node) []string {
+		f := events.Findings{From: 14, To: 15}
+		n.restore.CheckArchive(n.ctx(), true, &f)
+		return f.Problems
+	}
+	p.archiveSettles()
+	if got := refusals(p.node); len(got) > 0 {
+		t.Errorf("the only cluster is refused: %q", got)
+	}
+	n := p.newHost()
+	n.must("bootstrap", n.Bootstrap(n.ctx()))
+	n.startPrimary().archiveSettles()
+	p.insert(1)
+	p.archiveSettles()
+	wantFinding(t, refusals(n), "has written timeline 1 to the stanza shop")
+}
+
 func TestABootstrapStaysClosedAfterAGapUntilTheLossIsAccepted(t *testing.T) {
 	testset.OnlyAll(t)
 	p, archive, backup := archived(t)

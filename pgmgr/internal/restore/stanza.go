@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
@@ -44,6 +45,7 @@ func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Find
 	switch {
 	case !primary:
 	case direct:
+		m.checkOnlyWriter(ctx, b, f)
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
 	default:
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +
@@ -61,6 +63,25 @@ func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Find
 		f.Note("%v: see its release notes", err)
 	} else if err != nil {
 		f.Refuse("%v", err)
+	}
+}
+
+// checkOnlyWriter keeps a copy of a cluster from taking the stanza from the original, whose WAL would be refused from then on. A
+// copy that is on the original's timeline fails to archive instead.
+func (m *Manager) checkOnlyWriter(ctx context.Context, b backRestLine, f *events.Findings) {
+	own := m.ReadOwn(ctx, events.RestoreOptions{})
+	lineage, _ := own.lineage(own.Timeline) // the first timeline has none
+	s, err := b.info(ctx)
+	all := slices.DeleteFunc(s.backups(), func(k backup) bool { return k.system != own.control.SystemID })
+	var other rival
+	if len(all) > 0 {
+		other, err = b.rival(ctx, all, course{timeline: own.Timeline, lineage: lineage})
+	}
+	if err != nil {
+		f.Note("it is not known whether another cluster writes to the archive: %v", err)
+	} else if time.Since(other.last) < time.Hour {
+		f.Refuse("another server has written timeline %d to the stanza %s until %s, and the upgrade would lock it out. If this cluster "+
+			"is a copy, give it its own stanza. Otherwise stop that server, and wait for an hour", other.timeline, s.Name, LogTime(other.last))
 	}
 }
 
