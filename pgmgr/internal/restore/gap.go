@@ -39,7 +39,10 @@ func (m *Manager) stoppedShort(
 	// The member has been writing the segments from its checkpoint on, so the archive need not have had them.
 	recent := plan.live && h.Floor(plan.own.of(m.KnownControl().SystemID).control.RedoLSN) <= end
 	lacks := "the archive lacks segment " + h.Segment(end)
-	later, err := m.laterSegment(ctx, cfg, command, h, end)
+	var later string
+	if !plan.endsWith(ctx, log.lastSegment, h.Segment(end+h.Size)) {
+		later, err = m.laterSegment(ctx, cfg, command, h, end)
+	}
 	read, _ := m.KnownControl().SegmentStart(log.lastSegment)
 	if last, ok := h.Start(plan.Backup.lastWAL); ok && h.Segment(last) == plan.Backup.lastWAL && read < last && end <= last && later == "" {
 		return fmt.Sprintf("the recovery ended at %s, and the archive goes on to segment %s", end, plan.Backup.lastWAL), err
@@ -67,6 +70,17 @@ func (m *Manager) stoppedShort(
 		return fmt.Sprintf("%s, and the old data has WAL up to %s", lacks, o.End), nil
 	}
 	return "", nil
+}
+
+// endsWith reports whether pgBackRest now names that segment as the archive's last, and it comes before next. That saves the
+// probes, which take as long as restoring 100 MB.
+func (p RestorePlan) endsWith(ctx context.Context, segment, next string) bool {
+	b, is := AsBackRest(p.method)
+	if !is || segment == "" || segment >= next {
+		return false
+	}
+	s, err := b.info(ctx)
+	return err == nil && len(s.Repo) == 1 && len(s.Archive) > 0 && s.Archive[len(s.Archive)-1].Max == segment
 }
 
 // findGap describes the WAL that a finished recovery was missing, or returns "" if there is no sign of a gap. from is

@@ -287,7 +287,11 @@ func (b backRestLine) chronology(ctx context.Context, all []backup, own ownData)
 		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archives
 	}
 	failed = new(error)
+	begun, unlisted := b.begun(ctx, all) // one call instead of one for each timeline that might exist
 	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
+		if _, there := begun[tl]; !there && unlisted == nil {
+			return nil, false
+		}
 		const missing = 1 // the exit code with --ignore-missing
 		for _, repo := range slices.Sorted(maps.Keys(archives)) {
 			for _, dir := range archives[repo] {
