@@ -2,8 +2,10 @@ package pgmgr
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -192,6 +194,29 @@ func TestInterruptedPromotionIsUnknownAndCanBeRepeated(t *testing.T) {
 	if tl := b.promote(); tl != 2 {
 		t.Errorf("timeline %d, want 2", tl)
 	}
+}
+
+// That question is an ERROR in the server's log if recovery has just ended.
+func TestNobodyAsksDuringAPromotionWhetherReplayIsPaused(t *testing.T) {
+	t.Parallel()
+	b := replicaOf(t, "b", newNode(t, "a").startPrimary())
+	startup, err := strconv.Atoi(b.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'"))
+	b.must("find the startup process", err)
+	b.must("stop it", syscall.Kill(startup, syscall.SIGSTOP))
+	b.sql("SELECT pg_wal_replay_pause()")
+	if !b.observe().ReplayPaused {
+		t.Error("the pause is not seen before the promotion")
+	}
+	var promotion sync.WaitGroup
+	defer promotion.Wait()
+	defer func() { b.must("continue it", syscall.Kill(startup, syscall.SIGCONT)) }()
+	promotion.Go(func() { _, _ = b.Promote(b.ctx(), *longGrant(), nil) })
+	b.eventually("the question is left out", func() error {
+		if st := b.observe(); st.ReplayPaused || !st.InRecovery {
+			return errors.New("it is asked")
+		}
+		return nil
+	})
 }
 
 func TestFollowMovesAReplicaWithoutRestart(t *testing.T) {

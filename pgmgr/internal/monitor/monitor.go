@@ -44,6 +44,9 @@ type Monitor struct {
 	loadTime string
 	activity activity
 
+	// Promoting keeps the query from asking whether replay is paused. If recovery ended just then, the server would log an ERROR.
+	Promoting atomic.Bool
+
 	failed atomic.Pointer[string]
 	detour atomic.Bool
 
@@ -58,7 +61,7 @@ type Monitor struct {
 }
 
 // monitorSQL returns the statement that yields an observation in one row, apart from what activitySQL adds. Its cost must not grow
-// with the sessions. Its parameter is the time of the last configuration load that the caller knows.
+// with the sessions. Its parameters are the time of the last configuration load that the caller knows, and Promoting.
 func monitorSQL() string {
 	return `
 SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
@@ -67,11 +70,11 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN NOT r.recovering THEN pg_catalog.substr(pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_flush_lsn()), 1, 8) END AS timeline_hex,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_receive_lsn() END AS received,
   CASE WHEN r.recovering THEN pg_catalog.pg_last_wal_replay_lsn() END AS replayed,
-  CASE WHEN r.recovering THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
+  CASE WHEN r.may_pause THEN pg_catalog.pg_is_wal_replay_paused() END AS replay_paused,
   pg_catalog.current_setting('ssl') = 'off' AS no_tls,
   pg_catalog.current_setting('archive_mode') AS archive_mode,
   pg_catalog.current_setting('` + spec.GUCWorkers + `') = '0' AS no_workers,
-  CASE WHEN r.recovering AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
+  CASE WHEN r.may_pause AND pg_catalog.pg_is_wal_replay_paused() THEN ` + limitsSQL() + ` END AS limits,
   pg_catalog.pg_last_xact_replay_timestamp()::pg_catalog.text AS replayed_at,
   (SELECT timeline_id FROM pg_catalog.pg_control_checkpoint()) AS checkpoint_timeline,
   (SELECT min_recovery_end_timeline FROM pg_catalog.pg_control_recovery()) AS recovery_timeline,
@@ -97,7 +100,7 @@ SELECT pg_catalog.row_to_json(o)::pg_catalog.text FROM (SELECT
   CASE WHEN pg_catalog.pg_conf_load_time()::pg_catalog.text IS DISTINCT FROM $1::pg_catalog.text THEN (
      SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings
      WHERE name IN ('config_file', 'hba_file', 'ident_file')) END AS reads
-  FROM (SELECT pg_catalog.pg_is_in_recovery() AS recovering) r) o`
+  FROM (SELECT recovering, recovering AND NOT $2::pg_catalog.bool AS may_pause FROM pg_catalog.pg_is_in_recovery() recovering) r) o`
 }
 
 // Row is the answer. A value is zero when the server isn't in the role that has it.
@@ -304,9 +307,10 @@ func (mo *Monitor) query(ctx context.Context) (Row, error) {
 
 // read runs the monitoring query alone.
 func (mo *Monitor) read(ctx context.Context) (r Row, err error) {
-	err = mo.run(ctx, &r, monitorStatement, []byte(mo.loadTime))
-	if fail.SQLCode(err) == fail.CodeWrongState { // recovery has ended in the middle of the query
-		err = mo.run(ctx, &r, monitorStatement, []byte(mo.loadTime))
+	params := [][]byte{[]byte(mo.loadTime), strconv.AppendBool(nil, mo.Promoting.Load())}
+	err = mo.run(ctx, &r, monitorStatement, params...)
+	if fail.SQLCode(err) == fail.CodeWrongState { // a promotion by hand has ended in the middle of the query
+		err = mo.run(ctx, &r, monitorStatement, params...)
 	}
 	return r, err
 }

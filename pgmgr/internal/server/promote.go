@@ -75,6 +75,8 @@ func (m *Manager) Promote(ctx context.Context, grant keeper.Grant, names *events
 		m.sortTimelines(ctx)
 		marked = m.Archive.KeepThroughPromotion()
 	}
+	m.Monitor.Promoting.Store(true)
+	defer m.Monitor.Promoting.Store(false)
 	if err := m.askPromotion(ctx, grant, recovering); err != nil {
 		for _, name := range marked {
 			if errors.Is(err, keeper.ErrRefused) {
