@@ -214,6 +214,9 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 	if err != nil {
 		return nil, err
 	}
+	if len(s.Backup) == 0 && backrest.Stanza(s).Unreadable() != nil {
+		return nil, fmt.Errorf("pgBackRest cannot read the stanza %s: %.500s", s.Name, s.complaints())
+	}
 	if len(s.Backup) == 0 {
 		return nil, fmt.Errorf("pgBackRest has no backup of stanza %s: %.500s", s.Name, s.complaints())
 	}
