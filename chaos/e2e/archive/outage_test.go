@@ -53,7 +53,7 @@ func unsteadyS3(t *testing.T, _ *rand.Rand) unsteady {
 	t.Cleanup(func() { _ = proxy.Close() })
 	_, port, _ := net.SplitHostPort(proxy.Addr())
 	return unsteady{fmt.Sprintf("repo1-type=s3\nrepo1-path=/demo\nrepo1-s3-endpoint=%s\nrepo1-storage-port=%s\nrepo1-storage-ca-file=%s\n"+
-		"repo1-s3-uri-style=path\nrepo1-s3-bucket=%s\nrepo1-s3-region=%s\nrepo1-s3-key=%s\nrepo1-s3-key-secret=%s\nio-timeout=1",
+		"repo1-s3-uri-style=path\nrepo1-s3-bucket=%s\nrepo1-s3-region=%s\nrepo1-s3-key=%s\nrepo1-s3-key-secret=%s",
 		s.Host, port, authority, s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret), proxy.Cut}
 }
 
@@ -67,7 +67,7 @@ type drill struct {
 func (r unsteady) member(t *testing.T, archives bool) (*cluster, string) {
 	dir := pgtest.SocketDir(t)
 	call := "pgbackrest --config=" + dir + "/conf --stanza=demo"
-	method := "restore: {command: '" + call + " --delta restore', no_params: true, "
+	method := "restore: {command: '" + call + " --io-timeout=2 --delta restore', no_params: true, "
 	var c *cluster
 	if archives {
 		c = prepare(t, sandbox.Options{Nodes: 1, Postgres: "create_replica_methods: [restore]\n" + method + "keep_data: true}"},

@@ -51,11 +51,7 @@ func (c *Catalog) Reach(ctx context.Context, unusable []string, before Reach) (R
 		return Reach{}, err
 	}
 	h, failed := c.line.chronology(ctx, all, c.own)
-	begun, err := c.line.begun(ctx, all)
-	if err != nil {
-		return Reach{}, err
-	}
-	h.rival = func(c course) rival { return s.wal.rival(c, s.size, begun) }
+	h.rival = func(c course) rival { return s.wal.rival(c, s.size, h.begun) }
 	r, err := s.reach(h)
 	if *failed != nil {
 		return Reach{}, *failed

@@ -290,24 +290,23 @@ func (b backRestLine) chronology(ctx context.Context, all []backup, own ownData)
 		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archives
 	}
 	failed = new(error)
-	begun, unlisted := b.begun(ctx, all) // one call instead of one for each timeline that might exist
+	h.begun, *failed = b.begun(ctx, all)
 	h.archived = func(tl events.Timeline) (pgdata.Lineage, bool) {
-		if _, there := begun[tl]; !there && unlisted == nil {
+		if _, there := h.begun[tl]; !there {
 			return nil, false
 		}
-		const missing = 1 // the exit code with --ignore-missing
+		var errs error
 		for _, repo := range slices.Sorted(maps.Keys(archives)) {
 			for _, dir := range archives[repo] {
-				out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", "--ignore-missing", dir+"/"+pgdata.HistoryFile(tl))
+				out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", dir+"/"+pgdata.HistoryFile(tl))
 				l, unread := pgdata.ParseHistory(string(out))
 				if err == nil && unread == nil {
 					return l, true
 				}
-				if exit := new(exec.ExitError); !errors.As(err, &exit) || exit.ExitCode() != missing {
-					*failed = fmt.Errorf("read %s: %w", pgdata.HistoryFile(tl), cmp.Or(err, unread))
-				}
+				errs = errors.Join(errs, cmp.Or(err, unread))
 			}
 		}
+		*failed = fmt.Errorf("read %s: %w", pgdata.HistoryFile(tl), errs)
 		return nil, false
 	}
 	return h, failed

@@ -44,9 +44,10 @@ case "$*" in
 	"archive": {"stop": "000000010000000000000002"}}], "db": [{"id": 1, "repo-key": 1, "system-id": 7, "version": "15"},
 	{"id": 2, "repo-key": 1, "system-id": 8, "version": "18"}, {"id": 3, "repo-key": 1, "system-id": 7, "version": "15"}]}]' ;;
 */15-3/00000002.history|*/18-2/00000003.history) printf '1\t0/3000000\tno recovery target specified\n' ;;
-*--filter*/15-3) echo '{"00000002.history": {"time": 1}}' ;;
-*--filter*/18-2) echo '{"00000003.history": {"time": 1}}' ;;
-*repo-ls*) echo '{"000000010000000000000002-5e.gz": {"time": 1}}' ;;
+*--recurse*) echo '{"000000010000000000000002-5e.gz": {"time": 1}}' ;;
+*repo-ls*/15-3) echo '{"00000002.history": {"time": 1}}' ;;
+*repo-ls*/18-2) echo '{"00000003.history": {"time": 1}}' ;;
+*repo-ls*) echo '{}' ;;
 *) exit 1 ;;
 esac`
 

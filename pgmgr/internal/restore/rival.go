@@ -66,7 +66,7 @@ func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]
 
 // begun returns when each history file in the archives of some backups was archived.
 func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timeline]time.Time, error) {
-	begun, listed := map[events.Timeline]time.Time{}, map[int]bool{}
+	begun, listed, found := map[events.Timeline]time.Time{}, map[int]bool{}, false
 	for _, k := range all {
 		if listed[k.Database.Repo] {
 			continue
@@ -74,7 +74,7 @@ func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timel
 		listed[k.Database.Repo] = true
 		for _, dir := range k.archives {
 			var files map[string]struct{ Time int64 }
-			out, err := b.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).ask(ctx, "repo-ls", "--output=json", `--filter=\.history$`, dir)
+			out, err := b.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).ask(ctx, "repo-ls", "--output=json", dir)
 			if err == nil {
 				err = json.Unmarshal(out, &files)
 			}
@@ -82,9 +82,14 @@ func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timel
 				return nil, err
 			}
 			for name, file := range files {
-				begun[pgdata.ParseTimelineHex(name[:min(8, len(name))])] = time.Unix(file.Time, 0)
+				if found = found || name != "."; pgdata.IsHistory(name) {
+					begun[pgdata.ParseTimelineHex(name[:8])] = time.Unix(file.Time, 0)
+				}
 			}
 		}
+	}
+	if !found { // as when a share is away
+		return nil, fmt.Errorf("the archive of backup %s is empty", all[0].Label)
 	}
 	return begun, nil
 }

@@ -86,6 +86,8 @@ type chronology struct {
 	oldest time.Time
 	// archived reads a history file from the archive.
 	archived func(events.Timeline) (pgdata.Lineage, bool)
+	// begun has the times at which the history files were archived, if the archive can be listed.
+	begun map[events.Timeline]time.Time
 	// rival looks for a second history in the archive. It may be nil.
 	rival func(course) rival
 }
