@@ -1,11 +1,13 @@
 package pgmgr
 
 import (
+	"context"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
@@ -102,4 +104,23 @@ func TestACopyThatEndsAtAGapIsRemovedUnlessThatIsAccepted(t *testing.T) {
 	p.must("restore", err)
 	p.tool("pg_ctl", "stop", "-D", server.DataDir)
 	wantFinding(t, []string{server.Gap}, lost)
+}
+
+// No later segment shows that the recovery is short.
+func TestALastSegmentThatStaysUnreadableIsAGap(t *testing.T) {
+	testset.OnlyAll(t)
+	t.Parallel()
+	p, b := backedUp(t)
+	last := p.threeSegments(p.archiveSettles)
+	files, _ := filepath.Glob(b.repo + "/archive/shop/*/*/" + last + "-*")
+	p.must("damage the segment", os.Truncate(files[0], 100))
+	n := emptyNode(t, "n")
+	n.with(func(c *spec.Config) {
+		c.Bootstrap = Method{Name: "source", Command: b.conf(n) + " restore", NoParams: true, KeepRecoveryConf: true}
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	made, err := n.RestoreBackup(ctx, "new", events.RestoreOptions{}, &Gauge{})
+	n.must("restore", err)
+	wantFinding(t, []string{made.Gap}, "has failed for 60 s to deliver "+last)
 }
