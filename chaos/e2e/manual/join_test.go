@@ -125,9 +125,10 @@ regent query -c 'CREATE TABLE later ()'; runuser -u postgres -- pgbackrest --sta
 	}
 	n.replaceAll()
 	n.plan("", "pg1", "pg2", "pg3")
-	if said, failed := n.atOnce("regent join --restore pg?.tar"); failed != 0 || !strings.Contains(said, "restored up to the end") {
+	if said, failed := n.atOnce("regent join --restore pg?.tar"); failed != 0 || !strings.Contains(said, "pg2 is ready") {
 		t.Fatal(said)
 	}
+	n.expect("pg3", "regent join --restore pg3.tar", "of the cluster shop") // it may have been ready before the others
 	n.say("pg1", "regent query -c 'TABLE kept; TABLE later'")
 }
 
@@ -196,9 +197,10 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n.refused("pg1", join, "add --restore")
 	n.say("pg1", join+" --restore")
 	n.say("pg2", join+" --restore")
-	for _, name := range []string{"pg3", "pg1"} { // also when the command is repeated
-		n.expect(name, "if "+join+" --restore; then exit 1; fi", "The archive has a gap")
+	for range 2 {
+		n.expect("pg3", "if "+join+" --restore; then exit 1; fi", "the cluster stays closed", "the archive lacks segment")
 	}
+	n.expect("pg3", join+" --restore --discard-writes; ! grep discard /etc/regent/patroni.yml", "pg3 is the leader")
 }
 
 // The names would be a boolean, a number and SQL if they were not quoted.
@@ -243,10 +245,10 @@ cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar sho
 	n.expect("pg1", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify", "The backup is verified")
 	n.replaceAll()
 	n.plan("", "pg1", "pg2", "pg3")
-	n.refused("pg1", join+" --restore", "join it before the members")
+	n.expect("pg1", join+" --restore", "waits for on")
+	n.expect("pg2", join+" --restore", "waits for null", "and then here again")
 	n.say("pg3", join)
-	n.say("pg1", join+" --restore")
-	n.expect("pg2", join+" --restore", "restored up to the end")
+	n.expect("pg2", join+" --restore", "The backup is restored")
 	n.await("app", client+"-c 'INSERT INTO t TABLE t'")
 }
 

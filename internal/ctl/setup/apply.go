@@ -64,7 +64,7 @@ func applyCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.Rotate, "rotate", false, "replace the authority, the members' keys, and the passwords raft and rest")
 	f.StringVar(&o.Patch, "patch", "", "run this `COMMAND` on each member and witness, and reboot it; the primary moves once")
 	f.StringSliceVar(&o.Skip, "skip", nil, "go on without the `HOSTS` of these names, which keep their former plan")
-	f.BoolVar(&o.Join.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
+	restoreFlags(f, &o.Join)
 	f.StringVar(&o.Join.DataDir, "data-dir", "", "the data `DIRECTORY` of new members (default: VERSION/CLUSTER in the home of postgres)")
 	f.StringVar(&o.Join.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries on new members")
 	f.StringVar(&o.Join.Router, "router", "", "the router's first `PORT` on the hosts of applications, or off (at first 5000)")

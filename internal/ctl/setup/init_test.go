@@ -161,9 +161,13 @@ func TestEachLayoutGivesAFileWithoutRemarks(t *testing.T) {
 		restoring := facts
 		if files["shop.conf"] != "" {
 			restoring.Restore = true
-			if b := a.member("pg1", restoring).Bootstrap; b.Method.Name != "pgbackrest" || len(b.Users) > 0 || b.PostBootstrap != "" {
-				t.Errorf("a restore would change the data: %+v", b)
+			expectIn(t, a.rendered("pg1", restoring)["patroni.yml"], "!bootstrap")
+			restoring.Creates = true
+			c := a.member("pg1", restoring)
+			if b := c.Bootstrap; b.Method.Name != "pgbackrest" || len(b.Users) != 1 || b.PostBootstrap != "" || c.Regent.Bootstrap.Restore == nil {
+				t.Errorf("a restore is not checked, or would change more than the password: %+v", b)
 			}
+			expectIn(t, a.rendered("pg1", restoring)["patroni.yml"], "!hostssl all all", "!discard_writes")
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/install"
@@ -31,9 +32,15 @@ func joinCommand(a *session.App) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.Check, "check", false, "only run the checks, and show what would change")
-	f.BoolVar(&o.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
+	restoreFlags(f, &o)
 	f.StringVar(&o.DataDir, "data-dir", "", "the data `DIRECTORY` (default: VERSION/CLUSTER in the home of the user postgres)")
 	f.StringVar(&o.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries, if they are not where packages put them")
 	f.StringVar(&o.Router, "router", "", "the router's `PORT` for writes, or off; the next two are for reads and metrics (at first 5000)")
 	return cmd
+}
+
+func restoreFlags(f *pflag.FlagSet, o *install.Options) {
+	f.BoolVar(&o.Restore, "restore", false, "create the cluster from its backups, after all its hosts were lost")
+	f.BoolVar(&o.DiscardWrites, "discard-writes", false, "in a restore, lose all writes after a gap in the archive")
+	f.Var((*decimal)(&o.Timeline), "timeline", "in a restore, follow timeline `N` of the archive")
 }

@@ -179,7 +179,7 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 		t.Errorf("%s\n%s", files["patroni.yml"], files["dr.conf"])
 	}
 	restoring := facts
-	restoring.Restore = true
+	restoring.Restore, restoring.Creates = true, true
 	if strings.Contains(dr.rendered("pg4", restoring)["patroni.yml"], "standby_cluster") {
 		t.Error("a restore would make a standby cluster")
 	}

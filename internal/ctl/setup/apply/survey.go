@@ -72,6 +72,7 @@ func (r *run) optionsFor(c *cluster, h *host) (o install.Options) {
 		o.Router = r.Join.Router
 	case member:
 		o.Restore, o.DataDir, o.BinDir = r.Join.Restore, r.Join.DataDir, r.Join.BinDir
+		o.DiscardWrites, o.Timeline = r.Join.DiscardWrites, r.Join.Timeline
 		o.SetTakeover = c.Pending.TakeoverAfter
 	}
 	return o
@@ -205,7 +206,7 @@ func (c *cluster) findDrift(ctx context.Context) {
 	c.unknown = err
 	note(document.Without(reply.Names, c.roles),
 		"the role %s has another password than secrets.yml. Write its present password there, or a new one. "+
-			"To give it that of secrets.yml, as after a restore, run this on a member: regent psql -c '\\password ROLE'")
+			"To give it that of secrets.yml, run this on a member: regent psql -c '\\password ROLE'")
 }
 
 // pendingRestart warns of the members that wait for a restart, and says how to do it.

@@ -116,7 +116,7 @@ func (d Difference) Lines() (lines []string) {
 
 // TakenAway returns what goes without a replacement, and without secrets. No rule of pg_hba replaces another.
 func (d Difference) TakenAway() (gone []string) {
-	if len(d.New) == 0 && d.Key != AcceptedPassword || d.Key == spec.HBA {
+	if len(d.New) == 0 && d.Key != AcceptedPassword && !strings.Contains(d.Key, "bootstrap.") || d.Key == spec.HBA {
 		for _, text := range Without(d.Old, d.New) {
 			gone = append(gone, d.Key+": "+Hide(d.Key, text))
 		}

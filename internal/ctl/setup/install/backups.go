@@ -198,23 +198,22 @@ func parseInfo(text []byte) (r repository, err error) {
 // a repository of its own.
 func (j *join) checkRepository() error {
 	p, r, to := j.peers, j.repository, j.Cluster.Backups.To
-	restoring := j.Restore || j.before != nil && j.before.Facts.Restore
 	switch {
 	case to == "" || j.hasData():
 		return nil
-	case restoring && r.backups == 0:
+	case j.Restore && r.backups == 0:
 		return fmt.Errorf("%s has no backup of the cluster %s", to, j.Cluster.Name)
 	case j.Cluster.Backups.Stanza != "" && !r.used:
 		return fmt.Errorf("%s lacks the backups of %s, which this cluster is to share. Mount the same share, or give `regent init` "+
 			"another --backups", to, j.Cluster.Backups.Stanza)
 	case j.Cluster.StandbyOf != nil && (r.used || len(p.answering) == 0): // it begins as a copy, and never empty
 		return nil
-	case !restoring && !p.created && r.backups > 0:
+	case !j.Restore && !p.created && r.backups > 0:
 		return fmt.Errorf("%s has backups of a cluster %s, and no member with its data answers.\n"+
 			"If members are only down, start them first. If all are lost for good, add --restore on every host.\n"+
 			"But if a standby cluster has taken over, do not restore: plan this one as its standby (cluster-yml.md in the manual).\n"+
 			"For a new, empty cluster, give `regent init` another --backups", to, j.Cluster.Name)
-	case !restoring && !p.created && r.used:
+	case !j.Restore && !p.created && r.used:
 		return fmt.Errorf("%s has the WAL of a cluster %s, and no member with its data answers. Start the members first. "+
 			"For a new, empty cluster, give `regent init` another --backups", to, j.Cluster.Name)
 	case j.Cluster.Backups.Path() != "" && len(p.answering) > 0 && !r.used && !r.marked:

@@ -116,9 +116,8 @@ func (j *join) firstChanges() []string {
 	switch {
 	case j.IsMember():
 		lines := []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
-		if j.Restore && !j.peers.created {
-			lines = append(lines, "restore the backup "+j.repository.latest.Label+" and all archived WAL from "+j.Cluster.Backups.To,
-				"roles get the passwords of the restored data, except those of the agents")
+		if j.facts.Creates {
+			lines = append(lines, "restore the backup "+j.repository.latest.Label+" and all archived WAL from "+j.Cluster.Backups.To)
 		}
 		return lines
 	case j.For != spec.Clients:
@@ -158,6 +157,9 @@ func (j *join) carryOut(ctx context.Context) error {
 	if err == nil {
 		j.setTakeover(ctx)
 		err = j.install(ctx)
+	}
+	if err == nil && !j.driven {
+		j.list("Wrote")
 	}
 	switch {
 	case err != nil:

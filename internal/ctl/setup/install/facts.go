@@ -37,14 +37,11 @@ func (j *join) findFacts(ctx context.Context) error {
 	if j.hasData() {
 		return errors.Join(j.keepFacts(ctx), j.checkVerifyDir(ctx))
 	}
-	j.facts = render.Facts{MemoryMB: memoryMB(), CPUs: runtime.NumCPU(), SocketDir: socketDir(), Restore: j.Restore}
+	j.facts = render.Facts{MemoryMB: memoryMB(), CPUs: runtime.NumCPU(), SocketDir: socketDir()}
 	if j.before != nil {
 		j.facts = j.before.Facts
-		j.facts.Restore = j.facts.Restore || j.Restore
 	}
-	if j.Restore {
-		j.facts.Dynamic, j.facts.LastWAL = j.repository.dynamic, j.repository.lastWAL
-	}
+	j.chooseRestore()
 	need, why := j.neededVersion()
 	dir, major, err := j.findPostgres(ctx, need, why)
 	if err != nil {
@@ -55,7 +52,7 @@ func (j *join) findFacts(ctx context.Context) error {
 		j.facts.LogsWaits, j.facts.Statements = true, j.libDir() != "" && j.hasLibrary(ctx, "pg_stat_statements", j.libraryPath())
 	}
 	j.facts.DataDir = cmp.Or(j.DataDir, j.facts.DataDir, filepath.Join(j.host.postgres.home, strconv.Itoa(major), j.Cluster.Name))
-	if hasEntries(j.facts.DataDir) {
+	if ours := j.before != nil && j.before.Facts.DataDir == j.facts.DataDir; hasEntries(j.facts.DataDir) && !ours {
 		return fmt.Errorf("%s is not empty. Give another --data-dir; on a volume of its own, a directory below the mount point. "+
 			"To keep an existing database, adopt it instead (adopt.md in the manual)", j.facts.DataDir)
 	}
@@ -74,7 +71,9 @@ func resized(f render.Facts, memoryMB, cpus int) render.Facts {
 
 // keepFacts is for a member that has data. Only its binaries may change, as they do in a major upgrade.
 func (j *join) keepFacts(ctx context.Context) error {
-	j.facts = j.before.Facts
+	if j.facts = j.before.Facts; !j.facts.Creates {
+		j.facts.Restoring = render.Restoring{}
+	}
 	switch {
 	case j.DataDir != "" && j.DataDir != j.facts.DataDir:
 		return fmt.Errorf("this member has its data in %s, and --data-dir does not move it", j.facts.DataDir)

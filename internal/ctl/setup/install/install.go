@@ -36,6 +36,9 @@ import (
 type Options struct {
 	Check, Restore  bool
 	DataDir, BinDir string
+	// DiscardWrites accepts a gap in the archive. Timeline is the one that a restore follows, or 0.
+	DiscardWrites bool
+	Timeline      int
 	// Router is a port, "off", or empty for what the host has.
 	Router string
 	// SetTakeover is set by `regent apply` until a run has taken the plan's new takeover_after to the cluster.
@@ -143,6 +146,9 @@ func (j *join) check(ctx context.Context) (err error) {
 	if !j.IsMember() && (j.Restore || j.DataDir+j.BinDir != "") {
 		return errors.New("--restore, --data-dir and --bin-dir are only for a member's bundle")
 	}
+	if (j.DiscardWrites || j.Timeline != 0) && !j.Restore {
+		return errors.New("--discard-writes and --timeline need --restore")
+	}
 	if j.For != spec.Clients && j.Router != "" {
 		return errors.New("--router is only for clients.tar")
 	}
@@ -202,9 +208,6 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := cmp.Or(j.checkRepository(), j.checkRetention()); err != nil {
 		return err
 	}
-	if err := j.checkWitnessesFirst(ctx); err != nil {
-		return err
-	}
 	if err := j.findFacts(ctx); err != nil {
 		return err
 	}
@@ -259,9 +262,6 @@ func (j *join) install(ctx context.Context) error {
 	}
 	if err := j.record.apply(j.host, slices.DeleteFunc(slices.Clone(j.steps), movesToPool)); err != nil {
 		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
-	}
-	if !j.driven {
-		j.list("Wrote")
 	}
 	return j.notePlan()
 }
@@ -339,7 +339,11 @@ func (j *join) configFile() string {
 	return render.WitnessFile
 }
 
-// hasData reports whether an earlier run's member has a database.
+// hasData reports whether an earlier run's member has a database. That of a restore counts only when the agent has finished it.
 func (j *join) hasData() bool {
-	return j.before != nil && j.before.Facts.DataDir != "" && hasEntries(j.before.Facts.DataDir)
+	if j.before == nil || j.before.Facts.DataDir == "" {
+		return false
+	}
+	f := j.before.Facts
+	return hasEntries(f.DataDir) && !(f.Creates && exists(f.DataDir+".regent/unfinished.json"))
 }

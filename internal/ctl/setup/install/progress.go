@@ -33,6 +33,8 @@ type watch struct {
 	store  dcs.Store
 	// pid is the unit's process when the wait began.
 	pid string
+	// begun is from before the unit was started.
+	begun time.Time
 	// said has the lines that were printed, and replayed is from the member's previous report.
 	said     []string
 	replayed events.LSN
@@ -52,7 +54,7 @@ func (w *watch) await(ctx context.Context) (ready bool, err error) {
 	j := w.join
 	for p := (troubleTimeout{fine: time.Now()}); ; {
 		if unitProperty(ctx, j.unit(), "MainPID") != w.pid && ctx.Err() == nil {
-			return false, j.withLog(ctx, fmt.Errorf("%s has ended", j.unit()))
+			return false, j.failed(ctx, w.begun, fmt.Errorf("%s has ended", j.unit()))
 		}
 		view, trouble := w.view(ctx)
 		if trouble != nil && w.lacksVoters(ctx) {
@@ -123,6 +125,9 @@ func (w *watch) lacksVoters(ctx context.Context) bool {
 		return false
 	case w.driven:
 		w.app.Printf("%s is ready, and waits for %s.\n", w.For, spec.Names(missing))
+	case w.facts.Creates:
+		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there, and then here again: until then, applications cannot connect.\n",
+			w.For, spec.Names(missing))
 	default:
 		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there. If you have, open the port %d between the hosts.\n",
 			w.For, spec.Names(missing), w.Cluster.Ports.Raft)
@@ -182,6 +187,9 @@ func troubleOf(r health.Report, view events.ClusterView, replayed events.LSN) er
 
 // finish gives a voter its vote, and prints the result.
 func (w *watch) finish(ctx context.Context) error {
+	if w.facts.Creates { // the wait after the opening reports it
+		return nil
+	}
 	if err := w.vote(ctx); err != nil {
 		return err
 	}

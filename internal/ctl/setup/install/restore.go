@@ -8,17 +8,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
+	"time"
 
-	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
-	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the file
@@ -82,41 +80,58 @@ func unpackDynamic(packed string) (string, error) {
 	return strings.TrimSpace(out.String()), err
 }
 
-// checkWitnessesFirst makes sure that a member is the last to join, because only a member can check the restore.
-func (j *join) checkWitnessesFirst(ctx context.Context) error {
-	if j.driven && j.Check { // the witnesses will have joined by then
-		return nil
+// chooseRestore sets the facts of a member without data. Only this run's options count, so no loss stays accepted.
+func (j *join) chooseRestore() {
+	j.facts.Restore, j.facts.Restoring = j.Restore || j.facts.Restore && j.peers.created, render.Restoring{}
+	if j.facts.Restore && !j.peers.created && j.Cluster.Restorer().Name == j.For {
+		j.facts.Restoring = render.Restoring{Creates: true, Dynamic: j.repository.dynamic, DiscardWrites: j.DiscardWrites, Timeline: j.Timeline}
 	}
-	for _, h := range j.Cluster.Voters() {
-		if j.Restore && !j.hasData() && !j.peers.created && h.Witness && !j.listens(ctx, h) {
-			return fmt.Errorf("the witness %s does not answer at %s: in a restore, join it before the members", h.Name, h.At(j.Cluster.Ports.Raft))
-		}
-	}
-	return nil
 }
 
-// checkRestored compares the end of the recovery with the archive. PostgreSQL takes a missing segment for the end.
-func (j *join) checkRestored() error {
-	const segmentSize = 16 << 20 // initdb's default, which init keeps
-	start, err := pgdata.SegmentStart(j.facts.LastWAL, segmentSize)
-	if err != nil {
-		return fmt.Errorf("find the end of the archive: %w", err)
+// open gives the member that has restored the cluster its ordinary files, which let the applications in.
+func (j *join) open(ctx context.Context) error {
+	j.app.Println("The backup is restored.")
+	j.before, j.facts.Restoring = j.record.Host, render.Restoring{}
+	err := j.plan()
+	if err == nil {
+		err = j.install(ctx)
 	}
-	archived, _ := strconv.ParseUint(j.facts.LastWAL[:8], 16, 32) // SegmentStart has checked it
-	histories, err := pgdata.NewerHistories(j.facts.DataDir, events.Timeline(archived))
-	if err != nil || len(histories) == 0 { // without any, the restored cluster was already archiving when this host joined
+	if err != nil {
 		return err
 	}
-	lineage := histories[slices.Min(slices.Collect(maps.Keys(histories)))]
-	lineage = slices.DeleteFunc(lineage, func(l events.HistoryLine) bool { return uint64(l.Timeline) > archived })
-	if len(lineage) == 0 {
-		return errors.New("find the end of the recovery: the timeline has no history")
+	return j.start(ctx)
+}
+
+// startRestore may return only when the restore has ended. So it records the file first, and a repeat finds the restore running.
+func (j *join) startRestore(ctx context.Context) error {
+	text, err := nolink.Read(render.MemberFile)
+	if err == nil && checksum(text) != j.record.Host.Applied {
+		j.record.Host.Applied = checksum(text)
+		if err = systemctl(ctx, "stop", j.unit()); err == nil {
+			err = j.record.save(j.host)
+		}
 	}
-	end := lineage[len(lineage)-1]
-	if uint64(end.LSN) < start {
-		return fmt.Errorf("the recovery ended at %s on timeline %d, but the archive goes on to the segment %s. "+
-			"The archive has a gap, and the cluster %s runs WITHOUT the writes after it", end.LSN, end.Timeline, j.facts.LastWAL, j.Cluster.Name)
+	if err != nil {
+		return err
 	}
-	j.app.Printf("The cluster was restored up to the end of its WAL archive, at %s.\n", end.LSN)
-	return nil
+	j.app.Printf("%s restores the backup. `systemctl status regent` there shows the progress.\n", j.For)
+	return systemctl(ctx, "start", j.unit())
+}
+
+// failedBootstrap finds the agent's reason in its output.
+var failedBootstrap = regexp.MustCompile(`(?m)Failed to bootstrap cluster: (?:creating the data directory: bootstrap: \w+: )?(.*)$`)
+
+// failed explains why the unit doesn't run. After a failed restore it stops the unit, which would restore again and again.
+func (j *join) failed(ctx context.Context, since time.Time, cause error) error {
+	if !j.facts.Creates {
+		return j.withLog(ctx, cause)
+	}
+	_, _ = run(ctx, nil, "journalctl", "--sync") // without the reason, withLog stands in
+	log, _ := run(ctx, nil, "journalctl", "--no-pager", "--output", "cat", "--unit", j.unit(), "--since", fmt.Sprint("@", since.Unix()))
+	found := failedBootstrap.FindAllStringSubmatch(log, -1)
+	if found == nil {
+		return j.withLog(ctx, cause)
+	}
+	reason := session.Printable(found[len(found)-1][1])
+	return errors.Join(fmt.Errorf("the restore has failed, and the cluster stays closed: %s", reason), systemctl(ctx, "stop", j.unit()))
 }

@@ -65,6 +65,9 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 	const sql = `SELECT pg_catalog.array_to_string(ARRAY(SELECT line_number FROM pg_catalog.pg_hba_file_rules
  WHERE error IS NOT NULL AND type IS NULL), ', ') || ';' || pg_catalog.pg_read_file(pg_catalog.current_setting('hba_file'))`
 	rules := j.Settings().PostgreSQL.HBA
+	if j.before != nil && j.before.Facts.Creates { // the applications' rules are new
+		rules = append(rules, spec.Value{Text: "samehost"})
+	}
 	for begun := time.Now(); len(rules) > 0; {
 		said, err := askPostgres(ctx, c, events.Upstream{Host: j.Host().Address, Port: c.Postgres.Port}, sql)
 		invalid, file, _ := strings.Cut(said, ";")

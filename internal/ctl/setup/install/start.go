@@ -22,11 +22,15 @@ func (j *join) start(ctx context.Context) error {
 	if err := systemctl(ctx, "enable", j.unit()); err != nil {
 		return fmt.Errorf("enable %s: %w", j.unit(), err)
 	}
-	if err := j.applyFiles(ctx, hadData); err != nil {
-		return j.withLog(ctx, err)
+	begun, apply := time.Now(), j.applyFiles
+	if j.facts.Creates && !hadData {
+		apply = j.startRestore
+	}
+	if err := apply(ctx); err != nil {
+		return j.failed(ctx, begun, err)
 	}
 	withBackups := j.IsMember() && j.Cluster.Backups.To != ""
-	if withBackups {
+	if withBackups && !j.facts.Creates {
 		if err := j.startBackups(ctx, !addsBackups); err != nil {
 			return err
 		}
@@ -34,6 +38,11 @@ func (j *join) start(ctx context.Context) error {
 	c, err := config.Load(j.configFile(), nil) // applyFiles has refused a foreign link
 	if err != nil {
 		return err
+	}
+	if j.facts.Restore && !j.facts.Creates && !hadData && !j.peers.created {
+		j.app.Printf("%s is ready, and waits for %s, which restores the backup.\n", j.For, j.Cluster.Restorer().Name)
+		j.waits = true
+		return nil
 	}
 	if j.keeps && j.checkCertificate() != nil {
 		j.app.Errorf("Warning: the certificate of %s is not valid. It gets a new one in the next round.\n", j.For)
@@ -44,16 +53,19 @@ func (j *join) start(ctx context.Context) error {
 			return err
 		}
 	}
-	w := &watch{join: j, config: c, pid: unitProperty(ctx, j.unit(), "MainPID")}
+	w := &watch{join: j, config: c, begun: begun, pid: unitProperty(ctx, j.unit(), "MainPID")}
 	defer w.close()
 	if ready, err := w.await(ctx); err != nil || !ready {
 		j.waits = true
 		return err
 	}
+	if j.facts.Creates {
+		return j.open(ctx)
+	}
 	if err := j.checkRules(ctx, c); err != nil {
 		return err
 	}
-	if hadData && !j.driven && j.changes(`^postgresql\.`) {
+	if hadData && !j.driven && !j.before.Facts.Creates && j.changes(`^postgresql\.`) {
 		j.app.Println("If a change needs a restart of PostgreSQL, `regent list` shows that.")
 	}
 	switch {
@@ -61,12 +73,6 @@ func (j *join) start(ctx context.Context) error {
 	case addsBackups:
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
-	case j.Restore || j.facts.Restore && !hadData:
-		if !j.driven && j.Restore { // apply compares the application's password itself
-			j.app.Println("Roles have the passwords of the restored data, except those of the agents. If an application has another, " +
-				"set it again: regent psql -c '\\password ROLE'")
-		}
-		return j.checkRestored()
 	case withBackups && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
 		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
 		return w.seeBackups(ctx, !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)
@@ -76,7 +82,8 @@ func (j *join) start(ctx context.Context) error {
 
 // applyFiles makes the unit run with the files. A reload is enough for certificates. But an agent refuses a whole reload
 // if a setting needs its restart, and systemd doesn't tell. So a changed configuration gets that restart.
-func (j *join) applyFiles(ctx context.Context, hadData bool) error {
+func (j *join) applyFiles(ctx context.Context) error {
+	hadData := j.hasData()
 	text, err := nolink.Read(j.configFile())
 	if err != nil {
 		return err

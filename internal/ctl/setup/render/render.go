@@ -50,12 +50,10 @@ type Facts struct {
 	SocketDir string `yaml:"socket_dir"`
 	MemoryMB  int    `yaml:"memory_mb"`
 	CPUs      int    `yaml:"cpus"`
-	// Restore is set if the cluster is to be created from its backups.
+	// Restore is set if the cluster comes from a backup. Such a member never creates an empty one.
 	Restore bool `yaml:"restore,omitempty"`
-	// Dynamic is the dynamic configuration of those backups, as JSON that is valid YAML too. It may be empty.
-	Dynamic string `yaml:"dynamic,omitempty"`
-	// LastWAL is the last segment that was in the archive before the restore.
-	LastWAL string `yaml:"last_wal,omitempty"`
+	// Restoring is set on the one member that restores it, until `regent join` has seen the result.
+	Restoring `yaml:",inline"`
 	// LogsWaits and Statements give a cluster that this host creates a log of slow statements and locks, and pg_stat_statements.
 	LogsWaits  bool `yaml:"logs_waits,omitempty"`
 	Statements bool `yaml:"statements,omitempty"`
@@ -73,6 +71,18 @@ type Facts struct {
 	// FormerDefaults is set if the host's first join was by a release before 0.6.0. It is not stored, so that the record
 	// stays readable after a downgrade.
 	FormerDefaults bool `yaml:"-"`
+}
+
+// Restoring says how a member creates the cluster from a backup.
+type Restoring struct {
+	// Creates also keeps applications out, because the data has the passwords of its time.
+	Creates bool `yaml:"creates,omitempty"`
+	// Dynamic is the dynamic configuration of the backup, as JSON that is valid YAML too. It may be empty.
+	Dynamic       string `yaml:"dynamic,omitempty"`
+	DiscardWrites bool   `yaml:"discard_writes,omitempty"`
+	Timeline      int    `yaml:"timeline,omitempty"`
+	// LastWAL is only in the records of releases before 0.8.0.
+	LastWAL string `yaml:"last_wal,omitempty"`
 }
 
 // Access says who may read a file.

@@ -197,6 +197,13 @@ func (c Cluster) Voters() []Host {
 	return c.those(func(h Host) bool { return h.Voter && c.Store() == "raft" })
 }
 
+// Restorer is the member that creates the cluster from a backup. It is the last voter, because the embedded store begins to
+// work when that one joins.
+func (c Cluster) Restorer() Host {
+	all := slices.Concat(c.Members(), slices.DeleteFunc(c.Voters(), func(h Host) bool { return h.Witness }))
+	return all[len(all)-1]
+}
+
 func (c Cluster) those(keep func(Host) bool) []Host {
 	return slices.DeleteFunc(slices.Clone(c.Hosts), func(h Host) bool { return !keep(h) })
 }
