@@ -74,6 +74,9 @@ func (r *run) optionsFor(c *cluster, h *host) (o install.Options) {
 		o.Restore, o.DataDir, o.BinDir = r.Join.Restore, r.Join.DataDir, r.Join.BinDir
 		o.DiscardWrites, o.Timeline = r.Join.DiscardWrites, r.Join.Timeline
 		o.SetTakeover = c.Pending.TakeoverAfter
+		for _, old := range c.leaving {
+			o.Former = append(o.Former, old.At(c.Cluster.Ports.REST))
+		}
 	}
 	return o
 }

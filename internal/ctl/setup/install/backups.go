@@ -26,7 +26,7 @@ type repository struct {
 	backups, full int
 	// old counts the full backups that ended more than seven days before the latest backup began.
 	old int
-	// version is the major version of the latest backup. lastWAL is the last segment that is archived for it.
+	// version is the major version of the latest backup. lastWAL is the path of the last archived segment, without its suffix.
 	latest  backrest.Backup
 	lastWAL string
 	version int
@@ -57,7 +57,7 @@ func (j *join) readRepository(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	include, marked := "--config-include-path="+t.path(render.PgBackRestDir), false
+	include, marked := t.include(), false
 	if share := j.Cluster.Backups.Path(); share != "" {
 		// Unlike a look-up of the marker, a listing is not answered from NFS's cache.
 		names, err := run(ctx, j.host.postgres, "sh", "-c", `test -w "$0" && ls "$0"`, share)
@@ -103,6 +103,7 @@ func (j *join) withBackRest(ctx context.Context, f render.Facts) render.Facts {
 		f.Bundles, f.Blocks = backrest.Features(version)
 		_, err = run(ctx, j.host.postgres, "pgbackrest", "--compress-type=zst", "help", "backup", "compress-type")
 		f.Zstd = err == nil && j.Cluster.Backups.FastCompression
+		f.Members = strings.Join(j.restAddresses()[:len(j.Cluster.Members())], " ")
 	}
 	return f
 }
@@ -180,15 +181,14 @@ func parseInfo(text []byte) (r repository, err error) {
 		}
 	}
 	r.latest = s.Backup[r.backups-1]
-	id := r.latest.Database.ID
 	for _, db := range s.DB {
-		if db.ID == id {
+		if db.Database == r.latest.Database {
 			r.version, _ = strconv.Atoi(db.Version) // with 0, any version is tried
 		}
-	}
-	for _, archive := range s.Archive {
-		if archive.Database.ID == id {
-			r.lastWAL = archive.Max
+		for _, a := range s.Archive {
+			if a.Database == db.Database && len(a.Max) == 24 {
+				r.lastWAL = fmt.Sprintf("archive/%s/%s-%d/%.16s/%[4]s", s.Name, db.Version, db.ID, a.Max)
+			}
 		}
 	}
 	return r, nil

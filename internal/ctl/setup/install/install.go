@@ -39,6 +39,8 @@ type Options struct {
 	// DiscardWrites accepts a gap in the archive. Timeline is the one that a restore follows, or 0.
 	DiscardWrites bool
 	Timeline      int
+	// Former are the addresses of the REST APIs of members that have left the plan. Only `regent apply` knows them.
+	Former []string
 	// Router is a port, "off", or empty for what the host has.
 	Router string
 	// SetTakeover is set by `regent apply` until a run has taken the plan's new takeover_after to the cluster.
@@ -206,6 +208,9 @@ func (j *join) checkMember(ctx context.Context) error {
 		return err
 	}
 	if err := cmp.Or(j.checkRepository(), j.checkRetention()); err != nil {
+		return err
+	}
+	if err := j.checkLost(ctx); err != nil {
 		return err
 	}
 	if err := j.findFacts(ctx); err != nil {

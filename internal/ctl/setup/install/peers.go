@@ -37,18 +37,7 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 	if j.hasData() || !j.IsMember() && j.before != nil && j.before.Voted {
 		return found, nil
 	}
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	members, addresses := j.Cluster.Members(), j.restAddresses()
-	answers := make([]peerAnswer, len(addresses))
-	var asking sync.WaitGroup
-	for i, address := range addresses {
-		asking.Go(func() {
-			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+address+"/patroni")
-		})
-	}
-	asking.Wait()
+	members, answers := j.Cluster.Members(), askAll(ctx, j.trust(), j.restAddresses())
 	if found.version, err = j.versionOfFirst(answers[len(members):]); err != nil {
 		return found, err
 	}
@@ -67,6 +56,22 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 		}
 	}
 	return found, nil
+}
+
+// askAll returns the answers in the order of the addresses.
+func askAll(ctx context.Context, trust *tls.Config, addresses []string) []peerAnswer {
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	answers := make([]peerAnswer, len(addresses))
+	var asking sync.WaitGroup
+	for i, address := range addresses {
+		asking.Go(func() {
+			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+address+"/patroni")
+		})
+	}
+	asking.Wait()
+	return answers
 }
 
 // versionOfFirst returns the major version that a standby cluster copies, or 0. It refuses a restore beside that cluster's

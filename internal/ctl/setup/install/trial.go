@@ -30,6 +30,9 @@ func (j *join) stage(facts render.Facts) (tree, error) {
 	return t, err
 }
 
+// include is the option with which pgBackRest reads this tree's files.
+func (t tree) include() string { return "--config-include-path=" + t.path(render.PgBackRestDir) }
+
 // running reports whether the host's unit is known to run.
 func (j *join) running(ctx context.Context) bool {
 	active, _ := isActive(ctx, j.unit())

@@ -60,6 +60,8 @@ type Facts struct {
 	// Bundles and Blocks are what its pgBackRest can do. They are set only if the plan has differential backups.
 	Bundles bool `yaml:"bundles,omitempty"`
 	Blocks  bool `yaml:"blocks,omitempty"`
+	// Members are the addresses of the members' REST APIs, for the annotation of the backups.
+	Members string `yaml:"members,omitempty"`
 	// Zstd is set if it was built with that library, and the plan asks for fast compression.
 	Zstd bool `yaml:"zstd,omitempty"`
 	// Router, Prepares and Direct are the only facts of an application's host.

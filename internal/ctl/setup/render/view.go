@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net"
 	"net/netip"
+	"net/url"
 	"path/filepath"
 	"strconv"
 
@@ -85,6 +86,9 @@ func (v view) BackupCommand() string {
 // the restore, and pgBackRest can't fetch a single file from a bundle.
 const DynamicAnnotation = "dynamic-configuration"
 
+// MembersAnnotation is the key under which a backup has Facts.Members, escaped as in a URL's query. A restore asks those addresses.
+const MembersAnnotation = "members"
+
 // annotation uses the environment, which other users can't read. A variable of 128 kB would keep pgBackRest from starting, so the
 // text is cut before that. The restore then warns.
 func (v view) annotation() string {
@@ -92,7 +96,11 @@ func (v view) annotation() string {
 		return ""
 	}
 	file := shellquote.Join(filepath.Join(v.DataDir, "patroni.dynamic.json"))
-	return `PGBACKREST_ANNOTATION="` + DynamicAnnotation + `=$(gzip <` + file + ` | base64 -w0 | head -c 100000)" `
+	members := ""
+	if v.Members != "" {
+		members = MembersAnnotation + "=" + url.QueryEscape(v.Members) + ":"
+	}
+	return `PGBACKREST_ANNOTATION="` + members + DynamicAnnotation + `=$(gzip <` + file + ` | base64 -w0 | head -c 100000)" `
 }
 
 // Packing returns the options that make backups smaller, unless the plan has its own. Blocks need bundles, which exclude hard links.
