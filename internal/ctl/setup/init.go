@@ -157,6 +157,8 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 	f.Var((*decimal)(&o.Rotate), "rotate", "make the bundles for this `ROUND` of replacing the authority: 1, 2 or 3")
 	f.BoolVar(&o.fromMember, "from-member", false, "make a lost directory again, from the member on this host (as root)")
 	f.StringVar(&o.StandbyOf, "standby-of", "", "plan a standby cluster, with the authority and logins of the cluster in this `DIRECTORY`")
+	f.StringVar(&o.CloneOf, "clone-of", "", "begin as a copy of the backups of the cluster in this `DIRECTORY`, which are only read")
+	f.StringVar(&o.ToTime, "to-time", "", "with --clone-of: copy what was committed up to this `TIME`; the default time zone is yours")
 	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")
 	f.StringVar(&o.CAKey, "ca-key", "", "the `FILE` with that authority's key, which is not copied")
 	o.files = map[string]*string{
@@ -173,13 +175,16 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 	if strings.Contains(o.Name, "=") {
 		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
 	}
-	for _, name := range []string{"database", "user", "dir", "standby-of", "ssh-user", "full-on", "verify-in", "verify-on"} {
+	for _, name := range []string{"database", "user", "dir", "standby-of", "clone-of", "ssh-user", "full-on", "verify-in", "verify-on"} {
 		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
 			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
 		}
 	}
 	if cmd.Flags().Changed("rotate") && (o.Rotate < plan.RoundTrust || o.Rotate > plan.RoundDrop) {
 		return session.Usage(cmd, "--rotate takes a round: 1, 2 or 3.")
+	}
+	if err := o.readClone(a, cmd); err != nil {
+		return err
 	}
 	others := len(args) - 1
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -215,5 +220,23 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 		S3KeyID: a.Variable("AWS_ACCESS_KEY_ID"), S3Key: a.Variable("AWS_SECRET_ACCESS_KEY"), ConsulToken: a.Variable("PATRONI_CONSUL_TOKEN"),
 		EtcdUser: a.Variable("PATRONI_ETCD3_USERNAME"), EtcdPassword: a.Variable("PATRONI_ETCD3_PASSWORD"),
 	}
+	return nil
+}
+
+// readClone refuses an empty value, which is a script's mistake, and would give an empty cluster or the end of the archive.
+func (o *initOptions) readClone(a *session.App, cmd *cobra.Command) error {
+	timed := cmd.Flags().Changed("to-time")
+	if o.CloneOf == "" && (timed || cmd.Flags().Changed("clone-of")) {
+		return session.Usage(cmd, "Name the directory of the cluster to copy with --clone-of.")
+	}
+	if !timed {
+		return nil
+	}
+	at, err := a.ParseTime(o.ToTime)
+	if err != nil || at.After(o.Now) {
+		return session.Usage(cmd, "Invalid value for '--to-time': '%s' is not a past time like '2026-12-24 10:00:00+01:00'.",
+			session.Printable(o.ToTime))
+	}
+	o.ToTime = at.Format("2006-01-02 15:04:05.999999-07:00")
 	return nil
 }

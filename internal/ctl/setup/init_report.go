@@ -143,6 +143,9 @@ func summary(r plan.Result) [][2]string {
 	if c.StandbyOf != nil {
 		lines = append(lines, [2]string{"Standby of", c.StandbyOf.Name + ", until you promote it"})
 	}
+	if from := c.CloneOf; from != nil {
+		lines = append(lines, [2]string{"Clone of", filepath.Base(from.Dir) + ", up to " + cmp.Or(from.ToTime, "the end of its archive")})
+	}
 	return lines
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 // CodeDiffers is the exit code of a check that has found a difference.
@@ -216,6 +217,11 @@ func (r *run) settle() error {
 			p.TakeoverAfter = p.TakeoverAfter && !c.exists()
 			p.LastRound = p.LastRound && (c.Round != plan.RoundDrop || len(r.skipped()) > 0 || !r.Rotate && len(c.StandbyClusters) > 0)
 		})
+		if err == nil && c.Cluster.CloneOf != nil && c.exists() { // the bundles then lose the original's keys
+			request := plan.Reread(c.Cluster.Name, c.dir)
+			request.Now, request.Options = r.app.Env.Now(), func(c *spec.Cluster) { c.CloneOf = nil }
+			_, err = plan.Apply(request)
+		}
 		if err != nil {
 			return err
 		}

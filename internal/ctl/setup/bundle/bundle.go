@@ -27,6 +27,8 @@ const (
 	StoreCA   = "dcs-ca.crt"
 	StoreCert = "dcs.crt"
 	StoreKey  = "dcs.key"
+	// OriginalCA is the S3CA of a clone's original.
+	OriginalCA = "original-s3-ca.crt"
 )
 
 const (
@@ -47,10 +49,27 @@ type Bundle struct {
 	Made    time.Time    `yaml:"made"`
 	Cluster spec.Cluster `yaml:"cluster"`
 	Secrets spec.Secrets `yaml:"secrets"`
+	// Original is set for the members of a clone.
+	Original *Original `yaml:"original,omitempty"`
 	// Lines are where cluster.yml has the values of Settings, in the order of All.
 	Lines []int `yaml:"lines,omitempty,flow"`
 	// Files are PEM texts, by the names above. In the first round of a rotation a member gets no Cert and Key, and keeps its own.
 	Files map[string][]byte `yaml:"-"`
+}
+
+// Original has all that it takes to read another cluster's backups, and none of that cluster's passwords.
+type Original struct {
+	// Backups has the Stanza.
+	Backups    spec.Backups `yaml:"backups"`
+	PgBackRest spec.Values  `yaml:"pgbackrest,omitempty"`
+	Secrets    spec.Secrets `yaml:"secrets,omitempty"`
+}
+
+// OfOriginal returns the bundle as if this cluster had the original's repository.
+func (b Bundle) OfOriginal() Bundle {
+	c := &b.Cluster
+	c.Hosts, c.Backups, c.Settings, b.Secrets = nil, b.Original.Backups, spec.Settings{PgBackRest: b.Original.PgBackRest}, b.Original.Secrets
+	return b
 }
 
 type versioned struct {
@@ -157,13 +176,15 @@ func (b Bundle) check() error {
 		return fmt.Errorf("the cluster has no host %q", b.For)
 	}
 	for name := range b.Files {
-		if !slices.Contains([]string{CA, Cert, Key, S3CA, StoreCA, StoreCert, StoreKey}, name) {
+		if !slices.Contains([]string{CA, Cert, Key, S3CA, StoreCA, StoreCert, StoreKey, OriginalCA}, name) {
 			return fmt.Errorf("it has the unknown file %q", name)
 		}
 	}
 	switch {
 	case b.Files[CA] == nil || (b.Files[Cert] == nil) != (b.Files[Key] == nil):
 		return errors.New("a certificate or key is missing")
+	case b.Original != nil && (b.Cluster.CloneOf == nil || spec.CheckName("", b.Original.Backups.Stanza) != nil):
+		return errors.New("the original of the clone is not described")
 	case b.IsMember():
 		return errors.Join(b.Cluster.Check(), b.Secrets.Check(b.Cluster))
 	default:

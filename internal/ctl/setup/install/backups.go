@@ -78,7 +78,10 @@ func (j *join) readRepository(ctx context.Context) error {
 	j.repository, err = j.askRepository(ctx, include)
 	j.repository.marked = marked
 	if err == nil && j.Restore && j.repository.backups > 0 {
-		j.readDynamic(ctx, include)
+		if err := j.readDynamic(ctx, include); err != nil {
+			j.app.Errorf("Warning: the backup's dynamic configuration cannot be read (%v). After the restore, run "+
+				"`regent edit-config --replace DATA_DIR.regent/restored.dynamic.json` on the leader's host.\n", err)
+		}
 	}
 	return err
 }

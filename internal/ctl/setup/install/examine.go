@@ -116,7 +116,9 @@ func (j *join) firstChanges() []string {
 	switch {
 	case j.IsMember():
 		lines := []string{"set up a member, with PostgreSQL in " + j.facts.BinDir + " and its data in " + j.facts.DataDir}
-		if j.facts.Creates {
+		if j.facts.Clones {
+			lines = append(lines, "restore a copy of "+j.Original.Backups.Stanza+" from "+j.Original.Backups.To+", which is only read")
+		} else if j.facts.Creates {
 			lines = append(lines, "restore the backup "+j.repository.latest.Label+" and all archived WAL from "+j.Cluster.Backups.To)
 		}
 		return lines

@@ -48,7 +48,7 @@ func (j *join) findFacts(ctx context.Context) error {
 		return err
 	}
 	j.facts.BinDir = dir
-	if mayCreate := !j.peers.created && !j.facts.Restore; mayCreate {
+	if mayCreate := !j.peers.created && !j.Restore; mayCreate {
 		j.facts.LogsWaits, j.facts.Statements = true, j.libDir() != "" && j.hasLibrary(ctx, "pg_stat_statements", j.libraryPath())
 	}
 	j.facts.DataDir = cmp.Or(j.DataDir, j.facts.DataDir, filepath.Join(j.host.postgres.home, strconv.Itoa(major), j.Cluster.Name))
@@ -121,8 +121,10 @@ func (j *join) neededVersion() (major int, why string) {
 	switch {
 	case j.peers.version != 0:
 		return j.peers.version, "the cluster runs"
-	case j.facts.Restore:
+	case j.Restore:
 		return j.repository.version, "the latest backup is of"
+	case j.clones() && j.Cluster.Postgres == 0:
+		return j.original.version, "the original's latest backup is of"
 	default:
 		return j.Cluster.Postgres, "the cluster is planned for"
 	}

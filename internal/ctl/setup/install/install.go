@@ -61,8 +61,10 @@ type join struct {
 	steps  []step
 	// repository is what the checks have found in it. It is zero if they didn't look.
 	repository repository
-	peers      peers
-	voters     voters
+	// original is that of a clone's original, if this run has to do with the clone's creation.
+	original repository
+	peers    peers
+	voters   voters
 	// keeps is set if the certificate and key in Files are the host's, because the bundle has none.
 	keeps bool
 	// driven is set under `regent apply`, which shows the changes itself, and goes on to the other hosts.
@@ -148,8 +150,8 @@ func (j *join) check(ctx context.Context) (err error) {
 	if !j.IsMember() && (j.Restore || j.DataDir+j.BinDir != "") {
 		return errors.New("--restore, --data-dir and --bin-dir are only for a member's bundle")
 	}
-	if (j.DiscardWrites || j.Timeline != 0) && !j.Restore {
-		return errors.New("--discard-writes and --timeline need --restore")
+	if (j.DiscardWrites || j.Timeline != 0) && !j.Restore && j.Original == nil && !j.hasData() {
+		return errors.New("--discard-writes and --timeline need --restore, or a clone")
 	}
 	if j.For != spec.Clients && j.Router != "" {
 		return errors.New("--router is only for clients.tar")
@@ -211,6 +213,9 @@ func (j *join) checkMember(ctx context.Context) error {
 		return err
 	}
 	if err := j.checkLost(ctx); err != nil {
+		return err
+	}
+	if err := j.readOriginal(ctx); err != nil {
 		return err
 	}
 	if err := j.findFacts(ctx); err != nil {

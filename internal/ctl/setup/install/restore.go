@@ -19,19 +19,16 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
-// readDynamic fetches the dynamic configuration from the latest backup. A restore goes on without it, because the file
+// readDynamic fetches the dynamic configuration from the latest backup. A restore goes on after an error, because the file
 // may be in a bundle of a backup without the annotation, or in another form that the user has chosen.
-func (j *join) readDynamic(ctx context.Context, include string) {
+func (j *join) readDynamic(ctx context.Context, include string) error {
 	packed, err := packedDynamic(j.repository.latest, func(file string) (string, error) {
 		return j.pgbackrest(ctx, include, "repo-get", path.Join("backup", j.Cluster.Stanza(), file))
 	})
 	if err == nil {
 		j.repository.dynamic, err = unpackDynamic(packed)
 	}
-	if err != nil {
-		j.app.Errorf("Warning: the backup's dynamic configuration cannot be read (%v). After the restore, run "+
-			"`regent edit-config --replace DATA_DIR.regent/restored.dynamic.json` on the leader's host.\n", err)
-	}
+	return err
 }
 
 // unchangedDynamic finds in a manifest the earlier backup that has copied the file.
@@ -82,15 +79,21 @@ func unpackDynamic(packed string) (string, error) {
 
 // chooseRestore sets the facts of a member without data. Only this run's options count, so no loss stays accepted.
 func (j *join) chooseRestore() {
-	j.facts.Restore, j.facts.Restoring = j.Restore || j.facts.Restore && j.peers.created, render.Restoring{}
+	j.facts.Restore, j.facts.Restoring = j.Restore || j.clones() || j.facts.Restore && j.peers.created, render.Restoring{}
 	if j.facts.Restore && !j.peers.created && j.Cluster.Restorer().Name == j.For {
 		j.facts.Restoring = render.Restoring{Creates: true, Dynamic: j.repository.dynamic, DiscardWrites: j.DiscardWrites, Timeline: j.Timeline}
+		j.facts.Clones, j.facts.Limits = j.clones(), limitsIn(j.original.dynamic)
 	}
 }
 
 // open gives the member that has restored the cluster its ordinary files, which let the applications in.
 func (j *join) open(ctx context.Context) error {
 	j.app.Println("The backup is restored.")
+	if j.facts.Clones {
+		if err := j.leaveOriginal(ctx); err != nil {
+			return err
+		}
+	}
 	j.before, j.facts.Restoring = j.record.Host, render.Restoring{}
 	err := j.plan()
 	if err == nil {

@@ -3,6 +3,7 @@ package install
 import (
 	"encoding/base64"
 	"io/fs"
+	"maps"
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/backrest"
@@ -40,5 +41,13 @@ func TestTheDynamicConfigurationIsThatOfTheLatestBackup(t *testing.T) {
 		if (err != nil) != (c.want == "") || got != c.want {
 			t.Errorf("%s: got %q and %v, want %q", name, got, err, c.want)
 		}
+	}
+}
+
+func TestACloneTakesOnlyTheLimitsOfTheDynamicConfiguration(t *testing.T) {
+	got := limitsIn(`{"standby_cluster": {"host": "a"}, "postgresql": {"parameters": {"Max_Connections": 1000000, "wal_level": "logical",
+"max_wal_senders": null, "archive_command": "scp %p production:", "shared_preload_libraries": "pg_cron"}}}`)
+	if want := map[string]string{"max_connections": "1000000", "wal_level": "logical"}; !maps.Equal(got, want) {
+		t.Errorf("got %v", got)
 	}
 }

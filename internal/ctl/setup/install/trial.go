@@ -45,7 +45,7 @@ func (j *join) tryAgent(ctx context.Context) error {
 	if j.running(ctx) || exists(filepath.Join(j.facts.DataDir, "postmaster.pid")) || j.verdictOn(render.MemberFile) >= edited {
 		return nil
 	}
-	if !j.facts.Restore && !exists(filepath.Join(j.facts.BinDir, "psql")) {
+	if (!j.facts.Restore || j.facts.Clones) && !exists(filepath.Join(j.facts.BinDir, "psql")) {
 		return fmt.Errorf("%s lacks psql: install PostgreSQL's client package", j.facts.BinDir)
 	}
 	t, err := j.stage(j.facts)

@@ -55,7 +55,9 @@ type Request struct {
 	Rotate int
 	// StandbyOf is the directory of the cluster that this one is to follow.
 	StandbyOf string
-	Now       time.Time
+	// CloneOf is the directory of the cluster from whose backups this one begins. ToTime is as in spec.Origin.
+	CloneOf, ToTime string
+	Now             time.Time
 }
 
 // Result says what a request has done.
@@ -104,9 +106,13 @@ func Prepare(r Request) (*Draft, error) {
 	if f != nil {
 		defer f.dir.close()
 	}
+	original, err := openOriginal(dir, r, &out.Cluster)
+	if err != nil {
+		return nil, err
+	}
 	described := out.Cluster.Hosts
 	secrets, turn, err := describe(dir, r, f, stored, out)
-	if err != nil {
+	if err = cmp.Or(err, original.checkApart(out.Cluster)); err != nil {
 		return nil, err
 	}
 	certs, err := newCertifier(dir, r, &out.Cluster, turn, f)
@@ -123,6 +129,7 @@ func Prepare(r Request) (*Draft, error) {
 		if b.Files, err = certs.filesFor(b); err != nil {
 			return nil, err
 		}
+		original.addTo(&b)
 		if err := checkAsAgent(b); err != nil {
 			return nil, err
 		}

@@ -28,6 +28,7 @@ func Recover(path string, b bundle.Bundle) error {
 	for _, name := range []string{bundle.S3CA, bundle.StoreCA, bundle.StoreCert, bundle.StoreKey} {
 		dir.write(certificatesDir+name, b.Files[name])
 	}
+	b.Cluster.CloneOf = nil
 	b.Cluster.StandbyOf = nil // the first cluster's directory may be lost too, and its hosts with it
 	dir.put(clusterFile, clusterComment, b.Cluster)
 	return dir.commit()

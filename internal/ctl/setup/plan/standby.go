@@ -34,12 +34,17 @@ func openFirst(r Request, c spec.Cluster) (*first, error) {
 	if r.Rotate != 0 || r.CACert+r.CAKey != "" {
 		return nil, fmt.Errorf("a standby cluster has the authority of %s: give --rotate, --ca-cert and --ca-key for that directory", path)
 	}
+	return openOther(r, path, "--standby-of")
+}
+
+// openOther reads the plan that an option names. The caller closes its directory.
+func openOther(r Request, path, option string) (*first, error) {
 	if resolve(path, ".") == resolve(r.Dir, ".") {
-		return nil, errors.New("--standby-of names the cluster's own directory")
+		return nil, fmt.Errorf("%s names the cluster's own directory", option)
 	}
 	dir, err := openDirectory(path)
 	if err == nil && !dir.exists {
-		err = fmt.Errorf("%s has no cluster. Name the directory of the first cluster with --standby-of", path)
+		err = fmt.Errorf("%s has no cluster. Name the directory of the first cluster with %s", path, option)
 	}
 	if err != nil {
 		return nil, err
@@ -72,7 +77,7 @@ func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 	name, id := c.Name, c.ID
 	*c, *s = f.cluster, spec.Secrets{}
 	c.Name, c.ID, c.Hosts, c.Etcd, c.Consul, c.AuthorityKey = name, id, nil, nil, "", ""
-	c.AppHosts, c.MonitoringHosts = nil, nil
+	c.AppHosts, c.MonitoringHosts, c.CloneOf = nil, nil, nil
 }
 
 // link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.

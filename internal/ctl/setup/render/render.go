@@ -31,6 +31,11 @@ const (
 	// PgBackRestDir is read by pgBackRest without any option, so its commands work as its manual shows them.
 	PgBackRestDir = "/etc/pgbackrest/conf.d"
 
+	// OriginalFile has the repository that a clone is restored from. It is outside PgBackRestDir, so no other command reads it.
+	OriginalFile = ConfigDir + "/original.conf"
+	// DetachFile cuts a clone's ties to other servers.
+	DetachFile = ConfigDir + "/detach-clone.sh"
+
 	createDatabase = ConfigDir + "/create-database.sql"
 )
 
@@ -83,6 +88,9 @@ type Restoring struct {
 	Dynamic       string `yaml:"dynamic,omitempty"`
 	DiscardWrites bool   `yaml:"discard_writes,omitempty"`
 	Timeline      int    `yaml:"timeline,omitempty"`
+	// Clones is set if the backup is another cluster's. Of its dynamic configuration, the clone gets only these parameters.
+	Clones bool              `yaml:"clones,omitempty"`
+	Limits map[string]string `yaml:"limits,omitempty"`
 	// LastWAL is only in the records of releases before 0.8.0.
 	LastWAL string `yaml:"last_wal,omitempty"`
 }
@@ -112,7 +120,8 @@ type File struct {
 
 // Files returns all files of the bundle's host. They refer to each other below root, which is "/" except for a trial.
 func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
-	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root}
+	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root, s3CA: bundle.S3CA}
+	v.Clones = v.Clones && b.Original != nil
 	all, err := template.New("").Funcs(template.FuncMap{
 		"setting": setting, "quote": strconv.Quote, "join": strings.Join, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
 		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
@@ -155,6 +164,10 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	}
 	if !facts.Restore {
 		add(createDatabase, "create-database.sql", PostgresGroup)
+	}
+	if v.Clones {
+		add(OriginalFile, "original.conf", PostgresGroup)
+		add(DetachFile, "detach-clone.sh", PostgresGroup)
 	}
 	files = append(files, mounts("regent.service", facts.DataDir))
 	if share := b.Cluster.Backups.Path(); share != "" {

@@ -22,6 +22,8 @@ type view struct {
 	Own     spec.Settings
 	RaftDir string
 	root    string
+	// s3CA is the name of the file with the authority of the object store.
+	s3CA string
 }
 
 func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
@@ -71,6 +73,22 @@ func (v view) CreateDatabase() string {
 }
 
 func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.Stanza() }
+
+// AsOriginal is the view with the repository of a clone's original.
+func (v view) AsOriginal() view {
+	v.Bundle, v.s3CA = v.OfOriginal(), bundle.OriginalCA
+	v.Own = v.Settings()
+	return v
+}
+
+// RestoreOriginal and Detach are the commands that create a clone.
+func (v view) RestoreOriginal() string {
+	return shellquote.Join("pgbackrest", "--config="+filepath.Join(v.root, OriginalFile), "--stanza="+v.Original.Backups.Stanza, "restore")
+}
+
+func (v view) Detach() string {
+	return shellquote.Join("sh", filepath.Join(v.root, DetachFile), filepath.Join(v.BinDir, "psql"))
+}
 
 // BackupCommand creates the stanza only once. Later it would start a second repository on a host that lacks the share.
 func (v view) BackupCommand() string {
@@ -155,8 +173,8 @@ func (v view) S3() *bucket {
 		u := spec.Server(endpoint, "https")
 		b.Host, b.Port = u.Hostname(), cmp.Or(u.Port(), b.Port)
 	}
-	if v.Files[bundle.S3CA] != nil {
-		b.CAFile = v.tlsFile(bundle.S3CA)
+	if v.Files[v.s3CA] != nil {
+		b.CAFile = v.tlsFile(v.s3CA)
 	}
 	return b
 }

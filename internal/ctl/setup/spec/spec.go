@@ -68,6 +68,8 @@ type Cluster struct {
 
 	// StandbyOf is set if the cluster is created as a standby cluster. It stays after a promotion.
 	StandbyOf *Remote `yaml:"standby_of,omitempty"`
+	// CloneOf is set until the cluster has been created from another one's backups.
+	CloneOf *Origin `yaml:"clone_of,omitempty"`
 
 	// Settings are for all members.
 	Settings `yaml:",inline"`
@@ -95,6 +97,14 @@ type Remote struct {
 	ID        string   `yaml:"id"`
 	Addresses []string `yaml:"addresses,flow"`
 	Ports     Ports    `yaml:"ports,flow"`
+}
+
+// Origin is the cluster from whose backups a clone begins.
+type Origin struct {
+	// Dir is that cluster's directory, relative to this one's.
+	Dir string `yaml:"dir"`
+	// ToTime has its offset. If it is empty, the clone gets the whole archive.
+	ToTime string `yaml:"to_time,omitempty"`
 }
 
 // Ports are the same on all hosts.

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// original is the plan of the cluster from whose backups a clone begins. Its keys go only into the members' bundles, and
+// only until the clone exists.
+type original struct {
+	*first
+	s3CA []byte
+}
+
+// openOriginal returns nil unless the request or the description names such a cluster. It records that in the description.
+func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error) {
+	if r.CloneOf != "" {
+		place, _ := filepath.Rel(resolve(r.Dir, "."), resolve(r.CloneOf, ".")) // both are absolute
+		c.CloneOf = &spec.Origin{Dir: place, ToTime: r.ToTime}
+	}
+	if c.CloneOf == nil {
+		return nil, nil
+	}
+	if r.StandbyOf != "" || c.StandbyOf != nil {
+		return nil, errors.New("a cluster is either a clone or a standby cluster")
+	}
+	f, err := openOther(r, resolve(r.Dir, c.CloneOf.Dir), "--clone-of")
+	if err != nil && r.CloneOf == "" {
+		return nil, fmt.Errorf("%w\nIf the clone exists already, delete clone_of from %s", err, dir.file(clusterFile))
+	} else if err != nil {
+		return nil, err
+	}
+	defer f.dir.close()
+	if !dir.exists {
+		c.Creation.Database, c.Creation.User, c.Creation.Locale = f.cluster.Creation.Database, f.cluster.Creation.User, f.cluster.Creation.Locale
+	}
+	s3CA, err := f.dir.read(certificatesDir + bundle.S3CA)
+	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())
+}
+
+// checkApart refuses a clone that could be taken for the original, or write to its repository.
+func (o *original) checkApart(c spec.Cluster) error {
+	if c.CloneOf == nil {
+		return nil
+	}
+	name := o.cluster.Name
+	switch {
+	case o.cluster.Backups.To == "":
+		return fmt.Errorf("the cluster %s has no backups to clone", name)
+	case strings.EqualFold(c.Name, name):
+		return fmt.Errorf("a clone needs another name than %s, such as %[1]s-drill", name)
+	case o.sharesRepository(c):
+		return fmt.Errorf("a clone only reads the backups of %s: give it another --backups, or none", name)
+	}
+	for _, h := range c.Hosts {
+		if slices.ContainsFunc(o.cluster.Hosts, func(theirs spec.Host) bool { theirs.Name = h.Name; return theirs.Is(h) }) {
+			return fmt.Errorf("%s is a host of %s: a clone needs hosts of its own", h.Address, name)
+		}
+	}
+	return nil
+}
+
+// addTo gives a member's bundle the original's first repository.
+func (o *original) addTo(b *bundle.Bundle) {
+	if b.Cluster.CloneOf == nil || !b.IsMember() {
+		return
+	}
+	theirs, s := o.cluster.Backups, o.secrets
+	b.Original = &bundle.Original{
+		Backups: spec.Backups{
+			To: theirs.To, Endpoint: theirs.Endpoint, Region: theirs.Region, Encrypted: theirs.Encrypted, Stanza: o.cluster.Stanza(),
+		},
+		PgBackRest: slices.DeleteFunc(slices.Clone(o.cluster.PgBackRest), func(v spec.Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }),
+		Secrets:    spec.Secrets{BackupKey: s.BackupKey, S3KeyID: s.S3KeyID, S3Key: s.S3Key},
+	}
+	if o.s3CA != nil {
+		b.Files[bundle.OriginalCA] = o.s3CA
+	}
+}
