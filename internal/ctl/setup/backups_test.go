@@ -9,7 +9,7 @@ func TestANewRepositoryGetsWeeklyFullBackups(t *testing.T) {
 	a, able := newAdmin(t), facts
 	able.Bundles, able.Blocks = true, true
 	a.init(three)
-	expectIn(t, a.init("shop --backups /srv/backup"), "Sun; the others are differential", "last 7 days", "cannot be added once")
+	expectIn(t, a.init("shop --backups /srv/backup"), "Sun; the others are differential", "last 7 days")
 	expectIn(t, a.rendered("pg1", able)["patroni.yml"], `full_on: "Sun"`, "REGENT_BACKUP_TYPE", "!verify_in", "PGBACKREST_ANNOTATION")
 	expectIn(t, a.rendered("pg1", facts)["patroni.yml"], "!ANNOTATION") // that pgBackRest has none
 	expectIn(t, a.rendered("pg1", able)["shop.conf"], "bundle=y\nrepo1-block=y\n", "type=time\nrepo1-retention-full=7\n", "!cipher")
@@ -70,7 +70,7 @@ func TestTheKeyOfTheBackupsIsMadeOnce(t *testing.T) {
 		said := a.init("shop " + line)
 		expectIn(t, said, "!"+key, "!THE BACKUPS ARE LOST")
 		if strings.Contains(line, "encrypt") {
-			expectIn(t, said, "cannot be changed once the cluster exists")
+			expectIn(t, said, "also give a new --backups")
 		}
 	}
 	expectIn(t, a.rendered("pg2", facts)["shop.conf"], "cipher-type=aes-256-cbc\nrepo1-cipher-pass="+key+"\n")

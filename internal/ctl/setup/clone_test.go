@@ -14,7 +14,8 @@ func TestACloneHasTheOriginalsKeysOnlyToBeCreated(t *testing.T) {
 	a.init("shop")
 	theirs, before := a.bundleOf("pg1").Secrets, a.files()
 	drill := newAdmin(t)
-	expectIn(t, drill.init("drill pg1=10.1.0.11 --backups /srv/drill --clone-of "+a.dir, "--to-time", "2020-12-24 10:00:00+01"), "up to 2020-12-24")
+	said := drill.init("drill pg1=10.1.0.11 --backups /srv/drill --clone-of "+a.dir, "--to-time", "2020-12-24 10:00:00+01")
+	expectIn(t, said, "up to 2020-12-24")
 
 	creating := facts
 	creating.Restore, creating.Creates, creating.Clones, creating.Limits = true, true, true, map[string]string{"max_connections": "300"}
@@ -48,7 +49,7 @@ func TestACloneHasTheOriginalsKeysOnlyToBeCreated(t *testing.T) {
 	if err := os.RemoveAll(a.dir); err != nil {
 		t.Fatal(err)
 	}
-	said, _ := drill.try("drill")
+	said, _ = drill.try("drill")
 	expectIn(t, said, "delete clone_of")
 }
 

@@ -98,7 +98,7 @@ func (o *initOptions) describing(f *pflag.FlagSet) {
 		"the object store's `HOST[:PORT]`, if not Amazon's")
 	option(o, f.StringVar, "s3-region", func(c *c) *string { return &c.Backups.Region }, "the bucket's `REGION`")
 	option(o, f.BoolVar, "encrypt-backups", func(c *c) *bool { return &c.Backups.Encrypted },
-		"encrypt the backups and the WAL with a generated key; this cannot be added later")
+		"encrypt the backups and the WAL with a generated key; to add this later, also give a new --backups")
 	option(o, f.StringVar, "full-on", func(c *c) *string { return &c.Backups.FullOn },
 		"the `DAYS` of the full backups, such as Wed,Sun or daily; the others are differential (default for a new repository: Sun)")
 	option(o, f.StringVar, "verify-in", func(c *c) *string { return &c.Backups.VerifyIn },
@@ -210,6 +210,9 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 				set(c)
 			}
 		})
+		if _, _, s3 := c.Backups.S3(); !s3 && cmd.Flags().Changed("backups") { // the backups may leave an object store
+			c.Backups.Endpoint, c.Backups.Region = o.given.Backups.Endpoint, o.given.Backups.Region
+		}
 	}
 	o.Files = map[string]string{}
 	for name, path := range o.files {

@@ -169,7 +169,7 @@ func backupSummary(c spec.Cluster) [][2]string {
 	case b.Encrypted:
 		lines = append(lines, [2]string{"Encryption", "with backup_key of secrets.yml; the backups are lost with that key"})
 	case !c.PgBackRest.Has("repo1-cipher-type"):
-		lines = append(lines, [2]string{"Encryption", "none; --encrypt-backups cannot be added once the cluster exists"})
+		lines = append(lines, [2]string{"Encryption", "none"})
 	}
 	if b.VerifyIn != "" {
 		lines = append(lines, [2]string{"Verification", inWords(cmp.Or(b.VerifyOn, config.DefaultVerifyOn)) + ", by a standby in " + b.VerifyIn})

@@ -28,6 +28,8 @@ func (w *world) addNetwork() {
 	})
 }
 
+func (w *world) moveBackups() { w.edit("cluster.yml", "/srv/backup", "/srv/new") }
+
 func (w *world) swap(add []spec.Host, remove ...string) {
 	w.init(func(r *plan.Request) { r.Hosts, r.Remove = add, remove })
 }
@@ -57,6 +59,7 @@ var changes = []struct {
 	{"a blank host in a dead one's place", func(w *world) { delete(w.machines, pg(3).Address) }, plain, "take-vote pg3, remove pg3, join pg3"},
 	{"a member at another address", func(w *world) { w.swap([]spec.Host{{Name: "pg3", Address: pg(4).Address}}) }, plain,
 		"join clients, join pg2, join pg1, take-vote pg3, retire pg3, remove pg3, join pg3"},
+	{"a move of the backups", (*world).moveBackups, plain, joinAll + ", back-up-moved, end-move pg1, end-move pg2, end-move pg3"},
 	{"a rotation", func(*world) {}, rotate, joinAll + ", join pg2, join pg3, join pg1, " + joinAll},
 	{"a rotation with a new host", (*world).replaceADeadHost, rotate,
 		"join clients, join pg2, join pg1, join pg2, join pg1, join pg4, take-vote pg3, remove pg3, " +
@@ -311,6 +314,17 @@ func TestAPlanThatChangesDuringTheQuestionIsNotApplied(t *testing.T) {
 		if said, _ := w.try(plain, answerAfter{edit, strings.NewReader("y\n")}); !strings.Contains(said, "cluster.yml has changed while") {
 			w.Error(said)
 		}
+		w.expectLog("")
+	})
+}
+
+func TestBackupsMoveOnlyWithAllMembers(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.moveBackups()
+		w.expect(apply.Options{Skip: []string{"pg2"}}, 1, "take pg2 out of the plan")
+		w.swap([]spec.Host{pg(4)})
+		w.expect(plain, 1, "take pg4 out of the plan")
 		w.expectLog("")
 	})
 }

@@ -51,7 +51,39 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 	if err := r.finishWaiting(ctx, c, &waiting); err != nil {
 		return err
 	}
-	return r.removeAll(ctx, c)
+	if err := r.removeAll(ctx, c); err != nil {
+		return err
+	}
+	return r.finishMove(ctx, c)
+}
+
+// moving returns the members that have yet to give up the former place of the backups.
+func (c *cluster) moving() []*host { return those(c.hosts, func(h *host) bool { return h.Moves }) }
+
+// finishMove begins the backup only now. Until all members archive to the new repository, a failover could leave a gap there.
+func (r *run) finishMove(ctx context.Context, c *cluster) (err error) {
+	if len(c.moving()) == 0 {
+		return nil
+	}
+	var made onhost.Reply
+	c.look(ctx)
+	switch {
+	case c.leader() == nil:
+		return errors.Join(errors.New("this run has no connection to the primary, which has to make a backup"), c.unknown)
+	case !c.state.Standby:
+		heading := "Making a full backup in " + c.Cluster.Backups.To + "."
+		if made, err = r.step(ctx, heading, c.leader(), onhost.Request{Verb: onhost.BackUpMoved}); err != nil {
+			return err
+		}
+	}
+	for _, h := range c.moving() {
+		if _, err := r.do(ctx, h, onhost.Request{Verb: onhost.EndMove, Name: made.Label}); err != nil {
+			return err
+		}
+		h.Moves = false
+	}
+	r.app.Println("The backups have moved. The former repository gets nothing more, and nothing is deleted from it.")
+	return nil
 }
 
 func (r *run) setPasswords(ctx context.Context, c *cluster) error {

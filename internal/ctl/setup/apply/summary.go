@@ -68,6 +68,9 @@ func (r *run) stepsOf(c *cluster) (steps []string) {
 	if len(c.roles) > 0 {
 		steps = append(steps, "Change the password of "+join(c.roles)+" in PostgreSQL.")
 	}
+	if len(c.moving()) > 0 {
+		steps = append(steps, "Move the backups to "+c.Cluster.Backups.To+". The former repository gets the WAL until a full backup is there.")
+	}
 	if c != r.clusters[0] {
 		steps = append(steps, "Take the standby cluster "+c.Cluster.Name+" through the same rounds.")
 	}

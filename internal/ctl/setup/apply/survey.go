@@ -31,6 +31,10 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 		if r.Patch != "" && c.state.Paused {
 			found = append(found, errPaused)
 		}
+		if absent := those(c.members(), func(h *host) bool { return h.skipped || h.New || h.later }); len(absent) > 0 && len(c.moving()) > 0 {
+			found = append(found, fmt.Errorf("a move of the backups needs all members, and no new one: "+
+				"take %s out of the plan until it is done", join(names(absent))))
+		}
 		faults = errors.Join(faults, errors.Join(found...), c.choosePasswords(ctx), c.checkLeaving())
 		c.findDrift(ctx)
 	}

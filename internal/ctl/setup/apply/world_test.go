@@ -48,6 +48,8 @@ type world struct {
 	cutLate, cutsReads bool
 	afterReboot        func(*machine)
 	paused             bool
+	// backedUp is the place of the last backup.
+	backedUp string
 	// takeoverAfter is that of the dynamic configuration, and lowered a limit that waits for the leader's restart.
 	takeoverAfter, lowered string
 }
@@ -59,6 +61,8 @@ type machine struct {
 	runs, down     bool
 	unfinished     bool
 	pendingRestart bool
+	// former is the place of the backups before an unfinished move.
+	former string
 	// stopped is a PostgreSQL that its agent starts only outside maintenance mode.
 	stopped bool
 	boots   int
@@ -74,7 +78,7 @@ func inWorld(t *testing.T, play func(*world)) {
 		w := &world{T: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]bundle.Bundle{}}
 		w.init(func(r *plan.Request) {
 			r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
-			r.Options = func(c *spec.Cluster) { c.AppHosts = []string{appHost} }
+			r.Options = func(c *spec.Cluster) { c.AppHosts, c.Backups.To = []string{appHost}, "/srv/backup" }
 		})
 		play(w)
 	})
@@ -223,7 +227,7 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 		if m.has != nil && m.has.IsMember() {
 			reply.Identity.Host, reply.Identity.ClusterID = m.has.Host(), m.has.Cluster.ID
 		}
-	case onhost.Lock:
+	case onhost.Lock, onhost.FirstBackup:
 	case onhost.Examine:
 		reply.Findings, reply.Restart = w.examine(m, w.read(r.Bundle))
 	case onhost.Clients:
@@ -272,6 +276,7 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings, restar
 		return install.Findings{New: true, Changes: []string{"set up"}}, nil
 	}
 	f = install.Findings{HasData: b.IsMember() && w.leader != "", Stopped: !m.runs}
+	f.Moves = m.former != "" || b.IsMember() && m.has.Cluster.Backups.To != b.Cluster.Backups.To
 	f.Trust = !bytes.Equal(b.Files[bundle.CA], m.has.Files[bundle.CA]) || b.Secrets.Raft != m.has.Secrets.Raft
 	if !bytes.Equal(m.has.Tar(), b.Tar()) || m.unfinished || !m.runs {
 		f.Changes = []string{"files"}
@@ -298,6 +303,9 @@ func (w *world) install(m *machine, b bundle.Bundle) {
 	}
 	if b.Files[bundle.Cert] != nil {
 		m.cert = b.Files[bundle.Cert]
+	}
+	if b.IsMember() && m.has != nil && m.has.Cluster.Backups.To != b.Cluster.Backups.To {
+		m.former = m.has.Cluster.Backups.To
 	}
 	m.has = &b
 }
@@ -353,6 +361,13 @@ func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error 
 		if slices.Contains(s.Members, r.Name) {
 			return errors.New("it runs")
 		}
+	case onhost.BackUpMoved:
+		w.backedUp = m.has.Cluster.Backups.To
+		behind := func(m *machine) bool { return m.has.Cluster.Backups.To != w.backedUp }
+		w.never(m.has.For != w.leader || slices.ContainsFunc(w.members(), behind), "a backup is made on a standby, or too early")
+	case onhost.EndMove:
+		w.never(w.backedUp != m.has.Cluster.Backups.To, "the only repository with a backup is given up")
+		m.former, on = "", m.has.For
 	case onhost.Restart:
 		for _, m := range w.members() {
 			m.pendingRestart = false

@@ -41,13 +41,18 @@ func (j *join) addsBackups() bool {
 	return j.hasData() && j.before.Cluster.Backups.To == "" && j.Cluster.Backups.To != ""
 }
 
+// knowsRepository reports whether a member with data has used the plan's repository before.
+func (j *join) knowsRepository() bool {
+	return j.hasData() && j.before.Cluster.Backups.To == j.Cluster.Backups.To
+}
+
 // readRepository checks that the user postgres can use the repository. A member that already uses it gets its new files
 // during an outage too, although the check of the backups then fails the command.
 func (j *join) readRepository(ctx context.Context) error {
 	switch {
 	case j.Cluster.Backups.To == "" && j.Restore:
 		return errors.New("this cluster has no backups, so --restore has nothing to restore")
-	case j.Cluster.Backups.To == "" || j.hasData() && !j.addsBackups():
+	case j.Cluster.Backups.To == "" || j.knowsRepository():
 		return nil
 	}
 	if _, err := run(ctx, j.host.postgres, "pgbackrest", "version"); err != nil {
@@ -229,7 +234,7 @@ func (j *join) checkRepository() error {
 // markShare writes the marker as the user postgres, because a share often gives root no rights.
 func (j *join) markShare(ctx context.Context) error {
 	marker := render.ShareMarker(j.Cluster)
-	if marker == "" || !j.IsMember() || j.repository.marked || j.hasData() && !j.addsBackups() {
+	if marker == "" || !j.IsMember() || j.repository.marked || j.knowsRepository() {
 		return nil
 	}
 	const text = "By this file, `regent join` recognizes the share that the other members use."

@@ -27,6 +27,8 @@ type Findings struct {
 	Outdated bool
 	// Trust is set if the authorities, the store's passwords or the host's key would change.
 	Trust bool
+	// Moves is set if the backups get another place, or have yet to give up the former.
+	Moves bool
 	// Stopped is set if its unit doesn't run, and Expired if its certificate has ended.
 	Stopped, Expired bool
 	// Parameters are those of PostgreSQL that would change, and Roles those whose passwords would.
@@ -64,7 +66,7 @@ func (j *join) findings(ctx context.Context) Findings {
 	if j.before == nil {
 		return Findings{New: true, Changes: j.firstChanges()}
 	}
-	f := Findings{HasData: j.hasData(), Outdated: !j.before.Made.Equal(j.Made)}
+	f := Findings{HasData: j.hasData(), Outdated: !j.before.Made.Equal(j.Made), Moves: j.isMoving()}
 	for _, s := range j.steps {
 		if s.written() != nil {
 			f.Changes = append(f.Changes, s.Path)
@@ -155,7 +157,10 @@ func (j *join) isUnfinished() bool {
 
 // carryOut installs and starts what the checks have decided on.
 func (j *join) carryOut(ctx context.Context) error {
-	err := j.host.write(render.File{Path: j.unfinishedFile(), Access: render.RootOnly})
+	err := j.beginMove(ctx)
+	if err == nil {
+		err = j.host.write(render.File{Path: j.unfinishedFile(), Access: render.RootOnly})
+	}
 	if err == nil {
 		j.setTakeover(ctx)
 		err = j.install(ctx)

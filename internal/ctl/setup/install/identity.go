@@ -64,20 +64,22 @@ func (j *join) checkChange() error {
 	case (writes || j.changes(`^(raft|etcd3|consul)\.`)) && was.Store() != now.Store():
 		return fmt.Errorf("the cluster uses the DCS %s, and the bundle names %s. That could give two primaries. "+
 			"Give `regent init` the former DCS again, and migrate with `regent dcs move`", was.Store(), now.Store())
-	case was.Backups.To != "" && was.Backups.To != now.Backups.To && movesBackups:
-		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap: "+
-			"run `regent init %s --backups %s`",
+	case was.Backups.To != "" && was.Backups.To != now.Backups.To && movesBackups && (!j.driven || now.Backups.To == ""):
+		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap. "+
+			"Move the backups with `regent apply`, or run `regent init %s --backups %s`",
 			was.Backups.To, now.Name, shellquote.Join(was.Backups.To))
+	case j.moves() && slices.ContainsFunc(j.Settings().PgBackRest, func(v spec.Value) bool { return strings.HasPrefix(v.Name, formerRepo) }):
+		return errors.New("a move of the backups needs pgBackRest's fourth repository for itself: give yours another number")
 	case was.Backups.To != "" && was.Stanza() != now.Stanza():
 		return fmt.Errorf("the cluster archives its WAL in the stanza %s, and changing that would leave a gap: "+
-			"undo the change of backups or standby_of in cluster.yml", was.Stanza())
+			"undo the change of backups or standby_of in cluster.yml. If shared backups have moved, give their new --backups", was.Stanza())
 	case j.refusesRaftPassword():
 		return fmt.Errorf("the password raft in secrets.yml differs from raft.password in %s, and changing it here would cut this host off "+
 			"from the store. Put the one that the cluster uses into secrets.yml, and run `regent init` again. To change it, use --rotate. "+
 			"If you have, and this host has missed a round, go back to that", j.configFile())
-	case was.Backups.To != "" && j.changes(`^pgbackrest\.repo1-cipher-`):
-		return errors.New("the encryption of a repository cannot be changed once it exists: undo the change of --encrypt-backups, " +
-			"of backup_key in secrets.yml, or of repo1-cipher-… in cluster.yml")
+	case was.Backups.To != "" && j.changes(`^pgbackrest\.repo1-cipher-`) && !j.moves():
+		return errors.New("the encryption of a repository cannot be changed once it exists. Also give `regent init` a new --backups. " +
+			"Or undo the change of --encrypt-backups, of backup_key in secrets.yml, or of repo1-cipher-… in cluster.yml")
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (j *join) start(ctx context.Context) error {
 	case addsBackups:
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
-	case withBackups && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
+	case withBackups && !j.isMoving() && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
 		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
 		return w.seeBackups(ctx, !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)
 	}

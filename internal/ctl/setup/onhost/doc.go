@@ -32,6 +32,8 @@ const (
 	Join Verb = "join"
 	// Retire stops and disables the units of a member or witness that has left the plan.
 	Retire Verb = "retire"
+	// EndMove makes a member give up the former repository, if the new one has the backup Name.
+	EndMove Verb = "end-move"
 	// Patch runs the command Text. The command outlives the connection.
 	Patch Verb = "patch"
 	// Reboot may end the connection before its reply.
@@ -62,6 +64,8 @@ const (
 	RestartInPlace Verb = "restart-in-place"
 	// FirstBackup begins a backup on the primary, if the cluster has never had one.
 	FirstBackup Verb = "first-backup"
+	// BackUpMoved makes a full backup on the primary, and replies with its Label in the new repository.
+	BackUpMoved Verb = "back-up-moved"
 )
 
 // Request has the fields that its verb names.
@@ -81,6 +85,7 @@ type Reply struct {
 	// Restart has the parameters that would change, and take effect only at a start of PostgreSQL.
 	Restart        []string
 	Unfinished     bool
+	Label          string
 	State          State
 	Names, Unknown []string
 }
@@ -158,6 +163,10 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 		err = system(ctx, "systemctl", "reboot")
 	case FirstBackup:
 		err = system(ctx, "systemctl", "start", "regent-backup-first.service")
+	case BackUpMoved:
+		reply.Label, err = install.BackUpMoved(ctx)
+	case EndMove:
+		err = install.EndMove(ctx, r.Name)
 	case Clients:
 		reply.Names, err = clients(ctx)
 	case ComparePasswords:

@@ -24,6 +24,7 @@ func completeBackups(out *Result, f *first, stored *spec.Secrets) {
 	if out.newRepository() {
 		b.FullOn, b.FastCompression = cmp.Or(b.FullOn, spec.DefaultFullOn), true
 	}
+	b.FastCompression = b.FastCompression || b.To != "" && was != nil && was.Backups.To != b.To
 	hadKey := was != nil && was.Backups.Encrypted && was.Backups.To == b.To
 	if b.Encrypted && stored.BackupKey == "" && !hadKey {
 		stored.BackupKey, out.NewBackupKey = rand.Text()+rand.Text(), true
@@ -53,9 +54,8 @@ func (r Result) backupCautions() (all []string) {
 		return all
 	}
 	was := r.Before.Backups
-	if b.To != "" && was.Encrypted != b.Encrypted {
-		all = append(all, fmt.Sprintf("the encryption cannot be changed once the cluster exists. If it was created with "+
-			"--encrypt-backups=%t, its members refuse this plan until you give that again.", was.Encrypted))
+	if was.To == b.To && was.Encrypted != b.Encrypted {
+		all = append(all, "the encryption of a repository cannot be changed. If the cluster exists, also give a new --backups.")
 	}
 	ownTimer := func(h spec.Host) bool { return c.SettingsOf(h).Timer.Has("OnCalendar") }
 	if was.FullOn == "" && c.KeepsByTime() && slices.ContainsFunc(c.Members(), ownTimer) {

@@ -73,11 +73,12 @@ func (o *original) addTo(b *bundle.Bundle) {
 		return
 	}
 	theirs, s := o.cluster.Backups, o.secrets
+	other := func(v spec.Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }
 	b.Original = &bundle.Original{
 		Backups: spec.Backups{
 			To: theirs.To, Endpoint: theirs.Endpoint, Region: theirs.Region, Encrypted: theirs.Encrypted, Stanza: o.cluster.Stanza(),
 		},
-		PgBackRest: slices.DeleteFunc(slices.Clone(o.cluster.PgBackRest), func(v spec.Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }),
+		PgBackRest: slices.DeleteFunc(slices.Clone(o.cluster.PgBackRest), other),
 		Secrets:    spec.Secrets{BackupKey: s.BackupKey, S3KeyID: s.S3KeyID, S3Key: s.S3Key},
 	}
 	if o.s3CA != nil {

@@ -82,7 +82,7 @@ type Facts struct {
 
 // Restoring says how a member creates the cluster from a backup.
 type Restoring struct {
-	// Creates also keeps applications out, because the data has the passwords of its time.
+	// Creates also keeps applications out. So no cluster is in use while a file accepts a loss, or has another cluster's keys.
 	Creates bool `yaml:"creates,omitempty"`
 	// Dynamic is the dynamic configuration of the backup, as JSON that is valid YAML too. It may be empty.
 	Dynamic       string `yaml:"dynamic,omitempty"`
