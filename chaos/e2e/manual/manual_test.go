@@ -32,6 +32,7 @@ var tours = []string{
 	twoSites + "upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install backup#verification",
+	"install backup#move-the-backups backup#rehearse-a-restore",
 	"install security monitor callbacks delayed-replica",
 	"install import databases uninstall",
 	// After a restart, each member needs the new passwords.
