@@ -121,7 +121,7 @@ func (n *network) backUp(members ...string) {
 func (n *network) expectNoComplaint(members ...string) {
 	n.Helper()
 	for _, name := range members {
-		n.await(name, "regent doctor --skip disks > /tmp/doctor; cat /tmp/doctor; ! grep -e not-checked -e backup-missing /tmp/doctor")
+		n.await(name, "set -o pipefail; regent doctor --skip disks | tee /tmp/doctor; ! grep -e not-checked -e backup-missing /tmp/doctor")
 		var report struct {
 			Findings []struct{ Check, Level, Finding string }
 		}
