@@ -43,6 +43,9 @@ func (f *facts) askFiles(ctx context.Context, m *member) (files map[string]strin
 var ofOneHost = regexp.MustCompile(`^(name|site|(bootstrap|tags|watchdog)\..*|pgbackrest\.pg1-.*|` +
 	`.*\.(listen|connect_address|self_addr|bin_dir|data_dir|unix_socket_directories))$`)
 
+// annotation matches the part of the backup command that has the host's data directory, and the members at its last join.
+var annotation = regexp.MustCompile(`PGBACKREST_ANNOTATION=\\"[^"]*" `)
+
 // byRelease matches the differences that come from the release of pgBackRest which each host had when it joined.
 var byRelease = regexp.MustCompile(`^(pgbackrest\.repo1-(block|bundle) [^;]*(; |$))+$`)
 
@@ -90,7 +93,8 @@ func unplanned(cluster string, a, b *member) (all []string) {
 		ownRules = append(ownRules, rule.Text)
 	}
 	for _, path := range joinedFiles(cluster) {
-		for _, d := range document.CompareFiles(path, []byte(a.files[path]), []byte(b.files[path])) {
+		of := func(m *member) []byte { return annotation.ReplaceAll([]byte(m.files[path]), nil) }
+		for _, d := range document.CompareFiles(path, of(a), of(b)) {
 			shared, natural := x.Shared.Sets(d.Key) || y.Shared.Sets(d.Key), ofOneHost.MatchString(d.Key) || render.Sized(d.Key)
 			if d.Key == spec.HBA {
 				d.Old, d.New = document.Without(d.Old, ownRules), document.Without(d.New, ownRules)
