@@ -340,7 +340,7 @@ regent init shop`, "pg1")
 
 	n.plan(`rm -r shop; mv kept shop; sed -i 's/^replication: .*/replication: second-one/' shop/secrets.yml; regent init shop`, members...)
 	n.say("pg1", `regent query -c "ALTER ROLE replicator PASSWORD 'second-one'"; `+join)
-	n.expect("pg1", "! regent doctor", "pg3 is behind pg1")
+	n.expect("pg1", "! regent doctor -f json", "pg3 is behind pg1")
 	n.plan(`cat >> shop/cluster.yml <<END
 postgresql: {parameters: {work_mem: 16MB}}
 pgbackrest: {repo1-retention-full: 30}
