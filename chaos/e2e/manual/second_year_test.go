@@ -173,13 +173,13 @@ func (n *network) patchDay(members []string) {
 // replaceAHostWithBackups returns the backups, which are more than a host keeps by default.
 func (n *network) replaceAHostWithBackups() []string {
 	n.Helper()
-	n.say(n.leader("pg1"), "for i in 1 2 3 4 5 6 7; do regent backup; done")
+	n.say(n.leader("pg1"), "for i in 1 2 3 4 5 6 7; do regent backup --full; done")
 	kept := n.backups("pg1")
 	n.play("hosts#replace-a-dead-host")
 	if err := n.follow(block{do: "lead", args: []string{"pg3"}}); err != nil {
 		n.Fatal(err)
 	}
-	n.say("pg3", "regent backup")
+	n.say("pg3", "regent backup --full")
 	if now := n.backups("pg3"); len(kept) < 8 || len(now) != len(kept)+1 {
 		n.Fatalf("the backups were %v, and are %v", kept, now)
 	}
