@@ -124,3 +124,15 @@ func TestALastSegmentThatStaysUnreadableIsAGap(t *testing.T) {
 	n.must("restore", err)
 	wantFinding(t, []string{made.Gap}, "has failed for 60 s to deliver "+last)
 }
+
+func TestAFileThatCannotBeReadIsNotTakenForAMissingOne(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	last := p.threeSegments(func() { p.archiveAll(archive) })
+	p.must("lock the segment", os.Chmod(archive+"/"+last, 0))
+	n := emptyNode(t, "n")
+	n.restoresFrom(backup, archive)
+	if err := n.Bootstrap(n.ctx()); err == nil || !strings.Contains(err.Error(), last+" can't be read") {
+		t.Errorf("the bootstrap has ended with %v", err)
+	}
+}

@@ -96,6 +96,7 @@ func (m *Manager) findGap(
 		return "", errors.New(gap)
 	case err == nil && gap == "" && o.By == "":
 		gap, err = m.stoppedShort(ctx, cfg, recovery, o, plan, log)
+		gap = cmp.Or(gap, log.unreadable)
 	}
 	why, unknown := unread(cfg)
 	switch err = errors.Join(err, unknown); {

@@ -231,11 +231,14 @@ type recoveryLog struct {
 	// lastSegment is the latest that came from the archive. lastMissing is the latest that did not, in a side restore.
 	lastSegment, lastMissing string
 	lastCommit               time.Time
+	// unreadable is a tool's complaint about a segment after lastSegment. Its exit code may be the same as for a missing one.
+	unreadable string
 }
 
 var (
 	restoredSegment = regexp.MustCompile(`restored log file "([0-9A-F]{24})"`)
 	missingSegment  = regexp.MustCompile(notFetched + ` ([0-9A-F]{24})`)
+	unreadableFile  = regexp.MustCompile(`([0-9A-F]{24})[^:]*: (Permission denied|Input/output error|Stale file handle)`)
 	lastTransaction = regexp.MustCompile(`last completed transaction was at log time (.*)`)
 )
 
@@ -247,6 +250,7 @@ func readRecoveryLog(c spec.Config, offset int64, failure error) (l recoveryLog)
 		return l
 	}
 	defer func() { _ = log.Close() }()
+	var complaint []string
 	for lines := bufio.NewScanner(io.NewSectionReader(log, offset, math.MaxInt64-offset)); lines.Scan(); {
 		line := lines.Text()
 		l.missed = l.missed || strings.Contains(line, missedTarget) || strings.Contains(line, "WAL ends before")
@@ -254,6 +258,12 @@ func readRecoveryLog(c spec.Config, offset int64, failure error) (l recoveryLog)
 		if found := lastTransaction.FindStringSubmatch(line); found != nil {
 			l.lastCommit = parseLogTime(found[1])
 		}
+		if found := unreadableFile.FindStringSubmatch(line); found != nil && (complaint == nil || found[1][8:] >= complaint[1][8:]) {
+			complaint = found
+		}
+	}
+	if complaint != nil && (l.lastSegment == "" || complaint[1][8:] > l.lastSegment[8:]) {
+		l.unreadable = fmt.Sprintf("the archive's segment %s can't be read: %s", complaint[1], complaint[2])
 	}
 	return l
 }

@@ -82,7 +82,8 @@ func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timel
 				return nil, err
 			}
 			for name, file := range files {
-				if found = found || name != "."; pgdata.IsHistory(name) {
+				found = found || name != "."
+				if pgdata.IsHistory(name) {
 					begun[pgdata.ParseTimelineHex(name[:8])] = time.Unix(file.Time, 0)
 				}
 			}
