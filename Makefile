@@ -230,8 +230,9 @@ bench-chart: ## the Helm chart's defaults with a slow or absent API server, and 
 	@REGENT_TEST_ALL=yes go test -v -run '^$$' -bench . -benchtime 1x -timeout 1h ./chaos/e2e/chart $(ARGS)
 bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits delays a rejoin, beside its goal of 5 s
 	@go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
-bench-backup: ## a night's backup with one of twenty tables changed; the goal: it reads and stores a tenth of a full one's bytes
-	@REGENT_TEST_ALL=yes go test ./chaos/e2e/manual -count=1 -timeout 1h -v -run '^TestANightsBackupCopiesWhatHasChanged$$' -table-mb 50
+bench-backup: ## the goals: a night's backup reads a tenth of a full one's bytes; CPU time within 1.1 x a hand-tuned pgBackRest's
+	@REGENT_TEST_ALL=yes go test ./chaos/e2e/manual -count=1 -timeout 1h -v -table-mb 50 -backup-costs $(CURDIR)/docs/reference/performance.md \
+		-run '^(TestANightsBackupCopiesWhatHasChanged|TestBackupsFitAHandTunedPgBackRest)$$'
 bench-import: setup ## `regent import` of 1,000 tables; the goals: a cut-over of 5 s, and a copy within 1.5 x pg_dump | pg_restore
 	@go test -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 30m ./chaos/e2e/imports
 bench-archive: setup ## outage and calls of restore_command with a slow, failing or hanging archive, beside Patroni; 100 s means no end
