@@ -45,6 +45,8 @@ type RestoreOptions struct {
 	Target string `json:"target,omitempty"`
 	// Timeline is recovery_target_timeline; empty: the method's, or that which the cluster's history gives.
 	Timeline string `json:"timeline,omitempty"`
+	// Detach keeps the subscriptions of a bootstrapped copy from the original's slots.
+	Detach bool `json:"-"`
 	// Bytes and End are the size of the old data and the end of its WAL, by which progress is estimated; 0: not known.
 	Bytes int64 `json:"-"`
 	End   LSN   `json:"-"`

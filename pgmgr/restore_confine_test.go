@@ -6,8 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/restore"
+	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -43,6 +45,12 @@ func TestACopyReachesNoOtherServer(t *testing.T) {
 	answers("DELETE FROM far", "is restricted")
 	answers("DROP SUBSCRIPTION feed", "DROP SUBSCRIPTION")
 	p.tool("pg_ctl", "stop", "-D", server.DataDir)
+
+	clone := emptyNode(t, "clone")
+	clone.restoresFrom(backup, archive)
+	clone.with(func(c *spec.Config) { c.BootstrapTarget = &events.RestoreOptions{Detach: true} })
+	clone.must("bootstrap", clone.Bootstrap(clone.ctx()))
+	clone.startPrimary().sql("DROP SUBSCRIPTION feed")
 	if got := p.sql("SELECT count(*) || '/' || (SELECT count(*) FROM pg_replication_slots) FROM t"); got != "10/1" {
 		t.Errorf("production has these rows and slots: %s", got)
 	}

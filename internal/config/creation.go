@@ -29,6 +29,8 @@ func creationKeys() []key {
 			"`bootstrap.method` then restores another cluster's backup as [`regent restore`](../restore.md) would: Regent chooses the " +
 			"backup and the timeline, and fails at a gap in the archive. A later `regent restore` does not use that method."},
 		{path: "regent.bootstrap.restore_timeline", typ: tInt, doc: "The timeline that `restore_to` follows, if the archive has two histories."},
+		{path: "regent.bootstrap.detach_subscriptions", typ: tBool, def: "false", doc: "With `restore_to`, disables all subscriptions and clears " +
+			"their `slot_name`, so that a copy takes no changes away from the original."},
 		{path: "regent.bootstrap.discard_writes", typ: tBool, def: "false", doc: "Creates the cluster even if the archive has a gap, " +
 			"**without all later writes**."},
 	}
@@ -41,13 +43,16 @@ func decodeCreation(root *yamltree.Node, wrong func(key, message, hint string)) 
 	if n, err := strconv.ParseUint(timeline, 10, 32); timeline != "" && (to == "" || err != nil || n == 0) {
 		wrong("restore_timeline", "must be the number of a timeline, and needs restore_to", "correct it, or remove this key")
 	}
+	if to == "" && r.boolean("detach_subscriptions") {
+		wrong("detach_subscriptions", "needs restore_to", "add that, or remove this key")
+	}
 	if to == "" {
 		return c
 	}
 	if str(root.At("bootstrap.method"), "initdb") == "initdb" {
 		wrong("restore_to", "needs a bootstrap.method that restores a backup", "add one, or remove this key")
 	}
-	c.Restore = &events.RestoreOptions{Timeline: timeline}
+	c.Restore = &events.RestoreOptions{Timeline: timeline, Detach: r.boolean("detach_subscriptions")}
 	if to == "latest" {
 		return c
 	}

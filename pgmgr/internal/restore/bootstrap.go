@@ -44,6 +44,9 @@ func (m *Manager) finishBootstrap(
 	ctx context.Context, cfg spec.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
 ) error {
 	cfg.AfterRecovery = configuredPasswords(cfg)
+	if o.Detach {
+		cfg.AfterRecovery += ";" + detachSubscriptions
+	}
 	if len(recovery) > 0 || disk.Exists(cfg.DataPath(spec.BackupLabel)) { // a setting would make any other data recover
 		if err := m.retry(ctx, cfg, recovery); err != nil {
 			return err

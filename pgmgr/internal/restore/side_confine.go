@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// detachSubscriptions keeps a copy's subscriptions from their publishers and slots, also after the operator has restarted it.
-const detachSubscriptions = "UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL, subconninfo = 'host=/dev/null'"
+// detachSubscriptions keeps a copy's subscriptions from the original's slots. More columns may follow.
+const detachSubscriptions = "UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL"
 
 // withoutConnecting calls start, whose child processes can accept connections but open none. So no subscription, foreign table,
 // dblink or function in a copy reaches another server, not even by a Unix socket. It needs no privilege.

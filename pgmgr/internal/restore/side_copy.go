@@ -257,7 +257,7 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, err
 	}
-	plan.unfiltered, cfg.AfterRecovery = command, detachSubscriptions
+	plan.unfiltered, cfg.AfterRecovery = command, detachSubscriptions+", subconninfo = 'host=/dev/null'" // it may be restarted
 	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) (string, bool) {
 		return m.Archive.FetchWith(ctx, cfg, command, name)
 	})

@@ -61,6 +61,6 @@ bootstrap:
     keep_existing_recovery_conf: true
     no_params: true
 regent:
-  bootstrap: {restore_to: {{ $.Values.restore.time | default "latest" | quote }}}
+  bootstrap: {restore_to: {{ $.Values.restore.time | default "latest" | quote }}, detach_subscriptions: true}
 {{- end }}
 {{- end }}
