@@ -29,8 +29,8 @@ func creationKeys() []key {
 			"`bootstrap.method` then restores another cluster's backup as [`regent restore`](../restore.md) would: Regent chooses the " +
 			"backup and the timeline, and fails at a gap in the archive. A later `regent restore` does not use that method."},
 		{path: "regent.bootstrap.restore_timeline", typ: tInt, doc: "The timeline that `restore_to` follows, if the archive has two histories."},
-		{path: "regent.bootstrap.detach_subscriptions", typ: tBool, def: "false", doc: "With `restore_to`, disables all subscriptions and clears " +
-			"their `slot_name`, so that a copy takes no changes away from the original."},
+		{path: "regent.bootstrap.detach_subscriptions", typ: tBool, def: "false", doc: "With `restore_to`, disables all subscriptions and " +
+			"clears their `slot_name`, so that a copy takes no changes away from the original."},
 		{path: "regent.bootstrap.discard_writes", typ: tBool, def: "false", doc: "Creates the cluster even if the archive has a gap, " +
 			"**without all later writes**."},
 	}
