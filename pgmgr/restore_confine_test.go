@@ -15,7 +15,7 @@ import (
 )
 
 // Production is its own publisher and foreign server here.
-func TestACopyReachesNoOtherServer(t *testing.T) {
+func TestOnEachVersionACopyReachesNoOtherServer(t *testing.T) {
 	testset.OnlyAll(t)
 	p, archive, backup := archived(t)
 	p.restoresFrom(backup, archive)
@@ -40,17 +40,22 @@ func TestACopyReachesNoOtherServer(t *testing.T) {
 		}
 	}
 	answers("SELECT dblink_exec("+login+", 'DELETE FROM t')", "Network is unreachable")
-	answers("SET restrict_nonsystem_relation_kind = ''; DELETE FROM far", "Network is unreachable")
+	answers("SELECT set_config(name, '', false) FROM pg_settings WHERE name = 'restrict_nonsystem_relation_kind'; DELETE FROM far",
+		"Network is unreachable")
 	p.tool("pg_ctl", "restart", "-D", server.DataDir, "-l", server.LogFile)
-	answers("DELETE FROM far", "is restricted")
-	answers("DROP SUBSCRIPTION feed", "DROP SUBSCRIPTION")
+	if p.sql("SELECT count(*) FROM pg_settings WHERE name = 'restrict_nonsystem_relation_kind'") == "1" {
+		answers("DELETE FROM far", "is restricted")
+	}
+	answers("DROP SUBSCRIPTION feed", "") // production's slot is checked below
 	p.tool("pg_ctl", "stop", "-D", server.DataDir)
 
 	clone := emptyNode(t, "clone")
 	clone.restoresFrom(backup, archive)
 	clone.with(func(c *spec.Config) { c.BootstrapTarget = &events.RestoreOptions{Detach: true} })
 	clone.must("bootstrap", clone.Bootstrap(clone.ctx()))
-	clone.startPrimary().sql("DROP SUBSCRIPTION feed")
+	if got := clone.startPrimary().sql("SELECT count(*) FROM pg_subscription WHERE subslotname = 'feed'"); got != "0" {
+		t.Error("a clone's subscription has production's slot")
+	}
 	if got := p.sql("SELECT count(*) || '/' || (SELECT count(*) FROM pg_replication_slots) FROM t"); got != "10/1" {
 		t.Errorf("production has these rows and slots: %s", got)
 	}

@@ -4,11 +4,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
-func TestARestoreBringsNoWithdrawnPasswordBack(t *testing.T) {
+func TestOnEachVersionARestoreBringsNoWithdrawnPasswordBack(t *testing.T) {
 	testset.OnlyAll(t)
 	p, archive, backup := archived(t)
 	p.restoresFrom(backup, archive)
@@ -40,5 +41,38 @@ func TestARestoreBringsNoWithdrawnPasswordBack(t *testing.T) {
 	n.must("bootstrap", n.Bootstrap(n.ctx()))
 	if got := n.startPrimary().sql(without + " AND rolname <> 'later'"); got != "gonefalse" {
 		t.Errorf("before the first login, the file's users are %q", got)
+	}
+}
+
+// The old data's files are then older than the archive.
+func TestARestoreAfterACrashKeepsTheNewerPasswords(t *testing.T) {
+	testset.OnlyAll(t)
+	for _, target := range []string{"none", "before the checkpoint", "after the change"} {
+		t.Run(target, func(t *testing.T) {
+			p, archive, backup := archived(t)
+			p.restoresFrom(backup, archive)
+			d, targets, want := &diary{node: p}, map[string]events.RestoreOptions{}, map[string]string{}
+			const password = "SELECT rolpassword FROM pg_authid WHERE rolname = 'app'"
+			p.sql("CREATE TABLE diary (letter text); CREATE ROLE app LOGIN PASSWORD 'first'")
+			at, _ := d.write("a")
+			p.sql("ALTER ROLE app PASSWORD 'second'")
+			targets["before the checkpoint"], want["before the checkpoint"] = toTime(at), p.sql(password)
+			p.nextSecond()
+			p.sql("CHECKPOINT")
+			p.sql("ALTER ROLE app PASSWORD 'third'")
+			at, _ = d.write("b")
+			targets["after the change"], want["after the change"], want["none"] = toTime(at), p.sql(password), p.sql(password)
+			d.write("c")
+			p.archiveSettles()
+			p.kill()
+			p.must("shelve", p.Shelve(p.ctx(), ""))
+			o := targets[target]
+			o.OldData, _ = p.Shelf("")
+			made, err := p.RestoreBackup(p.ctx(), "new", o, &Gauge{})
+			p.must("restore", err)
+			if got := p.startPrimary().sql(password); got != want[target] || strings.Contains(made.Result, "has gone back") == (o.By == "") {
+				t.Errorf("the password is the expected one: %t; %s", got == want[target], made.Result)
+			}
+		})
 	}
 }

@@ -79,12 +79,15 @@ func TestARehearsalThatWritesToTheArchiveMisleadsNoRestore(t *testing.T) {
 			})
 			p.stop()
 
-			n := p.newHost()
-			if err := n.Bootstrap(n.ctx()); err == nil || !strings.Contains(err.Error(), "--timeline 1 or --timeline 2") {
-				t.Fatalf("a restore has chosen between two histories: %v", err)
+			for _, target := range []map[string]string{nil, {"recovery_target_name": "archived"}} {
+				n := p.newHost()
+				n.with(func(c *spec.Config) { c.Bootstrap.RecoveryConf = target })
+				if err := n.Bootstrap(n.ctx()); err == nil || !strings.Contains(err.Error(), "--timeline 1 or --timeline 2") {
+					t.Fatalf("a restore to %v has chosen between two histories: %v", target, err)
+				}
 			}
 			for _, timeline := range []string{"1", ""} { // the choice is recorded
-				n = restored(timeline)
+				n := restored(timeline)
 				if got := n.sql("SELECT count(*) FROM orders"); got != "100" {
 					t.Errorf("timeline %q has %s orders", timeline, got)
 				}

@@ -64,11 +64,18 @@ func idsOf(name string) (ids []int, u *user.User, err error) {
 	return ids, u, err
 }
 
-// handOver gives the user an empty directory, and creates it where only root can. If that fails, the user's first write says why.
+// handOver gives the user an empty directory, and creates it where only root can.
 func handOver(dir string, uid, gid int) {
 	var st unix.Stat_t
-	if unix.Stat(filepath.Dir(dir), &st) == nil && st.Uid == 0 && st.Mode&0o002 == 0 {
-		_ = os.Mkdir(dir, 0o700)
+	there := nearest(dir)
+	for above := filepath.Dir(dir); above != "/"; above = filepath.Dir(above) {
+		if unix.Stat(above, &st) == nil && st.Uid == 0 && st.Mode&0o011 == 0 { // only root gets there
+			return
+		}
+	}
+	if unix.Stat(there, &st) == nil && st.Uid == 0 && st.Mode&0o002 == 0 {
+		defer unix.Umask(unix.Umask(0o022))
+		_, _ = os.MkdirAll(filepath.Dir(dir), 0o755), os.Mkdir(dir, 0o700)
 	}
 	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -78,4 +85,12 @@ func handOver(dir string, uid, gid int) {
 	if _, err := f.Readdirnames(1); errors.Is(err, io.EOF) && unix.Fstat(int(f.Fd()), &st) == nil && st.Uid == 0 && st.Mode&0o002 == 0 {
 		_ = f.Chown(uid, gid)
 	}
+}
+
+// nearest is the path itself, or its nearest parent that is not known to be absent.
+func nearest(path string) string {
+	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
+		return nearest(filepath.Dir(path))
+	}
+	return path
 }

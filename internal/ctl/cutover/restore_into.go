@@ -3,6 +3,7 @@ package cutover
 import (
 	"cmp"
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -119,7 +121,14 @@ func besideMember(a *session.App, args []string, dir string) (*config.Config, er
 	case len(args) > 0 && args[0] != c.Scope:
 		return nil, session.Fail("The configuration is that of cluster %s, not %s: give the file of one of its members by -c", c.Scope, args[0])
 	}
-	return c, BecomeOwner(c.Postgres.DataDir, dir)
+	if err := BecomeOwner(c.Postgres.DataDir, dir); err != nil {
+		return nil, err
+	}
+	if errors.Is(unix.Access(nearest(dir), unix.W_OK), os.ErrPermission) {
+		return nil, session.Fail("Nothing was restored: the copy runs as %s, who cannot write to %s. Choose another place, such as /var/tmp/copy",
+			ownerOf(c.Postgres.DataDir), session.Printable(dir))
+	}
+	return c, nil
 }
 
 // LocalServer is what a restore needs of this host's member. The dynamic configuration is read from its copy in the data directory.

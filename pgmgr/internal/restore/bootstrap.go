@@ -28,6 +28,12 @@ func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (source cr
 	aimed := hasTarget(cfg.Bootstrap.RecoveryConf) || slices.ContainsFunc(line.options, optionNamed("type|target|recovery-option"))
 	if cfg.BootstrapTarget != nil || known && !aimed {
 		plan, err = m.PlanRestore(ctx, o, nil)
+	} else if known { // the method runs as it is, and reports its own troubles
+		checked, refusal := m.PlanRestore(ctx, o, nil)
+		plan.course = checked.course
+		if errors.Is(refusal, errTwoHistories) {
+			err = refusal
+		}
 	}
 	if k := plan.Backup; err == nil && o.By == "" && k.successor != 0 && line.value("set") == "" {
 		err = fmt.Errorf("backup %s is from before the cluster's upgrade to PostgreSQL %d, and can't restore later writes: "+
@@ -53,12 +59,7 @@ func (m *Manager) finishBootstrap(
 		}
 	}
 	if cfg.BootstrapTarget == nil && (hasTarget(recovery) || recovery["restore_command"] == "") {
-		err := m.Create.SettleOrPause(ctx, cfg, recovery)
-		why, unknown := unread(cfg)
-		if why != "" {
-			err = errors.New(why)
-		}
-		return errors.Join(err, unknown)
+		return m.settleAsAsked(ctx, cfg, plan, o, recovery)
 	}
 	if err := instance.KeepRestoredCache(cfg); err != nil {
 		m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
@@ -77,6 +78,27 @@ func (m *Manager) finishBootstrap(
 	return m.recordRestore(ctx, cfg, r.course.head, ownData{})
 }
 
+// settleAsAsked leaves the target and the timeline to the method, unless PostgreSQL would have to choose between two histories.
+func (m *Manager) settleAsAsked(
+	ctx context.Context, cfg spec.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
+) error {
+	if recovery["restore_command"] != "" {
+		began, _, taken, err := m.checkpointOf(ctx, cfg.DataDir)
+		if err != nil {
+			return err
+		}
+		if _, err := m.courseFrom(ctx, cfg, plan, recovery, o, began, taken); errors.Is(err, errTwoHistories) {
+			return withSettings(err)
+		}
+	}
+	err := m.Create.SettleOrPause(ctx, cfg, recovery)
+	why, unknown := unread(cfg)
+	if why != "" {
+		err = errors.New(why)
+	}
+	return errors.Join(err, unknown)
+}
+
 func hasTarget(recovery map[string]string) bool {
 	return slices.ContainsFunc(pgconf.RecoveryTargets(), func(name string) bool {
 		value, _ := spec.ParameterIn(recovery, name)
@@ -87,7 +109,7 @@ func hasTarget(recovery map[string]string) bool {
 // withSettings says where a bootstrap takes the timeline that an error asks for.
 func withSettings(err error) error {
 	if err != nil && strings.Contains(err.Error(), "--timeline") {
-		return fmt.Errorf("%w (in a member's file, that is regent.bootstrap.restore_timeline, with restore_to)", err)
+		return fmt.Errorf("%w (in a member's file, that is the method's recovery_target_timeline, or regent.bootstrap.restore_timeline)", err)
 	}
 	return err
 }

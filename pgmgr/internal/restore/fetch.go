@@ -56,9 +56,18 @@ func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string,
 		missing = fmt.Sprintf("(%s\n); known=$?; rm -f %s; [ $known = 0 ] && { (%s\n) && exit 0; exit 1; }", known, probe, command)
 	}
 	// After one file has used up the time, no other is retried. A signal ends the shell too.
-	return fmt.Sprintf(`end=$(($(date +%%%%s) + %d)); until (%s
+	return byFile(cfg, fmt.Sprintf(`end=$(($(date +%%%%s) + %d)); until (%s
 ); do %s; [ -e %[4]s ] && exit 1; [ $(date +%%%%s) -lt $end ] || echo %%f > %[4]s; sleep 1; done`,
-		retrySeconds, command, missing, strings.ReplaceAll(shellquote.Join(unreadFile(cfg)), "%", "%%")), nil
+		retrySeconds, command, missing, strings.ReplaceAll(shellquote.Join(unreadFile(cfg)), "%", "%%")))
+}
+
+// byFile returns a short restore_command that runs a long one. PostgreSQL 12 cuts it at 1,024 bytes. PostgreSQL's names and paths
+// are plain, so sed can fill them in.
+func byFile(cfg spec.Config, command string) (string, error) {
+	file := filepath.Join(cfg.RunDir, "restore.sh")
+	script := strings.NewReplacer("%%", "%", "%f", "@wal-f@", "%p", "@wal-p@", "%r", "@wal-r@").Replace(command)
+	return `script=$(sed 's|@wal-f@|%f|g; s|@wal-p@|%p|g; s|@wal-r@|%r|g' ` + strings.ReplaceAll(shellquote.Join(file), "%", "%%") +
+		`) || exit 126; eval "$script"`, disk.WritePrivate(file, []byte(script))
 }
 
 // retry makes a recovery's restore_command a retrying one.

@@ -21,10 +21,12 @@ import (
 // ownData is what a member's data says about the cluster's history. It is read from files and processes, because a
 // restore must work without a server, and one beside production has no login.
 type ownData struct {
-	dir      string
-	control  pgdata.Control
-	nextXID  uint32
-	Timeline events.Timeline
+	dir     string
+	control pgdata.Control
+	nextXID uint32
+	// checkpointed is when its last checkpoint began.
+	checkpointed time.Time
+	Timeline     events.Timeline
 	// Current is set if the cluster is known to be on that timeline. Otherwise the member may be behind.
 	Current bool
 	// sightings are the times at which the member's history files were written or copied.
@@ -56,14 +58,14 @@ func (m *Manager) checkpointOf(ctx context.Context, dir string) (c pgdata.Contro
 // ReadOwn reads the data that a restore replaces, or runs beside. The result is zero if there is none, or it is unreadable.
 func (m *Manager) ReadOwn(ctx context.Context, o events.RestoreOptions) ownData {
 	data := spec.Config{DataDir: cmp.Or(o.OldData, m.Config().DataDir)}
-	control, nextXID, _, err := m.checkpointOf(ctx, data.DataDir)
+	control, nextXID, at, err := m.checkpointOf(ctx, data.DataDir)
 	if err != nil && data.DataVersion() != 0 { // a running server may have been writing the file
-		control, nextXID, _, err = m.checkpointOf(ctx, data.DataDir)
+		control, nextXID, at, err = m.checkpointOf(ctx, data.DataDir)
 	}
 	if err != nil {
 		return ownData{}
 	}
-	own := ownData{dir: data.DataDir, control: control, nextXID: nextXID, Timeline: max(control.Timeline(), o.OldTimeline)}
+	own := ownData{dir: data.DataDir, control: control, nextXID: nextXID, checkpointed: at, Timeline: max(control.Timeline(), o.OldTimeline)}
 	names, _ := archive.ArchivableIn(data.DataPath("pg_wal")) // then the control file has to do
 	for _, name := range names {
 		tl := pgdata.ParseTimelineHex(name[:min(8, len(name))])

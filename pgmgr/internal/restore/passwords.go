@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A password is often changed because it has leaked, so a restore must not bring the former one back.
@@ -38,7 +39,7 @@ func configuredPasswords(cfg spec.Config) string {
 // log in there stays locked, and one that is gone there gets no password.
 //
 // The old data must stay as it is, and its server may have been unable to run. So PostgreSQL reads a copy of its shared catalogs.
-// After a crash, those may be as of the last checkpoint.
+// Unless a primary has shut down cleanly, those are as of the last checkpoint, and count only if the recovery has ended before it.
 func (m *Manager) presentPasswords(ctx context.Context, old ownData) (string, error) {
 	if old.dir == "" {
 		return "", errors.New("this member has no earlier data of the cluster")
@@ -65,11 +66,17 @@ func (m *Manager) presentPasswords(ctx context.Context, old ownData) (string, er
 	if err != nil {
 		return "", err
 	}
+	older := "true"
+	if old.control.State != pgdata.StateShutDown {
+		older = fmt.Sprintf("coalesce(pg_last_xact_replay_timestamp() < '%s', pg_last_wal_replay_lsn() < '%s')",
+			LogTime(old.checkpointed), old.control.RedoLSN)
+	}
 	return `SET LOCAL search_path = pg_catalog;
 WITH present (name, password, until, login) AS (VALUES ` + string(roles) + `)
 UPDATE pg_authid a SET rolpassword = password, rolvaliduntil = until, rolcanlogin = a.rolcanlogin AND login IS NOT false
 FROM pg_authid b LEFT JOIN present ON name = encode(textsend(b.rolname), 'hex')
-WHERE a.oid = b.oid AND (a.rolpassword IS DISTINCT FROM password OR a.rolvaliduntil IS DISTINCT FROM until OR a.rolcanlogin AND NOT login)`, nil
+WHERE a.oid = b.oid AND ` + older + `
+AND (a.rolpassword IS DISTINCT FROM password OR a.rolvaliduntil IS DISTINCT FROM until OR a.rolcanlogin AND NOT login)`, nil
 }
 
 // copyCatalogs makes a data directory that has only the shared catalogs, the status of transactions, and template0.
@@ -82,7 +89,7 @@ func copyCatalogs(from, to string) error {
 		return errors.Join(fmt.Errorf("%s has no template0", from), err)
 	}
 	template0 := slices.MinFunc(databases, func(x, y os.DirEntry) int { return spec.Atoi(x.Name()) - spec.Atoi(y.Name()) })
-	empty := []string{"pg_wal/archive_status", "pg_logical/snapshots", "pg_logical/mappings"}
+	empty := []string{"pg_wal/archive_status", "pg_wal/summaries", "pg_logical/snapshots", "pg_logical/mappings"}
 	for _, e := range top {
 		if e.IsDir() {
 			empty = append(empty, e.Name())

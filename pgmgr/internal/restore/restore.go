@@ -124,13 +124,19 @@ func (m *Manager) RestoreBackup(
 		return made, err
 	}
 	var unknown error
-	cfg.AfterRecovery, unknown = m.presentPasswords(ctx, plan.own.of(m.KnownControl().SystemID))
+	old := plan.own.of(m.KnownControl().SystemID)
+	cfg.AfterRecovery, unknown = m.presentPasswords(ctx, old)
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
 		return made, err
 	}
-	if unknown != nil && o.By != "" {
+	switch {
+	case o.By == "" && r.gap == "":
+	case unknown != nil:
 		r.warn(fmt.Sprintf("roles have the passwords that they had at the target, because the present ones can't be read: %.300v", unknown))
+	case old.control.State != pgdata.StateShutDown:
+		r.warn("a password that was changed after both the target and " + LogTime(old.checkpointed) + " has gone back, " +
+			"because this member was not shut down as a primary")
 	}
 	if err := m.recordRestore(ctx, cfg, r.course.head, plan.own); err != nil {
 		return made, err

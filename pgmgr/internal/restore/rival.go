@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -28,13 +29,16 @@ type rival struct {
 	last time.Time
 }
 
+var errTwoHistories = errors.New("the archive has two histories")
+
 func (r rival) beside(c course) error {
 	until := ""
 	if !r.last.IsZero() {
 		until = " until " + LogTime(r.last)
 	}
-	return fmt.Errorf("the archive has two histories: timeline %[1]d has gone on%[2]s, beside timeline %[3]d. One of them is from a "+
-		"copy, such as a test restore, or from a former primary: give --timeline %[1]d or --timeline %[3]d", r.timeline, until, c.timeline)
+	return fmt.Errorf("%[4]w: timeline %[1]d has gone on%[2]s, beside timeline %[3]d. One of them is from a "+
+		"copy, such as a test restore, or from a former primary: give --timeline %[1]d or --timeline %[3]d",
+		r.timeline, until, c.timeline, errTwoHistories)
 }
 
 // rival finds segments that are no part of the course. It excuses those that a recorded restore has abandoned, and those that
@@ -105,6 +109,10 @@ func (b backRestLine) rival(ctx context.Context, all []backup, c course) (rival,
 		return rival{}, err
 	}
 	begun, err := b.begun(ctx, all)
+	// A backup ends after its WAL is archived. Later times are those of a copy of the repository, and excuse nothing.
+	if k := all[0]; len(k.Archive.Stop) == 24 && wal[[24]byte([]byte(k.Archive.Stop))] > k.Timestamp.Stop+600 {
+		begun = nil
+	}
 	return wal.rival(c, segmentSize(all), begun), err
 }
 

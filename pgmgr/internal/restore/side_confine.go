@@ -10,7 +10,9 @@ import (
 )
 
 // detachSubscriptions keeps a copy's subscriptions from the original's slots. More columns may follow.
-const detachSubscriptions = "UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = NULL"
+// A cluster from an initdb before 12.4 allows no NULL there.
+const detachSubscriptions = `UPDATE pg_catalog.pg_subscription SET subenabled = false, subslotname = (SELECT 'detached'::name
+FROM pg_catalog.pg_attribute WHERE attrelid = 'pg_catalog.pg_subscription'::regclass AND attname = 'subslotname' AND attnotnull)`
 
 // withoutConnecting calls start, whose child processes can accept connections but open none. So no subscription, foreign table,
 // dblink or function in a copy reaches another server, not even by a Unix socket. It needs no privilege.
