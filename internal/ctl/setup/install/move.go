@@ -128,8 +128,8 @@ func BackUpMoved(ctx context.Context) (string, error) {
 	begun := time.Now().Unix()
 	// The variable keeps the expiry that follows a backup away from the former repository.
 	if _, err := run(ctx, nil, "env", "PGBACKREST_REPO=1", "regent", "backup", "--full", render.MemberFile); err != nil {
-		return "", fmt.Errorf("%w\nThe WAL goes to both repositories. If the former is gone for good, empty %s on all members",
-			err, formerFile(j.Cluster))
+		return "", fmt.Errorf("%w\nThe WAL goes to both repositories. If the former is gone for good, empty %s on all members, "+
+			"and wait until the primary archives again, which can take ten minutes", err, formerFile(j.Cluster))
 	}
 	r, err := j.askRepository(ctx, "--repo=1")
 	if err == nil && r.latest.Timestamp.Start < begun {
