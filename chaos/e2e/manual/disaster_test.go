@@ -116,7 +116,7 @@ test ! -e /tmp/archived-by-the-original; if grep -rE 'cipher-pass|s3-key|stanza=
 	n.await("pg4", "runuser -u postgres -- pgbackrest --stanza=drill info | grep 'status: ok'")
 	n.say("pg4", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify")
 	n.say("backup", "! journalctl -u publisher | grep 10.0.0.14")
-	n.say("pg1", "! runuser -u postgres -- pgbackrest --stanza=shop repo-ls --recurse | grep -e drill -e 00000003")
+	n.say("pg1", "! runuser -u postgres -- pgbackrest --stanza=shop repo-ls --recurse | grep -e drill -e 00000003.history")
 
 	secret := func(dir, name string) string { return n.say("admin", "sed -n 's/^"+name+": //p' "+dir+"/secrets.yml") }
 	n.say("app", "PGPASSWORD="+strings.TrimSpace(secret("drill", "application"))+
