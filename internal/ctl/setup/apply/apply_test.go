@@ -328,3 +328,12 @@ func TestBackupsMoveOnlyWithAllMembers(t *testing.T) {
 		w.expectLog("")
 	})
 }
+
+func TestBackupsDoNotMoveIntoAnotherClustersArchive(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.edit("cluster.yml", "/srv/backup", "/srv/taken")
+		w.expect(plain, 1, "already has backups or WAL")
+		w.expectLog("")
+	})
+}

@@ -144,6 +144,9 @@ func (r *run) connect(ctx context.Context) error {
 	for _, c := range r.clusters {
 		planned := those(c.hosts, func(h *host) bool { return !h.skipped })
 		r.app.Printf("Checking %s.\n", join(names(planned)))
+		if r.Join.Restore {
+			r.app.Println("If WAL was archived just now, that waits for about one archive_timeout, to see that no more follows.")
+		}
 		r.dialAll(ctx, c, planned)
 		if slices.ContainsFunc(c.hosts, func(h *host) bool { return h.hasJoined(c) }) { // or else an address may be a mere slip
 			r.dialAll(ctx, c, those(c.leaving, func(h *host) bool {

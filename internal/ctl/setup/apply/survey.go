@@ -35,10 +35,23 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 			found = append(found, fmt.Errorf("a move of the backups needs all members, and no new one: "+
 				"take %s out of the plan until it is done", join(names(absent))))
 		}
-		faults = errors.Join(faults, errors.Join(found...), c.choosePasswords(ctx), c.checkLeaving())
+		faults = errors.Join(faults, errors.Join(found...), r.checkOnlyWriter(ctx, c), c.choosePasswords(ctx), c.checkLeaving())
 		c.findDrift(ctx)
 	}
 	return cmp.Or(faults, r.checkLockout(clusters))
+}
+
+// checkOnlyWriter keeps two clusters from writing to one archive. Copies have one system identifier, so pgBackRest accepts both.
+func (r *run) checkOnlyWriter(ctx context.Context, c *cluster) error {
+	has := func(is func(*host) bool) bool { return slices.ContainsFunc(c.members(), is) }
+	if has(func(h *host) bool { return h.Occupied }) && !has(func(h *host) bool { return h.Archives }) {
+		return fmt.Errorf("%s already has backups or WAL of a cluster %s: give `regent init` an empty place as --backups",
+			c.Cluster.Backups.To, c.Cluster.Stanza())
+	}
+	if r.Join.Restore && !c.exists() { // this computer may reach what the new hosts don't
+		return install.CheckLost(ctx, c.Cluster, r.optionsFor(c, c.members()[0]).Former)
+	}
+	return nil
 }
 
 func (r *run) examine(ctx context.Context, c *cluster, h *host) error {

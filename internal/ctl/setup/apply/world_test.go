@@ -276,6 +276,8 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings, restar
 		return install.Findings{New: true, Changes: []string{"set up"}}, nil
 	}
 	f = install.Findings{HasData: b.IsMember() && w.leader != "", Stopped: !m.runs}
+	f.Archives = b.IsMember() && m.has.Cluster.Backups.To == b.Cluster.Backups.To
+	f.Occupied = b.IsMember() && b.Cluster.Backups.To == "/srv/taken"
 	f.Moves = m.former != "" || b.IsMember() && m.has.Cluster.Backups.To != b.Cluster.Backups.To
 	f.Trust = !bytes.Equal(b.Files[bundle.CA], m.has.Files[bundle.CA]) || b.Secrets.Raft != m.has.Secrets.Raft
 	if !bytes.Equal(m.has.Tar(), b.Tar()) || m.unfinished || !m.runs {

@@ -22,7 +22,9 @@ import (
 // repository is what pgBackRest has for the cluster's name.
 type repository struct {
 	// used is set if a cluster has created its stanza there.
-	used          bool
+	used bool
+	// filled is set if it has a backup or a segment.
+	filled        bool
 	backups, full int
 	// old counts the full backups that ended more than seven days before the latest backup began.
 	old int
@@ -43,7 +45,8 @@ func (j *join) addsBackups() bool {
 
 // knowsRepository reports whether a member with data has used the plan's repository before.
 func (j *join) knowsRepository() bool {
-	return j.hasData() && j.before.Cluster.Backups.To == j.Cluster.Backups.To
+	return j.hasData() && j.before.Cluster.Backups.To == j.Cluster.Backups.To &&
+		j.before.Cluster.Backups.Endpoint == j.Cluster.Backups.Endpoint
 }
 
 // readRepository checks that the user postgres can use the repository. A member that already uses it gets its new files
@@ -83,6 +86,9 @@ func (j *join) readRepository(ctx context.Context) error {
 	j.repository, err = j.askRepository(ctx, include)
 	j.repository.marked = marked
 	if err == nil && j.Restore && j.repository.backups > 0 {
+		if err := j.checkNotMoved(ctx, include); err != nil {
+			return err
+		}
 		if err := j.readDynamic(ctx, include); err != nil {
 			j.app.Errorf("Warning: the backup's dynamic configuration cannot be read (%v). After the restore, run "+
 				"`regent edit-config --replace DATA_DIR.regent/restored.dynamic.json` on the leader's host.\n", err)
@@ -177,6 +183,10 @@ func parseInfo(text []byte) (r repository, err error) {
 		return r, err
 	}
 	r.used, r.backups = len(s.DB) > 0, len(s.Backup)
+	r.filled = r.backups > 0
+	for _, a := range s.Archive {
+		r.filled = r.filled || a.Max != ""
+	}
 	if r.backups == 0 {
 		return r, nil
 	}
@@ -207,6 +217,8 @@ func parseInfo(text []byte) (r repository, err error) {
 func (j *join) checkRepository() error {
 	p, r, to := j.peers, j.repository, j.Cluster.Backups.To
 	switch {
+	case to != "" && j.hasData() && j.before.Cluster.Backups.To == to && !j.knowsRepository() && !r.filled:
+		return fmt.Errorf("%s has none of the cluster's backups at the new endpoint. To move them there, also give --backups another path", to)
 	case to == "" || j.hasData():
 		return nil
 	case j.Restore && r.backups == 0:

@@ -33,6 +33,11 @@ func (j *join) readOriginal(ctx context.Context) error {
 	if o.repository.backups == 0 {
 		return fmt.Errorf("%s has no backup of the cluster %s: check that this host can read it", o.Cluster.Backups.To, o.Cluster.Stanza())
 	}
+	if j.Cluster.CloneOf.ToTime == "" {
+		if err := o.checkNotMoved(ctx, file); err != nil {
+			return err
+		}
+	}
 	if err := o.readDynamic(ctx, file); err != nil {
 		j.app.Errorf("Warning: the original's dynamic configuration cannot be read (%v). The clone gets the default max_connections.\n", err)
 	}

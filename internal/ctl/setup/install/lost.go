@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -14,6 +15,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 // checkLost refuses a restore beside a cluster that still runs, because both would write to one archive.
@@ -27,8 +29,19 @@ func (j *join) checkLost(ctx context.Context) error {
 			return j.pgbackrest(ctx, append(args, tree{root: trialDir}.include(), "--output=json")...)
 		})
 	}
+	return cmp.Or(j.notLost(sign), err)
+}
+
+// CheckLost fails if a member of the cluster answers at one of the addresses.
+func CheckLost(ctx context.Context, c spec.Cluster, former []string) error {
+	j := &join{Former: former, Cluster: c}
+	return j.notLost(j.formerMember(ctx))
+}
+
+// notLost returns nil without a sign.
+func (j *join) notLost(sign string) error {
 	if sign == "" {
-		return err
+		return nil
 	}
 	return fmt.Errorf("the cluster %[1]s is not lost: %[2]s. A restore would make a second cluster that writes to its archive.\n"+
 		"To rehearse a restore, plan a clone: regent init NAME HOST=ADDRESS --clone-of %[1]s\n"+
@@ -48,8 +61,16 @@ func (j *join) formerMember(ctx context.Context) string {
 	return ""
 }
 
-// quietArchive is a little more than the archive_timeout of a plan. A cluster that writes archives a segment within that time.
-const quietArchive = 70 * time.Second
+// quietArchive is a little more than the plan's archive_timeout. A cluster that writes archives a segment within that time. In a
+// disaster, nobody should wait for more than a quarter of an hour.
+func (j *join) quietArchive() time.Duration {
+	value := strings.NewReplacer(" ", "", "min", "m").Replace(j.Settings().PostgreSQL.Parameters.Get("archive_timeout"))
+	timeout, err := time.ParseDuration(value)
+	if err != nil {
+		timeout, _ = time.ParseDuration(value + "s") // without one, the default applies
+	}
+	return min(max(timeout, time.Minute), 15*time.Minute) + 10*time.Second
+}
 
 // growth describes a segment that follows the last one within quietArchive, or returns "". An older one needs no wait.
 func (j *join) growth(ctx context.Context, pgbackrest func(args ...string) (string, error)) (string, error) {
@@ -64,7 +85,7 @@ func (j *join) growth(ctx context.Context, pgbackrest func(args ...string) (stri
 	}
 	var left time.Duration
 	for _, f := range files {
-		left = max(left, min(time.Until(time.Unix(f.Time, 0)), 0)+quietArchive) // the repository's clock may be ahead
+		left = max(left, min(time.Until(time.Unix(f.Time, 0)), 0)+j.quietArchive()) // the repository's clock may be ahead
 	}
 	if left > 0 {
 		j.app.Printf("The last WAL was archived just now. Waiting %s, to see whether more follows.\n", left.Round(time.Second))

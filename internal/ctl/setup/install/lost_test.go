@@ -14,6 +14,7 @@ import (
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 func TestARestoreIsRefusedWhileAFormerMemberAnswers(t *testing.T) {
@@ -49,7 +50,7 @@ func TestARestoreWaitsOnlyForAnArchiveThatMayStillGrow(t *testing.T) {
 	}{
 		"lost long ago":        {age: time.Hour, next: never},
 		"lost just now":        {age: 20 * s, next: never, takes: 50 * s},
-		"a clock is ahead":     {age: -time.Hour, next: never, takes: quietArchive},
+		"a clock is ahead":     {age: -time.Hour, next: never, takes: 70 * s},
 		"it writes":            {age: 20 * s, next: 40 * s, takes: 40 * s, grows: true},
 		"the repository fails": {age: 20 * s, next: 10 * s, takes: 10 * s, fails: true},
 	} {
@@ -71,5 +72,15 @@ func TestARestoreWaitsOnlyForAnArchiveThatMayStillGrow(t *testing.T) {
 				t.Errorf("%s: %q and %v after %s", name, sign, err, time.Since(begun))
 			}
 		})
+	}
+}
+
+func TestTheWaitForTheArchiveFollowsThePlan(t *testing.T) {
+	for value, want := range map[string]time.Duration{"0": 70, "120": 130, "5min": 310, "2 min": 130, "1h": 910, "soon": 70} {
+		j := new(join)
+		j.Cluster.PostgreSQL.Parameters = spec.Values{{Name: "archive_timeout", Text: value}}
+		if got := j.quietArchive(); got != want*time.Second {
+			t.Errorf("%s: %s", value, got)
+		}
 	}
 }
