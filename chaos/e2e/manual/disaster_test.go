@@ -27,6 +27,22 @@ func TestBackupsAreMovedClonedAndRestored(t *testing.T) {
 	n.await("app", asApplication+"-c 'SELECT 1'")
 	n.expectAllRows()
 	n.refusesLogin("10.0.0.13", "shop", n.say("admin", "cat withdrawn"))
+	n.leaveADeadRepository()
+}
+
+// leaveADeadRepository follows the advice of a move whose former repository no longer answers.
+func (n *network) leaveADeadRepository() {
+	n.Helper()
+	const former = "/etc/pgbackrest/conf.d/shop.former.conf"
+	n.await("pg1", "regent backup --list | grep -E '\\| +3 \\|'")
+	n.exits(0, "echo 'pgbackrest: {io-timeout: 2}' >> shop/cluster.yml; "+applyShop) // a push gives up after eight of these
+	n.atOnce("ip route add unreachable " + addresses["backup"] + "; install -d -o postgres /srv/backup/new")
+	n.exits(1, "regent init shop --backups /srv/backup/new; "+applyShop, "empty "+former+" on all members")
+	n.atOnce(": > " + former)
+	n.say(n.leader("pg1"), `until psql -U postgres -Atc "SELECT count(*) FROM pg_ls_archive_statusdir() WHERE name ~ 'ready'" | grep -x 0; do
+test $SECONDS -lt 300; sleep 1; done`)
+	n.exits(0, applyShop, "The backups have moved.")
+	n.say("pg1", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify")
 }
 
 func (n *network) refusesLogin(host, user, password string) {
