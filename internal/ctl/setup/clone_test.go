@@ -21,7 +21,7 @@ func TestACloneHasTheOriginalsKeysOnlyToBeCreated(t *testing.T) {
 	creating.Restore, creating.Creates, creating.Clones, creating.Limits = true, true, true, map[string]string{"max_connections": "300"}
 	files, c := drill.rendered("pg1", creating), drill.member("pg1", creating)
 	expectIn(t, files["original.conf"], "[shop]", "bucket=bucket", "secret=the-key", theirs.BackupKey, "uri-style=host", "!repo2", "mode=off")
-	expectIn(t, files["drill.conf"], "[drill]", "/srv/drill", "!bucket", "!cipher")
+	expectIn(t, files["drill.conf"], "[drill]", "/srv/drill", "!bucket", "cipher-pass", "!"+theirs.BackupKey)
 	expectIn(t, files["patroni.yml"], `max_connections: "300"`, "stanza=drill archive-push", "!pg_cron", "!hostssl all all")
 	if to := c.Regent.Bootstrap.Restore.Target; !strings.HasPrefix(to, "2020-12-24 09:00:00") || c.Bootstrap.Users[0].Name != "app" {
 		t.Errorf("the target is %s, and the users are %v", to, c.Bootstrap.Users)

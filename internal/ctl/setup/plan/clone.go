@@ -45,6 +45,17 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())
 }
 
+// withDefaults encrypts a new clone's backups if the original's are, because they have the same data.
+func (o *original) withDefaults(options func(*spec.Cluster)) func(*spec.Cluster) {
+	return func(c *spec.Cluster) {
+		c.Backups.Encrypted = o.cluster.Backups.Encrypted
+		options(c)
+		if c.Backups.To == "" && o.cluster.Backups.Encrypted {
+			c.Backups.Encrypted = false
+		}
+	}
+}
+
 // checkApart refuses a clone that could be taken for the original, or write to its repository.
 func (o *original) checkApart(c spec.Cluster) error {
 	if c.CloneOf == nil {

@@ -110,6 +110,9 @@ func Prepare(r Request) (*Draft, error) {
 	if err != nil {
 		return nil, err
 	}
+	if original != nil && !dir.exists {
+		r.Options = original.withDefaults(r.Options)
+	}
 	described := out.Cluster.Hosts
 	secrets, turn, err := describe(dir, r, f, stored, out)
 	if err = cmp.Or(err, original.checkApart(out.Cluster)); err != nil {
