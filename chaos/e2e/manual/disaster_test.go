@@ -122,7 +122,8 @@ regent edit-config --force --quiet -p max_prepared_transactions=5; sleep 2; rege
 	rows, at, _ := strings.Cut(strings.TrimSpace(n.say(leader, "psql -U postgres -d shop -Atc 'SELECT max(id), now() FROM hello'")), "|")
 	n.awaitWrites()
 	n.archiveNow(leader)
-	n.exits(0, "regent init drill pg4=10.0.0.14 --clone-of shop --clients 10.0.0.20 --backups /srv/backup --to-time '"+at+"'\n"+
+	n.exits(0, "regent init drill pg4=10.0.0.14 --clone-of shop --clients 10.0.0.20 --backups /srv/backup --encrypt-backups=false "+
+		"--to-time '"+at+"'\n"+
 		"regent apply drill --yes; regent apply drill --check; ! grep -rF \"$(sed -n 's/^backup_key: //p' shop/secrets.yml)\" drill",
 		"The backup is restored.", "The cluster drill is as planned.")
 	n.expect("pg4", `psql -U postgres -d shop -Atc "SELECT 'rows', max(id) - `+rows+` IN (0, 1) FROM hello" -c 'DROP SUBSCRIPTION orders' \

@@ -11,8 +11,8 @@ func TestARepositoryThatTheBackupsHaveLeftIsNeitherRestoredNorUsedAgain(t *testi
 	n.exits(1, applyShop+"--dir back", "already has backups or WAL")
 
 	n.say("pg1", "psql -U postgres -c 'CREATE TABLE later AS SELECT 4711'")
-	n.refused("pg1", "regent restore --into /root/copy", "cannot write to /root/copy")
-	n.expect("pg1", `test ! -e /root/copy; regent restore --into /srv/a/copy --to-time "$(date -u '+%F %T.%6N+00')"
+	n.refused("pg1", "regent restore --into ~root/copy", "who cannot write to")
+	n.expect("pg1", `test ! -e ~root/copy; regent restore --into /srv/a/copy --to-time "$(date -u '+%F %T.%6N+00')"
 psql -h /srv/a/copy/run -p 5433 -U postgres -c 'TABLE later'`, "4711")
 
 	n.replaceAll()
