@@ -191,7 +191,7 @@ func TestAPatroniThatMissedARestoreNeverLeads(t *testing.T) {
 
 // tellsOfTheRestore checks the commands, the REST API and the web page while the restore method hangs.
 func (l *live) tellsOfTheRestore(other *sandbox.Node) {
-	const progress = "method tape: …% of …/s, … left"
+	const progress = "method tape: …% of …MB, " // whether a rate follows depends on how fast the method has copied
 	l.comesToSay("Stopped by `regent restore`…"+progress, "list")
 	l.comesToSay("stopped for regent restore…"+progress+"…--revert", "why")
 	if p, _ := own(l.member(l.Leader), "progress").(map[string]any); p["percent"] == nil {
