@@ -41,17 +41,16 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 	return cmp.Or(faults, r.checkLockout(clusters))
 }
 
-// checkOnlyWriter keeps two clusters from writing to one archive. Copies have one system identifier, so pgBackRest accepts both.
+// checkOnlyWriter keeps two clusters from writing to one archive.
 func (r *run) checkOnlyWriter(ctx context.Context, c *cluster) error {
-	has := func(is func(*host) bool) bool { return slices.ContainsFunc(c.members(), is) }
-	if has(func(h *host) bool { return h.Occupied }) && !has(func(h *host) bool { return h.Archives }) {
-		return fmt.Errorf("%s already has backups or WAL of a cluster %s: give `regent init` an empty place as --backups",
-			c.Cluster.Backups.To, c.Cluster.Stanza())
+	var all install.Use
+	for _, h := range c.members() {
+		all.Occupied, all.Archives = all.Occupied || h.Occupied, all.Archives || h.Archives
 	}
 	if r.Join.Restore && !c.exists() { // this computer may reach what the new hosts don't
-		return install.CheckLost(ctx, c.Cluster, r.optionsFor(c, c.members()[0]).Former)
+		return cmp.Or(all.Check(c.Cluster), install.CheckLost(ctx, c.Cluster, r.optionsFor(c, c.members()[0]).Former))
 	}
-	return nil
+	return all.Check(c.Cluster)
 }
 
 func (r *run) examine(ctx context.Context, c *cluster, h *host) error {

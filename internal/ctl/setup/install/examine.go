@@ -29,8 +29,8 @@ type Findings struct {
 	Trust bool
 	// Moves is set if the backups get another place, or have yet to give up the former.
 	Moves bool
-	// Archives is set if the member uses the plan's repository, and Occupied if it has found backups or WAL there that it doesn't share.
-	Archives, Occupied bool
+	// Use is what a member knows of the plan's repository.
+	Use
 	// Stopped is set if its unit doesn't run, and Expired if its certificate has ended.
 	Stopped, Expired bool
 	// Parameters are those of PostgreSQL that would change, and Roles those whose passwords would.
@@ -66,11 +66,9 @@ func Installed() (h spec.Host, clusterID string) {
 
 func (j *join) findings(ctx context.Context) Findings {
 	if j.before == nil {
-		return Findings{New: true, Changes: j.firstChanges()}
+		return Findings{New: true, Changes: j.firstChanges(), Use: j.use}
 	}
-	f := Findings{HasData: j.hasData(), Outdated: !j.before.Made.Equal(j.Made), Moves: j.isMoving()}
-	f.Archives = j.archivesThere() || j.hasData() && j.before.Cluster.Backups.To == j.Cluster.Backups.To
-	f.Occupied = j.hasData() && j.repository.filled && j.Cluster.Backups.Stanza == ""
+	f := Findings{HasData: j.hasData(), Outdated: !j.before.Made.Equal(j.Made), Moves: j.isMoving(), Use: j.use}
 	for _, s := range j.steps {
 		if s.written() != nil {
 			f.Changes = append(f.Changes, s.Path)

@@ -30,6 +30,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Options are those of the command.
@@ -61,6 +62,7 @@ type join struct {
 	steps  []step
 	// repository is what the checks have found in it. It is zero if they didn't look.
 	repository repository
+	use        Use
 	// original is that of a clone's original, if this run has to do with the clone's creation.
 	original repository
 	peers    peers
@@ -224,6 +226,9 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.plan(); err != nil {
 		return err
 	}
+	if err := j.checkUse(ctx); err != nil {
+		return err
+	}
 	if err := j.checkTrust(ctx); err != nil {
 		return err
 	}
@@ -355,5 +360,5 @@ func (j *join) hasData() bool {
 		return false
 	}
 	f := j.before.Facts
-	return hasEntries(f.DataDir) && !(f.Creates && exists(f.DataDir+".regent/unfinished.json"))
+	return hasEntries(f.DataDir) && !(f.Creates && pgmgr.Unfinished(f.DataDir+".regent"))
 }

@@ -147,6 +147,9 @@ func EndMove(ctx context.Context, label string) error {
 		case err != nil:
 			return err
 		case r.latest.Label >= label && (r.backups > 0 || j.Cluster.Backups.Stanza == ""):
+			if err := j.markMoved(ctx); err != nil {
+				return err
+			}
 			return errors.Join(nolink.Remove(formerFile(j.Cluster)), nolink.Remove(formerCA))
 		case time.Since(begun) > shareWait:
 			return fmt.Errorf("%s lacks the primary's backup. All members must have the same share mounted there", j.Cluster.Backups.To)

@@ -3,12 +3,10 @@ package install
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -17,12 +15,8 @@ import (
 
 func movedFile(c spec.Cluster) string { return c.Stanza() + ".moved" }
 
-// MarkMoved writes that file to the former repository, and removes it from the present one, to which a move may have gone back.
-func MarkMoved(ctx context.Context) error {
-	j, err := installedMember()
-	if err != nil {
-		return err
-	}
+// markMoved writes that file to the former repository, and removes it from the present one, to which a move may have gone back.
+func (j *join) markMoved(ctx context.Context) error {
 	if _, err := j.pgbackrest(ctx, "--repo=1", "repo-rm", movedFile(j.Cluster)); err != nil {
 		return err
 	}
@@ -30,7 +24,7 @@ func MarkMoved(ctx context.Context) error {
 		return nil
 	}
 	text := fmt.Sprintf("The backups have moved to %s at %s", j.Cluster.Backups.To, time.Now().UTC().Format(time.DateTime+"-07"))
-	_, err = run(ctx, j.host.postgres, "sh", "-c", `echo "$0" | pgbackrest "$@"`, text,
+	_, err := run(ctx, j.host.postgres, "sh", "-c", `echo "$0" | pgbackrest "$@"`, text,
 		"--stanza="+j.Cluster.Stanza(), "--io-timeout=10", "--repo=4", "--raw", "repo-put", movedFile(j.Cluster))
 	if err != nil {
 		return fmt.Errorf("note the move in the former repository: %w\nIf that is gone for good, empty %s on all members",
@@ -49,17 +43,4 @@ func (j *join) checkNotMoved(ctx context.Context, config string) error {
 	text, _ := j.pgbackrest(ctx, config, "--repo=1", "--raw", "repo-get", file) // it only adds to the message
 	return fmt.Errorf("%s lacks the latest writes of %s, because this plan is outdated. %.300s.\nUse the plan from after the move. "+
 		"To lose all writes since then, delete the file %s there", j.Cluster.Backups.To, j.Cluster.Stanza(), strings.TrimSpace(text), file)
-}
-
-// archivesThere reports whether a member with data writes to the plan's repository already, perhaps as the former one of a move.
-func (j *join) archivesThere() bool {
-	path := render.PgBackRestFile(j.Cluster.Name)
-	former, _ := nolink.Read(j.host.path(formerFile(j.Cluster))) // there usually is none
-	return j.hasData() && slices.ContainsFunc(j.steps, func(s step) bool {
-		if s.Path != path {
-			return false
-		}
-		planned := placeIn(asFormer(path, s.Text, j.Cluster))
-		return planned == placeIn(former) || planned == placeIn(asFormer(path, s.found, j.Cluster))
-	})
 }

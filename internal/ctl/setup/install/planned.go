@@ -84,6 +84,7 @@ func (j *join) changedParts(now map[string]string) (parts []string) {
 const (
 	partPasswords = "passwords"
 	partAuthority = "authority"
+	partBackups   = "backups"
 )
 
 // partsOf returns a digest for each part of a plan that the members must have in common. It leaves out what needs no join on the
@@ -120,10 +121,10 @@ func partsOf(b bundle.Bundle) map[string]string {
 		values[part] = append(values[part], v.Text)
 	}
 	add("consul", c.Consul)
-	add("backups", c.Backups.To, c.Backups.Endpoint, c.Backups.Region, c.Backups.Stanza)
-	add("backups", c.Backups.FullOn, c.Backups.VerifyIn, c.Backups.VerifyOn)
+	add(partBackups, c.Backups.To, c.Backups.Endpoint, c.Backups.Region, c.Backups.Stanza)
+	add(partBackups, c.Backups.FullOn, c.Backups.VerifyIn, c.Backups.VerifyOn)
 	if c.Backups.FastCompression {
-		add("backups", "fast")
+		add(partBackups, "fast")
 	}
 	if c.LimitMemberSlots != nil && !*c.LimitMemberSlots {
 		add("limit_member_slots", "false")

@@ -166,9 +166,7 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 	case BackUpMoved:
 		reply.Label, err = install.BackUpMoved(ctx)
 	case EndMove:
-		if err = install.MarkMoved(ctx); err == nil {
-			err = install.EndMove(ctx, r.Name)
-		}
+		err = install.EndMove(ctx, r.Name)
 	case Clients:
 		reply.Names, err = clients(ctx)
 	case ComparePasswords:
