@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"path"
@@ -23,19 +24,18 @@ func (j *join) checkLost(ctx context.Context) error {
 	if !j.Restore || j.hasData() || j.peers.created {
 		return nil
 	}
-	sign, err := j.formerMember(ctx), error(nil)
-	if sign == "" {
-		sign, err = j.growth(ctx, func(args ...string) (string, error) {
-			return j.pgbackrest(ctx, append(args, tree{root: trialDir}.include(), "--output=json")...)
-		})
+	if err := cmp.Or(j.askFormer(ctx), j.peers.unclear); err != nil {
+		return err
 	}
+	sign, err := j.growth(ctx, func(args ...string) (string, error) {
+		return j.pgbackrest(ctx, append(args, tree{root: trialDir}.include(), "--output=json")...)
+	})
 	return cmp.Or(j.notLost(sign), err)
 }
 
-// CheckLost fails if a member of the cluster answers at one of the addresses.
+// CheckLost fails if a member of the cluster may run at one of the addresses.
 func CheckLost(ctx context.Context, c spec.Cluster, former []string) error {
-	j := &join{Former: former, Cluster: c}
-	return j.notLost(j.formerMember(ctx))
+	return (&join{Former: former, Cluster: c}).askFormer(ctx)
 }
 
 // notLost returns nil without a sign.
@@ -48,17 +48,27 @@ func (j *join) notLost(sign string) error {
 		"To give the former hosts up, switch them off first", j.Cluster.Name, sign)
 }
 
-// formerMember describes one that answers with data, or returns "". askPeers has asked those that are still in the plan.
-func (j *join) formerMember(ctx context.Context) string {
+// askFormer fails if a former member answers with data, or may do so. askPeers has asked those that are still in the plan.
+func (j *join) askFormer(ctx context.Context) (unclear error) {
 	noted, _ := url.QueryUnescape(j.repository.latest.Annotation[render.MembersAnnotation]) // a backup may lack it
 	addresses := document.Without(slices.Concat(strings.Fields(noted), j.Former), j.restAddresses())
 	// Its certificate may be from another authority. Nothing secret is sent, and an answer can only cause a refusal.
 	for i, a := range askAll(ctx, &tls.Config{InsecureSkipVerify: true}, addresses) { //nolint:gosec // see above
-		if a.err == nil && a.Patroni.Scope == j.Cluster.Name && a.System != "" {
-			return "a member answers at " + addresses[i]
+		switch {
+		case a.err == nil && a.Patroni.Scope == j.Cluster.Name && a.System != "":
+			return j.notLost("a member answers at " + addresses[i])
+		case a.err != nil && a.connected:
+			unclear = a.unclear(addresses[i])
 		}
 	}
-	return ""
+	return unclear
+}
+
+// unclear is the refusal for a port that is open, and gives no status. An overloaded primary looks like that.
+func (a peerAnswer) unclear(address string) error {
+	return fmt.Errorf("a member with the cluster's data may still run at %s, which accepts connections and gives no status: %s\n"+
+		"Repeat the command. To give that host up, switch it off first. If the port now belongs to another service, block it for the restore",
+		address, session.Printable(a.err.Error()))
 }
 
 // quietArchive is a little more than the plan's archive_timeout. A cluster that writes archives a segment within that time. In a
@@ -74,6 +84,7 @@ func (j *join) quietArchive() time.Duration {
 
 // growth describes a segment that follows the last one within quietArchive, or returns "". An older one needs no wait.
 func (j *join) growth(ctx context.Context, pgbackrest func(args ...string) (string, error)) (string, error) {
+	const failed = "find out whether the archive still grows: %w"
 	last := j.repository.lastWAL
 	if last == "" {
 		return "", nil
@@ -83,27 +94,31 @@ func (j *join) growth(ctx context.Context, pgbackrest func(args ...string) (stri
 	if err == nil {
 		err = json.Unmarshal([]byte(listed), &files)
 	}
-	var left time.Duration
+	left := j.quietArchive() // a segment without a time may be new
 	for _, f := range files {
-		left = max(left, min(time.Until(time.Unix(f.Time, 0)), 0)+j.quietArchive()) // the repository's clock may be ahead
+		if f.Time != 0 {
+			left = min(time.Until(time.Unix(f.Time, 0)), 0) + j.quietArchive() // the repository's clock may be ahead
+		}
 	}
-	if left > 0 {
+	if err == nil && left > 0 {
 		j.app.Printf("The last WAL was archived just now. Waiting %s, to see whether more follows.\n", left.Round(time.Second))
 	}
-	for end := time.Now().Add(left); err == nil && time.Now().Before(end); {
+	for end := time.Now().Add(left); err == nil; err = session.Wait(ctx, 5*time.Second) {
 		var now repository
-		if err = session.Wait(ctx, 5*time.Second); err == nil {
-			listed, err = pgbackrest("info")
-		}
-		if err == nil {
+		over := !time.Now().Before(end)
+		if listed, err = pgbackrest("info"); err == nil {
 			now, err = parseInfo([]byte(listed))
 		}
-		if err == nil && now.lastWAL > last {
+		switch {
+		case err != nil:
+			return "", fmt.Errorf(failed, err)
+		case now.lastWAL == "": // pgBackRest reports a share that is away as an empty repository
+			return "", fmt.Errorf(failed, errors.New("it has become empty, perhaps because its share is away"))
+		case now.lastWAL != last:
 			return "its archive has just got the segment " + path.Base(now.lastWAL), nil
+		case over:
+			return "", nil
 		}
 	}
-	if err != nil {
-		return "", fmt.Errorf("find out whether the archive still grows: %w", err)
-	}
-	return "", nil
+	return "", fmt.Errorf(failed, err)
 }

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pgregent/regent/internal/config/restclient"
@@ -24,11 +26,15 @@ type peers struct {
 	// created is set if one of them has a database. version is the major version of one that runs, or 0.
 	created bool
 	version int
+	// unclear is set if one of them may run, and has not said whether it has data.
+	unclear error
 }
 
 type peerAnswer struct {
 	restclient.Answer
 	err error
+	// connected is set if the port has accepted the connection, so that err doesn't mean that nothing runs there.
+	connected bool
 }
 
 // askPeers refuses if another cluster runs at a member's address, because the bundle is then from the wrong directory.
@@ -50,6 +56,8 @@ func (j *join) askPeers(ctx context.Context) (found peers, err error) {
 				"All hosts need bundles from the same directory of `regent init`", h.At(j.Cluster.Ports.REST), h.Name)
 		case errors.As(a.err, new(*tls.CertificateVerificationError)):
 			return found, fmt.Errorf("the certificate of %s is not accepted: %w", h.Name, a.err)
+		case a.err != nil && a.connected:
+			found.unclear = a.unclear(h.At(j.Cluster.Ports.REST))
 		case a.err == nil:
 			found.answering, found.created = append(found.answering, h), found.created || a.System != ""
 			found.version = max(found.version, a.ServerVersion/10000)
@@ -67,7 +75,10 @@ func askAll(ctx context.Context, trust *tls.Config, addresses []string) []peerAn
 	var asking sync.WaitGroup
 	for i, address := range addresses {
 		asking.Go(func() {
+			var connected atomic.Bool // the handshake may outlast the request
+			ctx := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeStart: func() { connected.Store(true) }})
 			answers[i].Answer, answers[i].err = restclient.GetStatus(ctx, client, "https://"+address+"/patroni")
+			answers[i].connected = connected.Load()
 		})
 	}
 	asking.Wait()
