@@ -26,7 +26,8 @@ func (s *sidecar) names() (names []string) {
 	return names
 }
 
-// inherit takes over the pause of an earlier sidecar, whose watchdog may have ended too.
+// inherit takes over the pause of an earlier sidecar, whose watchdog may have ended too. It also puts back what that one's sweep
+// has changed, because the first reload would otherwise wait until there is a leader.
 func (s *sidecar) inherit(ctx context.Context) {
 	n, err := readNote(s.notePath)
 	if err != nil {
@@ -38,6 +39,9 @@ func (s *sidecar) inherit(ctx context.Context) {
 		if err := s.protectPause(ctx, n); err != nil {
 			s.Log.Warn("cannot start the watchdog for a pause of an earlier sidecar", "err", err)
 		}
+	}
+	if s.readLoginRetry(ctx) == sweepLoginRetry {
+		_, _ = s.console.run(ctx, "RELOAD") // point repeats it, and reports an error
 	}
 }
 
@@ -176,13 +180,23 @@ func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 // a failed one, and would wait that long before it connects to the new leader. If this fails, it does.
 func (s *sidecar) beginSweep(ctx context.Context) {
 	s.sweepUntil = mono.Now().Add(sweepFor)
+	if value := s.readLoginRetry(ctx); value != "" { // the reload has just read it from the file
+		s.loginRetry = value
+		_, _ = s.console.run(ctx, "SET server_login_retry = "+sweepLoginRetry)
+	}
+}
+
+const sweepLoginRetry = "'0.01'"
+
+// readLoginRetry returns server_login_retry in quotes, or "" if PgBouncer doesn't tell.
+func (s *sidecar) readLoginRetry(ctx context.Context) string {
 	settings, _ := s.console.run(ctx, "SHOW CONFIG")
 	for _, setting := range settings {
 		if setting["key"] == "server_login_retry" {
-			s.loginRetry = "'" + setting["value"] + "'" // the reload has just read it from the file
-			_, _ = s.console.run(ctx, "SET server_login_retry = '0.01'")
+			return "'" + setting["value"] + "'"
 		}
 	}
+	return ""
 }
 
 // stuck returns the databases that wait on connections from before the last reload. A former leader that could be reached has

@@ -11,7 +11,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -191,9 +190,24 @@ func TestThePoolConnectsToANewLeaderWithoutDelay(t *testing.T) {
 	next := connected("b")
 	s.sweepUntil = 1
 	b.must(s.reconcile(t.Context(), link.Situation{Leader: next}))
-	settings, err := s.console.run(t.Context(), "SHOW CONFIG")
-	if !slices.ContainsFunc(settings, func(row map[string]string) bool { return row["key"] == "server_login_retry" && row["value"] == "15" }) {
-		t.Errorf("the setting was not put back: %v", err)
+	if got := s.readLoginRetry(t.Context()); got != "'15'" {
+		t.Errorf("the setting was not put back: %s", got)
+	}
+}
+
+func TestTheNextSidecarUndoesASweepsSettingEvenWithoutALeader(t *testing.T) {
+	b := newBench(t)
+	sockets := b.pgbouncer("one")
+	for line, want := range map[string]string{"": "'15'", "server_login_retry = 3\n": "'3'"} {
+		b.configure(sockets, "", line)
+		dead := b.sidecar("app", sockets)
+		b.must(dead.reconcile(t.Context(), link.Situation{Leader: first}))
+		dead.beginSweep(t.Context())
+		during, next := dead.readLoginRetry(t.Context()), b.sidecar("app", sockets)
+		next.inherit(t.Context())
+		if got := next.readLoginRetry(t.Context()); during != sweepLoginRetry || got != want {
+			t.Errorf("the setting was %s, and is %s instead of %s", during, got, want)
+		}
 	}
 }
 
