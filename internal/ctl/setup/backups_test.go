@@ -113,3 +113,10 @@ func TestWrongOptionsForTheBackupsAreRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyApplyIsOfferedForAMoveOfTheBackups(t *testing.T) {
+	a := newAdmin(t)
+	a.init(three)
+	expectIn(t, a.init("shop --backups /srv/backup"), "regent apply", "regent join")
+	expectIn(t, a.init("shop --backups /srv/other"), "regent apply", "!regent join", "!Or copy")
+}

@@ -40,11 +40,13 @@ func report(a *session.App, dir string, r plan.Result) {
 		a.Printf("\nThis has changed no host's files. If %s have yet to get the plan, or you are not sure, run:\n\n  %s\n",
 			spec.Names(c.Hosts), apply)
 	}
-	if slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }) {
+	// `regent join` refuses to move the backups.
+	moves := r.Before != nil && r.Before.Backups.To != "" && r.Before.Backups.To != c.Backups.To
+	if !moves && slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }) {
 		a.Printf("\nOr copy these bundles to their hosts yourself, and join, one host after the other:\n\n")
 	}
 	for _, name := range r.Changed {
-		if h, isHost := c.Host(name); isHost {
+		if h, isHost := c.Host(name); isHost && !moves {
 			address := h.Address
 			if ip, err := netip.ParseAddr(address); err == nil && ip.Is6() {
 				address = "[" + address + "]"
