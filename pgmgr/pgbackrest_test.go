@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/events"
@@ -112,4 +113,47 @@ func TestAClusterIsRestoredToATimeByPgBackRest(t *testing.T) {
 		_, err := os.Stat(filepath.Join(b.repo, "archive/shop", "15-1", "00000002.history"))
 		return err
 	})
+}
+
+// The archive has the abandoned timeline's whole segment at the fork, and gets the new timeline's only when that is full.
+func TestAReplicaFromABackupReplaysNothingThatARestoreHasAbandoned(t *testing.T) {
+	testset.OnlyAll(t)
+	p, b := backedUp(t)
+	method := func(n *node) {
+		n.with(func(c *spec.Config) {
+			call := b.conf(n)
+			c.RecoveryConf = map[string]string{"restore_command": call + ` archive-get %f "%p"`}
+			c.Copies = []Method{{Name: "pgbackrest", Command: call + " --delta restore", NoParams: true, KeepData: true}, {Name: "basebackup"}}
+		})
+	}
+	method(p)
+	p.sql("CREATE TABLE diary (letter text); INSERT INTO diary VALUES ('a')")
+	p.sql("SELECT pg_create_restore_point('good')")
+	p.sql("INSERT INTO diary VALUES ('b')")
+	p.stop()
+	p.must("shelve", p.Shelve(p.ctx(), ""))
+	o := events.RestoreOptions{By: "name", Target: "good"}
+	o.OldData, _ = p.Shelf("")
+	_, err := p.RestoreBackup(p.ctx(), "new", o, &Gauge{})
+	p.must("restore", err)
+	p.startPrimary().eventually("archives its new history", func() error {
+		return wants(p.sql("SELECT last_archived_wal FROM pg_stat_archiver"), "00000002.history")
+	})
+	for _, fromBackup := range []bool{false, true} { // pg_basebackup has the segment archived
+		r := emptyNode(t, "r")
+		method(r)
+		r.must("clone", r.Clone(r.ctx(), p.upstream(), CloneOptions{}))
+		label, err := os.ReadFile(r.config().DataPath(spec.BackupLabel))
+		r.must("read the label", err)
+		if got := r.startReplica(p).sql(wholeDiary); got == "ab" {
+			t.Fatal("the replica has the abandoned commit")
+		}
+		r.awaitStreaming(p)
+		r.awaitReplayed(p)
+		if got := r.sql(wholeDiary); got != "a" || strings.Contains(string(label), "pgBackRest") != fromBackup {
+			t.Errorf("the replica has %q, from %s", got, label)
+		}
+		r.stop()
+		p.archiveSettles()
+	}
 }

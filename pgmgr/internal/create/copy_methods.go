@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
@@ -86,6 +87,9 @@ func (m *Manager) copyBy(ctx context.Context, cfg spec.Config, method spec.Metho
 
 // mustBeInHistory refuses a backup whose WAL the cluster has discarded, as by a point-in-time recovery. It could neither
 // start nor be rewound. If the upstream doesn't say, the start will show it.
+//
+// It also refuses one whose recovery would miss a fork. If the archive lacks the new timeline's first segment, PostgreSQL takes
+// the old timeline's. After a point-in-time recovery that one is there, and goes on with the discarded commits.
 func (m *Manager) mustBeInHistory(ctx context.Context, cfg spec.Config, control pgdata.Control, upstream events.Upstream) error {
 	if upstream.Name == "" || !disk.Exists(cfg.DataPath(spec.BackupLabel)) {
 		return nil
@@ -97,6 +101,16 @@ func (m *Manager) mustBeInHistory(ctx context.Context, cfg spec.Config, control 
 	if fork, ancestor := up.Lineage.ForkOf(control.CheckpointTL); !ancestor || fork <= control.CheckpointLSN {
 		return fmt.Errorf("the backup is at %s on timeline %d, which is not in the history of %s: make a new backup",
 			control.CheckpointLSN, control.CheckpointTL, upstream.Name)
+	}
+	h := archive.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: events.LSN(control.WALSegmentSize)}
+	lacks := func(name string) error { return m.Archive.MustLack(ctx, cfg, cfg.StandbyRestoreCommand(), name) }
+	for _, fork := range h.Lineage {
+		if name := h.Segment(fork.LSN); fork.LSN > control.CheckpointLSN && !errors.Is(lacks(name), archive.ErrPresent) {
+			if err := lacks(control.WALFile(fork.Timeline, fork.LSN)); err != nil {
+				return fmt.Errorf("the backup could replay discarded WAL (%w) until segment %s is archived: "+
+					"run SELECT pg_switch_wal() on the primary", err, name)
+			}
+		}
 	}
 	return nil
 }
