@@ -47,6 +47,8 @@ type RestoreOptions struct {
 	Timeline string `json:"timeline,omitempty"`
 	// Detach keeps the subscriptions of a bootstrapped copy from the original's slots.
 	Detach bool `json:"-"`
+	// Held is set if applications stay out of the result until the operator lets them in.
+	Held bool `json:"-"`
 	// Bytes and End are the size of the old data and the end of its WAL, by which progress is estimated; 0: not known.
 	Bytes int64 `json:"-"`
 	End   LSN   `json:"-"`

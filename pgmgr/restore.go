@@ -67,3 +67,6 @@ func (c Config) VerifyBackup(ctx context.Context, o SideRestore, g *Gauge, log *
 func (c Config) ReadCatalog(ctx context.Context, log *slog.Logger) (*Catalog, error) {
 	return restore.ReadCatalog(ctx, spec.Config(c), log)
 }
+
+// NearestExisting is the path itself, or its nearest parent that is there.
+func NearestExisting(path string) string { return restore.NearestExisting(path) }

@@ -148,7 +148,7 @@ func TestTheCheckOfARestoreAsksPgBackRest(t *testing.T) {
 		events.RestoreOptions{By: "time", Target: time.Now().Add(time.Hour).UTC().Format(events.TargetTimeLayout)}, true)
 	wantFinding(t, f.Notes, "will be restored",
 		"not checked")
-	if len(f.Problems) > 0 || len(f.Notes) != 2 || f.Bytes < 10<<20 || f.Bytes > retained.DataBytes(s.config())-5<<20 {
+	if len(f.Problems) > 0 || len(f.Notes) != 3 || f.Bytes < 10<<20 || f.Bytes > retained.DataBytes(s.config())-5<<20 {
 		t.Errorf("with %d bytes of data: %+v", retained.DataBytes(s.config()), f)
 	}
 	wantFinding(t, f.Notes, "the recovery will follow timeline 1")
@@ -200,7 +200,7 @@ func TestARestoreNamesTheSegmentThatIsMissingAtAFork(t *testing.T) {
 			cfg.Bootstrap = Method{Name: "cp", Command: "cp -a " + backup + "/. " + cfg.DataDir, NoParams: true}
 			cfg.RecoveryConf = map[string]string{"restore_command": "test %f != " + c.lacks + " && cp " + archive + "/%f %p"}
 		})
-		o := events.RestoreOptions{By: c.by, Target: "mark"}
+		o := events.RestoreOptions{By: c.by, Target: "mark", Held: true}
 		made, err := n.RestoreBackup(n.ctx(), "new", o, &Gauge{})
 		if said := made.Gap +
 			fmt.Sprint(err); (err != nil) != (c.by != "") || !strings.Contains(said, c.says) || c.says == "" && made.Gap != "" {

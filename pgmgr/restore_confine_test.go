@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -31,6 +32,9 @@ func TestOnEachVersionACopyReachesNoOtherServer(t *testing.T) {
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
 	server, err := restore.RestoreInto(p.ctx(), cfg, o, &Gauge{}, p.instance.Log)
 	p.must("restore", err)
+	if disk.Exists(server.SocketDir + "/restore.sh") {
+		t.Error("the restore_command has outlasted the recovery")
+	}
 	answers := func(sql, want string) {
 		t.Helper()
 		out, _ := exec.CommandContext(p.ctx(), server.BinDir+"/psql", "-X", "-h", server.SocketDir, "-p", fmt.Sprint(o.Port),
@@ -46,7 +50,11 @@ func TestOnEachVersionACopyReachesNoOtherServer(t *testing.T) {
 	if p.sql("SELECT count(*) FROM pg_settings WHERE name = 'restrict_nonsystem_relation_kind'") == "1" {
 		answers("DELETE FROM far", "is restricted")
 	}
-	answers("DROP SUBSCRIPTION feed", "") // production's slot is checked below
+	if p.sql("SELECT attnotnull FROM pg_attribute WHERE attrelid = 'pg_subscription'::regclass AND attname = 'subslotname'") == "t" {
+		answers("DROP SUBSCRIPTION feed", "could not connect to publisher") // before 12.4 it must keep a slot's name
+	} else {
+		answers("DROP SUBSCRIPTION feed", "DROP SUBSCRIPTION\n")
+	}
 	p.tool("pg_ctl", "stop", "-D", server.DataDir)
 
 	clone := emptyNode(t, "clone")

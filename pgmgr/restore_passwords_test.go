@@ -1,6 +1,8 @@
 package pgmgr
 
 import (
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -74,5 +76,34 @@ func TestARestoreAfterACrashKeepsTheNewerPasswords(t *testing.T) {
 				t.Errorf("the password is the expected one: %t; %s", got == want[target], made.Result)
 			}
 		})
+	}
+}
+
+func TestARestoreThatCannotReadThePresentPasswordsNeedsAHold(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	p.archiveAll(archive)
+	roles := p.sql("SELECT pg_relation_filepath('pg_authid')")
+	p.stop()
+	p.must("damage the roles", os.Remove(p.config().DataPath(roles)))
+	o, held := events.RestoreOptions{By: "name", Target: "archived"}, events.RestoreOptions{By: "name", Target: "archived", Held: true}
+	wantFinding(t, p.CheckRestore(p.ctx(), o, true).Problems, "the present ones can't be read", "--hold")
+	for _, o := range []events.RestoreOptions{{}, held} {
+		if f := p.CheckRestore(p.ctx(), o, true); len(f.Problems) > 0 {
+			t.Errorf("%+v: %q", o, f.Problems)
+		}
+	}
+	p.must("shelve", p.Shelve(p.ctx(), ""))
+	o.OldData, _ = p.Shelf("")
+	if _, err := p.RestoreBackup(p.ctx(), "new", o, &Gauge{}); err == nil || !strings.Contains(err.Error(), "--hold") {
+		t.Errorf("the restore has gone on: %v", err)
+	}
+	held.OldData = o.OldData
+	made, err := p.RestoreBackup(p.ctx(), "new", held, &Gauge{})
+	p.must("restore", err)
+	wantFinding(t, []string{made.Result}, "the present ones can't be read")
+	if left, _ := filepath.Glob(p.config().RunDir + "/restore*"); len(left) > 0 {
+		t.Errorf("the restore has left %q", left)
 	}
 }

@@ -1,6 +1,7 @@
 package pgmgr
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
@@ -15,6 +16,7 @@ import (
 // source is a primary with a backup. newHost returns an empty node that bootstraps from it, and writes to the same archive.
 type source struct {
 	*node
+	archive string
 	newHost func() *node
 }
 
@@ -23,7 +25,7 @@ func sources() map[string]func(t *testing.T) source {
 		"cp": func(t *testing.T) source {
 			p, archive, backup := archived(t)
 			p.restoresFrom(backup, archive)
-			return source{p, func() *node {
+			return source{p, archive, func() *node {
 				n := emptyNode(t, "n")
 				n.restoresFrom(backup, archive)
 				n.param("archive_mode", "on")
@@ -36,7 +38,7 @@ func sources() map[string]func(t *testing.T) source {
 			p.with(func(c *spec.Config) {
 				c.RecoveryConf = map[string]string{"restore_command": b.conf(p) + " archive-get %f %p"}
 			})
-			return source{p, func() *node {
+			return source{p, b.repo, func() *node {
 				n := emptyNode(t, "n")
 				n.with(func(c *spec.Config) {
 					c.Bootstrap = Method{Name: "source", Command: b.conf(n) + " restore", NoParams: true, KeepRecoveryConf: true}
@@ -116,6 +118,9 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	p.insert(1)
 	p.archiveSettles()
 	wantFinding(t, refusals(n), "has written timeline 1 to the stanza shop")
+	p.must("lose the share", os.Rename(p.archive, p.archive+".away"))
+	t.Cleanup(func() { _ = os.Rename(p.archive+".away", p.archive) })
+	wantFinding(t, refusals(n), "cannot tell whether another cluster writes")
 }
 
 func TestABootstrapStaysClosedAfterAGapUntilTheLossIsAccepted(t *testing.T) {
@@ -149,6 +154,10 @@ func TestARestoreRefusesASegmentThatACopyHasArchivedOnTheSameTimeline(t *testing
 	if f := p.CheckRestore(p.ctx(), events.RestoreOptions{}, true); len(f.Problems) > 0 {
 		t.Fatal(f.Problems)
 	}
+	p.must("close the archive", os.Chmod(archive, 0))
+	problems := p.CheckRestore(p.ctx(), events.RestoreOptions{}, true).Problems
+	p.must("open the archive", os.Chmod(archive, 0o700))
+	wantFinding(t, problems, "cannot tell whether a copy", "Permission denied")
 	foreign, err := os.ReadFile(p.config().WALPath(name))
 	p.must("read the segment", err)
 	foreign[100]++
@@ -158,5 +167,42 @@ func TestARestoreRefusesASegmentThatACopyHasArchivedOnTheSameTimeline(t *testing
 	t.Cleanup(func() { pgtest.KillIn(t, o.Dir+"/data") })
 	if _, err := restore.RestoreInto(p.ctx(), p.config(), o, &Gauge{}, p.instance.Log); err == nil || !strings.Contains(err.Error(), name) {
 		t.Errorf("a copy has followed it: %v", err)
+	}
+}
+
+func TestAForeignTimelineOutlastsAFailingArchiveAndAFailedSwitch(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.restoresFrom(backup, archive)
+	const function, segment = "ALTER FUNCTION pg_catalog.", "SELECT pg_walfile_name(pg_current_wal_insert_lsn())"
+	finds := func(when string, want events.Timeline, switches bool) {
+		t.Helper()
+		before := p.sql(segment)
+		if tl := p.ForeignTimeline(p.ctx()); tl != want || (p.sql(segment) != before) != switches {
+			t.Errorf("%s: timeline %d, and the WAL went from %s to %s", when, tl, before, p.sql(segment))
+		}
+	}
+	p.must("archive a history", os.WriteFile(archive+"/00000002.history", []byte("1\t0/3000000\tno recovery target specified\n"), 0o600))
+	p.sql(function + "pg_switch_wal RENAME TO away")
+	finds("while the switch fails", 2, false)
+	p.sql(function + "away RENAME TO pg_switch_wal")
+	finds("at the next check", 2, true)
+	p.must("close the archive", os.Chmod(archive, 0))
+	finds("while the archive fails", 2, false)
+	p.must("repair the archive", errors.Join(os.Chmod(archive, 0o700), os.Remove(archive+"/00000002.history")))
+	finds("without the file", 0, false)
+}
+
+func TestABootstrapWithItsOwnTargetDoesNotStartUnlessItsTimelineIsChecked(t *testing.T) {
+	testset.OnlyAll(t)
+	p, archive, backup := archived(t)
+	p.archiveAll(archive)
+	const beforeTheBackup = "1\t0/1000028\tafter LSN 0/1000000; left timeline 1 at 2026-01-01 00:00:00+00\n"
+	p.must("archive a history", os.WriteFile(archive+"/00000002.history", []byte(beforeTheBackup), 0o600))
+	n := emptyNode(t, "n")
+	n.restoresFrom(backup, archive)
+	n.with(func(c *spec.Config) { c.Bootstrap.RecoveryConf = map[string]string{"recovery_target_name": "archived"} })
+	if err := n.Bootstrap(n.ctx()); err == nil || !strings.Contains(err.Error(), "not in the history of timeline 2") {
+		t.Errorf("the choice was left to PostgreSQL: %v", err)
 	}
 }

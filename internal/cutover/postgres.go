@@ -82,7 +82,9 @@ func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has
 	case cutover.Upgrade:
 		found = s.CheckUpgrade(ctx, p.To.ID, p.Upgrade, primary)
 	case cutover.Restore:
-		found = s.CheckRestore(ctx, p.Restore, primary)
+		o := p.Restore
+		o.Held = p.Hold
+		found = s.CheckRestore(ctx, o, primary)
 	default:
 		found.Refuse("this release of Regent doesn't know %s", p.Kind)
 	}
@@ -140,7 +142,7 @@ func (s *server) Upgrade(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge)
 
 func (s *server) Restore(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge) (cutover.Made, error) {
 	o := c.Restore
-	o.Bytes, o.System = c.Bytes, c.From.System
+	o.Bytes, o.System, o.Held = c.Bytes, c.From.System, c.Hold
 	if old := c.Reports[c.Primary].Reached; old != nil {
 		o.End = old.End
 	}

@@ -33,7 +33,7 @@ func (m *Manager) MustLack(ctx context.Context, cfg spec.Config, command, name s
 }
 
 var (
-	saysAbsent = regexp.MustCompile(`(?i)no such file|not found|does not exist|unable to find \S+ in the archive`)
+	saysAbsent = regexp.MustCompile(`(?i)no such file|not found|does not exist|file is not available|unable to find \S+ in the archive`)
 	saysFailed = regexp.MustCompile(`(?i)error|fatal|fail|refused|denied|timed out|unreachable|unavailable|unable|cannot|can't|could not`)
 	// pgBackRest only warns of a repository that it cannot read, as long as another one answers.
 	skipsRepository = regexp.MustCompile(`WARN: repo\d+: `)

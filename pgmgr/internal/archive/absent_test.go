@@ -32,6 +32,7 @@ func TestAFailingArchiveIsNotAMissingFile(t *testing.T) {
 		{1, "WARN: repo2: [FileMissingError] unable to load info file\n" + strings.Repeat("HINT: check it\n", 4), false},
 		{1, "fetching 2.history\ncannot open /etc/credentials: No such file or directory", false},
 		{1, "ERROR: WAL file '2.history' not found in server 'a'\nERROR: Remote 'barman get-wal' command has failed!", true},
+		{1, "ERROR: The required file is not available: 2.history", true},
 		{-1, "", false},
 	} {
 		line := fmt.Sprintf(`[ -z "$OUT" ] || echo "$OUT"; [ %d -gt 0 ] || kill $$; exit %[1]d`, c.status)

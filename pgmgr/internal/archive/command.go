@@ -101,9 +101,9 @@ func expandWAL(command, name, path string) string {
 // plainPath matches what can stand in a command without quotes, as PostgreSQL's own %p can.
 var plainPath = regexp.MustCompile(`^[\w./+@:,=-]+$`)
 
-// ownRestoreCommand returns the command that reads the archive to which this cluster writes. The one under
+// OwnRestoreCommand returns the command that reads the archive to which this cluster writes. The one under
 // standby_cluster may read another.
-func ownRestoreCommand(c spec.Config) string {
+func OwnRestoreCommand(c spec.Config) string {
 	if c.Standby != nil {
 		return c.Standby.OwnRestoreCommand
 	}
@@ -112,7 +112,7 @@ func ownRestoreCommand(c spec.Config) string {
 
 // FetchArchived fetches a file from this cluster's archive. The caller removes it.
 func (m *Manager) FetchArchived(ctx context.Context, cfg spec.Config, name string) (path string, ok bool) {
-	return m.FetchWith(ctx, cfg, ownRestoreCommand(cfg), name)
+	return m.FetchWith(ctx, cfg, OwnRestoreCommand(cfg), name)
 }
 
 // FetchWith is FetchArchived with a given restore_command. A member without data runs it in the spool.

@@ -135,7 +135,7 @@ func (m *Manager) push(ctx context.Context, cfg spec.Config, path string, waitLi
 	case m.archivedAlready(ctx, cfg, path):
 		m.Log.Info("archive_command failed for a file that is already in the archive; it counts as archived", "file", name, "err", err)
 		return nil
-	case ownRestoreCommand(cfg) == "" && !endsAtTestedPath(command):
+	case OwnRestoreCommand(cfg) == "" && !endsAtTestedPath(command):
 		err = fmt.Errorf("%w; if the archive has this file already, set a restore_command, so that the agent can compare the two", err)
 	}
 	return fmt.Errorf("archive %s: %w", name, err)

@@ -107,7 +107,7 @@ func (s *survey) askArchive(has func(name string) bool, from events.LSN) {
 // The remote's archive is asked only if this cluster's own can't be. They are often the same.
 func (s *survey) archiveReader(ctx context.Context) func(name string) bool {
 	command, _ := s.archiveSetting(ctx, s.cfg, "archive_command") // if it is unknown, restore_command is still tried
-	restore := ownRestoreCommand(s.cfg)
+	restore := OwnRestoreCommand(s.cfg)
 	if !noOverwriteTest.MatchString(command) {
 		if restore = cmp.Or(restore, s.cfg.StandbyRestoreCommand()); restore == "" {
 			return nil

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"path"
 	"path/filepath"
@@ -52,18 +53,27 @@ func (w archivedWAL) archived(h archive.WALHistory, at events.LSN) time.Time {
 	return time.Unix(w[[24]byte([]byte(h.Segment(at)))], 0).UTC()
 }
 
-// listWAL lists the archives of some backups. A recovery searches all repositories.
-func (c *Catalog) listWAL(ctx context.Context, all []backup) (archivedWAL, error) {
-	wal, listed := archivedWAL{}, map[int]bool{}
-	for _, k := range all {
-		if listed[k.Database.Repo] {
-			continue
-		}
-		listed[k.Database.Repo] = true
-		for _, dir := range k.archives {
-			if err := c.line.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).list(ctx, dir, wal); err != nil {
-				return nil, fmt.Errorf("list %s: %w", dir, err)
+// archives yields each archive directory of some backups once, with the command for its repository. A recovery searches them all.
+func (b backRestLine) archives(all []backup) iter.Seq2[backRestLine, string] {
+	return func(yield func(backRestLine, string) bool) {
+		listed := map[int]bool{}
+		for _, k := range all {
+			for _, dir := range k.archives {
+				if !listed[k.Database.Repo] && !yield(b.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)), dir) {
+					return
+				}
 			}
+			listed[k.Database.Repo] = true
+		}
+	}
+}
+
+// listWAL lists the archives of some backups.
+func (b backRestLine) listWAL(ctx context.Context, all []backup) (archivedWAL, error) {
+	wal := archivedWAL{}
+	for repo, dir := range b.archives(all) {
+		if err := repo.list(ctx, dir, wal); err != nil {
+			return nil, fmt.Errorf("list %s: %w", dir, err)
 		}
 	}
 	return wal, nil

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,6 +54,7 @@ func (m *Manager) finishBootstrap(
 	if o.Detach {
 		cfg.AfterRecovery += ";" + detachSubscriptions
 	}
+	defer endRetrying(cfg)
 	if len(recovery) > 0 || disk.Exists(cfg.DataPath(spec.BackupLabel)) { // a setting would make any other data recover
 		if err := m.retry(ctx, cfg, recovery); err != nil {
 			return err
@@ -78,7 +80,7 @@ func (m *Manager) finishBootstrap(
 	return m.recordRestore(ctx, cfg, r.course.head, ownData{})
 }
 
-// settleAsAsked leaves the target and the timeline to the method, unless PostgreSQL would have to choose between two histories.
+// settleAsAsked leaves the target and the timeline to the method, once the archive is known to have one history for the backup.
 func (m *Manager) settleAsAsked(
 	ctx context.Context, cfg spec.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
 ) error {
@@ -87,16 +89,13 @@ func (m *Manager) settleAsAsked(
 		if err != nil {
 			return err
 		}
-		if _, err := m.courseFrom(ctx, cfg, plan, recovery, o, began, taken); errors.Is(err, errTwoHistories) {
+		_, err = m.courseFrom(ctx, cfg, plan, recovery, o, began, taken)
+		if err = cmp.Or(mustHaveRead(cfg), err); err != nil {
 			return withSettings(err)
 		}
 	}
 	err := m.Create.SettleOrPause(ctx, cfg, recovery)
-	why, unknown := unread(cfg)
-	if why != "" {
-		err = errors.New(why)
-	}
-	return errors.Join(err, unknown)
+	return cmp.Or(mustHaveRead(cfg), err)
 }
 
 func hasTarget(recovery map[string]string) bool {

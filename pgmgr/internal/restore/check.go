@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -62,14 +63,13 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 		}
 		CheckLocations(cfg, plan, &f)
 	}
-	if plan.own.Timeline != 0 {
-		f.Note("roles keep their present passwords; one that has been dropped since the target comes back without a password")
-	}
 	if err == nil {
+		old := plan.own.of(cmp.Or(plan.Backup.system, plan.own.control.SystemID))
+		m.checkPasswords(ctx, old, o, &f)
 		m.checkCourse(ctx, plan, o, &f)
 		ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 		defer cancel()
-		if err := plan.own.mustBeOwnWAL(func(name string) (string, bool) { return m.Archive.FetchArchived(ctx, cfg, name) }); err != nil {
+		if err := old.mustBeOwnWAL(func(name string) ([]byte, error) { return m.readArchived(ctx, name) }); err != nil {
 			f.Refuse("%v", err)
 		}
 	}
@@ -133,7 +133,7 @@ func CheckRoom(c spec.Config, plan RestorePlan, f *events.Findings, restores boo
 	for _, place := range append([]string{c.Home()}, plan.Locations...) {
 		var it unix.Stat_t
 		var st unix.Statfs_t
-		if place = nearestExisting(place); unix.Stat(place, &it) == nil && unix.Statfs(place, &st) == nil && !seen[it.Dev] {
+		if place = NearestExisting(place); unix.Stat(place, &it) == nil && unix.Statfs(place, &st) == nil && !seen[it.Dev] {
 			seen[it.Dev] = true
 			free, used = free+int64(st.Bavail)*st.Bsize, used+int64(st.Blocks-st.Bfree)*st.Bsize
 		}
@@ -166,14 +166,14 @@ func CheckLocations(c spec.Config, plan RestorePlan, f *events.Findings) {
 		case len(there) > 0:
 			f.Refuse("the backup has a tablespace in %s, where %s is in the way and isn't part of the current data: move it elsewhere",
 				dir, filepath.Base(there[0]))
-		case unix.Access(nearestExisting(dir), unix.W_OK) != nil:
+		case unix.Access(NearestExisting(dir), unix.W_OK) != nil:
 			f.Refuse("the backup has a tablespace in %s: create that directory, and give it to the agent's user", dir)
 		}
 	}
 }
 
-// nearestExisting is the path itself, or its nearest parent that is there.
-func nearestExisting(path string) string {
+// NearestExisting is the path itself, or its nearest parent that is there.
+func NearestExisting(path string) string {
 	for {
 		if _, err := os.Lstat(path); !errors.Is(err, os.ErrNotExist) || path == filepath.Dir(path) {
 			return path

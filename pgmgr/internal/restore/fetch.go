@@ -3,6 +3,7 @@ package restore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,6 +24,10 @@ import (
 const retrySeconds = 60
 
 func unreadFile(c spec.Config) string { return filepath.Join(c.RunDir, "restore.unread") }
+func scriptFile(c spec.Config) string { return filepath.Join(c.RunDir, "restore.sh") }
+
+// endRetrying removes the files of a retrying command, which may have a password. The next restore replaces what stays.
+func endRetrying(c spec.Config) { _, _ = os.Remove(scriptFile(c)), os.Remove(unreadFile(c)) }
 
 // archiveGet matches a plain call of pgBackRest, which exits with 1 only for a file that the archive lacks.
 var archiveGet = regexp.MustCompile(`^\S*pgbackrest [^|;&\n]*archive-get [^|;&\n]*$`)
@@ -64,7 +69,7 @@ func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string,
 // byFile returns a short restore_command that runs a long one. PostgreSQL 12 cuts it at 1,024 bytes. PostgreSQL's names and paths
 // are plain, so sed can fill them in.
 func byFile(cfg spec.Config, command string) (string, error) {
-	file := filepath.Join(cfg.RunDir, "restore.sh")
+	file := scriptFile(cfg)
 	script := strings.NewReplacer("%%", "%", "%f", "@wal-f@", "%p", "@wal-p@", "%r", "@wal-r@").Replace(command)
 	return `script=$(sed 's|@wal-f@|%f|g; s|@wal-p@|%p|g; s|@wal-r@|%r|g' ` + strings.ReplaceAll(shellquote.Join(file), "%", "%%") +
 		`) || exit 126; eval "$script"`, disk.WritePrivate(file, []byte(script))
@@ -87,4 +92,13 @@ func unread(c spec.Config) (string, error) {
 	}
 	why := fmt.Sprintf("the archive has failed for %d s to deliver %s", retrySeconds, strings.TrimSpace(string(name)))
 	return why, os.Remove(unreadFile(c))
+}
+
+// mustHaveRead is unread as an error.
+func mustHaveRead(c spec.Config) error {
+	why, err := unread(c)
+	if why != "" {
+		return errors.New(why)
+	}
+	return err
 }

@@ -25,8 +25,8 @@ type Manager struct {
 	Retained *retained.Manager
 	Upgrade  *upgrade.Manager
 
-	// foreign is the last result of ForeignTimeline other than 0.
-	foreign atomic.Uint32
+	// foreign is the last result of ForeignTimeline, and outlasted the last one after which the primary has switched its WAL.
+	foreign, outlasted atomic.Uint32
 }
 
 // New returns a Manager with all the parts below it. Each gets the instance, and the parts that it calls.

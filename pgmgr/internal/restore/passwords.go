@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -33,6 +34,29 @@ func configuredPasswords(cfg spec.Config) string {
 	}
 	// The context of an error would show the password in the log.
 	return "SET LOCAL log_error_verbosity = terse; DO " + pgconf.QuoteLiteral("BEGIN "+block.String()+" END")
+}
+
+// checkPasswords reads the present passwords, as the restore will.
+func (m *Manager) checkPasswords(ctx context.Context, old ownData, o events.RestoreOptions, f *events.Findings) {
+	if o.By == "" { // the archive has them
+		return
+	}
+	switch _, err := m.presentPasswords(ctx, old); {
+	case err == nil:
+		f.Note("roles keep their present passwords; one that has been dropped since the target comes back without a password")
+	case o.Held:
+		f.Note("%v; change the withdrawn ones before --open", passwordsGoBack(err))
+	default:
+		f.Refuse("%v", refusePasswords(err))
+	}
+}
+
+func passwordsGoBack(cause error) error {
+	return fmt.Errorf("roles get the passwords that they had at the target, because the present ones can't be read (%.300v)", cause)
+}
+
+func refusePasswords(cause error) error {
+	return fmt.Errorf("%w: choose another --member, or give --hold, and change the withdrawn passwords before --open", passwordsGoBack(cause))
 }
 
 // presentPasswords returns SQL that gives each role the password that it has in the old data, with its expiry. A role that cannot

@@ -47,7 +47,7 @@ func (c *Catalog) Reach(ctx context.Context, unusable []string, before Reach) (R
 		return r, nil
 	}
 	var err error
-	if s.wal, err = c.listWAL(ctx, all); err != nil {
+	if s.wal, err = c.line.listWAL(ctx, all); err != nil {
 		return Reach{}, err
 	}
 	h, failed := c.line.chronology(ctx, all, c.own)

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -46,12 +45,9 @@ func (c *Catalog) grown(ctx context.Context, s surveyor, before Reach) (Reach, b
 		time.Since(time.Unix(whole, 0)).Abs() > trustFor {
 		return Reach{}, false
 	}
-	wal, listed := archivedWAL{}, map[int]bool{}
-	for _, k := range s.all {
-		if !listed[k.Database.Repo] && !c.line.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).listFrom(ctx, k.archives, last, wal) {
-			return Reach{}, false
-		}
-		listed[k.Database.Repo] = true
+	wal := archivedWAL{}
+	if !c.line.listFrom(ctx, s.all, last, wal) {
+		return Reach{}, false
 	}
 	runs := wal.runs(h)
 	if len(runs) == 0 || runs[len(runs)-1].first > from || runs[len(runs)-1].last < from {
@@ -68,15 +64,15 @@ func (c *Catalog) grown(ctx context.Context, s surveyor, before Reach) (Reach, b
 
 // listFrom lists a segment's directory, and the later ones. It returns false on an error, or if there is a later timeline.
 // pgBackRest names a directory by the first 16 digits of its segments.
-func (b backRestLine) listFrom(ctx context.Context, archives []string, segment string, into archivedWAL) bool {
-	for _, dir := range archives {
-		out, err := b.ask(ctx, "repo-ls", dir)
+func (b backRestLine) listFrom(ctx context.Context, all []backup, segment string, into archivedWAL) bool {
+	for repo, dir := range b.archives(all) {
+		out, err := repo.ask(ctx, "repo-ls", dir)
 		names := slices.DeleteFunc(strings.Fields(string(out)), func(name string) bool { return name < segment[:16] })
 		if err != nil || len(names) > mostNewDirectories {
 			return false
 		}
 		for _, name := range names {
-			if !strings.HasPrefix(name, segment[:8]) || b.list(ctx, dir+"/"+name, into) != nil {
+			if !strings.HasPrefix(name, segment[:8]) || repo.list(ctx, dir+"/"+name, into) != nil {
 				return false
 			}
 		}

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -285,9 +284,9 @@ func (b backRestLine) course(
 // chronology is for the backups of one cluster. failed is set when a history file can't be read. archive-get can't fetch
 // those, because it needs the cluster's data directory.
 func (b backRestLine) chronology(ctx context.Context, all []backup, own ownData) (_ chronology, failed *error) {
-	h, archives := chronology{own: own.of(all[0].system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}, map[int][]string{}
+	h := chronology{own: own.of(all[0].system), oldest: time.Unix(all[0].Timestamp.Stop, 0)}
 	for _, k := range all {
-		h.backups, archives[k.Database.Repo] = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)}), k.archives
+		h.backups = append(h.backups, sighting{k.timeline(), time.Unix(k.Timestamp.Stop, 0)})
 	}
 	failed = new(error)
 	h.begun, *failed = b.begun(ctx, all)
@@ -296,15 +295,13 @@ func (b backRestLine) chronology(ctx context.Context, all []backup, own ownData)
 			return nil, false
 		}
 		var errs error
-		for _, repo := range slices.Sorted(maps.Keys(archives)) {
-			for _, dir := range archives[repo] {
-				out, err := b.with("repo", "--repo="+strconv.Itoa(repo)).ask(ctx, "repo-get", dir+"/"+pgdata.HistoryFile(tl))
-				l, unread := pgdata.ParseHistory(string(out))
-				if err == nil && unread == nil {
-					return l, true
-				}
-				errs = errors.Join(errs, cmp.Or(err, unread))
+		for repo, dir := range b.archives(all) {
+			out, err := repo.ask(ctx, "repo-get", dir+"/"+pgdata.HistoryFile(tl))
+			l, unread := pgdata.ParseHistory(string(out))
+			if err == nil && unread == nil {
+				return l, true
 			}
+			errs = errors.Join(errs, cmp.Or(err, unread))
 		}
 		*failed = fmt.Errorf("read %s: %w", pgdata.HistoryFile(tl), errs)
 		return nil, false

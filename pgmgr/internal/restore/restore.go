@@ -120,12 +120,15 @@ func (m *Manager) RestoreBackup(
 	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
 		return made, err
 	}
+	defer endRetrying(cfg)
 	if err := m.retry(ctx, cfg, recovery); err != nil {
 		return made, err
 	}
 	var unknown error
 	old := plan.own.of(m.KnownControl().SystemID)
-	cfg.AfterRecovery, unknown = m.presentPasswords(ctx, old)
+	if cfg.AfterRecovery, unknown = m.presentPasswords(ctx, old); unknown != nil && o.By != "" && !o.Held {
+		return made, refusePasswords(unknown)
+	}
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
 		return made, err
@@ -133,7 +136,7 @@ func (m *Manager) RestoreBackup(
 	switch {
 	case o.By == "" && r.gap == "":
 	case unknown != nil:
-		r.warn(fmt.Sprintf("roles have the passwords that they had at the target, because the present ones can't be read: %.300v", unknown))
+		r.warn(passwordsGoBack(unknown).Error())
 	case old.control.State != pgdata.StateShutDown:
 		r.warn("a password that was changed after both the target and " + LogTime(old.checkpointed) + " has gone back, " +
 			"because this member was not shut down as a primary")

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -70,26 +69,20 @@ func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]
 
 // begun returns when each history file in the archives of some backups was archived.
 func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timeline]time.Time, error) {
-	begun, listed, found := map[events.Timeline]time.Time{}, map[int]bool{}, false
-	for _, k := range all {
-		if listed[k.Database.Repo] {
-			continue
+	begun, found := map[events.Timeline]time.Time{}, false
+	for repo, dir := range b.archives(all) {
+		var files map[string]struct{ Time int64 }
+		out, err := repo.ask(ctx, "repo-ls", "--output=json", dir)
+		if err == nil {
+			err = json.Unmarshal(out, &files)
 		}
-		listed[k.Database.Repo] = true
-		for _, dir := range k.archives {
-			var files map[string]struct{ Time int64 }
-			out, err := b.with("repo", "--repo="+strconv.Itoa(k.Database.Repo)).ask(ctx, "repo-ls", "--output=json", dir)
-			if err == nil {
-				err = json.Unmarshal(out, &files)
-			}
-			if err != nil {
-				return nil, err
-			}
-			for name, file := range files {
-				found = found || name != "."
-				if pgdata.IsHistory(name) {
-					begun[pgdata.ParseTimelineHex(name[:8])] = time.Unix(file.Time, 0)
-				}
+		if err != nil {
+			return nil, err
+		}
+		for name, file := range files {
+			found = found || name != "."
+			if pgdata.IsHistory(name) {
+				begun[pgdata.ParseTimelineHex(name[:8])] = time.Unix(file.Time, 0)
 			}
 		}
 	}
@@ -101,7 +94,7 @@ func (b backRestLine) begun(ctx context.Context, all []backup) (map[events.Timel
 
 // rival lists the whole archive.
 func (b backRestLine) rival(ctx context.Context, all []backup, c course) (rival, error) {
-	wal, err := (&Catalog{line: b}).listWAL(ctx, all)
+	wal, err := b.listWAL(ctx, all)
 	if err == nil && len(wal) == 0 { // as when a share is away
 		err = fmt.Errorf("the archive of backup %s is empty", all[0].Label)
 	}
@@ -148,32 +141,57 @@ func probeRival(c course, control pgdata.Control, has func(segment string) bool)
 	return rival{}
 }
 
-// ForeignTimeline returns the timeline after the running primary's if the archive has it, and otherwise 0. When it first finds one,
-// it has the primary archive a whole segment, so that a restore sees both histories go on even if the cluster is idle.
+// readArchived returns a file of the cluster's archive, or nil if the archive says that it has none.
+func (m *Manager) readArchived(ctx context.Context, name string) ([]byte, error) {
+	cfg := m.Config()
+	if err := m.Archive.MustLack(ctx, cfg, archive.OwnRestoreCommand(cfg), name); !errors.Is(err, archive.ErrPresent) {
+		return nil, err
+	}
+	path, delivered := m.Archive.FetchArchived(ctx, cfg, name)
+	defer func() { _ = os.Remove(path) }()
+	if !delivered {
+		return nil, fmt.Errorf("ask the archive for %s: restore_command has failed", name)
+	}
+	return os.ReadFile(path)
+}
+
+// ForeignTimeline returns the timeline after the running primary's if the archive has it, and otherwise 0. Without an answer, the
+// last result stands. When it finds one, it has the primary archive a whole segment, so that a restore sees both histories go on
+// even if the cluster is idle.
 func (m *Manager) ForeignTimeline(ctx context.Context) events.Timeline {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
-	cfg := m.Config()
-	wal, _ := m.AskIn(ctx, cfg.AgentDatabase(), "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()) "+
-		"WHERE NOT pg_catalog.pg_is_in_recovery() AND pg_catalog.current_setting('archive_mode') <> 'off'") // the next check asks again
-	if len(wal) == 0 {
-		return 0
+	db := m.Config().AgentDatabase()
+	wal, err := m.AskIn(ctx, db, "SELECT pg_catalog.pg_walfile_name(pg_catalog.pg_current_wal_lsn()) "+
+		"WHERE NOT pg_catalog.pg_is_in_recovery() AND pg_catalog.current_setting('archive_mode') <> 'off'")
+	if err != nil {
+		return events.Timeline(m.foreign.Load())
 	}
-	next := pgdata.ParseTimelineHex(wal[0][:8]) + 1
-	if l, there := takeHistory(m.Archive.FetchArchived(ctx, cfg, pgdata.HistoryFile(next))); !there || len(l) == 0 {
-		return 0
-	}
-	if m.foreign.Swap(uint32(next)) != uint32(next) {
-		for range 2 { // the first segment may have the fork
-			_, _ = m.AskIn(ctx, cfg.AgentDatabase(), "SELECT pg_catalog.pg_switch_wal() FROM pg_catalog.pg_create_restore_point('shared archive')")
+	var next events.Timeline
+	if len(wal) > 0 {
+		next = pgdata.ParseTimelineHex(wal[0][:8]) + 1
+		history, err := m.readArchived(ctx, pgdata.HistoryFile(next))
+		if l, _ := pgdata.ParseHistory(string(history)); len(l) == 0 && (err == nil || m.foreign.Load() != uint32(next)) {
+			next = 0
 		}
 	}
+	m.foreign.Store(uint32(next))
+	if next == 0 || m.outlasted.Load() == uint32(next) {
+		return next
+	}
+	for range 2 { // the first segment may have the fork
+		if _, err := m.AskIn(ctx, db, "SELECT pg_catalog.pg_switch_wal() FROM pg_catalog.pg_create_restore_point('shared archive')"); err != nil {
+			m.Log.Warn("cannot switch the WAL after another server's timeline; the next check tries again", "err", err)
+			return next
+		}
+	}
+	m.outlasted.Store(uint32(next))
 	return next
 }
 
-// mustBeOwnWAL fails if the archive has another server's segment in place of the one that the member tries to archive. A copy that
-// is started without a recovery stays on the cluster's timeline, and a restore would follow it. fetch reads from the archive.
-func (d ownData) mustBeOwnWAL(fetch func(name string) (path string, ok bool)) error {
+// mustBeOwnWAL fails if the archive has another server's segment in place of the one that the member tries to archive, or does
+// not say. A copy that is started without a recovery stays on the cluster's timeline, and a restore would follow it.
+func (d ownData) mustBeOwnWAL(readArchived func(name string) ([]byte, error)) error {
 	if d.dir == "" {
 		return nil
 	}
@@ -185,9 +203,11 @@ func (d ownData) mustBeOwnWAL(fetch func(name string) (path string, ok bool)) er
 			continue
 		}
 		ours, _ := os.ReadFile(data.WALPath(name)) // it may just have been archived
-		path, _ := fetch(name)
-		theirs, _ := os.ReadFile(path) // it usually is not there
-		_ = os.Remove(path)
+		theirs, err := readArchived(name)
+		if err != nil {
+			return fmt.Errorf("cannot tell whether a copy of the cluster has written to the archive: %w. Repair the archive, "+
+				"or make restore_command exit with 1 and print no error if a file is missing", err)
+		}
 		if len(ours) > 0 && len(ours) == len(theirs) && !bytes.Equal(ours, theirs) {
 			return fmt.Errorf("the archive's segment %s is not this member's, but from a copy of the cluster: stop that, "+
 				"and move this and the later segments of that timeline out of the archive", name)

@@ -137,7 +137,7 @@ func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logge
 
 // Claim creates the copy's directories. Of two restores into the same directory, only one succeeds.
 func (s *sideCopy) Claim() error {
-	for dir := s.options.Dir; dir != nearestExisting(dir); dir = filepath.Dir(dir) {
+	for dir := s.options.Dir; dir != NearestExisting(dir); dir = filepath.Dir(dir) {
 		s.created = slices.Insert(s.created, 0, dir)
 	}
 	if err := os.MkdirAll(s.options.Dir, 0o700); err != nil {
@@ -168,7 +168,7 @@ func (s *sideCopy) Restore(ctx context.Context, g *instance.Gauge) (SideServer, 
 
 // resolved is the path without links, as far as it exists.
 func resolved(path string) string {
-	there := nearestExisting(filepath.Clean(path))
+	there := NearestExisting(filepath.Clean(path))
 	return filepath.Join(disk.RealPath(there), strings.TrimPrefix(filepath.Clean(path), there))
 }
 
@@ -253,13 +253,17 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, err
 	}
+	defer endRetrying(cfg)
 	command, err := m.retrying(ctx, cfg, create.RestoreCommand(production.Config(), version, left), env...)
 	if err != nil {
 		return r, err
 	}
 	plan.unfiltered, cfg.AfterRecovery = command, detachSubscriptions+", subconninfo = 'host=/dev/null'" // it may be restarted
-	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) (string, bool) {
-		return m.Archive.FetchWith(ctx, cfg, command, name)
+	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) ([]byte, error) {
+		path, _ := m.Archive.FetchWith(ctx, cfg, command, name) // the command retries, and notes a failure
+		defer func() { _ = os.Remove(path) }()
+		segment, err := disk.ReadIfThere(path)
+		return segment, errors.Join(err, mustHaveRead(cfg))
 	})
 	if err != nil {
 		return r, err

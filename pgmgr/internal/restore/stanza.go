@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -72,13 +73,16 @@ func (m *Manager) checkOnlyWriter(ctx context.Context, b backRestLine, f *events
 	own := m.ReadOwn(ctx, events.RestoreOptions{})
 	lineage, _ := own.lineage(own.Timeline) // the first timeline has none
 	s, err := b.info(ctx)
+	if err = cmp.Or(err, backrest.Stanza(s).Unreadable()); err == nil && (len(s.DB) == 0 || own.Timeline == 0) { // as when a share is away
+		err = fmt.Errorf("the stanza or this member's control file can't be read: %.500s", s.complaints())
+	}
 	all := slices.DeleteFunc(s.backups(), func(k backup) bool { return k.system != own.control.SystemID })
 	var other rival
-	if len(all) > 0 {
+	if err == nil && len(all) > 0 {
 		other, err = b.rival(ctx, all, course{timeline: own.Timeline, lineage: lineage})
 	}
 	if err != nil {
-		f.Note("it is not known whether another cluster writes to the archive: %v", err)
+		f.Refuse("cannot tell whether another cluster writes to the archive: %v. Make `pgbackrest info` and `pgbackrest repo-ls` work", err)
 	} else if time.Since(other.last) < time.Hour {
 		f.Refuse("another server has written timeline %d to the stanza %s until %s, and the upgrade would lock it out. If this cluster "+
 			"is a copy, give it its own stanza. Otherwise stop that server, and wait for an hour", other.timeline, s.Name, LogTime(other.last))
