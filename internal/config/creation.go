@@ -57,14 +57,22 @@ func decodeCreation(root *yamltree.Node, wrong func(key, message, hint string)) 
 		return c
 	}
 	c.Restore.By = "time"
+	if at, ok := ParseRestoreTime(to); ok {
+		c.Restore.Target = at.UTC().Format(events.TargetTimeLayout)
+	} else {
+		wrong("restore_to", "is neither `latest` nor a time with its offset", `write it like "2026-12-24 10:00:00+01"`)
+	}
+	return c
+}
+
+// ParseRestoreTime reads a time as regent.bootstrap.restore_to takes it.
+func ParseRestoreTime(text string) (at time.Time, ok bool) {
 	for _, day := range []string{"2006-01-02 ", "2006-01-02T"} {
 		for _, offset := range []string{"Z07", "Z07:00", "Z0700"} {
-			if at, err := time.Parse(day+time.TimeOnly+offset, to); err == nil {
-				c.Restore.Target = at.UTC().Format(events.TargetTimeLayout)
-				return c
+			if at, err := time.Parse(day+time.TimeOnly+offset, text); err == nil {
+				return at, true
 			}
 		}
 	}
-	wrong("restore_to", "is neither `latest` nor a time with its offset", `write it like "2026-12-24 10:00:00+01"`)
-	return c
+	return at, false
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -27,6 +28,12 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 	}
 	if c.CloneOf == nil {
 		return nil, nil
+	}
+	if to := c.CloneOf.ToTime; to != "" {
+		if at, ok := config.ParseRestoreTime(to); !ok || at.After(r.Now) {
+			return nil, fmt.Errorf("clone_of.to_time %q in %s is not a past time with its offset, like 2026-12-24 10:00:00+01",
+				to, dir.file(clusterFile))
+		}
 	}
 	if r.StandbyOf != "" || c.StandbyOf != nil {
 		return nil, errors.New("a cluster is either a clone or a standby cluster")

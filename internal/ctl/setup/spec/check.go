@@ -22,8 +22,6 @@ var (
 	locale    = regexp.MustCompile(`^(C|POSIX|[A-Za-z_]+\.(?i:utf-?8)(@[a-z]+)?)$`)
 	bucket    = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
 
-	withOffset = regexp.MustCompile(`^\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d(:?\d\d)?)$`)
-
 	login       = regexp.MustCompile(`^\w[\w.@-]*$`)
 	destination = regexp.MustCompile(`^((\w[\w.@-]*@)?(\w[\w.-]*|[[:xdigit:]]*:[[:xdigit:]]*:[[:xdigit:]:.]*)|` +
 		`ssh://(\w[\w.-]*@)?(\w[\w.-]*|\[[[:xdigit:]:.]+\])(:\d+)?)$`)
@@ -50,9 +48,6 @@ func (c Cluster) Check() error {
 	}
 	if c.Backups.Stanza != "" {
 		errs = append(errs, CheckName("the stanza", c.Backups.Stanza))
-	}
-	if from := c.CloneOf; from != nil && from.ToTime != "" && !withOffset.MatchString(from.ToTime) {
-		errs = append(errs, fmt.Errorf("clone_of.to_time %q is not a time with its offset, like 2026-12-24 10:00:00+01", from.ToTime))
 	}
 	if c.ID == "" {
 		errs = append(errs, errors.New("the cluster's id is missing"))
