@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 )
@@ -254,7 +256,7 @@ func TestServersKeepTheirVotesAtNewAddresses(t *testing.T) {
 	}
 }
 
-func TestACopyDoesNotTakeTheAddressOfARunningServer(t *testing.T) {
+func TestACopyDoesNotTakeTheVoteOfAServer(t *testing.T) {
 	slow(t)
 	c := newCluster(t, 3).startAll()
 	i := c.follower(c.leader())
@@ -266,8 +268,18 @@ func TestACopyDoesNotTakeTheAddressOfARunningServer(t *testing.T) {
 	}
 	twin.cfg.PartnerAddrs = original.cfg.PartnerAddrs
 	c.start(3)
+	twin.says(t, "If that node has moved, change its address") // the original may only be cut off
+	voter := c.nodes[(i+1)%3].store
+	request := raft.RequestVoteRequest{ID: []byte(twin.store.raftDir.id), Addr: []byte(twin.cfg.SelfAddr)}
+	err := twin.store.transport.RequestVote(voter.raftDir.id, "", &request, &raft.RequestVoteResponse{})
+	if err == nil || !strings.Contains(err.Error(), "knows this server at another address") {
+		t.Errorf("the copy's request for a vote: %v", err)
+	}
 	c.start(i)
-	twin.says(t, "it has a copy of the raft directory")
+	if why := voter.whyNotMoved(c.ctx(), raft.Server{ID: original.store.raftDir.id, Address: raft.ServerAddress(original.cfg.SelfAddr)},
+		twin.cfg.SelfAddr); !strings.Contains(why, "which is running") {
+		t.Errorf("beside the running original: %q", why)
+	}
 	if server, _ := c.nodes[c.leader(3)].store.server(twin.store.raftDir.id); string(server.Address) != original.cfg.SelfAddr {
 		t.Errorf("the server is at %s", server.Address)
 	}

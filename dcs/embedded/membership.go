@@ -109,8 +109,8 @@ func (s *Store) missed(ctx context.Context) bool {
 		if err != nil {
 			continue
 		}
-		if server, ok := s.server(h.ID); ok && string(server.Address) != h.Addr && h.Addr == addr && !s.hasTwin(ctx, server, addr) {
-			s.transport.moved.Store(server, raft.ServerAddress(addr))
+		if server, ok := s.server(h.ID); ok && string(server.Address) != h.Addr && s.whyNotMoved(ctx, server, h.Addr) == "" {
+			s.transport.moved.Store(server, raft.ServerAddress(h.Addr))
 		}
 		if h.Leader != "" && len(h.Servers) > 0 &&
 			!slices.ContainsFunc(h.Servers, func(server Server) bool { return server.ID == string(s.raftDir.id) }) {

@@ -3,6 +3,7 @@ package embedded
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
@@ -36,17 +37,36 @@ func (s *Store) announceMove(ctx context.Context) {
 		"", "self_addr", s.cfg.SelfAddr, "err", err)
 }
 
-// hasTwin reports whether the server still runs at its old address. The node at addr then has a copy of its directory, and the
-// two would vote twice.
-func (s *Store) hasTwin(ctx context.Context, server raft.Server, addr string) bool {
-	h, err := s.ask(ctx, string(server.Address))
-	return err == nil && h.ID == server.ID && h.Addr != addr
+// whyNotMoved returns why the node at addr may not take the server's place, or "". It could have a copy of the server's directory,
+// and the two would vote twice. Silence at the old address proves nothing, so then the operator's list must have dropped that.
+func (s *Store) whyNotMoved(ctx context.Context, server raft.Server, addr string) string {
+	old, listed := string(server.Address), s.cfg.members()
+	h, err := s.ask(ctx, old)
+	switch {
+	case err == nil && h.ID == server.ID && h.Addr == addr: // both addresses lead to it
+		return ""
+	case err == nil && h.ID == server.ID:
+		return fmt.Sprintf("it has a copy of the raft directory of %s, which is running", old)
+	case !slices.Contains(listed, addr) || err != nil && slices.Contains(listed, old):
+		return fmt.Sprintf("it has the raft directory of %s, or a copy. If that node has moved, change its address in raft.partner_addrs "+
+			"of %s too, and restart the agent there", old, s.cfg.Name)
+	}
+	return ""
+}
+
+// impostor reports whether a candidate has a server's id, at an address that this node has not accepted for it.
+func (t *transport) impostor(candidate *raft.RPCHeader, known raft.Configuration) bool {
+	return slices.ContainsFunc(known.Servers, func(server raft.Server) bool {
+		to, _ := t.moved.Load(server)
+		addr := raft.ServerAddress(candidate.Addr)
+		return server.ID == raft.ServerID(candidate.ID) && server.Address != addr && to != addr
+	})
 }
 
 // moveMember stores a server's new address. It keeps its vote.
 func (s *Store) moveMember(ctx context.Context, server raft.Server, addr string) error {
-	if s.hasTwin(ctx, server, addr) {
-		return fmt.Errorf("%w: it has a copy of the raft directory of %s, which is running", dcs.ErrRefused, server.Address)
+	if why := s.whyNotMoved(ctx, server, addr); why != "" {
+		return fmt.Errorf("%w: %s", dcs.ErrRefused, why)
 	}
 	set := func(id raft.ServerID, to raft.ServerAddress) error {
 		return s.configure(ctx, func() raft.Future { return s.raft.AddNonvoter(id, to, 0, queueTime(ctx)) })

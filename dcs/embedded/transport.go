@@ -241,7 +241,14 @@ func (t *transport) run(ctx context.Context, now func() events.Instant, r *raft.
 				}
 				term, before = req.Term, now()
 			}
-			introduce(rpc.Command, func() raft.Configuration { return configurationOf(r) })
+			if candidate := candidateOf(rpc.Command); candidate != nil {
+				known := configurationOf(r)
+				if t.impostor(candidate, known) {
+					rpc.Respond(nil, fmt.Errorf("%s knows this server at another address", t.self))
+					continue
+				}
+				introduce(candidate, known)
+			}
 			select {
 			case t.requests <- rpc:
 			case <-ctx.Done():

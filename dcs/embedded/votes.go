@@ -20,17 +20,7 @@ import (
 // introduce lets a candidate that this node does not know as a voter pass that check, by giving the request the id of a
 // known voter. raft uses the id for nothing else there, because it records votes by address. So a candidate that has moved to
 // another server's address goes by its id, or it would inherit the vote that the other one got in the same term.
-func introduce(command any, configuration func() raft.Configuration) {
-	var header *raft.RPCHeader
-	switch req := command.(type) {
-	case *raft.RequestVoteRequest:
-		header = &req.RPCHeader
-	case *raft.RequestPreVoteRequest:
-		header = &req.RPCHeader
-	default:
-		return
-	}
-	known := configuration()
+func introduce(header *raft.RPCHeader, known raft.Configuration) {
 	isFormerOwner := func(s raft.Server) bool {
 		return string(s.Address) == string(header.Addr) && string(s.ID) != string(header.ID)
 	}
@@ -44,4 +34,15 @@ func introduce(command any, configuration func() raft.Configuration) {
 	if i := slices.IndexFunc(known.Servers, isVoter); i >= 0 {
 		header.ID = []byte(known.Servers[i].ID)
 	}
+}
+
+// candidateOf returns the sender of a request for a vote, or nil for any other request.
+func candidateOf(command any) *raft.RPCHeader {
+	switch req := command.(type) {
+	case *raft.RequestVoteRequest:
+		return &req.RPCHeader
+	case *raft.RequestPreVoteRequest:
+		return &req.RPCHeader
+	}
+	return nil
 }

@@ -63,26 +63,22 @@ func TestStrangersAreIntroduced(t *testing.T) {
 	} {
 		header := raft.RPCHeader{ID: []byte(tt.from), Addr: []byte("there")}
 		vote, ask := &raft.RequestVoteRequest{RPCHeader: header}, &raft.RequestPreVoteRequest{RPCHeader: header}
-		introduce(vote, func() raft.Configuration { return tt.known })
-		introduce(ask, func() raft.Configuration { return tt.known })
+		introduce(candidateOf(vote), tt.known)
+		introduce(candidateOf(ask), tt.known)
 		if string(vote.ID) != tt.as || string(ask.ID) != tt.as || string(vote.Addr) != "there" {
 			t.Errorf("%s passed as %s and %s (at %s), want %s", tt.from, vote.ID, ask.ID, vote.Addr, tt.as)
 		}
 	}
-	entries := &raft.AppendEntriesRequest{ID: []byte("stranger")}
-	introduce(entries, func() raft.Configuration { return known })
-	if string(entries.ID) != "stranger" {
-		t.Error("a leader's name was changed")
+	if candidateOf(&raft.AppendEntriesRequest{ID: []byte("stranger")}) != nil {
+		t.Error("a leader counts as a candidate")
 	}
 }
 
 func TestACandidateAtAnothersAddressDoesNotGetItsVote(t *testing.T) {
-	known := func() raft.Configuration {
-		return raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "one:1"}, {ID: "b", Address: "two:1"}}}
-	}
+	known := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "one:1"}, {ID: "b", Address: "two:1"}}}
 	for id, want := range map[string]string{"a": "one:1", "b": "b"} {
 		req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte(id), Addr: []byte("one:1")}}
-		introduce(req, known)
+		introduce(candidateOf(req), known)
 		if string(req.Addr) != want {
 			t.Errorf("a vote for %s is recorded as %s", id, req.Addr)
 		}
