@@ -26,6 +26,9 @@ func TestACloneHasTheOriginalsKeysOnlyToBeCreated(t *testing.T) {
 	if to := c.Regent.Bootstrap.Restore.Target; !strings.HasPrefix(to, "2020-12-24 09:00:00") || c.Bootstrap.Users[0].Name != "app" {
 		t.Errorf("the target is %s, and the users are %v", to, c.Bootstrap.Users)
 	}
+	if !c.Regent.Bootstrap.Restore.Detach {
+		t.Error("the clone keeps the original's subscriptions")
+	}
 	for name, text := range drill.files() {
 		expectIn(t, text, "!"+theirs.Application, "!"+theirs.Superuser, "!"+theirs.Replication, "!"+theirs.REST, "!"+theirs.Raft)
 		if name != "pg1.tar" {
@@ -45,6 +48,14 @@ func TestACloneHasTheOriginalsKeysOnlyToBeCreated(t *testing.T) {
 	drill.init("drill")
 	if to := drill.member("pg1", creating).Regent.Bootstrap.Restore.Target; to != c.Regent.Bootstrap.Restore.Target {
 		t.Errorf("another spelling gives the target %s", to)
+	}
+	const good = "2020-12-24T10:00:00+0100"
+	for _, bad := range []string{"2020-02-30 10:00:00+01", "2020-12-24 25:00:00+01", "2999-12-24 10:00:00+01", "2020-12-24 10:00:00"} {
+		drill.edit("cluster.yml", good, bad)
+		if said, code := drill.try("drill"); code != 1 || !strings.Contains(said, "clone_of.to_time") {
+			t.Errorf("%s, exit code %d: %s", bad, code, said)
+		}
+		drill.edit("cluster.yml", bad, good)
 	}
 	if err := os.RemoveAll(a.dir); err != nil {
 		t.Fatal(err)
