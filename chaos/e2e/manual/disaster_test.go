@@ -115,6 +115,14 @@ CREATE EXTENSION postgres_fdw;
 CREATE SERVER stock FOREIGN DATA WRAPPER postgres_fdw OPTIONS (host '10.0.0.30', port '5999');
 CREATE USER MAPPING FOR PUBLIC SERVER stock;
 CREATE FOREIGN TABLE stock (id int) SERVER stock;
+\c postgres
+CREATE DATABASE closed;
+\c closed
+CREATE EXTENSION postgres_fdw;
+CREATE SERVER stock FOREIGN DATA WRAPPER postgres_fdw;
+CREATE USER MAPPING FOR PUBLIC SERVER stock;
+\c postgres
+ALTER DATABASE closed ALLOW_CONNECTIONS false;
 END
 regent edit-config --force --quiet -p max_prepared_transactions=5; sleep 2; regent backup; sleep 2`)
 	n.await("backup", "journalctl -u publisher | grep 'from .*"+addresses[leader]+"'")
@@ -125,12 +133,15 @@ regent edit-config --force --quiet -p max_prepared_transactions=5; sleep 2; rege
 	n.exits(0, "regent init drill pg4=10.0.0.14 --clone-of shop --clients 10.0.0.20 --backups /srv/backup --encrypt-backups=false "+
 		"--to-time '"+at+"'\n"+
 		"regent apply drill --yes; regent apply drill --check; ! grep -rF \"$(sed -n 's/^backup_key: //p' shop/secrets.yml)\" drill",
-		"The backup is restored.", "The cluster drill is as planned.")
+		"The backup is restored.", "The first backup is in /srv/backup.", "The cluster drill is as planned.")
+	n.expect("pg4", `runuser -u postgres -- pgbackrest --stanza=drill info | grep 'status: ok'
+psql -U postgres -Atc "SELECT 'closed', string_agg(datname, ' ' ORDER BY datname) FROM pg_database WHERE NOT datallowconn"
+psql -U postgres -c 'ALTER DATABASE closed ALLOW_CONNECTIONS true'
+psql -U postgres -d closed -Atc "SELECT 'mappings', count(*) FROM pg_user_mappings"`, "closed|closed template0", "mappings|0")
 	n.expect("pg4", `psql -U postgres -d shop -Atc "SELECT 'rows', max(id) - `+rows+` IN (0, 1) FROM hello" -c 'DROP SUBSCRIPTION orders' \
   -c "SELECT 'limit', current_setting('max_prepared_transactions'), current_setting('max_logical_replication_workers')" -c 'TABLE stock' || true
 test ! -e /tmp/archived-by-the-original; if grep -rE 'cipher-pass|s3-key|stanza=shop' /etc/regent /etc/pgbackrest /var/lib/postgresql/15/drill/*.conf; then exit 1; fi`,
 		"rows|t", "DROP SUBSCRIPTION", "limit|5|4", "user mapping not found")
-	n.await("pg4", "runuser -u postgres -- pgbackrest --stanza=drill info | grep 'status: ok'")
 	n.say("pg4", "runuser -u postgres -- regent restore --into /var/tmp/verify --verify")
 	n.say("backup", "! journalctl -u publisher | grep 10.0.0.14")
 	n.say("pg1", "! runuser -u postgres -- pgbackrest --stanza=shop repo-ls --recurse | grep -e drill -e 00000003.history")

@@ -258,15 +258,15 @@ func (j *join) markShare(ctx context.Context) error {
 
 // startBackups enables the timers, and the unit for the first backup. That one starts now, unless WAL isn't archived yet.
 func (j *join) startBackups(ctx context.Context, archives bool) error {
-	const first, verify = "regent-backup-first.service", "regent-backup-verify.timer"
-	err := errors.Join(systemctl(ctx, "enable", "--now", "regent-backup.timer"), systemctl(ctx, "enable", first))
+	const verify = "regent-backup-verify.timer"
+	err := errors.Join(systemctl(ctx, "enable", "--now", "regent-backup.timer"), systemctl(ctx, "enable", firstBackupUnit))
 	if j.Cluster.Backups.VerifyIn != "" {
 		err = errors.Join(err, systemctl(ctx, "enable", "--now", verify))
 	} else if j.before != nil && j.before.Cluster.Backups.VerifyIn != "" {
 		err = errors.Join(err, systemctl(ctx, "disable", "--now", verify))
 	}
 	if err == nil && archives {
-		err = systemctl(ctx, "start", first)
+		err = systemctl(ctx, "start", firstBackupUnit)
 	}
 	if err != nil {
 		return fmt.Errorf("enable the backups: %w", err)
@@ -274,7 +274,9 @@ func (j *join) startBackups(ctx context.Context, archives bool) error {
 	return nil
 }
 
-// firstBackupWait is ample for a new cluster, which is empty.
+const firstBackupUnit = "regent-backup-first.service"
+
+// firstBackupWait is ample for a new cluster, which is empty. For a clone it begins when firstBackupUnit has ended.
 const firstBackupWait = 2 * time.Minute
 
 // seeBackups checks that this host sees the backups that the cluster has recorded. The checks before the start can't, if
@@ -285,6 +287,9 @@ func (w *watch) seeBackups(ctx context.Context, wait bool) error {
 	}
 	record := w.backupRecord(ctx)
 	for begun := time.Now(); wait && record.Good.Ended.IsZero(); record = w.backupRecord(ctx) {
+		if w.Cluster.CloneOf != nil && unitProperty(ctx, firstBackupUnit, "ActiveState") == "active" {
+			begun = time.Now()
+		}
 		if !record.Failed.Ended.IsZero() || time.Since(begun) > firstBackupWait {
 			return fmt.Errorf("the member runs, but the cluster has no backup: %s\nOn the primary's host, see `journalctl -u 'regent-backup*'`, "+
 				"and run `regent backup`", cmp.Or(session.Printable(record.Failed.Cause), "none has ended within "+firstBackupWait.String()))

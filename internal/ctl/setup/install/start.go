@@ -75,7 +75,8 @@ func (j *join) start(ctx context.Context) error {
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
 	case withBackups && !j.isMoving() && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
 		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
-		return w.seeBackups(ctx, !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)
+		cloned := j.Cluster.CloneOf != nil && j.Cluster.Restorer().Name == j.For
+		return w.seeBackups(ctx, cloned || !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)
 	}
 	return nil
 }
