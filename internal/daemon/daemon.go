@@ -24,6 +24,7 @@ import (
 	"github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/daemon/agent"
 	"github.com/pgregent/regent/internal/daemon/api"
+	"github.com/pgregent/regent/internal/daemon/catalog"
 	"github.com/pgregent/regent/internal/daemon/container"
 	"github.com/pgregent/regent/internal/daemon/metrics"
 	"github.com/pgregent/regent/internal/daemon/pooler"
@@ -87,6 +88,7 @@ type daemon struct {
 	ready   *readiness.Checker
 	servers *readiness.StoreChecker
 	backups *backups.Tracker
+	catalog catalog.Sensor
 	certs   readiness.Certificates
 	disks   readiness.Disks
 	plan    planned.Active
@@ -387,6 +389,12 @@ func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agen
 	parts.Go(func() { d.warn(config.CheckWALDump(ctx, local, os.Getenv("PATH"))) })
 	parts.Go(func() { d.ready.Run(ctx) })
 	parts.Go(func() { d.servers.Run(ctx) })
+	d.catalog.Log, d.catalog.Postgres = d.log, func() config.Postgres {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return d.local.Postgres
+	}
+	parts.Go(func() { d.catalog.Run(ctx, a.Snapshot) })
 	d.backups.Watch(backups.Member{Name: local.Name, DataDir: local.Postgres.DataDir, Store: d.store})
 	parts.Go(func() { d.backups.Run(ctx) })
 	parts.Go(func() {
@@ -420,7 +428,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Vitals: a.Vitals(), Electing: a.ExpectChange,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
-		Disks: d.disks.Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload,
+		Disks: d.disks.Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload, Import: d.catalog.Import,
 		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get, Planned: &d.changes,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),

@@ -53,6 +53,8 @@ type Assessment struct {
 	Sites []SiteLoss `json:"sites,omitempty"`
 	// Backups is nil if no member that answers expects backups, or knows of one.
 	Backups *Backups `json:"backups,omitempty"`
+	// Import is nil unless the primary reports an open import.
+	Import *Import `json:"import,omitempty"`
 	// Poolers are the PgBouncers that Regent manages.
 	Poolers []PoolerState `json:"poolers,omitempty"`
 	// Problems are sorted worst first. They are for programs, and Groups has the same for people.
@@ -92,6 +94,7 @@ func assess(c Cluster) *assessor {
 	a.checkSites()
 	a.checkFailover()
 	a.checkBackups()
+	a.checkImport()
 	a.checkPoolers()
 	a.checkCertificates()
 	a.Problems = append(a.Problems, OutdatedPlans(a.Scope, a.Reports)...)

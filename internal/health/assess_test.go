@@ -76,6 +76,9 @@ var blocked = trouble(ReplayBlocked, "replay waits for a query", "End it.")
 var verdicts = []verdictCase{
 	{"healthy", func(trio) {}, "", Yes, "c", "a is the primary, and all is well"},
 	{"busy", func(w trio) { w.a.Position += 5 << 20 }, "", Yes, "c", "it lacks 5.0 MB"},
+	{"an import", func(w trio) { w.a.Import = &Import{Lag: new(int64(5 << 30))} }, "", Yes, "c", "Import: The copy is 5.0 GB of WAL behind"},
+	{"a stalled import", func(w trio) { w.a.Import = &Import{Stall: "it is so"} }, ImportStalled, Yes, "c", "Cause: it is so"},
+	{"a slow import", func(w trio) { w.a.Import = &Import{Growing: true} }, ImportLagging, Yes, "c", "--abandon"},
 	{"synchronous", func(w trio) { w.synchronous("b") }, "", Yes, "b", "No acknowledged commit would be lost"},
 	{"all nofailover", func(w trio) { w.b.Key.Tags.NoFailover, w.c.Key.Tags.NoFailover = true, true }, NoSuccessor, Yes, "",
 		"c is tagged nofailover"},

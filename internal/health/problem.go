@@ -152,6 +152,12 @@ const (
 	PoolerFailing Code = "pooler-failing"
 )
 
+// The codes of an open import.
+const (
+	ImportStalled Code = "import-stalled"
+	ImportLagging Code = "import-lagging"
+)
+
 // The codes of certificates.
 const (
 	CertificateExpiring Code = "certificate-expiring"

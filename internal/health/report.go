@@ -97,6 +97,8 @@ type Report struct {
 	TakesOver Takeover `json:"takes_over,omitzero"`
 	// Backups is nil if the member neither expects backups nor knows of one.
 	Backups *BackupReport `json:"backups,omitempty"`
+	// Import is nil unless the member is the primary, and knows of an open import.
+	Import *Import `json:"import,omitempty"`
 	// Missing are the members that it remembers, and that have no key in the store.
 	Missing []Absent `json:"missing,omitempty"`
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.

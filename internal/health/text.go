@@ -84,6 +84,9 @@ func (a Assessment) Lines(show func(Problem) bool) []string {
 	if summary := a.BackupSummary(); summary != "" {
 		lines = append(lines, "Backup: "+summary)
 	}
+	if a.Import != nil {
+		lines = append(lines, "Import: "+a.Import.Summary())
+	}
 	if outlook := a.Outlook(); outlook != "" && !a.TellsOutlook() {
 		lines = append(lines, "If the leader died now: "+outlook)
 	}

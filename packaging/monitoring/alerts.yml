@@ -198,6 +198,12 @@ groups:
         annotations:
           summary: "The slot {{ $labels.slot }} keeps over 4 GB of WAL on {{ $labels.instance }}"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentslotretainswal
+      - alert: RegentImportStalled
+        expr: max by (scope, code) (regent_cluster_problem{code=~"import-stalled|import-lagging"})
+        labels: {severity: warning}
+        annotations:
+          summary: "An import into {{ $labels.scope }} has stalled or falls behind, and its source keeps WAL"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentimportstalled
       - alert: RegentDefect
         expr: increase(regent_defects_total[1h]) > 0
         labels: {severity: warning}
@@ -208,7 +214,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

@@ -73,6 +73,9 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	if s.opt.Backups != nil {
 		r.Backups = s.opt.Backups(c.state.Store.DownSince == 0 && r.StoreHeard != 0)
 	}
+	if s.opt.Import != nil {
+		r.Import = s.opt.Import()
+	}
 	if s.opt.StoreDown != nil {
 		r.StoreDown = s.opt.StoreDown()
 		for i, server := range r.StoreDown {

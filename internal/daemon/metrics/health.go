@@ -13,6 +13,11 @@ func WriteHealth(p *Page, a health.Assessment) {
 		Flag(a.Failover.Successor != ""))
 	writeBackups(p, a.Backups)
 	writePoolers(p, a.Poolers)
+	const lag = "regent_cluster_import_lag_bytes"
+	p.Family(Gauge, lag, "WAL of its source that an open import has yet to confirm. Absent if none is open, or the lag is not known.")
+	if a.Import != nil && a.Import.Lag != nil {
+		p.Sample(lag, Whole(uint64(*a.Import.Lag)))
+	}
 	const problem = "regent_cluster_problem"
 	p.Family(Gauge, problem, "Value is 1 for each problem of the cluster, by code, severity and member.")
 	seen := map[[3]Label]bool{}

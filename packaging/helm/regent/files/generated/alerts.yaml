@@ -222,6 +222,13 @@ groups:
         for: 15m
         labels:
           severity: warning
+      - alert: RegentImportStalled
+        annotations:
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentimportstalled
+          summary: An import into {{ $labels.scope }} has stalled or falls behind, and its source keeps WAL
+        expr: max by (scope, code) (regent_cluster_problem{job="JOB", code=~"import-stalled|import-lagging"})
+        labels:
+          severity: warning
       - alert: RegentDefect
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentdefect
@@ -233,5 +240,5 @@ groups:
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentproblem
           summary: '{{ $labels.scope }} has the problem {{ $labels.code }}'
-        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
+        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
         for: 5m
