@@ -271,6 +271,12 @@ func TestAClusterGrowsByInitAndJoin(t *testing.T) {
 	n := withPackages(t)
 	n.plan("regent init shop pg1=10.0.0.11 --async", "pg1")
 	n.expect("pg1", "regent join pg1.tar", "pg1 is the leader")
+	n.say("pg1", `install -d -o postgres /srv/backup/taken; cd /; data=/var/lib/postgresql/15/shop
+taken() { runuser -u postgres -- pgbackrest --stanza=shop --repo1-path=/srv/backup/taken --pg1-path=$data "$@"; }
+taken stanza-create; taken archive-push $data/pg_wal/$(psql -U postgres -Atc 'SELECT pg_walfile_name(pg_switch_wal())')`)
+	n.plan(planThree+"--backups /srv/backup/taken", "pg1", "pg2")
+	n.refused("pg1", "regent join pg1.tar", "already has backups or WAL")
+	n.refused("pg2", "regent join pg2.tar", "already has backups or WAL")
 	n.plan(planThree+"--backups /srv/backup", "pg1", "pg2", "pg3")
 	n.expect("pg1", "regent join pg1.tar", "only after a restart")
 	n.say("pg2", "regent join pg2.tar")

@@ -89,6 +89,7 @@ func (j *join) chooseRestore() {
 // open gives the member that has restored the cluster its ordinary files, which let the applications in.
 func (j *join) open(ctx context.Context) error {
 	j.app.Println("The backup is restored.")
+	j.nameFailed()
 	if j.facts.Clones {
 		if err := j.leaveOriginal(ctx); err != nil {
 			return err
@@ -129,6 +130,7 @@ func (j *join) failed(ctx context.Context, since time.Time, cause error) error {
 	if !j.facts.Creates {
 		return j.withLog(ctx, cause)
 	}
+	defer j.nameFailed()
 	_, _ = run(ctx, nil, "journalctl", "--sync") // without the reason, withLog stands in
 	log, _ := run(ctx, nil, "journalctl", "--no-pager", "--output", "cat", "--unit", j.unit(), "--since", fmt.Sprint("@", since.Unix()))
 	found := failedBootstrap.FindAllStringSubmatch(log, -1)
@@ -137,4 +139,14 @@ func (j *join) failed(ctx context.Context, since time.Time, cause error) error {
 	}
 	reason := session.Printable(found[len(found)-1][1])
 	return errors.Join(fmt.Errorf("the restore has failed, and the cluster stays closed: %s", reason), systemctl(ctx, "stop", j.unit()))
+}
+
+// nameFailed names what the agent has kept of a failed restore: beside the data directory, or else in its run directory.
+func (j *join) nameFailed() {
+	for _, suffix := range []string{".failed", ".regent/failed"} {
+		if dir := j.facts.DataDir + suffix; exists(dir) {
+			j.app.Errorf("Warning: %s has the backup's data and passwords, from a restore that has failed. "+
+				"Nothing needs it: delete it when you know the cause.\n", dir)
+		}
+	}
 }

@@ -4,9 +4,11 @@ import (
 	"encoding/base64"
 	"io/fs"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -49,5 +51,17 @@ func TestACloneTakesOnlyTheLimitsOfTheDynamicConfiguration(t *testing.T) {
 "max_wal_senders": null, "archive_command": "scp %p production:", "shared_preload_libraries": "pg_cron"}}}`)
 	if want := map[string]string{"max_connections": "1000000", "wal_level": "logical"}; !maps.Equal(got, want) {
 		t.Errorf("got %v", got)
+	}
+}
+
+func TestTheDataOfAFailedRestoreIsNamed(t *testing.T) {
+	h, said := newHost(t), new(strings.Builder)
+	j := &join{app: session.New(session.Env{Err: said})}
+	j.facts.DataDir = h.path("/drill")
+	j.nameFailed()
+	h.put("/drill.failed/PG_VERSION", "15")
+	j.nameFailed()
+	if strings.Count(said.String(), "Warning: ") != 1 || !strings.Contains(said.String(), h.path("/drill.failed")) {
+		t.Errorf("it says %q", said)
 	}
 }
