@@ -69,17 +69,19 @@ func (j *job) backUp(ctx context.Context) error {
 	}
 	c, unread := j.view(ctx)
 	skip, err := j.needless(c, unread)
+	var catalog *pgmgr.Catalog
 	if !skip {
-		err = j.makeBackup(ctx, c, server)
+		catalog, err = j.makeBackup(ctx, c, server)
 	}
 	unlock()
 	if err == nil {
-		j.lookIntoRepository(ctx)
+		j.lookIntoRepository(ctx, catalog)
 	}
 	return err
 }
 
-func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) error {
+// makeBackup returns the catalog that has the new backup, or nil if that can't be read.
+func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) (catalog *pgmgr.Catalog, err error) {
 	began, kind := time.Now(), j.chooseType(ctx, c)
 	j.finishPromotion(ctx, server)
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
@@ -88,7 +90,8 @@ func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) 
 	run.Ended = time.Now().UTC()
 	made, reported := pgmgr.ListedBackup{}, damage
 	if err == nil {
-		made, reported = j.made(ctx, began)
+		catalog, _ = j.catalog(ctx) // lookIntoRepository reports it
+		made, reported = j.made(ctx, catalog, began)
 	}
 	if len(damage) == 0 {
 		damage = reported
@@ -97,20 +100,20 @@ func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) 
 		run.Damage = shorten(j.scrubbed(damage[0]))
 	}
 	if err != nil {
-		return j.fail(ctx, run, err, damage...)
+		return nil, j.fail(ctx, run, err, damage...)
 	}
 	found := j.damageAfter(run, damage, made.Type == "full" || readsAll(j.config.Regent.Backup.Command))
 	if kind == "diff" && made.Label == "" && run.Damage == "" { // only the repository knows of damage in the files that it has skipped
 		found = nil
 	}
 	if err := j.record(ctx, health.BackupRecord{Good: run, Damaged: found}); err != nil {
-		return session.Fail("The backup is good, but could not be recorded: %v", err)
+		return nil, session.Fail("The backup is good, but could not be recorded: %v", err)
 	}
 	j.app.Printf("The backup of %s is done, after %s.\n", j.config.Scope, run.Ended.Sub(began).Round(time.Second))
 	if run.Damage != "" {
 		j.app.Printf("WARNING: the data of %s is damaged, and so is this backup. See `regent list`.\n", run.Member)
 	}
-	return nil
+	return catalog, nil
 }
 
 func (j *job) load() error {

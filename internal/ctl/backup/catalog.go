@@ -95,8 +95,7 @@ func whyFullByRecord(seen health.Restorable, last health.BackupRun, due time.Tim
 
 // made returns the backup that has begun since a time, or zero. lines report its damaged files as the tool's warnings do,
 // which a quiet tool doesn't print, and a differential backup doesn't repeat.
-func (j *job) made(ctx context.Context, since time.Time) (b pgmgr.ListedBackup, lines []string) {
-	catalog, _ := j.catalog(ctx) // lookIntoRepository reports it
+func (j *job) made(ctx context.Context, catalog *pgmgr.Catalog, since time.Time) (b pgmgr.ListedBackup, lines []string) {
 	if catalog == nil || len(catalog.Backups) == 0 {
 		return b, nil
 	}
@@ -122,13 +121,17 @@ func (j *job) made(ctx context.Context, since time.Time) (b pgmgr.ListedBackup, 
 }
 
 // restorable returns the catalog, and what follows from it. The catalog may be there despite an error. Only the run that makes
-// backups may conclude that there are none, because any other host may lack the share.
-func (j *job) restorable(ctx context.Context, known health.BackupRecord) (catalog *pgmgr.Catalog, r health.Restorable, err error) {
+// backups may conclude that there are none, because any other host may lack the share. It reads the catalog if that is nil.
+func (j *job) restorable(
+	ctx context.Context, catalog *pgmgr.Catalog, known health.BackupRecord,
+) (_ *pgmgr.Catalog, r health.Restorable, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
 	r.Seen = time.Now().UTC()
-	if catalog, err = j.catalog(ctx); catalog == nil {
-		return nil, r, err
+	if catalog == nil {
+		if catalog, err = j.catalog(ctx); catalog == nil {
+			return nil, r, err
+		}
 	}
 	reach, err := catalog.Reach(ctx, known.Verifications.Unrestorable(), j.trusted(known.Restorable))
 	r.System, r.Gap, r.GapSince, r.Mark, r.Foreign = catalog.System, reach.Gap, reach.Passed, reach.Mark, reach.Foreign
@@ -169,10 +172,10 @@ func (j *job) recordRestorable(ctx context.Context, r health.Restorable) error {
 }
 
 // lookIntoRepository records what can be restored. It only warns, because the backup doesn't depend on that.
-func (j *job) lookIntoRepository(ctx context.Context) {
+func (j *job) lookIntoRepository(ctx context.Context, catalog *pgmgr.Catalog) {
 	j.looked = time.Now()
 	c, _ := j.view(ctx) // then this host's record applies
-	catalog, r, err := j.restorable(ctx, j.known(c))
+	catalog, r, err := j.restorable(ctx, catalog, j.known(c))
 	if catalog != nil && err == nil {
 		err = j.recordRestorable(ctx, r)
 	}

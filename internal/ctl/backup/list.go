@@ -52,7 +52,7 @@ func (j *job) list(ctx context.Context, format string) error {
 		j.app.Errorf("Warning: the DCS cannot be read, so a recent verification may be missing: %s\n", j.scrubbed(unread.Error()))
 	}
 	known := j.known(c)
-	catalog, r, err := j.restorable(ctx, known)
+	catalog, r, err := j.restorable(ctx, nil, known)
 	l := listing{LastBackup: known.Good.Ended}
 	l.Verification, l.Verified = known.Verifications.Of(c.ClusterView)
 	if catalog != nil {

@@ -49,7 +49,7 @@ func (j *job) keepSchedule(ctx context.Context) {
 		said = status
 		if !due {
 			if primary && time.Since(j.looked) > lookEvery {
-				j.lookIntoRepository(ctx)
+				j.lookIntoRepository(ctx, nil)
 			}
 			continue
 		}

@@ -84,7 +84,7 @@ func (j *job) verify(ctx context.Context) error {
 		v.Cause = shorten(j.scrubbed(err.Error()))
 	}
 	unrecorded := j.recordVerification(ctx, v, latest)
-	j.lookIntoRepository(ctx)
+	j.lookIntoRepository(ctx, nil)
 	took := v.Ended.Sub(began).Round(time.Second)
 	switch {
 	case err != nil:

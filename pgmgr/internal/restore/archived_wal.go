@@ -19,6 +19,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/walread"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -122,25 +123,36 @@ func (w archivedWAL) read(listing io.Reader) error {
 	return err
 }
 
-// lastCommit fetches a segment, and returns the latest time at which a transaction has ended in it, or zero.
+// lastCommit fetches a segment, and returns the latest time at which a transaction has ended in it, or zero. A time always comes
+// from the archive's file. The member's own only saves fetching a segment without one, such as a backup leaves.
 func (c *Catalog) lastCommit(ctx context.Context, segment string) (last time.Time, err error) {
+	own := filepath.Join(c.own.dir, "pg_wal")
+	last, err = c.lastCommitIn(ctx, own, segment)
+	if err == nil && last.IsZero() && disk.Exists(own+"/"+segment) && disk.Exists(own+"/archive_status/"+segment+".done") {
+		return last, nil
+	}
 	dir, err := os.MkdirTemp("", "regent-wal")
 	if err != nil {
-		return last, err
+		return time.Time{}, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	_, err = c.line.ask(ctx, "archive-get", "--pg1-path="+c.own.dir, "--no-archive-async", "--log-level-file=off",
 		segment, filepath.Join(dir, segment))
 	if err != nil {
-		return last, fmt.Errorf("read the segment %s: %w", segment, err)
+		return time.Time{}, fmt.Errorf("read the segment %s: %w", segment, err)
 	}
+	return c.lastCommitIn(ctx, dir, segment)
+}
+
+func (c *Catalog) lastCommitIn(ctx context.Context, dir, segment string) (last time.Time, err error) {
 	start, _ := c.own.control.SegmentStart(segment) // the listing has that form
 	wal := walread.WAL{Dir: dir, Control: c.own.control, Timeline: pgdata.ParseTimelineHex(segment[:8])}
-	err = wal.Read(ctx, start, func(_ walread.Record, record walread.Content) bool {
-		if at := endOfTransaction(record); at.After(last) {
+	err = wal.Read(ctx, start, func(r walread.Record, record walread.Content) bool {
+		within := r.Start < start+events.LSN(c.own.control.WALSegmentSize)
+		if at := endOfTransaction(record); within && at.After(last) {
 			last = at
 		}
-		return true
+		return within
 	})
 	return last, err
 }

@@ -70,7 +70,7 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 		return SideServer{Gap: server.Gap}, errors.Join(errors.New(server.Gap), s.Remove(ctx))
 	}
 	g.SetStep("starting")
-	start := []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600"}
+	start := []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600", "-p", s.Config().Tool("postgres")}
 	err = withoutConnecting(func() error {
 		_, err := s.Run(ctx, instance.Tool{Name: "pg_ctl", Args: start})
 		return err
@@ -273,6 +273,9 @@ func (m *Manager) fillSide(
 	if err != nil {
 		return r, fmt.Errorf("prepare the recovery: %w", err)
 	}
+	if c := plan.course; c != nil && c.timeline != 0 { // the other histories would only number the new timeline, which is never archived
+		command = "case %f in " + pgdata.HistoryFile(c.timeline) + ") ;; *.history) exit 1 ;; esac; " + command
+	}
 	plan.live = plan.live || plan.own.of(m.KnownControl().SystemID).Timeline != 0
 	recovery := map[string]string{"restore_command": command, "recovery_target_timeline": left["recovery_target_timeline"]}
 	r, err = m.recoverBackup(ctx, cfg, plan, recovery, o, g, assignments(settings)...)
@@ -354,10 +357,12 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 		"min_wal_size":               strconv.Itoa(max(80, control.WALSegmentSize>>19)),
 		"max_wal_size":               strconv.Itoa(max(1024, control.WALSegmentSize>>19)),
 		// Replay needs room for the primary's prepared transactions and replication origins.
-		"max_prepared_transactions":      atLeast("max_prepared_transactions", control.MaxPreparedXacts),
-		"max_replication_slots":          atLeast("max_replication_slots", 200),
-		"max_active_replication_origins": atLeast("max_active_replication_origins", 200),
-		pgconf.MaxLocks:                  atLeast(pgconf.MaxLocks, control.MaxLocksPerXact, 1024), // pg_dump locks every table
+		"max_prepared_transactions": atLeast("max_prepared_transactions", control.MaxPreparedXacts),
+		"max_replication_slots":     atLeast("max_replication_slots", 200),
+		pgconf.MaxLocks:             atLeast(pgconf.MaxLocks, control.MaxLocksPerXact, 1024), // pg_dump locks every table
+	}
+	if cfg.DataVersion() >= 18 {
+		settings["max_active_replication_origins"] = atLeast("max_active_replication_origins", 200)
 	}
 	maps.Copy(settings, instance.NoWorkers()) // in the file, they also apply when the operator starts the copy
 	for _, name := range []string{"shared_preload_libraries", "dynamic_library_path"} {
@@ -371,9 +376,8 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 	}
 	rejected, err := m.AskPostgres(ctx, cfg, settings)
 	maps.DeleteFunc(settings, func(name, _ string) bool {
-		// older versions lack them
-		return rejected[name] != "" && slices.Contains([]string{
-			"allow_in_place_tablespaces", "max_active_replication_origins", "restrict_nonsystem_relation_kind"}, name)
+		// older minor releases lack them
+		return rejected[name] != "" && (name == "allow_in_place_tablespaces" || name == "restrict_nonsystem_relation_kind")
 	})
 	return settings, err
 }

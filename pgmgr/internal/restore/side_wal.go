@@ -21,11 +21,25 @@ import (
 // notFetched precedes the name of a file in the server's log, if restore_command has failed. PostgreSQL doesn't log that.
 const notFetched = "restore_command has not delivered"
 
-// filterFile rewrites a segment on disk.
+// filterFile rewrites a segment on disk. It maps the file, because reading it costs as much CPU time as fetching it. The mapping
+// is private, since restore_command may have linked to the archive's own file.
 func filterFile(w *pgdata.WALFilter, path string) error {
-	segment, err := os.ReadFile(path)
-	if err != nil || !w.Rewrite(segment) {
+	f, err := os.Open(path)
+	if err != nil {
 		return err
+	}
+	defer func() { _ = f.Close() }()
+	info, err := f.Stat()
+	if err != nil || info.Size() == 0 {
+		return err
+	}
+	segment, err := syscall.Mmap(int(f.Fd()), 0, int(info.Size()), syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_PRIVATE)
+	if err != nil {
+		return fmt.Errorf("map %s: %w", path, err)
+	}
+	defer func() { _ = syscall.Munmap(segment) }()
+	if !w.Rewrite(segment) {
+		return nil
 	}
 	return disk.WritePrivate(path, segment)
 }
