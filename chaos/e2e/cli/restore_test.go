@@ -76,7 +76,12 @@ func TestRestoreToAMomentAndBack(t *testing.T) {
 	l.dialogue("", 1, inTheWay+", which already exists", "restore", "--force")
 	l.Must(os.Remove(inTheWay))
 	l.dialogue("", 0, "up to the end of the archive\nAll checks have passed", "restore", "--check")
-	l.dialogue("n\n", 1, "Aborted restore", "restore")
+	const nextXID = "txid_snapshot_xmax(txid_current_snapshot())"
+	before := l.sql(l.Leader, nextXID)
+	l.dialogue("n\n", 1, "Aborted restore", "restore", "--to-time", moment)
+	if after := l.sql(l.Leader, nextXID); after != before {
+		t.Errorf("a restore that was declined has committed: the next transaction was %s, and is %s", before, after)
+	}
 	l.keeps(0)
 	l.dialogue("y\n", 0, `Restore of cluster demo up to time
 		restores by the method tape

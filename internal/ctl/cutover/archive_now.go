@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/sqlrun"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 const (
@@ -22,52 +20,38 @@ const (
 )
 
 // switchSQL commits, because a recovery stops only at a commit after its target time. It returns no row if nothing is archived.
-const switchSQL = `BEGIN; SELECT txid_current() WHERE NOT pg_is_in_recovery(); COMMIT;
+const switchSQL = `BEGIN; SET role = none; SET search_path = pg_catalog; SET synchronous_commit = local;
+SELECT txid_current() WHERE NOT pg_is_in_recovery(); COMMIT;
 SELECT pg_walfile_name(pg_switch_wal()) WHERE NOT pg_is_in_recovery() AND current_setting('archive_mode') <> 'off'`
 
 // archiveNow makes every moment up to now a possible target. With wait, it returns when the archive has that WAL.
 func archiveNow(ctx context.Context, a *session.App, cluster string, wait bool) error {
 	early, cancel := context.WithTimeout(ctx, primaryWithin)
 	defer cancel()
-	conn, err := dialPrimary(early, a, cluster)
+	var conn *sqlrun.Conn
+	err := a.With(early, cluster, func(s *session.Session) error {
+		c, err := s.View(early)
+		if leader, ok := c.Find(c.Leader.Name); err == nil && ok {
+			conn, err = sqlrun.Open(early, s.SuperuserLogin(leader, cmp.Or(s.Config.Postgres.Database, "postgres")), func(string) {})
+			return err
+		}
+		return cmp.Or(err, errors.New("the cluster has no leader"))
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close(ctx) }()
-	results, err := conn.Exec(early, switchSQL).ReadAll()
-	if err != nil || !wait || len(results[len(results)-1].Rows) == 0 {
+	defer conn.Close()
+	r, err := conn.Run(early, switchSQL)
+	if err != nil || !wait || len(r.Rows) == 0 {
 		return err
 	}
-	segment := results[len(results)-1].Rows[0][0]
+	segment := r.Rows[0][0].Text()
 	ctx, cancel = context.WithTimeoutCause(ctx, archiveWithin, fmt.Errorf("the segment %s still waits for the archive", segment))
 	defer cancel()
 	for {
-		r := conn.ExecParams(ctx, "SELECT FROM pg_ls_archive_statusdir() WHERE name = $1 || '.ready'", [][]byte{segment}, nil, nil, nil).Read()
-		if r.Err != nil || r.CommandTag.RowsAffected() == 0 {
-			return cmp.Or(context.Cause(ctx), r.Err)
+		r, err := conn.Run(ctx, "SELECT 1 FROM pg_ls_archive_statusdir() WHERE name = "+pgconf.QuoteLiteral(segment+".ready"))
+		if err != nil || len(r.Rows) == 0 || session.Wait(ctx, 50*time.Millisecond) != nil {
+			return cmp.Or(context.Cause(ctx), err)
 		}
-		_ = session.Wait(ctx, 50*time.Millisecond) // the next query fails too
 	}
-}
-
-func dialPrimary(ctx context.Context, a *session.App, cluster string) (conn *pgconn.PgConn, err error) {
-	err = a.With(ctx, cluster, func(s *session.Session) error {
-		c, err := s.View(ctx)
-		if err != nil {
-			return err
-		}
-		leader, ok := c.Find(c.Leader.Name)
-		if !ok {
-			return errors.New("the cluster has no leader")
-		}
-		login := pgclient.Params(s.SuperuserLogin(leader, cmp.Or(s.Config.Postgres.Database, "postgres")))
-		maps.DeleteFunc(login, func(_, value string) bool { return value == "" })
-		cfg, err := login.Lenient().Config()
-		if err == nil {
-			cfg.RuntimeParams = map[string]string{"role": "none", "search_path": "pg_catalog", "synchronous_commit": "local"}
-			conn, err = pgconn.ConnectConfig(ctx, cfg)
-		}
-		return err
-	})
-	return conn, err
 }

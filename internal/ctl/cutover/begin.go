@@ -200,6 +200,9 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 	if err := confirmChange(ctx, s, o, "Are you sure you want to stop cluster "+s.Name+" for this?"); err != nil {
 		return err
 	}
+	if p.Restore.By == "time" && p.Former != "" {
+		_ = archiveNow(ctx, s.App, s.Name, false) // without it, a recovery that misses its target is rolled back
+	}
 	if err := prepareFallback(ctx, s, c, &p); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // ownerOf is the user who owns a directory, or postgres if that can't be told.
@@ -67,7 +68,7 @@ func idsOf(name string) (ids []int, u *user.User, err error) {
 // handOver gives the user an empty directory, and creates it where only root can.
 func handOver(dir string, uid, gid int) {
 	var st unix.Stat_t
-	there := nearest(dir)
+	there := pgmgr.NearestExisting(dir)
 	for above := filepath.Dir(dir); above != "/"; above = filepath.Dir(above) {
 		if unix.Stat(above, &st) == nil && st.Uid == 0 && st.Mode&0o011 == 0 { // only root gets there
 			return
@@ -85,12 +86,4 @@ func handOver(dir string, uid, gid int) {
 	if _, err := f.Readdirnames(1); errors.Is(err, io.EOF) && unix.Fstat(int(f.Fd()), &st) == nil && st.Uid == 0 && st.Mode&0o002 == 0 {
 		_ = f.Chown(uid, gid)
 	}
-}
-
-// nearest is the path itself, or its nearest parent that is not known to be absent.
-func nearest(path string) string {
-	if _, err := os.Lstat(path); errors.Is(err, os.ErrNotExist) {
-		return nearest(filepath.Dir(path))
-	}
-	return path
 }

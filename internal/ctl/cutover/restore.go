@@ -77,9 +77,6 @@ func restoreCommand(a *session.App) *cobra.Command {
 			return a.Run(func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
 		}
 		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
-			if r.By == "time" && !o.check {
-				_ = archiveNow(ctx, a, s.Name, false) // without it, a recovery that misses its target is rolled back
-			}
 			return runChange(ctx, s, c, o)
 		})(cmd, args)
 	}

@@ -124,7 +124,7 @@ func besideMember(a *session.App, args []string, dir string) (*config.Config, er
 	if err := BecomeOwner(c.Postgres.DataDir, dir); err != nil {
 		return nil, err
 	}
-	if errors.Is(unix.Access(nearest(dir), unix.W_OK), os.ErrPermission) {
+	if errors.Is(unix.Access(pgmgr.NearestExisting(dir), unix.W_OK), os.ErrPermission) {
 		return nil, session.Fail("Nothing was restored: the copy runs as %s, who cannot write to %s. Choose another place, such as /var/tmp/copy",
 			ownerOf(c.Postgres.DataDir), session.Printable(dir))
 	}
