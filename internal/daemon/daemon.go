@@ -389,12 +389,13 @@ func (d *daemon) startChores(ctx context.Context, parts *sync.WaitGroup, a *agen
 	parts.Go(func() { d.warn(config.CheckWALDump(ctx, local, os.Getenv("PATH"))) })
 	parts.Go(func() { d.ready.Run(ctx) })
 	parts.Go(func() { d.servers.Run(ctx) })
-	d.catalog.Log, d.catalog.Postgres = d.log, func() config.Postgres {
+	d.catalog.Log, d.catalog.Defaults = d.log, d.hub.SetDefaults
+	d.catalog.Postgres = func() config.Postgres {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		return d.local.Postgres
 	}
-	parts.Go(func() { d.catalog.Run(ctx, a.Snapshot) })
+	parts.Go(func() { d.catalog.Run(ctx, a) })
 	d.backups.Watch(backups.Member{Name: local.Name, DataDir: local.Postgres.DataDir, Store: d.store})
 	parts.Go(func() { d.backups.Run(ctx) })
 	parts.Go(func() {

@@ -100,6 +100,10 @@ var endpoints = []endpoint{
 	{route: "GET router",
 		does:    "The connection of `regent router`. On it, this member reports whether it serves, and the router gives its name.",
 		answers: []answer{{101, "lines of JSON follow, both ways"}, {503, "too many routers, or the client is not `regent router`"}}},
+	{route: "POST evict-pools", does: "Have the PgBouncers disconnect a database's clients, and forget its settings. " +
+		"For `regent import`, which sends it to the primary.",
+		body:    []field{{"database", "string", "its name in PostgreSQL"}},
+		answers: []answer{{200, "done"}, {400, "no database is named"}, {503, "a sidecar is missing, or has not confirmed it"}}},
 	{route: "POST remove-pooler", does: "Stop reporting a PgBouncer or router as missing. For `regent remove --pooler`.",
 		body: []field{{"name", "string", "the pooler's name, as `regent list` shows it"}},
 		answers: []answer{{200, "done"}, {404, "the member doesn't know it"}, {409, "its sidecar is connected"},

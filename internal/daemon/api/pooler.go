@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/daemon/link"
@@ -75,6 +76,25 @@ func (s *Server) removePooler(_ context.Context, r *request) *reply {
 	}
 	s.log.Info("a pooler was removed", "pooler", asked.Name, "client", r.conn.RemoteAddr().String())
 	return inText(http.StatusOK, "the pooler is removed")
+}
+
+// evictPools answers POST /evict-pools.
+func (s *Server) evictPools(ctx context.Context, r *request) *reply {
+	var asked struct {
+		Database string `json:"database"`
+	}
+	switch refusal := r.decode(&asked); {
+	case refusal != nil:
+		return refusal
+	case asked.Database == "":
+		return inText(http.StatusBadRequest, "no database is named")
+	case s.opt.Poolers == nil:
+	default:
+		if missed := s.opt.Poolers.Evict(ctx, asked.Database); len(missed) > 0 {
+			return inText(http.StatusServiceUnavailable, "these poolers have not confirmed it: "+strings.Join(missed, ", "))
+		}
+	}
+	return inText(http.StatusOK, "no pool has a client of that database from before")
 }
 
 // knownPoolers returns the poolers for a report, without secrets.

@@ -33,6 +33,7 @@ var changing = map[string]handler{
 	"POST dcs-target":   (*Server).target,
 
 	"POST remove-member":        (*Server).removeMember,
+	"POST evict-pools":          (*Server).evictPools,
 	"POST remove-pooler":        (*Server).removePooler,
 	"POST acknowledge-lost-wal": (*Server).acknowledgeLostWAL,
 	"POST promote-cluster":      (*Server).promoteCluster,

@@ -1,5 +1,5 @@
-// Package catalog reads from the primary's catalog what the state machine has no need of: the state of an open import. It has
-// sessions of its own, and no decision of the agent depends on it.
+// Package catalog reads from the primary's catalog what the state machine has no need of: the state of an open import, and
+// the defaults of sessions that PgBouncer caches. It has sessions of its own, and no decision of the agent depends on it.
 package catalog
 
 import (
@@ -30,10 +30,25 @@ const (
 	validFor = 30 * time.Second
 )
 
+// defaultsSQL changes its result when a new session would get other values for the parameters that PgBouncer caches.
+const defaultsSQL = `SELECT left(encode(sha256(textsend(string_agg(setting, ' ' ORDER BY setting COLLATE "C"))), 'hex'), 16)
+FROM unnest('{timezone,datestyle,intervalstyle,client_encoding,standard_conforming_strings}'::text[]) AS name, LATERAL (
+  SELECT name || '=' || current_setting(name)
+  UNION ALL SELECT concat_ws('/', datname, setrole, s) FROM pg_db_role_setting LEFT JOIN pg_database d ON d.oid = setdatabase,
+    unnest(setconfig) AS s WHERE starts_with(lower(s), name || '=')) AS each (setting);`
+
+// Member is what a Sensor reads of its agent.
+type Member interface {
+	Snapshot() *fsm.State
+	Changed() <-chan struct{}
+}
+
 // Sensor probes the member's server while that is the primary.
 type Sensor struct {
 	// Postgres returns the member's current settings.
 	Postgres func() config.Postgres
+	// Defaults is told a digest of the defaults of sessions after each probe, and "" when the member is no primary any more.
+	Defaults func(string)
 	Log      *slog.Logger
 
 	latest atomic.Pointer[result]
@@ -45,29 +60,44 @@ type result struct {
 	open *health.Import
 }
 
-func (s *Sensor) recent() result {
+// Import returns the open import, or nil if none is known. It never blocks.
+func (s *Sensor) Import() *health.Import {
 	if r := s.latest.Load(); r != nil && time.Since(r.at) < validFor {
-		return *r
+		return r.open
 	}
-	return result{}
+	return nil
 }
 
-// Import returns the open import, or nil if none is known. It never blocks.
-func (s *Sensor) Import() *health.Import { return s.recent().open }
-
-// Run probes until ctx ends.
-func (s *Sensor) Run(ctx context.Context, snapshot func() *fsm.State) {
-	for failures, every := 0, idleEvery; routines.Tick(ctx, every); {
-		if state := snapshot(); state.Phase != fsm.Leading || !state.Postgres.State.Ready {
+// Run probes until ctx ends: regularly, and at once after a start, a promotion or a reload of the server.
+func (s *Sensor) Run(ctx context.Context, m Member) {
+	var due <-chan time.Time // nil unless the member is the primary
+	var pid, configured, failures int
+	for {
+		stepped, state := m.Changed(), m.Snapshot()
+		switch pg := state.Postgres.State; {
+		case state.Phase != fsm.Leading || !pg.Ready:
+			s.Defaults("")
 			s.latest.Store(nil)
-			s.watch = importWatch{}
-		} else if err := s.probe(ctx); err == nil {
-			failures = 0
-		} else if failures++; failures == stallAfter {
-			s.Log.Warn("cannot read the catalog; a stalled import would not be reported", "err", err)
+			s.watch, due = importWatch{}, nil
+		case due == nil || pid != pg.PID || configured != state.Configuration.Done:
+			pid, configured = pg.PID, state.Configuration.Done
+			if err := s.probe(ctx); err == nil {
+				failures = 0
+			} else if failures++; failures == stallAfter {
+				s.Log.Warn("cannot read the catalog; a stalled import would not be reported, nor a new time zone to PgBouncer", "err", err)
+			}
+			every := idleEvery
+			if s.Import() != nil {
+				every = openEvery
+			}
+			due = time.After(routines.UntilTick(every))
 		}
-		if every = idleEvery; s.Import() != nil {
-			every = openEvery
+		select {
+		case <-ctx.Done():
+			return
+		case <-stepped:
+		case <-due:
+			due = nil
 		}
 	}
 }
@@ -96,9 +126,10 @@ func (s *Sensor) probe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	results, err := ask(ctx, cfg, importSQL)
+	results, err := ask(ctx, cfg, defaultsSQL+importSQL)
 	if err == nil {
-		s.latest.Store(&result{open: s.watch.see(ctx, results[0].Rows, pg.DataDir), at: time.Now()})
+		s.Defaults(string(results[0].Rows[0][0]))
+		s.latest.Store(&result{open: s.watch.see(ctx, results[1].Rows, pg.DataDir), at: time.Now()})
 	}
 	return err
 }

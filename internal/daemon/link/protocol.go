@@ -37,8 +37,18 @@ type Notice struct {
 	Standby bool `json:"standby,omitempty"`
 	// Hold identifies a planned stop that waits for the pools to be paused.
 	Hold string `json:"hold,omitempty"`
+	// Defaults is a digest of the settings that PgBouncer caches from a pool's first login, or empty if they are not known.
+	Defaults string `json:"defaults,omitempty"`
+	// Evict is set while a request to disconnect a database's clients waits for the sidecars.
+	Evict Eviction `json:"evict,omitzero"`
 	// Members are the addresses of all members' REST APIs.
 	Members []string `json:"members,omitempty"`
+}
+
+// Eviction asks to disconnect the clients of a database that another one has replaced.
+type Eviction struct {
+	ID       string `json:"id"`
+	Database string `json:"database"`
 }
 
 // Report is what a sidecar or router sends to the members.
@@ -49,6 +59,8 @@ type Report struct {
 	// Held is the last hold that the sidecar has finished handling.
 	Held    string `json:"held,omitempty"`
 	Trouble string `json:"trouble,omitempty"`
+	// Evicted is the ID of the last eviction that the sidecar has carried out.
+	Evicted string `json:"evicted,omitempty"`
 	// Scope is empty for an older sidecar.
 	Scope string `json:"scope,omitempty"`
 	// Retires is set if the sidecar ends and is not to be missed. The member answers by hanging up.

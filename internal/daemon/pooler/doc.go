@@ -14,6 +14,8 @@
 // Members remember the sidecars that have connected, so that the assessment can report a missing one. An ephemeral sidecar
 // tells them not to miss it when it ends.
 //
+// A sidecar also makes PgBouncer forget the time zone and the like, when the primary has other defaults (defaults.go).
+//
 // The hub also serves the routers, on GET /router. Package link has the protocol, and the other end of both connections.
 //
 // This package never decides who leads. Only a planned stop waits for it, and only for a limited time.

@@ -53,6 +53,8 @@ type Hub struct {
 	sidecars map[*link.Report]struct{}
 	roster   map[string]entry
 	hold     string
+	defaults string
+	evict    link.Eviction
 	delayed  bool // see Prepare
 	changed  routines.Signal
 }
@@ -129,7 +131,7 @@ func (h *Hub) serve(conn io.ReadWriteCloser, m Member, router bool) {
 	defer end()
 	telling.Go(func() {
 		defer end()
-		h.tell(ctx, conn, m)
+		h.tell(ctx, conn, m, router)
 	})
 	err := link.Receive(conn, func(r link.Report) {
 		if router {
@@ -153,16 +155,20 @@ func (h *Hub) serve(conn io.ReadWriteCloser, m Member, router bool) {
 	h.log.Debug("a pooler has disconnected", "pooler", last.Name, "err", err)
 }
 
-func (h *Hub) tell(ctx context.Context, to io.Writer, m Member) {
+func (h *Hub) tell(ctx context.Context, to io.Writer, m Member, router bool) {
 	beat := time.NewTicker(link.BeatEvery)
 	defer beat.Stop()
 	var said *link.Notice
 	for {
 		h.mu.Lock()
 		hold, delayed, changed := h.hold, h.delayed, h.changed.Next()
+		defaults, evict := h.defaults, h.evict
 		h.mu.Unlock()
 		stepped := m.Changed()
 		n := noticeOf(m.Snapshot(), hold, delayed)
+		if !router {
+			n.Defaults, n.Evict = defaults, evict
+		}
 		if h.Namespace != nil {
 			n.Namespace = h.Namespace()
 		}
@@ -247,8 +253,13 @@ func (h *Hub) Hold(ctx context.Context) {
 			}
 		}
 	})
-	for {
-		timeout, changed := h.awaited(id)
+	h.await(ctx, func(r *link.Report) bool { return r.Held == id })
+}
+
+// await returns when all sidecars have answered or timed out, or when ctx ends.
+func (h *Hub) await(ctx context.Context, answered func(*link.Report) bool) {
+	for began := time.Now(); ; {
+		timeout, changed := h.awaited(answered)
 		if timeout == 0 {
 			return
 		}
@@ -263,11 +274,11 @@ func (h *Hub) Hold(ctx context.Context) {
 }
 
 // awaited returns the longest timeout of the sidecars that have not answered yet, or 0 if all have.
-func (h *Hub) awaited(id string) (timeout time.Duration, changed <-chan struct{}) {
+func (h *Hub) awaited(answered func(*link.Report) bool) (timeout time.Duration, changed <-chan struct{}) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for r := range h.sidecars {
-		if r.Held != id && !r.Router {
+		if !answered(r) && !r.Router {
 			timeout = max(timeout, r.Drain+answerWithin)
 		}
 	}

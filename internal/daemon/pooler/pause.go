@@ -152,19 +152,13 @@ func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 		return nil
 	}
 	stuck, err := s.stuck(ctx, leader)
-	if err == nil && len(stuck) > 0 {
-		err = s.protectPause(ctx, &note{Databases: stuck, Boot: mono.BootID(), Until: mono.Now().Add(commandWithin)})
-	}
 	if err != nil {
 		return err
 	}
 	for _, name := range stuck {
 		s.Log.Warn("connections hang on the former primary; the database's clients have to connect again", "database", name)
-		if _, err := s.console.run(ctx, on("KILL", name)); err != nil {
-			return err
-		}
 	}
-	if err := s.resume(ctx); err != nil || mono.Now() < s.sweepUntil {
+	if err := s.kill(ctx, stuck); err != nil || mono.Now() < s.sweepUntil {
 		return err
 	}
 	if s.loginRetry != "" {
@@ -174,6 +168,22 @@ func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 	}
 	s.sweepUntil, s.loginRetry = 0, ""
 	return nil
+}
+
+// kill closes all connections of the databases, and resumes them.
+func (s *sidecar) kill(ctx context.Context, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	if err := s.protectPause(ctx, &note{Databases: names, Boot: mono.BootID(), Until: mono.Now().Add(commandWithin)}); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if _, err := s.console.run(ctx, on("KILL", name)); err != nil {
+			return err
+		}
+	}
+	return s.resume(ctx)
 }
 
 // beginSweep shortens server_login_retry until the sweep ends. PgBouncer takes a login that a reload or KILL cuts short for

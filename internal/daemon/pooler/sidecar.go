@@ -71,6 +71,8 @@ type sidecar struct {
 	leader   events.NodeName // the member that the pools point to
 	found    string          // the address that an earlier sidecar has left in the file
 	loaded   string          // the file content that PgBouncer is known to have loaded
+	defaults string          // the leader's Defaults, since PgBouncer has last forgotten those before
+	evicted  string
 	trouble  string
 	// sweepUntil is how long to look for connections to the former leader; 0 if there was none. loginRetry is the
 	// server_login_retry to put back then.
@@ -83,7 +85,7 @@ func newSidecar(o Options, at config.Address) *sidecar {
 	host, _ := os.Hostname() // without it the console alone is the name
 	o.Log = o.Log.With("pooler", l.String())
 	return &sidecar{
-		Options: o, console: console{login: l}, found: addressIn(o.File),
+		Options: o, console: console{login: l}, found: addressIn(o.File), defaults: defaultsIn(o.File),
 		board:    link.NewBoard(link.Report{Name: host + " " + l.String(), Scope: o.Scope, Drain: o.DrainTimeout, Trouble: "starting"}),
 		notePath: fmt.Sprintf("%s.paused-%08x", o.File, crc32.ChecksumIEEE([]byte(l.String()))),
 	}
@@ -130,7 +132,7 @@ func (s *sidecar) reconcile(ctx context.Context, now link.Situation) error {
 				if errors.Is(missed, errSharedPort) { // KILL pauses, and RESUME could reach another process
 					return missed
 				}
-				return cmp.Or(s.sweep(ctx, now.Leader), missed)
+				return cmp.Or(s.sweep(ctx, now.Leader), s.refresh(ctx, now.Leader), missed)
 			}
 		}
 	case asked:
@@ -166,7 +168,7 @@ func (s *sidecar) publishStatus(err error) {
 	if trouble == "" && s.leader == "" && s.paused == nil {
 		trouble = "no primary is known yet"
 	}
-	s.board.Amend(func(r *link.Report) { r.Held, r.Trouble = s.held, trouble })
+	s.board.Amend(func(r *link.Report) { r.Held, r.Evicted, r.Trouble = s.held, s.evicted, trouble })
 }
 
 // point makes PgBouncer open its new connections to the leader. all is false if there are other PgBouncer processes
@@ -177,8 +179,8 @@ func (s *sidecar) point(ctx context.Context, to *link.Notice, all bool) error {
 		return err
 	}
 	have, err := readOwn(s.File)
-	if err == nil && have != want {
-		err = replace(s.File, want) // write it first, so that a stopped PgBouncer starts with it
+	if text := want + s.defaultsLine(); err == nil && have != text {
+		err = replace(s.File, text) // write it first, so that a stopped PgBouncer starts with it
 	}
 	if err != nil {
 		return err

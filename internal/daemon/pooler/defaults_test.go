@@ -1,0 +1,80 @@
+package pooler
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"github.com/pgregent/regent/internal/daemon/link"
+)
+
+// primary accepts logins, and tells them the time zone.
+func (b *bench) primary(zone *atomic.Value) *link.Notice {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	b.must(err)
+	var running sync.WaitGroup
+	b.Cleanup(func() { _ = l.Close(); running.Wait() })
+	running.Go(func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			running.Go(func() {
+				defer conn.Close()
+				wire := pgproto3.NewBackend(conn, conn)
+				if m, _ := wire.ReceiveStartupMessage(); fmt.Sprintf("%T", m) == "*pgproto3.SSLRequest" {
+					_, _ = conn.Write([]byte("N"))
+					_, _ = wire.ReceiveStartupMessage()
+				}
+				wire.Send(&pgproto3.AuthenticationOk{})
+				wire.Send(&pgproto3.ParameterStatus{Name: "TimeZone", Value: zone.Load().(string)})
+				wire.Send(&pgproto3.ReadyForQuery{TxStatus: 'I'})
+				_ = wire.Flush()
+				_, _ = io.Copy(io.Discard, conn)
+			})
+		}
+	})
+	return &link.Notice{Name: "a", Host: "127.0.0.1", Port: l.Addr().(*net.TCPAddr).Port}
+}
+
+func TestThePoolForgetsItsTimeZoneOnlyWhenThePrimaryHasOtherDefaults(t *testing.T) {
+	for _, database := range []string{"app", everyDatabase} {
+		var zone atomic.Value
+		b := newBench(t)
+		leader, sockets := b.primary(&zone), b.pgbouncer("one")
+		s := b.sidecar(database, sockets)
+		for i, step := range []struct {
+			restarts        bool
+			defaults, evict string
+			zone, clients   string
+		}{
+			{false, "a", "", "0", "1"},
+			{false, "a", "", "0", "2"},
+			{false, "", "", "0", "3"},
+			{false, "b", "", "3", "4"},
+			{false, "b", "other", "3", "5"},
+			{true, "b", "", "3", "6"},
+			{true, "c", "", "6", "7"},
+			{false, "c", "app", "7", "1"},
+			{false, "c", "app", "7", "2"},
+		} {
+			if step.restarts {
+				s = b.sidecar(database, sockets)
+			}
+			zone.Store(fmt.Sprint(i))
+			leader.Defaults, leader.Evict = step.defaults, link.Eviction{ID: step.evict, Database: step.evict}
+			b.must(s.reconcile(t.Context(), link.Situation{Leader: leader}))
+			client, err := pgconn.Connect(t.Context(), fmt.Sprint("host=127.0.0.1 user=admin dbname=app sslmode=disable port=", b.port))
+			b.must(err)
+			defer client.Close(t.Context())
+			pools, err := s.console.run(t.Context(), "SHOW POOLS")
+			b.must(err)
+			if got := client.ParameterStatus("TimeZone"); got != step.zone || pools[0]["cl_active"] != step.clients {
+				t.Errorf("%s, step %d: the time zone of step %s, and the pool %v", database, i, got, pools[0])
+			}
+		}
+	}
+}
