@@ -187,7 +187,13 @@ func (n *network) restoreToEachEnd(periods int) {
 		n.restoresExactly(standbys[0], p.From)
 		n.restoresExactly(standbys[0], p.To)
 	}
-	for _, beyond := range []time.Time{listed[0].From.Add(-time.Second), listed[0].To.Add(time.Second)}[:min(periods, 2)] {
+	// A gap ends each period but the last. Beyond that one, the command has the primary archive what is missing.
+	outside := []time.Time{listed[0].From.Add(-time.Second)}
+	for _, p := range listed[:periods-1] {
+		outside = append(outside, p.To.Add(time.Second))
+	}
+	n.restoresExactly(standbys[0], last.To.Add(time.Second))
+	for _, beyond := range outside {
 		n.say(standbys[0], "if runuser -u postgres -- regent restore --into /var/tmp/copy --to-time '"+beyond.Format(time.RFC3339)+
 			"'; then exit 1; fi; rm -rf /var/tmp/copy")
 	}
