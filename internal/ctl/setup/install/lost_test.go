@@ -42,7 +42,9 @@ func TestARestoreIsRefusedWhileAFormerMemberAnswers(t *testing.T) {
 func TestARestoreIsRefusedWhileAMembersPortIsOpenAndGivesNoStatus(t *testing.T) {
 	hangs := orPanic(net.Listen("tcp", "127.0.0.1:0"))
 	defer hangs.Close()
-	fails := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "busy", 503) }))
+	fails := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "busy", http.StatusServiceUnavailable)
+	}))
 	defer fails.Close()
 	gone := orPanic(net.Listen("tcp", "127.0.0.1:0"))
 	_ = gone.Close()
