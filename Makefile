@@ -233,8 +233,9 @@ bench-lost-rows: setup ## by how much saving the rows of 10,000 lost commits del
 bench-backup: ## the goals: a night's backup reads a tenth of a full one's bytes; CPU time within 1.1 x a hand-tuned pgBackRest's
 	@REGENT_TEST_ALL=yes go test ./chaos/e2e/manual -count=1 -timeout 1h -v -table-mb 50 -backup-costs $(CURDIR)/docs/reference/performance.md \
 		-run '^(TestANightsBackupCopiesWhatHasChanged|TestBackupsFitAHandTunedPgBackRest)$$'
-bench-import: setup ## `regent import` of 1,000 tables; the goals: a cut-over of 5 s, and a copy within 1.5 x pg_dump | pg_restore
-	@go test -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 30m ./chaos/e2e/imports
+bench-import: ## `regent import` beside pg_dump with pg_restore, and pgcopydb: the copy, the comparison and the outage
+	@scripts/setup.sh servers
+	@go test -v -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h ./chaos/e2e/imports
 bench-archive: setup ## outage and calls of restore_command with a slow, failing or hanging archive, beside Patroni; 100 s means no end
 	@go test -run '^$$' -bench '^Benchmark(SickArchive|Quorum)$$' -benchtime 1x -timeout 2h ./chaos/e2e/archive $(ARGS)
 bench-why: ## what an answer of `regent why` takes among a million events, beside its goal of 200 ms

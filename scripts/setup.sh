@@ -136,6 +136,10 @@ has_barman() { command -v barman >/dev/null && command -v barman-wal-restore >/d
 
 has_pg_cron() { [[ -e /usr/lib/postgresql/15/lib/pg_cron.so ]]; }
 
+has_extensions() { [[ -e /usr/lib/postgresql/15/lib/postgis-3.so && -e /usr/lib/postgresql/15/lib/pg_partman_bgw.so ]]; }
+
+has_pgcopydb() { command -v pgcopydb >/dev/null; }
+
 has_kdc() { [[ -x /usr/sbin/krb5kdc && -x /usr/sbin/kadmin.local ]] && command -v kinit >/dev/null; }
 
 has_haproxy() { command -v haproxy >/dev/null; }
@@ -193,6 +197,8 @@ readonly beyond_the_gate=(
 	'has_kdc|krb5-kdc krb5-admin-server krb5-user|Kerberos server, by which members log in'
 	'has_barman|barman barman-cli|Barman, which streams WAL and makes backups'
 	'has_pg_cron|postgresql-15-cron|pg_cron, whose jobs must not run during a hold'
+	'has_extensions|postgresql-15-postgis-3 postgresql-15-partman|PostGIS or no pg_partman, which are imported'
+	'has_pgcopydb|pgcopydb|pgcopydb, beside which the import is timed'
 	'has_address_tools|iproute2 iputils-arping|ip or no arping, which move an address'
 	'has_iptables|iptables|iptables, which puts a firewall between members'
 	'has_ansible|ansible-core|Ansible, which runs the playbook of the manual'

@@ -4,6 +4,11 @@
 package storetest
 
 import (
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/dcs/consul/consultest"
@@ -22,4 +27,20 @@ func Main(m *testing.M, build ...string) {
 		build = append(build, path)
 	}
 	pgtest.Main(m, build...)
+}
+
+// Former builds the latest release, and returns its directory as an argument for Main. If that fails, the tests that need it fail.
+func Former() []string {
+	flag.Parse()
+	if testing.Short() || pgtest.Inside() {
+		return nil
+	}
+	cmd := exec.Command("../../../scripts/former-release.sh")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "the latest release can't be built:", err)
+		return nil
+	}
+	return []string{strings.TrimSpace(string(out))}
 }

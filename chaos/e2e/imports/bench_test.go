@@ -1,10 +1,12 @@
 package imports
 
 import (
+	"context"
 	"fmt"
-	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"testing"
 	"time"
@@ -13,21 +15,45 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// BenchmarkImport moves 1,000 tables and sequences into a synchronous cluster of three, under a writer. The goals are a cut-over
-// of at most 5 s, and a first copy that takes at most 1.5 times as long as pg_dump | pg_restore.
+// wide fills a table with about 200 bytes a row, and gives it four indexes.
+const wide = `CREATE TABLE t (id bigint PRIMARY KEY, customer int, at timestamptz, amount numeric(12, 2), code text, note text) %s;
+	INSERT INTO t SELECT g, hashint4(g) %% 50000, timestamptz '2026-01-01' + g * interval '1 s', g %% 9999 / 100.0, md5(g::text),
+	  repeat(md5((-g)::text), 3) FROM generate_series(1, %d) g; CREATE INDEX ON t (customer); CREATE INDEX ON t (at); CREATE INDEX ON t (code)`
+
+const partitions = `PARTITION BY HASH (id); DO $$ BEGIN FOR i IN 0..23 LOOP
+	EXECUTE format('CREATE TABLE t%s PARTITION OF t FOR VALUES WITH (MODULUS 24, REMAINDER %1$s)', i); END LOOP; END $$`
+
+func smallTables(count, rows int) (statements []string) {
+	for first := 0; first < count; first += 100 {
+		statements = append(statements, fmt.Sprintf(`DO $$ BEGIN FOR i IN %d..%d LOOP EXECUTE format('CREATE TABLE t%%s (id serial PRIMARY KEY,
+			name text); INSERT INTO t%%1$s (name) SELECT md5(g::text) FROM generate_series(1, %d) g', i); END LOOP; END $$`, first, first+99, rows))
+	}
+	return statements
+}
+
+// BenchmarkImport copies databases into a synchronous cluster of three, beside pg_dump with pg_restore and pgcopydb. All have as many
+// jobs. The goals: the copy takes no longer than the faster peer, and half as long with many tables; the proof adds at most half of
+// that; and the source is closed for under a second with 300 tables.
 func BenchmarkImport(b *testing.B) {
-	const large = `CREATE TABLE large%d (id int PRIMARY KEY, n int, filler text);
-		INSERT INTO large%[1]d SELECT g, hashint4(g), repeat(md5(g::text), 4) FROM generate_series(1, 1000000) g; CREATE INDEX ON large%[1]d (n);`
-	for name, more := range map[string]string{"small tables": "", "and two large ones": fmt.Sprintf(large, 1) + fmt.Sprintf(large, 2)} {
-		b.Run(name, func(b *testing.B) {
+	for _, c := range []struct {
+		name       string
+		statements []string
+	}{
+		{"one table/50 MB", []string{fmt.Sprintf(wide, "", 250_000)}}, {"one table/500 MB", []string{fmt.Sprintf(wide, "", 2_500_000)}},
+		{"24 partitions/50 MB", []string{fmt.Sprintf(wide, partitions, 250_000)}},
+		{"24 partitions/500 MB", []string{fmt.Sprintf(wide, partitions, 2_500_000)}},
+		{"300 tables/1000 rows", smallTables(300, 1000)},
+		{"3000 tables/100 rows", smallTables(3000, 100)}, {"3000 tables/1000 rows", smallTables(3000, 1000)},
+	} {
+		b.Run(c.name, func(b *testing.B) {
 			all := start(b, pgtest.BinDir(b), sandbox.Options{Sync: true})
+			_, err := all.AwaitSyncStandby(all.Ctx)
+			all.Must(err)
 			for b.Loop() {
-				w := all.with(b, "", more)
-				for first := 0; first < 1000; first += 100 {
-					w.app(fmt.Sprintf(`DO $$ BEGIN FOR i IN %d..%d LOOP EXECUTE format('CREATE TABLE t%%s (id serial PRIMARY KEY, name text);
-						INSERT INTO t%%1$s (name) SELECT md5(g::text) FROM generate_series(1, 1000) g', i); END LOOP; END $$`, first, first+99))
+				w := all.with(b, "", "")
+				for _, sql := range append(c.statements, "VACUUM ANALYZE") {
+					w.app(sql)
 				}
-				w.app("VACUUM ANALYZE")
 				w.measure(b)
 			}
 		})
@@ -35,33 +61,42 @@ func BenchmarkImport(b *testing.B) {
 }
 
 func (w *world) measure(b *testing.B) {
-	wr := w.write(`DO $$ BEGIN EXECUTE format('INSERT INTO t%s (name) VALUES (''new'')', (random() * 999)::int); END $$`)
 	timed := func(work func()) float64 {
 		w.SQL(w.Leader, "CHECKPOINT")
 		began := time.Now()
 		work()
 		return time.Since(began).Seconds()
 	}
-	w.SQL(w.Leader, "CREATE DATABASE piped")
-	piped := timed(func() {
-		w.run("bash", "-c", `set -o pipefail; "$0"/pg_dump -Fc -Z0 -d "$1" | "$0"/pg_restore -d "$2"`, filepath.Clean(pgtest.BinDir(b)),
-			w.sourceAs("app", w.database), w.clusterDSN("piped"))
-	})
-	w.SQL(w.Leader, "DROP DATABASE piped")
+	peer := func(script string, limit time.Duration) float64 {
+		w.SQL(w.Leader, "CREATE DATABASE peer")
+		defer w.SQL(w.Leader, "DROP DATABASE peer WITH (FORCE)")
+		port, _, _ := w.Leader.Ports()
+		ctx, cancel := context.WithTimeout(w.Ctx, limit+time.Minute)
+		defer cancel()
+		cmd := exec.CommandContext(ctx, "timeout", fmt.Sprint(limit.Seconds()), "bash", "-c", "PATH=$0:$PATH;"+script,
+			filepath.Clean(pgtest.BinDir(b)), fmt.Sprintf("postgresql://postgres@127.0.0.1:%d/%s", w.port, w.database),
+			fmt.Sprintf("postgresql://postgres:%s@127.0.0.1:%d/peer", w.Password(), port), b.TempDir(), fmt.Sprint(min(max(runtime.NumCPU(), 2), 8)))
+		return timed(func() {
+			if out, err := cmd.CombinedOutput(); err != nil && cmd.ProcessState.ExitCode() != 124 {
+				b.Fatalf("%s: %v\n%s", script, err, out)
+			}
+		})
+	}
+	dumped := peer(`pg_dump -Fd -Z0 --no-sync -j$4 -f $3/dump -d $1 && pg_restore -j$4 -d $2 $3/dump`, 10*time.Minute)
+	// It is stopped after three times as long as the other peer has taken.
+	cloned := peer(`pgcopydb clone --source $1 --target $2 --dir $3 --table-jobs $4 --index-jobs $4`, time.Duration(3*dumped*float64(time.Second)))
 	copied := timed(func() { w.does("caught up") })
-	var out string
-	command := timed(func() { out = w.does("complete", "--cut-over") })
-	closed, err := strconv.ParseFloat(regexp.MustCompile(`is open, after ([0-9.]+) s`).FindStringSubmatch(out)[1], 64)
-	w.Must(err)
-	wr.stop()
+	out := w.does("complete", "--cut-over")
+	printed := func(pattern string) float64 {
+		seconds, err := strconv.ParseFloat(regexp.MustCompile(pattern + ` ([0-9.]+) s`).FindStringSubmatch(out)[1], 64)
+		w.Must(err)
+		return seconds
+	}
 	w.moved()
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(copied/piped, "copy/dump")
-	b.ReportMetric(command, "s/cut-over")
-	b.ReportMetric(closed, "s/outage")
-	verdict := map[bool]string{true: "met", false: "MISSED"}
-	load, _ := os.ReadFile("/proc/loadavg") // only for the report
-	b.Logf("first copy %.1f s, pg_dump | pg_restore %.1f s: goal of 1.5 times %s; "+
-		"cut-over %.1f s, with an outage of %.1f s: goal of 5 s %s; load %.4s",
-		copied, piped, verdict[copied <= 1.5*piped], command, closed, verdict[command <= 5], load)
+	b.ReportMetric(dumped, "s/pg_dump")
+	b.ReportMetric(cloned, "s/pgcopydb")
+	b.ReportMetric(copied, "s/copy")
+	b.ReportMetric(printed("rows in"), "s/proof")
+	b.ReportMetric(printed("is open, after"), "s/closed")
 }

@@ -1,6 +1,7 @@
 package imports
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -14,12 +15,15 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper") }
+func TestMain(m *testing.M) {
+	pgtest.Main(m, append(storetest.Former(), "./cmd/regent", "./cmd/regent-keeper")...)
+}
 
 // password is that of app on the source. It needs quoting everywhere. Tests look for secret, which no quoting changes.
 const (
@@ -27,7 +31,7 @@ const (
 	password = secret + `'s \ "x`
 )
 
-// world is a cluster and a source. The role app owns the source's databases, and may replicate.
+// world is a cluster and a source. The role app owns the source's databases, and may replicate. Only the cluster has heir.
 type world struct {
 	testcluster.Kit
 	port      int
@@ -35,6 +39,8 @@ type world struct {
 	// database is the name on both sides, and member is where the command runs.
 	database string
 	member   *sandbox.Node
+	// user is the command's on the source, if it is not app.
+	user string
 }
 
 // start runs a source with the binaries in sourceBin, and a cluster.
@@ -45,22 +51,22 @@ func start(tb testing.TB, sourceBin string, o sandbox.Options) *world {
 	tb.Cleanup(cancel)
 	w := &world{Cluster: testcluster.New(tb, o), T: tb, Ctx: ctx, Timeout: 2 * time.Minute}
 	w.Must(w.PowerOn())
-	w.startSource(sourceBin, "logical")
+	w.startSource(sourceBin)
 	w.member = w.Whole()
-	w.SQL(w.Leader, "CREATE ROLE app LOGIN PASSWORD '"+w.Password()+"'; CREATE ROLE reader")
+	w.SQL(w.Leader, "CREATE ROLE app LOGIN PASSWORD '"+w.Password()+"'; CREATE ROLE reader; CREATE ROLE heir")
 	return w
 }
 
-func (w *world) startSource(bin, walLevel string) {
+func (w *world) startSource(bin string, settings ...string) {
 	w.T.Helper()
 	dir := pgtest.EmptyDataDir(w.T)
 	w.port, w.sourceLog = pgtest.FreePort(w.T), filepath.Join(dir, "log")
 	w.run(filepath.Join(bin, "initdb"), "-D", dir, "-U", "postgres", "--no-sync", "-E", "UTF8", "--locale=C", "-A", "trust")
 	const rules = "host all postgres 127.0.0.1/32 trust\nhost all all 127.0.0.1/32 md5\n"
 	w.Must(os.WriteFile(filepath.Join(dir, "pg_hba.conf"), []byte(rules), 0o600))
-	w.run(filepath.Join(bin, "pg_ctl"), "start", "-D", dir, "-l", w.sourceLog, "-o", fmt.Sprintf("-p %d -c wal_level=%s "+
+	w.run(filepath.Join(bin, "pg_ctl"), "start", "-D", dir, "-l", w.sourceLog, "-o", fmt.Sprintf("-p %d -c wal_level=logical "+
 		"-c listen_addresses=127.0.0.1 -c unix_socket_directories= -c fsync=off -c max_prepared_transactions=2 "+
-		"-c dynamic_shared_memory_type=mmap", w.port, walLevel))
+		"-c dynamic_shared_memory_type=mmap %s", w.port, strings.Join(settings, " ")))
 	w.T.Cleanup(func() { _ = exec.Command(filepath.Join(bin, "pg_ctl"), "stop", "-D", dir, "-m", "immediate").Run() }) // or it is killed
 	login := " LOGIN PASSWORD '" + strings.ReplaceAll(password, "'", "''") + "';"
 	w.ask(w.sourceAs("postgres", "postgres"), "CREATE ROLE app REPLICATION"+login+"CREATE ROLE reader"+login)
@@ -71,6 +77,15 @@ func (w *world) run(program string, args ...string) {
 	if out, err := exec.CommandContext(w.Ctx, program, args...).CombinedOutput(); err != nil {
 		w.T.Fatalf("%s: %v\n%s", program, err, out)
 	}
+}
+
+// from returns the world for a test with another source, whose server has the options.
+func (w *world) from(tb testing.TB, bin string, options ...string) *world {
+	tb.Helper()
+	other := *w
+	other.T = tb
+	other.startSource(bin, options...)
+	return &other
 }
 
 // with returns the world for a test with a new database on the source, in which app has run the statements. What is left of its
@@ -162,7 +177,7 @@ func (w *world) equal(what, got, want string) {
 }
 
 func (w *world) command(flags ...string) *exec.Cmd {
-	uri := fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s", w.port, w.database)
+	uri := fmt.Sprintf("postgresql://%s@127.0.0.1:%d/%s", cmp.Or(w.user, "app"), w.port, w.database)
 	cmd := exec.CommandContext(w.Ctx, pgtest.Binary(w.T, "regent"), append([]string{"import", uri, "--force"}, flags...)...)
 	// With the file in its command line, it would count as a process of the node, and be killed with that.
 	cmd.Env = append(os.Environ(), "PGPASSWORD="+password, "PATRONICTL_CONFIG_FILE="+w.member.ConfigFile())
@@ -206,7 +221,12 @@ type running struct {
 
 func (w *world) begin(flags ...string) running {
 	w.T.Helper()
-	r := running{w, w.command(flags...), filepath.Join(w.T.TempDir(), "output")}
+	return w.background(w.command(flags...))
+}
+
+func (w *world) background(cmd *exec.Cmd) running {
+	w.T.Helper()
+	r := running{w, cmd, filepath.Join(w.T.TempDir(), "output")}
 	f, err := os.Create(r.log)
 	w.Must(err)
 	r.cmd.Stdout, r.cmd.Stderr = f, f
@@ -214,7 +234,7 @@ func (w *world) begin(flags ...string) running {
 	w.T.Cleanup(func() {
 		_, _ = r.cmd.Process.Kill(), r.cmd.Wait() // it has usually ended
 		if w.T.Failed() {
-			w.T.Logf("import %v:\n%s", flags, w.Read(r.log))
+			w.T.Logf("%v:\n%s", cmd.Args[1:], w.Read(r.log))
 		}
 	})
 	return r

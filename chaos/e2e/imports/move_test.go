@@ -3,7 +3,9 @@ package imports
 import (
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -42,7 +44,7 @@ CREATE SEQUENCE restarted; ALTER SEQUENCE restarted RESTART 500;
 ALTER TABLE customers ENABLE ROW LEVEL SECURITY; CREATE POLICY few ON customers TO reader USING (id < 3);
 GRANT SELECT ON customers TO reader;`
 
-// big is a table that the subscription copies itself, and a small one that refers to it.
+// big is a table that is frozen, and compared under a lock, and a small one that refers to it.
 const big = `CREATE TABLE big (id int PRIMARY KEY, n int, filler text);
 INSERT INTO big SELECT g, g % 1000, repeat('x', 1000) FROM generate_series(1, 20000) g; CREATE INDEX big_n ON big (n);
 CREATE TABLE little (id int PRIMARY KEY REFERENCES big); INSERT INTO little VALUES (7);`
@@ -73,7 +75,7 @@ func TestADatabaseMovesUnderAWriter(t *testing.T) {
 
 	w.does("can be imported", "--check")
 	w.nothingLeft()
-	w.does("Building the index public.big_n")
+	w.does("caught up")
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
 	port, _, _ := w.Leader.Ports()
 	if _, err := os.Stat(backups); err == nil {
@@ -83,6 +85,10 @@ func TestADatabaseMovesUnderAWriter(t *testing.T) {
 	_, after, _ := strings.Cut(out, fmt.Sprintf("postgresql://app@127.0.0.1:%d/%s?", port, w.database))
 	if !strings.Contains(after, "The backup of ") || !strings.Contains(after, " is done") {
 		t.Errorf("want the new URI, and then a backup:\n%s", out)
+	}
+
+	if !regexp.MustCompile(`equal: 8 tables with \d+ rows in .* \(2 while it was closed\), 3 sequences.*\n.*: 2 materialized views.\n$`).MatchString(out) {
+		t.Errorf("the last lines don't say what was compared:\n%s", out)
 	}
 
 	w.keptAllOrders(wr)
@@ -100,18 +106,29 @@ func TestADatabaseMovesUnderAWriter(t *testing.T) {
 			t.Errorf("%s is empty, or has the source's password", where)
 		}
 	}
+	w.hasNoPassword()
 }
 
-// holdCopier keeps the subscription from finishing its copy of big, by a lock in the cluster. The open transaction on the source
-// delays the slot until that lock is there.
-func (w *world) holdCopier() (r running, release func()) {
+// hasNoPassword searches the members' data directories, with their WAL.
+func (w *world) hasNoPassword() {
+	w.T.Helper()
+	for _, n := range w.Nodes() {
+		if found, _ := exec.Command("grep", "-rl", secret, n.DataDir()).Output(); len(found) > 0 { // 1 means none
+			w.T.Errorf("the source's password is in %s", found)
+		}
+	}
+}
+
+// holdCopy keeps the command from copying big, by a lock in the cluster. The open transaction on the source delays the slot until
+// that lock is there.
+func (w *world) holdCopy() (r running, release func()) {
 	w.T.Helper()
 	commit := w.session(w.sourceAs("app", w.database), "BEGIN; SELECT txid_current()")
 	r = w.begin()
 	r.prints("Creating the slot")
 	release = w.session(w.clusterDSN("regent_import"), "BEGIN; LOCK big IN SHARE MODE")
 	commit()
-	w.Answers(w.Leader, "SELECT count(*) FROM pg_stat_subscription WHERE relid IS NOT NULL", "1")
+	w.Answers(w.Leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'COPY'", "1")
 	return r, release
 }
 
@@ -135,7 +152,7 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	w.member = w.Standbys()[0]
 	wr := w.write(order)
 
-	r, _ := w.holdCopier()
+	r, _ := w.holdCopy()
 	w.write("UPDATE big SET n = n + 1 WHERE id = 7")
 	former := w.failOver()
 	r.ends(true, "The copy has caught up")
@@ -147,11 +164,8 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	w.failOver() // while no command runs
 	w.member = w.Leader
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
-	out := w.does("The import is complete", "--cut-over")
-	t.Log(out)
-	if !strings.Contains(out, "Comparing the rows") {
-		t.Error("the rows were not compared after the failover")
-	}
+	w.does("The import is complete", "--cut-over")
+	w.hasNoPassword()
 	w.keptAllOrders(wr)
 	w.moved()
 	w.equal("the views", w.imported("TABLE counted; SELECT count(*) FROM busy"), "100\n100")
@@ -173,7 +187,7 @@ func TestAFailoverBeforeTheSubscriptionRestartsTheCopy(t *testing.T) {
 	w.moved()
 }
 
-func TestRowsThatAFailoverHasLostAreNoticed(t *testing.T) {
+func TestRowsThatAFailoverHasLostAreCopiedAgain(t *testing.T) {
 	testset.OnlyAll(t)
 	w := start(t, pgtest.BinDir(t), sandbox.Options{}).with(t, "", shop)
 	w.does("caught up")
@@ -186,10 +200,8 @@ func TestRowsThatAFailoverHasLostAreNoticed(t *testing.T) {
 	w.failOver()
 	w.member = w.Leader
 	w.app(order)
-	w.refuses("The copy of public.customers differs", "--cut-over")
-	w.app(order)
-	w.does("abandoned", "--abandon")
-	w.nothingLeft()
+	w.does("Copied again, because they had differed: public.customers.", "--cut-over")
+	w.moved()
 }
 
 func TestEachPairOfVersionsMoves(t *testing.T) {
@@ -207,9 +219,9 @@ func TestEachPairOfVersionsMoves(t *testing.T) {
 			w.moved()
 			w = all.with(t, "", schema)
 			w.evenOut(pair[1])
-			w.does("complete", "--dump", "--owner", "reader")
+			w.does("complete", "--dump", "--owner", "heir")
 			w.moved()
-			w.ownedBy("reader")
+			w.ownedBy("heir")
 		})
 	}
 }
@@ -229,6 +241,7 @@ func (w *world) ownedBy(role string) {
 	w.T.Helper()
 	w.equal("the owners", w.imported(`SELECT DISTINCT pg_get_userbyid(owner) FROM (SELECT tableoid, oid, relowner FROM pg_class
 		UNION ALL SELECT tableoid, oid, proowner FROM pg_proc WHERE prolang <> 12 UNION ALL SELECT tableoid, oid, typowner FROM pg_type
+		  WHERE typtype <> 'm' AND typcategory <> 'A'
 		UNION ALL SELECT tableoid, oid, nspowner FROM pg_namespace UNION ALL SELECT tableoid, oid, stxowner FROM pg_statistic_ext
 		UNION ALL SELECT tableoid, oid, lomowner FROM pg_largeobject_metadata
 		UNION ALL SELECT tableoid, oid, datdba FROM pg_database WHERE datname = current_database()) AS o (catalog, id, owner)
@@ -258,12 +271,11 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		})
 		t.Run(name+" while a large table is copied", func(t *testing.T) {
 			w := all.with(t, "", shop+big)
-			r, release := w.holdCopier()
-			r.prints("Copying public.big (")
+			r, release := w.holdCopy()
 			w.Must(r.cmd.Process.Signal(signal))
 			r.ends(false, "")
 			release()
-			w.does("Building the index public.big_n")
+			w.does("caught up")
 			w.does("complete", "--cut-over")
 			w.moved()
 		})
@@ -309,7 +321,7 @@ func TestAnInterruptedImportGoesOnOrIsAbandoned(t *testing.T) {
 		w := all.with(t, "", shop+big+"CREATE PUBLICATION mine")
 		w.app("SELECT pg_create_logical_replication_slot('mine', 'pgoutput')")
 		w.SQL(w.Leader, "CREATE DATABASE "+w.database)
-		r, _ := w.holdCopier()
+		r, _ := w.holdCopy()
 		w.Must(r.cmd.Process.Kill())
 		all.with(t, "", "").refuses("An import of another database", "--abandon")
 		w.does("abandoned", "--abandon")

@@ -41,7 +41,8 @@ func TestTheSourcesSettingsAndLoginsAreRespected(t *testing.T) {
 		w.admin("CREATE ROLE team; GRANT team TO app; GRANT ALL ON t TO team; ALTER ROLE app SET role = team")
 		defer w.admin("ALTER ROLE app RESET role")
 		w.admin("ALTER TABLE t OWNER TO team; ALTER SEQUENCE restarted OWNER TO team")
-		w.does("caught up", "--owner", "app")
+		w.SQL(w.Leader, "CREATE ROLE team ROLE app")
+		w.does("caught up")
 		w.does("Nothing of it is left", "--abandon")
 		w.nothingLeft()
 	})
@@ -65,12 +66,19 @@ func TestNoEndOfAnImportLeavesHarm(t *testing.T) {
 	testset.OnlyAll(t)
 	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
 	t.Run("a session from the time of a failed dump", func(t *testing.T) {
-		w := all.with(t, "", plain+`CREATE MATERIALIZED VIEW slow AS
-			SELECT pg_sleep(CASE current_database() WHEN 'regent_import' THEN 20 ELSE 0 END)::text`)
+		w := all.with(t, "", plain+`SELECT lo_from_bytea(4711, 'x')`)
+		// The first lock delays the closing until the second is there. That holds up the large objects, for which the source takes logins.
+		hold := w.session(w.sourceAs("postgres", "postgres"), "BEGIN; ALTER DATABASE "+w.database+" CONNECTION LIMIT -1")
 		r := w.begin("--dump")
-		r.prints("Copying public.t")
-		c, err := pgconn.Connect(w.Ctx, w.sourceAs("app", w.database))
-		w.Must(err)
+		r.prints("Closing the source")
+		w.session(w.clusterDSN("regent_import"), "BEGIN; LOCK pg_largeobject_metadata IN SHARE MODE")
+		hold()
+		r.prints("Copying the large objects")
+		var c *pgconn.PgConn
+		w.Eventually("the source takes a login", func() (err error) {
+			c, err = pgconn.Connect(w.Ctx, w.sourceAs("app", w.database))
+			return err
+		})
 		defer func() { _ = c.Close(context.Background()) }()
 		// The first try to end the session fails.
 		w.ask(w.sourceAs("postgres", "postgres"), "REVOKE ALL ON FUNCTION pg_sleep FROM PUBLIC")
@@ -82,14 +90,6 @@ func TestNoEndOfAnImportLeavesHarm(t *testing.T) {
 			t.Errorf("the read-only session goes on: %v", err)
 		}
 		w.app("INSERT INTO t (n) VALUES (5)")
-	})
-	t.Run("the wrong one of two equal rows", func(t *testing.T) {
-		w := all.with(t, "", "CREATE TABLE k (n numeric); ALTER TABLE k REPLICA IDENTITY FULL; INSERT INTO k VALUES (1.0), (1.00)")
-		w.does("caught up")
-		w.app("DELETE FROM k WHERE n::text = '1.00'")
-		w.refuses("The copy of public.k differs", "--cut-over")
-		w.app("INSERT INTO k VALUES (2)")
-		w.does("Nothing of it is left", "--abandon")
 	})
 	t.Run("changes that no table shows", func(t *testing.T) {
 		w := all.with(t, "", plain+"CREATE TEXT SEARCH CONFIGURATION ts (COPY = english); CREATE PROCEDURE p() LANGUAGE sql AS 'SELECT'")

@@ -17,22 +17,15 @@ func TestTheCheckRefusesAndChangesNothing(t *testing.T) {
 	testset.OnlyAll(t)
 	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
 	for _, c := range []struct{ name, app, admin, want string }{
-		{"no key", "CREATE TABLE k (n int)", "", "UPDATE and DELETE fail on the source: public.k."},
-		{"deferrable key", "CREATE TABLE k (n int PRIMARY KEY DEFERRABLE)", "", "no replica identity"},
-		{"identity nothing", "ALTER TABLE t REPLICA IDENTITY NOTHING", "", "no replica identity"},
-		{"partition without a key", "CREATE TABLE p (n int) PARTITION BY LIST (n); CREATE TABLE p0 PARTITION OF p DEFAULT", "",
-			"source: public.p0."},
-		{"json in a full identity", "CREATE TABLE k (j json); ALTER TABLE k REPLICA IDENTITY FULL", "", "a column without equality"},
-		{"generated key", "CREATE TABLE k (n int, g int GENERATED ALWAYS AS (n + 1) STORED PRIMARY KEY)", "", "includes a generated column"},
 		{"large object", "SELECT lo_from_bytea(0, 'x')", "", "has large objects (1)"},
-		{"unlogged table", "ALTER TABLE t SET UNLOGGED", "", "Unlogged tables are not replicated: public.t."},
 		{"forced row security", "ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY", "",
 			"Row-level security hides rows of public.t"},
 		{"trigger that always fires", "CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();" +
 			"ALTER TABLE t ENABLE ALWAYS TRIGGER g", "", "would fire a second time"},
 		{"another owner's table", "", "ALTER TABLE t OWNER TO reader", "grant these roles to the user: reader."},
 		{"another owner's database", "", "ALTER DATABASE @ OWNER TO reader", "Log in as reader"},
-		{"missing role", "", "CREATE ROLE stranger; GRANT SELECT ON t TO stranger", "lacks the roles stranger."},
+		{"missing role", "", "CREATE ROLE stranger LOGIN; GRANT SELECT ON t TO stranger", "lacks the roles stranger."},
+		{"table that pg_dump leaves out", "", "CREATE TABLE information_schema.mine AS SELECT 1", "leaves out: information_schema.mine."},
 		{"missing extension", "", "CREATE EXTENSION pg_prewarm; UPDATE pg_extension SET extname = 'rare' WHERE extname = 'pg_prewarm'",
 			"lacks the extensions rare."},
 		{"missing collation", "", `CREATE COLLATION pg_catalog.rare (locale = 'C'); ALTER TABLE t ADD s text COLLATE rare`, "The collation rare"},
@@ -53,10 +46,7 @@ func TestTheCheckRefusesAndChangesNothing(t *testing.T) {
 		w.does("can be imported as other", "--check", "--into", "other")
 	})
 	t.Run("wal_level and the right to replicate", func(t *testing.T) {
-		other := *all
-		other.T = t
-		other.startSource(pgtest.BinDir(t), "replica")
-		w := other.with(t, "", plain)
+		w := all.from(t, pgtest.BinDir(t), "-c wal_level=replica").with(t, "", plain)
 		w.admin("ALTER ROLE app NOREPLICATION")
 		w.refuses("wal_level is replica")
 		w.refuses("The user can't replicate")
@@ -65,14 +55,11 @@ func TestTheCheckRefusesAndChangesNothing(t *testing.T) {
 	})
 	t.Run("no free slots", func(t *testing.T) {
 		w := all.with(t, "", plain)
-		w.admin("SELECT pg_create_physical_replication_slot('s' || g) FROM generate_series(1, 8) g")
+		w.admin("SELECT pg_create_physical_replication_slot('s' || g) FROM generate_series(1, 10) g")
 		w.refuses("Raise the source's max_replication_slots")
 	})
 	t.Run("newer source", func(t *testing.T) {
-		other := *all
-		other.T = t
-		other.startSource(pgtest.BinDirOf(t, 19), "logical")
-		other.with(t, "", plain).refuses("The source runs PostgreSQL 19")
+		all.from(t, pgtest.BinDirOf(t, 19)).with(t, "", plain).refuses("The source runs PostgreSQL 19")
 	})
 }
 
@@ -108,7 +95,7 @@ func TestTheNewDatabaseSortsAsTheSource(t *testing.T) {
 		for flag, want := range map[string]string{"--force": "lacks the locale xx_XX", "--accept-sort-order": "sort by the cluster's locale"} {
 			release := w.session(w.sourceAs("postgres", w.database), "BEGIN; LOCK pg_publication")
 			r := w.begin("--check", "--dump", flag)
-			w.onSource("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'pg_publication'")
+			w.onSource("SELECT count(*) = 1 FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND application_name = 'regent import'")
 			rename("xx_XX")
 			release()
 			r.ends(flag != "--force", want)
@@ -132,10 +119,10 @@ func TestTheRowsInAnExtensionsTableMove(t *testing.T) {
 			w := all.with(t, "", plain)
 			w.admin("SET extension_control_path = '" + dir + "'; CREATE EXTENSION maps; INSERT INTO srs VALUES (100), (101)")
 			if mode == "--cut-over" {
-				w.does("caught up", "--owner", "reader")
+				w.does("caught up", "--owner", "heir")
 			}
 			w.admin("DELETE FROM srs WHERE id = 100; INSERT INTO srs VALUES (102)")
-			w.does("complete", mode, "--owner", "reader")
+			w.does("complete", mode, "--owner", "heir")
 			w.moved()
 			w.equal("the rows", w.imported("SELECT id FROM srs ORDER BY 1"), "1\n101\n102")
 		})
@@ -154,7 +141,6 @@ func TestWhatReplicationMissesIsCopiedOrRefused(t *testing.T) {
 		{"new grant", "GRANT SELECT ON t TO reader", "table public.t (changed)", ""},
 		{"large object", "SELECT lo_from_bytea(4711, 'x')", "has got large objects", "SELECT lo_unlink(4711)"},
 		{"unlogged table", "CREATE UNLOGGED TABLE u AS SELECT 1", "table public.u (new)", ""},
-		{"rewritten rows", "ALTER TABLE t ALTER n TYPE int USING n * 2", "The copy of public.t differs", ""},
 		{"dropped key", "ALTER TABLE t DROP CONSTRAINT t_pkey", "has lost its replica identity", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -182,7 +168,7 @@ func TestWhatReplicationMissesIsCopiedOrRefused(t *testing.T) {
 			w.app(sql)
 		}
 		w.session(w.sourceAs("app", w.database), "CREATE TEMP TABLE scratch (n serial PRIMARY KEY)")
-		w.does("Comparing the rows", "--cut-over")
+		w.does("complete", "--cut-over")
 		w.moved()
 	})
 	t.Run("a change in the copy", func(t *testing.T) {
@@ -307,24 +293,24 @@ func TestADumpCarriesWhatReplicationCannot(t *testing.T) {
 	const more = `CREATE UNLOGGED TABLE u AS SELECT 1 AS n; SELECT lo_from_bytea(47110, 'large');`
 	t.Run("under a writer, for another owner", func(t *testing.T) {
 		w := all.with(t, "", shop+more)
-		w.admin("CREATE ROLE stranger; GRANT SELECT ON u TO stranger")
+		w.app("GRANT SELECT ON LARGE OBJECT 47110 TO reader")
 		wr := w.write("BEGIN READ WRITE;" + order + "COMMIT")
-		w.does("Copying public.customers", "--dump", "--owner", "reader")
+		w.does("3 sequences, 1 large object", "--dump", "--owner", "heir")
 		w.keptAllOrders(wr)
 		w.moved()
-		w.ownedBy("reader")
-		w.equal("the rest", w.imported("SELECT encode(lo_get(47110), 'escape'); TABLE counted"), "large\n100")
+		w.ownedBy("heir")
+		w.equal("the rest", w.imported("TABLE counted; SET ROLE reader; SELECT encode(lo_get(47110), 'escape')"), "100\nlarge")
 	})
 	// The view keeps the restore waiting.
 	const slow = `CREATE MATERIALIZED VIEW slow AS SELECT pg_sleep(CASE current_database() WHEN 'regent_import' THEN 3 ELSE 0 END)::text;`
 	for name, act := range map[string]func(running){
-		"changed during the dump: large objects": func(r running) { r.app("BEGIN READ WRITE; SELECT lo_put(47110, 0, 'L'); COMMIT") },
-		"Aborted":                                func(r running) { r.Must(r.cmd.Process.Signal(os.Interrupt)) },
+		"The large objects of the copy differ": func(r running) { r.admin("BEGIN READ WRITE; SELECT lo_put(47110, 0, 'L'); COMMIT") },
+		"Aborted":                              func(r running) { r.Must(r.cmd.Process.Signal(os.Interrupt)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := all.with(t, "", plain+more+slow)
 			r := w.begin("--dump")
-			r.prints("Copying public.u")
+			r.prints("Refreshing public.slow")
 			act(r)
 			r.ends(false, name)
 			w.app("INSERT INTO t (n) VALUES (5)")

@@ -19,7 +19,7 @@ func (j *job) abandonImport(ctx context.Context) error {
 		if err := j.ask(ctx, "Delete the copy, and the import's slot and publications on the source?"); err != nil {
 			return err
 		}
-		if err := j.removeAll(ctx); err != nil {
+		if err := steps(ctx, j.removeAll, j.forOwnRoles(dropRole)); err != nil {
 			return err
 		}
 		j.say("The import is abandoned. Nothing of it is left, here or on the source.")
@@ -34,7 +34,7 @@ func (j *job) abandonImport(ctx context.Context) error {
 	if j.rec.Before != nil {
 		left += ".\nFirst open it, in its database postgres:\n  " + j.rec.Before.statements(j.from.database())
 	}
-	if err := steps(ctx, j.unsubscribe, j.dropCopy); err != nil {
+	if err := steps(ctx, j.unsubscribe, j.removePassword, j.dropCopy, j.forOwnRoles(dropRole)); err != nil {
 		return err
 	}
 	return session.Failure(left)
@@ -61,7 +61,7 @@ func (j *job) concludeAlone(ctx context.Context, unreachable error) error {
 		return err
 	}
 	dropState := func(ctx context.Context) error { return j.replaceState(ctx, "") }
-	if err := steps(ctx, j.connectCopy, j.dropSubscription, j.dropReplaced, dropState); err != nil {
+	if err := steps(ctx, j.connectCopy, j.dropSubscription, j.removePassword, j.dropReplaced, dropState); err != nil {
 		return err
 	}
 	return session.Fail("The database %s is imported. Run `regent backup`. If the source's server still exists, drop its slot %s",
@@ -70,7 +70,7 @@ func (j *job) concludeAlone(ctx context.Context, unreachable error) error {
 
 // removeAll removes the record last, so that it can be repeated.
 func (j *job) removeAll(ctx context.Context) error {
-	return steps(ctx, j.unsubscribe, j.cleanSource, j.dropCopy)
+	return steps(ctx, j.unsubscribe, j.cleanSource, j.removePassword, j.dropCopy)
 }
 
 // unsubscribe first notes that the copy is no longer complete.
@@ -117,16 +117,17 @@ func (j *job) cleanSource(ctx context.Context) error {
 	}
 	if j.src == nil || j.src.pg.IsClosed() && j.rec != nil && j.rec.renamed {
 		if j.rec.Subscribed {
-			j.warn("The closed source may still have the publications %s and %s. They keep no WAL.", j.slotName(), j.largePublication())
+			j.warn("The closed source may still have the publications %s…, which keep no WAL.", j.slotName())
 		}
 		return nil
 	}
-	return j.src.runGenerated(ctx, `SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication WHERE pubname = ANY (`+j.publications()+`)`)
+	return j.src.runGenerated(ctx, `SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication WHERE `+j.ownPublication())
 }
 
 // dropCopy drops the database. One without a record is dropped only if it is empty, as after a run that was killed at once.
 func (j *job) dropCopy(ctx context.Context) error {
 	j.dst.close()
+	j.closeWorkers()
 	if j.rec == nil {
 		if has, err := j.content(ctx, staging); err != nil || has != nothing {
 			return err

@@ -21,6 +21,11 @@ type plan struct {
 	bytes       int64
 	// replaces is set if an empty database has the name.
 	replaces bool
+	// otherUsers are the roles that log in to the database, other than the import's user.
+	otherUsers []string
+	// roleScript creates newRoles.
+	newRoles   []string
+	roleScript string
 	// problems prevent the import, and warnings don't. Each says what to do.
 	problems, warnings []string
 }
@@ -37,7 +42,8 @@ func (p *plan) warn(format string, args ...any) {
 func (j *job) checkAndAsk(ctx context.Context) error {
 	p := &plan{into: cmp.Or(j.into, j.from.database())}
 	checks := []func(context.Context, *plan) error{
-		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkRoles, j.checkLocale, j.checkMembers,
+		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkOwner, j.checkRoles, j.checkSettings, j.checkCron,
+		j.checkLocale, j.checkMembers, j.checkTables,
 	}
 	if !j.dump {
 		checks = append(checks, j.checkReplication)
@@ -46,24 +52,16 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 		p.refuse("The source runs PostgreSQL %d, and this cluster can import from 12 to %d. Upgrade the older one first.", theirs, ours)
 		checks = nil
 	}
-	for _, check := range checks {
-		if err := check(ctx, p); err != nil {
-			return fmt.Errorf("check: %w", err)
-		}
-	}
-	for _, text := range p.warnings {
-		j.say("WARNING: %s", text)
-	}
-	for _, text := range p.problems {
-		j.say("PROBLEM: %s", text)
-	}
-	if len(p.problems) > 0 {
-		return session.Fail("The database can't be imported as it is. Nothing was changed")
+	if err := j.runChecks(ctx, p, checks...); err != nil {
+		return fmt.Errorf("%w. Nothing was changed", err)
 	}
 	j.say("%s (PostgreSQL %d, %s) can be imported as %s (PostgreSQL %d, %s), owned by %s.", j.from.address(), j.src.major(),
 		events.Size(p.bytes), p.into, j.admin.major(), p.locale, p.owner)
 	if p.replaces {
 		j.say("The cluster's empty database %s is replaced at the end, with its grants and settings, and its sessions are ended.", p.into)
+	}
+	if len(p.newRoles) > 0 {
+		j.say("These roles, which can't log in, are created: %s.", strings.Join(p.newRoles, ", "))
 	}
 	if j.check {
 		return nil
@@ -74,6 +72,34 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 	}
 	j.plan = p
 	return j.ask(ctx, question)
+}
+
+// runChecks prints the findings, and fails if there is a problem. That also explains the error of a later check.
+func (j *job) runChecks(ctx context.Context, p *plan, checks ...func(context.Context, *plan) error) (err error) {
+	for _, check := range checks {
+		if err = check(ctx, p); err != nil {
+			break
+		}
+	}
+	for _, text := range p.warnings {
+		j.say("WARNING: %s", text)
+	}
+	for _, text := range p.problems {
+		j.say("PROBLEM: %s", text)
+	}
+	if len(p.problems) > 0 {
+		return session.Fail("The database can't be imported as it is")
+	}
+	return err
+}
+
+// checkRightsAgain is for the cut-over, because roles and jobs may have changed on either side.
+func (j *job) checkRightsAgain(ctx context.Context) error {
+	p := &plan{into: j.rec.Into}
+	if err := j.runChecks(ctx, p, j.checkOwner, j.checkRoles, j.checkCron); err != nil {
+		return err
+	}
+	return j.createRoles(ctx, p)
 }
 
 // checkMinorVersion finds a cluster whose minor release is too old for the source's. 17.12 gives each new column the option
@@ -147,54 +173,6 @@ func (p *plan) compareRoom(dir string, free int64) {
 	}
 }
 
-// usedRoles lists the roles that the dump names. pg_shdepend leaves out the first superuser.
-const usedRoles = `SELECT rolname, rolsuper FROM pg_roles WHERE oid IN (SELECT unnest(polroles) FROM pg_policy)
-	OR oid IN (SELECT umuser FROM pg_user_mappings) OR %t AND oid IN (
-	SELECT refobjid FROM pg_shdepend s, pg_database d WHERE datname = current_database() AND refclassid = 'pg_authid'::regclass
-	  AND (dbid = d.oid OR classid = 'pg_database'::regclass AND objid = d.oid)
-	  AND classid NOT IN ('pg_extension'::regclass, 'pg_subscription'::regclass, 'pg_publication'::regclass)
-	  AND NOT EXISTS (SELECT FROM pg_depend e WHERE e.classid = s.classid AND e.objid = s.objid AND e.deptype = 'e' AND s.deptype = 'o')
-	UNION SELECT datdba FROM pg_database WHERE datname = current_database()
-	UNION SELECT nspowner FROM pg_namespace WHERE nspname = 'public'
-	UNION SELECT c.relowner` + ownRelations + `AND c.relkind NOT IN ('i', 'I', 'c')) ORDER BY 1`
-
-func (j *job) checkRoles(ctx context.Context, p *plan) error {
-	ours, err := j.admin.pairs(ctx, `SELECT rolname, rolsuper FROM pg_roles`)
-	if err != nil {
-		return err
-	}
-	theirs, err := j.src.rows(ctx, fmt.Sprintf(usedRoles, j.owner == ""))
-	if err != nil {
-		return err
-	}
-	var missing, raised []string
-	for _, role := range theirs {
-		if super, exists := ours[role[0]]; !exists {
-			missing = append(missing, role[0])
-		} else if super == "t" && role[1] == "f" {
-			raised = append(raised, role[0])
-		}
-	}
-	other := " Or give --owner ROLE, which then owns everything, without the source's grants."
-	if j.owner != "" {
-		other = ""
-		if ours[j.owner] == "" {
-			missing = append(missing, j.owner)
-		}
-	}
-	if len(missing) > 0 {
-		p.refuse("The cluster lacks the roles %s. Create them with `regent query`, with their passwords and memberships.%s",
-			strings.Join(missing, ", "), other)
-	}
-	if len(raised) > 0 {
-		p.warn("The role %s is a superuser here, but not on the source. Its views and SECURITY DEFINER functions get those rights.%s",
-			some(raised), other)
-	}
-	p.owner, err = j.src.value(ctx, `SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database()`)
-	p.owner = cmp.Or(j.owner, p.owner)
-	return err
-}
-
 // checkMembers asks each member, because one that lacks an extension or a locale fails only after a failover.
 func (j *job) checkMembers(ctx context.Context, p *plan) error {
 	extensions, err := j.src.list(ctx, `SELECT extname FROM pg_extension`)
@@ -230,33 +208,31 @@ func (j *job) checkReplication(ctx context.Context, p *plan) error {
 	} else {
 		c.close()
 	}
-	short, err := j.admin.list(ctx, `SELECT name || ' to ' || need FROM pg_settings JOIN (VALUES ('max_logical_replication_workers', 2),
-		('max_sync_workers_per_subscription', 1), ('max_worker_processes', 4)) AS n (name, need) USING (name) WHERE setting::int < need`)
+	short, err := j.admin.list(ctx, `SELECT name || ' to ' || need FROM pg_settings JOIN (VALUES ('max_logical_replication_workers', 1),
+		('max_worker_processes', 3)) AS n (name, need) USING (name) WHERE setting::int < need`)
 	if len(short) > 0 {
 		p.refuse("The cluster has too few workers for a subscription. Raise %s, and restart the members.", some(short))
 	}
 	if err != nil {
 		return err
 	}
-	return j.checkComparable(ctx, p)
+	managed, err := j.side.list(ctx, `SELECT 1 FROM pg_stat_activity WHERE application_name ~ '^Patroni'`)
+	if len(managed) > 0 {
+		p.warn("Patroni or Regent runs the source, and drops slots that it doesn't know. Before the copy, add this to its dynamic "+
+			"configuration with edit-config:\n  %s", j.ignoreSlots())
+	}
+	return err
 }
 
-// checkComparable finds tables whose rows a subscription can't find, because it would have to compare json or point.
-func (j *job) checkComparable(ctx context.Context, p *plan) error {
-	tables, err := listTables(ctx, j.src, `'', 0`+ownRelations+`AND c.relkind = 'r' AND c.relreplident = 'f'
-		AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)
-		AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate)`)
-	var bad []string
-	for _, t := range tables {
-		if err := j.src.exec(ctx, "EXPLAIN SELECT DISTINCT *, 1 FROM ONLY "+t.name); code(err) == "42883" {
-			bad = append(bad, t.label)
-		} else if err != nil {
-			return err
-		}
-	}
-	if len(bad) > 0 {
-		p.refuse("These tables have REPLICA IDENTITY FULL, and a column without equality, such as json: %s. "+
-			"Give them a primary key, or use --dump.", some(bad))
+func (j *job) ignoreSlots() string { return "ignore_slots: [{name: " + j.slotName() + "}]" }
+
+// checkTables names the tables whose size adds to the outage.
+func (j *job) checkTables(ctx context.Context, p *plan) error {
+	tables, err := j.sourceTables(ctx)
+	tables = where(tables, func(t table) bool { return t.publishable != allChanges && t.bytes > smallTable })
+	if len(tables) > 0 && !j.dump {
+		p.warn("These tables have no key, are unlogged or belong to an extension: %s. They are compared while the source is closed, and "+
+			"copied again if rows were changed or deleted. Give them a primary key, or allow for that with --timeout.", describe(tables))
 	}
 	return err
 }

@@ -18,8 +18,8 @@ const help = "Move one database from another PostgreSQL server into this cluster
 	"Without an option, the command checks both sides, copies the database, and ends when the copy has caught up.\n" +
 	"Replication then goes on by itself. Run the command again to continue after an interruption, or to see the state.\n" +
 	"It exits with 1 if replication has stalled. Do not change the source's schema until the cut-over.\n\n" +
-	"--cut-over ends all sessions of the source database, and closes it for good. If the cut-over fails, the source is\n" +
-	"opened again. --dump closes the source first, and then copies it with pg_dump and pg_restore."
+	"--cut-over compares every table with its copy. Then it ends all sessions of the source database, and closes it for\n" +
+	"good. If the cut-over fails, the source is opened again. --dump closes the source first, and then copies and compares it."
 
 // options are the command's flags.
 type options struct {
@@ -55,6 +55,7 @@ func Command(a *session.App) *cobra.Command {
 		defer stop()
 		err = a.With(ctx, "", func(s *session.Session) error {
 			j := &job{options: o, app: a, session: s, from: src}
+			j.proof.equal, j.proof.rows = map[string]string{}, map[string]int64{}
 			defer j.disconnect()
 			return j.run(ctx)
 		})
@@ -68,9 +69,9 @@ func Command(a *session.App) *cobra.Command {
 	f.BoolVar(&o.check, "check", false, "only check, and change nothing")
 	f.BoolVar(&o.cutOver, "cut-over", false, "close the source for good, wait for its last commit, and open the new database")
 	f.BoolVar(&o.abandon, "abandon", false, "delete the copy, and the import's slot and publications on the source")
-	f.BoolVar(&o.dump, "dump", false, "use a plain dump and restore; nobody can write to the source meanwhile, and it stays closed")
+	f.BoolVar(&o.dump, "dump", false, "copy without replication; nobody can write to the source meanwhile, and it stays closed")
 	f.StringVar(&o.into, "into", "", "`NAME` of the new database (default: as on the source); an empty one of that name is replaced")
-	f.StringVar(&o.owner, "owner", "", "make this `ROLE` the owner of everything, and leave out all GRANTs and REVOKEs")
+	f.StringVar(&o.owner, "owner", "", "`ROLE` that takes the place of the source database's owner, with its objects and its rights")
 	f.BoolVar(&o.acceptSortOrder, "accept-sort-order", false, "import even though text will sort differently than on the source")
 	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "open the source again if the cut-over takes longer than this `DURATION`")
 	f.BoolVar(&o.force, "force", false, "do not ask for confirmation")

@@ -27,14 +27,15 @@ const (
 	deadAfter = 30 * time.Second
 )
 
-// sessionSettings override those of a role or a database. They make values read the same on all servers. With row_security off,
-// a policy causes an error instead of hiding rows. The keepalives free the locks of a command whose host has died.
+// sessionSettings override those of a role or a database. They make values read the same on all servers. sourceTables
+// checks that no policy hides rows. The keepalives free the locks of a command whose host has died.
 const sessionSettings = `SELECT pg_catalog.set_config('search_path', 'pg_catalog', false);
-SELECT set_config(name, value, false) FROM (VALUES ('standard_conforming_strings', 'on'), ('row_security', 'off'),
+SELECT set_config(name, value, false) FROM (VALUES ('standard_conforming_strings', 'on'), ('row_security', 'on'), ('array_nulls', 'on'),
   ('default_transaction_read_only', 'off'), ('default_transaction_isolation', 'read committed'), ('jit', 'off'),
   ('statement_timeout', '0'), ('lock_timeout', '0'), ('transaction_timeout', '0'), ('idle_session_timeout', '0'),
   ('idle_in_transaction_session_timeout', '0'), ('DateStyle', 'ISO, MDY'), ('IntervalStyle', 'postgres'), ('TimeZone', 'GMT'),
   ('extra_float_digits', '3'), ('bytea_output', 'hex'), ('xmloption', 'content'), ('quote_all_identifiers', 'off'),
+  ('lc_monetary', 'C'), ('transform_null_equals', 'off'), ('synchronize_seqscans', 'off'),
   ('tcp_keepalives_idle', '15'), ('tcp_keepalives_interval', '5'), ('tcp_keepalives_count', '3')) AS wanted (name, value)
   WHERE current_setting(name, true) IS NOT NULL`
 
@@ -114,6 +115,11 @@ func (c *conn) rows(ctx context.Context, sql string) (rows [][]string, err error
 func (c *conn) exec(ctx context.Context, sql string) error {
 	_, err := c.rows(ctx, sql)
 	return err
+}
+
+// step returns exec for these statements.
+func (c *conn) step(sql string) func(context.Context) error {
+	return func(ctx context.Context) error { return c.exec(ctx, sql) }
 }
 
 // row returns the first row, which must exist.
@@ -204,6 +210,14 @@ func literals(values []string) string {
 		quoted[i] = literal(v)
 	}
 	return "ARRAY[" + strings.Join(quoted, ", ") + "]::text[]"
+}
+
+// count writes a number with its noun.
+func count(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
 }
 
 // some lists the first few names.

@@ -18,8 +18,8 @@ func (j *job) cutOverNow(ctx context.Context) error {
 	if err := j.ask(ctx, question); err != nil {
 		return err
 	}
-	err := steps(ctx, j.checkClosable, j.follow, j.refreshViews, j.analyze, j.copySettings, j.compareCopy, j.checkReplaceable,
-		j.catchUp, j.checkClosable)
+	err := steps(ctx, j.checkClosable, j.follow, j.checkRightsAgain, j.compareCopy, j.proveRights, j.connectWorkers,
+		j.proveOpen, j.refreshViews, j.analyze, j.copySettings, j.checkReplaceable, j.catchUp, j.checkClosable)
 	if err != nil {
 		return fmt.Errorf("%w\nThe source was not closed", err)
 	}
@@ -30,8 +30,7 @@ func (j *job) cutOverNow(ctx context.Context) error {
 
 // takeLastWrites completes the copy. Nothing may arrive between the two waits for replication: that would be a superuser's write.
 func (j *job) takeLastWrites(ctx context.Context) error {
-	drain := func(ctx context.Context) error { return j.drain(ctx, j.timeout) }
-	verify := func(ctx context.Context) error { return j.verify(ctx, true) }
+	drain := j.drainWithin(j.timeout)
 	lastCommit := `SELECT (SELECT remote_lsn FROM pg_replication_origin_status WHERE external_id = 'pg_' || s.oid)
 		FROM pg_subscription s WHERE subname = ` + literal(j.slotName())
 	if err := drain(ctx); err != nil {
@@ -41,7 +40,7 @@ func (j *job) takeLastWrites(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = steps(ctx, j.compareSource, j.checkLargeObjects, j.doubtAmbiguous, verify, j.copyExtensionRows, j.copySequences, j.checkAlone, drain)
+	err = steps(ctx, j.compareSource, j.checkLargeObjects, j.proveClosed, j.copySequences, j.adoptJobs, j.checkAlone, drain)
 	if err != nil {
 		return err
 	}
@@ -56,10 +55,9 @@ func (j *job) disable(ctx context.Context) error {
 	return j.dst.exec(ctx, "ALTER SUBSCRIPTION "+ident(j.slotName())+" DISABLE")
 }
 
-// dumpAndRestore is the mode without replication. The closed source would keep pg_dump out too. So it takes connections again
-// meanwhile, while locks keep all writers from the tables.
+// dumpAndRestore is the mode without replication. Its sessions log in before the source is closed.
 func (j *job) dumpAndRestore(ctx context.Context) error {
-	err := steps(ctx, j.checkClosable, j.removeAll, j.createCopy)
+	err := steps(ctx, j.checkClosable, j.removeAll, j.createCopy, j.copySchema, j.checkClosable)
 	if err == nil {
 		err = j.whileClosed(ctx, j.dumpClosed)
 	}
@@ -69,51 +67,32 @@ func (j *job) dumpAndRestore(ctx context.Context) error {
 	return err
 }
 
-// digestLargeObjects notices what no lock prevents. A value can't be larger than 1 GB.
-const digestLargeObjects = `SELECT sum(hashtextextended(oid || ' ' || sha256(lo_get(oid, 0, 1000000000))::text, 0)) FROM pg_largeobject_metadata`
-
 func (j *job) dumpClosed(ctx context.Context) error {
-	if err := j.withinTimeout(ctx, j.shut, j.lockTables); err != nil {
+	var tables []table
+	lock := func(ctx context.Context) (err error) {
+		if tables, err = j.sourceTables(ctx); err != nil {
+			return err
+		}
+		return j.lockTables(ctx, tables)
+	}
+	if err := j.withinTimeout(ctx, j.shut, lock); err != nil {
 		return err
 	}
-	schema, err := readSchema(ctx, j.src)
+	copyTables := func(ctx context.Context) error { return j.copyTables(ctx, tables, "") }
+	err := steps(ctx, j.compareSource, j.copyLargeObjects, copyTables, j.buildIndexes, j.proveRights, j.refreshViews, j.analyze,
+		j.copySettings, j.checkReplaceable, j.shut, j.proveClosed, j.compareLargeObjects, j.compareSource)
 	if err != nil {
 		return err
 	}
-	objects, err := j.src.value(ctx, digestLargeObjects)
-	if err != nil {
-		return err
-	}
-	if err := j.side.exec(ctx, access{Limit: j.rec.Before.Limit, ReadOnly: "on"}.statements(j.from.database())); err != nil {
-		return err
-	}
-	restore := func(ctx context.Context) error { return j.restore(ctx) }
-	if err := steps(ctx, restore, j.analyze, j.copySettings, j.checkReplaceable, j.shut); err != nil {
-		return err
-	}
-	now, err := readSchema(ctx, j.src)
-	if err != nil {
-		return err
-	}
-	changes := now.changesSince(schema)
-	if digest, err := j.src.value(ctx, digestLargeObjects); err != nil {
-		return err
-	} else if digest != objects {
-		changes = append(changes, "large objects")
-	}
-	if len(changes) > 0 {
-		return session.Fail("The source was changed during the dump: %s. Stop the application, and try again", session.Printable(some(changes)))
-	}
-	return j.withinTimeout(ctx, j.copyExtensionRows, j.copySequences, j.checkAlone, j.rename)
+	return j.withinTimeout(ctx, j.copySequences, j.adoptJobs, j.checkAlone, j.rename)
 }
 
-// lockTables begins a transaction of src that lasts until the import has ended.
-func (j *job) lockTables(ctx context.Context) error {
-	tables, err := j.sourceTables(ctx)
-	if err != nil || len(tables) == 0 {
+// copyLargeObjects lets logins in for as long as pg_dump takes. They are read-only, and the tables are locked.
+func (j *job) copyLargeObjects(ctx context.Context) error {
+	if found, err := j.src.list(ctx, largeObjects); len(found) == 0 {
 		return err
 	}
-	return j.src.exec(ctx, "BEGIN; LOCK "+only(tables)+" IN SHARE MODE")
+	return steps(ctx, j.side.step(access{Limit: j.rec.Before.Limit, ReadOnly: "on"}.statements(j.from.database())), j.pipeLargeObjects, j.shut)
 }
 
 func (j *job) withinTimeout(ctx context.Context, all ...func(context.Context) error) error {
@@ -167,6 +146,7 @@ func (j *job) settle(ctx context.Context, cause error) error {
 	tidy, cancel := regardless(ctx)
 	defer cancel()
 	j.src.close() // which frees its locks
+	j.closeWorkers()
 	if err := j.reopen(tidy); err != nil {
 		j.warn("%v", err)
 		return cause

@@ -45,21 +45,48 @@ func TestASourceIsAURIWithoutAPassword(t *testing.T) {
 	}
 }
 
-func TestAnInterruptionRepeatsOnlyABoundedPart(t *testing.T) {
+func TestOnlySmallTablesShareATransaction(t *testing.T) {
 	for _, c := range []struct {
 		sizes []int64
-		small int
+		want  []int
 	}{
-		{nil, 0}, {[]int64{0, smallTable}, 2}, {[]int64{1, smallTable + 1, 1 << 40}, 1},
-		{slices.Repeat([]int64{smallTable}, 100), smallTables / smallTable},
+		{nil, nil}, {[]int64{1 << 40, smallTable + 1, 1, 0}, []int{1, 1, 2}}, {slices.Repeat([]int64{8192}, 250), []int{100, 100, 50}},
+		{slices.Repeat([]int64{smallTable / 2}, 3), []int{2, 1}},
 	} {
 		var tables []table
 		for _, size := range c.sizes {
 			tables = append(tables, table{bytes: size})
 		}
-		if small, large := split(tables); len(small) != c.small || len(large) != len(tables)-c.small {
-			t.Errorf("%v: %d small and %d large tables; want %d small ones", c.sizes, len(small), len(large), c.small)
+		var got []int
+		for _, batch := range batches(tables) {
+			got = append(got, len(batch))
 		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%v: batches of %v; want %v", c.sizes, got, c.want)
+		}
+	}
+}
+
+func TestRangesLeaveNoGap(t *testing.T) {
+	for pages, want := range map[int64]string{
+		2*rangePages - 1: "",
+		100000:           "WHERE ctid >= '(0,0)' AND ctid < '(33333,0)'WHERE ctid >= '(33333,0)' AND ctid < '(66666,0)'WHERE ctid >= '(66666,0)'",
+	} {
+		var got string
+		for _, part := range (table{pages: pages}).ranges(8) {
+			got += part.filter
+		}
+		if got != want {
+			t.Errorf("%d pages: %s", pages, got)
+		}
+	}
+}
+
+func TestOwnersAreCorrectedFirstAndGrantsLast(t *testing.T) {
+	theirs := map[string]right{"GRANT a": {undo: "REVOKE a"}, "ALTER b": {}, "REVOKE c": {undo: "GRANT c"}, "GRANT same": {undo: "x"}}
+	ours := map[string]right{"GRANT d": {undo: "REVOKE d"}, "ALTER other": {}, "GRANT same": {undo: "x"}}
+	if got, _ := corrections(theirs, ours); !slices.Equal(got, []string{"ALTER b", "REVOKE c", "REVOKE d", "GRANT a"}) {
+		t.Error(got)
 	}
 }
 
@@ -74,22 +101,16 @@ func TestTooLittleRoomIsRefused(t *testing.T) {
 }
 
 func TestAStallIsToldFromSlowWork(t *testing.T) {
-	one := []string{"t"}
 	flicker := func(second int) string { return map[bool]string{true: strings.Repeat("1", second+1)}[second%5 == 0] }
 	for name, c := range map[string]struct {
 		at      func(second int) look
 		stalled bool
 	}{
-		"a long transaction":          {func(int) look { return look{applier: "1", errors: 7} }, false},
-		"a long copy":                 {func(int) look { return look{applier: "1", copiers: "2", pending: one} }, false},
-		"a late start":                {func(s int) look { return look{applier: map[bool]string{true: "1"}[s > 10]} }, false},
-		"many short copies":           {func(s int) look { return look{applier: "1", pending: make([]string, 100-s)} }, false},
-		"an applier that is behind":   {func(int) look { return look{applier: "1", behind: 1 << 30, pending: one} }, false},
-		"no applier":                  {func(int) look { return look{} }, true},
-		"an applier that fails":       {func(s int) look { return look{applier: flicker(s)} }, true},
-		"a copier that fails":         {func(s int) look { return look{applier: "1", copiers: flicker(s), pending: one} }, true},
-		"a copier that fails slowly":  {func(s int) look { return look{applier: "1", copiers: "2", pending: one, errors: int64(s / 10)} }, true},
-		"no free worker for the copy": {func(int) look { return look{applier: "1", pending: one} }, true},
+		"a long transaction":    {func(int) look { return look{applier: "1", errors: 7} }, false},
+		"a late start":          {func(s int) look { return look{applier: map[bool]string{true: "1"}[s > 10]} }, false},
+		"no applier":            {func(int) look { return look{} }, true},
+		"an applier that fails": {func(s int) look { return look{applier: flicker(s)} }, true},
+		"one that fails slowly": {func(s int) look { return look{applier: "1", errors: int64(s / 10)} }, true},
 	} {
 		var watch stallWatch
 		stalled := false
@@ -130,7 +151,7 @@ func TestAStoredSettingIsSetAsItWas(t *testing.T) {
 }
 
 func TestSchemasDifferByWhatIsNewChangedOrGone(t *testing.T) {
-	got := fingerprint{"a": "1", "b": "2", "c": "3"}.changesSince(fingerprint{"a": "1", "b": "9", "d": "4"})
+	got := fingerprint{"a": "1", "b": "2", "c": "3", "type pg_temp_3.e": "5"}.changesSince(fingerprint{"a": "1", "b": "9", "d": "4"})
 	if want := []string{"b (changed)", "c (new)", "d (gone)"}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

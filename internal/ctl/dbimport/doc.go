@@ -1,18 +1,17 @@
 // Package dbimport has `regent import`, which moves one database from another server into the cluster.
 //
-//	check ─▶ schema, small tables ─▶ large tables, changes ─▶ close the source ─▶ rename ─▶ clean up
-//	         start.go                follow.go                cutover.go          finish.go
+//	check ─▶ schema, rows, indexes ─▶ changes ─▶ compare ─▶ close the source ─▶ compare the rest ─▶ rename ─▶ clean up
+//	         start.go, copy.go        follow.go  proof.go   cutover.go                              finish.go
 //
 // The copy is made in a database of its own, regent_import, which only superusers can reach. Its comment is the import's
 // record, and its schema regent_import has the rest of the state. So the state fails over with the data, and any member can go
 // on. Renaming that database is the one step that can't be undone. A failure before it opens the source again.
 //
-// The subscription's own table synchronization survives everything, but costs a slot and a process for each table. So it gets
-// only the large tables. The small ones are copied in the snapshot of the slot, and an interruption repeats that part.
+// The command copies the rows itself, in the snapshot of the slot. The subscription's own table synchronization would need the keys
+// first, and a slot and a process for each table. The price is that an interruption repeats the copy.
 //
-// The source never resends what the subscription has confirmed, even if a failover has lost it. No position shows such a gap:
-// keepalives advance the slot without any change, and the subscription resumes behind the gap. So after a change of the
-// timeline the tables are compared, as verify.go describes.
+// No step is trusted. The source never resends what the subscription has confirmed, even if a failover has lost it, and no position
+// shows such a gap. So the cut-over compares the rows (proof.go), the rights (rights.go, roles.go) and the schema (schema.go).
 //
 // The texts of definitions differ between versions of PostgreSQL. So each side's schema is compared with what that side had when
 // the copy began, and any change is refused.

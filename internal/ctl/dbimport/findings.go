@@ -2,7 +2,6 @@ package dbimport
 
 import (
 	"context"
-	"strings"
 )
 
 // finding is something on the source that prevents an import, or deserves a warning.
@@ -17,8 +16,6 @@ const (
 	// keyOf selects the index by which the rows of c are identified.
 	keyOf = `FROM pg_index i WHERE indrelid = c.oid AND indisvalid AND indimmediate
 		AND (c.relreplident = 'd' AND indisprimary OR c.relreplident = 'i' AND indisreplident)`
-	// keyless is true for a table c whose UPDATE and DELETE fail while it is published.
-	keyless = `c.relkind = 'r' AND c.relreplident <> 'f' AND NOT EXISTS (SELECT ` + keyOf + `)`
 
 	largeObjects = `SELECT count(*) FROM pg_largeobject_metadata HAVING count(*) > 0`
 	// ownSlots is true for the slots of any import of this database.
@@ -41,12 +38,14 @@ func rightsFindings() []finding {
 			AND NOT pg_has_role(c.relowner, 'USAGE')`,
 		text: "Some tables or sequences belong to other roles. On the source, grant these roles to the user: %s.",
 	}, {
-		query: `SELECT ` + plainName + configRelations + `AND NOT (has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))`,
-		text:  "The user can't read the data of extensions in %s. Grant SELECT on them, or drop those extensions.",
+		query: `SELECT ` + plainName + allRelations + `AND c.relkind IN ('r', 'S') AND ` + inExtension + `
+			AND (c.relkind = 'r' AND pg_relation_size(c.oid) > 0 OR c.oid IN (SELECT unnest(extconfig) FROM pg_extension))
+			AND NOT (has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))`,
+		text: "The user can't read the data of extensions in %s. Grant SELECT on them and USAGE on their schemas, or drop those extensions.",
 	}, {
-		query: `SELECT ` + plainName + ownRelations + `AND c.relkind = 'r' AND row_security_active(c.oid)`,
-		text: "Row-level security hides rows of %s from the user. Give it BYPASSRLS and use --dump, " +
-			"or run ALTER TABLE … NO FORCE ROW LEVEL SECURITY until the import is done.",
+		query: `SELECT ` + plainName + ` FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid >= 16384
+			AND relkind IN ('r', 'S') AND relpersistence <> 't' AND nspname ~ '^(pg_|information_schema$)' AND relname !~ '^sql_'`,
+		text: "These tables are in a schema of PostgreSQL's own, which pg_dump leaves out: %s. Move them with ALTER TABLE … SET SCHEMA.",
 	}, {
 		query: `SELECT extname FROM pg_extension WHERE extname IN ('timescaledb', 'citus')`,
 		text:  "The extension %s keeps its data in a way of its own. Move the database with that extension's tools.",
@@ -68,35 +67,25 @@ func replicationFindings() []finding {
 		text: "The source's wal_level is %s. Set it to logical (on RDS: rds.logical_replication = 1), and restart the source. Or use --dump.",
 	}, {
 		query: `SELECT name FROM pg_settings WHERE
-			name = 'max_replication_slots' AND setting::numeric < 3 + (SELECT count(*) FROM pg_replication_slots WHERE (` + ownSlots + `) IS NOT TRUE)
-			OR name = 'max_wal_senders' AND setting::numeric < 3 + (SELECT count(*) FROM pg_stat_replication)`, logical: true,
-		text: "The import needs three free slots and WAL senders. Raise the source's %s, and restart it. Or use --dump.",
-	}, {
-		query: `SELECT ` + plainName + ownRelations + `AND c.relpersistence = 'p' AND ` + keyless, logical: true,
-		text: "These tables have no replica identity, so replication would make their UPDATE and DELETE fail on the source: %s. " +
-			"Add a primary key, or run ALTER TABLE … REPLICA IDENTITY FULL. Or use --dump.",
-	}, {
-		query: `SELECT ` + plainName + ownRelations + `AND c.relkind = 'r' AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid
-			AND attgenerated <> '' AND NOT attisdropped AND (c.relreplident = 'f' OR EXISTS (SELECT ` + keyOf + ` AND attnum = ANY (indkey))))`,
-		text:    "The replica identity of %s includes a generated column, which is not replicated. Use a key without it, or use --dump.",
-		logical: true,
+			name = 'max_replication_slots' AND setting::numeric <= (SELECT count(*) FROM pg_replication_slots WHERE (` + ownSlots + `) IS NOT TRUE)
+			OR name = 'max_wal_senders' AND setting::numeric < 2 + (SELECT count(*) FROM pg_stat_replication)`, logical: true,
+		text: "The import needs a free slot and two WAL senders. Raise the source's %s, and restart it. Or use --dump.",
 	}, {
 		query: largeObjects, logical: true,
 		text: "The source has large objects (%s), which are not replicated. Use --dump.",
 	}, {
-		query: `SELECT ` + plainName + ownRelations + `AND c.relkind = 'r' AND c.relpersistence = 'u'`, logical: true,
-		text: "Unlogged tables are not replicated: %s. Run ALTER TABLE … SET LOGGED, or use --dump.",
-	}, {
 		query:   `SELECT ` + plainName + ownRelations + `AND c.relrowsecurity AND c.relforcerowsecurity AND NOT row_security_active(c.oid)`,
-		text:    "A subscription can't write to %s. Run ALTER TABLE … NO FORCE ROW LEVEL SECURITY until the import is done, or use --dump.",
+		text:    "A subscription can't write to tables with FORCE ROW LEVEL SECURITY: %s. Use --dump.",
 		logical: true,
 	}, {
 		query: `SELECT pg_describe_object(tableoid, oid, 0) FROM pg_trigger WHERE tgenabled IN ('A', 'R')
+			  AND tgrelid IN (SELECT c.oid` + ownRelations + `)
 			UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_event_trigger WHERE evtenabled IN ('A', 'R')`, logical: true,
 		text: "These would fire a second time in the copy: %s. Enable them without ALWAYS or REPLICA, or use --dump.",
 	}, {
-		query: `SELECT conname FROM pg_constraint WHERE contype IN ('c', 'n') AND NOT convalidated`, logical: true, warning: true,
-		text: "These constraints are NOT VALID, and the copy fails at an old row that violates one: %s. Validate or drop them, or use --dump.",
+		query: `SELECT extname FROM pg_extension WHERE extname = 'pg_partman'`, logical: true, warning: true,
+		text: "A partition that %s adds or drops is a change of the schema, after which the import must begin again. " +
+			"Have it make enough partitions first, and pause its maintenance until the cut-over.",
 	}}
 }
 
@@ -116,20 +105,5 @@ func (j *job) checkSource(ctx context.Context, p *plan) error {
 			p.refuse(f.text, some(names))
 		}
 	}
-	return j.checkMoney(ctx, p)
-}
-
-// checkMoney compares the text of the type money, in which its values travel.
-func (j *job) checkMoney(ctx context.Context, p *plan) error {
-	const sample = `SELECT '-1234567'::numeric::money, current_setting('lc_monetary')`
-	theirs, err := j.src.rows(ctx, sample+ownRelations+
-		`AND EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND atttypid IN ('money'::regtype, 'money[]'::regtype)) LIMIT 1`)
-	if err != nil || len(theirs) == 0 {
-		return err
-	}
-	ours, err := j.admin.value(ctx, sample)
-	if err == nil && strings.TrimSpace(ours) != strings.TrimSpace(theirs[0][0]) {
-		p.refuse("The source writes money as %s, and the cluster as %s. Set the cluster's lc_monetary to %s.", theirs[0][0], ours, theirs[0][1])
-	}
-	return err
+	return nil
 }

@@ -30,6 +30,7 @@ func (j *job) refreshViews(ctx context.Context) error {
 	// A view's rows may depend on these, so they are those that a new session of the source has.
 	settings, err := j.src.value(ctx, `SELECT string_agg(format('SELECT pg_catalog.set_config(%L, %L, true);', name, reset_val), '')
 		FROM pg_settings WHERE name IN ('TimeZone', 'DateStyle', 'IntervalStyle', 'default_text_search_config', 'search_path')`)
+	j.proof.views = len(views)
 	for _, view := range views {
 		j.say("Refreshing %s", view)
 		if err == nil {
@@ -40,67 +41,6 @@ func (j *job) refreshViews(ctx context.Context) error {
 		}
 	}
 	return err
-}
-
-// copySettings copies what pg_dump leaves to CREATE DATABASE: the database's grants, and its settings and those of its roles.
-func (j *job) copySettings(ctx context.Context) error {
-	settings, err := j.src.rows(ctx, `SELECT CASE WHEN setrole = datdba AND `+literal(j.owner)+` <> '' THEN `+literal(j.owner)+` ELSE rolname END,
-		  split_part(s, '=', 1), substr(s, strpos(s, '=') + 1)
-		FROM pg_database d, pg_db_role_setting LEFT JOIN pg_roles r ON r.oid = setrole, unnest(setconfig) AS s
-		WHERE datname = current_database() AND (setdatabase = d.oid OR setdatabase = 0 AND setrole = datdba)
-		AND NOT (setrole = 0 AND starts_with(s, 'default_transaction_read_only=')) ORDER BY setdatabase`)
-	if err != nil {
-		return err
-	}
-	for _, s := range settings {
-		whose := "DATABASE " + staging
-		if s[0] != "" {
-			whose = "ROLE " + ident(s[0]) + " IN " + whose
-		}
-		set := fmt.Sprintf("ALTER %s SET %s = %s", whose, ident(s[1]), settingValue(s[1], s[2]))
-		if err := j.admin.exec(ctx, set); code(err) != "" && !j.admin.pg.IsClosed() {
-			j.warn("The setting %s = %s of the source is left out: %v", s[1], s[2], err)
-		} else if err != nil {
-			return err
-		}
-	}
-	if j.owner != "" {
-		return nil
-	}
-	grants, err := j.src.list(ctx, `SELECT 'REVOKE ALL ON DATABASE `+staging+` FROM PUBLIC' FROM pg_database
-		  WHERE datname = current_database() AND datacl IS NOT NULL
-		UNION ALL SELECT format('GRANT %s ON DATABASE `+staging+` TO %s%s', privilege_type,
-		  CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-		  FROM pg_database, aclexplode(datacl) WHERE datname = current_database() ORDER BY 1 DESC`)
-	if err != nil {
-		return err
-	}
-	return j.admin.exec(ctx, strings.Join(grants, ";"))
-}
-
-// settingValue writes a stored value for SET. The elements of some lists are stored as identifiers, and must be given one by one.
-func settingValue(name, value string) string {
-	if name != "search_path" && name != "temp_tablespaces" && !strings.HasSuffix(name, "_preload_libraries") {
-		return literal(value)
-	}
-	var elements []string
-	var element strings.Builder
-	quoted := false
-	for i := 0; i < len(value); i++ {
-		switch c := value[i]; {
-		case c == '"' && quoted && strings.HasPrefix(value[i+1:], `"`):
-			element.WriteByte(c)
-			i++
-		case c == '"':
-			quoted = !quoted
-		case c == ',' && !quoted:
-			elements = append(elements, literal(element.String()))
-			element.Reset()
-		case c != ' ' || quoted:
-			element.WriteByte(c)
-		}
-	}
-	return strings.Join(append(elements, literal(element.String())), ", ")
 }
 
 // checkReplaceable fails if the copy's final name has been taken since the check.
@@ -144,13 +84,17 @@ func (j *job) rename(ctx context.Context) error {
 		return err
 	}
 	j.dst.close()
+	j.closeWorkers()
 	into := ident(j.rec.Into)
-	statements := fmt.Sprintf("ALTER DATABASE %s RENAME TO %s; ALTER DATABASE %[2]s CONNECTION LIMIT %d", staging, into, j.rec.Before.Limit)
-	taken, err := j.admin.list(ctx, `SELECT 1 FROM pg_database WHERE datname = `+literal(j.rec.Into))
-	if err != nil {
+	statements := fmt.Sprintf("ALTER DATABASE %s RENAME TO %s; ALTER DATABASE %[2]s CONNECTION LIMIT %d; "+
+		"ALTER ROLE SESSION_USER IN DATABASE %[2]s RESET ALL", staging, into, j.rec.Before.Limit)
+	taken, err := j.admin.list(ctx, `SELECT `+schedulerIn(j.rec.Into)+` FROM pg_database WHERE datname = `+literal(j.rec.Into))
+	switch {
+	case err != nil:
 		return err
-	}
-	if len(taken) > 0 {
+	case len(taken) > 0 && taken[0] == "t": // ALTER DATABASE would need the scheduler gone
+		statements = "UPDATE pg_database SET datname = '" + replaced + "' WHERE datname = " + literal(j.rec.Into) + "; " + statements
+	case len(taken) > 0:
 		statements = "ALTER DATABASE " + into + " RENAME TO " + replaced + "; " + statements
 	}
 	if err := j.evicting(ctx, statements, staging, j.rec.Into); err != nil {
@@ -178,7 +122,7 @@ func (j *job) evicting(ctx context.Context, statements string, databases ...stri
 	defer ended.Wait()
 	defer stop()
 	ended.Go(func() {
-		end := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid || datname = ANY (` + literal(which) + `)`
+		end := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid || datname = ANY (` + literal(which) + `) AND NOT ` + isScheduler
 		for other.exec(ending, end) == nil && session.Wait(ending, tick) == nil {
 		}
 	})
@@ -187,19 +131,24 @@ func (j *job) evicting(ctx context.Context, statements string, databases ...stri
 
 // conclude follows the cut-over. It can be repeated until it has removed the record.
 func (j *job) conclude(ctx context.Context) error {
+	if j.proof.took > 0 { // else an earlier run has made the cut-over
+		defer func() { j.say("%s", &j.proof) }()
+	}
+	j.session.EvictPools(ctx, j.primary, j.rec.Into)
 	j.say("Point the application to:\n  %s", j.connectionString(ctx))
 	tidy, cancel := regardless(ctx)
 	defer cancel()
-	err := steps(tidy, j.awaitStandby, j.connectCopy, j.dropSubscription, j.cleanSource)
+	err := steps(tidy, j.stopJobs, j.awaitStandby, j.connectCopy, j.dropSubscription, j.cleanSource)
 	if err == nil {
-		err = steps(ctx, j.dropReplaced, j.dropState)
+		err = steps(ctx, j.removePassword, j.dropReplaced, j.dropState)
 	}
 	if err != nil {
 		j.warn("The cut-over is done, but its clean-up is not. Run the command again with --cut-over, or the source may keep its WAL for ever.")
 		return err
 	}
+	scheduler := j.checkScheduler(ctx)
 	j.disconnect()
-	return j.backUp(ctx)
+	return errors.Join(j.backUp(ctx), scheduler)
 }
 
 func (j *job) connectionString(ctx context.Context) string {
@@ -220,7 +169,10 @@ func (j *job) dropReplaced(ctx context.Context) error {
 		j.warn("The former database %s has got %s at the last moment. It is kept as %s.", j.rec.Into, has, replaced)
 		return nil
 	}
-	return j.admin.exec(ctx, "DROP DATABASE "+replaced)
+	if err := j.moveScheduler(ctx); err != nil {
+		return err
+	}
+	return j.evicting(ctx, "DROP DATABASE "+replaced, replaced)
 }
 
 func (j *job) dropState(ctx context.Context) error {
@@ -232,7 +184,8 @@ func (j *job) dropState(ctx context.Context) error {
 }
 
 func (j *job) replaceState(ctx context.Context, comment string) error {
-	return j.dst.exec(ctx, "DROP SCHEMA IF EXISTS "+staging+" CASCADE; COMMENT ON DATABASE "+ident(j.rec.Into)+" IS "+literal(comment))
+	return steps(ctx, j.forOwnRoles(keepRole),
+		j.dst.step("DROP SCHEMA IF EXISTS "+staging+" CASCADE; COMMENT ON DATABASE "+ident(j.rec.Into)+" IS "+literal(comment)))
 }
 
 // backUp runs `regent backup`, which works only on the primary's host.

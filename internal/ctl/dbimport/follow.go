@@ -2,6 +2,7 @@ package dbimport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,15 +14,14 @@ import (
 
 // look is the state of the subscription at one moment.
 type look struct {
-	// applier and copiers are the PIDs of the workers.
-	applier, copiers string
+	// applier is the PID of the worker.
+	applier string
 	// behind is how much of the source's WAL has yet to be applied, in bytes, or -1 if that is unknown.
 	behind int64
 	// reached is set if all commits before the position that was asked about are applied.
 	reached bool
-	// pending lists the tables that are not ready, and copying describes those that are being copied.
-	pending []string
-	copying string
+	// pending counts the tables that the subscription has yet to copy itself. See former.go.
+	pending int64
 	// errors counts the workers' failures, from PostgreSQL 15 on.
 	errors int64
 	// waits is what blocks the applier, or empty.
@@ -42,23 +42,15 @@ func (j *job) look(ctx context.Context, wanted, now string) (l look, err error) 
 		failures = `(SELECT sum(value::bigint) FROM pg_stat_subscription_stats s, jsonb_each_text(to_jsonb(s))
 			WHERE key ~ '_error_count$' AND subname = ` + name + `)`
 	}
-	rows, err := j.dst.rows(ctx, `SELECT max(pid), coalesce(greatest(`+literal(now)+`::pg_lsn, max(at)::pg_lsn) - max(at)::pg_lsn, -1)::bigint,
+	r, err := j.dst.row(ctx, `SELECT max(pid), coalesce(greatest(`+literal(now)+`::pg_lsn, max(at)::pg_lsn) - max(at)::pg_lsn, -1)::bigint,
 		  bool_or(at::pg_lsn >= `+literal(wanted)+`), `+failures+`, max(waits),
-		  (SELECT string_agg(pid::text, ' ' ORDER BY pid) FROM pg_stat_subscription WHERE subname = `+name+` AND relid IS NOT NULL),
-		  (SELECT string_agg(relid::regclass || ' (' || pg_size_pretty(pg_table_size(relid)) || ' so far)', ', ')
-		     FROM pg_stat_subscription WHERE subname = `+name+`)
+		  (SELECT count(*) FROM pg_subscription_rel WHERE srsubstate <> 'r')
 		FROM (SELECT pid, `+applied+`::text AS at, (SELECT CASE WHEN wait_event = 'SyncRep' THEN 'a synchronous standby'
-		  WHEN wait_event_type = 'Lock' THEN 'a lock' END FROM pg_stat_activity a WHERE a.pid = w.pid) AS waits`+j.worker()+`) AS w;
-		SELECT srrelid::regclass FROM pg_subscription_rel WHERE srsubstate <> 'r' ORDER BY 1`)
+		  WHEN wait_event_type = 'Lock' THEN 'a lock' END FROM pg_stat_activity a WHERE a.pid = w.pid) AS waits`+j.worker()+`) AS w`)
 	if err != nil {
 		return l, err
 	}
-	r := rows[0]
-	l = look{applier: r[0], behind: number(r[1]), reached: r[2] == "t", errors: number(r[3]), waits: r[4], copiers: r[5], copying: r[6]}
-	for _, row := range rows[1:] {
-		l.pending = append(l.pending, row[0])
-	}
-	return l, nil
+	return look{applier: r[0], behind: number(r[1]), reached: r[2] == "t", errors: number(r[3]), waits: r[4], pending: number(r[5])}, nil
 }
 
 func (l look) String() string {
@@ -69,24 +61,15 @@ func (l look) String() string {
 	case l.waits != "":
 		text += " It waits for " + l.waits + "."
 	}
-	if l.copying != "" {
-		text += " Copying " + l.copying + "."
-	}
-	if len(l.pending) > 0 {
-		text += fmt.Sprintf(" Tables left: %d.", len(l.pending))
+	if l.pending > 0 {
+		text += fmt.Sprintf(" Tables left: %d.", l.pending)
 	}
 	return text
 }
 
-// follow shows the progress until the copy is complete and has caught up. It fails if replication stalls.
+// follow takes up an import that an earlier run has begun, and waits until it has caught up. It fails if replication stalls.
 func (j *job) follow(ctx context.Context) error {
-	if err := steps(ctx, j.connectCopy, j.watchSource, j.resume, j.catchUp); err != nil {
-		return err
-	}
-	if err := steps(ctx, j.buildIndexes, j.analyze, j.catchUp); err != nil {
-		return err
-	}
-	return j.verify(ctx, false)
+	return steps(ctx, j.computeAsOnSource, j.connectCopy, j.watchSource, j.placePassword, j.resume, j.completeFormer, j.catchUp)
 }
 
 // catchUp waits until all tables are ready, and all commits until then are applied.
@@ -101,7 +84,7 @@ func (j *job) catchUp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if wanted == "" || len(before.pending) > 0 {
+		if wanted == "" || before.pending > 0 {
 			wanted = now
 		}
 		if err := session.Wait(ctx, min(tick+time.Since(began)/50, time.Second)); err != nil {
@@ -111,13 +94,8 @@ func (j *job) catchUp(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, name := range before.pending {
-			if !slices.Contains(l.pending, name) {
-				j.say("Copied %s", name)
-			}
-		}
 		before = l
-		if l.reached && len(l.pending) == 0 {
+		if l.reached && l.pending == 0 {
 			return nil
 		}
 		if stall.stalled(l, time.Now()) {
@@ -138,7 +116,7 @@ func (j *job) catchUp(ctx context.Context) error {
 
 // watchSource fails if the import can't succeed any more, and warns if it burdens the source.
 func (j *job) watchSource(ctx context.Context) error {
-	return steps(ctx, j.unpublishKeyless, j.checkSlot, j.compareSource, j.checkLargeObjects, j.checkPublished)
+	return steps(ctx, j.unpublishKeyless, j.checkSlot, j.compareSource, j.checkLargeObjects)
 }
 
 // unpublishKeyless lets the source update a table again whose key was dropped. PostgreSQL lets only a superuser intercept that drop.
@@ -162,7 +140,8 @@ func (j *job) checkSlot(ctx context.Context) error {
 		return err
 	case len(rows) == 0 || rows[0][0] == "t":
 		return session.Fail("Replication has stalled for good: the source has lost the slot %s, or the WAL for it. "+
-			"A failover of the source or its max_slot_wal_keep_size can cause that. Run --abandon, and begin again", j.slotName())
+			"A failover of the source or its max_slot_wal_keep_size can cause that. So can Patroni, unless its dynamic configuration has\n  %s\n"+
+			"Run --abandon, and begin again", j.slotName(), j.ignoreSlots())
 	case number(rows[0][1]) > number(rows[0][2]):
 		j.warn("The import's slot holds %s of WAL on the source, which is more than its max_wal_size. Watch the source's disk. "+
 			"--abandon frees that WAL.", events.Size(number(rows[0][1])))
@@ -179,24 +158,26 @@ func (j *job) checkLargeObjects(ctx context.Context) error {
 	return err
 }
 
-// buildIndexes makes the indexes that deferIndexes has dropped. Replication waits meanwhile.
-func (j *job) buildIndexes(ctx context.Context) error {
-	indexes, err := j.dst.rows(ctx, `SELECT name, definition FROM `+staging+`.indexes ORDER BY 1`)
-	for _, index := range indexes {
-		j.say("Building the index %s", index[0])
-		// The session of a killed command may still be at it. The DELETE waits for that.
-		if err := j.dst.exec(ctx, "BEGIN"); err != nil {
-			return err
-		}
-		err := j.dst.runGenerated(ctx, `DELETE FROM `+staging+`.indexes WHERE name = `+literal(index[0])+` RETURNING definition`)
+var errBehind = errors.New("replication has not applied the source's last commit")
+
+// drainWithin returns a step that waits until all that the source has committed so far is applied.
+func (j *job) drainWithin(limit time.Duration) func(context.Context) error {
+	return func(ctx context.Context) error {
+		lsn, err := j.mark(ctx)
 		if err != nil {
 			return err
 		}
-		if err := j.dst.exec(ctx, "COMMIT"); err != nil {
-			return err
+		for began := time.Now(); time.Since(began) < limit; {
+			reached, err := j.dst.list(ctx, `SELECT 1`+j.worker()+` AND `+applied+` >= `+literal(lsn))
+			if err != nil || len(reached) > 0 {
+				return err
+			}
+			if err := session.Wait(ctx, min(time.Millisecond+time.Since(began)/4, tick)); err != nil {
+				return errors.Join(errBehind, err)
+			}
 		}
+		return errBehind
 	}
-	return err
 }
 
 // analyze collects the statistics of tables that have rows, and have none or outdated ones. Autovacuum would take minutes, and
@@ -210,10 +191,8 @@ func (j *job) analyze(ctx context.Context) error {
 		return err
 	}
 	j.say("Running ANALYZE.")
-	for batch := range slices.Chunk(names, 100) { // a transaction has room for only so many locks
-		if err := j.dst.exec(ctx, "SET LOCAL synchronous_commit = off; ANALYZE "+strings.Join(batch, ", ")); err != nil {
-			return err
-		}
-	}
-	return nil
+	size := min(len(names)/len(j.workers)+1, 100) // a transaction has room for only so many locks
+	return inParallel(ctx, j.workers, slices.Collect(slices.Chunk(names, size)), func(ctx context.Context, w worker, batch []string) error {
+		return w.dst.exec(ctx, asApplication()+"ANALYZE "+strings.Join(batch, ", "))
+	})
 }

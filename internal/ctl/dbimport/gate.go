@@ -3,7 +3,6 @@ package dbimport
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -30,14 +29,17 @@ func (a access) statements(database string) string {
 	return fmt.Sprintf("%s CONNECTION LIMIT %d; %s%s;", alter, a.Limit, alter, readOnly)
 }
 
-// others selects the sessions a of the source database, but not the command's own, autovacuum and those that read a slot.
+// others selects the sessions a of the source database, but not the command's own, autovacuum, pg_cron's scheduler and those that
+// read a slot.
 func (j *job) others() string {
-	own := 0
-	if j.src != nil && !j.src.pg.IsClosed() {
-		own = int(j.src.pg.PID())
+	own := "0"
+	for _, w := range append([]worker{{src: j.src}}, j.workers...) {
+		if w.src != nil && !w.src.pg.IsClosed() {
+			own += fmt.Sprint(", ", w.src.pg.PID())
+		}
 	}
-	return ` FROM pg_stat_activity a WHERE datid = ` + j.from.oid + ` AND usesysid IS NOT NULL
-		AND pid <> ` + strconv.Itoa(own) + ` AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid)`
+	return ` FROM pg_stat_activity a WHERE datid = ` + j.from.oid + ` AND usesysid IS NOT NULL AND pid NOT IN (` + own + `)
+		AND NOT (` + isScheduler + ` AND usesysid = 10) AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid)`
 }
 
 const (

@@ -4,8 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strings"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 )
@@ -33,6 +37,11 @@ type job struct {
 	rec *record
 	// plan is set once the operator has agreed to a new import.
 	plan *plan
+	// schema is the dump of the source's schema.
+	schema  *os.File
+	workers []worker
+	proof   proof
+	saying  sync.Mutex
 }
 
 func (j *job) run(ctx context.Context) error {
@@ -146,11 +155,10 @@ func (j *job) copyAndFollow(ctx context.Context) error {
 		if j.plan == nil {
 			return session.Fail("The new primary lacks the import. Run the command again, which starts it over")
 		}
-		if err := j.start(ctx); err != nil {
+		if err := steps(ctx, j.start, j.resume, j.catchUp, j.watchSource); err != nil {
 			return err
 		}
-	}
-	if err := j.follow(ctx); err != nil {
+	} else if err := j.follow(ctx); err != nil {
 		return err
 	}
 	j.say("The copy has caught up, and replication goes on. Run this again to see its state. To move the application, add --cut-over.")
@@ -166,6 +174,8 @@ func (j *job) ask(ctx context.Context, question string) error {
 
 // say prints a line. Names from the source must not be able to control the terminal.
 func (j *job) say(format string, args ...any) {
+	j.saying.Lock()
+	defer j.saying.Unlock()
 	j.app.Println(session.Printable(fmt.Sprintf(format, args...)))
 }
 
@@ -174,6 +184,8 @@ func (j *job) warn(format string, args ...any) {
 }
 
 func (j *job) disconnect() {
+	j.closeWorkers()
+	_ = j.schema.Close() // it is only read by now, or nil
 	for _, c := range []**conn{&j.dst, &j.src, &j.side, &j.admin} {
 		(*c).close()
 		*c = nil
@@ -193,4 +205,13 @@ func steps(ctx context.Context, all ...func(context.Context) error) error {
 		}
 	}
 	return nil
+}
+
+// together runs steps at once. A failure ends the sessions that the others are using.
+func together(ctx context.Context, all ...func(context.Context) error) error {
+	running, ctx := errgroup.WithContext(ctx)
+	for _, step := range all {
+		running.Go(func() error { return step(ctx) })
+	}
+	return running.Wait()
 }

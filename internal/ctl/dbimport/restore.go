@@ -1,10 +1,8 @@
 package dbimport
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"os/exec"
@@ -48,118 +46,104 @@ func (j *job) tool(ctx context.Context, name string, login pgclient.Params, args
 // createCopy makes the database, and records the import. A run that is killed in between leaves an empty database.
 func (j *job) createCopy(ctx context.Context) error {
 	p := j.plan
+	if err := j.createRoles(ctx, p); err != nil {
+		return err
+	}
 	err := j.admin.exec(ctx, `CREATE DATABASE `+staging+` TEMPLATE template0 CONNECTION LIMIT 0 OWNER `+ident(p.owner)+` `+
 		p.locale.forDatabase(j.admin.major()))
 	if err != nil {
 		return err
 	}
 	j.rec = &record{Source: j.from.id, Address: j.from.address(), Slot: j.slotName(), Into: p.into, Owner: j.owner}
-	return steps(ctx, j.writeRecord, j.connectCopy)
+	return steps(ctx, j.writeRecord, j.computeAsOnSource, j.connectCopy, j.createCron)
 }
 
-// restore pipes pg_dump into pg_restore. That runs as the superuser, who alone may create most extensions and fill their tables.
-func (j *job) restore(ctx context.Context, dumpArgs ...string) error {
-	restoreArgs := []string{"--exit-on-error", "--verbose", "--no-tablespaces"}
-	if j.owner != "" {
-		restoreArgs = append(restoreArgs, "--no-owner", "--no-privileges")
+// copySchema dumps the schema, and restores what the rows need. Keys, indexes and triggers are left to buildIndexes.
+func (j *job) copySchema(ctx context.Context) (err error) {
+	j.say("Copying the schema.")
+	if err := j.noteSourcesSchema(ctx); err != nil {
+		return err
 	}
-	dump, err := j.tool(ctx, "pg_dump", j.from.login(nil),
-		append(dumpArgs, "--format=custom", "--compress=0", "--no-publications", "--no-subscriptions", "--lock-wait-timeout=60000")...)
+	// The file has no name, because user mappings have passwords.
+	if j.schema, err = os.CreateTemp("", "regent-import-"); err != nil {
+		return err
+	}
+	dump, err := j.pgDump(ctx, "--schema-only")
+	if err = errors.Join(os.Remove(j.schema.Name()), err); err != nil {
+		return err
+	}
+	dump.Stdout = j.schema
+	if err := runTools(dump); err != nil {
+		return err
+	}
+	if err := j.restoreSchema(ctx, "--section=pre-data"); err != nil {
+		return err
+	}
+	// The functions of an index run as the table's owner.
+	return steps(ctx, j.copyRights, j.connectWorkers)
+}
+
+func (j *job) buildIndexes(ctx context.Context) error {
+	j.say("Building the keys and indexes.")
+	return j.restoreSchema(ctx, "--section=post-data", "--jobs="+strconv.Itoa(jobs()))
+}
+
+func (j *job) restoreSchema(ctx context.Context, args ...string) error {
+	restore, err := j.pgRestore(ctx, args...)
 	if err != nil {
 		return err
 	}
+	restore.Args, restore.ExtraFiles = append(restore.Args, "/dev/fd/3"), []*os.File{j.schema}
+	return runTools(restore)
+}
+
+// pipeLargeObjects copies them with pg_dump, which needs a source that takes logins.
+func (j *job) pipeLargeObjects(ctx context.Context) error {
+	j.say("Copying the large objects.")
+	dump, err := j.pgDump(ctx, "--data-only", "--blobs", "--exclude-schema=*")
+	if err != nil {
+		return err
+	}
+	restore, err := j.pgRestore(ctx)
+	if err != nil {
+		return err
+	}
+	if restore.Stdin, err = dump.StdoutPipe(); err != nil {
+		return err
+	}
+	return runTools(dump, restore)
+}
+
+func (j *job) pgDump(ctx context.Context, args ...string) (*exec.Cmd, error) {
+	return j.tool(ctx, "pg_dump", j.from.login(nil), append(args, "--format=custom", "--compress=0", "--no-privileges", "--no-publications",
+		"--no-subscriptions", "--lock-wait-timeout=60000")...)
+}
+
+// pgRestore runs as the superuser, who alone may create most extensions. The next commit of the command's own waits for the standbys.
+func (j *job) pgRestore(ctx context.Context, args ...string) (*exec.Cmd, error) {
 	login := j.login(j.primary, staging)
-	zone, err := j.src.value(ctx, `SELECT replace(reset_val, ' ', '\ ') FROM pg_settings WHERE name = 'TimeZone'`)
-	if err != nil {
-		return err
-	}
-	// The next commit of the command's own waits for the standbys. The time zone is for materialized views.
-	login["options"], login["tcp_user_timeout"] = "-c synchronous_commit=off -c TimeZone="+zone, strconv.Itoa(int(deadAfter.Milliseconds()))
-	restore, err := j.tool(ctx, "pg_restore", login, restoreArgs...)
-	if err != nil {
-		return err
-	}
-	if err := j.pipe(dump, restore); err != nil {
-		return err
-	}
-	if j.owner == "" {
-		return nil
-	}
-	return j.giveToOwner(ctx)
+	login["options"], login["tcp_user_timeout"] = "-c synchronous_commit=off", strconv.Itoa(int(deadAfter.Milliseconds()))
+	return j.tool(ctx, "pg_restore", login, append(args, "--exit-on-error", "--no-tablespaces", "--no-owner")...)
 }
 
-func (j *job) pipe(dump, restore *exec.Cmd) error {
-	r, w, err := os.Pipe()
-	if err != nil {
-		return err
-	}
-	var dumpSaid strings.Builder
-	dump.Stdout, dump.Stderr, restore.Stdin = w, &dumpSaid, r
-	messages, err := restore.StderrPipe()
-	if err == nil {
-		err = restore.Start()
-	}
-	r.Close()
-	if err != nil {
-		w.Close()
-		return err
-	}
-	dumpErr := dump.Start()
-	w.Close()
-	restoreSaid := j.relay(bufio.NewReader(messages))
-	restoreErr := restore.Wait()
-	if dumpErr == nil {
-		dumpErr = dump.Wait()
-	}
-	if err := errors.Join(dumpErr, restoreErr); err != nil {
-		return session.Fail("The dump or its restore has failed (%s):\n%s", strings.ReplaceAll(err.Error(), "\n", ", "),
-			session.Printable(strings.TrimSpace(dumpSaid.String()+restoreSaid)))
-	}
-	return nil
-}
-
-// relay prints pg_restore's progress by table, and returns its messages from the first error on.
-func (j *job) relay(r *bufio.Reader) (failure string) {
-	for {
-		line, err := r.ReadString('\n')
-		if name, ok := strings.CutPrefix(line, "pg_restore: processing data for table "); ok {
-			j.say("Copying %s", strings.Trim(name, "\"\n"))
-		} else if (failure != "" || strings.HasPrefix(line, "pg_restore: error")) && len(failure) < 4000 {
-			failure += line
-		}
-		if err != nil {
-			return failure
+// runTools runs one command, or several that are connected by pipes.
+func runTools(cmds ...*exec.Cmd) (err error) {
+	said := make([]strings.Builder, len(cmds))
+	for i, cmd := range cmds {
+		cmd.Stderr = &said[i]
+		err = errors.Join(err, cmd.Start())
+		if pipe, ok := cmd.Stdin.(*os.File); ok {
+			pipe.Close() // or its writer would not notice that this command has ended
 		}
 	}
-}
-
-// ownedObjects lists what a dump gives an owner, other than what only a superuser may own. A table takes its indexes, its row type
-// and its columns' sequences along.
-const ownedObjects = `SELECT tableoid, oid FROM pg_namespace WHERE nspname !~ '^pg_' AND nspname <> 'information_schema'
-	UNION ALL SELECT 'pg_largeobject'::regclass, oid FROM pg_largeobject_metadata
-	UNION ALL SELECT tableoid, oid FROM pg_foreign_server
-	UNION ALL SELECT classid, objid FROM pg_depend d WHERE refclassid = 'pg_namespace'::regclass AND objid >= 16384
-	  AND classid::regclass::text NOT IN ('pg_extension', 'pg_default_acl', 'pg_ts_parser', 'pg_ts_template')
-	  AND NOT EXISTS (SELECT FROM pg_depend o WHERE o.classid = d.classid AND o.objid = d.objid
-	    AND o.deptype = 'a' AND o.objid IN (SELECT seqrelid FROM pg_sequence))
-	  AND NOT EXISTS (SELECT FROM pg_type WHERE d.classid = tableoid AND oid = d.objid AND typtype = 'm')`
-
-// giveToOwner carries out --owner. Extensions stay the superuser's.
-func (j *job) giveToOwner(ctx context.Context) error {
-	statements, err := j.dst.list(ctx, `SELECT 'ALTER ' || replace(replace(type, 'statistics object', 'statistics'), 'composite ', '')
-		|| ' ' || identity FROM (`+ownedObjects+`) AS o (catalog, id), pg_identify_object(catalog, id, 0)
-		WHERE NOT EXISTS (SELECT FROM pg_depend WHERE classid = catalog AND objid = id AND deptype = 'e')
-		UNION ALL SELECT 'ALTER TYPE ' || oid::regtype FROM pg_type WHERE typtype = 'm' AND oid >= 16384
-		  AND current_setting('server_version_num')::int < 170000
-		  AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = pg_type.tableoid AND objid = oid AND deptype = 'e')`)
-	if err != nil {
-		return err
+	var text string
+	for i, cmd := range cmds {
+		err = errors.Join(err, cmd.Wait())
+		text += said[i].String()
 	}
-	to := " OWNER TO " + ident(j.owner) + ";"
-	for batch := range slices.Chunk(statements, 200) { // a transaction has room for only so many locks
-		if err := j.dst.exec(ctx, strings.Join(batch, to)+to); err != nil {
-			return fmt.Errorf("change the owner: %w", err)
-		}
+	if err != nil {
+		return session.Fail("The dump or its restore has failed (%s):\n%.4000s", strings.ReplaceAll(err.Error(), "\n", ", "),
+			session.Printable(strings.TrimSpace(text)))
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package dbimport
 import (
 	"context"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -70,8 +71,10 @@ func (now fingerprint) changesSince(then fingerprint) (changes []string) {
 		}
 	}
 	slices.Sort(changes)
-	return changes
+	return slices.DeleteFunc(changes, temporary.MatchString)
 }
+
+var temporary = regexp.MustCompile(`\bpg_temp(_\d+)?\.`)
 
 // The sides whose schemas are stored.
 const (
@@ -79,18 +82,23 @@ const (
 	copySide   = "copy"
 )
 
-// createState makes the tables of the state, and stores both schemas.
-func (j *job) createState(ctx context.Context, theirs fingerprint) error {
-	ours, err := readSchema(ctx, j.dst)
+// noteSourcesSchema makes the table of the state, and stores the source's schema.
+func (j *job) noteSourcesSchema(ctx context.Context) error {
+	if err := j.dst.exec(ctx, `CREATE SCHEMA `+staging+`; CREATE TABLE `+staging+`.objects (side text, name text, digest text)`); err != nil {
+		return err
+	}
+	return j.noteSchema(ctx, sourceSide, j.src)
+}
+
+func (j *job) noteCopysSchema(ctx context.Context) error { return j.noteSchema(ctx, copySide, j.dst) }
+
+func (j *job) noteSchema(ctx context.Context, side string, c *conn) error {
+	now, err := readSchema(ctx, c)
 	if err != nil {
 		return err
 	}
-	return j.dst.exec(ctx, `CREATE SCHEMA `+staging+`;
-		CREATE TABLE `+staging+`.objects (side text, name text, digest text);
-		CREATE TABLE `+staging+`.stamps (name text PRIMARY KEY, stamp text);
-		CREATE TABLE `+staging+`.indexes (name text PRIMARY KEY, definition text);
-		INSERT INTO `+staging+`.objects SELECT '`+sourceSide+`', * FROM `+asRows(theirs)+`;
-		INSERT INTO `+staging+`.objects SELECT '`+copySide+`', * FROM `+asRows(ours))
+	return j.dst.exec(ctx, `DELETE FROM `+staging+`.objects WHERE side = `+literal(side)+`;
+		INSERT INTO `+staging+`.objects SELECT `+literal(side)+`, * FROM `+asRows(now))
 }
 
 // asRows writes a map as a table of two columns.

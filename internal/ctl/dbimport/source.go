@@ -150,8 +150,8 @@ func (j *job) slotName() string {
 	return fmt.Sprintf("regent_import_%s_%s", j.cluster.Initialize.SystemID, j.from.oid)
 }
 
-// largePublication has the tables that the subscription copies itself.
-func (j *job) largePublication() string { return j.slotName() + "_large" }
+// insertsPublication has the tables without a key.
+func (j *job) insertsPublication() string { return j.slotName() + "_inserts" }
 
 // mark commits a record in the source's WAL, and returns its position. That flushes all earlier commits, asynchronous ones too.
 // Consumers of the source database don't get the record, because it is made in another one.

@@ -21,37 +21,24 @@ const (
 
 // stallWatch tells from a series of looks when replication has stalled.
 type stallWatch struct {
-	applier, copiers workerWatch
-	begun            bool
-	errors           int64
-	pending          int
-}
-
-// workerWatch remembers when a worker was first seen, and when one last counted as running.
-type workerWatch struct {
-	pids        string
+	applier string
+	// since is when that worker was first seen, and good when one last counted as running.
 	since, good time.Time
-}
-
-func (w *workerWatch) failing(pids string, excused bool, now time.Time) bool {
-	if pids != w.pids {
-		w.pids, w.since = pids, now
-	}
-	if excused || w.good.IsZero() || pids != "" && now.Sub(w.since) >= lasting {
-		w.good = now
-	}
-	return now.Sub(w.good) >= stallAfter
+	// errors is the count at the first look.
+	errors int64
 }
 
 func (s *stallWatch) stalled(l look, now time.Time) bool {
-	if !s.begun || len(l.pending) < s.pending {
-		s.begun, s.errors, s.copiers.good = true, l.errors, now
+	if s.good.IsZero() {
+		s.good, s.errors = now, l.errors
 	}
-	s.pending = len(l.pending)
-	noApplier := s.applier.failing(l.applier, false, now)
-	// An applier that is busy with a long transaction starts no copier.
-	noCopier := s.copiers.failing(l.copiers, len(l.pending) == 0 || l.waits != "" || l.behind > smallTable, now)
-	return noApplier || noCopier || l.errors >= s.errors+3
+	if l.applier != s.applier {
+		s.applier, s.since = l.applier, now
+	}
+	if l.applier != "" && now.Sub(s.since) >= lasting {
+		s.good = now
+	}
+	return now.Sub(s.good) >= stallAfter || l.errors >= s.errors+3
 }
 
 // explainStall returns the error for a stall, with the best reason that can be found.
@@ -61,8 +48,7 @@ func (j *job) explainStall(ctx context.Context) error {
 		text = fmt.Sprintf("Replication has stalled. PostgreSQL's log on %s has repeated this since:\n  %s", j.primary.Name,
 			session.Printable(line))
 	}
-	// Whoever repairs a stall by hand may skip a change, so the next run compares all rows.
-	if err := steps(ctx, j.doubtAll, j.watchSource); err != nil {
+	if err := j.watchSource(ctx); err != nil {
 		return session.Fail("%s\n%v", text, err)
 	}
 	return session.Fail("%s\nPostgreSQL keeps trying, and the source keeps WAL meanwhile. If the cause is outside the copy, fix it and run "+

@@ -1,52 +1,134 @@
 package dbimport
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"sync"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/ctl/session"
 )
 
 const (
-	// ownRelations selects the relations that pg_dump dumps as c, and their schemas as n. Conditions may follow.
-	ownRelations = ` FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-		WHERE n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', '` + staging + `')
-		AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e') `
-	// configRelations selects the tables and sequences of extensions that have the user's data, with the condition for its rows.
-	configRelations = ` FROM pg_extension e, unnest(e.extconfig, e.extcondition) AS config (rel, condition), pg_class c, pg_namespace n
-		WHERE c.oid = config.rel AND n.oid = c.relnamespace `
+	// inExtension is true for a relation c that belongs to an extension.
+	inExtension = `EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')`
+	// allRelations selects the relations of the database's users and extensions as c, and their schemas as n. Conditions may follow.
+	allRelations = ` FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+		WHERE n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', '` + staging + `') `
+	// ownRelations selects those that pg_dump dumps.
+	ownRelations = allRelations + `AND NOT ` + inExtension + ` `
 	// quotedName is the name of c for any version, and plainName for people.
 	quotedName = `'"' || replace(n.nspname, '"', '""') || '"."' || replace(c.relname, '"', '""') || '"'`
 	plainName  = `c.oid::regclass::text`
-	// storedColumns lists the columns of c that COPY takes.
-	storedColumns = `(SELECT string_agg('"' || replace(attname, '"', '""') || '"', ', ' ORDER BY attnum) FROM pg_attribute
-		WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '')`
+)
+
+// What the source can publish of a table.
+const (
+	allChanges = "all"
+	// onlyInserts is for a table without a key. Publishing its updates would make them fail, or change the wrong row.
+	onlyInserts = "inserts"
+	// noChanges is for an unlogged table, an extension's, and one in which an insert could conflict with a row whose delete is missing.
+	noChanges = "none"
 )
 
 // table is one that has rows of its own: not a partitioned one, but its partitions.
 type table struct {
-	// name and columns are SQL, and label is for people.
-	name, label, columns string
+	// name is SQL, and label is for people. columns are those that COPY takes, and checksum is that of a row with all its columns.
+	name, label, columns, checksum string
 	// filter is a WHERE clause, or empty.
-	filter string
-	bytes  int64
+	filter       string
+	bytes, pages int64
+	publishable  string
+	// stamp is empty unless the table has a key and all its changes are published. It changes with any rename or rewrite, and with
+	// the table's publication, after which replication may have missed or misplaced changes.
+	stamp string
+	// binary is set if all versions read the same binary format of its columns.
+	binary bool
+	// referenced is set if a foreign key prevents TRUNCATE.
+	referenced bool
+	// extension is the name and the version of the one that it belongs to.
+	extension string
+	// fixed is set if its rows come with the extension, of which the cluster has another version.
+	fixed bool
 }
 
-// sourceTables lists the source's tables, the smallest first.
-func (j *job) sourceTables(ctx context.Context) ([]table, error) {
-	return listTables(ctx, j.src, `'', pg_table_size(c.oid)`+ownRelations+`AND c.relkind = 'r' ORDER BY 5, 1`)
+// columnChecksum hashes the column q. Only the types that are listed have a hash function which tells all their values apart:
+// that of numeric ignores the sign. format uses the output function, where a cast could be the user's.
+const columnChecksum = `'hash_array_extended(ARRAY[' || CASE
+	  WHEN atttypid = ANY ('{bool,int2,int4,int8,date,timestamp,timestamptz,uuid,bytea}'::regtype[]) THEN q
+	  WHEN atttypid < 16384 THEN q || '::text COLLATE "C"' ELSE 'format(''%L'', ' || q || ') COLLATE "C"' END || '], ' || attnum || ')'`
+
+const binaryTypes = `'{bool,int2,int4,int8,float4,float8,numeric,text,varchar,bpchar,bytea,date,time,timestamp,timestamptz,interval,
+	uuid,json,jsonb,inet}'::regtype[]`
+
+func (j *job) tablesQuery() string {
+	return `SELECT ` + quotedName + `, ` + plainName + `, a.stored, coalesce(a.checksum, '0'), pg_table_size(c.oid),
+	  pg_relation_size(c.oid) / current_setting('block_size')::int, k.publishable,
+	  (SELECT concat_ws(' ', c.xmin, c.relfilenode, n.xmin, a.versions, r.oid, p.xmin) FROM pg_publication_rel r
+	    JOIN pg_publication p ON p.oid = prpubid WHERE prrelid = c.oid AND k.publishable = '` + allChanges + `' AND ` + j.ownPublication() + `
+	    AND pubinsert AND pubupdate AND pubdelete AND pubtruncate LIMIT 1),
+	  a.plain AND getdatabaseencoding() = 'UTF8', c.oid IN (SELECT confrelid FROM pg_constraint),
+	  e.extname || ' ' || e.extversion, c.oid = ANY (e.extconfig), e.extcondition[array_position(e.extconfig, c.oid)], row_security_active(c.oid)
+	FROM (SELECT c.*, c.xmin` + allRelations + `AND c.relkind = 'r') AS c JOIN pg_namespace n ON n.oid = c.relnamespace
+	LEFT JOIN (pg_depend d JOIN pg_extension e ON e.oid = refobjid AND deptype = 'e') ON classid = 'pg_class'::regclass AND objid = c.oid,
+	LATERAL (SELECT string_agg(q, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = ''), string_agg(` + columnChecksum + `, ' # '),
+	    sum(xmin::text::bigint), bool_and(atttypid = ANY (` + binaryTypes + `)), array_agg(attnum) FILTER (WHERE attgenerated <> '')
+	  FROM pg_attribute, concat('"', replace(attname, '"', '""'), '"') AS q WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)
+	  AS a (stored, checksum, versions, plain, generated),
+	LATERAL (SELECT CASE WHEN e.oid IS NOT NULL OR c.relpersistence = 'u' THEN '` + noChanges + `'
+	  WHEN EXISTS (SELECT ` + keyOf + ` AND NOT indkey::int2[] && coalesce(a.generated, '{}')) OR c.relreplident = 'f' AND a.generated IS NULL
+	    AND EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate) THEN '` + allChanges + `'
+	  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN '` + noChanges + `'
+	  ELSE '` + onlyInserts + `' END) AS k (publishable)
+	WHERE e.oid IS NULL OR pg_relation_size(c.oid) > 0 OR has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE')
+	ORDER BY 5 DESC, 1`
 }
 
-func listTables(ctx context.Context, c *conn, rest string) (tables []table, err error) {
-	rows, err := c.rows(ctx, `SELECT `+quotedName+`, `+plainName+`, `+storedColumns+`, `+rest)
-	for _, r := range rows {
-		tables = append(tables, table{name: r[0], label: r[1], columns: r[2], filter: r[3], bytes: number(r[4])})
+// sourceTables lists all tables that can have rows, the largest first. It fails if a policy hides rows from the user.
+func (j *job) sourceTables(ctx context.Context) (tables []table, err error) {
+	rows, err := j.src.rows(ctx, j.tablesQuery())
+	if err != nil {
+		return nil, err
 	}
-	return tables, err
+	available, err := j.admin.list(ctx, `SELECT name || ' ' || default_version FROM pg_available_extensions`)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range rows {
+		t := table{name: r[0], label: r[1], columns: r[2], checksum: r[3], bytes: number(r[4]), pages: number(r[5]), publishable: r[6],
+			stamp: r[7], binary: r[8] == "t", referenced: r[9] == "t", extension: r[10]}
+		if r[13] == "t" {
+			if err := j.checkVisible(ctx, t); err != nil {
+				return nil, err
+			}
+		}
+		if t.extension != "" && !slices.Contains(available, t.extension) { // only the user's rows, as the extension defines them
+			t.fixed, t.filter = r[11] != "t", r[12]
+			if t.pages == 0 {
+				continue
+			}
+		}
+		tables = append(tables, t)
+	}
+	return tables, nil
+}
+
+// checkVisible is for a table whose policies apply to the user. Those of pg_cron always do, and may hide nothing.
+func (j *job) checkVisible(ctx context.Context, t table) error {
+	if strings.HasPrefix(t.extension, "pg_cron ") {
+		plan, err := j.src.list(ctx, "EXPLAIN (ANALYZE) SELECT FROM "+t.name)
+		if err != nil || !strings.Contains(strings.Join(plan, ""), "Rows Removed") {
+			return err
+		}
+	}
+	return session.Fail("Row-level security hides rows of %s from the user. Give it BYPASSRLS, or log in as a superuser",
+		session.Printable(t.label))
+}
+
+// where returns the tables that match a condition.
+func where(tables []table, condition func(table) bool) []table {
+	return slices.DeleteFunc(slices.Clone(tables), func(t table) bool { return !condition(t) })
 }
 
 // only lists tables without their children, for a statement.
@@ -58,88 +140,27 @@ func only(tables []table) string {
 	return strings.Join(names, ", ")
 }
 
-// copyRows adds a table's rows in the source to the copy. They travel in the database's encoding, as in a dump.
-func (j *job) copyRows(ctx context.Context, t table) error {
-	with := " (ENCODING " + literal(j.src.pg.ParameterStatus("server_encoding")) + ")"
-	into := t.name
-	if t.columns != "" {
-		into += " (" + t.columns + ")"
+// describe names the first few tables, and gives the size of all.
+func describe(tables []table) string {
+	var labels []string
+	var bytes int64
+	for _, t := range tables {
+		labels, bytes = append(labels, t.label), bytes+t.bytes
 	}
-	r, w := io.Pipe()
-	var sending sync.WaitGroup
-	var sent error
-	sending.Go(func() {
-		rows := bufio.NewWriterSize(w, 60<<10) // or each row would be a packet
-		_, sent = j.src.pg.CopyTo(ctx, rows, "COPY (SELECT "+t.columns+" FROM ONLY "+t.name+" "+t.filter+") TO STDOUT"+with)
-		if sent == nil {
-			sent = rows.Flush()
-		}
-		w.CloseWithError(sent)
-	})
-	_, err := j.dst.pg.CopyFrom(ctx, r, "COPY "+into+" FROM STDIN"+with)
-	r.Close()
-	sending.Wait()
-	if sent != nil && !errors.Is(sent, io.ErrClosedPipe) {
-		err = sent
-	}
-	if code(err) == "42883" || code(err) == "42P01" {
-		err = fmt.Errorf("%w\nA function of a constraint or index needs a search_path: on the source, run ALTER FUNCTION … SET search_path", err)
-	}
-	if err != nil {
-		return fmt.Errorf("copy %s: %w", t.label, err)
-	}
-	return nil
+	return fmt.Sprintf("%s (%s)", some(labels), events.Size(bytes))
 }
 
-// copyExtensionRows replaces the user's rows in the tables of extensions, such as PostGIS's spatial_ref_sys. Only their owner
-// could publish them, and that is a superuser. Each version of an extension has its own condition for those rows.
-func (j *job) copyExtensionRows(ctx context.Context) error {
-	const query = `config.condition, 0` + configRelations + `AND c.relkind = 'r'`
-	theirs, err := listTables(ctx, j.src, query)
-	if err != nil || len(theirs) == 0 {
-		return err
-	}
-	ours, err := listTables(ctx, j.dst, query)
-	if err != nil {
-		return err
-	}
-	for _, t := range theirs {
-		filter := t.filter
-		if i := slices.IndexFunc(ours, func(o table) bool { return o.name == t.name }); i >= 0 {
-			filter = ours[i].filter
-		}
-		if err := j.dst.exec(ctx, "DELETE FROM ONLY "+t.name+" "+filter); err != nil {
-			return err
-		}
-		if err := j.copyRows(ctx, t); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// smallTable is the size up to which tables share a transaction, and reading one again costs little.
+const smallTable = 16 << 20
 
-// copySequences gives each sequence the source's state. pg_sequences would not do: it hides the value of one that was restarted.
-func (j *job) copySequences(ctx context.Context) error {
-	names, err := j.src.list(ctx, `SELECT `+quotedName+ownRelations+`AND c.relkind = 'S'
-		UNION SELECT `+quotedName+configRelations+`AND c.relkind = 'S'`)
-	if err != nil {
-		return err
+// batches groups small tables, which must be sorted by size. A transaction has room for only so many locks.
+func batches(tables []table) (all [][]table) {
+	var bytes int64
+	for _, t := range tables {
+		if bytes += t.bytes; len(all) == 0 || bytes > smallTable || len(all[len(all)-1]) == 100 {
+			all, bytes = append(all, nil), t.bytes
+		}
+		all[len(all)-1] = append(all[len(all)-1], t)
 	}
-	for batch := range slices.Chunk(names, 500) { // a transaction has room for only so many locks
-		var reads, writes strings.Builder
-		for _, name := range batch {
-			fmt.Fprintf(&reads, "SELECT %s, last_value, is_called FROM %s;", literal(name), name)
-		}
-		states, err := j.src.rows(ctx, reads.String())
-		if err != nil {
-			return err
-		}
-		for _, s := range states {
-			fmt.Fprintf(&writes, "SELECT setval(%s, %s, %s);", literal(s[0]), literal(s[1]), literal(s[2]))
-		}
-		if err := j.dst.exec(ctx, writes.String()); err != nil {
-			return err
-		}
-	}
-	return nil
+	return all
 }

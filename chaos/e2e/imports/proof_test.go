@@ -1,0 +1,191 @@
+package imports
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/pgmgr/pgtest"
+)
+
+var damages = flag.Int("damages", 18, "how many seeds damage a copy")
+
+// A damage is repaired, or the cut-over is refused with the source open.
+func TestNoDamagedCopyIsOpened(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	values := map[string][]string{
+		"big": {"n = -n - 1", "n = NULL", "filler = filler || ' '"}, "customers": {"name = upper(name)", "feels = 'bad'"},
+		"orders_0": {"amount = -amount", "at = at + '1 microsecond'"}, "audit": {"what = NULL"}, `"Odd 'name"."t""x"`: {"p = '(1,y)'"},
+		"prices": {"price = -price", "price = price * 1.0", "a = b, b = a"},
+	}
+	tables := []string{"big", "customers", "orders_0", "audit", `"Odd 'name"."t""x"`, "prices"}
+	for seed := range *damages {
+		random := rand.New(rand.NewPCG(uint64(seed), 0))
+		table := tables[random.IntN(len(tables))]
+		row := fmt.Sprintf(" WHERE ctid = (SELECT (array_agg(ctid))[1 + %d %% count(*)] FROM ONLY %s)", random.IntN(1<<20), table)
+		damage := []string{
+			"UPDATE ONLY " + table + " SET " + values[table][random.IntN(len(values[table]))] + row,
+			"DELETE FROM ONLY " + table + row,
+			[]string{"DELETE FROM ONLY " + table, "DROP TABLE " + table + " CASCADE"}[random.IntN(2)],
+		}[seed%3]
+		moment := random.IntN(4)
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Log(moment, damage)
+			w := all.with(t, "", shop+big+`CREATE TABLE prices (id int PRIMARY KEY, price numeric, a int, b int);
+				INSERT INTO prices SELECT g, g + 0.5, g, NULL FROM generate_series(1, 50) g`)
+			w.damage(moment, "SET session_replication_role = replica;"+damage)
+		})
+	}
+}
+
+// damage runs statements in the copy: while the indexes are built, in a dump or not, or after it has caught up, with a writer or not.
+func (w *world) damage(moment int, statements string) {
+	w.T.Helper()
+	if moment != 3 {
+		w.write(order + "UPDATE big SET n = n + 1 WHERE id = 7")
+	}
+	var out string
+	var err error
+	if moment < 2 {
+		const gate = `CREATE FUNCTION gate(n int) RETURNS int IMMUTABLE LANGUAGE sql
+			AS 'SELECT n FROM pg_advisory_xact_lock_shared(7)'; CREATE INDEX ON little (gate(id))`
+		w.app(gate)
+		hold := w.session(w.sourceAs("postgres", "postgres"), "BEGIN; SELECT txid_current(); ALTER DATABASE "+w.database+" CONNECTION LIMIT -1")
+		r := w.begin([][]string{nil, {"--dump"}}[moment]...)
+		r.prints([]string{"Creating the slot", "Closing the source"}[moment])
+		release := w.session(w.clusterDSN("regent_import"), "SELECT pg_advisory_lock(7)")
+		hold()
+		r.prints("Building the keys")
+		// The lock on the index's table may be in the way.
+		if _, err := query(w.Ctx, w.clusterDSN("regent_import"), "SET lock_timeout = '5s';"+statements); err != nil {
+			w.T.Log(err)
+		}
+		release()
+		err = r.cmd.Wait()
+		out = w.Read(r.log)
+	} else {
+		w.does("caught up")
+		w.ask(w.clusterDSN("regent_import"), statements)
+	}
+	if err == nil && moment != 1 {
+		out, err = w.try("--cut-over")
+	}
+	if err == nil {
+		w.moved()
+		return
+	}
+	w.T.Log(out[max(len(out)-400, 0):])
+	w.app(order)
+	w.does("abandoned", "--abandon")
+	w.nothingLeft()
+}
+
+func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDirOf(t, 18), sandbox.Options{Nodes: 1, PGBin: pgtest.BinDirOf(t, 18)})
+	const (
+		rows   = "INSERT INTO k VALUES (1), (2);"
+		change = "UPDATE k SET n = 3 WHERE n = 1; DELETE FROM k WHERE n = 2; INSERT INTO k VALUES (2);"
+		full   = "ALTER TABLE k REPLICA IDENTITY FULL;"
+	)
+	for _, c := range []struct{ name, schema, change string }{
+		{"no key", "CREATE TABLE k (n int);" + rows, change},
+		{"deferrable key", "CREATE TABLE k (n int PRIMARY KEY DEFERRABLE);" + rows, change},
+		{"identity nothing", "CREATE TABLE k (n int PRIMARY KEY); ALTER TABLE k REPLICA IDENTITY NOTHING;" + rows, change},
+		{"json in a full identity", "CREATE TABLE k (n int, j json DEFAULT '{}');" + full + rows, change},
+		{"generated key", "CREATE TABLE k (n int, g int GENERATED ALWAYS AS (n + 1) STORED PRIMARY KEY);" + rows, change},
+		{"unlogged table", "CREATE UNLOGGED TABLE k (n int PRIMARY KEY);" + rows, change},
+		{"NULL in a hash index", "CREATE TABLE k (n int, h int); CREATE INDEX ON k USING hash (h);" + full + rows, change},
+		{"two equal rows", "CREATE TABLE k (n numeric); INSERT INTO k VALUES (1.0), (1.00);" + full, "DELETE FROM k WHERE n::text = '1.00'"},
+		{"rewritten rows", "CREATE TABLE k (n int PRIMARY KEY);" + rows, "ALTER TABLE k ALTER n TYPE int USING n * 5"},
+		{"created again", "CREATE TABLE k (n int PRIMARY KEY);" + rows, "DROP TABLE k; CREATE TABLE k (n int PRIMARY KEY)"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := all.with(t, "", c.schema)
+			w.does("caught up")
+			w.app(c.change)
+			w.does("had differed: public.k.", "--cut-over")
+			w.moved()
+		})
+	}
+	t.Run("names that are swapped after the comparison", func(t *testing.T) {
+		const swap = "ALTER TABLE a RENAME TO x; ALTER TABLE b RENAME TO a; ALTER TABLE x RENAME TO b;"
+		w := all.with(t, "", "CREATE TABLE a (n int PRIMARY KEY); CREATE TABLE b (n int PRIMARY KEY); CREATE MATERIALIZED VIEW m AS SELECT 1")
+		w.does("caught up")
+		release := w.session(w.clusterDSN("regent_import"), "BEGIN; SET LOCAL ROLE app; REFRESH MATERIALIZED VIEW m")
+		r := w.begin("--cut-over")
+		r.prints("Refreshing public.m")
+		w.app(swap + "INSERT INTO a VALUES (1);" + swap)
+		release()
+		r.ends(true, "had differed")
+		w.moved()
+	})
+	t.Run("a busy table is copied again while the source is open", func(t *testing.T) {
+		w := all.with(t, "", big)
+		w.does("caught up")
+		wr := w.write("UPDATE big SET n = n + 1 WHERE id = 1 + (random() * 19999)::int AND id = 8; UPDATE big SET n = n + 1 WHERE id = 7")
+		w.ask(w.clusterDSN("regent_import"), "DELETE FROM big WHERE id = 9")
+		out := w.does("(0 while it was closed)", "--cut-over")
+		if !strings.Contains(out, "had differed: public.big.") {
+			t.Error(out)
+		}
+		wr.stop()
+		w.moved()
+	})
+	t.Run("a table that stays locked is compared while the source is closed", func(t *testing.T) {
+		w := all.with(t, "", big)
+		w.does("caught up")
+		w.session(w.sourceAs("app", w.database), "BEGIN; UPDATE big SET n = 0 WHERE id = 7")
+		w.ask(w.clusterDSN("regent_import"), "DELETE FROM big WHERE id = 9")
+		w.does("(1 while it was closed)", "--cut-over")
+		w.moved()
+	})
+}
+
+func TestRowsAreFrozenOrCopiedInRanges(t *testing.T) {
+	testset.OnlyAll(t)
+	w := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1}).with(t, "", big+`CREATE TABLE huge (id int PRIMARY KEY, filler text)
+		WITH (fillfactor = 10); INSERT INTO huge SELECT g, repeat('x', 700) FROM generate_series(1, 70000) g`)
+	w.does("public.huge, part 2 of 2")
+	w.equal("the pages that are not frozen", w.ask(w.clusterDSN("regent_import"), `BEGIN; CREATE EXTENSION pg_visibility;
+		SELECT count(*) FROM pg_visibility_map('big') WHERE NOT all_frozen; ROLLBACK`), "0")
+	if out := w.does("complete", "--cut-over"); strings.Contains(out, "had differed") {
+		t.Error(out)
+	}
+	w.moved()
+}
+
+func TestAnImportOfTheFormerReleaseGoesOn(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	for _, interrupted := range []bool{false, true} {
+		t.Run(fmt.Sprint("interrupted: ", interrupted), func(t *testing.T) {
+			w := all.with(t, "", shop+big)
+			wr := w.write(order)
+			commit := w.session(w.sourceAs("app", w.database), "BEGIN; SELECT txid_current()")
+			cmd := w.command("--owner", "heir")
+			cmd.Path = filepath.Join(filepath.Dir(cmd.Path), "release-55181ff", "regent")
+			r := w.background(cmd)
+			r.prints("Creating the slot")
+			release := w.session(w.clusterDSN("regent_import"), "BEGIN; LOCK big IN SHARE MODE")
+			commit()
+			if interrupted {
+				w.Answers(w.Leader, "SELECT count(*) FROM pg_stat_subscription WHERE relid IS NOT NULL", "1")
+				w.Must(cmd.Process.Signal(os.Interrupt))
+			}
+			release()
+			r.ends(!interrupted, "")
+			w.does("The import is complete", "--cut-over")
+			w.keptAllOrders(wr)
+			w.moved()
+			w.equal("an index and a grant", w.imported("SELECT 'big_n'::regclass, has_table_privilege('reader', 'customers', 'SELECT')"), "big_n|t")
+		})
+	}
+}

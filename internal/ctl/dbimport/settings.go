@@ -1,0 +1,197 @@
+package dbimport
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/ctl/session"
+)
+
+// The lists are in lower case.
+const (
+	// computing are the settings that can change a generated column, a constraint or an index through a function that claims
+	// to be immutable. They hold while rows are written to the copy.
+	computing = "timezone timezone_abbreviations datestyle intervalstyle default_text_search_config extra_float_digits bytea_output " +
+		"xmlbinary lc_numeric lc_time lc_monetary"
+	// answering are those that change a query's result. The new database gets them from the source's server.
+	answering = computing + " search_path xmloption array_nulls standard_conforming_strings backslash_quote transform_null_equals " +
+		"quote_all_identifiers default_transaction_isolation gin_fuzzy_search_limit"
+	// unwanted are those that would weaken the cluster, or that name something of the source's host.
+	unwanted = "synchronous_commit session_replication_role zero_damaged_pages ignore_checksum_failure default_tablespace " +
+		"temp_tablespaces session_preload_libraries local_preload_libraries"
+)
+
+func listed(list, name string) bool { return slices.Contains(strings.Fields(list), name) }
+
+// setting is one of the database, or of a role in it.
+type setting struct{ role, name, value string }
+
+func (s setting) String() string {
+	if s.role != "" {
+		return fmt.Sprintf("%s = %s (role %s)", s.name, s.value, s.role)
+	}
+	return s.name + " = " + s.value
+}
+
+func (s setting) statement(database string) string {
+	whose := "DATABASE " + ident(database)
+	if s.role != "" {
+		whose = "ROLE " + ident(s.role) + " IN " + whose
+	}
+	return fmt.Sprintf("ALTER %s SET %s = %s", whose, ident(s.name), settingValue(s.name, s.value))
+}
+
+// essential reports whether the import must fail if the cluster can't have the setting. The check has asked about a missing locale.
+func (s setting) essential(acceptLocale bool) bool {
+	return listed(answering, s.name) && !(acceptLocale && strings.HasPrefix(s.name, "lc_"))
+}
+
+// atLogin selects the names and values of the listed settings, as a new session of the user has them.
+func atLogin(list string) string {
+	return `SELECT lower(name), reset_val FROM pg_settings WHERE lower(name) = ANY (` + literals(strings.Fields(list)) + `) `
+}
+
+// stored follows who. It lists the settings of the database and of roles, in the order in which they override each other.
+const stored = `, stored AS (SELECT who.name AS role, who.rolname = session_user AS own, lower(split_part(s, '=', 1)) AS name,
+	  substr(s, strpos(s, '=') + 1) AS value FROM pg_db_role_setting LEFT JOIN who ON who.oid = setrole, unnest(setconfig) AS s
+	WHERE setdatabase IN (0, (SELECT oid FROM pg_database WHERE datname = current_database()))
+	ORDER BY setrole <> 0, owns_database DESC, setdatabase) `
+
+// sourceSettings lists what makes sessions here behave as on the source. A later one overrides an earlier one. It leaves out the
+// roles that the cluster lacks, and its superusers, as which Regent logs in.
+func (j *job) sourceSettings(ctx context.Context) (all []setting, err error) {
+	ours, err := j.admin.pairs(ctx, atLogin(answering))
+	if err != nil {
+		return nil, err
+	}
+	roles, err := j.admin.list(ctx, `SELECT rolname FROM pg_roles WHERE NOT rolsuper`)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := j.src.rows(ctx, who(j.owner)+stored+`SELECT '', *, true FROM (`+atLogin(answering)+`
+		  AND lower(name) NOT IN (SELECT name FROM stored WHERE own OR role IS NULL)) AS server;`+
+		who(j.owner)+stored+`SELECT role, name, CASE name WHEN 'role' THEN coalesce((SELECT name FROM who WHERE rolname = value), value)
+		  ELSE value END, false FROM stored`)
+	for _, r := range rows {
+		s := setting{r[0], r[1], r[2]}
+		if (s.role == "" || slices.Contains(roles, s.role)) && (r[3] == "f" || ours[s.name] != s.value) &&
+			!(s.role == "" && s.name == "default_transaction_read_only" && j.rec != nil && j.rec.Before != nil) { // closing has set it
+			all = append(all, s)
+		}
+	}
+	return all, err
+}
+
+func (j *job) checkSettings(ctx context.Context, p *plan) error {
+	all, err := j.sourceSettings(ctx)
+	if err != nil {
+		return err
+	}
+	var left []string
+	for _, s := range all {
+		if listed(unwanted, s.name) {
+			left = append(left, s.String())
+			continue
+		}
+		refused := j.admin.exec(ctx, "BEGIN;"+setting{"", s.name, s.value}.statement(j.adminDatabase()))
+		if err := j.admin.exec(ctx, "ROLLBACK"); err != nil {
+			return err
+		}
+		if refused != nil && s.essential(j.acceptSortOrder) {
+			p.refuse("The source has %s, which changes the results of queries, and which the cluster refuses: %v. Install what is "+
+				"missing on all members, or give the source database another value with ALTER DATABASE.", s, refused)
+		} else if refused != nil {
+			left = append(left, s.String())
+		}
+	}
+	if len(left) > 0 {
+		p.warn("These settings are left out, because they would weaken the cluster, or don't work here: %s.", strings.Join(left, ", "))
+	}
+	// A server's own search_path is the default almost everywhere.
+	hidden, err := j.src.list(ctx, who("")+stored+`SELECT name FROM stored WHERE own AND name <> 'search_path'
+		AND name = ANY (`+literals(strings.Fields(answering))+`) EXCEPT SELECT name FROM stored WHERE role IS NULL`)
+	if len(hidden) > 0 && len(p.otherUsers) > 0 {
+		p.refuse("The user has its own %s, so it can't see the server's, which holds for %s. On the source, give the database "+
+			"the server's value with ALTER DATABASE … SET.", some(hidden), some(p.otherUsers))
+	}
+	return err
+}
+
+// computeAsOnSource gives the superuser's new sessions in the copy the computing settings of the source's owner, or else of the
+// import's user. That includes the subscription's. The rename removes them.
+func (j *job) computeAsOnSource(ctx context.Context) error {
+	values, err := j.src.pairs(ctx, atLogin(computing)+`;`+who("")+stored+`SELECT name, value FROM stored
+		WHERE role = (SELECT name FROM who WHERE owns_database) AND name = ANY (`+literals(strings.Fields(computing))+`)`)
+	if err != nil {
+		return err
+	}
+	var all []setting
+	for name, value := range values {
+		all = append(all, setting{j.admin.pg.ParameterStatus("session_authorization"), name, value})
+	}
+	return j.set(ctx, all)
+}
+
+// asApplication returns the statements that make a transaction use the computing settings instead of sessionSettings. Values of
+// the type money travel in the format of the locale C.
+func asApplication() (statements string) {
+	for name := range strings.FieldsSeq(strings.TrimSuffix(computing, " lc_monetary")) {
+		statements += "SET LOCAL " + name + " TO DEFAULT;"
+	}
+	return statements
+}
+
+// copySettings gives the copy the settings that it is to open with.
+func (j *job) copySettings(ctx context.Context) error {
+	all, err := j.sourceSettings(ctx)
+	if err != nil {
+		return err
+	}
+	err = j.admin.runGenerated(ctx, `SELECT 'ALTER ' || CASE setrole WHEN 0 THEN '' ELSE 'ROLE ' || setrole::regrole || ' IN ' END
+		|| 'DATABASE `+staging+` RESET ALL' FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+		WHERE datname = '`+staging+`' AND pg_get_userbyid(setrole) <> session_user`)
+	if err != nil {
+		return err
+	}
+	return j.set(ctx, slices.DeleteFunc(all, func(s setting) bool { return listed(unwanted, s.name) }))
+}
+
+// set passes over what the check has named as left out.
+func (j *job) set(ctx context.Context, all []setting) error {
+	for _, s := range all {
+		err := j.admin.exec(ctx, "SET LOCAL synchronous_commit = off;"+s.statement(staging))
+		if err != nil && (code(err) == "" || j.admin.pg.IsClosed()) {
+			return err
+		} else if err != nil && s.essential(true) {
+			return session.Fail("The cluster refuses the source's setting %s: %v", session.Printable(s.String()), err)
+		}
+	}
+	return nil
+}
+
+// settingValue writes a stored value for SET. The elements of search_path are stored as identifiers, and must be given one by one.
+func settingValue(name, value string) string {
+	if name != "search_path" {
+		return literal(value)
+	}
+	var elements []string
+	var element strings.Builder
+	quoted := false
+	for i := 0; i < len(value); i++ {
+		switch c := value[i]; {
+		case c == '"' && quoted && strings.HasPrefix(value[i+1:], `"`):
+			element.WriteByte(c)
+			i++
+		case c == '"':
+			quoted = !quoted
+		case c == ',' && !quoted:
+			elements = append(elements, literal(element.String()))
+			element.Reset()
+		case c != ' ' || quoted:
+			element.WriteByte(c)
+		}
+	}
+	return strings.Join(append(elements, literal(element.String())), ", ")
+}
