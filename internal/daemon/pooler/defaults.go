@@ -46,33 +46,40 @@ func (h *Hub) Evict(ctx context.Context, database string) (missed []string) {
 // refresh makes PgBouncer forget its settings if the leader has others, and carries out an eviction.
 func (s *sidecar) refresh(ctx context.Context, leader *link.Notice) error {
 	s.defaults = cmp.Or(s.defaults, leader.Defaults)
-	outdated := leader.Defaults != "" && leader.Defaults != s.defaults
-	evicts := leader.Evict.ID != "" && leader.Evict.ID != s.evicted
-	if !outdated && !evicts || s.sweepUntil != 0 { // a sweep would kill the connections that RECONNECT has marked
+	if s.seen.Name != leader.Name || s.seen.Timeline == 0 { // a reload to another address makes it forget
+		s.seen = *leader
+	}
+	// After a restore the leader is polled at first, which tells its timeline and no Defaults.
+	outdated := leader.Defaults != "" && leader.Defaults != s.defaults || leader.Timeline != 0 && leader.Timeline != s.seen.Timeline
+	evicts := leader.Evict.ID != "" && leader.Evict.ID != s.evicted && s.paused == nil // kill would replace the note of that pause
+	if !outdated && !evicts || s.sweepUntil != 0 {                                     // a sweep would kill the connections that RECONNECT has marked
 		return nil
 	}
+	// SHOW DATABASES hides a database of the "*" line while that has no connection, but its settings stay cached.
+	for _, name := range s.names() {
+		if _, err := s.console.run(ctx, on("RECONNECT", name)); err != nil {
+			return err
+		}
+	}
+	s.Log.Info("the pools have forgotten the settings that they had cached")
 	have, err := s.console.databases(ctx)
 	if err != nil {
 		return err
 	}
 	var replaced []string
-	for name, database := range have {
-		evicted := evicts && database["database"] == leader.Evict.Database
-		if !leadsTo(database, leader) || !outdated && !evicted {
-			continue
-		}
-		s.Log.Info("the pool forgets the settings that it has cached", "database", name, "disconnects_clients", evicted)
-		if _, err := s.console.run(ctx, on("RECONNECT", name)); err != nil {
-			return err
-		}
-		if evicted && database["paused"] == "0" { // an operator's pause is not ours to end
+	for name, database := range have { // an operator's pause is not ours to end
+		if evicts && database["database"] == leader.Evict.Database && leadsTo(database, leader) && database["paused"] == "0" {
+			s.Log.Info("the database was replaced; its clients have to connect again", "database", name)
 			replaced = append(replaced, name)
 		}
 	}
 	if err := s.kill(ctx, replaced); err != nil {
 		return err
 	}
-	s.defaults, s.evicted = cmp.Or(leader.Defaults, s.defaults), cmp.Or(leader.Evict.ID, s.evicted)
+	s.defaults, s.seen = cmp.Or(leader.Defaults, s.defaults), *leader
+	if evicts {
+		s.evicted = leader.Evict.ID
+	}
 	return nil
 }
 

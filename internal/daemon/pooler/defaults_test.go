@@ -1,16 +1,19 @@
 package pooler
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/daemon/link"
 )
 
@@ -55,15 +58,18 @@ func TestThePoolForgetsItsTimeZoneOnlyWhenThePrimaryHasOtherDefaults(t *testing.
 			{false, "a", "", "0", "2"},
 			{false, "", "", "0", "3"},
 			{false, "b", "", "3", "4"},
-			{false, "b", "other", "3", "5"},
-			{true, "b", "", "3", "6"},
+			{false, "b", "other", "4", "5"},
+			{true, "b", "", "4", "6"},
 			{true, "c", "", "6", "7"},
 			{false, "c", "app", "7", "1"},
 			{false, "c", "app", "7", "2"},
+			{false, "", "", "9", "3"}, // on another timeline
+			{false, "", "", "9", "4"},
 		} {
 			if step.restarts {
 				s = b.sidecar(database, sockets)
 			}
+			leader.Timeline = events.Timeline(1 + i/9)
 			zone.Store(fmt.Sprint(i))
 			leader.Defaults, leader.Evict = step.defaults, link.Eviction{ID: step.evict, Database: step.evict}
 			b.must(s.reconcile(t.Context(), link.Situation{Leader: leader}))
@@ -74,6 +80,28 @@ func TestThePoolForgetsItsTimeZoneOnlyWhenThePrimaryHasOtherDefaults(t *testing.
 			b.must(err)
 			if got := client.ParameterStatus("TimeZone"); got != step.zone || pools[0]["cl_active"] != step.clients {
 				t.Errorf("%s, step %d: the time zone of step %s, and the pool %v", database, i, got, pools[0])
+			}
+		}
+	}
+}
+
+func TestAPoolWithoutConnectionsForgetsItsTimeZoneToo(t *testing.T) {
+	var zone atomic.Value
+	b := newBench(t)
+	leader, s := b.primary(&zone), b.sidecar(everyDatabase, b.pgbouncer("one"))
+	for _, want := range []string{"UTC", "Asia/Tokyo"} {
+		zone.Store(want)
+		leader.Defaults = want
+		b.must(s.reconcile(t.Context(), link.Situation{Leader: leader}))
+		client, err := pgconn.Connect(t.Context(), fmt.Sprint("host=127.0.0.1 user=admin dbname=app sslmode=disable port=", b.port))
+		b.must(err)
+		if got := client.ParameterStatus("TimeZone"); got != want {
+			t.Errorf("%s instead of %s", got, want)
+		}
+		b.must(errors.Join(client.Close(t.Context()), s.kill(t.Context(), []string{"app"})))
+		for tick, end := time.Tick(10*time.Millisecond), time.Now().Add(20*time.Second); time.Now().Before(end); <-tick {
+			if have, _ := s.console.databases(t.Context()); have["app"] == nil {
+				break
 			}
 		}
 	}

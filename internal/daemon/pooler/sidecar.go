@@ -72,6 +72,7 @@ type sidecar struct {
 	found    string          // the address that an earlier sidecar has left in the file
 	loaded   string          // the file content that PgBouncer is known to have loaded
 	defaults string          // the leader's Defaults, since PgBouncer has last forgotten those before
+	seen     link.Notice     // the leader at that time
 	evicted  string
 	trouble  string
 	// sweepUntil is how long to look for connections to the former leader; 0 if there was none. loginRetry is the
@@ -128,11 +129,12 @@ func (s *sidecar) reconcile(ctx context.Context, now link.Situation) error {
 		// Point this process to the leader even if another one can't be reached.
 		missed := s.reachesAll(ctx)
 		if err = s.point(ctx, now.Leader, missed == nil); err == nil {
+			stale := s.refresh(ctx, now.Leader)
 			if err = s.resume(ctx); err == nil {
 				if errors.Is(missed, errSharedPort) { // KILL pauses, and RESUME could reach another process
 					return missed
 				}
-				return cmp.Or(s.sweep(ctx, now.Leader), s.refresh(ctx, now.Leader), missed)
+				return cmp.Or(s.sweep(ctx, now.Leader), stale, missed)
 			}
 		}
 	case asked:
