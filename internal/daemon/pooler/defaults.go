@@ -51,8 +51,9 @@ func (s *sidecar) refresh(ctx context.Context, leader *link.Notice) error {
 	}
 	// After a restore the leader is polled at first, which tells its timeline and no Defaults.
 	outdated := leader.Defaults != "" && leader.Defaults != s.defaults || leader.Timeline != 0 && leader.Timeline != s.seen.Timeline
-	evicts := leader.Evict.ID != "" && leader.Evict.ID != s.evicted && s.paused == nil // kill would replace the note of that pause
-	if !outdated && !evicts || s.sweepUntil != 0 {                                     // a sweep would kill the connections that RECONNECT has marked
+	// An eviction waits for the end of a pause, whose note it would replace.
+	evicts := leader.Evict.ID != "" && leader.Evict.ID != s.evicted && s.paused == nil
+	if !outdated && !evicts || s.sweepUntil != 0 { // a sweep would kill the connections that RECONNECT has marked
 		return nil
 	}
 	// SHOW DATABASES hides a database of the "*" line while that has no connection, but its settings stay cached.
