@@ -83,8 +83,8 @@ func (w *world) measure(b *testing.B) {
 		})
 	}
 	dumped := peer(`pg_dump -Fd -Z0 --no-sync -j$4 -f $3/dump -d $1 && pg_restore -j$4 -d $2 $3/dump`, 10*time.Minute)
-	// It is stopped after three times as long as the other peer has taken.
-	cloned := peer(`pgcopydb clone --source $1 --target $2 --dir $3 --table-jobs $4 --index-jobs $4`, time.Duration(3*dumped*float64(time.Second)))
+	// It is stopped after twice as long as the other peer has taken.
+	cloned := peer(`pgcopydb clone --source $1 --target $2 --dir $3 --table-jobs $4 --index-jobs $4`, time.Duration(2*dumped*float64(time.Second)))
 	copied := timed(func() { w.does("caught up") })
 	out := w.does("complete", "--cut-over")
 	printed := func(pattern string) float64 {

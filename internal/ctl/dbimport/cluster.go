@@ -13,15 +13,16 @@ import (
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/health"
 )
 
 const (
 	// staging is the copy's database until the cut-over, and the schema in it that has the state.
 	staging = "regent_import"
 	// recordPrefix begins the comment of the copy's database.
-	recordPrefix = "regent import: "
+	recordPrefix = health.ImportPrefix
 	// lockKey is that of the advisory lock which a running command holds on the primary.
-	lockKey = "8243108361234567001"
+	lockKey = health.ImportLock
 )
 
 // errBusy means that another command holds the import's lock.

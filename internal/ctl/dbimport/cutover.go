@@ -121,6 +121,7 @@ func (j *job) whileClosed(ctx context.Context, work func(context.Context) error)
 			return err
 		}
 	}
+	j.session.EvictPools(ctx, j.primary, j.rec.Into) // not in a later run, when the application is there
 	j.say("The source is closed, and the database %s is open, after %.1f s.", j.rec.Into, time.Since(closed).Seconds())
 	return j.conclude(ctx)
 }

@@ -134,7 +134,6 @@ func (j *job) conclude(ctx context.Context) error {
 	if j.proof.took > 0 { // else an earlier run has made the cut-over
 		defer func() { j.say("%s", &j.proof) }()
 	}
-	j.session.EvictPools(ctx, j.primary, j.rec.Into)
 	j.say("Point the application to:\n  %s", j.connectionString(ctx))
 	tidy, cancel := regardless(ctx)
 	defer cancel()
