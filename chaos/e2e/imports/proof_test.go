@@ -115,6 +115,14 @@ func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
 			w.moved()
 		})
 	}
+	t.Run("forced row security is replicated", func(t *testing.T) {
+		w := all.with(t, "", plain+"ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+		w.user = "postgres"
+		w.does("caught up")
+		w.admin("INSERT INTO t (n) VALUES (3)")
+		w.does("1 table with 3 rows", "--cut-over")
+		w.equal("the owner's rows", w.imported("SET ROLE app; SELECT count(*) FROM t"), "0")
+	})
 	t.Run("names that are swapped after the comparison", func(t *testing.T) {
 		const swap = "ALTER TABLE a RENAME TO x; ALTER TABLE b RENAME TO a; ALTER TABLE x RENAME TO b;"
 		w := all.with(t, "", "CREATE TABLE a (n int PRIMARY KEY); CREATE TABLE b (n int PRIMARY KEY); CREATE MATERIALIZED VIEW m AS SELECT 1")
@@ -130,7 +138,7 @@ func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
 	t.Run("a busy table is copied again while the source is open", func(t *testing.T) {
 		w := all.with(t, "", big)
 		w.does("caught up")
-		wr := w.write("UPDATE big SET n = n + 1 WHERE id = 1 + (random() * 19999)::int AND id = 8; UPDATE big SET n = n + 1 WHERE id = 7")
+		wr := w.write("UPDATE big SET n = n + 1 WHERE id = 7")
 		w.ask(w.clusterDSN("regent_import"), "DELETE FROM big WHERE id = 9")
 		out := w.does("(0 while it was closed)", "--cut-over")
 		if !strings.Contains(out, "had differed: public.big.") {

@@ -74,10 +74,6 @@ func replicationFindings() []finding {
 		query: largeObjects, logical: true,
 		text: "The source has large objects (%s), which are not replicated. Use --dump.",
 	}, {
-		query:   `SELECT ` + plainName + ownRelations + `AND c.relrowsecurity AND c.relforcerowsecurity AND NOT row_security_active(c.oid)`,
-		text:    "A subscription can't write to tables with FORCE ROW LEVEL SECURITY: %s. Use --dump.",
-		logical: true,
-	}, {
 		query: `SELECT pg_describe_object(tableoid, oid, 0) FROM pg_trigger WHERE tgenabled IN ('A', 'R')
 			  AND tgrelid IN (SELECT c.oid` + ownRelations + `)
 			UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_event_trigger WHERE evtenabled IN ('A', 'R')`, logical: true,

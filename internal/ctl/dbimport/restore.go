@@ -80,7 +80,7 @@ func (j *job) copySchema(ctx context.Context) (err error) {
 		return err
 	}
 	// The functions of an index run as the table's owner.
-	return steps(ctx, j.copyRights, j.connectWorkers)
+	return together(ctx, j.copyRights, j.connectWorkers)
 }
 
 func (j *job) buildIndexes(ctx context.Context) error {

@@ -108,7 +108,14 @@ func (j *job) subscribe(ctx context.Context) error {
 	if j.dst.major() >= 14 {
 		with += ", streaming = false" // so the position that the worker has received is one that it has applied
 	}
-	err := steps(ctx, j.placePassword, j.dst.step("CREATE SUBSCRIPTION "+name+" CONNECTION "+literal(j.subscriptionLogin())+
+	forced, err := j.dst.list(ctx, `SELECT 1 FROM pg_class WHERE relrowsecurity AND relforcerowsecurity LIMIT 1`)
+	if err != nil {
+		return err
+	}
+	if len(forced) > 0 && j.dst.major() >= 16 {
+		with += ", run_as_owner = true" // the subscription's, as in earlier versions; the table's could not write
+	}
+	err = steps(ctx, j.placePassword, j.dst.step("CREATE SUBSCRIPTION "+name+" CONNECTION "+literal(j.subscriptionLogin())+
 		" PUBLICATION "+name+", "+ident(j.insertsPublication())+" WITH ("+with+")"))
 	if err != nil {
 		return fmt.Errorf("subscribe, for which every member must be able to log in to the source: %w", err)
