@@ -104,7 +104,8 @@ func TestEachRoleCanDoWhatItCouldBefore(t *testing.T) {
 
 func TestQueriesGiveTheSameAnswers(t *testing.T) {
 	testset.OnlyAll(t)
-	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1}).from(t, pgtest.BinDir(t), "-c timezone=Europe/Berlin -c datestyle=ISO,DMY")
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1}).from(t, pgtest.BinDir(t), "-c timezone=Europe/Berlin -c datestyle=ISO,DMY",
+		"-c app.region=eu -c pg_trgm.similarity_threshold=0.6")
 	const (
 		sales = `CREATE SCHEMA mine; CREATE FUNCTION day(at timestamptz) RETURNS date IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN at::date; END';
 			CREATE TABLE mine.sales (at timestamptz PRIMARY KEY, day date GENERATED ALWAYS AS (day(at)) STORED, noted date CHECK (noted = day(at)));
@@ -139,6 +140,13 @@ func TestQueriesGiveTheSameAnswers(t *testing.T) {
 			w.does("abandoned", "--abandon")
 		})
 	}
+	t.Run("settings of the server that are not listed", func(t *testing.T) {
+		w := all.with(t, "", `CREATE EXTENSION pg_trgm; CREATE VIEW v AS SELECT current_setting('app.region') AS a, current_setting('app.id', true)`)
+		w.refuses("settings of the source's server: app.region, pg_trgm.similarity_threshold.")
+		w.admin("ALTER DATABASE " + w.database + " SET app.region = eu; ALTER DATABASE " + w.database + " SET pg_trgm.similarity_threshold = 0.6")
+		w.imports("--dump")
+		w.equal("the values", w.imported("TABLE v; SELECT show_limit()"), "eu|\n0.6")
+	})
 	t.Run("a setting of the server that the user can't see", func(t *testing.T) {
 		w := all.with(t, "", plain+"GRANT SELECT ON t TO reader")
 		w.SQL(w.Leader, "ALTER ROLE reader LOGIN PASSWORD '"+w.Password()+"'")

@@ -42,8 +42,8 @@ func (p *plan) warn(format string, args ...any) {
 func (j *job) checkAndAsk(ctx context.Context) error {
 	p := &plan{into: cmp.Or(j.into, j.from.database())}
 	checks := []func(context.Context, *plan) error{
-		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkOwner, j.checkRoles, j.checkSettings, j.checkCron,
-		j.checkLocale, j.checkMembers, j.checkTables,
+		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkOwner, j.checkRoles, j.checkSettings, j.checkCustomSettings,
+		j.checkCron, j.checkLocale, j.checkMembers, j.checkTables,
 	}
 	if !j.dump {
 		checks = append(checks, j.checkReplication)

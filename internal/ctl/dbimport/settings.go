@@ -3,6 +3,7 @@ package dbimport
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -115,6 +116,32 @@ func (j *job) checkSettings(ctx context.Context, p *plan) error {
 	if len(hidden) > 0 && len(p.otherUsers) > 0 {
 		p.refuse("The user has its own %s, so it can't see the server's, which holds for %s. On the source, give the database "+
 			"the server's value with ALTER DATABASE … SET.", some(hidden), some(p.otherUsers))
+	}
+	return err
+}
+
+// checkCustomSettings finds settings of the source's server that pg_settings doesn't list, by the code that reads them. They are not
+// copied, because they may be secrets, which every database could then read.
+func (j *job) checkCustomSettings(ctx context.Context, p *plan) error {
+	theirs, err := j.src.pairs(ctx, who("")+stored+`SELECT name, current_setting(name, true) FROM (SELECT lower(m[1]) FROM (
+		    SELECT pg_get_functiondef(oid) FROM pg_proc WHERE oid >= 16384 AND prokind <> 'a' AND pronamespace IN (`+ownSchemas+`)
+		      AND oid NOT IN (SELECT objid FROM pg_depend WHERE classid = 'pg_proc'::regclass AND deptype = 'e')
+		    UNION ALL SELECT concat(qual, with_check) FROM pg_policies
+		    UNION ALL SELECT pg_get_viewdef(c.oid)`+ownRelations+`AND c.relkind IN ('v', 'm')
+		    UNION ALL SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid IN (SELECT c.oid`+ownRelations+`))
+		    AS code (text),
+		  regexp_matches(text, 'current_setting[\s(]+\W(\w+\.[\w.]+)', 'gi') AS m
+		  UNION SELECT 'pg_trgm.' || kind || 'similarity_threshold' FROM pg_extension, unnest('{"", word_, strict_word_}'::text[]) AS kind
+		    WHERE extname = 'pg_trgm'
+		  EXCEPT SELECT name FROM stored WHERE own OR role IS NULL EXCEPT SELECT name FROM pg_settings WHERE source = 'default') AS used (name)`)
+	if err != nil {
+		return err
+	}
+	ours, err := j.admin.pairs(ctx, `SELECT name, current_setting(name, true) FROM unnest(`+literals(slices.Collect(maps.Keys(theirs)))+`) AS name`)
+	maps.DeleteFunc(theirs, func(name, value string) bool { return value == "" || value == ours[name] })
+	if len(theirs) > 0 {
+		p.refuse("The database uses these settings of the source's server: %s. Give the cluster's parameters the same values, or set "+
+			"them on the source with ALTER DATABASE.", strings.Join(slices.Sorted(maps.Keys(theirs)), ", "))
 	}
 	return err
 }
