@@ -1,7 +1,6 @@
 package imports
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -63,8 +62,7 @@ func TestTheJobsOfPgCronRunOnlyInTheCluster(t *testing.T) {
 			w.SQL(w.Leader, "ALTER ROLE heir LOGIN")
 			w.Await("the job runs", func() bool { return w.imported("SELECT count(*) > 0 FROM t WHERE n = 4") == "t" })
 			w.equal("the active jobs", w.imported("SELECT count(*) FROM cron.job WHERE active"), "1")
-			w.equal("the source's jobs", w.admin(`SELECT count(*) FROM cron.job WHERE active AND database = 'shop3'`),
-				fmt.Sprint(map[string]int{"app": 1, "postgres": 0}[c.user]))
+			w.equal("the source's jobs", w.admin(`SELECT count(*) FROM cron.job WHERE active AND database = 'shop3'`), "0")
 		})
 	}
 }

@@ -161,10 +161,11 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	_, err = w.AwaitSyncStandby(w.Ctx)
 	w.Must(err)
 
-	w.failOver() // while no command runs
+	former = w.failOver() // while no command runs
 	w.member = w.Leader
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
-	w.does("The import is complete", "--cut-over")
+	w.does(fmt.Sprint(former.Name(), " may still have the source's password"), "--cut-over")
+	w.Must(os.Remove(filepath.Join(former.DataDir(), "pg_stat_tmp/regent_import")))
 	w.hasNoPassword()
 	w.keptAllOrders(wr)
 	w.moved()

@@ -105,6 +105,7 @@ func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
 		{"NULL in a hash index", "CREATE TABLE k (n int, h int); CREATE INDEX ON k USING hash (h);" + full + rows, change},
 		{"two equal rows", "CREATE TABLE k (n numeric); INSERT INTO k VALUES (1.0), (1.00);" + full, "DELETE FROM k WHERE n::text = '1.00'"},
 		{"rewritten rows", "CREATE TABLE k (n int PRIMARY KEY);" + rows, "ALTER TABLE k ALTER n TYPE int USING n * 5"},
+		{"a NOT VALID check", "CREATE TABLE k (n int);" + rows + "ALTER TABLE k ADD CHECK (n > 1) NOT VALID", "DELETE FROM k WHERE n = 2"},
 		{"created again", "CREATE TABLE k (n int PRIMARY KEY);" + rows, "DROP TABLE k; CREATE TABLE k (n int PRIMARY KEY)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -129,7 +130,7 @@ func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
 		w.does("caught up")
 		release := w.session(w.clusterDSN("regent_import"), "BEGIN; SET LOCAL ROLE app; REFRESH MATERIALIZED VIEW m")
 		r := w.begin("--cut-over")
-		r.prints("Refreshing public.m")
+		w.Answers(w.Leader, "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query ~ 'REFRESH'", "1")
 		w.app(swap + "INSERT INTO a VALUES (1);" + swap)
 		release()
 		r.ends(true, "had differed")
@@ -155,6 +156,39 @@ func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {
 		w.does("(1 while it was closed)", "--cut-over")
 		w.moved()
 	})
+}
+
+func TestUnusualSchemasMove(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	for _, c := range []struct{ name, app, admin, answers string }{
+		{"xml with a declaration", `CREATE TABLE x AS SELECT '<?xml version="1.0" encoding="UTF-8"?><a/>'::xml AS d`, "", "TABLE x"},
+		{"tables that only grow", big + "CREATE TABLE log AS SELECT 1 AS n; REVOKE UPDATE, DELETE, TRUNCATE ON log, big FROM app", "",
+			"SELECT has_table_privilege('app', 'log', 'TRUNCATE'), has_table_privilege('app', 'big', 'TRUNCATE')"},
+		{"an event trigger", "CREATE FUNCTION f() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN PERFORM FROM t; END'",
+			"CREATE EVENT TRIGGER e ON ddl_command_end EXECUTE FUNCTION f()", "SELECT evtname FROM pg_event_trigger"},
+		{"a foreign partition", "CREATE TABLE p (n int) PARTITION BY LIST (n); CREATE TABLE p1 PARTITION OF p FOR VALUES IN (1)",
+			`CREATE EXTENSION file_fdw; CREATE SERVER s FOREIGN DATA WRAPPER file_fdw;
+			CREATE FOREIGN TABLE p2 PARTITION OF p DEFAULT SERVER s OPTIONS (filename 'missing')`, "SELECT * FROM p WHERE n = 1"},
+		{"a superuser's public", "", "ALTER SCHEMA public OWNER TO postgres; GRANT ALL ON SCHEMA public TO app",
+			"SELECT nspowner::regrole FROM pg_namespace WHERE nspname = 'public'"},
+		{"views that read each other and a setting", `CREATE FUNCTION total() RETURNS bigint LANGUAGE plpgsql AS 'BEGIN RETURN sum(n) FROM public.base; END';
+			CREATE MATERIALIZED VIEW top AS SELECT total() WITH NO DATA; SET app.rate = 3;
+			CREATE MATERIALIZED VIEW base AS SELECT n * current_setting('app.rate', true)::int AS n FROM t; REFRESH MATERIALIZED VIEW top`,
+			"ALTER DATABASE @ SET app.rate = 3", "TABLE top"},
+	} {
+		for _, mode := range []string{"--cut-over", "--dump"} {
+			t.Run(c.name+" "+mode, func(t *testing.T) {
+				w := all.with(t, "", plain+c.app)
+				w.admin(strings.ReplaceAll(c.admin, "@", w.database))
+				if out := w.imports(mode); strings.Contains(out, "WARNING") {
+					t.Error(out)
+				}
+				w.moved()
+				w.equal("the answers", w.imported(c.answers), w.admin(c.answers))
+			})
+		}
+	}
 }
 
 func TestRowsAreFrozenOrCopiedInRanges(t *testing.T) {

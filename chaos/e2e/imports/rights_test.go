@@ -54,6 +54,28 @@ func TestEachRoleCanDoWhatItCouldBefore(t *testing.T) {
 		w := all.with(t, "", tenants+"CREATE POLICY mine ON t TO app USING (true)")
 		w.refuses("by its name: policy mine on table public.t", "--owner", "heir")
 	})
+	t.Run("a schema that is named after the owner", func(t *testing.T) {
+		all.with(t, "", "CREATE SCHEMA app").refuses("by its name: the schema app", "--owner", "heir")
+	})
+	t.Run("a superuser's view of another role's table", func(t *testing.T) {
+		w := all.with(t, "", plain)
+		w.admin("ALTER DATABASE " + w.database + " OWNER TO postgres; CREATE VIEW v AS TABLE t")
+		w.user = "postgres"
+		w.refuses("can read the tables of other roles", "--owner", "heir")
+	})
+	t.Run("roles that only a policy's text or a setting names", func(t *testing.T) {
+		w := all.with(t, "", plain+"CREATE POLICY p ON t USING (pg_has_role('managers', 'MEMBER'))")
+		w.admin("CREATE ROLE managers; CREATE ROLE guest LOGIN CREATEDB; ALTER ROLE guest IN DATABASE " + w.database + " SET work_mem = '7MB'")
+		if out := w.refuses("lacks the roles guest, managers."); !strings.Contains(out, "doesn't grant them: guest: CREATEDB.") {
+			t.Error(out)
+		}
+	})
+	t.Run("an extension stays its owner's", func(t *testing.T) {
+		w := all.with(t, "", "CREATE EXTENSION citext")
+		w.imports("--dump", "--owner", "heir")
+		w.equal("its dependency", w.imported("SELECT refobjid::regrole FROM pg_shdepend WHERE classid = 'pg_extension'::regclass"), "heir")
+		w.imported("SET ROLE heir; DROP EXTENSION citext")
+	})
 	t.Run("roles and memberships are named", func(t *testing.T) {
 		w := all.with(t, "", tenants)
 		w.admin(`CREATE ROLE "Team"; CREATE ROLE ann LOGIN IN ROLE "Team"; CREATE ROLE bob LOGIN NOINHERIT BYPASSRLS IN ROLE "Team";
@@ -102,6 +124,18 @@ func TestEachRoleCanDoWhatItCouldBefore(t *testing.T) {
 	})
 }
 
+func TestTheOptionsOfAMembershipStay(t *testing.T) {
+	testset.OnlyAll(t)
+	w := start(t, pgtest.BinDirOf(t, 16), sandbox.Options{Nodes: 1, PGBin: pgtest.BinDirOf(t, 18)}).with(t, "", plain)
+	w.admin(`CREATE ROLE a; GRANT a TO reader WITH INHERIT TRUE, SET FALSE; CREATE ROLE b; GRANT b TO reader WITH ADMIN TRUE, INHERIT FALSE;
+		GRANT SELECT ON t TO a, b`)
+	w.evenOut(18)
+	w.imports("--cut-over")
+	const options = `SELECT roleid::regrole, inherit_option, set_option, admin_option FROM pg_auth_members WHERE member = 'reader'::regrole
+		ORDER BY roleid::regrole::text`
+	w.equal("the options", w.imported(options), w.admin(options))
+}
+
 func TestQueriesGiveTheSameAnswers(t *testing.T) {
 	testset.OnlyAll(t)
 	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1}).from(t, pgtest.BinDir(t), "-c timezone=Europe/Berlin -c datestyle=ISO,DMY",
@@ -140,6 +174,17 @@ func TestQueriesGiveTheSameAnswers(t *testing.T) {
 			w.does("abandoned", "--abandon")
 		})
 	}
+	t.Run("settings of the cluster's roles, of a superuser, and of a read-only database", func(t *testing.T) {
+		w := all.with(t, "", "")
+		w.SQL(w.Leader, "ALTER ROLE app SET timezone = 'America/New_York'")
+		defer w.SQL(w.Leader, "ALTER ROLE app RESET ALL")
+		w.admin(strings.ReplaceAll(`ALTER ROLE postgres IN DATABASE @ SET search_path = s; ALTER ROLE postgres IN DATABASE @ SET timezone = 'UTC-9';
+			ALTER DATABASE @ SET default_transaction_read_only = on`, "@", w.database))
+		w.imports("--dump")
+		const show = "SHOW timezone; SHOW search_path; SHOW default_transaction_read_only"
+		w.equal("the owner's", w.ask(w.clusterDSN(w.database)+" user=app", show), "Europe/Berlin\nmine, public\non")
+		w.equal("the superuser's", w.imported(show), w.admin(show))
+	})
 	t.Run("settings of the server that are not listed", func(t *testing.T) {
 		w := all.with(t, "", `CREATE EXTENSION pg_trgm; CREATE VIEW v AS SELECT current_setting('app.region') AS a, current_setting('app.id', true)`)
 		w.refuses("settings of the source's server: app.region, pg_trgm.similarity_threshold.")

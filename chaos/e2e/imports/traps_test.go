@@ -23,9 +23,11 @@ func TestTheCheckRefusesAndChangesNothing(t *testing.T) {
 		{"trigger that always fires", "CREATE TRIGGER g BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();" +
 			"ALTER TABLE t ENABLE ALWAYS TRIGGER g", "", "would fire a second time"},
 		{"another owner's table", "", "ALTER TABLE t OWNER TO reader", "grant these roles to the user: reader."},
+		{"another owner's large object", "", "SET ROLE reader; SELECT lo_from_bytea(0, 'x')", "grant these roles to the user: reader."},
 		{"another owner's database", "", "ALTER DATABASE @ OWNER TO reader", "Log in as reader"},
 		{"missing role", "", "CREATE ROLE stranger LOGIN; GRANT SELECT ON t TO stranger", "lacks the roles stranger."},
 		{"table that pg_dump leaves out", "", "CREATE TABLE information_schema.mine AS SELECT 1", "leaves out: information_schema.mine."},
+		{"another order of columns", "CREATE TABLE c (b int) INHERITS (t); ALTER TABLE t ADD y int", "", "order of the columns of public.c,"},
 		{"missing extension", "", "CREATE EXTENSION pg_prewarm; UPDATE pg_extension SET extname = 'rare' WHERE extname = 'pg_prewarm'",
 			"lacks the extensions rare."},
 		{"missing collation", "", `CREATE COLLATION pg_catalog.rare (locale = 'C'); ALTER TABLE t ADD s text COLLATE rare`, "The collation rare"},

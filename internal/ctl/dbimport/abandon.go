@@ -121,7 +121,8 @@ func (j *job) cleanSource(ctx context.Context) error {
 		}
 		return nil
 	}
-	return j.src.runGenerated(ctx, `SELECT format('DROP PUBLICATION %I', pubname) FROM pg_publication WHERE `+j.ownPublication())
+	return j.src.runGenerated(ctx, `SELECT format('`+withUsersPath("DROP PUBLICATION %I")+`', pubname) FROM pg_publication
+		WHERE `+j.ownPublication())
 }
 
 // dropCopy drops the database. One without a record is dropped only if it is empty, as after a run that was killed at once.

@@ -64,6 +64,8 @@ func (j *job) login(m session.Member, database string) pgclient.Params {
 	return p
 }
 
+func (j *job) superuser() string { return j.admin.pg.ParameterStatus("session_authorization") }
+
 func (j *job) adminDatabase() string { return cmp.Or(j.session.Config.Postgres.Database, "postgres") }
 
 // dialMember logs in as the superuser. The source's triggers don't fire in such a session, and its commits wait for the standbys.

@@ -152,14 +152,19 @@ func (w worker) copyRows(ctx context.Context, t table, replace bool) error {
 		into = "TRUNCATE ONLY " + t.name + "; COPY " + whole + " FROM STDIN (FREEZE, " + format + ")"
 	}
 	err := w.pipe(ctx, "COPY "+from+" TO STDOUT ("+format+")", into)
-	if t.extension == "" && (code(err) == "42883" || code(err) == "42P01") {
-		err = fmt.Errorf("%w\nA function of a constraint or index needs a search_path: on the source, run ALTER FUNCTION … SET search_path", err)
+	switch {
+	case t.extension == "" && (code(err) == "42883" || code(err) == "42P01"):
+		err = fmt.Errorf("%w\n%s", err, needsPath)
+	case code(err) == "23514":
+		err = fmt.Errorf("%w\nIf that check reads other rows, drop it on the source, and add it again as NOT VALID", err)
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s: %w", t.label, err)
 	}
 	return nil
 }
+
+const needsPath = "If a function of a constraint or index needs a search_path, run ALTER FUNCTION … SET search_path on the source"
 
 // pipe connects a COPY of the source to one of the copy.
 func (w worker) pipe(ctx context.Context, out, in string) error {

@@ -36,7 +36,8 @@ func (j *job) cronUsers(ctx context.Context) ([]string, error) {
 func (j *job) checkCron(ctx context.Context, p *plan) error {
 	found, err := ifCron(ctx, j.src, `SELECT count(*) FILTER (WHERE NOT `+j.ownJob()+`) FROM cron.job WHERE active;
 		SELECT count(*) FROM cron.job WHERE active AND `+j.ownJob()+` AND NOT has_table_privilege('cron.job', 'UPDATE')
-		  AND username IN (SELECT rolname FROM pg_roles WHERE rolsuper)`)
+		  AND username <> current_user;
+		SELECT count(*) FROM cron.job WHERE active AND `+j.ownJob())
 	if len(found) == 0 {
 		return err
 	}
@@ -44,13 +45,16 @@ func (j *job) checkCron(ctx context.Context, p *plan) error {
 		p.warn("Jobs of pg_cron for other databases or hosts (%s) go on running on the source, and are turned off here.", found[0])
 	}
 	if found[1] != "0" {
-		p.refuse("Superusers have jobs in pg_cron (%s), which the user can't turn off, so they would run on both sides. "+
+		p.refuse("Other roles have jobs in pg_cron (%s), which the user can't turn off, so they would run on both sides. "+
 			"Log in as a superuser.", found[1])
 	}
-	named, err := j.admin.list(ctx, `SELECT 1 FROM pg_settings WHERE name = 'cron.database_name' AND setting = `+literal(p.into))
-	if err == nil && len(named) == 0 {
-		p.refuse("The source has pg_cron. Add it to the cluster's shared_preload_libraries, set cron.database_name to %s, "+
-			"and restart the members.", p.into)
+	// Without background workers, pg_cron logs in over TCP, and has no password.
+	ready, err := j.admin.list(ctx, `SELECT 1 FROM pg_settings WHERE name = 'cron.database_name' AND setting = `+literal(p.into)+` AND (`+
+		found[2]+` = 0 OR current_setting('cron.use_background_workers', true)::bool
+		  OR EXISTS (SELECT FROM pg_hba_file_rules WHERE type <> 'local' AND auth_method = 'trust'))`)
+	if err == nil && len(ready) == 0 {
+		p.refuse("The source has pg_cron. Add it to the cluster's shared_preload_libraries, set cron.database_name to %s and "+
+			"cron.use_background_workers to on, and restart the members.", p.into)
 	}
 	return err
 }
@@ -79,17 +83,23 @@ func (j *job) adoptJobs(ctx context.Context) error {
 	return err
 }
 
-// stopJobs turns the jobs off on the closed source. That matters for those of superusers: the others can't log in any more.
+// stopJobs ends the jobs on the closed source, which doesn't keep background workers out. Without the right to turn its jobs off,
+// the user can still remove them.
 func (j *job) stopJobs(ctx context.Context) error {
 	if j.src == nil || j.src.pg.IsClosed() {
 		return nil
 	}
-	may, err := ifCron(ctx, j.src, `ROLLBACK; SELECT 1 FROM cron.job WHERE has_table_privilege('cron.job', 'UPDATE') LIMIT 1`)
-	if len(may) == 0 {
+	active := ` WHERE active AND ` + j.ownJob()
+	may, err := ifCron(ctx, j.src, `ROLLBACK; SELECT has_table_privilege('cron.job', 'UPDATE') FROM cron.job`+active)
+	switch {
+	case len(may) == 0:
 		return err
+	case may[0] == "t":
+		j.say("Turning the jobs of pg_cron off on the source.")
+		return j.src.exec(ctx, `UPDATE cron.job SET active = false`+active)
 	}
-	j.say("Turning the jobs of pg_cron off on the source.")
-	return j.src.exec(ctx, `UPDATE cron.job SET active = false WHERE `+j.ownJob())
+	j.say("Removing the jobs of pg_cron from the source.")
+	return j.src.exec(ctx, `SELECT cron.unschedule(jobid) FROM cron.job`+active)
 }
 
 func schedulerIn(database string) string {

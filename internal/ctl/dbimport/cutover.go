@@ -19,7 +19,7 @@ func (j *job) cutOverNow(ctx context.Context) error {
 		return err
 	}
 	err := steps(ctx, j.checkClosable, j.follow, j.checkRightsAgain, j.compareCopy, j.proveRights, j.connectWorkers,
-		j.proveOpen, j.refreshViews, j.analyze, j.copySettings, j.checkReplaceable, j.catchUp, j.checkClosable)
+		j.proveOpen, j.copySettings, j.refreshViews, j.analyze, j.checkReplaceable, j.catchUp, j.checkClosable)
 	if err != nil {
 		return fmt.Errorf("%w\nThe source was not closed", err)
 	}
@@ -69,18 +69,18 @@ func (j *job) dumpAndRestore(ctx context.Context) error {
 
 func (j *job) dumpClosed(ctx context.Context) error {
 	var tables []table
-	lock := func(ctx context.Context) (err error) {
+	lockAll := func(ctx context.Context) (err error) {
 		if tables, err = j.sourceTables(ctx); err != nil {
 			return err
 		}
 		return j.lockTables(ctx, tables)
 	}
-	if err := j.withinTimeout(ctx, j.shut, lock); err != nil {
+	if err := j.withinTimeout(ctx, j.shut, lockAll); err != nil {
 		return err
 	}
 	copyTables := func(ctx context.Context) error { return j.copyTables(ctx, tables, "") }
-	err := steps(ctx, j.compareSource, j.copyLargeObjects, copyTables, j.buildIndexes, j.proveRights, j.refreshViews, j.analyze,
-		j.copySettings, j.checkReplaceable, j.shut, j.proveClosed, j.compareLargeObjects, j.compareSource)
+	err := steps(ctx, j.compareSource, j.copyLargeObjects, copyTables, j.buildIndexes, j.proveRights, j.copySettings, j.refreshViews,
+		j.analyze, j.checkReplaceable, j.shut, j.proveClosed, j.compareLargeObjects, j.compareSource)
 	if err != nil {
 		return err
 	}

@@ -34,9 +34,9 @@ func rightsFindings() []finding {
 		query: `SELECT pg_get_userbyid(datdba) FROM pg_database WHERE datname = current_database() AND NOT pg_has_role(datdba, 'USAGE')`,
 		text:  "Only the database's owner can close it. Log in as %s, or grant that role to the user.",
 	}, {
-		query: `SELECT DISTINCT pg_get_userbyid(c.relowner)` + ownRelations + `AND c.relkind IN ('r', 'p', 'S')
-			AND NOT pg_has_role(c.relowner, 'USAGE')`,
-		text: "Some tables or sequences belong to other roles. On the source, grant these roles to the user: %s.",
+		query: `SELECT pg_get_userbyid(owner) FROM (SELECT lomowner FROM pg_largeobject_metadata
+			UNION SELECT c.relowner` + ownRelations + `AND c.relkind IN ('r', 'p', 'S')) AS o (owner) WHERE NOT pg_has_role(owner, 'USAGE')`,
+		text: "Some tables, sequences or large objects belong to other roles. On the source, grant these roles to the user: %s.",
 	}, {
 		query: `SELECT ` + plainName + allRelations + `AND c.relkind IN ('r', 'S') AND ` + inExtension + `
 			AND (c.relkind = 'r' AND pg_relation_size(c.oid) > 0 OR c.oid IN (SELECT unnest(extconfig) FROM pg_extension))
@@ -47,6 +47,13 @@ func rightsFindings() []finding {
 			AND relkind IN ('r', 'S') AND relpersistence <> 't' AND nspname ~ '^(pg_|information_schema$)' AND relname !~ '^sql_'`,
 		text: "These tables are in a schema of PostgreSQL's own, which pg_dump leaves out: %s. Move them with ALTER TABLE … SET SCHEMA.",
 	}, {
+		query: `SELECT ` + plainName + ownRelations + `AND NOT c.relispartition AND c.oid IN (SELECT inhrelid FROM pg_inherits)
+			AND (SELECT array_agg(attnum ORDER BY attnum) <> array_agg(attnum ORDER BY (SELECT min(inhseqno * 10000 + p.attnum)
+			  FROM pg_inherits JOIN pg_attribute p ON p.attrelid = inhparent WHERE inhrelid = c.oid AND p.attname = a.attname), attnum)
+			  FROM pg_attribute a WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)`,
+		text: "pg_dump would change the order of the columns of %s, and so the meaning of SELECT * and INSERT. " +
+			"Create these tables again, with the inherited columns first.",
+	}, {
 		query: `SELECT extname FROM pg_extension WHERE extname IN ('timescaledb', 'citus')`,
 		text:  "The extension %s keeps its data in a way of its own. Move the database with that extension's tools.",
 	}, {
@@ -56,7 +63,7 @@ func rightsFindings() []finding {
 		query: `SELECT 'publication ' || pubname FROM pg_publication WHERE pubname !~ '^regent_import_'
 			UNION ALL SELECT 'subscription ' || subname FROM pg_subscription JOIN pg_database d ON d.oid = subdbid
 			  WHERE datname = current_database()
-			UNION ALL SELECT 'the options of a user mapping for ' || srvname FROM pg_user_mappings WHERE umoptions IS NULL`,
+			UNION ALL SELECT 'any options of the user mapping of ' || usename || ' for ' || srvname FROM pg_user_mappings WHERE umoptions IS NULL`,
 		text: "These are not copied: %s. Create them again after the import.", warning: true,
 	}}
 }

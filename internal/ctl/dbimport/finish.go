@@ -17,27 +17,34 @@ import (
 // checkpoint.
 const replaced = "regent_import_replaced"
 
-// refreshViews fills the materialized views that are filled on the source. pg_restore has created each after those that it reads.
+// refreshViews fills the materialized views that are filled on the source, with the settings of the owner's sessions. A view may read
+// another through a function, which no catalog shows. So all are emptied first, and one that meets an empty one is tried again.
 func (j *job) refreshViews(ctx context.Context) error {
-	filled, err := j.src.list(ctx, `SELECT `+quotedName+ownRelations+`AND c.relkind = 'm' AND c.relispopulated`)
-	if err != nil {
-		return err
-	}
-	views, err := j.dst.list(ctx, `SELECT `+plainName+ownRelations+`AND `+quotedName+` = ANY (`+literals(filled)+`) ORDER BY c.oid`)
-	if err != nil {
-		return err
-	}
-	// A view's rows may depend on these, so they are those that a new session of the source has.
-	settings, err := j.src.value(ctx, `SELECT string_agg(format('SELECT pg_catalog.set_config(%L, %L, true);', name, reset_val), '')
-		FROM pg_settings WHERE name IN ('TimeZone', 'DateStyle', 'IntervalStyle', 'default_text_search_config', 'search_path')`)
+	views, err := j.src.rows(ctx, `SELECT `+quotedName+`, `+plainName+ownRelations+`AND c.relkind = 'm' AND c.relispopulated ORDER BY c.oid`)
 	j.proof.views = len(views)
+	if len(views) == 0 {
+		return err
+	}
+	settings, err := j.asOwner(ctx)
+	if err == nil {
+		err = j.connectCopy(ctx) // a new session has the database's settings
+	}
 	for _, view := range views {
-		j.say("Refreshing %s", view)
 		if err == nil {
-			err = j.dst.exec(ctx, settings+"REFRESH MATERIALIZED VIEW "+view)
+			err = j.dst.exec(ctx, "REFRESH MATERIALIZED VIEW "+view[0]+" WITH NO DATA")
 		}
-		if code(err) != "" {
-			return fmt.Errorf("refresh %s: %w\nTo move it empty, and to correct it afterwards, refresh it WITH NO DATA on the source", view, err)
+	}
+	for deferred := 0; len(views) > 0 && err == nil; views = views[1:] {
+		j.say("Refreshing %s", views[0][1])
+		err = j.dst.exec(ctx, settings+"REFRESH MATERIALIZED VIEW "+views[0][0])
+		switch {
+		case code(err) == "55000" && deferred < len(views)-1:
+			views, deferred, err = append(views, views[0]), deferred+1, nil
+		case code(err) != "":
+			return fmt.Errorf("refresh %s: %w\nTo move it empty, and to correct it afterwards, refresh it WITH NO DATA on the source. "+
+				"From PostgreSQL 17 on, its functions need their own search_path", views[0][1], err)
+		default:
+			deferred = 0
 		}
 	}
 	return err
@@ -86,8 +93,8 @@ func (j *job) rename(ctx context.Context) error {
 	j.dst.close()
 	j.closeWorkers()
 	into := ident(j.rec.Into)
-	statements := fmt.Sprintf("ALTER DATABASE %s RENAME TO %s; ALTER DATABASE %[2]s CONNECTION LIMIT %d; "+
-		"ALTER ROLE SESSION_USER IN DATABASE %[2]s RESET ALL", staging, into, j.rec.Before.Limit)
+	statements := j.ownSettings +
+		fmt.Sprintf("ALTER DATABASE %s RENAME TO %s; ALTER DATABASE %[2]s CONNECTION LIMIT %d", staging, into, j.rec.Before.Limit)
 	taken, err := j.admin.list(ctx, `SELECT `+schedulerIn(j.rec.Into)+` FROM pg_database WHERE datname = `+literal(j.rec.Into))
 	switch {
 	case err != nil:

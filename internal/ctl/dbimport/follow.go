@@ -123,7 +123,8 @@ func (j *job) watchSource(ctx context.Context) error {
 func (j *job) unpublishKeyless(ctx context.Context) error {
 	rows, err := j.src.rows(ctx, `SELECT `+plainName+`, pubname`+j.publishedKeyless())
 	for _, r := range rows {
-		if err := j.src.exec(ctx, "SET LOCAL lock_timeout = '30s'; ALTER PUBLICATION "+ident(r[1])+" DROP TABLE ONLY "+r[0]); err != nil {
+		drop := withUsersPath("ALTER PUBLICATION " + ident(r[1]) + " DROP TABLE ONLY " + r[0])
+		if err := j.src.exec(ctx, "SET LOCAL lock_timeout = '30s';"+drop); err != nil {
 			return err
 		}
 		j.warn("%s has lost its replica identity, which made its UPDATE and DELETE fail on the source. It is no longer replicated.", r[0])
@@ -181,9 +182,10 @@ func (j *job) drainWithin(limit time.Duration) func(context.Context) error {
 }
 
 // analyze collects the statistics of tables that have rows, and have none or outdated ones. Autovacuum would take minutes, and
-// leaves out partitioned tables.
+// leaves out partitioned tables. A foreign partition may be out of reach.
 func (j *job) analyze(ctx context.Context) error {
 	names, err := j.dst.list(ctx, `SELECT `+quotedName+ownRelations+`AND (c.relkind = 'p' AND NOT c.relispartition
+		    AND NOT EXISTS (SELECT FROM pg_partition_tree(c.oid) JOIN pg_foreign_table ON ftrelid = relid)
 		  OR c.relkind IN ('r', 'm') AND pg_relation_size(c.oid) > 0)
 		AND (NOT EXISTS (SELECT FROM pg_statistic WHERE starelid = c.oid)
 		  OR c.relkind <> 'p' AND pg_relation_size(c.oid) > 2.0 * c.relpages * current_setting('block_size')::int)`)

@@ -38,10 +38,12 @@ type job struct {
 	// plan is set once the operator has agreed to a new import.
 	plan *plan
 	// schema is the dump of the source's schema.
-	schema  *os.File
-	workers []worker
-	proof   proof
-	saying  sync.Mutex
+	schema *os.File
+	// ownSettings replace the superuser's computing settings by its final ones.
+	ownSettings string
+	workers     []worker
+	proof       proof
+	saying      sync.Mutex
 }
 
 func (j *job) run(ctx context.Context) error {

@@ -128,7 +128,7 @@ func (j *job) lockTables(ctx context.Context, tables []table) error {
 	if tables = where(tables, func(t table) bool { return t.extension == "" }); len(tables) == 0 {
 		return nil
 	}
-	return j.src.exec(ctx, "BEGIN; LOCK "+only(tables)+" IN SHARE MODE")
+	return j.src.exec(ctx, "BEGIN;"+lock(tables, "SHARE"))
 }
 
 func (p *proof) timed() (stop func()) {
@@ -173,8 +173,14 @@ func (j *job) compare(ctx context.Context, w worker, tables []table) error {
 // copyAgain replaces a table's rows and compares them, in the open transactions, which it ends.
 func (j *job) copyAgain(ctx context.Context, w worker, t table) error {
 	j.say("Copying %s again, because it differs from the source.", describe([]table{t}))
-	err := steps(ctx, w.dst.step(asApplication()), func(ctx context.Context) error { return w.copyRows(ctx, t, true) },
-		w.dst.step(sessionSettings), func(ctx context.Context) error { return j.compare(ctx, w, []table{t}) })
+	// Old rows may violate a check that is NOT VALID. PostgreSQL has no other way to suspend one.
+	setChecks := func(count string) string {
+		return `UPDATE pg_class c SET relchecks = ` + count + ` WHERE oid = ` + literal(t.name) + `::regclass
+			AND EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c' AND NOT convalidated);`
+	}
+	err := steps(ctx, w.dst.step(setChecks("0")+asApplication()), func(ctx context.Context) error { return w.copyRows(ctx, t, true) },
+		w.dst.step(setChecks("(SELECT count(*) FROM pg_constraint WHERE conrelid = c.oid AND contype = 'c')")+sessionSettings),
+		func(ctx context.Context) error { return j.compare(ctx, w, []table{t}) })
 	if err != nil {
 		return err
 	}
@@ -188,9 +194,9 @@ func (j *job) copyAgain(ctx context.Context, w worker, t table) error {
 }
 
 func differs(t table) error {
-	return session.Fail("The copy of %s differs from the source, though it was just made. If it has a generated column, that may "+
-		"depend on a setting such as TimeZone, or on a version. Give the user the application's setting with ALTER ROLE, or recompute "+
-		"the column on the source", session.Printable(t.label))
+	return session.Fail("The copy of %s differs from the source, though it was just made. If a generated column depends on a setting "+
+		"such as TimeZone, give the user the application's with ALTER ROLE. If it depends on PostgreSQL's version, round it or run "+
+		"DROP EXPRESSION on the source, and begin again", session.Printable(t.label))
 }
 
 // align begins a transaction on each side, and in both the table is as after the same commit. For that it holds up the table's
@@ -199,21 +205,24 @@ func differs(t table) error {
 func (j *job) align(ctx context.Context, w worker, t table, begin, mode string) (bool, error) {
 	j.proof.moment.Lock()
 	defer j.proof.moment.Unlock()
-	lock := func(mode string, within time.Duration) string {
-		return fmt.Sprintf("SET LOCAL lock_timeout = %d; LOCK ONLY %s IN %s MODE;", within.Milliseconds(), t.name, mode)
+	within := func(limit time.Duration) string {
+		return fmt.Sprintf("SET LOCAL lock_timeout = %d;", limit.Milliseconds())
 	}
+	plainLock := func(mode string) string { return "LOCK ONLY " + t.name + " IN " + mode + " MODE;" }
 	// This lock holds up no writer, and makes autovacuum give way after a second.
-	withoutVacuum := "SAVEPOINT writers;" + lock("SHARE UPDATE EXCLUSIVE", 3*time.Second)
+	const withoutVacuum, patience = "SHARE UPDATE EXCLUSIVE", 3 * time.Second
 	if mode != "ACCESS SHARE" {
-		begin += withoutVacuum
+		begin += within(patience) + plainLock(withoutVacuum)
 	}
 	for range 5 {
-		err := steps(ctx, w.dst.step(begin),
-			// The first lock stays, because TRUNCATE ignores snapshots.
-			w.src.step(repeatable+lock("ACCESS SHARE", 3*time.Second)+withoutVacuum), j.drainWithin(3*time.Second),
-			// The first SELECT takes the snapshot. The timeout frees the writers if this command is stopped.
-			w.src.step("SET LOCAL idle_in_transaction_session_timeout = '5s';"+lock("SHARE", holdWithin)+"SELECT"), j.drainWithin(holdWithin),
-			w.dst.step(lock(mode, holdWithin)+"SET LOCAL lock_timeout = 0; SELECT"), w.src.step("ROLLBACK TO writers"))
+		err := steps(ctx, w.dst.step(begin), w.src.step(repeatable+within(patience)+plainLock("ACCESS SHARE")), // TRUNCATE ignores snapshots
+			j.src.step("BEGIN;"+within(patience)+lock([]table{t}, withoutVacuum)), j.drainWithin(patience),
+			// The timeout frees the writers if this command is stopped. The first SELECT takes the snapshot.
+			j.src.step("SET LOCAL idle_in_transaction_session_timeout = '5s';"+within(holdWithin)+lock([]table{t}, "SHARE")),
+			w.src.step(within(0)+"SELECT"), j.drainWithin(holdWithin), w.dst.step(within(holdWithin)+plainLock(mode)+within(0)+"SELECT"))
+		if err := j.src.exec(ctx, "ROLLBACK"); err != nil {
+			return false, err
+		}
 		if code(err) != "55P03" && code(err) != "40P01" && !errors.Is(err, errBehind) {
 			return err == nil, err
 		}

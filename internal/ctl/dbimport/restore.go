@@ -85,7 +85,11 @@ func (j *job) copySchema(ctx context.Context) (err error) {
 
 func (j *job) buildIndexes(ctx context.Context) error {
 	j.say("Building the keys and indexes.")
-	return j.restoreSchema(ctx, "--section=post-data", "--jobs="+strconv.Itoa(jobs()))
+	err := j.restoreSchema(ctx, "--section=post-data", "--jobs="+strconv.Itoa(jobs()))
+	if err != nil && strings.Contains(err.Error(), " does not exist") {
+		return session.Fail("%v\n%s", err, needsPath)
+	}
+	return err
 }
 
 func (j *job) restoreSchema(ctx context.Context, args ...string) error {

@@ -73,8 +73,11 @@ thing (prefix, columns, target, owner, acl, base, packaged, ownable) AS MATERIAL
     '', '{"r": "TABLES", "S": "SEQUENCES", "f": "ROUTINES", "T": "TYPES", "n": "SCHEMAS", "L": "LARGE OBJECTS"}'::jsonb ->> defaclobjtype::text,
     defaclrole, defaclacl, acldefault(CASE defaclnamespace WHEN 0 THEN translate(defaclobjtype::text, 'S', 's') ELSE 'c' END::"char", defaclrole),
     false, false FROM pg_default_acl JOIN who ON who.oid = defaclrole)
-SELECT format('ALTER %%s OWNER TO %%I', regexp_replace(target, '^FOREIGN ', ''), name), '', packaged, name, ''
-  FROM thing JOIN who ON who.oid = owner WHERE ownable AND NOT (rolsuper AND (packaged OR target = 'SCHEMA "public"'))
+SELECT format('ALTER %%s OWNER TO %%I', regexp_replace(target, '^FOREIGN ', ''), holder), '', packaged, holder, ''
+  FROM thing JOIN who ON who.oid = owner, coalesce(CASE WHEN rolsuper AND NOT owns_database AND target = 'SCHEMA "public"' THEN %s END, name) AS holder
+  WHERE ownable AND NOT (rolsuper AND packaged)
+UNION ALL SELECT format('UPDATE pg_extension SET extowner = %%L::regrole WHERE extname = %%L; ` + noteExtensionOwner + `', quote_ident(name), extname),
+    '', false, name, '' FROM pg_extension JOIN who ON who.oid = extowner WHERE NOT rolsuper
 UNION ALL SELECT CASE WHEN has THEN give || CASE WHEN passes THEN ' WITH GRANT OPTION' ELSE '' END ELSE take END,
     CASE WHEN has THEN take ELSE give END, packaged, CASE WHEN prefix <> '' THEN o.name END, g.name
   FROM thing JOIN who o ON o.oid = owner CROSS JOIN LATERAL (SELECT grantee, privilege_type, bool_or(now), bool_or(now AND is_grantable)
@@ -83,6 +86,12 @@ UNION ALL SELECT CASE WHEN has THEN give || CASE WHEN passes THEN ' WITH GRANT O
     LEFT JOIN who g ON g.oid = grantee, LATERAL (SELECT privilege || columns || ' ON ' || target, coalesce(quote_ident(g.name), 'PUBLIC')) AS w (what, whom),
     LATERAL (SELECT prefix || 'GRANT ' || what || ' TO ' || whom, prefix || 'REVOKE ' || what || ' FROM ' || whom) AS s (give, take)
   WHERE acl IS NOT NULL AND NOT (has AND g.name IS NOT DISTINCT FROM o.name)`
+
+// noteExtensionOwner completes the change of an extension's owner, for which PostgreSQL has no statement.
+const noteExtensionOwner = `DELETE FROM pg_shdepend USING pg_extension e, pg_database d
+  WHERE (dbid, classid, objid) = (d.oid, e.tableoid, e.oid) AND datname = current_database() AND extname = %%2$L;
+INSERT INTO pg_shdepend SELECT d.oid, e.tableoid, e.oid, 0, r.tableoid, r.oid, ''o'' FROM pg_extension e, pg_database d, pg_authid r
+  WHERE r.oid = extowner AND datname = current_database() AND extname = %%2$L`
 
 // right is what a statement does.
 type right struct {
@@ -96,9 +105,9 @@ type right struct {
 
 // readRights returns the rights by their statements. owner replaces the database's, unless it is empty.
 // All names are quoted, because the versions have different keywords.
-func readRights(ctx context.Context, c *conn, owner string) (map[string]right, error) {
-	rows, err := c.rows(ctx, "SET quote_all_identifiers = on;"+who(owner)+fmt.Sprintf(rightsQuery, objectsQuery())+
-		"; SET quote_all_identifiers = off")
+func (j *job) readRights(ctx context.Context, c *conn, owner string) (map[string]right, error) {
+	rows, err := c.rows(ctx, "SET quote_all_identifiers = on;"+who(owner)+
+		fmt.Sprintf(rightsQuery, objectsQuery(), literal(j.superuser()))+"; SET quote_all_identifiers = off")
 	rights := make(map[string]right, len(rows))
 	for _, r := range rows {
 		rights[r[0]] = right{undo: r[1], packaged: r[2] == "t", owner: r[3], grantee: r[4]}
@@ -135,8 +144,8 @@ func corrections(theirs, ours map[string]right) ([]string, map[string]right) {
 // missingRights returns the corrections that the copy needs.
 func (j *job) missingRights(ctx context.Context) (statements []string, rights map[string]right, err error) {
 	var theirs, ours map[string]right
-	err = together(ctx, func(ctx context.Context) (err error) { theirs, err = readRights(ctx, j.src, j.owner); return err },
-		func(ctx context.Context) (err error) { ours, err = readRights(ctx, j.dst, ""); return err })
+	err = together(ctx, func(ctx context.Context) (err error) { theirs, err = j.readRights(ctx, j.src, j.owner); return err },
+		func(ctx context.Context) (err error) { ours, err = j.readRights(ctx, j.dst, ""); return err })
 	statements, rights = corrections(theirs, ours)
 	return statements, rights, err
 }
@@ -173,8 +182,12 @@ func (j *job) proveRights(ctx context.Context) error {
 			statements, rights, err = j.missingRights(ctx)
 		}
 	}
-	if statements = slices.DeleteFunc(statements, func(s string) bool { return rights[s].packaged }); err == nil && len(statements) > 0 {
+	if err != nil || len(statements) == 0 {
+		return err
+	}
+	if slices.ContainsFunc(statements, func(s string) bool { return !rights[s].packaged }) {
 		return session.Fail("The copy's rights can't be made those of the source: %s", session.Printable(some(statements)))
 	}
-	return err
+	j.warn("These are left out, because the cluster's versions lack the objects, or have them with other arguments: %s", some(statements))
+	return nil
 }

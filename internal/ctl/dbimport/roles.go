@@ -32,14 +32,25 @@ func readRoles(ctx context.Context, c *conn, owner, condition string) (map[strin
 	return roles, err
 }
 
+// mentions selects the roles whose names are text in an object, each with that object.
+const mentions = `SELECT r.oid, object FROM pg_roles r, (
+	  SELECT pg_describe_object(tableoid, oid, 0), concat(pg_get_expr(polqual, polrelid), pg_get_expr(polwithcheck, polrelid))
+	    FROM pg_policy WHERE polrelid IN (SELECT c.oid` + ownRelations + `)
+	  UNION ALL SELECT 'view ' || ` + plainName + `, pg_get_viewdef(c.oid)` + ownRelations + `AND c.relkind = 'v' AND pg_get_viewdef(c.oid) ~ 'pg_has_role'
+	  UNION ALL SELECT pg_describe_object(tableoid, oid, 0), concat(CASE WHEN prosrc ~* 'pg_has_role' THEN prosrc END,
+	    (SELECT quote_literal(substr(s, 6)) FROM unnest(proconfig) AS s WHERE starts_with(s, 'role=')))
+	    FROM pg_proc WHERE oid >= 16384 AND pronamespace IN (` + ownSchemas + `)) AS code (object, text)
+	WHERE strpos(text, quote_literal(rolname)) > 0`
+
 // namedRoles returns the roles that the database names, and whether code runs with their rights.
 func (j *job) namedRoles(ctx context.Context) (map[string]bool, error) {
-	rights, err := readRights(ctx, j.src, j.owner)
+	rights, err := j.readRights(ctx, j.src, j.owner)
 	if err != nil {
 		return nil, err
 	}
 	others, err := j.src.list(ctx, who(j.owner)+` SELECT name FROM who WHERE oid IN (SELECT umuser FROM pg_user_mappings
-		UNION ALL SELECT unnest(polroles) FROM pg_policy WHERE polrelid IN (SELECT c.oid`+allRelations+`))`)
+		UNION ALL SELECT setrole FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()
+		UNION ALL SELECT oid FROM (`+mentions+`) AS m UNION ALL SELECT unnest(polroles) FROM pg_policy WHERE polrelid IN (SELECT c.oid`+allRelations+`))`)
 	if err != nil {
 		return nil, err
 	}
@@ -109,6 +120,26 @@ func (j *job) checkRoles(ctx context.Context, p *plan) error {
 		changes = append(changes, statement)
 	}
 	p.noteRoles(missing, append(creates, slices.Sorted(slices.Values(changes))...), manual)
+	if err != nil {
+		return err
+	}
+	return j.checkServerRights(ctx, p, theirs, groups)
+}
+
+// checkServerRights names the rights that reach beyond one database, and so are left to the cluster's administrator.
+func (j *job) checkServerRights(ctx context.Context, p *plan, roles map[string]role, groups string) error {
+	query := ` SELECT name || ': ' || what FROM who m, LATERAL (SELECT 'CREATEROLE' WHERE rolcreaterole UNION ALL SELECT 'CREATEDB' WHERE rolcreatedb
+		  UNION ALL SELECT g.rolname FROM pg_roles g WHERE g.rolname ~ '^pg_' AND g.rolname <> 'pg_database_owner'
+		    AND (g.rolname <> ALL (` + groups + `) OR g.rolname ~ '_all_data$') AND pg_has_role(m.oid, g.oid, 'USAGE')) AS rights (what)
+		WHERE name = ANY (` + literals(slices.Collect(maps.Keys(roles))) + `) ORDER BY 1`
+	theirs, err := j.src.list(ctx, who(j.owner)+query)
+	if err != nil {
+		return err
+	}
+	ours, err := j.admin.list(ctx, who("")+query)
+	if theirs = slices.DeleteFunc(theirs, func(right string) bool { return slices.Contains(ours, right) }); len(theirs) > 0 {
+		p.warn("These rights would hold in all databases of the cluster, so the import doesn't grant them: %s.", some(theirs))
+	}
 	return err
 }
 
@@ -166,18 +197,22 @@ func (r role) create() string {
 	return statement
 }
 
-// memberships says for each group and member whether the member inherits the group's rights. Otherwise it can SET ROLE.
-func memberships(ctx context.Context, c *conn, owner string, members map[string]role, groups string) (map[[2]string]bool, error) {
+// membership is what a member may do with a group.
+type membership struct{ inherit, set, admin bool }
+
+// memberships returns those of the members, by group and member.
+func memberships(ctx context.Context, c *conn, owner string, members map[string]role, groups string) (map[[2]string]membership, error) {
 	maySet := "MEMBER"
 	if c.major() >= 16 {
 		maySet = "SET"
 	}
-	rows, err := c.rows(ctx, who(owner)+` SELECT g.name, m.name, pg_has_role(m.oid, g.oid, 'USAGE') FROM who g, who m
+	rows, err := c.rows(ctx, who(owner)+` SELECT g.name, m.name, pg_has_role(m.oid, g.oid, 'USAGE'), pg_has_role(m.oid, g.oid, '`+maySet+`'),
+		  pg_has_role(m.oid, g.oid, 'MEMBER WITH ADMIN OPTION') FROM who g, who m
 		WHERE g.name = ANY (`+groups+`) AND m.name = ANY (`+literals(slices.Collect(maps.Keys(members)))+`) AND g.name <> m.name
-		AND pg_has_role(m.oid, g.oid, 'USAGE, `+maySet+`') ORDER BY 3`)
-	all := map[[2]string]bool{}
+		AND pg_has_role(m.oid, g.oid, 'MEMBER') ORDER BY m.owns_database`)
+	all := map[[2]string]membership{}
 	for _, r := range rows {
-		all[[2]string{r[0], r[1]}] = r[2] == "t"
+		all[[2]string{r[0], r[1]}] = membership{r[2] == "t", r[3] == "t", r[4] == "t"}
 	}
 	return all, err
 }
@@ -190,15 +225,19 @@ func (j *job) compareMemberships(ctx context.Context, members map[string]role, g
 	}
 	ours, err := memberships(ctx, j.admin, "", members, groups)
 	statements := map[[2]string]string{}
-	for pair, inherits := range theirs {
+	for pair, m := range theirs {
 		grant := fmt.Sprintf("GRANT %s TO %s", ident(pair[0]), ident(pair[1]))
 		switch here, has := ours[pair]; {
-		case has && here == inherits:
+		case has && here == m:
 		case strings.HasSuffix(pair[0], "_all_data") && members[pair[1]].likeOwner: // as on RDS; it would open the cluster's other databases
 		case j.admin.major() >= 16:
-			statements[pair] = fmt.Sprintf("%s WITH INHERIT %t", grant, inherits)
+			statements[pair] = fmt.Sprintf("%s WITH INHERIT %t, SET %t, ADMIN %t", grant, m.inherit, m.set, m.admin)
+		case has && here.inherit != m.inherit:
+			statements[pair] = "ALTER ROLE " + ident(pair[1]) + " " + keyword("INHERIT", m.inherit)
+		case m.admin:
+			statements[pair] = grant + " WITH ADMIN OPTION"
 		case has:
-			statements[pair] = "ALTER ROLE " + ident(pair[1]) + " " + keyword("INHERIT", inherits)
+			statements[pair] = fmt.Sprintf("REVOKE ADMIN OPTION FOR %s FROM %s", ident(pair[0]), ident(pair[1]))
 		default:
 			statements[pair] = grant
 		}
@@ -218,9 +257,15 @@ func (j *job) checkOwner(ctx context.Context, p *plan) error {
 		    r.oid IN (SELECT refobjid FROM pg_shdepend WHERE dbid = d.oid UNION ALL SELECT member FROM pg_auth_members)
 		    OR EXISTS (SELECT FROM pg_policy WHERE polrelid IN (SELECT c.oid`+ownRelations+`)))),
 		  (SELECT string_agg(name, ', ') FROM (SELECT 'the user mapping for ' || srvname FROM pg_user_mappings WHERE umuser = datdba
+		    UNION ALL SELECT object FROM (`+mentions+`) AS m WHERE m.oid = datdba
+		    UNION ALL SELECT 'the schema ' || nspname || ', which search_path has as "$user"' FROM pg_namespace, pg_settings s
+		      WHERE nspname = pg_get_userbyid(datdba) AND s.name = 'search_path' AND reset_val LIKE '%$user%'
 		    UNION ALL SELECT pg_describe_object(tableoid, oid, 0) FROM pg_policy WHERE polrelid IN (SELECT c.oid`+ownRelations+`
 		      AND (datdba = ANY (polroles) OR c.relowner = datdba AND c.relforcerowsecurity OR c.relowner <> datdba
-		        AND NOT pg_has_role(datdba, c.relowner, 'USAGE')))) AS named (name))
+		        AND NOT pg_has_role(datdba, c.relowner, 'USAGE')))) AS named (name)),
+		  (SELECT rolsuper FROM pg_roles WHERE oid = datdba) AND EXISTS (SELECT`+ownRelations+`AND c.relowner <> datdba)
+		    AND (EXISTS (SELECT`+ownRelations+`AND c.relkind IN ('v', 'm') AND c.relowner = datdba)
+		      OR EXISTS (SELECT FROM pg_proc WHERE prosecdef AND proowner = datdba AND oid >= 16384))
 		FROM pg_database d WHERE datname = current_database()`)
 	if err != nil {
 		return err
@@ -235,6 +280,9 @@ func (j *job) checkOwner(ctx context.Context, p *plan) error {
 	}
 	if row[2] != "" {
 		p.refuse("These apply to the owner %s by its name: %s."+instead, p.owner, row[2])
+	}
+	if row[3] == "t" {
+		p.refuse("The views and functions of the superuser %s can read the tables of other roles, which %s could not."+instead, p.owner, j.owner)
 	}
 	p.owner = j.owner
 	return nil

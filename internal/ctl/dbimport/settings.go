@@ -44,6 +44,9 @@ func (s setting) statement(database string) string {
 	return fmt.Sprintf("ALTER %s SET %s = %s", whose, ident(s.name), settingValue(s.name, s.value))
 }
 
+// answers reports whether it can change a query's result. Those of extensions and applications have a dot.
+func (s setting) answers() bool { return listed(answering, s.name) || strings.Contains(s.name, ".") }
+
 // essential reports whether the import must fail if the cluster can't have the setting. The check has asked about a missing locale.
 func (s setting) essential(acceptLocale bool) bool {
 	return listed(answering, s.name) && !(acceptLocale && strings.HasPrefix(s.name, "lc_"))
@@ -61,13 +64,18 @@ const stored = `, stored AS (SELECT who.name AS role, who.rolname = session_user
 	ORDER BY setrole <> 0, owns_database DESC, setdatabase) `
 
 // sourceSettings lists what makes sessions here behave as on the source. A later one overrides an earlier one. It leaves out the
-// roles that the cluster lacks, and its superusers, as which Regent logs in.
+// roles that the cluster lacks. A superuser gets only what changes answers, because Regent logs in as one.
 func (j *job) sourceSettings(ctx context.Context) (all []setting, err error) {
 	ours, err := j.admin.pairs(ctx, atLogin(answering))
 	if err != nil {
 		return nil, err
 	}
-	roles, err := j.admin.list(ctx, `SELECT rolname FROM pg_roles WHERE NOT rolsuper`)
+	super, err := j.admin.pairs(ctx, `SELECT rolname, rolsuper FROM pg_roles`)
+	if err != nil {
+		return nil, err
+	}
+	overrides, err := j.admin.rows(ctx, `SELECT pg_get_userbyid(setrole), lower(split_part(s, '=', 1))
+		FROM pg_db_role_setting, unnest(setconfig) AS s WHERE setdatabase = 0 AND setrole <> 0`)
 	if err != nil {
 		return nil, err
 	}
@@ -75,11 +83,24 @@ func (j *job) sourceSettings(ctx context.Context) (all []setting, err error) {
 		  AND lower(name) NOT IN (SELECT name FROM stored WHERE own OR role IS NULL)) AS server;`+
 		who(j.owner)+stored+`SELECT role, name, CASE name WHEN 'role' THEN coalesce((SELECT name FROM who WHERE rolname = value), value)
 		  ELSE value END, false FROM stored`)
+	database := map[string]string{"search_path": `"$user", public`}
 	for _, r := range rows {
-		s := setting{r[0], r[1], r[2]}
-		if (s.role == "" || slices.Contains(roles, s.role)) && (r[3] == "f" || ours[s.name] != s.value) &&
-			!(s.role == "" && s.name == "default_transaction_read_only" && j.rec != nil && j.rec.Before != nil) { // closing has set it
+		s, ofServer := setting{r[0], r[1], r[2]}, r[3] == "t"
+		if s.role == "" && s.name == "default_transaction_read_only" && j.rec != nil && j.rec.Before != nil { // closing has set it
+			if s.value = j.rec.Before.ReadOnly; s.value == "" {
+				continue
+			}
+		}
+		if s.role == "" {
+			database[s.name] = s.value
+		}
+		if s.role == "" && !(ofServer && ours[s.name] == s.value) || super[s.role] == "f" || super[s.role] == "t" && s.answers() {
 			all = append(all, s)
+		}
+	}
+	for _, r := range overrides { // what a role has for all of the cluster's databases would beat the new one's
+		if value, known := database[r[1]]; known && (setting{name: r[1]}).answers() {
+			all = slices.Insert(all, 0, setting{r[0], r[1], value})
 		}
 	}
 	return all, err
@@ -156,7 +177,7 @@ func (j *job) computeAsOnSource(ctx context.Context) error {
 	}
 	var all []setting
 	for name, value := range values {
-		all = append(all, setting{j.admin.pg.ParameterStatus("session_authorization"), name, value})
+		all = append(all, setting{j.superuser(), name, value})
 	}
 	return j.set(ctx, all)
 }
@@ -170,6 +191,21 @@ func asApplication() (statements string) {
 	return statements
 }
 
+// asOwner returns the statements that make a transaction in the copy give the same answers as the owner's.
+func (j *job) asOwner(ctx context.Context) (statements string, err error) {
+	for name := range strings.FieldsSeq(answering) {
+		statements += "SET LOCAL " + name + " TO DEFAULT;"
+	}
+	own, err := j.admin.rows(ctx, `SELECT lower(split_part(s, '=', 1)), substr(s, strpos(s, '=') + 1) FROM pg_db_role_setting
+		JOIN pg_database d ON d.oid = setdatabase AND datdba = setrole, unnest(setconfig) AS s WHERE datname = '`+staging+`'`)
+	for _, s := range own {
+		if (setting{name: s[0]}).answers() {
+			statements += fmt.Sprintf("SELECT pg_catalog.set_config(%s, %s, true);", literal(s[0]), literal(s[1]))
+		}
+	}
+	return statements, err
+}
+
 // copySettings gives the copy the settings that it is to open with.
 func (j *job) copySettings(ctx context.Context) error {
 	all, err := j.sourceSettings(ctx)
@@ -181,6 +217,12 @@ func (j *job) copySettings(ctx context.Context) error {
 		WHERE datname = '`+staging+`' AND pg_get_userbyid(setrole) <> session_user`)
 	if err != nil {
 		return err
+	}
+	j.ownSettings = "ALTER ROLE SESSION_USER IN DATABASE " + staging + " RESET ALL;"
+	for _, s := range all {
+		if s.role == j.superuser() {
+			j.ownSettings += s.statement(staging) + ";"
+		}
 	}
 	return j.set(ctx, slices.DeleteFunc(all, func(s setting) bool { return listed(unwanted, s.name) }))
 }

@@ -49,8 +49,8 @@ func (j *job) publish(ctx context.Context, tables []table) error {
 		}
 		return statement + options + ";"
 	}
-	err := j.src.exec(ctx, "BEGIN; SET LOCAL lock_timeout = '30s';"+create(j.slotName(), allChanges, "")+
-		create(j.insertsPublication(), onlyInserts, " WITH (publish = 'insert, truncate')"))
+	err := j.src.exec(ctx, "BEGIN; SET LOCAL lock_timeout = '30s';"+withUsersPath(create(j.slotName(), allChanges, "")+
+		create(j.insertsPublication(), onlyInserts, " WITH (publish = 'insert, truncate')")))
 	if err != nil {
 		return fmt.Errorf("publish the tables, which waits for VACUUM and CREATE INDEX: %w", err)
 	}

@@ -47,6 +47,8 @@ type table struct {
 	binary bool
 	// referenced is set if a foreign key prevents TRUNCATE.
 	referenced bool
+	// lockable is set if the user has a privilege that a lock against writers needs. An owner may have revoked all of those.
+	lockable bool
 	// extension is the name and the version of the one that it belongs to.
 	extension string
 	// fixed is set if its rows come with the extension, of which the cluster has another version.
@@ -54,10 +56,11 @@ type table struct {
 }
 
 // columnChecksum hashes the column q. Only the types that are listed have a hash function which tells all their values apart:
-// that of numeric ignores the sign. format uses the output function, where a cast could be the user's.
-const columnChecksum = `'hash_array_extended(ARRAY[' || CASE
-	  WHEN atttypid = ANY ('{bool,int2,int4,int8,date,timestamp,timestamptz,uuid,bytea}'::regtype[]) THEN q
-	  WHEN atttypid < 16384 THEN q || '::text COLLATE "C"' ELSE 'format(''%L'', ' || q || ') COLLATE "C"' END || '], ' || attnum || ')'`
+// that of numeric ignores the sign. format uses the output function, as COPY does. A cast may be the user's, and that of xml differs.
+const columnChecksum = `CASE WHEN atttypid = ANY ('{bool,int2,int4,int8,date,timestamp,timestamptz,uuid,bytea}'::regtype[])
+	  THEN 'hash_array_extended(ARRAY[' || q || '], ' || attnum || ')'
+	  ELSE 'coalesce(hashtextextended(' || CASE WHEN atttypid < 16384 AND atttypid <> 'xml'::regtype THEN q || '::text'
+	    ELSE 'format(''%L'', ' || q || ')' END || ' COLLATE "C", ' || attnum || '), 0)' END`
 
 const binaryTypes = `'{bool,int2,int4,int8,float4,float8,numeric,text,varchar,bpchar,bytea,date,time,timestamp,timestamptz,interval,
 	uuid,json,jsonb,inet}'::regtype[]`
@@ -69,7 +72,8 @@ func (j *job) tablesQuery() string {
 	    JOIN pg_publication p ON p.oid = prpubid WHERE prrelid = c.oid AND k.publishable = '` + allChanges + `' AND ` + j.ownPublication() + `
 	    AND pubinsert AND pubupdate AND pubdelete AND pubtruncate LIMIT 1),
 	  a.plain AND getdatabaseencoding() = 'UTF8', c.oid IN (SELECT confrelid FROM pg_constraint),
-	  e.extname || ' ' || e.extversion, c.oid = ANY (e.extconfig), e.extcondition[array_position(e.extconfig, c.oid)], row_security_active(c.oid)
+	  e.extname || ' ' || e.extversion, c.oid = ANY (e.extconfig), e.extcondition[array_position(e.extconfig, c.oid)], row_security_active(c.oid),
+	  has_table_privilege(c.oid, 'UPDATE, DELETE, TRUNCATE')
 	FROM (SELECT c.*, c.xmin` + allRelations + `AND c.relkind = 'r') AS c JOIN pg_namespace n ON n.oid = c.relnamespace
 	LEFT JOIN (pg_depend d JOIN pg_extension e ON e.oid = refobjid AND deptype = 'e') ON classid = 'pg_class'::regclass AND objid = c.oid,
 	LATERAL (SELECT string_agg(q, ', ' ORDER BY attnum) FILTER (WHERE attgenerated = ''), string_agg(` + columnChecksum + `, ' # '),
@@ -97,7 +101,7 @@ func (j *job) sourceTables(ctx context.Context) (tables []table, err error) {
 	}
 	for _, r := range rows {
 		t := table{name: r[0], label: r[1], columns: r[2], checksum: r[3], bytes: number(r[4]), pages: number(r[5]), publishable: r[6],
-			stamp: r[7], binary: r[8] == "t", referenced: r[9] == "t", extension: r[10]}
+			stamp: r[7], binary: r[8] == "t", referenced: r[9] == "t", extension: r[10], lockable: r[14] == "t"}
 		if r[13] == "t" {
 			if err := j.checkVisible(ctx, t); err != nil {
 				return nil, err
@@ -138,6 +142,21 @@ func only(tables []table) string {
 		names[i] = "ONLY " + t.name
 	}
 	return strings.Join(names, ", ")
+}
+
+// lock returns the statements that lock tables of the source, in a transaction that will be rolled back.
+func lock(tables []table, mode string) string {
+	statement := "LOCK " + only(tables) + " IN " + mode + " MODE;"
+	for _, t := range where(tables, func(t table) bool { return !t.lockable }) {
+		privilege := " TRUNCATE ON " + t.name
+		statement = withUsersPath("GRANT"+privilege+" TO CURRENT_USER") + statement + withUsersPath("REVOKE"+privilege+" FROM CURRENT_USER")
+	}
+	return statement
+}
+
+// withUsersPath wraps DDL for the source, whose event triggers may rely on the search_path.
+func withUsersPath(ddl string) string {
+	return "SET LOCAL search_path TO DEFAULT;" + ddl + "; SET LOCAL search_path = pg_catalog;"
 }
 
 // describe names the first few tables, and gives the size of all.
