@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,20 +25,22 @@ import (
 // rival is a timeline that has gone on beside a course. The zero value means none.
 type rival struct {
 	timeline events.Timeline
-	// last is when its latest segment was archived, if that is known.
-	last time.Time
+	// last is when its latest segment was archived, if that is known. ours is the same for the course.
+	last, ours time.Time
 }
 
 var errTwoHistories = errors.New("the archive has two histories")
 
 func (r rival) beside(c course) error {
-	until := ""
-	if !r.last.IsZero() {
-		until = " until " + LogTime(r.last)
+	until := func(last time.Time) string {
+		if last.IsZero() {
+			return ""
+		}
+		return " until " + LogTime(last)
 	}
-	return fmt.Errorf("%[4]w: timeline %[1]d has gone on%[2]s, beside timeline %[3]d. One of them is from a "+
+	return fmt.Errorf("%[5]w: timeline %[1]d has gone on%[2]s, and timeline %[3]d%[4]s. One of them is from a "+
 		"copy, such as a test restore, or from a former primary: give --timeline %[1]d or --timeline %[3]d",
-		r.timeline, until, c.timeline, errTwoHistories)
+		r.timeline, until(r.last), c.timeline, cmp.Or(until(r.ours), " too"), errTwoHistories)
 }
 
 // rival finds segments that are no part of the course. It excuses those that a recorded restore has abandoned, and those that
@@ -49,6 +52,9 @@ func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]
 		name, at := string(key[:]), time.Unix(seconds, 0)
 		tl := pgdata.ParseTimelineHex(name[:8])
 		start, _ := h.Start(name) // the listing has only segments
+		if tl == c.timeline && at.After(r.ours) {
+			r.ours = at
+		}
 		if fork, ancestor := h.Lineage.ForkOf(tl); tl == c.timeline || ancestor && start < fork || tl == d.left && start < d.end {
 			continue
 		}
@@ -61,7 +67,7 @@ func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]
 			left = d.at.Truncate(time.Second)
 		}
 		if !at.Before(left) && (at.After(r.last) || at.Equal(r.last) && tl > r.timeline) {
-			r = rival{tl, at}
+			r.timeline, r.last = tl, at
 		}
 	}
 	return r

@@ -3,6 +3,7 @@ package restore
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,5 +53,25 @@ func TestASecondHistoryIsToldFromWhatAFailoverOrARestoreHasLeft(t *testing.T) {
 		if listed.timeline != c.listed || probed.timeline != c.probed {
 			t.Errorf("%s: a listing finds timeline %d, and probing %d", name, listed.timeline, probed.timeline)
 		}
+	}
+}
+
+// A primary that is cut off may archive a segment just after the failover. Only both times show the operator which is which.
+func TestTheRefusalOfTwoHistoriesSaysWhenEachHasEnded(t *testing.T) {
+	t.Parallel()
+	lineage, err := pgdata.ParseHistory("1\t0/3000000\tno recovery target specified")
+	if err != nil {
+		t.Fatal(err)
+	}
+	wal, on := archivedWAL{}, course{timeline: 2, lineage: lineage}
+	for name, at := range map[string]int64{
+		"000000010000000000000003": 201, "000000020000000000000003": 260, "000000020000000000000004": 9000,
+	} {
+		wal[[24]byte([]byte(name))] = at
+	}
+	said := wal.rival(on, 16<<20, map[events.Timeline]time.Time{2: time.Unix(200, 0)}).beside(on).Error()
+	want := "timeline 1 has gone on until " + LogTime(time.Unix(201, 0)) + ", and timeline 2 until " + LogTime(time.Unix(9000, 0))
+	if !strings.Contains(said, want) {
+		t.Errorf("%q lacks %q", said, want)
 	}
 }
