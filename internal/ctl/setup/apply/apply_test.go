@@ -2,6 +2,7 @@ package apply_test
 
 import (
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -335,5 +336,22 @@ func TestBackupsDoNotMoveIntoAnotherClustersArchive(t *testing.T) {
 		w.edit("cluster.yml", "/srv/backup", "/srv/taken")
 		w.expect(plain, 1, "already has backups or WAL")
 		w.expectLog("")
+	})
+}
+
+func TestACloneThatExistsSaysThatItIsNotRefreshed(t *testing.T) {
+	inWorld(t, func(w *world) {
+		original := plan.Reread("first", filepath.Join(w.dir, "../first"))
+		original.Now, original.Hosts = time.Now(), []spec.Host{pg(9)}
+		original.Options = func(c *spec.Cluster) { c.Backups.To = "/srv/first" }
+		if _, err := plan.Apply(original); err != nil {
+			t.Fatal(err)
+		}
+		for _, exists := range []bool{false, true} {
+			w.init(func(r *plan.Request) { r.CloneOf = original.Dir })
+			if said, code := w.try(plain, nil); code != 0 || strings.Contains(said, "--clone-of copies nothing") != exists {
+				t.Errorf("exists: %t, exit code %d: %s", exists, code, said)
+			}
+		}
 	})
 }

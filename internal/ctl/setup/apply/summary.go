@@ -130,6 +130,10 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	if c.exists() {
 		all = append(all, c.Cautions()...)
 	}
+	if c.exists() && c.Cluster.CloneOf != nil {
+		all = append(all, c.Cluster.Name+" keeps the data that it has, so --clone-of copies nothing anew. "+
+			"For a fresh copy, use new hosts, or first uninstall the cluster from these.")
+	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
 		all = append(all, h.Name+" is skipped, and keeps its former plan and passwords. When it is back, run the command again.")
 	}
