@@ -5,6 +5,9 @@ import "github.com/pgregent/regent/events"
 const (
 	// ImportPrefix begins the comment of a database that `regent import` has not finished. JSON follows.
 	ImportPrefix = "regent import: "
+	// ImportPassword is the file with the source's password, in each member's data directory. Backups, pg_basebackup and pg_rewind
+	// leave that directory's files out.
+	ImportPassword = "pg_stat_tmp/regent_import"
 	// ImportLock is the key of the advisory lock that a running `regent import` holds on the primary.
 	ImportLock = "8243108361234567001"
 )

@@ -1,6 +1,7 @@
 package imports
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -164,12 +166,36 @@ func TestAMoveFrom13To18SurvivesFailovers(t *testing.T) {
 	former = w.failOver() // while no command runs
 	w.member = w.Leader
 	w.equal("failed writes during the copy", fmt.Sprint(wr.failures.Load()), "0")
-	w.does(fmt.Sprint(former.Name(), " may still have the source's password"), "--cut-over")
-	w.Must(os.Remove(filepath.Join(former.DataDir(), "pg_stat_tmp/regent_import")))
-	w.hasNoPassword()
+	w.does("The import is complete", "--cut-over")
+	w.awaitNoPassword(former)
 	w.keptAllOrders(wr)
 	w.moved()
 	w.equal("the views", w.imported("TABLE counted; SELECT count(*) FROM busy"), "100\n100")
+}
+
+func TestAStandbyThatMissedTheEndRemovesThePassword(t *testing.T) {
+	testset.OnlyAll(t)
+	w := start(t, pgtest.BinDir(t), sandbox.Options{}).with(t, "", plain)
+	standby := w.Standbys()[0]
+	w.does("caught up")
+	w.Must(standby.KillNode())
+	w.does("complete", "--cut-over")
+	w.awaitNoPassword(standby)
+}
+
+// awaitNoPassword starts a member that was down at the cut-over.
+func (w *world) awaitNoPassword(n *sandbox.Node) {
+	w.T.Helper()
+	file := filepath.Join(n.DataDir(), health.ImportPassword)
+	if !strings.Contains(w.Read(file), secret) {
+		w.T.Error("the member never had the password")
+	}
+	w.Must(n.PowerOn())
+	w.Await("it has removed the password", func() bool {
+		_, err := os.Stat(file)
+		return errors.Is(err, os.ErrNotExist)
+	})
+	w.hasNoPassword()
 }
 
 func TestAFailoverBeforeTheSubscriptionRestartsTheCopy(t *testing.T) {

@@ -4,11 +4,12 @@ import (
 	"context"
 	"encoding/base64"
 	"strings"
+
+	"github.com/pgregent/regent/internal/health"
 )
 
-// passwordFile has the source's password for the subscription, whose own parameters get into the WAL. The path is relative to each
-// member's data directory. Backups, pg_basebackup and pg_rewind leave that directory's files out.
-const passwordFile = "pg_stat_tmp/regent_import"
+// passwordFile is for the subscription, whose own parameters get into the WAL.
+const passwordFile = health.ImportPassword
 
 // unlogged keeps a session's statements out of the log, pg_stat_activity, pg_stat_statements and pgAudit.
 const unlogged = `SELECT set_config(name, value, false) FROM (VALUES ('log_statement', 'none'), ('log_min_error_statement', 'panic'),
@@ -28,7 +29,7 @@ func (j *job) removePassword(ctx context.Context) error {
 		return nil
 	}
 	return j.onEachMember(ctx, "SELECT WHERE false", "rm -f "+passwordFile,
-		"%s may still have the source's password. Delete "+passwordFile+" in its data directory: %v")
+		"%s still has the source's password, until its agent finds that the import has ended: %v")
 }
 
 // onEachMember pipes the result of a query into a shell command. A failure is only a warning, except on the primary.

@@ -72,8 +72,13 @@ func (s *Sensor) Import() *health.Import {
 func (s *Sensor) Run(ctx context.Context, m Member) {
 	var due <-chan time.Time // nil unless the member is the primary
 	var pid, configured, failures int
+	var swept time.Time
 	for {
 		stepped, state := m.Changed(), m.Snapshot()
+		if state.Postgres.State.Ready && time.Since(swept) >= idleEvery {
+			swept = time.Now()
+			s.sweepPassword(ctx)
+		}
 		switch pg := state.Postgres.State; {
 		case state.Phase != fsm.Leading || !pg.Ready:
 			s.Defaults("")
@@ -102,14 +107,35 @@ func (s *Sensor) Run(ctx context.Context, m Member) {
 	}
 }
 
-// probe has no time limit for the local login. A backend that waits for a lock doesn't notice when its client gives up, so
-// further attempts would use up max_connections.
+// sweepPassword removes the source's password of an import that has ended while this member was down. A new file may be ahead
+// of what a standby has replayed.
+func (s *Sensor) sweepPassword(ctx context.Context) {
+	path := filepath.Join(s.Postgres().DataDir, health.ImportPassword)
+	if file, err := os.Stat(path); err != nil || time.Since(file.ModTime()) < idleEvery {
+		return
+	}
+	if results, err := s.askLocally(ctx, importSQL); err == nil && len(results[0].Rows) == 0 {
+		_ = os.Remove(path) // it is tried again
+	}
+}
+
 func (s *Sensor) probe(ctx context.Context) error {
+	results, err := s.askLocally(ctx, defaultsSQL+importSQL)
+	if err == nil {
+		s.Defaults(string(results[0].Rows[0][0]))
+		s.latest.Store(&result{open: s.watch.see(ctx, results[1].Rows, s.Postgres().DataDir), at: time.Now()})
+	}
+	return err
+}
+
+// askLocally has no time limit for the login. A backend that waits for a lock doesn't notice when its client gives up, so
+// further attempts would use up max_connections.
+func (s *Sensor) askLocally(ctx context.Context, sql string) ([]*pgconn.Result, error) {
 	pg := s.Postgres()
 	pidFile, err := os.ReadFile(filepath.Join(pg.DataDir, "postmaster.pid"))
 	lines := strings.Split(string(pidFile), "\n")
 	if len(lines) < 5 {
-		return cmp.Or(err, errors.New("postmaster.pid is incomplete"))
+		return nil, cmp.Or(err, errors.New("postmaster.pid is incomplete"))
 	}
 	who := pg.Superuser
 	login := pgclient.Params{
@@ -124,14 +150,9 @@ func (s *Sensor) probe(ctx context.Context) error {
 	host, _ := os.Hostname()
 	cfg, err := login.Config(pg.ConnectAddress.Host, host, "localhost")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	results, err := ask(ctx, cfg, defaultsSQL+importSQL)
-	if err == nil {
-		s.Defaults(string(results[0].Rows[0][0]))
-		s.latest.Store(&result{open: s.watch.see(ctx, results[1].Rows, pg.DataDir), at: time.Now()})
-	}
-	return err
+	return ask(ctx, cfg, sql)
 }
 
 // ask runs statements in a session of their own. Lists of client sessions leave out its application_name.
