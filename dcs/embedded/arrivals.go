@@ -79,6 +79,9 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	case !t.muted():
 		err = t.NetworkTransport.AppendEntries(id, target, args, resp)
 	}
+	if _, moving := t.moving.Load(string(id) + idSeparator + string(target)); moving && !heartbeat {
+		return errMoving
+	}
 	if err == nil && resp.Success {
 		t.pacing.accepted(id, args.Term, sent)
 		t.watermarks.note(watermark{id, args.Term, stored(args)})

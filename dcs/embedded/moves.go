@@ -2,6 +2,7 @@ package embedded
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -63,22 +64,29 @@ func (t *transport) impostor(candidate *raft.RPCHeader, known raft.Configuration
 	})
 }
 
+// errMoving drops an answer to a request for a server's former address. Raft would count it by reading that server's entry without
+// a lock, while its leader's loop replaces the entry. It sends the request again, to the new address.
+var errMoving = errors.New("the server's address is changing")
+
 // moveMember stores a server's new address. It keeps its vote.
 func (s *Store) moveMember(ctx context.Context, server raft.Server, addr string) error {
 	if why := s.whyNotMoved(ctx, server, addr); why != "" {
 		return fmt.Errorf("%w: %s", dcs.ErrRefused, why)
 	}
-	set := func(id raft.ServerID, to raft.ServerAddress) error {
-		return s.configure(ctx, func() raft.Future { return s.raft.AddNonvoter(id, to, 0, queueTime(ctx)) })
+	set := func(was raft.Server, to raft.ServerAddress) error {
+		key := string(was.ID) + idSeparator + string(was.Address)
+		s.transport.moving.Store(key, true)
+		defer s.transport.moving.Delete(key)
+		return s.configure(ctx, func() raft.Future { return s.raft.AddNonvoter(was.ID, to, 0, queueTime(ctx)) })
 	}
 	// Raft allows an address only once. Its former owner has moved too, and has only its id until it says where to.
 	for _, other := range s.configuration().Servers {
 		if string(other.Address) == addr {
-			if err := set(other.ID, raft.ServerAddress(other.ID)); err != nil {
+			if err := set(other, raft.ServerAddress(other.ID)); err != nil {
 				return err
 			}
 		}
 	}
 	s.log.Info("a server of the store's cluster has moved", "id", string(server.ID), "from", string(server.Address), "to", addr)
-	return set(server.ID, raft.ServerAddress(addr))
+	return set(server, raft.ServerAddress(addr))
 }

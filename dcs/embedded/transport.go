@@ -153,6 +153,8 @@ type transport struct {
 	ballots    ballots
 	// moved has the raft.ServerAddress at which a raft.Server of the configuration was found instead. See moves.go.
 	moved *sync.Map
+	// moving has the id and the former address of a server while its new one is stored.
+	moving sync.Map
 	// muted reports whether this node's disk is stalled. See speed.go.
 	muted func() bool
 	// fit returns why this node could not lead, or nil. See disk.go.
