@@ -1,6 +1,8 @@
 package imports
 
 import (
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -65,6 +67,51 @@ func TestTheJobsOfPgCronRunOnlyInTheCluster(t *testing.T) {
 			w.equal("the source's jobs", w.admin(`SELECT count(*) FROM cron.job WHERE active AND database = 'shop3'`), "0")
 		})
 	}
+}
+
+func TestJobsThatStayOnTheSourceAreReported(t *testing.T) {
+	testset.OnlyAll(t)
+	bin := pgtest.BinDirOf(t, 15)
+	w := start(t, bin, sandbox.Options{Nodes: 1, PGBin: bin, Parameters: []string{
+		"shared_preload_libraries: pg_cron", "cron.database_name: shop3", "cron.use_background_workers: 'on'",
+	}}).from(t, bin, "-c shared_preload_libraries=pg_cron -c cron.database_name=shop3").with(t, "", plain)
+	w.admin(`CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO app; REVOKE ALL ON FUNCTION cron.unschedule(bigint) FROM PUBLIC`)
+	w.app("SELECT cron.schedule('0 0 1 1 *', 'SELECT')")
+	w.does("caught up")
+	// The first run can't remove the job, drops the slot all the same, and is killed. The second can't log in.
+	release := w.session(w.sourceAs("postgres", "postgres"), "BEGIN; LOCK pg_shdescription")
+	r := w.begin("--cut-over")
+	r.prints("Removing the jobs")
+	w.Await("the slot is dropped", func() bool { return w.admin("SELECT slot_name FROM pg_replication_slots") == "" })
+	w.Must(r.cmd.Process.Kill())
+	r.ends(false, "")
+	release()
+	_, statement, _ := strings.Cut(w.refuses("MAY ALSO RUN ON THE SOURCE", "--cut-over"), "for that long:")
+	w.admin(statement)
+	w.equal("the source's jobs", w.admin("SELECT count(*) FROM cron.job"), "0")
+}
+
+func TestATrustRuleDoesNotReplaceCronsWorkers(t *testing.T) {
+	testset.OnlyAll(t)
+	bin := pgtest.BinDirOf(t, 15)
+	w := start(t, bin, sandbox.Options{Nodes: 1, PGBin: bin, Parameters: []string{
+		"shared_preload_libraries: pg_cron", "cron.database_name: shop3",
+	}}).from(t, bin, "-c shared_preload_libraries=pg_cron -c cron.database_name=shop3").with(t, "", plain)
+	w.admin("CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO app")
+	w.app("SELECT cron.schedule('0 0 1 1 *', 'SELECT')")
+	file := w.ask(w.clusterDSN("postgres"), "SHOW hba_file")
+	w.Must(os.WriteFile(file, []byte(w.Read(file)+"\nhost other nobody 127.0.0.1/32 trust\n"), 0o600))
+	w.refuses("cron.use_background_workers to on", "--check")
+}
+
+func TestAnExtensionsUnreadableSequenceIsRefusedOrNamed(t *testing.T) {
+	testset.OnlyAll(t)
+	w := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1}).with(t, "", plain)
+	w.admin(`CREATE TABLE e (id serial); INSERT INTO e DEFAULT VALUES; GRANT SELECT ON e TO app;
+		ALTER EXTENSION plpgsql ADD TABLE e; ALTER EXTENSION plpgsql ADD SEQUENCE e_id_seq`)
+	w.refuses("can't read the data of extensions in public.e_id_seq", "--check")
+	w.admin("TRUNCATE e; REVOKE SELECT ON e FROM app")
+	w.does("can't read these sequences of extensions: public.e_id_seq.", "--dump")
 }
 
 func TestTheCheckNamesWhatPatroniMustIgnore(t *testing.T) {

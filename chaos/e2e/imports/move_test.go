@@ -231,12 +231,23 @@ func TestRowsThatAFailoverHasLostAreCopiedAgain(t *testing.T) {
 	w.moved()
 }
 
+// derived has objects from which each version derives others in its own way.
+const derived = `CREATE PROCEDURE pr(INOUT n int) LANGUAGE sql AS 'SELECT 1';
+CREATE TABLE tree (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, up int, s span, CHECK (id > 0)) PARTITION BY HASH (id);
+CREATE TABLE leaf PARTITION OF tree FOR VALUES WITH (MODULUS 1, REMAINDER 0); CREATE INDEX ON tree (up); CREATE INDEX ON ONLY tree (s);
+CREATE TABLE twig (id int REFERENCES tree, v varchar(3) CHECK (v IN ('a', 'b'))) PARTITION BY LIST (id);
+CREATE TABLE twig1 PARTITION OF twig DEFAULT; CREATE TABLE old (n int NOT NULL CHECK (n > 0), s span, EXCLUDE USING gist (s WITH &&));
+CREATE TABLE young () INHERITS (old); CREATE RULE r AS ON DELETE TO young DO NOTHING;
+CREATE FUNCTION nop() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NULL; END';
+CREATE TRIGGER a AFTER INSERT ON tree FOR EACH ROW EXECUTE FUNCTION nop();
+CREATE CONSTRAINT TRIGGER b AFTER INSERT ON twig FOR EACH ROW EXECUTE FUNCTION nop();`
+
 func TestEachPairOfVersionsMoves(t *testing.T) {
 	testset.OnlyAll(t)
-	for _, pair := range [][2]int{{12, 12}, {12, 14}, {14, 16}, {16, 17}, {17, 17}, {17, 18}, {18, 19}} {
+	for _, pair := range [][2]int{{12, 12}, {12, 14}, {13, 18}, {14, 16}, {16, 17}, {17, 17}, {17, 18}, {18, 19}} {
 		t.Run(fmt.Sprintf("%d to %d", pair[0], pair[1]), func(t *testing.T) {
 			all := start(t, pgtest.BinDirOf(t, pair[0]), sandbox.Options{PGBin: pgtest.BinDirOf(t, pair[1]), Nodes: 1})
-			schema := strings.Replace(shop, "AFTER INSERT ON orders", "AFTER INSERT ON orders_0", 1)
+			schema := strings.Replace(shop, "AFTER INSERT ON orders", "AFTER INSERT ON orders_0", 1) + ";" + derived
 			w := all.with(t, "", schema+big)
 			w.evenOut(pair[1])
 			wr := w.write(order)

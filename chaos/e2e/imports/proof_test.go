@@ -45,13 +45,27 @@ func TestNoDamagedCopyIsOpened(t *testing.T) {
 	}
 }
 
+func TestASchemaThatIsDamagedDuringItsRestoreIsRefused(t *testing.T) {
+	testset.OnlyAll(t)
+	all := start(t, pgtest.BinDir(t), sandbox.Options{Nodes: 1})
+	for moment := range 2 {
+		t.Run(fmt.Sprint(moment), func(t *testing.T) {
+			w := all.with(t, "", shop+big+`CREATE TABLE a (n int CONSTRAINT positive CHECK (n > 0))`)
+			out := w.damage(moment, "ALTER TABLE a DROP CONSTRAINT positive; CREATE POLICY everybody ON a USING (true)")
+			if !strings.Contains(out, `"everybody" on "public"."a" (new), table constraint "positive" on "public"."a" (gone).`) {
+				t.Error(out)
+			}
+		})
+	}
+}
+
 // damage runs statements in the copy: while the indexes are built, in a dump or not, or after it has caught up, with a writer or not.
-func (w *world) damage(moment int, statements string) {
+// It returns the last output.
+func (w *world) damage(moment int, statements string) (out string) {
 	w.T.Helper()
 	if moment != 3 {
 		w.write(order + "UPDATE big SET n = n + 1 WHERE id = 7")
 	}
-	var out string
 	var err error
 	if moment < 2 {
 		const gate = `CREATE FUNCTION gate(n int) RETURNS int IMMUTABLE LANGUAGE sql
@@ -79,12 +93,13 @@ func (w *world) damage(moment int, statements string) {
 	}
 	if err == nil {
 		w.moved()
-		return
+		return out
 	}
 	w.T.Log(out[max(len(out)-400, 0):])
 	w.app(order)
 	w.does("abandoned", "--abandon")
 	w.nothingLeft()
+	return out
 }
 
 func TestWhatReplicationGetsWrongIsCopiedAgain(t *testing.T) {

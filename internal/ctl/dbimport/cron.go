@@ -2,6 +2,7 @@ package dbimport
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -48,10 +49,9 @@ func (j *job) checkCron(ctx context.Context, p *plan) error {
 		p.refuse("Other roles have jobs in pg_cron (%s), which the user can't turn off, so they would run on both sides. "+
 			"Log in as a superuser.", found[1])
 	}
-	// Without background workers, pg_cron logs in over TCP, and has no password.
+	// Without background workers, pg_cron logs in over TCP without a password, and only a run would show whether it gets in.
 	ready, err := j.admin.list(ctx, `SELECT 1 FROM pg_settings WHERE name = 'cron.database_name' AND setting = `+literal(p.into)+` AND (`+
-		found[2]+` = 0 OR current_setting('cron.use_background_workers', true)::bool
-		  OR EXISTS (SELECT FROM pg_hba_file_rules WHERE type <> 'local' AND auth_method = 'trust'))`)
+		found[2]+` = 0 OR current_setting('cron.use_background_workers', true)::bool)`)
 	if err == nil && len(ready) == 0 {
 		p.refuse("The source has pg_cron. Add it to the cluster's shared_preload_libraries, set cron.database_name to %s and "+
 			"cron.use_background_workers to on, and restart the members.", p.into)
@@ -86,9 +86,11 @@ func (j *job) adoptJobs(ctx context.Context) error {
 // stopJobs ends the jobs on the closed source, which doesn't keep background workers out. Without the right to turn its jobs off,
 // the user can still remove them.
 func (j *job) stopJobs(ctx context.Context) error {
-	if j.src == nil || j.src.pg.IsClosed() {
-		return nil
+	if j.src == nil {
+		return errors.New("only a superuser can log in to the closed source")
 	}
+	ctx, cancel := regardless(ctx)
+	defer cancel()
 	active := ` WHERE active AND ` + j.ownJob()
 	may, err := ifCron(ctx, j.src, `ROLLBACK; SELECT has_table_privilege('cron.job', 'UPDATE') FROM cron.job`+active)
 	switch {
@@ -100,6 +102,19 @@ func (j *job) stopJobs(ctx context.Context) error {
 	}
 	j.say("Removing the jobs of pg_cron from the source.")
 	return j.src.exec(ctx, `SELECT cron.unschedule(jobid) FROM cron.job`+active)
+}
+
+// reportJobs explains a failure of stopJobs, which matters only if jobs have moved.
+func (j *job) reportJobs(ctx context.Context, cause error) error {
+	if cause == nil {
+		return nil
+	}
+	if moved, err := ifCron(ctx, j.dst, `SELECT 1 FROM cron.job WHERE active`); err == nil && len(moved) == 0 {
+		return nil
+	}
+	return session.Fail("The database is imported and open, but THE JOBS OF pg_cron MAY ALSO RUN ON THE SOURCE: %v.\n"+
+		"Run this in the source database. Without a superuser, raise its CONNECTION LIMIT for that long:\n"+
+		"  BEGIN READ WRITE; SELECT cron.unschedule(jobid) FROM cron.job WHERE active AND %s; COMMIT", cause, j.ownJob())
 }
 
 func schedulerIn(database string) string {

@@ -79,8 +79,8 @@ func (j *job) dumpClosed(ctx context.Context) error {
 		return err
 	}
 	copyTables := func(ctx context.Context) error { return j.copyTables(ctx, tables, "") }
-	err := steps(ctx, j.compareSource, j.copyLargeObjects, copyTables, j.buildIndexes, j.proveRights, j.copySettings, j.refreshViews,
-		j.analyze, j.checkReplaceable, j.shut, j.proveClosed, j.compareLargeObjects, j.compareSource)
+	err := steps(ctx, j.compareSource, j.copyLargeObjects, copyTables, j.buildIndexes, j.noteCopysSchema, j.proveRights, j.copySettings,
+		j.refreshViews, j.analyze, j.checkReplaceable, j.shut, j.proveClosed, j.compareLargeObjects, j.compareSource, j.compareCopy)
 	if err != nil {
 		return err
 	}

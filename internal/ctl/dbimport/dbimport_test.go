@@ -90,6 +90,12 @@ func TestOwnersAreCorrectedFirstAndGrantsLast(t *testing.T) {
 	}
 }
 
+func TestTheProofAdmitsGrantsThatWereLeftOut(t *testing.T) {
+	if text := (&proof{rightsLeftOut: 2}).String(); strings.Contains(text, "all owners") || !strings.Contains(text, "except 2") {
+		t.Error(text)
+	}
+}
+
 func TestTooLittleRoomIsRefused(t *testing.T) {
 	for free, want := range map[int64][2]int{99: {1, 0}, 100: {0, 1}, 199: {0, 1}, 200: {0, 0}} {
 		p := plan{bytes: 100}

@@ -39,8 +39,9 @@ func rightsFindings() []finding {
 		text: "Some tables, sequences or large objects belong to other roles. On the source, grant these roles to the user: %s.",
 	}, {
 		query: `SELECT ` + plainName + allRelations + `AND c.relkind IN ('r', 'S') AND ` + inExtension + `
-			AND (c.relkind = 'r' AND pg_relation_size(c.oid) > 0 OR c.oid IN (SELECT unnest(extconfig) FROM pg_extension))
-			AND NOT (has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))`,
+			AND (c.relkind = 'r' AND pg_relation_size(c.oid) > 0 OR c.oid IN (SELECT unnest(extconfig) FROM pg_extension)
+			  OR c.relkind = 'S' AND EXISTS (SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND refclassid = classid
+			    AND pg_relation_size(refobjid) > 0)) AND NOT ` + readable,
 		text: "The user can't read the data of extensions in %s. Grant SELECT on them and USAGE on their schemas, or drop those extensions.",
 	}, {
 		query: `SELECT ` + plainName + ` FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE c.oid >= 16384

@@ -142,9 +142,10 @@ func (j *job) conclude(ctx context.Context) error {
 		defer func() { j.say("%s", &j.proof) }()
 	}
 	j.say("Point the application to:\n  %s", j.connectionString(ctx))
+	stopped := j.stopJobs(ctx) // its failure must not keep the slot
 	tidy, cancel := regardless(ctx)
 	defer cancel()
-	err := steps(tidy, j.stopJobs, j.awaitStandby, j.connectCopy, j.dropSubscription, j.cleanSource)
+	err := steps(tidy, j.awaitStandby, j.connectCopy, j.dropSubscription, j.cleanSource)
 	if err == nil {
 		err = steps(ctx, j.removePassword, j.dropReplaced, j.dropState)
 	}
@@ -152,9 +153,9 @@ func (j *job) conclude(ctx context.Context) error {
 		j.warn("The cut-over is done, but its clean-up is not. Run the command again with --cut-over, or the source may keep its WAL for ever.")
 		return err
 	}
-	scheduler := j.checkScheduler(ctx)
+	cron := errors.Join(j.reportJobs(ctx, stopped), j.checkScheduler(ctx))
 	j.disconnect()
-	return errors.Join(j.backUp(ctx), scheduler)
+	return errors.Join(j.backUp(ctx), cron)
 }
 
 func (j *job) connectionString(ctx context.Context) string {

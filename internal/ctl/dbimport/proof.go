@@ -31,8 +31,11 @@ type proof struct {
 	// moment is held while a table's writers are held up. It also guards the job's own sessions.
 	moment sync.Mutex
 
-	tables, whileClosed, sequences, largeObjects, views int
-	took                                                time.Duration
+	// unreadable lists the sequences of extensions that are not copied.
+	unreadable []string
+
+	tables, whileClosed, sequences, largeObjects, views, rightsLeftOut int
+	took                                                               time.Duration
 }
 
 // replicatedTables lists the source's tables. A table that the subscription doesn't know loses its stamp.
@@ -236,10 +239,17 @@ func (j *job) align(ctx context.Context, w worker, t table, begin, mode string) 
 // copySequences gives each sequence the source's state, and reads it back. pg_sequences would not do: it hides the value of one that
 // was restarted.
 func (j *job) copySequences(ctx context.Context) error {
-	names, err := j.src.list(ctx, `SELECT `+quotedName+allRelations+`AND c.relkind = 'S' AND (NOT `+inExtension+`
-		OR has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))`)
+	all, err := j.src.rows(ctx, `SELECT `+quotedName+`, `+plainName+`, `+inExtension+` AND NOT `+readable+allRelations+`AND c.relkind = 'S'`)
 	if err != nil {
 		return err
+	}
+	var names []string
+	for _, s := range all {
+		if s[2] == "t" {
+			j.proof.unreadable = append(j.proof.unreadable, s[1])
+		} else {
+			names = append(names, s[0])
+		}
 	}
 	for batch := range slices.Chunk(names, 500) { // a transaction has room for only so many locks
 		var reads, writes strings.Builder
@@ -293,7 +303,14 @@ func (p *proof) String() string {
 	if p.largeObjects > 0 {
 		text += ", " + count(p.largeObjects, "large object")
 	}
-	text += ", and all owners and grants."
+	if p.rightsLeftOut > 0 {
+		text += fmt.Sprintf(", and the owners and grants, except %d for objects that the cluster's versions lack.", p.rightsLeftOut)
+	} else {
+		text += ", and all owners and grants."
+	}
+	if len(p.unreadable) > 0 {
+		text += "\nNot copied, because the user can't read these sequences of extensions: " + some(p.unreadable) + "."
+	}
 	if len(p.copied) > 0 {
 		text += "\nCopied again, because they had differed: " + some(p.copied) + "."
 	}

@@ -188,6 +188,7 @@ func (j *job) proveRights(ctx context.Context) error {
 	if slices.ContainsFunc(statements, func(s string) bool { return !rights[s].packaged }) {
 		return session.Fail("The copy's rights can't be made those of the source: %s", session.Printable(some(statements)))
 	}
+	j.proof.rightsLeftOut = len(statements)
 	j.warn("These are left out, because the cluster's versions lack the objects, or have them with other arguments: %s", some(statements))
 	return nil
 }

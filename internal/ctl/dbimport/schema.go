@@ -130,9 +130,36 @@ func (j *job) compareSource(ctx context.Context) error {
 		"Drop what is new there, or run --abandon and begin again", session.Printable(some(changes)))
 }
 
-// compareCopy fails if the copy's schema is not the one that was restored.
+// outline is a fingerprint that holds across versions. So it has no expressions, which a restore may spell differently, and no
+// objects that come with an extension, another object or a partition's parent.
+const outline = `SET quote_all_identifiers = on; WITH own AS (SELECT c.*` + ownRelations + `), ns AS (` + ownSchemas + `)
+SELECT type || ' ' || identity, definition FROM (
+  SELECT 'pg_class'::regclass::oid, oid, 0, ROW(relkind, relrowsecurity, relforcerowsecurity)::text FROM own WHERE relkind NOT IN ('i', 'I')
+  UNION ALL SELECT 'pg_class'::regclass, attrelid, attnum, format_type(atttypid, atttypmod) FROM pg_attribute JOIN own ON oid = attrelid
+    WHERE attnum > 0 AND NOT attisdropped AND relkind IN ('r', 'p')
+  UNION ALL SELECT 'pg_class'::regclass, indexrelid, 0, indisunique::text FROM pg_index JOIN own ON oid = indrelid WHERE indisvalid
+  UNION ALL SELECT x.tableoid, x.oid, 0, contype::text FROM pg_constraint x JOIN own ON own.oid = conrelid WHERE contype <> 'n'
+  UNION ALL SELECT x.tableoid, x.oid, 0, tgenabled::text FROM pg_trigger x JOIN own ON own.oid = tgrelid WHERE NOT tgisinternal
+  UNION ALL SELECT x.tableoid, x.oid, 0, ev_enabled::text FROM pg_rewrite x JOIN own ON own.oid = ev_class
+  UNION ALL SELECT x.tableoid, x.oid, 0, ROW(polcmd, polpermissive)::text FROM pg_policy x JOIN own ON own.oid = polrelid
+  UNION ALL SELECT tableoid, oid, 0, prosecdef::text FROM pg_proc WHERE oid >= 16384 AND pronamespace IN (TABLE ns)
+  UNION ALL SELECT tableoid, oid, 0, evtenabled::text FROM pg_event_trigger
+) AS o (catalog, id, sub, definition), pg_identify_object(catalog, id, sub)
+WHERE NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, objsubid) = (catalog, id, 0) AND deptype IN ('e', 'i', 'P'));
+SET quote_all_identifiers = off`
+
+// compareCopy fails if the copy's schema has changed since its restore, or if its outline is not the source's.
 func (j *job) compareCopy(ctx context.Context) error {
 	changes, err := j.schemaChanges(ctx, copySide, j.dst)
+	if err == nil && len(changes) == 0 {
+		var theirs, ours fingerprint
+		err = together(ctx, func(ctx context.Context) (err error) { theirs, err = j.src.pairs(ctx, outline); return err },
+			func(ctx context.Context) (err error) { ours, err = j.dst.pairs(ctx, outline); return err })
+		if changes := ours.changesSince(theirs); err == nil && len(changes) > 0 {
+			return session.Fail("The copy's schema differs from the source's: %s.\nRun --abandon, and begin again",
+				session.Printable(some(changes)))
+		}
+	}
 	if err != nil || len(changes) == 0 {
 		return err
 	}

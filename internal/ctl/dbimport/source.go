@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/ctl/session"
 )
 
@@ -94,9 +93,7 @@ func conninfo(p pgclient.Params) string {
 // connectSide logs in to another database of the source's server, and identifies the source.
 func (j *job) connectSide(ctx context.Context) error {
 	s := &j.from
-	if file, err := pgpass.Read(); err == nil && s.password == "" {
-		s.password = file.Find([]string{s.params["host"]}, int(number(s.params["port"])), s.database(), s.params["user"])
-	}
+	s.findPassword()
 	err := j.dialSide(ctx)
 	if code(err) == "28P01" && s.password == "" {
 		password, asked, failed := j.app.AskSecret(ctx, "Password of "+s.params["user"]+" on the source:")

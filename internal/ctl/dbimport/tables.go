@@ -13,6 +13,8 @@ import (
 const (
 	// inExtension is true for a relation c that belongs to an extension.
 	inExtension = `EXISTS (SELECT FROM pg_depend WHERE classid = 'pg_class'::regclass AND objid = c.oid AND deptype = 'e')`
+	// readable is true for a relation c in the schema n that the user may read.
+	readable = `(has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE'))`
 	// allRelations selects the relations of the database's users and extensions as c, and their schemas as n. Conditions may follow.
 	allRelations = ` FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		WHERE n.nspname !~ '^pg_' AND n.nspname NOT IN ('information_schema', '` + staging + `') `
@@ -85,7 +87,7 @@ func (j *job) tablesQuery() string {
 	    AND EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indisprimary AND indimmediate) THEN '` + allChanges + `'
 	  WHEN EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND (indisunique OR indisexclusion)) THEN '` + noChanges + `'
 	  ELSE '` + onlyInserts + `' END) AS k (publishable)
-	WHERE e.oid IS NULL OR pg_relation_size(c.oid) > 0 OR has_table_privilege(c.oid, 'SELECT') AND has_schema_privilege(n.oid, 'USAGE')
+	WHERE e.oid IS NULL OR pg_relation_size(c.oid) > 0 OR ` + readable + `
 	ORDER BY 5 DESC, 1`
 }
 
