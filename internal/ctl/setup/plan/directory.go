@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
@@ -36,6 +37,7 @@ func openDirectory(path string) (*directory, error) {
 		return nil, err
 	}
 	entries, err := os.ReadDir(path)
+	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return e.Name() == ".git" || e.Name() == ignoreFile })
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0:
 		return d, nil
@@ -58,7 +60,8 @@ func openDirectory(path string) (*directory, error) {
 
 func (d *directory) close() {
 	if d.lock != nil {
-		_ = d.lock.Close() // it was only locked
+		_ = syscall.Flock(int(d.lock.Fd()), syscall.LOCK_UN) // a child that is just being started has the file open too
+		_ = d.lock.Close()                                   // it was only locked
 	}
 }
 
@@ -66,7 +69,7 @@ func (d *directory) file(name string) string { return filepath.Join(d.path, name
 
 // read returns nil for a file that doesn't exist.
 func (d *directory) read(name string) ([]byte, error) {
-	for _, c := range d.changes {
+	for _, c := range slices.Backward(d.changes) {
 		if c.name == name {
 			return c.text, nil
 		}
@@ -85,7 +88,8 @@ func (d *directory) read(name string) ([]byte, error) {
 func (d *directory) need(name string) ([]byte, error) {
 	text, err := d.read(name)
 	if err == nil && text == nil {
-		err = fmt.Errorf("%s is missing, and a new one would not fit the hosts: restore it from your copy of the directory", d.file(name))
+		err = fmt.Errorf("%s is missing, and a new one would not fit the hosts: restore it from your copy of the directory. "+
+			"Git has no secrets, so a clone needs these from a colleague's directory: %s", d.file(name), secretFiles)
 	}
 	return text, err
 }
@@ -139,6 +143,8 @@ func makeDir(path string) error {
 }
 
 func (d *directory) writeInto(dir string) error {
+	description, _ := d.read(clusterFile) // it has been read or made
+	_ = keepFromGit(dir, description)     // Protect reports a failure
 	err := makeDir(filepath.Join(dir, certificatesDir))
 	for _, c := range d.changes {
 		path := filepath.Join(dir, c.name)

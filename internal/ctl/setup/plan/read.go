@@ -22,7 +22,7 @@ func DefaultDir(name string) string {
 		text, _ := nolink.Read(filepath.Join(dir, clusterFile)) // usually there is none
 		_, lacksSecrets := nolink.Stat(filepath.Join(dir, secretsFile))
 		damaged := !spec.Peek(text, &c)
-		if dir == name && text != nil || lacksSecrets == nil && (damaged || c.Name == name && c.ID != "") {
+		if dir == name && text != nil || lacksSecrets == nil && damaged || c.Name == name && c.ID != "" {
 			return dir
 		}
 	}
@@ -41,11 +41,14 @@ func (d *directory) decode(name string, into any) error {
 	return problems.In(d.file(name))
 }
 
-// put writes a value as YAML. A file that has this value stays, with the user's comments.
+// put writes a value as YAML. In an existing file it changes only what differs, so comment is only for a new one.
 func (d *directory) put(name, comment string, value any) {
-	old := reflect.New(reflect.TypeOf(value))
-	if d.decode(name, old.Interface()) != nil || !bytes.Equal(spec.Encode("", old.Interface()), spec.Encode("", value)) {
+	old := reflect.New(reflect.TypeOf(value)).Interface()
+	text, _ := d.read(name)         // decode reports the error
+	if d.decode(name, old) != nil { // a file with a mistake has been refused before
 		d.write(name, spec.Encode(comment, value))
+	} else if !same(parse(spec.Encode("", old)), parse(spec.Encode("", value))) {
+		d.write(name, rewrite(text, old, value))
 	}
 }
 
