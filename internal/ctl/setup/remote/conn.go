@@ -84,6 +84,24 @@ func (c *Conn) Call(ctx context.Context, request, reply any, out, errs io.Writer
 	}
 }
 
+// Stream is a connection whose command has a protocol of its own, in which the host sends something every HeartbeatEvery.
+type Stream struct{ c *Conn }
+
+func (s Stream) Read(p []byte) (n int, err error) {
+	for _, wait := range []time.Duration{Silence, time.Second} { // this process may have been suspended
+		_ = s.c.out.SetReadDeadline(time.Now().Add(wait)) // the read reports a closed pipe
+		if n, err = s.c.lines.Read(p); !errors.Is(err, os.ErrDeadlineExceeded) {
+			break
+		}
+	}
+	return n, err
+}
+
+func (s Stream) Write(p []byte) (int, error) { return s.c.in.Write(p) }
+
+// Close is like that of Conn.
+func (s Stream) Close() { s.c.Close() }
+
 // Close ends the connection, and with it the work on the host. It can be repeated.
 func (c *Conn) Close() {
 	c.once.Do(func() {

@@ -18,9 +18,10 @@ const (
 	// greeting is followed by the protocol's version. What a login script prints before it is ignored.
 	greeting = "regent apply protocol "
 	// protocol grows when a release can no longer serve the requests of an earlier one, or needs new ones.
-	protocol = 1
+	protocol = 2
 
-	heartbeatEvery = 3 * time.Second
+	// HeartbeatEvery is well below Silence.
+	HeartbeatEvery = 3 * time.Second
 	// Silence is how long either end waits for a heartbeat.
 	Silence = 30 * time.Second
 )
@@ -50,7 +51,7 @@ func (s *sender) send(m message) error {
 
 // beat sends heartbeats until done is closed, or the connection fails.
 func (s *sender) beat(done <-chan struct{}) {
-	tick := time.NewTicker(heartbeatEvery)
+	tick := time.NewTicker(HeartbeatEvery)
 	defer tick.Stop()
 	for s.send(message{}) == nil {
 		select {

@@ -20,6 +20,7 @@ import (
 
 // TestMain is the host's Regent, if a test has started it under that name.
 func TestMain(m *testing.M) {
+	EndAtQuestion(os.Environ(), os.Args[1:])
 	if filepath.Base(os.Args[0]) != "regent" {
 		m.Run()
 		return
@@ -52,12 +53,20 @@ func echo(ctx context.Context, text []byte, out, errs io.Writer) (any, error) {
 
 const asksForPassword = `until printf %s "$3" >&2; read -r answer || exit 1; [ "$answer" = right ]; do :; done; shift 3; exec "$@"`
 
+// fakeSSH has a configuration, and runs a script as its login.
+func fakeSSH(configuration, login string) string {
+	return `PATH=/usr/bin:/bin; if [ $1 = -G ]; then echo ` + configuration + `; exit; fi; echo "$*" > "$DIR/arguments"
+for word; do host=$last last=$word; done
+` + login + `
+printf 'Welcome'; PATH=$DIR exec sh -c "$last"`
+}
+
 // host puts programs in the place of ssh and of the host's. It returns their directory.
 func host(t *testing.T, programs map[string]string) (*Dialer, string) {
 	t.Helper()
 	dir := t.TempDir()
 	all := map[string]string{
-		"ssh": `echo "$*" > "$DIR/arguments"; for last; do :; done; printf 'Welcome'; PATH=$DIR exec sh -c "$last"`, "id": "echo 0",
+		"ssh": fakeSSH("", ""), "id": "echo 0",
 	}
 	maps.Copy(all, programs)
 	self, err := os.Executable()
@@ -156,6 +165,7 @@ func TestAHostThatCannotServeIsExplained(t *testing.T) {
 		"ssh does not start":                              {"ssh": ""},
 		"has no Regent":                                   {"regent": ""},
 		"has Regent 0.6, which is too old":                {"regent": version + "exit 2"},
+		"has Regent 0.6, which is too old for":            {"regent": version + "echo " + greeting + "1"},
 		"has Regent 0.6, which is too new":                {"regent": version + "echo " + greeting + "99"},
 		"asks for sudo's password":                        {"id": "echo 1000", "sudo": asksForPassword},
 		"as root: ops is not in the sudoers file":         {"id": "echo 1000", "sudo": "echo ops is not in the sudoers file >&2; exit 1"},
@@ -171,6 +181,7 @@ func TestAHostThatCannotServeIsExplained(t *testing.T) {
 func TestSudosPasswordIsAskedUntilItIsRightAndThenKept(t *testing.T) {
 	d, dir := host(t, map[string]string{"id": "echo 1000", "sudo": asksForPassword})
 	answers := []string{"wrong", "right"}
+	d.Askpass = dir + "/regent"
 	d.AskSecret = func(context.Context, string) (answer string, err error) {
 		if len(answers) == 0 {
 			return "", errors.New("asked once too often")

@@ -11,10 +11,18 @@ import (
 // Handler does the work of one request. ctx ends with the connection.
 type Handler func(ctx context.Context, request []byte, out, errs io.Writer) (reply any, err error)
 
-// Serve handles requests, one at a time, until the connection ends or is silent. readLine must return when its context ends.
-func Serve(ctx context.Context, readLine func(context.Context) (string, error), out io.Writer, handle Handler) error {
+// Greet tells the other end that the login has succeeded.
+func Greet(out io.Writer) error {
 	if _, err := fmt.Fprintf(out, "\n%s%d\n", greeting, protocol); err != nil {
 		return fmt.Errorf("greet: %w", err)
+	}
+	return nil
+}
+
+// Serve handles requests, one at a time, until the connection ends or is silent. readLine must return when its context ends.
+func Serve(ctx context.Context, readLine func(context.Context) (string, error), out io.Writer, handle Handler) error {
+	if err := Greet(out); err != nil {
+		return err
 	}
 	var working sync.WaitGroup
 	defer working.Wait()
