@@ -4,16 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pgregent/regent/internal/ctl/onmember"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/remote"
 )
 
 // Execute runs root with the arguments, prints errors on stderr, and returns the exit code.
 func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []string) int {
+	remote.EndAtQuestion(a.Env.Environ, args)
+	if zone := onmember.Zone(a); zone != nil {
+		time.Local = zone
+	}
 	prepareCommand(a, root)
+	onmember.Wrap(a, root, args)
 	root.SetArgs(args)
 	root.SetIn(a.Env.In)
 	root.SetOut(a.Env.Out)

@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/cutover"
 	"github.com/pgregent/regent/internal/ctl/dbimport"
 	"github.com/pgregent/regent/internal/ctl/inspect"
+	"github.com/pgregent/regent/internal/ctl/onmember"
 	"github.com/pgregent/regent/internal/ctl/patronictl"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup"
@@ -34,6 +35,7 @@ func Root(a *session.App) *cobra.Command {
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
 	root.AddCommand(backup.Command(a), dbimport.Command(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
 	root.AddCommand(setup.Commands(a)...)
+	onmember.AddTo(a, root)
 	addPatronictlOptions(a, root)
 	return root
 }

@@ -99,6 +99,11 @@ func (a *App) defaultFiles() []string {
 	return slices.DeleteFunc(files, func(f string) bool { return f == "" })
 }
 
+// TargetIsNamed reports whether an option or a variable names a file or a store.
+func (a *App) TargetIsNamed() bool {
+	return a.Target.File+a.Variable(fileVariable)+a.Target.dcs+a.Variable(dcsVariable) != ""
+}
+
 // NamesOwnStore reports whether the command is for the store and the cluster of the configuration file.
 func (a *App) NamesOwnStore(c *config.Config, cluster string) bool {
 	return a.Target.dcs == "" && a.Variable(dcsVariable) == "" && a.Target.Group == "" && (cluster == "" || cluster == c.Scope)
