@@ -50,7 +50,7 @@ func TestAPoolsHostGetsOnlyItsOwnPasswords(t *testing.T) {
 		t.Errorf("the member doesn't accept the sidecar:\n%s", file("pgbouncer.yml"))
 	}
 	expectIn(t, a.files()["clients.tar"], "!"+member.REST.Auth.Password.Reveal(), "!"+a.bundleOf("pg1").Secrets.Superuser)
-	expectIn(t, a.files()["monitoring.tar"]+a.files()["pg1.tar"], "!pool_users")
+	expectIn(t, a.files()["monitoring.tar"], "!pool_users")
 
 	a.edit("secrets.yml", "application: ", "application: new")
 	a.init("shop")

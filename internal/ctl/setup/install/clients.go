@@ -1,16 +1,24 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
 // formerRouter is the port that an earlier run has chosen, or 0.
@@ -43,7 +51,7 @@ func (j *join) checkClient(ctx context.Context) error {
 	if err := j.checkPool(ctx); err != nil {
 		return err
 	}
-	if err := j.plan(); err != nil || j.facts.Router == render.NoRouter {
+	if err := cmp.Or(j.plan(), j.checkForgotten()); err != nil || j.facts.Router == render.NoRouter {
 		return err
 	}
 	if unitProperty(ctx, j.unit(), "LoadState") != "loaded" {
@@ -98,6 +106,9 @@ func (j *join) startClient(ctx context.Context) error {
 	j.app.Printf("The application's connection string is in %[1]s/uri. It has the password, so only root can read it.\n"+
 		"Java applications take %[1]s/jdbc-url. For psql, run `PGSERVICEFILE=%[1]s/pg_service psql service=%[2]s`.\n"+
 		"Prometheus's configuration is %[1]s/prometheus.yml.\n", dir, j.Cluster.Name)
+	if exists(render.DatabasesDir(j.Cluster.Name)) {
+		j.app.Printf("The other users have the same files in %s/DATABASE/USER.\n", render.DatabasesDir(j.Cluster.Name))
+	}
 	return nil
 }
 
@@ -112,7 +123,7 @@ func (j *join) reportRouter(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	at := j.facts.Router.Addresses()
-	for !hasPrimary.Match(fetch(ctx, "http://"+at[2]+"/metrics")) {
+	for !hasPrimary.Match(fetch(ctx, &http.Transport{DisableKeepAlives: true}, "http://"+at[2]+"/metrics")) {
 		if !routines.Pause(ctx, 100*time.Millisecond) {
 			j.app.Errorf("Warning: the router has found no primary yet. This host must reach the members' ports %d and %d. "+
 				"See `journalctl -u %s`.\n", j.Cluster.Ports.REST, j.Cluster.Ports.Postgres, j.unit())
@@ -123,16 +134,42 @@ func (j *join) reportRouter(ctx context.Context) {
 }
 
 // fetch returns as much of a page as it gets.
-func fetch(ctx context.Context, url string) []byte {
+func fetch(ctx context.Context, via *http.Transport, url string) []byte {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return nil
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
+	resp, err := via.RoundTrip(req)
 	if err != nil {
 		return nil
 	}
 	defer resp.Body.Close()
 	page, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	return page
+}
+
+// formerLogins are the files that earlier runs have written for users who have left the plan.
+func (j *join) formerLogins() (paths []string) {
+	for _, path := range slices.Sorted(maps.Keys(j.record.Files)) {
+		ours := j.IsMember() && path == render.LoginsFile ||
+			j.For == spec.Clients && strings.HasPrefix(filepath.Clean(path), render.DatabasesDir(j.Cluster.Name)+"/")
+		if ours && !slices.ContainsFunc(j.steps, func(s step) bool { return s.Path == path }) && exists(j.host.path(path)) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// removeFormerLogins removes them even if they were edited, because they no longer work.
+func (j *join) removeFormerLogins() error {
+	for _, path := range j.formerLogins() {
+		_ = nolink.Remove(j.host.path(path + newSuffix)) // there usually is none
+		if err := nolink.Remove(j.host.path(path)); err != nil {
+			return err
+		}
+		for dir := filepath.Dir(path); strings.HasPrefix(dir, render.DatabasesDir(j.Cluster.Name)); dir = filepath.Dir(dir) {
+			_ = syscall.Rmdir(j.host.path(dir)) // it fails unless the directory is empty
+		}
+	}
+	return nil
 }

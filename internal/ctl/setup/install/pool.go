@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -59,6 +60,29 @@ func (j *join) checkPool(ctx context.Context) error {
 			"jdbc-url does so for Java.\n", version, prepares)
 	}
 	return errors.Join(j.checkPoolPort(ctx, running), j.certifyPool())
+}
+
+var listedUser = regexp.MustCompile(`(?m)^"((?:[^"]|"")*)"`)
+
+// checkForgotten keeps a recovered directory from locking users out. The members of earlier releases did not have pool_users.
+func (j *join) checkForgotten() error {
+	path := render.ClientFile(j.Cluster.Name, "userlist.txt")
+	if !j.Recovered || !render.HasPool(j.Bundle) || j.before == nil || j.verdictOn(path) != due {
+		return nil
+	}
+	text, _ := nolink.Read(j.host.path(path)) // a missing file has no users
+	known := slices.Concat(j.before.Cluster.FurtherUsers(), j.Cluster.FurtherUsers(), []string{j.Cluster.Creation.User})
+	var lost []string
+	for _, line := range listedUser.FindAllSubmatch(text, -1) {
+		if name := strings.ReplaceAll(string(line[1]), `""`, `"`); !slices.Contains(known, name) && j.Secrets.PoolUsers[name] == "" {
+			lost = append(lost, name)
+		}
+	}
+	if len(lost) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the recovered plan lacks the pool's users %s, who would be locked out. Copy their passwords from %s on this host to "+
+		"pool_users in secrets.yml. If they are no longer needed, delete that file instead", strings.Join(lost, ", "), path)
 }
 
 var versionLine = regexp.MustCompile(`(?i)^pgbouncer (?:version )?((\d+)\.(\d+)\S*)`)

@@ -47,6 +47,7 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 	defer f.dir.close()
 	if !dir.exists {
 		c.Creation.Database, c.Creation.User, c.Creation.Locale = f.cluster.Creation.Database, f.cluster.Creation.User, f.cluster.Creation.Locale
+		c.Catalog = f.cluster.Catalog
 	}
 	s3CA, err := f.dir.read(certificatesDir + bundle.S3CA)
 	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())

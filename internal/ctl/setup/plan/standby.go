@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -82,7 +83,7 @@ func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 
 // link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.
 func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.Secrets, error) {
-	if err := f.checkSameTrust(dir, *c, *own); err != nil {
+	if err := cmp.Or(f.checkSameTrust(dir, *c, *own), f.shareCatalog(dir, c)); err != nil {
 		return *own, err
 	}
 	place, _ := filepath.Rel(resolve(dir.path, "."), resolve(f.dir.path, ".")) // both are absolute
@@ -91,9 +92,10 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 		c.StandbyOf.Addresses = append(c.StandbyOf.Addresses, h.Address)
 	}
 	own.Application, own.Superuser, own.Replication, own.REST, own.Raft = "", "", "", "", ""
+	own.Sidecar, own.Users = "", nil
 	s, theirs := *own, f.secrets
 	s.Application, s.Superuser, s.Replication = theirs.Application, theirs.Superuser, theirs.Replication
-	s.REST, s.Raft = theirs.REST, theirs.Raft
+	s.REST, s.Raft, s.Sidecar, s.Users = theirs.REST, theirs.Raft, theirs.Sidecar, theirs.Users
 	if s.PoolUsers == nil {
 		s.PoolUsers = theirs.PoolUsers
 	}
@@ -109,6 +111,20 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 	return s, cmp.Or(f.checkDistinct(*c), f.checkSharedBackups(*c), f.checkRepositoryOptions(dir, *c))
 }
 
+// shareCatalog copies the databases and users, which replication brings anyway. It refuses to overwrite an edit of them.
+func (f *first) shareCatalog(dir *directory, c *spec.Cluster) error {
+	text := func(c spec.Cluster) string { return string(spec.Encode("", c.WithoutSettings())) }
+	if dir.exists && text(*c) != text(f.cluster) && text(*c) != text(lastPlanned(dir, *c)) {
+		return fmt.Errorf("a standby cluster gets its databases and users from %s: undo the edit in %s, and make it there",
+			f.dir.file(clusterFile), dir.file(clusterFile))
+	}
+	c.Catalog = f.cluster.Catalog
+	if !slices.Equal(c.FurtherUsers(), slices.Sorted(maps.Keys(f.secrets.Users))) {
+		return fmt.Errorf("the users in %s have changed: first run `regent apply %s`", f.dir.file(clusterFile), f.cluster.Name)
+	}
+	return c.Check()
+}
+
 func (f *first) sharesRepository(c spec.Cluster) bool {
 	return c.Backups.To != "" && strings.TrimRight(c.Backups.To, "/") == strings.TrimRight(f.cluster.Backups.To, "/")
 }
@@ -118,7 +134,7 @@ func (f *first) checkSameTrust(dir *directory, c spec.Cluster, own spec.Secrets)
 	switch {
 	case !dir.exists:
 		return nil
-	case c.StandbyOf != nil && own.Application+own.Superuser+own.Replication+own.REST+own.Raft != "":
+	case c.StandbyOf != nil && (own.Application+own.Superuser+own.Replication+own.REST+own.Raft != "" || len(own.Users) > 0):
 		return fmt.Errorf("%s has a password, but a standby cluster gets those from %s: change it there",
 			dir.file(secretsFile), f.dir.file(secretsFile))
 	case c.StandbyOf != nil && c.StandbyOf.ID == f.cluster.ID:

@@ -98,13 +98,38 @@ func (l login) service(name, more string) string {
 		l.Creation.Database, l.Creation.User, l.password, strings.ReplaceAll(l.verification()+more, "&", "\n"))
 }
 
-// uris returns the files with connection strings. The members' certificates include localhost.
+// DatabasesDir has a directory DATABASE/USER with the connection strings of each further owner and reader.
+func DatabasesDir(cluster string) string { return ClientDir(cluster) + "/databases" }
+
+// uris returns the files with connection strings.
+func (v view) uris() []File {
+	first := v.Cluster.Creation
+	files := v.urisIn(ClientDir(v.Cluster.Name), v.Secrets.Application)
+	for _, d := range v.Cluster.Databases {
+		for _, user := range append([]string{v.Cluster.OwnerOf(d)}, d.Readers...) {
+			password, theirs := v.Secrets.Users[user], v
+			if user == first.User {
+				password = v.Secrets.Application
+			}
+			theirs.Cluster.Creation.Database, theirs.Cluster.Creation.User = d.Name, user
+			if theirs.Cluster.Creation != first {
+				files = append(files, theirs.urisIn(DatabasesDir(v.Cluster.Name)+"/"+fileName(d.Name)+"/"+fileName(user), password)...)
+			}
+		}
+	}
+	return files
+}
+
+// fileName keeps a name from being a path.
+func fileName(name string) string { return strings.ReplaceAll(escape(name), ".", "%2E") }
+
+// urisIn returns those of the database and the user in Creation. The members' certificates include localhost.
 //
 // The service file keeps the password off psql's command line. Its name lacks ".conf", so that join treats an edited one as
 // it does an edited uri: a merge could keep a former password.
-func (v view) uris() []File {
-	file := func(name, text string) File { return File{v.ClientFile(name), []byte(text + "\n"), RootOnly} }
-	name, password := v.Cluster.Name, v.Secrets.Application
+func (v view) urisIn(dir, password string) []File {
+	file := func(name, text string) File { return File{dir + "/" + name, []byte(text + "\n"), RootOnly} }
+	name := v.Cluster.Name
 	var files []File
 	var services []string
 	add := func(suffix string, l login, libpq, jdbc string) {
