@@ -77,9 +77,16 @@ func dynamicKeys() []key {
 			"standbys that are not synchronous stream from one member of their own site. That saves traffic between the sites."},
 		{path: declaredRecord, typ: tFree, doc: "What `regent.container.dynamic` has last set, and the values that this replaced. " +
 			"If you remove it, the next agent that starts applies its whole declaration again."},
+		{path: "regent.plan", typ: tFree, doc: "The record of the plan that `regent apply` has brought last. Do not edit it."},
 		{
 			path: "regent.move", typ: tFree,
 			doc: "The state of a DCS migration, written by `regent dcs move`. Editing the configuration does not change or remove it.",
 		},
 	})
+}
+
+// IsDynamicKey reports whether the dynamic configuration has a setting with this path.
+func IsDynamicKey(path string) bool {
+	_, known := dynamicIndex.row(path)
+	return known
 }

@@ -78,6 +78,9 @@ func AdviceForPlan(scope, advice string) string {
 			advice = pattern.ReplaceAllString(advice, fill.Replace(planPhrases[i][1]))
 		}
 	}
+	if strings.Contains(advice, "regent edit-config") && !strings.Contains(advice, "cluster.yml") {
+		advice = strings.TrimSuffix(advice, ".") + fill.Replace(". Make it so in cluster.yml too, or APPLY undoes it.")
+	}
 	return advice
 }
 

@@ -96,7 +96,9 @@ func unplanned(cluster string, a, b *member) (all []string) {
 		of := func(m *member) []byte { return annotation.ReplaceAll([]byte(m.files[path]), nil) }
 		for _, d := range document.CompareFiles(path, of(a), of(b)) {
 			shared, natural := x.Shared.Sets(d.Key) || y.Shared.Sets(d.Key), ofOneHost.MatchString(d.Key) || render.Sized(d.Key)
-			if d.Key == spec.HBA {
+			if d.Key == spec.HBA && (len(d.Old) == 0 && len(y.Own.PostgreSQL.HBA) > 0 || len(d.New) == 0 && len(x.Own.PostgreSQL.HBA) > 0) {
+				continue // the other one has its rules from the dynamic configuration
+			} else if d.Key == spec.HBA {
 				d.Old, d.New = document.Without(d.Old, ownRules), document.Without(d.New, ownRules)
 			} else if x.Own.Sets(d.Key) || y.Own.Sets(d.Key) || natural && !shared {
 				continue

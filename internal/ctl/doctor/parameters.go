@@ -113,7 +113,8 @@ func (m *member) addedLibraries() (added []string) {
 func (e *exam) durability(m *member) {
 	set := m.server.Settings
 	if set["fsync"] == "off" {
-		e.say(Critical, "fsync is off on %s: a power cut corrupts its data", m.Name).then("regent edit-config -p fsync=on")
+		e.say(Critical, "fsync is off on %s: a power cut corrupts its data", m.Name).
+			then("run ALTER SYSTEM RESET fsync there, or regent edit-config -p fsync=on")
 	}
 	if e.postgres.UsePgRewind && set["full_page_writes"] == "off" {
 		e.say(Warning, "use_pg_rewind is on, but full_page_writes is off on %s: no member can be rewound from it", m.Name).

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/apply"
@@ -21,14 +20,16 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/remote"
 )
 
-const applyHelp = "Make all hosts match the plan of `regent init`, with your edits of cluster.yml and secrets.yml.\n\n" +
-	"The command checks all hosts, shows what differs, and asks. Then it goes from host to host, the leader after the\n" +
-	"standbys, and stops at the first failure. It also changes passwords in PostgreSQL, and adds and removes members\n" +
-	"and their votes. If it is interrupted, run it again. If a host is down or has too old a Regent, nothing is changed.\n\n" +
+const applyHelp = "Make the cluster match the plan of `regent init`, with your edits of cluster.yml and secrets.yml.\n\n" +
+	"The command checks all hosts and the running cluster, shows what differs, and asks. It undoes what was changed\n" +
+	"behind the plan's back, and refuses an outdated copy of the plan. It changes the settings, databases and users,\n" +
+	"and then goes from host to host, the leader after the standbys. It adds members, and shuts out the hosts that\n" +
+	"have left the plan. It stops at the first failure; then run it again. If a host is down or has too old a Regent,\n" +
+	"nothing is changed.\n\n" +
 	"It logs in with your own ssh and its configuration, and uses sudo if the login is not root. Each host needs Regent's\n" +
 	"package. No secret is on a command line, and no bundle stays on a host.\n\n" +
 	"With --check, the exit code is 0 if all is as planned, 3 if something differs, and 1 if the command cannot tell.\n\n" +
-	"--rotate shuts out a removed host, in three rounds and without an outage. It stops before a round that would lock\n" +
+	"--rotate replaces the authority, in three rounds and without an outage. It stops before a round that would lock\n" +
 	"out a planned host. It also stops if clients seem to be outside the plan: give them the new ca.crt, and add\n" +
 	"--skip clients. REGENT_CA_PASSWORD opens the encrypted key of your own authority."
 
@@ -36,7 +37,7 @@ func applyCommand(a *session.App) *cobra.Command {
 	var o apply.Options
 	cmd := &cobra.Command{
 		Use:   "apply [OPTIONS] CLUSTER_NAME",
-		Short: "Make all hosts match the plan, over SSH",
+		Short: "Make the cluster match the plan, over SSH",
 		Long:  applyHelp,
 		Args:  session.ExactlyOneArg("CLUSTER_NAME"),
 	}
@@ -63,7 +64,7 @@ func applyCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.Restart, "restart", false, "restart PostgreSQL where a parameter needs it, with a switchover for the primary")
 	f.BoolVar(&o.Rotate, "rotate", false, "replace the authority, the members' keys, and the passwords raft and rest")
 	f.StringVar(&o.Patch, "patch", "", "run this `COMMAND` on each member and witness, and reboot it; the primary moves once")
-	f.StringSliceVar(&o.Skip, "skip", nil, "go on without the `HOSTS` of these names, which keep their former plan")
+	f.StringSliceVar(&o.Skip, "skip", nil, "go on without the `HOSTS` of these names, which keep their former files")
 	restoreFlags(f, &o.Join)
 	f.StringVar(&o.Join.DataDir, "data-dir", "", "the data `DIRECTORY` of new members (default: VERSION/CLUSTER in the home of postgres)")
 	f.StringVar(&o.Join.BinDir, "bin-dir", "", "the `DIRECTORY` of PostgreSQL's binaries on new members")
@@ -72,16 +73,10 @@ func applyCommand(a *session.App) *cobra.Command {
 }
 
 func dialer(a *session.App) apply.Dialer {
-	ssh := &remote.Dialer{Environ: a.Env.Environ}
-	if in, isFile := a.Env.In.(*os.File); isFile && term.IsTerminal(int(in.Fd())) {
-		ssh.AskSecret = func(ctx context.Context, prompt string) (string, error) {
-			answer, _, err := a.AskSecret(ctx, prompt)
-			return answer, err
-		}
-	}
-	return apply.Dialer{Prompts: ssh.AskSecret != nil, Dial: func(ctx context.Context, destination, user string) (apply.Conn, error) {
+	ssh := remote.NewDialer(a)
+	return func(ctx context.Context, destination, user string) (apply.Conn, error) {
 		return ssh.Dial(ctx, destination, user)
-	}}
+	}
 }
 
 // hostCommand is what apply starts on each host.

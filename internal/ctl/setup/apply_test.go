@@ -56,7 +56,7 @@ func TestPendingWorkOpensWhole(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.init("shop pg4=10.0.0.14")
-	if _, p, err := plan.Progress(a.dir); err != nil || len(p.Removed) != 1 || !p.LastRound || a.files()["pending.yml"] != string(sample) {
+	if _, _, p, err := plan.Progress(a.dir); err != nil || len(p.Removed) != 1 || !p.LastRound || a.files()["pending.yml"] != string(sample) {
 		t.Errorf("%v: %+v\n%s", err, p, a.files()["pending.yml"])
 	}
 }

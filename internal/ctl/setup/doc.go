@@ -6,6 +6,8 @@
 //	bundle      the bundle for one host
 //	plan        the work of init: the cluster's directory, the bundles, and rotations
 //	render      the files of one host
+//	applied     the cluster's record of the plan that it has
+//	catalog     its databases, users and extensions
 //	document    such a file as settings, to compare and merge
 //	nolink      files in directories that another user may control
 //	install     the work of join: checks, files, units, progress

@@ -23,7 +23,7 @@ const initHelp = "Plan a cluster, and write one bundle for each of its hosts int
 	"authority, verified TLS, synchronous replication in quorum mode, and a database and user for the application.\n\n" +
 	"Keep the directory. Run the command again to add a host, change an option, or renew the certificates. It keeps\n" +
 	"all passwords, and all options that you do not give. A list that you give replaces the former one.\n" +
-	"Parameters, pg_hba rules, tags and the backups' options go into its cluster.yml. The command prints what changes.\n\n" +
+	"Databases, users and all settings go into its cluster.yml. The command prints what changes.\n\n" +
 	"--rotate is for those who carry the bundles by hand: it makes one of the three rounds of `regent apply --rotate`.\n" +
 	"After each, run `regent join` on all hosts, also on those of applications.\n" +
 	"If the directory is lost, run the command with --from-member on a member, and then rotate.\n\n" +
@@ -66,6 +66,7 @@ func initCommand(a *session.App) *cobra.Command {
 				return err
 			}
 			report(a, o.Dir, result)
+			protect(cmd.Context(), a, o.Dir)
 			return nil
 		},
 	}
@@ -74,10 +75,16 @@ func initCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
+func protect(ctx context.Context, a *session.App, dir string) {
+	for _, text := range plan.Protect(ctx, dir) {
+		a.Errorf("\nWarning: %s\n", text)
+	}
+}
+
 func recoverDirectory(ctx context.Context, a *session.App, r plan.Request) error {
-	b, err := install.Recall(ctx, a, r.Name)
+	b, version, err := install.Recall(ctx, a, r.Name)
 	if err == nil {
-		err = plan.Recover(r.Dir, b)
+		err = plan.Recover(r.Dir, b, version)
 	}
 	if err == nil {
 		a.Printf("%s/ has the plan and the passwords of the cluster %s, with the hosts %s.\nMove it to your own computer. %s",

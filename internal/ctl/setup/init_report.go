@@ -111,7 +111,7 @@ func nextSteps(r plan.Result) (text string) {
 // afterRecovery keeps a standby cluster from getting an authority of its own, with which it could not follow the first.
 func afterRecovery(c spec.Cluster) string {
 	rotate := "replace the authority there:\n\n  regent apply " + c.Name + " --rotate\n\n" +
-		"Before that, add your ssh_user, app_hosts and monitoring_hosts to cluster.yml, which no member knows.\n"
+		"Before that, check ssh_user, app_hosts and monitoring_hosts in cluster.yml.\n"
 	if c.StandbyOf == nil {
 		return "It lacks the authority's key, so " + rotate
 	}
@@ -128,7 +128,7 @@ func summary(r plan.Result) [][2]string {
 	}[c.Store()]
 	replication := "synchronous: a commit waits for one standby"
 	switch {
-	case c.Creation.Async:
+	case slices.Contains([]string{"", "off"}, render.Dynamic(c, nil, nil).Text("synchronous_mode")):
 		replication = "asynchronous: a failover can lose the last commits"
 	case c.AcrossSites():
 		replication += " in another site"
@@ -237,8 +237,8 @@ func warnings(r plan.Result, dir string) (all []string) {
 			strings.Join(gone, ", "), strings.Join(slices.Concat(gone, c.Clients), ","))
 		for _, h := range was.Hosts {
 			_, stays := c.Host(h.Name)
-			warn(!stays, "%s is no longer planned. It can still log in and control the cluster. "+
-				"To shut it out, run `regent apply %s --rotate`.", h.Name, c.Name)
+			warn(!stays, "%s is no longer planned. It can log in and control the cluster until `regent apply %s` has shut it out. "+
+				"If you carry bundles by hand, replace the authority.", h.Name, c.Name)
 		}
 	}
 	return append(all, r.Cautions()...)

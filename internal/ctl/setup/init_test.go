@@ -62,7 +62,7 @@ func (a *admin) files() map[string]string {
 	a.Helper()
 	all := map[string]string{}
 	err := filepath.WalkDir(filepath.Dir(a.dir), func(path string, d fs.DirEntry, err error) error {
-		text, _ := os.ReadFile(path) // a directory has none
+		text, _ := os.ReadFile(path)             // a directory has none
 		if filepath.Base(path) != ".gitignore" { // the plan of an earlier release gets one
 			all[strings.TrimPrefix(path, a.dir+"/")] = string(text)
 		}

@@ -140,13 +140,13 @@ func TestARecoveredDirectoryRotates(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three + "--clients 10.0.0.0/24")
 	own, other := a.bundleOf("pg1"), a.joined("pg2", hostState{})
-	if err := plan.Recover(a.dir, own); err == nil {
+	if err := plan.Recover(a.dir, own, 0); err == nil {
 		t.Fatal("a directory was overwritten")
 	}
 	if err := os.RemoveAll(a.dir); err != nil {
 		t.Fatal(err)
 	}
-	if err := plan.Recover(a.dir, own); err != nil {
+	if err := plan.Recover(a.dir, own, 0); err != nil {
 		t.Fatal(err)
 	}
 	if said, code := a.try("shop"); code != 1 || !strings.Contains(said, "--rotate 1") {
@@ -221,7 +221,7 @@ func TestARecoveredStandbyClusterIsLinkedAgain(t *testing.T) {
 		dr.init("dr pg4=10.0.0.14 --standby-of " + a.dir)
 		lose := func(lost *admin, member string) {
 			own := lost.bundleOf(member)
-			if err := errors.Join(os.RemoveAll(lost.dir), plan.Recover(lost.dir, own)); err != nil {
+			if err := errors.Join(os.RemoveAll(lost.dir), plan.Recover(lost.dir, own, 0)); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,7 +1,8 @@
 // Package apply does the work of `regent apply`: it makes all hosts match the plan.
 //
-// A run connects to all hosts (hosts.go), finds what differs (survey.go), shows that and asks (summary.go), and then goes
-// from host to host (steps.go). A rotation does that three times (rotate.go), and a patch day follows it (patch.go).
+// A run connects to all hosts (hosts.go), finds what differs (survey.go), shows that and asks (summary.go). It then
+// changes what all members share (settings.go), and goes from host to host (steps.go). A rotation does that three times (rotate.go),
+// and so does the end of a host's access (shutout.go). A patch day comes last (patch.go).
 //
 // Every step is chosen from what the hosts are now, so a run that was interrupted is simply repeated. The few things that
 // no host can tell are in plan.Pending.
@@ -9,12 +10,16 @@ package apply
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
+	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
@@ -43,13 +48,8 @@ type Conn interface {
 	Close()
 }
 
-// Dialer connects to hosts.
-type Dialer struct {
-	// Dial's error continues a sentence that begins with the host's name.
-	Dial func(ctx context.Context, destination, user string) (Conn, error)
-	// Prompts is set if a login may ask the user, so that only one can be under way.
-	Prompts bool
-}
+// Dialer connects to a host, beside any number of others. Its error continues a sentence that begins with the host's name.
+type Dialer func(ctx context.Context, destination, user string) (Conn, error)
 
 // run is one call of the command.
 type run struct {
@@ -60,14 +60,31 @@ type run struct {
 	clusters []*cluster
 	// rounds are those of a rotation that come after the first draft.
 	rounds []int
+	// rotated is set once the passwords that a former host knows have been replaced.
+	rotated bool
 }
 
 // cluster is one plan, and what was found of it.
 type cluster struct {
-	dir string
+	name, dir string
 	*plan.Draft
-	// hosts are all that the plan has, and leaving those that it has had.
-	hosts, leaving []*host
+	// The next draft gets these: the round of a rotation, the settings to take over, what is pending, and the shutting out.
+	round    int
+	adopts   func(*spec.Cluster)
+	pending  *plan.Pending
+	shutsOut bool
+	// hosts are all that the plan has, and staying their addresses. leaving and formerClients are those that it has had.
+	hosts, leaving, formerClients []*host
+	staying                       []string
+	// asked is the member that has told the state.
+	asked   *host
+	record  applied.Record
+	catalog catalog.Findings
+	// adopted are the settings that cluster.yml takes over. shared is set once the cluster has the draft's.
+	adopted []string
+	shared  bool
+	// exposedIn is the command that replaces the passwords, if that is another cluster's.
+	exposedIn string
 	// state is zero if unknown is set, or if the cluster has yet to be created.
 	state   onhost.State
 	unknown error
@@ -81,12 +98,14 @@ type cluster struct {
 func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 	r := &run{Options: o, app: a, dialer: d}
 	defer r.disconnect()
-	if err := r.plan(); err != nil {
+	if err := r.prepare(ctx); err != nil {
 		return err
 	}
-	if err := r.connect(ctx); err != nil {
-		return fmt.Errorf("%w\nNothing was changed", err)
-	}
+	defer func() {
+		for _, c := range r.clusters {
+			r.warn(plan.Protect(ctx, c.dir)...)
+		}
+	}()
 	faults := r.survey(ctx, r.clusters)
 	if ctx.Err() != nil {
 		return ctx.Err()
@@ -101,6 +120,11 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 	case r.Check:
 		return r.conclude()
 	case !hasWork:
+		for _, c := range r.clusters { // the record may lack what changes no host
+			if err := r.converge(ctx, c); err != nil {
+				return err
+			}
+		}
 		if err := r.settle(); err != nil {
 			return err
 		}
@@ -115,44 +139,56 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 	return r.conclude()
 }
 
-// plan makes the drafts. Nothing is written yet.
-func (r *run) plan() error {
+// prepare makes the drafts, and connects. Nothing is written yet.
+func (r *run) prepare(ctx context.Context) error {
 	round, err := r.firstRound()
 	if err != nil {
 		return err
 	}
-	first, err := r.newCluster(r.Name, r.Dir, round)
-	if err != nil {
+	r.Who += "\n" + rand.Text()
+	if err := r.add(ctx, &cluster{name: r.Name, dir: r.Dir, round: round}); err != nil {
 		return err
 	}
-	r.clusters = []*cluster{first}
-	for _, other := range first.StandbyClusters {
-		if !r.Rotate {
+	for _, other := range r.clusters[0].StandbyClusters {
+		if !r.Rotate && !r.clusters[0].replacesPasswords() {
 			break
 		}
-		c, err := r.newCluster(other[0], other[1], 0)
-		if err != nil {
-			return fmt.Errorf("plan the standby cluster %s: %w", other[0], err)
+		if err := r.add(ctx, &cluster{name: other[0], dir: other[1]}); err != nil {
+			return fmt.Errorf("the standby cluster %s: %w", other[0], err)
 		}
-		r.clusters = append(r.clusters, c)
 	}
 	return r.checkSkip()
 }
 
-func (r *run) newCluster(name, dir string, round int) (*cluster, error) {
-	d, err := r.draft(name, dir, round)
-	if err != nil {
-		return nil, err
+func (r *run) add(ctx context.Context, c *cluster) (err error) {
+	if c.Draft, err = r.draft(c); err != nil {
+		return err
 	}
-	c := &cluster{dir: dir, Draft: d}
 	c.listHosts(r.Skip)
-	return c, nil
+	r.clusters = append(r.clusters, c)
+	if err = r.connect(ctx, c); err == nil {
+		err = c.observe(ctx)
+	}
+	if err == nil {
+		err = r.findLeavers(ctx, c)
+	}
+	if err != nil {
+		return fmt.Errorf("%w\nNothing was changed", err)
+	}
+	return nil
 }
 
-func (r *run) draft(name, dir string, round int) (*plan.Draft, error) {
-	request := plan.Reread(name, dir)
-	request.Rotate, request.Now, request.CAPassword = round, r.app.Env.Now(), r.app.Variable("REGENT_CA_PASSWORD")
+func (r *run) draft(c *cluster) (*plan.Draft, error) {
+	request := plan.Reread(c.name, c.dir)
+	request.Rotate, request.Now, request.CAPassword = c.round, r.app.Env.Now(), r.app.Variable("REGENT_CA_PASSWORD")
+	c.amend(&request)
 	return plan.Prepare(request)
+}
+
+// commit writes the draft, so that the next one needs no amendment.
+func (c *cluster) commit() error {
+	c.round, c.adopts, c.pending = 0, nil, nil
+	return c.Commit()
 }
 
 func (r *run) ask(ctx context.Context) error {
@@ -172,13 +208,20 @@ func (r *run) ask(ctx context.Context) error {
 }
 
 func (r *run) carryOut(ctx context.Context) error {
+	existed := r.clusters[0].exists()
 	if err := r.applyRound(ctx); err != nil {
+		return err
+	}
+	if err := r.shareLate(ctx, existed); err != nil {
 		return err
 	}
 	for _, round := range r.rounds {
 		if err := r.nextRound(ctx, round); err != nil {
 			return err
 		}
+	}
+	if err := r.shutOut(ctx); err != nil {
+		return err
 	}
 	if err := r.settle(); err != nil {
 		return err
@@ -194,11 +237,11 @@ func (r *run) carryOut(ctx context.Context) error {
 		}
 	}
 	for _, c := range r.clusters {
-		c.look(ctx)
-		c.findDrift(ctx)
-		r.warn(append(c.pendingRestart(), c.drift...)...)
+		if err := r.verify(ctx, c); err != nil {
+			return err
+		}
 	}
-	if !r.Rotate {
+	if len(r.clusters) == 1 {
 		for _, other := range r.clusters[0].StandbyClusters {
 			r.app.Printf("The standby cluster %s depends on this plan. Also run `regent apply %[1]s --dir %s`.\n", other[0], other[1])
 		}
@@ -206,15 +249,62 @@ func (r *run) carryOut(ctx context.Context) error {
 	return nil
 }
 
+// shareLate is for a cluster whose DCS works only now, because this run has created or repaired it.
+func (r *run) shareLate(ctx context.Context, existed bool) error {
+	c := r.clusters[0]
+	if c.shared {
+		return nil
+	}
+	if err := r.planAgain(c, 0); err != nil {
+		return err
+	}
+	if err := r.surveyAgain(ctx, r.clusters[:1]); err != nil || c.state.Dynamic == nil {
+		return err
+	}
+	if r.showCluster(c) && existed {
+		if err := r.ask(ctx); err != nil {
+			return err
+		}
+	}
+	return r.converge(ctx, c)
+}
+
+// verify asks the cluster once more, after it has made the extensions that have waited for a restart.
+func (r *run) verify(ctx context.Context, c *cluster) error {
+	waited := len(c.catalog.Waiting) > 0
+	if err := c.observe(ctx); err != nil {
+		return err
+	}
+	if err := c.compareCatalog(ctx); err != nil {
+		return err
+	}
+	if waited && len(c.catalog.Steps) > 0 {
+		if err := r.convergeCatalog(ctx, c); err != nil {
+			return err
+		}
+		if err := c.compareCatalog(ctx); err != nil {
+			return err
+		}
+	}
+	_ = c.choosePasswords(ctx) // the roles and the state tell
+	r.findDrift(c)
+	lines, _, behind := c.settingChanges()
+	for _, text := range slices.Concat(lines, behind, c.catalog.Steps, c.passwordSteps()) {
+		c.drift = append(c.drift, "this is still to be done: "+strings.TrimSpace(text))
+	}
+	r.warn(append(c.pendingRestart(), c.drift...)...)
+	return nil
+}
+
 // settle writes the plan if it wasn't, and forgets what was pending and has been done.
 func (r *run) settle() error {
 	for _, c := range r.clusters {
-		if err := c.Commit(); err != nil {
+		if err := c.commit(); err != nil {
 			return err
 		}
 		err := plan.UpdatePending(c.dir, func(p *plan.Pending) {
 			p.ApplicationPassword = p.ApplicationPassword && c.unknown != nil
-			p.TakeoverAfter = p.TakeoverAfter && !c.exists()
+			p.Recovered = p.Recovered && len(r.skipped()) > 0
 			p.LastRound = p.LastRound && (c.Round != plan.RoundDrop || len(r.skipped()) > 0 || !r.Rotate && len(c.StandbyClusters) > 0)
 		})
 		if err == nil && c.Cluster.CloneOf != nil && c.exists() { // the bundles then lose the original's keys
@@ -264,6 +354,7 @@ func (r *run) conclude() error {
 		r.app.Printf("The cluster %s is as planned%s.\n", r.Name, except)
 	}
 	switch {
+	case first.OnlyPasswords:
 	case first.Round == plan.RoundTrust || first.Round == plan.RoundSwitch:
 		r.app.Printf("Its authority is being replaced, and this is round %d of 3. To go on, add --rotate.\n", first.Round)
 	case r.Rotate:

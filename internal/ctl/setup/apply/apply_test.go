@@ -1,7 +1,6 @@
 package apply_test
 
 import (
-	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -23,11 +22,18 @@ var (
 
 const joinAll = "join clients, join pg2, join pg3, join pg1"
 
+// newPasswords is what follows the removal of a member, with these joins in each round.
+func newPasswords(joins string) string {
+	return ", set-passwords postgres replicator, " + joins + ", " + joins + ", " + joins
+}
+
 func (w *world) addNetwork() {
 	w.init(func(r *plan.Request) {
 		r.Options = func(c *spec.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }
 	})
 }
+
+func (w *world) renew() { w.init(func(r *plan.Request) { r.Renew = true }) }
 
 func (w *world) moveBackups() { w.edit("cluster.yml", "/srv/backup", "/srv/new") }
 
@@ -48,23 +54,24 @@ var changes = []struct {
 	want    string
 }{
 	{"the first installation", nil, plain, "join pg1, join pg2, join pg3, join pg1, join pg2, join clients"},
-	{"a network", (*world).addNetwork, plain, joinAll},
+	{"a network", (*world).addNetwork, plain, ""},
 	{"passwords", func(w *world) { w.edit("secrets.yml", `(?m)^(application|replication): `, "${0}new") }, plain,
 		"set-passwords replicator shop, " + joinAll},
 	{"a parameter with a restart", func(w *world) { w.edit("cluster.yml", `\z`, "postgresql: {parameters: {shared_buffers: 1GB}}\n") },
-		apply.Options{Restart: true}, "join pg2, join pg3, join pg1, restart"},
+		apply.Options{Restart: true}, "restart"},
 	{"a new host for the leader", func(w *world) { w.swap([]spec.Host{pg(4)}, "pg1") }, plain,
-		"join clients, join pg2, join pg3, join pg4, step-down pg1, take-vote pg1, retire pg1, remove pg1"},
+		"join clients, join pg2, join pg3, join pg4, step-down pg1, take-vote pg1, retire pg1, remove pg1" +
+			newPasswords("join pg3, join pg4, join pg2")},
 	{"a new host for a dead one", (*world).replaceADeadHost, plain,
-		"join clients, join pg2, join pg1, join pg4, take-vote pg3, remove pg3"},
+		"join clients, join pg2, join pg1, join pg4, take-vote pg3, remove pg3" + newPasswords("join pg2, join pg4, join pg1")},
 	{"a blank host in a dead one's place", func(w *world) { delete(w.machines, pg(3).Address) }, plain, "take-vote pg3, remove pg3, join pg3"},
 	{"a member at another address", func(w *world) { w.swap([]spec.Host{{Name: "pg3", Address: pg(4).Address}}) }, plain,
-		"join clients, join pg2, join pg1, take-vote pg3, retire pg3, remove pg3, join pg3"},
+		"join clients, join pg2, join pg1, take-vote pg3, retire pg3, remove pg3, join pg3" + newPasswords("join pg2, join pg3, join pg1")},
 	{"a move of the backups", (*world).moveBackups, plain, joinAll + ", back-up-moved, end-move pg1, end-move pg2, end-move pg3"},
 	{"a rotation", func(*world) {}, rotate, joinAll + ", join pg2, join pg3, join pg1, " + joinAll},
 	{"a rotation with a new host", (*world).replaceADeadHost, rotate,
 		"join clients, join pg2, join pg1, join pg2, join pg1, join pg4, take-vote pg3, remove pg3, " +
-			"join clients, join pg2, join pg4, join pg1"},
+			"join clients, join pg2, join pg4, join pg1" + newPasswords("join pg2, join pg4, join pg1")},
 	{"patch day", func(*world) {}, patchDay, "patch pg2, reboot pg2, patch pg3, reboot pg3, step-down pg1, patch pg1, reboot pg1"},
 }
 
@@ -164,7 +171,7 @@ func TestNothingChangesWithoutAYes(t *testing.T) {
 func TestAHostThatIsDownStopsTheRunUnlessItIsSkipped(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
-		w.addNetwork()
+		w.renew()
 		w.machines[pg(3).Address].down = true
 		for _, o := range []apply.Options{plain, check, rotate} {
 			w.expect(o, 1, "pg3 cannot be reached", "--skip pg3", "Nothing was changed")
@@ -181,56 +188,19 @@ func TestAHostThatIsDownStopsTheRunUnlessItIsSkipped(t *testing.T) {
 	})
 }
 
-func TestAMemberThatJoinsLateKeepsTheClustersTakeoverAfter(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.created()
-		w.edit("cluster.yml", `\z`, "takeover_after: 7\n")
-		w.expect(apply.Options{Skip: []string{"pg3"}}, 0)
-		w.never(w.takeoverAfter != "7", "the cluster lacks the plan's value")
-		w.takeoverAfter, w.log = "9", nil
-		w.expect(plain, 0, "regent.takeover_after is 9")
-		w.expectLog("join pg3")
-		w.edit("cluster.yml", `takeover_after: 7`, "takeover_after: 8")
-		w.expect(plain, 0, "The cluster shop is as planned.")
-	})
-}
-
-func TestTheAdviceForALoweredLimitBeginsWithThePrimary(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.created()
-		w.machines[pg(1).Address].pendingRestart = true
-		w.expect(plain, 0, "changed parameter. --restart does that.")
-		w.lowered = "max_connections"
-		w.expect(plain, 0, "changed parameter. A lower max_connections", "Log in to pg1, and run `regent restart shop pg1`")
-	})
-}
-
 func TestARotationStopsBeforeItLocksAnybodyOut(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
 		for _, name := range []string{"pg3", appHost} {
 			w.expect(apply.Options{Rotate: true, Skip: []string{name}}, 1, "round 2 of replacing the authority would lock out "+name)
 		}
-		for hosts, sign := range map[string]string{"[]": "clients are connected from " + appHost, "[10.0.0.21]": "from " + appHost} {
-			w.edit("cluster.yml", `app_hosts: .*`, "app_hosts: "+hosts)
-			w.expect(rotate, 1, sign, "--skip clients")
-		}
+		w.stranger = "10.0.0.21"
+		w.expect(rotate, 1, "clients are connected from 10.0.0.21", "--skip clients")
+		w.stranger = appHost
 		w.expect(plain, 0, "round 1 of 3")
 		w.init(func(r *plan.Request) { r.Rotate = plan.RoundSwitch })
 		w.expect(apply.Options{Skip: []string{"pg3"}}, 1, "would lock out pg3")
 		w.expect(rotate, 0, "Round 3 of 3")
-	})
-}
-
-func TestAnApplicationsPasswordThatWasChangedBySQLStays(t *testing.T) {
-	inWorld(t, func(w *world) {
-		w.created()
-		planned := maps.Clone(w.passwords)
-		w.passwords["shop"], w.passwords["replicator"] = "by hand", "by hand"
-		w.expect(plain, 0, "the role shop has another password than secrets.yml")
-		w.expectLog("set-passwords replicator")
-		w.never(w.passwords["replicator"] != planned["replicator"], "the agents stay locked out")
-		w.expect(check, apply.CodeDiffers)
 	})
 }
 
@@ -249,10 +219,9 @@ func TestOnlyAHostThatHasLeftThePlanIsRemoved(t *testing.T) {
 		w.swap([]spec.Host{pg(4)}, "pg3")
 		w.log = nil
 		w.expect(rotate, 1, "round 2 would cut pg3 off before pg4 can join")
-		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "pg3 has left the plan, but still runs")
-		w.expectLog("join clients, join pg2, join pg1, join pg4, take-vote pg3")
-		w.expect(plain, 0, "The cluster shop is as planned.")
-		w.never(len(w.members()) != 3, "pg3 still runs")
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "pg3 still runs")
+		w.expectLog("join clients, join pg2, join pg1, join pg4, take-vote pg3" + newPasswords("join pg2, join pg4, join pg1"))
+		w.expectShutOut(pg(3).Address)
 	})
 }
 
@@ -278,7 +247,7 @@ func TestAPatchDayIsResumedOnlyWithTheSameCommandAndDay(t *testing.T) {
 func TestAPatchCommandThatRebootsIsExplained(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
-		w.cutAt = 1
+		w.cutAt = 4 // after each member has settled
 		w.expect(apply.Options{Patch: "apt-get -y upgrade && reboot"}, 1, "If your command reboots the host")
 	})
 }
@@ -286,7 +255,7 @@ func TestAPatchCommandThatRebootsIsExplained(t *testing.T) {
 func TestMaintenanceModeIsNamedWhereItStopsARun(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
-		w.addNetwork()
+		w.renew()
 		w.paused, w.machines[pg(2).Address].stopped = true, true
 		w.expect(patchDay, 1, "run `regent resume`\nNothing was changed")
 		w.expectLog("")
@@ -349,7 +318,7 @@ func TestACloneThatExistsSaysThatItIsNotRefreshed(t *testing.T) {
 		}
 		for _, exists := range []bool{false, true} {
 			w.init(func(r *plan.Request) { r.CloneOf = original.Dir })
-			if said, code := w.try(plain, nil); code != 0 || strings.Contains(said, "--clone-of copies nothing") != exists {
+			if said, code := w.try(plain, nil); code != 0 || strings.Contains(said, "has data already") != exists {
 				t.Errorf("exists: %t, exit code %d: %s", exists, code, said)
 			}
 		}

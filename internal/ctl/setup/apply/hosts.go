@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -42,6 +41,7 @@ type host struct {
 
 	// The rest is from the latest survey.
 	install.Findings
+	server            onhost.Server
 	restart, warnings []string
 	// later is set for a new member in the first round of a rotation, which has no certificate for it.
 	later bool
@@ -97,11 +97,11 @@ func those(hosts []*host, keep func(*host) bool) []*host {
 	return slices.DeleteFunc(slices.Clone(hosts), func(h *host) bool { return !keep(h) })
 }
 
-func names(hosts []*host) (all []string) {
+func names(hosts []*host) (list []string) {
 	for _, h := range hosts {
-		all = append(all, h.Name)
+		list = append(list, h.Name)
 	}
-	return all
+	return list
 }
 
 func join(words []string) string { return strings.Join(words, ", ") }
@@ -121,7 +121,7 @@ func (r *run) skipped() (all []string) {
 func (r *run) checkSkip() error {
 	var known []string
 	for _, c := range r.clusters {
-		known = slices.Concat(known, names(c.hosts), names(c.leaving))
+		known = slices.Concat(known, names(c.hosts), names(c.leaving), names(c.formerClients))
 	}
 	for _, name := range r.Skip {
 		if name != spec.Clients && !slices.Contains(known, name) {
@@ -139,31 +139,19 @@ func (r *run) checkSkip() error {
 }
 
 // connect notes the hosts that can't be reached, for the survey. Unless that will stop the run, it locks all others.
-func (r *run) connect(ctx context.Context) error {
-	var all []*host
-	for _, c := range r.clusters {
-		planned := those(c.hosts, func(h *host) bool { return !h.skipped })
-		r.app.Printf("Checking %s.\n", join(names(planned)))
-		if r.Join.Restore {
-			r.app.Println("If WAL was archived just now, that waits for about one archive_timeout, to see that no more follows.")
-		}
-		r.dialAll(ctx, c, planned)
-		if slices.ContainsFunc(c.hosts, func(h *host) bool { return h.hasJoined(c) }) { // or else an address may be a mere slip
-			r.dialAll(ctx, c, those(c.leaving, func(h *host) bool {
-				return !h.skipped && !slices.ContainsFunc(c.hosts, func(other *host) bool { return other.Address == h.Address })
-			}))
-		}
-		all = append(all, planned...)
+func (r *run) connect(ctx context.Context, c *cluster) error {
+	planned := those(c.hosts, func(h *host) bool { return !h.skipped })
+	r.app.Printf("Checking %s.\n", join(names(planned)))
+	if r.Join.Restore {
+		r.app.Println("If WAL was archived just now, that waits for about one archive_timeout, to see that no more follows.")
 	}
-	if r.Check || slices.ContainsFunc(all, func(h *host) bool { return h.conn == nil }) {
+	r.dialAll(ctx, c, planned)
+	if r.Check || slices.ContainsFunc(planned, func(h *host) bool { return h.conn == nil }) {
 		return nil
 	}
-	r.Who += "\n" + rand.Text()
-	for _, c := range r.clusters {
-		for _, h := range c.hosts { // in the plan's order, so that two runs don't each get some
-			if err := r.lock(ctx, c, h); err != nil {
-				return err
-			}
+	for _, h := range those(planned, func(h *host) bool { return !h.isClient() }) { // in order, so that two runs don't each get some
+		if err := r.lock(ctx, c, h); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -175,46 +163,49 @@ func (r *run) lock(ctx context.Context, c *cluster, h *host) error {
 	}
 	_, err := r.do(ctx, h, onhost.Request{Verb: onhost.Lock, Name: c.Cluster.Name, Text: r.Who})
 	if err == nil { // the other run may have changed the host meanwhile
-		var reply onhost.Reply
-		reply, err = h.ask(ctx, onhost.Request{Verb: onhost.Hello})
-		h.id = reply.Identity
+		err = c.greet(ctx, h)
 	}
 	return err
 }
 
-func (r *run) dialAll(ctx context.Context, c *cluster, hosts []*host) {
-	atOnce := 8 // a jump host's sshd refuses some logins beyond ten
-	if r.dialer.Prompts {
-		atOnce = 1
+func (c *cluster) greet(ctx context.Context, h *host) error {
+	request := onhost.Request{Verb: onhost.Hello}
+	for _, m := range c.Cluster.Members() {
+		request.Names = append(request.Names, m.At(c.Cluster.Ports.Postgres))
 	}
-	each(hosts, atOnce, func(h *host) { h.unreachable = r.dial(ctx, c, h) })
+	reply, err := h.ask(ctx, request)
+	h.id = reply.Identity
+	return err
 }
 
-func each(hosts []*host, atOnce int, work func(*host)) {
-	var all sync.WaitGroup
-	turns := make(chan struct{}, atOnce)
-	for _, h := range hosts {
-		turns <- struct{}{}
-		all.Go(func() {
-			work(h)
-			<-turns
-		})
+func (r *run) dialAll(ctx context.Context, c *cluster, hosts []*host) {
+	_ = all(hosts, func(h *host) error { // the survey reports them
+		h.unreachable = r.dial(ctx, c, h)
+		return nil
+	})
+}
+
+// all works on the hosts at once, and returns their errors in order.
+func all(hosts []*host, work func(*host) error) error {
+	var working sync.WaitGroup
+	errs := make([]error, len(hosts))
+	for i, h := range hosts {
+		working.Go(func() { errs[i] = work(h) })
 	}
-	all.Wait()
+	working.Wait()
+	return errors.Join(errs...)
 }
 
 func (r *run) dial(ctx context.Context, c *cluster, h *host) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	conn, err := r.dialer.Dial(ctx, cmp.Or(h.SSH, h.Address), c.Cluster.SSHUser)
+	conn, err := r.dialer(ctx, cmp.Or(h.SSH, h.Address), c.Cluster.SSHUser)
 	if err != nil {
 		return fmt.Errorf("%s %w", h.Name, err)
 	}
 	h.conn = conn
-	reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Hello})
-	h.id = reply.Identity
-	if err != nil {
+	if err = c.greet(ctx, h); err != nil {
 		h.hangUp()
 	}
 	return err
@@ -229,7 +220,7 @@ func (h *host) hangUp() {
 
 func (r *run) disconnect() {
 	for _, c := range r.clusters {
-		each(slices.Concat(c.hosts, c.leaving), 16, (*host).hangUp)
+		_ = all(slices.Concat(c.hosts, c.leaving, c.formerClients), func(h *host) error { h.hangUp(); return nil })
 	}
 }
 

@@ -3,6 +3,7 @@ package apply
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -15,8 +16,10 @@ import (
 
 // firstRound returns the round for the first draft, or 0 for the one that the directory has. It notes those that follow.
 func (r *run) firstRound() (int, error) {
-	round, pending, err := plan.Progress(r.Dir)
+	round, onlyPasswords, pending, err := plan.Progress(r.Dir)
 	switch {
+	case r.Rotate && onlyPasswords && round != plan.RoundDrop:
+		return 0, errors.New("the passwords that a former host knows are being replaced: first run the command without --rotate")
 	case err != nil || !r.Rotate || round == plan.RoundDrop && pending.LastRound:
 		return 0, err
 	case round == plan.RoundSwitch:
@@ -31,10 +34,10 @@ func (r *run) firstRound() (int, error) {
 // directory, so it can be made only now.
 func (r *run) applyRound(ctx context.Context) error {
 	first, others := r.clusters[0], r.clusters[1:]
-	if r.Rotate {
+	if r.Rotate && !first.shutsOut {
 		r.app.Printf("Round %d of 3.\n", first.Round)
 	}
-	if err := first.Commit(); err != nil {
+	if err := first.commit(); err != nil {
 		return err
 	}
 	for _, c := range others {
@@ -42,16 +45,10 @@ func (r *run) applyRound(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.survey(ctx, others); err != nil {
+	if err := r.surveyAgain(ctx, others); err != nil {
 		return err
 	}
 	for _, c := range r.clusters {
-		for _, h := range c.hosts {
-			h.expectsRestart = h.expectsRestart || len(h.restart) > 0
-		}
-		if err := c.Commit(); err != nil {
-			return err
-		}
 		if err := r.converge(ctx, c); err != nil {
 			return err
 		}
@@ -72,22 +69,30 @@ func (r *run) nextRound(ctx context.Context, round int) error {
 	} else if err := plan.UpdatePending(first.dir, func(p *plan.Pending) { p.LastRound = true }); err != nil {
 		return err
 	}
+	return r.planAndApply(ctx, round)
+}
+
+func (r *run) planAndApply(ctx context.Context, round int) error {
+	first := r.clusters[0]
 	if err := r.planAgain(first, round); err != nil {
 		return err
 	}
-	if err := r.survey(ctx, r.clusters[:1]); err != nil {
-		return fmt.Errorf("round %d was not begun:\n%w", round, err)
+	if err := r.surveyAgain(ctx, r.clusters[:1]); err != nil {
+		return fmt.Errorf("the next round was not begun:\n%w", err)
 	}
+	r.rotated = r.rotated || first.OnlyPasswords && round != 0
 	return r.applyRound(ctx)
 }
 
 // planAgain refuses a description that the user has not been asked about.
 func (r *run) planAgain(c *cluster, round int) error {
-	d, err := r.draft(c.Cluster.Name, c.dir, round)
+	c.round = round
+	d, err := r.draft(c)
 	if err != nil {
 		return err
 	}
-	if !bytes.Equal(spec.Encode("", d.Cluster), spec.Encode("", c.Cluster)) {
+	now := d.Cluster
+	if now.ShutOut = c.Cluster.ShutOut; !bytes.Equal(spec.Encode("", now), spec.Encode("", c.Cluster)) {
 		return fmt.Errorf("the plan in %s has changed while this command was running", c.dir)
 	}
 	c.Draft = d
@@ -97,7 +102,8 @@ func (r *run) planAgain(c *cluster, round int) error {
 // checkLockout also covers the rounds that the user has made with `regent init --rotate`.
 func (r *run) checkLockout(clusters []*cluster) error {
 	for _, c := range clusters {
-		if c.Round >= plan.RoundSwitch && slices.ContainsFunc(c.hosts, func(h *host) bool { return h.Trust }) {
+		if c.Round >= plan.RoundSwitch && (!c.OnlyPasswords || r.whyNoRotation() != "") &&
+			slices.ContainsFunc(c.hosts, func(h *host) bool { return h.Trust }) {
 			return r.lockout(c.Round)
 		}
 	}

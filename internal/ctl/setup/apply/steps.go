@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -20,16 +21,41 @@ func (r *run) step(ctx context.Context, heading string, h *host, request onhost.
 	return r.do(ctx, h, request)
 }
 
-// converge takes one cluster's hosts to its draft, which has been committed. The passwords change first: so no file ever
+// converge commits one cluster's draft, and takes the cluster to it. The passwords change first: so no file ever
 // has one that the role lacks, and a repeat finds the rest by the files.
 func (r *run) converge(ctx context.Context, c *cluster) error {
-	c.look(ctx) // the user may have taken time to answer
+	for _, h := range c.hosts {
+		h.expectsRestart = h.expectsRestart || len(h.restart) > 0
+	}
+	if err := c.commit(); err != nil {
+		return err
+	}
+	if err := r.share(ctx, c); err != nil {
+		return err
+	}
+	if len(c.roles)+len(c.catalog.Steps)+len(c.inOrder()) > 0 {
+		c.look(ctx) // the user may have taken time to answer
+	}
 	if err := r.setPasswords(ctx, c); err != nil {
+		return err
+	}
+	if err := r.convergeCatalog(ctx, c); err != nil {
 		return err
 	}
 	due := c.inOrder()
 	var waiting []*host
-	for i, h := range due {
+	for i := 0; i < len(due); i++ {
+		h := due[i]
+		if i > 0 && due[i-1].isClient() && h.isClient() { // the first one has shown that the change works
+			together := slices.IndexFunc(append(slices.Clone(due[i:]), nil), func(o *host) bool { return o == nil || !o.isClient() || o.New != h.New })
+			if together > 1 {
+				if err := r.joinClients(ctx, c, due[i:i+together], i, len(due)); err != nil {
+					return err
+				}
+				i += together - 1
+				continue
+			}
+		}
 		if h.New && !h.isClient() {
 			if err := r.makeRoom(ctx, c, h); err != nil {
 				return err
@@ -55,6 +81,23 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 		return err
 	}
 	return r.finishMove(ctx, c)
+}
+
+// joinClients joins on several hosts at once, and prints each one's output when all have ended.
+func (r *run) joinClients(ctx context.Context, c *cluster, hosts []*host, done, total int) error {
+	outs, errs := make([]bytes.Buffer, len(hosts)), make([]bytes.Buffer, len(hosts))
+	err := all(hosts, func(h *host) error {
+		i := slices.Index(hosts, h)
+		_, err := h.call(ctx, onhost.Request{Verb: onhost.Join, Bundle: c.bundleOf(h), Options: r.optionsFor(c, h)}, &outs[i], &errs[i])
+		h.New, h.Changes = false, nil
+		return err
+	})
+	for i, h := range hosts {
+		r.app.Printf("[%d/%d] %s\n", done+i+1, total, h.Name)
+		_, _ = outs[i].WriteTo(&indented{print: r.app.Printf}) // it never fails
+		_, _ = errs[i].WriteTo(&indented{print: r.app.Errorf})
+	}
+	return err
 }
 
 // moving returns the members that have yet to give up the former place of the backups.
@@ -208,7 +251,7 @@ func (r *run) remove(ctx context.Context, c *cluster, old *host) error {
 	if c.unknown != nil {
 		return fmt.Errorf("remove %s: %w", old.Name, c.unknown)
 	}
-	helper, staying := c.helpers()[0], names(those(c.helpers(), func(h *host) bool { return h.Name != old.Name }))
+	helper, staying := c.asked, names(those(c.helpers(), func(h *host) bool { return h.Name != old.Name }))
 	r.app.Printf("Removing %s.\n", old.Name)
 	requests := []onhost.Request{{Verb: onhost.StepDown, Name: old.Name, Names: staying}, {Verb: onhost.TakeVote, Name: old.Name}}
 	for _, request := range requests {
@@ -218,13 +261,14 @@ func (r *run) remove(ctx context.Context, c *cluster, old *host) error {
 	}
 	switch {
 	case c.outOfReach(old):
-		return nil // findDrift names it
+		r.warn(old.Name + " still runs, and this run has no connection to it. It keeps its files and its data.")
+		return c.forget(old)
 	case c.canRetire(old):
 		if _, err := r.do(ctx, old, onhost.Request{Verb: onhost.Retire}); err != nil {
 			return err
 		}
 	case old.unreachable != nil:
-		r.warn(fmt.Sprintf("%v\nIf it comes back, disable its units regent and regent-backup.timer, or it joins again.", old.unreachable))
+		r.warn(fmt.Sprintf("%v\nIt keeps its files and its data. If it comes back, disable its units regent and regent-backup.timer.", old.unreachable))
 	}
 	if _, err := r.do(ctx, helper, onhost.Request{Verb: onhost.Remove, Name: old.Name}); err != nil {
 		return err
@@ -238,7 +282,7 @@ const noticeWait = 15 * time.Second
 // restart first waits until the members know of the need. One whose parameter has got its running value back never does.
 func (r *run) restart(ctx context.Context, c *cluster) error {
 	expected := names(those(c.hosts, func(h *host) bool { return h.expectsRestart }))
-	for begun := time.Now(); ; {
+	for begun := time.Now(); r.Restart || len(expected) > 0; {
 		c.look(ctx)
 		if len(document.Without(expected, c.state.PendingRestart)) == 0 || time.Since(begun) > noticeWait {
 			break
@@ -250,12 +294,18 @@ func (r *run) restart(ctx context.Context, c *cluster) error {
 	if !r.Restart || r.Patch != "" || c.unknown == nil && len(c.state.PendingRestart) == 0 {
 		return nil
 	}
-	request := onhost.Request{Verb: onhost.Restart}
-	if len(c.members()) == 1 {
-		request.Verb = onhost.RestartInPlace
+	var requests []onhost.Request
+	if len(c.members()) == 1 || c.state.LoweredLimit != "" {
+		requests = append(requests, onhost.Request{Verb: onhost.RestartInPlace, Name: cmp.Or(c.state.Leader, c.members()[0].Name)})
 	}
-	if _, err := r.step(ctx, "Restarting PostgreSQL.", c.helpers()[0], request); err != nil {
-		return err
+	if len(c.members()) > 1 {
+		requests = append(requests, onhost.Request{Verb: onhost.Restart})
+	}
+	r.app.Println("Restarting PostgreSQL.")
+	for _, request := range requests {
+		if _, err := r.do(ctx, c.helpers()[0], request); err != nil {
+			return err
+		}
 	}
 	c.look(ctx)
 	if leader := c.leader(); leader != nil && c.Cluster.Backups.To != "" { // it may only now have begun to archive

@@ -18,17 +18,56 @@ func (r *run) summarize() (hasWork bool) {
 			r.app.Printf("\nChanges on %s:\n  %s\n", join(g.hosts), printable(g.text))
 			hasWork = true
 		}
+		hasWork = r.showSettings(c) || hasWork
 		steps, warnings = append(steps, r.stepsOf(c)...), append(warnings, r.warningsOf(c)...)
 	}
 	steps, warnings = slices.Concat(steps, r.rotationSteps(), r.patchSteps()), append(warnings, r.rotationWarnings()...)
 	if len(steps) > 0 {
-		r.app.Printf("\nSteps for the cluster:\n  %s\n", strings.Join(steps, "\n  "))
+		r.app.Printf("\nSteps for the cluster:\n  %s\n", printable(strings.Join(steps, "\n  ")))
 	}
 	if hasWork = hasWork || len(steps) > 0; hasWork || len(warnings) > 0 {
 		r.app.Println("")
 	}
 	r.warn(warnings...)
 	return hasWork
+}
+
+// showSettings prints what changes for all members, and reports whether that is anything.
+func (r *run) showSettings(c *cluster) (shown bool) {
+	lines, _, behind := c.settingChanges()
+	for i, line := range lines {
+		lines[i] = strings.TrimSpace(line)
+	}
+	for _, section := range []struct {
+		lines []string
+		text  string
+	}{
+		{c.adopted, "These settings were made beside the plan. cluster.yml takes them over"},
+		{behind, "This was changed behind the plan's back, and is undone"},
+		{lines, "Changes of the dynamic configuration, for all members of " + c.name},
+	} {
+		if len(section.lines) > 0 {
+			r.app.Printf("\n%s:\n  %s\n", section.text, printable(strings.Join(section.lines, "\n  ")))
+			shown = true
+		}
+	}
+	return shown
+}
+
+// showCluster is the summary of a cluster whose hosts are as planned.
+func (r *run) showCluster(c *cluster) bool {
+	shown := r.showSettings(c)
+	for _, step := range c.catalog.Steps {
+		r.app.Println(printable(step))
+	}
+	return shown || len(c.catalog.Steps) > 0
+}
+
+func (c *cluster) passwordSteps() []string {
+	if len(c.roles) == 0 {
+		return nil
+	}
+	return []string{"Change the password of " + join(c.roles) + " in PostgreSQL, which has another than secrets.yml."}
 }
 
 func (r *run) warn(texts ...string) {
@@ -65,9 +104,7 @@ func grouped(hosts []*host, textsOf func(*host) []string) (all []group) {
 }
 
 func (r *run) stepsOf(c *cluster) (steps []string) {
-	if len(c.roles) > 0 {
-		steps = append(steps, "Change the password of "+join(c.roles)+" in PostgreSQL.")
-	}
+	steps = append(c.passwordSteps(), c.catalog.Steps...)
 	if len(c.moving()) > 0 {
 		steps = append(steps, "Move the backups to "+c.Cluster.Backups.To+". The former repository gets the WAL until a full backup is there.")
 	}
@@ -87,22 +124,23 @@ func (r *run) stepsOf(c *cluster) (steps []string) {
 			text += ", after a switchover"
 		}
 		switch {
-		case c.outOfReach(old) && old.Name != c.state.Leader && !slices.Contains(c.state.Servers, old.Name):
-			continue
 		case c.outOfReach(old):
 			text = "Take the vote from " + old.Name + ", and switch over if it leads"
 		case c.canRetire(old) && old.Witness:
-			text += ". Regent is stopped there"
+			text += ". Regent is stopped there, and its secrets are erased"
 		case c.canRetire(old):
-			text += ". Regent and PostgreSQL are stopped there, and the data stays"
+			text += ". Regent and PostgreSQL are stopped there, and its secrets are erased. The data stays"
 		}
 		steps = append(steps, text+".")
 	}
+	steps = append(steps, r.shutOutSteps(c)...)
 	if waiting := c.toRestart(); r.Restart && r.Patch == "" && len(waiting) > 0 {
 		text := "Restart PostgreSQL on " + join(waiting) + ", one after the other"
 		switch {
 		case len(c.members()) == 1:
 			text = "Restart PostgreSQL. The database is down meanwhile"
+		case c.loweredLimit() != "":
+			text += ". For a lower " + c.loweredLimit() + ", the primary comes first, and the database is down meanwhile"
 		case slices.Contains(waiting, c.state.Leader):
 			text += ", with one switchover"
 		}
@@ -126,24 +164,26 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 		}
 		all = append(all, c.pendingRestart()...)
 	}
+	_, takenAway, _ := c.settingChanges()
+	for _, gone := range takenAway {
+		all = append(all, "this takes away "+gone)
+	}
 	all = append(all, c.drift...)
 	if c.exists() {
 		all = append(all, c.Cautions()...)
 	}
 	if c.exists() && c.Cluster.CloneOf != nil {
-		all = append(all, c.Cluster.Name+" keeps the data that it has, so --clone-of copies nothing anew. "+
+		all = append(all, c.Cluster.Name+" has data already, and keeps it: --clone-of copies only into a cluster without any. "+
 			"For a fresh copy, use new hosts, or first uninstall the cluster from these.")
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
-		all = append(all, h.Name+" is skipped, and keeps its former plan and passwords. When it is back, run the command again.")
+		all = append(all, h.Name+" is skipped, and keeps its former files and passwords. When it is back, run the command again.")
 	}
 	if slices.Contains(c.roles, c.Cluster.Creation.User) {
 		all = append(all, "applications cannot open new sessions until they have the new password.")
 	}
-	for _, old := range c.removed() {
-		if !r.Rotate && c.exists() {
-			all = append(all, old.Name+" keeps its secrets, with which it can control the cluster. To shut it out, use --rotate.")
-		}
+	if c.Pending.Exposed && c.Cluster.Store() != "raft" {
+		all = append(all, "a former member has the login for the DCS, which is not Regent's to replace. Change it there, and in secrets.yml.")
 	}
 	joins := slices.ContainsFunc(c.members(), func(h *host) bool { return h.New })
 	if joins && c.exists() && len(c.Cluster.AppHosts) == 0 {

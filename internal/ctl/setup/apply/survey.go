@@ -16,18 +16,33 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
+// surveyAgain is for a later round, when the clusters have changed since they were observed.
+func (r *run) surveyAgain(ctx context.Context, clusters []*cluster) error {
+	for _, c := range clusters {
+		if err := c.observe(ctx); err != nil {
+			return err
+		}
+	}
+	return r.survey(ctx, clusters)
+}
+
 // survey compares all hosts with their drafts, and changes nothing. It returns all that keeps a run from beginning.
 func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 	for _, c := range clusters {
-		found := make([]error, len(c.hosts))
-		each(c.hosts, 8, func(h *host) { found[slices.Index(c.hosts, h)] = r.examine(ctx, c, h) })
+		examine := func() error { return all(c.hosts, func(h *host) error { return r.examine(ctx, c, h) }) }
+		found := []error{examine()}
+		if found[0] == nil {
+			var adopts bool
+			if adopts, found[0] = r.adopt(c); adopts {
+				found[0] = examine()
+			}
+		}
 		switch down := those(c.hosts, func(h *host) bool { return h.unreachable != nil }); {
 		case r.Patch != "" && slices.ContainsFunc(down, func(h *host) bool { return !h.isClient() }):
 			found = append(found, errors.New("--patch reboots a host only while all others run"))
 		case len(down) > 0:
 			found = append(found, fmt.Errorf("--skip %s goes on with the other hosts", strings.Join(names(down), ",")))
 		}
-		c.look(ctx)
 		if r.Patch != "" && c.state.Paused {
 			found = append(found, errPaused)
 		}
@@ -35,8 +50,10 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 			found = append(found, fmt.Errorf("a move of the backups needs all members, and no new one: "+
 				"take %s out of the plan until it is done", join(names(absent))))
 		}
-		faults = errors.Join(faults, errors.Join(found...), r.checkOnlyWriter(ctx, c), c.choosePasswords(ctx), c.checkLeaving())
-		c.findDrift(ctx)
+		faults = errors.Join(faults, errors.Join(found...), r.checkOnlyWriter(ctx, c), r.checkPasswords(ctx, c), c.compareCatalog(ctx),
+			c.checkLeaving())
+		c.findRestarts()
+		r.findDrift(c)
 	}
 	return cmp.Or(faults, r.checkLockout(clusters))
 }
@@ -67,7 +84,7 @@ func (r *run) examine(ctx context.Context, c *cluster, h *host) error {
 	}
 	var said strings.Builder
 	reply, err := h.call(ctx, onhost.Request{Verb: onhost.Examine, Bundle: c.bundleOf(h), Options: r.optionsFor(c, h)}, io.Discard, &said)
-	h.Findings, h.restart = reply.Findings, reply.Restart
+	h.Findings = reply.Findings
 	for text := range strings.SplitSeq("\n"+said.String(), "\nWarning: ") {
 		if text = strings.TrimSpace(text); text != "" {
 			h.warnings = append(h.warnings, text)
@@ -83,13 +100,14 @@ func (r *run) examine(ctx context.Context, c *cluster, h *host) error {
 }
 
 func (r *run) optionsFor(c *cluster, h *host) (o install.Options) {
+	o.Current, o.Recovered = c.record.Version > 0, c.Pending.Recovered
 	switch h.kind {
 	case application:
 		o.Router = r.Join.Router
 	case member:
 		o.Restore, o.DataDir, o.BinDir = r.Join.Restore, r.Join.DataDir, r.Join.BinDir
 		o.DiscardWrites, o.Timeline = r.Join.DiscardWrites, r.Join.Timeline
-		o.SetTakeover = c.Pending.TakeoverAfter
+		o.Shared = c.state.Dynamic != nil
 		for _, old := range c.leaving {
 			o.Former = append(o.Former, old.At(c.Cluster.Ports.REST))
 		}
@@ -103,7 +121,7 @@ func (c *cluster) helpers() []*host {
 }
 
 func (c *cluster) exists() bool {
-	return slices.ContainsFunc(c.hosts, func(h *host) bool { return h.HasData })
+	return slices.ContainsFunc(c.hosts, func(h *host) bool { return h.HasData || h.id.HasData && h.hasJoined(c) })
 }
 
 // look reads the cluster's state from the first member that can.
@@ -114,7 +132,7 @@ func (c *cluster) look(ctx context.Context) {
 	}
 	for _, h := range c.helpers() {
 		reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Look})
-		c.state, c.unknown = reply.State, err
+		c.state, c.unknown, c.asked = reply.State, err, h
 		if err == nil {
 			return
 		}
@@ -131,74 +149,80 @@ func (c *cluster) leader() *host {
 	return nil
 }
 
-// comparePasswords asks the leader, or else a standby.
-func (c *cluster) comparePasswords(ctx context.Context) (reply onhost.Reply, err error) {
-	asked, err := c.helpers(), errors.New("no member can be asked")
-	if leader := c.leader(); leader != nil {
-		asked = []*host{leader}
-	}
-	for _, h := range asked {
-		if reply, err = h.ask(ctx, c.passwordRequest(onhost.ComparePasswords)); err == nil {
-			break
+// answering is the leader, or else a standby, whose PostgreSQL runs. It is nil if there is none.
+func (c *cluster) answering() *host {
+	for _, h := range append([]*host{c.leader()}, c.helpers()...) {
+		if h != nil && c.exists() && h.server.Down == "" {
+			return h
 		}
 	}
-	return reply, err
+	return nil
 }
 
-// passwordRequest has any member's bundle, since all have the same passwords, and a leader that leaves has none.
+// anyBundle is a member's. All have the same passwords, and a leader that leaves has none.
+func (c *cluster) anyBundle() []byte { return c.bundleOf(c.members()[0]) }
+
 func (c *cluster) passwordRequest(verb onhost.Verb) onhost.Request {
-	return onhost.Request{Verb: verb, Bundle: c.bundleOf(c.members()[0]), Names: c.roles}
+	return onhost.Request{Verb: verb, Bundle: c.anyBundle(), Names: c.roles}
 }
 
-// choosePasswords sets the application's only if the plan has changed it: somebody may have changed it by SQL, and
-// given that to the applications. The agents' roles have to match the members' files.
+// checkPasswords lets a standby cluster have the passwords that this run sets in the first one.
+func (r *run) checkPasswords(ctx context.Context, c *cluster) error {
+	err := c.choosePasswords(ctx)
+	if c != r.clusters[0] && c.state.Standby {
+		return nil
+	}
+	return err
+}
+
+// choosePasswords finds the roles that lack the plan's. One that isn't plain may have another verifier, so it counts only if the
+// plan has changed it.
 func (c *cluster) choosePasswords(ctx context.Context) error {
 	c.roles = nil
 	var changed []string
-	for _, h := range c.hosts {
+	for _, h := range those(c.hosts, func(h *host) bool { return len(h.Changes) > 0 }) {
 		changed = append(changed, h.Roles...)
 	}
+	user := c.Cluster.Creation.User
 	if c.Pending.ApplicationPassword {
-		changed = append(changed, c.Cluster.Creation.User)
+		changed = append(changed, user)
 	}
 	if !c.exists() {
 		return nil
 	}
-	reply, err := c.comparePasswords(ctx)
+	reply, err := onhost.Reply{}, errors.New("no member's PostgreSQL answers")
+	if h := c.answering(); h != nil {
+		reply, err = h.ask(ctx, c.passwordRequest(onhost.ComparePasswords))
+	}
 	if err != nil {
-		c.unknown = cmp.Or(c.unknown, err)
-		if len(changed) == 0 {
+		if c.unknown = cmp.Or(c.unknown, err); len(changed) == 0 {
 			return nil
 		}
 		return fmt.Errorf("a password can be changed only while the primary runs: %w", err)
 	}
-	for _, role := range slices.Concat(reply.Names, reply.Unknown) {
-		ofAgents := role != c.Cluster.Creation.User && slices.Contains(reply.Names, role) && !c.state.Standby
-		if ofAgents || slices.Contains(changed, role) {
-			c.roles = append(c.roles, role)
-		}
+	c.roles = reply.Names
+	if !c.state.Standby { // it can't tell whether the primary has set them
+		c.roles = slices.Concat(c.roles, document.Without(reply.Unknown, document.Without(reply.Unknown, changed)))
 	}
-	if c.state.Standby { // it can't tell whether the primary has set one that isn't plain
-		c.roles = document.Without(c.roles, reply.Unknown)
-	}
-	switch {
+	switch roles := join(c.roles); {
 	case len(c.roles) == 0:
-		return nil
 	case c.state.Standby:
-		roles := join(c.roles)
 		c.roles = nil
 		return fmt.Errorf("%s is a standby cluster, and cannot change the password of %s: "+
 			"first apply the plan of the cluster with the primary, without --rotate", c.Cluster.Name, roles)
 	case c.leader() == nil:
-		return fmt.Errorf("the password of %s can be changed only on the primary, and this run has no connection to one", join(c.roles))
+		return fmt.Errorf("the password of %s can be changed only on the primary, and this run has no connection to one", roles)
+	case c.record.Version == 0 && slices.Contains(c.roles, user) && !slices.Contains(changed, user):
+		return fmt.Errorf("the role %s has another password than secrets.yml, and applications may use that. "+
+			"Write it there as `application`, or write a new one", user)
 	}
 	return nil
 }
 
 // findDrift notes what differs from the plan, and is for the user to decide.
-func (c *cluster) findDrift(ctx context.Context) {
+func (r *run) findDrift(c *cluster) {
 	c.drift = nil
-	if !c.exists() || c.unknown != nil {
+	if !c.exists() || c.state.Dynamic == nil {
 		return
 	}
 	note := func(names []string, format string) {
@@ -206,26 +230,39 @@ func (c *cluster) findDrift(ctx context.Context) {
 			c.drift = append(c.drift, fmt.Sprintf(format, join(slices.Compact(slices.Sorted(slices.Values(names))))))
 		}
 	}
-	changing := slices.ContainsFunc(c.members(), func(h *host) bool { return len(h.Changes) > 0 })
-	if planned := c.Cluster.TakeoverAfter; planned != 0 && !changing && strings.TrimSuffix(c.state.TakeoverAfter, "s") != fmt.Sprint(planned) {
-		note([]string{cmp.Or(c.state.TakeoverAfter, "unset")},
-			"regent.takeover_after is %s in the cluster, unlike in cluster.yml. Change or delete it there, or use `regent edit-config`.")
-	}
 	present := slices.Concat(c.state.Members, c.state.Servers)
 	note(document.Without(present, names(slices.Concat(c.hosts, c.leaving))),
 		"%s is in the cluster, but not in the plan. Add it with `regent init`, or stop it and run `regent remove --member`.")
-	settled := those(c.hosts, func(h *host) bool { return h.hasJoined(c) && len(h.Changes) == 0 && c.Cluster.Store() == "raft" })
-	note(document.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
-		"somebody has removed the vote of %s. To give it back, stop Regent there, delete /var/lib/regent/raft, and repeat the command.")
-	note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
-		"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
-	note(names(those(c.leaving, c.outOfReach)),
-		"%s has left the plan, but still runs, and this run has no connection to it. Stop Regent there, and repeat the command.")
-	reply, err := c.comparePasswords(ctx)
-	c.unknown = err
-	note(document.Without(reply.Names, c.roles),
-		"the role %s has another password than secrets.yml. Write its present password there, or a new one. "+
-			"To give it that of secrets.yml, run this on a member: regent psql -c '\\password ROLE'")
+	settled := those(c.hosts, func(h *host) bool { return h.hasJoined(c) && len(h.Changes) == 0 })
+	if c.Cluster.Store() == "raft" {
+		note(document.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
+			"somebody has removed the vote of %s. To give it back, stop Regent there, delete /var/lib/regent/raft, and repeat the command.")
+		note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
+			"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
+	}
+	note(names(those(settled, func(h *host) bool { return h.kind == member && h.server.Down != "" })),
+		"PostgreSQL on %s is down or closed, so its settings are unknown. `regent list` says why.")
+	note(names(those(settled, func(h *host) bool {
+		streams := h.Name == c.state.Leader || slices.Contains(c.state.Streaming, h.Name) || c.Cluster.SettingsOf(h.Host).Tags.Has("nostream")
+		return r.Check && h.kind == member && h.server.Down == "" && !streams
+	})), "%s does not stream. `regent list` says why.")
+	for _, g := range grouped(c.helpers(), func(h *host) []string { return append(slices.Clone(h.server.Unsafe), h.server.Refusal) }) {
+		c.drift = append(c.drift, join(g.hosts)+": "+g.text)
+	}
+	for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.Edited)} }) {
+		c.drift = append(c.drift, "the files of "+join(g.hosts)+" have edits of "+g.text+", which the plan lacks.")
+	}
+	_, kept := c.wanted()
+	note(kept, "the dynamic configuration has %s, unlike the plan. Add that below `dynamic` in cluster.yml, or undo it with `regent edit-config`.")
+	if !r.Restart && r.Patch == "" || c.shared {
+		note(c.catalog.Waiting, "the extension %s is created after a restart of PostgreSQL. --restart does that.")
+	}
+	if why := r.whyNoRotation(); c.replacesPasswords() && why != "" {
+		c.drift = append(c.drift, "the passwords that a former host knows are not replaced yet, because "+why+".")
+	}
+	if c.exposedIn != "" {
+		c.drift = append(c.drift, "a former host knows the passwords of both clusters. To replace them, run "+c.exposedIn+".")
+	}
 }
 
 // pendingRestart warns of the members that wait for a restart, and says how to do it.
@@ -233,12 +270,7 @@ func (c *cluster) pendingRestart() []string {
 	if len(c.state.PendingRestart) == 0 {
 		return nil
 	}
-	advice := "--restart does that."
-	if c.state.LoweredLimit != "" && len(c.members()) > 1 {
-		advice = fmt.Sprintf("A lower %s needs a restart of the primary first, which --restart does not do. "+
-			"Log in to %s, and run `regent restart %s %[2]s`. Then --restart does the rest.", c.state.LoweredLimit, c.state.Leader, c.Cluster.Name)
-	}
-	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. " + advice}
+	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. --restart does that."}
 }
 
 // successorOf returns the planned host that has the name or the address of one that leaves.
@@ -298,9 +330,6 @@ func (c *cluster) checkLeaving() (err error) {
 		case len(awaited) > 0:
 			err = errors.Join(err, fmt.Errorf("round 2 would cut %s off before %s can join: first run the command without --rotate",
 				old.Name, join(awaited)))
-		case old.unreachable != nil && c.outOfReach(old) && c.successorOf(old.Host) == nil:
-			err = errors.Join(err, old.unreachable, fmt.Errorf("%s has left the plan, but still runs. Stop Regent there. "+
-				"Or add --skip %[1]s, which only takes its vote and switches over", old.Name))
 		}
 	}
 	if going := slices.Concat(c.replaced(), c.removed()); len(going) > 0 && c.state.Paused {

@@ -2,6 +2,7 @@ package apply_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
 	"github.com/pgregent/regent/internal/ctl/setup/remote"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -50,8 +52,11 @@ type world struct {
 	paused             bool
 	// backedUp is the place of the last backup.
 	backedUp string
-	// takeoverAfter is that of the dynamic configuration, and lowered a limit that waits for the leader's restart.
-	takeoverAfter, lowered string
+	dynamic  spec.Tree
+	// stranger is the address of a client that the plan lacks.
+	stranger string
+	// lowered is a limit that waits for the leader's restart.
+	lowered string
 }
 
 type machine struct {
@@ -66,6 +71,8 @@ type machine struct {
 	// stopped is a PostgreSQL that its agent starts only outside maintenance mode.
 	stopped bool
 	boots   int
+	// system has the parameters of ALTER SYSTEM.
+	system map[string]string
 }
 
 const appHost = "10.0.0.20"
@@ -118,7 +125,7 @@ func (w *world) try(o apply.Options, answer io.Reader) (string, int) {
 	var out bytes.Buffer
 	o.Name, o.Dir, o.Yes = "shop", w.dir, answer == nil
 	a := session.New(session.Env{In: answer, Out: &out, Err: &out, Now: time.Now})
-	err := apply.Run(w.Context(), a, o, apply.Dialer{Dial: w.dial})
+	err := apply.Run(w.Context(), a, o, w.dial)
 	if exit, is := errors.AsType[*session.ExitError](err); is {
 		return out.String(), exit.Code
 	} else if err != nil {
@@ -166,7 +173,7 @@ type conn struct {
 func (w *world) dial(_ context.Context, destination, _ string) (apply.Conn, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if m := w.machine(destination); !m.down {
+	if m := w.machine(strings.TrimPrefix(destination, "ops@")); !m.down {
 		return &conn{world: w, m: m, boot: m.boots}, nil
 	}
 	return nil, errors.New("cannot be reached")
@@ -178,7 +185,8 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r := request.(onhost.Request)
-	reads := []onhost.Verb{onhost.Hello, onhost.Lock, onhost.Examine, onhost.Look, onhost.Clients, onhost.ComparePasswords, onhost.AwaitWhole}
+	reads := []onhost.Verb{onhost.Hello, onhost.Lock, onhost.Examine, onhost.Look, onhost.Clients, onhost.ComparePasswords, onhost.AwaitWhole,
+		onhost.Inspect, onhost.CompareCatalog}
 	cut := false
 	if c.cutsReads || !slices.Contains(reads, r.Verb) {
 		c.requests++
@@ -224,14 +232,31 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	switch r.Verb {
 	case onhost.Hello:
 		reply.Identity = onhost.Identity{Boot: fmt.Sprint(m.boots), Addresses: []string{m.address}}
+		reply.Identity.Seen.Addresses, reply.Identity.HasData = []string{m.address}, w.leader != ""
 		if m.has != nil && m.has.IsMember() {
 			reply.Identity.Host, reply.Identity.ClusterID = m.has.Host(), m.has.Cluster.ID
 		}
-	case onhost.Lock, onhost.FirstBackup:
+	case onhost.Lock, onhost.FirstBackup, onhost.CompareCatalog:
+	case onhost.Inspect, onhost.Settle:
+		if r.Verb == onhost.Settle {
+			m.system = nil
+		}
+		reply.Server = onhost.Server{Cached: w.dynamic, System: m.system, AtStart: map[string]string{"shared_buffers": "", "max_connections": ""}}
+		for name := range reply.Server.AtStart {
+			reply.Server.AtStart[name] = w.dynamic.Text(spec.Parameters + "." + name)
+		}
+	case onhost.Share:
+		for _, member := range w.members() {
+			for _, name := range []string{"shared_buffers", "max_connections"} {
+				member.pendingRestart = member.pendingRestart || !w.dynamic.Same(r.Dynamic, spec.Parameters+"."+name)
+			}
+		}
+		w.never(!maps.Equal(r.Was, w.dynamic), "an unseen change is overwritten")
+		w.dynamic = r.Dynamic
 	case onhost.Examine:
-		reply.Findings, reply.Restart = w.examine(m, w.read(r.Bundle))
+		reply.Findings = w.examine(m, w.read(r.Bundle))
 	case onhost.Clients:
-		reply.Names = []string{appHost}
+		reply.Names = []string{appHost, cmp.Or(w.stranger, appHost)}
 	case onhost.Look, onhost.AwaitWhole:
 		if reply.State = w.state(); r.Verb == onhost.AwaitWhole && len(reply.State.Members) < len(r.Names) {
 			return errors.New("a member is missing")
@@ -251,7 +276,7 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 
 func (w *world) members() (all []*machine) {
 	for _, address := range slices.Sorted(maps.Keys(w.machines)) {
-		if m := w.machines[address]; m.runs && !m.down && m.has.IsMember() {
+		if m := w.machines[address]; m.runs && !m.down && m.has.IsMember() && !w.rejects(address) {
 			all = append(all, m)
 		}
 	}
@@ -266,21 +291,21 @@ func (w *world) state() onhost.State {
 			s.PendingRestart = append(s.PendingRestart, m.has.For)
 		}
 	}
-	s.TakeoverAfter, s.LoweredLimit = w.takeoverAfter, w.lowered
+	s.Dynamic, s.LoweredLimit = maps.Clone(w.dynamic), w.lowered
 	s.Voters, s.Answering, s.Streaming = s.Servers, s.Members, s.Members
 	return s
 }
 
-func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings, restart []string) {
+func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings) {
 	if m.has == nil {
-		return install.Findings{New: true, Changes: []string{"set up"}}, nil
+		return install.Findings{New: true, Changes: []string{"set up"}}
 	}
 	f = install.Findings{HasData: b.IsMember() && w.leader != "", Stopped: !m.runs}
 	f.Archives = b.IsMember() && m.has.Cluster.Backups.To == b.Cluster.Backups.To
 	f.Occupied = b.IsMember() && b.Cluster.Backups.To == "/srv/taken"
 	f.Moves = m.former != "" || b.IsMember() && m.has.Cluster.Backups.To != b.Cluster.Backups.To
 	f.Trust = !bytes.Equal(b.Files[bundle.CA], m.has.Files[bundle.CA]) || b.Secrets.Raft != m.has.Secrets.Raft
-	if !bytes.Equal(m.has.Tar(), b.Tar()) || m.unfinished || !m.runs {
+	if !sameFiles(*m.has, b) || m.unfinished || !m.runs {
 		f.Changes = []string{"files"}
 	}
 	for role, password := range passwordsOf(b) {
@@ -288,10 +313,17 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings, restar
 			f.Roles = append(f.Roles, role)
 		}
 	}
-	if len(b.Settings().PostgreSQL.Parameters) > len(m.has.Settings().PostgreSQL.Parameters) {
-		restart = []string{"shared_buffers"}
+	return f
+}
+
+// sameFiles ignores what a member gets from the dynamic configuration.
+func sameFiles(a, b bundle.Bundle) bool {
+	for _, x := range []*bundle.Bundle{&a, &b} {
+		c := &x.Cluster
+		x.Made, x.Lines, c.Settings, c.Clients, c.ShutOut, c.Dynamic = time.Time{}, nil, spec.Settings{}, nil, nil, nil
+		c.TakeoverAfter, c.Creation.Async = 0, false
 	}
-	return f, restart
+	return bytes.Equal(a.Tar(), b.Tar())
 }
 
 func (w *world) install(m *machine, b bundle.Bundle) {
@@ -299,9 +331,6 @@ func (w *world) install(m *machine, b bundle.Bundle) {
 		if password != "" && w.leader != "" && w.passwords[role] != password && m.has != nil && passwordsOf(*m.has)[role] != password {
 			w.Errorf("%s gets a password that the role %s lacks", m.address, role)
 		}
-	}
-	if _, restart := w.examine(m, b); restart != nil {
-		m.pendingRestart = true
 	}
 	if b.Files[bundle.Cert] != nil {
 		m.cert = b.Files[bundle.Cert]
@@ -317,6 +346,7 @@ func (w *world) join(m *machine, b bundle.Bundle) (finished bool, err error) {
 	m.runs, m.unfinished = true, true
 	if w.leader == "" && len(w.members()) >= len(b.Cluster.Voters()) {
 		w.leader, w.passwords = "pg1", passwordsOf(b)
+		w.dynamic = render.Dynamic(b.Cluster, nil, nil)
 	}
 	if at, taken := w.seats[b.For]; taken && at != m.address {
 		return false, errors.New("it has no vote")
@@ -334,9 +364,6 @@ func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	switch r.Verb {
 	case onhost.Join:
 		b := w.read(r.Bundle)
-		if r.Options.SetTakeover && m.has != nil && m.has.Cluster.TakeoverAfter != b.Cluster.TakeoverAfter {
-			w.takeoverAfter = fmt.Sprint(b.Cluster.TakeoverAfter)
-		}
 		finished, err := w.join(m, b)
 		reply.Unfinished, w.log = !finished, append(w.log, "join "+m.has.For)
 		return err
@@ -359,6 +386,10 @@ func (w *world) change(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	case onhost.Retire:
 		w.never(m.has.For == w.leader || w.seats[m.has.For] == m.address, "a leader or voter is stopped")
 		m.runs, on = false, m.has.For
+	case onhost.RetireClient:
+		m.has, m.runs, on = nil, false, m.address
+	case onhost.RestartInPlace:
+		w.lowered = ""
 	case onhost.Remove:
 		if slices.Contains(s.Members, r.Name) {
 			return errors.New("it runs")
@@ -400,7 +431,7 @@ func (w *world) never(happens bool, what string) {
 func (w *world) checkLogins() {
 	for _, server := range w.members() {
 		for _, m := range w.machines {
-			if m.has == nil || !m.runs {
+			if m.has == nil || !m.runs || w.rejects(m.address) {
 				continue
 			}
 			w.never(authority.RootOf(server.cert, m.has.Files[bundle.CA]) == nil, m.address+" does not trust "+server.has.For)
@@ -408,5 +439,22 @@ func (w *world) checkLogins() {
 			accepts := slices.Contains([]string{s.Raft, s.RaftAccepted}, server.has.Secrets.Raft)
 			w.never(m.has.IsMember() && !accepts, m.address+" refuses the store's password of "+server.has.For)
 		}
+	}
+}
+
+func (w *world) rejects(address string) bool {
+	return slices.Contains(w.dynamic.Texts(spec.HBA), "host all,replication all "+address+"/32 reject")
+}
+
+// expectShutOut fails if a host could still log in with anything that it has had.
+func (w *world) expectShutOut(address string) {
+	w.Helper()
+	w.never(!w.rejects(address), address+" is not rejected")
+	had, now := w.machines[address].has, w.members()[0].has.Secrets
+	if had == nil {
+		return
+	}
+	for _, secret := range []string{now.Superuser, now.Replication, now.REST, now.Raft, now.RaftAccepted} {
+		w.never(secret != "" && bytes.Contains(had.Tar(), []byte(secret)), address+" knows a password")
 	}
 }

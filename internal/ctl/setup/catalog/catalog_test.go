@@ -16,6 +16,7 @@ import (
 
 	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/internal/lab/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -264,6 +265,7 @@ func TestALockEndsTheRun(t *testing.T) {
 }
 
 func TestTheOwnersJobsRun(t *testing.T) {
+	testset.OnlyAll(t)
 	s := start(t)
 	s.describe("databases: [{name: blog, readers: [stats], extensions: [pg_cron, pg_stat_statements]}]")
 	if err := catalog.CheckInstalled(t.Context(), pgtest.BinDir(t), s.plan); err != nil {

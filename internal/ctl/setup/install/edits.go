@@ -150,6 +150,8 @@ func (j *join) resolve(d document.Difference, was []string) (values []string, ok
 	switch {
 	case len(d.New) > 0 && slices.Contains(render.SidecarKeys, d.Key): // baseOf can't find the former one
 		return d.New, true
+	case j.isShared(d):
+		return nil, true
 	case slices.Equal(was, d.New):
 		return d.Old, true
 	case slices.Equal(was, d.Old):
@@ -197,6 +199,24 @@ func (j *join) timerOverride() (string, []document.Difference) {
 		return "", nil
 	}
 	return path, edits
+}
+
+// movableEdits are for Findings. The others stay in the files: rules have an order, and the rest may have secrets, or need a
+// place that only the user can choose.
+func (j *join) movableEdits() (edits map[string]string, keys []string) {
+	edits = map[string]string{}
+	for _, s := range j.steps {
+		for _, d := range s.edits {
+			if !j.IsMember() || len(d.New) == 0 || !new(spec.Settings).Add(d.Key, d.New[0]) {
+				continue
+			}
+			keys = append(keys, d.Key)
+			if s.Path == render.MemberFile && d.Key != spec.HBA && len(d.New) == 1 && document.Hide(d.Key, d.New[0]) == d.New[0] {
+				edits[d.Key] = d.New[0]
+			}
+		}
+	}
+	return edits, keys
 }
 
 // howToMove says what cluster.yml needs to have the edits of a file.

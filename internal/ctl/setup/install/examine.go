@@ -35,6 +35,10 @@ type Findings struct {
 	Stopped, Expired bool
 	// Parameters are those of PostgreSQL that would change, and Roles those whose passwords would.
 	Parameters, Roles []string
+	// Edited are the keys that were edited in a member's files, and that cluster.yml could have. Edits has those that can simply
+	// be moved there.
+	Edited []string
+	Edits  map[string]string
 }
 
 // Examine runs the checks of Join for `regent apply`, and changes nothing.
@@ -55,13 +59,13 @@ func Apply(ctx context.Context, a *session.App, b bundle.Bundle, o Options) (fin
 	return !j.waits, err
 }
 
-// Installed returns the member or witness that this host has joined as, and its cluster's ID. Both are zero if there is none.
-func Installed() (h spec.Host, clusterID string) {
+// Installed returns the member or witness that this host has joined as, and its cluster's ID. All are zero if there is none.
+func Installed() (h spec.Host, clusterID string, hasData bool) {
 	if r, err := readRecord(tree{root: "/"}); err == nil && r.Host != nil { // the checks report an error
 		h, _ = r.Host.Cluster.Host(r.Host.For)
-		return spec.Host{Name: h.Name, Address: h.Address, Witness: h.Witness}, r.Host.Cluster.ID
+		return spec.Host{Name: h.Name, Address: h.Address, Witness: h.Witness}, r.Host.Cluster.ID, (&join{before: r.Host}).hasData()
 	}
-	return h, ""
+	return h, "", false
 }
 
 func (j *join) findings(ctx context.Context) Findings {
@@ -74,10 +78,11 @@ func (j *join) findings(ctx context.Context) Findings {
 			f.Changes = append(f.Changes, s.Path)
 			f.Trust = f.Trust || strings.HasSuffix(s.Path, "/"+bundle.CA) || strings.HasSuffix(s.Path, "/"+bundle.Key)
 		}
-		for _, d := range s.differences() {
-			for _, line := range d.Lines() {
-				f.Changes = append(f.Changes, "  "+line)
-			}
+		differences, lines := j.shown(s)
+		for _, line := range lines {
+			f.Changes = append(f.Changes, "  "+line)
+		}
+		for _, d := range differences {
 			f.TakenAway = append(f.TakenAway, d.TakenAway()...)
 			f.Trust = f.Trust || d.Key == "raft.password" || d.Key == document.AcceptedPassword
 			if name, is := strings.CutPrefix(d.Key, spec.Parameters+"."); is {
@@ -92,6 +97,7 @@ func (j *join) findings(ctx context.Context) Findings {
 		f.Changes = append(f.Changes, render.PlannedFile)
 	}
 	j.adviseOnEdits()
+	f.Edits, f.Edited = j.movableEdits()
 	if hasUnit := j.For != spec.Clients || j.facts.Router > 0; hasUnit && !j.running(ctx) {
 		f.Stopped, f.Changes = true, append(f.Changes, "start "+j.unit())
 	}
@@ -103,8 +109,8 @@ func (j *join) findings(ctx context.Context) Findings {
 			f.Changes = append(f.Changes, "start "+unit)
 		}
 	}
-	if j.SetTakeover && j.hasNewTakeover() {
-		f.Changes = append(f.Changes, fmt.Sprint("set regent.takeover_after to ", j.Cluster.TakeoverAfter, " for the cluster"))
+	for _, path := range j.formerLogins() {
+		f.Changes = append(f.Changes, "remove "+path)
 	}
 	if len(f.Changes) == 0 && j.isUnfinished() {
 		f.Changes = []string{"finish the last change, which was interrupted or has failed"}
@@ -160,11 +166,16 @@ func (j *join) isUnfinished() bool {
 // carryOut installs and starts what the checks have decided on.
 func (j *join) carryOut(ctx context.Context) error {
 	err := j.beginMove(ctx)
+	var unshared error
+	if err == nil && j.hasData() {
+		if unshared = j.shareByHand(ctx); !j.before.Facts.Shares { // the file is about to lose those settings
+			err = unshared
+		}
+	}
 	if err == nil {
 		err = j.host.write(render.File{Path: j.unfinishedFile(), Access: render.RootOnly})
 	}
 	if err == nil {
-		j.setTakeover(ctx)
 		err = j.install(ctx)
 	}
 	if err == nil && !j.driven {
@@ -177,6 +188,9 @@ func (j *join) carryOut(ctx context.Context) error {
 		err = j.startClient(ctx)
 	default:
 		err = j.start(ctx)
+	}
+	if err == nil && unshared != nil { // this run may have been what the DCS needed
+		err = j.shareByHand(ctx)
 	}
 	if err == nil && !j.waits {
 		err = os.Remove(j.unfinishedFile())

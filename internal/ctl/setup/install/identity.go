@@ -35,7 +35,7 @@ func (j *join) checkIdentity(ctx context.Context) error {
 			was.Cluster.Name, was.For, j.source, j.howToStartOver())
 	case was.For != j.For || was.Facts.DataDir == "" == j.IsMember():
 		return fmt.Errorf("this host has joined as %s, and cannot change its name, or between member and witness%s", was.For, j.howToStartOver())
-	case j.Made.Before(was.Made):
+	case j.Made.Before(was.Made) && !j.Current:
 		return fmt.Errorf("%s is from %s, and older than the installed bundle from %s: copy the current one",
 			j.source, j.Made.Format(time.RFC3339), was.Made.Format(time.RFC3339))
 	}

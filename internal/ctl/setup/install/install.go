@@ -1,7 +1,7 @@
 // Package install does the work of `regent join`. It has three stages:
 //
 //  1. Checks, which change nothing: identity.go, facts.go, peers.go, trust.go, backups.go, settings.go and trial.go.
-//  2. The files, each replaced at once, and with the edits that it had: record.go and edits.go.
+//  2. The files, each replaced at once, and with the edits that it had: record.go and edits.go. share.go has the dynamic configuration.
 //  3. The units, and the wait for the member: start.go and progress.go.
 //
 // An application's host has its checks and its units in clients.go and pool.go. recall.go reads the plan back, for a lost
@@ -26,6 +26,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
@@ -44,8 +45,12 @@ type Options struct {
 	Former []string
 	// Router is a port, "off", or empty for what the host has.
 	Router string
-	// SetTakeover is set by `regent apply` until a run has taken the plan's new takeover_after to the cluster.
-	SetTakeover bool
+	// Shared is set by `regent apply` if the dynamic configuration has the plan before any host joins.
+	Shared bool
+	// Current is set by it if the plan is known to lack no change, whatever the time of its bundles.
+	Current bool
+	// Recovered is set by it if the directory was made from a member.
+	Recovered bool
 }
 
 // join is one run.
@@ -223,6 +228,7 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.findFacts(ctx); err != nil {
 		return err
 	}
+	j.decideSharing(ctx)
 	if err := j.plan(); err != nil {
 		return err
 	}
@@ -232,7 +238,7 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.checkTrust(ctx); err != nil {
 		return err
 	}
-	if err := j.trySettings(ctx); err != nil {
+	if err := errors.Join(j.trySettings(ctx), catalog.CheckInstalled(ctx, j.facts.BinDir, j.Cluster)); err != nil {
 		return err
 	}
 	return j.tryAgent(ctx)
@@ -278,7 +284,7 @@ func (j *join) install(ctx context.Context) error {
 	if err := j.record.apply(j.host, slices.DeleteFunc(slices.Clone(j.steps), movesToPool)); err != nil {
 		return fmt.Errorf("%w\nFix the cause, and repeat the command", err)
 	}
-	return j.notePlan()
+	return errors.Join(j.removeFormerLogins(), j.notePlan())
 }
 
 // list prints what becomes of the files that are not current.
@@ -290,10 +296,11 @@ func (j *join) list(verb string) {
 		if s.written() != nil {
 			j.app.Printf("%s %s\n", verb, s.Path)
 		}
-		for _, d := range s.differences() {
-			for _, line := range d.Lines() {
-				j.app.Println("  " + session.Printable(line))
-			}
+		differences, lines := j.shown(s)
+		for _, line := range lines {
+			j.app.Println("  " + session.Printable(line))
+		}
+		for _, d := range differences {
 			for _, gone := range d.TakenAway() {
 				j.app.Errorf("Warning: this takes away %s\n", session.Printable(gone))
 			}

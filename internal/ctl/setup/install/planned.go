@@ -41,7 +41,7 @@ func (j *join) readNote() (note render.Planned, damaged bool) {
 
 // summary describes the plan that the member has after this run.
 func (j *join) summary(former health.Plan) health.Plan {
-	now := health.Plan{Made: j.Made, Parts: partsOf(j.Bundle), Changed: map[string]time.Time{}}
+	now := health.Plan{Made: j.Made, Parts: partsOf(j.Bundle, j.facts.Shares), Changed: map[string]time.Time{}}
 	if j.before == nil {
 		return now
 	}
@@ -66,7 +66,7 @@ func (j *join) summary(former health.Plan) health.Plan {
 func (j *join) changedParts(now map[string]string) (parts []string) {
 	former := j.Bundle
 	former.Cluster = j.before.Cluster
-	was := partsOf(former)
+	was := partsOf(former, j.facts.Shares)
 	for _, part := range slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))) {
 		if was[part] != now[part] {
 			parts = append(parts, part)
@@ -88,11 +88,11 @@ const (
 )
 
 // partsOf returns a digest for each part of a plan that the members must have in common. It leaves out what needs no join on the
-// others: a certificate's dates, a host without a vote, and a host's own settings.
+// others: a certificate's dates, a host without a vote, and a host's own settings, and what a member that shares gets by itself.
 //
 // Members that different releases have joined compare these. So the name and the text of a part must never change, and a new part
 // must be empty unless the plan asks for it. The cluster's random ID is the key, so that a reader of reports can't try out passwords.
-func partsOf(b bundle.Bundle) map[string]string {
+func partsOf(b bundle.Bundle, shares bool) map[string]string {
 	c, values := b.Cluster, map[string][]string{}
 	add := func(part string, texts ...string) {
 		if strings.Join(texts, "") != "" {
@@ -100,6 +100,12 @@ func partsOf(b bundle.Bundle) map[string]string {
 		}
 	}
 	var networks, voters []string
+	if shares {
+		c.PostgreSQL.Parameters = slices.DeleteFunc(slices.Clone(c.PostgreSQL.Parameters), render.IsShared)
+	}
+	if shares && render.SharesRules(c) {
+		c.Clients, c.PostgreSQL.HBA = nil, nil
+	}
 	for _, text := range c.Clients {
 		network, _ := spec.Network(text) // the description has been checked
 		networks = append(networks, network.String())

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
@@ -26,13 +28,12 @@ import (
 )
 
 // Recall returns the plan of this member's cluster, as far as the member and the others know it. It warns of what it can't find.
-func Recall(ctx context.Context, a *session.App, cluster string) (bundle.Bundle, error) {
+func Recall(ctx context.Context, a *session.App, cluster string) (b bundle.Bundle, version int, err error) {
 	if os.Geteuid() != 0 {
-		return bundle.Bundle{}, errors.New("run `regent init --from-member` as root: it reads the member's passwords")
+		return b, 0, errors.New("run `regent init --from-member` as root: it reads the member's passwords")
 	}
-	b, err := recallOwn(tree{root: "/"}, cluster)
-	if err != nil {
-		return b, err
+	if b, err = recallOwn(tree{root: "/"}, cluster); err != nil {
+		return b, 0, err
 	}
 	if b.Secrets.Application == "" {
 		a.Errorf("Warning: this member lacks the application's password. Add it to secrets.yml as `application`. "+
@@ -40,19 +41,43 @@ func Recall(ctx context.Context, a *session.App, cluster string) (bundle.Bundle,
 	}
 	c, err := config.Load(render.MemberFile, nil) // recallOwn has refused a foreign link
 	if err != nil {
-		return b, err
+		return b, 0, err
 	}
+	cached, _ := nolink.Read(filepath.Join(c.Postgres.DataDir, "patroni.dynamic.json")) // the DCS may have it
 	w := &watch{join: &join{app: a}, config: c}
 	defer w.close()
 	view, err := w.view(ctx)
+	if err == nil {
+		cached = view.Config.Raw
+	}
+	dynamic, _ := spec.TreeOf(cached) // an earlier release has left no record anyway
+	if r, found := applied.In(dynamic, b.Cluster); found {
+		b.Cluster, version = withApplied(b.Cluster, r.Cluster()), r.Version
+	}
 	if err != nil {
 		a.Errorf("Warning: the other members cannot be found (%v). Check that cluster.yml has all hosts, with their own settings.\n", err)
-		return b, nil
+		return b, version, nil
 	}
 	for _, warning := range addOthers(&b, view.Members, func(m events.Member) (render.Planned, error) { return plannedOn(ctx, c, m) }) {
 		a.Errorf("Warning: %s\n", warning)
 	}
-	return b, nil
+	return b, version, nil
+}
+
+// withApplied returns the description that the cluster has got last, with what only the member's own has.
+func withApplied(own, last spec.Cluster) spec.Cluster {
+	shared := last.PostgreSQL
+	shared.Parameters = append(shared.Parameters, slices.DeleteFunc(own.PostgreSQL.Parameters, render.IsShared)...)
+	if !render.SharesRules(own) {
+		shared.HBA = own.PostgreSQL.HBA
+	}
+	last.Settings = own.Settings
+	last.PostgreSQL = shared
+	for i, h := range last.Hosts {
+		known, _ := own.Host(h.Name)
+		last.Hosts[i].Settings = known.Settings
+	}
+	return last
 }
 
 // recallOwn takes the secrets from the member's files, because the record has none.
@@ -83,6 +108,17 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 		*secret = strings.Join(values[key], "")
 	}
 	b.Secrets.RaftAccepted = ""
+	if sidecar := strings.Join(values[render.SidecarKeys[0]], ""); len(sidecar) == len(rand.Text()) { // or else it was derived
+		b.Secrets.Sidecar = sidecar
+	}
+	if err := render.RecallLogins(func(path string) ([]byte, error) {
+		if !exists(t.path(path)) {
+			return nil, nil
+		}
+		return nolink.Read(t.path(path))
+	}, &b.Secrets); err != nil {
+		return b, err
+	}
 	if b.Cluster.Store() != "raft" {
 		b.Secrets.Raft = rand.Text() // no host has it
 	}

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -62,7 +63,10 @@ func (j *join) start(ctx context.Context) error {
 	if j.facts.Creates {
 		return j.open(ctx)
 	}
-	if err := j.checkRules(ctx, c); err != nil {
+	if !hadData {
+		err = j.shareByHand(ctx)
+	}
+	if err := cmp.Or(err, j.checkRules(ctx, c), j.catalogByHand(ctx, c)); err != nil {
 		return err
 	}
 	if hadData && !j.driven && !j.before.Facts.Creates && j.changes(`^postgresql\.`) {
@@ -129,25 +133,4 @@ func (j *join) withLog(ctx context.Context, err error) error {
 	log, _ := run(ctx, nil, "journalctl", "--no-pager", "--output", "cat", "--lines", "12", "--unit", j.unit()) // the error stands without it
 	return fmt.Errorf("%w\nThe end of `journalctl -u %s`:\n%s\nThe files are installed. Fix the cause, and repeat the command",
 		err, j.unit(), strings.TrimSpace(log))
-}
-
-// hasNewTakeover reports whether the plan's takeover_after is new to this member. The cluster may have got it long ago, and a
-// later value from `regent edit-config` since. A host can't tell that, so SetTakeover decides.
-func (j *join) hasNewTakeover() bool {
-	now := j.Cluster.TakeoverAfter
-	return j.IsMember() && j.hasData() && now != 0 && now != j.before.Cluster.TakeoverAfter
-}
-
-// setTakeover runs before the record has the new plan. It only warns, because this run may be what the DCS needs.
-func (j *join) setTakeover(ctx context.Context) {
-	setting := fmt.Sprint("regent.takeover_after=", j.Cluster.TakeoverAfter)
-	switch {
-	case !j.hasNewTakeover():
-	case j.SetTakeover:
-		if _, err := run(ctx, nil, "regent", "--config-file", render.MemberFile, "edit-config", "--force", "--quiet", "-s", setting); err != nil {
-			j.app.Errorf("Warning: %v\nWhen the DCS works, run `regent edit-config -s %s`.\n", err, setting)
-		}
-	case !j.driven:
-		j.app.Errorf("Warning: the plan has a new takeover_after. To give it to the cluster, run `regent edit-config -s %s` once.\n", setting)
-	}
 }

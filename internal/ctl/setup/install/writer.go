@@ -50,7 +50,7 @@ func (j *join) otherArchives(ctx context.Context) bool {
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
 	return slices.ContainsFunc(survey.Ask(ctx, client, members), func(r health.Report) bool {
-		return r.Plan != nil && r.Plan.Parts[partBackups] == partsOf(j.Bundle)[partBackups]
+		return r.Plan != nil && r.Plan.Parts[partBackups] == partsOf(j.Bundle, false)[partBackups]
 	})
 }
 

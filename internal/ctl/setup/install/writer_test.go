@@ -48,7 +48,7 @@ func TestAMemberJoinsAFilledRepositoryOnlyIfItsClusterArchivesThere(t *testing.T
 		theirs := j.Bundle
 		j.Cluster.Backups, theirs.Cluster.Backups = spec.Backups{To: planned, Stanza: c.stanza}, spec.Backups{To: c.other}
 		other := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			_ = json.NewEncoder(w).Encode(health.Report{Member: "pg2", Plan: &health.Plan{Parts: partsOf(theirs)}})
+			_ = json.NewEncoder(w).Encode(health.Report{Member: "pg2", Plan: &health.Plan{Parts: partsOf(theirs, false)}})
 		}))
 		defer other.Close()
 		if c.other == down {

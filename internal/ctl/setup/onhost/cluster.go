@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/rolling"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 	"github.com/pgregent/regent/internal/ctl/store"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -55,8 +56,10 @@ func onCluster(ctx context.Context, a *session.App, r Request) (State, error) {
 	case Remove:
 		return State{}, repeat(ctx, s.App, removalWait, func() error { return remove(ctx, *s, events.NodeName(r.Name)) })
 	case RestartInPlace:
-		err := system(ctx, "regent", "--config-file", render.MemberFile, "restart", s.Name, "--pending", "--force")
+		err := system(ctx, "regent", "--config-file", render.MemberFile, "restart", "--pending", "--force", s.Name, r.Name)
 		return State{}, withFailures(ctx, s, err)
+	case ForgetPool:
+		return State{}, repeat(ctx, s.App, 20*time.Second, func() error { return forgetPool(ctx, s, r.Name) })
 	case Restart:
 		all := func(_ context.Context, c session.Cluster) ([]session.Member, error) { return c.All, nil }
 		err := rolling.Restart(ctx, s, rolling.RestartOptions{Choose: all, Pending: true, Force: true, Request: []byte("{}")})
@@ -110,8 +113,8 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 		return State{}, err
 	}
 	state := State{Leader: string(c.Leader.Name), Standby: c.StandbyCluster(), Paused: c.Paused()}
-	if after := c.Dynamic.Get("regent").Get("takeover_after"); !after.IsNull() {
-		state.TakeoverAfter = after.Text()
+	if state.Dynamic, err = spec.TreeOf(c.Config.Raw); err != nil {
+		return State{}, err
 	}
 	if leader, found := c.Find(c.Leader.Name); found {
 		state.LoweredLimit = rolling.LoweredLimit(leader)
@@ -194,4 +197,17 @@ func remove(ctx context.Context, s session.Session, name events.NodeName) error 
 		return err
 	}
 	return nil
+}
+
+func forgetPool(ctx context.Context, s *session.Session, hostname string) error {
+	c, err := s.View(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range health.Assess(s.Surveyed(ctx, c)).Poolers {
+		if strings.HasPrefix(p.Name, hostname+" ") && !health.IsRouter(p.Name) {
+			err = errors.Join(err, system(ctx, "regent", "--config-file", render.MemberFile, "remove", "--pooler", p.Name))
+		}
+	}
+	return err
 }

@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/remote"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
@@ -22,16 +24,22 @@ type Verb string
 
 // The requests for any host.
 const (
-	// Hello replies with Identity.
+	// Hello replies with Identity. Names are the members' addresses, with a port.
 	Hello Verb = "hello"
 	// Lock keeps other runs from the host's part of the cluster Name, until the connection ends. Text names this run.
 	Lock Verb = "lock"
-	// Examine replies with the Findings for a Bundle, and Restart.
+	// Examine replies with the Findings for a Bundle.
 	Examine Verb = "examine"
 	// Join installs a Bundle, and replies with Unfinished.
 	Join Verb = "join"
-	// Retire stops and disables the units of a member or witness that has left the plan.
+	// Retire stops a member or witness that has left the plan, and erases its secrets.
 	Retire Verb = "retire"
+	// RetireClient does that on the host of an application or of Prometheus, for the cluster Name with the ID Text.
+	RetireClient Verb = "retire-client"
+	// Inspect replies with the member's Server, compared with Dynamic. Names are the addresses that are shut out.
+	Inspect Verb = "inspect"
+	// Settle is Inspect after the differences have been put right, and ALTER SYSTEM undone.
+	Settle Verb = "settle"
 	// EndMove makes a member give up the former repository, if the new one has the backup Name.
 	EndMove Verb = "end-move"
 	// Patch runs the command Text. The command outlives the connection.
@@ -50,6 +58,14 @@ const (
 	ComparePasswords Verb = "compare-passwords"
 	// SetPasswords gives the roles Names those of a Bundle. The member must be the primary.
 	SetPasswords Verb = "set-passwords"
+	// Share replaces the dynamic configuration Was with Dynamic.
+	Share Verb = "share"
+	// CompareCatalog replies with the Catalog for a Bundle.
+	CompareCatalog Verb = "compare-catalog"
+	// ConvergeCatalog makes the databases and users of a Bundle. The member must be the primary.
+	ConvergeCatalog Verb = "converge-catalog"
+	// ForgetPool has the members stop expecting the pool on the host with the hostname Name.
+	ForgetPool Verb = "forget-pool"
 	// AwaitWhole waits up to Wait for the members Names and for all voters, and replies with State.
 	AwaitWhole Verb = "await-whole"
 	// StepDown switches over if Name leads, and prefers Names.
@@ -60,7 +76,7 @@ const (
 	Remove Verb = "remove"
 	// Restart is a rolling restart of the members that wait for one.
 	Restart Verb = "restart"
-	// RestartInPlace is for a cluster with one member.
+	// RestartInPlace restarts the member Name, if it waits for that. It is for one that cannot switch over.
 	RestartInPlace Verb = "restart-in-place"
 	// FirstBackup begins a backup on the primary, if the cluster has never had one.
 	FirstBackup Verb = "first-backup"
@@ -70,20 +86,21 @@ const (
 
 // Request has the fields that its verb names.
 type Request struct {
-	Verb       Verb
-	Bundle     []byte
-	Options    install.Options
-	Name, Text string
-	Names      []string
-	Wait       time.Duration
+	Verb         Verb
+	Bundle       []byte
+	Options      install.Options
+	Name, Text   string
+	Names        []string
+	Wait         time.Duration
+	Was, Dynamic spec.Tree
 }
 
 // Reply has the fields that the request's verb names.
 type Reply struct {
-	Identity Identity
-	Findings install.Findings
-	// Restart has the parameters that would change, and take effect only at a start of PostgreSQL.
-	Restart        []string
+	Identity       Identity
+	Findings       install.Findings
+	Server         Server
+	Catalog        catalog.Findings
 	Unfinished     bool
 	Label          string
 	State          State
@@ -99,6 +116,8 @@ type Identity struct {
 	// Host is the member or witness that it has joined as, in the cluster with that ID.
 	Host      spec.Host
 	ClusterID string
+	HasData   bool
+	Seen      applied.Host
 }
 
 // State is the cluster as its DCS has it.
@@ -112,8 +131,7 @@ type State struct {
 	Servers, Voters []string
 	// Answering are the members and servers that run.
 	Answering []string
-	// TakeoverAfter is regent.takeover_after as the dynamic configuration has it, or empty.
-	TakeoverAfter string
+	Dynamic   spec.Tree
 	// LoweredLimit is a parameter for which the leader must restart before its standbys, or empty.
 	LoweredLimit string
 	// HasSuccessor is set by AwaitWhole, if a switchover is possible.
@@ -144,19 +162,31 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 	}
 	switch r.Verb {
 	case Hello:
-		reply.Identity, err = identify(a)
+		reply.Identity, err = identify(ctx, a, r.Names)
 	case Lock:
 		err = lock(ctx, a, "/run/regent-apply."+r.Name+".lock", r.Text)
 	case Examine:
-		if reply.Findings, err = install.Examine(ctx, a, b, r.Options); err == nil {
-			reply.Restart = needRestart(ctx, reply.Findings.Parameters)
-		}
+		reply.Findings, err = install.Examine(ctx, a, b, r.Options)
 	case Join:
 		var finished bool
 		finished, err = install.Apply(ctx, a, b, r.Options)
 		reply.Unfinished = !finished
 	case Retire:
-		err = retire(ctx)
+		err = install.Retire(ctx)
+	case RetireClient:
+		err = install.RetireClient(ctx, r.Name, r.Text)
+	case Inspect:
+		reply.Server, err = inspect(ctx, r.Dynamic, r.Names)
+	case Settle:
+		reply.Server, err = settle(ctx, r.Dynamic, r.Names)
+	case Share:
+		err = share(ctx, a, r.Was, r.Dynamic)
+	case CompareCatalog:
+		reply.Catalog, err = catalog.Compare(ctx, install.Connect, b.Cluster, b.Secrets)
+	case ConvergeCatalog:
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Minute) // no timeout of PostgreSQL ends a commit's wait for a standby
+		defer cancel()
+		err = catalog.Converge(ctx, install.Connect, b.Cluster, b.Secrets)
 	case Patch:
 		err = patch(ctx, a, r.Text)
 	case Reboot:

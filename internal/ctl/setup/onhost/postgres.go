@@ -5,16 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 	"github.com/pgregent/regent/pgmgr"
@@ -30,17 +27,6 @@ func ask(ctx context.Context, sql string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	return pgmgr.Inspect(ctx, c.Postgres.ForInspection(), nil, sql)
-}
-
-// needRestart returns nothing for a server that is stopped, which starts with the new values.
-func needRestart(ctx context.Context, parameters []string) []string {
-	if len(parameters) == 0 {
-		return nil
-	}
-	said, _ := ask(ctx, "SELECT string_agg(lower(name), ' ') FROM pg_settings WHERE context = 'postmaster'")
-	return slices.DeleteFunc(slices.Clone(parameters), func(name string) bool {
-		return !slices.Contains(strings.Fields(said), strings.ToLower(name))
-	})
 }
 
 func clients(ctx context.Context) ([]string, error) {
@@ -73,12 +59,8 @@ func comparePasswords(ctx context.Context, b bundle.Bundle) (differ, unknown []s
 	return differ, unknown, nil
 }
 
-// setPasswords changes all in one transaction. Where it can't send a verifier, it turns off what would log the statement.
-func setPasswords(ctx context.Context, b bundle.Bundle, roles []string) error {
-	c, err := config.Load(render.MemberFile, nil)
-	if err != nil {
-		return err
-	}
+// setPasswords changes all in one transaction.
+func setPasswords(ctx context.Context, b bundle.Bundle, roles []string) (err error) {
 	var sql strings.Builder
 	for _, role := range roles {
 		password := passwordsOf(b)[role]
@@ -89,19 +71,9 @@ func setPasswords(ctx context.Context, b bundle.Bundle, roles []string) error {
 		}
 		sql.WriteString("ALTER ROLE " + pgconf.QuoteIdent(role) + " PASSWORD " + pgconf.QuoteLiteral(password) + ";")
 	}
-	socket, _, _ := strings.Cut(c.Postgres.Parameters["unix_socket_directories"], ",")
-	login, err := pgclient.Params{
-		"host": strings.TrimSpace(socket), "port": strconv.Itoa(c.Postgres.Port), "dbname": "postgres", "user": spec.Superuser,
-		"password": c.Postgres.Superuser.Password.Reveal(), "client_encoding": "UTF8",
-		"options": "-c password_encryption=scram-sha-256 -c log_statement=none -c log_min_duration_statement=-1 " +
-			"-c log_min_error_statement=panic -c track_activities=off -c pg_stat_statements.track_utility=off -c pgaudit.log=none",
-	}.Config()
-	if err != nil {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	conn, err := pgconn.ConnectConfig(ctx, login)
+	conn, err := install.Connect(ctx, "postgres")
 	if err == nil {
 		defer conn.Close(ctx)
 		_, err = conn.Exec(ctx, sql.String()).ReadAll()

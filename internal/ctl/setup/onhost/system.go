@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -17,16 +17,24 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/install"
-	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/remote"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
 const pollEvery = 200 * time.Millisecond
 
-func identify(a *session.App) (Identity, error) {
+// identify sends no packet to the members.
+func identify(ctx context.Context, a *session.App, members []string) (Identity, error) {
 	id := Identity{Version: a.Env.Version}
-	id.Host, id.ClusterID = install.Installed()
+	id.Host, id.ClusterID, id.HasData = install.Installed()
+	id.Seen.Hostname, _ = os.Hostname() // it only names a pool
+	for _, address := range members {
+		if conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "udp", address); err == nil {
+			if from := conn.LocalAddr().(*net.UDPAddr).IP; from.IsGlobalUnicast() && !slices.Contains(id.Seen.Addresses, from.String()) {
+				id.Seen.Addresses = append(id.Seen.Addresses, from.String())
+			}
+			_ = conn.Close() // nothing was written
+		}
+	}
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return id, fmt.Errorf("identify the host: %w", err)
@@ -78,16 +86,6 @@ func system(ctx context.Context, program string, args ...string) error {
 		return fmt.Errorf("run %s %s: %w: %s", program, strings.Join(args, " "), err, strings.TrimSpace(string(said)))
 	}
 	return nil
-}
-
-// retire keeps the database. It moves the embedded store's directory aside, with which the host could never vote again.
-func retire(ctx context.Context) error {
-	err := system(ctx, "systemctl", "disable", "--now",
-		"regent-backup.timer", "regent-backup-verify.timer", "regent-backup-first.service", "regent.service", "regent-witness.service")
-	if _, missing := nolink.Stat(render.RaftDir); err != nil || errors.Is(missing, fs.ErrNotExist) {
-		return err
-	}
-	return nolink.Rename(render.RaftDir, "raft.removed-"+time.Now().UTC().Format("20060102T150405"))
 }
 
 const (

@@ -21,13 +21,10 @@ func (r Result) Cautions() (all []string) {
 		all = append(all, "a backup is also made when the last one is 26 hours old. "+
 			"For a longer interval, set regent.backup.max_age in cluster.yml.")
 	}
-	if was != nil && was.Creation != c.Creation {
-		all = append(all, "--database, --user, --locale and --async take effect only when the cluster is created. "+
-			"If it exists, give the former values again, and use SQL or `regent edit-config`.")
-	}
-	if was != nil && !was.AcrossSites() && c.AcrossSites() && !c.Creation.Async {
-		all = append(all, "if the cluster exists, make its commits wait for another site after all hosts have joined: "+
-			"regent edit-config -s synchronous_cross_site=remote_only")
+	if was != nil && (was.Creation.Database != c.Creation.Database || was.Creation.User != c.Creation.User ||
+		was.Creation.Locale != c.Creation.Locale) {
+		all = append(all, "--database, --user and --locale take effect only when the cluster is created. "+
+			"If it exists, give the former values again, and add to `databases` in cluster.yml.")
 	}
 	if after := c.TakeoverAfter; after != 0 && after < safeTakeover && (was == nil || was.TakeoverAfter != after) {
 		all = append(all, fmt.Sprintf("with takeover_after %d, a network failure of 2.5 s can stop a healthy primary. "+

@@ -2,7 +2,9 @@ package plan
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -36,6 +38,15 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 	for _, f := range before {
 		texts[f.Path] = f.Text
 	}
+	if now.IsMember() {
+		c.Lines, c.TakenAway = render.Differences(render.Dynamic(old.Cluster, nil, nil), render.Dynamic(now.Cluster, nil, nil))
+	}
+	if len(c.Lines) > 0 {
+		c.Lines = slices.Insert(c.Lines, 0, "the dynamic configuration")
+	}
+	if !bytes.Equal(spec.Encode("", old.Cluster.Catalog), spec.Encode("", now.Cluster.Catalog)) && now.IsMember() {
+		c.Lines = append(c.Lines, "the databases and users")
+	}
 	for _, f := range after {
 		if !bytes.Equal(texts[f.Path], f.Text) {
 			c.Lines = append(c.Lines, f.Path)
@@ -68,9 +79,27 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 	return len(c.Lines) > 0
 }
 
+// checkDynamic refuses what an agent would ignore, or replace with another value.
+func checkDynamic(c spec.Cluster) (err error) {
+	defaults, planned := render.Defaults(c).JSON(), render.Dynamic(c, nil, nil).JSON()
+	dynamic, _ := config.ParseDynamic(planned)
+	_, adjusted := dynamic.Timings(config.TimingRule{})
+	for _, p := range append(config.Introduced(defaults, planned), adjusted...) {
+		at := "dynamic." + p.Path
+		if strings.HasPrefix(p.Path, spec.Parameters+".") {
+			at = p.Path
+		}
+		if p.Path != spec.HBA && (p.Severity == config.Error || p.Severity == config.Warning) {
+			err = errors.Join(err, fmt.Errorf("%s: %s %s", clusterFile, at, strings.TrimSuffix(p.Message+" — "+p.Hint, " — ")))
+		}
+	}
+	return cmp.Or(err, config.Meaningless(defaults, planned))
+}
+
 // factsToCompare describe a host on which every difference between two plans shows. To set a default explicitly changes
 // only a host with former defaults, and the router's settings only one with a router.
 func factsToCompare(old, now spec.Cluster) (f render.Facts) {
+	f.Shares, f.First = true, "{}"
 	for i, pair := range [][2]*bool{
 		{old.LimitMemberSlots, now.LimitMemberSlots}, {old.OneStandby, now.OneStandby}, {old.BothLoopbacks, now.BothLoopbacks},
 	} {

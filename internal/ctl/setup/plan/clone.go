@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -48,6 +49,10 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 	if !dir.exists {
 		c.Creation.Database, c.Creation.User, c.Creation.Locale = f.cluster.Creation.Database, f.cluster.Creation.User, f.cluster.Creation.Locale
 		c.Catalog = f.cluster.Catalog
+		c.Databases = slices.Clone(c.Databases)
+		for i, d := range c.Databases { // the original's jobs may reach other servers
+			c.Databases[i].Extensions = document.Without(d.Extensions, []string{"pg_cron"})
+		}
 	}
 	s3CA, err := f.dir.read(certificatesDir + bundle.S3CA)
 	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())

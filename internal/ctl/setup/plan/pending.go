@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -18,13 +20,38 @@ const (
 type Pending struct {
 	// Removed are hosts that were planned, with the addresses that they had. Nothing else makes apply remove a member.
 	Removed []spec.Host `yaml:"removed,omitempty"`
+	// ShutOut are the hosts of all kinds that have left the plan, until the plan rejects their addresses.
+	ShutOut []Leaver `yaml:"shut_out,omitempty"`
+	// Exposed is set until the passwords are being replaced that a former member or witness knows. ExposedPool is for a pool's.
+	Exposed     bool `yaml:"exposed,omitempty"`
+	ExposedPool bool `yaml:"exposed_pool,omitempty"`
+	// Recovered is set until a directory that was made from a member has been applied.
+	Recovered bool `yaml:"recovered,omitempty"`
 	// ApplicationPassword is set when secrets.yml has got a new one. Otherwise a role with another password was changed by SQL.
 	ApplicationPassword bool `yaml:"application_password,omitempty"`
-	// TakeoverAfter is set when cluster.yml has got a new one. Otherwise the cluster's own value is the later one.
+	// TakeoverAfter is only in the files of 0.7.0.
 	TakeoverAfter bool `yaml:"takeover_after,omitempty"`
 	// LastRound is set until all hosts have the last round of a rotation, so that a repeat begins no new one.
 	LastRound bool  `yaml:"last_round,omitempty"`
 	Patch     Patch `yaml:"patch,omitempty"`
+}
+
+// Leaver is a host that has left the plan. An application's or Prometheus's has its destination as its name.
+type Leaver struct {
+	Name         string `yaml:"name"`
+	Client       bool   `yaml:"client,omitempty"`
+	applied.Host `yaml:",inline"`
+}
+
+// Is reports whether both are the same host.
+func (l Leaver) Is(other Leaver) bool {
+	return l.Name == other.Name && l.Client == other.Client && len(document.Without(other.Addresses, l.Addresses)) == 0
+}
+
+func (p Pending) shutOut(c *spec.Cluster) {
+	for _, h := range p.ShutOut {
+		c.ShutOut = slices.Concat(c.ShutOut, document.Without(h.Addresses, c.ShutOut))
+	}
 }
 
 // Patch is the progress of a patch day.
@@ -52,7 +79,7 @@ func (p Pending) put(dir *directory) {
 }
 
 // notePending adds what a request takes from the plan. described has the hosts of cluster.yml, which alone knows their ssh.
-func notePending(dir *directory, out *Result, described []spec.Host, s spec.Secrets) (Pending, error) {
+func notePending(dir *directory, r Request, out *Result, described []spec.Host, s spec.Secrets) (Pending, error) {
 	p, err := readPending(dir)
 	if err != nil || out.Before == nil {
 		return p, err
@@ -61,7 +88,7 @@ func notePending(dir *directory, out *Result, described []spec.Host, s spec.Secr
 	if b, err := bundle.Read(text); err == nil && b.Secrets.Application != s.Application {
 		p.ApplicationPassword = true
 	}
-	p.TakeoverAfter = out.Cluster.TakeoverAfter != 0 && (p.TakeoverAfter || out.Cluster.TakeoverAfter != out.Before.TakeoverAfter)
+	p.TakeoverAfter = false
 	among := func(hosts []spec.Host, h spec.Host) int { return slices.IndexFunc(hosts, h.Is) }
 	for _, h := range out.Before.Hosts {
 		if i := among(described, h); i >= 0 {
@@ -72,6 +99,12 @@ func notePending(dir *directory, out *Result, described []spec.Host, s spec.Secr
 		}
 	}
 	p.Removed = slices.DeleteFunc(p.Removed, func(h spec.Host) bool { return among(out.Cluster.Hosts, h) >= 0 })
+	if r.Pending != nil {
+		r.Pending(&p)
+	}
+	if r.ShutsOut {
+		p.Exposed, p.ExposedPool = p.Exposed && r.Rotate != RoundTrust, false
+	}
 	p.put(dir)
 	return p, nil
 }
@@ -92,19 +125,19 @@ func UpdatePending(path string, change func(*Pending)) error {
 	return dir.commit()
 }
 
-// Progress returns the round of the directory's latest rotation, and what is pending.
-func Progress(path string) (round int, p Pending, err error) {
+// Progress returns the round of the directory's latest rotation, whether it replaces only passwords, and what is pending.
+func Progress(path string) (round int, onlyPasswords bool, p Pending, err error) {
 	dir, err := openDirectory(path)
 	if err != nil {
-		return 0, p, err
+		return 0, false, p, err
 	}
 	defer dir.close()
 	if !dir.exists {
-		return 0, p, fmt.Errorf("%s has no cluster: plan one with `regent init`, or give its directory with --dir", path)
+		return 0, false, p, fmt.Errorf("%s has no cluster: plan one with `regent init`, or give its directory with --dir", path)
 	}
 	r, err := readRotation(dir)
 	if err == nil {
 		p, err = readPending(dir)
 	}
-	return r.Round, p, err
+	return r.Round, r.OnlyPasswords, p, err
 }

@@ -7,6 +7,7 @@
 //	certificates/    each member's key and certificate, and those of the DCS and the object store
 //	rotation.yml     the round of the latest rotation, and what that has replaced
 //	pending.yml      what `regent apply` has yet to finish
+//	applied.yml      the version of the cluster's plan that cluster.yml descends from; secrets.applied.yml is for the secrets
 //	NAME.tar         one bundle for each host, clients.tar and monitoring.tar
 //
 // Everything is checked and made in memory before the first file is written.
@@ -53,6 +54,10 @@ type Request struct {
 	Renew                     bool
 	// Rotate is a round of a rotation, or 0.
 	Rotate int
+	// Pending changes what is pending, after the request has added its own.
+	Pending func(*Pending)
+	// ShutsOut withdraws what the hosts that have left the plan know. See Pending.ShutOut.
+	ShutsOut bool
 	// StandbyOf is the directory of the cluster that this one is to follow.
 	StandbyOf string
 	// CloneOf is the directory of the cluster from whose backups this one begins. ToTime is as in spec.Origin.
@@ -79,6 +84,8 @@ type Result struct {
 	// Round is that of the latest rotation, and RoundBefore what it was. SameAuthority is set if the rotation keeps the user's own.
 	Round, RoundBefore int
 	SameAuthority      bool
+	// OnlyPasswords is set if it was begun to shut a host out, and replaces no certificate.
+	OnlyPasswords bool
 	// StandbyClusters are the names and directories of those that get their passwords and authority from here.
 	StandbyClusters [][2]string
 }
@@ -118,39 +125,52 @@ func Prepare(r Request) (*Draft, error) {
 	if err = cmp.Or(err, original.checkApart(out.Cluster)); err != nil {
 		return nil, err
 	}
-	certs, err := newCertifier(dir, r, &out.Cluster, turn, f)
+	certs, err := newCertifier(dir, r, &out.Cluster, turn.ofAuthority(), f)
 	if err != nil {
 		return nil, err
 	}
-	if d.Pending, err = notePending(dir, out, described, secrets); err != nil {
+	if d.Pending, err = notePending(dir, r, out, described, secrets); err != nil {
 		return nil, err
 	}
 	dir.put(clusterFile, clusterComment, out.Cluster)
+	if err := d.packAll(r, secrets, certs, original); err != nil {
+		return nil, err
+	}
+	out.Expires, out.SameAuthority = certs.expires, certs.authority.SameRoot([]byte(turn.Root))
+	out.StandbyClusters = standbyClusters(r.Dir)
+	d.Lineage, err = lineageOf(dir, *out, secrets)
+	return d, err
+}
+
+// packAll makes the bundles.
+func (d *Draft) packAll(r Request, secrets spec.Secrets, certs *certifier, original *original) (err error) {
+	dir, out := d.dir, &d.Result
 	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
 		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
 		b.Secrets = secretsFor(b, secrets)
 		if b.Files, err = certs.filesFor(b); err != nil {
-			return nil, err
+			return err
 		}
 		original.addTo(&b)
 		if err := checkAsAgent(b); err != nil {
-			return nil, err
+			return err
 		}
 		if b.Lines, err = linesOf(dir, h.Name); err != nil {
-			return nil, err
+			return err
 		}
 		if out.pack(dir, b, r.Now) {
 			out.Changed = append(out.Changed, h.Name)
 		}
 		d.Bundles[h.Name], _ = dir.read(h.Name + ".tar") // pack has checked or made it
+		if made, _ := bundle.Read(d.Bundles[h.Name]); made.IsMember() && made.Made.After(d.Made) {
+			d.Made = made.Made
+		}
 	}
 	for _, name := range r.Remove {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
 	}
 	d.Clients, d.Monitoring = d.Bundles[spec.Clients], packMonitoring(dir)
-	out.Expires, out.SameAuthority = certs.expires, certs.authority.SameRoot([]byte(turn.Root))
-	out.StandbyClusters = standbyClusters(r.Dir)
-	return d, nil
+	return nil
 }
 
 // load sets the description that the request starts from, and returns its secrets.
@@ -184,7 +204,17 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		return s, turn, err
 	}
 	r.Options(c)
-	if err := c.Check(); err != nil {
+	pending, err := readPending(dir)
+	if r.ShutsOut {
+		pending.shutOut(c)
+	}
+	c.ShutOut = slices.DeleteFunc(slices.Clone(c.ShutOut), func(address string) bool {
+		return slices.ContainsFunc(c.Hosts, func(h spec.Host) bool { return h.Address == address })
+	})
+	if err := cmp.Or(err, c.Check()); err != nil {
+		return s, turn, err
+	}
+	if err := checkDynamic(*c); err != nil {
 		return s, turn, err
 	}
 	if err := c.ChooseVoters(); err != nil {
@@ -194,15 +224,19 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		r.Logins.S3KeyID, r.Logins.S3Key = "", ""
 	}
 	completeBackups(out, f, &stored)
+	completeUsers(c, f, &stored)
 	out.OtherLogins = fillLogins(&stored, r.Logins, *c)
 	if f != nil {
 		s, err = f.link(dir, c, &stored)
 		turn, out.RoundBefore = f.rotation, f.rotation.Round
 	} else if err = stored.Check(*c); err == nil {
+		if r.ShutsOut && pending.ExposedPool {
+			stored.Sidecar = rand.Text()
+		}
 		turn, out.RoundBefore, err = rotate(dir, r, &stored)
 		s = stored
 	}
-	out.Round = turn.Round
+	out.Round, out.OnlyPasswords = turn.Round, turn.OnlyPasswords
 	dir.put(secretsFile, secretsComment, stored)
 	return turn.inUse(s), turn, cmp.Or(err, s.Check(*c))
 }
@@ -267,23 +301,6 @@ func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ boo
 		}
 	}
 	return differ
-}
-
-func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
-	switch {
-	case b.IsMember():
-		all.PoolUsers = nil
-		if !b.Cluster.Backups.Encrypted {
-			all.BackupKey = ""
-		}
-		return all
-	case b.For == spec.Clients && b.Cluster.Pool:
-		return spec.Secrets{Application: all.Application, PoolUsers: all.PoolUsers}
-	case b.For == spec.Clients:
-		return spec.Secrets{Application: all.Application}
-	default:
-		return spec.Secrets{Raft: all.Raft, RaftAccepted: all.RaftAccepted}
-	}
 }
 
 // pack makes a host's bundle, unless the existing one has the same content. A new one is always later than the old.

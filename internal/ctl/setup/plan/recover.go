@@ -9,7 +9,7 @@ import (
 
 // Recover makes a lost directory again from what a member has. It lacks the authority's key, the members' keys and the
 // bundles, which a rotation then makes on another computer. So no member ever has the new authority's key.
-func Recover(path string, b bundle.Bundle) error {
+func Recover(path string, b bundle.Bundle, version int) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err
@@ -31,5 +31,7 @@ func Recover(path string, b bundle.Bundle) error {
 	b.Cluster.CloneOf = nil
 	b.Cluster.StandbyOf = nil // the first cluster's directory may be lost too, and its hosts with it
 	dir.put(clusterFile, clusterComment, b.Cluster)
+	dir.noteVersion(version)
+	Pending{Recovered: true}.put(dir)
 	return dir.commit()
 }

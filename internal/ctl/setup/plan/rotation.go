@@ -30,6 +30,16 @@ type rotation struct {
 	Root  string `yaml:"former_root"`
 	Raft  string `yaml:"former_raft"`
 	REST  string `yaml:"former_rest"`
+	// OnlyPasswords keeps the certificates, so that no client notices. It replaces the passwords of the agents' roles instead.
+	OnlyPasswords bool `yaml:"only_passwords,omitempty"`
+}
+
+// ofAuthority is the rotation as the certificates see it.
+func (r rotation) ofAuthority() rotation {
+	if r.OnlyPasswords {
+		return rotation{}
+	}
+	return r
 }
 
 func (r rotation) underWay() bool { return r.Round == RoundTrust || r.Round == RoundSwitch }
@@ -57,6 +67,8 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 	was = r.Round
 	switch {
 	case request.Rotate == 0:
+	case r.OnlyPasswords && r.underWay() && !request.ShutsOut:
+		return r, 0, fmt.Errorf("the passwords that a former host knows are being replaced: first let `regent apply %s` finish that", request.Name)
 	case request.Rotate == RoundTrust && !r.underWay():
 		text, err := dir.need(caCert)
 		if err != nil {
@@ -66,7 +78,7 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 		if err != nil {
 			return r, 0, fmt.Errorf("%s: %w", dir.file(caCert), err)
 		}
-		r, was = rotation{RoundTrust, string(authority.Encode(chain[len(chain)-1])), s.Raft, s.REST}, 0
+		r, was = rotation{RoundTrust, string(authority.Encode(chain[len(chain)-1])), s.Raft, s.REST, request.ShutsOut}, 0
 	case request.Rotate > r.Round+1:
 		return r, 0, fmt.Errorf("--rotate %d would cut hosts off. First give --rotate %d, and join on all hosts", request.Rotate, r.Round+1)
 	default:
@@ -77,6 +89,9 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 	}
 	if r.Round == RoundTrust && s.Raft == r.Raft {
 		s.Raft = rand.Text()
+		if r.OnlyPasswords {
+			s.Superuser, s.Replication = rand.Text(), rand.Text()
+		}
 	}
 	if r.Round == RoundTrust && s.REST == r.REST {
 		s.REST = rand.Text()

@@ -59,6 +59,12 @@ type Facts struct {
 	Restore bool `yaml:"restore,omitempty"`
 	// Restoring is set on the one member that restores it, until `regent join` has seen the result.
 	Restoring `yaml:",inline"`
+	// Shares is set once the dynamic configuration has the settings of all members, so that the member's file lacks them.
+	Shares bool `yaml:"shares,omitempty"`
+	// First is bootstrap.dcs of such a member, as JSON. It stays when the plan changes, and so does the file.
+	First string `yaml:"first,omitempty"`
+	// KeepsRules is set if somebody has edited pg_hba in its file.
+	KeepsRules bool `yaml:"keeps_rules,omitempty"`
 	// LogsWaits and Statements give a cluster that this host creates a log of slow statements and locks, and pg_stat_statements.
 	LogsWaits  bool `yaml:"logs_waits,omitempty"`
 	Statements bool `yaml:"statements,omitempty"`
@@ -120,15 +126,11 @@ type File struct {
 
 // Files returns all files of the bundle's host. They refer to each other below root, which is "/" except for a trial.
 func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
-	v := view{Bundle: b, Facts: facts, Host: b.Host(), Own: b.Settings(), RaftDir: RaftDir, root: root, s3CA: bundle.S3CA}
+	v := newView()
+	v.Bundle, v.Facts, v.Host, v.Own, v.root = b, facts, b.Host(), b.Settings(), root
 	v.Clones = v.Clones && b.Original != nil
-	all, err := template.New("").Funcs(template.FuncMap{
-		"setting": setting, "quote": strconv.Quote, "join": strings.Join, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
-		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
-	}).ParseFS(templates, "*.tmpl")
-	if err != nil {
-		return nil, fmt.Errorf("read the templates: %w", err)
-	}
+	all := v.templates()
+	var err error
 	var files []File
 	add := func(path, name string, access Access) {
 		var text bytes.Buffer
@@ -158,7 +160,7 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 		add(v.ClientFile("prometheus.yml"), "prometheus.yml", Everybody)
 		return files, err
 	}
-	files = append(files, certificates(b)...)
+	files = slices.Concat(files, certificates(b), v.logins())
 	if b.Cluster.Backups.To != "" {
 		add(PgBackRestFile(b.Cluster.Name), "pgbackrest.conf", PostgresGroup)
 	}
@@ -178,6 +180,13 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	}
 	add(MemberFile, "patroni.yml", PostgresGroup) // last, so that all that it names exists when it does
 	return files, err
+}
+
+func (v view) templates() *template.Template {
+	return template.Must(template.New("").Funcs(template.FuncMap{
+		"setting": setting, "quote": strconv.Quote, "join": strings.Join, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
+		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
+	}).ParseFS(templates, "*.tmpl"))
 }
 
 func certificates(b bundle.Bundle) (files []File) {

@@ -26,6 +26,8 @@ type view struct {
 	s3CA string
 }
 
+func newView() view { return view{RaftDir: RaftDir, s3CA: bundle.S3CA} }
+
 func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
 
 func (v view) ClientFile(name string) string { return ClientFile(v.Cluster.Name, name) }

@@ -70,7 +70,8 @@ func (c Cluster) Check() error {
 	if c.TakeoverAfter != 0 && (c.TakeoverAfter < 2 || c.TakeoverAfter > 3600) {
 		errs = append(errs, fmt.Errorf("--takeover-after %d is not between 2 and 3600 seconds", c.TakeoverAfter))
 	}
-	return errors.Join(append(errs, c.Backups.check(), c.checkUseOfBackups(), c.checkPool(), c.checkSSH(), c.checkSettings())...)
+	return errors.Join(append(errs, c.Backups.check(), c.checkUseOfBackups(),
+		c.checkPool(), c.checkCatalog(), c.checkSSH(), c.checkSettings(), c.checkDynamic())...)
 }
 
 // checkSSH refuses what ssh would take for an option, and what a shell in its configuration could misread.
@@ -259,7 +260,7 @@ func (c Cluster) checkStore() error {
 // Check returns what is wrong with the secrets of a whole cluster. It never quotes one.
 func (s Secrets) Check(c Cluster) error {
 	_, _, s3 := c.Backups.S3()
-	errs := []error{s.checkPoolUsers(c)}
+	errs := []error{s.checkPoolUsers(c), s.checkUsers(c)}
 	for _, secret := range []struct {
 		name, value string
 		needed      bool

@@ -77,6 +77,10 @@ func (d *decoder) value(path string, n *yamltree.Node, v reflect.Value) {
 			v.Set(reflect.New(t.Elem()))
 		}
 		d.value(path, n, v.Elem())
+	case t == reflect.TypeFor[Tree]():
+		if d.is(yamltree.Map, path, n) {
+			d.tree(path, n, v.Addr().Interface().(*Tree))
+		}
 	case isSection(t):
 		if d.is(yamltree.Map, path, n) {
 			d.mapping(path, n, v)
@@ -268,6 +272,9 @@ func (d *decoder) unknown(path string, t reflect.Type, e yamltree.Entry, above *
 	elsewhere := pathTo(d.top, last, path)
 	if elsewhere == "" && len(e.Value.Keys) > 0 && near == "" {
 		elsewhere = pathTo(d.top, e.Value.Keys[0].Key, path)
+	}
+	if dynamic := yamltree.JoinPath(path, e.Key); elsewhere == "" && d.top == reflect.TypeFor[Cluster]() && config.IsDynamicKey(dynamic) {
+		elsewhere = "dynamic." + dynamic
 	}
 	switch {
 	case strings.ContainsAny(e.Key, ":="):

@@ -16,6 +16,7 @@ type Settings struct {
 	} `yaml:"postgresql,omitempty"`
 	Tags     Values `yaml:"tags,omitempty"`
 	Watchdog Values `yaml:"watchdog,omitempty"`
+	Log      Values `yaml:"log,omitempty"`
 	Regent   struct {
 		Backup Values `yaml:"backup,omitempty"`
 	} `yaml:"regent,omitempty"`
@@ -29,6 +30,7 @@ const (
 	HBA        = "postgresql.pg_hba"
 	Tags       = "tags"
 	Watchdog   = "watchdog"
+	Log        = "log"
 	Backup     = "regent.backup"
 	PgBackRest = "pgbackrest"
 	Timer      = "backup_timer"
@@ -53,7 +55,7 @@ type Rules []Value
 func (s *Settings) sections() map[string]*Values {
 	return map[string]*Values{
 		Parameters: &s.PostgreSQL.Parameters, HBA: (*Values)(&s.PostgreSQL.HBA), Tags: &s.Tags, Watchdog: &s.Watchdog,
-		Backup: &s.Regent.Backup, PgBackRest: &s.PgBackRest, Timer: &s.Timer,
+		Backup: &s.Regent.Backup, PgBackRest: &s.PgBackRest, Timer: &s.Timer, Log: &s.Log,
 	}
 }
 
@@ -79,7 +81,7 @@ func (s *Settings) Add(key, text string) bool {
 	for section, values := range s.sections() {
 		name, below := strings.CutPrefix(key+".", section+".")
 		if v := (Value{Section: section, Name: strings.TrimSuffix(name, "."), Text: text}); below && v.fault() == "" {
-			*values = append(*values, v)
+			*values = append(slices.Clip(*values), v)
 			return true
 		}
 	}

@@ -54,6 +54,8 @@ func (c Cluster) checkSettings() error {
 				why = "has no effect on a witness"
 			case h.Name != "" && v.Section == PgBackRest && repositoryOption.MatchString(v.Name):
 				why = "must be at the left margin: all members share the repository, and the others would delete or damage its backups"
+			case h.Name != "" && v.Section == Parameters && config.WhoSets(v.Name) == config.SetByAll:
+				why = "must be at the left margin, because all members must agree on it"
 			case !repeats && i > 0 && all[i-1].Key() == v.Key():
 				why = "takes one value: write a list as one text with commas"
 			case c.Backups.To == "" && slices.Contains([]string{PgBackRest, Timer, Backup}, v.Section):
@@ -144,10 +146,8 @@ func (v Value) fault() string {
 
 func parameterFault(name, text string) string {
 	_, isSize := pgconf.ParseBytes(text)
-	switch who := config.WhoSets(name); {
-	case who == config.SetByAll:
-		return "has no effect here, because all members must agree on it: use `regent edit-config -p " + name + "=VALUE`"
-	case who == config.SetByAgent || managedParameter.MatchString(name):
+	switch {
+	case config.WhoSets(name) == config.SetByAgent || managedParameter.MatchString(name):
 		return "is managed by Regent"
 	case sizeParameter.MatchString(name) && !isSize && text != "-1":
 		return "must be a size such as 512MB, with the unit kB, MB, GB or TB"

@@ -39,7 +39,8 @@ type Cluster struct {
 	Postgres int `yaml:"postgres,omitempty"`
 
 	Creation Creation `yaml:"creation"`
-	Backups  Backups  `yaml:"backups,omitempty"`
+	Catalog  `yaml:",inline"`
+	Backups  Backups `yaml:"backups,omitempty"`
 	// Etcd and Consul are URLs. Without either, the cluster uses the embedded store.
 	Etcd   []string `yaml:"etcd,omitempty,flow"`
 	Consul string   `yaml:"consul,omitempty"`
@@ -54,8 +55,12 @@ type Cluster struct {
 	Pool     bool `yaml:"pool,omitempty"`
 	PoolPort int  `yaml:"pool_port,omitempty"`
 	PoolSize int  `yaml:"pool_size,omitempty"`
-	// TakeoverAfter is regent.takeover_after of the dynamic configuration. With 0, the plan leaves that alone.
+	// TakeoverAfter is regent.takeover_after of the dynamic configuration, or 0.
 	TakeoverAfter int `yaml:"takeover_after,omitempty"`
+	// Dynamic is the rest of that configuration, apart from the parameters and rules of Settings.
+	Dynamic Tree `yaml:"dynamic,omitempty"`
+	// ShutOut are the addresses of former hosts, from which PostgreSQL accepts no login.
+	ShutOut []string `yaml:"shut_out,omitempty,flow"`
 
 	CertificateDays int `yaml:"certificate_days"`
 	// AuthorityKey is the path of the key of the user's own certificate authority.
@@ -114,7 +119,7 @@ type Ports struct {
 	Raft     int `yaml:"raft"`
 }
 
-// Creation has the choices that take effect only when the cluster is created.
+// Creation has the choices that take effect only when the cluster is created, except for Async.
 type Creation struct {
 	Database string `yaml:"database"`
 	User     string `yaml:"user"`
@@ -141,6 +146,11 @@ type Secrets struct {
 	EtcdPassword string `yaml:"etcd_password,omitempty"`
 	ConsulToken  string `yaml:"consul_token,omitempty"`
 
+	// Sidecar is the pools' login at the members. Until an application's host has left the plan, it follows from Application.
+	Sidecar string `yaml:"sidecar,omitempty"`
+
+	// Users has the passwords of the plan's further roles, by their names.
+	Users map[string]string `yaml:"users,omitempty"`
 	// PoolUsers has the passwords of further roles that may log in through a pool, by their names.
 	PoolUsers map[string]string `yaml:"pool_users,omitempty"`
 }
@@ -180,7 +190,8 @@ func (c Cluster) Host(name string) (Host, bool) {
 // For returns the description with only the settings that a host needs, because a setting may hold a secret.
 func (c Cluster) For(name string) Cluster {
 	if h, known := c.Host(name); !known || h.Witness {
-		c.Settings, c.LimitMemberSlots = Settings{}, nil
+		c.Settings, c.LimitMemberSlots, c.Dynamic, c.ShutOut = Settings{}, nil, nil, nil
+		c.Catalog = c.Catalog.WithoutSettings()
 	}
 	if name != Clients {
 		c.OneStandby, c.BothLoopbacks = nil, nil

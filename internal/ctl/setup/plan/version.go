@@ -1,0 +1,117 @@
+package plan
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
+)
+
+// Git brings a colleague the description, and something else the secrets. So each of the two has a file with its version.
+const (
+	appliedFile        = "applied.yml"
+	secretsAppliedFile = "secrets.applied.yml"
+	appliedComment     = "# The version of the cluster's plan from which %s descends. Pass the two on together.\n"
+)
+
+type version struct {
+	Version int `yaml:"version"`
+}
+
+// Lineage tells a plan from the others that a cluster has had.
+type Lineage struct {
+	// Digests are those of the description's keys, and of the secrets and certificates.
+	Digests map[string]string
+	// described and secret are the versions that the two kinds descend from.
+	described, secret int
+	path              string
+}
+
+func isSecretPart(name string) bool {
+	return strings.HasPrefix(name, secretsFile) || strings.HasSuffix(name, ".crt")
+}
+
+// lineageOf leaves out what is right for one person's computer only.
+func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error) {
+	l.Digests, l.path = map[string]string{}, dir.path
+	c := out.Cluster
+	add := func(name string, value any) {
+		digest := hmac.New(sha256.New, []byte(c.ID))
+		digest.Write(fmt.Appendf(nil, "%q %q", name, value))
+		l.Digests[name] = fmt.Sprintf("%x", digest.Sum(nil)[:6])
+	}
+	c.SSHUser, c.AuthorityKey, c.StandbyOf, c.CloneOf, c.Hosts = "", "", nil, nil, slices.Clone(c.Hosts)
+	for i, h := range c.Hosts {
+		h.SSH = ""
+		add("the host "+h.Name, spec.Encode("", h))
+		c.Hosts[i] = spec.Host{}
+		if text, _ := dir.read(certificatesDir + h.Name + hostCert); text != nil { // a witness has none
+			add(certificatesDir+h.Name+hostCert, text)
+		}
+	}
+	c.Hosts = nil
+	for prefix, value := range map[string]any{"": c, secretsFile + "'s ": s} {
+		d, _ := document.Parse(clusterFile, spec.Encode("", value)) // it was just encoded
+		for key, texts := range d.Values {
+			add(prefix+key, texts)
+		}
+	}
+	text, _ := dir.read(caCert) // the certifier has checked it
+	add(caCert, fmt.Sprint(string(text), out.Round))
+	for name, into := range map[string]*int{appliedFile: &l.described, secretsAppliedFile: &l.secret} {
+		var v version
+		if text, _ := dir.read(name); text != nil && err == nil {
+			err = dir.decode(name, &v)
+		}
+		delete(dir.seen, name) // a run writes them between its drafts
+		*into = v.Version
+	}
+	return l, err
+}
+
+// Version is the latest that the directory knows of.
+func (l Lineage) Version() int { return max(l.described, l.secret) }
+
+// Check refuses a plan that lacks a change which the cluster has got from another copy of the directory.
+func (l Lineage) Check(r applied.Record) error {
+	lacks := r.Lacks(l.Digests, func(part string) int {
+		if isSecretPart(part) {
+			return l.secret
+		}
+		return l.described
+	})
+	if len(lacks) == 0 {
+		return nil
+	}
+	var fetch, notes []string
+	if slices.ContainsFunc(lacks, func(part string) bool { return !isSecretPart(part) }) {
+		fetch, notes = []string{clusterFile, appliedFile}, []string{appliedFile}
+	}
+	if slices.ContainsFunc(lacks, isSecretPart) {
+		fetch, notes = append(fetch, "the files that Git ignores"), append(notes, secretsAppliedFile)
+	}
+	return fmt.Errorf("%s is outdated. The cluster has version %d of the plan, from %s. This copy lacks the changes of:\n  %s\n"+
+		"Get %s from there, and make your change again. To undo those changes instead, write `version: %[2]d` into %[6]s",
+		l.path, r.Version, r.By, strings.Join(lacks, "\n  "), strings.Join(fetch, ", "), strings.Join(notes, " and "))
+}
+
+// NoteVersion is called when the cluster has the directory's plan as that version.
+func NoteVersion(path string, number int) error {
+	dir, err := openDirectory(path)
+	if err != nil {
+		return err
+	}
+	defer dir.close()
+	dir.noteVersion(number)
+	return dir.commit()
+}
+
+func (d *directory) noteVersion(number int) {
+	d.write(secretsAppliedFile, spec.Encode(fmt.Sprintf(appliedComment, secretsFile), version{number}))
+	d.write(appliedFile, spec.Encode(fmt.Sprintf(appliedComment, clusterFile), version{number}))
+}
