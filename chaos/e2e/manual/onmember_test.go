@@ -36,7 +36,7 @@ echo 'PasswordAuthentication yes' > /etc/ssh/sshd_config.d/00-test.conf; systemc
 see 'Password for sudo'; press open-sesame Enter; see 'postgres=#'
 press 'SELECT pg_sleep(60) \g' Enter; sleep 1; press C-c; see 'canceling statement'
 tmux resize-window -x 123; sleep 0.5; press '\! stty size' Enter; see '100 123'; press C-d; see 'first 0.'
-press 'regent switchover; echo "second $?."' Enter; see ']: '; press C-c; see 'second 1.'
+press 'regent switchover; echo "second $?."' Enter; see 'Primary [pg'; press C-c; see 'second 1.'
 press 'clear; regent apply shop --check; echo "third $?."' Enter
 for question in 1 2; do
 	until last=$(tmux capture-pane -p | grep . | tail -1) && [[ $last = *assword* && $last != "${answered:-}" ]]; do
