@@ -110,6 +110,7 @@ dynamic:
   - regent.takeover_in_failsafe
   - regent.site_cascade
   - regent.declared
+  - regent.plan
   - regent.move
   - postgresql.parameters
   - postgresql.pg_hba
