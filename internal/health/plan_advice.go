@@ -62,6 +62,9 @@ var planPhrases = [][2]string{
 
 const undoEdits = "undo the edits that `regent join --check` shows on that member"
 
+// noSetting matches advice that names the plan already, or is about what no plan has.
+var noSetting = regexp.MustCompile(`cluster\.yml|standby_cluster|--replace|slots`)
+
 var planPatterns = sync.OnceValue(func() (all []*regexp.Regexp) {
 	for _, phrase := range planPhrases {
 		all = append(all, regexp.MustCompile(strings.ReplaceAll(regexp.QuoteMeta(phrase[0]), `\*`, `(\S+)`)))
@@ -78,7 +81,7 @@ func AdviceForPlan(scope, advice string) string {
 			advice = pattern.ReplaceAllString(advice, fill.Replace(planPhrases[i][1]))
 		}
 	}
-	if strings.Contains(advice, "regent edit-config") && !strings.Contains(advice, "cluster.yml") {
+	if strings.Contains(advice, "edit-config -") && !noSetting.MatchString(advice) {
 		advice = strings.TrimSuffix(advice, ".") + fill.Replace(". Make it so in cluster.yml too, or APPLY undoes it.")
 	}
 	return advice

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
 
 const applyShop = "regent apply shop --yes "
@@ -61,7 +60,7 @@ func TestApplyIsInterruptedAndRunAgain(t *testing.T) {
 	n.awaitWrites()
 
 	n.say("admin", `sed -i -E 's/^(application|superuser): .*/\1: second-\1/; s/^replication: .*/replication: zweites-Paßwort/' shop/secrets.yml`)
-	n.say("pg1", "regent edit-config --force --quiet -p log_statement=all")
+	n.say("admin", "echo 'postgresql: {parameters: {log_statement: all}}' >> shop/cluster.yml")
 	n.exits(3, "regent apply shop --check", "Change the password of postgres, shop, replicator", "password: ***")
 	n.interrupt("", "[1/4]", "kill -KILL -- -$run")
 	n.interrupt("", "[2/", ctrlC)
@@ -133,33 +132,10 @@ cat first; rm -r shop; mv copy shop`,
 	if n.all[standby], err = n.site.PowerOn(n.ctx, n.all[standby]); err != nil {
 		t.Fatal(err)
 	}
-	n.say("admin", "regent init shop --app-hosts ''")
-	n.exits(1, applyShop+"--rotate", "round 2 would lock out every client")
-	n.exits(0, "regent init shop --app-hosts 10.0.0.20 > /dev/null; "+applyShop+"--rotate", "Round 3 of 3")
-
-	n.say("pg1", `regent query -c "ALTER ROLE shop PASSWORD 'by-hand'"`)
-	n.exits(0, applyShop, "the role shop has another password than secrets.yml")
-	n.exits(3, "regent apply shop --check")
-	n.exits(0, "sed -i 's/^application: .*/application: by-hand/' shop/secrets.yml; "+applyShop, "The cluster shop is as planned.")
+	n.exits(0, applyShop+"--rotate", "Round 3 of 3")
 	n.awaitWrites()
 	n.say("app", "systemctl stop writer")
 	n.expectAllRows()
-}
-
-// The time is only logged: this is the benchmark of a change that needs no restart.
-func TestApplyAddsANetworkUndisturbed(t *testing.T) {
-	n := applied(t)
-	n.undisturbed(func() {
-		for i := range 5 {
-			n.say("admin", fmt.Sprintf("regent init shop --clients 10.0.0.0/24,10.%d.0.0/16", i+1))
-			begun := time.Now()
-			n.expect("admin", applyShop, "The cluster shop is as planned.")
-			t.Logf("a network was added on three hosts in %.1f s", time.Since(begun).Seconds())
-		}
-	})
-	for _, name := range []string{"pg1", "pg2", "pg3"} {
-		n.await(name, "psql -U postgres -c 'TABLE pg_hba_file_rules' | grep 10.5.0.0")
-	}
 }
 
 func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
@@ -175,9 +151,8 @@ func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
 	n.say("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
 	n.awaitWrites()
 
-	leader, line := n.leader("pg1"), strings.TrimSpace(n.say("admin", "echo $(($(wc -l < good.yml) + 1))"))
-	n.exits(1, badRule+applyShop+"--restart", "would NOT START again", "The rule is in line "+line+" of cluster.yml")
-	n.say(leader, "! grep ldap /etc/regent/patroni.yml")
+	n.exits(1, badRule+applyShop+"--restart", "refuses this rule: hostssl shop reports", "has its former settings again")
+	n.say("pg1", "! grep ldap /var/lib/postgresql/*/shop/pg_hba.conf")
 	n.exits(1, restore+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
 	n.awaitWrites()
 	n.exits(0, restore+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")

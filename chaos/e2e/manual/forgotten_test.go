@@ -33,12 +33,13 @@ func (n *network) forgetAStandby() {
 	n.say("pg2", join)
 	n.expect("pg1", quiet)
 
-	n.plan("regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "pg1", "pg2", "pg3")
+	n.plan("echo 'log: {level: DEBUG}' >> shop/cluster.yml; regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "pg1", "pg2", "pg3")
 	n.say("pg1", join)
 	n.say("pg3", join)
 	const named = "pg2 has an older plan than pg"
-	n.expect("pg1", "regent list 2>&1", named, "changes of clients", "regent apply shop")
-	n.expect("pg3", "regent doctor > said || true; cat said; test $(grep -c -e 'older plan' -e 'is behind' said) = 1", named, "10.9.0.0")
+	n.expect("pg1", "regent list 2>&1", named, "changes of log.level", "regent apply shop")
+	n.expect("pg3", "regent doctor > said || true; cat said; test $(grep -c -e 'older plan' -e 'is behind' said) = 1", named, "DEBUG")
+	n.await("pg2", "psql -U postgres -c 'TABLE pg_hba_file_rules' | grep 10.9.0.0")
 	n.say("pg1", "apt-get install -y curl")
 	const get = "curl -sSfL --cacert /etc/regent/tls/ca.crt https://10.0.0.11:8008/"
 	n.await("pg1", get+`metrics | grep 'code="plan-outdated".*member="pg2"'; `+get+"ui | grep -o '"+named+"'")

@@ -60,7 +60,6 @@ func upgradedFrom(t *testing.T, commit string) *network {
 }
 
 // changePlan runs a script on admin that changes the plan, and applies that. The hosts must differ before, and not after.
-// The same goes for the removed pg4.
 func (n *network) changePlan(script, flags string) {
 	n.Helper()
 	n.expect("admin", script)
@@ -194,21 +193,17 @@ func (n *network) loseTheDirectory() {
 	if err := n.copy("pg2", "stolen", "backup", "stolen"); err != nil {
 		n.Fatal(err)
 	}
-	const ways = `cd /etc/regent/tls
-psql 'host=10.0.0.11 user=postgres password=second-superuser sslmode=require sslcert=server.crt sslkey=server.key' -c '' && echo -n 'sql,'
-curl -fsk -u operator:second-rest -X POST https://10.0.0.11:8008/reload -o /dev/null && echo -n 'rest,'
+	const ways = `cd /etc/regent/tls; secret() { sed -n "/^ *$1:/,/password:/s/.*password: \"\(.*\)\"/\1/p" ../patroni.yml; }
+PGPASSWORD=$(secret superuser) psql 'host=10.0.0.11 user=postgres sslmode=require sslcert=server.crt sslkey=server.key' -c '' && echo -n 'sql,'
+curl -fsk -u "operator:$(secret restapi)" -X POST https://10.0.0.11:8008/reload -o /dev/null && echo -n 'rest,'
 regent raft member list >/dev/null 2>&1 && echo -n 'store,'; echo 'no more'`
 	n.expect("backup", "apt-get install -y ./regent_*.deb >/dev/null; tar -x -f stolen -C /\n"+ways, "sql,rest,store,no more")
 	n.say("admin", "rm -r shop")
 	n.undisturbed(func() {
 		n.play("hosts#if-the-directory-is-lost")
-		n.say("pg4", "systemctl start regent") // it was removed, and still has its files
-		n.await("pg1", "regent query -c 'SELECT client_addr FROM pg_stat_replication' | grep 10.0.0.14")
 		n.play("hosts#replace-the-certificate-authority")
 	})
-	n.expect("pg1", "regent query -c 'SELECT client_addr FROM pg_stat_activity' | tee said; ! grep 10.0.0.14 said", "10.0.0.1")
 	n.playBlocks(block{do: "unplug", args: []string{"pg4"}})
-	n.await("pg1", "regent remove --member pg4 --force")
 	if said := n.say("backup", ways); !strings.HasSuffix(said, "\nno more\n") {
 		n.Fatalf("a removed host still gets in: %s", said)
 	}

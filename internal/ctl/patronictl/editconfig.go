@@ -99,9 +99,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 		return keepEdit(s, text, err)
 	}
 	s.App.Println("Configuration changed")
-	if !c.Dynamic.Get("regent").Get("plan").IsNull() {
-		s.App.Env.Log.Warn("this cluster has a plan. Put the change into its cluster.yml too, or else `regent apply " + s.Name + "` undoes this")
-	}
+	warnOfPlan(s, c.Config.Raw, raw)
 	if c.Dynamic.Get("postgresql").JSON() != next.Get("postgresql").JSON() {
 		warnOfOverrides(s, c.Dynamic, next, raw)
 		warnOfRejections(ctx, s, c)

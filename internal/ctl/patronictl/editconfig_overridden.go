@@ -3,10 +3,12 @@ package patronictl
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/spec"
 	"github.com/pgregent/regent/internal/health/planned"
 )
 
@@ -27,5 +29,16 @@ func warnOfOverrides(s *session.Session, before, next pyjson.Value, raw json.Raw
 			s.App.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. %s", name, s.Config.Name, s.Config.Source,
 				planned.Advice(s.Config, "Change or delete it in the members' files, and reload")))
 		}
+	}
+}
+
+// warnOfPlan is for a cluster whose settings belong to `regent apply`.
+func warnOfPlan(s *session.Session, before, after json.RawMessage) {
+	was, _ := spec.TreeOf(before) // a damaged one has no plan
+	now, _ := spec.TreeOf(after)
+	old, _ := was.Split()
+	if settings, _ := now.Split(); was[spec.RecordKey] != "" && !maps.Equal(old, settings) {
+		s.App.Env.Log.Warn("this cluster has a plan. Put the change into its cluster.yml too: `regent apply " + s.Name +
+			"` undoes what that lacks, except for slots")
 	}
 }

@@ -92,7 +92,8 @@ func (r *run) planAgain(c *cluster, round int) error {
 		return err
 	}
 	now := d.Cluster
-	if now.ShutOut = c.Cluster.ShutOut; !bytes.Equal(spec.Encode("", now), spec.Encode("", c.Cluster)) {
+	now.ShutOut = c.Cluster.ShutOut
+	if !bytes.Equal(spec.Encode("", now), spec.Encode("", c.Cluster)) {
 		return fmt.Errorf("the plan in %s has changed while this command was running", c.dir)
 	}
 	c.Draft = d

@@ -53,7 +53,8 @@ func (r *run) adopt(c *cluster) (bool, error) {
 	record, failure := c.record, error(nil)
 	current, _ := c.state.Dynamic.Split()
 	c.adopts = func(described *spec.Cluster) { c.adopted, failure = record.Adopt(described, current, members) }
-	if c.adopts(new(c.Cluster)); failure != nil || len(c.adopted) == 0 {
+	c.adopts(new(c.Cluster))
+	if failure != nil || len(c.adopted) == 0 {
 		return false, failure
 	}
 	d, err := r.draft(c)
@@ -178,7 +179,8 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 	record.Advance(c.Lineage.Digests, c.Lineage.Version(), strings.Replace(by, " since ", " at ", 1))
 	record.Hosts = map[string]applied.Host{}
 	for _, h := range c.hosts {
-		if record.Hosts[h.Name] = h.id.Seen; h.conn == nil {
+		record.Hosts[h.Name] = h.id.Seen
+		if h.conn == nil {
 			record.Hosts[h.Name] = c.record.Hosts[h.Name]
 		}
 	}
@@ -214,6 +216,14 @@ func (c *cluster) settle(ctx context.Context, dynamic spec.Tree) (refusal string
 	return refusal, err
 }
 
+// resetSystem follows the joins, so that a value which the plan has taken over for one member doesn't lapse meanwhile.
+func (c *cluster) resetSystem(ctx context.Context) error {
+	return all(those(c.helpers(), func(h *host) bool { return c.shared && len(h.server.System) > 0 }), func(h *host) error {
+		_, err := h.ask(ctx, onhost.Request{Verb: onhost.ResetSystem, Names: slices.Sorted(maps.Keys(h.server.System))})
+		return err
+	})
+}
+
 // takeBack is for a rule that only a running PostgreSQL can check. No member would start with it.
 func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, refusal string) error {
 	former, _ := was.Split()
@@ -237,7 +247,8 @@ func (c *cluster) compareCatalog(ctx context.Context) error {
 		return nil
 	}
 	reply, err := h.ask(ctx, onhost.Request{Verb: onhost.CompareCatalog, Bundle: c.anyBundle()})
-	if c.catalog = reply.Catalog; c.state.Standby { // the other cluster's plan makes them
+	c.catalog = reply.Catalog
+	if c.state.Standby { // the other cluster's plan makes them
 		c.catalog.Steps, c.catalog.Waiting = nil, nil
 	}
 	if len(c.catalog.Steps) > 0 && h != c.leader() {

@@ -101,7 +101,8 @@ func (c *cluster) findFormerClients(p *plan.Pending) error {
 
 func (c *cluster) addressesOf(hosts []*host) (all []string) {
 	for _, h := range hosts {
-		if all = append(append(all, h.Address), h.id.Addresses...); h.conn == nil {
+		all = append(append(all, h.Address), h.id.Addresses...)
+		if h.conn == nil {
 			all = append(all, c.record.Hosts[h.Name].Addresses...)
 		}
 	}
@@ -166,7 +167,8 @@ func (r *run) shutOut(ctx context.Context) error {
 		case !due:
 			return r.endShutOut(ctx, begun)
 		}
-		if begun = true; round == 0 {
+		begun = true
+		if round == 0 {
 			r.app.Println("Shutting the former hosts out.")
 		} else {
 			r.app.Printf("Replacing the passwords that a former host knows, round %d of 3.\n", round)
@@ -226,7 +228,8 @@ func (r *run) endShutOut(ctx context.Context, begun bool) error {
 func (c *cluster) amend(request *plan.Request) {
 	request.ShutsOut = c.shutsOut
 	request.Options = func(described *spec.Cluster) {
-		if described.ShutOut = document.Without(described.ShutOut, c.staying); c.adopts != nil {
+		described.ShutOut = document.Without(described.ShutOut, c.staying)
+		if c.adopts != nil {
 			c.adopts(described)
 		}
 	}

@@ -42,20 +42,32 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 	if err := r.convergeCatalog(ctx, c); err != nil {
 		return err
 	}
+	if err := r.joinAll(ctx, c); err != nil {
+		return err
+	}
+	if err := c.resetSystem(ctx); err != nil {
+		return err
+	}
+	if err := r.removeAll(ctx, c); err != nil {
+		return err
+	}
+	return r.finishMove(ctx, c)
+}
+
+func (r *run) joinAll(ctx context.Context, c *cluster) error {
 	due := c.inOrder()
 	var waiting []*host
-	for i := 0; i < len(due); i++ {
+	for i, wasNew := 0, false; i < len(due); i++ {
 		h := due[i]
-		if i > 0 && due[i-1].isClient() && h.isClient() { // the first one has shown that the change works
-			together := slices.IndexFunc(append(slices.Clone(due[i:]), nil), func(o *host) bool { return o == nil || !o.isClient() || o.New != h.New })
-			if together > 1 {
-				if err := r.joinClients(ctx, c, due[i:i+together], i, len(due)); err != nil {
-					return err
-				}
-				i += together - 1
-				continue
+		if i > 0 && due[i-1].isClient() && h.isClient() && h.New == wasNew { // the first one has shown that the change works
+			together := those(due[i:], func(other *host) bool { return other.isClient() && other.New == h.New })
+			if err := r.joinClients(ctx, c, together, i, len(due)); err != nil {
+				return err
 			}
+			i += len(together) - 1
+			continue
 		}
+		wasNew = h.New
 		if h.New && !h.isClient() {
 			if err := r.makeRoom(ctx, c, h); err != nil {
 				return err
@@ -74,13 +86,7 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 			waiting = append(waiting, h)
 		}
 	}
-	if err := r.finishWaiting(ctx, c, &waiting); err != nil {
-		return err
-	}
-	if err := r.removeAll(ctx, c); err != nil {
-		return err
-	}
-	return r.finishMove(ctx, c)
+	return r.finishWaiting(ctx, c, &waiting)
 }
 
 // joinClients joins on several hosts at once, and prints each one's output when all have ended.
@@ -268,7 +274,8 @@ func (r *run) remove(ctx context.Context, c *cluster, old *host) error {
 			return err
 		}
 	case old.unreachable != nil:
-		r.warn(fmt.Sprintf("%v\nIt keeps its files and its data. If it comes back, disable its units regent and regent-backup.timer.", old.unreachable))
+		r.warn(fmt.Sprintf("%v\nIt keeps its files and its data. If it comes back, disable its units regent and regent-backup.timer.",
+			old.unreachable))
 	}
 	if _, err := r.do(ctx, helper, onhost.Request{Verb: onhost.Remove, Name: old.Name}); err != nil {
 		return err

@@ -195,7 +195,8 @@ func (c *cluster) choosePasswords(ctx context.Context) error {
 		reply, err = h.ask(ctx, c.passwordRequest(onhost.ComparePasswords))
 	}
 	if err != nil {
-		if c.unknown = cmp.Or(c.unknown, err); len(changed) == 0 {
+		c.unknown = cmp.Or(c.unknown, err)
+		if len(changed) == 0 {
 			return nil
 		}
 		return fmt.Errorf("a password can be changed only while the primary runs: %w", err)
@@ -253,7 +254,8 @@ func (r *run) findDrift(c *cluster) {
 		c.drift = append(c.drift, "the files of "+join(g.hosts)+" have edits of "+g.text+", which the plan lacks.")
 	}
 	_, kept := c.wanted()
-	note(kept, "the dynamic configuration has %s, unlike the plan. Add that below `dynamic` in cluster.yml, or undo it with `regent edit-config`.")
+	note(kept, "the dynamic configuration has %s, unlike the plan. "+
+		"Add that below `dynamic` in cluster.yml, or undo it with `regent edit-config`.")
 	if !r.Restart && r.Patch == "" || c.shared {
 		note(c.catalog.Waiting, "the extension %s is created after a restart of PostgreSQL. --restart does that.")
 	}

@@ -32,8 +32,9 @@ import (
 
 // world simulates the hosts of one cluster. It fails the test when a request would do harm.
 type world struct {
-	*testing.T
-	dir string
+	testing.TB
+	dir    string
+	dialer apply.Dialer
 
 	mu       sync.Mutex
 	machines map[string]*machine // by address
@@ -81,14 +82,17 @@ const appHost = "10.0.0.20"
 func inWorld(t *testing.T, play func(*world)) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "shop")
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]bundle.Bundle{}}
-		w.init(func(r *plan.Request) {
-			r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
-			r.Options = func(c *spec.Cluster) { c.AppHosts, c.Backups.To = []string{appHost}, "/srv/backup" }
-		})
-		play(w)
+	synctest.Test(t, func(t *testing.T) { play(newWorld(t, dir)) })
+}
+
+func newWorld(t testing.TB, dir string) *world {
+	w := &world{TB: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]bundle.Bundle{}}
+	w.dialer = w.dial
+	w.init(func(r *plan.Request) {
+		r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
+		r.Options = func(c *spec.Cluster) { c.AppHosts, c.Backups.To = []string{appHost}, "/srv/backup" }
 	})
+	return w
 }
 
 func pg(n int) spec.Host {
@@ -125,7 +129,7 @@ func (w *world) try(o apply.Options, answer io.Reader) (string, int) {
 	var out bytes.Buffer
 	o.Name, o.Dir, o.Yes = "shop", w.dir, answer == nil
 	a := session.New(session.Env{In: answer, Out: &out, Err: &out, Now: time.Now})
-	err := apply.Run(w.Context(), a, o, w.dial)
+	err := apply.Run(w.Context(), a, o, w.dialer)
 	if exit, is := errors.AsType[*session.ExitError](err); is {
 		return out.String(), exit.Code
 	} else if err != nil {
@@ -202,7 +206,7 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 		err = c.handle(c.m, r, reply.(*onhost.Reply))
 	}
 	if r.Verb == onhost.Join {
-		c.checkLogins()
+		c.checkLogins(c.m)
 	}
 	if cut {
 		c.lost = true
@@ -237,10 +241,9 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 			reply.Identity.Host, reply.Identity.ClusterID = m.has.Host(), m.has.Cluster.ID
 		}
 	case onhost.Lock, onhost.FirstBackup, onhost.CompareCatalog:
+	case onhost.ResetSystem:
+		m.system = nil
 	case onhost.Inspect, onhost.Settle:
-		if r.Verb == onhost.Settle {
-			m.system = nil
-		}
 		reply.Server = onhost.Server{Cached: w.dynamic, System: m.system, AtStart: map[string]string{"shared_buffers": "", "max_connections": ""}}
 		for name := range reply.Server.AtStart {
 			reply.Server.AtStart[name] = w.dynamic.Text(spec.Parameters + "." + name)
@@ -428,10 +431,10 @@ func (w *world) never(happens bool, what string) {
 }
 
 // checkLogins fails if a host, even one that is down, would refuse a running member's certificate or password for the store.
-func (w *world) checkLogins() {
+func (w *world) checkLogins(changed *machine) {
 	for _, server := range w.members() {
 		for _, m := range w.machines {
-			if m.has == nil || !m.runs || w.rejects(m.address) {
+			if server != changed && m != changed || m.has == nil || !m.runs || w.rejects(m.address) {
 				continue
 			}
 			w.never(authority.RootOf(server.cert, m.has.Files[bundle.CA]) == nil, m.address+" does not trust "+server.has.For)

@@ -207,7 +207,8 @@ func (j *join) movableEdits() (edits map[string]string, keys []string) {
 	edits = map[string]string{}
 	for _, s := range j.steps {
 		for _, d := range s.edits {
-			if !j.IsMember() || len(d.New) == 0 || !new(spec.Settings).Add(d.Key, d.New[0]) {
+			movable := func(text string) bool { return new(spec.Settings).Add(d.Key, text) }
+			if !j.IsMember() || !slices.ContainsFunc(document.Without(d.New, d.Old), movable) {
 				continue
 			}
 			keys = append(keys, d.Key)

@@ -1,6 +1,7 @@
 package install
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -93,7 +94,10 @@ func (j *join) findings(ctx context.Context) Findings {
 			}
 		}
 	}
-	if _, damaged := j.readNote(); damaged && j.IsMember() {
+	// An edit that has moved into the plan changes no other file.
+	note, damaged := j.readNote()
+	stale := !bytes.Equal(spec.Encode("", note.Own), spec.Encode("", j.Host().Settings))
+	if j.IsMember() && (damaged || stale && f.Changes == nil) {
 		f.Changes = append(f.Changes, render.PlannedFile)
 	}
 	j.adviseOnEdits()
@@ -168,7 +172,8 @@ func (j *join) carryOut(ctx context.Context) error {
 	err := j.beginMove(ctx)
 	var unshared error
 	if err == nil && j.hasData() {
-		if unshared = j.shareByHand(ctx); !j.before.Facts.Shares { // the file is about to lose those settings
+		unshared = j.shareByHand(ctx)
+		if !j.before.Facts.Shares { // the file is about to lose those settings
 			err = unshared
 		}
 	}

@@ -77,6 +77,11 @@ func withApplied(own, last spec.Cluster) spec.Cluster {
 		known, _ := own.Host(h.Name)
 		last.Hosts[i].Settings = known.Settings
 	}
+	for i, u := range last.Users {
+		if at := slices.IndexFunc(own.Users, func(known spec.User) bool { return known.Name == u.Name }); at >= 0 {
+			last.Users[i].Settings = append(u.Settings, slices.DeleteFunc(own.Users[at].Settings, render.IsShared)...)
+		}
+	}
 	return last
 }
 

@@ -182,7 +182,8 @@ func ChangeDynamic(ctx context.Context, a *session.App, change func(current spec
 	delete(next, spec.RecordKey)
 	maps.Copy(next, changed)
 	raw := next.JSON()
-	if err := errors.Join(config.Errors(config.Introduced(c.Config.Raw, raw)), config.ChangeKeptByAll(c.Config.Raw, raw, c.Members)); err != nil {
+	err = errors.Join(config.Errors(config.Introduced(c.Config.Raw, raw)), config.ChangeKeptByAll(c.Config.Raw, raw, c.Members))
+	if err != nil {
 		return err
 	}
 	err = s.Commit(ctx, dcs.Txn{

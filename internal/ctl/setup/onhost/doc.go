@@ -38,8 +38,10 @@ const (
 	RetireClient Verb = "retire-client"
 	// Inspect replies with the member's Server, compared with Dynamic. Names are the addresses that are shut out.
 	Inspect Verb = "inspect"
-	// Settle is Inspect after the differences have been put right, and ALTER SYSTEM undone.
+	// Settle is Inspect after the differences have been put right.
 	Settle Verb = "settle"
+	// ResetSystem undoes ALTER SYSTEM for the keys Names.
+	ResetSystem Verb = "reset-system"
 	// EndMove makes a member give up the former repository, if the new one has the backup Name.
 	EndMove Verb = "end-move"
 	// Patch runs the command Text. The command outlives the connection.
@@ -179,6 +181,8 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 		reply.Server, err = inspect(ctx, r.Dynamic, r.Names)
 	case Settle:
 		reply.Server, err = settle(ctx, r.Dynamic, r.Names)
+	case ResetSystem:
+		err = resetSystem(ctx, r.Names)
 	case Share:
 		err = share(ctx, a, r.Was, r.Dynamic)
 	case CompareCatalog:

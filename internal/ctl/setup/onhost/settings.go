@@ -34,7 +34,7 @@ type Server struct {
 	System    map[string]string
 	// AtStart has the parameters that take effect only at a start, each with the value of the files, if any.
 	AtStart map[string]string
-	// Differences are what Settle puts right, apart from System. Unsafe are weak settings from a file that Regent doesn't write.
+	// Differences are what Settle puts right. Unsafe are weak settings from a file that Regent doesn't write.
 	Differences, Unsafe []string
 	// Refusal names a rule of pg_hba.conf that PostgreSQL refuses. It leaves out the reason, which may quote a secret.
 	Refusal string
@@ -172,16 +172,17 @@ func settle(ctx context.Context, dynamic spec.Tree, shutOut []string) (Server, e
 	for begun, reloaded := time.Now(), false; ; {
 		s, err := inspect(ctx, dynamic, shutOut)
 		switch {
-		case err != nil || s.Down != "" || len(s.Differences)+len(s.System) == 0:
+		case err != nil || s.Down != "" || len(s.Differences) == 0:
 			return s, err
 		case time.Since(begun) > settleWait:
-			return s, fmt.Errorf("%s. `regent list` may say why", strings.Join(append(s.Differences, slices.Collect(maps.Keys(s.System))...), "; "))
+			return s, fmt.Errorf("%s. `regent list` may say why", strings.Join(s.Differences, "; "))
 		case time.Since(begun) > agentWait && !reloaded:
 			reloaded, err = true, system(ctx, "systemctl", "reload", "regent.service")
 		}
-		// A value that has moved from ALTER SYSTEM into the plan must not lapse meanwhile, and an ended session must not log in again.
+		// The rules come first, or an ended session would log in again.
 		if !slices.ContainsFunc(s.Differences, func(text string) bool { return !strings.HasSuffix(text, "has a session") }) {
-			err = errors.Join(err, undo(ctx, s, shutOut))
+			err = errors.Join(err, execute(ctx, "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity "+
+				"WHERE client_addr = ANY ("+pgconf.QuoteLiteral("{"+strings.Join(shutOut, ",")+"}")+"::inet[])"))
 		}
 		if err = errors.Join(err, routines.Wait(ctx, 50*time.Millisecond)); err != nil {
 			return s, err
@@ -189,18 +190,21 @@ func settle(ctx context.Context, dynamic spec.Tree, shutOut []string) (Server, e
 	}
 }
 
-func undo(ctx context.Context, s Server, shutOut []string) error {
+func resetSystem(ctx context.Context, keys []string) error {
+	var statements []string
+	for _, key := range keys {
+		statements = append(statements, "ALTER SYSTEM RESET "+pgconf.QuoteIdent(strings.TrimPrefix(key, spec.Parameters+".")))
+	}
+	return execute(ctx, append(statements, "SELECT pg_catalog.pg_reload_conf()")...)
+}
+
+func execute(ctx context.Context, statements ...string) error {
 	conn, err := install.Connect(ctx, "postgres")
 	if err != nil {
 		return err
 	}
 	defer conn.Close(ctx)
-	var statements []string
-	for key := range s.System {
-		statements = append(statements, "ALTER SYSTEM RESET "+pgconf.QuoteIdent(strings.TrimPrefix(key, spec.Parameters+".")))
-	}
-	for _, sql := range append(statements, "SELECT pg_catalog.pg_reload_conf()", "SELECT pg_catalog.pg_terminate_backend(pid) "+
-		"FROM pg_catalog.pg_stat_activity WHERE client_addr = ANY ("+pgconf.QuoteLiteral("{"+strings.Join(shutOut, ",")+"}")+"::inet[])") {
+	for _, sql := range statements {
 		if _, err := conn.Exec(ctx, sql).ReadAll(); err != nil {
 			return fmt.Errorf("%s: %w", sql, err)
 		}

@@ -3,7 +3,6 @@ package plan
 import (
 	"bytes"
 	"fmt"
-	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -13,8 +12,6 @@ type Draft struct {
 	Result
 	Pending Pending
 	Lineage Lineage
-	// Made is the time of the latest member's bundle.
-	Made time.Time
 	// Bundles has each host's by its name. Clients and Monitoring are for the hosts of applications and of Prometheus.
 	Bundles             map[string][]byte
 	Clients, Monitoring []byte

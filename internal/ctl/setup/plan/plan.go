@@ -75,6 +75,8 @@ type Result struct {
 	Changed []string
 	// Changes are the differences from the former bundles.
 	Changes []Change
+	// Made is the time of the latest member's bundle.
+	Made time.Time
 	// Expires is when the first member's certificate ends.
 	Expires time.Time
 	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
@@ -162,9 +164,6 @@ func (d *Draft) packAll(r Request, secrets spec.Secrets, certs *certifier, origi
 			out.Changed = append(out.Changed, h.Name)
 		}
 		d.Bundles[h.Name], _ = dir.read(h.Name + ".tar") // pack has checked or made it
-		if made, _ := bundle.Read(d.Bundles[h.Name]); made.IsMember() && made.Made.After(d.Made) {
-			d.Made = made.Made
-		}
 	}
 	for _, name := range r.Remove {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
@@ -310,6 +309,11 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 	text, _ := dir.read(name) // a missing or damaged bundle is made again
 	old, err := bundle.Read(text)
 	b.Made = old.Made
+	defer func() {
+		if b.IsMember() && b.Made.After(r.Made) {
+			r.Made = b.Made
+		}
+	}()
 	if err == nil && bytes.Equal(b.Tar(), text) {
 		return false
 	}

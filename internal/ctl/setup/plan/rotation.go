@@ -68,7 +68,8 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 	switch {
 	case request.Rotate == 0:
 	case r.OnlyPasswords && r.underWay() && !request.ShutsOut:
-		return r, 0, fmt.Errorf("the passwords that a former host knows are being replaced: first let `regent apply %s` finish that", request.Name)
+		return r, 0, fmt.Errorf("the passwords that a former host knows are being replaced: first let `regent apply %s` finish that",
+			request.Name)
 	case request.Rotate == RoundTrust && !r.underWay():
 		text, err := dir.need(caCert)
 		if err != nil {

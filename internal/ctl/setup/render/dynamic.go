@@ -45,7 +45,10 @@ func Public(c spec.Cluster) spec.Cluster {
 	}
 	all.Parameters = slices.DeleteFunc(slices.Clone(all.Parameters), func(v spec.Value) bool { return !IsShared(v) })
 	c.Settings, c.Hosts = spec.Settings{PostgreSQL: all}, slices.Clone(c.Hosts)
-	c.Catalog = c.Catalog.WithoutSettings()
+	c.Users = slices.Clone(c.Users)
+	for i, u := range c.Users {
+		c.Users[i].Settings = slices.DeleteFunc(slices.Clone(u.Settings), func(v spec.Value) bool { return !IsShared(v) })
+	}
 	for i := range c.Hosts {
 		c.Hosts[i].Settings = spec.Settings{}
 	}
@@ -84,7 +87,8 @@ func Dynamic(c spec.Cluster, without, keep []string) spec.Tree {
 		t.Set("regent.takeover_after", c.TakeoverAfter)
 	}
 	for _, v := range c.PostgreSQL.Parameters {
-		if key := parameter + strings.ToLower(v.Name); IsShared(v) {
+		key := parameter + strings.ToLower(v.Name)
+		if IsShared(v) {
 			t.Set(key, v.Text)
 		}
 	}
@@ -101,7 +105,7 @@ func Dynamic(c spec.Cluster, without, keep []string) spec.Tree {
 		var rules []string
 		v := newView()
 		v.Cluster, v.Own = c, c.Settings
-		if err := v.templates().ExecuteTemplate(&text, "rules", v); err != nil || yaml.Unmarshal(text.Bytes(), &rules) != nil {
+		if err := parsed().ExecuteTemplate(&text, "rules", v); err != nil || yaml.Unmarshal(text.Bytes(), &rules) != nil {
 			panic("the template for pg_hba is broken") // it quotes every value
 		}
 		t.Set(spec.HBA, rules)
@@ -112,7 +116,8 @@ func Dynamic(c spec.Cluster, without, keep []string) spec.Tree {
 // Differences returns indented lines that lead from one dynamic configuration to another, and what goes without a replacement.
 func Differences(old, now spec.Tree) (lines, takenAway []string) {
 	for _, key := range old.Keys(now) {
-		if d := (document.Difference{Key: key, Old: old.Texts(key), New: now.Texts(key)}); !old.Same(now, key) {
+		d := (document.Difference{Key: key, Old: old.Texts(key), New: now.Texts(key)})
+		if !old.Same(now, key) {
 			for _, line := range d.Lines() {
 				lines = append(lines, "  "+line)
 			}

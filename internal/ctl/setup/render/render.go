@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"text/template"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
@@ -129,12 +130,11 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	v := newView()
 	v.Bundle, v.Facts, v.Host, v.Own, v.root = b, facts, b.Host(), b.Settings(), root
 	v.Clones = v.Clones && b.Original != nil
-	all := v.templates()
 	var err error
 	var files []File
 	add := func(path, name string, access Access) {
 		var text bytes.Buffer
-		if failure := all.ExecuteTemplate(&text, name+".tmpl", v); failure != nil {
+		if failure := parsed().ExecuteTemplate(&text, name+".tmpl", v); failure != nil {
 			err = fmt.Errorf("make %s: %w", path, failure)
 		}
 		files = append(files, File{path, text.Bytes(), access})
@@ -182,12 +182,11 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 	return files, err
 }
 
-func (v view) templates() *template.Template {
+var parsed = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"setting": setting, "quote": strconv.Quote, "join": strings.Join, "literal": pgconf.QuoteLiteral, // Go's escapes are YAML's too
-		"tls": func(name string) string { return strconv.Quote(v.tlsFile(name)) },
 	}).ParseFS(templates, "*.tmpl"))
-}
+})
 
 func certificates(b bundle.Bundle) (files []File) {
 	for _, name := range slices.Sorted(maps.Keys(b.Files)) {

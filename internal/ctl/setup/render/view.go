@@ -30,6 +30,8 @@ func newView() view { return view{RaftDir: RaftDir, s3CA: bundle.S3CA} }
 
 func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
 
+func (v view) TLS(name string) string { return strconv.Quote(v.tlsFile(name)) }
+
 func (v view) ClientFile(name string) string { return ClientFile(v.Cluster.Name, name) }
 
 // Listen includes IPv6 only if it may be needed, because PostgreSQL warns at each start on a host without it.
