@@ -107,3 +107,8 @@ func whyNoRole(name string) string {
 	}
 	return ""
 }
+
+// Idle reports whether the problem is a key that has no effect.
+func (p Problem) Idle() bool {
+	return p.kind == unknownKey || strings.Contains(p.Message, "has no effect")
+}

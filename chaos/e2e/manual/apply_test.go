@@ -54,7 +54,7 @@ func TestApplyIsInterruptedAndRunAgain(t *testing.T) {
 	n.exits(1, "regent apply shop < /dev/null", "add --yes")
 	n.say("pg1", "test ! -e /etc/regent/patroni.yml")
 	n.interrupt("", "[2/4]", ctrlC)
-	n.interrupt("", "Waiting for the first backup", "pkill -KILL -g $run ssh")
+	n.interrupt("", "Waiting for the first backup", "pkill -KILL -P $run ssh")
 	n.expect("admin", applyShop+"; regent apply shop --check", "The cluster shop is as planned.")
 	n.say("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
 	n.awaitWrites()

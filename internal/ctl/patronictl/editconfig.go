@@ -54,10 +54,13 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 	if err := o.fits(c); err != nil {
 		return err
 	}
+	record := c.Dynamic.Get("regent").Get("plan")
+	c.Dynamic = withRecord(c.Dynamic, pyjson.Value{})
 	next, text, err := edited(ctx, s, c, o)
 	if err != nil {
 		return err
 	}
+	next = withRecord(next, pyjson.Value{})
 	now, after := pyfmt.YAML(c.Dynamic), pyfmt.YAML(next)
 	if now == after && configReadable(c) {
 		s.App.Println("Not changed")
@@ -71,7 +74,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 		s.App.NoteFailure()
 		return nil
 	}
-	raw, err := dcs.CompactJSON([]byte(next.JSON()))
+	raw, err := dcs.CompactJSON([]byte(withRecord(next, record).JSON()))
 	if err != nil {
 		return fmt.Errorf("write the configuration: %w", err)
 	}
@@ -105,6 +108,14 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 		warnOfRejections(ctx, s, c)
 	}
 	return nil
+}
+
+// withRecord sets or removes the record of `regent apply`, which is no setting. No edit changes it.
+func withRecord(dynamic, record pyjson.Value) pyjson.Value {
+	if record.IsNull() && dynamic.Get("regent").Get("plan").IsNull() {
+		return dynamic
+	}
+	return setPath(dynamic, []string{"regent", "plan"}, "", record)
 }
 
 // configReadable reports whether the config key exists and is a mapping.

@@ -89,7 +89,7 @@ func showConfigCommand(a *session.App) *cobra.Command {
 				return err
 			}
 			if c.Dynamic.IsObject() {
-				a.Printf("%s\n", pyfmt.YAML(c.Dynamic))
+				a.Printf("%s\n", pyfmt.YAML(withRecord(c.Dynamic, pyjson.Value{})))
 			}
 			return nil
 		}),

@@ -62,8 +62,9 @@ func TestFurtherUsersGetPasswordsAndStrings(t *testing.T) {
 	}
 
 	a.edit("cluster.yml", "stats, ", "")
-	a.init("shop")
-	expectIn(t, a.files()["secrets.yml"]+a.byPath(spec.Clients)["userlist.txt"], password, "!stats")
+	expectIn(t, a.init("shop"), "has a password for stats") // it may be missing by a slip
+	expectIn(t, a.files()["secrets.yml"], password, "stats")
+	expectIn(t, a.byPath(spec.Clients)["userlist.txt"], password, "!stats")
 }
 
 func TestAStandbyClusterSharesTheUsersAndACloneTheirNames(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/ctl/setup/plan"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
@@ -64,6 +65,8 @@ func TestABadSettingIsRefusedWithItsLine(t *testing.T) {
 	a.init(three + "--backups /srv/backup")
 	for setting, cause := range map[string]string{
 		"synchronous_mode: off":                                "did you mean `dynamic.synchronous_mode`",
+		"dynamic: {max_connections: 200}":                      "below postgresql.parameters",
+		"databases: [blog]":                                    "- name: NAME",
 		"dynamic: {pause: true}":                               "no setting",
 		"dynamic: {postgresql: {parameters: {work_mem: 8MB}}}": "at the left margin",
 		"postgresql: {parameters: {ssl: off}}":                 "managed",
@@ -184,4 +187,20 @@ func TestTypographicQuotesAreRefusedUnlessTheyAreInUse(t *testing.T) {
 	a.edit("secrets.yml", a.bundleOf("pg1").Secrets.Superuser, "“hush”")
 	said, _ := a.try("shop")
 	expectIn(t, said, "secrets.yml, line 3", "typographic quotes", "!hush", "!cluster.yml")
+}
+
+func TestADynamicSettingWithoutEffectOrWithASecretIsRefused(t *testing.T) {
+	a := newAdmin(t)
+	a.init("shop pg1=10.0.0.11")
+	for text, want := range map[string]string{
+		"{tll: 30}": "did you mean `ttl`", "{ttl: soon}": "ttl", "{synchronous_mode: quorom}": "not a valid mode",
+		"{postgresql: {pg_hba_replica: [host all all all trust]}}": "would replace the plan's rules",
+		"{postgresql: {callbacks: {on_start: notify --token=x}}}":  "may hold a secret",
+	} {
+		a.edit("cluster.yml", "name: shop", "dynamic: "+text+"\nname: shop")
+		if _, err := plan.Prepare(plan.Reread("shop", a.dir)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", text, err)
+		}
+		a.edit("cluster.yml", "dynamic: "+text+"\n", "")
+	}
 }

@@ -28,7 +28,7 @@ type Local struct {
 }
 
 // Adopt puts into a description what has been set beside it, before the first `regent apply` that would undo that.
-// members are by their names. It returns lines for the user.
+// members are by their names, and current may be nil. It returns lines for the user.
 func (r Record) Adopt(c *spec.Cluster, current spec.Tree, members map[string]Local) (lines []string, err error) {
 	a := adoption{c: c, planned: *c}
 	c.Dynamic, c.Hosts = maps.Clone(c.Dynamic), slices.Clone(c.Hosts)
@@ -48,12 +48,16 @@ func (r Record) Adopt(c *spec.Cluster, current spec.Tree, members map[string]Loc
 			return nil, err
 		}
 	}
+	if current == nil {
+		return a.lines, nil
+	}
 	planned := render.Dynamic(*c, r.Without, nil)
 	for _, key := range current.Keys(planned) {
-		overridden := slices.ContainsFunc(slices.Collect(maps.Values(members)), func(m Local) bool {
+		overridden := len(members) > 0
+		for _, m := range members {
 			_, edited := m.Edits[key]
-			return slices.Contains(m.Overrides, key) && !edited
-		})
+			overridden = overridden && slices.Contains(m.Overrides, key) && !edited
+		}
 		fromPlan := r.Settings != nil && current.Same(r.Settings, key)
 		named := c.Sets(key) || c.Dynamic[key] != "" || key == "regent.takeover_after" && c.TakeoverAfter != 0
 		if current.Same(planned, key) || key == spec.HBA || overridden || fromPlan || named {

@@ -31,6 +31,10 @@ type Record struct {
 	// By says who has applied it, and when. Made is the time of the latest bundle.
 	By   string
 	Made time.Time
+	// ByHand is set if `regent join` has brought that bundle, which makes no version.
+	ByHand bool
+	// Unasked are the members that could not be asked for their own settings when the plan took those over.
+	Unasked []string
 	// Description is the public part of cluster.yml. Settings are what the plan has put into the dynamic configuration.
 	Description string
 	Settings    spec.Tree

@@ -76,6 +76,8 @@ type cluster struct {
 	// hosts are all that the plan has, and staying their addresses. leaving and formerClients are those that it has had.
 	hosts, leaving, formerClients []*host
 	staying                       []string
+	// unplaced are former hosts whose addresses are unknown.
+	unplaced []string
 	// asked is the member that has told the state.
 	asked   *host
 	record  applied.Record
@@ -83,8 +85,8 @@ type cluster struct {
 	// adopted are the settings that cluster.yml takes over. shared is set once the cluster has the draft's.
 	adopted []string
 	shared  bool
-	// exposedIn is the command that replaces the passwords, if that is another cluster's.
-	exposedIn string
+	// unasked are the members whose own settings are still unknown, and lockedOut the users that this run has locked out.
+	unasked, lockedOut []string
 	// state is zero if unknown is set, or if the cluster has yet to be created.
 	state   onhost.State
 	unknown error
@@ -307,9 +309,9 @@ func (r *run) settle() error {
 			p.Recovered = p.Recovered && len(r.skipped()) > 0
 			p.LastRound = p.LastRound && (c.Round != plan.RoundDrop || len(r.skipped()) > 0 || !r.Rotate && len(c.StandbyClusters) > 0)
 		})
-		if err == nil && c.Cluster.CloneOf != nil && c.exists() { // the bundles then lose the original's keys
+		if err == nil && (c.Cluster.CloneOf != nil && c.exists() || len(c.lockedOut) > 0) { // a clone's bundles lose the original's keys
 			request := plan.Reread(c.Cluster.Name, c.dir)
-			request.Now, request.Options = r.app.Env.Now(), func(c *spec.Cluster) { c.CloneOf = nil }
+			request.Now, request.Options, request.FormerUsers = r.app.Env.Now(), func(c *spec.Cluster) { c.CloneOf = nil }, c.lockedOut
 			_, err = plan.Apply(request)
 		}
 		if err != nil {

@@ -18,6 +18,9 @@ import (
 func (r *run) firstRound() (int, error) {
 	round, onlyPasswords, pending, err := plan.Progress(r.Dir)
 	switch {
+	case r.Rotate && onlyPasswords && round != plan.RoundDrop && pending.LastRound: // the interrupted run has replaced the authority
+		r.Rotate = false
+		return 0, nil
 	case r.Rotate && onlyPasswords && round != plan.RoundDrop:
 		return 0, errors.New("the passwords that a former host knows are being replaced: first run the command without --rotate")
 	case err != nil || !r.Rotate || round == plan.RoundDrop && pending.LastRound:

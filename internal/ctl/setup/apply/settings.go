@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
+	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
@@ -41,17 +42,31 @@ func (c *cluster) observe(ctx context.Context) error {
 	return cmp.Or(err, c.Lineage.Check(c.record))
 }
 
+// owns reports whether the cluster's settings belong to the plan. The directory knows that too, if the cluster has lost its record.
+func (c *cluster) owns() bool { return c.record.Version > 0 || c.Lineage.Version() > 0 }
+
+// ownsOn is owns for one member's ALTER SYSTEM and edits.
+func (c *cluster) ownsOn(h *host) bool { return c.owns() && !slices.Contains(c.record.Unasked, h.Name) }
+
 // adopt puts into the plan what was set beside it before it owned the cluster's settings. It reports whether that is anything.
 func (r *run) adopt(c *cluster) (bool, error) {
-	if c.state.Dynamic == nil || c.record.Version > 0 || c.adopts != nil {
+	if c.state.Dynamic == nil || c.adopts != nil {
 		return false, nil
 	}
 	members := map[string]applied.Local{}
-	for _, h := range those(c.members(), func(h *host) bool { return !h.New }) {
-		members[h.Name] = applied.Local{Edits: h.Edits, System: h.server.System, Overrides: h.server.Overrides}
+	c.unasked = nil
+	for _, h := range those(c.members(), func(h *host) bool { return !h.New && !c.ownsOn(h) }) {
+		if h.conn == nil || h.server.Down != "" {
+			c.unasked = append(c.unasked, h.Name)
+		} else {
+			members[h.Name] = applied.Local{Edits: h.Edits, System: h.server.System, Overrides: h.server.Overrides}
+		}
 	}
 	record, failure := c.record, error(nil)
 	current, _ := c.state.Dynamic.Split()
+	if c.owns() {
+		current = nil
+	}
 	c.adopts = func(described *spec.Cluster) { c.adopted, failure = record.Adopt(described, current, members) }
 	c.adopts(new(c.Cluster))
 	if failure != nil || len(c.adopted) == 0 {
@@ -78,12 +93,22 @@ func (c *cluster) planned() spec.Tree {
 
 var slotKey = regexp.MustCompile(`^(slots\.|ignore_slots$)`)
 
-// wanted is planned with the slots that were changed behind its back, which are also returned. Undoing that would drop a slot.
+// lingers reports whether a parameter is moving from the dynamic configuration into the files, and a member's lacks it.
+func (c *cluster) lingers(key string) bool {
+	return strings.HasPrefix(key, spec.Parameters) && c.Cluster.Sets(key) && slices.ContainsFunc(c.members(), func(h *host) bool {
+		return !h.New && !slices.Contains(h.server.Overrides, key)
+	})
+}
+
+// wanted is planned with what lingers, and with the slots that were changed behind its back, which are also returned.
+// Undoing that would drop a slot.
 func (c *cluster) wanted() (t spec.Tree, kept []string) {
 	t = c.planned()
 	for _, key := range c.state.Dynamic.Keys() {
 		if slotKey.MatchString(key) && !t.Same(c.state.Dynamic, key) && t.Same(c.record.Settings, key) {
 			t[key], kept = c.state.Dynamic[key], append(kept, key)
+		} else if t[key] == "" && c.lingers(key) {
+			t[key] = c.state.Dynamic[key]
 		}
 	}
 	return t, kept
@@ -98,7 +123,7 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 	wanted, _ := c.wanted()
 	current, _ := c.state.Dynamic.Split()
 	for _, key := range current.Keys(wanted) {
-		if c.record.Version == 0 || current.Same(wanted, key) || current.Same(c.record.Settings, key) {
+		if !c.owns() || current.Same(wanted, key) || current.Same(c.record.Settings, key) || wanted[key] == "" && c.Cluster.Sets(key) {
 			continue
 		}
 		says := func(t spec.Tree) string { return cmp.Or(document.Hide(key, t.Text(key)), "not set") }
@@ -119,9 +144,12 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 // undoneOn leaves out the ALTER SYSTEM that the plan has just taken over.
 func (c *cluster) undoneOn(h *host) (texts []string) {
 	for _, key := range slices.Sorted(maps.Keys(h.server.System)) {
-		if c.record.Version > 0 {
+		if c.ownsOn(h) {
 			texts = append(texts, key+" is "+document.Hide(key, h.server.System[key])+" by ALTER SYSTEM")
 		}
+	}
+	for _, address := range h.server.Intruders {
+		texts = append(texts, address+" is shut out, but has a session")
 	}
 	return append(texts, h.server.Differences...)
 }
@@ -174,6 +202,7 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 	lines, _, behind := c.settingChanges()
 	wanted, _ := c.wanted()
 	record := c.record
+	record.ByHand, record.Unasked = false, c.unasked
 	record.Describe(c.Cluster, c.planned(), c.Made)
 	by, _, _ := strings.Cut(r.Who, "\n")
 	record.Advance(c.Lineage.Digests, c.Lineage.Version(), strings.Replace(by, " since ", " at ", 1))
@@ -193,13 +222,17 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
+	refused := slices.ContainsFunc(c.helpers(), func(h *host) bool { return h.server.Refusal != "" })
+	if err := errors.Join(plan.NoteVersion(c.dir, record.Version), c.resetSystem(ctx, c.ownsOn)); err != nil {
+		return err
+	}
 	if refusal, err := c.settle(ctx, next); err != nil {
 		return err
-	} else if refusal != "" && !was.Same(next, spec.HBA) {
+	} else if refusal != "" && !refused && len(lines) > 0 {
 		return r.takeBack(ctx, c, was, next, refusal)
 	}
 	c.record, c.state.Dynamic, c.shared = record, next, true
-	return plan.NoteVersion(c.dir, record.Version)
+	return nil
 }
 
 // settle returns the first member's refusal of a rule.
@@ -216,15 +249,39 @@ func (c *cluster) settle(ctx context.Context, dynamic spec.Tree) (refusal string
 	return refusal, err
 }
 
-// resetSystem follows the joins, so that a value which the plan has taken over for one member doesn't lapse meanwhile.
-func (c *cluster) resetSystem(ctx context.Context) error {
-	return all(those(c.helpers(), func(h *host) bool { return c.shared && len(h.server.System) > 0 }), func(h *host) error {
+func (c *cluster) resetSystem(ctx context.Context, on func(*host) bool) error {
+	return all(those(c.helpers(), func(h *host) bool { return on(h) && len(h.server.System) > 0 }), func(h *host) error {
 		_, err := h.ask(ctx, onhost.Request{Verb: onhost.ResetSystem, Names: slices.Sorted(maps.Keys(h.server.System))})
 		return err
 	})
 }
 
-// takeBack is for a rule that only a running PostgreSQL can check. No member would start with it.
+// afterJoins does what needs the members' new files. So a value that the plan has taken over for them never lapses, and a session
+// that is ended cannot log in again.
+func (r *run) afterJoins(ctx context.Context, c *cluster) error {
+	if !c.shared {
+		return nil
+	}
+	if slices.ContainsFunc(c.state.Dynamic.Keys(), func(key string) bool { return c.record.Settings[key] == "" && c.lingers(key) }) {
+		if err := c.observe(ctx); err != nil {
+			return err
+		}
+		if err := r.share(ctx, c); err != nil {
+			return err
+		}
+	}
+	if err := c.resetSystem(ctx, c.ownsOn); err != nil {
+		return err
+	}
+	return all(c.helpers(), func(h *host) (err error) {
+		if h.server.Down == "" && (c.shutsOut || len(h.server.Intruders)+len(c.catalog.Leavers) > 0) {
+			_, err = h.ask(ctx, onhost.Request{Verb: onhost.EndSessions, Names: c.Cluster.ShutOut, Roles: c.catalog.Leavers})
+		}
+		return err
+	})
+}
+
+// takeBack is for a rule or value that only a running PostgreSQL can check. No member would start with it.
 func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, refusal string) error {
 	former, _ := was.Split()
 	if record := was[spec.RecordKey]; record != "" {
@@ -233,11 +290,12 @@ func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, ref
 	_, err := r.do(ctx, c.asked, onhost.Request{Verb: onhost.Share, Was: next, Dynamic: former})
 	if err == nil {
 		_, err = c.settle(ctx, former)
+		err = errors.Join(err, plan.NoteVersion(c.dir, c.record.Version))
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("%s\nNo member would START with it, so correct cluster.yml now", refusal), err)
 	}
-	return halt{fmt.Errorf("%s\nThe cluster has its former settings again. Correct the rule in cluster.yml", refusal)}
+	return halt{fmt.Errorf("%s\nThe cluster has its former settings again. Correct cluster.yml", refusal)}
 }
 
 // compareCatalog asks the primary, or else a standby.
@@ -249,9 +307,19 @@ func (c *cluster) compareCatalog(ctx context.Context) error {
 	reply, err := h.ask(ctx, onhost.Request{Verb: onhost.CompareCatalog, Bundle: c.anyBundle()})
 	c.catalog = reply.Catalog
 	if c.state.Standby { // the other cluster's plan makes them
-		c.catalog.Steps, c.catalog.Waiting = nil, nil
+		c.catalog = catalog.Findings{Libraries: c.catalog.Libraries, Parameters: c.catalog.Parameters}
 	}
-	if len(c.catalog.Steps) > 0 && h != c.leader() {
+	for i, step := range c.catalog.Steps {
+		c.catalog.Steps[i] = strings.ToUpper(step[:1]) + step[1:] + "."
+	}
+	switch takesOver := !c.owns() && c.Cluster.CloneOf == nil; {
+	case takesOver && len(c.catalog.Leavers) > 0:
+		return fmt.Errorf("an earlier plan had the users %s, and this one would lock them out. Add them and their databases to cluster.yml, "+
+			"and their passwords to secrets.yml. You can take them out after that run", join(c.catalog.Leavers))
+	case takesOver && len(c.catalog.Pooled) > 0:
+		return fmt.Errorf("the role %s has another password than under pool_users, and applications may use that. "+
+			"Write it there, or change it with ALTER ROLE", join(c.catalog.Pooled))
+	case len(c.catalog.Steps) > 0 && h != c.leader():
 		return errors.New("databases and users can be changed only on the primary, and this run has no connection to one")
 	}
 	return err
@@ -267,6 +335,6 @@ func (r *run) convergeCatalog(ctx context.Context, c *cluster) error {
 	}
 	_, err := r.step(ctx, "Changing the databases and users on "+leader.Name+".", leader,
 		onhost.Request{Verb: onhost.ConvergeCatalog, Bundle: c.anyBundle()})
-	c.catalog.Steps = nil
+	c.catalog.Steps, c.lockedOut = nil, append(c.lockedOut, c.catalog.Leavers...)
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
@@ -43,9 +44,7 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 	if err := c.findFormerClients(&p); err != nil {
 		return err
 	}
-	c.staying = c.addressesOf(c.hosts)
-	for i, leaver := range p.ShutOut {
-		p.ShutOut[i].Addresses = document.Without(leaver.Addresses, c.staying)
+	for _, leaver := range p.ShutOut {
 		if leaver.Client {
 			c.formerClients = append(c.formerClients, &host{
 				Name: leaver.Name, SSH: leaver.Name, kind: application, skipped: slices.Contains(r.Skip, leaver.Name),
@@ -53,6 +52,20 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 		}
 	}
 	r.dialAll(ctx, c, those(c.formerClients, func(h *host) bool { return !h.skipped }))
+	c.staying = c.addressesOf(c.hosts)
+	for i, l := range p.ShutOut {
+		if l.Client && len(l.Addresses) == 0 { // no run has reached it
+			at := slices.Index(names(c.formerClients), l.Name)
+			l.Addresses = slices.Clone(c.formerClients[at].id.Seen.Addresses)
+			if ip := net.ParseIP(spec.Server(l.Name, "ssh").Hostname()); ip.IsGlobalUnicast() && len(l.Addresses) == 0 {
+				l.Addresses = []string{ip.String()}
+			}
+			if len(l.Addresses) == 0 {
+				c.unplaced = append(c.unplaced, l.Name)
+			}
+		}
+		p.ShutOut[i].Addresses = document.Without(l.Addresses, c.staying)
+	}
 	if len(p.ShutOut)+len(p.Removed) > 0 || len(document.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
 		c.pending = &p
 		c.Draft, err = r.draft(c)
@@ -128,9 +141,58 @@ func (r *run) whyNoRotation() string {
 	return ""
 }
 
+// checkStrangers refuses to replace passwords that somebody outside the plan is seen to use.
+func (r *run) checkStrangers(ctx context.Context, c *cluster) error {
+	if !c.Pending.Exposed || !c.replacesPasswords() || c.shared || r.whyNoRotation() != "" || slices.Contains(r.Skip, spec.Clients) {
+		return nil
+	}
+	var known, hostnames, strangers []string
+	for _, other := range r.clusters {
+		known = append(known, other.addressesOf(slices.Concat(other.hosts, other.leaving))...)
+		for _, h := range other.hosts {
+			hostnames = append(hostnames, h.id.Seen.Hostname, other.record.Hosts[h.Name].Hostname)
+		}
+		for _, l := range other.Pending.ShutOut {
+			known, hostnames = append(known, l.Addresses...), append(hostnames, l.Hostname)
+		}
+	}
+	for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Down == "" }) {
+		reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Followers})
+		if err != nil {
+			return err
+		}
+		strangers = append(strangers, document.Without(reply.Names, known)...)
+	}
+	for _, pool := range c.state.Pools {
+		if hostname, _, _ := strings.Cut(pool, " "); !slices.Contains(hostnames, hostname) {
+			strangers = append(strangers, "the PgBouncer on "+hostname)
+		}
+	}
+	if len(strangers) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the new passwords would lock out %s, which the plan lacks. Keep a standby cluster's directory beside this one. "+
+		"Or add --skip %s, and then give them the new `superuser`, `replication` or `rest`",
+		join(slices.Compact(slices.Sorted(slices.Values(strangers)))), spec.Clients)
+}
+
+// exposure says why a former host still knows passwords after this run, or is empty.
+func (r *run) exposure(c *cluster) string {
+	if other := c.Cluster.StandbyOf; other != nil && c == r.clusters[0] {
+		dir := filepath.Join(c.dir, other.Dir)
+		if _, _, p, _ := plan.Progress(dir); p.Exposed { // the draft has read that directory
+			return "a former host knows the passwords of both clusters. To replace them, run `regent apply " + other.Name + " --dir " + dir + "`."
+		}
+	}
+	if why := r.whyNoRotation(); c.replacesPasswords() && why != "" {
+		return "the passwords that a former host knows are not replaced yet, because " + why + "."
+	}
+	return ""
+}
+
 func (r *run) shutOutSteps(c *cluster) (steps []string) {
 	for _, l := range c.Pending.ShutOut {
-		text := "Shut " + l.Name + " out."
+		text := "Take " + l.Name + " out of the cluster."
 		if len(l.Addresses) > 0 {
 			text = "Shut " + l.Name + " out: PostgreSQL rejects " + join(l.Addresses) + ", and ends the sessions from there."
 		}
@@ -211,7 +273,6 @@ func (r *run) endShutOut(ctx context.Context, begun bool) error {
 			if err := plan.UpdatePending(dir, func(p *plan.Pending) { p.Exposed = true }); err != nil {
 				return err
 			}
-			c.exposedIn = "`regent apply " + other.Name + " --dir " + dir + "`"
 		}
 		c.Pending.ShutOut, c.Pending.Exposed = nil, c.Pending.Exposed && other == nil
 		if err := plan.UpdatePending(c.dir, func(p *plan.Pending) { p.ShutOut, p.Exposed = nil, c.Pending.Exposed }); err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 )
 
 // step prints a heading, and has a host do a request.
@@ -45,7 +46,7 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 	if err := r.joinAll(ctx, c); err != nil {
 		return err
 	}
-	if err := c.resetSystem(ctx); err != nil {
+	if err := r.afterJoins(ctx, c); err != nil {
 		return err
 	}
 	if err := r.removeAll(ctx, c); err != nil {
@@ -59,9 +60,16 @@ func (r *run) joinAll(ctx context.Context, c *cluster) error {
 	var waiting []*host
 	for i, wasNew := 0, false; i < len(due); i++ {
 		h := due[i]
-		if i > 0 && due[i-1].isClient() && h.isClient() && h.New == wasNew { // the first one has shown that the change works
-			together := those(due[i:], func(other *host) bool { return other.isClient() && other.New == h.New })
-			if err := r.joinClients(ctx, c, together, i, len(due)); err != nil {
+		alike := func(other *host) bool {
+			return other.isQuick() && other.isClient() == h.isClient() && other.New == h.New
+		}
+		// The first application's host shows that the change works.
+		if h.isQuick() && (!h.isClient() || i > 0 && due[i-1].isClient() && h.New == wasNew) {
+			together := due[i:]
+			if end := slices.IndexFunc(together, func(other *host) bool { return !alike(other) }); end > 0 {
+				together = together[:end]
+			}
+			if err := r.joinTogether(ctx, c, together, i, len(due)); err != nil {
 				return err
 			}
 			i += len(together) - 1
@@ -89,8 +97,13 @@ func (r *run) joinAll(ctx context.Context, c *cluster) error {
 	return r.finishWaiting(ctx, c, &waiting)
 }
 
-// joinClients joins on several hosts at once, and prints each one's output when all have ended.
-func (r *run) joinClients(ctx context.Context, c *cluster, hosts []*host, done, total int) error {
+// isQuick reports whether a join restarts no agent.
+func (h *host) isQuick() bool {
+	return h.isClient() || slices.Equal(h.Changes, []string{render.LoginsFile})
+}
+
+// joinTogether joins on several hosts at once, and prints each one's output when all have ended.
+func (r *run) joinTogether(ctx context.Context, c *cluster, hosts []*host, done, total int) error {
 	outs, errs := make([]bytes.Buffer, len(hosts)), make([]bytes.Buffer, len(hosts))
 	err := all(hosts, func(h *host) error {
 		i := slices.Index(hosts, h)
@@ -150,12 +163,9 @@ func (r *run) setPasswords(ctx context.Context, c *cluster) error {
 	return err
 }
 
-// inOrder returns the hosts that have to join. A host whose files stay comes along, so that its record has the whole plan.
+// inOrder returns the hosts that have to join.
 func (c *cluster) inOrder() []*host {
 	due := those(c.hosts, func(h *host) bool { return len(h.Changes) > 0 })
-	if len(due) > 0 || len(c.removed()) > 0 {
-		due = those(c.hosts, func(h *host) bool { return len(h.Changes) > 0 || h.Outdated })
-	}
 	slices.SortStableFunc(due, func(a, b *host) int {
 		return cmp.Or(cmp.Compare(c.turnOf(a), c.turnOf(b)), cmp.Compare(a.kind, b.kind))
 	})

@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -154,6 +155,8 @@ func (c *cluster) toRestart() []string {
 	return names(those(c.members(), func(h *host) bool { return len(h.restart) > 0 || slices.Contains(c.state.PendingRestart, h.Name) }))
 }
 
+func isSynchronous(t spec.Tree) bool { return cmp.Or(t.Text("synchronous_mode"), "off") != "off" }
+
 func (r *run) warningsOf(c *cluster) (all []string) {
 	for _, g := range grouped(c.hosts, func(h *host) []string { return h.warnings }) {
 		all = append(all, join(g.hosts)+": "+g.text)
@@ -178,6 +181,15 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
 		all = append(all, h.Name+" is skipped, and keeps its former files and passwords. When it is back, run the command again.")
+	}
+	if isSynchronous(c.state.Dynamic) && !isSynchronous(c.planned()) {
+		all = append(all, "without synchronous mode, a failover can lose the last commits.")
+	}
+	if len(c.catalog.Changed) > 0 {
+		all = append(all, join(c.catalog.Changed)+" cannot open new sessions with the present password.")
+	}
+	if c.state.Dynamic != nil && c.record.Settings == nil && c.owns() {
+		all = append(all, "the cluster has lost its record of the plan, so nothing shows whether this copy is the latest.")
 	}
 	if slices.Contains(c.roles, c.Cluster.Creation.User) {
 		all = append(all, "applications cannot open new sessions until they have the new password.")

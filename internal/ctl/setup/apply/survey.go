@@ -13,7 +13,9 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/install"
 	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // surveyAgain is for a later round, when the clusters have changed since they were observed.
@@ -51,7 +53,7 @@ func (r *run) survey(ctx context.Context, clusters []*cluster) (faults error) {
 				"take %s out of the plan until it is done", join(names(absent))))
 		}
 		faults = errors.Join(faults, errors.Join(found...), r.checkOnlyWriter(ctx, c), r.checkPasswords(ctx, c), c.compareCatalog(ctx),
-			c.checkLeaving())
+			c.checkLeaving(), r.checkStrangers(ctx, c), c.checkLibraries())
 		c.findRestarts()
 		r.findDrift(c)
 	}
@@ -213,7 +215,7 @@ func (c *cluster) choosePasswords(ctx context.Context) error {
 			"first apply the plan of the cluster with the primary, without --rotate", c.Cluster.Name, roles)
 	case c.leader() == nil:
 		return fmt.Errorf("the password of %s can be changed only on the primary, and this run has no connection to one", roles)
-	case c.record.Version == 0 && slices.Contains(c.roles, user) && !slices.Contains(changed, user):
+	case !c.owns() && slices.Contains(c.roles, user) && !slices.Contains(changed, user):
 		return fmt.Errorf("the role %s has another password than secrets.yml, and applications may use that. "+
 			"Write it there as `application`, or write a new one", user)
 	}
@@ -242,7 +244,7 @@ func (r *run) findDrift(c *cluster) {
 			"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
 	}
 	note(names(those(settled, func(h *host) bool { return h.kind == member && h.server.Down != "" })),
-		"PostgreSQL on %s is down or closed, so its settings are unknown. `regent list` says why.")
+		"PostgreSQL on %s is down, so its settings are unknown. `regent list` says why.")
 	note(names(those(settled, func(h *host) bool {
 		streams := h.Name == c.state.Leader || slices.Contains(c.state.Streaming, h.Name) || c.Cluster.SettingsOf(h.Host).Tags.Has("nostream")
 		return r.Check && h.kind == member && h.server.Down == "" && !streams
@@ -259,12 +261,22 @@ func (r *run) findDrift(c *cluster) {
 	if !r.Restart && r.Patch == "" || c.shared {
 		note(c.catalog.Waiting, "the extension %s is created after a restart of PostgreSQL. --restart does that.")
 	}
-	if why := r.whyNoRotation(); c.replacesPasswords() && why != "" {
-		c.drift = append(c.drift, "the passwords that a former host knows are not replaced yet, because "+why+".")
+	note(c.unplaced, "the address of %s is unknown, so it keeps its access. Add that address to shut_out in cluster.yml.")
+	note(c.catalog.Drift, "%s.")
+	if why := r.exposure(c); why != "" {
+		c.drift = append(c.drift, why)
 	}
-	if c.exposedIn != "" {
-		c.drift = append(c.drift, "a former host knows the passwords of both clusters. To replace them, run "+c.exposedIn+".")
+}
+
+// checkLibraries matters because a skipped member gets the list by itself, and would not start without a library of it.
+func (c *cluster) checkLibraries() error {
+	added := document.Without(pgconf.LibraryList(c.planned().Text(render.Preload)), pgconf.LibraryList(c.state.Dynamic.Text(render.Preload)))
+	skipped := those(c.members(), func(h *host) bool { return h.skipped })
+	if c.state.Dynamic == nil || !c.owns() || len(added) == 0 || len(skipped) == 0 {
+		return nil
 	}
+	return fmt.Errorf("%s would not start if it lacks the library %s, so it cannot be skipped for that change",
+		join(names(skipped)), join(added))
 }
 
 // pendingRestart warns of the members that wait for a restart, and says how to do it.

@@ -45,7 +45,7 @@ func (w *world) fetch(from string, names ...string) {
 	}
 }
 
-func TestSharedSettingsTouchNoHost(t *testing.T) {
+func TestSharedSettingsAreInTheDynamicConfiguration(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
 		w.machines[pg(3).Address].down = true
@@ -56,7 +56,7 @@ func TestSharedSettingsTouchNoHost(t *testing.T) {
 			w.expectSetting(key, want)
 		}
 		w.never(strings.Contains(string(w.dynamic.JSON()), "pepper"), "anybody can read an application's parameter")
-		w.expectLog("")
+		w.expectLog("join pg2, join pg1")
 		w.machines[pg(3).Address].down = false
 		w.edit("cluster.yml", `(?s)takeover_after.*`, "")
 		w.expect(plain, 0, "takes away "+workMem)
@@ -90,11 +90,59 @@ func TestWhatWasChangedBehindThePlansBackIsShownAndUndone(t *testing.T) {
 	})
 }
 
-func TestTheFirstRunTakesOverWhatWasSetBesideThePlan(t *testing.T) {
+// createdEarlier is a cluster of a release that kept no record.
+func (w *world) createdEarlier(dynamic string) {
+	w.created()
+	w.dynamic, _ = spec.TreeOf([]byte(dynamic))
+	w.dir = w.copied("applied.yml", "secrets.applied.yml")
+}
+
+func TestASkippedMembersSettingsAreTakenOverLater(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.createdEarlier(`{"postgresql":{"parameters":{"app.tenant":"acme"}}}`)
+		w.machines[pg(3).Address].system = map[string]string{workMem: "16MB"}
+		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "app.tenant: acme")
+		w.expectSetting(spec.Parameters+".app.tenant", "acme") // pg3's file lacks it
+		w.expect(plain, 0, "work_mem: 16MB, for pg3", "The cluster shop is as planned.")
+		w.expectSetting(spec.Parameters+".app.tenant", "")
+	})
+}
+
+func TestAClusterThatHasLostItsRecordIsNotTakenOverAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
-		w.dynamic, _ = spec.TreeOf([]byte(`{"ttl":25,"loop_wait":5,"retry_timeout":5,"slots":{"cdc":{"type":"physical"}},
-			"postgresql":{"use_pg_rewind":true,"parameters":{"max_connections":300,"password_encryption":"scram-sha-256"}}}`))
+		w.dynamic = spec.Tree{"ttl": "20"}
+		w.expect(plain, 0, "lost its record", "+ synchronous_mode: quorum")
+		w.expectSetting("synchronous_mode", "quorum")
+	})
+}
+
+func TestAnInterruptedRunDoesNotOutdateItsOwnCopy(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.edit("cluster.yml", `\z`, "postgresql: {parameters: {work_mem: 8GB}}\n")
+		w.cutAt = 2
+		w.expect(plain, 1, "connection was lost")
+		w.edit("cluster.yml", "8GB", "8MB")
+		w.expect(plain, 0, "The cluster shop is as planned.")
+	})
+}
+
+func TestNewPasswordsDoNotCutOffAStranger(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.stranger = "10.2.0.1"
+		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.expect(plain, 1, "would lock out 10.2.0.1", "Nothing was changed")
+		w.expect(apply.Options{Skip: []string{spec.Clients}}, 0)
+		w.expectShutOut(pg(3).Address)
+	})
+}
+
+func TestTheFirstRunTakesOverWhatWasSetBesideThePlan(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.createdEarlier(`{"ttl":25,"loop_wait":5,"retry_timeout":5,"slots":{"cdc":{"type":"physical"}},
+			"postgresql":{"use_pg_rewind":true,"parameters":{"max_connections":300,"password_encryption":"scram-sha-256"}}}`)
 		for _, m := range w.members() {
 			m.system = map[string]string{workMem: "16MB"}
 		}
@@ -168,6 +216,13 @@ func TestAHostThatLeavesIsShutOut(t *testing.T) {
 			w.dir = w.copied("clients.tar")
 			w.edit("cluster.yml", `  - name: pg4\n.*\n`, "")
 			return pg(4).Address
+		},
+		"an application's host that no run has reached": func(w *world) string {
+			w.edit("cluster.yml", appHost, appHost+", ops@10.0.0.21")
+			w.machine("10.0.0.21").down = true
+			w.expect(apply.Options{Skip: []string{"ops@10.0.0.21"}}, 0)
+			w.edit("cluster.yml", ", ops@10.0.0.21", "")
+			return "10.0.0.21"
 		},
 		"an application's host": func(w *world) string {
 			w.edit("cluster.yml", `app_hosts: .*`, "")

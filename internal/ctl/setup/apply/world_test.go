@@ -240,11 +240,16 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 		if m.has != nil && m.has.IsMember() {
 			reply.Identity.Host, reply.Identity.ClusterID = m.has.Host(), m.has.Cluster.ID
 		}
-	case onhost.Lock, onhost.FirstBackup, onhost.CompareCatalog:
+	case onhost.Lock, onhost.FirstBackup, onhost.CompareCatalog, onhost.EndSessions:
+	case onhost.Followers:
+		reply.Names = strings.Fields(w.stranger)
 	case onhost.ResetSystem:
 		m.system = nil
 	case onhost.Inspect, onhost.Settle:
 		reply.Server = onhost.Server{Cached: w.dynamic, System: m.system, AtStart: map[string]string{"shared_buffers": "", "max_connections": ""}}
+		for _, v := range inFile(*m.has) {
+			reply.Server.Overrides = append(reply.Server.Overrides, spec.Parameters+"."+v.Name)
+		}
 		for name := range reply.Server.AtStart {
 			reply.Server.AtStart[name] = w.dynamic.Text(spec.Parameters + "." + name)
 		}
@@ -319,12 +324,16 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings) {
 	return f
 }
 
+func inFile(b bundle.Bundle) spec.Values {
+	return slices.DeleteFunc(slices.Clone(b.Cluster.PostgreSQL.Parameters), render.IsShared)
+}
+
 // sameFiles ignores what a member gets from the dynamic configuration.
 func sameFiles(a, b bundle.Bundle) bool {
 	for _, x := range []*bundle.Bundle{&a, &b} {
-		c := &x.Cluster
+		c, own := &x.Cluster, inFile(*x)
 		x.Made, x.Lines, c.Settings, c.Clients, c.ShutOut, c.Dynamic = time.Time{}, nil, spec.Settings{}, nil, nil, nil
-		c.TakeoverAfter, c.Creation.Async = 0, false
+		c.TakeoverAfter, c.Creation.Async, c.PostgreSQL.Parameters = 0, false, own
 	}
 	return bytes.Equal(a.Tar(), b.Tar())
 }

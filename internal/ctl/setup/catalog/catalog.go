@@ -30,6 +30,10 @@ type Findings struct {
 	// Libraries are the preloaded ones that installed extensions need, planned or not. Parameters are what those need besides.
 	Libraries  []string
 	Parameters spec.Values
+	// Drift differs too, and is for the user to decide.
+	Drift []string
+	// Steps lock out Leavers, and change the passwords of the existing roles Changed. Pooled are those of them under pool_users.
+	Leavers, Changed, Pooled []string
 }
 
 // Compare changes nothing. It fails if the plan cannot be carried out.
@@ -39,6 +43,7 @@ func Compare(ctx context.Context, connect Connector, c spec.Cluster, s spec.Secr
 	w, err := compare(ctx, sv, c, s)
 	if err == nil {
 		w.findLibraries(ctx)
+		err = w.findDrift(ctx)
 	}
 	return w.Findings, err
 }

@@ -198,7 +198,12 @@ func TestWhatExistsIsTakenOverOrRefused(t *testing.T) {
 		t.Error("a host that lacks an extension passes")
 	}
 
-	s.describe("databases: [{name: old, extensions: [pg_trgm]}, {name: shop, readers: [old]}]\nusers: [{name: shop, connection_limit: 9}]")
+	s.describe("databases: [{name: old}]")
+	if _, err := catalog.Compare(t.Context(), s.connect, s.plan, s.secrets); err == nil || !strings.Contains(err.Error(), "its `owner`") {
+		t.Errorf("a database changes hands by default: %v", err)
+	}
+	s.describe("databases: [{name: old, owner: old, extensions: [pg_trgm]}, {name: shop, readers: [old]}]\n" +
+		"users: [{name: shop, connection_limit: 9}]")
 	s.must(catalog.CheckInstalled(t.Context(), pgtest.BinDir(t), s.plan))
 	s.secrets.PoolUsers = map[string]string{"pooled": "of pooled", "missing": "x"}
 	s.apply("take over the existing role old and change its password", "set connection limit", "change the password of pooled",
@@ -295,5 +300,19 @@ func TestTheOwnersJobsRun(t *testing.T) {
 	f := s.compare()
 	if fmt.Sprint(f.Steps, f.Libraries) != "[] [pg_stat_statements pg_cron]" || f.Parameters.Get(spec.CronDatabase) != "blog" {
 		t.Errorf("%+v", f)
+	}
+}
+
+func TestAClosedWayInIsNamed(t *testing.T) {
+	s := start(t)
+	s.describe("databases: [{name: blog}, {name: shop}]")
+	s.converge()
+	if drift := s.compare().Drift; len(drift) > 0 {
+		t.Fatal(drift)
+	}
+	s.sql("postgres", "postgres", "ALTER ROLE blog CONNECTION LIMIT 0; ALTER DATABASE blog CONNECTION LIMIT 0; "+
+		"REVOKE CONNECT ON DATABASE blog FROM blog; ALTER DATABASE shop SET synchronous_commit = off; ALTER ROLE shop SUPERUSER")
+	if drift := s.compare().Drift; len(drift) != 5 {
+		t.Error(drift)
 	}
 }

@@ -24,6 +24,9 @@ func (w *work) compareDatabases(ctx context.Context) error {
 		w.owners[row[0]] = row[1]
 	}
 	for _, d := range w.plan.Databases {
+		if found := w.owners[d.Name]; d.Owner == "" && found != "" && found != w.plan.OwnerOf(d) && d.Name != w.plan.Creation.Database {
+			return fmt.Errorf("the database %s belongs to %s, who could lose its access: write its `owner` into cluster.yml", d.Name, found)
+		}
 		w.compareDatabase(d)
 	}
 	for _, d := range w.plan.Databases {
@@ -63,7 +66,8 @@ func (w *work) ifAny(ctx context.Context, surely bool, s step) error {
 func (w *work) compareDatabase(d spec.Database) {
 	name, owner, found := ident(d.Name), w.plan.OwnerOf(d), w.owners[d.Name]
 	if found != "" && found != owner {
-		w.later = append(w.later, step{w.say("make %s the owner of the database %s; %s keeps its tables there", owner, d.Name, found),
+		w.later = append(w.later, step{w.say("make %s the owner of the database %s; %s keeps its tables there, until you run REASSIGN OWNED",
+			owner, d.Name, found),
 			home, "ALTER DATABASE " + name + " OWNER TO " + ident(owner), ""})
 	}
 	if found != "" && !slices.Contains(w.had.Creating, d.Name) {

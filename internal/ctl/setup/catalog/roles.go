@@ -68,6 +68,7 @@ func (w *work) compareRoles(ctx context.Context) (err error) {
 		r, exists := w.roles[name]
 		if password := w.secrets.PoolUsers[name]; exists && !r.accepts(password) {
 			w.say("change the password of %s to that under pool_users", name)
+			w.Changed, w.Pooled = append(w.Changed, name), append(w.Pooled, name)
 			err = errors.Join(err, w.setPassword(name, password))
 		}
 	}
@@ -75,6 +76,7 @@ func (w *work) compareRoles(ctx context.Context) (err error) {
 		r, exists := w.roles[name]
 		if exists && !r.Super && name != w.plan.Creation.User && name != spec.Replication && w.secrets.PoolUsers[name] == "" {
 			w.alter(name, "NOLOGIN PASSWORD NULL")
+			w.Leavers = append(w.Leavers, name)
 			w.later = append(w.later, step{w.say("lock out the user %s, who has left the plan, and end its sessions; its data stays", name),
 				home, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = " + literal(name), ""})
 		}
@@ -113,6 +115,7 @@ func (w *work) compareLogin(name string) error {
 		w.alter(name, "VALID UNTIL 'infinity'")
 	}
 	if differs {
+		w.Changed = append(w.Changed, name)
 		return w.setPassword(name, password)
 	}
 	return nil

@@ -24,8 +24,6 @@ type Findings struct {
 	New, HasData bool
 	// Changes are lines for the user. Without any, the host is as planned.
 	Changes, TakenAway []string
-	// Outdated is set if the host's record is of an earlier bundle, even if that gave it the same files.
-	Outdated bool
 	// Trust is set if the authorities, the store's passwords or the host's key would change.
 	Trust bool
 	// Moves is set if the backups get another place, or have yet to give up the former.
@@ -73,7 +71,7 @@ func (j *join) findings(ctx context.Context) Findings {
 	if j.before == nil {
 		return Findings{New: true, Changes: j.firstChanges(), Use: j.use}
 	}
-	f := Findings{HasData: j.hasData(), Outdated: !j.before.Made.Equal(j.Made), Moves: j.isMoving(), Use: j.use}
+	f := Findings{HasData: j.hasData(), Moves: j.isMoving(), Use: j.use}
 	for _, s := range j.steps {
 		if s.written() != nil {
 			f.Changes = append(f.Changes, s.Path)

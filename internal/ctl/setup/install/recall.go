@@ -163,11 +163,17 @@ func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.
 		case err != nil:
 			warnings = append(warnings, fmt.Sprintf("cluster.yml lacks the settings that only %s has (%v). `regent join --check` shows them there.",
 				m.Name, err))
-		case p.Made.After(b.Made) && !bytes.Equal(spec.Encode("", p.Shared), spec.Encode("", c.Settings)):
+		case p.Made.After(b.Made) && !bytes.Equal(inFiles(p.Shared), inFiles(c.Settings)):
 			warnings = append(warnings, fmt.Sprintf("%s has later settings than this member. To get those, run the command there instead.", m.Name))
 		}
 	}
 	return warnings
+}
+
+// inFiles leaves out the settings that may change without a join.
+func inFiles(s spec.Settings) []byte {
+	s.PostgreSQL.HBA, s.PostgreSQL.Parameters = nil, slices.DeleteFunc(slices.Clone(s.PostgreSQL.Parameters), render.IsShared)
+	return spec.Encode("", s)
 }
 
 // plannedOn reads a member's plan through its PostgreSQL. A release without that file had no settings either.

@@ -47,6 +47,8 @@ func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 			err = server
 		}
 		switch {
+		case err == nil && j.driven && j.verdictOn(file) == current:
+			return nil
 		case err == nil:
 			j.app.Printf("The certificate of %s is in use, and valid until %s.\n", j.For, chain[0].NotAfter.Format(time.DateOnly))
 			return nil

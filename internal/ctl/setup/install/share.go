@@ -142,6 +142,7 @@ func (j *join) shareByHand(ctx context.Context) error {
 			last := r.Cluster()
 			described.SSHUser, described.AppHosts, described.MonitoringHosts = last.SSHUser, last.AppHosts, last.MonitoringHosts
 		}
+		r.ByHand = r.ByHand || j.Made.After(r.Made)
 		r.Describe(described, planned, j.Made)
 		return r.Beside(next, j.Cluster.ID), nil
 	})

@@ -131,6 +131,11 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 		} else if r.Member == c.Leader.Name {
 			state.LoweredLimit = ""
 		}
+		for _, p := range r.Poolers.Known {
+			if p.Connected && !health.IsRouter(p.Name) && !slices.Contains(state.Pools, p.Name) {
+				state.Pools = append(state.Pools, p.Name)
+			}
+		}
 		if r.Streaming {
 			state.Streaming = append(state.Streaming, string(r.Member))
 		}

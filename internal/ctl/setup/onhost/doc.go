@@ -56,6 +56,10 @@ const (
 	Look Verb = "look"
 	// Clients replies with the Names of the addresses from which this member has sessions of other roles than the agents'.
 	Clients Verb = "clients"
+	// Followers is Clients for the agents' roles.
+	Followers Verb = "followers"
+	// EndSessions ends those from the addresses Names, and those of Roles.
+	EndSessions Verb = "end-sessions"
 	// ComparePasswords replies with the Names of the roles that lack the password of a Bundle. Unknown has those that may lack it.
 	ComparePasswords Verb = "compare-passwords"
 	// SetPasswords gives the roles Names those of a Bundle. The member must be the primary.
@@ -92,7 +96,7 @@ type Request struct {
 	Bundle       []byte
 	Options      install.Options
 	Name, Text   string
-	Names        []string
+	Names, Roles []string
 	Wait         time.Duration
 	Was, Dynamic spec.Tree
 }
@@ -134,6 +138,8 @@ type State struct {
 	// Answering are the members and servers that run.
 	Answering []string
 	Dynamic   spec.Tree
+	// Pools are the PgBouncers whose sidecars are connected. A name begins with the hostname and a space.
+	Pools []string
 	// LoweredLimit is a parameter for which the leader must restart before its standbys, or empty.
 	LoweredLimit string
 	// HasSuccessor is set by AwaitWhole, if a switchover is possible.
@@ -201,8 +207,10 @@ func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err er
 		reply.Label, err = install.BackUpMoved(ctx)
 	case EndMove:
 		err = install.EndMove(ctx, r.Name)
-	case Clients:
-		reply.Names, err = clients(ctx)
+	case Clients, Followers:
+		reply.Names, err = clients(ctx, r.Verb == Followers)
+	case EndSessions:
+		err = endSessions(ctx, a, r.Names, r.Roles)
 	case ComparePasswords:
 		reply.Names, reply.Unknown, err = comparePasswords(ctx, b)
 	case SetPasswords:

@@ -29,9 +29,9 @@ func ask(ctx context.Context, sql string) (string, error) {
 	return pgmgr.Inspect(ctx, c.Postgres.ForInspection(), nil, sql)
 }
 
-func clients(ctx context.Context) ([]string, error) {
-	said, err := ask(ctx, "SELECT COALESCE(string_agg(DISTINCT host(client_addr), ' '), '') FROM pg_stat_activity WHERE usename NOT IN ("+
-		pgconf.QuoteLiteral(spec.Superuser)+", "+pgconf.QuoteLiteral(spec.Replication)+")")
+func clients(ctx context.Context, ofAgents bool) ([]string, error) {
+	said, err := ask(ctx, fmt.Sprintf("SELECT COALESCE(string_agg(DISTINCT host(client_addr), ' '), '') FROM pg_stat_activity "+
+		"WHERE (usename IN (%s, %s)) = %t", pgconf.QuoteLiteral(spec.Superuser), pgconf.QuoteLiteral(spec.Replication), ofAgents))
 	return strings.Fields(said), err
 }
 

@@ -34,25 +34,31 @@ type Server struct {
 	System    map[string]string
 	// AtStart has the parameters that take effect only at a start, each with the value of the files, if any.
 	AtStart map[string]string
-	// Differences are what Settle puts right. Unsafe are weak settings from a file that Regent doesn't write.
+	// Differences are what Settle puts right. Unsafe is for the user to decide.
 	Differences, Unsafe []string
-	// Refusal names a rule of pg_hba.conf that PostgreSQL refuses. It leaves out the reason, which may quote a secret.
+	// Intruders are the addresses that are shut out, and still have a session.
+	Intruders []string
+	// Refusal names a rule or a value that PostgreSQL refuses. It leaves out the reason, which may quote a secret.
 	Refusal string
 }
 
 const serverSQL = `SELECT json_build_object('version', current_setting('server_version_num')::int, 'main', current_setting('config_file'),
- 'files', ARRAY(SELECT json_build_object('name', lower(name), 'value', setting, 'file', sourcefile) FROM pg_file_settings ORDER BY seqno),
+ 'files', ARRAY(SELECT json_build_object('name', lower(name), 'value', setting, 'file', sourcefile, 'refused', error IS NOT NULL)
+  FROM pg_file_settings WHERE name IS NOT NULL ORDER BY seqno),
  'atStart', ARRAY(SELECT lower(name) FROM pg_settings WHERE context = 'postmaster'),
  'rules', pg_read_file(current_setting('hba_file')),
  'badRules', ARRAY(SELECT line_number FROM pg_hba_file_rules WHERE error IS NOT NULL AND type IS NULL),
- 'loaded', pg_conf_load_time() >= ALL (SELECT (pg_stat_file(current_setting(f))).modification
-  FROM unnest('{config_file,hba_file}'::text[]) f),
+ 'loaded', pg_conf_load_time() >= (SELECT max((pg_stat_file(f, true)).modification)
+  FROM unnest(ARRAY[current_setting('config_file'), current_setting('hba_file'), 'postgresql.auto.conf']) f),
  'clients', ARRAY(SELECT DISTINCT host(client_addr) FROM pg_stat_activity WHERE client_addr IS NOT NULL))`
 
 type serverAnswer struct {
-	Version          int
-	Main, Rules      string
-	Files            []struct{ Name, Value, File string }
+	Version     int
+	Main, Rules string
+	Files       []struct {
+		Name, Value, File string
+		Refused           bool
+	}
 	AtStart, Clients []string
 	BadRules         []int
 	Loaded           bool
@@ -86,7 +92,7 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 		return s, fmt.Errorf("read PostgreSQL's settings: %w", err)
 	}
 	if pgconf.HasHold(found.Rules) {
-		s.Down = "a restore or an upgrade holds it"
+		s.Unsafe = []string{"a restore or an upgrade keeps applications out, so the settings are compared only afterwards."}
 		return s, nil
 	}
 	if dynamic == nil {
@@ -106,11 +112,11 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 		s.Differences = append(s.Differences, "pg_hba.conf has other rules than the plan")
 	}
 	if !found.Loaded {
-		s.Differences = append(s.Differences, "PostgreSQL has not loaded its files")
+		s.Differences = append(s.Differences, notLoaded)
 	}
 	for _, address := range found.Clients {
 		if slices.Contains(shutOut, address) {
-			s.Differences = append(s.Differences, address+" is shut out, but has a session")
+			s.Intruders = append(s.Intruders, address)
 		}
 	}
 	return s, nil
@@ -137,6 +143,8 @@ func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, d
 	for _, e := range found.Files {
 		if _, is := s.AtStart[e.Name]; is {
 			s.AtStart[e.Name] = e.Value
+		} else if e.Refused {
+			s.Refusal = "PostgreSQL refuses the value of " + e.Name
 		}
 		switch {
 		case config.WhoSets(e.Name) == config.SetByAgent || slices.Contains(pgconf.RecoveryGUCs(), e.Name):
@@ -164,6 +172,8 @@ func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, d
 	}
 }
 
+const notLoaded = "PostgreSQL has not loaded its files"
+
 // The agent gets agentWait to bring a change to PostgreSQL by itself. Then it is reloaded, which also undoes edits of the files.
 const agentWait, settleWait = 2 * time.Second, 20 * time.Second
 
@@ -179,15 +189,33 @@ func settle(ctx context.Context, dynamic spec.Tree, shutOut []string) (Server, e
 		case time.Since(begun) > agentWait && !reloaded:
 			reloaded, err = true, system(ctx, "systemctl", "reload", "regent.service")
 		}
-		// The rules come first, or an ended session would log in again.
-		if !slices.ContainsFunc(s.Differences, func(text string) bool { return !strings.HasSuffix(text, "has a session") }) {
-			err = errors.Join(err, execute(ctx, "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity "+
-				"WHERE client_addr = ANY ("+pgconf.QuoteLiteral("{"+strings.Join(shutOut, ",")+"}")+"::inet[])"))
+		if slices.Equal(s.Differences, []string{notLoaded}) {
+			err = errors.Join(err, execute(ctx, "SELECT pg_catalog.pg_reload_conf()"))
 		}
 		if err = errors.Join(err, routines.Wait(ctx, 50*time.Millisecond)); err != nil {
 			return s, err
 		}
 	}
+}
+
+// endSessions first waits until a standby knows that the roles cannot log in again.
+func endSessions(ctx context.Context, a *session.App, addresses, roles []string) error {
+	list := func(items []string) string {
+		quoted := []string{"NULL"}
+		for _, item := range items {
+			quoted = append(quoted, pgconf.QuoteLiteral(item))
+		}
+		return "(" + strings.Join(quoted, ", ") + ")"
+	}
+	_ = repeat(ctx, a, 5*time.Second, func() error { // a delayed standby still ends those that it has
+		said, err := ask(ctx, "SELECT count(*)::text FROM pg_roles WHERE rolcanlogin AND rolname IN "+list(roles))
+		if said != "0" {
+			return errors.Join(err, errors.New("the change has not arrived"))
+		}
+		return nil
+	})
+	return execute(ctx, "SELECT pg_catalog.pg_terminate_backend(pid) FROM pg_catalog.pg_stat_activity "+
+		"WHERE pg_catalog.host(client_addr) IN "+list(addresses)+" OR usename IN "+list(roles))
 }
 
 func resetSystem(ctx context.Context, keys []string) error {

@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -25,6 +26,9 @@ func (r Result) Cautions() (all []string) {
 		was.Creation.Locale != c.Creation.Locale) {
 		all = append(all, "--database, --user and --locale take effect only when the cluster is created. "+
 			"If it exists, give the former values again, and add to `databases` in cluster.yml.")
+	}
+	if len(r.UnplannedUsers) > 0 && c.StandbyOf == nil {
+		all = append(all, "secrets.yml has a password for "+strings.Join(r.UnplannedUsers, ", ")+", but cluster.yml has no such user.")
 	}
 	if after := c.TakeoverAfter; after != 0 && after < safeTakeover && (was == nil || was.TakeoverAfter != after) {
 		all = append(all, fmt.Sprintf("with takeover_after %d, a network failure of 2.5 s can stop a healthy primary. "+

@@ -103,7 +103,8 @@ func (c *certifier) signer() (crypto.PrivateKey, error) {
 	if source == "" {
 		source = c.keyDir.file(caKey)
 		if key, err = c.keyDir.read(caKey); err == nil && key == nil {
-			err = fmt.Errorf("%s is missing: restore it, give --ca-key, or replace the authority with --rotate 1", source)
+			err = fmt.Errorf("%s is missing: get it from your copy or a colleague, give --ca-key, or replace the authority with --rotate 1",
+				source)
 		}
 	} else {
 		key, err = nolink.Read(source)

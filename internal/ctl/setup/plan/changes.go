@@ -89,8 +89,21 @@ func checkDynamic(c spec.Cluster) (err error) {
 		if strings.HasPrefix(p.Path, spec.Parameters+".") {
 			at = p.Path
 		}
-		if p.Path != spec.HBA && (p.Severity == config.Error || p.Severity == config.Warning) {
+		if p.Path != spec.HBA && (p.Severity == config.Error || p.Severity == config.Warning || p.Idle()) {
+			if strings.HasPrefix(p.Message, "is refused") { // no default is used
+				p.Message, _, _ = strings.Cut(p.Message, ";")
+			}
 			err = errors.Join(err, fmt.Errorf("%s: %s %s", clusterFile, at, strings.TrimSuffix(p.Message+" — "+p.Hint, " — ")))
+		}
+	}
+	for _, key := range c.Dynamic.Keys() {
+		name := strings.SplitN(key, ".", 3)
+		isParameter := len(name) == 3 && strings.HasPrefix(key, spec.Parameters)
+		switch text := c.Dynamic.Text(key); {
+		case strings.HasPrefix(key, spec.HBA):
+			err = errors.Join(err, fmt.Errorf("%s: dynamic.%s would replace the plan's rules: use %s", clusterFile, key, spec.HBA))
+		case document.Hide("", text) != text || isParameter && !render.IsShared(spec.Value{Name: name[2], Text: text}):
+			err = errors.Join(err, fmt.Errorf("%s: dynamic.%s may hold a secret, and anybody can read the dynamic configuration", clusterFile, key))
 		}
 	}
 	return cmp.Or(err, config.Meaningless(defaults, planned))

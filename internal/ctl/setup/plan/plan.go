@@ -58,6 +58,8 @@ type Request struct {
 	Pending func(*Pending)
 	// ShutsOut withdraws what the hosts that have left the plan know. See Pending.ShutOut.
 	ShutsOut bool
+	// FormerUsers have been locked out, so their passwords go.
+	FormerUsers []string
 	// StandbyOf is the directory of the cluster that this one is to follow.
 	StandbyOf string
 	// CloneOf is the directory of the cluster from whose backups this one begins. ToTime is as in spec.Origin.
@@ -75,8 +77,10 @@ type Result struct {
 	Changed []string
 	// Changes are the differences from the former bundles.
 	Changes []Change
-	// Made is the time of the latest member's bundle.
-	Made time.Time
+	// Made is the time of the latest member's bundle, and MadeBefore that before the request.
+	Made, MadeBefore time.Time
+	// UnplannedUsers have a password in secrets.yml, and are not in cluster.yml.
+	UnplannedUsers []string
 	// Expires is when the first member's certificate ends.
 	Expires time.Time
 	// OtherLogins is set if the request had logins that differ from the stored ones, which were kept.
@@ -223,7 +227,7 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		r.Logins.S3KeyID, r.Logins.S3Key = "", ""
 	}
 	completeBackups(out, f, &stored)
-	completeUsers(c, f, &stored)
+	completeUsers(c, r, f, &stored)
 	out.OtherLogins = fillLogins(&stored, r.Logins, *c)
 	if f != nil {
 		s, err = f.link(dir, c, &stored)
@@ -237,6 +241,7 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 	}
 	out.Round, out.OnlyPasswords = turn.Round, turn.OnlyPasswords
 	dir.put(secretsFile, secretsComment, stored)
+	s, out.UnplannedUsers = ofPlanned(*c, s)
 	return turn.inUse(s), turn, cmp.Or(err, s.Check(*c))
 }
 
@@ -312,6 +317,9 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 	defer func() {
 		if b.IsMember() && b.Made.After(r.Made) {
 			r.Made = b.Made
+		}
+		if b.IsMember() && old.Made.After(r.MadeBefore) {
+			r.MadeBefore = old.Made
 		}
 	}()
 	if err == nil && bytes.Equal(b.Tar(), text) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -78,7 +79,8 @@ func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
 	name, id := c.Name, c.ID
 	*c, *s = f.cluster, spec.Secrets{}
 	c.Name, c.ID, c.Hosts, c.Etcd, c.Consul, c.AuthorityKey = name, id, nil, nil, "", ""
-	c.AppHosts, c.MonitoringHosts, c.CloneOf = nil, nil, nil
+	c.AppHosts, c.MonitoringHosts, c.CloneOf, c.Dynamic = nil, nil, nil, maps.Clone(c.Dynamic)
+	maps.DeleteFunc(c.Dynamic, func(key, _ string) bool { return strings.HasPrefix(key, "slots.") }) // nobody would read them there
 }
 
 // link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.
@@ -119,7 +121,7 @@ func (f *first) shareCatalog(dir *directory, c *spec.Cluster) error {
 			f.dir.file(clusterFile), dir.file(clusterFile))
 	}
 	c.Catalog = f.cluster.Catalog
-	if !slices.Equal(c.FurtherUsers(), slices.Sorted(maps.Keys(f.secrets.Users))) {
+	if len(document.Without(c.FurtherUsers(), slices.Collect(maps.Keys(f.secrets.Users)))) > 0 {
 		return fmt.Errorf("the users in %s have changed: first run `regent apply %s`", f.dir.file(clusterFile), f.cluster.Name)
 	}
 	return c.Check()

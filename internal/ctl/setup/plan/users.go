@@ -3,25 +3,44 @@ package plan
 import (
 	"cmp"
 	"crypto/rand"
+	"maps"
+	"slices"
 
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// completeUsers generates the passwords of new users, and forgets those of former ones. A user who comes from pool_users brings
-// its password along. f is nil unless the plan is a standby cluster's, which gets them from there.
-func completeUsers(c *spec.Cluster, f *first, stored *spec.Secrets) {
+// completeUsers generates the passwords of new users, and forgets those that the request names. Any other stays, because a
+// user may be missing by a slip. One who comes from pool_users brings its password along.
+// f is nil unless the plan is a standby cluster's, which gets them from there.
+func completeUsers(c *spec.Cluster, r Request, f *first, stored *spec.Secrets) {
 	if f != nil {
 		return
 	}
 	former := stored.Users
 	stored.Users = map[string]string{}
+	for name, password := range former {
+		if !slices.Contains(r.FormerUsers, name) && stored.PoolUsers[name] == "" {
+			stored.Users[name] = password
+		}
+	}
 	for _, name := range c.FurtherUsers() {
 		stored.Users[name] = cmp.Or(former[name], stored.PoolUsers[name], rand.Text())
 		if stored.Users[name] == stored.PoolUsers[name] {
 			delete(stored.PoolUsers, name)
 		}
 	}
+}
+
+// ofPlanned leaves out the users that the description lacks, and names them.
+func ofPlanned(c spec.Cluster, s spec.Secrets) (_ spec.Secrets, others []string) {
+	others = document.Without(slices.Sorted(maps.Keys(s.Users)), c.FurtherUsers())
+	s.Users = maps.Clone(s.Users)
+	for _, name := range others {
+		delete(s.Users, name)
+	}
+	return s, others
 }
 
 func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
@@ -30,18 +31,25 @@ type Lineage struct {
 	// described and secret are the versions that the two kinds descend from.
 	described, secret int
 	path              string
+	// made is the time of the bundles that the directory has had. rotates is set if it knows of any rotation.
+	made    time.Time
+	rotates bool
 }
 
 func isSecretPart(name string) bool {
-	return strings.HasPrefix(name, secretsFile) || strings.HasSuffix(name, ".crt")
+	return strings.HasPrefix(name, secretsFile) || strings.HasSuffix(name, ".crt") || name == rotationFile
 }
 
 // lineageOf leaves out what is right for one person's computer only.
 func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error) {
-	l.Digests, l.path = map[string]string{}, dir.path
+	l.Digests, l.path, l.made, l.rotates = map[string]string{}, dir.path, out.MadeBefore, out.Round != 0
 	c := out.Cluster
 	add := func(name string, value any) {
-		digest := hmac.New(sha256.New, []byte(c.ID))
+		key := c.ID
+		if strings.HasPrefix(name, secretsFile) { // the ID is in Git, and would let its readers try out passwords
+			key += s.Raft
+		}
+		digest := hmac.New(sha256.New, []byte(key))
 		digest.Write(fmt.Appendf(nil, "%q %q", name, value))
 		l.Digests[name] = fmt.Sprintf("%x", digest.Sum(nil)[:6])
 	}
@@ -62,7 +70,10 @@ func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error
 		}
 	}
 	text, _ := dir.read(caCert) // the certifier has checked it
-	add(caCert, fmt.Sprint(string(text), out.Round))
+	add(caCert, text)
+	if out.Round == RoundTrust || out.Round == RoundSwitch {
+		add(rotationFile, fmt.Sprint(out.Round))
+	}
 	for name, into := range map[string]*int{appliedFile: &l.described, secretsAppliedFile: &l.secret} {
 		var v version
 		if text, _ := dir.read(name); text != nil && err == nil {
@@ -80,11 +91,18 @@ func (l Lineage) Version() int { return max(l.described, l.secret) }
 // Check refuses a plan that lacks a change which the cluster has got from another copy of the directory.
 func (l Lineage) Check(r applied.Record) error {
 	lacks := r.Lacks(l.Digests, func(part string) int {
-		if isSecretPart(part) {
+		switch {
+		case part == rotationFile && !l.rotates:
+			return 0
+		case isSecretPart(part):
 			return l.secret
 		}
 		return l.described
 	})
+	if r.Version > 0 && r.ByHand && l.made.Before(r.Made) {
+		return fmt.Errorf("%s is outdated. Somebody has joined by hand with a bundle of %s: get the directory that has made it",
+			l.path, r.Made.Format(time.RFC3339))
+	}
 	if len(lacks) == 0 {
 		return nil
 	}

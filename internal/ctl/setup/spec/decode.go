@@ -47,6 +47,8 @@ func (d *decoder) is(kind yamltree.Kind, path string, n *yamltree.Node) bool {
 		hint = "begin each item with a dash and a blank, on a line of its own, or write [first, second]"
 	case kind == yamltree.String:
 		want, hint = "a single value", "put it in quotes if it has a colon or begins with a bracket, and check the indentation"
+	case strings.HasSuffix(path, "]"):
+		hint = "write each item as `- name: NAME`"
 	case path == "":
 		hint = "write `key: value` lines, with a blank after the colon"
 	}
@@ -277,6 +279,8 @@ func (d *decoder) unknown(path string, t reflect.Type, e yamltree.Entry, above *
 		elsewhere = "dynamic." + dynamic
 	}
 	switch {
+	case path == "users" && e.Key == "password":
+		return unknown, "passwords go into secrets.yml, below `users`"
 	case strings.ContainsAny(e.Key, ":="):
 		return unknown, "write `key: value`, with a blank after the colon"
 	case near != "" && near != first && elsewhere == "":

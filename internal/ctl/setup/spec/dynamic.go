@@ -38,7 +38,12 @@ func TreeOf(raw []byte) (Tree, error) {
 		return nil, config.ErrNoMapping
 	}
 	t := Tree{}
-	walk("", n, func(path string, leaf *yamltree.Node) { t[path] = string(leaf.JSON()) })
+	walk("", n, func(path string, leaf *yamltree.Node) {
+		t[path] = string(leaf.JSON())
+		if leaf.IsNull() && strings.HasPrefix(path, "slots.") { // both are a physical slot
+			t[path] = "{}"
+		}
+	})
 	return t, nil
 }
 
@@ -159,6 +164,10 @@ func (d *decoder) tree(path string, n *yamltree.Node, t *Tree) {
 			d.add(leaf.Pos, at, "is no setting, but a state of the cluster", "commands such as `regent pause` change it")
 		case key == HBA || strings.HasPrefix(key, Parameters+"."):
 			d.add(leaf.Pos, at, "is in the wrong place", "write "+shownKey(key)+" at the left margin")
+		case config.IsParameter(key):
+			d.add(leaf.Pos, at, "is a parameter of PostgreSQL", "write it below "+Parameters+", at the left margin")
+		case leaf.IsNull():
+			d.add(leaf.Pos, at, "has no value", "write {} for a physical slot")
 		case leaf.Kind == yamltree.Int && octal.MatchString(leaf.Text):
 			d.add(leaf.Pos, at, "is invalid", "write a whole number without a leading zero")
 		case d.once(at, leaf.Pos):
