@@ -41,8 +41,8 @@ func (n *network) edit(m *machines.Machine, b block) (string, error) {
 	return m.Run(n.ctx, "cat /tmp/edited > "+path+"; rm /tmp/edited")
 }
 
-// hasSecrets reports whether a block for admin has the only key that a reader adds to secrets.yml.
-func (b block) hasSecrets() bool { return strings.HasPrefix(b.text, "pool_users:") }
+// hasSecrets reports whether a block for admin has passwords. In cluster.yml, users is a list.
+func (b block) hasSecrets() bool { return strings.HasPrefix(b.text, "users: {") }
 
 // merged is a YAML file after the edit that a reader makes for a block.
 func merged(file string, b block) (string, error) {

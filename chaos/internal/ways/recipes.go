@@ -61,7 +61,7 @@ func recipeOf(page string, w Way) (r recipe, err error) {
 		MultiHost: {"several hosts", ""},
 		HAProxy:   {"haproxy", "/haproxy.cfg\n"},
 		PgBouncer: {"pgbouncer", "/pgbouncer.ini\n"},
-		VirtualIP: {"virtual ip", "\npostgresql:\n"},
+		VirtualIP: {"virtual ip", "\n  postgresql:\n"},
 	}[w]
 	for _, section := range strings.Split(page, "\n## ")[1:] {
 		heading, _, _ := strings.Cut(section, "\n")
