@@ -81,6 +81,7 @@ func TestNamesAndReasonsAreNoMarkupInAReport(t *testing.T) {
 		!strings.Contains(rest, "ODD took over from b") {
 		t.Error(rest)
 	}
+	r.Health = &health.Assessment{Groups: []health.Group{{Problem: health.Problem{Severity: health.Warning, Title: odd, Remedy: odd}}}}
 	if html, err := r.HTML(); err != nil || strings.Contains(string(html), "<img") {
 		t.Errorf("%v\n%s", err, html)
 	}
