@@ -135,9 +135,7 @@ func (n *network) applyEncrypted() {
 		s3server.Key, s3server.Secret, s3server.Bucket, s3.Host, s3server.Region, "--full-on"+farDay+" --verify-on"+farDay),
 		"THE BACKUPS ARE LOST")
 	n.expect("admin", "echo 'pgbackrest: {repo1-retention-full: 3}' >> shop/cluster.yml; "+applyShop, "is as planned.")
-	n.say("pg1", "regent edit-config --force --quiet -p track_commit_timestamp=on")
-	n.await("pg1", "test $(regent list | grep -c track_commit_timestamp) -ge 3")
-	n.say("pg1", "regent restart shop --rolling --force")
+	n.say("admin", "echo 'postgresql: {parameters: {track_commit_timestamp: on}}' >> shop/cluster.yml; "+applyShop+"--restart")
 	n.await("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'")
 	n.say("app", writer)
 	for dir, pattern := range map[string]string{"backup/shop": "manifest$", "archive/shop": "zst$"} {

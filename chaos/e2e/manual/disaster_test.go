@@ -103,6 +103,7 @@ func (n *network) refuseACopyOfThePlan() {
 func (n *network) cloneOnASpareHost() {
 	n.Helper()
 	leader := n.leader("pg1")
+	n.say("admin", "echo 'postgresql: {parameters: {max_prepared_transactions: 5}}' >> shop/cluster.yml; "+applyShop)
 	n.say("backup", "systemd-run --unit publisher systemd-socket-activate --accept --inetd --listen 5999 true")
 	n.say(leader, `psql -U postgres -v ON_ERROR_STOP=1 <<'END'
 CREATE DATABASE "o'dd=\ ""name""";
@@ -124,7 +125,7 @@ CREATE USER MAPPING FOR PUBLIC SERVER stock;
 \c postgres
 ALTER DATABASE closed ALLOW_CONNECTIONS false;
 END
-regent edit-config --force --quiet -p max_prepared_transactions=5; sleep 2; regent backup; sleep 2`)
+regent backup; sleep 2`)
 	n.await("backup", "journalctl -u publisher | grep 'from .*"+addresses[leader]+"'")
 	n.awaitWrites()
 	rows, at, _ := strings.Cut(strings.TrimSpace(n.say(leader, "psql -U postgres -d shop -Atc 'SELECT max(id), now() FROM hello'")), "|")

@@ -176,7 +176,7 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 	n.refused("pg1", "regent join /srv/backup/first.tar", "older than the installed")
 	n.refused("pg1", join+" --restore", "use `regent restore`")
 	n.plan("regent init shop --clients 10.0.0.0/24,10.9.0.0/16", "pg1", "pg2")
-	n.expect("pg1", join+"; grep 10.9.0.0 /etc/regent/patroni.yml; tail -n 1 /etc/regent/patroni.yml", "Keeping your changes", "# mine")
+	n.expect("pg1", join+"; tail -n 1 /etc/regent/patroni.yml", "10.9.0.0", "Keeping your changes", "# mine")
 	n.say("pg2", join)
 	n.await("pg2", "grep 10.9.0.0 /var/lib/postgresql/15/shop/pg_hba.conf")
 	for change, cause := range map[string]string{

@@ -167,15 +167,21 @@ func (n *network) losePoolsHost() {
 	n.await("app", asApplication+"-c 'INSERT INTO hello VALUES (0)'")
 }
 
-func TestThePlanSetsTakeoverAfter(t *testing.T) {
+func TestAPoolAdmitsThePlansUsersUntilItsHostLeaves(t *testing.T) {
 	n := withPackages(t)
-	n.exits(0, "regent init shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --takeover-after 4; "+applyShop)
-	n.expect("pg1", "regent show-config; regent edit-config --force -q -s regent.takeover_after=9", "takeover_after: 4")
-	n.exits(3, "regent apply shop --check", "regent.takeover_after is 9")
-	n.exits(0, "regent init shop --clients 10.0.0.0/24; "+applyShop, "regent.takeover_after is 9")
-	n.exits(0, "sed -i 's/^takeover_after: 4/takeover_after: 7/' shop/cluster.yml; "+applyShop+"--skip pg2",
-		"set regent.takeover_after to 7")
-	n.expect("pg1", "regent show-config; regent edit-config --force -q -s regent.takeover_after=8", "takeover_after: 7")
-	n.exits(0, applyShop, "Changes on pg2", "regent.takeover_after is 8")
-	n.expect("pg1", "regent show-config", "takeover_after: 8")
+	n.say("admin", "regent init shop pg1=10.0.0.11 pg2=10.0.0.12 --witness w=10.0.0.13 --clients 10.0.0.0/24 --app-hosts 10.0.0.20 --pool\n"+
+		"echo 'databases: [{name: blog, readers: [reports]}]' >> shop/cluster.yml; "+applyShop)
+	n.say("pg1", `regent query -c "CREATE ROLE later LOGIN PASSWORD 'first'"`)
+	for _, password := range []string{"first", "second"} {
+		n.exits(0, "sed -i /^pool_users/d shop/secrets.yml; echo 'pool_users: {later: "+password+"}' >> shop/secrets.yml; "+applyShop)
+		n.say("app", "PGSERVICEFILE=/etc/regent-clients/shop/pg_service psql 'service=shop user=later password="+password+"' -c 'SELECT 1'")
+	}
+	const reports = "/etc/regent-clients/shop/databases/blog/reports/"
+	n.say("app", `psql "$(cat `+reports+`uri)" -c 'SELECT 1'; systemd-run --unit reader psql "$(cat `+reports+`uri-reads)" -c 'SELECT pg_sleep(999)'`)
+	n.exits(0, "sed -i 's/, readers: .reports.//' shop/cluster.yml; "+applyShop+"; ! grep reports shop/secrets.yml", "Lock out the user reports")
+	n.await("app", "! systemctl is-active reader")
+
+	n.exits(0, "regent init shop --app-hosts ''; "+applyShop+"; grep -c ^sidecar: shop/secrets.yml", "The cluster shop is as planned.")
+	n.say("app", "! pgrep -f 'regent-clients/sho[p]'")
+	n.await("pg1", "regent list > said 2>&1; cat said; ! grep -i pooler said")
 }

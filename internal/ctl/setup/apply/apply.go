@@ -263,7 +263,7 @@ func (r *run) shareLate(ctx context.Context, existed bool) error {
 	if err := r.surveyAgain(ctx, r.clusters[:1]); err != nil || c.state.Dynamic == nil {
 		return err
 	}
-	if r.showCluster(c) && existed {
+	if r.showCluster(c) && (existed || r.Join.Restore) {
 		if err := r.ask(ctx); err != nil {
 			return err
 		}

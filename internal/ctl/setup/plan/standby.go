@@ -155,6 +155,12 @@ func (f *first) checkDistinct(c spec.Cluster) error {
 	if strings.EqualFold(c.Name, f.cluster.Name) {
 		return fmt.Errorf("a standby cluster needs another name than %s, such as %[1]s-dr", f.cluster.Name)
 	}
+	for _, h := range c.Members() {
+		if slices.Contains(f.cluster.ShutOut, h.Address) {
+			return fmt.Errorf("%s rejects %s, which a former host had: delete it from shut_out in %s, and apply that plan first",
+				f.cluster.Name, h.Address, f.dir.file(clusterFile))
+		}
+	}
 	if err := spec.CheckApart(slices.Concat(f.cluster.Hosts, c.Hosts)); err != nil {
 		return fmt.Errorf("the hosts must differ from those of %s: %w", f.cluster.Name, err)
 	}
