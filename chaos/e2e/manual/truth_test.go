@@ -146,3 +146,15 @@ func TestAHostThatLeavesThePlanLosesItsAccess(t *testing.T) {
 	n.exits(0, "regent init shop --app-hosts ''; "+applyShop, "PostgreSQL rejects 10.0.0.20", "The cluster shop is as planned.")
 	n.expect("app", "test ! -e /etc/regent-clients/shop; systemctl is-active regent-router@shop || ! "+direct, "rejects connection")
 }
+
+func TestAStandbyClusterGetsThePasswordsThatARemovalReplaces(t *testing.T) {
+	n := withPackages(t)
+	n.playBlocks(block{do: "again", args: strings.Fields("install 1 on pg4")})
+	n.say("backup", "apt-get install -y ./regent_*.deb")
+	n.say("admin", planThree+"; "+applyShop+"; regent init shop-dr pg4=10.0.0.14 --standby-of shop; regent apply shop-dr --yes")
+	n.exits(0, "regent init shop --remove pg3 --witness w="+addresses["backup"]+"; "+applyShop+"; regent apply shop-dr --check",
+		"round 3 of 3", "The cluster shop is as planned.", "The cluster shop-dr is as planned.")
+	n.say("pg4", "regent restart shop-dr --force")
+	n.say("pg1", "regent query -c 'CREATE TABLE later AS SELECT 42'")
+	n.await("pg4", "psql -U postgres -c 'TABLE later'")
+}

@@ -138,6 +138,9 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 		behind = append(behind, g.text+", on "+join(g.hosts))
 	}
 	lines, takenAway = render.Differences(current, wanted)
+	if wanted[spec.HBA] == "" { // the files get the rules
+		takenAway = slices.DeleteFunc(takenAway, func(text string) bool { return strings.HasPrefix(text, spec.HBA) })
+	}
 	return lines, takenAway, behind
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
@@ -173,6 +174,7 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	}
 	all = append(all, c.drift...)
 	if c.exists() {
+		c.UnplannedUsers = document.Without(c.UnplannedUsers, c.catalog.Leavers)
 		all = append(all, c.Cautions()...)
 	}
 	if c.exists() && c.Cluster.CloneOf != nil {
