@@ -179,7 +179,8 @@ func TestAPoolAdmitsThePlansUsersUntilItsHostLeaves(t *testing.T) {
 	const reports = "/etc/regent-clients/shop/databases/blog/reports/"
 	n.say("app", `psql "$(cat `+reports+`uri)" -c 'SELECT 1'
 systemd-run --unit reader psql "$(cat `+reports+`uri-reads)" -c 'SELECT pg_sleep(999)'`)
-	n.exits(0, "sed -i 's/, readers: .reports.//' shop/cluster.yml; "+applyShop+"; ! grep reports shop/secrets.yml", "Lock out the user reports")
+	n.exits(0, "sed -i 's/, readers: .reports.//' shop/cluster.yml; "+applyShop+"; ! grep reports shop/secrets.yml",
+		"Lock out the user reports")
 	n.await("app", "! systemctl is-active reader")
 
 	n.exits(0, "regent init shop --app-hosts ''; "+applyShop+"; grep -c ^sidecar: shop/secrets.yml", "The cluster shop is as planned.")
