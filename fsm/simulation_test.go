@@ -68,7 +68,7 @@ func (w *world) heals() bool {
 	return waits && w.run(w.nodes[0].set.PrimaryStartTimeout+time.Minute, w.healthy)
 }
 
-var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds (make sim)")
+var seedsAsked = flag.Int("seeds", 0, "play that many worlds in each test of worlds")
 
 // chosenSeeds returns that many seeds, or as many as the flag says, and the rare ones, which reach situations that few
 // others do. The gate plays half of a long series, and `make test-all` all of it.

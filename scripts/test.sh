@@ -235,7 +235,7 @@ concurrent() {
 section_setup() { scripts/setup.sh "$NEEDS"; }
 section_build() { make build; }
 section_lint() { make lint; }
-section_vet() { make fmt-check vet; }
+section_vet() { scripts/vet.sh; }
 section_architecture() { tests fail -count=1 ./chaos/archtest/; }
 # Files that a test generates are checked by that test in a later section.
 section_generated() { scripts/check-generated.sh -skip REGENT_GENERATE; }
@@ -278,7 +278,7 @@ base() {
 	for name in ${BASE:-origin/main main}; do
 		if git merge-base HEAD "$name" 2>/dev/null; then return; fi
 	done
-	echo "git has no ${BASE:-main} to compare with: name a commit in BASE, or run \`make unit\`" >&2
+	echo "git has no ${BASE:-main} to compare with: name a commit in BASE, or run \`make test ARGS=unit\`" >&2
 	return 1
 }
 

@@ -1,4 +1,4 @@
-# Every week, `make stress`: overload and random seeds. It judges only safety.
+# Every week, `make test ARGS=--stress`: overload and random seeds. It judges only safety.
 name: stress
 
 on:
@@ -23,7 +23,7 @@ jobs:
         with:
           fetch-depth: 0 # some tests build an earlier release from the history
       - uses: ./.github/actions/prepare
-      - run: make stress
+      - run: make test ARGS=--stress
         timeout-minutes: 345 # leaves time to save logs
       - if: failure()
         uses: actions/upload-artifact@v7

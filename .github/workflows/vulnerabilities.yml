@@ -1,4 +1,4 @@
-# `make govulncheck`. Its result changes without a commit, so it is no part of the gate.
+# Known vulnerabilities that the programs can reach. The result changes without a commit, so it is no part of the gate.
 name: vulnerabilities
 
 on:
@@ -19,4 +19,5 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make govulncheck
+      - run: scripts/build-foreign.sh internal/tools/govulncheck -mod=readonly -o "$PWD/bin/tools/" tool
+      - run: CGO_ENABLED=0 bin/tools/govulncheck ./cmd/...

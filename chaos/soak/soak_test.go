@@ -24,7 +24,7 @@ func options(t *testing.T) live.Options {
 	}
 }
 
-// shortKinds returns the faults that this test injects once each, in about a minute. `make soak` has all of them.
+// shortKinds returns the faults that this test injects once each, in about a minute. `make chaos-soak` has all of them.
 func shortKinds() []string {
 	return []string{
 		"SIGKILL of the agent", "SIGKILL of the keeper", "SIGKILL of the postmaster", "SIGKILL of the node", "raft leader",

@@ -35,7 +35,7 @@ func testOptions(t *testing.T, store sandbox.StoreKind) Options {
 	return o
 }
 
-// selected returns the sequences that every change must pass. `make walk` plays all of them.
+// selected returns the sequences that every change must pass. `make chaos-walk` plays all of them.
 func selected(t *testing.T, store sandbox.StoreKind) []Stretch {
 	t.Helper()
 	var out []Stretch

@@ -20,8 +20,6 @@ const reportUsage = "write the figures as Markdown to this `file`; FILE#NAME rep
 const (
 	figuresBegin = "<!-- figures: %s -->\n"
 	figuresEnd   = "<!-- figures: end -->\n"
-	// soakSection is the section that soak replaces if none is named.
-	soakSection = "begin (make soak writes what is between the marks)"
 )
 
 // report is where figures go.

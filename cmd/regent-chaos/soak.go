@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -42,9 +41,7 @@ func soakCommand() *cobra.Command {
 			if err := f.findStore(cmd); err != nil {
 				return err
 			}
-			to := newReport(f.report, "")
-			to.section = cmp.Or(to.section, soakSection)
-			outputs, err := to.outputs()
+			outputs, err := newReport(f.report, "Soak").outputs()
 			if err != nil {
 				return err
 			}

@@ -15,6 +15,6 @@
 //
 // The suite itself is tested on the model (dcs/mem), with a planted bug for each property (TestEveryLieIsCaught).
 //
-// If REGENT_CONFORMANCE names a directory, each run writes its results there, and `make conformance` prints them as one
+// If REGENT_CONFORMANCE names a directory, each run writes its results there, and `make test-all` prints them as one
 // table, backends × properties. REGENT_CONFORMANCE_STORM, a duration, lengthens the random workload under faults.
 package dcstest

@@ -28,7 +28,7 @@ type Timing struct {
 }
 
 // MeasureTiming measures a backend, and fails the test if a lease ended early. If REGENT_TIMING names a directory for
-// the recording (`make timing`), it makes more tries and kills leaders. Otherwise it only makes a short check of that
+// the recording, it makes more tries and kills leaders. Otherwise it only makes a short check of that
 // one guarantee.
 func MeasureTiming(t *testing.T, env Env, lease time.Duration) {
 	t.Helper()

@@ -15,7 +15,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// The model's timing must be within what was recorded of the real stores (testdata/timing, written by `make timing`).
+// The model's timing must be within what was recorded of the real stores (testdata/timing). To record it again, set REGENT_TIMING to
+// the absolute path of that directory, and run `go test -count=1 -p 1 -run ^TestTimingOf ./dcs/etcd3 ./dcs/consul`.
 // By default the model is at their early edge: a lease ends at the first allowed moment, and watches and failover take
 // no time. So its lease must end no earlier than a real lease's granted TTL, which a recording of a store that ends
 // leases early would contradict. It must also end no later than any real lease did. With that store's Lateness set, the

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
-// story is a test of one mixed cluster, in steps called acts. Each act becomes a line of the table that `make interop`
+// story is a test of one mixed cluster, in steps called acts. Each act becomes a line of the table that `make test-all`
 // prints.
 type story struct {
 	*Cluster
@@ -27,7 +27,7 @@ type story struct {
 	note   string // on the result of the running act
 }
 
-// tabled adds a line to the table that `make interop` and `make test-all` print. It does so only if they have named a
+// tabled adds a line to the table that `make test-all` prints. It does so only if that has named a
 // directory for the table's parts.
 func tabled(t *testing.T, part, line string) {
 	t.Helper()
@@ -41,8 +41,8 @@ const (
 	r = sandbox.Regent
 )
 
-// stories lists the combinations of members and stores. A plain `go test` runs the first, and `make interop` and `make
-// test-all` run all.
+// stories lists the combinations of members and stores. A plain `go test` runs the first, and `make
+// test-all` runs all.
 var stories = []struct {
 	store   string
 	members []sandbox.Program

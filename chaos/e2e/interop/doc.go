@@ -6,7 +6,7 @@
 //	                                ◀─ patronictl, regent -c …, REST of either
 //	         writer over all members, which counts what was acknowledged
 //
-// `make interop` runs everything and prints a table. go test runs one case of each kind.
+// `make test-all` runs everything and prints a table. go test runs one case of each kind.
 //
 // Other packages' tests may use this harness too. If this host lacks a store's server or Patroni, the test is skipped
 // with the reason, or fails if CI is set. Everything that a test has started ends with it.

@@ -307,7 +307,7 @@ func recorded(t *testing.T) map[string]map[string]string {
 	return out
 }
 
-// A real Patroni writes what the recording says, on both stores. Only `make interop` checks the second store. If
+// A real Patroni writes what the recording says, on both stores. Only `make test-all` checks the second store. If
 // REGENT_INTEROP_RECORD names a directory, new recordings are written there.
 func TestPatroniWritesWhatIsRecorded(t *testing.T) {
 	onlyPatroni302(t, "the recording is of Patroni 3.0.2")

@@ -133,7 +133,7 @@ func (m *migration) say(format string, args ...any) {
 	m.line(fmt.Sprintf(format, args...), fmt.Sprintf("%d rows acknowledged, %d transactions failed", len(log.Acks), len(log.Unknown)))
 }
 
-// line adds a line to the table that `make interop` prints. Its time is since the beginning.
+// line adds a line to the table that `make test-all` prints. Its time is since the beginning.
 func (m *migration) line(what, result string) {
 	m.t.Helper()
 	leader := "-"

@@ -21,7 +21,7 @@ type syncStory struct{ *story }
 
 // In synchronous mode, Patroni and Regent understand each other's /sync key. The leader makes the other member its
 // synchronous standby. Either command switches over to that standby. When the primary's node is killed under a writer,
-// only that standby takes over. No acknowledged row is lost. `make interop` runs all cases, and a plain `go test` a short
+// only that standby takes over. No acknowledged row is lost. `make test-all` runs all cases, and a plain `go test` a short
 // form of the first.
 func TestSynchronousModeInMixedClusters(t *testing.T) {
 	layouts := []struct {

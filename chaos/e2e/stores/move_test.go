@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 // back. There must be no second primary, no lost row, and no outage beyond what a busy host explains.
 //
 // During the migration to Consul the primary's agent is killed, and from then on the cluster is in synchronous mode.
-// During the migration back, one member is down, and returns with its old configuration file. `make interop` also
+// During the migration back, one member is down, and returns with its old configuration file. `make test-all` also
 // migrates in the opposite direction.
 func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	if testing.Short() {

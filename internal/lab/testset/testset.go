@@ -37,7 +37,7 @@ func Extra(t *testing.T, name string) bool {
 	return long()
 }
 
-// Stress reports whether the host is overloaded on purpose, as in `make stress`. Only safety is judged then.
+// Stress reports whether the host is overloaded on purpose, as in `make test ARGS=--stress`. Only safety is judged then.
 func Stress() bool { return os.Getenv("REGENT_TEST_STRESS") != "" }
 
 // Timed reports whether limits on outages and on speed are checked, as in `make test-all`. Fencing limits are checked

@@ -1,4 +1,4 @@
-// govulncheck, pinned: `make govulncheck` runs it.
+// govulncheck, pinned: the workflow `vulnerabilities` runs it.
 module github.com/pgregent/regent/internal/tools/govulncheck
 
 go 1.27.0
