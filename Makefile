@@ -41,7 +41,8 @@ SERVER = $(if $(filter raft,$(STORE)),,--server "$$$(if $(filter consul,$(STORE)
 .PHONY: chaos figures bench compare compare-takeover versions clean FORCE
 
 help: ## this list
-	@awk -F ':.*## ' 'BEGIN { print "usage: make TARGET [ARGS=…] [P=2]" } /^[a-z][a-z%-]*:.*## / { printf "  %-17s %s\n", $$1, $$2 }' Makefile
+	@echo 'usage: make TARGET [ARGS=…] [P=2]'
+	@awk -F ':.*## ' '/^[a-z][a-z%-]*:.*## / { printf "  %-17s %s\n", $$1, $$2 }' Makefile
 
 demo: setup build ## three nodes, a killed primary, a failover before your eyes (ARGS=--exit ends by itself; DCS=etcd3, DCS=consul)
 	@case '$(DCS)' in \
@@ -66,7 +67,7 @@ release: ## debs, rpms and archives for amd64 and arm64, the Helm chart and thei
 setup: ## install PostgreSQL and a C compiler (Debian, as root), or say exactly what is missing
 	@scripts/setup.sh
 
-check: ## for everyday work: formatting, go vet, the architecture, and the fast tests of changed packages (BASE=commit)
+check: ## for everyday work: formatting, go vet, the architecture, and fast tests of changed packages (BASE=commit)
 	@P=$(P) scripts/test.sh --check
 
 test: ## the gate, which CI runs: lint, the fast tests, and some real clusters (ARGS=section…, ARGS=--stress, VERBOSE=1)
