@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/figures"
-	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
@@ -71,7 +71,7 @@ type Line struct {
 
 // busy records the load average. It is called at the start and at the end of a line.
 func (l *Line) busy() {
-	l.Load = max(l.Load, reporting.LoadAverage())
+	l.Load = max(l.Load, chaos.LoadAverage())
 }
 
 // MetFurther reports whether the median meets the further goal. On a host whose floor is above the first goal, it can
@@ -202,7 +202,7 @@ func Run(ctx context.Context, o Options) ([]Line, error) {
 
 // say prints the result of one run, with the host's load.
 func (o Options) say(name string, run int, format string, args ...any) {
-	reporting.Printf(o.Out, "%-52s run %d: %s; load %.2f\n", name, run, fmt.Sprintf(format, args...), reporting.LoadAverage())
+	chaos.Printf(o.Out, "%-52s run %d: %s; load %.2f\n", name, run, fmt.Sprintf(format, args...), chaos.LoadAverage())
 }
 
 func (o Options) wanted(name string) bool { return strings.Contains(name, o.Only) }
@@ -226,7 +226,7 @@ func (o Options) cases(lines []outageLine, out *[]Line) (cases []trials.Case) {
 			Done: func(all []trials.Trial) error {
 				line, err := l.result(all)
 				for _, note := range line.Notes {
-					reporting.Printf(o.Out, "%s: %s\n", l.name, note)
+					chaos.Printf(o.Out, "%s: %s\n", l.name, note)
 				}
 				*out = append(*out, line)
 				return err

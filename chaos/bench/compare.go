@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/arena"
-	"github.com/pgregent/regent/chaos/internal/reporting"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -201,7 +201,7 @@ func (o CompareOptions) idle(ctx context.Context, contestant int, traffic Traffi
 			return err
 		}
 		for _, n := range a.Cluster.Nodes() {
-			counts[i][idleCPU] += millis(reporting.FamilyCPU(n.Find(sandbox.Whole)))
+			counts[i][idleCPU] += millis(chaos.FamilyCPU(n.Find(sandbox.Whole)))
 		}
 	}
 	for kind, count := range counts[1] {
@@ -245,18 +245,18 @@ func (c Cell) lines() []string {
 	if len(c.Outage) == 0 {
 		return nil
 	}
-	lines := []string{reporting.Seconds(trials.Median(c.Outage))}
+	lines := []string{chaos.Seconds(trials.Median(c.Outage))}
 	add := func(wanted bool, line string) {
 		if wanted {
 			lines = append(lines, line)
 		}
 	}
-	add(len(c.Outage) > 1, "max: "+reporting.Seconds(slices.Max(c.Outage)))
+	add(len(c.Outage) > 1, "max: "+chaos.Seconds(slices.Max(c.Outage)))
 	add(c.Lost > 0, fmt.Sprintf("rows lost: %d", c.Lost))
-	add(c.Two > 0, "two primaries: "+reporting.Seconds(c.Two))
-	add(c.Deposed > 0, "old primary ran on: "+reporting.Seconds(c.Deposed))
+	add(c.Two > 0, "two primaries: "+chaos.Seconds(c.Two))
+	add(c.Deposed > 0, "old primary ran on: "+chaos.Seconds(c.Deposed))
 	add(c.Trouble != "", "**"+c.Trouble+"**")
-	add(c.Trouble == "" && c.Whole > 0, "all stream: "+reporting.Seconds(c.Whole))
+	add(c.Trouble == "" && c.Whole > 0, "all stream: "+chaos.Seconds(c.Whole))
 	return lines
 }
 
@@ -265,21 +265,21 @@ func (c Cell) String() string { return strings.Join(c.lines(), "<br>") }
 
 // ComparisonTable writes the comparison as Markdown.
 func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, traffic Traffic) {
-	reporting.Printf(w, "| Fault | Regent's goal | Bare PostgreSQL |")
+	chaos.Printf(w, "| Fault | Regent's goal | Bare PostgreSQL |")
 	for _, c := range contestants {
-		reporting.Printf(w, " %s |", c.Name)
+		chaos.Printf(w, " %s |", c.Name)
 	}
-	reporting.Printf(w, "\n|---|---|---|%s\n", strings.Repeat("---|", len(contestants)))
+	chaos.Printf(w, "\n|---|---|---|%s\n", strings.Repeat("---|", len(contestants)))
 	for _, r := range rows {
 		floor := ""
 		if r.Floor != 0 {
-			floor = reporting.Seconds(r.Floor)
+			floor = chaos.Seconds(r.Floor)
 		}
-		reporting.Printf(w, "| %s | %s | %s |", r.Fault, r.Goal, floor)
+		chaos.Printf(w, "| %s | %s | %s |", r.Fault, r.Goal, floor)
 		for _, c := range r.Cells {
-			reporting.Printf(w, " %s |", c)
+			chaos.Printf(w, " %s |", c)
 		}
-		reporting.Printf(w, "\n")
+		chaos.Printf(w, "\n")
 	}
 	var kinds []string
 	for kind := range traffic {
@@ -291,10 +291,10 @@ func ComparisonTable(w io.Writer, contestants []Contestant, rows []Comparison, t
 		if strings.HasSuffix(kind, perLoop) {
 			unit = ""
 		}
-		reporting.Printf(w, "| idle: %s%s, three members | | |", kind, unit)
+		chaos.Printf(w, "| idle: %s%s, three members | | |", kind, unit)
 		for _, v := range traffic[kind] {
-			reporting.Printf(w, " %.2f |", v)
+			chaos.Printf(w, " %.2f |", v)
 		}
-		reporting.Printf(w, "\n")
+		chaos.Printf(w, "\n")
 	}
 }

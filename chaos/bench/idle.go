@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -172,7 +172,7 @@ func (o Options) benchIdle(ctx context.Context) (lines []Line, err error) {
 			m.add(m.value(before[i], after[i]))
 		}
 		lines = append(lines, m.Line)
-		o.say("idle", 1, "%s: %s (most)", m.Name, reporting.Quantity(m.Max, m.Unit))
+		o.say("idle", 1, "%s: %s (most)", m.Name, chaos.Quantity(m.Max, m.Unit))
 	}
 	return append(lines, raft), nil
 }
@@ -194,7 +194,7 @@ func (o Options) benchWitness(ctx context.Context) (lines []Line, err error) {
 	if err := sandbox.Pause(ctx, idleFor); err != nil {
 		return nil, err
 	}
-	rss, anonymous, _, err := reporting.ProcessUsage(c.Witnesses()[0].PID())
+	rss, anonymous, _, err := chaos.ProcessUsage(c.Witnesses()[0].PID())
 	if err != nil {
 		return nil, err
 	}
@@ -266,10 +266,10 @@ func usageOf(c *sandbox.Cluster) ([]usage, error) {
 		}
 		var u usage
 		var err error
-		if u.agentRSS, _, u.agentCPU, err = reporting.ProcessUsage(agent); err != nil {
+		if u.agentRSS, _, u.agentCPU, err = chaos.ProcessUsage(agent); err != nil {
 			return nil, err
 		}
-		if u.keeperRSS, _, u.keeperCPU, err = reporting.ProcessUsage(keeper); err != nil {
+		if u.keeperRSS, _, u.keeperCPU, err = chaos.ProcessUsage(keeper); err != nil {
 			return nil, err
 		}
 		out = append(out, u)

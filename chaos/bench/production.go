@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -106,12 +106,12 @@ func (r SpeedResult) cell() string {
 	if len(r.Stopped) == 0 {
 		return "not measured"
 	}
-	text := fmt.Sprintf("%s (%s)", reporting.Seconds(trials.Median(r.Stopped)), reporting.Seconds(slices.Max(r.Stopped)))
+	text := fmt.Sprintf("%s (%s)", chaos.Seconds(trials.Median(r.Stopped)), chaos.Seconds(slices.Max(r.Stopped)))
 	if len(r.Recovery) > 0 {
-		text += ", crash recovery " + reporting.Seconds(trials.Median(r.Recovery))
+		text += ", crash recovery " + chaos.Seconds(trials.Median(r.Recovery))
 	}
 	if r.Row == BusyRow || r.Row == SitesRow {
-		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, reporting.Seconds(r.Stopped[0]))
+		text = fmt.Sprintf("%d failovers, longest pause %s", r.Failovers, chaos.Seconds(r.Stopped[0]))
 	}
 	if len(r.Violations) > 0 {
 		text += fmt.Sprintf(", **%d violations**", len(r.Violations))
@@ -163,7 +163,7 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		}
 		return nil
 	}
-	reporting.Printf(w,
+	chaos.Printf(w,
 		"| Production profile | Goal: writes stop for at most | Regent: median (max) | Met | Patroni: median (max) | Load average |\n"+
 			"|---|---|---|---|---|---|\n")
 	for _, row := range speedRows(0) {
@@ -177,15 +177,15 @@ func SpeedTable(w io.Writer, results []SpeedResult) {
 		} else if patroni != nil {
 			other = patroni.cell()
 		}
-		reporting.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other,
+		chaos.Printf(w, "| %s | %s | %s | %s | %s | %.1f |\n", row.what, row.goal, regent.cell(), row.verdict(*regent, patroni), other,
 			regent.Load)
 	}
 	for _, r := range results {
 		if r.Steps != "" {
-			reporting.Printf(w, "\n* `%s`: %s%s\n", r.Row, r.against(find(floorRow, sandbox.Regent)), r.Steps)
+			chaos.Printf(w, "\n* `%s`: %s%s\n", r.Row, r.against(find(floorRow, sandbox.Regent)), r.Steps)
 		}
 		if len(r.Violations) > 0 {
-			reporting.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
+			chaos.Printf(w, "\n* %s, `%s`: %s\n", r.Program, r.Row, strings.ReplaceAll(strings.Join(r.Violations, "; "), "\n", " "))
 		}
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -70,7 +70,7 @@ func (r Report) calmTable(w io.Writer, patroni string, links bool) error {
 	if err != nil {
 		return err
 	}
-	reporting.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
+	chaos.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
 	for _, s := range scripts {
 		if s.BreaksALink() != links {
 			continue
@@ -79,7 +79,7 @@ func (r Report) calmTable(w io.Writer, patroni string, links bool) error {
 		if links {
 			first = besideStore
 		}
-		reporting.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
+		chaos.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
 			r.calmCell(s, sandbox.Regent, first), r.calmCell(s, sandbox.Patroni, first),
 			r.calmCell(s, sandbox.Regent, sandbox.RaftStore))
 	}

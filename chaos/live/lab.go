@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/chaos/internal/installed"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -107,7 +106,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		addSlowArchive(&set, filepath.Join(dir, "archive"), o.RestoreDelay)
 	}
 	if o.Installed {
-		installed.Prepare(&set)
+		ways.PrepareInstalled(&set)
 	}
 	if len(o.Ways) > 0 {
 		if l.app, err = ways.New(o.Ways, &set); err != nil {
@@ -142,7 +141,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		err = l.app.Start(starting, l.Site)
 	}
 	if o.Installed && err == nil {
-		err = installed.FirstBackup(ctx, l.Cluster, o.Bin)
+		err = ways.FirstBackup(ctx, l.Cluster, o.Bin)
 	}
 	if l.Profile == nil || err != nil {
 		return l, err
@@ -153,7 +152,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 // configure completes the members' files.
 func (l *lab) configure(ctx context.Context, set sandbox.Options) (err error) {
 	if l.o.Installed {
-		return installed.Configure(ctx, l.Cluster, set)
+		return ways.Install(ctx, l.Cluster, set)
 	}
 	for _, n := range l.Cluster.Nodes() {
 		err = errors.Join(err, l.installLauncher(n))

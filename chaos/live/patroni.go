@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -50,11 +50,11 @@ func (r Report) Beside(w io.Writer, patroni string) error {
 	if err != nil {
 		return err
 	}
-	reporting.Printf(w, "The rows of the failure table that both can be put through, on %s, with the shortest timings that Patroni takes\n"+
+	chaos.Printf(w, "The rows of the failure table that both can be put through, on %s, with the shortest timings that Patroni takes\n"+
 		"(ttl %s, loop_wait %s, retry_timeout %s) for both: the same scripts, the same judge, one after the other. Lines of a script about\n"+
 		"Regent's journal and log are left out for Patroni.\n\n", besideStore, besideTTL, besideLoopWait, besideRetryTimeout)
-	reporting.Printf(w, "%s Compared with %s.\n\n", r.Machine, patroni)
-	reporting.Printf(w,
+	chaos.Printf(w, "%s Compared with %s.\n\n", r.Machine, patroni)
+	chaos.Printf(w,
 		"A cell: outage · acknowledged rows lost · time with two primaries · time until all members stream again. **Not kept**: "+
 			"what the row\n"+
 			"asserts didn't come; **not run**: nobody can say. The list below the table says more.\n\n"+
@@ -80,14 +80,14 @@ func (r Report) Beside(w io.Writer, patroni string) error {
 			any = true
 		}
 		if any {
-			reporting.Printf(w, "| %s | %s | %s |%s\n", s.Name, s.English.Scenario, s.Asserts, cells)
+			chaos.Printf(w, "| %s | %s | %s |%s\n", s.Name, s.English.Scenario, s.Asserts, cells)
 		}
 	}
 	if len(failed) > 0 {
-		reporting.Printf(w, "\n## What wasn't kept, or not run\n\n")
+		chaos.Printf(w, "\n## What wasn't kept, or not run\n\n")
 	}
 	for _, x := range failed {
-		reporting.Printf(w, "* %s, `%s`: %s\n", x.Program, x.Script, strings.ReplaceAll(strings.Join(x.Why, "; "), "\n", " "))
+		chaos.Printf(w, "* %s, `%s`: %s\n", x.Program, x.Script, strings.ReplaceAll(strings.Join(x.Why, "; "), "\n", " "))
 	}
 	return nil
 }

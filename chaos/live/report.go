@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -27,20 +27,20 @@ func short(d time.Duration) string {
 
 // line prints a result in one line, and why it failed below it.
 func (r Result) line(w io.Writer) {
-	reporting.Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
-	reporting.Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
+	chaos.Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
+	chaos.Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
 	if r.Tries > 1 {
-		reporting.Printf(w, ", try %d", r.Tries)
+		chaos.Printf(w, ", try %d", r.Tries)
 	}
-	reporting.Printf(w, ")\n")
+	chaos.Printf(w, ")\n")
 	if r.Production != nil {
-		reporting.Printf(w, "         %s\n", r.Production)
+		chaos.Printf(w, "         %s\n", r.Production)
 	}
 	for _, why := range r.Why {
-		reporting.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
+		chaos.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
 	}
 	if r.Folder != "" {
-		reporting.Printf(w, "         kept: %s\n", r.Folder)
+		chaos.Printf(w, "         kept: %s\n", r.Folder)
 	}
 }
 
@@ -98,7 +98,7 @@ func (r Report) Text(w io.Writer) {
 	for _, x := range r.Results {
 		counts[x.Outcome]++
 	}
-	reporting.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
+	chaos.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
 		counts[Broken],
 		counts[NotRun])
 }
@@ -117,14 +117,14 @@ func (r Report) ttlOn(k sandbox.StoreKind) time.Duration {
 
 // markdownHead describes the host, and begins a table with these columns and one for each store.
 func (r Report) markdownHead(w io.Writer, head string) {
-	reporting.Printf(w, "%s\n", r.Machine)
+	chaos.Printf(w, "%s\n", r.Machine)
 	if r.Again > 0 {
-		reporting.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
+		chaos.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
 	}
 	for _, k := range r.stores() {
 		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.ttlOn(k).Seconds())
 	}
-	reporting.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
+	chaos.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
 }
 
 // Markdown writes the failure table, with a column for each store that was used.
@@ -146,14 +146,14 @@ func (r Report) Markdown(w io.Writer) error {
 			continue
 		}
 		if r.Pace == Modes {
-			reporting.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
+			chaos.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
 		} else {
-			reporting.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
+			chaos.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
 		}
 		for _, k := range stores {
-			reporting.Printf(w, " %s |", r.cell(s, k))
+			chaos.Printf(w, " %s |", r.cell(s, k))
 		}
-		reporting.Printf(w, "\n")
+		chaos.Printf(w, "\n")
 	}
 	r.markdownTrouble(w)
 	return nil
@@ -171,7 +171,7 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 		return "**not run**"
 	}
 	x := r.Results[i]
-	lines := []string{reporting.Seconds(x.Outage)}
+	lines := []string{chaos.Seconds(x.Outage)}
 	if s.outage != "" && (r.Profile == nil || s.outage != seePerformance) {
 		lines[0] = s.outage
 	}
@@ -181,9 +181,9 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 		}
 	}
 	if x.Told != nil && (x.Told.Outage > 0 || x.Outage >= time.Second) {
-		told := "Regent reports " + x.Told.text(reporting.Seconds)
+		told := "Regent reports " + x.Told.text(chaos.Seconds)
 		if lines[0] == s.outage && s.outage != seePerformance {
-			lines = append(lines, fmt.Sprintf("%s of the writer's %s", told, reporting.Seconds(x.Outage)))
+			lines = append(lines, fmt.Sprintf("%s of the writer's %s", told, chaos.Seconds(x.Outage)))
 		} else if lines[0] != s.outage {
 			lines = append(lines, told)
 		}
@@ -192,9 +192,9 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 	add(x.Outcome == Broken, "**failed**")
 	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))
-	add(x.Two > 0, "two primaries: "+reporting.Seconds(x.Two))
-	add(x.Deposed > 0, "old primary ran on: "+reporting.Seconds(x.Deposed))
-	add(x.Window > 0, "primary after the thaw: "+reporting.Seconds(x.Window))
+	add(x.Two > 0, "two primaries: "+chaos.Seconds(x.Two))
+	add(x.Deposed > 0, "old primary ran on: "+chaos.Seconds(x.Deposed))
+	add(x.Window > 0, "primary after the thaw: "+chaos.Seconds(x.Window))
 	return strings.Join(lines, "<br>")
 }
 
@@ -202,11 +202,11 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 func (r Report) markdownTrouble(w io.Writer) {
 	failed := r.Failed()
 	if len(failed) == 0 {
-		reporting.Printf(w, "\nEvery row passed.\n")
+		chaos.Printf(w, "\nEvery row passed.\n")
 		return
 	}
-	reporting.Printf(w, "\nThese rows failed:\n\n")
+	chaos.Printf(w, "\nThese rows failed:\n\n")
 	for _, x := range failed {
-		reporting.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.Store, x.Outcome, strings.Join(x.Why, "; "))
+		chaos.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.Store, x.Outcome, strings.Join(x.Why, "; "))
 	}
 }

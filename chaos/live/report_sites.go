@@ -4,7 +4,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 )
 
 // markdownSites writes the table of the rows with sites: a line for each row and layout, and a column for each store.
@@ -21,13 +21,13 @@ func (r Report) markdownSites(w io.Writer) error {
 		}
 		goal := "–"
 		if s.Goal > 0 {
-			goal = "≤ " + reporting.Seconds(s.Goal)
+			goal = "≤ " + chaos.Seconds(s.Goal)
 		}
-		reporting.Printf(w, "| %s | %s | %s | %s |", s.English.Scenario, s.Asserts, s.layout(), goal)
+		chaos.Printf(w, "| %s | %s | %s | %s |", s.English.Scenario, s.Asserts, s.layout(), goal)
 		for _, k := range stores {
-			reporting.Printf(w, " %s |", r.cell(s, k))
+			chaos.Printf(w, " %s |", r.cell(s, k))
 		}
-		reporting.Printf(w, "\n")
+		chaos.Printf(w, "\n")
 	}
 	r.markdownTrouble(w)
 	return nil

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/journals"
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
@@ -149,7 +149,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	result.Decisions = r.journals(&e)
 	for _, n := range r.lab.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = journals.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
+			e.Takeovers = arena.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
 		}
 	}
 	result.Told = r.compareOutage(ctx, &e)
@@ -300,7 +300,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
-			e.Takeovers = append(e.Takeovers, journals.Takeovers(r.lab.load.Origin, after, d)...)
+			e.Takeovers = append(e.Takeovers, arena.Takeovers(r.lab.load.Origin, after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -95,7 +95,7 @@ func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) 
 		r.line(o.Out)
 		for _, s := range script.Steps {
 			if s.Kind == Do {
-				reporting.Printf(o.Out, "         %s\n", s.Text)
+				chaos.Printf(o.Out, "         %s\n", s.Text)
 			}
 		}
 		result.Results = append(result.Results, r)
@@ -128,7 +128,7 @@ func (o StormOptions) mode() string {
 // printSkippedFaults says so if this lab cannot inject network faults.
 func (o StormOptions) printSkippedFaults(l *lab) {
 	if err := l.lacks(Cables); err != nil {
-		reporting.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
+		chaos.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
 	}
 }
 
@@ -149,7 +149,7 @@ func keepScript(dir, text string) error {
 func (r StormResult) Text(w io.Writer) {
 	kept := slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.Outcome != Kept })
 	if len(kept) == 0 {
-		reporting.Printf(w, "\nno gust was judged in %s\n", short(r.Took))
+		chaos.Printf(w, "\nno gust was judged in %s\n", short(r.Took))
 		return
 	}
 	var outages []time.Duration
@@ -165,15 +165,15 @@ func (r StormResult) Text(w io.Writer) {
 	if r.Sync {
 		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
 	}
-	reporting.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n",
+	chaos.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n",
 		len(r.Results),
 		short(r.Took), r.Store,
 		r.Members, r.TTL, mode, r.Seed, len(kept), countOutcome(r.Results, NotRun), countOutcome(r.Results, Broken))
-	reporting.Printf(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
+	chaos.Printf(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
 		"%d primaries were thawed under a client that had stayed, and went on beside another one for %s at most\n",
 		short(outages[len(outages)/2]), short(outages[len(outages)-1]), short(streaming), lost, thaws, short(window))
 	if r.Script != "" {
-		reporting.Printf(w, "\nThe broken gust:\n\n%s\n", r.Script)
+		chaos.Printf(w, "\nThe broken gust:\n\n%s\n", r.Script)
 	}
 }
 

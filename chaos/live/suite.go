@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
@@ -87,12 +87,12 @@ type Options struct {
 
 // Report holds the results of all rows.
 type Report struct {
-	Began   time.Time         `json:"began"`
-	Took    time.Duration     `json:"took"`
-	Machine reporting.Machine `json:"machine"`
-	Rotated bool              `json:"one_store_a_row"`
-	Pace    Pace              `json:"pace,omitempty"`
-	Sites   bool              `json:"sites,omitempty"`
+	Began   time.Time     `json:"began"`
+	Took    time.Duration `json:"took"`
+	Machine chaos.Machine `json:"machine"`
+	Rotated bool          `json:"one_store_a_row"`
+	Pace    Pace          `json:"pace,omitempty"`
+	Sites   bool          `json:"sites,omitempty"`
 	// Profile holds the sizes of the production profile, or nil for an empty database.
 	Profile *production.Sizes `json:"profile,omitempty"`
 	// Again counts the rows that were played because an earlier run had no passing result for them.

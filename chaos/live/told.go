@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/journals"
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -49,7 +49,7 @@ func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
 	told, checked := &Told{}, r.script.ofTable && r.lab.Profile == nil
 	var err error
 	for began := time.Now(); ; {
-		told.Outage, told.AtLeast, err = journals.Outage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From), r.lab.load.Origin.Add(gap.To))
+		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From), r.lab.load.Origin.Add(gap.To))
 		if err != nil {
 			e.Broken = append(e.Broken, err.Error())
 			return nil

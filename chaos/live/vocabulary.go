@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 )
 
 // Vocabulary writes docs/dev/scenarios.md, the reference of the scripts' language.
@@ -15,7 +15,7 @@ func Vocabulary(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	reporting.Printf(w, "%s", strings.ReplaceAll(vocabularyHead, "´", "`"))
+	chaos.Printf(w, "%s", strings.ReplaceAll(vocabularyHead, "´", "`"))
 	for _, part := range []struct {
 		kind  Kind
 		title string
@@ -25,7 +25,7 @@ func Vocabulary(w io.Writer) error {
 		{Expect, "expect: conditions that must hold now, or for some time"},
 		{Allow, "allow: exceptions to the default checks"},
 	} {
-		reporting.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
+		chaos.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
 		for _, v := range Verbs() {
 			if !slices.Contains(v.Kinds, part.kind) || v.bound != nil {
 				continue
@@ -34,45 +34,45 @@ func Vocabulary(w io.Writer) error {
 			if v.Needs != NoNeed && v.Needs != Launcher {
 				doc += fmt.Sprintf(" (Needs %s.)", v.Needs)
 			}
-			reporting.Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
+			chaos.Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
 		}
 	}
-	reporting.Printf(w, "\n## expect: limits on what is measured over the whole script\n\nTheir place in the script doesn't matter.\n"+
+	chaos.Printf(w, "\n## expect: limits on what is measured over the whole script\n\nTheir place in the script doesn't matter.\n"+
 		"\n| Form | Meaning |\n|---|---|\n")
 	for _, v := range Verbs() {
 		if v.bound != nil {
-			reporting.Printf(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
+			chaos.Printf(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
 		}
 	}
-	reporting.Printf(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
+	chaos.Printf(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
 	for _, a := range Arguments() {
-		reporting.Printf(w, "| `%s` | %s |\n", a.Name, a.Doc)
+		chaos.Printf(w, "| `%s` | %s |\n", a.Name, a.Doc)
 	}
-	reporting.Printf(w, "\n## The scripts\n\n| Script | Row | Where | Scenario |\n|---|---|---|---|\n")
+	chaos.Printf(w, "\n## The scripts\n\n| Script | Row | Where | Scenario |\n|---|---|---|---|\n")
 	for _, s := range scripts {
-		reporting.Printf(w, "| [%s](../../chaos/live/scenarios/%s.txt) | %s | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Where,
+		chaos.Printf(w, "| [%s](../../chaos/live/scenarios/%s.txt) | %s | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Where,
 			strings.TrimSuffix(s.English.Scenario, "."))
 	}
 	if scripts, err = SiteScripts(); err != nil {
 		return err
 	}
-	reporting.Printf(w, "\n%s", strings.ReplaceAll(vocabularySites, "´", "`"))
+	chaos.Printf(w, "\n%s", strings.ReplaceAll(vocabularySites, "´", "`"))
 	for _, s := range scripts {
-		reporting.Printf(w, "| [%s](../../chaos/live/sites/%s.txt) | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Scenario)
+		chaos.Printf(w, "| [%s](../../chaos/live/sites/%s.txt) | %s | %s |\n", s.Name, s.Name, s.Row, s.English.Scenario)
 	}
 	if scripts, err = Disturbances(); err != nil {
 		return err
 	}
-	reporting.Printf(w, "\n%s", strings.ReplaceAll(vocabularyDisturbances, "´", "`"))
+	chaos.Printf(w, "\n%s", strings.ReplaceAll(vocabularyDisturbances, "´", "`"))
 	for _, s := range scripts {
-		reporting.Printf(w, "| [%s](../../chaos/live/disturbances/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
+		chaos.Printf(w, "| [%s](../../chaos/live/disturbances/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
 	}
 	if scripts, err = kubernetesScripts(); err != nil {
 		return err
 	}
-	reporting.Printf(w, "\n%s", strings.ReplaceAll(vocabularyKubernetes, "´", "`"))
+	chaos.Printf(w, "\n%s", strings.ReplaceAll(vocabularyKubernetes, "´", "`"))
 	for _, s := range scripts {
-		reporting.Printf(w, "| [%s](../../chaos/live/kubernetes/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
+		chaos.Printf(w, "| [%s](../../chaos/live/kubernetes/%s.txt) | %s |\n", s.Name, s.Name, s.English.Scenario)
 	}
 	return nil
 }

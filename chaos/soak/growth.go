@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -126,7 +126,7 @@ func usageOfNode(ctx context.Context, n *sandbox.Node) (map[string]float64, erro
 		if !running {
 			return nil, fmt.Errorf("look at what %s uses: its %s isn't running", n.Name(), who)
 		}
-		rss, anonymous, _, err := reporting.ProcessUsage(pid)
+		rss, anonymous, _, err := chaos.ProcessUsage(pid)
 		if err != nil {
 			return nil, err
 		}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/journals"
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -47,13 +47,13 @@ func Run(ctx context.Context, o Options) (result Result, err error) {
 	}
 	o.OneWriter, o.Once, o.KeepSettings = true, true, true
 	session := live.NewSession(o.Options)
-	defer func() { err = errors.Join(err, session.Close(errors.Is(err, reporting.ErrViolation))) }()
-	reporting.Printf(o.Out, "seed %d, ttl %s, directory %s\n", o.Seed, o.TTL, o.Dir)
+	defer func() { err = errors.Join(err, session.Close(errors.Is(err, chaos.ErrViolation))) }()
+	chaos.Printf(o.Out, "seed %d, ttl %s, directory %s\n", o.Seed, o.TTL, o.Dir)
 	err = o.strikes(ctx, session, &result)
 	result.Took = time.Since(result.Began)
 	if err == nil && session.Cluster() != nil {
-		if result.Replays, err = journals.Replay(ctx, session.Cluster()); err != nil {
-			err = fmt.Errorf("%w: %w", reporting.ErrViolation, err)
+		if result.Replays, err = arena.ReplayJournals(ctx, session.Cluster()); err != nil {
+			err = fmt.Errorf("%w: %w", chaos.ErrViolation, err)
 		}
 	}
 	if ctx.Err() != nil {
@@ -86,19 +86,19 @@ func (o Options) strikes(ctx context.Context, session *live.Session, result *Res
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		reporting.Printf(o.Out, "%4d  %s  %s\n", result.Strikes+1, clock(time.Since(result.Began)), describe(f, r))
+		chaos.Printf(o.Out, "%4d  %s  %s\n", result.Strikes+1, clock(time.Since(result.Began)), describe(f, r))
 		why := strings.Join(r.Why, "\n")
 		switch {
 		case r.Outcome == live.Kept:
 			result.add(r)
 			f = next()
 		case r.Unwatched:
-			reporting.Printf(o.Out, "      doesn't count: %s\n", why)
+			chaos.Printf(o.Out, "      doesn't count: %s\n", why)
 			if result.Uncounted++; result.Uncounted > maxUncounted {
 				return fmt.Errorf("this host is too busy to watch the cluster: %s", why)
 			}
 		default:
-			return fmt.Errorf("%w by `%s`:\n%s\nThe cluster's directory is kept in %s", reporting.ErrViolation, f.steps, why, o.Dir)
+			return fmt.Errorf("%w by `%s`:\n%s\nThe cluster's directory is kept in %s", chaos.ErrViolation, f.steps, why, o.Dir)
 		}
 		grown.sample(ctx, session.Cluster())
 	}
@@ -106,8 +106,8 @@ func (o Options) strikes(ctx context.Context, session *live.Session, result *Res
 }
 
 func describe(f fault, r live.Result) string {
-	text := fmt.Sprintf("%-58s outage %7s  lost %d  all stream after %s", f.kind+" ("+f.target+")", reporting.Seconds(r.Outage), r.Lost,
-		reporting.Seconds(r.Streaming))
+	text := fmt.Sprintf("%-58s outage %7s  lost %d  all stream after %s", f.kind+" ("+f.target+")", chaos.Seconds(r.Outage), r.Lost,
+		chaos.Seconds(r.Streaming))
 	if r.Window > 0 {
 		text += fmt.Sprintf("  still primary for %s after the thaw", r.Window.Round(100*time.Microsecond))
 	}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -60,7 +60,7 @@ func TestShortSoakKeepsAllGuarantees(t *testing.T) {
 		t.Errorf("%d journals were replayed, want 3", len(result.Replays))
 	}
 	var report bytes.Buffer
-	result.Markdown(&report, reporting.Machine{})
+	result.Markdown(&report, chaos.Machine{})
 	for _, want := range []string{"0 violations", "| freeze of the node | 1 |", "| agent, RSS |", "| agent, goroutines |"} {
 		if !strings.Contains(report.String(), want) {
 			t.Errorf("the report lacks %q:\n%s", want, report.String())

@@ -57,7 +57,7 @@ func soakCommand() *cobra.Command {
 	cmd.Flags().StringVar(&f.store, "store", string(sandbox.RaftStore),
 		"raft, or etcd3 or consul on a server of its own (ttl 3 s and 20 s by default then)")
 	cmd.Flags().StringVar(&f.server, "server", "", "path of the store server's `binary` (default: etcd or consul in PATH)")
-	cmd.Flags().StringVar(&f.report, "report", "", "put the figures into this Markdown file, between its marks if it exists")
+	cmd.Flags().StringVar(&f.report, "report", "", reportUsage)
 	return cmd
 }
 

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/journals"
+	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/internal/lab/testset"
@@ -244,7 +244,7 @@ func (s *story) checkClients(step string, from time.Duration) time.Duration {
 
 func (s *story) checkJournals() {
 	if *patroni == "" {
-		_, err := journals.Replay(s.Ctx, s.Cluster)
+		_, err := arena.ReplayJournals(s.Ctx, s.Cluster)
 		s.Must(err)
 	}
 }

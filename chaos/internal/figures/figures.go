@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/installed"
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
@@ -20,7 +19,7 @@ import (
 
 // Results are the raw results of a run.
 type Results struct {
-	Machine reporting.Machine `json:"machine"`
+	Machine chaos.Machine `json:"machine"`
 	// Patroni is its name with its version.
 	Patroni string `json:"patroni"`
 	// Build is a digest of regent and regent-keeper. Their version does not tell two changed trees apart.
@@ -35,7 +34,7 @@ type Cell struct {
 	Subject  string  `json:"subject"`
 	Trials   []Trial `json:"trials"`
 	// Again is set if the cell is from other binaries than the rest. Such results are not published.
-	Again *reporting.Machine `json:"measured_again,omitempty"`
+	Again *chaos.Machine `json:"measured_again,omitempty"`
 }
 
 // Trial is one measurement.
@@ -154,7 +153,7 @@ func (o Options) cluster(p part, subject string) *trials.Cluster {
 		c.Store, c.Installed, c.RemoteWriter = sandbox.RaftStore, true, perHost
 		c.Ways, c.First = ways.Installed(), inQuorum+"wait 1ms"
 	case p.database == quorum:
-		c.TTL, c.LoopWait, c.RetryTimeout = installed.TTL, installed.LoopWait, installed.RetryTimeout
+		c.TTL, c.LoopWait, c.RetryTimeout = ways.InstalledTTL, ways.InstalledLoopWait, ways.InstalledRetryTimeout
 		c.RemoteWriter, c.First = perHost, inQuorum+"wait 1ms"
 	case p.remote:
 		c.RemoteWriter = perHost

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
@@ -122,7 +122,7 @@ func (r Results) routerGoals() (goals []goal) {
 	_, _, takeoverAfter := live.Slow.Timings(sandbox.Etcd3Store) // its default is retry_timeout
 	limit, took := takeoverAfter+time.Second, c.median(ways.Router)
 	return append(goals, goal{"A silent host in synchronous and failsafe mode, through the router",
-		"`takeover_after` + 1 s = " + reporting.Seconds(limit), reporting.Seconds(took), took <= limit, []Cell{c}})
+		"`takeover_after` + 1 s = " + chaos.Seconds(limit), chaos.Seconds(took), took <= limit, []Cell{c}})
 }
 
 // value is the median of a figure that is no outage.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
@@ -91,7 +91,7 @@ func (c Cell) once() string {
 	case outage == 0:
 		return notMeasured
 	default:
-		return reporting.Seconds(outage)
+		return chaos.Seconds(outage)
 	}
 }
 
@@ -101,7 +101,7 @@ func (r Results) growthTable() []byte {
 		"|---|---|---|---|---|---|---|\n")
 	for _, e := range growthEvents() {
 		a, b := r.cell(regent, grown, e.name), r.cell(patroni, grown, e.name)
-		reporting.Printf(&w, "| %s | %s | %s | %s | %s | %s | %s |\n",
+		chaos.Printf(&w, "| %s | %s | %s | %s | %s | %s | %s |\n",
 			e.title, a.cpuText(), b.cpuText(), a.memoryText(), b.memoryText(), a.once(), b.once())
 	}
 	return w.Bytes()
@@ -110,16 +110,16 @@ func (r Results) growthTable() []byte {
 // costTable is for a new database.
 func (r Results) costTable() []byte {
 	var w bytes.Buffer
-	reporting.Printf(&w, "| What | Regent on etcd | %s on etcd | The cluster of `regent init` |\n|---|---|---|---|\n", r.Patroni)
+	chaos.Printf(&w, "| What | Regent on etcd | %s on etcd | The cluster of `regent init` |\n|---|---|---|---|\n", r.Patroni)
 	a, b, c := r.cell(regent, grown, cost), r.cell(patroni, grown, cost), r.cell(regent, ofInit, cost)
 	row := func(what string, text func(Cell) string) {
-		reporting.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
+		chaos.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
 	}
 	row("The leader's CPU time (PostgreSQL's share)", Cell.cpuText)
 	row("A standby's CPU time", func(c Cell) string { return c.figure("%.1f", c.value(rig.StandbyCPU)) })
 	row("For comparison, all else that the leader's PostgreSQL does", func(c Cell) string { return c.figure("%.1f", c.value(rig.OtherCPU)) })
 	row("The leader's memory (anonymous)", Cell.memoryText)
-	reporting.Printf(&w, "| Requests of three members to etcd in a minute | %s | %s | |\n",
+	chaos.Printf(&w, "| Requests of three members to etcd in a minute | %s | %s | |\n",
 		a.figure("%.0f", a.value(rig.Requests)), b.figure("%.0f", b.value(rig.Requests)))
 	return w.Bytes()
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
@@ -59,7 +59,7 @@ func (c Cell) harm() (lines []string) {
 		worst.Lost, worst.Two = max(worst.Lost, t.Lost), max(worst.Two, t.Two)
 	}
 	if worst.Two > 0 {
-		lines = append(lines, "**two primaries for "+reporting.Seconds(worst.Two)+"**")
+		lines = append(lines, "**two primaries for "+chaos.Seconds(worst.Two)+"**")
 	}
 	if worst.Lost > 0 {
 		lines = append(lines, fmt.Sprintf("**rows lost: %d**", worst.Lost))
@@ -74,20 +74,20 @@ const notMeasured = "**not measured**"
 
 // text is the cell in a table, as one client saw it. The short form leaves out the range and the server's outage.
 func (c Cell) text(w ways.Way, short bool) string {
-	lines := []string{reporting.Seconds(c.median(w))}
+	lines := []string{chaos.Seconds(c.median(w))}
 	switch all := c.outages(w); {
 	case len(all) == 0:
 		lines = []string{notMeasured}
 	case len(all) == 1:
 		lines = append(lines, "one trial")
 	case !short:
-		lines = append(lines, fmt.Sprintf("%d trials: %s to %s", len(all), reporting.Seconds(all[0]), reporting.Seconds(all[len(all)-1])))
+		lines = append(lines, fmt.Sprintf("%d trials: %s to %s", len(all), chaos.Seconds(all[0]), chaos.Seconds(all[len(all)-1])))
 	}
 	if short {
 		return strings.Join(append(lines, c.harm()...), ", ")
 	}
 	if w != server && c.median(server) > 0 {
-		lines = append(lines, "at the server: "+reporting.Seconds(c.median(server)))
+		lines = append(lines, "at the server: "+chaos.Seconds(c.median(server)))
 	}
 	return strings.Join(append(lines, c.harm()...), "<br>")
 }
@@ -98,9 +98,9 @@ func (c Cell) seenBy(w ways.Way) string {
 	case c.median(w) == 0:
 		return notMeasured
 	case ended == 0:
-		return reporting.Seconds(c.median(w)) + "<br>session kept"
+		return chaos.Seconds(c.median(w)) + "<br>session kept"
 	default:
-		return fmt.Sprintf("%s<br>errors: %d", reporting.Seconds(c.median(w)), errors)
+		return fmt.Sprintf("%s<br>errors: %d", chaos.Seconds(c.median(w)), errors)
 	}
 }
 
@@ -168,14 +168,14 @@ func (r Results) byWay(database string, events []event, all []ways.Way) []byte {
 	var w bytes.Buffer
 	w.WriteString("| Event | At the server |")
 	for _, way := range all {
-		reporting.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
+		chaos.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
 	}
-	reporting.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(all)))
+	chaos.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(all)))
 	for _, e := range events {
 		c := r.cell(regent, database, e.name)
-		reporting.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
+		chaos.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
 		for _, way := range all {
-			reporting.Printf(&w, " %s |", c.seenBy(way))
+			chaos.Printf(&w, " %s |", c.seenBy(way))
 		}
 		w.WriteString("\n")
 	}
@@ -184,7 +184,7 @@ func (r Results) byWay(database string, events []event, all []ways.Way) []byte {
 
 func (r Results) comparison() []byte {
 	var w bytes.Buffer
-	reporting.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
+	chaos.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
 	for _, p := range compared() {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, false) }
@@ -192,7 +192,7 @@ func (r Results) comparison() []byte {
 			if e.floor != "" {
 				floor = text(bare)
 			}
-			reporting.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
+			chaos.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
 		}
 	}
 	return w.Bytes()

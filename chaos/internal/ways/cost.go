@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/reporting"
+	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
@@ -88,7 +88,7 @@ func (a *Application) RouterMemory(ctx context.Context, sessions int) (rss float
 			return 0, fmt.Errorf("open session %d: %w; the router logged: %s", open, err, router.Tail(3))
 		}
 	}
-	rss, _, _, err = reporting.ProcessUsage(router.PID())
+	rss, _, _, err = chaos.ProcessUsage(router.PID())
 	return rss, err
 }
 
@@ -104,9 +104,9 @@ func mockAgent(port int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/leader":
-			reporting.Printf(w, `{"state": "running", "role": "primary", "timeline": 1, "patroni": {"scope": "demo", "name": "mock"}}`)
+			chaos.Printf(w, `{"state": "running", "role": "primary", "timeline": 1, "patroni": {"scope": "demo", "name": "mock"}}`)
 		case "/cluster":
-			reporting.Printf(w, `{"members": [{"name": "mock", "role": "leader", "state": "running", "api_url": "http://%s/patroni",
+			chaos.Printf(w, `{"members": [{"name": "mock", "role": "leader", "state": "running", "api_url": "http://%s/patroni",
 				"host": "127.0.0.1", "port": %d, "timeline": 1}]}`, r.Host, port)
 		default:
 			w.WriteHeader(http.StatusServiceUnavailable)

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-
-	"github.com/pgregent/regent/chaos/internal/installed"
 )
 
 // Installed returns the ways of a cluster from `regent init`. An application with the Pool needs such a cluster. It takes all files
@@ -14,7 +12,7 @@ func Installed() []Way { return []Way{Router, Pool, MultiHost} }
 
 // startInstalled starts what the units of an application's host do.
 func (a *Application) startInstalled(ctx context.Context) error {
-	uris, err := installed.Client(a.cluster, a.dir)
+	uris, err := installClient(a.cluster, a.dir)
 	if err != nil {
 		return err
 	}

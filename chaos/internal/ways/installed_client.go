@@ -1,4 +1,4 @@
-package installed
+package ways
 
 import (
 	"errors"
@@ -14,12 +14,12 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// URIs are the connection strings of an application's host.
-type URIs struct{ Router, Pool, MultiHost string }
+// installedURIs are the connection strings of an application's host.
+type installedURIs struct{ Router, Pool, MultiHost string }
 
-// Client writes the files of an application's host into dir, among them router.yml, pgbouncer.ini and pgbouncer.yml. It must
+// installClient writes the files of an application's host into dir, among them router.yml, pgbouncer.ini and pgbouncer.yml. It must
 // follow Configure.
-func Client(c *sandbox.Cluster, dir string) (uris URIs, err error) {
+func installClient(c *sandbox.Cluster, dir string) (uris installedURIs, err error) {
 	b, err := bundleOf(c, c.Nodes()[0], spec.Clients)
 	if err == nil {
 		b.Files[render.PoolCert], b.Files[render.PoolKey], err = authority.ForLoopback("the pool", time.Now())
@@ -42,7 +42,7 @@ func Client(c *sandbox.Cluster, dir string) (uris URIs, err error) {
 	for name, text := range texts {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
-	return URIs{
+	return installedURIs{
 		Router: strings.TrimSpace(texts["uri-direct"]), Pool: strings.TrimSpace(texts["uri"]),
 		MultiHost: moved.Replace(render.URI(b.Cluster, b.Secrets.Application)),
 	}, err

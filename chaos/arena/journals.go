@@ -1,5 +1,4 @@
-// Package journals reads the journals of a cluster under test.
-package journals
+package arena
 
 import (
 	"context"
@@ -43,8 +42,8 @@ func LoggedTakeovers(origin time.Time, ttl time.Duration, n *sandbox.Node, since
 	return out
 }
 
-// Replay stops all agents and recomputes every decision in their journals. It returns one sentence for each member.
-func Replay(ctx context.Context, c *sandbox.Cluster) ([]string, error) {
+// ReplayJournals stops all agents and recomputes every decision in their journals. It returns one sentence for each member.
+func ReplayJournals(ctx context.Context, c *sandbox.Cluster) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if err := c.StopAll(ctx); err != nil {

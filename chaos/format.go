@@ -1,5 +1,4 @@
-// Package reporting has what the reports of the chaos packages share. Package chaos offers it to other programs.
-package reporting
+package chaos
 
 import (
 	"errors"

@@ -1,6 +1,4 @@
-// Package installed gives a sandbox's hosts the files that `regent init --pool` and `regent join` make. Only paths, ports, passwords and
-// certificates are the sandbox's, so that its clients reach the members as usual.
-package installed
+package ways
 
 import (
 	"bytes"
@@ -26,17 +24,18 @@ const (
 )
 
 // The timings of `regent init`.
-const TTL, LoopWait, RetryTimeout = 20 * time.Second, 5 * time.Second, 5 * time.Second
+const InstalledTTL, InstalledLoopWait, InstalledRetryTimeout = 20 * time.Second, 5 * time.Second, 5 * time.Second
 
-// Prepare makes the options fit the files. Configure fails if `regent init` chooses other timings.
-func Prepare(set *sandbox.Options) {
+// PrepareInstalled makes the options fit the files. Install fails if `regent init` chooses other timings.
+func PrepareInstalled(set *sandbox.Options) {
 	set.Scope, set.TLS, set.ClientTLS = scope, true, true
-	set.TTL, set.LoopWait, set.RetryTimeout = TTL, LoopWait, RetryTimeout
+	set.TTL, set.LoopWait, set.RetryTimeout = InstalledTTL, InstalledLoopWait, InstalledRetryTimeout
 	set.ListenEverywhere = true // this puts localhost into the certificates, for the router's clients
 }
 
-// Configure runs `regent init`, and replaces the members' files. Each member needs a host of its own.
-func Configure(ctx context.Context, c *sandbox.Cluster, set sandbox.Options) error {
+// Install runs `regent init --pool`, and gives the members the files of `regent join`. Each member needs a host of its own. Only
+// paths, ports, passwords and certificates are the sandbox's, so that its clients reach the members as usual.
+func Install(ctx context.Context, c *sandbox.Cluster, set sandbox.Options) error {
 	backups := filepath.Join(c.Dir(), "backups")
 	args := []string{"init", scope, "--dir", planOf(c), "--pool", "--backups", backups, "--clients", c.Nodes()[0].Machine().Clients()}
 	for _, n := range c.Nodes() {

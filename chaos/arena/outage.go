@@ -1,4 +1,4 @@
-package journals
+package arena
 
 import (
 	"fmt"
@@ -8,9 +8,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Outage returns the longest outage that reaches into the time from one write to the next, as `regent incident` finds it in the
+// JournaledOutage returns the longest outage that reaches into the time from one write to the next, as `regent incident` finds it in the
 // members' journals since then. It is 0 if there is none.
-func Outage(c *sandbox.Cluster, since, from, to time.Time) (length time.Duration, atLeast bool, err error) {
+func JournaledOutage(c *sandbox.Cluster, since, from, to time.Time) (length time.Duration, atLeast bool, err error) {
 	var accounts []chronicle.Account
 	now := time.Now()
 	for _, n := range c.Nodes() {
