@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"time"
 
@@ -46,7 +48,7 @@ func run(ctx context.Context) int {
 		Use: "regent-chaos", Short: "Inject faults into throwaway clusters, check the guarantees and measure outages",
 		Version: version, SilenceErrors: true, SilenceUsage: true,
 	}
-	root.AddCommand(soakCommand(), benchCommand(), compareCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
+	root.AddCommand(soakCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
 		figuresCommand(), disturbCommand(), scenariosCommand())
 	err := root.ExecuteContext(ctx)
 	if code, ok := errors.AsType[exitError](err); ok {
@@ -123,4 +125,13 @@ func options(b *sandbox.Base, t timings, p place) live.Options {
 // thisMachine must be called before the run, whose own load it would report otherwise.
 func thisMachine(ctx context.Context, b *sandbox.Base) chaos.Machine {
 	return chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
+}
+
+// programVersion returns the output of a binary's --version.
+func programVersion(ctx context.Context, path string) string {
+	out, err := exec.CommandContext(ctx, path, "--version").Output()
+	if err != nil {
+		return err.Error()
+	}
+	return strings.TrimSpace(string(out))
 }

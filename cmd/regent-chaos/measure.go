@@ -88,7 +88,7 @@ func (f *figuresFlags) run(ctx context.Context) (err error) {
 	}
 	outputs := map[string]func([]byte) error{}
 	if f.root != "" && f.only == "" {
-		for _, s := range new(bench.Figures).Sections() { // fail now, and not after the run
+		for _, s := range new(bench.Results).Sections() { // fail now, and not after the run
 			_, missing := os.Stat(f.section(s.Page, s.Name).file)
 			_, unmarked := f.section(s.Page, s.Name).with(nil)
 			err = errors.Join(err, missing, unmarked)
@@ -111,11 +111,11 @@ func (f *figuresFlags) section(page, name string) report {
 }
 
 // kept returns the checkout's results.
-func (f *figuresFlags) kept() (bench.Figures, error) {
+func (f *figuresFlags) kept() (bench.Results, error) {
 	return readFigures(filepath.Join(f.root, resultsFile))
 }
 
-func readFigures(file string) (r bench.Figures, err error) {
+func readFigures(file string) (r bench.Results, err error) {
 	text, err := os.ReadFile(file)
 	if err == nil {
 		err = json.Unmarshal(text, &r)
@@ -126,7 +126,7 @@ func readFigures(file string) (r bench.Figures, err error) {
 	return r, nil
 }
 
-func saveFigures(r bench.Figures, file string) error {
+func saveFigures(r bench.Results, file string) error {
 	text, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
 		return fmt.Errorf("encode the results: %w", err)
@@ -136,7 +136,7 @@ func saveFigures(r bench.Figures, file string) error {
 
 // publish writes a run's results and their tables into the checkout.
 func (f *figuresFlags) publish(text []byte) error {
-	var r bench.Figures
+	var r bench.Results
 	err := json.Unmarshal(text, &r)
 	later := r
 	if err == nil && f.again != "" {
@@ -150,7 +150,7 @@ func (f *figuresFlags) publish(text []byte) error {
 }
 
 // renderPages writes the tables, and prints the goals.
-func (f *figuresFlags) renderPages(r bench.Figures) (err error) {
+func (f *figuresFlags) renderPages(r bench.Results) (err error) {
 	if err := r.OneBuild(); err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func digest(bin string) (string, error) {
 }
 
 // chosen returns the cells to measure. It refuses to complete the results of another build, whose copy is in bin.
-func (f *figuresFlags) chosen(now bench.Figures, bin string) (string, error) {
+func (f *figuresFlags) chosen(now bench.Results, bin string) (string, error) {
 	if f.again == "" || f.root == "" {
 		return cmp.Or(f.only, f.again), nil
 	}
@@ -193,7 +193,7 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 	}
 	began := time.Now()
 	_, release, _ := strings.Cut(programVersion(ctx, patroni), " ") // it begins with the name of the script
-	r := bench.Figures{Machine: thisMachine(ctx, b), Patroni: "Patroni " + release}
+	r := bench.Results{Machine: thisMachine(ctx, b), Patroni: "Patroni " + release}
 	if r.Build, err = digest(b.Bin); err != nil {
 		return err
 	}
@@ -201,7 +201,7 @@ func (f *figuresFlags) measure(ctx context.Context, b *sandbox.Base) error {
 	if err != nil {
 		return err
 	}
-	o := bench.FiguresOptions{
+	o := bench.Options{
 		Options: options(b, timings{}, f.place), Short: f.short, Long: f.long, Only: only, Hurry: began.Add(f.hurry),
 		Manual: exists(filepath.Join(b.Bin, filepath.Base(bench.FiguresFiles("")[0]))),
 		Save:   func() error { return saveFigures(r, filepath.Join(b.Dir, filepath.Base(resultsFile))) },

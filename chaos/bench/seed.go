@@ -1,4 +1,4 @@
-package rig
+package bench
 
 import (
 	"cmp"
@@ -32,7 +32,7 @@ type seed struct {
 }
 
 // seedOf creates the seed of a size, unless the last call has. It removes that of another size.
-func (o Options) seedOf(ctx context.Context, size Size) (seed, error) {
+func (o rig) seedOf(ctx context.Context, size Size) (seed, error) {
 	size.Sessions, size.Slots = 0, 0 // they are not in the data
 	parent := filepath.Join(o.Dir, "seed")
 	s, done := seed{size, filepath.Join(parent, "data"), o.PGBin}, filepath.Join(parent, fmt.Sprint(size))

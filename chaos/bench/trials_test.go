@@ -1,4 +1,4 @@
-package trials
+package bench
 
 import (
 	"testing"
@@ -22,7 +22,7 @@ func TestStaleReadsAreAResultOnlyWithTwoPrimariesOfPatroni(t *testing.T) {
 		"one primary":     {sandbox.Patroni, 0, []string{stale}, true},
 		"another failure": {sandbox.Patroni, time.Second, []string{stale, "no member streams"}, true},
 	} {
-		trial := Trial{Outcome: live.Broken, Program: c.program, Two: c.two, Why: c.why}
+		trial := measurement{Outcome: live.Broken, Program: c.program, Two: c.two, Why: c.why}
 		if why := trial.Failure(); (why != "") != c.fails {
 			t.Errorf("%s: the failure is %q", name, why)
 		}

@@ -1,6 +1,4 @@
-// Package rig has the benchmarks that need a cluster of their own for each trial: a large database, a rewind, a sick archive.
-// These clusters run without the judge, whose clients would cost more than the agents.
-package rig
+package bench
 
 import (
 	"cmp"
@@ -18,8 +16,9 @@ import (
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
-// Options say where a cluster runs, and with which agent. Ways, if set, are those of its application.
-type Options struct {
+// rig runs the benchmarks that need a cluster of their own for each trial: a large database, a rewind, a sick archive. These run
+// without the judge, whose clients would cost more than the agents. Ways, if set, are those of the application.
+type rig struct {
 	live.Options
 	Program sandbox.Program
 }
@@ -32,7 +31,7 @@ type cluster struct {
 }
 
 // with lays out a cluster with the timings of o.Pace, and ends it after body.
-func (o Options) with(ctx context.Context, set sandbox.Options, body func(*cluster) error) (err error) {
+func (o rig) with(ctx context.Context, set sandbox.Options, body func(*cluster) error) (err error) {
 	dir, err := os.MkdirTemp(o.Dir, "r")
 	if err != nil {
 		return err

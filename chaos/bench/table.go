@@ -1,4 +1,4 @@
-package figures
+package bench
 
 import (
 	"bytes"
@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/internal/rig"
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 )
 
@@ -42,7 +40,7 @@ func (c Cell) outages(w ways.Way) (all []time.Duration) {
 	return all
 }
 
-func (c Cell) median(w ways.Way) time.Duration { return trials.Median(c.outages(w)) }
+func (c Cell) median(w ways.Way) time.Duration { return Median(c.outages(w)) }
 
 // worst returns the most errors and ended sessions that a client had in one trial.
 func (c Cell) worst(w ways.Way) (errors, ended int) {
@@ -161,7 +159,7 @@ func (r Results) sickTable() []byte {
 func (r Results) rewindTable() []byte {
 	a, b := r.cell(regent, diverged, rewind), r.cell(patroni, diverged, rewind)
 	return fmt.Appendf(nil, "| Changed pages | Regent fetches | %s fetches |\n|---|---|---|\n| %d MiB | %s | %s |\n",
-		r.Patroni, rig.ChangedMiB, a.figure("%.0f MiB", a.value(rig.Fetched)), b.figure("%.0f MiB", b.value(rig.Fetched)))
+		r.Patroni, ChangedMiB, a.figure("%.0f MiB", a.value(Fetched)), b.figure("%.0f MiB", b.value(Fetched)))
 }
 
 func (r Results) byWay(database string, events []event, all []ways.Way) []byte {

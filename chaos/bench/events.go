@@ -1,12 +1,10 @@
-package figures
+package bench
 
 import (
 	"context"
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/rig"
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 )
@@ -38,7 +36,7 @@ type event struct {
 	// probe replaces the steps in a row that measures no outage.
 	probe func(context.Context, *live.Session) (map[string]float64, error)
 	// alone replaces them in a row that creates its own cluster.
-	alone func(context.Context, rig.Options) trials.Trial
+	alone func(context.Context, rig) measurement
 	// onlyRegent is set if Patroni is not measured.
 	onlyRegent bool
 	// long gives it the fewer trials of the events that wait for a timeout.
@@ -54,7 +52,7 @@ const (
 )
 
 const (
-	writes = "; " + trials.Writes
+	writes = "; " + Writes
 	// The cable goes first, so that no connection is closed or refused.
 	hostDies  = "cut primary from everything; kill node of primary" + writes + "; wait 500ms; heal primary; start agent of primary"
 	killed    = "kill node of primary" + writes + "; start agent of primary"
@@ -66,7 +64,7 @@ const (
 )
 
 func planned() event {
-	return event{name: switchover, title: "Switchover", steps: trials.Switchover + writes, floor: trials.FloorSwitchover}
+	return event{name: switchover, title: "Switchover", steps: Switchover + writes, floor: FloorSwitchover}
 }
 
 func agentKilled() event {
@@ -82,8 +80,8 @@ func silentInSync() event {
 func shortEvents() []event {
 	return []event{
 		planned(),
-		{name: stop, title: "The primary's agent is stopped", steps: trials.StopAgent},
-		{name: "crash", title: "The postmaster is killed", steps: trials.Crash, floor: trials.FloorCrash},
+		{name: stop, title: "The primary's agent is stopped", steps: StopAgent},
+		{name: "crash", title: "The postmaster is killed", steps: Crash, floor: FloorCrash},
 	}
 }
 
@@ -98,7 +96,7 @@ func quorumEvents() []event {
 }
 
 func archiveEvents() []event {
-	return []event{{name: switchover, title: "Switchover, when each `restore_command` takes 0.5 s", steps: trials.Switchover + writes}}
+	return []event{{name: switchover, title: "Switchover, when each `restore_command` takes 0.5 s", steps: Switchover + writes}}
 }
 
 // longEvents are those that wait for a timeout.
@@ -113,8 +111,8 @@ func longEvents() []event {
 // changes are the changes of the primary that all ways to connect see.
 func changes() []event {
 	return []event{
-		{name: "ways-switchover", title: "Switchover", steps: asAfterInit + trials.Switchover + writes},
-		{name: "ways-stop", title: "The primary's agent is stopped", steps: asAfterInit + trials.StopAgent},
+		{name: "ways-switchover", title: "Switchover", steps: asAfterInit + Switchover + writes},
+		{name: "ways-stop", title: "The primary's agent is stopped", steps: asAfterInit + StopAgent},
 		{name: "ways-killed", title: "All processes of the primary are killed", steps: asAfterInit + killed},
 		{name: silentHost, title: "The primary's host dies silently", steps: asAfterInit + hostDies},
 	}
@@ -147,7 +145,7 @@ func costs() []event {
 // installedEvents are for the cluster that regent init makes.
 func installedEvents() []event {
 	return []event{
-		{name: switchover, title: "Switchover", steps: inQuorum + trials.Switchover + writes},
+		{name: switchover, title: "Switchover", steps: inQuorum + Switchover + writes},
 		{name: "killed", title: "All processes of the primary are killed", steps: inQuorum + killed},
 		{name: "host", title: "The primary's host dies silently", steps: inQuorum + hostDies},
 	}
@@ -157,13 +155,13 @@ func installedEvents() []event {
 func installedCost() event {
 	return event{name: cost, probe: func(ctx context.Context, s *live.Session) (map[string]float64, error) {
 		s.StopClients()
-		return rig.Cost(ctx, s.Cluster(), nil, longWindow)
+		return Cost(ctx, s.Cluster(), nil, longWindow)
 	}}
 }
 
 func sickEvents() []event {
-	with := func(delay time.Duration, planned bool) func(context.Context, rig.Options) trials.Trial {
-		return func(ctx context.Context, o rig.Options) trials.Trial { return o.SickArchive(ctx, delay, planned) }
+	with := func(delay time.Duration, planned bool) func(context.Context, rig) measurement {
+		return func(ctx context.Context, o rig) measurement { return o.SickArchive(ctx, delay, planned) }
 	}
 	return []event{
 		{name: "killed-slow", title: "The primary is killed, and each `restore_command` takes 3 s", alone: with(3*time.Second, false)},
@@ -173,7 +171,7 @@ func sickEvents() []event {
 }
 
 func rewindEvent() event {
-	return event{name: rewind, alone: func(ctx context.Context, o rig.Options) trials.Trial { return o.Rewind(ctx) }}
+	return event{name: rewind, alone: func(ctx context.Context, o rig) measurement { return o.Rewind(ctx) }}
 }
 
 // part is events that one subject goes through before the next. They share a cluster, unless they create their own.

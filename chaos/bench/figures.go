@@ -1,6 +1,4 @@
-// Package figures is the benchmark of docs/reference/performance.md: how long each event stops an application's writes with Regent,
-// with Patroni and with PostgreSQL alone, and in each way to connect. It also measures what the agents cost as a database grows.
-package figures
+package bench
 
 import (
 	"context"
@@ -10,8 +8,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/internal/rig"
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -46,7 +42,7 @@ type Trial struct {
 	// Clients is what the application saw.
 	Clients map[ways.Way]ways.Seen `json:"clients,omitempty"`
 	// Handover has the steps of a planned change, and Values the figures of a row without an outage.
-	Handover trials.Handover    `json:"handover_ns,omitempty"`
+	Handover Handover           `json:"handover_ns,omitempty"`
 	Values   map[string]float64 `json:"values,omitempty"`
 	// Failure says which check failed, or why there are no figures.
 	Failure string `json:"failure,omitempty"`
@@ -74,9 +70,9 @@ type Options struct {
 const trialWithin, growthWithin = 150 * time.Second, 8 * time.Minute
 
 // Measure adds a cell for everything that it is to measure. A trial that fails is noted in its cell, and the run goes on.
-func (r *Results) Measure(ctx context.Context, o Options) error { return trials.Run(ctx, r.cases(o)) }
+func (r *Results) Measure(ctx context.Context, o Options) error { return Run(ctx, r.cases(o)) }
 
-func (r *Results) cases(o Options) (cases []trials.Case) {
+func (r *Results) cases(o Options) (cases []Case) {
 	for _, p := range parts() {
 		for _, subject := range []string{regent, bare, patroni} {
 			on := o.cluster(p, subject)
@@ -107,11 +103,11 @@ func (r *Results) applies(p part, e event, subject string, manual bool) bool {
 	}
 }
 
-func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *trials.Cluster) trials.Case {
-	c := trials.Case{
+func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *Cluster) Case {
+	c := Case{
 		Name: cell.name(), On: on, Steps: o.steps(e, cell.Subject), Probe: e.probe, Trials: o.Short, Within: trialWithin, Hurry: o.Hurry,
 		Planned: cell.Subject == regent && (e.name == switchover || e.name == stop),
-		Done: func(all []trials.Trial) error {
+		Done: func(all []measurement) error {
 			for _, t := range all {
 				cell.Trials = append(cell.Trials, Trial{t.Outage, t.Lost, t.Two, t.Clients, t.Handover, t.Values, t.Failure(), t.Load})
 			}
@@ -124,8 +120,8 @@ func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *trials.Clust
 		c.Trials = o.Long
 	case e.alone != nil:
 		c.Trials = 1
-		c.Alone = func(ctx context.Context) trials.Trial {
-			return e.alone(ctx, rig.Options{Options: on.Options, Program: on.Program})
+		c.Alone = func(ctx context.Context) measurement {
+			return e.alone(ctx, rig{Options: on.Options, Program: on.Program})
 		}
 	case e.name == cost:
 		c.Trials = 1
@@ -136,8 +132,8 @@ func (r *Results) caseOf(o Options, p part, e event, cell Cell, on *trials.Clust
 	return c
 }
 
-func (o Options) cluster(p part, subject string) *trials.Cluster {
-	c := &trials.Cluster{Options: o.Options, Store: sandbox.Etcd3Store, Program: sandbox.Regent, Primed: true, Busy: p.database == busy}
+func (o Options) cluster(p part, subject string) *Cluster {
+	c := &Cluster{Options: o.Options, Store: sandbox.Etcd3Store, Program: sandbox.Regent, Primed: true, Busy: p.database == busy}
 	c.Pace, c.KeepSettings = live.Beside, true
 	if subject == patroni {
 		c.Program = sandbox.Patroni
@@ -217,3 +213,6 @@ func (r Results) Unfinished() (names []string) {
 	}
 	return names
 }
+
+// FiguresFiles returns the files of a checkout that must be beside the regent binary, to measure the manual's ways to connect.
+func FiguresFiles(root string) []string { return ways.ManualFiles(root) }

@@ -1,4 +1,4 @@
-package rig
+package bench
 
 import (
 	"context"
@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
@@ -62,10 +61,10 @@ func (s Size) check(ctx context.Context, primary *sandbox.Node) error {
 
 // Growth measures the Cost of a synchronous cluster of that size with the default timings, and then one switchover.
 // The trial keeps its values if only the switchover fails.
-func (o Options) Growth(ctx context.Context, size Size, window time.Duration) (t trials.Trial) {
+func (o rig) Growth(ctx context.Context, size Size, window time.Duration) (t measurement) {
 	data, err := o.seedOf(ctx, size)
 	if err != nil {
-		return trials.Trial{Err: err}
+		return measurement{Err: err}
 	}
 	if o.Program == sandbox.Regent { // a later change of its timings would reach into the window
 		o.Pace = live.Slow
@@ -143,7 +142,7 @@ func openSessions(ctx context.Context, n *sandbox.Node, count int) error {
 }
 
 // timeSwitchover adds what the application sees, if there is one.
-func (c *cluster) timeSwitchover(ctx context.Context, t *trials.Trial) error {
+func (c *cluster) timeSwitchover(ctx context.Context, t *measurement) error {
 	if c.app == nil {
 		return nil
 	}

@@ -1,4 +1,4 @@
-package trials
+package bench
 
 // The faults that several benchmarks share.
 const (

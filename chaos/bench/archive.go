@@ -1,4 +1,4 @@
-package rig
+package bench
 
 import (
 	"context"
@@ -10,16 +10,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 )
 
 // SickArchive measures a change of the primary in quorum mode, while each restore_command first sleeps for delay. The change is a
 // switchover if it is planned. Otherwise all processes of the primary are killed.
-func (o Options) SickArchive(ctx context.Context, delay time.Duration, planned bool) (t trials.Trial) {
+func (o rig) SickArchive(ctx context.Context, delay time.Duration, planned bool) (t measurement) {
 	dir, err := os.MkdirTemp(o.Dir, "wal")
 	if err != nil {
-		return trials.Trial{Err: err}
+		return measurement{Err: err}
 	}
 	sick := filepath.Join(dir, "sick")
 	set := sandbox.Options{

@@ -1,4 +1,4 @@
-package figures
+package bench
 
 import (
 	"fmt"
@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/internal/rig"
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/lab/sandbox"
@@ -42,7 +40,7 @@ func (r Results) Goals() []byte {
 		text = append(text, g.row()...)
 	}
 	for _, database := range []string{empty, archived, ofInit} {
-		var steps trials.Breakdown
+		var steps Breakdown
 		for _, t := range r.cell(regent, database, switchover).Trials {
 			steps = append(steps, t.Handover)
 		}
@@ -81,12 +79,12 @@ func (r Results) growthGoals() []goal {
 	value := func(name string) func(Cell) float64 { return func(c Cell) float64 { return c.value(name) } }
 	goals := []goal{
 		beside("A synchronous leader's CPU time", 3, grown, cost, Cell.cpu),
-		beside("The same with all else that PostgreSQL does", 3, grown, cost, func(c Cell) float64 { return c.cpu() + c.value(rig.OtherCPU) }),
+		beside("The same with all else that PostgreSQL does", 3, grown, cost, func(c Cell) float64 { return c.cpu() + c.value(OtherCPU) }),
 	}
 	for _, d := range dimensions() {
 		usual, tenfold := d.events()
 		what, c := "CPU time with "+tenfold.title, r.cell(regent, grown, tenfold.name)
-		files := c.value(rig.TempFiles)
+		files := c.value(TempFiles)
 		if d.name == sessions {
 			goals = append(goals, beside(what, 3, grown, tenfold.name, Cell.cpu),
 				goal{"Temporary files with " + tenfold.title, "none", fmt.Sprint(files), files == 0, []Cell{c}})
@@ -94,8 +92,8 @@ func (r Results) growthGoals() []goal {
 			goals = append(goals, atMost(what, 1.5, "that with "+usual.title, c, r.cell(regent, grown, usual.name), Cell.cpu))
 		}
 	}
-	return append(goals, beside("MiB that a rewind fetches", 1.1, diverged, rewind, value(rig.Fetched)),
-		beside("Requests to etcd in a minute", 2, grown, cost, value(rig.Requests)))
+	return append(goals, beside("MiB that a rewind fetches", 1.1, diverged, rewind, value(Fetched)),
+		beside("Requests to etcd in a minute", 2, grown, cost, value(Requests)))
 }
 
 func (r Results) routerGoals() (goals []goal) {
@@ -109,7 +107,7 @@ func (r Results) routerGoals() (goals []goal) {
 			later = append(later, t.Clients[ways.Router].Outage-t.Outage)
 		}
 		errors, _ := c.worst(ways.Router)
-		by := trials.Median(later)
+		by := Median(later)
 		goals = append(goals, goal{e.title + ", through the router", "the server's outage + 0.2 s, and one error",
 			fmt.Sprintf("%+.2f s, errors: %d", by.Seconds(), errors), by <= 200*time.Millisecond && errors <= 1, []Cell{c}})
 	}
@@ -133,7 +131,7 @@ func (c Cell) value(name string) float64 {
 			all = append(all, t.Values[name])
 		}
 	}
-	return trials.Median(all)
+	return Median(all)
 }
 
 func (r Results) costGoals() []goal {

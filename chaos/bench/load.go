@@ -1,4 +1,4 @@
-package trials
+package bench
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ import (
 
 // The busy database. The rate leaves room on two cores that run three members.
 const (
-	scale, clients, rate = 5, 4, 300
+	scale, busyClients, busyRate = 5, 4, 300
 	// transactions is how many of them pgbench commits between the checkpoint and the event.
 	transactions = 1000
 )
@@ -65,7 +65,7 @@ func (r *runner) prime(ctx context.Context) (stop func(), err error) {
 		return stop, fmt.Errorf("empty pgbench's history: %w", err)
 	}
 	running.Go(func() {
-		cancel(r.pgbench(ctx, dsn, "-n", "-M", "prepared", "-c", strconv.Itoa(clients), "-R", strconv.Itoa(rate), "-T", "3600"))
+		cancel(r.pgbench(ctx, dsn, "-n", "-M", "prepared", "-c", strconv.Itoa(busyClients), "-R", strconv.Itoa(busyRate), "-T", "3600"))
 	})
 	for done := 0; done < transactions; {
 		if sandbox.Pause(ctx, 50*time.Millisecond) != nil {

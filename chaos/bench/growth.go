@@ -1,4 +1,4 @@
-package figures
+package bench
 
 import (
 	"bytes"
@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/internal/rig"
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/chaos/internal/ways"
 )
 
@@ -20,17 +18,17 @@ const window, longWindow = 20 * time.Second, 30 * time.Second
 type dimension struct {
 	name, title string
 	usual       int
-	size        func(n int) rig.Size
+	size        func(n int) Size
 }
 
 func dimensions() []dimension {
 	return []dimension{
-		{sessions, "sessions", 200, func(n int) rig.Size { return rig.Size{Sessions: n} }},
-		{"slots", "logical slots", 3, func(n int) rig.Size { return rig.Size{Slots: n} }},
-		{"segments", "unarchived segments", 3000, func(n int) rig.Size { return rig.Size{Segments: n} }},
-		{"timelines", "timelines", 100, func(n int) rig.Size { return rig.Size{Timelines: n} }},
-		{"databases", "databases", 30, func(n int) rig.Size { return rig.Size{Databases: n} }},
-		{"relations", "relations", 20000, func(n int) rig.Size { return rig.Size{Relations: n} }},
+		{sessions, "sessions", 200, func(n int) Size { return Size{Sessions: n} }},
+		{"slots", "logical slots", 3, func(n int) Size { return Size{Slots: n} }},
+		{"segments", "unarchived segments", 3000, func(n int) Size { return Size{Segments: n} }},
+		{"timelines", "timelines", 100, func(n int) Size { return Size{Timelines: n} }},
+		{"databases", "databases", 30, func(n int) Size { return Size{Databases: n} }},
+		{"relations", "relations", 20000, func(n int) Size { return Size{Relations: n} }},
 	}
 }
 
@@ -45,12 +43,12 @@ func (d dimension) events() (usual, tenfold event) {
 	return at("-usual", d.usual), at("-tenfold", 10*d.usual)
 }
 
-func sized(name, title string, size rig.Size, window time.Duration) event {
-	return event{name: name, title: title, alone: func(ctx context.Context, o rig.Options) trials.Trial { return o.Growth(ctx, size, window) }}
+func sized(name, title string, size Size, window time.Duration) event {
+	return event{name: name, title: title, alone: func(ctx context.Context, o rig) measurement { return o.Growth(ctx, size, window) }}
 }
 
 func growthEvents() []event {
-	all := []event{sized(cost, "A new database", rig.Size{}, longWindow)}
+	all := []event{sized(cost, "A new database", Size{}, longWindow)}
 	for _, d := range dimensions() {
 		usual, tenfold := d.events()
 		all = append(all, usual, tenfold)
@@ -59,7 +57,7 @@ func growthEvents() []event {
 }
 
 // cpu is the leader's CPU time with PostgreSQL's share.
-func (c Cell) cpu() float64 { return c.value(rig.AgentCPU) + c.value(rig.ServerCPU) }
+func (c Cell) cpu() float64 { return c.value(AgentCPU) + c.value(ServerCPU) }
 
 // figure formats what comes from the cell's values, if it has any.
 func (c Cell) figure(format string, args ...any) string {
@@ -72,15 +70,15 @@ func (c Cell) figure(format string, args ...any) string {
 }
 
 func (c Cell) cpuText() string {
-	text := c.figure("%.1f (%.1f)", c.cpu(), c.value(rig.ServerCPU))
-	if files := c.value(rig.TempFiles); files > 0 {
+	text := c.figure("%.1f (%.1f)", c.cpu(), c.value(ServerCPU))
+	if files := c.value(TempFiles); files > 0 {
 		text += fmt.Sprintf("<br>**temporary files: %.0f**", files)
 	}
 	return text
 }
 
 func (c Cell) memoryText() string {
-	return c.figure("%.0f (%.0f)", c.value(rig.Resident), c.value(rig.Anonymous))
+	return c.figure("%.0f (%.0f)", c.value(Resident), c.value(Anonymous))
 }
 
 // once is the outage of a cell that always has one trial.
@@ -116,10 +114,10 @@ func (r Results) costTable() []byte {
 		chaos.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
 	}
 	row("The leader's CPU time (PostgreSQL's share)", Cell.cpuText)
-	row("A standby's CPU time", func(c Cell) string { return c.figure("%.1f", c.value(rig.StandbyCPU)) })
-	row("For comparison, all else that the leader's PostgreSQL does", func(c Cell) string { return c.figure("%.1f", c.value(rig.OtherCPU)) })
+	row("A standby's CPU time", func(c Cell) string { return c.figure("%.1f", c.value(StandbyCPU)) })
+	row("For comparison, all else that the leader's PostgreSQL does", func(c Cell) string { return c.figure("%.1f", c.value(OtherCPU)) })
 	row("The leader's memory (anonymous)", Cell.memoryText)
 	chaos.Printf(&w, "| Requests of three members to etcd in a minute | %s | %s | |\n",
-		a.figure("%.0f", a.value(rig.Requests)), b.figure("%.0f", b.value(rig.Requests)))
+		a.figure("%.0f", a.value(Requests)), b.figure("%.0f", b.value(Requests)))
 	return w.Bytes()
 }

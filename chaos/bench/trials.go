@@ -1,6 +1,4 @@
-// Package trials is the runner of all benchmarks. A benchmark is a table of cases. Each case is a script of package live, which
-// the runner plays several times on a cluster under a writer and the judge.
-package trials
+package bench
 
 import (
 	"cmp"
@@ -40,7 +38,7 @@ type Case struct {
 	// Probe measures something else than an outage, on a healthy cluster.
 	Probe func(context.Context, *live.Session) (map[string]float64, error)
 	// Alone replaces Steps and Probe in a case that creates its own cluster.
-	Alone  func(context.Context) Trial
+	Alone  func(context.Context) measurement
 	Trials int
 	// Within limits a trial, with the creation of its cluster. Zero leaves that to the steps.
 	Within time.Duration
@@ -49,11 +47,11 @@ type Case struct {
 	// Planned asks where the time of a handover between Regent's agents went.
 	Planned bool
 	// Done receives the trials. Its error ends the run.
-	Done func([]Trial) error
+	Done func([]measurement) error
 }
 
-// Trial is one measurement.
-type Trial struct {
+// measurement is what one trial has shown.
+type measurement struct {
 	live.Result
 	// Err says why there are no figures. A broken guarantee is in the Result instead.
 	Err error
@@ -65,7 +63,7 @@ type Trial struct {
 }
 
 // Failure says why there are no figures, or which check failed. It is empty for a good trial.
-func (t Trial) Failure() string {
+func (t measurement) Failure() string {
 	switch {
 	case t.Err != nil:
 		return t.Err.Error()
@@ -78,7 +76,7 @@ func (t Trial) Failure() string {
 
 // onlyStaleReads reports whether Patroni had two primaries, and nothing was wrong but the order of reads and writes, which a read
 // on the former primary explains. The time with two primaries is one of the figures.
-func (t Trial) onlyStaleReads() bool {
+func (t measurement) onlyStaleReads() bool {
 	other := func(why string) bool { return !strings.HasPrefix(why, string(judge.NotLinear)) }
 	return t.Program == sandbox.Patroni && t.Two > 0 && len(t.Why) > 0 && !slices.ContainsFunc(t.Why, other)
 }
@@ -135,7 +133,7 @@ func (r *runner) close() {
 	}
 }
 
-func (r *runner) series(ctx context.Context, c Case) (all []Trial) {
+func (r *runner) series(ctx context.Context, c Case) (all []measurement) {
 	for i, failures := 0, 0; i < c.Trials && failures < mostFailures && ctx.Err() == nil; i++ {
 		began := time.Now()
 		if i > 0 && !c.Hurry.IsZero() && began.After(c.Hurry) {
@@ -155,7 +153,7 @@ func (r *runner) series(ctx context.Context, c Case) (all []Trial) {
 	return all
 }
 
-func (t Trial) progress() string {
+func (t measurement) progress() string {
 	var parts []string
 	add := func(wanted bool, format string, args ...any) {
 		if wanted {
@@ -173,7 +171,7 @@ func (t Trial) progress() string {
 	return strings.Join(parts, "; ")
 }
 
-func (t Trial) valuesText() string {
+func (t measurement) valuesText() string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(t.Values)) {
 		parts = append(parts, fmt.Sprintf("%s %.1f", name, t.Values[name]))
@@ -181,7 +179,7 @@ func (t Trial) valuesText() string {
 	return strings.Join(parts, ", ")
 }
 
-func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Trial) {
+func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t measurement) {
 	if c.Within > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.Within)
@@ -192,12 +190,12 @@ func (r *runner) trial(ctx context.Context, c Case, delay time.Duration) (t Tria
 	}
 	if r.Primed || c.Probe != nil {
 		if err := r.open(ctx); err != nil {
-			return Trial{Err: fmt.Errorf("create the cluster: %w", err)}
+			return measurement{Err: fmt.Errorf("create the cluster: %w", err)}
 		}
 		stop, err := r.prime(ctx)
 		defer stop()
 		if err != nil {
-			return Trial{Err: fmt.Errorf("prepare the trial: %w", err)}
+			return measurement{Err: fmt.Errorf("prepare the trial: %w", err)}
 		}
 	}
 	if c.Probe != nil {
@@ -227,14 +225,14 @@ func (r *runner) open(ctx context.Context) error {
 	return nil
 }
 
-func (r *runner) play(ctx context.Context, name, steps string) Trial {
+func (r *runner) play(ctx context.Context, name, steps string) measurement {
 	script, err := live.Compose(name, steps)
 	if err != nil {
-		return Trial{Err: err}
+		return measurement{Err: err}
 	}
 	result := r.session.Play(ctx, script, r.Store, r.Program)
 	if result.Undone || result.Outcome == live.NotRun && !result.Unwatched {
-		return Trial{Err: fmt.Errorf("measure %q: %s", name, strings.Join(result.Why, "; "))}
+		return measurement{Err: fmt.Errorf("measure %q: %s", name, strings.Join(result.Why, "; "))}
 	}
-	return Trial{Result: result}
+	return measurement{Result: result}
 }

@@ -1,4 +1,4 @@
-package figures
+package bench
 
 import (
 	"encoding/json"
@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/rig"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 )
@@ -84,7 +83,7 @@ func TestACellOfALaterRunReplacesOnlyItsOwnAndNeedsTheSameBuild(t *testing.T) {
 }
 
 func TestAFailedSwitchoverKeepsItsCostAndIsMeasuredAgain(t *testing.T) {
-	values := map[string]float64{rig.AgentCPU: 2, rig.ServerCPU: 1, rig.TempFiles: 7}
+	values := map[string]float64{AgentCPU: 2, ServerCPU: 1, TempFiles: 7}
 	r := Results{Cells: []Cell{
 		{Subject: regent, Database: grown, Event: cost, Trials: []Trial{{Values: values, Failure: "refused"}}},
 		{Subject: patroni, Database: grown, Event: cost, Trials: []Trial{{Outage: time.Second}}},

@@ -1,4 +1,4 @@
-package rig
+package bench
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 
 	"github.com/prometheus/procfs"
 
-	"github.com/pgregent/regent/chaos/internal/trials"
 	"github.com/pgregent/regent/internal/lab/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -19,7 +18,7 @@ const Fetched = "fetched"
 const ChangedMiB = 100
 
 // Rewind measures what the host of a diverged primary receives, from the start of its agent until it streams.
-func (o Options) Rewind(ctx context.Context) (t trials.Trial) {
+func (o rig) Rewind(ctx context.Context) (t measurement) {
 	set := sandbox.Options{Rejoin: sandbox.RewindAsSuperuser} // so a new copy can't pass for a rewind
 	t.Err = o.with(ctx, set, func(c *cluster) error {
 		if err := c.start(ctx, 0); err != nil {
