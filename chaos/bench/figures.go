@@ -78,8 +78,7 @@ func (r *Results) cases(o Options) (cases []Case) {
 			on := o.cluster(p, subject)
 			for _, e := range p.events {
 				cell := Cell{Event: e.name, Database: p.database, Subject: subject}
-				chosen := slices.ContainsFunc(strings.Split(o.Only, ","), func(s string) bool { return strings.Contains(cell.name(), s) })
-				if chosen && r.applies(p, e, subject, o.Manual) {
+				if chosen(cell.name(), o.Only) && r.applies(p, e, subject, o.Manual) {
 					cases = append(cases, r.caseOf(o, p, e, cell, on))
 				}
 			}

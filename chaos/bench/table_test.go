@@ -122,7 +122,7 @@ func TestTheReadmeSaysWhichSettingsItsFiguresHad(t *testing.T) {
 
 func TestThePagesShowTheKeptResults(t *testing.T) {
 	read := func(file string) []byte {
-		text, err := os.ReadFile("../../../" + file)
+		text, err := os.ReadFile("../../" + file)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -48,7 +48,9 @@ func run(ctx context.Context) int {
 		Use: "regent-chaos", Short: "Inject faults into throwaway clusters, check the guarantees and measure outages",
 		Version: version, SilenceErrors: true, SilenceUsage: true,
 	}
-	root.AddCommand(soakCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
+	root.AddCommand(benchCommand("bench", "Measure the outage and the loss of every kind of failover", sandbox.RaftStore),
+		benchCommand("compare", "Compare Patroni and Regent under the same faults", sandbox.Etcd3Store),
+		soakCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
 		figuresCommand(), disturbCommand(), scenariosCommand())
 	err := root.ExecuteContext(ctx)
 	if code, ok := errors.AsType[exitError](err); ok {
