@@ -57,10 +57,16 @@ func (s *sidecar) refresh(ctx context.Context, leader *link.Notice) error {
 		return nil
 	}
 	// SHOW DATABASES hides a database of the "*" line while that has no connection, but its settings stay cached.
-	for _, name := range s.names() {
-		if _, err := s.console.run(ctx, on("RECONNECT", name)); err != nil {
-			return err
+	err := s.console.betweenLogins(ctx, func() error {
+		for _, name := range s.names() {
+			if _, err := s.console.run(ctx, on("RECONNECT", name)); err != nil {
+				return err
+			}
 		}
+		return nil
+	})
+	if err != nil {
+		return err
 	}
 	s.Log.Info("the pools have forgotten the settings that they had cached")
 	have, err := s.console.databases(ctx)

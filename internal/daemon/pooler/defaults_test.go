@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/daemon/link"
 )
 
-// primary accepts logins, and tells them the time zone.
+// primary accepts logins, and tells them the time zone. b.onLogin runs before each answer.
 func (b *bench) primary(zone *atomic.Value) *link.Notice {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	b.must(err)
@@ -31,6 +31,9 @@ func (b *bench) primary(zone *atomic.Value) *link.Notice {
 				if m, _ := wire.ReceiveStartupMessage(); fmt.Sprintf("%T", m) == "*pgproto3.SSLRequest" {
 					_, _ = conn.Write([]byte("N"))
 					_, _ = wire.ReceiveStartupMessage()
+				}
+				if b.onLogin != nil {
+					b.onLogin()
 				}
 				wire.Send(&pgproto3.AuthenticationOk{})
 				wire.Send(&pgproto3.ParameterStatus{Name: "TimeZone", Value: zone.Load().(string)})
@@ -104,5 +107,50 @@ func TestAPoolWithoutConnectionsForgetsItsTimeZoneToo(t *testing.T) {
 				break
 			}
 		}
+	}
+}
+
+// After a login that was cut short, PgBouncer turns clients away until another has succeeded, and waits 15 s before it tries.
+func TestNoLoginToThePrimaryIsCutShort(t *testing.T) {
+	for name, disturb := range map[string]func(*sidecar, link.Notice) error{
+		"a reload": func(s *sidecar, leader link.Notice) error {
+			s.loaded, s.leader = "", "" // as after SIGHUP
+			return s.reconcile(t.Context(), link.Situation{Leader: &leader})
+		},
+		"other defaults": func(s *sidecar, leader link.Notice) error {
+			leader.Defaults = "b"
+			return s.reconcile(t.Context(), link.Situation{Leader: &leader})
+		},
+		"a pause": func(s *sidecar, leader link.Notice) error {
+			return errors.Join(s.reconcile(t.Context(), link.Situation{Hold: "1"}), s.reconcile(t.Context(), link.Situation{Leader: &leader}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var zone atomic.Value
+			zone.Store("UTC")
+			b, begun := newBench(t), make(chan struct{})
+			b.onLogin = sync.OnceFunc(func() { close(begun); <-time.After(200 * time.Millisecond) })
+			leader, sockets := b.primary(&zone), b.pgbouncer("one")
+			leader.Defaults = "a"
+			b.configure(sockets, "", "server_tls_sslmode = prefer\n") // a reload then replaces all connections
+			s := b.sidecar("app", sockets)
+			b.must(s.reconcile(t.Context(), link.Situation{Leader: leader}))
+			var client sync.WaitGroup
+			defer client.Wait()
+			client.Go(func() {
+				const login = "host=127.0.0.1 user=admin dbname=app sslmode=disable connect_timeout=8 port="
+				conn, err := pgconn.Connect(t.Context(), fmt.Sprint(login, b.port))
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				_ = conn.Close(t.Context())
+			})
+			<-begun
+			b.must(disturb(s, *leader))
+			if size, retry := s.console.setting(t.Context(), poolSize), s.console.setting(t.Context(), loginRetry); size != "20" || retry != "15" {
+				t.Errorf("the pool's size is %s, and it retries after %s s", size, retry)
+			}
+		})
 	}
 }

@@ -26,8 +26,8 @@ func (s *sidecar) names() (names []string) {
 	return names
 }
 
-// inherit takes over the pause of an earlier sidecar, whose watchdog may have ended too. It also puts back what that one's sweep
-// has changed, because the first reload would otherwise wait until there is a leader.
+// inherit takes over the pause of an earlier sidecar, whose watchdog may have ended too. It also puts back the settings that
+// that one has changed, because the first reload would otherwise wait until there is a leader.
 func (s *sidecar) inherit(ctx context.Context) {
 	n, err := readNote(s.notePath)
 	if err != nil {
@@ -40,7 +40,7 @@ func (s *sidecar) inherit(ctx context.Context) {
 			s.Log.Warn("cannot start the watchdog for a pause of an earlier sidecar", "err", err)
 		}
 	}
-	if s.readLoginRetry(ctx) == sweepLoginRetry {
+	if s.console.setting(ctx, loginRetry) == shortRetry {
 		_, _ = s.console.run(ctx, "RELOAD") // point repeats it, and reports an error
 	}
 }
@@ -108,6 +108,7 @@ func (s *sidecar) drain(ctx context.Context, names []string) error {
 			}
 		}
 	})
+	s.console.awaitLogins(ctx, min(loginWithin, s.DrainTimeout/4))
 	errs := make([]error, len(names))
 	for i, name := range names {
 		pausing.Go(func() {
@@ -162,7 +163,7 @@ func (s *sidecar) sweep(ctx context.Context, leader *link.Notice) error {
 		return err
 	}
 	if s.loginRetry != "" {
-		if _, err := s.console.run(ctx, "SET server_login_retry = "+s.loginRetry); err != nil {
+		if err := s.console.set(ctx, loginRetry, s.loginRetry); err != nil {
 			return err
 		}
 	}
@@ -186,27 +187,13 @@ func (s *sidecar) kill(ctx context.Context, names []string) error {
 	return s.resume(ctx)
 }
 
-// beginSweep shortens server_login_retry until the sweep ends. PgBouncer takes a login that a reload or KILL cuts short for
-// a failed one, and would wait that long before it connects to the new leader. If this fails, it does.
+// beginSweep shortens server_login_retry until the sweep ends. If that fails, the first login to the new leader may wait that long.
 func (s *sidecar) beginSweep(ctx context.Context) {
 	s.sweepUntil = mono.Now().Add(sweepFor)
-	if value := s.readLoginRetry(ctx); value != "" { // the reload has just read it from the file
+	if value := s.console.setting(ctx, loginRetry); value != "" { // the reload has just read it from the file
 		s.loginRetry = value
-		_, _ = s.console.run(ctx, "SET server_login_retry = "+sweepLoginRetry)
+		_ = s.console.set(ctx, loginRetry, shortRetry)
 	}
-}
-
-const sweepLoginRetry = "'0.01'"
-
-// readLoginRetry returns server_login_retry in quotes, or "" if PgBouncer doesn't tell.
-func (s *sidecar) readLoginRetry(ctx context.Context) string {
-	settings, _ := s.console.run(ctx, "SHOW CONFIG")
-	for _, setting := range settings {
-		if setting["key"] == "server_login_retry" {
-			return "'" + setting["value"] + "'"
-		}
-	}
-	return ""
 }
 
 // stuck returns the databases that wait on connections from before the last reload. A former leader that could be reached has

@@ -191,12 +191,15 @@ func (s *sidecar) point(ctx context.Context, to *link.Notice, all bool) error {
 		return nil
 	}
 	s.loaded = ""
-	if err := s.reload(ctx, to); err != nil {
-		return err
-	}
 	missed := s.leader == "" && s.found != "" && s.found != addressOf(to) // the primary has changed while no sidecar ran
-	if missed || s.leader != "" && s.leader != to.Name {
+	moves := missed || s.leader != "" && s.leader != to.Name
+	if !moves {
+		err = s.console.betweenLogins(ctx, func() error { return s.reload(ctx, to) })
+	} else if err = s.reload(ctx, to); err == nil { // a login to the former leader may hang
 		s.beginSweep(ctx)
+	}
+	if err != nil {
+		return err
 	}
 	s.loaded, s.leader = want, to.Name
 	if all {

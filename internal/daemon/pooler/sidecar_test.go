@@ -29,9 +29,10 @@ import (
 // bench is a sidecar, its log, and a directory for PgBouncers.
 type bench struct {
 	*testing.T
-	dir  string
-	port int
-	log  bytes.Buffer
+	dir     string
+	port    int
+	log     bytes.Buffer
+	onLogin func()
 }
 
 var (
@@ -190,7 +191,7 @@ func TestThePoolConnectsToANewLeaderWithoutDelay(t *testing.T) {
 	next := connected("b")
 	s.sweepUntil = 1
 	b.must(s.reconcile(t.Context(), link.Situation{Leader: next}))
-	if got := s.readLoginRetry(t.Context()); got != "'15'" {
+	if got := s.console.setting(t.Context(), loginRetry); got != "15" {
 		t.Errorf("the setting was not put back: %s", got)
 	}
 }
@@ -198,14 +199,14 @@ func TestThePoolConnectsToANewLeaderWithoutDelay(t *testing.T) {
 func TestTheNextSidecarUndoesASweepsSettingEvenWithoutALeader(t *testing.T) {
 	b := newBench(t)
 	sockets := b.pgbouncer("one")
-	for line, want := range map[string]string{"": "'15'", "server_login_retry = 3\n": "'3'"} {
+	for line, want := range map[string]string{"": "15", "server_login_retry = 3\n": "3"} {
 		b.configure(sockets, "", line)
 		dead := b.sidecar("app", sockets)
 		b.must(dead.reconcile(t.Context(), link.Situation{Leader: first}))
 		dead.beginSweep(t.Context())
-		during, next := dead.readLoginRetry(t.Context()), b.sidecar("app", sockets)
+		during, next := dead.console.setting(t.Context(), loginRetry), b.sidecar("app", sockets)
 		next.inherit(t.Context())
-		if got := next.readLoginRetry(t.Context()); during != sweepLoginRetry || got != want {
+		if got := next.console.setting(t.Context(), loginRetry); during != shortRetry || got != want {
 			t.Errorf("the setting was %s, and is %s instead of %s", during, got, want)
 		}
 	}
