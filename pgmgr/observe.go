@@ -50,6 +50,9 @@ func (m *Manager) Writes(ctx context.Context, since time.Time) (last, first time
 	return m.observe.Writes(ctx, since)
 }
 
+// AgesSQL returns events.Ages as JSON. It needs pg_catalog as its search_path.
+const AgesSQL = readiness.AgesSQL
+
 // FlawKind is a kind of problem that would cause a failure during or after a failover.
 type FlawKind = readiness.FlawKind
 

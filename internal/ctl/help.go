@@ -14,7 +14,7 @@ import (
 var tasks = []struct{ title, commands string }{
 	{"Set up a cluster", "demo init apply join import config"},
 	{"Look at a cluster", "list topology history slots dsn query psql"},
-	{"Find out what is wrong, and why", "why incident doctor journal support-bundle fsm"},
+	{"Find out what is wrong, and why", "why top incident doctor journal support-bundle fsm"},
 	{"Change the primary", "switchover failover end-lease promote-cluster demote-cluster"},
 	{"Change settings, and maintain members", "show-config edit-config reload restart reinit pause resume flush remove"},
 	{"Back up, restore and upgrade", "backup restore pg-upgrade upgrade"},

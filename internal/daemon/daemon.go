@@ -357,6 +357,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 	defer parts.Wait()
 	defer stopParts()
 	defer d.startSidecars(a)()
+	d.catalog.Queue = book.SetQueue
 	d.startChores(partsCtx, &parts, a)
 	parts.Go(func() { book.Keep(partsCtx, d.log) })
 	parts.Go(func() { d.disks.Watch(partsCtx, a.Snapshot) })
@@ -429,7 +430,7 @@ func (d *daemon) listen(a *agent.Agent, meter *metrics.Meter, book *chronicle.Bo
 		Reload: func() error { return d.reload(a) }, Target: d.describeTarget, Vitals: a.Vitals(), Electing: a.ExpectChange,
 		Poolers: d.hub, Upgrade: d.upgradeAsked(a), Closed: d.closedToClients, Secrets: d.logs.Secrets(),
 		Readiness: d.ready.Latest, StoreDown: d.servers.Down, StoreVoters: d.servers.Voters, Rejections: d.pg.Rejections,
-		Disks: d.disks.Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload, Import: d.catalog.Import,
+		Disks: d.disks.Measure, TryLogin: d.pg.TryLogin, Waiting: d.waitingSinceReload, Catalog: d.catalog.Latest,
 		Certificates: d.certs.InUse, Backups: d.backups.Report, SlowestStoreCall: a.SlowestStoreCall, Plan: d.plan.Get, Planned: &d.changes,
 		CheckConfig: func(current, next []byte) error {
 			return errors.Join(config.Errors(config.Introduced(current, next)),

@@ -88,6 +88,7 @@ func assess(c Cluster) *assessor {
 	a.checkStoreServers()
 	for _, r := range a.Reports {
 		a.checkMember(r)
+		a.checkSessions(r)
 	}
 	a.Problems = append(a.Problems, RejectedParameters(a.Scope, a.Reports)...)
 	a.checkConsumers()

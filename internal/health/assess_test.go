@@ -79,6 +79,13 @@ var verdicts = []verdictCase{
 	{"an import", func(w trio) { w.a.Import = &Import{Lag: new(int64(5 << 30))} }, "", Yes, "c", "Import: The copy is 5.0 GB of WAL behind"},
 	{"a stalled import", func(w trio) { w.a.Import = &Import{Stall: "it is so"} }, ImportStalled, Yes, "c", "Cause: it is so"},
 	{"a slow import", func(w trio) { w.a.Import = &Import{Growing: true} }, ImportLagging, Yes, "c", "--abandon"},
+	{"a lock queue", func(w trio) { w.a.Sessions.Queue = &Queue{Waiting: 3, For: 29, Holder: Session{PID: 7}} }, LockQueue, Yes, "c",
+		"a lock holds up some clients"},
+	{"a queue that fills the server", func(w trio) {
+		w.a.Sessions = Sessions{Queue: &Queue{Waiting: 90}, Connections: &Connections{Used: 95, Limit: 97}}
+	}, LockQueue, Yes, "c", "As a result:\n    WARNING [connections-near-limit]"},
+	{"an old transaction", func(w trio) { w.b.Sessions.Old = &Session{Prepared: "731", Open: 9000} }, OldTransaction, Yes, "c",
+		"prepared 2h30m0s ago"},
 	{"synchronous", func(w trio) { w.synchronous("b") }, "", Yes, "b", "No acknowledged commit would be lost"},
 	{"all nofailover", func(w trio) { w.b.Key.Tags.NoFailover, w.c.Key.Tags.NoFailover = true, true }, NoSuccessor, Yes, "",
 		"c is tagged nofailover"},

@@ -39,6 +39,8 @@ func (a *assessor) causeOf(p Problem) int {
 		}))
 	case PostgresStalled, ArchiveBacklog:
 		return a.fullDisk(p.Member)
+	case LockQueue, OldTransaction, ConnectionsNearLimit, OutOfConnections:
+		return a.whySessions(p)
 	case SlotWouldBeLost:
 		return a.firstOf(p.Member, NotStreaming, ReplayPaused, Lagging)
 	case ArchiveFailing:

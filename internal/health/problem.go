@@ -81,6 +81,13 @@ const (
 	MultixactWraparound Code = "multixact-wraparound"
 )
 
+// The codes of a member's sessions.
+const (
+	LockQueue            Code = "lock-queue"
+	OldTransaction       Code = "old-transaction"
+	ConnectionsNearLimit Code = "connections-near-limit"
+)
+
 // The codes of a cluster that expects backups.
 const (
 	BackupFailed  Code = "backup-failed"

@@ -99,6 +99,8 @@ type Report struct {
 	Backups *BackupReport `json:"backups,omitempty"`
 	// Import is nil unless the member is the primary, and knows of an open import.
 	Import *Import `json:"import,omitempty"`
+	// Sessions is zero unless they have a trouble.
+	Sessions Sessions `json:"sessions,omitzero"`
 	// Missing are the members that it remembers, and that have no key in the store.
 	Missing []Absent `json:"missing,omitempty"`
 	// ArchiveWait is how long its oldest WAL file has waited for the archive.

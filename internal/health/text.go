@@ -56,6 +56,8 @@ func (a Assessment) Overall() string {
 		return a.Headline
 	case a.Writable == Unknown:
 		return "It is not known whether clients can write."
+	case a.Writable == Yes && slices.ContainsFunc(a.Problems, FaultOf(a.Leader, LockQueue).Matches):
+		return fmt.Sprintf("%s is the primary, but a lock holds up some clients.", a.Leader)
 	case a.Writable == Yes:
 		return fmt.Sprintf("%s is the primary, and clients can write.", a.Leader)
 	case a.Severity == Warning:

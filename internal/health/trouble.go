@@ -176,8 +176,8 @@ func memberTrouble(s *fsm.State) Trouble {
 	case s.Stall.Cause == events.StallBlocked:
 		return agentBlocked(s.Stall.Why)
 	case s.Stall.Cause == events.StallFull, pg.OutOfConnections():
-		return trouble(OutOfConnections, "max_connections is used up",
-			"End idle sessions, except the agent's own (`Patroni …`), or raise max_connections. This causes no failover.")
+		return trouble(OutOfConnections, "max_connections is used up", fmt.Sprintf("End idle sessions: `regent top -m %s` shows whose "+
+			"they are, and how. Or raise max_connections. This causes no failover.", s.Self))
 	case pg.Refused || pg.LoginFails != "":
 		return trouble(AgentLoginRefused, cmp.Or(pg.LoginFails, pg.Why), fmt.Sprintf("Make postgresql.authentication.superuser fit "+
 			"the server's password, pg_hba and certificate, then `regent reload %s %s`.", s.Scope, s.Self))

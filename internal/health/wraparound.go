@@ -75,6 +75,12 @@ func WraparoundOf(primary events.NodeName, ages events.Ages) []Problem {
 	return a.Problems
 }
 
+// WraparoundHolder returns what keeps vacuum from ending such a problem. Its Kind is empty if nothing does.
+func WraparoundHolder(p Problem, ages events.Ages) events.VacuumHolder {
+	all := countersOf(ages)
+	return all[slices.IndexFunc(all, func(c counter) bool { return c.code == p.Code })].holder
+}
+
 // primaryAges returns the primary's ages. Patroni reports none, but a standby has the same IDs. Only the
 // holders are then unknown.
 func (a *assessor) primaryAges() (ages *events.Ages, own bool) {

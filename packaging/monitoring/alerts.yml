@@ -204,6 +204,13 @@ groups:
         annotations:
           summary: "An import into {{ $labels.scope }} has stalled or falls behind, and its source keeps WAL"
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentimportstalled
+      - alert: RegentLockQueue
+        expr: max by (scope, member) (regent_cluster_problem{code=~"lock-queue"})
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Sessions on {{ $labels.member }} of {{ $labels.scope }} stand in a queue behind a lock"
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentlockqueue
       - alert: RegentDefect
         expr: increase(regent_defects_total[1h]) > 0
         labels: {severity: warning}
@@ -214,7 +221,7 @@ groups:
       - alert: RegentProblem
         expr: >-
           max by (scope, member, code, severity) (regent_cluster_problem{severity!="note",
-          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging"}
+          code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging|lock-queue"}
           unless on (scope, code) (
           label_replace(ALERTS{alertname="RegentLagging"}, "code", "lagging", "", "") or
           label_replace(ALERTS{alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or

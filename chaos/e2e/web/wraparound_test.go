@@ -57,6 +57,7 @@ func TestAForgottenSlotIsNamedBeforeAndAtWraparound(t *testing.T) {
 	l.allName(replicas[0], health.XIDWraparound, "refuses writes")
 	says(t, l.Regent(replicas[0], "", "why"), `in the database "postgres"`)
 	l.assessed(primary, func(a health.Assessment) bool { return a.Severity == health.Critical && a.Writable == health.No })
+	says(t, l.Regent(replicas[0], "", "top"), "refuses writes.*the slot forgotten")
 	log, err := os.ReadFile(primary.LogFile())
 	testcluster.Must(t, err)
 	says(t, string(log), "ERROR.*running out of IDs.*forgotten")

@@ -5,7 +5,9 @@ package pgclient
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -113,4 +115,19 @@ func (p Params) files() tlsconf.Libpq {
 		Mode: get("sslmode"), Cert: get("sslcert"), Key: get("sslkey"), Password: get("sslpassword"),
 		RootCert: get("sslrootcert"), CRL: get("sslcrl"), CRLDir: get("sslcrldir"),
 	}
+}
+
+// ConnectPastLimit logs in. If max_connections is used up, it logs in as a walsender, which has a limit of its own and runs SQL
+// too. Only a role that may replicate gets in that way, and it can't use the extended protocol.
+func ConnectPastLimit(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
+	const tooManyConnections = "53300"
+	conn, err := pgconn.ConnectConfig(ctx, cfg)
+	if refusal, is := errors.AsType[*pgconn.PgError](err); is && refusal.Code == tooManyConnections {
+		cfg = cfg.Copy()
+		cfg.RuntimeParams["replication"] = "database"
+		if sender, err := pgconn.ConnectConfig(ctx, cfg); err == nil {
+			return sender, nil
+		}
+	}
+	return conn, err
 }

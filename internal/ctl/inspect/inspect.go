@@ -10,5 +10,6 @@ import (
 func Commands(a *session.App) []*cobra.Command {
 	return []*cobra.Command{
 		whyCommand(a), journalGroup(a), incidentCommand(a), supportBundleCommand(a), fsmGroup(a), doctorCommand(a), slotsCommand(a),
+		topCommand(a),
 	}
 }

@@ -26,7 +26,7 @@ import (
 
 const (
 	// Commands that run on a member. The first kind never reads its input, so a script's loop keeps that.
-	withoutInput = "list topology history slots dsn why incident doctor journal show-config pause resume backup version"
+	withoutInput = "list topology history slots dsn why top incident doctor journal show-config pause resume backup version"
 	withInput    = "query psql switchover failover end-lease promote-cluster demote-cluster edit-config reload restart reinit flush " +
 		"remove restore pg-upgrade import raft upgrade"
 

@@ -1,6 +1,7 @@
 package patronictl
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -54,7 +55,7 @@ func runPsql(ctx context.Context, s *session.Session, args []string) error {
 	case !found:
 		return session.Fail("Cluster %s has no primary: see `regent why`", s.Name)
 	}
-	environ := withLogin(s.App.Env.Environ, superuserParams(s, m, queryOptions{}))
+	environ := withLogin(s.App.Env.Environ, s.SuperuserLogin(m, cmp.Or(s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres")))
 	if err := s.App.Env.Exec(psql, append([]string{psql}, args...), environ); err != nil {
 		return fmt.Errorf("run %s: %w", psql, err)
 	}

@@ -134,7 +134,7 @@ func runSQL(ctx context.Context, s *session.Session, c session.Cluster, o queryO
 	if !ok {
 		return sqlrun.Result{}, noConnection(s, o)
 	}
-	conn, err := sqlrun.Open(ctx, loginParams(s, m, o), func(text string) {
+	conn, err := sqlrun.Open(ctx, s.Login(m, o.user, o.password, o.database), func(text string) {
 		if !s.App.AsPatronictl() {
 			s.App.Errorf("%s\n", session.Printable(text))
 		}
@@ -165,22 +165,6 @@ func noConnection(s *session.Session, o queryOptions) error {
 		return session.Fail("No connection to role '%s' is available", o.role)
 	}
 	return session.Fail("No connection is available")
-}
-
-// loginParams is libpq's parameters for a member. A script that calls patronictl never gets more rights than it had.
-func loginParams(s *session.Session, m session.Member, o queryOptions) map[string]string {
-	env, who := s.App.Variable, s.Config.Postgres.Superuser
-	if s.App.AsPatronictl() || o.user+env("PGUSER")+env("PGSERVICE") != "" || s.Name != s.Config.Scope || who.Username == "" {
-		return map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port), "user": o.user, "password": o.password, "dbname": o.database}
-	}
-	return superuserParams(s, m, o)
-}
-
-// superuserParams has the login of the configuration file.
-func superuserParams(s *session.Session, m session.Member, o queryOptions) map[string]string {
-	params := s.SuperuserLogin(m, cmp.Or(o.database, s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres"))
-	params["password"] = cmp.Or(o.password, params["password"])
-	return params
 }
 
 // queryFailed prints patronictl's row, which has only the error's code. The server's message goes to stderr.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,6 +27,18 @@ func (a *App) FindClient(name, binDir string) (string, error) {
 		return "", Fail("root does not run %s/%s, because another user can change it. Run this as the agent's user", Printable(binDir), name)
 	}
 	return "", Fail("%s is neither in postgresql.bin_dir nor in the PATH: install PostgreSQL's client package", name)
+}
+
+// Login returns libpq's parameters for a member: the configuration file's superuser, unless the arguments or libpq's variables
+// name a user. A script that calls patronictl never gets more rights than it had.
+func (s *Session) Login(m Member, user, password, database string) map[string]string {
+	env, pg := s.App.Variable, s.Config.Postgres
+	if s.App.AsPatronictl() || user+env("PGUSER")+env("PGSERVICE") != "" || s.Name != s.Config.Scope || pg.Superuser.Username == "" {
+		return map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port), "user": user, "password": password, "dbname": database}
+	}
+	params := s.SuperuserLogin(m, cmp.Or(database, env("PGDATABASE"), pg.Database, "postgres"))
+	params["password"] = cmp.Or(password, params["password"])
+	return params
 }
 
 // SuperuserLogin returns libpq's parameters for the configuration file's superuser on a member. What the file lacks is empty.

@@ -116,6 +116,25 @@ func (s *Session) Commit(ctx context.Context, t dcs.Txn) error {
 	return err
 }
 
+// WriteConfig replaces the dynamic configuration, unless somebody has changed it since c was read.
+func (s *Session) WriteConfig(ctx context.Context, c Cluster, raw []byte) error {
+	err := s.Commit(ctx, dcs.Txn{
+		Guards: []dcs.Guard{{Key: dcs.KeyConfig, Absent: c.Config.Stored() == 0, Version: c.Config.Stored()}},
+		Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, raw)},
+	})
+	switch {
+	case errors.Is(err, dcs.ErrRefused):
+		return Fail("Config modification aborted due to concurrent changes")
+	case errors.Is(err, dcs.ErrUnknown):
+		return Fail("It isn't known whether the change reached the store (%v). Look at it with show-config before you try again", err)
+	case errors.Is(err, dcs.ErrBroken):
+		return Fail("The store refuses the configuration of %d bytes, and nothing was changed: %v", len(raw), err)
+	case err != nil:
+		return Fail("Could not write the configuration to the store: %v", err)
+	}
+	return nil
+}
+
 // copyAfter is how long Look waits for a current view before it also asks for one node's copy.
 const copyAfter = 300 * time.Millisecond
 

@@ -104,6 +104,17 @@ func (a *App) TargetIsNamed() bool {
 	return a.Target.File+a.Variable(fileVariable)+a.Target.dcs+a.Variable(dcsVariable) != ""
 }
 
+// TargetOptions returns the options with which another command reaches the same store.
+func (a *App) TargetOptions() (words []string) {
+	if a.Target.File != "" {
+		words = append(words, "-c", a.Target.File)
+	}
+	if a.Target.dcs != "" {
+		words = append(words, "-d", a.Target.dcs)
+	}
+	return words
+}
+
 // NamesOwnStore reports whether the command is for the store and the cluster of the configuration file.
 func (a *App) NamesOwnStore(c *config.Config, cluster string) bool {
 	return a.Target.dcs == "" && a.Variable(dcsVariable) == "" && a.Target.Group == "" && (cluster == "" || cluster == c.Scope)

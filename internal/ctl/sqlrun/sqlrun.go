@@ -37,12 +37,15 @@ func Open(ctx context.Context, params map[string]string, notice func(text string
 	cfg.OnNotice = func(_ *pgconn.PgConn, n *pgconn.Notice) { notice(n.Severity + ": " + n.Message) }
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	pg, err := pgconn.ConnectConfig(ctx, cfg)
+	pg, err := pgclient.ConnectPastLimit(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}
 	return &Conn{pg}, nil
 }
+
+// PG returns the session, for callers that read results themselves.
+func (c *Conn) PG() *pgconn.PgConn { return c.pg }
 
 // Close ends the session.
 func (c *Conn) Close() {

@@ -25,6 +25,7 @@ type assessments struct {
 	mu   sync.Mutex // held while an assessment is made
 	at   time.Time
 	last health.Assessment
+	from health.Cluster
 	// missedSince is when the current leader was first found unreachable, or zero if the last assessment reached it.
 	missedSince time.Time
 }
@@ -73,8 +74,8 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	if s.opt.Backups != nil {
 		r.Backups = s.opt.Backups(c.state.Store.DownSince == 0 && r.StoreHeard != 0)
 	}
-	if s.opt.Import != nil {
-		r.Import = s.opt.Import()
+	if s.opt.Catalog != nil {
+		r.Import, r.Sessions = s.opt.Catalog()
 	}
 	if s.opt.StoreDown != nil {
 		r.StoreDown = s.opt.StoreDown()
@@ -178,10 +179,16 @@ func (s *Server) staysStuck(ctx context.Context, pg events.PostgresState, stuck 
 
 // assess collects the reports of all members. It doesn't ask the store, which may itself be the problem.
 func (s *Server) assess(ctx context.Context) health.Assessment {
+	verdict, _ := s.survey(ctx)
+	return verdict
+}
+
+// survey is assess, and also returns what the assessment was made from.
+func (s *Server) survey(ctx context.Context) (health.Assessment, health.Cluster) {
 	s.assessed.mu.Lock()
 	defer s.assessed.mu.Unlock()
 	if time.Since(s.assessed.at) <= reassessAfter {
-		return s.assessed.last
+		return s.assessed.last, s.assessed.from
 	}
 	ctx = context.WithoutCancel(ctx) // the result is shared with other clients; each request has its own timeout
 	// WAL positions are compared, so take the view first, and all reports at the same time.
@@ -196,8 +203,8 @@ func (s *Server) assess(ctx context.Context) health.Assessment {
 		c.StoreError = st.Store.Why
 	}
 	c.LeaderMissed = s.assessed.missed(c)
-	s.assessed.last, s.assessed.at = health.Assess(c), time.Now()
-	return s.assessed.last
+	s.assessed.last, s.assessed.from, s.assessed.at = health.Assess(c), c, time.Now()
+	return s.assessed.last, c
 }
 
 // forgetAfter resets missedSince after a gap between assessments, because the leader may have answered in that gap.

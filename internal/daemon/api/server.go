@@ -109,8 +109,8 @@ type Options struct {
 	Quiet func() (under fsm.Stretch, last time.Time)
 	// Meter adds Regent's own metrics to Patroni's; nil leaves them out.
 	Meter *metrics.Meter
-	// Import returns the open import, or nil. It may be nil.
-	Import func() *health.Import
+	// Catalog returns the open import or nil, and the troubles of the sessions. It may be nil.
+	Catalog func() (*health.Import, health.Sessions)
 	// Poolers serves the PgBouncer sidecars and the routers. It may be nil. Run doesn't return until it is closed.
 	Poolers *pooler.Hub
 	// Upgrade checks the installed binary. Unless check is set, the agent re-executes it soon afterwards.

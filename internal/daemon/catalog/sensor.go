@@ -1,5 +1,5 @@
-// Package catalog reads from the primary's catalog what the state machine has no need of: the state of an open import, and
-// the defaults of sessions that PgBouncer caches. It has sessions of its own, and no decision of the agent depends on it.
+// Package catalog reads from the server what the state machine has no need of: the troubles of its sessions, and on the primary the
+// state of an open import and the defaults of sessions that PgBouncer caches. It logs in by itself, and no decision depends on it.
 package catalog
 
 import (
@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/activity"
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
@@ -24,7 +25,7 @@ import (
 )
 
 const (
-	// idleEvery is the time between probes, and openEvery that while an import is open.
+	// idleEvery is the time between probes, and openEvery that during an import or a queue behind a lock.
 	idleEvery, openEvery = 4 * routines.Period, 2 * routines.Period
 	// validFor is how long a result is reported if no later probe succeeds.
 	validFor = 30 * time.Second
@@ -43,56 +44,69 @@ type Member interface {
 	Changed() <-chan struct{}
 }
 
-// Sensor probes the member's server while that is the primary.
+// Sensor probes the member's server while that is the primary, or a standby with clients.
 type Sensor struct {
 	// Postgres returns the member's current settings.
 	Postgres func() config.Postgres
 	// Defaults is told a digest of the defaults of sessions after each probe, and "" when the member is no primary any more.
 	Defaults func(string)
-	Log      *slog.Logger
+	// Queue is told the queue behind a lock after each probe, and nil if none is known.
+	Queue func(*health.Queue)
+	Log   *slog.Logger
 
 	latest atomic.Pointer[result]
-	watch  importWatch // belongs to Run
+	// These belong to Run.
+	watch    importWatch
+	activity activity.Watch
 }
 
 type result struct {
-	at   time.Time
-	open *health.Import
+	at       time.Time
+	open     *health.Import
+	sessions health.Sessions
 }
 
-// Import returns the open import, or nil if none is known. It never blocks.
-func (s *Sensor) Import() *health.Import {
+// Latest returns the open import or nil, and the troubles of the sessions. It never blocks.
+func (s *Sensor) Latest() (*health.Import, health.Sessions) {
 	if r := s.latest.Load(); r != nil && time.Since(r.at) < validFor {
-		return r.open
+		return r.open, r.sessions
 	}
-	return nil
+	return nil, health.Sessions{}
 }
 
 // Run probes until ctx ends: regularly, and at once after a start, a promotion or a reload of the server.
 func (s *Sensor) Run(ctx context.Context, m Member) {
-	var due <-chan time.Time // nil unless the member is the primary
+	var due <-chan time.Time // nil while nothing is probed
 	var pid, configured, failures int
 	var swept time.Time
+	var led bool
 	for {
 		stepped, state := m.Changed(), m.Snapshot()
 		if state.Postgres.State.Ready && time.Since(swept) >= idleEvery {
 			swept = time.Now()
 			s.sweepPassword(ctx)
 		}
-		switch pg := state.Postgres.State; {
-		case state.Phase != fsm.Leading || !pg.Ready:
+		pg, leads := state.Postgres.State, state.Phase == fsm.Leading
+		if !leads || !pg.Ready {
 			s.Defaults("")
+			s.watch = importWatch{}
+		}
+		switch {
+		case !pg.Ready && !pg.OutOfConnections(), !leads && pg.Ready && pg.ClientBackends == 0:
+			s.Queue(nil)
 			s.latest.Store(nil)
-			s.watch, due = importWatch{}, nil
-		case due == nil || pid != pg.PID || configured != state.Configuration.Done:
-			pid, configured = pg.PID, state.Configuration.Done
-			if err := s.probe(ctx); err == nil {
+			s.activity, due = activity.Watch{}, nil
+		case due == nil || pid != pg.PID || configured != state.Configuration.Done || led != leads:
+			pid, configured, led = pg.PID, state.Configuration.Done, leads
+			if err := s.probe(ctx, leads); err == nil {
 				failures = 0
 			} else if failures++; failures == stallAfter {
-				s.Log.Warn("cannot read the catalog; a stalled import would not be reported, nor a new time zone to PgBouncer", "err", err)
+				s.Queue(nil)
+				s.Log.Warn("cannot read the catalog; lock queues and a stalled import would not be reported, nor a new time zone to PgBouncer",
+					"err", err)
 			}
 			every := idleEvery
-			if s.Import() != nil {
+			if open, sessions := s.Latest(); open != nil || sessions.Queue != nil {
 				every = openEvery
 			}
 			due = time.After(routines.UntilTick(every))
@@ -114,23 +128,47 @@ func (s *Sensor) sweepPassword(ctx context.Context) {
 	if file, err := os.Stat(path); err != nil || time.Since(file.ModTime()) < idleEvery {
 		return
 	}
-	if results, err := s.askLocally(ctx, importSQL); err == nil && len(results[0].Rows) == 0 {
+	cfg, err := s.local()
+	if err != nil {
+		return
+	}
+	if results, err := ask(ctx, cfg, importSQL); err == nil && len(results[0].Rows) == 0 {
 		_ = os.Remove(path) // it is tried again
 	}
 }
 
-func (s *Sensor) probe(ctx context.Context) error {
-	results, err := s.askLocally(ctx, defaultsSQL+importSQL)
-	if err == nil {
-		s.Defaults(string(results[0].Rows[0][0]))
-		s.latest.Store(&result{open: s.watch.see(ctx, results[1].Rows, s.Postgres().DataDir), at: time.Now()})
+func (s *Sensor) probe(ctx context.Context, leads bool) error {
+	cfg, err := s.local()
+	if err != nil {
+		return err
 	}
+	conn, err := login(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }() // the socket is closed either way
+	var found result
+	if leads {
+		results, err := conn.Exec(ctx, defaultsSQL+importSQL).ReadAll()
+		if err != nil {
+			return err
+		}
+		s.Defaults(string(results[0].Rows[0][0]))
+		found.open = s.watch.see(ctx, results[1].Rows, s.Postgres().DataDir)
+	}
+	sample, err := activity.Read(ctx, conn, false)
+	if err == nil {
+		found.sessions = s.activity.Troubles(sample)
+		s.Queue(found.sessions.Queue)
+	}
+	found.at = time.Now()
+	s.latest.Store(&found)
 	return err
 }
 
-// askLocally has no time limit for the login. A backend that waits for a lock doesn't notice when its client gives up, so
-// further attempts would use up max_connections.
-func (s *Sensor) askLocally(ctx context.Context, sql string) ([]*pgconn.Result, error) {
+// local returns the login to the member's server. That has no time limit. A backend that waits for a lock doesn't notice when
+// its client gives up, so further attempts would use up max_connections.
+func (s *Sensor) local() (*pgconn.Config, error) {
 	pg := s.Postgres()
 	pidFile, err := os.ReadFile(filepath.Join(pg.DataDir, "postmaster.pid"))
 	lines := strings.Split(string(pidFile), "\n")
@@ -138,29 +176,29 @@ func (s *Sensor) askLocally(ctx context.Context, sql string) ([]*pgconn.Result, 
 		return nil, cmp.Or(err, errors.New("postmaster.pid is incomplete"))
 	}
 	who := pg.Superuser
-	login := pgclient.Params{
+	params := pgclient.Params{
 		"host": pg.LocalHost, "port": lines[3], "dbname": cmp.Or(pg.Database, "postgres"), "user": who.Username,
 		"password": who.Password.Reveal(), "sslmode": cmp.Or(who.SSLMode, "prefer"), "sslrootcert": who.SSLRootCert,
 		"sslcert": who.SSLCert, "sslkey": who.SSLKey, "sslpassword": who.SSLPassword.Reveal(), "sslcrl": who.SSLCRL,
 		"sslcrldir": who.SSLCRLDir, "krbsrvname": pg.KrbSrvName,
 	}
 	if pg.UseUnixSocket {
-		login["host"] = pgconf.RelativeTo(pg.DataDir, lines[4])
+		params["host"] = pgconf.RelativeTo(pg.DataDir, lines[4])
 	}
 	host, _ := os.Hostname()
-	cfg, err := login.Config(pg.ConnectAddress.Host, host, "localhost")
-	if err != nil {
-		return nil, err
-	}
-	return ask(ctx, cfg, sql)
+	return params.Config(pg.ConnectAddress.Host, host, "localhost")
 }
 
-// ask runs statements in a session of their own. Lists of client sessions leave out its application_name.
+// login uses an application_name that lists of client sessions leave out.
+func login(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
+	cfg.RuntimeParams = activity.Settings()
+	cfg.RuntimeParams["application_name"] = "Patroni restapi"
+	return pgclient.ConnectPastLimit(ctx, cfg)
+}
+
+// ask runs statements in a session of their own.
 func ask(ctx context.Context, cfg *pgconn.Config, sql string) ([]*pgconn.Result, error) {
-	cfg.RuntimeParams = map[string]string{
-		"application_name": "Patroni restapi", "search_path": "pg_catalog", "role": "none", "statement_timeout": "5s", "jit": "off",
-	}
-	conn, err := pgconn.ConnectConfig(ctx, cfg)
+	conn, err := login(ctx, cfg)
 	if err != nil {
 		return nil, err
 	}

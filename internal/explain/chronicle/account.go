@@ -24,6 +24,8 @@ type Account struct {
 	// Blocks and Misses are sorted oldest first too.
 	Blocks []Block `json:"blocks,omitempty"`
 	Misses []Miss  `json:"misses,omitempty"`
+	// Queues are the times in which sessions waited long for a lock.
+	Queues []Block `json:"queues,omitempty"`
 	// Cut is set if there were too many entries, and the older ones were left out.
 	Cut bool `json:"cut,omitempty"`
 	// Present and Samples are set only by a running agent.

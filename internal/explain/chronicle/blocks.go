@@ -15,6 +15,10 @@ type Block struct {
 	// Open is set if the records end at To, and Ongoing if the period does.
 	Open    bool `json:"open,omitempty"`
 	Ongoing bool `json:"ongoing,omitempty"`
+	// These are for a queue: its greatest length, who held the lock, and whether the lock changed hands.
+	Waiting int    `json:"waiting,omitempty"`
+	Holder  string `json:"holder,omitempty"`
+	InTurn  bool   `json:"in_turn,omitempty"`
 }
 
 // BlockKind is why commits could not succeed.
@@ -28,6 +32,8 @@ const (
 	ReadOnly   BlockKind = "read-only"
 	Closed     BlockKind = "closed"
 	NoSpace    BlockKind = "no-space"
+	// Queued is only in Account.Queues.
+	Queued BlockKind = "lock-queue"
 )
 
 const (

@@ -81,6 +81,7 @@ func (b *Book) Account(since, until time.Time, now *Present) (Account, error) {
 	}
 	a := Account{Member: all.member, Present: now, Samples: b.samplesOf(since, until)}
 	a.Blocks, a.Misses = b.blocks(&all, since, until, now)
+	a.Blocks, a.Queues = splitQueues(a.Blocks)
 	hung := hangAt(all.entries, since)
 	a.Entries = slices.DeleteFunc(all.entries, func(e Entry) bool { return e.Time.Before(since) || e.Time.After(until) })
 	a.Entries = slices.Insert(a.Entries, 0, hung...)

@@ -20,9 +20,9 @@ const (
 	keptNoted = 100
 )
 
-// noted holds the blocks that the running agent has seen. Only the last of them may be ongoing.
+// noted holds the blocks that the running agent has seen. Only the last of each list may be ongoing.
 type noted struct {
-	blocks []Block
+	blocks, queues []Block
 	// latest is the agent's last observation, which the journal lacks during a quiet stretch. Replay has stood since stood.
 	latest, stood look
 	refusal       BlockKind
@@ -95,7 +95,8 @@ func (b *Book) keep(ctx context.Context, log *slog.Logger) {
 
 func (b *Book) save() error {
 	path := filepath.Join(b.dir, notedFile)
-	text, err := json.Marshal(last(b.notedBlocks(time.Time{}), keptNoted))
+	blocks, queues := splitQueues(b.notedBlocks(time.Time{}))
+	text, err := json.Marshal(append(last(blocks, keptNoted), last(queues, keptNoted)...))
 	if err != nil {
 		return err
 	}
@@ -113,9 +114,10 @@ func (b *Book) notedBlocks(now time.Time) (all []Block) {
 	}
 	b.sampling.Lock()
 	defer b.sampling.Unlock()
+	own := slices.Concat(b.noted.blocks, b.noted.queues)
 	all = append(slices.DeleteFunc(all, func(saved Block) bool {
-		return slices.ContainsFunc(b.noted.blocks, func(own Block) bool { return own.From.Equal(saved.From) })
-	}), b.noted.blocks...)
+		return slices.ContainsFunc(own, func(x Block) bool { return x.Kind == saved.Kind && x.From.Equal(saved.From) })
+	}), own...)
 	for i := range all {
 		if x := &all[i]; x.Ongoing && !now.IsZero() {
 			x.To = now

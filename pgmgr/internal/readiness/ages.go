@@ -10,11 +10,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
 )
 
-// agesSQL assigns no transaction ID, so it works when none is left. An invalid database doesn't count for PostgreSQL
+// AgesSQL assigns no transaction ID, so it works when none is left. An invalid database doesn't count for PostgreSQL
 // either. A vacuum holds nothing back, nor does an invalidated slot, although that still shows its xmin. Version 12 has no
 // wal_status. The result is published, so it leaves out queries and the names of prepared transactions. A session without
 // track_activities shows no times, and counts as busy.
-const agesSQL = `WITH databases AS (SELECT datname AS database, NOT datallowconn AS closed, datistemplate, datfrozenxid, datminmxid
+const AgesSQL = `WITH databases AS (SELECT datname AS database, NOT datallowconn AS closed, datistemplate, datfrozenxid, datminmxid
   FROM pg_database WHERE datconnlimit <> -2),
 busy AS MATERIALIZED (SELECT pg_stat_get_backend_pid(i) AS process FROM pg_stat_get_backend_idset() i
   WHERE pg_stat_get_backend_xact_start(i) IS NOT NULL OR pg_stat_get_backend_activity_start(i) IS NULL),
@@ -41,7 +41,7 @@ SELECT json_build_object('version', current_setting('server_version_num')::int,
 func (m *Manager) Ages(ctx context.Context) (ages events.Ages, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readyStep)
 	defer cancel()
-	rows, err := m.AskIn(ctx, m.Config().AgentDatabase(), agesSQL)
+	rows, err := m.AskIn(ctx, m.Config().AgentDatabase(), AgesSQL)
 	if err == nil {
 		err = json.Unmarshal([]byte(strings.Join(rows, "")), &ages)
 	}

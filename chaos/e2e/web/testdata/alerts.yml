@@ -210,6 +210,12 @@ tests:
       - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentImportStalled"}', value: 1}]}
   - interval: 1m
     input_series:
+      - {series: 'regent_cluster_problem{scope="s",instance="a",code="lock-queue",severity="warning"}', values: _ 1x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 1m}
+      - {expr: *firing, eval_time: 20m, exp_samples: [{labels: '{alertname="RegentLockQueue"}', value: 1}]}
+  - interval: 1m
+    input_series:
       - {series: 'regent_cluster_pooler_follows{scope="s",instance="a",pooler="p"}', values: 1x9 0x20}
       - {series: 'regent_cluster_problem{scope="s",instance="a",code="pooler-missing",severity="warning"}', values: _x10 1x20}
     promql_expr_test:

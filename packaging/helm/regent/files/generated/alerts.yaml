@@ -229,6 +229,14 @@ groups:
         expr: max by (scope, code) (regent_cluster_problem{job="JOB", code=~"import-stalled|import-lagging"})
         labels:
           severity: warning
+      - alert: RegentLockQueue
+        annotations:
+          runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentlockqueue
+          summary: Sessions on {{ $labels.member }} of {{ $labels.scope }} stand in a queue behind a lock
+        expr: max by (scope, member) (regent_cluster_problem{job="JOB", code=~"lock-queue"})
+        for: 1m
+        labels:
+          severity: warning
       - alert: RegentDefect
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentdefect
@@ -240,5 +248,5 @@ groups:
         annotations:
           runbook_url: https://github.com/pgregent/regent/blob/main/docs/monitor.md#regentproblem
           summary: '{{ $labels.scope }} has the problem {{ $labels.code }}'
-        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
+        expr: max by (scope, member, code, severity) (regent_cluster_problem{job="JOB", severity!="note", code!~"no-primary|leader-unreachable|commits-blocked|suspended|two-primaries|no-successor|maintenance-mode|member-unreachable|member-not-ready|journal-failing|certificate-expiring|certificate-expired|pooler-missing|pooler-failing|replay-paused|login-refused|would-not-start|library-missing|script-unusable|promotion-blocked|archive-unusable|read-only-default|not-checked|store-unreachable|not-streaming|archive-failing|archive-backlog|archive-gap|backup-failed|backup-overdue|backup-missing|backup-unknown|verification-failed|verification-overdue|data-damaged|slot-lost-changes|slot-would-be-lost|slot-retains-wal|plan-outdated|import-stalled|import-lagging|lock-queue"} unless on (scope, code) ( label_replace(ALERTS{job="JOB", alertname="RegentLagging"}, "code", "lagging", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentPostgresStalled"}, "code", "postgres-stalled", "", "") or label_replace(ALERTS{job="JOB", alertname="RegentSlotRetainsWAL"}, "code", "slot-unread", "", "")))
         for: 5m
