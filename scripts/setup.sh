@@ -159,7 +159,7 @@ has_curl() { command -v curl >/dev/null; }
 
 has_image_tools() { command -v buildah >/dev/null && command -v debootstrap >/dev/null && command -v gpg-agent >/dev/null; }
 
-has_browser() { command -v chromium >/dev/null && command -v chromedriver >/dev/null; }
+has_browser() { command -v chromium >/dev/null && command -v chromedriver >/dev/null && command -v certutil >/dev/null; }
 
 has_prometheus() { command -v prometheus >/dev/null && command -v promtool >/dev/null; }
 
@@ -203,7 +203,7 @@ readonly beyond_the_gate=(
 	'has_iptables|iptables|iptables, which puts a firewall between members'
 	'has_ansible|ansible-core|Ansible, which runs the playbook of the manual'
 	'has_curl|curl|curl, for machines on which the manual is followed'
-	'has_browser|chromium chromium-driver|Chromium or no ChromeDriver, in which the web page is tried'
+	'has_browser|chromium chromium-driver libnss3-tools|Chromium, ChromeDriver or certutil, with which the web page is tried'
 	'has_prometheus|prometheus|Prometheus or no promtool, on which dashboard and alerts are tried'
 	'has_shells|zsh fish bash-completion|zsh, fish or bash-completion, in which completion is tried'
 	'has_jdbc|default-jdk-headless libpostgresql-jdbc-java|Java or no JDBC driver, whose recipe the full set of tests runs'

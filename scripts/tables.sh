@@ -9,7 +9,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 results=("$1"/conformance/*)
 if [[ -e "${results[0]}" ]]; then
 	printf '\n'
-	go run ./scripts/conformance "$1/conformance"
+	go run ./scripts/testtool conformance "$1/conformance"
 fi
 acts=("$1"/interop/*)
 if [[ -e "${acts[0]}" ]]; then

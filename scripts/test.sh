@@ -212,17 +212,26 @@ link_once() { # link_once FILE COMMAND…
 	{ flock 9 && { [[ -x $1 ]] || "${@:2}"; }; } 9>"$LINKED/lock"
 }
 
-build_tools() { CGO_ENABLED=0 link_once "$LINKED/testreport" go build -o "$LINKED/" ./scripts/testreport ./scripts/testwatch; }
+build_tools() {
+	CGO_ENABLED=0 link_once "$LINKED/testtool" go build -o "$LINKED/" ./scripts/testtool
+	CGO_ENABLED=0 link_once "$LINKED/gotestsum" go build -modfile=internal/tools/go.mod -o "$LINKED/" gotest.tools/gotestsum
+}
 
 tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
-	local skips=$1 repeat flag
+	local skips=$1 repeat flag events code=0
 	shift
 	build_tools
 	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
 	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
+	events=$(mktemp -p "$NOTES")
 	# The section lint has go vet look at everything.
-	go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" -exec "env -u GOGC ${WRAPPER:-} $LINKED/testwatch ${WATCH:-} $SILENCE" "$@" |
-		"$LINKED/testreport" -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat"
+	"$LINKED/gotestsum" --format pkgname --format-icons text --format-hide-empty-pkg --no-color --hide-summary skipped \
+		--jsonfile "$events" --raw-command -- go test -json -vet=off -p "$P" -failfast="$FAIL_FAST" \
+		-exec "env -u GOGC ${WRAPPER:-} $LINKED/testtool watch ${WATCH:-} $SILENCE" "$@" || code=1
+	"$LINKED/gotestsum" tool slowest --threshold 15s --jsonfile "$events" | sed 's/^/slow: /' || true
+	"$LINKED/testtool" verdict -skips "$skips" -failures "$REASONS" -outcomes "$OUTCOMES/$section" -repeat "$repeat" <"$events" || code=1
+	rm -f "$events"
+	return "$code"
 }
 
 # concurrent prints the packages that have concurrent code.
@@ -436,7 +445,7 @@ run_section() {
 	fi
 	printf '%-14s FAILED after %d s\n' "$section" $((SECONDS - begun))
 	# Where the logs can't be fetched, as in some CI systems, this is all that remains of the failure.
-	if [[ -z $VERBOSE && -n "${CI:-}" ]]; then grep -avE '^(ok  |skipped, only in )' "$OUTPUT" || true; fi
+	if [[ -z $VERBOSE && -n "${CI:-}" ]]; then grep -avE '^(PASS |skipped, only in )' "$OUTPUT" || true; fi
 	printf '\nWHY:\n'
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300

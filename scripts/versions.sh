@@ -30,7 +30,7 @@ trap 'exit 130' INT
 trap 'exit 143' TERM
 chmod 755 "$work"
 mkdir -m 777 "$work/rows" # the tests run as another user when root starts them, and rows are added to
-go build -o "$work/testreport" ./scripts/testreport
+go build -o "$work/" ./scripts/testtool
 code=0
 
 # go test links a package only if the file in its -o is stale. The parts of scripts/test-all.sh share these files.
@@ -39,8 +39,11 @@ flock "$linked/lock" go test -vet=off -c -o "$linked/" "$package" ./pgmgr ./chao
 
 # run_tests runs go test, says which tests were skipped, and keeps why others failed for scripts/test.sh.
 run_tests() {
-	go test -json -vet=off -o "$linked/" -exec 'env -u GOGC' -count=1 -timeout 60m "$@" |
-		"$work/testreport" -skips "$(if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi)" -failures "${REASONS:-}"
+	local failed=0
+	go tool -modfile=internal/tools/go.mod gotestsum --format-icons text --no-color --hide-summary skipped --jsonfile "$work/events" \
+		--raw-command -- go test -json -vet=off -o "$linked/" -exec 'env -u GOGC' -count=1 -timeout 60m "$@" || failed=1
+	"$work/testtool" verdict -skips "$(if [[ -n "${CI:-}" ]]; then echo fail; else echo report; fi)" -failures "${REASONS:-}" \
+		<"$work/events" && return "$failed"
 }
 
 # show_demo adds how long the demo took, or that it failed, to a version's row.

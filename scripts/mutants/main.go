@@ -37,9 +37,8 @@ const equivalents = "scripts/mutants/equivalent.txt"
 // samples lists the mutants that -sample tries, with the tests that are expected to kill them.
 const samples = "scripts/mutants/sample.txt"
 
-// unused are the tests whose failure says nothing about a mutant. The first is random, and the second compares a
-// generated page.
-const unused = "^(TestAnyStoryIsHandled|TestScriptsLeaveNoEventUnhandled)$"
+// unused is random, so its failure says nothing about a mutant.
+const unused = "^TestAnyStoryIsHandled$"
 
 // deciding are the packages of the state machine, whose files are mutated. A new file there needs no entry.
 var deciding = []string{

@@ -1,17 +1,9 @@
-// Command testwatch runs a test binary, and ends it with a stack dump when it has printed nothing for a while. Unlike
-// go test's -timeout, that finds a hang soon in a package that needs hours. Under -json, every subtest prints a line.
-//
-//	go test -json -exec 'testwatch 14m' ./...
-//
-// With -session, the binary gets a session of its own, and so its own share of CPU time. testwatch stays in the caller's
-// process group, and passes on the signals that interrupt it.
 package main
 
 import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"syscall"
 	"time"
@@ -19,24 +11,18 @@ import (
 	"github.com/pgregent/regent/internal/base/child"
 )
 
-func main() {
-	err := run(os.Args[1:], os.Stdout)
-	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.Exited() {
-		os.Exit(exit.ExitCode())
-	}
-	if err != nil {
-		fmt.Println("testwatch:", err)
-		os.Exit(1)
-	}
-}
-
-func run(args []string, out io.Writer) error {
+// runWatched runs a test binary, and ends it with a stack dump when it has printed nothing for a while. Unlike go test's
+// -timeout, that finds a hang soon in a package that needs hours. Under -json, every subtest prints a line.
+//
+// With -session, the binary gets a session of its own, and so its own share of CPU time. This process stays in the caller's
+// process group, and passes on the signals that interrupt it.
+func runWatched(args []string, out io.Writer) error {
 	session := len(args) > 0 && args[0] == "-session"
 	if session {
 		args = args[1:]
 	}
 	if len(args) < 2 {
-		return errors.New("usage: testwatch [-session] SILENCE PROGRAM [ARGUMENT…]")
+		return errors.New("usage: testtool watch [-session] SILENCE PROGRAM [ARGUMENT…]")
 	}
 	silence, err := time.ParseDuration(args[0])
 	if err != nil {

@@ -2,22 +2,18 @@ package main
 
 import (
 	"errors"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
 )
 
-func TestAHangEndsInAStackDump(t *testing.T) {
-	if os.Getenv("TESTWATCH_HANG") != "" {
-		select {}
-	}
+// SIGQUIT makes a Go program dump its stacks.
+func TestAProgramThatHangsGetsSIGQUIT(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout=1h", "-test.run", t.Name())
-	cmd.Env = append(os.Environ(), "TESTWATCH_HANG=yes")
 	var out strings.Builder
-	if err := watch(cmd, 3*time.Second, &out); err == nil || !strings.Contains(out.String(), "main_test.go:") {
+	cmd := exec.Command("sh", "-c", `trap 'echo quit; exit 2' QUIT; echo ready; while sleep 0.1; do :; done`)
+	if err := watch(cmd, 3*time.Second, &out); err == nil || out.String() != "ready\nquit\n" {
 		t.Errorf("%v\n%s", err, &out)
 	}
 }
@@ -35,7 +31,7 @@ func TestAProgramThatPrintsRunsToItsEnd(t *testing.T) {
 func TestAProgramInItsOwnSessionIsInterrupted(t *testing.T) {
 	const script = `trap 'exit 7' TERM; [ "$(cut -d ' ' -f 6 /proc/$$/stat)" = $$ ] || exit 8; kill $PPID; while sleep 0.1; do :; done`
 	var out strings.Builder
-	err := run([]string{"-session", "30s", "sh", "-c", script}, &out)
+	err := runWatched([]string{"-session", "30s", "sh", "-c", script}, &out)
 	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 7 {
 		t.Errorf("%v\n%s", err, &out)
 	}

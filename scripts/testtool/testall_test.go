@@ -1,4 +1,4 @@
-package testall
+package main
 
 import (
 	"bufio"
@@ -12,6 +12,8 @@ import (
 	"testing"
 	"time"
 )
+
+// These tests run scripts/test-all.sh in temporary repositories, with a stand-in for scripts/test.sh.
 
 // standIn notes what it is asked for, takes a minute on the clock that bin/date reads, and then does what bin/PART.sh says.
 const standIn = `#!/usr/bin/env bash
