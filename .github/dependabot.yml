@@ -1,4 +1,4 @@
-# docs/dev/decisions/0013-dependency-pins.md says which modules are held back, and why.
+# ADR 0013 in docs/dev/decisions.md says which modules are held back, and why.
 version: 2
 updates:
   - package-ecosystem: gomod

@@ -4,7 +4,7 @@
 //	arena   a cluster with its store, and the clients that load and watch it
 //	live    every fault, as a verb of a script; plays scripts: the failure table, and storms of overlapping faults
 //	soak    plays one random fault at a time, for hours, and samples what the agents use
-//	bench   plays faults repeatedly and reports how long writes stop, also for Patroni
+//	bench   plays faults repeatedly, and reports how long writes stop and what agents cost, also for Patroni
 //	walk    plays every sensible sequence of an operator's steps
 //	judge   decides from what the clients saw whether a guarantee was broken
 //

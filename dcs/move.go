@@ -10,7 +10,7 @@ import (
 )
 
 // A move is a migration from one DCS to another. Its state is in the "config" key, at regent: {move: …}. See
-// docs/dev/decisions/0024-moving-between-stores.md.
+// ADR 0024 in docs/dev/decisions.md.
 
 const (
 	fieldMove       = "move"

@@ -62,18 +62,15 @@ func about(p Phase) string {
 	}
 }
 
-// Markdown is docs/dev/fsm.md: the diagram, and for each phase what leads out of it,
+// Markdown returns the diagram, and for each phase what leads out of it,
 // which rule chooses it, and why the edge exists.
 func Markdown() string {
 	var b strings.Builder
 	b.WriteString(`# The machine's transitions
 
-<!-- Generated from fsm/table.go, the rules and fsm/upkeep_table.go; run "make generate" after a change. -->
-
 A *trigger* labels an edge. Each phase has one list of rules, checked from the top: the first that applies
 decides. A rule without a trigger keeps the phase ("no action" is a decision too, and has its reason).
-How events of every kind are taken in each phase stands in [fsm-events.md](fsm-events.md); stories that
-show the rules at work are the scripts in ` + "`fsm/testdata/scripts`" + `.
+Stories that show the rules at work are the scripts in ` + "`fsm/testdata/scripts`" + `.
 
 ` + "```mermaid\n" + Mermaid() + "```\n")
 	for _, p := range Phases() {

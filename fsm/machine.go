@@ -9,7 +9,7 @@ import (
 )
 
 // arbiter checks whether the table has an edge. looplab/fsm gets no callbacks and only the background context, because
-// a cancelled context or a panicking callback blocks it permanently (docs/dev/decisions).
+// a cancelled context or a panicking callback blocks it permanently (ADR 0003).
 type arbiter struct {
 	m *looplab.FSM
 }

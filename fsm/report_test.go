@@ -19,11 +19,9 @@ func TestScriptsLeaveNoEventUnhandled(t *testing.T) {
 		return
 	}
 	t.Run("timers", func(t *testing.T) { checkTimers(t, visited) })
-	cells, faults := Survey(representatives(visited), samples)
-	for _, f := range faults {
+	for _, f := range Survey(representatives(visited), samples) {
 		t.Error("unhandled: " + f)
 	}
-	holdCurrent(t, "../docs/dev/fsm-events.md", ReportMarkdown(cells))
 }
 
 // representatives keeps one or two states for each situation, which is a current rule together with the actions in
@@ -185,10 +183,7 @@ func sampleResults(s *State, kind string, class events.Class) []events.Result {
 
 func TestTheReportFindsWhatIsUnhandled(t *testing.T) {
 	s := State{Phase: "nowhere"}
-	cells, faults := Survey([]State{s}, func(*State) []events.Event { return []events.Event{events.Tick{}} })
-	if len(cells) != 0 || len(faults) == 0 {
-		t.Fatalf("a survey of nothing reports %d cells and %d faults", len(cells), len(faults))
-	}
+	faults := Survey([]State{s}, func(*State) []events.Event { return []events.Event{events.Tick{}} })
 	want := fmt.Sprintf("no sample covers %s in phase %s", events.KindTick, Leading)
 	if !slices.Contains(faults, want) {
 		t.Errorf("missing: %s", want)

@@ -3,7 +3,6 @@ package fsm
 import (
 	"errors"
 	"flag"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,29 +13,6 @@ import (
 func rewriting() bool {
 	f := flag.Lookup("rewrite")
 	return f != nil && f.Value.String() == "true"
-}
-
-// holdCurrent compares a generated file with what it should be, or rewrites it. `go generate` requests that by an
-// environment variable and not by the flag, so that the scripts are not rewritten too.
-func holdCurrent(t *testing.T, path, want string) {
-	t.Helper()
-	if rewriting() || os.Getenv("REGENT_GENERATE") != "" {
-		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		return
-	}
-	have, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatalf("%v (generate it with: go test ./fsm -rewrite)", err)
-	}
-	if string(have) != want {
-		t.Errorf("%s is not current: run go test ./fsm -rewrite, and read the difference before you keep it", path)
-	}
-}
-
-func TestTheDocumentShowsTheTable(t *testing.T) {
-	holdCurrent(t, "../docs/dev/fsm.md", Markdown())
 }
 
 func TestNoEdgeStandsTwice(t *testing.T) {

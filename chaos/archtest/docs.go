@@ -3,7 +3,6 @@ package archtest
 import (
 	"go/ast"
 	"go/token"
-	"path"
 	"slices"
 	"strings"
 )
@@ -25,11 +24,6 @@ func docRules() []Rule {
 			Name:   "dependency-doc",
 			Reason: "each direct dependency has its line in docs/dev/dependencies.md: why, what we use, what we would do without it",
 			Check:  undocumentedDependencies,
-		},
-		{
-			Name:   "decision-form",
-			Reason: "a decision record has Context, Decision, Alternatives and Consequences, and is listed in docs/dev/README.md",
-			Check:  decisionForm,
 		},
 	}
 }
@@ -117,24 +111,6 @@ func undocumentedDependencies(t *Tree) []Finding {
 				out = append(out, Finding{Path: "go.mod", Symbol: module, What: module + " is used and not described"})
 				break
 			}
-		}
-	}
-	return out
-}
-
-func decisionForm(t *Tree) []Finding {
-	var out []Finding
-	for name, text := range t.Texts {
-		if path.Dir(name) != "docs/dev/decisions" {
-			continue
-		}
-		for _, heading := range []string{"Context", "Decision", "Alternatives", "Consequences"} {
-			if !strings.Contains(text, "\n## "+heading+"\n") {
-				out = append(out, Finding{Path: name, What: "lacks the heading " + heading})
-			}
-		}
-		if !strings.Contains(t.Texts["docs/dev/README.md"], "("+strings.TrimPrefix(name, "docs/dev/")+")") {
-			out = append(out, Finding{Path: name, What: "isn't listed in docs/dev/README.md"})
 		}
 	}
 	return out

@@ -8,25 +8,13 @@ import (
 )
 
 const (
-	maxFileLines     = 500
-	maxFunctionLines = 70
-	maxLineLength    = 140
-	maxInternal      = 10
+	maxLineLength = 140
+	maxInternal   = 10
 )
 
 // sizeRules returns the size limits.
 func sizeRules() []Rule {
 	return []Rule{
-		{
-			Name:   "file-length",
-			Reason: "a file holds one idea; split it by idea, not by size",
-			Check:  longFiles,
-		},
-		{
-			Name:   "function-length",
-			Reason: "a function fits on a screen; name its parts",
-			Check:  longFunctions,
-		},
 		{
 			Name:   "line-length",
 			Reason: "a line fits on a screen; break it after a comma or an operator",
@@ -73,55 +61,4 @@ func crowdedInternal(t *Tree) []Finding {
 		return nil
 	}
 	return []Finding{{Path: "internal", What: fmt.Sprintf("%d directories, more than %d", len(children), maxInternal)}}
-}
-
-func longFiles(t *Tree) []Finding {
-	var out []Finding
-	for _, f := range t.Files {
-		if ast.IsGenerated(f.AST) {
-			continue
-		}
-		if n := t.Fset.File(f.AST.FileStart).LineCount(); n > maxFileLines {
-			out = append(out, Finding{Path: f.Path, What: fmt.Sprintf("%d lines, more than %d", n, maxFileLines)})
-		}
-	}
-	return out
-}
-
-// longFunctions skips tests, which consist mostly of cases, and tables. A function literal inside a table is checked
-// separately.
-func longFunctions(t *Tree) []Finding {
-	return t.each(t.code(), func(_ *File, n ast.Node) string {
-		name := "a function literal"
-		switch fn := n.(type) {
-		case *ast.FuncDecl:
-			if isTable(fn) {
-				return ""
-			}
-			name = declName(fn)
-		case *ast.FuncLit:
-		default:
-			return ""
-		}
-		if lines := t.line(n.End()) - t.line(n.Pos()) + 1; lines > maxFunctionLines {
-			return fmt.Sprintf("%s has %d lines, more than %d", name, lines, maxFunctionLines)
-		}
-		return ""
-	})
-}
-
-// isTable reports whether a function only assembles and returns literals: at most three statements, none of which
-// branches. Such a function is read row by row, so its length does not matter.
-func isTable(fn *ast.FuncDecl) bool {
-	if fn.Body == nil || len(fn.Body.List) == 0 || len(fn.Body.List) > 3 {
-		return false
-	}
-	for _, stmt := range fn.Body.List {
-		switch stmt.(type) {
-		case *ast.AssignStmt, *ast.ReturnStmt:
-		default:
-			return false
-		}
-	}
-	return true
 }

@@ -17,7 +17,8 @@ func (r Results) headline() []byte {
 		return fmt.Sprintf("`ttl` %g, `loop_wait` %g and `retry_timeout` %g", ttl.Seconds(), loopWait.Seconds(), retryTimeout.Seconds())
 	}
 	database, events := quorum, quorumEvents()
-	settings := "the settings of `regent init`: quorum commit, " + timings(ways.InstalledTTL, ways.InstalledLoopWait, ways.InstalledRetryTimeout)
+	settings := "the settings of `regent init`: quorum commit, " +
+		timings(ways.InstalledTTL, ways.InstalledLoopWait, ways.InstalledRetryTimeout)
 	if !slices.ContainsFunc(r.Cells, func(c Cell) bool { return c.Database == quorum && c.Subject == patroni }) {
 		database, events = empty, []event{planned(), silentInSync(), agentKilled()}
 		settings = "the shortest timings that Patroni allows: " + timings(live.Beside.Timings(sandbox.Etcd3Store))

@@ -7,7 +7,7 @@
 // Run plays rows on stores and returns a Report. Storm plays random scripts of overlapping faults. A Session plays the
 // scripts that its caller supplies, as packages soak and bench do.
 //
-// Verbs defines the scripts' language, and docs/dev/scenarios.md is generated from it. A cluster is called whole when
+// Verbs defines the scripts' language, and docs/dev/scenarios.md introduces it. A cluster is called whole when
 // all members stream and writes are acknowledged.
 //
 // If this user may create namespaces, each member runs on a simulated host with its own network link. Otherwise a row

@@ -49,7 +49,8 @@ func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
 	told, checked := &Told{}, r.script.ofTable && r.lab.Profile == nil
 	var err error
 	for began := time.Now(); ; {
-		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From), r.lab.load.Origin.Add(gap.To))
+		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From),
+			r.lab.load.Origin.Add(gap.To))
 		if err != nil {
 			e.Broken = append(e.Broken, err.Error())
 			return nil

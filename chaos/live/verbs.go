@@ -18,7 +18,7 @@ type Verb struct {
 	Kinds []Kind
 	// Form is the step's words. Words in capitals are arguments (see Arguments).
 	Form string
-	// Doc describes the step in docs/dev/scenarios.md.
+	// Doc describes the step for `regent-chaos scenarios`.
 	Doc string
 	// Needs is the capability that the cluster must have.
 	Needs Need

@@ -51,7 +51,10 @@ func run(ctx context.Context) int {
 	root.AddCommand(benchCommand("bench", "Measure the outage and the loss of every kind of failover", sandbox.RaftStore),
 		benchCommand("compare", "Compare Patroni and Regent under the same faults", sandbox.Etcd3Store),
 		soakCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
-		figuresCommand(), disturbCommand(), scenariosCommand())
+		figuresCommand(), disturbCommand(), &cobra.Command{
+			Use: "scenarios", Short: "Print the vocabulary of scenario scripts", Args: cobra.NoArgs,
+			Run: func(*cobra.Command, []string) { live.Vocabulary(os.Stdout) },
+		})
 	err := root.ExecuteContext(ctx)
 	if code, ok := errors.AsType[exitError](err); ok {
 		return int(code)

@@ -21,7 +21,7 @@ func call(t *testing.T, name string, args ...string) (out string, code int) {
 }
 
 func TestGeneratedDocumentsAreCurrent(t *testing.T) {
-	for kind, path := range map[string]string{"cli": "reference/cli.md", "config": "reference/configuration.md", "fsm": "dev/fsm.md"} {
+	for kind, path := range map[string]string{"cli": "reference/cli.md", "config": "reference/configuration.md"} {
 		want, code := call(t, "regent", "docs", kind)
 		if code != 0 {
 			t.Fatal(want)

@@ -11,7 +11,6 @@ import (
 
 //go:generate go run . docs cli -o ../../docs/reference/cli.md
 //go:generate go run . docs config -o ../../docs/reference/configuration.md
-//go:generate go run . docs fsm -o ../../docs/dev/fsm.md
 
 // commands returns the commands that regent has in addition to those of package ctl. name is the name by which the
 // binary was called. Under the name patroni, --version prints Patroni's version.

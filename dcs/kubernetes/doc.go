@@ -1,5 +1,5 @@
 // Package kubernetes keeps a cluster's state in the annotations of ConfigMaps or Endpoints, and of the members' pods, in
-// Patroni's format. docs/dev/decisions/0042-kubernetes-commits-on-the-leader-object.md gives the reasons.
+// Patroni's format. ADR 0042 in docs/dev/decisions.md gives the reasons.
 //
 // Kubernetes can compare and swap one object, and has no leases. So the leader object has a ledger of all versions and
 // leases, and its swap is the commit point of every transaction:
