@@ -114,10 +114,10 @@ func TestALockQueueIsNamedEverywhereAndItsStatementsOnlyByTop(t *testing.T) {
 	}
 }
 
-// The goals are a second for `regent top`, and 1 % of a core for the agent's samples, which are five seconds apart.
+// The goals are a second for `regent top`, and 1 % of a core for the agent's samples, which are ten seconds apart.
 func BenchmarkTwoThousandSessions(b *testing.B) {
-	o := unhurried()
-	o.Nodes, o.Shared = 1, "postgresql: {parameters: {max_connections: 2300}}"
+	o := sandbox.Options{TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second}
+	o.Nodes, o.Parameters = 1, []string{"max_connections: 2300"}
 	l := start(b, o)
 	primary := l.Whole()
 	l.queue(primary, 999)
@@ -143,6 +143,6 @@ func BenchmarkTwoThousandSessions(b *testing.B) {
 			l.Must(err, unix.ClockGettime(int32(^int(conn.PID())<<3|2), &cpu), conn.Close(l.Ctx))
 			spent += time.Duration(cpu.Nano())
 		}
-		b.ReportMetric(100*spent.Seconds()/float64(b.N)/5, "%-of-a-core")
+		b.ReportMetric(100*spent.Seconds()/float64(b.N)/10, "%-of-a-core")
 	})
 }

@@ -25,7 +25,7 @@ import (
 )
 
 const (
-	// idleEvery is the time between probes, and openEvery that during an import or a queue behind a lock.
+	// idleEvery is the time between probes, and openEvery that while an import is open.
 	idleEvery, openEvery = 4 * routines.Period, 2 * routines.Period
 	// validFor is how long a result is reported if no later probe succeeds.
 	validFor = 30 * time.Second
@@ -106,7 +106,7 @@ func (s *Sensor) Run(ctx context.Context, m Member) {
 					"err", err)
 			}
 			every := idleEvery
-			if open, sessions := s.Latest(); open != nil || sessions.Queue != nil {
+			if open, _ := s.Latest(); open != nil {
 				every = openEvery
 			}
 			due = time.After(routines.UntilTick(every))
