@@ -184,7 +184,7 @@ func bootstrapKeys() []key {
 		{path: "bootstrap.method", typ: tString, def: "initdb", doc: "Create the cluster with your own command instead of initdb. " +
 			"The value names a section under `bootstrap` that has `command`, and for a restored backup `recovery_conf` or " +
 			"`keep_existing_recovery_conf`. Its other keys become arguments. `no_params` leaves out `--scope` and `--datadir`. " +
-			"An existing cluster does not need it. See [backup and restore](../by-hand-backup.md#create-a-cluster-from-a-backup)."},
+			"An existing cluster does not need it. See [backup and restore](../by-hand-operate.md#create-a-cluster-from-a-backup)."},
 		{
 			path: "bootstrap.initdb", typ: tOptions, fatal: true,
 			doc: "Options of initdb. These are ignored, with a warning: `pgdata nosync no-sync pwfile sync-only username version`.",

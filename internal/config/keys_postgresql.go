@@ -29,7 +29,7 @@ func postgresqlKeys() []key {
 		{path: "postgresql.create_replica_methods", typ: tStrings, def: "basebackup", doc: "Methods to create a standby, tried in order. " +
 			"Each is `basebackup`, or the name of a section under `postgresql`. Such a section has `command`, arguments, " +
 			"and optionally `keep_data` (do not empty the data directory first), `no_leader` (also try while there is no leader) and " +
-			"`no_params`. See [backup and restore](../by-hand-backup.md#new-members-from-the-backup)."},
+			"`no_params`. See [backup and restore](../by-hand-operate.md#new-members-from-the-backup)."},
 		{path: "postgresql.create_replica_method", typ: tStrings, doc: "Old name of create_replica_methods."},
 		{path: "postgresql.basebackup", typ: tOptions, doc: "Options of pg_basebackup."},
 		{path: "postgresql.rewind", typ: tOptions, doc: "Options of pg_rewind."},

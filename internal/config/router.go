@@ -32,7 +32,7 @@ var standbyChecks = []string{"/replica", "/sync", "/synchronous", "/quorum", "/a
 func routerKeys() []key {
 	return []key{
 		{path: "regent.router", typ: tSection, fatal: true,
-			doc: "The settings of [`regent router`](../router.md). An agent does not use them."},
+			doc: "The settings of [`regent router`](../connect.md#the-router). An agent does not use them."},
 		{path: "regent.router.members", typ: tStrings, fatal: true,
 			doc: "The REST APIs of some members, as `host:port` or URLs. The other members are discovered. " +
 				"TLS comes from the section `ctl`. Required."},

@@ -55,7 +55,8 @@ func kubernetesKeys() []key {
 	for i, row := range rows {
 		rows[i].path, rows[i].env, rows[i].restart = "kubernetes."+row.path, "KUBERNETES_"+strings.ToUpper(row.path), true
 	}
-	return slices.Insert(rows, 0, key{path: "kubernetes", typ: tSection, restart: true, doc: "[The Kubernetes API](../kubernetes.md)."})
+	return slices.Insert(rows, 0, key{path: "kubernetes", typ: tSection, restart: true,
+		doc: "[The Kubernetes API](../stores.md#kubernetes-as-the-dcs)."})
 }
 
 var namespaceName = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?$`)

@@ -58,7 +58,7 @@ func targetKeys() []key {
 	rows := []key{{
 		path: targetPath, typ: tSection,
 		doc: "The DCS to migrate to, in the same form as the file's own DCS section. " +
-			"See [the migration](../by-hand-dcs.md#migrate-to-another-dcs).",
+			"See [the migration](../by-hand-operate.md#migrate-to-another-dcs).",
 	}}
 	for _, k := range storeKeys() {
 		if section, _, _ := strings.Cut(k.path, "."); !slices.Contains([]string{"raft", "etcd3", "consul"}, section) {

@@ -7,6 +7,8 @@ import (
 	"github.com/pgregent/regent/internal/lab/testset"
 )
 
+const adoption = "by-hand#adopt-a-running-postgresql..other-layouts-of-the-dcs"
+
 // debianPrimary is Debian's default cluster after some years: tuned in three places, with a role for change data capture
 // that is older than the standby's.
 const debianPrimary = `cd /
@@ -82,29 +84,29 @@ func (n *network) refuses(change, says string) {
 func TestADebianServerIsAdopted(t *testing.T) {
 	n := newNetwork(t)
 	n.debian("random_page_cost = 1.5")
-	n.play("adopt#1-install-the-package")
+	n.play("by-hand#1-install-the-package")
 	n.must("pg1",
 		"runuser -u postgres -- regent config generate > /etc/regent/patroni.yml && regent config validate /etc/regent/patroni.yml", "")
 	// only the standby's address has one
 	n.refuses("/username: replicator/{n;s/password: .*/password: change-me-5/}", "no pg_hba.conf entry for replication")
-	n.play("adopt#2-let-the-members-log-in-to-each-other")
-	n.play("adopt#3-generate-each-members-file")
+	n.play("by-hand#2-let-the-members-log-in-to-each-other")
+	n.play("by-hand#3-generate-each-members-file")
 	n.refuses("", "systemctl mask postgresql@15-main")
 	n.refuses("", "start.conf that says auto")
-	n.play("adopt#4-take-postgresql-away-from-debians-units")
+	n.play("by-hand#4-take-postgresql-away-from-debians-units")
 	n.refuses("s/username: replicator/username: nobody/", `role "nobody" (postgresql.authentication.replication) does not exist`)
 	n.refuses("s/change-me-5/wrong/", `password authentication failed for user "replicator"`)
 	n.refuses("s/change-me-3/wrong/", `password authentication failed for user "postgres"`)
-	n.play("adopt#5-check")
+	n.play("by-hand#5-check")
 
 	const postmaster = "head -n 1 /var/lib/postgresql/15/main/postmaster.pid"
 	before := n.say("pg1", postmaster)
-	n.play("adopt#6-start-the-agents")
+	n.play("by-hand#6-start-the-agents")
 	if now := n.say("pg1", postmaster); now != before {
 		t.Errorf("the primary was restarted: process %s, now %s", before, now)
 	}
 	n.answers("pg1", "INSERT INTO orders VALUES ('adopted')", "")
-	n.play("adopt#7-clean-up-restart-and-switch-over")
+	n.play("by-hand#7-clean-up-restart-and-switch-over")
 
 	n.answers("pg1", "INSERT INTO orders VALUES ('back')", "")
 	n.answers("pg1", "SELECT data FROM pg_logical_slot_peek_changes('orders', NULL, NULL) WHERE data LIKE 'table%'",
@@ -126,7 +128,7 @@ func TestASynchronousDebianServerIsAdopted(t *testing.T) {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.debian(`synchronous_standby_names = '\"15/main\"'`)
-	for _, b := range blocksIn(t, "adopt") {
+	for _, b := range blocksIn(t, adoption) {
 		if err := n.do(b); err != nil {
 			t.Fatalf("%s: %v", b, err)
 		}
@@ -144,8 +146,8 @@ func TestAnAdoptedServerSurvivesThePurgeOfItsFormerVersion(t *testing.T) {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.debian("random_page_cost = 1.5")
-	const unregister = "adopt#8-unregister-debians-cluster"
-	for _, b := range blocksIn(t, "adopt") {
+	const unregister = "by-hand#8-unregister-debians-cluster"
+	for _, b := range blocksIn(t, adoption) {
 		if b.in(unregister) {
 			break
 		} else if err := n.do(b); err != nil {
@@ -158,7 +160,7 @@ func TestAnAdoptedServerSurvivesThePurgeOfItsFormerVersion(t *testing.T) {
 		}
 	}
 	const upgrade = "regent pg-upgrade --to-bin /usr/lib/postgresql/17/bin --drop-slots --force"
-	n.must("pg1", "! "+upgrade+" 2>&1", "…Debian knows the data directory by /etc/postgresql/15/main, …step 8 of docs/adopt.md…")
+	n.must("pg1", "! "+upgrade+" 2>&1", "…Debian knows the data directory by /etc/postgresql/15/main, …step 8 of docs/by-hand.md…")
 
 	n.play(unregister)
 	n.must("pg1", "! pg_lsclusters | grep main", "")

@@ -10,7 +10,7 @@ import (
 )
 
 // barmanParts are the parts of the manual that these tests follow.
-const barmanParts = "barman"
+const barmanParts = "by-hand-operate#backups-with-barman.."
 
 const (
 	onPrimary = `psql "$(regent dsn) user=postgres password=change-me-3 dbname=postgres" -v ON_ERROR_STOP=1 -qAt`
@@ -21,7 +21,7 @@ func withBarman(t *testing.T) *network {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.play(byHand)
-	n.play("barman#set-up")
+	n.play("by-hand-operate#set-up-barman")
 	return n
 }
 
@@ -92,9 +92,9 @@ systemctl start barman`)
 
 func TestAClusterIsRestoredFromBarman(t *testing.T) {
 	n := withBarman(t)
-	n.play("barman#alarms-for-barman")
+	n.play("by-hand-operate#alarms-for-barman")
 	n.must("pg1", "regent doctor | grep '^ok *backups.*last good backup'", "")
-	n.play("barman#restore-from-barman")
+	n.play("by-hand-operate#restore-from-barman")
 	_, standbys := n.roles()
 	n.say("pg1", "regent reinit shop "+standbys[0]+" --force --wait")
 	n.must(standbys[0], "journalctl -u regent -o cat | grep 'the method has finished'", "…barman…")
@@ -106,7 +106,7 @@ DROP TABLE invoices;`, "")
 	n.sql("SELECT count(*) FROM invoices", "1000")
 	n.must("backup", "! "+asBarman+"switch-wal shop 2>&1 && ! find /srv/backup/barman -name '00000002*' | grep .", "")
 	n.say("pg1", "regent restore --open")
-	n.play("barman#barman-after-a-restore")
+	n.play("by-hand-operate#barman-after-a-restore")
 	n.say("pg1", "regent restore --finish --force")
 
 	// The next restore takes the new backup, and needs the WAL of the new timeline.

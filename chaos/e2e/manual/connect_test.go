@@ -147,7 +147,7 @@ func TestARouterIsOperated(t *testing.T) {
 	long(t)
 	testset.OnlyAll(t)
 	n := newNetwork(t)
-	n.play(connected + "router#use-it")
+	n.play(connected + "connect#use-the-router")
 	n.plan("true", "app")
 	n.say("app", writer)
 	n.expect("pg1", "regent doctor || true", "The router on app 127.0.0.1:5000 follows the primary")
@@ -176,7 +176,7 @@ done`)
 	n.await("pg1", "test $(regent list | grep -c streaming) = 2")
 	n.play("upgrade#1-prepare upgrade#2-check upgrade#3-upgrade")
 	n.awaitWrites()
-	n.play("router#use-it")
+	n.play("connect#use-the-router")
 	n.expectAllRows()
 }
 

@@ -38,8 +38,8 @@
 // those of lost-rows.md, and package pgmgr those of large-databases.md.
 //
 // A tour is a list of pages that one test follows. A new page needs a line in tours, such as "install PAGE".
-// PAGE#HEADING is the part of a page up to the next heading. A plain `go test` follows the first tours, and `make test-all`
-// all of them. To follow one now:
+// PAGE#HEADING is the part of a page up to the next heading, and PAGE#FROM..BEFORE that between two.
+// A plain `go test` follows the first tours, and `make test-all` all of them. To follow one now:
 //
 //	go test ./chaos/e2e/manual -v -run Followed -follow "install PAGE" [-show] [-mend] [-bare DIR] [-dist DIR]
 package manual

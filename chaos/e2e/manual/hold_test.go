@@ -12,11 +12,11 @@ func withAlteredArchive(t *testing.T) *network {
 	testset.OnlyAll(t)
 	n := newNetwork(t)
 	n.play(byHand)
-	n.play("by-hand-backup#set-up")
+	n.play("by-hand-operate#set-up-pgbackrest")
 	n.roles()
 	n.sql("ALTER SYSTEM SET archive_command = 'pgbackrest --stanza=shop archive-push %p'", "")
-	n.play("by-hand-backup#back-up")
-	n.play("by-hand-backup#new-members-from-the-backup")
+	n.play("by-hand-operate#back-up")
+	n.play("by-hand-operate#new-members-from-the-backup")
 	n.roles()
 	n.sql(`CREATE TABLE t AS SELECT 1 AS i;
 SELECT pg_create_restore_point('early');

@@ -18,23 +18,23 @@ var (
 // tours lists the documentation tests, each a sequence of pages and parts of pages. Each starts with fresh hosts and
 // should take about a minute.
 var tours = []string{
-	"install router connect hosts#replace-a-dead-host hosts#change-a-password",
-	"install backup#make-and-list-backups backup#schedule-and-retention restore",
-	"install operate",
-	servers + "#install-etcd by-hand-dcs#a-cluster-on-etcd",
+	"install connect hosts#replace-a-dead-host hosts#change-a-password",
+	"install backup#make-and-list-backups backup#schedule-and-retention restore#..a-delayed-replica",
+	"install operate#..callbacks",
+	servers + "#install-etcd by-hand#a-cluster-on-etcd",
 	"install upgrade",
-	servers + "#install-consul by-hand-dcs#a-cluster-on-consul",
+	servers + "#install-consul by-hand#a-cluster-on-consul",
 	"install disaster",
-	byHand + servers + "#install-etcd by-hand-dcs#migrate-to-another-dcs",
-	"by-hand-dcs#a-witness",
+	byHand + servers + "#install-etcd by-hand-operate#migrate-to-another-dcs",
+	"by-hand#a-witness",
 	"install synchronous slots",
-	byHand + "by-hand-standby standby-cluster#swap-the-roles-of-two-clusters",
+	byHand + "by-hand#a-standby-cluster.. standby-cluster#swap-the-roles-of-two-clusters",
 	twoSites + "upgrade standby-cluster#upgrade-a-standby-cluster",
 	"install sites",
 	"install backup#verification",
 	"install backup#move-the-backups backup#rehearse-a-restore",
-	"install security monitor callbacks delayed-replica",
-	"install import databases uninstall",
+	"install security monitor operate#callbacks restore#a-delayed-replica",
+	"install import databases hosts#uninstall",
 	// After a restart, each member needs the new passwords.
 	byHand + "by-hand-operate#add-a-member by-hand-operate#remove-a-member by-hand-operate#change-the-database-passwords " +
 		"upgrade#minor-upgrade-of-postgresql",
@@ -45,7 +45,7 @@ var tours = []string{
 	joined + bundles + "#change-the-plan " + bundles + "#add-a-host " + bundles + "#remove-a-host " + bundles + "#replace-a-dead-host",
 	joined + bundles + "#change-a-password " + bundles + "#replace-the-certificate-authority",
 	"install#1-packages " + bundles + "#with-ansible",
-	"by-hand backup#make-and-list-backups restore#verify-the-backup",
+	"by-hand#..adopt-a-running-postgresql backup#make-and-list-backups restore#verify-the-backup",
 	"by-hand#1-packages by-hand#certificates by-hand#the-file by-hand#3-start by-hand#the-first-backup backup#make-and-list-backups",
 	twoSites + drill,
 	twoSites + drill + "#prepare " + drill + "#lose-the-first-site " + drill + "#the-first-site-returns " +
@@ -55,7 +55,7 @@ var tours = []string{
 const (
 	// byHand is a cluster with the smallest file: without TLS or backups.
 	byHand      = "by-hand#1-packages by-hand#2-the-configuration-file by-hand#3-start "
-	withBackups = byHand + "by-hand-backup "
+	withBackups = byHand + "by-hand-operate#backups-with-pgbackrest..backups-with-barman "
 	connected   = "install#1-packages install#2-plan-the-cluster install#3-apply-the-plan install#4-connect "
 	twoSites    = connected + "standby-cluster#create-a-standby-cluster "
 	// joined is a cluster whose bundles were carried by hand.

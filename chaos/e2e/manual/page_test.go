@@ -12,13 +12,13 @@ import (
 
 // block is a fenced block of a page.
 type block struct {
-	page string
-	part string // the heading above it, as links name it
-	line int
-	lang string
-	on   []string // machines that a script is for
-	at   []string // MACHINE:PATH of a file
-	till bool
+	page  string
+	parts []string // the headings above it, as links name them
+	line  int
+	lang  string
+	on    []string // machines that a script is for
+	at    []string // MACHINE:PATH of a file
+	till  bool
 	// into is set if the text is merged into the member's file on those machines, after the keys in without are removed.
 	into    bool
 	without []string
@@ -31,8 +31,14 @@ type block struct {
 
 func (b block) String() string { return fmt.Sprintf("%s:%d", b.page, b.line) }
 
-// in tells whether the block stands in a place: PAGE, or PAGE#HEADING.
-func (b block) in(place string) bool { return place == b.page || place == b.page+"#"+b.part }
+// in tells whether the block stands in a place: PAGE, PAGE#HEADING, or PAGE#FROM..BEFORE, of which either heading may be missing.
+func (b block) in(place string) bool {
+	page, part, _ := strings.Cut(place, "#")
+	if from, before, isRange := strings.Cut(part, ".."); isRange || part == "" {
+		return page == b.page && (from == "" || slices.Contains(b.parts, from)) && !slices.Contains(b.parts, before)
+	}
+	return page == b.page && part == b.parts[len(b.parts)-1]
+}
 
 // asks reports whether the block has an instruction to run.
 func (b block) asks() bool { return len(b.on) > 0 || len(b.at) > 0 || b.do != "" }
@@ -91,14 +97,15 @@ func blocks(t *testing.T, page, text string) []block {
 	t.Helper()
 	var out []block
 	var open *block
-	indent, part := "", ""
+	var indent string
+	var parts []string
 	for i, line := range strings.Split(text, "\n") {
 		m := fence.FindStringSubmatch(line)
 		switch {
 		case m != nil && open == nil:
 			indent = m[1]
 			open = parseFence(t, page, i+1, m[2])
-			open.part = part
+			open.parts = parts
 		case m != nil:
 			if last := len(out) - 1; open.lang == "text" && last >= 0 && out[last].lang == "sh" && out[last].says == "" {
 				out[last].says = open.text
@@ -109,11 +116,11 @@ func blocks(t *testing.T, page, text string) []block {
 		case open != nil:
 			open.text += strings.TrimPrefix(line, indent) + "\n"
 		case strings.HasPrefix(line, "#"):
-			part = strings.ReplaceAll(signs.ReplaceAllString(strings.ToLower(line), ""), " ", "-")
+			parts = append(parts, strings.ReplaceAll(signs.ReplaceAllString(strings.ToLower(line), ""), " ", "-"))
 		default:
 			for _, m := range remark.FindAllStringSubmatch(line, -1) {
 				words := strings.Fields(m[1])
-				out = append(out, block{page: page, part: part, line: i + 1, do: words[0], args: words[1:]})
+				out = append(out, block{page: page, parts: parts, line: i + 1, do: words[0], args: words[1:]})
 			}
 		}
 	}

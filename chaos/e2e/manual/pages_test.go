@@ -12,8 +12,8 @@ import (
 
 // Some test runs every instruction of every page, and no mere example looks like an instruction.
 func TestEverythingIsFollowed(t *testing.T) {
-	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni adopt zh " + barmanParts + " " + productionParts + " " +
-		secondYearParts + " hosts#add-a-host hosts#remove-a-host") // operate.md has those followed
+	followed := strings.Fields(strings.Join(tours, " ") + " from-patroni zh " + adoption + " " + barmanParts + " " +
+		productionParts + " " + secondYearParts + " hosts#add-a-host hosts#remove-a-host") // operate.md has those followed
 	for _, place := range followed {
 		blocksIn(t, place) // detects a renamed heading even if its tour does not run
 	}
@@ -38,7 +38,7 @@ func TestEverythingIsFollowed(t *testing.T) {
 			}
 			switch {
 			case b.asks() && !slices.ContainsFunc(followed, b.in):
-				t.Errorf("%s: no tour comes by %s#%s", b, b.page, b.part)
+				t.Errorf("%s: no tour comes by it", b)
 			case (name == "helm" || name == "helm-changes") && b.lang == "sh": // chaos/e2e/chart runs them all
 			case name == "lost-rows" && b.lang == "sh": // chaos/e2e/lostrows does
 			case name == "large-databases" && b.lang == "sh": // pgmgr does

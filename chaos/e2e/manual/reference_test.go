@@ -272,7 +272,8 @@ func TestReferenceOfMetrics(t *testing.T) {
 	if len(seen) < 30 {
 		t.Errorf("only %d metrics were found", len(seen))
 	}
-	b.WriteString("\n## The router\n\n[`regent router`](../router.md) serves these at `listen_metrics`, with the label `scope`.\n\n" +
+	b.WriteString("\n## The router\n\n[`regent router`](../connect.md#the-router) serves these at `listen_metrics`, " +
+		"with the label `scope`.\n\n" +
 		"| Metric | Type | |\n|---|---|---|\n")
 	for _, m := range help.FindAllStringSubmatch(string(router.DescribeMetrics()), -1) {
 		fmt.Fprintf(&b, "| `%s` | %s | %s |\n", m[1], m[3], m[2])

@@ -104,7 +104,7 @@ func (e *exam) storeHealth() string {
 	switch {
 	case e.StoreErr != nil && e.onKubernetes():
 		e.report(unreachable, Critical, "the store can't be read: %v", e.StoreErr).
-			then("check the API server and the service account (docs/kubernetes.md)")
+			then("check the API server and the service account (docs/stores.md#kubernetes-as-the-dcs)")
 	case e.StoreErr != nil:
 		e.report(unreachable, Critical, "the store can't be read: %v", e.StoreErr).
 			then("start a majority of its servers; check address, password and certificates (docs/troubleshoot.md)")

@@ -40,7 +40,7 @@ func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.
 	}
 	if dir := debianCluster(cfg.DataDir); dir != "" {
 		f.Refuse("Debian knows the data directory by %s, so a purge of the old version's package would delete the live data. "+
-			"Unregister it first: move that directory out of /etc/postgresql (step 8 of docs/adopt.md)", dir)
+			"Unregister it first: move that directory out of /etc/postgresql (step 8 of docs/by-hand.md)", dir)
 	}
 	return f
 }
