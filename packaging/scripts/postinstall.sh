@@ -34,12 +34,27 @@ if [ "$1" = triggered ]; then # somebody has installed or removed Patroni
 	exit 0
 fi
 
+# The running agent looks at the new program and puts it in its own place; PostgreSQL goes on. A busy agent drops the request.
+upgrade_agent() {
+	for _ in $(seq 60); do
+		said=$(/usr/bin/regent upgrade /etc/regent/patroni.yml 2>&1) && return
+		case $said in
+		*'not now: '*) sleep 1 ;;
+		*) break ;;
+		esac
+	done
+	case $said in
+	*'the agent (pid'* | *'the new binary'*) echo "$said" >&2 ;;
+	# The unit has another configuration file. systemd before 252 knows no --kill-whom.
+	*) systemctl kill --signal=SIGUSR2 --kill-who=main regent.service ;;
+	esac
+}
+
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
-	# The running agent looks at the new program and puts it in its own place; PostgreSQL goes on. A witness is just restarted.
 	if systemctl --quiet is-active regent.service; then
-		systemctl kill --signal=SIGUSR2 --kill-who=main regent.service # systemd before 252 knows no --kill-whom
+		upgrade_agent
 	fi
-	# A router keeps running the former binary, because its restart would end all sessions.
+	# A witness is just restarted. A router keeps running the former binary, because its restart would end all sessions.
 	systemctl try-restart regent-witness.service regent-pgbouncer.service 'regent-pgbouncer@*.service'
 fi
