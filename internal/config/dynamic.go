@@ -88,6 +88,15 @@ func ParseDynamic(raw json.RawMessage) (Dynamic, []Problem) {
 	return decodeDynamic(t), checkDynamic(t, "")
 }
 
+// DynamicDefault returns the default of a number, a boolean or an enumeration of the dynamic configuration, as JSON.
+func DynamicDefault(path string) string {
+	k := dynamicIndex.rows[dynamicIndex.byPath[path]]
+	if k.typ == tEnum {
+		return `"` + k.def + `"`
+	}
+	return k.def
+}
+
 // Introduced returns the problems that a change adds to a dynamic configuration. An existing problem is no reason to
 // refuse a change, which may be urgent. Some problems that members only warn about are an Error here, while they can
 // still be corrected.

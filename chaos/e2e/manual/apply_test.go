@@ -146,12 +146,13 @@ func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
 		noStart = "echo 'postgresql: {parameters: {superuser_reserved_connections: 5000}}' >> shop/cluster.yml; "
 	)
 	n.say("admin", planThree+"--app-hosts 10.0.0.20; cp shop/cluster.yml good.yml")
-	n.exits(1, badRule+applyShop, "journalctl -u regent")
+	n.exits(1, badRule+applyShop, "options PostgreSQL refuses", "Nothing was changed")
+	n.exits(1, restore+noStart+applyShop, "journalctl -u regent")
 	n.exits(0, restore+applyShop, "The cluster shop is as planned.")
 	n.say("app", asApplication+"-c 'CREATE TABLE hello (id int PRIMARY KEY)'\n"+writer)
 	n.awaitWrites()
 
-	n.exits(1, badRule+applyShop+"--restart", "refuses this rule: hostssl shop reports", "has its former settings again")
+	n.exits(1, badRule+applyShop+"--restart", "options PostgreSQL refuses", "Nothing was changed")
 	n.say("pg1", "! grep ldap /var/lib/postgresql/*/shop/pg_hba.conf")
 	n.exits(1, restore+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
 	n.awaitWrites()

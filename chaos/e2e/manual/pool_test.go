@@ -176,6 +176,9 @@ func TestAPoolAdmitsThePlansUsersUntilItsHostLeaves(t *testing.T) {
 		n.exits(0, "sed -i /^pool_users/d shop/secrets.yml; echo 'pool_users: {later: "+password+"}' >> shop/secrets.yml; "+applyShop)
 		n.say("app", "PGSERVICEFILE=/etc/regent-clients/shop/pg_service psql 'service=shop user=later password="+password+"' -c 'SELECT 1'")
 	}
+	n.exits(0, "sed -i /^pool_users/d shop/secrets.yml; "+applyShop+"; regent apply shop --check")
+	n.await("app", "PGSERVICEFILE=/etc/regent-clients/shop/pg_service psql 'service=shop user=later password=second' -c '' 2>&1 | grep SASL")
+	n.say("app", `grep '^"later" "not-in' /etc/regent-clients/shop/userlist.txt`)
 	const reports = "/etc/regent-clients/shop/databases/blog/reports/"
 	n.say("app", `psql "$(cat `+reports+`uri)" -c 'SELECT 1'
 systemd-run --unit reader psql "$(cat `+reports+`uri-reads)" -c 'SELECT pg_sleep(999)'`)

@@ -272,7 +272,7 @@ func TestJoinFailsOnARuleThatPostgreSQLRefuses(t *testing.T) {
 	n.say("pg1", "regent join pg1.tar")
 	n.plan("echo 'postgresql: {pg_hba: [hostssl a b all ldap ldapserver=localhost]}' >> shop/cluster.yml; regent init shop", "pg1")
 	for range 2 {
-		n.expect("pg1", "if regent join pg1.tar; then exit 1; fi", "refuses pg_hba.conf")
+		n.expect("pg1", "if regent join pg1.tar; then exit 1; fi", "options PostgreSQL refuses", "Nothing was changed")
 	}
 	n.plan("sed -i 's/ldapserver=/ldapprefix=cn ldapserver=/' shop/cluster.yml; regent init shop", "pg1")
 	n.expect("pg1", "regent join pg1.tar 2>said; cat said; ! grep 'not checked' said", "is the leader")

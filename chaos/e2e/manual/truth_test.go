@@ -157,4 +157,9 @@ func TestAStandbyClusterGetsThePasswordsThatARemovalReplaces(t *testing.T) {
 	n.say("pg4", "regent restart shop-dr --force")
 	n.say("pg1", "regent query -c 'CREATE TABLE later AS SELECT 42'")
 	n.await("pg4", "psql -U postgres -c 'TABLE later'")
+
+	// The standby cluster needs no change first, because its members restart with the higher limit by themselves.
+	n.exits(0, "echo 'postgresql: {parameters: {max_connections: 200}}' >> shop/cluster.yml; "+applyShop+"--restart")
+	n.say("pg1", "regent query -c 'CREATE TABLE raised ()'")
+	n.await("pg4", "psql -U postgres -c 'TABLE raised' -c 'SHOW max_connections' -v ON_ERROR_STOP=1 | grep 200")
 }

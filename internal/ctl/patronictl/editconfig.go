@@ -98,7 +98,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 			return err
 		}
 	}
-	if err := writeConfig(ctx, s, c, raw); err != nil {
+	if err := s.WriteConfig(ctx, c, raw); err != nil {
 		return keepEdit(s, text, err)
 	}
 	s.App.Println("Configuration changed")
@@ -170,25 +170,6 @@ func edited(ctx context.Context, s *session.Session, c session.Cluster, o editOp
 		return inEditor(ctx, s, c)
 	}
 	return next, "", nil
-}
-
-// writeConfig replaces the configuration, unless it has changed since it was read.
-func writeConfig(ctx context.Context, s *session.Session, c session.Cluster, raw []byte) error {
-	err := s.Commit(ctx, dcs.Txn{
-		Guards: []dcs.Guard{{Key: dcs.KeyConfig, Absent: c.Config.Stored() == 0, Version: c.Config.Stored()}},
-		Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, raw)},
-	})
-	switch {
-	case errors.Is(err, dcs.ErrRefused):
-		return session.Fail("Config modification aborted due to concurrent changes")
-	case errors.Is(err, dcs.ErrUnknown):
-		return session.Fail("It isn't known whether the change reached the store (%v). Look at it with show-config before you try again", err)
-	case errors.Is(err, dcs.ErrBroken):
-		return session.Fail("The store refuses the configuration of %d bytes, and nothing was changed: %v", len(raw), err)
-	case err != nil:
-		return session.Fail("Could not write the configuration to the store: %v", err)
-	}
-	return nil
 }
 
 // readYAML reads a mapping from a file, or from stdin.

@@ -157,12 +157,14 @@ func (r *roll) announce(now round, left []session.Member) error {
 	return nil
 }
 
-// LoweredLimit returns a parameter whose decrease is pending, and that must be at least as high on standbys as on the
-// primary.
+// Limits are the parameters that must be at least as high on standbys as on the primary.
+var Limits = []string{
+	"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction",
+}
+
+// LoweredLimit returns one of the Limits whose decrease is pending.
 func LoweredLimit(m session.Member) string {
-	for _, name := range []string{
-		"max_connections", "max_worker_processes", "max_wal_senders", "max_prepared_transactions", "max_locks_per_transaction",
-	} {
+	for _, name := range Limits {
 		change := m.Doc.Get("pending_restart_reason").Get(name)
 		from, errFrom := strconv.Atoi(change.Get("old_value").Text())
 		to, errTo := strconv.Atoi(change.Get("new_value").Text())

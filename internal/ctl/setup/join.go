@@ -18,8 +18,8 @@ const joinHelp = "Set up this host from its bundle of `regent init`. Run it as r
 	"configuration into /etc/regent-clients/CLUSTER. It also starts the router, through which that string leads.\n" +
 	"With monitoring.tar, it installs only what Prometheus needs.\n\n" +
 	"You can repeat the command, also after an interruption. With a newer bundle, it applies the changes while\n" +
-	"PostgreSQL keeps running. It never overwrites data. A file that you have edited keeps your edits, and gets the\n" +
-	"plan's changes too. The command fails if an edit keeps the host from being as planned."
+	"PostgreSQL keeps running. It never overwrites data. It merges the plan into a file that you have edited, where a\n" +
+	"new setting of cluster.yml replaces your edit of it. The command fails if an edit keeps the host from being as planned."
 
 func joinCommand(a *session.App) *cobra.Command {
 	var o install.Options

@@ -40,7 +40,7 @@ regent: {backup: {max_age: 170h}}
 pgbackrest: {repo1-retention-full: 30, exclude: [$a, "%b #c"], start-fast: n}
 backup_timer: {OnCalendar: Sun 04:00}`)
 	a.edit("cluster.yml", "10.0.0.12\n", "10.0.0.12\n    tags: {nofailover: true}\n    postgresql: {parameters: {JIT: on}}\n")
-	for _, line := range []string{"shop", "shop pg2=10.0.0.22", "shop"} { // the second one writes cluster.yml anew
+	for _, line := range []string{"shop", "shop pg2=10.0.0.22", "shop"} { // the second one writes cluster.yml again
 		a.init(line)
 		one, two, files := a.member("pg1", facts), a.member("pg2", facts), a.rendered("pg1", facts)
 		for name, want := range map[string]string{

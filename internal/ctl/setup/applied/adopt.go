@@ -13,11 +13,8 @@ import (
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
-// whenMissing has the agent's own defaults, where the plan has others.
-var whenMissing = spec.Tree{
-	"ttl": "30", "loop_wait": "10", "retry_timeout": "10", "synchronous_mode": `"off"`, "synchronous_cross_site": `"any"`,
-	"failsafe_mode": "false", "postgresql.use_pg_rewind": "false",
-}
+// explicit are the plan's defaults that cluster.yml has to override for a cluster that runs with the agent's own.
+var explicit = strings.Fields("ttl loop_wait retry_timeout synchronous_mode synchronous_cross_site failsafe_mode postgresql.use_pg_rewind")
 
 // Local is what one member has beside the dynamic configuration.
 type Local struct {
@@ -115,8 +112,8 @@ func (a *adoption) ofMembers(key string, texts map[string]string) error {
 }
 
 func (a *adoption) ofCluster(key string, current spec.Tree) error {
-	if current[key] == "" {
-		current = whenMissing
+	if current[key] == "" && slices.Contains(explicit, key) {
+		current = spec.Tree{key: config.DynamicDefault(key)}
 	}
 	text := current.Text(key)
 	seconds, _ := strconv.Atoi(text) // anything else goes below dynamic

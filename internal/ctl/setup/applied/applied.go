@@ -130,7 +130,7 @@ func In(dynamic spec.Tree, c spec.Cluster) (r Record, found bool) {
 		}
 	}
 	for _, key := range render.Defaults(c).Keys() {
-		if dynamic[key] == "" && whenMissing[key] == "" {
+		if dynamic[key] == "" && !slices.Contains(explicit, key) {
 			r.Without = append(r.Without, key)
 		}
 	}

@@ -16,7 +16,9 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/catalog"
@@ -92,6 +94,8 @@ type cluster struct {
 	unknown error
 	// roles get their passwords.
 	roles []string
+	// advised are the members whose need of a restart the run has named.
+	advised []string
 	// drift is what differs from the plan, and this run leaves alone.
 	drift []string
 }
@@ -120,7 +124,7 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 		a.Println("Without --check, the command would apply this.")
 		return &session.ExitError{Code: CodeDiffers}
 	case r.Check:
-		return r.conclude()
+		return r.conclude(ctx)
 	case !hasWork:
 		for _, c := range r.clusters { // the record may lack what changes no host
 			if err := r.converge(ctx, c); err != nil {
@@ -130,7 +134,7 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 		if err := r.settle(); err != nil {
 			return err
 		}
-		return r.conclude()
+		return r.conclude(ctx)
 	}
 	if err := r.ask(ctx); err != nil {
 		return err
@@ -138,7 +142,7 @@ func Run(ctx context.Context, a *session.App, o Options, d Dialer) error {
 	if err := r.carryOut(ctx); err != nil {
 		return r.stopped(ctx, err)
 	}
-	return r.conclude()
+	return r.conclude(ctx)
 }
 
 // prepare makes the drafts, and connects. Nothing is written yet.
@@ -170,6 +174,10 @@ func (r *run) add(ctx context.Context, c *cluster) (err error) {
 	r.clusters = append(r.clusters, c)
 	if err = r.connect(ctx, c); err == nil {
 		err = c.observe(ctx)
+	}
+	if err == nil && c.exists() && c.Cluster.CloneOf != nil && !c.Pending.Cloning {
+		err = fmt.Errorf("%s has data already, and --clone-of copies only into a cluster without any. For a fresh copy, use new hosts, "+
+			"or first uninstall the cluster from these. To keep the data, delete clone_of from cluster.yml", c.Cluster.Name)
 	}
 	if err == nil {
 		err = r.findLeavers(ctx, c)
@@ -288,7 +296,9 @@ func (r *run) verify(ctx context.Context, c *cluster) error {
 			return err
 		}
 	}
-	_ = c.choosePasswords(ctx) // the roles and the state tell
+	if err := c.choosePasswords(ctx); err != nil {
+		return err
+	}
 	r.findDrift(c)
 	lines, _, behind := c.settingChanges()
 	for _, text := range slices.Concat(lines, behind, c.catalog.Steps, c.passwordSteps()) {
@@ -306,7 +316,7 @@ func (r *run) settle() error {
 		}
 		err := plan.UpdatePending(c.dir, func(p *plan.Pending) {
 			p.ApplicationPassword = p.ApplicationPassword && c.unknown != nil
-			p.Recovered = p.Recovered && len(r.skipped()) > 0
+			p.Recovered, p.Cloning = p.Recovered && len(r.skipped()) > 0, p.Cloning && !c.exists()
 			p.LastRound = p.LastRound && (c.Round != plan.RoundDrop || len(r.skipped()) > 0 || !r.Rotate && len(c.StandbyClusters) > 0)
 		})
 		if err == nil && (c.Cluster.CloneOf != nil && c.exists() || len(c.lockedOut) > 0) { // a clone's bundles lose the original's keys
@@ -335,11 +345,39 @@ func (r *run) stopped(ctx context.Context, err error) error {
 // halt is a stop whose text says how to go on.
 type halt struct{ error }
 
+// syncWait is how long the primary may take to make a standby synchronous.
+const syncWait = 30 * time.Second
+
+// lacksSync reports whether commits wait for no standby, although the plan has one for that, which streams.
+func (c *cluster) lacksSync() bool {
+	leader, _ := c.Cluster.Host(c.state.Leader)
+	sites := c.state.Dynamic.Text("synchronous_cross_site")
+	return c.state.CommitsAlone && isSynchronous(c.state.Dynamic) && slices.ContainsFunc(c.members(), func(h *host) bool {
+		tags := c.Cluster.SettingsOf(h.Host).Tags
+		barred := slices.ContainsFunc([]string{"nosync", "nofailover", "replicatefrom", "failover_priority", "sync_priority"}, tags.Has) ||
+			sites == "remote_only" && h.Site == leader.Site || sites == "local_only" && h.Site != leader.Site
+		return !barred && h.Name != leader.Name && slices.Contains(c.state.Streaming, h.Name)
+	})
+}
+
 // conclude says whether all is as planned. Missing knowledge is an error.
-func (r *run) conclude() error {
+func (r *run) conclude(ctx context.Context) error {
 	for _, c := range r.clusters {
-		if c.unknown != nil {
+		for begun := time.Now(); c.lacksSync() && time.Since(begun) < syncWait && routines.Pause(ctx, 200*time.Millisecond); {
+			c.look(ctx)
+		}
+		for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Runs }) {
+			c.unknown = errors.Join(c.unknown, fmt.Errorf("PostgreSQL on %s runs, but cannot be asked: %s", h.Name, printable(h.server.Down)))
+		}
+		const alone = "synchronous mode is on and a standby streams, but commits wait for no standby. `regent list` says why"
+		switch {
+		case c.unknown != nil:
 			return fmt.Errorf("the hosts' files are as planned, but the state of the cluster %s is unknown: %w", c.Cluster.Name, c.unknown)
+		case c.lacksSync() && r.Check:
+			r.warn(alone + ".")
+			return &session.ExitError{Code: CodeDiffers}
+		case c.lacksSync():
+			return errors.New(alone)
 		}
 	}
 	first, except := r.clusters[0], ""

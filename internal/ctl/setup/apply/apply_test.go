@@ -308,7 +308,7 @@ func TestBackupsDoNotMoveIntoAnotherClustersArchive(t *testing.T) {
 	})
 }
 
-func TestACloneThatExistsSaysThatItIsNotRefreshed(t *testing.T) {
+func TestACloneThatExistsIsNotClonedAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		original := plan.Reread("first", filepath.Join(w.dir, "../first"))
 		original.Now, original.Hosts = time.Now(), []spec.Host{pg(9)}
@@ -316,11 +316,12 @@ func TestACloneThatExistsSaysThatItIsNotRefreshed(t *testing.T) {
 		if _, err := plan.Apply(original); err != nil {
 			t.Fatal(err)
 		}
-		for _, exists := range []bool{false, true} {
-			w.init(func(r *plan.Request) { r.CloneOf = original.Dir })
-			if said, code := w.try(plain, nil); code != 0 || strings.Contains(said, "has data already") != exists {
-				t.Errorf("exists: %t, exit code %d: %s", exists, code, said)
-			}
-		}
+		w.init(func(r *plan.Request) { r.CloneOf = original.Dir })
+		w.cutAt = 5
+		w.expect(plain, 1, "connection was lost")
+		w.never(w.leader == "", "the run has ended too early for this test")
+		w.expect(plain, 0, "The cluster shop is as planned.")
+		w.init(func(r *plan.Request) { r.CloneOf = original.Dir })
+		w.expect(plain, 1, "has data already", "Nothing was changed")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pgregent/regent/internal/ctl/rolling"
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/catalog"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
@@ -177,8 +178,6 @@ func (c *cluster) findRestarts() {
 	}
 }
 
-var limit = regexp.MustCompile(`^max_(connections|worker_processes|wal_senders|prepared_transactions|locks_per_transaction)$`)
-
 // loweredLimit returns a parameter for which the primary has to restart before its standbys, or "".
 func (c *cluster) loweredLimit() string {
 	leader := c.leader()
@@ -189,7 +188,7 @@ func (c *cluster) loweredLimit() string {
 	for _, name := range leader.restart {
 		has, _ := strconv.Atoi(leader.server.AtStart[name]) // a limit is a number
 		// Without a value it returns to its default, which is seldom the higher one.
-		if gets, _ := strconv.Atoi(wanted.Text(spec.Parameters + "." + name)); limit.MatchString(name) && gets < has {
+		if gets, _ := strconv.Atoi(wanted.Text(spec.Parameters + "." + name)); slices.Contains(rolling.Limits, name) && gets < has {
 			return name
 		}
 	}
@@ -226,7 +225,7 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 		}
 	}
 	refused := slices.ContainsFunc(c.helpers(), func(h *host) bool { return h.server.Refusal != "" })
-	if err := errors.Join(plan.NoteVersion(c.dir, record.Version), c.resetSystem(ctx, c.ownsOn)); err != nil {
+	if err := errors.Join(plan.NoteVersion(c.dir, record), c.resetSystem(ctx, c.ownsOn)); err != nil {
 		return err
 	}
 	if refusal, err := c.settle(ctx, next); err != nil {
@@ -284,7 +283,7 @@ func (r *run) afterJoins(ctx context.Context, c *cluster) error {
 	})
 }
 
-// takeBack is for a rule or value that only a running PostgreSQL can check. No member would start with it.
+// takeBack is for a value that only a running PostgreSQL can check. No member would start with it.
 func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, refusal string) error {
 	former, _ := was.Split()
 	if record := was[spec.RecordKey]; record != "" {
@@ -293,7 +292,7 @@ func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, ref
 	_, err := r.do(ctx, c.asked, onhost.Request{Verb: onhost.Share, Was: next, Dynamic: former})
 	if err == nil {
 		_, err = c.settle(ctx, former)
-		err = errors.Join(err, plan.NoteVersion(c.dir, c.record.Version))
+		err = errors.Join(err, plan.NoteVersion(c.dir, c.record))
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("%s\nNo member would START with it, so correct cluster.yml now", refusal), err)
@@ -301,10 +300,14 @@ func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, ref
 	return halt{fmt.Errorf("%s\nThe cluster has its former settings again. Correct cluster.yml", refusal)}
 }
 
-// compareCatalog asks the primary, or else a standby.
+// compareCatalog asks the primary, or else a standby. Without an answer, each library that an extension may need counts as needed.
 func (c *cluster) compareCatalog(ctx context.Context) error {
 	h := c.answering()
 	if h == nil {
+		c.catalog.Libraries = spec.LibrariesIn(c.state.Dynamic.Text(render.Preload))
+		if slices.Contains(c.catalog.Libraries, "pg_cron") {
+			c.catalog.Parameters = spec.Values{{Name: spec.CronDatabase, Text: c.state.Dynamic.Text(spec.Parameters + "." + spec.CronDatabase)}}
+		}
 		return nil
 	}
 	reply, err := h.ask(ctx, onhost.Request{Verb: onhost.CompareCatalog, Bundle: c.anyBundle()})

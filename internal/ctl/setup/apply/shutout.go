@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,8 +38,11 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 		return !h.skipped && !slices.ContainsFunc(c.hosts, func(other *host) bool { return other.Address == h.Address })
 	}))
 	for _, old := range c.leaving {
-		if leaver, was := c.asLeaver(ctx, old); was && !slices.ContainsFunc(p.ShutOut, leaver.Is) {
+		switch leaver, was := c.asLeaver(ctx, old); {
+		case was && !slices.ContainsFunc(p.ShutOut, leaver.Is):
 			p.ShutOut, p.Exposed = append(p.ShutOut, leaver), true
+		case !was && c.record.Version == 0 && old.conn == nil: // it may have the passwords, or its address may have been a slip
+			p.Exposed = true
 		}
 	}
 	if err := c.findFormerClients(&p); err != nil {
@@ -52,7 +56,17 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 		}
 	}
 	r.dialAll(ctx, c, those(c.formerClients, func(h *host) bool { return !h.skipped }))
+	planned := c.addressesOf(those(c.hosts, (*host).isClient))
+	for _, h := range c.formerClients {
+		if len(document.Without(h.id.Seen.Addresses, planned)) < len(h.id.Seen.Addresses) {
+			h.hangUp()
+			h.id, h.unreachable = onhost.Identity{}, fmt.Errorf("%s now leads to a host of the plan", h.Name)
+		}
+	}
 	c.staying = c.addressesOf(c.hosts)
+	for _, h := range those(c.hosts, func(h *host) bool { return h.conn == nil && len(p.ShutOut) > 0 }) {
+		c.staying = append(c.staying, lookUp(ctx, cmp.Or(h.Address, spec.Server(h.Name, "ssh").Hostname()))...)
+	}
 	for i, l := range p.ShutOut {
 		if l.Client && len(l.Addresses) == 0 { // no run has reached it
 			at := slices.Index(names(c.formerClients), l.Name)
@@ -66,6 +80,9 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 		}
 		p.ShutOut[i].Addresses = document.Without(l.Addresses, c.staying)
 	}
+	if err := c.spareClients(ctx, p.ShutOut); err != nil {
+		return err
+	}
 	if len(p.ShutOut)+len(p.Removed) > 0 || len(document.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
 		c.pending = &p
 		c.Draft, err = r.draft(c)
@@ -73,20 +90,55 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 	return err
 }
 
-// asLeaver reports whether the host has ever had the cluster's secrets. Its address may have been a mere slip.
+// spareClients is for the addresses of hosts that this run doesn't find there, which may have changed hands. The plan must decide
+// on one from which applications are connected.
+func (c *cluster) spareClients(ctx context.Context, leavers []plan.Leaver) error {
+	decided := slices.Clone(c.Cluster.ShutOut)
+	for _, h := range slices.Concat(those(c.leaving, c.canRetire), c.formerClients) {
+		if h.conn != nil {
+			decided = slices.Concat(decided, h.id.Addresses)
+		}
+	}
+	for i, l := range leavers {
+		doubtful := document.Without(l.Addresses, decided)
+		for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Down == "" && len(doubtful) > 0 }) {
+			reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Clients})
+			if err != nil {
+				return err
+			}
+			inUse := document.Without(doubtful, document.Without(doubtful, reply.Names))
+			if len(document.Without(inUse, c.Cluster.Clients)) > 0 {
+				return fmt.Errorf("%s does not answer at %s, but applications are connected from there, so that address may have changed hands. "+
+					"In cluster.yml, add it to `shut_out` to reject them, or to `clients` to let them stay", l.Name, join(inUse))
+			}
+			leavers[i].Addresses = document.Without(leavers[i].Addresses, inUse)
+		}
+	}
+	return nil
+}
+
+// lookUp returns no address for a name that is unknown.
+func lookUp(ctx context.Context, name string) (addresses []string) {
+	found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+	for _, ip := range found {
+		addresses = append(addresses, ip.Unmap().String())
+	}
+	return addresses
+}
+
+// asLeaver reports whether the host is known to have had the cluster's secrets.
 func (c *cluster) asLeaver(ctx context.Context, old *host) (plan.Leaver, bool) {
 	l := plan.Leaver{Name: old.Name}
 	recorded := slices.ContainsFunc(c.record.Cluster().Hosts, old.Is)
 	if recorded {
 		l.Host = c.record.Hosts[old.Name]
 	}
-	found, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", old.Address) // the passwords are replaced anyway
-	for _, ip := range found {
-		l.Addresses = append(l.Addresses, ip.Unmap().String())
-	}
-	l.Addresses = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(l.Addresses, old.id.Seen.Addresses...)))),
+	l.Addresses = slices.Concat(l.Addresses, lookUp(ctx, old.Address), old.id.Seen.Addresses)
+	l.Addresses = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(l.Addresses))),
 		func(address string) bool { return !net.ParseIP(address).IsGlobalUnicast() })
-	return l, recorded || c.canRetire(old) || c.record.Version == 0 && old.conn == nil
+	known := slices.Contains(slices.Concat(c.state.Members, c.state.Servers), old.Name) &&
+		!slices.ContainsFunc(c.hosts, func(h *host) bool { return h.Name == old.Name && h.hasJoined(c) })
+	return l, recorded || c.canRetire(old) || c.record.Version == 0 && old.conn == nil && known
 }
 
 // findFormerClients goes by the addresses, because a host may only have got another destination.
@@ -242,11 +294,10 @@ func (r *run) shutOut(ctx context.Context) error {
 }
 
 func (r *run) retireClients(ctx context.Context, c *cluster) error {
-	staying := c.addressesOf(those(c.hosts, (*host).isClient))
 	for _, h := range c.formerClients {
 		if h.conn == nil {
 			r.warn(errors.Join(h.unreachable, fmt.Errorf("%s keeps its files, and with them the applications' passwords", h.Name)).Error())
-		} else if slices.Equal(document.Without(h.id.Seen.Addresses, staying), h.id.Seen.Addresses) { // its alias may have changed hands
+		} else {
 			request := onhost.Request{Verb: onhost.RetireClient, Name: c.Cluster.Name, Text: c.Cluster.ID}
 			if _, err := r.step(ctx, "Erasing the files on "+h.Name+".", h, request); err != nil {
 				return err

@@ -31,6 +31,11 @@ func (r *run) converge(ctx context.Context, c *cluster) error {
 	if err := c.commit(); err != nil {
 		return err
 	}
+	if c.Cluster.CloneOf != nil && !c.exists() {
+		if err := plan.UpdatePending(c.dir, func(p *plan.Pending) { p.Cloning = true }); err != nil {
+			return err
+		}
+	}
 	if err := r.share(ctx, c); err != nil {
 		return err
 	}
@@ -158,7 +163,7 @@ func (r *run) setPasswords(ctx context.Context, c *cluster) error {
 	}
 	_, err := r.step(ctx, "Changing the password of "+join(c.roles)+" on "+leader.Name+".", leader, c.passwordRequest(onhost.SetPasswords))
 	if err == nil {
-		c.roles = nil
+		c.roles, c.Pending.ApplicationPassword = nil, false
 	}
 	return err
 }

@@ -165,6 +165,7 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	if !r.Restart && r.Patch == "" {
 		for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.restart)} }) {
 			all = append(all, fmt.Sprintf("%s takes effect on %s only after a restart. --restart does that.", g.text, join(g.hosts)))
+			c.advised = append(c.advised, g.hosts...)
 		}
 		all = append(all, c.pendingRestart()...)
 	}
@@ -176,10 +177,6 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	if c.exists() {
 		c.UnplannedUsers = document.Without(c.UnplannedUsers, c.catalog.Leavers)
 		all = append(all, c.Cautions()...)
-	}
-	if c.exists() && c.Cluster.CloneOf != nil {
-		all = append(all, c.Cluster.Name+" has data already, and keeps it: --clone-of copies only into a cluster without any. "+
-			"For a fresh copy, use new hosts, or first uninstall the cluster from these.")
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
 		all = append(all, h.Name+" is skipped, and keeps its former files and passwords. When it is back, run the command again.")

@@ -243,13 +243,13 @@ func (r *run) findDrift(c *cluster) {
 		note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
 			"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
 	}
-	note(names(those(settled, func(h *host) bool { return h.kind == member && h.server.Down != "" })),
+	note(names(those(settled, func(h *host) bool { return h.kind == member && h.server.Down != "" && !h.server.Runs })),
 		"PostgreSQL on %s is down, so its settings are unknown. `regent list` says why.")
 	note(names(those(settled, func(h *host) bool {
 		streams := h.Name == c.state.Leader || slices.Contains(c.state.Streaming, h.Name) || c.Cluster.SettingsOf(h.Host).Tags.Has("nostream")
 		return r.Check && h.kind == member && h.server.Down == "" && !streams
 	})), "%s does not stream. `regent list` says why.")
-	for _, g := range grouped(c.helpers(), func(h *host) []string { return append(slices.Clone(h.server.Unsafe), h.server.Refusal) }) {
+	for _, g := range grouped(c.helpers(), func(h *host) []string { return append(slices.Clone(h.server.Warnings), h.server.Refusal) }) {
 		c.drift = append(c.drift, join(g.hosts)+": "+g.text)
 	}
 	for _, g := range grouped(c.hosts, func(h *host) []string { return []string{join(h.Edited)} }) {
@@ -260,6 +260,11 @@ func (r *run) findDrift(c *cluster) {
 		"Add that below `dynamic` in cluster.yml, or undo it with `regent edit-config`.")
 	if !r.Restart && r.Patch == "" || c.shared {
 		note(c.catalog.Waiting, "the extension %s is created after a restart of PostgreSQL. --restart does that.")
+	}
+	if c.answering() == nil {
+		planned := spec.LibrariesIn(render.Dynamic(c.Cluster, c.record.Without, nil).Text(render.Preload))
+		note(document.Without(c.catalog.Libraries, planned),
+			"%s stays preloaded until PostgreSQL can tell that no extension needs it. If it prevents a start, use `regent edit-config`.")
 	}
 	note(c.unplaced, "the address of %s is unknown, so it keeps its access. Add that address to shut_out in cluster.yml.")
 	note(c.catalog.Drift, "%s.")
@@ -279,12 +284,13 @@ func (c *cluster) checkLibraries() error {
 		join(names(skipped)), join(added))
 }
 
-// pendingRestart warns of the members that wait for a restart, and says how to do it.
+// pendingRestart warns of the members that wait for a restart, unless the run has done so, and says how to do it.
 func (c *cluster) pendingRestart() []string {
-	if len(c.state.PendingRestart) == 0 {
+	waiting := document.Without(c.state.PendingRestart, c.advised)
+	if c.advised = append(c.advised, waiting...); len(waiting) == 0 {
 		return nil
 	}
-	return []string{"PostgreSQL on " + join(c.state.PendingRestart) + " needs a restart for a changed parameter. --restart does that."}
+	return []string{"PostgreSQL on " + join(waiting) + " needs a restart for a changed parameter. --restart does that."}
 }
 
 // successorOf returns the planned host that has the name or the address of one that leaves.

@@ -6,9 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/pgregent/regent/internal/ctl/setup/applied"
 	"github.com/pgregent/regent/internal/ctl/setup/apply"
+	"github.com/pgregent/regent/internal/ctl/setup/bundle"
+	"github.com/pgregent/regent/internal/ctl/setup/onhost"
 	"github.com/pgregent/regent/internal/ctl/setup/plan"
+	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 )
 
@@ -272,4 +277,99 @@ func TestPasswordsAreReplacedOnlyWithAllMembers(t *testing.T) {
 		w.expect(plain, 0, "The cluster shop is as planned.")
 		w.expectShutOut(pg(4).Address)
 	})
+}
+
+// joinByHand leaves the record as `regent join` does with the directory's bundle.
+func (w *world) joinByHand() bundle.Bundle {
+	b := w.read([]byte(w.file("pg1.tar")))
+	r, _ := applied.In(w.dynamic, b.Cluster)
+	r.ByHand = true
+	r.Describe(b.Cluster, render.Dynamic(b.Cluster, r.Without, nil), b.Made)
+	w.dynamic = r.Beside(r.Settings, b.Cluster.ID)
+	return b
+}
+
+func TestACopyThatLacksAJoinByHandIsRefused(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		first, second := w.dir, w.copied()
+		w.pass(time.Minute)
+		w.edit("cluster.yml", `\z`, "postgresql: {parameters: {work_mem: 8MB}}\n")
+		w.init(func(*plan.Request) {})
+		joined := w.joinByHand()
+		for _, w.dir = range []string{first, second} {
+			w.pass(time.Minute)
+			w.addNetwork()
+		}
+		made := joined.Made.Format(time.RFC3339)
+		w.expect(plain, 1, "is outdated", "add "+made+" to `bundles`")
+		for _, name := range []string{"applied.yml", "secrets.applied.yml"} {
+			w.edit(name, `bundles: \[`, "${0}"+made+", ")
+		}
+		w.expect(check, apply.CodeDiffers, "takes away "+workMem)
+
+		w.dir = filepath.Join(w.TempDir(), "shop")
+		joined.Files[bundle.Cert] = w.machines[pg(1).Address].cert
+		if err := plan.Recover(w.dir, joined, 1); err != nil {
+			w.Fatal(err)
+		}
+		said, _ := w.try(apply.Options{Check: true, Rotate: true}, nil)
+		w.never(strings.Contains(said, "by hand") || !strings.Contains(said, "Checking"), "a recovered directory is refused: "+said)
+
+		w.dir = first
+		w.expect(plain, 0, "The cluster shop is as planned.")
+		w.expectSetting(workMem, "8MB")
+	})
+}
+
+func TestALibraryStaysWhileNoServerTellsWhetherItIsNeeded(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.edit("cluster.yml", `\z`, "databases: [{name: shop, extensions: [pg_cron]}]\n")
+		w.created()
+		w.edit("cluster.yml", `databases: .*`, "")
+		for _, m := range w.members() {
+			m.server.Down = "it is starting up"
+		}
+		w.expect(plain, 1, "pg_cron stays preloaded")
+		w.expectSetting(render.Preload, "pg_stat_statements, pg_cron")
+		w.expectSetting(spec.Parameters+"."+spec.CronDatabase, "shop")
+	})
+}
+
+func TestSuccessNeedsACheck(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.commitsAlone = true
+		w.expect(check, apply.CodeDiffers, "commits wait for no standby")
+		w.expect(plain, 1, "commits wait for no standby")
+		w.edit("cluster.yml", `\z`, "tags: {nosync: true}\n")
+		w.expect(plain, 0, "The cluster shop is as planned.")
+
+		w.machines[pg(2).Address].server = onhost.Server{Down: "too many clients", Runs: true}
+		w.expect(check, 1, "too many clients")
+		w.expect(plain, 1, "too many clients")
+	})
+}
+
+func TestARestartIsAdvisedOnce(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.created()
+		w.edit("cluster.yml", `\z`, "postgresql: {parameters: {shared_buffers: 1GB}}\n")
+		for range 2 {
+			said, _ := w.try(plain, nil)
+			w.never(strings.Count(said, "--restart does that") != 1, said)
+			w.addNetwork()
+		}
+	})
+}
+
+func TestAUsersLostPasswordIsNotGeneratedAgain(t *testing.T) {
+	for _, with := range []string{"  kim: ''", "  other: x"} {
+		inWorld(t, func(w *world) {
+			w.edit("cluster.yml", `\z`, "users: [{name: kim}]\n")
+			w.created()
+			w.edit("secrets.yml", `  kim: .*`, with)
+			w.expect(plain, 1, "no password for kim")
+		})
+	}
 }

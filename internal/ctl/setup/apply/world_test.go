@@ -54,8 +54,9 @@ type world struct {
 	// backedUp is the place of the last backup.
 	backedUp string
 	dynamic  spec.Tree
-	// stranger is the address of a client that the plan lacks.
-	stranger string
+	// stranger is an address that the plan lacks, with sessions of all roles. client has only an application's.
+	stranger, client string
+	commitsAlone     bool
 	// lowered is a limit that waits for the leader's restart.
 	lowered string
 }
@@ -74,6 +75,8 @@ type machine struct {
 	boots   int
 	// system has the parameters of ALTER SYSTEM.
 	system map[string]string
+	// server is the answer of a PostgreSQL that can't be asked.
+	server onhost.Server
 }
 
 const appHost = "10.0.0.20"
@@ -253,6 +256,7 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 		for name := range reply.Server.AtStart {
 			reply.Server.AtStart[name] = w.dynamic.Text(spec.Parameters + "." + name)
 		}
+		reply.Server.Down, reply.Server.Runs = m.server.Down, m.server.Runs
 	case onhost.Share:
 		for _, member := range w.members() {
 			for _, name := range []string{"shared_buffers", "max_connections"} {
@@ -264,7 +268,7 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	case onhost.Examine:
 		reply.Findings = w.examine(m, w.read(r.Bundle))
 	case onhost.Clients:
-		reply.Names = []string{appHost, cmp.Or(w.stranger, appHost)}
+		reply.Names = []string{appHost, cmp.Or(w.stranger, w.client, appHost)}
 	case onhost.Look, onhost.AwaitWhole:
 		if reply.State = w.state(); r.Verb == onhost.AwaitWhole && len(reply.State.Members) < len(r.Names) {
 			return errors.New("a member is missing")
@@ -299,7 +303,7 @@ func (w *world) state() onhost.State {
 			s.PendingRestart = append(s.PendingRestart, m.has.For)
 		}
 	}
-	s.Dynamic, s.LoweredLimit = maps.Clone(w.dynamic), w.lowered
+	s.Dynamic, s.LoweredLimit, s.CommitsAlone = maps.Clone(w.dynamic), w.lowered, w.commitsAlone
 	s.Voters, s.Answering, s.Streaming = s.Servers, s.Members, s.Members
 	return s
 }

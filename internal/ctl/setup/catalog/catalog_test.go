@@ -198,6 +198,7 @@ func TestWhatExistsIsTakenOverOrRefused(t *testing.T) {
 		t.Error("a host that lacks an extension passes")
 	}
 
+	s.sql("postgres", "postgres", "ALTER ROLE old PASSWORD NULL")
 	s.describe("databases: [{name: old}]")
 	if _, err := catalog.Compare(t.Context(), s.connect, s.plan, s.secrets); err == nil || !strings.Contains(err.Error(), "its `owner`") {
 		t.Errorf("a database changes hands by default: %v", err)
@@ -206,7 +207,12 @@ func TestWhatExistsIsTakenOverOrRefused(t *testing.T) {
 		"users: [{name: shop, connection_limit: 9}]")
 	s.must(catalog.CheckInstalled(t.Context(), pgtest.BinDir(t), s.plan))
 	s.secrets.PoolUsers = map[string]string{"pooled": "of pooled", "missing": "x"}
-	s.apply("take over the existing role old and change its password", "set connection limit", "change the password of pooled",
+	s.sql("postgres", "postgres", "ALTER ROLE old LOGIN PASSWORD 'in use'")
+	if _, err := catalog.Compare(t.Context(), s.connect, s.plan, s.secrets); err == nil || !strings.Contains(err.Error(), "role old exists") {
+		t.Errorf("an application is locked out: %v", err)
+	}
+	s.sql("postgres", "postgres", "SET password_encryption = md5; ALTER ROLE old PASSWORD 'of old'")
+	s.apply("take over the existing role old", "set connection limit", "change the password of pooled",
 		"make old the owner", "create the extension", "let old read")
 	s.sql("pooled", "old", "")
 	s.describe("")

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/internal/ctl/setup/document"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
-	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 const installed = `SELECT extname FROM pg_extension`
@@ -22,10 +21,7 @@ func (w *work) readExtensions(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the preloaded libraries: %w", err)
 	}
-	for _, item := range pgconf.LibraryList(said[0]) {
-		w.loaded = append(w.loaded, spec.LibraryName(item))
-	}
-	w.scheduler = said[1]
+	w.loaded, w.scheduler = spec.LibrariesIn(said[0]), said[1]
 	if len(w.plan.Extensions()) == 0 {
 		return nil
 	}
@@ -73,8 +69,7 @@ func (w *work) compareExtensions(ctx context.Context, d spec.Database) (err erro
 
 // findLibraries looks into databases until each preloaded library is accounted for. One that it can't read may need them all.
 func (w *work) findLibraries(ctx context.Context) {
-	candidates := spec.LibrariesOf(w.loaded...)
-	unused := candidates
+	unused := w.loaded
 	databases, err := w.list(ctx, home, `SELECT datname FROM pg_database WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2
 		ORDER BY oid`)
 	for _, name := range databases {
@@ -84,9 +79,9 @@ func (w *work) findLibraries(ctx context.Context) {
 			unused = document.Without(unused, spec.LibrariesOf(present...))
 		}
 	}
-	w.Libraries = candidates
+	w.Libraries = w.loaded
 	if err == nil {
-		w.Libraries = document.Without(candidates, unused)
+		w.Libraries = document.Without(w.loaded, unused)
 	}
 	if slices.Contains(w.Libraries, "pg_cron") {
 		w.Parameters = spec.Values{{Name: spec.CronDatabase, Text: w.scheduler}}

@@ -92,6 +92,7 @@ func (w *work) compareLogin(name string) error {
 		password = w.secrets.Application
 	}
 	differs := further && !r.accepts(password)
+	sameByMD5 := strings.HasPrefix(r.Verifier, "md5") && pgpass.Verifies(r.Verifier, name, password)
 	switch taken := further && !slices.Contains(w.had.Users, name); {
 	case !exists:
 		w.say("create the user %s", name)
@@ -99,10 +100,11 @@ func (w *work) compareLogin(name string) error {
 		return w.setPassword(name, password)
 	case further && r.Super:
 		return superuser(name)
-	case taken && differs:
-		w.say("take over the existing role %s and change its password: whoever uses the present one is locked out", name)
+	case taken && differs && r.Login && r.Verifier != "" && !sameByMD5:
+		return fmt.Errorf("the role %s exists, and has another password than secrets.yml. Applications may use that, so write it there under "+
+			"`users`. To give the role a new one, first run `ALTER ROLE %s PASSWORD NULL`", name, ident(name))
 	case taken:
-		w.say("take over the existing role %s, whose password stays", name)
+		w.say("take over the existing role %s", name)
 	case differs:
 		w.say("change the password of %s to that in secrets.yml", name)
 	}

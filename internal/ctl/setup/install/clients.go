@@ -1,7 +1,6 @@
 package install
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -51,7 +50,7 @@ func (j *join) checkClient(ctx context.Context) error {
 	if err := j.checkPool(ctx); err != nil {
 		return err
 	}
-	if err := cmp.Or(j.plan(), j.checkForgotten()); err != nil || j.facts.Router == render.NoRouter {
+	if err := j.plan(); err != nil || j.facts.Router == render.NoRouter {
 		return err
 	}
 	if unitProperty(ctx, j.unit(), "LoadState") != "loaded" {

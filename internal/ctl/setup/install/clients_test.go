@@ -1,6 +1,7 @@
 package install
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -56,11 +57,29 @@ func TestARecoveredPlanDropsNoUserOfThePool(t *testing.T) {
 		t.Fatal(err)
 	}
 	delete(s.PoolUsers, `re"ports`)
-	if said := fmt.Sprint(h.asClient(spec.Catalog{}, s).checkForgotten()); !strings.Contains(said, `users re"ports, who`) {
+	if said := fmt.Sprint(h.asClient(spec.Catalog{}, s).barFormerUsers()); !strings.Contains(said, `users re"ports, who`) {
 		t.Error(said)
 	}
 	s.PoolUsers[`re"ports`] = "another"
-	if err := h.asClient(spec.Catalog{}, s).checkForgotten(); err != nil {
+	if err := h.asClient(spec.Catalog{}, s).barFormerUsers(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestAUserWhoLeavesThePoolKeepsALineWithAnotherPassword(t *testing.T) {
+	h, path := newHost(t), render.ClientFile("shop", "userlist.txt")
+	var texts []string
+	for _, users := range []map[string]string{{"kim": "hush"}, nil, nil, {"kim": "back"}} {
+		j := h.asClient(spec.Catalog{}, spec.Secrets{PoolUsers: users})
+		j.Recovered = false
+		err := j.barFormerUsers()
+		text := rendered(j.Bundle, j.facts, path)
+		if err = errors.Join(err, h.join(path+"="+string(text))); err != nil {
+			t.Fatal(err)
+		}
+		texts = append(texts, string(text))
+	}
+	if !strings.Contains(texts[1], `"kim" "not-in-the-plan-`) || texts[2] != texts[1] || !strings.Contains(texts[3], `"kim" "back"`) {
+		t.Error(texts)
 	}
 }

@@ -78,7 +78,8 @@ func rendered(b bundle.Bundle, facts render.Facts, path string) []byte {
 // wroteLast reports whether the latest join has meant this text for a path, apart from the comments of former releases.
 func (r *record) wroteLast(path string, text []byte) bool {
 	known := r.Files[path]
-	return len(known) > 0 && slices.Contains([]string{checksum(text), checksum(render.WithFormerComments(text))}, known[len(known)-1])
+	former, older := render.WithFormerComments(text)
+	return len(known) > 0 && slices.Contains([]string{checksum(text), checksum(former), checksum(older)}, known[len(known)-1])
 }
 
 var laterDefault = regexp.MustCompile(`(?m)^[^#\n]*\b(limit_member_slots|both_loopbacks)\b`)
@@ -131,7 +132,8 @@ func (j *join) merge(s *step) error {
 	s.edits = slices.DeleteFunc(document.Compare(next, own), func(d document.Difference) bool {
 		return strings.HasPrefix(d.Key, "bootstrap.") // it has had its effect
 	})
-	switch ours := slices.Concat(s.Text, baseText, render.WithFormerComments(baseText)); {
+	former, older := render.WithFormerComments(baseText)
+	switch ours := slices.Concat(s.Text, baseText, former, older); {
 	case len(document.Compare(next, own)) == 0 && !s.linked && !hasOtherComments(s.found, ours): // the edits have been moved
 		s.verdict, s.merged = current, s.Text
 	case changed:

@@ -32,7 +32,7 @@ func newMember(t *testing.T) *member {
 	files, err := render.Files(m.Bundle, r.Host.Facts, "/")
 	m.expect(err)
 	for _, f := range files {
-		text := render.WithFormerComments(f.Text)
+		_, text := render.WithFormerComments(f.Text)
 		m.put(f.Path, string(text))
 		if checksum(text) != r.Files[f.Path][0] {
 			t.Fatalf("%s is not as a7e6c35 wrote it, so a merge can't tell who has changed a password:\n%s", f.Path, text)

@@ -238,7 +238,7 @@ func (j *join) checkMember(ctx context.Context) error {
 	if err := j.checkTrust(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(j.trySettings(ctx), catalog.CheckInstalled(ctx, j.facts.BinDir, j.Cluster)); err != nil {
+	if err := errors.Join(j.trySettings(ctx), j.tryRules(ctx, trialDir), catalog.CheckInstalled(ctx, j.facts.BinDir, j.Cluster)); err != nil {
 		return err
 	}
 	return j.tryAgent(ctx)

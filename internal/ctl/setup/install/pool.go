@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"regexp"
 	"slices"
@@ -59,30 +60,44 @@ func (j *join) checkPool(ctx context.Context) error {
 		j.app.Errorf("Warning: PgBouncer %s cannot keep prepared statements, which takes 1.%d. Turn them off in the application's driver. "+
 			"jdbc-url does so for Java.\n", version, prepares)
 	}
-	return errors.Join(j.checkPoolPort(ctx, running), j.certifyPool())
+	return errors.Join(j.checkPoolPort(ctx, running), j.certifyPool(), j.barFormerUsers())
 }
 
-var listedUser = regexp.MustCompile(`(?m)^"((?:[^"]|"")*)"`)
+var listedUser = regexp.MustCompile(`(?m)^"((?:[^"]|"")*)" "(.*)"$`)
 
-// checkForgotten keeps a recovered directory from locking users out. The members of earlier releases did not have pool_users.
-func (j *join) checkForgotten() error {
+// barFormerUsers gives the users that have left the pool a password that nobody knows. If they lacked a line, a PgBouncer before
+// 1.26.2 would admit them without a password after its reload. A user whom somebody has added by hand is left alone.
+//
+// The members of earlier releases did not have pool_users, so a directory that was recovered from one must not lock those out.
+func (j *join) barFormerUsers() error {
 	path := render.ClientFile(j.Cluster.Name, "userlist.txt")
-	if !j.Recovered || !render.HasPool(j.Bundle) || j.before == nil || j.verdictOn(path) != due {
+	text, _ := nolink.Read(j.host.path(path)) // a missing file has no users
+	if j.before == nil {
 		return nil
 	}
-	text, _ := nolink.Read(j.host.path(path)) // a missing file has no users
-	known := slices.Concat(j.before.Cluster.FurtherUsers(), j.Cluster.FurtherUsers(), []string{j.Cluster.Creation.User})
+	const mark = "not-in-the-plan-"
+	planned := append(j.Cluster.FurtherUsers(), j.Cluster.Creation.User)
+	unedited, users := slices.Contains(j.record.Files[path], checksum(text)), map[string]string{}
 	var lost []string
 	for _, line := range listedUser.FindAllSubmatch(text, -1) {
-		if name := strings.ReplaceAll(string(line[1]), `""`, `"`); !slices.Contains(known, name) && j.Secrets.PoolUsers[name] == "" {
+		name := strings.ReplaceAll(string(line[1]), `""`, `"`)
+		switch barred := bytes.HasPrefix(line[2], []byte(mark)); {
+		case slices.Contains(planned, name) || j.Secrets.PoolUsers[name] != "":
+		case barred:
+			users[name] = string(line[2])
+		case unedited && j.Recovered && !slices.Contains(j.before.Cluster.FurtherUsers(), name):
 			lost = append(lost, name)
+		case unedited:
+			users[name] = mark + checksum(append([]byte(name), j.Files[render.PoolKey]...))
 		}
 	}
-	if len(lost) == 0 {
-		return nil
+	if len(lost) > 0 {
+		return fmt.Errorf("the recovered plan lacks the pool's users %s, who would be locked out. Copy their passwords from %s on this host to "+
+			"pool_users in secrets.yml. If they are no longer needed, delete that file instead", strings.Join(lost, ", "), path)
 	}
-	return fmt.Errorf("the recovered plan lacks the pool's users %s, who would be locked out. Copy their passwords from %s on this host to "+
-		"pool_users in secrets.yml. If they are no longer needed, delete that file instead", strings.Join(lost, ", "), path)
+	maps.Copy(users, j.Secrets.PoolUsers)
+	j.Secrets.PoolUsers = users
+	return nil
 }
 
 var versionLine = regexp.MustCompile(`(?i)^pgbouncer (?:version )?((\d+)\.(\d+)\S*)`)
@@ -147,8 +162,7 @@ func (j *join) startPool(ctx context.Context) error {
 		}
 		return nil
 	}
-	// The sidecar reloads the pool. A second reload would abort the logins that the first has caused, and PgBouncer then turns
-	// clients away.
+	// The sidecar reloads the pool, because it does so between two logins. PgBouncer turns clients away after an aborted one.
 	for _, command := range [][2]string{{"enable", j.poolUnit()}, {"reload-or-restart", j.sidecarUnit()}, {"start", j.poolUnit()}} {
 		if err := systemctl(ctx, command[:]...); err != nil {
 			return fmt.Errorf("%s %s: %w", command[0], command[1], err)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -61,8 +60,7 @@ func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 	}
 }
 
-// checkRules asks the running server about the rules of cluster.yml, because nothing can check their options beforehand.
-// It waits until the agent has written them.
+// checkRules waits until the running server has the rules of cluster.yml, and accepts them together with any edits.
 func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 	const sql = `SELECT pg_catalog.array_to_string(ARRAY(SELECT line_number FROM pg_catalog.pg_hba_file_rules
  WHERE error IS NOT NULL AND type IS NULL), ', ') || ';' || pg_catalog.pg_read_file(pg_catalog.current_setting('hba_file'))`
@@ -79,7 +77,7 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 			return nil
 		case time.Since(begun) < rulesWait:
 		case invalid != "":
-			return j.refusedRules(invalid, file)
+			return fmt.Errorf("PostgreSQL refuses pg_hba.conf (line %s), and would NOT START again. See the view pg_hba_file_rules", invalid)
 		default:
 			j.app.Errorf("Warning: %v. See `regent doctor`.\n", errors.Join(errors.New("the rules of pg_hba were not checked"), err))
 			return nil
@@ -89,23 +87,6 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 		}
 	}
 	return nil
-}
-
-// refusedRules names the lines of cluster.yml. It leaves out PostgreSQL's reason, which may quote a secret of the rule.
-func (j *join) refusedRules(invalid, file string) error {
-	next := "Join on no other host. Correct the rule in cluster.yml, and run `regent init` and `regent join` again"
-	if j.driven {
-		next = "Correct the rule in cluster.yml now"
-	}
-	err := fmt.Errorf("PostgreSQL refuses pg_hba.conf (line %s). It keeps the former rules, but would NOT START again. %s. "+
-		"The view pg_hba_file_rules has the cause", invalid, next)
-	for number, line := range strings.Split(file, "\n") {
-		i := slices.IndexFunc(j.Settings().All(), func(v spec.Value) bool { return v.Section == spec.HBA && strings.TrimSpace(v.Text) == line })
-		if i >= 0 && i < len(j.Lines) && slices.Contains(strings.Split(invalid, ", "), strconv.Itoa(number+1)) {
-			err = fmt.Errorf("%w\nThe rule is in line %d of cluster.yml", err, j.Lines[i])
-		}
-	}
-	return err
 }
 
 func (j *join) serves(ctx context.Context, what string, port int, postgres bool) error {

@@ -9,10 +9,12 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/setup/document"
+	"github.com/pgregent/regent/internal/ctl/setup/nolink"
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -22,10 +24,7 @@ import (
 // that the values name.
 func (j *join) trySettings(ctx context.Context) error {
 	var errs []error
-	for i, v := range j.Settings().All() {
-		if i < len(j.Lines) {
-			v.Line = j.Lines[i]
-		}
+	for _, v := range j.values() {
 		if why := j.Cluster.WhyIdle(j.Host(), v); why != "" { // an earlier release has made the bundle
 			errs = append(errs, v.Refused(why))
 			continue
@@ -40,6 +39,69 @@ func (j *join) trySettings(ctx context.Context) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// values are the host's settings, with their lines in cluster.yml.
+func (j *join) values() []spec.Value {
+	all := j.Settings().All()
+	for i := range min(len(all), len(j.Lines)) {
+		all[i].Line = j.Lines[i]
+	}
+	return all
+}
+
+// Only a server can check a rule's options. So this asks one in single-user mode, on a data directory that it then deletes.
+// Its arguments are the binaries' directory, the rules' file, and options for the server.
+const rulesTrial = `bin=$1 rules=$2; shift 2; data=$(mktemp -d); trap 'rm -rf "$data"' EXIT
+"$bin/initdb" --no-sync --no-locale --auth=reject --wal-segsize=1 "$data" >/dev/null
+echo 'SELECT line_number AS refused FROM pg_hba_file_rules WHERE type IS NULL' |
+	"$bin/postgres" --single -D "$data" -c exit_on_error=on -c hba_file="$rules" "$@" postgres`
+
+var (
+	refusedLine = regexp.MustCompile(`refused = "(\d+)"`)
+	// includedNames matches a rule's @file, which checkPaths looks for.
+	includedNames = regexp.MustCompile(`([\s,])@[^\s,]+`)
+)
+
+// tryRules refuses a new rule with which PostgreSQL would not start. It leaves out the reason, which may quote a secret.
+func (j *join) tryRules(ctx context.Context, dir string) error {
+	installed, _ := nolink.Read(filepath.Join(j.facts.DataDir, "pg_hba.conf")) // a new member has none
+	rules := slices.DeleteFunc(j.values(), func(v spec.Value) bool {
+		return v.Section != spec.HBA || slices.Contains(strings.Split(string(installed), "\n"), strings.TrimSpace(v.Text))
+	})
+	if len(rules) == 0 {
+		return nil
+	}
+	var text []byte
+	for _, v := range rules {
+		text = fmt.Appendln(text, includedNames.ReplaceAllString(strings.TrimSpace(v.Text), "${1}all"))
+	}
+	file, err := j.writeTrial(dir, "/pg_hba.conf", text)
+	if err != nil {
+		return err
+	}
+	args := []string{"-ec", rulesTrial, "sh", j.facts.BinDir, file}
+	if validators := j.Settings().PostgreSQL.Parameters.Get("oauth_validator_libraries"); validators != "" {
+		args = append(args, "-c", "oauth_validator_libraries="+validators)
+	}
+	said, err := run(ctx, j.host.postgres, "sh", args...)
+	if err != nil {
+		return fmt.Errorf("try the rules of pg_hba: %w", err)
+	}
+	for _, found := range refusedLine.FindAllStringSubmatch(said, -1) {
+		line, _ := strconv.Atoi(found[1]) // it has only digits
+		err = errors.Join(err, rules[min(line, len(rules))-1].Refused("has a rule whose method or options PostgreSQL refuses"))
+	}
+	return err
+}
+
+// writeTrial returns the path of a file below dir that the user postgres can read.
+func (j *join) writeTrial(dir, name string, text []byte) (string, error) {
+	t := tree{root: dir, postgres: j.host.postgres}
+	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
+		return "", err
+	}
+	return t.path(name), t.write(render.File{Path: name, Text: text, Access: render.PostgresGroup})
 }
 
 func (j *join) trySetting(ctx context.Context, v spec.Value) (err error) {
@@ -96,14 +158,11 @@ func (j *join) tryWatchdog(ctx context.Context, v spec.Value) error {
 func (j *join) tryOption(ctx context.Context, v spec.Value) error {
 	text := string(rendered(j.Bundle, j.facts, render.PgBackRestFile(j.Cluster.Name)))
 	return checkOption(v.Name, text, func(text string, words ...string) (string, error) {
-		t, file := tree{root: trialDir, postgres: j.host.postgres}, "/options/trial.conf"
-		if err := errors.Join(os.MkdirAll(trialDir, 0o700), os.Chmod(trialDir, 0o755)); err != nil {
+		file, err := j.writeTrial(trialDir, "/options/trial.conf", []byte(text))
+		if err != nil {
 			return "", err
 		}
-		if err := t.write(render.File{Path: file, Text: []byte(text), Access: render.PostgresGroup}); err != nil {
-			return "", err
-		}
-		return j.askHelp(ctx, filepath.Dir(t.path(file)), words...)
+		return j.askHelp(ctx, filepath.Dir(file), words...)
 	})
 }
 

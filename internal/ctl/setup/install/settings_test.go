@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/internal/ctl/setup/render"
 	"github.com/pgregent/regent/internal/ctl/setup/spec"
+	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // joining returns the run of a member with data, and with some lines of cluster.yml.
@@ -164,5 +165,25 @@ func TestSharedBuffersMustFitIntoTheMemory(t *testing.T) {
 		if j.exceedsMemory(j.Settings().All()[0]) != want {
 			t.Errorf("%s: want %v", setting, want)
 		}
+	}
+}
+
+func TestARuleThatPostgreSQLRefusesIsNotInstalled(t *testing.T) {
+	j := joining(t, render.Facts{BinDir: pgtest.BinDir(t), DataDir: t.TempDir()}, `postgresql:
+  pg_hba:
+    - hostssl a @admins all cert clientcert=verify-full
+    - hostssl a b all ldap ldapserver=x ldapbindpasswd=hush
+    - hostssl a b all ldap ldapserver=x ldapbasedn=y`)
+	dir, err := os.MkdirTemp("", "trial") // open to the user postgres
+	expectRefusal(t, "the directory", err, "")
+	defer os.RemoveAll(dir)
+	j.host.postgres = &account{Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid()), NoSetGroups: true}
+	if os.Geteuid() == 0 {
+		j.host.postgres, err = lookUpPostgres()
+		expectRefusal(t, "the user", err, "")
+	}
+	const want = "cluster.yml, line 4: postgresql.pg_hba has a rule whose method or options PostgreSQL refuses"
+	if err := j.tryRules(t.Context(), dir); err == nil || err.Error() != want {
+		t.Error(err)
 	}
 }

@@ -3,13 +3,11 @@ package install
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
 	"github.com/pgregent/regent/internal/ctl/setup/applied"
@@ -187,11 +185,5 @@ func ChangeDynamic(ctx context.Context, a *session.App, change func(current spec
 	if err != nil {
 		return err
 	}
-	err = s.Commit(ctx, dcs.Txn{
-		Guards: []dcs.Guard{{Key: dcs.KeyConfig, Version: c.Config.Stored()}}, Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, raw)},
-	})
-	if err != nil {
-		return fmt.Errorf("write the dynamic configuration: %w", err)
-	}
-	return nil
+	return s.WriteConfig(ctx, c, raw)
 }

@@ -136,6 +136,9 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 				state.Pools = append(state.Pools, p.Name)
 			}
 		}
+		if r.Member == c.Leader.Name {
+			state.CommitsAlone = r.Primary && !r.Partial && r.Needed == 0
+		}
 		if r.Streaming {
 			state.Streaming = append(state.Streaming, string(r.Member))
 		}

@@ -131,6 +131,8 @@ type State struct {
 	Leader string
 	// Standby is set in a standby cluster, and Paused in maintenance mode.
 	Standby, Paused bool
+	// CommitsAlone is set if the primary reports that its commits wait for no standby.
+	CommitsAlone bool
 	// Members have a key, and Streaming and PendingRestart are some of them.
 	Members, Streaming, PendingRestart []string
 	// Servers are in the embedded store, and Voters are some of them.

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/ctl/session"
@@ -25,8 +27,10 @@ import (
 
 // Server is what a member's PostgreSQL runs with.
 type Server struct {
-	// Down says why it cannot be asked. Only Cached and Overrides are set then.
+	// Down says why it cannot be asked. Only Runs, Cached and Overrides are set then.
 	Down string
+	// Runs is set if it has refused the login or the query, or has not answered in time.
+	Runs bool
 	// Cached is the member's copy of the dynamic configuration.
 	Cached spec.Tree
 	// Overrides are the keys of the parameters in the member's file, and System has those of ALTER SYSTEM.
@@ -34,8 +38,8 @@ type Server struct {
 	System    map[string]string
 	// AtStart has the parameters that take effect only at a start, each with the value of the files, if any.
 	AtStart map[string]string
-	// Differences are what Settle puts right. Unsafe is for the user to decide.
-	Differences, Unsafe []string
+	// Differences are what Settle puts right. Warnings are for the user to decide.
+	Differences, Warnings []string
 	// Intruders are the addresses that are shut out, and still have a session.
 	Intruders []string
 	// Refusal names a rule or a value that PostgreSQL refuses. It leaves out the reason, which may quote a secret.
@@ -84,7 +88,7 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 	}
 	said, err := ask(ctx, serverSQL)
 	if err != nil {
-		s.Down = err.Error()
+		s.Down, s.Runs = err.Error(), runs(err)
 		return s, nil
 	}
 	var found serverAnswer
@@ -92,7 +96,7 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 		return s, fmt.Errorf("read PostgreSQL's settings: %w", err)
 	}
 	if pgconf.HasHold(found.Rules) {
-		s.Unsafe = []string{"a restore or an upgrade keeps applications out, so the settings are compared only afterwards."}
+		s.Warnings = []string{"a restore or an upgrade keeps applications out, so the settings are compared only afterwards."}
 		return s, nil
 	}
 	if dynamic == nil {
@@ -120,6 +124,12 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 		}
 	}
 	return s, nil
+}
+
+// runs reports whether a query has failed although the server is up. Codes of the class 57P mean that it is starting or stopping.
+func runs(err error) bool {
+	refusal, answered := errors.AsType[*pgconn.PgError](err)
+	return answered && !strings.HasPrefix(refusal.Code, "57P") || errors.Is(err, context.DeadlineExceeded) || pgconn.Timeout(err)
 }
 
 func rulesOf(text string) (rules []string) {
@@ -167,7 +177,7 @@ func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, d
 		case !isPlanned && source[name] == found.Main:
 			s.Differences = append(s.Differences, name+" is in "+filepath.Base(found.Main)+", but not in the plan")
 		case !isPlanned && guardsData.MatchString(name) && (isBool && !on || value[name] == "local"):
-			s.Unsafe = append(s.Unsafe, name+" is "+value[name]+" by "+source[name])
+			s.Warnings = append(s.Warnings, name+" is "+value[name]+" by "+source[name])
 		}
 	}
 }

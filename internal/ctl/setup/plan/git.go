@@ -32,9 +32,7 @@ var (
 	ownRules = regexp.MustCompile(`(?s)` + regexp.QuoteMeta(ignoreBegin) + `.*?` + regexp.QuoteMeta(ignoreEnd) + `\r?\n?`)
 	// secretFile also matches temporary files, and the copies that editors and people make.
 	secretFile = regexp.MustCompile(`secrets.*\.yml|rotation\.yml|\.key\b|\.tar\b`)
-	// withSettings are the files that have the plan's settings.
-	withSettings = []string{clusterFile, "applied.yml"}
-	noSecret     = regexp.MustCompile(`(?i)^(true|false|on|off|yes|no|)$`)
+	noSecret   = regexp.MustCompile(`(?i)^(true|false|on|off|yes|no|)$`)
 )
 
 // Protect keeps the secrets of a cluster's directory from other users and from Git, and returns warnings for the user.
@@ -46,7 +44,7 @@ func Protect(ctx context.Context, path string) (warnings []string) {
 	if err := keepFromGit(path, description); err != nil {
 		warnings = append(warnings, fmt.Sprintf("nothing keeps Git from taking the secrets in %s: %v", path, err))
 	}
-	return slices.Concat(warnings, makePrivate(path), askGit(ctx, path, description))
+	return slices.Concat(warnings, makePrivate(path), askGit(ctx, path, secretIn(description)))
 }
 
 // keepFromGit ignores every file but a few. The user's own rules come afterwards, and so they win.
@@ -55,15 +53,12 @@ func keepFromGit(path string, description []byte) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	rules := []string{ignoreBegin, "/*", "!/" + ignoreFile, "!/" + caCert, "!/" + pendingFile}
-	for _, name := range withSettings {
-		if key := secretIn(path, name, description); key != "" {
-			rules = append(rules, fmt.Sprintf("# %s stays out, because %q seems to have a secret.", name, key))
-		} else {
-			rules = append(rules, "!/"+name)
-		}
+	rule := "!/" + clusterFile
+	if key := secretIn(description); key != "" {
+		rule = fmt.Sprintf("# %s stays out, because %q seems to have a secret.", clusterFile, key)
 	}
-	own := strings.Join(append(rules, ignoreEnd, ""), "\n")
+	own := strings.Join([]string{ignoreBegin, "/*", "!/" + ignoreFile, "!/" + caCert, "!/" + pendingFile, rule, "!/" + appliedFile,
+		ignoreEnd, ""}, "\n")
 	if strings.Contains(strings.ReplaceAll(string(old), "\r", ""), own) {
 		return nil
 	}
@@ -71,11 +66,8 @@ func keepFromGit(path string, description []byte) error {
 	return nolink.Write(filepath.Join(path, ignoreFile), []byte(text), nolink.Owner{UID: -1, GID: -1, Mode: 0o600})
 }
 
-// secretIn returns the key of a setting that seems to have a secret in one of the files withSettings.
-func secretIn(path, name string, description []byte) string {
-	if name != clusterFile {
-		description, _ = nolink.Read(filepath.Join(path, name)) // a file that is missing has none
-	}
+// secretIn returns the key of a setting that seems to have a secret, or "".
+func secretIn(description []byte) string {
 	tree, _ := yamltree.Parse("", description, yamltree.GoYAML)
 	return secretBelow("", tree)
 }
@@ -121,27 +113,32 @@ func makePrivate(path string) (warnings []string) {
 }
 
 // askGit warns of secrets that Git has or would take. A rule for that very file means that the user wants it, as with git-crypt.
-func askGit(ctx context.Context, path string, description []byte) (warnings []string) {
+// key is the result of secretIn.
+func askGit(ctx context.Context, path, key string) (warnings []string) {
 	rules, _ := nolink.Read(filepath.Join(path, ignoreFile)) // keepFromGit has reported an error
 	wanted := strings.Fields(strings.ReplaceAll(ownRules.ReplaceAllString(string(rules), ""), "!/", "!"))
 	list := func(options ...string) []string {
 		args := append([]string{"-C", path, "-c", "core.fsmonitor=", "ls-files", "-z", "--exclude-standard"}, options...)
 		out, _ := exec.CommandContext(ctx, "git", args...).Output() // without Git or a repository, there is nothing to say
 		return slices.DeleteFunc(strings.Split(string(out), "\x00"), func(name string) bool {
-			secret := secretFile.MatchString(name) || slices.Contains(withSettings, name) && secretIn(path, name, description) != ""
+			secret := secretFile.MatchString(name) || name == clusterFile && key != ""
 			return !secret || slices.Contains(wanted, "!"+name)
 		})
 	}
 	tracked, ignore := list("--cached"), filepath.Join(path, ignoreFile)
-	key := secretIn(path, clusterFile, description)
-	if slices.Contains(list("--cached", "--others", "--ignored"), clusterFile) {
-		warnings = append(warnings, fmt.Sprintf("%s in %s seems to have a secret, so Git should not take that file. "+
-			"To share it all the same, add the line !/%[2]s at the end of %s.", key, clusterFile, ignore))
+	untrack := func(names ...string) string {
+		return shellquote.Join(append([]string{"git", "-C", path, "rm", "--cached", "-f", "--"}, names...)...)
 	}
-	if len(tracked) > 0 {
+	advice := fmt.Sprintf("%s in %s seems to have a secret. To share it all the same, add the line !/%[2]s at the end of %s. ",
+		key, clusterFile, ignore)
+	if slices.Contains(tracked, clusterFile) {
+		warnings = append(warnings, advice+"Otherwise, before your next commit, take the file out of Git with: "+untrack(clusterFile))
+	} else if slices.Contains(list("--others", "--ignored"), clusterFile) {
+		warnings = append(warnings, advice+"Until then, Git ignores the file.")
+	}
+	if tracked = document.Without(tracked, []string{clusterFile}); len(tracked) > 0 {
 		warnings = append(warnings, "Git tracks files with secrets. If a commit with them has left this computer, change the passwords "+
-			"and run `regent apply --rotate`. Take the files out of Git with: "+
-			shellquote.Join(append([]string{"git", "-C", path, "rm", "--cached", "-f", "--"}, tracked...)...))
+			"and run `regent apply --rotate`. Take the files out of Git with: "+untrack(tracked...))
 	}
 	if loose := list("--others"); len(loose) > 0 {
 		warnings = append(warnings, fmt.Sprintf("a rule in %s lets Git take the secrets in %s. Remove that rule.",

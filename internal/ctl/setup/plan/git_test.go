@@ -11,9 +11,6 @@ import (
 )
 
 func TestGitGetsNoSecret(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip(err)
-	}
 	t.Chdir(t.TempDir())
 	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
 	sh := func(script string) string {
@@ -62,7 +59,10 @@ func TestGitGetsNoSecret(t *testing.T) {
 	warns("")
 
 	sh("echo 'postgresql.pg_hba: [host all all all ldap ldapbindpasswd=hush]' >> shop/cluster.yml")
-	_, fix, _ = strings.Cut(warns("postgresql.pg_hba in cluster.yml seems to have a secret"), "out of Git with: ")
+	advice, fix, _ := strings.Cut(warns("postgresql.pg_hba in cluster.yml seems to have a secret"), "out of Git with: ")
+	if strings.Contains(advice, "--rotate") { // which replaces no secret of that file
+		t.Error(advice)
+	}
 	if got := sh(fix + "; " + add); strings.HasSuffix(got, "cluster.yml") {
 		t.Error(got)
 	}

@@ -18,7 +18,7 @@ const (
 
 // Pending is the work that a comparison of the hosts with the plan can't find.
 type Pending struct {
-	// Removed are hosts that were planned, with the addresses that they had. Nothing else makes apply remove a member.
+	// Removed are hosts that were planned, with the addresses that they had. apply adds those of the cluster's record that the plan lacks.
 	Removed []spec.Host `yaml:"removed,omitempty"`
 	// ShutOut are the hosts of all kinds that have left the plan, until the plan rejects their addresses.
 	ShutOut []Leaver `yaml:"shut_out,omitempty"`
@@ -27,6 +27,8 @@ type Pending struct {
 	ExposedPool bool `yaml:"exposed_pool,omitempty"`
 	// Recovered is set until a directory that was made from a member has been applied.
 	Recovered bool `yaml:"recovered,omitempty"`
+	// Cloning is set while apply creates a clone, so that a repeat can tell that from a request for another copy.
+	Cloning bool `yaml:"cloning,omitempty"`
 	// ApplicationPassword is set when secrets.yml has got a new one. Otherwise a role with another password was changed by SQL.
 	ApplicationPassword bool `yaml:"application_password,omitempty"`
 	// TakeoverAfter is only in the files of 0.7.0.

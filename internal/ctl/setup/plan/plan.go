@@ -77,8 +77,9 @@ type Result struct {
 	Changed []string
 	// Changes are the differences from the former bundles.
 	Changes []Change
-	// Made is the time of the latest member's bundle, and MadeBefore that before the request.
-	Made, MadeBefore time.Time
+	// Made is the time of the latest member's bundle. madeNow has the times of those that the request has made.
+	Made    time.Time
+	madeNow []time.Time
 	// UnplannedUsers have a password in secrets.yml, and are not in cluster.yml.
 	UnplannedUsers []string
 	// Expires is when the first member's certificate ends.
@@ -227,7 +228,11 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		r.Logins.S3KeyID, r.Logins.S3Key = "", ""
 	}
 	completeBackups(out, f, &stored)
-	completeUsers(c, r, f, &stored)
+	if f == nil { // a standby cluster gets them from the first
+		if err := completeUsers(out, r, &stored); err != nil {
+			return s, turn, err
+		}
+	}
 	out.OtherLogins = fillLogins(&stored, r.Logins, *c)
 	if f != nil {
 		s, err = f.link(dir, c, &stored)
@@ -318,15 +323,15 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 		if b.IsMember() && b.Made.After(r.Made) {
 			r.Made = b.Made
 		}
-		if b.IsMember() && old.Made.After(r.MadeBefore) {
-			r.MadeBefore = old.Made
-		}
 	}()
 	if err == nil && bytes.Equal(b.Tar(), text) {
 		return false
 	}
 	if b.Made = now.UTC().Truncate(time.Second); !b.Made.After(old.Made) {
 		b.Made = old.Made.Add(time.Second)
+	}
+	if b.IsMember() && !slices.Contains(r.madeNow, b.Made) {
+		r.madeNow = append(r.madeNow, b.Made)
 	}
 	dir.write(name, b.Tar())
 	return err != nil || r.note(old, b)

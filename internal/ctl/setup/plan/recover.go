@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/pgregent/regent/internal/ctl/setup/authority"
 	"github.com/pgregent/regent/internal/ctl/setup/bundle"
@@ -9,7 +10,7 @@ import (
 
 // Recover makes a lost directory again from what a member has. It lacks the authority's key, the members' keys and the
 // bundles, which a rotation then makes on another computer. So no member ever has the new authority's key.
-func Recover(path string, b bundle.Bundle, version int) error {
+func Recover(path string, b bundle.Bundle, number int) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err
@@ -31,7 +32,7 @@ func Recover(path string, b bundle.Bundle, version int) error {
 	b.Cluster.CloneOf = nil
 	b.Cluster.StandbyOf = nil // the first cluster's directory may be lost too, and its hosts with it
 	dir.put(clusterFile, clusterComment, b.Cluster)
-	dir.noteVersion(version)
+	dir.noteVersion(version{number, []time.Time{b.Made}}, appliedFile, secretsAppliedFile)
 	Pending{Recovered: true}.put(dir)
 	return dir.commit()
 }

@@ -13,7 +13,7 @@ import (
 )
 
 // source prints a changed tree with the lines of the text that it came from. The YAML library would drop blank lines, indent
-// everything anew, and lose comments in some places. Lines count from 0 here, and a range leaves out its end.
+// everything again, and lose comments in some places. Lines count from 0 here, and a range leaves out its end.
 type source struct {
 	root *yaml.Node
 	// lines have their line breaks. New ones have none, and get eol.

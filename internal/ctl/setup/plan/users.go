@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"crypto/rand"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -13,11 +14,7 @@ import (
 
 // completeUsers generates the passwords of new users, and forgets those that the request names. Any other stays, because a
 // user may be missing by a slip. One who comes from pool_users brings its password along.
-// f is nil unless the plan is a standby cluster's, which gets them from there.
-func completeUsers(c *spec.Cluster, r Request, f *first, stored *spec.Secrets) {
-	if f != nil {
-		return
-	}
+func completeUsers(out *Result, r Request, stored *spec.Secrets) error {
 	former := stored.Users
 	stored.Users = map[string]string{}
 	for name, password := range former {
@@ -25,12 +22,17 @@ func completeUsers(c *spec.Cluster, r Request, f *first, stored *spec.Secrets) {
 			stored.Users[name] = password
 		}
 	}
-	for _, name := range c.FurtherUsers() {
+	for _, name := range out.Cluster.FurtherUsers() {
+		if former[name]+stored.PoolUsers[name] == "" && out.Before != nil && slices.Contains(out.Before.FurtherUsers(), name) {
+			return fmt.Errorf("%s has no password for %s under `users`, and a generated one would lock out its applications. "+
+				"Write the present one there, or a new one", secretsFile, name)
+		}
 		stored.Users[name] = cmp.Or(former[name], stored.PoolUsers[name], rand.Text())
 		if stored.Users[name] == stored.PoolUsers[name] {
 			delete(stored.PoolUsers, name)
 		}
 	}
+	return nil
 }
 
 // ofPlanned leaves out the users that the description lacks, and names them.

@@ -22,6 +22,8 @@ const (
 
 type version struct {
 	Version int `yaml:"version"`
+	// Bundles are the times of that version's bundles, and of the members' bundles that were made from it since.
+	Bundles []time.Time `yaml:"bundles,omitempty,flow"`
 }
 
 // Lineage tells a plan from the others that a cluster has had.
@@ -29,10 +31,9 @@ type Lineage struct {
 	// Digests are those of the description's keys, and of the secrets and certificates.
 	Digests map[string]string
 	// described and secret are the versions that the two kinds descend from.
-	described, secret int
+	described, secret version
 	path              string
-	// made is the time of the bundles that the directory has had. rotates is set if it knows of any rotation.
-	made    time.Time
+	// rotates is set if the directory knows of any rotation.
 	rotates bool
 }
 
@@ -40,9 +41,9 @@ func isSecretPart(name string) bool {
 	return strings.HasPrefix(name, secretsFile) || strings.HasSuffix(name, ".crt") || name == rotationFile
 }
 
-// lineageOf leaves out what is right for one person's computer only.
+// lineageOf leaves out what is right for one person's computer only. It notes the times of the new bundles in the directory.
 func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error) {
-	l.Digests, l.path, l.made, l.rotates = map[string]string{}, dir.path, out.MadeBefore, out.Round != 0
+	l.Digests, l.path, l.rotates = map[string]string{}, dir.path, out.Round != 0
 	c := out.Cluster
 	add := func(name string, value any) {
 		key := c.ID
@@ -74,19 +75,20 @@ func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error
 	if out.Round == RoundTrust || out.Round == RoundSwitch {
 		add(rotationFile, fmt.Sprint(out.Round))
 	}
-	for name, into := range map[string]*int{appliedFile: &l.described, secretsAppliedFile: &l.secret} {
-		var v version
+	for name, v := range map[string]*version{appliedFile: &l.described, secretsAppliedFile: &l.secret} {
 		if text, _ := dir.read(name); text != nil && err == nil {
-			err = dir.decode(name, &v)
+			err = dir.decode(name, v)
+		}
+		if v.Version > 0 && len(out.madeNow) > 0 {
+			dir.noteVersion(version{v.Version, slices.Concat(v.Bundles, out.madeNow)}, name)
 		}
 		delete(dir.seen, name) // a run writes them between its drafts
-		*into = v.Version
 	}
 	return l, err
 }
 
 // Version is the latest that the directory knows of.
-func (l Lineage) Version() int { return max(l.described, l.secret) }
+func (l Lineage) Version() int { return max(l.described.Version, l.secret.Version) }
 
 // Check refuses a plan that lacks a change which the cluster has got from another copy of the directory.
 func (l Lineage) Check(r applied.Record) error {
@@ -95,13 +97,15 @@ func (l Lineage) Check(r applied.Record) error {
 		case part == rotationFile && !l.rotates:
 			return 0
 		case isSecretPart(part):
-			return l.secret
+			return l.secret.Version
 		}
-		return l.described
+		return l.described.Version
 	})
-	if r.Version > 0 && r.ByHand && l.made.Before(r.Made) {
-		return fmt.Errorf("%s is outdated. Somebody has joined by hand with a bundle of %s: get the directory that has made it",
-			l.path, r.Made.Format(time.RFC3339))
+	hasMade := func(v version) bool { return slices.ContainsFunc(v.Bundles, r.Made.Equal) }
+	if r.Version > 0 && r.ByHand && !(hasMade(l.described) && hasMade(l.secret)) {
+		return fmt.Errorf("%s is outdated. Somebody has joined by hand with a bundle of %s. Get the directory that has made it, or recover "+
+			"that from a member that has joined with it. To undo its changes instead, add %[2]s to `bundles` in %s and %s",
+			l.path, r.Made.Format(time.RFC3339), appliedFile, secretsAppliedFile)
 	}
 	if len(lacks) == 0 {
 		return nil
@@ -118,18 +122,20 @@ func (l Lineage) Check(r applied.Record) error {
 		l.path, r.Version, r.By, strings.Join(lacks, "\n  "), strings.Join(fetch, ", "), strings.Join(notes, " and "))
 }
 
-// NoteVersion is called when the cluster has the directory's plan as that version.
-func NoteVersion(path string, number int) error {
+// NoteVersion is called when the cluster has the directory's plan as that record's version.
+func NoteVersion(path string, r applied.Record) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err
 	}
 	defer dir.close()
-	dir.noteVersion(number)
+	dir.noteVersion(version{r.Version, []time.Time{r.Made}}, appliedFile, secretsAppliedFile)
 	return dir.commit()
 }
 
-func (d *directory) noteVersion(number int) {
-	d.write(secretsAppliedFile, spec.Encode(fmt.Sprintf(appliedComment, secretsFile), version{number}))
-	d.write(appliedFile, spec.Encode(fmt.Sprintf(appliedComment, clusterFile), version{number}))
+func (d *directory) noteVersion(v version, names ...string) {
+	for _, name := range names {
+		of := map[string]string{appliedFile: clusterFile, secretsAppliedFile: secretsFile}[name]
+		d.write(name, spec.Encode(fmt.Sprintf(appliedComment, of), v))
+	}
 }

@@ -1,6 +1,7 @@
 package render
 
 import (
+	"bytes"
 	"regexp"
 	"slices"
 	"strconv"
@@ -85,9 +86,12 @@ func (v view) Rules(local bool) (rules []string) {
 	return rules
 }
 
-// WithFormerComments returns a file as releases without settings in cluster.yml wrote it, to compare it with their checksums.
-func WithFormerComments(text []byte) []byte {
-	return []byte(strings.NewReplacer(
+// WithFormerComments returns a file as two kinds of releases wrote it, to compare it with their checksums: those whose plan did not
+// own the dynamic configuration, and the older ones without settings in cluster.yml.
+func WithFormerComments(text []byte) (former, older []byte) {
+	former = bytes.Replace(text, []byte("configuration. To change it, edit cluster.yml."),
+		[]byte("configuration. Change it with `regent edit-config`."), 1)
+	return former, []byte(strings.NewReplacer(
 		"# To change a setting, edit cluster.yml, and run `regent init` and `regent join` again.",
 		"# You may edit this file, and apply it with `systemctl reload regent`. `regent join` never overwrites your changes.",
 		"Change them in cluster.yml.", "To set one with `regent edit-config`, delete it here first.",
@@ -95,5 +99,5 @@ func WithFormerComments(text []byte) []byte {
 		"# Set options there, below pgbackrest.", "# Keep the options of the repository the same on all members.",
 		"-- The application may own this database. None of its functions, operators or settings may act for the superuser.\n"+
 			"SET ROLE NONE;\nSET search_path = pg_catalog;\n", "",
-	).Replace(string(text)))
+	).Replace(string(former)))
 }

@@ -4,6 +4,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // CronDatabase is the parameter that names pg_cron's database.
@@ -22,6 +24,15 @@ func LibrariesOf(extensions ...string) []string {
 
 // LibraryName is the plain name of an item of shared_preload_libraries, which may be a path.
 func LibraryName(item string) string { return strings.TrimSuffix(path.Base(item), ".so") }
+
+// LibrariesIn returns those of a shared_preload_libraries that an extension may need.
+func LibrariesIn(list string) []string {
+	var names []string
+	for _, item := range pgconf.LibraryList(list) {
+		names = append(names, LibraryName(item))
+	}
+	return LibrariesOf(names...)
+}
 
 // Extensions are those of all databases.
 func (c Cluster) Extensions() (all []string) {
