@@ -322,7 +322,7 @@ section_race() {
 	CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}"
 }
 section_keeper() { alone ./pgmgr/keeper; }
-section_postgres() { alone ./pgmgr ./internal/ctl/setup/catalog; }
+section_postgres() { alone ./pgmgr ./internal/ctl/setup/catalog ./internal/activity; }
 
 # clusters runs the named tests, one cluster at a time. In CI each of them must run.
 clusters() { # clusters PACKAGE TEST…
