@@ -1,4 +1,4 @@
-package volumetest
+package volume_test
 
 import (
 	"os"
@@ -17,6 +17,7 @@ func TestMain(m *testing.M) {
 	pgtest.MainBeside(m, volume.Serve, "./cmd/regent", "./cmd/regent-keeper")
 }
 
+// These cannot run on the simulated hosts of the tests of package live.
 func TestTheDisturbancesOfVolumes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
