@@ -3,6 +3,7 @@ package inspect
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
@@ -21,19 +22,24 @@ const mostRows = 10
 func topScreen(s activity.Summary, columns, rows int) string {
 	lists := []topList{blockingList(s), oldestList(s), costlyList(s)}
 	cause := causeLines(s.Causes, columns, rows > 0)
+	shown := make([]int, len(lists))
+	for i, l := range lists {
+		shown[i] = min(len(l)-1, mostRows)
+	}
+	shown[0] = min(len(lists[0])-1, 3*mostRows)
 	var lines []string
-	for each := mostRows; each > 0; each-- {
+	for {
 		lines = headLines(s)
 		for i, l := range lists {
-			shown := each
-			if i == 0 { // a tree needs its root, the head of the queue and the rest
-				shown = 3 * each
-			}
-			lines = append(lines, l.lines(shown)...)
+			lines = append(lines, l[:1+shown[i]].lines()...)
 		}
-		if rows == 0 || len(lines)+len(cause) < rows {
+		// The tree gives way last.
+		weights := []int{shown[0] / 3, shown[1], shown[2]}
+		longest := slices.Index(weights, slices.Max(weights))
+		if rows == 0 || len(lines)+len(cause) < rows || shown[longest] == 0 {
 			break
 		}
+		shown[longest]--
 	}
 	if rows > 0 {
 		lines = lines[:max(min(len(lines), rows-len(cause)-1), 0)]
@@ -83,13 +89,13 @@ func who(role, application string) string {
 type topList [][]string
 
 // lines returns nothing for an empty list.
-func (l topList) lines(most int) []string {
+func (l topList) lines() []string {
 	if len(l) == 1 {
 		return nil
 	}
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	for _, row := range l[:min(len(l), 1+most)] {
+	for _, row := range l {
 		_, _ = fmt.Fprintf(w, "\n%s", strings.Join(row, "\t")) // a Builder takes everything
 	}
 	_ = w.Flush()
@@ -157,7 +163,7 @@ func oldestList(s activity.Summary) topList {
 func costlyList(s activity.Summary) topList {
 	l := topList{{"COSTLIEST", "MOSTLY", "STATEMENT, in the last " + s.Window.String()}}
 	for _, c := range s.Costly {
-		l = append(l, []string{fmt.Sprintf("%.1f sessions", c.Sessions), visible(c.Wait), visible(c.Statement)})
+		l = append(l, []string{fmt.Sprintf("%.2f sessions", c.Sessions), visible(c.Wait), visible(c.Statement)})
 	}
 	return l
 }
