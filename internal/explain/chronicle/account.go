@@ -58,6 +58,17 @@ type Entry struct {
 	Frozen time.Duration `json:"frozen,omitempty"`
 	// Stream is set if the member has lost its stream.
 	Stream *LostStream `json:"stream,omitempty"`
+	// Missed is a member that this one has found unreachable.
+	Missed events.NodeName `json:"missed,omitempty"`
+	// NoStore is set if the member has lost the store, StoreBack if that answers again, and Started if its agent has started.
+	NoStore   bool `json:"no_store,omitempty"`
+	StoreBack bool `json:"store_back,omitempty"`
+	Started   bool `json:"started,omitempty"`
+	// Waits is set if the member leaves the free leader lock alone.
+	Waits bool `json:"waits,omitempty"`
+	// Paused is set while maintenance mode is on. Switch is set if that has just changed, to the version of the configuration.
+	Paused bool            `json:"paused,omitempty"`
+	Switch events.Revision `json:"switch,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.
@@ -106,6 +117,8 @@ type Present struct {
 	Time  time.Time   `json:"time"`
 	Phase fsm.Phase   `json:"phase"`
 	Brief story.Brief `json:"brief"`
+	// Streaming is set if its PostgreSQL receives WAL.
+	Streaming bool `json:"streaming,omitempty"`
 	// Lease is how much longer the member may lead without a renewal, or 0 if it is not the leader.
 	Lease    time.Duration   `json:"lease,omitempty"`
 	Progress *pgmgr.Progress `json:"progress,omitempty"`

@@ -2,6 +2,7 @@ package chronicle
 
 import (
 	"encoding/json"
+	"fmt"
 	"regexp"
 	"strings"
 	"time"
@@ -27,6 +28,8 @@ type digest struct {
 	ends bool
 	// view is the newest view in this run of the agent. Its Time is zero if there is none.
 	view Sighting
+	// informed is when the member last got back in touch with the store. It is zero while it is out of touch.
+	informed time.Time
 	// newest is that view in full.
 	newest  events.ClusterView
 	tracker story.SuccessionTracker
@@ -52,8 +55,9 @@ func digestOf(p journal.Place) (*digest, error) {
 			Phase    fsm.Phase
 			Postgres struct{ State events.PostgresState }
 			Store    struct {
-				Known bool
-				View  events.ClusterView
+				Known     bool
+				DownSince events.Instant
+				View      events.ClusterView
 			}
 		}
 	}
@@ -70,6 +74,9 @@ func digestOf(p journal.Place) (*digest, error) {
 		}
 		if _, started := c.Event.(events.AgentStarted); len(d.spans) == 0 && c.Note == "" && !started && before.State.Store.Known {
 			d.see(c.Wall, before.State.Store.View)
+			if before.State.Store.DownSince == 0 {
+				d.informed = c.From.Add(-catchingUp)
+			}
 			d.tracker.See(d.member, d.newest)
 			d.postgres = before.State.Postgres.State
 			d.looks = append(d.looks, lookAt(c.From, before.State.Phase, d.postgres))
@@ -106,6 +113,9 @@ func (d *digest) take(c story.Chapter) {
 		return
 	}
 	d.spend(c.Wall, j.To)
+	if j.From == fsm.Init && j.To != fsm.Init {
+		d.informed = c.Wall
+	}
 	// An agent that is starting first sees its own stale copy of the store.
 	if n := len(d.sightings); j.To != fsm.Init && !d.view.Time.IsZero() && (n == 0 || d.sightings[n-1].Leader != d.view.Leader) {
 		d.sightings = append(d.sightings, d.view)
@@ -124,9 +134,14 @@ func (d *digest) take(c story.Chapter) {
 		d.add(c, Entry{What: what, Why: reasonOf(j), Phase: j.To, Trigger: j.Trigger, Succession: s,
 			Synchronous: s != nil && s.Commits == story.CommitsAcknowledged})
 	} else if what := decisions[j.Rule]; what != "" && c.Quiet == nil && (j.Rule == "leading/sync-key" || d.first(j.Rule)) {
-		d.add(c, Entry{What: what, Why: j.Text})
+		d.add(c, Entry{What: what, Why: j.Text, Waits: j.Rule == "racing/defer"})
+	} else if why, is := strings.CutPrefix(j.Text, barred); is && d.first(fmt.Sprint(barred, len(d.sightings), d.isOn("pause"))) {
+		d.add(c, Entry{What: "may not take the free leader lock", Why: why, Waits: true})
 	}
 }
+
+// barred begins the reason of a standby that stays out of the leader race.
+const barred = "there is no leader, and this member may not lead: "
 
 // stage matches a reason that only names the stage of some work.
 var stage = regexp.MustCompile(`^[a-z ]+: [a-z-]+$`)
@@ -176,6 +191,7 @@ func (d *digest) fact(c story.Chapter) {
 		if e.Failure = ev.Pulse == events.PulseSilent || ev.Pulse == events.PulseGone; !e.Failure {
 			return
 		}
+		e.Missed = ev.Member
 	case events.StallChanged:
 		e.Hangs = ev.Hangs != "" || ev.Cause == events.StallVolume || ev.Cause == events.StallSessions
 		e.Answers, e.Failure = !e.Hangs, e.Hangs || ev.Cause != "" && ev.Cause != events.StallFull
@@ -183,17 +199,48 @@ func (d *digest) fact(c story.Chapter) {
 		e.Stream = &LostStream{}
 		d.stream = e.Stream
 	case events.TimeJumped:
-		e.Frozen, e.Failure = ev.By, true
-	case events.DCSUnavailable, events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.UnexpectedPrimary, events.PrimaryStartTimeout:
+		e.Frozen, e.Failure, d.informed = ev.By, true, c.Wall
+	case events.DCSUnavailable:
+		e.NoStore, e.Failure, d.informed = true, true, time.Time{}
+	case events.DCSRestored:
+		e.StoreBack, d.informed = true, c.Wall
+	case events.AgentStarted:
+		e.Started, d.informed = true, time.Time{}
+	case events.PauseChanged:
+		d.notePause(c, ev)
+		return
+	case events.LeaseLost: // each request that was under way reports it
+		if n := len(d.entries); n > 0 && d.entries[n-1].What == story.Sentence(ev) {
+			return
+		}
+	case events.DCSReplaced, events.FenceBegun, events.KeeperLost, events.UnexpectedPrimary, events.PrimaryStartTimeout:
 		e.Failure = true
-	case events.AgentStarted, events.ShutdownRequested, events.DCSRestored, events.LeaseLost, events.PauseChanged, events.SyncLost,
-		events.JournalDegraded,
+	case events.ShutdownRequested, events.SyncLost, events.JournalDegraded,
 		events.SwitchoverRequested, events.FailoverRequested, events.RestartRequested, events.ReinitRequested, events.LeaderRequestRefused:
 	default:
 		return
 	}
 	e.What = story.Sentence(c.Event)
 	d.add(c, e)
+}
+
+// catchingUp is how long a member that was away may take to see the changes that it has missed.
+const catchingUp = 2 * time.Second
+
+// notePause adds a change of maintenance mode. Only a member that was watching knows when somebody made it. One that starts
+// applies the configuration that it had when it stopped, and then the current one, though nobody has changed anything.
+func (d *digest) notePause(c story.Chapter, ev events.PauseChanged) {
+	e := Entry{What: story.Sentence(ev), Switch: ev.Revision}
+	switch late := d.informed.IsZero() || c.Wall.Sub(d.informed) < catchingUp; {
+	case c.Phase() == fsm.Init, late && ev.Paused && d.informed.IsZero():
+		return
+	case late && ev.Paused:
+		e.What = "finds maintenance mode on"
+	case late:
+		e.What = "finds maintenance mode off"
+	}
+	d.add(c, e)
+	d.entries[len(d.entries)-1].Paused = ev.Paused
 }
 
 func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
@@ -217,6 +264,7 @@ func (d *digest) outcome(c story.Chapter, ev events.ActionFinished) {
 
 func (d *digest) add(c story.Chapter, e Entry) {
 	e.Time, e.Seq, e.What, e.Why = c.Wall, c.Seq, clip(e.What), clip(story.Plain(e.Why))
+	e.Paused = c.Phase() != fsm.Init && d.isOn("pause")
 	d.entries = append(d.entries, e)
 }
 

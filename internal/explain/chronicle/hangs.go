@@ -47,6 +47,7 @@ func (h History) hangs() []Outage {
 				words = [2]string{"took no writes", "took no writes: " + string(b.Kind)}
 			}
 			o := hang(a.Member, a.current(b), words[0], words[1])
+			o.lackedStandbys = b.Kind == NoStandby || b.Kind == Unflushed
 			if b.Kind == NoSpace {
 				o.Basis = "in which no table or index could grow"
 			}

@@ -24,6 +24,8 @@ type History struct {
 	// Losses are the losses of WAL that belong to no outage. They come from a standby that was ahead of the new primary,
 	// or was promoted by hand.
 	Losses []string
+	// Suspected is an outage that seems to go on, but that only the members that can't be asked could confirm. It is not in Outages.
+	Suspected *Outage
 
 	// changes are the parts of Outages in which a primary stopped or was replaced.
 	changes []Outage
@@ -62,9 +64,14 @@ type Outage struct {
 	// did is what From did, if it remained the primary. hearsay is set if only its standbys say so.
 	did     string
 	hearsay bool
+	// lackedStandbys is set if commits waited for standbys.
+	lackedStandbys bool
 	// stayed is until when commits hung on a primary that had been replaced meanwhile.
 	stayed time.Time
 }
+
+// formerMember is Account.Silent for a leader of the past that nobody has asked.
+const formerMember = "it is no longer a member"
 
 // byWrites is the Basis of an outage that begins with the last commit that the successor has.
 const byWrites = "from the last write to the first"
@@ -84,10 +91,11 @@ func Merge(since, until time.Time, accounts []Account) History {
 		}
 	}
 	slices.SortStableFunc(h.Entries, func(a, b Entry) int { return a.Time.Compare(b.Time) })
+	h.dropRepeats()
 	h.findReigns()
 	for _, r := range h.Reigns {
 		if r.Leader != "" && h.Account(r.Leader).Member == "" {
-			h.Accounts = append(h.Accounts, Account{Member: r.Leader, Silent: "it is no longer a member"})
+			h.Accounts = append(h.Accounts, Account{Member: r.Leader, Silent: formerMember})
 		}
 	}
 	slices.SortFunc(h.Accounts, func(a, b Account) int { return cmp.Compare(a.Member, b.Member) })
@@ -110,6 +118,10 @@ func Merge(since, until time.Time, accounts []Account) History {
 	h.markUnfinished()
 	h.Outages = join(slices.Concat(h.changes, h.hangs()))
 	h.sayWhatIsOpen()
+	for i := range h.Outages {
+		h.widenCause(&h.Outages[i])
+	}
+	h.findSuspected()
 	return h
 }
 
@@ -247,23 +259,13 @@ func (h *History) findRestarts() {
 				Basis: "from when the agent found PostgreSQL down. Writes may have stopped earlier",
 				Cause: fmt.Sprintf("%s: %s", e.Member, down.Why)}
 			if h.Account(e.Member).diedLeading(down.Time) {
-				o.Cause = fmt.Sprintf("%s became unreachable: its agent or its host died, and came back within its lease", e.Member)
+				o.Cause = died(e.Member)
 			}
 			o.Loss, _, _ = h.loss(o)
 			h.Outages = append(h.Outages, o)
 		}
 	}
 	slices.SortStableFunc(h.Outages, func(a, b Outage) int { return a.Ended.Compare(b.Ended) })
-}
-
-// diedLeading reports whether the member's agent was started again between its last time as the leader and then.
-func (a Account) diedLeading(before time.Time) (died bool) {
-	for i, s := range a.Spans[:max(len(a.Spans)-1, 0)] {
-		if s.Phase == fsm.Leading && s.From.Before(before) {
-			died = a.Spans[i+1].Phase == fsm.Init
-		}
-	}
-	return died
 }
 
 // stopped returns when the PostgreSQL of a former leader stopped. It returns zero if the member was still the leader at
@@ -291,42 +293,6 @@ func (h History) stopped(member events.NodeName, before time.Time) (down time.Ti
 
 // skew is by how much members' clocks may differ before the order of their entries is in doubt.
 const skew = 500 * time.Millisecond
-
-// leaving returns the entry with which the former primary left its role, or the zero value.
-func (h History) leaving(o Outage) (left Entry) {
-	for _, e := range h.Entries {
-		switch {
-		case e.Member == o.From && e.Phase == fsm.Leading && e.Time.Before(o.Began):
-			left = Entry{}
-		case e.Time.After(o.Ended):
-		case e.Member == o.From && slices.Contains([]fsm.Phase{fsm.Demoting, fsm.Reviving, fsm.Restarting, fsm.Stopping}, e.Phase):
-			left = cmp.Or(left, e)
-		}
-	}
-	return left
-}
-
-// cause returns why the former primary stopped, from its own journal if possible.
-func (h History) cause(o Outage) string {
-	var others string
-	for _, e := range h.Entries {
-		if e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended) {
-			others = cmp.Or(others, fmt.Sprintf(" (%s found: %s)", e.Member, e.Why))
-		}
-	}
-	switch a, own, s := h.Account(o.From), h.leaving(o).Why, h.promotion(o).Succession; {
-	case own != "":
-		return fmt.Sprintf("%s: %s", o.From, own)
-	case s != nil && (a.Silent != "" || a.Cut || s.Planned):
-		return s.Cause
-	case s != nil:
-		return fmt.Sprintf("%s became unreachable: its agent or its host died or froze, or it was cut off", o.From)
-	case a.Silent != "" || a.Cut:
-		return fmt.Sprintf("%s stopped leading, and can't be asked why%s", o.From, others)
-	default:
-		return fmt.Sprintf("%s became unreachable: its agent or its host died or froze, or it was cut off%s", o.From, others)
-	}
-}
 
 // loss describes what an outage lost. That is known only after the former primary has handed over, or has returned and
 // compared its timeline history.

@@ -127,7 +127,7 @@ func (o *Outage) tell(parts []Outage) {
 		}
 		o.Lost = o.Lost || p.Lost
 	}
-	o.Cause = strings.Join(causes, "; then ")
+	o.Cause, o.lackedStandbys = strings.Join(causes, "; then "), parts[0].lackedStandbys
 }
 
 // awaitPromotion moves the end of an outage that nobody has measured from the taking of the leader lock to the end of the promotion.
