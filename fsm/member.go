@@ -140,7 +140,7 @@ func (s *State) absorbOutage(ev events.OutageMeasured) {
 // ReinitSource returns the server that this member would copy for the request. It is nil if the member would refuse, or
 // would have to wait for a source.
 func (s *State) ReinitSource(ev events.ReinitRequested) *events.Upstream {
-	if s.refuseReinit(ev.Force) != "" {
+	if s.RefuseReinit(ev.Force) != "" {
 		return nil
 	}
 	if s.Phase == Relaying {

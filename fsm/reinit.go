@@ -11,7 +11,7 @@ import (
 // when other data appears in the directory, or when the copy is refused.
 
 func (e *effects) absorbReinit(ev events.ReinitRequested) {
-	if text := e.refuseReinit(ev.Force); text != "" {
+	if text := e.RefuseReinit(ev.Force); text != "" {
 		e.order(Respond{ID: ev.ID, Text: text})
 		return
 	}
@@ -42,7 +42,8 @@ func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 	}
 }
 
-func (s *State) refuseReinit(force bool) string {
+// RefuseReinit returns why a request would be refused, or "".
+func (s *State) RefuseReinit(force bool) string {
 	relays := s.Phase == Relaying
 	requested := s.Rejoin.Reinit || relays && s.Relay.Reinit
 	switch {

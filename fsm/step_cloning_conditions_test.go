@@ -147,7 +147,7 @@ func TestWhyAReinitIsRefused(t *testing.T) {
 		"b took the lock after the last view": {func(s *State) { trioNoLeader(s); s.gainLock(11) }, leads},
 		"b's lock is not confirmed yet":       {func(s *State) { s.Store.View.Leader.Name = "b" }, leads},
 		"the first copy is under way":         {func(s *State) { trioEmptied(s); s.Phase = Cloning }, "reinitialize already in progress"},
-	}.check(t, trioReplica, func(s *State) string { return s.refuseReinit(false) })
+	}.check(t, trioReplica, func(s *State) string { return s.RefuseReinit(false) })
 }
 
 func TestAReinitLooksForTheServerOfAStartThatItInterrupts(t *testing.T) {

@@ -9,20 +9,49 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/fsm/succession"
 )
 
 // PlanSwitchover describes which member would become the leader, why, and what clients would see, in one sentence per
 // line. It uses the leader's own order of candidates. The error says why the switchover would be refused or fail.
 func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]string, error) {
+	return assess(c).planSwitchover(candidate, dropSlots)
+}
+
+// CheckSwitchover returns why a switchover to that member would be refused or fail, as far as that is known.
+func CheckSwitchover(c Cluster, candidate events.NodeName) error {
 	a := assess(c)
+	r := a.report(candidate)
+	switch {
+	case a.leader.Trouble.Code == StoreUnreachable:
+		return fmt.Errorf("the leader %s can't reach the store", a.Leader)
+	case !a.leader.Partial:
+		_, err := a.planSwitchover(candidate, false)
+		return err
+	case a.Rules.Synchronous && !a.inSync(candidate):
+		return a.notSynchronous(candidate)
+	case r.Key.Tags.NoFailover:
+		return fmt.Errorf("%s is tagged nofailover", candidate)
+	case !r.Answers:
+		return fmt.Errorf("%s doesn't answer", candidate)
+	}
+	return nil
+}
+
+func (a *assessor) notSynchronous(candidate events.NodeName) error {
+	return fmt.Errorf("%s; commits wait for %s%s", succession.NotSynchronous, cmp.Or(join(a.View.Sync.Standbys), "nobody"),
+		quorum.HowToChoose(a.Rules.CrossSite, a.siteOf(a.Leader), a.siteOf(candidate)))
+}
+
+func (a *assessor) planSwitchover(candidate events.NodeName, dropSlots bool) ([]string, error) {
 	l := a.leader
 	switch {
 	case l.Partial:
 		return nil, errors.New("the leader runs Patroni or an older Regent, which doesn't say whom it would choose")
 	case l.TLS != nil:
 		return nil, fmt.Errorf("the leader %s can't be asked from here (%s)", l.Member, l.Unreachable)
-	case !l.settled() || a.has(Suspended, ""):
+	case len(a.Groups) > 0 && (!l.settled() || a.has(Suspended, "")):
 		return nil, errors.New(a.Groups[0].Finding())
 	}
 	request := events.FailoverRequest{Leader: a.Leader, Candidate: candidate}
@@ -31,7 +60,9 @@ func PlanSwitchover(c Cluster, candidate events.NodeName, dropSlots bool) ([]str
 	if slices.Contains(l.OnRequest, candidate) {
 		rules.Sync, successors = false, append(slices.Clone(successors), candidate)
 	}
-	if _, no := succession.Judge(a.View, rules, request); no != "" {
+	if _, no := succession.Judge(a.View, rules, request); no == succession.NotSynchronous {
+		return nil, a.notSynchronous(candidate)
+	} else if no != "" {
 		return nil, errors.New(string(no))
 	}
 	able, passed := a.switchoverCandidates(successors, dropSlots)

@@ -23,8 +23,12 @@ type browser struct {
 	session string
 }
 
-func browse(t *testing.T) *browser {
-	dir, port := pgtest.SocketDir(t), pgtest.FreePort(t)
+func browse(t *testing.T) *browser { return browseFrom(t, pgtest.SocketDir(t)) }
+
+// browseFrom starts a browser with that home directory. Asked for a client certificate, it shows the one that it has there.
+func browseFrom(t *testing.T, dir string) *browser {
+	port := pgtest.FreePort(t)
+	anyCertificate := object{"*,*": object{"setting": object{"filters": []object{{}}}}}
 	serve(t, dir, "chromedriver", fmt.Sprint("--port=", port))
 	b := &browser{t, fmt.Sprint("http://127.0.0.1:", port)}
 	answers(t, b.session+"/status", http.StatusOK)
@@ -34,7 +38,7 @@ func browse(t *testing.T) *browser {
 		"goog:chromeOptions": object{"args": []string{
 			"--headless", "--disable-gpu", "--disable-quic", "--disable-component-update", "--no-proxy-server", "--user-data-dir=" + dir,
 			"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-		}},
+		}, "prefs": object{"profile.content_settings.exceptions.auto_select_certificate": anyCertificate}},
 	}}}, &opened)
 	b.session += "/session/" + opened.SessionID
 	t.Cleanup(func() { b.call("DELETE ", object{}, nil) })
@@ -117,16 +121,41 @@ func (b *browser) order(id, password, result string) {
 	b.types(escape)
 }
 
+// refuses presses a button that says why it would be refused, and offers nothing to confirm.
+func (b *browser) refuses(id, reason string) {
+	b.t.Helper()
+	b.shows("#"+id+"[aria-disabled]", ".")
+	b.press(id)
+	b.shows("#result", "^Not possible now: .*"+reason)
+	b.shows("#confirm, dialog input", "^$")
+	b.types(escape)
+}
+
+func (b *browser) resize(width, height int) {
+	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
+		"params": object{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false}}, nil)
+}
+
+// holds waits for a JavaScript condition, in which top and bottom give the edges of an element on the screen.
+func (b *browser) holds(condition string) {
+	b.t.Helper()
+	const edge = `(s) => document.querySelector(s).getBoundingClientRect()`
+	await(b.t, func() string {
+		if b.value("((top, bottom) => "+condition+")((s) => ("+edge+")(s).top, (s) => ("+edge+")(s).bottom)") != "true" {
+			return "not so: " + condition
+		}
+		return ""
+	})
+}
+
 // fits checks the page at phone, tablet and desktop sizes, in dark and light mode.
 func (b *browser) fits(name string) {
 	b.t.Helper()
-	emulate := func(what string, how object) {
-		b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.set" + what, "params": how}, nil)
-	}
 	grounds := map[string]bool{}
 	for width, light := range map[int]string{360: "dark", 768: "dark", 1280: "light"} {
-		emulate("DeviceMetricsOverride", object{"width": width, "height": 1600, "deviceScaleFactor": 1, "mobile": false})
-		emulate("EmulatedMedia", object{"features": []object{{"name": "prefers-color-scheme", "value": light}}})
+		b.resize(width, 1600)
+		b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setEmulatedMedia",
+			"params": object{"features": []object{{"name": "prefers-color-scheme", "value": light}}}}, nil)
 		if b.value("document.documentElement.scrollWidth <= innerWidth") != "true" {
 			b.t.Errorf("%s is wider than %d pixels", name, width)
 		}
@@ -143,7 +172,7 @@ func (b *browser) fits(name string) {
 	var log []struct{ Source, Message string }
 	b.call("POST /se/log", object{"type": "browser"}, &log)
 	for _, line := range log {
-		if line.Source != "network" || !strings.HasPrefix(line.Message, "http://127.0.0.1:") { // refused requests and dead members are expected
+		if line.Source != "network" || !strings.Contains(line.Message, "://127.0.0.1:") { // refused requests and dead members are expected
 			b.t.Errorf("%s: %v", name, line)
 		}
 	}

@@ -21,11 +21,8 @@ import (
 // onOneScreen checks that a laptop shows the timeline without scrolling, and the sites side by side.
 func (b *browser) onOneScreen() {
 	b.t.Helper()
-	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
-		"params": object{"width": 1280, "height": 720, "deviceScaleFactor": 1, "mobile": false}}, nil)
-	if b.value(`document.getElementById("lanes").getBoundingClientRect().bottom <= innerHeight`) != "true" {
-		b.t.Error("the timeline is off the screen")
-	}
+	b.resize(1280, 720)
+	b.holds(`bottom("#lanes") <= innerHeight`)
 	if rows := b.value(`new Set([...document.querySelectorAll(".cards section")].map(e => e.offsetTop)).size`); rows != "1" {
 		b.t.Errorf("the members take %s rows", rows)
 	}
@@ -75,7 +72,7 @@ func TestEverySurfaceLeadsWithTheCauseAndTheLoss(t *testing.T) {
 			testcluster.Must(t, err)
 			testcluster.Must(t, writer.Await(l.Ctx, 1, time.Since(origin)))
 			told := "(?s)Failover from " + old.Name() + " to " + heir.Name() + ".*Cause.*" + c.cause + ".*Lost.*" + c.loss + ".*Bring " + old.Name()
-			b.shows("#now", "^"+told+".*"+old.Name()+" is missing")
+			b.shows("#now, #failover", old.Name()+" is missing.*"+told)
 			if c.siteOfTheDead != "" {
 				b.shows(".site > h2 .badge:not(.primary)", "^"+c.siteOfTheDead+"$")
 			}

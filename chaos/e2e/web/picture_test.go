@@ -47,9 +47,8 @@ func TestThePageAfterAFailoverMakesAPicture(t *testing.T) {
 	testcluster.Must(t, old.PowerOn())
 	l.whole()
 	testcluster.Must(t, writer.Await(l.Ctx, 1000, time.Since(began)))
-	b.shows("#now", "^Failover from.*has rejoined.*all is well")
-	b.call("POST /goog/cdp/execute", object{"cmd": "Emulation.setDeviceMetricsOverride",
-		"params": object{"width": 1200, "height": 1200, "deviceScaleFactor": 1, "mobile": false}}, nil)
+	b.shows("#now, #failover", "all is well.*Failover from.*has rejoined")
+	b.resize(1200, 1200)
 	b.value(`document.documentElement.style.overflow = "hidden"`)
 	// The page is frozen, and shows the cluster's temporary directory as the usual one.
 	text := b.value(`(document.body.innerHTML = document.body.innerHTML.replaceAll(arguments[0], "/var/lib/postgresql").

@@ -122,32 +122,43 @@ func (a *access) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 // check returns the refusal of a request that changes something, or nil if it is allowed. It checks the web page's
 // origin, the client's address, its certificate and its credentials, in that order.
 func (a *access) check(ctx context.Context, route string, r *request, members []events.Member) *reply {
-	if a.crossSite(r, members) {
-		return inText(http.StatusForbidden, "cross-site requests may not change anything")
-	}
-	if a.checksAddress(r) && !a.allowed(ctx, r.conn.RemoteAddr(), members) {
-		return inText(http.StatusForbidden, "Access is denied")
-	}
-	if a.needsCert {
-		secured, ok := r.conn.(*tls.Conn)
-		if !ok || len(secured.ConnectionState().VerifiedChains) == 0 {
-			return inText(http.StatusForbidden, "client certificate required")
-		}
+	if text := a.refuseClient(ctx, r, members); text != "" {
+		return inText(http.StatusForbidden, text)
 	}
 	if !a.authOn {
 		return nil
 	}
 	header := r.header.Get("Authorization")
 	if header == "" {
-		return unauthorized("no auth header received")
+		return unauthorized(r, "no auth header received")
 	}
 	sent, basic := strings.CutPrefix(header, "Basic ")
 	hash := credentials(sent)
 	ofSidecar := subtle.ConstantTimeCompare(hash[:], a.sidecar[:]) == 1 && route == "POST pooler"
 	if subtle.ConstantTimeCompare(hash[:], a.auth[:]) != 1 && !ofSidecar || !basic {
-		return unauthorized("not authenticated")
+		return unauthorized(r, "not authenticated")
 	}
 	return nil
+}
+
+// The refusals that no credentials can help. The last two are Patroni's.
+const (
+	otherSite     = "cross-site requests may not change anything"
+	otherAddress  = "Access is denied"
+	noCertificate = "client certificate required"
+)
+
+func (a *access) refuseClient(ctx context.Context, r *request, members []events.Member) string {
+	secured, isTLS := r.conn.(*tls.Conn)
+	switch {
+	case a.crossSite(r, members):
+		return otherSite
+	case a.checksAddress(r) && !a.allowed(ctx, r.conn.RemoteAddr(), members):
+		return otherAddress
+	case a.needsCert && (!isTLS || len(secured.ConnectionState().VerifiedChains) == 0):
+		return noCertificate
+	}
+	return ""
 }
 
 // crossSite reports whether a browser sends the request for a page of another site. An origin that the operator has
@@ -174,9 +185,13 @@ func (a *access) crossSite(r *request, members []events.Member) bool {
 	})
 }
 
-func unauthorized(text string) *reply {
+// unauthorized sends no challenge to the web page's script. The browser would open a login prompt of its own over the page's,
+// and remember what is typed there.
+func unauthorized(r *request, text string) *reply {
 	out := inText(http.StatusUnauthorized, text)
-	out.headers = [][2]string{{"WWW-Authenticate", `Basic realm="Patroni"`}}
+	if r.header.Get("Sec-Fetch-Site") != "same-origin" || r.header.Get("Sec-Fetch-Dest") != "empty" {
+		out.headers = [][2]string{{"WWW-Authenticate", `Basic realm="Patroni"`}}
+	}
 	return out
 }
 

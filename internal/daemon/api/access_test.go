@@ -75,6 +75,10 @@ func TestCredentialsProtectWhatChangesSomething(t *testing.T) {
 			t.Errorf("%s with the right credentials: %s %s", r, status, text)
 		}
 	}
+	fromPage := w.say("POST /restart HTTP/1.1\r\nSec-Fetch-Site: same-origin\r\nSec-Fetch-Dest: empty\r\nContent-Length: 2\r\n\r\n{}")
+	if !strings.HasPrefix(fromPage, "HTTP/1.0 401") || strings.Contains(fromPage, "WWW-Authenticate") {
+		t.Errorf("the web page has a login of its own: %q", fromPage)
+	}
 	for _, path := range []string{"/patroni", "/cluster", "/history", "/config", "/primary", "/liveness"} {
 		if status, _ := w.send("GET", path, ""); status != "200 OK" {
 			t.Errorf("GET %s: %s", path, status)

@@ -195,8 +195,9 @@ func (s *Server) checkForm(w *failoverRequest, m mode) *reply {
 // It returns "" if the request may succeed.
 func (s *Server) checkPossible(ctx context.Context, w failoverRequest, v events.ClusterView) (text, why string) {
 	m := modeOf(v.Config.Raw)
-	// Beside a Patroni the sync key names only a part of the quorum, and the leader adds the candidate.
-	mayJoin := m.quorum && w.candidate != "" && slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Regent == "" })
+	// Beside a Patroni or a delayed replica the sync key names only a part of the quorum, and the leader adds the candidate.
+	mayJoin := m.quorum && w.candidate != "" &&
+		slices.ContainsFunc(v.Members, func(m events.Member) bool { return m.Regent == "" || m.ApplyDelay > 0 })
 	able, no := succession.Judge(v, succession.Rules{Sync: m.sync && !mayJoin},
 		events.FailoverRequest{Leader: w.leader, Candidate: w.candidate, Site: w.site})
 	notSynchronous := func(site events.Site) string {

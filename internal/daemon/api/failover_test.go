@@ -267,6 +267,11 @@ func TestRequestsAreChecked(t *testing.T) {
 			config: `{"synchronous_mode":"quorum"}`, prepare: func(w *world) {
 				w.put(`sync {"leader":"pg00","sync_standby":"pg02"}`, `members/pg02 {"version":"4.1.4"}`)
 			}, code: 503, text: "failed to write failover key into DCS"},
+		{name: "the same beside a delayed replica", path: "/switchover", body: `{"leader":"pg00","candidate":"pg01"}`,
+			config: `{"synchronous_mode":"quorum"}`, prepare: func(w *world) {
+				delayed := dcs.EncodeMember(dcs.MemberData{Regent: "1", ApplyDelay: time.Hour})
+				w.put(`sync {"leader":"pg00","sync_standby":"pg03"}`, "members/pg02 "+string(delayed))
+			}, code: 503, text: "failed to write failover key into DCS"},
 		{name: "no synchronous", path: "/switchover", body: `{"leader":"pg00"}`, config: `{"synchronous_mode":true}`, code: 412,
 			text: "switchover is not possible: can not find sync_standby"},
 		{name: "alone", path: "/switchover", body: `{"leader":"pg00"}`, prepare: func(w *world) {

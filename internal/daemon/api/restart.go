@@ -60,20 +60,11 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 		return s.scheduleRestart(ctx, id, *w.schedule)
 	}
 	failed := func(text string) *reply { return inText(http.StatusServiceUnavailable, text) }
-	switch {
-	case !w.satisfied:
+	if !w.satisfied {
 		return failed(restclient.ReplyConditionsUnmet)
-	case c.state.Op != nil || c.state.Phase == fsm.Restarting:
-		return failed(underWay(&c.state) + restclient.ReplyInProgress)
-	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
-	case !c.live && c.state.Postgres.State.Refused:
-		return failed("the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". " + restartAnyway)
-	case !c.live:
-		return failed("postgres is still starting")
-	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
-		// The state machine would keep the request until it can act on it. That may be long after the operator was told that
-		// nothing happened.
-		return failed(restclient.ReplyRestartFailed)
+	}
+	if text := refuseRestart(&c); text != "" {
+		return failed(text)
 	}
 	if c.live && s.opt.TryLogin != nil {
 		if why := s.opt.TryLogin(ctx); why != "" {
@@ -82,6 +73,24 @@ func (s *Server) restart(ctx context.Context, r *request) *reply {
 		}
 	}
 	return s.restartNow(ctx, calm, id, w.timeout, c.state.Settings.PrimaryStartTimeout)
+}
+
+// refuseRestart returns why PostgreSQL can't be restarted now, or "".
+func refuseRestart(c *condition) string {
+	switch {
+	case c.state.Op != nil || c.state.Phase == fsm.Restarting:
+		return underWay(&c.state) + restclient.ReplyInProgress
+	case c.state.Startable(): // it is stopped in maintenance mode, and the state machine starts it
+	case !c.live && c.state.Postgres.State.Refused:
+		return "the agent can't use PostgreSQL: " + c.state.Postgres.State.Why + ". " + restartAnyway
+	case !c.live:
+		return "postgres is still starting"
+	case c.state.Phase != fsm.Leading && c.state.Phase != fsm.Following && c.state.Phase != fsm.Relaying:
+		// The state machine would keep the request until it can act on it. That may be long after the operator was told that
+		// nothing happened.
+		return restclient.ReplyRestartFailed
+	}
+	return ""
 }
 
 const restartAnyway = "To restart it anyway, restart the agent; on the primary that causes a switchover"

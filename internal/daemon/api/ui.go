@@ -3,16 +3,18 @@ package api
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/config/restclient"
 	"github.com/pgregent/regent/internal/explain/chronicle"
+	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/explain/web"
-	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/survey"
 )
 
@@ -49,6 +51,7 @@ func (s *Server) chronicle(ctx context.Context, r *request) *reply {
 func (s *Server) account(since, until time.Time) chronicle.Account {
 	c := s.fromSnapshot()
 	now := &chronicle.Present{Time: s.wall(), Phase: c.state.Phase, Brief: s.brief(&c.state), Progress: s.opt.Progress()}
+	now.Streaming = c.state.Postgres.State.Streaming
 	if c.leads() {
 		now.Lease = c.state.BeliefEnd().Sub(c.now)
 	}
@@ -60,7 +63,7 @@ func (s *Server) account(since, until time.Time) chronicle.Account {
 	return a
 }
 
-// drawings caches the rendered page for each time window.
+// drawings caches the page for each time window.
 type drawings struct {
 	mu   sync.Mutex // held while a page is rendered
 	last map[web.Window]drawing
@@ -68,8 +71,11 @@ type drawings struct {
 
 type drawing struct {
 	at       time.Time
-	html     []byte
+	page     web.Page
 	accounts []chronicle.Account
+	history  chronicle.History
+	// html has the page for each reason why a client may change nothing, and for none.
+	html map[string][]byte
 }
 
 // ui answers GET /ui. It doesn't ask the store, which may itself be the problem.
@@ -85,27 +91,67 @@ func (s *Server) ui(ctx context.Context, r *request) *reply {
 	}
 	name, _ := r.param("last")
 	window, access := web.WindowOf(name), s.serving.Load().access
+	refused := s.refuseBrowser(ctx, access, r)
 	s.drawn.mu.Lock()
 	defer s.drawn.mu.Unlock()
 	d := s.drawn.last[window]
 	if time.Since(d.at) > redrawAfter {
-		since := s.wall().Add(-window.Length)
-		var verdict health.Assessment
-		var assessing sync.WaitGroup
-		assessing.Go(func() { verdict = s.assess(ctx) })
-		accounts := s.gather(ctx, since, d.accounts)
-		assessing.Wait()
-		html, err := web.Page{State: s.agent.Snapshot(), Health: verdict, Window: window, Login: access.authOn,
-			Certificate: access.needsCert}.HTML(chronicle.Merge(since, s.wall(), accounts))
+		d = s.draw(ctx, window, d.accounts)
+		s.drawn.last[window] = d
+	}
+	if d.html[refused] == nil {
+		d.page.Login, d.page.Certificate, d.page.Refused.Client = access.authOn, access.needsCert, refused
+		html, err := d.page.HTML(d.history)
 		if err != nil {
 			s.log.Error("the page could not be rendered, please report", "err", err)
 			return page(http.StatusInternalServerError)
 		}
-		d = drawing{time.Now(), html, accounts}
-		s.drawn.last[window] = d
+		d.html[refused] = html
 	}
-	return &reply{code: http.StatusOK, kind: "text/html; charset=utf-8", body: d.html,
+	return &reply{code: http.StatusOK, kind: "text/html; charset=utf-8", body: d.html[refused],
 		headers: [][2]string{{"Content-Security-Policy", web.Policy()}, {"Cache-Control", "no-store"}}}
+}
+
+// draw collects all that the page shows.
+func (s *Server) draw(ctx context.Context, window web.Window, before []chronicle.Account) drawing {
+	d, since := drawing{page: web.Page{Window: window}, html: map[string][]byte{}}, s.wall().Add(-window.Length)
+	var asking sync.WaitGroup
+	asking.Go(func() { d.page.Health, d.page.Cluster = s.survey(ctx) })
+	asking.Go(func() { d.page.Refused = s.refuseButtons(ctx) })
+	d.accounts = s.gather(ctx, since, before)
+	asking.Wait()
+	d.page.State, d.history, d.at = s.agent.Snapshot(), chronicle.Merge(since, s.wall(), d.accounts), time.Now()
+	return d
+}
+
+// refuseBrowser returns why the browser that asks for the page could change nothing, whatever its credentials, or "".
+func (s *Server) refuseBrowser(ctx context.Context, a *access, r *request) string {
+	fromPage := &request{method: http.MethodPost, conn: r.conn, host: r.host, header: http.Header{"Origin": {"http://" + r.host}}}
+	return map[string]string{
+		otherSite:     "without credentials or TLS, this member takes changes only from a page at an IP address or a member's host name",
+		otherAddress:  "your address is not in restapi.allowlist",
+		noCertificate: "changes need a client certificate, and your browser has shown none",
+	}[a.refuseClient(ctx, fromPage, s.agent.Snapshot().Store.View.Members)]
+}
+
+// refuseButtons returns what this member would refuse now, for any client. It leaves out the checks that log in to a server.
+func (s *Server) refuseButtons(ctx context.Context) web.Refusals {
+	c := s.look(ctx)
+	st := &c.state
+	out := web.Refusals{Store: migratedAway(st.Store.View), Reinitialize: st.RefuseReinit(false)}
+	if st.Store.DownSince != 0 || !st.Store.Known {
+		out.Store = fmt.Sprintf("%s can't reach the store", st.Self)
+	}
+	switch text := refuseRestart(&c); {
+	case brieflyBusy(st): // a request waits for that
+	case text == restclient.ReplyRestartFailed, text != "" && st.Op == nil && !st.Postgres.State.Running:
+		out.Restart = fmt.Sprintf("%s %s", st.Self, story.Doing(st.Phase))
+	case text == "" && st.Phase == fsm.Leading && c.live && (!c.leads() || st.ReadOnly()):
+		out.Restart = fmt.Sprintf("%s could not start as the primary again", st.Self)
+	default:
+		out.Restart = s.opt.Secrets.Text(text)
+	}
+	return out
 }
 
 // gather collects the accounts of all members, including those that this member only remembers. For an unreachable

@@ -119,6 +119,9 @@ func (p past) Lanes() []lane {
 		}
 		lanes[0].Bars = append(lanes[0].Bars, p.bar(o.Began, o.Ended, "outage", took, "no writes for "+took))
 	}
+	if o := p.Suspected; o != nil {
+		lanes[0].Bars = append(lanes[0].Bars, p.bar(o.Began, o.Ended, "moving", "not known", "it is not known whether clients can write"))
+	}
 	for _, a := range p.Accounts {
 		var rests, moves []bar // the short ones lie on top
 		for i, s := range a.Spans {
@@ -166,8 +169,8 @@ type plot struct {
 }
 
 type line struct {
-	Name, Last, Path string
-	Colour           int
+	Name, Now, Path string
+	Colour          int
 }
 
 type point struct {
@@ -177,8 +180,8 @@ type point struct {
 	alone bool
 }
 
-// Plots returns the plots of the leaders' measurements, with one line for each member.
-func (p past) Plots() []plot {
+// Plots returns the plots of the leaders' measurements, with one line for each member. A legend has a value only if that is current.
+func (p page) Plots() []plot {
 	written, behind := map[events.NodeName][]point{}, map[events.NodeName][]point{}
 	for _, a := range p.Accounts {
 		joined := false
@@ -198,10 +201,22 @@ func (p past) Plots() []plot {
 			}
 		}
 	}
-	return []plot{p.plot("WAL written", "/s", written), p.plot("Replay lag", "", behind)}
+	rate := func(name events.NodeName) (int64, bool) {
+		of, r := written[name], p.report(name)
+		if len(of) == 0 || name != p.Health.Leader || !r.Answers || r.Phase != fsm.Leading && r.Phase != fsm.Relaying {
+			return 0, false
+		}
+		latest, spans := of[len(of)-1], p.Account(name).Spans
+		thisReign := len(spans) == 0 || latest.at.After(spans[len(spans)-1].From)
+		return latest.value, thisReign && p.Until.Sub(latest.at) < 2*p.State.Settings.LoopWait+sampledWithin
+	}
+	return []plot{p.plot("WAL written", "/s", written, rate), p.plot("Replay lag", "", behind, p.lag)}
 }
 
-func (p past) plot(title, unit string, points map[events.NodeName][]point) plot {
+// sampledWithin is how late a sample may be, and the clock of the member that took it.
+const sampledWithin = 3 * time.Second
+
+func (p past) plot(title, unit string, points map[events.NodeName][]point, now func(events.NodeName) (int64, bool)) plot {
 	const colours = 5
 	top := int64(1024)
 	for _, of := range points {
@@ -213,16 +228,16 @@ func (p past) plot(title, unit string, points map[events.NodeName][]point) plot 
 	}
 	out := plot{Title: title, Top: events.Size(top) + unit}
 	for i, a := range p.Accounts {
-		l, latest := line{Name: string(a.Member), Colour: i % colours}, time.Time{}
+		l := line{Name: string(a.Member), Colour: i % colours}
+		if value, known := now(a.Member); known {
+			l.Now = events.Size(value) + unit
+		}
 		for _, pt := range points[a.Member] {
 			place := fmt.Sprintf("%g %.1f", p.x(pt.at), 100-100*float64(pt.value)/float64(top))
 			if pt.alone {
 				l.Path += "M" + place
 			}
 			l.Path += "L" + place
-			if pt.at.After(latest) {
-				latest, l.Last = pt.at, events.Size(pt.value)+unit
-			}
 		}
 		if l.Path != "" {
 			out.Lines = append(out.Lines, l)

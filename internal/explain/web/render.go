@@ -5,11 +5,14 @@ import (
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"html/template"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/pgregent/regent/events"
 )
 
 var (
@@ -48,6 +51,11 @@ func render(name string, data any) ([]byte, error) {
 		return nil, fmt.Errorf("render %s: %w", name, err)
 	}
 	return out.Bytes(), nil
+}
+
+func encode(names map[string]events.NodeName) string {
+	text, _ := json.Marshal(names) // strings always can be
+	return string(text)
 }
 
 // prose renders text between backticks as code.

@@ -55,10 +55,20 @@ func (r Report) Summary() string {
 	if slices.ContainsFunc(r.Outages, func(o chronicle.Outage) bool { return o.Lost && o.Change != "" }) {
 		text += " A restore or a revert has left later writes behind."
 	}
+	if queues := r.Queues(); len(queues) > 0 {
+		var queued time.Duration
+		for _, q := range queues {
+			queued += q.Length()
+		}
+		text += fmt.Sprintf(" Sessions waited behind a lock for at least %s.", queued)
+	}
+	if r.Suspected != nil {
+		text += fmt.Sprintf(" An outage may have been going on since %s.", r.Clock(r.Suspected.Began))
+	}
 	switch n := len(r.Reigns); {
 	case r.Health != nil && r.Health.Severity == health.Critical:
 		return "Now: " + r.Health.Overall() + " " + text
-	case n == 0:
+	case n == 0 || r.Suspected != nil:
 		return text
 	case r.Reigns[n-1].Leader == "", len(r.Outages) > 0 && r.Outages[len(r.Outages)-1].To == "":
 		return text + " At the end nobody led."
@@ -109,6 +119,13 @@ func (r Report) Markdown() string {
 		}
 		fmt.Fprintf(&b, "\n## %s: %s\n\n* **Outage**: %s, %s (%s to %s)\n* **Cause**: %s\n* **Lost**: %s\n",
 			r.Clock(o.Began), plain(o.String()), took, o.Basis, r.Exact(o.Began), r.Exact(o.Ended), plain(o.Cause), plain(o.Loss))
+	}
+	if o := r.Suspected; o != nil {
+		fmt.Fprintf(&b, "\n## %s: %s: an outage may be going on\n\n* **So far**: %s, %s\n* **Cause**: %s\n",
+			r.Clock(o.Began), plain(o.String()), length(o.Length()), o.Basis, plain(o.Cause))
+	}
+	for _, q := range r.Queues() {
+		fmt.Fprintf(&b, "\n## %s: a queue behind a lock\n\n%s\n", r.Clock(q.From), plain(q.String()))
 	}
 	for _, loss := range r.Losses {
 		fmt.Fprintf(&b, "\n**Lost outside of an outage**: %s\n", plain(loss))

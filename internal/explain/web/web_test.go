@@ -35,7 +35,7 @@ func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
 		"primary": {Headline: "All is well.", Leader: "b", Writable: health.Yes, Failover: health.Failover{Obstacle: odd}},
 		"moving": {Headline: "A warning.", Leader: "b", Writable: health.Yes, Severity: health.Warning,
 			Problems: []health.Problem{{Severity: health.Warning, Cause: odd, Remedy: odd}}},
-		"outage": {Headline: "No writes.", Leader: "b", Writable: health.No, Severity: health.Critical, Problems: []health.Problem{
+		"outage": {Headline: "Clients cannot write.", Leader: "b", Writable: health.No, Severity: health.Critical, Problems: []health.Problem{
 			{Severity: health.Critical, Member: "b", Cause: odd, Remedy: odd}, {Severity: health.Warning, Title: odd, Remedy: odd},
 		}},
 	} {
@@ -47,7 +47,11 @@ func TestTheHeadlineIsTheWorstAndWordsAreNoMarkup(t *testing.T) {
 		a := chronicle.Account{Member: "a", Present: &chronicle.Present{Phase: fsm.Following, Brief: story.Brief{Do: odd}},
 			Entries: []chronicle.Entry{{Time: now, Why: odd}}}
 		patroni := chronicle.Account{Member: "b", Silent: chronicle.ErrNone.Error()}
-		html, err := Page{State: s, Health: grouped(verdict)}.HTML(chronicle.Merge(now.Add(-time.Hour), now, []chronicle.Account{a, patroni}))
+		cluster := health.Cluster{Reports: []health.Report{
+			{Member: "a", Key: s.Store.View.Members[0]}, {Member: "b", Partial: true, Answers: true, Primary: true},
+		}}
+		html, err := Page{State: s, Health: grouped(verdict), Cluster: cluster, Refused: Refusals{Client: `">` + odd}}.
+			HTML(chronicle.Merge(now.Add(-time.Hour), now, []chronicle.Account{a, patroni}))
 		_, body, _ := strings.Cut(string(html), "<main>")
 		if err != nil || !strings.Contains(body, `"banner `+class+`">`+"\n"+`<p class="headline">`+verdict.Headline) ||
 			strings.Contains(string(html), "<img") {

@@ -28,17 +28,31 @@ async function refresh() {
   document.title = fresh.title;
 }
 
+// A page is also out of date without a failed request: after a phone has slept, or while an answer is overdue.
+const currentFor = 6000;
+let renewed = Date.now();
+let failed = false;
+
+function warn() {
+  byId("lost").hidden = !failed && Date.now() - renewed < currentFor;
+  if (!byId("lost").hidden) document.title = failed ? "No answer" : "Out of date";
+}
+
 async function follow() {
   if (!document.hidden) {
-    byId("lost").hidden = await refresh().then(() => true, () => false);
-    if (!byId("lost").hidden) document.title = "No answer";
+    const began = Date.now();
+    failed = await refresh().then(() => false, () => true);
+    if (!failed) renewed = Math.min(Date.now(), began + currentFor); // the device may have slept meanwhile
   }
+  warn();
   setTimeout(follow, 700);
 }
 setTimeout(follow, 700);
+setInterval(warn, 1000);
+document.addEventListener("visibilitychange", warn);
 
 // send sends a button's request and returns the result. The credentials are used once, and the browser doesn't remember them.
-async function send({ request, leader, candidate, pause }) {
+async function send({ request, body }) {
   const [method, path] = request.split(" ");
   const headers = { "Content-Type": "application/json" };
   if (form.user) {
@@ -46,14 +60,15 @@ async function send({ request, leader, candidate, pause }) {
     headers.Authorization = `Basic ${btoa(String.fromCharCode(...login))}`;
     form.password.value = "";
   }
-  const body = JSON.stringify({ leader, candidate, pause: pause && JSON.parse(pause) });
   try {
     const url = location.pathname.replace(/ui\/*$/, path);
     const answer = await fetch(url, { method, headers, body, credentials: form.dataset.certificate ? "same-origin" : "omit" });
     const text = await answer.text();
     if (answer.status === 401) return { text: "Wrong user or password. Nothing was done.", again: true };
-    if (answer.ok) return { text: pause ? "Done." : `Done: ${text}` };
-    return { text: `It answers ${answer.status}: ${text.startsWith("<!") ? answer.statusText : text}` };
+    if (answer.ok) return { text: path === "config" ? "Done." : `Done: ${text}` };
+    const reason = answer.headers.get("Regent-Reason");
+    const said = text.startsWith("<!") ? answer.statusText : text;
+    return { text: `It answers ${answer.status}: ${said}${reason ? ` (${reason})` : ""}` };
   } catch {
     return { text: "No answer. The request may have been carried out anyway: check before you try again." };
   }
@@ -61,7 +76,7 @@ async function send({ request, leader, candidate, pause }) {
 
 function show(text, open) {
   byId("result").textContent = text;
-  byId("confirm").disabled = !open;
+  byId("confirm").disabled = byId("login").disabled = !open;
   byId("close").textContent = open ? "Cancel" : "Close";
 }
 
@@ -73,20 +88,26 @@ function ask(button) {
   asked = { ...button.dataset, id: button.id };
   byId("question").textContent = `${button.ariaLabel}?`;
   byId("confirm").textContent = button.ariaLabel;
-  byId("means").textContent = asked.means;
+  const refusal = byId("lost").hidden ? button.title : "Not possible now: this page is out of date.";
+  byId("means").textContent = refusal ? "" : asked.means;
   form.reset();
-  show("", true);
+  show(refusal, !refusal);
   dialog.showModal();
 }
 
 document.addEventListener("click", ({ target }) => ask(target));
-dialog.addEventListener("close", () => byId(asked.id)?.focus());
+dialog.addEventListener("close", () => {
+  if (dialog.open) return; // it has been opened again meanwhile
+  form.reset();
+  byId(asked.id)?.focus();
+});
 
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
   const mine = asked;
+  const sent = send(mine);
   show("Under way…", false);
-  const { text, again } = await send(mine);
+  const { text, again } = await sent;
   if (mine !== asked) return;
   show(text, again);
   ((again && form.password) || byId("close")).focus();
