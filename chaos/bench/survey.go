@@ -113,7 +113,7 @@ func (s Survey) caseOf(f fault, on *Cluster) Case {
 	c := Case{Name: string(on.Program) + ": " + f.name, On: on, Steps: f.steps, Trials: s.Runs, Planned: f.planned}
 	switch {
 	case f.name == idleRow:
-		c.Trials, c.Probe = 1, on.idle
+		c.Trials, c.Probe, c.Within = 1, on.idle, growthWithin
 	case f.faultless:
 		c.Trials = 1
 	case on.Program == sandbox.Patroni: // it is not held to Regent's guarantees
