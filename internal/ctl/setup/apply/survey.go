@@ -287,9 +287,10 @@ func (c *cluster) checkLibraries() error {
 // pendingRestart warns of the members that wait for a restart, unless the run has done so, and says how to do it.
 func (c *cluster) pendingRestart() []string {
 	waiting := document.Without(c.state.PendingRestart, c.advised)
-	if c.advised = append(c.advised, waiting...); len(waiting) == 0 {
+	if len(waiting) == 0 {
 		return nil
 	}
+	c.advised = append(c.advised, waiting...)
 	return []string{"PostgreSQL on " + join(waiting) + " needs a restart for a changed parameter. --restart does that."}
 }
 
