@@ -45,12 +45,12 @@ func (l *live) blames(b *browser, n *sandbox.Node, cause string) {
 	says(l.T, report, `\*\*Cause\*\*: `+cause)
 }
 
-// showsNothingOld checks a page whose cluster has no primary.
+// showsNothingOld checks a page whose cluster has no primary. The standbys may stream from one that has stepped down.
 func (b *browser) showsNothingOld() {
 	b.t.Helper()
 	b.shows("#plots .legend", `^(n\d|Nothing was measured in this period\.|[ ,])+$`)
 	b.shows("#members", "not streaming")
-	if old := regexp.MustCompile(`State\s+streaming|Lag\s|Lease\s|synchronous standby\n|Commits wait for`).
+	if old := regexp.MustCompile(`Lag\s|Lease\s|synchronous standby\n|Commits wait for`).
 		FindString(b.value(`["now", "members"].map(id => document.getElementById(id).innerText)`)); old != "" {
 		b.t.Errorf("the page still says %q", old)
 	}
@@ -75,7 +75,9 @@ func TestThePageOfTheLastMemberShowsNothingOld(t *testing.T) {
 	b.shows("#members", primary.Name()+" no answer last known leader")
 	b.goesOn()
 	b.showsNothingOld()
+	b.shows("#members", here.Name()+" rejoining Statenot streaming")
 	b.fits("alone")
+	b.refuses("restart-"+here.Name(), "is rejoining")
 	says(t, l.Regent(here, "", "incident"), "An outage may have been going on since")
 	b.refuses("pause", "can't reach the store")
 	b.refuses("switchover-"+here.Name(), "can't reach the store")
@@ -161,10 +163,6 @@ func TestThePageTellsWhatMaintenanceModeHeldUp(t *testing.T) {
 	l.Must(err)
 	l.bring(heir)
 	l.blames(b, old, heir.Name()+" became unreachable.*What prolonged it: maintenance mode held up the failover until")
-	if events := b.value(`document.getElementById("entries").innerText`); strings.Count(events, "maintenance mode switched on") != 1 ||
-		strings.Count(events, "maintenance mode switched off") != 1 {
-		t.Errorf("maintenance mode was switched on once, and off once:\n%s", events)
-	}
 	b.fits("resumed")
 	b.resize(360, 640)
 	b.holds(`top("#now") < top("#members") && top("#members") < top("#failover")`)
@@ -172,9 +170,17 @@ func TestThePageTellsWhatMaintenanceModeHeldUp(t *testing.T) {
 	l.Regent(here, "", "pause", "--wait")
 	l.Must(primary.KillPostmaster())
 	b.goesOn()
+	l.kill(heir) // it returns with the configuration of maintenance mode
 	l.Regent(here, "", "resume")
-	l.whole()
+	_, err = l.AwaitPrimary(l.Ctx)
+	l.Must(err)
+	l.bring(heir)
 	l.blames(b, here, primary.Name()+": PostgreSQL .*What prolonged it: maintenance mode held up the failover until")
+	b.shows("#members", "streaming.*streaming")
+	events := b.value(`document.getElementById("entries").innerText`)
+	if told := regexp.MustCompile(`maintenance mode (switched )?o\w+`).FindAllString(events, -1); len(told) != 4 {
+		t.Errorf("maintenance mode was switched on twice, and off twice: %q", told)
+	}
 
 	// The warning comes before a request has failed, and stays in view.
 	b.value("scrollTo(0, 1500)")

@@ -142,9 +142,10 @@ func (s *Server) refuseButtons(ctx context.Context) web.Refusals {
 	if st.Store.DownSince != 0 || !st.Store.Known {
 		out.Store = fmt.Sprintf("%s can't reach the store", st.Self)
 	}
+	inRole := st.Phase == fsm.Leading || st.Phase == fsm.Following || st.Phase == fsm.Relaying
 	switch text := refuseRestart(&c); {
-	case brieflyBusy(st): // a request waits for that
-	case text == restclient.ReplyRestartFailed, text != "" && st.Op == nil && !st.Postgres.State.Running:
+	case inRole && brieflyBusy(st): // a request waits for that
+	case text != "" && !inRole && st.Phase != fsm.Restarting:
 		out.Restart = fmt.Sprintf("%s %s", st.Self, story.Doing(st.Phase))
 	case text == "" && st.Phase == fsm.Leading && c.live && (!c.leads() || st.ReadOnly()):
 		out.Restart = fmt.Sprintf("%s could not start as the primary again", st.Self)

@@ -67,8 +67,10 @@ type Entry struct {
 	// Waits is set if the member leaves the free leader lock alone.
 	Waits bool `json:"waits,omitempty"`
 	// Paused is set while maintenance mode is on. Switch is set if that has just changed, to the version of the configuration.
+	// Late is set with it if the member was away, and doesn't know when it changed.
 	Paused bool            `json:"paused,omitempty"`
 	Switch events.Revision `json:"switch,omitempty"`
+	Late   bool            `json:"late,omitempty"`
 	// Failure is set if it was unplanned.
 	Failure bool `json:"failure,omitempty"`
 	// Down is set if the member's PostgreSQL has stopped.

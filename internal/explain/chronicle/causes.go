@@ -34,7 +34,7 @@ func (s spell) within(o Outage) time.Duration {
 func (h History) cause(o Outage) string {
 	var others string
 	for _, e := range h.Entries {
-		if e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended) {
+		if e.Phase == fsm.Racing && e.Member != o.From && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended) {
 			others = cmp.Or(others, fmt.Sprintf(" (%s found: %s)", e.Member, e.Why))
 		}
 	}
@@ -59,17 +59,25 @@ func died(member events.NodeName) string {
 	return fmt.Sprintf("%s became unreachable: its agent or its host died", member)
 }
 
-// leaving returns the entry with which the former primary left its role, or the zero value. What it did after its agent had died
-// is no reason why it stopped.
+// leaving returns the entry with which the former primary left its role, or the zero value. How it came back is no reason why it
+// stopped. In maintenance mode the agent only watches, so the entry is that of PostgreSQL's end.
 func (h History) leaving(o Outage) (left Entry) {
-	a := h.Account(o.From)
+	leads := true
 	for _, e := range h.Entries {
+		if e.Member != o.From || e.Time.After(o.Ended) {
+			continue
+		}
 		switch {
-		case e.Member != o.From || e.Time.After(o.Ended):
 		case e.Phase == fsm.Leading && e.Time.Before(o.Began):
 			left = Entry{}
-		case slices.Contains([]fsm.Phase{fsm.Demoting, fsm.Reviving, fsm.Restarting, fsm.Stopping}, e.Phase) && !a.diedLeading(e.Time):
+		case leads && slices.Contains([]fsm.Phase{fsm.Demoting, fsm.Reviving, fsm.Restarting, fsm.Stopping}, e.Phase):
 			left = cmp.Or(left, e)
+		case leads && e.Down && e.Failure && e.Paused:
+			e.Why = e.What
+			left = cmp.Or(left, e)
+		}
+		if e.Phase != "" || e.Started {
+			leads = slices.Contains([]fsm.Phase{fsm.Promoting, fsm.Leading, fsm.Relaying}, e.Phase)
 		}
 	}
 	return left
@@ -164,8 +172,11 @@ func (h History) widenCause(o *Outage) {
 	}
 	c := h.circumstancesOf(*o)
 	o.Cause = strings.Join(append(h.origins(*o, c), o.Cause), "; then ")
-	if delays := h.delays(*o, c); len(delays) > 0 {
-		o.Cause += ". What prolonged it: " + strings.Join(delays, "; ")
+	switch delays := strings.Join(h.delays(*o, c), "; "); {
+	case delays != "" && o.Ongoing:
+		o.Cause += ". What prolonged it so far: " + delays
+	case delays != "":
+		o.Cause += ". What prolonged it: " + delays
 	}
 }
 
@@ -258,7 +269,8 @@ func (h History) maintenance(o Outage) (s spell, on bool) {
 	return s, on
 }
 
-// refusals returns why members left the leader lock free for a noticeable time. Maintenance mode is told separately.
+// refusals returns why members left the leader lock free for a noticeable time. If the successor did, the others don't matter.
+// Maintenance mode is told separately.
 func (h History) refusals(o Outage) (out []string) {
 	for _, a := range h.Accounts {
 		for _, e := range slices.Backward(a.Entries) {
@@ -266,6 +278,9 @@ func (h History) refusals(o Outage) (out []string) {
 				return r.Leader == "" && !e.Time.Before(r.From) && (spell{e.Time, r.To}).within(o) >= noticeable
 			}) {
 				out = append(out, fmt.Sprintf("%s did not take over (%s)", a.Member, e.Why))
+				if a.Member == o.To {
+					return last(out, 1)
+				}
 				break
 			}
 		}
@@ -340,12 +355,13 @@ func (h *History) findSuspected() {
 	}
 }
 
-// dropRepeats leaves one entry for each change of maintenance mode: that of the member that saw it first.
+// dropRepeats leaves one entry for each change of maintenance mode: the first, of a member that was watching if there is one.
 func (h *History) dropRepeats() {
-	listed := map[events.Revision]bool{}
-	h.Entries = slices.DeleteFunc(h.Entries, func(e Entry) bool {
-		repeated := e.Switch != 0 && listed[e.Switch]
-		listed[e.Switch] = true
-		return repeated
-	})
+	kept := map[events.Revision]Entry{}
+	for _, e := range h.Entries {
+		if first, listed := kept[e.Switch]; e.Switch != 0 && (!listed || first.Late && !e.Late) {
+			kept[e.Switch] = e
+		}
+	}
+	h.Entries = slices.DeleteFunc(h.Entries, func(e Entry) bool { return e.Switch != 0 && kept[e.Switch] != e })
 }

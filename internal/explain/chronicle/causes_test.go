@@ -83,6 +83,10 @@ func TestACauseIsWhatBeganAnOutageAndWhatProlongedIt(t *testing.T) {
 			lives("c", follows, Entry{Time: at(30), Paused: true})}, gone},
 		"a standby that may not lead": {[]Account{dead, heir(Entry{Time: at(20), Waits: true, Why: "it lags"}), away("c")},
 			gone + prolonged + "b did not take over (it lags); c stayed away until 00:00:57"},
+		"a crash in maintenance mode": {[]Account{lives("a", leads,
+			Entry{Time: at(10), What: "it crashed", Down: true, Failure: true, Paused: true},
+			enters(11, fsm.Joining), Entry{Time: at(58), Switch: 7}, enters(59, fsm.Reviving), enters(60, fsm.Leading), opens)},
+			"a: it crashed" + prolonged + "maintenance mode held up the failover until 00:00:58"},
 		"a slow promotion": {[]Account{dead, heir(enters(21, fsm.Promoting))}, gone + prolonged + "the promotion of b took 39s"},
 	} {
 		if got := Merge(at(0), at(100).UTC(), c.accounts).Outages; len(got) != 1 || got[0].Cause != c.want {

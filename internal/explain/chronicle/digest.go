@@ -163,7 +163,7 @@ var decisions = map[string]string{
 	"leading/sync-key":  "changes the synchronous standbys", "leading/refuse-switchover": "refuses a switchover",
 	"leading/failsafe":     "keeps running without the store",
 	"leading/unresponsive": "finds PostgreSQL hanging", "following/unresponsive": "finds PostgreSQL hanging",
-	"demoting/moving-key": "hands over", "stopping/moving-key": "hands over",
+	"demoting/moving-key": "tries to hand over", "stopping/moving-key": "tries to hand over",
 	"rejoining/rewind": "rewinds", "rejoining/stuck": "can't rejoin", "joining/data-broken": "can't use its data",
 }
 
@@ -230,13 +230,13 @@ const catchingUp = 2 * time.Second
 // notePause adds a change of maintenance mode. Only a member that was watching knows when somebody made it. One that starts
 // applies the configuration that it had when it stopped, and then the current one, though nobody has changed anything.
 func (d *digest) notePause(c story.Chapter, ev events.PauseChanged) {
-	e := Entry{What: story.Sentence(ev), Switch: ev.Revision}
-	switch late := d.informed.IsZero() || c.Wall.Sub(d.informed) < catchingUp; {
-	case c.Phase() == fsm.Init, late && ev.Paused && d.informed.IsZero():
+	e := Entry{What: story.Sentence(ev), Switch: ev.Revision, Late: d.informed.IsZero() || c.Wall.Sub(d.informed) < catchingUp}
+	switch {
+	case c.Phase() == fsm.Init, ev.Paused && d.informed.IsZero():
 		return
-	case late && ev.Paused:
+	case e.Late && ev.Paused:
 		e.What = "finds maintenance mode on"
-	case late:
+	case e.Late:
 		e.What = "finds maintenance mode off"
 	}
 	d.add(c, e)

@@ -78,7 +78,7 @@ func (p page) switchoverRefusal(candidate events.NodeName) string {
 }
 
 func (p page) reinitializeRefusal() string {
-	if p.Refused.Reinitialize == "" && !p.leader().Answers && p.report(p.State.Self).Answers {
+	if p.Refused.Reinitialize == "" && !p.leaderRuns() && p.report(p.State.Self).Answers {
 		return "no leader answers from which the data could be copied"
 	}
 	return p.Refused.Reinitialize

@@ -104,7 +104,7 @@ func (p page) advise(c *card) {
 		if found.Severity < health.Warning {
 			continue
 		}
-		ofCluster := c.Present != nil && found.Code == c.Brief.Code && found.Member == ""
+		ofCluster := c.Present != nil && found.Code == c.Brief.Code && (found.Member == "" || found.Code == health.StoreUnreachable)
 		if found.Cause == c.Why || found.Code == health.StoreUnreachable && found.Member == c.Name || ofCluster {
 			c.Why = ""
 		}
@@ -148,6 +148,6 @@ func (p page) lastSeen(name events.NodeName) string {
 // lag returns how much of the leader's WAL a standby has yet to replay. That is known only while both answer.
 func (p page) lag(name events.NodeName) (bytes int64, known bool) {
 	leader, r := p.leader(), p.report(name)
-	known = name != leader.Member && (leader.Primary || leader.Answers && p.standbyCluster()) && r.Answers && !r.Primary
+	known = name != leader.Member && p.leaderRuns() && r.Answers && !r.Primary
 	return max(int64(leader.Position)-int64(cmp.Or(r.Replayed, r.Position)), 0), known
 }

@@ -105,6 +105,11 @@ func (p page) report(name events.NodeName) health.Report {
 
 func (p page) leader() health.Report { return p.report(p.Health.Leader) }
 
+// leaderRuns reports whether the leader has just answered as the primary, or as the standby leader.
+func (p page) leaderRuns() bool {
+	return p.leader().Primary || p.leader().Answers && p.standbyCluster()
+}
+
 // Scheduled returns the time of a scheduled switchover, unless the store can't confirm that it still stands.
 func (p page) Scheduled() string {
 	if p.State.Store.DownSince != 0 {
