@@ -61,7 +61,7 @@ func Reference(root *cobra.Command) string {
 	b.WriteString(paragraph(root))
 	b.WriteString("\n| Command | |\n|---|---|\n")
 	eachCommand(root, func(c *cobra.Command) {
-		if c != root {
+		if c.Parent() == root {
 			fmt.Fprintf(&b, "| [`%s`](#%s) | %s |\n", c.CommandPath(), anchor(c.CommandPath()), c.Short)
 		}
 	})
@@ -100,7 +100,8 @@ func ManPage(root *cobra.Command) string {
 
 const conventions = "\n" +
 	"## Conventions\n\n" +
-	"The options `-c`, `-d` and `-k` can come before or after the command. Options and arguments can be in any order.\n" +
+	"The options `-c`, `-d` and `-k` can also follow a command that lists them after \"Also\".\n" +
+	"Options and arguments can be in any order. " +
 	"Tables, prompts and results go to stdout. Errors and warnings go to stderr.\n\n" +
 	"| Exit code | Meaning |\n" +
 	"|---|---|\n" +
@@ -137,7 +138,16 @@ func anchor(heading string) string {
 }
 
 func writeOptions(b *strings.Builder, heading, level string, c *cobra.Command) {
-	options := optionsOf(c, "help", "version")
+	var common, letters []string // the root's options are described once
+	for _, name := range []string{"config-file", "dcs-url", "insecure"} {
+		if own := c.Flags().Lookup(name); own != nil && c.HasParent() && own.Usage == c.Root().Flags().Lookup(name).Usage {
+			common, letters = append(common, name), append(letters, "-"+own.Shorthand)
+		}
+	}
+	options := optionsOf(c, append(common, "help", "version")...)
+	if common != nil {
+		options += "  Also: " + strings.Join(letters, " ") + "\n"
+	}
 	if options == "" {
 		return
 	}

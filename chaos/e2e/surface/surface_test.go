@@ -75,6 +75,13 @@ var flagLine = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)( \S+)?(?:  |$)`
 // commands reads the reference of the command line.
 func (f facts) commands(page string) {
 	command := ""
+	common := regexp.MustCompile(`(?m)^  Also:.*$`)
+	page = common.ReplaceAllStringFunc(page, func(line string) (options string) {
+		for _, letter := range strings.Fields(line)[1:] {
+			options += regexp.MustCompile(`(?m)^ +` + letter + `, .*\n`).FindString(page) // the first is the root's
+		}
+		return options
+	})
 	for line := range strings.Lines(page) {
 		line = strings.TrimSuffix(line, "\n")
 		if heading, ok := strings.CutPrefix(line, "## "); ok {

@@ -8,13 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-	"golang.org/x/sys/unix"
+	"github.com/prometheus/procfs"
 
 	"github.com/pgregent/regent/internal/activity"
 	"github.com/pgregent/regent/internal/health"
@@ -105,7 +106,9 @@ func TestALockQueueIsNamedEverywhereAndItsStatementsOnlyByTop(t *testing.T) {
 		for err = nil; err == nil; {
 			_, err = l.session(n, "leaky", "")
 		}
-		l.assessed(primary, func(a health.Assessment) bool { return strings.Contains(fmt.Sprint(a.Problems), `the application "leaky"`) })
+		l.assessed(primary, func(a health.Assessment) bool {
+			return strings.Contains(fmt.Sprint(a.Problems), `the application "leaky"`)
+		})
 		l.obeyTop(primary, n, "are idle, of the role")
 		l.allIsWell(primary)
 	}
@@ -114,7 +117,7 @@ func TestALockQueueIsNamedEverywhereAndItsStatementsOnlyByTop(t *testing.T) {
 	}
 }
 
-// The goals are a second for `regent top`, and 1 % of a core for the agent's samples, which are ten seconds apart.
+// The goals are a second for `regent top`, and 1 % of a core for all that PostgreSQL does for the agent.
 func BenchmarkTwoThousandSessions(b *testing.B) {
 	o := sandbox.Options{TTL: 30 * time.Second, LoopWait: 10 * time.Second, RetryTimeout: 10 * time.Second}
 	o.Nodes, o.Parameters = 1, []string{"max_connections: 2300"}
@@ -134,15 +137,22 @@ func BenchmarkTwoThousandSessions(b *testing.B) {
 		}
 	})
 	b.Run("watch", func(b *testing.B) {
-		var spent time.Duration
-		for b.Loop() {
-			conn, err := pgconn.Connect(l.Ctx, primary.DSN())
-			l.Must(err)
-			_, err = activity.Read(l.Ctx, conn, false)
-			var cpu unix.Timespec
-			l.Must(err, unix.ClockGettime(int32(^int(conn.PID())<<3|2), &cpu), conn.Close(l.Ctx))
-			spent += time.Duration(cpu.Nano())
+		postmaster, _ := primary.PostmasterPID()
+		agents := strings.Fields(l.SQL(primary, "SELECT string_agg(pid::text, ' ') FROM pg_stat_activity WHERE application_name ~ '^Patroni'"))
+		spent := func() (ticks int) { // the postmaster's children are the logins that have ended
+			for _, pid := range append(agents, strconv.Itoa(postmaster)) {
+				n, _ := strconv.Atoi(pid)
+				p, _ := procfs.NewProc(n)
+				if stat, err := p.Stat(); err == nil {
+					ticks += int(stat.UTime+stat.STime) + stat.CUTime + stat.CSTime
+				}
+			}
+			return ticks
 		}
-		b.ReportMetric(100*spent.Seconds()/float64(b.N)/10, "%-of-a-core")
+		before := spent()
+		for b.Loop() {
+			<-time.After(time.Minute)
+		}
+		b.ReportMetric(float64(spent()-before)/b.Elapsed().Seconds(), "%-of-a-core")
 	})
 }

@@ -27,6 +27,8 @@ import (
 const (
 	// idleEvery is the time between probes, and openEvery that while an import is open.
 	idleEvery, openEvery = 4 * routines.Period, 2 * routines.Period
+	// manySessions is where a probe gets so costly that it is made half as often.
+	manySessions = 1000
 	// validFor is how long a result is reported if no later probe succeeds.
 	validFor = 30 * time.Second
 )
@@ -108,6 +110,8 @@ func (s *Sensor) Run(ctx context.Context, m Member) {
 			every := idleEvery
 			if open, _ := s.Latest(); open != nil {
 				every = openEvery
+			} else if pg.ClientBackends > manySessions {
+				every = 2 * idleEvery
 			}
 			due = time.After(routines.UntilTick(every))
 		}
