@@ -154,6 +154,8 @@ func TestApplyHealsAPlanThatPostgresRefuses(t *testing.T) {
 
 	n.exits(1, badRule+applyShop+"--restart", "options PostgreSQL refuses", "Nothing was changed")
 	n.say("pg1", "! grep ldap /var/lib/postgresql/*/shop/pg_hba.conf")
+	n.exits(1, restore+"echo 'postgresql: {parameters: {pg_stat_statements.track: most}}' >> shop/cluster.yml; "+applyShop,
+		"refuses the value of pg_stat_statements.track", "has its former settings again")
 	n.exits(1, restore+noStart+applyShop+"--restart", "must be less than max_connections", "no member that has it would start again")
 	n.awaitWrites()
 	n.exits(0, restore+applyShop+"--restart; regent apply shop --check", "The cluster shop is as planned.")

@@ -218,7 +218,7 @@ func (n *network) swapAndBack() {
 	n.downloads("postgres 19", "pg4")
 	n.downloads("pgbackrest", "pg4")
 	n.exits(1, "regent init shop-dr pg4=10.0.0.14 --standby-of shop", "delete it from shut_out")
-	n.changePlan("sed -i /^shut_out/d shop/cluster.yml", "")
+	n.changePlan("sed -i /^shut_out/d shop/cluster.yml", "--restart") // pg_prewarm has needed one since the upgrade's hold
 	n.play("standby-cluster#create-a-standby-cluster standby-cluster#swap-the-roles-of-two-clusters")
 	n.say("app", "echo shop-dr > active")
 	n.awaitWrites()
