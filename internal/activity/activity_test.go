@@ -146,6 +146,20 @@ func TestAForgottenTransactionIsNamedAndEnded(t *testing.T) {
 	}
 }
 
+func TestAWorkingHolderIsSparedIfAMigrationHoldsTheOthersUp(t *testing.T) {
+	s := start(t)
+	dump := s.login("shop", "pg_dump")
+	s.run(dump, "BEGIN; TABLE a")
+	dump.Exec(t.Context(), "SELECT pg_sleep(600)")
+	s.begin("migrate", "BEGIN; LOCK a; COMMIT")
+	s.begin("web", "TABLE a")
+	c := s.top(health.LockQueue).Causes[0]
+	s.says(c.Sentence, `"pg_dump"), which is busy`, `application "migrate") asks for a stronger lock`)
+	s.obey(c)
+	s.awaitNone("count(*) FROM pg_locks WHERE NOT granted")
+	s.says(s.run(s.admin, "SELECT string_agg(application_name, ' ') FROM pg_stat_activity WHERE state = 'active'"), "pg_dump")
+}
+
 func TestTheCommandSparesALaterTransactionOfTheSameProcess(t *testing.T) {
 	s := start(t)
 	pooled := s.login("shop", "pool")
@@ -177,9 +191,20 @@ func TestUsersTextStaysTextInTheCommand(t *testing.T) {
 	}
 	s.admin = s.login("postgres", "regent top") // past the limit
 	c = s.top(health.ConnectionsNearLimit).Causes[0]
-	s.says(c.Sentence, "23 of 20 connections", `19 are idle, of the role "postgres" and the application "it's $HOME"`)
+	s.says(c.Sentence, "20 of 20, and 3 reserved connections", `19 are idle, of the role "postgres" and the application "it's $HOME"`)
 	s.obey(c)
 	s.top("")
+}
+
+func TestARoleAtItsOwnLimitIsNamed(t *testing.T) {
+	s := start(t)
+	s.run(s.admin, "ALTER ROLE shop CONNECTION LIMIT 2")
+	s.begin("web", "")
+	s.begin("web", "")
+	c := s.top("").Causes[0]
+	s.says(c.Sentence, `role "shop" has reached its CONNECTION LIMIT of 2`)
+	s.obey(c)
+	s.awaitNone("count(*) FROM pg_stat_activity WHERE usename = 'shop'")
 }
 
 // PostgreSQL is the judge of who blocks whom.

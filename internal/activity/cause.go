@@ -48,11 +48,11 @@ func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 		case p.Code == health.OldTransaction:
 			c.end(sample.oldest(func(one *Session) bool { return &one.Session == troubles.Old }))
 		case p.Code == health.ConnectionsNearLimit:
-			c.endClients(troubles.Connections.Most)
+			c.endClients(troubles.Connections.Most, sample.Now, "")
 		case troubles.Queue.Moves:
 			c.Advice = "Ending one of them doesn't help. Make their transactions shorter, or let fewer of them run at once."
 		default:
-			c.end(append([]*Session{queue.Session}, queue.Others...)...)
+			c.endQueue(queue)
 		}
 		all = append(all, c)
 	}
@@ -64,6 +64,7 @@ func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 			all = append(all, c)
 		}
 	}
+	all = append(all, sample.fullCaps()...)
 	if len(all) == 0 {
 		return []Cause{t.withoutTrouble(s)}
 	}
@@ -76,7 +77,12 @@ func (t *Top) withoutTrouble(s Summary) Cause {
 		idle := one.Open > 0 && one.State != "active" && one.Since.Duration() >= noticeableIdle
 		return one.Kind == "" && (idle || one.Open.Duration() >= noticeableOpen)
 	})
+	routine := slices.IndexFunc(t.queues, func(q Queue) bool { return q.summary.For.Duration() >= noticeableWait })
 	switch {
+	case routine >= 0:
+		q := t.queues[routine]
+		c.Sentence = health.Sessions{Queue: &q.summary}.Problems(s.Member)[0].Finding() + " Such a wait may be intended."
+		c.endQueue(q)
 	case old != nil:
 		c.Sentence = fmt.Sprintf("No queue stands on %s. The likeliest culprit is %s.", s.Member, old.Session)
 		c.end(old)
@@ -101,6 +107,19 @@ func (s Sample) wraparound(p health.Problem, h events.VacuumHolder) Cause {
 	return c
 }
 
+// endQueue spares a holder that is at work, such as a dump, if cancelling one waiting statement frees the others.
+func (c *Cause) endQueue(q Queue) {
+	holders := append([]*Session{q.Session}, q.Others...)
+	if q.summary.Head == nil || !slices.ContainsFunc(holders, func(one *Session) bool { return one.State == "active" }) {
+		c.end(holders...)
+		return
+	}
+	head := q.Blocks[0]
+	c.Advice = fmt.Sprintf("Cancel the statement of process %d instead of the holder's, and run it again later:", head.PID)
+	c.SQL = fmt.Sprintf("SELECT pid, pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = %d AND xact_start <= '%s' "+
+		"AND wait_event_type = 'Lock'", head.PID, head.Began)
+}
+
 // end advises on ending the sessions. The SQL spares a later transaction, to which a pool may have given the same process.
 func (c *Cause) end(sessions ...*Session) {
 	var pids []string
@@ -117,29 +136,51 @@ func (c *Cause) end(sessions ...*Session) {
 	switch one := sessions[0]; {
 	case one.Prepared != "":
 		c.Advice = "Its transaction manager should finish it. If that is gone, and has committed no other part of it, discard it:"
-		c.SQL, c.Database = "ROLLBACK PREPARED "+literal(one.Statement), one.Database
+		c.SQL, c.Database, pids = "ROLLBACK PREPARED "+literal(one.Statement), one.Database, []string{one.Prepared}
 	case one.Kind == "startup":
 		c.Advice = "Run `regent top` for the primary, and end that transaction there."
 	case one.Commits():
 		c.Advice = "It goes on when a standby confirms. `regent list` says why none does."
 	default:
-		c.Advice = "To end it, and roll its transaction back:"
+		c.Advice = "To end it, which rolls back what it has not committed:"
 		if len(pids) > 1 {
-			c.Advice = fmt.Sprintf("To end these %d sessions, and roll their transactions back:", len(pids))
+			c.Advice = fmt.Sprintf("To end these %d sessions, which rolls back what they have not committed:", len(pids))
 		}
 		c.SQL = fmt.Sprintf("%s pid IN (%s) AND %s <= '%s'", terminate, strings.Join(pids, ", "), column, began)
+	}
+	if c.SQL != "" && len(pids) < len(sessions) {
+		c.Advice = "Run `regent top` again afterwards, for the other holders. " + c.Advice
 	}
 }
 
 const terminate = "SELECT pid, pg_terminate_backend(pid) FROM pg_stat_activity WHERE"
 
-// endClients advises on ending idle sessions. Busy ones are an effect of something else.
-func (c *Cause) endClients(g health.Clients) {
-	c.Advice = "Look at what the active sessions wait for. Make the applications' pools smaller, or raise max_connections."
+// fullCaps finds the roles and databases at their own limits. Health doesn't report those, because a pool often has just that size.
+func (s Sample) fullCaps() (all []Cause) {
+	for _, limit := range s.Caps {
+		of, only := fmt.Sprintf("role %q", limit.Role), ""
+		if limit.Database != "" {
+			of, only = fmt.Sprintf("database %q", limit.Database), " AND datname = "+literal(limit.Database)
+		}
+		part := Sample{Sessions: slices.DeleteFunc(slices.Clone(s.Sessions), func(one *Session) bool {
+			return !one.isClient() || limit.Role != "" && one.Role != limit.Role || limit.Database != "" && one.Database != limit.Database
+		})}
+		if used, _ := part.Connections(); used.Used >= limit.Limit && used.Most.Count > 0 {
+			c := Cause{Sentence: fmt.Sprintf("The %s has reached its CONNECTION LIMIT of %d: %s.", of, limit.Limit, used.Most)}
+			c.endClients(used.Most, s.Now, only)
+			all = append(all, c)
+		}
+	}
+	return all
+}
+
+// endClients advises on ending the sessions that have been idle since then. Busy ones are an effect of something else.
+func (c *Cause) endClients(g health.Clients, since, only string) {
+	c.Advice = "Look at what the active sessions wait for. Make the applications' pools smaller, or raise the limit."
 	if strings.HasPrefix(g.State, "idle") {
 		c.Advice = "Make that application's pool smaller, or it will come back. To end these sessions now:"
-		c.SQL = fmt.Sprintf("%s usename = %s AND application_name = %s AND state = '%s'",
-			terminate, literal(g.Role), literal(g.Application), g.State)
+		c.SQL = fmt.Sprintf("%s usename = %s AND application_name = %s%s AND state = '%s' AND state_change <= '%s'",
+			terminate, literal(g.Role), literal(g.Application), only, g.State, since)
 	}
 }
 

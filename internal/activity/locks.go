@@ -171,5 +171,8 @@ func queueOf(root *Tree) Queue {
 		}
 	}
 	q.summary.Others = len(q.Others)
+	if head := root.Blocks[0]; len(root.Blocks) == 1 && head.Blocks != nil && head.Awaits.Type == "relation" && head.Kind == "" {
+		q.summary.Head = &head.Session.Session
+	}
 	return q
 }

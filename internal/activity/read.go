@@ -19,8 +19,15 @@ import (
 // Sample is the server at one moment.
 type Sample struct {
 	At time.Time
+	// Now is the server's time.
+	Now string
 	// Limit is how many connections ordinary roles may have.
 	Limit int
+	// Caps are the CONNECTION LIMITs of roles and databases.
+	Caps []struct {
+		Role, Database string
+		Limit          int
+	}
 	// HoldsVacuum is false for a standby whose transactions the primary doesn't hear of.
 	HoldsVacuum bool
 	// Sessions has the prepared transactions too, and no parallel workers.
@@ -63,6 +70,8 @@ contested AS MATERIALIZED (SELECT * FROM l WHERE tag IN (SELECT tag FROM l WHERE
 SELECT json_build_object(
   'limit', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
     - coalesce(current_setting('reserved_connections', true), '0')::int,
+  'now', now(), 'caps', (SELECT json_agg(c) FROM (SELECT rolname AS role, NULL AS database, rolconnlimit AS limit FROM pg_roles
+    WHERE rolconnlimit > 0 AND NOT rolsuper UNION ALL SELECT NULL, datname, datconnlimit FROM pg_database WHERE datconnlimit > 0) c),
   'holdsVacuum', NOT pg_is_in_recovery() OR current_setting('hot_standby_feedback')::bool,
   'sessions', (SELECT json_agg(s) FROM (
     SELECT pid, NULL AS prepared, nullif(backend_type, 'client backend') AS kind, pg_get_userbyid(usesysid) AS role,

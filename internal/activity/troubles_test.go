@@ -81,10 +81,14 @@ func TestTheCommandEndsOnlyWhatItSafelyCan(t *testing.T) {
 		"a session's lock":    {5, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1) AND backend_start <="},
 		"wraparound first":    {5, func(*Session) {}, wrapping, "vacuumdb", "pid IN (1) AND xact_start <="},
 		"merely forgotten":    {0, func(s *Session) { s.Since = 30 }, events.Ages{}, "To end it", "pid IN (1)"},
+		"an advisory lock":    {-1, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1)"},
 		"at work":             {0, func(s *Session) { s.Open, s.Since = 2, 1 }, events.Ages{}, "", ""},
 	} {
 		var top Top
 		s := queueAt(0, 1, c.waiters, "relation", 20)
+		if c.waiters < 0 {
+			s = queueAt(0, 1, 1, "advisory", 20)
+		}
 		c.change(s.Sessions[0])
 		top.Add(s)
 		got := top.Summary("a", c.ages).Causes[0]

@@ -87,20 +87,25 @@ type Queue struct {
 	Holder Session `json:"holder"`
 	// Others is how many further sessions hold up the same ones.
 	Others int `json:"others,omitempty"`
+	// Head is set if one session asks for a stronger lock, as a migration does, and the rest wait only for that one.
+	Head *Session `json:"head,omitempty"`
 	// Moves is set if the lock has changed hands lately, so that no single session is to blame.
 	Moves bool `json:"moves,omitempty"`
 }
 
 // Cause names the holder.
 func (q Queue) Cause() string {
-	switch {
-	case q.Moves:
+	if q.Moves {
 		return "they compete for it, and hold it in turn; last it was held by " + q.Holder.Name()
-	case q.Others > 0:
-		return fmt.Sprintf("it is held by %s, and by %d more", q.Holder, q.Others)
-	default:
-		return "it is held by " + q.Holder.String()
 	}
+	cause := "it is held by " + q.Holder.String()
+	if q.Others > 0 {
+		cause += fmt.Sprintf(", and by %d more", q.Others)
+	}
+	if q.Head != nil {
+		cause += "; " + q.Head.Name() + " asks for a stronger lock, and the others wait behind it"
+	}
+	return cause
 }
 
 // Connections is how many clients a server has. Limit leaves out those that are reserved.
@@ -109,6 +114,13 @@ type Connections struct {
 	Limit int `json:"limit"`
 	// Most is the largest group.
 	Most Clients `json:"most,omitzero"`
+}
+
+func (c Connections) String() string {
+	if c.Used > c.Limit {
+		return fmt.Sprintf("%d of %[1]d, and %d reserved", c.Limit, c.Used-c.Limit)
+	}
+	return fmt.Sprintf("%d of %d", c.Used, c.Limit)
 }
 
 // Clients are the sessions of one role and application that are in the same state.
@@ -128,7 +140,7 @@ func (s Sessions) Problems(on events.NodeName) (all []Problem) {
 	top := fmt.Sprintf("`regent top -m %s` shows ", on)
 	if q := s.Queue; q != nil {
 		title := fmt.Sprintf("%d sessions wait for a lock on %s, for %s now.", q.Waiting, on, q.For)
-		remedy := top + "the statements, and the command that ends the holder. A failover doesn't help."
+		remedy := top + "the statements, and the command that ends the queue. A failover doesn't help."
 		if q.Waiting == 1 {
 			title = fmt.Sprintf("A session waits for a lock on %s, for %s now.", on, q.For)
 		}
@@ -138,7 +150,7 @@ func (s Sessions) Problems(on events.NodeName) (all []Problem) {
 		all = append(all, Problem{Code: LockQueue, Title: title, Cause: q.Cause(), Remedy: remedy})
 	}
 	if c := s.Connections; c != nil {
-		p := Problem{Code: ConnectionsNearLimit, Title: fmt.Sprintf("%d of %d connections are in use on %s.", c.Used, c.Limit, on),
+		p := Problem{Code: ConnectionsNearLimit, Title: fmt.Sprintf("%s connections are in use on %s.", c, on),
 			Remedy: top + "the clients, and the command that ends idle ones. Make their pools smaller, or raise max_connections."}
 		if c.Most.Count > 0 {
 			p.Cause = c.Most.String()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"os"
 	"regexp"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kballard/go-shellquote"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/activity"
@@ -47,6 +49,7 @@ func topCommand(a *session.App) *cobra.Command {
 		t.Session, t.query = s, append(append(a.TargetOptions(), "query"), cmd.Flags().Args()...)
 		defer t.logOut()
 		summary, err := t.look(ctx, firstLook)
+		keys, isFile := a.Env.In.(*os.File)
 		switch {
 		case err != nil:
 			return err
@@ -54,7 +57,7 @@ func topCommand(a *session.App) *cobra.Command {
 			text, err := json.MarshalIndent(summary, "", "  ")
 			a.Printf("%s\n", invisible.ReplaceAllFunc(text, escapeInJSON))
 			return err
-		case a.Env.Terminal && a.Variable("TERM") != "dumb":
+		case a.Env.Terminal && a.Variable("TERM") != "dumb" && isFile && term.IsTerminal(int(keys.Fd())):
 			return t.refresh(ctx, summary)
 		default:
 			a.Println(topScreen(summary, 0, 0))

@@ -42,6 +42,7 @@ func topScreen(s activity.Summary, columns, rows int) string {
 		shown[longest]--
 	}
 	if rows > 0 {
+		cause = cause[max(len(cause)-rows+1, 0):] // the command must be whole
 		lines = lines[:max(min(len(lines), rows-len(cause)-1), 0)]
 	}
 	for i, line := range lines {
@@ -75,7 +76,7 @@ func headLines(s activity.Summary) []string {
 	}
 	return []string{
 		visible(fmt.Sprintf("%s at %s", s.Member, s.Time.Format(time.DateTime))),
-		visible(fmt.Sprintf("Connections: %d of %d. %s", s.Connections.Used, s.Connections.Limit, strings.Join(clients, ", "))),
+		visible(fmt.Sprintf("Connections: %s. %s", s.Connections, strings.Join(clients, ", "))),
 		visible("Active sessions wait for: " + cmp.Or(strings.Join(waits, ", "), "none is active")),
 	}
 }

@@ -28,7 +28,7 @@ func badNight() activity.Summary {
 }
 
 func TestTheScreenFitsAndEndsWithACommandThatCanBePasted(t *testing.T) {
-	for _, size := range [][2]int{{80, 24}, {40, 14}, {200, 60}} {
+	for _, size := range [][2]int{{80, 24}, {40, 14}, {40, 9}, {200, 60}} {
 		screen := topScreen(badNight(), size[0], size[1])
 		lines := strings.Split(screen, "\n")
 		for _, line := range lines {
