@@ -33,6 +33,8 @@ const (
 	noticeableOpen = time.Minute
 )
 
+const inTurn = "Ending one of them doesn't help. Make their transactions shorter, or let fewer of them run at once."
+
 // causes returns the likeliest first.
 func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 	sample := t.latest
@@ -50,7 +52,7 @@ func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 		case p.Code == health.ConnectionsNearLimit:
 			c.endClients(troubles.Connections.Most, sample.Now, "")
 		case troubles.Queue.Moves:
-			c.Advice = "Ending one of them doesn't help. Make their transactions shorter, or let fewer of them run at once."
+			c.Advice = inTurn
 		default:
 			c.endQueue(queue)
 		}
@@ -86,6 +88,10 @@ func (t *Top) withoutTrouble(s Summary) Cause {
 	case old != nil:
 		c.Sentence = fmt.Sprintf("No queue stands on %s. The likeliest culprit is %s.", s.Member, old.Session)
 		c.end(old)
+	case len(s.Costly) > 0 && s.Costly[0].Sessions >= 1 && strings.HasPrefix(s.Costly[0].Wait, "Lock:"):
+		c.Sentence = fmt.Sprintf("Sessions on %s hold a lock in turn, as on a hot row: on average %.1f of them wait in the costliest statement.",
+			s.Member, s.Costly[0].Sessions)
+		c.Advice = inTurn
 	case len(s.Costly) > 0 && s.Costly[0].Sessions >= 1:
 		c.Sentence = fmt.Sprintf("No queue stands on %s. The costliest statement keeps %.1f sessions busy, mostly on %s.",
 			s.Member, s.Costly[0].Sessions, s.Costly[0].Wait)
@@ -109,6 +115,11 @@ func (s Sample) wraparound(p health.Problem, h events.VacuumHolder) Cause {
 
 // endQueue spares a holder that is at work, such as a dump, if cancelling one waiting statement frees the others.
 func (c *Cause) endQueue(q Queue) {
+	if q.Kind == "startup" {
+		c.Advice = fmt.Sprintf("It must end there. On the primary, `SELECT pid FROM pg_locks WHERE relation = %d AND granted` names it.",
+			q.Blocks[0].Awaits.Relation)
+		return
+	}
 	holders := append([]*Session{q.Session}, q.Others...)
 	if q.summary.Head == nil || !slices.ContainsFunc(holders, func(one *Session) bool { return one.State == "active" }) {
 		c.end(holders...)
@@ -137,8 +148,6 @@ func (c *Cause) end(sessions ...*Session) {
 	case one.Prepared != "":
 		c.Advice = "Its transaction manager should finish it. If that is gone, and has committed no other part of it, discard it:"
 		c.SQL, c.Database, pids = "ROLLBACK PREPARED "+literal(one.Statement), one.Database, []string{one.Prepared}
-	case one.Kind == "startup":
-		c.Advice = "Run `regent top` for the primary, and end that transaction there."
 	case one.Commits():
 		c.Advice = "It goes on when a standby confirms. `regent list` says why none does."
 	default:

@@ -65,7 +65,7 @@ WITH a AS MATERIALIZED (SELECT pid, LEADER AS leader, backend_type, usesysid, da
   FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid()),
 l AS MATERIALIZED (SELECT pid, virtualtransaction, transactionid, locktype, database, relation, mode, granted, WAITSTART AS waitstart,
     (locktype, database, relation, page, tuple, virtualxid, transactionid, classid, objid, objsubid)::text AS tag
-  FROM pg_locks WHERE EXISTS (SELECT FROM a WHERE wait_event_type = 'Lock' AND query_start < now() - interval '0.1 s')),
+  FROM pg_locks WHERE EXISTS (SELECT FROM a WHERE wait_event_type = 'Lock' AND (query_start < now() - interval '0.1 s') IS NOT FALSE)),
 contested AS MATERIALIZED (SELECT * FROM l WHERE tag IN (SELECT tag FROM l WHERE NOT granted))
 SELECT json_build_object(
   'limit', current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int

@@ -77,7 +77,7 @@ func TestTheCommandEndsOnlyWhatItSafelyCan(t *testing.T) {
 		advice, sql string
 	}{
 		"a commit that waits": {5, func(s *Session) { s.Wait, s.Since = "IPC:SyncRep", 20 }, events.Ages{}, "End no session", ""},
-		"replay":              {5, func(s *Session) { s.Kind = "startup" }, events.Ages{}, "for the primary", ""},
+		"replay":              {5, func(s *Session) { s.Kind = "startup" }, events.Ages{}, "On the primary", ""},
 		"a session's lock":    {5, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1) AND backend_start <="},
 		"wraparound first":    {5, func(*Session) {}, wrapping, "vacuumdb", "pid IN (1) AND xact_start <="},
 		"merely forgotten":    {0, func(s *Session) { s.Since = 30 }, events.Ages{}, "To end it", "pid IN (1)"},

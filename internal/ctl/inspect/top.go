@@ -196,7 +196,7 @@ func (t *top) summary(ctx context.Context, ages events.Ages) activity.Summary {
 func (t *top) name(ctx context.Context, r relation) string {
 	const most, within = 5, 300 * time.Millisecond
 	_, failed := t.names[relation{}]
-	if name, known := t.names[r]; known || failed || r.oid == 0 || len(t.names) >= most {
+	if name, known := t.names[r]; known || failed || r.oid == 0 || r.database == "" || len(t.names) >= most {
 		return name
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)

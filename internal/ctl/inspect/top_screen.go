@@ -54,9 +54,11 @@ func topScreen(s activity.Summary, columns, rows int) string {
 }
 
 // visible makes users' text one line, in which nothing acts on a terminal or hides other text.
-func visible(text string) string {
+func visible(text string) string { return escaped(strings.Join(strings.Fields(text), " ")) }
+
+func escaped(text string) string {
 	var b strings.Builder
-	for _, r := range strings.Join(strings.Fields(text), " ") {
+	for _, r := range text {
 		if unicode.IsGraphic(r) {
 			b.WriteRune(r)
 		} else {
@@ -181,7 +183,7 @@ func causeLines(causes []activity.Cause, columns int, breaks bool) []string {
 		return lines
 	}
 	line := " "
-	for word := range strings.SplitSeq(visible(command), " ") {
+	for word := range strings.SplitSeq(escaped(command), " ") {
 		if breaks && line != " " && len(line)+len(word)+3 > columns {
 			lines, line = append(lines, line+` \`), word
 		} else {
