@@ -30,7 +30,6 @@ type Cause struct {
 const (
 	noticeableWait = time.Second
 	noticeableIdle = 10 * time.Second
-	noticeableOpen = time.Minute
 )
 
 const inTurn = "Ending one of them doesn't help. Make their transactions shorter, or let fewer of them run at once."
@@ -75,9 +74,8 @@ func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 
 func (t *Top) withoutTrouble(s Summary) Cause {
 	c := Cause{Sentence: fmt.Sprintf("Nothing on %s holds the applications up.", s.Member)}
-	old := t.latest.oldest(func(one *Session) bool {
-		idle := one.Open > 0 && one.State != "active" && one.Since.Duration() >= noticeableIdle
-		return one.Kind == "" && (idle || one.Open.Duration() >= noticeableOpen)
+	forgotten := t.latest.oldest(func(one *Session) bool {
+		return one.Kind == "" && one.Open > 0 && one.State != "active" && one.Since.Duration() >= noticeableIdle
 	})
 	routine := slices.IndexFunc(t.queues, func(q Queue) bool { return q.summary.For.Duration() >= noticeableWait })
 	switch {
@@ -85,9 +83,9 @@ func (t *Top) withoutTrouble(s Summary) Cause {
 		q := t.queues[routine]
 		c.Sentence = health.Sessions{Queue: &q.summary}.Problems(s.Member)[0].Finding() + " Such a wait may be intended."
 		c.endQueue(q)
-	case old != nil:
-		c.Sentence = fmt.Sprintf("No queue stands on %s. The likeliest culprit is %s.", s.Member, old.Session)
-		c.end(old)
+	case forgotten != nil:
+		c.Sentence += " But a transaction may be forgotten: that of " + forgotten.Session.String() + "."
+		c.end(forgotten)
 	case len(s.Costly) > 0 && s.Costly[0].Sessions >= 1 && strings.HasPrefix(s.Costly[0].Wait, "Lock:"):
 		c.Sentence = fmt.Sprintf("Sessions on %s hold a lock in turn, as on a hot row: on average %.1f of them wait in the costliest statement.",
 			s.Member, s.Costly[0].Sessions)

@@ -46,7 +46,8 @@ func (w *Watch) see(s Sample) []Queue {
 		for _, one := range append(q.Others, q.Session) {
 			holders[one.key()] = h
 		}
-		queues[i].summary.For, queues[i].summary.Moves = health.Seconds(s.At.Sub(h.queued).Seconds()), s.At.Sub(h.tookOver) < settles
+		queues[i].summary.For = health.Seconds(s.At.Sub(h.queued).Seconds())
+		queues[i].summary.Moves = q.summary.Moves || s.At.Sub(h.tookOver) < settles
 	}
 	w.last, w.holders = s.At, holders
 	return queues

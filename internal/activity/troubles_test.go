@@ -23,6 +23,10 @@ func queueAt(second, holder, waiters int, kind string, waited health.Seconds) Sa
 }
 
 func TestOnlyALastingQueueIsATrouble(t *testing.T) {
+	hotRow := queueAt(10, 2, 29, "transactionid", 0.5)
+	for _, waiter := range hotRow.Sessions[1:] {
+		waiter.Since = 25
+	}
 	for name, c := range map[string]struct {
 		first, second Sample
 		want          string
@@ -31,6 +35,7 @@ func TestOnlyALastingQueueIsATrouble(t *testing.T) {
 		"a long wait":            {queueAt(0, 1, 1, "relation", 2), queueAt(10, 1, 1, "relation", 12), "A session waits for a lock on a"},
 		"waits that time out":    {queueAt(0, 1, 3, "relation", 2), queueAt(10, 1, 3, "relation", 1), "for 12s now. Cause: it is held by"},
 		"a convoy":               {queueAt(0, 1, 50, "tuple", 8), queueAt(10, 2, 50, "tuple", 15), "hold it in turn"},
+		"a hot row":              {queueAt(0, 1, 0, "", 0), hotRow, "29 sessions wait for a lock on a, for 25s now. Cause: they compete"},
 		"a new holder":           {queueAt(0, 1, 50, "tuple", 1), queueAt(30, 2, 50, "tuple", 15), "it is held by process 2"},
 		"a worker in reserve":    {queueAt(0, 1, 2, "advisory", 50), queueAt(10, 1, 2, "advisory", 60), ""},
 		"a concurrent index":     {queueAt(0, 1, 1, "virtualxid", 50), queueAt(10, 1, 1, "virtualxid", 60), ""},
@@ -82,6 +87,7 @@ func TestTheCommandEndsOnlyWhatItSafelyCan(t *testing.T) {
 		"wraparound first":    {5, func(*Session) {}, wrapping, "vacuumdb", "pid IN (1) AND xact_start <="},
 		"merely forgotten":    {0, func(s *Session) { s.Since = 30 }, events.Ages{}, "To end it", "pid IN (1)"},
 		"an advisory lock":    {-1, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1)"},
+		"a dump":              {0, func(s *Session) { s.State, s.Open, s.Since = "active", 900, 900 }, events.Ages{}, "", ""},
 		"at work":             {0, func(s *Session) { s.Open, s.Since = 2, 1 }, events.Ages{}, "", ""},
 	} {
 		var top Top

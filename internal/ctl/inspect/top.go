@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -25,6 +26,8 @@ import (
 const (
 	// firstLook is how long the first screen is sampled, and nextLook each later one.
 	firstLook, nextLook = 400 * time.Millisecond, 2 * time.Second
+	// answerWithin is a little more than the sessions' statement_timeout.
+	answerWithin = 6 * time.Second
 	// samples is the most that one screen takes.
 	samples = 20
 )
@@ -77,6 +80,8 @@ func escapeInJSON(match []byte) (out []byte) {
 	return out
 }
 
+var errNoLogin = errors.New("answers no login")
+
 // top samples one member's server. Only one goroutine at a time uses it.
 type top struct {
 	*session.Session
@@ -107,7 +112,9 @@ func (t *top) logIn(ctx context.Context) error {
 	case !found || t.on.Host == "":
 		return session.Fail("Cluster %s has no running member %s", t.Name, session.Printable(cmp.Or(t.member, string(c.Leader.Name))))
 	}
-	if t.conn, err = t.open(ctx, ""); err != nil {
+	if t.conn, err = t.open(ctx, ""); errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%s %w. `regent list` may say why. With a locked catalog, try another PGDATABASE", t.on.Name, errNoLogin)
+	} else if err != nil {
 		return fmt.Errorf("cannot log in to %s, and `regent list` may say why: %w", t.on.Name, err)
 	}
 	if t.conn.PG().ParameterStatus("is_superuser") != "on" {
@@ -141,7 +148,7 @@ func (t *top) look(ctx context.Context, within time.Duration) (s activity.Summar
 			return s, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, within+session.ReplyTimeout)
+	ctx, cancel := context.WithTimeout(ctx, within+answerWithin)
 	defer cancel()
 	ages, err := t.ages(ctx)
 	for end := time.Now().Add(within); err == nil; {
@@ -158,7 +165,8 @@ func (t *top) look(ctx context.Context, within time.Duration) (s activity.Summar
 		}
 		err = session.Wait(ctx, pause)
 	}
-	t.logOut()
+	_ = t.conn.PG().Conn().Close() // a proper end would wait for a server that may be gone
+	t.conn = nil
 	return s, fmt.Errorf("%s: %w", t.on.Name, err)
 }
 

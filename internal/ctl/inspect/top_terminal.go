@@ -22,14 +22,19 @@ func (t *top) refresh(ctx context.Context, first activity.Summary) error {
 		tea.WithEnvironment(env.Environ))
 	var looker sync.WaitGroup
 	looker.Go(func() {
-		for looking.Err() == nil {
+		for unanswered := 0; looking.Err() == nil; {
 			summary, err := t.look(looking, nextLook)
 			if err == nil {
+				unanswered = 0
 				program.Send(summary)
 				continue
 			}
 			program.Send(err)
-			if errors.Is(err, context.DeadlineExceeded) { // each login that a lock holds up would keep one more connection
+			// Each login that a lock holds up keeps a connection. A few tries outlast a failover.
+			if errors.Is(err, errNoLogin) {
+				unanswered++
+			}
+			if unanswered > 3 {
 				program.Quit()
 				return
 			}

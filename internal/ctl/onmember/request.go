@@ -67,7 +67,7 @@ func (c *call) prepare() error {
 	c.Input = slices.Contains(strings.Fields(withInput), c.name()) && c.option("force") == "" && c.option("command") == ""
 	variables := "TERM NO_COLOR EDITOR"
 	switch c.name() {
-	case "psql", "query":
+	case "psql", "query", "top":
 		variables += " PGDATABASE PGUSER PGPASSWORD PGOPTIONS PGAPPNAME PGTZ PGDATESTYLE PGCLIENTENCODING"
 	case "import":
 		variables += " PGPORT PGSSLMODE PGSSLROOTCERT PGSSLCERT PGSSLKEY PGSSLCRL"
