@@ -54,7 +54,7 @@ func (j *join) findFacts(ctx context.Context) error {
 	j.facts.DataDir = cmp.Or(j.DataDir, j.facts.DataDir, filepath.Join(j.host.postgres.home, strconv.Itoa(major), j.Cluster.Name))
 	if ours := j.before != nil && j.before.Facts.DataDir == j.facts.DataDir; hasEntries(j.facts.DataDir) && !ours {
 		return fmt.Errorf("%s is not empty. Give another --data-dir; on a volume of its own, a directory below the mount point. "+
-			"To keep an existing database, adopt it instead (adopt.md in the manual)", j.facts.DataDir)
+			"To keep an existing database, adopt it instead (by-hand.md in the manual)", j.facts.DataDir)
 	}
 	return errors.Join(j.checkLocale(ctx), j.checkBackRest(ctx, major), j.checkVerifyDir(ctx),
 		checkDebianClusters("/etc/postgresql", j.Cluster.Ports.Postgres))
@@ -229,7 +229,7 @@ func checkDebianClusters(dir string, port int) error {
 		conf, _ := nolink.Read(filepath.Join(filepath.Dir(start), "postgresql.conf"))
 		if regexp.MustCompile(`(?m)^\s*auto\b`).Match(mode) && regexp.MustCompile(`(?m)^\s*port\s*=\s*'?`+strconv.Itoa(port)+`\b`).Match(conf) {
 			name, version := filepath.Base(filepath.Dir(start)), filepath.Base(filepath.Dir(filepath.Dir(start)))
-			return fmt.Errorf("the port %d belongs to Debian's cluster %s/%s. To keep its data in use, adopt it (adopt.md in the manual). "+
+			return fmt.Errorf("the port %d belongs to Debian's cluster %s/%s. To keep its data in use, adopt it (by-hand.md in the manual). "+
 				"Otherwise run:\n  pg_ctlcluster %[2]s %[3]s stop; echo disabled > %[4]s", port, version, name, start)
 		}
 	}
